@@ -39,7 +39,8 @@ type AllDecision struct {
 //  2. guarantees: their takes decide whether the request needs the tokens of a parent. See guarantee.go.
 //  3. takeRemote: the takes that need another node are forwarded, all at once.
 //  4. takeLocal: the rest is taken from escrow, or from this node's own keys.
-//  5. rollBack: if a key has denied, the others are refunded.
+//  5. takeQueues: places in queues come last, because a queue takes back only its last place.
+//  6. rollBack: if a key has denied, the others are refunded.
 //
 // It has no goroutine. Each step is started by whoever delivers the last result of the step before.
 type All struct {
@@ -54,6 +55,9 @@ type All struct {
 	done        chan struct{}
 	pending     Pending
 }
+
+// A step is one of the steps of an All.
+type step func(*All)
 
 // The states of an All. It leaves running at most once, by compare-and-swap, so the last step and a caller who cancels
 // agree on whether the tokens are kept. A denied take-all stays in running.
@@ -104,19 +108,21 @@ func (x *All) begin() {
 			p.precheck(now)
 		}
 	}
-	x.take(func(p *part) bool { return p.role == guarantee }, x.takeRemote)
+	x.take(func(p *part) bool { return p.role == guarantee }, (*All).takeRemote)
 }
 
 func (x *All) takeRemote() {
 	x.applyGuarantees()
 	x.skipUnresponsiveOwners()
-	x.take((*part).remote, x.takeLocal)
+	x.take((*part).remote, (*All).takeLocal)
 }
 
 // remote reports whether step 3 takes the part. With an idempotency key it takes all parts: see All.take.
 func (p *part) remote() bool {
-	needsOtherNode := !p.covered && !p.here()
-	return needsOtherNode || p.Idempotency != nil
+	if p.Idempotency != nil {
+		return true
+	}
+	return !p.covered && !p.here() && !p.def.spec.Queued()
 }
 
 // skipUnresponsiveOwners keeps the remaining parts from waiting for an owner that has already timed out.
@@ -135,13 +141,18 @@ func (x *All) skipUnresponsiveOwners() {
 
 func (x *All) takeLocal() {
 	x.skipUnresponsiveOwners()
-	x.take(func(*part) bool { return true }, x.rollBack)
+	x.take(func(p *part) bool { return !p.def.spec.Queued() }, (*All).takeQueues)
+}
+
+func (x *All) takeQueues() {
+	x.skipUnresponsiveOwners()
+	x.take(func(*part) bool { return true }, (*All).rollBack)
 }
 
 // rollBack refunds what was taken, unless all parts have passed. The caller waits for the refunds, so that its next
 // request finds the tokens.
 func (x *All) rollBack() {
-	end := func() { close(x.done) }
+	end := func(x *All) { close(x.done) }
 	if !x.failed() {
 		x.state.CompareAndSwap(running, passed) // fails if the caller has just canceled
 	}
@@ -158,7 +169,7 @@ func (x *All) rollBack() {
 }
 
 // refund returns the tokens of a part, and describes its key as if they had not been taken.
-func (x *All) refund(p *part, next func()) {
+func (x *All) refund(p *part, next step) {
 	back := p.request
 	back.Op = owner.Refund
 	back.At = p.at
@@ -209,7 +220,7 @@ func (x *All) undoKey(take *Idempotency) *Idempotency {
 
 // run starts a request of the current step, and calls result when it is decided. waits reports that it was forwarded.
 // next is the following step.
-func (x *All) run(r *request, result func(*request), next func()) (waits bool) {
+func (x *All) run(r *request, result func(*request), next step) (waits bool) {
 	x.outstanding.Add(1)
 	then := func(r *request) {
 		result(r)
@@ -229,16 +240,16 @@ func (x *All) run(r *request, result func(*request), next func()) (waits bool) {
 
 // arrived is called for each request of a step, and once more when all have been started. run counts only the requests,
 // so outstanding falls below 0 in the last of these calls, whichever that is. That call starts the next step.
-func (x *All) arrived(next func()) {
+func (x *All) arrived(next step) {
 	if x.outstanding.Add(-1) < 0 {
 		x.outstanding.Store(0)
-		next()
+		next(x)
 	}
 }
 
 // take is a step that starts the takes of the parts that pick selects. It stops at the first immediate denial.
 // With an idempotency key it starts them all, because an earlier attempt may have left any of them charged.
-func (x *All) take(pick func(*part) bool, next func()) {
+func (x *All) take(pick func(*part) bool, next step) {
 	stop := x.failed()
 	for _, p := range x.order {
 		if stop || p.decided || !pick(p) {
