@@ -3,6 +3,7 @@ package envoy
 import (
 	"context"
 	"hash/maphash"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -41,6 +42,15 @@ func (c call) countsDenial(d *descriptor) bool {
 	return left > chargeTime && !knownToBeOver
 }
 
+// spares reports whether all_or_none keeps denied hits from a named limit, because another descriptor that was already
+// empty denies for longer. Otherwise a client that is over its own limit could keep a shared one in debt.
+func (c call) spares(d *descriptor, all []descriptor) bool {
+	deniesLonger := func(other descriptor) bool {
+		return other.denies() && other.decision.Remaining == 0 && other.decision.RetryAfter > d.decision.RetryAfter
+	}
+	return c.server.cfg.AllOrNone && d.Kind == rules.Named && slices.ContainsFunc(all, deniesLonger)
+}
+
 func (c call) charge(ctx context.Context, d *descriptor) {
 	if d.Kind == rules.Named {
 		chargeNamed(ctx, d)
@@ -52,19 +62,22 @@ func (c call) charge(ctx context.Context, d *descriptor) {
 	}
 }
 
-// chargeNamed charges the key, and then its parents up to the one that denied. It stops at the first limit that the
-// hits exhaust, because a key must not take more from a parent than its own limit allows. The decision alone does not
-// tell: if a parent is known to deny, the key's owner is not asked.
+// chargeNamed charges the key and its parents. Each limit passes on only the hits that it had left, because a key must
+// not take more from a parent than its own limit allows. The decision does not tell how many those are: if a parent is
+// known to deny, the key's owner is not asked.
 func chargeNamed(ctx context.Context, d *descriptor) {
-	chain := d.limiter.Handle().Chain(d.Key)
-	if chain == nil {
-		d.limiter.Charge(ctx, d.Key, d.hits)
-	}
-	for _, level := range chain {
-		after := hybrid.Correction{N: d.hits}.Apply(ctx, level)
-		if after.Remaining <= 0 || level.Limit.Current().Name == d.limit.Name {
+	l, key, hits := d.limiter.Handle(), d.Key, d.hits
+	for hits > 0 {
+		parent, charge := l.Parent(), hybrid.Correction{N: hits}
+		if parent != nil && !l.Current().DryRun {
+			before, _, _ := l.Peek(ctx, key) // after an error, this is the last known state
+			hits = min(hits, before.Remaining)
+		}
+		charge.Apply(ctx, hybrid.Receipt{Limit: l, Key: key})
+		if parent == nil {
 			return
 		}
+		l, key = parent, parent.Current().Name
 	}
 }
 

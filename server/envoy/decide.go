@@ -252,7 +252,7 @@ func (c call) correct(ctx context.Context, all []descriptor) {
 		switch {
 		case d.limiter != nil && d.refund:
 			jobs = append(jobs, func() { d.decision = d.limiter.Refund(ctx, d.Key, d.hits) })
-		case c.countsDenial(d):
+		case c.countsDenial(d) && !c.spares(d, all):
 			jobs = append(jobs, func() { c.charge(ctx, d) })
 		}
 	}

@@ -270,6 +270,13 @@ var scripts = []struct {
 		large=a+2 => OK 1 of 10/HOUR 2400s
 		large=a+2 => OVER_LIMIT 0 of 3/HOUR 1200s
 		large=b+0 => OVER_LIMIT 0 of 3/HOUR 1200s`},
+	{name: "a report beyond the child's limit costs the parent what the child had left", script: `
+		child=a+9 => OVER_LIMIT 0 of 2/MINUTE 0s
+		large=b => OK 0 of 10/HOUR 3600s`},
+	{name: "a client over its limit keeps no shared limit in debt", cfg: envoy.Config{AllOrNone: true}, script: `
+		share=a+900 bucket=site+6 => OK 0 of 900/HOUR 3600s, OK 0 of 6/MINUTE 60s
+		share=a+900 bucket=site+6 => OVER_LIMIT 0 of 900/HOUR 3600s, OVER_LIMIT 0 of 6/MINUTE 60s
+		bucket=site+0 => OK 0 of 6/MINUTE 60s`},
 	{name: "descriptors with different keys do not share a count", script: `
 		trial=a+6 => OK 0 of 6/MINUTE 60s
 		bucket=a => OK 5 of 6/MINUTE 10s`},
