@@ -44,32 +44,35 @@ func isAddressKey(s string) bool {
 
 // separateKeys marks all values of a claimed part, if the same limit has another key with a trusted part in its place.
 // Given one rule ByHeader and one ByAccount, anybody could otherwise send an account's name and spend its tokens.
-func separateKeys(rules []*rule) {
+func (rs *RuleSet) separateKeys() {
 	keys := map[string][][]KeyPart{} // by limit
-	for _, r := range rules {
+	for _, r := range rs.rules {
 		for i, u := range r.Limits {
 			name := r.limiters[i].Limit().Name
 			keys[name] = append(keys[name], u.Key)
 		}
 	}
-	for _, all := range keys {
+	for limit, all := range keys {
 		for _, key := range all {
 			for i, part := range key {
 				trusted := func(other []KeyPart) bool { return slices.EqualFunc(key, other, mayEqual) && !other[i].claimed }
 				if part.claimed && slices.ContainsFunc(all, trusted) {
 					key[i] = part.marked()
+					rs.log.Warn("a limit has keys from several sources, so those that the client chooses get a prefix, "+
+						"which overrides and blocks must include: give each source its own limit",
+						"limit", limit, "prefix", claimedPrefix)
 				}
 			}
 		}
 	}
 }
 
-// mayEqual reports whether two parts can have the same value for different clients.
+// mayEqual reports whether two parts can have the same value.
 func mayEqual(a, b KeyPart) bool {
 	switch {
 	case a.constant != nil && b.constant != nil:
 		return *a.constant == *b.constant
-	case a == ByIP || b == ByIP:
+	case (a == ByIP) != (b == ByIP):
 		return a.term.kind == unknown || b.term.kind == unknown // only a KeyPartFunc can return another address
 	}
 	return true

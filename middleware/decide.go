@@ -78,7 +78,6 @@ func (v *Verdict) decide(ctx context.Context) {
 }
 
 // admit goes through the steps of a decision, and stops at the first that fails.
-// It takes permits first. A permit can always be returned, but tokens of an ended window cannot.
 func (v *Verdict) admit(ctx context.Context) bool {
 	if v.Err != nil {
 		return false
@@ -89,15 +88,37 @@ func (v *Verdict) admit(ctx context.Context) bool {
 	if !v.price() {
 		return false
 	}
-	for _, i := range v.rule.permits {
-		if !v.acquire(i) {
-			return false
-		}
+	mixed := len(v.rule.permits) > 0 && len(v.rule.tokens) > 0
+	if !mixed || v.mayQueue() { // a place in a queue cannot be returned, so it comes last
+		return v.acquireAll() && v.take() && v.awaitTurn(ctx)
 	}
+	// Tokens come first, or a client that is over its rate would hold shared permits while it is being denied.
 	if !v.take() {
 		return false
 	}
-	return v.awaitTurn(ctx)
+	tookAt := time.Now()
+	if v.acquireAll() {
+		return true
+	}
+	for _, i := range v.rule.tokens {
+		if t := &v.Takes[i]; t.Decision.OK {
+			t.commit(0, time.Since(tookAt))
+			t.Decision = jatah.Decision{} // it does not describe the key any more
+		}
+	}
+	return false
+}
+
+// mayQueue reports whether one of the request's limits, or a parent of one, has a queue.
+func (v *Verdict) mayQueue() bool {
+	for _, i := range v.rule.tokens {
+		for l := v.Takes[i].limiter.Handle(); l != nil; l = l.Parent() {
+			if l.LimitFor(v.Takes[i].Key).Queued() {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // fail records that the node cannot decide a limit. It reports whether Config.FailOpen skips that limit.

@@ -73,6 +73,23 @@ func (rs *RuleSet) warnIfShadowed(r *rule) {
 	}
 }
 
+// warnIfPlansDiffer warns if r and one of the rules so far count the same key, but only one of them selects a plan.
+// A key refills under the plan of its last request, so a client could refill it through the more generous rule.
+func (rs *RuleSet) warnIfPlansDiffer(r *rule) {
+	selects := func(u RuleLimit) bool { return u.Plan.read != nil || u.Quota != nil }
+	for _, earlier := range rs.rules {
+		for _, u := range r.Limits {
+			differs := func(o RuleLimit) bool {
+				return o.Limit == u.Limit && slices.Equal(o.Key, u.Key) && selects(o) != selects(u)
+			}
+			if slices.ContainsFunc(earlier.Limits, differs) {
+				rs.log.Warn("two rules count one key under different plans, so a client that can reach both gets the "+
+					"higher rate: give each rule its own limit", "rule", r.Name, "earlier", earlier.Name, "limit", u.Limit)
+			}
+		}
+	}
+}
+
 // WarnForGRPC logs a warning for each rule that cannot match a gRPC call, which is POST /package.Service/Method. The
 // interceptors of contrib/grpc call it.
 func (rs *RuleSet) WarnForGRPC() {

@@ -61,6 +61,8 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 			{"WARN.*no rule has a limit", rules()},
 			{"WARN.*cost 0", costs(m.Fixed(0))},
 			{"WARN.*no plans", rules(charge(m.RuleLimit{Limit: "api", Key: ip, Plan: byHeader}))},
+			{"WARN.*different plans", rules(when(own), charge(m.RuleLimit{Limit: "api", Key: ip, Plan: byHeader}))},
+			{"WARN.*several sources", accounts(by(m.ByAccount), by(m.ByHeader("Key")))},
 			{"WARN.*anonymous", rules(when(m.Anonymous()))},
 			{shadowed, rules(when(), when(own))},
 			{shadowed, rules(m.Rule{When: []m.Condition{m.Path("/api/*")}}, when(m.Path("/api/login"), m.Method("POST")))},

@@ -50,6 +50,16 @@ func repeated(text string) func(int) *http.Request {
 	return func(int) *http.Request { return parseRequest(text) }
 }
 
+// startDistant starts three nodes with a round trip of 2 ms.
+func startDistant(t *testing.T, limits []jatah.Limit) *testnode.Cluster {
+	t.Helper()
+	cluster := testnode.StartCluster(t, 3, jatah.Config{Limits: limits})
+	if err := cluster.Net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: time.Millisecond}); err != nil {
+		t.Fatal(err)
+	}
+	return cluster
+}
+
 func TestTheClientsContextDoesNotSteerADecision(t *testing.T) {
 	limits := append(perDay(5, "address"), jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1})
 	address := by("address", middleware.ByIP)
@@ -61,10 +71,7 @@ func TestTheClientsContextDoesNotSteerADecision(t *testing.T) {
 		"lookup":            ruleOf(by("address", lookup)),
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			cluster, got := testnode.StartCluster(t, 3, jatah.Config{Limits: limits}), 0
-			if err := cluster.Net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: time.Millisecond}); err != nil {
-				t.Fatal(err)
-			}
+			cluster, got := startDistant(t, limits), 0
 			for _, node := range cluster.Nodes() {
 				rules := mustNew(t, node, middleware.Config{FailOpen: true, Rules: []middleware.Rule{rule}})
 				got += served(rules.Middleware(hello), 20, func(i int) *http.Request {
@@ -229,6 +236,31 @@ func TestHangUpsCannotUseASharedLimitForFree(t *testing.T) {
 	}
 }
 
+func TestDeniedRequestsHoldNothingThatIsShared(t *testing.T) {
+	limits := []jatah.Limit{
+		{Name: "address", Rate: jatah.PerHour(2)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 5},
+		{Name: "queue", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(10), Queue: 10},
+	}
+	for _, shared := range []string{"flight", "queue"} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := startDistant(t, limits)
+			for i := range 9 { // so that some rounds are away from both owners
+				node := cluster.Node(1 + i%3)
+				h := failingOpen(t, node, ruleOf(by("address", middleware.ByIP), forAll(shared)))(hello)
+				var attack sync.WaitGroup
+				for range 30 {
+					attack.Go(func() { serve(h, request("GET", "/", fmt.Sprintf("203.0.113.%d:1", i))) })
+				}
+				time.Sleep(500 * time.Microsecond)
+				if got := serve(h, request("GET", "/", fmt.Sprintf("198.51.100.%d:1", i))); got != http.StatusOK {
+					t.Errorf("%s at %s: a visitor got %d, want 200", shared, node.Name(), got)
+				}
+				attack.Wait()
+			}
+		})
+	}
+}
+
 func TestAClientCannotMakeAReverseProxyDropTheSoftHeader(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, r.Header.Get(middleware.SoftHeader))
@@ -247,7 +279,8 @@ func TestAClientCannotMakeAReverseProxyDropTheSoftHeader(t *testing.T) {
 // With ?_method=GET, a POST also matches the rule for reads. The handler takes 2 s, and denies above the soft limit.
 func TestAMethodOverrideWeakensNoRule(t *testing.T) {
 	limits := append(perDay(1000, "pages"), jatah.Limit{Name: "api", Rate: jatah.PerDay(12),
-		Plans: map[string]jatah.Plan{"large": {Rate: jatah.PerDay(1000)}, "fast": {Rate: jatah.PerSecond(1)}}})
+		Plans: map[string]jatah.Plan{"large": {Rate: jatah.PerDay(1000)}, "fast": {Rate: jatah.PerSecond(20)},
+			"bursty": {Rate: jatah.PerDay(24), Burst: 3}}})
 	plan := func(name string) middleware.Source {
 		return middleware.SourceFunc(func(*middleware.Request) string { return name })
 	}
@@ -268,6 +301,7 @@ func TestAMethodOverrideWeakensNoRule(t *testing.T) {
 		"the same after": {func(r, w *rule) { r.Limits[0].After, w.Limits[0].After = seconds, seconds }, 8},
 		"a large plan":   {func(r, _ *rule) { r.Limits[0].Plan = plan("large") }, 24},
 		"a fast plan":    {func(r, _ *rule) { r.Limits[0].Plan = plan("fast") }, 24},
+		"a small burst":  {func(_, w *rule) { w.Limits[0].Plan = plan("bursty") }, 6},
 		"a quota": {func(_, w *rule) {
 			w.Limits[0].Quota = func(*middleware.Request) jatah.Plan { return jatah.Plan{Burst: 3} }
 		}, 6},
@@ -312,6 +346,7 @@ func TestAClientCannotNameAKeyOfAnotherKind(t *testing.T) {
 			{key{account}, key{header}, "GET /|X-Key: ada", "claimed:ada"},
 			{key{account}, key{header}, "GET /|Test-Account: ada", "ada"},
 			{key{a, header}, key{a, account}, "GET /|X-Key: ada", jatah.Key("a", "claimed:ada")},
+			{key{header, address}, key{account, address}, "GET /|X-Key: ada", jatah.Key("claimed:ada", "203.0.113.7")},
 			{key{a, header}, key{b, account}, "GET /|X-Key: ada", jatah.Key("a", "ada")},
 		} {
 			rules := []middleware.Rule{ruleOf(by("api", c.first...)), ruleOf(by("api", c.second...))}

@@ -15,7 +15,7 @@ import (
 //
 // A client cannot name a key of another kind. A header, cookie, field or account that spells another client's address
 // gets the prefix "claimed:". So does every value of a header, cookie or field, if the rule set could give its limit
-// the same key from another source, such as the account. The result of a KeyPartFunc is used as it is.
+// the same key from a trusted source, such as the account. The result of a KeyPartFunc is used as it is.
 type KeyPart struct{ *keyPart }
 
 type keyPart struct {

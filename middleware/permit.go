@@ -65,18 +65,23 @@ func (h *heldPermit) release() {
 	_ = p.Release(context.Background()) // an error means that it has expired; a nil permit holds nothing
 }
 
-// acquire takes the permit of a concurrency limit. A limit in dry run may admit without a permit.
-func (v *Verdict) acquire(i int) bool {
-	t := &v.Takes[i]
-	if t.limiter == nil { // price has skipped it
-		return true
+// acquireAll takes a permit of each concurrency limit, and stops at a denial. A limit in dry run may admit without one.
+func (v *Verdict) acquireAll() bool {
+	for _, i := range v.rule.permits {
+		t := &v.Takes[i]
+		if t.limiter == nil { // price has skipped it
+			continue
+		}
+		p, d := t.limiter.Acquire(context.Background(), t.Key, 0) // not the request's context: see Verdict.take
+		t.Decision = jatah.Decision(d)
+		if p != nil {
+			t.permit = hold(p, t.limiter)
+		}
+		if !v.record(t) {
+			return false
+		}
 	}
-	p, d := t.limiter.Acquire(context.Background(), t.Key, 0) // not the request's context: see Verdict.take
-	t.Decision = jatah.Decision(d)
-	if p != nil {
-		t.permit = hold(p, t.limiter)
-	}
-	return v.record(t)
+	return true
 }
 
 // releasePermits does not change Takes, which a handler abandoned by http.TimeoutHandler may still

@@ -63,7 +63,7 @@ type scratch struct {
 	body  []byte
 }
 
-// decided reports whether the limit was consulted and made a decision. A rule stops at the first denied permit.
+// decided reports whether the limit was consulted and made a decision. A rule stops at its first denial.
 func decided(d *jatah.Decision) bool {
 	consulted := d.OK || d.RetryAfter > 0
 	return consulted && d.Err == nil

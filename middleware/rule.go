@@ -35,6 +35,7 @@ type RuleLimit struct {
 	// Limit is the limit's name. It must be defined on the node before [New] is called.
 	Limit string
 	// Plan optionally reads the client's plan. For "" or an unknown plan, the limit's default quota applies.
+	// A key refills under the plan of its last request, so the plan must depend on the client and not on the route.
 	Plan Source
 	// Quota optionally returns the client's own quota, as for [jatah.Limiter.With]. The zero value changes nothing.
 	// An error of With becomes the error of the request's Verdict.

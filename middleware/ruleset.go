@@ -34,7 +34,7 @@ type Config struct {
 	Response Response
 	// FailOpen skips a limit that the node cannot decide because it is closing, its memory for keys is full, or the
 	// limit was removed. The rule's other limits still apply. Without FailOpen, and after any other error, the response
-	// is 503.
+	// is 503. A client that can invent keys can fill the memory, and all new keys are then skipped.
 	//
 	// While no owner of a key answers, only the limit's Fallback decides. jatah.FallbackWait, jatah.FallbackDeny and a
 	// node that is not ready always cause a 503.
@@ -129,9 +129,12 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 		}
 		rs.hasSoftLimit = rs.hasSoftLimit || c.SoftLimit > 0
 		rs.warnIfShadowed(c)
+		rs.warnIfPlansDiffer(c)
 		rs.rules = append(rs.rules, c)
 	}
-	separateKeys(rs.rules)
+	if n != nil { // the function Limit separates its two keys itself
+		rs.separateKeys()
+	}
 	if !slices.ContainsFunc(rs.rules, func(r *rule) bool { return len(r.Limits) > 0 }) {
 		rs.log.Warn("no rule has a limit, so every request passes")
 	}

@@ -103,7 +103,11 @@ func (q *Request) smallestPlan(u *RuleLimit, key string) (*node.Limiter, string,
 			return nil, "", err
 		}
 		if compareQuotas(&l.LimitFor(key).Spec, &smallest.LimitFor(key).Spec) < 0 {
-			smallest, name = l, otherName
+			smallest, l, name = l, smallest, otherName
+		}
+		if burst := l.LimitFor(key).Capacity(); burst < smallest.LimitFor(key).Capacity() { // as in 5/min and 5000/day
+			capped, _ := smallest.With(spec.Plan{Burst: burst}) // nil for a window, which has no burst of its own
+			smallest = cmp.Or(capped, smallest)
 		}
 	}
 	return smallest, name, nil
