@@ -106,9 +106,8 @@ func (r *request) notifyActing(acting *membership.Peer, now int64) {
 // copyForActing returns a copy of r that may outlive the call.
 func (r *request) copyForActing(acting *membership.Peer, unanswered owner.Unanswered) *actingRequest {
 	unanswered.Since -= acting.RoundTrip() // the receiver may convert this node's times that much too late
-	return &actingRequest{e: r.limit.e, to: acting, request: owner.Request{Acting: true, Policy: r.Policy,
-		Key: strings.Clone(r.Key), Partition: r.Partition, Op: r.Op, N: r.N, At: r.At, Reset: r.Reset,
-		Unanswered: unanswered}}
+	return &actingRequest{e: r.limit.e, to: acting, request: owner.Request{Acting: &unanswered, Policy: r.Policy,
+		Key: strings.Clone(r.Key), Partition: r.Partition, Op: r.Op, N: r.N, Args: r.Args}}
 }
 
 // forwardToActing is like forward, for a take whose owner is unavailable. It returns nil if nothing was sent.

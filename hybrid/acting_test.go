@@ -83,7 +83,7 @@ func TestTakesThatADeadOwnerNeverSawAreNotReturned(t *testing.T) {
 
 	var r request
 	r.init(backup.limit, "k", owner.Take, 1)
-	r.Unanswered = unanswered
+	r.Acting = &unanswered
 	if backup.e.serveAsActingOwner(backup.e.Now(), &r.Request, &r.answer); r.answer.Status != owner.Denied {
 		t.Errorf("got %+v, want a denial", r.answer)
 	}
@@ -94,7 +94,7 @@ func TestAnActingOwnerReturnsOnlyTheCostOfOneUnansweredTake(t *testing.T) {
 	w, backup, _ := stall(t, slow(100), 100)
 	var r request
 	r.init(backup.limit, "k", owner.Take, 1)
-	r.Unanswered = owner.Unanswered{Tokens: 100, Since: backup.e.Now() - sec}
+	r.Acting = &owner.Unanswered{Tokens: 100, Since: backup.e.Now() - sec}
 	if backup.e.serveAsActingOwner(backup.e.Now(), &r.Request, &r.answer); r.answer.Free > 0 {
 		w.t.Errorf("got %+v, want no tokens left", r.answer)
 	}
@@ -170,6 +170,7 @@ func (w *world) expectAtEachActingOwner(when string, tokens int64) {
 	for _, n := range w.nodes {
 		var r request
 		r.init(n.limit, "k", owner.Take, tokens)
+		r.Acting = new(owner.Unanswered)
 		n.e.serveAsActingOwner(n.e.Now(), &r.Request, &r.answer)
 		if r.answer.Status == owner.Denied {
 			w.t.Errorf("%s: the bucket of %s has %d tokens, not %d", when, n.name, r.answer.Free, tokens)

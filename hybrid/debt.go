@@ -70,10 +70,7 @@ func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 		return
 	}
 	e.refreshDebt(&r.Request, now)
-	if len(debt.Debt.Data) > 0 {
-		r.Debt.Data = append([]byte(nil), debt.Debt.Data...)
-		r.Debt = r.Policy.Rule.Convert(r.Debt, now, debt.Policy.Rule, true)
-	}
+	r.ConvertArgs(debt.Policy, now)
 	r.startThen(now, func(r *request) {
 		current := r.Request
 		e.refreshDebt(&current, e.Now()) // it may have changed while it was in flight

@@ -45,7 +45,7 @@ func (r *request) fallBack(now int64) {
 	case r.Op == owner.Check:
 		r.result.RetryAfter = max(known.Wait(r.N, now), e.failover.Wait(&r.Request, now))
 		if r.acting != nil {
-			r.result.RetryAfter = max(r.result.RetryAfter, r.answer.Wait)
+			r.result.RetryAfter = max(r.result.RetryAfter, r.answer.RetryAfter)
 		}
 		r.result.OK = r.result.RetryAfter == 0
 	case r.Op.Has(owner.Deferrable):
@@ -83,8 +83,9 @@ func (r *request) failUnreachable(known failover.Balance, now int64) {
 	r.result.Err = ErrUnreachable
 	r.result.Source = SourceShare
 	burst := known.Rule.Limit()
-	r.answer = owner.Decision{Status: owner.OK, Quota: r.def.Quota, Burst: burst, Free: known.Free,
-		Used: burst - known.Free, Balance: float64(known.Free), Next: known.Next, ResetAfter: known.Reset(now)}
+	r.answer = owner.Decision{Status: owner.OK, Free: known.Free, Used: burst - known.Free, Next: known.Next,
+		ResetAfter: known.Reset(now)}
+	r.answer.Result = owner.PeekResult{Quota: r.def.Quota, Burst: burst, Balance: float64(known.Free)}
 }
 
 // takeWithoutOwner applies the limit's Fallback.
@@ -134,11 +135,8 @@ func (r *request) takeFromShare(known failover.Balance, now int64) {
 	d.MaxOverAdmission += r.def.spec.Capacity
 	d.Remaining = max(0, r.answer.Free)
 	d.ResetAfter = r.answer.ResetAfter
-	if d.OK {
-		d.Delay = r.answer.Wait
-	} else {
-		d.RetryAfter = r.answer.Wait
-	}
+	d.Delay = r.answer.Delay
+	d.RetryAfter = r.answer.RetryAfter
 	r.at = now
 }
 

@@ -219,7 +219,9 @@ func (s *forwardedRequest) resendRefund(now int64) {
 	}
 	e := s.limit.e
 	next := s.Request
-	next.FirstSent = cmp.Or(s.FirstSent, s.fwd.Sent-e.members.Farthest.Load()) // its age arrives a round trip too short
+	args := owner.As[owner.RefundArgs](s.Args)
+	args.FirstSent = cmp.Or(args.FirstSent, s.fwd.Sent-e.members.Farthest.Load())
+	next.Args = args
 	e.owe(next, now)
 }
 
@@ -277,8 +279,7 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 			return
 		}
 		next.Op = owner.Refund
-		next.At = s.fwd.Decided
-		next.Reset = d.ResetAfter
+		next.Args = owner.RefundArgs{TakenAt: s.fwd.Decided, ResetAfter: d.ResetAfter}
 		e.owe(next, now)
 	case s.Op.Has(owner.Deferrable) && mayResend(&s.Request, d.Status):
 		e.owe(next, now)

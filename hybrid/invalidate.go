@@ -63,7 +63,7 @@ func (r *request) invalidateDenials(ctx context.Context) {
 	e := r.limit.e
 	now := e.Now()
 	r.limit.invalidate(r.Key, now)
-	mayBeCached := r.answer.Wait > 0 && !r.def.Split
+	mayBeCached := r.answer.StaleDenials && !r.def.Split
 	concernsOthers := r.Op == owner.Reset || mayBeCached
 	if !concernsOthers || e.alone() {
 		return

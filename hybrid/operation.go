@@ -52,11 +52,7 @@ func (s *forwardedRequest) releaseLate(d *owner.Decision, now int64) {
 
 // ChargeNow charges like a [Correction], but the owner drops the charge if its tokens no longer count when it arrives.
 func (l *Limit) ChargeNow(ctx context.Context, key string, n int64) Decision {
-	r := new(request)
-	if r.init(l, key, owner.Charge, n) {
-		r.SetExpiry(l.e.Now())
-		r = r.run(ctx)
-	}
+	r := l.do(ctx, owner.Request{Op: owner.ChargeNow, Key: key, N: n, Args: owner.ChargeNowArgs{At: l.e.Now()}})
 	r.countCharge(n)
 	return r.corrected()
 }
@@ -107,12 +103,12 @@ func (l *Limit) Peek(ctx context.Context, key string) (State, Quota, error) {
 // PeekCost is like Peek, but State.RetryAfter is the wait for a take of this cost, or of one token if it is 0.
 func (l *Limit) PeekCost(ctx context.Context, key string, cost int64) (State, Quota, error) {
 	r := l.do(ctx, owner.Request{Op: owner.Peek, Key: key, N: cost})
-	return r.state(key), r.answer.Quota, r.result.Err
+	return r.state(key), owner.As[owner.PeekResult](r.answer.Result).Quota, r.result.Err
 }
 
 // state describes the answer to a peek.
 func (r *request) state(key string) State {
-	d := &r.answer
+	d, peek := &r.answer, owner.As[owner.PeekResult](r.answer.Result)
 	st := State{Limit: r.def.Limit, Key: key, Mode: r.def.spec.Mode, Plan: r.def.Quota.Plan,
 		Burst: r.def.spec.Capacity, Source: r.result.Source}
 	if r.to != nil {
@@ -121,23 +117,23 @@ func (r *request) state(key string) State {
 	if d.Status != owner.OK {
 		return st
 	}
-	st.Plan = d.Quota.Plan
+	st.Plan = peek.Quota.Plan
 	if !r.def.Split {
-		st.Burst = d.Burst
+		st.Burst = peek.Burst
 	}
-	unused := d.Burst - d.Used
+	unused := peek.Burst - d.Used
 	st.Remaining = max(0, unused)
 	st.Outstanding = unused - d.Free
 	st.ResetAfter = d.ResetAfter
-	st.Balance = d.Balance - float64(st.Outstanding)
+	st.Balance = peek.Balance - float64(st.Outstanding)
 	if r.N > max(1, st.Remaining) {
-		st.RetryAfter = r.resolved.CapWait(cmp.Or(d.Wait, bucket.Never), r.limit.e.Now())
+		st.RetryAfter = r.resolved.CapWait(cmp.Or(d.RetryAfter, bucket.Never), r.limit.e.Now())
 	} else if st.Remaining == 0 {
 		st.RetryAfter = r.resolved.CapWait(cmp.Or(d.Next, bucket.Never), r.limit.e.Now())
 	}
 	if !r.def.Permits {
-		st.Reserved = d.Reserved
-		st.Spent = max(0, d.Used-d.Reserved)
+		st.Reserved = peek.Reserved
+		st.Spent = max(0, d.Used-peek.Reserved)
 	} else if d.Used > 0 {
 		st.Held = d.Used
 		st.ResetAfter = bucket.Never

@@ -99,13 +99,13 @@ func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit,
 		Gauge:  &l.stats.Permits,
 		Bound:  bound,
 	}}
-	r, ok = l.permitRequest(key, p.entry.Number, owner.Acquire, ttl)
+	args := owner.PermitArgs{ID: p.entry.Number, TTL: ttl, Bound: bound}
+	r, ok = l.permitRequest(key, owner.Acquire, &args)
 	passesByDryRun := r.result.Blocked && r.def.spec.DryRun // it needs an entry too, so that its release succeeds
 	if !ok && !passesByDryRun {
 		return p, r, false
 	}
-	r.Bound = bound
-	ends := e.Now() + r.N
+	ends := e.Now() + int64(args.TTL)
 	if added := e.withEviction(func() bool { return e.permits.Add(&p.entry, ends) }); !added {
 		r.fail(ErrOverflow)
 		return p, r, false
@@ -137,12 +137,12 @@ func (p *Permit) acquired(r *request) (*Permit, Decision) {
 	return p, *d
 }
 
-// permitRequest is request.init for permits. The request's N is the TTL, in nanoseconds.
+// permitRequest is request.init for permits. It replaces a TTL of 0 in args by the limit's.
 // It returns false if the request already has its result.
-func (l *Limit) permitRequest(key string, number uint64, op owner.Op, ttl time.Duration) (*request, bool) {
+func (l *Limit) permitRequest(key string, op owner.Op, args *owner.PermitArgs) (*request, bool) {
 	r := new(request)
 	ok := r.init(l, key, op, 0)
-	s := &r.def.spec
+	s, ttl := &r.def.spec, args.TTL
 	var err error
 	switch {
 	case !r.def.Permits:
@@ -152,8 +152,8 @@ func (l *Limit) permitRequest(key string, number uint64, op owner.Op, ttl time.D
 			"%w: %v; ask for more than 0 and at most the %v of the limit, and renew the permit to hold it longer",
 			ErrTTL, ttl, s.TTL)
 	default:
-		r.Permit = number
-		r.N = int64(min(cmp.Or(ttl, s.TTL), bucket.Never/2)) // the expiry time must not overflow
+		args.TTL = min(cmp.Or(ttl, s.TTL), bucket.Never/2) // the expiry time must not overflow
+		r.Args = *args
 		return r, ok
 	}
 	r.result = Decision{Mode: s.Mode, Err: err}
@@ -177,7 +177,8 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	ttl time.Duration) (time.Duration, error) {
 	e, now := l.e, l.e.Now()
 	number := permitNumber(id)
-	r, ok := l.permitRequest(key, number, op, ttl)
+	args := owner.PermitArgs{ID: number, TTL: ttl}
+	r, ok := l.permitRequest(key, op, &args)
 	_, node, _ := strings.Cut(id, "@")
 	issuer := e.members.Peer(node) // nil if it is no longer a member
 	if r.def.Split {
@@ -200,8 +201,8 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 		left = 0 // a concurrent release was first
 	}
 	if onlyByDryRun := left > 0 && !issued; onlyByDryRun { // no owner knows the permit
-		e.permits.Extend(number, now+r.N)
-		return time.Duration(r.N), nil
+		e.permits.Extend(number, now+int64(args.TTL))
+		return args.TTL, nil
 	}
 
 	r = r.run(ctx)
@@ -216,8 +217,9 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	case answered && r.result.Err != nil:
 		return 0, r.result.Err
 	case answered && r.result.OK:
-		e.notifyIssuer(issuer, number, now, r.answer.Wait)
-		return r.answer.Wait, nil
+		left = time.Duration(owner.As[owner.RenewResult](r.answer.Result)) // 0 after a release
+		e.notifyIssuer(issuer, number, now, left)
+		return left, nil
 	case left > 0 && ownerMayLag:
 		return left, nil
 	case answered:
@@ -241,7 +243,7 @@ func (l *Limit) permitKey(key string) permit.Key[*Limit] {
 // permits that other nodes did not hold when the owner last answered.
 func (r *request) acquireFromShare(unused int64, nodes int) owner.Decision {
 	share := (r.def.spec.Capacity + int64(nodes) - 1) / int64(nodes) // rounded up
-	free := r.limit.e.permits.Issue(r.limit.permitKey(r.Key), r.Permit, min(share, unused))
+	free := r.limit.e.permits.Issue(r.limit.permitKey(r.Key), owner.As[owner.PermitArgs](r.Args).ID, min(share, unused))
 	if free <= 0 {
 		return owner.Decision{Status: owner.Denied}
 	}
@@ -280,7 +282,7 @@ func (e *Engine) tickPermits(now int64) {
 
 // announcePermit queues a debt that tells the owner whether this node holds p: see refreshDebt.
 func (e *Engine) announcePermit(p *permitEntry) {
-	if r, ok := p.Plan.permitRequest(p.Key.Name, p.Number, owner.Hold, 0); ok {
+	if r, ok := p.Plan.permitRequest(p.Key.Name, owner.Hold, &owner.PermitArgs{ID: p.Number}); ok {
 		r.Force = true
 		e.failover.Owe(r.Request, e.Now())
 	}
@@ -291,9 +293,8 @@ func (e *Engine) refreshDebt(r *owner.Request, now int64) {
 	if r.Op != owner.Hold {
 		return
 	}
-	if p, left, issued := e.permits.Find(r.Permit, now); issued && left > 0 {
-		r.N = int64(left)
-		r.Bound = p.Bound
+	if p, left, issued := e.permits.Find(owner.As[owner.PermitArgs](r.Args).ID, now); issued && left > 0 {
+		r.Args = owner.PermitArgs{ID: p.Number, TTL: left, Bound: p.Bound}
 	} else {
 		r.Op = owner.Release
 	}
@@ -307,7 +308,6 @@ func (e *Engine) releaseAgain(r owner.Request, now int64) {
 		return
 	}
 	r.Key = strings.Clone(r.Key)
-	r.Debt.Data = nil
 	store.Confirm(r.Partition, r.Policy.Limit, r.Key, func() { e.failover.Owe(r, e.Now()) })
 }
 

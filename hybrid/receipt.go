@@ -117,9 +117,9 @@ func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
 		r.countCharge(c.N)
 		return r.corrected()
 	}
-	op.Op, op.Reset = owner.Refund, take.Decision.ResetAfter
-	if ago := c.Ago + take.Age; ago != 0 || op.Reset != 0 { // otherwise the take is unknown
-		op.At = l.e.Now() - int64(ago)
+	op.Op = owner.Refund
+	if ago := c.Ago + take.Age; ago != 0 || take.Decision.ResetAfter != 0 { // otherwise the take is unknown
+		op.Args = owner.RefundArgs{TakenAt: l.e.Now() - int64(ago), ResetAfter: take.Decision.ResetAfter}
 	}
 	r := l.do(ctx, op)
 	r.countReturn(c.N)

@@ -217,7 +217,7 @@ func (r *request) takeAllowance(now int64) bool {
 
 // cancelUnsent completes a refund without the owner, if this node has not reported that much usage of the key yet.
 func (r *request) cancelUnsent(now int64) bool {
-	if r.Op != owner.Refund || r.Idempotency != nil || r.FirstSent != 0 {
+	if r.Op != owner.Refund || r.Idempotency != nil || owner.As[owner.RefundArgs](r.Args).FirstSent != 0 {
 		return false
 	}
 	balance, ok := r.limit.e.allowances.Cancel(&r.Request, now)
@@ -374,14 +374,13 @@ func (r *request) conclude(now int64) {
 		r.result.Source = r.def.ownSource
 	}
 	r.def.describe(&r.result, grant.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
+	r.result.Delay = d.Delay
 	switch {
-	case d.Status == owner.OK && r.Op.Has(owner.TakesTokens):
-		r.result.Delay = d.Wait
 	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil:
 		othersForward := !r.def.unshared && len(r.limit.e.members.Routes().Names) > 1
 		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.N, d, othersForward, r.sent, now)
 	case d.Status == owner.Denied:
-		r.result.RetryAfter = d.Wait
+		r.result.RetryAfter = d.RetryAfter
 	}
 }
 

@@ -67,10 +67,9 @@ func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (
 	if call := takes[0].Idempotency; call != nil { // a retry must return the same ID
 		id.Nonce = binary.LittleEndian.Uint64(call.ID[:])
 	}
-	number := id.Number()
+	args := owner.ReserveArgs{ID: id.Number(), TTL: ttl}
 	for _, p := range x.order {
-		p.Reservation = number
-		p.TTL = ttl
+		p.Args = args
 	}
 	x.begin()
 	all := x.Finish(ctx)
@@ -80,8 +79,9 @@ func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (
 	id.Signatures = make([]uint64, len(x.links))
 	for i, k := range x.links {
 		if p := &x.parts[k.part]; p.taken {
-			id.Signatures[i] = p.answer.Signature
-			id.Ends = min(cmp.Or(id.Ends, p.answer.Ends), p.answer.Ends)
+			held := owner.As[owner.ReserveResult](p.answer.Result)
+			id.Signatures[i] = held.Signature
+			id.Ends = min(cmp.Or(id.Ends, held.Ends), held.Ends)
 		}
 	}
 	id.Ends = cmp.Or(id.Ends, e.Now()+int64(ttl)) // in a dry run, no owner may hold anything
@@ -108,8 +108,8 @@ func (r *request) cancellation(d *owner.Decision) *request {
 	back := &request{Request: r.Request, limit: r.limit, def: r.def, to: r.to, entry: r.entry, resolved: r.resolved}
 	back.Op = owner.Settle
 	back.N = 0
-	back.Signature = d.Signature
-	back.Rollback = true
+	back.Args = owner.SettleArgs{ID: owner.As[owner.ReserveArgs](r.Args).ID,
+		Signature: owner.As[owner.ReserveResult](d.Result).Signature, Rollback: true}
 	return back
 }
 
@@ -211,8 +211,8 @@ func (k *reservedKey) settle(ctx context.Context, number uint64) {
 		k.result = Decision{Mode: k.limit.Current().Mode, Err: errUnsigned}
 		return
 	}
-	r := k.limit.do(ctx, owner.Request{Op: owner.Settle, Key: k.key, N: k.actual, Reservation: number,
-		Signature: k.signature})
+	r := k.limit.do(ctx, owner.Request{Op: owner.Settle, Key: k.key, N: k.actual,
+		Args: owner.SettleArgs{ID: number, Signature: k.signature}})
 	if r.answer.Status == owner.Denied {
 		k.result = Decision{Mode: r.def.spec.Mode, Err: errNotAtOwner}
 		return

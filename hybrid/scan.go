@@ -88,9 +88,10 @@ func (e *Engine) describeKey(o *owner.Owner, name KeyName) (k ScannedKey, decide
 	if d.Used <= 0 {
 		return k, decides
 	}
-	k = ScannedKey{Name: name, Used: d.Used, Burst: d.Burst, ResetAfter: d.ResetAfter, Share: o == e.split}
-	k.Plan = d.Quota.Plan
-	l := e.findOrDefault(name.Limit, d.Quota, name.Key)
+	peek := owner.As[owner.PeekResult](d.Result)
+	k = ScannedKey{Name: name, Used: d.Used, Burst: peek.Burst, ResetAfter: d.ResetAfter, Share: o == e.split}
+	k.Plan = peek.Quota.Plan
+	l := e.findOrDefault(name.Limit, peek.Quota, name.Key)
 	if l == nil {
 		return k, decides
 	}

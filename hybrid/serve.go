@@ -178,7 +178,7 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 		d.Status = owner.OK
 		return false
 	}
-	if r.Acting {
+	if r.Acting != nil {
 		e.serveAsActingOwner(now, r, d)
 		return false
 	}
@@ -221,7 +221,7 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 func (e *Engine) capWaitAtOwner(r *owner.Request, d *owner.Decision, now int64) {
 	if l, ok := e.Lookup(r.Policy.Limit); ok {
 		resolved := l.resolveAt(r.Key, now)
-		d.Wait = resolved.CapWait(d.Wait, now)
+		d.RetryAfter = resolved.CapWait(d.RetryAfter, now)
 	}
 }
 
@@ -243,10 +243,7 @@ func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
 	if r.Policy.Quota.Source == quota.Overridden && own.Quota.Source != quota.Overridden {
 		return // this node may not have received the override yet, and does not know which plan the caller has chosen
 	}
-	debtOfOtherRule := len(r.Debt.Data) > 0 && own.Text != r.Policy.Text
-	if debtOfOtherRule {
-		r.Debt.Data = slices.Clone(r.Debt.Data)
-		r.Debt = own.Rule.Convert(r.Debt, now, r.Policy.Rule, true)
-	}
+	theirs := r.Policy
 	r.Policy = own
+	r.ConvertArgs(theirs, now)
 }

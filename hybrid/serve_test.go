@@ -186,7 +186,7 @@ func TestTakesShareNoMessageWithReservations(t *testing.T) {
 		a.take(a.key, 1, func(Decision) {})
 		var r request
 		r.init(a.l, a.key, owner.Reserve, 1)
-		r.Reservation, r.TTL = uint64(1+i), time.Minute
+		r.Args = owner.ReserveArgs{ID: uint64(1 + i), TTL: time.Minute}
 		r.start(a.e.Now(), func(*request) {})
 	}
 	a.w.sleep(tick)

@@ -172,8 +172,7 @@ func (x *All) rollBack() {
 func (x *All) refund(p *part, next step) {
 	back := p.request
 	back.Op = owner.Refund
-	back.At = p.at
-	back.Reset = p.result.ResetAfter
+	back.Args = owner.RefundArgs{TakenAt: p.at, ResetAfter: p.result.ResetAfter}
 	back.answer = owner.Decision{}
 	back.route = local
 	if p.Op == owner.Reserve {

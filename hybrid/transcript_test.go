@@ -297,7 +297,7 @@ func field[T comparable](name string, value T) string {
 }
 
 var (
-	opNames     = map[owner.Op]string{owner.Take: "take", owner.Report: "report", owner.Charge: "charge"}
+	opNames     = map[owner.Op]string{owner.Take: "take", owner.Report: "report", owner.Replay: "replay"}
 	statusNames = map[owner.Status]string{owner.Retry: "retry", owner.OK: "ok", owner.Denied: "denied"}
 )
 
@@ -305,8 +305,7 @@ func describeForward(to *simNode, in, reply *wire.Reader) (requests, decisions [
 	reply.End(reply.Begin()) // the time
 	forward.Read(in, new(wire.Writer), to.e.members, to.e.Now(), func(r *owner.Request, _ *owner.Decision, _ int64) {
 		text := cmp.Or(opNames[r.Op], fmt.Sprint("op ", r.Op)) + " " + r.Key + field("tokens", r.N) +
-			field("as-acting-owner", r.Acting) + field("debt", r.Op == owner.Charge && r.At != 0) +
-			field("usage", r.Usage.Total)
+			field("as-acting-owner", r.Acting != nil) + field("usage", r.Usage.Total)
 		if c := r.Grant; c.ID != 0 {
 			text += field("granted", c.Granted) + field("used", c.Used) + field("returned", c.Returned) +
 				field("want-grant", c.Want)

@@ -85,10 +85,10 @@ func (v *Values) send(c *Call) {
 	w.Uint(uint64(c.Slot))
 	w.Blob(c.Request)
 	w.End(group)
-	body := bytes.Clone(w.Bytes())
+	body := owner.Opaque(bytes.Clone(w.Bytes()))
 	w.Release()
 	p := &forwardedCall{cfg: cfg, call: c}
-	p.request = owner.Request{Op: owner.Run, Policy: anyPolicy, Body: body, Partition: v.firstOfSlot(c.Slot)}
+	p.request = owner.Request{Op: owner.Run, Policy: anyPolicy, Args: body, Partition: v.firstOfSlot(c.Slot)}
 	p.fwd = forward.Request{Body: &p.request, Handler: p, Class: forward.Calls, Patience: forward.Persistent}
 	if c.Slow {
 		p.fwd.Class = forward.SlowCalls
@@ -103,7 +103,7 @@ func (v *Values) send(c *Call) {
 func (p *forwardedCall) Answered(d *owner.Decision, now int64) {
 	switch d.Status {
 	case owner.OK:
-		p.end(d.Body, nil)
+		p.end(owner.As[owner.Opaque](d.Result), nil)
 	case owner.Denied:
 		p.end(nil, ErrNoHandler)
 	case owner.Retry:

@@ -26,7 +26,7 @@ func TestGoldenOfACall(t *testing.T) {
 	}{7, []byte("GET")})
 	golden.Read(t, "call", call, "7 GET", func(b []byte) (string, error) {
 		var d owner.Decision
-		v.serveCall(&owner.Request{Body: b}, &d)
-		return string(d.Body), nil
+		v.serveCall(&owner.Request{Args: owner.Opaque(b)}, &d)
+		return string(owner.As[owner.Opaque](d.Result)), nil
 	})
 }

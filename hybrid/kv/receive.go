@@ -56,7 +56,7 @@ func (v *Values) serveCalls(msg []byte, reply func([]byte)) {
 }
 
 func (v *Values) serveCall(r *owner.Request, d *owner.Decision) {
-	in := wire.GetReader(r.Body)
+	in := wire.GetReader(owner.As[owner.Opaque](r.Args))
 	defer v.release(in)
 	in.Begin()
 	slot, request := in.Uint(), in.Blob()
@@ -64,7 +64,8 @@ func (v *Values) serveCall(r *owner.Request, d *owner.Decision) {
 		in.Fail(wire.ErrMalformed)
 	}
 	if in.Err() == nil {
-		d.Body, d.Status = v.handle(int(slot), request, nil)
+		reply, status := v.handle(int(slot), request, nil)
+		d.Status, d.Result = status, owner.Opaque(reply)
 	}
 }
 

@@ -271,7 +271,7 @@ func (t *Table) Cancel(r *owner.Request, now int64) (balance grant.Balance, ok b
 		return balance, false
 	}
 	defer t.mu.Unlock()
-	rule, takenAt := a.policy.Rule, cmp.Or(r.At, now)
+	rule, takenAt := a.policy.Rule, cmp.Or(owner.As[owner.RefundArgs](r.Args).TakenAt, now)
 	recent := now-takenAt < min(t.cfg.Tick, int64(rule.Retention()))
 	sameWindow := rule.WindowEnd(takenAt) == a.windowEnd.Load()
 	if unsent := a.total() - a.sent; unsent < r.N || !recent || !sameWindow {

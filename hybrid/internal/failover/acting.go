@@ -101,18 +101,15 @@ func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int
 	switch r.Op {
 	case owner.Take:
 		out, _ := rule.Take(&state, now, r.N)
-		d.Wait = out.Wait
-		if !out.OK {
-			d.Status = owner.Denied
-		}
+		d.SetOutcome(out)
 	case owner.Check:
-		if d.Wait = rule.Wait(state, now, 0); d.Wait > 0 {
+		if d.RetryAfter = rule.Wait(state, now, 0); d.RetryAfter > 0 {
 			d.Status = owner.Denied
 		}
-	case owner.Charge:
+	case owner.Charge, owner.ChargeNow:
 		state = rule.Charge(state, now, r.N)
 	case owner.Refund:
-		state = rule.Refund(state, now, r.N, r.Taken(now))
+		state = rule.Refund(state, now, r.N, owner.As[owner.RefundArgs](r.Args).Taken(now))
 	}
 	d.Free = rule.Remaining(state, now)
 	d.Next = rule.Wait(state, now, min(max(0, d.Free)+1, rule.Limit()))

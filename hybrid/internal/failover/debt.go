@@ -119,7 +119,7 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 	if owing == nil {
 		return false
 	}
-	if r.Op == owner.Charge {
+	if r.Op.Has(owner.Charges) {
 		owing.add(r.N, now)
 		if s := &owing.share; s.rule != nil {
 			s.state = s.rule.Charge(s.state, now, r.N)
@@ -127,16 +127,18 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 		return true
 	}
 	// A refund cancels out locally if its take is still part of the debt.
-	takenSinceDebt := r.At == 0 || r.At >= owing.since
-	mayCancel := r.Op == owner.Refund && takenSinceDebt && r.FirstSent == 0
+	refund := owner.As[owner.RefundArgs](r.Args)
+	takenSinceDebt := refund.TakenAt == 0 || refund.TakenAt >= owing.since
+	mayCancel := r.Op == owner.Refund && takenSinceDebt && refund.FirstSent == 0
 	if mayCancel && owing.cancel(&r, true, now) {
 		return true
 	}
 	r.Key = owing.key
 	r.Grant = owner.GrantReport{}
 	r.Usage = owner.Usage{}
+	permit := owner.As[owner.PermitArgs](r.Args).ID
 	for i := range owing.deferred {
-		samePermit := r.Permit != 0 && owing.deferred[i].Permit == r.Permit
+		samePermit := permit != 0 && owner.As[owner.PermitArgs](owing.deferred[i].Args).ID == permit
 		if samePermit { // only the newest request about a permit counts
 			owing.deferred[i] = r
 			return true
@@ -161,7 +163,7 @@ func (owing *debt) cancel(r *owner.Request, unused bool, now int64) bool {
 	if owing == nil || owing.tokens < r.N {
 		return false
 	}
-	taken := r.Taken(now)
+	taken := owner.As[owner.RefundArgs](r.Args).Taken(now)
 	owing.tokens -= r.N
 	owing.state = owing.policy.Rule.Refund(owing.state, now, r.N, taken)
 	if s := &owing.share; unused && s.rule != nil {
@@ -198,8 +200,8 @@ func (t *Table) Next(partition int, now int64) (r owner.Request, ok bool) {
 		return r, true
 	}
 	// Even an empty charge is sent, because its answer shows that the share is no longer needed.
-	r = owner.Request{Policy: owing.policy, Key: owing.key, Partition: partition, Op: owner.Charge, Force: true,
-		N: owing.tokens, At: owing.since, Debt: owing.state}
+	r = owner.Request{Policy: owing.policy, Key: owing.key, Partition: partition, Op: owner.Replay, Force: true,
+		N: owing.tokens, Args: owner.ReplayArgs{Since: owing.since, State: owing.state}}
 	owing.paying = owing.tokens
 	owing.tokens = 0
 	owing.state = bucket.State{}
@@ -226,12 +228,12 @@ func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 		t.budget.Add(budget.Escrow, -size(owing.key))
 		return
 	case done: // more is to be sent
-	case r.Op == owner.Charge: // requeue the tokens ahead of those admitted in the meantime
-		rule := owing.policy.Rule
-		unpaid := rule.Convert(r.Debt, now, r.Policy.Rule, true)
+	case r.Op == owner.Replay: // requeue the tokens ahead of those admitted in the meantime
+		rule, args := owing.policy.Rule, owner.As[owner.ReplayArgs](r.Args)
+		unpaid := rule.Convert(args.State, now, r.Policy.Rule, true)
 		owing.state = rule.Add(unpaid, owing.state, now, owing.tokens)
 		owing.tokens += r.N
-		owing.since = min(owing.since, r.At)
+		owing.since = min(owing.since, args.Since)
 	default:
 		owing.deferred = append([]owner.Request{*r}, owing.deferred...)
 	}

@@ -88,7 +88,8 @@ func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
 		if _, ok := k.Next(0, now+int64(retryDelay)); ok {
 			t.Fatal("two payments of one key are in flight")
 		}
-		if left := k.policy.Rule.Remaining(r.Debt, now); r.Op == owner.Charge && left != 30-r.N {
+		state := owner.As[owner.ReplayArgs](r.Args).State
+		if left := k.policy.Rule.Remaining(state, now); r.Op == owner.Replay && left != 30-r.N {
 			t.Errorf("a debt of %d leaves %d of 30", r.N, left)
 		}
 		sent = append(sent, r.N)

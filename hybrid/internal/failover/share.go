@@ -86,17 +86,17 @@ type share struct {
 func (t *Table) Denies(r *owner.Request, b Balance, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	return p.debts[nameOf(r)].denial(r, b, now).Wait > 0
+	return p.debts[nameOf(r)].denial(r, b, now).RetryAfter > 0
 }
 
-// denial returns the denial that follows from a balance and the debt, or from the acting owner's last denial. Its Wait
-// is 0 if there is none. The debt may be nil.
+// denial returns the denial that follows from a balance and the debt, or from the acting owner's last denial. Its
+// RetryAfter is 0 if there is none. The debt may be nil.
 func (owing *debt) denial(r *owner.Request, b Balance, now int64) owner.Decision {
 	unpaid := owing.unpaid()
 	if owing != nil && owing.share.hasCachedDenial(r, now) {
 		b, unpaid = owing.share.denial, 0 // the acting owner has already charged the debt
 	}
-	return owner.Decision{Status: owner.Denied, Wait: b.Wait(r.N+unpaid, now), Free: b.Free - unpaid,
+	return owner.Decision{Status: owner.Denied, RetryAfter: b.Wait(r.N+unpaid, now), Free: b.Free - unpaid,
 		ResetAfter: b.Reset(now)}
 }
 
@@ -110,7 +110,7 @@ func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Dec
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	owing := p.debts[nameOf(r)]
-	if denial := owing.denial(r, b, now); denial.Wait > 0 {
+	if denial := owing.denial(r, b, now); denial.RetryAfter > 0 {
 		return denial
 	}
 	owing = t.debt(p, r, now)
@@ -123,10 +123,10 @@ func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Dec
 		s.taken += r.N
 		owing.add(r.N, now)
 		d.Status = owner.OK
-		d.Wait = s.rule.Delay(s.state, now)
+		d.Delay = s.rule.Delay(s.state, now)
 	} else {
 		d.Status = owner.Denied
-		d.Wait = max(1, min(s.rule.Wait(s.state, now, r.N), s.rule.Reset(s.state, now), outageRetryAfter))
+		d.RetryAfter = max(1, min(s.rule.Wait(s.state, now, r.N), s.rule.Reset(s.state, now), outageRetryAfter))
 	}
 	d.Free = s.rule.Remaining(s.state, now)
 	d.ResetAfter = s.rule.Reset(s.state, now)

@@ -246,8 +246,8 @@ func (c *Client) Unanswered(of *owner.Request, to *membership.Peer) (u owner.Una
 // chargesKeyOf reports whether r spends tokens at the owner of another request's key.
 func chargesKeyOf(r, other *owner.Request) bool {
 	sameKey := r.Hash == other.Hash && r.Key == other.Key && r.Policy.Limit == other.Policy.Limit
-	spends := r.Op == owner.Take || r.Op == owner.Charge
-	return sameKey && spends && r.N > 0 && !r.Acting
+	spends := r.Op == owner.Take || r.Op.Has(owner.Charges)
+	return sameKey && spends && r.N > 0 && r.Acting == nil
 }
 
 // Close times out all requests, and rejects new ones.

@@ -200,7 +200,7 @@ func Read(in *wire.Reader, reply *wire.Writer, m *membership.Members, now int64,
 			d.Status = owner.Unsupported
 		}
 		d.Unconfirmed = d.Unconfirmed || !ageKnown
-		d.Write(reply, r.Op)
+		d.Write(reply)
 	}
 }
 

@@ -32,11 +32,11 @@ func (e *Entry) CacheDenial(policy *owner.Policy, n int64, d *owner.Decision, pa
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	outdated := e.policy.Load() != policy || sent < e.invalidatedAt
-	if outdated || max(d.Wait, d.ResetAfter) > maxWait {
-		return d.Wait
+	if outdated || max(d.RetryAfter, d.ResetAfter) > maxWait {
+		return d.RetryAfter
 	}
 	r := &denial{cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
-		at: now, stale: now + e.cfg.Tick, fitsAt: now + int64(d.Wait), fullAt: now + int64(d.ResetAfter)}
+		at: now, stale: now + e.cfg.Tick, fitsAt: now + int64(d.RetryAfter), fullAt: now + int64(d.ResetAfter)}
 	deniedAgain := now < e.deniedAt+2*e.cfg.Tick+e.cfg.Farthest.Load()
 	if pace && deniedAgain {
 		r.pacedUntil = now + int64(min(float64(e.cfg.Tick), longestPause(policy)))

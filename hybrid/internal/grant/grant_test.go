@@ -127,11 +127,11 @@ func TestTheBackoffInAFloodFitsTheRule(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k, denied := newHotKey(t), &owner.Decision{Status: owner.Denied, Wait: time.Millisecond}
+		k, denied := newHotKey(t), &owner.Decision{Status: owner.Denied, RetryAfter: time.Millisecond}
 		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
 		first := k.CacheDenial(k.Policy(), 1, denied, true, start, start)
 		second := k.CacheDenial(k.Policy(), 1, denied, true, start, start)
-		if first != denied.Wait || second != c.want {
+		if first != denied.RetryAfter || second != c.want {
 			t.Errorf("%+v: the waits are %v and %v", c, first, second)
 		}
 	}

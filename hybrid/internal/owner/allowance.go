@@ -162,7 +162,7 @@ func (k *key) needsAllUsage(r *Request) bool {
 	switch r.Op {
 	case Take, Check, Reserve:
 		return r.N <= limit && k.available()-k.withheld < r.N
-	case Charge:
+	case Charge, ChargeNow, Replay:
 		return r.N > 0 && k.available()-k.withheld < r.N
 	case Settle:
 		excess := k.excess(r)
@@ -175,7 +175,7 @@ func (k *key) needsAllUsage(r *Request) bool {
 
 // fillsUp reports whether a request returns more tokens than the owner has counted, and so also unreported usage.
 func (k *key) fillsUp(r *Request) bool {
-	unnamedRefund := r.Op == Refund && r.At == 0
+	unnamedRefund := r.Op == Refund && As[RefundArgs](r.Args).TakenAt == 0
 	if unnamedRefund {
 		return r.N > k.policy.Rule.Limit()-k.remaining()
 	}

@@ -2,7 +2,6 @@ package owner
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
@@ -57,21 +56,6 @@ func (k *key) convert(to *Policy) {
 	k.changed = true
 	k.record.Updated = max(k.record.Updated, to.Since)
 	k.recallAll() // the new policy may allow less than was granted
-}
-
-// peeksUnderOtherQuota reports whether a request only asks how the key would stand under a quota that it supplies.
-func (k *key) peeksUnderOtherQuota(r *Request) bool {
-	return r.Op == Peek && r.Policy.Quota.Source == quota.Requested && r.Policy.Quota != k.policy.Quota
-}
-
-// viewUnder returns a read-only copy of the key under another policy. Converting the key itself would let a caller
-// with read access refill it, by supplying a fast rate.
-func (k *key) viewUnder(p *Policy) *key {
-	view := *k
-	view.state.Data = slices.Clone(k.state.Data)
-	view.state = view.convertedState(k.policy, p)
-	view.policy = p
-	return &view
 }
 
 // convertedState returns the key's tokens under another policy. The old rate applies up to the moment of the change.

@@ -12,16 +12,16 @@ const MaxDenialTTL = time.Second
 // Keys share slots, so a refund may cause a needless notification.
 type denials [16]int64
 
-// trackDenials records the denial of another node's request. For a refund, it sets d.Wait to how long such a denial
+// trackDenials records the denial of another node's request. For a refund, it reports in d whether such a denial
 // may still be cached.
 func (o *Owner) trackDenials(now int64, r *Request, d *Decision) {
 	until := &o.denials[r.Partition][r.Hash>>60] // four bits for 16 slots
 	switch {
 	case d.Status == Denied && r.From != o.cfg.Node.Process():
-		cachedFor := int64(min(d.Wait, MaxDenialTTL))
+		cachedFor := int64(min(d.RetryAfter, MaxDenialTTL))
 		margin := 2 * (o.cfg.Tick + o.cfg.Farthest.Load())
 		*until = max(*until, now+cachedFor+margin)
 	case d.Status == OK && r.Op.Has(ReturnsTokens):
-		d.Wait = time.Duration(max(0, *until-now))
+		d.StaleDenials = now < *until
 	}
 }

@@ -79,38 +79,10 @@ func (k *key) releaseActing(n int64) (part float64) {
 	return 1
 }
 
-// chargeDebt counts what a node admitted without the owner, except for tokens that would have refilled by now.
-// Otherwise a client within its limit would pay for a long outage all at once, and be denied.
-func (k *key) chargeDebt(r *Request) {
-	rule, before, debt := k.policy.Rule, k.remaining(), r.Debt
-	if r.Policy.Text != k.policy.Text { // the key has another plan by now
-		debt.Data = slices.Clone(debt.Data)
-		debt = rule.Convert(debt, k.now, r.Policy.Rule, true)
-	}
-	if rule.Reset(k.state, k.now) == 0 {
-		k.noteFull(k.record.Expires, k.now)
-	}
-	// Refill was discarded only until the key was last full. The debts of one failover share that refill.
-	part := k.releaseActing(r.N)
-	unused := part * time.Duration(max(0, k.fullAt-r.At)).Seconds() * rule.PerSecond()
-	due := float64(r.N) - unused
-	dueAtLeast := float64(rule.Limit() - rule.Remaining(debt, k.now)) // if nobody else had used the key
-	if rule.Linear() && due >= dueAtLeast {
-		k.charge(r.N - int64(unused))
-		return
-	}
-	k.state = rule.Add(k.state, debt, k.now, r.N)
-	k.spent += before - k.remaining()
-	k.changed = true
-}
-
-// mayInclude reports whether a former owner may have applied a resent refund, because it changed the record after the
-// refund was first sent. epoch identifies the current owner.
-func (k *key) mayInclude(r *Request, epoch uint32) bool {
-	if r.FirstSent == 0 {
-		return false
-	}
-	return slices.ContainsFunc(k.versions, func(v version) bool { return v.epoch != epoch && v.at >= r.FirstSent })
+// changedByFormerOwner reports whether an owner other than this node has changed the key at or after the given time.
+func (k *key) changedByFormerOwner(since int64) bool {
+	own := k.partition.OwnerEpoch()
+	return slices.ContainsFunc(k.versions, func(v version) bool { return v.epoch != own && v.at >= since })
 }
 
 // lost reports whether the key must admit nothing, because its record may be among those that p has lost.
@@ -126,14 +98,4 @@ func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
 		return int64(ago) < 2*o.cfg.GrantTTL || o.cfg.Node.HasNonMembers()
 	}
 	return ago < r.Policy.Rule.Retention() // lost usage may count for that long
-}
-
-// undoesLostTake reports whether a refund must wait for a former owner, the only one that has counted the take.
-func (o *Owner) undoesLostTake(p *replica.Partition, now int64, r *Request) bool {
-	if r.Op != Refund || r.At == 0 {
-		return false
-	}
-	takeIsLost := r.At < p.LostAt()
-	recent := now < r.At+SettleWithin
-	return takeIsLost && recent && o.cfg.Node.HasNonMembers() // the former owner may be among them
 }

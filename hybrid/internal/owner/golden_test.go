@@ -15,20 +15,24 @@ const keptNow = 1000
 
 func TestGoldenOfRequests(t *testing.T) {
 	golden.Value(t, "operations", []Op{Take, Check, Peek, Report, Charge, Refund, Reset, Reserve, Settle, Acquire, Hold,
-		Renew, Release, Run, Forget})
+		Renew, Release, Run, Forget, ChargeNow, Replay})
 	for name, r := range map[string]Request{
 		"take": {Op: Take, Key: "k", N: 1,
 			Grant: GrantReport{ID: 2, Granted: 3, Used: 4, Returned: 5, Counted: 6, Want: 7}},
 		"report": {Op: Report, Key: "k",
 			Usage: Usage{Account: 1, Total: 2, Confirmed: 3, RefilledAt: 1004, Sent: keptNow}},
-		"charge": {Op: Charge, Key: "k", N: 1, Force: true, At: 998, Reset: 3,
-			Debt: bucket.State{Updated: 996, Data: []byte("debt")}},
-		"settle": {Op: Settle, Key: "k", N: 1, Reservation: 2, TTL: 3, Signature: 4,
+		"charge": {Op: ChargeNow, Key: "k", N: 1, Args: ChargeNowArgs{At: 998}},
+		"replay": {Op: Replay, Key: "k", N: 1, Force: true,
+			Args: ReplayArgs{Since: 998, State: bucket.State{Updated: 996, Data: []byte("state")}}},
+		"refund":  {Op: Refund, Key: "k", N: 1, Args: RefundArgs{TakenAt: keptNow, ResetAfter: 3}},
+		"resent":  {Op: Refund, Key: "k", N: 1, Args: RefundArgs{FirstSent: 998}},
+		"reserve": {Op: Reserve, Key: "k", N: 1, Args: ReserveArgs{ID: 1 << 63, TTL: 3}},
+		"settle": {Op: Settle, Key: "k", N: 1, Args: SettleArgs{ID: 2, Signature: 4, Rollback: true},
 			Idempotency: &Idempotency{ID: [16]byte{5}, Scope: 6, Digest: 7, Attempt: 8, Undo: UndoDenied}},
-		"acquire": {Op: Acquire, Key: "k", N: 1, Permit: 2, Bound: true},
-		"renew":   {Op: Renew, Key: "k", N: 1, Permit: 2},
-		"run":     {Op: Run, Body: []byte("body")},
-		"acting":  {Op: Take, Key: "k", N: 1, Acting: true, Unanswered: Unanswered{Tokens: 2, Since: 997}},
+		"acquire": {Op: Acquire, Key: "k", Args: PermitArgs{ID: 2, TTL: 1, Bound: true}},
+		"renew":   {Op: Renew, Key: "k", Args: PermitArgs{ID: 2, TTL: 1}},
+		"run":     {Op: Run, Args: Opaque("body")},
+		"acting":  {Op: Take, Key: "k", N: 1, Acting: &Unanswered{Tokens: 2, Since: 997}},
 	} {
 		write := func(w *wire.Writer) { r.Write(w, keptNow) }
 		golden.Fields(t, "request-"+name, r, write, func(in *wire.Reader) (got Request) {
@@ -58,15 +62,16 @@ func TestGoldenOfDecisions(t *testing.T) {
 		op Op
 		d  Decision
 	}{
-		"take": {Take, Decision{Status: Denied, Recall: true, Free: -1, Used: 2, Granted: 3, Wait: 4, Next: 5,
-			ResetAfter: 6}},
-		"peek": {Peek, Decision{Status: OK, Unconfirmed: true, Quota: quota.Quota{Plan: "pro"}, Burst: 1,
-			Balance: 2.5, Reserved: 3}},
-		"reserve": {Reserve, Decision{Status: OK, Duplicate: true, Signature: 1, Ends: 2}},
-		"run":     {Run, Decision{Status: OK, Body: []byte("body")}},
+		"take": {Take, Decision{Status: Denied, Recall: true, Free: -1, Used: 2, Granted: 3, RetryAfter: 4, Next: 5,
+			Delay: 7, ResetAfter: 6}},
+		"peek": {Peek, Decision{Status: OK, Unconfirmed: true,
+			Result: PeekResult{Quota: quota.Quota{Plan: "pro"}, Burst: 1, Balance: 2.5, Reserved: 3}}},
+		"refund":  {Refund, Decision{Status: OK, StaleDenials: true}},
+		"reserve": {Reserve, Decision{Status: OK, Duplicate: true, Result: ReserveResult{Signature: 1<<64 - 1, Ends: 2}}},
+		"renew":   {Renew, Decision{Status: OK, Result: RenewResult(1)}},
+		"run":     {Run, Decision{Status: OK, Result: Opaque("body")}},
 	} {
-		write := func(w *wire.Writer) { c.d.Write(w, c.op) }
-		golden.Fields(t, "decision-"+name, c.d, write, func(in *wire.Reader) (got Decision) {
+		golden.Fields(t, "decision-"+name, c.d, c.d.Write, func(in *wire.Reader) (got Decision) {
 			got.Read(in, c.op)
 			return got
 		})

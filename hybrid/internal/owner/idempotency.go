@@ -129,7 +129,9 @@ func (o *Owner) beginIdempotent(p *replica.Partition, now int64, r *Request, d *
 	case call.Undo != 0:
 		mayUndo := call.Undo == UndoDenied || m.attempt == call.Attempt
 		if known && mayUndo && m.holdsTokens() && m.digest == call.Digest {
-			r.At, r.Reset = m.last.at, m.last.reset
+			if r.Op == Refund { // an earlier attempt may have made the take
+				r.Args = RefundArgs{TakenAt: m.last.at, ResetAfter: m.last.reset}
+			}
 			return m
 		}
 		*d = Decision{Status: OK, Free: m.decision.Free, Used: m.decision.Used, ResetAfter: m.decision.ResetAfter}
@@ -217,7 +219,7 @@ func (m *idempotencyRecord) encode() *replica.Record {
 	}
 	w.Bool(m.undone)
 	w.End(head)
-	m.decision.Write(&w, m.op)
+	m.decision.Write(&w)
 	for _, x := range slices.Concat([]execution{m.last}, m.earlier) {
 		group := w.Begin()
 		w.Uint(uint64(x.epoch))

@@ -48,7 +48,7 @@ func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord)
 	if i := k.versionIndex(m.last.epoch); i >= 0 && m.last.serial > k.versions[i].complete() {
 		return reverted
 	}
-	switch signature := m.decision.Signature; {
+	switch signature := As[ReserveResult](m.decision.Result).Signature; {
 	case m.op == Refund || k.findOpen(signature) >= 0:
 		return inForce
 	case k.findEnded(signature) >= 0 || !k.hasReservations():

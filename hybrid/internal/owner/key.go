@@ -13,14 +13,15 @@ import (
 
 // A key is the record of one key, decoded for the duration of one request. Keys are pooled.
 type key struct {
-	owner   *Owner
-	now     int64          // never before the record's last change
-	record  replica.Record // as it was read
-	hash    uint64         // of the record, for its table
-	changed bool           // the record must be written back
-	spent   int64          // tokens that this request adds to the version vector
-	recalls []Recall       // for the caller of Decide
-	buffer  []byte         // scratch space
+	owner     *Owner
+	partition *replica.Partition // locked; set by Owner.load
+	now       int64              // never before the record's last change
+	record    replica.Record     // as it was read
+	hash      uint64             // of the record, for its table
+	changed   bool               // the record must be written back
+	spent     int64              // tokens that this request adds to the version vector
+	recalls   []Recall           // for the caller of Decide
+	buffer    []byte             // scratch space
 
 	withheld        int64 // tokens that the owner withholds for the allowances of other nodes
 	lowBalanceUntil int64 // the key stays in the low-balance set until then; 0 if unknown

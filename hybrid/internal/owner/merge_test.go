@@ -193,26 +193,26 @@ func TestMergeIntoARecordWithoutAVectorCountsEachTokenOnce(t *testing.T) {
 
 func TestMergeOfPermits(t *testing.T) {
 	l := newFixture(t, fivePermits)
-	acquire := func(id uint64) Request { return Request{Op: Acquire, Permit: id, N: int64(time.Minute)} }
+	acquire := func(id uint64) Request { return Request{Op: Acquire, Args: PermitArgs{ID: id, TTL: time.Minute}} }
 	two := l.after(nil, acquire(1), acquire(2))
 	l.mergeTo("two origins", 3, two, l.after(nil, acquire(2), acquire(3)))
-	l.mergeTo("a release", 1, two, l.after(two, Request{Op: Release, Permit: 1}))
+	l.mergeTo("a release", 1, two, l.after(two, Request{Op: Release, Args: PermitArgs{ID: 1}}))
 }
 
 // No record, however corrupt, may cause a panic.
 func FuzzRecord(f *testing.F) {
 	rules := append([]bucket.Spec{fivePermits, tenASecond}, hundreds...)
-	use := Request{N: 1, From: 2, Grant: GrantReport{ID: 1, Want: 5}, Permit: 1}
+	use := Request{N: 1, From: 2, Grant: GrantReport{ID: 1, Want: 5}, Args: PermitArgs{ID: 1}}
 	good := func(l *fixture) *replica.Record {
 		if l.policy.Permits {
-			return l.after(nil, Request{Op: Acquire, Permit: 1, N: 1000 * ms})
+			return l.after(nil, Request{Op: Acquire, Args: PermitArgs{ID: 1, TTL: time.Second}})
 		}
 		return l.after(nil, use, use)
 	}
 	for i, rule := range rules {
 		f.Add(uint8(i), good(newFixture(f, rule)).Data)
 		if l := newFixture(f, rule); !l.policy.Permits {
-			open := Request{Op: Reserve, Reservation: 1, N: 3, TTL: time.Hour}
+			open := Request{Op: Reserve, N: 3, Args: ReserveArgs{ID: 1, TTL: time.Hour}}
 			f.Add(uint8(i), l.after(nil, Request{Op: Reserve, N: 2}, open).Data)
 		}
 	}

@@ -1,27 +1,70 @@
 package owner
 
+import (
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
 // Op is the operation of a request.
 type Op uint8
 
-// The operations.
+// The operations. Each is described by its arguments, if it has any beyond Request.Tokens.
 const (
-	Take    Op = iota // take N tokens if they are available
-	Check             // like Take, but take nothing
-	Peek              // describe the key under its current plan
-	Report            // only deliver Request.Grant and Request.Usage
-	Charge            // take N tokens, available or not
-	Refund            // return N tokens
-	Reset             // make the key full
-	Reserve           // like Take, and hold the tokens as a reservation for TTL
-	Settle            // end a reservation at a cost of N tokens; Denied if it is unknown
-	Acquire           // get a permit for N ns if one is free
-	Hold              // register a permit that its holder already has, free or not
-	Renew             // extend a permit to N ns from now
-	Release           // end a permit
-	Run               // pass Body to the handler of values
-	Forget            // sent to any node: drop cached denials of the key, of which N tokens remain used
+	Take      Op = iota // take the tokens if they are available
+	Check               // like Take, but take nothing
+	Peek                // describe the key under its current plan: see PeekResult
+	Report              // only deliver Request.Grant and Request.Usage
+	Charge              // take the tokens, available or not
+	Refund              // return the tokens: see RefundArgs
+	Reset               // make the key full
+	Reserve             // like Take, and hold the tokens as a reservation: see ReserveArgs
+	Settle              // end a reservation, with the tokens as its final cost: see SettleArgs
+	Acquire             // get a permit if one is free: see PermitArgs
+	Hold                // register a permit that its holder already has, free or not
+	Renew               // extend a permit
+	Release             // end a permit
+	Run                 // execute a command of the Redis port: see Opaque
+	Forget              // sent to any node: drop cached denials of the key, of which the tokens remain used
+	ChargeNow           // like Charge, unless it arrives too late: see ChargeNowArgs
+	Replay              // charge what a node has admitted without the owner: see ReplayArgs
 	numOps
 )
+
+// A Payload holds the arguments or the results that only one kind of operation has. Its type, its encoding and the code
+// that applies it are together in the file of that operation. Payloads are values, so copies of a request can share one.
+type Payload interface {
+	write(w *wire.Writer, now int64)
+}
+
+// A payloadReader decodes a payload that was written at the time sent.
+type payloadReader func(in *wire.Reader, sent int64) Payload
+
+// payloads has the decoders of Request.Args and Decision.Result. A take has neither.
+var payloads = [numOps]struct{ args, result payloadReader }{
+	Peek:      {result: readPeekResult},
+	ChargeNow: {args: readChargeNowArgs},
+	Replay:    {args: readReplayArgs},
+	Refund:    {args: readRefundArgs},
+	Reserve:   {args: readReserveArgs, result: readReserveResult},
+	Settle:    {args: readSettleArgs},
+	Acquire:   {args: readPermitArgs},
+	Hold:      {args: readPermitArgs},
+	Renew:     {args: readPermitArgs, result: readRenewResult},
+	Release:   {args: readPermitArgs},
+	Run:       {args: readOpaque, result: readOpaque},
+}
+
+// As returns p as a T, or the zero T if p is nil or belongs to another operation.
+func As[T Payload](p Payload) T {
+	typed, _ := p.(T)
+	return typed
+}
+
+// Opaque is the argument and the result of a Run. Only package kv reads it.
+type Opaque []byte
+
+func (b Opaque) write(w *wire.Writer, _ int64) { w.Blob(b) }
+
+func readOpaque(in *wire.Reader, _ int64) Payload { return Opaque(in.Blob()) }
 
 // A Trait is a property of an operation. Code that treats several operations alike tests a trait instead of listing
 // them.
@@ -33,7 +76,8 @@ const (
 	OnReservation                   // it makes or settles a reservation
 	NeedsRate                       // it fails under a limit that denies everything
 	Admits                          // success lets a request pass
-	TakesTokens                     // it takes N tokens if they are available
+	TakesTokens                     // it takes its tokens if they are available
+	Charges                         // it takes its tokens, available or not
 	SetsPlan                        // it sets the key's plan; corrections and debts do not, as they may be late
 	ReadOnly                        // it takes and returns nothing
 	ReturnsTokens                   // success can invalidate a denial that another node has cached
@@ -44,19 +88,21 @@ const (
 )
 
 var traits = [numOps]Trait{
-	Take:    OnTokens | NeedsRate | Admits | TakesTokens | SetsPlan | Acting,
-	Check:   OnTokens | NeedsRate | SetsPlan | ReadOnly | Acting,
-	Peek:    ReadOnly,
-	Report:  OnTokens | NeedsRate | Idempotent | NeedsRecord,
-	Charge:  OnTokens | NeedsRate | Deferrable | Acting,
-	Refund:  OnTokens | NeedsRate | ReturnsTokens | Deferrable | Acting,
-	Reset:   OnTokens,
-	Reserve: OnTokens | OnReservation | NeedsRate | Admits | TakesTokens | SetsPlan | NeedsRecord,
-	Settle:  OnTokens | OnReservation | ReturnsTokens | NeedsRecord,
-	Acquire: NeedsRate | Admits | SetsPlan | NeedsRecord,
-	Hold:    NeedsRate | Idempotent | NeedsRecord,
-	Renew:   NeedsRate | NeedsRecord,
-	Release: NeedsRate | Idempotent | Deferrable | NeedsRecord,
+	Take:      OnTokens | NeedsRate | Admits | TakesTokens | SetsPlan | Acting,
+	Check:     OnTokens | NeedsRate | SetsPlan | ReadOnly | Acting,
+	Peek:      ReadOnly,
+	Report:    OnTokens | NeedsRate | Idempotent | NeedsRecord,
+	Charge:    OnTokens | NeedsRate | Charges | Deferrable | Acting,
+	ChargeNow: OnTokens | NeedsRate | Charges | Deferrable | Acting,
+	Replay:    OnTokens | NeedsRate | Charges,
+	Refund:    OnTokens | NeedsRate | ReturnsTokens | Deferrable | Acting,
+	Reset:     OnTokens,
+	Reserve:   OnTokens | OnReservation | NeedsRate | Admits | TakesTokens | SetsPlan | NeedsRecord,
+	Settle:    OnTokens | OnReservation | ReturnsTokens | NeedsRecord,
+	Acquire:   NeedsRate | Admits | SetsPlan | NeedsRecord,
+	Hold:      NeedsRate | Idempotent | NeedsRecord,
+	Renew:     NeedsRate | NeedsRecord,
+	Release:   NeedsRate | Idempotent | Deferrable | NeedsRecord,
 }
 
 // Has reports whether the operation has a trait. An operation of a later version has none.

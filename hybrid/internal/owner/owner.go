@@ -128,9 +128,6 @@ func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, 
 		now = o.freeze(p, cell)
 	}
 	k := o.load(p, now, r)
-	if k.mayInclude(r, p.OwnerEpoch()) {
-		r.N = 0
-	}
 	if lost {
 		k.noGrantUntil = k.now + 1 // a grant would admit requests too
 	}
@@ -147,18 +144,11 @@ func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, 
 	d.Status = OK
 	if r.Policy.Permits {
 		k.decidePermit(r, d)
-		k.supersedeLostPermit(p, r)
 	} else {
 		k.decideTokens(g, r, d)
 		if o.denials != nil {
 			o.trackDenials(k.now, r, d)
 		}
-	}
-	if r.Op == Settle && o.settlesLostReservation(p, now, d) {
-		d.Status = Retry
-	}
-	if r.Op == Refund && r.Idempotency != nil { // it stays out of the version vector: see DroppedByMerge
-		k.spent = 0
 	}
 
 	if k.changed {
@@ -179,6 +169,7 @@ func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, 
 // load decodes the key of a request, and brings it up to date.
 func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	k := o.newKey(now)
+	k.partition = p
 	k.hash = r.TableHash
 	if k.hash == 0 {
 		k.hash = keytable.HashOf(r.Key).In(r.Policy.NameHash)

@@ -4,10 +4,34 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // A key of a concurrency limit holds permits instead of tokens. It has no escrow, no cell and no reservations.
+
+// PermitArgs are the arguments of Acquire, Hold, Renew and Release.
+type PermitArgs struct {
+	ID    uint64        // never 0
+	TTL   time.Duration // from now; in a Release, the longest time that the permit could have left
+	Bound bool          // the permit ends with the process Request.From
+}
+
+func (a PermitArgs) write(w *wire.Writer, _ int64) {
+	w.Uint(a.ID)
+	w.Int(int64(a.TTL))
+	w.Bool(a.Bound)
+}
+
+func readPermitArgs(in *wire.Reader, _ int64) Payload {
+	return PermitArgs{ID: in.Uint(), TTL: time.Duration(natural(in)), Bound: in.Bool()}
+}
+
+// RenewResult is the result of a Renew: how long the permit has left. A renewal never shortens that.
+type RenewResult time.Duration
+
+func (left RenewResult) write(w *wire.Writer, _ int64) { w.Int(int64(left)) }
+
+func readRenewResult(in *wire.Reader, _ int64) Payload { return RenewResult(natural(in)) }
 
 // permits are the permits of a key. They stay encoded, because a key may have thousands.
 type permits []byte
@@ -44,38 +68,42 @@ func (ps permits) without(i int) permits {
 
 // decidePermit applies an operation on permits, and describes the key.
 func (k *key) decidePermit(r *Request, d *Decision) {
-	policy := k.policy
-	if k.peeksUnderOtherQuota(r) {
-		policy = r.Policy
-	}
+	args, policy := As[PermitArgs](r.Args), k.viewFor(r).policy
 	capacity := policy.Rule.Limit()
 	now := k.now - k.fullAt // on the scale of permit.ends
-	p, found, last := k.removePermit(r.Permit)
-	ends := k.after(time.Duration(r.N)) - k.fullAt
+	p, found, last := k.removePermit(args.ID)
+	ends := k.after(args.TTL) - k.fullAt
 	acquires := r.Op == Acquire && int64(k.permits.len()) < capacity
 	switch {
 	case r.Op == Peek:
+		d.Result = PeekResult{Quota: policy.Quota, Burst: capacity, Balance: float64(capacity - int64(k.permits.len()))}
 	case found && r.Op == Release:
 		k.changed = true
 	case found, r.Op == Hold, acquires:
-		p.id = r.Permit
+		p.id = args.ID
 		p.ends = max(p.ends, ends)
-		if r.Bound {
+		if args.Bound {
 			p.holder = r.From
 		}
 		k.permits = k.permits.with(p)
 		k.changed = true
 		last = max(last, p.ends)
-		d.Wait = time.Duration(p.ends - now)
+		if r.Op == Renew {
+			d.Result = RenewResult(p.ends - now)
+		}
 	default:
 		d.Status = Denied
 	}
 	d.Used = int64(k.permits.len())
 	d.ResetAfter = time.Duration(max(0, last-now))
 	d.Free = capacity - d.Used
-	d.Quota = policy.Quota
-	d.Burst = capacity
-	d.Balance = float64(capacity - d.Used)
+
+	// A lost record may return with the released permit, and must then meet a newer record that lacks it. So the key is
+	// stored even if the permit is unknown here.
+	if r.Op == Release && k.partition.LostAt() != 0 {
+		k.changed = true
+		k.record.Expires = max(k.record.Expires, k.after(args.TTL))
+	}
 }
 
 // removePermit removes the permit id, and all permits that have ended. last is when the last remaining one ends.
@@ -98,15 +126,6 @@ func (k *key) removePermit(id uint64) (wanted permit, found bool, last int64) {
 		k.permits = k.permits.without(i)
 	}
 	return wanted, found, last
-}
-
-// supersedeLostPermit stores a Release even if the permit is unknown, while the partition has lost records.
-// One of them may return with that permit, and must then meet a newer record.
-func (k *key) supersedeLostPermit(p *replica.Partition, r *Request) {
-	if r.Op == Release && p.LostAt() != 0 {
-		k.changed = true
-		k.record.Expires = max(k.record.Expires, k.after(time.Duration(r.N)))
-	}
 }
 
 // adoptPermits adds the permits of another record of the key. It skips those that are bound to a process, because that

@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // A reservation is a take that the key's record lists until it is committed. While it is open, its tokens are part of
@@ -96,10 +97,41 @@ func (rs *reservations) addEnded(more ...endedReservation) {
 	rs.ended = rs.ended[max(0, len(rs.ended)-MaxEnded):]
 }
 
+// ReserveArgs are the arguments of a Reserve.
+type ReserveArgs struct {
+	ID  uint64        // random, and chosen by the node that reserves
+	TTL time.Duration // at most MaxTTL
+}
+
+func (a ReserveArgs) write(w *wire.Writer, _ int64) {
+	w.Uint(a.ID)
+	w.Int(int64(a.TTL))
+}
+
+func readReserveArgs(in *wire.Reader, _ int64) Payload {
+	return ReserveArgs{ID: in.Uint(), TTL: time.Duration(natural(in))}
+}
+
+// ReserveResult is the result of a Reserve.
+type ReserveResult struct {
+	Signature uint64 // Settle must present it
+	Ends      int64  // when the reservation expires, on the owner's clock
+}
+
+func (r ReserveResult) write(w *wire.Writer, _ int64) {
+	w.Uint(r.Signature)
+	w.Int(r.Ends)
+}
+
+func readReserveResult(in *wire.Reader, _ int64) Payload {
+	return ReserveResult{Signature: in.Uint(), Ends: natural(in)}
+}
+
 // reserve decides a Reserve. A retry gets the first attempt's reservation while that is open, and otherwise a new one.
 func (k *key) reserve(r *Request, d *Decision) {
-	if i := slices.IndexFunc(k.open, func(x reservation) bool { return x.id == r.Reservation }); i >= 0 {
-		d.Signature, d.Ends = k.open[i].signature, k.open[i].end
+	args := As[ReserveArgs](r.Args)
+	if i := slices.IndexFunc(k.open, func(x reservation) bool { return x.id == args.ID }); i >= 0 {
+		d.Result = ReserveResult{Signature: k.open[i].signature, Ends: k.open[i].end}
 		d.Duplicate = true
 		k.changed = true // the backup may lack the first attempt
 		return
@@ -113,32 +145,54 @@ func (k *key) reserve(r *Request, d *Decision) {
 	if d.Status != OK {
 		return
 	}
-	d.Signature = k.sign(r.Reservation)
-	d.Ends = k.after(min(r.TTL, MaxTTL))
-	k.insert(reservation{id: r.Reservation, signature: d.Signature, estimate: r.N,
-		at: k.now, until: k.after(k.policy.Rule.Reset(k.state, k.now)), end: d.Ends})
+	x := reservation{id: args.ID, signature: k.sign(args.ID), estimate: r.N,
+		at: k.now, until: k.after(k.policy.Rule.Reset(k.state, k.now)), end: k.after(min(args.TTL, MaxTTL))}
+	k.insert(x)
+	d.Result = ReserveResult{Signature: x.signature, Ends: x.end}
 	k.changed = true
 }
 
 // keepOutOfVector restores an earlier value of k.spent, so that the version vector ignores the changes since.
 func (k *key) keepOutOfVector(spent int64) { k.spent = spent }
 
-// settle decides a Settle. A cost of 0 is a cancel.
+// SettleArgs are the arguments of a Settle.
+type SettleArgs struct {
+	ID, Signature uint64 // see ReserveArgs and ReserveResult
+	Rollback      bool   // no caller has received the signature, so no late commit can follow
+}
+
+func (a SettleArgs) write(w *wire.Writer, _ int64) {
+	w.Uint(a.ID)
+	w.Uint(a.Signature)
+	w.Bool(a.Rollback)
+}
+
+func readSettleArgs(in *wire.Reader, _ int64) Payload {
+	return SettleArgs{ID: in.Uint(), Signature: in.Uint(), Rollback: in.Bool()}
+}
+
+// settle decides a Settle. A cost of 0 is a cancel. An unknown reservation is denied, unless this node has recently
+// taken over without the records: a former owner that is only cut off may then return with the signature.
 func (k *key) settle(r *Request, d *Decision) {
-	if !k.hasSigned(r.Reservation, r.Signature) { // a listed signature may belong to another ID
+	args := As[SettleArgs](r.Args)
+	if !k.hasSigned(args.ID, args.Signature) { // a listed signature may belong to another ID
 		d.Status = Denied
+		lostAt := k.partition.LostAt()
+		if lostAt != 0 && k.now < lostAt+SettleWithin && k.owner.cfg.Node.HasNonMembers() {
+			d.Status = Retry
+		}
 		return
 	}
 	defer k.keepOutOfVector(k.spent)
 	excess := k.excess(r)
-	if i := k.findOpen(r.Signature); i >= 0 {
+	if i := k.findOpen(args.Signature); i >= 0 {
 		x := k.open[i]
 		k.open = slices.Delete(k.open, i, i+1)
 		k.refundReservation(x, x.estimate-r.N)
-		if r.N == 0 && !r.Rollback {
+		if r.N == 0 && !args.Rollback {
 			k.addEnded(endedReservation{signature: x.signature, end: x.end})
 		}
-	} else if i := k.findEnded(r.Signature); i >= 0 && r.N > 0 {
+	} else if i := k.findEnded(args.Signature); i >= 0 && r.N > 0 {
 		k.ended = slices.Delete(k.ended, i, i+1)
 	} else {
 		d.Duplicate = true
@@ -148,19 +202,13 @@ func (k *key) settle(r *Request, d *Decision) {
 	k.changed = true // even for a duplicate, because the backup may lack the first attempt
 }
 
-// settlesLostReservation reports whether a Settle with the decision d must wait for a former owner, which may be the
-// only one that knows the signature.
-func (o *Owner) settlesLostReservation(p *replica.Partition, now int64, d *Decision) bool {
-	recentLoss := p.LostAt() != 0 && now < p.LostAt()+SettleWithin
-	return d.Status == Denied && recentLoss && o.cfg.Node.HasNonMembers()
-}
-
 // excess returns the tokens that a Settle charges.
 func (k *key) excess(r *Request) int64 {
-	if i := k.findOpen(r.Signature); i >= 0 {
+	args := As[SettleArgs](r.Args)
+	if i := k.findOpen(args.Signature); i >= 0 {
 		return max(0, r.N-k.open[i].estimate)
 	}
-	if k.findEnded(r.Signature) >= 0 {
+	if k.findEnded(args.Signature) >= 0 {
 		return r.N
 	}
 	return 0

@@ -129,7 +129,7 @@ func (r *modelRun) admit(op Op) {
 	n, ttl := 1+r.rnd.Int64N(60), (1+r.rnd.Int64N(1500))*modelStep
 	fits := r.used()+n <= modelLimit
 	id := r.rnd.Uint64()
-	d := r.do(Request{Op: op, N: n, Reservation: id, TTL: time.Duration(ttl)})
+	d := r.do(Request{Op: op, N: n, Args: ReserveArgs{ID: id, TTL: time.Duration(ttl)}})
 	if fits != (d.Status == OK) {
 		r.Fatalf("%d tokens fit: %v, but got %+v", n, fits, d)
 	}
@@ -140,7 +140,7 @@ func (r *modelRun) admit(op Op) {
 	if op == Reserve {
 		use.open = true
 		r.reservations = append(r.reservations,
-			&modelReservation{reservationID: reservationID{id, d.Signature}, use: use, estimate: n, end: r.now + ttl})
+			&modelReservation{reservationID: reserved(id, d), use: use, estimate: n, end: r.now + ttl})
 	}
 }
 

@@ -59,21 +59,26 @@ func (k *testOwner) used() int64 { return k.do(Request{Op: Peek}).Used }
 
 func (k *testOwner) reserve(id uint64, n int64, ttl time.Duration) reservationID {
 	k.Helper()
-	d := k.do(Request{Op: Reserve, Reservation: id, N: n, TTL: ttl})
+	d := k.do(Request{Op: Reserve, N: n, Args: ReserveArgs{ID: id, TTL: ttl}})
 	if d.Status != OK {
 		k.Fatalf("reservation %d: %+v", id, d)
 	}
-	return reservationID{id, d.Signature}
+	return reserved(id, d)
+}
+
+func reserved(id uint64, d Decision) reservationID {
+	return reservationID{id, As[ReserveResult](d.Result).Signature}
 }
 
 func (k *testOwner) settle(x reservationID, cost int64) Decision {
-	return k.do(Request{Op: Settle, Reservation: x.id, Signature: x.signature, N: cost})
+	return k.do(Request{Op: Settle, N: cost, Args: SettleArgs{ID: x.id, Signature: x.signature}})
 }
 
 func (k *testOwner) want(when string, used, reserved int64) {
 	k.Helper()
-	if d := k.do(Request{Op: Peek}); d.Used != used || d.Reserved != reserved {
-		k.Errorf("%s: %d are used and %d reserved, want %d and %d", when, d.Used, d.Reserved, used, reserved)
+	d := k.do(Request{Op: Peek})
+	if held := As[PeekResult](d.Result).Reserved; d.Used != used || held != reserved {
+		k.Errorf("%s: %d are used and %d reserved, want %d and %d", when, d.Used, held, used, reserved)
 	}
 }
 
@@ -153,7 +158,7 @@ func TestADenialWaitsForTheNextExpiries(t *testing.T) {
 		k.reserve(3, 300, 2*time.Minute)
 		for n, wait := range map[int64]time.Duration{300: time.Minute, 600: 2 * time.Minute, 1001: bucket.Never} {
 			for _, op := range []Op{Take, Check, Reserve} {
-				if d := k.do(Request{Op: op, N: n, Reservation: 4}); d.Status != Denied || d.Wait != wait {
+				if d := k.do(Request{Op: op, N: n, Args: ReserveArgs{ID: 4}}); d.Status != Denied || d.RetryAfter != wait {
 					k.Errorf("operation %d for %d tokens: %+v, want a wait of %v", op, n, d, wait)
 				}
 			}
@@ -302,7 +307,7 @@ func TestReservationsOfAKeyAreBounded(t *testing.T) {
 	wantFull := func() {
 		t.Helper()
 		before := k.used()
-		if d := k.do(Request{Op: Reserve, Reservation: 9, N: 1}); d.Status != Full || k.used() != before {
+		if d := k.do(Request{Op: Reserve, N: 1, Args: ReserveArgs{ID: 9}}); d.Status != Full || k.used() != before {
 			t.Errorf("got %+v, want Full and no charge", d)
 		}
 	}
@@ -329,7 +334,7 @@ func TestReservationsCountAgainstTheMemory(t *testing.T) {
 	k.o = New(k.o.cfg, replica.Config{Partitions: 1, Budget: b})
 	first := k.reserve(0, 0, time.Hour)
 	n := uint64(1)
-	for k.do(Request{Op: Reserve, Reservation: n, TTL: time.Hour}).Status == OK {
+	for k.do(Request{Op: Reserve, Args: ReserveArgs{ID: n, TTL: time.Hour}}).Status == OK {
 		n++
 	}
 	if n < 50 || n > most/16 {
@@ -351,7 +356,8 @@ func TestSettledReservationsTakeNoMemory(t *testing.T) {
 	k := newTestOwner(t, budgets[1])
 	for id := range uint64(1000) {
 		k.settle(k.reserve(id, 1, time.Minute), 1)
-		k.do(Request{Op: Settle, Reservation: id, Signature: k.reserve(id, 0, time.Minute).signature, Rollback: true})
+		x := k.reserve(id, 0, time.Minute)
+		k.do(Request{Op: Settle, Args: SettleArgs{ID: id, Signature: x.signature, Rollback: true}})
 	}
 	if n := len(k.record().Data); n > 64 {
 		t.Errorf("the record has %d bytes", n)
@@ -397,11 +403,11 @@ func TestReservationsSurviveTheirBytes(t *testing.T) {
 		t.Errorf("read %+v, want %+v", read.reservations, written.reservations)
 	}
 
-	request := Request{Op: Reserve, Key: "k", N: 4, Reservation: 1 << 63, TTL: time.Minute, Signature: 7}
-	decision := Decision{Status: OK, Signature: 1<<64 - 1, Ends: l.now, Duplicate: true}
+	request := Request{Op: Reserve, Key: "k", N: 4, Args: ReserveArgs{ID: 1 << 63, TTL: time.Minute}}
+	decision := Decision{Status: OK, Result: ReserveResult{Signature: 1<<64 - 1, Ends: l.now}, Duplicate: true}
 	var w wire.Writer
 	request.Write(&w, l.now)
-	decision.Write(&w, Reserve)
+	decision.Write(&w)
 	var in wire.Reader
 	in.Reset(w.Bytes())
 	var r Request

@@ -19,7 +19,7 @@ func fullyReserved(t testing.TB, algorithm string, open int64) *testOwner {
 	for id := range uint64(open - 1) { // quicker than so many requests
 		k.pass(time.Millisecond)
 		x.now = k.now
-		x.reserve(&Request{Op: Reserve, Reservation: id + 1, N: 1, TTL: time.Minute}, &Decision{Status: OK})
+		x.reserve(&Request{Op: Reserve, N: 1, Args: ReserveArgs{ID: id + 1, TTL: time.Minute}}, &Decision{Status: OK})
 	}
 	x.store(p, "api", "k", day, false)
 	return k
@@ -30,7 +30,7 @@ func TestADenialWaitsForManyExpiries(t *testing.T) {
 	for _, spec := range budgets {
 		for _, n := range []int64{maxTriedExpiries, maxTriedExpiries + 1, open / 2, open - 1} {
 			k := fullyReserved(t, spec.Algorithm, open)
-			wait := k.do(Request{Op: Take, N: n}).Wait
+			wait := k.do(Request{Op: Take, N: n}).RetryAfter
 			k.pass(wait - 1)
 			before := k.do(Request{Op: Check, N: n}).Status
 			k.pass(time.Millisecond + 1) // in a bucket, the oldest token has refilled in part

@@ -6,7 +6,55 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/wire"
 )
+
+// PeekResult is the result of a Peek.
+type PeekResult struct {
+	Quota    quota.Quota // of the key's last take
+	Burst    int64
+	Balance  float64
+	Reserved int64 // the part of Decision.Used that open reservations hold
+}
+
+func (p PeekResult) write(w *wire.Writer, _ int64) {
+	w.String(p.Quota.Encode())
+	w.Int(p.Burst)
+	w.Float(p.Balance)
+	w.Int(p.Reserved)
+}
+
+func readPeekResult(in *wire.Reader, _ int64) Payload {
+	q, _ := quota.Decode(in.View()) // an unknown quota is harmless, because it only describes the key
+	return PeekResult{Quota: q, Burst: in.Int(), Balance: in.Float(), Reserved: natural(in)}
+}
+
+// peek describes a key that counts tokens, with the wait for the tokens of the request.
+func (k *key) peek(r *Request, d *Decision) {
+	k = k.viewFor(r)
+	k.describe(r, d)
+	rule := k.policy.Rule
+	d.Result = PeekResult{Quota: k.policy.Quota, Burst: rule.Limit(), Balance: rule.Tokens(k.state, k.now),
+		Reserved: k.reserved()}
+	if r.N > max(1, k.remaining()) && r.N <= rule.Limit() {
+		d.RetryAfter = k.waitWithExpiries(rule.Wait(k.state, k.now, r.N), r.N)
+	}
+}
+
+// viewFor returns k, or a read-only copy if a Peek asks how the key would stand under a quota that it supplies.
+// Converting the key itself would let a caller with read access refill it, by supplying a fast rate.
+func (k *key) viewFor(r *Request) *key {
+	if r.Op != Peek || r.Policy.Quota.Source != quota.Requested || r.Policy.Quota == k.policy.Quota {
+		return k
+	}
+	view := *k
+	if !k.policy.Permits {
+		view.state.Data = slices.Clone(k.state.Data)
+		view.state = view.convertedState(k.policy, r.Policy)
+	}
+	view.policy = r.Policy
+	return &view
+}
 
 // Describe is a Peek that stores nothing, recalls no grants, and needs no definition of the limit. Decision.Used is 0
 // for a key without a record. decides is false if this node does not decide for the key.
@@ -30,7 +78,7 @@ func (o *Owner) Describe(now int64, limit, key string) (d Decision, decides bool
 	if k.policy.Permits {
 		k.decidePermit(&r, &d)
 	} else {
-		k.describe(&r, &d)
+		k.peek(&r, &d)
 	}
 	return d, true
 }
@@ -43,7 +91,7 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 	if r.Op != Peek { // a peek keeps the plan of the key
 		r.Op = Check
 	}
-	r.Permit, r.Usage = 0, Usage{}
+	r.Args, r.Usage = nil, Usage{}
 	k := o.loadFolded(p, 0, &r)
 	defer k.free()
 	r.Op, at = Peek, k.now
@@ -51,7 +99,7 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 		k.now = max(k.now, now)
 		k.decidePermit(&r, &d)
 	} else {
-		k.describe(&r, &d)
+		k.viewFor(&r).describe(&r, &d)
 	}
 	if k.after(d.ResetAfter) <= now {
 		return d, 0
@@ -59,7 +107,7 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 	return d, at
 }
 
-// State returns a copy of a key's tokens under the request's policy. It works on a backup and without a lease.
+// State returns a copy of a key's tokens for an acting owner. It works on a backup and without a lease.
 // If this node decides, its grants count as spent, so that it admits no token both as owner and as acting owner.
 // complete reports whether this node has the partition's records.
 //
@@ -76,9 +124,8 @@ func (o *Owner) State(now int64, r Request) (s bucket.State, complete bool) {
 		s = k.withGrantsSpent()
 	}
 	s = bucket.State{Updated: s.Updated, Data: slices.Clone(s.Data)}
-	mayHaveCounted := func(v version) bool { return v.at >= r.Unanswered.Since && v.epoch != p.OwnerEpoch() }
-	if slices.ContainsFunc(k.versions, mayHaveCounted) {
-		s = r.Policy.Rule.Refund(s, now, min(r.N, r.Unanswered.Tokens), bucket.Taken{})
+	if k.changedByFormerOwner(r.Acting.Since) {
+		s = r.Policy.Rule.Refund(s, now, min(r.N, r.Acting.Tokens), bucket.Taken{})
 	}
 	return s, p.HasAll()
 }

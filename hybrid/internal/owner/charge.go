@@ -1,0 +1,96 @@
+package owner
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// ChargeNowArgs are the arguments of a ChargeNow. Its tokens count only as long as they would if they had been charged
+// at once, so a charge that is sent at the end of a fixed window cannot exhaust the next one.
+type ChargeNowArgs struct {
+	At int64 // when the caller made the charge
+}
+
+func (a ChargeNowArgs) write(w *wire.Writer, now int64) { writeTime(w, a.At, now) }
+
+func readChargeNowArgs(in *wire.Reader, sent int64) Payload { return ChargeNowArgs{readTime(in, sent)} }
+
+// Expired reports whether the request is a ChargeNow whose tokens would have refilled by now.
+func (r *Request) Expired(now int64) bool {
+	args, ok := r.Args.(ChargeNowArgs)
+	rule := r.Policy.Rule
+	return ok && rule.Reset(rule.Charge(bucket.State{}, args.At, r.N), now) == 0
+}
+
+// ReplayArgs are the arguments of a Replay, which charges all that one node has admitted during an outage.
+type ReplayArgs struct {
+	Since int64        // when the first of the tokens was admitted
+	State bucket.State // what the key's state would be if nobody else had used it, under Request.Policy
+}
+
+func (a ReplayArgs) write(w *wire.Writer, now int64) {
+	writeTime(w, a.Since, now)
+	writeTime(w, a.State.Updated, now)
+	w.Blob(a.State.Data)
+}
+
+func readReplayArgs(in *wire.Reader, sent int64) Payload {
+	return ReplayArgs{Since: readTime(in, sent), State: bucket.State{Updated: readTime(in, sent), Data: in.Blob()}}
+}
+
+// under returns the arguments with their state converted from one policy to another.
+func (a ReplayArgs) under(to, from *Policy, now int64) ReplayArgs {
+	if to.Text != from.Text {
+		a.State.Data = slices.Clone(a.State.Data)
+		a.State = to.Rule.Convert(a.State, now, from.Rule, true)
+	}
+	return a
+}
+
+// ConvertArgs adapts the arguments to r.Policy, after that has replaced the policy from.
+func (r *Request) ConvertArgs(from *Policy, now int64) {
+	if args, ok := r.Args.(ReplayArgs); ok {
+		r.Args = args.under(r.Policy, from, now)
+	}
+}
+
+// applyCharge applies a Charge, a ChargeNow or a Replay.
+func (k *key) applyCharge(r *Request) {
+	if r.N == 0 || r.Expired(k.now) {
+		return
+	}
+	k.owner.Charged.Add(uint64(min(r.N, math.MaxUint32)))
+	if args, ok := r.Args.(ReplayArgs); ok {
+		k.replay(r.N, args.under(k.policy, r.Policy, k.now)) // the key may have another plan by now
+	} else {
+		k.charge(r.N)
+	}
+}
+
+// replay counts n tokens that a node has admitted without the owner, except for those that would have refilled by now.
+//
+// Suppose that a client sends 1/s under a limit of 2/s, through an outage of a minute. The owner has seen a full key
+// all that time, and has discarded its refill. Charging all 60 tokens now would deny a client that never exceeded its
+// limit, so the discarded refill pays first. The replays of one failover share that refill, in proportion to what the
+// acting owner admitted for each. But refill cannot pay for tokens that were spent later, so at least args.State counts.
+func (k *key) replay(n int64, args ReplayArgs) {
+	rule, before := k.policy.Rule, k.remaining()
+	if rule.Reset(k.state, k.now) == 0 {
+		k.noteFull(k.record.Expires, k.now)
+	}
+	part := k.releaseActing(n)
+	discarded := part * time.Duration(max(0, k.fullAt-args.Since)).Seconds() * rule.PerSecond()
+	due := float64(n) - discarded
+	dueAtLeast := float64(rule.Limit() - rule.Remaining(args.State, k.now))
+	if rule.Linear() && due >= dueAtLeast {
+		k.charge(n - int64(discarded))
+		return
+	}
+	k.state = rule.Add(k.state, args.State, k.now, n)
+	k.spent += before - k.remaining()
+	k.changed = true
+}

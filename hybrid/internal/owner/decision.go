@@ -1,0 +1,113 @@
+package owner
+
+import (
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// Status is the outcome of a request.
+type Status uint8
+
+// The outcomes.
+const (
+	Retry           Status = iota // not applied; try again in a moment
+	OK                            // applied
+	Denied                        // too few tokens, or no such permit or reservation
+	Full                          // no capacity for a new key or reservation
+	Conflict                      // the idempotency key was used for a different request
+	IdempotencyFull               // no capacity for the idempotency record
+	Unsupported                   // the owner does not know the operation or the rule; Read turns it into Retry
+	Unknown                       // never sent by an owner: the call failed, and may have been applied
+)
+
+// A Decision is the owner's reply to a request. Quantities are in tokens, or in permits.
+type Decision struct {
+	Status       Status
+	Duplicate    bool // the request was applied before, and has changed nothing now
+	Recall       bool // the node must return its grant
+	Unconfirmed  bool // the reply renews no allowance, usually because the key has a low balance
+	StaleDenials bool // the request has returned tokens, and another node may still have a denial of the key cached
+
+	Free       int64         // neither used nor granted; negative for a debt
+	Used       int64         // missing from a full key, excluding outstanding grants
+	Granted    int64         // the new value of GrantReport.Granted
+	RetryAfter time.Duration // until the tokens of the request fit; 0 if they do
+	Delay      time.Duration // until a request that was admitted may leave its queue
+	Next       time.Duration // until there is one more token; only for other nodes and for Peek
+	ResetAfter time.Duration // until the key is full
+
+	Result Payload // nil if the operation has no further results, or has failed
+}
+
+// SetOutcome records the outcome of a take.
+func (d *Decision) SetOutcome(out bucket.Outcome) {
+	if out.OK {
+		d.Status, d.Delay = OK, out.Wait
+	} else {
+		d.Status, d.RetryAfter = Denied, out.Wait
+	}
+}
+
+// DecisionSize estimates the largest encoded size of the Decision on r.
+func (r *Request) DecisionSize() int {
+	if r.Op == Peek {
+		return 140 + len(r.Key)
+	}
+	if r.Op == Reserve {
+		return 60
+	}
+	return 40
+}
+
+// The first number of a decision holds these flags, and the Status above them.
+const (
+	flagRecall = 1 << iota
+	flagUnconfirmed
+	flagDuplicate
+	flagStaleDenials
+	flagResult
+	statusShift = iota
+)
+
+// Write encodes the decision. An idempotency record stores it for later, so it has no times relative to the present.
+func (d *Decision) Write(w *wire.Writer) {
+	defer w.End(w.Begin())
+	w.Uint(uint64(d.Status)<<statusShift | flag(flagRecall, d.Recall) | flag(flagUnconfirmed, d.Unconfirmed) |
+		flag(flagDuplicate, d.Duplicate) | flag(flagStaleDenials, d.StaleDenials) | flag(flagResult, d.Result != nil))
+	for _, n := range [...]int64{d.Free, d.Used, d.Granted} {
+		w.Int(n)
+	}
+	for _, n := range [...]time.Duration{d.RetryAfter, d.Delay, d.Next, d.ResetAfter} {
+		w.Int(int64(n))
+	}
+	writePayload(w, d.Result, 0)
+}
+
+// Read decodes the decision on a request for op. Malformed input, or a status of a later version, yields Unknown.
+func (d *Decision) Read(in *wire.Reader, op Op) {
+	defer in.End(in.Begin())
+	head := in.Uint()
+	*d = Decision{Status: Status(min(head>>statusShift, uint64(Unknown)))}
+	d.Recall = head&flagRecall != 0
+	d.Unconfirmed = head&flagUnconfirmed != 0
+	d.Duplicate = head&flagDuplicate != 0
+	d.StaleDenials = head&flagStaleDenials != 0
+	d.Free = in.Int()
+	d.Used = in.Int()
+	d.Granted = natural(in)
+	d.RetryAfter = time.Duration(natural(in))
+	d.Delay = time.Duration(natural(in))
+	d.Next = time.Duration(natural(in))
+	d.ResetAfter = time.Duration(natural(in))
+	if head&flagResult != 0 && op < numOps {
+		d.Result = readPayload(in, payloads[op].result, 0)
+	}
+	switch {
+	case in.Err() != nil || d.Status == Unknown:
+		*d = Decision{Status: Unknown}
+	case d.Status == Unsupported: // the key may get a newer owner soon
+		*d = Decision{Status: Retry}
+	}
+}

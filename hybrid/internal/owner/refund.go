@@ -1,0 +1,79 @@
+package owner
+
+import (
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// RefundArgs are the arguments of a Refund. They describe the take that it undoes, so that the rule can reject a refund
+// of tokens that have refilled anyway, or belong to a window that has ended. The zero value names no take.
+type RefundArgs struct {
+	TakenAt    int64         // when the take was decided; 0 if that is unknown
+	ResetAfter time.Duration // Decision.ResetAfter of the take; 0 if that is unknown
+
+	// FirstSent is when the refund was sent to a former owner that died without a reply, or 0. See key.applyRefund.
+	FirstSent int64
+}
+
+func (a RefundArgs) write(w *wire.Writer, now int64) {
+	writeTime(w, a.TakenAt, now)
+	w.Int(int64(a.ResetAfter))
+	writeTime(w, a.FirstSent, now)
+}
+
+func readRefundArgs(in *wire.Reader, sent int64) Payload {
+	return RefundArgs{TakenAt: readTime(in, sent), ResetAfter: time.Duration(natural(in)), FirstSent: readTime(in, sent)}
+}
+
+// Taken describes the take for bucket.Rule.Refund.
+func (a RefundArgs) Taken(now int64) bucket.Taken {
+	if a.TakenAt == 0 {
+		return bucket.Taken{}
+	}
+	return taken(now, a.TakenAt, a.ResetAfter)
+}
+
+// applyRefund applies a Refund.
+//
+// A refund must count at most once, because a second one would admit too much. If its first owner died without a reply,
+// that owner may have applied the refund and replicated the record to this node. The version vector shows whether a
+// former owner changed the record after the refund was sent. If so, the refund is dropped, and at worst its tokens stay
+// held until they refill.
+func (k *key) applyRefund(r *Request) {
+	n, args := r.N, As[RefundArgs](r.Args)
+	if args.FirstSent != 0 && k.changedByFormerOwner(args.FirstSent) {
+		n = 0
+	}
+	k.refund(n, args.Taken(k.now))
+	if r.DroppedByMerge() {
+		k.keepOutOfVector(0)
+	}
+}
+
+// refund returns n tokens of a take. The rule decides whether the take is too old for that.
+func (k *key) refund(n int64, take bucket.Taken) {
+	before := k.remaining()
+	k.state = k.policy.Rule.Refund(k.state, k.now, n, take)
+	k.spent -= k.remaining() - before
+	k.changed = true
+}
+
+// taken describes a take at the time at, after which the key needed the duration reset to refill.
+func taken(now, at int64, reset time.Duration) bucket.Taken {
+	return bucket.Taken{Ago: time.Duration(max(0, now-at)), Reset: reset}
+}
+
+// undoesLostTake reports whether a request is a refund that must wait for a former owner.
+//
+// This node took the partition over without its records, and the take was decided before that. So the key looks full
+// here, and a refund would have no effect. If the former owner is only cut off, its record will be merged later, with
+// the take in it. The refund waits for that while any live process is outside the view, for SettleWithin at most.
+func (o *Owner) undoesLostTake(p *replica.Partition, now int64, r *Request) bool {
+	takenAt := As[RefundArgs](r.Args).TakenAt
+	takeIsLost := takenAt != 0 && takenAt < p.LostAt()
+	recent := now < takenAt+SettleWithin
+	return takeIsLost && recent && o.cfg.Node.HasNonMembers()
+}
