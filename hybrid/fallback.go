@@ -40,7 +40,9 @@ func (r *request) fallBack(now int64) {
 	known := r.known(r.unanswered(), now)
 	r.describeKnown(known, now)
 	switch {
-	case r.Op.Has(owner.Admits):
+	case r.Op.Has(owner.Admits), r.isTake() && r.def.spec.Fallback != spec.FallbackShare:
+		// A take of cost 0 admits work that is charged afterwards. The key may have run into debt through other nodes
+		// since this one was isolated, so only fallback share may answer it from the last known balance, below.
 		r.takeWithoutOwner(known, now)
 	case r.Op == owner.Check:
 		r.result.RetryAfter = max(known.Wait(r.N, now), e.failover.Wait(&r.Request, now))

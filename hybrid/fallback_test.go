@@ -34,11 +34,11 @@ func TestUnresponsiveOwner(t *testing.T) {
 		FallbackWait:  {Source: SourceDeny, RetryAfter: time.Duration(tick), Err: ErrUnavailable},
 	} {
 		w, n := outage(t, inMode(slow(5), Auto, f), 0)
-		for range 20 {
+		for i := range int64(20) {
 			var d Decision
-			p := n.limit.Begin(context.Background(), &d, "k", 1, Plain)
+			p := n.limit.Begin(context.Background(), &d, "k", i%2, Plain)
 			if p != nil || want != (Decision{OK: d.OK, Source: d.Source, RetryAfter: d.RetryAfter, Err: d.Err}) {
-				t.Fatalf("%v: %+v", f, d)
+				t.Fatalf("fallback %v, cost %d: got %+v, want %+v", f, i%2, d, want)
 			}
 			w.sleep(tick)
 		}

@@ -111,10 +111,12 @@ func (r *request) copyToSend(then func(*request)) *forwardedRequest {
 	return s
 }
 
-// mayUseActing reports whether an acting owner may decide the request. Only takes qualify, including those of cost 0.
+// isTake reports whether the request is a take, including one of cost 0.
+func (r *request) isTake() bool { return r.Op == owner.Take || r.Op == owner.Check && r.N == 0 }
+
+// mayUseActing reports whether an acting owner may decide the request.
 func (r *request) mayUseActing() bool {
-	isTake := r.Op == owner.Take || r.Op == owner.Check && r.N == 0
-	return isTake && r.Idempotency == nil && r.def.spec.Fallback == spec.FallbackShare
+	return r.isTake() && r.Idempotency == nil && r.def.spec.Fallback == spec.FallbackShare
 }
 
 // class selects the lane, and so the requests with which this one may share a message.

@@ -103,6 +103,8 @@ var mutants = []mutant{
 	// The fallback.
 	{"a share admits", "fallback.go",
 		"choice == spec.FallbackDeny", "true", simulator("isolation", "floods")},
+	{"a take of cost 0 obeys the fallback", "fallback.go",
+		"r.isTake() &&", "false &&", scenario(".", "TestUnresponsiveOwner")},
 	{"one of two uses the whole limit", "fallback.go",
 		"nodes == 2", "false",
 		simulator("2 nodes", "split brain", "rushes", "no fallbacks", "no modes", "no full memory",
