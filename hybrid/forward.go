@@ -269,19 +269,17 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 	next := s.Request
 	switch {
 	case s.Op == owner.Take && d.Status == owner.OK:
-		if s.def.spec.Fallback == spec.FallbackShare {
-			// If the share allowed the take, the owner's count is right, and the share's debt must not be paid.
-			if wasInDebt := e.failover.Cancel(&next, false, now); wasInDebt {
-				return
-			}
+		next.Op, next.At, next.Reset = owner.Refund, s.fwd.Decided, d.ResetAfter
+		// If the share has allowed the take, the owner's count is right, and the share's debt must not be paid as well.
+		// The answer may have been delayed past the end of its window, while the share has allowed more takes in the
+		// next one. Their debt must stay, so the cancellation names the time of the take.
+		wasInDebt := !s.reached(denied) && s.def.spec.Fallback == spec.FallbackShare &&
+			e.failover.Cancel(&next, false, now)
+		// Otherwise the tokens go back, unless they have refilled: the refund would then return later usage.
+		refilled := now-next.At >= int64(next.Reset)
+		if !wasInDebt && !refilled {
+			e.owe(next, now)
 		}
-		if refilled := now-s.fwd.Decided >= int64(d.ResetAfter); refilled { // a refund would return later usage
-			return
-		}
-		next.Op = owner.Refund
-		next.At = s.fwd.Decided
-		next.Reset = d.ResetAfter
-		e.owe(next, now)
 	case s.Op.Has(owner.Deferrable) && mayResend(&s.Request, d.Status):
 		e.owe(next, now)
 	default:

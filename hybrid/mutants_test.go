@@ -158,6 +158,8 @@ var mutants = []mutant{
 		"k.chargeDebt(r)", "k.charge(r.N)",
 		simulator("isolation", "rushes", "3 nodes", "no modes", "no full memory", "no overlapping faults",
 			"limit 100/m, fallback share")},
+	{"a late answer cancels no debt of the next window", "forward.go",
+		"Cancel(&next,", "Cancel(&s.Request,", scenario(".", "TestLateAnswersCancelNoDebtOfTheNextWindow")},
 	{"a late take is undone", "forward.go",
 		"s.Op == owner.Take && d.Status == owner.OK", "false", simulator("impatience", "floods")},
 

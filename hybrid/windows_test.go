@@ -69,3 +69,19 @@ func TestTheNextWindowIsThereForAllNodes(t *testing.T) {
 	w.sleep(3 * sec)
 	expect(t, "passed in both windows", []int{int(w.used[w.keys[0]])}, 2000)
 }
+
+// The owner counts 30 takes, but its answers arrive in the next window, in which the fallback has allowed 30 more.
+func TestLateAnswersCancelNoDebtOfTheNextWindow(t *testing.T) {
+	w := quiet(t, 3, 0, inMode(ruledBy("100/20s,algorithm=fixed_window"), Strict, FallbackShare))
+	o, _, n := w.roles("k")
+	w.run(20*sec - 500*ms)
+	w.lose = func(from, to *simNode, _ byte) bool { return from == o && to == n }
+	for range 30 {
+		n.take("k", 1, func(Decision) {})
+	}
+	w.sleep(sec)
+	during := n.takes("k", 30)
+	w.restoreLinks()
+	w.sleep(10 * sec)
+	expect(t, "passed in the new window, during and after the fault", []int{during, n.takes("k", 100)}, 30, 70)
+}
