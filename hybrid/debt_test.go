@@ -135,15 +135,10 @@ func TestSplitFollowsTheMembers(t *testing.T) {
 // The answer to a take is delayed for longer than the bucket needs to refill, so the take is too old to be undone.
 func TestAnUndoAfterTheFillTimeReturnsNothing(t *testing.T) {
 	for i := range uint64(20) {
-		w := newWorld(t, scenarioSeed+i, 3, inMode(testSpec(10, 10), Strict, FallbackWait), 1).start(3)
+		w := newWorld(t, scenarioSeed+i, 3, inMode(testSpec(10, 10), Strict, FallbackDeny), 1).start(3)
 		o, _, n := w.roles("k")
-		if i%2 == 0 {
-			w.holdRecords()
-			o.takeSync("k", 10)
-		} else {
-			w.lose = func(from, to *simNode, _ byte) bool { return from == o && to == n }
-			n.takeSync("k", 10)
-		}
+		w.lose = func(from, to *simNode, _ byte) bool { return from == o && to == n }
+		n.takeSync("k", 10)
 		w.sleep(3 * sec)
 		o.charge("k", 10)
 		w.restoreLinks()
@@ -151,6 +146,18 @@ func TestAnUndoAfterTheFillTimeReturnsNothing(t *testing.T) {
 		if got := o.takes("k", 10); got > 4 {
 			t.Errorf("world %d: %d tokens are back after three ticks", i, got)
 		}
+	}
+}
+
+func TestALateAnswerIsNotRefundedUnderFallbackWait(t *testing.T) {
+	for f, want := range map[Fallback]int{FallbackWait: 20, FallbackDeny: 0} {
+		w := quiet(t, 3, 0, inMode(slow(80), Strict, f))
+		o, _, n := w.roles("k")
+		w.lose = func(from, _ *simNode, kind byte) bool { return from == o && kind == forward.Kind }
+		n.takeSync("k", 20)
+		w.restoreLinks()
+		w.sleep(2 * sec)
+		expect(t, "tokens admitted and counted", []int{int(w.used["k"]), int(w.counted("k"))}, 0, want)
 	}
 }
 

@@ -160,6 +160,9 @@ var mutants = []mutant{
 			"limit 100/m, fallback share")},
 	{"a late answer cancels no debt of the next window", "forward.go",
 		"Cancel(&next,", "Cancel(&s.Request,", scenario(".", "TestLateAnswersCancelNoDebtOfTheNextWindow")},
+	{"fallback wait refunds no late answer", "forward.go",
+		"s.def.spec.Fallback == spec.FallbackWait", "false",
+		scenario(".", "TestALateAnswerIsNotRefundedUnderFallbackWait")},
 	{"a late take is undone", "forward.go",
 		"s.Op == owner.Take && d.Status == owner.OK", "false", simulator("impatience", "floods")},
 
