@@ -182,7 +182,6 @@ func ExampleLimiter_Reserve() {
 		fmt.Println(d)
 		return
 	}
-	defer r.Cancel(ctx) // gives all back, unless Commit comes first
 	fmt.Println("during the call:", d.Remaining)
 	fmt.Println("after the call:", r.Commit(ctx, 1_200).Decisions[0].Remaining)
 	// Output:

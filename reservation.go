@@ -85,7 +85,7 @@ func (r Reservation) Commit(ctx context.Context, costs ...int64) Settlement {
 }
 
 // Cancel is Commit with costs of 0, except that one later Commit still counts. After a successful Commit it changes
-// nothing, so you can defer it.
+// nothing. Do not defer it: after a failed Commit, it would refund tokens that were used.
 func (r Reservation) Cancel(ctx context.Context) Settlement {
 	return settlementOf(node.Reservation(r).Cancel(ctx))
 }

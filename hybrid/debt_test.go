@@ -200,3 +200,14 @@ func TestARefundThatComesBackWithItsOwnerCountsOnce(t *testing.T) {
 	a.w.sleep(10 * sec)
 	a.has(40)
 }
+
+// Nothing answers at the owner's address, so no node can prove its crash.
+func TestCommitWaitsOutTheLossOfAHost(t *testing.T) {
+	home, a, _ := threeUsers(t, slow(1000))
+	id, _ := a.e.Reserve(a.ctx(), []Take{{Limit: a.l, Key: a.key, Cost: 400}}, time.Minute)
+	home.kill()
+	home.hostDown = true
+	s := a.e.Settle(a.ctx(), id, []*Limit{a.l}, []int64{300})
+	a.check(s.OK, "commit: got %v, want no error", s.Err)
+	a.has(700)
+}

@@ -82,6 +82,8 @@ var mutants = []mutant{
 		simulator("isolation", "floods", "fallbacks", "no modes", "no full memory", "no overlapping faults")},
 
 	// Reservations.
+	{"a commit goes on to the next owner", "internal/forward/client.go",
+		"l.persistent &&", "false &&", scenario(".", "TestCommitWaitsOutTheLossOfAHost")},
 	{"a merge leaves reservations out", "internal/owner/reservation.go",
 		"{ k.spent = spent }", "{}",
 		simulator("isolation", "reservations", "floods", "no rushes", "no modes", "no overlapping faults")},

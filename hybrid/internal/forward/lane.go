@@ -50,6 +50,8 @@ type laneID struct {
 	// voidable requests lose their whole reply if the partition of one of them moves before the backup has confirmed it.
 	// They are safe to retry, but a take in the same message would be charged twice.
 	voidable bool
+
+	persistent bool // see Client.pollLanes
 }
 
 // lane is the queue of one class of requests for one owner.
@@ -73,7 +75,7 @@ type batch struct {
 
 func (c *Client) laneFor(r *Request, to *membership.Peer) *lane {
 	id := laneID{to: to, class: r.Class, ordered: r.Ordered, knownKey: r.KnownKey && !r.Ordered,
-		voidable: r.Body.DroppedByMerge()}
+		voidable: r.Body.DroppedByMerge(), persistent: r.Patience == Persistent}
 	l := c.byID[id]
 	if l == nil {
 		l = &lane{laneID: id}
