@@ -99,6 +99,12 @@ var mutants = []mutant{
 			"limit 1000000/d, fallback wait")},
 	{"old usage of a grant is not charged again", "internal/owner/grant.go",
 		"max(0, c.Counted-g.used-g.unsettled())", "int64(0)", scenario("./internal/owner", "TestGrantLifecycle")},
+	{"usage of a grant counts in its window", "internal/owner/grant.go",
+		"c.WindowEnd != 0", "false", scenario(".", "TestGrantsCountInTheWindowInWhichTheyWereSpent")},
+	{"a grant ends with its window", "internal/grant/entry.go",
+		"min(e.cfg.TTL, left)", "e.cfg.TTL + 0*left", scenario(".", "TestGrantsCountInTheWindowInWhichTheyWereSpent")},
+	{"a cached denial ends with its window", "internal/grant/denial.go",
+		" || now >= r.ends", "", scenario(".", "TestACachedDenialEndsWithItsWindow")},
 	{"a grant expires", "engine.go",
 		"Tick: tick, TTL: cfg.ttl()", "Tick: tick, TTL: 1000 * cfg.ttl()", simulator()},
 

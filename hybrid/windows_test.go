@@ -85,3 +85,28 @@ func TestLateAnswersCancelNoDebtOfTheNextWindow(t *testing.T) {
 	w.sleep(10 * sec)
 	expect(t, "passed in the new window, during and after the fault", []int{during, n.takes("k", 100)}, 30, 70)
 }
+
+// Traffic within the limit lasts until a window ends. The next window has exactly its count, whatever the node's clock.
+func TestGrantsCountInTheWindowInWhichTheyWereSpent(t *testing.T) {
+	for _, skew := range []int64{0, 300 * ms} {
+		w := quiet(t, 3, 0, ruledBy("100/s+1000000/h,algorithm=fixed_window"))
+		_, _, n := w.roles("k")
+		n.skew += skew
+		for i := range int64(10) {
+			w.run((2*i+2)*sec + ms)
+			count := 60 + 3*i
+			before := n.paced("k", int(count), 995*ms/count)
+			w.run((2*i+3)*sec + ms)
+			expect(t, "passed in two windows", []int{before, n.takes("k", 200)}, int(count), 100)
+		}
+	}
+}
+
+func TestACachedDenialEndsWithItsWindow(t *testing.T) {
+	w := quiet(t, 3, 0, ruledBy("10/4s,algorithm=fixed_window"))
+	_, _, n := w.roles("k")
+	w.run(4*sec - 250*ms)
+	before := n.paced("k", 48, 5*ms)
+	w.run(4 * sec)
+	expect(t, "passed in two windows", []int{before, n.takes("k", 20)}, 10, 10)
+}

@@ -262,7 +262,8 @@ func (c *Client) deliver(b *batch, reply []byte, failure owner.Status, now int64
 	l := b.lane
 	in := wire.GetReader(reply)
 	head := in.Begin()
-	decided := in.Int()
+	clock := in.Int()
+	decided := clock
 	in.End(head)
 	if len(reply) > 0 && l.to != c.cfg.Members.Self {
 		decided = l.to.LocalTime(decided, now)
@@ -274,6 +275,7 @@ func (c *Client) deliver(b *batch, reply []byte, failure owner.Status, now int64
 		if len(reply) > 0 {
 			d.Read(in, r.Body.Op)
 		}
+		d.Clock = clock
 		r.Decided = max(r.Sent, decided)
 		r.Handler.Answered(&d, now)
 	}

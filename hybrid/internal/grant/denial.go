@@ -18,6 +18,7 @@ type denial struct {
 	step       float64      // see Entry.step
 	at         int64        // when the answer arrived
 	stale      int64        // when it should be refreshed from the owner
+	ends       int64        // when its window ends, and the key may have tokens again
 	fitsAt     int64        // when cost tokens will be available
 	fullAt     int64        // when the key will be full
 	pacedUntil int64        // no request is forwarded before then
@@ -35,11 +36,12 @@ func (e *Entry) CacheDenial(policy *owner.Policy, n int64, d *owner.Decision, pa
 	if outdated || max(d.Wait, d.ResetAfter) > maxWait {
 		return d.Wait
 	}
-	r := &denial{cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
+	_, left := window(policy, d, sent)
+	r := &denial{ends: sent + left, cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
 		at: now, stale: now + e.cfg.Tick, fitsAt: now + int64(d.Wait), fullAt: now + int64(d.ResetAfter)}
 	deniedAgain := now < e.deniedAt+2*e.cfg.Tick+e.cfg.Farthest.Load()
 	if pace && deniedAgain {
-		r.pacedUntil = now + int64(min(float64(e.cfg.Tick), longestPause(policy)))
+		r.pacedUntil = min(r.ends, now+int64(min(float64(e.cfg.Tick), longestPause(policy))))
 	}
 	e.deniedAt = now
 	e.denial.Store(r)
@@ -80,7 +82,7 @@ func (e *Entry) Invalidate(now int64) {
 // the request must be forwarded.
 func (e *Entry) CachedDenial(n, now int64) (time.Duration, Balance) {
 	r := e.denial.Load()
-	if r == nil || n <= r.remaining {
+	if r == nil || n <= r.remaining || now >= r.ends {
 		return 0, Balance{}
 	}
 	if now >= r.stale && r.claimRenewal(now, e.cfg.Tick/4+e.cfg.Farthest.Load()) {

@@ -1,6 +1,7 @@
 package grant
 
 import (
+	"cmp"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -46,6 +47,7 @@ type Entry struct {
 	blocked           atomic.Int64                   // like denied, for denials by a block
 	counted           int64                          // used tokens that are in the statistics
 	renewedAt         int64                          // when the last request that renewed the grant was sent
+	windowEnd         int64                          // see owner.GrantReport
 	usedAt            int64
 	deniedAt          int64
 	recall            owner.Recall // the last one: see DuplicateRecall
@@ -125,8 +127,8 @@ func (e *Entry) Unreported() int64 {
 	return e.used() - e.answered.used
 }
 
-// Missed records a request for n tokens that is about to be forwarded. If the grant is too small for it or has another
-// policy, the remaining tokens are returned with the request.
+// Missed records a request for n tokens that is about to be forwarded. If the grant is too small for it, has expired
+// or has another policy, the remaining tokens are returned with the request.
 func (e *Entry) Missed(policy *owner.Policy, n, now int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -135,7 +137,7 @@ func (e *Entry) Missed(policy *owner.Policy, n, now int64) {
 		e.denial.Store(nil)
 		e.step.Store(0) // until the next answer under the new policy
 		e.policy.Store(policy)
-	} else if e.Left() < n {
+	} else if e.Left() < n || now >= e.until.Load() {
 		e.drain()
 	}
 	e.cost = min(n, owner.MaxGrant)
@@ -148,7 +150,8 @@ func (e *Entry) Report(wantsMore bool, now int64) owner.GrantReport {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.flushStats()
-	c := owner.GrantReport{Granted: e.granted, Used: e.used(), Returned: e.returned, Counted: e.answered.used}
+	c := owner.GrantReport{Granted: e.granted, Used: e.used(), Returned: e.returned, Counted: e.answered.used,
+		WindowEnd: e.windowEnd}
 	if wantsMore && !e.idle(now) && !e.dropped {
 		c.Want = 3 * (max(e.demand, e.peak) + e.cost)
 	}
@@ -176,7 +179,14 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 			e.drain() // a renewal must not revive expired tokens
 		}
 		e.renewedAt = max(e.renewedAt, sent)
-		e.until.Store(e.renewedAt + e.cfg.TTL)
+		// A report names one window. If this request crossed the end of a window, and tokens were spent after it left,
+		// the grant stays expired until they are reported too. Otherwise they would count in the new window.
+		end, left := window(policy, d, sent)
+		oneWindow := end == e.windowEnd || e.used() == e.answered.used
+		if until := sent + min(e.cfg.TTL, left); oneWindow && until > e.until.Load() {
+			e.windowEnd = end
+			e.until.Store(until)
+		}
 	}
 	more := max(0, d.Granted-e.granted)
 	// A late answer may come from a previous owner. Newer answers have renewed only the tokens known to their sender.
@@ -199,6 +209,17 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 	e.word.Add(uint64(more) << takeBits)
 }
 
+// window returns the end of the window in which d was decided, on the owner's clock, and the time that was left of it.
+// The owner decided after the request was sent, so the window lasts at least until sent+left on this node's clock,
+// however far the clocks are apart. For a rule without windows, end is 0.
+func window(policy *owner.Policy, d *owner.Decision, sent int64) (end, left int64) {
+	at := cmp.Or(d.Clock, sent)
+	if end = policy.Rule.WindowEnd(at); end == math.MaxInt64 {
+		return 0, int64(maxWait)
+	}
+	return end, min(end-at, int64(maxWait))
+}
+
 // refillStep returns the nanoseconds in which one token refills, or 0 if the tokens do not refill evenly.
 func refillStep(policy *owner.Policy) float64 {
 	if rule := policy.Rule; rule.Linear() && rule.PerSecond() > 0 {
@@ -207,9 +228,9 @@ func refillStep(policy *owner.Policy) float64 {
 	return 0
 }
 
-// expired reports whether the grant must be returned now, before the owner writes it off.
+// expired reports whether the grant must be returned now: its window has ended, or a write-off is near.
 func (e *Entry) expired(now int64) bool {
-	return e.dropped || e.endsBeforeNextTick(e.renewedAt, now)
+	return e.dropped || now >= e.until.Load() || e.endsBeforeNextTick(e.renewedAt, now)
 }
 
 // endsBeforeNextTick reports whether a grant that was requested at the time sent expires within a tick.

@@ -7,7 +7,7 @@
 //   - Every granted token is left, used or returned. Reports carry these totals rather than deltas, so a lost or
 //     duplicated message is harmless. An entry is settled once the owner has confirmed all tokens as used or returned.
 //   - No token is spent later than Config.TTL after the request that obtained or renewed the grant was sent.
-//   - A grant and a denial are valid only for the policy under which they were received.
+//   - A grant and a denial are valid only for the policy and the window in which the owner issued them.
 //
 // # Locking
 //

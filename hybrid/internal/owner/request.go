@@ -55,6 +55,7 @@ type GrantReport struct {
 	Granted, Used, Returned int64
 	Counted                 int64 // the part of Used that an owner has acknowledged
 	Want                    int64 // how much the node would like to hold
+	WindowEnd               int64 // the rest of Used was spent before then, on the owner's clock; 0 without windows
 }
 
 // Unanswered counts the tokens of a key that a node has sent to the owner, in takes and debts, without a reply so far.
@@ -133,6 +134,7 @@ type Decision struct {
 	Wait        time.Duration // Denied: until the request fits. OK: see above.
 	Next        time.Duration // until there is one more token; only for other nodes and for Peek
 	ResetAfter  time.Duration
+	Clock       int64 // the owner's time, from the head of its reply; 0 if the request was not forwarded
 
 	// Only a Peek sets these fields.
 	Quota    quota.Quota
@@ -200,7 +202,7 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	if c := &r.Grant; c.ID != 0 {
 		group := w.Begin()
 		w.Uint(c.ID)
-		for _, n := range [...]int64{c.Granted, c.Used, c.Returned, c.Counted, c.Want} {
+		for _, n := range [...]int64{c.Granted, c.Used, c.Returned, c.Counted, c.Want, c.WindowEnd} {
 			w.Int(n)
 		}
 		w.End(group)
@@ -263,7 +265,7 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	if flags&flagGrant != 0 {
 		group := in.Begin()
 		r.Grant = GrantReport{ID: in.Uint(), Granted: natural(in), Used: natural(in), Returned: natural(in),
-			Counted: natural(in), Want: natural(in)}
+			Counted: natural(in), Want: natural(in), WindowEnd: natural(in)}
 		in.End(group)
 	}
 	if flags&flagAt != 0 {
