@@ -83,7 +83,7 @@ var mutants = []mutant{
 
 	// Reservations.
 	{"a commit goes on to the next owner", "internal/forward/client.go",
-		"l.persistent &&", "false &&", scenario(".", "TestCommitWaitsOutTheLossOfAHost")},
+		"l.countsOnce &&", "false &&", scenario(".", "TestCommitWaitsOutTheLossOfAHost")},
 	{"a merge leaves reservations out", "internal/owner/reservation.go",
 		"{ k.spent = spent }", "{}",
 		simulator("isolation", "reservations", "floods", "no rushes", "no modes", "no overlapping faults")},

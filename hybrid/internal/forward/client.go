@@ -189,8 +189,8 @@ func (c *Client) Poll(now int64) (next int64) {
 // pollLanes returns the batches that may leave now, and those that wait for a dead owner. It drops idle lanes.
 //
 // When the owner's host vanishes, nothing proves that the owner is dead: it stays silent, and its keys move when its
-// lease ends. Persistent requests count once however often they are sent, so for them that is as good as a proof.
-// Other requests need the late answer, if there is one, to correct the count.
+// lease ends. For a request that counts once however often it is sent, such as a commit, that is as good as a
+// proof. Any other request might be applied twice, because the owner may only be isolated.
 func (c *Client) pollLanes(now int64) (batches, dead []*batch) {
 	ownerReplaced := func(r *Request) bool {
 		return r.state == inFlight && r.lane.to != c.target(r) && !c.mayWaitFor(r, r.lane.to, now)
@@ -198,7 +198,7 @@ func (c *Client) pollLanes(now int64) (batches, dead []*batch) {
 	c.lanes = slices.DeleteFunc(c.lanes, func(l *lane) bool {
 		batches = c.pack(batches, l, now)
 		for _, b := range l.batches {
-			if l.to.Dead.Load() || l.persistent && slices.ContainsFunc(b.requests, ownerReplaced) {
+			if l.to.Dead.Load() || l.countsOnce && slices.ContainsFunc(b.requests, ownerReplaced) {
 				dead = append(dead, b)
 			}
 		}
@@ -219,8 +219,10 @@ func (c *Client) keepWaiting(r *Request, now int64) bool {
 	case r.state == backoff:
 		return now < r.retryAt || c.enqueue(r, now)
 	}
-	// An unresponsive owner either answers or is replaced, and then Poll ends its batches. Both allow a retry.
-	return r.Patience == Persistent || c.mayWaitFor(r, r.lane.to, now)
+	// An unresponsive owner may still answer, or Poll ends its batches: see pollLanes. Either allows a retry.
+	outcomeWillCome := r.lane.countsOnce || r.lane.to == c.target(r) || r.lane.to.Dead.Load()
+	outlastsOwner := r.Patience == Persistent && outcomeWillCome
+	return outlastsOwner || c.mayWaitFor(r, r.lane.to, now)
 }
 
 // Overdue reports whether a node may still answer requests that have timed out.

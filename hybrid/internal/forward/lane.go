@@ -51,7 +51,7 @@ type laneID struct {
 	// They are safe to retry, but a take in the same message would be charged twice.
 	voidable bool
 
-	persistent bool // see Client.pollLanes
+	countsOnce bool // see Client.pollLanes
 }
 
 // lane is the queue of one class of requests for one owner.
@@ -75,7 +75,7 @@ type batch struct {
 
 func (c *Client) laneFor(r *Request, to *membership.Peer) *lane {
 	id := laneID{to: to, class: r.Class, ordered: r.Ordered, knownKey: r.KnownKey && !r.Ordered,
-		voidable: r.Body.DroppedByMerge(), persistent: r.Patience == Persistent}
+		voidable: r.Body.DroppedByMerge(), countsOnce: r.Patience == Persistent && !r.Class.opaque()}
 	l := c.byID[id]
 	if l == nil {
 		l = &lane{laneID: id}
