@@ -268,9 +268,10 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 	e := s.limit.e
 	next := s.Request
 	switch {
-	case s.Op == owner.Take && s.def.spec.Fallback == spec.FallbackWait:
+	case s.Op == owner.Take && s.def.spec.Fallback == spec.FallbackWait && s.fwd.Expired():
 		// The tokens stay held. The network that has delayed the answer may delay a refund too, until the bucket has
-		// refilled and another caller has emptied it. The refund would then admit more than the limit.
+		// refilled and another caller has emptied it. The refund would then admit more than the limit. If the answer
+		// is in time and only its caller has left, nothing has failed, so the take is refunded below.
 	case s.Op == owner.Take && d.Status == owner.OK:
 		next.Op, next.At, next.Reset = owner.Refund, s.fwd.Decided, d.ResetAfter
 		// If the share has allowed the take, the owner's count is right, and the share's debt must not be paid as well.

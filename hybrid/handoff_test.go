@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"maps"
 	"slices"
 	"testing"
 
@@ -23,8 +24,15 @@ var changes = map[string]func(w *world, x *simNode){
 		w.holdRecords()
 		w.join()
 		w.sleep(sec)
+		before := maps.Clone(w.used)
 		x.takeEach(7)
 		w.restoreLinks()
+		w.sleep(3 * sec)
+		for _, key := range w.keys { // under fallback wait, a take that has timed out may stay held
+			if w.spec.Fallback == FallbackWait && w.counted(key) == before[key]+7 {
+				w.used[key] = before[key] + 7
+			}
+		}
 	},
 	"handoff whose replies are lost": func(w *world, x *simNode) {
 		w.lose = func(from, _ *simNode, kind byte) bool { return from.id == 3 && kind == replica.Kind }

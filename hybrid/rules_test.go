@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"errors"
 	"testing"
 )
 
@@ -134,11 +133,11 @@ func TestAModestKeyPaysNothing(t *testing.T) {
 
 // The owner has counted the take, but its answer comes seconds late.
 func TestAnUndecidedTakeCostsNothing(t *testing.T) {
-	w := quiet(t, 3, 0, inMode(slow(100), Auto, FallbackWait))
+	w := quiet(t, 3, 0, inMode(slow(100), Auto, FallbackDeny))
 	o, _, n := w.roles("k")
 	w.linkDown[[2]int{o.id, n.id}] = true
-	if d := n.takeSync("k", 40); !errors.Is(d.Err, ErrUnavailable) {
-		t.Fatalf("got %+v, want ErrUnavailable", d)
+	if d := n.takeSync("k", 40); d.Source != SourceDeny {
+		t.Fatalf("got %+v, want it denied by the fallback", d)
 	}
 	w.isolate(n)
 	w.sleep(2 * sec)

@@ -152,8 +152,8 @@ type Pending struct {
 	chain  *All
 }
 
-// Finish waits for a take that Begin has started. If ctx ends first, the take costs nothing, except under
-// fallback wait.
+// Finish waits for a take that Begin has started. If ctx ends first, the take costs nothing, unless it
+// also times out under fallback wait.
 func (l *Limit) Finish(ctx context.Context, p *Pending) (d Decision) {
 	if p.chain != nil {
 		return p.chain.Finish(ctx).Decisions[0]

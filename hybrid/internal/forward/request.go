@@ -111,6 +111,9 @@ func (c *Client) become(r *Request, s state) {
 // Awaited returns the node that has the attempt for which Handler.TimedOut was called.
 func (r *Request) Awaited() *membership.Peer { return r.lane.to }
 
+// Expired reports whether the request has timed out. Call it only from Handler.Answered.
+func (r *Request) Expired() bool { return r.state == expired }
+
 // Timeout returns Config.Timeout, or more if members are far apart. to may be nil.
 func (c *Client) Timeout(to *membership.Peer) int64 {
 	return c.cfg.Members.ForwardTimeout(to, c.cfg.Timeout)
