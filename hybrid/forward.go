@@ -111,10 +111,12 @@ func (r *request) copyToSend(then func(*request)) *forwardedRequest {
 	return s
 }
 
-// mayUseActing reports whether an acting owner may decide the request. Only takes qualify, including those of cost 0.
+// isTake reports whether the request is a take, including one of cost 0.
+func (r *request) isTake() bool { return r.Op == owner.Take || r.Op == owner.Check && r.N == 0 }
+
+// mayUseActing reports whether an acting owner may decide the request.
 func (r *request) mayUseActing() bool {
-	isTake := r.Op == owner.Take || r.Op == owner.Check && r.N == 0
-	return isTake && r.Idempotency == nil && r.def.spec.Fallback == spec.FallbackShare
+	return r.isTake() && r.Idempotency == nil && r.def.spec.Fallback == spec.FallbackShare
 }
 
 // class selects the lane, and so the requests with which this one may share a message.
@@ -268,19 +270,22 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 	e := s.limit.e
 	next := s.Request
 	switch {
+	case s.Op == owner.Take && s.def.spec.Fallback == spec.FallbackWait && s.fwd.Expired():
+		// The tokens stay held. The network that has delayed the answer may delay a refund too, until the bucket has
+		// refilled and another caller has emptied it. The refund would then admit more than the limit. If the answer
+		// is in time and only its caller has left, nothing has failed, so the take is refunded below.
 	case s.Op == owner.Take && d.Status == owner.OK:
-		if s.def.spec.Fallback == spec.FallbackShare {
-			// If the share allowed the take, the owner's count is right, and the share's debt must not be paid.
-			if wasInDebt := e.failover.Cancel(&next, false, now); wasInDebt {
-				return
-			}
+		next.Op, next.Args = owner.Refund, owner.RefundArgs{TakenAt: s.fwd.Decided, ResetAfter: d.ResetAfter}
+		// If the share has allowed the take, the owner's count is right, and the share's debt must not be paid as well.
+		// The answer may have been delayed past the end of its window, while the share has allowed more takes in the
+		// next one. Their debt must stay, so the cancellation names the time of the take.
+		wasInDebt := !s.reached(denied) && s.def.spec.Fallback == spec.FallbackShare &&
+			e.failover.Cancel(&next, false, now)
+		// Otherwise the tokens go back, unless they have refilled: the refund would then return later usage.
+		refilled := now-s.fwd.Decided >= int64(d.ResetAfter)
+		if !wasInDebt && !refilled {
+			e.owe(next, now)
 		}
-		if refilled := now-s.fwd.Decided >= int64(d.ResetAfter); refilled { // a refund would return later usage
-			return
-		}
-		next.Op = owner.Refund
-		next.Args = owner.RefundArgs{TakenAt: s.fwd.Decided, ResetAfter: d.ResetAfter}
-		e.owe(next, now)
 	case s.Op.Has(owner.Deferrable) && mayResend(&s.Request, d.Status):
 		e.owe(next, now)
 	default:

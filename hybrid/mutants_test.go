@@ -82,6 +82,8 @@ var mutants = []mutant{
 		simulator("isolation", "floods", "fallbacks", "no modes", "no full memory", "no overlapping faults")},
 
 	// Reservations.
+	{"a commit goes on to the next owner", "internal/forward/client.go",
+		"l.countsOnce &&", "false &&", scenario(".", "TestCommitWaitsOutTheLossOfAHost")},
 	{"a merge leaves reservations out", "internal/owner/reservation.go",
 		"{ k.spent = spent }", "{}",
 		simulator("isolation", "reservations", "floods", "no rushes", "no modes", "no overlapping faults")},
@@ -97,12 +99,20 @@ var mutants = []mutant{
 			"limit 1000000/d, fallback wait")},
 	{"old usage of a grant is not charged again", "internal/owner/grant.go",
 		"max(0, c.Counted-g.used-g.unsettled())", "int64(0)", scenario("./internal/owner", "TestGrantLifecycle")},
+	{"usage of a grant counts in its window", "internal/owner/grant.go",
+		"c.WindowEnd != 0", "false", scenario(".", "TestGrantsCountInTheWindowInWhichTheyWereSpent")},
+	{"a grant ends with its window", "internal/grant/entry.go",
+		"min(e.cfg.TTL, left)", "e.cfg.TTL + 0*left", scenario(".", "TestGrantsCountInTheWindowInWhichTheyWereSpent")},
+	{"a cached denial ends with its window", "internal/grant/denial.go",
+		" || now >= r.ends", "", scenario(".", "TestACachedDenialEndsWithItsWindow")},
 	{"a grant expires", "engine.go",
 		"Tick: tick, TTL: cfg.ttl()", "Tick: tick, TTL: 1000 * cfg.ttl()", simulator()},
 
 	// The fallback.
 	{"a share admits", "fallback.go",
 		"choice == spec.FallbackDeny", "true", simulator("isolation", "floods")},
+	{"a take of cost 0 obeys the fallback", "fallback.go",
+		"r.isTake() &&", "false &&", scenario(".", "TestUnresponsiveOwner")},
 	{"one of two uses the whole limit", "fallback.go",
 		"nodes == 2", "false",
 		simulator("2 nodes", "split brain", "rushes", "no fallbacks", "no modes", "no full memory",
@@ -156,6 +166,11 @@ var mutants = []mutant{
 		"ok {\n\t\tk.replay", "ok && false {\n\t\tk.replay",
 		simulator("isolation", "rushes", "3 nodes", "no modes", "no full memory", "no overlapping faults",
 			"limit 100/m, fallback share")},
+	{"a late answer cancels no debt of the next window", "forward.go",
+		"Cancel(&next,", "Cancel(&s.Request,", scenario(".", "TestLateAnswersCancelNoDebtOfTheNextWindow")},
+	{"fallback wait refunds no late answer", "forward.go",
+		"s.def.spec.Fallback == spec.FallbackWait", "false",
+		scenario(".", "TestALateAnswerIsNotRefundedUnderFallbackWait")},
 	{"a late take is undone", "forward.go",
 		"s.Op == owner.Take && d.Status == owner.OK", "false", simulator("impatience", "floods")},
 

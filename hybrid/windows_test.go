@@ -69,3 +69,44 @@ func TestTheNextWindowIsThereForAllNodes(t *testing.T) {
 	w.sleep(3 * sec)
 	expect(t, "passed in both windows", []int{int(w.used[w.keys[0]])}, 2000)
 }
+
+// The owner counts 30 takes, but its answers arrive in the next window, in which the fallback has allowed 30 more.
+func TestLateAnswersCancelNoDebtOfTheNextWindow(t *testing.T) {
+	w := quiet(t, 3, 0, inMode(ruledBy("100/20s,algorithm=fixed_window"), Strict, FallbackShare))
+	o, _, n := w.roles("k")
+	w.run(20*sec - 500*ms)
+	w.lose = func(from, to *simNode, _ byte) bool { return from == o && to == n }
+	for range 30 {
+		n.take("k", 1, func(Decision) {})
+	}
+	w.sleep(sec)
+	during := n.takes("k", 30)
+	w.restoreLinks()
+	w.sleep(10 * sec)
+	expect(t, "passed in the new window, during and after the fault", []int{during, n.takes("k", 100)}, 30, 70)
+}
+
+// Traffic within the limit lasts until a window ends. The next window has exactly its count, whatever the node's clock.
+func TestGrantsCountInTheWindowInWhichTheyWereSpent(t *testing.T) {
+	for _, skew := range []int64{0, 300 * ms} {
+		w := quiet(t, 3, 0, ruledBy("100/s+1000000/h,algorithm=fixed_window"))
+		_, _, n := w.roles("k")
+		n.skew += skew
+		for i := range int64(10) {
+			w.run((2*i+2)*sec + ms)
+			count := 60 + 3*i
+			before := n.paced("k", int(count), 995*ms/count)
+			w.run((2*i+3)*sec + ms)
+			expect(t, "passed in two windows", []int{before, n.takes("k", 200)}, int(count), 100)
+		}
+	}
+}
+
+func TestACachedDenialEndsWithItsWindow(t *testing.T) {
+	w := quiet(t, 3, 0, ruledBy("10/4s,algorithm=fixed_window"))
+	_, _, n := w.roles("k")
+	w.run(4*sec - 250*ms)
+	before := n.paced("k", 48, 5*ms)
+	w.run(4 * sec)
+	expect(t, "passed in two windows", []int{before, n.takes("k", 20)}, 10, 10)
+}

@@ -187,11 +187,20 @@ func (c *Client) Poll(now int64) (next int64) {
 }
 
 // pollLanes returns the batches that may leave now, and those that wait for a dead owner. It drops idle lanes.
+//
+// When the owner's host vanishes, nothing proves that the owner is dead: it stays silent, and its keys move when its
+// lease ends. For a request that counts once however often it is sent, such as a commit, that is as good as a
+// proof. Any other request might be applied twice, because the owner may only be isolated.
 func (c *Client) pollLanes(now int64) (batches, dead []*batch) {
+	ownerReplaced := func(r *Request) bool {
+		return r.state == inFlight && r.lane.to != c.target(r) && !c.mayWaitFor(r, r.lane.to, now)
+	}
 	c.lanes = slices.DeleteFunc(c.lanes, func(l *lane) bool {
 		batches = c.pack(batches, l, now)
-		if l.to.Dead.Load() {
-			dead = append(dead, l.batches...)
+		for _, b := range l.batches {
+			if l.to.Dead.Load() || l.countsOnce && slices.ContainsFunc(b.requests, ownerReplaced) {
+				dead = append(dead, b)
+			}
 		}
 		unused := len(l.batches) == 0 && len(l.queue) == 0 && now > l.sentAt+int64(time.Minute)
 		if unused {
@@ -210,8 +219,8 @@ func (c *Client) keepWaiting(r *Request, now int64) bool {
 	case r.state == backoff:
 		return now < r.retryAt || c.enqueue(r, now)
 	}
-	// An unresponsive owner may still answer, and Poll ends a dead one's batches. Either allows a retry.
-	outcomeWillCome := r.lane.to == c.target(r) || r.lane.to.Dead.Load()
+	// An unresponsive owner may still answer, or Poll ends its batches: see pollLanes. Either allows a retry.
+	outcomeWillCome := r.lane.countsOnce || r.lane.to == c.target(r) || r.lane.to.Dead.Load()
 	outlastsOwner := r.Patience == Persistent && outcomeWillCome
 	return outlastsOwner || c.mayWaitFor(r, r.lane.to, now)
 }

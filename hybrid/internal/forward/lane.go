@@ -50,6 +50,8 @@ type laneID struct {
 	// voidable requests lose their whole reply if the partition of one of them moves before the backup has confirmed it.
 	// They are safe to retry, but a take in the same message would be charged twice.
 	voidable bool
+
+	countsOnce bool // see Client.pollLanes
 }
 
 // lane is the queue of one class of requests for one owner.
@@ -73,7 +75,7 @@ type batch struct {
 
 func (c *Client) laneFor(r *Request, to *membership.Peer) *lane {
 	id := laneID{to: to, class: r.Class, ordered: r.Ordered, knownKey: r.KnownKey && !r.Ordered,
-		voidable: r.Body.DroppedByMerge()}
+		voidable: r.Body.DroppedByMerge(), countsOnce: r.Patience == Persistent && !r.Class.opaque()}
 	l := c.byID[id]
 	if l == nil {
 		l = &lane{laneID: id}
@@ -260,7 +262,8 @@ func (c *Client) deliver(b *batch, reply []byte, failure owner.Status, now int64
 	l := b.lane
 	in := wire.GetReader(reply)
 	head := in.Begin()
-	decided := in.Int()
+	clock := in.Int()
+	decided := clock
 	in.End(head)
 	if len(reply) > 0 && l.to != c.cfg.Members.Self {
 		decided = l.to.LocalTime(decided, now)
@@ -272,6 +275,7 @@ func (c *Client) deliver(b *batch, reply []byte, failure owner.Status, now int64
 		if len(reply) > 0 {
 			d.Read(in, r.Body.Op)
 		}
+		d.Clock = clock
 		r.Decided = max(r.Sent, decided)
 		r.Handler.Answered(&d, now)
 	}

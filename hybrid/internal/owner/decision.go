@@ -37,6 +37,7 @@ type Decision struct {
 	Delay      time.Duration // until a request that was admitted may leave its queue
 	Next       time.Duration // until there is one more token; only for other nodes and for Peek
 	ResetAfter time.Duration // until the key is full
+	Clock      int64         // the owner's time, from the head of its reply; 0 if the request was not forwarded
 
 	Result Payload // nil if the operation has no further results, or has failed
 }
