@@ -164,20 +164,20 @@ func TestTheOwnerRecallsBeforeTheLastTokens(t *testing.T) {
 	}
 }
 
-func TestAnAllowanceEndsWithItsLease(t *testing.T) {
+func TestAnAllowanceEndsWithItsSession(t *testing.T) {
 	home, a, _ := allowanceUsers(t, perMinute(100))
 	w := a.w
 	a.passesAtOnce(1)
 	w.sleep(2 * tick)
 	w.mute(a.simNode)
 	w.sleep(sec)
-	a.check(a.hasAllowance(), "the lease has ended early")
+	a.check(a.hasAllowance(), "the session has ended early")
 	w.sleep(sec)
-	a.check(!a.hasAllowance() && !a.neighbours(1)[0].hasAllowance(), "the lease has not ended")
+	a.check(!a.hasAllowance() && !a.neighbours(1)[0].hasAllowance(), "the session has not ended")
 	w.sleep(3 * tick)
 	before := w.now
 	home.passes(99)
-	home.check(w.now-before <= 2*roundTrip, "the owner waits for a node without a lease")
+	home.check(w.now-before <= 2*roundTrip, "the owner waits for a node without a session")
 }
 
 func TestAnUnresponsiveNodeIsChargedOnlyWhenItReports(t *testing.T) {
@@ -325,7 +325,7 @@ func TestAFullOwnerNeitherConfirmsNorRenews(t *testing.T) {
 	a.passesAtOnce(3)
 	a.w.sleep(3 * tick)
 	a.check(!a.e.allowances.Settled(), "usage is confirmed that the owner cannot store")
-	a.check(!a.neighbours(1)[0].hasAllowance(), "a full owner gives a lease")
+	a.check(!a.neighbours(1)[0].hasAllowance(), "a full owner gives a session")
 	home.e.budget.AddKeys(budget.Records, -all)
 	a.w.sleep(3 * tick)
 	home.has(97)

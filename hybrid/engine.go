@@ -89,8 +89,8 @@ func (c *Config) partitions() int {
 // ttl is how long grants and leases last, in ns. Below half a second, scheduling delays would make them expire.
 func (c *Config) ttl() int64 { return int64(max(5*c.Tick, time.Second/2)) }
 
-// allowanceLease is how long a node may spend allowances without a reply from their owner, in ns: 2 s by default.
-func (c *Config) allowanceLease() int64 { return 4 * c.ttl() }
+// sessionTTL is how long a node may spend allowances without a reply from their owner, in ns: 2 s by default.
+func (c *Config) sessionTTL() int64 { return 4 * c.ttl() }
 
 // Engine decides for one node. It is safe for concurrent use, and must not be copied.
 type Engine struct {
@@ -190,7 +190,7 @@ func (e *Engine) initMembers() {
 func (e *Engine) initOwners() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
 	farthest := &e.members.Farthest
-	e.lowBalance = lowbalance.New(lowbalance.Config{Lease: cfg.allowanceLease(), Tick: tick,
+	e.lowBalance = lowbalance.New(lowbalance.Config{SessionTTL: cfg.sessionTTL(), Tick: tick,
 		RecallWait: e.recallTimeout, Farthest: farthest, MaxKeys: cfg.maxLowBalance})
 	decide := owner.Config{
 		Node:         e.members,
@@ -238,7 +238,7 @@ func (e *Engine) initForwarding() {
 	allowances := allowance.Config{
 		Partitions: cfg.partitions(),
 		Tick:       tick,
-		Lease:      cfg.allowanceLease(),
+		SessionTTL: cfg.sessionTTL(),
 		Farthest:   &e.members.Farthest,
 		Budget:     e.budget,
 		Now:        e.loops.now,

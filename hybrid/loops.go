@@ -38,8 +38,8 @@ const (
 
 // loops is the driver for real time.
 type loops struct {
-	epoch      time.Time
-	anchor     atomic.Int64 // the Unix time of epoch, plus the time for which the machine was suspended
+	origin     time.Time
+	anchor     atomic.Int64 // the Unix time of origin, plus the time for which the machine was suspended
 	clockStale atomic.Bool  // no loop looks for a suspension of the machine at present
 
 	tickNow, pollNow chan struct{}
@@ -53,13 +53,13 @@ type loops struct {
 
 func newLoops() *loops {
 	l := &loops{
-		epoch:   time.Now(),
+		origin:  time.Now(),
 		boot:    newBootClock(),
 		tickNow: make(chan struct{}, 1),
 		pollNow: make(chan struct{}, 1),
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.anchor.Store(l.epoch.UnixNano())
+	l.anchor.Store(l.origin.UnixNano())
 	return l
 }
 
@@ -67,7 +67,7 @@ func (l *loops) now() int64 {
 	if l.clockStale.Load() {
 		l.addSuspension()
 	}
-	return l.anchor.Load() + int64(time.Since(l.epoch))
+	return l.anchor.Load() + int64(time.Since(l.origin))
 }
 
 // addSuspension advances the clock by the time for which the machine was suspended.

@@ -25,7 +25,7 @@ func TestALargePartitionIsRescannedInSteps(t *testing.T) {
 		b.check(!b.on(key).try(3).OK, "key %s has passed its limit", key)
 	}
 
-	home.w.sleep(15 * sec) // the leases end, so the rescan waits for nobody
+	home.w.sleep(15 * sec) // the sessions end, so the rescan waits for nobody
 	home.e.lowBalance.Restart()
 	steps := 1
 	for home.e.owner.Rescan(home.e.Now(), 80) {
@@ -92,7 +92,7 @@ func TestRulesThatMustBeParsedAreSweptInSteps(t *testing.T) {
 
 func TestRulesThatMustBeParsedMakeTheStepsOfARescanSmaller(t *testing.T) {
 	home := withManyRules(t)
-	home.w.sleep(15 * sec) // the leases end, so the rescan waits for nobody
+	home.w.sleep(15 * sec) // the sessions end, so the rescan waits for nobody
 	home.e.lowBalance.Restart()
 	steps := 1
 	for home.e.owner.Rescan(home.e.Now(), rescanStep) {

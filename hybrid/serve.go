@@ -166,8 +166,8 @@ func (e *Engine) watchOwnership(r *owner.Request) (mayBeDropped func() bool) {
 		return func() bool { return false }
 	}
 	_, partition := e.place(r.Policy.Limit, r.Key)
-	epoch := e.owner.Store.OwnerEpoch(partition)
-	return func() bool { return e.owner.Store.OwnerEpoch(partition) != epoch }
+	writer := e.owner.Store.WriterID(partition)
+	return func() bool { return e.owner.Store.WriterID(partition) != writer }
 }
 
 // serveRequest decides one forwarded request. It returns true if the answer must wait for the backup.

@@ -28,7 +28,7 @@ type Records struct {
 	first, count int          // the partitions that the operation covers; they have one owner and one backup
 	touched      partitionSet // those that it has read or will change
 	now          int64
-	epoch        uint32 // of this node as the owner; see replica.Partition.Write
+	writer       uint32 // the writer ID of this node; see replica.Partition.Write
 	moved        bool   // this node may not decide for a partition, or has not owned it continuously
 	buffer       []byte
 	cleared      []int  // the spaces of Clear
@@ -70,16 +70,16 @@ func (r *Records) partitionOf(space int, key string) int {
 func (r *Records) touch(partition int) { r.touched |= 1 << (partition - r.first) }
 
 // lock locks a partition, and notes whether this node has owned it since the operation's first read.
-// The partitions of one operation change their owner together, so they have the same epoch.
+// The partitions of one operation change their owner together, so they have the same writer ID.
 func (r *Records) lock(partition int) *replica.Partition {
 	r.touch(partition)
 	p, decides := r.store.Lock(partition, r.now)
-	epoch, _ := p.Write()
-	ownerChanged := r.epoch != 0 && r.epoch != epoch
+	writer, _ := p.Write()
+	ownerChanged := r.writer != 0 && r.writer != writer
 	if !decides || ownerChanged {
 		r.moved = true
 	}
-	r.epoch = epoch
+	r.writer = writer
 	return p
 }
 
@@ -153,7 +153,7 @@ func (r *Records) replicateNow(c *Change) {
 }
 
 // replicated reports whether other nodes may have copies of the partition's records.
-func (r *Records) replicated() bool { return r.epoch != 0 }
+func (r *Records) replicated() bool { return r.writer != 0 }
 
 // writeAll applies Clear and the changes under the locks of all touched partitions. It cannot deadlock: no other code
 // holds two partitions, and it locks them in ascending order.

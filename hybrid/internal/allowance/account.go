@@ -78,7 +78,7 @@ func (a *Account) Spend(n, now int64) (balance grant.Balance, ok bool) {
 	return a.balance(used, now), true
 }
 
-// covers reports whether n more tokens fit under the ceiling, within the lease and the current window.
+// covers reports whether n more tokens fit under the ceiling, within the session and the current window.
 func (a *Account) covers(used, n, now int64) bool {
 	return n <= a.ceiling.Load()-used && now < a.link.until.Load() && now < a.windowEnd.Load()
 }

@@ -62,7 +62,7 @@ func TestGoldenOfASync(t *testing.T) {
 
 func TestGoldenOfAReplyAndARecall(t *testing.T) {
 	reply := syncReply{results: []result{{ok: true, used: 1, resetAfter: 2}, {used: 3}}, accepted: []bool{true, false},
-		leased: true, update: lowbalance.Update{End: 4, Changes: []lowbalance.Change{{Hash: 5, Low: true}, {Hash: 6}}}}
+		renewed: true, update: lowbalance.Update{End: 4, Changes: []lowbalance.Change{{Hash: 5, Low: true}, {Hash: 6}}}}
 	var w wire.Writer
 	reply.write(&w)
 	golden.Both(t, "reply", w.Bytes(), reply, func(b []byte) (syncReply, error) {

@@ -13,7 +13,7 @@ import (
 
 // link is this node's state for one owner under one membership view.
 type link struct {
-	until    atomic.Int64 // the end of the lease
+	until    atomic.Int64 // the end of the session
 	urgent   atomic.Bool  // the next sync should not wait for the tick
 	accounts index.Index[Account]
 	table    *Table
@@ -28,7 +28,7 @@ type link struct {
 	recent    []*owner.Policy     // the latest wanted policies, including those of earlier views
 	resumeBy  int64               // see resume
 	wantedAt  int64               // when want last expedited a sync
-	revokedAt int64               // when the owner last withheld a lease
+	revokedAt int64               // when the owner last withheld a session
 	queue     []*Account          // accounts that may have unsent usage
 	closed    []*Account          // accounts that were closed with unconfirmed usage
 	inFlight  int                 // syncs
@@ -44,7 +44,7 @@ func idOf(policy *owner.Policy) policyID {
 	return policyID{policy.Limit, policy.Text, policy.Overshoot}
 }
 
-// want makes the next sync request a lease for a policy. At most once per tick, it expedites that sync.
+// want makes the next sync request a session for a policy. At most once per tick, it expedites that sync.
 func (l *link) want(policy *owner.Policy, now int64) {
 	l.addWanted(policy)
 	if !slices.Contains(l.recent, policy) {
@@ -70,13 +70,13 @@ func (l *link) addWanted(policy *owner.Policy) {
 func (l *link) inherit(old *link, now int64) {
 	if l.table.inUse(now) {
 		l.recent = old.recent
-		l.resumeBy = now + l.table.cfg.Lease
+		l.resumeBy = now + l.table.cfg.SessionTTL
 	}
 }
 
 // resume requests the allowances that a view change has revoked. Otherwise the first take for each owner and limit
 // would be forwarded. The owner accepts only once it has the new view and its low-balance set is complete, so resume
-// retries on every tick, for at most one lease period.
+// retries on every tick, for at most one session TTL.
 func (l *link) resume(now int64) {
 	if now >= l.resumeBy || l.inFlight > 0 {
 		return
@@ -88,7 +88,7 @@ func (l *link) resume(now int64) {
 	}
 }
 
-// renewalDue reports whether the lease is about to expire while the table is in use.
+// renewalDue reports whether the session is about to expire while the table is in use.
 func (l *link) renewalDue(now int64) bool {
 	cfg, until := &l.table.cfg, l.until.Load()
 	ending := now < until && until <= now+cfg.Tick+cfg.Farthest.Wait(cfg.Tick)
@@ -140,12 +140,12 @@ func (l *link) pruneClosed() {
 	})
 }
 
-// renew records the lease in a reply, and the policies that the owner has accepted.
+// renew records the session in a reply, and the policies that the owner has accepted.
 func (l *link) renew(f *flight, r *syncReply) {
 	if f.sent < l.revokedAt {
 		return // a revocation has overtaken this reply
 	}
-	l.until.Store(max(l.until.Load(), f.sent+l.table.cfg.Lease))
+	l.until.Store(max(l.until.Load(), f.sent+l.table.cfg.SessionTTL))
 	if r.update.End < l.restarted {
 		return // a restart of the set has overtaken this reply and voided its acceptances
 	}

@@ -34,7 +34,7 @@ func (t *Table) FlushStats() {
 func (t *Table) sweep(now int64) {
 	crowded := t.bytes > maxBytes/4 || t.cfg.Budget.Tight()
 	for a := range t.accounts {
-		// The owner may have dropped its receipt by then, and would charge the usage twice.
+		// The owner may have dropped its watermark by then, and would charge the usage twice.
 		tooLate := a.unconfirmedSince != 0 && now > a.unconfirmedSince+owner.SettleWithin
 		if tooLate {
 			t.drop(a)

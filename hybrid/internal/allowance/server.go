@@ -22,7 +22,7 @@ type Server struct {
 	Accepts    func(*owner.Policy) bool                             // whether the owner reserves enough for the policy
 }
 
-// ServeSync charges the usage in a sync and renews the sender's lease. The message kind has already been read.
+// ServeSync charges the usage in a sync and renews the sender's session. The message kind has already been read.
 func (s *Server) ServeSync(now int64, in *wire.Reader) []byte {
 	var reply syncReply
 	full := false
@@ -48,7 +48,7 @@ func (s *Server) ServeSync(now int64, in *wire.Reader) []byte {
 	}
 	var complete bool
 	if !full && !s.Budget.Tight() && s.Store.Leased(now) {
-		reply.update, complete, reply.leased = s.LowBalance.Renew(now, header.view, header.from, header.cursor)
+		reply.update, complete, reply.renewed = s.LowBalance.Renew(now, header.view, header.from, header.cursor)
 	}
 	for _, policy := range header.policies {
 		eligible := complete && policy != nil && policy.HasAllowance && !s.LowBalance.Suspended(policy.Limit)

@@ -14,14 +14,14 @@ const (
 	// maxAccepted bounds the accepted policies that a link remembers, and maxWanted those that one sync requests.
 	maxAccepted = 2048
 	maxWanted   = 8
-	// keepLeases is how many lease periods a table keeps renewing after its last use, so that a key that arrives only
+	// keepSessions is how many session TTLs a table keeps renewing after its last use, so that a key that arrives only
 	// every few seconds is still decided locally.
-	keepLeases = 3
+	keepSessions = 3
 )
 
-// inUse reports whether a take has used or tried to use an allowance recently. Any owner's key counts for all leases,
+// inUse reports whether a take has used or tried to use an allowance recently. Any owner's key counts for all sessions,
 // because the more owners there are, the more rarely steady traffic meets each of them.
-func (t *Table) inUse(now int64) bool { return now < t.usedAt+keepLeases*t.cfg.Lease }
+func (t *Table) inUse(now int64) bool { return now < t.usedAt+keepSessions*t.cfg.SessionTTL }
 
 // expedite sends the next sync of a link without waiting for the tick.
 func (t *Table) expedite(l *link) {
@@ -52,7 +52,7 @@ func (t *Table) Poll(now int64) {
 	}
 }
 
-// sync sends the pending usage and lease requests of all links, or only of the urgent ones.
+// sync sends the pending usage and session requests of all links, or only of the urgent ones.
 func (t *Table) sync(now int64, urgentOnly bool, send SendFunc) {
 	var flights []*flight
 	t.mu.Lock()
@@ -129,7 +129,7 @@ func (t *Table) finish(f *flight, reply []byte) {
 	}
 	// Apply the low-balance set first, or a confirmation could replenish the allowance of a key in it.
 	ok = ok && l.apply(&r.update)
-	if ok && !r.leased { // such a reply has no update, so the copy of the set may be stale
+	if ok && !r.renewed { // such a reply has no update, so the copy of the set may be stale
 		l.until.Store(0)
 		l.revokedAt = t.cfg.Now()
 	}
@@ -142,7 +142,7 @@ func (t *Table) finish(f *flight, reply []byte) {
 		a.setBalance(item.total, a.policy.Rule.Limit()-res.used, res.resetAfter, f.sent)
 		a.confirm(item.total)
 	}
-	if !ok || !r.leased {
+	if !ok || !r.renewed {
 		return
 	}
 	if f.more {
@@ -187,14 +187,14 @@ func (t *Table) Recalled(now int64, from string, in *wire.Reader) (answer []byte
 }
 
 // pauseFor suspends all allowances if an owner has a view that this node has yet to receive. The pause ends when that
-// view arrives, or when all current leases have expired.
+// view arrives, or when all current sessions have expired.
 func (t *Table) pauseFor(view replica.ViewID, now int64) {
 	routes := t.routes.Load()
 	older := view.Cluster == routes.view.Cluster && view.Epoch < routes.view.Epoch
 	if older {
 		return
 	}
-	routes.pausedUntil = now + t.cfg.Lease
+	routes.pausedUntil = now + t.cfg.SessionTTL
 	for _, l := range routes.links {
 		l.closeAll()
 	}

@@ -1,16 +1,17 @@
 // Package allowance lets a node spend a few tokens of any key without contacting the key's owner.
 //
-// This is the escrow method of databases (O'Neil, 1986), with a single lease for all keys of an owner. A [Table] keeps
-// an [Account] for each key in use, and a link to each owner. It reports usage in syncs, and the reply confirms the
-// usage and renews the lease. An owner that needs the escrowed tokens sends a recall, which closes accounts and is
-// answered with their usage. [Server] is the owner's end of both exchanges. docs/why/protocol.md has the rules.
+// This is the escrow method of databases (O'Neil, 1986), with a single session for all keys of an owner: the time for
+// which that owner reserves tokens for this node. A [Table] keeps an [Account] for each key in use, and a link to each
+// owner. It reports usage in syncs, and the reply confirms the usage and renews the session. An owner that needs the
+// escrowed tokens sends a recall, which closes accounts and is answered with their usage. [Server] is the owner's end
+// of both exchanges. docs/why/protocol.md has the rules.
 //
 // # Invariants
 //
 // An account admits a take only if:
 //
 //   - its unconfirmed usage stays within owner.Policy.Allowance and within one window,
-//   - this node has a lease from the key's owner under the current membership view,
+//   - this node has a session with the key's owner under the current membership view,
 //   - the owner has accepted the policy of the limit, and
 //   - the key is not in this node's copy of the owner's low-balance set.
 //
@@ -54,7 +55,7 @@ type SendFunc func(to replica.Member, msg []byte, done func(reply []byte, err er
 type Config struct {
 	Partitions int
 	Tick       int64
-	Lease      int64 // measured from the moment a sync is sent
+	SessionTTL int64 // measured from the moment a sync is sent
 	Budget     *budget.Budget
 	Farthest   *roundtrip.Farthest
 	Now        func() int64
@@ -150,7 +151,7 @@ func keyOf(r *owner.Request) *Key {
 }
 
 // Open returns the account for a take of n tokens, or nil. If the key has no allowance at the moment, the account is
-// closed, and the table requests a lease in time for the next take.
+// closed, and the table requests a session in time for the next take.
 func (t *Table) Open(k *Key, n, now int64) *Account {
 	if t.routes.Load().otherOwner(k.Partition) == nil {
 		return nil
@@ -208,8 +209,8 @@ func (t *Table) open(k *Key, n, now int64) *Account {
 	}
 	a.usedAt, t.usedAt = now, now
 	accepted := l.accepted[idOf(k.Policy)]
-	leaseHalfOver := now >= l.until.Load()-t.cfg.Lease/2
-	if !accepted || leaseHalfOver {
+	sessionHalfOver := now >= l.until.Load()-t.cfg.SessionTTL/2
+	if !accepted || sessionHalfOver {
 		l.want(k.Policy, now)
 	}
 	if accepted && !l.low[k.Hash] {

@@ -134,7 +134,7 @@ func readSync(in *wire.Reader, now int64, localTime func(process uint64, t, now 
 type syncReply struct {
 	results  []result // for each key of the sync
 	accepted []bool   // for each policy of the sync
-	leased   bool
+	renewed  bool
 	update   lowbalance.Update // taken after the usage was charged
 }
 
@@ -158,7 +158,7 @@ func (r *syncReply) write(w *wire.Writer) {
 	for _, accepted := range r.accepted {
 		w.Bool(accepted)
 	}
-	w.Bool(r.leased)
+	w.Bool(r.renewed)
 	r.update.Write(w)
 }
 
@@ -175,7 +175,7 @@ func readReply(reply []byte, f *flight) (r syncReply, ok bool) {
 	for range f.policies {
 		r.accepted = append(r.accepted, in.Bool())
 	}
-	r.leased = in.Bool()
+	r.renewed = in.Bool()
 	r.update.Read(in)
 	in.End(rest)
 	return r, in.Err() == nil

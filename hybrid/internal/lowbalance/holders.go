@@ -9,7 +9,7 @@ import (
 // holder is a member that may hold allowances.
 type holder struct {
 	replica.Member
-	until  int64    // by then its lease has expired and its last usage has arrived
+	until  int64    // by then its session has expired and its last usage has arrived
 	cursor Position // the last position that it is known to have received
 
 	// The owner has charged all usage from before the member received the position settled, except in the partitions in
@@ -22,10 +22,10 @@ type holder struct {
 	inFlight   bool  // a recall awaits its answer
 }
 
-// leaseEnd returns when the owner may treat a lease that starts now as expired. The last usage needs a tick or two to
-// arrive, and longer if a distant member has to retransmit it.
-func (s *Set) leaseEnd(now int64) int64 {
-	return now + s.cfg.Lease + s.cfg.Farthest.Wait(2*s.cfg.Tick)
+// sessionEnd returns when the owner may treat a session that starts now as expired. The last usage needs a tick or two
+// to arrive, and longer if a distant member has to retransmit it.
+func (s *Set) sessionEnd(now int64) int64 {
+	return now + s.cfg.SessionTTL + s.cfg.Farthest.Wait(2*s.cfg.Tick)
 }
 
 // SetView restarts the set for a new membership view. It assumes that every member, including this node, still holds
@@ -36,7 +36,7 @@ func (s *Set) SetView(now int64, view replica.ViewID, members []replica.Member) 
 	s.view = view
 	s.holders = nil
 	for _, m := range members {
-		s.holders = append(s.holders, &holder{Member: m, until: s.leaseEnd(now)})
+		s.holders = append(s.holders, &holder{Member: m, until: s.sessionEnd(now)})
 	}
 	s.nodes.Store(int32(len(members)))
 	s.restart()
@@ -51,9 +51,9 @@ func (s *Set) holder(view replica.ViewID, process uint64) *holder {
 	return s.holders[i]
 }
 
-// Renew gives a lease to a process that has received the set up to cursor. The process must apply the update before it
-// uses the lease. complete is the value of Complete at the time of the update. If the process is not a member or has
-// another view, ok is false and there is no lease.
+// Renew gives a session to a process that has received the set up to cursor. The process must apply the update before
+// it uses the session. complete is the value of Complete at the time of the update. If the process is not a member or
+// has another view, ok is false and there is no session.
 func (s *Set) Renew(now int64, view replica.ViewID, process uint64, cursor Position) (
 	update Update, complete, ok bool,
 ) {
@@ -63,7 +63,7 @@ func (s *Set) Renew(now int64, view replica.ViewID, process uint64, cursor Posit
 	if h == nil {
 		return update, false, false
 	}
-	if now >= h.until { // it holds no allowance, and receives the set together with the lease
+	if now >= h.until { // it holds no allowance, and receives the set together with the session
 		h.settled = s.end
 		h.behind = nil
 		h.recalledAt = 0
@@ -72,7 +72,7 @@ func (s *Set) Renew(now int64, view replica.ViewID, process uint64, cursor Posit
 	if !recalling { // its last recall may have failed, but it is responsive again
 		h.recalledAt = 0
 	}
-	h.until = s.leaseEnd(now)
+	h.until = s.sessionEnd(now)
 	h.cursor = max(h.cursor, cursor)
 	return s.update(cursor), s.Complete(), true
 }

@@ -7,7 +7,7 @@
 // # Invariants
 //
 //   - The owner spends the reserve of a key only after every holder has received the key and reported its usage, has
-//     lost its lease, or has failed to answer a recall in time. See [Set.Await].
+//     lost its session, or has failed to answer a recall in time. See [Set.Await].
 //   - A change of the membership view or of a limit restarts the set, which revokes all allowances of this owner.
 //     The owner accepts no policy until it has rescanned its records and the set is complete again.
 //   - The set is bounded. A limit whose keys fill it loses its allowances for a while.
@@ -48,7 +48,7 @@ type Position uint64
 
 // Config configures a Set.
 type Config struct {
-	Lease      int64 // how long an allowance lasts, from the moment its sync was sent
+	SessionTTL int64 // how long an allowance lasts, from the moment its sync was sent
 	Tick       int64
 	RecallWait func(now int64) int64 // how long the owner waits for the answer to a recall
 	Farthest   *roundtrip.Farthest

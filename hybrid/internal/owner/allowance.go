@@ -43,9 +43,9 @@ func (p *Policy) Allowance(nodes int) int64 {
 	return min((p.allowanceReserve()+p.Overshoot)/int64(nodes-1), p.Rule.Limit(), MaxGrant)
 }
 
-// A receipt records how far one node's usage of a key has been counted. It is replicated with the record, so the node
+// A watermark records how far one node's usage of a key has been counted. It is replicated with the record, so the node
 // can safely report the same usage again, to this owner or the next.
-type receipt struct {
+type watermark struct {
 	holder  uint64 // the process
 	account uint64 // see Usage.Account
 	total   int64  // see Usage.Total
@@ -59,10 +59,10 @@ const maxIdle = int64(time.Second)
 func (k *key) uncounted(r *Request) int64 {
 	u := &r.Usage
 	counted := u.Confirmed
-	for _, x := range k.receipts {
+	for _, x := range k.watermarks {
 		switch {
-		case x.holder != r.From: // the receipt of another node
-		case x.account > u.Account: // the request is older than the receipt
+		case x.holder != r.From: // the watermark of another node
+		case x.account > u.Account: // the request is older than the watermark
 			return 0
 		case x.account == u.Account:
 			counted = max(counted, x.total)
@@ -105,8 +105,8 @@ func (k *key) countUsage(r *Request) {
 
 	// Keep the record for a moment even if the tokens have refilled, because it shows which refill is used up.
 	k.record.Expires = max(k.record.Expires, k.now+1)
-	k.receipts = slices.DeleteFunc(k.receipts, func(x receipt) bool { return x.holder == r.From })
-	k.receipts = append(k.receipts, receipt{holder: r.From, account: r.Usage.Account, total: r.Usage.Total, at: k.now})
+	k.watermarks = slices.DeleteFunc(k.watermarks, func(x watermark) bool { return x.holder == r.From })
+	k.watermarks = append(k.watermarks, watermark{holder: r.From, account: r.Usage.Account, total: r.Usage.Total, at: k.now})
 }
 
 // idleSince returns how long the key has been full since a time. A full key discards its refill. That refill would
@@ -202,32 +202,32 @@ func (k *key) markIfLow(limit string, hash uint64) (low bool) {
 	return true
 }
 
-// adoptReceipts adds the receipts of a record whose usage k has gained, keeping the later one for each node.
+// adoptWatermarks adds the watermarks of a record whose usage k has gained, keeping the later one for each node.
 // Otherwise a report that was delayed by a network partition would be counted again.
-func (k *key) adoptReceipts(other *key) {
-	for _, theirs := range other.receipts {
-		i := slices.IndexFunc(k.receipts, func(x receipt) bool { return x.holder == theirs.holder })
+func (k *key) adoptWatermarks(other *key) {
+	for _, theirs := range other.watermarks {
+		i := slices.IndexFunc(k.watermarks, func(x watermark) bool { return x.holder == theirs.holder })
 		switch {
 		case i < 0:
-			k.receipts = append(k.receipts, theirs)
-		case theirs.account > k.receipts[i].account,
-			theirs.account == k.receipts[i].account && theirs.total > k.receipts[i].total:
-			k.receipts[i] = theirs
+			k.watermarks = append(k.watermarks, theirs)
+		case theirs.account > k.watermarks[i].account,
+			theirs.account == k.watermarks[i].account && theirs.total > k.watermarks[i].total:
+			k.watermarks[i] = theirs
 		}
 	}
-	slices.SortStableFunc(k.receipts, func(a, b receipt) int { return cmp.Compare(a.at, b.at) })
+	slices.SortStableFunc(k.watermarks, func(a, b watermark) int { return cmp.Compare(a.at, b.at) })
 }
 
 // reportedToBoth returns an upper bound on the usage that both records have counted, because a node retried a report
-// that the first owner had not confirmed. A receipt does not show where its count began, so the bound can cause
+// that the first owner had not confirmed. A watermark does not show where its count began, so the bound can cause
 // over-admission of at most one allowance per node.
 func (k *key) reportedToBoth(other *key) (tokens int64) {
 	nodes := 2
 	if set := k.owner.cfg.LowBalance; set != nil {
 		nodes = max(nodes, set.Nodes())
 	}
-	for _, x := range k.receipts {
-		for _, y := range other.receipts {
+	for _, x := range k.watermarks {
+		for _, y := range other.watermarks {
 			sameAge := max(x.at-y.at, y.at-x.at) <= k.owner.cfg.Tick // times are approximate
 			isCopy := sameAge && !k.unknownTo(other, x) && !other.unknownTo(k, y)
 			if x.holder == y.holder && x.account == y.account && !isCopy {
@@ -238,8 +238,8 @@ func (k *key) reportedToBoth(other *key) (tokens int64) {
 	return tokens
 }
 
-// unknownTo reports whether a receipt of k was written by an owner that is missing from the vector of other.
-func (k *key) unknownTo(other *key, x receipt) bool {
+// unknownTo reports whether a watermark of k was written by an owner that is missing from the vector of other.
+func (k *key) unknownTo(other *key, x watermark) bool {
 	return slices.ContainsFunc(k.versions, func(v version) bool {
 		return !other.knowsOwnerOf(v) && v.first <= x.at && x.at <= v.at
 	})

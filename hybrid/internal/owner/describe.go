@@ -76,7 +76,7 @@ func (o *Owner) State(now int64, r Request) (s bucket.State, complete bool) {
 		s = k.withGrantsSpent()
 	}
 	s = bucket.State{Updated: s.Updated, Data: slices.Clone(s.Data)}
-	mayHaveCounted := func(v version) bool { return v.at >= r.Unanswered.Since && v.epoch != p.OwnerEpoch() }
+	mayHaveCounted := func(v version) bool { return v.at >= r.Unanswered.Since && v.writer != p.WriterID() }
 	if slices.ContainsFunc(k.versions, mayHaveCounted) {
 		s = r.Policy.Rule.Refund(s, now, min(r.N, r.Unanswered.Tokens), bucket.Taken{})
 	}

@@ -105,12 +105,12 @@ func (k *key) chargeDebt(r *Request) {
 }
 
 // mayInclude reports whether a former owner may have applied a resent refund, because it changed the record after the
-// refund was first sent. epoch identifies the current owner.
-func (k *key) mayInclude(r *Request, epoch uint32) bool {
+// refund was first sent. writer identifies the current owner.
+func (k *key) mayInclude(r *Request, writer uint32) bool {
 	if r.FirstSent == 0 {
 		return false
 	}
-	return slices.ContainsFunc(k.versions, func(v version) bool { return v.epoch != epoch && v.at >= r.FirstSent })
+	return slices.ContainsFunc(k.versions, func(v version) bool { return v.writer != writer && v.at >= r.FirstSent })
 }
 
 // lost reports whether the key must admit nothing, because its record may be among those that p has lost.

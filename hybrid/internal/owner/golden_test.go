@@ -99,8 +99,8 @@ func TestGoldenOfAnIdempotencyRecord(t *testing.T) {
 	golden.Value(t, "idempotency-name", idempotencyName(r))
 	m := idempotencyRecord{changes: 1, digest: 2, attempt: 3, undone: true, op: Charge,
 		decision: Decision{Status: OK, Free: 5},
-		last:     execution{epoch: 6, serial: 7, spent: 8, at: keptNow, reset: 9},
-		earlier:  []execution{{epoch: 10, serial: 11, spent: 12, at: 987, reset: 14}}}
+		last:     execution{writer: 6, serial: 7, spent: 8, at: keptNow, reset: 9},
+		earlier:  []execution{{writer: 10, serial: 11, spent: 12, at: 987, reset: 14}}}
 	golden.Both(t, "idempotency-record", m.encode().Data, m, func(b []byte) (got idempotencyRecord, err error) {
 		if !got.decode(&replica.Record{Updated: keptNow, Data: b}) {
 			err = wire.ErrMalformed
@@ -113,8 +113,8 @@ func TestGoldenOfAnIdempotencyRecord(t *testing.T) {
 func keyWithAllParts(policy *Policy) key {
 	return key{now: keptNow, policy: policy, state: bucket.State{Updated: 999, Data: []byte("state")},
 		fullAt: 998, idle: 3, resetAt: 996,
-		versions: []version{{epoch: 7, serial: 8, spent: 9, first: 990, at: 989, partial: 2}},
-		receipts: []receipt{{holder: 12, account: 13, total: 14, at: 985}},
+		versions:   []version{{writer: 7, serial: 8, spent: 9, first: 990, at: 989, partial: 2}},
+		watermarks: []watermark{{holder: 12, account: 13, total: 14, at: 985}},
 		grants: []grant{{holder: 21, id: 22, granted: 23, used: 24, returned: 25, recounted: 26, ends: 1027,
 			state: recalled, recalledAt: 972}},
 		noGrantUntil: 1029, overloadedUntil: 1030,

@@ -82,7 +82,7 @@ type idempotencyRecord struct {
 
 // An execution records when and by which owner a request was applied.
 type execution struct {
-	epoch  uint32 // with serial, the version of the key that includes it
+	writer uint32 // with serial, the version of the key that includes it
 	serial uint64
 	spent  int64 // the tokens that the version counts for it
 	at     int64
@@ -170,9 +170,9 @@ func (o *Owner) finishIdempotent(p *replica.Partition, m *idempotencyRecord, k *
 		m.store(p)
 		return
 	}
-	done := execution{epoch: p.OwnerEpoch(), spent: k.spent, at: k.now, reset: d.ResetAfter}
-	done.serial = k.version(done.epoch).serial
-	if m.expires != 0 && m.last.epoch != done.epoch {
+	done := execution{writer: p.WriterID(), spent: k.spent, at: k.now, reset: d.ResetAfter}
+	done.serial = k.version(done.writer).serial
+	if m.expires != 0 && m.last.writer != done.writer {
 		m.noteEarlier(m.last)
 	}
 	m.last = done
@@ -220,7 +220,7 @@ func (m *idempotencyRecord) encode() *replica.Record {
 	m.decision.Write(&w, m.op)
 	for _, x := range slices.Concat([]execution{m.last}, m.earlier) {
 		group := w.Begin()
-		w.Uint(uint64(x.epoch))
+		w.Uint(uint64(x.writer))
 		w.Uint(x.serial)
 		w.Int(x.spent)
 		w.Int(x.at - m.last.at)
@@ -242,7 +242,7 @@ func (m *idempotencyRecord) decode(r *replica.Record) bool {
 	read.decision.Read(&in, read.op)
 	next := func() execution {
 		defer in.End(in.Begin())
-		return execution{epoch: uint32(in.Uint()), serial: in.Uint(), spent: in.Int(), at: r.Updated + in.Int(),
+		return execution{writer: uint32(in.Uint()), serial: in.Uint(), spent: in.Int(), at: r.Updated + in.Int(),
 			reset: time.Duration(in.Int())}
 	}
 	read.last = next()

@@ -45,7 +45,7 @@ func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord)
 	if k.read(p, limit, name, nil) {
 		k.expire()
 	}
-	if i := k.versionIndex(m.last.epoch); i >= 0 && m.last.serial > k.versions[i].complete() {
+	if i := k.versionIndex(m.last.writer); i >= 0 && m.last.serial > k.versions[i].complete() {
 		return reverted
 	}
 	switch signature := m.decision.Signature; {
@@ -69,7 +69,7 @@ func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
 	if other.follows(&m) {
 		m, other = other, m
 	}
-	known := m.last.epoch == other.last.epoch || m.knows(other.last)
+	known := m.last.writer == other.last.writer || m.knows(other.last)
 	afterItsEnd := m.last.at >= other.expires
 	if !known && m.digest == other.digest && !afterItsEnd {
 		m.noteEarlier(other.last)
@@ -81,7 +81,7 @@ func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
 func (m *idempotencyRecord) follows(other *idempotencyRecord) bool {
 	sameEnd := max(m.expires-other.expires, other.expires-m.expires) < idempotencySlack
 	switch {
-	case sameEnd && m.last.epoch == other.last.epoch:
+	case sameEnd && m.last.writer == other.last.writer:
 		if m.changes == other.changes { // two nodes have changed it; an undo outweighs a retry
 			return m.undone
 		}
@@ -97,7 +97,7 @@ func (m *idempotencyRecord) follows(other *idempotencyRecord) bool {
 // knows reports whether m lists x as an earlier execution.
 func (m *idempotencyRecord) knows(x execution) bool {
 	return slices.ContainsFunc(m.earlier, func(known execution) bool {
-		return known.epoch == x.epoch && known.serial >= x.serial
+		return known.writer == x.writer && known.serial >= x.serial
 	})
 }
 
@@ -165,4 +165,4 @@ func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done 
 }
 
 // includes reports whether the key's record has counted an execution. One with the serial 0 did not change the key.
-func (k *key) includes(x execution) bool { return k.version(x.epoch).serial >= x.serial }
+func (k *key) includes(x execution) bool { return k.version(x.writer).serial >= x.serial }

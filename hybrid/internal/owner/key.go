@@ -33,7 +33,7 @@ type key struct {
 	idle            int64   // how long it had been full by then, at most maxIdle
 	resetAt         int64   // time of the last reset in a cluster, or 0
 	versions        []version
-	receipts        []receipt
+	watermarks      []watermark
 	grants          []grant
 	noGrantUntil    int64
 	overloadedUntil int64 // see awaitsGrants
@@ -63,7 +63,7 @@ func (k *key) clear() {
 	k.permits = k.permits[:0]
 	k.clearHistory()
 	k.versions = k.versions[:0]
-	k.receipts = k.receipts[:0]
+	k.watermarks = k.watermarks[:0]
 	k.grants = k.grants[:0]
 	k.noGrantUntil, k.overloadedUntil = 0, 0
 	k.clearReservations()
@@ -97,9 +97,9 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 	for i := range k.grants {
 		expires = max(expires, k.grants[i].ends)
 	}
-	epoch, serial := p.Write()
-	if inCluster := epoch != 0; inCluster {
-		k.noteChange(epoch, serial)
+	writer, serial := p.Write()
+	if inCluster := writer != 0; inCluster {
+		k.noteChange(writer, serial)
 		// The record must outlive its older copies, or one of them could undo a reset or a refund.
 		expires = max(expires, k.record.Expires)
 	} else {
@@ -108,8 +108,8 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 			k.clearHistory() // saves bytes
 		}
 	}
-	for len(k.receipts) > 0 && k.now > k.receipts[0].at+SettleWithin {
-		k.receipts = slices.Delete(k.receipts, 0, 1)
+	for len(k.watermarks) > 0 && k.now > k.watermarks[0].at+SettleWithin {
+		k.watermarks = slices.Delete(k.watermarks, 0, 1)
 	}
 	if expires <= k.now {
 		p.Delete(limit, name)

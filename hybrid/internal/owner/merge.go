@@ -110,7 +110,7 @@ func (m *merge) join() *replica.Record {
 	if m.adoptsReservations { // rule 5
 		newer.adoptReservations(older, open)
 	}
-	newer.adoptReceipts(older)
+	newer.adoptWatermarks(older)
 	m.joinVersions()
 
 	result := newer.record
@@ -199,7 +199,7 @@ func (m *merge) joinVersions() {
 	}
 	for _, v := range added {
 		if m.related {
-			v.partial = v.serial - m.newer.version(v.epoch).complete()
+			v.partial = v.serial - m.newer.version(v.writer).complete()
 		}
 		m.newer.setVersion(v)
 	}

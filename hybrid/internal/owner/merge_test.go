@@ -233,7 +233,7 @@ func FuzzRecord(f *testing.F) {
 }
 
 // A network partition can delay a report until the owner has received the same usage by a merge.
-func TestMergeKeepsReceipts(t *testing.T) {
+func TestMergeKeepsWatermarks(t *testing.T) {
 	for _, rule := range hundreds {
 		l := newFixture(t, rule)
 		report := func() Request {

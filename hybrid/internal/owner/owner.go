@@ -128,7 +128,7 @@ func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, 
 		now = o.freeze(p, cell)
 	}
 	k := o.load(p, now, r)
-	if k.mayInclude(r, p.OwnerEpoch()) {
+	if k.mayInclude(r, p.WriterID()) {
 		r.N = 0
 	}
 	if lost {

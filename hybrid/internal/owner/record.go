@@ -16,7 +16,7 @@ import (
 //	[tagReserved retainUntil, and three lists with their lengths: secrets, open and ended reservations]
 //	[tagPartial]
 //	[tagReset resetAt]
-//	[tagReceipts maxIdle-idle n, and n receipts]
+//	[tagWatermarks maxIdle-idle n, and n watermarks]
 //	[any number of: a tag from tagLater down, n, and n bytes]
 //	lengths fullAt state.Updated
 //	versions
@@ -27,12 +27,12 @@ import (
 // A future version must put new fields under tagLater or a lower tag. This version skips such fields. It preserves them
 // in a record that it only stores and replicates, and drops them when it changes the key.
 const (
-	tagBare     = -1 // all numbers are 0, as is usual on a single node
-	tagReceipts = -2
-	tagReset    = -3
-	tagReserved = -4
-	tagPartial  = -5 // each version includes its field partial
-	tagLater    = -6
+	tagBare       = -1 // all numbers are 0, as is usual on a single node
+	tagWatermarks = -2
+	tagReset      = -3
+	tagReserved   = -4
+	tagPartial    = -5 // each version includes its field partial
+	tagLater      = -6
 
 	bareByte = -2*tagBare - 1 // tagBare as a varint
 )
@@ -42,7 +42,7 @@ const versionBase = maxVersions + 1
 
 // encode appends the data of the key's record, as of k.now.
 func (k *key) encode(b []byte) []byte {
-	hasLists := len(k.grants)+len(k.versions)+len(k.receipts)+len(k.secrets) > 0
+	hasLists := len(k.grants)+len(k.versions)+len(k.watermarks)+len(k.secrets) > 0
 	hasTimes := k.fullAt != k.now || k.state.Updated != k.now
 	if hasLists || hasTimes {
 		b = k.encodeHead(b)
@@ -68,7 +68,7 @@ func (k *key) encodeHead(b []byte) []byte {
 	lengths := int64(len(k.grants)*versionBase + len(k.versions))
 	b = appendVarints(b, lengths, k.fullAt-k.now, k.state.Updated-k.now)
 	for _, v := range k.versions {
-		b = appendVarints(b, int64(v.epoch), int64(v.serial), v.spent, v.first-k.now, v.at-k.now)
+		b = appendVarints(b, int64(v.writer), int64(v.serial), v.spent, v.first-k.now, v.at-k.now)
 		if partial {
 			b = appendVarints(b, int64(v.partial))
 		}
@@ -97,9 +97,9 @@ func (k *key) encodeTags(b []byte, partial bool) []byte {
 	if k.resetAt != 0 {
 		b = appendVarints(b, tagReset, k.resetAt-k.now)
 	}
-	if len(k.receipts) > 0 || k.idle != maxIdle {
-		b = appendVarints(b, tagReceipts, maxIdle-k.idle, int64(len(k.receipts)))
-		for _, x := range k.receipts {
+	if len(k.watermarks) > 0 || k.idle != maxIdle {
+		b = appendVarints(b, tagWatermarks, maxIdle-k.idle, int64(len(k.watermarks)))
+		for _, x := range k.watermarks {
 			b = appendVarints(b, int64(x.holder), int64(x.account), x.total, x.at-k.now)
 		}
 	}
@@ -158,7 +158,7 @@ func (k *key) decodeHead(in *headReader) {
 	k.fullAt = in.time()
 	k.state.Updated = in.time()
 	for range versions {
-		v := version{epoch: uint32(in.Int()), serial: uint64(in.Int()), spent: in.Int(),
+		v := version{writer: uint32(in.Int()), serial: uint64(in.Int()), spent: in.Int(),
 			first: in.time(), at: in.time()}
 		if partial {
 			v.partial = uint64(in.Int())
@@ -195,11 +195,11 @@ func (k *key) decodeTags(in *headReader) (lengths int64, partial bool) {
 		k.resetAt = in.time()
 		next = in.Int()
 	}
-	if next == tagReceipts {
+	if next == tagWatermarks {
 		k.idle = maxIdle - min(max(0, in.Int()), maxIdle)
 		for n := in.Int(); n > 0 && !in.Corrupt; n-- {
-			x := receipt{holder: uint64(in.Int()), account: uint64(in.Int()), total: in.Int(), at: in.time()}
-			k.receipts = append(k.receipts, x)
+			x := watermark{holder: uint64(in.Int()), account: uint64(in.Int()), total: in.Int(), at: in.time()}
+			k.watermarks = append(k.watermarks, x)
 		}
 		next = in.Int()
 	}

@@ -10,7 +10,7 @@ import (
 // The vector is ordered by time and bounded, so old entries are evicted. A single node and an acting owner write no
 // vector at all. Times are approximate once a record has moved between nodes, so comparisons allow a margin of a tick.
 type version struct {
-	epoch  uint32 // identifies the owner
+	writer uint32 // identifies the owner
 	serial uint64 // of the last change
 	spent  int64  // net tokens of all changes
 	first  int64  // time of the first change
@@ -28,25 +28,25 @@ func (v version) complete() uint64 { return v.serial - v.partial }
 const maxVersions = 7
 
 // versionIndex returns the index of an owner's entry, or -1.
-func (k *key) versionIndex(epoch uint32) int {
-	return slices.IndexFunc(k.versions, func(v version) bool { return v.epoch == epoch })
+func (k *key) versionIndex(writer uint32) int {
+	return slices.IndexFunc(k.versions, func(v version) bool { return v.writer == writer })
 }
 
 // version returns an owner's entry. It is zero if there is none.
-func (k *key) version(epoch uint32) version {
-	if i := k.versionIndex(epoch); i >= 0 {
+func (k *key) version(writer uint32) version {
+	if i := k.versionIndex(writer); i >= 0 {
 		return k.versions[i]
 	}
 	return version{}
 }
 
 // knowsOwnerOf reports whether k has an entry for the owner of v.
-func (k *key) knowsOwnerOf(v version) bool { return k.versionIndex(v.epoch) >= 0 }
+func (k *key) knowsOwnerOf(v version) bool { return k.versionIndex(v.writer) >= 0 }
 
 // noteChange adds the current request to the vector.
-func (k *key) noteChange(epoch uint32, serial uint64) {
-	v := version{epoch: epoch, serial: serial, spent: k.spent, first: k.now, at: k.now}
-	if i := k.versionIndex(epoch); i >= 0 {
+func (k *key) noteChange(writer uint32, serial uint64) {
+	v := version{writer: writer, serial: serial, spent: k.spent, first: k.now, at: k.now}
+	if i := k.versionIndex(writer); i >= 0 {
 		v.spent += k.versions[i].spent
 		v.first = k.versions[i].first
 	}
@@ -55,7 +55,7 @@ func (k *key) noteChange(epoch uint32, serial uint64) {
 
 // setVersion adds or replaces an entry, and evicts the oldest if the vector overflows.
 func (k *key) setVersion(v version) {
-	if i := k.versionIndex(v.epoch); i >= 0 {
+	if i := k.versionIndex(v.writer); i >= 0 {
 		k.versions[i] = v
 	} else {
 		k.versions = append(k.versions, v)
@@ -97,7 +97,7 @@ func (k *key) fullyComparable(other *key) bool {
 func (k *key) aheadOf(other *key) (ahead []version) {
 	for _, v := range k.versions {
 		uncertain := !other.knowsOwnerOf(v) && other.mayHaveEvicted(v)
-		if !uncertain && v.serial > other.version(v.epoch).serial {
+		if !uncertain && v.serial > other.version(v.writer).serial {
 			ahead = append(ahead, v)
 		}
 	}
@@ -108,7 +108,7 @@ func (k *key) aheadOf(other *key) (ahead []version) {
 // more refunds than takes.
 func (k *key) missingTokens(entries ...version) (n int64) {
 	for _, v := range entries {
-		n += v.spent - k.version(v.epoch).spent
+		n += v.spent - k.version(v.writer).spent
 	}
 	return n
 }

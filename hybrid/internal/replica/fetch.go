@@ -53,7 +53,7 @@ func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirm
 // Fetch asks the former owner for the record of a key. It does nothing unless the partition waits for a handoff.
 func (s *Store) Fetch(now int64, partition int, table, key string) {
 	p, _ := s.Lock(partition, now)
-	source, view, epoch := p.fetches.source, p.view, p.ownerEpoch
+	source, view, writer := p.fetches.source, p.view, p.writerID
 	begun := s.beginFetch(p, table, key)
 	p.Unlock()
 	if !begun {
@@ -67,7 +67,7 @@ func (s *Store) Fetch(now int64, partition int, table, key string) {
 	w.String(key)
 	w.End(group)
 	hash := hashOf(table, key)
-	s.cfg.Send(source, w.Bytes(), func(reply []byte) { s.finishFetch(p, epoch, hash, reply) })
+	s.cfg.Send(source, w.Bytes(), func(reply []byte) { s.finishFetch(p, writer, hash, reply) })
 }
 
 // beginFetch marks a fetch as in flight. It returns false if none is needed, or if a bound has been reached.
@@ -150,15 +150,15 @@ func (s *Store) readFetched(now int64, from string, reply []byte) (f fetched, ok
 	return f, ok && in.Err() == nil
 }
 
-// finishFetch handles the reply to a fetch that began in an owner epoch. After a failure, the next request retries.
-func (s *Store) finishFetch(p *Partition, epoch uint32, hash uint64, reply []byte) {
+// finishFetch handles the reply to a fetch that began under a writer ID. After a failure, the next request retries.
+func (s *Store) finishFetch(p *Partition, writer uint32, hash uint64, reply []byte) {
 	s.fetching.Add(-1)
 	now := s.cfg.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.ownerEpoch != epoch || !p.fetches.inUse() {
+	if p.writerID != writer || !p.fetches.inUse() {
 		return
 	}
 	f, ok := s.readFetched(now, p.fetches.source, reply)

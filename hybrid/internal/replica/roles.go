@@ -108,7 +108,7 @@ func (p *Partition) takeOver(now int64, c *Change) {
 	p.CountAs(budget.Owned)
 	p.fetches = fetches{source: p.former}
 	p.since = now
-	p.ownerEpoch = c.ownerEpoch()
+	p.writerID = c.writerID()
 	if c.Bootstrapped { // only a node that had a lease in a former cluster misses anything
 		p.lostAt = min(p.lostAt, now, c.LeaseEnd)
 	}
@@ -123,8 +123,8 @@ func (p *Partition) update() {
 	p.enqueue()
 }
 
-// ownerEpoch returns the owner epoch that begins with this change: a nonzero hash of the process and the view.
-func (c *Change) ownerEpoch() uint32 {
+// writerID returns the writer ID that begins with this change: a nonzero hash of the process and the view.
+func (c *Change) writerID() uint32 {
 	const mix = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
 	hash := (c.Self.Process ^ (c.View.Cluster >> 1)) * mix
 	hash = (hash + c.View.Epoch) * mix

@@ -129,10 +129,10 @@ type Store struct {
 type Partition struct {
 	*keytable.Table
 
-	mu         sync.Mutex
-	lostAt     int64  // see LostAt; changed under both locks
-	ownerEpoch uint32 // see Write
-	writes     uint64 // see Write
+	mu       sync.Mutex
+	lostAt   int64  // see LostAt; changed under both locks
+	writerID uint32 // see Write
+	writes   uint64 // see Write
 
 	leaseAtLock int64 // see AssertLeaseholder
 
@@ -216,11 +216,11 @@ func (p *Partition) LostAt() int64 {
 	return p.lostAt
 }
 
-// Write numbers a change. The owner epoch identifies one node's uninterrupted ownership of the partition, and is 0 in a
-// standalone store. Unlike the epoch of a view, it is not ordered. serial increases within an owner epoch.
-func (p *Partition) Write() (epoch uint32, serial uint64) {
+// Write numbers a change. The writer ID identifies one node's uninterrupted ownership of the partition, and is 0 in a
+// standalone store. Unlike the epoch of a view, it is not ordered. serial increases under one writer ID.
+func (p *Partition) Write() (writer uint32, serial uint64) {
 	p.writes++
-	return p.ownerEpoch, p.writes
+	return p.writerID, p.writes
 }
 
 // IsOpen reports whether this node is the owner and waits for no records.
@@ -229,17 +229,17 @@ func (p *Partition) IsOpen() bool { return p.state == open }
 // Owned reports whether this node is the owner, even if it may not decide yet.
 func (p *Partition) Owned() bool { return p.state.owns() }
 
-// OwnerEpoch returns the owner epoch: see Write.
-func (p *Partition) OwnerEpoch() uint32 { return p.ownerEpoch }
+// WriterID returns the writer ID: see Write.
+func (p *Partition) WriterID() uint32 { return p.writerID }
 
-// OwnerEpoch returns the owner epoch of a partition that this node owns, and 0 for any other.
-func (s *Store) OwnerEpoch(partition int) uint32 {
+// WriterID returns the writer ID of a partition that this node owns, and 0 for any other.
+func (s *Store) WriterID(partition int) uint32 {
 	p, _ := s.Lock(partition, 0)
 	defer p.Unlock()
 	if !p.state.owns() {
 		return 0
 	}
-	return p.ownerEpoch
+	return p.writerID
 }
 
 // each calls f for every partition, under both locks.
