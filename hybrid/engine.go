@@ -344,7 +344,7 @@ func (e *Engine) Leave() {
 }
 
 // Left reports whether the node has handed off its keys and its vote after Leave, or has found nobody to take them. New
-// takes then fail with ErrClosed. Requests in flight are answered first, and debts are paid.
+// takes then fail with ErrClosed. Requests in flight are answered first, and the backlog is replayed.
 func (e *Engine) Left() bool {
 	now := e.Now()
 	if e.members.Left() && e.closedAt.CompareAndSwap(0, now) {

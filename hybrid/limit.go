@@ -58,7 +58,7 @@ type family struct {
 type definition struct {
 	owner.Policy
 	spec        spec.Compiled
-	limit       *Limit // keeps an inline limit alive while a debt refers to this policy
+	limit       *Limit // keeps an inline limit alive while the backlog refers to this policy
 	parent      *Limit
 	guarantee   *Limit                         // see guarantee.go; nil: none
 	private     bool                           // see Engine.placesPrivately
@@ -184,7 +184,8 @@ func (l *Limit) define(valid spec.Spec) *definition {
 		d.Replace(&old.Policy, l.e.Now())
 	}
 	l.def.Store(d)
-	l.e.markActive() // the tick must sweep the limits that requests carry
+	// This may be an inline limit or a per-request quota, which only the tick evicts.
+	l.e.markActive()
 	return d
 }
 
@@ -316,7 +317,8 @@ func (e *Engine) remove(name string) bool {
 	l.gone.Store(true)
 	l.endWaits()
 	e.grants.Close(&l.grants)
-	if l.mayHaveAllowances() { // other nodes may keep spending them, which matters to the next definition
+	// Other nodes may still hold allowances. If the limit is defined again, affectsAllowances must know that.
+	if l.mayHaveAllowances() {
 		e.acceptedUnknown.Store(true)
 	}
 	if l.def.Load().Permits {

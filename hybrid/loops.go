@@ -128,7 +128,9 @@ func (l *loops) repeat(first time.Duration, woken <-chan struct{}, f func() time
 func (l *loops) wake() { signal(l.pollNow) }
 
 func (l *loops) resume() {
-	l.clockStale.Store(false) // the next takes must be quick, even if the tick has to wait for a processor
+	// While clockStale is set, each reading of the clock takes a lock. Clear it here, because the tick may have to wait
+	// for a processor.
+	l.clockStale.Store(false)
 	signal(l.tickNow)
 }
 

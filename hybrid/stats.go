@@ -141,7 +141,9 @@ func (l *Limit) limitStats(name string, keys int) LimitStats {
 		allowed += s.Allowed[i]
 	}
 	s.Waited = c.Waited.Load()
-	s.NearLimit = min(c.NearLimit.Load(), allowed) // a lock-free take counts here at once, but as allowed only later
+	// A lock-free take is added to NearLimit at once, but to Allowed only by the next tick. The part must not exceed
+	// the whole.
+	s.NearLimit = min(c.NearLimit.Load(), allowed)
 	return s
 }
 

@@ -107,7 +107,8 @@ func (r *Records) Read(space int, key string, spare []byte) (record Record, size
 // Commit itself does not check the capacity.
 func (r *Records) Fits(keys, bytes int) bool {
 	v, partition := r.v, r.first
-	if v.fits(partition, keys, bytes) { // the closure below allocates
+	// Return early in the usual case, because the closure below allocates.
+	if v.fits(partition, keys, bytes) {
 		return true
 	}
 	return v.cfg.Evict(func() bool { return v.fits(partition, keys, bytes) }, r.now)
@@ -173,7 +174,8 @@ func (r *Records) writeAll(changes []Change) bool {
 			held[i].Unlock()
 		}
 	}()
-	leased := r.store.Leased(r.v.cfg.Now()) // the operation may have taken long
+	// Read the clock again, because the lease may have expired during a long operation.
+	leased := r.store.Leased(r.v.cfg.Now())
 	if r.moved || !leased || r.store.Clearings(r.first) != r.clearings {
 		return false
 	}

@@ -126,7 +126,8 @@ func (l *link) apply(update *lowbalance.Update) bool {
 		l.low[c.Hash] = true
 		if a := l.accounts.Get(c.Hash); a != nil {
 			a.close()
-			a.forgetBalance() // the key may be in the set because of a reset
+			// A reset also puts a key into the set, and makes the last known balance wrong.
+			a.forgetBalance()
 		}
 	}
 	return true

@@ -31,7 +31,9 @@ func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent int64) {
 		used = r.Usage.Total
 	}
 	a.setBalance(used, a.policy.Rule.Limit()-d.Used, d.ResetAfter, sent)
-	if !d.Unconfirmed { // otherwise only a sync may confirm, because its reply carries the low-balance set
+	// A confirmation replenishes the allowance. If the key has a low balance, the owner leaves that to a sync, whose
+	// reply also carries the low-balance set and so closes the account first.
+	if !d.Unconfirmed {
 		a.confirm(used)
 	}
 }

@@ -77,7 +77,9 @@ func (t *Table) sync(now int64, urgentOnly bool, send SendFunc) {
 	}
 	t.mu.Unlock()
 	for _, f := range flights {
-		onlyRenews := len(f.policies) == 0 // no take is behind it, and heartbeats would cost more than it does
+		// A sync that only renews the session does not make the owner a watched peer. No take depends on it, and the
+		// heartbeats would cost more packets than the sync.
+		onlyRenews := len(f.policies) == 0
 		if !onlyRenews {
 			t.cfg.Watch(f.link.owner.Name)
 		}
@@ -129,7 +131,9 @@ func (t *Table) finish(f *flight, reply []byte) {
 	}
 	// Apply the low-balance set first, or a confirmation could replenish the allowance of a key in it.
 	ok = ok && l.apply(&r.update)
-	if ok && !r.renewed { // such a reply has no update, so the copy of the set may be stale
+	// A reply that does not renew the session has no update of the low-balance set either. The copy here may be stale,
+	// so stop spending at once.
+	if ok && !r.renewed {
 		l.until.Store(0)
 		l.revokedAt = t.cfg.Now()
 	}

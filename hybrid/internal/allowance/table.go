@@ -173,7 +173,7 @@ func (t *Table) Take(r *owner.Request, now int64) (balance grant.Balance, ok boo
 	if !ok {
 		return balance, false
 	}
-	a.counted += r.N // the caller counts these tokens, so Account.count must not
+	a.counted += r.N // the caller counts these tokens, so flushStats must not
 	a.markDirty(used, r.N)
 	return a.balance(used, now), true
 }

@@ -29,8 +29,8 @@ type Inline struct {
 
 	// recent is indexed by what the request wrote. Equivalent texts lead to the same variant.
 	recent lazymap.Map[Key, *Recent]
-	// alive is indexed by canonical key. An evicted variant stays here while a caller, a grant, a debt or a permit
-	// refers to it.
+	// alive is indexed by canonical key. An evicted variant stays here while a caller, a grant, the backlog or a
+	// permit refers to it.
 	alive lazymap.Map[Key, weak.Pointer[Variant]]
 
 	mu      sync.Mutex // serializes changes to the maps, and guards the next two fields

@@ -59,7 +59,9 @@ func (c *Client) Waiting() int {
 // Start sends a request. It returns false, and never calls the handler, if no owner is available.
 func (c *Client) Start(r *Request, now int64) bool {
 	send := c.cfg.Send
-	if r.Class == Background && r.Body.Op == owner.Report { // only the tick starts these
+	// Only the tick starts background reports, and it flushes the network when it ends. So they can wait to share a
+	// packet with its other messages.
+	if r.Class == Background && r.Body.Op == owner.Report {
 		send = c.cfg.Queue
 	}
 	c.startTimer(r, now)
@@ -113,6 +115,11 @@ func (c *Client) mayWaitFor(r *Request, to *membership.Peer, now int64) bool {
 }
 
 // enqueue puts a request into the lane of its current owner. It returns false if the request must end instead.
+//
+// The owner is looked up for each attempt, so a retry follows a partition that has moved. If the owner is unresponsive
+// or has no lease, an ordinary request ends at once, and its caller can turn to the fallback without sitting out a
+// timeout. A persistent request instead looks again after each backoff, until there is an available owner or it times
+// out.
 func (c *Client) enqueue(r *Request, now int64) bool {
 	to := c.target(r)
 	switch {
@@ -132,6 +139,11 @@ func (c *Client) enqueue(r *Request, now int64) bool {
 }
 
 // Poll sends the retries that are due, and times requests out. It returns the time of the next Poll, or 0.
+//
+// What the handler learns depends on whether an owner may have the request. One that was queued or in backoff has no
+// attempt outstanding, so it ends with owner.Retry. One that is in flight may still be applied. It gets TimedOut now,
+// so that its caller need not wait any longer, but it stays in its batch. When the batch ends, the handler also gets
+// Answered, and can correct the owner's count, for example by refunding a take that the fallback has denied.
 func (c *Client) Poll(now int64) (next int64) {
 	var unsent, unanswered []*Request
 
@@ -156,7 +168,8 @@ func (c *Client) Poll(now int64) (next int64) {
 		} else {
 			unsent = append(unsent, r)
 		}
-		c.become(r, expired) // another request takes place i
+		// This moves the last waiting request to index i, so i must not advance.
+		c.become(r, expired)
 	}
 	batches, dead := c.pollLanes(now)
 	// Each Poll visits all requests, so polls become rarer as requests pile up.
@@ -171,8 +184,10 @@ func (c *Client) Poll(now int64) (next int64) {
 	for _, r := range unanswered {
 		r.Handler.TimedOut(now)
 	}
-	// The outcome at a dead owner is unknown: the backup may have a request whose reply was lost. That is rare. Opaque
-	// requests would fail on an unknown outcome, so they count as not carried out.
+	// A dead owner will never reply, so its batches end now. It may have applied a request and replicated the result
+	// just before it died, which makes the outcome unknown. The handler of an opaque request would turn that into an
+	// error at every failover. So such a request is reported as not applied, at the small risk that the next owner
+	// applies it again.
 	for _, b := range dead {
 		if b.lane.class.opaque() {
 			c.finish(b, nil, owner.Retry)
@@ -210,13 +225,19 @@ func (c *Client) keepWaiting(r *Request, now int64) bool {
 	case r.state == backoff:
 		return now < r.retryAt || c.enqueue(r, now)
 	}
-	// An unresponsive owner may still answer, and Poll ends a dead one's batches. Either allows a retry.
+	// A persistent request can be retried only when its attempt has an outcome. An unresponsive node that is still the
+	// owner may yet answer, and Poll ends the batches of a dead one. But an unresponsive node that was replaced without
+	// proof of death may stay silent for long, so the request gives up on it.
 	outcomeWillCome := r.lane.to == c.target(r) || r.lane.to.Dead.Load()
 	outlastsOwner := r.Patience == Persistent && outcomeWillCome
 	return outlastsOwner || c.mayWaitFor(r, r.lane.to, now)
 }
 
 // Overdue reports whether a node may still answer requests that have timed out.
+//
+// Suppose that a take times out, and the fallback allows it and defers its charge. If the owner was only slow, it
+// counts the take as well, and its late answer cancels the deferred charge. The engine therefore replays no backlog to
+// a node while it is overdue, or the take would count twice.
 func (c *Client) Overdue(p *membership.Peer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -224,6 +245,10 @@ func (c *Client) Overdue(p *membership.Peer) bool {
 }
 
 // Unanswered returns the tokens of a request's key that were sent to a node and have no answer yet.
+//
+// An owner may count a take and replicate it, and then fail before its answer arrives. Whoever decides that take next
+// may start from a balance that already includes it, and would deny it because of its own tokens. The result says how
+// many tokens may be in such a balance, and since when.
 func (c *Client) Unanswered(of *owner.Request, to *membership.Peer) (u owner.Unanswered) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

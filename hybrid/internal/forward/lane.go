@@ -23,7 +23,7 @@ type Class uint8
 const (
 	Plain      Class = iota // the owner answers at once
 	Confirmed               // the answer waits for the backup
-	Background              // reports and debts, for which nobody waits
+	Background              // reports and replays of the backlog, for which nobody waits
 	Calls                   // opaque requests, for a handler at the owner
 	SlowCalls               // those that are known to run long
 	Acting                  // for an acting owner
@@ -102,7 +102,9 @@ func (c *Client) pack(batches []*batch, l *lane, now int64) []*batch {
 
 // coalesces reports whether the queued requests of a lane wait for more requests, or for a reply.
 func (c *Client) coalesces(l *lane, now int64) bool {
-	if l.ordered { // packets may overtake each other, so one large message goes at a time, unless it takes long
+	// Messages may overtake each other, so an ordered lane has one in flight at a time. After a quarter of the timeout
+	// it gives up the order, so that one slow message does not make all those behind it time out.
+	if l.ordered {
 		return len(l.batches) > 0 && now < l.sentAt+c.Timeout(l.to)/4
 	}
 	enoughInFlight := len(l.batches) >= eagerBatches
@@ -150,7 +152,8 @@ func (c *Client) write(l *lane, now int64) *batch {
 		r.Body.Write(w, now)
 		replySize += r.Body.DecisionSize()
 		tooLarge := max(w.Len(), replySize) > maxSize
-		if tooLarge && len(b.requests) > 0 { // the first request always goes
+		// A request that is too large by itself is sent alone, or it would block the lane forever.
+		if tooLarge && len(b.requests) > 0 {
 			w.Truncate(start)
 			break
 		}
@@ -163,6 +166,10 @@ func (c *Client) write(l *lane, now int64) *batch {
 
 // Read is the owner's side of a batch. It reads a message after its first field, and calls decide for each request.
 // The request is valid only until decide returns. Read appends the decisions to reply.
+//
+// The sender's clock differs from this node's, and a network partition may have held the message for seconds. So Read
+// converts the time of sending to the local clock, and passes it to decide, which can skip a request that nobody waits
+// for anymore. The conversion needs a heartbeat from the sender. Without one, the message looks new.
 func Read(in *wire.Reader, reply *wire.Writer, m *membership.Members, now int64,
 	decide func(r *owner.Request, d *owner.Decision, sent int64)) {
 	head := in.Begin()
@@ -191,7 +198,10 @@ func Read(in *wire.Reader, reply *wire.Writer, m *membership.Members, now int64,
 		r.Policy = policies[i]
 		r.From = from
 		d = owner.Decision{}
-		if !ageKnown { // the usage may be from a window that is long over; a sync will bring it
+		// The request may carry usage of the sender's allowance. If its age is unknown, it may belong to a window that
+		// is long over, and must not be charged to the current one. The decision leaves it unconfirmed, so the sender
+		// reports it again in a sync.
+		if !ageKnown {
 			r.Usage = owner.Usage{}
 		}
 		if r.Supported() {
@@ -216,11 +226,17 @@ func (c *Client) send(batches []*batch, send SendFunc) {
 }
 
 // finish ends a batch, and sends the next ones. Without a reply, each request gets failure as its status.
+//
+// Both the network and Poll may call it for a batch whose owner has died. Whoever removes the batch from its lane
+// delivers the outcome, so each attempt is answered once. A request that has timed out is answered too, but stays
+// expired and cannot be retried.
 func (c *Client) finish(b *batch, reply []byte, failure owner.Status) {
 	now := c.cfg.Now()
 	l := b.lane
 	c.mu.Lock()
-	if c.mayHaveLostLease(now) { // the reply must not overtake the Poll that ends the pause
+	// After a long pause of this node, a reply may be handled before the overdue Poll. It could then allow a take that
+	// resume must end, so poll first.
+	if c.mayHaveLostLease(now) {
 		c.mu.Unlock()
 		c.Poll(now)
 		c.mu.Lock()
@@ -248,7 +264,9 @@ func (c *Client) finish(b *batch, reply []byte, failure owner.Status) {
 	c.send(batches, c.cfg.Send)
 
 	c.deliver(b, reply, failure, now)
-	if overdue > 0 { // the lane counts late requests until their handlers have the outcome
+	// Overdue must stay true until the handlers have seen the late answers. Otherwise the engine could replay a
+	// deferred charge that one of them is about to cancel.
+	if overdue > 0 {
 		c.mu.Lock()
 		l.overdue -= overdue
 		c.mu.Unlock()

@@ -136,10 +136,13 @@ func (c *Client) startTimer(r *Request, now int64) {
 	}
 }
 
-// resume ends a pause of this node. That counts as progress, because answers may be waiting in the socket.
+// resume ends a pause of this node, which shows as a late Poll. The pause says nothing about the owners, whose answers
+// may be waiting in the socket, so the timeouts of all requests start again.
 //
-// A long pause may have cost the node its lease, and the next owner may have admitted tokens that a waiting request
-// already holds here. The handoff would confirm that request all the same, so under fallback wait it ends now.
+// Fallback wait needs an exception. Suppose that this node allows a take as its owner, and stalls before the backup has
+// the record. Its lease expires, and the backup takes over and admits the same tokens again. When this node resumes, it
+// hands off its record, which counts as the confirmation that the take was waiting for: the key would exceed its limit.
+// So after a pause that may have cost the lease, such requests time out at once.
 func (c *Client) resume(now int64) {
 	c.resumedAt = now
 	if !c.mayHaveLostLease(now) {
@@ -158,10 +161,17 @@ func (c *Client) mayHaveLostLease(now int64) bool {
 }
 
 // expiry notes the progress of a request, and returns when it times out if there is no more.
+//
+// A fixed timeout would mistake a busy owner for a failed one. In a flood, a request waits behind many others, and
+// sending it to the fallback would give up exact counting just when it matters. So the timeout starts again with each
+// reply to the requests ahead. A handoff also delays the answers of healthy nodes, and extends the wait as the package
+// comment describes. The deadline bounds all of this.
 func (c *Client) expiry(r *Request, now int64) int64 {
 	m := c.cfg.Members
 	r.progressAt = max(r.progressAt, c.resumedAt)
-	if r.retries == 0 && r.isBehindLastReply() { // an owner that answers only "retry" makes no progress
+	// Replies count only for the first attempt. An owner that keeps answering owner.Retry would otherwise hold the
+	// request until its deadline.
+	if r.retries == 0 && r.isBehindLastReply() {
 		r.progressAt = max(r.progressAt, r.lane.answeredAt)
 	}
 	needsBackup := r.Body.Policy.NeedsBackup

@@ -64,6 +64,10 @@ func (m *Member) chooseFounder() uint64 {
 }
 
 // firstMembers returns the members of a first view. ok reports whether it is safe to bootstrap with them.
+//
+// The danger is a second cluster, which would admit every limit once more. So each reachable process must have chosen
+// this one as the founder, and the other known processes, including the members of an abandoned cluster, should be
+// proven dead. A vanished host gives no such proof, so timeouts end the wait for it.
 func (m *Member) firstMembers() (members []Entry, ok bool) {
 	members = []Entry{m.self}
 	reached, unresponsive := m.reached(), 0
@@ -122,6 +126,10 @@ func (m *Member) reincarnate() {
 }
 
 // noteCluster handles a message from a live cluster. This process joins it, unless its own cluster is live and older.
+//
+// When a network partition heals, the members of two clusters may hear of each other at the same time. If both sides
+// joined the other, neither cluster would survive. All compare the same creation times, so only the younger cluster
+// dissolves.
 func (m *Member) noteCluster(msg *message) {
 	own := m.known
 	sameCluster := own != nil && own.Cluster == msg.cluster

@@ -21,7 +21,9 @@ func (m *Member) propose(r review) {
 // changeView proposes the next view if one is due, and reports whether it did.
 func (m *Member) changeView(r review) bool {
 	l, st := m.leadership, m.known
-	if !r.ready { // at most two epochs may be in use
+	// Suppose that a partition has moved from A to B, and A has not adopted that view. If the next view moved it on to
+	// C, C would wait only for B, while A still decides.
+	if !r.ready {
 		return false
 	}
 	// Removals cannot wait. Joins and leaves wait for the handoffs, unless the leader itself must join.
@@ -39,7 +41,8 @@ func (m *Member) changeView(r review) bool {
 	if !ok {
 		return false
 	}
-	if len(members) == 1 && !st.onlyVoter(members[0]) { // other voters could remove the only member
+	// The only member of a view decides without a lease. That is safe only if no other voters can remove it.
+	if len(members) == 1 && !st.onlyVoter(members[0]) {
 		return false
 	}
 	if !slices.ContainsFunc(members, stays) { // all want to leave, but somebody must own the keys
@@ -157,7 +160,9 @@ func (m *Member) changeVoters(r review) bool {
 		}
 		return false
 	}
-	if len(add) > 0 && !r.adopted { // a leaseholder must know all possible voters
+	// A leaseholder that finds all members and voters dead continues alone (see watchQuorum). It must not overlook a
+	// voter from a view that it has yet to receive.
+	if len(add) > 0 && !r.adopted {
 		return false
 	}
 	m.drive(func() { _ = m.voter.ProposeConfChange(&raftpb.ConfChangeV2{Changes: append(add, remove...)}) })

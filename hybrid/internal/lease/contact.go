@@ -146,7 +146,8 @@ func (m *Member) respond(c *contact) {
 		msg.body = m.known.encoded
 	}
 	if len(msg.body) > smallState {
-		short := msg // the lease must not wait for a stream
+		// A large state goes over a stream, which may be slow. Send the lease ahead in a packet of its own.
+		short := msg
 		short.body = nil
 		m.send(c.Peer, &short)
 		justSent := c.sentIndex == msg.index && m.since(c.sentAt) < 2*m.tick
@@ -252,6 +253,10 @@ func (msg *message) changedSince(old *message) bool {
 }
 
 // follow applies the state, the leader and the lease in a message from this cluster.
+//
+// A response may have been delayed for any time, so the lease does not count from its arrival. It counts from the
+// echoed time at which this member sent its request. The leader counts from when it received that request, which is
+// later, so the member stops deciding before the leader considers the lease expired.
 func (m *Member) follow(c *contact, msg *message) {
 	if msg.body != nil && msg.index > m.known.index {
 		m.learn(m.wire.decodeState(msg.body, msg.cluster))

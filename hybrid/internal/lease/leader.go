@@ -69,6 +69,10 @@ func (m *Member) register(c *contact) bool {
 func (m *Member) onTime(c *contact) bool { return m.since(c.renewedAt) <= m.tick*3/2 }
 
 // leaseFor returns the duration of the lease that e may get now, or zero.
+//
+// A leader that is cut off from the quorum may still reach some members, while the others elect a successor. If it kept
+// granting full leases, those members would decide for partitions that the successor has reassigned. So no lease lasts
+// beyond one ttl after the last confirmation, and the successor waits that long (see expired).
 func (m *Member) leaseFor(e Entry) int64 {
 	l := m.leadership
 	if m.known.onlyVoter(m.self) { // it is a quorum by itself
@@ -79,7 +83,6 @@ func (m *Member) leaseFor(e Entry) int64 {
 	if !m.known.has(e) || beingRemoved {
 		return 0
 	}
-	// The lease counts from the last confirmation, so it expires before a successor reassigns the partitions.
 	return max(0, m.ttl-m.since(l.confirmedAt))
 }
 
@@ -133,6 +136,10 @@ type review struct {
 }
 
 // review checks each member's progress and lease, and fills leadership.staying.
+//
+// This is where a failover begins. A member that renews late is probed. If that proves it dead, it can be removed at
+// once. Otherwise it may be isolated and still deciding, so it stays until its lease has expired. Members that are
+// being removed do not count for ready, because they may never acknowledge the view.
 func (m *Member) review() review {
 	l, st := m.leadership, m.known
 	r := review{adopted: true, handedOff: true, ready: true}
@@ -179,6 +186,11 @@ func (m *Member) gatherLeaves(wanted bool) (due bool) {
 }
 
 // expired reports whether the lease of c has expired, although c has had time to renew it.
+//
+// A new leader does not know which leases its predecessor has granted. But the quorum that elected it overlaps the one
+// that last confirmed the predecessor, so the votes give a time after which none began: inheritedAt. A leader that was
+// just elected or has stalled also has seen no recent requests, through no fault of the members. It gives them two
+// ticks, or it would remove healthy ones.
 func (m *Member) expired(c *contact) bool {
 	l := m.leadership
 	leaseOver := m.since(max(c.renewedAt, l.inheritedAt)) > m.expiry

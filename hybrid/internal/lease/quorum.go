@@ -3,6 +3,12 @@ package lease
 import "slices"
 
 // watchQuorum probes the voters while no leases arrive, and abandons a cluster that has lost its quorum.
+//
+// Raft cannot recover once half of the voters are gone for good, as when one of two nodes crashes. The survivors then
+// need a new cluster, but must not start one while the old one may still grant leases. A member that learns during its
+// lease that all others are dead continues alone. One that knows only that the quorum is gone reincarnates, and looks
+// for the other survivors. Without such proof it may be on the minority side of a network partition, so it waits for
+// the grace period.
 func (m *Member) watchQuorum() {
 	unansweredFor := m.since(m.respondedAt)
 	leaderDead := m.leader != m.self.Peer && m.contact(m.leader).diedAt != 0
@@ -40,7 +46,8 @@ func (m *Member) watchQuorum() {
 	case m.since(max(m.clusterSeenAt, m.resumedAt)) < m.ttl: // the cluster granted leases a moment ago
 	case lost || !m.admitted:
 		m.reincarnate()
-		m.clusterSeenAt -= m.ttl // that time counts as waiting for another cluster
+		// The process has already seen no cluster for one ttl, which counts towards its wait to bootstrap.
+		m.clusterSeenAt -= m.ttl
 	case m.graceOver():
 		m.reincarnate()
 		m.waitedGrace = true

@@ -116,7 +116,9 @@ func (m *Member) handle(rd raft.Ready) {
 	m.learn(v.agreed)
 	v.Advance(rd)
 	for _, msg := range rd.Messages {
-		if msg.GetType() == raftpb.MsgSnap { // it may get lost, and Raft would wait forever
+		// Raft stops replicating to a voter until it learns the outcome of a snapshot, and the network reports none.
+		// Assume a failure, so that a lost snapshot is sent again.
+		if msg.GetType() == raftpb.MsgSnap {
 			v.ReportSnapshot(msg.GetTo(), raft.SnapshotFailure)
 		}
 	}
@@ -185,7 +187,9 @@ func (m *Member) post(msg *raftpb.Message) {
 	case raftpb.MsgHeartbeatResp, raftpb.MsgAppResp:
 		v.confirmedLeaderAt = m.now
 	case raftpb.MsgVoteResp:
-		msg.Context = encodeTime(m.since(v.confirmedLeaderAt)) // a new leader waits out old leases from then
+		// Tell the candidate when this voter last confirmed a leader. If it wins, it waits out the leases that may have
+		// begun then: see expired.
+		msg.Context = encodeTime(m.since(v.confirmedLeaderAt))
 		if !msg.GetReject() {
 			m.resetElection()
 		}
@@ -293,7 +297,9 @@ func (m *Member) tickVoter() {
 func (m *Member) countDownToCampaign() {
 	v := m.voter
 	v.idle++
-	if v.idle == electionBeats { // from now on it votes for others
+	// Raft ignores campaigns while it believes in a leader, and followers do not tick it. Tell it that the leader has
+	// timed out.
+	if v.idle == electionBeats {
 		_ = v.ForgetLeader()
 	}
 	v.countdown--

@@ -63,7 +63,9 @@ func (s *Set) Renew(now int64, view replica.ViewID, process uint64, cursor Posit
 	if h == nil {
 		return update, false, false
 	}
-	if now >= h.until { // it holds no allowance, and receives the set together with the session
+	// The last session has expired, so the member has nothing to recall. It receives the whole update before it can
+	// spend again.
+	if now >= h.until {
 		h.settled = s.end
 		h.behind = nil
 		h.recalledAt = 0

@@ -36,7 +36,8 @@ func (p *Peer) inheritClock(former *Peer) {
 // requests may arrive before gossip reports their sender again, and they must not look recent.
 func (m *Members) SentAt(process uint64, sent, now int64) int64 {
 	r := m.Routes()
-	if process == r.process { // same clock, although the process may have stalled in between
+	// A message from this process needs no conversion, but can still be old if the process has stalled.
+	if process == r.process {
 		return min(sent, now)
 	}
 	return cmp.Or(r.alive[process], r.gone[process]).LocalTime(sent, now)

@@ -115,6 +115,10 @@ func (m *Members) IdleInterval() int64 {
 
 // Tick queues the heartbeats that are due. leaving suppresses the warning about an expired lease. Call it from one
 // goroutine at a time, and flush the network afterwards.
+//
+// A watched peer gets a heartbeat every tick, and an idle one in its turn. Silence between turns is no sign of failure,
+// since nothing was asked, so idleUntil excludes that time. Once a response is overdue, the peer gets a heartbeat every
+// tick until it responds.
 func (m *Members) Tick(now int64, leaving bool) {
 	m.tickSelf(now, leaving)
 	others := m.Routes().others
@@ -149,6 +153,9 @@ func (m *Members) heartbeatFor(p *Peer, now int64, isResponse bool) []byte {
 }
 
 // Receive handles a heartbeat whose kind has already been read.
+//
+// A heartbeat alone is not contact. A peer that can send but not receive keeps sending them, while every request to it
+// times out. Only a new echo of this node's clock proves that both directions work.
 func (m *Members) Receive(now int64, r *wire.Reader) {
 	var h heartbeat
 	r.Value(&h)
@@ -165,15 +172,19 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 	if h.MovesBulk {
 		m.bulkAt.Store(now)
 	}
-	newcomer := now-p.joinedAt.Load() < m.HeartbeatTimeout() // its first lease is on the way
+	// A member that has just joined reports no lease until the leader's first response. Requests should wait for that
+	// instead of going to the fallback.
+	newcomer := now-p.joinedAt.Load() < m.HeartbeatTimeout()
 	p.unleased.Store(h.Unleased && !newcomer)
 	if h.Echo > p.echoed.Load() && h.Echo <= now {
 		p.echoed.Store(h.Echo)
 		p.trip.Add(now-h.Echo-h.Held, now)
 		p.NoteContact(now)
 	}
-	needsEcho := !m.watches(p, now) || p.RoundTrip() == 0 // responses yield the first samples sooner
+	// A watched peer gets its echo with the next tick. But while the round trip is unknown, an immediate response gets
+	// it measured sooner.
+	needsEcho := !m.watches(p, now) || p.RoundTrip() == 0
 	if !h.IsResponse && needsEcho {
-		_ = m.cfg.Network.Send(p.Name, m.heartbeatFor(p, now, true)) // the peer retries
+		_ = m.cfg.Network.Send(p.Name, m.heartbeatFor(p, now, true)) // if this is lost, the peer sends another
 	}
 }

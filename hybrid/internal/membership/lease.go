@@ -18,7 +18,7 @@ func (m *Members) SetGossip(g Gossip) {
 		now := m.cfg.Now()
 		m.member = lease.New(lease.Config{Self: m.self(), Started: now, Tick: m.cfg.Tick, Expect: m.cfg.Expect,
 			Zone:      m.cfg.Zone,
-			Send:      func(to string, msg []byte) { _ = m.cfg.Network.SendUrgent(to, msg) }, // lease retries
+			Send:      func(to string, msg []byte) { _ = m.cfg.Network.SendUrgent(to, msg) }, // a lost message is repeated
 			Probe:     func(p lease.Peer) { m.suspects = append(m.suspects, p) },
 			Recovered: m.cfg.Recovered,
 		}, now)
@@ -34,6 +34,10 @@ func (m *Members) SetGossip(g Gossip) {
 func (m *Members) self() lease.Peer { return lease.Peer{Name: m.cfg.Node, Process: m.Process()} }
 
 // withMember calls f under the lock and applies the resulting status. Then it starts the probes that f has requested.
+//
+// Every event of the lease protocol goes through here. A new view is acknowledged only after the store has adopted it,
+// because other members take the acknowledgment as proof that this node has stopped deciding for the partitions that it
+// lost. At the leader, an acknowledgment may commit the next view at once, hence the loop.
 func (m *Members) withMember(f func(l *lease.Member, now int64)) {
 	m.mu.Lock()
 	if m.member != nil {
@@ -56,6 +60,11 @@ func (m *Members) withMember(f func(l *lease.Member, now int64)) {
 }
 
 // applyStatus passes the latest view and lease to the store. It reports whether there is a new view to acknowledge.
+//
+// A view and a lease can arrive together. Suppose that this node was isolated and removed, and is now admitted again.
+// Its store still has the old partitions open, and only the expired lease keeps requests from being decided there.
+// Setting the new lease first would briefly give those partitions two deciders. So the store runs on the shorter of the
+// two leases until it has its new roles.
 func (m *Members) applyStatus(now int64) (ack bool) {
 	s, old := m.member.Status(), m.status
 	if has(s.View, m.self()) && len(s.View.Members) == 1 {
@@ -70,7 +79,7 @@ func (m *Members) applyStatus(now int64) (ack bool) {
 	}
 	newView := s.View != old.View
 	if newView {
-		m.Store.SetLease(min(s.Until, old.Until)) // the new lease must not cover the old view's partitions
+		m.Store.SetLease(min(s.Until, old.Until))
 		m.adopt(old.View, now)
 	}
 	m.Store.SetLease(s.Until)

@@ -46,7 +46,9 @@ func (m *Members) adopt(old *lease.View, now int64) {
 		}
 	}
 	for _, name := range v.Lapsed {
-		if p := m.Peer(name); p != nil { // gossip takes seconds longer to notice, and operators should see it now
+		// The leader has removed this member as unresponsive, but gossip will list it for seconds more. Send it
+		// heartbeats, so that Info soon shows operators whether it responds.
+		if p := m.Peer(name); p != nil {
 			p.suspectedAt.Store(now)
 		}
 	}
@@ -56,6 +58,11 @@ func (m *Members) adopt(old *lease.View, now int64) {
 }
 
 // describeChange describes the step from the view old to the current one. old and oldPlacement are nil at the first.
+//
+// The two views need not be consecutive: this node may have just joined, or have been removed and admitted again. The
+// member that a new owner must wait for is the owner in the preceding epoch, so Former uses the previous members that
+// the view itself lists. It names nobody if that owner was removed, because the leader removes only members that have
+// stopped deciding. Crashes concern the records that this node holds, so they are relative to old.
 func (m *Members) describeChange(old *lease.View, oldPlacement, placed *placement) replica.Change {
 	v, self := m.status.View, m.self()
 	isNext := old != nil && old.Cluster == v.Cluster && old.Epoch == v.Epoch-1
@@ -103,6 +110,10 @@ func crashed(v *lease.View, e lease.Entry) bool {
 }
 
 // noteDeaths records the members that the current view has removed on proof of death.
+//
+// A dead owner differs from an unresponsive one in that it can neither answer late nor return with its records. So
+// requests in flight to it can end at once, and go to the next owner. Gossip lists the process for some seconds more,
+// and m.dead keeps publish from adding it as a peer again.
 func (m *Members) noteDeaths(old *lease.View, c *replica.Change) {
 	if !c.Stayed && !c.Bootstrapped { // a view that this node missed may have removed them as merely unresponsive
 		return

@@ -106,7 +106,8 @@ func (k *key) countUsage(r *Request) {
 	// Keep the record for a moment even if the tokens have refilled, because it shows which refill is used up.
 	k.record.Expires = max(k.record.Expires, k.now+1)
 	k.watermarks = slices.DeleteFunc(k.watermarks, func(x watermark) bool { return x.holder == r.From })
-	k.watermarks = append(k.watermarks, watermark{holder: r.From, account: r.Usage.Account, total: r.Usage.Total, at: k.now})
+	k.watermarks = append(k.watermarks,
+		watermark{holder: r.From, account: r.Usage.Account, total: r.Usage.Total, at: k.now})
 }
 
 // idleSince returns how long the key has been full since a time. A full key discards its refill. That refill would

@@ -34,6 +34,11 @@ const (
 )
 
 // outcomeOf checks a recorded refund or reservation against the record of its key.
+//
+// Owner A applies the request while it is isolated, and later hands off both records. The idempotency record survives,
+// but the merge of the key drops the request's effect. Repeating the recorded decision would tell the caller of a
+// refund or a hold that does not exist. The key's vector reveals this, because the serial of the request is beyond the
+// complete part of A's entry.
 func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord) outcome {
 	uncounted := m.op == Refund || m.op == Reserve
 	if !uncounted || !m.holdsTokens() {
@@ -58,6 +63,10 @@ func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord)
 }
 
 // mergeIdempotency is Owner.Merge for idempotency records.
+//
+// The later record wins. The other one's execution is noted as a duplicate, for undoEarlier to refund, only if another
+// owner applied the same request and it is not listed yet. If the other record had expired before the later execution,
+// the caller was free to reuse the idempotency key, and both executions count.
 func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
 	var m, other idempotencyRecord
 	if ok := other.decode(theirs); !ok {
@@ -134,6 +143,10 @@ func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
 }
 
 // undoEarlier refunds the earlier executions in an idempotency record. It returns false if it must be called again.
+//
+// The record of the key travels separately, and may lack either execution so far. A refund at that point would take
+// away the only charge, so it waits until the vector includes both. A refunded execution stays listed with no tokens,
+// so that it is not refunded again if its record arrives a second time.
 func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done bool) {
 	m := idempotencyRecord{name: name}
 	if known := m.load(p, now); !known || !m.countsTwice() {

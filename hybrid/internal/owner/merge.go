@@ -20,7 +20,7 @@ import (
 //     the older record's balance if that is lower.
 //  4. A reset in either record cancels the usage before it.
 //  5. The vectors do not track permits and reservations. The older record's are kept only if it is unrelated.
-//  6. An acting owner's escrow is kept unless a record has changed since, and so may have received the debts.
+//  6. An acting owner's escrow is kept unless a record has changed since, and so may include the deferred charges.
 //
 // For example, owner A counts 5 tokens, and B takes over with that record. Behind a network partition A counts 2 more,
 // while B counts 3. The vectors are {A: 7} and {A: 5, B: 3}, so B's record gains 2 tokens, for a total of 10.
@@ -54,7 +54,8 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		result = newer
 	case m.related && len(m.onlyOlder) == 0: // rule 1
 		result = newer
-	case m.related && len(m.onlyNewer) == 0: // rule 1; the times of records are approximate
+	case m.related && len(m.onlyNewer) == 0:
+		// Rule 1. The times of records are approximate, so the one that seems older can be the later state.
 		result = older
 	default:
 		result = m.join()
@@ -89,6 +90,11 @@ func (m *merge) compare() {
 }
 
 // join returns a new record with the contents of both.
+//
+// Both records have changes of their own, or the vectors cannot tell. The older record is first converted to the newer
+// one's rule, because the limit may have been redefined in between. Its usage is then carried over together with its
+// watermarks and versions. Those keep a repeated report, or a second arrival of the same record, from adding that usage
+// again.
 func (m *merge) join() *replica.Record {
 	newer, older := m.newer, m.older
 	older.convert(newer.policy)
@@ -96,7 +102,8 @@ func (m *merge) join() *replica.Record {
 	switch {
 	case m.olderWasReset: // rule 4
 	case newer.policy.Permits: // rule 5
-		if !m.related { // a related record would bring released permits back
+		// If the records are related, a permit that only the older one has may have been released since.
+		if !m.related {
 			newer.adoptPermits(older)
 		}
 	case m.newerMissedReset(): // rule 4
@@ -115,12 +122,21 @@ func (m *merge) join() *replica.Record {
 
 	result := newer.record
 	result.Updated = newer.now
-	result.Expires = max(newer.record.Expires, older.record.Expires) // Owner.Expires corrects it
+	// The combined usage may take longer than this to refill. The store asks Owner.Expires before it evicts.
+	result.Expires = max(newer.record.Expires, older.record.Expires)
 	result.Data = newer.encode(nil)
 	return &result
 }
 
 // addOlderUsage adds the usage that, according to the vectors, only the older record has counted.
+//
+// Related records share the usage from before they diverged, so only the difference of the vectors is added. It is
+// negative if the older side has refunded more than it took. Unrelated records, as when a new owner had to start the
+// key from nothing, share no usage, so all of it is added. If they may only seem unrelated because entries were
+// evicted, nothing is added, and rule 3 applies.
+//
+// In both sums some tokens may appear twice. A node reports usage to A, which is isolated before it can confirm, so the
+// node reports it to B as well. Such tokens are subtracted, or they would cause false denials.
 func (m *merge) addOlderUsage() {
 	newer, older, rule := m.newer, m.older, m.newer.policy.Rule
 	missing := newer.missingTokens(m.onlyOlder...)
@@ -140,6 +156,10 @@ func (m *merge) addOlderUsage() {
 }
 
 // mayHideUsage reports whether the older record may have usage that the vectors do not show.
+//
+// A vector keeps only the last maxVersions owners, and a standalone node writes none. So if a key has moved often while
+// an old owner was away, a missing entry can mean either that its usage was never counted, or that it was counted and
+// the entry evicted. aheadOf leaves such entries out, which could lose their usage.
 func (m *merge) mayHideUsage() bool {
 	switch {
 	case m.older.fullyComparable(m.newer):
@@ -157,6 +177,9 @@ func (m *merge) mayHideUsage() bool {
 }
 
 // keepLowerBalance takes the older record's tokens if it has used more, not counting open reservations.
+//
+// The true usage is at least that of either record, however much they share. So this cannot cause a false denial, as a
+// sum could, and an exhausted key stays exhausted.
 func (m *merge) keepLowerBalance() {
 	if m.older.unreserved() > m.newer.unreserved() {
 		open := m.newer.detachOpen()
@@ -175,6 +198,10 @@ func (m *merge) newerMissedReset() bool {
 
 // replayAfterReset starts from the older record's state, and adds what only the newer one has counted, except for
 // owners whose last change was before the reset.
+//
+// For example, both records have 90 tokens of usage when a network partition begins. An operator resets the key at A,
+// and later B counts 3 more. B's record is the newer one, but its 93 would undo the reset, so the result has 3. An
+// entry does not say when each token was spent, so one that spans the reset counts in full.
 func (m *merge) replayAfterReset() {
 	newer, older := m.newer, m.older
 	var spent int64
@@ -192,6 +219,9 @@ func (m *merge) replayAfterReset() {
 func (m *merge) swapStates() { m.newer.state, m.older.state = m.older.state, m.newer.state }
 
 // joinVersions records that the result includes the older record's usage, so that no later merge adds it again.
+//
+// Only the tokens of those changes were carried over, but not the reservations or idempotent refunds of a related
+// record. partial marks their serials, so that outcomeOf can tell that a retry must be applied again.
 func (m *merge) joinVersions() {
 	added := m.onlyOlder
 	if len(m.newer.versions) == 0 {

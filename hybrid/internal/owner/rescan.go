@@ -67,14 +67,18 @@ func (o *Owner) rescanPartition(now int64, view replica.ViewID, partition, step 
 	p, decides := o.Store.Lock(partition, now)
 	defer p.Unlock()
 	owned, known := p.OwnedUnder(view)
-	if !known || !owned { // unknown: the partition has its role from another view
+	// Skip the partition of another owner. If the store is in another view than the set, it is not known yet who the
+	// owner is, and the rescan must wait.
+	if !known || !owned {
 		o.rescan.rest = nil
 		return 0, known
 	}
 	if !decides || o.cfg.LowBalance.Await(now, o.rescan.start, partition) {
 		return 0, false
 	}
-	o.Flush(p)                         // a cell may withhold too little by now
+	// Write the cells back. They were made before the restart, and may withhold too few tokens for the allowances that
+	// apply now.
+	o.Flush(p)
 	if o.cfg.LowBalance.Nodes() == 1 { // nobody can hold an allowance
 		o.rescan.rest = nil
 		return 0, true

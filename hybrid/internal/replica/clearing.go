@@ -41,7 +41,8 @@ func (s *Store) Clearings(partition int) uint32 { return s.parts[partition].clea
 func (s *Store) ClearSpaces(p *Partition, now int64, tables []string) {
 	p.clearings.Add(1)
 	for _, table := range tables {
-		if p.Has(table) && p.to != nil { // the backup then need not look at each record
+		// Tell the backup to drop the whole table, or the mark would make it examine each record.
+		if p.Has(table) && p.to != nil {
 			p.drops = append(p.drops, table)
 		}
 		p.Drop(table)

@@ -45,7 +45,9 @@ func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirm
 	if !p.fetches.has(table, key) || !s.Leased(now) || !p.MayTie() {
 		return false
 	}
-	// After a crash of this node, the next owner waits only for the source. So the source must have the change.
+	// Suppose that this node confirms a change with a third member as its backup, and crashes during the handoff. The
+	// next owner may open as soon as it has the source's records, which lack the change. So a change that must survive
+	// is made early only if the source is the backup.
 	sourceIsBackup := p.to != nil && p.to.member.Name == p.fetches.source
 	return sourceIsBackup || !confirmed
 }
@@ -90,6 +92,10 @@ func (s *Store) beginFetch(p *Partition, table, key string) bool {
 
 // ServeFetch handles a message from Fetch whose kind has already been read. The reply is empty unless this node is
 // handing off the newest records. Otherwise it has a header, an end marker, and the record if there is one.
+//
+// The reply allows the new owner to decide for the key, so this node must have stopped, which having the same view
+// proves. From then on the new owner may have changes that are missing here. keyFetched remembers that, so that this
+// node does not claim the newest records if the partition moves on to a third member.
 func (s *Store) ServeFetch(now int64, in *wire.Reader) (reply []byte) {
 	_, view := readHeader(in)
 	defer in.End(in.Begin())
@@ -151,6 +157,10 @@ func (s *Store) readFetched(now int64, from string, reply []byte) (f fetched, ok
 }
 
 // finishFetch handles the reply to a fetch that began under a writer ID. After a failure, the next request retries.
+//
+// The reply races with the handoff and with new views. If the partition has opened or changed its owner meanwhile, the
+// reply is ignored. Otherwise the record is merged, because the handoff may have brought it too. A reply without a
+// record also succeeds: the source has the newest records, so the key is not in use.
 func (s *Store) finishFetch(p *Partition, writer uint32, hash uint64, reply []byte) {
 	s.fetching.Add(-1)
 	now := s.cfg.Now()

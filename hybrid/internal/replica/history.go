@@ -177,7 +177,9 @@ func (s *Store) updateHistory(p *Partition, now, leaseEnd int64) {
 	case s.alone():
 	case p.state.owns():
 		p.history.advance(p.view.Cluster, position{p.view.Epoch, now}, min(now, leaseEnd))
-	case p.state.upToDate(): // an owner sends nothing while nothing changes
+	case p.state.upToDate():
+		// An owner sends no records while nothing changes. So a backup counts as current up to its last contact with
+		// the owner, less the time that a change may take to arrive.
 		p.history.advance(p.view.Cluster, position{}, s.cfg.LastContact(p.owner.Name)-replicationLag)
 	}
 }

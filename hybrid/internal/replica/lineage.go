@@ -19,18 +19,25 @@ type lineage struct {
 }
 
 // lineageAfter returns the lineage of a node that had this role until the change.
+//
+// An owner with the newest records starts a new lineage. A node that was not the owner adds the last owner: to followed
+// if its records were up to date, and otherwise to missed. The crash of any listed owner makes this node hand off what
+// it has (ownerCrashed). If a missed owner and a backup have both crashed, those records must not pass as complete
+// (lostChanges).
 func (r *role) lineageAfter(c *Change) lineage {
 	l := r.lineage
 	switch {
 	case r.state.owns() && r.state.upToDate():
 		return lineage{}
-	case r.state.owns(): // it has waited for the former owners, and has decided only for fetched keys
+	case r.state.owns():
+		// This node was still waiting for the records of the listed owners, so the lineage stays as it is.
 	case r.state.upToDate() || r.handoff.newest():
 		l.followed = withOwner(l.followed, r.owner.Name)
 	default:
 		l.missed = withOwner(l.missed, r.owner.Name)
 		l.backupCrashed = l.backupCrashed || c.BackupCrashed(r.id)
-		receiverCrashed := r.handsOff() && c.Crashed(r.id) // it may have had no backup yet
+		// An owner that crashes while it receives a handoff may have had no backup yet.
+		receiverCrashed := r.handsOff() && c.Crashed(r.id)
 		l.backupCrashed = l.backupCrashed || receiverCrashed
 	}
 	l.missedCrashed = l.missedCrashed || c.anyCrashed(l.missed)

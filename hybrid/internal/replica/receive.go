@@ -34,6 +34,10 @@ func readReply(reply []byte) (res result, rejected []int) {
 }
 
 // Receive handles a replication message whose kind has already been read. It fails unless the sender has the same view.
+//
+// Members adopt a view at different moments, and a message may be delayed. Without that check, an owner that has been
+// replaced could overwrite newer records at the backup. A sender whose message fails keeps the records, and sends them
+// again under the role that it has by then.
 func (s *Store) Receive(now int64, from string, r *wire.Reader) (reply []byte) {
 	sent, view := readHeader(r)
 	in := decoder{Reader: r, at: s.cfg.LocalTime(from, sent, now)}
@@ -148,13 +152,20 @@ func (x *receiver) beginSection() {
 }
 
 // receiveEnd handles an end marker: a member has sent all its records. newest, lostAt and h are the sender's values.
+//
+// At a backup, the marker means that it is now in sync, and can be promoted without a handoff. At a new owner it can
+// prove two things, which may come from different members. If the sender is the former owner, that has stopped
+// deciding, because it sent the marker under the new view. If the sender had the newest records, no others are worth
+// waiting for. The partition opens only when both are known.
 func (s *Store) receiveEnd(p *Partition, from string, newest bool, lostAt int64, h history) {
 	if p.merges() {
 		h = p.history.with(h...)
 	}
 	p.history = h
 	s.Arrivals.Add(1)
-	if p.state.owns() || lostAt < p.lostAt { // this node's own receiver needs the new history, or the new lostAt
+	// This node may be passing the partition on, to its backup or in a handoff. Only an end marker can tell that member
+	// of the new history, or of the earlier lostAt.
+	if p.state.owns() || lostAt < p.lostAt {
 		p.resendEnd()
 	}
 	p.lostAt = min(p.lostAt, lostAt)

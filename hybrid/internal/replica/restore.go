@@ -137,7 +137,8 @@ func (s *Store) MoveSnapshots(now int64) (next int64) {
 		case now < r.retryAt:
 			next = now + s.cfg.Tick/4
 		case p.state.handedOver():
-			mergeable = cmp.Or(mergeable, p) // the first: see Config.Dedicated
+			// Merge the lowest partition first, so that the dedicated ones at the end delay no others.
+			mergeable = cmp.Or(mergeable, p)
 		case !p.state.owns() && !r.inFlight && len(sends) < capacity:
 			sends = append(sends, s.packFragment(p, r, now))
 		}
@@ -203,7 +204,9 @@ func (s *Store) finishFragment(r *restored, size int, reply []byte) {
 		}
 		s.movedAt = now
 	case nothingNew:
-		if r.resent { // the owner's records may come from this snapshot, and may be in no other file yet
+		// A former owner has merged this snapshot, which may be why the present one has the records. They may be in no
+		// other state file yet, so keep the snapshot until the owner has had time to save them.
+		if r.resent {
 			r.delivery = delivered
 		} else {
 			s.dropSnapshots(&s.parts[r.partition], func(other *restored) bool { return other == r })

@@ -43,6 +43,10 @@ type Change struct {
 }
 
 // Adopt gives each partition its role in a new view. Call Flush afterwards.
+//
+// The role changes under the lock of the partition, after Contents.Flush has written back the lock-free takes. So when
+// Adopt returns, this node has stopped deciding for the partitions that it lost, and their records are ready for the
+// handoff. Only then may it acknowledge the view.
 func (s *Store) Adopt(now int64, c Change) {
 	s.mu.Lock()
 	s.leaving = s.leaving || c.Leaving
@@ -57,6 +61,11 @@ func (s *Store) Adopt(now int64, c Change) {
 }
 
 // changeRole gives a partition its role in a new view, and directs its records to the member that needs them.
+//
+// For example, the owner A crashes, and the view promotes its backup B and makes C the backup. B keeps its records and
+// takes a new writer ID, so that a later merge can tell its changes from those of A. C has nothing yet, so B sends it
+// the whole partition, but decides without waiting for that. If the view makes a third node the owner, B sends the
+// records there instead.
 func (s *Store) changeRole(p *Partition, now int64, c *Change) {
 	was := p.role
 	holdsRecords := was.state.owns() || p.lostAt != unknown || p.Len() > 0
@@ -70,8 +79,8 @@ func (s *Store) changeRole(p *Partition, now int64, c *Change) {
 	p.redirectSnapshots(c.Owner(p.id))
 	p.enterView(c, holdsRecords)
 
-	// The former owner may have been isolated, and have decided in a cluster of its own.
-	// So its next handoff must skip no key.
+	// A handoff skips the keys that were fetched (see receiver.store). But the former owner may have been isolated
+	// since the fetch, and have changed them in a cluster of its own. So fetches count for one view only.
 	p.fetches.arrived = nil
 
 	ownedUntilNow := was.state.owns() && c.Stayed
@@ -109,7 +118,9 @@ func (p *Partition) takeOver(now int64, c *Change) {
 	p.fetches = fetches{source: p.former}
 	p.since = now
 	p.writerID = c.writerID()
-	if c.Bootstrapped { // only a node that had a lease in a former cluster misses anything
+	// A new cluster has no records to wait for. If this node was in an earlier cluster, it lacks that cluster's
+	// records, which count as lost since its lease there ended. Otherwise LeaseEnd is 0: nothing is lost.
+	if c.Bootstrapped {
 		p.lostAt = min(p.lostAt, now, c.LeaseEnd)
 	}
 }
@@ -141,6 +152,12 @@ type Progress struct {
 // Open opens the owned partitions for which nothing more can be expected. adopted means that all members have the view,
 // and handedOff that none has handoffs pending. timeout bounds the wait while no records move. Open changes nothing if
 // the store has moved on to another view.
+//
+// Usually an end marker opens a partition (see receiveEnd). None may come, for example if owner and backup have crashed
+// together. The new owner then needs two other facts. Once all members have adopted the view, no former owner decides
+// anymore. That wait has no timeout, because two deciders could each admit the whole limit. Once all handoffs have
+// ended or stalled, no more records can be expected, and the partition opens with those that it has. Records that
+// arrive later are still merged.
 func (s *Store) Open(now int64, view ViewID, adopted, handedOff bool, timeout int64) (n Progress) {
 	s.each(func(p *Partition) {
 		stalled := now >= max(p.since, s.movedAt)+timeout
@@ -155,20 +172,22 @@ func (s *Store) Open(now int64, view ViewID, adopted, handedOff bool, timeout in
 		if !p.state.owns() || p.state == open || p.view != view {
 			return
 		}
-		if adopted { // so the former owner has stopped
+		if adopted {
 			p.formerStopped()
-			if handedOff || stalled { // no more records will come: those that are missing are lost
+			if handedOff || stalled {
 				p.recordsComplete()
 				p.lostAt = min(p.lostAt, now)
 			}
 		} else {
-			p.since = now // the wait for records has not begun
+			// Members send records only after they have adopted the view, so the timeout does not run yet.
+			p.since = now
 		}
 		p.update()
 		if p.state != open {
 			n.Closed++
 		}
-		if p.state == restoring { // for MoveSnapshots
+		// Only snapshots keep the partition closed now, and the next poll merges them (MoveSnapshots).
+		if p.state == restoring {
 			s.cfg.Wake()
 		}
 	})

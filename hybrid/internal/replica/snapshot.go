@@ -122,7 +122,8 @@ func (snap *Snapshot) check() error { return snap.each(func(*Record) {}) }
 // partitioning, and the store must not be standalone.
 func (s *Store) RestoreSnapshots(now int64, snapshots []Snapshot) {
 	for _, snap := range snapshots {
-		snap.records = bytes.Clone(snap.records) // or the last snapshot would keep the whole file in memory
+		// The records point into the file, all of which would stay in memory until its last snapshot is dropped.
+		snap.records = bytes.Clone(snap.records)
 		p := &s.parts[snap.partition]
 		s.mu.Lock()
 		p.mu.Lock()
@@ -147,7 +148,9 @@ func (s *Store) RestoreRecords(now int64, snapshots []Snapshot, place func(*Reco
 			h = history{{cluster: origin, since: 1, until: snap.at}}
 		}
 		_ = snap.each(func(r *Record) { // validated when it was read
-			i := snap.partition % len(s.parts) // a mark has no key to place, so it only works if the partition matches
+			// A clearing mark has no key to place it by. It keeps the number of its partition, and so covers only the
+			// records that are placed there.
+			i := snap.partition % len(s.parts)
 			if r.Table != clearedSpaces {
 				i = place(r)
 			}

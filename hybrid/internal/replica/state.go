@@ -76,10 +76,21 @@ func (r *role) handsOff() bool { return r.handoff != noHandoff }
 func (r *role) merges() bool { return r.state.owns() || r.handsOff() }
 
 // enterView makes the transition to a new view. r.lineage must already describe that view.
+//
+// An owner that stays keeps its state. A new owner waits for the newest records and for the former owner to stop. A
+// backup that is promoted after a crash has those records and nobody to wait for, so the next tryOpen can open the
+// partition.
+//
+// Any other node hands its records to the owner if they may have usage that the owner lacks: because this node was the
+// owner, has not finished an earlier handoff, or has survived the crash of an owner. Several nodes may do so at once,
+// which is safe because merges are idempotent. But only the end marker of one with the newest records ends the owner's
+// wait.
 func (r *role) enterView(c *Change, holdsRecords bool) {
 	was := *r
 	r.owner, r.state, r.handoff = c.Owner(r.id), spare, noHandoff
-	r.former = "" // there is a new view only when all members have adopted the last one
+	// The leader makes a new view only when all remaining members have adopted the last one. So a former owner that
+	// this node was still waiting for has stopped.
+	r.former = ""
 	newest := was.hasNewestAfter(c)
 	switch {
 	case r.owner == c.Self && was.state.owns() && c.Stayed:

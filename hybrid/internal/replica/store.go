@@ -304,7 +304,9 @@ func (s *Store) Drop(table string, since int64) {
 		switch {
 		case p.to != nil:
 			p.drops = append(p.drops, table)
-		case !p.state.owns(): // the history would claim that the owner has deleted these keys
+		case !p.state.owns():
+			// A key that is missing from a replica with a history counts as deleted by the owner (see merge). The owner
+			// may still have these keys, so the history must go too.
 			p.history = nil
 		}
 	})
@@ -334,6 +336,10 @@ func (s *Store) Count(byTable map[string]int) (sum int) {
 
 // put stores or merges a record from another node or a state file. It ignores the memory limit, because dropping the
 // record would lose its usage.
+//
+// A backup overwrites its record, because the owner's changes arrive in order. An owner, or a node with a pending
+// handoff, may have usage that the sender has never seen, for example from the other side of a network partition.
+// Overwriting would make those tokens available again, so it merges.
 func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 	if r.Table == clearedSpaces {
 		s.putMark(p, r)
@@ -360,7 +366,9 @@ func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 		}
 	}
 	if fromOwner := !p.state.owns() && r == arrived; fromOwner {
-		p.PutSent(r) // if a handoff echoed the owner's changes, hot keys could keep it from ever ending
+		// A former owner that is now the backup gets changes while it still hands off. If it sent them back, hot keys
+		// could keep the handoff from ever ending.
+		p.PutSent(r)
 	} else {
 		p.Put(r, true)
 	}

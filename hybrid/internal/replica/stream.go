@@ -243,6 +243,10 @@ func (p *Partition) urgent() bool { return len(p.waiters) > 0 || p.handsOff() }
 
 // packSection writes the dropped tables, the tied records, the records that somebody waits for, all other unsent
 // records, and finally the end marker if it is due.
+//
+// The order matters if the receiver is short of memory. It may reject everything after the offer, but stores what comes
+// before it, so waiting requests are still confirmed. An offer is made only if this node keeps the records in any case.
+// The end marker comes last, because the receiver may open the partition on seeing it.
 func (s *Store) packSection(p *Partition, f *flight) section {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -261,10 +265,12 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 	tiedBytes := p.writeTied(e)
 	defer func() { e.capacity -= tiedBytes }() // further partitions must not grow the message without bound
 	written := p.writeAwaited(e, &sec)
-	if p.fetches.inUse() { // see the top of fetch.go
+	// The partition is still closed, so only the fetched keys are replicated: see fetch.go.
+	if p.fetches.inUse() {
 		return sec
 	}
-	keptHere := p.state.owns() || s.leaving // in memory, or in the state file
+	// An owner keeps rejected records in memory, and a leaving node in its state file.
+	keptHere := p.state.owns() || s.leaving
 	if p.progress.sendsAll() && keptHere {
 		e.partition(offer)
 	}
@@ -309,6 +315,11 @@ func (p *Partition) writeAwaited(e *encoder, sec *section) (written map[recordNa
 }
 
 // finish handles the reply to a message, and sends the next ones.
+//
+// The view may have changed while the message was in flight. If replication has restarted since, the reply says nothing
+// about what the present receiver has, and is ignored. If it has continued, as when an owner hands off to its backup,
+// the records count but the end marker does not: only one that was sent under the new view proves that this node has
+// stopped deciding.
 func (s *Store) finish(f *flight, reply []byte) {
 	outcome, rejected := readReply(reply)
 	ok := outcome == accepted
@@ -334,7 +345,7 @@ func (s *Store) finish(f *flight, reply []byte) {
 		if ok && !sec.rejected && sec.p.handsOff() {
 			s.movedAt = now
 		}
-		if f.view != s.view { // the receiver needs another end marker under the new view
+		if f.view != s.view {
 			sec.last = false
 		}
 		s.finishSection(sec, ok, now)
@@ -360,14 +371,16 @@ func (s *Store) finishSection(sec section, ok bool, now int64) {
 		s.noteMove(p, now)
 	}
 	switch {
-	case p.progress == blocked && len(p.waiters) == 0: // the tick repeats the offer
+	case p.progress == blocked && len(p.waiters) == 0:
+		// The receiver is full. Offering again at once would spin, so that is left to the tick.
 		s.cfg.Wake()
 	case p.handsOff() && p.progress == sendingChanges && len(p.drops) == 0:
 		p.handoffDone()
 		s.sendAllTo(p, Member{})
 		s.HandoffsOut.Add(1)
 		s.cfg.Wake()
-	case !ok, sec.more, p.progress != sendingChanges, len(p.waiters) > 0: // other changes wait for the tick
+	case !ok, sec.more, p.progress != sendingChanges, len(p.waiters) > 0:
+		// There is unfinished work. Changes that were merely made in the meantime wait for the tick.
 		p.enqueue()
 	}
 }
