@@ -81,8 +81,8 @@ func (k *key) releaseActing(n int64) (part float64) {
 
 // changedByFormerOwner reports whether an owner other than this node has changed the key at or after the given time.
 func (k *key) changedByFormerOwner(since int64) bool {
-	own := k.partition.OwnerEpoch()
-	return slices.ContainsFunc(k.versions, func(v version) bool { return v.epoch != own && v.at >= since })
+	own := k.partition.WriterID()
+	return slices.ContainsFunc(k.versions, func(v version) bool { return v.writer != own && v.at >= since })
 }
 
 // lost reports whether the key must admit nothing, because its record may be among those that p has lost.

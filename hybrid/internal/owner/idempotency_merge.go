@@ -34,6 +34,11 @@ const (
 )
 
 // outcomeOf checks a recorded refund or reservation against the record of its key.
+//
+// Owner A applies the request while it is isolated, and later hands off both records. The idempotency record survives,
+// but the merge of the key drops the request's effect. Repeating the recorded decision would tell the caller of a
+// refund or a hold that does not exist. The key's vector reveals this, because the serial of the request is beyond the
+// complete part of A's entry.
 func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord) outcome {
 	uncounted := m.op == Refund || m.op == Reserve
 	if !uncounted || !m.holdsTokens() {
@@ -45,7 +50,7 @@ func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord)
 	if k.read(p, limit, name, nil) {
 		k.expire()
 	}
-	if i := k.versionIndex(m.last.epoch); i >= 0 && m.last.serial > k.versions[i].complete() {
+	if i := k.versionIndex(m.last.writer); i >= 0 && m.last.serial > k.versions[i].complete() {
 		return reverted
 	}
 	switch signature := As[ReserveResult](m.decision.Result).Signature; {
@@ -58,6 +63,10 @@ func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord)
 }
 
 // mergeIdempotency is Owner.Merge for idempotency records.
+//
+// The later record wins. The other one's execution is noted as a duplicate, for undoEarlier to refund, only if another
+// owner applied the same request and it is not listed yet. If the other record had expired before the later execution,
+// the caller was free to reuse the idempotency key, and both executions count.
 func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
 	var m, other idempotencyRecord
 	if ok := other.decode(theirs); !ok {
@@ -69,7 +78,7 @@ func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
 	if other.follows(&m) {
 		m, other = other, m
 	}
-	known := m.last.epoch == other.last.epoch || m.knows(other.last)
+	known := m.last.writer == other.last.writer || m.knows(other.last)
 	afterItsEnd := m.last.at >= other.expires
 	if !known && m.digest == other.digest && !afterItsEnd {
 		m.noteEarlier(other.last)
@@ -81,7 +90,7 @@ func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
 func (m *idempotencyRecord) follows(other *idempotencyRecord) bool {
 	sameEnd := max(m.expires-other.expires, other.expires-m.expires) < idempotencySlack
 	switch {
-	case sameEnd && m.last.epoch == other.last.epoch:
+	case sameEnd && m.last.writer == other.last.writer:
 		if m.changes == other.changes { // two nodes have changed it; an undo outweighs a retry
 			return m.undone
 		}
@@ -97,7 +106,7 @@ func (m *idempotencyRecord) follows(other *idempotencyRecord) bool {
 // knows reports whether m lists x as an earlier execution.
 func (m *idempotencyRecord) knows(x execution) bool {
 	return slices.ContainsFunc(m.earlier, func(known execution) bool {
-		return known.epoch == x.epoch && known.serial >= x.serial
+		return known.writer == x.writer && known.serial >= x.serial
 	})
 }
 
@@ -134,6 +143,10 @@ func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
 }
 
 // undoEarlier refunds the earlier executions in an idempotency record. It returns false if it must be called again.
+//
+// The record of the key travels separately, and may lack either execution so far. A refund at that point would take
+// away the only charge, so it waits until the vector includes both. A refunded execution stays listed with no tokens,
+// so that it is not refunded again if its record arrives a second time.
 func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done bool) {
 	m := idempotencyRecord{name: name}
 	if known := m.load(p, now); !known || !m.countsTwice() {
@@ -165,4 +178,4 @@ func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done 
 }
 
 // includes reports whether the key's record has counted an execution. One with the serial 0 did not change the key.
-func (k *key) includes(x execution) bool { return k.version(x.epoch).serial >= x.serial }
+func (k *key) includes(x execution) bool { return k.version(x.writer).serial >= x.serial }

@@ -45,7 +45,9 @@ func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirm
 	if !p.fetches.has(table, key) || !s.Leased(now) || !p.MayTie() {
 		return false
 	}
-	// After a crash of this node, the next owner waits only for the source. So the source must have the change.
+	// Suppose that this node confirms a change with a third member as its backup, and crashes during the handoff. The
+	// next owner may open as soon as it has the source's records, which lack the change. So a change that must survive
+	// is made early only if the source is the backup.
 	sourceIsBackup := p.to != nil && p.to.member.Name == p.fetches.source
 	return sourceIsBackup || !confirmed
 }
@@ -53,7 +55,7 @@ func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirm
 // Fetch asks the former owner for the record of a key. It does nothing unless the partition waits for a handoff.
 func (s *Store) Fetch(now int64, partition int, table, key string) {
 	p, _ := s.Lock(partition, now)
-	source, view, epoch := p.fetches.source, p.view, p.ownerEpoch
+	source, view, writer := p.fetches.source, p.view, p.writerID
 	begun := s.beginFetch(p, table, key)
 	p.Unlock()
 	if !begun {
@@ -67,7 +69,7 @@ func (s *Store) Fetch(now int64, partition int, table, key string) {
 	w.String(key)
 	w.End(group)
 	hash := hashOf(table, key)
-	s.cfg.Send(source, w.Bytes(), func(reply []byte) { s.finishFetch(p, epoch, hash, reply) })
+	s.cfg.Send(source, w.Bytes(), func(reply []byte) { s.finishFetch(p, writer, hash, reply) })
 }
 
 // beginFetch marks a fetch as in flight. It returns false if none is needed, or if a bound has been reached.
@@ -90,6 +92,10 @@ func (s *Store) beginFetch(p *Partition, table, key string) bool {
 
 // ServeFetch handles a message from Fetch whose kind has already been read. The reply is empty unless this node is
 // handing off the newest records. Otherwise it has a header, an end marker, and the record if there is one.
+//
+// The reply allows the new owner to decide for the key, so this node must have stopped, which having the same view
+// proves. From then on the new owner may have changes that are missing here. keyFetched remembers that, so that this
+// node does not claim the newest records if the partition moves on to a third member.
 func (s *Store) ServeFetch(now int64, in *wire.Reader) (reply []byte) {
 	_, view := readHeader(in)
 	defer in.End(in.Begin())
@@ -150,15 +156,19 @@ func (s *Store) readFetched(now int64, from string, reply []byte) (f fetched, ok
 	return f, ok && in.Err() == nil
 }
 
-// finishFetch handles the reply to a fetch that began in an owner epoch. After a failure, the next request retries.
-func (s *Store) finishFetch(p *Partition, epoch uint32, hash uint64, reply []byte) {
+// finishFetch handles the reply to a fetch that began under a writer ID. After a failure, the next request retries.
+//
+// The reply races with the handoff and with new views. If the partition has opened or changed its owner meanwhile, the
+// reply is ignored. Otherwise the record is merged, because the handoff may have brought it too. A reply without a
+// record also succeeds: the source has the newest records, so the key is not in use.
+func (s *Store) finishFetch(p *Partition, writer uint32, hash uint64, reply []byte) {
 	s.fetching.Add(-1)
 	now := s.cfg.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.ownerEpoch != epoch || !p.fetches.inUse() {
+	if p.writerID != writer || !p.fetches.inUse() {
 		return
 	}
 	f, ok := s.readFetched(now, p.fetches.source, reply)

@@ -129,10 +129,10 @@ type Store struct {
 type Partition struct {
 	*keytable.Table
 
-	mu         sync.Mutex
-	lostAt     int64  // see LostAt; changed under both locks
-	ownerEpoch uint32 // see Write
-	writes     uint64 // see Write
+	mu       sync.Mutex
+	lostAt   int64  // see LostAt; changed under both locks
+	writerID uint32 // see Write
+	writes   uint64 // see Write
 
 	leaseAtLock int64 // see AssertLeaseholder
 
@@ -216,11 +216,11 @@ func (p *Partition) LostAt() int64 {
 	return p.lostAt
 }
 
-// Write numbers a change. The owner epoch identifies one node's uninterrupted ownership of the partition, and is 0 in a
-// standalone store. Unlike the epoch of a view, it is not ordered. serial increases within an owner epoch.
-func (p *Partition) Write() (epoch uint32, serial uint64) {
+// Write numbers a change. The writer ID identifies one node's uninterrupted ownership of the partition, and is 0 in a
+// standalone store. Unlike the epoch of a view, it is not ordered. serial increases under one writer ID.
+func (p *Partition) Write() (writer uint32, serial uint64) {
 	p.writes++
-	return p.ownerEpoch, p.writes
+	return p.writerID, p.writes
 }
 
 // IsOpen reports whether this node is the owner and waits for no records.
@@ -229,17 +229,17 @@ func (p *Partition) IsOpen() bool { return p.state == open }
 // Owned reports whether this node is the owner, even if it may not decide yet.
 func (p *Partition) Owned() bool { return p.state.owns() }
 
-// OwnerEpoch returns the owner epoch: see Write.
-func (p *Partition) OwnerEpoch() uint32 { return p.ownerEpoch }
+// WriterID returns the writer ID: see Write.
+func (p *Partition) WriterID() uint32 { return p.writerID }
 
-// OwnerEpoch returns the owner epoch of a partition that this node owns, and 0 for any other.
-func (s *Store) OwnerEpoch(partition int) uint32 {
+// WriterID returns the writer ID of a partition that this node owns, and 0 for any other.
+func (s *Store) WriterID(partition int) uint32 {
 	p, _ := s.Lock(partition, 0)
 	defer p.Unlock()
 	if !p.state.owns() {
 		return 0
 	}
-	return p.ownerEpoch
+	return p.writerID
 }
 
 // each calls f for every partition, under both locks.
@@ -304,7 +304,9 @@ func (s *Store) Drop(table string, since int64) {
 		switch {
 		case p.to != nil:
 			p.drops = append(p.drops, table)
-		case !p.state.owns(): // the history would claim that the owner has deleted these keys
+		case !p.state.owns():
+			// A key that is missing from a replica with a history counts as deleted by the owner (see merge). The owner
+			// may still have these keys, so the history must go too.
 			p.history = nil
 		}
 	})
@@ -334,6 +336,10 @@ func (s *Store) Count(byTable map[string]int) (sum int) {
 
 // put stores or merges a record from another node or a state file. It ignores the memory limit, because dropping the
 // record would lose its usage.
+//
+// A backup overwrites its record, because the owner's changes arrive in order. An owner, or a node with a pending
+// handoff, may have usage that the sender has never seen, for example from the other side of a network partition.
+// Overwriting would make those tokens available again, so it merges.
 func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 	if r.Table == clearedSpaces {
 		s.putMark(p, r)
@@ -360,7 +366,9 @@ func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 		}
 	}
 	if fromOwner := !p.state.owns() && r == arrived; fromOwner {
-		p.PutSent(r) // if a handoff echoed the owner's changes, hot keys could keep it from ever ending
+		// A former owner that is now the backup gets changes while it still hands off. If it sent them back, hot keys
+		// could keep the handoff from ever ending.
+		p.PutSent(r)
 	} else {
 		p.Put(r, true)
 	}
