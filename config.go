@@ -58,7 +58,7 @@ type Config struct {
 	//
 	// The timeout doubles if the backup must confirm, as with FallbackWait and permits. It grows to seven times the
 	// longest round trip between members, and to 0.3 s during a large handoff. It restarts while the owner works
-	// through a backlog and after a stall of this process, up to 20 timeouts in all. Reservations and requests with
+	// through earlier requests and after a stall of this process, up to 20 timeouts in all. Reservations and requests with
 	// an idempotency key have no fallback, and use a longer timeout that outlasts a failover: 1.5 s by default.
 	ForwardTimeout time.Duration
 	// HandoffTimeout bounds a new owner's wait for the previous owner's keys. The wait ends when no key has arrived for
@@ -74,7 +74,7 @@ type Config struct {
 	// MaxKeys bounds the keys that this node owns, over all limits. Full keys, backups and the keys of the Redis port
 	// do not count. The default is 1<<20, or no bound if MaxMemory is set.
 	MaxKeys int
-	// MaxMemory bounds the memory for keys, in bytes: records, backups, escrow, debts and permits. It must be at least
+	// MaxMemory bounds the memory for keys, in bytes: records, backups, escrow, backlogs and permits. It must be at least
 	// 8 MiB, or 0 for no bound. The whole process needs more memory than this.
 	// See docs/how-to/bound-memory.md.
 	MaxMemory int64

@@ -13,12 +13,13 @@ import (
 
 // A share is 1/K of a limit, which is too little for a user who sends a whole burst to one node. So for the first
 // seconds of an outage, an acting owner decides for all nodes: the owner itself if it responds but has no lease,
-// otherwise the backup. It only allows or denies. The forwarding node owes the tokens, as if its share had allowed
-// them.
+// otherwise the backup. It only allows or denies. The tokens enter the backlog of the forwarding node, because only
+// that node learns whether a stalled owner has counted them after all.
 //
 // When an owner crashes, the takes in flight time out and go to the backup (passToActing), and later ones go there
 // directly (forwardToActing). If the backup does not answer either, or after failover.ActingPeriod, the share decides
-// (takeFromShare). Once a new view has promoted the backup, takes are forwarded as usual, and payDebts charges it.
+// (takeFromShare). Once a new view has promoted the backup, takes are forwarded as usual, and each node replays its
+// backlog there (replayBacklog).
 
 // declined is the answer of a new owner or backup that cannot act, because it lacks the records. If a new owner
 // declines, the request goes to the backup, which after a join is usually the former owner.
@@ -47,6 +48,11 @@ func (e *Engine) outageIsShort(partition int, now int64) bool {
 }
 
 // findActingOwner returns the key's acting owner, or nil.
+//
+// Nodes do not agree on an acting owner explicitly, but they all apply this rule to the same view. An owner that
+// responds without being able to decide, as during an election, still has the best record, so it acts itself. Otherwise
+// the backup acts. A node that has lost contact with the others never acts for itself: they have an owner or an acting
+// owner on their side, and both sides would admit the whole limit.
 func (r *request) findActingOwner(now int64) *membership.Peer {
 	e, m := r.limit.e, r.limit.e.members
 	hasShares := r.def.spec.Fallback == spec.FallbackShare && !r.def.unshared && !r.def.Permits
@@ -58,15 +64,19 @@ func (r *request) findActingOwner(now int64) *membership.Peer {
 	if !m.Responsive(acting, now) || r.wentUnanswered(acting, now) {
 		acting = routes.Backup(r.Partition)
 	}
-	isolated := acting == m.Self && !m.InContact(now) // the others have an owner or an acting owner of their own
+	isolated := acting == m.Self && !m.InContact(now)
 	if isolated || !m.Responsive(acting, now) {
 		return nil
 	}
 	return acting
 }
 
-// wentUnanswered reports whether p is the request's first owner and has failed it: an attempt has timed out, or p sent
-// nothing in the second half of the wait. A later owner may only just have received its attempt.
+// wentUnanswered reports whether p is the request's first owner and has failed it, although p still counts as
+// available.
+//
+// Heartbeats take longer to reveal a crash than a request takes to time out, and asking that owner to act would cost a
+// second timeout. So the request is evidence of its own: an attempt has timed out, or p has sent nothing in the second
+// half of the wait. That says nothing about a later owner, which may only just have received its attempt.
 func (r *request) wentUnanswered(p *membership.Peer, now int64) bool {
 	m := r.limit.e.members
 	if p != r.to || p == m.Self || !m.Available(p, now) {
@@ -105,9 +115,11 @@ func (r *request) notifyActing(acting *membership.Peer, now int64) {
 
 // copyForActing returns a copy of r that may outlive the call.
 func (r *request) copyForActing(acting *membership.Peer, unanswered owner.Unanswered) *actingRequest {
-	unanswered.Since -= acting.RoundTrip() // the receiver may convert this node's times that much too late
+	// The receiver compares this time with its record's last change: see owner.Owner.State. Times travel as ages, so it
+	// may place this one up to a round trip too late, and overlook that the record has counted the request.
+	unanswered.Since -= acting.RoundTrip()
 	return &actingRequest{e: r.limit.e, to: acting, request: owner.Request{Acting: &unanswered, Policy: r.Policy,
-		Key: strings.Clone(r.Key), Partition: r.Partition, Op: r.Op, N: r.N, Args: r.Args}}
+		Key: strings.Clone(r.Key), Partition: r.Partition, Op: r.Op, Tokens: r.Tokens, Args: r.Args}}
 }
 
 // forwardToActing is like forward, for a take whose owner is unavailable. It returns nil if nothing was sent.
@@ -122,8 +134,11 @@ func (r *request) forwardToActing(now int64, then func(*request)) *forwardedRequ
 	return s
 }
 
-// passToActing forwards a take to the acting owner, and reports whether it is now waiting for one. The owner's answer
-// still wins if it arrives first. awaited is the node that has an unanswered attempt, or nil.
+// passToActing forwards a take to the acting owner, and reports whether it is now waiting for one. awaited is the node
+// that has an unanswered attempt, or nil.
+//
+// The owner may only be slow, so its answer still wins if it arrives first. A timeout and an inconclusive answer can
+// both lead here, on different goroutines, and the phase ensures that only the first of them sends a request.
 func (s *forwardedRequest) passToActing(awaited *membership.Peer, now int64) (waits bool) {
 	var q *actingRequest
 	s.mu.Lock()
@@ -145,7 +160,8 @@ func (s *forwardedRequest) passToActing(awaited *membership.Peer, now int64) (wa
 func (q *actingRequest) start(take *forwardedRequest, now int64) {
 	q.take = take
 	q.fwd = forward.Request{Body: &q.request, Handler: q, Class: forward.Acting, To: q.to}
-	q.fwd.Deadline = now + q.e.forwarder.Timeout(q.to) // the take has waited long enough for a backlog
+	// The take may have waited for its owner already, so replies to earlier requests do not extend this timeout.
+	q.fwd.Deadline = now + q.e.forwarder.Timeout(q.to)
 	if started := q.e.forwarder.Start(&q.fwd, now); !started {
 		q.TimedOut(now)
 	}
@@ -158,7 +174,9 @@ func (q *actingRequest) Answered(d *owner.Decision, now int64) {
 	}
 	switch d.Status {
 	case owner.OK, owner.Denied:
-		tokensAreUnused := d.Status == owner.OK && q.take.reached(denied) // the answer has come too late
+		// The take may have been denied or canceled while this answer was on its way. The acting owner's bucket then
+		// lacks tokens that nobody has received.
+		tokensAreUnused := d.Status == owner.OK && q.take.reached(denied)
 		if tokensAreUnused {
 			q.resend(owner.Refund, q.to, nil, now)
 		}
@@ -205,7 +223,7 @@ func (e *Engine) serveAsActingOwner(now int64, r *owner.Request, d *owner.Decisi
 	}
 	var state bucket.State
 	*d, state = e.failover.Act(r, record, e.members.IdleInterval(), now)
-	if d.Status == owner.OK && r.N > 0 {
+	if d.Status == owner.OK && r.Tokens > 0 {
 		e.owner.EscrowActing(now, r, state, now+int64(min(d.ResetAfter, failover.ActingPeriod)))
 	}
 }

@@ -100,7 +100,8 @@ func TestAnActingOwnerReturnsOnlyTheCostOfOneUnansweredTake(t *testing.T) {
 	}
 }
 
-// The debts are late, so only the escrow tells the new owner what has passed. They must then not count a second time.
+// The backlogs are late, so only the escrow tells the new owner what has passed. They must then not count a second
+// time.
 func TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted(t *testing.T) {
 	eachQuota(t, func(t *testing.T, s Spec) {
 		w, backup, third := stall(t, s, 30)
@@ -112,11 +113,11 @@ func TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted(t *testing.T) {
 		expect(t, "passed at the new owner", []int{backup.takes("k", 90)}, 20)
 		w.restoreLinks()
 		w.sleep(sec)
-		expect(t, "counted after the debts", []int{int(w.counted("k")), int(w.peek("k").Outstanding)}, 90, 0)
+		expect(t, "counted after the backlogs", []int{int(w.counted("k")), int(w.peek("k").Outstanding)}, 90, 0)
 	})
 }
 
-// Between the stalls, the debts reach the backup's record, and the owner admits more. The acting bucket remains.
+// Between the stalls, the backlogs reach the backup's record, and the owner admits more. The acting bucket remains.
 func TestRepeatedStallsCountNoTokenTwice(t *testing.T) {
 	w, _, third := stall(t, slow(90), 0)
 	o := w.owner("k")

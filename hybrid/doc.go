@@ -8,7 +8,7 @@
 //
 // [Limit.Begin] in take.go is the path of a take, in seven steps. A request that needs the key's owner continues in
 // request.go and forward.go, arrives in serve.go, and is applied in decide.go. If the owner does not answer, acting.go
-// and then fallback.go decide, and debt.go reports the result later. tick.go lists the periodic work.
+// and then fallback.go decide, and backlog.go reports the result later. tick.go lists the periodic work.
 // Take-all, reservations and permits are built on the same request. ARCHITECTURE.md lists the other packages.
 //
 // A standalone node owns all keys, and in split mode each node owns its share of every key. Both take the same path.
@@ -21,7 +21,7 @@
 // [Engine.Run] starts three loops, and [Engine.Close] waits for them:
 //
 //   - The tick runs Engine.tick once per sync interval. On an idle standalone node it sleeps.
-//   - The poller runs Engine.poll when it is woken or a timeout is due: retries, replication and debts.
+//   - The poller runs Engine.poll when it is woken or a timeout is due: retries, replication and backlogs.
 //   - In a cluster, the lease loop renews the lease, so that a slow tick cannot cost the node its partitions.
 //
 // Short-lived goroutines probe a suspected member, run a batch of Redis commands, scan the keys under a changed prefix
@@ -31,7 +31,7 @@
 //
 // A goroutine that holds a lock acquires only locks of later levels:
 //
-//  1. Engine.takingAll (its stripes in ascending order), Engine.paying, catalog.Inline.mu
+//  1. Engine.takingAll (its stripes in ascending order), Engine.replaying, catalog.Inline.mu
 //  2. Engine.defining, overflowState.evicting, forwardedRequest.mu
 //  3. membership.Members.mu
 //  4. replica.Store.mu

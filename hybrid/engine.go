@@ -110,18 +110,18 @@ type Engine struct {
 	throttles  throttles
 	started    int64
 
-	limits    lazymap.Map[string, *Limit]
-	inline    catalog.Inline
-	defining  sync.Mutex
-	serials   uint64    // under defining: the last family.serial
-	removed   []removal // under defining
-	takingAll keyLocks
-	permits   *permit.Table[*Limit]
-	paying    sync.Mutex
-	lastPaid  int // under paying: the partition that payDebts served last
-	overflow  overflowState
-	stats     stats.Node
-	idle      idleState
+	limits       lazymap.Map[string, *Limit]
+	inline       catalog.Inline
+	defining     sync.Mutex
+	serials      uint64    // under defining: the last family.serial
+	removed      []removal // under defining
+	takingAll    keyLocks
+	permits      *permit.Table[*Limit]
+	replaying    sync.Mutex
+	lastReplayed int // under replaying: the partition that replayBacklog served last
+	overflow     overflowState
+	stats        stats.Node
+	idle         idleState
 
 	waits    context.Context // ends with EndWaits
 	endWaits context.CancelFunc
@@ -349,12 +349,12 @@ func (e *Engine) Left() bool {
 	now := e.Now()
 	if e.members.Left() && e.closedAt.CompareAndSwap(0, now) {
 		e.returnEscrow()
-		e.payDebts(now)
+		e.replayBacklog(now)
 	}
 	if !e.closed() {
 		return false
 	}
-	settled := e.forwarder.Waiting() == 0 && e.failover.Debts() == 0 && e.allowances.Settled()
+	settled := e.forwarder.Waiting() == 0 && e.failover.Backlogs() == 0 && e.allowances.Settled()
 	patience := max(e.forwarder.Timeout(nil), 3*int64(e.cfg.Tick))
 	return settled || now > e.closedAt.Load()+patience
 }

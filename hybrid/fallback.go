@@ -2,7 +2,6 @@ package hybrid
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"time"
 
@@ -16,15 +15,24 @@ import (
 // crash from a network partition, and hosts fail more often than links.
 const pairTimeout = int64(3 * time.Second)
 
-var errRefundUnknown = fmt.Errorf("%w; the refund will probably count, so do not repeat it", ErrUnreachable)
+// fallback is a request that is being decided without its owner.
+type fallback struct {
+	*request
+	balance failover.Balance // the last that this node knows
+	now     int64
+}
 
 // fallBack decides a request without its owner. If an acting owner has answered, r.acting and r.answer say so.
+//
+// A background request gets no decision, because whoever has started it will send it again. A take first tries the
+// grant, which the answer to another request may have brought while this one waited. A request that must count once
+// fails: its caller may retry at another node, which would not know what this node has decided.
 func (r *request) fallBack(now int64) {
 	e := r.limit.e
 	if r.inBackground() {
 		return
 	}
-	if r.takeGranted(now) { // an answer has brought a grant meanwhile
+	if r.takeGranted(now) {
 		return
 	}
 	if e.closed() || r.limit.gone.Load() {
@@ -32,72 +40,49 @@ func (r *request) fallBack(now int64) {
 		return
 	}
 	mustCountOnce := r.Idempotency != nil || r.Op.Has(owner.Admits) && countsOnce(&r.Request)
-	if mustCountOnce { // no other node would know of a decision by the fallback
+	if mustCountOnce {
 		r.fail(ErrUnavailable)
 		r.result.Source = SourceDeny
 		return
 	}
-	known := r.known(r.unanswered(), now)
-	r.describeKnown(known, now)
+	f := fallback{r, r.known(r.unanswered(), now), now}
+	r.describeKnown(f.balance, now)
 	switch {
 	case r.Op.Has(owner.Admits), r.isTake() && r.def.spec.Fallback != spec.FallbackShare:
 		// A take of cost 0 admits work that is charged afterwards. The key may have run into debt through other nodes
 		// since this one was isolated, so only fallback share may answer it from the last known balance, below.
-		r.takeWithoutOwner(known, now)
+		f.take()
 	case r.Op == owner.Check:
-		r.result.RetryAfter = max(known.Wait(r.N, now), e.failover.Wait(&r.Request, now))
+		r.result.RetryAfter = max(f.balance.Wait(r.Tokens, now), e.failover.Wait(&r.Request, now))
 		if r.acting != nil {
 			r.result.RetryAfter = max(r.result.RetryAfter, r.answer.RetryAfter)
 		}
 		r.result.OK = r.result.RetryAfter == 0
 	case r.Op.Has(owner.Deferrable):
-		r.deferToOwner(now)
+		f.deferToOwner()
 	default:
-		r.failUnreachable(known, now)
-	}
-}
-
-// deferToOwner accepts a charge, a refund or a release, and keeps it as a debt for the owner.
-// A refund that the owner may have carried out can still get lost (see resendRefund), so its caller gets an error.
-func (r *request) deferToOwner(now int64) {
-	e := r.limit.e
-	r.result.OK = true
-	r.result.Source = SourceShare
-	if r.acting == nil { // else All.refund has told it
-		r.notifyActing(r.findActingOwner(now), now)
-	}
-	outcomeUnknown := r.route == abandoned || r.answer.Status == owner.Unknown
-	if r.Op == owner.Refund && outcomeUnknown {
-		r.result.OK = false
-		r.result.Err = errRefundUnknown
-		return
-	}
-	if r.route == abandoned { // the owner may still answer, and correctLate sees to the rest then
-		return
-	}
-	if kept := e.withEviction(func() bool { return e.failover.Owe(r.Request, now) }); !kept {
-		r.answer.Status = owner.Full
+		f.failUnreachable()
 	}
 }
 
 // failUnreachable ends a request that only the owner can apply. For a peek, the answer holds the last known balance.
-func (r *request) failUnreachable(known failover.Balance, now int64) {
-	r.result.Err = ErrUnreachable
-	r.result.Source = SourceShare
-	burst := known.Rule.Limit()
-	r.answer = owner.Decision{Status: owner.OK, Free: known.Free, Used: burst - known.Free, Next: known.Next,
-		ResetAfter: known.Reset(now)}
-	r.answer.Result = owner.PeekResult{Quota: r.def.Quota, Burst: burst, Balance: float64(known.Free)}
+func (f fallback) failUnreachable() {
+	f.result.Err = ErrUnreachable
+	f.result.Source = SourceShare
+	burst := f.balance.Rule.Limit()
+	f.answer = owner.Decision{Status: owner.OK, Free: f.balance.Free, Used: burst - f.balance.Free, Next: f.balance.Next,
+		ResetAfter: f.balance.Reset(f.now)}
+	f.answer.Result = owner.PeekResult{Quota: f.def.Quota, Burst: burst, Balance: float64(f.balance.Free)}
 }
 
-// takeWithoutOwner applies the limit's Fallback.
-func (r *request) takeWithoutOwner(known failover.Balance, now int64) {
-	e, d := r.limit.e, &r.result
+// take applies the limit's Fallback.
+func (f fallback) take() {
+	e, d := f.limit.e, &f.result
 	started := e.members.Started()
 	if started {
 		e.stats.Fallbacks.Add(1)
 	}
-	switch choice := r.def.spec.Fallback; {
+	switch choice := f.def.spec.Fallback; {
 	case choice == spec.FallbackAllow:
 		d.OK = true
 		d.Source = SourceAllow
@@ -110,36 +95,37 @@ func (r *request) takeWithoutOwner(known failover.Balance, now int64) {
 		d.Source = SourceDeny
 		d.RetryAfter = e.cfg.Tick
 	default:
-		r.takeFromShare(known, now)
+		f.takeFromShare()
 	}
 }
 
-// takeFromShare decides from this node's share of the limit, or follows an acting owner. Allowed tokens become a debt.
-func (r *request) takeFromShare(known failover.Balance, now int64) {
-	e, d := r.limit.e, &r.result
-	nodes := e.sharers(now)
+// takeFromShare decides from this node's share of the limit, or follows the decision of an acting owner. Either way, no
+// owner has counted the tokens that it allows, so they enter this node's backlog.
+func (f fallback) takeFromShare() {
+	e, d := f.limit.e, &f.result
+	nodes := e.sharers(f.now)
 	switch {
-	case r.Op == owner.Acquire:
-		r.answer = r.acquireFromShare(known.Free, nodes)
-	case r.acting != nil:
-		kept := e.withEviction(func() bool { return e.failover.Follow(&r.Request, &r.answer, known, nodes, now) })
+	case f.Op == owner.Acquire:
+		f.answer = acquireFromShare(f.request, f.balance.Free, nodes)
+	case f.acting != nil:
+		kept := e.withEviction(func() bool { return e.failover.Follow(&f.Request, &f.answer, f.balance, nodes, f.now) })
 		if !kept {
-			r.answer = owner.Decision{Status: owner.Full}
+			f.answer = owner.Decision{Status: owner.Full}
 		}
 	default:
 		e.withEviction(func() bool {
-			r.answer = e.failover.Take(&r.Request, known, nodes, now)
-			return r.answer.Status != owner.Full
+			f.answer = e.failover.Take(&f.Request, f.balance, nodes, f.now)
+			return f.answer.Status != owner.Full
 		})
 	}
-	d.OK = r.answer.Status == owner.OK
+	d.OK = f.answer.Status == owner.OK
 	d.Source = SourceShare
-	d.MaxOverAdmission += r.def.spec.Capacity
-	d.Remaining = max(0, r.answer.Free)
-	d.ResetAfter = r.answer.ResetAfter
-	d.Delay = r.answer.Delay
-	d.RetryAfter = r.answer.RetryAfter
-	r.at = now
+	d.MaxOverAdmission += f.def.spec.Capacity
+	d.Remaining = max(0, f.answer.Free)
+	d.ResetAfter = f.answer.ResetAfter
+	d.Delay = f.answer.Delay
+	d.RetryAfter = f.answer.RetryAfter
+	f.at = f.now
 }
 
 // sharers returns among how many nodes the fallback divides a limit.
@@ -157,15 +143,18 @@ func (r *request) unanswered() owner.Unanswered {
 	// The answer may arrive on another goroutine just after the timeout, so the forwarder may no longer list it.
 	mayGetAnswer := r.awaited != nil || r.route == abandoned
 	timedOut := r.Op == owner.Take && r.began != 0 && mayGetAnswer
-	if timedOut && u.Tokens < r.N {
-		return owner.Unanswered{Tokens: r.N, Since: r.began}
+	if timedOut && u.Tokens < r.Tokens {
+		return owner.Unanswered{Tokens: r.Tokens, Since: r.began}
 	}
 	return u
 }
 
 // known returns the key's last known balance, less the escrow that this node has spent since. It uses the newest of
-// three sources: the failover table, a local record of the key, and the allowance's account. Unanswered tokens are left
-// out, so that no request is counted against itself.
+// three sources: the failover table, a local record of the key, and the allowance's account.
+//
+// Suppose that a take of the last 10 tokens reaches the owner, which replicates the record to this node and crashes
+// before it answers. The record now shows an empty key, and the fallback would deny the very take that emptied it. So
+// the unanswered tokens are added back to any balance that is new enough to include them.
 func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance {
 	e := r.limit.e
 	observed := e.failover.Balance(&r.Request, now)
@@ -173,12 +162,13 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 	account := e.allowances.Known(&r.Request, now)
 	spent := account.Spent
 	if d, at := e.owner.Look(now, r.Request); at > b.At {
-		d.Used -= r.heldHere()
+		d.Used -= r.def.heldHere(r.Key)
 		b.At = at
 		b.Free = b.Rule.Limit() - max(0, d.Used)
 		b.Next = d.Next
 		b.ResetAfter = d.ResetAfter
-		if at >= account.SpentAt { // the record may have the deltas of a sync whose reply is lost
+		if at >= account.SpentAt {
+			// The record is newer than this node's last take, so it may include all the usage that was sent.
 			spent = account.Unsent
 		}
 	}
@@ -190,11 +180,13 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 		b.Next = 0
 		b.ResetAfter = account.ResetAfter
 		spent = account.Spent
-		mayHaveCounted = unanswered.In(b.At + e.replyTimeout()) // a sync is answered later than it is sent
+		// account.At is when the sync was sent. The owner may have answered it after it had counted later requests.
+		mayHaveCounted = unanswered.In(b.At + e.replyTimeout())
 	}
 	if mayHaveCounted > 0 {
 		most := b.Rule.Limit()
-		if observed.At != 0 && observed.At < unanswered.Since { // the key had no more than this before
+		if observed.At != 0 && observed.At < unanswered.Since {
+			// Tokens that the owner never counted must not be added back, so an older balance caps the result.
 			most = observed.Remaining(b.At)
 		}
 		b.Free = max(b.Free, min(b.Free+mayHaveCounted, most))

@@ -26,7 +26,7 @@ func outage(t testing.TB, s Spec, used int) (*world, *simNode) {
 	return w, n
 }
 
-// The fallbacks that keep no bucket answer at once, and owe nothing.
+// The fallbacks that keep no bucket answer at once, and leave no backlog.
 func TestUnresponsiveOwner(t *testing.T) {
 	for f, want := range map[Fallback]Decision{
 		FallbackAllow: {OK: true, Source: SourceAllow},

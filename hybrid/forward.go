@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -57,12 +56,17 @@ func (s *forwardedRequest) reached(p phase) bool {
 	return s.phase >= p
 }
 
-// forward sends a copy of r to its owner. It returns nil if no owner is available.
+// forward sends a copy of r to its owner. It returns nil if no owner is worth waiting for, so that the caller turns to
+// an acting owner or the fallback at once.
+//
+// An unavailable owner is worth waiting for only if nobody else can decide: the request must count once, or the key is
+// not shared with other nodes. And if an earlier part of the same take-all has timed out at this owner, a second
+// timeout would only double the caller's latency.
 func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 	e := r.limit.e
 	waitsLong := r.waitsForFailover(now)
 	worthForwarding := waitsLong || r.def.unshared || e.members.Available(r.to, now)
-	waitedAlready := r.awaited != nil && r.awaited == r.to && r.mayUseActing() // see All.skipUnresponsiveOwners
+	waitedAlready := r.awaited != nil && r.awaited == r.to && r.mayUseActing()
 	if !worthForwarding || waitedAlready {
 		r.countIn(&e.stats.Unresponsive)
 		return nil
@@ -74,7 +78,8 @@ func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 		s.fwd.Patience = forward.Persistent
 	}
 	if r.deadline != 0 && r.mayUseActing() && !r.def.unshared {
-		// The other half is for the acting owner. But a distant owner gets the time that its answer needs.
+		// The owner gets half of the caller's time, so that an acting owner can still answer if it has failed. A distant
+		// owner gets more, or each of its answers would come too late.
 		s.fwd.Deadline = now + max((r.deadline-now)/2, r.to.RoundTrip()*3/2)
 	}
 	if started := e.forwarder.Start(&s.fwd, now); !started {
@@ -102,7 +107,8 @@ func (r *request) copyToSend(then func(*request)) *forwardedRequest {
 		Ordered:  r.purpose == InOrder,
 		KnownKey: r.entry.Answered(),
 	}
-	if r.inBackground() && r.Op.Has(owner.Idempotent) { // a timeout would only send it again, to an owner that is slow
+	if r.inBackground() && r.Op.Has(owner.Idempotent) {
+		// Nobody waits for this request. A short timeout would only repeat it, and add load to an owner that is slow.
 		s.fwd.Patience = forward.Long
 	}
 	if r.def.unshared {
@@ -112,7 +118,17 @@ func (r *request) copyToSend(then func(*request)) *forwardedRequest {
 }
 
 // isTake reports whether the request is a take, including one of cost 0.
-func (r *request) isTake() bool { return r.Op == owner.Take || r.Op == owner.Check && r.N == 0 }
+func (r *request) isTake() bool { return r.Op == owner.Take || r.Op == owner.Check && r.Tokens == 0 }
+
+// waitsForFailover reports whether a request waits for the next owner, because no fallback can decide it.
+// It does not in a long outage, when callers would pile up, or under a limit in dry run.
+func (r *request) waitsForFailover(now int64) bool {
+	if !countsOnce(&r.Request) || r.def.spec.DryRun {
+		return false
+	}
+	e := r.limit.e
+	return e.alone() || e.members.WithoutLease(now) <= e.forwarder.FailoverTimeout()
+}
 
 // mayUseActing reports whether an acting owner may decide the request.
 func (r *request) mayUseActing() bool {
@@ -167,7 +183,13 @@ func (s *forwardedRequest) end(r *request, now int64) {
 	}
 }
 
-// Answered implements forward.Handler.
+// Answered implements forward.Handler. It runs for the outcome of each attempt, even after the request has ended.
+//
+// An owner answers Retry while it cannot decide, for example during a handoff or a recall. Unknown means that the
+// attempt has failed without an answer. After either, the request is sent again while that is safe and it has time
+// left, then goes to an acting owner, and finally to the fallback. Any other answer is the result, unless a timeout or
+// the caller has ended the request first. In that case the owner has counted something that the caller never saw, and
+// correctLate repairs that.
 func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 	e := s.limit.e
 	s.learn(d, s.fwd.Sent, now)
@@ -207,24 +229,10 @@ func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 }
 
 // mayResend reports whether an attempt was inconclusive, and another one is safe. After owner.Unknown the request may
-// have been applied, and a second refund would admit too much.
+// have been applied. A take or a charge that counts twice only holds tokens, but a second refund would admit too much.
 func mayResend(r *owner.Request, outcome owner.Status) bool {
 	mayRefundTwice := r.Op == owner.Refund && r.Idempotency == nil
 	return outcome == owner.Retry || outcome == owner.Unknown && !mayRefundTwice
-}
-
-// resendRefund passes a refund from a dead owner on to the next one, which drops it if its record may include it.
-// An owner that is only unreachable may come back with the refund, and the merge would then count it a second time.
-func (s *forwardedRequest) resendRefund(now int64) {
-	if s.Idempotency != nil || !s.fwd.Awaited().Dead.Load() {
-		return
-	}
-	e := s.limit.e
-	next := s.Request
-	args := owner.As[owner.RefundArgs](s.Args)
-	args.FirstSent = cmp.Or(args.FirstSent, s.fwd.Sent-e.members.Farthest.Load())
-	next.Args = args
-	e.owe(next, now)
 }
 
 // TimedOut implements forward.Handler. It turns to an acting owner or the fallback, although the owner may still apply
@@ -241,7 +249,8 @@ func (s *forwardedRequest) giveUp(now int64) { s.endWithoutOwner(nil, &owner.Dec
 // endWithoutOwner ends a request by the fallback, with an acting owner's decision if there is one. Only the first call
 // has an effect.
 func (s *forwardedRequest) endWithoutOwner(acting *membership.Peer, d *owner.Decision, now int64) {
-	// A debt that timed out would be sent again and might be paid twice, so it keeps waiting for its answer.
+	// A replay that ended now would be sent again, although a stalled owner may still apply this attempt. Its tokens
+	// would then count twice, so it keeps waiting for the outcome.
 	keepsWaiting := s.inBackground() && !s.Op.Has(owner.Idempotent)
 	if keepsWaiting {
 		return
@@ -249,7 +258,8 @@ func (s *forwardedRequest) endWithoutOwner(acting *membership.Peer, d *owner.Dec
 	if !s.advance(ending) {
 		return
 	}
-	r := s.request // Answered may read the original meanwhile
+	// The owner's late answer may arrive on another goroutine and read the request, so the fallback works on a copy.
+	r := s.request
 	if r.began != 0 {
 		r.countIn(&r.limit.e.stats.TimedOut)
 	}
@@ -261,8 +271,8 @@ func (s *forwardedRequest) endWithoutOwner(acting *membership.Peer, d *owner.Dec
 	s.end(&r, now)
 }
 
-// correctLate handles an answer that arrives after the request has ended. If the owner's count is now wrong, the
-// correction becomes a debt, which the engine sends in the background.
+// correctLate handles an outcome that arrives after the request has ended. If the owner's count now differs from what
+// the caller was told, the correction enters the backlog.
 func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 	if s.Idempotency != nil { // the outcome stays, for the caller's retry
 		return
@@ -276,19 +286,22 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 		// is in time and only its caller has left, nothing has failed, so the take is refunded below.
 	case s.Op == owner.Take && d.Status == owner.OK:
 		next.Op, next.Args = owner.Refund, owner.RefundArgs{TakenAt: s.fwd.Decided, ResetAfter: d.ResetAfter}
-		// If the share has allowed the take, the owner's count is right, and the share's debt must not be paid as well.
-		// The answer may have been delayed past the end of its window, while the share has allowed more takes in the
-		// next one. Their debt must stay, so the cancellation names the time of the take.
-		wasInDebt := !s.reached(denied) && s.def.spec.Fallback == spec.FallbackShare &&
+		// If the fallback has allowed the take, the owner's count is right, and the backlog must not charge it again.
+		// The answer may have been delayed past the end of its window, while the fallback has allowed more takes in the
+		// next one. Those must stay in the backlog, so the cancellation names the time of the take.
+		wasInBacklog := !s.reached(denied) && s.def.spec.Fallback == spec.FallbackShare &&
 			e.failover.Cancel(&next, false, now)
 		// Otherwise the tokens go back, unless they have refilled: the refund would then return later usage.
 		refilled := now-s.fwd.Decided >= int64(d.ResetAfter)
-		if !wasInDebt && !refilled {
-			e.owe(next, now)
+		if !wasInBacklog && !refilled {
+			e.deferRequest(next, now)
 		}
 	case s.Op.Has(owner.Deferrable) && mayResend(&s.Request, d.Status):
-		e.owe(next, now)
+		e.deferRequest(next, now)
+	case s.Op == owner.Reserve && d.Status == owner.OK:
+		// No caller has the reservation's ID. If this cancellation fails too, the reservation expires.
+		cancellation(&s.request, d).start(now, func(*request) {})
 	default:
-		s.releaseLate(d, now)
+		e.correctLatePermit(next, d.Status, now)
 	}
 }

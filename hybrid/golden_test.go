@@ -48,7 +48,7 @@ func TestGoldenOfForwardedRequests(t *testing.T) {
 	u := loneUser(t, slow(5), Config{})
 	policy := &u.l.def.Load().Policy
 	now := forwardMessage(1000,
-		owner.Request{Policy: policy, Key: "a", N: 1}, owner.Request{Policy: policy, Key: "b", N: 2})
+		owner.Request{Policy: policy, Key: "a", Tokens: 1}, owner.Request{Policy: policy, Key: "b", Tokens: 2})
 	want := []string{"77 api a 1", "77 api b 2"}
 	var reply wire.Writer
 	golden.Both(t, "forward", now, want, func(b []byte) (got []string, err error) {
@@ -56,8 +56,8 @@ func TestGoldenOfForwardedRequests(t *testing.T) {
 		in.Reset(b[1:])
 		reply.Reset()
 		forward.Read(&in, &reply, u.e.members, 2000, func(r *owner.Request, d *owner.Decision, _ int64) {
-			got = append(got, fmt.Sprintf("%d %s %s %d", r.From, r.Policy.Limit, r.Key, r.N))
-			*d = owner.Decision{Status: owner.OK, Free: r.N}
+			got = append(got, fmt.Sprintf("%d %s %s %d", r.From, r.Policy.Limit, r.Key, r.Tokens))
+			*d = owner.Decision{Status: owner.OK, Free: r.Tokens}
 		})
 		return got, in.Err()
 	})
@@ -88,9 +88,9 @@ func TestUnknownRequestsLeaveTheOthersOfTheirMessageAlone(t *testing.T) {
 	unknown := &owner.Policy{Limit: "api", Text: "1/s,algorithm=later\n"}
 	var in wire.Reader
 	in.Reset(u.serve(forwardMessage(u.e.Now(),
-		owner.Request{Policy: known, Key: u.key, N: 1, Op: 200},
-		owner.Request{Policy: unknown, Key: u.key, N: 1},
-		owner.Request{Policy: known, Key: u.key, N: 2})))
+		owner.Request{Policy: known, Key: u.key, Tokens: 1, Op: 200},
+		owner.Request{Policy: unknown, Key: u.key, Tokens: 1},
+		owner.Request{Policy: known, Key: u.key, Tokens: 2})))
 	in.End(in.Begin()) // the time
 	for _, want := range []owner.Status{owner.Retry, owner.Retry, owner.OK} {
 		var d owner.Decision

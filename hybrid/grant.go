@@ -17,21 +17,6 @@ func (e *Engine) tickGrants(now int64) {
 	})
 }
 
-// initReport prepares the report for a hot key. It returns false if the limit has been removed.
-func (r *request) initReport(e *Engine, entry *grant.Entry) bool {
-	policy := entry.Policy()
-	if policy == nil || !r.initBackground(e, policy, entry.Key) {
-		return false
-	}
-	if policy != &r.def.Policy { // the limit has changed, which ends its grants
-		entry.Return(owner.Recall{})
-	}
-	r.Op = owner.Report
-	r.Force = true
-	r.entry = entry
-	return true
-}
-
 // returnGrant gives a key's grant back to its owner, and reports whether the owner has already received it.
 func (e *Engine) returnGrant(entry *grant.Entry, recall owner.Recall, now int64) bool {
 	if mustReport := entry.Return(recall); !mustReport {

@@ -64,7 +64,7 @@ func (x *All) addGuarantees() {
 		for _, child := range children {
 			own := &x.parts[child]
 			g := part{role: guarantee, child: child, parent: i}
-			g.addCost(own.def.guarantee, own.Key, owner.Take, &Take{Cost: own.N, Idempotency: own.Idempotency})
+			g.addCost(own.def.guarantee, own.Key, owner.Take, &Take{Cost: own.Tokens, Idempotency: own.Idempotency})
 			x.parts = append(x.parts, g)
 		}
 	}
@@ -114,15 +114,15 @@ func (x *All) applyGuarantees() {
 // caller does not wait for it.
 func (x *All) chargeParents() {
 	for _, p := range x.order {
-		if p.role != charged || p.N == 0 {
+		if p.role != charged || p.Tokens == 0 {
 			continue
 		}
 		r, now := p.request, x.e.Now()
 		if r.Idempotency != nil { // the precheck has skipped it
 			p.result.Remaining = p.known(owner.Unanswered{}, now).Remaining(now)
 		}
-		p.result.Remaining = max(0, p.result.Remaining-p.N)
-		if fromEscrow := r.takeAllowance(now) || r.takeGranted(now); !fromEscrow {
+		p.result.Remaining = max(0, p.result.Remaining-p.Tokens)
+		if !r.takeEscrowed(now) {
 			r.Op, r.Force = owner.Charge, true
 			r.startThen(now, chargeAnyway)
 		}

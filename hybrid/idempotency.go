@@ -11,7 +11,7 @@ import (
 )
 
 // A request with an idempotency key always goes to the owner of its key, which records it: see owner/idempotency.go.
-// It uses neither escrow nor the fallback, and leaves no debt, because a retry at another node would not see them.
+// It uses neither escrow nor the fallback, and leaves no backlog, because a retry at another node would not see them.
 
 var (
 	// ErrKeyReused means that an idempotency key belongs to a request with other arguments, or to a reservation that
@@ -49,14 +49,6 @@ func digest(b []byte) uint64 {
 	return binary.LittleEndian.Uint64(sum[:])
 }
 
-// setIdempotency gives an initialized request an idempotency key, which may be nil.
-func (r *request) setIdempotency(call *Idempotency) {
-	if call != nil {
-		r.Idempotency = call
-		r.entry = nil // neither a grant nor a cached denial may answer it
-	}
-}
-
 // countsOnce reports whether a request may be retried at the next owner, and must not count twice there.
 // That applies to requests with an idempotency key, and to the steps of a reservation.
 func countsOnce(r *owner.Request) bool {
@@ -71,13 +63,3 @@ func needsBackup(r *owner.Request) bool { return r.Policy.NeedsBackup || countsO
 
 // awaitsBackup reports whether the answer to a request waits until the backup has the record.
 func awaitsBackup(r *owner.Request) bool { return r.Policy.AwaitsBackup() || countsOnce(r) }
-
-// waitsForFailover reports whether a request waits for the next owner, because no fallback can decide it.
-// It does not in a long outage, when callers would pile up, or under a limit in dry run.
-func (r *request) waitsForFailover(now int64) bool {
-	if !countsOnce(&r.Request) || r.def.spec.DryRun {
-		return false
-	}
-	e := r.limit.e
-	return e.alone() || e.members.WithoutLease(now) <= e.forwarder.FailoverTimeout()
-}

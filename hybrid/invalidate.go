@@ -12,6 +12,17 @@ import (
 // A node caches a denial briefly, and its waiting requests rely on it until they retry. A reset or a refund makes
 // that denial wrong, so these calls return only after the nodes have invalidated it.
 
+// Reset makes a key and its guarantee full again.
+// The owner first recalls all escrow. The error may be ErrUnreachable.
+func (l *Limit) Reset(ctx context.Context, key string) error {
+	r := l.do(ctx, owner.Request{Op: owner.Reset, Key: key})
+	invalidateDenials(ctx, &r)
+	if g, ok := l.e.Lookup(r.def.Limit + guaranteeSuffix); ok && r.result.Err == nil {
+		return g.Reset(ctx, key)
+	}
+	return r.result.Err
+}
+
 // parentEasedSince reports whether an ancestor has regained tokens or been redefined at or after the given time.
 func (l *Limit) parentEasedSince(at int64) bool {
 	for range spec.MaxParents {
@@ -44,7 +55,7 @@ func (e *Engine) serveForget(r *owner.Request) {
 	case r.Op != owner.Forget: // a refund that this node has applied as the owner
 	case r.Policy.Split: // in this mode, only a reset is sent to other nodes
 		e.resetShare(r, now)
-	case r.N == 0: // the key is full now, so failover must not deny by a stale balance
+	case r.Tokens == 0: // the key is full now, so failover must not deny by a stale balance
 		e.failover.Observe(r, &owner.Decision{}, false, now)
 		e.failover.DropActing(r)
 	}
@@ -56,7 +67,7 @@ func (e *Engine) serveForget(r *owner.Request) {
 // invalidateDenials clears the cached denials of all nodes after a reset or a refund. The owner clears its own, so a
 // refund needs no message unless the owner has recently denied another node. In mode Split, a reset also refills the
 // share of every node.
-func (r *request) invalidateDenials(ctx context.Context) {
+func invalidateDenials(ctx context.Context, r *request) {
 	if r.answer.Status != owner.OK || r.result.Err != nil {
 		return
 	}
@@ -68,7 +79,7 @@ func (r *request) invalidateDenials(ctx context.Context) {
 	if !concernsOthers || e.alone() {
 		return
 	}
-	notice := &owner.Request{Op: owner.Forget, N: max(0, r.answer.Used), Policy: r.Policy, Key: strings.Clone(r.Key),
+	notice := &owner.Request{Op: owner.Forget, Tokens: max(0, r.answer.Used), Policy: r.Policy, Key: strings.Clone(r.Key),
 		Partition: r.Partition}
 	if !r.def.Split { // the request itself has reset this node's share
 		e.serveForget(notice)

@@ -17,8 +17,8 @@ func (w *world) verifyEmpty() {
 	for _, n := range w.alive() {
 		s := n.e.Stats()
 		m := s.Memory
-		if m.Keys != 0 || usedForKeys(m) != 0 || m.Full || s.HotKeys+s.Debts+s.InFlight+s.Owned+s.Local != 0 {
-			w.t.Errorf("%s keeps %+v, %d hot keys, %d debts and %d requests", n.name, m, s.HotKeys, s.Debts, s.InFlight)
+		if m.Keys != 0 || usedForKeys(m) != 0 || m.Full || s.HotKeys+s.Backlogs+s.InFlight+s.Owned+s.Local != 0 {
+			w.t.Errorf("%s keeps %+v, %d hot keys, %d backlogs and %d requests", n.name, m, s.HotKeys, s.Backlogs, s.InFlight)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 		r.fallBack(n.e.Now())
 	}
 	if used := n.e.Memory().Used; used > w.cfg.MaxMemory*9/8+w.cfg.MaxMemory/32 {
-		t.Errorf("the debts of a flood take the node to %d bytes", used)
+		t.Errorf("the backlogs of a flood take the node to %d bytes", used)
 	}
 }
 

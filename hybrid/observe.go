@@ -42,7 +42,7 @@ func (r *request) count() {
 	if r.route != local {
 		s.Waited.Add(1)
 	}
-	tokens := r.N
+	tokens := r.Tokens
 	if r.Op == owner.Acquire {
 		tokens = 1
 	}
@@ -143,11 +143,11 @@ func (x *All) recordParentDenials() {
 	for i, k := range x.links {
 		if x.isOwnKey(i) {
 			own = k
-			onlyChecks := x.parts[k.part].N == 0
+			onlyChecks := x.parts[k.part].Tokens == 0
 			done = onlyChecks || x.parts[k.part].denied()
 		} else if !done && x.parts[k.part].denied() {
 			p := &x.parts[own.part]
-			p.def.recordDenials(p.Key, 1, p.N, stats.ByParent)
+			p.def.recordDenials(p.Key, 1, p.Tokens, stats.ByParent)
 			done = true
 		}
 	}

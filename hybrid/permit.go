@@ -211,8 +211,8 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	if releaseFailed && issuedElsewhere {
 		e.releaseAtIssuer(issuer, l.Current().Name, key, number)
 	}
-	answered := r.result.Source != SourceShare         // the fallback sets this source
-	ownerMayLag := !answered || e.failover.Debts() > 0 // the permit may not have been announced yet
+	answered := r.result.Source != SourceShare            // the fallback sets this source
+	ownerMayLag := !answered || e.failover.Backlogs() > 0 // the permit may not have been announced yet
 	switch {
 	case answered && r.result.Err != nil:
 		return 0, r.result.Err
@@ -236,12 +236,12 @@ func (l *Limit) permitKey(key string) permit.Key[*Limit] {
 }
 
 // A permit is listed twice: by the owner of its key, and by the node that issued it (package permit). This file keeps
-// the two lists in agreement. The issuer updates the owner through debts, which are retried. Other nodes update the
-// issuer through notices, which are not: if one is lost, the issuer keeps the expiry time that it knows.
+// the two lists in agreement. The issuer updates the owner through its backlog, which is retried. Other nodes update
+// the issuer through notices, which are not: if one is lost, the issuer keeps the expiry time that it knows.
 
 // acquireFromShare issues a permit without the owner, within this node's share of the limit. unused is the number of
 // permits that other nodes did not hold when the owner last answered.
-func (r *request) acquireFromShare(unused int64, nodes int) owner.Decision {
+func acquireFromShare(r *request, unused int64, nodes int) owner.Decision {
 	share := (r.def.spec.Capacity + int64(nodes) - 1) / int64(nodes) // rounded up
 	free := r.limit.e.permits.Issue(r.limit.permitKey(r.Key), owner.As[owner.PermitArgs](r.Args).ID, min(share, unused))
 	if free <= 0 {
@@ -251,17 +251,17 @@ func (r *request) acquireFromShare(unused int64, nodes int) owner.Decision {
 }
 
 // heldHere returns how many permits of the key this node has issued. It is 0 for a limit that counts tokens.
-func (r *request) heldHere() int64 {
-	if !r.def.Permits {
+func (def *definition) heldHere(key string) int64 {
+	if !def.Permits {
 		return 0
 	}
-	return r.limit.e.permits.Issued(r.limit.permitKey(r.Key))
+	return def.limit.e.permits.Issued(def.limit.permitKey(key))
 }
 
 // usedByOthers returns the usage in an owner's answer, less the permits that this node has issued.
 // The fallback counts those itself, because they may be released during an outage.
-func (r *request) usedByOthers(d *owner.Decision) int64 {
-	n := d.Used - r.heldHere()
+func (def *definition) usedByOthers(r *owner.Request, d *owner.Decision) int64 {
+	n := d.Used - def.heldHere(r.Key)
 	if r.Op == owner.Acquire && d.Status == owner.OK {
 		n-- // still pending here
 	}
@@ -280,16 +280,17 @@ func (e *Engine) tickPermits(now int64) {
 	}
 }
 
-// announcePermit queues a debt that tells the owner whether this node holds p: see refreshDebt.
+// announcePermit defers a request that tells the owner whether this node holds p: see refreshHold.
 func (e *Engine) announcePermit(p *permitEntry) {
 	if r, ok := p.Plan.permitRequest(p.Key.Name, owner.Hold, &owner.PermitArgs{ID: p.Number}); ok {
 		r.Force = true
-		e.failover.Owe(r.Request, e.Now())
+		e.failover.Defer(r.Request, e.Now())
 	}
 }
 
-// refreshDebt brings a debt up to date. Only a Hold can change: it becomes a Release once the permit has ended.
-func (e *Engine) refreshDebt(r *owner.Request, now int64) {
+// refreshHold brings an entry of the backlog up to date. Only a Hold can change: it becomes a Release once the permit
+// has ended.
+func (e *Engine) refreshHold(r *owner.Request, now int64) {
 	if r.Op != owner.Hold {
 		return
 	}
@@ -300,6 +301,23 @@ func (e *Engine) refreshDebt(r *owner.Request, now int64) {
 	}
 }
 
+// correctLatePermit handles the outcome of an operation on a permit, after its caller has stopped waiting.
+func (e *Engine) correctLatePermit(r owner.Request, outcome owner.Status, now int64) {
+	mayBeListed := outcome == owner.OK || outcome == owner.Unknown
+	switch {
+	case r.Op == owner.Acquire && mayBeListed:
+		// Only this node knows whether the fallback has issued the permit. If not, refreshHold makes this a release.
+		r.Op = owner.Hold
+	case r.Op == owner.Hold && (mayBeListed || outcome == owner.Retry):
+		// The permit may have been released meanwhile, and this late Hold would have brought it back.
+	case r.Op == owner.Release:
+		// The node that has answered may have been replaced by a backup that still lists the permit.
+	default:
+		return
+	}
+	e.deferRequest(r, now)
+}
+
 // releaseAgain retries a release that an unresponsive backup has missed, once another member has the record.
 // The backup may be the owner by then, and still list the permit.
 func (e *Engine) releaseAgain(r owner.Request, now int64) {
@@ -308,7 +326,7 @@ func (e *Engine) releaseAgain(r owner.Request, now int64) {
 		return
 	}
 	r.Key = strings.Clone(r.Key)
-	store.Confirm(r.Partition, r.Policy.Limit, r.Key, func() { e.failover.Owe(r, e.Now()) })
+	store.Confirm(r.Partition, r.Policy.Limit, r.Key, func() { e.failover.Defer(r, e.Now()) })
 }
 
 // notifyIssuer tells the issuer of a permit its remaining lifetime, which is 0 after a release.

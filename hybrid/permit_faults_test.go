@@ -112,7 +112,7 @@ func TestALeavingNodeAnnouncesNoPermits(t *testing.T) {
 	holder.acquires("k")
 	holder.enter(holder.process, holder.e.Leave)
 	for end := w.now + sec; w.now < end; w.step() {
-		if holder.e.failover.Debts() > 0 {
+		if holder.e.failover.Backlogs() > 0 {
 			t.Fatal("the node has queued an announcement")
 		}
 	}

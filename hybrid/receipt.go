@@ -1,11 +1,8 @@
 package hybrid
 
 import (
-	"context"
-	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
@@ -84,66 +81,3 @@ func Attribute(chain []Receipt, merged Decision) {
 }
 
 func (r *Receipt) definition() *definition { return r.Limit.For(r.Key).def.Load() }
-
-// Correction changes the cost of a take after the fact. A refund fills a key at most to its burst, and a charge may
-// leave it in debt. If the owner is known to be unavailable, it receives the correction later. If the correction was
-// sent and the owner did not answer in time, the error is ErrUnreachable.
-type Correction struct {
-	Refund      bool          // refund the tokens instead of charging them
-	N           int64         // tokens
-	Ago         time.Duration // since the take returned
-	Idempotency *Idempotency  // nil: the correction has no idempotency key
-}
-
-// Correct returns the correction from the cost that was taken to the actual one. Neither may be negative.
-func Correct(taken, actual int64, ago time.Duration) Correction {
-	if actual <= taken {
-		return Correction{Refund: true, N: taken - actual, Ago: ago}
-	}
-	return Correction{N: actual - taken, Ago: ago}
-}
-
-// Apply corrects the take of one receipt. A take that passed only by dry run cost nothing, and is not corrected.
-// A take that passed without a check is not refunded, nor is one that is too old: see bucket.Rule.Refund.
-func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
-	unchecked := take.Decision.Source == SourceAllow || take.Decision.Err != nil
-	if take.Decision.DryRun || c.Refund && unchecked {
-		return take.Decision
-	}
-	l := take.Limit
-	op := owner.Request{Op: owner.Charge, Key: take.Key, N: c.N, Idempotency: c.Idempotency}
-	if !c.Refund {
-		r := l.do(ctx, op)
-		r.countCharge(c.N)
-		return r.corrected()
-	}
-	op.Op = owner.Refund
-	if ago := c.Ago + take.Age; ago != 0 || take.Decision.ResetAfter != 0 { // otherwise the take is unknown
-		op.Args = owner.RefundArgs{TakenAt: l.e.Now() - int64(ago), ResetAfter: take.Decision.ResetAfter}
-	}
-	r := l.do(ctx, op)
-	r.countReturn(c.N)
-	r.invalidateDenials(ctx)
-	return r.corrected()
-}
-
-// ApplyAll corrects a take at all limits of its chain concurrently, and at its guarantee unless it has borrowed.
-// The result ignores parents that were removed or are in dry run.
-func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
-	own, all := chain[0], slices.Clip(chain)
-	if g := own.Limit.Guarantee(own.Key); g != nil && !chain[len(chain)-1].lent {
-		all = append(all, Receipt{Limit: g, Key: own.Key, Age: own.Age})
-	}
-	results := make([]Decision, len(all))
-	own.Limit.e.loops.concurrently(len(all), func(i int) { results[i] = c.Apply(ctx, all[i]) })
-	d, above := results[0], results[1:]
-	if hasGuarantee := len(all) > len(chain); hasGuarantee {
-		above[0].Remaining = max(above[0].Remaining, results[len(chain)].Remaining)
-	}
-	for i, r := range chain[1:] {
-		if !r.Limit.gone.Load() && !r.Limit.Current().DryRun && !r.Decision.DryRun {
-			d.under(above[i])
-		}
-	}
-	return d
-}

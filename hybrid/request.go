@@ -10,17 +10,12 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// A key becomes hot after this many takes within a second have needed its owner. The node then caches the owner's
-// denials and requests grants. The threshold is higher for the node's own keys, where the owner is a function call
-// away.
-const (
-	hotRemote = 2
-	hotLocal  = 32
-)
-
-// request is one operation on one key, from the call to the decision.
+// request is one operation on one key, from the call to the decision. This file prepares it and has the owner decide.
+// escrow.go has what it tells and learns about allowances and grants, and forward.go sends it to another node. If the
+// owner fails, it continues in acting.go and fallback.go.
 type request struct {
 	owner.Request
 	limit    *Limit
@@ -73,7 +68,7 @@ func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) bool {
 	l := def.limit
 	r.limit, r.def = l, def
-	r.Op, r.N = op, n
+	r.Op, r.Tokens = op, n
 	r.result.Mode = def.spec.Mode
 	r.findOwner(key)
 	switch unsupported := def.check(op); {
@@ -100,7 +95,7 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	return false
 }
 
-// initBackground prepares a report or a debt that arose under a policy. It returns false if the limit is gone.
+// initBackground prepares a report or a replay that arose under a policy. It returns false if the limit is gone.
 func (r *request) initBackground(e *Engine, policy *owner.Policy, key string) bool {
 	r.limit = e.findOrDefault(policy.Limit, policy.Quota, key)
 	if r.limit == nil {
@@ -111,6 +106,14 @@ func (r *request) initBackground(e *Engine, policy *owner.Policy, key string) bo
 	r.Hash, r.Partition = r.def.place(key)
 	r.findOwner(key)
 	return true
+}
+
+// setIdempotency gives an initialized request an idempotency key, which may be nil.
+func (r *request) setIdempotency(call *Idempotency) {
+	if call != nil {
+		r.Idempotency = call
+		r.entry = nil // neither a grant nor a cached denial may answer it
+	}
 }
 
 // findOwner finds who decides for a key, and under which policy. Hash and Partition must be set.
@@ -147,6 +150,28 @@ func (r *request) here() bool {
 	return !waitsForBackup
 }
 
+// do runs one operation on a key to completion, and returns the request with its result.
+// op needs only its Op, Key and arguments.
+func (l *Limit) do(ctx context.Context, op owner.Request) request {
+	r := request{Request: op}
+	if !r.init(l, op.Key, op.Op, op.Tokens) {
+		return r
+	}
+	r.setIdempotency(op.Idempotency)
+	return *r.run(ctx)
+}
+
+// check returns the error for an operation that the limit does not support, or nil.
+func (def *definition) check(op owner.Op) error {
+	switch {
+	case def.Permits && op.Has(owner.OnTokens):
+		return ErrConcurrency
+	case def.spec.Mode == spec.Split && op.Has(owner.OnReservation):
+		return ErrSplit
+	}
+	return nil
+}
+
 // run decides a request, and returns it with its result.
 func (r *request) run(ctx context.Context) *request {
 	if sent := r.start(r.limit.e.Now(), nil); sent != nil {
@@ -158,7 +183,7 @@ func (r *request) run(ctx context.Context) *request {
 // start has the key's owner decide a request, and returns nil if r has its result. Otherwise a copy of r is forwarded,
 // and is later passed to then. If then is nil, call wait on the returned request.
 func (r *request) start(now int64, then func(*request)) *forwardedRequest {
-	if r.cancelUnsent(now) {
+	if r.Op == owner.Refund && cancelUnsent(r, now) {
 		return nil
 	}
 	here := r.here()
@@ -196,86 +221,11 @@ func (r *request) startThen(now int64, then func(*request)) {
 	}
 }
 
-// mayUseAllowance reports whether the request is a take that this node's allowance may cover.
-func (r *request) mayUseAllowance() bool {
-	return r.Op == owner.Take && r.def.HasAllowance && r.Idempotency == nil && r.to != r.limit.e.members.Self
-}
-
-// takeAllowance allows a take from the allowance. The caller counts the decision.
-func (r *request) takeAllowance(now int64) bool {
-	if !r.mayUseAllowance() {
-		return false
-	}
-	balance, ok := r.limit.e.allowances.Take(&r.Request, now)
-	if ok {
-		r.result = Decision{OK: true}
-		r.at = now
-		r.def.describe(&r.result, balance)
-	}
-	return ok
-}
-
-// cancelUnsent completes a refund without the owner, if this node has not reported that much usage of the key yet.
-func (r *request) cancelUnsent(now int64) bool {
-	if r.Op != owner.Refund || r.Idempotency != nil || owner.As[owner.RefundArgs](r.Args).FirstSent != 0 {
-		return false
-	}
-	balance, ok := r.limit.e.allowances.Cancel(&r.Request, now)
-	if ok {
-		r.answer = owner.Decision{Status: owner.OK}
-		r.result = Decision{OK: true}
-		r.def.describe(&r.result, balance)
-	}
-	return ok
-}
-
-// noteMiss records that escrow did not cover a take. After hot misses, the key gets an entry for a grant and a denial.
-func (r *request) noteMiss(hot int, now int64) {
-	l := r.limit
-	mayBecomeHot := r.entry == nil && r.Idempotency == nil && !l.def.Load().Transient
-	if mayBecomeHot && l.e.grants.Touch(r.Hash, now, hot) {
-		r.entry = l.e.grants.Add(&l.grants, r.Key, now)
-	}
-	if r.entry == nil {
-		return
-	}
-	demand := r.N
-	if r.Op != owner.Take { // no grant could have served it
-		demand = 0
-	}
-	r.entry.Missed(&r.def.Policy, demand, now)
-}
-
-// report attaches this node's unreported usage of the key's allowance and grant.
-func (r *request) report(now int64) {
-	if r.Idempotency != nil { // an owner would ignore it in a duplicate
-		return
-	}
-	e := r.limit.e
-	if !r.def.unshared {
-		r.Usage = e.allowances.Report(&r.Request, now)
-	}
-	if r.entry != nil {
-		r.Grant = r.entry.Report(r.wantsGrant(), now)
-	}
-}
-
-// wantsGrant reports whether the request of a hot key should request a grant.
-func (r *request) wantsGrant() bool {
-	e := r.limit.e
-	if !r.def.givesGrants || r.to == e.members.Self || e.leaving.Load() {
-		return false
-	}
-	renews := r.Op == owner.Report && r.purpose != returning
-	needsMore := r.Op == owner.Take || renews
-	return needsMore && r.entry.Policy() == &r.def.Policy
-}
-
 // decideHere decides a request for a key that this node owns. It returns false if the request must wait and retry.
 func (r *request) decideHere(now int64) bool {
 	e := r.limit.e
-	// A standalone node has no allowances, so it only tracks hot keys and debts.
-	keepsTrack := !e.alone() || r.entry != nil || e.failover.Debts() > 0
+	// A standalone node has no allowances, so it only tracks hot keys and backlogs.
+	keepsTrack := !e.alone() || r.entry != nil || e.failover.Backlogs() > 0
 	for {
 		if keepsTrack {
 			r.report(now)
@@ -295,57 +245,12 @@ func (r *request) decideHere(now int64) bool {
 }
 
 // neverFits reports whether a take costs more than the burst.
-func (r *request) neverFits() bool { return r.Op == owner.Check && r.N > r.def.spec.Capacity }
+func (r *request) neverFits() bool { return r.Op == owner.Check && r.Tokens > r.def.spec.Capacity }
 
 // denyForever denies a take that can never fit, without forwarding it.
 func (r *request) denyForever(now int64) {
 	r.describeKnown(r.known(owner.Unanswered{}, now), now)
 	r.result.RetryAfter = bucket.Never
-}
-
-// hasCurrentEntry reports whether the key is hot, and its entry belongs to the current definition.
-func (r *request) hasCurrentEntry() bool { return r.entry != nil && r.entry.Policy() == &r.def.Policy }
-
-// takeGranted allows a take from a grant. The caller counts the decision.
-func (r *request) takeGranted(now int64) bool {
-	if r.Op != owner.Take || !r.hasCurrentEntry() {
-		return false
-	}
-	left, ok := r.entry.SpendUncounted(r.N, now)
-	if ok {
-		r.result = Decision{OK: true}
-		r.at = now
-		r.def.describe(&r.result, r.entry.Balance(left))
-	}
-	return ok
-}
-
-// learn updates all that this node caches about the key from an answer, even a late one: the allowance, the grant and
-// the last known balance.
-func (r *request) learn(d *owner.Decision, sent, now int64) {
-	e := r.limit.e
-	if d.Status == owner.Full && r.entry != nil { // the owner has no record, so a cached denial is stale
-		r.entry.Invalidate(now)
-	}
-	decided := d.Status == owner.OK || d.Status == owner.Denied
-	if !decided || r.Idempotency != nil { // the answer to a duplicate may be a minute old
-		return
-	}
-	if !r.def.unshared {
-		e.allowances.Apply(&r.Request, d, sent)
-	}
-	if r.entry != nil {
-		r.entry.Apply(&r.def.Policy, &r.Request, d, sent, now)
-		if d.Status == owner.OK && r.Op != owner.Report && !r.Op.Has(owner.ReadOnly) {
-			r.entry.Forget(r.Op)
-		}
-	}
-	mayOwe := !r.def.Split && e.failover.Debts() > 0
-	if r.to != e.members.Self || mayOwe {
-		observed := *d
-		observed.Used = r.usedByOthers(d)
-		e.failover.Observe(&r.Request, &observed, r.entry != nil, now)
-	}
 }
 
 // conclude turns the owner's answer into the result.
@@ -378,7 +283,7 @@ func (r *request) conclude(now int64) {
 	switch {
 	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil:
 		othersForward := !r.def.unshared && len(r.limit.e.members.Routes().Names) > 1
-		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.N, d, othersForward, r.sent, now)
+		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.Tokens, d, othersForward, r.sent, now)
 	case d.Status == owner.Denied:
 		r.result.RetryAfter = d.RetryAfter
 	}

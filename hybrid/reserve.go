@@ -104,10 +104,10 @@ func (x *All) reservedTakes(takes []Take) []reservation.Take {
 }
 
 // cancellation returns the request that rolls back the reservation which the owner has made with the answer d.
-func (r *request) cancellation(d *owner.Decision) *request {
+func cancellation(r *request, d *owner.Decision) *request {
 	back := &request{Request: r.Request, limit: r.limit, def: r.def, to: r.to, entry: r.entry, resolved: r.resolved}
 	back.Op = owner.Settle
-	back.N = 0
+	back.Tokens = 0
 	back.Args = owner.SettleArgs{ID: owner.As[owner.ReserveArgs](r.Args).ID,
 		Signature: owner.As[owner.ReserveResult](d.Result).Signature, Rollback: true}
 	return back
@@ -211,19 +211,13 @@ func (k *reservedKey) settle(ctx context.Context, number uint64) {
 		k.result = Decision{Mode: k.limit.Current().Mode, Err: errUnsigned}
 		return
 	}
-	r := k.limit.do(ctx, owner.Request{Op: owner.Settle, Key: k.key, N: k.actual,
-		Args: owner.SettleArgs{ID: number, Signature: k.signature}})
+	op := owner.Request{Op: owner.Settle, Key: k.key, Tokens: k.actual,
+		Args: owner.SettleArgs{ID: number, Signature: k.signature}}
+	r := k.limit.correct(ctx, op, k.actual-k.estimate)
 	if r.answer.Status == owner.Denied {
 		k.result = Decision{Mode: r.def.spec.Mode, Err: errNotAtOwner}
 		return
 	}
-	if k.actual < k.estimate {
-		r.countReturn(k.estimate - k.actual)
-		r.invalidateDenials(ctx)
-	}
-	if k.actual > k.estimate {
-		r.countCharge(k.actual - k.estimate)
-	}
-	k.result = r.corrected()
+	k.result = r.result
 	k.duplicate = r.answer.Duplicate
 }

@@ -110,15 +110,15 @@ func TestOneOfTwoUsesTheWholeLimit(t *testing.T) {
 }
 
 // The key has used the whole limit at the owner, and a share beside it.
-func TestAGreedyKeyPaysItsDebt(t *testing.T) {
+func TestAGreedyKeyPaysForItsBacklog(t *testing.T) {
 	w, n := outage(t, inMode(testSpec(30, 30), Strict, FallbackShare), 0)
 	w.after(5*sec, w.restoreLinks)
 	passed := 0
 	for end := w.now + 10*sec; w.now < end; w.sleep(20 * ms) {
 		passed += w.owner("k").takes("k", 100) + n.takes("k", 100)
 	}
-	if debt := w.owner("k").e.Stats().Charged; debt < 55 || passed < 325 || passed > 330 {
-		t.Errorf("%d passed in 10 s, %d of them as a debt; the limit allows 330", passed, debt)
+	if replayed := w.owner("k").e.Stats().Charged; replayed < 55 || passed < 325 || passed > 330 {
+		t.Errorf("%d passed in 10 s, %d of them from a backlog; the limit allows 330", passed, replayed)
 	}
 }
 

@@ -124,7 +124,9 @@ func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) 
 		if unconfirmed.Add(-1) >= 0 {
 			return
 		}
-		if void.Load() { // an empty reply counts as lost; the message has only requests that are safe to retry.
+		if void.Load() {
+			// A request may yet be undone: see watchOwnership. The sender treats an empty reply as lost, and retries
+			// the whole message. That is safe, because such requests have a lane of their own.
 			w.Reset()
 		}
 		reply(w.Bytes())
@@ -159,8 +161,12 @@ func (e *Engine) stale(now, sent int64) bool {
 	return now-sent > e.replyTimeout()+e.members.HeartbeatTimeout()
 }
 
-// watchOwnership returns a function that reports whether a later owner may drop the effect of a request. A handoff also
-// confirms a record, but if the next owner has decided meanwhile, it merges the record instead of adopting it.
+// watchOwnership returns a function that reports whether a later owner may drop the effect of a request.
+//
+// Suppose that this node applies a commit, and is cut off before its backup confirms. The backup takes over and decides
+// other requests. When this node returns, it hands its record over, and that counts as the confirmation. But the new
+// owner merges the record instead of adopting it, and a merge drops the commit. So if the partition has changed hands
+// since the request was applied, the caller must not be told that it has succeeded.
 func (e *Engine) watchOwnership(r *owner.Request) (mayBeDropped func() bool) {
 	if !r.DroppedByMerge() {
 		return func() bool { return false }
@@ -184,7 +190,9 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 	}
 	confirm := awaitsBackup(r)
 	backupLags := confirm && e.owner.Store.Lag(r.Partition, now) > e.replyTimeout()
-	if backupLags { // answer without the backup, unless the limit forbids that
+	if backupLags {
+		// The backup has probably failed, and waiting for it would fail every request. Permits go on without it. Under
+		// fallback wait, and for a request that counts once, an answer promises that the backup has the change.
 		confirm = false
 		plainPeek := r.Op == owner.Peek && r.Grant.ID == 0
 		if needsBackup(r) && !plainPeek {

@@ -80,7 +80,7 @@ func TestRequestsBehindLostOnesLeaveSoon(t *testing.T) {
 }
 
 // A node forwards thousands of new keys to a slow owner at once.
-func TestBacklogAtAnOwner(t *testing.T) {
+func TestOverloadAtAnOwner(t *testing.T) {
 	const keys = 4000
 	for name, c := range map[string]struct {
 		fallback    Fallback

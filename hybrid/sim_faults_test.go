@@ -111,7 +111,7 @@ func (c *client) close(f *incident) {
 		if f.row > oneFailure {
 			patience += int64(c.cfg.Grace)
 		}
-		if strings.HasSuffix(c.unhealthy(), "debts") { // a payment to a dead host may have to time out first
+		if strings.HasSuffix(c.unhealthy(), "backlogs") { // a replay to a dead host may have to time out first
 			patience += requestTimeout
 		}
 		if c.repairing < c.openIncidents() {
@@ -134,7 +134,7 @@ func (s *simulation) openIncidents() (n int) {
 	return n
 }
 
-// unhealthy says why the running nodes are not one fully replicated cluster that owes nothing, or returns "".
+// unhealthy says why the running nodes are not one fully replicated cluster that has no backlog, or returns "".
 func (s *simulation) unhealthy() string {
 	running := s.alive()
 	for _, n := range running {
@@ -149,8 +149,8 @@ func (s *simulation) unhealthy() string {
 			return n.name + " has no lease"
 		case e.Info().Handoffs > 0 || e.UnderReplicated() > 0:
 			return n.name + " has under-replicated partitions"
-		case e.failover.Debts() > 0 && !slices.ContainsFunc(running, (*simNode).isFull):
-			return n.name + " has debts"
+		case e.failover.Backlogs() > 0 && !slices.ContainsFunc(running, (*simNode).isFull):
+			return n.name + " has backlogs"
 		case slices.ContainsFunc(running, func(o *simNode) bool {
 			return !e.members.Available(e.members.Peer(o.name), e.Now())
 		}):

@@ -355,8 +355,8 @@ func (s *simulation) expectQuiet() {
 			s.t.Fatalf("an idle cluster keeps sending messages of kind %q", lastKind)
 		}
 	}
-	// A payment to a dead host must time out first. An incident does not wait for that while memory is full.
-	for strings.HasSuffix(s.unhealthy(), "debts") && s.now < s.repairedAt+requestTimeout+sec {
+	// A replay to a dead host must time out first. An incident does not wait for that while memory is full.
+	for strings.HasSuffix(s.unhealthy(), "backlogs") && s.now < s.repairedAt+requestTimeout+sec {
 		s.sleep(tick)
 	}
 	if problem := s.unhealthy(); problem != "" {

@@ -43,7 +43,7 @@ type Stats struct {
 	InFlight                    int    // gauge
 	ForwardLatency              Histogram
 
-	HotKeys, Debts           int // gauges: keys with a grant or a cached denial here, and keys with a debt
+	HotKeys, Backlogs        int // gauges: keys with a grant or a cached denial here, and keys with a backlog
 	Owned, Local             int // gauges: records that this node owns for a cluster, and for itself alone
 	Evictions                uint64
 	Panics                   uint64 // see Engine.Recovered
@@ -98,7 +98,7 @@ func (e *Engine) Stats() Stats {
 		InFlight:       e.forwarder.Waiting(),
 		ForwardLatency: c.ForwardLatency.Histogram(),
 		HotKeys:        len(e.grants.Entries()),
-		Debts:          e.failover.Debts(),
+		Backlogs:       e.failover.Backlogs(),
 		Evictions:      e.owner.Store.Evicted.Load() + e.split.Store.Evicted.Load(),
 		Panics:         c.Panics.Load(),
 		Memory:         e.Memory(),

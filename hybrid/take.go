@@ -35,7 +35,7 @@ const (
 	InOrder
 
 	// Nobody waits for the result of these.
-	background // a report or a debt
+	background // a report or a replay
 	returning  // a report that returns a grant, for which the owner may be waiting
 )
 

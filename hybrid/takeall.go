@@ -176,12 +176,12 @@ func (x *All) refund(p *part, next step) {
 	back.answer = owner.Decision{}
 	back.route = local
 	if p.Op == owner.Reserve {
-		back = *p.cancellation(&p.answer)
+		back = *cancellation(&p.request, &p.answer)
 	}
 	back.Idempotency = x.undoKey(p.Idempotency)
-	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.Capacity)
+	p.result.Remaining = min(p.result.Remaining+p.Tokens, p.def.spec.Capacity)
 	p.result.Delay = 0
-	if isDebt := p.result.Source == SourceShare; isDebt {
+	if inBacklog := p.result.Source == SourceShare; inBacklog {
 		now := x.e.Now()
 		back.notifyActing(p.acting, now)
 		if x.e.failover.Cancel(&back.Request, true, now) {
@@ -191,7 +191,7 @@ func (x *All) refund(p *part, next step) {
 	x.run(&back, p.refunded, next)
 }
 
-// refunded stores the result of the part's refund. With an idempotency key, a failed refund does not become a debt.
+// refunded stores the result of the part's refund. With an idempotency key, a failed refund does not enter the backlog.
 // The take-all fails instead, so that its caller retries.
 func (p *part) refunded(r *request) {
 	p.result.ResetAfter = r.result.ResetAfter
@@ -226,8 +226,7 @@ func (x *All) run(r *request, result func(*request), next step) (waits bool) {
 		x.arrived(next)
 	}
 	now := x.e.Now()
-	fromEscrow := r.takeAllowance(now) || r.takeGranted(now)
-	if !fromEscrow {
+	if !r.takeEscrowed(now) {
 		if sent := r.start(now, then); sent != nil {
 			x.forwarded.add(sent, now)
 			return true

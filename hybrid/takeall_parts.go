@@ -120,7 +120,7 @@ func (p *part) addCost(l *Limit, key string, op owner.Op, t *Take) {
 		if p.result.Err != nil {
 			return
 		}
-		cost += min(p.N, math.MaxInt64-cost) // the sum so far, without overflow
+		cost += min(p.Tokens, math.MaxInt64-cost) // the sum so far, without overflow
 	}
 	if p.limit != nil && p.limit.Quota().Source != quota.Overridden { // the first take of a key chooses the plan
 		l = p.limit
@@ -155,7 +155,7 @@ func (x *All) findEscrow(now int64) {
 }
 
 func (p *part) hasGrant() bool {
-	return p.Op == owner.Take && p.hasCurrentEntry() && p.entry.Left() >= p.N
+	return p.Op == owner.Take && p.hasCurrentEntry() && p.entry.Left() >= p.Tokens
 }
 
 // precheck describes the part from what this node knows, and decides it if it would be denied. It takes nothing.
@@ -191,7 +191,7 @@ func (p *part) checkHere(now int64) {
 func (p *part) checkCachedDenial(now int64) {
 	p.describeKnown(p.known(owner.Unanswered{}, now), now)
 	if p.hasCurrentEntry() {
-		p.result.RetryAfter, _ = p.entry.CachedDenial(p.N, now)
+		p.result.RetryAfter, _ = p.entry.CachedDenial(p.Tokens, now)
 	}
 	p.result.OK = p.result.RetryAfter == 0
 	p.decided = p.result.RetryAfter > 0

@@ -122,7 +122,7 @@ func TestLostKeysAreUnavailable(t *testing.T) {
 		t.Errorf("got %+v, want ErrUnavailable", d)
 	}
 	w.sleep(int64(w.cfg.Grace))
-	if s := n.e.Stats(); s.HotKeys+s.Debts+s.InFlight > 0 || !n.takeSync("k", 1).OK {
+	if s := n.e.Stats(); s.HotKeys+s.Backlogs+s.InFlight > 0 || !n.takeSync("k", 1).OK {
 		t.Errorf("after grace the key is denied, or has left work behind: %+v", s)
 	}
 }

@@ -24,7 +24,7 @@ func (e *Engine) tick(now int64) {
 		e.owner.Store.Tick(now)
 		e.cfg.Network.Flush() // reports, syncs and heartbeats were only queued, to share packets with the records
 		e.noteOutages(now)
-		e.payDebts(now)
+		e.replayBacklog(now)
 	}
 	e.tickLimits(now)
 	e.tickMemory(now)
@@ -55,7 +55,7 @@ func (e *Engine) poll(now int64) int64 {
 	records := e.owner.Store.Flush(now)
 	e.allowances.Poll(now)
 	rescan := e.rescan(now)
-	e.payDebts(now)
+	e.replayBacklog(now)
 	forwarded := e.forwarder.Poll(now)
 	return earliest(records, copies, limits, rescan, forwarded)
 }

@@ -304,7 +304,7 @@ var (
 func describeForward(to *simNode, in, reply *wire.Reader) (requests, decisions []string) {
 	reply.End(reply.Begin()) // the time
 	forward.Read(in, new(wire.Writer), to.e.members, to.e.Now(), func(r *owner.Request, _ *owner.Decision, _ int64) {
-		text := cmp.Or(opNames[r.Op], fmt.Sprint("op ", r.Op)) + " " + r.Key + field("tokens", r.N) +
+		text := cmp.Or(opNames[r.Op], fmt.Sprint("op ", r.Op)) + " " + r.Key + field("tokens", r.Tokens) +
 			field("as-acting-owner", r.Acting != nil) + field("usage", r.Usage.Total)
 		if c := r.Grant; c.ID != 0 {
 			text += field("granted", c.Granted) + field("used", c.Used) + field("returned", c.Returned) +

@@ -71,7 +71,7 @@ func TestTheNextWindowIsThereForAllNodes(t *testing.T) {
 }
 
 // The owner counts 30 takes, but its answers arrive in the next window, in which the fallback has allowed 30 more.
-func TestLateAnswersCancelNoDebtOfTheNextWindow(t *testing.T) {
+func TestLateAnswersCancelNoBacklogOfTheNextWindow(t *testing.T) {
 	w := quiet(t, 3, 0, inMode(ruledBy("100/20s,algorithm=fixed_window"), Strict, FallbackShare))
 	o, _, n := w.roles("k")
 	w.run(20*sec - 500*ms)

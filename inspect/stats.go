@@ -17,7 +17,7 @@ type Stats struct {
 
 	Members, MembersFailed int // gauges
 
-	TrackedKeys int // gauge: keys that are hot at this node, or for which it has a debt
+	TrackedKeys int // gauge: keys that are hot at this node, or for which it has a backlog
 	HotKeys     int // gauge: the hot ones among them
 	OwnedKeys   int // gauge: keys that this node owns for the cluster
 	LocalKeys   int // gauge: keys of a standalone node, and of limits in split mode
@@ -75,7 +75,7 @@ func (n *Node) Stats() Stats {
 		},
 		Limits: h.Limits, Members: 1,
 
-		TrackedKeys: h.HotKeys + h.Debts, HotKeys: h.HotKeys, OwnedKeys: h.Owned, LocalKeys: h.Local,
+		TrackedKeys: h.HotKeys + h.Backlogs, HotKeys: h.HotKeys, OwnedKeys: h.Owned, LocalKeys: h.Local,
 		Evictions: h.Evictions, Overflows: h.Memory.Overflowed[hybrid.OverflowDeny], Memory: h.Memory,
 
 		Debt: h.Charged, Pauses: h.Pauses, Panics: h.Panics, LeaseLapses: h.LeaseLapses, Unavailable: h.Unavailable,

@@ -17,7 +17,7 @@ type Part int
 // The parts. String returns their labels in metrics.
 const (
 	Records     Part = iota // records of keys that this node decides by itself
-	Escrow                  // grants, allowances, cells, cached denials, and the balances and debts of the fallback
+	Escrow                  // grants, allowances, cells, cached denials, and the balances and backlogs of the fallback
 	Owned                   // records of keys that this node owns for the cluster
 	Backups                 // records that this node keeps as a backup
 	Permits                 // permits that this process holds

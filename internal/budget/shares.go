@@ -119,9 +119,9 @@ func (b *Budget) ForThrottles() int64 { return min(b.share(32), 12<<20) }
 // retained until their keys refill, so they must leave most of the budget to the records.
 func (b *Budget) FitsBalance() bool { return !b.Tight() && b.Part(Escrow) < b.share(4) }
 
-// ForDebts returns the bytes reserved for fallback debts when the budget is full. A repaid debt may become a record
+// ForBacklog returns the bytes reserved for backlogs when the budget is full. A replayed backlog may become a record
 // beyond the bounds, so the reserve ends once a node exceeds them by a third.
-func (b *Budget) ForDebts() int64 {
+func (b *Budget) ForBacklog() int64 {
 	if b.Bytes()-b.byteBound() > b.maxBytes/3 {
 		return 0
 	}

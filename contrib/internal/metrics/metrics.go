@@ -178,7 +178,7 @@ func ofProcess(s *inspect.Stats) []Metric {
 	return []Metric{
 		{UpDownCounter, "keys", "", "", "Keys that this node owns, excluding backups and the Redis port.", one(m.Keys)},
 		{Gauge, "keys_limit", "", "", "The setting max_keys; 0 if unlimited.", one(m.MaxKeys)},
-		{UpDownCounter, "table_entries", "table.entries", "{key}", "Keys in memory: tracked (hot or in debt), " +
+		{UpDownCounter, "table_entries", "table.entries", "{key}", "Keys in memory: tracked (hot or backlogged), " +
 			"hot, owned (for the cluster), local (to this node).", by("kind",
 			map[string]int{"tracked": s.TrackedKeys, "hot": s.HotKeys, "owned": s.OwnedKeys, "local": s.LocalKeys})},
 		{UpDownCounter, "memory_bytes", "", "", "Memory used for keys, by purpose. The process as a whole uses more.",

@@ -165,16 +165,16 @@ func (t *Table) Open(k *Key, n, now int64) *Account {
 func (t *Table) Take(r *owner.Request, now int64) (balance grant.Balance, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	a := t.open(keyOf(r), r.N, now)
+	a := t.open(keyOf(r), r.Tokens, now)
 	if a == nil {
 		return balance, false
 	}
-	used, ok := a.spend(r.N, now)
+	used, ok := a.spend(r.Tokens, now)
 	if !ok {
 		return balance, false
 	}
-	a.counted += r.N // the caller counts these tokens, so flushStats must not
-	a.markDirty(used, r.N)
+	a.counted += r.Tokens // the caller counts these tokens, so flushStats must not
+	a.markDirty(used, r.Tokens)
 	return a.balance(used, now), true
 }
 
@@ -182,8 +182,8 @@ func (t *Table) Take(r *owner.Request, now int64) (balance grant.Balance, ok boo
 func (t *Table) Covers(r *owner.Request, now int64) (balance grant.Balance, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	a := t.open(keyOf(r), r.N, now)
-	if a == nil || !a.covers(a.used.Load(), r.N, now) {
+	a := t.open(keyOf(r), r.Tokens, now)
+	if a == nil || !a.covers(a.used.Load(), r.Tokens, now) {
 		return balance, false
 	}
 	return a.balance(a.total(), now), true
@@ -275,12 +275,12 @@ func (t *Table) Cancel(r *owner.Request, now int64) (balance grant.Balance, ok b
 	rule, takenAt := a.policy.Rule, cmp.Or(owner.As[owner.RefundArgs](r.Args).TakenAt, now)
 	recent := now-takenAt < min(t.cfg.Tick, int64(rule.Retention()))
 	sameWindow := rule.WindowEnd(takenAt) == a.windowEnd.Load()
-	if unsent := a.total() - a.sent; unsent < r.N || !recent || !sameWindow {
+	if unsent := a.total() - a.sent; unsent < r.Tokens || !recent || !sameWindow {
 		return balance, false
 	}
-	a.used.Add(-r.N)
-	a.refilledAt.Add(-r.N * int64(a.policy.Interval))
-	a.counted -= r.N
+	a.used.Add(-r.Tokens)
+	a.refilledAt.Add(-r.Tokens * int64(a.policy.Interval))
+	a.counted -= r.Tokens
 	return a.balance(a.total(), now), true
 }
 

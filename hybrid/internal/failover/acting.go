@@ -21,23 +21,23 @@ const (
 )
 
 // NoteOwner records whether the owner of a partition is available. Call it on every tick. An outage lasts until the
-// owner is available and has received all debts of the partition.
+// owner is available and has received all backlogs of the partition.
 func (t *Table) NoteOwner(partition int, available bool, now int64) {
 	since := &t.parts[partition].outageSince
-	if available && !t.owes(partition) {
+	if available && !t.hasBacklog(partition) {
 		since.Store(0)
 	} else {
 		since.CompareAndSwap(0, now)
 	}
 }
 
-func (t *Table) owes(partition int) bool {
-	if t.Debts() == 0 {
+func (t *Table) hasBacklog(partition int) bool {
+	if t.Backlogs() == 0 {
 		return false
 	}
 	p := t.lock(partition)
 	defer p.mu.Unlock()
-	return len(p.debts) > 0
+	return len(p.backlogs) > 0
 }
 
 // OutageIsShort reports whether an acting owner may still decide for a partition.
@@ -46,7 +46,7 @@ func (t *Table) OutageIsShort(partition int, now int64) bool {
 	return since == 0 || now < since+int64(ActingPeriod)
 }
 
-// Follow records a decision of the acting owner, adding admitted tokens to the debt. It returns false if memory is
+// Follow records a decision of the acting owner, adding admitted tokens to the backlog. It returns false if memory is
 // full.
 //
 // The acting owner's bucket replaces the shares of all nodes. So the take is also charged to the share, as far as it
@@ -54,19 +54,19 @@ func (t *Table) OutageIsShort(partition int, now int64) bool {
 func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	owing := t.debt(p, r, now)
-	if owing == nil {
+	pending := t.backlog(p, r, now)
+	if pending == nil {
 		return false
 	}
-	s := owing.shareOf(b, k, now)
+	s := pending.shareOf(b, k, now)
 	has := max(0, s.rule.Remaining(s.state, now))
 	keeps := has
 	if d.Status == owner.OK {
-		owing.add(r.N, now)
-		s.taken += r.N
-		keeps -= r.N
+		pending.add(r.Tokens, now)
+		s.taken += r.Tokens
+		keeps -= r.Tokens
 	} else {
-		s.denial = Balance{Rule: owing.policy.Rule, At: now, Free: d.Free, Next: d.Next, ResetAfter: d.ResetAfter}
+		s.denial = Balance{Rule: pending.policy.Rule, At: now, Free: d.Free, Next: d.Next, ResetAfter: d.ResetAfter}
 	}
 	keeps = max(0, min(keeps, d.Free))
 	s.state = s.rule.Charge(s.state, now, has-keeps)
@@ -78,7 +78,7 @@ func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, no
 // full limit and starts as a copy of record, this node's state of the key, which Act may overwrite. The status is Retry
 // if Act cannot decide. Other nodes may notice the outage up to noticeWithin later than this one.
 //
-// Debts eventually reach the record, so adding it to the bucket would count tokens twice. The emptier one decides.
+// Backlogs eventually reach the record, so adding it to the bucket would count tokens twice. The emptier one decides.
 func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int64) (
 	d owner.Decision, state bucket.State) {
 	p := t.lock(r.Partition)
@@ -100,16 +100,16 @@ func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int
 	d.Status = owner.OK
 	switch r.Op {
 	case owner.Take:
-		out, _ := rule.Take(&state, now, r.N)
+		out, _ := rule.Take(&state, now, r.Tokens)
 		d.SetOutcome(out)
 	case owner.Check:
 		if d.RetryAfter = rule.Wait(state, now, 0); d.RetryAfter > 0 {
 			d.Status = owner.Denied
 		}
 	case owner.Charge, owner.ChargeNow:
-		state = rule.Charge(state, now, r.N)
+		state = rule.Charge(state, now, r.Tokens)
 	case owner.Refund:
-		state = rule.Refund(state, now, r.N, owner.As[owner.RefundArgs](r.Args).Taken(now))
+		state = rule.Refund(state, now, r.Tokens, owner.As[owner.RefundArgs](r.Args).Taken(now))
 	}
 	d.Free = rule.Remaining(state, now)
 	d.Next = rule.Wait(state, now, min(max(0, d.Free)+1, rule.Limit()))

@@ -51,8 +51,8 @@ func (b Balance) Wait(n, now int64) time.Duration {
 func (t *Table) Observe(r *owner.Request, d *owner.Decision, hot bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	if owing := p.debts[nameOf(r)]; owing != nil {
-		owing.share = share{}
+	if pending := p.backlogs[nameOf(r)]; pending != nil {
+		pending.share = share{}
 	}
 	halfUsed := d.Used > r.Policy.Rule.Limit()/2
 	matters := halfUsed || hot

@@ -13,7 +13,7 @@ import (
 
 const now = int64(time.Hour)
 
-// outageKey is a key of 30 tokens an hour at one of three nodes. The table has capacity for one debt.
+// outageKey is a key of 30 tokens an hour at one of three nodes. The table has capacity for one backlog.
 type outageKey struct {
 	*Table
 	policy owner.Policy
@@ -28,7 +28,7 @@ func newOutageKey(t *testing.T) *outageKey {
 }
 
 func (k *outageKey) request(op owner.Op, n int64) *owner.Request {
-	return &owner.Request{Policy: &k.policy, Key: "k", Op: op, N: n}
+	return &owner.Request{Policy: &k.policy, Key: "k", Op: op, Tokens: n}
 }
 
 // drain returns the tokens that requests of one cost get.
@@ -61,13 +61,13 @@ func TestShareBeginsWithTheLastBalance(t *testing.T) {
 		d := owner.Decision{Used: c.used, Next: 2 * time.Minute, ResetAfter: time.Duration(c.used) * 2 * time.Minute}
 		k.Observe(k.request(owner.Take, 1), &d, c.hot, now)
 		got := k.drain(c.cost, now+int64(c.ago))
-		if debt, _ := k.Next(0, now); got != c.want || debt.N != got {
-			t.Errorf("%s: %d passed and %d are owed, want %d", name, got, debt.N, c.want)
+		if backlog, _ := k.Next(0, now); got != c.want || backlog.Tokens != got {
+			t.Errorf("%s: %d passed and %d are owed, want %d", name, got, backlog.Tokens, c.want)
 		}
 	}
 }
 
-func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
+func TestBacklogsAreReplayedOnceAndInOrder(t *testing.T) {
 	k := newOutageKey(t)
 	k.drain(1, now)
 	k.Cancel(k.request(owner.Take, 2), true, now)
@@ -75,30 +75,30 @@ func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
 	if got := k.drain(1, now); got != 2 {
 		t.Errorf("2 unused tokens went back into the share, and %d came out", got)
 	}
-	k.Owe(*k.request(owner.Refund, 9), now) // more than the debt
-	if k.Owe(owner.Request{Policy: &k.policy, Key: "other", Op: owner.Charge, N: 1}, now) {
-		t.Error("a second debt exceeds the capacity")
+	k.Defer(*k.request(owner.Refund, 9), now) // more than the backlog
+	if k.Defer(owner.Request{Policy: &k.policy, Key: "other", Op: owner.Charge, Tokens: 1}, now) {
+		t.Error("a second backlog exceeds the capacity")
 	}
 	var sent []int64
 	for i, done := range []bool{false, true, false, true} {
 		r, _ := k.Next(0, now+int64(retryDelay))
 		if i == 0 {
-			k.Owe(*k.request(owner.Charge, 5), now)
+			k.Defer(*k.request(owner.Charge, 5), now)
 		}
 		if _, ok := k.Next(0, now+int64(retryDelay)); ok {
-			t.Fatal("two payments of one key are in flight")
+			t.Fatal("two replays of one key are in flight")
 		}
 		state := owner.As[owner.ReplayArgs](r.Args).State
-		if left := k.policy.Rule.Remaining(state, now); r.Op == owner.Replay && left != 30-r.N {
-			t.Errorf("a debt of %d leaves %d of 30", r.N, left)
+		if left := k.policy.Rule.Remaining(state, now); r.Op == owner.Replay && left != 30-r.Tokens {
+			t.Errorf("a backlog of %d leaves %d of 30", r.Tokens, left)
 		}
-		sent = append(sent, r.N)
-		k.Paid(&r, done, now)
+		sent = append(sent, r.Tokens)
+		k.Replayed(&r, done, now)
 		if _, ok := k.Next(0, now); ok {
-			t.Fatal("a failed payment is retried immediately")
+			t.Fatal("a failed replay is retried immediately")
 		}
 	}
-	if !slices.Equal(sent, []int64{7, 12, 9, 9}) || k.Debts() != 0 || k.budget.Bytes() != 0 {
-		t.Errorf("the payments were %v; %d debts and %d bytes are left", sent, k.Debts(), k.budget.Bytes())
+	if !slices.Equal(sent, []int64{7, 12, 9, 9}) || k.Backlogs() != 0 || k.budget.Bytes() != 0 {
+		t.Errorf("the replays were %v; %d backlogs and %d bytes are left", sent, k.Backlogs(), k.budget.Bytes())
 	}
 }

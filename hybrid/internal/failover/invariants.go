@@ -2,12 +2,12 @@ package failover
 
 import "github.com/jatah-io/jatah/internal/budget"
 
-// Recount adds the debts, the balances and the acting owner's buckets to the recount.
+// Recount adds the backlogs, the balances and the acting owner's buckets to the recount.
 func (t *Table) Recount(recount *budget.Recount) {
 	for i := range t.parts {
 		p := t.lock(i)
-		for _, owing := range p.debts {
-			recount.Add(budget.Escrow, size(owing.key))
+		for _, pending := range p.backlogs {
+			recount.Add(budget.Escrow, size(pending.key))
 		}
 		p.balances.Recount(recount, budget.Escrow)
 		p.acting.Recount(recount, budget.Escrow)

@@ -2,12 +2,12 @@
 //
 // Early in an outage, an acting owner decides for all nodes from a copy of the key's bucket ([Table.Act]). After that,
 // each node decides from its share, a fraction of the limit that starts from the last known balance ([Table.Take]).
-// Either way, the node that admits a request records its tokens as a debt to the owner.
+// Either way, the node that admits a request records its tokens in its backlog for the owner.
 //
 // # Invariants
 //
-//   - A take succeeds only if its debt can be stored. Balances, in contrast, are hints and may be dropped.
-//   - At most one payment per key is in flight, so the owner receives charges and refunds in order.
+//   - A take succeeds only if its backlog can be stored. Balances, in contrast, are hints and may be dropped.
+//   - At most one replay per key is in flight, so the owner receives charges and refunds in order.
 //   - What the acting owner admits is also charged to the share, so that the two do not add up.
 //
 // # Locking
@@ -33,19 +33,19 @@ const outageRetryAfter = time.Second
 
 // Table holds the failover state of one node. It is safe for concurrent use.
 type Table struct {
-	budget *budget.Budget
-	parts  []partition
-	debts  atomic.Int64
-	bytes  atomic.Int64  // of the debts
-	turn   atomic.Uint32 // the partition that eviction visited last
+	budget   *budget.Budget
+	parts    []partition
+	backlogs atomic.Int64
+	bytes    atomic.Int64  // of the backlogs
+	turn     atomic.Uint32 // the partition that eviction visited last
 }
 
 type partition struct {
 	mu       sync.Mutex
 	balances *keytable.Table
 	acting   *keytable.Table // buckets of the keys for which this node is the acting owner
-	debts    map[name]*debt
-	due      []*debt // to be paid, the oldest first
+	backlogs map[name]*backlog
+	due      []*backlog // to be replayed, the oldest first
 
 	outageSince atomic.Int64 // 0: there is no outage; see NoteOwner
 }
@@ -86,47 +86,47 @@ type share struct {
 func (t *Table) Denies(r *owner.Request, b Balance, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	return p.debts[nameOf(r)].denial(r, b, now).RetryAfter > 0
+	return p.backlogs[nameOf(r)].denial(r, b, now).RetryAfter > 0
 }
 
-// denial returns the denial that follows from a balance and the debt, or from the acting owner's last denial. Its
-// RetryAfter is 0 if there is none. The debt may be nil.
-func (owing *debt) denial(r *owner.Request, b Balance, now int64) owner.Decision {
-	unpaid := owing.unpaid()
-	if owing != nil && owing.share.hasCachedDenial(r, now) {
-		b, unpaid = owing.share.denial, 0 // the acting owner has already charged the debt
+// denial returns the denial that follows from a balance and the backlog, or from the acting owner's last denial. Its
+// RetryAfter is 0 if there is none. The backlog may be nil.
+func (pending *backlog) denial(r *owner.Request, b Balance, now int64) owner.Decision {
+	unconfirmed := pending.unconfirmed()
+	if pending != nil && pending.share.hasCachedDenial(r, now) {
+		b, unconfirmed = pending.share.denial, 0 // the acting owner has already charged the backlog
 	}
-	return owner.Decision{Status: owner.Denied, RetryAfter: b.Wait(r.N+unpaid, now), Free: b.Free - unpaid,
+	return owner.Decision{Status: owner.Denied, RetryAfter: b.Wait(r.Tokens+unconfirmed, now), Free: b.Free - unconfirmed,
 		ResetAfter: b.Reset(now)}
 }
 
 func (s *share) hasCachedDenial(r *owner.Request, now int64) bool {
 	recent := now < s.denial.At+int64(denialTTL)
-	return recent && s.denial.Rule == r.Policy.Rule && s.denial.Wait(r.N, now) > 0
+	return recent && s.denial.Rule == r.Policy.Rule && s.denial.Wait(r.Tokens, now) > 0
 }
 
 // Take decides a take from one k-th of the limit. A more expensive request may be admitted too; see admits.
 func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Decision) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	owing := p.debts[nameOf(r)]
-	if denial := owing.denial(r, b, now); denial.RetryAfter > 0 {
+	pending := p.backlogs[nameOf(r)]
+	if denial := pending.denial(r, b, now); denial.RetryAfter > 0 {
 		return denial
 	}
-	owing = t.debt(p, r, now)
-	if owing == nil {
+	pending = t.backlog(p, r, now)
+	if pending == nil {
 		return owner.Decision{Status: owner.Full}
 	}
-	s := owing.shareOf(b, k, now)
-	if s.admits(r.N, now) {
-		s.state = s.rule.Charge(s.state, now, r.N)
-		s.taken += r.N
-		owing.add(r.N, now)
+	s := pending.shareOf(b, k, now)
+	if s.admits(r.Tokens, now) {
+		s.state = s.rule.Charge(s.state, now, r.Tokens)
+		s.taken += r.Tokens
+		pending.add(r.Tokens, now)
 		d.Status = owner.OK
 		d.Delay = s.rule.Delay(s.state, now)
 	} else {
 		d.Status = owner.Denied
-		d.RetryAfter = max(1, min(s.rule.Wait(s.state, now, r.N), s.rule.Reset(s.state, now), outageRetryAfter))
+		d.RetryAfter = max(1, min(s.rule.Wait(s.state, now, r.Tokens), s.rule.Reset(s.state, now), outageRetryAfter))
 	}
 	d.Free = s.rule.Remaining(s.state, now)
 	d.ResetAfter = s.rule.Reset(s.state, now)
@@ -144,14 +144,14 @@ func (s *share) admits(n, now int64) bool {
 }
 
 // shareOf returns the share for k nodes. A new share begins with 1/k of the last known balance.
-func (owing *debt) shareOf(b Balance, k int, now int64) *share {
-	s, whole := &owing.share, owing.policy.Rule
+func (pending *backlog) shareOf(b Balance, k int, now int64) *share {
+	s, whole := &pending.share, pending.policy.Rule
 	leftAlone := k == 1 && s.k > 1 // this node now gets all that the key has left
 	switch {
 	case s.rule == nil || leftAlone:
 		*s = share{rule: whole.Share(k, 0), k: k}
-		unpaid := owing.paying + whole.Limit() - whole.Remaining(owing.state, now)
-		s.first = b.Remaining(now) - unpaid
+		unconfirmed := pending.replaying + whole.Limit() - whole.Remaining(pending.state, now)
+		s.first = b.Remaining(now) - unconfirmed
 		if s.first < whole.Limit() {
 			own := max(0, s.first) / int64(k)
 			s.state = s.rule.Charge(s.state, now, max(0, s.rule.Limit()-own))
@@ -179,12 +179,12 @@ func (t *Table) Drop(limit string) {
 		p := t.lock(i)
 		p.balances.Drop(limit)
 		p.acting.Drop(limit)
-		for _, owing := range p.due {
-			if owing.policy.Limit == limit {
-				owing.tokens = 0
-				owing.state = bucket.State{}
-				owing.share = share{}
-				owing.deferred = nil
+		for _, pending := range p.due {
+			if pending.policy.Limit == limit {
+				pending.tokens = 0
+				pending.state = bucket.State{}
+				pending.share = share{}
+				pending.deferred = nil
 			}
 		}
 		p.mu.Unlock()

@@ -267,7 +267,7 @@ func (c *Client) Unanswered(of *owner.Request, to *membership.Peer) (u owner.Una
 		for _, b := range l.batches {
 			for _, r := range b.requests {
 				if chargesKeyOf(r.Body, of) {
-					u.Tokens += min(r.Body.N, of.Policy.Rule.Limit()-u.Tokens)
+					u.Tokens += min(r.Body.Tokens, of.Policy.Rule.Limit()-u.Tokens)
 					u.Since = min(cmp.Or(u.Since, r.Sent), r.Sent)
 				}
 			}
@@ -280,7 +280,7 @@ func (c *Client) Unanswered(of *owner.Request, to *membership.Peer) (u owner.Una
 func chargesKeyOf(r, other *owner.Request) bool {
 	sameKey := r.Hash == other.Hash && r.Key == other.Key && r.Policy.Limit == other.Policy.Limit
 	spends := r.Op == owner.Take || r.Op.Has(owner.Charges)
-	return sameKey && spends && r.N > 0 && r.Acting == nil
+	return sameKey && spends && r.Tokens > 0 && r.Acting == nil
 }
 
 // Close times out all requests, and rejects new ones.

@@ -17,9 +17,9 @@ const driftDivisor = 1000
 // Peer is one process of a node, possibly this one. It is safe for concurrent use. Its fields are atomics because
 // requests read them without a lock.
 type Peer struct {
-	Name          string
-	DebtsInFlight atomic.Int32 // debts that were sent to the peer and await a reply
-	Dead          atomic.Bool  // a view has removed the process on proof of death
+	Name            string
+	ReplaysInFlight atomic.Int32 // replays that were sent to the peer and await a reply
+	Dead            atomic.Bool  // a view has removed the process on proof of death
 
 	missed      atomic.Int32 // heartbeats sent since lastContact
 	lastContact atomic.Int64 // the last proof that both directions work

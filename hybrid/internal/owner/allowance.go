@@ -162,9 +162,9 @@ func (k *key) needsAllUsage(r *Request) bool {
 	limit := k.policy.Rule.Limit()
 	switch r.Op {
 	case Take, Check, Reserve:
-		return r.N <= limit && k.available()-k.withheld < r.N
+		return r.Tokens <= limit && k.available()-k.withheld < r.Tokens
 	case Charge, ChargeNow, Replay:
-		return r.N > 0 && k.available()-k.withheld < r.N
+		return r.Tokens > 0 && k.available()-k.withheld < r.Tokens
 	case Settle:
 		excess := k.excess(r)
 		return excess > 0 && k.available()-k.withheld < excess
@@ -178,7 +178,7 @@ func (k *key) needsAllUsage(r *Request) bool {
 func (k *key) fillsUp(r *Request) bool {
 	unnamedRefund := r.Op == Refund && As[RefundArgs](r.Args).TakenAt == 0
 	if unnamedRefund {
-		return r.N > k.policy.Rule.Limit()-k.remaining()
+		return r.Tokens > k.policy.Rule.Limit()-k.remaining()
 	}
 	return r.Op == Reset
 }

@@ -23,7 +23,7 @@ func readChargeNowArgs(in *wire.Reader, sent int64) Payload { return ChargeNowAr
 func (r *Request) Expired(now int64) bool {
 	args, ok := r.Args.(ChargeNowArgs)
 	rule := r.Policy.Rule
-	return ok && rule.Reset(rule.Charge(bucket.State{}, args.At, r.N), now) == 0
+	return ok && rule.Reset(rule.Charge(bucket.State{}, args.At, r.Tokens), now) == 0
 }
 
 // ReplayArgs are the arguments of a Replay, which charges all that one node has admitted during an outage.
@@ -60,14 +60,14 @@ func (r *Request) ConvertArgs(from *Policy, now int64) {
 
 // applyCharge applies a Charge, a ChargeNow or a Replay.
 func (k *key) applyCharge(r *Request) {
-	if r.N == 0 || r.Expired(k.now) {
+	if r.Tokens == 0 || r.Expired(k.now) {
 		return
 	}
-	k.owner.Charged.Add(uint64(min(r.N, math.MaxUint32)))
+	k.owner.Charged.Add(uint64(min(r.Tokens, math.MaxUint32)))
 	if args, ok := r.Args.(ReplayArgs); ok {
-		k.replay(r.N, args.under(k.policy, r.Policy, k.now)) // the key may have another plan by now
+		k.replay(r.Tokens, args.under(k.policy, r.Policy, k.now)) // the key may have another plan by now
 	} else {
-		k.charge(r.N)
+		k.charge(r.Tokens)
 	}
 }
 
@@ -76,7 +76,8 @@ func (k *key) applyCharge(r *Request) {
 // Suppose that a client sends 1/s under a limit of 2/s, through an outage of a minute. The owner has seen a full key
 // all that time, and has discarded its refill. Charging all 60 tokens now would deny a client that never exceeded its
 // limit, so the discarded refill pays first. The replays of one failover share that refill, in proportion to what the
-// acting owner admitted for each. But refill cannot pay for tokens that were spent later, so at least args.State counts.
+// acting owner admitted for each. But refill cannot pay for tokens that were spent later, so at least args.State
+// counts.
 func (k *key) replay(n int64, args ReplayArgs) {
 	rule, before := k.policy.Rule, k.remaining()
 	if rule.Reset(k.state, k.now) == 0 {

@@ -8,16 +8,17 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
-// What an acting owner admits reaches the record later, as debts of the nodes that forwarded the requests. A new owner
-// must not admit the same tokens in the meantime, so the acting owner escrows them in its replica, as a grant without a
-// holder. At a failover that replica becomes the record. If the owner turns out to be alive, it overwrites the replica.
+// What an acting owner admits reaches the record later, as replays of the nodes that forwarded the requests. A new
+// owner must not admit the same tokens in the meantime, so the acting owner escrows them in its replica, as a grant
+// without a holder. At a failover that replica becomes the record. If the owner turns out to be alive, it overwrites
+// the replica.
 
 // actingGrant is the holder of that grant. No process has this ID. The grant counts as recalled from the start.
 const actingGrant = 0
 
 func (g grant) isActing() bool { return g.holder == actingGrant }
 
-// EscrowActing escrows in a key's record all tokens that are missing from the acting owner's bucket, until the debts
+// EscrowActing escrows in a key's record all tokens that are missing from the acting owner's bucket, until the replays
 // arrive or the time ends has come.
 func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends int64) {
 	p, decides := o.Store.Lock(r.Partition, now)
@@ -31,7 +32,7 @@ func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends in
 	if found := k.read(p, r.Policy.Limit, r.Key, r.Policy); found {
 		// Only an owner may advance Record.Updated, because merges order records by it.
 		k.now = k.record.Updated
-		if r.Op.Has(SetsPlan) { // the debt will not set the plan
+		if r.Op.Has(SetsPlan) { // the replay will not set the plan
 			k.convert(r.Policy)
 		}
 	} else {
@@ -41,7 +42,7 @@ func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends in
 	tokens := max(0, used(r.Policy.Rule, acting)-used(k.policy.Rule, k.state))
 	outstanding := k.outstanding()
 	k.grants = slices.DeleteFunc(k.grants, grant.isActing)
-	if decides { // the bucket includes all grants (see State), and only debts may release existing escrow
+	if decides { // the bucket includes all grants (see State), and only replays may release existing escrow
 		tokens = max(tokens, outstanding) - k.outstanding()
 	}
 	k.grants = append(k.grants, grant{holder: actingGrant, granted: tokens, ends: ends, state: recalled, recalledAt: now})
@@ -67,7 +68,7 @@ func (o *Owner) withEscrow(r *replica.Record, g grant) *replica.Record {
 	return &escrowed
 }
 
-// releaseActing releases n tokens of the acting owner's grant, because their debt has arrived. It returns n as a
+// releaseActing releases n tokens of the acting owner's grant, because their replay has arrived. It returns n as a
 // fraction of that grant, or 1 if there is none.
 func (k *key) releaseActing(n int64) (part float64) {
 	for i := range k.grants {

@@ -17,22 +17,22 @@ func TestGoldenOfRequests(t *testing.T) {
 	golden.Value(t, "operations", []Op{Take, Check, Peek, Report, Charge, Refund, Reset, Reserve, Settle, Acquire, Hold,
 		Renew, Release, Run, Forget, ChargeNow, Replay})
 	for name, r := range map[string]Request{
-		"take": {Op: Take, Key: "k", N: 1,
+		"take": {Op: Take, Key: "k", Tokens: 1,
 			Grant: GrantReport{ID: 2, Granted: 3, Used: 4, Returned: 5, Counted: 6, Want: 7}},
 		"report": {Op: Report, Key: "k",
 			Usage: Usage{Account: 1, Total: 2, Confirmed: 3, RefilledAt: 1004, Sent: keptNow}},
-		"charge": {Op: ChargeNow, Key: "k", N: 1, Args: ChargeNowArgs{At: 998}},
-		"replay": {Op: Replay, Key: "k", N: 1, Force: true,
+		"charge": {Op: ChargeNow, Key: "k", Tokens: 1, Args: ChargeNowArgs{At: 998}},
+		"replay": {Op: Replay, Key: "k", Tokens: 1, Force: true,
 			Args: ReplayArgs{Since: 998, State: bucket.State{Updated: 996, Data: []byte("state")}}},
-		"refund":  {Op: Refund, Key: "k", N: 1, Args: RefundArgs{TakenAt: keptNow, ResetAfter: 3}},
-		"resent":  {Op: Refund, Key: "k", N: 1, Args: RefundArgs{FirstSent: 998}},
-		"reserve": {Op: Reserve, Key: "k", N: 1, Args: ReserveArgs{ID: 1 << 63, TTL: 3}},
-		"settle": {Op: Settle, Key: "k", N: 1, Args: SettleArgs{ID: 2, Signature: 4, Rollback: true},
+		"refund":  {Op: Refund, Key: "k", Tokens: 1, Args: RefundArgs{TakenAt: keptNow, ResetAfter: 3}},
+		"resent":  {Op: Refund, Key: "k", Tokens: 1, Args: RefundArgs{FirstSent: 998}},
+		"reserve": {Op: Reserve, Key: "k", Tokens: 1, Args: ReserveArgs{ID: 1 << 63, TTL: 3}},
+		"settle": {Op: Settle, Key: "k", Tokens: 1, Args: SettleArgs{ID: 2, Signature: 4, Rollback: true},
 			Idempotency: &Idempotency{ID: [16]byte{5}, Scope: 6, Digest: 7, Attempt: 8, Undo: UndoDenied}},
 		"acquire": {Op: Acquire, Key: "k", Args: PermitArgs{ID: 2, TTL: 1, Bound: true}},
 		"renew":   {Op: Renew, Key: "k", Args: PermitArgs{ID: 2, TTL: 1}},
 		"run":     {Op: Run, Args: Opaque("body")},
-		"acting":  {Op: Take, Key: "k", N: 1, Acting: &Unanswered{Tokens: 2, Since: 997}},
+		"acting":  {Op: Take, Key: "k", Tokens: 1, Acting: &Unanswered{Tokens: 2, Since: 997}},
 	} {
 		write := func(w *wire.Writer) { r.Write(w, keptNow) }
 		golden.Fields(t, "request-"+name, r, write, func(in *wire.Reader) (got Request) {

@@ -147,7 +147,7 @@ func (k *key) renewGrant(g *grant, r *Request, d *Decision) {
 	}
 	if d.Status == OK && k.mayGrant(g, r) {
 		target := min(r.Grant.Want, k.grantLimit(g))
-		if target >= r.N { // less would not serve one request of this cost
+		if target >= r.Tokens { // less would not serve one request of this cost
 			more := max(0, target-g.outstanding())
 			g.granted += more
 			if invariant.Enabled && more > 0 {

@@ -14,7 +14,7 @@ func TestGrantLifecycle(t *testing.T) {
 	report := func(used, returned int64) Request {
 		return Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 10, Used: used, Returned: returned}}
 	}
-	peek, costly := Request{Op: Peek}, Request{N: 95, From: 3}
+	peek, costly := Request{Op: Peek}, Request{Tokens: 95, From: 3}
 	for name, steps := range map[string][]struct {
 		pause      int64
 		request    Request
@@ -29,7 +29,7 @@ func TestGrantLifecycle(t *testing.T) {
 			{0, costly, Retry, 0, 90, 1}, {0, report(1, 9), OK, 1, 99, 0}, {0, costly, OK, 96, 4, 0}},
 		"a recall is not answered": {
 			{0, costly, Retry, 0, 90, 1}, {10 * ms, costly, Retry, 0, 90, 1}, {20 * ms, costly, Denied, 0, 90, 0}},
-		"a charge uses the tokens behind it": {{0, Request{Op: Charge, N: 95}, OK, 95, -5, 1}},
+		"a charge uses the tokens behind it": {{0, Request{Op: Charge, Tokens: 95}, OK, 95, -5, 1}},
 		"the holder dies": {
 			{740 * ms, peek, OK, 0, 90, 0}, {20 * ms, peek, OK, 10, 90, 0}, {1000 * ms, peek, OK, 0, 100, 0}},
 		"the holder comes back": {{760 * ms, report(3, 7), OK, 3, 97, 0}, {0, report(3, 7), OK, 3, 97, 0}},

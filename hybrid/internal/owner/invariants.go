@@ -7,19 +7,20 @@ import (
 	"github.com/jatah-io/jatah/internal/invariant"
 )
 
-// A charge, a debt or a smaller quota can leave a key with fewer tokens than are in escrow, and the owner then recalls
-// them. The invariant therefore covers only the owner's own choices: it neither grants nor admits a token in escrow.
+// A charge, a replay or a smaller quota can leave a key with fewer tokens than are in escrow, and the owner then
+// recalls them. The invariant therefore covers only the owner's own choices: it neither grants nor admits a token in
+// escrow.
 
 // assertAdmission checks a decision on tokens.
 func (k *key) assertAdmission(r *Request, d *Decision) {
-	takes := r.Op.Has(TakesTokens) && r.N > 0
+	takes := r.Op.Has(TakesTokens) && r.Tokens > 0
 	if !takes || d.Status != OK || d.Duplicate {
 		return
 	}
 	// The reserve does not bind a request whose own policy has no allowances: see withholdReserve.
 	hasEscrow := k.outstanding() > 0 || k.withheld > 0
 	if hasEscrow && (r.Policy.HasAllowance || k.withheld == 0) {
-		k.assertEscrowCovered("a take", r.N)
+		k.assertEscrowCovered("a take", r.Tokens)
 	}
 }
 

@@ -61,7 +61,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		result = m.join()
 	}
 	for _, g := range grants { // rule 6
-		if mayHaveDebts := newer.Updated > g.recalledAt; g.isActing() && !mayHaveDebts {
+		if mayHaveReplays := newer.Updated > g.recalledAt; g.isActing() && !mayHaveReplays {
 			result = o.withEscrow(result, g)
 		}
 	}

@@ -113,16 +113,16 @@ func TestMergeCountsEachTokenOnce(t *testing.T) {
 		l := newFixture(t, rule)
 		chain := func(r *replica.Record, owners int) *replica.Record { // each owner counts one token
 			for range owners {
-				r = l.after(r, Request{N: 1})
+				r = l.after(r, Request{Tokens: 1})
 			}
 			return r
 		}
-		ten := l.after(nil, Request{N: 10})
+		ten := l.after(nil, Request{Tokens: 10})
 		l.mergeTo("a copy", 10, ten, ten)
 		l.mergeTo("an older copy", 13, ten, chain(ten, 3))
 		l.mergeTo("a fork", 15, chain(ten, 2), chain(ten, 3))
 		l.mergeTo("two origins", 12, ten, chain(nil, 2))
-		l.mergeTo("a refund", 6, ten, l.after(ten, Request{Op: Refund, N: 4}))
+		l.mergeTo("a refund", 6, ten, l.after(ten, Request{Op: Refund, Tokens: 4}))
 		reset := l.after(ten, Request{Op: Reset})
 		l.mergeTo("a reset", 0, ten, reset)
 		late := *ten
@@ -142,16 +142,16 @@ func TestMergeCountsEachTokenOnce(t *testing.T) {
 // A former backup hands its copy to the acting owner, or the acting owner hands its own to a new owner.
 func TestMergeKeepsTheEscrowOfAnActingOwner(t *testing.T) {
 	l := newFixture(t, hundreds[0])
-	ten := l.after(nil, Request{N: 10})
+	ten := l.after(nil, Request{Tokens: 10})
 	looksNewer := *ten
 	looksNewer.Updated += ms
-	ahead, reset := l.after(ten, Request{N: 5}), l.after(ten, Request{Op: Reset})
+	ahead, reset := l.after(ten, Request{Tokens: 5}), l.after(ten, Request{Op: Reset})
 
 	acting := l.owner(ten)
 	l.now += 50 * ms
 	state := l.policy.Rule.Charge(bucket.State{}, l.now, 90)
 	acting.EscrowActing(l.now, &Request{Policy: &l.policy, Key: "k"}, state, l.now+1000*ms)
-	escrowed, paid := l.recordOf(acting), l.after(ten, Request{Op: Charge, N: 80})
+	escrowed, paid := l.recordOf(acting), l.after(ten, Request{Op: Charge, Tokens: 80})
 	for free, other := range map[int64][]*replica.Record{10: {&looksNewer, paid}, 5: {ahead}, 20: {reset}} {
 		for _, r := range other {
 			for _, o := range []*Owner{l.owner(escrowed, r), l.owner(r, escrowed)} {
@@ -166,13 +166,13 @@ func TestMergeKeepsTheEscrowOfAnActingOwner(t *testing.T) {
 // A chain of owners has evicted the entry of the first one, which has continued meanwhile and counted the most.
 func TestMergeKeepsTheUsageOfAnEvictedOwnerThatWentOn(t *testing.T) {
 	l := newFixture(t, hundreds[0])
-	one := Request{N: 1}
+	one := Request{Tokens: 1}
 	first := l.owner()
 	l.decide(first, one)
 	shared := l.after(l.recordOf(first), one)
 	first.Store.Restore(l.now, 0, shared)
 	line := l.after(shared, slices.Repeat([]Request{one}, maxVersions-2)...)
-	l.decide(first, Request{N: 50})
+	l.decide(first, Request{Tokens: 50})
 	most := l.after(l.recordOf(first), one)
 	line = l.after(line, one)
 	l.mergeTo("the record with fewer tokens left", 53, line, most)
@@ -182,12 +182,12 @@ func TestMergeKeepsTheUsageOfAnEvictedOwnerThatWentOn(t *testing.T) {
 func TestMergeIntoARecordWithoutAVectorCountsEachTokenOnce(t *testing.T) {
 	for _, rule := range hundreds {
 		l := newFixture(t, rule)
-		ten := l.after(nil, Request{N: 10})
+		ten := l.after(nil, Request{Tokens: 10})
 		l.now += ms
 		acting := l.owner()
 		acting.EscrowActing(l.now, &Request{Policy: &l.policy, Key: "k"}, bucket.State{}, l.now+ms)
 		merged := l.recordOf(l.owner(l.recordOf(acting), ten))
-		l.mergeTo("the record of the old owner again", 11, ten, l.after(merged, Request{N: 1}))
+		l.mergeTo("the record of the old owner again", 11, ten, l.after(merged, Request{Tokens: 1}))
 	}
 }
 
@@ -202,7 +202,7 @@ func TestMergeOfPermits(t *testing.T) {
 // No record, however corrupt, may cause a panic.
 func FuzzRecord(f *testing.F) {
 	rules := append([]bucket.Spec{fivePermits, tenASecond}, hundreds...)
-	use := Request{N: 1, From: 2, Grant: GrantReport{ID: 1, Want: 5}, Args: PermitArgs{ID: 1}}
+	use := Request{Tokens: 1, From: 2, Grant: GrantReport{ID: 1, Want: 5}, Args: PermitArgs{ID: 1}}
 	good := func(l *fixture) *replica.Record {
 		if l.policy.Permits {
 			return l.after(nil, Request{Op: Acquire, Args: PermitArgs{ID: 1, TTL: time.Second}})
@@ -212,8 +212,8 @@ func FuzzRecord(f *testing.F) {
 	for i, rule := range rules {
 		f.Add(uint8(i), good(newFixture(f, rule)).Data)
 		if l := newFixture(f, rule); !l.policy.Permits {
-			open := Request{Op: Reserve, N: 3, Args: ReserveArgs{ID: 1, TTL: time.Hour}}
-			f.Add(uint8(i), l.after(nil, Request{Op: Reserve, N: 2}, open).Data)
+			open := Request{Op: Reserve, Tokens: 3, Args: ReserveArgs{ID: 1, TTL: time.Hour}}
+			f.Add(uint8(i), l.after(nil, Request{Op: Reserve, Tokens: 2}, open).Data)
 		}
 	}
 	f.Fuzz(func(t *testing.T, rule uint8, data []byte) {
@@ -241,7 +241,7 @@ func TestMergeKeepsWatermarks(t *testing.T) {
 			return Request{Op: Report, From: 7, Usage: Usage{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
 		}
 		older := l.after(nil, report())
-		newer := l.after(nil, Request{N: 2})
+		newer := l.after(nil, Request{Tokens: 2})
 		o := l.owner(newer, older)
 		l.decide(o, report())
 		if d, _ := l.decide(o, Request{Op: Peek}); d.Used != 12 {
@@ -255,9 +255,10 @@ func TestMergeCountsARetriedReportOnce(t *testing.T) {
 	l := newFixture(t, bucket.Spec{Rates: []bucket.Rate{bucket.Per(100, 10*time.Minute)}})
 	refilledAt := l.now + 10*int64(l.policy.Interval)
 	report := Request{Op: Report, From: 7, Usage: Usage{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
-	l.mergeTo("both have counted it", 15, l.after(nil, Request{N: 3}, report), l.after(nil, report, Request{N: 2}))
+	l.mergeTo("both have counted it", 15, l.after(nil, Request{Tokens: 3}, report),
+		l.after(nil, report, Request{Tokens: 2}))
 	common := l.after(nil, report)
-	l.mergeTo("both have a copy of it", 15, l.after(common, Request{N: 3}), l.after(common, Request{N: 2}))
+	l.mergeTo("both have a copy of it", 15, l.after(common, Request{Tokens: 3}), l.after(common, Request{Tokens: 2}))
 	a, b := l.owner(), l.owner()
 	l.decide(a, report)
 	l.decide(b, report)

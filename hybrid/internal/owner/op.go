@@ -30,7 +30,8 @@ const (
 )
 
 // A Payload holds the arguments or the results that only one kind of operation has. Its type, its encoding and the code
-// that applies it are together in the file of that operation. Payloads are values, so copies of a request can share one.
+// that applies it are together in the file of that operation. Payloads are values, so copies of a request can share
+// one.
 type Payload interface {
 	write(w *wire.Writer, now int64)
 }
@@ -78,11 +79,11 @@ const (
 	Admits                          // success lets a request pass
 	TakesTokens                     // it takes its tokens if they are available
 	Charges                         // it takes its tokens, available or not
-	SetsPlan                        // it sets the key's plan; corrections and debts do not, as they may be late
+	SetsPlan                        // it sets the key's plan; corrections and replays do not, as they may be late
 	ReadOnly                        // it takes and returns nothing
 	ReturnsTokens                   // success can invalidate a denial that another node has cached
 	Idempotent                      // it can be sent to the next owner even if the last one may have applied it
-	Deferrable                      // without an owner it succeeds, and becomes a debt
+	Deferrable                      // without an owner it succeeds, and enters the backlog
 	Acting                          // an acting owner can apply it
 	NeedsRecord                     // it fails if the owner cannot store the key, whatever the overflow policy says
 )

@@ -36,8 +36,8 @@ func (k *key) peek(r *Request, d *Decision) {
 	rule := k.policy.Rule
 	d.Result = PeekResult{Quota: k.policy.Quota, Burst: rule.Limit(), Balance: rule.Tokens(k.state, k.now),
 		Reserved: k.reserved()}
-	if r.N > max(1, k.remaining()) && r.N <= rule.Limit() {
-		d.RetryAfter = k.waitWithExpiries(rule.Wait(k.state, k.now, r.N), r.N)
+	if r.Tokens > max(1, k.remaining()) && r.Tokens <= rule.Limit() {
+		d.RetryAfter = k.waitWithExpiries(rule.Wait(k.state, k.now, r.Tokens), r.Tokens)
 	}
 }
 
@@ -125,7 +125,7 @@ func (o *Owner) State(now int64, r Request) (s bucket.State, complete bool) {
 	}
 	s = bucket.State{Updated: s.Updated, Data: slices.Clone(s.Data)}
 	if k.changedByFormerOwner(r.Acting.Since) {
-		s = r.Policy.Rule.Refund(s, now, min(r.N, r.Acting.Tokens), bucket.Taken{})
+		s = r.Policy.Rule.Refund(s, now, min(r.Tokens, r.Acting.Tokens), bucket.Taken{})
 	}
 	return s, p.HasAll()
 }

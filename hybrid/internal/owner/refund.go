@@ -43,7 +43,7 @@ func (a RefundArgs) Taken(now int64) bucket.Taken {
 // former owner changed the record after the refund was sent. If so, the refund is dropped, and at worst its tokens stay
 // held until they refill.
 func (k *key) applyRefund(r *Request) {
-	n, args := r.N, As[RefundArgs](r.Args)
+	n, args := r.Tokens, As[RefundArgs](r.Args)
 	if args.FirstSent != 0 && k.changedByFormerOwner(args.FirstSent) {
 		n = 0
 	}

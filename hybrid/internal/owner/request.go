@@ -13,7 +13,7 @@ type Request struct {
 	From   uint64 // the sending process
 	Op     Op
 	Force  bool    // store the key even if the store is full
-	N      int64   // 0 for an operation on permits
+	Tokens int64   // 0 for an operation on permits
 	Args   Payload // nil if Op needs no further arguments
 
 	// Any request can report what its sender has spent from escrow, so that the owner counts that first.
@@ -40,8 +40,8 @@ type GrantReport struct {
 	WindowEnd               int64 // the rest of Used was spent before then, on the owner's clock; 0 without windows
 }
 
-// Unanswered counts the tokens of a key that a node has sent to the owner, in takes and debts, without a reply so far.
-// The owner may have counted them, so they may already be missing from a balance that the node learns another way.
+// Unanswered counts the tokens of a key that a node has sent to the owner, in takes and replays, without a reply so
+// far. The owner may have counted them, so they may already be missing from a balance that the node learns another way.
 type Unanswered struct {
 	Tokens int64
 	Since  int64 // when the first of them was sent
@@ -111,7 +111,7 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	w.Uint(flag(flagForce, r.Force) | flag(flagGrant, r.Grant.ID != 0) | flag(flagUsage, r.Usage.Account != 0) |
 		flag(flagIdempotency, r.Idempotency != nil) | flag(flagActing, r.Acting != nil) | flag(flagArgs, r.Args != nil))
 	w.String(r.Key)
-	w.Int(r.N)
+	w.Int(r.Tokens)
 	if c := &r.Grant; c.ID != 0 {
 		group := w.Begin()
 		w.Uint(c.ID)
@@ -187,7 +187,7 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	flags := in.Uint()
 	*r = Request{Op: op, Force: flags&flagForce != 0}
 	r.Key = in.View()
-	r.N = natural(in)
+	r.Tokens = natural(in)
 	if flags&flagGrant != 0 {
 		group := in.Begin()
 		r.Grant = GrantReport{ID: in.Uint(), Granted: natural(in), Used: natural(in), Returned: natural(in),

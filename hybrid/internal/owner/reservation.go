@@ -145,7 +145,7 @@ func (k *key) reserve(r *Request, d *Decision) {
 	if d.Status != OK {
 		return
 	}
-	x := reservation{id: args.ID, signature: k.sign(args.ID), estimate: r.N,
+	x := reservation{id: args.ID, signature: k.sign(args.ID), estimate: r.Tokens,
 		at: k.now, until: k.after(k.policy.Rule.Reset(k.state, k.now)), end: k.after(min(args.TTL, MaxTTL))}
 	k.insert(x)
 	d.Result = ReserveResult{Signature: x.signature, Ends: x.end}
@@ -188,11 +188,11 @@ func (k *key) settle(r *Request, d *Decision) {
 	if i := k.findOpen(args.Signature); i >= 0 {
 		x := k.open[i]
 		k.open = slices.Delete(k.open, i, i+1)
-		k.refundReservation(x, x.estimate-r.N)
-		if r.N == 0 && !args.Rollback {
+		k.refundReservation(x, x.estimate-r.Tokens)
+		if r.Tokens == 0 && !args.Rollback {
 			k.addEnded(endedReservation{signature: x.signature, end: x.end})
 		}
-	} else if i := k.findEnded(args.Signature); i >= 0 && r.N > 0 {
+	} else if i := k.findEnded(args.Signature); i >= 0 && r.Tokens > 0 {
 		k.ended = slices.Delete(k.ended, i, i+1)
 	} else {
 		d.Duplicate = true
@@ -206,10 +206,10 @@ func (k *key) settle(r *Request, d *Decision) {
 func (k *key) excess(r *Request) int64 {
 	args := As[SettleArgs](r.Args)
 	if i := k.findOpen(args.Signature); i >= 0 {
-		return max(0, r.N-k.open[i].estimate)
+		return max(0, r.Tokens-k.open[i].estimate)
 	}
 	if k.findEnded(args.Signature) >= 0 {
-		return r.N
+		return r.Tokens
 	}
 	return 0
 }

@@ -129,7 +129,7 @@ func (r *modelRun) admit(op Op) {
 	n, ttl := 1+r.rnd.Int64N(60), (1+r.rnd.Int64N(1500))*modelStep
 	fits := r.used()+n <= modelLimit
 	id := r.rnd.Uint64()
-	d := r.do(Request{Op: op, N: n, Args: ReserveArgs{ID: id, TTL: time.Duration(ttl)}})
+	d := r.do(Request{Op: op, Tokens: n, Args: ReserveArgs{ID: id, TTL: time.Duration(ttl)}})
 	if fits != (d.Status == OK) {
 		r.Fatalf("%d tokens fit: %v, but got %+v", n, fits, d)
 	}
@@ -154,7 +154,7 @@ func (r *modelRun) step() {
 		r.model.deficit = 0
 	case dice < 30 && isBucket:
 		n := r.rnd.Int64N(300)
-		r.do(Request{Op: Refund, N: n})
+		r.do(Request{Op: Refund, Tokens: n})
 		r.model.deficit = max(0, r.model.deficit-n)
 	case dice < 250:
 		r.wait(r.rnd.Int64N(20))

@@ -59,7 +59,7 @@ func (k *testOwner) used() int64 { return k.do(Request{Op: Peek}).Used }
 
 func (k *testOwner) reserve(id uint64, n int64, ttl time.Duration) reservationID {
 	k.Helper()
-	d := k.do(Request{Op: Reserve, N: n, Args: ReserveArgs{ID: id, TTL: ttl}})
+	d := k.do(Request{Op: Reserve, Tokens: n, Args: ReserveArgs{ID: id, TTL: ttl}})
 	if d.Status != OK {
 		k.Fatalf("reservation %d: %+v", id, d)
 	}
@@ -71,7 +71,7 @@ func reserved(id uint64, d Decision) reservationID {
 }
 
 func (k *testOwner) settle(x reservationID, cost int64) Decision {
-	return k.do(Request{Op: Settle, N: cost, Args: SettleArgs{ID: x.id, Signature: x.signature}})
+	return k.do(Request{Op: Settle, Tokens: cost, Args: SettleArgs{ID: x.id, Signature: x.signature}})
 }
 
 func (k *testOwner) want(when string, used, reserved int64) {
@@ -158,7 +158,7 @@ func TestADenialWaitsForTheNextExpiries(t *testing.T) {
 		k.reserve(3, 300, 2*time.Minute)
 		for n, wait := range map[int64]time.Duration{300: time.Minute, 600: 2 * time.Minute, 1001: bucket.Never} {
 			for _, op := range []Op{Take, Check, Reserve} {
-				if d := k.do(Request{Op: op, N: n, Args: ReserveArgs{ID: 4}}); d.Status != Denied || d.RetryAfter != wait {
+				if d := k.do(Request{Op: op, Tokens: n, Args: ReserveArgs{ID: 4}}); d.Status != Denied || d.RetryAfter != wait {
 					k.Errorf("operation %d for %d tokens: %+v, want a wait of %v", op, n, d, wait)
 				}
 			}
@@ -219,7 +219,7 @@ func TestAReservationStaysInItsWindow(t *testing.T) {
 	k.reserve(2, 500, 5*time.Minute)
 	k.pass(2 * time.Minute)
 	k.want("in the next window", 0, 0)
-	k.do(Request{Op: Take, N: 1000})
+	k.do(Request{Op: Take, Tokens: 1000})
 	k.settle(cancelled, 0)
 	k.pass(10 * time.Minute)
 	k.want("after a cancel and an expiry", 1000, 0)
@@ -247,12 +247,12 @@ func TestAMergeRepeatsNoOperationOnReservations(t *testing.T) {
 		"an unanswered commit so far": {600, -1, time.Hour, 400, 400},
 	} {
 		forEachBudget(t, func(old *testOwner) {
-			old.do(Request{Op: Take, N: 200})
+			old.do(Request{Op: Take, Tokens: 200})
 			x := old.reserve(1, 400, c.ttl)
 			successor := old.next(old.record())
 			diverge := func(k *testOwner, cost int64) {
 				k.pass(time.Second)
-				k.do(Request{Op: Take, N: 10})
+				k.do(Request{Op: Take, Tokens: 10})
 				if cost >= 0 {
 					k.settle(x, cost)
 				}
@@ -307,7 +307,7 @@ func TestReservationsOfAKeyAreBounded(t *testing.T) {
 	wantFull := func() {
 		t.Helper()
 		before := k.used()
-		if d := k.do(Request{Op: Reserve, N: 1, Args: ReserveArgs{ID: 9}}); d.Status != Full || k.used() != before {
+		if d := k.do(Request{Op: Reserve, Tokens: 1, Args: ReserveArgs{ID: 9}}); d.Status != Full || k.used() != before {
 			t.Errorf("got %+v, want Full and no charge", d)
 		}
 	}
@@ -367,7 +367,7 @@ func TestSettledReservationsTakeNoMemory(t *testing.T) {
 func TestAKeyWithOpenReservationsHasNoCell(t *testing.T) {
 	k := newTestOwner(t, thousandPer("token_bucket", day))
 	k.o.now = func() int64 { return k.now }
-	take := Request{Op: Take, N: 1, Counter: noCounter{}}
+	take := Request{Op: Take, Tokens: 1, Counter: noCounter{}}
 	hasCell := func() bool {
 		k.do(take)
 		k.do(take)
@@ -403,7 +403,7 @@ func TestReservationsSurviveTheirBytes(t *testing.T) {
 		t.Errorf("read %+v, want %+v", read.reservations, written.reservations)
 	}
 
-	request := Request{Op: Reserve, Key: "k", N: 4, Args: ReserveArgs{ID: 1 << 63, TTL: time.Minute}}
+	request := Request{Op: Reserve, Key: "k", Tokens: 4, Args: ReserveArgs{ID: 1 << 63, TTL: time.Minute}}
 	decision := Decision{Status: OK, Result: ReserveResult{Signature: 1<<64 - 1, Ends: l.now}, Duplicate: true}
 	var w wire.Writer
 	request.Write(&w, l.now)

@@ -19,7 +19,7 @@ func fullyReserved(t testing.TB, algorithm string, open int64) *testOwner {
 	for id := range uint64(open - 1) { // quicker than so many requests
 		k.pass(time.Millisecond)
 		x.now = k.now
-		x.reserve(&Request{Op: Reserve, N: 1, Args: ReserveArgs{ID: id + 1, TTL: time.Minute}}, &Decision{Status: OK})
+		x.reserve(&Request{Op: Reserve, Tokens: 1, Args: ReserveArgs{ID: id + 1, TTL: time.Minute}}, &Decision{Status: OK})
 	}
 	x.store(p, "api", "k", day, false)
 	return k
@@ -30,11 +30,11 @@ func TestADenialWaitsForManyExpiries(t *testing.T) {
 	for _, spec := range budgets {
 		for _, n := range []int64{maxTriedExpiries, maxTriedExpiries + 1, open / 2, open - 1} {
 			k := fullyReserved(t, spec.Algorithm, open)
-			wait := k.do(Request{Op: Take, N: n}).RetryAfter
+			wait := k.do(Request{Op: Take, Tokens: n}).RetryAfter
 			k.pass(wait - 1)
-			before := k.do(Request{Op: Check, N: n}).Status
+			before := k.do(Request{Op: Check, Tokens: n}).Status
 			k.pass(time.Millisecond + 1) // in a bucket, the oldest token has refilled in part
-			after := k.do(Request{Op: Check, N: n}).Status
+			after := k.do(Request{Op: Check, Tokens: n}).Status
 			if before != Denied || after != OK {
 				t.Errorf("%s, %d tokens: %v before a wait of %v, and %v after it", spec.Algorithm, n, before, wait, after)
 			}
@@ -46,7 +46,7 @@ func BenchmarkAKeyWithTheMostOpenReservations(b *testing.B) {
 	for _, algorithm := range []string{"token_bucket", "fixed_window", "sliding_log"} {
 		k := fullyReserved(b, algorithm, MaxOpen)
 		for name, r := range map[string]Request{
-			"denial": {Op: Take, N: MaxOpen}, "peek": {Op: Peek}, "refund": {Op: Refund, N: 1},
+			"denial": {Op: Take, Tokens: MaxOpen}, "peek": {Op: Peek}, "refund": {Op: Refund, Tokens: 1},
 		} {
 			b.Run(algorithm+"/"+name, func(b *testing.B) {
 				for b.Loop() {

@@ -34,14 +34,14 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 		k.assertAdmission(r, d)
 	}
 	if d.Status == Denied {
-		d.RetryAfter = k.waitWithExpiries(d.RetryAfter, r.N)
+		d.RetryAfter = k.waitWithExpiries(d.RetryAfter, r.Tokens)
 	}
 	d.Unconfirmed = hasAllowance && k.markIfLow(r.Policy.Limit, r.Hash)
 }
 
 // take is the fast case of decide: a take of a key without grants.
 func (k *key) take(r *Request, d *Decision) {
-	out, wasFull := k.policy.Rule.Take(&k.state, k.now, r.N)
+	out, wasFull := k.policy.Rule.Take(&k.state, k.now, r.Tokens)
 	d.SetOutcome(out)
 	k.describeAs(r, d, out.Remaining, out.Reset)
 	if !out.OK {
@@ -50,7 +50,7 @@ func (k *key) take(r *Request, d *Decision) {
 	if wasFull {
 		k.noteFull(k.record.Expires, k.now)
 	}
-	k.spent += r.N
+	k.spent += r.Tokens
 	k.changed = true
 }
 
@@ -78,19 +78,19 @@ func (k *key) decide(r *Request, d *Decision) {
 // takeBesideGrants decides a Take, a Check or a Reserve. It admits no token that a node may still spend from a grant.
 func (k *key) takeBesideGrants(r *Request, d *Decision) {
 	rule := k.policy.Rule
-	freeOfCost := r.N == 0 && k.remaining() >= 0 // it passes unless the key is in debt
+	freeOfCost := r.Tokens == 0 && k.remaining() >= 0 // it passes unless the key is in debt
 	switch {
-	case freeOfCost || k.available() >= r.N:
+	case freeOfCost || k.available() >= r.Tokens:
 		if r.Op != Check {
-			k.charge(r.N)
+			k.charge(r.Tokens)
 			d.Delay = rule.Delay(k.state, k.now)
 		}
-	case r.N > rule.Limit():
+	case r.Tokens > rule.Limit():
 		d.Status, d.RetryAfter = Denied, bucket.Never
 	case k.awaitsGrants():
 		d.Status = Retry
 	default:
-		d.Status, d.RetryAfter = Denied, k.deny(r.N)
+		d.Status, d.RetryAfter = Denied, k.deny(r.Tokens)
 	}
 }
 

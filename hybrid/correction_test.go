@@ -30,7 +30,7 @@ func TestDebtOfAnySizeIsPaid(t *testing.T) {
 	}
 	w.restoreLinks()
 	w.sleep(sec)
-	if d := n.takeSync("k", 1); d.OK || d.Err != nil || d.Source != SourceOwner || n.e.Stats().Debts > 0 {
+	if d := n.takeSync("k", 1); d.OK || d.Err != nil || d.Source != SourceOwner || n.e.Stats().Backlogs > 0 {
 		t.Errorf("a key in debt: %+v", d)
 	}
 }
@@ -45,7 +45,7 @@ func TestDebtIsChargedRateByRate(t *testing.T) {
 	expect(t, "passed in the outage, at once after it, and later", got, 50, 30, 70)
 }
 
-func TestDebtIsPaidOnceThroughARestart(t *testing.T) {
+func TestAChargeCountsOnceThroughARestart(t *testing.T) {
 	w, n := outage(t, slow(90), 0)
 	expect(t, "passed by fallback", []int{n.takes("k", 10)}, 10)
 	o := w.owner("k")

@@ -1,0 +1,86 @@
+package hybrid
+
+import (
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// The backlog holds what this node must still tell the owners of keys: the tokens that its fallback has admitted, and
+// charges, refunds and permit updates that have found no owner. Package failover stores it, and this file replays it.
+
+const (
+	// maxReplays bounds the requests in flight to one owner, so that new requests get through too.
+	maxReplays = 128
+	// maxReplaysAtOnce bounds the work of one call of Engine.replayBacklog.
+	maxReplaysAtOnce = 16 * maxReplays
+)
+
+// deferRequest queues a correction for the owner of its key, which must store it even if its memory is full.
+func (e *Engine) deferRequest(r owner.Request, now int64) {
+	r.Force = true
+	e.failover.Defer(r, now)
+	e.loops.wake()
+}
+
+// replayBacklog tells owners what this node has decided without them. An entry goes to whoever owns its key now, which
+// after a crash is the promoted backup.
+//
+// An owner that has only stalled will still apply the takes that timed out, which the fallback has allowed meanwhile.
+// Their late answers remove them from the backlog (see correctLate). So nothing is replayed to an owner while such
+// answers are outstanding, or those takes would count twice.
+func (e *Engine) replayBacklog(now int64) {
+	if e.failover.Backlogs() == 0 {
+		return
+	}
+	if !e.replaying.TryLock() {
+		return
+	}
+	defer e.replaying.Unlock()
+	owners := e.members.Routes().Owners
+	left := maxReplaysAtOnce
+	for n := 0; n < len(owners) && left > 0; n++ {
+		e.lastReplayed = (e.lastReplayed + 1) % len(owners)
+		to := owners[e.lastReplayed]
+		if e.members.Available(to, now) && !e.forwarder.Overdue(to) {
+			left -= e.replayPartition(e.lastReplayed, to, left, now)
+		}
+	}
+}
+
+// replayPartition sends up to most entries of the backlog of a partition to its owner, and returns how many it sent.
+func (e *Engine) replayPartition(partition int, to *membership.Peer, most int, now int64) (sent int) {
+	for ; sent < most && to.ReplaysInFlight.Load() < maxReplays; sent++ {
+		entry, ok := e.failover.Next(partition, now)
+		if !ok {
+			break
+		}
+		to.ReplaysInFlight.Add(1)
+		e.replayOne(entry, now, func(done bool) {
+			e.failover.Replayed(&entry, done, e.Now())
+			to.ReplaysInFlight.Add(-1)
+			if done {
+				e.loops.wake()
+			}
+		})
+	}
+	return sent
+}
+
+// replayOne sends one entry of the backlog. then learns whether the entry is done, or must be sent again.
+func (e *Engine) replayOne(entry owner.Request, now int64, then func(done bool)) {
+	r := &request{Request: entry}
+	defined := r.initBackground(e, entry.Policy, entry.Key)
+	obsolete := !defined || r.def.Permits != entry.Policy.Permits
+	if obsolete {
+		then(true)
+		return
+	}
+	e.refreshHold(&r.Request, now)
+	r.ConvertArgs(entry.Policy, now)
+	r.startThen(now, func(r *request) {
+		current := r.Request
+		e.refreshHold(&current, e.Now()) // a permit may have ended while its Hold was in flight
+		told := !mayResend(&r.Request, r.answer.Status)
+		then(told && current.Op == r.Op)
+	})
+}

@@ -1,0 +1,168 @@
+package hybrid
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
+)
+
+// A correction is a charge or a refund. A charge that counts twice only holds tokens until they refill, but a refund
+// that counts twice admits too much. So in doubt, a charge is sent again and a refund is dropped.
+//
+// A refund ends in the first of these ways that applies:
+//
+//  1. This node has spent as many tokens of its allowance, and has not reported them yet. They cancel out, and the
+//     owner learns of neither (cancelUnsent).
+//  2. The owner answers. It applies the refund unless the take is too old (owner/refund.go), and the denials that nodes
+//     have cached are invalidated before the call returns (invalidateDenials).
+//  3. No owner can have applied it. It succeeds, and waits in this node's backlog for an owner (deferToOwner).
+//  4. It was sent, and has no answer. The caller gets errRefundUnknown. The refund enters the backlog only if a late
+//     answer says that it was not applied (correctLate), or if that owner is proven dead (resendRefund).
+//
+// A correction with an idempotency key can safely be repeated, so it only ever goes to the owner.
+
+var errRefundUnknown = fmt.Errorf("%w; the refund will probably count, so do not repeat it", ErrUnreachable)
+
+// Correction changes the cost of a take after the fact. A refund fills a key at most to its burst, and a charge may
+// leave it in debt. If the owner is known to be unavailable, it receives the correction later. If the correction was
+// sent and the owner did not answer in time, the error is ErrUnreachable.
+type Correction struct {
+	Refund      bool          // refund the tokens instead of charging them
+	N           int64         // tokens
+	Ago         time.Duration // since the take returned
+	Idempotency *Idempotency  // nil: the correction has no idempotency key
+}
+
+// Correct returns the correction from the cost that was taken to the actual one. Neither may be negative.
+func Correct(taken, actual int64, ago time.Duration) Correction {
+	if actual <= taken {
+		return Correction{Refund: true, N: taken - actual, Ago: ago}
+	}
+	return Correction{N: actual - taken, Ago: ago}
+}
+
+// Apply corrects the take of one receipt. A take that passed only by dry run cost nothing, and is not corrected.
+// A take that passed without a check is not refunded, nor is one that is too old: see bucket.Rule.Refund.
+func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
+	unchecked := take.Decision.Source == SourceAllow || take.Decision.Err != nil
+	if take.Decision.DryRun || c.Refund && unchecked {
+		return take.Decision
+	}
+	l := take.Limit
+	op := owner.Request{Op: owner.Charge, Key: take.Key, Tokens: c.N, Idempotency: c.Idempotency}
+	if !c.Refund {
+		return l.correct(ctx, op, c.N).result
+	}
+	op.Op = owner.Refund
+	if ago := c.Ago + take.Age; ago != 0 || take.Decision.ResetAfter != 0 { // otherwise the take is unknown
+		op.Args = owner.RefundArgs{TakenAt: l.e.Now() - int64(ago), ResetAfter: take.Decision.ResetAfter}
+	}
+	return l.correct(ctx, op, -c.N).result
+}
+
+// ApplyAll corrects a take at all limits of its chain concurrently, and at its guarantee unless it has borrowed.
+// The result ignores parents that were removed or are in dry run.
+func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
+	own, all := chain[0], slices.Clip(chain)
+	if g := own.Limit.Guarantee(own.Key); g != nil && !chain[len(chain)-1].lent {
+		all = append(all, Receipt{Limit: g, Key: own.Key, Age: own.Age})
+	}
+	results := make([]Decision, len(all))
+	own.Limit.e.loops.concurrently(len(all), func(i int) { results[i] = c.Apply(ctx, all[i]) })
+	d, above := results[0], results[1:]
+	if hasGuarantee := len(all) > len(chain); hasGuarantee {
+		above[0].Remaining = max(above[0].Remaining, results[len(chain)].Remaining)
+	}
+	for i, r := range chain[1:] {
+		if !r.Limit.gone.Load() && !r.Limit.Current().DryRun && !r.Decision.DryRun {
+			d.under(above[i])
+		}
+	}
+	return d
+}
+
+// ChargeNow charges like a [Correction], but the owner drops the charge if its tokens no longer count when it arrives.
+func (l *Limit) ChargeNow(ctx context.Context, key string, n int64) Decision {
+	op := owner.Request{Op: owner.ChargeNow, Key: key, Tokens: n, Args: owner.ChargeNowArgs{At: l.e.Now()}}
+	return l.correct(ctx, op, n).result
+}
+
+// correct is like do, for an operation that adds delta tokens to the usage of a key, or returns them if delta is
+// negative. A limit in dry run denies no correction.
+func (l *Limit) correct(ctx context.Context, op owner.Request, delta int64) request {
+	r := l.do(ctx, op)
+	ranking := l.stats.TopUsed
+	if delta < 0 {
+		ranking, delta = l.stats.TopReturned, -delta
+		invalidateDenials(ctx, &r)
+	}
+	switch d := &r.result; {
+	case d.OK && !r.answer.Duplicate && delta > 0:
+		l.catchUp()
+		ranking.Note(r.Key, min(delta, spec.MaxBurst))
+	case !d.OK && r.def.dryRunAdmits(d.Err):
+		d.OK, d.DryRun, d.Err = true, true, nil
+	}
+	return r
+}
+
+// cancelUnsent completes a refund without the owner, if this node has not reported that much usage of the key yet.
+// A refund that an owner may have applied before does not qualify, because only an owner can recognize the duplicate.
+func cancelUnsent(refund *request, now int64) bool {
+	if refund.Idempotency != nil || owner.As[owner.RefundArgs](refund.Args).FirstSent != 0 {
+		return false
+	}
+	balance, ok := refund.limit.e.allowances.Cancel(&refund.Request, now)
+	if ok {
+		refund.answer = owner.Decision{Status: owner.OK}
+		refund.allowLocally(balance, now)
+	}
+	return ok
+}
+
+// deferToOwner is the fallback for a charge, a refund or a release. It accepts the request, and puts it into the
+// backlog unless the owner may still apply it.
+func (f fallback) deferToOwner() {
+	e := f.limit.e
+	f.result.OK = true
+	f.result.Source = SourceShare
+	// An acting owner decides from its own bucket, so it must see the correction too. The rollback of a take that an
+	// acting owner has allowed already names that node, and All.refund has notified it.
+	if f.acting == nil {
+		f.notifyActing(f.findActingOwner(f.now), f.now)
+	}
+	outcomeUnknown := f.route == abandoned || f.answer.Status == owner.Unknown
+	switch {
+	case f.Op == owner.Refund && outcomeUnknown:
+		f.result.OK = false
+		f.result.Err = errRefundUnknown
+	case f.route == abandoned:
+		// The attempt is still in flight. When it has an outcome, correctLate defers the request if that is necessary.
+	case !e.withEviction(func() bool { return e.failover.Defer(f.Request, f.now) }):
+		f.answer.Status = owner.Full
+	}
+}
+
+// resendRefund passes an unanswered refund from a dead owner on to the next one.
+//
+// The dead owner may have applied the refund and replicated it. So the request says when it was first sent, and the
+// next owner drops it if its predecessor changed the record after that. Times travel as ages, and the receiver may
+// place them up to a round trip too late, which could hide such a change. The time is therefore moved back by as much.
+//
+// If the owner is only unreachable, nothing is sent. It may come back with the refund in its record, and the merge of
+// the two records would count it a second time.
+func (s *forwardedRequest) resendRefund(now int64) {
+	if s.Idempotency != nil || !s.fwd.Awaited().Dead.Load() {
+		return
+	}
+	e, next := s.limit.e, s.Request
+	args := owner.As[owner.RefundArgs](s.Args)
+	args.FirstSent = cmp.Or(args.FirstSent, s.fwd.Sent-e.members.Farthest.Load())
+	next.Args = args
+	e.deferRequest(next, now)
+}

@@ -1,0 +1,136 @@
+package hybrid
+
+import (
+	"github.com/jatah-io/jatah/hybrid/internal/grant"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// A key becomes hot after this many takes within a second have needed its owner. The node then caches the owner's
+// denials and requests grants. The threshold is higher for the node's own keys, where the owner is a function call
+// away.
+const (
+	hotRemote = 2
+	hotLocal  = 32
+)
+
+// mayUseAllowance reports whether the request is a take that this node's allowance may cover.
+func (r *request) mayUseAllowance() bool {
+	return r.Op == owner.Take && r.def.HasAllowance && r.Idempotency == nil && r.to != r.limit.e.members.Self
+}
+
+// hasCurrentEntry reports whether the key is hot, and its entry belongs to the current definition.
+func (r *request) hasCurrentEntry() bool { return r.entry != nil && r.entry.Policy() == &r.def.Policy }
+
+// takeEscrowed allows a take from the allowance or a grant. The caller counts the decision.
+func (r *request) takeEscrowed(now int64) bool {
+	if r.mayUseAllowance() {
+		if balance, ok := r.limit.e.allowances.Take(&r.Request, now); ok {
+			r.allowLocally(balance, now)
+			return true
+		}
+	}
+	return r.takeGranted(now)
+}
+
+// takeGranted allows a take from a grant. The caller counts the decision.
+func (r *request) takeGranted(now int64) bool {
+	if r.Op != owner.Take || !r.hasCurrentEntry() {
+		return false
+	}
+	left, ok := r.entry.SpendUncounted(r.Tokens, now)
+	if ok {
+		r.allowLocally(r.entry.Balance(left), now)
+	}
+	return ok
+}
+
+func (r *request) allowLocally(balance grant.Balance, now int64) {
+	r.result = Decision{OK: true}
+	r.at = now
+	r.def.describe(&r.result, balance)
+}
+
+// noteMiss records that escrow did not cover a take. After hot misses, the key gets an entry for a grant and a denial.
+func (r *request) noteMiss(hot int, now int64) {
+	l := r.limit
+	mayBecomeHot := r.entry == nil && r.Idempotency == nil && !l.def.Load().Transient
+	if mayBecomeHot && l.e.grants.Touch(r.Hash, now, hot) {
+		r.entry = l.e.grants.Add(&l.grants, r.Key, now)
+	}
+	if r.entry == nil {
+		return
+	}
+	demand := r.Tokens
+	if r.Op != owner.Take { // no grant could have served it
+		demand = 0
+	}
+	r.entry.Missed(&r.def.Policy, demand, now)
+}
+
+// report attaches this node's unreported usage of the key's allowance and grant.
+func (r *request) report(now int64) {
+	if r.Idempotency != nil { // an owner would ignore it in a duplicate
+		return
+	}
+	e := r.limit.e
+	if !r.def.unshared {
+		r.Usage = e.allowances.Report(&r.Request, now)
+	}
+	if r.entry != nil {
+		r.Grant = r.entry.Report(r.wantsGrant(), now)
+	}
+}
+
+// wantsGrant reports whether the request of a hot key should request a grant.
+func (r *request) wantsGrant() bool {
+	e := r.limit.e
+	if !r.def.givesGrants || r.to == e.members.Self || e.leaving.Load() {
+		return false
+	}
+	renews := r.Op == owner.Report && r.purpose != returning
+	needsMore := r.Op == owner.Take || renews
+	return needsMore && r.entry.Policy() == &r.def.Policy
+}
+
+// learn updates all that this node caches about the key from an answer, even a late one: the allowance, the grant and
+// the last known balance.
+func (r *request) learn(d *owner.Decision, sent, now int64) {
+	e := r.limit.e
+	if d.Status == owner.Full && r.entry != nil { // the owner has no record, so a cached denial is stale
+		r.entry.Invalidate(now)
+	}
+	decided := d.Status == owner.OK || d.Status == owner.Denied
+	if !decided || r.Idempotency != nil { // the answer to a duplicate may be a minute old
+		return
+	}
+	if !r.def.unshared {
+		e.allowances.Apply(&r.Request, d, sent)
+	}
+	if r.entry != nil {
+		r.entry.Apply(&r.def.Policy, &r.Request, d, sent, now)
+		if d.Status == owner.OK && r.Op != owner.Report && !r.Op.Has(owner.ReadOnly) {
+			r.entry.Forget(r.Op)
+		}
+	}
+	hasBacklog := !r.def.Split && e.failover.Backlogs() > 0
+	if r.to != e.members.Self || hasBacklog {
+		observed := *d
+		observed.Used = r.def.usedByOthers(&r.Request, d)
+		e.failover.Observe(&r.Request, &observed, r.entry != nil, now)
+	}
+}
+
+// initReport prepares the report for a hot key. It returns false if the limit has been removed.
+func (r *request) initReport(e *Engine, entry *grant.Entry) bool {
+	policy := entry.Policy()
+	if policy == nil || !r.initBackground(e, policy, entry.Key) {
+		return false
+	}
+	if policy != &r.def.Policy { // the limit has changed, which ends its grants
+		entry.Return(owner.Recall{})
+	}
+	r.Op = owner.Report
+	r.Force = true
+	r.entry = entry
+	return true
+}

@@ -1,0 +1,243 @@
+package failover
+
+import (
+	"math"
+	"strings"
+	"time"
+	"unsafe"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// maxDeferred bounds the requests that are queued for the owner of one key.
+const maxDeferred = 1 << 12
+
+// retryDelay is the backoff after a failed replay. An owner that is out of memory rejects each attempt immediately.
+const retryDelay = 50 * time.Millisecond
+
+// backlog is what the owner of one key has yet to be told. It is replayed one request at a time to preserve the order.
+type backlog struct {
+	policy *owner.Policy
+	key    string
+	share  share
+
+	tokens    int64           // admitted, and not sent yet
+	state     bucket.State    // the same tokens under the whole limit, where they refill
+	since     int64           // when the first of them was admitted
+	replaying int64           // tokens in flight to the owner
+	deferred  []owner.Request // refunds and permit updates, which are sent after the tokens
+
+	retryAt int64
+}
+
+// size estimates the memory of a backlog, in bytes.
+func size(key string) int64 {
+	const inMap = 400 // including the rule of a share
+	return int64(unsafe.Sizeof(backlog{})) + inMap + int64(len(key))
+}
+
+// Backlogs returns the number of keys that have a backlog.
+func (t *Table) Backlogs() int { return int(t.backlogs.Load()) }
+
+// backlog finds or creates the backlog of a request's key, under the request's policy. It returns nil if memory is
+// full.
+func (t *Table) backlog(p *partition, r *owner.Request, now int64) *backlog {
+	if pending := p.backlogs[nameOf(r)]; pending != nil {
+		pending.setPolicy(r.Policy, now)
+		return pending
+	}
+	if r.Force {
+		t.budget.Add(budget.Escrow, size(r.Key))
+	} else if !t.allocate(size(r.Key)) {
+		return nil
+	}
+	t.bytes.Add(size(r.Key))
+	t.backlogs.Add(1)
+	if p.backlogs == nil {
+		p.backlogs = map[name]*backlog{}
+	}
+	pending := &backlog{policy: r.Policy, key: strings.Clone(r.Key), since: now}
+	p.backlogs[name{pending.policy.Limit, pending.key}] = pending
+	p.due = append(p.due, pending)
+	return pending
+}
+
+// setPolicy converts the backlog and its share if the policy has changed.
+func (pending *backlog) setPolicy(to *owner.Policy, now int64) {
+	from := pending.policy
+	if from.Text == to.Text {
+		return
+	}
+	pending.policy = to
+	pending.state = to.Rule.Convert(pending.state, now, from.Rule, true)
+	if pending.share.rule != nil {
+		pending.share.convert(to.Rule, pending.share.k, from.Quota != to.Quota, now)
+	}
+}
+
+// allocate takes the bytes of a new backlog from the budget, or else from a reserve. Without the reserve, a full node
+// would deny active keys as soon as an owner is late.
+func (t *Table) allocate(bytes int64) bool {
+	if t.backlogs.Load() >= t.budget.MaxKeys() {
+		return false
+	}
+	if t.budget.Take(budget.Escrow, bytes) {
+		return true
+	}
+	if t.bytes.Load()+bytes > t.budget.ForBacklog() {
+		return false
+	}
+	t.budget.Add(budget.Escrow, bytes)
+	return true
+}
+
+// unconfirmed returns the tokens that the owner has not confirmed. The backlog may be nil.
+func (pending *backlog) unconfirmed() int64 {
+	if pending == nil {
+		return 0
+	}
+	return pending.tokens + pending.replaying
+}
+
+func (pending *backlog) add(n, now int64) {
+	if pending.tokens == 0 {
+		pending.since = now
+	}
+	pending.tokens += min(n, math.MaxInt64/4-pending.unconfirmed())
+	pending.state = pending.policy.Rule.Charge(pending.state, now, n)
+}
+
+// Defer queues a charge, a refund or a permit update for the key's owner. It returns false if memory is full.
+func (t *Table) Defer(r owner.Request, now int64) bool {
+	if r.Expired(now) {
+		return true
+	}
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	pending := t.backlog(p, &r, now)
+	if pending == nil {
+		return false
+	}
+	if r.Op.Has(owner.Charges) {
+		pending.add(r.Tokens, now)
+		if s := &pending.share; s.rule != nil {
+			s.state = s.rule.Charge(s.state, now, r.Tokens)
+		}
+		return true
+	}
+	// A refund cancels out locally if its take is still part of the backlog.
+	refund := owner.As[owner.RefundArgs](r.Args)
+	takeIsRecent := refund.TakenAt == 0 || refund.TakenAt >= pending.since
+	mayCancel := r.Op == owner.Refund && takeIsRecent && refund.FirstSent == 0
+	if mayCancel && pending.cancel(&r, true, now) {
+		return true
+	}
+	r.Key = pending.key
+	r.Grant = owner.GrantReport{}
+	r.Usage = owner.Usage{}
+	permit := owner.As[owner.PermitArgs](r.Args).ID
+	for i := range pending.deferred {
+		samePermit := permit != 0 && owner.As[owner.PermitArgs](pending.deferred[i].Args).ID == permit
+		if samePermit { // only the newest request about a permit counts
+			pending.deferred[i] = r
+			return true
+		}
+	}
+	if len(pending.deferred) >= maxDeferred {
+		return false
+	}
+	pending.deferred = append(pending.deferred, r)
+	return true
+}
+
+// Cancel subtracts the tokens of r from the key's backlog, and reports whether the backlog contained them. If the take
+// is being refunded, unused is true and the share gets the tokens back. It is false if the owner has already charged
+// them.
+func (t *Table) Cancel(r *owner.Request, unused bool, now int64) bool {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	return p.backlogs[nameOf(r)].cancel(r, unused, now)
+}
+
+func (pending *backlog) cancel(r *owner.Request, unused bool, now int64) bool {
+	if pending == nil || pending.tokens < r.Tokens {
+		return false
+	}
+	taken := owner.As[owner.RefundArgs](r.Args).Taken(now)
+	pending.tokens -= r.Tokens
+	pending.state = pending.policy.Rule.Refund(pending.state, now, r.Tokens, taken)
+	if s := &pending.share; unused && s.rule != nil {
+		s.state = s.rule.Refund(s.state, now, r.Tokens, taken)
+		s.taken -= r.Tokens
+		s.denial = Balance{}
+	}
+	return true
+}
+
+// Wait returns the wait for the tokens of r that results from this node's backlog alone.
+func (t *Table) Wait(r *owner.Request, now int64) time.Duration {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	if pending := p.backlogs[nameOf(r)]; pending != nil {
+		return pending.policy.Rule.Wait(pending.state, now, r.Tokens)
+	}
+	return 0
+}
+
+// Next returns the next replay for the owner of a partition. The caller must then call Replayed once.
+func (t *Table) Next(partition int, now int64) (r owner.Request, ok bool) {
+	p := t.lock(partition)
+	defer p.mu.Unlock()
+	if len(p.due) == 0 || now < p.due[0].retryAt {
+		return r, false
+	}
+	pending := p.due[0]
+	p.due[0] = nil
+	p.due = p.due[1:]
+	if pending.tokens == 0 && len(pending.deferred) > 0 {
+		r = pending.deferred[0]
+		pending.deferred = pending.deferred[1:]
+		return r, true
+	}
+	// Even an empty charge is sent, because its answer shows that the share is no longer needed.
+	r = owner.Request{Policy: pending.policy, Key: pending.key, Partition: partition, Op: owner.Replay, Force: true,
+		Tokens: pending.tokens, Args: owner.ReplayArgs{Since: pending.since, State: pending.state}}
+	pending.replaying = pending.tokens
+	pending.tokens = 0
+	pending.state = bucket.State{}
+	return r, true
+}
+
+// Replayed completes a replay from Next. If done is false, the replay is requeued and retried after retryDelay.
+func (t *Table) Replayed(r *owner.Request, done bool, now int64) {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	pending := p.backlogs[nameOf(r)]
+	pending.replaying = 0
+	if !done {
+		pending.retryAt = now + int64(retryDelay)
+	}
+	switch {
+	case done && pending.tokens == 0 && len(pending.deferred) == 0:
+		delete(p.backlogs, nameOf(r))
+		if len(p.backlogs) == 0 {
+			p.backlogs, p.due = nil, nil
+		}
+		t.backlogs.Add(-1)
+		t.bytes.Add(-size(pending.key))
+		t.budget.Add(budget.Escrow, -size(pending.key))
+		return
+	case done: // more is to be sent
+	case r.Op == owner.Replay: // requeue the tokens ahead of those admitted in the meantime
+		rule, args := pending.policy.Rule, owner.As[owner.ReplayArgs](r.Args)
+		unconfirmed := rule.Convert(args.State, now, r.Policy.Rule, true)
+		pending.state = rule.Add(unconfirmed, pending.state, now, pending.tokens)
+		pending.tokens += r.Tokens
+		pending.since = min(pending.since, args.Since)
+	default:
+		pending.deferred = append([]owner.Request{*r}, pending.deferred...)
+	}
+	p.due = append(p.due, pending)
+}

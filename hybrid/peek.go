@@ -1,0 +1,58 @@
+package hybrid
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// Peek returns the state of a key at its owner, and the quota of the key's last take. With ErrUnreachable, it returns
+// the last state that this node knows.
+func (l *Limit) Peek(ctx context.Context, key string) (State, Quota, error) {
+	return l.PeekCost(ctx, key, 0)
+}
+
+// PeekCost is like Peek, but State.RetryAfter is the wait for a take of this cost, or of one token if it is 0.
+func (l *Limit) PeekCost(ctx context.Context, key string, cost int64) (State, Quota, error) {
+	r := l.do(ctx, owner.Request{Op: owner.Peek, Key: key, Tokens: cost})
+	d, peek := &r.answer, owner.As[owner.PeekResult](r.answer.Result)
+	st := State{Limit: r.def.Limit, Key: key, Mode: r.def.spec.Mode, Plan: r.def.Quota.Plan,
+		Burst: r.def.spec.Capacity, Source: r.result.Source}
+	if r.to != nil {
+		st.Owner = r.to.Name
+	}
+	if d.Status != owner.OK {
+		return st, peek.Quota, r.result.Err
+	}
+	st.Plan = peek.Quota.Plan
+	if !r.def.Split {
+		st.Burst = peek.Burst
+	}
+	unused := peek.Burst - d.Used
+	st.Remaining = max(0, unused)
+	st.Outstanding = unused - d.Free
+	st.ResetAfter = d.ResetAfter
+	st.Balance = peek.Balance - float64(st.Outstanding)
+	if r.Tokens > max(1, st.Remaining) {
+		st.RetryAfter = r.resolved.CapWait(cmp.Or(d.RetryAfter, bucket.Never), r.limit.e.Now())
+	} else if st.Remaining == 0 {
+		st.RetryAfter = r.resolved.CapWait(cmp.Or(d.Next, bucket.Never), r.limit.e.Now())
+	}
+	if !r.def.Permits {
+		st.Reserved = peek.Reserved
+		st.Spent = max(0, d.Used-peek.Reserved)
+	} else if d.Used > 0 {
+		st.Held = d.Used
+		st.ResetAfter = bucket.Never
+	}
+	if r.entry != nil {
+		st.Granted = r.entry.Left()
+	}
+	if r.result.AsOf != 0 {
+		st.Age = time.Duration(r.limit.e.Now() - r.result.AsOf)
+	}
+	return st, peek.Quota, r.result.Err
+}
