@@ -66,14 +66,6 @@ func (l *link) addWanted(policy *owner.Policy) {
 	}
 }
 
-// inherit carries over the recent policies from the link to the same owner under the previous view.
-func (l *link) inherit(old *link, now int64) {
-	if l.table.inUse(now) {
-		l.recent = old.recent
-		l.resumeBy = now + l.table.cfg.SessionTTL
-	}
-}
-
 // resume requests the allowances that a view change has revoked. Otherwise the first take for each owner and limit
 // would be forwarded. The owner accepts only once it has the new view and its low-balance set is complete, so resume
 // retries on every tick, for at most one session TTL.

@@ -73,8 +73,9 @@ func (t *Table) SetView(now int64, c *replica.Change, nodes int) {
 		next.byPartition[p] = links[m]
 	}
 	for _, old := range t.routes.Load().links {
-		if l := links[old.owner]; l != nil {
-			l.inherit(old, now)
+		if l := links[old.owner]; l != nil && t.inUse(now) { // see link.resume
+			l.recent = old.recent
+			l.resumeBy = now + t.cfg.SessionTTL
 		}
 	}
 	var unconfirmed []*Account

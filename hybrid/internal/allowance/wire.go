@@ -44,19 +44,10 @@ func newFlight(r *routes, l *link, now int64) *flight {
 	head := w.Begin()
 	w.Uint(r.process)
 	w.Int(now)
-	writeView(w, r.view)
+	r.view.Write(w)
 	w.Uint(uint64(l.cursor))
 	w.End(head)
 	return &flight{routes: r, link: l, sent: now, msg: w}
-}
-
-func writeView(w *wire.Writer, id replica.ViewID) {
-	w.Uint(id.Cluster)
-	w.Uint(id.Epoch)
-}
-
-func readView(in *wire.Reader) replica.ViewID {
-	return replica.ViewID{Cluster: in.Uint(), Epoch: in.Uint()}
 }
 
 // addPolicy returns the index of a policy in the sync, adding it if necessary. The reply tells whether the owner
@@ -103,7 +94,7 @@ func readSync(in *wire.Reader, now int64, localTime func(process uint64, t, now 
 	head := in.Begin()
 	s := syncHeader{from: in.Uint()}
 	sent := localTime(s.from, in.Int(), now)
-	s.view = readView(in)
+	s.view = replica.ReadViewID(in)
 	s.cursor = lowbalance.Position(in.Uint())
 	in.End(head)
 	var r owner.Request
@@ -185,13 +176,13 @@ func readReply(reply []byte, f *flight) (r syncReply, ok bool) {
 func writeRecall(w *wire.Writer, r *lowbalance.Recall) {
 	w.Uint(KindRecall)
 	defer w.End(w.Begin())
-	writeView(w, r.View)
+	r.View.Write(w)
 	r.Update.Write(w)
 }
 
 func readRecall(in *wire.Reader) (view replica.ViewID, update lowbalance.Update) {
 	defer in.End(in.Begin())
-	view = readView(in)
+	view = replica.ReadViewID(in)
 	update.Read(in)
 	return view, update
 }

@@ -74,17 +74,12 @@ func (x *Index[T]) Put(hash uint64, v *T) {
 
 // Delete removes the value of a hash.
 func (x *Index[T]) Delete(hash uint64) {
+	if x.Get(hash) == nil {
+		return
+	}
 	t := x.table.Load()
-	if t == nil {
-		return
-	}
-	s, found := t.find(hash)
-	if !found {
-		return
-	}
-	if old := s.value.Swap(nil); old == nil {
-		return
-	}
+	s, _ := t.find(hash)
+	s.value.Store(nil)
 	x.live--
 	switch {
 	case x.live == 0:

@@ -88,10 +88,8 @@ func (v *View) has(e Entry) bool {
 
 func withID(id uint64, lists ...[]Entry) (Entry, bool) {
 	for _, list := range lists {
-		for _, e := range list {
-			if e.id == id {
-				return e, true
-			}
+		if i := slices.IndexFunc(list, func(e Entry) bool { return e.id == id }); i >= 0 {
+			return list[i], true
 		}
 	}
 	return Entry{}, false

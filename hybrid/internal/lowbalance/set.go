@@ -127,7 +127,7 @@ func (s *Set) Add(now int64, limit string, hash uint64, until int64) (Position, 
 	if !found && len(s.keys) >= s.capacity() {
 		s.overflow(now)
 	}
-	if end, ok := s.suspendedUntil(limit); ok {
+	if end := s.suspendedUntil(limit); end != 0 {
 		return s.start, end // the restart has revoked the allowances for all keys of the limit
 	}
 	if !found {
@@ -172,13 +172,12 @@ func (s *Set) overflow(now int64) {
 func (s *Set) Suspended(limit string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, ok := s.suspendedUntil(limit)
-	return ok
+	return s.suspendedUntil(limit) != 0
 }
 
-func (s *Set) suspendedUntil(limit string) (until int64, ok bool) {
-	until = max(s.suspended[limit], s.suspended[allLimits])
-	return until, until != 0
+// suspendedUntil returns when the suspension of a limit ends, or 0 if it has none.
+func (s *Set) suspendedUntil(limit string) int64 {
+	return max(s.suspended[limit], s.suspended[allLimits])
 }
 
 // record appends a change to the log. A node that falls behind the start of the log gets a snapshot instead.

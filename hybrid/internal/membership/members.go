@@ -177,12 +177,8 @@ func (m *Members) Responsive(p *Peer, now int64) bool { return p != nil && !m.un
 
 // InContact reports whether any other node has responded recently.
 func (m *Members) InContact(now int64) bool {
-	for _, p := range m.Routes().peers {
-		if p != m.Self && now-p.lastContact.Load() < m.HeartbeatTimeout() {
-			return true
-		}
-	}
-	return false
+	responded := func(p *Peer) bool { return now-p.lastContact.Load() < m.HeartbeatTimeout() }
+	return slices.ContainsFunc(m.Routes().others, responded)
 }
 
 // Last reports whether all other members are leaving and no node is about to join.

@@ -51,18 +51,26 @@ func newEncoder(now int64, size int) *encoder {
 
 func (e *encoder) full() bool { return e.Len() >= e.capacity }
 
+// Write encodes the ID for ReadViewID.
+func (id ViewID) Write(w *wire.Writer) {
+	w.Uint(id.Cluster)
+	w.Uint(id.Epoch)
+}
+
+// ReadViewID decodes the ID of a view.
+func ReadViewID(in *wire.Reader) ViewID { return ViewID{in.Uint(), in.Uint()} }
+
 func writeHeader(w *wire.Writer, kind uint64, now int64, view ViewID) {
 	w.Uint(kind)
 	defer w.End(w.Begin())
 	w.Int(now)
-	w.Uint(view.Cluster)
-	w.Uint(view.Epoch)
+	view.Write(w)
 }
 
 // readHeader reads what writeHeader wrote after the kind. sent is a time of the sender's clock.
 func readHeader(in *wire.Reader) (sent int64, view ViewID) {
 	defer in.End(in.Begin())
-	return in.Int(), ViewID{in.Uint(), in.Uint()}
+	return in.Int(), ReadViewID(in)
 }
 
 func (e *encoder) partition(id int) {

@@ -124,11 +124,10 @@ func (s *Store) RestoreSnapshots(now int64, snapshots []Snapshot) {
 	for _, snap := range snapshots {
 		// The records point into the file, all of which would stay in memory until its last snapshot is dropped.
 		snap.records = bytes.Clone(snap.records)
-		p := &s.parts[snap.partition]
 		s.mu.Lock()
-		p.mu.Lock()
+		p, _ := s.Lock(snap.partition, now)
 		s.addSnapshot(p, snap, now)
-		p.mu.Unlock()
+		p.Unlock()
 		s.mu.Unlock()
 	}
 	s.cfg.Wake()

@@ -54,10 +54,7 @@ func (d *Durations) Observe(ns int64) {
 
 // fineIndex returns the index of a duration in Histogram.Fine.
 func fineIndex(ns int64) int {
-	if ns <= 0 {
-		return 0
-	}
-	i := int(math.Ceil(math.Log2(float64(ns)/1e9)*fineSteps)) - fineFirst
+	i := int(math.Ceil(math.Log2(float64(max(1, ns))/1e9)*fineSteps)) - fineFirst
 	return min(max(0, i), fineCount-1)
 }
 
