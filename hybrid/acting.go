@@ -19,7 +19,9 @@ import (
 // When an owner crashes, the takes in flight time out and go to the backup (passToActing), and later ones go there
 // directly (forwardToActing). If the backup does not answer either, or after failover.ActingPeriod, the share decides
 // (takeFromShare). Once a new view has promoted the backup, takes are forwarded as usual, and each node replays its
-// backlog there (replayBacklog).
+// backlog there (replayBacklog). Takes that the dead owner had not replicated are lost, and those that it had
+// replicated but not answered count twice. All of this applies to fallback share. The other fallbacks have no acting
+// owner.
 
 // declined is the answer of a new owner or backup that cannot act, because it lacks the records. If a new owner
 // declines, the request goes to the backup, which after a join is usually the former owner.

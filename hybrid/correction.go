@@ -20,7 +20,8 @@ import (
 //     owner learns of neither (cancelUnsent).
 //  2. The owner answers. It applies the refund unless the take is too old (owner/refund.go), and the denials that nodes
 //     have cached are invalidated before the call returns (invalidateDenials).
-//  3. No owner can have applied it. It succeeds, and waits in this node's backlog for an owner (deferToOwner).
+//  3. The owner is unavailable, or has only answered Retry. The refund succeeds. It cancels its take if that is still in
+//     this node's backlog, and otherwise waits there for an owner (deferToOwner).
 //  4. It was sent, and has no answer. The caller gets errRefundUnknown. The refund enters the backlog only if a late
 //     answer says that it was not applied (correctLate), or if that owner is proven dead (resendRefund).
 //
@@ -29,8 +30,8 @@ import (
 var errRefundUnknown = fmt.Errorf("%w; the refund will probably count, so do not repeat it", ErrUnreachable)
 
 // Correction changes the cost of a take after the fact. A refund fills a key at most to its burst, and a charge may
-// leave it in debt. If the owner is known to be unavailable, it receives the correction later. If the correction was
-// sent and the owner did not answer in time, the error is ErrUnreachable.
+// leave it in debt. If the owner is known to be unavailable, it receives the correction later. If the owner does not
+// answer in time, a refund fails with ErrUnreachable, while a charge succeeds and is sent again if necessary.
 type Correction struct {
 	Refund      bool          // refund the tokens instead of charging them
 	N           int64         // tokens
@@ -126,13 +127,13 @@ func cancelUnsent(refund *request, now int64) bool {
 }
 
 // deferToOwner is the fallback for a charge, a refund or a release. It accepts the request, and puts it into the
-// backlog unless the owner may still apply it.
+// backlog unless the owner may still apply it. Only a refund whose outcome is unknown fails.
 func (f fallback) deferToOwner() {
 	e := f.limit.e
 	f.result.OK = true
 	f.result.Source = SourceShare
-	// An acting owner decides from its own bucket, so it must see the correction too. The rollback of a take that an
-	// acting owner has allowed already names that node, and All.refund has notified it.
+	// An acting owner decides from its own bucket, so it must see the correction too. f.acting is set only in the
+	// rollback of a take-all, which has already told that node.
 	if f.acting == nil {
 		f.notifyActing(f.findActingOwner(f.now), f.now)
 	}

@@ -3,7 +3,6 @@ package hybrid
 import (
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // decide applies any node's request to a key that this node owns. It evicts if a new key does not fit, and sends
@@ -63,13 +62,7 @@ func (e *Engine) recallGrant(now int64, r *owner.Request, recall owner.Recall) (
 }
 
 func (e *Engine) sendGrantRecall(holder *membership.Peer, r *owner.Request, recall owner.Recall) {
-	msg := notice(kindRecall, func(w *wire.Writer) {
-		w.String(r.Policy.Limit)
-		w.String(r.Key)
-		w.Uint(recall.Holder)
-		w.Uint(recall.ID)
-		w.Int(recall.Granted)
-	})
+	msg := notice(kindRecall, r.Policy.Limit, r.Key, recall.Holder, recall.ID, recall.Granted)
 	if err := e.cfg.Network.Send(holder.Name, msg); err != nil {
 		e.stats.Unsent.Add(1)
 	}

@@ -100,7 +100,7 @@ func (f fallback) take() {
 }
 
 // takeFromShare decides from this node's share of the limit, or follows the decision of an acting owner. Either way, no
-// owner has counted the tokens that it allows, so they enter this node's backlog.
+// owner is known to have counted the tokens that it allows, so they enter this node's backlog.
 func (f fallback) takeFromShare() {
 	e, d := f.limit.e, &f.result
 	nodes := e.sharers(f.now)

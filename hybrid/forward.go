@@ -107,7 +107,7 @@ func (r *request) copyToSend(then func(*request)) *forwardedRequest {
 		Ordered:  r.purpose == InOrder,
 		KnownKey: r.entry.Answered(),
 	}
-	if r.inBackground() && r.Op.Has(owner.Idempotent) {
+	if r.inBackground() && r.Op.Has(owner.Repeatable) {
 		// Nobody waits for this request. A short timeout would only repeat it, and add load to an owner that is slow.
 		s.fwd.Patience = forward.Long
 	}
@@ -251,7 +251,7 @@ func (s *forwardedRequest) giveUp(now int64) { s.endWithoutOwner(nil, &owner.Dec
 func (s *forwardedRequest) endWithoutOwner(acting *membership.Peer, d *owner.Decision, now int64) {
 	// A replay that ended now would be sent again, although a stalled owner may still apply this attempt. Its tokens
 	// would then count twice, so it keeps waiting for the outcome.
-	keepsWaiting := s.inBackground() && !s.Op.Has(owner.Idempotent)
+	keepsWaiting := s.inBackground() && !s.Op.Has(owner.Repeatable)
 	if keepsWaiting {
 		return
 	}
@@ -264,7 +264,7 @@ func (s *forwardedRequest) endWithoutOwner(acting *membership.Peer, d *owner.Dec
 		r.countIn(&r.limit.e.stats.TimedOut)
 	}
 	r.acting, r.answer = acting, *d
-	if !r.Op.Has(owner.Idempotent) {
+	if !r.Op.Has(owner.Repeatable) {
 		r.route = abandoned
 	}
 	r.fallBack(now)

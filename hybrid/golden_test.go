@@ -78,7 +78,7 @@ func (u user) serve(msg []byte) (reply []byte) {
 
 func TestAnUnknownMessageIsNotSupported(t *testing.T) {
 	u := loneUser(t, slow(5), Config{})
-	reply := u.serve(notice('z', func(w *wire.Writer) { w.Int(1) }))
+	reply := u.serve(notice('z', 1))
 	u.check(string(reply) == wire.NotSupported, "the reply is %+q", reply)
 }
 

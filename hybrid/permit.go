@@ -335,11 +335,7 @@ func (e *Engine) notifyIssuer(issuer *membership.Peer, number uint64, now int64,
 		e.updatePermit(number, now, int64(left))
 		return
 	}
-	msg := notice(kindPermit, func(w *wire.Writer) {
-		w.Uint(number)
-		w.Int(int64(left))
-	})
-	_ = e.cfg.Network.Request(issuer.Name, msg, func([]byte, error) {})
+	_ = e.cfg.Network.Request(issuer.Name, notice(kindPermit, number, left), func([]byte, error) {})
 }
 
 // updatePermit is the issuer's side of notifyIssuer.
@@ -354,12 +350,7 @@ func (e *Engine) updatePermit(number uint64, now, left int64) {
 // releaseAtIssuer passes on a release that no owner has accepted. The issuer's fallback may have issued the permit,
 // and would otherwise announce it to the owner after its release.
 func (e *Engine) releaseAtIssuer(issuer *membership.Peer, limit, key string, number uint64) {
-	msg := notice(kindRelease, func(w *wire.Writer) {
-		w.String(limit)
-		w.String(key)
-		w.Uint(number)
-	})
-	_ = e.cfg.Network.Request(issuer.Name, msg, func([]byte, error) {})
+	_ = e.cfg.Network.Request(issuer.Name, notice(kindRelease, limit, key, number), func([]byte, error) {})
 }
 
 // receiveRelease is the issuer's side of releaseAtIssuer.

@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -69,15 +68,16 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	}
 }
 
-// notice returns a message for receiveNotice: its kind, and the group of fields that write writes.
-func notice(kind uint64, write func(*wire.Writer)) []byte {
-	w := wire.GetWriter()
-	defer w.Release()
+// notice returns a message for receiveNotice: its kind, and a group of fields.
+func notice(kind uint64, fields ...any) []byte {
+	var w wire.Writer
 	w.Uint(kind)
 	group := w.Begin()
-	write(w)
+	for _, field := range fields {
+		w.Value(field)
+	}
 	w.End(group)
-	return slices.Clone(w.Bytes())
+	return w.Bytes()
 }
 
 // receiveNotice handles a one-way message whose kind has been read.

@@ -27,7 +27,7 @@ func (s *Server) ServeSync(now int64, in *wire.Reader) []byte {
 	var reply syncReply
 	full := false
 	var d owner.Decision
-	header := readSync(in, now, s.localTime, func(r *owner.Request) {
+	header := readSync(in, now, s.Members.SentAt, func(r *owner.Request) {
 		switch {
 		case r.Policy == nil:
 			d = owner.Decision{Status: owner.Unsupported}
@@ -63,14 +63,6 @@ func (s *Server) ServeSync(now int64, in *wire.Reader) []byte {
 	return slices.Clone(w.Bytes())
 }
 
-// localTime converts a time from the clock of a process to this node's clock.
-func (s *Server) localTime(process uint64, t, now int64) int64 {
-	if process == s.Members.Process() {
-		return min(t, now)
-	}
-	return s.Members.Running(process).LocalTime(t, now)
-}
-
 // SendRecalls sends the recalls that are due. It takes no lock if there are none.
 func (s *Server) SendRecalls() {
 	for _, recall := range s.LowBalance.Recalls() {
@@ -92,7 +84,7 @@ func (s *Server) finishRecall(recall *lowbalance.Recall, answer []byte) {
 	now := s.Now()
 	var behind []int // the partitions whose usage could not be charged
 	var d owner.Decision
-	header := readSync(in, now, s.localTime, func(r *owner.Request) {
+	header := readSync(in, now, s.Members.SentAt, func(r *owner.Request) {
 		if r.Policy == nil {
 			return
 		}

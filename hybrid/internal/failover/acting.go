@@ -78,7 +78,8 @@ func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, no
 // full limit and starts as a copy of record, this node's state of the key, which Act may overwrite. The status is Retry
 // if Act cannot decide. Other nodes may notice the outage up to noticeWithin later than this one.
 //
-// Backlogs eventually reach the record, so adding it to the bucket would count tokens twice. The emptier one decides.
+// Record and bucket may hold the same usage, because backlogs are replayed to the record. So they are not added up, and
+// the lower balance decides.
 func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int64) (
 	d owner.Decision, state bucket.State) {
 	p := t.lock(r.Partition)

@@ -7,7 +7,7 @@
 // # Invariants
 //
 //   - A take succeeds only if its backlog can be stored. Balances, in contrast, are hints and may be dropped.
-//   - At most one replay per key is in flight, so the owner receives charges and refunds in order.
+//   - At most one replay per key is in flight, and tokens go before the refunds that may undo them.
 //   - What the acting owner admits is also charged to the share, so that the two do not add up.
 //
 // # Locking
@@ -94,7 +94,7 @@ func (t *Table) Denies(r *owner.Request, b Balance, now int64) bool {
 func (pending *backlog) denial(r *owner.Request, b Balance, now int64) owner.Decision {
 	unconfirmed := pending.unconfirmed()
 	if pending != nil && pending.share.hasCachedDenial(r, now) {
-		b, unconfirmed = pending.share.denial, 0 // the acting owner has already charged the backlog
+		b, unconfirmed = pending.share.denial, 0 // the balance of that denial already includes the backlog
 	}
 	return owner.Decision{Status: owner.Denied, RetryAfter: b.Wait(r.Tokens+unconfirmed, now), Free: b.Free - unconfirmed,
 		ResetAfter: b.Reset(now)}

@@ -201,7 +201,7 @@ func (c *Client) Poll(now int64) (next int64) {
 	return next
 }
 
-// pollLanes returns the batches that may leave now, and those that wait for a dead owner. It drops idle lanes.
+// pollLanes returns the batches that may leave now, and those whose owner is dead or replaced. It drops idle lanes.
 //
 // When the owner's host vanishes, nothing proves that the owner is dead: it stays silent, and its keys move when its
 // lease ends. For a request that counts once however often it is sent, such as a commit, that is as good as a

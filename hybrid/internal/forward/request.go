@@ -108,7 +108,7 @@ func (c *Client) become(r *Request, s state) {
 	r.state = s
 }
 
-// Awaited returns the node that has the attempt for which Handler.TimedOut was called.
+// Awaited returns the node of the last attempt.
 func (r *Request) Awaited() *membership.Peer { return r.lane.to }
 
 // Expired reports whether the request has timed out. Call it only from Handler.Answered.

@@ -18,7 +18,7 @@ func TestGoldenOfRequests(t *testing.T) {
 		Renew, Release, Run, Forget, ChargeNow, Replay})
 	for name, r := range map[string]Request{
 		"take": {Op: Take, Key: "k", Tokens: 1,
-			Grant: GrantReport{ID: 2, Granted: 3, Used: 4, Returned: 5, Counted: 6, Want: 7}},
+			Grant: GrantReport{ID: 2, Granted: 3, Used: 4, Returned: 5, Counted: 6, Want: 7, WindowEnd: 8}},
 		"report": {Op: Report, Key: "k",
 			Usage: Usage{Account: 1, Total: 2, Confirmed: 3, RefilledAt: 1004, Sent: keptNow}},
 		"charge": {Op: ChargeNow, Key: "k", Tokens: 1, Args: ChargeNowArgs{At: 998}},

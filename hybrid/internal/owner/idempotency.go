@@ -28,6 +28,7 @@ const (
 )
 
 // Idempotency identifies a request that must be applied only once, however often it is retried.
+// Nodes send this struct to each other, so add new fields at its end.
 type Idempotency struct {
 	ID      [16]byte // a hash of the idempotency key, its scope and the call
 	Scope   uint64   // the records of one scope share their capacity
@@ -46,25 +47,6 @@ const (
 	// UndoDenied follows a recorded denial. No attempt can pass.
 	UndoDenied
 )
-
-func (o *Idempotency) write(w *wire.Writer) {
-	defer w.End(w.Begin())
-	w.Blob(o.ID[:])
-	for _, n := range [...]uint64{o.Scope, o.Digest, o.Attempt, uint64(o.Undo)} {
-		w.Uint(n)
-	}
-}
-
-func readIdempotency(in *wire.Reader) *Idempotency {
-	defer in.End(in.Begin())
-	o := new(Idempotency)
-	copy(o.ID[:], in.Blob())
-	o.Scope = in.Uint()
-	o.Digest = in.Uint()
-	o.Attempt = in.Uint()
-	o.Undo = Undo(in.Uint())
-	return o
-}
 
 // idempotencyRecord is the decoded record of one request.
 type idempotencyRecord struct {

@@ -39,18 +39,25 @@ type Payload interface {
 // A payloadReader decodes a payload that was written at the time sent.
 type payloadReader func(in *wire.Reader, sent int64) Payload
 
+// readValue decodes a payload that has no times to convert, so that its fields are its format: see wire.Marshal.
+func readValue[T Payload](in *wire.Reader, _ int64) Payload {
+	var p T
+	in.Value(&p)
+	return p
+}
+
 // payloads has the decoders of Request.Args and Decision.Result. A take has neither.
 var payloads = [numOps]struct{ args, result payloadReader }{
-	Peek:      {result: readPeekResult},
+	Peek:      {result: readValue[PeekResult]},
 	ChargeNow: {args: readChargeNowArgs},
 	Replay:    {args: readReplayArgs},
 	Refund:    {args: readRefundArgs},
-	Reserve:   {args: readReserveArgs, result: readReserveResult},
-	Settle:    {args: readSettleArgs},
-	Acquire:   {args: readPermitArgs},
-	Hold:      {args: readPermitArgs},
-	Renew:     {args: readPermitArgs, result: readRenewResult},
-	Release:   {args: readPermitArgs},
+	Reserve:   {args: readValue[ReserveArgs], result: readValue[ReserveResult]},
+	Settle:    {args: readValue[SettleArgs]},
+	Acquire:   {args: readValue[PermitArgs]},
+	Hold:      {args: readValue[PermitArgs]},
+	Renew:     {args: readValue[PermitArgs], result: readValue[RenewResult]},
+	Release:   {args: readValue[PermitArgs]},
 	Run:       {args: readOpaque, result: readOpaque},
 }
 
@@ -82,7 +89,7 @@ const (
 	SetsPlan                        // it sets the key's plan; corrections and replays do not, as they may be late
 	ReadOnly                        // it takes and returns nothing
 	ReturnsTokens                   // success can invalidate a denial that another node has cached
-	Idempotent                      // it can be sent to the next owner even if the last one may have applied it
+	Repeatable                      // it can be sent to the next owner even if the last one may have applied it
 	Deferrable                      // without an owner it succeeds, and enters the backlog
 	Acting                          // an acting owner can apply it
 	NeedsRecord                     // it fails if the owner cannot store the key, whatever the overflow policy says
@@ -92,7 +99,7 @@ var traits = [numOps]Trait{
 	Take:      OnTokens | NeedsRate | Admits | TakesTokens | SetsPlan | Acting,
 	Check:     OnTokens | NeedsRate | SetsPlan | ReadOnly | Acting,
 	Peek:      ReadOnly,
-	Report:    OnTokens | NeedsRate | Idempotent | NeedsRecord,
+	Report:    OnTokens | NeedsRate | Repeatable | NeedsRecord,
 	Charge:    OnTokens | NeedsRate | Charges | Deferrable | Acting,
 	ChargeNow: OnTokens | NeedsRate | Charges | Deferrable | Acting,
 	Replay:    OnTokens | NeedsRate | Charges,
@@ -101,9 +108,9 @@ var traits = [numOps]Trait{
 	Reserve:   OnTokens | OnReservation | NeedsRate | Admits | TakesTokens | SetsPlan | NeedsRecord,
 	Settle:    OnTokens | OnReservation | ReturnsTokens | NeedsRecord,
 	Acquire:   NeedsRate | Admits | SetsPlan | NeedsRecord,
-	Hold:      NeedsRate | Idempotent | NeedsRecord,
+	Hold:      NeedsRate | Repeatable | NeedsRecord,
 	Renew:     NeedsRate | NeedsRecord,
-	Release:   NeedsRate | Idempotent | Deferrable | NeedsRecord,
+	Release:   NeedsRate | Repeatable | Deferrable | NeedsRecord,
 }
 
 // Has reports whether the operation has a trait. An operation of a later version has none.

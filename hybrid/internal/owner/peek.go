@@ -17,17 +17,7 @@ type PeekResult struct {
 	Reserved int64 // the part of Decision.Used that open reservations hold
 }
 
-func (p PeekResult) write(w *wire.Writer, _ int64) {
-	w.String(p.Quota.Encode())
-	w.Int(p.Burst)
-	w.Float(p.Balance)
-	w.Int(p.Reserved)
-}
-
-func readPeekResult(in *wire.Reader, _ int64) Payload {
-	q, _ := quota.Decode(in.View()) // an unknown quota is harmless, because it only describes the key
-	return PeekResult{Quota: q, Burst: in.Int(), Balance: in.Float(), Reserved: natural(in)}
-}
+func (p PeekResult) write(w *wire.Writer, _ int64) { w.Value(p) }
 
 // peek describes a key that counts tokens, with the wait for the tokens of the request.
 func (k *key) peek(r *Request, d *Decision) {

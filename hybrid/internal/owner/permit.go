@@ -16,22 +16,12 @@ type PermitArgs struct {
 	Bound bool          // the permit ends with the process Request.From
 }
 
-func (a PermitArgs) write(w *wire.Writer, _ int64) {
-	w.Uint(a.ID)
-	w.Int(int64(a.TTL))
-	w.Bool(a.Bound)
-}
-
-func readPermitArgs(in *wire.Reader, _ int64) Payload {
-	return PermitArgs{ID: in.Uint(), TTL: time.Duration(natural(in)), Bound: in.Bool()}
-}
+func (a PermitArgs) write(w *wire.Writer, _ int64) { w.Value(a) }
 
 // RenewResult is the result of a Renew: how long the permit has left. A renewal never shortens that.
 type RenewResult time.Duration
 
-func (left RenewResult) write(w *wire.Writer, _ int64) { w.Int(int64(left)) }
-
-func readRenewResult(in *wire.Reader, _ int64) Payload { return RenewResult(natural(in)) }
+func (left RenewResult) write(w *wire.Writer, _ int64) { w.Value(left) }
 
 // permits are the permits of a key. They stay encoded, because a key may have thousands.
 type permits []byte

@@ -49,6 +49,7 @@ func (k *key) applyRefund(r *Request) {
 	}
 	k.refund(n, args.Taken(k.now))
 	if r.DroppedByMerge() {
+		// The caller retries this refund at the next owner, so a merge must not carry it over as well.
 		k.keepOutOfVector(0)
 	}
 }

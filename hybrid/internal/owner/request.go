@@ -124,7 +124,7 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 		r.Usage.Write(w, now)
 	}
 	if r.Idempotency != nil {
-		r.Idempotency.write(w)
+		w.Value(r.Idempotency)
 	}
 	if r.Acting != nil {
 		w.Int(r.Acting.Tokens)
@@ -198,7 +198,8 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 		r.Usage.Read(in, sent)
 	}
 	if flags&flagIdempotency != 0 {
-		r.Idempotency = readIdempotency(in)
+		r.Idempotency = new(Idempotency)
+		in.Value(r.Idempotency)
 	}
 	if flags&flagActing != 0 {
 		r.Acting = &Unanswered{Tokens: natural(in), Since: sent - natural(in)}

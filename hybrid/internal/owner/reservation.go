@@ -103,14 +103,7 @@ type ReserveArgs struct {
 	TTL time.Duration // at most MaxTTL
 }
 
-func (a ReserveArgs) write(w *wire.Writer, _ int64) {
-	w.Uint(a.ID)
-	w.Int(int64(a.TTL))
-}
-
-func readReserveArgs(in *wire.Reader, _ int64) Payload {
-	return ReserveArgs{ID: in.Uint(), TTL: time.Duration(natural(in))}
-}
+func (a ReserveArgs) write(w *wire.Writer, _ int64) { w.Value(a) }
 
 // ReserveResult is the result of a Reserve.
 type ReserveResult struct {
@@ -118,14 +111,7 @@ type ReserveResult struct {
 	Ends      int64  // when the reservation expires, on the owner's clock
 }
 
-func (r ReserveResult) write(w *wire.Writer, _ int64) {
-	w.Uint(r.Signature)
-	w.Int(r.Ends)
-}
-
-func readReserveResult(in *wire.Reader, _ int64) Payload {
-	return ReserveResult{Signature: in.Uint(), Ends: natural(in)}
-}
+func (r ReserveResult) write(w *wire.Writer, _ int64) { w.Value(r) }
 
 // reserve decides a Reserve. A retry gets the first attempt's reservation while that is open, and otherwise a new one.
 func (k *key) reserve(r *Request, d *Decision) {
@@ -161,15 +147,7 @@ type SettleArgs struct {
 	Rollback      bool   // no caller has received the signature, so no late commit can follow
 }
 
-func (a SettleArgs) write(w *wire.Writer, _ int64) {
-	w.Uint(a.ID)
-	w.Uint(a.Signature)
-	w.Bool(a.Rollback)
-}
-
-func readSettleArgs(in *wire.Reader, _ int64) Payload {
-	return SettleArgs{ID: in.Uint(), Signature: in.Uint(), Rollback: in.Bool()}
-}
+func (a SettleArgs) write(w *wire.Writer, _ int64) { w.Value(a) }
 
 // settle decides a Settle. A cost of 0 is a cancel. An unknown reservation is denied, unless this node has recently
 // taken over without the records: a former owner that is only cut off may then return with the signature.
