@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
@@ -28,7 +27,7 @@ type limitText struct {
 func newLimitText(l *hybrid.KeyLimit) *limitText {
 	f := &limitText{
 		KeyLimit:   l,
-		heads:      fields.FixedOf(&l.Spec),
+		heads:      fields.FixedOf(l),
 		beforeKey:  `,"limit":` + string(problems.AppendString(nil, l.Name)) + `,"key":`,
 		beforeCost: `,"cost":`,
 		inline:     words.MeantAsDefinition(l.Name),
@@ -85,19 +84,19 @@ func appendDecision(b []byte, f *limitText, d *hybrid.Decision, echo []byte, cos
 		b = append(b, `,"reason":"the key is blocked, and the block has no end"`...)
 	default:
 		b = append(b, `,"reason":`...)
-		b = problems.AppendString(b, neverReason(&f.Spec, cost))
+		b = problems.AppendString(b, neverReason(f.KeyLimit, cost))
 	}
 	return append(b, '}')
 }
 
 // neverReason says why no wait helps.
-func neverReason(l *spec.Spec, cost int64) string {
-	switch most := l.Capacity(); {
+func neverReason(l *hybrid.KeyLimit, cost int64) string {
+	switch most := l.Capacity; {
 	case most == 0:
 		return "the rate of the limit is 0, which denies everything"
 	case cost > most:
 		word := "burst"
-		if len(l.Rates) > 0 || burstOf(*l) == nil {
+		if len(l.Rates) > 0 || !hasBurst(l.Spec) {
 			word = "capacity"
 		}
 		return "the cost " + strconv.FormatInt(cost, 10) + " exceeds the " + word + " " +

@@ -55,7 +55,7 @@ func referenceDecision(b []byte, t *hybrid.KeyLimit, d *hybrid.Decision, echo []
 	}
 	if retry == jatah.Never {
 		b = append(b, `,"reason":`...)
-		b = problems.AppendString(b, neverReason(&t.Spec, cost))
+		b = problems.AppendString(b, neverReason(t, cost))
 	}
 	return append(b, '}')
 }
@@ -70,7 +70,7 @@ func referenceHeads(
 	}
 	var s fields.Set
 	s.Begin(length, retry)
-	s.Add(c.fields(), wall, fields.Item{Limit: &t.Spec, Decision: d})
+	s.Add(c.fields(), wall, fields.Item{Limit: t, Decision: d})
 	return s.Values()
 }
 
@@ -90,7 +90,7 @@ func anyKeyLimit(rng *rand.Rand) *hybrid.KeyLimit {
 			Per:   max(1, anyOf(rng, time.Nanosecond, time.Second, time.Minute, 24*time.Hour)),
 		}
 	}
-	t := &hybrid.KeyLimit{Plan: pick("", "", "pro", `a"b\`, "é")}
+	t := &hybrid.KeyLimit{Plan: pick("", "", "pro", `a"b\`, "é"), Capacity: anyOf[int64](rng, 0, 1, 20, 1000)}
 	t.Spec = spec.Spec{Name: pick("api", "a/b:c.d-e_1", `od"d\`, "é\x01"), Rate: rate(),
 		Burst: anyOf[int64](rng, 0, 1, 20),
 		Algorithm: pick("", jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingLog, jatah.LeakyBucket,

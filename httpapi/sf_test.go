@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
@@ -91,8 +91,8 @@ func FuzzNamesSurviveAsStructuredFieldStrings(f *testing.F) {
 		f.Add(s, int64(5), int64(7))
 	}
 	f.Fuzz(func(t *testing.T, name string, count, burst int64) {
-		l := jatah.Limit{Name: name, Rate: jatah.Rate{Count: max(0, count), Per: 3600e9}, Burst: max(0, burst)}
-		policy := string(fields.AppendPolicy(nil, new(testnode.Convert[spec.Spec](l))))
+		l := &hybrid.KeyLimit{Capacity: max(0, burst), Spec: spec.Spec{Name: name, Rate: jatah.PerHour(max(0, count))}}
+		policy := string(fields.AppendPolicy(nil, l))
 		items, err := parseSF(policy)
 		if err != nil || len(items) != 1 {
 			t.Fatalf("%q: %v", policy, err)
@@ -107,7 +107,7 @@ func FuzzNamesSurviveAsStructuredFieldStrings(f *testing.F) {
 		if items[0].name != want.String() {
 			t.Fatalf("%q came back as %q", name, items[0].name)
 		}
-		if q := items[0].params["q"]; q != min(l.Capacity(), 999_999_999_999_999) {
+		if q := items[0].params["q"]; q != min(l.Capacity, 999_999_999_999_999) {
 			t.Fatalf("q=%d for %+v", q, l)
 		}
 	})

@@ -20,8 +20,8 @@ import (
 //     owner learns of neither (cancelUnsent).
 //  2. The owner answers. It applies the refund unless the take is too old (owner/refund.go), and the denials that nodes
 //     have cached are invalidated before the call returns (invalidateDenials).
-//  3. The owner is unavailable, or has only answered Retry. The refund succeeds. It cancels its take if that is still in
-//     this node's backlog, and otherwise waits there for an owner (deferToOwner).
+//  3. The owner is unavailable, or has only answered Retry. The refund succeeds. It cancels its take if that is still
+//     in this node's backlog, and otherwise waits there for an owner (deferToOwner).
 //  4. It was sent, and has no answer. The caller gets errRefundUnknown. The refund enters the backlog only if a late
 //     answer says that it was not applied (correctLate), or if that owner is proven dead (resendRefund).
 //

@@ -237,6 +237,7 @@ func (l *Limit) Current() *spec.Spec { return &l.def.Load().spec.Spec }
 type KeyLimit struct {
 	spec.Spec        // with the key's quota, and without Plans, Overrides and Costs
 	Plan      string // the plan of this quota; "": the quota is the limit's default, or an override's
+	Capacity  int64  // the result of Spec.Capacity
 }
 
 // LimitFor returns the definition that applies to a key: that of its override, or else that of l. Blocks are ignored.
@@ -245,7 +246,7 @@ func (l *Limit) LimitFor(key string) *KeyLimit {
 	l = l.For(key)
 	d := l.def.Load()
 	if d.keyLimit.Load() == nil {
-		limit := &KeyLimit{Spec: d.spec.Spec, Plan: l.Quota().Plan}
+		limit := &KeyLimit{Spec: d.spec.Spec, Plan: l.Quota().Plan, Capacity: d.spec.Capacity}
 		limit.Plans, limit.Overrides = nil, nil // a cache must not keep them in memory
 		d.keyLimit.CompareAndSwap(nil, limit)
 	}

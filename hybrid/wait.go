@@ -82,7 +82,7 @@ func (w waitedLimit) ParentEasedSince(at int64) bool { return w.l.parentEasedSin
 
 func (w waitedLimit) Estimator(key string) waiting.Estimator {
 	_, origin := w.l.OverrideFor(key)
-	s := w.l.Current()
+	s := &w.l.def.Load().spec
 	quotaVaries := w.l != w.l.root || len(s.Plans) > 0 || origin != spec.NoOverride
 	if quotaVaries || len(s.Rates) > 1 || s.Parent != "" {
 		return waiting.Estimator{}

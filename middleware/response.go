@@ -81,7 +81,7 @@ func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Val
 	for i := range v.Takes {
 		if t := &v.Takes[i]; decided(&t.Decision) {
 			one = t
-			items = append(items, fields.Item{Limit: &t.keyLimit().Spec, Decision: (*hybrid.Decision)(&t.Decision)})
+			items = append(items, fields.Item{Limit: t.keyLimit(), Decision: (*hybrid.Decision)(&t.Decision)})
 		}
 	}
 	if len(items) == 1 && one.limiter != nil {
@@ -93,7 +93,7 @@ func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Val
 }
 
 func fixedOf(t *hybrid.KeyLimit) *fields.Fixed {
-	f := fields.FixedOf(&t.Spec)
+	f := fields.FixedOf(t)
 	return &f
 }
 

@@ -62,7 +62,7 @@ func (t *Taken) hasUsed(fraction float64) bool {
 	if limit.DryRun || !decided(&t.Decision) {
 		return false
 	}
-	capacity := limit.Capacity()
+	capacity := limit.Capacity
 	used := capacity - t.Decision.Remaining
 	return capacity > 0 && float64(used) >= fraction*float64(capacity)
 }

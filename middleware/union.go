@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
 )
@@ -102,10 +103,10 @@ func (q *Request) smallestPlan(u *RuleLimit, key string) (*node.Limiter, string,
 		if err != nil {
 			return nil, "", err
 		}
-		if compareQuotas(&l.LimitFor(key).Spec, &smallest.LimitFor(key).Spec) < 0 {
+		if compareQuotas(l.LimitFor(key), smallest.LimitFor(key)) < 0 {
 			smallest, l, name = l, smallest, otherName
 		}
-		if burst := l.LimitFor(key).Capacity(); burst < smallest.LimitFor(key).Capacity() { // as in 5/min and 5000/day
+		if burst := l.LimitFor(key).Capacity; burst < smallest.LimitFor(key).Capacity { // as in 5/min and 5000/day
 			capped, _ := smallest.With(spec.Plan{Burst: burst}) // nil for a window, which has no burst of its own
 			smallest = cmp.Or(capped, smallest)
 		}
@@ -115,14 +116,14 @@ func (q *Request) smallestPlan(u *RuleLimit, key string) (*node.Limiter, string,
 
 // compareQuotas orders two quotas of a limit by their sustained rate, and then by their capacity. The rate comes
 // first, because a larger capacity gains a client one burst, while a higher rate gains it tokens forever.
-func compareQuotas(a, b *spec.Spec) int {
-	return cmp.Or(cmp.Compare(sustainedRate(a), sustainedRate(b)), cmp.Compare(a.Capacity(), b.Capacity()))
+func compareQuotas(a, b *hybrid.KeyLimit) int {
+	return cmp.Or(cmp.Compare(sustainedRate(a), sustainedRate(b)), cmp.Compare(a.Capacity, b.Capacity))
 }
 
 // sustainedRate returns the lowest rate of a quota, in tokens per nanosecond.
-func sustainedRate(s *spec.Spec) float64 {
+func sustainedRate(s *hybrid.KeyLimit) float64 {
 	lowest := math.Inf(1)
-	for _, rate := range spec.RatesOf(spec.DefaultPlan(*s)) {
+	for _, rate := range spec.RatesOf(spec.DefaultPlan(s.Spec)) {
 		lowest = min(lowest, float64(rate.Count)/float64(max(1, rate.Per)))
 	}
 	return lowest

@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"math"
-	"math/bits"
 	"reflect"
 	"slices"
 	"time"
@@ -129,51 +127,10 @@ type Override struct {
 
 // Capacity returns the largest cost that can ever pass, in tokens. That is the burst of a bucket, the count of a
 // window, or the length of a queue plus one. With several rates it is the smallest of them. It is 0 if the limit
-// denies everything. The definition must be valid.
+// denies everything. The definition must be valid. Capacity compiles it, so requests read Compiled.Capacity instead.
 func (s Spec) Capacity() int64 {
-	if s.countsPermits() {
-		return s.Max
-	}
-	if len(s.Rates) == 0 {
-		return s.rateCapacity(0, s.Rate)
-	}
-	least := int64(math.MaxInt64)
-	for i, rate := range s.Rates {
-		least = min(least, s.rateCapacity(i, rate))
-	}
-	return least
-}
-
-// rateCapacity returns the capacity of the i-th rate. Burst applies to the first rate only.
-func (s *Spec) rateCapacity(i int, rate bucket.Rate) int64 {
-	switch {
-	case rate.Count == 0:
-		return 0
-	case i == 0 && s.Burst > 0:
-		return s.Burst
-	case s.Queued():
-		return 1 + s.queueLength(rate)
-	case s.Algorithm == BurstAverage:
-		return 1
-	}
-	return rate.Count
-}
-
-// queueLength returns how many whole tokens may wait in the queue.
-func (s *Spec) queueLength(rate bucket.Rate) int64 {
-	length := int64(math.MaxInt64 - 1)
-	if s.Queue > 0 {
-		length = s.Queue
-	}
-	if s.MaxWait <= 0 || rate.Per <= 0 {
-		return length
-	}
-	hi, lo := bits.Mul64(uint64(s.MaxWait), uint64(rate.Count))
-	if hi >= uint64(rate.Per) { // the quotient has more than 64 bits
-		return length
-	}
-	withinMaxWait, _ := bits.Div64(hi, lo, uint64(rate.Per))
-	return int64(min(uint64(length), withinMaxWait))
+	c, _ := Compile(s)
+	return c.Capacity
 }
 
 // Queued reports whether the limit is a queue, whose decisions can have a Delay.

@@ -16,8 +16,8 @@ type Estimator struct {
 }
 
 // NewEstimator returns the Estimator for a limit with one rate and no parent.
-func NewEstimator(s *spec.Spec) Estimator {
-	return Estimator{uint64(s.Rate.Count), uint64(s.Rate.Per), uint64(s.Capacity()), s.Algorithm}
+func NewEstimator(s *spec.Compiled) Estimator {
+	return Estimator{uint64(s.Rate.Count), uint64(s.Rate.Per), uint64(s.Capacity), s.Algorithm}
 }
 
 // earliest returns a lower bound for the time at which a waiter can pass. The head costs head tokens, and passes at

@@ -58,12 +58,12 @@ func resets(d *hybrid.Decision) bool {
 
 // AppendPolicy writes a limit's RateLimit-Policy list, with one member for each rate. The first member has the limit's
 // name. The others add -2, -3 and so on.
-func AppendPolicy(b []byte, l *spec.Spec) []byte {
+func AppendPolicy(b []byte, l *hybrid.KeyLimit) []byte {
 	if l.Algorithm == spec.Concurrency {
 		return append(appendPolicyItem(b, l.Name, bucket.Rate{}, l.Max), `;qu="concurrent-requests"`...)
 	}
 	if len(l.Rates) == 0 {
-		return appendPolicyItem(b, l.Name, l.Rate, l.Capacity())
+		return appendPolicyItem(b, l.Name, l.Rate, l.Capacity)
 	}
 	for i, r := range l.Rates {
 		name, quota := l.Name, r.Count

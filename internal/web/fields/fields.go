@@ -12,7 +12,6 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // Options selects the fields. The zero value selects all but the legacy fields.
@@ -25,7 +24,7 @@ type Options struct {
 
 // Item is one limit's definition for a key, with its decision.
 type Item struct {
-	Limit    *spec.Spec
+	Limit    *hybrid.KeyLimit
 	Decision *hybrid.Decision
 }
 
@@ -131,7 +130,7 @@ func (s *Set) Add(o Options, wall func() time.Time, items ...Item) {
 			one = item
 		}
 	}
-	s.b = strconv.AppendInt(s.b, one.Limit.Capacity(), 10)
+	s.b = strconv.AppendInt(s.b, one.Limit.Capacity, 10)
 	s.done(Limit)
 	s.left(o, wall, one.Decision)
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-func window(name string, n int64, per time.Duration) *spec.Spec {
-	return &spec.Spec{Name: name, Algorithm: spec.FixedWindow, Rate: bucket.Per(n, per)}
+func window(name string, n int64, per time.Duration) *hybrid.KeyLimit {
+	return &hybrid.KeyLimit{Capacity: n,
+		Spec: spec.Spec{Name: name, Algorithm: spec.FixedWindow, Rate: bucket.Per(n, per)}}
 }
 
 func left(n int64, reset time.Duration) *hybrid.Decision {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // Fixed holds the header values that depend only on a limit's definition. Use FixedOf. It is immutable.
@@ -18,11 +17,11 @@ type Fixed struct {
 }
 
 // FixedOf renders a definition as it holds for a key.
-func FixedOf(l *spec.Spec) Fixed {
+func FixedOf(l *hybrid.KeyLimit) Fixed {
 	return Fixed{
 		item:   string(appendItemName(nil, l.Name)),
 		policy: string(AppendPolicy(nil, l)),
-		limit:  strconv.FormatInt(l.Capacity(), 10),
+		limit:  strconv.FormatInt(l.Capacity, 10),
 	}
 }
 
