@@ -104,8 +104,8 @@ func TestGoldenOfAnIdempotencyRecord(t *testing.T) {
 	golden.Value(t, "idempotency-name", idempotencyName(r))
 	m := idempotencyRecord{changes: 1, digest: 2, attempt: 3, undone: true, op: Charge,
 		decision: Decision{Status: OK, Free: 5},
-		last:     execution{writer: 6, serial: 7, spent: 8, at: keptNow, reset: 9},
-		earlier:  []execution{{writer: 10, serial: 11, spent: 12, at: 987, reset: 14}}}
+		last:     execution{Writer: 6, Serial: 7, Spent: 8, At: keptNow, Reset: 9},
+		earlier:  []execution{{Writer: 10, Serial: 11, Spent: 12, At: 987, Reset: 14}}}
 	golden.Both(t, "idempotency-record", m.encode().Data, m, func(b []byte) (got idempotencyRecord, err error) {
 		if !got.decode(&replica.Record{Updated: keptNow, Data: b}) {
 			err = wire.ErrMalformed

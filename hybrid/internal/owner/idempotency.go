@@ -62,13 +62,13 @@ type idempotencyRecord struct {
 	earlier  []execution // by other owners: see mergeIdempotency
 }
 
-// An execution records when and by which owner a request was applied.
+// An execution records when and by which owner a request was applied. Its fields are its stored format.
 type execution struct {
-	writer uint32 // with serial, the version of the key that includes it
-	serial uint64
-	spent  int64 // the tokens that the version counts for it
-	at     int64
-	reset  time.Duration // Decision.ResetAfter
+	Writer uint32 // with Serial, the version of the key that includes it
+	Serial uint64
+	Spent  int64 // the tokens that the version counts for it
+	At     int64
+	Reset  time.Duration // Decision.ResetAfter
 }
 
 // idempotencyName returns the name of a request's idempotency record. It includes the limit and the key, because they
@@ -112,7 +112,7 @@ func (o *Owner) beginIdempotent(p *replica.Partition, now int64, r *Request, d *
 		mayUndo := call.Undo == UndoDenied || m.attempt == call.Attempt
 		if known && mayUndo && m.holdsTokens() && m.digest == call.Digest {
 			if r.Op == Refund { // an earlier attempt may have made the take
-				r.Args = RefundArgs{TakenAt: m.last.at, ResetAfter: m.last.reset}
+				r.Args = RefundArgs{TakenAt: m.last.At, ResetAfter: m.last.Reset}
 			}
 			return m
 		}
@@ -150,13 +150,13 @@ func (o *Owner) finishIdempotent(p *replica.Partition, m *idempotencyRecord, k *
 	m.attempt = r.Idempotency.Attempt
 	m.undone = r.Idempotency.Undo != 0
 	if m.undone {
-		m.last.spent = 0
+		m.last.Spent = 0
 		m.store(p)
 		return
 	}
-	done := execution{writer: p.WriterID(), spent: k.spent, at: k.now, reset: d.ResetAfter}
-	done.serial = k.version(done.writer).serial
-	if m.expires != 0 && m.last.writer != done.writer {
+	done := execution{Writer: p.WriterID(), Spent: k.spent, At: k.now, Reset: d.ResetAfter}
+	done.Serial = k.version(done.Writer).serial
+	if m.expires != 0 && m.last.Writer != done.Writer {
 		m.noteEarlier(m.last)
 	}
 	m.last = done
@@ -203,15 +203,10 @@ func (m *idempotencyRecord) encode() *replica.Record {
 	w.End(head)
 	m.decision.Write(&w)
 	for _, x := range slices.Concat([]execution{m.last}, m.earlier) {
-		group := w.Begin()
-		w.Uint(uint64(x.writer))
-		w.Uint(x.serial)
-		w.Int(x.spent)
-		w.Int(x.at - m.last.at)
-		w.Int(int64(x.reset))
-		w.End(group)
+		x.At -= m.last.At
+		w.Value(x)
 	}
-	return &replica.Record{Table: budget.IdempotencyTable, Key: m.name, Updated: m.last.at, Expires: m.expires,
+	return &replica.Record{Table: budget.IdempotencyTable, Key: m.name, Updated: m.last.At, Expires: m.expires,
 		Data: w.Bytes()}
 }
 
@@ -224,10 +219,10 @@ func (m *idempotencyRecord) decode(r *replica.Record) bool {
 		op: Op(in.Uint()), undone: in.Bool()}
 	in.End(head)
 	read.decision.Read(&in, read.op)
-	next := func() execution {
-		defer in.End(in.Begin())
-		return execution{writer: uint32(in.Uint()), serial: in.Uint(), spent: in.Int(), at: r.Updated + in.Int(),
-			reset: time.Duration(in.Int())}
+	next := func() (x execution) {
+		in.Value(&x)
+		x.At += r.Updated
+		return x
 	}
 	read.last = next()
 	for in.More() && in.Err() == nil {

@@ -50,7 +50,7 @@ func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord)
 	if k.read(p, limit, name, nil) {
 		k.expire()
 	}
-	if i := k.versionIndex(m.last.writer); i >= 0 && m.last.serial > k.versions[i].complete() {
+	if i := k.versionIndex(m.last.Writer); i >= 0 && m.last.Serial > k.versions[i].complete() {
 		return reverted
 	}
 	switch signature := As[ReserveResult](m.decision.Result).Signature; {
@@ -78,8 +78,8 @@ func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
 	if other.follows(&m) {
 		m, other = other, m
 	}
-	known := m.last.writer == other.last.writer || m.knows(other.last)
-	afterItsEnd := m.last.at >= other.expires
+	known := m.last.Writer == other.last.Writer || m.knows(other.last)
+	afterItsEnd := m.last.At >= other.expires
 	if !known && m.digest == other.digest && !afterItsEnd {
 		m.noteEarlier(other.last)
 	}
@@ -90,7 +90,7 @@ func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
 func (m *idempotencyRecord) follows(other *idempotencyRecord) bool {
 	sameEnd := max(m.expires-other.expires, other.expires-m.expires) < idempotencySlack
 	switch {
-	case sameEnd && m.last.writer == other.last.writer:
+	case sameEnd && m.last.Writer == other.last.Writer:
 		if m.changes == other.changes { // two nodes have changed it; an undo outweighs a retry
 			return m.undone
 		}
@@ -100,13 +100,13 @@ func (m *idempotencyRecord) follows(other *idempotencyRecord) bool {
 	case other.knows(m.last):
 		return false
 	}
-	return m.last.at > other.last.at
+	return m.last.At > other.last.At
 }
 
 // knows reports whether m lists x as an earlier execution.
 func (m *idempotencyRecord) knows(x execution) bool {
 	return slices.ContainsFunc(m.earlier, func(known execution) bool {
-		return known.writer == x.writer && known.serial >= x.serial
+		return known.Writer == x.Writer && known.Serial >= x.Serial
 	})
 }
 
@@ -118,7 +118,7 @@ func (m *idempotencyRecord) noteEarlier(x execution) {
 
 // countsTwice reports whether an earlier execution has yet to be refunded.
 func (m *idempotencyRecord) countsTwice() bool {
-	return slices.ContainsFunc(m.earlier, func(x execution) bool { return x.spent > 0 })
+	return slices.ContainsFunc(m.earlier, func(x execution) bool { return x.Spent > 0 })
 }
 
 // Merged refunds duplicate executions after a record has arrived from another node. An idempotency record that arrives
@@ -164,9 +164,9 @@ func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done 
 	}
 	undid := false
 	for i := range m.earlier {
-		if x := &m.earlier[i]; x.spent > 0 && k.includes(*x) {
-			k.refund(x.spent, taken(k.now, x.at, x.reset))
-			x.spent = 0
+		if x := &m.earlier[i]; x.Spent > 0 && k.includes(*x) {
+			k.refund(x.Spent, taken(k.now, x.At, x.Reset))
+			x.Spent = 0
 			undid = true
 		}
 	}
@@ -178,4 +178,4 @@ func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done 
 }
 
 // includes reports whether the key's record has counted an execution. One with the serial 0 did not change the key.
-func (k *key) includes(x execution) bool { return k.version(x.writer).serial >= x.serial }
+func (k *key) includes(x execution) bool { return k.version(x.Writer).serial >= x.Serial }
