@@ -79,15 +79,16 @@ func (l *Limit) AcquireFor(ctx context.Context, key string, ttl time.Duration) (
 }
 
 func (l *Limit) acquire(ctx context.Context, key string, ttl time.Duration, bound bool) (*Permit, Decision) {
-	p, r, ok := l.newPermit(key, ttl, bound)
+	r := new(request)
+	p, ok := l.newPermit(r, key, ttl, bound)
 	if ok {
 		r = r.run(ctx)
 	}
 	return p.acquired(r)
 }
 
-// newPermit returns a pending permit and the request for it. If ok is false, the request already has its result.
-func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit, r *request, ok bool) {
+// newPermit returns a pending permit, and makes r the request for it. If ok is false, r already has its result.
+func (l *Limit) newPermit(r *request, key string, ttl time.Duration, bound bool) (p *Permit, ok bool) {
 	e := l.e
 	var random [16]byte
 	_, _ = rand.Read(random[:]) // never fails, see crypto/rand
@@ -100,17 +101,17 @@ func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit,
 		Bound:  bound,
 	}}
 	args := owner.PermitArgs{ID: p.entry.Number, TTL: ttl, Bound: bound}
-	r, ok = l.permitRequest(key, owner.Acquire, &args)
+	ok = r.initPermit(l, key, owner.Acquire, &args)
 	passesByDryRun := r.result.Blocked && r.def.spec.DryRun // it needs an entry too, so that its release succeeds
 	if !ok && !passesByDryRun {
-		return p, r, false
+		return p, false
 	}
 	ends := e.Now() + int64(args.TTL)
 	if added := e.withEviction(func() bool { return e.permits.Add(&p.entry, ends) }); !added {
 		r.fail(ErrOverflow)
-		return p, r, false
+		return p, false
 	}
-	return p, r, ok
+	return p, ok
 }
 
 // acquired issues or discards p, according to the result of its request.
@@ -137,10 +138,9 @@ func (p *Permit) acquired(r *request) (*Permit, Decision) {
 	return p, *d
 }
 
-// permitRequest is request.init for permits. It replaces a TTL of 0 in args by the limit's.
+// initPermit is init for permits. It replaces a TTL of 0 in args by the limit's.
 // It returns false if the request already has its result.
-func (l *Limit) permitRequest(key string, op owner.Op, args *owner.PermitArgs) (*request, bool) {
-	r := new(request)
+func (r *request) initPermit(l *Limit, key string, op owner.Op, args *owner.PermitArgs) bool {
 	ok := r.init(l, key, op, 0)
 	s, ttl := &r.def.spec, args.TTL
 	var err error
@@ -154,10 +154,10 @@ func (l *Limit) permitRequest(key string, op owner.Op, args *owner.PermitArgs) (
 	default:
 		args.TTL = min(cmp.Or(ttl, s.TTL), bucket.Never/2) // the expiry time must not overflow
 		r.Args = *args
-		return r, ok
+		return ok
 	}
 	r.result = Decision{Mode: s.Mode, Err: err}
-	return r, false
+	return false
 }
 
 // Release returns a permit by its ID, at any node. The error is ErrPermit if the permit is not held.
@@ -178,7 +178,8 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	e, now := l.e, l.e.Now()
 	number := permitNumber(id)
 	args := owner.PermitArgs{ID: number, TTL: ttl}
-	r, ok := l.permitRequest(key, op, &args)
+	r := new(request)
+	ok := r.initPermit(l, key, op, &args)
 	_, node, _ := strings.Cut(id, "@")
 	issuer := e.members.Peer(node) // nil if it is no longer a member
 	if r.def.Split {
@@ -282,7 +283,8 @@ func (e *Engine) tickPermits(now int64) {
 
 // announcePermit defers a request that tells the owner whether this node holds p: see refreshHold.
 func (e *Engine) announcePermit(p *permitEntry) {
-	if r, ok := p.Plan.permitRequest(p.Key.Name, owner.Hold, &owner.PermitArgs{ID: p.Number}); ok {
+	var r request
+	if r.initPermit(p.Plan, p.Key.Name, owner.Hold, &owner.PermitArgs{ID: p.Number}) {
 		r.Force = true
 		e.failover.Defer(r.Request, e.Now())
 	}

@@ -38,7 +38,8 @@ func TestChangesOfOwnerKeepPermits(t *testing.T) {
 			if !other.serves() {
 				return
 			}
-			p, r, _ := other.limit.newPermit(w.keys[w.rng.IntN(len(w.keys))], 0, true)
+			r := new(request)
+			p, _ := other.limit.newPermit(r, w.keys[w.rng.IntN(len(w.keys))], 0, true)
 			r.startThen(other.e.Now(), func(r *request) {
 				if _, d := p.acquired(r); d.OK {
 					t.Fatalf("%s: a fifth permit was issued at %d ms", name, w.now/ms)
