@@ -71,12 +71,12 @@ func compileAverage(s Spec, r Rate) (algorithm, error) {
 		threshold: mul(uint64(slice*sliceCount), uint64(s.BurstThreshold.Count)).ceil(uint64(s.BurstThreshold.Per)),
 	}
 	// With a common unit, switching speeds needs no rounding. The bound leaves headroom for Share.
-	unit := mul(a.slow.unit/gcd(a.slow.unit, a.fast.unit), a.fast.unit)
+	unit := mul(a.slow.unit.n/gcd(a.slow.unit.n, a.fast.unit.n), a.fast.unit.n)
 	if unit.less(uint128{lo: 1 << 56}) {
 		a.slow.refine(unit.lo)
 		a.fast.refine(unit.lo)
 	}
-	a.fast.maxDeficit = a.slow.maxDeficit.scale(a.fast.unit, a.slow.unit)
+	a.fast.maxDeficit = a.slow.maxDeficit.scale(a.fast.unit.n, a.slow.unit.n)
 	return a, nil
 }
 
@@ -145,7 +145,7 @@ func (v *average) refill(until int64) {
 
 // switchTo changes to the speed of another bucket, preserving the tokens.
 func (v *average) switchTo(b *tokenBucket) {
-	v.deficit = v.deficit.scale(b.unit, v.bucket.unit)
+	v.deficit = v.deficit.scale(b.unit.n, v.bucket.unit.n)
 	v.bucket = b
 }
 
@@ -216,7 +216,7 @@ func (a *burstAverage) add(s, other State, now, limit int64) []byte {
 	if o.bucket == a.slow {
 		v.switchTo(a.slow)
 	}
-	more := o.deficit.scale(v.bucket.unit, o.bucket.unit).min(v.bucket.units(limit))
+	more := o.deficit.scale(v.bucket.unit.n, o.bucket.unit.n).min(v.bucket.units(limit))
 	v.deficit = v.bucket.addCapped(v.deficit, more)
 	for i, n := range o.used {
 		n = min(n, limit)

@@ -58,7 +58,7 @@ func carry(s State, at int64, from, to algorithm) []byte {
 	switch to := to.(type) {
 	case *tokenBucket:
 		old := from.(*tokenBucket)
-		return writeDeficit(s.Data, old.deficit(s, at).scale(to.unit, old.unit))
+		return writeDeficit(s.Data, old.deficit(s, at).scale(to.unit.n, old.unit.n))
 	case *burstAverage:
 		return to.adopt(s, at, from.(*burstAverage))
 	}

@@ -16,7 +16,7 @@ func newGCRA(b *tokenBucket) Packed {
 	if b.queue || !b.full.less(uint128{lo: maxUnits}) {
 		return nil
 	}
-	return &gcra{unit: newDivisor(b.unit), speed: newDivisor(b.speed), full: b.full.lo}
+	return &gcra{unit: b.unit, speed: newDivisor(b.speed), full: b.full.lo}
 }
 
 func (g *gcra) Span(now int64) (origin, end int64) {

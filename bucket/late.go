@@ -17,7 +17,7 @@ func (r *Rule) Interval() time.Duration {
 		if !ok || b.speed == 0 {
 			return 0
 		}
-		shortest = min(shortest, time.Duration(b.unit/b.speed))
+		shortest = min(shortest, time.Duration(b.unit.n/b.speed))
 	}
 	return shortest
 }

@@ -54,5 +54,5 @@ func (b *tokenBucket) lastInQueue(deficit uint128, n int64, t Taken) bool {
 	// from the time of the take, because its own end may have passed.
 	own := b.refill(int64(t.Reset))
 	present := deficit.add(b.refill(int64(t.Ago)))
-	return !own.add(uint128{lo: b.unit / 2}).less(present)
+	return !own.add(uint128{lo: b.unit.n / 2}).less(present)
 }

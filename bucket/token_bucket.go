@@ -15,7 +15,7 @@ import (
 // It counts in fixed-point units, chosen so that both one token and one nanosecond of refill are integers. Data is the
 // deficit, the units missing from a full bucket, in 8 bytes or in 16 if needed.
 type tokenBucket struct {
-	unit       uint64  // units of a token
+	unit       divisor // units of a token
 	speed      uint64  // units that refill in a nanosecond
 	full       uint128 // units of the burst
 	maxDeficit uint128 // the largest deficit that a charge leaves
@@ -26,10 +26,10 @@ func newTokenBucket(r Rate, burst int64) *tokenBucket {
 	if r.Count == 0 {
 		// Nothing would ever refill a charge, so none is counted. A converted key keeps its usage.
 		const unit = 1e9
-		return &tokenBucket{unit: unit, full: mul(uint64(burst), unit)}
+		return &tokenBucket{unit: newDivisor(unit), full: mul(uint64(burst), unit)}
 	}
 	common := gcd(uint64(r.Count), uint64(r.Per))
-	b := &tokenBucket{unit: uint64(r.Per) / common, speed: uint64(r.Count) / common}
+	b := &tokenBucket{unit: newDivisor(uint64(r.Per) / common), speed: uint64(r.Count) / common}
 	b.full = b.units(burst)
 	b.maxDeficit = b.units(burst + maxDebt*max(burst, min(r.Count, maxTokens)))
 	return b
@@ -61,23 +61,23 @@ func checkBurst(burst int64) error {
 
 // refine changes to a unit that is a multiple of the current one.
 func (b *tokenBucket) refine(unit uint64) {
-	b.speed *= unit / b.unit
-	b.full = b.full.scale(unit, b.unit)
-	b.maxDeficit = b.maxDeficit.scale(unit, b.unit)
-	b.unit = unit
+	b.speed *= unit / b.unit.n
+	b.full = b.full.scale(unit, b.unit.n)
+	b.maxDeficit = b.maxDeficit.scale(unit, b.unit.n)
+	b.unit = newDivisor(unit)
 }
 
 func (b *tokenBucket) share(k, rank int64) algorithm { return b.divide(k, rank) }
 
 func (b *tokenBucket) divide(k, rank int64) *tokenBucket {
 	s := *b
-	unit := mul(b.unit, uint64(k))
+	unit := mul(b.unit.n, uint64(k))
 	coarse := uint64(unit.ceil(math.MaxInt64)) // above 1 only if k periods of the rate last for centuries
-	s.unit = uint64(unit.ceil(coarse))
+	s.unit = newDivisor(uint64(unit.ceil(coarse)))
 	s.speed = max(b.speed/coarse, min(b.speed, 1))
-	s.maxDeficit = b.maxDeficit.scale(s.unit, b.unit)
+	s.maxDeficit = b.maxDeficit.scale(s.unit.n, b.unit.n)
 	if b.queue { // a queue divides like a speed, but each share may let one token depart
-		s.full = b.full.scale(s.unit/uint64(k), b.unit).max(s.units(1))
+		s.full = b.full.scale(s.unit.n/uint64(k), b.unit.n).max(s.units(1))
 	} else {
 		s.full = s.units(wholeShare(capacity(b), k, rank))
 	}
@@ -91,7 +91,7 @@ func (b *tokenBucket) retention() time.Duration {
 	return b.timeFor(b.full)
 }
 
-func (b *tokenBucket) units(tokens int64) uint128 { return mul(uint64(tokens), b.unit) }
+func (b *tokenBucket) units(tokens int64) uint128 { return mul(uint64(tokens), b.unit.n) }
 func (b *tokenBucket) refill(ns int64) uint128    { return mul(uint64(ns), b.speed) }
 
 // timeFor returns how long it takes to refill the given units.
@@ -133,11 +133,11 @@ func (b *tokenBucket) addCapped(deficit, more uint128) uint128 {
 
 func (b *tokenBucket) levelOf(deficit uint128) level {
 	if !b.full.less(deficit) {
-		tokens, part := b.full.sub(deficit).div(b.unit)
-		return level{tokens, part, b.unit}
+		tokens, part := b.unit.divideWide(b.full.sub(deficit))
+		return level{tokens, part, b.unit.n}
 	}
-	debt, part := deficit.sub(b.full).sub(uint128{lo: 1}).div(b.unit)
-	return level{-min(debt, maxCount) - 1, b.unit - 1 - part, b.unit}
+	debt, part := deficit.sub(b.full).sub(uint128{lo: 1}).div(b.unit.n)
+	return level{-min(debt, maxCount) - 1, b.unit.n - 1 - part, b.unit.n}
 }
 
 func (b *tokenBucket) waitFor(deficit uint128, n int64) time.Duration {
@@ -164,7 +164,8 @@ func (b *tokenBucket) take(s *State, now, n int64) (o Outcome, wasNew bool) {
 	}
 	s.Updated = now
 	s.Data = writeDeficit(s.Data, after)
-	return Outcome{OK: true, Remaining: b.levelOf(after).whole, Reset: b.timeFor(after)}, before == uint128{}
+	remaining, _ := b.unit.divideWide(b.full.sub(after))
+	return Outcome{OK: true, Remaining: remaining, Reset: b.timeFor(after)}, before == uint128{}
 }
 
 func (b *tokenBucket) refund(s State, now, n int64, t Taken) []byte {
