@@ -22,14 +22,6 @@ func (c *contents) at(place uint32) entry { return c.arena[int(place-1)*align:] 
 // alive reports whether an entry is a record and not a hole.
 func (c *contents) alive(e entry) bool { return !e.is(deleted) && c.kinds.all[e.kind()].records > 0 }
 
-// ruleOf returns the rule of an entry.
-func (c *contents) ruleOf(e entry) string {
-	if e.is(ownRule) {
-		return e.rule()
-	}
-	return c.kinds.name(e.kind()).rule
-}
-
 // entries yields the place and the entry of every record.
 func (c *contents) entries(yield func(uint32, entry) bool) {
 	for offset := 0; offset < len(c.arena); {

@@ -53,12 +53,15 @@ func ruleSize(rule string) int {
 	return len(rule) + 2
 }
 
-func (e entry) updated() int64 { return int64(le.Uint64(e[atUpdated:])) }
-func (e entry) expires() int64 { return int64(le.Uint64(e[atExpires:])) }
-func (e entry) kind() uint32   { return le.Uint32(e[atKind:]) >> flagBits }
-func (e entry) dataLen() int   { return int(le.Uint32(e[atDataLen:])) }
-func (e entry) keyLen() int    { return int(le.Uint16(e[atKeyLen:])) }
-func (e entry) capacity() int  { return e.dataLen() + int(le.Uint16(e[atSlack:])) }
+// header returns an array, so that one bounds check covers all fields.
+func (e entry) header() *[headerSize]byte { return (*[headerSize]byte)(e) }
+
+func (e entry) updated() int64 { return int64(le.Uint64(e.header()[atUpdated:])) }
+func (e entry) expires() int64 { return int64(le.Uint64(e.header()[atExpires:])) }
+func (e entry) kind() uint32   { return le.Uint32(e.header()[atKind:]) >> flagBits }
+func (e entry) dataLen() int   { return int(le.Uint32(e.header()[atDataLen:])) }
+func (e entry) keyLen() int    { return int(le.Uint16(e.header()[atKeyLen:])) }
+func (e entry) capacity() int  { return e.dataLen() + int(le.Uint16(e.header()[atSlack:])) }
 func (e entry) size() int      { return headerSize + e.keyLen() + e.capacity() }
 
 func (e entry) key() string {
@@ -81,10 +84,11 @@ func (e entry) data() []byte {
 	return e[headerSize+e.keyLen():][:n:n]
 }
 
-func (e entry) setExpires(at int64) { le.PutUint64(e[atExpires:], uint64(at)) }
+func (e entry) setUpdated(at int64) { le.PutUint64(e.header()[atUpdated:], uint64(at)) }
+func (e entry) setExpires(at int64) { le.PutUint64(e.header()[atExpires:], uint64(at)) }
 
 // setKind also clears the flags.
-func (e entry) setKind(kind uint32) { le.PutUint32(e[atKind:], kind<<flagBits) }
+func (e entry) setKind(kind uint32) { le.PutUint32(e.header()[atKind:], kind<<flagBits) }
 
 func (e entry) is(flag byte) bool { return e[atKind]&flag != 0 }
 
@@ -98,8 +102,8 @@ func (e entry) mark(flag byte, on bool) {
 // init writes the key of a new entry and its own rule, if any. The rest of the slice becomes its data capacity.
 func (e entry) init(key, rule string) {
 	n := len(key) + ruleSize(rule)
-	le.PutUint16(e[atKeyLen:], uint16(n))
-	le.PutUint32(e[atDataLen:], uint32(len(e)-headerSize-n))
+	le.PutUint16(e.header()[atKeyLen:], uint16(n))
+	le.PutUint32(e.header()[atDataLen:], uint32(len(e)-headerSize-n))
 	copy(e[headerSize:], key)
 	if rule != "" {
 		e.mark(ownRule, true)
@@ -108,23 +112,17 @@ func (e entry) init(key, rule string) {
 	}
 }
 
-// fits reports whether data fits into the entry without wasting too much space.
-func (e entry) fits(data []byte) bool {
-	slack := e.capacity() - len(data)
-	return slack >= 0 && slack <= min(128+len(data), math.MaxUint16)
-}
-
-// write stores the times and the data, which must fit.
-func (e entry) write(updated, expires int64, data []byte) {
-	if len(data) != e.dataLen() {
-		le.PutUint16(e[atSlack:], uint16(e.capacity()-len(data)))
-		le.PutUint32(e[atDataLen:], uint32(len(data)))
+// resize sets the length of the data. It returns false if n bytes do not fit, or would waste too much space.
+func (e entry) resize(n int) bool {
+	slack := e.capacity() - n
+	if slack < 0 || slack > min(128+n, math.MaxUint16) {
+		return false
 	}
-	le.PutUint64(e[atUpdated:], uint64(updated))
-	e.setExpires(expires)
-	copy(e[headerSize+e.keyLen():], data)
+	le.PutUint16(e.header()[atSlack:], uint16(slack))
+	le.PutUint32(e.header()[atDataLen:], uint32(n))
+	return true
 }
 
 // forward stores the location of its copy in an entry of a discarded arena.
-func (e entry) forward(place uint32) { le.PutUint32(e[atUpdated:], place) }
-func (e entry) forwarded() uint32    { return le.Uint32(e[atUpdated:]) }
+func (e entry) forward(place uint32) { le.PutUint32(e.header()[atUpdated:], place) }
+func (e entry) forwarded() uint32    { return le.Uint32(e.header()[atUpdated:]) }

@@ -11,15 +11,15 @@ import (
 // A kind is a pair of table and rule. Entries have its number in place of the two strings.
 type kind struct {
 	name
-	shared     unique.Handle[name] // lets all partitions share the strings
-	tableHash  Hash
-	bytes      int
-	records    int32
+	records    int32  // beside the name, because a lookup reads both
 	older      uint32 // the number of the table's kind before this one, plus 1; 0 if there is none
 	rank       int32  // among the kinds of its table, from 1
 	size       int32  // see sizeOfKind
 	ofRedis    bool
 	countsKeys bool // see budget.CountsKeys
+	bytes      int
+	tableHash  Hash
+	shared     unique.Handle[name] // lets all partitions share the strings
 }
 
 type name struct{ table, rule string }

@@ -29,32 +29,33 @@ type Record struct {
 // The Data that it returns, and the Key in callbacks, are only valid until the next modification; Table and Rule may be
 // retained. A callback may call Get and Delete, but must not modify the table otherwise.
 type Table struct {
-	contents
 	tracking bool
-	budget   *budget.Budget
-	part     budget.Part
-	arenas   uint64 // counts how often the entries have changed their places, for Scan
-	counted  int64  // bytes taken from the budget
-	view     Record // what callbacks get, so that they cost no allocation
+	contents
+	budget  *budget.Budget
+	part    budget.Part
+	arenas  uint64 // counts how often the entries have changed their places, for Scan
+	counted int64  // bytes taken from the budget
+	view    Record // what callbacks get, so that they cost no allocation
 
 	countedRedis usage        // as the budget knows it
 	redisBytes   atomic.Int64 // its size
 }
 
-// contents is the part of a table that Clear resets.
+// contents is the part of a table that Clear resets. The fields that Get and Rewrite use come first, to share cache
+// lines.
 type contents struct {
 	arena     []byte
 	index     []uint32 // 0 is a free slot; any other has a place, and bits of the hash above it
 	placeMask uint32   // the bits of a slot that are the place
 	last      uint32   // the place of the entry that was found or added last
-	freeSlots int      // how many more slots may be used
+	earliest  int64    // no record expires before it
 	kinds     dictionary
+	freeSlots int // how many more slots may be used
 	records   int
 	unkeyed   int   // records that the budget does not count as keys
 	liveBytes int   // of the arena, without holes
 	liveKinds int   // bytes of the kinds that have records
 	redis     usage // of the records of the Redis port
-	earliest  int64 // no record expires before it
 	changes   changes
 }
 
@@ -106,13 +107,18 @@ func (t *Table) Put(r *Record, force bool) bool { return t.PutHashed(hashOf(r.Ta
 // PutHashed is Put for a caller that has the record's hash from Hash.In.
 func (t *Table) PutHashed(hash uint64, r *Record, force bool) bool {
 	_, e := t.find(hash, r.Table, r.Key)
-	if e == nil || !e.fits(r.Data) || t.ruleOf(e) != r.Rule {
-		rule := t.kinds.place(r)
-		if !t.admit(r, rule, e != nil, force) {
-			return false
+	if e != nil {
+		var old Record
+		t.read(e, &old)
+		if old.Rule == r.Rule && t.Rewrite(r.Updated, r.Expires, r.Data) {
+			return true
 		}
-		t.insert(hash, r, rule)
 	}
+	rule := t.kinds.place(r)
+	if !t.admit(r, rule, e != nil, force) {
+		return false
+	}
+	t.insert(hash, r, rule)
 	return t.Rewrite(r.Updated, r.Expires, r.Data)
 }
 
@@ -120,10 +126,12 @@ func (t *Table) PutHashed(hash uint64, r *Record, force bool) bool {
 // and returns false if the data does not fit in place.
 func (t *Table) Rewrite(updated, expires int64, data []byte) bool {
 	e := t.at(t.last)
-	if !e.fits(data) {
+	if len(data) != e.dataLen() && !e.resize(len(data)) {
 		return false
 	}
-	e.write(updated, expires, data)
+	e.setUpdated(updated)
+	e.setExpires(expires)
+	copy(e.data(), data)
 	t.earliest = min(t.earliest, expires)
 	if t.tracking && !e.is(unsent) {
 		t.enqueue(t.last)
@@ -243,11 +251,12 @@ func (t *Table) Earliest() int64 { return t.earliest }
 
 // read fills all of r but the key.
 func (t *Table) read(e entry, r *Record) {
-	r.Table = t.kinds.name(e.kind()).table
-	r.Rule = t.ruleOf(e)
-	r.Updated = e.updated()
-	r.Expires = e.expires()
-	r.Data = e.data()
+	kind := t.kinds.name(e.kind())
+	r.Updated, r.Expires = e.updated(), e.expires()
+	r.Table, r.Rule, r.Data = kind.table, kind.rule, e.data()
+	if e.is(ownRule) {
+		r.Rule = e.rule()
+	}
 }
 
 // show returns an entry as a callback sees it.
