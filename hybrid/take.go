@@ -109,27 +109,20 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 			return nil
 		}
 	}
-	return def.takeAtOwner(ctx, d, key, cost, purpose, location{hash, partition, resolved}, now)
-}
-
-// location is the result of step 3.
-type location struct {
-	hash      uint64
-	partition int
-	resolved  catalog.Resolution
+	return def.takeAtOwner(ctx, d, key, cost, purpose, hash, partition, resolved, now)
 }
 
 // takeAtOwner is the rest of Begin. A request is large, and in Begin's frame it would make the stack of each new
 // goroutine grow, even for a take that ends earlier.
 func (def *definition) takeAtOwner(ctx context.Context, d *Decision, key string, cost int64, purpose Purpose,
-	at location, now int64) *Pending {
+	hash uint64, partition int, resolved catalog.Resolution, now int64) *Pending {
 	// 6. Let the owner decide. If that is this node, it decides now, under the partition's lock. Otherwise the request
 	// is forwarded, and Finish waits. If the owner is unresponsive, the limit's fallback decides.
 	var r request
-	r.resolved = at.resolved
+	r.resolved = resolved
 	r.purpose = purpose
 	r.deadline = def.limit.e.deadlineOf(ctx)
-	r.Hash, r.Partition = at.hash, at.partition
+	r.Hash, r.Partition = hash, partition
 	if r.initPlaced(def, key, owner.Take, cost) {
 		if sent := r.start(now, nil); sent != nil {
 			sent.pending.single = sent

@@ -135,8 +135,10 @@ func (k *key) decode(likely *Policy) (ok bool) {
 	} else {
 		k.decodeHead(&in)
 	}
-	k.policy = likely
-	if likely == nil || likely.Text != k.record.Rule {
+	if likely != nil && likely.Text == k.record.Rule {
+		k.policy = likely
+		k.record.Rule = likely.Text // with the same address, store need not compare the bytes again
+	} else {
 		k.policy = parse(k.record.Rule)
 	}
 	switch {

@@ -127,19 +127,19 @@ type Store struct {
 
 // Partition holds the records of one slot of the ring. Use it between Store.Lock and Unlock.
 type Partition struct {
-	*keytable.Table
-
+	// Every decision uses the first fields, so they are adjacent, and the table is not behind a pointer.
 	mu       sync.Mutex
 	lostAt   int64  // see LostAt; changed under both locks
 	writerID uint32 // see Write
 	writes   uint64 // see Write
+	keytable.Table
 
 	leaseAtLock int64 // see AssertLeaseholder
 
-	ties      ties    // see tied.go
-	fetches   fetches // see fetch.go
+	ties      ties // see tied.go
 	history   history
 	clearings atomic.Uint32 // see Store.Clearings
+	fetches   fetches       // see fetch.go
 
 	role
 	sender
@@ -153,10 +153,10 @@ func New(cfg Config) *Store {
 		p := &s.parts[i]
 		p.id = i
 		if s.alone() {
-			p.Table = keytable.New(cfg.Budget, budget.Records)
+			p.Table = *keytable.New(cfg.Budget, budget.Records)
 			p.state = open
 		} else {
-			p.Table = keytable.New(cfg.Budget, budget.Backups)
+			p.Table = *keytable.New(cfg.Budget, budget.Backups)
 			p.lostAt = unknown
 		}
 	}
