@@ -153,7 +153,7 @@ var mutants = []mutant{
 	{"a take is not counted against itself", "internal/owner/peek.go",
 		"k.changedByFormerOwner(r.Acting.Since)", "false", scenario(".", "TestATakeIsNotCountedAgainstItself")},
 	{"but a new owner's usage still counts", "internal/owner/failover.go",
-		"v.writer != own && ", "", scenario(".", "TestTakesThatADeadOwnerNeverSawAreNotReturned")},
+		"v.writer != own", "(true || v.writer != own)", scenario(".", "TestTakesThatADeadOwnerNeverSawAreNotReturned")},
 	{"a balance does not count a take against itself", "internal/owner/request.go",
 		"balanceAt < u.Since", "true", scenario(".", "TestATakeIsNotCountedAgainstItself")},
 	{"nor is a take whose answer comes with its timeout", "fallback.go",
