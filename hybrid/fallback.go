@@ -58,6 +58,7 @@ func (r *request) fallBack(now int64) {
 			r.result.RetryAfter = max(r.result.RetryAfter, r.answer.RetryAfter)
 		}
 		r.result.OK = r.result.RetryAfter == 0
+		r.result.Source = SourceShare
 	case r.Op.Has(owner.Deferrable):
 		f.deferToOwner()
 	default:

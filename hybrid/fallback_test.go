@@ -52,6 +52,13 @@ func TestUnresponsiveOwner(t *testing.T) {
 	}
 }
 
+func TestACheckWithoutTheOwnerNamesTheFallback(t *testing.T) {
+	_, n := outage(t, slow(5), 0)
+	if d := n.takeSync("k", 0); !d.OK || d.Source != SourceShare {
+		t.Errorf("got %v by %v, want it allowed by %v", d, d.Source, SourceShare)
+	}
+}
+
 func TestShareIsAPartOfTheLastBalance(t *testing.T) {
 	eachQuota(t, func(t *testing.T, s Spec) {
 		for used, share := range map[int]int{0: 30, 30: 20, 90: 0} {
