@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 )
@@ -13,8 +14,22 @@ import (
 // The checker is docs/reference/guarantees.md. It sees only what clients saw, and the list of incidents.
 // Quoted words in comments come from that page.
 
-// lag is how late usage may reach a backup, or a refund another node: "a tick" for each hop, and one to spare.
-const lag = 4 * tick
+const (
+	forwardTimeout = 50 * ms
+	shortDeadline  = 20 * ms // "Envoy's default timeout"
+	// actingTime is how long "two nodes decide", and how long a node without a leader may take to be isolated.
+	actingTime = 3 * sec
+	// failoverWait is how long a request without a fallback waits for the next owner.
+	failoverWait = 1500 * ms
+	// spreadTime is how long a new definition or override takes to reach all nodes.
+	spreadTime = 2 * tick
+)
+
+// lag is how late usage may reach an owner or a backup: "a tick (100 ms)", which a world stretches by up to 5%, and a
+// round trip.
+func (s *simulation) lag() int64 { return tick*105/100 + s.roundTrip() }
+
+func (s *simulation) roundTrip() int64 { return 2 * s.delay }
 
 // row is a situation in the table of bounds.
 type row uint8
@@ -33,6 +48,8 @@ type incident struct {
 	name        string
 	row         row
 	from, until int64
+	trail       int64 // see simulation.lag
+	victims     []*simNode
 	healsAt     int64            // when a network partition ends
 	crashed     int              // nodes
 	ofLink      bool             // its ends can lose their leases, but still get requests from all others
@@ -44,8 +61,34 @@ type incident struct {
 	failovers   int              // in the later rows: changes of the membership view
 }
 
+// lag is how far the effects of an incident reach before its start and beyond its end.
+func (f *incident) lag() int64 {
+	if f.row > oneFailure {
+		return calm
+	}
+	return f.trail
+}
+
+// cutsOff says that a node can have neither escrow nor an owner, because it has long been without a leader.
+func (f *incident) cutsOff(op *operation) bool {
+	return f.row == oneFailure && slices.Contains(f.victims, op.node) && f.from+actingTime < op.sent && op.done < f.healsAt
+}
+
+// explains says that an operation may go without its owner's answer. After one failure, the healthy nodes have a new
+// owner within 3 s, and a request that has no fallback waits for it.
+func (f *incident) explains(op *operation) bool {
+	switch {
+	case !f.overlaps(op.sent, op.done):
+		return false
+	case op.hurried || f.row > oneFailure || slices.Contains(f.isolated, op.node):
+		return true
+	}
+	givesUpEarly := op.keys[0].style == "reservations" && op.what != "take" && op.done < op.sent+failoverWait
+	return f.row == oneFailure && op.sent <= f.from+actingTime+f.lag() && !givesUpEarly
+}
+
 func (f *incident) overlaps(from, until int64) bool {
-	return f.from-lag <= until && from <= f.until+lag
+	return f.from-f.lag() <= until && from <= f.until+f.lag()
 }
 
 // isolates says that a request may reach neither the owner nor an acting owner. A concurrency limit "has no acting
@@ -55,7 +98,7 @@ func (f *incident) overlaps(from, until int64) bool {
 func (f *incident) isolates(k *simKey, op *operation) bool {
 	isolated := f.row >= lossy || slices.Contains(f.isolated, op.node)
 	changed := slices.ContainsFunc(k.quotaChanges, func(at int64) bool { return f.overlaps(at, at) })
-	missedHandoff := op.hurried && (f.row == planned || op.done-op.sent > 2*50*ms)
+	missedHandoff := op.hurried && (f.row == planned || op.done-op.sent > 2*forwardTimeout)
 	return f.overlaps(op.sent, op.done) && (isolated || changed || k.limit.permits() || missedHandoff)
 }
 
@@ -82,32 +125,40 @@ const (
 	opTake   opKind = iota // also a reservation, and a permit
 	opRefund               // also the end of a reservation or a permit, and a reset
 	opCharge               // also a commit above the estimate
+	opCheck                // a take of cost 0
+	opPeek
 )
 
 // operation is what a client knows of one call, with all its retries.
 type operation struct {
-	kind       opKind
-	what       string // for the trace
-	keys       []*simKey
-	node       *simNode
-	sent, done int64
-	tokens     int64
-	result     Decision
-	sources    map[*simKey]Source // of a take with several keys
-	hurried    bool               // a handoff may take longer than it waits
-	unanswered bool               // an attempt got no answer from an owner
-	background bool               // a charge that nobody waits for
-	raised     bool               // by a plan, an override or a new definition
-	began      int64              // for the end of a reservation or a permit: when that was requested
+	kind         opKind
+	what         string // for the trace
+	keys         []*simKey
+	node         *simNode
+	sent, done   int64
+	tokens       int64
+	result       Decision
+	parts        map[*simKey]Decision // of a take with several keys
+	hasRemaining bool                 // the result describes its only key
+	hurried      bool                 // a handoff may take longer than it waits
+	unanswered   bool                 // an attempt got no answer from an owner
+	background   bool                 // a charge that nobody waits for
+	raised       bool                 // by a plan, an override or a new definition
+	began        int64                // for the end of a reservation or a permit: when that was requested
 }
 
-// source says how the take of one key was decided.
-func (op *operation) source(k *simKey) Source {
-	if source, ok := op.sources[k]; ok {
-		return source
+// asks says that the operation is a request that a limit allows or denies.
+func (op *operation) asks() bool { return op.kind == opTake || op.kind == opCheck }
+
+// part returns the decision for one key.
+func (op *operation) part(k *simKey) Decision {
+	if d, ok := op.parts[k]; ok {
+		return d
 	}
-	return op.result.Source
+	return op.result
 }
+
+func (op *operation) source(k *simKey) Source { return op.part(k).Source }
 
 type violation struct {
 	op      *operation
@@ -122,54 +173,138 @@ func (s *simulation) check() (first *violation) {
 			first = &violation{op, k, fmt.Sprintf(format, args...)}
 		}
 	}
-	s.noteLateAnswers()
+	// After a timeout, "the second and third rows then apply", but only to that key.
+	timeouts := map[*simKey][]*incident{}
+	explain := func(k *simKey, op *operation) {
+		if !s.mayEndSo(k, op) {
+			report(op, k, "a result that no fault explains (%v after %v)", op.result, time.Duration(op.done-op.sent))
+		} else if op.unanswered && s.lacksTime(op) && s.during(planned, op.sent, op.done) == nil {
+			timeouts[k] = append(timeouts[k], &incident{from: op.sent, until: op.done, trail: s.lag(), nodes: s.seeds})
+		}
+	}
+	for _, k := range s.keys {
+		for _, op := range k.history {
+			explain(k, op)
+		}
+	}
+	for _, op := range s.retried {
+		for _, k := range op.keys {
+			explain(k, op)
+		}
+	}
+	incidents := s.incidents
+	defer func() { s.incidents = incidents }()
 	owedBy := map[*operation]int{}
 	for _, k := range s.keys {
+		s.incidents = slices.Concat(incidents, timeouts[k])
+		answers := s.answers(k)
 		for _, rule := range k.upper {
-			if op, extra := s.overAdmission(k, rule); op != nil {
-				report(op, k, "over-admission by %.2f tokens under %v", extra, rule)
-			}
+			s.checkUpperBound(k, rule, answers, report)
 		}
-		for _, op := range s.owed(k) {
-			if owedBy[op]++; owedBy[op] == len(op.keys) {
-				report(op, op.keys[0], "false denial")
+		worst := newLedger(k.limit.lower, false, s.worstCase(k))
+		for _, a := range answers {
+			op, least := a.operation, s.leastTokens(k, a, worst)
+			if op.asks() && !op.result.OK && least >= float64(op.tokens) {
+				if owedBy[op]++; owedBy[op] == len(op.keys) {
+					report(op, op.keys[0], "false denial with %.2f tokens", least)
+				}
+			}
+			want := int64(least-1e-6) - s.escrow(k) // the ledger has the take itself
+			if got := op.result.Remaining; op.hasRemaining && got < want && s.isByOwner(k, op) {
+				report(op, k, "got %d, want at least %d remaining", got, want)
 			}
 		}
 		for _, op := range k.history {
-			if !s.mayEndSo(k, op) {
-				report(op, k, "a result that no fault explains")
+			if extra := s.forgotten(k, op); extra > 0 {
+				report(op, k, "over-admission by %.2f tokens after a fault has ended", extra)
 			}
 		}
 	}
 	return first
 }
 
-// noteLateAnswers adds incidents for operations that have timed out without a fault: "A node that gets no answer in
-// time, for any reason, is isolated for that request." A flood can do that to hurried ones that wait for the backup.
-// Otherwise it takes a slow recall, which must be rare. A run may have one such case, or three if time is short.
-func (s *simulation) noteLateAnswers() {
-	faults, spare := len(s.incidents), 1
-	if s.has("distance") || s.has("short deadlines") {
-		spare = 3
+// checkUpperBound reports what needs more tokens than a key can have had under one of its rates.
+func (s *simulation) checkUpperBound(k *simKey, rule *bucket.Rule, answers []answer,
+	report func(op *operation, k *simKey, format string, args ...any)) {
+	entries, admitted := s.bestCase(k, rule)
+	if op, extra := s.overAdmission(k, rule, entries, admitted); op != nil {
+		report(op, k, "over-admission by %.2f tokens under %v", extra, rule)
 	}
-	for _, k := range s.keys {
-		for _, op := range k.history {
-			if !op.unanswered || s.mayEndSo(k, op) {
-				continue
-			}
-			if slices.ContainsFunc(s.incidents[faults:], func(f *incident) bool { return f.overlaps(op.sent, op.done) }) {
-				op.hurried = true // the same case
-				continue
-			}
-			if !op.hurried || !slices.ContainsFunc(op.keys, (*simKey).confirmed) {
-				if spare--; spare < 0 {
-					return
-				}
-			}
-			late := &incident{name: "a late answer", row: planned, from: op.sent, until: op.done, nodes: s.seeds}
-			s.incidents, op.hurried = append(s.incidents, late), true
+	best := newLedger(rule, true, entries)
+	for _, a := range answers {
+		if !s.isByOwner(k, a.operation) {
+			continue
+		}
+		most := s.mostTokens(k, a, best)
+		mayBeGuaranteed := k != a.keys[0] && a.keys[0].limit.guarantee != nil // then its parent has no say
+		if a.kind == opCheck && a.result.OK && most <= -1 && !mayBeGuaranteed {
+			report(a.operation, k, "a check that passes with a debt of %.2f tokens", -most)
+		}
+		if got, want := a.result.Remaining, a.leaves(most+1e-6)+s.escrow(k); a.hasRemaining && got > want {
+			report(a.operation, k, "got %d, want at most %d remaining", got, want)
 		}
 	}
+}
+
+// answer is a result that says something about a key's balance, at some moment from asOf until it has arrived.
+type answer struct {
+	*operation
+	asOf       int64
+	overloaded bool // the key had been denied within a tick before
+}
+
+// leaves returns what remains of a balance after the operation.
+func (op *operation) leaves(tokens float64) int64 {
+	if op.result.OK {
+		tokens -= float64(op.tokens)
+	}
+	return int64(max(0, tokens))
+}
+
+// answers returns the answers about a key, by asOf. A node may repeat a denial "for about a tick", and for a quarter
+// of a tick and a round trip more while it asks the owner again, "but not beyond the end of a fixed window".
+func (s *simulation) answers(k *simKey) (answers []answer) {
+	deniedAt := -sec
+	for _, op := range k.history {
+		d := op.result
+		if !op.asks() && op.kind != opPeek || d.Blocked || d.Err != nil || op.source(k) == SourceDeny {
+			continue
+		}
+		a := answer{op, op.sent, !d.OK && op.sent <= deniedAt+s.lag()+tick/4}
+		if f := s.during(planned, op.sent, op.done); f != nil && (f.row > oneFailure || op.source(k) == SourceShare) {
+			a.asOf -= f.lag()
+		} else if a.overloaded && op.source(k) == SourceLocal {
+			a.asOf -= s.lag() + tick/4
+			if k.limit.Algorithm == FixedWindow {
+				a.asOf = max(a.asOf, k.limit.windowStart(op.sent-s.roundTrip()))
+			}
+		}
+		if answers = append(answers, a); !d.OK {
+			deniedAt = max(deniedAt, op.done)
+		}
+	}
+	slices.SortStableFunc(answers, func(a, b answer) int { return cmp.Compare(a.asOf, b.asOf) })
+	return answers
+}
+
+// isByOwner says that an answer comes from the key's record, and not from an estimate or a share.
+func (s *simulation) isByOwner(k *simKey, op *operation) bool {
+	mayBeEstimate := op.kind == opTake && op.source(k) == SourceLocal && s.escrow(k) > 0
+	neverFits := op.result.RetryAfter == bucket.Never || op.tokens > k.limit.Capacity() // no owner is asked
+	return op.source(k) <= SourceOwner && k.limit.Mode != Split && !mayBeEstimate && !neverFits
+}
+
+// escrow returns by how much an owner can be wrong about a balance: the allowances and grants of the other nodes.
+func (s *simulation) escrow(k *simKey) int64 {
+	if s.mostNodes == 1 || k.limit.Mode == Strict {
+		return 0
+	}
+	return k.allowance(2) + int64(s.mostNodes-1)*k.largestGrant()
+}
+
+// mostTokens returns the highest balance that an answer can have seen.
+func (s *simulation) mostTokens(k *simKey, a answer, best *ledger) float64 {
+	return s.largestBurst(k, best.rule, a.operation) - best.leastUsage(a.asOf, a.done+s.skew)
 }
 
 // admitsBy has the fallbacks that admit, and the source that they report.
@@ -179,13 +314,15 @@ var admitsBy = map[Fallback]Source{FallbackShare: SourceShare, FallbackAllow: So
 func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
 	d, grace := op.result, int64(s.cfg.Grace)
 	switch {
+	case op.asks() && d.OK && d.Source <= SourceOwner && k.limit.Mode != Split:
+		return !slices.ContainsFunc(s.incidents, func(f *incident) bool { return f.cutsOff(op) })
 	case d.Err == nil && op.source(k) <= SourceOwner, errors.Is(d.Err, errGaveUp):
 		return true
 	case s.has("full memory") && errors.Is(d.Err, ErrOverflow):
 		return true
 	case s.has("full memory") && op.source(k) == SourceAllow && s.cfg.Overflow == OverflowAllow:
 		return true
-	case op.kind == opTake && !slices.ContainsFunc(op.keys, (*simKey).mayBeUnavailable) && failedClosed(d):
+	case op.asks() && !slices.ContainsFunc(op.keys, (*simKey).mayBeUnavailable) && failedClosed(d):
 		return false
 	case errors.Is(d.Err, ErrPermit) && s.during(s.leastHarmful(op), op.began, op.began) != nil:
 		return true // a share has granted it, and the owner does not know it yet
@@ -193,12 +330,28 @@ func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
 		return true // the node has retried a release that the failed owner had carried out
 	case errors.Is(d.Err, ErrUnknownReservation), errors.Is(d.Err, ErrPermit):
 		return s.during(bothLost, op.began, op.done) != nil
-	case d.OK && op.kind == opTake && op.source(k) > SourceOwner && op.source(k) != admitsBy[k.limit.Fallback]:
+	case d.OK && op.asks() && op.source(k) > SourceOwner && op.source(k) != admitsBy[k.limit.Fallback]:
 		return false
 	case slices.ContainsFunc(op.keys, waitsForLostRecords) && s.during(lossy, op.sent-grace, op.done) != nil:
 		return true
 	}
-	return s.during(s.leastHarmful(op), op.sent, op.done) != nil
+	return s.lacksTime(op) || slices.ContainsFunc(s.incidents, func(f *incident) bool { return f.explains(op) })
+}
+
+// lacksTime says that an operation has used up its time on the round trips of a recall or a backup. These are the
+// timeouts "without a fault" that the guarantees list.
+func (s *simulation) lacksTime(op *operation) bool {
+	waited := op.done - op.sent
+	recalls := slices.ContainsFunc(op.keys, func(k *simKey) bool { return s.escrow(k) > 0 })
+	if !op.hurried || !recalls && !slices.ContainsFunc(op.keys, (*simKey).confirmed) {
+		return false
+	}
+	if !s.has("distance") {
+		return op.keys[0].hurried && waited >= shortDeadline/2
+	}
+	recallsAgain := recalls && s.has("small low-balance set")
+	notMeasured := s.during(planned, op.sent-sec, op.done) != nil
+	return waited >= forwardTimeout && (recallsAgain || notMeasured)
 }
 
 // failedClosed says that a node has answered with an error or a 503.
@@ -236,65 +389,120 @@ func (s *simulation) during(least row, from, until int64) (last *incident) {
 	return last
 }
 
-// overAdmission returns the first take that the optimistic ledger cannot cover, and the missing tokens.
-func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule) (*operation, float64) {
-	var entries []entry
-	var admitted []*operation
+// bestCase returns the entries of the optimistic ledger, and the takes that it must cover.
+func (s *simulation) bestCase(k *simKey, rule *bucket.Rule) (entries []entry, admitted []*operation) {
 	for _, op := range k.history {
 		e := change(op.sent, op.done+s.skew, op.tokens)
 		certain := op.result.OK && op.result.Source <= SourceOwner
 		// Refunds cover "denied take-alls and takes whose answer came too late".
-		mayBeRefunded := op.kind == opTake && (op.unanswered || len(op.keys) > 1)
+		mayBeRefunded := op.kind == opTake && (k.mayRefundLate(op) || len(op.keys) > 1)
 		switch {
 		case op.kind == opTake && op.result.OK && op.source(k) != SourceAllow:
 			entries, admitted = append(entries, e), append(admitted, op)
 		case mayBeRefunded && rule.Linear(): // a bucket refills meanwhile
 			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, s.effectiveBy(op), -e.tokens))
-		case mayBeRefunded && rule.WindowEnd(worldEpoch+e.from) <= worldEpoch+e.until+tick/2:
+		case mayBeRefunded && rule.WindowEnd(worldEpoch+e.from) <= worldEpoch+e.until+s.roundTrip():
 			// "Within a round trip of a window's end, a refund may count in the next window."
-			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, e.until+tick/2, -e.tokens))
+			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, e.until+s.roundTrip(), -e.tokens))
 		case op.kind == opRefund: // "Refunds return in full, capped at the burst"
 			entries = append(entries, change(e.from, s.effectiveBy(op), -e.tokens))
 		case op.kind == opCharge && (k.limit.Mode == Split || k.limit.Algorithm == AnchoredWindow):
 			// It weighs only on one share, or only until a window ends that the model does not know.
 		case op.background && s.during(planned, op.sent, op.done) != nil: // "a fault can delay or lose that charge"
 		case op.kind == opCharge && certain:
-			entries = append(entries, change(e.from, e.until+lag, e.tokens))
+			entries = append(entries, change(e.from, e.until+s.lag(), e.tokens))
 		}
 	}
 	for _, at := range k.limit.redefined { // usage "is capped at the new capacity"
-		entries = append(entries, change(at, at+lag, -rule.Limit()*(raise-1)/raise))
+		entries = append(entries, change(at, at+spreadTime+s.lag(), -rule.Limit()*(raise-1)/raise))
 	}
 	for _, f := range s.incidents {
 		f = f.at(k)
 		if extra := s.extra(k, rule, f, entries, admitted); extra > 0 {
-			entries = append(entries, change(f.from-lag, f.until+lag+s.skew, -extra))
+			entries = append(entries, change(f.from-f.lag(), f.until+f.lag()+s.skew, -extra))
 		}
 	}
+	return entries, admitted
+}
+
+// holdsLate says that the tokens of a late answer may stay held: under fallback wait, "a take that has timed out is not
+// refunded, but one that its caller has cancelled is".
+func (k *simKey) holdsLate(op *operation) bool {
+	timedOut := op.unanswered && !errors.Is(op.result.Err, errGaveUp)
+	return timedOut && op.what == "take" && k.limit.Fallback == FallbackWait
+}
+
+// mayRefundLate says that a take may have been counted and then refunded. A short deadline ends before the timeout.
+func (k *simKey) mayRefundLate(op *operation) bool {
+	return op.unanswered && (!k.holdsLate(op) || k.hurried || len(op.keys) > 1)
+}
+
+// overAdmission returns the first take that the optimistic ledger cannot cover, and the missing tokens.
+func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule, entries []entry,
+	admitted []*operation) (*operation, float64) {
 	slices.SortStableFunc(admitted, func(a, b *operation) int { return cmp.Compare(a.done, b.done) })
 	l := newLedger(rule, true, entries)
 	for _, op := range admitted {
 		now := op.done + s.skew
-		burst := float64(rule.Limit()) * (1 + k.limit.Overshoot)
-		// A share admits "also" while the key still owes what it used under a higher quota.
-		owedByOneShare := len(k.quotaChanges) > 0 && s.onlyShare(k, op)
-		if k.varies() && !op.raised && !s.nearQuotaChange(k, op) && !owedByOneShare {
-			burst /= raise
+		extra := l.usage(now, now) - s.largestBurst(k, rule, op)
+		if f := s.during(planned, op.sent, op.done); extra > 1e-6 && f != nil && s.onlyShare(k, op) {
+			extra -= float64(debtAt(rule, entries, f.from-f.lag())) // a share knows only "the last known balance"
 		}
-		if s.has("full memory") { // "A full owner cannot store what nodes have spent of their allowances"
-			burst += float64(k.allowance(2))
-		}
-		if extra := l.usage(now, now) - burst; extra > 1e-6 && extra > float64(k.chargedDuring(op)) {
+		if extra > 1e-6 && extra > float64(s.chargedDuring(k, op)) {
 			return op, extra
 		}
 	}
 	return nil, 0
 }
 
-// chargedDuring returns the charges that may have followed a take, although they ended before its answer arrived.
-func (k *simKey) chargedDuring(take *operation) (tokens int64) {
+// forgotten returns by how much a take exceeds a fixed window in which a fault has ended. The ledger forgives the extra
+// tokens of a fault for good, but unless a node crashes, the owner "is charged what the fallback has admitted".
+func (s *simulation) forgotten(k *simKey, take *operation) float64 {
+	plainWindow := k.limit.Algorithm == FixedWindow && k.limit.Mode != Split && k.style == "" && k.name != k.limit.Name
+	if !plainWindow || !take.result.OK || take.source(k) > SourceOwner || s.has("full memory") {
+		return 0
+	}
+	start := k.limit.windowStart(take.done + s.skew)
+	excuses := func(f *incident) bool {
+		return f.overlaps(take.sent, take.done) || f.overlaps(start, take.done) && (f.crashed > 0 || f.row > oneFailure)
+	}
+	if s.during(oneFailure, start, take.done) == nil || slices.ContainsFunc(s.incidents, excuses) {
+		return 0
+	}
+	var used int64
 	for _, op := range k.history {
-		if op.kind == opCharge && op.done > take.sent && op.done+lag <= take.done {
+		inWindow := op.sent > start+s.roundTrip()+s.skew && op.done <= take.done
+		if inWindow && op.result.OK && op.source(k) != SourceAllow {
+			used += op.tokens
+		}
+	}
+	return float64(used) - s.largestBurst(k, k.upper[0], take)
+}
+
+// debtAt returns how far charges have taken a key beyond its burst.
+func debtAt(rule *bucket.Rule, entries []entry, at int64) int64 {
+	a, _ := newLedger(rule, true, entries).at(at, at)
+	return int64(max(0, math.Ceil(-rule.Tokens(a.State, worldEpoch+at))))
+}
+
+// largestBurst returns the most usage that a key may have after a take.
+func (s *simulation) largestBurst(k *simKey, rule *bucket.Rule, op *operation) float64 {
+	burst := float64(rule.Limit()) * (1 + k.limit.Overshoot)
+	// A share admits "also" while the key still owes what it used under a higher quota.
+	owedByOneShare := len(k.quotaChanges) > 0 && s.onlyShare(k, op)
+	if k.varies() && !op.raised && !s.nearQuotaChange(k, op) && !owedByOneShare {
+		burst /= raise
+	}
+	if s.has("full memory") { // "A full owner cannot store what nodes have spent of their allowances"
+		burst += float64(k.allowance(2))
+	}
+	return burst
+}
+
+// chargedDuring returns the charges that may have followed a take, although they ended before its answer arrived.
+func (s *simulation) chargedDuring(k *simKey, take *operation) (tokens int64) {
+	for _, op := range k.history {
+		if op.kind == opCharge && op.done > take.sent && op.done+s.lag() <= take.done {
 			tokens += op.tokens
 		}
 	}
@@ -303,9 +511,12 @@ func (k *simKey) chargedDuring(take *operation) (tokens int64) {
 
 // extra is the column "extra tokens admitted, at most", for one incident.
 func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []entry, admitted []*operation) int64 {
-	from, until, b := f.from-lag, f.until+s.skew, rule.Limit()
+	from, until, b := f.from-f.lag(), f.until+s.skew, rule.Limit()
 	if k.limit.Mode == Split { // "A change of members can add one burst, and an isolated node keeps its share"
 		return int64(1+f.failovers) * new(account).drain(rule, from, until)
+	}
+	if s.escrow(k) > 0 && f.row <= oneFailure { // it needs one tick to reach the owner, and another for the backup
+		from -= s.lag()
 	}
 	var shares, charged int64
 	if k.limit.Fallback == FallbackShare {
@@ -319,7 +530,8 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 		})
 		shares += min(b, int64(len(isolated)))
 	}
-	if exact && f.row != planned { // "Refunds can add": a late take refills at an isolated owner, and returns in full
+	// "Refunds can add": a late take refills at an isolated owner, and returns in full.
+	if exact && f.row != planned {
 		shares += k.refillOfLateTakes(rule, f)
 	}
 	// With an isolated request, "the owner counts as stalled".
@@ -327,8 +539,9 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	if faultless || exact {
 		return shares
 	}
-	for _, op := range k.history { // the bounds are for admitted tokens, but charges can take a key beyond its burst
-		if op.kind == opCharge && op.sent <= until {
+	// The bounds are for admitted tokens. A charge that the backup lacks can be larger than any of them.
+	for _, op := range k.history {
+		if op.kind == opCharge && op.sent <= until && op.done+s.skew+s.lag() > from {
 			charged += op.tokens
 		}
 	}
@@ -338,6 +551,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	}
 	extra := shares + int64(failed)*k.allowance(f.nodes)
 	if f.row == bothLost { // "the key starts full", and "each side enforces the whole limit"
+		charged += debtAt(rule, entries, from)
 		return charged + extra + int64(1+f.failovers)*new(account).drain(rule, from, until)
 	}
 	// A second decider works from the backup: "one burst, plus r·t", but not the "usage that reached the backup".
@@ -346,9 +560,12 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	for _, e := range entries {
 		if e.from <= until && e.until > from && e.tokens < 0 {
 			backup.add(rule, from, max(-b, e.tokens))
-		} else if e.from <= until+lag && e.until > from && e.tokens > 0 {
+		} else if e.from <= until+f.lag() && e.until > from && e.tokens > 0 {
 			unreplicated += e.tokens
 		}
+	}
+	if f.row == oneFailure {
+		until = min(until, f.from+actingTime+s.skew)
 	}
 	deciders := int64(1)
 	if f.row == lossy {
@@ -362,11 +579,11 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 // refillOfLateTakes returns how much of the takes that an isolated node did not answer can refill during an incident.
 func (k *simKey) refillOfLateTakes(rule *bucket.Rule, f *incident) (tokens int64) {
 	for _, op := range k.history {
-		if op.kind == opTake && op.unanswered && op.done > op.sent && f.isolates(k, op) && rule.Linear() {
+		if op.kind == opTake && k.mayRefundLate(op) && op.done > op.sent && f.isolates(k, op) && rule.Linear() {
 			tokens += op.tokens
 		}
 	}
-	return min(tokens, new(account).drain(rule, f.from, f.until+lag)-rule.Limit()+1) // rounded up
+	return min(tokens, new(account).drain(rule, f.from, f.until+f.lag())-rule.Limit()+1) // rounded up
 }
 
 // shares is "m · (max(cost, b/K) + r·t/K)", for the isolated nodes that have admitted by fallback.
@@ -380,7 +597,7 @@ func (s *simulation) shares(k *simKey, rule *bucket.Rule, f *incident, admitted 
 	}
 	share := rule.Share(f.nodes, 0)
 	for _, tokens := range used {
-		sum += min(tokens, new(account).drain(share, f.from, f.until+lag+s.skew)+max(0, dearest-share.Limit()))
+		sum += min(tokens, new(account).drain(share, f.from, f.until+f.lag()+s.skew)+max(0, dearest-share.Limit()))
 	}
 	return sum
 }
@@ -388,35 +605,42 @@ func (s *simulation) shares(k *simKey, rule *bucket.Rule, f *incident, admitted 
 // effectiveBy returns when an operation has certainly reached the key's record, if it ever does.
 func (s *simulation) effectiveBy(op *operation) int64 {
 	if f := s.during(planned, op.sent, op.done); f != nil {
-		return max(op.done, f.until) + lag + s.skew
+		return max(op.done, f.until) + f.lag() + s.skew
 	}
-	return op.done + lag + s.skew
+	return op.done + s.lag() + s.skew
 }
 
-// owed is the column "requests within the limit". It returns the denied takes for which this key had the tokens.
-func (s *simulation) owed(k *simKey) (owed []*operation) {
-	l := newLedger(k.limit.lower, false, s.worstCase(k))
-	for _, op := range k.history { // by the time at which they were sent
-		if op.kind != opTake || op.result.OK || op.result.Blocked || op.result.Err != nil || op.source(k) == SourceDeny {
-			continue
-		}
-		burst := float64(l.rule.Limit())
-		if k.varies() && op.raised && !s.nearQuotaChange(k, op) {
-			burst *= raise
-		}
-		tokens := burst - l.usage(op.sent-lag, op.done+s.skew)
-		if s.onlyShare(k, op) && op.source(k) == SourceShare && len(k.quotaChanges) > 0 {
-			continue // a share begins with a part of the balance, which says little under another quota
-		}
-		if s.onlyShare(k, op) && !s.hasWholeLimit(k, op) { // "up to the share at those nodes"
-			tokens = min(tokens, s.tokensWhenShareBegan(k, op, burst))
-			tokens = math.Floor(tokens/float64(s.sharers(k, op))) - float64(1+k.usedAt(op.node, op.done, s.mostNodes))
-		}
-		if tokens >= float64(op.tokens) {
-			owed = append(owed, op)
-		}
+// countedBy is effectiveBy for an allowed take. Only escrow is "reported a tick late", and even that counts in the
+// fixed window in which it was spent. An owner knows the clocks of other nodes to within a round trip.
+func (s *simulation) countedBy(k *simKey, op *operation) int64 {
+	mayBeLate := s.escrow(k) > 0 && k.limit.Algorithm != FixedWindow && (op.source(k) == SourceLocal || len(op.keys) > 1)
+	if mayBeLate || op.unanswered || s.during(planned, op.sent, op.done) != nil {
+		return s.effectiveBy(op)
 	}
-	return owed
+	return op.done + s.roundTrip() + s.skew
+}
+
+// leastTokens is the column "requests within the limit". It returns the tokens that a request was entitled to.
+func (s *simulation) leastTokens(k *simKey, a answer, worst *ledger) float64 {
+	op, burst := a.operation, float64(worst.rule.Limit())
+	if op.result.OK && !s.isByOwner(k, op) {
+		return 0
+	}
+	if k.varies() && op.raised && !s.nearQuotaChange(k, op) {
+		burst *= raise
+	}
+	tokens := burst - worst.usage(a.asOf, op.done+s.skew)
+	if a.overloaded && s.escrow(k) > 0 && worst.rule.Linear() { // other nodes keep "grants of up to two ticks' refill"
+		tokens -= float64(k.largestGrant() * 2 * tick / sec)
+	}
+	if s.onlyShare(k, op) && op.source(k) == SourceShare && len(k.quotaChanges) > 0 {
+		return -1 // a share begins with a part of the balance, which says little under another quota
+	}
+	if s.onlyShare(k, op) && !s.hasWholeLimit(k, op) { // "up to the share at those nodes"
+		tokens = min(tokens, s.tokensWhenShareBegan(k, op, burst))
+		tokens = math.Floor(tokens/float64(s.sharers(k, op))) - float64(1+k.usedAt(op.node, op.done, s.mostNodes))
+	}
+	return tokens
 }
 
 // tokensWhenShareBegan returns the balance of a window at a node's first fallback within one period before a take.
@@ -429,7 +653,7 @@ func (s *simulation) tokensWhenShareBegan(k *simKey, op *operation, burst float6
 	if rule.Linear() || i < 0 || k.history[i] == op {
 		return burst
 	}
-	return burst - newLedger(rule, false, s.worstCase(k)).usage(k.history[i].sent-lag, k.history[i].done+s.skew)
+	return burst - newLedger(rule, false, s.worstCase(k)).usage(k.history[i].sent-s.lag(), k.history[i].done+s.skew)
 }
 
 // nearQuotaChange says that the old quota or the new one may apply to a take. The owner learns of a change with the
@@ -437,7 +661,7 @@ func (s *simulation) tokensWhenShareBegan(k *simKey, op *operation, burst float6
 func (s *simulation) nearQuotaChange(k *simKey, op *operation) bool {
 	return slices.ContainsFunc(k.quotaChanges, func(at int64) bool {
 		next := slices.IndexFunc(k.history, func(o *operation) bool {
-			return o.kind == opTake && o.sent > at+lag && o.result.Err == nil
+			return o.kind == opTake && o.sent > at+spreadTime+s.skew && o.result.Err == nil
 		})
 		return at <= s.effectiveBy(op) && (next < 0 || op.sent <= s.effectiveBy(k.history[next]))
 	})
@@ -478,7 +702,7 @@ func (s *simulation) usedOffline(k *simKey) (takes int) {
 	if f == nil || f.row == bothLost || len(f.isolated) != 1 {
 		return 0
 	}
-	for ; takes < len(k.history) && k.history[takes].sent <= f.until+lag; takes++ {
+	for ; takes < len(k.history) && k.history[takes].sent <= f.until+f.lag(); takes++ {
 		op := k.history[takes]
 		atOnce := op.kind == opTake && len(op.keys) == 1 && op.done == op.sent && op.done < f.healsAt
 		if !atOnce || op.result.Source != SourceShare || op.node != f.isolated[0] {
@@ -498,7 +722,9 @@ func (s *simulation) countsOnce(op *operation) bool {
 func (s *simulation) convertedBy(k *simKey, redefined int64) int64 {
 	by := redefined
 	for _, f := range s.incidents {
-		usedBefore := func(op *operation) bool { return op.result.OK && op.sent > redefined+lag && op.done+lag < f.from }
+		usedBefore := func(op *operation) bool {
+			return op.result.OK && op.sent > redefined+spreadTime && op.done+s.lag() < f.from
+		}
 		if !slices.ContainsFunc(k.history, usedBefore) {
 			by = max(by, f.until)
 		}
@@ -508,20 +734,24 @@ func (s *simulation) convertedBy(k *simKey, redefined int64) int64 {
 
 // worstCase returns the entries of the pessimistic ledger.
 func (s *simulation) worstCase(k *simKey) (entries []entry) {
-	offline := s.usedOffline(k)
+	offline, refundedBy := s.usedOffline(k), map[*simNode]int64{}
 	for i, op := range k.history {
 		e := change(op.sent, s.effectiveBy(op), op.tokens)
+		if op.kind == opTake && op.result.OK {
+			e.until = s.countedBy(k, op)
+		}
 		if i < offline {
-			e.until = op.done + lag + s.skew
+			e.until = op.done + s.lag() + s.skew
 		}
 		faulty := s.during(s.leastHarmful(op), op.sent, op.done) != nil
 		// "Tokens stay held if their answer or their refund is lost". A node also retries a take by itself.
-		lost := faulty && (op.unanswered || op.done > op.sent+50*ms)
+		lost := faulty && (op.unanswered || op.done > op.sent+forwardTimeout)
 		held := e // what an acting owner has allowed in vain
-		if lost && len(k.upper) > 1 && k.limit.Fallback == FallbackShare && !k.confirmed() {
-			held.until += 3 * sec // it "may stay held for 3 s"
+		if lost && (len(k.upper) > 1 || k.style == "resets") && k.limit.Fallback == FallbackShare && !k.confirmed() {
+			held.until += actingTime // it "may stay held for 3 s"
 		}
 		switch {
+		case op.tokens == 0:
 		case op.kind == opRefund:
 			answeredByBackup := op.keys[0].style == "reservations" // "the failure of one node or zone loses none"
 			mayBeLost := faulty && !answeredByBackup || s.during(bothLost, 0, op.done+snapshotEvery) != nil
@@ -536,17 +766,22 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 			entries = append(entries, e)
 		case lost || op.unanswered || len(op.keys) > 1: // an owner may have allowed it, and then got a refund
 			// A key that restarts "from the last snapshot" may have the take without its refund.
-			mayBeSaved := s.cfg.Saves && s.during(bothLost, op.sent, op.done+snapshotEvery+lag) != nil
-			held.undone = !faulty && !k.limit.Queued() && !mayBeSaved
+			mayBeSaved := s.cfg.Saves && s.during(bothLost, op.sent, op.done+snapshotEvery+s.lag()) != nil
+			held.undone = !faulty && !k.limit.Queued() && !mayBeSaved && !k.holdsLate(op)
+			if held.undone && op.unanswered { // a node sends the refunds for a key one at a time
+				held.until = max(held.until, refundedBy[op.node]+s.roundTrip())
+				refundedBy[op.node] = held.until
+			}
 			entries = append(entries, held)
 		}
 	}
 	for _, at := range k.limit.redefined { // capped usage counts as taken at that time
-		entries = append(entries, change(at, s.convertedBy(k, at)+lag, k.limit.lower.Limit()))
+		entries = append(entries, change(at, s.convertedBy(k, at)+spreadTime+s.lag()+s.skew, k.limit.lower.Limit()))
 	}
 	for _, f := range s.incidents {
 		if grant := k.largestGrant(); f.failed > 0 && grant > 0 { // "were granted to a failed node"
-			entries = append(entries, change(f.from-lag, f.until+lag, int64(f.failed)*grant))
+			writtenOff := max(f.until, f.from+s.nodes[0].e.cfg.ttl()*3/2) + s.skew
+			entries = append(entries, change(f.from-f.lag(), writtenOff+f.lag(), int64(f.failed)*grant))
 		}
 	}
 	return entries

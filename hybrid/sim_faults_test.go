@@ -63,9 +63,9 @@ const recovery = 10 * sec
 func (c *client) open(name string, r row, affected ...*simNode) *incident {
 	running := c.alive()
 	f := &incident{name: name, row: r, from: c.now, until: math.MaxInt64 / 2, nodes: len(running),
-		changes: map[*simNode]int{}}
+		changes: map[*simNode]int{}, trail: c.lag()}
 	if r != planned {
-		f.failed, f.isolated = len(affected), affected
+		f.failed, f.victims, f.isolated = len(affected), affected, affected
 	}
 	if r != planned && c.has("full memory") { // an acting owner may have no memory for a key
 		f.isolated = c.nodes
@@ -81,7 +81,7 @@ func (c *client) open(name string, r row, affected ...*simNode) *incident {
 		f.row, f.nodes = lossy, 1
 	}
 	for _, other := range c.incidents {
-		if other.overlaps(c.now, c.now) && max(r, other.row) > planned {
+		if c.now <= other.until+calm && max(r, other.row) > planned {
 			f.row, other.row = bothLost, bothLost
 			f.failed += other.failed
 		}
@@ -368,7 +368,7 @@ func (c *client) crash(name string, nodes ...*simNode) {
 	}
 	if f.row == oneFailure && c.oneIn(2) {
 		c.close(f)
-		c.sleep(2*lag + c.uniform(sec))
+		c.sleep(2*calm + c.uniform(sec))
 		f = c.open("return after "+f.name, planned)
 	} else {
 		c.sleep(c.uniform(3 * sec))
@@ -433,6 +433,9 @@ func (c *client) failLink() {
 	f.ofLink, f.failed, f.isolated = true, 2, append(nodes, f.isolated...)
 	links := [][2]int{{nodes[0].id, nodes[1].id}, {nodes[1].id, nodes[0].id}}
 	links, relayAfter := links[:1+c.rng.IntN(2)], 2*sec+c.uniform(sec)
+	if c.has("window edges") { // the owner's answers arrive in a later window
+		c.fillWindows(nodes[0], nodes[1])
+	}
 	c.spawn(func(c *client) { c.block(links, relayAfter) })
 	c.sleep(relayAfter)
 	c.close(f)
@@ -479,6 +482,11 @@ func (c *client) losePackets() {
 	f := c.open("loss", lossy)
 	f.failed = len(c.alive())
 	c.loss = pick(c.simulation, []float64{0.02, 0.1, 0.3})
+	for _, l := range c.offered {
+		if l.Fallback == FallbackWait && !l.permits() {
+			c.spawn(func(c *client) { c.chaseLateAnswers(l) })
+		}
+	}
 	c.sleep(sec + c.uniform(6*sec))
 	c.loss = 0
 	c.sleep(400 * ms) // the slowest packet

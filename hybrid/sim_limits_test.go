@@ -93,6 +93,9 @@ func (s *simulation) bounds(spec Spec) (upper []*bucket.Rule, lower *bucket.Rule
 
 func (l *simLimit) permits() bool { return l.Algorithm == Concurrency }
 
+// windowStart returns when the shortest fixed window around a time has begun.
+func (l *simLimit) windowStart(at int64) int64 { return at - at%int64(ratesOf(l.Spec)[0].Per) }
+
 // raisedQuota returns the limit's quota with all counts raised.
 func (l *simLimit) raisedQuota() (p Plan) {
 	for _, rate := range ratesOf(l.Spec) {

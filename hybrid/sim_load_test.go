@@ -38,7 +38,7 @@ func (k *simKey) varies() bool {
 	return k.style == "plans" || k.style == "overrides" || k.style == "definitions"
 }
 
-// awaitsBackup says that each admission waits for the backup.
+// confirmed says that each admission waits for the backup.
 func (k *simKey) confirmed() bool {
 	return k.limit.Fallback == FallbackWait || k.limit.permits() || k.style == "reservations" || k.style == "retries"
 }
@@ -152,6 +152,7 @@ func (s *simulation) startLoad() {
 	if s.has("window edges") {
 		k := s.drawKey()
 		s.spawn(func(c *client) { c.atWindowEdges(k) })
+		s.fillWindows(s.nodes[0], s.nodes[1])
 	}
 	if s.has("full memory") {
 		s.spawn((*client).fillMemory)
@@ -199,13 +200,18 @@ func (s *simulation) floodKeysOf(n *simNode) {
 	}
 	keys := []*simKey{s.drawKey(), s.drawKey(), s.drawKey()}
 	for _, k := range keys[1:] {
-		for name, i := k.name, 0; i < 30 && n.ownerOf(k.limit.Name, k.name) != n.name; i++ {
-			k.name = fmt.Sprint(name, ".", i)
-		}
+		k.moveTo(n)
 	}
 	for _, k := range append(keys, s.targets...) {
 		k.home = pick(s, []*simNode{nil, nil, pick(s, s.nodes)})
 		s.flood(k, pick(s, []int64{1, 3, 40}), pick(s, []int64{100 * ms, 500 * ms, 2 * sec, 4 * sec}))
+	}
+}
+
+// moveTo renames a new key until it belongs to a node, which usually succeeds.
+func (k *simKey) moveTo(n *simNode) {
+	for name, i := k.name, 0; i < 30 && n.ownerOf(k.limit.Name, k.name) != n.name; i++ {
+		k.name = fmt.Sprint(name, ".", i)
 	}
 }
 
@@ -230,6 +236,35 @@ func (c *client) atWindowEdges(k *simKey) {
 	for period := min(5*sec, int64(k.limit.lower.Retention())); c.loaded; c.sleep(2 * tick) {
 		c.sleep(period*(1+sec/period) - (c.now+tick)%period)
 		c.flood(k, 2, 2*tick)
+	}
+}
+
+// fillWindows brings a user who requests about the count of a few windows, evenly and at one node. Unlike a flood, that
+// leaves grants and debts at the end of a window, and shows whether the next one has its exact count.
+func (s *simulation) fillWindows(owner, home *simNode) {
+	k, rate := s.addKey(s.windows, s.nextKeyName(), ""), ratesOf(s.windows.Spec)[0]
+	k.home = home
+	k.moveTo(owner)
+	s.spawn(func(c *client) {
+		for end := c.now + 4*int64(rate.Per); c.loaded && c.now < end; {
+			gap := int64(rate.Per) / (rate.Count * pick(s, []int64{8, 12}) / 10)
+			for start := k.limit.windowStart(c.now); c.now < start+int64(rate.Per); c.sleep(gap) {
+				c.request(k)
+			}
+		}
+	})
+}
+
+// chaseLateAnswers brings users who take half a burst, and rush for the rest if that take times out. If it is
+// refunded although a part of it has refilled, they get too much.
+func (c *client) chaseLateAnswers(l *simLimit) {
+	for ; c.loss > 0; c.sleep(tick) {
+		k := c.addKey(l, c.nextKeyName(), "")
+		c.spawn(func(c *client) {
+			if op, _ := c.take(k, l.Capacity()/2); op.unanswered && op.done > op.sent {
+				c.flood(k, 2, 2*tick)
+			}
+		})
 	}
 }
 
@@ -290,13 +325,13 @@ func (c *client) attempt(op *operation, f func(context.Context, *simNode) Decisi
 	k := op.keys[0]
 	op.node = c.nodeFor(k)
 	timeout, ending := int64(0), waitOverdue
-	if op.kind == opTake && k.style == "impatience" && c.oneIn(3) {
+	if op.asks() && k.style == "impatience" && c.oneIn(3) {
 		timeout, ending = 1+c.uniform(2*ms), waitCanceled
-	} else if op.kind == opTake && k.hurried && c.loaded {
-		timeout = 20 * ms
+	} else if op.asks() && k.hurried && c.loaded {
+		timeout = shortDeadline
 	}
 	awaitsHandOff := c.handoffDelay > 0 && slices.ContainsFunc(op.keys, (*simKey).confirmed) // a fetch is not enough
-	op.hurried = timeout == 20*ms || c.has("distance") || awaitsHandOff
+	op.hurried = timeout == shortDeadline || c.has("distance") || awaitsHandOff
 	if err := c.call(op.node, timeout, ending, func(ctx context.Context) { op.result = f(ctx, op.node) }); err != nil {
 		op.result = Decision{Err: err}
 	}
@@ -307,11 +342,15 @@ func (c *client) attempt(op *operation, f func(context.Context, *simNode) Decisi
 // retry repeats an attempt until an owner has answered. A few failures end it if giveUp is set.
 func (c *client) retry(op *operation, giveUp bool, f func(context.Context, *simNode) Decision) {
 	for tries := 1; ; tries++ {
+		sent := c.now
 		c.attempt(op, f)
 		err := op.result.Err
 		if err == nil || errors.Is(err, ErrUnknownReservation) || errors.Is(err, ErrOverflow) || giveUp && tries == 3 {
 			return
 		}
+		failed := *op
+		failed.sent = sent
+		c.retried = append(c.retried, &failed)
 		c.sleep(int64(tries) * 100 * ms)
 	}
 }
@@ -372,10 +411,10 @@ func (c *client) take(k *simKey, cost int64) (op *operation, chain []Receipt) {
 // finish waits for the take-all of an operation, and notes how each key was decided.
 func (op *operation) finish(ctx context.Context, x *All) Decision {
 	d := merged(x.Finish(ctx))
-	op.sources = map[*simKey]Source{}
+	op.parts = map[*simKey]Decision{}
 	for i, key := range op.keys {
-		op.sources[key] = x.parts[i].result.Source
-		d.Source = max(d.Source, op.sources[key])
+		op.parts[key] = x.parts[i].result
+		d.Source = max(d.Source, op.source(key))
 	}
 	return d
 }
@@ -417,6 +456,10 @@ func (c *client) takeAndCorrect(k *simKey, cost int64) {
 		correction.Ago = time.Duration(c.now - take.done)
 		return correction.ApplyAll(ctx, chain)
 	})
+	if kind == opCharge && c.has("peeks") { // only a charge puts a key in debt
+		c.sleep(c.exponential(300 * ms))
+		c.peek(k)
+	}
 }
 
 func (c *client) reset(k *simKey) {
@@ -429,14 +472,19 @@ func (c *client) reset(k *simKey) {
 	})
 }
 
-// peek reads a key in one of two ways. The checker sees only that this costs nothing.
+// peek reads a key, or checks it with a take of cost 0.
 func (c *client) peek(k *simKey) {
-	c.attempt(&operation{keys: []*simKey{k}}, func(ctx context.Context, n *simNode) Decision {
+	op := c.begin(opCheck, "check", 0, k)
+	c.attempt(op, func(ctx context.Context, n *simNode) Decision {
 		if c.oneIn(2) {
-			return n.handle(k).Take(ctx, k.name, 0)
+			if len(op.keys) > 1 {
+				return op.finish(ctx, n.e.BeginAll(ctx, []Take{n.takeOf(k, 0)}))
+			}
+			return c.takeAt(ctx, n, op)
 		}
-		_, _, err := n.handle(k).Peek(ctx, k.name)
-		return Decision{Err: err}
+		op.kind, op.what, op.hasRemaining = opPeek, "peek", len(op.keys) == 1
+		state, _, err := n.handle(k).Peek(ctx, k.name)
+		return Decision{OK: err == nil, Source: state.Source, Remaining: state.Remaining, Err: err}
 	})
 }
 
@@ -491,7 +539,7 @@ func (c *client) reserve(k *simKey, estimate int64) {
 	if ttl == sec {
 		expiry := c.begin(opRefund, "expiry", estimate, k)
 		expiry.sent, expiry.done, expiry.began, expiry.result.OK = take.sent+ttl, take.done+ttl, take.sent, true
-		c.sleep(ttl + lag)
+		c.sleep(ttl + calm)
 		held = 0
 	} else if c.sleep(c.exponential(300 * ms)); c.oneIn(3) {
 		settle("cancel", held, 0)

@@ -75,6 +75,12 @@ func (l *ledger) usage(now, horizon int64) float64 {
 	return float64(l.rule.Limit()+pending) - l.rule.Tokens(a.State, worldEpoch+now)
 }
 
+// leastUsage returns what counts against the key at every moment of an interval, in an optimistic ledger.
+func (l *ledger) leastUsage(from, until int64) float64 {
+	a, pending := l.at(from-1, until) // changes at the same instant may have come later
+	return float64(l.rule.Limit()+pending) - l.rule.Tokens(a.State, worldEpoch+until)
+}
+
 // account is the state of an exact bucket.
 type account struct{ bucket.State }
 

@@ -67,7 +67,7 @@ func (s *simulation) toggleOverride(k *simKey) {
 // tellAll runs f at each node within two ticks, as the register of definitions would.
 func (s *simulation) tellAll(f func(*simNode)) {
 	for _, n := range s.alive() {
-		n.after(s.uniform(2*tick), func() { f(n) })
+		n.after(s.uniform(spreadTime), func() { f(n) })
 	}
 }
 
@@ -90,6 +90,7 @@ func (c *client) takeAt(ctx context.Context, n *simNode, op *operation) Decision
 	}
 	holds := o != nil && left > 0
 	d := n.handle(k).Take(ctx, k.name, op.tokens)
+	op.hasRemaining = true
 	waitsTooLong := holds && d.RetryAfter > left && op.tokens <= k.limit.Capacity() // a larger cost may never fit
 	if d.Err == nil && (d.Blocked != (holds && o.Block) || d.Blocked && d.OK || waitsTooLong) {
 		op.result, op.done = d, c.now

@@ -57,6 +57,8 @@ var pressures = []string{"floods", "rushes", "exhausted keys"}
 const (
 	snapshotEvery = 3 * sec
 	simGrace      = 12 * sec
+	// calm separates events that must not affect each other. It is also the longest delay of a packet under loss.
+	calm = 4 * tick
 )
 
 // simulation is one run. Everything in it follows from its seed.
@@ -67,12 +69,15 @@ type simulation struct {
 	script []string // the faults, in their order
 	drawn  []string // the size of the cluster and its limits, for the mutants to choose their seeds by
 	size   int
+	delay  int64 // of the slowest packet, without a fault
 
 	limits    []*simLimit
 	offered   []*simLimit // those that users call; the others are parents
 	redefined *simLimit   // may be nil
+	windows   *simLimit   // for fillWindows; may be nil
 	keys      []*simKey
-	targets   []*simKey // exhausted keys, which are flooded at each fault
+	targets   []*simKey    // exhausted keys, which are flooded at each fault
+	retried   []*operation // failed attempts, which the histories do not show
 	clients   map[*client]func()
 	loaded    bool // users still send requests
 	holding   int  // while this is positive, the load balancer passes no request on
@@ -145,7 +150,7 @@ func (s *simulation) choose() {
 	}
 	all := slices.Concat(slices.Sorted(maps.Keys(faults)), commonFaults)
 	kinds := []string{pick(s, all), pick(s, all), pick(s, all)}
-	for range pick(s, []int{0, 1, 2, 2, 2, 3, 3, 3, 4, 4}) {
+	for range pick(s, []int{0, 1, 0, 1, 2, 1, 3, 3, 4, 4}) {
 		s.script = append(s.script, pick(s, kinds))
 	}
 	if s.size = pick(s, []int{1, 2, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 6, 7, 8, 10}); s.oneIn(100) {
@@ -181,6 +186,9 @@ func (s *simulation) drawLimits() {
 			l.Plans = map[string]Plan{"raised": l.raisedQuota()}
 		}
 	}
+	if s.has("window edges") {
+		s.windows = s.drawLimit([]string{"40/2s,algorithm=fixed_window"})
+	}
 }
 
 // startCluster starts 1 to 30 nodes. Two more may join.
@@ -193,6 +201,9 @@ func (s *simulation) startCluster() {
 		}
 		if s.has("distance") {
 			n.distance = pick(s, []int64{0, 0, ms, 10 * ms})
+		}
+		for _, o := range s.nodes {
+			s.delay = max(s.delay, n.latency(o)+jitter)
 		}
 		s.nodes = append(s.nodes, n)
 	}
@@ -253,7 +264,7 @@ func (s *simulation) runFaults() {
 		s.spawn(func(c *client) { c.inflict(name); running-- })
 		if !s.has("overlapping faults") || s.oneIn(3) {
 			s.until(180*sec, "the end of a fault", func() bool { return running == 0 })
-			s.sleep(2 * lag)
+			s.sleep(2 * calm)
 		}
 		s.sleep(s.uniform(2 * sec))
 	}
@@ -263,7 +274,7 @@ func (s *simulation) runFaults() {
 
 // probeKeys finds out what each key has left, with takes of halving costs. So the checker sees any drift.
 func (s *simulation) probeKeys() {
-	s.sleep(2 * lag)
+	s.sleep(2 * calm)
 	for _, k := range s.keys {
 		if k.limit.permits() || len(k.history) == 0 {
 			continue

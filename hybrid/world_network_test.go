@@ -150,6 +150,11 @@ func (c *simCall) end(reply []byte, err error) {
 	}
 }
 
+// latency returns the least delay of a packet. Up to jitter is added to it.
+func (n *simNode) latency(to *simNode) int64 { return ms/5 + n.distance + to.distance }
+
+const jitter = ms
+
 // deliver sends one packet to a process. A reply has the kind of its request.
 func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, receive func([]byte)) {
 	w, copies := n.w, 1
@@ -162,7 +167,7 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 	if !to.alive || w.linkDown[[2]int{n.id, to.id}] || w.loss > 0 && w.rng.Float64() < w.loss {
 		return
 	}
-	least := ms/5 + n.distance + to.distance
+	least := n.latency(to)
 	if kind == forward.Kind {
 		least += to.forwardDelay
 	}
@@ -179,7 +184,7 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 		copies = 2
 	}
 	for range copies {
-		d, packet := least+w.uniform(ms), bytes.Clone(msg)
+		d, packet := least+w.uniform(jitter), bytes.Clone(msg)
 		if w.loss > 0 && w.rng.Float64() < 0.02 {
 			d += w.uniform(400 * ms)
 		}
