@@ -173,6 +173,9 @@ func (s *simulation) check() (first *violation) {
 			first = &violation{op, k, fmt.Sprintf(format, args...)}
 		}
 	}
+	for _, k := range s.keys {
+		k.escrow = s.escrow(k)
+	}
 	// After a timeout, "the second and third rows then apply", but only to that key.
 	timeouts := map[*simKey][]*incident{}
 	explain := func(k *simKey, op *operation) {
@@ -209,7 +212,7 @@ func (s *simulation) check() (first *violation) {
 					report(op, op.keys[0], "false denial with %.2f tokens", least)
 				}
 			}
-			want := int64(least-1e-6) - s.escrow(k) // the ledger has the take itself
+			want := int64(least-1e-6) - k.escrow // the ledger has the take itself
 			if got := op.result.Remaining; op.hasRemaining && got < want && s.isByOwner(k, op) {
 				report(op, k, "got %d, want at least %d remaining", got, want)
 			}
@@ -240,7 +243,7 @@ func (s *simulation) checkUpperBound(k *simKey, rule *bucket.Rule, answers []ans
 		if a.kind == opCheck && a.result.OK && most <= -1 && !mayBeGuaranteed {
 			report(a.operation, k, "a check that passes with a debt of %.2f tokens", -most)
 		}
-		if got, want := a.result.Remaining, a.leaves(most+1e-6)+s.escrow(k); a.hasRemaining && got > want {
+		if got, want := a.result.Remaining, a.leaves(most+1e-6)+k.escrow; a.hasRemaining && got > want {
 			report(a.operation, k, "got %d, want at most %d remaining", got, want)
 		}
 	}
@@ -289,7 +292,7 @@ func (s *simulation) answers(k *simKey) (answers []answer) {
 
 // isByOwner says that an answer comes from the key's record, and not from an estimate or a share.
 func (s *simulation) isByOwner(k *simKey, op *operation) bool {
-	mayBeEstimate := op.kind == opTake && op.source(k) == SourceLocal && s.escrow(k) > 0
+	mayBeEstimate := op.kind == opTake && op.source(k) == SourceLocal && k.escrow > 0
 	neverFits := op.result.RetryAfter == bucket.Never || op.tokens > k.limit.Capacity() // no owner is asked
 	return op.source(k) <= SourceOwner && k.limit.Mode != Split && !mayBeEstimate && !neverFits
 }
@@ -342,7 +345,7 @@ func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
 // timeouts "without a fault" that the guarantees list.
 func (s *simulation) lacksTime(op *operation) bool {
 	waited := op.done - op.sent
-	recalls := slices.ContainsFunc(op.keys, func(k *simKey) bool { return s.escrow(k) > 0 })
+	recalls := slices.ContainsFunc(op.keys, func(k *simKey) bool { return k.escrow > 0 })
 	if !op.hurried || !recalls && !slices.ContainsFunc(op.keys, (*simKey).confirmed) {
 		return false
 	}
@@ -515,7 +518,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	if k.limit.Mode == Split { // "A change of members can add one burst, and an isolated node keeps its share"
 		return int64(1+f.failovers) * new(account).drain(rule, from, until)
 	}
-	if s.escrow(k) > 0 && f.row <= oneFailure { // it needs one tick to reach the owner, and another for the backup
+	if k.escrow > 0 && f.row <= oneFailure { // it needs one tick to reach the owner, and another for the backup
 		from -= s.lag()
 	}
 	var shares, charged int64
@@ -613,14 +616,15 @@ func (s *simulation) effectiveBy(op *operation) int64 {
 // countedBy is effectiveBy for an allowed take. Only escrow is "reported a tick late", and even that counts in the
 // fixed window in which it was spent. An owner knows the clocks of other nodes to within a round trip.
 func (s *simulation) countedBy(k *simKey, op *operation) int64 {
-	mayBeLate := s.escrow(k) > 0 && k.limit.Algorithm != FixedWindow && (op.source(k) == SourceLocal || len(op.keys) > 1)
+	mayBeLate := k.escrow > 0 && k.limit.Algorithm != FixedWindow && (op.source(k) == SourceLocal || len(op.keys) > 1)
 	if mayBeLate || op.unanswered || s.during(planned, op.sent, op.done) != nil {
 		return s.effectiveBy(op)
 	}
 	return op.done + s.roundTrip() + s.skew
 }
 
-// leastTokens is the column "requests within the limit". It returns the tokens that a request was entitled to.
+// leastTokens is the column "requests within the limit". It returns the tokens that a request was entitled to, or
+// any number below its cost if it was entitled to less.
 func (s *simulation) leastTokens(k *simKey, a answer, worst *ledger) float64 {
 	op, burst := a.operation, float64(worst.rule.Limit())
 	if op.result.OK && !s.isByOwner(k, op) {
@@ -630,13 +634,13 @@ func (s *simulation) leastTokens(k *simKey, a answer, worst *ledger) float64 {
 		burst *= raise
 	}
 	tokens := burst - worst.usage(a.asOf, op.done+s.skew)
-	if a.overloaded && s.escrow(k) > 0 && worst.rule.Linear() { // other nodes keep "grants of up to two ticks' refill"
+	if a.overloaded && k.escrow > 0 && worst.rule.Linear() { // other nodes keep "grants of up to two ticks' refill"
 		tokens -= float64(k.largestGrant() * 2 * tick / sec)
 	}
 	if s.onlyShare(k, op) && op.source(k) == SourceShare && len(k.quotaChanges) > 0 {
 		return -1 // a share begins with a part of the balance, which says little under another quota
 	}
-	if s.onlyShare(k, op) && !s.hasWholeLimit(k, op) { // "up to the share at those nodes"
+	if tokens >= float64(op.tokens) && s.onlyShare(k, op) && !s.hasWholeLimit(k, op) { // "up to the share at those nodes"
 		tokens = min(tokens, s.tokensWhenShareBegan(k, op, burst))
 		tokens = math.Floor(tokens/float64(s.sharers(k, op))) - float64(1+k.usedAt(op.node, op.done, s.mostNodes))
 	}
@@ -647,10 +651,14 @@ func (s *simulation) leastTokens(k *simKey, a answer, worst *ledger) float64 {
 // "In a window, the rest counts as used at that moment."
 func (s *simulation) tokensWhenShareBegan(k *simKey, op *operation, burst float64) float64 {
 	rule := k.limit.lower
+	if rule.Linear() {
+		return burst
+	}
+	since := op.sent - int64(rule.Retention())
 	i := slices.IndexFunc(k.history, func(o *operation) bool {
-		return o.node == op.node && o.source(k) == SourceShare && o.done > op.sent-int64(rule.Retention())
+		return o.node == op.node && o.done > since && o.source(k) == SourceShare
 	})
-	if rule.Linear() || i < 0 || k.history[i] == op {
+	if i < 0 || k.history[i] == op {
 		return burst
 	}
 	return burst - newLedger(rule, false, s.worstCase(k)).usage(k.history[i].sent-s.lag(), k.history[i].done+s.skew)

@@ -22,6 +22,7 @@ type simKey struct {
 	with      *simKey  // the other key of a take-all
 	guarantee *simKey  // see simulation.guaranteeOf
 
+	escrow       int64 // see simulation.escrow; set by the checker
 	raised       bool
 	quotaChanges []int64
 	override     *Override              // nil: none
