@@ -41,33 +41,27 @@ func (e *Engine) replayBacklog(now int64) {
 	for n := 0; n < len(owners) && left > 0; n++ {
 		e.lastReplayed = (e.lastReplayed + 1) % len(owners)
 		to := owners[e.lastReplayed]
-		if e.members.Available(to, now) && !e.forwarder.Overdue(to) {
-			left -= e.replayPartition(e.lastReplayed, to, left, now)
-		}
-	}
-}
-
-// replayPartition sends up to most entries of the backlog of a partition to its owner, and returns how many it sent.
-func (e *Engine) replayPartition(partition int, to *membership.Peer, most int, now int64) (sent int) {
-	for ; sent < most && to.ReplaysInFlight.Load() < maxReplays; sent++ {
-		entry, ok := e.failover.Next(partition, now)
-		if !ok {
-			break
-		}
-		to.ReplaysInFlight.Add(1)
-		e.replayOne(entry, now, func(done bool) {
-			e.failover.Replayed(&entry, done, e.Now())
-			to.ReplaysInFlight.Add(-1)
-			if done {
-				e.loops.wake()
+		ready := e.members.Available(to, now) && !e.forwarder.Overdue(to)
+		for ; ready && left > 0 && to.ReplaysInFlight.Load() < maxReplays; left-- {
+			entry, ok := e.failover.Next(e.lastReplayed, now)
+			if !ok {
+				break
 			}
-		})
+			e.replay(entry, to, now)
+		}
 	}
-	return sent
 }
 
-// replayOne sends one entry of the backlog. then learns whether the entry is done, or must be sent again.
-func (e *Engine) replayOne(entry owner.Request, now int64, then func(done bool)) {
+// replay sends one entry of the backlog to its owner. The entry returns to the backlog unless the owner applies it.
+func (e *Engine) replay(entry owner.Request, to *membership.Peer, now int64) {
+	to.ReplaysInFlight.Add(1)
+	then := func(done bool) {
+		e.failover.Replayed(&entry, done, e.Now())
+		to.ReplaysInFlight.Add(-1)
+		if done {
+			e.loops.wake()
+		}
+	}
 	r := &request{Request: entry}
 	defined := r.initBackground(e, entry.Policy, entry.Key)
 	obsolete := !defined || r.def.Permits != entry.Policy.Permits
