@@ -114,9 +114,12 @@ type ReserveResult struct {
 func (r ReserveResult) write(w *wire.Writer, _ int64) { w.Value(r) }
 
 // reserve decides a Reserve. A retry gets the first attempt's reservation while that is open, and otherwise a new one.
+//
+// The retry is denied if the key is in debt. Its first attempt may have been decided by an isolated owner, and merged
+// into a record whose tokens the next owner had already given to others.
 func (k *key) reserve(r *Request, d *Decision) {
 	args := As[ReserveArgs](r.Args)
-	if i := slices.IndexFunc(k.open, func(x reservation) bool { return x.id == args.ID }); i >= 0 {
+	if i := slices.IndexFunc(k.open, func(x reservation) bool { return x.id == args.ID }); i >= 0 && k.remaining() >= 0 {
 		d.Result = ReserveResult{Signature: k.open[i].signature, Ends: k.open[i].end}
 		d.Duplicate = true
 		k.changed = true // the backup may lack the first attempt

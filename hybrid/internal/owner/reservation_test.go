@@ -151,6 +151,20 @@ func TestARetriedReserveAfterItsEndHoldsAnew(t *testing.T) {
 	})
 }
 
+// An isolated owner has the key's first reservation, and could not answer it. The next owner has given the tokens away.
+func TestARetriedReserveIsDeniedIfAMergeHasOverdrawnTheKey(t *testing.T) {
+	forEachBudget(t, func(k *testOwner) {
+		k.reserve(1, 400, time.Minute)
+		next := k.next()
+		next.reserve(2, 800, time.Minute)
+		k.mergeBothWays(k.record(), next.record(), func(k *testOwner) {
+			if d := k.do(Request{Op: Reserve, Tokens: 400, Args: ReserveArgs{ID: 1, TTL: time.Minute}}); d.Status != Denied {
+				k.Errorf("callers have reserved 1200 of 1000 tokens: %+v", d)
+			}
+		})
+	})
+}
+
 func TestADenialWaitsForTheNextExpiries(t *testing.T) {
 	forEachBudget(t, func(k *testOwner) {
 		k.reserve(1, 300, 3*time.Minute)
