@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
 var tenASecond = bucket.Spec{Rates: []bucket.Rate{bucket.Per(10, time.Second)}, Burst: 100}
@@ -49,6 +51,28 @@ func TestGrantLifecycle(t *testing.T) {
 			if d.Status != s.status || d.Used != s.used || d.Free != s.free || len(recalls) != s.recalls {
 				t.Errorf("%s, step %d: %+v with the recalls %v", name, i, d, recalls)
 			}
+		}
+	}
+}
+
+// Between distant nodes, one recall after the other takes longer than the request waits.
+func TestGrantsAreRecalledTogetherWithAllowances(t *testing.T) {
+	for cost, want := range map[int64]int{90: 0, 91: 1} { // both need the reserve, but only one needs the grant of 10
+		l := newFixture(t, tenASecond)
+		o := l.owner()
+		l.decide(o, Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Want: 50}})
+
+		set := lowbalance.New(lowbalance.Config{SessionTTL: 1000 * ms, RecallWait: o.cfg.RecallWait, MaxKeys: 10})
+		set.SetView(l.now, replica.ViewID{}, []replica.Member{{Process: 1}, {Process: 2}})
+		set.RecallAll(l.now)
+		for _, r := range set.Recalls() {
+			set.Answered(&r, r.Update.End, nil)
+		}
+		o.cfg.LowBalance, l.policy.HasAllowance = set, true
+
+		d, recalls := l.decide(o, Request{Tokens: cost})
+		if d.Status != Retry || len(set.Recalls()) != 2 || len(recalls) != want {
+			t.Errorf("cost %d: %+v with the recalls %v, want %d", cost, d, recalls, want)
 		}
 	}
 }

@@ -11,7 +11,9 @@ import (
 func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 	hasAllowance := k.hasAllowance()
 	awaitsRecall := hasAllowance && k.withholdReserve(r)
-	if k.fillsUp(r) { // the usage of grants must be counted before the refill, not after it
+	// A request that also needs granted tokens recalls them at the same time, because it would time out waiting for one
+	// recall after the other. One that fills the key up needs the usage of grants counted before the refill.
+	if awaitsRecall && r.Op.Has(Admits) && k.available() < r.Tokens || k.fillsUp(r) {
 		grantsComing := k.recallAll()
 		awaitsRecall = awaitsRecall || grantsComing
 	}
