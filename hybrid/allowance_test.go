@@ -368,7 +368,7 @@ func TestALateReportCostsNoRefill(t *testing.T) {
 		a.passesAtOnce(5)
 		a.w.sleep(8 * tick)
 		home.passes(meanwhile)
-		st, _, err := a.l.Peek(a.ctx(), a.key) // it carries the usage
+		st, _, err := a.l.Peek(a.ctx(), a.key, 0) // it carries the usage
 		a.check(err == nil && math.Abs(st.Balance-float64(100-meanwhile)) < 0.1, "%+v, %v", st, err)
 	}
 }

@@ -47,7 +47,7 @@ func raceOnOneCell(t *testing.T, spec Spec) {
 							l.Refund(ctx, "k", 2)
 						}
 					case 20:
-						_, _, _ = l.Peek(ctx, "k")
+						_, _, _ = l.Peek(ctx, "k", 0)
 					case 40:
 						l.e.Stats()
 					}

@@ -121,7 +121,7 @@ func mixedTake(t *testing.T, l *Limit, i int) bool {
 			l.Refund(ctx, "k", 2)
 		}
 	case 60:
-		_, _, _ = l.Peek(ctx, "k")
+		_, _, _ = l.Peek(ctx, "k", 0)
 		l.e.Snapshot(time.Now())
 		l.e.Stats()
 	case 10, 30, 50:

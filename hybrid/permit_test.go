@@ -18,7 +18,7 @@ func TestAPermitIsRenewedAndReleasedAtAnyNode(t *testing.T) {
 			issuer, u := w.nodes[i/3].user("k"), w.nodes[i%3].user("k")
 			held := func(want int) {
 				t.Helper()
-				st, _, _ := issuer.l.Peek(issuer.ctx(), "k")
+				st, _, _ := issuer.l.Peek(issuer.ctx(), "k", 0)
 				issued := issuer.e.Stats().Limits[0].Permits
 				u.check(int(st.Held) == want && issued == want, "%s has issued %d: %+v", issuer.name, issued, st)
 			}

@@ -484,7 +484,7 @@ func (c *client) peek(k *simKey) {
 			return c.takeAt(ctx, n, op)
 		}
 		op.kind, op.what, op.hasRemaining = opPeek, "peek", len(op.keys) == 1
-		state, _, err := n.handle(k).Peek(ctx, k.name)
+		state, _, err := n.handle(k).Peek(ctx, k.name, 0)
 		return Decision{OK: err == nil, Source: state.Source, Remaining: state.Remaining, Err: err}
 	})
 }

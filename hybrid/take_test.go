@@ -201,7 +201,7 @@ func TestCloseEndsWhatWaits(t *testing.T) {
 	waiting := a.l.Begin(context.Background(), new(Decision), a.neighbours(1)[0].key, 1, Plain)
 	a.e.Close()
 	a.e.Close()
-	_, _, peek := a.l.Peek(a.ctx(), a.key)
+	_, _, peek := a.l.Peek(a.ctx(), a.key, 0)
 	for i, err := range []error{a.l.Finish(a.ctx(), waiting).Err, a.try(1).Err, a.try(0).Err, peek} {
 		a.check(errors.Is(err, ErrClosed), "call %d: %v", i, err)
 	}

@@ -141,7 +141,7 @@ func (u user) denied(cost int64) Decision {
 // has checks the tokens of the key, including outstanding grants. Below 0 is a debt.
 func (u user) has(tokens float64) State {
 	u.w.t.Helper()
-	st, _, err := u.l.Peek(u.ctx(), u.key)
+	st, _, err := u.l.Peek(u.ctx(), u.key, 0)
 	u.check(err == nil && math.Abs(st.Balance+float64(st.Outstanding)-tokens) < 0.01,
 		"want %v tokens: %+v, %v", tokens, st, err)
 	return st

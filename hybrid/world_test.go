@@ -485,7 +485,7 @@ func (c worldContext) Done() <-chan struct{} {
 // peek describes a key as its owner sees it.
 func (w *world) peek(key string) State {
 	n := w.owner(key)
-	st, _, err := n.limit.Peek(n.ctx(), key)
+	st, _, err := n.limit.Peek(n.ctx(), key, 0)
 	if err != nil {
 		w.t.Helper()
 		w.t.Fatalf("peek at %s: %v", key, err)

@@ -22,7 +22,7 @@ func (n *Node) peekDebts(ctx context.Context) map[string]int64 {
 			continue
 		}
 		seen[child.Parent] = true
-		state, _, err := parent.Peek(ctx, child.Parent)
+		state, _, err := parent.Peek(ctx, child.Parent, 0)
 		if debt := -int64(state.Balance); err == nil && debt > max(state.Burst, parent.Current().Rate.Count) {
 			debts[child.Parent] = debt
 		}

@@ -115,7 +115,7 @@ func (k *probe) findOverrides(n *Node, l *hybrid.Limit) {
 // peek queries the owner of the key. A key in use has its plan in its record. A full key has no record, so the plan of
 // its last denial is the best guess.
 func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
-	state, quota, err := l.PeekCost(ctx, k.Key, k.LastCost)
+	state, quota, err := l.Peek(ctx, k.Key, k.LastCost)
 	k.Unresponsive = err != nil
 	hasRecord := !k.Unresponsive && state.ResetAfter > 0
 	k.InUse = k.InUse || hasRecord
@@ -129,7 +129,7 @@ func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
 		k.planIsOld = k.Source != FromLimit
 	}
 	if k.planIsOld && !k.Unresponsive {
-		state, _, err = l.PeekCost(ctx, k.Key, k.LastCost)
+		state, _, err = l.Peek(ctx, k.Key, k.LastCost)
 		k.Unresponsive = err != nil
 	}
 	applied := l.For(k.Key).Current()
@@ -137,7 +137,7 @@ func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
 		applied = used.Current()
 	}
 	if g := l.Guarantee(k.Key); g != nil && !k.foundNothing() {
-		if left, _, err := g.PeekCost(ctx, k.Key, k.LastCost); err == nil {
+		if left, _, err := g.Peek(ctx, k.Key, k.LastCost); err == nil {
 			k.guarantee = &left
 		}
 	}
@@ -206,7 +206,7 @@ func (k *probe) peekAtParents(ctx context.Context, l *hybrid.Limit) {
 		if l.Current().DryRun {
 			continue
 		}
-		state, _, err := l.PeekCost(ctx, name, k.LastCost)
+		state, _, err := l.Peek(ctx, name, k.LastCost)
 		wait := l.BlockedFor(name)
 		switch {
 		case errors.Is(err, hybrid.ErrClosed): // the parent was removed

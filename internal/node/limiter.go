@@ -73,7 +73,7 @@ func (l *Limiter) Peek(ctx context.Context, key string) (hybrid.State, error) {
 	if err := hybrid.CheckKey(key); err != nil {
 		return hybrid.State{Limit: l.Handle().Current().Name, Key: key}, err
 	}
-	state, _, err := l.Handle().Peek(ctx, key)
+	state, _, err := l.Handle().Peek(ctx, key, 0)
 	return state, err
 }
 

@@ -70,7 +70,7 @@ func chargeNamed(ctx context.Context, d *descriptor) {
 	for hits > 0 {
 		parent, charge := l.Parent(), hybrid.Correction{N: hits}
 		if parent != nil && !l.Current().DryRun {
-			before, _, _ := l.Peek(ctx, key) // after an error, this is the last known state
+			before, _, _ := l.Peek(ctx, key, 0) // after an error, this is the last known state
 			hits = min(hits, before.Remaining)
 		}
 		charge.Apply(ctx, hybrid.Receipt{Limit: l, Key: key})

@@ -324,8 +324,8 @@ func (b *bubble) unanswered() (n uint64) {
 // owesNothing says that no node has anything left to tell an owner.
 func (b *bubble) owesNothing() bool {
 	time.Sleep(50 * time.Millisecond)
-	inDebt := func(h *host) bool { return internalNode(h.node()).Engine().Stats().Backlogs > 0 }
-	return !slices.ContainsFunc(b.hosts, inDebt)
+	hasBacklog := func(h *host) bool { return internalNode(h.node()).Engine().Stats().Backlogs > 0 }
+	return !slices.ContainsFunc(b.hosts, hasBacklog)
 }
 
 // releaseElsewhere acquires a permit at one host, renews it at another, and releases it at all hosts at once.
