@@ -90,7 +90,10 @@ func checkState(r *rig, reservation string) {
 	}
 	has("token_bucket", "vip", 50)
 	l, _ := node.Lookup("token_bucket")
-	testnode.Internal(node).Idempotent("scope", "once").Take(ctx, testnode.InternalLimiter(l), "repeats", 4)
+	retry := testnode.Internal(node).Idempotent("scope", "once").Take(ctx, testnode.InternalLimiter(l), "repeats", 4)
+	if !retry.OK {
+		r.t.Errorf("the retry of an admitted take: %+v", retry)
+	}
 	has("token_bucket", "repeats", 6)
 	has("token_bucket", "reserves", 2)
 	held, err := node.Reservation(reservation)
