@@ -1,13 +1,16 @@
 package hybrid
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/allowance"
 )
 
-// A network partition holds up syncs and forwarded requests until the owners have forgotten the sender, and with it the
-// sender's clock. In about one world in three, such a message then overtakes the sender's first heartbeat.
+// A network partition holds up syncs and forwarded requests until the owners have dropped the sender. In about one
+// world in three, such a message then overtakes the sender's first heartbeat.
 func TestUsageDelayedByANetworkPartitionKeepsItsTime(t *testing.T) {
 	for i := range uint64(10) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) { delayUsage(t, i) })
@@ -37,4 +40,27 @@ func delayUsage(t *testing.T, seed uint64) {
 		w.owner(key).user(key).passes(95)
 	}
 	a.user("").check(a.e.allowances.Settled(), "the usage is not confirmed")
+}
+
+// An owner that has never had a heartbeat from a process cannot tell to which window that process's sync belongs.
+func TestUsageIsChargedOnlyIfTheOwnerKnowsTheSendersClock(t *testing.T) {
+	limit := limitOf("fixed_window", 100, time.Minute)
+	home, a, _ := allowanceUsers(t, limit)
+	a.w.holdSyncs()
+	var syncs [][]byte
+	a.w.onMessage = func(_, _ *simNode, msg, _ []byte) {
+		if msg[0] == allowance.KindSync {
+			syncs = append(syncs, bytes.Clone(msg))
+		}
+	}
+	a.passesAtOnce(10)
+	a.w.sleep(2 * tick)
+
+	stranger := newWorld(t, 2, 3, limit, 1).start(3).giveAllowances().owner("k").user("k")
+	for _, msg := range syncs {
+		home.e.Receive("sender", msg)
+		stranger.e.Receive("sender", msg)
+	}
+	home.has(90)
+	stranger.has(100)
 }

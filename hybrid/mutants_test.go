@@ -222,7 +222,7 @@ var mutants = []mutant{
 		" && now < a.windowEnd.Load()", "", scenario(".", "TestALateReportCountsInItsOwnWindow")},
 	{"usage of unknown age waits", "internal/allowance/server.go",
 		"!s.Members.KnowsClockOf(r.From)", "false",
-		scenario(".", "TestUsageDelayedByANetworkPartitionKeepsItsTime")},
+		scenario(".", "TestUsageIsChargedOnlyIfTheOwnerKnowsTheSendersClock")},
 
 	// Guarantees.
 	{"a guarantee overrules the parent", "guarantee.go",
