@@ -20,6 +20,14 @@ type Config struct {
 	// zones. So a cluster in three or more zones survives the loss of one. Default: the node is a zone of its own.
 	Zone string
 
+	// Stateless makes a node that decides like any other, but owns no keys, is no backup and does not vote. Killing it
+	// loses no quota, and its traffic does not grow with the number of such nodes. Use it for application instances that
+	// are many or short-lived. It requires Bind, and a Join that leads to stateful nodes, and excludes StateDir.
+	//
+	// If no stateful node answers, [Start] still returns within seconds, and each limit's Fallback decides until one
+	// does. See docs/how-to/topology.md.
+	Stateless bool
+
 	// Limits are this node's limits, in any order. Give all nodes the same ones. The Parent of a limit must be in the
 	// list too. [Node.Lookup] finds them, and [Node.SetLimits] replaces them.
 	Limits []Limit
@@ -67,8 +75,8 @@ type Config struct {
 	// Grace is how long nodes without a majority wait before they start a cluster of their own. Default 60 s.
 	// With Never, they wait indefinitely.
 	Grace time.Duration
-	// Expect is the number of nodes that the cluster is meant to have, if known. A new cluster needs more than
-	// Expect/2 nodes, so the smaller side of a network partition never starts one.
+	// Expect is the number of stateful nodes that the cluster is meant to have, if known. A new cluster needs more than
+	// Expect/2 of them, so the smaller side of a network partition never starts one.
 	Expect int
 
 	// MaxKeys bounds the keys that this node owns, over all limits. Full keys, backups and the keys of the Redis port
@@ -88,8 +96,8 @@ type Config struct {
 	Overflow string
 
 	// StateDir is the directory in which the node saves its keys and the published limits. They then survive a stop of
-	// the whole cluster. Set it on every node if you have quotas of hours or more. The node creates the directory, and
-	// names the files after Node. A node with a new name takes over the files that no running node uses.
+	// the whole cluster. Set it on every stateful node if you have quotas of hours or more. The node creates the
+	// directory, and names the files after Node. A node with a new name takes over the files that no running node uses.
 	// Default: nothing is saved.
 	StateDir string
 	// StateInterval is how often the node saves its keys. If all nodes crash at once, they lose the usage since the
@@ -119,7 +127,7 @@ func (c *Config) internal() node.Config {
 		secrets = append([][]byte{c.Secret}, c.ExtraSecrets...)
 	}
 	return node.Config{
-		Node: c.Node, Zone: c.Zone, Limits: convertAll(c.Limits, Limit.spec),
+		Node: c.Node, Zone: c.Zone, Stateless: c.Stateless, Limits: convertAll(c.Limits, Limit.spec),
 		Bind: c.Bind, Advertise: c.Advertise, Join: c.Join, Cluster: c.Cluster,
 		Secrets: secrets, Insecure: c.Insecure,
 		Profile: c.Profile, PacketSize: c.PacketSize,

@@ -34,7 +34,7 @@ type Decision struct {
 	RetryAfter time.Duration
 	// ResetAfter is the time until the key is full again, if no more requests come.
 	ResetAfter time.Duration
-	// MaxOverAdmission is the number of tokens that Limit.Overshoot may add to the limit, at all nodes together.
+	// MaxOverAdmission is the number of tokens that mode Hybrid may add to the limit, at all nodes together.
 	// It adds none to a limit without allowances. If FallbackShare has decided, the number is one burst higher.
 	// That is an estimate, and docs/reference/guarantees.md has the bound. FallbackAllow makes it math.MaxInt64.
 	MaxOverAdmission int64

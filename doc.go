@@ -82,7 +82,7 @@
 //
 //   - In any interval t, all nodes together allow at most Burst + Rate*t tokens for a key. This also holds while
 //     packets are lost, and while nodes join, leave and restart gracefully.
-//     Limit.Overshoot, crashes and the [Fallback] can add to it.
+//     Mode [Hybrid] in a large cluster, crashes and the [Fallback] can add to it.
 //   - With an algorithm other than the token bucket, the cluster allows at most as much as one node would.
 //     For windows, that holds in each window.
 //   - Take waits for an owner no longer than Config.ForwardTimeout, except in the cases listed there.

@@ -44,9 +44,12 @@ func ParseRate(s string) (Rate, error) {
 type Mode = spec.Mode
 
 // The modes of a limit.
+//
+// Hybrid gives each of K nodes an allowance of at least one token, however small the burst b. So a key may exceed its
+// limit by K-1-b/2 tokens, if that is positive: see Decision.MaxOverAdmission. The other modes are exact.
 const (
-	Auto   = spec.Auto   // like Hybrid, but no allowances if a key takes over ten minutes to refill; the default
-	Hybrid = spec.Hybrid // a node decides locally if it can, and otherwise forwards to the owner
+	Auto   = spec.Auto   // a node decides locally if it can, and otherwise forwards to the owner; the default
+	Hybrid = spec.Hybrid // like Auto, but local also in a large cluster, and if a key takes over ten minutes to refill
 	Strict = spec.Strict // the key's owner decides each request, so Decision.Remaining is exact
 	Split  = spec.Split  // each of N nodes has 1/N of the limit, and never forwards; like Strict if Burst is below N
 )
@@ -95,10 +98,6 @@ type Limit struct {
 	Algorithm string
 	// Mode determines which node decides. Default Auto. With a queue, Auto and Hybrid work like Strict.
 	Mode Mode
-	// Overshoot adds this fraction of Burst, 0 to 1, to the combined allowances of all nodes. It reduces latency if Burst
-	// is small for the number of nodes. A key may exceed the limit by that many tokens, and then owes them. The node
-	// logs a warning if the limit is not eligible for allowances: see the package documentation.
-	Overshoot float64
 	// Fallback determines how to decide while the key's owner is unresponsive. Default FallbackShare.
 	Fallback Fallback
 	// DryRun allows every request without delay, and counts those that the limit would deny. A parent in dry run does not
@@ -203,7 +202,7 @@ func (l Limit) Capacity() int64 { return l.spec().Capacity() }
 func (l Limit) spec() spec.Spec {
 	return spec.Spec{
 		Name: l.Name, Rate: l.Rate, Rates: l.Rates, Burst: l.Burst, Algorithm: l.Algorithm,
-		Mode: l.Mode, Overshoot: l.Overshoot, Fallback: l.Fallback, DryRun: l.DryRun,
+		Mode: l.Mode, Fallback: l.Fallback, DryRun: l.DryRun,
 		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay, Queue: l.Queue, MaxWait: l.MaxWait,
 		BurstRate: l.BurstRate, BurstThreshold: l.BurstThreshold, BurstTime: l.BurstTime,
 		MaxLog: l.MaxLog, Parent: l.Parent, Guaranteed: l.Guaranteed, Costs: l.Costs, Max: l.Max, TTL: l.TTL,
@@ -215,7 +214,7 @@ func (l Limit) spec() spec.Spec {
 func limitOf(l spec.Spec) Limit {
 	return Limit{
 		Name: l.Name, Rate: l.Rate, Rates: l.Rates, Burst: l.Burst, Algorithm: l.Algorithm,
-		Mode: l.Mode, Overshoot: l.Overshoot, Fallback: l.Fallback, DryRun: l.DryRun,
+		Mode: l.Mode, Fallback: l.Fallback, DryRun: l.DryRun,
 		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay, Queue: l.Queue, MaxWait: l.MaxWait,
 		BurstRate: l.BurstRate, BurstThreshold: l.BurstThreshold, BurstTime: l.BurstTime,
 		MaxLog: l.MaxLog, Parent: l.Parent, Guaranteed: l.Guaranteed, Costs: l.Costs, Max: l.Max, TTL: l.TTL,

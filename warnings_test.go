@@ -14,7 +14,8 @@ func TestSettingsWithoutEffectAreLogged(t *testing.T) {
 		"remove Secret":    {Secret: make([]byte, 16)},
 		"remove Advertise": {Advertise: "10.0.0.1:7946"},
 		"set StateDir":     {StateInterval: time.Second},
-		"no allowances":    {Limits: []jatah.Limit{{Name: "a", Rate: jatah.PerDay(9), Overshoot: 0.5}}},
+		"no allowances": {Limits: []jatah.Limit{{Name: "a", Rate: jatah.PerDay(9), Mode: jatah.Hybrid,
+			Fallback: jatah.FallbackWait}}},
 		"mode hybrid": {Limits: []jatah.Limit{
 			{Name: "a", Rate: jatah.PerDay(9), Mode: jatah.Hybrid, Algorithm: jatah.LeakyBucket, Queue: 1}}},
 	} {

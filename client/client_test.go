@@ -369,7 +369,7 @@ func TestLimitsAreWrittenAsTheAPIWantsThem(t *testing.T) {
 		t.Error(err)
 	}
 	got := s.requests()
-	const body = `{"name":"a/b","rate":"5/s","burst":0,"overshoot":0,"dry_run":false,` +
+	const body = `{"name":"a/b","rate":"5/s","burst":0,"dry_run":false,` +
 		`"overrides":[{"key":"x","plan":"p"},{"prefix":"y","rate":"1/s"}]}`
 	if got[0].method != "PUT" || got[0].uri != "/v1/limits/a%2Fb" || got[0].body != body || got[3].method != "DELETE" ||
 		got[3].uri != got[0].uri {

@@ -17,7 +17,6 @@ type Limit struct {
 	Burst     *int64   `json:"burst,omitempty"` // tokens of a full key
 	Algorithm string   `json:"algorithm,omitempty"`
 	Mode      string   `json:"mode,omitempty"`     // auto, hybrid, strict or split
-	Overshoot float64  `json:"overshoot"`          // tolerated over-admission in the modes auto and hybrid
 	Fallback  string   `json:"fallback,omitempty"` // what decides while the owner is unresponsive
 	DryRun    bool     `json:"dry_run"`            // count requests, but deny none
 	Origin    string   `json:"origin,omitempty"`   // read-only: "api" if published, otherwise "local"

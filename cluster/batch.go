@@ -91,13 +91,22 @@ func (b *batcher) enqueue(f frame) error {
 
 // send writes the queued packets, unless another caller is doing so.
 func (b *batcher) send() {
+	if b.hold() {
+		b.release()
+	}
+}
+
+// hold makes the caller the sender, unless there is one. If it returns true, frames queue up until release.
+func (b *batcher) hold() bool {
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	idle := !b.sending
 	b.sending = true
-	b.mu.Unlock()
-	if !idle {
-		return
-	}
+	return idle
+}
+
+// release writes the queued packets, and ends a hold.
+func (b *batcher) release() {
 	if emptied := b.flush(maxFlushed); !emptied {
 		b.spawn(func() { b.flush(math.MaxInt) })
 	}

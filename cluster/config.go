@@ -28,7 +28,7 @@ const DefaultPort = 7946
 // Protocol is the version of the messages between nodes. Adding fields or message kinds does not change it. This build
 // speaks only this version, but a later one may speak several, and two nodes can join if they have one in common: see
 // Member.Protocol.
-const Protocol = 15
+const Protocol = 16
 
 const delegateProtocol = 2
 
@@ -63,6 +63,8 @@ type Config struct {
 	Name string
 	// ClusterName labels all traffic. Nodes with a different name are ignored. Default "jatah".
 	ClusterName string
+	// Stateless tells the other members that this node keeps no state, so that its loss does not matter.
+	Stateless bool
 
 	// Bind is "host:port" for both TCP and UDP. Port 0 picks a free port, and a missing port means DefaultPort. An empty
 	// host means all interfaces. Default "127.0.0.1:7946". Bind is ignored if Transport is set.

@@ -67,6 +67,8 @@ type meta struct {
 
 	Redis        string
 	RedisCluster bool
+
+	Stateless bool
 }
 
 var errMeta = errors.New("jatah: the peer is not a Jatah node")
@@ -81,6 +83,7 @@ func newMeta(c Config, inc Incarnation, now time.Time) meta {
 	m.Newest = cmp.Or(c.newest, Protocol)
 	m.SeedPending = c.SecretSeed && len(c.Secrets) > 0
 	m.Secrets = fingerprints(c.Secrets)
+	m.Stateless = c.Stateless
 	m.Redis = c.Redis
 	m.RedisCluster = c.RedisCluster
 	return m
@@ -144,7 +147,7 @@ func (m *meta) outranks(o *meta) bool {
 // member returns the Member that a view shows for this metadata.
 func (m *meta) member(name, addr string, to *meta) Member {
 	return Member{
-		Name: name, Addr: addr, Incarnation: m.Incarnation,
+		Name: name, Addr: addr, Incarnation: m.Incarnation, Stateless: m.Stateless,
 		HTTP: m.HTTP, Redis: m.Redis, Version: m.Version, Protocol: m.commonProtocol(to),
 		Settle: m.Settle, Grace: m.Grace, secrets: m.Secrets,
 	}

@@ -199,8 +199,19 @@ func (c *Cluster) receive(b []byte) *peer {
 	if holder != from {
 		c.revokeDeath(from)
 	}
+	c.receiveFrames(r, via, from, holder)
+	if via == hopFromRelay {
+		return nil
+	}
+	return from
+}
+
+// receiveFrames handles the frames of a packet. What their handlers send back at once shares a packet too.
+func (c *Cluster) receiveFrames(r *wire.Reader, via hop, from, holder *peer) {
+	holds := false
 	for r.More() {
 		f := readFrame(r)
+		holds = holds || r.More() && from.out.hold()
 		switch {
 		case r.Err() != nil:
 			c.counters.dropMalformed.Add(1)
@@ -210,10 +221,9 @@ func (c *Cluster) receive(b []byte) *peer {
 			c.handleRouteFrame(from, f)
 		}
 	}
-	if via == hopFromRelay {
-		return nil
+	if holds {
+		from.out.release()
 	}
-	return from
 }
 
 // dispatch handles a frame. holder is the member that holds the sender's name, or nil.

@@ -49,7 +49,7 @@ func TestProtocolMismatchIsReported(t *testing.T) {
 		cfg = w.config("n2")
 		cfg.oldest, cfg.newest = 2, 3
 		if _, err := w.try(2, cfg); !errors.Is(err, ErrMismatch) ||
-			!facts.In(err.Error(), "protocol ... 2 to 3 here ... 15 there") {
+			!facts.In(err.Error(), "protocol ... 2 to 3 here ... 16 there") {
 			t.Errorf("start: %v", err)
 		}
 		time.Sleep(time.Second)

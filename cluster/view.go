@@ -12,6 +12,7 @@ type Member struct {
 	Name        string
 	Addr        string // "host:port" of the cluster's traffic
 	Incarnation Incarnation
+	Stateless   bool   // as in its Config
 	HTTP        string // as in its Config
 	Redis       string // as in its Config
 	Version     string

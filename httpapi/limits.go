@@ -13,7 +13,7 @@ import (
 func bodyOf(l spec.Spec) client.Limit {
 	b := client.Limit{
 		Name: l.Name, Algorithm: cmp.Or(l.Algorithm, jatah.TokenBucket), Burst: burstOf(l),
-		Mode: l.Mode.String(), Overshoot: l.Overshoot, Fallback: l.Fallback.String(), DryRun: l.DryRun,
+		Mode: l.Mode.String(), Fallback: l.Fallback.String(), DryRun: l.DryRun,
 		Parent: l.Parent, Guaranteed: rateOf(l.Guaranteed),
 		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay,
 		Queue: l.Queue, MaxWait: spanOf(l.MaxWait),

@@ -1211,7 +1211,6 @@ components:
         burst: {$ref: "#/components/schemas/Count"}
         mode: {$ref: "#/components/schemas/Mode"}
         fallback: {type: string, enum: [share, wait, deny, allow]}
-        overshoot: {type: number, minimum: 0, maximum: 1}
         dry_run: {type: boolean}
         parent: {type: string, description: A limit that each take also charges.}
         origin:

@@ -25,7 +25,7 @@ func TestPutAndDeleteALimit(t *testing.T) {
 		}
 		return w.Body.String()
 	}
-	want := `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"auto","overshoot":0,` +
+	want := `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"auto",` +
 		`"fallback":"share","dry_run":false,"origin":"api"}` + "\n"
 	if got := put(201, "api", `{"rate":"100/min","burst":20}`); got != want {
 		t.Errorf("%s, want %s", got, want)
@@ -145,7 +145,7 @@ func TestPutOfWhatGetReturned(t *testing.T) {
 	for i, l := range []jatah.Limit{
 		perMinute("x", 100, 20),
 		{Rate: jatah.Per(0, time.Hour)},
-		{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(500)}, Mode: jatah.Strict, Overshoot: 0.5,
+		{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(500)}, Mode: jatah.Strict,
 			Fallback: jatah.FallbackDeny, DryRun: true},
 		{Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(9), Calendar: "day", Timezone: "Europe/Berlin"},
 		{Algorithm: jatah.SlidingWindow, Rate: jatah.Per(3, 90*time.Second)},

@@ -224,7 +224,7 @@ func (e *Engine) serveAsActingOwner(now int64, r *owner.Request, d *owner.Decisi
 		return
 	}
 	var state bucket.State
-	*d, state = e.failover.Act(r, record, e.members.IdleInterval(), now)
+	*d, state = e.failover.Act(r, record, e.members.NoticeWithin(), now)
 	if d.Status == owner.OK && r.Tokens > 0 {
 		e.owner.EscrowActing(now, r, state, now+int64(min(d.ResetAfter, failover.ActingPeriod)))
 	}

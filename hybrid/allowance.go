@@ -14,10 +14,16 @@ import (
 const rescanStep = 4000
 
 // onView revokes all allowances that this node holds or has given, because the membership view has changed.
-func (e *Engine) onView(now int64, c *replica.Change, members []replica.Member) {
-	e.lowBalance.SetView(now, c.View, members)
+func (e *Engine) onView(now int64, c *replica.Change, members []replica.Member, owners int) {
+	e.lowBalance.SetView(now, c.View, members, owners)
 	e.allowances.SetView(now, c, len(members))
 	e.values.SetView(c)
+}
+
+// onMembers resizes the allowances, because stateless members have come or gone.
+func (e *Engine) onMembers(now int64, members []replica.Member) {
+	e.lowBalance.SetMembers(now, members)
+	e.allowances.SetNodes(len(members))
 }
 
 // callMember is like Network.Request, but can also address this node.
@@ -81,7 +87,7 @@ func (e *Engine) isHybrid(limit string) bool {
 
 // covers reports whether this definition reserves at least as much as another node's policy lets that node spend.
 func (def *definition) covers(theirs *owner.Policy) bool {
-	return def.HasAllowance && def.Text == theirs.Text && def.Overshoot >= theirs.Overshoot
+	return def.HasAllowance && def.Text == theirs.Text && (def.Hybrid || !theirs.Hybrid)
 }
 
 // rescan continues to rebuild the low-balance set after a restart. It returns when it should be called again, or 0 if

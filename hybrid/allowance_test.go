@@ -91,12 +91,12 @@ func (w *world) retire(n *simNode, key string) (heir user) {
 
 func TestUnconfirmedUsageIsBounded(t *testing.T) {
 	for _, c := range []struct {
-		nodes     int
-		overshoot float64
-		want      int
-	}{{2, 0, 50}, {3, 0, 25}, {10, 0, 5}, {3, 0.2, 35}} {
-		s := perMinute(100)
-		s.Overshoot = c.overshoot
+		nodes int
+		burst int64
+		mode  Mode
+		want  int
+	}{{2, 100, Auto, 50}, {3, 100, Auto, 25}, {10, 100, Hybrid, 5}, {10, 10, Hybrid, 1}} {
+		s := inMode(perMinute(c.burst), c.mode, FallbackShare)
 		w := allowanceWorld(t, c.nodes, s)
 		a := w.others("k")[0].user("k")
 		w.holdSyncs()
@@ -192,9 +192,7 @@ func TestAnUnresponsiveNodeIsChargedOnlyWhenItReports(t *testing.T) {
 }
 
 func TestAnOwnerAcceptsOnlyItsOwnDefinition(t *testing.T) {
-	overshoots := perMinute(100)
-	overshoots.Overshoot = 0.5
-	for _, s := range []Spec{perMinute(1000), overshoots} {
+	for _, s := range []Spec{perMinute(1000), inMode(perMinute(100), Hybrid, FallbackShare)} {
 		_, a, b := allowanceUsers(t, perMinute(100))
 		a.define(s)
 		for range 5 {

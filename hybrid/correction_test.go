@@ -73,35 +73,6 @@ func TestALateTakeCountsOnce(t *testing.T) {
 	}
 }
 
-// Overshoot adds to the allowance, here 3 tokens to each node's 3. The owner still reserves only 6 tokens.
-func TestOvershootAddsToTheAllowance(t *testing.T) {
-	s := limitOf("fixed_window", 12, time.Minute)
-	s.Overshoot = 0.5
-	home, a, b := allowanceUsers(t, s)
-	home.passes(6)
-	for _, u := range []user{a, b} {
-		for range 6 {
-			u.check(u.passesAtOnce(1).MaxOverAdmission == 6, "the decision does not name the overshoot")
-		}
-	}
-	a.denied(1)
-	home.denied(1)
-	home.has(-6)
-}
-
-func TestOvershootOfAllNodesAtOnce(t *testing.T) {
-	s := limitOf("fixed_window", 30, time.Minute)
-	s.Overshoot = 0.2
-	w := quiet(t, 3, 0, s).giveAllowances()
-	for range 20 {
-		for i := range 150 {
-			w.nodes[i%3].take("k", 1, func(Decision) {})
-		}
-		w.sleep(20 * ms)
-		w.verifyUsed("k", 30, 36)
-	}
-}
-
 func TestSplitSharesAddUpToTheLimit(t *testing.T) {
 	for nodes := 1; nodes <= 7; nodes++ {
 		for _, burst := range []int{nodes, nodes + 2, 100} {

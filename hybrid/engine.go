@@ -45,12 +45,13 @@ type Config struct {
 	Node           string  // this member's name
 	Zone           string  // where it runs; backups and voters are spread over the zones; "": a zone of its own
 	Network        Network // nil: a standalone node, which owns all keys
+	Stateless      bool    // it owns no keys, is no backup and does not vote
 	Ring           ring.Config
 	Tick           time.Duration // sync interval; 100 ms
 	ForwardTimeout time.Duration // minimum wait for an owner; see package forward; 50 ms
 	HandoffTimeout time.Duration // longest wait for a handoff that makes no progress; 2 s
 	Grace          time.Duration // how long nodes without a majority wait to bootstrap a cluster; 60 s; negative: forever
-	Expect         int           // if not 0, bootstrapping needs more than half as many nodes
+	Expect         int           // if not 0, bootstrapping needs more than half as many stateful nodes
 	MaxMessage     int           // bytes; 1200
 	MaxKeys        int           // keys that this node owns; 1 << 20, or no bound if MaxMemory is set
 	MaxMemory      int64         // bytes of keys and what is stored of them; 0: no bound
@@ -127,7 +128,7 @@ type Engine struct {
 	endWaits context.CancelFunc
 
 	lastTick int64 // only the tick uses it
-	followed int64 // membership.Routes.Since at the last followMembers; only the poller uses it
+	followed int64 // membership.Routes.NamesSince at the last followMembers; only the poller uses it
 
 	acceptedUnknown atomic.Bool // another node holds an allowance for a limit that is not defined here
 
@@ -178,6 +179,8 @@ func (e *Engine) initMembers() {
 		Now:            e.loops.now,
 		Spawn:          e.loops.spawn,
 		Wake:           e.loops.wake,
+		Stateless:      cfg.Stateless,
+		OnMembers:      e.onMembers,
 		OnView:         e.onView,
 		Recovered:      func(cause any) { e.Recovered("the leader election", cause) },
 	})

@@ -11,8 +11,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// pairTimeout is how long one of two members goes without a lease before it enforces the whole limit. It cannot tell a
-// crash from a network partition, and hosts fail more often than links.
+// pairTimeout is how long one of two stateful members goes without a lease before it enforces the whole limit. It
+// cannot tell a crash from a network partition, and hosts fail more often than links.
 const pairTimeout = int64(3 * time.Second)
 
 // fallback is a request that is being decided without its owner.
@@ -132,7 +132,7 @@ func (f fallback) takeFromShare() {
 // sharers returns among how many nodes the fallback divides a limit.
 func (e *Engine) sharers(now int64) int {
 	nodes := len(e.members.Routes().Names)
-	if nodes == 2 && e.members.WithoutLease(now) >= pairTimeout {
+	if nodes == 2 && !e.cfg.Stateless && e.members.WithoutLease(now) >= pairTimeout {
 		return 1
 	}
 	return nodes

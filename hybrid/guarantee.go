@@ -23,7 +23,7 @@ func isGuarantee(limit string) bool { return strings.HasSuffix(limit, guaranteeS
 
 // guaranteeOf returns the definition of the hidden limit.
 func guaranteeOf(s *spec.Spec) spec.Spec {
-	return spec.Spec{Name: s.Name + guaranteeSuffix, Rate: s.Guaranteed, Mode: s.Mode, Overshoot: s.Overshoot,
+	return spec.Spec{Name: s.Name + guaranteeSuffix, Rate: s.Guaranteed, Mode: s.Mode,
 		Fallback: s.Fallback}
 }
 

@@ -405,13 +405,23 @@ func (e *Engine) CheckAll(specs []spec.Spec, gone []string) []error {
 // Allowance returns how many tokens of a key each of the given number of nodes may spend without contacting the owner,
 // under the default quota. That is 0 if the burst is too small. eligible is false if no burst would be large enough.
 func Allowance(s spec.Spec, nodes int) (tokens int64, eligible bool) {
+	policy := policyOf(s)
+	return policy.Allowance(nodes), policy.HasAllowance
+}
+
+// Excess returns by how many tokens the allowances of the given number of nodes may exceed the default quota. It is
+// positive only in mode Hybrid.
+func Excess(s spec.Spec, nodes int) int64 { return policyOf(s).Excess(nodes) }
+
+// policyOf returns the policy of a limit's default quota in a cluster. That of an invalid limit has no allowance.
+func policyOf(s spec.Spec) *owner.Policy {
 	c, err := spec.Compile(s)
 	if err != nil {
-		return 0, false
+		return new(owner.Policy)
 	}
 	policy := owner.NewPolicy(s.Name, Quota{}, c.Rule)
 	setAllowance(&c, &policy)
-	return policy.Allowance(nodes), policy.HasAllowance
+	return &policy
 }
 
 // supportsAllowances reports whether any quota in a definition is eligible for allowances.
@@ -424,11 +434,9 @@ func supportsAllowances(s *spec.Spec) bool {
 	return false
 }
 
-// setAllowance records in a policy whether nodes get allowances, and by how much these may exceed the limit.
+// setAllowance records in a policy whether nodes get allowances, and whether these may exceed the limit.
 func setAllowance(c *spec.Compiled, policy *owner.Policy) {
 	wanted := c.Mode == spec.Hybrid || c.Mode == spec.Auto && !owner.RefillsSlowly(c.Rule)
 	policy.HasAllowance = wanted && c.Fallback != spec.FallbackWait && owner.SupportsAllowance(c.Rule)
-	if policy.HasAllowance {
-		policy.Overshoot = int64(c.Overshoot * float64(c.Capacity))
-	}
+	policy.Hybrid = policy.HasAllowance && c.Mode == spec.Hybrid
 }

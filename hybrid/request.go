@@ -80,7 +80,7 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 		r.result.Err = ErrClosed
 	case op.Has(owner.Admits) && r.resolved.BlockedFor > 0:
 		def.describeBlock(&r.result, r.resolved.BlockedFor)
-	case def.Split && l.e.members.Routes().Since == 0: // the size of a share is not known yet
+	case def.Split && l.e.members.Routes().Since == 0 && !l.e.members.Started(): // the size of a share is not known yet
 		r.fail(ErrUnavailable)
 	case op.Has(owner.NeedsRate) && def.Rule.DenyAll():
 		r.result.RetryAfter = bucket.Never
@@ -146,7 +146,7 @@ func (r *request) here() bool {
 	if r.to != m.Self {
 		return false
 	}
-	waitsForBackup := awaitsBackup(&r.Request) && len(m.Routes().Names) != 1
+	waitsForBackup := awaitsBackup(&r.Request) && m.Routes().Stateful > 1
 	return !waitsForBackup
 }
 
@@ -315,7 +315,7 @@ func (r *request) overflow(now int64) {
 	r.answer.Status = owner.Retry // no longer Full, so that the overflow is handled only once
 	switch {
 	case choice == OverflowAllow:
-		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxOverAdmission: r.def.Overshoot}
+		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow}
 	case r.Op == owner.Reserve:
 		r.fail(errReservationsFull)
 	default:

@@ -490,12 +490,13 @@ func debtAt(rule *bucket.Rule, entries []entry, at int64) int64 {
 
 // largestBurst returns the most usage that a key may have after a take.
 func (s *simulation) largestBurst(k *simKey, rule *bucket.Rule, op *operation) float64 {
-	burst := float64(rule.Limit()) * (1 + k.limit.Overshoot)
+	burst := float64(rule.Limit())
 	// A share admits "also" while the key still owes what it used under a higher quota.
 	owedByOneShare := len(k.quotaChanges) > 0 && s.onlyShare(k, op)
 	if k.varies() && !op.raised && !s.nearQuotaChange(k, op) && !owedByOneShare {
 		burst /= raise
 	}
+	burst += float64(Excess(k.limit.Spec, s.mostNodes))
 	if s.has("full memory") { // "A full owner cannot store what nodes have spent of their allowances"
 		burst += float64(k.allowance(2))
 	}

@@ -41,13 +41,10 @@ func (s *simulation) drawLimit(rules []string) *simLimit {
 	rule := pick(s, rules)
 	spec := ruledBy(rule)
 	if s.has("modes") {
-		spec.Mode = pick(s, []Mode{Auto, Hybrid, Hybrid, Strict, Split}) // Hybrid matters only to the slow rules
+		spec.Mode = pick(s, []Mode{Auto, Hybrid, Hybrid, Strict, Split})
 	}
 	if s.has("fallbacks") {
 		spec.Fallback = pick(s, []Fallback{FallbackShare, FallbackWait, FallbackDeny, FallbackAllow})
-	}
-	if _, hasAllowance := Allowance(spec, 2); hasAllowance && s.has("overshoot") {
-		spec.Overshoot = 0.25
 	}
 	s.drawn = append(s.drawn, fmt.Sprintf("limit %s, fallback %v", rule, spec.Fallback))
 	return s.addLimit(spec)
@@ -123,9 +120,6 @@ func (l *simLimit) String() string {
 	text := fmt.Sprintf("%s: %v, %v, fallback %v", l.Name, l.lower, l.Mode, l.Fallback)
 	if l.permits() {
 		text = strings.Replace(text, l.lower.String(), fmt.Sprint(l.Max, " permits"), 1)
-	}
-	if l.Overshoot > 0 {
-		text += fmt.Sprint(", overshoot ", l.Overshoot)
 	}
 	return text
 }

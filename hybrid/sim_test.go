@@ -46,7 +46,7 @@ func TestASeedReplaysExactly(t *testing.T) {
 
 // options are what a seed can choose, beside the faults and the styles of users.
 var options = []string{
-	"modes", "fallbacks", "several rates", "overshoot", "definitions", "parents", "permits", "full memory",
+	"modes", "fallbacks", "several rates", "stateless nodes", "definitions", "parents", "permits", "full memory",
 	"state files", "zones", "clock skew", "distance", "overlapping faults",
 	"large costs", "window edges", "short deadlines", "removals", "small low-balance set",
 }

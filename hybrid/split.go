@@ -37,10 +37,10 @@ func (l *Limit) splits(s *spec.Compiled) bool {
 	return least >= nodes
 }
 
-// followMembers redefines the limits for which a new membership view has changed the result of splits. It returns when
+// followMembers redefines the limits for which a change of members has changed the result of splits. It returns when
 // to call it again, or 0.
 func (e *Engine) followMembers(now int64) (next int64) {
-	since := e.members.Routes().Since
+	since := e.members.Routes().NamesSince
 	if e.followed == since {
 		return 0
 	}
@@ -88,7 +88,7 @@ func (e *Engine) share(def *definition, hash uint64) *owner.Policy {
 	if shares == nil || len(*shares) != nodes {
 		shares = new(make([]owner.Policy, nodes))
 		for rank := range nodes {
-			(*shares)[rank] = def.Share(nodes, rank, routes.Since)
+			(*shares)[rank] = def.Share(nodes, rank, routes.NamesSince)
 		}
 		def.shares.Store(shares)
 	}

@@ -174,6 +174,9 @@ func (e *Engine) Health() Health {
 	h := Health{Counters: e.counters(), Leader: info.Leader, Epoch: info.Epoch, Leased: info.Lease > 0,
 		Fallbacks: e.stats.Fallbacks.Load()}
 	for _, m := range info.Members {
+		if m.Stateless {
+			continue
+		}
 		if m.InView {
 			h.Members = append(h.Members, m.Name)
 		}

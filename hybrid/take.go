@@ -231,7 +231,9 @@ func (def *definition) describeBlock(d *Decision, wait time.Duration) {
 // describe fills in the fields of d that follow from the limit and the key's balance.
 func (def *definition) describe(d *Decision, b grant.Balance) {
 	d.Mode = def.spec.Mode
-	d.MaxOverAdmission = def.Overshoot
+	if def.Hybrid {
+		d.MaxOverAdmission = def.Excess(def.limit.e.lowBalance.Nodes())
+	}
 	d.Remaining = min(max(0, b.Remaining), def.spec.Capacity)
 	d.ResetAfter = b.ResetAfter
 	d.AsOf = b.AsOf

@@ -170,19 +170,6 @@ func TestSmallBurstsUseTheirRate(t *testing.T) {
 	}
 }
 
-func TestOvershootIsOnceInAWindow(t *testing.T) {
-	s := limitOf("fixed_window", 100, 10*time.Minute)
-	s.Overshoot = 0.3
-	w := quiet(t, 3, 0, s)
-	for range 3 {
-		for _, n := range w.nodes {
-			n.takes("k", 120)
-		}
-		w.sleep(40 * sec)
-	}
-	w.verifyUsed("k", 100, 130)
-}
-
 func TestACanceledTakeCostsNothing(t *testing.T) {
 	_, a, _ := threeUsers(t, slow(9))
 	ctx, cancel := context.WithCancel(t.Context())

@@ -2,7 +2,6 @@ package hybrid
 
 import (
 	"cmp"
-	"fmt"
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -52,15 +51,11 @@ func TestASaturatedLimitIsUsedUp(t *testing.T) {
 			return w.nodes[1+w.rng.IntN(nodes-1)]
 		}},
 	} {
-		for _, overshoot := range scale.Rows(1, 0, 0.1) {
-			t.Run(fmt.Sprint(name, ",overshoot=", overshoot), func(t *testing.T) {
-				s := testSpec(1000, c.burst)
-				s.Overshoot = overshoot
-				w := quiet(t, nodes, 0, s)
-				w.loss = c.loss
-				w.saturate(3000, scale.Pick(4*sec, 20*sec), c.node, 0.99)
-			})
-		}
+		t.Run(name, func(t *testing.T) {
+			w := quiet(t, nodes, 0, testSpec(1000, c.burst))
+			w.loss = c.loss
+			w.saturate(3000, scale.Pick(4*sec, 20*sec), c.node, 0.99)
+		})
 	}
 }
 

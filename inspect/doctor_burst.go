@@ -75,37 +75,20 @@ func (b *smallBurst) problem(nodes int) string {
 // advice names the smallest settings that give each node an allowance of one token.
 func (b *smallBurst) advice(nodes int) string {
 	burst, burstHelps := leastBurst(b.spec, nodes)
-	overshoot, overshootHelps := leastOvershoot(b.spec, nodes)
-	raise := fmt.Sprintf("Raise %s to %d.", burstSetting(&b.spec), burst)
-	exceed := fmt.Sprintf("overshoot to %g: a key may then exceed the limit by %s, which the refill pays back.",
-		overshoot, plural(int64(overshoot*float64(b.spec.Capacity())), "token"))
 	const ignore = " Change nothing if the limit is small on purpose, as for logins."
-	switch {
-	case burstHelps && overshootHelps:
-		return raise + " Or set " + exceed + ignore
-	case burstHelps:
-		return raise + " No overshoot is enough." + ignore
-	case overshootHelps:
+	local := b.spec
+	local.Mode = spec.Hybrid
+	exceed := fmt.Sprintf("mode hybrid: a key may then exceed the limit by %s.",
+		plural(hybrid.Excess(local, nodes), "token"))
+	if !burstHelps {
 		return "Set " + exceed + ignore
 	}
-	return fmt.Sprintf("No overshoot is enough. The limit needs a burst of %d, "+
-		"and a rate that refills this burst within ten minutes, or mode hybrid.", burst) + ignore
+	return fmt.Sprintf("Raise %s to %d. Or set ", burstSetting(&b.spec), burst) + exceed + ignore
 }
 
 func hasAllowance(s spec.Spec, nodes int) bool {
 	tokens, _ := hybrid.Allowance(s, nodes)
 	return tokens > 0
-}
-
-// leastOvershoot returns the least overshoot, in hundredths, that gives each node an allowance.
-func leastOvershoot(s spec.Spec, nodes int) (overshoot float64, helps bool) {
-	for hundredths := 1; hundredths <= 100; hundredths++ {
-		s.Overshoot = float64(hundredths) / 100
-		if hasAllowance(s, nodes) {
-			return s.Overshoot, true
-		}
-	}
-	return 0, false
 }
 
 // leastBurst returns the smallest burst that gives each node an allowance. If a larger burst would refill too slowly,

@@ -65,7 +65,7 @@ func (w *review) checkLargeCluster() {
 	}
 	w.note("many_nodes", nil,
 		fmt.Sprintf("The cluster has %d nodes, and %d of them own no keys. These still decide requests. "+
-			"Without overshoot, an allowance needs a burst of %d or more.", w.info.K, withoutKeys, 2*(w.info.K-1)),
+			"In the default mode, an allowance needs a burst of %d or more.", w.info.K, withoutKeys, 2*(w.info.K-1)),
 		"If many decisions wait, give each service a cluster of its own, or call a few nodes that run as servers.")
 }
 

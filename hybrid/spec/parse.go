@@ -109,7 +109,7 @@ func tooManyError(text, option string, most int) error {
 func (s *Spec) fields() map[string]any {
 	return map[string]any{
 		"rate": &s.Rate, "rates": &s.Rates, "burst": &s.Burst, "algorithm": &s.Algorithm,
-		"mode": &s.Mode, "overshoot": &s.Overshoot, "fallback": &s.Fallback, "dry_run": &s.DryRun,
+		"mode": &s.Mode, "fallback": &s.Fallback, "dry_run": &s.DryRun,
 		"calendar": &s.Calendar, "timezone": &s.Timezone, "billing_day": &s.BillingDay,
 		"queue": &s.Queue, "max_wait": &s.MaxWait,
 		"burst_rate": &s.BurstRate, "burst_threshold": &s.BurstThreshold, "burst_time": &s.BurstTime,
@@ -168,7 +168,6 @@ func (s *Spec) canonical(rule *bucket.Rule) string {
 	}
 	add(s.TTL != 0 && s.TTL != DefaultTTL, "ttl", s.TTL)
 	add(s.Mode != Auto, "mode", s.Mode)
-	add(s.Overshoot != 0, "overshoot", s.Overshoot)
 	add(s.Fallback != FallbackShare, "fallback", s.Fallback)
 	add(s.DryRun, "dry_run", true)
 	add(s.Parent != "", "parent", s.Parent)

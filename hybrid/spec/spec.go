@@ -51,7 +51,6 @@ type Spec struct {
 	Burst     int64
 	Algorithm string
 	Mode      Mode
-	Overshoot float64
 	Fallback  Fallback
 	DryRun    bool
 

@@ -96,20 +96,15 @@ func (s Spec) validateTop() error {
 	if _, err := Compile(s); err != nil {
 		return Errorf(s.Name, "%w", err)
 	}
-	isFraction := s.Overshoot >= 0 && s.Overshoot <= 1 // false for NaN
 	switch {
 	case int(s.Mode) >= len(modes.Names):
 		return Errorf(s.Name, "mode %d does not exist", s.Mode)
 	case int(s.Fallback) >= len(fallbacks.Names):
 		return Errorf(s.Name, "fallback %d does not exist", s.Fallback)
-	case !isFraction:
-		return Errorf(s.Name, "overshoot is %v; it must be a fraction of the burst, from 0 to 1", s.Overshoot)
 	case !s.countsPermits() && s.TTL != 0:
 		return Errorf(s.Name, "ttl is %v; only the algorithm concurrency has a ttl, so leave it out", s.TTL)
 	case s.countsPermits() && s.TTL < time.Millisecond:
 		return Errorf(s.Name, "ttl is %v; a permit lives for at least 1ms", s.TTL)
-	case s.countsPermits() && s.Overshoot != 0:
-		return Errorf(s.Name, "overshoot has no meaning for concurrency; leave it out")
 	}
 	return nil
 }

@@ -21,8 +21,6 @@ type Spec struct {
 	TTL time.Duration `yaml:"ttl" min:"1ms" want:"a duration, such as 30s (for algorithm concurrency)"`
 	// Who decides a request. The default is auto. With hybrid, nodes also decide slow quotas locally.
 	Mode spec.Mode `yaml:"mode" enum:"auto,hybrid,strict,split"`
-	// The part of the burst by which a key may exceed the limit, in return for larger allowances.
-	Overshoot float64 `yaml:"overshoot" min:"0" max:"1" want:"a fraction of the burst, such as 0.1"`
 	// What decides while the key's owner is unresponsive. The default is share.
 	Fallback spec.Fallback `yaml:"fallback" enum:"share,wait,deny,allow"`
 	// Counts denials, but lets the requests pass.
@@ -108,7 +106,7 @@ func (s *Spec) Limit() spec.Spec {
 	limit := spec.Spec{
 		Name: s.Name, Algorithm: s.Algorithm, Parent: s.Parent, Guaranteed: s.Guaranteed,
 		Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Costs: s.Costs,
-		Mode: s.Mode, Overshoot: s.Overshoot, Fallback: s.Fallback, DryRun: s.DryRun,
+		Mode: s.Mode, Fallback: s.Fallback, DryRun: s.DryRun,
 		Max: s.Max, TTL: s.TTL,
 		Calendar: s.Calendar, Timezone: s.Timezone, BillingDay: s.BillingDay,
 		Queue: s.Queue, MaxWait: s.MaxWait,

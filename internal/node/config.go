@@ -25,6 +25,7 @@ const MinMemory = 8 << 20
 // Config is jatah.Config with the engine's types. The fields are documented there.
 type Config struct {
 	Node, Zone string
+	Stateless  bool
 	Limits     []spec.Spec
 
 	Bind, Advertise string
@@ -79,6 +80,14 @@ func (c Config) validate() error {
 		return fmt.Errorf("%w: Join is set but Bind is not; set Bind to the address for the cluster's traffic, "+
 			"such as 127.0.0.1:7946", cluster.ErrConfig)
 	}
+	if c.Stateless && len(c.Join) == 0 {
+		return fmt.Errorf("%w: a stateless node needs stateful ones to keep its keys; "+
+			"set Bind, and list them in Join", cluster.ErrConfig)
+	}
+	if c.Stateless && c.StateDir != "" {
+		return fmt.Errorf("%w: a stateless node has nothing to save; remove StateDir, and set it on the stateful nodes",
+			cluster.ErrConfig)
+	}
 	if err := cmp.Or(
 		checkDuration("SyncInterval", c.SyncInterval, 10*time.Millisecond),
 		checkDuration("ForwardTimeout", c.ForwardTimeout, time.Millisecond),
@@ -127,7 +136,7 @@ func checkDuration(field string, value, least time.Duration) error {
 
 func (c Config) cluster() cluster.Config {
 	return cluster.Config{
-		Name: c.Node, ClusterName: c.Cluster,
+		Name: c.Node, ClusterName: c.Cluster, Stateless: c.Stateless,
 		Bind: c.Bind, Advertise: c.Advertise, Join: c.Join,
 		Secrets: c.Secrets, SecretSeed: true, Insecure: c.Insecure,
 		Profile: c.Profile, PacketSize: c.PacketSize,
@@ -144,7 +153,7 @@ func (c Config) hybrid(net hybrid.Network, r ring.Config, maxMessage int) hybrid
 		Tick: c.SyncInterval, ForwardTimeout: c.ForwardTimeout,
 		HandoffTimeout: c.HandoffTimeout, Grace: engineGrace(c.Grace), Expect: c.Expect,
 		MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,
-		Saves: c.StateDir != "", Logger: c.Logger,
+		Stateless: c.Stateless, Saves: c.StateDir != "", Logger: c.Logger,
 	}
 }
 

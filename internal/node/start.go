@@ -52,7 +52,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.alone() {
+	if cfg.alone() || cfg.Stateless { // no backup has moved
 		close(n.parts.Replicated)
 	} else {
 		go n.parts.AwaitBackups(n.done)
@@ -68,7 +68,7 @@ func newNode(cfg Config) *Node {
 	n.parts = &parts.Node{
 		Name: cfg.Node, HTTP: cfg.HTTP, Redis: cfg.Redis, Version: cfg.Version, Logger: cfg.Logger,
 		SyncInterval: cfg.SyncInterval, HandoffTimeout: cfg.HandoffTimeout, Grace: cfg.Grace, Expect: cfg.Expect,
-		Catalog: n.catalog, Replicated: make(chan struct{}),
+		Stateless: cfg.Stateless, Catalog: n.catalog, Replicated: make(chan struct{}),
 	}
 	n.parts.Topics = fanout.New(cfg.Node, n.parts.Leaving.Load)
 	n.parts.Topics.Handle(swapTopic, n.serveSwap)
@@ -179,10 +179,11 @@ func (w network) Flush() { w.n.parts.Cluster.Flush() }
 
 // setView tells the engine and the watcher about the members. The first view starts the engine.
 func (n *Node) setView(v *cluster.View) {
-	gossip := hybrid.Gossip{Alive: map[string]uint64{}, Reached: v.SeedQuorum,
+	gossip := hybrid.Gossip{Alive: map[string]uint64{}, Stateless: map[string]bool{}, Reached: v.SeedQuorum,
 		HandoffTimeout: v.Settle, Grace: engineGrace(v.Grace)}
 	for _, m := range v.Members {
 		gossip.Alive[m.Name] = m.Process()
+		gossip.Stateless[m.Name] = m.Stateless
 	}
 	for _, l := range v.Lost {
 		gossip.Lost = append(gossip.Lost, hybrid.Lost{Name: l.Name, Left: l.Left})

@@ -23,6 +23,10 @@ func (c Config) Warnings() (all []string) {
 		all = append(all, "without Bind, this node runs alone and admits the whole limit by itself: "+
 			"set Bind and Join, or remove "+strings.Join(unused, " and "))
 	}
+	if c.Stateless && c.Expect != 0 {
+		all = append(all, "Expect has no effect on a stateless node, which never starts a cluster: "+
+			"set it on the stateful nodes")
+	}
 	if c.StateInterval != 0 && c.StateDir == "" {
 		all = append(all, "StateInterval has no effect, because nothing is saved: set StateDir")
 	}
@@ -35,10 +39,6 @@ func (c Config) Warnings() (all []string) {
 // LimitWarnings describes the fields of a valid limit that have no effect. A node logs them when it defines the limit.
 // They are not errors, because a later override or a change of the mode can give them one.
 func LimitWarnings(l spec.Spec) (all []string) {
-	if l.Overshoot > 0 && !hasAllowances(&l) {
-		all = append(all, fmt.Sprintf("overshoot has no effect on the limit %q, which gets no allowances: "+
-			"remove it, or see Allowance in the configuration reference", l.Name))
-	}
 	if l.Mode == spec.Hybrid && !hasAllowances(&l) {
 		all = append(all, fmt.Sprintf("mode hybrid has no effect on the limit %q, which gets no allowances: "+
 			"remove the mode, or see Allowance in the configuration reference", l.Name))

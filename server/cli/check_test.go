@@ -32,8 +32,6 @@ func TestCheckReportsSettingsWithoutEffect(t *testing.T) {
 		{edge("{name: a, limits: [{limit: 5/s, key: address, plan: header:Plan}]}"), "warning.*no plans"},
 		{"edge: {rules: [{name: a, " + api + "}]}", "warning.*no proxy is trusted"},
 		{"edge: {client_header: Forwarded}", "error.*no proxy is trusted"},
-		{"limits: [{name: a, rate: 5/s, mode: strict, overshoot: 0.1}]", "warning: overshoot"},
-		{"limits: [{name: a, rate: 500/d, overshoot: 0.1}]", "warning: overshoot"},
 		{"limits: [{name: a, algorithm: concurrency, max: 5, costs: {/a: 2}}]", "warning: costs"},
 		{"redis: {flush: false}", "error.*set redis.bind, --redis or JATAH_REDIS_BIND"},
 		{"envoy: {headers: true}", "error.*set envoy.bind"},

@@ -50,9 +50,6 @@ func describeLimit(l spec.Spec) string {
 	}
 	add("%s", mode)
 	add("fallback %s", l.Fallback)
-	if l.Overshoot > 0 {
-		add("overshoot %g", l.Overshoot)
-	}
 	if l.DryRun {
 		add("dry run")
 	}

@@ -40,7 +40,6 @@ limits:
     burst: 20
     algorithm: token_bucket
     mode: strict
-    overshoot: 0
     fallback: wait
     dry_run: true
   - {name: login, rate: 5/min}

@@ -16,8 +16,8 @@ func TestJSONMeansWhatTheFileMeans(t *testing.T) {
 	good := 0
 	for _, body := range []string{
 		`{"name":"api","rate":"100/min"}`,
-		`{"name":"api","rate":"100/min","burst":20,"mode":"strict","fallback":"wait","overshoot":0,"dry_run":true}`,
-		`{"name":"api","rates":["10/s","500/h"],"overshoot":0.25,"plans":{"pro":{"rates":["20/s","900/h"]},` +
+		`{"name":"api","rate":"100/min","burst":20,"mode":"strict","fallback":"wait","dry_run":true}`,
+		`{"name":"api","rates":["10/s","500/h"],"plans":{"pro":{"rates":["20/s","900/h"]},` +
 			`"free":{"rate":"1/s","burst":2}}}`,
 		`{"name":"api","rate":"10/h","burst":10,"plans":{"pro":{"rate":"20/h"}},` +
 			`"overrides":[{"key":"vip","plan":"pro"},{"prefix":"in:","rate":"5/s"},{"key":"7"}]}`,
@@ -33,7 +33,7 @@ func TestJSONMeansWhatTheFileMeans(t *testing.T) {
 		`{"name":"a b","rate":"1/s"}`,
 		`{"name":5,"rate":true,"burst":"x","dry_run":"no","ttl":5,"rates":"1/s","costs":[],"plans":[],"overrides":{}}`,
 		`{"name":"api","rate":"abc","burst":0,"mode":"loose","fallback":"open","algorithm":"fixd_window",` +
-			`"overshoot":"much","max_wait":"soon"}`,
+			`"max_wait":"soon"}`,
 		`{"name":"api","rate":"1/s","brust":3,"bursts":3,"colour":"red"}`,
 		`{"name":"api","rate":"1/s","rates":[]}`,
 		`{"name":"api","rates":["1/s",5,"x"]}`,

@@ -93,8 +93,6 @@ var invalidSources = []struct {
 	{name: "another mode and fallback",
 		file: "limits:\n  - name: api\n    rate: 5/s\n    mode: loose\n    fallback: open\n",
 		want: []string{`f.yaml:4:11: limits[0].mode: `, `f.yaml:5:15: limits[0].fallback: `}},
-	{name: "an overshoot below zero", file: "limits: [{name: api, rate: 5/s, overshoot: -0.5}]\n",
-		want: []string{`f.yaml:1:44: limits[0].overshoot: `}},
 	{name: "a limit without name or rate", file: "limits:\n  - rate: 5/s\n  - name: api\n  -\n",
 		want: []string{`f.yaml:2:5: limits[0]:`,
 			`f.yaml:3:5: limits[1]:`,

@@ -198,7 +198,7 @@ func (b *bubble) checkOverAdmission(forgotten float64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	burst := float64(b.most())
-	slack := b.limit.Overshoot*burst + tolerance
+	slack := tolerance
 	for key, m := range b.meters {
 		byOwners, total := forgotten+slack, max(forgotten, m.outages*burst)+m.shares+slack
 		if m.owners.worst() > byOwners || m.worst() > total {

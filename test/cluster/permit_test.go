@@ -161,7 +161,6 @@ func TestPermitsAreNotTokens(t *testing.T) {
 		"max":                    {Name: "x", Algorithm: jatah.Concurrency},
 		"rate":                   {Name: "x", Algorithm: jatah.Concurrency, Max: 1, Rate: jatah.PerSecond(1)},
 		"ttl":                    {Name: "x", Algorithm: jatah.Concurrency, Max: 1, TTL: -1},
-		"overshoot":              {Name: "x", Algorithm: jatah.Concurrency, Max: 1, Overshoot: 0.1},
 		"ttl is":                 {Name: "x", Rate: jatah.PerSecond(1), TTL: time.Second},
 		"max has":                {Name: "x", Rate: jatah.PerSecond(1), Max: 1},
 		"concurrency ... remove": {Name: "api", Algorithm: jatah.Concurrency, Max: 1},

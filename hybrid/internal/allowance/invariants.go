@@ -15,6 +15,7 @@ type Allowance struct {
 	Owner    replica.Member
 	View     replica.ViewID
 	Received lowbalance.Position // of the owner's low-balance set
+	Tokens   int64
 }
 
 // Allowances returns the recently used allowances, so that a simulation can compare them with the owners' reserves.
@@ -25,7 +26,7 @@ func (t *Table) Allowances(now int64) (all []Allowance) {
 	for _, l := range routes.links {
 		for _, policy := range l.recent {
 			if l.accepted[idOf(policy)] && now < l.until.Load() {
-				all = append(all, Allowance{policy, l.owner, routes.view, l.cursor})
+				all = append(all, Allowance{policy, l.owner, routes.view, l.cursor, policy.Allowance(l.nodes)})
 			}
 		}
 	}
@@ -36,10 +37,10 @@ func (t *Table) Allowances(now int64) (all []Allowance) {
 func (t *Table) Audit(recount *budget.Recount) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	nodes := t.routes.Load().nodes
 	for a := range t.accounts {
 		recount.Add(budget.Escrow, accountSize(a.key))
-		if most := a.policy.Allowance(nodes); a.ceiling.Load()-a.confirmed > most {
+		nodes := a.link.nodes
+		if most := a.policy.Allowance(nodes); !a.isClosed() && a.ceiling.Load()-a.confirmed > most {
 			return fmt.Errorf("%q may spend %d unconfirmed tokens, but the allowance of one in %d nodes is %d",
 				a.key, a.ceiling.Load()-a.confirmed, nodes, most)
 		}

@@ -22,6 +22,7 @@ type link struct {
 	// Guarded by Table.mu.
 	low       map[uint64]bool     // a copy of the owner's low-balance set, by hash
 	cursor    lowbalance.Position // of that copy
+	nodes     int                 // among how many members the owner divides its reserves
 	restarted lowbalance.Position // of the last snapshot, which revoked all earlier acceptances
 	accepted  map[policyID]bool   // policies for which the owner reserves tokens
 	wanted    []*owner.Policy     // policies that the next sync requests
@@ -37,11 +38,11 @@ type link struct {
 // policyID holds the fields of a policy that determine the size of its allowance.
 type policyID struct {
 	limit, text string
-	overshoot   int64
+	hybrid      bool
 }
 
 func idOf(policy *owner.Policy) policyID {
-	return policyID{policy.Limit, policy.Text, policy.Overshoot}
+	return policyID{policy.Limit, policy.Text, policy.Hybrid}
 }
 
 // want makes the next sync request a session for a policy. At most once per tick, it expedites that sync.
@@ -110,6 +111,7 @@ func (l *link) apply(update *lowbalance.Update) bool {
 		changes = changes[len(changes)-int(missing):]
 	}
 	l.cursor = update.End
+	l.resize(update.Nodes)
 	for _, c := range changes {
 		if !c.Low {
 			delete(l.low, c.Hash)
@@ -123,6 +125,19 @@ func (l *link) apply(update *lowbalance.Update) bool {
 		}
 	}
 	return true
+}
+
+// resize closes the accounts whose allowance is too large for a new number of members. Table.account replaces them.
+func (l *link) resize(nodes int) {
+	if nodes > l.nodes {
+		for a := range l.accounts.All {
+			if a.allowance > a.policy.Allowance(nodes) {
+				a.close()
+			}
+		}
+		slices.SortFunc(l.closed, byAge)
+	}
+	l.nodes = nodes
 }
 
 // pruneClosed removes from l.closed the accounts that a recall no longer needs to report.

@@ -62,12 +62,13 @@ func (t *Table) sweep(now int64) {
 func (t *Table) SetView(now int64, c *replica.Change, nodes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	next := &routes{view: c.View, process: c.Self.Process, nodes: nodes, byPartition: make([]*link, t.cfg.Partitions)}
+	t.nodes = nodes
+	next := &routes{view: c.View, process: c.Self.Process, byPartition: make([]*link, t.cfg.Partitions)}
 	links := map[replica.Member]*link{}
 	for p := range next.byPartition {
 		m := c.Owner(p)
 		if links[m] == nil && m != (replica.Member{}) {
-			links[m] = &link{table: t, owner: m, low: map[uint64]bool{}, accepted: map[policyID]bool{}}
+			links[m] = &link{table: t, owner: m, nodes: nodes, low: map[uint64]bool{}, accepted: map[policyID]bool{}}
 			next.links = append(next.links, links[m])
 		}
 		next.byPartition[p] = links[m]
@@ -88,20 +89,28 @@ func (t *Table) SetView(now int64, c *replica.Change, nodes int) {
 	slices.SortFunc(unconfirmed, byAge)
 	for _, a := range unconfirmed {
 		if l := next.byPartition[a.partition]; l != nil {
-			t.move(a, l, nodes)
+			t.move(a, l)
 		}
 	}
 	t.routes.Store(next)
+}
+
+// SetNodes changes the number of members within a view. That only tells which policies are worth requesting, because
+// each owner sets the size of its allowances.
+func (t *Table) SetNodes(nodes int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.nodes = nodes
 }
 
 // byAge gives accounts a deterministic order, so that seeded simulations are reproducible.
 func byAge(x, y *Account) int { return cmp.Compare(x.id, y.id) }
 
 // move recreates a dropped account under a new link.
-func (t *Table) move(old *Account, l *link, nodes int) {
+func (t *Table) move(old *Account, l *link) {
 	a := &Account{
 		id: old.id, policy: old.policy, key: old.key, hash: old.hash, partition: old.partition, counter: old.counter,
-		link: l, allowance: old.policy.Allowance(nodes),
+		link: l, allowance: old.policy.Allowance(l.nodes),
 		confirmed: old.confirmed, sent: old.sent, counted: old.counted,
 		openedAt: old.openedAt, usedAt: old.usedAt, unconfirmedSince: old.unconfirmedSince,
 	}

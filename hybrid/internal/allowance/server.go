@@ -49,10 +49,13 @@ func (s *Server) ServeSync(now int64, in *wire.Reader) []byte {
 	var complete bool
 	if !full && !s.Budget.Tight() && s.Store.Leased(now) {
 		reply.update, complete, reply.renewed = s.LowBalance.Renew(now, header.view, header.from, header.cursor)
+		if !reply.renewed { // a new member may be waiting for the others
+			s.SendRecalls()
+		}
 	}
 	for _, policy := range header.policies {
 		eligible := complete && policy != nil && policy.HasAllowance && !s.LowBalance.Suspended(policy.Limit)
-		reply.accepted = append(reply.accepted, eligible && s.Accepts(policy))
+		reply.accepted = append(reply.accepted, eligible && s.Accepts(policy) && s.LowBalance.Accept(policy.MaxNodes()))
 	}
 	if start, _ := s.LowBalance.Start(); start > reply.update.End { // the set has restarted since Renew
 		clear(reply.accepted)

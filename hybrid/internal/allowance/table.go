@@ -74,6 +74,7 @@ type Table struct {
 	urgent atomic.Bool             // some link is urgent
 
 	mu      sync.Mutex // guards the rest, all links and all accounts
+	nodes   int        // members, as this node sees them
 	stopped bool       // the node is leaving
 	usedAt  int64      // when a take last used or tried to use an allowance
 	lastID  uint64     // of an account
@@ -85,7 +86,6 @@ type Table struct {
 type routes struct {
 	view        replica.ViewID
 	process     uint64  // of this node
-	nodes       int     // members in the view
 	links       []*link // one for each owner
 	byPartition []*link // nil: the partition has no owner
 	pausedUntil int64   // see Table.pauseFor; guarded by Table.mu
@@ -196,11 +196,10 @@ func (t *Table) open(k *Key, n, now int64) *Account {
 	if l == nil {
 		return nil
 	}
-	allowance := k.Policy.Allowance(routes.nodes)
-	if allowance < n || t.stopped || now < routes.pausedUntil {
+	if k.Policy.Allowance(t.nodes) < n || t.stopped || now < routes.pausedUntil {
 		return nil
 	}
-	a := t.account(l, k, allowance, now)
+	a := t.account(l, k, k.Policy.Allowance(l.nodes), now)
 	if a == nil {
 		return nil
 	}
@@ -227,10 +226,10 @@ func (t *Table) open(k *Key, n, now int64) *Account {
 // is full, or if another account with the same hash still has unconfirmed usage.
 func (t *Table) account(l *link, k *Key, allowance, now int64) *Account {
 	if old := l.accounts.Get(k.Hash); old != nil {
-		if old.policy == k.Policy && old.key == k.Name {
+		if old.policy == k.Policy && old.key == k.Name && old.allowance == allowance {
 			return old
 		}
-		// The policy has changed, or the hashes of two keys collide. The old usage must be confirmed first.
+		// The policy or the allowance has changed, or the hashes of two keys collide. The old usage must be confirmed first.
 		old.close()
 		if old.unconfirmed() > 0 {
 			return nil

@@ -19,8 +19,14 @@ func (m *Member) graceOver() bool {
 // reachable reports whether messages have recently passed to c and back.
 func (m *Member) reachable(c *contact) bool { return c.diedAt == 0 && m.since(c.lastContact) < m.ttl }
 
-// seekCluster looks for a cluster to join, and bootstraps one if there is none.
+// seekCluster looks for a cluster to join, and bootstraps one if there is none and this process is stateful.
 func (m *Member) seekCluster() {
+	if m.cfg.Stateless {
+		for _, p := range m.gossip.Peers {
+			m.request(p)
+		}
+		return
+	}
 	if founder := m.chooseFounder(); founder != m.founder || m.due(m.polledAt, m.tick) {
 		m.founder, m.polledAt = founder, m.now
 		for _, p := range m.gossip.Peers { // only the founder needs constant contact with everyone
@@ -146,6 +152,9 @@ func (m *Member) noteCluster(msg *message) {
 	if own != nil {
 		older := cmp.Or(cmp.Compare(st.createdAt, own.createdAt), cmp.Compare(st.Cluster, own.Cluster)) < 0
 		ownLives := m.since(max(m.clusterSeenAt, m.resumedAt)) < m.ttl+m.bootstrapAfter
+		if m.cfg.Stateless { // it has no log to lose, so it follows whichever cluster responds
+			ownLives = m.since(m.respondedAt) < 2*m.tick
+		}
 		if !older && ownLives {
 			return
 		}

@@ -13,8 +13,8 @@ func (m *Member) propose(r review) {
 	if m.removalsDue() && m.changeView(r) {
 		return
 	}
-	if !m.changeVoters(r) {
-		m.changeView(r)
+	if !m.changeVoters(r) && !m.changeView(r) {
+		m.changeStateless()
 	}
 }
 
@@ -84,7 +84,8 @@ func (m *Member) admit(members []Entry) []Entry {
 		last := &m.contact(e.Peer).last
 		_, inCurrentView := search(m.known.Members, e.Name)
 		i, inNextView := search(members, e.Name)
-		nameFree := !inCurrentView && !inNextView
+		_, stateless := search(m.known.stateless, e.Name)
+		nameFree := !inCurrentView && !inNextView && !stateless
 		upToDate := last.epoch == m.known.Epoch
 		wantsIn := !last.leaving || e == m.self // a leader must be in its view, even to leave
 		if nameFree && upToDate && wantsIn {

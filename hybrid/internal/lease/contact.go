@@ -49,7 +49,7 @@ func (m *Member) sweep() {
 	}
 	keep := m.former // a process without a cluster keeps the contacts of its former one
 	if st := m.known; st != nil {
-		keep = slices.Concat(st.Members, st.voters, st.outgoing)
+		keep = slices.Concat(st.Members, st.voters, st.outgoing, st.stateless)
 	}
 	for _, e := range keep {
 		m.contact(e.Peer) // marks the contact as used
@@ -84,7 +84,8 @@ func (m *Member) probe(p Peer) {
 // describe returns a message with the status of this process.
 func (m *Member) describe(kind uint64) message {
 	m.seq++
-	msg := message{kind: kind, seq: m.seq, clock: m.now, zone: m.self.Zone, leaving: m.leaveAt != 0, moving: m.moving}
+	msg := message{kind: kind, seq: m.seq, clock: m.now, zone: m.self.Zone, leaving: m.leaveAt != 0, moving: m.moving,
+		stateless: m.cfg.Stateless}
 	st := m.known
 	if st == nil {
 		msg.started = m.cfg.Started
@@ -176,9 +177,12 @@ func (m *Member) Receive(now int64, from string, data []byte) {
 	case msg.incarnation > c.incarnation: // the sender has reincarnated, so its earlier status is void
 		*c = contact{Entry: newEntry(c.Peer, msg.incarnation), diedAt: c.diedAt, usedAt: m.now}
 	}
-	if msg.kind != kindRaft {
+	switch {
+	case msg.stateless:
+		m.serveStateless(c, &msg)
+	case msg.kind != kindRaft:
 		m.react(m.receiveStatus(c, &msg))
-	} else if m.inSameCluster(&msg) {
+	case m.inSameCluster(&msg):
 		m.react(m.step(c.Entry, msg.body))
 	}
 }
@@ -273,7 +277,7 @@ func (m *Member) follow(c *contact, msg *message) {
 		m.respondedAt = max(m.respondedAt, msg.echo)
 		// A lease proves that the member is in the leader's view. The member's own view may be one epoch behind, but no more,
 		// because a view in between could have removed it.
-		neverRemoved := m.known.has(m.self) && m.known.Epoch+1 >= msg.epoch
+		neverRemoved := m.known.lists(m.self) && m.known.Epoch+1 >= msg.epoch
 		if msg.lease > 0 && neverRemoved {
 			m.extend(msg.echo + min(msg.lease, m.ttl))
 		}

@@ -26,11 +26,15 @@ type leadership struct {
 	balanced  *state  // a state whose voters are known to need no change
 	joiners   []Entry // processes that request a lease but are not in the view
 	staying   []Entry // the members that the last review did not want to remove
+
+	statelessJoiners   map[string]Entry // by name
+	statelessChangedAt int64            // when changeStateless last made a proposal
 }
 
 // becomeLeader begins a term. The member acts as the leader only after its first confirmation.
 func (m *Member) becomeLeader(term uint64) {
-	m.leadership = &leadership{electedAt: m.now, inheritedAt: m.voter.confirmedLeaderAt}
+	m.leadership = &leadership{electedAt: m.now, inheritedAt: m.voter.confirmedLeaderAt,
+		statelessJoiners: map[string]Entry{}}
 	if term >= m.term {
 		m.term, m.leader = term, m.self.Peer
 	}
@@ -78,12 +82,16 @@ func (m *Member) leaseFor(e Entry) int64 {
 	if m.known.onlyVoter(m.self) { // it is a quorum by itself
 		l.confirmedAt, m.voter.confirmedLeaderAt = m.now, m.now
 	}
+	lease := max(0, m.ttl-m.since(l.confirmedAt))
+	if contains(m.known.stateless, e) {
+		return statelessPace * lease
+	}
 	// A proposal may commit at any moment, so a member that it removes must not get an extension.
 	beingRemoved := l.proposed != nil && !l.proposed.has(e)
 	if !m.known.has(e) || beingRemoved {
 		return 0
 	}
-	return max(0, m.ttl-m.since(l.confirmedAt))
+	return lease
 }
 
 // lead reviews the members, publishes any news and proposes one change. It reports whether that change has already been
@@ -210,9 +218,12 @@ func (m *Member) publish(r review) {
 	if !newStatus && !newState {
 		return
 	}
-	receivers := slices.Concat(st.Members, l.joiners)
-	for _, e := range st.Previous {
-		if newState && !st.has(e) { // a removed member must be told too
+	receivers, former := slices.Concat(st.Members, l.joiners, st.stateless), st.Previous
+	if l.published != nil {
+		former = slices.Concat(former, l.published.stateless)
+	}
+	for _, e := range former {
+		if newState && !st.lists(e) { // a removed member must be told too
 			receivers = append(receivers, e)
 		}
 	}

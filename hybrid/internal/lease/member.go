@@ -13,7 +13,9 @@ type Config struct {
 	Zone    string        // see Entry
 	Started int64         // Unix ns; orders founders and clusters
 	Tick    time.Duration // a lease lasts five ticks; the minimum is 100 ms
-	Expect  int           // the expected cluster size; bootstrapping needs a majority of it
+	Expect  int           // the expected number of stateful members; bootstrapping needs a majority of it
+
+	Stateless bool // the process never enters a View: see stateless.go
 
 	Send  func(to string, msg []byte) // may lose msg, and may keep it
 	Probe func(Peer)                  // looks for proof of death, and calls Died later if it finds one
@@ -23,20 +25,22 @@ type Config struct {
 
 // Gossip is what the gossip layer knows about the other processes.
 type Gossip struct {
-	Peers   []Peer        // the processes that seem alive, one for each name, in any order
+	Peers   []Peer        // the stateful processes that seem alive, one for each name, in any order
 	Reached bool          // most seed hosts have responded or refused the connection
 	Grace   time.Duration // how long to wait for a quorum; negative means forever
 }
 
-// Status is a snapshot of what a Member knows. View and Voters are immutable.
+// Status is a snapshot of what a Member knows. What it refers to is immutable.
 type Status struct {
 	View      *View  // nil until the process is first admitted; later views may lack it
 	Until     int64  // when the lease for View expires; zero or past if there is none
 	Leader    string // empty if unknown
 	Voters    []string
-	Adopted   bool // all members have acknowledged View
-	HandedOff bool // and none of them has handoffs pending
-	Left      bool // after Leave: the process may stop
+	Stateless []Entry // the other members, sorted by name
+	Revision  uint64  // changes whenever Stateless does
+	Adopted   bool    // all members have acknowledged View
+	HandedOff bool    // and none of them has handoffs pending
+	Left      bool    // after Leave: the process may stop
 }
 
 // origin is the value of the internal clock at New. It is large, so that a zero time means long ago.
@@ -101,6 +105,9 @@ type incarnationState struct {
 // New returns a Member without a cluster.
 func New(cfg Config, now int64) *Member {
 	tick := int64(max(cfg.Tick, 100*time.Millisecond))
+	if cfg.Stateless {
+		tick *= statelessPace
+	}
 	ttl := 5 * tick
 	m := &Member{
 		cfg:              cfg,
@@ -244,6 +251,8 @@ func (m *Member) mayStop() bool {
 	switch {
 	case st == nil, triedEnough && isolated:
 		return true
+	case m.cfg.Stateless:
+		return !st.lists(m.self)
 	case st.has(m.self):
 		return len(st.Members) == 1
 	default:
@@ -257,12 +266,16 @@ func (m *Member) learn(st *state) {
 		return
 	}
 	m.known = st
-	if st.has(m.self) {
+	if st.lists(m.self) {
 		m.admitted = true
 	} else {
 		m.leaseEnd = 0
 	}
 	m.status.Voters = st.voterNames()
+	if !slices.Equal(m.status.Stateless, st.stateless) {
+		m.status.Stateless = st.stateless
+		m.status.Revision++
+	}
 	if m.replacesView(st.View) {
 		m.status.View = st.View
 		m.status.Adopted = false
@@ -299,7 +312,7 @@ func (m *Member) findNonMembers() {
 func (m *Member) renew() {
 	unansweredFor := m.since(m.respondedAt)
 	// For a while, retry at each beat if a request brought no response or no lease.
-	lacksLease := m.known.has(m.self) && m.now >= m.leaseEnd
+	lacksLease := m.known.lists(m.self) && m.now >= m.leaseEnd
 	unanswered := m.respondedAt < m.requestedAt || lacksLease
 	retry := unanswered && unansweredFor < 2*m.ttl
 	if retry || m.due(m.requestedAt, m.tick) {

@@ -10,6 +10,9 @@ import "slices"
 // for the other survivors. Without such proof it may be on the minority side of a network partition, so it waits for
 // the grace period.
 func (m *Member) watchQuorum() {
+	if m.cfg.Stateless { // it keeps its last view until it meets another cluster
+		return
+	}
 	unansweredFor := m.since(m.respondedAt)
 	leaderDead := m.leader != m.self.Peer && m.contact(m.leader).diedAt != 0
 	responseLate := unansweredFor > m.tick+m.beat

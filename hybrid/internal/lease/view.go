@@ -31,7 +31,7 @@ func newEntry(p Peer, incarnation uint64) Entry {
 	return Entry{Peer: p, incarnation: incarnation, id: d.Sum64()>>2 + 1} // Raft reserves zero and the highest numbers
 }
 
-// View is a membership view. It is immutable: a change of members makes a new View with the next epoch.
+// View is a membership view: the stateful members. It is immutable, and a change makes a new View with the next epoch.
 type View struct {
 	Cluster, Epoch uint64
 	Members        []Entry  // sorted by name; names are unique, and at least one member is not Leaving
@@ -81,9 +81,11 @@ func search(sorted []Entry, name string) (int, bool) {
 }
 
 // has reports whether this incarnation of e is a member.
-func (v *View) has(e Entry) bool {
-	i, ok := search(v.Members, e.Name)
-	return ok && v.Members[i].id == e.id
+func (v *View) has(e Entry) bool { return contains(v.Members, e) }
+
+func contains(sorted []Entry, e Entry) bool {
+	i, ok := search(sorted, e.Name)
+	return ok && sorted[i].id == e.id
 }
 
 func withID(id uint64, lists ...[]Entry) (Entry, bool) {
@@ -103,6 +105,7 @@ type state struct {
 	index     uint64  // of the last change in the log
 	voters    []Entry // may include members that the view has already removed
 	outgoing  []Entry // the former voters, during joint consensus
+	stateless []Entry // sorted by name; no name is also in the view
 	encoded   []byte
 }
 

@@ -140,7 +140,7 @@ func (m *Member) mustDecode(b []byte) *state {
 	return st
 }
 
-// apply applies a committed entry, which is a change of voters or a new view.
+// apply applies a committed entry, which is a change of voters or of members.
 func (m *Member) apply(e *raftpb.Entry) {
 	v := m.voter
 	v.applied = e.GetIndex()
@@ -155,7 +155,8 @@ func (m *Member) apply(e *raftpb.Entry) {
 		next.outgoing = v.entries(conf.GetVotersOutgoing())
 		v.agreed = m.wire.encodeState(next)
 	} else if len(e.GetData()) > 0 {
-		next.View = m.mustDecode(e.GetData()).View
+		proposed := m.mustDecode(e.GetData())
+		next.View, next.stateless = proposed.View, proposed.stateless
 		v.agreed = m.wire.encodeState(next)
 	}
 	// Make a snapshot after each entry. A new voter would reject a snapshot that does not list it as a voter.

@@ -36,6 +36,7 @@ type message struct {
 	adopted     bool // see Status
 	handedOff   bool // see Status
 	reached     bool // see Member.reached
+	stateless   bool // see Config.Stateless
 
 	// From a sender without a cluster:
 	started int64  // see Config.Started
@@ -155,7 +156,8 @@ func (w *codec) message(msg *message) {
 		return
 	}
 	w.require(msg.kind == kindRequest || msg.kind == kindResponse)
-	w.flags(&msg.isLeader, &msg.givesLeases, &msg.leaving, &msg.moving, &msg.adopted, &msg.handedOff, &msg.reached)
+	w.flags(&msg.isLeader, &msg.givesLeases, &msg.leaving, &msg.moving, &msg.adopted, &msg.handedOff, &msg.reached,
+		&msg.stateless)
 	numbers(w, &msg.seq, &msg.founder, &msg.index, &msg.epoch, &msg.acked, &msg.term, &msg.leader.Process)
 	numbers(w, &msg.clock, &msg.echo, &msg.started, &msg.lease)
 	w.name(&msg.leader.Name)
@@ -203,6 +205,7 @@ func (w *codec) state(st *state) {
 	list(w, &st.seniority, func(place *int) { numbers(w, place) })
 	w.delta(&st.voters, st.Members)
 	w.delta(&st.outgoing, st.Members)
+	list(w, &st.stateless, w.entry)
 	w.unknownFields(&st.unknownFields)
 }
 
@@ -239,6 +242,7 @@ func (w *codec) decodeState(b []byte, cluster uint64) *state {
 	w.require(validMembers(st.Members))
 	w.require(isPermutation(st.seniority, len(st.Members)))
 	w.require(len(st.Previous) == 0 || validMembers(st.Previous))
+	w.require(len(st.stateless) == 0 || validMembers(st.stateless))
 	if w.in.Err() != nil {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package lowbalance
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
@@ -11,6 +12,7 @@ type holder struct {
 	replica.Member
 	until  int64    // by then its session has expired and its last usage has arrived
 	cursor Position // the last position that it is known to have received
+	joined Position // it gets no session until the others have received this position; 0: they have
 
 	// The owner has charged all usage from before the member received the position settled, except in the partitions in
 	// behind, which the owner could not decide for at the time.
@@ -30,30 +32,60 @@ func (s *Set) sessionEnd(now int64) int64 {
 
 // SetView restarts the set for a new membership view. It assumes that every member, including this node, still holds
 // allowances from a previous owner.
-func (s *Set) SetView(now int64, view replica.ViewID, members []replica.Member) {
+func (s *Set) SetView(now int64, view replica.ViewID, members []replica.Member, owners int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.view = view
-	s.holders = nil
+	s.view, s.owners = view, owners
+	s.byProcess = nil
+	s.setHolders(members, holder{until: s.sessionEnd(now)})
+	s.restart()
+}
+
+// SetMembers changes the members within a view. The caller must send the recalls afterwards.
+//
+// Suppose that the reserve is 50 tokens, and five holders may spend 10 each. With a sixth, each may spend 8. The five
+// learn that from a recall, and answer with what they have spent under the old size. Only then does the sixth get a
+// session. If the allowance of some policy falls to zero, the owner stops reserving for it at once, so that takes a
+// restart. So does the second member, because a lone owner tracks no keys.
+func (s *Set) SetMembers(now int64, members []replica.Member) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := s.Nodes()
+	s.record(Change{}) // changes no key, but gives the new size a position
+	s.setHolders(members, holder{joined: s.end})
+	s.mostNodes = max(s.mostNodes, len(members))
+	if before == 1 || len(members) > s.acceptedUpTo {
+		s.restart()
+	}
+	if len(members) > before { // the newcomers need not wait if this is done when they first sync
+		s.await(now, s.end, noPartition, 0)
+	}
+}
+
+// setHolders keeps the holders that are still members, and adds a copy of initial for each other member.
+func (s *Set) setHolders(members []replica.Member, initial holder) {
+	known := s.byProcess
+	s.holders, s.byProcess = nil, map[uint64]*holder{}
 	for _, m := range members {
-		s.holders = append(s.holders, &holder{Member: m, until: s.sessionEnd(now)})
+		initial.Member = m
+		h := cmp.Or(known[m.Process], new(initial))
+		s.holders = append(s.holders, h)
+		s.byProcess[m.Process] = h
 	}
 	s.nodes.Store(int32(len(members)))
-	s.restart()
 }
 
 // holder returns the member that runs as process, or nil if there is none or the view is not the current one.
 func (s *Set) holder(view replica.ViewID, process uint64) *holder {
-	i := slices.IndexFunc(s.holders, func(h *holder) bool { return h.Process == process })
-	if i < 0 || view != s.view {
+	if view != s.view {
 		return nil
 	}
-	return s.holders[i]
+	return s.byProcess[process]
 }
 
 // Renew gives a session to a process that has received the set up to cursor. The process must apply the update before
-// it uses the session. complete is the value of Complete at the time of the update. If the process is not a member or
-// has another view, ok is false and there is no session.
+// it uses the session. complete is the value of Complete at the time of the update. If the process is not a member,
+// has another view or must wait for room, ok is false and there is no session.
 func (s *Set) Renew(now int64, view replica.ViewID, process uint64, cursor Position) (
 	update Update, complete, ok bool,
 ) {
@@ -63,6 +95,10 @@ func (s *Set) Renew(now int64, view replica.ViewID, process uint64, cursor Posit
 	if h == nil {
 		return update, false, false
 	}
+	if h.joined != 0 && s.await(now, h.joined, noPartition, s.cfg.RecallWait(now)) {
+		return update, false, false
+	}
+	h.joined = 0
 	// The last session has expired, so the member has nothing to recall. It receives the whole update before it can
 	// spend again.
 	if now >= h.until {
@@ -85,6 +121,13 @@ func (s *Set) Await(now int64, position Position, partition int) (wait bool) {
 	timeout := s.cfg.RecallWait(now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.await(now, position, partition, timeout)
+}
+
+// noPartition makes await ignore holder.behind.
+const noPartition = -1
+
+func (s *Set) await(now int64, position Position, partition int, timeout int64) (wait bool) {
 	for _, h := range s.holders {
 		settled := h.settled >= position && !slices.Contains(h.behind, partition)
 		if settled || now >= h.until {
@@ -104,11 +147,9 @@ func (s *Set) Await(now int64, position Position, partition int) (wait bool) {
 
 // RecallAll schedules a recall for every holder that is not up to date.
 func (s *Set) RecallAll(now int64) {
-	const noPartition = -1
 	s.mu.Lock()
-	end := s.end
-	s.mu.Unlock()
-	s.Await(now, end, noPartition)
+	defer s.mu.Unlock()
+	s.await(now, s.end, noPartition, 0)
 }
 
 // Recall tells a holder to stop spending the keys in the set, and to answer with its usage of them.

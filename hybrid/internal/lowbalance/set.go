@@ -10,6 +10,8 @@
 //     lost its session, or has failed to answer a recall in time. See [Set.Await].
 //   - A change of the membership view or of a limit restarts the set, which revokes all allowances of this owner.
 //     The owner accepts no policy until it has rescanned its records and the set is complete again.
+//   - Stateless members come and go without a restart. A new one gets a session only after the other holders have
+//     reduced their allowances to make room for it. See [Set.SetMembers].
 //   - The set is bounded. A limit whose keys fill it loses its allowances for a while.
 //
 // # Locking
@@ -22,6 +24,7 @@ package lowbalance
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -58,18 +61,24 @@ type Config struct {
 // Set holds the low-balance keys of one owner. It is safe for concurrent use.
 type Set struct {
 	cfg       Config
-	nodes     atomic.Int32 // members in the view
+	nodes     atomic.Int32 // members of both kinds
 	complete  atomic.Bool
 	recallDue atomic.Bool
 
 	mu        sync.Mutex
 	view      replica.ViewID
+	owners    int
 	holders   []*holder
+	byProcess map[uint64]*holder
 	keys      map[uint64]entry // by hash
 	log       []Change         // the last changes, up to end
 	start     Position         // of the last restart
 	end       Position
 	suspended map[string]int64 // when the suspension of each limit ends
+
+	// Since the last restart:
+	mostNodes    int // the largest number of members
+	acceptedUpTo int // the largest number for which all accepted policies have an allowance
 }
 
 // entry stands for all keys with one hash.
@@ -99,6 +108,25 @@ func (s *Set) restart() {
 	s.keys, s.log = map[uint64]entry{}, nil
 	s.end++
 	s.start = s.end
+	s.mostNodes, s.acceptedUpTo = s.Nodes(), math.MaxInt
+}
+
+// Accept reports whether the set covers a policy that has an allowance in clusters of up to maxNodes members.
+//
+// The owner neither reserves tokens nor tracks keys while a policy has no allowance. So if the cluster has been too
+// large for it and has shrunk since, the set lacks keys, and restarts.
+func (s *Set) Accept(maxNodes int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case maxNodes < s.Nodes():
+		return false
+	case maxNodes < s.mostNodes:
+		s.restart()
+		return false
+	}
+	s.acceptedUpTo = min(s.acceptedUpTo, maxNodes)
+	return true
 }
 
 // Complete reports whether the set is known to contain all low-balance keys.
@@ -149,7 +177,7 @@ func (s *Set) Has(hash uint64) bool {
 
 // capacity returns the maximum number of keys in the set.
 func (s *Set) capacity() int {
-	return cmp.Or(s.cfg.MaxKeys, min(maxKeys, maxKeysOfAll/max(1, s.Nodes())))
+	return cmp.Or(s.cfg.MaxKeys, min(maxKeys, maxKeysOfAll/max(1, s.owners)))
 }
 
 // overflow suspends the limit with the most keys in the set, or all limits if none stands out.
@@ -217,9 +245,9 @@ func (s *Set) update(cursor Position) Update {
 	first := s.end - Position(len(s.log))
 	inLog := first <= cursor && cursor <= s.end
 	if inLog {
-		return Update{End: s.end, Changes: s.log[cursor-first:]}
+		return Update{End: s.end, Changes: s.log[cursor-first:], Nodes: s.Nodes()}
 	}
-	u := Update{End: s.end, Snapshot: true}
+	u := Update{End: s.end, Snapshot: true, Nodes: s.Nodes()}
 	for _, hash := range slices.Sorted(maps.Keys(s.keys)) {
 		u.Changes = append(u.Changes, Change{Hash: hash, Low: true})
 	}

@@ -15,6 +15,7 @@ type Update struct {
 	// tail of the log up to End.
 	Snapshot bool
 	Changes  []Change
+	Nodes    int // the number of members at End, which determines the size of an allowance
 }
 
 // Write encodes the update. Changes are many and small, so they are not wrapped in groups; a new field needs an array
@@ -30,6 +31,7 @@ func (u *Update) Write(w *wire.Writer) {
 			w.Bool(c.Low)
 		}
 	}
+	w.Uint(uint64(u.Nodes))
 }
 
 // Read decodes what Write encoded.
@@ -43,4 +45,5 @@ func (u *Update) Read(in *wire.Reader) {
 		}
 		u.Changes = append(u.Changes, c)
 	}
+	u.Nodes = int(in.Uint())
 }

@@ -8,13 +8,18 @@ import "github.com/jatah-io/jatah/internal/wire"
 // A node watches the peers that it uses, and sends each of them a heartbeat every tick. The other peers are idle and
 // take turns, one per tick, so the traffic of an idle node does not grow with the cluster. A node responds to
 // heartbeats from peers that it does not watch, because they would get no echo otherwise.
+//
+// No decision depends on whether a stateless node is responsive. It has no turn, and gets heartbeats only from
+// stateful nodes, until they know its clock and its round trip.
 
 // Kind is the first field of a heartbeat.
 const Kind = 'H'
 
 const (
-	// With at most fewPeers peers, a node watches them all, which costs little more than turns and responses.
+	// With at most fewPeers stateful peers, a stateful node watches them all, which costs little more than turns.
 	fewPeers = 4
+	// A stateless node takes at least this many ticks for a round of turns, because hundreds may share three peers.
+	statelessRound = 10
 	// A peer stays in use for one HeartbeatTimeout after a message, and for this many after records. A backup needs
 	// contact with its owner for over a second after the last change: see replicationLag in package replica.
 	replicationTimeouts = 5
@@ -101,16 +106,34 @@ func (m *Members) watches(p *Peer, now int64) bool {
 	suspected := p.echoed.Load() < p.suspectedAt.Load()
 	awaitsLease := p.unleased.Load() // requests avoid it, so only a heartbeat can show that its lease is back
 	measuring := !p.trip.Settled()   // the round trip is unknown or may be rising
-	return inUse || suspected || awaitsLease || measuring || len(m.Routes().others) <= fewPeers
+	if p.stateless {
+		return suspected || measuring
+	}
+	return inUse || suspected || awaitsLease || measuring || m.IdleInterval() == 0
 }
 
-// IdleInterval returns the time between two heartbeats to an idle peer, or 0 if this node watches all peers.
+// round returns the number of ticks between two turns of a peer.
+func (m *Members) round() int {
+	if m.cfg.Stateless {
+		return max(statelessRound, len(m.Routes().others))
+	}
+	return max(1, len(m.Routes().others))
+}
+
+// IdleInterval returns the time between two heartbeats to an idle peer, or 0 if this node watches all stateful peers.
 func (m *Members) IdleInterval() int64 {
-	peers := len(m.Routes().others)
-	if peers <= fewPeers {
+	if m.round() <= fewPeers {
 		return 0
 	}
-	return int64(peers) * int64(m.cfg.Tick)
+	return int64(m.round()) * int64(m.cfg.Tick)
+}
+
+// NoticeWithin returns how much later than this node another member may notice that an owner has failed.
+func (m *Members) NoticeWithin() int64 {
+	if r := m.Routes(); len(r.watchable) > len(r.others) {
+		return int64(max(statelessRound, r.Stateful)) * int64(m.cfg.Tick)
+	}
+	return m.IdleInterval()
 }
 
 // Tick queues the heartbeats that are due. leaving suppresses the warning about an expired lease. Call it from one
@@ -121,13 +144,12 @@ func (m *Members) IdleInterval() int64 {
 // tick until it responds.
 func (m *Members) Tick(now int64, leaving bool) {
 	m.tickSelf(now, leaving)
-	others := m.Routes().others
-	m.nextIdle = (m.nextIdle + 1) % max(1, len(others))
-	for i, p := range others {
+	m.nextIdle = (m.nextIdle + 1) % m.round()
+	for i, p := range m.Routes().watchable {
 		p.extendUse(now, m.HeartbeatTimeout())
 		awaited := p.missed.Load() > 0
 		overdue := p.quietFor(now) >= int64(m.cfg.Tick)*3/2
-		hasTurn := i == m.nextIdle
+		hasTurn := i == m.nextIdle && !p.stateless
 		switch {
 		case m.watches(p, now) || hasTurn:
 		case !awaited:

@@ -12,7 +12,7 @@ import (
 type Info struct {
 	Node           string
 	Process        uint64
-	K              int           // the number of members
+	K              int           // the number of members of both kinds
 	Leader         string        // empty if unknown
 	Epoch          uint64        // of the view; 0 if there is none
 	Lease          time.Duration // the remainder of this node's lease; 0 if it has none
@@ -31,7 +31,8 @@ type MemberInfo struct {
 	Zone         string // empty if the member has none, or is not in the view
 	Lost         bool   // gossip no longer lists it, or it is proven dead
 	Left         bool   // gracefully
-	InView       bool
+	InView       bool   // it is a member of either kind
+	Stateless    bool
 	Voter        bool          // it takes part in Raft
 	Leaving      bool          // it is handing off its keys
 	Leased       bool          // it is in the view, responds, and has not reported an expired lease
@@ -44,7 +45,10 @@ type MemberInfo struct {
 func (m *Members) Info(now, longest int64) Info {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	r, members := m.Routes(), entries(m.status.View)
+	r, members := m.Routes(), map[string]lease.Entry{}
+	for _, e := range slices.Concat(entries(m.status.View), m.stateless()) {
+		members[e.Name] = e
+	}
 	owns := map[*Peer]int{}
 	for _, p := range r.Owners[:m.cfg.Ring.Partitions] {
 		owns[p]++
@@ -53,7 +57,7 @@ func (m *Members) Info(now, longest int64) Info {
 		Partitions: m.cfg.Ring.Partitions, Owned: owns[m.Self], Handoffs: m.progress.Handoffs,
 		HandoffTimeout: m.handoffTimeout(), Lease: time.Duration(max(0, min(m.status.Until-now, longest)))}
 	i.Farthest = time.Duration(m.Farthest.Load())
-	if members != nil {
+	if m.status.View != nil {
 		i.Epoch = m.status.View.Epoch
 	}
 	byName := map[string]MemberInfo{}
@@ -62,10 +66,9 @@ func (m *Members) Info(now, longest int64) Info {
 	}
 	for name, p := range r.peers {
 		x := MemberInfo{Name: name, Partitions: owns[p], Voter: slices.Contains(m.status.Voters, name),
-			Leased: i.Lease > 0}
-		if j := slices.IndexFunc(members, func(e lease.Entry) bool { return e.Name == name }); j >= 0 {
-			x.InView, x.Leaving = true, members[j].Leaving
-			x.Zone = members[j].Zone
+			Leased: i.Lease > 0, Stateless: p.stateless}
+		if e, ok := members[name]; ok {
+			x.InView, x.Leaving, x.Zone = true, e.Leaving, e.Zone
 		}
 		if p != m.Self {
 			x.Unresponsive = m.unresponsive(p, now)

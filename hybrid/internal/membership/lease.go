@@ -18,6 +18,7 @@ func (m *Members) SetGossip(g Gossip) {
 		now := m.cfg.Now()
 		m.member = lease.New(lease.Config{Self: m.self(), Started: now, Tick: m.cfg.Tick, Expect: m.cfg.Expect,
 			Zone:      m.cfg.Zone,
+			Stateless: m.cfg.Stateless,
 			Send:      func(to string, msg []byte) { _ = m.cfg.Network.SendUrgent(to, msg) }, // a lost message is repeated
 			Probe:     func(p lease.Peer) { m.suspects = append(m.suspects, p) },
 			Recovered: m.cfg.Recovered,
@@ -26,7 +27,9 @@ func (m *Members) SetGossip(g Gossip) {
 	m.mu.Unlock()
 	known := lease.Gossip{Reached: g.Reached, Grace: m.Grace()}
 	for name, process := range g.Alive {
-		known.Peers = append(known.Peers, lease.Peer{Name: name, Process: process})
+		if !g.Stateless[name] {
+			known.Peers = append(known.Peers, lease.Peer{Name: name, Process: process})
+		}
 	}
 	m.withMember(func(l *lease.Member, now int64) { l.SetGossip(now, known) })
 }
@@ -81,6 +84,8 @@ func (m *Members) applyStatus(now int64) (ack bool) {
 	if newView {
 		m.Store.SetLease(min(s.Until, old.Until))
 		m.adopt(old.View, now)
+	} else if s.View != nil && s.Revision != old.Revision {
+		m.adoptStateless(now)
 	}
 	m.Store.SetLease(s.Until)
 	if newView {

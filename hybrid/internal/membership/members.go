@@ -2,7 +2,7 @@
 //
 // It drives package lease, places the partitions under each new membership view, passes the result to the replica
 // store, and exchanges heartbeats. A peer is any process that gossip or the view names. A member is a peer in the view,
-// and only members own partitions. All times are nanoseconds of this node's clock.
+// or a stateless one that the leader has admitted. All times are nanoseconds of this node's clock.
 //
 // # Invariants
 //
@@ -32,6 +32,7 @@ import (
 // Gossip is what the gossip layer knows: which processes exist. The membership view says which of them own keys.
 type Gossip struct {
 	Alive          map[string]uint64 // the nonzero process ID of each node, including this one
+	Stateless      map[string]bool   // which of them are stateless
 	Lost           []Lost
 	Reached        bool          // most seeds have responded or refused, so this node may bootstrap
 	HandoffTimeout time.Duration // the largest Config.HandoffTimeout of all nodes; 0 means this node's
@@ -71,6 +72,7 @@ type Config struct {
 	Partitions                  int // those of the ring, and the extra ones after them: see placement
 	Tick, HandoffTimeout, Grace time.Duration
 	Expect                      int
+	Stateless                   bool
 	Log                         *slog.Logger
 	Now                         func() int64
 	Spawn                       func(func())    // runs a function that may block
@@ -79,7 +81,9 @@ type Config struct {
 
 	// OnView is called with each new view and its members, before this node decides anything under that view. It runs
 	// under Members.mu.
-	OnView func(now int64, c *replica.Change, members []replica.Member)
+	OnView func(now int64, c *replica.Change, members []replica.Member, owners int)
+	// OnMembers is called instead if only stateless members have come or gone, so that no key moves.
+	OnMembers func(now int64, members []replica.Member)
 }
 
 // afterCrash is how long after a crash the moves of partitions are attributed to it. See Members.Busy.
@@ -93,11 +97,12 @@ type Members struct {
 	MovingAt atomic.Int64       // when some member last had records to hand over
 	Farthest roundtrip.Farthest // see FindFarthest
 
-	cfg      Config
-	routes   atomic.Pointer[Routes]
-	leaseEnd atomic.Int64 // when the latest lease expires or expired
-	ready    chan struct{}
-	nextIdle int // the index in Routes.others of the peer whose turn it is; only Tick uses it
+	cfg       Config
+	routes    atomic.Pointer[Routes]
+	leaseEnd  atomic.Int64 // when the latest lease expires or expired
+	ready     chan struct{}
+	createdAt int64
+	nextIdle  int // the index in Routes.others of the peer whose turn it is; only Tick uses it
 
 	bulkAt  atomic.Int64 // when a heartbeat last said that its sender moves large partitions
 	crashAt atomic.Int64 // when a view last removed a member that had crashed, or 0
@@ -118,18 +123,24 @@ type Members struct {
 
 // Routes is what requests need to know about the cluster. It is immutable, so they read it without a lock.
 type Routes struct {
-	Owners []*Peer  // by partition; the elements are nil before the first view
-	Names  []string // the members of the view, and this node
-	Since  int64    // when the view was adopted
+	Owners   []*Peer // by partition; the elements are nil before the first view
+	Since    int64   // when the view was adopted
+	Stateful int     // the members in that view
+
+	// Names lists the nodes that share a limit: all members, and this node. A stateless node that is not a member adds
+	// those that gossip knows, because many others may be missing too.
+	Names      []string
+	NamesSince int64 // when Names or the view last changed
 
 	placement *placement // nil before the first view
 
-	process uint64
-	grace   time.Duration
-	peers   map[string]*Peer // the members, and the live nodes that may become members
-	alive   map[uint64]*Peer // the same by process
-	others  []*Peer          // sorted by name, starting after this node so that nodes take different turns
-	gone    map[uint64]*Peer // the peers dropped in the last minute, by process; see Members.SentAt
+	process   uint64
+	grace     time.Duration
+	peers     map[string]*Peer // the members, and the live nodes that may become members
+	alive     map[uint64]*Peer // the same by process
+	others    []*Peer          // the stateful peers by name, starting after this node so that nodes take different turns
+	watchable []*Peer          // others, and on a stateful node also the stateless peers
+	gone      map[uint64]*Peer // the peers dropped in the last minute, by process; see Members.SentAt
 }
 
 // Backup returns the backup of a partition, or nil. It may take a lock, so keep it off the fast path.
@@ -142,12 +153,14 @@ func (r *Routes) Backup(partition int) *Peer {
 
 // New returns the Members of a node that has no peers yet. Without a network, the node owns all partitions.
 func New(cfg Config) *Members {
-	m := &Members{cfg: cfg, Self: &Peer{Name: cfg.Node}, ready: make(chan struct{})}
+	m := &Members{cfg: cfg, Self: &Peer{Name: cfg.Node, stateless: cfg.Stateless},
+		ready: make(chan struct{}), createdAt: cfg.Now()}
 	r := &Routes{Owners: make([]*Peer, cfg.Partitions), Names: []string{cfg.Node}, process: cfg.Process,
 		grace: cfg.Grace, peers: map[string]*Peer{cfg.Node: m.Self}, alive: map[uint64]*Peer{cfg.Process: m.Self},
 		gone: map[uint64]*Peer{}}
 	if cfg.Network == nil {
 		r.Owners = slices.Repeat([]*Peer{m.Self}, len(r.Owners))
+		r.Stateful = 1
 		close(m.ready)
 	}
 	m.routes.Store(r)
@@ -175,16 +188,16 @@ func (m *Members) HasNonMembers() bool {
 // Responsive reports whether p responds to heartbeats, whether or not it has a lease. p may be nil.
 func (m *Members) Responsive(p *Peer, now int64) bool { return p != nil && !m.unresponsive(p, now) }
 
-// InContact reports whether any other node has responded recently.
+// InContact reports whether any other stateful node has responded recently.
 func (m *Members) InContact(now int64) bool {
 	responded := func(p *Peer) bool { return now-p.lastContact.Load() < m.HeartbeatTimeout() }
 	return slices.ContainsFunc(m.Routes().others, responded)
 }
 
-// Last reports whether all other members are leaving and no node is about to join.
+// Last reports whether all other stateful members are leaving and no such node is about to join.
 func (m *Members) Last() bool {
 	for _, p := range m.Routes().peers {
-		if !p.admitted.Load() {
+		if !p.stateless && !p.admitted.Load() {
 			return false
 		}
 	}
@@ -198,6 +211,7 @@ func (m *Members) Process() uint64 { return m.Routes().process }
 func (m *Members) Grace() time.Duration { return m.Routes().grace }
 
 // Ready returns a channel that is closed once the node is in the view, has a lease and has received its keys.
+// A stateless node waits for that no longer than joinLeases.
 func (m *Members) Ready() <-chan struct{} { return m.ready }
 
 // Started reports whether Ready is closed.

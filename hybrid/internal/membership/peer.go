@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,8 @@ type Peer struct {
 	Name            string
 	ReplaysInFlight atomic.Int32 // replays that were sent to the peer and await a reply
 	Dead            atomic.Bool  // a view has removed the process on proof of death
+
+	stateless bool
 
 	missed      atomic.Int32 // heartbeats sent since lastContact
 	lastContact atomic.Int64 // the last proof that both directions work
@@ -101,11 +104,19 @@ func (m *Members) Available(p *Peer, now int64) bool {
 	return p != nil && !p.unleased.Load() && !m.unresponsive(p, now)
 }
 
+// joinLeases is for how many leases of five ticks a stateless node looks for its cluster before it lets the fallback
+// decide: 3 s by default. That outlasts a bootstrap of stateful nodes that start at the same time.
+const joinLeases = 6
+
 // tickSelf marks this node as unleased once its lease has been gone for a few ticks, and logs the loss and the
 // recovery. It holds m.mu so that it cannot overwrite a concurrent noteLease.
 func (m *Members) tickSelf(now int64, leaving bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	joinTimeout := joinLeases * 5 * int64(max(m.cfg.Tick, 100*time.Millisecond))
+	if m.cfg.Stateless && !m.Started() && now-m.createdAt >= joinTimeout {
+		close(m.ready)
+	}
 	if m.WithoutLease(now) == 0 {
 		m.Self.NoteContact(now)
 		if m.lapseLogged {
@@ -116,9 +127,15 @@ func (m *Members) tickSelf(now int64, leaving bool) {
 	}
 	missed := m.Self.missed.Add(1)
 	m.Self.unleased.Store(missed > maxMissed)
-	if missed > 1 && !m.lapseLogged && !leaving {
+	if missed <= 1 || m.lapseLogged || leaving {
+		return
+	}
+	m.lapseLogged = true
+	if m.cfg.Stateless {
+		m.cfg.Log.Warn("this stateless node is on its own, because no leader responds; "+
+			"the fallback decides while it keeps trying to join", "share", fmt.Sprint("1/", len(m.Routes().Names)))
+	} else {
 		m.cfg.Log.Warn("this node has no lease, because no leader responds; the fallback decides for its keys")
-		m.lapseLogged = true
 	}
 }
 

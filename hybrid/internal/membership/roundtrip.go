@@ -15,7 +15,7 @@ func (p *Peer) RoundTrip() int64 {
 // for them.
 func (m *Members) FindFarthest(now int64) {
 	var longest int64
-	for _, p := range m.Routes().peers {
+	for _, p := range m.Routes().watchable {
 		if m.mayBeWaitedFor(p, now) {
 			longest = max(longest, p.RoundTrip())
 		}
@@ -30,7 +30,7 @@ func (m *Members) mayBeWaitedFor(p *Peer, now int64) bool {
 // MayTakeLonger reports whether a healthy member may need more than wait to answer, although wait follows
 // Members.Farthest. That happens just after a join, until the round trip is measured and the next tick has seen it.
 func (m *Members) MayTakeLonger(wait, now int64) bool {
-	return slices.ContainsFunc(m.Routes().others, func(p *Peer) bool {
+	return slices.ContainsFunc(m.Routes().watchable, func(p *Peer) bool {
 		knownNear := p.RoundTrip() > 0 && 2*p.RoundTrip() < wait
 		return !knownNear && m.mayBeWaitedFor(p, now)
 	})

@@ -16,8 +16,50 @@ func entries(v *lease.View) []lease.Entry {
 	return v.Members
 }
 
-func has(v *lease.View, p lease.Peer) bool {
-	return slices.ContainsFunc(entries(v), func(e lease.Entry) bool { return e.Peer == p })
+func has(v *lease.View, p lease.Peer) bool { return contains(entries(v), p) }
+
+func contains(sorted []lease.Entry, p lease.Peer) bool {
+	i, found := slices.BinarySearchFunc(sorted, p.Name, func(e lease.Entry, name string) int {
+		return cmp.Compare(e.Name, name)
+	})
+	return found && sorted[i].Peer == p
+}
+
+// stateless returns the stateless members, or nil before the first view.
+func (m *Members) stateless() []lease.Entry {
+	if m.status.View == nil {
+		return nil
+	}
+	return m.status.Stateless
+}
+
+// all returns the members of both kinds.
+func (m *Members) all() (all []replica.Member) {
+	for _, e := range slices.Concat(entries(m.status.View), m.stateless()) {
+		all = append(all, replica.Member(e.Peer))
+	}
+	return all
+}
+
+// adoptStateless follows a change of only the stateless members.
+func (m *Members) adoptStateless(now int64) {
+	m.cfg.OnMembers(now, m.all())
+	m.publish(*m.Routes())
+	m.admitStateless(now)
+	m.cfg.Wake()
+}
+
+// admitStateless updates which stateless peers are members. Nobody waits for the others.
+func (m *Members) admitStateless(now int64) {
+	for process, p := range m.Routes().alive {
+		if !p.stateless {
+			continue
+		}
+		isMember := contains(m.stateless(), lease.Peer{Name: p.Name, Process: process})
+		if wasMember := p.admitted.Swap(isMember); isMember && !wasMember {
+			p.resetContact(now)
+		}
+	}
 }
 
 // adopt switches from the view old to m.status.View. The store gets its roles before the new routes are published.
@@ -29,16 +71,14 @@ func (m *Members) adopt(old *lease.View, now int64) {
 	if len(c.Crashes) > 0 {
 		m.crashAt.Store(now)
 	}
-	var all []replica.Member
-	for _, e := range v.Members {
-		all = append(all, replica.Member(e.Peer))
-	}
 	m.soleOwner.Store(slices.Equal(placed.seniors, []string{m.cfg.Node}))
-	m.cfg.OnView(now, &c, all)
+	m.cfg.OnView(now, &c, m.all(), len(v.Members))
 	m.Store.Adopt(now, c)
 
-	r.Since, r.placement = now, placed
+	r.Since, r.NamesSince = now, now
+	r.placement, r.Stateful = placed, len(v.Members)
 	m.publish(r)
+	m.admitStateless(now)
 	for _, e := range v.Members {
 		m.Peer(e.Name).admitted.Store(true)
 		if !c.Stayed || !has(old, e.Peer) {
@@ -69,7 +109,7 @@ func (m *Members) describeChange(old *lease.View, oldPlacement, placed *placemen
 	c := replica.Change{
 		View:         replica.ViewID{Cluster: v.Cluster, Epoch: v.Epoch},
 		Self:         replica.Member(self),
-		Stayed:       isNext && has(old, self) && has(v, self),
+		Stayed:       isNext && (m.cfg.Stateless || has(old, self) && has(v, self)),
 		Bootstrapped: len(v.Previous) == 0,
 		Leaving:      slices.ContainsFunc(v.Members, func(e lease.Entry) bool { return e.Peer == self && e.Leaving }),
 		LeaseEnd:     m.leaseEnd.Load(),
@@ -137,17 +177,16 @@ func (m *Members) publish(r Routes) {
 		r.process = m.gossip.Alive[m.cfg.Node]
 	}
 	r.grace = cmp.Or(m.gossip.Grace, m.cfg.Grace)
-	r.Names = nil
 	m.dead = nil
 	r.peers = map[string]*Peer{m.cfg.Node: m.Self}
 	r.alive = map[uint64]*Peer{r.process: m.Self}
-	add := func(name string, process uint64) {
+	add := func(name string, process uint64, stateless bool) {
 		if name == m.cfg.Node {
 			return
 		}
 		p := cmp.Or(r.alive[process], known[process])
 		if p == nil {
-			p = &Peer{Name: name}
+			p = &Peer{Name: name, stateless: stateless}
 			p.resetContact(m.cfg.Now())
 			p.inheritClock(r.gone[process])
 		}
@@ -158,17 +197,23 @@ func (m *Members) publish(r Routes) {
 		if provenDead {
 			m.dead = append(m.dead, process)
 		} else {
-			add(name, process)
+			add(name, process, m.gossip.Stateless[name])
 		}
 	}
 	for _, e := range entries(m.status.View) {
-		add(e.Name, e.Process)
-		r.Names = append(r.Names, e.Name)
+		add(e.Name, e.Process, false)
 	}
-	if !slices.Contains(r.Names, m.cfg.Node) {
-		r.Names = append(r.Names, m.cfg.Node)
+	for _, e := range m.stateless() {
+		add(e.Name, e.Process, true)
 	}
-	r.others = r.peersAfter(m.cfg.Node)
+	if names := m.sharers(&r); !slices.Equal(names, r.Names) {
+		r.Names, r.NamesSince = names, m.cfg.Now()
+	}
+	r.others = r.peersAfter(m.cfg.Node, false)
+	r.watchable = r.others
+	if !m.cfg.Stateless {
+		r.watchable = slices.Concat(r.others, r.peersAfter(m.cfg.Node, true))
+	}
 	r.noteGone(known, m.cfg.Now())
 	r.Owners = make([]*Peer, len(r.Owners))
 	if r.placement != nil {
@@ -179,13 +224,29 @@ func (m *Members) publish(r Routes) {
 	m.routes.Store(&r)
 }
 
-// peersAfter returns the peers that follow a name in sorted order, and then those that precede it.
-func (r *Routes) peersAfter(name string) []*Peer {
-	names := slices.Sorted(maps.Keys(r.peers))
-	own, _ := slices.BinarySearch(names, name)
-	peers := make([]*Peer, 0, len(names))
-	for _, other := range slices.Concat(names[own+1:], names[:own]) {
-		peers = append(peers, r.peers[other])
+// sharers returns the Names of r.
+func (m *Members) sharers(r *Routes) (names []string) {
+	if m.cfg.Stateless && !contains(m.stateless(), m.self()) {
+		return slices.Sorted(maps.Keys(r.peers))
 	}
-	return peers
+	for _, e := range m.all() {
+		names = append(names, e.Name)
+	}
+	if !slices.Contains(names, m.cfg.Node) {
+		names = append(names, m.cfg.Node)
+	}
+	return names
+}
+
+// peersAfter returns the peers of one kind that follow a name in sorted order, and then those that precede it.
+func (r *Routes) peersAfter(name string, stateless bool) []*Peer {
+	var peers []*Peer
+	for _, p := range r.peers {
+		if p.stateless == stateless && p.Name != name {
+			peers = append(peers, p)
+		}
+	}
+	slices.SortFunc(peers, func(a, b *Peer) int { return cmp.Compare(a.Name, b.Name) })
+	next := max(0, slices.IndexFunc(peers, func(p *Peer) bool { return p.Name > name }))
+	return slices.Concat(peers[next:], peers[:next])
 }

@@ -2,6 +2,7 @@ package owner
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -32,15 +33,32 @@ func SupportsAllowance(rule *bucket.Rule) bool {
 }
 
 // allowanceReserve is the part of each key that the owner withholds for the allowances of other nodes.
-func (p *Policy) allowanceReserve() int64 { return p.Rule.Limit() / 2 }
+// It is at least one token, so that an empty key always has a low balance.
+func (p *Policy) allowanceReserve() int64 { return max(1, p.Rule.Limit()/2) }
 
 // Allowance returns how many tokens of a key one node may spend without the owner's confirmation, in a cluster of the
 // given size.
 func (p *Policy) Allowance(nodes int) int64 {
-	if !p.HasAllowance || nodes < 2 {
+	if !p.HasAllowance || nodes < 2 || nodes > p.MaxNodes() {
 		return 0
 	}
-	return min((p.allowanceReserve()+p.Overshoot)/int64(nodes-1), p.Rule.Limit(), MaxGrant)
+	return min(max(1, p.allowanceReserve()/int64(nodes-1)), MaxGrant)
+}
+
+// MaxNodes returns the size of the largest cluster in which an eligible policy has an allowance.
+func (p *Policy) MaxNodes() int {
+	if p.Hybrid {
+		return math.MaxInt32
+	}
+	return int(min(p.Rule.Limit()/2+1, math.MaxInt32))
+}
+
+// Excess returns how many tokens the allowances of all nodes may add to the limit, because no reserve covers them.
+func (p *Policy) Excess(nodes int) int64 {
+	if !p.Hybrid {
+		return 0
+	}
+	return max(0, int64(nodes-1)-p.Rule.Limit()/2)
 }
 
 // A watermark records how far one node's usage of a key has been counted. It is replicated with the record, so the node

@@ -82,18 +82,18 @@ func TestGoldenOfPolicies(t *testing.T) {
 	type sent struct {
 		limit, plan, text             string
 		needsBackup, split, allowance bool
-		overshoot                     int64
+		hybrid                        bool
 	}
 	of := func(p *Policy) sent {
 		if p == nil {
 			return sent{}
 		}
-		return sent{p.Limit, p.Quota.Plan, p.Text, p.NeedsBackup, p.Split, p.HasAllowance, p.Overshoot}
+		return sent{p.Limit, p.Quota.Plan, p.Text, p.NeedsBackup, p.Split, p.HasAllowance, p.Hybrid}
 	}
 	read := func(in *wire.Reader) sent { return of(ReadPolicy(in)) }
 	p := NewPolicy("api", quota.Quota{Plan: "pro"}, newFixture(t, tenASecond).policy.Rule)
 	p.HasAllowance = true
-	p.Overshoot = 1
+	p.Hybrid = true
 	golden.Fields(t, "policy", of(&p), p.Write, read)
 	p.NeedsBackup = true
 	golden.Fields(t, "policy-with-backup", of(&p), p.Write, read)

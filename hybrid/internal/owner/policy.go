@@ -26,7 +26,7 @@ type Policy struct {
 	Split        bool   // the rule is one node's share of the limit: see Share
 	HasAllowance bool   // nodes may spend some tokens of each key without forwarding: see Allowance
 	Transient    bool   // made for one request; no cell, allowance or grant may retain it
-	Overshoot    int64  // tokens of the allowances that the reserve does not cover
+	Hybrid       bool   // with HasAllowance: each node gets at least one token, even if the reserve is too small
 	Since        int64  // when this policy replaced another on this node; 0 if it is the first
 
 	Interval time.Duration // see bucket.Rule.Interval
@@ -79,7 +79,7 @@ func (p *Policy) Write(w *wire.Writer) {
 	w.Bool(p.NeedsBackup)
 	w.Bool(p.Split)
 	w.Bool(p.HasAllowance)
-	w.Int(p.Overshoot)
+	w.Bool(p.Hybrid)
 }
 
 // ReadPolicy decodes a policy. It returns nil if this version does not support the rule.
@@ -91,7 +91,7 @@ func ReadPolicy(in *wire.Reader) *Policy {
 	}
 	p.NeedsBackup, p.Split = in.Bool(), in.Bool()
 	p.HasAllowance = in.Bool() && p.HasAllowance
-	p.Overshoot = min(natural(in), p.Overshoot)
+	p.Hybrid = in.Bool() && p.HasAllowance
 	return p
 }
 
@@ -132,7 +132,7 @@ func parse(text string) *Policy {
 	p := NewPolicy("", q, rule)
 	p.parsed = true
 	p.HasAllowance = SupportsAllowance(rule)
-	p.Overshoot = rule.Limit()
+	p.Hybrid = p.HasAllowance
 	parsed.Store(p.Text, &p)
 	return &p
 }

@@ -22,6 +22,7 @@ type Node struct {
 	Name, HTTP, Redis, Version          string
 	SyncInterval, HandoffTimeout, Grace time.Duration
 	Expect                              int
+	Stateless                           bool
 	Logger                              *slog.Logger
 
 	Engine  *hybrid.Engine

@@ -122,7 +122,7 @@ func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 		of   any
 		want string
 	}{
-		{jatah.Limit{}, "Name Rate Rates Burst Algorithm Mode Overshoot Fallback DryRun Calendar Timezone " +
+		{jatah.Limit{}, "Name Rate Rates Burst Algorithm Mode Fallback DryRun Calendar Timezone " +
 			"BillingDay Queue MaxWait BurstRate BurstThreshold BurstTime Plans Overrides MaxLog Parent " +
 			"Guaranteed Costs Max TTL"},
 		{jatah.Plan{}, "Rate Rates Burst Max BillingDay Guaranteed"},
