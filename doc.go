@@ -8,7 +8,6 @@
 //	if err != nil {
 //		return err
 //	}
-//	defer node.Close()
 //	api, _ := node.Lookup("api")
 //
 //	if d := api.Take(ctx, "user:42", 1); !d.OK {
@@ -66,6 +65,9 @@
 // To share limits between processes, set Bind, Join and Secret in the [Config]. The rest of the code stays the same.
 // Limits that ship with your program belong in Config.Limits, the same on every node, and [Node.SetLimits] reloads
 // them. Limits that are created at run time go through [Node.Publish], which sends them to all nodes.
+//
+// Handle SIGTERM and call [Node.Close], which hands off the node's keys; a signal runs no deferred calls. If instances
+// are many or may be killed, set Config.Stateless, and keep the state on three other nodes.
 //
 // Each key has one node as its owner and another as its backup. Most requests never wait for the owner: each node may
 // spend a few tokens of a key, its allowance, and reports the usage every 100 ms. Once less than half of the burst is

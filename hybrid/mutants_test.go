@@ -62,6 +62,18 @@ var mutants = []mutant{
 		"p.Status().Adopted {", "true {",
 		scenario("./internal/lease", "TestOneDecider/a_new_owner_waits_for_the_former_one")},
 
+	// Stateless members.
+	{"a newcomer waits for room", "internal/lowbalance/holders.go",
+		"holder{joined: s.end}", "holder{}", scenario(".", "TestANewcomerWaitsUntilOtherAllowancesHaveShrunk")},
+	{"open accounts shrink", "internal/allowance/link.go",
+		"nodes > l.nodes", "false", scenario(".", "TestANewcomerWaitsUntilOtherAllowancesHaveShrunk")},
+	{"an outgrown allowance is recalled", "internal/lowbalance/holders.go",
+		"|| len(members) > s.acceptedUpTo", "", scenario(".", "TestTheDefaultModeIsExactWhileItOutgrowsItsAllowance")},
+	{"a regained allowance needs a rescan", "internal/lowbalance/set.go",
+		"maxNodes < s.mostNodes", "false", scenario(".", "TestTheDefaultModeIsExactWhileItOutgrowsItsAllowance")},
+	{"timeouts follow the owner's farthest member", "internal/membership/roundtrip.go",
+		", p.farthest.Load()", "", scenario(".", "TestAStatelessNodeWaitsForTheRecallOfADistantOne")},
+
 	// Owners and their backups.
 	{"a new owner waits for the records", "internal/replica/roles.go",
 		"if c.Bootstrapped {", `if p.former, p.state, p.lostAt = "", fencing, 0; false {`, simulator("rolling restart")},
@@ -197,7 +209,7 @@ var mutants = []mutant{
 		"if e.affectsAllowances(&s) {", "if false {",
 		simulator("removals", "definitions", "no modes", "limit 100/m, fallback share")},
 	{"a new owner assumes allowances", "internal/lowbalance/holders.go",
-		"Member: m, until: s.sessionEnd(now)}", "Member: m}",
+		"holder{until: s.sessionEnd(now)}", "holder{}",
 		simulator("rolling restart", "rushes", "distance", "no modes", "no fallbacks", "no full memory",
 			"no overlapping faults")},
 	{"a new owner finds low-balance keys", "internal/owner/rescan.go",

@@ -69,6 +69,11 @@ func (f *incident) lag() int64 {
 	return f.trail
 }
 
+// losesOnlyEscrow says that only stateless nodes have crashed. No other node goes without an owner then.
+func (f *incident) losesOnlyEscrow() bool {
+	return f.row == oneFailure && f.crashed > 0 && len(stateful(f.victims)) == 0
+}
+
 // cutsOff says that a node can have neither escrow nor an owner, because it has long been without a leader.
 func (f *incident) cutsOff(op *operation) bool {
 	return f.row == oneFailure && slices.Contains(f.victims, op.node) && f.from+actingTime < op.sent && op.done < f.healsAt
@@ -82,6 +87,8 @@ func (f *incident) explains(op *operation) bool {
 		return false
 	case op.hurried || f.row > oneFailure || slices.Contains(f.isolated, op.node):
 		return true
+	case f.losesOnlyEscrow():
+		return false
 	}
 	givesUpEarly := op.keys[0].style == "reservations" && op.what != "take" && op.done < op.sent+failoverWait
 	return f.row == oneFailure && op.sent <= f.from+actingTime+f.lag() && !givesUpEarly
@@ -176,7 +183,7 @@ func (s *simulation) check() (first *violation) {
 	for _, k := range s.keys {
 		k.escrow = s.escrow(k)
 	}
-	// After a timeout, "the second and third rows then apply", but only to that key.
+	// After a timeout, "the rows for a stall and for isolation then apply", but only to that key.
 	timeouts := map[*simKey][]*incident{}
 	explain := func(k *simKey, op *operation) {
 		if !s.mayEndSo(k, op) {
@@ -302,7 +309,7 @@ func (s *simulation) escrow(k *simKey) int64 {
 	if s.mostNodes == 1 || k.limit.Mode == Strict {
 		return 0
 	}
-	return k.allowance(2) + int64(s.mostNodes-1)*k.largestGrant()
+	return k.allowance(2) + Excess(k.limit.Spec, s.mostNodes) + int64(s.mostNodes-1)*k.largestGrant()
 }
 
 // mostTokens returns the highest balance that an answer can have seen.
@@ -496,8 +503,8 @@ func (s *simulation) largestBurst(k *simKey, rule *bucket.Rule, op *operation) f
 	if k.varies() && !op.raised && !s.nearQuotaChange(k, op) && !owedByOneShare {
 		burst /= raise
 	}
-	burst += float64(Excess(k.limit.Spec, s.mostNodes))
-	if s.has("full memory") { // "A full owner cannot store what nodes have spent of their allowances"
+	burst += float64(Excess(k.limit.Spec, s.mostNodes)) // in mode hybrid
+	if s.has("full memory") {                           // "A full owner cannot store what nodes have spent of their allowances"
 		burst += float64(k.allowance(2))
 	}
 	return burst
@@ -542,6 +549,10 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	faultless := f.row == planned && shares == 0
 	if faultless || exact {
 		return shares
+	}
+	usedFallback := func(op *operation) bool { return op.source(k) == SourceShare && f.overlaps(op.sent, op.done) }
+	if f.losesOnlyEscrow() && !slices.ContainsFunc(admitted, usedFallback) {
+		return int64(f.failed) * k.allowance(f.nodes)
 	}
 	// The bounds are for admitted tokens. A charge that the backup lacks can be larger than any of them.
 	for _, op := range k.history {
@@ -687,7 +698,7 @@ func (s *simulation) onlyShare(k *simKey, op *operation) bool {
 func (s *simulation) sharers(k *simKey, op *operation) int {
 	f := s.during(lossy, op.sent, op.sent)
 	alone := f != nil && f.healsAt > op.done && op.sent > f.from+4*sec
-	if s.mostNodes == 2 && alone && k.limit.Mode != Split && !k.limit.permits() {
+	if s.mostNodes == 2 && s.stateless == 0 && alone && k.limit.Mode != Split && !k.limit.permits() {
 		return 1
 	}
 	return s.mostNodes

@@ -33,6 +33,9 @@ var faults = map[string]func(*client){
 	"rumour":          (*client).spreadRumour,
 }
 
+// deployment is one more fault for the seeds that have stateless nodes.
+const deployment = "deployment"
+
 // commonFaults are drawn once more for each time that they are listed. The guarantees are tightest for them.
 var commonFaults = []string{"crash", "crash", "crash", "crash", "stall", "isolation", "join", "rolling restart"}
 
@@ -51,7 +54,9 @@ func (c *client) inflict(name string) {
 		c.suspect = n
 	}
 	c.floodKeysOf(c.suspect)
-	if c.sleep(c.uniform(tick)); len(c.alive()) > 0 {
+	if c.sleep(c.uniform(tick)); name == deployment {
+		c.deploy()
+	} else if len(c.alive()) > 0 {
 		faults[name](c)
 	}
 }
@@ -73,12 +78,16 @@ func (c *client) open(name string, r row, affected ...*simNode) *incident {
 	for _, n := range affected {
 		f.name += " " + n.name
 	}
-	oneZone := !slices.ContainsFunc(affected, func(n *simNode) bool { return !affected[0].sameZone(n) })
-	if r == oneFailure && (!oneZone || !c.keepsMajority(affected)) {
+	owners := stateful(affected)
+	oneZone := !slices.ContainsFunc(owners, func(n *simNode) bool { return !owners[0].sameZone(n) })
+	if r == oneFailure && len(owners) > 0 && (!oneZone || !c.keepsMajority(affected)) {
 		f.row = bothLost
 	}
-	if r == oneFailure && len(running) == 2 && len(affected) == 1 { // each "enforces the whole limit after 3 s"
-		f.row, f.nodes = lossy, 1
+	if r == oneFailure && len(stateful(running)) == 2 && len(owners) == 1 {
+		f.row = lossy
+		if len(running) == 2 { // each "enforces the whole limit after 3 s"
+			f.nodes = 1
+		}
 	}
 	for _, other := range c.incidents {
 		if c.now <= other.until+calm && max(r, other.row) > planned {
@@ -100,7 +109,7 @@ func (c *client) keepsMajority(without []*simNode) bool {
 			}
 		}
 	}
-	return 2*left > voters && len(c.alive()) > 2
+	return 2*left > voters && len(stateful(c.alive())) > 2
 }
 
 // close ends an incident when the cluster is healthy. That must be soon after the last repair.
@@ -167,13 +176,14 @@ func (n *simNode) isFull() bool { return n.e.Now() < n.e.overflow.lastAt.Load()+
 func (s *simulation) watch() {
 	for _, n := range s.alive() {
 		routes := n.e.members.Routes()
-		outlivedItsPeers := len(n.view) == 1 && n.e.members.WithoutLease(n.e.Now()) > 0
+		seesStateful := slices.ContainsFunc(stateful(s.nodes), func(o *simNode) bool { return o != n && n.view[o.id] != 0 })
+		outlivedItsPeers := !seesStateful && n.e.members.WithoutLease(n.e.Now()) > 0
 		if routes.Since == 0 || outlivedItsPeers {
-			if f := s.during(bothLost, s.now, s.now); f != nil && n.reachesMost() {
+			if f := s.during(bothLost, s.now, s.now); f != nil && !n.stateless && n.reachesMost() {
 				f.mayFound = true
 			}
 		}
-		if routes.Since == 0 {
+		if routes.Since == 0 && !n.e.members.Started() {
 			continue
 		}
 		view := strings.Join(routes.Names, " ")
@@ -249,7 +259,7 @@ func (c *client) stopNode(x *simNode) {
 	if !x.alive || x.process != process {
 		return
 	}
-	if last := len(c.alive()) == 1; last && !c.cfg.Saves {
+	if last := !x.stateless && len(stateful(c.alive())) == 1; last && !c.cfg.Saves {
 		c.during(planned, c.now, c.now).row = bothLost
 	}
 	x.enter(process, x.e.Close)
@@ -294,7 +304,7 @@ func (c *client) joinSlowly() {
 }
 
 func (c *client) leaveOne() {
-	if len(c.alive()) > 2 {
+	if len(stateful(c.alive())) > 2 {
 		x := c.victim()[0]
 		f := c.open("leave", planned, x)
 		c.stopNode(x)
@@ -302,10 +312,11 @@ func (c *client) leaveOne() {
 	}
 }
 
-// rollingRestart restarts a few nodes, each when the one before is ready. A node alone needs a state file for that.
+// rollingRestart restarts a few nodes, each when the one before is ready. A node alone needs a state file for that,
+// and with stateless nodes beside it, its restart would be an outage.
 func (c *client) rollingRestart() {
 	nodes := c.alive()
-	if len(nodes) == 1 && !c.has("state files") {
+	if len(stateful(nodes)) == 1 && (len(nodes) > 1 || !c.has("state files")) {
 		return
 	}
 	for _, x := range nodes[:min(3, len(nodes))] {
@@ -318,6 +329,31 @@ func (c *client) rollingRestart() {
 	}
 }
 
+// deploy starts the spare stateless nodes, and then stops or kills as many old ones, or all of them.
+func (c *client) deploy() {
+	old := slices.DeleteFunc(c.alive(), func(n *simNode) bool { return !n.stateless })
+	if c.oneIn(2) {
+		old = old[:min(2, len(old))]
+	}
+	f := c.open(deployment, planned)
+	for _, x := range c.nodes {
+		if x.stateless && !x.alive && !c.broken[x] {
+			c.startNode(x)
+			c.sleep(c.uniform(calm))
+		}
+	}
+	if c.oneIn(2) {
+		for _, x := range old {
+			c.stopNode(x)
+		}
+	}
+	c.close(f)
+	c.sleep(2 * calm)
+	if old = slices.DeleteFunc(old, func(n *simNode) bool { return !n.alive }); len(old) > 0 {
+		c.crash("end of deployment", old...)
+	}
+}
+
 // fullStop stops all nodes in good order, and starts them from their state files. The load balancer holds all requests.
 func (c *client) fullStop() {
 	if !c.has("state files") {
@@ -327,6 +363,11 @@ func (c *client) fullStop() {
 	f := c.open("full stop", planned)
 	c.holding++
 	c.sleep(2 * tick)
+	for _, x := range nodes { // stateless nodes need the owners for their last reports
+		if x.stateless {
+			c.stopNode(x)
+		}
+	}
 	for _, x := range nodes {
 		running++
 		c.spawn(func(c *client) { c.stopNode(x); running-- })

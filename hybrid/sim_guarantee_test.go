@@ -24,6 +24,7 @@ func (s *simulation) drawGuarantee() *simLimit {
 func (s *simulation) guaranteeOf(k *simKey) *simKey {
 	if k.guarantee == nil {
 		k.guarantee = s.addKey(k.limit.guarantee, k.name, "guarantee")
+		k.guarantee.hurried = k.hurried // one call takes from both
 	}
 	return k.guarantee
 }

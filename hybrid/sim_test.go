@@ -64,12 +64,13 @@ const (
 // simulation is one run. Everything in it follows from its seed.
 type simulation struct {
 	*world
-	seed   uint64
-	chosen []string
-	script []string // the faults, in their order
-	drawn  []string // the size of the cluster and its limits, for the mutants to choose their seeds by
-	size   int
-	delay  int64 // of the slowest packet, without a fault
+	seed      uint64
+	chosen    []string
+	script    []string // the faults, in their order
+	drawn     []string // the size of the cluster and its limits, for the mutants to choose their seeds by
+	size      int      // stateful nodes at the start
+	stateless int      // likewise
+	delay     int64    // of the slowest packet, without a fault
 
 	limits    []*simLimit
 	offered   []*simLimit // those that users call; the others are parents
@@ -156,6 +157,12 @@ func (s *simulation) choose() {
 	if s.size = pick(s, []int{1, 2, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 6, 7, 8, 10}); s.oneIn(100) {
 		s.size = 11 + s.rng.IntN(20)
 	}
+	if s.has("stateless nodes") {
+		s.size, s.stateless = min(s.size, 5), pick(s, []int{1, 2, 3, 4, 6, 9})
+		if s.oneIn(2) {
+			s.script = append(s.script, deployment)
+		}
+	}
 	s.drawn = append(s.drawn, fmt.Sprint(s.size, " nodes"))
 }
 
@@ -191,11 +198,13 @@ func (s *simulation) drawLimits() {
 	}
 }
 
-// startCluster starts 1 to 30 nodes. Two more may join.
+// startCluster starts 1 to 30 nodes. Two more may join, or two of each kind.
 func (s *simulation) startCluster() {
 	zones := 2 + s.rng.IntN(3)
-	for i := range s.size + 2 {
+	running := s.size + s.stateless
+	for i := range running + 2 + min(2, s.stateless) {
 		n := &simNode{w: s.world, id: i, name: fmt.Sprint("n", i)}
+		n.stateless = i >= s.size && i < running || i >= running+2
 		if s.has("zones") {
 			n.zone = fmt.Sprint("zone-", i%zones)
 		}
@@ -219,7 +228,7 @@ func (s *simulation) startCluster() {
 	if s.has("small low-balance set") {
 		s.cfg.maxLowBalance = 2 + s.rng.IntN(10)
 	}
-	s.start(s.size)
+	s.start(running)
 	for _, n := range s.alive() {
 		s.configure(n)
 	}
@@ -250,7 +259,7 @@ func (s *simulation) configure(n *simNode) {
 }
 
 func (s *simulation) save(n *simNode) {
-	if s.cfg.Saves {
+	if s.cfg.Saves && !n.stateless {
 		s.files[n] = n.e.Snapshot(time.Unix(0, n.e.Now()))
 	}
 }
@@ -294,7 +303,8 @@ func (s *simulation) mayBeSplit() bool {
 	grace, crashed := int64(s.cfg.Grace), 0
 	for _, f := range s.incidents {
 		if f.row > oneFailure && f.overlaps(s.now-grace, s.now) {
-			if crashed += f.crashed; 2*crashed >= s.seeds || f.mayFound || f.from+grace-sec < min(s.now, f.until) {
+			crashed += min(f.crashed, len(stateful(f.victims)))
+			if 2*crashed >= s.size || f.mayFound || f.from+grace-sec < min(s.now, f.until) {
 				return s.during(lossy, s.now, s.now) != nil
 			}
 		}
@@ -332,8 +342,11 @@ func (s *simulation) expectOneDecider() {
 
 // expectReservedAllowances checks that no node has a larger allowance than the owner reserves for it, even while their
 // definitions differ. An owner that changes its definition revokes all allowances, and waits until that has arrived.
+// Without a fault, the reserve also covers all allowances together while stateless nodes come and go.
 func (s *simulation) expectReservedAllowances() {
+	sums := map[*Limit]int64{}
 	for _, n := range s.alive() {
+		counted := map[*Limit]bool{} // a node may list an equal definition twice
 		for _, a := range n.e.allowances.Allowances(n.e.Now()) {
 			o := s.named(a.Owner.Name)
 			l, defined := o.e.Lookup(a.Policy.Limit)
@@ -345,6 +358,14 @@ func (s *simulation) expectReservedAllowances() {
 			if own, nodes := l.def.Load(), o.e.lowBalance.Nodes(); a.Policy.Allowance(nodes) > own.Allowance(nodes) {
 				s.t.Fatalf("%s has an allowance under %v, but its owner %s reserves for %v at %s", n.name,
 					a.Policy.Rule, o.name, own.Rule, seconds(s.now))
+			}
+			if counted[l] || n.e.leaving.Load() || s.during(oneFailure, s.now, s.now) != nil {
+				continue
+			}
+			counted[l] = true
+			sums[l] += a.Tokens
+			if want := a.Policy.Rule.Limit()/2 + a.Policy.Excess(o.e.lowBalance.Nodes()); sums[l] > want {
+				s.t.Fatalf("got allowances of %d tokens from %s at %s, want at most %d", sums[l], o.name, seconds(s.now), want)
 			}
 		}
 	}
@@ -423,7 +444,8 @@ func (s *simulation) finish() {
 		return
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d nodes with %s\n", s.seeds, cmp.Or(strings.Join(s.chosen, ", "), "no options"))
+	fmt.Fprintf(&b, "%d stateful and %d stateless nodes with %s\n", s.size, s.stateless,
+		cmp.Or(strings.Join(s.chosen, ", "), "no options"))
 	for _, f := range s.incidents {
 		fmt.Fprintf(&b, "  %s to %s %s (%v)\n", seconds(f.from), seconds(min(f.until, s.now)), f.name, f.row)
 	}

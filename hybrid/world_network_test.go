@@ -20,9 +20,10 @@ var errNoMember = errors.New("no such member")
 
 // push tells the engine what the node sees.
 func (n *simNode) push() {
-	v := Gossip{Alive: map[string]uint64{}, Reached: n.reachesMost()}
+	v := Gossip{Alive: map[string]uint64{}, Stateless: map[string]bool{}, Reached: n.reachesMost()}
 	for i, process := range n.view {
 		v.Alive[n.w.nodes[i].name] = process
+		v.Stateless[n.w.nodes[i].name] = n.w.nodes[i].stateless
 	}
 	n.e.SetGossip(v)
 	n.settle()
@@ -30,13 +31,13 @@ func (n *simNode) push() {
 
 // reachesMost is Gossip.Reached.
 func (n *simNode) reachesMost() bool {
-	unreachable := 0
-	for _, o := range n.w.nodes[:n.w.seeds] {
+	seeds, unreachable := stateful(n.w.nodes[:n.w.seeds]), 0
+	for _, o := range seeds {
 		if !n.reaches(o) {
 			unreachable++
 		}
 	}
-	return unreachable == 0 || 2*unreachable < n.w.seeds
+	return unreachable == 0 || 2*unreachable < len(seeds)
 }
 
 // reaches says that a connection to another node's host is answered or refused.

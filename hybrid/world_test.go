@@ -230,6 +230,11 @@ func (w *world) alive() []*simNode {
 	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *simNode) bool { return !n.alive })
 }
 
+// stateful returns those of some nodes that are not stateless.
+func stateful(nodes []*simNode) []*simNode {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n *simNode) bool { return n.stateless })
+}
+
 // named returns the node of a name, or nil.
 func (w *world) named(name string) *simNode {
 	for _, n := range w.nodes {
@@ -289,6 +294,7 @@ type simNode struct {
 	e             *Engine
 	driver        *simDriver
 	limit         *Limit
+	stateless     bool
 	alive, paused bool
 	hostDown      bool // of a dead node: its host does not answer, so nothing proves the crash
 	process       uint64
@@ -337,6 +343,7 @@ func (n *simNode) boot() {
 	n.alive, n.paused, n.hostDown, n.process = true, false, false, 1+w.rng.Uint64N(1<<40-1)
 	n.view, n.left, n.pollAt = map[int]uint64{n.id: n.process}, map[uint64]bool{}, 0
 	cfg.Node, cfg.Zone, cfg.Network = n.name, cmp.Or(n.zone, cfg.Zone), n
+	cfg.Stateless = n.stateless
 	n.driver = &simDriver{clock: func() int64 { return worldEpoch + w.now + n.skew }}
 	n.e = newEngine(cfg, n.driver)
 	if n.limit = n.define(w.spec); w.onBoot != nil {

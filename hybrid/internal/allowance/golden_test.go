@@ -73,7 +73,7 @@ func TestGoldenOfAReplyAndARecall(t *testing.T) {
 		return got, nil
 	})
 
-	recall := lowbalance.Recall{View: someView, Update: lowbalance.Update{End: 4, Snapshot: true,
+	recall := lowbalance.Recall{View: someView, Update: lowbalance.Update{End: 4, Snapshot: true, Nodes: 7,
 		Changes: []lowbalance.Change{{Hash: 5, Low: true}}}}
 	write := func(w *wire.Writer) { writeRecall(w, &recall) }
 	golden.Fields(t, "recall", recall, write, func(in *wire.Reader) (got lowbalance.Recall) {

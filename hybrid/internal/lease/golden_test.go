@@ -15,6 +15,7 @@ func TestGoldenOfMessages(t *testing.T) {
 		"response": {kind: kindResponse, process: 1, cluster: 3, body: []byte("state"), isLeader: true, moving: true,
 			adopted: true, index: 4, epoch: 5, acked: 6, term: 7, leader: Peer{"n1", 8}, lease: 9},
 		"response-other-flags": {kind: kindResponse, givesLeases: true, adopted: true, reached: true},
+		"request-stateless":    {kind: kindRequest, stateless: true},
 		"raft":                 {kind: kindRaft, process: 1, incarnation: 2, to: 4, cluster: 5, body: []byte("raft")},
 	} {
 		var w codec
@@ -34,7 +35,8 @@ func TestGoldenOfAState(t *testing.T) {
 	n2.Leaving = true
 	view := &View{Cluster: 5, Epoch: 6, Members: []Entry{n1, n2}, Previous: []Entry{n1, gone},
 		Lapsed: []string{"n3"}, seniority: []int{1, 0}}
-	want := state{View: view, createdAt: 7, index: 8, voters: []Entry{n1}, outgoing: []Entry{n2, gone}}
+	want := state{View: view, createdAt: 7, index: 8, voters: []Entry{n1}, outgoing: []Entry{n2, gone},
+		stateless: []Entry{newEntry(Peer{"app", 14}, 0)}}
 	var w codec
 	golden.Both(t, "state", w.encodeState(want).encoded, want, func(b []byte) (state, error) {
 		got := w.decodeState(b, 5)
@@ -46,7 +48,7 @@ func TestGoldenOfAState(t *testing.T) {
 		}
 		got.encoded = nil
 		got.unknownFields = ""
-		for _, entries := range [][]Entry{got.Members, got.Previous, got.voters, got.outgoing} {
+		for _, entries := range [][]Entry{got.Members, got.Previous, got.voters, got.outgoing, got.stateless} {
 			for i := range entries {
 				entries[i].unknownFields = ""
 			}

@@ -1,6 +1,9 @@
 package membership
 
-import "github.com/jatah-io/jatah/internal/wire"
+import (
+	"github.com/jatah-io/jatah/internal/roundtrip"
+	"github.com/jatah-io/jatah/internal/wire"
+)
 
 // A heartbeat carries the sender's clock and whether it has a lease. It also echoes the receiver's last heartbeat,
 // which proves that both directions work and measures the round trip.
@@ -32,7 +35,8 @@ type heartbeat struct {
 	Unleased   bool
 	Held       int64 // how long the sender held the echo
 	IsResponse bool
-	MovesBulk  bool // see replica.Store.MovesBulk
+	MovesBulk  bool  // see replica.Store.MovesBulk
+	Farthest   int64 // see Members.FindFarthest
 }
 
 func (h heartbeat) encode() []byte { return append([]byte{Kind}, wire.Marshal(h)...) }
@@ -171,7 +175,8 @@ func (m *Members) Tick(now int64, leaving bool) {
 
 func (m *Members) heartbeatFor(p *Peer, now int64, isResponse bool) []byte {
 	return heartbeat{Process: m.Process(), Sent: now, Echo: p.sent.Load(), Unleased: m.Self.unleased.Load(),
-		Held: now - p.arrived.Load(), IsResponse: isResponse, MovesBulk: m.Store.MovesBulk(now)}.encode()
+		Held: now - p.arrived.Load(), IsResponse: isResponse, MovesBulk: m.Store.MovesBulk(now),
+		Farthest: m.Farthest.Load()}.encode()
 }
 
 // Receive handles a heartbeat whose kind has already been read.
@@ -191,6 +196,9 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 	p.offset.Store(p.nextOffset(h.Sent, h.Echo, now))
 	p.arrived.Store(now)
 	p.sent.Store(h.Sent)
+	if m.cfg.Stateless {
+		p.farthest.Store(min(h.Farthest, roundtrip.Max))
+	}
 	if h.MovesBulk {
 		m.bulkAt.Store(now)
 	}

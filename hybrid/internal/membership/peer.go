@@ -34,6 +34,7 @@ type Peer struct {
 	offset      atomic.Int64 // the local clock minus the peer's
 	echoed      atomic.Int64 // the latest local time that the peer has echoed
 	arrived     atomic.Int64 // when that last heartbeat arrived; written before sent, and read after it
+	farthest    atomic.Int64 // its Members.Farthest, if this node is stateless
 	trip        roundtrip.Path
 	goneAt      int64 // when it was dropped; written once, before Routes.gone publishes the peer
 

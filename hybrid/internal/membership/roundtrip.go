@@ -12,12 +12,13 @@ func (p *Peer) RoundTrip() int64 {
 }
 
 // FindFarthest updates Members.Farthest. Call it every tick. Unresponsive members do not count, because nobody waits
-// for them.
+// for them. A stateless node does not measure the other stateless ones, although its requests may wait for their
+// recalls, so it adopts what the owners have measured.
 func (m *Members) FindFarthest(now int64) {
 	var longest int64
 	for _, p := range m.Routes().watchable {
 		if m.mayBeWaitedFor(p, now) {
-			longest = max(longest, p.RoundTrip())
+			longest = max(longest, p.RoundTrip(), p.farthest.Load())
 		}
 	}
 	m.Farthest.Store(longest)

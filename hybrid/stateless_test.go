@@ -1,0 +1,157 @@
+package hybrid
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
+)
+
+// mixed is a quiet world of some stateful nodes, followed by stateless ones. One more stateless node may join.
+func mixed(t testing.TB, stateful, stateless int, s Spec) *world {
+	w := newWorld(t, scenarioSeed, stateful+stateless+1, s, 1)
+	for _, n := range w.nodes[stateful:] {
+		n.stateless = true
+	}
+	w.gossipDelay = ms
+	return w.start(stateful + stateless).giveAllowances()
+}
+
+// awaitMembers runs the world until the first node counts so many members.
+func (w *world) awaitMembers(want int) {
+	w.t.Helper()
+	w.until(5*sec, fmt.Sprint(want, " members"), func() bool { return w.nodes[0].e.lowBalance.Nodes() == want })
+}
+
+// spendAllowances spends the allowances of all nodes for a key in one instant.
+func (w *world) spendAllowances(key string) (tokens []int) {
+	for _, n := range w.others(key) {
+		tokens = append(tokens, n.user(key).spendAllowance())
+	}
+	return tokens
+}
+
+func TestStatelessMembersComeAndGoWithoutRevokingAllowances(t *testing.T) {
+	w := mixed(t, 1, 2, perMinute(120))
+	a, epoch := w.nodes[1].user("k"), w.nodes[0].e.Info().Epoch
+	w.every(ms, func() { a.check(a.hasAllowance(), "the allowance is gone at %d ms", w.now/ms) })
+	expect(t, "allowances of two", w.spendAllowances("before"), 30, 30)
+	w.revive(w.nodes[3])
+	w.awaitMembers(4)
+	w.sleep(tick)
+	expect(t, "allowances of three", w.giveAllowances().spendAllowances("joined"), 20, 20, 20)
+	w.nodes[2].kill()
+	w.awaitMembers(3)
+	expect(t, "allowances after a crash", w.giveAllowances().spendAllowances("crashed"), 30, 30)
+	expect(t, "epoch", []int{int(w.nodes[0].e.Info().Epoch)}, int(epoch))
+}
+
+// The only holder is far away, and has an open account when a second one joins.
+func TestANewcomerWaitsUntilOtherAllowancesHaveShrunk(t *testing.T) {
+	w := mixed(t, 1, 1, perMinute(120))
+	far := w.nodes[1].user("k")
+	far.distance = 20 * ms
+	w.every(tick, func() { far.hasAllowance() })
+	w.sleep(3 * sec)
+	w.revive(w.nodes[2])
+	w.until(2*sec, "the newcomer's allowance", w.nodes[2].user("k").hasAllowance)
+	waited := w.waited
+	for range 31 {
+		far.take("k", 1, func(Decision) {})
+	}
+	expect(t, "forwarded of 31 takes", []int{w.waited - waited}, 1)
+}
+
+// A burst of 4 has an allowance for two other nodes, but not for three.
+func TestTheDefaultModeIsExactWhileItOutgrowsItsAllowance(t *testing.T) {
+	w := mixed(t, 1, 2, perMinute(4))
+	home := w.nodes[0]
+	w.holdSyncs()
+	expect(t, "allowances", w.spendAllowances("k"), 1, 1)
+	w.revive(w.nodes[3])
+	w.awaitMembers(4)
+	expect(t, "admitted by the owner after the join", []int{home.takes("k", 9)}, 2)
+
+	w.restoreLinks()
+	w.sleep(tick)
+	home.takes("emptied", 9)
+	w.nodes[3].kill()
+	w.awaitMembers(3)
+	w.giveAllowances().giveAllowances().giveAllowances()
+	expect(t, "allowances of a full key", w.spendAllowances("full"), 1, 1)
+	expect(t, "allowances of an empty key", w.spendAllowances("emptied"), 0, 0)
+}
+
+// The owner spends all but its reserve, and then nine nodes spend one token each.
+func TestHybridExceedsAWindowOnceByTheStatedExcess(t *testing.T) {
+	for burst, excess := range map[int64]int64{1: 9, 6: 6, 18: 0} {
+		w := mixed(t, 3, 7, inMode(perMinute(burst), Hybrid, FallbackShare)).giveAllowances()
+		w.owner("k").takes("k", int(burst/2))
+		for _, n := range w.others("k") {
+			if d := n.takeSync("k", 1); d.Source != SourceLocal || d.MaxOverAdmission != excess {
+				t.Errorf("burst %d at %s: got %+v, want a local decision with an excess of %d", burst, n.name, d, excess)
+			}
+		}
+		w.keys = []string{"k"}
+		w.load(100)
+		w.sleep(10 * sec)
+		w.verifyUsed("k", burst/2+9, burst+excess)
+	}
+}
+
+func TestADeadStatelessNodeDelaysOneRecallAndNoViewChange(t *testing.T) {
+	w := mixed(t, 3, 2, perMinute(100))
+	w.nodes[4].kill()
+	w.nodes[4].hostDown = true
+	slow := 0
+	for _, u := range w.nodes[3].user("k").neighbours(10) {
+		began := w.now
+		if u.passes(100); w.now-began > 20*ms {
+			slow++
+		}
+	}
+	expect(t, "takes over 20 ms", []int{slow}, 1)
+	began := w.now
+	if w.retire(w.owner("k"), "k"); w.now-began > 2*tick {
+		t.Errorf("a handoff took %d ms, want at most 200", (w.now-began)/ms)
+	}
+}
+
+func TestAStatelessNodeWaitsForTheRecallOfADistantOne(t *testing.T) {
+	w := mixed(t, 3, 2, inMode(perMinute(100), Auto, FallbackDeny))
+	w.nodes[4].distance = 40 * ms
+	for range 15 {
+		w.giveAllowances()
+	}
+	w.nodes[3].user("k").passes(100)
+}
+
+// One of two stateful nodes would enforce the whole limit after 3 s, and bootstrap a cluster after grace.
+func TestAStatelessNodeNeverContinuesAlone(t *testing.T) {
+	w := mixed(t, 1, 1, slow(100))
+	w.nodes[0].kill()
+	w.detect()
+	w.sleep(2 * int64(w.cfg.Grace))
+	n := w.nodes[1]
+	expect(t, "admitted tokens and owned partitions", []int{n.takes("k", 200), n.e.Info().Owned}, 50, 0)
+}
+
+func TestAnIdleStatelessNodeSendsLittleAndOnlyToStatefulOnes(t *testing.T) {
+	w := mixed(t, 3, 20, slow(100))
+	w.sleep(2 * sec)
+	heartbeats, toStateless := 0, 0
+	w.lose = func(from, to *simNode, kind byte) bool {
+		if from.stateless && to.stateless {
+			toStateless++
+		} else if kind == membership.Kind && slices.Contains([]*simNode{from, to}, w.nodes[3]) {
+			heartbeats++
+		}
+		return false
+	}
+	w.sleep(10 * sec)
+	if heartbeats > 66 || toStateless > 0 {
+		t.Errorf("got %d heartbeats in 10 s and %d packets between stateless nodes, want about 60 and none",
+			heartbeats, toStateless)
+	}
+}

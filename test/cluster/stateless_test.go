@@ -1,0 +1,226 @@
+package clustertest
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// startMixed starts three stateful nodes and some stateless ones. Hosts that are added later are stateless too.
+func (b *bubble) startMixed(stateless int) {
+	b.t.Helper()
+	b.tune = func(c *jatah.Config) {
+		c.Join = []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
+		c.Stateless = !slices.Contains([]string{"n1", "n2", "n3"}, c.Node)
+	}
+	b.start(3 + stateless)
+}
+
+// replaceInstances is a deployment that replaces the stateless nodes, five at a time.
+func (b *bubble) replaceInstances(stop func(*host)) {
+	for old := range slices.Chunk(b.up()[3:], 5) {
+		b.add(len(old))
+		added := b.hosts[len(b.hosts)-len(old):]
+		for _, h := range added {
+			h.open()
+		}
+		for _, h := range added {
+			testnode.WaitReady(b.t, h.node())
+		}
+		var stopping sync.WaitGroup
+		for _, h := range old {
+			stopping.Go(func() { stop(h) })
+		}
+		stopping.Wait()
+		time.Sleep(time.Second)
+	}
+}
+
+func TestLosingStatelessNodesLosesNoQuota(t *testing.T) {
+	inBubble(t, 1, jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000)}, 300, func(b *bubble) {
+		b.startMixed(scale.Pick(7, 20))
+		want := int64(1000)
+		takeAll := func(after string) {
+			want -= 100
+			for i, key := range b.keys {
+				instances := b.up()[3:]
+				d := instances[i%len(instances)].life.Load().lim.Take(b.t.Context(), key, 100)
+				if d.Source != jatah.SourceOwner || d.Remaining != want {
+					b.t.Fatalf("after %s, %s: got %v from %v, want %d left at the owner", after, key, d, d.Source, want)
+				}
+			}
+		}
+		takeAll("the start")
+		b.replaceInstances((*host).crash)
+		takeAll("a deployment without Close")
+		for _, h := range b.up()[4:] {
+			h.die()
+		}
+		takeAll("the loss of most hosts")
+	})
+}
+
+// Each instance gets 100 requests a second, from users who send two a second. The burst is too small for the
+// default mode.
+func TestHybridStaysLocalDuringADeployment(t *testing.T) {
+	scale.SkipUnderRace(t)
+	instances := scale.Pick(5, 20)
+	for name, stop := range map[string]func(*host){"Close": (*host).leave, "kill": (*host).crash} {
+		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: scale.Pick[int64](12, 20), Mode: jatah.Hybrid}
+		inBubble(t, 1, limit, 50*instances, func(b *bubble) {
+			b.startMixed(instances)
+			var requests, waited, denied atomic.Int64
+			go func() {
+				rng := rand.New(rand.NewPCG(b.seed, 2))
+				for ; !b.done.Load(); time.Sleep(10 * time.Millisecond / time.Duration(instances)) {
+					nodes := slices.DeleteFunc(b.nodes.Nodes(), func(n *jatah.Node) bool { return n.Ready() != nil })
+					if len(nodes) <= 3 {
+						continue
+					}
+					api, _ := nodes[3+rng.IntN(len(nodes)-3)].Lookup("api")
+					key := b.keys[rng.IntN(len(b.keys))]
+					go func() {
+						began := time.Now()
+						if d := api.Take(b.t.Context(), key, 1); !d.OK && d.Err == nil {
+							denied.Add(1)
+						}
+						if requests.Add(1); time.Since(began) > 0 {
+							waited.Add(1)
+						}
+					}()
+				}
+			}()
+			before := b.net.Stats().Packets
+			b.replaceInstances(stop)
+			time.Sleep(2 * time.Second) // until the last killed nodes are removed
+			packets := float64(b.net.Stats().Packets-before) / float64(requests.Load())
+			percent := 100 * float64(waited.Load()) / float64(requests.Load())
+			t.Logf("%s: %.1f%% of %d requests have waited, %.2f packets each", name, percent, requests.Load(), packets)
+			if percent > 5 || denied.Load() > 0 {
+				t.Errorf("%s: got %.1f%% waits and %d denials, want at most 5%% and none", name, percent, denied.Load())
+			}
+		})
+	}
+}
+
+func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
+	inBubble(t, 1, jatah.Limit{Name: "daily", Rate: jatah.PerDay(60)}, 0, func(b *bubble) {
+		b.startMixed(3)
+		expect := func(h *host, key string, want int) {
+			b.t.Helper()
+			got := 0
+			for h.life.Load().lim.Take(b.t.Context(), key, 1).OK {
+				got++
+			}
+			if got != want {
+				b.t.Errorf("%s admitted %d requests of %s, want %d", h.name, got, key, want)
+			}
+		}
+		for _, h := range b.hosts[:3] {
+			h.crash()
+		}
+		time.Sleep(25 * time.Second) // beyond grace
+		expect(b.hosts[3], "ada", 60/6)
+
+		var log testlog.Log
+		tune := b.tune
+		b.tune = func(c *jatah.Config) {
+			if tune(c); c.Node == "n7" { // n8 knows of no other instance
+				c.Join, c.Logger = append(c.Join, testnode.Addr(4)), log.Logger()
+			}
+		}
+		b.add(2)
+		for _, h := range b.hosts[6:] {
+			h.open()
+			b.within(4*time.Second, "a new instance is ready", func() bool { return h.node().Ready() == nil })
+		}
+		expect(b.hosts[6], "ada", 60/4)
+		expect(b.hosts[7], "bob", 60)
+		if got := log.Count(slog.LevelWarn, "share=1/4"); got != 1 {
+			b.t.Errorf("got %d warnings that name the share, want 1:\n%s", got, &log)
+		}
+
+		for _, h := range b.hosts[:3] {
+			h.open()
+		}
+		b.together(5*time.Second, 8)
+		time.Sleep(time.Second)
+		expect(b.hosts[4], "ada", 60-10-15)
+	})
+}
+
+// Only the stateless nodes define the limits. One of them calls, and the other one observes.
+func TestTheAPIOnStatelessNodes(t *testing.T) {
+	for _, stateful := range []int{1, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			c, ctx := testnode.StartCluster(t, stateful, jatah.Config{}), t.Context()
+			cfg := jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}, Limits: []jatah.Limit{
+				{Name: "daily", Rate: jatah.PerDay(100), Fallback: jatah.FallbackWait},
+				{Name: "child", Rate: jatah.PerMinute(100), Parent: "daily"},
+				{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1},
+				{Name: "split", Rate: jatah.PerDay(30), Mode: jatah.Split},
+			}}
+			a, b := c.Start(4, cfg), c.Start(5, cfg)
+			time.Sleep(time.Second)
+			at := func(n *jatah.Node, name string) *jatah.Limiter { l, _ := n.Lookup(name); return l }
+			leaves := func(call string, err error, want int64) {
+				t.Helper()
+				got, peekErr := at(b, "daily").Peek(ctx, "daily")
+				if err = errors.Join(err, peekErr); err != nil || got.Remaining != want {
+					t.Errorf("%d stateful nodes: %s leaves %d tokens (%v), want %d", stateful, call, got.Remaining, err, want)
+				}
+			}
+			daily := at(a, "daily")
+			leaves("Take", daily.Take(ctx, "daily", 10).Err, 90)
+			leaves("Wait", daily.Wait(ctx, "daily", 10).Err, 80)
+			leaves("Refund", daily.Refund(ctx, "daily", 5).Err, 85)
+			leaves("Charge", daily.Charge(ctx, "daily", 15).Err, 70)
+			leaves("a child's Take", at(a, "child").Take(ctx, "ada", 10).Err, 60)
+			reservation, d := daily.Reserve(ctx, "daily", 50, time.Minute)
+			leaves("Reserve", d.Err, 10)
+			leaves("Commit", reservation.Commit(ctx, 20).Err, 40)
+			leaves("Reset", daily.Reset(ctx, "daily"), 100)
+			err := a.SetOverride(ctx, "daily", jatah.Override{Key: "daily", Rate: jatah.PerDay(500)})
+			leaves("a Take after SetOverride", errors.Join(err, at(b, "daily").Take(ctx, "daily", 1).Err), 499)
+
+			permit, first := at(a, "jobs").Acquire(ctx, "ada", time.Minute)
+			_, second := at(b, "jobs").Acquire(ctx, "ada", time.Minute)
+			released := permit.Release(ctx)
+			_, third := at(b, "jobs").Acquire(ctx, "ada", time.Minute)
+			if got, want := fmt.Sprint(first.OK, second.OK, released, third.OK), "true false <nil> true"; got != want {
+				t.Errorf("acquire, acquire, release, acquire: got %s, want %s", got, want)
+			}
+			if got, want := at(a, "split").Take(ctx, "ada", 1).Remaining, int64(30/(stateful+2)-1); got != want {
+				t.Errorf("mode split leaves %d tokens, want %d", got, want)
+			}
+			if _, err := a.Publish(ctx, jatah.Limit{Name: "new", Rate: jatah.PerDay(1)}); err != nil || at(b, "new") == nil {
+				t.Errorf("Publish: got %v, want the limit on the other node", err)
+			}
+		})
+	}
+}
+
+func TestAStatelessNodeNeedsSeedsAndNoStateDir(t *testing.T) {
+	for setting, cfg := range map[string]jatah.Config{
+		"Join":     {Stateless: true},
+		"StateDir": {Stateless: true, Bind: "127.0.0.1:0", Join: []string{"127.0.0.1:1"}, StateDir: t.TempDir()},
+	} {
+		_, err := jatah.Start(t.Context(), cfg)
+		if !errors.Is(err, jatah.ErrConfig) || !strings.Contains(err.Error(), setting) {
+			t.Errorf("got %v, want ErrConfig about %s", err, setting)
+		}
+	}
+}
