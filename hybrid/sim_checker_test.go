@@ -503,8 +503,8 @@ func (s *simulation) largestBurst(k *simKey, rule *bucket.Rule, op *operation) f
 	if k.varies() && !op.raised && !s.nearQuotaChange(k, op) && !owedByOneShare {
 		burst /= raise
 	}
-	burst += float64(Excess(k.limit.Spec, s.mostNodes)) // in mode hybrid
-	if s.has("full memory") {                           // "A full owner cannot store what nodes have spent of their allowances"
+	burst += float64(Excess(k.limit.Spec, s.mostNodes))
+	if s.has("full memory") { // "A full owner cannot store what nodes have spent of their allowances"
 		burst += float64(k.allowance(2))
 	}
 	return burst
