@@ -11,6 +11,9 @@ import (
 // antiEntropyInterval is how often a node compares its view with a random member's, plus up to 50% jitter.
 const antiEntropyInterval = 3 * time.Second
 
+// digestOverhead is the size of an opDigest message without its padding.
+var digestOverhead = len(wire.Marshal(&control{Op: opDigest, Data: make([]byte, 256)})) - 256
+
 // antiEntropyLoop repairs differences that gossip has missed, until the node leaves.
 func (c *Cluster) antiEntropyLoop() {
 	for c.sleep(antiEntropyInterval + rand.N(antiEntropyInterval/2)) {
@@ -41,7 +44,8 @@ func (c *Cluster) sweep() {
 }
 
 // compareDigests fetches a random peer's digest of live processes, and runs a push/pull if it differs from ours. Gossip
-// occasionally misses a node; this detects it within seconds at the cost of two small packets.
+// occasionally misses a node; this detects it within seconds at the cost of two packets. The request is padded, so
+// that it also detects a path MTU below the packet size.
 func (c *Cluster) compareDigests() {
 	all := c.livePeers()
 	if len(all) == 0 {
@@ -50,13 +54,16 @@ func (c *Cluster) compareDigests() {
 	p := all[rand.IntN(len(all))]
 	ctx, cancel := context.WithTimeout(c.ctx, controlTimeout)
 	defer cancel()
-	resp, err := c.sendControl(ctx, p, control{Op: opDigest})
+	resp, err := c.sendControl(ctx, p, control{Op: opDigest, Data: make([]byte, c.MaxMessage()-digestOverhead)})
 	var theirs digestResponse
 	if err == nil {
 		err = wire.Unmarshal(resp, &theirs)
 	}
-	same := err == nil && theirs.Digest == c.digest()
-	if !same && c.ctx.Err() == nil { // a peer that does not respond may not know us
+	switch {
+	case c.ctx.Err() != nil:
+	case err != nil:
+		c.retryOverTCP(p)
+	case theirs.Digest != c.digest():
 		_ = c.pushPull(p.addr())
 	}
 }

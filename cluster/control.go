@@ -18,7 +18,7 @@ const (
 	opLeave  op = iota + 1 // the sender is leaving gracefully
 	opForget               // forget the lost member Name, process Proc
 	opMeta                 // Data is the sender's new metadata
-	opDigest               // returns a digestResponse
+	opDigest               // Data is padding; returns a digestResponse
 	opPing                 // ping the process with wire name Name at Addr; returns a pingResponse
 	opPush                 // Data holds register records
 	opPull                 // Data holds the checksums of the sender's register; returns a pullResponse
@@ -87,6 +87,9 @@ const controlTimeout = 2 * time.Second
 // broadcastMeta sends this node's metadata directly to every peer. Gossip occasionally misses a node, which would then
 // wait 15 seconds or more for the next periodic push/pull. A peer that does not respond, perhaps because it does not
 // know this process, gets a push/pull immediately.
+//
+// If UDP is blocked, only that push/pull makes this node a member in the peer's view. Between stateful nodes it must
+// happen well before either concludes that it is alone, and bootstraps a cluster.
 func (c *Cluster) broadcastMeta() {
 	c.mu.Lock()
 	m := control{Op: opMeta, Data: c.metaBytes}
@@ -94,11 +97,15 @@ func (c *Cluster) broadcastMeta() {
 		if !p.live() {
 			continue
 		}
+		timeout := controlTimeout
+		if !c.cfg.Stateless && !p.stateless {
+			timeout = stragglerWait
+		}
 		c.spawn(func() {
-			ctx, cancel := context.WithTimeout(c.ctx, controlTimeout)
+			ctx, cancel := context.WithTimeout(c.ctx, timeout)
 			defer cancel()
 			if _, err := c.sendControl(ctx, p, m); err != nil && c.ctx.Err() == nil {
-				_ = c.pushPull(p.addr())
+				c.retryOverTCP(p)
 			}
 		})
 	}

@@ -29,6 +29,8 @@ type processInfo struct {
 	since time.Time                      // when this node learned the address
 	died  time.Time                      // when its death was proven, or zero
 	left  bool                           // it announced that it was leaving
+
+	stateless bool // never changes, so it may be read without the lock
 }
 
 func (t *processInfo) addr() netip.AddrPort { return *t.at.Load() }
@@ -146,7 +148,7 @@ func (c *Cluster) revokeDeath(p *peer) {
 }
 
 // processInfoOf returns the record of a process, creating it with addr if needed. Called with mu held.
-func (c *Cluster) processInfoOf(name string, proc uint64, addr netip.AddrPort) *processInfo {
+func (c *Cluster) processInfoOf(name string, proc uint64, addr netip.AddrPort, stateless bool) *processInfo {
 	wire := wireName(name, proc)
 	if t := c.processes[wire]; t != nil {
 		return t
@@ -154,7 +156,7 @@ func (c *Cluster) processInfoOf(name string, proc uint64, addr netip.AddrPort) *
 	if len(c.processes) >= len(c.peers)+maxProcessInfos {
 		c.dropOldestProcessInfo()
 	}
-	t := &processInfo{proc: proc, since: time.Now()}
+	t := &processInfo{proc: proc, since: time.Now(), stateless: stateless}
 	t.at.Store(&addr)
 	c.processes[wire] = t
 	return t
@@ -178,7 +180,7 @@ func (c *Cluster) dropOldestProcessInfo() {
 // locate returns the record of a process named by gossip, after updating its address. Called with mu held.
 func (c *Cluster) locate(name string, n *memberlist.Node, m *meta) *processInfo {
 	ip, _ := netip.AddrFromSlice(n.Addr)
-	t := c.processInfoOf(name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port))
+	t := c.processInfoOf(name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port), m.Stateless)
 	c.noteMove(name, t, m)
 	return t
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 )
@@ -31,6 +32,10 @@ func (c *Cluster) CheckLink(ctx context.Context, to string) (LinkStatus, error) 
 	if err != nil {
 		return LinkStatus{}, err
 	}
+	return c.checkLink(ctx, p)
+}
+
+func (c *Cluster) checkLink(ctx context.Context, p *peer) (LinkStatus, error) {
 	var r LinkStatus
 	var wg sync.WaitGroup
 	wg.Go(func() { r.Packet, r.RoundTrip = c.echo(ctx, p, 1) })
@@ -41,6 +46,50 @@ func (c *Cluster) CheckLink(ctx context.Context, to string) (LinkStatus, error) 
 		return LinkStatus{}, ErrClosed
 	}
 	return r, nil
+}
+
+// retryOverTCP runs a push/pull with a peer that has not responded to packets. Usually that peer is dead or did not
+// know this process, but the network may also drop them.
+func (c *Cluster) retryOverTCP(p *peer) {
+	if c.pushPull(p.addr()) == nil && p.watched.CompareAndSwap(false, true) {
+		c.spawn(func() { c.watchLink(p) })
+	}
+}
+
+// linkCheckInterval is the time between two checks of a link that drops packets.
+const linkCheckInterval = 10 * time.Second
+
+// watchLink logs if a peer responds over TCP but not over UDP. The failure detector falls back to TCP, so it hides this
+// fault. If the peer is stateful, the fault remains in View.LinkErr until packets pass or the peer is gone.
+func (c *Cluster) watchLink(p *peer) {
+	defer p.watched.Store(false)
+	for {
+		link, _ := c.checkLink(c.ctx, p)
+		c.mu.Lock()
+		passes := link.RoundTrip > 0 && link.Full || c.relayFor(p) != nil
+		switch {
+		case passes, c.peers[p.proc] != p, !p.live():
+			p.linkErr = nil
+		case link.Stream:
+			p.linkErr = c.linkError(p, link)
+			c.warn("link", "cluster: the network drops packets between nodes", "error", p.linkErr)
+		}
+		done := p.linkErr == nil || p.stateless
+		c.mu.Unlock()
+		c.refreshView()
+		if done || !c.sleep(linkCheckInterval) {
+			return
+		}
+	}
+}
+
+func (c *Cluster) linkError(p *peer, link LinkStatus) error {
+	if link.RoundTrip == 0 {
+		return fmt.Errorf("%s at %s responds over TCP but not over UDP; open the port for UDP in both directions",
+			p.name, p.addr())
+	}
+	return fmt.Errorf("%s at %s receives small UDP packets but not those of %d bytes; "+
+		"lower Config.PacketSize (cluster.packet_size) on all nodes to fit the MTU", p.name, p.addr(), c.cfg.PacketSize)
 }
 
 // echo sends a request of size bytes, asking for the response first in a packet and then over a stream.

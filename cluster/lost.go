@@ -187,7 +187,7 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 	if malformed || forgotten || alive {
 		return
 	}
-	t := c.processInfoOf(l.Name, proc, addr)
+	t := c.processInfoOf(l.Name, proc, addr, false)
 	if l.Left {
 		t.left = true
 	}

@@ -18,7 +18,8 @@ type peer struct {
 	node memberlist.Node // a copy: memberlist changes its own under its lock
 	dest memberlist.Address
 
-	meta meta // guarded by Cluster.mu
+	meta    meta  // guarded by Cluster.mu
+	linkErr error // see watchLink; guarded by Cluster.mu
 	*processInfo
 
 	inc         Incarnation
@@ -26,6 +27,7 @@ type peer struct {
 	received    atomic.Uint64 // datagrams received directly
 	urgent      atomic.Int32  // running streams of SendUrgent
 	forwarded   atomic.Int32  // streams of other processes that this node is relaying to it
+	watched     atomic.Bool   // watchLink is running
 	route       route
 	out         *batcher
 	calls       calls

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -50,6 +51,8 @@ type View struct {
 	// partition. It is false until every name has been resolved. A name that does not exist counts as an unresponsive host
 	// for four seconds, and then as one that refuses connections.
 	SeedQuorum bool
+	// LinkErr is not nil while a stateful member responds over TCP, but the network drops all or large UDP packets.
+	LinkErr error
 	// Settle and Grace are the maximum over all members.
 	Settle time.Duration
 	Grace  time.Duration
@@ -185,6 +188,9 @@ func (c *Cluster) fillView(v *View, s *snapshot) {
 	}
 	slices.SortFunc(v.Members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
 	for _, m := range v.Members {
+		if p := s.byName[m.Name]; p != nil && !p.stateless {
+			v.LinkErr = cmp.Or(v.LinkErr, p.linkErr)
+		}
 		v.Settle = max(v.Settle, m.Settle)
 		v.Grace = max(v.Grace, m.Grace)
 		if m.Settle != c.cfg.Settle || m.Grace != c.cfg.Grace {
@@ -205,5 +211,5 @@ func (c *Cluster) fillView(v *View, s *snapshot) {
 func sameView(a, b *View) bool {
 	sameTimes := a.Settle == b.Settle && a.Grace == b.Grace
 	sameMembers := slices.Equal(a.Members, b.Members) && slices.Equal(a.Lost, b.Lost)
-	return a.SeedQuorum == b.SeedQuorum && sameTimes && sameMembers
+	return a.SeedQuorum == b.SeedQuorum && errors.Is(a.LinkErr, b.LinkErr) && sameTimes && sameMembers
 }

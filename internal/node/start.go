@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/node/statefile"
 	"github.com/jatah-io/jatah/ring"
@@ -59,7 +60,25 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	go n.watcher.Run()
 	go n.expireOverrides()
+	go n.logWait()
 	return n, nil
+}
+
+// logWait logs why the node is not ready, at growing intervals. An ordinary start ends before the first line.
+func (n *Node) logWait() {
+	began := time.Now()
+	for pause := 3 * time.Second; ; pause = min(2*pause, time.Minute) {
+		select {
+		case <-time.After(pause):
+		case <-n.done:
+		}
+		err := n.Ready()
+		if err == nil || n.Err() != nil || n.parts.Leaving.Load() {
+			return
+		}
+		n.cfg.Logger.Info("waiting to become ready", "waited", time.Since(began).Round(time.Second),
+			"reason", errtext.Plain(err))
+	}
 }
 
 func newNode(cfg Config) *Node {
@@ -181,6 +200,9 @@ func (w network) Flush() { w.n.parts.Cluster.Flush() }
 func (n *Node) setView(v *cluster.View) {
 	gossip := hybrid.Gossip{Alive: map[string]uint64{}, Stateless: map[string]bool{}, Reached: v.SeedQuorum,
 		HandoffTimeout: v.Settle, Grace: engineGrace(v.Grace)}
+	if v.LinkErr != nil { // the silent member is known to be alive, so a new cluster would be a second one
+		gossip.Grace = engineGrace(cluster.Never)
+	}
 	for _, m := range v.Members {
 		gossip.Alive[m.Name] = m.Process()
 		gossip.Stateless[m.Name] = m.Stateless

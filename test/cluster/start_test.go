@@ -4,14 +4,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/memberlist"
+
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // nameServer gives the addresses of all hosts of a bubble, from a time on.
@@ -98,4 +108,74 @@ func TestOnlyMostOfTheExpectedFoundACluster(t *testing.T) {
 		b.leased(5*time.Second, b.hosts...)
 		b.drain(10, 10)
 	})
+}
+
+// narrowPath drops the UDP packets above a size.
+type narrowPath struct {
+	*simnet.Transport
+	size *atomic.Int64
+}
+
+func (p narrowPath) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
+	if int64(len(b)) > p.size.Load() {
+		return time.Now(), nil
+	}
+	return p.Transport.WriteToAddress(b, to)
+}
+
+// Nodes that meet over TCP say why their packets are lost, and bootstrap no separate clusters, even after Grace.
+func TestDroppedPacketsAreReported(t *testing.T) {
+	for name, tc := range map[string]struct {
+		stateful, ready int
+		stagger         time.Duration
+		size            int64
+		cause           string
+	}{
+		"three nodes":      {stateful: 3, cause: "not over UDP"},
+		"two nodes":        {stateful: 2, cause: "not over UDP"},
+		"one starts first": {stateful: 2, ready: 1, stagger: 4 * time.Second, cause: "not over UDP"},
+		"small MTU":        {stateful: 3, ready: 3, size: 1399, cause: "packet_size"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, logs := testnode.NewCluster(t, 1), make([]testlog.Log, tc.stateful+1)
+				var size atomic.Int64
+				size.Store(tc.size)
+				var starts sync.WaitGroup
+				for i := range logs {
+					cfg := jatah.Config{Join: []string{testnode.Addr(1), testnode.Addr(2)}, Grace: 5 * time.Second,
+						Stateless: i == tc.stateful, Logger: logs[i].Logger(),
+						Transport: narrowPath{testnode.Transport(t, c.Net, testnode.Addr(i+1)), &size}}
+					starts.Go(func() {
+						if _, err := c.TryOpen(i+1, cfg); err != nil {
+							t.Error(err)
+						}
+					})
+					time.Sleep(tc.stagger)
+				}
+				starts.Wait()
+				time.Sleep(25 * time.Second)
+				for i, node := range c.Nodes() {
+					if got := logs[i].String(); !strings.Contains(got, tc.cause) {
+						t.Errorf("%s logged:\n%swant %q", node.Name(), got, tc.cause)
+					}
+					err, waits := node.Ready(), logs[i].Count(slog.LevelInfo, "waited", "reason")
+					if i < tc.ready || i == tc.stateful {
+						if err != nil {
+							t.Errorf("%s: Ready() = %v, want nil", node.Name(), err)
+						}
+					} else if !strings.Contains(fmt.Sprint(err), tc.cause) || waits != 3 {
+						t.Errorf("%s: Ready() = %v, logged %d times; want %q, 3 times", node.Name(), err, waits, tc.cause)
+					}
+				}
+				size.Store(1400)
+				time.Sleep(5 * time.Second)
+				for _, node := range c.Nodes() {
+					if got := node.Inspect().Info().K; got != len(logs) {
+						t.Errorf("%s has %d members after the repair, want %d", node.Name(), got, len(logs))
+					}
+				}
+			})
+		})
+	}
 }

@@ -107,11 +107,21 @@ func (p *Node) CanDecide() error {
 // whyNotSettled says what a new member is waiting for.
 func (p *Node) whyNotSettled() error {
 	v := p.Cluster.View()
+	stateful := 0
+	for _, m := range v.Members {
+		if !m.Stateless {
+			stateful++
+		}
+	}
 	switch {
-	case p.Expect >= 2*len(v.Members):
+	case v.LinkErr != nil:
+		return errs.Explain(errs.ErrNotReady, "%w", v.LinkErr)
+	case p.Stateless:
+		return errs.Explain(errs.ErrNotReady, "waiting for a stateful node to admit this one")
+	case p.Expect >= 2*stateful:
 		return errs.Explain(errs.ErrNotReady,
-			"%d of the %d nodes of Config.Expect (cluster.expect) have met; start more than half",
-			len(v.Members), p.Expect)
+			"%d of the %d stateful nodes of Config.Expect (cluster.expect) have met; start more than half",
+			stateful, p.Expect)
 	case !v.SeedQuorum:
 		return errs.Explain(errs.ErrNotReady,
 			"most seeds do not answer yet; start the other nodes, or correct Config.Join "+
