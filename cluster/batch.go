@@ -26,6 +26,7 @@ func (c *Cluster) QueueSend(to string, msg []byte) error {
 	if err != nil || !p.fits(msg) {
 		return c.Send(to, msg)
 	}
+	defer c.noteQueued(p)
 	return p.out.enqueue(frame{kind: kindMsg, body: msg})
 }
 
@@ -38,13 +39,28 @@ func (c *Cluster) QueueRequest(to string, msg []byte, done func(reply []byte, er
 	r, err := c.newCall(p, kindRequest, msg, done)
 	if err == nil {
 		_ = p.out.enqueue(r.frame) // a full queue counts as packet loss
+		c.noteQueued(p)
 	}
 	return err
 }
 
+// noteQueued makes the next Flush visit a peer. Call it after queuing a frame.
+func (c *Cluster) noteQueued(p *peer) {
+	if !p.queued.Swap(true) {
+		c.queuedMu.Lock()
+		c.queued = append(c.queued, p)
+		c.queuedMu.Unlock()
+	}
+}
+
 // Flush sends what QueueSend and QueueRequest have left waiting.
 func (c *Cluster) Flush() {
-	for _, p := range c.snap.Load().byName {
+	c.queuedMu.Lock()
+	queued := c.queued
+	c.queued = nil
+	c.queuedMu.Unlock()
+	for _, p := range queued {
+		p.queued.Store(false)
 		p.out.send()
 	}
 }

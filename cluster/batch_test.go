@@ -180,3 +180,24 @@ func TestBatcherQueueIsBounded(t *testing.T) {
 		close(block)
 	})
 }
+
+func TestRepliesToOnePacketShareAPacket(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, n2, _ := w.three()
+		time.Sleep(10 * time.Millisecond)
+		before := n1.PacketsFrom("n2")
+		var replies sync.WaitGroup
+		for range 10 {
+			replies.Add(1)
+			if err := n1.QueueRequest(n2.cfg.Name, []byte("echo"), func([]byte, error) { replies.Done() }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n1.Flush()
+		replies.Wait()
+		synctest.Wait()
+		if got := n1.PacketsFrom("n2") - before; got != 1 {
+			t.Errorf("the replies came in %d packets, want 1", got)
+		}
+	})
+}

@@ -79,6 +79,9 @@ type Cluster struct {
 
 	handlers atomic.Int32 // running handler goroutines
 
+	queuedMu sync.Mutex
+	queued   []*peer // those with frames that wait for Flush
+
 	// These channels wake a loop. All but firstView have capacity 1, so signals coalesce.
 	viewStale      chan struct{} // the view may have changed
 	search         chan struct{} // there may be an address to probe
@@ -360,7 +363,15 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	c.setMeta(func(m *meta) { m.State = leaving })
-	err := c.sendControlAll(ctx, c.livePeers(), control{Op: opLeave})
+	var stateful []*peer
+	for _, p := range c.livePeers() {
+		if p.stateless { // some have usually just been killed, which must not delay this node
+			c.spawn(func() { _, _ = c.sendControl(ctx, p, control{Op: opLeave}) })
+		} else {
+			stateful = append(stateful, p)
+		}
+	}
+	err := c.sendControlAll(ctx, stateful, control{Op: opLeave})
 	// The direct messages make the leave reliable. memberlist's own Leave stops its probes and reaches processes that have
 	// just joined. It waits for several gossip rounds (0.8 s with one other member), which never complete if the others
 	// are leaving too, so a timeout is not an error.

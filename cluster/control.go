@@ -17,7 +17,7 @@ type op uint8
 const (
 	opLeave  op = iota + 1 // the sender is leaving gracefully
 	opForget               // forget the lost member Name, process Proc
-	opMeta                 // Data is the sender's new metadata
+	opMeta                 // Data is the sender's new metadata; returns the receiver's
 	opDigest               // Data is padding; returns a digestResponse
 	opPing                 // ping the process with wire name Name at Addr; returns a pingResponse
 	opPush                 // Data holds register records
@@ -97,6 +97,7 @@ func (c *Cluster) broadcastMeta() {
 		if !p.live() {
 			continue
 		}
+		seemsJoining := p.meta.State == joining // the seed's gossip about it may lag
 		timeout := controlTimeout
 		if !c.cfg.Stateless && !p.stateless {
 			timeout = stragglerWait
@@ -104,7 +105,11 @@ func (c *Cluster) broadcastMeta() {
 		c.spawn(func() {
 			ctx, cancel := context.WithTimeout(c.ctx, timeout)
 			defer cancel()
-			if _, err := c.sendControl(ctx, p, m); err != nil && c.ctx.Err() == nil {
+			theirs, err := c.sendControl(ctx, p, m)
+			switch {
+			case err == nil && seemsJoining:
+				_ = c.applyMeta(p, theirs)
+			case err != nil && c.ctx.Err() == nil:
 				c.retryOverTCP(p)
 			}
 		})
@@ -132,7 +137,10 @@ func (c *Cluster) handleControl(from *peer, b []byte) ([]byte, error) {
 		c.refreshView()
 		return nil, nil
 	case opMeta:
-		return nil, c.applyMeta(from, m.Data)
+		err := c.applyMeta(from, m.Data)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.metaBytes, err
 	case opDigest:
 		return wire.Marshal(digestResponse{c.digest()}), nil
 	case opPing:

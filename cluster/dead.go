@@ -30,11 +30,20 @@ type processInfo struct {
 	died  time.Time                      // when its death was proven, or zero
 	left  bool                           // it announced that it was leaving
 
-	stateless bool // never changes, so it may be read without the lock
+	accepted  []byte // the metadata that memberlist last reported as alive
+	stateless bool   // never changes, so it may be read without the lock
 }
 
 func (t *processInfo) addr() netip.AddrPort { return *t.at.Load() }
 func (t *processInfo) dead() bool           { return !t.died.IsZero() }
+
+// evictsBefore orders records for eviction: those of stateless processes first, then the oldest.
+func (t *processInfo) evictsBefore(other *processInfo) bool {
+	if t.stateless != other.stateless {
+		return t.stateless
+	}
+	return t.since.Before(other.since)
+}
 
 // Dead reports whether a process is provably dead: its address refuses connections, another process responds there, it
 // announced that it left, or it was removed with Forget. Neither a timeout nor a new process of the same name at
@@ -81,19 +90,24 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 	}
 }
 
-// forgottenAt reports whether the last process at an address was removed with Forget. Called with mu held.
-func (c *Cluster) forgottenAt(a netip.AddrPort) bool {
-	var last *processInfo
+// lastProcesses returns the last process that was known at each address, or nil. Called with mu held.
+func (c *Cluster) lastProcesses(addrs []netip.AddrPort) map[netip.AddrPort]*processInfo {
+	all := make(map[netip.AddrPort]*processInfo, len(addrs))
+	for _, a := range addrs {
+		all[a] = nil
+	}
 	for _, t := range c.processes {
-		if t.addr() != a {
-			continue
-		}
-		if last == nil || t.since.After(last.since) {
-			last = t
+		if last, ok := all[t.addr()]; ok && (last == nil || t.since.After(last.since)) {
+			all[t.addr()] = t
 		}
 	}
+	return all
+}
+
+// isForgotten reports whether a process, which may be nil, was removed with Forget. Called with mu held.
+func (c *Cluster) isForgotten(t *processInfo) bool {
 	for _, proc := range c.forgotten {
-		if last != nil && last.proc == proc {
+		if t != nil && t.proc == proc {
 			return true
 		}
 	}
@@ -128,7 +142,9 @@ func (c *Cluster) recordDeaths(res probeResult) {
 		case t.since.After(res.began): // The process may have started after the probe.
 		case t.proc != res.proc && !t.dead():
 			t.died = time.Now()
-			c.speedUpSearch()
+			if !t.stateless {
+				c.speedUpSearch()
+			}
 			c.refreshView()
 		case t.proc == res.proc && t.dead() && !t.died.After(res.began): // It responded after its supposed death.
 			t.died = time.Time{}
@@ -148,13 +164,12 @@ func (c *Cluster) revokeDeath(p *peer) {
 }
 
 // processInfoOf returns the record of a process, creating it with addr if needed. Called with mu held.
-func (c *Cluster) processInfoOf(name string, proc uint64, addr netip.AddrPort, stateless bool) *processInfo {
-	wire := wireName(name, proc)
+func (c *Cluster) processInfoOf(wire string, proc uint64, addr netip.AddrPort, stateless bool) *processInfo {
 	if t := c.processes[wire]; t != nil {
 		return t
 	}
 	if len(c.processes) >= len(c.peers)+maxProcessInfos {
-		c.dropOldestProcessInfo()
+		c.evictProcessInfo()
 	}
 	t := &processInfo{proc: proc, since: time.Now(), stateless: stateless}
 	t.at.Store(&addr)
@@ -162,14 +177,14 @@ func (c *Cluster) processInfoOf(name string, proc uint64, addr netip.AddrPort, s
 	return t
 }
 
-// dropOldestProcessInfo drops the oldest record that no peer uses. Called with mu held.
-func (c *Cluster) dropOldestProcessInfo() {
+// evictProcessInfo drops a record that no peer uses. Called with mu held.
+func (c *Cluster) evictProcessInfo() {
 	var oldest string
 	for wire, t := range c.processes {
 		if inUse := c.peers[t.proc] != nil || c.formerPeers[t.proc] != nil; inUse {
 			continue
 		}
-		if oldest == "" || t.since.Before(c.processes[oldest].since) {
+		if oldest == "" || t.evictsBefore(c.processes[oldest]) {
 			oldest = wire
 		}
 	}
@@ -180,7 +195,7 @@ func (c *Cluster) dropOldestProcessInfo() {
 // locate returns the record of a process named by gossip, after updating its address. Called with mu held.
 func (c *Cluster) locate(name string, n *memberlist.Node, m *meta) *processInfo {
 	ip, _ := netip.AddrFromSlice(n.Addr)
-	t := c.processInfoOf(name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port), m.Stateless)
+	t := c.processInfoOf(n.Name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port), m.Stateless)
 	c.noteMove(name, t, m)
 	return t
 }

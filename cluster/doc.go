@@ -10,7 +10,7 @@
 //   - peer: another process that memberlist considers alive.
 //   - member: a live process that has finished joining and holds its name.
 //   - view: an immutable list of the members, as this node sees them.
-//   - lost member: one that has failed or left gracefully, and is still remembered.
+//   - lost member: a stateful one that has failed or left gracefully, and is still remembered.
 //   - probe: a short TCP exchange that identifies the process at an address. Probes discover members and prove deaths.
 //     They are unrelated to memberlist's pings.
 //   - push/pull: memberlist's full state exchange between two processes.
@@ -34,7 +34,8 @@
 //   - A node that joins or leaves notifies each member directly. Without packet loss, all views change within a few
 //     round trips.
 //   - If the link between two members fails, a third member that reaches both relays their packets within seconds.
-//   - Nodes that have lost each other keep trying to reconnect for as long as they run.
+//   - Nodes that have lost each other keep trying to reconnect for as long as they run. Nobody searches for a stateless
+//     node, which finds the stateful ones itself.
 //   - A write to a [Register] reaches every member in one round trip. A partitioned member receives it within seconds
 //     of reconnecting.
 //   - Secrets can be rotated at run time without dropping a packet: see [Cluster.SetSecrets].

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// maxPushPulls bounds the concurrent streams of pushPullAll.
+	// maxPushPulls bounds the concurrent streams of contactAll.
 	maxPushPulls = 32
 	// joinTimeout bounds how long Start waits while most seeds are unresponsive.
 	joinTimeout = 4 * time.Second
@@ -32,7 +32,7 @@ func (c *Cluster) stragglerTimeout() time.Duration {
 	return stragglerWait
 }
 
-// join contacts the seeds, runs a push/pull with each member, and then claims the name.
+// join contacts the seeds and then each member, and claims the name.
 func (c *Cluster) join(ctx context.Context) error {
 	for _, l := range c.lookups {
 		c.spawn(func() { c.lookupLoop(l) })
@@ -43,7 +43,7 @@ func (c *Cluster) join(ctx context.Context) error {
 	}
 	// contenders sees new peers immediately, but they must also be in the snapshot before they can serve indirect pings.
 	c.refreshView()
-	c.pushPullAll(ctx, c.stragglerTimeout())
+	c.contactAll(ctx, c.stragglerTimeout())
 	c.decideSeed()
 	if c.events.Ring != nil {
 		if err := c.events.Ring(c.cfg.Ring); err != nil {
@@ -60,21 +60,27 @@ func (c *Cluster) join(ctx context.Context) error {
 	}))
 }
 
-// pushPullAll runs a push/pull with every known process, including those that it discovers along the way. A process
-// drops packets from unknown senders, so this is what lets a single packet from broadcastMeta update every view at
-// nearly the same time.
+// contactAll runs a push/pull with every stateful process and sends an introduction to every stateless one, including
+// those that it discovers along the way. A process drops packets from unknown senders, so this is what lets a single
+// packet from broadcastMeta update every view at nearly the same time.
 //
 // The seeds are contacted again, so that two nodes that joined through one seed simultaneously find each other. The
 // call returns after wait at the latest, because a member may be dead.
-func (c *Cluster) pushPullAll(ctx context.Context, wait time.Duration) {
+func (c *Cluster) contactAll(ctx context.Context, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	contacted := map[netip.AddrPort]bool{c.Addr(): true}
 	done := make(chan struct{}, maxPushPulls)
 	running := 0
+	introduction, err := c.introduction()
 	for {
 		for _, p := range c.livePeers() {
 			if contacted[p.addr()] || running >= maxPushPulls {
+				continue
+			}
+			if p.stateless && err == nil {
+				_ = c.transport.SendDatagram(introduction, p.addr(), p.dest) // broadcastMeta repairs a loss
+				contacted[p.addr()] = true
 				continue
 			}
 			started := c.spawn(func() {
@@ -163,7 +169,7 @@ func (c *Cluster) seedResults() seedResults {
 	for _, l := range c.lookups {
 		s.waiting = s.waiting || l.asOf.IsZero()
 	}
-	for _, a := range c.seedAddrs() {
+	for _, a := range c.searchedSeeds() {
 		ep := c.endpointAt(a)
 		if ep.outcome == transport.Untried {
 			s.waiting = true

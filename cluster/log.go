@@ -81,7 +81,7 @@ func (l *logBridge) allow(class string, now time.Time) (suppressed int, ok bool)
 var expected = []string{
 	"Got ping for unexpected node", "Refuting a", "ignoring alive message", "Failed fallback TCP ping",
 	"Push/Pull with", "Failed push/pull merge", "Failed to send", "Was able to connect", "Suspect ", "Marking ",
-	"Updating address",
+	"Updating address", "Failed to push local state",
 }
 
 // logLevel splits a line into level and text. memberlist's errors become warnings, because none of them stops the node.

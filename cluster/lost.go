@@ -37,10 +37,10 @@ func (l lostMember) evictsBefore(other lostMember) bool {
 	return l.since.Before(other.since)
 }
 
-// noteLost records members that have disappeared and removes those that have returned. Called with mu held.
+// noteLost records stateful members that are gone, and removes those that have returned. Called with mu held.
 func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
 	for name, p := range old.byName {
-		if s.byName[name] == nil && c.forgotten[name] != p.proc {
+		if s.byName[name] == nil && !p.stateless && c.forgotten[name] != p.proc {
 			c.lost[name] = lostMember{addr: p.addr(), inc: p.inc, claim: p.meta.Claim, since: now, left: p.left}
 			c.speedUpSearch()
 		}
@@ -56,7 +56,9 @@ func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
 
 // trimLost drops members that left long ago, and evicts entries beyond maxLost and maxForgotten. Called with mu held.
 func (c *Cluster) trimLost(now time.Time) {
-	maps.DeleteFunc(c.lost, func(_ string, l lostMember) bool { return l.left && now.Sub(l.since) > leftRetention })
+	maps.DeleteFunc(c.lost, func(_ string, l lostMember) bool {
+		return l.left && now.Sub(l.since) > leftRetention && !c.orphaned()
+	})
 	for len(c.lost) > maxLost {
 		var oldest string
 		for name, l := range c.lost {
@@ -187,7 +189,7 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 	if malformed || forgotten || alive {
 		return
 	}
-	t := c.processInfoOf(l.Name, proc, addr, false)
+	t := c.processInfoOf(wireName(l.Name, proc), proc, addr, false)
 	if l.Left {
 		t.left = true
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
@@ -28,6 +29,7 @@ type peer struct {
 	urgent      atomic.Int32  // running streams of SendUrgent
 	forwarded   atomic.Int32  // streams of other processes that this node is relaying to it
 	watched     atomic.Bool   // watchLink is running
+	queued      atomic.Bool   // it is in Cluster.queued
 	route       route
 	out         *batcher
 	calls       calls
@@ -37,6 +39,14 @@ type peer struct {
 
 // live reports whether the process has neither left nor been proven dead. Called with Cluster.mu held.
 func (p *peer) live() bool { return !p.left && !p.dead() }
+
+// preferStateful returns the stateful peers of a list, or the whole list if there is none.
+func preferStateful(all []*peer) []*peer {
+	if stateful := slices.DeleteFunc(slices.Clone(all), func(p *peer) bool { return p.stateless }); len(stateful) > 0 {
+		return stateful
+	}
+	return all
+}
 
 // newPeer is called with mu held.
 func (c *Cluster) newPeer(n *memberlist.Node, name string, m meta) *peer {
@@ -77,7 +87,7 @@ func (d *delegate) NodeMeta(int) []byte {
 
 // NotifyAlive rejects incompatible processes.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
-	if n.Name == d.c.wire {
+	if n.Name == d.c.wire || d.c.alreadyAccepted(n) {
 		return nil
 	}
 	name, m, err := decodeMeta(n.Name, n.Meta)
@@ -90,6 +100,9 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 // NotifyMerge rejects a merge with a cluster whose shared settings differ.
 func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	for _, n := range nodes {
+		if d.c.alreadyAccepted(n) {
+			continue
+		}
 		name, m, err := decodeMeta(n.Name, n.Meta)
 		if err != nil || n.Name == d.c.wire {
 			continue // NotifyAlive rejects unreadable metadata.
@@ -106,6 +119,19 @@ func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 		}
 	}
 	return nil
+}
+
+// alreadyAccepted reports whether n repeats metadata that needs no further check. Most of gossip does, and decoding it
+// would dominate the cost of a push/pull.
+func (c *Cluster) alreadyAccepted(n *memberlist.Node) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t := c.processes[n.Name]
+	if t == nil || !bytes.Equal(t.accepted, n.Meta) {
+		return false
+	}
+	p := c.peers[t.proc]
+	return p != nil && !p.meta.seedDiffers(&c.meta) // this node may have chosen its seed since
 }
 
 // compatible checks the shared settings. All metadata passes through here, so it also records new addresses.
@@ -166,14 +192,18 @@ func (p *peer) update(m meta) {
 // retainPeer keeps a process that memberlist has dropped. It may return after a network partition, and its
 // retransmitted requests must not run twice. Called with mu held.
 func (c *Cluster) retainPeer(p *peer) {
-	for proc := range c.formerPeers { // evict arbitrary entries
-		if len(c.formerPeers) < maxLost {
-			break
-		}
-		delete(c.formerPeers, proc)
+	if p.left {
+		return
 	}
-	if !p.left {
-		c.formerPeers[p.proc] = p
+	c.formerPeers[p.proc] = p
+	if len(c.formerPeers) > maxLost {
+		victim := p
+		for _, other := range c.formerPeers {
+			if other.evictsBefore(victim.processInfo) {
+				victim = other
+			}
+		}
+		delete(c.formerPeers, victim.proc)
 	}
 }
 
@@ -190,6 +220,9 @@ func (c *Cluster) alive(n *memberlist.Node) {
 	defer c.mu.Unlock()
 	proc := process(m.Incarnation)
 	p := c.peers[proc]
+	if p == nil || p.meta != m { // broadcastMeta has usually brought the same already
+		defer c.refreshView()
+	}
 	if p == nil {
 		p = c.formerPeers[proc]
 		cameBack := p != nil && p.node.Addr.Equal(n.Addr) && p.node.Port == n.Port
@@ -203,8 +236,8 @@ func (c *Cluster) alive(n *memberlist.Node) {
 		}
 	}
 	p.update(m)
+	p.accepted = bytes.Clone(n.Meta)
 	c.adoptSeedAge(&m)
-	c.refreshView()
 }
 
 func (d *delegate) LocalState(bool) []byte            { return d.c.localState() }

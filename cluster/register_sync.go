@@ -81,6 +81,14 @@ func (c *Cluster) others() []*peer {
 // member that responds within pullInterval.
 func (c *Cluster) catchUp(ctx context.Context) {
 	from := c.others()
+	// Prefer stateful members, which are less likely to have just been killed.
+	stateful := 0
+	for i, p := range from {
+		if !p.stateless {
+			from[i], from[stateful] = from[stateful], p
+			stateful++
+		}
+	}
 	if len(from) == 0 {
 		return
 	}
@@ -106,15 +114,21 @@ func (c *Cluster) catchUp(ctx context.Context) {
 }
 
 func (c *Cluster) pullLoop() {
-	met := c.others()
-	c.pull(met, pullFanout) // catchUp completed a pull from only one of them
+	met := c.snap.Load().byName
+	c.pull(c.others(), pullFanout) // catchUp completed a pull from only one of them
 	tick := time.NewTicker(pullInterval + rand.N(pullInterval/2))
 	defer tick.Stop()
 	for {
 		select {
 		case <-c.newView:
-			all := c.others()
-			fresh := slices.DeleteFunc(slices.Clone(all), func(p *peer) bool { return slices.Contains(met, p) })
+			all := c.snap.Load().byName
+			var fresh []*peer
+			for name, p := range all { // The order of a map is random enough.
+				bothStateless := c.cfg.Stateless && p.stateless // or hundreds would pull from each one that joins
+				if met[name] != p && !bothStateless {
+					fresh = append(fresh, p)
+				}
+			}
 			c.pull(fresh, pullFanout)
 			met = all
 		case <-tick.C:

@@ -82,18 +82,22 @@ func (c *Cluster) checkInbound(s *snapshot, p *peer) {
 	if relay != nil && s.byName[relay.name] == relay { // replace a leaving member while it still forwards
 		r.requested.Store(relay.proc)
 		c.sendRouteFrame(p, relay, kindUseRelay)
-	} else if relay = s.randomRelay(); relay != nil {
+	} else if relay = s.randomRelay(r.missed%2 == 0); relay != nil {
 		c.sendRouteFrame(p, relay, kindRelayPing)
 	}
 }
 
-// randomRelay returns a member whose packets arrive directly, or nil. Only routeLoop calls it.
-func (s *snapshot) randomRelay() *peer {
+// randomRelay returns a member whose packets arrive directly, or nil. Only routeLoop calls it. A stateful
+// relay lasts longer, but may not reach the peer, so only every other attempt prefers one.
+func (s *snapshot) randomRelay(stateful bool) *peer {
 	var candidates []*peer
 	for _, p := range s.byName {
 		if p.route.missed < maxMissedChecks {
 			candidates = append(candidates, p)
 		}
+	}
+	if stateful {
+		candidates = preferStateful(candidates)
 	}
 	if len(candidates) == 0 {
 		return nil

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -30,8 +31,8 @@ func (m Member) Process() uint64 { return process(m.Incarnation) }
 // Secrets returns the fingerprints of the member's secrets, with the one in use first.
 func (m Member) Secrets() []string { return splitFingerprints(m.secrets) }
 
-// Lost is a former member that is still remembered. One that failed stays until Forget, and one that left stays for 10
-// minutes. At most 256 are kept. A name is never both lost and a member.
+// Lost is a former stateful member that is still remembered. One that failed stays until Forget, and one that left
+// stays for 10 minutes. At most 256 are kept. A name is never both lost and a member.
 type Lost struct {
 	Name        string
 	Addr        string
@@ -49,7 +50,8 @@ type View struct {
 	// SeedQuorum is true if a majority of the hosts in Config.Join either respond or refuse connections. This process
 	// counts as one of them, listed or not, so SeedQuorum is true without Join and false on the minority side of a network
 	// partition. It is false until every name has been resolved. A name that does not exist counts as an unresponsive host
-	// for four seconds, and then as one that refuses connections.
+	// for four seconds, and then as one that refuses connections. A host does not count if its last known process was
+	// stateless.
 	SeedQuorum bool
 	// LinkErr is not nil while a stateful member responds over TCP, but the network drops all or large UDP packets.
 	LinkErr error
@@ -111,7 +113,7 @@ func (c *Cluster) viewLoop() {
 		}
 		// A node that started alone, such as the only seed, was found by one member. Introduce it to the others.
 		if len(before.Members) == 1 && len(c.View().Members) > 1 {
-			c.spawn(func() { c.pushPullAll(c.ctx, c.pingTimeout) })
+			c.spawn(func() { c.contactAll(c.ctx, c.pingTimeout) })
 		}
 	}
 }
@@ -121,7 +123,7 @@ func (c *Cluster) viewLoop() {
 func (c *Cluster) rebuild() bool {
 	old := c.snap.Load()
 	ready := c.ready.Load()
-	s := &snapshot{byName: make(map[string]*peer)}
+	s := &snapshot{byName: make(map[string]*peer, len(old.byName))}
 	v := &View{Self: c.cfg.Name}
 
 	c.mu.Lock()
@@ -182,19 +184,25 @@ func (c *Cluster) fillView(v *View, s *snapshot) {
 	if len(s.byName) > 0 {
 		c.clearAlwaysAlone()
 	}
-	v.Members = append(v.Members, c.meta.member(c.cfg.Name, c.Addr().String(), &c.meta))
-	for name, p := range s.byName {
-		v.Members = append(v.Members, p.meta.member(name, p.addr().String(), &c.meta))
-	}
-	slices.SortFunc(v.Members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
-	for _, m := range v.Members {
-		if p := s.byName[m.Name]; p != nil && !p.stateless {
+	names := slices.AppendSeq([]string{c.cfg.Name}, maps.Keys(s.byName))
+	slices.Sort(names)
+	v.Members = make([]Member, len(names))
+	for i, name := range names {
+		p := s.byName[name]
+		if p == nil {
+			v.Members[i] = c.meta.member(name, c.Addr().String(), &c.meta)
+			continue
+		}
+		v.Members[i] = p.meta.member(name, p.addr().String(), &c.meta)
+		if !p.stateless {
 			v.LinkErr = cmp.Or(v.LinkErr, p.linkErr)
 		}
+	}
+	for _, m := range v.Members {
 		v.Settle = max(v.Settle, m.Settle)
 		v.Grace = max(v.Grace, m.Grace)
 		if m.Settle != c.cfg.Settle || m.Grace != c.cfg.Grace {
-			c.warn("agree "+m.Name, "cluster: settle or grace differs between nodes, using the longest",
+			c.warn(fmt.Sprint("agree ", m.Settle, m.Grace), "cluster: settle or grace differs between nodes, using the longest",
 				"node", m.Name, "settle", m.Settle, "grace", m.Grace,
 				"settle_here", c.cfg.Settle, "grace_here", c.cfg.Grace)
 		}

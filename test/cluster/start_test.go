@@ -161,8 +161,8 @@ func TestDroppedPacketsAreReported(t *testing.T) {
 					}
 					err, waits := node.Ready(), logs[i].Count(slog.LevelInfo, "waited", "reason")
 					if i < tc.ready || i == tc.stateful {
-						if err != nil {
-							t.Errorf("%s: Ready() = %v, want nil", node.Name(), err)
+						if !errs.Decides(err) {
+							t.Errorf("%s: Ready() = %v, want a node that decides", node.Name(), err)
 						}
 					} else if !strings.Contains(fmt.Sprint(err), tc.cause) || waits != 3 {
 						t.Errorf("%s: Ready() = %v, logged %d times; want %q, 3 times", node.Name(), err, waits, tc.cause)

@@ -72,6 +72,9 @@ func (p *Node) AwaitBackups(done <-chan struct{}) {
 
 // whyNotReplicated says what AwaitBackups is waiting for.
 func (p *Node) whyNotReplicated() error {
+	if err := p.Cluster.View().LinkErr; err != nil {
+		return errs.Explain(errs.ErrAwaitsBackups, "waiting for backups: %w", err)
+	}
 	if why := p.backupWait.Load(); why != nil {
 		return errs.Explain(errs.ErrAwaitsBackups, "waiting for backups: %w", *why)
 	}
