@@ -17,8 +17,8 @@ type op uint8
 const (
 	opLeave  op = iota + 1 // the sender is leaving gracefully
 	opForget               // forget the lost member Name, process Proc
-	opMeta                 // Data is the sender's new metadata
-	opDigest               // returns a digestResponse
+	opMeta                 // Data is the sender's new metadata; returns the receiver's
+	opDigest               // Data is padding; returns a digestResponse
 	opPing                 // ping the process with wire name Name at Addr; returns a pingResponse
 	opPush                 // Data holds register records
 	opPull                 // Data holds the checksums of the sender's register; returns a pullResponse
@@ -87,6 +87,9 @@ const controlTimeout = 2 * time.Second
 // broadcastMeta sends this node's metadata directly to every peer. Gossip occasionally misses a node, which would then
 // wait 15 seconds or more for the next periodic push/pull. A peer that does not respond, perhaps because it does not
 // know this process, gets a push/pull immediately.
+//
+// If UDP is blocked, only that push/pull makes this node a member in the peer's view. Between stateful nodes it must
+// happen well before either concludes that it is alone, and bootstraps a cluster.
 func (c *Cluster) broadcastMeta() {
 	c.mu.Lock()
 	m := control{Op: opMeta, Data: c.metaBytes}
@@ -94,11 +97,20 @@ func (c *Cluster) broadcastMeta() {
 		if !p.live() {
 			continue
 		}
+		seemsJoining := p.meta.State == joining // the seed's gossip about it may lag
+		timeout := controlTimeout
+		if !c.cfg.Stateless && !p.stateless {
+			timeout = stragglerWait
+		}
 		c.spawn(func() {
-			ctx, cancel := context.WithTimeout(c.ctx, controlTimeout)
+			ctx, cancel := context.WithTimeout(c.ctx, timeout)
 			defer cancel()
-			if _, err := c.sendControl(ctx, p, m); err != nil && c.ctx.Err() == nil {
-				_ = c.pushPull(p.addr())
+			theirs, err := c.sendControl(ctx, p, m)
+			switch {
+			case err == nil && seemsJoining:
+				_ = c.applyMeta(p, theirs)
+			case err != nil && c.ctx.Err() == nil:
+				c.retryOverTCP(p)
 			}
 		})
 	}
@@ -125,7 +137,10 @@ func (c *Cluster) handleControl(from *peer, b []byte) ([]byte, error) {
 		c.refreshView()
 		return nil, nil
 	case opMeta:
-		return nil, c.applyMeta(from, m.Data)
+		err := c.applyMeta(from, m.Data)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.metaBytes, err
 	case opDigest:
 		return wire.Marshal(digestResponse{c.digest()}), nil
 	case opPing:
