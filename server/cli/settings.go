@@ -11,6 +11,7 @@ import (
 // switches has the help texts of the flags without a value.
 var switches = map[string]string{
 	"cluster.insecure":  "allow a cluster port beyond loopback without a secret",
+	"cluster.stateless": "decide locally, but leave the keys and the votes to the stateful nodes of --join",
 	"envoy.all_or_none": "if one descriptor of Envoy's call is denied, do not charge the others",
 	"envoy.headers":     "tell Envoy to add RateLimit headers to its responses",
 	"redis.cluster":     "spread the keys of the Redis port over all nodes, as Redis Cluster does",
@@ -27,6 +28,7 @@ var purposes = map[string]string{
 		")",
 	"cluster.sync_interval":   "the time between reports to owners; equal on all nodes (default 100ms)",
 	"cluster.forward_timeout": "the minimum timeout of a forwarded request; grows with the round trip (default 50ms)",
+	"cluster.packet_size":     "the largest UDP payload in bytes; lower it for overlay networks (default 1400)",
 	"cluster.grace": "how long nodes without a majority wait before they start their own cluster, " +
 		"or never (default 60s)",
 	"tls.client_auth": "with --tls-client-ca: require a certificate, or only request one",

@@ -17,6 +17,7 @@ const (
 	clusterPath    = "cluster"
 	bindPath       = "cluster.bind"
 	advertisePath  = "cluster.advertise"
+	statelessPath  = "cluster.stateless"
 	secretPath     = "cluster.secret"
 	secretFilePath = "cluster.secret_file"
 

@@ -37,7 +37,7 @@ func formats() map[string]decode.Format {
 		"forward_timeout": {Want: "a duration such as 50ms"},
 
 		"join":   {Check: checkJoin},
-		"expect": {Want: "the number of nodes the cluster is meant to have, such as 3"},
+		"expect": {Want: "the number of stateful nodes the cluster is meant to have, such as 3"},
 		"advertise": {Check: checkAdvertise,
 			Want: "the address at which the others reach this node, such as 10.0.0.5:7946"},
 		"secret_file": {

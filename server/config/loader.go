@@ -120,6 +120,7 @@ func (l *loader) finish() (Config, error) {
 		l.cfg.Node.Bind = DefaultBind
 	}
 	l.checkAddresses()
+	l.checkStateless()
 	l.checkSecrets()
 	l.checkTLS()
 	l.checkHTTP()
@@ -134,6 +135,18 @@ func (l *loader) finish() (Config, error) {
 	}
 	l.cfg.Warnings = l.warnings
 	return l.cfg, nil
+}
+
+func (l *loader) checkStateless() {
+	n := &l.cfg.Node
+	if n.Stateless && len(n.Join) == 0 {
+		l.problem(l.at[statelessPath], statelessPath,
+			"needs stateful nodes that keep the keys: list them in cluster.join, --join or JATAH_CLUSTER_JOIN")
+	}
+	if n.Stateless && n.StateDir != "" {
+		l.problem(l.at["state_dir"], "state_dir",
+			"a node with cluster.stateless has nothing to save: set state_dir only on the stateful nodes")
+	}
 }
 
 // resolvePaths makes the relative paths of a configuration file start at that file's directory. So the working

@@ -34,6 +34,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{bindPath, a.Bind == b.Bind},
 		{advertisePath, a.Advertise == b.Advertise},
 		{"cluster.join", slices.Equal(a.Join, b.Join)},
+		{statelessPath, a.Stateless == b.Stateless},
 		{"cluster.zone", a.Zone == b.Zone},
 		{secretPath, (len(a.Secrets) == 0) == (len(b.Secrets) == 0)}, // new secrets need no restart
 		{"cluster.insecure", a.Insecure == b.Insecure},
@@ -41,6 +42,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{"cluster.forward_timeout", a.ForwardTimeout == b.ForwardTimeout},
 		{"cluster.expect", a.Expect == b.Expect},
 		{"cluster.grace", a.Grace == b.Grace},
+		{"cluster.packet_size", a.PacketSize == b.PacketSize},
 	} {
 		if !f.same {
 			fields = append(fields, f.path)

@@ -86,6 +86,8 @@ type clusterSettings struct {
 	Advertise string `yaml:"advertise" flag:"advertise" format:"advertise"`
 	// Other nodes: host:port, host or dns+srv://name.
 	Join []string `yaml:"join" flag:"join" format:"join" want:"addresses of other nodes, such as 10.0.0.6:7946"`
+	// The node decides locally, but owns no keys and does not vote. It needs join, and excludes state_dir.
+	Stateless bool `yaml:"stateless" flag:"stateless"`
 	// The zone or rack of this node. The backup of a key is in another zone than its owner.
 	Zone string `yaml:"zone" flag:"zone" format:"short_name" want:"the zone or rack of this node, such as eu-west-1a"`
 	// A secret from "jatah secret new", or a list of up to 8. The first encrypts, and all decrypt.
@@ -98,10 +100,12 @@ type clusterSettings struct {
 	Sync time.Duration `yaml:"sync_interval" flag:"sync-interval" min:"10ms" max:"1m" want:"a duration such as 100ms"`
 	// The minimum timeout for a request that is forwarded to its owner. It grows with the round trip. The default is 50ms.
 	ForwardTimeout time.Duration `yaml:"forward_timeout" flag:"forward-timeout" min:"1ms" format:"forward_timeout"`
-	// The planned number of nodes. A new cluster needs more than half of them.
+	// The planned number of stateful nodes. A new cluster needs more than half of them.
 	Expect int `yaml:"expect" flag:"expect" max:"100000" format:"expect"`
 	// Nodes without a majority wait this long before they start a new cluster. It may be never. The default is 60s.
 	Grace grace `yaml:"grace" flag:"grace" want:"a duration such as 60s, or never"`
+	// The largest UDP payload, in bytes. Lower it if the network's MTU is below 1448. The default is 1400.
+	PacketSize int `yaml:"packet_size" flag:"packet-size" min:"1000" max:"65000" want:"a number of bytes, such as 1200"`
 }
 
 type tlsSettings struct {
@@ -157,12 +161,14 @@ func (s *settings) config() Config {
 			Bind:           s.Cluster.Bind,
 			Advertise:      s.Cluster.Advertise,
 			Join:           s.Cluster.Join,
+			Stateless:      s.Cluster.Stateless,
 			Zone:           s.Cluster.Zone,
 			Insecure:       s.Cluster.Insecure,
 			SyncInterval:   s.Cluster.Sync,
 			ForwardTimeout: s.Cluster.ForwardTimeout,
 			Expect:         s.Cluster.Expect,
 			Grace:          time.Duration(s.Cluster.Grace),
+			PacketSize:     s.Cluster.PacketSize,
 		},
 		LimitsDir:      s.LimitsDir,
 		LogDenials:     s.LogDenials,

@@ -69,12 +69,12 @@ func fileWithSecret(sources *config.Sources, cfg *config.Config) (path, field st
 func othersRead(m fs.FileMode) bool { return runtime.GOOS != "windows" && m.Perm()&0o004 != 0 }
 
 func stateFindings(cfg *config.Config) []Finding {
-	if cfg.Node.StateDir != "" {
+	if cfg.Node.StateDir != "" || cfg.Node.Stateless {
 		return nil
 	}
 	for _, l := range cfg.Limits {
 		if per := longestPeriod(l); per >= longLimit {
-			return []Finding{Notef("state", "Set state_dir on every node, to a directory that survives a restart.",
+			return []Finding{Notef("state", "Set state_dir on every stateful node, to a directory that survives a restart.",
 				"The limit %s counts over %v and state_dir is not set: after a stop of all nodes its keys start full.",
 				l.Name, per)}
 		}
@@ -108,9 +108,12 @@ func clusterFindings(cfg *config.Config) (all []Finding) {
 			"Leave forward_timeout at 50ms: the wait follows the round trip.",
 			"forward_timeout is %v: requests wait that long when an owner does not answer.", n.ForwardTimeout))
 	}
+	if n.Stateless { // it never starts a cluster
+		return all
+	}
 	if n.Expect > 0 && len(n.Join) > n.Expect {
 		all = append(all,
-			Problemf("expect", "Set expect to the number of nodes, or remove the extra addresses from join.",
+			Problemf("expect", "Set expect to the number of stateful nodes, or remove the extra addresses from join.",
 				"join lists %d addresses and expect is %d.", len(n.Join), n.Expect))
 	}
 	if len(n.Join) == 0 {
@@ -123,7 +126,7 @@ func clusterFindings(cfg *config.Config) (all []Finding) {
 	canSplit := n.Expect == 0 && n.Grace != jatah.Never
 	if expectSuits && canSplit {
 		all = append(all, Notef("expect",
-			"Set expect to the number of nodes, if limits must hold during a long network partition.",
+			"Set expect to the number of stateful nodes, if limits must hold during a long network partition.",
 			"expect is not set: a network partition longer than grace gives each side the whole limit."))
 	}
 	return all
