@@ -23,7 +23,7 @@ const (
 // ClusterStats is the result of [Node.ClusterStats].
 type ClusterStats struct {
 	Nodes   []NodeStats // the members that responded, sorted by name
-	Missing []string    // members that did not respond, or failed within Config.Grace; sorted
+	Missing []string    // stateful members that did not respond, or failed within Config.Grace; sorted
 	Unknown []string    // members whose version does not support the request; sorted
 }
 

@@ -109,11 +109,11 @@ func (n *Node) handleDenials(_ context.Context, _ string, request []byte) ([]byt
 
 type adoptRequest struct{ Denials []hybrid.Denials }
 
-// handoffDenials sends this node's history to another member, as far as time allows. The most denied keys go first.
+// handoffDenials sends this node's history to a stateful member, as far as time allows, the most denied keys first.
 func (n *Node) handoffDenials(ctx context.Context) {
 	members := n.Info().Members
 	successor := slices.IndexFunc(members, func(m MemberInfo) bool {
-		return m.State == Alive && !m.Self && !m.Leaving && !m.Unresponsive
+		return m.State == Alive && !m.Self && !m.Stateless && !m.Leaving && !m.Unresponsive
 	})
 	if successor < 0 {
 		return

@@ -31,12 +31,12 @@ type Finding struct {
 type Diagnosis struct {
 	Node     string    // the node that ran the diagnosis
 	Answered []string  // members that responded, sorted
-	Missing  []string  // members that did not, sorted
+	Missing  []string  // stateful members that did not, sorted
 	Findings []Finding // problems first, then notes; empty: all is well
 }
 
 // Doctor diagnoses problems in the whole cluster, such as blocked ports or clock skew, and gives advice. Each member
-// probes every other member with small packets, full-size packets and a stream, at most once a second.
+// probes every stateful member with small packets, full-size packets and a stream, at most once a second.
 //
 // Doctor waits until all have responded or ctx ends, and for at most 5 s if ctx has no deadline. The only error is
 // jatah.ErrClosed.
@@ -70,6 +70,9 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 	}
 	d := Diagnosis{Node: n.parts.Name}
 	for i, r := range replies {
+		if r.Absent() {
+			continue
+		}
 		if r.Err != nil {
 			w.missing[r.Node] = r.Err
 			d.Missing = append(d.Missing, r.Node)

@@ -11,96 +11,53 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// smallBurst is a limit, or one of its plans, whose burst is too small to give each node an allowance.
-type smallBurst struct {
-	spec    spec.Spec // with the quota of the plan
-	subject string    // such as "The plan pro of the limit"
-}
-
-// checkBursts looks for bursts that are too small for the number of nodes. It reads this node's definitions.
-// The findings are notes, because such a limit still holds, and a limit for logins is small on purpose.
+// checkBursts looks for bursts that are too small for the number of nodes. It reads this node's definitions, and
+// begins with the limits that wait most, because only the first findings are listed.
 func (w *review) checkBursts() {
-	nodes := w.info.K
-	if nodes < 2 {
+	if w.info.K < 2 {
 		return
 	}
-	var all []smallBurst
-	for _, s := range w.specs {
-		all = append(all, smallBursts(s, nodes)...)
-	}
-	slices.SortStableFunc(all, func(a, b smallBurst) int {
-		mostWaits := cmp.Compare(w.waited[b.spec.Name], w.waited[a.spec.Name])
-		return cmp.Or(mostWaits, cmp.Compare(a.spec.Name, b.spec.Name))
+	slices.SortFunc(w.specs, func(a, b spec.Spec) int {
+		return cmp.Or(cmp.Compare(w.waited[b.Name], w.waited[a.Name]), cmp.Compare(a.Name, b.Name))
 	})
-	listed := all
-	if len(all) > maxFindings {
-		listed = all[:maxFindings-1] // The last finding counts the others.
-	}
-	for _, b := range listed {
-		w.note("burst", nil, b.problem(nodes), b.advice(nodes))
-	}
-	if more := len(all) - len(listed); more > 0 {
-		w.note("burst", nil, fmt.Sprintf("%d more limits and plans have too small a burst for %d nodes.", more, nodes),
-			"The dashboard and jatah_decisions_waited_total show which limits wait most.")
-	}
-}
-
-// smallBursts checks the limit's own quota, then its plans by name, and then its overrides.
-func smallBursts(limit spec.Spec, nodes int) (found []smallBurst) {
-	check := func(subject string, plan spec.Plan) {
-		s, _ := limit.Under(plan) // the limit is valid
-		if tokens, eligible := hybrid.Allowance(s, nodes); eligible && tokens == 0 {
-			found = append(found, smallBurst{s, subject})
+	for _, limit := range w.specs {
+		w.checkBurst("The limit", limit, spec.Plan{})
+		for _, name := range slices.Sorted(maps.Keys(limit.Plans)) {
+			w.checkBurst(fmt.Sprintf("The plan %s of the limit", name), limit, limit.Plans[name])
+		}
+		for _, o := range limit.Overrides {
+			if own := (spec.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst}); !own.IsZero() {
+				w.checkBurst(fmt.Sprintf("The override for %.80q of the limit", cmp.Or(o.Key, o.Prefix)), limit, own)
+			}
 		}
 	}
-	check("The limit", spec.Plan{})
-	for _, name := range slices.Sorted(maps.Keys(limit.Plans)) {
-		check(fmt.Sprintf("The plan %s of the limit", name), limit.Plans[name])
-	}
-	for _, o := range limit.Overrides {
-		if own := (spec.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst}); !own.IsZero() {
-			check(fmt.Sprintf("The override for %.80q of the limit", cmp.Or(o.Key, o.Prefix)), own)
-		}
-	}
-	return found
 }
 
-func (b *smallBurst) problem(nodes int) string {
-	subject := b.subject + " " + b.spec.Name
-	return fmt.Sprintf("%s has a burst of %d, which is too small for %d nodes. "+
-		"The nodes get no allowance, so most decisions wait for the key's owner.",
-		subject, b.spec.Capacity(), nodes)
-}
-
-// advice names the smallest settings that give each node an allowance of one token.
-func (b *smallBurst) advice(nodes int) string {
-	burst, burstHelps := leastBurst(b.spec, nodes)
-	const ignore = " Change nothing if the limit is small on purpose, as for logins."
-	local := b.spec
-	local.Mode = spec.Hybrid
-	exceed := fmt.Sprintf("mode hybrid: a key may then exceed the limit by %s.",
-		plural(hybrid.Excess(local, nodes), "token"))
-	if !burstHelps {
-		return "Set " + exceed + ignore
+// checkBurst checks one quota of a limit. In the default mode the finding is a note, because the limit still holds.
+func (w *review) checkBurst(subject string, limit spec.Spec, plan spec.Plan) {
+	s, _ := limit.Under(plan) // the limit is valid
+	nodes := w.info.K
+	exact := 2 * int64(nodes-1) // Half of this burst has a token for each node but the owner.
+	tooSmall := fmt.Sprintf("%s %s has a burst of %d, which is too small for %d nodes.",
+		subject, s.Name, s.Capacity(), nodes)
+	if excess := hybrid.Excess(s, nodes); excess > s.Capacity() {
+		w.problem("excess", nil,
+			fmt.Sprintf("%s In mode hybrid, a key may exceed the limit by %d tokens.", tooSmall, excess),
+			fmt.Sprintf("Raise %s to %d, so that the excess is at most one burst. "+
+				"Or remove the mode: the limit is then exact, but most decisions wait.", burstSetting(&s), (exact+2)/3))
 	}
-	return fmt.Sprintf("Raise %s to %d. Or set ", burstSetting(&b.spec), burst) + exceed + ignore
-}
-
-func hasAllowance(s spec.Spec, nodes int) bool {
-	tokens, _ := hybrid.Allowance(s, nodes)
-	return tokens > 0
-}
-
-// leastBurst returns the smallest burst that gives each node an allowance. If a larger burst would refill too slowly,
-// helps is false, and the result is a burst that suffices at a higher rate.
-func leastBurst(s spec.Spec, nodes int) (burst int64, helps bool) {
-	enough := 2 * int64(nodes-1) // Half of this burst has a token for each node but the owner.
-	for burst = s.Capacity() + 1; burst <= enough; burst++ {
-		if hasAllowance(withBurst(s, burst), nodes) {
-			return burst, true
-		}
+	if tokens, eligible := hybrid.Allowance(s, nodes); !eligible || tokens > 0 {
+		return
 	}
-	return enough, false
+	advice := "Set"
+	if tokens, _ := hybrid.Allowance(withBurst(s, exact), nodes); tokens > 0 { // else it would refill too slowly
+		advice = fmt.Sprintf("Raise %s to %d. Or set", burstSetting(&s), exact)
+	}
+	s.Mode = spec.Hybrid
+	w.note("burst", nil, tooSmall+" The nodes get no allowance, so most decisions wait for the key's owner.",
+		fmt.Sprintf("%s mode hybrid: a key may then exceed the limit by %s. "+
+			"Change nothing if the limit is small on purpose, as for logins.",
+			advice, plural(hybrid.Excess(s, nodes), "token")))
 }
 
 // withBurst returns the definition after the change that burstSetting names.

@@ -9,7 +9,6 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func perMinute(count, burst int64) spec.Spec {
@@ -33,8 +32,6 @@ func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 	strict.Mode = spec.Strict
 	careful := perMinute(5, 5)
 	careful.Fallback = spec.FallbackWait
-	overshoots := perMinute(100, 10)
-	overshoots.Overshoot = 0.25
 	plans, override := perMinute(100, 100), perMinute(100, 100)
 	small := spec.Plan{Rate: bucket.Per(10, time.Minute), Burst: 10}
 	plans.Plans = map[string]spec.Plan{"free": small, "pro": {Rate: plans.Rate, Burst: 500}}
@@ -51,11 +48,9 @@ func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 		{"fallback wait", 10, careful, ""},
 		{"quota", 10, spec.Spec{Name: "api", Rate: bucket.Per(5, time.Hour), Burst: 5}, ""},
 		{"one too few", 10, perMinute(100, 17), "api ... 17 ... 10 nodes"},
-		{"both help", 30, perMinute(100, 50), "burst to 58. ... overshoot to 0.08: ... by 4 tokens"},
-		{"logins", 10, perMinute(5, 5), "burst to 18. ... No overshoot"},
-		{"slow refill", 10, perMinute(1, 8), "Set overshoot to 0.63: ... by 5"},
-		{"nothing helps", 10, perMinute(1, 2), "burst of 18 ... refills"},
-		{"has overshoot", 10, overshoots, "burst to 12. ... overshoot to 0.4:"},
+		{"both help", 30, perMinute(100, 50), "burst to 58. ... mode hybrid: ... by 4 tokens"},
+		{"logins", 10, perMinute(5, 5), "burst to 18. ... by 7 tokens"},
+		{"slow refill", 10, perMinute(1, 8), "Set mode hybrid: ... by 5"},
 		{"window", 10, withRule("sliding_window"), "count ... rate to 18."},
 		{"leaky bucket", 10, withRule("leaky_bucket"), "burst to 18."},
 		{"two rates", 10, withRule("token_bucket", bucket.Per(12, 2*time.Minute)), "burst ... further rate ... 18."},
@@ -78,25 +73,13 @@ func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 	}
 }
 
-// The advice agrees with the formula of docs/reference/configuration.md#allowance.
-func TestTheAdvisedSettingsAreTheLeastThatHelp(t *testing.T) {
-	for nodes := 2; nodes <= scale.Pick(12, 40); nodes++ {
-		others := int64(nodes - 1)
-		for b := int64(1); b < 2*others; b++ {
-			s := perMinute(100, b)
-			if burst, helps := leastBurst(s, nodes); !helps || burst != 2*others {
-				t.Fatalf("%d nodes, burst %d: advised is a burst of %d (%v)", nodes, b, burst, helps)
-			}
-			missing := others - b/2
-			overshoot, helps := leastOvershoot(s, nodes)
-			excess := int64(overshoot * float64(b))
-			if helps != (missing <= b) {
-				t.Fatalf("%d nodes, burst %d: overshoot helps: %v", nodes, b, helps)
-			}
-			if helps && excess != missing {
-				t.Fatalf("%d nodes, burst %d: overshoot %v adds %d, want %d", nodes, b, overshoot, excess, missing)
-			}
-		}
+func TestAnExcessAboveTheBurstIsAProblem(t *testing.T) {
+	s := perMinute(100, 20) // at 30 nodes, this is the least burst that covers its excess
+	s.Mode = spec.Hybrid
+	s.Plans = map[string]spec.Plan{"free": {Rate: s.Rate, Burst: 19}}
+	const want = "plan free ... 30 nodes ... by 20 tokens ... burst to 20,"
+	if got := burstFindings(30, nil, s); len(got) != 1 || got[0].Note || !facts.In(got[0].Problem+got[0].Advice, want) {
+		t.Errorf("got %+v, want one problem with %q", got, want)
 	}
 }
 
@@ -107,11 +90,11 @@ func TestOfManySmallBurstsThoseThatWaitMostAreListed(t *testing.T) {
 		specs[i].Name = fmt.Sprint("l", i)
 	}
 	got := burstFindings(10, map[string]uint64{"l4321": 7}, specs...)
-	if len(got) != maxFindings {
+	if len(got) != maxFindings+1 {
 		t.Fatalf("%d findings", len(got))
 	}
-	first, last := got[0].Problem, got[maxFindings-1].Problem
-	if !strings.Contains(first, "l4321") || !strings.HasPrefix(last, "4991 more") {
+	first, last := got[0].Problem, got[maxFindings].Problem
+	if !strings.Contains(first, "l4321") || !strings.Contains(last, "4990 more") {
 		t.Errorf("the first is %q, and the last is %q", first, last)
 	}
 }

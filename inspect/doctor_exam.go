@@ -21,11 +21,12 @@ type checkup struct {
 	Version  string
 	Addr     string
 	Protocol uint8
-	Members  []string          // the members that it sees alive, itself included; sorted
+	Members  []string          // the stateful members that it sees alive; sorted
 	Limits   map[string]string // by name, a digest of the definition
-	Settings map[string]string // settings that should be the same on all nodes
-	Links    []link            // to each other member; sorted
+	Settings map[string]string // settings that should be the same on all stateful nodes
+	Links    []link            // see examineLinks; sorted
 
+	Stateless  bool
 	Membership *membershipStatus // nil for a standalone node
 
 	Wall int64         // Unix time of the response, in nanoseconds
@@ -49,6 +50,7 @@ type checkup struct {
 type link struct {
 	To           string
 	Addr         string
+	Stateless    bool
 	Reach        cluster.LinkStatus
 	Received     uint64        // packets that came from it during the examination
 	Unresponsive time.Duration // how long it has been unresponsive; 0 if it responds
@@ -63,7 +65,11 @@ func (c *checkup) compareClock(sent, got time.Time) {
 // maxLinkChecks is how many links are checked at a time.
 const maxLinkChecks = 32
 
-// examine checks this node and its links to all other members.
+// statelessLinks is how many links to stateless members a stateful node checks. Instances share their firewall rules,
+// so a sample finds a closed port, and the timeouts of many killed instances would delay the report.
+const statelessLinks = maxLinkChecks / 2
+
+// examine checks this node and its links.
 func (n *Node) examine(ctx context.Context) checkup {
 	c := checkup{Version: n.parts.Version, Members: []string{n.parts.Name}, Limits: map[string]string{},
 		Step: clockStep(n.began, time.Now())}
@@ -88,27 +94,35 @@ func (n *Node) examine(ctx context.Context) checkup {
 	if n.parts.Cluster == nil {
 		return c
 	}
-	c.Settings = n.sharedSettings()
+	c.Stateless = n.parts.Stateless
+	if !c.Stateless {
+		c.Settings = n.sharedSettings()
+	}
 	c.Membership = n.membershipStatus()
 	c.Addr = n.parts.Cluster.Addr().String()
 	c.PacketSize = n.parts.Cluster.PacketSize()
 	v := n.parts.Cluster.View()
-	c.Members = c.Members[:0]
-	for _, m := range v.Members {
-		c.Members = append(c.Members, m.Name)
-		if m.Name == n.parts.Name {
-			c.Protocol = m.Protocol
-		}
-	}
+	c.Members = statefulNames(v)
+	self, _ := v.Member(n.parts.Name)
+	c.Protocol = self.Protocol
 	c.Links = n.examineLinks(ctx, v)
 	return c
 }
 
+// examineLinks checks the links to the other stateful members, and from a stateful node also to some stateless ones.
 func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 	var links []link
+	sampled := 0
 	for _, m := range v.Members {
+		if m.Stateless {
+			if n.parts.Stateless || sampled == statelessLinks {
+				continue
+			}
+			sampled++
+		}
 		if m.Name != n.parts.Name {
-			links = append(links, link{To: m.Name, Addr: m.Addr, Received: n.parts.Cluster.PacketsFrom(m.Name)})
+			links = append(links,
+				link{To: m.Name, Addr: m.Addr, Stateless: m.Stateless, Received: n.parts.Cluster.PacketsFrom(m.Name)})
 		}
 	}
 	var wg sync.WaitGroup
@@ -123,7 +137,7 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 	}
 	wg.Wait()
 	unresponsive := map[string]time.Duration{}
-	for _, m := range n.parts.Engine.Info().Members {
+	for _, m := range n.Info().Members {
 		if m.Unresponsive {
 			unresponsive[m.Name] = m.SinceContact
 		}

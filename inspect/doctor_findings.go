@@ -37,6 +37,11 @@ func (w *review) note(check string, nodes []string, problem, advice string) {
 // names returns the members that have responded, sorted.
 func (w *review) names() []string { return slices.Sorted(maps.Keys(w.reports)) }
 
+// stateful returns the stateful members that have responded, sorted.
+func (w *review) stateful() []string {
+	return slices.DeleteFunc(w.names(), func(name string) bool { return w.reports[name].Stateless })
+}
+
 func (w *review) findings() []Finding {
 	w.checkMembers()
 	w.checkSize()
@@ -46,11 +51,13 @@ func (w *review) findings() []Finding {
 	w.checkEpochs()
 	w.checkBackups()
 	w.checkLeases()
+	w.checkStateless()
 	w.checkDistance()
 	w.checkViews()
 	for _, from := range w.names() {
 		for _, l := range w.reports[from].Links {
-			if !w.gone(l.To) || w.reports[l.To] != nil { // gossip may list a dead member for some seconds more
+			// Gossip may list a dead member for some seconds more.
+			if w.reports[l.To] != nil || !l.Stateless && !w.gone(l.To) {
 				w.checkLink(from, &l)
 			}
 		}
@@ -110,11 +117,11 @@ func (w *review) checkMembers() {
 	}
 }
 
-// checkViews looks for members that some see and others do not.
+// checkViews looks for stateful members that some see and others do not.
 func (w *review) checkViews() {
-	for _, name := range w.names() {
+	for _, name := range w.stateful() {
 		var missedBy []string
-		for _, by := range w.names() {
+		for _, by := range w.stateful() {
 			if _, found := slices.BinarySearch(w.reports[by].Members, name); !found {
 				missedBy = append(missedBy, by)
 			}

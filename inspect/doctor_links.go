@@ -43,6 +43,9 @@ func (w *review) checkLink(from string, l *link) {
 	case nothingArrives:
 		w.problem("packets", both, fmt.Sprintf("Nothing from %s arrives at %s.", from, l.To),
 			fmt.Sprintf("Open UDP and TCP from %s to %s.", w.addressOf(from), addr))
+	case !packets && back == nil:
+		w.problem("packets", both, fmt.Sprintf("%s gets no response from %s over UDP; TCP works.", from, l.To),
+			fmt.Sprintf("Open UDP from %s to %s and back.", w.addressOf(from), addr))
 	case !packets:
 		w.problem("packets", both, fmt.Sprintf("UDP packets from %s do not arrive at %s; TCP does.", from, l.To),
 			fmt.Sprintf("Open UDP from %s to %s in firewalls, network policies and security groups. In Kubernetes, "+
@@ -52,7 +55,7 @@ func (w *review) checkLink(from string, l *link) {
 		w.problem("full_packets", both,
 			fmt.Sprintf("UDP packets of %d bytes from %s do not arrive at %s; small ones do.", size, from, l.To),
 			fmt.Sprintf(`The network path silently drops packets above its MTU. Give its tunnel or interface an MTU `+
-				`of %d or more, let ICMP "fragmentation needed" through, or embed with a smaller Config.PacketSize.`,
+				`of %d or more, let ICMP "fragmentation needed" through, or lower cluster.packet_size (Config.PacketSize).`,
 				size+ipUDP))
 	case l.Reach.Packet && !l.Reach.Stream:
 		w.problem("streams", both, fmt.Sprintf("TCP from %s to %s is closed; UDP packets arrive.", from, l.To),

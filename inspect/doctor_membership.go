@@ -34,46 +34,43 @@ func (w *review) checkSize() {
 	if w.info.Epoch == 0 {
 		return
 	}
-	if w.info.K < w.expect {
+	size := w.info.stateful()
+	if size < w.expect {
 		w.problem("members", nil,
-			fmt.Sprintf("The membership view has %d of the %d nodes that are expected.", w.info.K, w.expect),
+			fmt.Sprintf("The membership view has %d of the %d stateful nodes that are expected.", size, w.expect),
 			"Start the others, or correct cluster.expect. If they run, their logs say why they do not join.")
 	}
-	outside := func(m MemberInfo) bool { return m.State == Alive && !m.InView }
-	if w.info.K == 2 && !slices.ContainsFunc(w.info.Members, outside) {
+	outside := func(m MemberInfo) bool { return m.State == Alive && !m.InView && !m.Stateless }
+	if size == 2 && !slices.ContainsFunc(w.info.Members, outside) {
 		w.note("two_nodes", nil,
 			"Two nodes cannot tell a dead host from a network partition. If the leader stops responding, "+
 				"the other node has no lease. On that node, fallback wait fails requests as unavailable, "+
 				"and fallback share uses the whole limit after 3 s.",
-			"Start a third node, on a third host, if limits must hold and stay usable in that case.")
+			"Start a third node, stateful and on a third host, if limits must hold and stay usable in that case.")
 	}
 }
 
-// manyNodes is the size above which partitions spread unevenly, and few limits have allowances.
-const manyNodes = 100
+// manyNodes is the number of stateful nodes above which their syncs take more packets than a central store would.
+const manyNodes = 10
 
-// checkLargeCluster says what to expect of a cluster with many nodes.
+// checkLargeCluster advises stateless nodes for a large cluster of equal peers.
 func (w *review) checkLargeCluster() {
-	if w.info.K <= manyNodes {
-		return
+	if size := w.info.stateful(); size > manyNodes {
+		w.note("many_nodes", nil,
+			fmt.Sprintf("The cluster has %d stateful nodes. Each syncs with all others, so the cost of a request grows "+
+				"with their number, and keys are lost if two of them are killed at once.", size),
+			"Unless the keys need that many, keep three or five stateful nodes, and set cluster.stateless "+
+				"(Config.Stateless) on the others. See docs/how-to/topology.md.")
 	}
-	withoutKeys := 0
-	for _, m := range w.info.Members {
-		if m.InView && m.Partitions == 0 {
-			withoutKeys++
-		}
-	}
-	w.note("many_nodes", nil,
-		fmt.Sprintf("The cluster has %d nodes, and %d of them own no keys. These still decide requests. "+
-			"In the default mode, an allowance needs a burst of %d or more.", w.info.K, withoutKeys, 2*(w.info.K-1)),
-		"If many decisions wait, give each service a cluster of its own, or call a few nodes that run as servers.")
 }
 
 // checkAddresses looks for live members that advertise the same address.
 func (w *review) checkAddresses() {
 	at := map[string][]string{}
 	for _, m := range w.info.Members {
-		if m.State == Alive && m.Addr != "" {
+		// A new instance may have got the address of one that was just killed.
+		alive := m.State == Alive && (!m.Stateless || w.reports[m.Name] != nil)
+		if alive && m.Addr != "" {
 			at[m.Addr] = append(at[m.Addr], m.Name)
 		}
 	}
@@ -90,13 +87,13 @@ func (w *review) checkEpochs() {
 	const advice = "This is normal for a few seconds after a node joins or leaves. If it lasts, " +
 		"open UDP and TCP between all nodes, and see their logs."
 	var newest membershipStatus // the one with the highest epoch
-	for _, name := range w.names() {
+	for _, name := range w.stateful() {
 		if s := w.reports[name].Membership; s != nil && s.Epoch > newest.Epoch {
 			newest = *s
 		}
 	}
 	views := map[string]string{}
-	for _, name := range w.names() {
+	for _, name := range w.stateful() {
 		switch s := w.reports[name].Membership; {
 		case s == nil:
 		case !s.Leased && !slices.Contains(newest.Members, name):
@@ -134,7 +131,7 @@ const (
 // checkLeases looks for members without a leader, without a lease, or with a lease that lapses often.
 func (w *review) checkLeases() {
 	var leaderless []string
-	for _, name := range w.names() {
+	for _, name := range w.stateful() {
 		switch s := w.reports[name].Membership; {
 		case s == nil || s.Epoch == 0:
 		case s.Leader == "":
@@ -154,6 +151,23 @@ func (w *review) checkLeases() {
 		w.problem("leader", leaderless, fmt.Sprintf("No leader is known to %s.", list(leaderless)),
 			"A leader needs a majority of the voters. Start the missing nodes, or repair the network. "+
 				"If a node is gone for good, run: jatah forget NODE.")
+	}
+}
+
+// joinTime is how long a new stateless node may take to get its first lease.
+const joinTime = 3 * time.Second
+
+// checkStateless looks for stateless nodes that are on their own.
+func (w *review) checkStateless() {
+	alone := slices.DeleteFunc(w.names(), func(name string) bool {
+		s := w.reports[name].Membership
+		return !w.reports[name].Stateless || s == nil || s.Leased || s.Uptime < joinTime
+	})
+	if len(alone) > 0 {
+		w.problem("stateless", alone,
+			fmt.Sprintf("No leader responds to %s: %s. Such a node is on its own, and the fallback decides.",
+				plural(len(alone), "stateless node"), list(alone)),
+			"Start the stateful nodes, list them in cluster.join, and open UDP and TCP in both directions.")
 	}
 }
 

@@ -6,12 +6,12 @@ import (
 	"slices"
 )
 
-// checkZones checks how the members of this node's view are spread over zones, unless none of them has a zone.
+// checkZones checks how the stateful members are spread over zones, unless none of them has a zone.
 func (w *review) checkZones() {
 	members, voters := map[string][]string{}, map[string]int{}
 	allVoters := 0
 	for _, m := range w.info.Members {
-		if !m.InView {
+		if !m.InView || m.Stateless {
 			continue
 		}
 		members[m.Zone] = append(members[m.Zone], m.Name)
@@ -22,14 +22,14 @@ func (w *review) checkZones() {
 	}
 	without := members[""]
 	delete(members, "")
-	if len(members) == 0 || w.info.K < 2 {
+	if len(members) == 0 || w.info.stateful() < 2 {
 		return
 	}
 	if len(without) > 0 {
 		w.problem("zones", without,
 			fmt.Sprintf("No zone is set for %s, but other nodes have one. "+
 				"So a key's owner and its backup may be in the same zone.", list(without)),
-			"Set cluster.zone on every node.")
+			"Set cluster.zone on every stateful node.")
 		return
 	}
 	for _, zone := range slices.Sorted(maps.Keys(members)) {

@@ -136,13 +136,17 @@ func (k *probe) tellDebt(t *text) {
 
 // tellUnreached names the members that may still decide requests without a new override.
 func (n *Node) tellUnreached(t *text) {
+	info := n.Info()
+	if n.parts.Stateless && info.Lease == 0 {
+		t.addf("This stateless node is on its own. The change may be lost if it stops before it has rejoined.")
+	}
 	var names []string
 	for _, r := range n.parts.Topics.Members() {
 		if r.Err != nil {
 			names = append(names, r.Node)
 		}
 	}
-	for _, m := range n.Info().Members {
+	for _, m := range info.Members {
 		if m.State == Alive && m.Unresponsive && !slices.Contains(names, m.Name) {
 			names = append(names, m.Name)
 		}

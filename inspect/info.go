@@ -28,7 +28,8 @@ type Info struct {
 	Reason         string // why it is not ready
 	Members        []MemberInfo
 	Partitions     int
-	K              int           // the size of the membership view
+	K              int           // the number of admitted members, stateful and stateless
+	Stateless      int           // how many of K are stateless
 	Leader         string        // empty if unknown
 	Epoch          uint64        // of the membership view; 0 if this node has none
 	Lease          time.Duration // the time left on this node's lease; 0 without one; jatah.Never if standalone
@@ -41,6 +42,9 @@ type Info struct {
 	UnderReplicated int
 }
 
+// stateful returns the number of stateful members in the membership view.
+func (i Info) stateful() int { return i.K - i.Stateless }
+
 // MemberInfo is one member as this node sees it.
 type MemberInfo struct {
 	Name, Addr           string
@@ -52,6 +56,7 @@ type MemberInfo struct {
 	Since                time.Time     // when it failed or left; zero until gossip has noticed that
 	Partitions           int           // the number of partitions that it owns
 	InView               bool          // it is in this node's membership view
+	Stateless            bool          // it owns no keys; it is never Unresponsive, and is listed only while Alive
 	Voter                bool          // it votes in elections and on membership changes
 	Leaving              bool          // it is handing off its keys in order to leave
 	Leased               bool          // it has a lease, as far as this node knows
@@ -83,7 +88,13 @@ func (n *Node) Info() Info {
 	}
 	v := n.parts.Cluster.View()
 	for _, m := range h.Members {
-		i.Members = append(i.Members, n.member(v, m))
+		if m.Stateless && m.InView {
+			i.Stateless++
+		}
+		x := n.member(v, m)
+		if gone := x.State != Alive || x.Addr == ""; !gone || !x.Stateless {
+			i.Members = append(i.Members, x)
+		}
 	}
 	slices.SortStableFunc(i.Members, func(a, b MemberInfo) int { return strings.Compare(a.Name, b.Name) })
 	return i
@@ -92,7 +103,7 @@ func (n *Node) Info() Info {
 func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
 	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.parts.Name, Partitions: m.Partitions,
 		Unresponsive: m.Unresponsive, SinceContact: m.SinceContact, InView: m.InView,
-		Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased}
+		Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, Stateless: m.Stateless}
 	x.Zone = m.Zone
 	if c, ok := v.Member(m.Name); ok {
 		x.Addr = c.Addr
@@ -102,6 +113,10 @@ func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
 		x.Incarnation = fmt.Sprintf("%016x", c.Incarnation)
 		x.Protocol = int(c.Protocol)
 		x.Secrets = c.Secrets()
+		x.Stateless = c.Stateless
+	}
+	if x.Stateless && !x.Self { // it gets no regular heartbeats
+		x.Unresponsive, x.SinceContact, x.Leased = false, 0, x.InView
 	}
 	if m.Lost {
 		x.State = Failed
@@ -123,4 +138,14 @@ func neverIfNegative(d time.Duration) time.Duration {
 		return bucket.Never
 	}
 	return d
+}
+
+// statefulNames returns the stateful members that gossip lists as alive, sorted.
+func statefulNames(v *cluster.View) (names []string) {
+	for _, m := range v.Members {
+		if !m.Stateless {
+			names = append(names, m.Name)
+		}
+	}
+	return names
 }

@@ -41,7 +41,7 @@ type KeysQuery struct {
 type KeyPage struct {
 	Keys    []KeyUsage // sorted by the bytes of the key
 	Next    string     // the cursor of the next page; "": this is the last
-	Missing []string   // in split mode, the unresponsive members whose shares are missing; sorted
+	Missing []string   // in split mode, the unresponsive stateful members whose shares are missing; sorted
 }
 
 // KeyUsage describes a key that is in use. The numbers are tokens, or permits of a concurrency limit.
@@ -58,7 +58,7 @@ type KeyUsage struct {
 // appears exactly once, even if the membership changes. Usage from allowances and grants appears after the next sync.
 // In split mode, Used is the sum over all members.
 //
-// Each page costs every member a scan of all its keys, so prefer large pages.
+// Each page costs every owner a scan of all its keys, so prefer large pages.
 //
 // Keys waits for unresponsive owners until ctx ends, or for 10 s if it has no deadline. It then returns
 // jatah.ErrUnreachable, and you can retry with the same cursor. Other errors are jatah.ErrUnknownLimit,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -51,13 +52,17 @@ type clusterScan struct {
 	whole   bool                // an owner has responded for each partition
 }
 
-// scanAll queries each member once. It waits until all have responded or ctx ends, at most 2 s without a deadline.
+// scanAll queries each owner once. It waits until all have responded or ctx ends, at most 2 s without a deadline.
 func (n *Node) scanAll(ctx context.Context, q scanRequest) (s clusterScan) {
 	count := q.Count
-	members := max(1, n.parts.Engine.Info().K)
+	members := max(1, n.Info().stateful())
+	call := n.parts.Topics.CallStateful
+	if n.isSplit(q.Limit) { // stateless nodes count their shares too
+		call = n.parts.Topics.CallAll
+	}
 	q.Count = min(count, count/members*5/4+100) // a member's part of the page, and some more for an uneven spread
 	owned := map[int]bool{}
-	for _, r := range n.parts.Topics.CallAll(ctx, scanTopic, wire.Marshal(&q)) {
+	for _, r := range call(ctx, scanTopic, wire.Marshal(&q)) {
 		var a hybrid.Scanned
 		if r.Err == nil {
 			r.Err = wire.Unmarshal(r.Body, &a)
@@ -76,6 +81,15 @@ func (n *Node) scanAll(ctx context.Context, q scanRequest) (s clusterScan) {
 	s.merge()
 	s.truncate(count)
 	return s
+}
+
+// isSplit reports whether a limit has the mode Split. "" stands for any named limit.
+func (n *Node) isSplit(limit string) bool {
+	if limit == "" {
+		return slices.ContainsFunc(n.parts.Engine.Specs(), func(s spec.Spec) bool { return s.Mode == spec.Split })
+	}
+	s, _ := n.specOf(limit)
+	return s.Mode == spec.Split
 }
 
 // endAt notes that the keys after a name are not known. The zero name changes nothing.

@@ -15,7 +15,7 @@ type Stats struct {
 	Forward ForwardStats
 	Redis   RedisStats
 
-	Members, MembersFailed int // gauges
+	Members, MembersFailed int // gauges of stateful members
 
 	TrackedKeys int // gauge: keys that are hot at this node, or for which it has a backlog
 	HotKeys     int // gauge: the hot ones among them
@@ -98,8 +98,9 @@ func (n *Node) Stats() Stats {
 // addClusterStats adds the counters of members and packets.
 func (n *Node) addClusterStats(s *Stats) {
 	c := n.parts.Cluster.Stats()
-	s.Members = c.Members
-	for _, l := range n.parts.Cluster.View().Lost {
+	v := n.parts.Cluster.View()
+	s.Members = len(statefulNames(v))
+	for _, l := range v.Lost {
 		if !l.Left {
 			s.MembersFailed++
 		}

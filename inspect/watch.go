@@ -79,7 +79,9 @@ func (w *watcher) view(v *cluster.View, now time.Time) {
 	alive := make(map[string]cluster.Incarnation, len(v.Members))
 	lost := make(map[string]bool, len(v.Lost))
 	for _, m := range v.Members {
-		alive[m.Name] = m.Incarnation
+		if !m.Stateless { // one deployment of those would fill the event log
+			alive[m.Name] = m.Incarnation
+		}
 	}
 	for _, l := range v.Lost {
 		lost[l.Name] = l.Left
@@ -255,7 +257,7 @@ func (w *watcher) noteMembership(before, s *hybrid.Health) {
 func (w *watcher) noteLease(before, s *hybrid.Health) {
 	switch {
 	case before.Leased && !s.Leased:
-		w.events.note(Event{Kind: EventLease, Text: "this node has no lease, so it decides for no key", Warn: true})
+		w.events.note(Event{Kind: EventLease, Text: "this node has no lease, because no leader responds", Warn: true})
 	case !before.Leased && s.Leased && s.LeaseLapses > 0:
 		w.events.note(Event{Kind: EventLease, Text: "this node has a lease again"})
 	case s.Leased && s.LeaseLapses > before.LeaseLapses:

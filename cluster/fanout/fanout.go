@@ -44,7 +44,13 @@ type Reply struct {
 	Node string
 	Body []byte // nil if Err is set
 	Err  error  // ErrNoResponse, ErrUnknownTopic or ErrBadResponse
+
+	optional bool // the member is stateless, and not this node
 }
+
+// Absent reports whether the member is stateless and has not responded. That is no failure: such members are killed
+// routinely, and gossip lists them for some seconds more.
+func (r Reply) Absent() bool { return r.optional && errors.Is(r.Err, ErrNoResponse) }
 
 // Handler serves a request from a member, which may be this node. It may retain request. It should return when ctx is
 // done, which happens after at most 10 s. The response may have up to MaxResponse bytes. Only the text of an error
@@ -88,14 +94,23 @@ func (ts *Topics) Handle(name string, f Handler) {
 // CallAll sends a request to all members concurrently, including this node, and returns one Reply for each entry of
 // Members. It waits until all have responded or ctx is done, and at most 2 s if ctx has no deadline.
 //
-// Lost packets are retransmitted. A request larger than MaxRequest fails with ErrBadResponse forevery member.
+// Replies that are [Reply.Absent] are omitted. Lost packets are retransmitted. A request larger than MaxRequest fails
+// with ErrBadResponse for every member.
 func (ts *Topics) CallAll(ctx context.Context, topic string, request []byte) []Reply {
+	return ts.callEach(ctx, ts.Members(), topic, request)
+}
+
+// CallStateful is like CallAll, but calls only the stateful members and this node.
+func (ts *Topics) CallStateful(ctx context.Context, topic string, request []byte) []Reply {
+	return ts.callEach(ctx, slices.DeleteFunc(ts.Members(), func(r Reply) bool { return r.optional }), topic, request)
+}
+
+func (ts *Topics) callEach(ctx context.Context, replies []Reply, topic string, request []byte) []Reply {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
 		defer cancel()
 	}
-	replies := ts.Members()
 	var wg sync.WaitGroup
 	for i := range replies {
 		if r := &replies[i]; r.Err == nil {
@@ -105,7 +120,7 @@ func (ts *Topics) CallAll(ctx context.Context, topic string, request []byte) []R
 		}
 	}
 	wg.Wait()
-	return replies
+	return slices.DeleteFunc(replies, Reply.Absent)
 }
 
 // Members returns an empty Reply for each member, sorted by name. Members that failed within the grace period are
@@ -117,7 +132,7 @@ func (ts *Topics) Members() []Reply {
 	var rs []Reply
 	v := ts.cluster.View()
 	for _, m := range v.Members {
-		rs = append(rs, Reply{Node: m.Name})
+		rs = append(rs, Reply{Node: m.Name, optional: m.Stateless && m.Name != ts.self})
 	}
 	for _, l := range v.Lost {
 		if age := time.Since(l.Since); !l.Left && age < v.Grace {

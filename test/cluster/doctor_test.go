@@ -107,7 +107,7 @@ func TestDoctorNotesBurstsThatAreTooSmall(t *testing.T) {
 		runtime.KeepAlive(inline)
 		b.found(d,
 			[2]string{"burst", "100/min,burst=4 ... burst of 4 ... 4 nodes"},
-			[2]string{"burst", "burst to 6. ... overshoot to 0.2:"},
+			[2]string{"burst", "burst to 6. ... mode hybrid: ... by 1 token"},
 			[2]string{"burst", "plan guest ... login"})
 		if slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool { return !f.Note }) {
 			b.t.Errorf("a healthy cluster has a problem: %+v", d.Findings)
