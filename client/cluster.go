@@ -13,7 +13,7 @@ type Cluster struct {
 	Node       string   `json:"node"` // the node that responded
 	Ready      bool     `json:"ready"`
 	Reason     string   `json:"reason,omitempty"` // why the node is not ready
-	K          int      `json:"k"`                // the number of members in the membership view
+	K          int      `json:"k"`                // the number of admitted members, stateful and stateless
 	Leader     string   `json:"leader"`           // the member that grants leases; "" if unknown
 	Epoch      uint64   `json:"epoch"`            // the version of the membership view; 0 without one
 	Lease      Duration `json:"lease_ms"`         // time left on the node's lease; Never if it runs alone
@@ -39,10 +39,11 @@ type Member struct {
 	Since       time.Time `json:"since,omitzero"` // when it failed or left
 	Partitions  int       `json:"partitions"`     // the number of partitions that it owns
 
-	InView       bool     `json:"in_view"` // it is in the membership view
-	Voter        bool     `json:"voter"`   // it votes on the view and the leader
-	Leaving      bool     `json:"leaving"` // it is handing off its keys before it leaves
-	Leased       bool     `json:"leased"`  // it holds a lease, as far as the responding node knows
+	InView       bool     `json:"in_view"`             // it is in the membership view
+	Stateless    bool     `json:"stateless,omitempty"` // it owns no keys, and is listed only while it is alive
+	Voter        bool     `json:"voter"`               // it votes on the view and the leader
+	Leaving      bool     `json:"leaving"`             // it is handing off its keys before it leaves
+	Leased       bool     `json:"leased"`              // it holds a lease, as far as the responding node knows
 	Unresponsive bool     `json:"unresponsive"`
 	SinceContact Duration `json:"since_contact_ms"`   // the time since its last response
 	Protocol     int      `json:"protocol,omitempty"` // the newest version that it shares with the responding node

@@ -27,7 +27,7 @@ func clusterOf(in inspect.Info) client.Cluster {
 	for i, m := range in.Members {
 		c.Members[i] = client.Member{
 			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Redis: m.Redis, Version: m.Version,
-			Zone: m.Zone, State: m.State, Incarnation: m.Incarnation, Self: m.Self,
+			Zone: m.Zone, State: m.State, Incarnation: m.Incarnation, Self: m.Self, Stateless: m.Stateless,
 			Partitions: m.Partitions, InView: m.InView, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
 			Unresponsive: m.Unresponsive, SinceContact: client.Duration{Duration: m.SinceContact},
 			Protocol: m.Protocol, Secrets: m.Secrets, Since: m.Since.UTC().Truncate(time.Second),

@@ -1334,6 +1334,7 @@ components:
         since: {type: string, format: date-time, description: When the member failed or left.}
         partitions: {type: integer, description: The partitions that the member owns.}
         in_view: {type: boolean}
+        stateless: {type: boolean, description: The member owns no keys. It is listed only while it is alive.}
         voter: {type: boolean}
         leaving: {type: boolean}
         leased: {type: boolean}

@@ -103,6 +103,9 @@ func describeCluster(cfg config.Config) string {
 		return "alone, without a cluster"
 	}
 	text := "cluster on " + cfg.Node.Bind
+	if cfg.Node.Stateless {
+		text += ", stateless"
+	}
 	if len(cfg.Node.Join) > 0 {
 		text += ", joins " + strings.Join(cfg.Node.Join, " ")
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -16,7 +17,7 @@ import (
 )
 
 const clusterHelp = `Shows the members, their partitions and leases, and the leader.
-This is the view of one node.`
+This is the view of one node. Other stateless nodes are only counted; --json lists them.`
 
 func clusterCommand() *cobra.Command {
 	var node api
@@ -53,7 +54,14 @@ func printCluster(w io.Writer, v client.Cluster) {
 		first += "\tZONE"
 	}
 	fmt.Fprintln(tab, first+"\tSTATE\tCLUSTER\tHTTP\tPARTITIONS\tROLE\tLEASE\tVERSION")
+	stateless := map[string]int{} // by version
 	for _, m := range v.Members {
+		if m.Stateless {
+			stateless[m.Version]++
+			if !m.Self {
+				continue
+			}
+		}
 		name := m.Name
 		if m.Self {
 			name += " *"
@@ -73,6 +81,9 @@ func printCluster(w io.Writer, v client.Cluster) {
 			name, state, m.Addr, m.HTTP, m.Partitions, roleOf(m, v.Leader), lease, m.Version)
 	}
 	tab.Flush()
+	for _, version := range slices.Sorted(maps.Keys(stateless)) {
+		fmt.Fprintf(w, "%s, version %s\n", count(stateless[version], "stateless node"), cmp.Or(version, "unknown"))
+	}
 }
 
 // describeView describes the membership view and its leader.
@@ -89,6 +100,10 @@ func describeView(v client.Cluster) string {
 
 func roleOf(m client.Member, leader string) string {
 	switch {
+	case m.Stateless && !m.Leased:
+		return "stateless, on its own"
+	case m.Stateless:
+		return "stateless"
 	case !m.InView:
 		return "not in the view"
 	case m.Leaving:

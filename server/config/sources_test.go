@@ -248,7 +248,7 @@ func TestFieldsThatNeedARestartAreNamed(t *testing.T) {
 	values := map[string]string{"cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==",
 		"cluster.insecure": "true", "cluster.expect": "7", "log_denials": "true", "redis.cluster": "true",
 		"max_keys": "7", "max_memory": "1.5GiB", "overflow": "allow", "redis.mode": "strict", "redis.flush": "false",
-		"envoy.all_or_none": "true", "envoy.headers": "true"}
+		"envoy.all_or_none": "true", "envoy.headers": "true", "cluster.stateless": "true", "cluster.packet_size": "1200"}
 	for _, f := range nodeFields {
 		// These fields change while the node runs.
 		if strings.HasPrefix(f.path, edgePath+".") || strings.HasPrefix(f.path, tlsPath+".") ||

@@ -103,7 +103,7 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 	for i := range nodes {
 		f.node(now, &nodes[i], fresh)
 	}
-	f.forgetAbsent(now, nodes)
+	f.forgetAbsent(now)
 	active := map[string]rate{}
 	var total rate
 	for name, u := range fresh {
@@ -133,10 +133,9 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 
 // forgetAbsent drops the counters of nodes that have not responded for a minute. An average over so long a gap would
 // say little.
-func (f *feed) forgetAbsent(now time.Time, nodes []inspect.NodeStats) {
+func (f *feed) forgetAbsent(now time.Time) {
 	for name, last := range f.last {
-		answered := slices.ContainsFunc(nodes, func(n inspect.NodeStats) bool { return n.Node == name })
-		if !answered && now.Sub(last.at) > time.Minute {
+		if now.Sub(last.at) > time.Minute {
 			delete(f.last, name)
 		}
 	}

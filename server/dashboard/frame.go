@@ -27,7 +27,7 @@ type frame struct {
 	Leader     string   `json:"leader"`   // empty: the node knows of none
 	LeaseMS    *int64   `json:"lease_ms"` // time left; 0: no lease; null: the node runs alone
 	Partitions int      `json:"partitions"`
-	Members    []member `json:"members"`
+	Members    []member `json:"members"` // the stateful ones, and this node
 	Missing    []string `json:"missing"` // cluster: members that did not respond
 	Unknown    []string `json:"unknown"` // cluster: members whose version is too old
 
@@ -40,6 +40,8 @@ type frame struct {
 	LimitsTotal int         `json:"limits_total"` // including those that do not match
 	Matching    int         `json:"limits_matching"`
 
+	Stateless statelessBody `json:"stateless"`
+
 	Redis *redisBody `json:"redis"` // null: no member has a Redis port
 
 	Events []event `json:"events"` // since this stream's last frame
@@ -51,6 +53,12 @@ type rateBody struct {
 }
 
 func (r rate) body() rateBody { return rateBody{roundRate(r.allowed), roundRate(r.denied)} }
+
+// statelessBody sums up the stateless members other than this node.
+type statelessBody struct {
+	Count int      `json:"count"`
+	Rates rateBody `json:"rates"` // only in the scope cluster
+}
 
 type redisBody struct {
 	Connections uint64  `json:"connections"`
@@ -75,6 +83,7 @@ type member struct {
 	Zone           string    `json:"zone,omitempty"`
 	Partitions     int       `json:"partitions"`
 	InView         bool      `json:"in_view"`
+	Stateless      bool      `json:"stateless"`
 	Voter          bool      `json:"voter"`
 	Leaving        bool      `json:"leaving"`
 	Leased         bool      `json:"leased"`
@@ -162,12 +171,21 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 		return fr, false
 	}
 	fr.Time = f.at.UnixMilli()
+	var stateless rate
 	for _, m := range in.Members {
+		if m.Stateless && !m.Self {
+			fr.Stateless.Count++
+			if last := f.last[m.Name]; last != nil && last.at.Equal(f.at) {
+				stateless = stateless.plus(last.rate)
+			}
+			continue
+		}
 		if m.Self {
 			fr.Version = m.Version
 		}
 		fr.Members = append(fr.Members, h.member(f, &m, v, &who))
 	}
+	fr.Stateless.Rates = stateless.body()
 	s := &f.state
 	fr.Now = s.now.body()
 	fr.Fallback = roundRate(f.byFallback())
@@ -192,7 +210,7 @@ func (f *feed) quantileMS(q float64) *float64 {
 
 func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, who *answers) member {
 	x := member{Name: m.Name, State: m.State, Self: m.Self, Unresponsive: m.Unresponsive, Addr: m.Addr, HTTP: m.HTTP,
-		Version: m.Version, Zone: m.Zone, Partitions: m.Partitions,
+		Version: m.Version, Zone: m.Zone, Partitions: m.Partitions, Stateless: m.Stateless,
 		InView: m.InView, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, SinceContactMS: millis(m.SinceContact)}
 	if !m.Since.IsZero() {
 		x.Since = m.Since.UnixMilli()

@@ -246,6 +246,8 @@ func TestStreamOfACluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Split}
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
+		c.Start(4, jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}, Limits: []jatah.Limit{limit}})
+		time.Sleep(time.Second)
 		nodes := c.Nodes()
 		h := New(nodes[0])
 		defer h.Close()
@@ -263,14 +265,18 @@ func TestStreamOfACluster(t *testing.T) {
 		}
 		r.next("frame", &f)
 		if f.Now.Allowed < 10 || len(f.Missing)+len(f.Unknown) != 0 || len(f.Limits) != 1 ||
-			f.Limits[0].Allowed != 15 {
+			f.Limits[0].Allowed != 20 {
 			t.Errorf("%+v", f)
 		}
 		for _, m := range f.Members {
-			if m.Answered != "yes" || m.Rates == nil || m.K != 3 {
+			if m.Answered != "yes" || m.Rates == nil || m.K != 4 {
 				t.Errorf("%+v", m)
 			}
 		}
+		if len(f.Members) != 3 || f.Stateless.Count != 1 || f.Stateless.Rates.Allowed == 0 {
+			t.Errorf("got %d members and %+v, want 3 and the rate of one stateless node", len(f.Members), f.Stateless)
+		}
+		c.Crash(4)
 		c.Crash(3)
 		for range 5 {
 			r.next("frame", &f)

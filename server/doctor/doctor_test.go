@@ -62,6 +62,7 @@ func TestEachRiskIsFoundByItself(t *testing.T) {
 		{"allow", alone + "limits: [{name: api, rate: 1/s, fallback: allow}]", "problem limits"},
 		{"split", ofTwo + "limits: [{name: api, rate: 1/s, mode: split}]", "problem limits"},
 		{"quota", alone + "limits: [{name: api, rate: 9/d}]", "note state"},
+		{"stateless", cluster + "  join: [127.0.0.1:1]\n  stateless: true\nlimits: [{name: api, rate: 9/d}]", ""},
 		{"quota with state", alone + "state_dir: " + dir + "/not/yet\nlimits: [{name: api, rate: 9/d}]", ""},
 		{"state in a file", alone + "state_dir: " + dir + "/private", "problem config"},
 		{"foreign address", "http: 198.51.100.77:80", "problem config"},

@@ -114,7 +114,7 @@ func reachable(self, dialed string, members []inspect.MemberInfo) []*shard {
 		onThisMachine := machine == ownMachine || isLoopback(machine)
 		onClientsMachine := onThisMachine && isLoopback(dialedHost)
 		canBeDialed := !isLoopback(host) || portsForwarded || onClientsMachine
-		serves := m.State == inspect.Alive && !m.Leaving
+		serves := m.State == inspect.Alive && !m.Leaving && !m.Stateless
 		if serves && canBeDialed {
 			all = append(all, &shard{name: m.Name, host: host, port: port})
 		}

@@ -68,3 +68,19 @@ func TestAddressesThatClientsCanReach(t *testing.T) {
 		}
 	}
 }
+
+func TestAStatelessNodeServesAllKeysButIsNoShard(t *testing.T) {
+	inSpreadCluster(t, 4, Config{}, func(r *rig) {
+		r.stop(3)
+		r.stateless = true
+		r.start(3)
+		time.Sleep(5 * time.Second)
+		r.dial(0).expect(withScripts("SCRIPT LOAD $incr -> $sha"))
+		r.dial(3).expect(withScripts("EVALSHA $sha 1 k -> 1\nINCR k -> 2\nCL.THROTTLE t 5 1 60 -> [0 6 5 ..."))
+		if got := r.dial(0).do("CLUSTER NODES"); strings.Contains(got, nodeID("n4")) {
+			r.t.Errorf("got the nodes %s, want only stateful ones", got)
+		}
+		r.dial(0).expect("SCRIPT FLUSH -> OK")
+		r.dial(3).expect(withScripts("EVALSHA $sha 1 k -> NOSCRIPT ..."))
+	})
+}

@@ -32,6 +32,7 @@ type rig struct {
 	stateDir  string // if set, each node has a directory in it
 	maxKeys   int    // of the nodes that start from now on
 	maxMemory int64  // the same
+	stateless bool   // the same
 	runs      int    // of transcripts
 	servers   []atomic.Pointer[Server]
 }
@@ -85,6 +86,7 @@ func (r *rig) server(i int) *Server { return r.servers[i].Load() }
 func (r *rig) start(i int) {
 	cfg := jatah.Config{Node: fmt.Sprint("n", i+1), Redis: "0.0.0.0:6379", MaxKeys: r.maxKeys, MaxMemory: r.maxMemory}
 	cfg.RedisCluster = r.spread
+	cfg.Stateless = r.stateless
 	if r.stateDir != "" {
 		cfg.StateDir = filepath.Join(r.stateDir, cfg.Node)
 	}

@@ -66,14 +66,18 @@ func (s *Server) answer(topic string, request []byte) []byte {
 	return nil
 }
 
-// broadcast returns the replies of all nodes. The reply of a node that timed out is empty.
+// broadcast returns the replies of the stateful nodes. The reply of a node that timed out is empty. Stateless nodes
+// fetch a script when they need it, so only a flush goes to them too.
 func (s *Server) broadcast(topic string, request []byte) []fanout.Reply {
 	ctx, cancel := context.WithTimeout(s.stopping, broadcastTimeout)
 	defer cancel()
 	select {
 	case s.broadcasts <- struct{}{}:
 		defer func() { <-s.broadcasts }()
-		return s.topics.CallAll(ctx, topic, slices.Clone(request))
+		if topic == topicFlush {
+			return s.topics.CallAll(ctx, topic, nil)
+		}
+		return s.topics.CallStateful(ctx, topic, slices.Clone(request))
 	case <-ctx.Done():
 		return nil
 	}

@@ -113,7 +113,12 @@ func ofRequests(s *inspect.Stats) []Metric {
 func ofMembership(s *inspect.Stats, info *inspect.Info) []Metric {
 	var outside, unresponsive, left, owned int
 	age := labeled("member")
+	stateless := false
 	for _, m := range info.Members {
+		if m.Stateless { // they come and go, and a series for each would grow with the square of their number
+			stateless = stateless || m.Self
+			continue
+		}
 		if m.State == inspect.Alive && !m.InView {
 			outside++
 		}
@@ -131,11 +136,12 @@ func ofMembership(s *inspect.Stats, info *inspect.Info) []Metric {
 	}
 	return []Metric{
 		{Gauge, "ready", "ready", "1", "1 if this node is ready, as in /readyz.", flag(info.Ready)},
-		{Gauge, "members", "members", "{node}", "Members as this node sees them.",
+		{Gauge, "members", "members", "{node}", "Stateful members as this node sees them.",
 			by("state", map[string]int{inspect.Alive: s.Members, inspect.Failed: s.MembersFailed})},
-		{Gauge, "members_counted", "members.counted", "{node}", "Members in the membership view.", one(info.K)},
+		{Gauge, "members_counted", "members.counted", "{node}", "Admitted members of both kinds.", one(info.K)},
+		{Gauge, "stateless", "stateless", "1", "1 if this node is stateless.", flag(stateless)},
 		{Gauge, "members_outside_view", "members.outside_view", "{node}",
-			"Live members that are not in the membership view.", one(outside)},
+			"Live stateful members that are not in the membership view.", one(outside)},
 		{Gauge, "members_unresponsive", "members.unresponsive", "{node}",
 			"Members that have not responded to this node for three sync intervals.", one(unresponsive)},
 		{Gauge, "members_left", "", "", "Members that recently left gracefully.", one(left)},
@@ -144,7 +150,7 @@ func ofMembership(s *inspect.Stats, info *inspect.Info) []Metric {
 			"Epoch of this node's membership view; 0 if it has none or runs alone.", one(info.Epoch)},
 		{Gauge, "leader", "leader", "1", "1 if this node is the leader.", flag(info.Leader == info.Node)},
 		{Gauge, "leader_known", "leader.known", "1", "1 if this node knows the leader.", flag(info.Leader != "")},
-		{Gauge, "leased", "leased", "1", "1 if this node holds a lease, and so decides for the keys that it owns.",
+		{Gauge, "leased", "leased", "1", "1 if this node holds a lease. A stateless node without one is on its own.",
 			flag(info.Lease > 0)},
 		{Counter, "lease_lapses_total", "lease.lapses", "{lapse}", "Times that this node's lease expired.",
 			one(s.LeaseLapses)},

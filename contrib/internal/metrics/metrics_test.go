@@ -12,6 +12,7 @@ func TestAMemberThatHasLostItsLease(t *testing.T) {
 		{Name: "n2", State: inspect.Alive, InView: true, Unresponsive: true},
 		{Name: "n3", State: inspect.Alive},
 		{Name: "n4", State: inspect.Failed},
+		{Name: "n5", State: inspect.Alive, Stateless: true},
 	}}
 	info.UnderReplicated = 5
 	got := map[string]float64{}

@@ -236,7 +236,14 @@ async function top() {
 		if (err instanceof ApiError && page.limit === name) put($("keys-note"), "Keys cannot be shown: " + err.message);
 	}
 }
-setInterval(top, 3000);
+
+// Every member answers /v1/top, so the page polls less often in a large cluster: 12 s more with 300 members.
+const memberDelay = () => 40 * (page.frame?.k ?? 0);
+function pollTop() {
+	top();
+	setTimeout(pollTop, 3000 + memberDelay());
+}
+setTimeout(pollTop, 3000);
 
 // coverage says which time and which members an answer of /v1/top covers.
 function coverage(t) {
@@ -250,7 +257,7 @@ function coverage(t) {
 let denialsDue = 0;
 async function fetchDenials() {
 	if (document.hidden || performance.now() < denialsDue) return;
-	denialsDue = performance.now() + 2500 + 10 * page.frame.limits_total;
+	denialsDue = performance.now() + 2500 + 10 * page.frame.limits_total + memberDelay();
 	try {
 		const t = await get("/v1/top?n=6");
 		const enforced = t.limits.filter((l) => !page.dryRuns.has(l.limit));

@@ -7,18 +7,20 @@ const alone = (f) => f.lease_ms === null;
 
 function role(f, m) {
 	if (alone(f)) return "standalone";
+	if (m.stateless) return "stateless";
 	if (!m.in_view) return m.state === "alive" ? "joining" : "removed";
 	if (m.leaving) return "leaving";
 	return m.name === f.leader ? "leader" : m.voter ? "voter" : "member";
 }
 
 function nodesTile(f) {
-	const all = f.members.filter((m) => m.state !== "left");
+	const all = f.members.filter((m) => m.state !== "left" && !m.stateless);
+	const stateless = f.stateless.count + f.members.filter((m) => m.stateless).length;
 	const down = all.filter((m) => m.state !== "alive" || m.unresponsive).length;
 	return {
 		name: "Nodes up",
 		value: `${all.length - down} of ${all.length}`,
-		more: all.length === 1 ? "standalone node" : "all respond",
+		more: stateless ? `and ${count(stateless)} stateless` : all.length === 1 ? "standalone node" : "all respond",
 		warn: down > 0 && `${down} ${down === 1 ? "does" : "do"} not respond`,
 	};
 }
@@ -109,18 +111,22 @@ export function cell(row, label, className) {
 	return td;
 }
 
+// statelessRows returns one row for all other stateless members, if there are any.
+function statelessRows(f) {
+	const n = f.stateless.count;
+	if (!n) return [];
+	const name = `${count(n)} ${f.members.some((m) => m.stateless) ? "more " : ""}stateless ${n === 1 ? "node" : "nodes"}`;
+	return [{ name, state: "alive", stateless: true, partitions: 0, rates: f.scope === "cluster" && f.stateless.rates }];
+}
+
 export function members(f) {
 	const state = (m) => (m.state === "alive" && m.unresponsive ? "unresponsive" : m.state);
-	const present = f.members.filter((m) => m.state === "alive");
-	put(
-		$("members-note"),
-		f.members.length === 1
-			? "standalone node"
-			: present.length + " of " + f.members.filter((m) => m.state !== "left").length + " alive",
-	);
+	const present = f.members.filter((m) => m.state === "alive").length + f.stateless.count;
+	const all = f.members.filter((m) => m.state !== "left").length + f.stateless.count;
+	put($("members-note"), alone(f) ? "standalone node" : `${present} of ${all} alive`);
 	rows(
 		$("members"),
-		f.members,
+		[...f.members, ...statelessRows(f)],
 		(m) => m.name,
 		() => {
 			const tr = el("tr");
@@ -155,7 +161,7 @@ export function members(f) {
 			else if (m.answered === "no") sub = "numbers missing";
 			else if (m.answered === "unknown") sub = "numbers unknown";
 			else if (m.k && m.k !== f.k) sub = `sees ${m.k} members`;
-			else if (m.state === "alive" && !m.self) sub = "last seen " + millis(m.since_contact_ms) + " ago";
+			else if (m.state === "alive" && !m.self && !m.stateless) sub = "last seen " + millis(m.since_contact_ms) + " ago";
 			put(at("td .sub"), sub);
 			at("th .name").title = m.name;
 			const part = f.partitions ? m.partitions / f.partitions : 0;
@@ -216,6 +222,8 @@ export function notices(f) {
 	const list = [];
 	const fallback = " Each limit's fallback decides for keys whose owner is unreachable.";
 	if (!f.ready) list.push(["wait", "This node is not ready: " + f.reason + "."]);
+	else if (f.lease_ms === 0 && f.members.some((m) => m.self && m.stateless))
+		list.push(["bad", "This stateless node is on its own, because no leader responds." + fallback]);
 	else if (!f.leader) list.push(["bad", "This node cannot reach a majority of the cluster." + fallback]);
 	else if (f.lease_ms === 0)
 		list.push(["bad", "This node cannot reach the leader " + f.leader + "." + fallback]);

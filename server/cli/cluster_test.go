@@ -1,0 +1,18 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/jatah-io/jatah/client"
+)
+
+func TestClusterCountsStatelessNodes(t *testing.T) {
+	instances := slices.Repeat([]client.Member{{Name: "app", Stateless: true, Version: "v1"}}, 300)
+	var out strings.Builder
+	printCluster(&out, client.Cluster{Members: instances})
+	if got := out.String(); strings.Contains(got, "app") || !strings.Contains(got, "300 stateless nodes, version v1") {
+		t.Errorf("got %q, want only the number of the instances", got)
+	}
+}
