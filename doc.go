@@ -8,7 +8,7 @@
 //	if err != nil {
 //		return err
 //	}
-//	defer node.Close()
+//	defer node.Close() // SIGTERM skips this unless you catch it: see examples/embed
 //	api, _ := node.Lookup("api")
 //
 //	if d := api.Take(ctx, "user:42", 1); !d.OK {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -109,7 +111,10 @@ func ExampleStart_cluster() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	node, err := jatah.Start(context.Background(), jatah.Config{
+	// Unless it is caught, SIGTERM ends the process without running deferred calls.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	node, err := jatah.Start(ctx, jatah.Config{
 		Bind:   "0.0.0.0:7946",
 		Join:   []string{"app1:7946", "app2:7946", "app3:7946"},
 		Secret: secret,
@@ -119,6 +124,7 @@ func ExampleStart_cluster() {
 		log.Fatal(err)
 	}
 	defer node.Close() // hands this node's keys to the others
+	<-ctx.Done()       // serve requests until then
 }
 
 func ExampleLimiter_Take() {

@@ -425,3 +425,24 @@ tests:
               summary: 'a keeps failing requests as unavailable.'
               description: 'No owner answers for limits with fallback wait, or the node gets traffic before it is
                 ready.'
+  # A job of stateless nodes: a is killed, and b later loses its cluster.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="jatah", instance="a"}', values: '1 0x14'}
+      - {series: 'jatah_stateless{job="jatah", instance="a"}', values: '1 stale'}
+      - {series: 'jatah_stateless{job="jatah", instance="b"}', values: '1x14'}
+      - {series: 'jatah_ready{job="jatah", instance="b"}', values: '1x14'}
+      - {series: 'jatah_leader{job="jatah", instance="b"}', values: '0x14'}
+      - {series: 'jatah_leased{job="jatah", instance="b"}', values: '1x5 0x9'}
+    alert_rule_test:
+      - {alertname: JatahNodeDown, eval_time: 10m, exp_alerts: []}
+      - {alertname: JatahNoLeader, eval_time: 10m, exp_alerts: []}
+      - {alertname: JatahNoLease, eval_time: 10m, exp_alerts: []}
+      - {alertname: JatahStatelessOnItsOwn, eval_time: 4m, exp_alerts: []}
+      - alertname: JatahStatelessOnItsOwn
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: jatah, severity: critical}
+            exp_annotations:
+              summary: '1 stateless nodes of jatah are on their own, so the fallback decides.'
+              description: 'They reach no leader. Start the stateful nodes, or run jatah doctor.'

@@ -21,6 +21,9 @@ spec:
             matchLabels:
               app.kubernetes.io/name: "jatah"
               app.kubernetes.io/instance: "jatah"
+        - podSelector:
+            matchLabels:
+              jatah-stateless: "true"
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
     - from:
         - podSelector: {}
@@ -32,6 +35,9 @@ spec:
             matchLabels:
               app.kubernetes.io/name: "jatah"
               app.kubernetes.io/instance: "jatah"
+        - podSelector:
+            matchLabels:
+              jatah-stateless: "true"
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
     # This rule allows DNS. For a DNS cache on the host, add a policy with an ipBlock.
     - to: [{namespaceSelector: {}}]

@@ -8,7 +8,7 @@
 # JATAH_CLUSTER_EXPECT must equal the number of replicas.
 # On OpenShift, delete fsGroup, and change the port of DNS in the NetworkPolicy to 5353.
 #
-# sidecar.yaml is an alternative that runs a node in each pod of your application.
+# sidecar.yaml adds a stateless node to each pod of your application.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [jatah.yaml]

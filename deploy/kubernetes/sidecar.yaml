@@ -1,29 +1,9 @@
-# This file puts a node into each pod of an application, at 127.0.0.1:8080. Most decisions then stay within the pod.
-# A Go application can embed the node instead, and needs no second container.
+# This file puts a stateless node into each pod of an application, at 127.0.0.1:8080. Most decisions then stay within
+# the pod, and killing any number of pods loses no quota. A Go application can embed the node instead.
 #
-# Pods of a Deployment have random names. Those that stop in good order hand their keys over. If one is killed without
-# notice, the others take its keys from their backups. state_dir needs a volume that outlives the pods.
+# It needs Kubernetes 1.30, and the three stateful nodes of kustomization.yaml, whose ConfigMap and Secret it shares.
 #
-# This file needs Kubernetes 1.30, and the secret that kustomization.yaml describes.
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: shop-jatah
-  labels: {app.kubernetes.io/name: shop}
-data:
-  jatah.yaml: |
-    http: 127.0.0.1:8080            # for the application only
-    cluster:
-      name: shop
-      bind: 0.0.0.0:7946
-      join: [shop-peers:7946]
-      secret_file: /etc/jatah-secret/secret
-      grace: 60s                    # expect is not set: the number of pods changes
-    limits:
-      - name: api
-        rate: 100/min
-        burst: 20
----
+# By this Service, pods that start while all stateful nodes are down find each other, and share the limits.
 apiVersion: v1
 kind: Service
 metadata:
@@ -46,11 +26,11 @@ spec:
   replicas: 3
   selector:
     matchLabels: {app.kubernetes.io/name: shop}
-  strategy:
-    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: shop}
+      labels:
+        app.kubernetes.io/name: shop
+        jatah-stateless: "true" # for the NetworkPolicy of the stateful nodes
     spec:
       enableServiceLinks: false # The node would warn of a service's variables, such as JATAH_PORT.
       terminationGracePeriodSeconds: 45 # the application's preStop and end, then 10 seconds for the node
@@ -64,9 +44,10 @@ spec:
           env:
             - {name: JATAH_NODE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: JATAH_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-            # Kubernetes 1.35 and later copy this label from the machine. Without it the node has no zone.
-            - name: JATAH_CLUSTER_ZONE
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - {name: JATAH_CLUSTER_BIND, value: "0.0.0.0:7946"}
+            - {name: JATAH_CLUSTER_STATELESS, value: "true"}
+            - {name: JATAH_CLUSTER_JOIN, value: "jatah-peers:7946,shop-peers:7946"}
+            - {name: JATAH_CLUSTER_SECRET_FILE, value: /etc/jatah-secret/secret}
             # This bound keeps a flood of keys within the memory limit: see docs/how-to/bound-memory.md.
             - {name: JATAH_MAX_MEMORY, value: 32MiB}
             - {name: GOMEMLIMIT, value: 152MiB} # The rest is for the binary's code, and for bursts.
@@ -106,6 +87,6 @@ spec:
             preStop: {sleep: {seconds: 5}} # requests still come while the address leaves the endpoints
       volumes:
         - name: jatah-config
-          configMap: {name: shop-jatah}
+          configMap: {name: jatah}
         - name: jatah-secret
           secret: {secretName: jatah, defaultMode: 0440}

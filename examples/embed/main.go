@@ -8,6 +8,10 @@
 //	go run ./examples/embed -node a -http 127.0.0.1:8091 -bind 127.0.0.1:7951 -join 127.0.0.1:7951,127.0.0.1:7952
 //	go run ./examples/embed -node b -http 127.0.0.1:8092 -bind 127.0.0.1:7952 -join 127.0.0.1:7951,127.0.0.1:7952
 //
+// Further instances can be stateless. They keep no counts, so you can kill them at any time:
+//
+//	go run ./examples/embed -node c -http 127.0.0.1:8093 -bind 127.0.0.1:7953 -join 127.0.0.1:7951 -stateless
+//
 // Instances on different machines also need the same secret in JATAH_SECRET: 32 random bytes in base64.
 package main
 
@@ -41,6 +45,7 @@ func main() {
 	flag.StringVar(&cfg.Node, "node", "", "`name` of this instance, unique in the cluster (default: the host name)")
 	flag.StringVar(&cfg.Bind, "bind", "", "`address` for traffic between instances (default: run alone)")
 	join := flag.String("join", "", "the -bind `addresses` of all instances, separated by commas")
+	flag.BoolVar(&cfg.Stateless, "stateless", false, "leave the counts to the stateful instances of -join")
 	flag.Parse()
 	if *join != "" {
 		cfg.Join = strings.Split(*join, ",")
@@ -66,7 +71,7 @@ func run(cfg jatah.Config, addr string) (err error) {
 	if err != nil {
 		return err
 	}
-	// Close runs after the last request. It hands this node's counts to the other instances.
+	// Close hands this node's counts to the other instances. It runs on SIGTERM only because that is caught above.
 	defer func() { err = errors.Join(err, node.Close()) }()
 
 	api, ok := node.Lookup("api")

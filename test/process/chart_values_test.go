@@ -71,6 +71,9 @@ var chartCases = []struct {
 		podSpec + "topologySpreadConstraints.1.topologyKey": "",
 		ownAntiAffinity: "kubernetes.io/hostname",
 		"NetworkPolicy.spec.egress.1.ports.0.port": "53",
+
+		"NetworkPolicy.spec.ingress.0.from.1.podSelector.matchLabels.jatah-stateless": "true",
+		"NetworkPolicy.spec.egress.0.to.1.podSelector.matchLabels.jatah-stateless":    "true",
 	}},
 	{"OpenShift", "--set existingSecret=s --api-versions security.openshift.io/v1", map[string]string{
 		podSpec + "securityContext.runAsNonRoot":   "true",

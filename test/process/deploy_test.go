@@ -76,8 +76,8 @@ func accepted(t *testing.T, path, text string, environ []string) {
 // The manifests must hold valid configurations, without settings that silently break a cluster.
 func TestNodesStartInKubernetes(t *testing.T) {
 	var configs, headless, pods int
+	var file string // the ConfigMap comes before the pods, and the sidecars share it
 	for _, path := range []string{renderedManifests, "../../deploy/kubernetes/sidecar.yaml"} {
-		var file string // a ConfigMap comes before its pods
 		for _, o := range readObjects(t, path) {
 			switch o.Kind {
 			case "ConfigMap":
@@ -117,8 +117,8 @@ func TestNodesStartInKubernetes(t *testing.T) {
 			}
 		}
 	}
-	if configs != 2 || headless != 2 || pods != 2 {
-		t.Errorf("%d configurations, %d headless services, %d sets of pods; want 2 of each", configs, headless, pods)
+	if configs != 1 || headless != 2 || pods != 2 {
+		t.Errorf("%d configurations, %d headless services, %d sets of pods; want 1, 2, 2", configs, headless, pods)
 	}
 }
 

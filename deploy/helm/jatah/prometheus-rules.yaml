@@ -52,7 +52,7 @@ groups:
           description: 'The others take over their keys, as long as they have a leader. Start them again; if they
             are gone for good: jatah forget NODE.'
       - alert: JatahNodeDown
-        expr: up{job=~".*jatah.*"} == 0
+        expr: up{job=~".*jatah.*"} == 0 unless on (job, instance) last_over_time(jatah_stateless[1d]) == 1
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -67,19 +67,26 @@ groups:
           description: 'The network is partitioned, or some have another secret or cluster name. After grace each
             side uses the whole of every limit.'
       - alert: JatahNoLeader
-        expr: max by (job) (jatah_leader) == 0
+        expr: max by (job) (jatah_leader unless jatah_stateless == 1) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: 'No node of {{ $labels.job }} is the leader, so fallback decides every request.'
           description: 'Most voters are dead or unreachable. Start them, or repair the network; jatah doctor says more.'
       - alert: JatahNoLease
-        expr: jatah_leased == 0 and jatah_ready == 1
+        expr: jatah_leased == 0 and jatah_ready == 1 unless jatah_stateless == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has no lease, so it decides for no key.'
           description: 'It does not reach a leader. jatah doctor names the broken link.'
+      - alert: JatahStatelessOnItsOwn
+        expr: count by (job) (jatah_leased == 0 and jatah_ready == 1 and jatah_stateless == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $value }} stateless nodes of {{ $labels.job }} are on their own, so the fallback decides.'
+          description: 'They reach no leader. Start the stateful nodes, or run jatah doctor.'
       - alert: JatahLeasesLapse
         expr: increase(jatah_lease_lapses_total[10m]) > 5
         for: 1m

@@ -88,6 +88,8 @@ podDisruptionBudget:
 networkPolicy:
   enabled: true
   from: [{podSelector: {}}] # All pods of the namespace may call the API.
+  # These pods may join as stateless nodes, if they have the secret. Port 7946 is open to and from them.
+  stateless: [{podSelector: {matchLabels: {jatah-stateless: "true"}}}]
   # With serviceMonitor.enabled, these pods may call port 8080 too, which has the metrics and the API. The default is
   # the operator's Prometheus in any namespace. Name its namespace if you do not trust all of them.
   prometheus:

@@ -30,6 +30,9 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "jatah.selector" . | nindent 14 }}
+        {{- with .Values.networkPolicy.stateless }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
     {{- with .Values.networkPolicy.from }}
     - from:
@@ -56,6 +59,9 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "jatah.selector" . | nindent 14 }}
+        {{- with .Values.networkPolicy.stateless }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
     # This rule allows DNS. For a DNS cache on the host, add a policy with an ipBlock.
     {{- $dns := ternary 53 5353 (empty (include "jatah.openShift" .)) }}
