@@ -1,0 +1,165 @@
+package process
+
+import (
+	"flag"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+var longOutage = flag.Bool("long-outage", false, "stop the stateful nodes for two minutes, with the default grace")
+
+const (
+	fleetSize  = 10
+	fleetQuota = 260 // a day, so that no token refills within five minutes
+)
+
+// fleet is three servers with state_dir, and stateless instances.
+type fleet struct {
+	t                  *testing.T
+	dir                string
+	binds, args        []string
+	servers, instances []*server
+}
+
+func startFleet(t *testing.T, args ...string) *fleet {
+	f := &fleet{t: t, dir: t.TempDir(), binds: lastingPorts(t, 3)}
+	f.args = append(args, "--join", strings.Join(f.binds, ","), "--limit", fmt.Sprintf("daily=%d/d", fleetQuota))
+	f.startServers()
+	f.startInstances("a", fleetSize)
+	f.waitJoined()
+	return f
+}
+
+func (f *fleet) startServers() {
+	f.servers = nil
+	for i, bind := range f.binds {
+		name := fmt.Sprint("n", i+1)
+		own := []string{"--node", name, "--bind", bind, "--expect", "3", "--state-dir", filepath.Join(f.dir, name)}
+		f.servers = append(f.servers, startServer(f.t, append(own, f.args...)...))
+	}
+}
+
+func (f *fleet) startInstances(prefix string, n int, args ...string) {
+	for i := range n {
+		own := []string{"--node", fmt.Sprint(prefix, i), "--bind", "127.0.0.1:0", "--stateless"}
+		f.instances = append(f.instances, startServer(f.t, slices.Concat(own, f.args, args)...))
+	}
+}
+
+func (f *fleet) waitJoined() {
+	all := slices.Concat(f.servers, f.instances)
+	for _, s := range all {
+		s.waitReady()
+		s.waitTable(len(all))
+	}
+}
+
+// take sends n requests to the instances in turn. It returns how many were admitted, and how many of those by a share.
+func (f *fleet) take(key string, n int, instances ...*server) (admitted, late int) {
+	f.t.Helper()
+	for i := range n {
+		d, err := instances[i%len(instances)].request(http.DefaultClient, "daily", key)
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		if d.OK {
+			admitted++
+		}
+		late += spentAhead(d)
+	}
+	return admitted, late
+}
+
+// checkQuotasAcross spends a part of some quotas before a fault, and the rest after it.
+func (f *fleet) checkQuotasAcross(fault func()) {
+	var admitted, late [3]int
+	for i := range admitted {
+		admitted[i], late[i] = f.take(fmt.Sprint("user", i), 100, f.instances...)
+	}
+	fault()
+	for i := range admitted {
+		wait(f.t, "the whole quota being admitted", func() bool {
+			a, l := f.take(fmt.Sprint("user", i), 5*len(f.instances), f.instances...)
+			admitted[i] += a
+			late[i] += l
+			return a == 0 && admitted[i]+late[i] >= fleetQuota
+		})
+	}
+	f.t.Logf("admitted %v of %d; the fallback admitted %v", admitted, fleetQuota, late)
+	for i, got := range admitted {
+		if got > fleetQuota+late[i] { // on a busy machine, an owner may answer too late
+			f.t.Errorf("user%d: got %d admitted, want at most %d + %d", i, got, fleetQuota, late[i])
+		}
+	}
+}
+
+func TestQuotaOutlivesAllStatelessInstances(t *testing.T) {
+	besideOthers(t)
+	f := startFleet(t)
+	f.checkQuotasAcross(func() {
+		for _, s := range f.instances {
+			s.kill()
+		}
+		f.instances = nil
+		f.startInstances("b", fleetSize)
+		f.waitJoined()
+	})
+}
+
+func TestStatelessInstancesOutliveAllServers(t *testing.T) {
+	besideOthers(t)
+	outage, args := 8*time.Second, []string{"--grace", "3s"}
+	if *longOutage {
+		outage, args = 2*time.Minute, nil
+	}
+	f := startFleet(t, args...)
+	f.checkQuotasAcross(func() {
+		for _, s := range f.servers {
+			s.signal(syscall.SIGTERM)
+		}
+		for _, s := range f.servers {
+			s.exitCode()
+		}
+		f.serveAlone(outage)
+		began := time.Now()
+		f.startServers()
+		f.waitJoined()
+		t.Logf("all rejoined after %v", time.Since(began))
+	})
+}
+
+// serveAlone checks that each instance admits new users but only its share of a quota, also one that starts last.
+func (f *fleet) serveAlone(outage time.Duration) {
+	const share = fleetQuota / fleetSize // at most, because servers that have left no longer count
+	greedy := make([]int, fleetSize+1)
+	round := func() {
+		for i, s := range f.instances {
+			admitted, _ := f.take("greedy", share+1, s)
+			greedy[i] += admitted
+			if admitted, _ = f.take(fmt.Sprint(time.Now().UnixNano()), 1, s); admitted != 1 {
+				f.t.Errorf("instance %d: got a denial for a new user, want none", i)
+			}
+		}
+	}
+	for end := time.Now().Add(outage); time.Now().Before(end); time.Sleep(time.Second) {
+		round()
+	}
+	began := time.Now()
+	f.startInstances("late", 1, "--join", f.instances[0].bind)
+	f.instances[fleetSize].waitReady()
+	f.t.Logf("a new instance was ready after %v", time.Since(began))
+	round()
+	f.t.Logf("the instances admitted %v of one key", greedy)
+	for i, s := range f.instances {
+		s.waitLog("this stateless node is on its own")
+		if greedy[i] < 1 || greedy[i] > share {
+			f.t.Errorf("instance %d: got %d admitted, want 1 to %d", i, greedy[i], share)
+		}
+	}
+}
