@@ -117,8 +117,12 @@ func (n *Node) scanWhole(ctx context.Context, q scanRequest) (clusterScan, error
 		select {
 		case <-time.After(keysRetryDelay):
 		case <-ctx.Done():
+			why := "keys are moving"
+			if n.Info().Lease == 0 {
+				why = "no leader responds"
+			}
 			return s, errs.Explain(hybrid.ErrUnreachable, "the owners of some keys are unreachable (%s); "+
-				"retry the same page", cmp.Or(list(s.missing), "keys are moving"))
+				"retry the same page", cmp.Or(list(s.missing), why))
 		}
 	}
 	return clusterScan{}, hybrid.ErrClosed
