@@ -28,6 +28,7 @@ type fleet struct {
 }
 
 func startFleet(t *testing.T, args ...string) *fleet {
+	needProcesses(t) // not beside others, whose nodes thirteen more processes would delay
 	f := &fleet{t: t, dir: t.TempDir(), binds: lastingPorts(t, 3)}
 	f.args = append(args, "--join", strings.Join(f.binds, ","), "--limit", fmt.Sprintf("daily=%d/d", fleetQuota))
 	f.startServers()
@@ -100,7 +101,6 @@ func (f *fleet) checkQuotasAcross(fault func()) {
 }
 
 func TestQuotaOutlivesAllStatelessInstances(t *testing.T) {
-	besideOthers(t)
 	f := startFleet(t)
 	f.checkQuotasAcross(func() {
 		for _, s := range f.instances {
@@ -113,7 +113,6 @@ func TestQuotaOutlivesAllStatelessInstances(t *testing.T) {
 }
 
 func TestStatelessInstancesOutliveAllServers(t *testing.T) {
-	besideOthers(t)
 	outage, args := 8*time.Second, []string{"--grace", "3s"}
 	if *longOutage {
 		outage, args = 2*time.Minute, nil
