@@ -65,6 +65,9 @@ func (c *Cluster) watchLink(p *peer) {
 	defer p.watched.Store(false)
 	for {
 		link, _ := c.checkLink(c.ctx, p)
+		if link.RoundTrip == 0 || !link.Full { // a peer that was stalled may have resumed just in time for the stream
+			link, _ = c.checkLink(c.ctx, p)
+		}
 		c.mu.Lock()
 		passes := link.RoundTrip > 0 && link.Full || c.relayFor(p) != nil
 		switch {

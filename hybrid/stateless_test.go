@@ -52,8 +52,9 @@ func TestANewcomerWaitsUntilOtherAllowancesHaveShrunk(t *testing.T) {
 	w := mixed(t, 1, 1, perMinute(120))
 	far := w.nodes[1].user("k")
 	far.distance = 20 * ms
-	w.every(tick, func() { far.hasAllowance() })
+	far.keepSyncing()
 	w.sleep(3 * sec)
+	far.check(far.hasAllowance(), "got no allowance")
 	w.revive(w.nodes[2])
 	w.until(2*sec, "the newcomer's allowance", w.nodes[2].user("k").hasAllowance)
 	waited := w.waited
