@@ -1,0 +1,11 @@
+// Command instance is one instance of a service with a rate limiter. The suite embedded starts many of them.
+package main
+
+import (
+	"log"
+	"os"
+
+	"github.com/jatah-io/jatah/bench/distributed"
+)
+
+func main() { log.Fatal(distributed.RunInstance(os.Args[len(os.Args)-1])) }
