@@ -13,19 +13,18 @@ import (
 // length is how long the traffic of each class is measured.
 const length = 8 * time.Second
 
-// sparseWarmUp is how long a sparse class runs before that. A node's first request for each owner is always forwarded.
-const sparseWarmUp = 3 * length
-
-// class is one kind of traffic. Unless it is sparse, it brings each node about 300 requests a second.
+// class is one kind of traffic.
 type class struct {
 	name     string
 	limit    jatah.Limit // of each user; it gets the name of the class
 	crowds   []crowd
 	local    bool  // the waits and packets have bounds: see boundsOf
-	sparse   bool  // a node meets each owner so rarely that the class needs sparseWarmUp
+	sparse   bool  // a node meets each owner so rarely that idle traffic makes up most packets
 	sticky   bool  // a user always uses the same node
 	mostCost int64 // a request costs 1 to mostCost tokens; 0: always 1
 	grouped  bool  // a request also counts for the user's group, under groupLimit
+	// warmUp is how long the class runs before it is measured. A node's first request for each owner is forwarded.
+	warmUp time.Duration
 }
 
 // crowd is users who behave alike. A user visits at random moments.
@@ -48,6 +47,32 @@ func totalLimit(nodes int) jatah.Limit {
 	return jatah.Limit{Name: "total", Rate: jatah.PerSecond(100 * int64(nodes))}
 }
 
+// topology is a way to run a cluster.
+type topology struct {
+	name     string
+	stateful int // all further nodes are stateless; 0: all nodes are stateful
+	mode     jatah.Mode
+}
+
+var (
+	fewStateful = topology{name: "3 stateful", stateful: 3, mode: jatah.Hybrid}
+	topologies  = []topology{{name: "equal peers"}, fewStateful}
+)
+
+// classes returns the classes that compare topologies. They bring each node about 100 requests a second.
+func (t topology) classes() []class {
+	return []class{
+		{name: "browsers", limit: jatah.Limit{Rate: jatah.PerMinute(100), Mode: t.mode}, warmUp: time.Second,
+			crowds: []crowd{{users: 273, gap: 15 * time.Second, requests: 10}}},
+		{name: "api-keys", limit: jatah.Limit{Rate: jatah.PerSecond(10), Burst: 20, Mode: t.mode}, warmUp: time.Second,
+			crowds: []crowd{{users: 50, gap: 500 * time.Millisecond, requests: 1}}},
+	}
+}
+
+// peer is the name of a class in this topology, in the report.
+func (t topology) peer(c class) string { return t.name + ": " + c.name }
+
+// classes returns the classes that compare kinds of traffic. Most bring each node about 300 requests a second.
 func classes() []class {
 	perMinute := jatah.Limit{Rate: jatah.PerMinute(100), Burst: 100}
 	fixed := jatah.Limit{Rate: jatah.PerMinute(100), Algorithm: jatah.FixedWindow}
@@ -76,7 +101,7 @@ func classes() []class {
 				{users: fairUsers - 1, gap: 60 * time.Millisecond, requests: 1},
 				{users: 1, gap: 4 * time.Millisecond, requests: 1},
 			}},
-		{name: "sparse", limit: perMinute, local: true, sparse: true,
+		{name: "sparse", limit: perMinute, local: true, sparse: true, warmUp: 3 * length,
 			crowds: []crowd{{users: 75, gap: 15 * time.Second, requests: 1}}},
 		{name: "rate-and-quota", local: true, crowds: []crowd{{users: 150, gap: 500 * time.Millisecond, requests: 1}},
 			limit: jatah.Limit{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerDay(5000)}, Burst: 50, Mode: jatah.Hybrid}},
@@ -136,5 +161,5 @@ func (c crowd) moments(rng *rand.Rand, span time.Duration) (all []time.Duration)
 			all = append(all, visit+time.Duration(rng.Int64N(int64(pageTime))))
 		}
 	}
-	return all
+	return slices.DeleteFunc(all, func(at time.Duration) bool { return at >= span })
 }

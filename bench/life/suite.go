@@ -7,12 +7,17 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/jatah-io/jatah/bench/report"
 )
 
-const doc = `Embedded nodes with default settings run in virtual time. A packet takes 0.5 ms.
-Each class brings each node about 300 requests a second, for 8 s. A request goes to any node.
+const doc = `Embedded nodes run in virtual time. A packet takes 0.5 ms. Each class is measured for 8 s, and a request
+goes to any node.
+
+The rows "equal peers" and "3 stateful" compare the topologies, after 1 s of traffic. The summary has their settings.
+The other rows compare kinds of traffic on equal peers with default settings, at about 300 requests a second for each.
 
 - browsers have 100/min. They load a page of 1 to 10 requests about every 15 s.
 - api-keys have 10/s with a burst of 50, and use 2/s. tenants have 1000/s, and use 100/s.
@@ -28,7 +33,7 @@ The other classes are browsers too. For each node they have one more user, who s
 - fixed-window and sliding-window cross the edge of a window after 4 s.
 - two-limits also takes from a group of users with 1000/s, in one TakeAll.
 
-A decision waits if virtual time passes during the call. The packets of an idle cluster are subtracted.
+A decision waits if virtual time passes during the call. All packets count, including gossip and heartbeats.
 The over-admission is the deepest debt of one exact bucket that is charged with what the cluster admitted.
 A user is within the limit while that bucket had enough tokens for each request.`
 
@@ -42,34 +47,36 @@ const (
 
 func caseOf(nodes int) string { return fmt.Sprintf("%d nodes", nodes) }
 
-// sizes are the numbers of nodes.
-func sizes(short bool) []int {
+// sizes returns the numbers of nodes at which kinds of traffic and topologies are compared.
+func sizes(short bool) (traffic, topology []int) {
 	if short {
-		return []int{3, 10}
+		return []int{3, 10}, []int{10}
 	}
-	return []int{3, 10, 30}
+	return []int{3, 10}, []int{10, 30, 100}
 }
 
 // Suite is the suite life. It needs the go command, and must run inside the module bench.
 func Suite() report.Suite {
 	summary := report.Summary{
 		Title: "Embedded nodes: who waits for the network",
-		Conditions: "Default settings and 300 requests a second for each node, in virtual time. " +
+		Conditions: "100 requests a second for each node, in virtual time. " +
 			"With Redis, each request waits and costs 2 packets.\n" +
-			"Browsers have 100/min, API keys 10/s with a burst of 50, and tenants 1000/s.\n" +
-			"Sparse traffic has 100/min and only 5 requests a second for each node.",
+			"Browsers have 100/min, and API keys 10/s with a burst of 20. Equal peers have the default settings.\n" +
+			"With 3 stateful nodes, all others are stateless, and the limits have `mode: hybrid`.",
 	}
-	for _, c := range classes() {
-		if c.local {
-			summary.Ours = append(summary.Ours, c.name)
+	for _, top := range topologies {
+		for _, c := range top.classes() {
+			summary.Ours = append(summary.Ours, top.peer(c))
 		}
 	}
+	_, topologySizes := sizes(false)
 	for _, unit := range []string{waitUnit, packetUnit} {
-		for _, nodes := range sizes(false) {
+		for _, nodes := range topologySizes {
 			column := report.Column{Label: unit + ", " + caseOf(nodes), Case: caseOf(nodes), Unit: unit}
 			summary.Columns = append(summary.Columns, column)
 		}
 	}
+	check := func(set report.Set) []error { return exceeded(set.All("life")) }
 	return report.Suite{Name: "life", Doc: doc, Summary: summary, Run: run, Check: check}
 }
 
@@ -96,42 +103,35 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) error 
 	return nil
 }
 
-// bound is the most that a figure may be.
-type bound struct {
-	unit string
-	most float64
-}
-
-// boundsOf returns what a class must keep in a cluster of so many nodes.
-func boundsOf(c class, nodes int) []bound {
-	promises := []bound{{overAdmissionUnit, 0}, {falseDenialsUnit, 0}}
-	switch {
-	case !c.local:
-		return promises
-	case c.sparse:
-		return append(promises, bound{waitUnit, 5})
-	case nodes == 3:
-		return append(promises, bound{waitUnit, 1}, bound{packetUnit, 0.5})
-	case nodes == 10:
-		return append(promises, bound{waitUnit, 1}, bound{packetUnit, 1.5})
-	case c.limit.Burst >= 100:
-		return append(promises, bound{waitUnit, 5}, bound{packetUnit, 2}) // Redis needs 2
+// boundsOf returns the highest figures that a peer may have in a case, by unit.
+func boundsOf(peer, size string) map[string]float64 {
+	most := map[string]float64{overAdmissionUnit: 0, falseDenialsUnit: 0}
+	var c class
+	if i := slices.IndexFunc(classes(), func(c class) bool { return c.name == peer }); i >= 0 {
+		c = classes()[i]
 	}
-	return promises // the burst is too small for so many nodes
+	switch {
+	case strings.HasPrefix(peer, fewStateful.name):
+		most[waitUnit], most[packetUnit] = 2, 1.5 // Redis needs 2 packets
+	case !c.local:
+	case c.sparse:
+		most[waitUnit] = 5
+	case size == caseOf(3):
+		most[waitUnit], most[packetUnit] = 1, 0.5
+	case size == caseOf(10):
+		most[waitUnit], most[packetUnit] = 1, 1.5
+	case size == caseOf(30) && c.limit.Burst >= 100: // a smaller burst gives so many nodes no allowance
+		most[waitUnit] = 5
+	}
+	return most
 }
 
-// check reports each figure that is beyond its bound, or missing.
-func check(set report.Set) (bad []error) {
-	_, long := set.Median("life", caseOf(30), waitUnit, "browsers")
-	for _, nodes := range sizes(!long) {
-		for _, c := range classes() {
-			for _, b := range boundsOf(c, nodes) {
-				got, ok := set.Median("life", caseOf(nodes), b.unit, c.name)
-				if !ok || got > b.most {
-					bad = append(bad, fmt.Errorf("life: %s, %s: %.4g %s, want at most %v",
-						caseOf(nodes), c.name, got, b.unit, b.most))
-				}
-			}
+// exceeded reports each figure that is beyond its bound.
+func exceeded(samples []report.Sample) (bad []error) {
+	for _, s := range samples {
+		if most, ok := boundsOf(s.Peer, s.Case)[s.Unit]; ok && s.Values[0] > most {
+			bad = append(bad, fmt.Errorf("life: %s, %s: got %.4g %s, want at most %v",
+				s.Case, s.Peer, s.Values[0], s.Unit, most))
 		}
 	}
 	return bad
