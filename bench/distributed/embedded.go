@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
-const embeddedDoc = `50 000 users have 100/min with a burst of 100. Together they send 6000 requests a second to the
+const embeddedDoc = `50 000 users have 100/min with a burst of 100. Together they send 3000 requests a second to the
 instances of a service. Each instance is a process with an embedded node or a Redis client, and they talk over the
 loopback interface. Only one peer runs at a time.
 
@@ -65,7 +65,7 @@ var embeddedSizes = []int{3, 30}
 func Embedded() report.Suite {
 	summary := report.Summary{
 		Title: "Embedded nodes beside Redis",
-		Conditions: "50 000 users of 100/min send 6000 requests a second, on loopback. Each instance is a process.\n" +
+		Conditions: "50 000 users of 100/min send 3000 requests a second, on loopback. Each instance is a process.\n" +
 			"Processor time is that of all processes, for each request.",
 		Columns: []report.Column{
 			{Label: "processor µs", Case: "processor time", Unit: "µs"},
@@ -138,7 +138,7 @@ func (f fleet) start(ctx context.Context, program, dir string, in instance, all 
 			return nil, err
 		}
 		all.add(procs[i].Kill)
-		sleep(ctx, 37*time.Millisecond) // so that the nodes do not tick in step
+		sleep(ctx, 137*time.Millisecond) // so that the nodes do not tick in step
 	}
 	for i, p := range procs {
 		if err := p.WaitReady(ctx, proc.HTTPReady("http://"+addrs[i]+"/ready")); err != nil {
@@ -159,7 +159,7 @@ func (f fleet) measure(ctx context.Context, program, dir string, length time.Dur
 		}
 		all.add(server.Stop)
 	}
-	in := instance{Instances: f.instances, WarmUp: length / 4, Length: length, Redis: server.Addr}
+	in := instance{Instances: f.instances, WarmUp: length / 2, Length: length, Redis: server.Addr}
 	addrs, err := f.start(ctx, program, dir, in, &all)
 	if err != nil {
 		return sum, err

@@ -19,7 +19,7 @@ import (
 // The load of all instances together. No user comes near the limit.
 const (
 	embeddedUsers     = 50_000
-	requestsPerSecond = 6000
+	requestsPerSecond = 3000
 	limitPerMinute    = 100
 )
 

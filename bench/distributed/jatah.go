@@ -103,7 +103,7 @@ func awaitMembers(ctx context.Context, node *jatah.Node, members int, deadline t
 		if time.Now().After(deadline) {
 			return fmt.Errorf("node %s counts %d of %d members", node.Name(), info.K, members)
 		}
-		sleep(ctx, 20*time.Millisecond)
+		sleep(ctx, 200*time.Millisecond)
 	}
 	return ctx.Err()
 }
