@@ -122,7 +122,7 @@ func TestTheIsolatedHalfHasFewerVoters(t *testing.T) {
 // Each of five nodes has 12 tokens of a burst of 100. Only an unresponsive node may add them to the limit.
 func TestUnreportedAllowance(t *testing.T) {
 	for kind, want := range map[Kind]float64{
-		Kill: 12, Gone: 12, Pause: 12, Isolate: 12, Corner: 12, Halves: 24, Blackout: 48,
+		Kill: 12, Gone: 12, Pause: 12, Isolate: 12, Corner: 12, Halves: 24, Preempt: 24, Blackout: 48,
 		Restart: 0, Rolling: 0, Join: 0, Limits: 0, Clock: 0,
 	} {
 		e := event{kind: kind, times: 1, nodes: []int{0, 1}}

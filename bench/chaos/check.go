@@ -119,7 +119,7 @@ func (r *run) find(t *track, events []event) finding {
 		beyond: envelope.Worst(t.parts.Owned, rate, burst, t.tolerances(events, r.o.Nodes)...),
 	}
 	who := "owners"
-	if e := t.parts.BeyondShares(rate, burst, fewest(r.o.Nodes)); e.Tokens > f.beyond.Tokens {
+	if e := t.parts.BeyondShares(rate, burst, r.o.fewest()); e.Tokens > f.beyond.Tokens {
 		f.beyond = e
 		who = "a share"
 	}

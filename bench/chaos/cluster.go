@@ -23,14 +23,15 @@ import (
 
 // cluster is the processes and the network between them.
 type cluster struct {
-	lab    *netlab.Lab // nil: they are on the loopback interface
-	nodes  []*node     // the last one, the guest, runs only at times
-	size   int         // without the guest
-	secret string
-	limits []string
-	web    web
-	churn  int
-	disks  bool // each node has a disk of its own, which can be filled
+	lab      *netlab.Lab // nil: they are on the loopback interface
+	nodes    []*node     // the last one, the guest, runs only at times
+	size     int         // without the guest
+	stateful int         // the first nodes; they own the keys
+	secret   string
+	limits   []string
+	web      web
+	churn    int
+	disks    bool // each node has a disk of its own, which can be filled
 
 	key  []byte                    // the secret
 	ring atomic.Pointer[ring.Ring] // who owns a key while no member is missing
@@ -41,8 +42,8 @@ const tryTimeout = 2 * time.Second
 
 // newCluster prepares a cluster in a directory, without starting it. With disks, each node gets a small disk if the
 // machine allows that.
-func newCluster(dir, program string, size int, limits []string, disks bool) (*cluster, error) {
-	c := &cluster{size: size, limits: limits, churn: 1, secret: filepath.Join(dir, "secret")}
+func newCluster(dir, program string, size, stateful int, limits []string, disks bool) (*cluster, error) {
+	c := &cluster{size: size, stateful: stateful, limits: limits, churn: 1, secret: filepath.Join(dir, "secret")}
 	key := make([]byte, 32)
 	rand.Read(key)
 	if err := os.WriteFile(c.secret, []byte(base64.StdEncoding.EncodeToString(key)+"\n"), 0o600); err != nil {
@@ -83,6 +84,7 @@ func newCluster(dir, program string, size int, limits []string, disks bool) (*cl
 			n.redis = free[4*i+3]
 		}
 		n.member = n.name
+		n.stateless = i >= stateful && stateful < size
 		c.nodes = append(c.nodes, n)
 		if err := c.prepare(n); err != nil {
 			return nil, errors.Join(err, c.close())
@@ -122,7 +124,7 @@ func (c *cluster) write(n *node) error {
 	for _, seed := range c.regular() {
 		join = append(join, seed.bind)
 	}
-	return n.writeConfig(join, c.secret, c.limits, c.churn, c.size)
+	return n.writeConfig(join, c.secret, c.limits, c.churn, c.stateful)
 }
 
 // launch starts a node with the addresses that the members have now.

@@ -46,7 +46,7 @@ func (r *run) portRules() (p portRules) {
 		savedAll := slices.ContainsFunc(r.steps, func(d done) bool {
 			return d.Number == e.step && d.Kind == Blackout && d.Orderly
 		})
-		if !traitOf(e.kind).loses || savedAll {
+		if !e.losesOwner() || savedAll {
 			continue
 		}
 		l := loss{span: span{e.from, e.to}, empty: e.losesBackups()}

@@ -31,6 +31,7 @@ func TestCounterChecker(t *testing.T) {
 		{"a failed call counts three times", Step{Kind: Rolling}, []int64{failed, 8, 10}, false},
 		{"TRYAGAIN counts", Step{Kind: Rolling}, []int64{rejected, 7}, false},
 		{"a crash loses a tick", Step{Kind: Kill}, []int64{4, 5}, true},
+		{"a crash of stateless nodes loses a tick", Step{Kind: Preempt}, []int64{4, 5}, false},
 		{"a crash loses more", Step{Kind: Kill}, []int64{3}, false},
 		{"twice in a crash", Step{Kind: Kill}, []int64{7}, true},
 		{"three times in a crash", Step{Kind: Kill}, []int64{8}, false},

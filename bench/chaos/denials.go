@@ -42,7 +42,8 @@ const (
 // separates reports whether the event may have kept the denying node from reaching the key's owner. Graceful restarts
 // and joins never do.
 func (e event) separates(f denial) bool {
-	if !traitOf(e.kind).loses {
+	bystander := e.stateless && !slices.Contains(e.nodes, f.node)
+	if !traitOf(e.kind).loses || bystander {
 		return false
 	}
 	until := failOver

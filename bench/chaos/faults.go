@@ -36,8 +36,8 @@ func (b *injector) do(ctx context.Context, s Step) error {
 	switch s.Kind {
 	case Kill:
 		return b.kill(ctx, victims[0], s.For)
-	case Replace:
-		return b.replace(ctx, victims[0], s)
+	case Replace, Preempt:
+		return b.replace(ctx, victims, s)
 	case Pause:
 		return b.pause(ctx, victims[0], s.For)
 	case Stutter:
@@ -83,20 +83,37 @@ func (b *injector) inject(fault func() error) error {
 	return err
 }
 
-// replace kills a node for good. Its successor has another name, another address and no state file.
-func (b *injector) replace(ctx context.Context, n *node, s Step) error {
-	n.troubled.Add(1)
-	if err := b.inject(n.kill); err != nil {
+// each calls f for all nodes at once.
+func each(nodes []*node, f func(*node) error) error {
+	failed := make([]error, len(nodes))
+	var all sync.WaitGroup
+	for i, n := range nodes {
+		all.Go(func() { failed[i] = f(n) })
+	}
+	all.Wait()
+	return errors.Join(failed...)
+}
+
+// replace kills nodes for good. Each successor has another name, another address and no state file.
+func (b *injector) replace(ctx context.Context, nodes []*node, s Step) error {
+	for _, n := range nodes {
+		n.troubled.Add(1)
+	}
+	if err := b.inject(func() error { return each(nodes, (*node).kill) }); err != nil {
 		return err
 	}
 	pause(ctx, s.For)
-	n.member = fmt.Sprintf("%s-%d", n.name, s.Number)
-	n.bind, n.spare = n.spare, n.bind
-	files, err := filepath.Glob(filepath.Join(n.state(), "*"))
-	for _, file := range files {
-		err = errors.Join(err, os.RemoveAll(file))
+	for _, n := range nodes {
+		n.member = fmt.Sprintf("%s-%d", n.name, s.Number)
+		n.bind, n.spare = n.spare, n.bind
 	}
-	return errors.Join(err, b.c.updateRing(), b.up(ctx, n))
+	return errors.Join(b.c.updateRing(), each(nodes, func(n *node) error {
+		files, err := filepath.Glob(filepath.Join(n.state(), "*"))
+		for _, file := range files {
+			err = errors.Join(err, os.RemoveAll(file))
+		}
+		return errors.Join(err, b.up(ctx, n))
+	}))
 }
 
 // up starts a node again, and ends its trouble when it is ready or has not become so in time.
@@ -205,15 +222,6 @@ func (b *injector) rolling(ctx context.Context) error {
 
 // blackout ends all nodes at once and starts them again.
 func (b *injector) blackout(ctx context.Context, s Step) error {
-	each := func(f func(n *node) error) error {
-		failed := make([]error, b.c.size)
-		var all sync.WaitGroup
-		for i, n := range b.c.regular() {
-			all.Go(func() { failed[i] = f(n) })
-		}
-		all.Wait()
-		return errors.Join(failed...)
-	}
 	end := func(n *node) error {
 		if s.Orderly {
 			return b.stop(n)
@@ -221,9 +229,9 @@ func (b *injector) blackout(ctx context.Context, s Step) error {
 		n.troubled.Add(1)
 		return n.kill()
 	}
-	err := b.inject(func() error { return each(end) })
+	err := b.inject(func() error { return each(b.c.regular(), end) })
 	pause(ctx, s.For)
-	return errors.Join(err, each(func(n *node) error { return b.up(ctx, n) }))
+	return errors.Join(err, each(b.c.regular(), func(n *node) error { return b.up(ctx, n) }))
 }
 
 // visit adds a node for a while, and then stops it gracefully or kills it permanently.

@@ -29,6 +29,7 @@ const (
 	Join     Kind = "join"     // one more node comes and leaves in good order
 	Gone     Kind = "gone"     // one more node comes, and is killed for good
 	Replace  Kind = "replace"  // kill -9 for good; a node with a new name and a new address takes its place
+	Preempt  Kind = "preempt"  // like replace, for all stateless nodes at once
 	Disk     Kind = "disk"     // the disk of a node's state_dir is full
 	Files    Kind = "files"    // a node can open no more files and connections
 	Clock    Kind = "clock"    // the clock of a node steps, and later back
@@ -64,7 +65,7 @@ func traits() []trait {
 		{kind: Disk, victims: 1, root: true}, {kind: Files, victims: 1}, {kind: Clock, victims: 1, root: true},
 		{kind: Reload}, {kind: Limits}, {kind: Keys},
 		{kind: Stutter, victims: 1, loses: true},
-		{kind: Replace, victims: 1, loses: true},
+		{kind: Replace, victims: 1, loses: true}, {kind: Preempt},
 	}
 }
 

@@ -27,6 +27,7 @@ type node struct {
 	http, bind, spare string
 	redis             string // in the node's own network
 	dir               string // of its files
+	stateless         bool
 	program           string
 	place             func(func()) error // runs a function in the node's network
 	client            *client.Client     // of this node only, without a second try
@@ -130,9 +131,12 @@ func (n *node) died() error {
 func (n *node) writeConfig(join []string, secret string, limits []string, churn int, expect int) error {
 	var b strings.Builder
 	// The checker connects from another namespace, and has no token: limits are defined.
-	fmt.Fprintf(&b, "http: %s\nnode: %s\nstate_dir: %s\ninsecure_admin: true\n", n.http, n.member, n.state())
-	fmt.Fprintf(&b, "cluster:\n  bind: %s\n  join: [%s]\n  secret_file: %s\n  expect: %d\n", n.bind,
-		strings.Join(join, ", "), secret, expect)
+	fmt.Fprintf(&b, "http: %s\nnode: %s\ninsecure_admin: true\n", n.http, n.member)
+	if !n.stateless {
+		fmt.Fprintf(&b, "state_dir: %s\n", n.state())
+	}
+	fmt.Fprintf(&b, "cluster:\n  bind: %s\n  join: [%s]\n  secret_file: %s\n  expect: %d\n  stateless: %t\n", n.bind,
+		strings.Join(join, ", "), secret, expect, n.stateless)
 	fmt.Fprintf(&b, "redis:\n  bind: %s\n", n.redis)
 	b.WriteString("limits:\n")
 	for _, l := range limits {

@@ -8,17 +8,18 @@ import (
 
 // Options configure a run. Begin with Defaults.
 type Options struct {
-	Duration time.Duration // of the faults; the start and the end come on top
-	Seed     uint64
-	Nodes    int           // at least 3
-	Quiet    time.Duration // after each recovery
-	Longest  time.Duration // of a fault
-	Faults   []Kind        // nil: all that are possible here
-	Rate     int64         // of each checked limit, per second
-	Race     bool          // build the nodes with the race detector
-	Program  string        // of a node that is built already, instead of building it
-	Out      string        // a directory for the page and, below it, logs and plots
-	KeepLogs bool          // of the nodes, also where no promise is broken
+	Duration  time.Duration // of the faults; the start and the end come on top
+	Seed      uint64
+	Nodes     int           // at least 3
+	Stateless int           // so many of the nodes, the last ones, are stateless; if any are, so is the guest
+	Quiet     time.Duration // after each recovery
+	Longest   time.Duration // of a fault
+	Faults    []Kind        // nil: all that are possible here
+	Rate      int64         // of each checked limit, per second
+	Race      bool          // build the nodes with the race detector
+	Program   string        // of a node that is built already, instead of building it
+	Out       string        // a directory for the page and, below it, logs and plots
+	KeepLogs  bool          // of the nodes, also where no promise is broken
 	// Soak, if above 0, is the length of a run with restarts as the only faults. Keys is the number of keys in its
 	// load.
 	Soak time.Duration
@@ -34,6 +35,11 @@ func Defaults() Options {
 	}
 }
 
+func (o Options) stateful() int { return o.Nodes - o.Stateless }
+
+// fewest returns the smallest K that the faults can cause: a majority, or only the stateful nodes.
+func (o Options) fewest() int { return min(o.Nodes/2+1, o.stateful()) }
+
 // ErrOptions is wrapped by errors about options.
 var ErrOptions = errors.New("chaos: bad options")
 
@@ -45,6 +51,8 @@ func (o Options) check() error {
 		return fmt.Errorf("%w: a run of %v shows nothing; take at least 10s", ErrOptions, max(o.Soak, o.Duration))
 	case o.Nodes < 3 || o.Nodes > 50:
 		return fmt.Errorf("%w: %d nodes; take 3 to 50", ErrOptions, o.Nodes)
+	case o.Stateless < 0 || o.stateful() < 3:
+		return fmt.Errorf("%w: %d of %d nodes are stateless; leave at least 3 stateful", ErrOptions, o.Stateless, o.Nodes)
 	case o.Quiet < time.Second:
 		return fmt.Errorf("%w: a quiet period of %v; take at least 1s, or one fault runs into the next",
 			ErrOptions, o.Quiet)

@@ -13,14 +13,14 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// updateRing builds the ring of the regular nodes. It derives the seed from the secret, as a node does.
+// updateRing builds the ring of the regular stateful nodes. It derives the seed from the secret, as a node does.
 func (c *cluster) updateRing() error {
 	seed, err := hkdf.Key(sha256.New, c.key, nil, "jatah hash seed\x00jatah", 8)
 	if err != nil {
 		return err
 	}
 	var names []string
-	for _, n := range c.regular() {
+	for _, n := range c.nodes[:c.stateful] {
 		names = append(names, n.member)
 	}
 	r, err := ring.New(ring.Config{Seed: binary.BigEndian.Uint64(seed)}, names)

@@ -25,6 +25,9 @@ func (o Options) command() string {
 	}
 	fmt.Fprintf(&b, " -seed %d -nodes %d -rate %d -quiet-period %v -longest %v", o.Seed, o.Nodes, o.Rate,
 		o.Quiet, o.Longest)
+	if o.Stateless > 0 {
+		fmt.Fprintf(&b, " -stateless %d", o.Stateless)
+	}
 	if o.Faults != nil {
 		fmt.Fprintf(&b, " -faults %s", strings.ReplaceAll(joined(o.Faults), ", ", ","))
 	}

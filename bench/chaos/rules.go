@@ -68,20 +68,26 @@ func (r rule) request(n *node, key string) client.Request {
 
 // event is a disturbance of the cluster. Its times count from the start of the run.
 type event struct {
-	from, to time.Duration
-	kind     Kind
-	step     int // 0: the machine paused a node
-	times    int // how many events of the promise it stands for
-	nodes    []int
-	injected span          // when the node was killed or stopped, or the network was partitioned
-	over     time.Duration // when the fault ended
+	from, to  time.Duration
+	kind      Kind
+	step      int // 0: the machine paused a node
+	times     int // how many events of the promise it stands for
+	nodes     []int
+	stateless bool          // it affects only stateless nodes
+	injected  span          // when the node was killed or stopped, or the network was partitioned
+	over      time.Duration // when the fault ended
 }
 
 // overlaps reports whether the event touches an interval.
 func (e event) overlaps(from, to time.Duration) bool { return span{e.from, e.to}.meets(from, to) }
 
+// losesOwner reports whether the cluster may lose an owner without a handoff.
+func (e event) losesOwner() bool { return traitOf(e.kind).loses && !e.stateless }
+
 // losesBackups reports whether a key may lose its owner and its backup together.
-func (e event) losesBackups() bool { return e.kind == Halves || e.kind == Blackout || e.kind == Loss }
+func (e event) losesBackups() bool {
+	return e.losesOwner() && slices.Contains([]Kind{Halves, Blackout, Loss}, e.kind)
+}
 
 // lost returns when the event may have taken an owner away.
 func (e event) lost() span {
@@ -112,7 +118,7 @@ func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 		return b + isolated*float64(r.rate)*(e.to-e.from).Seconds()/float64(nodes)
 	case r.mode == "split", pauseWithoutWait:
 		return float64(e.times) * b
-	case !t.loses, backupKnowsAll:
+	case !e.losesOwner(), backupKnowsAll:
 		return 0
 	case e.losesBackups():
 		return b
@@ -126,19 +132,23 @@ func (r rule) hasAllowance() bool { return r.mode == "auto" && r.fallback != "wa
 // unreported returns the allowance whose usage may not reach the owners in time because of an event. It is m·a for m
 // dead, paused or partitioned nodes, where each of K nodes has a = floor(b/2 / (K-1)) tokens of a key with burst b.
 func (e event) unreported(burst int64, nodes int) float64 {
-	unresponsive := 0
+	allowance := burst / 2 / int64(nodes-1)
+	return float64(e.unresponsive(nodes)) * float64(allowance)
+}
+
+// unresponsive returns how many of the nodes are dead, paused or partitioned.
+func (e event) unresponsive(nodes int) int {
 	switch e.kind {
 	case Kill, Replace, Gone, Isolate, OneWay, Corner:
-		unresponsive = 1
+		return 1
 	case Pause:
-		unresponsive = e.times
-	case Halves:
-		unresponsive = len(e.nodes)
+		return e.times
+	case Halves, Preempt:
+		return len(e.nodes)
 	case Loss, Blackout:
-		unresponsive = nodes - 1
+		return nodes - 1
 	}
-	each := burst / 2 / int64(nodes-1)
-	return float64(unresponsive) * float64(each)
+	return 0
 }
 
 // tolerances returns the over-admission that the events allow the owners of a track.
@@ -158,6 +168,3 @@ func (t *track) tolerances(events []event, nodes int) (all []envelope.Tolerance)
 	}
 	return all
 }
-
-// fewest returns the size of the smallest membership view in a cluster of the given size: a majority.
-func fewest(nodes int) int { return nodes/2 + 1 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
-	"github.com/jatah-io/jatah/client"
 )
 
 // done records a step that is over.
@@ -122,12 +121,12 @@ func (r *run) prepare(dir, program string) error {
 	for _, l := range r.rules {
 		lines = append(lines, l.definition())
 	}
-	for _, l := range slices.Concat(dailyLimits()[1:], steadyLimits(), []client.Limit{rushLimit()}) {
+	for _, l := range slices.Concat(dailyLimits()[1:], steadyLimits(), rushLimits()) {
 		line, _ := json.Marshal(l) // strings cannot fail, and JSON is YAML
 		lines = append(lines, string(line))
 	}
 	// A soak has too many keys for a small disk.
-	c, err := newCluster(dir, program, r.o.Nodes, lines, r.o.Soak == 0)
+	c, err := newCluster(dir, program, r.o.Nodes, r.o.stateful(), lines, r.o.Soak == 0)
 	if err != nil {
 		return err
 	}
@@ -147,6 +146,8 @@ func (r *run) possible() (all []Kind) {
 	for _, k := range wanted {
 		t := traitOf(k)
 		switch {
+		case k == Preempt && r.o.Stateless == 0:
+			r.leftOut = append(r.leftOut, fmt.Sprintf("%s: needs stateless nodes", k))
 		case t.network && r.c.lab == nil:
 			r.leftOut = append(r.leftOut, fmt.Sprintf("%s: needs root and network namespaces", k))
 		case k == Disk && !r.c.disks:
@@ -226,6 +227,9 @@ func (r *run) faults(ctx context.Context) error {
 			r.steps[last].until = r.load.now()
 		}
 		step := draw.next()
+		for i := r.o.stateful(); i < r.o.Nodes && step.Kind == Preempt; i++ {
+			step.Nodes = append(step.Nodes, i)
+		}
 		if r.load.now()+step.For > end && len(r.steps) > 0 {
 			break
 		}
@@ -248,12 +252,18 @@ func (r *run) step(ctx context.Context, s Step) error {
 		d.event.times = stutters
 	case Join, Gone:
 		d.event.times = 2
+		d.event.nodes = []int{r.c.guest().index}
 	case Halves:
 		v, err := r.c.nodes[0].client.Cluster(ctx)
 		if err != nil {
 			return fmt.Errorf("finding the voters before step %d: %w", s.Number, err)
 		}
 		d.event.nodes = withoutQuorum(r.c.nodes[:r.o.Nodes], s.Nodes, v.Members)
+	}
+	isStateful := func(i int) bool { return !r.c.nodes[i].stateless }
+	d.event.stateless = len(d.event.nodes) > 0 && !slices.ContainsFunc(d.event.nodes, isStateful)
+	if d.event.stateless && slices.Contains([]Kind{Kill, Replace, Gone}, s.Kind) {
+		d.event.kind = Preempt
 	}
 	r.o.Log("%7.1f s  %v", d.event.from.Seconds(), s)
 	b := &injector{c: r.c, load: r.load, watch: r.watch, note: func(format string, a ...any) {

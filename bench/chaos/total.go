@@ -31,6 +31,11 @@ func (r *run) rows(key total, events []event) (all []envelope.Tolerance) {
 		tokens := key.failover(e, extent(during), r.o.Nodes) + r.shares(key, e, during)
 		all = append(all, envelope.Tolerance{From: e.from, To: e.to, Tokens: tokens})
 	}
+	for _, e := range events {
+		if e.kind == Preempt && key.hasAllowance { // nothing fails over, and only unreported usage is lost
+			all = append(all, envelope.Tolerance{From: e.from, To: e.to, Tokens: e.unreported(int64(key.burst), r.o.Nodes)})
+		}
+	}
 	return all
 }
 
@@ -59,7 +64,7 @@ func (key total) failover(e event, fallback span, nodes int) float64 {
 // The other nodes get nothing, because they had an acting owner.
 func (r *run) shares(key total, e event, fallbacks []answer) (tokens float64) {
 	outage := extent(fallbacks)
-	k := float64(fewest(r.o.Nodes))
+	k := float64(r.o.fewest())
 	bursts := make(map[int]float64)
 	for _, a := range fallbacks {
 		noActingOwner := a.from > outage.from+envelope.FailoverWindow

@@ -61,6 +61,7 @@ type user struct {
 	request      request
 	waits        bool    // the limit has the fallback wait
 	hasAllowance bool    // the limit has an allowance
+	hybrid       bool    // the limit has mode hybrid, and smallRate
 	shares       []share // by node
 	answers      []answer
 	denials      []denial
@@ -81,6 +82,7 @@ type answer struct {
 func newUser(l client.Limit, rate bucket.Rate, name string, nodes int, now time.Duration) *user {
 	u := &user{request: request{Limit: l.Name, Key: client.Key{name}, Cost: 1}, waits: l.Fallback == "wait"}
 	u.from = now
+	u.hybrid = l.Mode == "hybrid"
 	u.hasAllowance = !u.waits && l.Mode != "strict" && rate.Per <= longestRefill
 	u.verdict.Lag = 200 * time.Millisecond // two ticks
 	u.key = u.verdict.Key(l.Name+" "+name, exact(l.Algorithm, rate))
@@ -155,7 +157,8 @@ func (r *run) users(ctx context.Context) {
 	}
 	all.Go(func() {
 		for i := 0; ctx.Err() == nil; i++ {
-			all.Go(func() { r.rush(ctx, i) })
+			all.Go(func() { r.rush(ctx, rushLimits()[0], rushRate, i) })
+			all.Go(func() { r.rush(ctx, rushLimits()[1], smallRate, i) })
 			pause(ctx, 10*r.load.pace)
 		}
 	})

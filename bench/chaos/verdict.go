@@ -70,9 +70,9 @@ func (r *run) totalBound(u *user, events []event) (tokens float64) {
 // user's life, and allowances add event.unreported. Each node gets what it admitted from its share, up to max(cost,
 // ceil(b/K)) + r·t/K per outage. If an event may have removed an owner, each acting owner adds up to b + r·t in the
 // first seconds of an outage.
-func (u *user) bound(events []event, nodes int) (tokens float64) {
+func (u *user) bound(events []event, o Options) (tokens float64) {
 	b := u.burst()
-	k := float64(fewest(nodes))
+	k := float64(o.fewest())
 	var pools float64
 	for _, e := range events {
 		if !u.meets(e.from, e.to) {
@@ -81,9 +81,9 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 		if traitOf(e.kind).loses {
 			pools += envelope.ActingOwners * (b + u.shares[0].rate*envelope.FailoverWindow.Seconds())
 		}
-		tokens += rule{burst: int64(b)}.promise(e, min(u.unreplicated(e), b), nodes)
+		tokens += rule{burst: int64(b)}.promise(e, min(u.unreplicated(e), b), o.Nodes)
 		if u.hasAllowance {
-			tokens += e.unreported(int64(b), nodes)
+			tokens += e.unreported(int64(b), o.Nodes)
 		}
 	}
 	left := make(map[int]float64) // of the share of each node that is in an outage
@@ -142,7 +142,7 @@ func (r *run) neverTooMuch() string {
 	worst := 0.0
 	for _, u := range t.over {
 		worst = max(worst, u.verdict.OverAdmission)
-		bound := min(u.bound(events, r.o.Nodes), r.totalBound(u, events))
+		bound := min(u.bound(events, r.o), r.totalBound(u, events)) + u.excess(events, r.o.Nodes)
 		if u.verdict.OverAdmission > bound+tolerance {
 			r.tooMuch++
 			r.brokenf("limit %s, key %s: over-admission of %.0f tokens where %.0f are allowed (%s)%s",

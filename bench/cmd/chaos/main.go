@@ -43,6 +43,7 @@ func parse(args []string, stderr io.Writer) (chaos.Options, error) {
 	f.Uint64Var(&o.Seed, "seed", o.Seed, "draws the schedule")
 	f.IntVar(&o.Nodes, "nodes", o.Nodes,
 		"nodes of the cluster; one more comes and goes. A soak has 3 unless you say otherwise")
+	f.IntVar(&o.Stateless, "stateless", o.Stateless, "how many of the nodes are stateless")
 	f.DurationVar(&o.Quiet, "quiet-period", o.Quiet, "after each recovery")
 	f.DurationVar(&o.Longest, "longest", o.Longest, "of a fault")
 	f.Int64Var(&o.Rate, "rate", o.Rate, "of each limit that is checked, per second")
