@@ -115,7 +115,7 @@ func (e *Engine) evictUntil(dryRun bool, store func() bool) bool {
 // evict drops some refilled keys and reports whether there were any. If not, next is when to search again. For an
 // enforced limit, it sacrifices the keys of dry runs before it gives up.
 func (e *Engine) evict(dryRun bool, now int64) (found bool, next int64) {
-	e.failover.Evict(now, evictPerSearch)
+	e.failover.Evict(now, evictPerSearch, 1)
 	owned, ownedDue := e.owner.Store.Evict(now, now, evictPerSearch, 1)
 	split, splitDue := e.split.Store.Evict(now, now, evictPerSearch, 1)
 	found = owned+split > 0
@@ -149,8 +149,9 @@ func (e *Engine) dropDryRuns() (dropped bool) {
 // tickMemory evicts keys that refilled a while ago, and logs overflows.
 func (e *Engine) tickMemory(now int64) {
 	// Spread a pass over one second. Examining all records on every tick would cost more than the decisions do.
-	e.evictFull(now, max(1, int(time.Second/e.cfg.Tick)))
-	e.failover.Evict(now-keepFull, evictPerTick)
+	calls := max(1, int(time.Second/e.cfg.Tick))
+	e.evictFull(now, calls)
+	e.failover.Evict(now-keepFull, evictPerTick, calls)
 	e.logLosses(now)
 	e.logOverflow(now)
 }

@@ -21,7 +21,9 @@ func (e *Engine) tick(now int64) {
 		e.members.FindFarthest(now)
 		e.tickAllowances(now)
 		e.members.Tick(now, e.leaving.Load())
-		e.owner.Store.Tick(now)
+		if !e.cfg.Stateless {
+			e.owner.Store.Tick(now)
+		}
 		e.cfg.Network.Flush() // reports, syncs and heartbeats were only queued, to share packets with the records
 		e.noteOutages(now)
 		e.replayBacklog(now)

@@ -93,9 +93,9 @@ func (t *Table) Balance(r *owner.Request, now int64) Balance {
 }
 
 // Evict drops the balances of keys that have refilled, and the acting owner's expired buckets. It examines roughly the
-// given number of entries at most.
-func (t *Table) Evict(now int64, most int) {
-	for n := 0; n < len(t.parts) && most > 0; n++ {
+// given number of entries at most, and spreads a pass over the given number of calls.
+func (t *Table) Evict(now int64, most, calls int) {
+	for n := 0; n*calls < len(t.parts) && most > 0; n++ {
 		p := t.lock(int(t.turn.Add(1) % uint32(len(t.parts))))
 		balances, _ := p.balances.Sweep(now, nil)
 		acting, _ := p.acting.Sweep(now, nil)
