@@ -83,6 +83,7 @@ func (in instance) open(ctx context.Context) (limiter, error) {
 	node, err := jatah.Start(ctx, jatah.Config{
 		Limits: []jatah.Limit{{Name: "ordinary", Rate: jatah.PerMinute(limitPerMinute), Mode: in.Mode}},
 		Node:   fmt.Sprint("e", in.Index), Bind: in.Bind, Join: []string{in.Join}, Stateless: in.Stateless,
+		Profile: "lan", // as between machines; the default on loopback gossips twice as often
 	})
 	if err != nil {
 		return l, err
