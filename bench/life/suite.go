@@ -111,6 +111,9 @@ func boundsOf(peer, size string) map[string]float64 {
 		c = classes()[i]
 	}
 	switch {
+	case peer == fewStateful.name+": browsers" && size == caseOf(30):
+		// The allowance is down to one token, and two requests of a page still often reach the same node.
+		most[waitUnit], most[packetUnit] = 3, 1.5
 	case strings.HasPrefix(peer, fewStateful.name):
 		most[waitUnit], most[packetUnit] = 2, 1.5 // Redis needs 2 packets
 	case !c.local:
