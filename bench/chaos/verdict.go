@@ -33,7 +33,7 @@ func (t *tally) add(u *user) {
 	v := &u.verdict
 	t.served += v.Served
 	t.denials = append(t.denials, u.denials...)
-	if u.beyond {
+	if u.beyond && !u.hybrid { // their excess is intended, and would hide that of faults
 		t.beyond++
 		t.used += v.Utilization()
 	}
@@ -139,9 +139,12 @@ func keptOrBroken(kept bool) string {
 func (r *run) neverTooMuch() string {
 	t := &r.tally
 	events := r.events()
-	worst := 0.0
+	worst, over := 0.0, 0
 	for _, u := range t.over {
-		worst = max(worst, u.verdict.OverAdmission)
+		if !u.hybrid {
+			worst = max(worst, u.verdict.OverAdmission)
+			over++
+		}
 		bound := min(u.bound(events, r.o), r.totalBound(u, events)) + u.excess(events, r.o.Nodes)
 		if u.verdict.OverAdmission > bound+tolerance {
 			r.tooMuch++
@@ -151,7 +154,7 @@ func (r *run) neverTooMuch() string {
 	}
 	return fmt.Sprintf("Never too much: %s. %d keys went beyond their bound. %d users requested more than their "+
 		"limit, and got %s of what one node admits. %d of them got too much, by at most %.0f tokens.",
-		keptOrBroken(r.tooMuch == 0), r.tooMuch, t.beyond, percent(t.used/float64(t.beyond)), len(t.over), worst)
+		keptOrBroken(r.tooMuch == 0), r.tooMuch, t.beyond, percent(t.used/float64(t.beyond)), over, worst)
 }
 
 func (r *run) noFalseDenials() string {
