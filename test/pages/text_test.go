@@ -118,18 +118,23 @@ func TestExcerptsAreInTheirFiles(t *testing.T) {
 	})
 }
 
-// numbers matches the part of a page that quotes results, and the page of results that it links.
-var numbers = regexp.MustCompile(`(?s)<!-- numbers -->.*?(bench/results/\S+\.md).*<!-- end of numbers -->`)
+// numbers matches the part of a page that quotes results, and resultsLink the pages of results that it links.
+var (
+	numbers     = regexp.MustCompile(`(?s)<!-- numbers -->.*<!-- end of numbers -->`)
+	resultsLink = regexp.MustCompile(`bench/results/\S+\.md`)
+)
 
 func TestQuotedNumbersWereMeasured(t *testing.T) {
 	for _, file := range []string{"README.md", "docs/why/performance.md"} {
-		m := numbers.FindStringSubmatch(read(t, file))
-		if m == nil {
+		quoted := numbers.FindString(read(t, file))
+		pages := resultsLink.FindAllString(quoted, -1)
+		if pages == nil {
 			t.Fatalf("%s quotes no page of results", file)
 		}
-		for line := range strings.Lines(m[0]) {
-			if strings.HasPrefix(line, "|") && !strings.Contains(read(t, m[1]), line) {
-				t.Errorf("%s: %s lacks the row %q", file, m[1], line)
+		for line := range strings.Lines(quoted) {
+			hasRow := func(page string) bool { return strings.Contains(read(t, page), line) }
+			if strings.HasPrefix(line, "|") && !slices.ContainsFunc(pages, hasRow) {
+				t.Errorf("%s: none of %v has the row %q", file, pages, line)
 			}
 		}
 	}
