@@ -48,18 +48,12 @@ type fleet struct {
 
 func (f fleet) String() string { return fmt.Sprintf("%d instances: %s", f.instances, f.limiter) }
 
-// fleets returns the fleets of the given sizes. The first of each size has no limiter.
-func fleets(sizes ...int) (all []fleet) {
-	for _, n := range sizes {
-		all = append(all, fleet{noLimiter, n}, fleet{redisRate, n}, fleet{equalPeers, n})
-		if n > statefulNodes {
-			all = append(all, fleet{fewStateful, n})
-		}
-	}
-	return all
+// fleets are measured in this order, and the first of each size has no limiter. Each size has the topology that suits
+// it. Thirty equal peers would overload a small machine, so the suite life measures those.
+var fleets = []fleet{
+	{noLimiter, 3}, {redisRate, 3}, {equalPeers, 3},
+	{noLimiter, 30}, {redisRate, 30}, {fewStateful, 30},
 }
-
-var embeddedSizes = []int{3, 30}
 
 // Embedded is the suite of an ordinary limit under an ordinary load.
 func Embedded() report.Suite {
@@ -75,7 +69,7 @@ func Embedded() report.Suite {
 			{Label: "% that wait", Case: "waited", Unit: "%"},
 		},
 	}
-	for _, f := range fleets(embeddedSizes...) {
+	for _, f := range fleets {
 		if f.limiter != noLimiter {
 			summary.Ours = append(summary.Ours, f.String()) // Others would be compared across sizes
 		}
@@ -90,14 +84,14 @@ func runEmbedded(ctx context.Context, o report.Options, emit func(report.Sample)
 	if err != nil {
 		return err
 	}
-	length, sizes := 10*time.Second, embeddedSizes
+	length, measured := 10*time.Second, fleets
 	if o.Short {
-		length, sizes = time.Second, sizes[:1]
+		length, measured = time.Second, fleets[:3]
 		o.Rounds = 1
 	}
 	for round := range o.Rounds {
 		var ofLoad time.Duration
-		for _, f := range fleets(sizes...) {
+		for _, f := range measured {
 			got, err := f.measure(ctx, program, o.Dir, length)
 			if errors.Is(err, exec.ErrNotFound) && o.Short {
 				o.Log("Redis is left out: %v", err)
