@@ -91,14 +91,16 @@ var mutants = []mutant{
 		"now-c.pollAt >= c.cfg.Lease/2", "false", scenario(".", "TestATakeDoesNotOutlastAStallOfItsOwner")},
 	{"a late record is merged", "internal/owner/merge.go",
 		"default:\n\t\tm.addOlderUsage()", "case false:\n\t\tm.addOlderUsage()",
-		simulator("isolation", "floods", "fallbacks", "no modes", "no full memory", "no overlapping faults")},
+		simulator("isolation", "floods", "fallbacks", "no modes", "no full memory", "no overlapping faults",
+			"5 nodes", "rushes", "no stateless nodes")},
 
 	// Reservations.
 	{"a commit goes on to the next owner", "internal/forward/client.go",
 		"l.countsOnce &&", "false &&", scenario(".", "TestCommitWaitsOutTheLossOfAHost")},
 	{"a merge leaves reservations out", "internal/owner/reservation.go",
 		"{ k.spent = spent }", "{}",
-		simulator("isolation", "reservations", "floods", "no rushes", "no modes", "no overlapping faults")},
+		simulator("isolation", "reservations", "floods", "no rushes", "no modes", "no overlapping faults",
+			"4 nodes", "fallbacks", "no stateless nodes")},
 
 	// Grants.
 	{"a grant is reserved", "internal/owner/grant.go",
@@ -118,7 +120,7 @@ var mutants = []mutant{
 	{"a cached denial ends with its window", "internal/grant/denial.go",
 		" || now >= r.ends", "", scenario(".", "TestACachedDenialEndsWithItsWindow")},
 	{"a grant expires", "engine.go",
-		"Tick: tick, TTL: cfg.ttl()", "Tick: tick, TTL: 1000 * cfg.ttl()", simulator()},
+		"Tick: tick, TTL: cfg.ttl()", "Tick: tick, TTL: 1000 * cfg.ttl()", simulator("stall")},
 
 	// The fallback.
 	{"a share admits", "fallback.go",
@@ -133,7 +135,8 @@ var mutants = []mutant{
 		"if !hasShares ||", "if true || !hasShares ||", simulator("crash", "floods")},
 	{"an acting owner escrows what it admits", "internal/owner/failover.go",
 		"granted: tokens,", "granted: 0 * tokens,",
-		simulator("crash", "floods", "no modes", "no fallbacks", "no full memory", "no overlapping faults")},
+		simulator("crash", "floods", "no modes", "no fallbacks", "no full memory", "no overlapping faults",
+			"5 nodes", "exhausted keys")},
 	{"an acting owner needs the records", "acting.go",
 		"if !complete {", "if _ = complete; false {", scenario(".", "TestANewBackupDoesNotActAsOwner")},
 	{"that escrow survives a merge", "internal/owner/merge.go",
@@ -198,7 +201,7 @@ var mutants = []mutant{
 	{"the owner recalls an allowance", "internal/owner/allowance.go",
 		"if set.Await(k.now, position, r.Partition) {", "if position == 0 {", simulator()},
 	{"an allowance expires", "internal/allowance/account.go",
-		" && now < a.link.until.Load()", "", simulator()},
+		" && now < a.link.until.Load()", "", simulator("stall")},
 	{"an unresponsive node is not waited for", "internal/lowbalance/holders.go",
 		"wait || now < h.recalledAt+timeout", "timeout > 0",
 		scenario(".", "TestAnUnresponsiveNodeIsChargedOnlyWhenItReports")},
@@ -211,7 +214,7 @@ var mutants = []mutant{
 	{"a new owner assumes allowances", "internal/lowbalance/holders.go",
 		"holder{until: s.sessionEnd(now)}", "holder{}",
 		simulator("rolling restart", "rushes", "distance", "no modes", "no fallbacks", "no full memory",
-			"no overlapping faults")},
+			"no overlapping faults", "5 nodes")},
 	{"a new owner finds low-balance keys", "internal/owner/rescan.go",
 		"if k.readCurrent(r) && k.policy.HasAllowance {", "if false {",
 		simulator("rolling restart", "exhausted keys", "floods", "no rushes", "no modes", "no fallbacks",
