@@ -88,8 +88,8 @@ func (c *Cluster) watchLink(p *peer) {
 
 func (c *Cluster) linkError(p *peer, link LinkStatus) error {
 	if link.RoundTrip == 0 {
-		return fmt.Errorf("%s at %s responds over TCP but not over UDP; open the port for UDP in both directions",
-			p.name, p.addr())
+		return fmt.Errorf("%s at %s responds over TCP but not over UDP; "+
+			"unless a node is overloaded, open the port for UDP in both directions", p.name, p.addr())
 	}
 	return fmt.Errorf("%s at %s receives small UDP packets but not those of %d bytes; "+
 		"lower Config.PacketSize (cluster.packet_size) on all nodes to fit the MTU", p.name, p.addr(), c.cfg.PacketSize)

@@ -472,7 +472,7 @@ func TestANewOwnerWaitsForDistantHolders(t *testing.T) {
 	n := w.start(3).nodes[3]
 	w.revive(n)
 	w.until(recovery, "the round trips", func() bool {
-		if wait := n.e.recallTimeout(n.e.Now()); n.e.lowBalance.Nodes() > 0 && wait < 40*ms {
+		if wait := n.e.recallTimeout(w.nodes[0].process, n.e.Now()); n.e.lowBalance.Nodes() > 0 && wait < 40*ms {
 			t.Fatalf("the new member waits %d ms for a node whose answer takes 40 ms", wait/ms)
 		}
 		return n.ready() && n.e.members.Farthest.Load() >= 40*ms

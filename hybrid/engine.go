@@ -272,10 +272,11 @@ func (e *Engine) initForwarding() {
 // Budget returns the account of this node's memory.
 func (e *Engine) Budget() *budget.Budget { return e.budget }
 
-// recallTimeout is how long an owner waits for recalled escrow, in ns: half as long as a request waits for the owner.
-func (e *Engine) recallTimeout(now int64) int64 {
+// recallTimeout is how long an owner waits for the escrow of a process, in ns: half as long as a request waits for the
+// owner.
+func (e *Engine) recallTimeout(holder uint64, now int64) int64 {
 	wait := e.members.Farthest.Wait(int64(e.cfg.ForwardTimeout) / 2)
-	if e.members.Busy(now) || e.members.MayTakeLonger(wait, now) {
+	if e.members.Busy(now) || e.members.MayTakeLonger(e.members.Running(holder), wait, now) {
 		return max(wait, e.members.HeartbeatTimeout()/2)
 	}
 	return wait

@@ -203,7 +203,7 @@ var mutants = []mutant{
 	{"an allowance expires", "internal/allowance/account.go",
 		" && now < a.link.until.Load()", "", simulator("stall")},
 	{"an unresponsive node is not waited for", "internal/lowbalance/holders.go",
-		"wait || now < h.recalledAt+timeout", "timeout > 0",
+		"wait || now < h.recalledAt+s.cfg.RecallWait(h.Process, now)", "true",
 		scenario(".", "TestAnUnresponsiveNodeIsChargedOnlyWhenItReports")},
 	{"the owner compares definitions", "allowance.go",
 		" && def.Text == theirs.Text", "",

@@ -156,3 +156,14 @@ func TestAnIdleStatelessNodeSendsLittleAndOnlyToStatefulOnes(t *testing.T) {
 			heartbeats, toStateless)
 	}
 }
+
+// The owner waits longer for a member whose round trip it has yet to measure, but not for the others on its account.
+func TestAJoinDoesNotProlongTheWaitForADeadHolder(t *testing.T) {
+	w := mixed(t, 3, 2, inMode(perMinute(100), Auto, FallbackDeny))
+	w.nodes[4].kill()
+	w.nodes[4].hostDown = true
+	w.revive(w.nodes[5])
+	w.awaitMembers(6)
+	w.sleep(5 * ms)
+	w.nodes[3].user("k").passes(100)
+}

@@ -25,7 +25,8 @@ import (
 
 // alone returns the Node of a running engine without a cluster.
 func alone(t *testing.T) *Node {
-	parts := &parts.Node{Name: "n1", Logger: slog.New(slog.DiscardHandler)}
+	parts := &parts.Node{Name: "n1", Logger: slog.New(slog.DiscardHandler), Replicated: make(chan struct{})}
+	close(parts.Replicated) // as for any standalone node
 	parts.Topics = fanout.New("n1", parts.Leaving.Load)
 	parts.Engine = hybrid.New(hybrid.Config{Node: "n1"})
 	parts.Engine.Run()

@@ -43,7 +43,7 @@ func asShown(ctx context.Context, addr string, mux http.Handler) error {
 	if err != nil {
 		return err
 	}
-	defer node.Close()
+	defer node.Close() // SIGTERM skips this unless you catch it: see examples/embed
 	e, err := middleware.New(node, middleware.Config{
 		Account: middleware.AccountFromContext(account{}), // where your authentication puts it, as a string
 		Rules: []middleware.Rule{

@@ -77,15 +77,16 @@ func TestLosingStatelessNodesLosesNoQuota(t *testing.T) {
 // default mode.
 func TestHybridStaysLocalDuringADeployment(t *testing.T) {
 	scale.SkipUnderRace(t)
-	instances := scale.Pick(5, 20)
-	for name, stop := range map[string]func(*host){"Close": (*host).leave, "kill": (*host).crash} {
-		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: scale.Pick[int64](12, 20), Mode: jatah.Hybrid}
+	const instances = 20
+	stops := map[string]func(*host){"Close": (*host).leave, "kill": (*host).crash}
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 20, Mode: jatah.Hybrid}
+	for _, name := range scale.Rows(1, "kill", "Close") {
 		inBubble(t, 1, limit, 50*instances, func(b *bubble) {
 			b.startMixed(instances)
 			var requests, waited, denied atomic.Int64
 			go func() {
 				rng := rand.New(rand.NewPCG(b.seed, 2))
-				for ; !b.done.Load(); time.Sleep(10 * time.Millisecond / time.Duration(instances)) {
+				for ; !b.done.Load(); time.Sleep(10 * time.Millisecond / instances) {
 					nodes := slices.DeleteFunc(b.nodes.Nodes(), func(n *jatah.Node) bool { return n.Ready() != nil })
 					if len(nodes) <= 3 {
 						continue
@@ -104,7 +105,7 @@ func TestHybridStaysLocalDuringADeployment(t *testing.T) {
 				}
 			}()
 			before := b.net.Stats().Packets
-			b.replaceInstances(stop)
+			b.replaceInstances(stops[name])
 			time.Sleep(2 * time.Second) // until the last killed nodes are removed
 			packets := float64(b.net.Stats().Packets-before) / float64(requests.Load())
 			percent := 100 * float64(waited.Load()) / float64(requests.Load())

@@ -58,7 +58,7 @@ func (s *Set) SetMembers(now int64, members []replica.Member) {
 		s.restart()
 	}
 	if len(members) > before { // the newcomers need not wait if this is done when they first sync
-		s.await(now, s.end, noPartition, 0)
+		s.await(now, s.end, noPartition)
 	}
 }
 
@@ -95,7 +95,7 @@ func (s *Set) Renew(now int64, view replica.ViewID, process uint64, cursor Posit
 	if h == nil {
 		return update, false, false
 	}
-	if h.joined != 0 && s.await(now, h.joined, noPartition, s.cfg.RecallWait(now)) {
+	if h.joined != 0 && s.await(now, h.joined, noPartition) {
 		return update, false, false
 	}
 	h.joined = 0
@@ -118,16 +118,15 @@ func (s *Set) Renew(now int64, view replica.ViewID, process uint64, cursor Posit
 // Await reports whether a request in the partition must wait for holders to receive a position, and schedules recalls
 // for those that have not. It stops waiting for a holder after Config.RecallWait.
 func (s *Set) Await(now int64, position Position, partition int) (wait bool) {
-	timeout := s.cfg.RecallWait(now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.await(now, position, partition, timeout)
+	return s.await(now, position, partition)
 }
 
 // noPartition makes await ignore holder.behind.
 const noPartition = -1
 
-func (s *Set) await(now int64, position Position, partition int, timeout int64) (wait bool) {
+func (s *Set) await(now int64, position Position, partition int) (wait bool) {
 	for _, h := range s.holders {
 		settled := h.settled >= position && !slices.Contains(h.behind, partition)
 		if settled || now >= h.until {
@@ -140,7 +139,7 @@ func (s *Set) await(now int64, position Position, partition int, timeout int64) 
 			h.due = true
 			s.recallDue.Store(true)
 		}
-		wait = wait || now < h.recalledAt+timeout
+		wait = wait || now < h.recalledAt+s.cfg.RecallWait(h.Process, now)
 	}
 	return wait
 }
@@ -149,7 +148,7 @@ func (s *Set) await(now int64, position Position, partition int, timeout int64) 
 func (s *Set) RecallAll(now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.await(now, s.end, noPartition, 0)
+	s.await(now, s.end, noPartition)
 }
 
 // Recall tells a holder to stop spending the keys in the set, and to answer with its usage of them.

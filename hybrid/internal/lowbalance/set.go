@@ -53,7 +53,7 @@ type Position uint64
 type Config struct {
 	SessionTTL int64 // how long an allowance lasts, from the moment its sync was sent
 	Tick       int64
-	RecallWait func(now int64) int64 // how long the owner waits for the answer to a recall
+	RecallWait func(holder uint64, now int64) int64 // how long to wait for the answer to a recall; must not lock
 	Farthest   *roundtrip.Farthest
 	MaxKeys    int // 0: as many as packets can carry
 }

@@ -1,7 +1,5 @@
 package membership
 
-import "slices"
-
 // RoundTrip returns the round-trip time to the peer, capped at roundtrip.Max. It is 0 for this node, for nil, and until
 // a few heartbeats have been echoed.
 func (p *Peer) RoundTrip() int64 {
@@ -30,11 +28,10 @@ func (m *Members) mayBeWaitedFor(p *Peer, now int64) bool {
 
 // MayTakeLonger reports whether a healthy member may need more than wait to answer, although wait follows
 // Members.Farthest. That happens just after a join, until the round trip is measured and the next tick has seen it.
-func (m *Members) MayTakeLonger(wait, now int64) bool {
-	return slices.ContainsFunc(m.Routes().watchable, func(p *Peer) bool {
-		knownNear := p.RoundTrip() > 0 && 2*p.RoundTrip() < wait
-		return !knownNear && m.mayBeWaitedFor(p, now)
-	})
+// p may be nil.
+func (m *Members) MayTakeLonger(p *Peer, wait, now int64) bool {
+	knownNear := p == m.Self || p.RoundTrip() > 0 && 2*p.RoundTrip() < wait
+	return p != nil && !knownNear && m.mayBeWaitedFor(p, now)
 }
 
 // ForwardTimeout returns how long a request forwarded to p may take, but no less than least. p may be nil or this node.

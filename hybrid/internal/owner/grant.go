@@ -192,12 +192,12 @@ func (k *key) recall(onlyOwn bool) (coming bool) {
 		if g.outstanding() == 0 || onlyOwn && g.holder != cfg.Node.Process() {
 			continue
 		}
-		wait := cfg.RecallWait(k.now)
+		wait := cfg.RecallWait(g.holder, k.now)
 		if g.state == held {
 			g.state = recalled
 			g.recalledAt = k.now
 			// Otherwise other nodes would be granted the tokens again before the waiting request is retried.
-			k.noGrantUntil = k.now + wait
+			k.noGrantUntil = max(k.noGrantUntil, k.now+wait)
 			k.changed = true
 		}
 		if k.now < g.recalledAt+wait {

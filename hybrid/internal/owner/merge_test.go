@@ -50,7 +50,7 @@ func newFixture(t testing.TB, s bucket.Spec) *fixture {
 func (l *fixture) owner(records ...*replica.Record) *Owner {
 	o := New(Config{Node: l, Policy: func(string, quota.Quota, string) *Policy { return nil },
 		Place: func(_, _ string) (uint64, int) { return 0, 0 },
-		Tick:  100 * ms, GrantTTL: 500 * ms, RecallWait: func(int64) int64 { return 25 * ms }},
+		Tick:  100 * ms, GrantTTL: 500 * ms, RecallWait: func(uint64, int64) int64 { return 25 * ms }},
 		replica.Config{Partitions: 1, Budget: budget.New(0, 0)})
 	l.epoch++
 	self := replica.Member{Name: "self"}

@@ -36,8 +36,8 @@ type Config struct {
 	Idempotency *IdempotencyBudget
 	Started     int64 // when the node started
 	Tick        int64
-	GrantTTL    int64                 // how long a node may spend a grant that was not renewed
-	RecallWait  func(now int64) int64 // how long a request waits for a recalled grant
+	GrantTTL    int64                                // how long a node may spend a grant that was not renewed
+	RecallWait  func(holder uint64, now int64) int64 // how long a request waits for a recalled grant
 	Farthest    *roundtrip.Farthest
 
 	// IsHybrid reports whether this node gives allowances for the quotas of a limit that refill slowly.
