@@ -7,7 +7,6 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/internal/node"
 )
 
 // Config configures a node. The zero value is one node without a network. For a cluster, set Bind, Join and Secret.
@@ -119,23 +118,4 @@ type Config struct {
 	Transport memberlist.Transport
 	// Resolver looks up the names in Join. Default net.DefaultResolver.
 	Resolver cluster.Resolver
-}
-
-func (c *Config) internal() node.Config {
-	var secrets [][]byte
-	if len(c.Secret)+len(c.ExtraSecrets) > 0 { // the node rejects an empty first secret
-		secrets = append([][]byte{c.Secret}, c.ExtraSecrets...)
-	}
-	return node.Config{
-		Node: c.Node, Zone: c.Zone, Stateless: c.Stateless, Limits: convertAll(c.Limits, Limit.spec),
-		Bind: c.Bind, Advertise: c.Advertise, Join: c.Join, Cluster: c.Cluster,
-		Secrets: secrets, Insecure: c.Insecure,
-		Profile: c.Profile, PacketSize: c.PacketSize,
-		SyncInterval: c.SyncInterval, ForwardTimeout: c.ForwardTimeout, HandoffTimeout: c.HandoffTimeout,
-		Grace: c.Grace, Expect: c.Expect,
-		MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: c.Overflow,
-		StateDir: c.StateDir, StateInterval: c.StateInterval,
-		HTTP: c.HTTP, Redis: c.Redis, RedisCluster: c.RedisCluster, Version: c.Version,
-		Logger: c.Logger, Transport: c.Transport, Resolver: c.Resolver,
-	}
 }

@@ -1,14 +1,20 @@
 package jatah
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"reflect"
 	"testing"
+	"time"
 
+	"github.com/goccy/go-yaml"
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // fill sets everything in v to a value that is not zero, and differs from the values before.
@@ -57,20 +63,39 @@ func TestLimitConversionKeepsEveryField(t *testing.T) {
 func TestConfigConversionKeepsEveryField(t *testing.T) {
 	cfg := Config{Transport: new(memberlist.MockTransport), Resolver: net.DefaultResolver}
 	fill(reflect.ValueOf(&cfg).Elem(), new(int))
-	converted := cfg.internal()
-	if want := [][]byte{cfg.Secret, cfg.ExtraSecrets[0]}; !reflect.DeepEqual(converted.Secrets, want) {
-		t.Errorf("Secrets = %v, want %v", converted.Secrets, want)
-	}
+	converted := mirror.Convert[node.Config](cfg)
 	for field, want := range reflect.ValueOf(cfg).Fields() {
 		got := reflect.ValueOf(converted).FieldByName(field.Name)
-		switch field.Name {
-		case "Secret", "ExtraSecrets":
-			continue
-		case "Limits":
+		if field.Name == "Limits" {
 			got = reflect.ValueOf(convertAll(converted.Limits, limitOf))
 		}
 		if !got.IsValid() || !reflect.DeepEqual(got.Interface(), want.Interface()) {
 			t.Errorf("%s = %v, want %v", field.Name, got, want)
 		}
+	}
+}
+
+func TestALimitSurvivesJSONAndYAML(t *testing.T) {
+	var full Limit
+	fill(reflect.ValueOf(&full).Elem(), new(int))
+	full.Mode, full.Fallback = Strict, FallbackDeny
+	sparse := Limit{Name: "api", Rate: PerMinute(100), Plans: map[string]Plan{"pro": {Burst: 500}}}
+	for _, want := range []Limit{full, sparse, {Rate: PerSecond(0)}, {}} {
+		var fromJSON, fromYAML Limit
+		text, err := json.Marshal(want)
+		err = errors.Join(err, json.Unmarshal(text, &fromJSON), yaml.Unmarshal(text, &fromYAML)) // JSON is YAML too
+		if err != nil || !reflect.DeepEqual([]Limit{fromJSON, fromYAML}, []Limit{want, want}) {
+			t.Errorf("%s: got %+v and %+v (%v), want %+v", text, fromJSON, fromYAML, err, want)
+		}
+	}
+}
+
+func TestALimitReadsTheJSONOfTheAPI(t *testing.T) {
+	var l Limit
+	if err := json.Unmarshal([]byte(`{"ttl":"2min","origin":"api"}`), &l); err != nil || l.TTL != 2*time.Minute {
+		t.Errorf("got a TTL of %v (%v), want 2m", l.TTL, err)
+	}
+	if err := json.Unmarshal([]byte(`{"dryrun":true}`), &l); err == nil {
+		t.Error("got no error for a misspelled field")
 	}
 }

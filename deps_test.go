@@ -48,6 +48,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/invariant", ""},
 	{"internal/keytable", "internal/budget internal/words"},
 	{"internal/lazymap", ""},
+	{"internal/mirror", ""},
 	{"internal/roundtrip", ""},
 	{"internal/normalize", ""},
 	{"internal/topk", ""},
@@ -61,7 +62,7 @@ var layers = []struct{ pkg, may string }{
 	{"cluster/internal/datagram", ""},
 	{"cluster/internal/transport", "cluster/internal/datagram internal/connections internal/lazymap"},
 	{"cluster/simnet", ""},
-	{"hybrid/spec", "bucket internal/costs internal/errtext internal/words"},
+	{"hybrid/spec", "bucket internal/costs internal/errtext internal/mirror internal/words"},
 	{"hybrid", blocks + " hybrid/internal/... hybrid/kv hybrid/spec bucket ring " +
 		"internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},
@@ -90,7 +91,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/node", engine + " inspect internal/node/... internal/budget internal/lazymap internal/wire internal/words"},
 	{"internal/node/...", engine + " internal/lazymap internal/wire"},
 	{"inspect", engine + " internal/node/... internal/topk internal/wire internal/words"},
-	{".", engine + " inspect internal/node internal/node/errs internal/node/keys"},
+	{".", engine + " inspect internal/mirror internal/node internal/node/errs internal/node/keys"},
 
 	// Layer 4: the front ends.
 	{"bandwidth", ". internal/node"},
@@ -136,7 +137,7 @@ var layers = []struct{ pkg, may string }{
 	{"cmd/...", "server/cli"},
 
 	// Apart: tools for tests, tests, and examples. Examples use only what any program can use.
-	{testNode, ". cluster/simnet hybrid/spec internal/node internal/node/errs"},
+	{testNode, ". cluster/simnet hybrid/spec internal/mirror internal/node internal/node/errs"},
 	{"internal/testkit/golden", "internal/wire"},
 	{"internal/testkit/...", "bucket"},
 	{"test/...", ""},

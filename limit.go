@@ -7,6 +7,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/mirror"
 )
 
 // Never is the largest Duration. As Decision.RetryAfter it means that no wait helps. As Config.Grace it means that
@@ -84,72 +85,74 @@ const (
 // A Limit is a named rule that counts separately for each key. Most limits need only Name, Rate and Burst. Fields that
 // belong to other algorithms must be zero.
 //
+// The tags give the names of the fields in files and in the HTTP API.
+//
 // Do not modify the slices and maps of a Limit that you passed to a node or received from one.
 type Limit struct {
 	// Name has 1 to 64 characters: letters, digits and _ . - / :
-	Name string
+	Name string `json:"name,omitzero" yaml:"name,omitempty" is:"required" format:"name"`
 	// Rate is how fast a key gains tokens. PerSecond(0) denies everything, and allows no Burst.
-	Rate Rate
+	Rate Rate `json:"rate,omitzero" yaml:"rate,omitempty"`
 	// Rates replaces Rate if there are several, such as 10/s and 1000/h. A request must pass all of them.
-	Rates []Rate
+	Rates []Rate `json:"rates,omitzero" yaml:"rates,omitempty" is:"nonempty"`
 	// Burst is the number of tokens in a full key, for the first rate. Default: the count of that rate.
-	Burst int64
+	Burst int64 `json:"burst,omitzero" yaml:"burst,omitempty" min:"1"`
 	// Algorithm determines how tokens are replenished. Default TokenBucket.
-	Algorithm string
+	Algorithm string `json:"algorithm,omitzero" yaml:"algorithm,omitempty" format:"algorithm"`
 	// Mode determines which node decides. Default Auto. With a queue, Auto and Hybrid work like Strict.
-	Mode Mode
+	Mode Mode `json:"mode,omitzero" yaml:"mode,omitempty" enum:"auto,hybrid,strict,split"`
 	// Fallback determines how to decide while the key's owner is unresponsive. Default FallbackShare.
-	Fallback Fallback
+	Fallback Fallback `json:"fallback,omitzero" yaml:"fallback,omitempty" enum:"share,wait,deny,allow"`
 	// DryRun allows every request without delay, and counts those that the limit would deny. A parent in dry run does not
 	// affect the decisions of its children.
-	DryRun bool
+	DryRun bool `json:"dry_run,omitzero" yaml:"dry_run,omitempty"`
 
 	// Calendar aligns a FixedWindow to the "hour", "day", "week", "month" or "year". Rate.Per is the nominal length.
-	Calendar string
+	Calendar string `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"calendar" enum:"hour,day,week,month,year"`
 	// Timezone is the zone of the Calendar, such as "Europe/Berlin". Default UTC.
-	Timezone string
+	Timezone string `json:"timezone,omitzero" yaml:"timezone,omitempty" format:"timezone"`
 	// BillingDay is the day on which each window of the Calendar "month" begins, 1 to 31. In a month that has no such
 	// day, the window begins on the last day. Default 1.
-	BillingDay int
+	BillingDay int `json:"billing_day,omitzero" yaml:"billing_day,omitempty" min:"1" max:"31"`
 
 	// Queue makes a LeakyBucket a queue in which this many tokens may wait. Decision.Delay says for how long.
-	Queue int64
+	Queue int64 `json:"queue,omitzero" yaml:"queue,omitempty" min:"1"`
 	// MaxWait makes a LeakyBucket a queue with this maximum wait. Set Queue, MaxWait or both.
-	MaxWait time.Duration
+	MaxWait time.Duration `json:"max_wait,omitzero" yaml:"max_wait,omitempty" min:"1us"`
 
 	// BurstRate is the rate of a BurstAverage limit during a burst.
-	BurstRate Rate
+	BurstRate Rate `json:"burst_rate,omitzero" yaml:"burst_rate,omitempty"`
 	// BurstThreshold is the average rate at which that burst ends.
-	BurstThreshold Rate
+	BurstThreshold Rate `json:"burst_threshold,omitzero" yaml:"burst_threshold,omitempty"`
 	// BurstTime is the time over which the average is taken.
-	BurstTime time.Duration
+	BurstTime time.Duration `json:"burst_time,omitzero" yaml:"burst_time,omitempty" min:"16ms"`
 
 	// Plans are named quotas for groups of users, such as "free" and "pro". Choose one with [Limiter.Plan].
 	// A key is on the plan of its last take, and keeps its usage when the plan changes.
-	Plans map[string]Plan
+	Plans map[string]Plan `json:"plans,omitzero" yaml:"plans,omitempty" noun:"a plan" format:"plans"`
 	// Overrides give some keys another quota, whichever plan the caller chooses.
-	Overrides []Override
+	Overrides []Override `json:"overrides,omitzero" yaml:"overrides,omitempty" noun:"an override" format:"overrides"`
 
 	// MaxLog is how many requests a SlidingLog stores per key before it merges adjacent ones. Default 1024.
-	MaxLog int
+	MaxLog int `json:"max_log,omitzero" yaml:"max_log,omitempty" min:"2"`
 	// Parent names a limit that caps all keys together. Each take then charges both limits, or neither. All children
 	// share one key of the parent, which is the parent's name. A chain has at most eight parents.
-	Parent string
+	Parent string `json:"parent,omitzero" yaml:"parent,omitempty" format:"name"`
 	// Guaranteed is the rate that each key gets whatever other keys take from the Parent. Its burst is its count.
 	// A take within it is charged to the parent, into debt if need be. Any other take, and every reservation, borrows:
 	// it needs free tokens of the parent, first come, first served. Rate remains the key's ceiling.
 	//
 	// Both limits must be token buckets, in a chain of two. To guarantee something only to some plans or overrides, set
 	// a rate of 0 here. The rule is that of Linux's hierarchical token bucket.
-	Guaranteed Rate
+	Guaranteed Rate `json:"guaranteed,omitzero" yaml:"guaranteed,omitempty"`
 	// Costs maps routes to tokens, for the middleware and the HTTP API. A route has at most 1024 bytes, and a final "*"
 	// makes it a prefix. A cost is 0 to the largest burst of the limit and its plans. Other routes cost 1.
-	Costs map[string]int64
+	Costs map[string]int64 `json:"costs,omitzero" yaml:"costs,omitempty" min:"0" format:"costs"`
 
 	// Max is how many permits of a Concurrency limit a key may hold at once, in the whole cluster.
-	Max int64
+	Max int64 `json:"max,omitzero" yaml:"max,omitempty" min:"1"`
 	// TTL is the maximum lifetime of a permit that is not renewed. Default one minute.
-	TTL time.Duration
+	TTL time.Duration `json:"ttl,omitzero" yaml:"ttl,omitempty" min:"1ms"`
 }
 
 // Plan is the quota of one group of users. The fields have the same meaning as in [Limit], and those that are
@@ -159,36 +162,52 @@ type Limit struct {
 //   - A bucket with one rate accepts any one rate. Every limit accepts a rate of 0, which denies everything.
 //   - Burst belongs to the limit's first rate. If a plan replaces that rate, the default is the new count.
 type Plan struct {
-	Rate       Rate   // how fast a key gains tokens
-	Rates      []Rate // instead of Rate, if there are several
-	Burst      int64  // the tokens of a full key
-	Max        int64  // the permits of a key, for a Concurrency limit
-	BillingDay int    // the day on which each window of the Calendar "month" begins
-	Guaranteed Rate   // only if the limit sets it too; not for Limiter.With
+	// How fast a key gains tokens.
+	Rate Rate `json:"rate,omitzero" yaml:"rate,omitempty"`
+	// Instead of Rate, if there are several.
+	Rates []Rate `json:"rates,omitzero" yaml:"rates,omitempty" is:"nonempty"`
+	// The tokens of a full key.
+	Burst int64 `json:"burst,omitzero" yaml:"burst,omitempty" min:"1"`
+	// The permits of a key, for a Concurrency limit.
+	Max int64 `json:"max,omitzero" yaml:"max,omitempty" min:"1"`
+	// The day on which each window of the Calendar "month" begins.
+	BillingDay int `json:"billing_day,omitzero" yaml:"billing_day,omitempty" min:"1" max:"31"`
+	// The key's guaranteed rate, only if the limit sets one too. A request cannot set it.
+	Guaranteed Rate `json:"guaranteed,omitzero" yaml:"guaranteed,omitempty"`
 }
 
 // Override gives one key, or all keys with a prefix, a fixed plan or a quota as in [Plan]. Fields that are zero come
 // from the limit. A Key takes precedence over a Prefix, and a longer prefix over a shorter one.
 type Override struct {
-	Key    string // exactly this key
-	Prefix string // instead of Key: all keys that begin with this text
-	Plan   string // a name in Limit.Plans; or set a quota below
-	Rate   Rate   // how fast a key gains tokens
-	Rates  []Rate // instead of Rate, if there are several
-	Burst  int64  // the tokens of a full key
-	Max    int64  // the permits of a key, for a Concurrency limit
+	// Exactly this key.
+	Key string `json:"key,omitzero" yaml:"key,omitempty" is:"nonempty"`
+	// Instead of Key: all keys that begin with this text.
+	Prefix string `json:"prefix,omitzero" yaml:"prefix,omitempty" is:"nonempty"`
+	// A name in Limit.Plans; or set a quota below.
+	Plan string `json:"plan,omitzero" yaml:"plan,omitempty" is:"nonempty"`
+	// How fast a key gains tokens.
+	Rate Rate `json:"rate,omitzero" yaml:"rate,omitempty"`
+	// Instead of Rate, if there are several.
+	Rates []Rate `json:"rates,omitzero" yaml:"rates,omitempty" is:"nonempty"`
+	// The tokens of a full key.
+	Burst int64 `json:"burst,omitzero" yaml:"burst,omitempty" min:"1"`
+	// The permits of a key, for a Concurrency limit.
+	Max int64 `json:"max,omitzero" yaml:"max,omitempty" min:"1"`
 
 	// BillingDay is the day on which the months of the keys begin: see [Limit]. If it is 0, the override does not affect
 	// their billing day. If it is the only setting, the override does not affect their quota.
-	BillingDay int
+	BillingDay int `json:"billing_day,omitzero" yaml:"billing_day,omitempty" min:"1" max:"31"`
 	// Guaranteed is part of the quota, as in a Plan.
-	Guaranteed Rate
+	Guaranteed Rate `json:"guaranteed,omitzero" yaml:"guaranteed,omitempty"`
 
 	// The fields below are for [Node.SetOverride]. They must be zero in Limit.Overrides.
 
-	Block bool      // instead of a plan or a quota: deny every request for the keys
-	Until time.Time // when the override expires; zero means never
-	Note  string    // for operators, at most 256 bytes; never shown to a denied caller
+	// Instead of a plan or a quota: deny every request for the keys.
+	Block bool `json:"block,omitzero" yaml:"block,omitempty" is:"runtime"`
+	// When the override expires; zero means never.
+	Until time.Time `json:"until,omitzero" yaml:"until,omitempty" is:"runtime"`
+	// For operators, at most 256 bytes; never shown to a denied caller.
+	Note string `json:"note,omitzero" yaml:"note,omitempty" is:"runtime"`
 }
 
 // Validate reports whether the limit is valid by itself. The error wraps [ErrLimit]. [Start], [Node.SetLimits] and
@@ -199,29 +218,20 @@ func (l Limit) Validate() error { return l.spec().Validate() }
 // length of a queue plus one. With several rates it is the smallest of them. The limit must be valid.
 func (l Limit) Capacity() int64 { return l.spec().Capacity() }
 
-func (l Limit) spec() spec.Spec {
-	return spec.Spec{
-		Name: l.Name, Rate: l.Rate, Rates: l.Rates, Burst: l.Burst, Algorithm: l.Algorithm,
-		Mode: l.Mode, Fallback: l.Fallback, DryRun: l.DryRun,
-		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay, Queue: l.Queue, MaxWait: l.MaxWait,
-		BurstRate: l.BurstRate, BurstThreshold: l.BurstThreshold, BurstTime: l.BurstTime,
-		MaxLog: l.MaxLog, Parent: l.Parent, Guaranteed: l.Guaranteed, Costs: l.Costs, Max: l.Max, TTL: l.TTL,
-		Plans:     convertValues(l.Plans, func(p Plan) spec.Plan { return spec.Plan(p) }),
-		Overrides: convertAll(l.Overrides, Override.spec),
-	}
+// MarshalJSON writes the limit as the HTTP API reads it. Rates and durations are text, and zero fields are omitted.
+func (l Limit) MarshalJSON() ([]byte, error) { return spec.ToJSON(l.spec()) }
+
+// UnmarshalJSON reads a limit as MarshalJSON or the HTTP API writes it. It rejects unknown fields, and leaves all other
+// checks to [Limit.Validate].
+func (l *Limit) UnmarshalJSON(data []byte) error {
+	s, err := spec.FromJSON(l.spec(), data)
+	*l = limitOf(s)
+	return err
 }
 
-func limitOf(l spec.Spec) Limit {
-	return Limit{
-		Name: l.Name, Rate: l.Rate, Rates: l.Rates, Burst: l.Burst, Algorithm: l.Algorithm,
-		Mode: l.Mode, Fallback: l.Fallback, DryRun: l.DryRun,
-		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay, Queue: l.Queue, MaxWait: l.MaxWait,
-		BurstRate: l.BurstRate, BurstThreshold: l.BurstThreshold, BurstTime: l.BurstTime,
-		MaxLog: l.MaxLog, Parent: l.Parent, Guaranteed: l.Guaranteed, Costs: l.Costs, Max: l.Max, TTL: l.TTL,
-		Plans:     convertValues(l.Plans, func(p spec.Plan) Plan { return Plan(p) }),
-		Overrides: convertAll(l.Overrides, func(o spec.Override) Override { return Override(o) }),
-	}
-}
+func (l Limit) spec() spec.Spec { return mirror.Convert[spec.Spec](l) }
+
+func limitOf(l spec.Spec) Limit { return mirror.Convert[Limit](l) }
 
 func (o Override) spec() spec.Override { return spec.Override(o) }
 
@@ -230,18 +240,6 @@ func convertAll[From, To any](list []From, convert func(From) To) []To {
 	converted := slices.Grow([]To(nil), len(list))
 	for _, v := range list {
 		converted = append(converted, convert(v))
-	}
-	return converted
-}
-
-// convertValues converts the values of a map. The result is nil if there are none.
-func convertValues[From, To any](m map[string]From, convert func(From) To) map[string]To {
-	if len(m) == 0 {
-		return nil
-	}
-	converted := make(map[string]To, len(m))
-	for name, v := range m {
-		converted[name] = convert(v)
 	}
 	return converted
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
@@ -423,7 +423,7 @@ func TestClosedNodeSaysSoEverywhere(t *testing.T) {
 }
 
 func TestDryRunIsAllowedAndSaysSo(t *testing.T) {
-	l := testnode.Convert[spec.Spec](perMinute("api", 10, 10))
+	l := mirror.Convert[spec.Spec](perMinute("api", 10, 10))
 	d := hybrid.Decision{OK: true, DryRun: true, ResetAfter: time.Minute}
 	got := string(appendDecision(nil, newLimitText(&hybrid.KeyLimit{Spec: l}), &d, []byte(`"u"`), 1))
 	want := `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":0,"retry_after_ms":0,` +

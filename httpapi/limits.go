@@ -2,7 +2,7 @@ package httpapi
 
 import (
 	"cmp"
-	"time"
+	"encoding/json"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
@@ -10,65 +10,29 @@ import (
 )
 
 // bodyOf writes a definition as in the configuration file. It leaves Origin empty.
-func bodyOf(l spec.Spec) client.Limit {
-	b := client.Limit{
-		Name: l.Name, Algorithm: cmp.Or(l.Algorithm, jatah.TokenBucket), Burst: burstOf(l),
-		Mode: l.Mode.String(), Fallback: l.Fallback.String(), DryRun: l.DryRun,
-		Parent: l.Parent, Guaranteed: rateOf(l.Guaranteed),
-		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay,
-		Queue: l.Queue, MaxWait: spanOf(l.MaxWait),
-		BurstRate: rateOf(l.BurstRate), BurstThreshold: rateOf(l.BurstThreshold), BurstTime: spanOf(l.BurstTime),
-		MaxLog: l.MaxLog,
-		Costs:  l.Costs,
-	}
-	switch {
-	case b.Algorithm == jatah.Concurrency:
-		b.Max = l.Max
-		b.TTL = spanOf(l.TTL)
-	case len(l.Rates) == 0:
-		b.Rate = l.Rate.String()
-	}
-	for _, r := range l.Rates {
-		b.Rates = append(b.Rates, r.String())
-	}
-	b.Plans = plansOf(l)
-	b.Overrides = overridesOf(l)
-	return b
-}
-
-func plansOf(l spec.Spec) map[string]client.Plan {
-	plans := make(map[string]client.Plan, len(l.Plans))
+func bodyOf(l spec.Spec) (b client.Limit) {
+	l = l.WithDefaults()
 	for name, p := range l.Plans {
-		plans[name] = quotaOf(l, p)
+		p.Burst = burstUnder(l, p)
+		l.Plans[name] = p
 	}
-	return plans
-}
-
-func overridesOf(l spec.Spec) (all []client.Override) {
-	for _, o := range l.Overrides {
-		override := client.Override{Key: o.Key, PlanName: o.Plan}
-		if o.Key == "" {
-			override.Key, override.Prefix = nil, o.Prefix
-		}
-		override.Plan = quotaOf(l, spec.QuotaOf(&o))
-		override.BillingDay = o.BillingDay
-		all = append(all, override)
+	for i, o := range l.Overrides {
+		l.Overrides[i].Burst = burstUnder(l, spec.QuotaOf(&o))
 	}
-	return all
-}
-
-// quotaOf returns what a plan of the limit l sets. With the limit's only rate, it also sets the burst.
-func quotaOf(l spec.Spec, p spec.Plan) client.Plan {
-	b := client.Plan{Rate: rateOf(p.Rate), Max: p.Max, BillingDay: p.BillingDay, Guaranteed: rateOf(p.Guaranteed)}
-	for _, r := range p.Rates {
-		b.Rates = append(b.Rates, r.String())
-	}
-	setsOnlyRate := b.Rate != "" && len(l.Rates) == 0
-	if p.Burst != 0 || setsOnlyRate {
-		under, _ := l.Under(p) // the limit is valid
-		b.Burst = burstOf(under)
-	}
+	l.Burst = burstOf(l)
+	text, _ := spec.ToJSON(l) // the limit is valid, and client.Limit has the same fields
+	_ = json.Unmarshal(text, &b)
+	b.Mode, b.Fallback = l.Mode.String(), l.Fallback.String() // even the defaults
 	return b
+}
+
+// burstUnder returns the burst that a plan sets, or 0. With the limit's only rate, it also sets the burst.
+func burstUnder(l spec.Spec, p spec.Plan) int64 {
+	if p.Rate == (jatah.Rate{}) || len(l.Rates) > 0 {
+		return p.Burst
+	}
+	under, _ := l.Under(p) // the limit is valid
+	return burstOf(under)
 }
 
 // hasBurst reports whether the limit's algorithm has a burst. Windows, queues and permits have none.
@@ -80,33 +44,13 @@ func hasBurst(l spec.Spec) bool {
 	return !l.Queued()
 }
 
-// burstOf returns the given or default burst, or nil if the algorithm has none.
-func burstOf(l spec.Spec) *int64 {
-	burst := l.Burst
+// burstOf returns the given or default burst, or 0 if the algorithm has none.
+func burstOf(l spec.Spec) int64 {
 	switch {
 	case !hasBurst(l):
-		return nil
-	case burst == 0 && len(l.Rates) > 0:
-		burst = l.Rates[0].Count
-	case burst == 0:
-		burst = l.Capacity()
+		return 0
+	case len(l.Rates) > 0:
+		return cmp.Or(l.Burst, l.Rates[0].Count)
 	}
-	if burst == 0 {
-		return nil // everything is denied
-	}
-	return &burst
-}
-
-func rateOf(r jatah.Rate) string {
-	if r == (jatah.Rate{}) {
-		return ""
-	}
-	return r.String()
-}
-
-func spanOf(d time.Duration) string {
-	if d == 0 {
-		return ""
-	}
-	return d.String()
+	return cmp.Or(l.Burst, l.Capacity())
 }

@@ -1198,59 +1198,59 @@ components:
 
     Limit:
       type: object
-      description: A definition as in the configuration file. A field that the algorithm does not use is an error.
+      description: >-
+        A definition as in the configuration file. A field that the algorithm does not use is an error.
+        A request may leave the name out.
       properties:
-        name: {type: string, description: A request may leave the name out.}
-        algorithm:
-          type: string
-          enum:
-            [token_bucket, fixed_window, anchored_window, sliding_window, sliding_log, leaky_bucket, burst_average,
-             concurrency]
+        # Generated from jatah.Limit.
+        name: {type: string}
         rate: {$ref: "#/components/schemas/Rate"}
         rates: {$ref: "#/components/schemas/Rates"}
-        burst: {$ref: "#/components/schemas/Count"}
+        burst: {type: integer, format: int64, minimum: 1}
+        algorithm: {$ref: "#/components/schemas/Algorithm"}
         mode: {$ref: "#/components/schemas/Mode"}
         fallback: {type: string, enum: [share, wait, deny, allow]}
         dry_run: {type: boolean}
-        parent: {type: string, description: A limit that each take also charges.}
-        origin:
-          type: string
-          enum: [local, api]
-          description: "`local` means the node's file, flags or program. PUT ignores the field."
         calendar: {type: string, enum: [hour, day, week, month, year]}
-        timezone: {type: string, example: Europe/Berlin}
+        timezone: {type: string}
         billing_day: {$ref: "#/components/schemas/BillingDay"}
-        guaranteed: {$ref: "#/components/schemas/Rate"}
-        queue: {$ref: "#/components/schemas/Count"}
+        queue: {type: integer, format: int64, minimum: 1}
         max_wait: {$ref: "#/components/schemas/Duration"}
         burst_rate: {$ref: "#/components/schemas/Rate"}
         burst_threshold: {$ref: "#/components/schemas/Rate"}
         burst_time: {$ref: "#/components/schemas/Duration"}
-        max_log: {$ref: "#/components/schemas/Count"}
-        max: {$ref: "#/components/schemas/Count"}
+        plans: {type: object, additionalProperties: {$ref: "#/components/schemas/Plan"}}
+        overrides: {type: array, items: {$ref: "#/components/schemas/Override"}}
+        max_log: {type: integer, format: int64, minimum: 2}
+        parent: {type: string}
+        guaranteed: {$ref: "#/components/schemas/Rate"}
+        costs: {type: object, additionalProperties: {type: integer, format: int64, minimum: 0}}
+        max: {type: integer, format: int64, minimum: 1}
         ttl: {$ref: "#/components/schemas/Duration"}
-        costs:
-          type: object
-          description: Tokens by route.
-          additionalProperties: {$ref: "#/components/schemas/Count"}
-        plans:
-          type: object
-          additionalProperties: {$ref: "#/components/schemas/Plan"}
-        overrides:
-          type: array
-          items: {$ref: "#/components/schemas/Override"}
+        # End of the generated part.
+        origin:
+          type: string
+          enum: [local, api]
+          description: "`local` means the node's file, flags or program. PUT ignores the field."
+    Algorithm:
+      type: string
+      enum:
+        [token_bucket, fixed_window, anchored_window, sliding_window, sliding_log, leaky_bucket, burst_average,
+         concurrency]
     Plan:
       type: object
       description: >-
         A rate replaces the limit's rate with the same period, and the other rates stay. Any other period is rejected,
         unless the limit is a bucket with one rate. `burst` belongs to the limit's first rate.
       properties:
+        # Generated from jatah.Plan.
         rate: {$ref: "#/components/schemas/Rate"}
         rates: {$ref: "#/components/schemas/Rates"}
-        burst: {$ref: "#/components/schemas/Count"}
-        max: {type: integer, format: int64, minimum: 1, description: The permits of a concurrency limit.}
+        burst: {type: integer, format: int64, minimum: 1}
+        max: {type: integer, format: int64, minimum: 1}
         billing_day: {$ref: "#/components/schemas/BillingDay"}
         guaranteed: {$ref: "#/components/schemas/Rate"}
+        # End of the generated part.
     BillingDay:
       type: integer
       minimum: 1
@@ -1260,15 +1260,17 @@ components:
       type: object
       description: An override has a key or a prefix. It has a plan, or a quota, or neither.
       properties:
+        # Generated from jatah.Override.
         key: {type: string}
         prefix: {type: string}
         plan: {type: string}
         rate: {$ref: "#/components/schemas/Rate"}
         rates: {$ref: "#/components/schemas/Rates"}
-        burst: {$ref: "#/components/schemas/Count"}
-        max: {type: integer, format: int64, minimum: 1, description: The permits of a concurrency limit.}
+        burst: {type: integer, format: int64, minimum: 1}
+        max: {type: integer, format: int64, minimum: 1}
         billing_day: {$ref: "#/components/schemas/BillingDay"}
         guaranteed: {$ref: "#/components/schemas/Rate"}
+        # End of the generated part.
     LiveOverride:
       type: object
       description: >-

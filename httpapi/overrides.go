@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"time"
@@ -22,25 +23,16 @@ const overridesPerPage = 1000
 
 // overrideBody writes an override as PUT reads it, and adds who has set it.
 func overrideBody(o inspect.Override) client.Override {
-	b := client.Override{
-		Limit: o.Limit, PlanName: o.Plan, Plan: client.Plan{Rate: rateOf(o.Rate), Max: o.Max, BillingDay: o.BillingDay},
-		Block: o.Block, Until: o.Until.UTC(), Note: o.Note, By: o.By, At: o.At.UTC(), Unused: o.Unused,
-	}
-	b.Guaranteed = rateOf(o.Guaranteed)
-	for _, rate := range o.Rates {
-		b.Rates = append(b.Rates, rate.String())
-	}
-	if o.Burst > 0 {
-		b.Burst = &o.Burst
-	}
+	b := client.Override{Limit: o.Limit, By: o.By, At: o.At.UTC(), Unused: o.Unused}
+	o.Until = o.Until.UTC()
+	text, _ := json.Marshal(o.Override) // the override is valid, and b has the same fields
+	_ = json.Unmarshal(text, &b)
 	firstParts, isParts := keys.SplitPrefix(o.Prefix)
 	switch {
 	case o.Key != "":
 		b.Key = client.Key(inspect.SplitKey(o.Key))
 	case isParts:
 		b.Prefix = firstParts
-	default:
-		b.Prefix = o.Prefix
 	}
 	return b
 }

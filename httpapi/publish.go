@@ -40,7 +40,7 @@ func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) *problem {
 		return p
 	}
 	old := h.definitionOf(name)
-	answer := bodyOf(limit.WithDefaults()) // not read back, so that the tag is never that of a later change
+	answer := bodyOf(limit) // not read back, so that the tag is never that of a later change
 	answer.Origin = originAPI
 	unchanged := old != nil && tagOf(h.bodyOf(*old)) == tagOf(answer)
 	var err error

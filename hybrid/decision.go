@@ -10,22 +10,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// Decision is the answer to one request. It must stay convertible to jatah.Decision, which documents it.
-type Decision struct {
-	OK               bool
-	DryRun           bool
-	Blocked          bool
-	Source           Source
-	Mode             spec.Mode
-	Remaining        int64
-	RetryAfter       time.Duration
-	ResetAfter       time.Duration
-	MaxOverAdmission int64
-	Delay            time.Duration
-	Err              error
-	AsOf             int64
-}
-
 // String describes the decision for people, such as "allowed, 19 left" or "denied, retry after 600ms".
 // If Err is set, String returns its text.
 func (d Decision) String() string {
@@ -68,26 +52,6 @@ func waitWithError(wait time.Duration) time.Duration {
 		return 0
 	}
 	return wait
-}
-
-// State describes one key. It must stay convertible to jatah.State, which documents it.
-type State struct {
-	Limit, Key  string
-	Plan        string
-	Owner       string
-	Mode        spec.Mode
-	Source      Source
-	Balance     float64
-	Burst       int64
-	Outstanding int64
-	Spent       int64
-	Reserved    int64
-	Held        int64
-	Granted     int64
-	Remaining   int64
-	RetryAfter  time.Duration
-	ResetAfter  time.Duration
-	Age         time.Duration
 }
 
 // Errors that a [Decision] may carry, or a function of this package may return.

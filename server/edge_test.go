@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/config"
 )
@@ -37,7 +38,7 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 			return err
 		}
 		for _, l := range cfg.Limits {
-			if _, err := testnode.Define(node, testnode.Convert[jatah.Limit](l)); err != nil {
+			if _, err := testnode.Define(node, mirror.Convert[jatah.Limit](l)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -273,7 +273,7 @@ func (s *server) prepareReload(next config.Config) (change func(), err error) {
 
 // reloadSecrets applies changed secrets. Turning encryption on or off needs a restart.
 func (s *server) reloadSecrets(next config.Config) {
-	secrets := next.Node.Secrets
+	secrets := next.Node.Secrets()
 	encrypted := len(secrets) > 0 && next.Node.Bind != ""
 	if !encrypted || slices.EqualFunc(s.secrets, secrets, bytes.Equal) {
 		return

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -107,15 +107,13 @@ func tooManyError(text, option string, most int) error {
 
 // fields maps the name of each option to a pointer to its field.
 func (s *Spec) fields() map[string]any {
-	return map[string]any{
-		"rate": &s.Rate, "rates": &s.Rates, "burst": &s.Burst, "algorithm": &s.Algorithm,
-		"mode": &s.Mode, "fallback": &s.Fallback, "dry_run": &s.DryRun,
-		"calendar": &s.Calendar, "timezone": &s.Timezone, "billing_day": &s.BillingDay,
-		"queue": &s.Queue, "max_wait": &s.MaxWait,
-		"burst_rate": &s.BurstRate, "burst_threshold": &s.BurstThreshold, "burst_time": &s.BurstTime,
-		"max_log": &s.MaxLog, "max": &s.Max, "ttl": &s.TTL, "costs": &s.Costs,
-		"parent": &s.Parent, "guaranteed": &s.Guaranteed,
+	fields := map[string]any{}
+	for f, value := range reflect.ValueOf(s).Elem().Fields() {
+		if name, _, _ := strings.Cut(f.Tag.Get("yaml"), ","); name != "name" && name != "plans" && name != "overrides" {
+			fields[name] = value.Addr().Interface()
+		}
 	}
+	return fields
 }
 
 // setField parses a text into the value that field points to.
@@ -134,11 +132,6 @@ func setField(field any, text string) (err error) {
 		n, err := words.ParseWhole(text, 1)
 		*f = int(min(n, 1<<30))
 		return err
-	case *float64:
-		*f, err = strconv.ParseFloat(text, 64)
-		if err != nil {
-			return fmt.Errorf("%q is not a number: write a fraction, such as 0.1", text)
-		}
 	case *time.Duration:
 		*f, err = bucket.ParseDuration(text)
 	case *[]bucket.Rate:

@@ -43,51 +43,6 @@ const (
 	BurstAverage   = "burst_average"   // BurstRate while the average is below BurstThreshold, then Rate
 )
 
-// Spec defines a limit. It has the fields of jatah.Limit, which are documented there.
-type Spec struct {
-	Name      string
-	Rate      bucket.Rate
-	Rates     []bucket.Rate
-	Burst     int64
-	Algorithm string
-	Mode      Mode
-	Fallback  Fallback
-	DryRun    bool
-
-	Calendar   string
-	Timezone   string
-	BillingDay int
-
-	Queue   int64
-	MaxWait time.Duration
-
-	BurstRate      bucket.Rate
-	BurstThreshold bucket.Rate
-	BurstTime      time.Duration
-
-	Plans     map[string]Plan
-	Overrides []Override
-
-	MaxLog     int
-	Parent     string
-	Guaranteed bucket.Rate
-	Costs      map[string]int64
-
-	Max int64
-	TTL time.Duration
-}
-
-// Plan is the quota of one group of users. It must stay convertible to jatah.Plan, which documents it.
-type Plan struct {
-	Rate  bucket.Rate
-	Rates []bucket.Rate
-	Burst int64
-	Max   int64
-
-	BillingDay int // 0: that of the limit
-	Guaranteed bucket.Rate
-}
-
 // IsZero reports whether no field is set.
 func (p *Plan) IsZero() bool { return !p.hasQuota() && p.BillingDay == 0 }
 
@@ -104,24 +59,6 @@ func RatesOf(p Plan) []bucket.Rate {
 		return p.Rates
 	}
 	return []bucket.Rate{p.Rate}
-}
-
-// Override gives some keys another quota. It must stay convertible to jatah.Override, which documents it.
-type Override struct {
-	Key    string // exactly this key
-	Prefix string // instead of Key: all keys that begin with this text
-	Plan   string // a name in Spec.Plans; or set a quota below
-	Rate   bucket.Rate
-	Rates  []bucket.Rate
-	Burst  int64
-	Max    int64
-
-	BillingDay int
-	Guaranteed bucket.Rate
-
-	Block bool      // instead of a plan or a quota: deny every request for the keys
-	Until time.Time // when the override expires; zero means never
-	Note  string    // for operators, at most 256 bytes; never shown to a denied caller
 }
 
 // Capacity returns the largest cost that can ever pass, in tokens. That is the burst of a bucket, the count of a

@@ -1,6 +1,7 @@
 package decode
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"strings"
@@ -64,7 +65,7 @@ func (n Node) decodeStruct(f *Field, target reflect.Value) {
 	if n.validSince(before) { // otherwise a missing field may only be misspelt
 		n.reportMissing(f)
 	}
-	if checker, ok := target.Addr().Interface().(Checker); ok {
+	if checker, ok := cmp.Or(f.rules, target.Addr().Interface()).(Checker); ok {
 		checker.Check(n)
 	}
 }
@@ -78,7 +79,7 @@ func (n Node) reportUnknown(member Node, f *Field, target reflect.Value) {
 	if f.Noun != "" {
 		what = "a field of " + f.Noun
 	}
-	if adviser, ok := target.Addr().Interface().(Adviser); ok {
+	if adviser, ok := cmp.Or(f.rules, target.Addr().Interface()).(Adviser); ok {
 		if advice := adviser.Advice(member.Name()); advice != "" {
 			member.ReportName("%q is not %s: %s", words.Shorten(member.Name()), what, advice)
 			return

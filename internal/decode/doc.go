@@ -16,6 +16,8 @@
 //	inline    the fields of this struct belong to the outer struct
 //	secret    messages show nothing that is written in this field or below it
 //
+// YAML libraries reject these options, so a public struct has its option in the tag is. is:"runtime" skips a field.
+//
 // The other tags describe the value. For a list or a map, they describe each element.
 //
 //	want:"a rate such as 100/min"  what to write, for messages

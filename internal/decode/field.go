@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/bucket"
 )
 
 // Kind is the type that a field requires.
@@ -27,6 +29,7 @@ const (
 type Format struct {
 	Want  string                  // the default of the tag want
 	Check func(text string) error // may be nil
+	Rules any                     // the Checker and Adviser for a struct of another package; may be nil
 }
 
 // ListUnmarshaler is a slice type that reads itself from a list of texts.
@@ -65,6 +68,7 @@ type Field struct {
 	Owner reflect.Type
 
 	check func(text string) error
+	rules any
 }
 
 // Compile describes the struct T. noun is what messages call it, and is "" for the top level of a file. Compile panics
@@ -102,7 +106,7 @@ func compile(source reflect.StructField, formats map[string]Format) *Field {
 func compileFields(typ reflect.Type, formats map[string]Format) (fields []*Field) {
 	for source := range typ.Fields() {
 		tag, tagged := source.Tag.Lookup("yaml")
-		if !tagged {
+		if !tagged || source.Tag.Get("is") == "runtime" {
 			continue
 		}
 		if tag == ",inline" {
@@ -122,7 +126,7 @@ func compileFields(typ reflect.Type, formats map[string]Format) (fields []*Field
 func readTags(source reflect.StructField, formats map[string]Format) *Field {
 	tag := source.Tag
 	parts := strings.Split(tag.Get("yaml"), ",")
-	name, options := parts[0], parts[1:]
+	name, options := parts[0], append(parts[1:], tag.Get("is"))
 	format, known := formats[tag.Get("format")]
 	if !known && tag.Get("format") != "" {
 		panic("decode: unknown format " + tag.Get("format"))
@@ -141,6 +145,7 @@ func readTags(source reflect.StructField, formats map[string]Format) *Field {
 		Format:   tag.Get("format"),
 		Go:       source,
 		check:    format.Check,
+		rules:    format.Rules,
 	}
 	if enum := tag.Get("enum"); enum != "" {
 		f.Enum = strings.Split(enum, ",")
@@ -181,6 +186,12 @@ func implements[Interface any](typ reflect.Type) bool {
 func (f *Field) defaultWant() string {
 	if f.Enum != nil {
 		return oneOf(f.Enum)
+	}
+	switch f.Go.Type {
+	case reflect.TypeFor[bucket.Rate]():
+		return "a rate such as 100/min"
+	case reflect.TypeFor[[]bucket.Rate]():
+		return "rates such as 10/s"
 	}
 	switch f.Kind {
 	case Integer:

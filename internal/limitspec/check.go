@@ -31,15 +31,21 @@ const noRate = "has no rate: add `rate: ` with a rate such as 100/min"
 
 func hasRate(n decode.Node) bool { return n.Has("rate") || n.Has("rates") }
 
+// planRules and overrideRules check a plan and an override as they are written.
+type (
+	planRules     struct{}
+	overrideRules struct{ planRules }
+)
+
 // Check implements [decode.Checker].
-func (*Plan) Check(n decode.Node) {
+func (planRules) Check(n decode.Node) {
 	if n.Valid() && len(n.Members) == 0 {
 		n.ReportName(noRate + ", or `max: ` for algorithm concurrency")
 	}
 }
 
 // Check implements [decode.Checker].
-func (*Override) Check(n decode.Node) {
+func (overrideRules) Check(n decode.Node) {
 	hasQuota := hasRate(n) || n.Has("burst") || n.Has("max") || n.Has("guaranteed")
 	switch {
 	case !n.Valid():
@@ -53,12 +59,7 @@ func (*Override) Check(n decode.Node) {
 }
 
 // Advice implements [decode.Adviser].
-func (*Plan) Advice(unknown string) string { return adviseOnLimitField(unknown) }
-
-// Advice implements [decode.Adviser].
-func (*Override) Advice(unknown string) string { return adviseOnLimitField(unknown) }
-
-func adviseOnLimitField(name string) string {
+func (planRules) Advice(name string) string {
 	if specFields.Field(name) == nil {
 		return ""
 	}

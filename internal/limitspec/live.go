@@ -16,7 +16,7 @@ type liveOverride struct {
 	Prefix []string `yaml:"prefix,single,nonempty" want:"texts"`
 	Plan   string   `yaml:"plan,nonempty" want:"the name of one of the limit's plans"`
 
-	Quota `yaml:",inline"`
+	Quota spec.Plan `yaml:",inline"`
 
 	Block bool          `yaml:"block"`
 	Until end           `yaml:"until" want:"a time such as 2030-01-31T18:00:00Z"`
@@ -70,9 +70,10 @@ func (r Reader) Override(v decode.Value, now time.Time) (limit string, o spec.Ov
 	doc := decode.Document{Problem: r.Problem, Place: r.Place}
 	root := doc.Root(v, "")
 	root.Decode(liveFields, &s)
+	q := s.Quota
 	o = spec.Override{
-		Plan: s.Plan, Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max, BillingDay: s.BillingDay,
-		Guaranteed: s.Guaranteed, Block: s.Block, Until: time.Time(s.Until), Note: s.Note,
+		Plan: s.Plan, Rate: q.Rate, Rates: q.Rates, Burst: q.Burst, Max: q.Max, BillingDay: q.BillingDay,
+		Guaranteed: q.Guaranteed, Block: s.Block, Until: time.Time(s.Until), Note: s.Note,
 	}
 	if s.For > 0 {
 		o.Until = now.Add(s.For)

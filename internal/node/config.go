@@ -10,49 +10,21 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/hashicorp/memberlist"
-
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/ring"
 )
 
 // MinMemory is the smallest Config.MaxMemory, in bytes. Tables grow in blocks that are too large for less.
 const MinMemory = 8 << 20
 
-// Config is jatah.Config with the engine's types. The fields are documented there.
-type Config struct {
-	Node, Zone string
-	Stateless  bool
-	Limits     []spec.Spec
-
-	Bind, Advertise string
-	Join            []string
-	Cluster         string
-	Secrets         [][]byte // Secret, followed by ExtraSecrets
-	Insecure        bool
-	Profile         string
-	PacketSize      int
-
-	SyncInterval, ForwardTimeout, HandoffTimeout, Grace time.Duration
-	Expect                                              int
-
-	MaxKeys   int
-	MaxMemory int64
-	Overflow  string
-
-	StateDir      string
-	StateInterval time.Duration
-
-	HTTP, Redis  string
-	RedisCluster bool
-	Version      string
-
-	Logger    *slog.Logger
-	Transport memberlist.Transport
-	Resolver  cluster.Resolver
+// Secrets returns Secret and ExtraSecrets as one list, or nil if there is neither.
+func (c Config) Secrets() [][]byte {
+	if len(c.Secret)+len(c.ExtraSecrets) == 0 {
+		return nil
+	}
+	return append([][]byte{c.Secret}, c.ExtraSecrets...) // package cluster rejects an empty first secret
 }
 
 // alone reports whether the configuration is for one node without a network.
@@ -138,7 +110,7 @@ func (c Config) cluster() cluster.Config {
 	return cluster.Config{
 		Name: c.Node, ClusterName: c.Cluster, Stateless: c.Stateless,
 		Bind: c.Bind, Advertise: c.Advertise, Join: c.Join,
-		Secrets: c.Secrets, SecretSeed: true, Insecure: c.Insecure,
+		Secrets: c.Secrets(), SecretSeed: true, Insecure: c.Insecure,
 		Profile: c.Profile, PacketSize: c.PacketSize,
 		HTTP: c.HTTP, Redis: c.Redis, Version: c.Version, RedisCluster: c.RedisCluster,
 		SyncInterval: c.SyncInterval, Settle: c.HandoffTimeout, Grace: c.Grace,

@@ -14,7 +14,7 @@ func (c Config) Warnings() (all []string) {
 	for _, field := range []struct {
 		name string
 		set  bool
-	}{{"Advertise", c.Advertise != ""}, {"Secret", len(c.Secrets) > 0}, {"Expect", c.Expect > 1}} {
+	}{{"Advertise", c.Advertise != ""}, {"Secret", len(c.Secrets()) > 0}, {"Expect", c.Expect > 1}} {
 		if field.set && c.alone() {
 			unused = append(unused, field.name)
 		}
@@ -30,7 +30,7 @@ func (c Config) Warnings() (all []string) {
 	if c.StateInterval != 0 && c.StateDir == "" {
 		all = append(all, "StateInterval has no effect, because nothing is saved: set StateDir")
 	}
-	if c.Insecure && len(c.Secrets) > 0 {
+	if c.Insecure && len(c.Secrets()) > 0 {
 		all = append(all, "insecure has no effect, because the cluster has a secret: remove it")
 	}
 	return all

@@ -109,7 +109,7 @@ func describeCluster(cfg config.Config) string {
 	if len(cfg.Node.Join) > 0 {
 		text += ", joins " + strings.Join(cfg.Node.Join, " ")
 	}
-	switch n := len(cfg.Node.Secrets); {
+	switch n := len(cfg.Node.Secrets()); {
 	case n == 1:
 		return text + ", encrypted"
 	case n > 1:

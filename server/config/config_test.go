@@ -55,8 +55,8 @@ func TestEveryFieldOfTheFileIsRead(t *testing.T) {
 		Node: node.Config{
 			Node: "n1", StateDir: "/var/lib/jatah", MaxKeys: 5_000_000, MaxMemory: 512 << 20, Overflow: "allow",
 			Cluster: "blue", Bind: "10.0.0.1:7946", Advertise: "192.0.2.1:7946",
-			Join:    []string{"10.0.0.2:7946", "dns+srv://_jatah._tcp.example"},
-			Secrets: [][]byte{[]byte("0123456789abcdef")}, SyncInterval: 200 * time.Millisecond,
+			Join:   []string{"10.0.0.2:7946", "dns+srv://_jatah._tcp.example"},
+			Secret: []byte("0123456789abcdef"), SyncInterval: 200 * time.Millisecond,
 			ForwardTimeout: 20 * time.Millisecond, Expect: 3, Grace: jatah.Never,
 		},
 		Limits: []spec.Spec{
@@ -227,8 +227,8 @@ func TestSecretFileIsFoundBesideTheConfiguration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(cfg.Node.Secrets) != 1 || !slices.Equal(cfg.Node.Secrets[0], secret) {
-		t.Errorf("secret %q", cfg.Node.Secrets)
+	if len(cfg.Node.Secrets()) != 1 || !slices.Equal(cfg.Node.Secrets()[0], secret) {
+		t.Errorf("secret %q", cfg.Node.Secrets())
 	}
 	host, _ := os.Hostname()
 	if cfg.Node.Node != host {
@@ -237,14 +237,14 @@ func TestSecretFileIsFoundBesideTheConfiguration(t *testing.T) {
 
 	// A secret of a later layer is the one that counts.
 	cfg, err = Read(file, []string{"JATAH_CLUSTER_SECRET=MDEyMzQ1Njc4OWFiY2RlZg=="}, nil).Config()
-	if err != nil || string(cfg.Node.Secrets[0]) != "0123456789abcdef" {
-		t.Errorf("secret %q, error %v", cfg.Node.Secrets, err)
+	if err != nil || string(cfg.Node.Secrets()[0]) != "0123456789abcdef" {
+		t.Errorf("secret %q, error %v", cfg.Node.Secrets(), err)
 	}
 	other := write(t, filepath.Join(dir, "other"), "MTExMTExMTExMTExMTExMQ==")
 	cfg, err = Read(file, []string{"JATAH_CLUSTER_SECRET=MDEyMzQ1Njc4OWFiY2RlZg=="},
 		[]Setting{{"--secret-file", "cluster.secret_file", other}}).Config()
-	if err != nil || string(cfg.Node.Secrets[0]) != "1111111111111111" {
-		t.Errorf("secret %q, error %v", cfg.Node.Secrets, err)
+	if err != nil || string(cfg.Node.Secrets()[0]) != "1111111111111111" {
+		t.Errorf("secret %q, error %v", cfg.Node.Secrets(), err)
 	}
 }
 

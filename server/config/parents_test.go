@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -77,7 +78,7 @@ func TestLongestChainOfParents(t *testing.T) {
 		}
 		node := testnode.Open(t, jatah.Config{})
 		for _, l := range cfg.Limits {
-			if _, err := testnode.Define(node, testnode.Convert[jatah.Limit](l)); err != nil {
+			if _, err := testnode.Define(node, mirror.Convert[jatah.Limit](l)); err != nil {
 				t.Errorf("%d parents: %v", n, err)
 			}
 		}

@@ -36,7 +36,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{"cluster.join", slices.Equal(a.Join, b.Join)},
 		{statelessPath, a.Stateless == b.Stateless},
 		{"cluster.zone", a.Zone == b.Zone},
-		{secretPath, (len(a.Secrets) == 0) == (len(b.Secrets) == 0)}, // new secrets need no restart
+		{secretPath, (len(a.Secrets()) == 0) == (len(b.Secrets()) == 0)}, // new secrets need no restart
 		{"cluster.insecure", a.Insecure == b.Insecure},
 		{"cluster.sync_interval", a.SyncInterval == b.SyncInterval},
 		{"cluster.forward_timeout", a.ForwardTimeout == b.ForwardTimeout},

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -79,7 +80,7 @@ func mustRead(t *testing.T, path string) []byte {
 // readComments returns the comments of struct fields, by names such as "config.Edge.Rules".
 func readComments(t *testing.T) map[string]string {
 	comments := map[string]string{}
-	for _, dir := range []string{"server/config", "internal/limitspec", "middleware"} {
+	for _, dir := range []string{"server/config", ".", "middleware"} {
 		paths, _ := filepath.Glob(filepath.Join(repository, dir, "*.go")) // the pattern is valid
 		for _, path := range paths {
 			file, err := parser.ParseFile(token.NewFileSet(), path, mustRead(t, path), parser.ParseComments)
@@ -103,10 +104,31 @@ func addComments(comments map[string]string, pkg string, spec *ast.TypeSpec) {
 	}
 	for _, field := range structType.Fields.List {
 		text := strings.Join(strings.Fields(field.Doc.Text()), " ")
+		owner := pkg + "." + spec.Name.Name
+		if mirror, ok := mirrors[owner]; ok {
+			owner, text = mirror, inFileTerms(text)
+		}
 		for _, name := range field.Names {
-			comments[pkg+"."+spec.Name.Name+"."+name.Name] = text
+			comments[owner+"."+name.Name] = text
 		}
 	}
+}
+
+// mirrors names the types into which the structs of the root package are read.
+var mirrors = map[string]string{
+	"jatah.Limit": "limitspec.Spec", "jatah.Plan": "spec.Plan", "jatah.Override": "spec.Override",
+}
+
+var (
+	goName = regexp.MustCompile(`(^| )(Fallback)?(([A-Z][a-z]+){2,}|TTL|Auto|Hybrid|Strict|Share)\b`)
+	hump   = regexp.MustCompile(`([a-z])([A-Z])`)
+)
+
+// inFileTerms spells the Go names in a comment as a file does, such as max_wait for MaxWait.
+func inFileTerms(comment string) string {
+	return goName.ReplaceAllStringFunc(comment, func(name string) string {
+		return strings.ToLower(hump.ReplaceAllString(strings.Replace(name, "Fallback", "", 1), "${1}_$2"))
+	})
 }
 
 // The patterns are looser than the parsers. An editor must never mark what a node accepts.

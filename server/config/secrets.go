@@ -83,7 +83,7 @@ func (l *loader) chooseSecrets() {
 	inline, file := l.at[secretPath], l.at[secretFilePath]
 	switch {
 	case inline.layer > file.layer:
-		l.cfg.Node.Secrets = l.settings.Cluster.Secret
+		l.setSecrets(l.settings.Cluster.Secret)
 	case inline.layer < file.layer:
 		l.cfg.SecretFile = l.settings.Cluster.SecretFile
 	case file.layer != 0:
@@ -93,7 +93,7 @@ func (l *loader) chooseSecrets() {
 
 // checkSecrets rejects a cluster port beyond loopback without a secret.
 func (l *loader) checkSecrets() {
-	hasSecret := len(l.cfg.Node.Secrets) > 0 || l.cfg.SecretFile != ""
+	hasSecret := len(l.cfg.Node.Secrets()) > 0 || l.cfg.SecretFile != ""
 	aboutSecret := func(p Problem) bool { return strings.HasPrefix(p.Field, secretPath) }
 	secretInvalid := slices.ContainsFunc(l.problems, aboutSecret)
 	if hasSecret || secretInvalid || l.cfg.Node.Insecure {
@@ -119,7 +119,15 @@ func (l *loader) readSecretFile(file credentialFile) {
 		return
 	}
 	var err error
-	if l.cfg.Node.Secrets, err = ParseSecrets(file.data); err != nil {
+	secrets, err := ParseSecrets(file.data)
+	l.setSecrets(secrets)
+	if err != nil {
 		l.problem(at, secretFilePath, "%s: %v", path, err)
+	}
+}
+
+func (l *loader) setSecrets(all [][]byte) {
+	if len(all) > 0 {
+		l.cfg.Node.Secret, l.cfg.Node.ExtraSecrets = all[0], slices.Concat(all[1:])
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -69,7 +70,7 @@ func TestCapacityIsWhatCanPassAtOnce(t *testing.T) {
 				t.Errorf("%s: one more than its capacity: %+v", name, d)
 			}
 			if d := api.Take(t.Context(), name, row.capacity); row.capacity > 0 &&
-				(!d.OK || (d.Delay > 0) != testnode.Convert[spec.Spec](row.limit).Queued()) {
+				(!d.OK || (d.Delay > 0) != mirror.Convert[spec.Spec](row.limit).Queued()) {
 				t.Errorf("%s: its capacity: %+v", name, d)
 			}
 			if again := api.Limit(); !testnode.Equal(again, now) || again.Validate() != nil {

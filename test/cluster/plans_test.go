@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -309,8 +310,8 @@ func TestAPlanChangeDoesNotRefillAWindow(t *testing.T) {
 		alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 			_, inRequest := l.With(hourly)
 			for way, err := range map[string]error{
-				"plan":             node.CheckLimits(testnode.Convert[spec.Spec](withPlan)),
-				"defined override": node.CheckLimits(testnode.Convert[spec.Spec](withOverride)),
+				"plan":             node.CheckLimits(mirror.Convert[spec.Spec](withPlan)),
+				"defined override": node.CheckLimits(mirror.Convert[spec.Spec](withOverride)),
 				"override":         n.SetOverride(t.Context(), "q", override),
 				"request":          inRequest,
 			} {

@@ -15,7 +15,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -23,6 +22,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
@@ -49,10 +49,7 @@ func Open(tb testing.TB, cfg jatah.Config, limits ...jatah.Limit) *jatah.Node {
 
 // TryOpen is like jatah.Start, but does not wait until the node can decide. The caller closes the node.
 func TryOpen(ctx context.Context, cfg jatah.Config) (*jatah.Node, error) {
-	converted := Convert[node.Config](cfg)
-	if len(cfg.Secret) > 0 {
-		converted.Secrets = append([][]byte{cfg.Secret}, cfg.ExtraSecrets...)
-	}
+	converted := mirror.Convert[node.Config](cfg)
 	if cfg.Logger == nil {
 		converted.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -95,35 +92,8 @@ func ownLimitsExcept(n *jatah.Node, name string) []jatah.Limit {
 }
 
 // Equal reports whether two definitions are the same.
-func Equal(a, b jatah.Limit) bool { return Convert[spec.Spec](a).Equal(Convert[spec.Spec](b)) }
-
-// Convert converts between a public type and its internal counterpart, such as jatah.Limit and spec.Spec. It copies
-// the fields that both have.
-func Convert[To any](from any) (to To) {
-	convert(reflect.ValueOf(&to).Elem(), reflect.ValueOf(from))
-	return to
-}
-
-func convert(to, from reflect.Value) {
-	switch {
-	case !from.IsValid() || from.IsZero():
-	case from.CanConvert(to.Type()):
-		to.Set(from.Convert(to.Type()))
-	case to.Kind() == reflect.Slice:
-		to.Set(reflect.MakeSlice(to.Type(), from.Len(), from.Len()))
-		for i := range from.Len() {
-			convert(to.Index(i), from.Index(i))
-		}
-	case to.Kind() == reflect.Map:
-		to.Set(reflect.MakeMap(to.Type()))
-		for key, value := range from.Seq2() {
-			to.SetMapIndex(key, value.Convert(to.Type().Elem()))
-		}
-	default:
-		for field, value := range to.Fields() {
-			convert(value, from.FieldByName(field.Name))
-		}
-	}
+func Equal(a, b jatah.Limit) bool {
+	return mirror.Convert[spec.Spec](a).Equal(mirror.Convert[spec.Spec](b))
 }
 
 // Addr returns the address of host i on an in-memory network. The first host is 1.

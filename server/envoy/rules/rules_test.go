@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/envoy/rules"
@@ -222,7 +223,7 @@ func TestDifferentPathsHaveDifferentNames(t *testing.T) {
 		text += fmt.Sprintf("- {key: %q, value: secret, %s}\n", key, rate)
 	}
 	set := parse(t, text)
-	if err := node.CheckLimits(testnode.Convert[[]spec.Spec](set.Limits())...); err != nil {
+	if err := node.CheckLimits(mirror.Convert[[]spec.Spec](set.Limits())...); err != nil {
 		t.Error(err)
 	}
 	seen := map[string]bool{}
@@ -393,7 +394,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if err := node.CheckLimits(testnode.Convert[[]spec.Spec](set.Limits())...); err != nil {
+		if err := node.CheckLimits(mirror.Convert[[]spec.Spec](set.Limits())...); err != nil {
 			t.Error(err)
 		}
 		for _, r := range set.Rules() {
