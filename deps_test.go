@@ -62,7 +62,7 @@ var layers = []struct{ pkg, may string }{
 	{"cluster/internal/datagram", ""},
 	{"cluster/internal/transport", "cluster/internal/datagram internal/connections internal/lazymap"},
 	{"cluster/simnet", ""},
-	{"hybrid/spec", "bucket internal/costs internal/errtext internal/mirror internal/words"},
+	{"hybrid/spec", "bucket internal/costs internal/decode internal/errtext internal/mirror internal/words"},
 	{"hybrid", blocks + " hybrid/internal/... hybrid/kv hybrid/spec bucket ring " +
 		"internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"encoding/json"
 
 	"github.com/jatah-io/jatah"
@@ -19,7 +18,7 @@ func bodyOf(l spec.Spec) (b client.Limit) {
 	for i, o := range l.Overrides {
 		l.Overrides[i].Burst = burstUnder(l, spec.QuotaOf(&o))
 	}
-	l.Burst = burstOf(l)
+	l.Burst = l.BurstSize()
 	text, _ := spec.ToJSON(l) // the limit is valid, and client.Limit has the same fields
 	_ = json.Unmarshal(text, &b)
 	b.Mode, b.Fallback = l.Mode.String(), l.Fallback.String() // even the defaults
@@ -32,25 +31,5 @@ func burstUnder(l spec.Spec, p spec.Plan) int64 {
 		return p.Burst
 	}
 	under, _ := l.Under(p) // the limit is valid
-	return burstOf(under)
-}
-
-// hasBurst reports whether the limit's algorithm has a burst. Windows, queues and permits have none.
-func hasBurst(l spec.Spec) bool {
-	switch l.Algorithm {
-	case jatah.Concurrency, jatah.FixedWindow, jatah.AnchoredWindow, jatah.SlidingWindow, jatah.SlidingLog:
-		return false
-	}
-	return !l.Queued()
-}
-
-// burstOf returns the given or default burst, or 0 if the algorithm has none.
-func burstOf(l spec.Spec) int64 {
-	switch {
-	case !hasBurst(l):
-		return 0
-	case len(l.Rates) > 0:
-		return cmp.Or(l.Burst, l.Rates[0].Count)
-	}
-	return cmp.Or(l.Burst, l.Capacity())
+	return under.BurstSize()
 }

@@ -96,7 +96,7 @@ func neverReason(l *hybrid.KeyLimit, cost int64) string {
 		return "the rate of the limit is 0, which denies everything"
 	case cost > most:
 		word := "burst"
-		if len(l.Rates) > 0 || !hasBurst(l.Spec) {
+		if len(l.Rates) > 0 || !l.HasBurst() {
 			word = "capacity"
 		}
 		return "the cost " + strconv.FormatInt(cost, 10) + " exceeds the " + word + " " +

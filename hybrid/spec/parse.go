@@ -2,16 +2,17 @@ package spec
 
 import (
 	"cmp"
-	"encoding"
 	"errors"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
 )
@@ -71,12 +72,7 @@ func readOptions(text string) (s Spec, err error) {
 	if len(text) > MaxText || strings.ContainsFunc(text, invalidInHeader) {
 		return s, textError(text, "", fmt.Sprintf(`write at most %d ASCII characters, without " \ and ;`, MaxText))
 	}
-	fields := s.fields()
-	for _, option := range words.Options(text, slices.Sorted(maps.Keys(fields)), report) {
-		if err := setField(fields[option.Name], option.Value); err != nil {
-			report(option.Name, errtext.Plain(err))
-		}
-	}
+	s.SetOptions(optionFields(), text, report)
 	switch {
 	case err != nil: // report has set it
 		return s, err
@@ -88,6 +84,40 @@ func readOptions(text string) (s Spec, err error) {
 		return s, tooManyError(text, "rates", maxRates)
 	}
 	return s, nil
+}
+
+// optionFields describes the options of Parse, which leaves their formats to validateSettings.
+var optionFields = sync.OnceValue(func() *decode.Field {
+	f := decode.Compile[Spec]("a limit", nil)
+	f.Fields = slices.DeleteFunc(f.Fields, func(f *decode.Field) bool { return f.Name == "name" })
+	return f
+})
+
+// SetOptions sets fields from a text such as "100/min,burst=20". problem gets each error, with the name of its field
+// or "". The caller must still validate the limit as a whole.
+func (s *Spec) SetOptions(fields *decode.Field, text string, problem func(field, text string)) {
+	for _, option := range words.Options(text, fields.Names(), problem) {
+		if err := s.setOption(fields, option); err != nil {
+			problem(option.Name, errtext.Plain(err))
+		}
+	}
+}
+
+func (s *Spec) setOption(fields *decode.Field, option words.Option) (err error) {
+	switch {
+	case option.Value == "":
+		err = errors.New("the value is missing")
+	case option.Name == "rates": // each rate is an option of its own
+		s.Rates = append(s.Rates, bucket.Rate{})
+		s.Rates[len(s.Rates)-1], err = bucket.ParseRate(option.Value)
+	case option.Name == "costs":
+		s.Costs, err = words.Costs(option.Value)
+	case option.Name == "plans", option.Name == "overrides":
+		err = errors.New("cannot be written here: define the limit in a file, and give it with --config")
+	default:
+		err = fields.Field(option.Name).Set(reflect.ValueOf(s).Elem(), option.Value)
+	}
+	return err
 }
 
 // invalidInHeader reports whether a character cannot appear in the HTTP headers that carry a limit's name.
@@ -103,47 +133,6 @@ func textError(text, option, problem string) error {
 
 func tooManyError(text, option string, most int) error {
 	return textError(text, option, fmt.Sprintf("for more than %d, define the limit under a name", most))
-}
-
-// fields maps the name of each option to a pointer to its field.
-func (s *Spec) fields() map[string]any {
-	fields := map[string]any{}
-	for f, value := range reflect.ValueOf(s).Elem().Fields() {
-		if name, _, _ := strings.Cut(f.Tag.Get("yaml"), ","); name != "name" && name != "plans" && name != "overrides" {
-			fields[name] = value.Addr().Interface()
-		}
-	}
-	return fields
-}
-
-// setField parses a text into the value that field points to.
-func setField(field any, text string) (err error) {
-	if text == "" {
-		return errors.New("the value is missing")
-	}
-	switch f := field.(type) {
-	case *string:
-		*f = text
-	case *bool:
-		*f, err = words.ParseBool(text)
-	case *int64:
-		*f, err = words.ParseWhole(text, 1)
-	case *int:
-		n, err := words.ParseWhole(text, 1)
-		*f = int(min(n, 1<<30))
-		return err
-	case *time.Duration:
-		*f, err = bucket.ParseDuration(text)
-	case *[]bucket.Rate:
-		rate, err := bucket.ParseRate(text)
-		*f = append(*f, rate)
-		return err
-	case encoding.TextUnmarshaler:
-		err = f.UnmarshalText([]byte(text))
-	case *map[string]int64:
-		*f, err = words.Costs(text)
-	}
-	return err
 }
 
 // canonical formats a definition with its options in a fixed order, omitting defaults. The text names the limit's

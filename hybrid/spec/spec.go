@@ -72,6 +72,22 @@ func (s Spec) Capacity() int64 {
 // Queued reports whether the limit is a queue, whose decisions can have a Delay.
 func (s Spec) Queued() bool { return s.Algorithm == LeakyBucket && (s.Queue > 0 || s.MaxWait > 0) }
 
+// HasBurst reports whether the limit's algorithm has a burst. Windows, queues and permits have none.
+func (s *Spec) HasBurst() bool {
+	return slices.Contains([]string{"", TokenBucket, LeakyBucket, BurstAverage}, s.Algorithm) && !s.Queued()
+}
+
+// BurstSize returns the given or default burst of a valid limit, or 0 if the algorithm has none.
+func (s *Spec) BurstSize() int64 {
+	switch {
+	case !s.HasBurst():
+		return 0
+	case len(s.Rates) > 1:
+		return cmp.Or(s.Burst, s.Rates[0].Count)
+	}
+	return cmp.Or(s.Burst, s.Capacity())
+}
+
 // HasGuarantee reports whether Guaranteed is set, even to a rate of 0.
 func (s *Spec) HasGuarantee() bool { return s.Guaranteed != bucket.Rate{} }
 

@@ -72,7 +72,7 @@ type Field struct {
 }
 
 // Compile describes the struct T. noun is what messages call it, and is "" for the top level of a file. Compile panics
-// if a tag names an unknown format, or if a field has an unsupported type.
+// if a tag names an unknown format, or if a field has an unsupported type. Without formats, it ignores that tag.
 func Compile[T any](noun string, formats map[string]Format) *Field {
 	root := compile(reflect.StructField{Type: reflect.TypeFor[T]()}, formats)
 	root.Noun = noun
@@ -128,7 +128,7 @@ func readTags(source reflect.StructField, formats map[string]Format) *Field {
 	parts := strings.Split(tag.Get("yaml"), ",")
 	name, options := parts[0], append(parts[1:], tag.Get("is"))
 	format, known := formats[tag.Get("format")]
-	if !known && tag.Get("format") != "" {
+	if !known && formats != nil && tag.Get("format") != "" {
 		panic("decode: unknown format " + tag.Get("format"))
 	}
 	f := &Field{

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
@@ -14,15 +13,16 @@ import (
 
 // describeLimit describes a limit in one line, including its defaults.
 func describeLimit(l spec.Spec) string {
+	l = l.WithDefaults()
 	parts := []string{describeRates(l)}
 	if l.Algorithm == jatah.Concurrency {
 		parts[0] = fmt.Sprintf("at most %d at once", l.Max)
 	}
 	add := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }
-	if burst, ok := burstOf(l); ok {
-		add("burst %d", burst)
+	if l.HasBurst() {
+		add("burst %d", l.BurstSize())
 	}
-	add("%s", cmp.Or(l.Algorithm, jatah.TokenBucket))
+	add("%s", l.Algorithm)
 	if l.Calendar != "" {
 		add("calendar %s in %s", l.Calendar, cmp.Or(l.Timezone, "UTC"))
 	}
@@ -39,16 +39,12 @@ func describeLimit(l spec.Spec) string {
 		add("%s while the average of %v is below %s", l.BurstRate, l.BurstTime, l.BurstThreshold)
 	}
 	if l.Algorithm == jatah.Concurrency {
-		add("each for at most %v unless renewed", cmp.Or(l.TTL, time.Minute))
+		add("each for at most %v unless renewed", l.TTL)
 	}
 	if l.MaxLog > 0 {
 		add("log %d", l.MaxLog)
 	}
-	mode := l.Mode
-	if l.Queued() && spec.UsesEscrow(mode) {
-		mode = jatah.Strict // the node does the same
-	}
-	add("%s", mode)
+	add("%s", l.Mode)
 	add("fallback %s", l.Fallback)
 	if l.DryRun {
 		add("dry run")
@@ -62,17 +58,6 @@ func describeLimit(l spec.Spec) string {
 	return strings.Join(parts, ", ")
 }
 
-// burstOf returns the given or default burst, if the algorithm has one.
-func burstOf(l spec.Spec) (burst int64, ok bool) {
-	switch l.Algorithm {
-	case "", jatah.TokenBucket, jatah.LeakyBucket:
-		return cmp.Or(l.Burst, rates(l)[0].Count), !l.Queued()
-	case jatah.BurstAverage:
-		return cmp.Or(l.Burst, 1), true
-	}
-	return 0, false
-}
-
 // describeParts returns one line for each plan, override and cost.
 func describeParts(l spec.Spec) (lines []string) {
 	quota := func(p spec.Plan) string {
@@ -83,8 +68,8 @@ func describeParts(l spec.Spec) (lines []string) {
 			return "the limit's own"
 		}
 		one, _ := l.Under(p) // the limit is valid
-		if burst, ok := burstOf(one); ok {
-			return fmt.Sprintf("%s, burst %d", describeRates(one), burst)
+		if one.HasBurst() {
+			return fmt.Sprintf("%s, burst %d", describeRates(one), one.BurstSize())
 		}
 		return describeRates(one)
 	}
@@ -129,16 +114,9 @@ func andBillingDay(day int) string {
 	return fmt.Sprintf(", billing day %d", day)
 }
 
-func rates(l spec.Spec) []jatah.Rate {
-	if len(l.Rates) == 0 {
-		return []jatah.Rate{l.Rate}
-	}
-	return l.Rates
-}
-
 func describeRates(l spec.Spec) string {
 	var all []string
-	for _, r := range rates(l) {
+	for _, r := range spec.RatesOf(spec.DefaultPlan(l)) {
 		all = append(all, r.String())
 	}
 	return strings.Join(all, " and ")
