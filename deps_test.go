@@ -102,8 +102,8 @@ var layers = []struct{ pkg, may string }{
 	{"internal/web/...", "bucket hybrid hybrid/spec inspect"},
 	{"middleware/clientip", ""},
 	{"middleware", frontEnd + " middleware/clientip internal/web/... internal/normalize"},
-	{"contrib/internal/metrics", "inspect hybrid"},
-	{"contrib/prometheus", public + " middleware contrib/internal/metrics"},
+	{"contrib/metrics", "inspect hybrid"},
+	{"contrib/prometheus", public + " middleware contrib/metrics"},
 	{"server/dashboard", frontEnd + " internal/web/problems internal/wire server/internal/uplot"},
 	{"internal/limitspec", "bucket hybrid/spec internal/decode internal/errtext internal/node/keys internal/words"},
 	{"httpapi", frontEnd + " middleware middleware/clientip internal/web/... internal/connections internal/decode " +

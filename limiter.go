@@ -57,6 +57,13 @@ func (l *Limiter) With(quota Plan) (*Limiter, error) {
 	return (*Limiter)(with), err
 }
 
+// Name returns the name of the limit. Unlike [Limiter.Limit], it is cheap enough for each request.
+func (l *Limiter) Name() string { return l.internal().Handle().Current().Name }
+
+// Cost returns the cost of a route by Limit.Costs: that of the exact entry, or else of the longest prefix, or else 1.
+// It does not normalize the route.
+func (l *Limiter) Cost(route string) int64 { return l.internal().Cost(route) }
+
 // Take takes cost tokens from a key and the limit's parents, or denies the request and takes nothing. A cost of 0 only
 // checks the key, and sets its plan like any take.
 //

@@ -21,8 +21,9 @@ type Node struct {
 	checks  atomic.Pointer[func() []Finding]
 }
 
-// New is for internal use. Applications call jatah.Node.Inspect.
-func New(parts *parts.Node) (*Node, parts.Watcher) {
+func init() { parts.Inspect = func(p *parts.Node) (any, parts.Watcher) { return newNode(p) } }
+
+func newNode(parts *parts.Node) (*Node, parts.Watcher) {
 	n := &Node{parts: parts, began: time.Now(), scans: make(chan struct{}, maxScans)}
 	parts.Topics.Handle(scanTopic, n.handleScan)
 	parts.Topics.Handle(topTopic, n.handleTop)

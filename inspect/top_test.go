@@ -31,7 +31,7 @@ func alone(t *testing.T) *Node {
 	parts.Engine = hybrid.New(hybrid.Config{Node: "n1"})
 	parts.Engine.Run()
 	t.Cleanup(parts.Engine.Close)
-	n, _ := New(parts)
+	n, _ := newNode(parts)
 	return n
 }
 

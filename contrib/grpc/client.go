@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node"
 )
 
 // UnaryClient delays outgoing calls until the limit admits them, in order for each key. key maps the full method name
@@ -51,7 +50,7 @@ func pace(
 	if key != nil {
 		k = key(method, target)
 	}
-	d := limit.Wait(ctx, k, (*node.Limiter)(limit).Cost(method))
+	d := limit.Wait(ctx, k, limit.Cost(method))
 	switch err := d.Err; {
 	case d.OK:
 		return nil

@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/contrib/internal/metrics"
+	"github.com/jatah-io/jatah/contrib/metrics"
 	"github.com/jatah-io/jatah/inspect"
 )
 

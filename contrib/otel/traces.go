@@ -12,9 +12,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/contrib/internal/metrics"
+	"github.com/jatah-io/jatah/contrib/metrics"
 	"github.com/jatah-io/jatah/httpapi"
-	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -56,7 +55,7 @@ func (t *Tracer) Wait(ctx context.Context, l *jatah.Limiter, key string, cost in
 	defer span.End()
 	d := l.Wait(ctx, key, cost)
 	if span.IsRecording() {
-		span.SetAttributes(t.attributes(nameOf(l, key), key, cost, &d)...)
+		span.SetAttributes(t.attributes(nameOf(l), key, cost, &d)...)
 		fail(span, d.Err)
 	}
 	return d
@@ -81,7 +80,7 @@ func (t *Tracer) TakeAll(ctx context.Context, n *jatah.Node, reqs []jatah.Reques
 		takes := make([]httpapi.DecidedTake, len(r.Decisions))
 		for i, d := range r.Decisions {
 			req := reqs[i]
-			takes[i] = httpapi.DecidedTake{Limit: nameOf(req.Limiter, req.Key), Key: req.Key, Cost: req.Cost, Decision: d}
+			takes[i] = httpapi.DecidedTake{Limit: nameOf(req.Limiter), Key: req.Key, Cost: req.Cost, Decision: d}
 		}
 		t.describeAll(span, takes)
 		span.SetAttributes(attribute.Bool("jatah.allowed", r.OK))
@@ -123,16 +122,16 @@ func (t *Tracer) Verdict(ctx context.Context, began time.Time, v *middleware.Ver
 
 func (t *Tracer) describe(span trace.Span, l *jatah.Limiter, key string, cost int64, d *jatah.Decision) {
 	if span.IsRecording() {
-		t.describeAll(span, []httpapi.DecidedTake{{Limit: nameOf(l, key), Key: key, Cost: cost, Decision: *d}})
+		t.describeAll(span, []httpapi.DecidedTake{{Limit: nameOf(l), Key: key, Cost: cost, Decision: *d}})
 	}
 }
 
-// nameOf returns the name of the limit without copying its definition. A request may lack its Limiter.
-func nameOf(l *jatah.Limiter, key string) string {
+// nameOf returns the name of the limit. A request may lack its Limiter.
+func nameOf(l *jatah.Limiter) string {
 	if l == nil {
 		return ""
 	}
-	return (*node.Limiter)(l).LimitFor(key).Name
+	return l.Name()
 }
 
 // maxEvents bounds the events of a span: a batch may have a thousand takes.

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/contrib/internal/metrics"
+	"github.com/jatah-io/jatah/contrib/metrics"
 	"github.com/jatah-io/jatah/inspect"
 )
 

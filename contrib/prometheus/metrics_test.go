@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/contrib/internal/metrics"
+	"github.com/jatah-io/jatah/contrib/metrics"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"

@@ -92,7 +92,9 @@ func newNode(cfg Config) *Node {
 	n.parts.Topics = fanout.New(cfg.Node, n.parts.Leaving.Load)
 	n.parts.Topics.Handle(swapTopic, n.serveSwap)
 	n.parts.ServeBackups()
-	n.inspect, n.watcher = inspect.New(n.parts)
+	inspector, watcher := parts.Inspect(n.parts)
+	n.inspect, _ = inspector.(*inspect.Node)
+	n.watcher = watcher
 	return n
 }
 

@@ -40,6 +40,9 @@ type Node struct {
 	cause   atomic.Pointer[error] // the result of Err
 }
 
+// Inspect creates the *inspect.Node of a node. Package inspect sets it, which keeps the constructor out of its API.
+var Inspect func(*Node) (any, Watcher)
+
 // Catalog knows the published limits of a node.
 type Catalog interface {
 	// Published reports whether the definition in use was published.

@@ -1,4 +1,4 @@
-// Package metrics defines the metrics of a node once, for both the Prometheus and the OpenTelemetry exporter.
+// Package metrics defines the metrics of a node once, for the Prometheus and OpenTelemetry exporters, or your own.
 //
 // Label values are fixed words or the names of limits and members. They never come from a request, so cardinality does
 // not grow with the number of keys. Counters are reported even while they are zero, because rate() would miss the first
