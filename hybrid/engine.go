@@ -123,6 +123,7 @@ type Engine struct {
 	overflow     overflowState
 	stats        stats.Node
 	idle         idleState
+	misses       Misses
 
 	waits    context.Context // ends with EndWaits
 	endWaits context.CancelFunc

@@ -309,6 +309,9 @@ func (e *Engine) Remove(name string) bool {
 	return e.remove(name)
 }
 
+// Removed reports whether the limit was removed. A later limit of the same name has other handles.
+func (l *Limit) Removed() bool { return l.gone.Load() }
+
 // remove deletes one limit, if it exists. The caller holds e.defining.
 func (e *Engine) remove(name string) bool {
 	l, ok := lazymap.Delete(&e.limits, name)

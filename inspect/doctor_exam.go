@@ -91,6 +91,7 @@ func (n *Node) examine(ctx context.Context) checkup {
 	if checks := n.checks.Load(); checks != nil {
 		c.Findings = (*checks)()
 	}
+	c.Findings = append(n.unknownNames(), c.Findings...)
 	if n.parts.Cluster == nil {
 		return c
 	}
@@ -107,6 +108,18 @@ func (n *Node) examine(ctx context.Context) checkup {
 	c.Protocol = self.Protocol
 	c.Links = n.examineLinks(ctx, v)
 	return c
+}
+
+// unknownNames reports the limits and plans that the middleware has recently failed to find.
+func (n *Node) unknownNames() (all []Finding) {
+	_, misses := n.parts.Engine.Misses().Read()
+	for _, m := range misses[:min(len(misses), maxFindings)] {
+		all = append(all, Finding{Check: "names",
+			Problem: fmt.Sprintf("A rule on %s used an unknown name at %s: %v.",
+				n.parts.Name, m.At.UTC().Format(time.RFC3339), m),
+			Advice: "Correct the name, or define it. This finding ends ten minutes after the last such request."})
+	}
+	return all
 }
 
 // examineLinks checks the links to the other stateful members, and from a stateful node also to some stateless ones.

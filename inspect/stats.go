@@ -43,6 +43,7 @@ type Stats struct {
 	Ticks                 Histogram         `msgpack:"-"` // the durations of all syncs
 	Rejoins, RejoinErrors uint64            // attempts to reach seeds and failed members, and those that failed
 	LookupErrors          uint64            // failed DNS lookups of names in Config.Join
+	UnknownNames          map[string]uint64 `msgpack:"-"` // the middleware's uses of an unknown "limit" or "plan"
 }
 
 // MemoryStats describes the memory that a node uses for keys. See [hybrid.Memory] for the fields.
@@ -85,6 +86,7 @@ func (n *Node) Stats() Stats {
 		Tick:    h.Tick, Ticks: h.Ticks,
 	}
 	s.Redis = n.redisStats()
+	s.UnknownNames, _ = n.parts.Engine.Misses().Read()
 	if n.parts.State != nil {
 		s.StateWrites, s.StateFailures = n.parts.State.Counts()
 	}

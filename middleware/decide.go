@@ -165,13 +165,17 @@ func (v *Verdict) log(to *denials.Log) {
 func (q *Request) plan(u *RuleLimit) (l *node.Limiter, name string, err error) {
 	l, ok := q.set.lookup(u)
 	if !ok {
+		q.set.noteMiss(u, "")
 		return nil, "", fmt.Errorf("%w: %q", jatah.ErrUnknownLimit, u.Limit)
 	}
+	requested := l.Handle().Quota().Plan // the function Limit may have been given the limiter of a plan
 	if u.Plan.read != nil {
-		requested := u.Plan.read(q)
-		if planned, err := l.Plan(requested); err == nil {
-			l, name = planned, requested
-		}
+		requested = u.Plan.read(q)
+	}
+	if planned, ok := l.Handle().Plan(requested); !ok {
+		q.set.noteMiss(u, requested)
+	} else if u.Plan.read != nil {
+		l, name = (*node.Limiter)(planned), requested
 	}
 	if u.Quota != nil {
 		l, err = l.With(spec.Plan(u.Quota(q)))

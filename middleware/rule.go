@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 )
 
@@ -35,6 +36,7 @@ type RuleLimit struct {
 	// Limit is the limit's name. It must be defined on the node before [New] is called.
 	Limit string
 	// Plan optionally reads the client's plan. For "" or an unknown plan, the limit's default quota applies.
+	// An unknown plan also shows in the log, the metrics and the doctor's findings.
 	// A key refills under the plan of its last request, so the plan must depend on the client and not on the route.
 	Plan Source
 	// Quota optionally returns the client's own quota, as for [jatah.Limiter.With]. The zero value changes nothing.
@@ -54,6 +56,7 @@ type RuleLimit struct {
 	limiter   *node.Limiter // set by the function Limit, to be used instead of looking up the name
 	softLimit float64       // that of its rule, or the lowest of a union
 	merged    []*RuleLimit  // in a union: those of other rules that have the same limit and key
+	misses    *hybrid.Misses
 }
 
 // settlesLate reports whether the final cost is known only when the request has ended.
@@ -62,10 +65,17 @@ func (rl *RuleLimit) settlesLate() bool { return rl.Counts != nil || len(rl.Afte
 // lookup returns the current limiter of rl, or false if its limit has been removed.
 func (rs *RuleSet) lookup(rl *RuleLimit) (*node.Limiter, bool) {
 	if rl.limiter != nil {
-		return rl.limiter, true
+		return rl.limiter, !rl.limiter.Handle().Removed()
 	}
 	l, err := rs.node.Resolve(rl.Limit)
 	return l, err == nil
+}
+
+// noteMiss reports that the limit of rl lacks a plan, or that it has been removed if plan is "".
+func (rs *RuleSet) noteMiss(rl *RuleLimit, plan string) {
+	if miss, sampled := rl.misses.Note(rl.Limit, plan); sampled {
+		rs.log.Warn("a rule uses an unknown name", "limit", rl.Limit, "reason", miss.String())
+	}
 }
 
 // rule is a validated Rule.
@@ -144,6 +154,7 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 		}
 		u.Key = slices.Clone(u.Key)
 		u.softLimit = r.SoftLimit
+		u.misses = l.Handle().Misses()
 		for _, part := range u.Key {
 			c.needs = append(c.needs, part.needs())
 		}

@@ -105,6 +105,8 @@ func ofRequests(s *inspect.Stats) []Metric {
 			one(f.Latency.Sum.Seconds())},
 		{Counter, "unavailable_total", "unavailable", "{request}", "Requests that failed because no owner could decide.",
 			one(s.Unavailable)},
+		{Counter, "unknown_names_total", "unknown_names", "{lookup}",
+			"Times that a rule used a limit or a plan that does not exist.", by("kind", s.UnknownNames)},
 		{Counter, "debt_tokens_total", "debt", "{token}",
 			"Tokens that this node, as owner, charged after they were spent.", one(s.Debt)},
 	}

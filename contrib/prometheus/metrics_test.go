@@ -95,6 +95,7 @@ func TestDecisionsAreCountedByLimitResultAndSource(t *testing.T) {
 		"jatah_members{state=failed}":                   0,
 		"jatah_forward_seconds{}":                       0,
 		"jatah_forwards_total{}":                        0,
+		"jatah_unknown_names_total{kind=plan}":          0,
 		"jatah_debt_tokens_total{}":                     0,
 		"jatah_packets_total{direction=in}":             0,
 		"jatah_packets_dropped_total{reason=malformed}": 0,

@@ -1,0 +1,75 @@
+package middleware_test
+
+import (
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+func TestUnknownNamesAreReported(t *testing.T) {
+	rate := jatah.PerSecond(10)
+	api := jatah.Limit{Name: "api", Rate: rate, Plans: map[string]jatah.Plan{"pro": {Burst: 20}}}
+	for name, c := range map[string]struct {
+		renameTo, plan  string // the limit also loses its plan
+		failOpen, short bool   // short: the function Limit
+		status          int
+		kind, finding   string
+	}{
+		"renamed":            {"v2", "", false, false, 503, "limit", `"api" was removed`},
+		"renamed, fail open": {"v2", "", true, false, 404, "limit", `"api" was removed`},
+		"renamed, Limit":     {"v2", "", false, true, 503, "limit", `"api" was removed`},
+		"plan, Limit":        {"api", "", false, true, 404, "plan", `no plan "pro"`},
+		"plan":               {"api", "por", false, false, 404, "plan", `no plan "60por"`},
+		"hostile plan":       {"api", "\n\xff" + strings.Repeat("x", 9999), false, false, 404, "plan", `"60\n\xffx`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, []jatah.Limit{api}, func(t *testing.T, node *jatah.Node) {
+				var log testlog.Log
+				limit := mustNew(t, node, middleware.Config{Logger: log.Logger(), FailOpen: c.failOpen,
+					Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
+						{Limit: "api", Plan: byHeader, Key: []middleware.KeyPart{middleware.ByIP}},
+					}}}}).Middleware
+				if c.short {
+					l, _ := node.Lookup("api")
+					pro, _ := l.Plan("pro")
+					limit = middleware.Limit(pro, middleware.ByIP)
+				}
+				get := func(plan string) int {
+					return serve(limit(http.NotFoundHandler()), request("GET", "/", someone, "Test-Account", plan))
+				}
+				get("") // neither of these is unknown
+				get("pro")
+				if err := node.SetLimits(jatah.Limit{Name: c.renameTo, Rate: rate}); err != nil {
+					t.Fatal(err)
+				}
+				for i := range 90 {
+					if got := get(fmt.Sprint(i, c.plan)); got != c.status {
+						t.Fatalf("got status %d, want %d", got, c.status)
+					}
+					time.Sleep(time.Second)
+				}
+				if got := node.Inspect().Stats().UnknownNames; got[c.kind] != 90 || got["limit"]+got["plan"] != 90 {
+					t.Errorf("got counts %v, want only 90 for %s", got, c.kind)
+				}
+				if got := log.Count(slog.LevelWarn, "limit=api"); !c.short && got != 2 { // Limit uses slog.Default
+					t.Errorf("got %d warnings in 90 s, want 2", got)
+				}
+				d, _ := node.Inspect().Doctor(t.Context())
+				if got := fmt.Sprint(d.Findings); !strings.Contains(got, c.finding) || len(got) > 400 || d.Findings[0].Note {
+					t.Errorf("got findings %s, want a short problem with %s", got, c.finding)
+				}
+				time.Sleep(10 * time.Minute)
+				if d, err := node.Inspect().Doctor(t.Context()); err != nil || len(d.Findings) > 0 {
+					t.Errorf("ten minutes later: got %v, %v, want no findings", d.Findings, err)
+				}
+			})
+		})
+	}
+}
