@@ -1,4 +1,4 @@
-// Package metrics defines the metrics of a node once, for both the Prometheus and the OpenTelemetry exporter.
+// Package metrics defines the metrics of a node once, for the Prometheus and OpenTelemetry exporters, or your own.
 //
 // Label values are fixed words or the names of limits and members. They never come from a request, so cardinality does
 // not grow with the number of keys. Counters are reported even while they are zero, because rate() would miss the first
@@ -105,6 +105,8 @@ func ofRequests(s *inspect.Stats) []Metric {
 			one(f.Latency.Sum.Seconds())},
 		{Counter, "unavailable_total", "unavailable", "{request}", "Requests that failed because no owner could decide.",
 			one(s.Unavailable)},
+		{Counter, "unknown_names_total", "unknown_names", "{lookup}",
+			"Times that a rule used a limit or a plan that does not exist.", by("kind", s.UnknownNames)},
 		{Counter, "debt_tokens_total", "debt", "{token}",
 			"Tokens that this node, as owner, charged after they were spent.", one(s.Debt)},
 	}
