@@ -127,7 +127,11 @@ var layers = []struct{ pkg, may string }{
 	{"server/advise", "bucket middleware/clientip server/advise/accesslog server/internal/uplot"},
 	{"server/config", frontEnd + " cluster httpapi middleware/... internal/decode internal/limitspec " +
 		"internal/web/syntax server/envoy/rules server/internal/yamltree"},
-	{"server", frontEnd + " cluster contrib/prometheus server/dashboard server/envoy httpapi middleware server/redis " +
+	{"server/internal/reload", frontEnd + " server/config"},
+	{"server/limitsfile", frontEnd + " internal/mirror server/config server/internal/reload"},
+	{"server/admin", frontEnd + " contrib/prometheus httpapi middleware server/config server/dashboard " +
+		"server/internal/reload"},
+	{"server", frontEnd + " cluster server/admin server/internal/reload server/envoy httpapi server/redis " +
 		"server/config internal/connections"},
 	{"server/doctor", frontEnd + " cluster server/config internal/connections server internal/web/bodies"},
 	{"server/demo", "client internal/testkit/envelope internal/testkit/proc"},
@@ -141,7 +145,8 @@ var layers = []struct{ pkg, may string }{
 	{"internal/testkit/golden", "internal/wire"},
 	{"internal/testkit/...", "bucket"},
 	{"test/...", ""},
-	{"examples/...", public + " bandwidth client cluster/simnet contrib/... httpapi middleware"},
+	{"examples/...", public + " bandwidth client cluster/simnet contrib/... httpapi middleware " +
+		"server/admin server/limitsfile"},
 }
 
 // importers says which of our packages may import a library.
@@ -152,7 +157,7 @@ var importers = map[string]string{
 	"github.com/getkin/...":            "", // for tests only
 	"github.com/goccy/go-yaml/...":     "server/cli server/internal/yamltree",
 	"github.com/hashicorp/memberlist":  ". internal/node cluster/...",
-	"github.com/prometheus/...":        "contrib/prometheus server examples/...",
+	"github.com/prometheus/...":        "contrib/prometheus server server/admin examples/...",
 	"github.com/spf13/...":             "server/cli",
 	"github.com/tidwall/gjson":         "middleware",
 	"github.com/yuin/gopher-lua/...":   "server/redis/internal/script",

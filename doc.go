@@ -64,7 +64,8 @@
 //
 // To share limits between processes, set Bind, Join and Secret in the [Config]. The rest of the code stays the same.
 // Limits that ship with your program belong in Config.Limits, the same on every node, and [Node.SetLimits] reloads
-// them. Limits that are created at run time go through [Node.Publish], which sends them to all nodes.
+// them. Limits that are created at run time go through [Node.Publish], which sends them to all nodes. Package
+// server/limitsfile loads limits from a YAML file, and server/admin serves the dashboard, metrics and API.
 //
 // Handle SIGTERM and call [Node.Close], which hands off the node's keys; a signal runs no deferred calls. If instances
 // are many or may be killed, set Config.Stateless, and keep the state on three other nodes.

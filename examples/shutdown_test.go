@@ -34,21 +34,25 @@ func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
 	check(t, err)
 	defer peer.Close()
 
-	for example, flags := range map[string][]string{"embed": nil, "middleware": {"-admin", "127.0.0.1:0"}} {
+	for example, flags := range map[string][]string{
+		"embed": {"-limits", "embed/limits.yaml", "-insecure"}, "middleware": nil,
+	} {
 		for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt} {
 			name := example + "-" + signal.String()
 			t.Run(name, func(t *testing.T) {
-				addrs, err := proc.Addresses(1)
+				addrs, err := proc.Addresses(2)
 				check(t, err)
-				args := []string{"-node", name, "-http", addrs[0], "-bind", "127.0.0.1:0", "-join", peer.Addr()}
+				args := []string{"-node", name, "-http", addrs[0], "-admin", addrs[1],
+					"-bind", "127.0.0.1:0", "-join", peer.Addr()}
 				p, err := proc.Start(t.Context(), proc.Spec{
 					Program: filepath.Join(bin, example), Args: append(args, flags...), Env: []string{},
-					Dir: t.TempDir(), Ready: proc.HTTPReady("http://" + addrs[0] + "/readyz"),
+					Dir: t.TempDir(), Ready: proc.HTTPReady("http://" + addrs[1] + "/readyz"),
 				})
 				check(t, err)
 				defer p.Kill()
 				awaitState(t, peer, name, inspect.Alive)
 
+				await(t, "the port is open", func() bool { return listens(addrs[0]) })
 				finish := beginRequest(t, addrs[0], "user="+name)
 				check(t, p.Signal(signal))
 				await(t, "the port is closed", func() bool { return !listens(addrs[0]) })

@@ -85,9 +85,23 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 	return d, nil
 }
 
-// SetChecks makes [Node.Doctor], on any member, include the findings of the program around this node, such as a failed
+// AddChecks makes [Node.Doctor], on any member, include the findings of the program around this node, such as a failed
 // reload. Doctor sets their Nodes. checks must be safe for concurrent use.
-func (n *Node) SetChecks(checks func() []Finding) { n.checks.Store(&checks) }
+func (n *Node) AddChecks(checks func() []Finding) {
+	n.checksMu.Lock()
+	defer n.checksMu.Unlock()
+	n.checks = append(n.checks, checks)
+}
+
+func (n *Node) runChecks() (all []Finding) {
+	n.checksMu.Lock()
+	checks := n.checks
+	n.checksMu.Unlock()
+	for _, check := range checks {
+		all = append(all, check()...)
+	}
+	return all
+}
 
 // The request selects whether the response comes by UDP or TCP. Doctor tries both, because either may be blocked.
 const (

@@ -41,7 +41,7 @@ type checkup struct {
 
 	Panics, HandoffsLost uint64
 	UnusedOverrides      uint64    // that do not fit their limit
-	Findings             []Finding // see Node.SetChecks
+	Findings             []Finding // see Node.AddChecks
 
 	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
 }
@@ -88,10 +88,7 @@ func (n *Node) examine(ctx context.Context) checkup {
 			c.UnusedOverrides++
 		}
 	}
-	if checks := n.checks.Load(); checks != nil {
-		c.Findings = (*checks)()
-	}
-	c.Findings = append(n.unknownNames(), c.Findings...)
+	c.Findings = append(n.unknownNames(), n.runChecks()...)
 	if n.parts.Cluster == nil {
 		return c
 	}

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +19,9 @@ type Node struct {
 	events  eventLog
 	changes changeSender
 	redis   atomic.Pointer[func() RedisStats]
-	checks  atomic.Pointer[func() []Finding]
+
+	checksMu sync.Mutex
+	checks   []func() []Finding
 }
 
 func init() { parts.Inspect = func(p *parts.Node) (any, parts.Watcher) { return newNode(p) } }

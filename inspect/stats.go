@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -14,6 +15,7 @@ type Stats struct {
 	Limits  []LimitStats // sorted by name
 	Forward ForwardStats
 	Redis   RedisStats
+	Reloads ReloadStats `msgpack:"-"`
 
 	Members, MembersFailed int // gauges of stateful members
 
@@ -62,6 +64,13 @@ type ForwardStats struct {
 	Latency                Histogram
 }
 
+// ReloadStats counts the reloads of the node's files. Reading them at the start is not a reload.
+type ReloadStats struct {
+	Applied, Rejected uint64
+	Failing           bool      // a file is rejected, and its previous content stays in force
+	LastApplied       time.Time // the node's start, until a reload is applied
+}
+
 // Histogram is a distribution of durations. Counts[i] counts those up to Bounds[i], and the last entry counts the
 // longer ones. The counts are not cumulative. See [hybrid.Histogram] for all fields.
 type Histogram = hybrid.Histogram
@@ -87,6 +96,9 @@ func (n *Node) Stats() Stats {
 	}
 	s.Redis = n.redisStats()
 	s.UnknownNames, _ = n.parts.Engine.Misses().Read()
+	r := &n.parts.Reloads
+	s.Reloads = ReloadStats{Applied: r.Applied.Load(), Rejected: r.Rejected.Load(), Failing: r.Failing.Load() > 0,
+		LastApplied: *cmp.Or(r.LastApplied.Load(), &n.began)}
 	if n.parts.State != nil {
 		s.StateWrites, s.StateFailures = n.parts.State.Counts()
 	}

@@ -19,15 +19,14 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster"
-	jatahprom "github.com/jatah-io/jatah/contrib/prometheus"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/server/admin"
 	"github.com/jatah-io/jatah/server/config"
-	"github.com/jatah-io/jatah/server/dashboard"
 	"github.com/jatah-io/jatah/server/envoy"
+	"github.com/jatah-io/jatah/server/internal/reload"
 	"github.com/jatah-io/jatah/server/redis"
 )
 
@@ -100,7 +99,7 @@ type server struct {
 	redis      *redis.Server
 	envoy      *envoy.Server
 	node       *jatah.Node
-	api        *httpapi.Handler
+	api        *admin.Handler
 }
 
 // run serves until ctx ends or serving fails. The ports open first, so that /healthz answers while the node joins.
@@ -112,7 +111,7 @@ func (s *server) run(ctx context.Context) error {
 		return err
 	}
 	defer s.http.Close()
-	s.logWarnings(s.Config)
+	s.Config.LogWarnings(s.Logger)
 
 	var err error
 	var redisPort, envoyPort net.Listener // nil if the port is off
@@ -149,21 +148,20 @@ func (s *server) run(ctx context.Context) error {
 		go s.certs.run(background)
 	}
 
-	page := dashboard.New(s.node)
-	defer page.Close()
-	s.http.RegisterOnShutdown(page.Close) // open streams would delay the shutdown
-	reload := newReloader(s.node, s.Sources, s.Config, s.Logger)
-	reload.onApplied = func(next config.Config) { s.reloaded.Store(&next) }
-	s.node.Inspect().SetChecks(func() []inspect.Finding {
-		return append(reload.findings(), s.certs.findings(s.node.Name(), time.Now())...)
-	})
-	s.api = s.newAPI(page, reload.metrics)
-	edge := &edgePart{api: s.api, node: s.node, log: s.Logger, logDenials: s.Config.LogDenials}
+	if err := s.openAPI(); err != nil {
+		return errors.Join(err, s.node.Close())
+	}
+	defer s.api.Close()
+	s.http.RegisterOnShutdown(s.api.Close) // open streams would delay the shutdown
+	reloader := reload.New(s.node, s.Sources, s.Config)
+	reloader.OnApplied = func(next config.Config) { s.reloaded.Store(&next) }
+	s.node.Inspect().AddChecks(func() []inspect.Finding { return s.certs.findings(s.node.Name(), time.Now()) })
+	edge := &edgePart{api: s.api.Handler, node: s.node, log: s.Logger, logDenials: s.Config.LogDenials}
 	if err := edge.set(s.Config.Edge); err != nil {
 		return errors.Join(err, s.node.Close())
 	}
-	reload.parts = []part{edge.prepare, s.prepareReload}
-	stopReloads := reload.start(ctx, s.Hangup)
+	reloader.Parts = []reload.Part{edge.prepare, s.prepareReload}
+	stopReloads := reloader.Start(ctx, s.Hangup)
 	defer stopReloads()
 
 	s.gate.open(s.api)
@@ -228,35 +226,21 @@ func explainListen(err error, field, flag string) error {
 	return err
 }
 
-// newAPI returns the HTTP API with the dashboard and all metrics.
-func (s *server) newAPI(page http.Handler, reloads reloadMetrics) *httpapi.Handler {
-	// The collectors read s.api when the API scrapes them, and so only after it is set.
-	collectors := []prometheus.Collector{
-		reloads.applied, reloads.rejected, reloads.successful, reloads.successTime,
-		jatahprom.NewRuleSetCollector(func() *middleware.RuleSet { return s.api.RuleSet() }),
-		accessMetrics(s.pool, s.accessStats),
-	}
+// openAPI sets s.api. The server reloads the access rules together with its other settings, so it sets them itself
+// before the gate opens.
+func (s *server) openAPI() (err error) {
+	collectors := []prometheus.Collector{connectionMetrics(s.pool)}
 	if s.certs != nil {
 		collectors = append(collectors, s.certs.expiry)
 	}
-	return httpapi.New(s.node, httpapi.Config{
-		Dashboard:  page,
-		Metrics:    jatahprom.Handler(s.node, s.Version, collectors...),
-		Logger:     s.Logger,
-		LogDenials: s.Config.LogDenials,
-		Access:     s.Config.Access(),
-	})
-}
-
-// accessStats returns zeros until the API exists, because registering a collector already calls it once.
-func (s *server) accessStats() httpapi.AccessStats {
-	if s.api == nil {
-		return httpapi.AccessStats{}
+	s.api, err = admin.New(s.node, admin.Config{Insecure: true, LogDenials: s.Config.LogDenials, Collectors: collectors})
+	if err == nil {
+		s.api.SetAccess(s.Config.Access())
 	}
-	return s.api.AccessStats()
+	return err
 }
 
-// prepareReload is the [part] for certificates, tokens, secrets and Envoy's rules. They are validated already.
+// prepareReload is the [reload.Part] for certificates, tokens, secrets and Envoy's rules. They are validated already.
 func (s *server) prepareReload(next config.Config) (change func(), err error) {
 	return func() {
 		if s.certs != nil {
@@ -267,7 +251,6 @@ func (s *server) prepareReload(next config.Config) (change func(), err error) {
 		s.envoy.SetAuth(envoyAuth(next.Tokens))
 		s.envoy.SetRules(next.Envoy.Rules)
 		s.reloadSecrets(next)
-		s.logWarnings(next)
 	}, nil
 }
 
@@ -283,12 +266,6 @@ func (s *server) reloadSecrets(next config.Config) {
 		return
 	}
 	s.secrets = secrets
-}
-
-func (s *server) logWarnings(cfg config.Config) {
-	for _, text := range cfg.Warnings {
-		s.Logger.Warn(text)
-	}
 }
 
 // wait returns when the node has ended, for whatever reason.

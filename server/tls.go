@@ -3,12 +3,16 @@ package server
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/server/config"
 )
 
@@ -115,4 +119,21 @@ func (c *certificates) run(ctx context.Context) {
 			c.remind(now)
 		}
 	}
+}
+
+// findings tells the doctor which certificates of a node have expired, or will soon. c may be nil.
+func (c *certificates) findings(node string, now time.Time) (all []inspect.Finding) {
+	if c == nil {
+		return nil
+	}
+	expiries := c.expiries()
+	for _, what := range slices.Sorted(maps.Keys(expiries)) {
+		if until := expiries[what]; until.Sub(now) < soon {
+			all = append(all, inspect.Finding{Check: "tls", Note: until.After(now),
+				Problem: fmt.Sprintf("The %s certificate of %s is valid only until %s.", what, node,
+					until.UTC().Format(time.RFC3339)),
+				Advice: "Replace the file, and the node reloads it."})
+		}
+	}
+	return all
 }

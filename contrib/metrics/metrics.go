@@ -207,6 +207,14 @@ func ofProcess(s *inspect.Stats) []Metric {
 		{Counter, "", "sync.duration", "s", "Total duration of syncs: divide by jatah.syncs.", one(s.Ticks.Sum.Seconds())},
 		{Counter, "state_writes_total", "state.writes", "{write}", "Writes of the state file, by result.",
 			by("result", map[string]uint64{"ok": s.StateWrites, "failed": s.StateFailures})},
+		{Counter, "config_reloads_total", "config.reloads", "{reload}", "Reloads of the configuration, by result.",
+			by("result", map[string]uint64{"applied": s.Reloads.Applied, "rejected": s.Reloads.Rejected})},
+		{Gauge, "config_last_reload_successful", "config.last_reload_successful", "1",
+			"1: the last configuration was applied. 0: it was rejected, and the previous one stays in force.",
+			flag(!s.Reloads.Failing)},
+		{Gauge, "config_last_reload_success_timestamp_seconds", "", "",
+			"When the configuration that is in force was read, in Unix time.",
+			one(float64(s.Reloads.LastApplied.UnixMicro()) / 1e6)},
 	}
 }
 

@@ -22,6 +22,7 @@
 //	jatah.panics  jatah.partitions.under_replicated
 //	jatah.network.packets  jatah.network.io  jatah.network.packets.dropped  jatah.table.entries
 //	jatah.table.evictions  jatah.table.overflows  jatah.syncs  jatah.sync.duration  jatah.state.writes
+//	jatah.config.reloads  jatah.config.last_reload_successful
 //
 // # Traces
 //

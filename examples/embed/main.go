@@ -1,7 +1,10 @@
-// Command embed is a service that limits its own callers to 5 requests a minute for each user.
+// Command embed is a service that limits its own callers. Edit limits.yaml while it runs, and the limit changes.
 //
-//	go run ./examples/embed
+//	go run ./examples/embed -admin 127.0.0.1:9090 -insecure
 //	curl 'http://127.0.0.1:8090/?user=ada'
+//	JATAH_ADDR=127.0.0.1:9090 jatah explain api ada
+//
+// The address of -admin has the dashboard, the metrics and the probes. In production, replace -insecure with -tokens.
 //
 // Several instances share the limit. Give each its own name and ports:
 //
@@ -22,26 +25,38 @@ import (
 	"flag"
 	"fmt"
 	"log"
-	"log/slog"
 	"math"
-	"net"
 	"net/http"
 	"os"
 	"os/signal"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/server/admin"
+	"github.com/jatah-io/jatah/server/limitsfile"
 )
 
 // drainTime is how long running requests may take after a signal.
 const drainTime = 20 * time.Second
 
+type options struct {
+	addr, adminAddr, limits string
+	admin                   admin.Config
+}
+
 func main() {
-	cfg := jatah.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(5)}}}
-	addr := flag.String("http", "127.0.0.1:8090", "`address` of the service")
+	var cfg jatah.Config
+	var o options
+	flag.StringVar(&o.addr, "http", "127.0.0.1:8090", "`address` of the service")
+	flag.StringVar(&o.limits, "limits", "examples/embed/limits.yaml", "`file` with the limits")
+	flag.StringVar(&o.adminAddr, "admin", "", "private `address` for operators and probes (default: none)")
+	flag.StringVar(&o.admin.TokensFile, "tokens", "", "`file` with the tokens for -admin")
+	flag.BoolVar(&o.admin.Insecure, "insecure", false, "serve -admin without tokens")
 	flag.StringVar(&cfg.Node, "node", "", "`name` of this instance, unique in the cluster (default: the host name)")
 	flag.StringVar(&cfg.Bind, "bind", "", "`address` for traffic between instances (default: run alone)")
 	join := flag.String("join", "", "the -bind `addresses` of all instances, separated by commas")
@@ -50,12 +65,12 @@ func main() {
 	if *join != "" {
 		cfg.Join = strings.Split(*join, ",")
 	}
-	if err := run(cfg, *addr); err != nil {
+	if err := run(cfg, o); err != nil {
 		log.Fatal(err) // log.Fatal skips deferred calls, so they are all in run.
 	}
 }
 
-func run(cfg jatah.Config, addr string) (err error) {
+func run(cfg jatah.Config, o options) (err error) {
 	// Docker, Kubernetes and systemd send SIGTERM. Ctrl-C sends an interrupt.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -64,7 +79,7 @@ func run(cfg jatah.Config, addr string) (err error) {
 	if cfg.Secret, err = base64.StdEncoding.DecodeString(os.Getenv("JATAH_SECRET")); err != nil {
 		return fmt.Errorf("JATAH_SECRET must be base64: %w", err)
 	}
-	node, err := jatah.Start(ctx, cfg)
+	node, err := limitsfile.Start(ctx, cfg, o.limits)
 	if errors.Is(err, context.Canceled) {
 		return nil // The signal came while the node was joining.
 	}
@@ -74,43 +89,41 @@ func run(cfg jatah.Config, addr string) (err error) {
 	// Close hands this node's counts to the other instances. It runs on SIGTERM only because that is caught above.
 	defer func() { err = errors.Join(err, node.Close()) }()
 
-	api, ok := node.Lookup("api")
-	if !ok {
-		return errors.New(`the limit "api" is not defined`)
-	}
-	mux := http.NewServeMux()
-	mux.Handle("/", limited(api))
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if err := node.Ready(); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	// ListenAndServe drains its server when ctx ends. If one server fails or the node stops, both servers end.
+	var servers sync.WaitGroup
+	var adminErr, serviceErr error
+	if o.adminAddr != "" {
+		handler, err := admin.New(node, o.admin)
+		if err != nil {
+			return err
 		}
-	})
-	return serve(ctx, node, addr, mux)
-}
-
-// serve answers requests until ctx ends or the node stops. Then it waits for the requests that still run.
-func serve(ctx context.Context, node *jatah.Node, addr string, handler http.Handler) error {
-	ln, err := net.Listen("tcp", addr)
-	if err != nil {
-		return err
+		context.AfterFunc(ctx, handler.Close) // Open dashboards would delay the drain.
+		servers.Go(func() {
+			defer stop()
+			adminErr = httpapi.ListenAndServe(ctx, o.adminAddr, handler, nil, drainTime)
+		})
 	}
-	slog.Info("listening", "try", fmt.Sprintf("curl 'http://%s/?user=ada'", ln.Addr()))
-	srv := &http.Server{Handler: handler, ReadTimeout: 15 * time.Second, IdleTimeout: 2 * time.Minute}
-	failed := make(chan error, 1)
-	go func() { failed <- srv.Serve(ln) }()
+	servers.Go(func() {
+		defer stop()
+		serviceErr = httpapi.ListenAndServe(ctx, o.addr, limited(node), nil, drainTime)
+	})
+	log.Printf("try: curl 'http://%s/?user=ada'", o.addr)
 	select {
 	case <-ctx.Done():
-	case err = <-failed:
 	case <-node.Done():
-		err = node.Err()
+		stop()
 	}
-	drain, cancel := context.WithTimeout(context.Background(), drainTime)
-	defer cancel()
-	return errors.Join(err, srv.Shutdown(drain))
+	servers.Wait()
+	return errors.Join(adminErr, serviceErr, node.Err())
 }
 
-func limited(api *jatah.Limiter) http.Handler {
+func limited(node *jatah.Node) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		api, ok := node.Lookup("api") // A reload may remove the limit, and bring it back with a new Limiter.
+		if !ok {
+			http.Error(w, `the limit "api" is not defined`, http.StatusServiceUnavailable)
+			return
+		}
 		user := r.FormValue("user") // A real service takes the user from its authentication.
 		d := api.Take(r.Context(), user, 1)
 		switch {

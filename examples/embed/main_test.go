@@ -3,21 +3,21 @@ package main
 import (
 	"net/http/httptest"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/server/limitsfile"
 )
 
-func TestSixthRequestIsRefused(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{
-		Limits: []jatah.Limit{{Name: "api", Rate: jatah.Per(5, 24*time.Hour)}},
-	})
+func TestSixthRequestIsRefused(t *testing.T) { synctest.Test(t, sixthRequestIsRefused) }
+
+func sixthRequestIsRefused(t *testing.T) {
+	node, err := limitsfile.Start(t.Context(), jatah.Config{}, "limits.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	api, _ := node.Lookup("api")
-	h := limited(api)
+	h := limited(node)
 	for i, want := range []int{200, 200, 200, 200, 200, 429} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("GET", "/?user=ada", nil))

@@ -26,9 +26,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	jatahprom "github.com/jatah-io/jatah/contrib/prometheus"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/server/admin"
 )
 
 // drainTime is how long running requests may take after a signal.
@@ -75,10 +75,11 @@ func run(cfg jatah.Config, addr, adminAddr string) (err error) {
 	}
 
 	// Operators see here who is limited or paused, what the rules did, and the metrics.
-	admin := httpapi.New(node, httpapi.Config{
-		RuleSets: func() []*middleware.RuleSet { return []*middleware.RuleSet{e} },
-		Metrics:  jatahprom.Handler(node, "1.0", jatahprom.NewRuleSetCollector(func() *middleware.RuleSet { return e })),
-	})
+	ops, err := admin.New(node, admin.Config{Insecure: true, RuleSet: func() *middleware.RuleSet { return e }})
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, ops.Close) // Open dashboards would delay the drain.
 	public := http.NewServeMux()
 	public.Handle("/", shop(e))
 	public.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { // No rule limits the probes.
@@ -94,7 +95,7 @@ func run(cfg jatah.Config, addr, adminAddr string) (err error) {
 		ended <- httpapi.ListenAndServe(ctx, addr, handler, nil, drainTime)
 	}
 	go serve(addr, public)
-	go serve(adminAddr, admin)
+	go serve(adminAddr, ops)
 	log.Printf("try: curl -i http://%s/", addr)
 	select {
 	case <-ctx.Done():

@@ -97,6 +97,9 @@ func (n *Node) Engine() *hybrid.Engine { return n.parts.Engine }
 // Topics carries the requests of the front ends to other members. It also works on a standalone node.
 func (n *Node) Topics() *fanout.Topics { return n.parts.Topics }
 
+// Parts gives the front ends the node's logger, version and reload counters.
+func (n *Node) Parts() *parts.Node { return n.parts }
+
 // SetSecrets replaces Config.Secrets while the node runs.
 func (n *Node) SetSecrets(secrets ...[]byte) error {
 	if n.parts.Cluster == nil {

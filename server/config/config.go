@@ -1,6 +1,8 @@
 package config
 
 import (
+	"log/slog"
+
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
@@ -46,6 +48,13 @@ type Config struct {
 	Limits []spec.Spec
 	// Edge is nil if no field of it is set.
 	Edge *Edge
+}
+
+// LogWarnings logs each of the warnings.
+func (c *Config) LogWarnings(log *slog.Logger) {
+	for _, text := range c.Warnings {
+		log.Warn(text)
+	}
 }
 
 // Document is a configuration file and its content.

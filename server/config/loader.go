@@ -2,8 +2,10 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
@@ -25,6 +27,7 @@ type loader struct {
 	warnings []string
 
 	hasClientTokenFile bool // the variable ClientTokenFile is set
+	hasLimits          bool // the file has a list of limits, which may be empty
 }
 
 // merge reads all layers. limitFiles are the files of limits_dir, which belong to the file's layer.
@@ -77,8 +80,29 @@ func (l *loader) readConfigFile(file Document) {
 			l.at[f.path] = placeOf(value.Value)
 		}
 	}
-	l.addLimits(l.settings.Limits, root.Field(limitsPath))
+	list := root.Field(limitsPath)
+	l.hasLimits = list.Given() && list.Shape != decode.Null
+	l.addLimits(l.settings.Limits, list)
 	l.rules = root.Field(edgePath).Field("rules")
+}
+
+// keepOnlyLimits drops all other settings of the file. A half-written file may end before its list of limits, and must
+// not remove them.
+func (l *loader) keepOnlyLimits(file string) {
+	if !l.hasLimits && l.cfg.LimitsDir == "" && len(l.problems) == 0 {
+		l.problem(startOf(file), limitsPath, "is missing: write a list of limits, or `limits: []` for no limits")
+	}
+	dirAt := l.at[limitsDirPath]
+	delete(l.at, limitsDirPath)
+	ignored := slices.Sorted(maps.Keys(l.at))
+	if l.rules.Given() {
+		ignored = append(ignored, "edge.rules")
+	}
+	if len(ignored) > 0 {
+		l.warn("%s: an embedded node uses only the limits, and ignores %s", file, strings.Join(ignored, ", "))
+	}
+	l.at = map[string]place{limitsDirPath: dirAt}
+	l.cfg = Config{HTTP: DefaultHTTP, Limits: l.limits, LimitsDir: l.cfg.LimitsDir}
 }
 
 // setText gives a field the value of a variable or flag.

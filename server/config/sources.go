@@ -17,8 +17,9 @@ import (
 // Sources is a snapshot of the configuration files, with the environment and the flags. [Read] makes it. It is not safe
 // for concurrent use.
 type Sources struct {
-	environ []string
-	flags   []Setting
+	environ    []string
+	flags      []Setting
+	limitsOnly bool // see ReadLimits
 
 	path     string // of the configuration file; "": none
 	main     *Document
@@ -36,8 +37,19 @@ type Sources struct {
 // Read reads the file at path, if any, and the files that the settings name. Read errors are reported by Config.
 func Read(path string, environ []string, flags []Setting) *Sources {
 	s := &Sources{path: path, environ: environ, flags: flags}
-	if path != "" {
-		s.mainOnce = isStream(path)
+	return s.read()
+}
+
+// ReadLimits is like [Read] for a program that configures its node itself. Only limits and limits_dir count, and the
+// file must have one of them. The files that other settings name need not exist.
+func ReadLimits(path string) *Sources {
+	s := &Sources{path: path, limitsOnly: true}
+	return s.read()
+}
+
+func (s *Sources) read() *Sources {
+	if s.path != "" {
+		s.mainOnce = isStream(s.path)
 		s.readMain()
 	}
 	s.findFiles()
@@ -98,9 +110,17 @@ func (s *Sources) readMain() {
 	s.mainErr = nil
 }
 
+func (s *Sources) merge(limitFiles ...Document) *loader {
+	l := merge(s.main, s.environ, s.flags, limitFiles...)
+	if s.limitsOnly {
+		l.keepOnlyLimits(s.path)
+	}
+	return l
+}
+
 // findFiles collects the paths that the settings name.
 func (s *Sources) findFiles() {
-	l := merge(s.main, s.environ, s.flags)
+	l := s.merge()
 	l.resolvePaths()
 	s.limitsDir = yamlFiles{path: l.cfg.LimitsDir, at: l.at[limitsDirPath]}
 	s.envoyFiles = nil
@@ -138,7 +158,7 @@ func (s *Sources) Config() (Config, error) {
 	if s.mainErr != nil {
 		return Config{}, s.mainErr
 	}
-	l := merge(s.main, s.environ, s.flags, s.limitsDir.files...)
+	l := s.merge(s.limitsDir.files...)
 	l.problems = append(l.problems, s.limitsDir.problems...)
 	l.readEnvoyRules(s.envoyFiles)
 	s.limitAt = l.limitAt

@@ -32,6 +32,7 @@ type Node struct {
 	Catalog
 
 	Overrides published.Overrides // those of SetOverride
+	Reloads   Reloads
 
 	Replicated chan struct{}         // closed when the node no longer waits for backups: see AwaitBackups
 	backupWait atomic.Pointer[error] // what it waits for until then
@@ -42,6 +43,13 @@ type Node struct {
 
 // Inspect creates the *inspect.Node of a node. Package inspect sets it, which keeps the constructor out of its API.
 var Inspect func(*Node) (any, Watcher)
+
+// Reloads holds the counters of inspect.ReloadStats. A node may have several reloaders, which share them.
+type Reloads struct {
+	Applied, Rejected atomic.Uint64
+	Failing           atomic.Int64 // the reloaders whose last reload was rejected
+	LastApplied       atomic.Pointer[time.Time]
+}
 
 // Catalog knows the published limits of a node.
 type Catalog interface {

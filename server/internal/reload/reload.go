@@ -1,4 +1,5 @@
-package server
+// Package reload applies changed files to a running node, in the server and in programs that embed a node.
+package reload
 
 import (
 	"context"
@@ -7,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/server/config"
 )
 
@@ -29,18 +32,19 @@ const (
 	maxLogged = 20
 )
 
-// part prepares the reload of something other than limits. It changes nothing itself, but returns an error or a
+// Part prepares the reload of something other than limits. It changes nothing itself, but returns an error or a
 // function that cannot fail. The reloader calls that function while both the old and the new limits exist.
-type part func(next config.Config) (change func(), err error)
+type Part func(next config.Config) (change func(), err error)
 
-// reloader applies changed files to a running node. It checks everything first, so an error changes nothing. Apart
-// from the metrics and the atomic fields, only the goroutine of run uses it.
-type reloader struct {
-	node      *jatah.Node
-	log       *slog.Logger
-	parts     []part
-	onApplied func(config.Config) // is called with each applied configuration; may be nil
-	metrics   reloadMetrics
+// Reloader applies changed files to a running node. It checks everything first, so an error changes nothing. Set the
+// exported fields before Start. Apart from the atomic fields, only the goroutine of run uses it after that.
+type Reloader struct {
+	Parts     []Part
+	OnApplied func(config.Config) // is called with each applied configuration; may be nil
+
+	node   *jatah.Node
+	log    *slog.Logger
+	counts *parts.Reloads
 
 	started config.Config   // the first configuration; some fields need a restart
 	current config.Config   // the last applied configuration, with the ports that are open
@@ -55,16 +59,18 @@ type reloader struct {
 	needRestart atomic.Pointer[[]string] // the changed settings that a reload cannot apply
 }
 
-func newReloader(node *jatah.Node, sources *config.Sources, cfg config.Config, log *slog.Logger) *reloader {
-	return &reloader{
-		node: node, log: log, metrics: newReloadMetrics(),
-		started: cfg, current: cfg, last: sources,
-	}
+// New returns a reloader for a node that runs with cfg, the result of sources.Config. It logs the warnings of each
+// reload, and reports to the node's metrics and doctor.
+func New(n *jatah.Node, sources *config.Sources, cfg config.Config) *Reloader {
+	p := (*node.Node)(n).Parts()
+	r := &Reloader{node: n, log: p.Logger, counts: &p.Reloads, started: cfg, current: cfg, last: sources}
+	n.Inspect().AddChecks(r.findings)
+	return r
 }
 
-// start runs the reloader until ctx ends or stop is called. stop waits for at most stopTime. Without files, start does
-// nothing.
-func (r *reloader) start(ctx context.Context, hangup <-chan os.Signal) (stop func()) {
+// Start runs the reloader until ctx ends, the node stops or stop is called. stop waits for at most stopTime. Without
+// files, Start does nothing. hangup may be nil.
+func (r *Reloader) Start(ctx context.Context, hangup <-chan os.Signal) (stop func()) {
 	if !r.last.Reloadable() {
 		return func() {}
 	}
@@ -84,13 +90,15 @@ func (r *reloader) start(ctx context.Context, hangup <-chan os.Signal) (stop fun
 	}
 }
 
-// run reloads after each SIGHUP and after each change of the files, until ctx ends.
-func (r *reloader) run(ctx context.Context, hangup <-chan os.Signal) {
+// run reloads after each SIGHUP and after each change of the files, until ctx ends or the node stops.
+func (r *Reloader) run(ctx context.Context, hangup <-chan os.Signal) {
 	ticker := time.NewTicker(pollTime)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
+			return
+		case <-r.node.Done():
 			return
 		case <-hangup:
 			r.hangupPending = true
@@ -105,7 +113,7 @@ func (r *reloader) run(ctx context.Context, hangup <-chan os.Signal) {
 }
 
 // poll reloads changed files once two polls in a row have read the same. Editors save in several steps.
-func (r *reloader) poll() {
+func (r *Reloader) poll() {
 	s := r.last.Again()
 	if !r.checkReadable(s) {
 		return
@@ -123,13 +131,13 @@ func (r *reloader) poll() {
 	r.unstableReads++
 }
 
-func (r *reloader) dropCandidate() {
+func (r *Reloader) dropCandidate() {
 	r.candidate = nil
 	r.unstableReads = 0
 }
 
 // reloadForHangup reloads at once, even if nothing has changed. If the files cannot be read, the SIGHUP stays pending.
-func (r *reloader) reloadForHangup() {
+func (r *Reloader) reloadForHangup() {
 	s := r.last.Stable()
 	if !r.checkReadable(s) {
 		return
@@ -140,7 +148,7 @@ func (r *reloader) reloadForHangup() {
 
 // checkReadable reports whether a snapshot is usable, and logs when that changes. A lack of resources is no reason to
 // reject the files.
-func (r *reloader) checkReadable(s *config.Sources) bool {
+func (r *Reloader) checkReadable(s *config.Sources) bool {
 	err := s.Starved()
 	switch {
 	case err != nil && !r.starved.Load():
@@ -156,13 +164,12 @@ func (r *reloader) checkReadable(s *config.Sources) bool {
 func same(a, b *config.Sources) bool { return a.Fingerprint() == b.Fingerprint() }
 
 // reload applies a snapshot, or logs why it cannot.
-func (r *reloader) reload(why string, s *config.Sources) {
+func (r *Reloader) reload(why string, s *config.Sources) {
 	r.last = s
 	r.dropCandidate()
 	before := r.current
 	needRestart, err := r.apply(s)
-	r.metrics.record(err)
-	r.rejected.Store(err != nil)
+	r.record(err)
 	if err != nil {
 		r.logRejection(why, err)
 		// The role read sees events, and the error may quote a file that has secrets.
@@ -172,7 +179,10 @@ func (r *reloader) reload(why string, s *config.Sources) {
 	}
 	r.needRestart.Store(&needRestart)
 	diff := diffLimits(before.Limits, r.current.Limits)
-	attrs := slices.Concat([]any{"why", why}, diff.logAttrs(), []any{"limits", len(r.current.Limits)})
+	attrs := append([]any{"why", why}, diff.logAttrs()...)
+	if len(before.Limits)+len(r.current.Limits) > 0 {
+		attrs = append(attrs, "limits", len(r.current.Limits))
+	}
 	r.log.Info("configuration reloaded", attrs...)
 	r.node.Inspect().Note(inspect.Event{Kind: "reload",
 		Text: "the configuration was reloaded (" + why + "); " + diff.String()})
@@ -181,8 +191,25 @@ func (r *reloader) reload(why string, s *config.Sources) {
 	}
 }
 
+// record counts the outcome of a reload.
+func (r *Reloader) record(err error) {
+	wasRejected := r.rejected.Swap(err != nil)
+	if err != nil {
+		if !wasRejected {
+			r.counts.Failing.Add(1)
+		}
+		r.counts.Rejected.Add(1)
+		return
+	}
+	if wasRejected {
+		r.counts.Failing.Add(-1)
+	}
+	r.counts.LastApplied.Store(new(time.Now()))
+	r.counts.Applied.Add(1)
+}
+
 // logRejection logs one line for each error.
-func (r *reloader) logRejection(why string, err error) {
+func (r *Reloader) logRejection(why string, err error) {
 	lines := []string{err.Error()}
 	var all config.Problems
 	if errors.As(err, &all) {
@@ -200,7 +227,7 @@ func (r *reloader) logRejection(why string, err error) {
 }
 
 // apply applies what it can of a snapshot. It returns the changed fields that need a restart.
-func (r *reloader) apply(s *config.Sources) (needRestart []string, err error) {
+func (r *Reloader) apply(s *config.Sources) (needRestart []string, err error) {
 	if err := s.Emptied(); err != nil {
 		return nil, err
 	}
@@ -210,7 +237,7 @@ func (r *reloader) apply(s *config.Sources) (needRestart []string, err error) {
 	}
 	next, held := config.Reloaded(r.current, written)
 	var changes []func()
-	for _, prepare := range r.parts {
+	for _, prepare := range r.Parts {
 		change, err := prepare(next)
 		if err != nil {
 			return nil, err
@@ -221,15 +248,16 @@ func (r *reloader) apply(s *config.Sources) (needRestart []string, err error) {
 		return nil, s.Blame(err)
 	}
 	r.current = next
-	if r.onApplied != nil {
-		r.onApplied(written)
+	next.LogWarnings(r.log)
+	if r.OnApplied != nil {
+		r.OnApplied(written)
 	}
 	return append(config.NeedRestart(r.started, written), held...), nil
 }
 
 // setLimits adds the new limits, changes the parts, and then removes the old limits. So a part always finds the limits
 // that it uses. After an error, nothing has changed.
-func (r *reloader) setLimits(next []spec.Spec, changes []func()) error {
+func (r *Reloader) setLimits(next []spec.Spec, changes []func()) error {
 	gone := diffLimits(r.current.Limits, next).removed
 	both := slices.Clone(next)
 	for _, l := range r.current.Limits {
@@ -237,7 +265,10 @@ func (r *reloader) setLimits(next []spec.Spec, changes []func()) error {
 			both = append(both, l)
 		}
 	}
-	err := (*node.Node)(r.node).SetLimits(both...)
+	var err error
+	if len(both) > 0 { // a reloader of tokens alone must not remove the program's limits
+		err = (*node.Node)(r.node).SetLimits(both...)
+	}
 	if err != nil && len(gone) > 0 {
 		// A removed limit may not fit under its changed parent. That is no reason to reject the new limits.
 		err = (*node.Node)(r.node).SetLimits(next...)
@@ -252,4 +283,25 @@ func (r *reloader) setLimits(next []spec.Spec, changes []func()) error {
 		return nil
 	}
 	return (*node.Node)(r.node).SetLimits(next...)
+}
+
+// findings tells the doctor why the node does not run with what its files say.
+func (r *Reloader) findings() (all []inspect.Finding) {
+	name := r.node.Name()
+	if r.rejected.Load() { // the role read sees findings, and the error may quote a file that has secrets
+		all = append(all, inspect.Finding{Check: "reload",
+			Problem: fmt.Sprintf("%s rejected its changed configuration, and still runs with the previous one.", name),
+			Advice:  "Fix the files before the node restarts. Its log and `jatah check` show the errors."})
+	}
+	if r.starved.Load() {
+		all = append(all, inspect.Finding{Check: "reload",
+			Problem: fmt.Sprintf("%s cannot read its configuration now, so it misses changes.", name),
+			Advice:  "The node's log says which resource it lacks."})
+	}
+	if settings := r.needRestart.Load(); settings != nil && len(*settings) > 0 {
+		all = append(all, inspect.Finding{Check: "reload",
+			Problem: fmt.Sprintf("%s has not applied the changes of %s.", name, strings.Join(*settings, ", ")),
+			Advice:  "Restart the node."})
+	}
+	return all
 }

@@ -1,4 +1,4 @@
-package server
+package reload
 
 import (
 	"context"
@@ -15,9 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	dto "github.com/prometheus/client_model/go"
-
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
@@ -27,7 +26,7 @@ import (
 
 // reloadRig is a node alone with its reloader, whose files are in dir.
 type reloadRig struct {
-	*reloader
+	*Reloader
 	t       *testing.T
 	dir     string
 	logged  *testlog.Log
@@ -42,19 +41,13 @@ func newReloadRig(t *testing.T, dir string) *reloadRig {
 		t.Fatal(err)
 	}
 	logged := &testlog.Log{}
-	log := logged.Logger()
-	cfg.Node.Logger = log
-	node, err := startNode(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	node := testnode.Start(t, jatah.Config{Logger: logged.Logger(), Limits: mirror.Convert[[]jatah.Limit](cfg.Limits)})
 	t.Cleanup(func() {
-		node.Close()
 		if t.Failed() {
 			t.Log(logged)
 		}
 	})
-	return &reloadRig{newReloader(node, sources, cfg, log), t, dir, logged, make(chan os.Signal, 1)}
+	return &reloadRig{New(node, sources, cfg), t, dir, logged, make(chan os.Signal, 1)}
 }
 
 // rejections returns the errors that the log gives for rejected configurations, one in each line.
@@ -124,7 +117,6 @@ func inReloadRig(t *testing.T, content string, f func(t *testing.T, g *reloadRig
 
 func TestTheDoctorKnowsWhatAReloadLeftUndone(t *testing.T) {
 	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
-		g.node.Inspect().SetChecks(g.findings)
 		g.running()
 		for _, step := range []struct{ file, want string }{
 			{"limits: 5", "rejected"}, {oneLimit + "http: 127.0.0.1:1\n", "changes of http"}, {oneLimit, "[]"},
@@ -147,12 +139,12 @@ func TestAReloadThatHangsDoesNotKeepTheProcess(t *testing.T) {
 	}
 	g := newReloadRig(t, dir)
 	hangs, free := make(chan struct{}), make(chan struct{})
-	g.parts = append(g.parts, func(config.Config) (func(), error) {
+	g.Parts = append(g.Parts, func(config.Config) (func(), error) {
 		close(hangs)
 		<-free
 		return nil, errors.New("too late")
 	})
-	stop := g.start(t.Context(), g.signals)
+	stop := g.Start(t.Context(), g.signals)
 	g.signals <- syscall.SIGHUP
 	<-hangs
 	stop()
@@ -345,7 +337,7 @@ func TestPartsChangeWithTheLimits(t *testing.T) {
 	inReloadRig(t, oneLimit+"  - {name: old, rate: 1/s}\n", func(t *testing.T, g *reloadRig) {
 		reject, present := errors.New("the rules are wrong"), ""
 		verdict := reject
-		g.parts = []part{func(next config.Config) (func(), error) {
+		g.Parts = []Part{func(next config.Config) (func(), error) {
 			if len(next.Limits) != 2 {
 				t.Errorf("the part sees %+v", next.Limits)
 			}
@@ -388,17 +380,11 @@ func TestALimitThatGoesDoesNotStandInTheWay(t *testing.T) {
 }
 
 func (g *reloadRig) outcomes() (applied, rejected uint64) {
-	return uint64(valueOf(g.metrics.applied)), uint64(valueOf(g.metrics.rejected))
+	s := g.node.Inspect().Stats().Reloads
+	return s.Applied, s.Rejected
 }
 
-// valueOf returns the value of a counter or gauge.
-func valueOf(m prometheus.Metric) float64 {
-	var sample dto.Metric
-	_ = m.Write(&sample) // never fails for these types
-	return sample.GetCounter().GetValue() + sample.GetGauge().GetValue()
-}
-
-func (g *reloadRig) successful() bool { return valueOf(g.metrics.successful) == 1 }
+func (g *reloadRig) successful() bool { return !g.node.Inspect().Stats().Reloads.Failing }
 
 // The rules of a file suit the ports of that file. The ports that are open may need stricter ones.
 func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
@@ -432,7 +418,7 @@ func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
 			files.save("jatah.yaml", c.before+oneLimit)
 			g := newReloadRig(t, a.Dir)
 			var got string
-			g.parts = []part{func(next config.Config) (func(), error) { return func() { got = rulesOf(next) }, nil }}
+			g.Parts = []Part{func(next config.Config) (func(), error) { return func() { got = rulesOf(next) }, nil }}
 			g.save("jatah.yaml", c.after+twoLimits)
 			for range 2 { // the second reload must not take the first one's ports for open
 				g.reload("a test", g.last.Again())

@@ -1,0 +1,3 @@
+limits:
+  - name: api
+    rate: 5/min

@@ -1,0 +1,111 @@
+// Package admin gives an embedded node the server's HTTP port: the dashboard, /metrics, /healthz, /readyz and the API
+// that the jatah command uses.
+package admin
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/jatah-io/jatah"
+	jatahprom "github.com/jatah-io/jatah/contrib/prometheus"
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/server/config"
+	"github.com/jatah-io/jatah/server/dashboard"
+	"github.com/jatah-io/jatah/server/internal/reload"
+)
+
+// Config configures a [Handler]. It needs TokensFile or Insecure.
+type Config struct {
+	// TokensFile has the callers' tokens, in the format of the server's tokens_file. It is reloaded when it changes.
+	TokensFile string
+	// Insecure allows an empty TokensFile. As at a server without tokens, whoever reaches the handler may then take
+	// and read, and only callers on this machine may make changes.
+	Insecure bool
+	// RuleSet returns the current rules of the program's middleware, whose counters and bans the handler then shows.
+	// It must be safe for concurrent use, and may be nil.
+	RuleSet func() *middleware.RuleSet
+	// Collectors are added to /metrics.
+	Collectors []prometheus.Collector
+	// LogDenials logs the keys that the API denies, at most one line a second for each limit.
+	LogDenials bool
+}
+
+// Handler is the HTTP API with the dashboard and the metrics. It is safe for concurrent use.
+type Handler struct {
+	*httpapi.Handler
+	page *dashboard.Handler
+}
+
+// New returns the handler of a node. Call it once on every node, so that each records its history for the dashboard,
+// and serve it at the root of a private listener. It uses the node's logger, and its goroutines end with the node.
+func New(n *jatah.Node, cfg Config) (*Handler, error) {
+	if cfg.TokensFile == "" && !cfg.Insecure {
+		return nil, errs.Explain(jatah.ErrConfig, "the admin handler needs a TokensFile, or Insecure to run without one")
+	}
+	if cfg.TokensFile == "" {
+		return newHandler(n, cfg), nil
+	}
+	sources := config.Read("", nil, []config.Setting{{Flag: "admin", Field: "tokens_file", Value: cfg.TokensFile}})
+	file, err := sources.Config()
+	if err != nil {
+		return nil, err
+	}
+	file.LogWarnings((*node.Node)(n).Parts().Logger)
+	h := newHandler(n, cfg)
+	h.SetAccess(file.Access())
+	tokens := reload.New(n, sources, file)
+	tokens.OnApplied = func(next config.Config) { h.SetAccess(next.Access()) }
+	tokens.Start(context.Background(), nil)
+	return h, nil
+}
+
+func newHandler(n *jatah.Node, cfg Config) *Handler {
+	if cfg.RuleSet == nil {
+		cfg.RuleSet = func() *middleware.RuleSet { return nil }
+	}
+	parts := (*node.Node)(n).Parts()
+	h := &Handler{page: dashboard.New(n)}
+	var metrics http.Handler // its collectors need the API first
+	h.Handler = httpapi.New(n, httpapi.Config{
+		Dashboard:  h.page,
+		Metrics:    http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { metrics.ServeHTTP(w, r) }),
+		RuleSets:   func() []*middleware.RuleSet { return []*middleware.RuleSet{cfg.RuleSet()} },
+		Logger:     parts.Logger,
+		LogDenials: cfg.LogDenials,
+	})
+	own := []prometheus.Collector{
+		jatahprom.NewRuleSetCollector(func() *middleware.RuleSet { return cmp.Or(cfg.RuleSet(), h.RuleSet()) }),
+		prometheus.CollectorFunc(h.collectRejections),
+	}
+	metrics = jatahprom.Handler(n, parts.Version, append(own, cfg.Collectors...)...)
+	go func() {
+		<-n.Done()
+		h.Close()
+	}()
+	return h
+}
+
+// Close stops the dashboard before the node stops. Call it when you begin to drain the handler's server, which would
+// otherwise wait for the streams of open pages. The API keeps working.
+func (h *Handler) Close() { h.page.Close() }
+
+var rejections = prometheus.NewDesc("jatah_http_calls_rejected_total",
+	"Rejected calls, by reason: no token (missing), wrong token (unknown), wrong role or limit (forbidden), "+
+		"remote admin call without tokens_file (not_local), sent by a page of another site (cross_site).",
+	[]string{"reason"}, nil)
+
+func (h *Handler) collectRejections(ch chan<- prometheus.Metric) {
+	a := h.AccessStats()
+	for reason, n := range map[string]uint64{
+		"missing": a.Missing, "unknown": a.Unknown, "forbidden": a.Forbidden,
+		"not_local": a.NotLocal, "cross_site": a.CrossSite,
+	} {
+		ch <- prometheus.MustNewConstMetric(rejections, prometheus.CounterValue, float64(n), reason)
+	}
+}
