@@ -72,7 +72,7 @@ func readOptions(text string) (s Spec, err error) {
 	if len(text) > MaxText || strings.ContainsFunc(text, invalidInHeader) {
 		return s, textError(text, "", fmt.Sprintf(`write at most %d ASCII characters, without " \ and ;`, MaxText))
 	}
-	s.SetOptions(optionFields(), text, report)
+	s.SetOptions(text, report)
 	switch {
 	case err != nil: // report has set it
 		return s, err
@@ -86,7 +86,7 @@ func readOptions(text string) (s Spec, err error) {
 	return s, nil
 }
 
-// optionFields describes the options of Parse, which leaves their formats to validateSettings.
+// optionFields describes the options of a one-line definition. Validate checks their formats.
 var optionFields = sync.OnceValue(func() *decode.Field {
 	f := decode.Compile[Spec]("a limit", nil)
 	f.Fields = slices.DeleteFunc(f.Fields, func(f *decode.Field) bool { return f.Name == "name" })
@@ -95,15 +95,15 @@ var optionFields = sync.OnceValue(func() *decode.Field {
 
 // SetOptions sets fields from a text such as "100/min,burst=20". problem gets each error, with the name of its field
 // or "". The caller must still validate the limit as a whole.
-func (s *Spec) SetOptions(fields *decode.Field, text string, problem func(field, text string)) {
-	for _, option := range words.Options(text, fields.Names(), problem) {
-		if err := s.setOption(fields, option); err != nil {
+func (s *Spec) SetOptions(text string, problem func(field, text string)) {
+	for _, option := range words.Options(text, optionFields().Names(), problem) {
+		if err := s.setOption(option); err != nil {
 			problem(option.Name, errtext.Plain(err))
 		}
 	}
 }
 
-func (s *Spec) setOption(fields *decode.Field, option words.Option) (err error) {
+func (s *Spec) setOption(option words.Option) (err error) {
 	switch {
 	case option.Value == "":
 		err = errors.New("the value is missing")
@@ -115,7 +115,7 @@ func (s *Spec) setOption(fields *decode.Field, option words.Option) (err error) 
 	case option.Name == "plans", option.Name == "overrides":
 		err = errors.New("cannot be written here: define the limit in a file, and give it with --config")
 	default:
-		err = fields.Field(option.Name).Set(reflect.ValueOf(s).Elem(), option.Value)
+		err = optionFields().Field(option.Name).Set(reflect.ValueOf(s).Elem(), option.Value)
 	}
 	return err
 }

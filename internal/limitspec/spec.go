@@ -3,7 +3,6 @@ package limitspec
 import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
-	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // Spec is a limit that checks itself when it is read.
@@ -47,14 +46,4 @@ func (r Reader) Limit(v decode.Value, path string) (limit spec.Spec, ok bool) {
 	doc := decode.Document{Problem: r.Problem, Place: r.Place}
 	ok = doc.Root(v, path).Decode(specFields, &s)
 	return s.Limit(), ok
-}
-
-// ReadCompact reads the form of variables and flags. See spec.Spec.SetOptions.
-func ReadCompact(name, text string, problem func(field, text string)) spec.Spec {
-	if err := checkName(name); err != nil {
-		problem("name", errtext.Plain(err))
-	}
-	s := spec.Spec{Name: name}
-	s.SetOptions(specFields, text, problem)
-	return s
 }

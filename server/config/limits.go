@@ -99,7 +99,8 @@ func (l *loader) addCompactLimit(at place, text string) {
 		return
 	}
 	before := len(l.problems)
-	limit := limitspec.ReadCompact(name, options, func(field, text string) {
+	limit := spec.Spec{Name: name}
+	limit.SetOptions(options, func(field, text string) {
 		path := limitPath(name)
 		if field != "" {
 			path += "." + field
