@@ -87,11 +87,7 @@ func readOptions(text string) (s Spec, err error) {
 }
 
 // optionFields describes the options of a one-line definition. Validate checks their formats.
-var optionFields = sync.OnceValue(func() *decode.Field {
-	f := decode.Compile[Spec]("a limit", nil)
-	f.Fields = slices.DeleteFunc(f.Fields, func(f *decode.Field) bool { return f.Name == "name" })
-	return f
-})
+var optionFields = sync.OnceValue(func() *decode.Field { return decode.Compile[Spec]("a limit", nil) })
 
 // SetOptions sets fields from a text such as "100/min,burst=20". problem gets each error, with the name of its field
 // or "". The caller must still validate the limit as a whole.
@@ -110,6 +106,8 @@ func (s *Spec) setOption(option words.Option) (err error) {
 	case option.Name == "rates": // each rate is an option of its own
 		s.Rates = append(s.Rates, bucket.Rate{})
 		s.Rates[len(s.Rates)-1], err = bucket.ParseRate(option.Value)
+	case option.Name == "algorithm":
+		s.Algorithm, err = option.Value, CheckAlgorithm(option.Value)
 	case option.Name == "costs":
 		s.Costs, err = words.Costs(option.Value)
 	case option.Name == "plans", option.Name == "overrides":

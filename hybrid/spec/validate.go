@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // MaxBurst is the largest burst. It leaves headroom, so that a float64 holds debts and sums of tokens exactly.
@@ -253,4 +254,16 @@ func CheckParents(s *Spec, find func(name string) *Spec) (depth int, err error) 
 		child = parent
 	}
 	return depth, nil
+}
+
+// CheckAlgorithm checks the name of an algorithm, and suggests a similar one.
+func CheckAlgorithm(name string) error {
+	known := bucket.Algorithms()
+	if slices.Contains(known, name) {
+		return nil
+	}
+	if near := words.Nearest(name, known); near != "" {
+		return fmt.Errorf("%q is not an algorithm: did you mean %q?", words.Shorten(name), near)
+	}
+	return fmt.Errorf("%q is not an algorithm; there are %s", words.Shorten(name), strings.Join(known, ", "))
 }

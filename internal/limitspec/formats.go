@@ -2,14 +2,10 @@ package limitspec
 
 import (
 	"cmp"
-	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
-	"github.com/jatah-io/jatah/internal/words"
 )
 
 func checkName(name string) error { return validateAlone(spec.Spec{Name: name}) }
@@ -27,16 +23,4 @@ func validateAlone(limit spec.Spec) error {
 	limit.Name = cmp.Or(limit.Name, "placeholder")
 	limit.Rate = bucket.Per(0, 24*time.Hour) // a rate of 0 suits every calendar
 	return limit.Validate()
-}
-
-// checkAlgorithm checks only the name. The algorithm's other fields may follow later.
-func checkAlgorithm(name string) error {
-	known := bucket.Algorithms()
-	if slices.Contains(known, name) {
-		return nil
-	}
-	if near := words.Nearest(name, known); near != "" {
-		return fmt.Errorf("%q is not an algorithm: did you mean %q?", words.Shorten(name), near)
-	}
-	return fmt.Errorf("%q is not an algorithm; there are %s", words.Shorten(name), strings.Join(known, ", "))
 }
