@@ -7,7 +7,6 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/mirror"
 )
 
 // Never is the largest Duration. As Decision.RetryAfter it means that no wait helps. As Config.Grace it means that
@@ -180,11 +179,11 @@ type Plan struct {
 // from the limit. A Key takes precedence over a Prefix, and a longer prefix over a shorter one.
 type Override struct {
 	// Exactly this key.
-	Key string `json:"key,omitzero" yaml:"key,omitempty" is:"nonempty"`
+	Key string `json:"key,omitzero" yaml:"key,omitempty" is:"nonempty" want:"a key such as vip"`
 	// Instead of Key: all keys that begin with this text.
-	Prefix string `json:"prefix,omitzero" yaml:"prefix,omitempty" is:"nonempty"`
+	Prefix string `json:"prefix,omitzero" yaml:"prefix,omitempty" is:"nonempty" want:"the beginning of keys"`
 	// A name in Limit.Plans; or set a quota below.
-	Plan string `json:"plan,omitzero" yaml:"plan,omitempty" is:"nonempty"`
+	Plan string `json:"plan,omitzero" yaml:"plan,omitempty" is:"nonempty" want:"the name of one of the plans"`
 	// How fast a key gains tokens.
 	Rate Rate `json:"rate,omitzero" yaml:"rate,omitempty"`
 	// Instead of Rate, if there are several.
@@ -219,6 +218,7 @@ func (l Limit) Validate() error { return l.spec().Validate() }
 func (l Limit) Capacity() int64 { return l.spec().Capacity() }
 
 // MarshalJSON writes the limit as the HTTP API reads it. Rates and durations are text, and zero fields are omitted.
+// A struct that embeds a Limit inherits this method and omits its own fields, so give the Limit a field name.
 func (l Limit) MarshalJSON() ([]byte, error) { return spec.ToJSON(l.spec()) }
 
 // UnmarshalJSON reads a limit as MarshalJSON or the HTTP API writes it. It rejects unknown fields, and leaves all other
@@ -229,10 +229,6 @@ func (l *Limit) UnmarshalJSON(data []byte) error {
 	return err
 }
 
-func (l Limit) spec() spec.Spec { return mirror.Convert[spec.Spec](l) }
-
-func limitOf(l spec.Spec) Limit { return mirror.Convert[Limit](l) }
-
 func (o Override) spec() spec.Override { return spec.Override(o) }
 
 // convertAll converts the elements of a slice. The result is nil if there are none.
@@ -240,6 +236,18 @@ func convertAll[From, To any](list []From, convert func(From) To) []To {
 	converted := slices.Grow([]To(nil), len(list))
 	for _, v := range list {
 		converted = append(converted, convert(v))
+	}
+	return converted
+}
+
+// convertValues converts the values of a map. The result is nil if there are none.
+func convertValues[From, To any](m map[string]From, convert func(From) To) map[string]To {
+	if len(m) == 0 {
+		return nil
+	}
+	converted := make(map[string]To, len(m))
+	for name, v := range m {
+		converted[name] = convert(v)
 	}
 	return converted
 }

@@ -25,6 +25,7 @@ import (
 	"flag"
 	"fmt"
 	"log"
+	"log/slog"
 	"math"
 	"net/http"
 	"os"
@@ -121,6 +122,7 @@ func limited(node *jatah.Node) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		api, ok := node.Lookup("api") // A reload may remove the limit, and bring it back with a new Limiter.
 		if !ok {
+			slog.Error("the limits file lacks a limit", "limit", "api")
 			http.Error(w, `the limit "api" is not defined`, http.StatusServiceUnavailable)
 			return
 		}

@@ -48,9 +48,9 @@ type Plan struct {
 
 // Override is jatah.Override, which documents the fields.
 type Override struct {
-	Key        string        `json:"key,omitzero" yaml:"key,omitempty" is:"nonempty"`
-	Prefix     string        `json:"prefix,omitzero" yaml:"prefix,omitempty" is:"nonempty"`
-	Plan       string        `json:"plan,omitzero" yaml:"plan,omitempty" is:"nonempty"`
+	Key        string        `json:"key,omitzero" yaml:"key,omitempty" is:"nonempty" want:"a key such as vip"`
+	Prefix     string        `json:"prefix,omitzero" yaml:"prefix,omitempty" is:"nonempty" want:"the beginning of keys"`
+	Plan       string        `json:"plan,omitzero" yaml:"plan,omitempty" is:"nonempty" want:"the name of one of the plans"`
 	Rate       bucket.Rate   `json:"rate,omitzero" yaml:"rate,omitempty"`
 	Rates      []bucket.Rate `json:"rates,omitzero" yaml:"rates,omitempty" is:"nonempty"`
 	Burst      int64         `json:"burst,omitzero" yaml:"burst,omitempty" min:"1"`

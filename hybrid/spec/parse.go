@@ -110,8 +110,6 @@ func (s *Spec) setOption(option words.Option) (err error) {
 		s.Algorithm, err = option.Value, CheckAlgorithm(option.Value)
 	case option.Name == "costs":
 		s.Costs, err = words.Costs(option.Value)
-	case option.Name == "plans", option.Name == "overrides":
-		err = errors.New("cannot be written here: define the limit in a file, and give it with --config")
 	default:
 		err = optionFields().Field(option.Name).Set(reflect.ValueOf(s).Elem(), option.Value)
 	}

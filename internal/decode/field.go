@@ -125,8 +125,8 @@ func compileFields(typ reflect.Type, formats map[string]Format) (fields []*Field
 
 func readTags(source reflect.StructField, formats map[string]Format) *Field {
 	tag := source.Tag
-	parts := strings.Split(tag.Get("yaml"), ",")
-	name, options := parts[0], append(parts[1:], tag.Get("is"))
+	parts := strings.Split(tag.Get("yaml")+","+tag.Get("is"), ",")
+	name, options := parts[0], parts[1:]
 	format, known := formats[tag.Get("format")]
 	if !known && formats != nil && tag.Get("format") != "" {
 		panic("decode: unknown format " + tag.Get("format"))

@@ -18,9 +18,13 @@ func Convert[To any](from any) (to To) {
 // Copy is Convert into a zero value. Either struct may have further fields at its end.
 func Copy(to, from reflect.Value) {
 	switch {
+	case to.Type() == from.Type():
+		to.Set(from)
+	case to.Kind() == reflect.Struct:
+		for i := range min(to.NumField(), from.NumField()) {
+			Copy(to.Field(i), from.Field(i))
+		}
 	case from.IsZero():
-	case from.CanConvert(to.Type()):
-		to.Set(from.Convert(to.Type()))
 	case to.Kind() == reflect.Slice:
 		to.Grow(from.Len())
 		to.SetLen(from.Len())
@@ -33,8 +37,6 @@ func Copy(to, from reflect.Value) {
 			to.SetMapIndex(key, value.Convert(to.Type().Elem()))
 		}
 	default:
-		for i := range min(to.NumField(), from.NumField()) {
-			Copy(to.Field(i), from.Field(i))
-		}
+		to.Set(from.Convert(to.Type()))
 	}
 }

@@ -26,7 +26,7 @@ type Option struct{ Name, Value string }
 // A validation error is reported to problem, with the name of its field or "", and is left out of the result.
 func Options(text string, known []string, problem func(field, text string)) (options []Option) {
 	parts := List(text, ",")
-	seen := map[string]bool{"name": true} // the name stands before the text, so it is never an option
+	seen := map[string]bool{}
 	if len(parts) > 0 && !strings.Contains(parts[0], "=") {
 		options = rates(parts[0])
 		parts = parts[1:]
@@ -40,6 +40,8 @@ func Options(text string, known []string, problem func(field, text string)) (opt
 		switch {
 		case !ok:
 			problem("", fmt.Sprintf("%q is not an option: write option=value, such as burst=20", part))
+		case name == "name", name == "plans", name == "overrides":
+			problem(name, "cannot be written here: define the limit in a file, or publish it")
 		case !slices.Contains(known, name):
 			problem("", UnknownField(name, "an option of a limit", known, nil))
 		case name == "rates" && seen[name]:

@@ -103,7 +103,7 @@ func (s *Sources) readMain() {
 	if err != nil {
 		s.main = nil
 		s.mainErr = fmt.Errorf("config: %w%s", err,
-			ifAbsent(err, "name an existing file, or use only flags and variables"))
+			ifAbsent(err, "name an existing file"))
 		return
 	}
 	s.main = &Document{Name: s.path, Data: data}
