@@ -69,7 +69,8 @@ func (c *Cluster) watchLink(p *peer) {
 			link, _ = c.checkLink(c.ctx, p)
 		}
 		c.mu.Lock()
-		passes := link.RoundTrip > 0 && link.Full || c.relayFor(p) != nil
+		direct := link.RoundTrip > 0 && link.Full
+		passes := direct || c.relayFor(p) != nil
 		switch {
 		case passes, c.peers[p.proc] != p, !p.live():
 			p.linkErr = nil

@@ -211,7 +211,9 @@ func (c *Cluster) receiveFrames(r *wire.Reader, via hop, from, holder *peer) {
 	holds := false
 	for r.More() {
 		f := readFrame(r)
-		holds = holds || r.More() && from.out.hold()
+		if !holds && r.More() {
+			holds = from.out.hold()
+		}
 		switch {
 		case r.Err() != nil:
 			c.counters.dropMalformed.Add(1)
