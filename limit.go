@@ -7,6 +7,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/mirror"
 )
 
 // Never is the largest Duration. As Decision.RetryAfter it means that no wait helps. As Config.Grace it means that
@@ -88,25 +89,27 @@ const (
 //
 // Do not modify the slices and maps of a Limit that you passed to a node or received from one.
 type Limit struct {
-	// Name has 1 to 64 characters: letters, digits and _ . - / :
+	// Name has 1 to 64 characters: letters, digits and "_.-/:". It must not look like a rate.
 	Name string `json:"name,omitzero" yaml:"name,omitempty" is:"required" format:"name"`
-	// Rate is how fast a key gains tokens. PerSecond(0) denies everything, and allows no Burst.
+	// Rate is how fast a key gains tokens. A rate of 0 denies everything, and allows no Burst.
 	Rate Rate `json:"rate,omitzero" yaml:"rate,omitempty"`
 	// Rates replaces Rate if there are several, such as 10/s and 1000/h. A request must pass all of them.
 	Rates []Rate `json:"rates,omitzero" yaml:"rates,omitempty" is:"nonempty"`
-	// Burst is the number of tokens in a full key, for the first rate. Default: the count of that rate.
+	// Burst is the number of tokens in a full bucket, for the first rate. Default: the count of that rate.
 	Burst int64 `json:"burst,omitzero" yaml:"burst,omitempty" min:"1"`
-	// Algorithm determines how tokens are replenished. Default TokenBucket.
+	// Algorithm determines how tokens are replenished: TokenBucket (the default), FixedWindow, AnchoredWindow,
+	// SlidingWindow, SlidingLog, LeakyBucket, BurstAverage or Concurrency.
 	Algorithm string `json:"algorithm,omitzero" yaml:"algorithm,omitempty" format:"algorithm"`
-	// Mode determines which node decides. Default Auto. With a queue, Auto and Hybrid work like Strict.
+	// Mode determines which node decides: Auto (the default), Hybrid, Strict or Split. A queue is Strict unless Split.
 	Mode Mode `json:"mode,omitzero" yaml:"mode,omitempty" enum:"auto,hybrid,strict,split"`
-	// Fallback determines how to decide while the key's owner is unresponsive. Default FallbackShare.
+	// Fallback determines how to decide while the key's owner is unresponsive: FallbackShare (the default),
+	// FallbackWait, FallbackDeny or FallbackAllow.
 	Fallback Fallback `json:"fallback,omitzero" yaml:"fallback,omitempty" enum:"share,wait,deny,allow"`
 	// DryRun allows every request without delay, and counts those that the limit would deny. A parent in dry run does not
 	// affect the decisions of its children.
 	DryRun bool `json:"dry_run,omitzero" yaml:"dry_run,omitempty"`
 
-	// Calendar aligns a FixedWindow to the "hour", "day", "week", "month" or "year". Rate.Per is the nominal length.
+	// Calendar aligns a FixedWindow to the "hour", "day", "week" (from Monday), "month" or "year" of its Rate.
 	Calendar string `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"calendar" enum:"hour,day,week,month,year"`
 	// Timezone is the zone of the Calendar, such as "Europe/Berlin". Default UTC.
 	Timezone string `json:"timezone,omitzero" yaml:"timezone,omitempty" format:"timezone"`
@@ -114,7 +117,7 @@ type Limit struct {
 	// day, the window begins on the last day. Default 1.
 	BillingDay int `json:"billing_day,omitzero" yaml:"billing_day,omitempty" min:"1" max:"31"`
 
-	// Queue makes a LeakyBucket a queue in which this many tokens may wait. Decision.Delay says for how long.
+	// Queue makes a LeakyBucket a queue in which this many tokens may wait. Callers get a delay.
 	Queue int64 `json:"queue,omitzero" yaml:"queue,omitempty" min:"1"`
 	// MaxWait makes a LeakyBucket a queue with this maximum wait. Set Queue, MaxWait or both.
 	MaxWait time.Duration `json:"max_wait,omitzero" yaml:"max_wait,omitempty" min:"1us"`
@@ -123,11 +126,12 @@ type Limit struct {
 	BurstRate Rate `json:"burst_rate,omitzero" yaml:"burst_rate,omitempty"`
 	// BurstThreshold is the average rate at which that burst ends.
 	BurstThreshold Rate `json:"burst_threshold,omitzero" yaml:"burst_threshold,omitempty"`
-	// BurstTime is the time over which the average is taken.
+	// BurstTime is the time over which the average is taken, from 16 ms to a year.
 	BurstTime time.Duration `json:"burst_time,omitzero" yaml:"burst_time,omitempty" min:"16ms"`
 
-	// Plans are named quotas for groups of users, such as "free" and "pro". Choose one with [Limiter.Plan].
-	// A key is on the plan of its last take, and keeps its usage when the plan changes.
+	// Plans are named quotas for groups of users, such as "free" and "pro".
+	//
+	// Choose one with [Limiter.Plan]. A key is on the plan of its last take, and keeps its usage when the plan changes.
 	Plans map[string]Plan `json:"plans,omitzero" yaml:"plans,omitempty" noun:"a plan" format:"plans"`
 	// Overrides give some keys another quota, whichever plan the caller chooses.
 	Overrides []Override `json:"overrides,omitzero" yaml:"overrides,omitempty" noun:"an override" format:"overrides"`
@@ -138,6 +142,7 @@ type Limit struct {
 	// share one key of the parent, which is the parent's name. A chain has at most eight parents.
 	Parent string `json:"parent,omitzero" yaml:"parent,omitempty" format:"name"`
 	// Guaranteed is the rate that each key gets whatever other keys take from the Parent. Its burst is its count.
+	//
 	// A take within it is charged to the parent, into debt if need be. Any other take, and every reservation, borrows:
 	// it needs free tokens of the parent, first come, first served. Rate remains the key's ceiling.
 	//
@@ -228,6 +233,8 @@ func (l *Limit) UnmarshalJSON(data []byte) error {
 	*l = limitOf(s)
 	return err
 }
+
+func (l Limit) spec() spec.Spec { return mirror.Convert[spec.Spec](l) }
 
 func (o Override) spec() spec.Override { return spec.Override(o) }
 

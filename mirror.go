@@ -6,35 +6,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-func (l Limit) spec() spec.Spec {
-	return spec.Spec{
-		Name:           l.Name,
-		Rate:           l.Rate,
-		Rates:          l.Rates,
-		Burst:          l.Burst,
-		Algorithm:      l.Algorithm,
-		Mode:           l.Mode,
-		Fallback:       l.Fallback,
-		DryRun:         l.DryRun,
-		Calendar:       l.Calendar,
-		Timezone:       l.Timezone,
-		BillingDay:     l.BillingDay,
-		Queue:          l.Queue,
-		MaxWait:        l.MaxWait,
-		BurstRate:      l.BurstRate,
-		BurstThreshold: l.BurstThreshold,
-		BurstTime:      l.BurstTime,
-		Plans:          convertValues(l.Plans, func(v Plan) spec.Plan { return spec.Plan(v) }),
-		Overrides:      convertAll(l.Overrides, func(v Override) spec.Override { return spec.Override(v) }),
-		MaxLog:         l.MaxLog,
-		Parent:         l.Parent,
-		Guaranteed:     l.Guaranteed,
-		Costs:          l.Costs,
-		Max:            l.Max,
-		TTL:            l.TTL,
-	}
-}
-
 func limitOf(l spec.Spec) Limit {
 	return Limit{
 		Name:           l.Name,

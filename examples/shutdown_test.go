@@ -24,8 +24,7 @@ import (
 
 func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
 	bin := t.TempDir()
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", bin,
-		"./embed", "./middleware")
+	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", bin, "./embed")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
@@ -34,38 +33,34 @@ func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
 	check(t, err)
 	defer peer.Close()
 
-	for example, flags := range map[string][]string{
-		"embed": {"-limits", "embed/limits.yaml", "-insecure"}, "middleware": nil,
-	} {
-		for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt} {
-			name := example + "-" + signal.String()
-			t.Run(name, func(t *testing.T) {
-				addrs, err := proc.Addresses(2)
-				check(t, err)
-				args := []string{"-node", name, "-http", addrs[0], "-admin", addrs[1],
-					"-bind", "127.0.0.1:0", "-join", peer.Addr()}
-				p, err := proc.Start(t.Context(), proc.Spec{
-					Program: filepath.Join(bin, example), Args: append(args, flags...), Env: []string{},
-					Dir: t.TempDir(), Ready: proc.HTTPReady("http://" + addrs[1] + "/readyz"),
-				})
-				check(t, err)
-				defer p.Kill()
-				awaitState(t, peer, name, inspect.Alive)
-
-				await(t, "the port is open", func() bool { return listens(addrs[0]) })
-				finish := beginRequest(t, addrs[0], "user="+name)
-				check(t, p.Signal(signal))
-				await(t, "the port is closed", func() bool { return !listens(addrs[0]) })
-				awaitState(t, peer, name, inspect.Alive) // The running request still needs the node.
-				want := map[string]int{"embed": http.StatusOK, "middleware": http.StatusUnauthorized}[example]
-				if got := finish(); got != want {
-					t.Errorf("the running request got status %d, want %d", got, want)
-				}
-				awaitState(t, peer, name, inspect.Left)
-				<-p.Ended()
-				check(t, p.Err())
+	for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt} {
+		name := signal.String()
+		t.Run(name, func(t *testing.T) {
+			addrs, err := proc.Addresses(2)
+			check(t, err)
+			args := []string{"-node", name, "-http", addrs[0], "-admin", addrs[1],
+				"-bind", "127.0.0.1:0", "-join", peer.Addr(), "-limits", "embed/limits.yaml", "-insecure"}
+			p, err := proc.Start(t.Context(), proc.Spec{
+				Program: filepath.Join(bin, "embed"), Args: args, Env: []string{},
+				Dir: t.TempDir(), Ready: proc.HTTPReady("http://" + addrs[1] + "/readyz"),
 			})
-		}
+			check(t, err)
+			defer p.Kill()
+			awaitState(t, peer, name, inspect.Alive)
+
+			await(t, "the port is open", func() bool { return listens(addrs[0]) })
+			finish := beginRequest(t, addrs[0], "user="+name)
+			check(t, p.Signal(signal))
+			await(t, "the port is closed", func() bool { return !listens(addrs[0]) })
+			awaitState(t, peer, name, inspect.Alive) // The running request still needs the node.
+			want := http.StatusOK
+			if got := finish(); got != want {
+				t.Errorf("the running request got status %d, want %d", got, want)
+			}
+			awaitState(t, peer, name, inspect.Left)
+			<-p.Ended()
+			check(t, p.Err())
+		})
 	}
 }
 

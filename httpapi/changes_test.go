@@ -49,7 +49,7 @@ func TestEachChangeIsLoggedOnceAndIsAnEventAtAllNodes(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		const who = `192.0.2.1 (claims to be "ann\x1b[2J")`
 		for i, step := range []struct{ action, method, target, body, what string }{
-			{inspect.LimitPublished, "PUT", "/v1/limits/api", `{"rate":"5/min"}`, `"api", rate 5/min`},
+			{inspect.LimitPublished, "PUT", "/v1/limits/api", `{"rate":"5/min"}`, `"api", 5/min`},
 			{inspect.OverrideSet, "PUT", "/v1/overrides", `{"limit":"api","key":"u","block":true,"note":"a\nb"}`, `a\nb`},
 			{inspect.OverrideRemoved, "DELETE", "/v1/overrides?limit=api&key=u", "", `key "u"`},
 			{inspect.KeyReset, "DELETE", "/v1/keys?limit=api&key=a%0A&key=%1B", "", `key "a\n" "\x1b"`},
@@ -90,7 +90,7 @@ func TestAChangeFromGoReachesTheOthersBeforeItsNodeCloses(t *testing.T) {
 		if err := c.Node(1).Close(); err != nil {
 			t.Fatal(err)
 		}
-		want := []string{`limit published by the program of n1: limit "api", rate 5/min, burst 7`, `test by ann\nbob: x`}
+		want := []string{`limit published by the program of n1: limit "api", 5/min, burst 7`, `test by ann\nbob: x`}
 		if got := changesAt(c.Node(2)); !slices.Equal(got, want) {
 			t.Errorf("the events are %q, want %q", got, want)
 		}

@@ -43,7 +43,7 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	if p != nil {
 		return p
 	}
-	limit, o := limitspec.Reader{Place: b.place, Problem: b.report}.Override(b.value, time.Now())
+	limit, o := limitspec.ReadOverride(b.Root(b.value, ""), time.Now())
 	if p := b.problem(); p != nil {
 		return p
 	}

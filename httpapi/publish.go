@@ -71,14 +71,14 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit spec.Spec, p *p
 	if p != nil {
 		return limit, p
 	}
-	limit, _ = limitspec.Reader{Place: b.place, Problem: b.report}.Limit(v, "")
+	limit, _ = limitspec.ReadLimit(b.Root(v, ""))
 	return limit, b.problem()
 }
 
 // object is the body of an admin call, with the validation errors that were found in it.
 type object struct {
+	decode.Document
 	value decode.Value
-	place func(decode.Value) string
 	errs  []*problem // at most maxErrors
 	found int        // the number of all validation errors
 }
@@ -102,7 +102,9 @@ func readObject(r *http.Request, what string) (*object, *problem) {
 	case v.Shape != decode.Group:
 		return nil, badBody("The body is %s; send the fields of %s.", v.Describe(), what)
 	}
-	return &object{value: v, place: decode.PlaceIn(s.in)}, nil
+	b := &object{value: v}
+	b.Document = decode.Document{Place: decode.PlaceIn(s.in), Problem: b.report}
+	return b, nil
 }
 
 // report records a validation error.

@@ -62,12 +62,9 @@ func (w *review) checkBurst(subject string, limit spec.Spec, plan spec.Plan) {
 
 // withBurst returns the definition after the change that burstSetting names.
 func withBurst(s spec.Spec, burst int64) spec.Spec {
-	rates := slices.Clone(s.Rates)
-	if len(rates) == 0 {
-		rates = []bucket.Rate{s.Rate}
-	}
+	rates := slices.Clone(spec.RatesOf(spec.DefaultPlan(s)))
 	for i, rate := range rates {
-		if i == 0 && isBucket(&s) {
+		if i == 0 && s.HasBurst() {
 			s.Burst = max(burst, cmp.Or(s.Burst, rate.Count))
 		} else {
 			rates[i].Count = max(burst, rate.Count)
@@ -82,16 +79,12 @@ func withBurst(s spec.Spec, burst int64) spec.Spec {
 func burstSetting(s *spec.Spec) string {
 	severalRates := len(s.Rates) > 1
 	switch {
-	case isBucket(s) && severalRates:
+	case s.HasBurst() && severalRates:
 		return "burst, and the count of each further rate, at least"
-	case isBucket(s):
+	case s.HasBurst():
 		return "burst"
 	case severalRates:
 		return "the count of each rate at least"
 	}
 	return "the count of the rate"
-}
-
-func isBucket(s *spec.Spec) bool {
-	return s.Algorithm == "" || s.Algorithm == spec.TokenBucket || s.Algorithm == spec.LeakyBucket
 }

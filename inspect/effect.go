@@ -233,7 +233,7 @@ func (b *Baseline) tellQuotaChange(t *text, o *spec.Override, after *probe) {
 	}
 	if debt, lasts := debtAfter(after.applied, later); !o.Until.IsZero() && lasts > longDebt {
 		t.addf("The key keeps its usage when the override ends. Under %s, it can then be in debt by %d, and be "+
-			"denied for up to %s. To avoid that, reset the key then.", quotaText(later), debt, spanText(lasts))
+			"denied for up to %s. To avoid that, reset the key then.", spec.DescribeQuota(later), debt, spanText(lasts))
 	}
 }
 

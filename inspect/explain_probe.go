@@ -142,7 +142,7 @@ func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
 		}
 	}
 	k.applied = applied
-	k.Quota = quotaText(applied)
+	k.Quota = spec.DescribeQuota(applied)
 	k.Burst = applied.Capacity()
 	k.state = state
 	if k.Unresponsive {

@@ -125,7 +125,7 @@ func (k *probe) tellQuota(t *text, now time.Time) {
 	quota := "Allowed: " + k.Quota
 	switch {
 	case k.Source == FromOverride:
-		t.addf("%s, from an override. The limit itself has %s.", quota, quotaText(k.limit))
+		t.addf("%s, from an override. The limit itself has %s.", quota, spec.DescribeQuota(k.limit))
 		t.addf("%s", overrideText(k.quotaBy, now))
 	case k.Source == FromDefinitionOverride:
 		t.addf("%s, from an override in the limit's definition%s%s.", quota, scopeText(k.quotaBy),
@@ -133,7 +133,7 @@ func (k *probe) tellQuota(t *text, now time.Time) {
 	case k.Source == FromRequest && k.planIsOld:
 		t.addf("%s, from the last request that was denied%s.", quota, planText(k.Plan))
 	case k.Source == FromRequest:
-		t.addf("%s, from the last request%s. The limit itself has %s.", quota, planText(k.Plan), quotaText(k.limit))
+		t.addf("%s, from the last request%s. The limit itself has %s.", quota, planText(k.Plan), spec.DescribeQuota(k.limit))
 	case k.planIsOld:
 		t.addf("%s, from the plan %s, which the key had at its last denial.", quota, k.Plan)
 	case k.Source == FromPlan:
@@ -144,31 +144,6 @@ func (k *probe) tellQuota(t *text, now time.Time) {
 	default:
 		t.addf("%s, from the limit.", quota)
 	}
-}
-
-// quotaText returns, for example, "500/min, burst 100".
-func quotaText(s *spec.Spec) string {
-	if s.Algorithm == spec.Concurrency {
-		return fmt.Sprintf("%d at once", s.Max)
-	}
-	quota := s.Rate.String()
-	if len(s.Rates) > 0 {
-		var rates []string
-		for _, rate := range s.Rates {
-			rates = append(rates, rate.String())
-		}
-		quota = strings.Join(rates, " and ")
-	}
-	if s.Burst > 0 {
-		quota += fmt.Sprintf(", burst %d", s.Burst)
-	}
-	if s.HasGuarantee() {
-		quota += fmt.Sprintf(", guaranteed %v", s.Guaranteed)
-	}
-	if s.BillingDay > 0 {
-		quota += fmt.Sprintf(", billing day %d", s.BillingDay)
-	}
-	return quota
 }
 
 // overrideText says who has set an override, until when, and why.

@@ -8,21 +8,14 @@
 //	curl -i -b session=5e55 'http://127.0.0.1:8090/export?rows=1001'        # costs 3 of 100 a day
 //	curl http://127.0.0.1:8091/v1/edge                                      # what the rules did
 //
-// Several instances share the limits. The flags and JATAH_SECRET work as in examples/embed.
+// This instance runs alone. See examples/embed for a cluster, and for a graceful shutdown.
 package main
 
 import (
 	"context"
-	"encoding/base64"
-	"errors"
-	"flag"
 	"fmt"
 	"log"
 	"net/http"
-	"os"
-	"os/signal"
-	"strings"
-	"syscall"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -31,78 +24,24 @@ import (
 	"github.com/jatah-io/jatah/server/admin"
 )
 
-// drainTime is how long running requests may take after a signal.
-const drainTime = 20 * time.Second
-
 func main() {
-	cfg := jatah.Config{Limits: limits}
-	addr := flag.String("http", "127.0.0.1:8090", "`address` of the service")
-	adminAddr := flag.String("admin", "127.0.0.1:8091", "`address` for operators; keep it private")
-	flag.StringVar(&cfg.Node, "node", "", "`name` of this instance, unique in the cluster (default: the host name)")
-	flag.StringVar(&cfg.Bind, "bind", "", "`address` for traffic between instances (default: run alone)")
-	join := flag.String("join", "", "the -bind `addresses` of all instances, separated by commas")
-	flag.Parse()
-	if *join != "" {
-		cfg.Join = strings.Split(*join, ",")
-	}
-	if err := run(cfg, *addr, *adminAddr); err != nil {
-		log.Fatal(err) // log.Fatal skips deferred calls, so they are all in run.
-	}
-}
-
-func run(cfg jatah.Config, addr, adminAddr string) (err error) {
-	// Docker, Kubernetes and systemd send SIGTERM. Ctrl-C sends an interrupt.
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
-
-	if cfg.Secret, err = base64.StdEncoding.DecodeString(os.Getenv("JATAH_SECRET")); err != nil {
-		return fmt.Errorf("JATAH_SECRET must be base64: %w", err)
-	}
-	node, err := jatah.Start(ctx, cfg)
-	if errors.Is(err, context.Canceled) {
-		return nil // The signal came while the node was joining.
-	}
+	ctx := context.Background()
+	node, err := jatah.Start(ctx, jatah.Config{Limits: limits})
 	if err != nil {
-		return err
+		log.Fatal(err)
 	}
-	// Close runs after the last request. It hands this node's counts to the other instances.
-	defer func() { err = errors.Join(err, node.Close()) }()
-
-	e, err := newRules(node)
+	rules, err := newRules(node)
 	if err != nil {
-		return err
+		log.Fatal(err)
 	}
-
 	// Operators see here who is limited or paused, what the rules did, and the metrics.
-	ops, err := admin.New(node, admin.Config{Insecure: true, RuleSet: func() *middleware.RuleSet { return e }})
+	ops, err := admin.New(node, admin.Config{Insecure: true, RuleSet: func() *middleware.RuleSet { return rules }})
 	if err != nil {
-		return err
+		log.Fatal(err)
 	}
-	context.AfterFunc(ctx, ops.Close) // Open dashboards would delay the drain.
-	public := http.NewServeMux()
-	public.Handle("/", shop(e))
-	public.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { // No rule limits the probes.
-		if err := node.Ready(); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		}
-	})
-
-	// ListenAndServe drains its server when ctx ends. If one server fails or the node stops, both servers end.
-	ended := make(chan error, 2)
-	serve := func(addr string, handler http.Handler) {
-		defer stop()
-		ended <- httpapi.ListenAndServe(ctx, addr, handler, nil, drainTime)
-	}
-	go serve(addr, public)
-	go serve(adminAddr, ops)
-	log.Printf("try: curl -i http://%s/", addr)
-	select {
-	case <-ctx.Done():
-	case <-node.Done():
-		stop()
-	}
-	return errors.Join(<-ended, <-ended, node.Err())
+	go func() { log.Fatal(httpapi.ListenAndServe(ctx, "127.0.0.1:8091", ops, nil, 0)) }()
+	log.Print("try: curl -i http://127.0.0.1:8090/")
+	log.Fatal(httpapi.ListenAndServe(ctx, "127.0.0.1:8090", shop(rules), nil, 0))
 }
 
 var limits = []jatah.Limit{

@@ -63,12 +63,10 @@ func (*liveOverride) Advice(unknown string) string {
 
 var liveFields = decode.Compile[liveOverride]("an override", nil)
 
-// Override reads an override for jatah.Node.SetOverride, and the name of its limit. The field for counts from now.
+// ReadOverride reads an override for jatah.Node.SetOverride, and the name of its limit. The field for counts from now.
 // The results are of no use if it has reported a validation error.
-func (r Reader) Override(v decode.Value, now time.Time) (limit string, o spec.Override) {
+func ReadOverride(root decode.Node, now time.Time) (limit string, o spec.Override) {
 	var s liveOverride
-	doc := decode.Document{Problem: r.Problem, Place: r.Place}
-	root := doc.Root(v, "")
 	root.Decode(liveFields, &s)
 	q := s.Quota
 	o = spec.Override{

@@ -23,9 +23,6 @@ func Formats() map[string]decode.Format {
 
 var specFields = decode.Compile[Spec]("a limit", Formats())
 
-// FieldNames lists all fields of a limit.
-func FieldNames() []string { return specFields.Names() }
-
 // Limit converts the spec.
 func (s *Spec) Limit() spec.Spec {
 	if len(s.Overrides) == 0 { // a reload must not take [] for a change
@@ -34,16 +31,9 @@ func (s *Spec) Limit() spec.Spec {
 	return spec.Spec(*s)
 }
 
-// Reader reads a document that is one limit. Its fields are those of [decode.Document].
-type Reader struct {
-	Problem func(at decode.Value, path, text string)
-	Place   func(decode.Value) string
-}
-
-// Limit reads the limit. ok is false if it has reported a validation error.
-func (r Reader) Limit(v decode.Value, path string) (limit spec.Spec, ok bool) {
+// ReadLimit reads a value that is one limit. ok is false if it has reported a validation error.
+func ReadLimit(n decode.Node) (limit spec.Spec, ok bool) {
 	var s Spec
-	doc := decode.Document{Problem: r.Problem, Place: r.Place}
-	ok = doc.Root(v, path).Decode(specFields, &s)
+	ok = n.Decode(specFields, &s)
 	return s.Limit(), ok
 }

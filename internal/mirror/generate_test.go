@@ -28,8 +28,8 @@ const (
 )
 
 type field struct {
-	name, typ string
-	tag       reflect.StructTag
+	name, typ, doc string
+	tag            reflect.StructTag
 }
 
 func (f field) jsonName() string { return strings.Split(f.tag.Get("json"), ",")[0] }
@@ -56,10 +56,10 @@ func TestCopiesAreUpToDate(t *testing.T) {
 		g.copyOf("Config", "Config", aboveSpec))
 
 	g.writeGo(".", []string{module + "hybrid/spec"},
-		"\nfunc (l Limit) spec() spec.Spec {\nreturn spec.Spec{\n"+g.conversion("", "spec.")+"}\n}\n"+
-			"\nfunc limitOf(l spec.Spec) Limit {\nreturn Limit{\n"+g.conversion("spec.", "")+"}\n}\n")
+		"\nfunc limitOf(l spec.Spec) Limit {\nreturn Limit{\n"+g.conversion()+"}\n}\n")
 	g.writeGo("client", nil, fmt.Sprintf(clientTypes, g.clientFields("Limit"), g.clientFields("Plan")))
 	g.writeSchemas()
+	g.writeReference()
 }
 
 func (g generator) read(name string) string {
@@ -71,7 +71,7 @@ func (g generator) read(name string) string {
 }
 
 func (g generator) parse(name string) {
-	file, err := parser.ParseFile(token.NewFileSet(), name, g.read(name), 0)
+	file, err := parser.ParseFile(token.NewFileSet(), name, g.read(name), parser.ParseComments)
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -84,7 +84,8 @@ func (g generator) parse(name string) {
 			for _, f := range node.Fields.List {
 				tag := reflect.StructTag(strings.Trim(cmp.Or(f.Tag, new(ast.BasicLit)).Value, "`"))
 				for _, name := range f.Names {
-					g.structs[declared] = append(g.structs[declared], field{name.Name, types.ExprString(f.Type), tag})
+					one := field{name.Name, types.ExprString(f.Type), f.Doc.Text(), tag}
+					g.structs[declared] = append(g.structs[declared], one)
 				}
 			}
 		}
@@ -124,14 +125,14 @@ func (g generator) copyOf(name, as string, qualify *strings.Replacer) string {
 	return text + "}\n"
 }
 
-// conversion copies the fields of the limit l between two packages. Requests may read a limit, and Convert would take
+// conversion copies the fields of the limit l from package spec. Requests may read a limit, and Convert would take
 // ten times as long.
-func (g generator) conversion(from, to string) (text string) {
+func (g generator) conversion() (text string) {
 	for _, f := range g.structs["Limit"] {
 		value := "l." + f.name
 		if each, ok := map[string]string{"Plans": "convertValues", "Overrides": "convertAll"}[f.name]; ok {
 			element := strings.TrimSuffix(f.name, "s")
-			value = fmt.Sprintf("%s(%s, func(v %s) %s { return %[4]s(v) })", each, value, from+element, to+element)
+			value = fmt.Sprintf("%s(%s, func(v %s) %s { return %[4]s(v) })", each, value, "spec."+element, element)
 		}
 		text += f.name + ": " + value + ",\n"
 	}
@@ -210,4 +211,38 @@ func schemaOf(f field) string {
 		return "{type: integer, format: int64, minimum: " + cmp.Or(f.tag.Get("min"), "0") + "}"
 	}
 	return ref(strings.TrimPrefix(f.typ, "time."))
+}
+
+var (
+	generatedTable = regexp.MustCompile(`(?s)(<!-- Generated from limit.go. -->\n).*?\n\n`)
+	identifier     = regexp.MustCompile(`\b[A-Z]\w+|"[^"]+"`)
+	hump           = regexp.MustCompile(`\B[A-Z][a-z]`)
+)
+
+// writeReference writes the table of a limit's fields. A row is the first paragraph of the field's comment, with the
+// names of fields and constants as they are written in a file.
+func (g generator) writeReference() {
+	source := g.read("limit.go")
+	translate := func(word string) string {
+		isField := slices.ContainsFunc(g.structs["Limit"], func(f field) bool { return f.name == word })
+		switch {
+		case word[0] == '"':
+			return "`" + strings.Trim(word, `"`) + "`"
+		case isField, strings.Contains(source, "= spec."+word+" "):
+			return "`" + strings.TrimPrefix(strings.ToLower(hump.ReplaceAllString(word, "_$0")), "fallback_") + "`"
+		}
+		return word
+	}
+	table := "| Field | Meaning |\n|---|---|\n"
+	for _, f := range g.structs["Limit"] {
+		paragraph, _, _ := strings.Cut(f.doc, "\n\n")
+		text := strings.Join(strings.Fields(strings.TrimPrefix(paragraph, f.name)), " ")
+		text = identifier.ReplaceAllStringFunc(strings.TrimPrefix(strings.TrimPrefix(text, "is "), "are "), translate)
+		if text == "" {
+			g.t.Fatalf("Limit.%s has no comment", f.name)
+		}
+		table += fmt.Sprintf("| `%s` | %s%s |\n", f.jsonName(), strings.ToUpper(text[:1]), text[1:])
+	}
+	const name = "docs/reference/configuration.md"
+	g.write(name, generatedTable.ReplaceAllString(g.read(name), "${1}"+table+"\n"))
 }

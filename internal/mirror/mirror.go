@@ -1,7 +1,7 @@
 // Package mirror keeps other packages in step with the structs that package jatah declares and documents.
 //
 // The packages below the root cannot import it, and an alias would hide the fields from go doc. So they get generated
-// copies, in files named mirror.go. The generator is in this package's test file, and also writes the OpenAPI schemas.
+// copies, in files named mirror.go. The generator, in the test file, also writes the schemas and the reference table.
 package mirror
 
 import "reflect"

@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
@@ -183,26 +181,11 @@ func (n *Node) expireOverrides() {
 
 // overrideChange describes an override for the log and the events.
 func overrideChange(action, limit string, o spec.Override) inspect.Change {
-	var what []string
-	add := func(isSet bool, format string, value any) {
-		if isSet {
-			what = append(what, fmt.Sprintf(format, value))
-		}
+	text := spec.Describe(o)
+	if o.Prefix != "" {
+		text = keysText(o) + ", " + text
 	}
-	add(o.Prefix != "", "%s", keysText(o))
-	add(o.Block, "%s", "block")
-	add(o.Plan != "", "plan %s", o.Plan)
-	add(o.Rate != bucket.Rate{}, "%s", o.Rate)
-	for _, rate := range o.Rates {
-		what = append(what, rate.String())
-	}
-	add(o.Burst != 0, "burst %d", o.Burst)
-	add(o.Guaranteed != bucket.Rate{}, "guaranteed %s", o.Guaranteed)
-	add(o.Max != 0, "max %d", o.Max)
-	add(o.BillingDay != 0, "billing day %d", o.BillingDay)
-	add(!o.Until.IsZero(), "until %s", o.Until.UTC().Format(time.RFC3339))
-	add(o.Note != "", "note %q", o.Note)
-	return inspect.Change{Action: action, Limit: limit, Key: o.Key, Text: strings.Join(what, ", ")}
+	return inspect.Change{Action: action, Limit: limit, Key: o.Key, Text: text}
 }
 
 // keysText names the keys of an override.

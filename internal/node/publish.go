@@ -196,34 +196,10 @@ func (n *Node) changeLimit(ctx context.Context, name string, encoded []byte) err
 	}
 	change := inspect.Change{Action: inspect.LimitRemoved, Limit: name}
 	if entry := n.catalog.entries[name]; encoded != nil && entry != nil {
-		change = inspect.Change{Action: inspect.LimitPublished, Limit: name, Text: summaryOf(&entry.limit)}
+		change = inspect.Change{Action: inspect.LimitPublished, Limit: name, Text: spec.DescribeQuota(&entry.limit)}
 	}
 	n.inspect.NoteChange(ctx, change)
 	return nil
-}
-
-// summaryOf tells the main numbers of a limit, for an event.
-func summaryOf(l *spec.Spec) string {
-	text := fmt.Sprintf("rate %v", l.Rate)
-	switch {
-	case l.Algorithm == spec.Concurrency:
-		text = fmt.Sprintf("max %d", l.Max)
-	case len(l.Rates) > 0:
-		text = fmt.Sprintf("rates %v", l.Rates)
-	}
-	if l.Burst > 0 {
-		text += fmt.Sprintf(", burst %d", l.Burst)
-	}
-	if l.HasGuarantee() {
-		text += fmt.Sprintf(", guaranteed %v", l.Guaranteed)
-	}
-	if l.BillingDay > 0 {
-		text += fmt.Sprintf(", billing day %d", l.BillingDay)
-	}
-	if len(l.Plans) > 0 || len(l.Overrides) > 0 {
-		text += fmt.Sprintf(", plans: %d, overrides: %d", len(l.Plans), len(l.Overrides))
-	}
-	return text
 }
 
 // announce tells the other members of a change to some names of the register.

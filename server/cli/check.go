@@ -89,10 +89,7 @@ func describeConfig(w io.Writer, sources *config.Sources, cfg config.Config) err
 	}
 	fromRules := len(cfg.Envoy.Rules.Limits()) // these come last, and describeEnvoyRules shows them
 	for _, l := range cfg.Limits[:len(cfg.Limits)-fromRules] {
-		fmt.Fprintf(w, "limit %s: %s\n", l.Name, describeLimit(l))
-		for _, line := range describeParts(l) {
-			fmt.Fprintf(w, "  %s\n", line)
-		}
+		describeLimit(w, l)
 	}
 	describeEnvoyRules(w, cfg.Envoy.Rules)
 	return checkEdge(w, cfg)

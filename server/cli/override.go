@@ -2,20 +2,20 @@ package cli
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"regexp"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/internal/words"
@@ -139,38 +139,15 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 
 // parseQuota reads rates and a burst, such as 10/s+5000/h,burst=50.
 func parseQuota(text string) (o client.Override, err error) {
-	options := words.Options(text, []string{"burst", "guaranteed"}, func(field, problem string) {
-		err = errors.New(strings.TrimSpace(field + " " + problem))
-	})
-	if err != nil {
-		return o, err
+	report := func(field, problem string) { err = cmp.Or(err, errors.New(strings.TrimSpace(field+" "+problem))) }
+	if len(words.Options(text, []string{"burst", "guaranteed"}, report)) == 0 {
+		report("", fmt.Sprintf("%q has neither a rate nor a burst", text))
 	}
-	for _, option := range options {
-		if option.Name == "burst" {
-			burst, err := strconv.ParseInt(option.Value, 10, 64)
-			if err != nil || burst < 1 {
-				return o, fmt.Errorf("the burst %q is not a whole number of at least 1", option.Value)
-			}
-			o.Burst = &burst
-			continue
-		}
-		if _, err := bucket.ParseRate(option.Value); err != nil {
-			return o, err
-		}
-		if option.Name == "guaranteed" {
-			o.Guaranteed = option.Value
-			continue
-		}
-		o.Rates = append(o.Rates, option.Value)
-	}
-	switch {
-	case len(o.Rates) == 0 && o.Burst == nil && o.Guaranteed == "":
-		return o, fmt.Errorf("%q has neither a rate nor a burst", text)
-	case len(o.Rates) == 1:
-		o.Rate = o.Rates[0]
-		o.Rates = nil
-	}
-	return o, nil
+	var quota spec.Spec
+	quota.SetOptions(text, report)
+	encoded, _ := spec.ToJSON(quota) // an override has the same fields
+	err = cmp.Or(err, json.Unmarshal(encoded, &o))
+	return o, err
 }
 
 // put sets an override for the limit and the key in args, and says what now holds.
@@ -268,17 +245,14 @@ func describeOverride(o *client.Override) string {
 }
 
 func effectOf(o *client.Override) string {
+	effect := quotaOf(o)
 	switch {
 	case o.Block:
-		return "a block"
+		effect = "a block"
 	case o.PlanName != "":
-		return "the plan " + printable(o.PlanName) + andBillingDay(o.BillingDay)
-	case o.Max > 0:
-		return fmt.Sprintf("max %d", o.Max)
-	case quotaOf(o) == "":
-		return fmt.Sprintf("billing day %d", o.BillingDay)
+		effect = "the plan " + printable(o.PlanName)
 	}
-	return quotaOf(o) + andBillingDay(o.BillingDay)
+	return strings.Trim(effect+", "+spec.Describe(spec.Plan{Max: o.Max, BillingDay: o.BillingDay}), ", ")
 }
 
 // quotaOf is the reverse of parseQuota.

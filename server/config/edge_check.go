@@ -221,19 +221,9 @@ func (c *EdgeCost) highest() (highest int64) {
 }
 
 // largestCapacity returns the largest cost that can pass under any plan or override.
-func largestCapacity(limit spec.Spec) int64 {
-	plans := slices.Collect(maps.Values(limit.Plans))
-	for _, o := range limit.Overrides {
-		if o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 {
-			plans = append(plans, spec.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst})
-		}
-	}
-	largest := limit.Capacity()
-	for _, plan := range plans {
-		limit.Rate = plan.Rate
-		limit.Rates = plan.Rates
-		limit.Burst = plan.Burst
-		largest = max(largest, limit.Capacity())
+func largestCapacity(limit spec.Spec) (largest int64) {
+	for variant := range spec.Variants(&limit) {
+		largest = max(largest, variant.Capacity())
 	}
 	return largest
 }

@@ -54,11 +54,11 @@ func TestJSONMeansWhatTheFileMeans(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := limitspec.Reader{Place: decode.PlaceIn([]byte(body)),
+		r := decode.Document{Place: decode.PlaceIn([]byte(body)),
 			Problem: func(_ decode.Value, path, text string) {
 				texts = append(texts, path+": "+text)
 			}}
-		fromJSON, ok := r.Limit(v, "")
+		fromJSON, ok := limitspec.ReadLimit(r.Root(v, ""))
 
 		cfg, fileErr := Merge(&Document{Name: "f.yaml",
 			Data: []byte("limits:\n- " + body + "\n- {name: total, rate: 1/s}\n")}, nil, nil)

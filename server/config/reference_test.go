@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/limitspec"
 )
 
 func TestTheReferenceListsExactlyTheSettings(t *testing.T) {
@@ -20,7 +19,8 @@ func TestTheReferenceListsExactlyTheSettings(t *testing.T) {
 		want = append(want, strings.TrimSuffix(f.path+" "+Variable(f.path)+" --"+f.flag, " --"))
 	}
 	tokenFields := tokensFileFields.Field("tokens").Elem.Names()
-	for section, names := range map[string][]string{"Limits": limitspec.FieldNames(), "Tokens": tokenFields} {
+	limitFields := fileFields.Field("limits").Elem.Names()
+	for section, names := range map[string][]string{"Limits": limitFields, "Tokens": tokenFields} {
 		for _, name := range names {
 			want = append(want, section+": "+name)
 		}

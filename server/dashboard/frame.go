@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node"
 )
@@ -268,23 +269,12 @@ func (h *Handler) limit(name string, u *traffic) limit {
 		d := x.Limit()
 		l.Known = true
 		l.DryRun = d.DryRun
-		l.Burst = d.Burst
+		l.Burst = cmp.Or(d.Burst, d.Max)
 		l.BillingDay = d.BillingDay
 		l.Algorithm = cmp.Or(d.Algorithm, jatah.TokenBucket)
 		l.Mode = d.Mode.String()
 		l.Fallback = d.Fallback.String()
-		switch {
-		case d.Algorithm == jatah.Concurrency:
-			l.Burst = d.Max
-		case len(d.Rates) == 0:
-			l.Rate = d.Rate.String()
-		default:
-			var all []string
-			for _, r := range d.Rates {
-				all = append(all, r.String())
-			}
-			l.Rate = strings.Join(all, ", ")
-		}
+		l.Rate = spec.Describe(spec.Plan{Rate: d.Rate, Rates: d.Rates})
 	}
 	for src, r := range u.sources {
 		l.Sources = append(l.Sources, source{src.String(), r.body()})

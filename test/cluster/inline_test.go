@@ -12,7 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
-	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -66,7 +66,7 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 		"5/s,parent=7/h": "name of another limit", "5/S": "rate: malformed",
 		strings.Repeat("9/d+", 9): "more than 8", "9e9/d,costs=/" + strings.Repeat("a", 240) + ":2": "in full",
 	}
-	for _, name := range limitspec.FieldNames() { // each field of the file is an option too
+	for _, name := range decode.Compile[spec.Spec]("", nil).Names() { // each field of the file is an option too
 		if !strings.Contains("name rates plans overrides", name) {
 			wrong["5/s,"+name+"="] = name + " ... missing"
 		}
