@@ -14,12 +14,11 @@ func (n *Node) Limits() []Limit { return convertAll(n.internal().Limits(), limit
 // SetLimits replaces Config.Limits on this node, for example after reloading a file. Requests continue meanwhile, and
 // each sees the old or the new definition of its limit.
 //
-// A limit that stays keeps its Limiter and its keys. Each key keeps its usage, capped at the new capacity.
-// Only a change to or from mode Split resets the keys.
+// A limit that stays keeps its Limiter, and each key keeps its usage. Only for a rate that refills within ten minutes
+// is that capped at the new capacity. A change to or from mode Split resets the keys.
 //
-// A limit that is left out is replaced by the published limit of its name, if there is one. Otherwise its keys are
-// dropped, and calls on its Limiter fail with [ErrClosed]. If other members still have the limit, this node continues
-// to own keys for them, which are reset once.
+// A limit that is left out is replaced by the published limit of its name, if there is one. Otherwise calls on its
+// Limiter fail with [ErrClosed]. Its keys expire as usual, and so have their usage if the limit returns.
 //
 // If any limit is invalid, nothing changes, and the error joins one [ErrLimit] for each. A closed node returns
 // ErrClosed.

@@ -106,7 +106,7 @@ func TestChangingTheBillingDayKeepsUsageUntilTheMonthEnds(t *testing.T) {
 					next++
 				}
 				now, end := today.at+second, dates[next].at
-				s := to.Convert(from.Charge(State{}, today.at, 900), now, from, i%2 == 0)
+				s := to.Convert(from.Charge(State{}, today.at, 900), now, from, Change(i%3))
 				if to.Remaining(s, end-1) != 100 || to.Remaining(s, end) != 1000 {
 					t.Fatalf("from day %d to %d on %v: new in %v", before, after, today.date, to.Reset(s, now))
 				}
@@ -121,7 +121,7 @@ func TestARefundFindsItsMonthUnderAnotherBillingDay(t *testing.T) {
 	s := from.Charge(State{}, taken, 400)
 	take := Taken{Ago: time.Minute, Reset: from.Reset(s, taken)}
 	now := taken + int64(take.Ago)
-	if got := to.Remaining(to.Refund(to.Convert(s, now, from, true), now, 100, take), now); got != 700 {
+	if got := to.Remaining(to.Refund(to.Convert(s, now, from, Switched), now, 100, take), now); got != 700 {
 		t.Errorf("%d are left, want 700", got)
 	}
 }

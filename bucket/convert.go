@@ -1,26 +1,56 @@
 package bucket
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
+
+// SlowRefill is the refill time above which a rate is a quota, whose usage people read and pay for.
+const SlowRefill = 10 * time.Minute
+
+// Change is the reason why a key gets another rule. It determines what happens to usage above the new capacity.
+// Each rate is judged by its old definition, and a slow window always keeps its usage in full.
+type Change uint8
+
+const (
+	// Switched keeps all usage. The key may switch back, and would otherwise gain tokens on each round trip.
+	Switched Change = iota
+	// Overridden caps the usage of a fast rate at the new capacity, so that slowing a download does not freeze it.
+	Overridden
+	// Redefined also caps the debt of a slow bucket, as Rule.Charge does.
+	Redefined
+)
 
 // Convert converts a state of the rule from into a state of r as of the time at, preserving its usage.
 //
-// Between rules of the same shape, each token keeps its window and age. Otherwise the usage counts as taken at the time
-// at, and each rate inherits it from the old rate with the same period, or else from the one with the highest usage.
-//
-// Without keepDebt, usage is capped at the new capacity, which suits a redefined limit. A key that may switch back must
-// keep its debt, or it would gain tokens on each round trip. The same holds for a share whose size changes.
-func (r *Rule) Convert(s State, at int64, from *Rule, keepDebt bool) State {
+// Between rules of the same shape, each token keeps its window and age, and so does that of a slow rate whose period
+// stays. Otherwise the usage counts as taken at the time at, and each rate inherits it from the old rate with the same
+// period, or else from the one with the highest usage. A share whose size changes counts as Switched.
+func (r *Rule) Convert(s State, at int64, from *Rule, change Change) State {
 	at = s.clock(at)
 	if from.Reset(s, at) == 0 || r.spec.Max > 0 { // tokens are not permits
 		return State{at, s.Data[:0]}
 	}
-	keepDebt = keepDebt || r.k != from.k
+	if r.k != from.k {
+		change = Switched
+	}
 	sameShape := r.sameShape(from)
 	return State{at, r.rates.rewrite(s, from.rates, func(i int, part State) []byte {
-		to := r.rates[i]
+		to, old := r.rates[i], i
+		if !sameShape {
+			old = slices.IndexFunc(from.spec.Rates, func(x Rate) bool { return x.Per == r.spec.Rates[i].Per })
+		}
+		if old >= 0 && r.sameAlgorithm(from) && from.rates[old].retention() > SlowRefill {
+			part.Data = append(part.Data[:0], from.rates.part(s, old).Data...)
+			data := carry(part, at, from.rates[old], to)
+			if b, ok := to.(*tokenBucket); ok && change == Redefined && b.speed > 0 {
+				return writeDeficit(data, readDeficit(data).min(b.maxDeficit))
+			}
+			return data
+		}
 		usage := from.usageFor(r.spec.Rates[i], s, at)
 		switch {
-		case !keepDebt && usage > capacity(to):
+		case change != Switched && usage > capacity(to):
 			usage = capacity(to)
 		case sameShape:
 			return carry(part, at, from.rates[i], to)
@@ -29,14 +59,20 @@ func (r *Rule) Convert(s State, at int64, from *Rule, keepDebt bool) State {
 	})}
 }
 
+// sameAlgorithm reports whether two rules keep the same kind of state for a rate.
+func (r *Rule) sameAlgorithm(other *Rule) bool {
+	a, b := &r.spec, &other.spec
+	return a.Algorithm == b.Algorithm && a.Calendar == b.Calendar && a.Timezone == b.Timezone && a.BurstTime == b.BurstTime
+}
+
 // sameShape reports whether two rules differ only in their counts, bursts and billing days.
 // The period of a single bucket only sets its speed, so it may differ too.
 func (r *Rule) sameShape(other *Rule) bool {
 	a, b := &r.spec, &other.spec
-	if a.Algorithm != b.Algorithm || a.Calendar != b.Calendar || a.Timezone != b.Timezone || a.BurstTime != b.BurstTime {
+	if !r.sameAlgorithm(other) {
 		return false
 	}
-	samePeriod := func(x, y Rate) bool { return x.Per == y.Per }
+	samePeriod := func(x, y Rate) bool { return x.Per == y.Per || a.Calendar != "" } // 0/s suits any calendar
 	return a.singleBucket() && b.singleBucket() || slices.EqualFunc(a.Rates, b.Rates, samePeriod)
 }
 

@@ -130,10 +130,15 @@ func (f *fixedWindow) refund(s State, now, n int64, t Taken) []byte {
 
 func (f *fixedWindow) add(s, other State, now, limit int64) []byte {
 	c, o := f.read(s, now), f.read(other, now)
-	// One state's clock is ahead and has already ended the window. That window's usage must not carry into the next.
-	if first := min(c.end, o.end); c.end != o.end && first > now && first-now <= maxSkew {
+	first, end := min(c.end, o.end), max(c.end, o.end)
+	switch {
+	case first == 0 || first == end:
+	case end == f.windows.end(now): // the other month began under an earlier billing day, and keeps its end
+		end = first
+	case first-now <= maxSkew:
+		// One state's clock is ahead and has already ended the window. That window's usage must not carry into the next.
 		return f.add(s, other, first, limit)
 	}
-	sum := counters{end: max(c.end, o.end), current: addCapped(c.current, min(o.current, limit), f.maxUsed)}
+	sum := counters{end: end, current: addCapped(c.current, min(o.current, limit), f.maxUsed)}
 	return f.write(s.Data, f.advance(sum, now))
 }

@@ -109,6 +109,7 @@ func TestALimitRemovedAtABackupKeepsItsUsage(t *testing.T) {
 			w.nodes[0].takeEach(40)
 			w.sleep(sec)
 			w.nodes[2].e.Remove("api")
+			w.nodes[2].e.DeleteKeys("api")
 			w.sleep(10 * sec)
 			fail(w, saved)
 			w.nodes[0].allHave(60)

@@ -84,8 +84,8 @@ func (catalogHost) Define(v *catalog.Variant, s spec.Spec) *spec.Compiled {
 
 func (h catalogHost) Hash(key string) uint64 { return h.hashOf(key) }
 
-// Define creates a limit, or redefines it while it is in use. Usage carries over, capped at the new capacity. The error
-// wraps spec.ErrLimit.
+// Define creates a limit, or redefines it while it is in use. Usage carries over: see bucket.Redefined.
+// The error wraps spec.ErrLimit.
 func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
@@ -292,7 +292,7 @@ func (e *Engine) policyFor(limit string, q Quota, key string) *owner.Policy {
 	return nil
 }
 
-// removal is a limit that was removed on this node. Until the others remove it too, they may hand off its records.
+// removal is a limit whose keys this node has deleted. Until the others do so too, they may hand off its records.
 type removal struct {
 	name string
 	at   int64
@@ -301,7 +301,8 @@ type removal struct {
 // removalDelay is an upper bound on the time that a removal takes to reach every node.
 const removalDelay = int64(5 * time.Second)
 
-// Remove deletes a limit and all its keys, without visiting them. Requests through an old handle get ErrClosed.
+// Remove removes a definition. Requests through an old handle get ErrClosed. The keys expire as usual, because other
+// nodes may still have the limit, and the removal may be a mistake.
 func (e *Engine) Remove(name string) bool {
 	e.defining.Lock()
 	defer e.defining.Unlock()
@@ -312,7 +313,7 @@ func (e *Engine) Remove(name string) bool {
 // Removed reports whether the limit was removed. A later limit of the same name has other handles.
 func (l *Limit) Removed() bool { return l.gone.Load() }
 
-// remove deletes one limit, if it exists. The caller holds e.defining.
+// remove removes one definition, if it exists. The caller holds e.defining.
 func (e *Engine) remove(name string) bool {
 	l, ok := lazymap.Delete(&e.limits, name)
 	if !ok {
@@ -328,15 +329,24 @@ func (e *Engine) remove(name string) bool {
 	if l.def.Load().Permits {
 		e.permits.RemoveFunc(func(p *permitEntry) bool { return p.Key.Limit == l })
 	}
-	e.owner.Store.Drop(name, 0)
-	if !e.alone() {
-		e.split.Store.Drop(name, 0)
-		e.failover.Drop(name)
-		e.allowances.Drop(name, func(string) bool { return true })
-		e.removed = append(e.removed, removal{name, e.Now()})
-	}
 	e.markActive()
 	return true
+}
+
+// DeleteKeys deletes all keys of a removed limit on this node, without visiting them.
+func (e *Engine) DeleteKeys(limit string) {
+	e.defining.Lock()
+	defer e.defining.Unlock()
+	for _, name := range []string{limit, limit + guaranteeSuffix} {
+		e.owner.Store.Drop(name, 0)
+		if !e.alone() {
+			e.split.Store.Drop(name, 0)
+			e.failover.Drop(name)
+			e.allowances.Drop(name, func(string) bool { return true })
+			e.removed = append(e.removed, removal{name, e.Now()})
+		}
+	}
+	e.markActive()
 }
 
 func (e *Engine) tickLimits(now int64) {

@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// Usage carries over, capped at the new capacity.
+// Usage carries over. Only that of a fast rate is capped at the new capacity.
 func TestABucketChangesLive(t *testing.T) {
 	everywhere(t, slow(100), func(t *testing.T, u user) {
 		u.passes(30)
@@ -17,10 +17,12 @@ func TestABucketChangesLive(t *testing.T) {
 		u.change(slow(40))
 		u.has(10)
 		u.change(slow(20))
-		u.has(0)
+		u.has(-10)
 		u.change(testSpec(1, 20))
 		u.w.sleep(2 * sec)
-		u.has(2)
+		u.has(-8)
+		u.change(slow(5))
+		u.has(0)
 	})
 }
 
@@ -52,7 +54,7 @@ func TestAWindowChangesLive(t *testing.T) {
 				u.has(float64(count - 50))
 			}
 			u.change(yearly(algorithm, 20))
-			u.has(0)
+			u.has(-30)
 		})
 	}
 }
@@ -155,7 +157,7 @@ func TestPlansChangeLive(t *testing.T) {
 		}
 		s.Plans = map[string]Plan{"pro": {Rate: s.Rate, Burst: 50}}
 		u.change(s)
-		pro.has(0)
+		pro.has(-130)
 		u.change(slow(10))
 		u.check(pro.on("new").denied(11).RetryAfter == bucket.Never, "a plan that is gone keeps its quota")
 	})
@@ -199,11 +201,12 @@ func TestADeploymentAddsAPlan(t *testing.T) {
 }
 
 // The backup receives the removal first, and gets a record after that.
-func TestRemoveLeavesNothing(t *testing.T) {
+func TestDeleteKeysLeavesNothing(t *testing.T) {
 	everywhere(t, granting(), func(t *testing.T, u user) {
 		u.takes(u.key, 100)
 		for _, n := range append(u.w.others(u.key), u.w.owner(u.key)) {
 			u.check(n.e.Remove("api") && !n.e.Remove("api"), "Remove does not say whether there was a limit")
+			n.e.DeleteKeys("api")
 			u.check(errors.Is(n.user(u.key).try(1).Err, ErrClosed), "an old handle still decides")
 			u.w.sleep(2 * tick)
 		}

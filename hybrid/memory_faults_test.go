@@ -60,6 +60,7 @@ func (n *simNode) doAnything(s Spec) {
 	switch op := w.rng.IntN(1000); {
 	case op == 0:
 		n.e.Remove(s.Name)
+		n.e.DeleteKeys(s.Name)
 	case op < 100:
 		r := new(request)
 		r.init(l, key, []owner.Op{owner.Refund, owner.Charge}[op%2], cost)
@@ -121,6 +122,7 @@ func TestBackupsForgetARemovedLimit(t *testing.T) {
 	w.nodes[0].takeEach(1)
 	for _, n := range w.alive() { // the later ones still send backups
 		n.e.Remove("api")
+		n.e.DeleteKeys("api")
 		w.sleep(2 * tick)
 	}
 	w.sleep(10 * sec)

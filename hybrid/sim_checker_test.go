@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
 // The checker is docs/reference/guarantees.md. It sees only what clients saw, and the list of incidents.
@@ -423,7 +424,15 @@ func (s *simulation) bestCase(k *simKey, rule *bucket.Rule) (entries []entry, ad
 			entries = append(entries, change(e.from, e.until+s.lag(), e.tokens))
 		}
 	}
-	for _, at := range k.limit.redefined { // usage "is capped at the new capacity"
+	// "For faster rates, a new definition or override caps it at the new capacity"
+	capped := k.limit.redefined
+	if k.style == "overrides" {
+		capped = slices.Concat(capped, k.quotaChanges)
+	}
+	if owner.RefillsSlowly(rule) && len(rule.Spec().Rates) == 1 {
+		capped = nil
+	}
+	for _, at := range capped {
 		entries = append(entries, change(at, at+spreadTime+s.lag(), -rule.Limit()*(raise-1)/raise))
 	}
 	for _, f := range s.incidents {

@@ -99,8 +99,8 @@ func (c *client) takeAt(ctx context.Context, n *simNode, op *operation) Decision
 	return d
 }
 
-// defineAndRemove defines a limit, uses it, removes it under load, and begins again with another rule. Its keys start
-// full at each node's own moment, so their decisions are not checked. The invariants and all other limits are.
+// defineAndRemove defines a limit, uses it, removes it under load, and begins again with another rule. Its keys change
+// at each node's own moment, so their decisions are not checked. The invariants and all other limits are.
 func (c *client) defineAndRemove() {
 	for c.loaded {
 		l := &simLimit{Spec: ruledBy(pick(c.simulation, simRules))}
@@ -112,7 +112,12 @@ func (c *client) defineAndRemove() {
 			c.after(c.uniform(lasts+2*tick), func() { c.spawn(func(c *client) { c.takeIfDefined(k) }) })
 		}
 		c.sleep(lasts)
-		c.tellAll(func(n *simNode) { n.e.Remove(l.Name) })
+		c.tellAll(func(n *simNode) {
+			n.e.Remove(l.Name)
+			if unpublished := lasts%2 == 0; unpublished {
+				n.e.DeleteKeys(l.Name)
+			}
+		})
 		c.sleep(3*tick + c.uniform(6*sec))
 	}
 }

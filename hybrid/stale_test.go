@@ -57,6 +57,7 @@ var laterChanges = map[string]struct {
 	"removed limit": {func(u user) {
 		for _, n := range u.w.alive() {
 			n.e.Remove("api")
+			n.e.DeleteKeys("api")
 			n.limit = n.define(u.w.spec)
 		}
 	}, 100},

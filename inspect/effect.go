@@ -263,11 +263,13 @@ func allowsLess(a, b *spec.Spec) bool {
 func debtAfter(first, then *spec.Spec) (debt int64, lasts time.Duration) {
 	const century = 100 * 365 * 24 * time.Hour // avoids an overflow
 	ratePairs(first, then, func(high, low bucket.Rate, only bool) {
-		excess := high.Count - low.Count
+		excess, refill := high.Count-low.Count, float64(high.Per)
 		if only {
 			excess = first.Capacity() - then.Capacity()
+			refill *= float64(first.Capacity()) / float64(high.Count)
 		}
-		if excess <= 0 || low.Count == 0 {
+		capped := refill <= float64(bucket.SlowRefill) // see bucket.Overridden
+		if capped || excess <= 0 || low.Count == 0 {
 			return
 		}
 		wait := low.Per

@@ -114,7 +114,7 @@ func (k *probe) tellLeft(t *text) {
 		t.addf("%d are spent, and open reservations hold %d.", k.Spent, k.Held)
 	}
 	if debt := k.debt(); debt > 0 {
-		t.addf("The key is in debt by %d.", debt)
+		t.addf("The key is in debt by %d. If its quota was lowered, a reset clears the debt and all usage.", debt)
 	}
 	if k.limit.Mode == spec.Split {
 		t.addf("In split mode each node counts its own share. This is the share of %s only.", k.state.Owner)

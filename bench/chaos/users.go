@@ -215,7 +215,7 @@ func (r *run) live(ctx context.Context, l client.Limit, number int) {
 		if l.Plans != nil && i == 2 {
 			u.request.Plan = "pro"
 			most *= 2
-			u.key.Change(time.Now().UnixNano(), exact(l.Algorithm, bucket.Per(2*quota, day)), true)
+			u.key.Change(time.Now().UnixNano(), exact(l.Algorithm, bucket.Per(2*quota, day)), bucket.Switched)
 		}
 		costs := []int64{1, 1 + rng.Int64N(most), most, most}
 		u.request.Cost = costs[rng.IntN(len(costs))]

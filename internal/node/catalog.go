@@ -190,7 +190,10 @@ func (n *Node) reviewPublished(name string) (depth int, usable bool) {
 	switch {
 	case entry == nil:
 		delete(c.warnings, name)
-		n.dropIfPublished(name)
+		if c.inUse[name] != nil { // it was unpublished, which is the only change that deletes usage
+			n.dropPublished(name)
+			n.parts.Engine.DeleteKeys(name)
+		}
 		return 0, false
 	case n.own[name]:
 		c.warn(name, shadowed, errs.ErrDefined)
@@ -202,7 +205,7 @@ func (n *Node) reviewPublished(name string) (depth int, usable bool) {
 	depth, err := spec.CheckParents(&entry.limit, n.findParent)
 	if err != nil {
 		c.warn(name, notInUse, err)
-		n.dropIfPublished(name)
+		n.dropPublished(name)
 		return 0, false
 	}
 	delete(c.warnings, name)
@@ -251,15 +254,8 @@ func (n *Node) mustDropPublished(l *spec.Spec) bool {
 	return n.catalog.inUse[l.Name] != nil && n.changesUnit(l)
 }
 
-// dropPublished removes a published limit and its keys from this node. The caller holds n.defining.
+// dropPublished removes a published limit from this node. The caller holds n.defining.
 func (n *Node) dropPublished(name string) {
 	n.remove(name)
 	delete(n.catalog.inUse, name)
-}
-
-// dropIfPublished is dropPublished, unless the name is unknown or is one of the node's own limits.
-func (n *Node) dropIfPublished(name string) {
-	if n.catalog.inUse[name] != nil {
-		n.dropPublished(name)
-	}
 }

@@ -81,7 +81,7 @@ func (u *users) share(at *life, l *checkedLimit, x *user) (*ownShare, float64) {
 	k := sharers(at.node.Inspect().Info())
 	share := &ownShare{rule: u.rule(l.def).Share(int(k), 0)}
 	if old := x.shares[at]; old != nil {
-		share.state = share.rule.Convert(old.state, time.Now().UnixNano(), old.rule, false)
+		share.state = share.rule.Convert(old.state, time.Now().UnixNano(), old.rule, bucket.Redefined)
 	}
 	x.shares[at] = share
 	return share, k

@@ -71,9 +71,9 @@ func (pending *backlog) setPolicy(to *owner.Policy, now int64) {
 		return
 	}
 	pending.policy = to
-	pending.state = to.Rule.Convert(pending.state, now, from.Rule, true)
+	pending.state = to.Rule.Convert(pending.state, now, from.Rule, bucket.Switched)
 	if pending.share.rule != nil {
-		pending.share.convert(to.Rule, pending.share.k, from.Quota != to.Quota, now)
+		pending.share.convert(to.Rule, pending.share.k, to.ChangeFrom(from), now)
 	}
 }
 
@@ -232,7 +232,7 @@ func (t *Table) Replayed(r *owner.Request, done bool, now int64) {
 	case done: // more is to be sent
 	case r.Op == owner.Replay: // requeue the tokens ahead of those admitted in the meantime
 		rule, args := pending.policy.Rule, owner.As[owner.ReplayArgs](r.Args)
-		unconfirmed := rule.Convert(args.State, now, r.Policy.Rule, true)
+		unconfirmed := rule.Convert(args.State, now, r.Policy.Rule, bucket.Switched)
 		pending.state = rule.Add(unconfirmed, pending.state, now, pending.tokens)
 		pending.tokens += r.Tokens
 		pending.since = min(pending.since, args.Since)

@@ -157,16 +157,16 @@ func (pending *backlog) shareOf(b Balance, k int, now int64) *share {
 			s.state = s.rule.Charge(s.state, now, max(0, s.rule.Limit()-own))
 		}
 	case s.k != k:
-		s.convert(whole, k, false, now)
+		s.convert(whole, k, bucket.Redefined, now)
 	}
 	return s
 }
 
 // convert adapts the share to another limit or number of nodes. A share gains nothing when nodes disappear, because
 // they may have spent theirs.
-func (s *share) convert(whole *bucket.Rule, k int, keepDebt bool, now int64) {
+func (s *share) convert(whole *bucket.Rule, k int, change bucket.Change, now int64) {
 	to, left := whole.Share(k, 0), s.rule.Remaining(s.state, now)
-	s.state = to.Convert(s.state, now, s.rule, keepDebt)
+	s.state = to.Convert(s.state, now, s.rule, change)
 	if k < s.k {
 		s.state = to.Charge(s.state, now, to.Remaining(s.state, now)-left)
 	}

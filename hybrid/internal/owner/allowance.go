@@ -19,7 +19,7 @@ const MaxRefill = 50 * 365 * 24 * time.Hour
 
 // RefillsSlowly reports whether a rule gets allowances only in mode hybrid. People read the exact balance of such a
 // limit, and a crash takes long to even out, so by default its owner decides.
-func RefillsSlowly(rule *bucket.Rule) bool { return rule.Retention() > 10*time.Minute }
+func RefillsSlowly(rule *bucket.Rule) bool { return rule.Retention() > bucket.SlowRefill }
 
 // SupportsAllowance reports whether a rule can count tokens some time after nodes have spent them.
 func SupportsAllowance(rule *bucket.Rule) bool {

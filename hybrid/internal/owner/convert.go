@@ -59,14 +59,24 @@ func (k *key) convert(to *Policy) {
 }
 
 // convertedState returns the key's tokens under another policy. The old rate applies up to the moment of the change.
-//
-// Usage is capped at the new burst only if this node has redefined the limit. Callers can switch quotas back and
-// forth, as can nodes whose definitions differ, and a cap would refill the key on every switch.
 func (k *key) convertedState(from, to *Policy) bucket.State {
-	redefined := from.Quota == to.Quota && !to.parsed
-	at := k.now
-	if redefined { // a node's first definition applies since the node started
+	at, change := k.now, to.ChangeFrom(from)
+	if change == bucket.Redefined { // a node's first definition applies since the node started
 		at = min(k.now, max(to.Since, k.owner.cfg.Started, k.record.Updated))
 	}
-	return to.Rule.Convert(k.state, at, from.Rule, !redefined)
+	return to.Rule.Convert(k.state, at, from.Rule, change)
+}
+
+// ChangeFrom tells why a key moves from an old policy to p. Only an operator's change on this node may cap usage.
+// Callers can switch quotas back and forth, as can nodes whose definitions differ, and a cap would refill the key on
+// every switch.
+func (p *Policy) ChangeFrom(old *Policy) bucket.Change {
+	switch {
+	case p.parsed:
+	case p.Quota == old.Quota:
+		return bucket.Redefined
+	case p.Quota.Source == quota.Overridden || old.Quota.Source == quota.Overridden:
+		return bucket.Overridden
+	}
+	return bucket.Switched
 }

@@ -70,10 +70,10 @@ func (k *Key) Balance(now int64) float64 {
 	return k.rule.Tokens(k.exact, now)
 }
 
-// Change switches the key to another rule, because of a new plan if newPlan is set, and a redefined limit otherwise.
-func (k *Key) Change(now int64, rule *bucket.Rule, newPlan bool) {
-	k.exact = rule.Convert(k.exact, now, k.rule, newPlan)
-	k.alone = rule.Convert(k.alone, now, k.rule, newPlan)
+// Change switches the key to another rule.
+func (k *Key) Change(now int64, rule *bucket.Rule, change bucket.Change) {
+	k.exact = rule.Convert(k.exact, now, k.rule, change)
+	k.alone = rule.Convert(k.alone, now, k.rule, change)
 	k.rule = rule
 	k.margin = k.checker.margin(rule)
 }

@@ -18,7 +18,7 @@ func TestVerdicts(t *testing.T) {
 	var k *Key
 	admit := func(cost int64) { k.Send(0, cost); k.Admit(0, cost) }
 	deny := func(cost int64, wait time.Duration) { k.Send(0, cost); k.Deny(0, cost, wait, "") }
-	fast := func() { k.Change(0, rule(10, time.Second), false) }
+	fast := func() { k.Change(0, rule(10, time.Second), bucket.Redefined) }
 	type verdict struct {
 		served, denied, excused, longWaits int
 		overAdmission, utilization         float64

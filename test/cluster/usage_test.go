@@ -1,0 +1,101 @@
+package clustertest
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+func calendarMonth(name string, rate jatah.Rate, mode jatah.Mode) jatah.Limit {
+	return jatah.Limit{Name: name, Rate: rate, Algorithm: jatah.FixedWindow, Calendar: "month", Mode: mode}
+}
+
+// A typo is deployed node by node under traffic, and is reverted in the same way.
+func TestARevertedTypoErasesNoUsage(t *testing.T) {
+	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Hybrid} {
+		right := calendarMonth("plan", monthly(100_000), mode)
+		for name, typo := range map[string]jatah.Limit{
+			"count": calendarMonth("plan", monthly(100), mode),
+			"zero":  calendarMonth("plan", jatah.PerSecond(0), mode),
+			"name":  calendarMonth("plan2", right.Rate, mode),
+		} {
+			for _, size := range []int{1, 3} {
+				t.Run(fmt.Sprint(mode, "/", name, "/", size), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) { revertTypo(t, size, right, typo) })
+				})
+			}
+		}
+	}
+}
+
+func revertTypo(t *testing.T, size int, right, typo jatah.Limit) {
+	nodes := testnode.StartCluster(t, size, jatah.Config{Limits: []jatah.Limit{right}}).Nodes()
+	admitted := map[string]int64{}
+	use := func(cost int64) {
+		for i := range 10 * size {
+			key := fmt.Sprint("customer", i/size)
+			if l, ok := nodes[i%size].Lookup(right.Name); ok && l.Take(t.Context(), key, cost).OK {
+				admitted[key] += cost
+			}
+		}
+	}
+	use(10_000)
+	for _, limit := range []jatah.Limit{typo, right} {
+		for _, n := range nodes {
+			use(1) // in mode hybrid, this is not yet reported
+			if err := n.SetLimits(limit); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(6 * time.Second)
+		}
+	}
+	l, _ := nodes[0].Lookup(right.Name)
+	for key, want := range admitted {
+		if state, err := l.Peek(t.Context(), key); err != nil || state.Spent != want {
+			t.Errorf("%s has spent %d (error: %v), want %d", key, state.Spent, err, want)
+		}
+	}
+}
+
+func TestANewBillingDayLeavesTheOpenMonthAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(midnightOf(2, 1)) - 20*time.Second)
+		limit := calendarMonth("api", monthly(100), jatah.Hybrid)
+		nodes := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}}).Nodes()
+		for _, step := range []struct{ day, requests, want int }{{1, 10, 10}, {20, 200, 90}, {20, 200, 100}} {
+			passed := 0
+			for i := range step.requests {
+				l, _ := nodes[i%3].Lookup("api")
+				if l, _ = l.With(jatah.Plan{BillingDay: step.day}); l.Take(t.Context(), "ada", 1).OK {
+					passed++
+				}
+				time.Sleep(10 * time.Millisecond)
+			}
+			if passed != step.want {
+				t.Errorf("%d requests passed by %v, want %d", passed, time.Now().UTC(), step.want)
+			}
+			time.Sleep(10 * time.Second)
+		}
+	})
+}
+
+func TestALowerOverrideDoesNotFreezeAFastLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := jatah.Limit{Name: "bytes", Rate: jatah.PerSecond(10_000_000)}
+		for i, n := range testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}}).Nodes() {
+			l, _ := n.Lookup("bytes")
+			key := fmt.Sprint("download", i)
+			l.Take(t.Context(), key, 9_000_000)
+			if err := n.SetOverride(t.Context(), "bytes", jatah.Override{Key: key, Rate: jatah.PerSecond(1000)}); err != nil {
+				t.Fatal(err)
+			}
+			if d := l.Take(t.Context(), key, 1000); d.OK || d.RetryAfter > time.Second {
+				t.Errorf("a take at node %d got %v, want a wait of at most 1s", i, d)
+			}
+		}
+	})
+}
