@@ -6,6 +6,7 @@ import (
 	"iter"
 	"net/url"
 	"strconv"
+	"time"
 )
 
 // A KeysQuery selects the keys that [Client.Keys] lists.
@@ -33,6 +34,9 @@ type KeyUsage struct {
 	Remaining  int64    `json:"remaining"`
 	Burst      int64    `json:"burst"`
 	ResetAfter Duration `json:"reset_after_ms"` // the time until the key is full; Never while it holds permits
+
+	ResetAt    time.Time `json:"reset_at,omitzero"`     // when Used is back at 0; zero for permits
+	BillingDay int       `json:"billing_day,omitempty"` // 0 unless the key has its own
 }
 
 // UnmarshalJSON restores the exact bytes of Key from KeyQuery, since a JSON string cannot carry invalid UTF-8.

@@ -59,7 +59,7 @@ func keysOf(limit string, page *inspect.KeyPage) client.KeyPage {
 	for i, k := range page.Keys {
 		parts := inspect.SplitKey(k.Key)
 		b.Keys[i] = client.KeyUsage{Key: parts, Plan: k.Plan, Used: k.Used, Remaining: k.Remaining,
-			Burst: k.Burst, ResetAfter: client.Duration{Duration: k.ResetAfter}}
+			Burst: k.Burst, ResetAfter: client.Duration{Duration: k.ResetAfter}, ResetAt: k.ResetAt, BillingDay: k.BillingDay}
 		if slices.ContainsFunc(parts, notUTF8) {
 			b.Keys[i].KeyQuery = url.Values{"key": parts}.Encode()
 		}

@@ -1447,6 +1447,8 @@ components:
         remaining: {$ref: "#/components/schemas/Count"}
         burst: {$ref: "#/components/schemas/Count"}
         reset_after_ms: {$ref: "#/components/schemas/Wait"}
+        reset_at: {type: string, format: date-time, description: When `used` is back at 0. Permits have none.}
+        billing_day: {type: integer, description: "The key's own, from a request or an override."}
     TopKey:
       type: object
       description: A true count may be higher by its error.

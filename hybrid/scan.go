@@ -36,6 +36,8 @@ type ScannedKey struct {
 	Used, Burst int64
 	ResetAfter  time.Duration // bucket.Never while permits are held
 	Share       bool          // mode Split: Used and ResetAfter are those of this node's share
+	ResetAt     int64         // the end of ResetAfter by the owner's clock; 0: never
+	BillingDay  int           // of the key itself; 0: that of its plan or limit
 }
 
 // Scanned is the result of [Engine.Scan].
@@ -84,13 +86,15 @@ func (e *Engine) Scan(ctx context.Context, q ScanQuery) (Scanned, error) {
 
 // describeKey returns the usage of a key in one of the two stores. A record from before a mode change has none.
 func (e *Engine) describeKey(o *owner.Owner, name KeyName) (k ScannedKey, decides bool) {
-	d, decides := o.Describe(e.Now(), name.Limit, name.Key)
+	now := e.Now()
+	d, decides := o.Describe(now, name.Limit, name.Key)
 	if d.Used <= 0 {
 		return k, decides
 	}
 	peek := owner.As[owner.PeekResult](d.Result)
 	k = ScannedKey{Name: name, Used: d.Used, Burst: peek.Burst, ResetAfter: d.ResetAfter, Share: o == e.split}
-	k.Plan = peek.Quota.Plan
+	k.Plan, k.BillingDay = peek.Quota.Plan, peek.Quota.BillingDay
+	k.ResetAt = max(0, now+int64(d.ResetAfter))
 	l := e.findOrDefault(name.Limit, peek.Quota, name.Key)
 	if l == nil {
 		return k, decides
@@ -103,7 +107,7 @@ func (e *Engine) describeKey(o *owner.Owner, name KeyName) (k ScannedKey, decide
 		k.Burst = def.spec.Capacity
 	}
 	if def.Permits {
-		k.ResetAfter = bucket.Never
+		k.ResetAfter, k.ResetAt = bucket.Never, 0
 	}
 	return k, decides
 }

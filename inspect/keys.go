@@ -52,6 +52,8 @@ type KeyUsage struct {
 	Remaining  int64
 	Burst      int64
 	ResetAfter time.Duration // until the key is full; jatah.Never while it holds permits
+	ResetAt    time.Time     // when Used is back at 0, in UTC; zero for permits
+	BillingDay int           // from a request or an override; 0 if that of the plan or the limit applies
 }
 
 // Keys lists the keys of a limit that are in use anywhere in the cluster. A key that stays in use throughout a listing
@@ -86,7 +88,10 @@ func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 	}
 	for _, k := range s.keys {
 		page.Keys = append(page.Keys, KeyUsage{Key: k.Name.Key, Plan: k.Plan, Used: k.Used,
-			Remaining: max(0, k.Burst-k.Used), Burst: k.Burst, ResetAfter: k.ResetAfter})
+			Remaining: max(0, k.Burst-k.Used), Burst: k.Burst, ResetAfter: k.ResetAfter, BillingDay: k.BillingDay})
+		if k.ResetAt != 0 {
+			page.Keys[len(page.Keys)-1].ResetAt = time.Unix(0, k.ResetAt).UTC()
+		}
 	}
 	return page, nil
 }

@@ -28,7 +28,8 @@ var (
 	keysAsTable = keysFormat{row: printKeyRow,
 		head: fmt.Sprintf(keysTableRow, "USED", "REMAINING", "BURST", "FULL IN", "PLAN", "KEY")}
 	keysAsJSON = keysFormat{row: printKeyJSON, head: "[", between: ",", tail: "\n]\n"}
-	keysAsCSV  = keysFormat{row: printKeyCSV, head: "key,plan,used,remaining,burst,reset_after_ms,key_query\n"}
+	keysAsCSV  = keysFormat{row: printKeyCSV,
+		head: "key,plan,used,remaining,burst,reset_at,billing_day,key_query\n"}
 )
 
 func printKeyRow(w *bufio.Writer, k *client.KeyUsage) {
@@ -48,14 +49,17 @@ func printKeyJSON(w *bufio.Writer, k *client.KeyUsage) {
 }
 
 func printKeyCSV(w *bufio.Writer, k *client.KeyUsage) {
-	reset := ""
-	if k.ResetAfter.Duration != client.Never {
-		reset = strconv.FormatInt(k.ResetAfter.Milliseconds(), 10)
+	var reset, day string
+	if !k.ResetAt.IsZero() {
+		reset = k.ResetAt.UTC().Format(time.RFC3339Nano)
+	}
+	if k.BillingDay != 0 {
+		day = strconv.Itoa(k.BillingDay)
 	}
 	parts := k.Key
 	// The CSV writer uses w as its buffer. An error stays in w, and the next Flush returns it.
 	_ = csv.NewWriter(w).Write([]string{harmlessKey(parts), k.Plan, strconv.FormatInt(k.Used, 10),
-		strconv.FormatInt(k.Remaining, 10), strconv.FormatInt(k.Burst, 10), reset,
+		strconv.FormatInt(k.Remaining, 10), strconv.FormatInt(k.Burst, 10), reset, day,
 		url.Values{"key": parts}.Encode()})
 }
 
