@@ -57,7 +57,11 @@ func (h *Handler) peek(r *http.Request) (any, *problem) {
 	if p != nil {
 		return nil, p
 	}
-	st, err := l.Peek(r.Context(), jatah.Key(parts...))
+	key := jatah.Key(parts...)
+	if err := hybrid.CheckKey(key); err != nil {
+		return nil, h.problemOf(err, l.Limit().Name)
+	}
+	st, quota, err := l.Handle().Peek(r.Context(), key, 0)
 	if errors.Is(err, jatah.ErrUnreachable) {
 		return nil, ownerUnresponsive(st)
 	}
@@ -69,7 +73,7 @@ func (h *Handler) peek(r *http.Request) (any, *problem) {
 		spent, held = nil, st.Held
 	}
 	return bodies.Peek{
-		Spent: spent, Held: held,
+		Spent: spent, Held: held, Requested: requestedOf(quota),
 		Limit: l.Limit().Name, Key: parts, Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
 		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding,
 		Granted:    st.Granted,

@@ -1183,6 +1183,7 @@ components:
         limit: {$ref: "#/components/schemas/LimitName"}
         key: {$ref: "#/components/schemas/Key"}
         plan: {type: string}
+        requested: {$ref: "#/components/schemas/Plan"}
         owner: {type: string, description: The node that has answered for the key.}
         mode: {$ref: "#/components/schemas/Mode"}
         burst: {$ref: "#/components/schemas/Count"}

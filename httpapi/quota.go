@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
 )
@@ -86,6 +88,20 @@ func quotaOfQuery(query url.Values) (quota spec.Plan, p *problem) {
 		}
 	}
 	return quota, nil
+}
+
+// requestedOf returns the fields with which a request keeps a key under q. Under an override, that is only the billing
+// day.
+func requestedOf(q hybrid.Quota) client.Plan {
+	fields := hybrid.RequestedQuota(q)
+	p := client.Plan{Max: fields.Max, BillingDay: q.BillingDay}
+	for _, rate := range fields.Rates {
+		p.Rates = append(p.Rates, rate.String())
+	}
+	if fields.Burst != 0 {
+		p.Burst = &fields.Burst
+	}
+	return p
 }
 
 // quotaProblem turns an error of Limiter.With into a problem. It names the first field that was sent.

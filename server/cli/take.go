@@ -10,16 +10,27 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const takeHelp = `Takes COST tokens of LIMIT for KEY, if the limit allows that.
-Several arguments are the parts of one key. The exit code is 0 if allowed, and 3 if denied.`
+Several arguments are the parts of one key. The exit code is 0 if allowed, and 3 if denied.
+Without --plan, the key keeps its plan, billing day and quota. Looking them up needs the role read.`
 
 type takeFlags struct {
 	node   api
 	cost   int64
 	plan   string
 	asJSON bool
+}
+
+// takeBody is the body of POST /v1/take.
+type takeBody struct {
+	Cost     int64      `json:"cost"`
+	Key      client.Key `json:"key"`
+	Limit    string     `json:"limit"`
+	PlanName string     `json:"plan,omitempty"`
+	client.Plan
 }
 
 func takeCommand() *cobra.Command {
@@ -31,21 +42,41 @@ func takeCommand() *cobra.Command {
 		Args:              limitAndKey,
 		ValidArgsFunction: f.node.completeLimit,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.run(cmd.Context(), cmd.OutOrStdout(), args[0], args[1:])
+			body := takeBody{Limit: args[0], Key: args[1:], Cost: f.cost, PlanName: f.plan}
+			if !cmd.Flags().Changed("plan") {
+				if err := f.keepQuota(cmd.Context(), &body); err != nil {
+					return err
+				}
+			}
+			return f.run(cmd.Context(), cmd.OutOrStdout(), &body)
 		},
 	}
 	f.node.register(cmd)
 	cmd.Flags().Int64Var(&f.cost, "cost", 1, "`tokens` to take; to look at a key, use jatah explain")
-	cmd.Flags().StringVar(&f.plan, "plan", "", "the `name` of the key's plan, such as pro")
+	cmd.Flags().StringVar(&f.plan, "plan", "", "move the key to the plan of this `name`; '' is the default quota")
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
 	return cmd
 }
 
-func (f *takeFlags) run(ctx context.Context, w io.Writer, limit string, key client.Key) error {
-	body := map[string]any{"limit": limit, "key": key, "cost": f.cost}
-	if f.plan != "" {
-		body["plan"] = f.plan
+// keepQuota adds the key's current quota to a take, because even a denied take moves a key to the quota that it names.
+func (f *takeFlags) keepQuota(ctx context.Context, body *takeBody) error {
+	t := target{limit: body.Limit, parts: body.Key}
+	status, answer, err := f.node.call(ctx, http.MethodGet, "/v1/peek"+t.query(), nil, http.StatusOK)
+	if status == http.StatusForbidden || status == http.StatusServiceUnavailable {
+		return fmt.Errorf("cannot look up the key's plan: %w; name it with --plan, or --plan '' for the default", err)
 	}
+	if err != nil {
+		return err
+	}
+	var state bodies.Peek
+	if err := f.node.decode(answer, &state); err != nil {
+		return err
+	}
+	body.PlanName, body.Plan = state.Plan, state.Requested
+	return nil
+}
+
+func (f *takeFlags) run(ctx context.Context, w io.Writer, body *takeBody) error {
 	// 503 with a decision is a denial by fallback; one without is an error of the call.
 	_, answer, err := f.node.call(ctx, http.MethodPost, "/v1/take", body,
 		http.StatusOK, http.StatusTooManyRequests, http.StatusServiceUnavailable)

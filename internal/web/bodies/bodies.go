@@ -44,6 +44,7 @@ type Peek struct {
 	Limit       string          `json:"limit"`
 	Key         client.Key      `json:"key"`
 	Plan        string          `json:"plan,omitempty"`
+	Requested   client.Plan     `json:"requested,omitzero"` // what a take must send beside Plan to keep the quota
 	Owner       string          `json:"owner"`
 	Mode        string          `json:"mode"`
 	Burst       int64           `json:"burst"`
