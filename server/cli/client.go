@@ -74,11 +74,11 @@ func (a *api) readVariables() {
 }
 
 // newClient adds one setting after the other to the client, so that an error can name the flag that caused it.
-func (a *api) newClient() (c *client.Client, err error) {
+func (a *api) newClient(attempts int) (c *client.Client, err error) {
 	if a.token != "" && a.tokenFile != "" {
 		return nil, errors.New("JATAH_TOKEN and JATAH_TOKEN_FILE are both set; keep one of them")
 	}
-	cfg := client.Config{Timeout: callTime, Retry: client.Retry{Attempts: 1}}
+	cfg := client.Config{Timeout: callTime, Retry: client.Retry{Attempts: attempts}}
 	cfg.Header = http.Header{bodies.UserHeader: {whoAmI()}}
 	maps.Copy(cfg.Header, a.header)
 	for _, setting := range []struct {
@@ -136,7 +136,7 @@ func (a *api) call(
 // exchange is call with the headers of the answer. After an error, the response has only the status.
 func (a *api) exchange(ctx context.Context, method, path string, body any, want ...int) (r client.Response, err error) {
 	if a.client == nil {
-		if a.client, err = a.newClient(); err != nil {
+		if a.client, err = a.newClient(1); err != nil {
 			return r, err
 		}
 	}

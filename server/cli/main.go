@@ -108,7 +108,7 @@ func newRoot() *cobra.Command {
 	root.AddCommand(
 		serveCommand(), checkCommand(),
 		explainCommand(),
-		takeCommand(), clusterCommand(), topCommand(), keysCommand(),
+		takeCommand(), clusterCommand(), topCommand(), keysCommand(), importCommand(),
 		limitsCommand(), doctorCommand(), healthCommand(),
 		blockCommand(), overrideCommand(), resetCommand(),
 		forgetCommand(), secretCommand(),

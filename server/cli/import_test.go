@@ -1,0 +1,165 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/server/admin"
+)
+
+func monthly(n int64) jatah.Rate { return jatah.Per(n, 30*24*time.Hour) }
+
+// handlerTransport serves requests without a socket, which would stop the clock of a synctest bubble.
+type handlerTransport struct{ http.Handler }
+
+func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	received := httptest.NewRequestWithContext(r.Context(), r.Method, r.URL.String(), r.Body)
+	received.Header, received.ContentLength = r.Header, r.ContentLength
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, received)
+	return w.Result(), nil
+}
+
+// quotaCluster has the limit "quota" with the plan "pro". Commands reach the cluster that was started last.
+type quotaCluster struct {
+	t *testing.T
+	*client.Limiter
+}
+
+func startQuotaCluster(t *testing.T, size int, mode jatah.Mode) quotaCluster {
+	nodes := testnode.StartCluster(t, size, jatah.Config{Limits: []jatah.Limit{{
+		Name: "quota", Rate: monthly(100), Algorithm: jatah.FixedWindow, Calendar: "month", Mode: mode,
+		Plans: map[string]jatah.Plan{"pro": {Rate: monthly(1000)}},
+	}}}).Nodes()
+	handler, err := admin.New(nodes[0], admin.Config{Insecure: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(handler.Close)
+	network := http.DefaultTransport
+	t.Cleanup(func() { http.DefaultTransport = network })
+	http.DefaultTransport = handlerTransport{handler}
+	c, err := client.New(client.Config{Addrs: []string{defaultAddr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return quotaCluster{t, c.Limiter("quota")}
+}
+
+func (c quotaCluster) run(args ...string) string {
+	c.t.Helper()
+	var out strings.Builder
+	root := newRoot()
+	root.SetArgs(args)
+	root.SetOut(&out)
+	if err := root.Execute(); err != nil && !errors.Is(err, exitError{code: exitDenied}) {
+		c.t.Fatalf("jatah %q: %v", args, err)
+	}
+	return out.String()
+}
+
+// export returns the rows of "jatah keys --csv".
+func (c quotaCluster) export() []string {
+	return slices.Collect(strings.Lines(c.run("keys", "quota", "--csv")))[1:]
+}
+
+func writeUsage(t *testing.T, text string) string {
+	file := filepath.Join(t.TempDir(), "usage.csv")
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+func TestUsageSurvivesExportAndImport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		keys := []client.Key{{"acme", "bob"}, {"a", ""}, {"=1+1"}, {"\xff\x00\r\n"}, {`"a",b;`}, {`["a" "b"]`}, {" ü&+"}}
+		for i := range scale.Times(200) {
+			keys = append(keys, client.Key{fmt.Sprint("customer-", i)})
+		}
+		from := startQuotaCluster(t, 1, jatah.Auto)
+		for i, key := range keys {
+			limiter := from.Plan([]string{"", "pro"}[i%2]).With(client.Plan{BillingDay: i % 3 * 14})
+			if d := limiter.Charge(t.Context(), key, int64(1+i%150)); !d.OK {
+				t.Fatalf("Charge(%s): got %+v, want OK", key, d)
+			}
+		}
+		file, want := writeUsage(t, from.run("keys", "quota", "--csv")), from.export()
+		for _, mode := range []jatah.Mode{jatah.Auto, jatah.Hybrid} {
+			to := startQuotaCluster(t, 3, mode)
+			for _, round := range []string{"first", "second"} {
+				to.run("import", "quota", file)
+				got := to.export()
+				if len(got) != len(keys) {
+					t.Fatalf("%v, %s import: got %d keys, want %d", mode, round, len(got), len(keys))
+				}
+				for i := range got {
+					if got[i] != want[i] {
+						t.Fatalf("%v, %s import: got row %s, want %s", mode, round, got[i], want[i])
+					}
+				}
+			}
+		}
+	})
+}
+
+func TestImportRejectsInvalidFiles(t *testing.T) {
+	for text, want := range map[string]string{
+		"":                              "empty",
+		"a,1":                           "must name the columns",
+		"key,used,plna":                 `"plna" is unknown`,
+		"key,used,used":                 "repeated",
+		"key,used\na":                   "wrong number of fields",
+		"key,used\n,1":                  "0 bytes",
+		"\ufeffkey,used\r\na,-1":        `:2: used is "-1"`,
+		"key,used\n\"\"\"=a\"\"\",1":    "needs the column key_query",
+		"key_query,used\nkey=a&b,1":     "want a URL query",
+		"key,used,plan\na,1,gold":       `no plan "gold"`,
+		"key,used,reset_at\na,1,Monday": "want a time",
+		"key,used,billing_day\na,1,32":  "want 1 to 31",
+		"key,used,billing_day\na,1,2":   "calendar month",
+	} {
+		if _, err := readUsage(writeUsage(t, text), &client.Limit{}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%q: got %v, want an error with %q", text, err, want)
+		}
+	}
+}
+
+func TestOnCallCommandsKeepTheQuotaOfAKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startQuotaCluster(t, 3, jatah.Auto)
+		c.run("override", "quota", "contract", "2000/month")
+		for key, limiter := range map[string]*client.Limiter{
+			"plan":     c.Plan("pro"),
+			"day":      c.Plan("pro").With(client.Plan{BillingDay: 15}),
+			"request":  c.With(client.Plan{Rate: "5000/month", BillingDay: 15}),
+			"contract": c.With(client.Plan{BillingDay: 15}),
+		} {
+			if d := limiter.Charge(t.Context(), client.Key{key}, 990); !d.OK {
+				t.Fatalf("Charge(%s): got %+v, want OK", key, d)
+			}
+			want := c.export()
+			for _, command := range []string{
+				"take quota --cost 0", "take quota --cost 4500", "explain", "block quota", "take quota",
+			} {
+				c.run(append(strings.Fields(command), key)...)
+				if got := c.export(); !slices.Equal(got, want) {
+					t.Errorf("after jatah %s %s: got %q, want %q", command, key, got, want)
+				}
+			}
+		}
+	})
+}
