@@ -93,6 +93,9 @@ func resultOf(r node.Result) Result {
 
 // State describes one key. [Limiter.Peek] returns it. Quantities are in tokens.
 // They may not include what other nodes have spent from their allowances in the last 0.1 s (Config.SyncInterval).
+//
+// With several rates, Burst, Spent and Reserved describe the rate with the longest period, while Remaining is what all
+// rates allow now.
 type State struct {
 	Limit       string        // the name of the limit
 	Key         string        // as passed to Peek
@@ -111,4 +114,13 @@ type State struct {
 	RetryAfter  time.Duration // the wait for one token
 	ResetAfter  time.Duration // the time until the key is full again
 	Age         time.Duration // the time since this node last received the balance
+	Rates       []RateUsage   // one for each rate of the key's quota; nil for permits, and with an error
+}
+
+// RateUsage is what a key has used of one rate.
+type RateUsage struct {
+	Rate    Rate      // from the key's plan or override, if it has one
+	Limit   int64     // tokens of an unused key: the count of a window, or the burst of a bucket
+	Used    int64     // includes open reservations, and may exceed Limit
+	ResetAt time.Time // when Used is back at 0, in UTC; for an unused key, the end of a fixed window, or else zero
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/keys"
 )
@@ -118,7 +119,7 @@ func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
 // is [ErrUnreachable], and the State has the last numbers that this node knew, with their Age.
 func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 	state, err := l.internal().Peek(ctx, key)
-	return State(state), err
+	return mirror.Convert[State](state), err
 }
 
 // Reset refills a key, but not the limit's parents. The error is [ErrUnreachable] if the owner does not respond in

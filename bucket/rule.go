@@ -76,7 +76,8 @@ type Rule struct {
 	denyAll   bool
 	perSecond float64
 	rates     multiRate
-	k, rank   int64 // of a share
+	undivided multiRate // the rates before any Share
+	k, rank   int64     // of a share
 	text      string
 	spec      Spec
 }
@@ -150,7 +151,7 @@ func (r *Rule) Share(k, rank int) *Rule {
 		return r
 	}
 	n, i := int64(k), int64(min(max(rank, 0), k-1))
-	share := &Rule{spec: r.spec, rates: r.rates.divide(n, i), k: r.k * n, rank: r.rank + r.k*i}
+	share := &Rule{spec: r.spec, undivided: r.undivided, rates: r.rates.divide(n, i), k: r.k * n, rank: r.rank + r.k*i}
 	return share.finish()
 }
 

@@ -47,6 +47,8 @@ type Explanation struct {
 	LastCost     int64     `json:"last_cost"` // of the last denied request; 0 if unknown
 	Denials      int64     `json:"denials"`
 	Text         []string  `json:"text"` // the same for people
+
+	Rates []RateUsage `json:"rates,omitempty"` // Burst, Spent and Held describe the one with the longest period
 }
 
 // Explain describes how a limit treats a key, and the keys that have it as a part. The limit "" means all limits.

@@ -15,6 +15,7 @@ type KeysQuery struct {
 	Contains string // if set, only keys with this text in one of their parts
 	Cursor   string // a KeyPage.Next, to resume an earlier listing
 	Count    int    // the page size, up to 10000; 0 means 1000
+	Above    int    // if set, one page of the keys that have used at least this percentage of a rate, fullest first
 }
 
 // A KeyPage is one page of a listing. Any page may be short or empty.
@@ -23,6 +24,8 @@ type KeyPage struct {
 	Keys    []KeyUsage `json:"keys"`
 	Next    string     `json:"next"`    // the cursor of the next page; "" on the last
 	Missing []string   `json:"missing"` // in split mode, unresponsive members whose shares are not included
+
+	Truncated bool `json:"truncated,omitempty"` // more keys are above the percentage, but none is fuller
 }
 
 // KeyUsage describes a key that is not full, in tokens or permits.
@@ -35,8 +38,9 @@ type KeyUsage struct {
 	Burst      int64    `json:"burst"`
 	ResetAfter Duration `json:"reset_after_ms"` // the time until the key is full; Never while it holds permits
 
-	ResetAt    time.Time `json:"reset_at,omitzero"`     // when Used is back at 0; zero for permits
-	BillingDay int       `json:"billing_day,omitempty"` // 0 unless the key has its own
+	ResetAt    time.Time   `json:"reset_at,omitzero"`     // when Used is back at 0; zero for permits
+	BillingDay int         `json:"billing_day,omitempty"` // 0 unless the key has its own
+	Rates      []RateUsage `json:"rates,omitempty"`       // Used, Burst and ResetAt describe the longest one
 }
 
 // UnmarshalJSON restores the exact bytes of Key from KeyQuery, since a JSON string cannot carry invalid UTF-8.
@@ -58,6 +62,9 @@ func (c *Client) Keys(ctx context.Context, q KeysQuery) iter.Seq2[KeyPage, error
 		query := url.Values{"limit": {q.Limit}, "contains": {q.Contains}, "cursor": {q.Cursor}}
 		if q.Count != 0 {
 			query.Set("count", strconv.Itoa(q.Count))
+		}
+		if q.Above != 0 {
+			query.Set("above", strconv.Itoa(q.Above))
 		}
 		for {
 			var page KeyPage

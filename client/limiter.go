@@ -156,6 +156,16 @@ type State struct {
 	RetryAfter time.Duration // the wait for one token, or Never
 	ResetAfter time.Duration // the time until the key is full, or Never
 	Age        time.Duration // the time since the owner sent this state
+
+	Rates []RateUsage // Burst, Spent and Held describe the one with the longest period; nil for permits
+}
+
+// RateUsage is what a key has used of one rate.
+type RateUsage struct {
+	Rate    string    `json:"rate"`
+	Limit   int64     `json:"limit"`             // the count of a window, or the burst of a bucket
+	Used    int64     `json:"used"`              // includes open reservations, and may exceed Limit
+	ResetAt time.Time `json:"reset_at,omitzero"` // when Used is back at 0, or an unused fixed window ends
 }
 
 // Peek returns the state of a key without changing it.

@@ -69,7 +69,7 @@ func (h *Handler) peek(r *http.Request) (any, *problem) {
 		spent, held = nil, st.Held
 	}
 	return bodies.Peek{
-		Spent: spent, Held: held,
+		Spent: spent, Held: held, Rates: rateUsagesOf(st.Rates),
 		Limit: l.Limit().Name, Key: parts, Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
 		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding,
 		Granted:    st.Granted,

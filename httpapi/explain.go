@@ -85,7 +85,7 @@ func explanationsOf(key string, all *inspect.Explanations) client.Explanations {
 			Limit: e.Limit, Key: inspect.SplitKey(e.Key), Verdict: e.Verdict, Algorithm: e.Algorithm,
 			Quota: e.Quota, Source: e.Source, Plan: e.Plan,
 			Blocked: e.Blocked, DryRun: e.DryRun, InUse: e.InUse, Unresponsive: e.Unresponsive,
-			Remaining: e.Remaining, Burst: e.Burst, Spent: e.Spent, Held: e.Held,
+			Remaining: e.Remaining, Burst: e.Burst, Spent: e.Spent, Held: e.Held, Rates: rateUsagesOf(e.Rates),
 			RetryAfter: client.Duration{Duration: e.RetryAfter}, ResetAfter: client.Duration{Duration: e.ResetAfter},
 			LastDenied: e.LastDenied.UTC(), LastCost: e.LastCost, Denials: e.Denials, Text: e.Text,
 		}

@@ -20,12 +20,16 @@ import (
 // keysTime bounds the wait for the owners. It ends before an attempt of the Go client does.
 const keysTime = 4 * time.Second
 
+// fullestTime replaces keysTime when the owners must rank all their keys. It ends before a call of the CLI does.
+const fullestTime = 9 * time.Second
+
 // listKeys shows one page of the keys of a limit.
 func (h *Handler) listKeys(r *http.Request) (any, *problem) {
-	params := readQuery(r, "limit", "contains", "cursor", "count")
+	params := readQuery(r, "limit", "contains", "cursor", "count", "above")
 	q := inspect.KeysQuery{
 		Limit: params.required("limit"), Contains: params.optional("contains"), Cursor: params.optional("cursor"),
 		Count: params.number("count", 1, inspect.MaxKeys, inspect.DefaultKeys),
+		Above: params.number("above", 1, 1000, 0),
 	}
 	if params.bad != nil {
 		return nil, params.bad
@@ -35,7 +39,11 @@ func (h *Handler) listKeys(r *http.Request) (any, *problem) {
 		return nil, h.unknownLimit(q.Limit)
 	}
 	q.Limit = l.Limit().Name
-	ctx, cancel := context.WithTimeout(r.Context(), keysTime)
+	timeout := keysTime
+	if q.Above > 0 {
+		timeout = fullestTime
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	page, err := h.node.Inspect().Keys(ctx, q)
 	switch {
@@ -44,6 +52,8 @@ func (h *Handler) listKeys(r *http.Request) (any, *problem) {
 			"send next of the last page unchanged, or leave it out to begin anew.")
 	case errors.Is(err, hybrid.ErrKeyTooLong):
 		return nil, badQuery("contains", "contains is longer than %d bytes, so no key has it.", jatah.MaxKey)
+	case errors.Is(err, jatah.ErrInvalid):
+		return nil, badQuery("above", "above does not apply: %s.", errtext.Plain(err))
 	case errors.Is(err, jatah.ErrUnreachable):
 		return nil, unavailable("The page is not complete: %s.", errtext.Plain(err))
 	case err != nil:
@@ -54,15 +64,23 @@ func (h *Handler) listKeys(r *http.Request) (any, *problem) {
 
 func keysOf(limit string, page *inspect.KeyPage) client.KeyPage {
 	b := client.KeyPage{Limit: limit, Keys: make([]client.KeyUsage, len(page.Keys)), Next: page.Next,
-		Missing: append([]string{}, page.Missing...)}
+		Missing: append([]string{}, page.Missing...), Truncated: page.Truncated}
 	notUTF8 := func(part string) bool { return !utf8.ValidString(part) }
 	for i, k := range page.Keys {
 		parts := inspect.SplitKey(k.Key)
 		b.Keys[i] = client.KeyUsage{Key: parts, Plan: k.Plan, Used: k.Used, Remaining: k.Remaining,
-			Burst: k.Burst, ResetAfter: client.Duration{Duration: k.ResetAfter}, ResetAt: k.ResetAt, BillingDay: k.BillingDay}
+			Burst: k.Burst, ResetAfter: client.Duration{Duration: k.ResetAfter}, ResetAt: k.ResetAt,
+			BillingDay: k.BillingDay, Rates: rateUsagesOf(k.Rates)}
 		if slices.ContainsFunc(parts, notUTF8) {
 			b.Keys[i].KeyQuery = url.Values{"key": parts}.Encode()
 		}
 	}
 	return b
+}
+
+func rateUsagesOf(rates []inspect.RateUsage) (all []client.RateUsage) {
+	for _, u := range rates {
+		all = append(all, client.RateUsage{Rate: u.Rate.String(), Limit: u.Limit, Used: u.Used, ResetAt: u.ResetAt})
+	}
+	return all
 }

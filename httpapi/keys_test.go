@@ -23,7 +23,7 @@ func TestKeysComeInPagesAndCanBeNamedAgain(t *testing.T) {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
 		k := page.Keys[0]
-		if k.Used != 4 || k.Remaining != 6 || k.Burst != 10 || k.ResetAfter.Duration <= 0 {
+		if k.Used != 4 || k.Remaining != 6 || k.Burst != 10 || k.ResetAfter.Duration <= 0 || k.ResetAt.IsZero() {
 			t.Errorf("%s", w.Body)
 		}
 		got = append(got, k.Key)
@@ -52,6 +52,7 @@ func TestKeysRejectsBadQueries(t *testing.T) {
 	for query, field := range map[string]string{
 		"": "limit", "limit=api&count=0": "count", "limit=api&count=10001": "count",
 		"limit=api&cursor=AAAAAAAA": "cursor", "limit=api&key=u": "key", long: "contains",
+		"limit=api&above=0.8": "above", "limit=api&above=80&cursor=A": "above",
 	} {
 		wantProblem(t, a.call("GET", "/v1/keys?"+query, ""), 400, "bad-query", field, field)
 	}

@@ -371,6 +371,10 @@ paths:
       x-role: read
       parameters:
         - $ref: "#/components/parameters/Limit"
+        - name: above
+          in: query
+          description: One page of the keys that have used at least this percentage of a rate, fullest first.
+          schema: {type: integer, minimum: 1, maximum: 1000}
         - name: contains
           in: query
           description: Only keys with this text in one of their parts.
@@ -1190,6 +1194,7 @@ components:
         balance: {type: number, description: The tokens at the owner. A debt is negative.}
         outstanding: {type: integer, format: int64, description: The tokens that nodes hold in grants.}
         granted: {type: integer, format: int64, description: This node's part of `outstanding`.}
+        rates: {$ref: "#/components/schemas/RateUsages"}
         spent: {$ref: "#/components/schemas/Spent"}
         held: {$ref: "#/components/schemas/Held"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}
@@ -1385,6 +1390,7 @@ components:
         unresponsive: {type: boolean, description: "The owner did not answer, so what is left is not known."}
         remaining: {$ref: "#/components/schemas/Count"}
         burst: {$ref: "#/components/schemas/Count"}
+        rates: {$ref: "#/components/schemas/RateUsages"}
         spent: {$ref: "#/components/schemas/Spent"}
         held: {$ref: "#/components/schemas/Held"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}
@@ -1436,6 +1442,7 @@ components:
           type: array
           description: In mode split, the unresponsive members, whose shares the page lacks.
           items: {type: string}
+        truncated: {type: boolean, description: "More keys match `above`, but none is fuller."}
     KeyUse:
       type: object
       required: [key, used, remaining, burst, reset_after_ms]
@@ -1449,6 +1456,20 @@ components:
         reset_after_ms: {$ref: "#/components/schemas/Wait"}
         reset_at: {type: string, format: date-time, description: When `used` is back at 0. Permits have none.}
         billing_day: {type: integer, description: "The key's own, from a request or an override."}
+        rates: {$ref: "#/components/schemas/RateUsages"}
+    RateUsages:
+      type: array
+      description: >-
+        The usage of each rate of the key's quota. The `burst` and the usage beside this list describe the rate with the
+        longest period, while `remaining` is what all rates allow now.
+      items:
+        type: object
+        required: [rate, limit, used]
+        properties:
+          rate: {type: string}
+          limit: {$ref: "#/components/schemas/Count"}
+          used: {$ref: "#/components/schemas/Count"}
+          reset_at: {type: string, format: date-time, description: "When `used` is back at 0, or a fixed window ends."}
     TopKey:
       type: object
       description: A true count may be higher by its error.

@@ -5,6 +5,7 @@ package hybrid
 import (
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
@@ -43,4 +44,13 @@ type State struct {
 	RetryAfter  time.Duration
 	ResetAfter  time.Duration
 	Age         time.Duration
+	Rates       []RateUsage
+}
+
+// RateUsage is jatah.RateUsage, which documents the fields.
+type RateUsage struct {
+	Rate    bucket.Rate
+	Limit   int64
+	Used    int64
+	ResetAt time.Time
 }

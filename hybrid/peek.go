@@ -43,6 +43,10 @@ func (l *Limit) Peek(ctx context.Context, key string, cost int64) (State, Quota,
 		st.Held = d.Used
 		st.ResetAfter = bucket.Never
 	}
+	if len(peek.Rates) > 0 {
+		longest := bucket.Longest(peek.Rates)
+		st.Burst, st.Spent, st.Rates = longest.Limit, max(0, longest.Used-peek.Reserved), RateUsages(peek.Rates)
+	}
 	if r.entry != nil {
 		st.Granted = r.entry.Left()
 	}
@@ -50,4 +54,12 @@ func (l *Limit) Peek(ctx context.Context, key string, cost int64) (State, Quota,
 		st.Age = time.Duration(r.limit.e.Now() - r.result.AsOf)
 	}
 	return st, peek.Quota, r.result.Err
+}
+
+// RateUsages converts the usage that an owner reports to its public form.
+func RateUsages(rates []bucket.Usage) (all []RateUsage) {
+	for _, u := range rates {
+		all = append(all, RateUsage{Rate: u.Rate, Limit: u.Limit, Used: u.Used, ResetAt: u.ResetTime()})
+	}
+	return all
 }

@@ -27,55 +27,97 @@ type ScanQuery struct {
 	After KeyName               // exclusive lower bound
 	Match func(key string) bool // runs under a lock, and must not retain key
 	Count int                   // at least 1
+	Above int                   // if positive, select the fullest keys that have used at least this percentage
 }
 
 // ScannedKey is the usage of one key, in tokens or permits.
 type ScannedKey struct {
 	Name        KeyName
-	Plan        string // "": the limit's default quota, or an override
-	Used, Burst int64
+	Plan        string        // "": the limit's default quota, or an override
+	Used, Burst int64         // of the longest rate
 	ResetAfter  time.Duration // bucket.Never while permits are held
 	Share       bool          // mode Split: Used and ResetAfter are those of this node's share
-	ResetAt     int64         // the end of ResetAfter by the owner's clock; 0: never
 	BillingDay  int           // of the key itself; 0: that of its plan or limit
+	Rates       []bucket.Usage
+}
+
+// percent returns how much the key has used of its fullest rate, or of its permits.
+func (k *ScannedKey) percent() float64 {
+	of := func(used, limit int64) float64 { return 100 * float64(used) / float64(max(1, limit)) }
+	most := of(k.Used, k.Burst)
+	for _, u := range k.Rates {
+		most = max(most, of(u.Used, u.Limit))
+	}
+	return most
+}
+
+func fullestFirst(a, b ScannedKey) int {
+	return cmp.Or(cmp.Compare(b.percent(), a.percent()), a.Name.Compare(b.Name))
+}
+
+// SortFullest sorts keys by the percentage used, highest first, and removes duplicates.
+func SortFullest(keys []ScannedKey) []ScannedKey {
+	slices.SortFunc(keys, fullestFirst)
+	seen := make(map[KeyName]bool, len(keys))
+	return slices.DeleteFunc(keys, func(k ScannedKey) bool {
+		duplicate := seen[k.Name]
+		seen[k.Name] = true
+		return duplicate
+	})
 }
 
 // Scanned is the result of [Engine.Scan].
 type Scanned struct {
-	Keys  []ScannedKey // sorted by name
+	Keys  []ScannedKey // sorted by name, or fullest first with ScanQuery.Above
 	Last  KeyName      // the last name covered; zero: the scan has reached the end
 	Owned []int        // the partitions that the scan covers, sorted
 }
 
 // Scan returns the first keys in use that this node counts, as their owner or in mode Split. It examines q.Count
-// matching records and omits keys that have refilled, so it may return fewer. It modifies no key.
+// matching records and omits keys that have refilled, so it may return fewer. With q.Above, it examines all matching
+// records and returns the q.Count fullest. It modifies no key.
 //
 // Scan takes time proportional to the number of records, but memory proportional only to q.Count. It holds a lock for a
 // few hundred records at a time. The only possible error is that of ctx.
 func (e *Engine) Scan(ctx context.Context, q ScanQuery) (Scanned, error) {
 	first := firstNames{ScanQuery: q}
 	covered := make([]bool, e.cfg.Ring.Partitions)
+	found := foundKeys{ScanQuery: q}
+	describe := func() {
+		for _, name := range first.names {
+			k, decides := e.describeKey(e.owner, name)
+			if !decides {
+				_, partition := e.place(name.Limit, name.Key)
+				covered[partition] = false // it may have moved since its names were read
+			}
+			if k.percent() == 0 {
+				k, _ = e.describeKey(e.split, name)
+			}
+			found.offer(k)
+		}
+		first.names = first.names[:0]
+	}
+	pause := first.trimIfLong
+	if q.Above > 0 { // a name does not tell the key's rank
+		pause = describe
+	}
 	for partition := range covered {
-		covered[partition] = e.owner.Store.Scan(ctx, partition, first.offer, first.trimIfLong)
-		e.split.Store.Scan(ctx, partition, first.offer, first.trimIfLong)
+		covered[partition] = true
+		if !e.owner.Store.Scan(ctx, partition, first.offer, pause) {
+			covered[partition] = false
+		}
+		e.split.Store.Scan(ctx, partition, first.offer, pause)
 	}
 	if err := ctx.Err(); err != nil {
 		return Scanned{}, err
 	}
-	first.trim()
-	s := Scanned{Last: first.last}
-	for _, name := range first.names {
-		owned, decides := e.describeKey(e.owner, name)
-		if !decides {
-			_, partition := e.place(name.Limit, name.Key)
-			covered[partition] = false // it may have moved since its names were read
-		}
-		if owned.Used > 0 {
-			s.Keys = append(s.Keys, owned)
-		} else if share, _ := e.describeKey(e.split, name); share.Used > 0 {
-			s.Keys = append(s.Keys, share)
-		}
+	if q.Above > 0 {
+		found.trim()
+	} else {
+		first.trim()
+		describe()
 	}
+	s := Scanned{Keys: found.keys, Last: cmp.Or(first.last, found.last.Name)}
 	for partition, whole := range covered {
 		if whole {
 			s.Owned = append(s.Owned, partition)
@@ -86,15 +128,14 @@ func (e *Engine) Scan(ctx context.Context, q ScanQuery) (Scanned, error) {
 
 // describeKey returns the usage of a key in one of the two stores. A record from before a mode change has none.
 func (e *Engine) describeKey(o *owner.Owner, name KeyName) (k ScannedKey, decides bool) {
-	now := e.Now()
-	d, decides := o.Describe(now, name.Limit, name.Key)
-	if d.Used <= 0 {
-		return k, decides
-	}
+	d, decides := o.Describe(e.Now(), name.Limit, name.Key)
 	peek := owner.As[owner.PeekResult](d.Result)
-	k = ScannedKey{Name: name, Used: d.Used, Burst: peek.Burst, ResetAfter: d.ResetAfter, Share: o == e.split}
-	k.Plan, k.BillingDay = peek.Quota.Plan, peek.Quota.BillingDay
-	k.ResetAt = max(0, now+int64(d.ResetAfter))
+	k = ScannedKey{Name: name, Plan: peek.Quota.Plan, Used: d.Used, Burst: peek.Burst, ResetAfter: d.ResetAfter,
+		Share: o == e.split, BillingDay: peek.Quota.BillingDay, Rates: peek.Rates}
+	if len(k.Rates) > 0 {
+		longest := bucket.Longest(k.Rates)
+		k.Used, k.Burst = longest.Used, longest.Limit
+	}
 	l := e.findOrDefault(name.Limit, peek.Quota, name.Key)
 	if l == nil {
 		return k, decides
@@ -103,13 +144,38 @@ func (e *Engine) describeKey(o *owner.Owner, name KeyName) (k ScannedKey, decide
 	if def.Split != k.Share {
 		return ScannedKey{}, decides
 	}
-	if def.Split {
-		k.Burst = def.spec.Capacity
-	}
 	if def.Permits {
-		k.ResetAfter, k.ResetAt = bucket.Never, 0
+		k.ResetAfter = bucket.Never
+		if def.Split {
+			k.Burst = def.spec.Capacity
+		}
 	}
 	return k, decides
+}
+
+// foundKeys collects keys that are in use. Of more than Count, it keeps the fullest.
+type foundKeys struct {
+	ScanQuery
+	keys []ScannedKey
+	last ScannedKey // emptier keys have been dropped; zero: none
+}
+
+func (f *foundKeys) offer(k ScannedKey) {
+	if p := k.percent(); p <= 0 || p < float64(f.Above) || fullestFirst(k, f.last) > 0 {
+		return
+	}
+	f.keys = append(f.keys, k)
+	if len(f.keys) >= 2*f.Count {
+		f.trim()
+	}
+}
+
+func (f *foundKeys) trim() {
+	f.keys = SortFullest(f.keys)
+	if len(f.keys) > f.Count {
+		f.keys = f.keys[:f.Count]
+		f.last = f.keys[f.Count-1]
+	}
 }
 
 // firstNames collects the Count smallest names that match a query.

@@ -106,8 +106,9 @@ type Explanation struct {
 	Unresponsive bool // the owner did not respond, so Remaining and the waits are unknown
 	Remaining    int64
 	Burst        int64
-	Spent        int64 // tokens that are used, without Held
-	Held         int64 // tokens of open reservations, or permits
+	Spent        int64       // tokens that are used, without Held
+	Held         int64       // tokens of open reservations, or permits
+	Rates        []RateUsage // Burst, Spent and Held describe the one with the longest period
 	// RetryAfter is the wait for that request, with regard to blocks and parents. It may be jatah.Never.
 	RetryAfter time.Duration
 	ResetAfter time.Duration // until the key is full; may be jatah.Never

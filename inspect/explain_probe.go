@@ -149,6 +149,10 @@ func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
 		return
 	}
 	k.Remaining = state.Remaining
+	k.Rates = state.Rates
+	if len(k.Rates) > 1 {
+		k.Burst = state.Burst
+	}
 	k.Spent = state.Spent
 	k.Held = state.Reserved + state.Held // a limit has only one of them
 	k.ResetAfter = state.ResetAfter
@@ -159,11 +163,11 @@ func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
 }
 
 // debt returns the key's usage beyond its burst, or 0 if that is unknown.
-func (k *probe) debt() int64 {
-	if k.Unresponsive {
-		return 0
+func (k *probe) debt() (most int64) {
+	for _, u := range k.Rates {
+		most = max(most, u.Used-u.Limit)
 	}
-	return max(0, k.state.Spent+k.state.Reserved-k.state.Burst)
+	return most
 }
 
 func (k *probe) lacksPermit() bool { return k.state.Held > 0 && k.state.Remaining == 0 }

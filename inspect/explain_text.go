@@ -37,7 +37,7 @@ func (k *probe) sentences(now time.Time) []string {
 		t.addf("%s", overrideText(k.Override, now))
 	}
 	k.tellDenials(&t, now)
-	k.tellLeft(&t)
+	k.tellLeft(&t, now)
 	k.tellQuota(&t, now)
 	return t
 }
@@ -62,7 +62,7 @@ func (k *probe) tellNext(t *text) {
 	next := request + " passes in " + spanText(k.RetryAfter) + "."
 	if k.RetryAfter == bucket.Never {
 		next = "Waiting will not help."
-		if k.LastCost > k.Burst && k.Burst > 0 {
+		if most := k.applied.Capacity(); k.LastCost > most && most > 0 {
 			next = request + " exceeds the burst. " + next
 		}
 	} else if k.Unresponsive {
@@ -94,13 +94,21 @@ func (k *probe) tellNext(t *text) {
 	}
 }
 
-func (k *probe) tellLeft(t *text) {
+func (k *probe) tellLeft(t *text, now time.Time) {
 	switch s := &k.state; {
 	case k.Unresponsive:
 		t.addf("The key's owner (%s) did not respond, so what is left is not known. Meanwhile the fallback %q decides.",
 			cmp.Or(s.Owner, "none at present"), k.limit.Fallback)
 	case k.Algorithm == spec.Concurrency:
 		t.addf("%d of %d permits are held.", s.Held, k.Burst)
+	case len(s.Rates) > 1 || k.limit.Calendar != "":
+		for _, u := range s.Rates {
+			reset := ""
+			if !u.ResetAt.IsZero() {
+				reset = fmt.Sprintf(" Resets in %s (%s).", spanText(max(0, u.ResetAt.Sub(now))), clockText(u.ResetAt, now))
+			}
+			t.addf("%v: %d of %d are left.%s", u.Rate, max(0, u.Limit-u.Used), u.Limit, reset)
+		}
 	case s.ResetAfter == 0 || s.ResetAfter == bucket.Never:
 		t.addf("%d of %d are left.", s.Remaining, s.Burst)
 	default:

@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/errs"
@@ -35,16 +36,22 @@ type KeysQuery struct {
 	Contains string // only keys with this text in one of their parts; "": all
 	Cursor   string // KeyPage.Next of the page before, from any node; "": the first page
 	Count    int    // the page size, up to MaxKeys; 0 means DefaultKeys
+
+	// Above, if positive, selects the keys that have used at least this percentage of any rate of their own quota.
+	// They come in a single page, fullest first. It is invalid with a Cursor, and in split mode.
+	Above int
 }
 
 // KeyPage is the result of [Node.Keys]. A page may be short or empty before the end.
 type KeyPage struct {
-	Keys    []KeyUsage // sorted by the bytes of the key
-	Next    string     // the cursor of the next page; "": this is the last
-	Missing []string   // in split mode, the unresponsive stateful members whose shares are missing; sorted
+	Keys      []KeyUsage // sorted by the bytes of the key, unless KeysQuery.Above is set
+	Truncated bool       // more keys are above the percentage, but none is fuller than those listed
+	Next      string     // the cursor of the next page; "": this is the last
+	Missing   []string   // in split mode, the unresponsive stateful members whose shares are missing; sorted
 }
 
 // KeyUsage describes a key that is in use. The numbers are tokens, or permits of a concurrency limit.
+// Used, Burst and ResetAt describe the rate with the longest period, while Remaining is what all rates allow now.
 type KeyUsage struct {
 	Key        string // see [SplitKey]
 	Plan       string // empty if the quota of the limit or of an override applies
@@ -54,7 +61,11 @@ type KeyUsage struct {
 	ResetAfter time.Duration // until the key is full; jatah.Never while it holds permits
 	ResetAt    time.Time     // when Used is back at 0, in UTC; zero for permits
 	BillingDay int           // from a request or an override; 0 if that of the plan or the limit applies
+	Rates      []RateUsage   // nil for permits
 }
+
+// RateUsage has the fields of jatah.RateUsage.
+type RateUsage = hybrid.RateUsage
 
 // Keys lists the keys of a limit that are in use anywhere in the cluster. A key that stays in use throughout a listing
 // appears exactly once, even if the membership changes. Usage from allowances and grants appears after the next sync.
@@ -70,6 +81,9 @@ func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 	if !known {
 		return KeyPage{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, q.Limit)
 	}
+	if q.Above > 0 && def.Mode == spec.Split {
+		return KeyPage{}, errs.Explain(hybrid.ErrInvalid, "in split mode no node knows how full a key is; list all keys")
+	}
 	q.Limit = def.Name
 	request, err := q.request()
 	if err != nil {
@@ -83,15 +97,19 @@ func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 	if def.Mode == spec.Split {
 		page.Missing = s.missing
 	}
-	if s.last.Key != "" {
+	if q.Above > 0 {
+		page.Truncated = s.last.Key != ""
+	} else if s.last.Key != "" {
 		page.Next = cursorAfter(s.last)
 	}
 	for _, k := range s.keys {
-		page.Keys = append(page.Keys, KeyUsage{Key: k.Name.Key, Plan: k.Plan, Used: k.Used,
-			Remaining: max(0, k.Burst-k.Used), Burst: k.Burst, ResetAfter: k.ResetAfter, BillingDay: k.BillingDay})
-		if k.ResetAt != 0 {
-			page.Keys[len(page.Keys)-1].ResetAt = time.Unix(0, k.ResetAt).UTC()
+		left := k.Burst - k.Used
+		for _, u := range k.Rates {
+			left = min(left, u.Limit-u.Used)
 		}
+		page.Keys = append(page.Keys, KeyUsage{Key: k.Name.Key, Plan: k.Plan, Used: k.Used, Remaining: max(0, left),
+			Burst: k.Burst, ResetAfter: k.ResetAfter, ResetAt: bucket.Longest(k.Rates).ResetTime(),
+			BillingDay: k.BillingDay, Rates: hybrid.RateUsages(k.Rates)})
 	}
 	return page, nil
 }
@@ -112,8 +130,12 @@ func (n *Node) scanWhole(ctx context.Context, q scanRequest) (clusterScan, error
 		ctx, cancel = context.WithTimeout(ctx, keysTime)
 		defer cancel()
 	}
+	timeout := roundTime
+	if q.Above > 0 { // the owners decode every record, and another round would start over
+		timeout = keysTime
+	}
 	for !n.parts.Leaving.Load() {
-		round, cancel := context.WithTimeout(ctx, roundTime)
+		round, cancel := context.WithTimeout(ctx, timeout)
 		s := n.scanAll(round, q)
 		cancel()
 		if s.whole {
@@ -138,6 +160,12 @@ func (q *KeysQuery) request() (scanRequest, error) {
 	if q.Count < 0 || q.Count > MaxKeys {
 		return scanRequest{}, errs.Explain(hybrid.ErrInvalid, "a page of %d keys; ask for 1 to %d", q.Count, MaxKeys)
 	}
+	if q.Above < 0 {
+		return scanRequest{}, errs.Explain(hybrid.ErrInvalid, "the percentage %d is negative", q.Above)
+	}
+	if q.Above > 0 && q.Cursor != "" {
+		return scanRequest{}, errs.Explain(hybrid.ErrInvalid, "the fullest keys come in one page; leave the cursor out")
+	}
 	if len(q.Contains) > hybrid.MaxKey {
 		return scanRequest{}, errs.Explain(hybrid.ErrKeyTooLong, "no key can contain more than %d bytes", hybrid.MaxKey)
 	}
@@ -146,7 +174,8 @@ func (q *KeysQuery) request() (scanRequest, error) {
 		return scanRequest{}, errs.Explain(errs.ErrCursor, "the cursor is not from a page of this limit; "+
 			"pass it on unchanged, or leave it out to begin anew")
 	}
-	return scanRequest{Limit: q.Limit, Text: q.Contains, After: after, Count: cmp.Or(q.Count, DefaultKeys)}, nil
+	return scanRequest{Limit: q.Limit, Text: q.Contains, After: after, Count: cmp.Or(q.Count, DefaultKeys),
+		Above: q.Above}, nil
 }
 
 // cursorAfter returns the cursor of the page that begins after a key: a checksum of the name, followed by the key. The

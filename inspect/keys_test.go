@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -172,10 +174,11 @@ func TestAListingShowsWhatAPeekShows(t *testing.T) {
 			var want []inspect.KeyUsage
 			for _, k := range []inspect.KeyUsage{{Key: "free"}, {Key: "own"}, {Key: "pro", Plan: "pro"}} {
 				st, _ := l.Peek(t.Context(), k.Key)
-				want = append(want, inspect.KeyUsage{Key: k.Key, Plan: k.Plan, Used: st.Burst - st.Remaining,
-					Remaining: st.Remaining, Burst: st.Burst, ResetAfter: st.ResetAfter})
+				want = append(want, inspect.KeyUsage{Key: k.Key, Plan: k.Plan, Used: st.Spent,
+					Remaining: st.Remaining, Burst: st.Burst, ResetAfter: st.ResetAfter,
+					ResetAt: st.Rates[len(st.Rates)-1].ResetAt, Rates: mirror.Convert[[]inspect.RateUsage](st.Rates)})
 			}
-			if !slices.Equal(all, want) {
+			if !reflect.DeepEqual(all, want) {
 				t.Errorf("%s:\n got %+v\nwant %+v", algorithm, all, want)
 			}
 		})
@@ -225,7 +228,7 @@ func TestAListingCountsPermits(t *testing.T) {
 	done, _ := l.Acquire(t.Context(), "done", 0)
 	_ = done.Release(t.Context())
 	want := []inspect.KeyUsage{{Key: "busy", Used: 2, Remaining: 3, Burst: 5, ResetAfter: jatah.Never}}
-	if all := listKeys(t, node, inspect.KeysQuery{Limit: "api"}); !slices.Equal(all, want) {
+	if all := listKeys(t, node, inspect.KeysQuery{Limit: "api"}); !reflect.DeepEqual(all, want) {
 		t.Errorf("%+v", all)
 	}
 }
@@ -292,7 +295,7 @@ func BenchmarkKeys(b *testing.B) {
 		jatah.Limit{Name: "api", Algorithm: jatah.AnchoredWindow, Rate: jatah.PerDay(1e9)})
 	l, _ := node.Lookup("api")
 	for i := range keys {
-		spend(b, node, fmt.Sprint("user:", i), 1)
+		spend(b, node, fmt.Sprint("user:", i), 8e8+int64(i))
 	}
 	list := func(contains string, want int) {
 		q := inspect.KeysQuery{Limit: "api", Contains: contains, Count: inspect.MaxKeys}
@@ -303,6 +306,7 @@ func BenchmarkKeys(b *testing.B) {
 	for name, work := range map[string]func(){
 		"all":     func() { list("", keys) },
 		"search":  func() { list(":765432", 1) },
+		"fullest": func() { listKeys(b, node, inspect.KeysQuery{Limit: "api", Above: 80, Count: inspect.MaxKeys}) },
 		"nothing": func() { time.Sleep(3 * time.Second) },
 	} {
 		b.Run(name, func(b *testing.B) {
@@ -334,4 +338,65 @@ func timeTakes(ctx context.Context, l *jatah.Limiter, keys int) (took []time.Dur
 	}
 	slices.Sort(took)
 	return took
+}
+
+func TestEveryNodeShowsTheUsageOfEachRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rates := []jatah.Rate{jatah.PerSecond(100), jatah.PerDay(1000)}
+		c := startThree(t, jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rates: rates})
+		for range 9 {
+			spend(t, c.Node(1), "acme", 95)
+			time.Sleep(2 * time.Second)
+		}
+		want := inspect.RateUsage{Rate: rates[1], Limit: 1000, Used: 855,
+			ResetAt: time.Date(2000, 1, 2, 0, 0, 0, 0, time.UTC)}
+		for _, node := range c.Nodes() {
+			l, _ := node.Lookup("api")
+			st, _ := l.Peek(t.Context(), "acme")
+			if st.Spent != 855 || st.Burst != 1000 || st.Remaining != 100 || st.Rates[1] != jatah.RateUsage(want) {
+				t.Errorf("Peek = %+v, want 100 remaining and %+v", st, want)
+			}
+			all := listKeys(t, node, inspect.KeysQuery{Limit: "api"})
+			if len(all) != 1 || all[0].Used != 855 || all[0].Remaining != 100 || all[0].Rates[1] != want {
+				t.Errorf("Keys = %+v, want 100 remaining and %+v", all, want)
+			}
+		}
+	})
+}
+
+func TestTheFullestKeysAreRankedByTheirOwnQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const month = 30 * 24 * time.Hour
+		c := startThree(t, jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Calendar: "month",
+			Rate: jatah.Per(1000, month), Plans: map[string]jatah.Plan{"pro": {Rate: jatah.Per(9000, month)}},
+			Overrides: []jatah.Override{{Key: "small", Rate: jatah.Per(10, month), BillingDay: 15}}})
+		l, _ := c.Node(1).Lookup("api")
+		renewal := time.Date(2000, 1, 15, 0, 0, 0, 0, time.UTC)
+		if st, _ := l.Peek(t.Context(), "small"); !st.Rates[0].ResetAt.Equal(renewal) {
+			t.Errorf("an unused key resets at %v, want %v", st.Rates[0].ResetAt, renewal)
+		}
+		l.Charge(t.Context(), "small", 12)
+		pro, _ := l.Plan("pro")
+		pro.Take(t.Context(), "large", 5000)
+		want := []string{"small"}
+		for used := int64(1000); used > 700; used-- {
+			spend(t, c.Node(1), fmt.Sprint(used), used)
+			want = append(want, fmt.Sprint(used))
+		}
+		time.Sleep(time.Second)
+		const matches = 202 // small, and 1000 down to 800
+		for _, count := range []int{1, 5, matches - 1, matches, 1000} {
+			page, err := c.Node(2).Inspect().Keys(t.Context(), inspect.KeysQuery{Limit: "api", Above: 80, Count: count})
+			var got []string
+			for _, k := range page.Keys {
+				got = append(got, k.Key)
+			}
+			if want := want[:min(count, matches)]; !slices.Equal(got, want) || page.Truncated != (count < matches) {
+				t.Fatalf("count %d: got %v (truncated: %v, %v), want %v", count, got, page.Truncated, err, want)
+			}
+			if k := page.Keys[0]; k.Used != 12 || k.BillingDay != 15 || !k.ResetAt.Equal(renewal) {
+				t.Errorf("got %+v, want 12 used until billing day 15", k)
+			}
+		}
+	})
 }

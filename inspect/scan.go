@@ -31,6 +31,7 @@ type scanRequest struct {
 	After  hybrid.KeyName
 	Count  int
 	Prefix string // the key begins with it
+	Above  int    // see hybrid.ScanQuery
 }
 
 func (q *scanRequest) matches(key string) bool {
@@ -46,7 +47,7 @@ func (q *scanRequest) matches(key string) bool {
 
 // clusterScan is the merged response of all members.
 type clusterScan struct {
-	keys    []hybrid.ScannedKey // sorted by name; none is full
+	keys    []hybrid.ScannedKey // sorted as in hybrid.Scanned; none is full
 	last    hybrid.KeyName      // more keys may follow this name; zero: none do
 	missing []string            // members that did not respond, sorted
 	whole   bool                // an owner has responded for each partition
@@ -62,6 +63,7 @@ func (n *Node) scanAll(ctx context.Context, q scanRequest) (s clusterScan) {
 	}
 	q.Count = min(count, count/members*5/4+100) // a member's part of the page, and some more for an uneven spread
 	owned := map[int]bool{}
+	lasts := map[hybrid.KeyName]bool{}
 	for _, r := range call(ctx, scanTopic, wire.Marshal(&q)) {
 		var a hybrid.Scanned
 		if r.Err == nil {
@@ -73,12 +75,21 @@ func (n *Node) scanAll(ctx context.Context, q scanRequest) (s clusterScan) {
 		}
 		s.keys = append(s.keys, a.Keys...)
 		s.endAt(a.Last)
+		lasts[a.Last] = true
 		for _, partition := range a.Owned {
 			owned[partition] = true
 		}
 	}
 	s.whole = len(owned) == n.parts.Engine.Ring().Partitions
-	s.merge()
+	if q.Above == 0 {
+		s.merge()
+	} else {
+		s.keys = hybrid.SortFullest(s.keys)
+		// The keys that a member has dropped may rank anywhere after its last one.
+		if i := slices.IndexFunc(s.keys, func(k hybrid.ScannedKey) bool { return lasts[k.Name] }); i >= 0 {
+			s.keys = s.keys[:i+1]
+		}
+	}
 	s.truncate(count)
 	return s
 }
@@ -113,6 +124,10 @@ func (s *clusterScan) merge() {
 		} else if same := &merged[len(merged)-1]; k.Share {
 			same.Used += k.Used
 			same.ResetAfter = max(same.ResetAfter, k.ResetAfter)
+			for i := range min(len(same.Rates), len(k.Rates)) {
+				same.Rates[i].Used += k.Rates[i].Used
+				same.Rates[i].ResetAt = max(same.Rates[i].ResetAt, k.Rates[i].ResetAt)
+			}
 		}
 	}
 	s.keys = merged
@@ -146,7 +161,7 @@ func (n *Node) handleScan(ctx context.Context, _ string, request []byte) ([]byte
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	query := hybrid.ScanQuery{Limit: q.Limit, After: q.After, Match: q.matches, Count: q.Count}
+	query := hybrid.ScanQuery{Limit: q.Limit, After: q.After, Match: q.matches, Count: q.Count, Above: q.Above}
 	a, err := n.parts.Engine.Scan(ctx, query)
 	if err != nil {
 		return nil, err

@@ -49,8 +49,9 @@ func TestCopiesAreUpToDate(t *testing.T) {
 		g.copyOf("Limit", "Spec", inSpec)+g.copyOf("Plan", "Plan", inSpec)+g.copyOf("Override", "Override", inSpec))
 
 	aboveSpec := strings.NewReplacer("Mode", "spec.Mode", "Limit", "spec.Spec")
-	g.writeGo("hybrid", []string{"time", "", module + "hybrid/spec"},
-		g.copyOf("Decision", "Decision", aboveSpec)+g.copyOf("State", "State", aboveSpec))
+	g.writeGo("hybrid", []string{"time", "", module + "bucket", module + "hybrid/spec"},
+		g.copyOf("Decision", "Decision", aboveSpec)+g.copyOf("State", "State", aboveSpec)+
+			g.copyOf("RateUsage", "RateUsage", inSpec))
 	g.writeGo("internal/node",
 		[]string{"log/slog", "time", "", "github.com/hashicorp/memberlist", "", module + "cluster", module + "hybrid/spec"},
 		g.copyOf("Config", "Config", aboveSpec))

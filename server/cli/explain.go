@@ -59,7 +59,7 @@ func printExplanations(w io.Writer, all client.Explanations) {
 		for i, sentence := range e.Text {
 			fmt.Fprintf(w, "  %s\n", sentence)
 			if i == 0 && e.Burst > 0 && !e.Unresponsive {
-				fmt.Fprintf(w, "  %s\n", gauge(max(0, e.Burst-e.Remaining), e.Burst))
+				printGauges(w, &e)
 			}
 		}
 		fmt.Fprintln(w)
@@ -68,6 +68,16 @@ func printExplanations(w io.Writer, all client.Explanations) {
 		fmt.Fprintln(w, sentence)
 	}
 	printSuggestions(w, all.Suggestions)
+}
+
+func printGauges(w io.Writer, e *client.Explanation) {
+	if len(e.Rates) <= 1 {
+		fmt.Fprintf(w, "  %s\n", gauge(e.Spent+e.Held, e.Burst))
+		return
+	}
+	for _, u := range e.Rates {
+		fmt.Fprintf(w, "  %s (%s)\n", gauge(u.Used, u.Limit), u.Rate)
+	}
 }
 
 // gauge draws usage as a bar, which is empty or full only if the key is.

@@ -18,7 +18,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-const keysHelp = `Lists the keys of a limit that are not full, with their usage in the whole cluster.
+const keysHelp = `Lists the keys of a limit that are in use, with their usage of each rate in the whole cluster.
 It prints each page as it arrives. A key that is in use all the time appears exactly once.
 For the secrets that nodes encrypt with, see "jatah secret".`
 
@@ -29,9 +29,9 @@ const (
 )
 
 type keysFlags struct {
-	node          api
-	contains      string
-	asJSON, asCSV bool
+	node            api
+	contains, above string
+	asJSON, asCSV   bool
 }
 
 func keysCommand() *cobra.Command {
@@ -57,6 +57,8 @@ func keysCommand() *cobra.Command {
 	}
 	f.node.register(cmd)
 	cmd.Flags().StringVar(&f.contains, "contains", "", "list only keys with this `text` in one of their parts")
+	cmd.Flags().StringVar(&f.above, "above", "",
+		"list only keys that have used at least this `percentage` of a rate, such as 80%, fullest first")
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print a JSON array")
 	cmd.Flags().BoolVar(&f.asCSV, "csv", false, "print CSV with a header")
 	return cmd
@@ -84,6 +86,9 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 		if err := w.Flush(); err != nil {
 			return err
 		}
+		if page.Truncated {
+			return fmt.Errorf("the list has only the %d fullest keys; raise --above, or omit it to list all", len(page.Keys))
+		}
 		missing = append(missing, page.Missing...)
 		cursor = page.Next
 		if cursor == "" {
@@ -102,6 +107,9 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page client.KeyPage, err error) {
 	query := url.Values{"limit": {limit}, "contains": {f.contains}, "cursor": {cursor},
 		"count": {strconv.Itoa(inspect.MaxKeys)}}
+	if f.above != "" {
+		query.Set("above", strings.TrimSuffix(f.above, "%"))
+	}
 	for try := 1; ; try++ {
 		status, answer, err := f.node.call(ctx, http.MethodGet, "/v1/keys?"+query.Encode(), nil, http.StatusOK)
 		if err == nil {

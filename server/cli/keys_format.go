@@ -22,25 +22,32 @@ type keysFormat struct {
 }
 
 // keysTableRow has fixed widths, so that all pages line up. The key comes last, because it may be long.
-const keysTableRow = "%10v  %10v  %10v  %12v  %-12v  %v\n"
+const keysTableRow = "%10v  %10v  %5v  %-14v  %-20v  %-12v  %v\n"
 
 var (
 	keysAsTable = keysFormat{row: printKeyRow,
-		head: fmt.Sprintf(keysTableRow, "USED", "REMAINING", "BURST", "FULL IN", "PLAN", "KEY")}
+		head: fmt.Sprintf(keysTableRow, "USED", "LIMIT", "USE%", "RATE", "RESETS AT", "PLAN", "KEY")}
 	keysAsJSON = keysFormat{row: printKeyJSON, head: "[", between: ",", tail: "\n]\n"}
 	keysAsCSV  = keysFormat{row: printKeyCSV,
 		head: "key,plan,used,remaining,burst,reset_at,billing_day,key_query\n"}
 )
 
+// printKeyRow prints one line for each rate, or one for the permits.
 func printKeyRow(w *bufio.Writer, k *client.KeyUsage) {
-	fullIn := "-"
-	if wait := k.ResetAfter.Duration; wait != client.Never {
-		if wait > time.Minute {
-			wait = wait.Round(time.Second)
-		}
-		fullIn = wait.String()
+	rates := k.Rates
+	if len(rates) == 0 {
+		rates = []client.RateUsage{{Rate: "-", Limit: k.Burst, Used: k.Used}}
 	}
-	fmt.Fprintf(w, keysTableRow, k.Used, k.Remaining, k.Burst, fullIn, cmp.Or(k.Plan, "-"), harmlessKey(k.Key))
+	for _, u := range rates {
+		percent, reset := "-", "-"
+		if u.Limit > 0 {
+			percent = fmt.Sprintf("%d%%", int64(100*float64(u.Used)/float64(u.Limit)))
+		}
+		if !u.ResetAt.IsZero() {
+			reset = u.ResetAt.Format(time.RFC3339)
+		}
+		fmt.Fprintf(w, keysTableRow, u.Used, u.Limit, percent, u.Rate, reset, cmp.Or(k.Plan, "-"), harmlessKey(k.Key))
+	}
 }
 
 func printKeyJSON(w *bufio.Writer, k *client.KeyUsage) {

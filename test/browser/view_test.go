@@ -89,3 +89,25 @@ func TestTheViewIsInTheAddress(t *testing.T) {
 	x.says("#limits-rows", "login")
 	x.clean()
 }
+
+func TestWhoIsNearTheirQuota(t *testing.T) {
+	s := newSite(t, nil, "n1")
+	s.define(jatah.Limit{Name: "api", Algorithm: jatah.AnchoredWindow,
+		Rates: []jatah.Rate{jatah.PerHour(900), jatah.PerDay(1000)}})
+	api, _ := s.nodes[0].Lookup("api")
+	for key, used := range map[string]int64{"acme": 855, "idle": 5, "zeta": 1200} {
+		api.Charge(t.Context(), key, used)
+	}
+	x := open(t, s, 1280, "light")
+	x.tabTo("#above")
+	x.press("8")
+	x.click("#contains-form button")
+	x.says("#found-note", "80% or more: 2.")
+	x.says("#found tr:first-child", "1,200 of 1,000 used")
+	x.fits()
+	x.picture("qa1")
+	x.click("#found tr:last-child a")
+	x.says(".explanation .gauge:last-child", "855 of 1,000 used · 1000/day · resets")
+	x.picture("qa2")
+	x.clean()
+}

@@ -54,7 +54,7 @@ func (d *Decision) SetOutcome(out bucket.Outcome) {
 // DecisionSize estimates the largest encoded size of the Decision on r.
 func (r *Request) DecisionSize() int {
 	if r.Op == Peek {
-		return 140 + len(r.Key)
+		return 300 + len(r.Key) // with four rates
 	}
 	if r.Op == Reserve {
 		return 60

@@ -14,7 +14,8 @@ type PeekResult struct {
 	Quota    quota.Quota // of the key's last take
 	Burst    int64
 	Balance  float64
-	Reserved int64 // the part of Decision.Used that open reservations hold
+	Reserved int64 // what open reservations hold of the longest rate
+	Rates    []bucket.Usage
 }
 
 func (p PeekResult) write(w *wire.Writer, _ int64) { w.Value(p) }
@@ -24,8 +25,15 @@ func (k *key) peek(r *Request, d *Decision) {
 	k = k.viewFor(r)
 	k.describe(r, d)
 	rule := k.policy.Rule
-	d.Result = PeekResult{Quota: k.policy.Quota, Burst: rule.Limit(), Balance: rule.Tokens(k.state, k.now),
-		Reserved: k.reserved()}
+	result := PeekResult{Quota: k.policy.Quota, Burst: rule.Limit(), Balance: rule.Tokens(k.state, k.now),
+		Rates: rule.Usage(k.state, k.now)}
+	if len(k.open) > 0 {
+		c := k.scratchCopy()
+		defer c.free()
+		c.detachOpen()
+		result.Reserved = bucket.Longest(result.Rates).Used - bucket.Longest(rule.Usage(c.state, c.now)).Used
+	}
+	d.Result = result
 	if r.Tokens > max(1, k.remaining()) && r.Tokens <= rule.Limit() {
 		d.RetryAfter = k.waitWithExpiries(rule.Wait(k.state, k.now, r.Tokens), r.Tokens)
 	}

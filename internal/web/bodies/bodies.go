@@ -56,6 +56,8 @@ type Peek struct {
 	RetryAfter  client.Duration `json:"retry_after_ms"`
 	ResetAfter  client.Duration `json:"reset_after_ms"`
 	Age         client.Duration `json:"age_ms"`
+
+	Rates []client.RateUsage `json:"rates,omitempty"`
 }
 
 // Top is the response of GET /v1/top.

@@ -1,5 +1,5 @@
 // The dialog that explains a key. The node writes the sentences, so the command line shows the same ones.
-import { el, put, toggle, focusIsLost, keyText, partsOf, visible, options, rows } from "/dashboard/format.js";
+import { el, put, toggle, focusIsLost, keyText, moment, partsOf, visible, options, rows } from "/dashboard/format.js";
 import { get, query, reason } from "/dashboard/stream.js";
 import { addressOf } from "/dashboard/address.js";
 
@@ -36,15 +36,24 @@ function verdict(e) {
 	return e.dry_run && !e.blocked ? ["dry run", "off"] : chips[e.verdict] || ["unknown", "off"];
 }
 
-// gauge shows how much of its burst a key has used. A key in debt has used more than all of it.
-function gauge(box, e) {
-	box.hidden = e.unresponsive || e.burst <= 0;
-	if (box.hidden) return;
-	const used = Math.max(0, e.burst - e.remaining);
-	const [track, label] = box.children;
-	track.firstChild.style.width = Math.min(100, (100 * used) / e.burst) + "%";
-	toggle(track, "denied", e.verdict !== "allowed");
-	put(label, `${used.toLocaleString("en")} of ${e.burst.toLocaleString("en")} used`);
+// gauges draws how much a key has used of each rate, or of its permits.
+export function gauges(box, k) {
+	const make = () => {
+		const track = el("span", "track");
+		track.setAttribute("aria-hidden", "true");
+		track.append(el("i"));
+		const gauge = el("div", "gauge");
+		gauge.append(track, el("span", "note"));
+		return gauge;
+	};
+	const rates = k.rates ?? [{ used: k.used ?? k.held, limit: k.burst }];
+	rows(box, [...rates.keys()], String, make, ({ children: [track, label] }, i) => {
+		const { rate, used, limit, reset_at: reset } = rates[i];
+		track.firstChild.style.width = Math.min(100, (100 * used) / Math.max(1, limit)) + "%";
+		toggle(track, "denied", used >= limit);
+		const usage = `${used.toLocaleString("en")} of ${limit.toLocaleString("en")} used`;
+		put(label, [usage, rates.length > 1 && rate, reset && "resets " + moment(reset)].filter(Boolean).join(" · "));
+	});
 }
 
 // summary says in few words what was found. It has no times, so a screen reader does not repeat it at each update.
@@ -152,7 +161,8 @@ export class Explanation {
 				put(card.querySelector(".chip"), word);
 				card.querySelector(".chip").className = "chip " + kind;
 				put(card.querySelector(".verdict"), visible(e.text[0]));
-				gauge(card.querySelector(".gauge"), e);
+				card.querySelector(".gauges").hidden = e.unresponsive || e.burst <= 0;
+				gauges(card.querySelector(".gauges"), e);
 				rows(
 					card.querySelector("ul"),
 					[...e.text.keys()].slice(1),
@@ -184,12 +194,7 @@ export class Explanation {
 			button.addEventListener("click", () => this.form[action](card.explanation, back));
 			buttons.append(button);
 		}
-		const track = el("span", "track");
-		track.setAttribute("aria-hidden", "true");
-		track.append(el("i"));
-		const usage = el("div", "gauge");
-		usage.append(track, el("span", "note"));
-		card.append(title, el("p", "verdict"), usage, el("ul"), buttons);
+		card.append(title, el("p", "verdict"), el("div", "gauges"), el("ul"), buttons);
 		return card;
 	}
 }

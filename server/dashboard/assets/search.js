@@ -1,23 +1,26 @@
 // The search for keys within the limit on show.
-import { el, put, count } from "/dashboard/format.js";
+import { el, put } from "/dashboard/format.js";
 import { get, query, reason } from "/dashboard/stream.js";
-import { keyLink } from "/dashboard/explain.js";
+import { gauges, keyLink } from "/dashboard/explain.js";
 
 const $ = (id) => document.getElementById(id);
 
 const pageSize = 10;
+const fullestSize = 25;
 
 function row(k, limit) {
 	const th = el("th", "who");
 	th.scope = "row";
 	th.append(keyLink(k.key, limit), el("span", "tag", k.plan || ""));
 	const tr = el("tr");
-	tr.append(th, el("td", "n", count(k.used)), el("td", "n", `${count(k.remaining)} of ${count(k.burst)}`));
+	tr.append(th, el("td"));
+	gauges(tr.lastChild, k);
 	return tr;
 }
 
-function summary({ keys, next, missing }) {
+function summary({ keys, next, truncated, missing }, above) {
 	let text = `${keys.length} ${keys.length === 1 ? "key" : "keys"} in use${next ? ", and more" : ""}.`;
+	if (above) text = `${truncated ? "Only the fullest keys" : "Keys"} at ${above}% or more: ${keys.length}.`;
 	if (missing.length) text += ` These members did not answer: ${missing.join(", ")}.`;
 	return text;
 }
@@ -27,6 +30,7 @@ export class KeySearch {
 		$("contains-form").addEventListener("submit", (e) => {
 			e.preventDefault();
 			this.contains = $("contains").value.trim();
+			this.above = $("above").value;
 			this.find("");
 		});
 		$("found-more").addEventListener("click", () => {
@@ -52,11 +56,12 @@ export class KeySearch {
 	// find shows the next keys after a cursor.
 	async find(cursor) {
 		this.clear("Searching …");
-		const { limit, contains } = this;
+		const { limit, contains, above } = this;
+		const count = above ? fullestSize : pageSize;
 		const { signal } = this.pending;
 		let page;
 		try {
-			page = await get("/v1/keys?" + query({ limit, contains, cursor, count: pageSize }), signal);
+			page = await get("/v1/keys?" + query({ limit, contains, above, cursor, count }), signal);
 		} catch (err) {
 			if (!signal.aborted) put($("found-note"), reason(err));
 			return;
@@ -65,6 +70,6 @@ export class KeySearch {
 		$("found").replaceChildren(...page.keys.map((k) => row(k, limit)));
 		$("found-table").hidden = page.keys.length === 0;
 		$("found-more").hidden = !page.next;
-		put($("found-note"), summary(page));
+		put($("found-note"), summary(page, above));
 	}
 }
