@@ -307,7 +307,8 @@ func TestPeekAndResetOfOneKey(t *testing.T) {
 		want := `{"limit":"api","key":["a","b c"],"owner":"` + a.node.Name() +
 			`","mode":"auto","burst":10,"remaining":6,"balance":6,"outstanding":0,"granted":0,` +
 			`"spent":4,"held":0,"retry_after_ms":0,` +
-			`"reset_after_ms":4000,"age_ms":0}` + "\n"
+			`"reset_after_ms":4000,"age_ms":0,` +
+			`"rates":[{"rate":"60/min","limit":10,"used":4,"reset_at":"2000-01-01T00:00:04Z"}]}` + "\n"
 		if w.Code != 200 || w.Body.String() != want {
 			t.Errorf("got  %d %s\nwant %s", w.Code, w.Body, want)
 		}

@@ -105,9 +105,7 @@ func TestWhoIsNearTheirQuota(t *testing.T) {
 	x.says("#found-note", "80% or more: 2.")
 	x.says("#found tr:first-child", "1,200 of 1,000 used")
 	x.fits()
-	x.picture("qa1")
 	x.click("#found tr:last-child a")
-	x.says(".explanation .gauge:last-child", "855 of 1,000 used · 1000/day · resets")
-	x.picture("qa2")
+	x.says(".explanation .gauge:last-child", "855 of 1,000 used · 1000/d · resets")
 	x.clean()
 }

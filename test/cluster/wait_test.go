@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -267,7 +268,7 @@ func TestWaitDeniesAtOnce(t *testing.T) {
 					if !errors.Is(d.Err, c.want) || d.OK || !errors.Is(d.Err, d.Err) || time.Since(begin) != 0 {
 						t.Errorf("after %v: %+v, %v; want %v at once", time.Since(begin), d, d.Err, c.want)
 					}
-					if after, _ := l.Peek(hold, "k"); after != before {
+					if after, _ := l.Peek(hold, "k"); !reflect.DeepEqual(after, before) {
 						t.Errorf("the key changed from %+v to %+v", before, after)
 					}
 					release()
