@@ -58,8 +58,10 @@ func (n *Node) Unpublish(ctx context.Context, name string) error {
 // SetOverride gives keys of a limit another plan or quota, or blocks them, on all nodes. The keys keep their usage.
 //
 // An override replaces the one with the same Key or Prefix, and takes precedence over Limit.Overrides. If it has no
-// BillingDay and is not a block, it inherits that of the override which it replaces. It lasts until its Until or
-// [Node.RemoveOverride], even if the limit changes. With Config.StateDir, it survives a restart of the whole cluster.
+// BillingDay, it inherits that of the override which it replaces. That one does not come back, so keep a contract in
+// Limit.Overrides if it must outlast a temporary raise. Blocks are separate: a block replaces only a block, and denies
+// its Key or Prefix whatever override that has. Each lasts until its Until or [Node.RemoveOverride], even if the limit
+// changes. With Config.StateDir, it survives a restart of the whole cluster.
 // [inspect.Node.Overrides] lists the overrides.
 //
 // SetOverride waits for the other members like [Node.Publish]. If two nodes set the same key concurrently, the same
@@ -71,7 +73,9 @@ func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...Overr
 	return n.internal().SetOverride(ctx, limit, convertAll(overrides, Override.spec)...)
 }
 
-// RemoveOverride removes the override for exactly o.Key or o.Prefix on all nodes, and ignores the other fields of o.
+// RemoveOverride removes the override for exactly o.Key or o.Prefix on all nodes, or the block if o.Block is set.
+// It ignores the other fields of o.
+//
 // The limit need not exist. It waits like [Node.Publish]. The cluster remembers the last 100,000 removals, so a
 // returning node does not bring the override back.
 //

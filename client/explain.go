@@ -32,7 +32,8 @@ type Explanation struct {
 	Quota        string    `json:"quota"`
 	Source       string    `json:"source"` // of the quota: limit, plan, request, definition_override or override
 	Plan         string    `json:"plan,omitempty"`
-	Override     *Override `json:"override,omitempty"` // the block, or else the override that sets the quota
+	Override     *Override `json:"override,omitempty"` // the override that sets the quota
+	Block        *Override `json:"block,omitempty"`    // set if Blocked
 	Blocked      bool      `json:"blocked"`
 	DryRun       bool      `json:"dry_run"`
 	InUse        bool      `json:"in_use"`

@@ -45,7 +45,8 @@ type OverridePage struct {
 }
 
 // SetOverride sets an override in the whole cluster, replacing any with the same key or prefix. These must be valid
-// UTF-8. The error may be ErrUnknownLimit or ErrInvalid.
+// UTF-8. A block neither replaces another kind of override nor is replaced by it.
+// The error may be ErrUnknownLimit or ErrInvalid.
 func (c *Client) SetOverride(ctx context.Context, limit string, o Override) error {
 	invalid := func(part string) bool { return !utf8.ValidString(part) }
 	if slices.ContainsFunc(slices.Concat(partsOf(o.Key), partsOf(o.Prefix)), invalid) {
@@ -64,9 +65,13 @@ func (c *Client) SetOverride(ctx context.Context, limit string, o Override) erro
 	return err
 }
 
-// RemoveOverride removes the override with the Key or Prefix of o. The error is ErrUnknownOverride if there is none.
+// RemoveOverride removes the override with the Key or Prefix of o, or the block if o.Block is set.
+// The error is ErrUnknownOverride if there is none.
 func (c *Client) RemoveOverride(ctx context.Context, limit string, o Override) error {
 	query := url.Values{"limit": {limit}, "key": partsOf(o.Key)}
+	if o.Block {
+		query.Set("block", "true")
+	}
 	if text, ok := o.Prefix.(string); ok {
 		query.Set("prefix", text)
 	} else {

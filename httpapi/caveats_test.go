@@ -27,7 +27,8 @@ func TestChangesSayWhatTheyDid(t *testing.T) {
 
 		{`"edge","key":"::ffff:203.0.113.9","block":true`, `"key":"203.0.113.9"`},
 		{`"edge","key":["2001:DB8:0:1::7","x"],"block":true`, `"key":["2001:db8::/56","x"]`},
-		{`"edge","key":"2001:db8::7","block":true; DELETE /v1/overrides?limit=edge&key=2001:db8::8`, `"removed"`},
+		{`"edge","key":"2001:db8::7","block":true; DELETE /v1/overrides?block=true&limit=edge&key=2001:db8::8`,
+			`"removed"`},
 		{`"edge","key":"2001:db8::7","block":true; GET /v1/explain?key=2001:db8::8`, `"verdict":"blocked"`},
 		{`DELETE /v1/keys?limit=edge&key=2001:db8::7`, `{"key":"2001:db8::/56"`},
 		{`"edge","key":"2001:db8::/64","block":true`, "does not cover the addresses"},
@@ -40,6 +41,7 @@ func TestChangesSayWhatTheyDid(t *testing.T) {
 		{`"api","prefix":"usr:","block":true`, "a key with this prefix"},
 		{`"api","key":"user:a","rate":"9/h"; "api","prefix":"user:","block":true`, `does not apply to \"user:a\"`},
 		{`"api","prefix":"user:","block":true; "api","key":"user:initech","rate":"9/h"`, "exempts the key"},
+		{`"api","key":"pro","block":true; "api","key":"pro","rate":"90/h"`, "still blocked"},
 
 		{`"api","key":"user:initech","rate":"90/h"`, `"before":"5/h, burst 5","after":"90/h, burst 90"}`},
 		{`"api","key":"user:initech","rate":"5/h"`, "had this quota already"},

@@ -51,7 +51,7 @@ func TestEachChangeIsLoggedOnceAndIsAnEventAtAllNodes(t *testing.T) {
 		for i, step := range []struct{ action, method, target, body, what string }{
 			{inspect.LimitPublished, "PUT", "/v1/limits/api", `{"rate":"5/min"}`, `"api", 5/min`},
 			{inspect.OverrideSet, "PUT", "/v1/overrides", `{"limit":"api","key":"u","block":true,"note":"a\nb"}`, `a\nb`},
-			{inspect.OverrideRemoved, "DELETE", "/v1/overrides?limit=api&key=u", "", `key "u"`},
+			{inspect.OverrideRemoved, "DELETE", "/v1/overrides?limit=api&key=u&block=true", "", `key "u"`},
 			{inspect.KeyReset, "DELETE", "/v1/keys?limit=api&key=a%0A&key=%1B", "", `key "a\n" "\x1b"`},
 			{inspect.LimitRemoved, "DELETE", "/v1/limits/api", "", `"api"`},
 			{inspect.MemberForgotten, "POST", "/v1/forget?node=n3", "", `"n3"`},

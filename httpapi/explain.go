@@ -89,6 +89,9 @@ func explanationsOf(key string, all *inspect.Explanations) client.Explanations {
 			RetryAfter: client.Duration{Duration: e.RetryAfter}, ResetAfter: client.Duration{Duration: e.ResetAfter},
 			LastDenied: e.LastDenied.UTC(), LastCost: e.LastCost, Denials: e.Denials, Text: e.Text,
 		}
+		if e.Block != nil {
+			b.Explanations[i].Block = new(overrideBody(*e.Block))
+		}
 		if e.Override != nil {
 			b.Explanations[i].Override = new(overrideBody(*e.Override))
 		}

@@ -511,7 +511,9 @@ paths:
     put:
       operationId: setOverride
       summary: Block some keys, or give them a plan or another quota, on all nodes
-      description: The status is 201 if the override is new, and 200 if it replaces one of the same key or prefix.
+      description: >-
+        The status is 201 if the override is new, and 200 if it replaces one of the same key or prefix.
+        A block neither replaces another kind of override nor is replaced by it.
       tags: [limits]
       x-role: admin
       requestBody:
@@ -534,6 +536,7 @@ paths:
         - {name: limit, in: query, required: true, schema: {type: string}}
         - {name: key, in: query, description: The parts of the key., schema: {$ref: "#/components/schemas/Names"}}
         - {name: prefix, in: query, description: A prefix that is a text., schema: {type: string}}
+        - {name: block, in: query, description: Remove the block instead of the override., schema: {type: boolean}}
         - {name: first, in: query, description: A prefix of parts., schema: {$ref: "#/components/schemas/Names"}}
       responses:
         "200":
@@ -1379,6 +1382,7 @@ components:
         source: {type: string, enum: [limit, plan, request, definition_override, override]}
         plan: {type: string}
         override: {$ref: "#/components/schemas/LiveOverride"}
+        block: {$ref: "#/components/schemas/LiveOverride"}
         blocked: {type: boolean}
         dry_run: {type: boolean}
         in_use: {type: boolean, description: The key is not full.}

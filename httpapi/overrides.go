@@ -95,9 +95,14 @@ func (h *Handler) deleteOverride(r *http.Request) (any, *problem) {
 
 // readTarget reads the query that names one override.
 func readTarget(r *http.Request) (limit string, o spec.Override, p *problem) {
-	q := readQuery(r, "limit", "key", "prefix", "first")
+	q := readQuery(r, "limit", "key", "prefix", "first", "block")
 	limit = q.required("limit")
+	block := q.optional("block")
+	o.Block = block == "true"
+	q.Del("block")
 	switch {
+	case !o.Block && block != "false" && block != "":
+		q.fail("block", "block must be true or false.")
 	case len(q.Values) != 2:
 		q.fail("key", "Name the override in exactly one way: by key, by prefix for the beginning of a text, or by "+
 			"first for the first parts. Repeat key or first for each part.")
@@ -117,8 +122,9 @@ func (h *Handler) overrideProblem(err error, limit string, o spec.Override) *pro
 	switch {
 	case errors.Is(err, jatah.ErrUnknownOverride):
 		return &problem{slug: "unknown-override", status: http.StatusNotFound,
-			detail: "The limit " + quote(limit) + " has no such override. It may have ended. GET /v1/overrides lists " +
-				"them. An override in the limit's definition must be removed there."}
+			detail: "The limit " + quote(limit) + " has no such " + spec.Kind(o.Block) + ". It may have ended. " +
+				"GET /v1/overrides lists them. Only block=true removes a block. An override in the limit's " +
+				"definition must be removed there."}
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return unknownAmong(limit, h.limitNames())
 	case errors.Is(err, spec.ErrUnknownPlan):
@@ -170,7 +176,7 @@ func (h *Handler) listOverrides(r *http.Request) (any, *problem) {
 }
 
 func cursorOf(o inspect.Override) string {
-	return base64.RawURLEncoding.EncodeToString([]byte(jatah.Key(o.Limit, o.Key, o.Prefix)))
+	return base64.RawURLEncoding.EncodeToString([]byte(jatah.Key(o.Limit, o.Key, o.Prefix, spec.Kind(o.Block))))
 }
 
 func readCursor(q *query) (after inspect.Override) {
@@ -180,9 +186,10 @@ func readCursor(q *query) (after inspect.Override) {
 	}
 	joined, err := base64.RawURLEncoding.DecodeString(cursor)
 	parts := inspect.SplitKey(string(joined))
-	if err != nil || len(parts) != 3 {
+	if err != nil || len(parts) != 4 {
 		q.fail("cursor", "cursor must be the field next of the page before, or empty for the first page.")
 		return after
 	}
-	return inspect.Override{Limit: parts[0], Override: spec.Override{Key: parts[1], Prefix: parts[2]}}
+	after.Limit, after.Key, after.Prefix, after.Block = parts[0], parts[1], parts[2], parts[3] == spec.Kind(true)
+	return after
 }

@@ -55,10 +55,10 @@ func TestABlockDeniesEveryCallUntilItEnds(t *testing.T) {
 			}
 			time.Sleep(time.Hour)
 			if end == "" {
-				a.want(200, "DELETE /v1/overrides?limit=api&key=u", "", `"note":"fraud"`)
+				a.want(200, "DELETE /v1/overrides?limit=api&key=u&block=true", "", `"note":"fraud"`)
 			}
 			a.want(200, "POST /v1/take", take)
-			a.want(404, "DELETE /v1/overrides?limit=api&key=u", "", "unknown-override")
+			a.want(404, "DELETE /v1/overrides?limit=api&key=u&block=true", "", "unknown-override")
 		})
 	}
 }
@@ -74,11 +74,13 @@ func TestOverridesNameKeysAndPrefixesAsTheyWereSent(t *testing.T) {
 		} {
 			a.want(201, "PUT /v1/overrides", `{"limit":"api",`+c.target+`,"rate":"5/min","burst":7,"for":"24h"}`,
 				c.target, `"until":"2000-01-02T00:00:00Z"`, `"by":"192.0.2.1"`, `"at":"2000-01-01T00:00:00Z"`)
-			a.want(200, "PUT /v1/overrides", `{"limit":"api",`+c.target+`,"block":true}`,
+			a.want(201, "PUT /v1/overrides", `{"limit":"api",`+c.target+`,"block":true}`)
+			a.want(200, "PUT /v1/overrides", `{"limit":"api",`+c.target+`,"plan":"pro"}`,
 				`"replaced":{"limit":"api",`+c.target+`,"rate":"5/min","burst":7`)
 			a.want(429, "POST /v1/take", `{"limit":"api","key":`+c.hit+`}`)
 			a.want(200, "POST /v1/take", `{"limit":"api","key":`+c.miss+`}`)
-			a.want(200, "DELETE /v1/overrides?limit=api&"+c.query, "", c.target)
+			a.want(200, "DELETE /v1/overrides?limit=api&"+c.query, "", c.target, `"plan":"pro"`)
+			a.want(200, "DELETE /v1/overrides?limit=api&block=true&"+c.query, "", c.target, `"block":true`)
 		}
 		const far = `"until":"9999-01-01T00:00:00Z"`
 		a.want(201, "PUT /v1/overrides", `{"limit":"exports","key":"u","max":3,`+far+`}`, `"max":3`, far)
@@ -132,7 +134,10 @@ func TestPagesOfOverridesSkipNoneWhileOthersAreRemoved(t *testing.T) {
 		for i := range 4 {
 			for _, kind := range []string{"prefix", "key"} {
 				a.want(201, "PUT /v1/overrides", fmt.Sprintf(`{"limit":%q,%q:"u%d","block":true}`, limit, kind, i))
-				want = append(want, fmt.Sprintf("limit=%s&%s=u%d", limit, kind, i))
+				quota := map[string]string{"api": `"plan":"pro"`, "exports": `"max":3`}[limit]
+				a.want(201, "PUT /v1/overrides", fmt.Sprintf(`{"limit":%q,%q:"u%d",%s}`, limit, kind, i, quota))
+				query := fmt.Sprintf("limit=%s&%s=u%d", limit, kind, i)
+				want = append(want, query+"&block=true", query+"&block=false")
 			}
 		}
 	}
@@ -147,7 +152,7 @@ func TestPagesOfOverridesSkipNoneWhileOthersAreRemoved(t *testing.T) {
 			if o.Key == nil {
 				query = fmt.Sprintf("limit=%s&prefix=%v", o.Limit, o.Prefix)
 			}
-			got = append(got, query)
+			got = append(got, fmt.Sprint(query, "&block=", o.Block))
 		}
 		if len(got)%2 == 0 {
 			a.want(200, "DELETE /v1/overrides?"+got[len(got)-1], "")

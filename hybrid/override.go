@@ -55,7 +55,7 @@ func (l *Limit) QuotaOverrideFor(key string) (spec.Override, spec.Origin) {
 func (l *Limit) CheckEffect(o spec.Override) error { return spec.CheckEffect(l.root.Current(), &o) }
 
 // SetOverrides changes this node's run-time overrides, which take precedence over those of the definition. It removes
-// those with the Key or Prefix of an entry in remove, and then adds or replaces those in set.
+// those with the Key, Prefix and Block of an entry in remove, and then adds or replaces those in set.
 //
 // The overrides survive a redefinition, but not Engine.Remove. One that does not fit the definition has no effect until
 // it fits: see CheckEffect.

@@ -18,7 +18,9 @@ import (
 type plainOverrides []Override
 
 func (all plainOverrides) without(o Override) plainOverrides {
-	return slices.DeleteFunc(all, func(x Override) bool { return x.Key == o.Key && x.Prefix == o.Prefix })
+	return slices.DeleteFunc(all, func(x Override) bool {
+		return x.Key == o.Key && x.Prefix == o.Prefix && x.Block == o.Block
+	})
 }
 
 func (all plainOverrides) find(key string, now time.Time, withBlocks bool) (best Override) {
@@ -26,8 +28,13 @@ func (all plainOverrides) find(key string, now time.Time, withBlocks bool) (best
 		ended := !o.Until.IsZero() && !now.Before(o.Until)
 		switch {
 		case ended, o.Block && !withBlocks:
+		case o.Key == best.Key && o.Prefix == best.Prefix:
+			if o.Block {
+				best = o
+			}
 		case o.Key == key:
-			return o
+			best = o
+		case best.Key == key:
 		case strings.HasPrefix(key, o.Prefix) && len(o.Prefix) > len(best.Prefix):
 			best = o
 		}

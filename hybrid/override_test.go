@@ -241,7 +241,7 @@ func TestAFloodOfABlockedKeyIsCountedByTheTick(t *testing.T) {
 		}
 		u.check(u.l.stats.Denied[SourceLocal].Load() <= hotLocal, "the flood has taken locks")
 		u.check(errors.Is(u.try(-1).Err, ErrNegativeCost), "a negative cost is no error")
-		u.removeOverride(Override{Key: "k"})
+		u.removeOverride(Override{Key: "k", Block: true})
 		found, _, _ := u.e.Denials(func(*Denials) bool { return true })
 		u.check(len(found) == 1 && found[0].Count == 1000 && found[0].Cause == DeniedByBlock, "%+v", found)
 		expect(t, "passed", []int{passing(u)}, 100)

@@ -77,7 +77,8 @@ func (n *simNode) setOverride(k *simKey) {
 	if k.told[n] = k.override; k.override != nil {
 		set = append(set, *k.override)
 	}
-	n.handle(k).SetOverrides(set, []Override{{Key: k.name}, {Prefix: k.name}})
+	block := k.style == "blocks"
+	n.handle(k).SetOverrides(set, []Override{{Key: k.name, Block: block}, {Prefix: k.name, Block: block}})
 }
 
 // takeAt takes from one key, and checks that the node follows the override that it was told: a block denies everything,

@@ -183,9 +183,8 @@ func (b *Baseline) tellShadows(t *text, o *spec.Override) {
 	var winners []string
 	for other := range b.node.liveOverrides(b.limit.Current().Name) {
 		narrower := other.Prefix != o.Prefix && strings.HasPrefix(other.Key+other.Prefix, o.Prefix)
-		agrees := o.Block && other.Block
-		competes := other.Block || spec.OnlySetsDay(o) == spec.OnlySetsDay(&other.Override)
-		if narrower && competes && !agrees && b.limit.CheckEffect(other.Override) == nil {
+		competes := !other.Block && spec.OnlySetsDay(o) == spec.OnlySetsDay(&other.Override)
+		if narrower && competes && b.limit.CheckEffect(other.Override) == nil {
 			winners = append(winners, targetText(&other.Override))
 		}
 	}
@@ -197,7 +196,7 @@ func (b *Baseline) tellShadows(t *text, o *spec.Override) {
 // tellStillDenied names what denies a key whatever its own balance is.
 func (k *probe) tellStillDenied(t *text) {
 	if k.Blocked && !k.DryRun {
-		t.addf("The key is still blocked. %s", overrideText(k.Override, time.Now()))
+		t.addf("The key is still blocked. %s", overrideText(k.Block, time.Now()))
 	}
 	if k.parentWait > 0 {
 		t.addf("The parent limit %s, which all keys share, still denies the key.", k.parent)
@@ -207,15 +206,15 @@ func (k *probe) tellStillDenied(t *text) {
 // tellQuotaChange warns of an override of one key that does not help the key, or not for long.
 func (b *Baseline) tellQuotaChange(t *text, o *spec.Override, after *probe) {
 	before, limit := b.key, b.limit.Current()
-	if before.Blocked && before.Override.Prefix != "" && !after.Blocked {
-		t.addf("This exempts the key from the block%s.", scopeText(before.Override))
+	if before.Blocked && before.Block.Prefix != "" && !after.Blocked {
+		t.addf("This exempts the key from the block%s.", scopeText(before.Block))
 	}
 	movesEnd := before.Source == FromOverride && !before.quotaBy.Until.Equal(o.Until)
 	planIsUnknown := before.Source == FromLimit && (!before.InUse || before.Unresponsive)
 	switch {
 	case allowsLess(after.applied, before.applied):
 		t.addf("This lowers the key's quota, from %s to %s.", before.Quota, after.Quota)
-	case before.Quota == after.Quota && !before.Blocked && !movesEnd:
+	case before.Quota == after.Quota && before.Blocked == after.Blocked && !movesEnd:
 		t.addf("The key had this quota already.")
 	case planIsUnknown && !spec.OnlySetsDay(o) && o.Plan == "":
 		higher := slices.DeleteFunc(slices.Sorted(maps.Keys(limit.Plans)), func(name string) bool {

@@ -99,7 +99,8 @@ type Explanation struct {
 	Quota        string    // such as "500/min, burst 100"
 	Source       string    // where the quota comes from: one of the From constants
 	Plan         string    // "": none, or not known
-	Override     *Override // the block, or else the override of SetOverride that sets the quota; may be nil
+	Override     *Override // the override of SetOverride that sets the quota; may be nil
+	Block        *Override // set if Blocked
 	Blocked      bool
 	DryRun       bool // the limit lets every request pass
 	InUse        bool // the key is not full

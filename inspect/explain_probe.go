@@ -108,7 +108,7 @@ func (k *probe) findOverrides(n *Node, l *hybrid.Limit) {
 	if o, _ := l.OverrideFor(k.Key); o.Block {
 		k.Blocked = true
 		k.blockWait = l.BlockedFor(k.Key)
-		k.Override = withAuthor(o)
+		k.Block = withAuthor(o)
 	}
 }
 

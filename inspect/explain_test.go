@@ -214,7 +214,7 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 			set(jatah.Override{Prefix: jatah.KeyPrefix("acme"), Block: true, Until: time.Now().Add(block)})
 			denialsOf(t, n, take{Limit: "api", Key: ann}, 1)
 			e = explainOne(t, n, "acme")
-			if !e.Blocked || !e.Override.Block || e.Denials == 0 || e.RetryAfter != max(block, 30*time.Minute) {
+			if !e.Blocked || !e.Block.Block || e.Denials == 0 || e.RetryAfter != max(block, 30*time.Minute) {
 				t.Errorf("%+v", e)
 			}
 		}

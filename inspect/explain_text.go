@@ -34,7 +34,7 @@ func (k *probe) sentences(now time.Time) []string {
 	}
 	k.tellNext(&t)
 	if k.Blocked {
-		t.addf("%s", overrideText(k.Override, now))
+		t.addf("%s", overrideText(k.Block, now))
 	}
 	k.tellDenials(&t, now)
 	k.tellLeft(&t)
@@ -148,11 +148,7 @@ func (k *probe) tellQuota(t *text, now time.Time) {
 
 // overrideText says who has set an override, until when, and why.
 func overrideText(o *Override, now time.Time) string {
-	s := "The override"
-	if o.Block {
-		s = "The block"
-	}
-	s += scopeText(o) + planText(o.Plan)
+	s := "The " + spec.Kind(o.Block) + scopeText(o) + planText(o.Plan)
 	if o.Until.IsZero() {
 		s += " has no end."
 	} else {
@@ -252,7 +248,11 @@ func (s *search) tellGroups(t *text, shown []Explanation, now time.Time) {
 	const most = 5
 	groups := slices.DeleteFunc(slices.Clone(s.groups), func(o Override) bool {
 		return slices.ContainsFunc(shown, func(e Explanation) bool {
-			return e.Override != nil && e.Limit == o.Limit && e.Override.Prefix == o.Prefix
+			told := e.Override
+			if o.Block {
+				told = e.Block
+			}
+			return told != nil && e.Limit == o.Limit && told.Prefix == o.Prefix
 		})
 	})
 	for _, o := range groups[:min(len(groups), most)] {

@@ -33,7 +33,7 @@ type OverridePage struct {
 	More      bool // others follow
 }
 
-// OverridesAfter returns up to count entries of [Node.Overrides] that follow the Limit and the Key or Prefix of after.
+// OverridesAfter returns up to count entries of [Node.Overrides] that follow the Limit, Key, Prefix and Block of after.
 // That override need not exist any more. The zero Override stands for the beginning.
 func (n *Node) OverridesAfter(limit string, after Override, count int) (page OverridePage) {
 	last := &published.Override{Limit: after.Limit, Override: after.Override}
@@ -66,7 +66,7 @@ func (n *Node) liveOverrides(limit string) iter.Seq[*published.Override] {
 	}
 }
 
-// Override finds the override of a limit for exactly o.Key or o.Prefix, unless it has ended. It reads local state.
+// Override finds the override with the Key, Prefix and Block of o, unless it has ended. It reads local state.
 func (n *Node) Override(limit string, o spec.Override) (Override, bool) {
 	found := n.parts.Overrides.Get(published.OverrideName(limit, o))
 	if found == nil || found.Ended(time.Now()) {

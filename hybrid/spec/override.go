@@ -25,6 +25,14 @@ const (
 	AtRunTime           // set while the limit is in use
 )
 
+// Kind returns "block" or "override". A key or prefix can have one of each, and neither replaces the other.
+func Kind(block bool) string {
+	if block {
+		return "block"
+	}
+	return "override"
+}
+
 // OverrideError describes an invalid override. It wraps ErrInvalid, or ErrUnknownPlan for an unknown plan.
 type OverrideError struct {
 	Field  string // as in the configuration, such as "key" or "billing_day"

@@ -54,7 +54,7 @@ func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) 
 			return nil, err
 		}
 		name := published.OverrideName(limit, o)
-		keepsDay := o.BillingDay == 0 && !o.Block && limiter.Current().Calendar == "month"
+		keepsDay := o.BillingDay == 0 && limiter.Current().Calendar == "month"
 		old := n.parts.Overrides.Get(name)
 		replaces := old != nil && !old.Ended(now)
 		if keepsDay && replaces {
@@ -90,7 +90,7 @@ func (n *Node) checkOverrideMemory(byName map[string]*published.Override) error 
 	return nil
 }
 
-// RemoveOverride removes the override for exactly o.Key or o.Prefix on all nodes.
+// RemoveOverride removes the override, or with o.Block the block, for exactly o.Key or o.Prefix on all nodes.
 func (n *Node) RemoveOverride(ctx context.Context, limit string, o spec.Override) error {
 	name := published.OverrideName(limit, o)
 	removed, err := n.removeOverride(name)
@@ -98,7 +98,8 @@ func (n *Node) RemoveOverride(ctx context.Context, limit string, o spec.Override
 		return err
 	}
 	if removed == nil {
-		return fmt.Errorf("%w: the limit %q has none for %s", errs.ErrUnknownOverride, limit, keysText(o))
+		return fmt.Errorf("%w: the limit %q has no %s for %s",
+			errs.ErrUnknownOverride, limit, spec.Kind(o.Block), keysText(o))
 	}
 	n.inspect.NoteChange(ctx, overrideChange(inspect.OverrideRemoved, limit, removed.Override))
 	n.announce(ctx, limit, []string{name})

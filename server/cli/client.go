@@ -217,8 +217,9 @@ func (a *api) explainProblem(p *client.Problem) error {
 	case p.Status == http.StatusUnauthorized && !sentToken:
 		return fmt.Errorf("%s; give a token with --token-file or JATAH_TOKEN_FILE", text)
 	case errors.Is(p, client.ErrUnknownOverride):
-		return errors.New("there is no such override, or it has ended; `jatah override list` shows how to name " +
-			"each one; an override in the limit's definition must be removed there")
+		return errors.New("there is no such override or block, or it has ended; `jatah override list` shows how to " +
+			"name each one; `jatah unblock` removes a block, and `jatah override remove` an override; " +
+			"an override in the limit's definition must be removed there")
 	case mayNeedTLS:
 		return fmt.Errorf("%s; if the node requires TLS, write https:// in --addr", text)
 	}

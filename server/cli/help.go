@@ -50,9 +50,6 @@ func needsSubcommand(cmd *cobra.Command, args []string) error {
 }
 
 func unknownCommand(parent *cobra.Command, name string) error {
-	if name == "unblock" { // the nearest word would suggest the opposite
-		return usagef("there is no command %q: `jatah override remove LIMIT KEY` ends a block", name)
-	}
 	parent.SuggestionsMinimumDistance = 2
 	if near := parent.SuggestionsFor(name); len(near) > 0 {
 		return usagef("there is no command %q: did you mean %s?", name, strings.Join(near, " or "))

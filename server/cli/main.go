@@ -110,7 +110,7 @@ func newRoot() *cobra.Command {
 		explainCommand(),
 		takeCommand(), clusterCommand(), topCommand(), keysCommand(),
 		limitsCommand(), doctorCommand(), healthCommand(),
-		blockCommand(), overrideCommand(), resetCommand(),
+		blockCommand(), unblockCommand(), overrideCommand(), resetCommand(),
 		forgetCommand(), secretCommand(),
 		adviseCommand(), demoCommand(), versionCommand(),
 	)

@@ -24,7 +24,7 @@ import (
 const overridesPath = "/v1/overrides"
 
 const blockHelp = `Denies all requests of KEY under LIMIT, on all nodes. Several arguments are the parts of one key.
-A block is an override. It replaces an earlier override of the key, and "jatah override remove" ends it.`
+The key keeps its usage and its override. "jatah unblock" ends the block.`
 
 const blockExamples = `  jatah block api user:42 --for 1h --note "ticket 1234"
   jatah block api acme bob              # the key of the two parts acme and bob
@@ -37,7 +37,7 @@ A rate replaces the limit's rate with the same period. Only a bucket with one ra
 With --billing-day alone, the key keeps its quota. Without --billing-day, it keeps its billing day.
 
 The override wins over the limit's definition and the request's plan. The key keeps what it has used.
-The override replaces an earlier one of the key, also a block.`
+The override replaces an earlier one of the key, which does not come back. A block stays.`
 
 const overrideExamples = `  jatah override api user:42 500/min --for 1d --note "ticket 1234"
   jatah override api user:42 10/s+5000/h,burst=50

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -19,8 +20,7 @@ const listHelp = `Lists the blocks and overrides of LIMIT, or of all limits.
 "jatah block" and "jatah override" set them.
 The list leaves out those that have ended, and those in the definition of a limit.`
 
-const removeHelp = `Removes a block or an override on all nodes. Name the key or the prefix as when it was set.
-The key keeps what it has used.`
+const removeHelp = `Name the key or the prefix as when it was set. The key keeps what it has used.`
 
 func listCommand(node *api) *cobra.Command {
 	var asJSON bool
@@ -109,35 +109,51 @@ func partsOf(key any) (parts []string) {
 }
 
 func removeCommand(node *api) *cobra.Command {
-	var f targetFlags
+	return removal(node, false, &cobra.Command{
+		Use:   "remove LIMIT KEY...",
+		Short: "remove an override, on all nodes",
+		Long:  "Removes an override on all nodes. A block stays.\n" + removeHelp,
+	})
+}
+
+func unblockCommand() *cobra.Command {
+	var node api
 	cmd := &cobra.Command{
-		Use:               "remove LIMIT KEY...",
-		Short:             "remove a block or an override, on all nodes",
-		Long:              removeHelp,
-		Args:              limitAndKey,
-		ValidArgsFunction: node.completeLimit,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			t, err := f.read(args)
-			if err != nil {
-				return err
-			}
-			_, answer, err := node.call(cmd.Context(), http.MethodDelete, overridesPath+t.query(), nil, http.StatusOK)
-			if err != nil {
-				return err
-			}
-			var v bodies.OverrideRemoved
-			if err := node.decode(answer, &v); err != nil {
-				return err
-			}
-			t = t.as(&v.Removed)
-			w := cmd.OutOrStdout()
-			fmt.Fprintf(w, "Under %s, the override for %s is removed.\n", t.limit, t)
-			fmt.Fprintf(w, "It was %s.\n", describeOverride(&v.Removed))
-			fmt.Fprintf(w, "To undo: %s\n", t.commandToRestore(cmd, &v.Removed))
-			printCaveats(cmd.ErrOrStderr(), &v.Caveats)
-			return nil
-		},
+		Use:   "unblock LIMIT KEY...",
+		Short: "remove a block, on all nodes",
+		Long:  "Removes a block on all nodes. An override stays.\n" + removeHelp,
 	}
+	node.register(cmd)
+	return removal(&node, true, cmd)
+}
+
+// removal makes cmd remove a block or an override.
+func removal(node *api, block bool, cmd *cobra.Command) *cobra.Command {
+	var f targetFlags
 	f.register(cmd)
+	cmd.Args = limitAndKey
+	cmd.ValidArgsFunction = node.completeLimit
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t, err := f.read(args)
+		if err != nil {
+			return err
+		}
+		t.block = block
+		_, answer, err := node.call(cmd.Context(), http.MethodDelete, overridesPath+t.query(), nil, http.StatusOK)
+		if err != nil {
+			return err
+		}
+		var v bodies.OverrideRemoved
+		if err := node.decode(answer, &v); err != nil {
+			return err
+		}
+		t = t.as(&v.Removed)
+		w := cmd.OutOrStdout()
+		fmt.Fprintf(w, "Under %s, the %s for %s is removed.\n", t.limit, spec.Kind(block), t)
+		fmt.Fprintf(w, "It was %s.\n", describeOverride(&v.Removed))
+		fmt.Fprintf(w, "To undo: %s\n", t.commandToRestore(cmd, &v.Removed))
+		printCaveats(cmd.ErrOrStderr(), &v.Caveats)
+		return nil
+	}
 	return cmd
 }

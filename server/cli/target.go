@@ -22,6 +22,7 @@ type target struct {
 	targetFlags
 	limit string
 	parts []string
+	block bool // the block of the keys, and not their override
 }
 
 func (f *targetFlags) register(cmd *cobra.Command) {
@@ -45,6 +46,7 @@ func (f *targetFlags) read(args []string) (target, error) {
 
 // as returns the target as the node has stored it in o. The node may have normalized an address.
 func (t target) as(o *client.Override) target {
+	t.block = o.Block
 	switch {
 	case o.Key != nil:
 		t.parts = partsOf(o.Key)
@@ -76,7 +78,7 @@ func (t target) query() string {
 	case t.textPrefix:
 		name = "prefix"
 	}
-	return "?" + url.Values{"limit": {t.limit}, name: t.parts}.Encode()
+	return "?" + url.Values{"limit": {t.limit}, name: t.parts, "block": {strconv.FormatBool(t.block)}}.Encode()
 }
 
 // String names the keys as the subject of a sentence.
@@ -99,6 +101,8 @@ func (t target) commandToRestore(cmd *cobra.Command, earlier *client.Override) s
 	args := append([]string{t.limit}, t.parts...)
 	var flags []string
 	switch {
+	case earlier == nil && t.block:
+		verb = "unblock"
 	case earlier == nil:
 		verb = "override remove"
 	case earlier.Block:

@@ -318,7 +318,7 @@ func (s *story) keep(ctx context.Context) {
 	s.say("  export JATAH_ADDR=%s", url)
 	s.say("  jatah top")
 	s.say("  jatah explain %s", abuser)
-	s.say("  jatah override remove api %s", abuser)
+	s.say("  jatah unblock api %s", abuser)
 	s.say("  jatah take api you")
 	s.say("  jatah cluster")
 	callers := slices.Concat(traffic()[:users/5], []caller{{abuser, "api", abuser, 10}})

@@ -149,9 +149,9 @@ func TestExplainBlockAndRaise(t *testing.T) {
 			h.block(s)
 			h.raise(s)
 			h.remove(s)
-			// The block, the raise, the reset and the removal each say who, what and when.
+			// The block, the raise, the reset and both removals each say who, what and when.
 			h.until(`[...document.querySelectorAll("#events li")].filter(e => e.querySelector("time").dateTime &&
-				["dewi", "api", "bob"].every(word => e.textContent.includes(word))).length === 4`)
+				["dewi", "api", "bob"].every(word => e.textContent.includes(word))).length === 5`)
 			h.clean("401", "400")
 		})
 	}
@@ -190,7 +190,7 @@ func (h hand) block(s *site) {
 
 func (h hand) raise(s *site) {
 	h.activate(".explanation .raise")
-	h.says("#change-about", "This replaces: blocked")
+	h.says("#change-about", "It stays blocked")
 	h.fill("#change-rate", "plenty")
 	h.activate("#change-submit")
 	h.says("#error-rate", "plenty")
@@ -205,6 +205,9 @@ func (h hand) raise(s *site) {
 
 	h.activate("#change-submit")
 	h.says("#explain-status", "Now: 12/d")
+	h.until(shown("#overrides tr") + " === 2")
+	h.activate(".explanation .unblock")
+	h.activate("#change-submit")
 	h.says(".explanation .chip", "allowed now")
 	s.spreads()
 	s.admits(bob, 12-5) // The key keeps its use.

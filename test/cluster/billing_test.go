@@ -182,6 +182,46 @@ func TestABillingDayChangesInTheMiddleOfAMonth(t *testing.T) {
 	})
 }
 
+func TestABlockLeavesTheOverrideInPlace(t *testing.T) {
+	for _, size := range []int{1, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			nodes := testnode.StartCluster(t, size, jatah.Config{Limits: []jatah.Limit{billedOn(10)}}).Nodes()
+			l, _ := nodes[size-1].Lookup("tokens")
+			pro, _ := l.Plan("pro")
+			set := func(all ...jatah.Override) {
+				if err := nodes[0].SetOverride(t.Context(), "tokens", all...); err != nil {
+					t.Fatal(err)
+				}
+			}
+			// Each key has 5000 a month from the 20th: by its override, by that of a prefix, and by its plan.
+			set(jatah.Override{Key: "acme", Rate: monthly(5000), BillingDay: 20},
+				jatah.Override{Prefix: "b", Plan: "pro"})
+			for key, c := range map[string]struct {
+				caller *jatah.Limiter
+				block  jatah.Override
+			}{
+				"acme": {l, jatah.Override{Key: "acme"}},
+				"bob":  {l, jatah.Override{Prefix: "b"}},
+				"eve":  {pro, jatah.Override{Key: "eve"}},
+			} {
+				what := fmt.Sprintf("%s on %d nodes", key, size)
+				c.caller.Take(t.Context(), key, 3000)
+				c.block.Block, c.block.Until = true, time.Now().Add(time.Second)
+				set(c.block)
+				if d := l.Take(t.Context(), key, 1); !d.Blocked {
+					t.Errorf("%s: got %v, want blocked", what, d)
+				}
+				time.Sleep(3 * time.Second)
+				state, _ := l.Peek(t.Context(), key)
+				wantMonth(t, what, state.Remaining, state.ResetAfter, 2000, midnightOf(1, 20))
+				if d := c.caller.Take(t.Context(), key, 2000); !d.OK {
+					t.Errorf("%s after the block: got %v, want allowed", what, d)
+				}
+			}
+		})
+	}
+}
+
 func TestABadBillingDayIsAnError(t *testing.T) {
 	daily := jatah.Limit{Name: "daily", Rate: jatah.PerDay(10), Algorithm: jatah.FixedWindow, Calendar: "day"}
 	inPlan, inOverride := billedOn(1), daily

@@ -78,9 +78,11 @@ func (c *Catalog) Define(s spec.Spec) {
 	for i := range s.Overrides {
 		o := &s.Overrides[i]
 		if o.Prefix != "" {
-			prefixes, _ = prefixes.with(o.Prefix, c.newEntry(o))
+			prefixes, _ = prefixes.with(o.Prefix, o, c.newEntry(o))
 		} else {
-			table.setKey(o.Key, c.host.Hash(o.Key), c.newEntry(o))
+			hash := c.host.Hash(o.Key)
+			list, _ := table.ofHash(hash).with(o, c.newEntry(o))
+			table.setHash(hash, list)
 		}
 	}
 	table.prefixes.Store(prefixes)

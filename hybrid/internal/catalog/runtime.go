@@ -17,8 +17,8 @@ type Change struct {
 	AddedVariant   bool     // a new override refers to a variant
 }
 
-// SetOverrides removes the run-time overrides with the Key or Prefix of an entry in remove, and then adds or replaces
-// those in set. Its cost depends only on the size of the change.
+// SetOverrides removes the run-time overrides with the Key, Prefix and Block of an entry in remove, and then adds or
+// replaces those in set. Its cost depends only on the size of the change.
 func (c *Catalog) SetOverrides(set, remove []spec.Override, now int64) Change {
 	b := c.newBatch()
 	for i := range remove {
@@ -49,13 +49,13 @@ func (c *Catalog) NextExpiry() int64 { return c.nextExpiry.Load() }
 // batch buffers changes to the table, so that no lookup sees a key between its removal and its new entry.
 type batch struct {
 	*Catalog
-	keys     map[string]*entry // a nil entry is a removal
+	keys     map[uint64]entryList // by hash
 	prefixes *prefixTree
 	change   Change
 }
 
 func (c *Catalog) newBatch() *batch {
-	return &batch{Catalog: c, keys: map[string]*entry{}, prefixes: c.runTime.prefixes.Load()}
+	return &batch{Catalog: c, keys: map[uint64]entryList{}, prefixes: c.runTime.prefixes.Load()}
 }
 
 // newExpiring is newEntry with the expiry of an override, or nil if the override has expired or names no key.
@@ -75,7 +75,7 @@ func (b *batch) newExpiring(o *spec.Override, now int64) *entry {
 	return e
 }
 
-// put replaces the entry for the Key or Prefix of o. A nil entry removes it.
+// put replaces the entry for the Key, Prefix and Block of o. A nil entry removes it.
 func (b *batch) put(o *spec.Override, e *entry) {
 	type effect struct {
 		variant *Variant
@@ -100,25 +100,26 @@ func (b *batch) put(o *spec.Override, e *entry) {
 	}
 }
 
-// swap buffers the new entry for the Key or Prefix of o, and returns the previous one. Both may be nil.
+// swap buffers the new entry for the Key, Prefix and Block of o, and returns the previous one. Both may be nil.
 func (b *batch) swap(o *spec.Override, e *entry) (old *entry) {
 	if o.Prefix != "" {
-		b.prefixes, old = b.prefixes.with(o.Prefix, e)
+		b.prefixes, old = b.prefixes.with(o.Prefix, o, e)
 		return old
 	}
-	old, buffered := b.keys[o.Key]
+	hash := b.host.Hash(o.Key)
+	list, buffered := b.keys[hash]
 	if !buffered {
-		old = b.runTime.ofKey(o.Key, b.host.Hash(o.Key))
+		list = b.runTime.ofHash(hash)
 	}
-	b.keys[o.Key] = e
+	b.keys[hash], old = list.with(o, e)
 	return old
 }
 
 // commit makes the batch visible to lookups.
 func (b *batch) commit() Change {
 	b.runTime.prefixes.Store(b.prefixes)
-	for key, e := range b.keys {
-		b.runTime.setKey(key, b.host.Hash(key), e)
+	for hash, list := range b.keys {
+		b.runTime.setHash(hash, list)
 	}
 	b.active.Store(b.runTime.orNil())
 	b.nextExpiry.Store(b.expiries.first())

@@ -6,24 +6,57 @@ import (
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/index"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // overrideTable finds the overrides of a key without a lock. It has one writer at a time. The caller supplies the hash
 // of the key, which a take needs anyway.
 type overrideTable struct {
-	keys     index.Index[[]*entry] // by hash; a list is immutable, and nearly always has one entry
+	keys     index.Index[entryList] // by hash
 	prefixes atomic.Pointer[prefixTree]
 }
 
 // filter selects entries, for example [entry.applies].
 type filter func(e *entry, now int64) bool
 
+// entryList has the entries of one prefix, or of the keys with one hash. A key or prefix has at most one block and one
+// other override, and blocks come first. A list is immutable, and nearly always has one entry.
+type entryList []*entry
+
+// find returns the first accepted entry for a key, or nil. The entries of a prefix have the key "".
+func (l entryList) find(key string, now int64, accept filter) *entry {
+	for _, e := range l {
+		if e.override.Key == key && accept(e, now) {
+			return e
+		}
+	}
+	return nil
+}
+
+// with returns a list that has e for the Key and Block of o, and the previous entry. Both entries may be nil.
+func (l entryList) with(o *spec.Override, e *entry) (next entryList, old *entry) {
+	for _, other := range l {
+		if other.override.Key == o.Key && other.override.Block == o.Block {
+			old = other
+		} else {
+			next = append(next, other)
+		}
+	}
+	switch {
+	case e == nil:
+		return next, old
+	case o.Block:
+		return slices.Insert(next, 0, e), old
+	}
+	return append(next, e), old
+}
+
 // find returns the accepted entry for the key itself, or else for its longest prefix, or nil. t may be nil.
 func (t *overrideTable) find(key string, hash uint64, now int64, accept filter) *entry {
 	if t == nil {
 		return nil
 	}
-	if own := t.ofKey(key, hash); own != nil && accept(own, now) {
+	if own := t.ofHash(hash).find(key, now, accept); own != nil {
 		return own
 	}
 	return t.prefixes.Load().find(key, now, accept)
@@ -38,27 +71,14 @@ func (t *overrideTable) mayHave(key string, hash uint64) bool {
 	return t.keys.Get(hash) != nil || tree != nil && tree.mayMatch(key)
 }
 
-// ofKey returns the entry for exactly this key, or nil.
-func (t *overrideTable) ofKey(key string, hash uint64) *entry {
+func (t *overrideTable) ofHash(hash uint64) entryList {
 	if list := t.keys.Get(hash); list != nil {
-		for _, e := range *list {
-			if e.override.Key == key {
-				return e
-			}
-		}
+		return *list
 	}
 	return nil
 }
 
-// setKey replaces the entry for a key. A nil entry removes it.
-func (t *overrideTable) setKey(key string, hash uint64, e *entry) {
-	var list []*entry
-	if old := t.keys.Get(hash); old != nil {
-		list = slices.DeleteFunc(slices.Clone(*old), func(e *entry) bool { return e.override.Key == key })
-	}
-	if e != nil {
-		list = append(list, e)
-	}
+func (t *overrideTable) setHash(hash uint64, list entryList) {
 	if len(list) == 0 {
 		t.keys.Delete(hash)
 	} else {
@@ -82,14 +102,14 @@ type prefixTree struct {
 	label    string // the bytes between the parent and this node
 	firsts   string // the first byte of each child's label
 	children []*prefixTree
-	entry    *entry // for the text that leads from the root to the end of label; may be nil
+	entries  entryList // for the text that leads from the root to the end of label; may be nil
 }
 
 // find returns the accepted entry for the longest prefix of a key, or nil.
 func (t *prefixTree) find(key string, now int64, accept filter) (winner *entry) {
 	for t != nil && strings.HasPrefix(key, t.label) {
-		if t.entry != nil && accept(t.entry, now) {
-			winner = t.entry
+		if e := t.entries.find("", now, accept); e != nil {
+			winner = e
 		}
 		key = key[len(t.label):]
 		if key == "" {
@@ -103,7 +123,7 @@ func (t *prefixTree) find(key string, now int64, accept filter) (winner *entry) 
 // mayMatch checks only the root. If it returns false, no prefix matches the key.
 func (t *prefixTree) mayMatch(key string) bool {
 	rest, ok := strings.CutPrefix(key, t.label)
-	return ok && (t.entry != nil || rest != "" && t.child(rest[0]) != nil)
+	return ok && (t.entries != nil || rest != "" && t.child(rest[0]) != nil)
 }
 
 func (t *prefixTree) child(first byte) *prefixTree {
@@ -113,17 +133,17 @@ func (t *prefixTree) child(first byte) *prefixTree {
 	return nil
 }
 
-// with returns a tree in which a prefix has the entry e, and the previous entry. Both entries may be nil.
-func (t *prefixTree) with(prefix string, e *entry) (next *prefixTree, old *entry) {
+// with applies [entryList.with] to the entries of a prefix, and returns the new tree and the previous entry.
+func (t *prefixTree) with(prefix string, o *spec.Override, e *entry) (next *prefixTree, old *entry) {
 	node := &prefixTree{label: prefix}
 	if t != nil {
 		node = t.cutAt(commonLength(t.label, prefix))
 	}
 	if rest := prefix[len(node.label):]; rest == "" {
-		old, node.entry = node.entry, e
+		node.entries, old = node.entries.with(o, e)
 	} else {
 		var child *prefixTree
-		child, old = node.child(rest[0]).with(rest, e)
+		child, old = node.child(rest[0]).with(rest, o, e)
 		node.setChild(rest[0], child)
 	}
 	return node.compact(), old
@@ -164,7 +184,7 @@ func (t *prefixTree) setChild(first byte, child *prefixTree) {
 
 // compact removes a node that has no entry and fewer than two children.
 func (t *prefixTree) compact() *prefixTree {
-	if t.entry != nil || len(t.children) > 1 {
+	if t.entries != nil || len(t.children) > 1 {
 		return t
 	}
 	if len(t.children) == 0 {
@@ -179,7 +199,10 @@ func (t *prefixTree) compact() *prefixTree {
 type PrefixSet struct{ tree *prefixTree }
 
 // Add adds a prefix.
-func (s *PrefixSet) Add(prefix string) { s.tree, _ = s.tree.with(prefix, &entry{expiry: Never}) }
+func (s *PrefixSet) Add(prefix string) {
+	o := &spec.Override{Prefix: prefix}
+	s.tree, _ = s.tree.with(prefix, o, &entry{expiry: Never, override: o})
+}
 
 // Empty reports whether the set has no prefix.
 func (s *PrefixSet) Empty() bool { return s.tree == nil }

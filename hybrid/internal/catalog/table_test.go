@@ -7,13 +7,13 @@ import (
 )
 
 func TestKeysWithOneHashKeepTheirOverrides(t *testing.T) {
-	var table overrideTable
-	a, b := &entry{override: &spec.Override{Key: "a"}}, &entry{override: &spec.Override{Key: "b"}}
-	table.setKey("a", 7, a)
-	table.setKey("b", 7, b)
-	both := table.ofKey("a", 7) == a && table.ofKey("b", 7) == b && table.ofKey("c", 7) == nil
-	table.setKey("a", 7, nil)
-	if !both || table.ofKey("a", 7) != nil || table.ofKey("b", 7) != b {
-		t.Error("the table has mixed the keys up")
+	a := &entry{expiry: Never, override: &spec.Override{Key: "a"}}
+	b := &entry{expiry: Never, override: &spec.Override{Key: "b"}}
+	both, _ := entryList{a}.with(b.override, b)
+	onlyB, _ := both.with(a.override, nil)
+	find := func(l entryList, key string) *entry { return l.find(key, 0, (*entry).applies) }
+	got := [...]*entry{find(both, "a"), find(both, "b"), find(both, "c"), find(onlyB, "a"), find(onlyB, "b")}
+	if want := [...]*entry{a, b, nil, nil, b}; got != want {
+		t.Errorf("got the entries %v, want %v", got, want)
 	}
 }

@@ -33,7 +33,8 @@ func (o *Override) DecodedFrom(value []byte) bool { return o != nil && bytes.Equ
 // Ended reports whether the override has an end that is not after now.
 func (o *Override) Ended(now time.Time) bool { return !o.Until.IsZero() && !o.Until.After(now) }
 
-// Compare orders overrides by limit, and then by key or prefix. A prefix comes before a key of the same text.
+// Compare orders overrides by limit, and then by key or prefix. A prefix comes before a key of the same text, and
+// a block before the other override of its key or prefix.
 func (o *Override) Compare(other *Override) int {
 	if o.Limit != other.Limit {
 		return strings.Compare(o.Limit, other.Limit)
@@ -41,7 +42,7 @@ func (o *Override) Compare(other *Override) int {
 	if order := strings.Compare(cmp.Or(o.Key, o.Prefix), cmp.Or(other.Key, other.Prefix)); order != 0 {
 		return order
 	}
-	return strings.Compare(o.Key, other.Key)
+	return cmp.Or(strings.Compare(o.Key, other.Key), strings.Compare(spec.Kind(o.Block), spec.Kind(other.Block)))
 }
 
 // ownMemory estimates the bytes that the override takes on each node: in the register, in Overrides and in the engine.
@@ -86,9 +87,9 @@ func (users planUsers) remove(o *Override) int64 {
 	return o.ownMemory() + planMemory
 }
 
-// OverrideName returns the name in the register for the Key or Prefix of o. A key may be longer than a name.
+// OverrideName returns the name in the register for the Key, Prefix and Block of o. A key may be longer than a name.
 func OverrideName(limit string, o spec.Override) string {
-	sum := sha256.Sum256(wire.Marshal([]string{limit, o.Key, o.Prefix}))
+	sum := sha256.Sum256(wire.Marshal([]string{limit, o.Key, o.Prefix, spec.Kind(o.Block)}))
 	return cluster.BulkPrefix + base64.RawURLEncoding.EncodeToString(sum[:16])
 }
 

@@ -50,7 +50,7 @@ func set(t *testing.T, n *jatah.Node, overrides ...jatah.Override) {
 
 func remove(t *testing.T, n *jatah.Node, key string) {
 	t.Helper()
-	if err := n.RemoveOverride(t.Context(), "api", jatah.Override{Key: key}); err != nil {
+	if err := n.RemoveOverride(t.Context(), "api", block(key)); err != nil {
 		t.Error(err)
 	}
 }
@@ -228,7 +228,7 @@ func TestAnErrorChangesNoOverride(t *testing.T) {
 		}
 		want(jatah.ErrUnknownLimit, n.SetOverride(ctx, "none", block("b")))
 		want(jatah.ErrInvalid, n.SetOverride(ctx, "api", block("b"), jatah.Override{Key: "c", Plan: "none"}))
-		want(jatah.ErrUnknownOverride, n.RemoveOverride(ctx, "api", jatah.Override{Prefix: "a"}))
+		want(jatah.ErrUnknownOverride, n.RemoveOverride(ctx, "api", jatah.Override{Prefix: "a", Block: true}))
 		want(errs.ErrFull, n.SetOverride(ctx, "api", blocks(5000)...))
 		if err := os.Mkdir(dir+"/n1.limits.tmp", 0o700); err != nil {
 			t.Fatal(err)

@@ -1,8 +1,8 @@
 // The form that blocks, raises or resets a key, or removes an override. No update of the page touches it.
 import { el, put, toggle, focusIsLost, keyText, quota, moment, visible } from "/dashboard/format.js";
 import { getLimit, send, query, reason, ApiError } from "/dashboard/stream.js";
-import { hasOwnOverride, suggest } from "/dashboard/explain.js";
-import { subject, effect } from "/dashboard/overrides.js";
+import { isOwn, suggest } from "/dashboard/explain.js";
+import { subject, kind, effect } from "/dashboard/overrides.js";
 
 const $ = (id) => document.getElementById(id);
 
@@ -64,8 +64,8 @@ function describe(o) {
 	return `${effect(o)}, ${end}${o.by ? ", set by " + visible(o.by) : ""}`;
 }
 
-// replaces warns that a key has an override of its own, which a new one ends.
-const replaces = (e) => (hasOwnOverride(e) ? ` This replaces: ${describe(e.override)}.` : "");
+// replaces warns of the block or override that a new one ends.
+const replaces = (o) => (isOwn(o) ? ` This replaces: ${describe(o)}. That does not come back.` : "");
 
 // report shows what a change did, with the node's warnings. It names the key that the node changed, which may be a
 // normalized address.
@@ -105,7 +105,7 @@ export class ChangeForm {
 			done: "Blocked",
 			limit: e.limit,
 			what: `${keyText(e.key)} in ${e.limit}`,
-			about: "All nodes deny every request of this key." + replaces(e),
+			about: "All nodes deny every request of this key." + replaces(e.block),
 			fields: ["for", "note"],
 			span: "1h",
 			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, block: true, ...entered() }),
@@ -126,7 +126,7 @@ export class ChangeForm {
 			done: "Changed the quota of",
 			limit: e.limit,
 			what: `${keyText(e.key)} in ${e.limit}`,
-			about: (e.blocked ? "The key is blocked now." : `The key gets ${e.quota} now.`) + replaces(e),
+			about: `The key gets ${e.quota} now.${isOwn(e.block) ? " It stays blocked." : ""}` + replaces(e.override),
 			fields: names,
 			span: "24h",
 			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, ...entered() }),
@@ -144,6 +144,10 @@ export class ChangeForm {
 		});
 	}
 
+	unblock(e, back) {
+		this.remove({ override: e.block }, back);
+	}
+
 	remove({ override: o }, back) {
 		const prefix = Array.isArray(o.prefix) ? { first: o.prefix } : { prefix: o.prefix };
 		const which = o.key === undefined ? prefix : { key: o.key };
@@ -151,9 +155,9 @@ export class ChangeForm {
 			verb: "Remove",
 			done: "Removed",
 			removesButton: true,
-			what: `the override of ${subject(o)} in ${o.limit}`,
+			what: `the ${kind(o)} of ${subject(o)} in ${o.limit}`,
 			about: `It says: ${describe(o)}.`,
-			run: () => send("DELETE", "/v1/overrides?" + query({ limit: o.limit, ...which })),
+			run: () => send("DELETE", "/v1/overrides?" + query({ limit: o.limit, block: Boolean(o.block), ...which })),
 		});
 	}
 

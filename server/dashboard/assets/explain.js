@@ -13,11 +13,8 @@ export function keyLink(key, limit) {
 	return a;
 }
 
-// hasOwnOverride reports whether an override was set for exactly the key of an explanation. The override of a prefix
-// is for other keys too, and an override in the limit's definition cannot be removed alone.
-export function hasOwnOverride(e) {
-	return e.override?.key !== undefined && (e.blocked || e.source === "override");
-}
+// isOwn reports whether the block or override of an explanation was set for exactly its key, and not for a prefix.
+export const isOwn = (o) => o?.key !== undefined;
 
 // suggest fills a list with links to the keys that the node suggests.
 export function suggest(list, suggestions = []) {
@@ -160,7 +157,8 @@ export class Explanation {
 					() => el("li"),
 					(li, i) => put(li, visible(e.text[i])),
 				);
-				card.querySelector(".remove").hidden = !hasOwnOverride(e);
+				card.querySelector(".remove").hidden = !isOwn(e.override);
+				card.querySelector(".unblock").hidden = !isOwn(e.block);
 			},
 		);
 		if (hadFocus && focusIsLost()) $("explain-h").focus();
@@ -174,6 +172,7 @@ export class Explanation {
 		const back = { status: $("explain-status"), heading: $("explain-h") };
 		for (const [action, label] of [
 			["block", "Block"],
+			["unblock", "Unblock"],
 			["raise", "Raise"],
 			["reset", "Reset"],
 			["remove", "Remove override"],

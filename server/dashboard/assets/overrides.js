@@ -14,6 +14,8 @@ export function subject(o) {
 	return keyText(o.prefix) + (Array.isArray(o.prefix) ? " / …" : "…");
 }
 
+export const kind = (o) => (o.block ? "block" : "override");
+
 // effect says what an override gives to its keys.
 export function effect(o) {
 	if (o.block) return "blocked";
@@ -74,7 +76,7 @@ export class Overrides {
 		// A button that is really disabled would lose the focus.
 		$("overrides-previous").setAttribute("aria-disabled", isFirst);
 		$("overrides-next").setAttribute("aria-disabled", !page.next);
-		const identity = (o) => JSON.stringify([o.limit, o.key, o.prefix]);
+		const identity = (o) => JSON.stringify([o.limit, o.key, o.prefix, o.block]);
 		rows($("overrides"), page.overrides, identity, (o) => this.row(o), update);
 	}
 
@@ -91,7 +93,7 @@ export class Overrides {
 		cell(tr, "Note", "by").append(el("span"), el("span", "sub"));
 		const button = el("button", "quiet", "Remove");
 		button.type = "button";
-		button.setAttribute("aria-label", `Remove the override of ${subject(o)} in ${o.limit}`);
+		button.setAttribute("aria-label", `Remove the ${kind(o)} of ${subject(o)} in ${o.limit}`);
 		const back = { status: $("overrides-status"), heading: $("overrides-h") };
 		button.addEventListener("click", () => this.form.remove({ override: tr.override }, back));
 		cell(tr, "", "n for-admin").append(button);
