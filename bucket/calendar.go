@@ -61,6 +61,15 @@ func loadZone(name string) (*time.Location, error) {
 	return loc, nil
 }
 
+// CalendarEnd returns the end of the calendar window that contains now. s must have a Calendar.
+func (s Spec) CalendarEnd(now time.Time) (time.Time, error) {
+	zone, err := loadZone(s.Timezone)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return time.Unix(0, calendar{s.Calendar, zone, max(s.BillingDay, 1)}.end(now.UnixNano())), nil
+}
+
 // maxCalendar keeps window ends representable as int64 nanoseconds.
 const maxCalendar = math.MaxInt64 - int64(2*year)
 

@@ -28,7 +28,7 @@ type Override struct {
 	Block    bool   `json:"block,omitempty"`
 
 	Until time.Time `json:"until,omitzero"` // when the override expires; zero means never
-	For   string    `json:"for,omitempty"`  // a duration such as "24h", instead of Until; write-only
+	For   string    `json:"for,omitempty"`  // instead of Until: "24h", or "window" (of a calendar); write-only
 	Note  string    `json:"note,omitempty"`
 
 	// These fields are read-only.

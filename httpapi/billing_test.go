@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,5 +40,38 @@ func TestBillingDay31InHeadersAndBodies(t *testing.T) {
 
 		a.want(400, "PUT /v1/overrides", `{"limit":"x","key":"u","billing_day":32}`, "billing_day", "31")
 		a.want(400, "PUT /v1/limits/y", `{"rate":"5/s","billing_day":2}`, "billing_day")
+	})
+}
+
+func TestARaiseLastsUntilTheKeysWindowEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{})
+		a.want(201, "PUT /v1/limits/x", `{`+billedOn31+`,"timezone":"Asia/Jakarta","plans":{"late":{"billing_day":25}}}`)
+		for _, key := range []string{"late", "moved"} {
+			a.want(200, "POST /v1/take", `{"limit":"x","key":"`+key+`","plan":"late"}`)
+		}
+		for _, key := range []string{"moved", "own"} {
+			a.want(201, "PUT /v1/overrides", `{"limit":"x","key":"`+key+`","billing_day":9}`)
+		}
+		for _, c := range []struct {
+			target string
+			day    int
+			warns  bool
+		}{
+			{`"key":"unused"`, 31, false},
+			{`"prefix":"p"`, 31, false},
+			{`"key":"late"`, 25, false},
+			{`"key":"moved"`, 25, true}, // the open month keeps its end
+			{`"key":"own"`, 9, true},
+		} {
+			w := a.call("PUT", "/v1/overrides", `{"limit":"x",`+c.target+`,"rate":"2000/month","for":"window"}`)
+			got, want := w.Body.String(), fmt.Sprintf(`"until":"2000-01-%02dT17:00:00Z"`, c.day-1)
+			if !strings.Contains(got, want) || strings.Contains(got, "debt") {
+				t.Errorf("got %s, want %s and no debt", got, want)
+			}
+			if strings.Contains(got, "billing day 9) does not come back") != c.warns {
+				t.Errorf("got %s, want a warning about the billing day: %t", got, c.warns)
+			}
+		}
 	})
 }

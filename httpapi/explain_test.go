@@ -30,7 +30,7 @@ func TestExplain(t *testing.T) {
 		if len(b.Explanations) != 2 {
 			t.Fatalf("%+v", b)
 		}
-		if e := b.Explanations[0]; !e.Blocked || e.Override.Note != "fraud" || e.RetryAfter.Duration != client.Never {
+		if e := b.Explanations[0]; !e.Blocked || e.Block.Note != "fraud" || e.RetryAfter.Duration != client.Never {
 			t.Errorf("%+v", e)
 		}
 		if e := b.Explanations[1]; e.Denials != 1 || !e.LastDenied.Equal(time.Now()) || e.RetryAfter.Hours() != 1 {

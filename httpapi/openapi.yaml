@@ -1297,7 +1297,11 @@ components:
         guaranteed: {$ref: "#/components/schemas/Rate"}
         block: {type: boolean}
         until: {type: string, format: date-time, description: The end. Without it the override stays.}
-        for: {type: string, writeOnly: true, example: 24h, description: "Instead of `until`: the time from now."}
+        for:
+          type: string
+          writeOnly: true
+          example: 24h
+          description: "Instead of `until`: the time from now, or `window` for the rest of the key's calendar window."
         note: {type: string, description: At most 256 bytes. A denied caller never sees it.}
         by: {type: string, readOnly: true, description: Who has set the override.}
         at: {type: string, format: date-time, readOnly: true}

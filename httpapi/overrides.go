@@ -43,12 +43,21 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	if p != nil {
 		return p
 	}
-	limit, o := limitspec.ReadOverride(b.Root(b.value, ""), time.Now())
+	limit, o, forWindow := limitspec.ReadOverride(b.Root(b.value, ""), time.Now())
 	if p := b.problem(); p != nil {
 		return p
 	}
 	c := h.prepareChange(r.Context(), limit, o)
 	o = c.target
+	if forWindow {
+		if h.definitionOf(limit) == nil {
+			return unknownAmong(limit, h.limitNames())
+		}
+		var err error
+		if o.Until, err = c.baseline.WindowEnd(o); err != nil {
+			return badField("for", "for: %v; give a duration such as 24h.", err)
+		}
+	}
 	old, replaces := h.node.Inspect().Override(limit, o)
 	if err := h.node.SetOverride(r.Context(), limit, o); err != nil {
 		return h.overrideProblem(err, limit, o)
@@ -56,6 +65,10 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	stored, ok := h.node.Inspect().Override(limit, o)
 	if !ok { // it has ended or was removed at once
 		stored = inspect.Override{Limit: limit, Override: o}
+	}
+	if replaces && !o.Block && outlasts(old.Until, o.Until) {
+		c.warnf("The replaced override (%s) does not come back when this one ends. Set it again then, or put it in "+
+			"the limit's definition, where it outlasts a raise.", spec.Describe(old.Override))
 	}
 	effect := c.baseline.AfterOverride(r.Context(), o)
 	answer := bodies.OverrideSet{
@@ -69,6 +82,14 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	}
 	writeJSONAs(w, status, answer)
 	return nil
+}
+
+// outlasts reports whether the end a is after b. The zero time means no end.
+func outlasts(a, b time.Time) bool {
+	if b.IsZero() {
+		return false
+	}
+	return a.IsZero() || a.After(b)
 }
 
 // deleteOverride removes an override on all nodes.

@@ -1,7 +1,9 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -56,6 +58,29 @@ func (n *Node) Baseline(ctx context.Context, limit string, target spec.Override)
 
 // Seen reports whether the key is in use, among the top keys, or in the denial history.
 func (b *Baseline) Seen() bool { return b.recent.Seen }
+
+// WindowEnd returns the end of the calendar window that the key is in, or would begin under o. The keys of a prefix may
+// differ, so its window is that of an unused key.
+func (b *Baseline) WindowEnd(o spec.Override) (time.Time, error) {
+	if b.limit == nil || b.limit.Current().Calendar == "" {
+		return time.Time{}, errors.New("the key has no calendar window under this limit")
+	}
+	limit, applied := b.limit.Current(), b.limit.For(o.Key+o.Prefix).Current()
+	if k := b.key; k != nil {
+		switch {
+		case k.Unresponsive:
+			return time.Time{}, errors.New("the key's owner did not respond, so its window is not known")
+		case k.InUse && k.ResetAfter != bucket.Never:
+			// An open window keeps its end even if the billing day has changed, so only the owner knows it.
+			// It is a whole minute, and rounding removes the latency of the lookup.
+			return time.Now().Add(k.ResetAfter).Round(time.Minute), nil
+		}
+		applied = cmp.Or(k.applied, applied)
+	}
+	replaced, _ := b.node.Override(limit.Name, o)
+	day := cmp.Or(o.BillingDay, replaced.BillingDay, limit.Plans[o.Plan].BillingDay, applied.BillingDay)
+	return bucket.Spec{Calendar: limit.Calendar, Timezone: limit.Timezone, BillingDay: day}.CalendarEnd(time.Now())
+}
 
 func (n *Node) probe(ctx context.Context, limit, key string) *probe {
 	ctx, cancel := context.WithTimeout(ctx, lookupTime)
@@ -225,6 +250,9 @@ func (b *Baseline) tellQuotaChange(t *text, o *spec.Override, after *probe) {
 			t.addf("The key's plan is not known now. This lowers its quota if its requests name one of: %s.",
 				strings.Join(higher, ", "))
 		}
+	}
+	if end, err := b.WindowEnd(*o); err == nil && end.Equal(o.Until) {
+		return // the usage ends with the override, and leaves no debt
 	}
 	later := before.applied
 	if before.Source == FromOverride && before.quotaBy.Key != "" { // it was replaced, and does not come back

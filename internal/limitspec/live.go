@@ -18,10 +18,25 @@ type liveOverride struct {
 
 	Quota spec.Plan `yaml:",inline"`
 
-	Block bool          `yaml:"block"`
-	Until end           `yaml:"until" want:"a time such as 2030-01-31T18:00:00Z"`
-	For   time.Duration `yaml:"for" min:"1ms" want:"a duration such as 24h"`
-	Note  string        `yaml:"note" want:"a text"`
+	Block bool   `yaml:"block"`
+	Until end    `yaml:"until" want:"a time such as 2030-01-31T18:00:00Z"`
+	For   span   `yaml:"for" want:"a duration such as 24h, or window"`
+	Note  string `yaml:"note" want:"a text"`
+}
+
+// span is how long an override lasts: a duration, or until the key's calendar window ends.
+type span struct {
+	Duration time.Duration
+	Window   bool
+}
+
+// UnmarshalText implements [encoding.TextUnmarshaler].
+func (s *span) UnmarshalText(text []byte) (err error) {
+	*s = span{Window: string(text) == "window"}
+	if !s.Window {
+		s.Duration, err = decode.ParseDuration(string(text), time.Millisecond)
+	}
+	return err
 }
 
 // end is the time at which an override ends.
@@ -64,8 +79,9 @@ func (*liveOverride) Advice(unknown string) string {
 var liveFields = decode.Compile[liveOverride]("an override", nil)
 
 // ReadOverride reads an override for jatah.Node.SetOverride, and the name of its limit. The field for counts from now.
+// If it is "window", the caller must set o.Until.
 // The results are of no use if it has reported a validation error.
-func ReadOverride(root decode.Node, now time.Time) (limit string, o spec.Override) {
+func ReadOverride(root decode.Node, now time.Time) (limit string, o spec.Override, forWindow bool) {
 	var s liveOverride
 	root.Decode(liveFields, &s)
 	q := s.Quota
@@ -73,8 +89,8 @@ func ReadOverride(root decode.Node, now time.Time) (limit string, o spec.Overrid
 		Plan: s.Plan, Rate: q.Rate, Rates: q.Rates, Burst: q.Burst, Max: q.Max, BillingDay: q.BillingDay,
 		Guaranteed: q.Guaranteed, Block: s.Block, Until: time.Time(s.Until), Note: s.Note,
 	}
-	if s.For > 0 {
-		o.Until = now.Add(s.For)
+	if s.For.Duration > 0 {
+		o.Until = now.Add(s.For.Duration)
 	}
 	switch {
 	case len(s.Key) > 0:
@@ -84,5 +100,5 @@ func ReadOverride(root decode.Node, now time.Time) (limit string, o spec.Overrid
 	case len(s.Prefix) > 0:
 		o.Prefix = s.Prefix[0]
 	}
-	return s.Limit, o
+	return s.Limit, o, s.For.Window
 }

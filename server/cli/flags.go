@@ -3,14 +3,12 @@ package cli
 import (
 	"errors"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
 )
@@ -102,27 +100,6 @@ func invalidValue(err *pflag.InvalidValueError) error {
 func completeWith(cmd *cobra.Command, flag string, values ...string) {
 	offer := cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
 	cobra.CheckErr(cmd.RegisterFlagCompletionFunc(flag, offer)) // fails only if the command has no such flag
-}
-
-// durationFlag is a flag with the duration grammar of the configuration. The grammar of package pflag has no days.
-type durationFlag time.Duration
-
-// Type implements pflag.Value.
-func (*durationFlag) Type() string { return "time" }
-
-// String implements pflag.Value. It returns "" for 0, so that the help shows no default.
-func (d *durationFlag) String() string {
-	if *d == 0 {
-		return ""
-	}
-	return time.Duration(*d).String()
-}
-
-// Set implements pflag.Value.
-func (d *durationFlag) Set(s string) error {
-	parsed, err := decode.ParseDuration(s, 0)
-	*d = durationFlag(parsed)
-	return err
 }
 
 // rateFlag is a flag such as 100/min. It has no default.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/internal/words"
@@ -24,7 +25,7 @@ import (
 const overridesPath = "/v1/overrides"
 
 const blockHelp = `Denies all requests of KEY under LIMIT, on all nodes. Several arguments are the parts of one key.
-The key keeps its usage and its override. "jatah unblock" ends the block.`
+The key keeps its usage and its override. "jatah unblock" ends the block, which has no end without --for.`
 
 const blockExamples = `  jatah block api user:42 --for 1h --note "ticket 1234"
   jatah block api acme bob              # the key of the two parts acme and bob
@@ -36,6 +37,9 @@ QUOTA has one or more of rates, burst and guaranteed. Leave it out if you give -
 A rate replaces the limit's rate with the same period. Only a bucket with one rate accepts another period.
 With --billing-day alone, the key keeps its quota. Without --billing-day, it keeps its billing day.
 
+Under a limit with a calendar, a QUOTA without --billing-day lasts until the key's window ends. Any other override
+has no end. Use --for or --permanent to choose.
+
 The override wins over the limit's definition and the request's plan. The key keeps what it has used.
 The override replaces an earlier one of the key, which does not come back. A block stays.`
 
@@ -43,6 +47,7 @@ const overrideExamples = `  jatah override api user:42 500/min --for 1d --note "
   jatah override api user:42 10/s+5000/h,burst=50
   jatah override api acme --prefix --plan pro
   jatah override exports user:42 --max 10
+  jatah override tokens acme 50000/month --permanent
   jatah override tokens acme --billing-day 15`
 
 // looksLikeQuota matches a quota, even a malformed one. An address such as 10.0.0.0/8 does not match.
@@ -50,14 +55,15 @@ var looksLikeQuota = regexp.MustCompile(`^\d[^/.:]*/|^\d*\.\d+/|^(rates?|burst|g
 
 // overrideFlags are the flags of block and override.
 type overrideFlags struct {
-	node   api
-	target targetFlags
-	lasts  time.Duration
-	note   string
-	plan   string
-	max    int64
-	day    int
-	asJSON bool
+	node      api
+	target    targetFlags
+	lasts     string
+	permanent bool
+	note      string
+	plan      string
+	max       int64
+	day       int
+	asJSON    bool
 }
 
 func (f *overrideFlags) register(cmd *cobra.Command) {
@@ -65,7 +71,7 @@ func (f *overrideFlags) register(cmd *cobra.Command) {
 	f.target.register(cmd)
 	cmd.ValidArgsFunction = f.node.completeLimit
 	flags := cmd.Flags()
-	flags.Var((*durationFlag)(&f.lasts), "for", "end after this time, such as 30min or 1d (default no end)")
+	flags.StringVar(&f.lasts, "for", "", "end after this `time`, such as 1d, or with the key's calendar window: window")
 	flags.StringVar(&f.note, "note", "", "`text` for other operators, such as the reason; denied callers never see it")
 	flags.BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
 }
@@ -100,6 +106,7 @@ func overrideCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.plan, "plan", "", "the `name` of a plan of the limit, instead of QUOTA")
 	cmd.Flags().Int64Var(&f.max, "max", 0, "the `permits` under a concurrency limit, instead of QUOTA")
 	cmd.Flags().IntVar(&f.day, "billing-day", 0, "the `day` on which the key's calendar months begin, 1 to 31")
+	cmd.Flags().BoolVar(&f.permanent, "permanent", false, "set no end, even under a limit with a calendar")
 	cmd.AddCommand(listCommand(&f.node), removeCommand(&f.node))
 	return cmd
 }
@@ -156,18 +163,14 @@ func (f *overrideFlags) put(cmd *cobra.Command, args []string, o client.Override
 	if err != nil {
 		return err
 	}
-	// A script that computes 0 must not get an override without an end.
-	if cmd.Flags().Changed("for") && f.lasts == 0 {
-		return usagef("--for must be longer than 0: write a time such as 1h, or leave it out for no end")
-	}
 	if !utf8.ValidString(strings.Join(t.parts, " ")) { // JSON would turn it into another key
 		return usagef("the key %q is not UTF-8: name its valid beginning with --text-prefix or --prefix", t.parts)
 	}
 	t.setIn(&o)
 	o.Note = f.note
 	o.BillingDay = f.day
-	if f.lasts > 0 {
-		o.For = f.lasts.String()
+	if o.For, err = f.span(cmd, &o); err != nil {
+		return err
 	}
 	_, answer, err := f.node.call(cmd.Context(), http.MethodPut, overridesPath, o, http.StatusOK, http.StatusCreated)
 	if err != nil {
@@ -186,6 +189,37 @@ func (f *overrideFlags) put(cmd *cobra.Command, args []string, o client.Override
 	return nil
 }
 
+// span returns how long o lasts, as its field For.
+func (f *overrideFlags) span(cmd *cobra.Command, o *client.Override) (string, error) {
+	const window = "window"
+	hasFor := cmd.Flags().Changed("for")
+	switch {
+	case hasFor && f.permanent:
+		return "", usagef("--for and --permanent are both set: give one of them")
+	case f.lasts == window:
+		return window, nil
+	case hasFor:
+		lasts, err := decode.ParseDuration(f.lasts, 0)
+		if err != nil {
+			return "", usagef("--for: %v", err)
+		}
+		if lasts == 0 { // a script that computes 0 must not get an override without an end
+			return "", usagef("--for must be longer than 0: write a time such as 1h")
+		}
+		return lasts.String(), nil
+	case f.permanent || !isRaise(o):
+		return "", nil
+	}
+	limit, err := fetch[client.Limit](cmd.Context(), &f.node, limitPath(o.Limit))
+	if err != nil || limit.Calendar == "" {
+		return "", err
+	}
+	return window, nil
+}
+
+// isRaise reports whether o ends with a calendar window by default. A billing day is meant for the months after it.
+func isRaise(o *client.Override) bool { return quotaOf(o) != "" && o.BillingDay == 0 }
+
 func printOverrideChange(cmd *cobra.Command, t target, change *bodies.OverrideSet) {
 	w, o := cmd.OutOrStdout(), &change.Override
 	verb := "now has " + effectOf(o)
@@ -202,8 +236,8 @@ func printOverrideChange(cmd *cobra.Command, t target, change *bodies.OverrideSe
 	if change.Replaced != nil {
 		fmt.Fprintf(w, "This replaces %s.\n", describeOverride(change.Replaced))
 	}
-	if change.Replaced != nil && outlasts(change.Replaced, o) {
-		fmt.Fprintln(w, "The replaced override does not come back when this one ends.")
+	if change.Replaced != nil && change.Replaced.Until.IsZero() && !o.Until.IsZero() {
+		fmt.Fprintln(w, "That does not come back by itself. To restore it when this one ends, run the command below.")
 	}
 	fmt.Fprintf(w, "To undo: %s\n", t.commandToRestore(cmd, change.Replaced))
 }
@@ -222,14 +256,6 @@ func printSuggestions(w io.Writer, all []client.Suggestion) {
 	for _, s := range all {
 		fmt.Fprintf(w, "  limit %s, key %s\n", printable(s.Limit), showKey(s.Key))
 	}
-}
-
-// outlasts reports whether a ends after b.
-func outlasts(a, b *client.Override) bool {
-	if b.Until.IsZero() {
-		return false
-	}
-	return a.Until.IsZero() || a.Until.After(b.Until)
 }
 
 // describeOverride says what an override does, how long, who has set it, and why.

@@ -76,7 +76,7 @@ func TestABillingDayGoesWithQuotaOrStandsAlone(t *testing.T) {
 		"u 10.0.0.0/8 --billing-day 15": "now has billing day 15,",
 		"u 5/month --billing-day 15":    "now has 5/month, billing day 15,",
 		"u --plan pro --billing-day 15": "now has the plan pro, billing day 15,",
-		"u 5/month":                     "To undo: jatah override x u --billing-day 9",
+		"u 5/month --permanent":         "To undo: jatah override x u --billing-day 9",
 		"u 5/mnth --billing-day 15":     "the last argument must be a quota",
 		"u --billing-day 0":             "from 1 to 31",
 	} {

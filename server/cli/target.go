@@ -78,7 +78,11 @@ func (t target) query() string {
 	case t.textPrefix:
 		name = "prefix"
 	}
-	return "?" + url.Values{"limit": {t.limit}, name: t.parts, "block": {strconv.FormatBool(t.block)}}.Encode()
+	query := url.Values{"limit": {t.limit}, name: t.parts}
+	if t.block {
+		query.Set("block", "true")
+	}
+	return "?" + query.Encode()
 }
 
 // String names the keys as the subject of a sentence.
@@ -119,6 +123,8 @@ func (t target) commandToRestore(cmd *cobra.Command, earlier *client.Override) s
 	}
 	if earlier != nil && !earlier.Until.IsZero() {
 		flags = append(flags, "--for", timeLeft(earlier.Until))
+	} else if earlier != nil && isRaise(earlier) {
+		flags = append(flags, "--permanent")
 	}
 	if earlier != nil && earlier.Note != "" {
 		flags = append(flags, "--note", earlier.Note)

@@ -262,6 +262,24 @@ func TestRaiseToAPlanAndToMorePermits(t *testing.T) {
 	x.clean()
 }
 
+func TestRaiseAMonthlyQuotaUntilItsWindowEnds(t *testing.T) {
+	s := newSite(t, nil, "n1")
+	s.define(jatah.Limit{Name: "api", Rate: jatah.Per(1000, 30*24*time.Hour), Algorithm: jatah.FixedWindow,
+		Calendar: "month", BillingDay: 15})
+	h := hand{open(t, s, 360, "light"), true}
+	h.run(chromedp.Navigate(s.url + "?key=acme&in=api"))
+	h.activate(".explanation .raise")
+	h.says("#hint-rate", "such as 2000/month")
+	h.says("#hint-for", "until this window ends")
+	h.fits()
+	h.fill("#change-rate", "2000/month"+kb.Enter)
+	h.says("#explain-status", "Now: 2000/month")
+	if got, want := s.nodes[0].Inspect().Overrides("")[0].Until.Format("02 15:04:05"), "15 00:00:00"; got != want {
+		t.Errorf("the raise ends on day %s, want %s", got, want)
+	}
+	h.clean()
+}
+
 func TestSuggestionsVerdictsAndWarnings(t *testing.T) {
 	s := newSite(t, nil, "n1", "n2", "n3")
 	s.define(jatah.Limit{Name: "tokens", Rate: jatah.PerDay(50_000), Mode: jatah.Strict})

@@ -64,7 +64,7 @@ func TestManyOverridesCostLittleTraffic(t *testing.T) {
 		cfg := withAPI("")
 		cfg.Join = []string{testnode.Addr(1)}
 		join := traffic(c, func() {
-			if got := len(c.Open(4, cfg).Inspect().Overrides("api")); got != many {
+			if got := len(c.Open(4, cfg).Inspect().Overrides("api")); got != many+singles {
 				t.Errorf("a new node begins with %d overrides", got)
 			}
 			time.Sleep(2 * time.Second)

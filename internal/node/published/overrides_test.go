@@ -189,7 +189,7 @@ func TestAnOverrideOutlivesItsLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		unused := func() string {
-			o, ok := n.Inspect().Override("api", spec.Override(block("a")))
+			o, ok := n.Inspect().Override("api", spec.Override{Key: "a"})
 			if !ok || o.By != "ann" || !o.At.Equal(time.Now()) {
 				t.Errorf("%+v", o)
 			}
@@ -276,7 +276,9 @@ func TestEqualQuotaAreChargedOnce(t *testing.T) {
 	}
 	set(t, n, different[:10]...)
 	for _, o := range equal {
-		remove(t, n, o.Key)
+		if err := n.RemoveOverride(t.Context(), "api", o); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if left := testnode.Internal(n).Engine().Budget().Part(budget.Overrides); left != 0 {
 		t.Errorf("%d bytes are still counted", left)

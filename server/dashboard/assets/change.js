@@ -67,6 +67,12 @@ function describe(o) {
 // replaces warns of the block or override that a new one ends.
 const replaces = (o) => (isOwn(o) ? ` This replaces: ${describe(o)}. That does not come back.` : "");
 
+// doubled suggests twice the rates of a quota such as "1000/month, billing day 3". A window rejects any other period.
+function doubled(text) {
+	const rates = [...text.split("guaranteed")[0].matchAll(/(\d+)(\/[^\s,+]+)/g)];
+	return rates.map(([, count, period]) => (2 * count || 1) + period).join(", ");
+}
+
 // report shows what a change did, with the node's warnings. It names the key that the node changed, which may be a
 // normalized address.
 function report(task, { key, override, before, after, warnings = [], suggestions }) {
@@ -121,6 +127,7 @@ export class ChangeForm {
 		const names = [e.algorithm === "concurrency" ? "max" : "rate", "for", "note"];
 		if (limit.burst && !limit.max) names.push("burst");
 		if (plans.length) names.push("plan");
+		put($("hint-rate"), "such as " + doubled(e.quota));
 		this.open(back, {
 			verb: "Raise",
 			done: "Changed the quota of",
@@ -128,7 +135,7 @@ export class ChangeForm {
 			what: `${keyText(e.key)} in ${e.limit}`,
 			about: `The key gets ${e.quota} now.${isOwn(e.block) ? " It stays blocked." : ""}` + replaces(e.override),
 			fields: names,
-			span: "24h",
+			span: limit.calendar ? "window" : "24h",
 			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, ...entered() }),
 		});
 	}
@@ -167,6 +174,8 @@ export class ChangeForm {
 		clearErrors();
 		offer(task.fields || []);
 		input("for").value = task.span || "";
+		const example = task.span === "window" ? "window (until this window ends) or" : "such as 30m or";
+		put($("hint-for"), example + " 24h; empty for no end");
 		put(back.status, "");
 		put($("change-h"), `${task.verb} ${task.what}`);
 		put($("change-about"), task.about + (task.what.includes("\ufffd") ? notUTF8 : ""));
