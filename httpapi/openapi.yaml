@@ -515,7 +515,9 @@ paths:
     put:
       operationId: setOverride
       summary: Block some keys, or give them a plan or another quota, on all nodes
-      description: The status is 201 if the override is new, and 200 if it replaces one of the same key or prefix.
+      description: >-
+        The status is 201 if the override is new, and 200 if it replaces one of the same key or prefix.
+        A block neither replaces another kind of override nor is replaced by it.
       tags: [limits]
       x-role: admin
       requestBody:
@@ -538,6 +540,7 @@ paths:
         - {name: limit, in: query, required: true, schema: {type: string}}
         - {name: key, in: query, description: The parts of the key., schema: {$ref: "#/components/schemas/Names"}}
         - {name: prefix, in: query, description: A prefix that is a text., schema: {type: string}}
+        - {name: block, in: query, description: Remove the block instead of the override., schema: {type: boolean}}
         - {name: first, in: query, description: A prefix of parts., schema: {$ref: "#/components/schemas/Names"}}
       responses:
         "200":
@@ -1300,7 +1303,11 @@ components:
         guaranteed: {$ref: "#/components/schemas/Rate"}
         block: {type: boolean}
         until: {type: string, format: date-time, description: The end. Without it the override stays.}
-        for: {type: string, writeOnly: true, example: 24h, description: "Instead of `until`: the time from now."}
+        for:
+          type: string
+          writeOnly: true
+          example: 24h
+          description: "Instead of `until`: the time from now, or `window` for the rest of the key's calendar window."
         note: {type: string, description: At most 256 bytes. A denied caller never sees it.}
         by: {type: string, readOnly: true, description: Who has set the override.}
         at: {type: string, format: date-time, readOnly: true}
@@ -1385,6 +1392,7 @@ components:
         source: {type: string, enum: [limit, plan, request, definition_override, override]}
         plan: {type: string}
         override: {$ref: "#/components/schemas/LiveOverride"}
+        block: {$ref: "#/components/schemas/LiveOverride"}
         blocked: {type: boolean}
         dry_run: {type: boolean}
         in_use: {type: boolean, description: The key is not full.}

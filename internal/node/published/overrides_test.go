@@ -50,7 +50,7 @@ func set(t *testing.T, n *jatah.Node, overrides ...jatah.Override) {
 
 func remove(t *testing.T, n *jatah.Node, key string) {
 	t.Helper()
-	if err := n.RemoveOverride(t.Context(), "api", jatah.Override{Key: key}); err != nil {
+	if err := n.RemoveOverride(t.Context(), "api", block(key)); err != nil {
 		t.Error(err)
 	}
 }
@@ -189,7 +189,7 @@ func TestAnOverrideOutlivesItsLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		unused := func() string {
-			o, ok := n.Inspect().Override("api", spec.Override(block("a")))
+			o, ok := n.Inspect().Override("api", spec.Override{Key: "a"})
 			if !ok || o.By != "ann" || !o.At.Equal(time.Now()) {
 				t.Errorf("%+v", o)
 			}
@@ -228,7 +228,7 @@ func TestAnErrorChangesNoOverride(t *testing.T) {
 		}
 		want(jatah.ErrUnknownLimit, n.SetOverride(ctx, "none", block("b")))
 		want(jatah.ErrInvalid, n.SetOverride(ctx, "api", block("b"), jatah.Override{Key: "c", Plan: "none"}))
-		want(jatah.ErrUnknownOverride, n.RemoveOverride(ctx, "api", jatah.Override{Prefix: "a"}))
+		want(jatah.ErrUnknownOverride, n.RemoveOverride(ctx, "api", jatah.Override{Prefix: "a", Block: true}))
 		want(errs.ErrFull, n.SetOverride(ctx, "api", blocks(5000)...))
 		if err := os.Mkdir(dir+"/n1.limits.tmp", 0o700); err != nil {
 			t.Fatal(err)
@@ -276,7 +276,9 @@ func TestEqualQuotaAreChargedOnce(t *testing.T) {
 	}
 	set(t, n, different[:10]...)
 	for _, o := range equal {
-		remove(t, n, o.Key)
+		if err := n.RemoveOverride(t.Context(), "api", o); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if left := testnode.Internal(n).Engine().Budget().Part(budget.Overrides); left != 0 {
 		t.Errorf("%d bytes are still counted", left)
