@@ -177,6 +177,9 @@ func (s *Store) Open(now int64, view ViewID, adopted, handedOff bool, timeout in
 			if handedOff || stalled {
 				p.recordsComplete()
 				p.lostAt = min(p.lostAt, now)
+				if s.missedPredecessor(p) {
+					p.lostAt = now
+				}
 			}
 		} else {
 			// Members send records only after they have adopted the view, so the timeout does not run yet.
@@ -192,6 +195,14 @@ func (s *Store) Open(now int64, view ViewID, adopted, handedOff bool, timeout in
 		}
 	})
 	return n
+}
+
+// missedPredecessor reports whether takeOver was wrong to assume that nothing is lost. If most nodes restart at once,
+// they found a new cluster with the survivors, and know nothing of the earlier one. But a handoff under the first view
+// proves that there was one, so a partition that has received none of its history has lost its records.
+func (s *Store) missedPredecessor(p *Partition) bool {
+	hasPredecessor := p.view.Epoch == 1 && s.HandoffsIn.Load() > 0
+	return hasPredecessor && p.lostAt == 0 && len(p.history) == 1
 }
 
 // Tick replicates the latest changes, and drops the partitions that this node no longer needs.
