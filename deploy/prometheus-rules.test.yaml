@@ -207,6 +207,24 @@ tests:
               summary: 'a owns 12 partitions without a complete backup.'
               description: 'If this node crashes, their keys are lost. A backup is unreachable, overloaded or out of
                 memory. Run jatah doctor, and stop no node meanwhile.'
+  # Two nodes take over lost partitions after a minute.
+  - interval: 1m
+    input_series:
+      - {series: 'jatah_partitions{job="jatah", instance="a"}', values: '200x70'}
+      - {series: 'jatah_partitions_lost{job="jatah", instance="a"}', values: '0 5x70'}
+      - {series: 'jatah_partitions_lost{job="jatah", instance="b"}', values: '0 3x70'}
+      - {series: 'jatah_last_loss_timestamp_seconds{job="jatah", instance="a"}', values: '0 60x70'}
+    alert_rule_test:
+      - alertname: JatahUsageLost
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {job: jatah, severity: critical}
+            exp_annotations:
+              summary: 'About 4% of the keys have lost their usage.'
+              description: 'An owner and its backup failed together in the last hour. Run jatah doctor.'
+      - alertname: JatahUsageLost
+        eval_time: 62m
+        exp_alerts: []
   # Somebody sends two packets a second with another secret; a few others are stale.
   - interval: 1m
     input_series:

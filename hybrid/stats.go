@@ -157,6 +157,24 @@ func (e *Engine) counters() Counters {
 // UnderReplicated counts the partitions that this node owns and whose backup is incomplete.
 func (e *Engine) UnderReplicated() int { return e.owner.Store.UnderReplicated(e.Now()) }
 
+// Loss describes the partitions of one owner that have lost both copies in the last 24 hours, so that their keys
+// started again without usage. A partition no longer counts once a returning node or a state file has restored it.
+type Loss struct {
+	Partitions int
+	At         int64 // of the last loss, in Unix nanoseconds; 0: none
+}
+
+// Plus combines the losses of two owners.
+func (l Loss) Plus(other Loss) Loss {
+	return Loss{l.Partitions + other.Partitions, max(l.At, other.At)}
+}
+
+// Loss returns the loss among the partitions that this node owns.
+func (e *Engine) Loss() Loss {
+	n, at := e.owner.Store.Lost(e.Now() - int64(24*time.Hour))
+	return Loss{n, at}
+}
+
 // Health describes a node as a member of its cluster. It is cheap enough to be read each second.
 type Health struct {
 	Counters

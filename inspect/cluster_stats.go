@@ -34,6 +34,7 @@ type NodeStats struct {
 	K       int   // the size of its membership view
 	Omitted int   // the number of little-used limits that did not fit into the response
 	Stats   Stats // in ClusterStats, without Memory, Ticks, Histogram.Fine and the maps
+	Loss    Loss  // see Info
 }
 
 // ClusterStats collects the statistics of all members. It waits until all have responded or ctx ends, and for at most
@@ -67,7 +68,8 @@ func (n *Node) ClusterStats(ctx context.Context) (ClusterStats, error) {
 // NodeStats returns this node's entry of ClusterStats, with all fields.
 func (n *Node) NodeStats() NodeStats {
 	h := n.parts.Engine.Info()
-	return NodeStats{Node: n.parts.Name, Ready: n.parts.Ready() == nil, K: h.K, Stats: n.Stats()}
+	return NodeStats{Node: n.parts.Name, Ready: n.parts.Ready() == nil, K: h.K, Stats: n.Stats(),
+		Loss: n.parts.Engine.Loss()}
 }
 
 // handleStats sends this node's statistics. It ignores the request, which later versions may use.

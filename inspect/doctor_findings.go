@@ -50,6 +50,7 @@ func (w *review) findings() []Finding {
 	w.checkAddresses()
 	w.checkEpochs()
 	w.checkBackups()
+	w.checkLoss()
 	w.checkLeases()
 	w.checkStateless()
 	w.checkDistance()

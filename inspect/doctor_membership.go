@@ -19,6 +19,7 @@ type membershipStatus struct {
 	Tick     time.Duration // the sync interval; 0: the default
 
 	UnderReplicated int // see Info
+	Loss            Loss
 }
 
 func (n *Node) membershipStatus() *membershipStatus {
@@ -26,7 +27,7 @@ func (n *Node) membershipStatus() *membershipStatus {
 	return &membershipStatus{Leader: s.Leader, Epoch: s.Epoch, Members: slices.Sorted(slices.Values(s.Members)),
 		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(n.began),
 		Farthest: n.parts.Engine.Info().Farthest, Tick: n.parts.SyncInterval,
-		UnderReplicated: n.parts.Engine.UnderReplicated()}
+		UnderReplicated: n.parts.Engine.UnderReplicated(), Loss: n.parts.Engine.Loss()}
 }
 
 // checkSize checks the size of this node's membership view.
@@ -119,6 +120,25 @@ func (w *review) checkBackups() {
 					"If it lasts, look for a broken link, or for a node whose memory is full.")
 		}
 	}
+}
+
+// checkLoss adds up the partitions that have lost both copies.
+func (w *review) checkLoss() {
+	var sum Loss
+	for _, name := range w.names() {
+		if s := w.reports[name].Membership; s != nil {
+			sum = sum.Plus(s.Loss)
+		}
+	}
+	if sum.Partitions == 0 {
+		return
+	}
+	share, at := describeLoss(sum, w.info.Partitions)
+	w.problem("loss", nil,
+		fmt.Sprintf("About %s of the keys have lost their usage: %d of %d partitions lost both copies, last at %s.",
+			share, sum.Partitions, w.info.Partitions, at),
+		"If the failed nodes have state files, start them. Otherwise restore long quotas from a backup, and set "+
+			"state_dir. This finding ends 24 hours after the loss.")
 }
 
 // A lease lapses often if it has lapsed manyLapses times, and more than once in lapseEvery on average.

@@ -40,6 +40,18 @@ type Info struct {
 	// UnderReplicated counts the partitions that this node owns and whose backup is incomplete or unresponsive, including
 	// those of the Redis port. It is 0 if no other member could be a backup.
 	UnderReplicated int
+	// Loss covers the partitions that this node owns. The sum over all nodes, divided by Partitions, is the share of the
+	// keys that have lost their usage.
+	Loss Loss
+}
+
+// Loss counts the partitions that have lost both copies in the last 24 hours, and have not been restored.
+type Loss = hybrid.Loss
+
+// describeLoss formats the share of all keys and the time of a loss.
+func describeLoss(l Loss, partitions int) (share, at string) {
+	percent := 100 * float64(l.Partitions) / float64(partitions)
+	return fmt.Sprintf("%.1f%%", percent), time.Unix(0, l.At).UTC().Format(time.RFC3339)
 }
 
 // stateful returns the number of stateful members in the membership view.
@@ -71,7 +83,7 @@ func (n *Node) Info() Info {
 	h := n.parts.Engine.Info()
 	i := Info{Node: n.parts.Name, Partitions: h.Partitions, K: h.K, Leader: h.Leader, Epoch: h.Epoch,
 		Lease: h.Lease, HandoffTimeout: h.HandoffTimeout, Grace: neverIfNegative(h.Grace), Handoffs: h.Handoffs,
-		UnderReplicated: n.parts.Engine.UnderReplicated()}
+		UnderReplicated: n.parts.Engine.UnderReplicated(), Loss: n.parts.Engine.Loss()}
 	if err := n.parts.Ready(); err != nil {
 		i.Reason = errtext.Plain(err)
 	} else {

@@ -39,6 +39,8 @@ type watcher struct {
 
 	// Only the loop uses these.
 	health       hybrid.Health
+	loss         Loss  // at the last poll
+	loggedUntil  int64 // earlier losses are not logged
 	ready        bool
 	suspected    map[string]bool // unresponsive at the last poll, perhaps only because of a lost packet
 	unresponsive map[string]bool
@@ -59,8 +61,12 @@ func (w *watcher) run(n *Node) {
 	}
 	t := time.NewTicker(max(pollInterval, n.parts.SyncInterval))
 	defer t.Stop()
+	partitions := n.parts.Engine.Info().Partitions
+	// A node that restarts quickly gets its partitions back before another has logged their loss.
+	w.loggedUntil = n.began.Add(-incidentWindow).UnixNano()
 	for {
 		w.poll(n.parts.Engine.Health(), n.parts.Settled(), time.Now())
+		w.logLoss(n.parts.Engine.Loss(), partitions, n.parts.Engine.Now())
 		select {
 		case <-w.done:
 			return
@@ -223,6 +229,18 @@ func (w *watcher) poll(s hybrid.Health, ready bool, now time.Time) {
 	}
 	w.noteUnresponsive(s.Unresponsive, paused, now)
 	w.logOutages(&s, paused, now)
+}
+
+// logLoss logs a loss once, although its partitions may move between nodes later. It waits until two polls agree,
+// because partitions open one by one, and a state file may be about to restore them.
+func (w *watcher) logLoss(l Loss, partitions int, now int64) {
+	if l == w.loss && l.At > w.loggedUntil {
+		w.loggedUntil = now
+		share, at := describeLoss(l, partitions)
+		w.logger.Error("partitions of this node have lost both copies; jatah doctor shows the cluster's total",
+			"partitions", l.Partitions, "share_of_all_keys", share, "at", at)
+	}
+	w.loss = l
 }
 
 // logOutages logs unresponsive owners and the use of the fallback.

@@ -15,6 +15,7 @@ func TestAMemberThatHasLostItsLease(t *testing.T) {
 		{Name: "n5", State: inspect.Alive, Stateless: true},
 	}}
 	info.UnderReplicated = 5
+	info.Loss = inspect.Loss{Partitions: 6, At: 7e9}
 	got := map[string]float64{}
 	for _, m := range Of(inspect.Stats{}, info) {
 		for _, sample := range m.Samples {
@@ -24,6 +25,7 @@ func TestAMemberThatHasLostItsLease(t *testing.T) {
 	for name, want := range map[string]float64{
 		"ready": 1, "leased": 0, "leader": 0, "leader_known": 1, "membership_epoch": 7, "members_counted": 2,
 		"members_outside_view": 1, "members_unresponsive": 1, "partitions_under_replicated": 5,
+		"partitions_lost": 6, "last_loss_timestamp_seconds": 7,
 	} {
 		if v, ok := got[name]; !ok || v != want {
 			t.Errorf("%v is %v, want %v", name, v, want)

@@ -60,6 +60,7 @@ type totals struct {
 	timedOut float64 // forwarded requests per second, smoothed
 	keys     int
 	overflow uint64
+	loss     inspect.Loss
 	redis    redisBody
 }
 
@@ -147,6 +148,7 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*traff
 	t := &f.state
 	t.keys += s.OwnedKeys + s.LocalKeys
 	t.overflow += s.Overflows
+	t.loss = t.loss.Plus(n.Loss)
 	t.redis.Connections += s.Redis.Connections
 	was := f.last[n.Node]
 	is := &nodeCounts{

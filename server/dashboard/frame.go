@@ -41,6 +41,9 @@ type frame struct {
 	LimitsTotal int         `json:"limits_total"` // including those that do not match
 	Matching    int         `json:"limits_matching"`
 
+	LostPartitions int   `json:"lost_partitions"` // see inspect.Loss
+	LostAt         int64 `json:"lost_at"`
+
 	Stateless statelessBody `json:"stateless"`
 
 	Redis *redisBody `json:"redis"` // null: no member has a Redis port
@@ -193,6 +196,7 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	fr.Forward = forwardBody{TimedOut: roundRate(s.timedOut), P50MS: f.quantileMS(0.5), P99MS: f.quantileMS(0.99)}
 	fr.Keys = s.keys
 	fr.Overflows = s.overflow
+	fr.LostPartitions, fr.LostAt = s.loss.Partitions, time.Unix(0, s.loss.At).UnixMilli()
 	if slices.ContainsFunc(in.Members, func(m inspect.MemberInfo) bool { return m.Redis != "" }) {
 		fr.Redis = &redisBody{s.redis.Connections, roundRate(s.redis.Commands), roundRate(s.redis.Errors)}
 	}

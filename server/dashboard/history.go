@@ -9,7 +9,7 @@ const (
 	maxSeries = 1000
 )
 
-// series is the rate of allowed and denied requests, per second, in a ring buffer.
+// series is the rate of decisions to allow and to deny, per second, in a ring buffer.
 type series struct {
 	allowed, denied [samples]float32
 	used            int // the last sample with traffic

@@ -393,6 +393,17 @@ func TestOneNodeDead(t *testing.T) {
 	x.clean()
 }
 
+func TestLostUsage(t *testing.T) {
+	s := newSite(t, nil, "n1", "n2", "n3", "n4", "n5")
+	s.busy()
+	x := open(t, s, 1280, "light")
+	s.net.Crash(testnode.Addr(4))
+	s.net.Crash(testnode.Addr(5))
+	x.says("#notices", "% of the keys have lost their usage")
+	x.fits()
+	x.clean()
+}
+
 func TestTenNodesWithLongNamesAndMarkup(t *testing.T) {
 	long := strings.Repeat("very-long-name-", 3)
 	names := []string{"n1-" + long + "eu-central-1a"}

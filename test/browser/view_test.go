@@ -31,6 +31,7 @@ func denyingSite(t *testing.T) *site {
 func TestTheFirstScreenShowsWhoIsDeniedInTheCluster(t *testing.T) {
 	x := open(t, denyingSite(t), 1280, "light")
 	x.says(".tile.allowed", "whole cluster")
+	x.says(".tile.denied", "of all decisions")
 	x.says("#denials tr:first-child", "mallorylogin")
 	x.says("#limits-rows tr:first-child", "login")
 	x.until(`document.querySelectorAll("#denials tr").length === 1`) // The dry run denies nobody.

@@ -117,6 +117,14 @@ groups:
           summary: '{{ $labels.instance }} owns {{ $value }} partitions without a complete backup.'
           description: 'If this node crashes, their keys are lost. A backup is unreachable, overloaded or out of memory.
             Run jatah doctor, and stop no node meanwhile.'
+      - alert: JatahUsageLost
+        expr: sum by (job) (jatah_partitions_lost) / max by (job) (jatah_partitions) > 0
+          and time() - max by (job) (jatah_last_loss_timestamp_seconds) < 3600
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'About {{ $value | humanizePercentage }} of the keys have lost their usage.'
+          description: 'An owner and its backup failed together in the last hour. Run jatah doctor.'
       - alert: JatahPacketsDropped
         expr: sum by (job, instance, reason) (rate(jatah_packets_dropped_total[5m])) > 0.5
         for: 5m

@@ -216,6 +216,30 @@ func (p *Partition) LostAt() int64 {
 	return p.lostAt
 }
 
+// Lost counts the open partitions that have lost their records after the time since, and returns the time of the last
+// loss. It skips the dedicated partitions, so that the count is proportional to the keys.
+func (s *Store) Lost(since int64) (n int, last int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range len(s.parts) - s.cfg.Dedicated {
+		p := &s.parts[i]
+		lost := p.state == open && p.lostAt > max(0, since) && p.lostAt != unknown
+		if lost && !p.recovered() {
+			n++
+			last = max(last, p.lostAt)
+		}
+	}
+	return n, last
+}
+
+// recovered reports whether a copy from before the loss, usually a state file, has been merged. Such a copy lacks the
+// last changes, so lostAt stays. But a loss starts a new history, and only that copy can have added an older span.
+func (p *Partition) recovered() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.history) > 1 && p.history[0].since < p.lostAt && p.history[0].until < p.lostAt+replicationLag
+}
+
 // Write numbers a change. The writer ID identifies one node's uninterrupted ownership of the partition, and is 0 in a
 // standalone store. Unlike the epoch of a view, it is not ordered. serial increases under one writer ID.
 func (p *Partition) Write() (writer uint32, serial uint64) {

@@ -38,17 +38,18 @@ function redisTile({ connections, commands, errors }) {
 
 // tiles draws the numbers at the top. A tile's warning replaces its second line.
 export function tiles(f) {
-	const requests = f.now.denied + f.now.allowed;
+	// A request gets one decision from each of its limits, so this sum is not a number of requests.
+	const decisions = f.now.denied + f.now.allowed;
 	const list = [
 		{
-			name: "Denied",
+			name: "Decisions to deny",
 			kind: "denied",
 			value: rate(f.now.denied),
 			unit: "/s",
-			more: requests ? `${percent(f.now.denied / requests)} of all requests` : "no requests",
+			more: decisions ? `${percent(f.now.denied / decisions)} of all decisions` : "no decisions",
 		},
 		{
-			name: "Allowed",
+			name: "Decisions to allow",
 			kind: "allowed",
 			value: rate(f.now.allowed),
 			unit: "/s",
@@ -240,6 +241,7 @@ export function notices(f) {
 		]);
 	else if (failed.length) list.push(failure(f.members.find((m) => m.name === failed[0])));
 	else if (unresponsive.length) list.push(["warn", unresponsive[0] + " is unresponsive."]);
+	if (f.lost_partitions) list.push(loss(f));
 	if (f.missing.length)
 		list.push(["warn", "Not in these numbers, because they did not respond: " + short(f.missing) + "."]);
 	if (f.unknown.length)
@@ -251,6 +253,12 @@ export function notices(f) {
 		(n) => el("p", "notice " + n[0]),
 		(e, n) => put(e, n[1]),
 	);
+}
+
+function loss(f) {
+	const share = `${f.scope === "cluster" ? "About" : "At least"} ${percent(f.lost_partitions / f.partitions)}`;
+	const cause = `An owner and its backup failed together, last at ${moment(f.lost_at)}.`;
+	return ["bad", `${share} of the keys have lost their usage. ${cause} Run “jatah doctor”.`];
 }
 
 function failure(m) {
