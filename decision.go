@@ -18,6 +18,10 @@ type Decision struct {
 	// Blocked reports that the key is blocked. RetryAfter is then the time until its last block ends.
 	// In dry run, a blocked request passes with Blocked set.
 	Blocked bool
+	// Guessed reports that this node knows no balance of the key, so Remaining and ResetAfter assume that it was full.
+	// Do not show them to a user; Limiter.Peek has the balance. Only a limit in mode Hybrid that takes more than ten
+	// minutes to refill sets it, also as a parent.
+	Guessed bool
 	// Source is how the decision was made.
 	Source Source
 	// Mode is the mode of the limit. It is also Split if the cost never fits a parent in that mode.

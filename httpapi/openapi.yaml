@@ -1128,6 +1128,7 @@ components:
           description: Only for a place in a queue. The caller must wait this long before it goes on.
         mode: {$ref: "#/components/schemas/Mode"}
         source: {type: string, enum: [local, owner, share, deny, allow]}
+        guessed: {type: boolean, description: The node knows no balance. Show no user remaining or reset_after_ms.}
         dry_run: {type: boolean, description: A dry run has turned a denial into an admission.}
         blocked: {type: boolean, description: An override blocks the key. The wait lasts until the block ends.}
         reason: {type: string, description: Why waiting will not help.}

@@ -72,6 +72,9 @@ func appendDecision(b []byte, f *limitText, d *hybrid.Decision, echo []byte, cos
 	b = append(b, `","source":"`...)
 	b = append(b, d.Source.String()...)
 	b = append(b, '"')
+	if d.Guessed {
+		b = append(b, `,"guessed":true`...)
+	}
 	if d.DryRun {
 		b = append(b, `,"dry_run":true`...)
 	}

@@ -192,6 +192,7 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 		}
 		b.Free = max(b.Free, min(b.Free+mayHaveCounted, most))
 	}
+	b.Assumed = b.At == 0
 	if spent > 0 {
 		b.At = cmp.Or(b.At, account.SpentAt)
 		b.Free -= spent
@@ -205,5 +206,6 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 // describeKnown resets the result to the numbers of a known balance.
 func (r *request) describeKnown(b failover.Balance, now int64) {
 	r.result = Decision{}
-	r.def.describe(&r.result, grant.Balance{Remaining: b.Remaining(now), ResetAfter: b.Reset(now), AsOf: b.At})
+	r.def.describe(&r.result, grant.Balance{Remaining: b.Remaining(now), ResetAfter: b.Reset(now), AsOf: b.At,
+		Assumed: b.Assumed})
 }

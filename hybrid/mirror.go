@@ -13,6 +13,7 @@ type Decision struct {
 	OK               bool
 	DryRun           bool
 	Blocked          bool
+	Guessed          bool
 	Source           Source
 	Mode             spec.Mode
 	Remaining        int64

@@ -49,6 +49,8 @@ func (d *Decision) under(parent Decision) {
 		}
 	}
 	d.Remaining = min(d.Remaining, parent.Remaining)
+	eitherGuessed := d.Guessed || parent.Guessed
+	d.Guessed = eitherGuessed && d.Remaining > 0 // a guess is an upper bound, so 0 is certain
 	d.RetryAfter = max(d.RetryAfter, parent.RetryAfter)
 	if d.Err != nil {
 		d.RetryAfter = waitWithError(d.RetryAfter)

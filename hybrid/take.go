@@ -233,6 +233,7 @@ func (def *definition) describe(d *Decision, b grant.Balance) {
 	d.Mode = def.spec.Mode
 	if def.Hybrid {
 		d.MaxOverAdmission = def.Excess(def.limit.e.lowBalance.Nodes())
+		d.Guessed = b.Assumed && owner.RefillsSlowly(def.Rule)
 	}
 	d.Remaining = min(max(0, b.Remaining), def.spec.Capacity)
 	d.ResetAfter = b.ResetAfter

@@ -71,10 +71,13 @@ func (p *statusParts) describe(d *descriptor, now time.Time) {
 	}
 	p.limit.Name = d.Name
 	setRate(&p.limit, rate)
-	p.status.CurrentLimit = &p.limit
 	if !d.over() {
 		p.status.LimitRemaining = clamp(d.decision.Remaining)
 	}
+	if d.decision.Guessed && !d.over() {
+		return // Envoy makes its X-RateLimit headers only from statuses with a current limit
+	}
+	p.status.CurrentLimit = &p.limit
 	reset := d.untilReset(now)
 	if reset == jatah.Never {
 		return
@@ -159,6 +162,9 @@ func (p *statusParts) headers() []*corev3.HeaderValue {
 		{Key: "RateLimit-Limit", Value: strconv.FormatInt(int64(p.limit.RequestsPerUnit), 10)},
 		{Key: "RateLimit-Remaining", Value: strconv.FormatInt(int64(p.status.LimitRemaining), 10)},
 		{Key: "RateLimit-Reset", Value: strconv.FormatInt(p.reset.Seconds, 10)},
+	}
+	if guessed := p.status.CurrentLimit == nil; guessed {
+		return headers[:1]
 	}
 	blockedForever := p.status.DurationUntilReset == nil
 	if blockedForever {

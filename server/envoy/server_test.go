@@ -27,6 +27,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/envoy/rules"
@@ -402,4 +403,16 @@ func TestAReloadBetweenTheRuleAndItsLimitFailsNoCall(t *testing.T) {
 			t.Errorf("%v, %v", answer, err)
 		}
 	})
+}
+
+func TestAnswerOmitsAGuessedBalance(t *testing.T) {
+	d := descriptor{hits: 1, limit: new(hybrid.KeyLimit), decision: hybrid.Decision{OK: true, Guessed: true, Remaining: 9}}
+	var p statusParts
+	p.describe(&d, time.Now())
+	if p.status.CurrentLimit != nil || p.status.DurationUntilReset != nil {
+		t.Errorf("got status %v, want no limit and no reset", &p.status)
+	}
+	if got := p.headers(); len(got) != 1 {
+		t.Errorf("got headers %v, want only RateLimit-Limit", got)
+	}
 }

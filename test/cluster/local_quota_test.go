@@ -2,12 +2,18 @@ package clustertest
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // An owner's low-balance set holds 7,000 keys. A quota that fills it is forwarded, and other limits stay local.
@@ -75,6 +81,65 @@ func TestAFullStopKeepsUnreportedUsage(t *testing.T) {
 		for _, key := range b.keys {
 			if st, err := b.hosts[0].life.Load().lim.Peek(b.t.Context(), key); err != nil || st.Remaining != 70 {
 				b.problem("%s has %d tokens, want 70: %v", key, st.Remaining, err)
+			}
+		}
+	})
+}
+
+func TestHeadersOmitAGuessedBalance(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 1, jatah.Limit{Name: "quota", Rate: jatah.PerDay(1000), Mode: jatah.Hybrid}, 20, func(b *bubble) {
+		b.start(3)
+		b.use(3) // each node meets each owner
+		for _, h := range b.hosts {
+			testnode.Limit(b.t, h.node(), jatah.Limit{Name: "child", Rate: jatah.PerMinute(5000), Parent: "quota"})
+			testnode.Limit(b.t, h.node(), jatah.Limit{Name: "fast", Rate: jatah.PerMinute(5000), Mode: jatah.Hybrid})
+		}
+		for _, key := range []string{"http", "quota", "quota+fast"} {
+			b.owner(key).life.Load().lim.Take(b.t.Context(), key, 400)
+			node := b.others(b.owner(key))[0].node()
+			var front http.Handler = httpapi.New(node, httpapi.Config{})
+			if key != "http" {
+				var rule middleware.Rule
+				for limit := range strings.SplitSeq(key, "+") {
+					rule.Limits = append(rule.Limits,
+						middleware.RuleLimit{Limit: limit, Key: []middleware.KeyPart{middleware.ByHeader("User")}})
+				}
+				rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{rule}})
+				if err != nil {
+					b.t.Fatal(err)
+				}
+				front = rules.Middleware(http.NotFoundHandler())
+			}
+			for _, want := range []string{"", "598"} { // the report of the first take brings the balance
+				time.Sleep(300 * time.Millisecond)
+				r := httptest.NewRequest("POST", "/v1/take", strings.NewReader(`{"limit":"quota","key":"http"}`))
+				r.Header = http.Header{"Content-Type": {"application/json"}, "User": {key}}
+				w := httptest.NewRecorder()
+				front.ServeHTTP(w, r)
+				if got := w.Header().Get("X-RateLimit-Remaining"); got != want {
+					b.t.Errorf("%s: remaining: got %q, want %q", key, got, want)
+				}
+				expect := func(text, part string, want bool) {
+					if got := strings.Contains(text, part); got != want {
+						b.t.Errorf("%s: %q contains %q: got %t, want %t", key, text, part, got, want)
+					}
+				}
+				expect(fmt.Sprint(w.Header()), "X-Ratelimit-Reset:", want != "")
+				expect(w.Header().Get("RateLimit"), "quota", want != "")
+				expect(w.Header().Get("RateLimit"), "fast", key == "quota+fast")
+				expect(w.Header().Get("RateLimit-Policy"), "quota", true)
+				expect(w.Body.String(), `"guessed":true`, key == "http" && want == "")
+			}
+		}
+		node := b.others(b.owner("new"))[0].node()
+		if d := limiterAt(node, "quota").Take(b.t.Context(), "new", 1001); !d.Guessed {
+			b.t.Errorf("a cost above the burst: got %v, want a guess", d)
+		}
+		// All children share the key "quota", which was used above.
+		for _, h := range b.hosts {
+			if d := limiterAt(h.node(), "child").Take(b.t.Context(), "new", 1); d.Guessed != (d.Remaining > 600) {
+				b.t.Errorf("under a parent: got %v, guessed %t, want a guess only above 600", d, d.Guessed)
 			}
 		}
 	})

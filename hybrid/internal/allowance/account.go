@@ -135,6 +135,7 @@ func (a *Account) halfAllowance() int64 { return max(2, (a.allowance+1)/2) }
 // balance estimates the key's balance: the owner's last report, plus refill, minus local usage since.
 func (a *Account) balance(used, now int64) grant.Balance {
 	rule := a.policy.Rule
+	at := a.balanceAt.Load() // first, because setBalance stores it last
 	free := a.free.Load()
 	reset := time.Duration(max(0, a.fullAt.Load()-now))
 	if reset == 0 {
@@ -145,7 +146,7 @@ func (a *Account) balance(used, now int64) grant.Balance {
 	}
 	spentSince := max(0, used-a.balanceUsed.Load())
 	return grant.Balance{Remaining: free - spentSince, ResetAfter: rule.ResetAfter(reset, now, spentSince),
-		AsOf: max(a.balanceAt.Load(), a.openedAt)}
+		AsOf: max(at, a.openedAt), Assumed: at == 0}
 }
 
 // setBalance stores the balance that the owner returned for a request sent at the given time. It includes the first

@@ -18,6 +18,7 @@ type Balance struct {
 	Free       int64         // tokens, including outstanding grants
 	Next       time.Duration // from At until one more token is available
 	ResetAfter time.Duration // from At until the key is full
+	Assumed    bool          // Free counts only this node's usage, from a full key
 }
 
 // Remaining estimates the tokens now, if nobody has used the key since.

@@ -63,6 +63,7 @@ type Balance struct {
 	Remaining  int64
 	ResetAfter time.Duration
 	AsOf       int64
+	Assumed    bool // the node knows no balance, and counts from a full key
 }
 
 // Policy returns the policy of the key's last request, or nil.

@@ -1,7 +1,7 @@
 // Package fields writes the rate limit headers: Retry-After, RateLimit and RateLimit-Policy
 // (draft-ietf-httpapi-ratelimit-headers-10), and X-RateLimit-Limit, -Remaining and -Reset with or without the X.
 //
-// Waits are rounded up, so that a client never retries too early.
+// Waits are rounded up, so that a client never retries too early. A guessed balance is left out.
 package fields
 
 import (
@@ -137,6 +137,9 @@ func (s *Set) Add(o Options, wall func() time.Time, items ...Item) {
 
 // left renders the Remaining and Reset fields.
 func (s *Set) left(o Options, wall func() time.Time, d *hybrid.Decision) {
+	if d.Guessed {
+		return
+	}
 	s.b = strconv.AppendInt(s.b, d.Remaining, 10)
 	s.done(Remaining)
 	if !resets(d) {
@@ -155,7 +158,8 @@ func (s *Set) lists(items []Item) {
 	for _, field := range [...]int{RateLimit, Policy} {
 		first := true
 		for i := range items {
-			if hidden(items, i) {
+			guessed := field == RateLimit && items[i].Decision.Guessed
+			if guessed || hidden(items, i) {
 				continue
 			}
 			if !first {

@@ -28,8 +28,10 @@ func FixedOf(l *hybrid.KeyLimit) Fixed {
 // One is Add for one item.
 func (s *Set) One(o Options, wall func() time.Time, f *Fixed, d *hybrid.Decision) {
 	if !o.OmitRateLimit {
-		s.b = appendRemaining(append(s.b, f.item...), d)
-		s.done(RateLimit)
+		if !d.Guessed {
+			s.b = appendRemaining(append(s.b, f.item...), d)
+			s.done(RateLimit)
+		}
 		s.policy = f.policy
 	}
 	if o.OmitXRateLimit && !o.Legacy {
