@@ -44,7 +44,10 @@ func startQuotaCluster(t *testing.T, size int, mode jatah.Mode) quotaCluster {
 		Name: "quota", Rate: monthly(100), Algorithm: jatah.FixedWindow, Calendar: "month", Mode: mode,
 		Plans: map[string]jatah.Plan{"pro": {Rate: monthly(1000)}},
 	}}}).Nodes()
-	handler, err := admin.New(nodes[0], admin.Config{Insecure: true})
+	const token = "ops-0123456789abcdef0123456789"
+	t.Setenv("JATAH_TOKEN", token)
+	tokens := tempFile(t, "tokens: [{name: ops, role: admin, token: "+token+"}]")
+	handler, err := admin.New(nodes[0], admin.Config{TokensFile: tokens})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +55,7 @@ func startQuotaCluster(t *testing.T, size int, mode jatah.Mode) quotaCluster {
 	network := http.DefaultTransport
 	t.Cleanup(func() { http.DefaultTransport = network })
 	http.DefaultTransport = handlerTransport{handler}
-	c, err := client.New(client.Config{Addrs: []string{defaultAddr}})
+	c, err := client.New(client.Config{Addrs: []string{defaultAddr}, Token: token})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,8 +79,8 @@ func (c quotaCluster) export() []string {
 	return slices.Collect(strings.Lines(c.run("keys", "quota", "--csv")))[1:]
 }
 
-func writeUsage(t *testing.T, text string) string {
-	file := filepath.Join(t.TempDir(), "usage.csv")
+func tempFile(t *testing.T, text string) string {
+	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +89,9 @@ func writeUsage(t *testing.T, text string) string {
 
 func TestUsageSurvivesExportAndImport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		keys := []client.Key{{"acme", "bob"}, {"a", ""}, {"=1+1"}, {"\xff\x00\r\n"}, {`"a",b;`}, {`["a" "b"]`}, {" ü&+"}}
+		keys := []client.Key{
+			{"acme", "bob"}, {"a", ""}, {"=1+1"}, {"\xff\x00\r\n"}, {`"a",b;`}, {`["a" "b"]`}, {" ü&+"},
+		}
 		for i := range scale.Times(200) {
 			keys = append(keys, client.Key{fmt.Sprint("customer-", i)})
 		}
@@ -97,7 +102,7 @@ func TestUsageSurvivesExportAndImport(t *testing.T) {
 				t.Fatalf("Charge(%s): got %+v, want OK", key, d)
 			}
 		}
-		file, want := writeUsage(t, from.run("keys", "quota", "--csv")), from.export()
+		file, want := tempFile(t, from.run("keys", "quota", "--csv")), from.export()
 		for _, mode := range []jatah.Mode{jatah.Auto, jatah.Hybrid} {
 			to := startQuotaCluster(t, 3, mode)
 			for _, round := range []string{"first", "second"} {
@@ -132,7 +137,7 @@ func TestImportRejectsInvalidFiles(t *testing.T) {
 		"key,used,billing_day\na,1,32":  "want 1 to 31",
 		"key,used,billing_day\na,1,2":   "calendar month",
 	} {
-		if _, err := readUsage(writeUsage(t, text), &client.Limit{}); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := readUsage(tempFile(t, text), &client.Limit{}); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: got %v, want an error with %q", text, err, want)
 		}
 	}
