@@ -130,7 +130,11 @@ func (w *world) roles(key string) (o, backup, third *simNode) {
 // counted is how many tokens of a key its owner takes for used.
 func (w *world) counted(key string) int64 {
 	st := w.peek(key)
-	return st.Burst - st.Outstanding - int64(math.Floor(st.Balance+1e-6))
+	full := st.Burst
+	for _, u := range st.Rates { // Balance is that of the tightest rate
+		full = min(full, u.Limit)
+	}
+	return full - st.Outstanding - int64(math.Floor(st.Balance+1e-6))
 }
 
 // verifyQuotas looks at both promises for a limit that does not refill. Each key is charged what it has used, to the
