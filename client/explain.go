@@ -32,7 +32,8 @@ type Explanation struct {
 	Quota        string    `json:"quota"`
 	Source       string    `json:"source"` // of the quota: limit, plan, request, definition_override or override
 	Plan         string    `json:"plan,omitempty"`
-	Override     *Override `json:"override,omitempty"` // the block, or else the override that sets the quota
+	Override     *Override `json:"override,omitempty"` // the override that sets the quota
+	Block        *Override `json:"block,omitempty"`    // set if Blocked
 	Blocked      bool      `json:"blocked"`
 	DryRun       bool      `json:"dry_run"`
 	InUse        bool      `json:"in_use"`
@@ -47,6 +48,8 @@ type Explanation struct {
 	LastCost     int64     `json:"last_cost"` // of the last denied request; 0 if unknown
 	Denials      int64     `json:"denials"`
 	Text         []string  `json:"text"` // the same for people
+
+	Rates []RateUsage `json:"rates,omitempty"` // Burst, Spent and Held describe the one with the longest period
 }
 
 // Explain describes how a limit treats a key, and the keys that have it as a part. The limit "" means all limits.

@@ -371,6 +371,10 @@ paths:
       x-role: read
       parameters:
         - $ref: "#/components/parameters/Limit"
+        - name: above
+          in: query
+          description: One page of the keys that have used at least this percentage of a rate, fullest first.
+          schema: {type: integer, minimum: 1, maximum: 1000}
         - name: contains
           in: query
           description: Only keys with this text in one of their parts.
@@ -511,7 +515,9 @@ paths:
     put:
       operationId: setOverride
       summary: Block some keys, or give them a plan or another quota, on all nodes
-      description: The status is 201 if the override is new, and 200 if it replaces one of the same key or prefix.
+      description: >-
+        The status is 201 if the override is new, and 200 if it replaces one of the same key or prefix.
+        A block neither replaces another kind of override nor is replaced by it.
       tags: [limits]
       x-role: admin
       requestBody:
@@ -534,6 +540,7 @@ paths:
         - {name: limit, in: query, required: true, schema: {type: string}}
         - {name: key, in: query, description: The parts of the key., schema: {$ref: "#/components/schemas/Names"}}
         - {name: prefix, in: query, description: A prefix that is a text., schema: {type: string}}
+        - {name: block, in: query, description: Remove the block instead of the override., schema: {type: boolean}}
         - {name: first, in: query, description: A prefix of parts., schema: {$ref: "#/components/schemas/Names"}}
       responses:
         "200":
@@ -1128,6 +1135,7 @@ components:
           description: Only for a place in a queue. The caller must wait this long before it goes on.
         mode: {$ref: "#/components/schemas/Mode"}
         source: {type: string, enum: [local, owner, share, deny, allow]}
+        guessed: {type: boolean, description: The node knows no balance. Show no user remaining or reset_after_ms.}
         dry_run: {type: boolean, description: A dry run has turned a denial into an admission.}
         blocked: {type: boolean, description: An override blocks the key. The wait lasts until the block ends.}
         reason: {type: string, description: Why waiting will not help.}
@@ -1183,6 +1191,7 @@ components:
         limit: {$ref: "#/components/schemas/LimitName"}
         key: {$ref: "#/components/schemas/Key"}
         plan: {type: string}
+        requested: {$ref: "#/components/schemas/Plan"}
         owner: {type: string, description: The node that has answered for the key.}
         mode: {$ref: "#/components/schemas/Mode"}
         burst: {$ref: "#/components/schemas/Count"}
@@ -1190,6 +1199,7 @@ components:
         balance: {type: number, description: The tokens at the owner. A debt is negative.}
         outstanding: {type: integer, format: int64, description: The tokens that nodes hold in grants.}
         granted: {type: integer, format: int64, description: This node's part of `outstanding`.}
+        rates: {$ref: "#/components/schemas/RateUsages"}
         spent: {$ref: "#/components/schemas/Spent"}
         held: {$ref: "#/components/schemas/Held"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}
@@ -1294,7 +1304,11 @@ components:
         guaranteed: {$ref: "#/components/schemas/Rate"}
         block: {type: boolean}
         until: {type: string, format: date-time, description: The end. Without it the override stays.}
-        for: {type: string, writeOnly: true, example: 24h, description: "Instead of `until`: the time from now."}
+        for:
+          type: string
+          writeOnly: true
+          example: 24h
+          description: "Instead of `until`: the time from now, or `window` for the rest of the key's calendar window."
         note: {type: string, description: At most 256 bytes. A denied caller never sees it.}
         by: {type: string, readOnly: true, description: Who has set the override.}
         at: {type: string, format: date-time, readOnly: true}
@@ -1379,12 +1393,14 @@ components:
         source: {type: string, enum: [limit, plan, request, definition_override, override]}
         plan: {type: string}
         override: {$ref: "#/components/schemas/LiveOverride"}
+        block: {$ref: "#/components/schemas/LiveOverride"}
         blocked: {type: boolean}
         dry_run: {type: boolean}
         in_use: {type: boolean, description: The key is not full.}
         unresponsive: {type: boolean, description: "The owner did not answer, so what is left is not known."}
         remaining: {$ref: "#/components/schemas/Count"}
         burst: {$ref: "#/components/schemas/Count"}
+        rates: {$ref: "#/components/schemas/RateUsages"}
         spent: {$ref: "#/components/schemas/Spent"}
         held: {$ref: "#/components/schemas/Held"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}
@@ -1436,6 +1452,7 @@ components:
           type: array
           description: In mode split, the unresponsive members, whose shares the page lacks.
           items: {type: string}
+        truncated: {type: boolean, description: "More keys match `above`, but none is fuller."}
     KeyUse:
       type: object
       required: [key, used, remaining, burst, reset_after_ms]
@@ -1447,6 +1464,22 @@ components:
         remaining: {$ref: "#/components/schemas/Count"}
         burst: {$ref: "#/components/schemas/Count"}
         reset_after_ms: {$ref: "#/components/schemas/Wait"}
+        reset_at: {type: string, format: date-time, description: When `used` is back at 0. Permits have none.}
+        billing_day: {type: integer, description: "The key's own, from a request or an override."}
+        rates: {$ref: "#/components/schemas/RateUsages"}
+    RateUsages:
+      type: array
+      description: >-
+        The usage of each rate of the key's quota. The `burst` and the usage beside this list describe the rate with the
+        longest period, while `remaining` is what all rates allow now.
+      items:
+        type: object
+        required: [rate, limit, used]
+        properties:
+          rate: {type: string}
+          limit: {$ref: "#/components/schemas/Count"}
+          used: {$ref: "#/components/schemas/Count"}
+          reset_at: {type: string, format: date-time, description: "When `used` is back at 0, or a fixed window ends."}
     TopKey:
       type: object
       description: A true count may be higher by its error.

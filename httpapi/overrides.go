@@ -43,12 +43,21 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	if p != nil {
 		return p
 	}
-	limit, o := limitspec.ReadOverride(b.Root(b.value, ""), time.Now())
+	limit, o, forWindow := limitspec.ReadOverride(b.Root(b.value, ""), time.Now())
 	if p := b.problem(); p != nil {
 		return p
 	}
 	c := h.prepareChange(r.Context(), limit, o)
 	o = c.target
+	if forWindow {
+		if h.definitionOf(limit) == nil {
+			return unknownAmong(limit, h.limitNames())
+		}
+		var err error
+		if o.Until, err = c.baseline.WindowEnd(o); err != nil {
+			return badField("for", "for: %v; give a duration such as 24h.", err)
+		}
+	}
 	old, replaces := h.node.Inspect().Override(limit, o)
 	if err := h.node.SetOverride(r.Context(), limit, o); err != nil {
 		return h.overrideProblem(err, limit, o)
@@ -56,6 +65,10 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	stored, ok := h.node.Inspect().Override(limit, o)
 	if !ok { // it has ended or was removed at once
 		stored = inspect.Override{Limit: limit, Override: o}
+	}
+	if replaces && !o.Block && outlasts(old.Until, o.Until) {
+		c.warnf("The replaced override (%s) does not come back when this one ends. Set it again then, or put it in "+
+			"the limit's definition, where it outlasts a raise.", spec.Describe(old.Override))
 	}
 	effect := c.baseline.AfterOverride(r.Context(), o)
 	answer := bodies.OverrideSet{
@@ -69,6 +82,14 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	}
 	writeJSONAs(w, status, answer)
 	return nil
+}
+
+// outlasts reports whether the end a is after b. The zero time means no end.
+func outlasts(a, b time.Time) bool {
+	if b.IsZero() {
+		return false
+	}
+	return a.IsZero() || a.After(b)
 }
 
 // deleteOverride removes an override on all nodes.
@@ -95,9 +116,14 @@ func (h *Handler) deleteOverride(r *http.Request) (any, *problem) {
 
 // readTarget reads the query that names one override.
 func readTarget(r *http.Request) (limit string, o spec.Override, p *problem) {
-	q := readQuery(r, "limit", "key", "prefix", "first")
+	q := readQuery(r, "limit", "key", "prefix", "first", "block")
 	limit = q.required("limit")
+	block := q.optional("block")
+	o.Block = block == "true"
+	q.Del("block")
 	switch {
+	case !o.Block && block != "false" && block != "":
+		q.fail("block", "block must be true or false.")
 	case len(q.Values) != 2:
 		q.fail("key", "Name the override in exactly one way: by key, by prefix for the beginning of a text, or by "+
 			"first for the first parts. Repeat key or first for each part.")
@@ -117,8 +143,9 @@ func (h *Handler) overrideProblem(err error, limit string, o spec.Override) *pro
 	switch {
 	case errors.Is(err, jatah.ErrUnknownOverride):
 		return &problem{slug: "unknown-override", status: http.StatusNotFound,
-			detail: "The limit " + quote(limit) + " has no such override. It may have ended. GET /v1/overrides lists " +
-				"them. An override in the limit's definition must be removed there."}
+			detail: "The limit " + quote(limit) + " has no such " + spec.Kind(o.Block) + ". It may have ended. " +
+				"GET /v1/overrides lists them. Only block=true removes a block. An override in the limit's " +
+				"definition must be removed there."}
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return unknownAmong(limit, h.limitNames())
 	case errors.Is(err, spec.ErrUnknownPlan):
@@ -170,7 +197,7 @@ func (h *Handler) listOverrides(r *http.Request) (any, *problem) {
 }
 
 func cursorOf(o inspect.Override) string {
-	return base64.RawURLEncoding.EncodeToString([]byte(jatah.Key(o.Limit, o.Key, o.Prefix)))
+	return base64.RawURLEncoding.EncodeToString([]byte(jatah.Key(o.Limit, o.Key, o.Prefix, spec.Kind(o.Block))))
 }
 
 func readCursor(q *query) (after inspect.Override) {
@@ -180,9 +207,10 @@ func readCursor(q *query) (after inspect.Override) {
 	}
 	joined, err := base64.RawURLEncoding.DecodeString(cursor)
 	parts := inspect.SplitKey(string(joined))
-	if err != nil || len(parts) != 3 {
+	if err != nil || len(parts) != 4 {
 		q.fail("cursor", "cursor must be the field next of the page before, or empty for the first page.")
 		return after
 	}
-	return inspect.Override{Limit: parts[0], Override: spec.Override{Key: parts[1], Prefix: parts[2]}}
+	after.Limit, after.Key, after.Prefix, after.Block = parts[0], parts[1], parts[2], parts[3] == spec.Kind(true)
+	return after
 }

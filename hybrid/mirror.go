@@ -5,6 +5,7 @@ package hybrid
 import (
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
@@ -13,6 +14,7 @@ type Decision struct {
 	OK               bool
 	DryRun           bool
 	Blocked          bool
+	Guessed          bool
 	Source           Source
 	Mode             spec.Mode
 	Remaining        int64
@@ -43,4 +45,13 @@ type State struct {
 	RetryAfter  time.Duration
 	ResetAfter  time.Duration
 	Age         time.Duration
+	Rates       []RateUsage
+}
+
+// RateUsage is jatah.RateUsage, which documents the fields.
+type RateUsage struct {
+	Rate    bucket.Rate
+	Limit   int64
+	Used    int64
+	ResetAt time.Time
 }

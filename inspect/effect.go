@@ -1,7 +1,9 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -56,6 +58,29 @@ func (n *Node) Baseline(ctx context.Context, limit string, target spec.Override)
 
 // Seen reports whether the key is in use, among the top keys, or in the denial history.
 func (b *Baseline) Seen() bool { return b.recent.Seen }
+
+// WindowEnd returns the end of the calendar window that the key is in, or would begin under o. The keys of a prefix may
+// differ, so its window is that of an unused key.
+func (b *Baseline) WindowEnd(o spec.Override) (time.Time, error) {
+	if b.limit == nil || b.limit.Current().Calendar == "" {
+		return time.Time{}, errors.New("the key has no calendar window under this limit")
+	}
+	limit, applied := b.limit.Current(), b.limit.For(o.Key+o.Prefix).Current()
+	if k := b.key; k != nil {
+		switch {
+		case k.Unresponsive:
+			return time.Time{}, errors.New("the key's owner did not respond, so its window is not known")
+		case k.InUse && k.ResetAfter != bucket.Never:
+			// An open window keeps its end even if the billing day has changed, so only the owner knows it.
+			// It is a whole minute, and rounding removes the latency of the lookup.
+			return time.Now().Add(k.ResetAfter).Round(time.Minute), nil
+		}
+		applied = cmp.Or(k.applied, applied)
+	}
+	replaced, _ := b.node.Override(limit.Name, o)
+	day := cmp.Or(o.BillingDay, replaced.BillingDay, limit.Plans[o.Plan].BillingDay, applied.BillingDay)
+	return bucket.Spec{Calendar: limit.Calendar, Timezone: limit.Timezone, BillingDay: day}.CalendarEnd(time.Now())
+}
 
 func (n *Node) probe(ctx context.Context, limit, key string) *probe {
 	ctx, cancel := context.WithTimeout(ctx, lookupTime)
@@ -183,9 +208,8 @@ func (b *Baseline) tellShadows(t *text, o *spec.Override) {
 	var winners []string
 	for other := range b.node.liveOverrides(b.limit.Current().Name) {
 		narrower := other.Prefix != o.Prefix && strings.HasPrefix(other.Key+other.Prefix, o.Prefix)
-		agrees := o.Block && other.Block
-		competes := other.Block || spec.OnlySetsDay(o) == spec.OnlySetsDay(&other.Override)
-		if narrower && competes && !agrees && b.limit.CheckEffect(other.Override) == nil {
+		competes := !other.Block && spec.OnlySetsDay(o) == spec.OnlySetsDay(&other.Override)
+		if narrower && competes && b.limit.CheckEffect(other.Override) == nil {
 			winners = append(winners, targetText(&other.Override))
 		}
 	}
@@ -197,7 +221,7 @@ func (b *Baseline) tellShadows(t *text, o *spec.Override) {
 // tellStillDenied names what denies a key whatever its own balance is.
 func (k *probe) tellStillDenied(t *text) {
 	if k.Blocked && !k.DryRun {
-		t.addf("The key is still blocked. %s", overrideText(k.Override, time.Now()))
+		t.addf("The key is still blocked. %s", overrideText(k.Block, time.Now()))
 	}
 	if k.parentWait > 0 {
 		t.addf("The parent limit %s, which all keys share, still denies the key.", k.parent)
@@ -207,15 +231,15 @@ func (k *probe) tellStillDenied(t *text) {
 // tellQuotaChange warns of an override of one key that does not help the key, or not for long.
 func (b *Baseline) tellQuotaChange(t *text, o *spec.Override, after *probe) {
 	before, limit := b.key, b.limit.Current()
-	if before.Blocked && before.Override.Prefix != "" && !after.Blocked {
-		t.addf("This exempts the key from the block%s.", scopeText(before.Override))
+	if before.Blocked && before.Block.Prefix != "" && !after.Blocked {
+		t.addf("This exempts the key from the block%s.", scopeText(before.Block))
 	}
 	movesEnd := before.Source == FromOverride && !before.quotaBy.Until.Equal(o.Until)
 	planIsUnknown := before.Source == FromLimit && (!before.InUse || before.Unresponsive)
 	switch {
 	case allowsLess(after.applied, before.applied):
 		t.addf("This lowers the key's quota, from %s to %s.", before.Quota, after.Quota)
-	case before.Quota == after.Quota && !before.Blocked && !movesEnd:
+	case before.Quota == after.Quota && before.Blocked == after.Blocked && !movesEnd:
 		t.addf("The key had this quota already.")
 	case planIsUnknown && !spec.OnlySetsDay(o) && o.Plan == "":
 		higher := slices.DeleteFunc(slices.Sorted(maps.Keys(limit.Plans)), func(name string) bool {
@@ -226,6 +250,9 @@ func (b *Baseline) tellQuotaChange(t *text, o *spec.Override, after *probe) {
 			t.addf("The key's plan is not known now. This lowers its quota if its requests name one of: %s.",
 				strings.Join(higher, ", "))
 		}
+	}
+	if end, err := b.WindowEnd(*o); err == nil && end.Equal(o.Until) {
+		return // the usage ends with the override, and leaves no debt
 	}
 	later := before.applied
 	if before.Source == FromOverride && before.quotaBy.Key != "" { // it was replaced, and does not come back

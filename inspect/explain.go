@@ -99,15 +99,17 @@ type Explanation struct {
 	Quota        string    // such as "500/min, burst 100"
 	Source       string    // where the quota comes from: one of the From constants
 	Plan         string    // "": none, or not known
-	Override     *Override // the block, or else the override of SetOverride that sets the quota; may be nil
+	Override     *Override // the override of SetOverride that sets the quota; may be nil
+	Block        *Override // set if Blocked
 	Blocked      bool
 	DryRun       bool // the limit lets every request pass
 	InUse        bool // the key is not full
 	Unresponsive bool // the owner did not respond, so Remaining and the waits are unknown
 	Remaining    int64
 	Burst        int64
-	Spent        int64 // tokens that are used, without Held
-	Held         int64 // tokens of open reservations, or permits
+	Spent        int64       // tokens that are used, without Held
+	Held         int64       // tokens of open reservations, or permits
+	Rates        []RateUsage // Burst, Spent and Held describe the one with the longest period
 	// RetryAfter is the wait for that request, with regard to blocks and parents. It may be jatah.Never.
 	RetryAfter time.Duration
 	ResetAfter time.Duration // until the key is full; may be jatah.Never

@@ -108,9 +108,9 @@ func newRoot() *cobra.Command {
 	root.AddCommand(
 		serveCommand(), checkCommand(),
 		explainCommand(),
-		takeCommand(), clusterCommand(), topCommand(), keysCommand(),
+		takeCommand(), clusterCommand(), topCommand(), keysCommand(), importCommand(),
 		limitsCommand(), doctorCommand(), healthCommand(),
-		blockCommand(), overrideCommand(), resetCommand(),
+		blockCommand(), unblockCommand(), overrideCommand(), resetCommand(),
 		forgetCommand(), secretCommand(),
 		adviseCommand(), demoCommand(), versionCommand(),
 	)

@@ -31,6 +31,7 @@ func denyingSite(t *testing.T) *site {
 func TestTheFirstScreenShowsWhoIsDeniedInTheCluster(t *testing.T) {
 	x := open(t, denyingSite(t), 1280, "light")
 	x.says(".tile.allowed", "whole cluster")
+	x.says(".tile.denied", "of all decisions")
 	x.says("#denials tr:first-child", "mallorylogin")
 	x.says("#limits-rows tr:first-child", "login")
 	x.until(`document.querySelectorAll("#denials tr").length === 1`) // The dry run denies nobody.
@@ -87,5 +88,25 @@ func TestTheViewIsInTheAddress(t *testing.T) {
 	x.run(chromedp.Navigate(s.url + "?scope=x&sort=x&keys=x&limit=gone&find=" + strings.Repeat("x", 200)))
 	x.says("#no-limit:not([hidden])", "no limit “gone”")
 	x.says("#limits-rows", "login")
+	x.clean()
+}
+
+func TestWhoIsNearTheirQuota(t *testing.T) {
+	s := newSite(t, nil, "n1")
+	s.define(jatah.Limit{Name: "api", Algorithm: jatah.AnchoredWindow,
+		Rates: []jatah.Rate{jatah.PerHour(900), jatah.PerDay(1000)}})
+	api, _ := s.nodes[0].Lookup("api")
+	for key, used := range map[string]int64{"acme": 855, "idle": 5, "zeta": 1200} {
+		api.Charge(t.Context(), key, used)
+	}
+	x := open(t, s, 1280, "light")
+	x.tabTo("#above")
+	x.press("8")
+	x.click("#contains-form button")
+	x.says("#found-note", "80% or more: 2.")
+	x.says("#found tr:first-child", "1,200 of 1,000 used")
+	x.fits()
+	x.click("#found tr:last-child a")
+	x.says(".explanation .gauge:last-child", "855 of 1,000 used · 1000/d · resets")
 	x.clean()
 }

@@ -44,6 +44,7 @@ type Peek struct {
 	Limit       string          `json:"limit"`
 	Key         client.Key      `json:"key"`
 	Plan        string          `json:"plan,omitempty"`
+	Requested   client.Plan     `json:"requested,omitzero"` // what a take must send beside Plan to keep the quota
 	Owner       string          `json:"owner"`
 	Mode        string          `json:"mode"`
 	Burst       int64           `json:"burst"`
@@ -56,6 +57,8 @@ type Peek struct {
 	RetryAfter  client.Duration `json:"retry_after_ms"`
 	ResetAfter  client.Duration `json:"reset_after_ms"`
 	Age         client.Duration `json:"age_ms"`
+
+	Rates []client.RateUsage `json:"rates,omitempty"`
 }
 
 // Top is the response of GET /v1/top.

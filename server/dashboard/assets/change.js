@@ -1,8 +1,8 @@
 // The form that blocks, raises or resets a key, or removes an override. No update of the page touches it.
 import { el, put, toggle, focusIsLost, keyText, quota, moment, visible } from "/dashboard/format.js";
 import { getLimit, send, query, reason, ApiError } from "/dashboard/stream.js";
-import { hasOwnOverride, suggest } from "/dashboard/explain.js";
-import { subject, effect } from "/dashboard/overrides.js";
+import { isOwn, suggest } from "/dashboard/explain.js";
+import { subject, kind, effect } from "/dashboard/overrides.js";
 
 const $ = (id) => document.getElementById(id);
 
@@ -64,8 +64,14 @@ function describe(o) {
 	return `${effect(o)}, ${end}${o.by ? ", set by " + visible(o.by) : ""}`;
 }
 
-// replaces warns that a key has an override of its own, which a new one ends.
-const replaces = (e) => (hasOwnOverride(e) ? ` This replaces: ${describe(e.override)}.` : "");
+// replaces warns of the block or override that a new one ends.
+const replaces = (o) => (isOwn(o) ? ` This replaces: ${describe(o)}. That does not come back.` : "");
+
+// doubled suggests twice the rates of a quota such as "1000/month, billing day 3". A window rejects any other period.
+function doubled(text) {
+	const rates = [...text.split("guaranteed")[0].matchAll(/(\d+)(\/[^\s,+]+)/g)];
+	return rates.map(([, count, period]) => (2 * count || 1) + period).join(", ");
+}
 
 // report shows what a change did, with the node's warnings. It names the key that the node changed, which may be a
 // normalized address.
@@ -105,7 +111,7 @@ export class ChangeForm {
 			done: "Blocked",
 			limit: e.limit,
 			what: `${keyText(e.key)} in ${e.limit}`,
-			about: "All nodes deny every request of this key." + replaces(e),
+			about: "All nodes deny every request of this key." + replaces(e.block),
 			fields: ["for", "note"],
 			span: "1h",
 			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, block: true, ...entered() }),
@@ -121,14 +127,15 @@ export class ChangeForm {
 		const names = [e.algorithm === "concurrency" ? "max" : "rate", "for", "note"];
 		if (limit.burst && !limit.max) names.push("burst");
 		if (plans.length) names.push("plan");
+		put($("hint-rate"), "such as " + doubled(e.quota));
 		this.open(back, {
 			verb: "Raise",
 			done: "Changed the quota of",
 			limit: e.limit,
 			what: `${keyText(e.key)} in ${e.limit}`,
-			about: (e.blocked ? "The key is blocked now." : `The key gets ${e.quota} now.`) + replaces(e),
+			about: `The key gets ${e.quota} now.${isOwn(e.block) ? " It stays blocked." : ""}` + replaces(e.override),
 			fields: names,
-			span: "24h",
+			span: limit.calendar ? "window" : "24h",
 			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, ...entered() }),
 		});
 	}
@@ -144,6 +151,10 @@ export class ChangeForm {
 		});
 	}
 
+	unblock(e, back) {
+		this.remove({ override: e.block }, back);
+	}
+
 	remove({ override: o }, back) {
 		const prefix = Array.isArray(o.prefix) ? { first: o.prefix } : { prefix: o.prefix };
 		const which = o.key === undefined ? prefix : { key: o.key };
@@ -151,9 +162,9 @@ export class ChangeForm {
 			verb: "Remove",
 			done: "Removed",
 			removesButton: true,
-			what: `the override of ${subject(o)} in ${o.limit}`,
+			what: `the ${kind(o)} of ${subject(o)} in ${o.limit}`,
 			about: `It says: ${describe(o)}.`,
-			run: () => send("DELETE", "/v1/overrides?" + query({ limit: o.limit, ...which })),
+			run: () => send("DELETE", "/v1/overrides?" + query({ limit: o.limit, block: Boolean(o.block), ...which })),
 		});
 	}
 
@@ -163,6 +174,8 @@ export class ChangeForm {
 		clearErrors();
 		offer(task.fields || []);
 		input("for").value = task.span || "";
+		const example = task.span === "window" ? "window (until this window ends) or" : "such as 30m or";
+		put($("hint-for"), example + " 24h; empty for no end");
 		put(back.status, "");
 		put($("change-h"), `${task.verb} ${task.what}`);
 		put($("change-about"), task.about + (task.what.includes("\ufffd") ? notUTF8 : ""));
