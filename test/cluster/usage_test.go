@@ -61,6 +61,32 @@ func revertTypo(t *testing.T, size int, right, typo jatah.Limit) {
 	}
 }
 
+// Only the node that received the request has cached its billing day.
+func TestAnIdleKeyWithABillingDayFollowsItsPlan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := calendarMonth("api", monthly(10), jatah.Auto)
+		limit.Plans = map[string]jatah.Plan{"pro": {Rate: monthly(100)}}
+		nodes := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}}).Nodes()
+		l, _ := nodes[0].Lookup("api")
+		pro, _ := l.Plan("pro")
+		pro, _ = pro.With(jatah.Plan{BillingDay: 15})
+		for i := range 10 {
+			pro.Take(t.Context(), fmt.Sprint(i), 90)
+		}
+		limit.Plans = map[string]jatah.Plan{"pro": {Rate: monthly(1000)}}
+		for _, n := range nodes {
+			if err := n.SetLimits(limit); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i := range 10 {
+			if state, err := l.Peek(t.Context(), fmt.Sprint(i)); err != nil || state.Remaining != 910 {
+				t.Errorf("key %d: got %d remaining (error: %v), want 910", i, state.Remaining, err)
+			}
+		}
+	})
+}
+
 func TestANewBillingDayLeavesTheOpenMonthAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(midnightOf(2, 1)) - 20*time.Second)

@@ -105,7 +105,16 @@ func (c *Catalog) Chosen(q quota.Quota) *Variant {
 	case quota.Overridden:
 		return c.onDay(c.root, q.BillingDay)
 	case quota.Requested:
-		return c.Find(q)
+		// A request that adds only a billing day still follows its plan, even on a node that has not cached it. Such
+		// quotas are few, so they need no place in Inline.
+		v := c.Find(q)
+		onlyDay := q == quota.Quota{Source: quota.Requested, Plan: q.Plan, BillingDay: q.BillingDay}
+		if v != nil || !onlyDay {
+			return v
+		}
+		if _, err := c.Apply(q); err == nil {
+			return c.Variant(q)
+		}
 	case quota.Defined:
 		if plan := c.Plan(q.Plan); plan != nil {
 			return c.onDay(plan, q.BillingDay)
