@@ -200,6 +200,33 @@ func TestProxiesDenyAtTheEdge(t *testing.T) {
 	}
 }
 
+// A node that has guessed the balance sends RateLimit-Policy without RateLimit.
+func TestProxiesPassOnAPolicyWithoutABalance(t *testing.T) {
+	besideOthers(t)
+	const policy = `"api";q=1000;w=86400`
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("RateLimit-Policy", policy)
+		if r.Header.Get("X-Forwarded-Uri") == "/soft" {
+			w.Header().Set("Jatah-Soft", "api")
+		}
+	}))
+	defer node.Close()
+	for _, p := range proxies {
+		if p.noHeaders {
+			continue
+		}
+		t.Run(p.name, func(t *testing.T) {
+			f := p.start(t, []*server{{http: node.Listener.Addr().String()}}, startApp(t))
+			for _, path := range []string{"/", "/soft"} {
+				head := f.send("127.0.0.2", "GET", path, "").head
+				if head.Values("RateLimit") != nil || head.Get("RateLimit-Policy") != policy {
+					t.Errorf("%s: got %v, want RateLimit-Policy and no RateLimit", path, head)
+				}
+			}
+		})
+	}
+}
+
 // deniesExactly checks that two clients get six requests each, whatever headers they forge.
 func deniesExactly(t *testing.T, p proxy, f *front) {
 	t.Helper()
