@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"regexp"
 	"strings"
 	"time"
@@ -38,7 +39,7 @@ A rate replaces the limit's rate with the same period. Only a bucket with one ra
 With --billing-day alone, the key keeps its quota. Without --billing-day, it keeps its billing day.
 
 Under a limit with a calendar, a QUOTA without --billing-day lasts until the key's window ends. Any other override
-has no end. Use --for or --permanent to choose.
+has no end. Use --for or --permanent to choose. You must choose if such a QUOTA replaces a permanent override.
 
 The override wins over the limit's definition and the request's plan. The key keeps what it has used.
 The override replaces an earlier one of the key, which does not come back. A block stays.`
@@ -214,7 +215,15 @@ func (f *overrideFlags) span(cmd *cobra.Command, o *client.Override) (string, er
 	if err != nil || limit.Calendar == "" {
 		return "", err
 	}
-	return window, nil
+	// A default must not end a contract: after the raise, the key would fall back to its plan.
+	all, err := f.node.overrides(cmd.Context(), url.Values{"limit": {o.Limit}})
+	for _, old := range all {
+		if !old.Block && old.Until.IsZero() && keysOf(&old) == keysOf(o) {
+			return "", usagef("this would replace a permanent override (%s), which does not come back: "+
+				"choose --permanent or --for window", effectOf(&old))
+		}
+	}
+	return window, err
 }
 
 // isRaise reports whether o ends with a calendar window by default. A billing day is meant for the months after it.
@@ -235,9 +244,6 @@ func printOverrideChange(cmd *cobra.Command, t target, change *bodies.OverrideSe
 	}
 	if change.Replaced != nil {
 		fmt.Fprintf(w, "This replaces %s.\n", describeOverride(change.Replaced))
-	}
-	if change.Replaced != nil && change.Replaced.Until.IsZero() && !o.Until.IsZero() {
-		fmt.Fprintln(w, "That does not come back by itself. To restore it when this one ends, run the command below.")
 	}
 	fmt.Fprintf(w, "To undo: %s\n", t.commandToRestore(cmd, change.Replaced))
 }

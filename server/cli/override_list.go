@@ -96,8 +96,11 @@ func keysOf(o *client.Override) string {
 	return commandLine(partsOf(o.Prefix), []string{"--prefix"})
 }
 
-// partsOf returns the parts of a key from JSON, which is a string or a list.
+// partsOf returns the parts of a target's key, or of one from JSON, which is a string or a list.
 func partsOf(key any) (parts []string) {
+	if own, ok := key.([]string); ok {
+		return own
+	}
 	list, isList := key.([]any)
 	if !isList {
 		list = []any{key}
