@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/golden"
@@ -34,13 +35,17 @@ func TestGoldenOfQuestionsAndAnswers(t *testing.T) {
 	golden.Value(t, "scan-question", scanRequest{Limit: "api", Text: "part", Whole: true, After: name, Count: 1})
 	golden.Value(t, "scan-answer", hybrid.Scanned{Last: name, Owned: []int{4, 5},
 		Keys: []hybrid.ScannedKey{{Name: name, Plan: "pro", Used: 1, Burst: 2, ResetAfter: 3, Share: true}}})
+	golden.Value(t, "scan-question-above", scanRequest{Limit: "api", Count: 1, Prefix: "p", Above: 80})
+	golden.Value(t, "scan-answer-rates", hybrid.Scanned{Keys: []hybrid.ScannedKey{{Name: name, BillingDay: 1,
+		Rates: []bucket.Usage{{Rate: bucket.Rate{Count: 2, Per: 3}, Limit: 4, Used: 5, ResetAt: 6}}}}})
 }
 
 func TestGoldenOfStats(t *testing.T) {
 	want := someStats()
-	golden.Both(t, "stats-answer", wire.Marshal(&want), want, func(b []byte) (NodeStats, error) {
-		return readStats("n2", b)
-	})
+	read := func(b []byte) (NodeStats, error) { return readStats("n2", b) }
+	golden.Both(t, "stats-answer", wire.Marshal(&want), want, read)
+	want.Loss = Loss{Partitions: 1, At: 2}
+	golden.Both(t, "stats-answer-loss", wire.Marshal(&want), want, read)
 }
 
 func TestGoldenOfACheckup(t *testing.T) {
@@ -60,4 +65,10 @@ func TestGoldenOfACheckup(t *testing.T) {
 	golden.Read(t, "checkup", now, want, func(b []byte) (*checkup, error) {
 		return readCheckup(append([]byte(`{"Later":[1],`), b[1:]...))
 	})
+
+	want.Membership.Loss = Loss{Partitions: 1, At: 2}
+	if now, err = json.Marshal(want); err != nil {
+		t.Fatal(err)
+	}
+	golden.Read(t, "checkup-loss", now, want, readCheckup)
 }

@@ -66,6 +66,8 @@ func TestGoldenOfDecisions(t *testing.T) {
 			Delay: 7, ResetAfter: 6}},
 		"peek": {Peek, Decision{Status: OK, Unconfirmed: true,
 			Result: PeekResult{Quota: quota.Quota{Plan: "pro"}, Burst: 1, Balance: 2.5, Reserved: 3}}},
+		"peek-rates": {Peek, Decision{Status: OK, Result: PeekResult{
+			Rates: []bucket.Usage{{Rate: bucket.Rate{Count: 1, Per: 2}, Limit: 3, Used: 4, ResetAt: 5}}}}},
 		"refund":  {Refund, Decision{Status: OK, StaleDenials: true}},
 		"reserve": {Reserve, Decision{Status: OK, Duplicate: true, Result: ReserveResult{Signature: 1<<64 - 1, Ends: 2}}},
 		"renew":   {Renew, Decision{Status: OK, Result: RenewResult(1)}},
