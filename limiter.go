@@ -85,15 +85,18 @@ func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision)
 
 // Wait is like [Limiter.Take], but blocks until the request is allowed. The Decision is either OK or has an Err.
 //
-// The waiters of one key and plan pass in the order of their arrival at this node, whatever they cost. They do not hold
-// back calls of Take, or the requests of other nodes. A limit in dry run makes nobody wait.
+// The waiters of one key and plan pass in the order of their arrival at this node, whatever they cost. Under a bucket
+// with one rate, the node books their tokens at the key's owner, as golang.org/x/time/rate does on one machine. Nodes
+// then take turns, and waiters that saturate a key leave nothing for Take. Under other limits, the first waiter
+// retries, and nodes are not served fairly. A call waits for its own limit first, and then for the Parent. A limit in
+// dry run makes nobody wait.
 //
 // Wait fails with [ErrDeadline] as soon as it knows that ctx ends too early, often at once. Decision.RetryAfter is then
-// the least time that the request needs. A failed Wait takes no tokens, except that a place in the middle of a
-// [LeakyBucket]'s queue stays taken.
+// the least time that the request needs. The tokens of a failed call go to the next waiter of this node. If there is
+// none, they are refunded, unless another node has booked since. A new rate applies to calls that are already waiting.
 //
 // The other errors are [ErrImpossible] and those of Take. Instead of failing with ErrUnavailable, Wait retries until an
-// owner responds or ctx ends. Each attempt counts as a decision in the node's counters.
+// owner responds or ctx ends. A call counts as at most one decision in the node's counters.
 func (l *Limiter) Wait(ctx context.Context, key string, cost int64) Decision {
 	return Decision(l.internal().Wait(ctx, key, cost))
 }

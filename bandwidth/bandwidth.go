@@ -4,8 +4,8 @@
 // Buffers may have any size. Bytes pass in chunks of at most 64 KiB and an eighth of the burst, and each chunk is one
 // call of [jatah.Limiter.Wait].
 //
-// Prefer a [jatah.LeakyBucket] with a MaxWait, under which the streams of all nodes take turns. Under other limits the
-// total holds too, but a stream at the key's owner can starve those at other nodes.
+// Use a [jatah.TokenBucket] with one rate, under which the streams of all nodes take turns. Under a window the total
+// holds too, but a stream at the key's owner can starve those at other nodes.
 package bandwidth
 
 import (

@@ -2,7 +2,6 @@ package bucket
 
 import (
 	"cmp"
-	"time"
 )
 
 // A leaky bucket comes in two forms.
@@ -37,11 +36,6 @@ func compileLeaky(s Spec, r Rate) (algorithm, error) {
 	}
 	b.queue = true
 	return b, nil
-}
-
-// delay is the time until all but one token have left the bucket. Then the last one departs.
-func (b *tokenBucket) delay(s State, now int64) time.Duration {
-	return b.timeFor(b.deficit(s, now).sub(b.units(1)))
 }
 
 // lastInQueue reports whether the n tokens of a take are at the tail of the queue. Refunding an earlier position would

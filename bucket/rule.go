@@ -196,8 +196,7 @@ func (r *Rule) Delay(s State, now int64) time.Duration {
 	if !ok || !b.queue {
 		return 0
 	}
-	at := s.clock(now)
-	return waitFrom(now, at, b.delay(s, at))
+	return r.Departure(s, now, 0)
 }
 
 // waitFrom converts a wait that starts at a later time into one that starts now.
@@ -228,9 +227,10 @@ func (r *Rule) Take(s *State, now, n int64) (o Outcome, wasNew bool) {
 	if n <= r.limit && now >= max(s.Updated, 0) {
 		switch a := r.algorithm.(type) { // fast paths that decode the state only once
 		case *tokenBucket:
-			if !a.queue {
-				return a.take(s, now, n)
+			if a.queue {
+				return r.Book(s, now, n, Never)
 			}
+			return a.take(s, now, n)
 		case *fixedWindow:
 			return takeFromWindow(a, s, now, n)
 		case *slidingWindow:

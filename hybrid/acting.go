@@ -207,7 +207,9 @@ func (q *actingRequest) TimedOut(now int64) {
 // resend starts another request for the same tokens.
 func (q *actingRequest) resend(op owner.Op, to *membership.Peer, take *forwardedRequest, now int64) {
 	next := &actingRequest{e: q.e, to: to, request: q.request}
-	next.request.Op = op
+	if op != next.request.Op { // the arguments belong to the take
+		next.request.Op, next.request.Args = op, nil
+	}
 	next.start(take, now)
 }
 

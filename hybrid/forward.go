@@ -231,7 +231,8 @@ func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 // mayResend reports whether an attempt was inconclusive, and another one is safe. After owner.Unknown the request may
 // have been applied. A take or a charge that counts twice only holds tokens, but a second refund would admit too much.
 func mayResend(r *owner.Request, outcome owner.Status) bool {
-	mayRefundTwice := r.Op == owner.Refund && r.Idempotency == nil
+	refunds := r.Op == owner.Refund || r.Op == owner.Unbook
+	mayRefundTwice := refunds && r.Idempotency == nil
 	return outcome == owner.Retry || outcome == owner.Unknown && !mayRefundTwice
 }
 
@@ -293,7 +294,14 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 			e.failover.Cancel(&next, false, now)
 		// Otherwise the tokens go back, unless they have refilled: the refund would then return later usage.
 		refilled := now-s.fwd.Decided >= int64(d.ResetAfter)
-		if !wasInBacklog && !refilled {
+		switch {
+		case wasInBacklog || refilled:
+		case undoOf(&s.Request, d.Delay) == owner.Unbook:
+			back := request{Request: owner.Request{Args: next.Args}}
+			if back.init(s.limit, s.Key, owner.Unbook, s.Tokens) {
+				back.start(now, func(*request) {})
+			}
+		default:
 			e.deferRequest(next, now)
 		}
 	case s.Op.Has(owner.Deferrable) && mayResend(&s.Request, d.Status):

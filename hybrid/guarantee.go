@@ -1,12 +1,18 @@
 package hybrid
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"math"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/internal/waiting"
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
@@ -122,10 +128,53 @@ func (x *All) chargeParents() {
 			p.result.Remaining = p.known(owner.Unanswered{}, now).Remaining(now)
 		}
 		p.result.Remaining = max(0, p.result.Remaining-p.Tokens)
-		if !r.takeEscrowed(now) {
-			r.Op, r.Force = owner.Charge, true
-			r.startThen(now, chargeAnyway)
+		chargeParent(r, now)
+	}
+}
+
+// chargeParent charges the tokens of a take, without waiting for the answer.
+func chargeParent(r request, now int64) {
+	if !r.takeEscrowed(now) {
+		r.Op, r.Force = owner.Charge, true
+		r.startThen(now, chargeAnyway)
+	}
+}
+
+// awaitGuaranteeOr waits for the tokens of the key's guarantee, if it has one, or for those of the parent.
+// The parent's queue may be long, so the call stays in it only until the guarantee has refilled.
+func (c *waitCall) awaitGuaranteeOr(ctx context.Context, parent *Limit) Decision {
+	for {
+		var own, above request
+		g, now, refilled := c.limit.Guarantee(c.key), c.limit.e.Now(), bucket.Never
+		mayCover := g != nil && above.init(parent, parent.Current().Name, owner.Take, c.Cost) && !above.neverFits()
+		if mayCover && own.init(g, c.key, owner.Take, c.Cost) {
+			if !own.takeEscrowed(now) {
+				own = *own.run(ctx)
+			}
+			if own.result.OK && own.result.Source != SourceAllow {
+				chargeParent(above, c.limit.e.Now())
+				above.result = Decision{OK: true, Remaining: own.result.Remaining}
+				above.count()
+				return above.result
+			}
+			refilled = max(cmp.Or(own.result.RetryAfter, maxRetryInterval), minRetryInterval)
 		}
+		borrowing, cancel := ctx, func() {}
+		if refilled != bucket.Never {
+			borrowing, cancel = context.WithTimeout(ctx, refilled)
+		}
+		d := parent.wait(borrowing, parent.Current().Name, c.Cost, c.origin)
+		cancel()
+		if d.OK && c.limit.Current().HasGuarantee() {
+			c.limit.stats.Borrowed.Add(1)
+		}
+		timedOut := errors.Is(d.Err, ErrDeadline) || errors.Is(d.Err, context.DeadlineExceeded)
+		refilledAt := waiting.Add(now, refilled)
+		if !timedOut || refilledAt >= c.Deadline || ctx.Err() != nil {
+			return d
+		}
+		c.origin.deniedAt = nil
+		c.sleep(ctx, min(time.Duration(refilledAt-c.limit.e.Now()), maxRetryInterval), nil)
 	}
 }
 

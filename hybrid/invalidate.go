@@ -6,7 +6,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // A node caches a denial briefly, and its waiting requests rely on it until they retry. A reset or a refund makes
@@ -23,27 +22,10 @@ func (l *Limit) Reset(ctx context.Context, key string) error {
 	return r.result.Err
 }
 
-// parentEasedSince reports whether an ancestor has regained tokens or been redefined at or after the given time.
-func (l *Limit) parentEasedSince(at int64) bool {
-	for range spec.MaxParents {
-		l = l.Parent()
-		if l == nil {
-			return false
-		}
-		if l.easedAt.Load() >= at {
-			return true
-		}
-	}
-	return false
-}
-
 // invalidate drops this node's cached denial of a key, and notifies the requests that wait for it.
 func (l *Limit) invalidate(key string, now int64) {
 	if entry := l.grants.Find(key); entry != nil {
 		entry.Invalidate(now)
-	}
-	if key == l.Current().Name { // the key that children share
-		l.easedAt.Store(now)
 	}
 	l.waiters.Wake(key)
 }

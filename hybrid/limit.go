@@ -48,10 +48,9 @@ type family struct {
 	hadVariants atomic.Bool // some node has used a quota that the definition does not list
 	scan        prefixScan
 
-	waiters  waiting.Set
+	waiters  waiting.Set[booking]
 	waits    context.Context    // ends when blocked calls of Wait must fail
 	endWaits context.CancelFunc // nil for an inline limit, which is never removed
-	easedAt  atomic.Int64       // see parentEasedSince
 }
 
 // definition is the compiled Spec of one handle. Replacing it invalidates all escrow that was issued under it.
@@ -122,7 +121,6 @@ func (e *Engine) install(s spec.Spec) *Limit {
 		defer e.lowBalance.Restart()
 	}
 	l.catalog.Define(s)
-	l.easedAt.Store(e.Now())
 	lazymap.Store(&e.limits, s.Name, l)
 	l.waiters.Redefined()
 	return l
@@ -321,6 +319,7 @@ func (e *Engine) remove(name string) bool {
 	}
 	l.gone.Store(true)
 	l.endWaits()
+	l.waiters.Redefined() // the calls of its children wait here too
 	e.grants.Close(&l.grants)
 	// Other nodes may still hold allowances. If the limit is defined again, affectsAllowances must know that.
 	if l.mayHaveAllowances() {

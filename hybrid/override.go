@@ -91,7 +91,6 @@ func (l *Limit) overridesChanged(keys []string, startScan bool) {
 	if startScan {
 		e.loops.spawn(l.scanPrefixes)
 	}
-	l.easedAt.Store(e.Now())
 	l.waiters.Redefined()
 	e.markActive() // a sleeping tick must learn of a new expiry
 }

@@ -281,7 +281,7 @@ func (r *request) conclude(now int64) {
 	r.def.describe(&r.result, grant.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
 	r.result.Delay = d.Delay
 	switch {
-	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil:
+	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil && !r.Books():
 		othersForward := !r.def.unshared && len(r.limit.e.members.Routes().Names) > 1
 		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.Tokens, d, othersForward, r.sent, now)
 	case d.Status == owner.Denied:

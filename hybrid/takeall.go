@@ -19,6 +19,9 @@ type Take struct {
 	Key         string
 	Cost        int64
 	Idempotency *Idempotency // nil, or the same for all takes of a call
+
+	// MaxWait, unless 0, is the longest Decision.Delay that the caller accepts. It needs a call with only this take.
+	MaxWait time.Duration
 }
 
 // AllDecision is the answer to several requests that were decided together: all of them were charged, or none.
@@ -39,7 +42,7 @@ type AllDecision struct {
 //  2. guarantees: their takes decide whether the request needs the tokens of a parent. See guarantee.go.
 //  3. takeRemote: the takes that need another node are forwarded, all at once.
 //  4. takeLocal: the rest is taken from escrow, or from this node's own keys.
-//  5. takeQueues: places in queues come last, because a queue takes back only its last place.
+//  5. takeQueues: bookings and places in queues come last, because an owner takes back only the last one.
 //  6. rollBack: if a key has denied, the others are refunded.
 //
 // It has no goroutine. Each step is started by whoever delivers the last result of the step before.
@@ -91,9 +94,31 @@ func (e *Engine) beginAll(ctx context.Context, takes []Take, failOpen bool) *All
 		p.deadline = deadline
 		p.failOpen = failOpen
 	}
+	if len(takes) == 1 && takes[0].MaxWait > 0 {
+		x.book(takes[0].MaxWait)
+	}
 	x.begin()
 	return x
 }
+
+// book turns one part of a chain into a booking: its queue, or else its topmost limit. The others must have the tokens
+// now, because a request has only one departure, and would leave the earlier of two bookings late.
+func (x *All) book(maxWait time.Duration) {
+	var top *part
+	for _, k := range x.links {
+		if p := &x.parts[k.part]; !p.def.spec.DryRun {
+			if top = p; p.def.spec.Queued() {
+				break
+			}
+		}
+	}
+	if top != nil && top.role == limiting && top.mayBook() {
+		top.Args = owner.BookArgs{MaxWait: maxWait}
+	}
+}
+
+// delays reports whether the part may be allowed with a delay.
+func (p *part) delays() bool { return p.def.spec.Queued() || p.Books() }
 
 // begin starts the steps. If no other node is needed, they all run before it returns.
 func (x *All) begin() {
@@ -117,12 +142,11 @@ func (x *All) takeRemote() {
 	x.take((*part).remote, (*All).takeLocal)
 }
 
-// remote reports whether step 3 takes the part. With an idempotency key it takes all parts: see All.take.
+// remote reports whether step 3 takes the part. With an idempotency key it takes the local ones too: see All.take.
 func (p *part) remote() bool {
-	if p.Idempotency != nil {
-		return true
-	}
-	return !p.covered && !p.here() && !p.def.spec.Queued()
+	forwarded := !p.covered && !p.here()
+	needsOwner := forwarded || p.Idempotency != nil
+	return needsOwner && !p.delays()
 }
 
 // skipUnresponsiveOwners keeps the remaining parts from waiting for an owner that has already timed out.
@@ -141,7 +165,7 @@ func (x *All) skipUnresponsiveOwners() {
 
 func (x *All) takeLocal() {
 	x.skipUnresponsiveOwners()
-	x.take(func(p *part) bool { return !p.def.spec.Queued() }, (*All).takeQueues)
+	x.take(func(p *part) bool { return !p.delays() }, (*All).takeQueues)
 }
 
 func (x *All) takeQueues() {
@@ -172,6 +196,9 @@ func (x *All) rollBack() {
 func (x *All) refund(p *part, next step) {
 	back := p.request
 	back.Op = owner.Refund
+	if p.result.byBalance() {
+		back.Op = undoOf(&p.Request, p.result.Delay)
+	}
 	back.Args = owner.RefundArgs{TakenAt: p.at, ResetAfter: p.result.ResetAfter}
 	back.answer = owner.Decision{}
 	back.route = local

@@ -162,7 +162,9 @@ func (p *part) hasGrant() bool {
 func (p *part) precheck(now int64) {
 	switch {
 	case p.decided || p.covered:
-	case p.Idempotency != nil: // only the owner knows whether this is a retry
+	case p.Idempotency != nil, // only the owner knows whether this is a retry
+		p.Books(): // it may pass without tokens
+		p.result.OK = p.delays() // it is not asked if another part denies
 	case p.here():
 		p.checkHere(now)
 	case p.neverFits():

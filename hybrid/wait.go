@@ -1,13 +1,16 @@
 package hybrid
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/hybrid/internal/waiting"
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
@@ -30,21 +33,15 @@ const (
 )
 
 // Wait blocks until the request is allowed, or fails with an error in the Decision. It uses real timers.
+//
+//  1. If nobody waits for the key and this node has the tokens, the call passes at once.
+//  2. Otherwise it joins this node's queue for the key. The head books tokens at the owner, for itself and the waiters
+//     behind it, and each of them departs when its own are due: see booking.go. A node has one booking at a time, so
+//     the nodes take turns. Where the owner cannot book, as in a window, the head retries.
+//  3. Under a parent, the head then waits for the parent in the same way. The parent comes last, so it is exact.
 func (l *Limit) Wait(ctx context.Context, key string, cost int64) Decision {
-	c := waitCall{limit: l, key: key, cost: cost}
-	d := c.admit(ctx)
-	if d.Err == nil && d.Delay > 0 {
-		admittedAt := l.e.Now()
-		if err := l.sleep(ctx, d.Delay); err != nil {
-			refund := Correction{Refund: true, N: cost, Ago: time.Duration(l.e.Now() - admittedAt)}
-			if c.chain == nil {
-				refund.Apply(context.WithoutCancel(ctx), Receipt{Limit: l, Key: key, Decision: d})
-			} else {
-				refund.ApplyAll(context.WithoutCancel(ctx), c.chain)
-			}
-			d.OK, d.RetryAfter, d.Err = false, d.Delay, err
-		}
-	}
+	d := l.wait(ctx, key, cost, nil)
+	d.Delay = 0 // it is over
 	if d.Err != nil {
 		d.RetryAfter = waitWithError(d.RetryAfter)
 	}
@@ -54,255 +51,252 @@ func (l *Limit) Wait(ctx context.Context, key string, cost int64) Decision {
 // EndWaits makes all present and future calls of [Limit.Wait] that block fail with ErrClosed.
 func (e *Engine) EndWaits() { e.endWaits() }
 
-// WaitedKeys returns the number of keys with blocked calls of Wait, under all quotas of the limit.
+// WaitedKeys returns the number of keys with a queue of waiters, under all quotas of the limit.
 func (l *Limit) WaitedKeys() int { return l.waiters.Len() }
 
-// sleep waits for the delay of an admitted request. It fails at once if the deadline of ctx comes earlier.
-func (l *Limit) sleep(ctx context.Context, delay time.Duration) error {
-	if end, hasDeadline := ctx.Deadline(); hasDeadline && time.Until(end) < delay {
-		return &deadlineError{delay, max(0, time.Until(end))}
-	}
-	t := time.NewTimer(delay)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-l.waits.Done():
-		return ErrClosed
-	}
-}
-
-// waitedLimit implements [waiting.Limit] without adding methods to Limit.
-type waitedLimit struct{ l *Limit }
-
-func (w waitedLimit) Now() int64                     { return w.l.e.Now() }
-func (w waitedLimit) ParentEasedSince(at int64) bool { return w.l.parentEasedSince(at) }
-
-func (w waitedLimit) Estimator(key string) waiting.Estimator {
-	_, origin := w.l.OverrideFor(key)
-	s := &w.l.def.Load().spec
-	quotaVaries := w.l != w.l.root || len(s.Plans) > 0 || origin != spec.NoOverride
-	if quotaVaries || len(s.Rates) > 1 || s.Parent != "" {
-		return waiting.Estimator{}
-	}
-	return waiting.NewEstimator(s)
-}
-
-// waitCall is the state of one call of Wait.
+// waitCall is a call of Wait that has to queue, at one limit of its chain.
 type waitCall struct {
-	limit *Limit
-	key   string
-	cost  int64
-	chain []Receipt // of an admission that is delayed under a parent
+	waiting.Waiter
+	limit   *Limit
+	key     string
+	arrived int64
+	origin  *waitCall // the same call at the limit that the caller has named
+	queue   *waiting.Queue[booking]
+
+	deniedAt *waitCall // of the origin: where the call has been found unable to pass
 }
 
-// waitAttempt is one take of a waitCall: decided, pending, or not made yet.
-type waitAttempt struct {
-	at       int64 // the engine's clock before the take; 0: it was not made yet
-	decision Decision
-	pending  *Pending
-}
+// wait is Wait at one limit of a chain. origin is nil at the first.
+func (l *Limit) wait(ctx context.Context, key string, cost int64, origin *waitCall) (d Decision) {
+	if err := cmp.Or(ctx.Err(), CheckKey(key)); err != nil {
+		return Decision{Mode: l.Current().Mode, Err: err}
+	}
+	var r request
+	now := l.e.Now()
+	mayPass := r.init(l, key, owner.Take, cost) && !l.hasParent() && l.waiters.Find(l, key) == nil
+	if mayPass && r.takeAtOnce(now) {
+		r.finish(&d)
+		return d
+	}
+	if r.result.isFinalError() {
+		return r.result
+	}
 
-// admit blocks until the limit allows the request, or the Decision has an error.
-func (c *waitCall) admit(ctx context.Context) Decision {
-	l := c.limit
-	if err := ctx.Err(); err != nil {
-		return c.failed(err)
+	c := &waitCall{Waiter: waiting.Waiter{Cost: cost, Deadline: waiting.NoDeadline}, limit: l, key: key, arrived: now}
+	c.origin = cmp.Or(origin, c)
+	if end, ok := ctx.Deadline(); ok {
+		c.Deadline = waiting.Add(now, time.Until(end))
 	}
-	if l.waiters.Find(waitedLimit{l}, c.key) != nil {
-		switch {
-		case c.cost < 0:
-			return c.failed(fmt.Errorf("%w: %d", ErrNegativeCost, c.cost))
-		case l.NeverFits(c.key, c.cost):
-			return c.failed(ErrImpossible)
-		}
-		return c.queue(ctx, waitAttempt{})
+	d = c.run(ctx)
+	if c.deniedAt != nil {
+		c.countDenial(d)
 	}
-	var first waitAttempt
-	_, hasDeadline := ctx.Deadline()
-	if hasDeadline { // without a deadline, the fast path need not read the clock
-		first.at = l.e.Now()
-	}
-	c.begin(ctx, &first)
-	switch {
-	case first.pending != nil:
-		if !hasDeadline { // this is still before the owner's response
-			first.at = l.e.Now()
-		}
-	case first.conclude():
-		return first.decision
-	case !hasDeadline: // the time of the denial is unknown, so it must not be used to reject other waiters
-		first = waitAttempt{}
-	case first.misses(c.deadline(ctx)):
-		return first.decision
-	}
-	return c.queue(ctx, first)
-}
-
-// begin starts a take. It leaves the attempt pending if the take waits for an owner, unless the limit has a parent.
-func (c *waitCall) begin(ctx context.Context, a *waitAttempt) {
-	p := c.limit.Begin(ctx, &a.decision, c.key, c.cost, Plain)
-	if p == nil || p.Chain() == nil {
-		a.pending = p
-		return
-	}
-	a.decision = c.limit.Finish(ctx, p)
-	if a.decision.Delay > 0 {
-		c.chain = p.Chain().Receipts(0)
-	}
-}
-
-// deadline returns the deadline of ctx on the engine's clock. The result is never too early.
-func (c *waitCall) deadline(ctx context.Context) int64 {
-	end, hasDeadline := ctx.Deadline()
-	if !hasDeadline {
-		return waiting.NoDeadline
-	}
-	left := time.Until(end)
-	return waiting.Add(c.limit.e.Now(), int64(left))
-}
-
-func (c *waitCall) failed(err error) Decision {
-	return Decision{Mode: c.limit.Current().Mode, Err: err}
-}
-
-// late returns the decision for a waiter that the queue has rejected.
-func (c *waitCall) late(w *waiting.Waiter) Decision {
-	d := c.failed(&deadlineError{w.Needs, time.Duration(max(0, w.Deadline-c.limit.e.Now()))})
-	d.RetryAfter = w.Needs
 	return d
 }
 
-// queue waits until the request is the head of the key's queue, and then until the limit allows it.
-func (c *waitCall) queue(ctx context.Context, first waitAttempt) Decision {
+// takeAtOnce allows a take if this node can do so by itself, without a delay.
+func (r *request) takeAtOnce(now int64) bool {
+	if r.takeEscrowed(now) {
+		return true
+	}
+	if !r.here() || r.def.spec.Queued() || !r.decideHere(now) || r.answer.Status != owner.OK {
+		return false
+	}
+	r.conclude(now)
+	return true
+}
+
+// run takes the call through its queue and the limit's parents.
+func (c *waitCall) run(ctx context.Context) Decision {
 	l := c.limit
-	if l.waits.Err() != nil {
-		return c.failed(ErrClosed)
+	if l.waiters.Find(l, c.key) != nil && l.NeverFits(c.key, c.Cost) { // it need not become the head to find out
+		return c.deny(Decision{RetryAfter: bucket.Never}, ErrImpossible)
 	}
-	w := &waiting.Waiter{Cost: c.cost, Deadline: c.deadline(ctx)}
-	q, isHead := l.waiters.Join(waitedLimit{l}, c.key, w)
-	if q == nil {
-		return c.late(w)
+	var turn int64
+	if c.queue, turn = l.waiters.Join(l, c.key, &c.Waiter); c.queue == nil {
+		return c.tooLate(Decision{}, turn)
 	}
-	defer q.Leave(w)
-	if first.pending != nil { // this attempt began before the others arrived, so it may pass first
-		first.decision = l.Finish(ctx, first.pending)
-		if first.conclude() {
-			return first.decision
-		}
+	b := &c.queue.Booking
+	defer c.queue.Leave(&c.Waiter, func() time.Duration { return b.release(ctx) })
+	c.sleep(ctx, bucket.Never, c.Wake)
+	if d := c.awaitTokens(ctx); d.Err != nil {
+		return d
 	}
-	if !isHead {
-		select {
-		case <-w.Wake:
-		case <-l.waits.Done():
-			return c.failed(ErrClosed)
-		case <-ctx.Done():
-			return c.failed(ctx.Err())
-		}
-		if w.Late {
-			return c.late(w)
-		}
-		first = waitAttempt{} // the first attempt is out of date
+
+	began := l.e.Now()
+	above, binds := c.awaitParent(ctx)
+	if binds { // only the time at the parent counts, or each late timer would cost the batch some tokens
+		b.heldUntil = max(b.heldUntil, b.dueAt(c.Cost), b.take.at) + l.e.Now() - began
 	}
-	return c.retryAsHead(ctx, q, w, first)
+	r := b.take
+	if above.Err == nil {
+		b.tokens = max(0, b.tokens-c.Cost)
+		r.Tokens = c.Cost
+		r.count()
+	}
+	if binds {
+		r.result.under(above)
+	}
+	return r.result
 }
 
-// retryAsHead retries the head's take until it passes or fails. last is a denial, or the zero attempt.
-func (c *waitCall) retryAsHead(ctx context.Context, q *waiting.Queue, w *waiting.Waiter, last waitAttempt) Decision {
-	l := c.limit
-	var timer *time.Timer // created at the first denial, because many heads pass without one
-	for {
-		if last.at == 0 {
-			if err := ctx.Err(); err != nil {
-				return c.failed(err)
-			}
-			if l.waits.Err() != nil {
-				return c.failed(ErrClosed)
-			}
-			last.at = l.e.Now()
-			c.begin(ctx, &last)
-			if last.pending != nil {
-				last.decision = l.Finish(ctx, last.pending)
-			}
-			if last.conclude() {
-				return last.decision
-			}
+// awaitTokens blocks the head until the booking has its tokens and they are due. The result matters only with an error.
+func (c *waitCall) awaitTokens(ctx context.Context) Decision {
+	b, e := &c.queue.Booking, c.limit.e
+	last := Decision{Mode: c.limit.Current().Mode}
+	horizon := batchTime
+	for slept := false; ; {
+		if last.Err = c.interrupted(ctx); last.Err != nil {
+			return last
 		}
-		if last.misses(w.Deadline) {
-			return last.decision
-		}
-		q.HeadDenied(max(1, last.earliest()-l.e.denialSlack()), last.byTokens())
-		interval := min(max(last.decision.RetryAfter, minRetryInterval), maxRetryInterval)
-		if timer == nil {
-			timer = time.NewTimer(interval)
-		} else {
-			timer.Reset(interval)
-		}
-		select {
-		case <-timer.C:
-		case <-l.waits.Done():
-		case <-w.Wake:
-			timer.Reset(minRetryInterval) // frequent wake-ups must not make the loop spin
-			select {
-			case <-timer.C:
-			case <-ctx.Done():
+		switch {
+		case b.pending != nil:
+			if answered := c.sleep(ctx, bucket.Never, b.pending.done); answered {
+				b.accept(b.pending.outcome)
 			}
-		case <-ctx.Done():
-			last.decision.Err = ctx.Err()
-			return last.decision
+		case b.denied():
+			// The denial of another call, or of a whole batch, does not say that this call must wait.
+			if b.by == c && b.take.Tokens == c.Cost {
+				if last = c.backOff(ctx, &b.take); last.Err != nil {
+					return last
+				}
+			}
+			*b, horizon = booking{}, 0
+		case !b.covers(c):
+			b.release(ctx)
+			c.book(horizon)
+			slept = false
+		case b.dueAt(c.Cost) <= e.Now():
+			return Decision{}
+		case b.dueAt(c.Cost) > c.Deadline:
+			return c.tooLate(b.take.result, b.dueAt(c.Cost))
+		case slept && b.dueAt(c.Cost) > e.Now()+int64(batchTime):
+			b.advance(ctx)
+			slept = false
+		default:
+			if b.take.resolved.Expiry == catalog.Never { // otherwise the rate will change
+				c.queue.Expect(b.dueAt(c.Cost), b.interval())
+			}
+			c.sleep(ctx, min(time.Duration(b.dueAt(c.Cost)-e.Now()), maxRetryInterval), c.Wake)
+			slept = true
 		}
-		last = waitAttempt{}
 	}
 }
 
-// denialSlack returns the most by which a denial may overstate the wait, in ns. A standalone node is exact. In a
-// cluster, a node caches a denial for up to one tick, and the denial may already be that old.
-func (e *Engine) denialSlack() int64 {
-	if e.alone() {
-		return 0
+// book starts the next take of the queue. It includes the waiters behind the head whose tokens refill within horizon.
+func (c *waitCall) book(horizon time.Duration) {
+	b, now := &c.queue.Booking, c.limit.e.Now()
+	*b = booking{by: c}
+	var r request
+	if r.init(c.limit, c.key, owner.Take, c.Cost) && !r.takeEscrowed(now) {
+		if r.mayBook() {
+			rate := r.Policy.Rule.PerSecond()
+			tokens, deadline := c.queue.Batch(int64(rate * horizon.Seconds()))
+			afterHead := time.Duration(float64(tokens-c.Cost) / rate * float64(time.Second))
+			r.Tokens = tokens
+			r.Args = owner.BookArgs{MaxWait: time.Duration(max(0, waiting.Add(deadline, afterHead)-now))}
+		}
+		// The owner gets as much time as for a Take of this caller. With only the rest, a healthy owner would time out.
+		r.deadline = now + min(c.origin.Deadline-c.origin.arrived, int64(time.Hour))
+		if b.pending = r.start(now, nil); b.pending != nil {
+			return
+		}
 	}
-	return 2 * int64(e.cfg.Tick)
+	b.accept(&r)
 }
 
-// conclude reports whether the decision ends the wait. It sets the error of a denial that no wait can cure.
-func (a *waitAttempt) conclude() bool {
-	d := &a.decision
+// backOff sleeps after a denial, unless no further attempt can succeed. Then the result has an error.
+func (c *waitCall) backOff(ctx context.Context, r *request) Decision {
+	d, earliest := r.result, waiting.Add(r.at, r.result.RetryAfter)
 	switch {
-	case d.OK:
-	case d.Err != nil && !errors.Is(d.Err, ErrUnavailable): // an owner may respond to the next attempt
-	case d.RetryAfter != bucket.Never || !a.byTokens():
-		return false
-	case d.Mode == spec.Split && !d.Blocked:
-		d.Err = ErrAboveShare
+	case d.isFinalError():
+		return d
+	case !d.byBalance(): // a denial by fallback may end at any time
+	case d.RetryAfter == bucket.Never && d.Mode == spec.Split && !d.Blocked:
+		return c.deny(d, ErrAboveShare)
+	case d.RetryAfter == bucket.Never:
+		return c.deny(d, ErrImpossible)
+	case earliest > c.Deadline:
+		return c.tooLate(d, earliest)
 	default:
-		d.Err = ErrImpossible
+		c.queue.Expect(earliest, 0)
 	}
-	return true
+	c.sleep(ctx, minRetryInterval, nil) // frequent wake-ups must not make the loop spin
+	c.sleep(ctx, min(d.RetryAfter, maxRetryInterval)-minRetryInterval, c.Wake)
+	d.Err = nil
+	return d
 }
 
-// misses reports whether a denied request cannot pass by the deadline, and then sets its error.
-func (a *waitAttempt) misses(deadline int64) bool {
-	if a.earliest() <= deadline {
-		return false
+// awaitParent waits for the tokens of the limit's parent. binds is false if its decision does not concern the caller.
+func (c *waitCall) awaitParent(ctx context.Context) (d Decision, binds bool) {
+	for {
+		parent := c.limit.Parent()
+		if parent == nil {
+			return Decision{}, false
+		}
+		if parent.gone.Load() && parent == c.limit.Parent() {
+			return Decision{Err: fmt.Errorf("%w: %q under %q", ErrParent, c.limit.Current().Name, parent.Current().Name)}, true
+		}
+		d = c.awaitGuaranteeOr(ctx, parent)
+		if replaced := d.Err != nil && parent.gone.Load(); !replaced {
+			return d, d.Err != nil || !parent.Current().DryRun
+		}
 	}
-	a.decision.Err = &deadlineError{a.decision.RetryAfter, time.Duration(max(0, deadline-a.at))}
-	return true
 }
 
-// byTokens reports whether a denial comes from the key's balance. A denial by fallback may end at any time.
-func (a *waitAttempt) byTokens() bool {
-	return a.decision.Source == SourceLocal || a.decision.Source == SourceOwner
+// sleep blocks for at most d, or until the call is interrupted. It reports whether it has received from wake.
+func (c *waitCall) sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) (woken bool) {
+	var timeout <-chan time.Time
+	if d != bucket.Never {
+		timeout = time.After(d)
+	}
+	select {
+	case <-wake:
+		return true
+	case <-timeout:
+	case <-ctx.Done():
+	case <-c.origin.limit.waits.Done():
+	}
+	return false
 }
 
-// earliest returns the earliest time at which a denied request can pass.
-func (a *waitAttempt) earliest() int64 {
-	if !a.byTokens() {
-		return a.at
+func (c *waitCall) interrupted(ctx context.Context) error {
+	if c.origin.limit.waits.Err() != nil {
+		return ErrClosed
 	}
-	return waiting.Add(a.at, int64(a.decision.RetryAfter))
+	return ctx.Err()
 }
+
+// tooLate denies a call that could only pass at a time after its deadline.
+func (c *waitCall) tooLate(d Decision, earliest int64) Decision {
+	now := c.limit.e.Now()
+	d.RetryAfter = time.Duration(max(0, earliest-now))
+	return c.deny(d, &deadlineError{d.RetryAfter, time.Duration(max(0, c.Deadline-now))})
+}
+
+func (c *waitCall) deny(d Decision, err error) Decision {
+	c.origin.deniedAt = c
+	d.OK, d.Mode, d.Err = false, c.limit.Current().Mode, err
+	return d
+}
+
+// countDenial counts a call once, however many takes it has made. As in a take-all, the limit that denies counts it.
+func (c *waitCall) countDenial(d Decision) {
+	var r request
+	r.init(c.deniedAt.limit, c.deniedAt.key, owner.Take, c.Cost)
+	r.result = d
+	r.result.Err = nil
+	r.count()
+	if c.deniedAt != c {
+		c.limit.For(c.key).def.Load().recordDenials(c.key, 1, c.Cost, stats.ByParent)
+	}
+}
+
+// isFinalError reports whether a take has failed for good. After ErrUnavailable, an owner may answer the next one.
+func (d *Decision) isFinalError() bool { return d.Err != nil && !errors.Is(d.Err, ErrUnavailable) }
+
+// byBalance reports whether the key's balance has decided, and not a fallback.
+func (d *Decision) byBalance() bool { return d.Source == SourceLocal || d.Source == SourceOwner }
 
 // deadlineError is ErrDeadline with numbers. Its text is formatted on demand, so a flood of such errors is cheap.
 type deadlineError struct{ needs, left time.Duration }

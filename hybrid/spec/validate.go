@@ -229,6 +229,7 @@ const MaxParents = 8
 func CheckParents(s *Spec, find func(name string) *Spec) (depth int, err error) {
 	chain := []string{s.Name}
 	path := func() string { return `"` + strings.Join(chain, `" under "`) + `"` }
+	queued := s.Queued()
 	for child := s; child.Parent != ""; depth++ {
 		name := child.Parent
 		parent := find(name)
@@ -245,13 +246,16 @@ func CheckParents(s *Spec, find func(name string) *Spec) (depth int, err error) 
 			return 0, Errorf(s.Name, "the parent %q of %q is not defined on this node; define it first", name, child.Name)
 		case parent.countsPermits():
 			return 0, Errorf(s.Name, "the parent %q counts permits, not tokens", name)
+		case queued && parent.Queued():
+			return 0, Errorf(s.Name, "a queue under a queue cannot keep both rates: %s; "+
+				"make one of them a token_bucket", path())
 		case child.HasGuarantee() && !parent.isTokenBucket():
 			return 0, Errorf(s.Name, "guaranteed needs a parent that can go into debt; make %q a token_bucket", name)
 		case child.HasGuarantee() && len(chain) > 2, child.HasGuarantee() && parent.Parent != "":
 			return 0, Errorf(s.Name, "guaranteed is for two levels, but %q under %q is part of a longer chain; "+
 				"remove a parent, or leave guaranteed out", child.Name, name)
 		}
-		child = parent
+		child, queued = parent, queued || parent.Queued()
 	}
 	return depth, nil
 }

@@ -101,7 +101,10 @@ func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int
 	d.Status = owner.OK
 	switch r.Op {
 	case owner.Take:
-		out, _ := rule.Take(&state, now, r.Tokens)
+		out := bucket.Outcome{Wait: r.TooLate(rule, state, now)}
+		if out.Wait == 0 {
+			out, _ = rule.Take(&state, now, r.Tokens)
+		}
 		d.SetOutcome(out)
 	case owner.Check:
 		if d.RetryAfter = rule.Wait(state, now, 0); d.RetryAfter > 0 {

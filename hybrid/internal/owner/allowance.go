@@ -180,7 +180,8 @@ func (k *key) needsAllUsage(r *Request) bool {
 	limit := k.policy.Rule.Limit()
 	switch r.Op {
 	case Take, Check, Reserve:
-		return r.Tokens <= limit && k.available()-k.withheld < r.Tokens
+		mayPass := r.Tokens <= limit || r.Books()
+		return mayPass && k.available()-k.withheld < r.Tokens
 	case Charge, ChargeNow, Replay:
 		return r.Tokens > 0 && k.available()-k.withheld < r.Tokens
 	case Settle:

@@ -34,7 +34,7 @@ type Decision struct {
 	Used       int64         // missing from a full key, excluding outstanding grants
 	Granted    int64         // the new value of GrantReport.Granted
 	RetryAfter time.Duration // until the tokens of the request fit; 0 if they do
-	Delay      time.Duration // until a request that was admitted may leave its queue
+	Delay      time.Duration // until a request that was admitted may depart
 	Next       time.Duration // until there is one more token; only for other nodes and for Peek
 	ResetAfter time.Duration // until the key is full
 	Clock      int64         // the owner's time, from the head of its reply; 0 if the request was not forwarded

@@ -16,9 +16,10 @@ type denials [16]int64
 // may still be cached.
 func (o *Owner) trackDenials(now int64, r *Request, d *Decision) {
 	until := &o.denials[r.Partition][r.Hash>>60] // four bits for 16 slots
+	waits := d.Status == Denied || d.Delay > 0   // a refund brings a booking forward
 	switch {
-	case d.Status == Denied && r.From != o.cfg.Node.Process():
-		cachedFor := int64(min(d.RetryAfter, MaxDenialTTL))
+	case waits && r.From != o.cfg.Node.Process():
+		cachedFor := int64(min(max(d.RetryAfter, d.Delay), MaxDenialTTL))
 		margin := 2 * (o.cfg.Tick + o.cfg.Farthest.Load())
 		*until = max(*until, now+cachedFor+margin)
 	case d.Status == OK && r.Op.Has(ReturnsTokens):

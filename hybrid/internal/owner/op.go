@@ -9,7 +9,7 @@ type Op uint8
 
 // The operations. Each is described by its arguments, if it has any beyond Request.Tokens.
 const (
-	Take      Op = iota // take the tokens if they are available
+	Take      Op = iota // take the tokens if they are available, or book them: see BookArgs
 	Check               // like Take, but take nothing
 	Peek                // describe the key under its current plan: see PeekResult
 	Report              // only deliver Request.Grant and Request.Usage
@@ -26,6 +26,7 @@ const (
 	Forget              // sent to any node: drop cached denials of the key, of which the tokens remain used
 	ChargeNow           // like Charge, unless it arrives too late: see ChargeNowArgs
 	Replay              // charge what a node has admitted without the owner: see ReplayArgs
+	Unbook              // return the tokens of a booking if it is the last: see RefundArgs
 	numOps
 )
 
@@ -46,8 +47,10 @@ func readValue[T Payload](in *wire.Reader, _ int64) Payload {
 	return p
 }
 
-// payloads has the decoders of Request.Args and Decision.Result. A take has neither.
+// payloads has the decoders of Request.Args and Decision.Result. A plain take has neither.
 var payloads = [numOps]struct{ args, result payloadReader }{
+	Take:      {args: readValue[BookArgs]},
+	Unbook:    {args: readRefundArgs},
 	Peek:      {result: readValue[PeekResult]},
 	ChargeNow: {args: readChargeNowArgs},
 	Replay:    {args: readReplayArgs},
@@ -104,6 +107,7 @@ var traits = [numOps]Trait{
 	ChargeNow: OnTokens | NeedsRate | Charges | Deferrable | Acting,
 	Replay:    OnTokens | NeedsRate | Charges,
 	Refund:    OnTokens | NeedsRate | ReturnsTokens | Deferrable | Acting,
+	Unbook:    OnTokens | NeedsRate,
 	Reset:     OnTokens,
 	Reserve:   OnTokens | OnReservation | NeedsRate | Admits | TakesTokens | SetsPlan | NeedsRecord,
 	Settle:    OnTokens | OnReservation | ReturnsTokens | NeedsRecord,

@@ -21,7 +21,7 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 	case awaitsRecall:
 		d.Status = Retry
 		k.describe(r, d)
-	case r.Op == Take && len(k.grants) == 0:
+	case r.Op == Take && len(k.grants) == 0 && r.Args == nil:
 		k.take(r, d)
 	default:
 		k.decide(r, d)
@@ -44,8 +44,13 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 // take is the fast case of decide: a take of a key without grants.
 func (k *key) take(r *Request, d *Decision) {
 	out, wasFull := k.policy.Rule.Take(&k.state, k.now, r.Tokens)
-	d.SetOutcome(out)
 	k.describeAs(r, d, out.Remaining, out.Reset)
+	k.took(r, d, out, wasFull)
+}
+
+// took records the outcome of a take that the rule has applied to the state.
+func (k *key) took(r *Request, d *Decision, out bucket.Outcome, wasFull bool) {
+	d.SetOutcome(out)
 	if !out.OK {
 		return
 	}
@@ -66,6 +71,8 @@ func (k *key) decide(r *Request, d *Decision) {
 		k.applyCharge(r)
 	case Refund:
 		k.applyRefund(r)
+	case Unbook:
+		k.unbook(r, d)
 	case Reset:
 		k.state.Data = k.state.Data[:0]
 		k.resetAt = k.now
@@ -82,6 +89,8 @@ func (k *key) takeBesideGrants(r *Request, d *Decision) {
 	rule := k.policy.Rule
 	freeOfCost := r.Tokens == 0 && k.remaining() >= 0 // it passes unless the key is in debt
 	switch {
+	case r.Books() && rule.Linear():
+		k.book(r, d)
 	case freeOfCost || k.available() >= r.Tokens:
 		if r.Op != Check {
 			k.charge(r.Tokens)

@@ -1,0 +1,142 @@
+package hybrid
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/waiting"
+)
+
+// batchTime is the most refill that one booking covers. A booking for the head alone would pass one call per round
+// trip, and a much longer one would keep the other nodes waiting.
+const batchTime = 50 * time.Millisecond
+
+// A booking is the last take of a queue of waiters. It belongs to the queue and not to a call, because under overload
+// the head is always about to give up. The rate would fall to zero if its tokens went with it.
+type booking struct {
+	by      *waitCall         // has made the take; nil: there is none
+	pending *forwardedRequest // the take, until it is decided
+	take    request
+
+	tokens    int64 // that have not departed
+	lastAt    int64 // when the last of them departs
+	heldUntil int64 // a parent has held up the queue until then
+}
+
+// mayBook reports whether an initialized take can become a booking. Only a bucket with one rate knows when further
+// tokens are due.
+func (r *request) mayBook() bool {
+	rule := r.Policy.Rule
+	return r.Op == owner.Take && rule.Linear() && r.Tokens <= rule.Limit() && !r.def.spec.DryRun
+}
+
+// undoOf returns the operation that undoes a take. A booking that has a delay is only returned if it is the last.
+func undoOf(take *owner.Request, delay time.Duration) owner.Op {
+	if take.Books() && delay > 0 && take.Idempotency == nil {
+		return owner.Unbook
+	}
+	return owner.Refund
+}
+
+// accept stores the outcome of the take.
+func (b *booking) accept(r *request) {
+	b.take, b.pending = *r, nil
+	b.take.capWait()
+	b.take.at = cmp.Or(r.at, r.limit.e.Now())
+	b.lastAt = b.take.at
+	if r.result.OK {
+		b.tokens = r.Tokens
+	}
+	if !r.def.spec.DryRun {
+		b.lastAt = waiting.Add(b.lastAt, r.result.Delay)
+	}
+}
+
+// denied reports whether the take was decided against its call.
+func (b *booking) denied() bool {
+	return b.by != nil && !b.take.result.OK && !b.take.def.dryRunAdmits(b.take.result.Err)
+}
+
+// interval returns the nanoseconds in which one token refills, or 0 if the tokens do not refill one by one.
+func (b *booking) interval() float64 {
+	if rule := b.take.Policy.Rule; rule.Linear() && !rule.DenyAll() {
+		return float64(time.Second) / rule.PerSecond()
+	}
+	return 0
+}
+
+// refillTime returns how long n tokens of a batch take to refill.
+func (b *booking) refillTime(n int64) time.Duration { return time.Duration(float64(n) * b.interval()) }
+
+// dueAt returns when the next n tokens depart. This spaces a batch at the rate.
+func (b *booking) dueAt(n int64) int64 { return b.lastAt - int64(b.refillTime(max(0, b.tokens-n))) }
+
+// current returns the definition that now applies to the key.
+func (b *booking) current() *definition { return b.by.limit.For(b.by.key).def.Load() }
+
+// covers reports whether a call can depart with tokens of this booking.
+func (b *booking) covers(c *waitCall) bool {
+	if b.by == nil {
+		return false
+	}
+	def, was := b.current(), b.take.def
+	blocked := !def.spec.DryRun && c.limit.BlockedFor(c.key) > 0
+	if def.Text != was.Text || def.spec.DryRun != was.spec.DryRun || blocked || c.limit.gone.Load() {
+		return false
+	}
+	if b.by == c {
+		return true
+	}
+	b.expire(max(c.arrived, b.heldUntil))
+	return b.tokens > 0 && c.Cost <= min(b.tokens, b.take.Policy.Rule.Limit())
+}
+
+// expire drops the tokens that the key has refilled by a time. The owner has given them out again, so calls that
+// arrive late, or that a parent has held up, would depart on top of a full burst.
+func (b *booking) expire(at int64) {
+	left := b.take.result.ResetAfter - time.Duration(at-b.take.at)
+	if left <= 0 {
+		b.tokens = 0
+	} else if at > b.take.at && left < b.refillTime(b.tokens) {
+		b.tokens = int64(float64(left) / b.interval())
+	}
+}
+
+// advance brings the booking forward if a refund or a reset has cleared the debt that it waits for.
+func (b *booking) advance(ctx context.Context) {
+	check := b.by.limit.do(ctx, owner.Request{Op: owner.Check, Key: b.by.key})
+	if check.result.Err != nil || !check.result.byBalance() || check.def.Text != b.take.def.Text {
+		return
+	}
+	// This is when the last booking of any node is due now. A small difference is the error of the clocks.
+	took := &b.take.result
+	lastAt := waiting.Add(check.at, check.result.ResetAfter-(took.ResetAfter-took.Delay))
+	if lastAt < b.lastAt-int64(batchTime) {
+		b.lastAt = lastAt
+	}
+}
+
+// release returns the remaining tokens to the owner. If it refuses, they stay booked, and are due after keep.
+func (b *booking) release(ctx context.Context) (keep time.Duration) {
+	if b.pending != nil { // if ctx has ended, this leaves the answer to correctLate
+		b.accept(b.pending.wait(ctx))
+	}
+	if took := &b.take.result; b.tokens > 0 && took.Source != SourceAllow {
+		back := owner.Request{Op: undoOf(&b.take.Request, took.Delay), Key: b.by.key, Tokens: b.tokens,
+			Args: owner.RefundArgs{TakenAt: b.take.at, ResetAfter: took.ResetAfter}}
+		// A new rate voids the bookings of all nodes. It also cancels their debt, unless the old rate was slow.
+		if voided := back.Op == owner.Unbook && b.current().Text != b.take.def.Text; voided {
+			back.Op, back.Args = owner.Refund, nil
+			if !owner.RefillsSlowly(b.take.def.Rule) {
+				back.Tokens = 0
+			}
+		}
+		if back.Tokens > 0 && b.by.limit.do(context.WithoutCancel(ctx), back).answer.Status == owner.Denied {
+			return time.Duration(b.lastAt - b.by.limit.e.Now())
+		}
+	}
+	*b = booking{}
+	return 0
+}
