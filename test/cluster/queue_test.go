@@ -63,6 +63,7 @@ func TestNoTwoRequestsDepartTogether(t *testing.T) {
 				if d := l.Take(t.Context(), "k", 1); d.Delay != want {
 					t.Errorf("parent %v, %d behind: the next departs in %v, want %v", under, behind, d.Delay, want)
 				}
+				time.Sleep(time.Second) // the node keeps a place that it could not return until it is due
 			})
 		}
 	}

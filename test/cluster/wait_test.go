@@ -185,7 +185,7 @@ func TestALeavingWaiterShiftsTheOthers(t *testing.T) {
 	}
 }
 
-// Another caller takes the tokens that waiters expected. Waiters that will now miss their deadline fail early.
+// Another caller takes the tokens that waiters expected. The booked one departs, and the next fails early.
 func TestWaitersAreToldWhenTheirDeadlineIsLost(t *testing.T) {
 	alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 1},
 		func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
@@ -193,26 +193,13 @@ func TestWaitersAreToldWhenTheirDeadlineIsLost(t *testing.T) {
 			visits := []visit{{cost: 1}, {arrive: ms(1), cost: 1}, {arrive: ms(2), cost: 1, end: ms(250)},
 				{arrive: ms(3), cost: 1, end: ms(750)}}
 			play(t, l, "k", visits)
-			for i, want := range []time.Duration{0, ms(600), -1, ms(700)} {
+			for i, want := range []time.Duration{0, ms(100), -1, ms(700)} {
 				if visits[i].passed != want {
 					t.Errorf("visit %d: passed at %v, %v; want %v", i, visits[i].passed, visits[i].err, want)
 				}
 			}
 			if v := visits[2]; !errors.Is(v.err, jatah.ErrDeadline) || v.ended != ms(100) {
-				t.Errorf("%v at %v; want ErrDeadline at 100 ms, when the first was denied again", v.err, v.ended)
-			}
-		})
-}
-
-// The head of the queue also fails early, at its next denial.
-func TestTheFirstIsToldWhenItsDeadlineIsLost(t *testing.T) {
-	alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 1},
-		func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-			time.AfterFunc(ms(50), func() { l.Charge(context.Background(), "k", 5) })
-			visits := []visit{{cost: 1}, {arrive: ms(1), cost: 1, end: ms(250)}}
-			play(t, l, "k", visits)
-			if v := visits[1]; !errors.Is(v.err, jatah.ErrDeadline) || v.ended != ms(100) {
-				t.Errorf("%v at %v; want ErrDeadline at 100 ms", v.err, v.ended)
+				t.Errorf("%v at %v; want ErrDeadline at 100 ms, when it became the head", v.err, v.ended)
 			}
 		})
 }
