@@ -28,7 +28,7 @@ const DefaultPort = 7946
 // Protocol is the version of the messages between nodes. Adding fields or message kinds does not change it. This build
 // speaks only this version, but a later one may speak several, and two nodes can join if they have one in common: see
 // Member.Protocol.
-const Protocol = 16
+const Protocol = 17
 
 const delegateProtocol = 2
 

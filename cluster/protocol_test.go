@@ -41,7 +41,7 @@ func TestProtocolMismatchIsReported(t *testing.T) {
 		far := n1.meta
 		far.Protocol, far.Newest = 2, 3
 		err := n1.meta.checkSettings(&far)
-		const want = "protocol ... 16 here ... 2 to 3 there ... upgrade"
+		const want = "protocol ... 17 here ... 2 to 3 there ... upgrade"
 		if !errors.Is(err, ErrMismatch) || !facts.In(err.Error(), want) {
 			t.Errorf("%v", err)
 		}
