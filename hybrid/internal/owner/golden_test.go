@@ -31,6 +31,8 @@ func TestGoldenOfRequests(t *testing.T) {
 			Idempotency: &Idempotency{ID: [16]byte{5}, Scope: 6, Digest: 7, Attempt: 8, Undo: UndoDenied}},
 		"acquire": {Op: Acquire, Key: "k", Args: PermitArgs{ID: 2, TTL: 1, Bound: true}},
 		"renew":   {Op: Renew, Key: "k", Args: PermitArgs{ID: 2, TTL: 1}},
+		"book":    {Op: Take, Key: "k", Tokens: 1, Args: BookArgs{MaxWait: 2}},
+		"unbook":  {Op: Unbook, Key: "k", Tokens: 1, Args: RefundArgs{TakenAt: keptNow, ResetAfter: 3}},
 		"run":     {Op: Run, Args: Opaque("body")},
 		"acting":  {Op: Take, Key: "k", Tokens: 1, Acting: &Unanswered{Tokens: 2, Since: 997}},
 	} {
