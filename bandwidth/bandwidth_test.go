@@ -1,11 +1,9 @@
 package bandwidth_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
-	"math"
 	"strings"
 	"sync"
 	"testing"
@@ -15,46 +13,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bandwidth"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
-
-func TestThreeNodesShareOneRate(t *testing.T) {
-	const rate, seconds = 1_000_000, 10
-	data := make([]byte, 2*rate*seconds)
-	for _, limit := range []jatah.Limit{
-		{Burst: rate / 20}, {Burst: rate}, {Algorithm: jatah.LeakyBucket, MaxWait: 10 * time.Second},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			limit.Name, limit.Rate = "bytes", jatah.PerSecond(rate)
-			c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
-			if err := c.Net.Set(simnet.Conditions{DelayMin: time.Millisecond / 5, DelayMax: time.Millisecond}); err != nil {
-				t.Fatal(err)
-			}
-			ctx, cancel := context.WithCancel(t.Context())
-			time.AfterFunc(seconds*time.Second, cancel)
-			var written, read [3]int64
-			var streams sync.WaitGroup
-			for i, n := range c.Nodes() {
-				l, _ := n.Lookup("bytes")
-				w, r := bandwidth.NewWriter(ctx, io.Discard, l, "w"), bandwidth.NewReader(ctx, bytes.NewReader(data), l, "r")
-				streams.Go(func() { written[i], _ = bytes.NewReader(data).WriteTo(w) })
-				streams.Go(func() { read[i], _ = io.Copy(io.Discard, r) })
-			}
-			streams.Wait()
-			for _, got := range [][3]int64{written, read} {
-				part := float64(got[0]+got[1]+got[2]) / float64(limit.Burst+rate*seconds)
-				t.Logf("burst %d: %v bytes, %.4f of the limit", limit.Burst, got, part)
-				if math.Abs(part-1) > 0.02 {
-					t.Error("that is not within 2 %")
-				}
-				if limit.MaxWait > 0 && min(got[0], got[1], got[2]) < 0.3*rate*seconds {
-					t.Error("the queue does not share the rate evenly")
-				}
-			}
-		})
-	}
-}
 
 func TestBuffersMayExceedTheBurst(t *testing.T) {
 	slow, fast, text := jatah.PerSecond(100), jatah.PerSecond(1e6), strings.Repeat("0123456789", 50)

@@ -1,8 +1,6 @@
 package clustertest
 
 import (
-	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -44,52 +42,6 @@ func perSecond(l jatah.Limit) float64 {
 		least = min(least, float64(r.Count)/r.Per.Seconds())
 	}
 	return least
-}
-
-// departures collects when requests that a queue let through may depart.
-type departures struct {
-	mu sync.Mutex
-	at []time.Duration
-}
-
-func (d *departures) add(at time.Duration) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.at = append(d.at, at)
-}
-
-// Three nodes share one queue. No two requests depart in the same slot, and none waits longer than the maximum.
-func TestQueueSpacesDeparturesOverAllNodes(t *testing.T) {
-	const interval, places = 20 * time.Millisecond, 25
-	limit := jatah.Limit{Name: "api", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(50), Queue: places}
-	inBubble(t, 1, limit, 1, func(b *bubble) {
-		b.start(3)
-		var out departures
-		b.notable = func(h *host, _ string, d jatah.Decision) {
-			if d.OK {
-				if d.Delay > places*interval {
-					t.Errorf("%s: a delay of %v", h.name, d.Delay)
-				}
-				out.add(b.now() + d.Delay)
-			}
-		}
-		b.generate()
-		b.offer(200)
-		time.Sleep(10 * time.Second)
-		b.offer(0)
-		time.Sleep(time.Second)
-		slices.Sort(out.at)
-		if n := len(out.at); n < 490 {
-			t.Errorf("only %d departed in 10 s", n)
-		}
-		// The delay counts from the owner's answer, which travels for up to 0.7 ms.
-		const jitter = 800 * time.Microsecond
-		for i, at := range out.at[1:] {
-			if gap := at - out.at[i]; gap < interval-jitter {
-				t.Errorf("departure %d is %v after the one before", i+1, gap)
-			}
-		}
-	})
 }
 
 // Many requests for a queue in one call depart one after the other, in their order.

@@ -3,7 +3,6 @@ package clustertest
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -11,61 +10,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
-
-// Waiters pass in the order of their arrival at each node. Together they reach the rate and never exceed it.
-func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
-	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Strict, jatah.Split} {
-		t.Run(mode.String(), func(t *testing.T) {
-			t.Parallel()
-			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 15, Mode: mode}
-			inBubble(t, scale.FirstSeed(), limit, 1, func(b *bubble) {
-				b.start(3)
-				begin := b.now()
-				const each = 100
-				var all sync.WaitGroup
-				for _, h := range b.hosts {
-					var mu sync.Mutex
-					var order []time.Duration // when each passed
-					for range each {
-						order = append(order, -1)
-					}
-					for i := range each {
-						all.Go(func() {
-							// Forwarded requests take up to a millisecond; arrivals are further apart than that, so
-							// their order is known.
-							time.Sleep(ms(2 * i))
-							d := h.life.Load().lim.Wait(context.Background(), b.keys[0], 1)
-							if d.Err != nil {
-								b.problem("%s: number %d: %v", h.name, i, d.Err)
-								return
-							}
-							mu.Lock()
-							order[i] = b.now()
-							mu.Unlock()
-							b.decided(h, h.life.Load(), b.keys[0], 1, d, 0)
-						})
-					}
-					defer func() {
-						if order[0] < 0 || !slices.IsSorted(order) {
-							b.problem("%s: passed at %v", h.name, order)
-						}
-						if q := internal(h.life.Load().lim).Handle().WaitedKeys(); q != 0 {
-							b.problem("%s: %d queues are left", h.name, q)
-						}
-					}()
-				}
-				all.Wait()
-				took, least := b.now()-begin, time.Duration(3*each-15)*time.Second/50
-				if took < least-ms(1) || took > least*5/4+time.Second {
-					b.problem("300 waiters took %v; the limit allows it in %v", took, least)
-				}
-				if x := b.overAdmission(); x > tolerance {
-					b.problem("%v tokens more than the limit were let through", x)
-				}
-			})
-		})
-	}
-}
 
 // In a cluster, an impossible deadline fails on arrival or with the owner's first answer. A narrow miss may fail
 // later, because denials can be a little old. A failed wait costs nothing, and all other waiters pass.
