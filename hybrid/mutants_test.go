@@ -36,6 +36,9 @@ type killer struct {
 // all of the given options and faults, and none of those that begin with "no". The last one may name a limit.
 func simulator(with ...string) killer { return killer{".", "TestSimulation", 400, with} }
 
+// bookings is like simulator, for a rule that only bookings need.
+func bookings(with ...string) killer { return killer{".", "TestBookingSimulation", 400, with} }
+
 // scenario is the killer of a mutant that stays within the guarantees, or that needs a rare order of events.
 func scenario(dir, test string) killer { return killer{dir: dir, test: test} }
 
@@ -61,6 +64,14 @@ var mutants = []mutant{
 	{"a new owner waits for the former one", "internal/lease/world_test.go",
 		"p.Status().Adopted {", "true {",
 		scenario("./internal/lease", "TestOneDecider/a_new_owner_waits_for_the_former_one")},
+
+	// Bookings.
+	{"a booking recalls grants", "internal/owner/booking.go",
+		"k.outstanding() == 0 ||", "true ||", bookings("3 nodes", "no little traffic")},
+	{"a booking recalls allowances", "internal/owner/allowance.go",
+		"limit || r.Books()", "limit && !r.Books()", bookings("rushes", "no little traffic")},
+	{"a booking departs after its whole delay", "internal/owner/booking.go",
+		"k.took(", "out.Wait -= out.Wait / 10; k.took(", bookings("rushes", "no little traffic")},
 
 	// Stateless members.
 	{"a newcomer waits for room", "internal/lowbalance/holders.go",

@@ -152,6 +152,8 @@ type operation struct {
 	unanswered   bool                 // an attempt got no answer from an owner
 	background   bool                 // a charge that nobody waits for
 	raised       bool                 // by a plan, an override or a new definition
+	maxWait      int64                // of a booking
+	unbooked     bool                 // it was allowed, but does not depart
 	began        int64                // for the end of a reservation or a permit: when that was requested
 }
 
@@ -403,11 +405,13 @@ func (s *simulation) during(least row, from, until int64) (last *incident) {
 // bestCase returns the entries of the optimistic ledger, and the takes that it must cover.
 func (s *simulation) bestCase(k *simKey, rule *bucket.Rule) (entries []entry, admitted []*operation) {
 	for _, op := range k.history {
+		op = op.atDeparture()
 		e := change(op.sent, op.done+s.skew, op.tokens)
 		certain := op.result.OK && op.result.Source <= SourceOwner
 		// Refunds cover "denied take-alls and takes whose answer came too late".
 		mayBeRefunded := op.kind == opTake && (k.mayRefundLate(op) || len(op.keys) > 1)
 		switch {
+		case op.unbooked:
 		case op.kind == opTake && op.result.OK && op.source(k) != SourceAllow:
 			entries, admitted = append(entries, e), append(admitted, op)
 		case mayBeRefunded && rule.Linear(): // a bucket refills meanwhile
@@ -438,7 +442,7 @@ func (s *simulation) bestCase(k *simKey, rule *bucket.Rule) (entries []entry, ad
 	for _, f := range s.incidents {
 		f = f.at(k)
 		if extra := s.extra(k, rule, f, entries, admitted); extra > 0 {
-			entries = append(entries, change(f.from-f.lag(), f.until+f.lag()+s.skew, -extra))
+			entries = append(entries, change(f.from-f.lag(), f.until+f.lag()+s.skew+k.maxWait, -extra))
 		}
 	}
 	return entries, admitted
@@ -531,7 +535,8 @@ func (s *simulation) chargedDuring(k *simKey, take *operation) (tokens int64) {
 
 // extra is the column "extra tokens admitted, at most", for one incident.
 func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []entry, admitted []*operation) int64 {
-	from, until, b := f.from-f.lag(), f.until+s.skew, rule.Limit()
+	// A second decider also books the refill of the longest delay.
+	from, until, b := f.from-f.lag(), f.until+s.skew+k.maxWait, rule.Limit()
 	if k.limit.Mode == Split { // "A change of members can add one burst, and an isolated node keeps its share"
 		return int64(1+f.failovers) * new(account).drain(rule, from, until)
 	}
@@ -589,7 +594,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 		}
 	}
 	if f.row == oneFailure {
-		until = min(until, f.from+actingTime+s.skew)
+		until = min(until, f.from+actingTime+s.skew+k.maxWait)
 	}
 	deciders := int64(1)
 	if f.row == lossy {
@@ -655,6 +660,15 @@ func (s *simulation) leastTokens(k *simKey, a answer, worst *ledger) float64 {
 		burst *= raise
 	}
 	tokens := burst - worst.usage(a.asOf, op.done+s.skew)
+	switch refill := worst.rule.PerSecond() * time.Duration(op.maxWait).Seconds(); {
+	case op.maxWait == 0:
+	case k.limit.Queued() && s.onlyShare(k, op): // a share of a queue has longer delays
+		return -1
+	case k.limit.Queued(): // only the places that depart in time count
+		tokens -= max(0, burst-1-refill)
+	case s.isByOwner(k, op) && s.during(planned, op.sent, op.done) == nil: // a fallback does not go into debt
+		tokens += refill
+	}
 	if a.overloaded && k.escrow > 0 && worst.rule.Linear() { // other nodes keep "grants of up to two ticks' refill"
 		tokens -= float64(k.largestGrant() * 2 * tick / sec)
 	}
@@ -796,7 +810,7 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 		case lost || op.unanswered || len(op.keys) > 1: // an owner may have allowed it, and then got a refund
 			// A key that restarts "from the last snapshot" may have the take without its refund.
 			mayBeSaved := s.cfg.Saves && s.during(bothLost, op.sent, op.done+snapshotEvery+s.lag()) != nil
-			held.undone = !faulty && !k.limit.Queued() && !mayBeSaved && !k.holdsLate(op)
+			held.undone = !faulty && !k.limit.Queued() && op.maxWait == 0 && !mayBeSaved && !k.holdsLate(op)
 			if held.undone && op.unanswered { // a node sends the refunds for a key one at a time
 				held.until = max(held.until, refundedBy[op.node]+s.roundTrip())
 				refundedBy[op.node] = held.until

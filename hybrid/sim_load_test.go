@@ -18,6 +18,7 @@ type simKey struct {
 	style     string         // one of styles, or "" for plain takes
 	costs     []int64
 	hurried   bool
+	maxWait   int64    // the longest delay that a booking accepts; 0: the user does not book
 	home      *simNode // gets all requests while it serves; nil: any node does
 	with      *simKey  // the other key of a take-all
 	guarantee *simKey  // see simulation.guaranteeOf
@@ -97,6 +98,9 @@ func (s *simulation) drawKey() *simKey {
 		style = ""
 	}
 	k := s.addKey(l, s.nextKeyName(), style)
+	if l == s.booked {
+		s.startBooking(k)
+	}
 	if b := l.Capacity(); s.has("large costs") && !l.permits() && s.oneIn(2) {
 		k.costs = []int64{1, 1 + s.rng.Int64N(min(b, 10)), max(1, b/int64(1+s.rng.IntN(6)))}
 	}
@@ -146,6 +150,9 @@ func (s *simulation) startLoad() {
 			s.flood(k, 2, s.uniform(sec))
 			s.targets = append(s.targets, k)
 		}
+	}
+	if s.has("bookings") {
+		s.spawn((*client).bookBesideGrants)
 	}
 	if s.has("rushes") {
 		s.spawn((*client).rushes)
@@ -302,6 +309,8 @@ func (s *simulation) request(k *simKey) {
 			c.reset(k)
 		case k.style == "peeks" && c.oneIn(3):
 			c.peek(k)
+		case k.style == "bookings" && c.oneIn(2):
+			c.book(k, cost)
 		case k.style == "refunds":
 			c.takeAndCorrect(k, cost)
 		default:
@@ -326,7 +335,9 @@ func (c *client) attempt(op *operation, f func(context.Context, *simNode) Decisi
 	k := op.keys[0]
 	op.node = c.nodeFor(k)
 	timeout, ending := int64(0), waitOverdue
-	if op.asks() && k.style == "impatience" && c.oneIn(3) {
+	cancelsBooking := op.maxWait > 0 && c.has("impatience")
+	impatient := k.style == "impatience" || cancelsBooking
+	if op.asks() && impatient && c.oneIn(3) {
 		timeout, ending = 1+c.uniform(2*ms), waitCanceled
 	} else if op.asks() && k.hurried && c.loaded {
 		timeout = shortDeadline

@@ -76,6 +76,7 @@ type simulation struct {
 	offered   []*simLimit // those that users call; the others are parents
 	redefined *simLimit   // may be nil
 	windows   *simLimit   // for fillWindows; may be nil
+	booked    *simLimit   // its users book; may be nil
 	keys      []*simKey
 	targets   []*simKey    // exhausted keys, which are flooded at each fault
 	retried   []*operation // failed attempts, which the histories do not show
@@ -120,8 +121,9 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 	return s
 }
 
-func simulate(t *testing.T, seed uint64) (s *simulation) {
+func simulate(t *testing.T, seed uint64, with ...string) (s *simulation) {
 	s = newSimulation(t, seed)
+	s.chosen = append(s.chosen, with...)
 	defer s.finish()
 	s.drawLimits()
 	s.startCluster()
@@ -195,6 +197,10 @@ func (s *simulation) drawLimits() {
 	}
 	if s.has("window edges") {
 		s.windows = s.drawLimit([]string{"40/2s,algorithm=fixed_window"})
+	}
+	if s.has("bookings") {
+		s.booked = s.drawLimit(simRulesForBookings)
+		s.offered = append(s.offered, slices.Repeat([]*simLimit{s.booked}, 2*len(s.offered))...) // two of three keys
 	}
 }
 
@@ -449,5 +455,5 @@ func (s *simulation) finish() {
 	for _, f := range s.incidents {
 		fmt.Fprintf(&b, "  %s to %s %s (%v)\n", seconds(f.from), seconds(min(f.until, s.now)), f.name, f.row)
 	}
-	s.t.Logf("%sreplay: JATAH_TEST_SEED=%d go test ./hybrid -run 'TestSimulation/seed=%[2]d$'", &b, s.seed)
+	s.t.Logf("%sreplay: JATAH_TEST_SEED=%d go test ./hybrid -run '%s$'", &b, s.seed, s.t.Name())
 }

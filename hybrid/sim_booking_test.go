@@ -1,0 +1,90 @@
+package hybrid
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+)
+
+// TestBookingSimulation is TestSimulation with one more limit, whose users mix bookings with plain takes.
+// Wait itself cannot run here, because it uses real timers.
+func TestBookingSimulation(t *testing.T) {
+	scale.Seeds(t, 10, func(t *testing.T, seed uint64) {
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) { simulate(t, seed, "bookings") })
+	})
+}
+
+var simRulesForBookings = []string{
+	"100/m", "20/s", "200/s,burst=10", "100/s,burst=30", "50/s,burst=300", "20/s,algorithm=leaky_bucket,queue=19",
+}
+
+// startBooking makes the user of a new key book. The debt stays below the cap that the ledgers apply.
+func (s *simulation) startBooking(k *simKey) {
+	k.style = "bookings"
+	k.maxWait = min(pick(s, []int64{50 * ms, 500 * ms, 2 * sec}), 2*int64(k.limit.lower.Retention()))
+}
+
+// bookBesideGrants brings users who keep a key hot at one node, and then book a whole burst at any.
+func (c *client) bookBesideGrants() {
+	for ; c.loaded; c.sleep(c.exponential(sec)) {
+		k := c.addKey(c.booked, c.nextKeyName(), "")
+		c.startBooking(k)
+		home := c.nodeFor(k)
+		for i := range 60 {
+			k.home = home
+			c.take(k, 1)
+			if i == 40 {
+				k.home = nil
+				c.spawn(func(c *client) { c.book(k, k.limit.Capacity()) })
+			}
+			c.sleep(10 * ms)
+		}
+	}
+}
+
+// book makes a booking, and sometimes returns it before it is due, as the last waiter of a queue does.
+func (c *client) book(k *simKey, cost int64) {
+	op := c.begin(opTake, "book", cost, k)
+	op.maxWait = 1 + c.uniform(k.maxWait)
+	var takenAt int64
+	c.attempt(op, func(ctx context.Context, n *simNode) Decision {
+		take := n.takeOf(k, cost)
+		take.MaxWait = time.Duration(op.maxWait)
+		x := n.e.BeginAll(ctx, []Take{take})
+		d := x.Finish(ctx).Decisions[0]
+		takenAt = x.parts[0].at
+		return d
+	})
+	d, process := op.result, op.node.process
+	if int64(d.Delay) > op.maxWait {
+		c.fail(&violation{op, k, fmt.Sprintf("got a delay of %v, want at most %v", d.Delay, time.Duration(op.maxWait))})
+	}
+	if d.Delay == 0 || !d.byBalance() || !c.oneIn(3) {
+		return
+	}
+	if c.sleep(c.uniform(int64(d.Delay))); !op.node.ready() || op.node.process != process {
+		return
+	}
+	op.what, op.unbooked = "book and unbook", true
+	_ = c.call(op.node, 0, waitOverdue, func(ctx context.Context) { // whatever the outcome, the request does not depart
+		op.node.handle(k).do(ctx, owner.Request{Op: owner.Unbook, Key: k.name, Tokens: cost,
+			Args: owner.RefundArgs{TakenAt: takenAt, ResetAfter: d.ResetAfter}})
+	})
+}
+
+// atDeparture returns an operation as the upper bound sees it: a booking is a take at the end of its delay.
+func (op *operation) atDeparture() *operation {
+	if op.result.Delay == 0 || op.maxWait == 0 || op.keys[0].limit.Queued() { // the tokens of a queue are places
+		return op
+	}
+	later := *op
+	later.sent += int64(op.result.Delay)
+	later.done += int64(op.result.Delay)
+	return &later
+}
