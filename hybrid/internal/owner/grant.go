@@ -196,9 +196,7 @@ func (k *key) recall(onlyOwn bool) (coming bool) {
 		if g.state == held {
 			g.state = recalled
 			g.recalledAt = k.now
-			// Otherwise other nodes would be granted the tokens again before the waiting request is retried.
-			k.noGrantUntil = max(k.noGrantUntil, k.now+wait)
-			k.changed = true
+			k.pauseGrants(wait)
 		}
 		if k.now < g.recalledAt+wait {
 			coming = true
@@ -206,6 +204,13 @@ func (k *key) recall(onlyOwn bool) (coming bool) {
 		}
 	}
 	return coming
+}
+
+// pauseGrants issues no grants while a request waits for a recall. Otherwise other nodes would be granted the tokens
+// before the request is retried, and it would time out in a second recall.
+func (k *key) pauseGrants(wait int64) {
+	k.noGrantUntil = max(k.noGrantUntil, k.now+wait)
+	k.changed = true
 }
 
 // awaitsGrants recalls the grants for a request that does not fit, and reports whether the request should wait.

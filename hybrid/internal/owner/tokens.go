@@ -21,6 +21,9 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 	case awaitsRecall:
 		d.Status = Retry
 		k.describe(r, d)
+		if r.Op.Has(Admits) && len(k.grants) > 0 {
+			k.pauseGrants(k.owner.cfg.RecallWait(r.From, k.now))
+		}
 	case r.Op == Take && len(k.grants) == 0 && r.Args == nil:
 		k.take(r, d)
 	default:
