@@ -20,9 +20,10 @@ type booking struct {
 	pending *forwardedRequest // the take, until it is decided
 	take    request
 
-	tokens    int64 // that have not departed
-	lastAt    int64 // when the last of them departs
-	heldUntil int64 // a parent has held up the queue until then
+	tokens     int64 // that have not departed
+	lastAt     int64 // when the last of them departs
+	refilledAt int64 // when the key has refilled them
+	heldUntil  int64 // a parent has held up the queue until then
 }
 
 // mayBook reports whether an initialized take can become a booking. Only a bucket with one rate knows when further
@@ -45,12 +46,16 @@ func (b *booking) accept(r *request) {
 	b.take, b.pending = *r, nil
 	b.take.capWait()
 	b.take.at = cmp.Or(r.at, r.limit.e.Now())
-	b.lastAt = b.take.at
-	if r.result.OK {
-		b.tokens = r.Tokens
+	switch {
+	case !r.result.OK:
+		b.tokens = 0
+	case b.tokens > 0: // the rest of the booking before, which must not expire later than it would have
+		b.tokens, b.refilledAt = b.tokens+r.Tokens, waiting.Add(b.refilledAt, b.refillTime(r.Tokens))
+	default:
+		b.tokens, b.refilledAt = r.Tokens, waiting.Add(b.take.at, r.result.ResetAfter)
 	}
 	if !r.def.spec.DryRun {
-		b.lastAt = waiting.Add(b.lastAt, r.result.Delay)
+		b.lastAt = max(b.lastAt, waiting.Add(b.take.at, r.result.Delay))
 	}
 }
 
@@ -73,6 +78,14 @@ func (b *booking) refillTime(n int64) time.Duration { return time.Duration(float
 // dueAt returns when the next n tokens depart. This spaces a batch at the rate.
 func (b *booking) dueAt(n int64) int64 { return b.lastAt - int64(b.refillTime(max(0, b.tokens-n))) }
 
+// usableUntil returns when the first of the tokens expires, or 0 if there are none.
+func (b *booking) usableUntil() int64 {
+	if b.tokens == 0 {
+		return 0
+	}
+	return b.refilledAt - int64(b.refillTime(b.tokens))
+}
+
 // current returns the definition that now applies to the key.
 func (b *booking) current() *definition { return b.by.limit.For(b.by.key).def.Load() }
 
@@ -82,8 +95,7 @@ func (b *booking) covers(c *waitCall) bool {
 		return false
 	}
 	def, was := b.current(), b.take.def
-	blocked := !def.spec.DryRun && c.limit.BlockedFor(c.key) > 0
-	if def.Text != was.Text || def.spec.DryRun != was.spec.DryRun || blocked || c.limit.gone.Load() {
+	if def.Text != was.Text || def.spec.DryRun != was.spec.DryRun || c.blocked() || c.limit.gone.Load() {
 		return false
 	}
 	if b.by == c {
@@ -96,7 +108,7 @@ func (b *booking) covers(c *waitCall) bool {
 // expire drops the tokens that the key has refilled by a time. The owner has given them out again, so calls that
 // arrive late, or that a parent has held up, would depart on top of a full burst.
 func (b *booking) expire(at int64) {
-	left := b.take.result.ResetAfter - time.Duration(at-b.take.at)
+	left := time.Duration(b.refilledAt - at)
 	if left <= 0 {
 		b.tokens = 0
 	} else if at > b.take.at && left < b.refillTime(b.tokens) {
@@ -124,7 +136,7 @@ func (b *booking) release(ctx context.Context) (keep time.Duration) {
 		b.accept(b.pending.wait(ctx))
 	}
 	if took := &b.take.result; b.tokens > 0 && took.Source != SourceAllow {
-		back := owner.Request{Op: undoOf(&b.take.Request, took.Delay), Key: b.by.key, Tokens: b.tokens,
+		back := owner.Request{Op: undoOf(&b.take.Request, took.Delay), Key: b.by.key, Tokens: min(b.tokens, b.take.Tokens),
 			Args: owner.RefundArgs{TakenAt: b.take.at, ResetAfter: took.ResetAfter}}
 		// A new rate voids the bookings of all nodes. It also cancels their debt, unless the old rate was slow.
 		if voided := back.Op == owner.Unbook && b.current().Text != b.take.def.Text; voided {

@@ -280,8 +280,9 @@ func (r *request) conclude(now int64) {
 	}
 	r.def.describe(&r.result, grant.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
 	r.result.Delay = d.Delay
+	_, isBooking := r.Args.(owner.BookArgs) // its denial says nothing about a plain take
 	switch {
-	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil && !r.Books():
+	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil && !isBooking:
 		othersForward := !r.def.unshared && len(r.limit.e.members.Routes().Names) > 1
 		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.Tokens, d, othersForward, r.sent, now)
 	case d.Status == owner.Denied:

@@ -81,6 +81,9 @@ func (l *Limit) wait(ctx context.Context, key string, cost int64, origin *waitCa
 	if r.result.isFinalError() {
 		return r.result
 	}
+	if r.def.spec.DryRun && !l.hasParent() { // in a queue, it would wait for the round trips of other calls
+		return l.Take(ctx, key, cost)
+	}
 
 	c := &waitCall{Waiter: waiting.Waiter{Cost: cost, Deadline: waiting.NoDeadline}, limit: l, key: key, arrived: now}
 	c.origin = cmp.Or(origin, c)
@@ -119,26 +122,32 @@ func (c *waitCall) run(ctx context.Context) Decision {
 	b := &c.queue.Booking
 	defer c.queue.Leave(&c.Waiter, func() time.Duration { return b.release(ctx) })
 	c.sleep(ctx, bucket.Never, c.Wake)
-	if d := c.awaitTokens(ctx); d.Err != nil {
-		return d
+	for {
+		if d := c.awaitTokens(ctx); d.Err != nil {
+			return d
+		}
+		began, hadParent := l.e.Now(), l.hasParent()
+		above, binds := c.awaitParent(ctx)
+		if hadParent { // only the time at the parent counts, or each late timer would cost the batch some tokens
+			b.heldUntil = max(b.heldUntil, b.dueAt(c.Cost), b.take.at) + l.e.Now() - began
+		}
+		r := b.take
+		if above.Err == nil {
+			if c.blocked() { // while it waited for the parent
+				continue
+			}
+			b.tokens = max(0, b.tokens-c.Cost)
+			r.Tokens = c.Cost
+			r.count()
+		}
+		if binds {
+			r.result.under(above)
+		}
+		return r.result
 	}
-
-	began := l.e.Now()
-	above, binds := c.awaitParent(ctx)
-	if binds { // only the time at the parent counts, or each late timer would cost the batch some tokens
-		b.heldUntil = max(b.heldUntil, b.dueAt(c.Cost), b.take.at) + l.e.Now() - began
-	}
-	r := b.take
-	if above.Err == nil {
-		b.tokens = max(0, b.tokens-c.Cost)
-		r.Tokens = c.Cost
-		r.count()
-	}
-	if binds {
-		r.result.under(above)
-	}
-	return r.result
 }
+
+func (c *waitCall) blocked() bool { return !c.limit.Current().DryRun && c.limit.BlockedFor(c.key) > 0 }
 
 // awaitTokens blocks the head until the booking has its tokens and they are due. The result matters only with an error.
 func (c *waitCall) awaitTokens(ctx context.Context) Decision {
@@ -155,16 +164,18 @@ func (c *waitCall) awaitTokens(ctx context.Context) Decision {
 				b.accept(b.pending.outcome)
 			}
 		case b.denied():
-			// The denial of another call, or of a whole batch, does not say that this call must wait.
+			// The denial of another call, or of another amount, does not say that this call must wait.
 			if b.by == c && b.take.Tokens == c.Cost {
 				if last = c.backOff(ctx, &b.take); last.Err != nil {
 					return last
 				}
 			}
-			*b, horizon = booking{}, 0
+			if b.take.Tokens >= c.Cost {
+				horizon = 0
+			}
+			*b = booking{}
 		case !b.covers(c):
-			b.release(ctx)
-			c.book(horizon)
+			c.book(ctx, horizon)
 			slept = false
 		case b.dueAt(c.Cost) <= e.Now():
 			return Decision{}
@@ -183,18 +194,34 @@ func (c *waitCall) awaitTokens(ctx context.Context) Decision {
 	}
 }
 
-// book starts the next take of the queue. It includes the waiters behind the head whose tokens refill within horizon.
-func (c *waitCall) book(horizon time.Duration) {
-	b, now := &c.queue.Booking, c.limit.e.Now()
+// book replaces the booking by the next take of the queue. It includes the waiters behind the head whose tokens the key
+// has, or refills within horizon.
+func (c *waitCall) book(ctx context.Context, horizon time.Duration) {
+	b := &c.queue.Booking
+	remaining := b.take.result.Remaining
+	b.release(ctx)
+	rest, now := *b, c.limit.e.Now()
 	*b = booking{by: c}
 	var r request
 	if r.init(c.limit, c.key, owner.Take, c.Cost) && !r.takeEscrowed(now) {
 		if r.mayBook() {
 			rate := r.Policy.Rule.PerSecond()
 			tokens, deadline := c.queue.Batch(int64(rate * horizon.Seconds()))
-			afterHead := time.Duration(float64(tokens-c.Cost) / rate * float64(time.Second))
-			r.Tokens = tokens
-			r.Args = owner.BookArgs{MaxWait: time.Duration(max(0, waiting.Add(deadline, afterHead)-now))}
+			deadline = waiting.Add(deadline, time.Duration(float64(tokens-c.Cost)/rate*float64(time.Second)))
+			// The owner has not taken back the rest, and it is too little for this call. The call books only the
+			// difference, provided that it can depart before the rest expires.
+			if until := rest.usableUntil(); rest.tokens < c.Cost && until > max(now, rest.lastAt) {
+				b.tokens, b.lastAt, b.refilledAt = rest.tokens, rest.lastAt, rest.refilledAt
+				tokens, deadline = c.Cost-rest.tokens, min(deadline, until)
+			}
+			r.Tokens, r.Args = tokens, owner.BookArgs{MaxWait: time.Duration(max(0, deadline-now))}
+		}
+		// Under a window or a slow rate, calls within the limit would otherwise need a round trip each.
+		departsAtOnce := !r.def.spec.Queued() && !c.limit.hasParent()
+		if r.Op == owner.Take && departsAtOnce && b.tokens == 0 && !r.here() {
+			if tokens, _ := c.queue.Batch(min(remaining, r.Policy.Rule.Limit())); tokens > r.Tokens {
+				r.Tokens, r.Args = tokens, owner.BookArgs{}
+			}
 		}
 		// The owner gets as much time as for a Take of this caller. With only the rest, a healthy owner would time out.
 		r.deadline = now + min(c.origin.Deadline-c.origin.arrived, int64(time.Hour))
@@ -238,7 +265,7 @@ func (c *waitCall) awaitParent(ctx context.Context) (d Decision, binds bool) {
 			return Decision{Err: fmt.Errorf("%w: %q under %q", ErrParent, c.limit.Current().Name, parent.Current().Name)}, true
 		}
 		d = c.awaitGuaranteeOr(ctx, parent)
-		if replaced := d.Err != nil && parent.gone.Load(); !replaced {
+		if replaced := parent.gone.Load() || parent != c.limit.Parent(); d.Err == nil || !replaced {
 			return d, d.Err != nil || !parent.Current().DryRun
 		}
 	}
@@ -261,10 +288,19 @@ func (c *waitCall) sleep(ctx context.Context, d time.Duration, wake <-chan struc
 }
 
 func (c *waitCall) interrupted(ctx context.Context) error {
-	if c.origin.limit.waits.Err() != nil {
+	if c.origin.limit.waits.Err() != nil || c.detached() {
 		return ErrClosed
 	}
 	return ctx.Err()
+}
+
+// detached reports whether the call waits at a limit that is no longer above the one that the caller has named.
+func (c *waitCall) detached() bool {
+	l := c.origin.limit
+	for i := 0; i < spec.MaxParents && l != nil && l != c.limit; i++ {
+		l = l.Parent()
+	}
+	return l != c.limit
 }
 
 // tooLate denies a call that could only pass at a time after its deadline.

@@ -1,0 +1,102 @@
+package clustertest
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+)
+
+// Callers offer twice the rate for 20 s, and hang up after 1 s. Their bookings often go to a call that costs more.
+func TestCanceledWaitsOfMixedCostsKeepTheRate(t *testing.T) {
+	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(b *bubble) {
+		b.start(3)
+		var all sync.WaitGroup
+		var passed atomic.Int64
+		costs := rand.New(rand.NewPCG(1, 1))
+		for i := range 400 {
+			cost := 1 + costs.Int64N(20)
+			ctx, cancel := context.WithCancel(context.Background())
+			time.AfterFunc(time.Second, cancel)
+			all.Go(func() {
+				if b.hosts[i%3].life.Load().lim.Wait(ctx, "k", cost).OK {
+					passed.Add(cost)
+				}
+			})
+			time.Sleep(ms(50))
+		}
+		all.Wait()
+		if got := passed.Load(); got < 1900 || got > 2200 {
+			b.problem("%d tokens passed, want 1900 to 2200", got)
+		}
+	})
+}
+
+func TestWaitsThatMayPassShareRoundTrips(t *testing.T) {
+	for name, limit := range map[string]jatah.Limit{
+		"slow bucket": {Rate: jatah.PerHour(100)},
+		"window":      {Rate: jatah.PerHour(100), Algorithm: jatah.FixedWindow},
+		"dry run":     {Rate: jatah.PerHour(1), DryRun: true},
+	} {
+		limit.Name, limit.Mode = "api", jatah.Strict
+		inBubble(t, 1, limit, 1, func(b *bubble) {
+			b.start(3)
+			b.weather(simnet.Conditions{DelayMin: ms(2), DelayMax: ms(2)})
+			l := b.others(b.owner("k"))[0].life.Load().lim
+			began := b.now()
+			var all sync.WaitGroup
+			for range 100 {
+				all.Go(func() {
+					if d := l.Wait(context.Background(), "k", 1); !d.OK {
+						b.problem("%s: got %v, want OK", name, d)
+					}
+				})
+			}
+			all.Wait()
+			if took := b.now() - began; took > ms(20) {
+				b.problem("%s: 100 calls took %v, want at most 20ms", name, took)
+			}
+		})
+	}
+}
+
+func TestAWaitAtTheParentFollowsChangesOfTheChild(t *testing.T) {
+	free := jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}
+	child, total := free, jatah.Limit{Name: "total", Rate: jatah.PerMinute(1)}
+	child.Parent = total.Name
+	ctx := context.Background()
+	for name, c := range map[string]struct {
+		change func(*jatah.Node) error
+		wantOK bool
+		within time.Duration
+	}{
+		"detached": {func(n *jatah.Node) error { return n.SetLimits(free, total) }, true, 3 * time.Second},
+		"blocked": {func(n *jatah.Node) error {
+			return n.SetOverride(ctx, "api", jatah.Override{Key: "k", Block: true})
+		}, false, 61 * time.Second},
+	} {
+		inBubble(t, 1, free, 1, func(b *bubble) {
+			b.start(1)
+			node, l := b.hosts[0].node(), b.hosts[0].life.Load().lim
+			if err := node.SetLimits(child, total); err != nil {
+				b.problem("%s: %v", name, err)
+			}
+			l.Take(ctx, "k", 1)
+			time.AfterFunc(time.Second, func() {
+				if err := c.change(node); err != nil {
+					b.problem("%s: %v", name, err)
+				}
+			})
+			began := b.now()
+			d := l.Wait(ctx, "k", 1)
+			if took := b.now() - began; d.OK != c.wantOK || took > c.within {
+				b.problem("%s: got %v after %v, want OK = %t within %v", name, d, took, c.wantOK, c.within)
+			}
+		})
+	}
+}
