@@ -92,7 +92,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 			o, policy = e.split, e.share(def, hash)
 		}
 		if cell := o.Cell(policy, partition, hash, key); cell != nil {
-			if out, decided := o.Take(cell, cost, now); decided {
+			if out, decided := o.Take(cell, cost, now, true); decided {
 				d.OK = out.OK
 				d.RetryAfter = resolved.CapWait(out.Wait, now)
 				d.Source = def.ownSource

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
+	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/hybrid/internal/waiting"
@@ -74,8 +75,7 @@ func (l *Limit) wait(ctx context.Context, key string, cost int64, origin *waitCa
 	var r request
 	now := l.e.Now()
 	mayPass := r.init(l, key, owner.Take, cost) && !l.hasParent() && l.waiters.Find(l, key) == nil
-	if mayPass && r.takeAtOnce(now) {
-		r.finish(&d)
+	if mayPass && r.takeAtOnce(&d, now) {
 		return d
 	}
 	if r.result.isFinalError() {
@@ -97,15 +97,28 @@ func (l *Limit) wait(ctx context.Context, key string, cost int64, origin *waitCa
 	return d
 }
 
-// takeAtOnce allows a take if this node can do so by itself, without a delay.
-func (r *request) takeAtOnce(now int64) bool {
-	if r.takeEscrowed(now) {
-		return true
+// takeAtOnce allows and counts a take if this node can do so by itself, without a delay. It follows steps 4 to 6 of
+// Limit.Begin, but counts no denial, because the call will wait instead.
+func (r *request) takeAtOnce(d *Decision, now int64) bool {
+	o := r.limit.e.owner
+	if r.def.Split {
+		o = r.limit.e.split
 	}
-	if !r.here() || r.def.spec.Queued() || !r.decideHere(now) || r.answer.Status != owner.OK {
-		return false
+	if cell := o.Cell(r.Policy, r.Partition, r.Hash, r.Key); cell != nil && r.Op == owner.Take {
+		if out, allowed := o.Take(cell, r.Tokens, now, false); allowed {
+			d.OK, d.Source = true, r.def.ownSource
+			r.def.describe(d, grant.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
+			r.def.observe(d)
+			return true
+		}
 	}
-	r.conclude(now)
+	if !r.takeEscrowed(now) {
+		if !r.here() || r.def.spec.Queued() || !r.decideHere(now) || r.answer.Status != owner.OK {
+			return false
+		}
+		r.conclude(now)
+	}
+	r.finish(d)
 	return true
 }
 

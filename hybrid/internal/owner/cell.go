@@ -112,8 +112,8 @@ func (o *Owner) Cell(policy *Policy, partition int, hash uint64, key string) *Ce
 }
 
 // Take decides and counts a take of n tokens, from 1 to the burst. It takes no lock and does not allocate.
-// If decided is false, nothing has changed and the caller must use Decide.
-func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
+// If decided is false, nothing has changed and the caller must use Decide. Without mayDeny, that includes denials.
+func (o *Owner) Take(c *Cell, n, now int64, mayDeny bool) (out bucket.Outcome, decided bool) {
 	// Another take may have read the clock after now but changed the word first, which makes the key look emptier than
 	// it is. A denial therefore needs a time read after the word, unless this word has already denied a single token.
 	word, timeIsFresh := c.word.Load(), false
@@ -137,6 +137,8 @@ func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
 			word = c.word.Load()
 			timeIsFresh = false
 			continue
+		case !mayDeny:
+			return out, false
 		case c.deniedWord.Load() == word: // denied, as before
 			c.countDenied(n)
 		case timeIsFresh: // denied
