@@ -69,7 +69,10 @@ func (h *Handler) readAndDecide(r *http.Request, decide decider, s *scratch) (a 
 // decide makes the decision that s.in requests. The response's body is s.out.
 func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int) (a response, p *problem) {
 	of := takeShape
-	if call == "refund" {
+	switch call {
+	case "take":
+		of = bookingShape
+	case "refund":
 		of = refundShape
 	}
 	t, p := decodeTake(s.in, of)
@@ -84,7 +87,7 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 	began := h.now()
 	switch call {
 	case "take":
-		d = s.once.Take(ctx, limiter, t.key, t.cost)
+		d = s.once.Take(ctx, limiter, t.key, t.cost, t.maxWait)
 	case "charge":
 		d = s.once.Charge(ctx, limiter, t.key, t.cost)
 	case "refund":

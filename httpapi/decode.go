@@ -31,6 +31,8 @@ type take struct {
 
 	quota spec.Plan // instead of that of the limit or plan; zero: none
 
+	maxWait time.Duration // as in hybrid.Take; 0: none was given
+
 	ago, resetAfter, delay time.Duration // of the take that a refund undoes
 }
 
@@ -54,11 +56,12 @@ const (
 	fieldDelay
 	fieldReservation
 	fieldCosts
+	fieldMaxWait
 )
 
 var fieldNames = []string{
 	"limit", "key", "cost", "route", "plan", "rate", "rates", "burst", "max", "billing_day",
-	"permit", "ttl_ms", "takes", "ago_ms", "reset_after_ms", "delay_ms", "reservation", "costs",
+	"permit", "ttl_ms", "takes", "ago_ms", "reset_after_ms", "delay_ms", "reservation", "costs", "max_wait_ms",
 }
 
 // tokenQuota are the fields that give a limit of tokens another quota.
@@ -76,7 +79,8 @@ var (
 	takeShape = &shape{fieldLimit | fieldKey | fieldCost | fieldRoute | fieldPlan | tokenQuota,
 		"the fields are limit, key and cost, or route instead of cost, and plan, rate, rates, burst and billing_day",
 		takeExample}
-	refundShape = &shape{takeShape.fields | fieldAgo | fieldResetAfter | fieldDelay,
+	bookingShape = &shape{takeShape.fields | fieldMaxWait, takeShape.hint + ", and max_wait_ms", takeExample}
+	refundShape  = &shape{takeShape.fields | fieldAgo | fieldResetAfter | fieldDelay,
 		takeShape.hint + "; ago_ms, reset_after_ms and delay_ms describe the take", takeExample}
 	acquireShape = &shape{fieldLimit | fieldKey | fieldPlan | fieldMax | fieldPermit | fieldTTL,
 		"the fields are limit, key, plan, max, ttl_ms and permit", takeExample}
@@ -185,6 +189,8 @@ func (s *scanner) take(t *take, of *shape) {
 			}
 		case fieldTTL:
 			t.ttl = s.ttl()
+		case fieldMaxWait:
+			t.maxWait = s.maxWait()
 		case fieldAgo:
 			t.ago = s.millis("ago_ms", 0, "ago_ms must be the whole milliseconds since the take.")
 		case fieldResetAfter:
@@ -206,6 +212,16 @@ func (s *scanner) take(t *take, of *shape) {
 func (s *scanner) ttl() time.Duration {
 	return s.millis("ttl_ms", 1,
 		"ttl_ms must be a whole number of milliseconds, at least 1; leave it out for the default.")
+}
+
+// maxWait reads max_wait_ms. Its maximum bounds the debt that callers can leave behind.
+func (s *scanner) maxWait() time.Duration {
+	const must = "max_wait_ms must be a whole number of milliseconds from 0 to 60000."
+	wait := s.millis("max_wait_ms", 0, must)
+	if wait > time.Minute {
+		s.fail(badField("max_wait_ms", must))
+	}
+	return max(wait, time.Nanosecond) // with 0, a queue would apply its own maximum
 }
 
 func (s *scanner) millis(field string, least int64, must string) time.Duration {
@@ -268,6 +284,8 @@ func (s *scanner) object(of *shape, value func(field int)) (seen int) {
 		name := s.str()
 		i := slices.IndexFunc(fieldNames, func(known string) bool { return known == string(name) })
 		switch {
+		case string(name) == "max_wait_ms" && of.fields&fieldMaxWait == 0:
+			s.fail(badField("max_wait_ms", "Only /v1/take supports max_wait_ms; remove it, or use that call."))
 		case i < 0 || of.fields&(1<<i) == 0:
 			s.fail(badField(string(name), "There is no field %s; %s.", quote(string(name)), of.hint))
 		case seen&(1<<i) != 0:

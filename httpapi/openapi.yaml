@@ -1021,6 +1021,11 @@ components:
         rates: {$ref: "#/components/schemas/Rates"}
         burst: {type: integer, format: int64, minimum: 1}
         billing_day: {type: integer, minimum: 1, maximum: 31}
+        max_wait_ms:
+          type: integer
+          minimum: 0
+          maximum: 60000
+          description: The longest `delay_ms` that the caller accepts. Every call but `/v1/take` rejects it.
     Refund:
       type: object
       description: |
@@ -1132,7 +1137,7 @@ components:
           type: integer
           format: int64
           minimum: 1
-          description: Only for a place in a queue. The caller must wait this long before it goes on.
+          description: Only with `max_wait_ms` or a queue. The caller must wait this long before it goes on.
         mode: {$ref: "#/components/schemas/Mode"}
         source: {type: string, enum: [local, owner, share, deny, allow]}
         guessed: {type: boolean, description: The node knows no balance. Show no user remaining or reset_after_ms.}

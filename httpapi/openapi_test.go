@@ -131,7 +131,7 @@ func TestTheSpecListsExactlyTheCallsAndTheirRoles(t *testing.T) {
 
 func TestTheSpecHasExactlyTheFieldsThatTheNodeReads(t *testing.T) {
 	for name, shape := range map[string]*shape{
-		"Take": takeShape, "Refund": refundShape, "Acquire": acquireShape, "Release": releaseShape,
+		"Take": bookingShape, "Refund": refundShape, "Acquire": acquireShape, "Release": releaseShape,
 		"Reserve": reserveShape, "ReserveAll": reserveAllShape, "Commit": commitShape, "Cancel": cancelShape,
 	} {
 		var want []string

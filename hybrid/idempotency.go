@@ -39,6 +39,9 @@ func NewIdempotency(scope, call, key string, takes []Take) *Idempotency {
 		arguments.String(t.Limit.Quota().Encode())
 		arguments.String(t.Key)
 		arguments.Int(t.Cost)
+		if t.MaxWait > 0 { // state files hold digests, so that of a plain take must not change
+			arguments.Int(int64(t.MaxWait))
+		}
 	}
 	o.Digest = digest(arguments.Bytes())
 	return o

@@ -102,15 +102,6 @@ func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
 }
 
 // takeAll is TakeAll under the name of a call.
-func (once Idempotent) takeAll(ctx context.Context, call string, reqs []Request) Result {
-	takes, rejected := takesOf(reqs)
-	if rejected.Err != nil {
-		return rejected
-	}
-	once.mark(call, takes)
-	return finishAll(ctx, once.engine.BeginAll(ctx, takes), takes)
-}
-
 // TakeAllFailOpen is like [Node.TakeAll], but skips keys as [hybrid.Engine.BeginAllFailOpen] does.
 func (n *Node) TakeAllFailOpen(ctx context.Context, reqs []Request) Result {
 	takes, rejected := takesOf(reqs)

@@ -59,18 +59,31 @@ func (once Idempotent) mark(call string, takes []hybrid.Take) {
 	}
 }
 
-// Take is [Limiter.Take]. l must belong to the same node, here and in the other methods.
-func (once Idempotent) Take(ctx context.Context, l *Limiter, key string, cost int64) hybrid.Decision {
-	if once.key == "" {
+// Take is [Limiter.Take], but may book tokens that are due within maxWait: see [hybrid.Take]. l must belong to the same
+// node, here and in the other methods.
+func (once Idempotent) Take(ctx context.Context, l *Limiter, key string, cost int64,
+	maxWait time.Duration) hybrid.Decision {
+	if once.key == "" && maxWait == 0 {
 		return l.Take(ctx, key, cost)
 	}
-	return once.takeAll(ctx, once.callOn("take", l, key), []Request{{Limiter: l, Key: key, Cost: cost}}).Decisions[0]
+	takes, rejected := takesOf([]Request{{Limiter: l, Key: key, Cost: cost}})
+	if rejected.Err != nil {
+		return rejected.Decisions[0]
+	}
+	takes[0].MaxWait = maxWait
+	once.mark(once.callOn("take", l, key), takes)
+	return finishAll(ctx, once.engine.BeginAll(ctx, takes), takes).Decisions[0]
 }
 
 // TakeAll is [Node.TakeAll]. If a node fails in the middle of the call, some keys stay charged. A retry then
 // completes the call, or gives their tokens back.
 func (once Idempotent) TakeAll(ctx context.Context, reqs []Request) Result {
-	return once.takeAll(ctx, "take-all", reqs)
+	takes, rejected := takesOf(reqs)
+	if rejected.Err != nil {
+		return rejected
+	}
+	once.mark("take-all", takes)
+	return finishAll(ctx, once.engine.BeginAll(ctx, takes), takes)
 }
 
 // Charge is [Limiter.Charge].

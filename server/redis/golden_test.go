@@ -58,7 +58,7 @@ func fillState(r *rig) (reservation string) {
 		r.t.Fatal(err)
 	}
 	l, _ := node.Lookup("token_bucket")
-	testnode.Internal(node).Idempotent("scope", "once").Take(ctx, testnode.InternalLimiter(l), "repeats", 4)
+	testnode.Internal(node).Idempotent("scope", "once").Take(ctx, testnode.InternalLimiter(l), "repeats", 4, 0)
 	held, _ := l.Reserve(ctx, "reserves", 8, time.Hour)
 
 	c := r.dial(0)
@@ -90,7 +90,7 @@ func checkState(r *rig, reservation string) {
 	}
 	has("token_bucket", "vip", 50)
 	l, _ := node.Lookup("token_bucket")
-	retry := testnode.Internal(node).Idempotent("scope", "once").Take(ctx, testnode.InternalLimiter(l), "repeats", 4)
+	retry := testnode.Internal(node).Idempotent("scope", "once").Take(ctx, testnode.InternalLimiter(l), "repeats", 4, 0)
 	if !retry.OK {
 		r.t.Errorf("the retry of an admitted take: %+v", retry)
 	}

@@ -24,7 +24,7 @@ type keyedCall struct {
 
 var keyedCalls = []keyedCall{
 	{"take", 7, 0, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
-		return jatah.Decision(once.Take(context.Background(), internal(limiterAt(n, "budget")), "k", 7)), ""
+		return jatah.Decision(once.Take(context.Background(), internal(limiterAt(n, "budget")), "k", 7, 0)), ""
 	}},
 	{"charge", 5, 0, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
 		return jatah.Decision(once.Charge(context.Background(), internal(limiterAt(n, "budget")), "k", 5)), ""
@@ -218,7 +218,7 @@ func TestAFloodOfIdempotencyKeysLeavesCapacityForOthers(t *testing.T) {
 		take := func(node int, scope string, id int) jatah.Decision {
 			n := c.Node(node)
 			once := internalNode(n).Idempotent(scope, fmt.Sprint(id))
-			return jatah.Decision(once.Take(context.Background(), internal(limiterAt(n, "budget")), "k", 1))
+			return jatah.Decision(once.Take(context.Background(), internal(limiterAt(n, "budget")), "k", 1, 0))
 		}
 		owner := c.owner()
 		memory := func() int64 { return c.Node(owner).Inspect().Stats().Memory.Used }
@@ -269,7 +269,7 @@ func TestKeyedTakesBesideEscrowKeepTheLimit(t *testing.T) {
 			if i%2 == 0 {
 				key = fmt.Sprint(i)
 			}
-			d := internalNode(n).Idempotent("", key).Take(context.Background(), internal(limiterAt(n, "api")), "k", 1)
+			d := internalNode(n).Idempotent("", key).Take(context.Background(), internal(limiterAt(n, "api")), "k", 1, 0)
 			if d.Err != nil {
 				t.Fatalf("take %d: %v", i, d)
 			}

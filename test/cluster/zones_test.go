@@ -53,7 +53,7 @@ func startZoned(t *testing.T, seed uint64, layout string, cfg jatah.Config) *zon
 	z.eachKey(func(n *jatah.Node, i int, plain, confirmed *jatah.Limiter) {
 		key := strconv.Itoa(i)
 		taken := plain.Take(t.Context(), key, 40)
-		once := internalNode(n).Idempotent("", key).Take(t.Context(), internal(confirmed), key, 30)
+		once := internalNode(n).Idempotent("", key).Take(t.Context(), internal(confirmed), key, 30, 0)
 		r, reserved := confirmed.Reserve(t.Context(), key, 20, time.Hour)
 		z.reservations[i] = r.ID()
 		if !taken.OK || !once.OK || !reserved.OK {
@@ -124,7 +124,7 @@ func (z *zoned) check() {
 	z.eachKey(func(n *jatah.Node, i int, plain, confirmed *jatah.Limiter) {
 		key := strconv.Itoa(i)
 		state, peekErr := plain.Peek(ctx, key)
-		repeat := internalNode(n).Idempotent("", key).Take(ctx, internal(confirmed), key, 30)
+		repeat := internalNode(n).Idempotent("", key).Take(ctx, internal(confirmed), key, 30, 0)
 		r, idErr := n.Reservation(z.reservations[i])
 		commit := r.Commit(ctx, 10)
 		last := confirmed.Take(ctx, key, 60)

@@ -129,6 +129,7 @@ func (o *Owner) beginIdempotent(p *replica.Partition, now int64, r *Request, d *
 		d.Status = Conflict
 	default:
 		*d = m.decision
+		d.Delay = max(0, d.Delay-time.Duration(max(0, now-m.last.At))) // the departure stays where it is
 		d.Duplicate = m.attempt != call.Attempt
 		if d.Duplicate && m.attempt != 0 {
 			m.attempt = 0

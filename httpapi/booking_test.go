@@ -1,0 +1,104 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// bookingCluster returns three nodes whose limits all admit one token in 10 s, by themselves, a plan or a parent.
+func bookingCluster(t *testing.T) (apis []*api) {
+	slow := jatah.PerMinute(6)
+	c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{
+		perMinute("bucket", 6, 1), perMinute("total", 6, 1),
+		{Name: "fast", Rate: jatah.PerSecond(100), Plans: map[string]jatah.Plan{"slow": {Rate: slow, Burst: 1}}},
+		{Name: "child", Rate: jatah.PerDay(10), Parent: "total"},
+		{Name: "narrow", Rate: slow, Burst: 1, Parent: "fast"},
+		{Name: "queue", Rate: slow, Algorithm: jatah.LeakyBucket, Queue: 10},
+		{Name: "log", Rate: jatah.Per(1, 10*time.Second), Algorithm: jatah.SlidingLog},
+	}})
+	time.Sleep(2 * time.Second) // for the backups
+	for _, node := range c.Nodes() {
+		apis = append(apis, &api{t: t, node: node, h: New(node, Config{})})
+	}
+	return apis
+}
+
+// wantBooking checks the outcome of a take with max_wait_ms, in whole seconds.
+func (a *api) wantBooking(fields string, maxWait int, want string, head ...string) {
+	a.t.Helper()
+	w := a.take(fmt.Sprintf(`{"key":"u",%s,"max_wait_ms":%d}`, fields, maxWait), head...)
+	var d client.Decision
+	if err := json.Unmarshal(w.Body.Bytes(), &d); err != nil {
+		a.t.Fatalf("%s: got %s, want a decision", fields, w.Body)
+	}
+	got := fmt.Sprint("delay ", d.Delay.Round(time.Second))
+	if !d.OK {
+		got = fmt.Sprint("retry ", d.RetryAfter.Round(time.Second))
+	}
+	if got != want {
+		a.t.Errorf("%s within %d ms: got %s, want %s: %s", fields, maxWait, got, want, w.Body)
+	}
+}
+
+func TestMaxWaitBooksAtEveryNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		apis := bookingCluster(t)
+		for _, fields := range []string{`"limit":"bucket"`, `"limit":"fast","plan":"slow"`, `"limit":"6/min,burst=1"`,
+			`"limit":"child"`, `"limit":"queue"`} {
+			apis[0].wantBooking(fields+`,"cost":0`, 60000, "delay 0s")
+			apis[0].wantBooking(fields, 0, "delay 0s")
+			for i, a := range apis {
+				due := 10 * (i + 1)
+				a.wantBooking(fields, 0, fmt.Sprintf("retry %ds", due))
+				a.wantBooking(fields, 1000*(due-1), fmt.Sprintf("retry %ds", due))
+				a.wantBooking(fields, 1000*due, fmt.Sprintf("delay %ds", due))
+			}
+		}
+		if got := apis[0].remaining("child", "u"); got != 6 {
+			t.Errorf("the child after 4 bookings and 6 denials: got %d tokens, want 6", got)
+		}
+		for _, cannotBook := range []string{`"limit":"log"`, `"limit":"narrow"`} {
+			apis[0].wantBooking(cannotBook, 60000, "delay 0s")
+			for _, a := range apis {
+				a.wantBooking(cannotBook, 60000, "retry 10s")
+			}
+		}
+	})
+}
+
+func TestARetryKeepsTheDepartureOfItsBooking(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		apis := bookingCluster(t)
+		for _, fields := range []string{`"limit":"bucket"`, `"limit":"child"`, `"limit":"queue"`} {
+			apis[0].wantBooking(fields, 0, "delay 0s")
+			for i, want := range []string{"delay 10s", "delay 6s", "delay 2s", "delay 0s"} {
+				apis[i%3].wantBooking(fields, 60000, want, "Idempotency-Key", "k")
+				time.Sleep(4 * time.Second)
+			}
+			if w := apis[0].take(`{"key":"u",`+fields+`,"max_wait_ms":1}`, "Idempotency-Key", "k"); w.Code != 422 {
+				t.Errorf("%s with another max_wait_ms: got %d, want 422", fields, w.Code)
+			}
+			apis[0].wantBooking(fields, 60000, "delay 4s")
+		}
+	})
+}
+
+func TestBadMaxWaitIsRejected(t *testing.T) {
+	a := newAPI(t, Config{}, perSecond("api", 1, 1))
+	const begin = `{"limit":"api","key":"u","max_wait_ms":`
+	for _, value := range []string{"-1", "60001", "1.5", `"1"`} {
+		wantProblem(t, a.take(begin+value+"}"), 400, "bad-field", "max_wait_ms", "60000")
+	}
+	for _, call := range []string{"charge", "refund", "reserve", "acquire"} {
+		wantProblem(t, a.call("POST", "/v1/"+call, begin+"1}"), 400, "bad-field", "max_wait_ms", "/v1/take")
+	}
+	w := a.call("POST", "/v1/take-all", `{"takes":[`+begin+"1}]}")
+	wantProblem(t, w, 400, "bad-field", "takes[0].max_wait_ms", "/v1/take")
+}
