@@ -38,7 +38,7 @@ type Config struct {
 	Retry Retry
 	// MaxBatch, if not 0, lets up to that many concurrent takes share an HTTP request, at most 1000. Takes that arrive
 	// while a request is in flight are sent together in the next one. This raises throughput, but a slow take delays
-	// all others. Takes with an idempotency key are always sent alone.
+	// all others. Takes with an idempotency key, and those of Wait, are always sent alone.
 	MaxBatch int
 }
 

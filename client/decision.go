@@ -29,7 +29,7 @@ type Decision struct {
 	RetryAfter time.Duration
 	// ResetAfter is the time until the key is full again, or Never.
 	ResetAfter time.Duration
-	// Delay is how long an allowed request must wait for its turn in the queue of a leaky bucket.
+	// Delay is how long an allowed request must wait for its turn in a queue. After Wait, it has already passed.
 	Delay time.Duration
 
 	Limit string

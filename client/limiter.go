@@ -69,17 +69,17 @@ func (l *Limiter) decide(ctx context.Context, path string, key Key, body object)
 	return resp.decision(key)
 }
 
-// Wait is like Take, but blocks until the request passes, including its Delay. It retries after RetryAfter plus a
-// random backoff, so waiters are not served in order. It keeps retrying while the key's owner is unavailable, and polls
-// a blocked key every five seconds.
+// Wait is like Take, but blocks until the request passes. Under a bucket with one rate, it books tokens up to a minute
+// ahead and sleeps for their Delay, so waiters pass in order. After a denial, as under a window, it retries after
+// RetryAfter plus a random backoff. It keeps retrying while the key's owner is unavailable, and polls a blocked key
+// every five seconds. Its takes are never batched.
 //
-// The Decision is OK, or it has an Err and describes the last denial. Wait fails at once with ErrDeadline if the next
-// attempt would miss the deadline, and with ErrImpossible if waiting cannot help. After a failure nothing was taken,
-// unless Err is also ErrUncertain.
+// The Decision is either OK or has an Err. Wait fails at once with ErrDeadline if the next attempt would miss the
+// deadline, and with ErrImpossible if waiting cannot help. A booking is final, so its tokens stay spent if ctx ends
+// during the Delay. After any other failure nothing was taken, unless Err is also ErrUncertain.
 func (l *Limiter) Wait(ctx context.Context, key Key, cost int64) Decision {
-	ctx = WithIdempotencyKey(ctx, "") // with a key, every attempt would get the first denial
 	for n := 0; ; n++ {
-		d := l.Take(ctx, key, cost)
+		d := l.book(ctx, key, cost)
 		p, isProblem := errors.AsType[*Problem](d.Err)
 		mayRetry := !errors.Is(d.Err, ErrUncertain) && !errors.Is(d.Err, ErrDeadline)
 		after, cause := d.RetryAfter, errDenied
@@ -89,7 +89,11 @@ func (l *Limiter) Wait(ctx context.Context, key Key, cost int64) Decision {
 		case d.Err != nil:
 			return d
 		case d.OK:
-			return l.waitInQueue(ctx, d)
+			if d.Delay > 0 {
+				d.Err = sleep(ctx, d.Delay)
+				d.OK = d.Err == nil
+			}
+			return d
 		case d.permanent():
 			d.Err = fmt.Errorf("%w: %s", ErrImpossible, d.Reason)
 			return d
@@ -104,10 +108,7 @@ func (l *Limiter) Wait(ctx context.Context, key Key, cost int64) Decision {
 	}
 }
 
-var (
-	errDenied = errors.New("client: denied")
-	errQueue  = errors.New("client: the wait in the queue is too long")
-)
+var errDenied = errors.New("client: denied")
 
 // endsInTime reports whether a wait ends before the deadline of ctx.
 func endsInTime(ctx context.Context, wait time.Duration) bool {
@@ -115,26 +116,20 @@ func endsInTime(ctx context.Context, wait time.Duration) bool {
 	return !ends || wait < time.Until(end)
 }
 
-// waitInQueue sleeps for the Delay of an allowed request. If ctx does not last that long, it refunds the take.
-func (l *Limiter) waitInQueue(ctx context.Context, d Decision) Decision {
-	began := time.Now()
-	if end, ends := ctx.Deadline(); ends && time.Until(end) < d.Delay {
-		d.Err = tooLate(d.Delay, time.Until(end), errQueue)
-	} else if d.Delay > 0 {
-		d.Err = sleep(ctx, d.Delay)
+// book is a take that accepts a Delay. It has no idempotency key, or each attempt of Wait would get the first denial.
+func (l *Limiter) book(ctx context.Context, key Key, cost int64) Decision {
+	maxWait := time.Minute // the most that a node accepts
+	if end, ends := ctx.Deadline(); ends {
+		// A tenth is left for the round trip. Under overload every booking gets almost the longest delay that it
+		// accepts, so all of them would otherwise miss their deadlines.
+		maxWait = min(maxWait, max(0, time.Until(end)/10*9))
 	}
-	if d.Err == nil {
-		return d
+	body := Request{l, key, cost}.object().number("max_wait_ms", maxWait.Milliseconds())
+	resp, err := l.c.do(ctx, &call{method: http.MethodPost, path: "/v1/take", body: body.end(), denies: true})
+	if err != nil {
+		return Decision{Err: err}
 	}
-	d.OK = false
-	d.RetryAfter = d.Delay
-
-	body := l.object(d.Key).number("cost", d.Cost).number("ago_ms", time.Since(began).Milliseconds())
-	body = body.number("reset_after_ms", d.ResetAfter.Milliseconds()).number("delay_ms", d.Delay.Milliseconds())
-	if refund := l.decide(context.WithoutCancel(ctx), "/v1/refund", d.Key, body); refund.Err != nil {
-		d.Err = fmt.Errorf("%w; its place in the queue could not be refunded: %w", d.Err, refund.Err)
-	}
-	return d
+	return resp.decision(key)
 }
 
 // State describes a key as its owner sees it. It may lack the last 100 ms of usage at other nodes.

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestWaitPassesWhenTheLimitLetsIt(t *testing.T) {
@@ -76,7 +79,7 @@ func TestWaitOutlastsAFallback(t *testing.T) {
 	})
 }
 
-// All waiters of a key pass in the end, and no faster than the limit allows.
+// All waiters of a key pass at exactly its rate.
 func TestManyWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := cluster(t, client.Config{MaxBatch: 20}, perSecond("api", 10, 1)).Limiter("api")
@@ -90,8 +93,37 @@ func TestManyWait(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if took := time.Since(begin); took < 2900*ms || took > 20*time.Second {
-			t.Errorf("30 at 10 per second took %v", took)
+		if took := time.Since(begin); took != 2900*ms {
+			t.Errorf("30 at 10 per second: got %v, want 2.9s", took)
+		}
+	})
+}
+
+func TestWaitersWithDeadlinesKeepTheRateUnderOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		node := httpapi.New(testnode.Start(t, jatah.Config{}, perSecond("api", 10, 1)), httpapi.Config{})
+		l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(30 * ms)
+			node.ServeHTTP(w, r)
+		}))
+		api := l.client(client.Config{}, "n1").Limiter("api")
+		var passed atomic.Int64
+		var wg sync.WaitGroup
+		for range 250 {
+			wg.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				if api.Wait(ctx, key("u"), 1).OK {
+					passed.Add(1)
+				}
+			})
+			time.Sleep(20 * ms)
+		}
+		wg.Wait()
+		time.Sleep(time.Second) // for the handlers of abandoned requests
+		if got := passed.Load(); got < 58 || got > 60 {
+			t.Errorf("got %d calls in 6 s, want 58 to 60", got)
 		}
 	})
 }
@@ -113,7 +145,7 @@ func TestWaitWaitsOutADelay(t *testing.T) {
 			d.RetryAfter != 2*time.Second || time.Since(begin) != 0 {
 			t.Errorf("%+v after %v", d, time.Since(begin))
 		}
-		// The failed waiter gave its place back, so this waiter gets it.
+		// The failed waiter took no place.
 		if d := calls.Wait(t.Context(), key("u"), 1); !d.OK ||
 			time.Since(begin) != 2*time.Second {
 			t.Errorf("%+v after %v", d, time.Since(begin))
