@@ -101,7 +101,6 @@ func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
 	return n.Idempotent("", "").TakeAll(ctx, reqs)
 }
 
-// takeAll is TakeAll under the name of a call.
 // TakeAllFailOpen is like [Node.TakeAll], but skips keys as [hybrid.Engine.BeginAllFailOpen] does.
 func (n *Node) TakeAllFailOpen(ctx context.Context, reqs []Request) Result {
 	takes, rejected := takesOf(reqs)
