@@ -42,7 +42,8 @@ type Decision struct {
 	// It adds none to a limit without allowances. If FallbackShare has decided, the number is one burst higher.
 	// That is an estimate, and docs/reference/guarantees.md has the bound. FallbackAllow makes it math.MaxInt64.
 	MaxOverAdmission int64
-	// Delay is how long an allowed request must wait for its turn. Only a LeakyBucket with a queue sets it.
+	// Delay is how long an allowed request must wait for its turn. Take sets it only for a queue.
+	// It is final: a new rate does not move it.
 	Delay time.Duration
 	// Err is the reason why the request could not be decided.
 	Err error

@@ -48,8 +48,8 @@ func TestThreeNodesShareOneRate(t *testing.T) {
 				if math.Abs(part-1) > 0.02 {
 					t.Error("that is not within 2 %")
 				}
-				if limit.MaxWait > 0 && min(got[0], got[1], got[2]) < 0.3*rate*seconds {
-					t.Error("the queue does not share the rate evenly")
+				if min(got[0], got[1], got[2]) < 0.3*rate*seconds {
+					t.Errorf("got %v bytes, want at least 30 %% of the rate at each node", got)
 				}
 			}
 		})

@@ -12,7 +12,7 @@ import (
 )
 
 // UnaryClient delays outgoing calls until the limit admits them, in order for each key. key maps the full method name
-// and the target to a key. If key is nil, the target is the key.
+// and the target to a key. If key is nil, the target is the key. Prefer a token bucket: see [jatah.Limiter.Wait].
 //
 // A call that cannot pass before its deadline fails at once with RESOURCE_EXHAUSTED and is not sent. If no owner of the
 // key answers in time, the call fails with UNAVAILABLE.

@@ -19,7 +19,7 @@ async function take(limit, key, cost = 1) {
     throw new Error(`status ${response.status}: ${await response.text()}`);
   }
   const decision = await response.json();
-  if (decision.delay_ms) await sleep(decision.delay_ms); // A limit with a queue tells the caller to wait.
+  if (decision.delay_ms) await sleep(decision.delay_ms); // Set by a queue, or with max_wait_ms.
   return decision;
 }
 

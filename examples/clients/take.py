@@ -26,7 +26,7 @@ def take(limit, key, cost=1):
         if response.status not in (200, 429):
             raise OSError(f"status {response.status}: {response.read().decode()}")
         decision = json.load(response)
-    time.sleep(decision.get("delay_ms", 0) / 1000)  # A limit with a queue tells the caller to wait.
+    time.sleep(decision.get("delay_ms", 0) / 1000)  # Set by a queue, or with max_wait_ms.
     return decision
 
 

@@ -24,8 +24,7 @@ import (
 )
 
 func main() {
-	limit := jatah.Limit{Name: "downloads", Rate: jatah.PerSecond(1_000_000),
-		Algorithm: jatah.LeakyBucket, MaxWait: 10 * time.Second} // a queue, so that downloads take turns
+	limit := jatah.Limit{Name: "downloads", Rate: jatah.PerSecond(1_000_000), Burst: 100_000}
 	cfg := jatah.Config{Limits: []jatah.Limit{limit}}
 	dir := flag.String("dir", "docs", "`directory` to serve")
 	addr := flag.String("http", "127.0.0.1:8090", "`address` of the service")
