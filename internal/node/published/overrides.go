@@ -89,7 +89,11 @@ func (users planUsers) remove(o *Override) int64 {
 
 // OverrideName returns the name in the register for the Key, Prefix and Block of o. A key may be longer than a name.
 func OverrideName(limit string, o spec.Override) string {
-	sum := sha256.Sum256(wire.Marshal([]string{limit, o.Key, o.Prefix, spec.Kind(o.Block)}))
+	parts := []string{limit, o.Key, o.Prefix}
+	if o.Block {
+		parts = append(parts, "block")
+	}
+	sum := sha256.Sum256(wire.Marshal(parts))
 	return cluster.BulkPrefix + base64.RawURLEncoding.EncodeToString(sum[:16])
 }
 
