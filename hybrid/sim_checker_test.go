@@ -362,7 +362,9 @@ func (s *simulation) lacksTime(op *operation) bool {
 	if !s.has("distance") {
 		return op.keys[0].hurried && waited >= shortDeadline/2
 	}
-	recallsAgain := recalls && s.has("small low-balance set")
+	defined := slices.ContainsFunc(s.definedAt, func(at int64) bool { return op.sent <= at && at <= op.done })
+	revokesAll := defined || s.has("small low-balance set")
+	recallsAgain := recalls && revokesAll
 	notMeasured := s.during(planned, op.sent-sec, op.done) != nil
 	return waited >= forwardTimeout && (recallsAgain || notMeasured)
 }

@@ -21,7 +21,7 @@ func (c *client) changeQuotas() {
 					c.toggleQuota(k)
 				}
 			}
-			c.tellAll(func(n *simNode) { n.define(l.definition()) })
+			c.defineAll(l.definition)
 		}
 		candidates := slices.DeleteFunc(slices.Clone(c.keys), func(k *simKey) bool {
 			recent := len(k.history) > 0 && lastOf(k.history).sent > c.now-2*sec
@@ -71,6 +71,14 @@ func (s *simulation) tellAll(f func(*simNode)) {
 	}
 }
 
+// defineAll defines a limit at each node, which revokes all allowances of that node.
+func (s *simulation) defineAll(definition func() Spec) {
+	s.tellAll(func(n *simNode) {
+		n.define(definition())
+		s.definedAt = append(s.definedAt, s.now)
+	})
+}
+
 // setOverride gives a node the present override of a key, in place of any earlier one.
 func (n *simNode) setOverride(k *simKey) {
 	var set []Override
@@ -106,7 +114,7 @@ func (c *client) defineAndRemove() {
 	for c.loaded {
 		l := &simLimit{Spec: ruledBy(pick(c.simulation, simRules))}
 		l.Name = "temporary"
-		c.tellAll(func(n *simNode) { n.define(l.Spec) })
+		c.defineAll(func() Spec { return l.Spec })
 		lasts := c.uniform(4 * sec)
 		for range 40 {
 			k := &simKey{limit: l, name: fmt.Sprint("key-", c.rng.IntN(3))}

@@ -85,6 +85,7 @@ type simulation struct {
 	holding   int  // while this is positive, the load balancer passes no request on
 
 	incidents  []*incident
+	definedAt  []int64           // see defineAll
 	blocks     map[[2]int]int    // how many incidents block a link
 	suspect    *simNode          // the next victim
 	broken     map[*simNode]bool // a crash will start these again
