@@ -95,15 +95,17 @@ func (l *Limit) overridesChanged(keys []string, startScan bool) {
 	e.markActive() // a sleeping tick must learn of a new expiry
 }
 
-// recheck peeks at those of the keys that this node owns, which moves them to their new quota and refill rate.
+// recheck caps and peeks at those of the keys that this node owns, which moves them to their new quota and refill rate.
 // If any of them has a low balance, it recalls the allowances.
 func (l *Limit) recheck(keys []string) {
 	anyLow := false
 	for _, key := range keys {
-		var r request
-		if r.init(l, key, owner.Peek, 0) && r.to == l.e.members.Self {
-			l.e.decide(l.e.Now(), &r.Request, &r.answer)
-			anyLow = anyLow || r.answer.Unconfirmed
+		for _, op := range []owner.Op{owner.Cap, owner.Peek} {
+			var r request
+			if r.init(l, key, op, 0) && r.to == l.e.members.Self {
+				l.e.decide(l.e.Now(), &r.Request, &r.answer)
+				anyLow = anyLow || r.answer.Unconfirmed
+			}
 		}
 	}
 	if anyLow {

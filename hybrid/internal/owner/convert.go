@@ -2,6 +2,7 @@ package owner
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
@@ -17,6 +18,9 @@ func (k *key) convertFor(r *Request) {
 	hadOverride := k.policy.Quota.Source == quota.Overridden
 	if k.policy.Quota != r.Policy.Quota && !hadOverride {
 		k.convert(current(r.Policy.Limit, k.policy.Quota, r.Key))
+	}
+	if r.Op == Cap && k.policy.Permits == r.Policy.Permits {
+		return
 	}
 	to := r.Policy
 	if r.Op == Peek && hadOverride && k.policy.Quota.BillingDay != 0 { // a peek does not know the caller's billing day
@@ -67,16 +71,28 @@ func (k *key) convertedState(from, to *Policy) bucket.State {
 	return to.Rule.Convert(k.state, at, from.Rule, change)
 }
 
-// ChangeFrom tells why a key moves from an old policy to p. Only an operator's change on this node may cap usage.
-// Callers can switch quotas back and forth, as can nodes whose definitions differ, and a cap would refill the key on
-// every switch.
+// ChangeFrom tells why a key moves from an old policy to p. Only a new definition on this node may cap usage. Callers
+// can switch quotas back and forth, as can nodes whose definitions or overrides differ, and a cap would refill the key
+// on every switch.
 func (p *Policy) ChangeFrom(old *Policy) bucket.Change {
-	switch {
-	case p.parsed:
-	case p.Quota == old.Quota:
+	if p.Quota == old.Quota && !p.parsed {
 		return bucket.Redefined
-	case p.Quota.Source == quota.Overridden || old.Quota.Source == quota.Overridden:
-		return bucket.Overridden
 	}
 	return bucket.Switched
+}
+
+// capUsage applies a Cap, which an owner does once when it learns that the override of a key has changed. A request
+// from a node that has learned it earlier may have converted the key already. Otherwise the key keeps its policy,
+// because after the end of an override only its next take reveals its plan.
+func (k *key) capUsage(r *Request) {
+	own, next := k.policy.Rule, k.policy.Rule
+	if k.policy.Quota.Source == quota.Overridden || r.Policy.Quota.Source == quota.Overridden {
+		next = r.Policy.Rule
+	}
+	copied := bucket.State{Updated: k.state.Updated, Data: slices.Clone(k.state.Data)}
+	if next.Remaining(next.Convert(copied, k.now, own, bucket.Switched), k.now) >= 0 {
+		return
+	}
+	k.state = own.Convert(next.Convert(k.state, k.now, own, bucket.Overridden), k.now, next, bucket.Switched)
+	k.changed = true
 }

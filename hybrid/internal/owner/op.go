@@ -27,6 +27,7 @@ const (
 	ChargeNow           // like Charge, unless it arrives too late: see ChargeNowArgs
 	Replay              // charge what a node has admitted without the owner: see ReplayArgs
 	Unbook              // return the tokens of a booking if it is the last: see RefundArgs
+	Cap                 // never sent: cap the usage after an override has changed
 	numOps
 )
 
@@ -108,6 +109,7 @@ var traits = [numOps]Trait{
 	Replay:    OnTokens | NeedsRate | Charges,
 	Refund:    OnTokens | NeedsRate | ReturnsTokens | Deferrable | Acting,
 	Unbook:    OnTokens | NeedsRate,
+	Cap:       OnTokens | NeedsRate,
 	Reset:     OnTokens,
 	Reserve:   OnTokens | OnReservation | NeedsRate | Admits | TakesTokens | SetsPlan | NeedsRecord,
 	Settle:    OnTokens | OnReservation | ReturnsTokens | NeedsRecord,
