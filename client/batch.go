@@ -126,7 +126,7 @@ type queuedTake struct {
 
 // sharedRequest carries several takes. It is cancelled when its last caller leaves.
 type sharedRequest struct {
-	cancel  context.CancelFunc
+	cancel  context.CancelCauseFunc
 	waiters int
 }
 
@@ -165,7 +165,7 @@ func (b *batcher) leave(take *queuedTake, at int) attempt {
 		a.outcome = unknown
 		request.waiters--
 		if request.waiters == 0 {
-			request.cancel()
+			request.cancel(take.ctx.Err()) // a missed deadline counts against the node
 		}
 	}
 	return a
@@ -180,10 +180,10 @@ func (b *batcher) sendNext() {
 	case 0:
 		b.inFlight = false
 	case 1:
-		group[0].request = &sharedRequest{cancel: func() {}, waiters: 1} // its own context ends it
+		group[0].request = &sharedRequest{cancel: func(error) {}, waiters: 1} // its own context ends it
 		go b.sendAlone(group[0])
 	default:
-		ctx, cancel := context.WithCancel(context.Background()) // no single caller may cancel the request
+		ctx, cancel := context.WithCancelCause(context.Background()) // no single caller may cancel the request
 		request := &sharedRequest{cancel, len(group)}
 		for _, take := range group {
 			take.request = request
@@ -216,7 +216,7 @@ func (b *batcher) sendAlone(take *queuedTake) {
 
 func (b *batcher) sendGroup(ctx context.Context, request *sharedRequest, group []*queuedTake) {
 	defer b.sendNext()
-	defer request.cancel()
+	defer request.cancel(nil)
 	takes := make([][]byte, len(group))
 	for i, take := range group {
 		takes[i] = take.k.body

@@ -54,7 +54,7 @@ func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 		pick := func(n int) int { mu.Lock(); defer mu.Unlock(); return random.IntN(n) }
 		s.delay = func() time.Duration { return time.Duration(pick(3000)) * time.Microsecond }
 		l.serve("n1", s)
-		c := l.client(client.Config{MaxBatch: 16}, "n1")
+		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 16}, "n1")
 		var wg sync.WaitGroup
 		var gone, rejected, decided atomic.Int64
 		for i := range 300 {
@@ -121,7 +121,7 @@ func TestNobodyWaitsForCompany(t *testing.T) {
 		l := newLab(t)
 		s := &slow{next: api(node(t, perMinute("api", 1, 1000))), delay: func() time.Duration { return 10 * ms }}
 		l.serve("n1", s)
-		c := l.client(client.Config{MaxBatch: 50}, "n1")
+		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 50}, "n1")
 		var wg sync.WaitGroup
 		begin := time.Now()
 		for i := range 41 {
@@ -186,7 +186,7 @@ func TestWhoGoesAwayDoesNotCancelTheOthers(t *testing.T) {
 				cancelled.Store(true)
 			}
 		}))
-		c := l.client(client.Config{MaxBatch: 10}, "n1")
+		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 10}, "n1")
 		within := func(d time.Duration) context.Context {
 			ctx, cancel := context.WithTimeout(t.Context(), d)
 			t.Cleanup(cancel)
@@ -246,7 +246,7 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 					}}, c.steps...),
 				}
 				l.serve("n1", s)
-				errs := group(t, l.client(client.Config{MaxBatch: 10}, "n1"), t.Context(), t.Context())
+				errs := group(t, l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 10}, "n1"), t.Context(), t.Context())
 				for i, err := range errs {
 					var p *client.Problem
 					if errors.Is(c.want[i], errProblem) && !errors.As(err, &p) ||
@@ -268,7 +268,7 @@ func TestALoneTakeIsRepeatedAlone(t *testing.T) {
 		l := newLab(t)
 		s := &script{steps: []http.HandlerFunc{cut, yes}}
 		l.serve("n1", s)
-		c := l.client(client.Config{MaxBatch: 10}, "n1")
+		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 10}, "n1")
 		if err := take1(keyed(t.Context()), c).Err; err != nil {
 			t.Error(err)
 		}
@@ -295,7 +295,7 @@ func TestSharedRequestsAreNotTooLarge(t *testing.T) {
 			}
 			io.WriteString(w, `{"results":[`+allowed+strings.Repeat(","+allowed, len(b.Takes)-1)+"]}")
 		}))
-		c := l.client(client.Config{MaxBatch: 1000}, "n1")
+		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 1000}, "n1")
 		var wg sync.WaitGroup
 		for range 300 {
 			wg.Go(func() {

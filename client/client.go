@@ -28,11 +28,13 @@ type Config struct {
 	// hold the client certificate, which is reread for each connection. They cannot be combined with HTTP.
 	CAFile, CertFile, KeyFile string
 	// HTTP sends the requests. Its Timeout should be 0. The default is like http.DefaultTransport, with its own
-	// connection pool and a dial timeout of 1 s.
+	// connection pool and a third of Timeout for dialling.
 	HTTP *http.Client
 	// Header is sent with every request, for example for a proxy. A token replaces its Authorization.
 	Header http.Header
-	// Timeout bounds one attempt. The default is 5 s.
+	// Timeout bounds a decision or a Peek, including its retries. The default is 1 s. Refund, Charge, Commit and Cancel
+	// get ten times as long, to outlast a failover. In Wait it bounds each attempt. All other calls, such as Batch and
+	// administration, get Timeout for each attempt, but at least 5 s.
 	Timeout time.Duration
 	// Retry bounds the retries of a call.
 	Retry Retry
@@ -72,16 +74,16 @@ func New(cfg Config) (*Client, error) {
 	}
 	switch {
 	case c.timeout < 0:
-		return nil, errtext.Errorf("%w: Timeout must not be negative; leave it 0 for 5 s", ErrConfig)
+		return nil, errtext.Errorf("%w: Timeout must not be negative; leave it 0 for 1 s", ErrConfig)
 	case c.timeout == 0:
-		c.timeout = 5 * time.Second
+		c.timeout = time.Second
 	}
 	var err error
 	if c.token, err = newCredential(&cfg); err != nil {
 		return nil, err
 	}
 	if c.http == nil {
-		pool, err := transport(&cfg)
+		pool, err := transport(&cfg, c.timeout/3)
 		if err != nil {
 			return nil, err
 		}
@@ -126,7 +128,7 @@ func isBaseURL(u *url.URL) bool {
 }
 
 // newPool tunes http.DefaultTransport for few hosts and many callers. secure may be nil.
-func newPool(secure *tls.Config) http.RoundTripper {
+func newPool(secure *tls.Config, dialTimeout time.Duration) http.RoundTripper {
 	t, ok := http.DefaultTransport.(*http.Transport)
 	switch {
 	case ok:
@@ -142,7 +144,7 @@ func newPool(secure *tls.Config) http.RoundTripper {
 		t.TLSClientConfig = secure
 	}
 	// Dialling must time out before the attempt does. Only then does the client know that nothing was sent.
-	t.DialContext = (&net.Dialer{Timeout: time.Second, KeepAlive: 15 * time.Second}).DialContext
+	t.DialContext = (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext
 	t.MaxIdleConnsPerHost = 64
 	t.IdleConnTimeout = 30 * time.Second // sooner than the nodes, which wait 2 minutes
 	return t
@@ -176,14 +178,15 @@ func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 func (c *Client) chargingCall(ctx context.Context, path string, body object) *call {
 	k := &call{method: http.MethodPost, path: path, body: body.end(), denies: true}
 	k.idempotencyKey, _ = ctx.Value(idempotencyKeyName{}).(string)
-	if k.idempotencyKey != "" {
-		return k
-	}
-	k.batchable = path == "/v1/take"
-	if !k.batchable && path != "/v1/take-all" && c.retry.Attempts > 1 {
+	k.batchable = path == "/v1/take" && k.idempotencyKey == ""
+	isTake := path == "/v1/take" || path == "/v1/take-all"
+	if k.idempotencyKey == "" && !isTake && c.retry.Attempts > 1 {
 		k.idempotencyKey = fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
 	}
-	return k
+	if path == "/v1/refund" || path == "/v1/charge" {
+		return c.within(settleFactor*c.timeout, k)
+	}
+	return c.within(c.timeout, k)
 }
 
 // A Response is the raw response of a node. It may be a denial.

@@ -12,7 +12,8 @@
 //	}
 //
 // A [Limiter] makes the calls for one limit. A [Client] decides several requests at once, and manages limits,
-// overrides and the cluster. A [Transport] paces your own calls to other APIs.
+// overrides and the cluster. A [Transport] paces your own calls to other APIs. [Limiter.Middleware] limits the
+// requests to an HTTP handler.
 //
 // # Errors
 //
@@ -23,10 +24,11 @@
 //
 // # Retries
 //
-// The client starts at a random node and stays there until that node fails. It retries a call, at any node, only if
-// the call cannot be applied twice:
+// The client starts at a random node and stays there until that node fails. It returns to a failed node only after all
+// others have failed too. Within [Config.Timeout], it retries a call, at any node, only if the call cannot
+// be applied twice:
 //
-//   - Refund, Charge and Reserve carry an idempotency key, and are retried until shortly before the key expires.
+//   - Refund, Charge and Reserve carry an idempotency key, and are never retried after the key expires.
 //   - Take and TakeAll are retried after a lost response only with [WithIdempotencyKey]. Acquire and Batch never are.
 //   - A call that may have been applied, but was not confirmed, fails with [ErrUncertain].
 //   - Under a limit in split mode, a retry at another node also counts at that node.

@@ -48,7 +48,7 @@ func TestNothingIsChargedTwiceAfterALongPause(t *testing.T) {
 				if name == "told to wait" {
 					retry.Max, retry.Base = 5*time.Second, 5*time.Second
 				}
-				c := l.client(client.Config{Retry: retry}, "n1")
+				c := l.client(client.Config{Timeout: time.Hour, Retry: retry}, "n1")
 				begin := time.Now()
 				err := c.Limiter("api").Take(keyed(t.Context()), key("a"), 1).Err
 				lim, _ := n.Lookup("api")
@@ -125,7 +125,7 @@ func TestAnInvalidTakeSpoilsNoOther(t *testing.T) {
 		l := newLab(t)
 		s := &slow{next: api(node(t, perMinute("api", 1, 1000))), delay: func() time.Duration { return time.Second }}
 		l.serve("n1", s)
-		c := l.client(client.Config{MaxBatch: 100}, "n1")
+		c := l.client(client.Config{Timeout: time.Minute, MaxBatch: 100}, "n1")
 		api := c.Limiter("api")
 		odd := []client.Request{
 			{Limiter: api, Key: key("first"), Cost: 1}, // alone

@@ -125,7 +125,8 @@ func (l *Limiter) book(ctx context.Context, key Key, cost int64) Decision {
 		maxWait = min(maxWait, max(0, time.Until(end)/10*9))
 	}
 	body := Request{l, key, cost}.object().number("max_wait_ms", maxWait.Milliseconds())
-	resp, err := l.c.do(ctx, &call{method: http.MethodPost, path: "/v1/take", body: body.end(), denies: true})
+	k := &call{method: http.MethodPost, path: "/v1/take", body: body.end(), denies: true, attemptTimeout: l.c.timeout}
+	resp, err := l.c.do(ctx, k)
 	if err != nil {
 		return Decision{Err: err}
 	}
@@ -171,7 +172,12 @@ func (l *Limiter) Peek(ctx context.Context, key Key) (State, error) {
 		ResetAfter Duration `json:"reset_after_ms"`
 		Age        Duration `json:"age_ms"`
 	}
-	if err := l.c.get(ctx, "/v1/peek?"+l.query(key), "the state of a key", &body); err != nil {
+	k := &call{method: http.MethodGet, path: "/v1/peek?" + l.query(key), safe: true}
+	resp, err := l.c.do(ctx, l.c.within(l.c.timeout, k))
+	if err == nil {
+		err = resp.decode("the state of a key", &body)
+	}
+	if err != nil {
 		return State{}, err
 	}
 	s := body.State

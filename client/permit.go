@@ -30,7 +30,8 @@ type permitResponse struct {
 func (l *Limiter) Acquire(ctx context.Context, key Key, ttl time.Duration) (*Permit, Decision) {
 	sent := time.Now() // before the request, so that Expires is never too late
 	body := l.object(key).ttl(ttl).end()
-	resp, err := l.c.do(ctx, &call{method: http.MethodPost, path: "/v1/acquire", body: body, denies: true})
+	k := &call{method: http.MethodPost, path: "/v1/acquire", body: body, denies: true}
+	resp, err := l.c.do(ctx, l.c.within(l.c.timeout, k))
 	if err != nil {
 		return nil, Decision{Err: err}
 	}

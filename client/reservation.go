@@ -7,9 +7,6 @@ import (
 	"time"
 )
 
-// settleTimeout bounds all attempts of a commit or a cancel. A cluster replaces a crashed owner in much less time.
-const settleTimeout = 30 * time.Second
-
 // A Reservation holds tokens for work whose cost is known only later. Only its first Commit counts, even after a
 // Cancel. It may be copied, and is safe for concurrent use. The zero value holds nothing.
 type Reservation struct {
@@ -71,8 +68,8 @@ func (r Reservation) ID() string { return r.id }
 // Commit settles the reservation at its actual costs, one for each request, in order. Unused tokens are refunded, and
 // a cost above the estimate is charged in full, even if that puts the key into debt.
 //
-// Because the work is already done, Commit ignores the end of ctx and Retry.Attempts, and retries for up to 30 seconds.
-// After an error, call it again with the same costs: a Cancel would drop the costs that have not arrived.
+// Because the work is already done, Commit ignores the end of ctx and Retry.Attempts, and retries for ten times
+// Config.Timeout. After an error, call it again with the same costs: a Cancel would drop those that have not arrived.
 //
 // A commit counts until an hour after the ttl, and then fails with ErrReservationExpired. Err is ErrUnknownReservation
 // if the cluster does not know the ID.
@@ -89,10 +86,8 @@ func (r Reservation) settle(ctx context.Context, path string, body any) Settleme
 	if r.c == nil {
 		return Settlement{Err: fmt.Errorf("%w: nothing was reserved", ErrUnknownReservation)}
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
-	defer cancel()
 	k := &call{method: http.MethodPost, path: path, body: encode(body), safe: true, untilDeadline: true}
-	resp, err := r.c.do(ctx, k)
+	resp, err := r.c.do(context.WithoutCancel(ctx), r.c.within(settleFactor*r.c.timeout, k))
 	if err != nil {
 		return Settlement{Err: err}
 	}

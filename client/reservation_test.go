@@ -95,7 +95,7 @@ func TestACommitTriesAllNodesForABoundedTime(t *testing.T) {
 		began := time.Now()
 		err := l.client(client.Config{}, "n1", "n2").Reservation("id").Commit(t.Context(), 1).Err
 		took := time.Since(began)
-		if !errors.Is(err, client.ErrUnavailable) || took < 29*time.Second || took > 30*time.Second {
+		if !errors.Is(err, client.ErrUnavailable) || took < 9*time.Second || took > 10*time.Second {
 			t.Errorf("after %v: %v", took, err)
 		}
 		if len(nodes[0].requests()) < 3 || len(nodes[1].requests()) < 3 {

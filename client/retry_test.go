@@ -73,7 +73,7 @@ func TestRejectedCallsAreRetried(t *testing.T) {
 				l := newLab(t)
 				s := &script{steps: c.steps}
 				l.serve("n1", s)
-				err := take1(keyed(t.Context()), l.client(client.Config{Retry: c.retry}, "n1")).Err
+				err := take1(keyed(t.Context()), l.client(client.Config{Timeout: 10 * time.Second, Retry: c.retry}, "n1")).Err
 				var p *client.Problem
 				if errors.Is(c.fails, errProblem) && !errors.As(err, &p) ||
 					!errors.Is(c.fails, errProblem) && !errors.Is(err, c.fails) {
@@ -250,7 +250,8 @@ func TestWhatCannotBeInTimeFailsAtOnce(t *testing.T) {
 			l := newLab(t)
 			s := &script{steps: []http.HandlerFunc{says(503, "", "Retry-After", retryAfter), yes}}
 			l.serve("n1", s)
-			c := l.client(client.Config{Retry: client.Retry{Base: time.Minute, Max: time.Minute}}, "n1")
+			retry := client.Retry{Base: time.Minute, Max: time.Minute}
+			c := l.client(client.Config{Timeout: time.Minute, Retry: retry}, "n1")
 			ctx, cancel := context.WithTimeout(t.Context(), 1500*ms)
 			defer cancel()
 			begin := time.Now()
@@ -272,7 +273,7 @@ func TestAContextThatEndsEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		l.serve("n1", &script{steps: []http.HandlerFunc{says(503, "", "Retry-After", "30")}})
-		c := l.client(client.Config{}, "n1")
+		c := l.client(client.Config{Timeout: time.Minute}, "n1")
 		ctx, cancel := testContext(t)
 		time.AfterFunc(time.Second, cancel)
 		begin := time.Now()

@@ -107,9 +107,9 @@ func (c *credential) reload(now time.Time) {
 }
 
 // transport returns the client's own pool, with the authorities and certificates of cfg if there are any.
-func transport(cfg *Config) (http.RoundTripper, error) {
+func transport(cfg *Config, dialTimeout time.Duration) (http.RoundTripper, error) {
 	if cfg.CAFile == "" && cfg.CertFile == "" && cfg.KeyFile == "" {
-		return newPool(nil), nil
+		return newPool(nil, dialTimeout), nil
 	}
 	t := &tls.Config{MinVersion: tls.VersionTLS12}
 	if cfg.CAFile != "" {
@@ -136,7 +136,7 @@ func transport(cfg *Config) (http.RoundTripper, error) {
 		// Each connection reads the files, so that certificates can be rotated.
 		t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return read() }
 	}
-	return newPool(t), nil
+	return newPool(t, dialTimeout), nil
 }
 
 // withoutLeaks returns a client that follows no redirect to another host or out of TLS. That protects the token.

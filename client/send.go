@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -36,6 +37,28 @@ type call struct {
 	batchable      bool   // the call may be an item of /v1/batch
 	untilDeadline  bool   // the context's deadline bounds the attempts, and Retry.Attempts does not
 	already        error  // the error that a retry gets after a successful attempt, if any
+	noOwner        bool   // some node has responded that it cannot reach the key's owner
+
+	timeout        time.Duration // bounds the whole call; 0 leaves that to the context
+	attemptTimeout time.Duration // 0 for that of administration
+}
+
+// adminTimeout is the least time that an attempt of an administration call gets.
+const adminTimeout = 5 * time.Second
+
+// settleFactor multiplies Config.Timeout for calls that report usage, which would be lost unless they outlast a
+// failover.
+const settleFactor = 10
+
+// within gives a decision call its overall timeout. If the call may be repeated, a stalled node gets only half of
+// Config.Timeout, which leaves time for another.
+func (c *Client) within(timeout time.Duration, k *call) *call {
+	k.timeout, k.attemptTimeout = timeout, c.timeout
+	repeatable := k.safe || k.idempotencyKey != ""
+	if repeatable && c.retry.Attempts > 1 {
+		k.attemptTimeout /= 2
+	}
+	return k
 }
 
 // outcome is what became of an attempt.
@@ -59,6 +82,11 @@ type attempt struct {
 
 // do makes a call, and retries it until it has a result or must give up.
 func (c *Client) do(ctx context.Context, k *call) (Response, error) {
+	if k.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, k.timeout)
+		defer cancel()
+	}
 	round := c.round
 	if k.batchable && c.batcher != nil {
 		round = c.batcher.round
@@ -126,11 +154,12 @@ func (c *Client) round(ctx context.Context, k *call, at int) (a attempt) {
 			return attempt{outcome: unsent, at: at, err: errtext.In("client", err)}
 		}
 		a = c.attempt(ctx, k, at)
-		if a.outcome == done || a.outcome == rejected || errors.Is(ctx.Err(), context.Canceled) {
+		callerLeft := errors.Is(ctx.Err(), context.Canceled) && !errors.Is(context.Cause(ctx), context.DeadlineExceeded)
+		if a.outcome == done || a.outcome == rejected || callerLeft {
 			return a
 		}
 		next := at
-		unusable := a.resp.Status == 0 || a.outcome == unsent
+		unusable := a.outcome == unsent || !errors.Is(a.err, ErrUnavailable) // otherwise only the owner is in trouble
 		retriesElsewhere := a.outcome == unknown && k.idempotencyKey != ""
 		if unusable || k.safe || retriesElsewhere {
 			next = c.failOver(at) // later calls benefit, even if this one has no time left
@@ -166,7 +195,8 @@ func (c *Client) attempt(ctx context.Context, k *call, at int) attempt {
 // send sends one request. token is the value of Authorization, nil for none.
 func (c *Client) send(ctx context.Context, k *call, at int, token []string) attempt {
 	a := attempt{at: at, resp: Response{Addr: c.shown[at]}}
-	limited, cancel := context.WithTimeout(ctx, c.timeout)
+	timeout := cmp.Or(k.attemptTimeout, max(adminTimeout, c.timeout))
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var w connTrace
 	var body io.Reader
@@ -196,7 +226,7 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) atte
 	if err != nil {
 		a.outcome = w.outcomeOf(err)
 		if limited.Err() != nil && ctx.Err() == nil { // the attempt's timeout, not the caller's deadline
-			a.err = errorf("no response from %s within %v", a.resp.Addr, c.timeout)
+			a.err = errorf("no response from %s within %v", a.resp.Addr, timeout)
 		} else {
 			a.err = noResponse(a.resp.Addr, err)
 		}
@@ -234,6 +264,7 @@ func (a *attempt) classify(k *call) {
 	p := r.problem()
 	a.err = p
 	a.after = p.RetryAfter
+	k.noOwner = k.noOwner || p.noOwner()
 	switch r.Status {
 	case http.StatusTooManyRequests: // from a proxy
 		a.outcome = rejected
@@ -255,7 +286,7 @@ func (a *attempt) classify(k *call) {
 
 // isDecision tells a denial from the 429 or 503 of a proxy.
 func isDecision(body []byte) bool {
-	return bytes.HasPrefix(bytes.TrimLeft(body, " \a\r\n"), []byte("{")) && bytes.Contains(body, []byte(`"allowed":`))
+	return bytes.HasPrefix(bytes.TrimLeft(body, " \t\r\n"), []byte("{")) && bytes.Contains(body, []byte(`"allowed":`))
 }
 
 // connTrace records whether a request got a connection.

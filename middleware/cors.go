@@ -4,14 +4,9 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
-	"strings"
 )
 
-const (
-	preflightHeader = "Access-Control-Request-Method"
-	allowOrigin     = "Access-Control-Allow-Origin"
-	exposeHeaders   = "Access-Control-Expose-Headers"
-)
+const preflightHeader = "Access-Control-Request-Method"
 
 // neverInPreflight lists headers that no browser puts into a preflight. They could make a handler do real work.
 var neverInPreflight = []string{"Authorization", "Cookie", "X-Api-Key", "Content-Type", "Upgrade"}
@@ -42,34 +37,6 @@ func mayBeCredential(name, value string) bool {
 	}
 	_, err := netip.ParseAddr(value)
 	return err != nil
-}
-
-// exposed is shared by all responses and never changed.
-var exposed = []string{"Retry-After, RateLimit, RateLimit-Policy, X-RateLimit-Limit, X-RateLimit-Remaining, " +
-	"X-RateLimit-Reset, RateLimit-Limit, RateLimit-Remaining, RateLimit-Reset"}
-
-// expose lets a page of another origin read the rate limit headers, if the page may read the response at all.
-func (q *Request) expose(head http.Header) {
-	if len(q.Header["Origin"]) == 0 {
-		return
-	}
-	if lines := head[exposeHeaders]; len(lines) == 0 {
-		head[exposeHeaders] = exposed
-	} else if !slices.Contains(lines, exposed[0]) {
-		head[exposeHeaders] = slices.Concat(lines, exposed)
-	}
-}
-
-// shareDenial lets a page of another origin read a denial, which the application's CORS handler never sees.
-// Browsers accept "*" only for requests without cookies, so no site learns anything about a visitor's session.
-// If a CORS handler around the middleware has already decided, its decision stays.
-func (q *Request) shareDenial(head http.Header) {
-	if len(q.Header["Origin"]) == 0 || len(head[allowOrigin]) > 0 {
-		return
-	}
-	if !slices.ContainsFunc(head["Vary"], func(line string) bool { return strings.Contains(line, "Origin") }) {
-		head.Set(allowOrigin, "*")
-	}
 }
 
 // bodyless drops the body of the response to a free preflight. Browsers never read that body. A client that forges a

@@ -115,7 +115,7 @@ func (v *Verdict) SetHeaders(head http.Header) {
 		wait = v.wait()
 	}
 	v.markBlocked(head)
-	v.request.expose(head)
+	problems.Expose(head, v.request.Header)
 	s := v.set.scratch.Get().(*scratch)
 	v.render(s, -1, wait).Merge(head, v.rule.response.fields())
 	v.set.scratch.Put(s)
@@ -133,7 +133,7 @@ func (v *Verdict) markBlocked(head http.Header) {
 //
 // The problem's type ends in rate-limited, too-many-in-flight, unavailable or bad-request. "violated" names the limits.
 // "retry_after_ms" is the wait, or null if waiting does not help. A block adds "blocked":true, and the header
-// Jatah-Blocked.
+// Jatah-Blocked. If the request accepts text/html, a 429 has a short page instead of the problem.
 func (v *Verdict) Deny(w http.ResponseWriter, r *http.Request) {
 	a := v.rule.response
 	s := v.set.scratch.Get().(*scratch)
@@ -146,8 +146,8 @@ func (v *Verdict) Deny(w http.ResponseWriter, r *http.Request) {
 		delete(head, name)
 	}
 	v.markBlocked(head)
-	v.request.expose(head)
-	v.request.shareDenial(head)
+	problems.Expose(head, v.request.Header)
+	problems.ShareDenial(head, v.request.Header)
 	if a.Handler != nil && v.Err == nil && !v.Unavailable() {
 		v.render(s, -1, wait).Merge(head, a.fields())
 		denial := &writer{ResponseWriter: w, defaultStatus: status}
@@ -158,6 +158,9 @@ func (v *Verdict) Deny(w http.ResponseWriter, r *http.Request) {
 	head["Content-Type"] = v.set.problem
 	s.body = v.appendProblem(s.body[:0], status, wait)
 	v.render(s, len(s.body), wait).Merge(head, a.fields())
+	if problems.WritePage(w, r, status) {
+		return
+	}
 	w.WriteHeader(status)
 	if r.Method != http.MethodHead {
 		_, _ = w.Write(s.body) // an error means that the client has left
@@ -212,18 +215,18 @@ func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte
 	case errors.Is(v.Err, ErrRequest):
 		return append(problems.Append(b, slugBad, status, badDetail(v.Err)), "}\n"...)
 	case v.Unavailable():
-		b = problems.Append(b, slugUnavailable, status, "The request could not be decided; try again.")
+		b = problems.Append(b, slugUnavailable, status, problems.DetailUnavailable)
 		return append(fields.AppendMillis(append(b, `,"retry_after_ms":`...), wait), "}\n"...)
 	case v.Blocked:
-		b = problems.Append(b, slugLimited, status, "The operator of this service has blocked these requests.")
+		b = problems.Append(b, slugLimited, status, problems.DetailBlocked)
 		b = append(b, `,"blocked":true`...)
 	case v.inFlight():
 		b = problems.Append(b, slugInFlight, status, "Too many requests are being served at once; "+
 			"try again when one of them has ended.")
 	case wait == jatah.Never:
-		b = problems.Append(b, slugLimited, status, "The limit does not allow this request, and waiting will not help.")
+		b = problems.Append(b, slugLimited, status, problems.DetailNever)
 	default:
-		b = problems.Append(b, slugLimited, status, "Too many requests; try again when retry_after_ms have passed.")
+		b = problems.Append(b, slugLimited, status, problems.DetailLimited)
 	}
 	b = append(b, `,"violated":[`...)
 	for i, name := range v.Violated {

@@ -185,7 +185,7 @@ func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*stor
 
 func clientsOf(g *servers.Group) (clients []*client.Client, err error) {
 	for _, addr := range g.HTTP {
-		c, err := client.New(client.Config{Addrs: []string{"http://" + addr}})
+		c, err := client.New(client.Config{Addrs: []string{"http://" + addr}, Timeout: 10 * time.Second})
 		if err != nil {
 			return nil, fmt.Errorf("distributed: %w", err)
 		}

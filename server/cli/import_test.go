@@ -55,7 +55,7 @@ func startQuotaCluster(t *testing.T, size int, mode jatah.Mode) quotaCluster {
 	network := http.DefaultTransport
 	t.Cleanup(func() { http.DefaultTransport = network })
 	http.DefaultTransport = handlerTransport{handler}
-	c, err := client.New(client.Config{Addrs: []string{defaultAddr}, Token: token})
+	c, err := client.New(client.Config{Addrs: []string{defaultAddr}, Token: token, Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -65,6 +65,7 @@ func TestABudgetHoldsThoughItsOwnerIsKilled(t *testing.T) {
 	for range 30 { // each client begins at a random node
 		c, err := client.New(client.Config{
 			Addrs: []string{nodes[0].http, nodes[1].http, nodes[2].http}, HTTP: &http.Client{Transport: pool},
+			Timeout: 10 * time.Second,
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -24,7 +24,7 @@ func (s *server) keyOf(limit, node string) string {
 
 // client asks only this node.
 func (s *server) client() *client.Client {
-	c, err := client.New(client.Config{Addrs: []string{s.http}, HTTP: s.web})
+	c, err := client.New(client.Config{Addrs: []string{s.http}, HTTP: s.web, Timeout: patience})
 	if err != nil {
 		s.t.Fatal(err)
 	}

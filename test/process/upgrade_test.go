@@ -83,7 +83,7 @@ func (u *upgradeRig) start(i int, program string) {
 	n.http, _ = n.waitLog("answering HTTP")["http"].(string)
 	redis, _ := n.waitLog("answering Redis")["redis"].(string)
 	var err error
-	n.api, err = client.New(client.Config{Addrs: []string{n.http}, HTTP: http.DefaultClient})
+	n.api, err = client.New(client.Config{Addrs: []string{n.http}, HTTP: http.DefaultClient, Timeout: patience})
 	u.must(err)
 	n.redis, err = net.Dial("tcp", redis)
 	u.must(err)

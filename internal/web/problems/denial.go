@@ -1,0 +1,73 @@
+package problems
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+)
+
+// The embedded middleware and that of the client explain a denial in the same words.
+const (
+	DetailLimited     = "Too many requests; try again when retry_after_ms have passed."
+	DetailNever       = "The limit does not allow this request, and waiting will not help."
+	DetailBlocked     = "The operator of this service has blocked these requests."
+	DetailUnavailable = "The request could not be decided; try again."
+)
+
+// WritePage writes a 429 as a short HTML page if the request comes from a browser, and reports whether it did.
+// The response must already have its Retry-After, if any.
+func WritePage(w http.ResponseWriter, r *http.Request, status int) bool {
+	if status != http.StatusTooManyRequests || !strings.Contains(r.Header.Get("Accept"), "text/html") {
+		return false
+	}
+	var when string
+	switch seconds := w.Header().Get("Retry-After"); seconds {
+	case "":
+		when = "later"
+	case "1":
+		when = "in 1 second"
+	default:
+		when = "in " + seconds + " seconds"
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.Header().Del("Content-Length")
+	w.WriteHeader(status)
+	if r.Method != http.MethodHead {
+		_, _ = w.Write([]byte(`<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">` +
+			"<title>Too many requests</title><h1>Too many requests</h1><p>Try again " + when + ".</p></html>\n"))
+	}
+	return true
+}
+
+const (
+	allowOrigin   = "Access-Control-Allow-Origin"
+	exposeHeaders = "Access-Control-Expose-Headers"
+)
+
+// exposed is shared by all responses and never changed.
+var exposed = []string{"Retry-After, RateLimit, RateLimit-Policy, X-RateLimit-Limit, X-RateLimit-Remaining, " +
+	"X-RateLimit-Reset, RateLimit-Limit, RateLimit-Remaining, RateLimit-Reset"}
+
+// Expose lets a page of another origin read the rate limit headers, if the page may read the response at all.
+func Expose(head, request http.Header) {
+	if len(request["Origin"]) == 0 {
+		return
+	}
+	if lines := head[exposeHeaders]; len(lines) == 0 {
+		head[exposeHeaders] = exposed
+	} else if !slices.Contains(lines, exposed[0]) {
+		head[exposeHeaders] = slices.Concat(lines, exposed)
+	}
+}
+
+// ShareDenial lets a page of another origin read a denial, which the application's CORS handler never sees.
+// Browsers accept "*" only for requests without cookies, so no site learns anything about a visitor's session.
+// If a CORS handler around the middleware has already decided, its decision stays.
+func ShareDenial(head, request http.Header) {
+	if len(request["Origin"]) == 0 || len(head[allowOrigin]) > 0 {
+		return
+	}
+	if !slices.ContainsFunc(head["Vary"], func(line string) bool { return strings.Contains(line, "Origin") }) {
+		head.Set(allowOrigin, "*")
+	}
+}
