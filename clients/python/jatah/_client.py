@@ -137,8 +137,10 @@ class Client:
         transport, slots = self._pools.get(os.getpid()) or self._pools.setdefault(
             os.getpid(), (httpx.HTTPTransport(verify=self._core.tls, limits=LIMITS), threading.Semaphore(MAX_IN_FLIGHT))
         )
-        if not slots.acquire(timeout=request.extensions["timeout"]["pool"]):
-            return httpx.PoolTimeout("no free connection")
+        if not slots.acquire(blocking=False):
+            self._core.saturated_at = time.monotonic()
+            if not slots.acquire(timeout=request.extensions["timeout"]["pool"]):
+                return httpx.PoolTimeout("no free connection")
         try:
             response = transport.handle_request(request)
             with suppress(KeyError, OSError):  # older httpx leaves Nagle's algorithm on, which adds 40 ms to a POST
@@ -249,6 +251,8 @@ class AsyncClient:
             transport = httpx.AsyncHTTPTransport(verify=self._core.tls, limits=LIMITS)
             self._pools[loop] = transport, asyncio.Semaphore(MAX_IN_FLIGHT)
         transport, slots = self._pools[loop]
+        if slots.locked():
+            self._core.saturated_at = time.monotonic()
         try:
             await asyncio.wait_for(slots.acquire(), request.extensions["timeout"]["pool"] if slots.locked() else None)
         except asyncio.TimeoutError:

@@ -115,13 +115,25 @@ class Core:
         self.avoid_until = dict.fromkeys(self.nodes, 0.0)
         self.tls = tls or ssl.create_default_context()
         self.timeout = timeout
+        self.saturated_at = -math.inf  # when a request last found all connections busy
+        self.silent_since = math.inf  # the start of the first call since the last answer
         self.headers = {"Content-Type": "application/json"}
         if token:
             self.headers["Authorization"] = f"Bearer {token}"
 
+    def flooded(self, begin: float) -> bool:
+        """Report whether a call that began at `begin` may have failed only because this process is overloaded.
+
+        A flood fills the pool and starves the event loop, so that requests to healthy nodes time out. It must not get
+        past the limit. Stalled nodes fill the pool too, but then no call at all gets an answer.
+        """
+        return self.saturated_at > begin - self.timeout and monotonic() - self.silent_since < 3 * self.timeout
+
     def call(
         self, op: str, body: JSON, idempotency_key: str = "", end: float = math.inf
     ) -> Steps[tuple[JSON, httpx.Headers]]:
+        begin = monotonic()
+        self.silent_since = min(self.silent_since, begin)
         headers = dict(self.headers)
         if op in ("refund", "charge", "reserve"):
             idempotency_key = uuid.uuid4().hex
@@ -148,19 +160,19 @@ class Core:
                     method, f"{node}/v1/{op}", params=params, content=content, headers=headers, extensions=extensions
                 )
                 if isinstance(reply, httpx.PoolTimeout):
-                    # Unless every node has failed, this may be a flood, which must not get past the limit.
-                    must_deny |= min(self.avoid_until.values()) < monotonic()
                     detail = "all connections are busy"
                     if op not in SETTLING:
-                        raise UnavailableError(detail, uncertain, must_deny)
+                        raise UnavailableError(detail, uncertain, must_deny or self.flooded(begin))
                     reached, failed, unknown = True, False, False
                 elif isinstance(reply, httpx.Response):
                     status, answer = reply.status_code, parse(reply)
                     if status in (200, 429, 503) and expected & answer.keys():
                         self.avoid_until[node] = min(self.avoid_until[node], monotonic())
+                        self.silent_since = math.inf
                         return answer, reply.headers
                     detail = answer.get("detail") or f"unexpected response {status} from {node}"
                     if status < 500 and status != 429:
+                        self.silent_since = math.inf
                         raise InvalidError(detail, answer.get("field", ""))
                     problem = str(answer.get("type")).removeprefix("urn:jatah:problem:")
                     reached, failed = True, status in (502, 504) or problem == "not-ready"
@@ -178,12 +190,12 @@ class Core:
                     self.avoid_until[node] = monotonic() + AVOID
                 uncertain |= unknown and op != "peek"
                 if unknown and not repeatable:
-                    raise UnavailableError(detail, uncertain, must_deny)
+                    raise UnavailableError(detail, uncertain, must_deny or self.flooded(begin))
                 responsive |= not failed
             rounds += 1
             exhausted = rounds >= ROUNDS and op not in SETTLING
             if exhausted or not reached or monotonic() + pause >= end:
-                raise UnavailableError(detail, uncertain, must_deny)
+                raise UnavailableError(detail, uncertain, must_deny or self.flooded(begin))
             yield pause
 
     def decide(self, op: str, take: Take, idempotency_key: str = "") -> Steps[Decision]:
