@@ -88,7 +88,7 @@ class Middleware(Generic[C, R]):
         if isinstance(error, UnavailableError):
             return Verdict({}) if self._fail_open and not error.must_deny else unavailable({"retry-after": "1"}, 1000)
         if isinstance(error, InvalidError) and error.field.startswith("key"):
-            return problem(400, "bad-request", "Rejected, because the key is missing or invalid.", {})
+            return problem(400, "bad-request", "Rejected, because the rate limit key is missing or invalid.", {})
         return problem(500, "internal", "The limiter is misconfigured.", {})
 
     def _decide(self, request: Message, method: str, accept: str, has_origin: bool) -> Steps[Verdict]:
