@@ -98,7 +98,7 @@ function undecided(error: unknown, failOpen: boolean): Verdict {
   const headers = new Headers();
   if (error instanceof UnavailableError) return failOpen && !error.mustDeny ? { headers } : unavailable(headers, 1000);
   if (error instanceof InvalidError && error.problem.field === "key") {
-    return problem(headers, 400, "Rejected, because the request's key is missing or invalid.");
+    return problem(headers, 400, "Rejected, because the key is missing or invalid.");
   }
   return problem(headers, 500, "The request could not be decided.");
 }
