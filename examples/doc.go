@@ -4,7 +4,6 @@
 //   - middleware: a shop with rules for visitors, customers, logins and exports.
 //   - fileserver: downloads that share one bandwidth limit for each customer.
 //   - frameworks: the middleware in gin, echo and chi.
-//   - clients: Python and Node programs that call the HTTP API.
 //   - gateway: budgets for a chat API with streamed answers, in Go and in Python.
 //   - handlers: a test of your own handler under a monthly quota, in virtual time.
 //   - faults: a test of your own limits while the network fails.

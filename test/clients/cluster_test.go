@@ -23,6 +23,7 @@ type cluster struct {
 	t                   *testing.T
 	program             string
 	spread              bool // sets redis.cluster
+	flags               []string
 	http, gossip, redis []string
 	processes           [nodes]*proc.Process
 
@@ -68,9 +69,9 @@ func buildNode(t *testing.T) (program string) {
 	return program
 }
 
-func startCluster(t *testing.T, program string, spread bool) *cluster {
+func startCluster(t *testing.T, program string, spread bool, flags ...string) *cluster {
 	free := freeAddresses(t, 3*nodes)
-	c := &cluster{t: t, program: program, spread: spread,
+	c := &cluster{t: t, program: program, spread: spread, flags: flags,
 		http: free[:nodes], gossip: free[nodes : 2*nodes], redis: free[2*nodes:]}
 	for i := range nodes {
 		c.start(i)
@@ -90,7 +91,7 @@ func (c *cluster) start(i int) {
 	for _, address := range c.gossip {
 		args = append(args, "--join", address)
 	}
-	c.processes[i] = run(c.t, proc.Spec{Program: c.program, Args: args})
+	c.processes[i] = run(c.t, proc.Spec{Program: c.program, Args: append(args, c.flags...)})
 }
 
 // waitForAll returns when every node is ready and has a view of all nodes and no handoff.

@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Usage: install.sh PYTHON DIR
+# Builds the wheel and the npm archive, and installs them with their drivers into new projects below DIR.
+set -euo pipefail
+python=$1
+testdata=$(cd "$(dirname "$0")" && pwd)
+clients=$testdata/../../../clients
+cd "$2"
+
+cp -r "$clients/python" source # a build leaves files behind
+"$python" -m build --wheel --no-isolation --outdir . source
+"$python" -m venv --system-site-packages --without-pip python
+python/bin/python -m pip install --no-index ./*.whl
+cp "$testdata/driver.py" python
+
+(cd "$clients/node" && npm pack --pack-destination "$2")
+mkdir node
+cd node
+echo '{"private": true}' >package.json
+npm install --offline --no-audit --no-fund ../*.tgz
+ln -s "$testdata/node_modules/express" node_modules
+cp "$testdata/driver.mjs" .
