@@ -246,7 +246,8 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 					}}, c.steps...),
 				}
 				l.serve("n1", s)
-				errs := group(t, l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 10}, "n1"), t.Context(), t.Context())
+				cfg := client.Config{Timeout: 5 * time.Second, MaxBatch: 10}
+				errs := group(t, l.client(cfg, "n1"), t.Context(), t.Context())
 				for i, err := range errs {
 					var p *client.Problem
 					if errors.Is(c.want[i], errProblem) && !errors.As(err, &p) ||

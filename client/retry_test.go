@@ -73,7 +73,8 @@ func TestRejectedCallsAreRetried(t *testing.T) {
 				l := newLab(t)
 				s := &script{steps: c.steps}
 				l.serve("n1", s)
-				err := take1(keyed(t.Context()), l.client(client.Config{Timeout: 10 * time.Second, Retry: c.retry}, "n1")).Err
+				cfg := client.Config{Timeout: 10 * time.Second, Retry: c.retry}
+				err := take1(keyed(t.Context()), l.client(cfg, "n1")).Err
 				var p *client.Problem
 				if errors.Is(c.fails, errProblem) && !errors.As(err, &p) ||
 					!errors.Is(c.fails, errProblem) && !errors.Is(err, c.fails) {
@@ -240,6 +241,39 @@ func TestANodeThatHangsIsLeft(t *testing.T) {
 		}
 		if err := take1(t.Context(), c).Err; err != nil || len(works.requests()) != 1 || len(hangs.requests()) != 1 {
 			t.Errorf("%v: %d, %d", err, len(hangs.requests()), len(works.requests()))
+		}
+	})
+}
+
+func TestTimeoutBoundsTheWholeCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		s := &script{steps: []http.HandlerFunc{unresponsive}}
+		l.serve("n1", s)
+		begin := time.Now()
+		err := take1(keyed(t.Context()), l.client(client.Config{}, "n1")).Err
+		if took, n := time.Since(begin), len(s.requests()); took != time.Second || n != 2 {
+			t.Errorf("got %d attempts in %v (%v), want 2 in 1s", n, took, err)
+		}
+	})
+}
+
+// The callers of a shared request time out before the request does.
+func TestANodeThatStallsASharedRequestIsLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		s := &script{steps: []http.HandlerFunc{yes, unresponsive}}
+		l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(ms)
+			s.ServeHTTP(w, r)
+		}))
+		c := l.client(client.Config{MaxBatch: 10}, "n1", "n2")
+		for range 3 {
+			go take1(t.Context(), c)
+		}
+		time.Sleep(2 * time.Second)
+		if got := client.Current(c); got != 1 {
+			t.Errorf("got node %d, want 1", got)
 		}
 	})
 }

@@ -19,7 +19,7 @@ import (
 
 const (
 	reserveTime = 10 * time.Second
-	settleTime  = 30 * time.Second // Commit and Cancel try the nodes for this long
+	settleTime  = 10 * reserveTime // Commit and Cancel try the nodes for this long
 	writeTime   = 30 * time.Second
 	maxBody     = 64 << 10 // bytes
 	maxLine     = 1 << 20  // bytes
@@ -87,8 +87,6 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // reserve holds the estimate under all three limits, or under none.
 func (g *gateway) reserve(ctx context.Context, who customer, estimate int64) (client.Reservation, client.Result) {
-	ctx, cancel := context.WithTimeout(ctx, reserveTime)
-	defer cancel()
 	key := client.Key{who.Name}
 	own := client.Plan{Rate: fmt.Sprintf("%d/month", who.MonthlyTokens), BillingDay: who.BillingDay}
 	ttl := reserveTime + g.answerTime + writeTime + settleTime

@@ -52,7 +52,7 @@ func configure() (*gateway, error) {
 	g.jatah, err = client.New(client.Config{
 		Addrs:   strings.Split(cmp.Or(os.Getenv("JATAH_URLS"), "http://127.0.0.1:8080"), ","),
 		Token:   os.Getenv("JATAH_TOKEN"),
-		Timeout: 3 * time.Second,
+		Timeout: reserveTime,
 		// The client retries a call at another node. It has enough attempts to go on until the call's deadline.
 		Retry: client.Retry{Attempts: 1000, Max: 500 * time.Millisecond},
 	})

@@ -184,7 +184,9 @@ class Core:
                         pause = max(pause, float(after))
                 else:
                     detail = f"no response from {node}: {reply!r}"
-                    failed, unknown = True, not isinstance(reply, (httpx.ConnectError, httpx.ConnectTimeout))
+                    # Older versions of httpx do not wrap a failed asynchronous handshake.
+                    unsent = (httpx.ConnectError, httpx.ConnectTimeout, ssl.SSLCertVerificationError)
+                    failed, unknown = True, not isinstance(reply, unsent)
                     reached |= unknown
                 if failed:
                     self.avoid_until[node] = monotonic() + AVOID
