@@ -46,10 +46,11 @@ func (l *Limiter) Middleware(cfg MiddlewareConfig) func(http.Handler) http.Handl
 			}
 		}
 	}
+	gate := &floodGate{slots: make(chan struct{}, maxInFlight)}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			// A client that hangs up must not be able to cause an error, which might fail open.
-			d, outage := l.admit(context.WithoutCancel(r.Context()), cfg.Key(r), w.Header())
+			d, outage := gate.admit(context.WithoutCancel(r.Context()), l, cfg.Key(r), w.Header())
 			if d.Err != nil {
 				cfg.OnError(r, d.Err)
 			}
@@ -67,17 +68,53 @@ func (l *Limiter) Middleware(cfg MiddlewareConfig) func(http.Handler) http.Handl
 	}
 }
 
-// admit decides a request and copies the node's rate limit headers to head. outage reports an error that may fail open.
-func (l *Limiter) admit(ctx context.Context, key Key, head http.Header) (d Decision, outage bool) {
+// maxInFlight bounds the concurrent decisions of one middleware. Each needs a connection, and opening thousands takes
+// so long that all of them time out.
+const maxInFlight = 256
+
+var errBusy = fmt.Errorf("%w: all connections are busy", ErrUnavailable)
+
+// A floodGate keeps a flood from looking like an outage.
+type floodGate struct {
+	slots       chan struct{}
+	silentSince atomic.Pointer[time.Time] // the start of the first request since the last decision
+}
+
+// admit calls l.admit when a slot is free, unless that leaves the node less than half of the time.
+func (g *floodGate) admit(ctx context.Context, l *Limiter, key Key, head http.Header) (d Decision, outage bool) {
 	// A node would close the connection over a huge key, which looks like an outage.
 	if size := len(strings.Join(key, " ")); size == 0 || size > maxKey {
 		return Decision{Err: errKey}, false
 	}
+	ctx, cancel := context.WithTimeout(ctx, l.c.timeout)
+	defer cancel()
+	begin := time.Now()
+	g.silentSince.CompareAndSwap(nil, &begin)
+	flooded := len(g.slots) == maxInFlight
+	select {
+	case g.slots <- struct{}{}:
+		defer func() { <-g.slots }()
+		if d, outage = l.admit(ctx, key, head); !outage {
+			g.silentSince.Store(nil)
+			return d, false
+		}
+		flooded = flooded || len(g.slots) == maxInFlight
+	case <-time.After(l.c.timeout / 2):
+		d, flooded = Decision{Err: errBusy}, true
+	}
+	// Stalled nodes fill the slots too, but then no request gets a decision.
+	since := g.silentSince.Load()
+	stalled := since != nil && begin.Sub(*since) > 3*l.c.timeout
+	return d, stalled || !flooded
+}
+
+// admit decides a request and copies the node's rate limit headers to head. outage reports an error that may fail open.
+func (l *Limiter) admit(ctx context.Context, key Key, head http.Header) (d Decision, outage bool) {
 	body := l.object(key).text("route", l.route).end()
 	k := &call{method: http.MethodPost, path: "/v1/take", body: body, denies: true}
 	resp, err := l.c.do(ctx, l.c.within(l.c.timeout, k))
 	if err != nil {
-		return Decision{Err: err}, !k.noOwner && rejection(err) == nil
+		return Decision{Err: err}, !k.mustDeny && rejection(err) == nil
 	}
 	for name, values := range resp.Header {
 		if strings.HasPrefix(strings.TrimPrefix(name, "X-"), "Ratelimit") || name == "Retry-After" {
@@ -88,9 +125,9 @@ func (l *Limiter) admit(ctx context.Context, key Key, head http.Header) (d Decis
 	return d, d.Err != nil
 }
 
-// rejection returns the problem in err if it is a 4xx other than 429.
+// rejection returns the problem in err if it is a redirect, or a 4xx other than 429.
 func rejection(err error) *Problem {
-	if p, ok := errors.AsType[*Problem](err); ok && p.Status/100 == 4 && p.Status != http.StatusTooManyRequests {
+	if p, ok := errors.AsType[*Problem](err); ok && p.Status < 500 && p.Status != http.StatusTooManyRequests {
 		return p
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"reflect"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/errtext"
@@ -37,7 +38,7 @@ type call struct {
 	batchable      bool   // the call may be an item of /v1/batch
 	untilDeadline  bool   // the context's deadline bounds the attempts, and Retry.Attempts does not
 	already        error  // the error that a retry gets after a successful attempt, if any
-	noOwner        bool   // some node has responded that it cannot reach the key's owner
+	mustDeny       bool   // a node could not reach the key's owner, or this process ran out of sockets
 
 	timeout        time.Duration // bounds the whole call; 0 leaves that to the context
 	attemptTimeout time.Duration // 0 for that of administration
@@ -225,6 +226,7 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) atte
 	resp, err := c.http.Do(req)
 	if err != nil {
 		a.outcome = w.outcomeOf(err)
+		k.mustDeny = k.mustDeny || outOfSockets(err)
 		if limited.Err() != nil && ctx.Err() == nil { // the attempt's timeout, not the caller's deadline
 			a.err = errorf("no response from %s within %v", a.resp.Addr, timeout)
 		} else {
@@ -264,7 +266,7 @@ func (a *attempt) classify(k *call) {
 	p := r.problem()
 	a.err = p
 	a.after = p.RetryAfter
-	k.noOwner = k.noOwner || p.noOwner()
+	k.mustDeny = k.mustDeny || p.noOwner()
 	switch r.Status {
 	case http.StatusTooManyRequests: // from a proxy
 		a.outcome = rejected
@@ -312,6 +314,11 @@ func (w *connTrace) outcomeOf(err error) outcome {
 		return unsent
 	}
 	return unknown
+}
+
+// outOfSockets reports an error that visitors can cause by holding connections open. It is no outage.
+func outOfSockets(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
 func isDialError(err error) bool {
