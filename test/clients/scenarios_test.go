@@ -257,6 +257,9 @@ func tokenAndTLS(s *scene) {
 	wrongName := strings.Replace(s.secure, "127.0.0.1", "localhost", 1)
 	s.connect(op{Addrs: []string{wrongName}, CAFile: s.caFile, Token: token})
 	s.want(s.op("take", "api", 1), "unavailable")
+	redirect := http.RedirectHandler("http://"+s.cluster.http[0]+"/v1/take", http.StatusTemporaryRedirect)
+	s.connect(op{Addrs: []string{serve(s.T, redirect.ServeHTTP)}, Token: token})
+	s.wantStatus("api", true, "u", "500")
 }
 
 func sameResponses(s *scene) {
@@ -333,10 +336,17 @@ func lostResponse(s *scene) {
 
 // The limit's own fallback has denied, whatever the next node does.
 func noOwner(s *scene) {
+	var calls atomic.Int64
 	cutOff := serve(s.T, func(w http.ResponseWriter, _ *http.Request) {
+		if calls.Add(1) == 5 { // later than the retries of one take
+			io.WriteString(w, `{"allowed":true}`)
+			return
+		}
 		w.WriteHeader(http.StatusServiceUnavailable)
 		io.WriteString(w, `{"type":"urn:jatah:problem:unavailable","reason":"no-owner"}`)
 	})
+	s.connect(op{Addrs: []string{cutOff}})
+	s.want(s.op("wait", "api", 1), "allowed")
 	s.connect(op{Addrs: append(freeAddresses(s.T, 2), cutOff)})
 	s.wantStatus("api", true, "u", "503")
 }

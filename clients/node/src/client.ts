@@ -1,5 +1,5 @@
 /// <reference lib="esnext.disposable" preserve="true" />
-import { DeadlineError, InvalidError } from "./errors.js";
+import { DeadlineError, InvalidError, UnavailableError } from "./errors.js";
 import { type Config, sleep, Transport } from "./transport.js";
 
 /** Whose usage is counted: a string, or parts such as ["tenant-7", "alice"]. At most 1024 bytes. */
@@ -73,6 +73,7 @@ export interface Reservation extends Decision, AsyncDisposable {
 
 const MAX_KEY_BYTES = 1024;
 const MAX_WAIT_MS = 60_000;
+const BLOCKED_PAUSE_MS = 5000; // a block may be lifted long before it expires
 
 /** A client of one cluster. Create one and share it. Calls fail with InvalidError or UnavailableError. */
 export class Client {
@@ -101,14 +102,24 @@ export class Client {
     signal?.throwIfAborted();
     for (let leftMs = timeoutMs; leftMs >= 1; leftMs = deadline - performance.now()) {
       const body = { ...takeBody(limit, key, options), max_wait_ms: Math.floor(Math.min(0.9 * leftMs, MAX_WAIT_MS)) };
-      const decision = await this.#transport.send<Decision>({ path: "/v1/take", body, deadline });
+      let decision: Decision;
+      try {
+        decision = await this.#transport.send({ path: "/v1/take", body, deadline });
+      } catch (error) {
+        const temporary = error instanceof UnavailableError && error.mustDeny && !error.uncertain;
+        if (!temporary || performance.now() + 1000 >= deadline) throw error;
+        await sleep(1000, signal); // the key will soon have a new owner
+        continue;
+      }
       if (decision.allowed) {
         await sleep(decision.delayMs ?? 0, signal);
         return { ...decision, delayMs: 0 };
       }
-      if (decision.retryAfterMs === null) throw new InvalidError(`waiting will not help: ${decision.reason}`);
-      if (performance.now() + decision.retryAfterMs >= deadline) break;
-      await sleep(Math.max(decision.retryAfterMs, 1), signal);
+      const final = ["local", "owner"].includes(decision.source); // a fallback's denial ends with the outage
+      if (decision.retryAfterMs === null && final) throw new InvalidError(`waiting will not help: ${decision.reason}`);
+      const pauseMs = Math.max(decision.retryAfterMs ?? 1000, 1);
+      if (performance.now() + pauseMs >= deadline) break;
+      await sleep(decision.blocked ? Math.min(pauseMs, BLOCKED_PAUSE_MS) : pauseMs, signal);
     }
     throw new DeadlineError(`the limit ${limit} will not allow the request within ${timeoutMs} ms`);
   }

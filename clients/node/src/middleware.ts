@@ -97,10 +97,10 @@ function throttledLog(): (error: unknown) => void {
 function undecided(error: unknown, failOpen: boolean): Verdict {
   const headers = new Headers();
   if (error instanceof UnavailableError) return failOpen && !error.mustDeny ? { headers } : unavailable(headers, 1000);
-  if (error instanceof InvalidError && error.problem.field === "key") {
-    return problem(headers, 400, "Rejected, because the key is missing or invalid.");
+  if (error instanceof InvalidError && error.problem.field?.startsWith("key")) {
+    return problem(headers, 400, "Rejected, because the rate limit key is missing or invalid.");
   }
-  return problem(headers, 500, "The request could not be decided.");
+  return problem(headers, 500, "The limiter is misconfigured.");
 }
 
 function unavailable(headers: Headers, waitMs: number): Verdict {
@@ -124,7 +124,7 @@ function denied({ limit, source, blocked, retryAfterMs }: Decision, headers: Hea
 const PROBLEMS = {
   400: { type: "urn:jatah:problem:bad-request", title: "Bad Request" },
   429: { type: "urn:jatah:problem:rate-limited", title: "Too Many Requests" },
-  500: { type: "urn:jatah:problem:unavailable", title: "Internal Server Error" },
+  500: { type: "urn:jatah:problem:internal", title: "Internal Server Error" },
   503: { type: "urn:jatah:problem:unavailable", title: "Service Unavailable" },
 };
 

@@ -41,6 +41,8 @@ type Attempt = Failure | { outcome: "done"; result: object };
 
 const AVOID_MS = 10_000;
 const MAX_ROUNDS = 4;
+// fetch opens a connection for each concurrent request. Under a flood that takes so long that all of them time out.
+const MAX_IN_FLIGHT = 64;
 // Nodes keep an idempotency key for a minute. A later retry could be applied twice.
 const IDEMPOTENCY_WINDOW_MS = 50_000;
 const PROBLEM = "urn:jatah:problem:";
@@ -50,7 +52,13 @@ export class Transport {
   readonly #addresses: Address[];
   readonly #headers = new Headers({ "Content-Type": "application/json" });
   readonly #timeoutMs: number;
+  readonly #waiting: (() => void)[] = [];
   #current: number;
+  #inFlight = 0;
+  /** When a request last found all connections busy. */
+  #saturatedAt = -Infinity;
+  /** The start of the first call since the last answer. */
+  #silentSince = Infinity;
 
   constructor({ addresses, token, timeoutMs = 1000 }: Config) {
     if (addresses.length === 0) throw new TypeError("addresses must not be empty");
@@ -63,6 +71,20 @@ export class Transport {
 
   /** Returns the response's fields in camel case, and its headers. */
   async send<T>(call: Call): Promise<T> {
+    const begin = performance.now();
+    this.#silentSince = Math.min(this.#silentSince, begin);
+    try {
+      return await this.#retry<T>(call);
+    } catch (error) {
+      // A flood must not get past the limit. Stalled nodes keep all connections busy too, but then no call succeeds.
+      const saturated = this.#saturatedAt > begin - this.#timeoutMs;
+      const flooded = saturated && begin - this.#silentSince < 3 * this.#timeoutMs;
+      if (error instanceof UnavailableError) error.mustDeny ||= flooded;
+      throw error;
+    }
+  }
+
+  async #retry<T>(call: Call): Promise<T> {
     const totalMs = Math.min(this.#timeoutMs * (call.settles ? 10 : 1), IDEMPOTENCY_WINDOW_MS);
     const deadline = Math.min(performance.now() + totalMs, call.deadline ?? Infinity);
     const repeatable = call.safe || call.idempotencyKey !== undefined;
@@ -73,7 +95,7 @@ export class Transport {
       for (const address of this.#order()) {
         const leftMs = deadline - performance.now();
         if (leftMs < 1) throw unavailable(call, failures);
-        const attempt = await this.#attempt(address.url, call, Math.min(attemptMs, leftMs));
+        const attempt = await this.#pooled(address.url, call, Math.min(attemptMs, leftMs));
         if (attempt.outcome === "done") {
           address.failedAt = -Infinity;
           return attempt.result as T;
@@ -104,6 +126,24 @@ export class Transport {
     this.#current = this.#addresses.indexOf(this.#order()[0] ?? address);
   }
 
+  /** Makes an attempt when a connection is free, unless that leaves the node less than half of the time. */
+  async #pooled(url: string, call: Call, timeoutMs: number): Promise<Attempt> {
+    const end = performance.now() + timeoutMs;
+    if (++this.#inFlight > MAX_IN_FLIGHT) {
+      this.#saturatedAt = performance.now();
+      await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    }
+    try {
+      const leftMs = end - performance.now();
+      if (leftMs >= timeoutMs / 2) return await this.#attempt(url, call, leftMs);
+      // The pause outlasts a decision's deadline, so only calls that record usage queue again.
+      return { outcome: "rejected", message: "all connections are busy", healthy: true, retryAfterMs: this.#timeoutMs };
+    } finally {
+      this.#inFlight--;
+      this.#waiting.shift()?.();
+    }
+  }
+
   async #attempt(url: string, call: Call, timeoutMs: number): Promise<Attempt> {
     // Bad arguments throw here, where they cannot be mistaken for a failed node.
     const headers = new Headers(this.#headers);
@@ -119,6 +159,7 @@ export class Transport {
     } catch (error) {
       return noResponse(url, error as Error);
     }
+    if (response.status < 500) this.#silentSince = Infinity;
     return classify(url, call, response, parse(text));
   }
 }

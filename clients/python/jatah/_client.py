@@ -7,12 +7,14 @@ import threading
 import time
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
-from typing import cast
+from typing import Generic, TypeVar, cast
 
 import httpx
 
 from ._core import Core, Reply, Steps, T
 from ._types import Decision, Error, Key, Result, State, Take
+
+C = TypeVar("C", "Client", "AsyncClient")
 
 log = logging.getLogger("jatah")
 
@@ -22,11 +24,13 @@ MAX_IN_FLIGHT = 64
 LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=MAX_IN_FLIGHT, keepalive_expiry=30)
 
 
-class BaseReservation:
-    def __init__(self, core: Core, id: str, decision: Decision) -> None:
+class BaseReservation(Generic[C]):
+    """Tokens held for work in progress. It is false, and holds nothing, if its `decision` is a denial."""
+
+    def __init__(self, client: C, id: str, decision: Decision) -> None:
         self.id = id
         self.decision = decision
-        self._core = core
+        self._client: C = client
         self._open = decision.allowed
 
     def __bool__(self) -> bool:
@@ -34,23 +38,17 @@ class BaseReservation:
 
     def _commit(self, cost: int) -> Steps[Decision]:
         self._open = False  # the work is done, so not even a failed commit may be followed by a cancel
-        return self._core.settle("commit", reservation=self.id, cost=cost)
+        return self._client._core.settle("commit", reservation=self.id, cost=cost)
 
     def _end(self) -> Steps[None]:
         if self._open:
             try:
-                yield from self._core.settle("cancel", reservation=self.id)
+                yield from self._client._core.settle("cancel", reservation=self.id)
             except Error as error:  # raising it would hide the exception that ended the scope
                 log.warning("a reservation is held until it expires: %s", error)
 
 
-class Reservation(BaseReservation):
-    """Tokens held for work in progress. It is false, and holds nothing, if its `decision` is a denial."""
-
-    def __init__(self, client: "Client", id: str, decision: Decision) -> None:
-        super().__init__(client._core, id, decision)
-        self._client = client
-
+class Reservation(BaseReservation["Client"]):
     def commit(self, cost: int) -> Decision:
         """Settle at the actual cost. Only the first commit counts, so it may be repeated after an error."""
         return self._client._run(self._commit(cost))
@@ -157,13 +155,7 @@ class Client:
             slots.release()
 
 
-class AsyncReservation(BaseReservation):
-    """Tokens held for work in progress. It is false, and holds nothing, if its `decision` is a denial."""
-
-    def __init__(self, client: "AsyncClient", id: str, decision: Decision) -> None:
-        super().__init__(client._core, id, decision)
-        self._client = client
-
+class AsyncReservation(BaseReservation["AsyncClient"]):
     async def commit(self, cost: int) -> Decision:
         """Settle at the actual cost. Only the first commit counts, so it may be repeated after an error."""
         return await asyncio.shield(self._client._run(self._commit(cost)))

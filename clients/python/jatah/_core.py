@@ -1,5 +1,6 @@
 """The protocol, without I/O. A call is a generator of requests and pauses, which either client performs."""
 
+import errno
 import json
 import math
 import random
@@ -76,6 +77,13 @@ def parse(response: httpx.Response) -> JSON:
     except ValueError:  # from a proxy
         return {}
     return body if isinstance(body, dict) else {}
+
+
+def out_of_sockets(error: BaseException | None) -> bool:
+    """Report an error that visitors can cause by holding connections open. It is no outage."""
+    while error and getattr(error, "errno", None) not in (errno.EMFILE, errno.ENFILE):
+        error = error.__cause__ or error.__context__
+    return error is not None
 
 
 class Timeouts(Mapping[str, float]):
@@ -188,6 +196,7 @@ class Core:
                     unsent = (httpx.ConnectError, httpx.ConnectTimeout, ssl.SSLCertVerificationError)
                     failed, unknown = True, not isinstance(reply, unsent)
                     reached |= unknown
+                    must_deny |= out_of_sockets(reply)
                 if failed:
                     self.avoid_until[node] = monotonic() + AVOID
                 uncertain |= unknown and op != "peek"

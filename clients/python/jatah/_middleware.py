@@ -5,12 +5,11 @@ from http import HTTPStatus
 from time import monotonic
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from ._client import AsyncClient, Client, log
+from ._client import AsyncClient, C, Client, log
 from ._core import Steps
 from ._types import Decision, InvalidError, Key, Take, UnavailableError
 
 Message = MutableMapping[str, Any]
-C = TypeVar("C", Client, AsyncClient)
 R = TypeVar("R")
 
 LOG_INTERVAL = 10.0  # seconds
