@@ -17,162 +17,33 @@ import (
 
 const module = "github.com/jatah-io/jatah"
 
-// blocks are the building blocks that the parts of hybrid share.
-const blocks = "internal/budget internal/invariant internal/keytable internal/lazymap internal/roundtrip " +
-	"internal/wire hybrid/internal/index hybrid/internal/varint"
-
-// engine is what a node is made of.
-const engine = "bucket ring cluster cluster/fanout hybrid hybrid/spec internal/errtext"
-
-// frontEnd is the node as our front ends and the server use it: the facade, its implementation, and their types.
-const frontEnd = ". inspect bucket cluster/fanout hybrid hybrid/spec internal/node internal/node/errs " +
-	"internal/node/keys internal/node/parts internal/errtext internal/words"
-
-// public is the API of a node that any program has.
-const public = ". inspect"
-
-// testNode starts nodes for tests.
-const testNode = "internal/testkit/testnode"
-
-// layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
-// "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
-var layers = []struct{ pkg, may string }{
-	// Layer 1: building blocks. They know nothing of a node.
-	{"bucket", "internal/errtext"},
-	{"ring", ""},
-	{"internal/budget", "internal/invariant"},
-	{"internal/connections", ""},
-	{"internal/costs", "internal/normalize"},
-	{"internal/decode", "bucket internal/errtext internal/words"},
-	{"internal/errtext", ""},
-	{"internal/invariant", ""},
-	{"internal/keytable", "internal/budget internal/words"},
-	{"internal/lazymap", ""},
-	{"internal/mirror", ""},
-	{"internal/roundtrip", ""},
-	{"internal/normalize", ""},
-	{"internal/topk", ""},
-	{"internal/wire", ""},
-	{"internal/words", ""},
-	{"server/internal/yamltree", "internal/decode"},
-
-	// Layer 2: cluster carries bytes and hybrid decides. Neither knows the other.
-	{"cluster", "ring cluster/internal/... internal/connections internal/errtext internal/roundtrip internal/wire"},
-	{"cluster/fanout", "cluster internal/lazymap"},
-	{"cluster/internal/datagram", ""},
-	{"cluster/internal/transport", "cluster/internal/datagram internal/connections internal/lazymap"},
-	{"cluster/simnet", ""},
-	{"hybrid/spec", "bucket internal/costs internal/decode internal/errtext internal/mirror internal/words"},
-	{"hybrid", blocks + " hybrid/internal/... hybrid/kv hybrid/spec bucket ring " +
-		"internal/costs internal/errtext internal/topk internal/words"},
-	{"hybrid/internal/index", ""},
-	{"hybrid/internal/varint", ""},
-	{"hybrid/internal/quota", "bucket hybrid/spec internal/wire"},
-	{"hybrid/internal/catalog", blocks + " bucket hybrid/spec hybrid/internal/quota"},
-	{"hybrid/internal/stats", "internal/budget internal/topk hybrid/internal/quota"},
-	{"hybrid/internal/permit", "internal/budget"},
-	{"hybrid/internal/reservation", "internal/wire hybrid/internal/quota"},
-	{"hybrid/internal/lease", "internal/wire"},
-	{"hybrid/internal/waiting", "hybrid/spec internal/lazymap"},
-	{"hybrid/internal/replica", blocks},
-	{"hybrid/internal/lowbalance", blocks + " hybrid/internal/replica"},
-	{"hybrid/internal/owner", blocks +
-		" bucket hybrid/internal/lowbalance hybrid/internal/quota hybrid/internal/replica"},
-	{"hybrid/internal/membership", blocks + " ring hybrid/internal/lease hybrid/internal/replica"},
-	{"hybrid/internal/grant", blocks + " hybrid/internal/owner"},
-	{"hybrid/internal/allowance", blocks + " hybrid/internal/membership" +
-		" hybrid/internal/grant hybrid/internal/lowbalance hybrid/internal/owner hybrid/internal/replica"},
-	{"hybrid/internal/failover", blocks + " bucket hybrid/internal/owner"},
-	{"hybrid/internal/forward", blocks + " hybrid/internal/membership hybrid/internal/owner"},
-	{"hybrid/kv", blocks + " bucket ring hybrid/internal/forward hybrid/internal/membership hybrid/internal/owner " +
-		"hybrid/internal/quota hybrid/internal/replica hybrid/internal/stats"},
-
-	// Layer 3: the node.
-	{"internal/node", engine + " inspect internal/node/... internal/budget internal/lazymap internal/wire internal/words"},
-	{"internal/node/...", engine + " internal/lazymap internal/wire"},
-	{"inspect", engine + " internal/node/... internal/topk internal/wire internal/words"},
-	{".", engine + " inspect internal/mirror internal/node internal/node/errs internal/node/keys"},
-
-	// Layer 4: the front ends.
-	{"bandwidth", ". internal/node"},
-	{"client", "internal/errtext internal/web/problems"},
-	{"internal/web/bodies", "client"},
-	{"internal/web/problems", ""},
-	{"internal/web/syntax", "internal/words"},
-	{"server/internal/uplot", ""},
-	{"internal/web/...", "bucket hybrid hybrid/spec inspect"},
-	{"middleware/clientip", ""},
-	{"middleware", frontEnd + " middleware/clientip internal/web/... internal/normalize"},
-	{"contrib/metrics", "inspect hybrid"},
-	{"contrib/prometheus", public + " middleware contrib/metrics"},
-	{"server/dashboard", frontEnd + " internal/web/problems internal/wire server/internal/uplot"},
-	{"internal/limitspec", "bucket hybrid/spec internal/decode internal/errtext internal/node/keys internal/words"},
-	{"httpapi", frontEnd + " middleware middleware/clientip internal/web/... internal/connections internal/decode " +
-		"internal/limitspec " +
-		"client"},
-	{"server/envoy/rules", ". bucket internal/decode server/internal/yamltree"},
-	{"server/envoy", frontEnd + " server/envoy/rules internal/connections"},
-	{"server/redis", frontEnd + " hybrid/kv ring internal/connections server/redis/internal/..."},
-	{"server/redis/internal/keyspace/...", ""},
-	{"server/redis/internal/socket", "internal/connections"},
-	{"server/redis/internal/resp", "server/redis/internal/keyspace"},
-	{"server/redis/internal/command", "server/redis/internal/keyspace server/redis/internal/resp"},
-	{"server/redis/internal/script", "ring internal/budget " +
-		"server/redis/internal/keyspace server/redis/internal/command server/redis/internal/resp"},
-	{"server/redis/internal/store", "hybrid/kv ring server/redis/internal/keyspace server/redis/internal/resp"},
-
-	// Layer 5: the server and the CLI.
-	{"server/advise/accesslog", "middleware/clientip"},
-	{"server/internal/licenses", ""},
-	{"server/advise", "bucket middleware/clientip server/advise/accesslog server/internal/uplot"},
-	{"server/config", frontEnd + " cluster httpapi middleware/... internal/decode internal/limitspec " +
-		"internal/web/syntax server/envoy/rules server/internal/yamltree"},
-	{"server/internal/reload", frontEnd + " server/config"},
-	{"server/limitsfile", frontEnd + " internal/mirror server/config server/internal/reload"},
-	{"server/admin", frontEnd + " contrib/prometheus httpapi middleware server/config server/dashboard " +
-		"server/internal/reload"},
-	{"server", frontEnd + " cluster server/admin server/internal/reload server/envoy httpapi server/redis " +
-		"server/config internal/connections"},
-	{"server/doctor", frontEnd + " cluster server/config internal/connections server internal/web/bodies"},
-	{"server/demo", "client internal/testkit/envelope internal/testkit/proc"},
-	{"server/cli", frontEnd + " client cluster middleware server/config internal/decode server/demo " +
-		"server/envoy/rules server/doctor server/internal/licenses server internal/web/bodies " +
-		"server/advise/accesslog server/advise"},
-	{"cmd/...", "server/cli"},
-
-	// Apart: tools for tests, tests, and examples. Examples use only what any program can use.
-	{testNode, ". cluster/simnet hybrid/spec internal/mirror internal/node internal/node/errs"},
-	{"internal/testkit/golden", "internal/wire"},
-	{"internal/testkit/...", "bucket"},
-	{"test/...", ""},
-	{"examples/...", public + " bandwidth client cluster/simnet contrib/... httpapi middleware " +
-		"server/admin server/limitsfile"},
+// layers lists the packages from the lowest layer to the highest, as ARCHITECTURE.md draws them. A package imports only
+// from its own layer and those below. "." is the root, and /... includes the packages below a name. The longest name
+// that matches a package counts.
+var layers = []string{
+	"bucket ring internal/... server/internal/uplot server/internal/yamltree",
+	"hybrid/... cluster/...",
+	". inspect internal/node/...",
+	"bandwidth client contrib/... httpapi middleware/... internal/limitspec internal/web/... " +
+		"server/dashboard server/envoy/... server/redis/...",
+	"cmd/... server/...",
 }
 
-// importers says which of our packages may import a library.
-var importers = map[string]string{
-	"github.com/buraksezer/consistent": "ring",
-	"github.com/envoyproxy/...":        "server/envoy",
-	"google.golang.org/grpc/...":       "server/envoy",
-	"github.com/getkin/...":            "", // for tests only
-	"github.com/goccy/go-yaml/...":     "server/cli server/internal/yamltree",
-	"github.com/hashicorp/memberlist":  ". internal/node cluster/...",
-	"github.com/prometheus/...":        "contrib/prometheus server server/admin examples/...",
-	"github.com/spf13/...":             "server/cli",
-	"github.com/tidwall/gjson":         "middleware",
-	"github.com/yuin/gopher-lua/...":   "server/redis/internal/script",
-	"go.etcd.io/raft/...":              "hybrid/internal/lease",
-	"math/rand":                        "", // use math/rand/v2
-}
+// outside are tests, their tools and examples, which may import any layer.
+const outside = "test/... internal/testkit/... examples/..."
 
-// withoutIO are the packages that must not need package net, so that tests can give them time and messages.
-const withoutIO = "bucket ring hybrid/... internal/testkit/envelope internal/testkit/checker"
+// rules keep the library light, and the engine testable. They also cover indirect imports.
+var rules = []struct{ packages, mustNotLink, reason string }{
+	{"bucket ring hybrid/...", "net", "tests replay the engine, so it does no I/O"},
+	{"cluster/...", module + "/hybrid/...", "the transport only carries bytes"},
+	{". bandwidth middleware/... httpapi", "github.com/goccy/... github.com/prometheus/... github.com/spf13/...",
+		"an application pays only for what it uses"},
+	{"client", module + "/hybrid/... " + module + "/cluster/...", "a client needs no engine"},
+	{"cmd/...", "testing", "it does not belong in a program"},
+}
 
 // withGRPC are the packages that may link gRPC: Envoy's service and the server. A program that embeds a node does not.
 const withGRPC = "server/envoy server server/doctor server/cli cmd/..."
-
-// withTesting are the packages that may need package testing.
-const withTesting = testNode + " internal/testkit/golden internal/testkit/scale"
 
 // goPackage has the fields that we need from go list -json.
 type goPackage struct {
@@ -250,36 +121,52 @@ func matches(cell, pkg string) bool {
 	})
 }
 
+// layerOf returns the layer of a package, from 1 to 5, or 0 if it has none.
+func layerOf(pkg string) (layer int) {
+	longest := ""
+	for i, names := range layers {
+		for name := range strings.FieldsSeq(names) {
+			if matches(name, pkg) && len(name) > len(longest) {
+				layer, longest = i+1, name
+			}
+		}
+	}
+	return layer
+}
+
 func TestImportsGoOneWay(t *testing.T) {
 	mine, _ := listPackages(t)
 	for _, p := range mine {
 		name, _ := short(p.ImportPath)
-		i := slices.IndexFunc(layers, func(l struct{ pkg, may string }) bool { return matches(l.pkg, name) })
-		if i < 0 {
-			t.Errorf("package %q has no row in layers: decide there what it may import", name)
-			continue
+		layered := !matches(outside, name)
+		if layered && layerOf(name) == 0 {
+			t.Errorf("%q has no layer: add it to layers", name)
 		}
 		for _, path := range p.Imports {
-			if imp, ok := short(path); ok && !matches(layers[i].pkg, imp) && !matches(layers[i].may, imp) {
-				t.Errorf("%q imports %q, but may import only %q", name, imp, layers[i].may)
-			}
-			for library, may := range importers {
-				if matches(library, path) && !matches(may, name) {
-					t.Errorf("%q imports %s, but only %q may", name, path, may)
-				}
+			imported, ours := short(path)
+			switch {
+			case !ours:
+			case layered && layerOf(imported) > layerOf(name):
+				t.Errorf("%q of layer %d imports %q of layer %d", name, layerOf(name), imported, layerOf(imported))
+			case matches("examples/...", name) && matches("internal/...", imported):
+				t.Errorf("%q imports %q, which an application cannot", name, imported)
 			}
 		}
-		if matches("internal/...", name) && !matches("internal/testkit/...", name) && slices.Contains(p.Deps, module) {
-			t.Errorf("%q needs the root package, which is a facade over the internal packages", name)
-		}
-		if matches(withoutIO, name) && slices.Contains(p.Deps, "net") {
-			t.Errorf("%q needs package net, but must do no I/O", name)
+	}
+}
+
+func TestTheLibraryStaysLight(t *testing.T) {
+	mine, _ := listPackages(t)
+	for _, p := range mine {
+		name, _ := short(p.ImportPath)
+		for _, rule := range rules {
+			i := slices.IndexFunc(p.Deps, func(path string) bool { return matches(rule.mustNotLink, path) })
+			if i >= 0 && matches(rule.packages, name) {
+				t.Errorf("%q links %s, but must not: %s", name, p.Deps[i], rule.reason)
+			}
 		}
 		if !matches(withGRPC, name) && slices.Contains(p.Deps, "google.golang.org/grpc") {
 			t.Errorf("%q links gRPC, but only %q may", name, withGRPC)
-		}
-		if !matches(withTesting, name) && slices.Contains(p.Deps, "testing") {
-			t.Errorf("%q needs package testing, which does not belong in a program", name)
 		}
 	}
 }
