@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -51,12 +52,19 @@ func (r *Rule) Convert(s State, at int64, from *Rule, change Change) State {
 		usage := from.usageFor(r.spec.Rates[i], s, at)
 		switch {
 		case change != Switched && usage > capacity(to):
+			if sameShape && r.spec.isWindow() { // the rest keeps its age, or the cap could prolong a wait
+				return to.refund(State{at, carry(part, at, from.rates[i], to)}, at, usage-capacity(to), Taken{})
+			}
 			usage = capacity(to)
 		case sameShape:
 			return carry(part, at, from.rates[i], to)
 		}
 		return to.charge(State{at, part.Data[:0]}, at, usage)
 	})}
+}
+
+func (s *Spec) isWindow() bool {
+	return strings.HasSuffix(s.Algorithm, "_window") || s.Algorithm == "sliding_log"
 }
 
 // sameAlgorithm reports whether two rules keep the same kind of state for a rate.

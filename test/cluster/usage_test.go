@@ -125,3 +125,27 @@ func TestALowerOverrideDoesNotFreezeAFastLimit(t *testing.T) {
 		}
 	})
 }
+
+// Each node has unreported usage of a slow bucket when its rate falls.
+func TestALowerRateKeepsUnreportedUsage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := jatah.Limit{Name: "api", Rate: jatah.PerDay(10_000), Mode: jatah.Hybrid}
+		nodes := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}}).Nodes()
+		for range 3 {
+			time.Sleep(time.Second)
+			for _, n := range nodes {
+				l, _ := n.Lookup("api")
+				l.Take(t.Context(), "ada", 100)
+			}
+		}
+		limit.Rate = jatah.PerDay(1000)
+		var l *jatah.Limiter
+		for _, n := range nodes {
+			l = testnode.Limit(t, n, limit)
+		}
+		time.Sleep(time.Second)
+		if state, err := l.Peek(t.Context(), "ada"); state.Spent != 900 {
+			t.Errorf("ada has spent %d (error: %v), want 900", state.Spent, err)
+		}
+	})
+}

@@ -16,7 +16,9 @@ func (t *Table) Report(r *owner.Request, now int64) owner.Usage {
 	if a.unconfirmed() == 0 {
 		return owner.Usage{}
 	}
-	return a.report(now)
+	usage := a.report(now)
+	usage.Convert(a.policy, r.Policy, now)
+	return usage
 }
 
 // Apply records the owner's decision on a request that was forwarded at the time sent.

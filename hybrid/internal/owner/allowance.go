@@ -99,7 +99,8 @@ func (k *key) spentAt(r *Request, n int64) int64 {
 // hasLatestUsage reports whether a request has usage that is later than everything in the record.
 func (k *key) hasLatestUsage(r *Request) bool {
 	n := k.uncounted(r)
-	return n > 0 && k.spentAt(r, n) >= k.state.Updated
+	otherPlan := r.Op != Report && r.Usage.converted(k.now) // a peek or a refund only happens to carry it
+	return n > 0 && !otherPlan && k.spentAt(r, n) >= k.state.Updated
 }
 
 // countUsage charges the usage in a request as of the time it was spent, so that a late report costs the key no refill.

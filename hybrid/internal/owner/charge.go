@@ -51,8 +51,9 @@ func (a ReplayArgs) under(to, from *Policy, now int64) ReplayArgs {
 	return a
 }
 
-// ConvertArgs adapts the arguments to r.Policy, after that has replaced the policy from.
+// ConvertArgs adapts the arguments and the usage to r.Policy, after that has replaced the policy from.
 func (r *Request) ConvertArgs(from *Policy, now int64) {
+	r.Usage.Convert(from, r.Policy, now)
 	if args, ok := r.Args.(ReplayArgs); ok {
 		r.Args = args.under(r.Policy, from, now)
 	}

@@ -71,6 +71,17 @@ type Usage struct {
 	Former *Policy
 }
 
+// Convert adapts usage that was spent under one policy to a request under another. Under a slower rate, RefilledAt
+// would make the tokens look old enough to have refilled. They count as of the time they are sent instead.
+func (u *Usage) Convert(from, to *Policy, now int64) {
+	if from.Interval != to.Interval {
+		u.RefilledAt = now + int64(MaxRefill)
+	}
+}
+
+// converted reports whether Convert has replaced the time of the usage.
+func (u *Usage) converted(now int64) bool { return u.RefilledAt > now+int64(MaxRefill)/2 }
+
 // Write encodes the usage.
 func (u *Usage) Write(w *wire.Writer, now int64) {
 	defer w.End(w.Begin())
