@@ -1,4 +1,4 @@
-# Runs the same checks as a contributor does. The steps are in .ci/run, and nowhere else.
+# Runs the same checks as a contributor does. The steps are defined in .ci/run, and divided into parallel jobs here.
 name: ci
 
 on:
@@ -16,8 +16,21 @@ concurrency:
 
 jobs:
   run:
+    name: ${{ matrix.steps }}
+    strategy:
+      fail-fast: false
+      matrix:
+        steps:
+          - modules fmt vet build lint cross apidiff vulnerabilities
+          - tools chart test release
+          - tools system pages chaos
+          - tools nested clients packages envoy
+          - tools scaled
+          - tools race
+          - mutants fuzz
+          - tools bench gubernator
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 30
     container:
       image: golang:1.26 # Debian and root, as .ci/run expects
       # The tests make network namespaces and mount small disks. They also need an init that reaps killed processes.
@@ -29,5 +42,4 @@ jobs:
           persist-credentials: false
       # The runner's user owns the checkout. Git would refuse it to root, and the test of upgrades would be skipped.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
-      - run: .ci/run gubernator
+      - run: .ci/run ${{ matrix.steps }}
