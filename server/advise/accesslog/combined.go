@@ -23,6 +23,13 @@ func (f *format) splitCombined(line []byte, v *values) error {
 		return errNoMatch
 	}
 	address, account, hasAccount := bytes.Cut(line[:start], []byte(" - "))
+	// Older versions of ingress-nginx write "address - [addresses] - account". The list is not used as forwarded,
+	// because in other logs a client could forge it through its account.
+	if bytes.HasPrefix(account, []byte("[")) {
+		if _, name, ok := bytes.Cut(account, []byte("] - ")); ok {
+			account = name
+		}
+	}
 	var host []byte
 	if first, second, ok := bytes.Cut(address, []byte(" ")); ok && !bytes.Contains(first, []byte(",")) {
 		if host, _, ok = bytes.Cut(first, []byte(":")); !ok {

@@ -41,6 +41,7 @@ var timeLayouts = []string{
 	"02/Jan/2006:15:04:05 -0700", time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05", time.DateTime,
 	"02/Jan/2006:15:04:05", // HAProxy
 	"2006/01/02 15:04:05",  // Caddy's wall
+	"2006-01-02\t15:04:05", // CloudFront, where date and time are two columns
 }
 
 // parser turns lines into entries. It finds the format of each line anew, so a log may change its format.

@@ -45,6 +45,9 @@ var readable = []struct {
 		Entry{Address: "192.0.2.1", Status: 400}},
 	{"list of hops", `192.0.2.1, 10.0.0.1 - -` + stamp + `"-" - 0`, "",
 		Entry{Address: "10.0.0.1", Forwarded: "192.0.2.1"}},
+	{"list in brackets", `10.0.0.1 - [192.0.2.1, 10.0.0.2] - -` + stamp + `"-" - 0`, "", Entry{Address: "10.0.0.1"}},
+	{"list in brackets and account", `::1 - [::1] - ann` + stamp + `"-" - 0`, "",
+		Entry{Address: "::1", Account: "ann"}},
 	{"padded header", `unix: - -` + stamp + `"-" 400 0 "-" "-" "a` + strings.Repeat("b", maxValue) + `"`, "",
 		Entry{Address: "127.0.0.1", Status: 400, Forwarded: strings.Repeat("b", maxValue)}},
 	{"Caddy", caddyAccess, "request.headers.x-api-key",
@@ -99,6 +102,7 @@ func TestTimeFormats(t *testing.T) {
 		`1772452800`: 0, `"1772452800.250"`: fraction, `1772452800250.0`: fraction, `1772452800250000`: fraction,
 		`1772452800250000000`: fraction, `"2026-03-02T13:00:00+01:00"`: 0, `"2026-03-02T12:00:00.250Z"`: fraction,
 		`"2026/03/02 12:00:00"`: 0, `"2026/03/02 12:00:00.250"`: fraction, `"02/Mar/2026:12:00:00.250"`: fraction,
+		`"2026-03-02\t12:00:00"`: 0,
 	} {
 		got, _, err := readAll(t, Options{Format: "time=a.t,address=ip"}, `{"ip":"::1","a":{"t":`+text+`}}`)
 		if err != nil || !got[0].Time.Equal(noon.Add(after)) || got[0].Coarse != (after == 0) {
