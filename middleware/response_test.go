@@ -220,7 +220,7 @@ func TestDenialsAsProblems(t *testing.T) {
 		}{
 			{"/tokens", 420, "rate-limited", "api other", "3600", "Too many requests"},
 			{"/closed", 420, "rate-limited", "closed", "", "waiting will not help"},
-			{"/flight", 420, "too-many-in-flight", "flight", "1", "at once"},
+			{"/flight", 420, "too-many-in-flight", "flight", "1", "concurrent"},
 			{"/broken", 400, "bad-request", "", "", "cannot be read: rows is not a number."},
 			{"/odd", 503, "unavailable", "", "1", "try again"},
 			{"/gone", 503, "unavailable", "", "1", "try again"},

@@ -207,9 +207,9 @@ func (d *diagnosis) print(w io.Writer) {
 	case len(problems) > 0:
 		fmt.Fprintf(w, "%s, %s\n", count(len(problems), "problem"), count(len(notes), "note"))
 	case len(notes) > 0:
-		fmt.Fprintf(w, "no problem, %s\n", count(len(notes), "note"))
+		fmt.Fprintf(w, "no problems, %s\n", count(len(notes), "note"))
 	default:
-		fmt.Fprintln(w, "all is well")
+		fmt.Fprintln(w, "no problems found")
 	}
 }
 

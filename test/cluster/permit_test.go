@@ -162,7 +162,7 @@ func TestPermitsAreNotTokens(t *testing.T) {
 		"rate":                   {Name: "x", Algorithm: jatah.Concurrency, Max: 1, Rate: jatah.PerSecond(1)},
 		"ttl":                    {Name: "x", Algorithm: jatah.Concurrency, Max: 1, TTL: -1},
 		"ttl is":                 {Name: "x", Rate: jatah.PerSecond(1), TTL: time.Second},
-		"max has":                {Name: "x", Rate: jatah.PerSecond(1), Max: 1},
+		"max does not apply":     {Name: "x", Rate: jatah.PerSecond(1), Max: 1},
 		"concurrency ... remove": {Name: "api", Algorithm: jatah.Concurrency, Max: 1},
 	} {
 		if _, err := testnode.Define(n, l); !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), says) {

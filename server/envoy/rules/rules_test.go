@@ -286,7 +286,7 @@ domain: e
 func TestValidationErrors(t *testing.T) {
 	for descriptor, want := range map[string]string{
 		"{value: v}":                                                        "has no key",
-		"{key: k, value: 1.5}":                                              "in quotes",
+		"{key: k, value: 1.5}":                                              "quoted",
 		"{key: k, limit: api}":                                              `no field "limit"`,
 		"{key: k, shadow_mode: 1}":                                          "true or false",
 		"{key: k, share_threshold: true}":                                   "with a *",
