@@ -249,7 +249,7 @@ func (s *siege) verify(t *testing.T) {
 			t.Errorf("n%d has outgrown its container of %d MiB", i+1, most)
 		}
 	}
-	if s.nodes[0].findLog("connections are at their bound") == nil {
+	if s.nodes[0].findLog("connection or memory limit reached") == nil {
 		t.Error("the attack was too weak to show anything")
 	}
 }
