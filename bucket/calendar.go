@@ -47,7 +47,7 @@ func loadZone(name string) (*time.Location, error) {
 		return time.UTC, nil
 	}
 	if name == "Local" || !zoneName.MatchString(name) {
-		return nil, specError("timezone %q is no zone that all nodes know; use a name such as Europe/Berlin", name)
+		return nil, specError("timezone %q is not the same zone on every node; use a name such as Europe/Berlin", name)
 	}
 	if loc, ok := zones.Load(name); ok {
 		return loc.(*time.Location), nil

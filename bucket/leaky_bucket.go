@@ -20,7 +20,7 @@ func compileLeaky(s Spec, r Rate) (algorithm, error) {
 	case s.Queue == 0 && s.MaxWait == 0:
 		return compileTokenBucket(s, r)
 	case s.Burst != 0:
-		return nil, specError("burst and queue exclude each other: " +
+		return nil, specError("burst and queue are mutually exclusive: " +
 			"with a queue one token passes at once and the others wait")
 	case s.Queue < 0 || s.Queue >= maxTokens:
 		return nil, specError("queue is %d; it must be between 1 and %d", s.Queue, maxTokens-1)

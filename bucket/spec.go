@@ -89,7 +89,7 @@ func Compile(s Spec) (*Rule, error) {
 	permits := s.Algorithm == "concurrency"
 	switch {
 	case permits && len(rates) > 0:
-		return nil, specError("rate has no meaning for %s, which has a max; leave it out", f.name)
+		return nil, specError("rate does not apply to %s, which has a max; leave it out", f.name)
 	case permits:
 		rates = make([]Rate, 1)
 	case len(rates) == 0:
@@ -97,7 +97,7 @@ func Compile(s Spec) (*Rule, error) {
 	}
 	for _, x := range s.fields() {
 		if x.text() != "" && !slices.Contains(strings.Fields(f.fields), x.name) {
-			return nil, specError("%s has no meaning for %s; leave it out", x.name, f.name)
+			return nil, specError("%s does not apply to %s; leave it out", x.name, f.name)
 		}
 	}
 	rule := &Rule{spec: s, k: 1}

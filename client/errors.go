@@ -22,7 +22,7 @@ var (
 	// ErrUnavailable means that a node responded but could not decide: it is not ready, or cannot reach the key's owner.
 	ErrUnavailable = errtext.New("client", "unavailable")
 	// ErrDeadline means that the context would end before the next attempt, or before the request could pass.
-	ErrDeadline = errtext.New("client", "the context ends before the request can pass")
+	ErrDeadline = errtext.New("client", "the wait would exceed the context deadline")
 	// ErrImpossible means that a Wait would never end: the cost is above the burst, the rate is 0, or the key is
 	// blocked indefinitely.
 	ErrImpossible = errtext.New("client", "the request can never pass")

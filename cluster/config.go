@@ -198,7 +198,7 @@ func (c Config) validate() error {
 func checkName(name string) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("%w: name is empty, give each node a name of its own", ErrConfig)
+		return fmt.Errorf("%w: name is empty, give each node a unique name", ErrConfig)
 	case len(name) > 128:
 		return fmt.Errorf("%w: name %.20q... has %d bytes, at most 128", ErrConfig, name, len(name))
 	case strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) }):

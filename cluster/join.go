@@ -195,7 +195,7 @@ func (c *Cluster) pushPull(a netip.AddrPort) error {
 	case err == nil:
 		return nil
 	case failedToDecrypt(err):
-		return fmt.Errorf("%w: seed %s has another secret or none; give this node the secret that the others use",
+		return fmt.Errorf("%w: seed %s has a different secret or none; give this node the secret that the others use",
 			ErrSecret, a)
 	}
 	return fmt.Errorf("jatah: %s: %w", a, err)

@@ -170,7 +170,7 @@ func (c *Cluster) handlePull(request []byte) ([]byte, error) {
 		return nil, err
 	}
 	if len(theirs) != groups {
-		return nil, fmt.Errorf("%w: %d sums of the register", wire.ErrMalformed, len(theirs))
+		return nil, fmt.Errorf("%w: %d register checksums", wire.ErrMalformed, len(theirs))
 	}
 	return wire.Marshal(pullResponse{c.cfg.Register.diffGroups(theirs)}), nil
 }

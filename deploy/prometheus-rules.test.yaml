@@ -151,7 +151,7 @@ tests:
           - exp_labels: {job: jatah, instance: b, severity: critical}
             exp_annotations:
               summary: 'b does not answer Prometheus.'
-              description: "The process is not there, or its HTTP port cannot be reached from here."
+              description: "The process is down, or its HTTP port cannot be reached from here."
       - alertname: JatahMembersDisagree
         eval_time: 10m
         exp_alerts: []
@@ -171,7 +171,7 @@ tests:
           - exp_labels: {job: jatah, severity: critical}
             exp_annotations:
               summary: 'Nodes of jatah see different members: one sees 3, another fewer.'
-              description: "The network is partitioned, or some have another secret or cluster name. After grace
+              description: "The network is partitioned, or some have a different secret or cluster name. After grace
                 each side uses the whole of every limit."
   # A node is ready after two minutes, another never.
   - interval: 1m
@@ -188,7 +188,7 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: critical}
             exp_annotations:
               summary: 'a is not ready.'
-              description: "GET /readyz says why: no seed answers (correct join), or too few nodes have met to found a
+              description: "GET /readyz says why: no seed answers (correct join), or too few nodes have joined to form a
                 cluster (see expect)."
   # The backups of a stay incomplete. Those of b catch up after a restart.
   - interval: 1m
@@ -296,7 +296,7 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
               summary: 'a rejected its configuration and keeps the previous one.'
-              description: "Its log says line and column; jatah check FILE does too. A restart would fail."
+              description: "Its log shows the line and column; jatah check FILE does too. A restart would fail."
       - alertname: JatahConfigReloadRejected
         eval_time: 15m
         exp_alerts: []
@@ -334,7 +334,7 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
               summary: 'One sync in a hundred takes 75ms or longer on a; the sync interval is 100 ms by default.'
-              description: "The processor is throttled, or the node has too many active keys: give it more processor, or
+              description: "The CPU is throttled, or the node has too many active keys: add CPU or
                 more nodes. A node that is late by more than 250 ms counts as paused."
   # One pause, a few requests at a full node, a handoff that was lost.
   - interval: 1m
@@ -366,7 +366,7 @@ tests:
           - exp_labels: {job: jatah, instance: a, policy: allow, severity: critical}
             exp_annotations:
               summary: 'a has no capacity for new keys.'
-              description: "Requests of new keys are decided by overflow: allow. Raise the bound on keys or memory, or
+              description: "Requests of new keys are decided by overflow: allow. Raise the maximum for keys or memory, or
                 choose a key with fewer distinct values."
       - alertname: JatahTableFull
         eval_time: 30m
@@ -380,7 +380,7 @@ tests:
           - exp_labels: {job: jatah, instance: a, result: lost, severity: warning}
             exp_annotations:
               summary: 'a could not hand off keys that it owned.'
-              description: "The new owners have not taken its records for a minute. The node goes on trying. Run jatah
+              description: "The new owners have not taken its records for a minute. The node keeps trying. Run jatah
                 doctor."
       - alertname: JatahHandoffsLost
         eval_time: 30m
@@ -414,8 +414,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, severity: critical}
             exp_annotations:
-              summary: 'a has no lease, so it decides for no key.'
-              description: 'It does not reach a leader. jatah doctor names the broken link.'
+              summary: 'a has no lease, so it cannot decide for its keys.'
+              description: 'It cannot reach a leader. jatah doctor names the broken link.'
       - alertname: JatahLeasesLapse
         eval_time: 4m
         exp_alerts: []
@@ -425,7 +425,7 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
               summary: 'The lease of a has lapsed more than five times in ten minutes.'
-              description: 'Packets are lost, or the processor of this node or of the leader is throttled.'
+              description: 'Packets are lost, or the CPU of this node or of the leader is throttled.'
   # a is unavailable for minutes, b for one moment.
   - interval: 30s
     input_series:

@@ -131,14 +131,14 @@ func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 	if !fromProxy && g.isCrossSite(r, need) {
 		g.crossSite.Add(1)
 		return nil, &problem{slug: "cross-site", status: http.StatusForbidden,
-			detail: "A browser sent this call from a page of another site. Send it from a program, " +
-				"or from a page of this node."}
+			detail: "Cross-site browser requests are not allowed. Call the API from a program or from this " +
+				"node's dashboard."}
 	}
 	a := g.access.Load()
 	if a.RequireCertificate && !hasCertificate(r) {
 		g.missing.Add(1)
 		p := &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
-			detail: "This node requires a client certificate now. Connect again, and show one."}
+			detail: "This node requires a client certificate now. Reconnect with one."}
 		return nil, p.forProxy(fromProxy)
 	}
 	if a.Tokens != nil {
@@ -178,7 +178,7 @@ func (g *gatekeeper) checkToken(r *http.Request, tokens *Tokens, need Role, from
 		g.unknown.Add(1)
 		p = &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
 			challenge: challenge + `, error="invalid_token"`,
-			detail:    "This node knows no such token; it may have been replaced. Send one that is in its tokens_file."}
+			detail:    "The token is unknown; it may have been replaced. Send one from this node's tokens_file."}
 	case !token.Roles.may(need):
 		g.forbidden.Add(1)
 		p = &problem{slug: "forbidden", status: http.StatusForbidden,
@@ -221,7 +221,8 @@ func sentToken(r *http.Request, fromProxy bool) (string, *problem) {
 	}
 	if fromProxy {
 		return "", &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
-			detail: "This node requires a token with the role take: let the proxy set it in the header " + TokenHeader +
+			detail: "This node requires a token with the role take: configure the proxy to set it " +
+				"in the header " + TokenHeader +
 				"."}
 	}
 	if len(own) > 1 {
@@ -272,7 +273,7 @@ func notLocal(r *http.Request) *problem {
 	}
 	for _, name := range proxyHeaders {
 		if len(r.Header[name]) > 0 {
-			why = "a proxy has passed it on (" + name + ")"
+			why = "a proxy forwarded it (" + name + ")"
 		}
 	}
 	if why == "" {

@@ -249,9 +249,9 @@ func TestAPageOfAnotherSiteChangesNothing(t *testing.T) {
 		{"Origin", "https://evil.example"}, {"Origin", "null"}, {"Sec-Fetch-Site", "cross-site"},
 		{"Sec-Fetch-Site", "same-site", "Origin", "http://a.example.com"},
 	} {
-		wantProblem(t, a.take(body, head...), 403, "cross-site", "", "another site")
-		wantProblem(t, a.call("DELETE", "/v1/keys?limit=api&key=u", "", head...), 403, "cross-site", "", "another site")
-		wantProblem(t, a.call("POST", "/v1/batch", "{}", head...), 403, "cross-site", "", "another site")
+		wantProblem(t, a.take(body, head...), 403, "cross-site", "", "Cross-site")
+		wantProblem(t, a.call("DELETE", "/v1/keys?limit=api&key=u", "", head...), 403, "cross-site", "", "Cross-site")
+		wantProblem(t, a.call("POST", "/v1/batch", "{}", head...), 403, "cross-site", "", "Cross-site")
 		// A GET changes nothing, and the browser hides the response from the page.
 		if w := a.call("GET", "/v1/limits", "", head...); w.Code != 200 {
 			t.Errorf("GET: %d", w.Code)
@@ -279,7 +279,7 @@ func TestForwardAuthTakesItsTokenFromTheProxyOnly(t *testing.T) {
 	wantProblem(t, ask("Authorization", "Bearer "+takeToken), 400, "unauthenticated", "", TokenHeader)
 	wantProblem(t, ask(TokenHeader, readToken), 400, "forbidden", "", "the role take")
 	wantProblem(t, ask(TokenHeader, someToken), 400, "forbidden", "", "restricted to some limits")
-	wantProblem(t, ask(TokenHeader, takeToken[1:]), 400, "unauthenticated", "", "no such token")
+	wantProblem(t, ask(TokenHeader, takeToken[1:]), 400, "unauthenticated", "", "token is unknown")
 	if w := ask(TokenHeader, takeToken, "Authorization", "Bearer of the client"); w.Code != 200 {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}

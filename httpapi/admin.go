@@ -86,7 +86,7 @@ func (h *Handler) peek(r *http.Request) (any, *problem) {
 func ownerUnresponsive(st hybrid.State) *problem {
 	p := unavailable("The owner of the key did not answer; try again.")
 	if st.Age > 0 {
-		p.detail += fmt.Sprintf(" What this node knew %v ago: %d tokens left.", st.Age.Round(time.Millisecond),
+		p.detail += fmt.Sprintf(" Last known state, %v ago: %d tokens left.", st.Age.Round(time.Millisecond),
 			st.Remaining)
 	}
 	return p
@@ -102,7 +102,7 @@ func (h *Handler) resetKey(w http.ResponseWriter, r *http.Request) *problem {
 	key := c.target.Key
 	err := l.Reset(r.Context(), key)
 	if errors.Is(err, hybrid.ErrConcurrency) {
-		return badField("limit", "The limit %s counts permits, which cannot be reset. A permit comes back when "+
+		return badField("limit", "The limit %s counts permits, which cannot be reset. A permit is freed when "+
 			"its holder releases it or stops renewing it. An override can give the key more.", quote(l.Limit().Name))
 	}
 	if err != nil {

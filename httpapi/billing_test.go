@@ -69,7 +69,7 @@ func TestARaiseLastsUntilTheKeysWindowEnds(t *testing.T) {
 			if !strings.Contains(got, want) || strings.Contains(got, "debt") {
 				t.Errorf("got %s, want %s and no debt", got, want)
 			}
-			if strings.Contains(got, "billing day 9) does not come back") != c.warns {
+			if strings.Contains(got, "billing day 9) is not restored") != c.warns {
 				t.Errorf("got %s, want a warning about the billing day: %t", got, c.warns)
 			}
 		}

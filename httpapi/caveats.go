@@ -128,7 +128,7 @@ func (h *Handler) prepareChange(ctx context.Context, limit string, o spec.Overri
 		switch {
 		case c.baseline.Seen():
 		case strings.HasSuffix(part, "*"):
-			c.warnf("* is no wildcard. For many keys, use a prefix.")
+			c.warnf("* is not a wildcard. For many keys, use a prefix.")
 		case network.IsValid() && !isKeyOfRules:
 			c.warnf("A key is compared as text, so %s does not cover the addresses in that network.", part)
 		}

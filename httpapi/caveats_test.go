@@ -23,7 +23,7 @@ func TestChangesSayWhatTheyDid(t *testing.T) {
 		{`"all","key":"ann","block":true`, `under the one key \"all\"`},
 		{`"trial","key":"ann","block":true`, "trial is in dry run"},
 		{`"watched","key":"ann","block":true`, "All rules that use watched are in dry run"},
-		{`"api","key":"user:*","block":true`, "no wildcard"},
+		{`"api","key":"user:*","block":true`, "not a wildcard"},
 
 		{`"edge","key":"::ffff:203.0.113.9","block":true`, `"key":"203.0.113.9"`},
 		{`"edge","key":["2001:DB8:0:1::7","x"],"block":true`, `"key":["2001:db8::/56","x"]`},

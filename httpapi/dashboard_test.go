@@ -17,11 +17,11 @@ func TestDashboardIsMounted(t *testing.T) {
 		wantProblem(t, a.call("POST", path, ""), 405, "method-not-allowed", "", "use GET, HEAD")
 	}
 	for _, path := range []string{"/other", "/index.html", "/v1/", "/v1/none"} {
-		wantProblem(t, a.call("GET", path, ""), 404, "unknown-path", "", "There is nothing at")
+		wantProblem(t, a.call("GET", path, ""), 404, "unknown-path", "", "There is no endpoint at")
 	}
 	without := newAPI(t, Config{})
 	for _, path := range []string{"/", "/dashboard/app.js", "/v1/dashboard/stream"} {
-		wantProblem(t, without.call("GET", path, ""), 404, "unknown-path", "", "There is nothing at")
+		wantProblem(t, without.call("GET", path, ""), 404, "unknown-path", "", "There is no endpoint at")
 	}
 }
 

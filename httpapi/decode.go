@@ -182,7 +182,7 @@ func (s *scanner) take(t *take, of *shape) {
 		case fieldRate, fieldRates, fieldBurst, fieldMax, fieldBillingDay:
 			s.quotaField(&t.quota, fieldNames[bits.TrailingZeros(uint(field))])
 		case fieldPermit:
-			const must = "permit must be the string that /v1/acquire gave."
+			const must = "permit must be the string returned by /v1/acquire."
 			t.permit = string(s.text("permit", must))
 			if t.permit == "" {
 				s.fail(badField("permit", must))
@@ -194,16 +194,16 @@ func (s *scanner) take(t *take, of *shape) {
 		case fieldAgo:
 			t.ago = s.millis("ago_ms", 0, "ago_ms must be the whole milliseconds since the take.")
 		case fieldResetAfter:
-			t.resetAfter = s.millis("reset_after_ms", 0, "reset_after_ms must be the number that the take gave.")
+			t.resetAfter = s.millis("reset_after_ms", 0, "reset_after_ms must be the number returned by the take.")
 		case fieldDelay:
-			t.delay = s.millis("delay_ms", 0, "delay_ms must be the number that the take gave.")
+			t.delay = s.millis("delay_ms", 0, "delay_ms must be the number returned by the take.")
 		}
 	})
 	switch {
 	case seen&fieldLimit == 0:
 		s.fail(badField("limit", "limit is missing; name a limit."))
 	case seen&fieldKey == 0:
-		s.fail(badField("key", "key is missing; say whose usage is counted, for example a user or an address."))
+		s.fail(badField("key", "key is missing; send an identifier such as a user ID or an IP address."))
 	case seen&fieldCost != 0 && seen&fieldRoute != 0:
 		s.fail(badField("route", "cost and route are both set; send only one of them."))
 	}
@@ -244,7 +244,7 @@ func (s *scanner) key(t *take) {
 			t.key = jatah.Key(t.key) // or it could pass for a joined array
 		}
 	case s.accept(']'):
-		s.fail(badField("key", "key must not be an empty array; say whose usage is counted."))
+		s.fail(badField("key", "key must not be an empty array; send at least one string."))
 	default:
 		var parts []string
 		for more := true; more; more = s.more(']') {
@@ -265,7 +265,7 @@ func (s *scanner) cost() int64 {
 	case n < 0:
 		s.fail(badField("cost", "cost must not be negative; use /v1/refund to give tokens back."))
 	case err != nil:
-		s.fail(badField("cost", "cost is too large; at most 9223372036854775807 can be counted."))
+		s.fail(badField("cost", "cost is too large; the maximum is 9223372036854775807."))
 	}
 	return n
 }
@@ -455,7 +455,7 @@ func (s *scanner) accept(c byte) bool {
 func (s *scanner) end() {
 	s.peek()
 	if s.i < len(s.b) {
-		s.fail(badBody("There is something after the JSON object, at byte %d; send one object only.", s.i+1))
+		s.fail(badBody("Unexpected data after the JSON object, at byte %d; send one object only.", s.i+1))
 	}
 }
 

@@ -64,7 +64,7 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 	if e == nil {
 		writeProblem(w, &problem{
 			slug: "unknown-path", status: http.StatusNotFound,
-			detail: "This node does not answer forward auth: configure it with rules, in the section edge.",
+			detail: "Forward auth is not configured on this node: add rules to the edge section.",
 		})
 		return
 	}
@@ -140,7 +140,8 @@ func readProxiedRequest(e *middleware.RuleSet, r *http.Request) (q proxiedReques
 	}
 	for _, names := range [...][]string{methodHeaders, targetHeaders} {
 		if !hasAny(r, names) {
-			return q, badProxyRequest(names[0], "%s is missing: let the proxy describe the original request in %s.",
+			return q, badProxyRequest(names[0], "%s is missing: configure the proxy to describe the original "+
+				"request in %s.",
 				names[0], strings.Join(names, " or "))
 		}
 	}
@@ -186,7 +187,8 @@ func (q *proxiedRequest) consistent(r *http.Request, names []string, same func(a
 			case from == "":
 				value, from = v, name
 			case !same(v, value):
-				return "", q.denial(name, "%s says %s and %s says %s: let the proxy set one and remove the other.",
+				return "", q.denial(name, "%s says %s and %s says %s: configure the proxy to set one and "+
+					"remove the other.",
 					from, quote(value), name, quote(v))
 			}
 		}
@@ -256,7 +258,7 @@ func rulesInPath(e *middleware.RuleSet, given string) ([]string, *problem) {
 	for _, name := range rules {
 		if !slices.Contains(known, name) {
 			return nil, &problem{slug: "unknown-rule", status: http.StatusNotFound,
-				detail: fmt.Sprintf("There is no rule %s; there are %s.", quote(name), strings.Join(known, ", "))}
+				detail: fmt.Sprintf("There is no rule %s; the rules are %s.", quote(name), strings.Join(known, ", "))}
 		}
 	}
 	return rules, nil

@@ -357,7 +357,7 @@ func TestRulesThatNeedTheEndOfARequestAreRejected(t *testing.T) {
 
 func TestAnotherEdgeDecidesAtOnceAndWhatWasUsedStays(t *testing.T) {
 	a := newAPI(t, Config{}, perHour("address", 3))
-	wantProblem(t, a.ask("/", "203.0.113.1"), 404, "unknown-path", "", "in the section edge")
+	wantProblem(t, a.ask("/", "203.0.113.1"), 404, "unknown-path", "", "the edge section")
 	a.setRuleSet(byAddress)
 	for range 3 {
 		a.ask("/", "203.0.113.1")
@@ -374,7 +374,7 @@ func TestAnotherEdgeDecidesAtOnceAndWhatWasUsedStays(t *testing.T) {
 	if err := a.h.SetRuleSet(nil); err != nil {
 		t.Fatal(err)
 	}
-	wantProblem(t, a.ask("/", "203.0.113.1"), 404, "unknown-path", "", "in the section edge")
+	wantProblem(t, a.ask("/", "203.0.113.1"), 404, "unknown-path", "", "the edge section")
 }
 
 func TestWhatCannotBeDecidedIsNoDenial(t *testing.T) {

@@ -228,15 +228,15 @@ func (h *Handler) register() {
 		h.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 			writeProblem(w, &problem{
 				slug: "method-not-allowed", status: http.StatusMethodNotAllowed, allow: allow,
-				detail: "This path does not answer " + quote(r.Method) + "; use " + allow + ".",
+				detail: "This path does not support " + quote(r.Method) + "; use " + allow + ".",
 			})
 		})
 	}
 	h.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, &problem{
 			slug: "unknown-path", status: http.StatusNotFound,
-			detail: "There is nothing at " + quote(r.URL.EscapedPath()) +
-				"; the calls are below /v1/, for example POST /v1/take.",
+			detail: "There is no endpoint at " + quote(r.URL.EscapedPath()) +
+				"; the API is under /v1/, for example POST /v1/take.",
 		})
 	})
 }

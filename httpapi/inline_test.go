@@ -24,7 +24,7 @@ func TestADefinitionStandsForAName(t *testing.T) {
 		{"POST /v1/acquire", `{"limit":"max=1,algorithm=concurrency","key":"u"}`, 429, ""},
 		{"POST /v1/take", `{"limit":"1/h,brust=2","key":"u"}`, 400, `brust ... \"burst\"`},
 		{"POST /v1/take", `{"limit":"1/h,parent=none","key":"u"}`, 400, `define it first`},
-		{"PUT /v1/limits/1%2Fh", `{"rate":"5/s"}`, 400, `reads as a rate`},
+		{"PUT /v1/limits/1%2Fh", `{"rate":"5/s"}`, 400, `looks like a rate`},
 	} {
 		method, path, _ := strings.Cut(step.call, " ")
 		if w := a.call(method, path, step.body); w.Code != step.status || !facts.In(w.Body.String(), step.has) {

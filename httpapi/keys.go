@@ -49,7 +49,7 @@ func (h *Handler) listKeys(r *http.Request) (any, *problem) {
 	switch {
 	case errors.Is(err, errs.ErrCursor):
 		return nil, badQuery("cursor", "cursor is not from a page of this limit; "+
-			"send next of the last page unchanged, or leave it out to begin anew.")
+			"send the previous page's next field, or omit it to start over.")
 	case errors.Is(err, hybrid.ErrKeyTooLong):
 		return nil, badQuery("contains", "contains is longer than %d bytes, so no key has it.", jatah.MaxKey)
 	case errors.Is(err, jatah.ErrInvalid):

@@ -234,7 +234,7 @@ func treeSize(text []byte) (size int) {
 
 func overloaded() *problem {
 	return &problem{slug: "overloaded", status: http.StatusServiceUnavailable, retry: time.Second,
-		detail: "The connections of this node are at their bound, and this caller holds most. " +
+		detail: "This node is at its connection or memory limit, and this client uses the most. " +
 			"Send fewer or smaller requests at once, or raise max_memory or max_connections."}
 }
 

@@ -382,7 +382,7 @@ paths:
           schema: {type: string}
         - name: cursor
           in: query
-          description: "`next` of the page before, from any node."
+          description: "`next` of the previous page, from any node."
           allowEmptyValue: true
           schema: {type: string}
         - name: count
@@ -493,7 +493,7 @@ paths:
         - {name: limit, in: query, description: Only this limit., allowEmptyValue: true, schema: {type: string}}
         - name: cursor
           in: query
-          description: The field `next` of the page before.
+          description: The field `next` of the previous page.
           allowEmptyValue: true
           schema: {type: string}
         - {name: count, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}

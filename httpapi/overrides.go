@@ -67,8 +67,8 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 		stored = inspect.Override{Limit: limit, Override: o}
 	}
 	if replaces && !o.Block && outlasts(old.Until, o.Until) {
-		c.warnf("The replaced override (%s) does not come back when this one ends. Set it again then, or put it in "+
-			"the limit's definition, where it outlasts a raise.", spec.Describe(old.Override))
+		c.warnf("The replaced override (%s) is not restored when this one expires. Set it again then, or put it in "+
+			"the limit's definition, which temporary overrides do not replace.", spec.Describe(old.Override))
 	}
 	effect := c.baseline.AfterOverride(r.Context(), o)
 	answer := bodies.OverrideSet{
@@ -208,7 +208,7 @@ func readCursor(q *query) (after inspect.Override) {
 	joined, err := base64.RawURLEncoding.DecodeString(cursor)
 	parts := inspect.SplitKey(string(joined))
 	if err != nil || len(parts) != 4 {
-		q.fail("cursor", "cursor must be the field next of the page before, or empty for the first page.")
+		q.fail("cursor", "cursor must be the next field of the previous page, or empty for the first page.")
 		return after
 	}
 	after.Limit, after.Key, after.Prefix, after.Block = parts[0], parts[1], parts[2], parts[3] == spec.Kind(true)

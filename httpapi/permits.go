@@ -51,7 +51,7 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) *problem {
 	}
 	if r.Context().Err() != nil { // the client is gone
 		_ = permit.Release(r.Context())
-		return unavailable("The request ended before it was answered.")
+		return unavailable("The request was canceled or timed out before it was answered.")
 	}
 	limit := h.textOf(l, b.key)
 	s.out = appendDecision(s.out[:0], limit, &d, b.echo, 1)
@@ -100,7 +100,7 @@ func (h *Handler) release(w http.ResponseWriter, r *http.Request) *problem {
 	}
 	b, l, p := h.readPermit(r, s, releaseShape)
 	if p == nil && b.permit == "" {
-		p = badField("permit", "permit is missing; send the one that /v1/acquire gave.")
+		p = badField("permit", "permit is missing; send the one returned by /v1/acquire.")
 	}
 	if p != nil {
 		return p

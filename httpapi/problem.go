@@ -66,13 +66,13 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	case errors.Is(err, hybrid.ErrNegativeCost):
 		return badField("cost", "cost must not be negative; use /v1/refund to give tokens back.")
 	case errors.Is(err, hybrid.ErrKeyEmpty):
-		return badField("key", "key must not be empty; say whose usage is counted, for example a user or an address.")
+		return badField("key", "key must not be empty; send an identifier such as a user ID or an IP address.")
 	case errors.Is(err, hybrid.ErrKeyTooLong):
 		return badField("key", "key is longer than %d bytes; send a hash of it instead.", jatah.MaxKey)
 	case errors.Is(err, hybrid.ErrConcurrency):
 		return badField("limit", "The limit %s counts permits; use /v1/acquire and /v1/release.", quote(limit))
 	case errors.Is(err, hybrid.ErrNotConcurrency):
-		return badField("limit", "The limit %s gives no permits, since its algorithm is not concurrency; use /v1/take.",
+		return badField("limit", "The limit %s is not a concurrency limit; use /v1/take.",
 			quote(limit))
 	case errors.Is(err, hybrid.ErrSplit):
 		return badField("limit", "The limit %s or its parent has the mode split, which has no reservations; "+
@@ -84,14 +84,14 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	case errors.Is(err, jatah.ErrPermit):
 		return &problem{slug: "unknown-permit", status: http.StatusNotFound, field: "permit",
 			detail: "There is no such permit for this limit and key: it was released, or has expired, " +
-				"or the node that gave it is gone."}
+				"or the node that issued it is gone."}
 	case errors.Is(err, jatah.ErrClosed):
 		if _, err := h.node.Preview(limit); err != nil && errs.Decides(h.node.Ready()) {
 			return h.unknownLimit(limit) // removed since it was looked up
 		}
 		return unavailable("This node is shutting down; try another one.")
 	case errors.Is(err, jatah.ErrUnavailable):
-		p := unavailable("This node reaches no owner of the key. Deny the request, or try again.")
+		p := unavailable("This node cannot reach the key's owner. Deny the request, or try again.")
 		p.reason = "no-owner"
 		return p
 	case errors.Is(err, hybrid.ErrKeyReused):
@@ -109,10 +109,10 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 		p.reason = "idempotency-full"
 		return p
 	case errors.Is(err, jatah.ErrOverflow):
-		return unavailable("The memory for keys is full and no key can be forgotten yet; raise max_keys or max_memory, " +
+		return unavailable("The memory for keys is full and no key can be evicted yet; raise max_keys or max_memory, " +
 			"or raise the rate so that keys refill sooner.")
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return unavailable("The request ended before it was decided.")
+		return unavailable("The request was canceled or timed out before it was decided.")
 	}
 	return unavailable("The request could not be decided: %v.", err)
 }

@@ -62,7 +62,7 @@ func serveCPUProfile(w http.ResponseWriter, r *http.Request) *problem {
 	}
 	pprof.StopCPUProfile()
 	if r.Context().Err() != nil {
-		return unavailable("The request ended before the profile was complete.")
+		return unavailable("The request was canceled or timed out before the profile was complete.")
 	}
 	setProfileHeaders(w, false)
 	w.Write(profile.Bytes())

@@ -136,7 +136,7 @@ func withNameFromPath(v decode.Value, name string) (decode.Value, *problem) {
 			}
 		case "origin":
 			if !isString(m.Value, originAPI) && !isString(m.Value, originLocal) {
-				return v, badField("origin", "origin says where a limit comes from and cannot be set; leave it out.")
+				return v, badField("origin", "origin is read-only; leave it out.")
 			}
 			continue
 		}
@@ -223,8 +223,8 @@ func publishProblem(err error, name string) *problem {
 				"jatah override.", quote(name))
 	case errors.Is(err, errs.ErrChanged):
 		return &problem{slug: "precondition-failed", status: http.StatusPreconditionFailed,
-			detail: "Nothing was changed, because the limit " + quote(name) + " is not as If-Match or If-None-Match " +
-				"expects. Somebody may have changed it. Read it again, and send its ETag with the quotes."}
+			detail: "Nothing was changed, because the limit " + quote(name) + " does not satisfy If-Match or " +
+				"If-None-Match. Somebody may have changed it. Read it again, and send its ETag with the quotes."}
 	case errors.Is(err, jatah.ErrUnreachable):
 		return unavailable("The conditional change is not confirmed: %s. Read the limit, and try again. "+
 			"A change without If-Match and If-None-Match needs no leader.", text)

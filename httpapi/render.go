@@ -84,7 +84,7 @@ func appendDecision(b []byte, f *limitText, d *hybrid.Decision, echo []byte, cos
 	switch {
 	case retry != jatah.Never:
 	case d.Blocked:
-		b = append(b, `,"reason":"the key is blocked, and the block has no end"`...)
+		b = append(b, `,"reason":"the key is blocked, and the block does not expire"`...)
 	default:
 		b = append(b, `,"reason":`...)
 		b = problems.AppendString(b, neverReason(f.KeyLimit, cost))

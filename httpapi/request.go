@@ -47,7 +47,7 @@ func readBody(r *http.Request, s *scratch) *problem {
 		case err == io.EOF: //nolint:errorlint // only a bare io.EOF is the proper end of a body
 			return nil
 		case err != nil:
-			early := badBody("The body ended early, after %d bytes: send it whole.", len(s.in))
+			early := badBody("The body was truncated after %d bytes; send the request again.", len(s.in))
 			return cmp.Or(e.reserve(s.size()), early)
 		}
 	}
@@ -132,7 +132,7 @@ func readQuery(r *http.Request, known ...string) *query {
 		case len(known) == 0:
 			q.fail(name, "There is no parameter %s; this call takes none.", quote(name))
 		case !slices.Contains(known, name):
-			q.fail(name, "There is no parameter %s; this call knows %s.", quote(name), strings.Join(known, ", "))
+			q.fail(name, "There is no parameter %s; this call accepts %s.", quote(name), strings.Join(known, ", "))
 		}
 		if q.bad != nil {
 			break

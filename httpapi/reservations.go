@@ -163,7 +163,7 @@ func (h *Handler) settleProblem(err error, limit string) *problem {
 	switch {
 	case errors.Is(err, jatah.ErrUnknownReservation):
 		return unknownReservation(
-			"There is no such reservation. Send the whole string that /v1/reserve gave, to the same cluster.")
+			"There is no such reservation. Send the whole string returned by /v1/reserve, to the same cluster.")
 	case errors.Is(err, jatah.ErrReservationExpired):
 		return &problem{slug: "reservation-expired", status: http.StatusGone, field: "reservation",
 			detail: "The ttl of the reservation ended more than an hour ago. " +
@@ -187,7 +187,7 @@ type settleBody struct {
 
 // decodeSettle reads a commit or a cancel, as strictly as decodeTake. most bounds the number of costs.
 func decodeSettle(body []byte, of *shape, most int) (b settleBody, p *problem) {
-	const must = "reservation must be the string that /v1/reserve gave."
+	const must = "reservation must be the string returned by /v1/reserve."
 	s := scanner{b: body}
 	seen := s.object(of, func(field int) {
 		switch field {

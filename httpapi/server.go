@@ -63,7 +63,7 @@ func Serve(ctx context.Context, srv *http.Server, ln net.Listener, drain time.Du
 	defer cancel()
 	err := srv.Shutdown(end)
 	if err != nil {
-		err = fmt.Errorf("httpapi: requests were cut off after %v: %w", drain, errors.Join(err, srv.Close()))
+		err = fmt.Errorf("httpapi: requests were aborted after %v: %w", drain, errors.Join(err, srv.Close()))
 	}
 	<-failed //nolint:errcheck // after Shutdown, it is always http.ErrServerClosed
 	return err

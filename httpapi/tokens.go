@@ -82,14 +82,14 @@ func DigestToken(token string) ([sha256.Size]byte, error) {
 	switch {
 	case len(token) < MinToken:
 		return [sha256.Size]byte{}, errs.Explain(ErrToken,
-			"it has %d characters, but needs %d to be hard to guess (make one with: openssl rand -hex 32)",
+			"it has %d characters, but needs %d to be hard to guess (generate one with: openssl rand -hex 32)",
 			len(token), MinToken)
 	case len(token) > MaxToken:
 		return [sha256.Size]byte{},
 			errs.Explain(ErrToken, "it has %d characters, but at most %d fit into a header", len(token), MaxToken)
 	case strings.ContainsFunc(token, func(r rune) bool { return !tokenRune(r) }):
 		return [sha256.Size]byte{},
-			errs.Explain(ErrToken, "it has other characters than letters, digits and -._~+/= (make one with: "+
+			errs.Explain(ErrToken, "it has characters other than letters, digits and -._~+/= (generate one with: "+
 				"openssl rand -hex 32)")
 	}
 	return sha256.Sum256([]byte(token)), nil
@@ -116,7 +116,7 @@ type Tokens struct {
 func NewTokens(all ...Token) (*Tokens, error) {
 	switch {
 	case len(all) == 0:
-		return nil, errs.Explain(ErrToken, "the list is empty, so nobody could call")
+		return nil, errs.Explain(ErrToken, "the list is empty, so every call would be rejected")
 	case len(all) > MaxTokens:
 		return nil, errs.Explain(ErrToken, "there are %d, but at most %d are allowed", len(all), MaxTokens)
 	}
@@ -156,7 +156,7 @@ func (t *Tokens) checkNew(one Token) error {
 			return errs.Explain(ErrToken, "two tokens are named %q", one.Name)
 		}
 		if other.Digest == one.Digest {
-			return errs.Explain(ErrToken, "%q and %q are the same secret; make another one", other.Name, one.Name)
+			return errs.Explain(ErrToken, "%q and %q are the same secret; generate a new one", other.Name, one.Name)
 		}
 	}
 	return nil
@@ -234,7 +234,7 @@ func (t *Tokens) MayTakeAny(presented string) error {
 func (t *Tokens) Taker(presented string) (name string, covers func(limit string) bool, err error) {
 	switch token := t.find(presented); {
 	case token == nil:
-		return "", nil, errors.New("this node knows no such token: send one that is in its tokens_file")
+		return "", nil, errors.New("unknown token: send one from this node's tokens_file")
 	case !token.Roles.may(RoleTake):
 		return token.Name, nil, fmt.Errorf("the token %q lacks the role take", token.Name)
 	case len(token.Limits) > 0:

@@ -72,7 +72,7 @@ var (
 	// The key may well be within its limit: retry after Decision.RetryAfter.
 	ErrUnavailable = errors.New("jatah: unavailable: no owner of the key can decide now; try again")
 	// ErrOverflow means that a new key cannot be stored, because the table is full.
-	ErrOverflow = errors.New("jatah: the table of keys is full")
+	ErrOverflow = errors.New("jatah: the key table is full")
 )
 
 // Source tells how a decision was made.

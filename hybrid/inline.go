@@ -17,8 +17,8 @@ const InlineLimits = "(inline)"
 
 // ErrTooManyInline means that the cache of inline limits and per-request quotas is full. It wraps ErrOverflow.
 var ErrTooManyInline = errtext.In("jatah", fmt.Errorf(
-	"requests have brought %d different limits or quotas in the last minute, "+
-		"or as many as an 8th of max_memory holds; use fewer different quotas, or define limits under names%.0w",
+	"requests used %d different limits or quotas in the last minute, or these fill an eighth of max_memory; use "+
+		"fewer different quotas, or define named limits%.0w",
 	catalog.MaxInline, ErrOverflow)) // the precision 0 leaves the text of ErrOverflow out
 
 // FindInline returns the limit that DefineInline has recently returned for a text.

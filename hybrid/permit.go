@@ -23,11 +23,11 @@ import (
 // Errors of permits.
 var (
 	// ErrPermit means that a permit is not held: it was released or has expired, or its process has ended.
-	ErrPermit = errors.New("jatah: unknown permit: it was released or has expired, or the node that gave it is gone")
+	ErrPermit = errors.New("jatah: unknown permit: it was released or has expired, or the node that issued it is gone")
 	// ErrConcurrency means that tokens were requested from a limit that counts permits.
 	ErrConcurrency = fmt.Errorf("%w: the limit counts permits; use Acquire and Release", ErrInvalid)
 	// ErrNotConcurrency means that a permit was requested from a limit that counts tokens.
-	ErrNotConcurrency = fmt.Errorf("%w: the limit gives no permits; use Take", ErrInvalid)
+	ErrNotConcurrency = fmt.Errorf("%w: not a concurrency limit; use Take", ErrInvalid)
 	// ErrTTL means that the TTL of a permit or a reservation is out of range.
 	ErrTTL = fmt.Errorf("%w: the time to live is out of range", ErrInvalid)
 )

@@ -32,12 +32,12 @@ var (
 	// ErrUnknownReservation means that no owner has made the reservation, or that its record is lost.
 	ErrUnknownReservation = errors.New("jatah: unknown reservation")
 	// ErrReservationExpired means that it is too late to settle a reservation.
-	ErrReservationExpired = errors.New("jatah: the reservation has ended more than an hour ago; charge the cost instead")
+	ErrReservationExpired = errors.New("jatah: the reservation expired more than an hour ago; charge the cost instead")
 	// ErrSplit means that a reservation was requested from a limit in mode Split.
 	ErrSplit = fmt.Errorf("%w: a limit in mode split has no owner to hold a reservation; use another mode", ErrInvalid)
 
-	errMalformedID = fmt.Errorf("%w: the id is damaged; pass it on unchanged", ErrUnknownReservation)
-	errNotAtOwner  = fmt.Errorf("%w: the owner of the key has not made it, or has lost it", ErrUnknownReservation)
+	errMalformedID = fmt.Errorf("%w: the ID is malformed; pass it unchanged", ErrUnknownReservation)
+	errNotAtOwner  = fmt.Errorf("%w: the key's owner has no record of it", ErrUnknownReservation)
 	errUnsigned    = fmt.Errorf("%w: it holds nothing, and the limit is not in dry run", ErrUnknownReservation)
 
 	errReservationsFull = fmt.Errorf("%w, or the key has too many reservations; settle them, or raise max_memory",

@@ -57,7 +57,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		e.receiveNotice(now, kind, in)
 	default:
 		answer = []byte(wire.NotSupported)
-		e.cfg.Logger.Debug("message of a later version ignored", "from", from, "kind", kind)
+		e.cfg.Logger.Debug("ignored a message from a newer version", "from", from, "kind", kind)
 	}
 	if in.Err() != nil {
 		e.stats.Malformed.Add(1)

@@ -19,7 +19,7 @@ import (
 // Errors of [Limit.Wait].
 var (
 	// ErrDeadline means that the context ends before the request can pass.
-	ErrDeadline = errors.New("jatah: the context ends before the request can pass")
+	ErrDeadline = errors.New("jatah: the wait would exceed the context deadline")
 	// ErrImpossible means that no wait is long enough.
 	ErrImpossible = errors.New("jatah: the request can never pass")
 	// ErrAboveShare is the ErrImpossible of a limit in mode Split.

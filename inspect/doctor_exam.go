@@ -114,7 +114,7 @@ func (n *Node) unknownNames() (all []Finding) {
 		all = append(all, Finding{Check: "names",
 			Problem: fmt.Sprintf("A rule on %s used an unknown name at %s: %v.",
 				n.parts.Name, m.At.UTC().Format(time.RFC3339), m),
-			Advice: "Correct the name, or define it. This finding ends ten minutes after the last such request."})
+			Advice: "Correct the name, or define it. This finding clears ten minutes after the last such request."})
 	}
 	return all
 }

@@ -132,7 +132,7 @@ func (w *review) checkViews() {
 			slices.Sort(both)
 			w.problem("views", both, fmt.Sprintf("%s is not seen as a member by %s, though others see it.",
 				name, list(missedBy)),
-				"This is normal for a few seconds after a start or a network fault. If it lasts, "+
+				"This is normal for a few seconds after a start or a network fault. If it persists, "+
 					"open TCP and UDP between them, and see their logs.")
 		}
 	}

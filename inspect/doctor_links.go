@@ -63,7 +63,7 @@ func (w *review) checkLink(from string, l *link) {
 	case l.Reach.Packet && l.Unresponsive > 0 && backMayWork:
 		w.problem("unresponsive", both, fmt.Sprintf("%s has not responded to %s for %v, though packets pass both ways.",
 			l.To, from, l.Unresponsive.Round(100*time.Millisecond)),
-			fmt.Sprintf("If it lasts, %s is overloaded or was paused: check its CPU usage, "+
+			fmt.Sprintf("If it persists, %s is overloaded or was paused: check its CPU usage, "+
 				"its CPU limit and jatah_pauses_total.", l.To))
 	}
 }

@@ -85,7 +85,7 @@ func (w *review) checkAddresses() {
 
 // checkEpochs looks for live nodes outside the membership view, and compares the views of the others.
 func (w *review) checkEpochs() {
-	const advice = "This is normal for a few seconds after a node joins or leaves. If it lasts, " +
+	const advice = "This is normal for a few seconds after a node joins or leaves. If it persists, " +
 		"open UDP and TCP between all nodes, and see their logs."
 	var newest membershipStatus // the one with the highest epoch
 	for _, name := range w.stateful() {
@@ -117,7 +117,7 @@ func (w *review) checkBackups() {
 				fmt.Sprintf("%s owns %s without a complete backup. If it crashes now, keys are lost.",
 					name, plural(s.UnderReplicated, "partition")),
 				"This is normal for some seconds after a node joins or leaves; stop no other node meanwhile. "+
-					"If it lasts, look for a broken link, or for a node whose memory is full.")
+					"If it persists, look for a broken link, or for a node whose memory is full.")
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (w *review) checkLoss() {
 		fmt.Sprintf("About %s of the keys have lost their usage: %d of %d partitions lost both copies, last at %s.",
 			share, sum.Partitions, w.info.Partitions, at),
 		"If the failed nodes have state files, start them. Otherwise restore long quotas from a backup, and set "+
-			"state_dir. This finding ends 24 hours after the loss.")
+			"state_dir. This finding clears 24 hours after the loss.")
 }
 
 // A lease lapses often if it has lapsed manyLapses times, and more than once in lapseEvery on average.
@@ -158,7 +158,7 @@ func (w *review) checkLeases() {
 			leaderless = append(leaderless, name)
 		case !s.Leased:
 			w.problem("lease", []string{name},
-				fmt.Sprintf("%s has no lease from the leader %s, so it decides for no key.", name, s.Leader),
+				fmt.Sprintf("%s has no lease from the leader %s, so it cannot decide for its keys.", name, s.Leader),
 				"Check that the leader runs, and that UDP passes both ways between it and all nodes.")
 		case s.Lapses >= manyLapses && s.Lapses > uint64(s.Uptime/lapseEvery):
 			w.note("lease", []string{name},
@@ -211,7 +211,8 @@ func (w *review) checkDistance() {
 	case trip > longest:
 		const step = 50 * time.Millisecond
 		enough := (trip*5/8 + step).Truncate(step)
-		w.problem("distance", []string{name}, seen+" Leases end before they are renewed, and the fallback decides then.",
+		w.problem("distance", []string{name}, seen+" Leases expire before they are renewed, and the fallback "+
+			"decides then.",
 			fmt.Sprintf("Set cluster.sync_interval to %v on all nodes, or run one cluster in each region.", enough))
 	case trip >= farApart:
 		w.note("distance", []string{name}, seen+" A decision near a limit can wait several times as long.",

@@ -37,7 +37,7 @@ func (w *review) checkZones() {
 		switch {
 		case len(members) == 1:
 			w.note("zones", members[zone],
-				fmt.Sprintf("All nodes are in the zone %s. Its loss would take every key with its backup.", zone),
+				fmt.Sprintf("All nodes are in the zone %s. If it fails, every key and its backup are lost.", zone),
 				"Spread the nodes over three zones, if you have them.")
 		case hasHalfOfVotes:
 			w.note("zones", members[zone],

@@ -80,7 +80,7 @@ func (k *probe) tellNext(t *text) {
 	case k.DryRun:
 		t.addf("%s passes. The limit is in dry run, and denies nobody.", request)
 	case k.lacksPermit():
-		t.addf("Denied now. The next request passes when a permit comes back.")
+		t.addf("Denied now. The next request passes when a permit is released.")
 	case k.RetryAfter > 0:
 		t.addf("Denied now. %s", next)
 	default:
@@ -112,7 +112,7 @@ func (k *probe) tellLeft(t *text, now time.Time) {
 	case s.ResetAfter == 0 || s.ResetAfter == bucket.Never:
 		t.addf("%d of %d are left.", s.Remaining, s.Burst)
 	default:
-		t.addf("%d of %d are left. All are back in %s.", s.Remaining, s.Burst, spanText(s.ResetAfter))
+		t.addf("%d of %d are left. Fully refilled in %s.", s.Remaining, s.Burst, spanText(s.ResetAfter))
 	}
 	if g := k.guarantee; g != nil {
 		t.addf("%d of %d guaranteed tokens are left. Beyond them, the key borrows from %s.", g.Remaining, g.Burst,

@@ -82,7 +82,8 @@ func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 		return KeyPage{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, q.Limit)
 	}
 	if q.Above > 0 && def.Mode == spec.Split {
-		return KeyPage{}, errs.Explain(hybrid.ErrInvalid, "in split mode no node knows how full a key is; list all keys")
+		return KeyPage{}, errs.Explain(hybrid.ErrInvalid, "in split mode no node knows a key's total usage; "+
+			"list all keys")
 	}
 	q.Limit = def.Name
 	request, err := q.request()
@@ -172,7 +173,7 @@ func (q *KeysQuery) request() (scanRequest, error) {
 	after, ok := readCursor(q.Limit, q.Cursor)
 	if !ok {
 		return scanRequest{}, errs.Explain(errs.ErrCursor, "the cursor is not from a page of this limit; "+
-			"pass it on unchanged, or leave it out to begin anew")
+			"pass it unchanged, or omit it to start over")
 	}
 	return scanRequest{Limit: q.Limit, Text: q.Contains, After: after, Count: cmp.Or(q.Count, DefaultKeys),
 		Above: q.Above}, nil

@@ -21,7 +21,7 @@ type Ban struct {
 	// should contain the address or a verified account, so that attackers cannot get other people banned.
 	Limit string `yaml:"limit,nonempty" want:"the name of one of the limits of the rule"`
 	// After is the number of denials before each ban. The default is 10.
-	After int `yaml:"after" min:"1" want:"how many denials make a ban, such as 10"`
+	After int `yaml:"after" min:"1" want:"the number of denials that trigger a ban, such as 10"`
 	// Base is the first ban, by default a second.
 	Base time.Duration `yaml:"base" min:"1ms"`
 	// Max is the longest ban, by default 15 minutes.
@@ -61,7 +61,7 @@ func (r *rule) addBan() error {
 	case limit < 0:
 		return bad("counts denials by the limit %q, which the rule does not use: name one of its limits", p.Limit)
 	case p.After < 0 || p.Base < 0 || p.Max < 0 || p.Forget < 0:
-		return bad("has a number below 0: After, Base, Max and Forget must be positive, or 0 for the default")
+		return bad("has a negative value: After, Base, Max and Forget must be positive, or 0 for the default")
 	case p.Base > p.Max:
 		return bad("begins with %v, which is longer than its Max of %v", p.Base, p.Max)
 	}

@@ -193,8 +193,8 @@ func TestInvalidBansAreRejected(t *testing.T) {
 		ruleLimits := []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}}
 		for want, p := range map[string]middleware.Ban{
 			"does not use":        {Limit: "other"},
-			"below 0":             {After: -1},
-			"below 0: ":           {Forget: -1},
+			"negative value":      {After: -1},
+			"negative value: ":    {Forget: -1},
 			"longer than its Max": {Base: time.Hour, Max: time.Minute},
 		} {
 			_, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: ruleLimits, Ban: &p}}})

@@ -221,8 +221,7 @@ func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte
 		b = problems.Append(b, slugLimited, status, problems.DetailBlocked)
 		b = append(b, `,"blocked":true`...)
 	case v.inFlight():
-		b = problems.Append(b, slugInFlight, status, "Too many requests are being served at once; "+
-			"try again when one of them has ended.")
+		b = problems.Append(b, slugInFlight, status, "Too many concurrent requests; try again when one has finished.")
 	case wait == jatah.Never:
 		b = problems.Append(b, slugLimited, status, problems.DetailNever)
 	default:

@@ -136,8 +136,8 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 			return nil, fmt.Errorf("%w: rule %q: %w", ErrConfig, c.Name, err)
 		}
 		if len(u.Key) == 0 {
-			return nil, fmt.Errorf("%w: rule %q has no key for the limit %q: say whose usage counts, "+
-				"for example ByIP", ErrConfig, c.Name, u.Limit)
+			return nil, fmt.Errorf("%w: rule %q has no key for the limit %q: set one, for "+
+				"example ByIP", ErrConfig, c.Name, u.Limit)
 		}
 		holdsPermit := l.Limit().Algorithm == jatah.Concurrency
 		if holdsPermit && slices.Contains(c.limiters, l) {

@@ -78,7 +78,7 @@ func (q *Request) affords(questions int) bool {
 	return questions <= maxQuestions && pathFits && q.size() <= maxReadBytes/variants
 }
 
-var errTooManyVariants = fmt.Errorf("%w: it can be read in too many ways for its size: "+
+var errTooManyVariants = fmt.Errorf("%w: it is too ambiguous: "+
 	"send a plain path, and each header once", ErrRequest)
 
 // size returns the bytes of the target and the headers.

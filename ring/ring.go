@@ -86,7 +86,7 @@ func New(cfg Config, members []string) (*Ring, error) {
 	slices.Sort(sorted)
 	sorted = slices.Compact(sorted)
 	if len(sorted) > 0 && sorted[0] == "" {
-		return nil, fmt.Errorf("%w: empty name, give each node a name of its own", ErrMember)
+		return nil, fmt.Errorf("%w: empty name, give each node a unique name", ErrMember)
 	}
 	r := &Ring{cfg: cfg, members: sorted}
 	if len(sorted) == 0 {

@@ -11,12 +11,12 @@ func connectionMetrics(pool *connections.Pool) prometheus.Collector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("jatah_http_"+name, help, labels, nil)
 	}
-	open := desc("connections", "Connections of all ports that are open now.")
-	bytes := desc("connections_bytes", "Memory that the connections of all ports hold now.")
-	maxBytes := desc("connections_max_bytes", "The bound on that memory.")
+	open := desc("connections", "Open connections on all ports.")
+	bytes := desc("connections_bytes", "Memory used by connections on all ports.")
+	maxBytes := desc("connections_max_bytes", "Maximum memory for connections.")
 	accepted := desc("connections_accepted_total", "Connections that were accepted.")
 	closed := desc("connections_rejected_total",
-		"Connections that were closed at a bound: on the number of all connections, or on their memory.", "bound")
+		"Connections closed at the connection limit or the connection memory limit.", "bound")
 
 	return prometheus.CollectorFunc(func(ch chan<- prometheus.Metric) {
 		count := func(desc *prometheus.Desc, n uint64, labels ...string) {

@@ -66,7 +66,7 @@ func Run(ctx context.Context, o Options) error {
 		if !errors.As(err, &apart) || ctx.Err() != nil {
 			return err
 		}
-		o.Logger.Warn("starting again, to join the older cluster", "member", apart.Node, "address", apart.Addr)
+		o.Logger.Warn("restarting to join the older cluster", "member", apart.Node, "address", apart.Addr)
 		if reloaded := s.reloaded.Load(); reloaded != nil {
 			o.Config = *reloaded
 		}
@@ -303,7 +303,7 @@ func (s *server) stop() {
 	httpErr := s.http.Shutdown(drain)
 	draining.Wait()
 	if err := errors.Join(httpErr, redisErr, envoyErr); err != nil {
-		s.Logger.Warn("requests were cut off", "after", drainTime, "error", err)
+		s.Logger.Warn("requests were aborted", "after", drainTime, "error", err)
 		s.http.Close()
 	}
 

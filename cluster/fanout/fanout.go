@@ -147,7 +147,7 @@ func (ts *Topics) Members() []Reply {
 // Call sends a request to one member, which may be this node. It returns the same errors as Reply.Err.
 func (ts *Topics) Call(ctx context.Context, node, topic string, request []byte) ([]byte, error) {
 	if len(request) > MaxRequest {
-		return nil, fmt.Errorf("%w: the request has %d bytes, at most %d are sent",
+		return nil, fmt.Errorf("%w: the request has %d bytes, the maximum is %d",
 			ErrBadResponse, len(request), MaxRequest)
 	}
 	var (
@@ -234,7 +234,7 @@ func decodeResponse(topic string, b []byte) ([]byte, error) {
 	case statusFailed:
 		return nil, fmt.Errorf("%w: %s", ErrBadResponse, body)
 	default:
-		return nil, fmt.Errorf("%w: status %d is not known here", ErrBadResponse, b[0])
+		return nil, fmt.Errorf("%w: unknown status %d", ErrBadResponse, b[0])
 	}
 }
 
@@ -261,7 +261,7 @@ func (ts *Topics) Serve(ctx context.Context, from string, b []byte) ([]byte, err
 	defer cancel()
 	body, err := t.handler(ctx, from, request)
 	if err == nil && len(body) > MaxResponse {
-		err = fmt.Errorf("the response has %d bytes, at most %d are sent", len(body), MaxResponse)
+		err = fmt.Errorf("the response has %d bytes, the maximum is %d", len(body), MaxResponse)
 	}
 	if err != nil {
 		text := err.Error()

@@ -61,10 +61,10 @@ func (s Spec) CheckOverride(o Override, now time.Time) error {
 	}
 	switch {
 	case !o.Until.IsZero() && !o.Until.After(now):
-		return badOverride("until", "the end %s is in the past; give a later time, or none",
+		return badOverride("until", "the expiry %s is in the past; give a later time, or none",
 			o.Until.UTC().Format(time.RFC3339))
 	case o.Until.UTC().Year() > 9999: // RFC 3339 cannot write it
-		return badOverride("until", "the end is after the year 9999 in UTC; give an earlier time, or none")
+		return badOverride("until", "the expiry is after the year 9999 in UTC; give an earlier time, or none")
 	case len(o.Note) > MaxNote:
 		return badOverride("note", "the note has %d bytes; shorten it to %d", len(o.Note), MaxNote)
 	case !utf8.ValidString(o.Note):
@@ -89,7 +89,7 @@ func (o *Override) checkKeys() error {
 	case isParts && !areWholeParts(parts):
 		return badOverride("prefix", "the prefix %.80q matches no key; give one or more whole parts of a key", o.Prefix)
 	case !isParts && strings.HasSuffix(o.Prefix, "*"):
-		return badOverride("prefix", "the prefix %.80q ends in *, which is no wildcard; leave the * out", o.Prefix)
+		return badOverride("prefix", "the prefix %.80q ends in *, which is not a wildcard; leave the * out", o.Prefix)
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func CheckEffect(s *Spec, o *Override) error {
 	_, planExists := s.Plans[o.Plan]
 	switch {
 	case o.Block && (hasPlan || hasQuota):
-		return badOverride("block", "a block has neither a plan nor a quota; give only one of them")
+		return badOverride("block", "a block cannot have a plan or a quota; give only one of them")
 	case hasPlan && hasQuota:
 		return badOverride("plan", "the override has a plan and a quota; give only one of them")
 	case hasPlan && !planExists:
@@ -165,7 +165,8 @@ func (s *Spec) checkDay(o *Override) error {
 	case o.BillingDay < 1 || o.BillingDay > 31:
 		return badOverride("billing_day", "the billing day is %d; give a day of the month, from 1 to 31", o.BillingDay)
 	case s.monthStart() == 0:
-		return badOverride("billing_day", "a billing day needs a limit with the calendar month, and %q is none", s.Name)
+		return badOverride("billing_day", "a billing day needs a limit with the calendar month, which %q "+
+			"does not have", s.Name)
 	}
 	return nil
 }

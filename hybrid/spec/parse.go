@@ -186,7 +186,7 @@ func CheckRequested(base, requested Spec) error {
 	after, _ := Compile(requested)
 	if after.retention() > max(maxRetention, before.retention()) {
 		return Errorf(base.Name, "usage would count for more than 70 days, and for longer than under the limit; "+
-			"define a plan for them")
+			"define a plan for this quota")
 	}
 	return nil
 }

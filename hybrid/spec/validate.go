@@ -30,11 +30,11 @@ var (
 // limits; jatah.CheckLimits also checks the chain of parents.
 func (s Spec) Validate() error {
 	if !limitNamePattern.MatchString(s.Name) {
-		return limitError("the name %.80q must be 1 to 64 characters out of letters, "+
+		return limitError("the name %.80q must be 1 to 64 characters from letters, "+
 			"digits and _.-/: without spaces", s.Name)
 	}
 	if isRate(s.Name) {
-		return limitError("the name %q reads as a rate; choose another name, "+
+		return limitError("the name %q looks like a rate; choose another name, "+
 			"or use this text in requests without defining it", s.Name)
 	}
 	return s.validateSettings()
@@ -64,7 +64,7 @@ func (s Spec) validateSettings() error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Plans)) {
 		if !planNamePattern.MatchString(name) {
-			return Errorf(s.Name, "the plan name %.80q must be 1 to 64 characters out of letters, digits and _.-", name)
+			return Errorf(s.Name, "the plan name %.80q must be 1 to 64 characters from letters, digits and _.-", name)
 		}
 		plan := s.Plans[name]
 		_, err := s.Under(plan)
@@ -116,7 +116,7 @@ func (s *Spec) validateQuota() error {
 	deniesAll := slices.ContainsFunc(rates, func(rate bucket.Rate) bool { return rate.Count == 0 })
 	switch {
 	case len(rates) == 0 && !s.countsPermits() && s.Max != 0:
-		return Errorf(s.Name, "the rate is missing; max has a meaning only for the algorithm concurrency")
+		return Errorf(s.Name, "the rate is missing; max applies only to the algorithm concurrency")
 	case len(rates) == 0 && !s.countsPermits():
 		return Errorf(s.Name, "the rate is missing; set one, or a rate of 0 per second to deny all")
 	case deniesAll && s.Burst > 0:
@@ -269,5 +269,5 @@ func CheckAlgorithm(name string) error {
 	if near := words.Nearest(name, known); near != "" {
 		return fmt.Errorf("%q is not an algorithm: did you mean %q?", words.Shorten(name), near)
 	}
-	return fmt.Errorf("%q is not an algorithm; there are %s", words.Shorten(name), strings.Join(known, ", "))
+	return fmt.Errorf("%q is not an algorithm; use one of %s", words.Shorten(name), strings.Join(known, ", "))
 }

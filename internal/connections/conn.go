@@ -21,7 +21,7 @@ const (
 )
 
 // ErrEvicted is returned for a connection that the pool has evicted.
-var ErrEvicted = errors.New("connections: the node is full, and this caller holds most")
+var ErrEvicted = errors.New("connections: limit reached, and this client uses the most")
 
 // Conn is a connection of a Pool. It is safe for concurrent use.
 //

@@ -325,7 +325,7 @@ func (p *Pool) evict(c *Conn, bound string) {
 	held := p.leave(c)
 	p.count(c, held)
 	c.interrupt(func() {
-		p.warn("connections are at their bound, so the caller that holds most loses one", c,
+		p.warn("connection or memory limit reached; closing a connection of the heaviest client", c,
 			"bound", bound, "bytes", held.bytes)
 	})
 	if c.waiters > 0 {

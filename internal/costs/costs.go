@@ -135,7 +135,7 @@ func Check(costs map[string]int64, burst int64) error {
 		case len(route) > MaxRoute:
 			return bad(route, "has a route of %d bytes; at most %d are allowed", len(route), MaxRoute)
 		case star >= 0 && star != len(route)-1:
-			return bad(route, `has a star before its end; only a final "*" is a wildcard, as in "/search/*"`)
+			return bad(route, `has a * before its end; only a final "*" is a wildcard, as in "/search/*"`)
 		case cost < 0:
 			return bad(route, "is %d; it must be 0 or more", cost)
 		case cost > burst && burst > 0:

@@ -72,7 +72,7 @@ func (n Node) decodeStruct(f *Field, target reflect.Value) {
 
 func (n Node) reportUnknown(member Node, f *Field, target reflect.Value) {
 	if n.secret { // a secret may stand in the place of a name
-		n.reportAt(member.name, "has an unknown field; there are %s", strings.Join(f.Names(), ", "))
+		n.reportAt(member.name, "has an unknown field; valid fields are %s", strings.Join(f.Names(), ", "))
 		return
 	}
 	what := "a top-level field"
@@ -238,7 +238,7 @@ func (n Node) quotesHint(f *Field, typ reflect.Type) string {
 	case f.Kind != Text || !n.isScalar():
 		return ""
 	case n.secret:
-		return "; this is not a text: put it in quotes"
+		return "; this is not a string: put it in quotes"
 	case f.setScalar(reflect.New(typ).Elem(), n.Text) != nil:
 		return ""
 	}

@@ -203,7 +203,7 @@ func (f *Field) defaultWant() string {
 	case Duration:
 		return "a duration such as 5s"
 	case Map, Struct:
-		return "fields, one `name: value` a line"
+		return "fields, one `name: value` per line"
 	}
 	return "a text"
 }

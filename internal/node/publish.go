@@ -47,7 +47,7 @@ func (n *Node) publish(ctx context.Context, l spec.Spec) (*Limiter, error) {
 	}
 	limiter, ok := n.Lookup(l.Name)
 	if !ok { // another node has removed it, or its parent, at this moment
-		return nil, fmt.Errorf("%w: %q was removed meanwhile", errs.ErrUnknownLimit, l.Name)
+		return nil, fmt.Errorf("%w: %q was removed concurrently", errs.ErrUnknownLimit, l.Name)
 	}
 	return limiter, nil
 }
@@ -210,6 +210,6 @@ func (n *Node) announce(ctx context.Context, limit string, names []string) {
 	ctx, cancel := context.WithTimeout(ctx, announceWait*time.Duration(1+len(names)/namesPerWait))
 	defer cancel()
 	if err := n.parts.Cluster.Announce(ctx, names...); err != nil {
-		n.cfg.Logger.Info("a change is not known everywhere yet", "limit", limit, "err", err)
+		n.cfg.Logger.Info("a change has not reached all nodes yet", "limit", limit, "err", err)
 	}
 }

@@ -59,7 +59,8 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *sp
 	}
 	leader := n.inspect.Info().Leader
 	if leader == "" {
-		return errs.Explain(hybrid.ErrUnreachable, "this node knows of no leader, which must compare the limit")
+		return errs.Explain(hybrid.ErrUnreachable, "a conditional change needs a leader, and this node knows "+
+			"of no leader")
 	}
 	ctx, cancel := context.WithTimeout(ctx, swapWait)
 	defer cancel()
@@ -141,7 +142,7 @@ func (n *Node) swap(ctx context.Context, q swapRequest) error {
 	case n.parts.Leaving.Load():
 		return hybrid.ErrClosed
 	case !bytes.Equal(sum[:], q.Old):
-		return errs.Explain(errs.ErrChanged, "%q has another definition", q.Name)
+		return errs.Explain(errs.ErrChanged, "%q has a different definition", q.Name)
 	case len(q.Next) == 0:
 		return n.changeLimit(ctx, q.Name, nil)
 	}

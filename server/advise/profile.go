@@ -136,7 +136,7 @@ func (p *profile) reason(kind Kind) string {
 	case Shared:
 		return accountsText(len(p.accounts)) + " share it, like an office"
 	case Failing:
-		return fmt.Sprintf("%d requests failed on %s, like guessing", p.failures, printable(p.failedPath))
+		return fmt.Sprintf("%d requests failed on %s, like password guessing", p.failures, printable(p.failedPath))
 	case Steady:
 		return fmt.Sprintf("a steady %.0f a minute for %d minutes, like a robot", p.longest.perMinute(),
 			p.longest.minutes)

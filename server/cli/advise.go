@@ -77,7 +77,7 @@ func adviseCommand() *cobra.Command {
 	flags.IntVar(&f.options.IPv6Prefix, "ipv6-prefix", 64, "the `bits` of an IPv6 address that identify a client")
 	flags.StringArrayVar(&f.limits, "limit", nil, "a `definition` to try, such as 100/min,burst=20; repeatable")
 	flags.StringVar(&f.html, "html", "", "also write a report with charts to this `file`")
-	flags.Var((*rateFlag)(&f.arrivals), "arrivals", "without a log: how fast requests come, such as 50/s")
+	flags.Var((*rateFlag)(&f.arrivals), "arrivals", "without a log: the request rate, such as 50/s")
 	flags.BoolVar(&f.asJSON, "json", false, "print the results as JSON")
 	completeWith(cmd, "key", advise.ByAddress, advise.ByAccount)
 	return cmd
@@ -100,7 +100,7 @@ func (f *adviseFlags) run(cmd *cobra.Command, logs []string) error {
 	logFlag := slices.IndexFunc(logFlags, given)
 	switch {
 	case len(logs) > 0 && given("arrivals"):
-		return usagef("--arrivals stands in for a log: give one or the other")
+		return usagef("--arrivals cannot be combined with a log: give one or the other")
 	case len(logs) > 0:
 		return f.adviseFromLogs(cmd, logs, stdin, rules)
 	case logFlag >= 0:
@@ -219,7 +219,7 @@ func checkReportFile(name string) error {
 	case err != nil:
 		return err
 	case !info.Mode().IsRegular():
-		return fmt.Errorf("%s is no ordinary file: give a name such as report.html", name)
+		return fmt.Errorf("%s is not a regular file: give a name such as report.html", name)
 	case info.Size() == 0 && filepath.Ext(name) == ".html": // an empty file of another name may be a new log
 		return nil
 	}
@@ -231,7 +231,8 @@ func checkReportFile(name string) error {
 	const doctype = "<!doctype html"
 	head, err := io.ReadAll(io.LimitReader(file, int64(len(doctype))))
 	if err == nil && !strings.EqualFold(string(head), doctype) {
-		return fmt.Errorf("%s exists and is no report, so it is not overwritten: give a name such as report.html", name)
+		return fmt.Errorf("%s exists and is not a report, so it is not overwritten: give a name such "+
+			"as report.html", name)
 	}
 	return err
 }

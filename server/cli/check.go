@@ -120,7 +120,7 @@ func describeAccess(w io.Writer, cfg config.Config) {
 	if t := cfg.TLS; t != nil {
 		clients := ""
 		if t.ClientCAs != nil {
-			clients = ", clients may show a certificate"
+			clients = ", clients may present a certificate"
 			if t.ClientAuth == config.RequireCertificate {
 				clients = ", clients need a certificate"
 			}

@@ -209,7 +209,7 @@ func (d *diagnosis) print(w io.Writer) {
 	case len(notes) > 0:
 		fmt.Fprintf(w, "no problem, %s\n", count(len(notes), "note"))
 	default:
-		fmt.Fprintln(w, "all is well")
+		fmt.Fprintln(w, "no problems found")
 	}
 }
 

@@ -144,7 +144,8 @@ func importRows(ctx context.Context, w, log io.Writer, limiter *client.Limiter, 
 		return fmt.Errorf("stopped after %d of %d rows: %s; it is safe to repeat the import",
 			done, len(rows), errtext.Plain(context.Cause(ctx)))
 	case counts[rowShort] > 0:
-		return errors.New("some keys fall short; give them a larger plan or an override, and repeat the import")
+		return errors.New("some keys have more usage than their quota allows; give them a larger plan or an " +
+			"override, and repeat the import")
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func keysCommand() *cobra.Command {
 			format := keysAsTable
 			switch {
 			case f.asJSON && f.asCSV:
-				return usagef("--json and --csv exclude each other: give one of them")
+				return usagef("--json and --csv are mutually exclusive")
 			case f.asJSON:
 				format = keysAsJSON
 			case f.asCSV:

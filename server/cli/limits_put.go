@@ -35,8 +35,8 @@ func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer) error {
 		http.StatusOK, http.StatusCreated)
 	switch {
 	case status == http.StatusPreconditionFailed:
-		return fmt.Errorf("somebody has just changed %s, so nothing was changed now; "+
-			"look at it with `jatah limits --json`, and try again", name)
+		return fmt.Errorf("%s was changed concurrently, so this change was not applied; review it with `jatah limits "+
+			"--json`, and try again", name)
 	case err != nil:
 		return err
 	case f.asJSON:

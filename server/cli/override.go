@@ -26,7 +26,7 @@ import (
 const overridesPath = "/v1/overrides"
 
 const blockHelp = `Denies all requests of KEY under LIMIT, on all nodes. Several arguments are the parts of one key.
-The key keeps its usage and its override. "jatah unblock" ends the block, which has no end without --for.`
+The key keeps its usage and its override. "jatah unblock" ends the block, which is permanent without --for.`
 
 const blockExamples = `  jatah block api user:42 --for 1h --note "ticket 1234"
   jatah block api acme bob              # the key of the two parts acme and bob
@@ -42,7 +42,7 @@ Under a limit with a calendar, a QUOTA without --billing-day lasts until the key
 has no end. Use --for or --permanent to choose. You must choose if such a QUOTA replaces a permanent override.
 
 The override wins over the limit's definition and the request's plan. The key keeps what it has used.
-The override replaces an earlier one of the key, which does not come back. A block stays.`
+The override replaces an earlier one of the key, which is not restored later. A block stays.`
 
 const overrideExamples = `  jatah override api user:42 500/min --for 1d --note "ticket 1234"
   jatah override api user:42 10/s+5000/h,burst=50
@@ -72,7 +72,8 @@ func (f *overrideFlags) register(cmd *cobra.Command) {
 	f.target.register(cmd)
 	cmd.ValidArgsFunction = f.node.completeLimit
 	flags := cmd.Flags()
-	flags.StringVar(&f.lasts, "for", "", "end after this `time`, such as 1d, or with the key's calendar window: window")
+	flags.StringVar(&f.lasts, "for", "", "expire after this `time`, such as 1d, or with the key's calendar "+
+		"window: window")
 	flags.StringVar(&f.note, "note", "", "`text` for other operators, such as the reason; denied callers never see it")
 	flags.BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
 }
@@ -107,7 +108,7 @@ func overrideCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.plan, "plan", "", "the `name` of a plan of the limit, instead of QUOTA")
 	cmd.Flags().Int64Var(&f.max, "max", 0, "the `permits` under a concurrency limit, instead of QUOTA")
 	cmd.Flags().IntVar(&f.day, "billing-day", 0, "the `day` on which the key's calendar months begin, 1 to 31")
-	cmd.Flags().BoolVar(&f.permanent, "permanent", false, "set no end, even under a limit with a calendar")
+	cmd.Flags().BoolVar(&f.permanent, "permanent", false, "never expire, even under a limit with a calendar")
 	cmd.AddCommand(listCommand(&f.node), removeCommand(&f.node))
 	return cmd
 }
@@ -219,7 +220,7 @@ func (f *overrideFlags) span(cmd *cobra.Command, o *client.Override) (string, er
 	all, err := f.node.overrides(cmd.Context(), url.Values{"limit": {o.Limit}})
 	for _, old := range all {
 		if !old.Block && old.Until.IsZero() && keysOf(&old) == keysOf(o) {
-			return "", usagef("this would replace a permanent override (%s), which does not come back: "+
+			return "", usagef("this would replace a permanent override (%s), which is not restored later: "+
 				"choose --permanent or --for window", effectOf(&old))
 		}
 	}
@@ -301,7 +302,7 @@ func quotaOf(o *client.Override) string {
 
 func endOf(o *client.Override) string {
 	if o.Until.IsZero() {
-		return "without an end"
+		return "with no expiry"
 	}
 	return "until " + showEnd(o.Until)
 }

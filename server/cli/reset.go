@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-const resetHelp = `Makes KEY full again under LIMIT, as if it was never used.
+const resetHelp = `Clears the usage of KEY under LIMIT.
 Several arguments are the parts of one key.
 A reset cannot be undone. It does not refill a parent of the limit, and does not end a block.
 The permits of a concurrency limit cannot be reset.`
@@ -18,7 +18,7 @@ func resetCommand() *cobra.Command {
 	var node api
 	cmd := &cobra.Command{
 		Use:               "reset LIMIT KEY...",
-		Short:             "make a key full again",
+		Short:             "clear the usage of a key",
 		Long:              resetHelp,
 		Args:              limitAndKey,
 		ValidArgsFunction: node.completeLimit,

@@ -14,11 +14,11 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-const secretHelp = `Makes and changes the secrets that encrypt the traffic between nodes.
+const secretHelp = `Generates and rotates the secrets that encrypt the traffic between nodes.
 For the keys that a limit counts, see "jatah keys".
 
 A rotation has three steps: add a new secret, move it to the front, and remove the old one.
-Make each step on one machine, and copy the file to all nodes before the next step. Running nodes reload it.
+Perform each step on one machine, and copy the file to all nodes before the next step. Running nodes reload it.
 With --addr or JATAH_ADDR, the command rejects a step that would cut a member off.`
 
 // secretFlags are the flags of new, list and rotate.
@@ -32,7 +32,7 @@ func secretCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "secret",
 		SuggestFor: []string{"key"},
-		Short:      "make and change the secrets that nodes encrypt with",
+		Short:      "generate and rotate the cluster's secrets",
 		Long:       secretHelp,
 		Args:       cobra.ArbitraryArgs,
 		RunE:       needsSubcommand,
@@ -52,7 +52,7 @@ func secretCommand() *cobra.Command {
 	}
 	add("new", "print a new secret", printNewSecret)
 	add("list", "print the fingerprints of the secrets of --file, or of all nodes at --addr", f.list)
-	add("rotate", "make the next step of a rotation in --file", f.rotate)
+	add("rotate", "perform the next step of a rotation in --file", f.rotate)
 	return cmd
 }
 

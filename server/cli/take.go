@@ -114,7 +114,7 @@ func describeDecision(d client.Decision) string {
 	}
 	fmt.Fprintf(&b, ", cost %d; %d left", d.Cost, d.Remaining)
 	if d.Delay > 0 {
-		fmt.Fprintf(&b, ", go on in %v", d.Delay)
+		fmt.Fprintf(&b, ", proceed in %v", d.Delay)
 	}
 	switch {
 	case d.OK && d.ResetAfter > 0 && d.ResetAfter != client.Never:

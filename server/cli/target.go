@@ -26,8 +26,8 @@ type target struct {
 }
 
 func (f *targetFlags) register(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.firstParts, "prefix", false, "mean all keys of several parts whose first parts are KEY")
-	cmd.Flags().BoolVar(&f.textPrefix, "text-prefix", false, "mean all keys of one part that begin with the text KEY")
+	cmd.Flags().BoolVar(&f.firstParts, "prefix", false, "match all keys of several parts whose first parts are KEY")
+	cmd.Flags().BoolVar(&f.textPrefix, "text-prefix", false, "match all keys of one part that begin with the text KEY")
 }
 
 // read takes the arguments LIMIT KEY...

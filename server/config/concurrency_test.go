@@ -23,10 +23,10 @@ func TestThePlansOfAConcurrencyLimitHaveAMax(t *testing.T) {
 	for fields, says := range map[string]string{
 		jobs + "plans: {pro: {}}":                                             "`max: `",
 		jobs + "plans: {pro: {max: 0}}":                                       "too small",
-		jobs + "plans: {pro: {rate: 1/s}}":                                    "rate has no meaning",
+		jobs + "plans: {pro: {rate: 1/s}}":                                    "rate does not apply",
 		jobs + "plans: {a: {max: 3}}, overrides: [{key: k, plan: a, max: 3}]": "keep the plan, or the quota",
-		"rate: 1/s, plans: {pro: {max: 3}}":                                   "max has no meaning",
-		"rate: 1/s, overrides: [{key: k, rate: 2/s, max: 3}]":                 "max has no meaning",
+		"rate: 1/s, plans: {pro: {max: 3}}":                                   "max does not apply",
+		"rate: 1/s, overrides: [{key: k, rate: 2/s, max: 3}]":                 "max does not apply",
 	} {
 		if _, err := read(fields); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v, which does not say %q", fields, err, says)
@@ -49,8 +49,8 @@ func TestAConcurrencyLimitHasAMaxAndNoRate(t *testing.T) {
 	}
 	for limit, says := range map[string]string{
 		"jobs=algorithm=concurrency":                 "max is 0",
-		"jobs=5/s,algorithm=concurrency,max=2":       "rate has no meaning",
-		"jobs=5/s,max=2":                             "max has no meaning",
+		"jobs=5/s,algorithm=concurrency,max=2":       "rate does not apply",
+		"jobs=5/s,max=2":                             "max does not apply",
 		"jobs=5/s,ttl=30s":                           "only the algorithm concurrency has a ttl",
 		"jobs=algorithm=concurrency,max=0":           "too small",
 		"jobs=algorithm=concurrency,max=1,ttl=never": "not a duration",

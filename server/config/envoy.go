@@ -40,7 +40,7 @@ func (l *loader) checkEnvoy() {
 	switch {
 	case isLoopback(address):
 	case l.cfg.TokensFile == "" && !certified:
-		l.problem(l.at[envoyBindPath], envoyBindPath, "other machines can reach %s, so Envoy must prove who it is: "+
+		l.problem(l.at[envoyBindPath], envoyBindPath, "other machines can reach %s, so Envoy must authenticate: "+
 			"set tokens_file with a token of the role take, or tls.client_ca_file, or listen on 127.0.0.1", address)
 	case l.cfg.TLS == nil:
 		l.warn("envoy without tls: Envoy sends its token to %s in the clear", address)
@@ -92,7 +92,7 @@ func (l *loader) checkNamedLimit(rule rules.Rule) {
 	}
 	limit := l.limits[i]
 	if limit.Algorithm == jatah.Concurrency {
-		l.problem(at, "", "the limit %q has permits, and Envoy never gives one back: name a limit with a rate",
+		l.problem(at, "", "the limit %q counts permits, which Envoy never releases: name a limit with a rate",
 			limit.Name)
 	}
 	if _, known := limit.Plans[rule.Plan]; rule.Plan != "" && !known {

@@ -113,7 +113,7 @@ func (l *loader) setText(at place, path, value string) {
 	}
 	f, known := fieldByPath(path)
 	if !known {
-		l.problem(at, path, "is no field")
+		l.problem(at, path, "is not a setting")
 		return
 	}
 	texts := []string{value}

@@ -18,7 +18,7 @@ func (m *memory) UnmarshalText(text []byte) error {
 		return fmt.Errorf("%.40q is not an amount of memory: write one such as 512MiB or 2GiB", text)
 	}
 	if bytes < node.MinMemory {
-		return fmt.Errorf("%s is too little: write at least %dMiB", text, node.MinMemory>>20)
+		return fmt.Errorf("%s is too small: write at least %dMiB", text, node.MinMemory>>20)
 	}
 	*m = memory(bytes)
 	return nil

@@ -45,7 +45,8 @@ func ParseSecrets(data []byte) ([][]byte, error) {
 		}
 	}
 	if len(secrets) == 0 {
-		return nil, errors.New("has no secret in it: write one on a line of its own (make one with: jatah secret new)")
+		return nil, errors.New("has no secret in it: write one on a line of its own (generate one with: " +
+			"jatah secret new)")
 	}
 	return secrets, nil
 }
@@ -58,7 +59,7 @@ func (k *keyring) add(text string) error {
 	case slices.ContainsFunc(*k, func(o []byte) bool { return bytes.Equal(o, secret) }):
 		return errors.New("repeats an earlier secret: keep one of them")
 	case len(*k) == cluster.MaxSecrets:
-		return fmt.Errorf("is one secret too many: at most %d are accepted at once", cluster.MaxSecrets)
+		return fmt.Errorf("exceeds the maximum of %d secrets", cluster.MaxSecrets)
 	}
 	*k = append(*k, secret)
 	return nil
@@ -67,7 +68,7 @@ func (k *keyring) add(text string) error {
 func decodeSecret(s string) ([]byte, error) {
 	secret, err := base64.StdEncoding.DecodeString(s)
 	// The value itself must not reach a log through the message.
-	const want = "16, 24 or 32 bytes in base64 (make one with: jatah secret new)"
+	const want = "16, 24 or 32 bytes in base64 (generate one with: jatah secret new)"
 	if err != nil {
 		return nil, errors.New("is not base64: it must be " + want)
 	}
@@ -104,8 +105,8 @@ func (l *loader) checkSecrets() {
 			continue
 		}
 		l.problem(l.at[port.Field], port.Field, "%s can be reached from the network, where anyone could join: "+
-			"set cluster.secret (make one with: jatah secret new) or cluster.secret_file, "+
-			"use 127.0.0.1, or say insecure: true under cluster", port.Address)
+			"set cluster.secret (generate one with: jatah secret new) or cluster.secret_file, "+
+			"use 127.0.0.1, or set insecure: true under cluster", port.Address)
 		return // one message is enough
 	}
 }
@@ -114,7 +115,7 @@ func (l *loader) checkSecrets() {
 func (l *loader) readSecretFile(file credentialFile) {
 	path, at := l.cfg.SecretFile, l.at[secretFilePath]
 	if file.err != nil {
-		remedy := "copy it from another node, or make the first with: (umask 077; jatah secret new > " + path + ")"
+		remedy := "copy it from another node, or generate the first with: (umask 077; jatah secret new > " + path + ")"
 		l.problem(at, secretFilePath, "%v%s", file.err, ifAbsent(file.err, remedy))
 		return
 	}

@@ -134,9 +134,10 @@ func (l *loader) checkHTTP() {
 	switch {
 	case isLoopback(c.HTTP):
 	case c.TokensFile == "" && c.InsecureAdmin:
-		l.warn("insecure_admin: whoever reaches %s may change limits, reset keys and forget members", c.HTTP)
+		l.warn("insecure_admin: anyone who can reach %s may change limits, reset keys and forget members", c.HTTP)
 	case c.TokensFile == "" && !c.TLS.requiresCertificate():
-		l.warn("no tokens_file: whoever reaches %s may take and read; admin calls are answered on this machine only",
+		l.warn("no tokens_file: anyone who can reach %s may take and read; admin calls are answered on this "+
+			"machine only",
 			c.HTTP)
 	case c.TokensFile != "" && c.TLS == nil:
 		l.warn("tokens without tls: clients send their tokens to %s in the clear", c.HTTP)

@@ -29,7 +29,7 @@ func readYAMLDir(field, path string, at place, configFile string) yamlFiles {
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		dir.cannotRead(at, field, err, "make the directory, or remove the setting")
+		dir.cannotRead(at, field, err, "create the directory, or remove the setting")
 		return dir
 	}
 	var seen []os.FileInfo

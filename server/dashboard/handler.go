@@ -134,7 +134,7 @@ func uncached(serve http.HandlerFunc) http.HandlerFunc {
 }
 
 func notFound(w http.ResponseWriter) {
-	writeProblem(w, "unknown-path", http.StatusNotFound, "There is no such part of the dashboard; the page is at /.")
+	writeProblem(w, "unknown-path", http.StatusNotFound, "Page not found; the dashboard is at /.")
 }
 
 func writeProblem(w http.ResponseWriter, slug string, status int, detail string) {

@@ -37,7 +37,7 @@ func Config(sources *config.Sources, cfg *config.Config) (all []Finding) {
 func secretFindings(sources *config.Sources, cfg *config.Config) (all []Finding) {
 	if cfg.Node.Insecure && len(cfg.Node.Secrets()) == 0 {
 		all = append(all, Problemf("secret",
-			"Set cluster.secret_file (make the secret with: openssl rand -base64 32) and remove insecure.",
+			"Set cluster.secret_file (generate the secret with: openssl rand -base64 32) and remove insecure.",
 			"cluster.insecure is set: anyone who can send packets to %s can join, and read and change the counters.",
 			cfg.Node.Bind))
 	}

@@ -129,8 +129,8 @@ func (s *Server) recoverPanic(
 ) (_ any, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			s.node.Engine().Recovered("a call of Envoy", cause)
-			err = status.Error(codes.Internal, "the call has met a bug; the node's log has the details")
+			s.node.Engine().Recovered("a call from Envoy", cause)
+			err = status.Error(codes.Internal, "internal error; see the node's log for details")
 		}
 	}()
 	return h(ctx, req)

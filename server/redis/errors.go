@@ -20,10 +20,10 @@ const (
 	errLargeRequest = "ERR the command or transaction is larger than 2 MiB; send it in parts"
 	errLargeReply   = "ERR the reply would be larger than 2 MiB; ask for less at once"
 	errMuchWork     = "ERR the transaction would read and rewrite more than 32 MiB of values; send it in parts"
-	errEvicted      = "OOM the connections of this node are at their bound, and this client holds most; " +
+	errEvicted      = "OOM this node is at its connection or memory limit, and this client uses the most; " +
 		"open fewer connections, send less at once, or raise max_memory or max_connections"
 
-	purpose = "This port of Jatah is for rate limiters and is no general database. COMMAND LIST names its commands."
+	purpose = "This port of Jatah is for rate limiters, not a general database. COMMAND LIST shows its commands."
 )
 
 func errArity(name string) string { return "ERR wrong number of arguments for '" + name + "' command" }
@@ -36,11 +36,11 @@ func errUnknown(name []byte) string {
 func errEngine(err error) string {
 	switch {
 	case errors.Is(err, hybrid.ErrUnavailable):
-		return "TRYAGAIN No owner of the key can decide now. The command was not carried out."
+		return "TRYAGAIN No owner of the key can decide now. The command was not executed."
 	case errors.Is(err, kv.ErrNoHandler):
 		return "TRYAGAIN The owner of the key runs no Redis commands. An embedded node must call redis.New."
 	case errors.Is(err, hybrid.ErrUnreachable), errors.Is(err, hybrid.ErrClosed):
-		return "CLUSTERDOWN The owner of the key did not answer. The command may have been carried out."
+		return "CLUSTERDOWN The owner of the key did not answer. The command may have been executed."
 	case errors.Is(err, connections.ErrEvicted):
 		return errEvicted
 	case errors.Is(err, hybrid.ErrOverflow):

@@ -172,7 +172,7 @@ func TestPanicEndsOnlyItsCommand(t *testing.T) {
 		panic("a bug")
 	}
 	inCluster(t, 1, Config{}, func(r *rig) {
-		r.dial(0).expect("INCR k -> 1\nDECR k -> ERR the command hit a bug...\nINCR k -> 2")
+		r.dial(0).expect("INCR k -> 1\nDECR k -> ERR internal error...\nINCR k -> 2")
 		if n := r.server(0).node.Inspect().Stats().Panics; n != 1 {
 			t.Errorf("%d panics are counted, want 1", n)
 		}

@@ -322,7 +322,7 @@ func (c *conn) await(g *gap) []byte {
 	}
 	n := resp.ReplyLen(call.unread)
 	if n <= 0 {
-		return errorReply("ERR the owner of the key sent a broken reply")
+		return errorReply("ERR the owner of the key sent a malformed reply")
 	}
 	reply := call.unread[:n]
 	call.unread = call.unread[n:]

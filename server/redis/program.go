@@ -181,7 +181,7 @@ func (r *runner) undoPanic(cmd *spec, savepoint, replyStart int) {
 	if cause := recover(); cause != nil {
 		r.server.node.Engine().Recovered("the Redis command "+cmd.name, cause)
 		r.undo(savepoint, replyStart)
-		r.out.Error("ERR the command hit a bug in Jatah and has changed nothing; see the log of the key's owner")
+		r.out.Error("ERR internal error in Jatah, nothing was changed; see the log of the key's owner")
 	}
 }
 

@@ -62,7 +62,7 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 	wrong := map[string]string{
 		"100/fortnight": "fortnight", "5/s,brust=2": `"burst"`, "5/s,burst=0": "1 or more",
 		"5/s,burst=1,burst=2": "twice", "burst=2": "rate ... 100/min", "5/s,mode=fast": "strict", "1/year": "70 days",
-		"5/s,queue=3": "no meaning", "5/s\r\n,": "ASCII", "5/s,algorithm=sliding_log,max_log=1e6": "under a name",
+		"5/s,queue=3": "does not apply", "5/s\r\n,": "ASCII", "5/s,algorithm=sliding_log,max_log=1e6": "under a name",
 		"5/s,parent=7/h": "name of another limit", "5/S": "rate: malformed",
 		strings.Repeat("9/d+", 9): "more than 8", "9e9/d,costs=/" + strings.Repeat("a", 240) + ":2": "in full",
 	}

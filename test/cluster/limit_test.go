@@ -46,9 +46,9 @@ func TestLimitsComeBackAsTheyWereDefined(t *testing.T) {
 
 func TestDefinitionsThatCannotBe(t *testing.T) {
 	for want, l := range map[string]jatah.Limit{
-		"both given": {Rate: jatah.PerSecond(1), Rates: []jatah.Rate{jatah.PerSecond(1), jatah.PerHour(9)}},
-		"is unknown": {Rate: jatah.PerSecond(1), Algorithm: "tokens"},
-		"no meaning": {Rate: jatah.PerSecond(1), Calendar: "day"},
+		"both given":     {Rate: jatah.PerSecond(1), Rates: []jatah.Rate{jatah.PerSecond(1), jatah.PerHour(9)}},
+		"is unknown":     {Rate: jatah.PerSecond(1), Algorithm: "tokens"},
+		"does not apply": {Rate: jatah.PerSecond(1), Calendar: "day"},
 		"plan name": {Rate: jatah.PerSecond(1),
 			Plans: map[string]jatah.Plan{"a b": {Rate: jatah.PerSecond(1)}}},
 		`plan "pro"`: {Rate: jatah.PerSecond(1),

@@ -36,7 +36,7 @@ func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 		"--limit", "api=10/s")
 	apart.waitReady() // if n1 reached it any sooner, it would simply join
 	write("apart", b, a)
-	entry := apart.waitLog("starting again, to join the older cluster")
+	entry := apart.waitLog("restarting to join the older cluster")
 	if entry["member"] != "n1" || entry["address"] != old.bind {
 		t.Errorf("%v", entry)
 	}
@@ -62,7 +62,7 @@ func TestANodeThatStartsAgainHasWhatItWasGivenSince(t *testing.T) {
 	apart.waitLog("secrets changed")
 	between := startServer(t, "--node", "n3", "--bind", "127.0.0.1:0", "--join", old.bind+","+apart.bind,
 		"--secret-file", write("between", c), "--limit", "api=10/s")
-	apart.waitLog("starting again, to join the older cluster")
+	apart.waitLog("restarting to join the older cluster")
 	wait(t, "three members being seen", func() bool { return len(old.members("alive")) == 3 })
 	terminate(t, between)
 	terminate(t, apart)

@@ -187,7 +187,7 @@ func TestEnvoyHealthFollowsTheNode(t *testing.T) {
 	if err != nil || answer.GetOverallCode() != rlsv3.RateLimitResponse_OK {
 		t.Errorf("the call that had begun: %v, %v", &answer, err)
 	}
-	if code := first.exitCode(); code != 0 || first.findLog("requests were cut off") != nil {
+	if code := first.exitCode(); code != 0 || first.findLog("requests were aborted") != nil {
 		t.Errorf("the stop was not graceful: exit code %d", code)
 	}
 }

@@ -110,7 +110,7 @@ function unavailable(headers: Headers, waitMs: number): Verdict {
 
 function denied({ limit, source, blocked, retryAfterMs }: Decision, headers: Headers, accept: string): Verdict {
   if (source === "deny") return unavailable(headers, retryAfterMs || 1000);
-  let detail = "Too many requests; try again when retry_after_ms have passed.";
+  let detail = "Too many requests; retry after retry_after_ms milliseconds.";
   if (blocked) {
     headers.set("Jatah-Blocked", "true");
     detail = "The operator of this service has blocked these requests.";

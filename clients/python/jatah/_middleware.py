@@ -45,7 +45,7 @@ def denial(d: Decision, limit: str, accept: str) -> Verdict:
     if d.source == "deny":
         return unavailable(headers, wait)
     extra = {}
-    detail = "Too many requests; try again when retry_after_ms have passed."
+    detail = "Too many requests; retry after retry_after_ms milliseconds."
     if d.blocked:
         detail = "The operator of this service has blocked these requests."
         headers["jatah-blocked"] = "true"

@@ -57,14 +57,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} does not answer Prometheus.'
-          description: 'The process is not there, or its HTTP port cannot be reached from here.'
+          description: 'The process is down, or its HTTP port cannot be reached from here.'
       - alert: JatahMembersDisagree
         expr: max by (job) (jatah_members{state="alive"}) != min by (job) (jatah_members{state="alive"})
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: 'Nodes of {{ $labels.job }} see different members: one sees {{ $value }}, another fewer.'
-          description: 'The network is partitioned, or some have another secret or cluster name. After grace each
+          description: 'The network is partitioned, or some have a different secret or cluster name. After grace each
             side uses the whole of every limit.'
       - alert: JatahNoLeader
         expr: max by (job) (jatah_leader unless jatah_stateless == 1) == 0
@@ -78,8 +78,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.instance }} has no lease, so it decides for no key.'
-          description: 'It does not reach a leader. jatah doctor names the broken link.'
+          summary: '{{ $labels.instance }} has no lease, so it cannot decide for its keys.'
+          description: 'It cannot reach a leader. jatah doctor names the broken link.'
       - alert: JatahStatelessOnItsOwn
         expr: count by (job) (jatah_leased == 0 and jatah_ready == 1 and jatah_stateless == 1)
         for: 1m
@@ -93,7 +93,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The lease of {{ $labels.instance }} has lapsed more than five times in ten minutes.'
-          description: 'Packets are lost, or the processor of this node or of the leader is throttled.'
+          description: 'Packets are lost, or the CPU of this node or of the leader is throttled.'
       - alert: JatahUnavailable
         expr: rate(jatah_unavailable_total[2m]) > 0
         for: 3m
@@ -107,7 +107,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} is not ready.'
-          description: 'GET /readyz says why: no seed answers (correct join), or too few nodes have met to found a
+          description: 'GET /readyz says why: no seed answers (correct join), or too few nodes have joined to form a
             cluster (see expect).'
       - alert: JatahUnderReplicated
         expr: jatah_partitions_under_replicated > 0
@@ -149,7 +149,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} cannot write its state file.'
-          description: 'Its log says why; the disk may be full. Until it can, a stop of the whole cluster forgets what
+          description: 'Its log says why; the disk may be full. Meanwhile, a full cluster restart loses what
             was used since.'
       - alert: JatahConfigReloadRejected
         expr: jatah_config_last_reload_successful == 0
@@ -157,7 +157,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} rejected its configuration and keeps the previous one.'
-          description: 'Its log says line and column; jatah check FILE does too. A restart would fail.'
+          description: 'Its log shows the line and column; jatah check FILE does too. A restart would fail.'
       - alert: JatahTickSlow
         expr: job_instance:jatah_tick_duration_seconds:p99_5m > 0.05
         for: 5m
@@ -165,7 +165,7 @@ groups:
         annotations:
           summary: 'One sync in a hundred takes {{ $value | humanizeDuration }} or longer on {{ $labels.instance }}; the
             sync interval is 100 ms by default.'
-          description: 'The processor is throttled, or the node has too many active keys: give it more processor, or
+          description: 'The CPU is throttled, or the node has too many active keys: add CPU or
             more nodes. A node that is late by more than 250 ms counts as paused.'
       - alert: JatahPaused
         expr: increase(jatah_pauses_total[10m]) > 0
@@ -179,7 +179,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has no capacity for new keys.'
-          description: 'Requests of new keys are decided by overflow: {{ $labels.policy }}. Raise the bound on keys or
+          description: 'Requests of new keys are decided by overflow: {{ $labels.policy }}. Raise the maximum for keys or
             memory, or choose a key with fewer distinct values.'
       - alert: JatahRedisUnsupported
         expr: increase(jatah_redis_unsupported_total[10m]) > 0
@@ -192,5 +192,5 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} could not hand off keys that it owned.'
-          description: 'The new owners have not taken its records for a minute. The node goes on trying. Run jatah
+          description: 'The new owners have not taken its records for a minute. The node keeps trying. Run jatah
             doctor.'

@@ -104,7 +104,7 @@ func (c *Inline) Keep(limit string, written, canonical Key, create func() (*Vari
 		if full {
 			if !c.warned {
 				c.Logger.Warn("the cache of inline limits is full: find the caller that sends so many, "+
-					"or define limits under names", "definitions", lazymap.Len(&c.recent), "rejected", limit)
+					"or define named limits", "definitions", lazymap.Len(&c.recent), "rejected", limit)
 			}
 			c.warned = true
 			return nil, c.ErrFull

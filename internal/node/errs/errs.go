@@ -18,7 +18,7 @@ import (
 var (
 	ErrUnknownLimit    = errors.New("jatah: unknown limit")
 	ErrUnknownOverride = errors.New("jatah: unknown override")
-	ErrChanged         = errors.New("jatah: the limit was changed meanwhile")
+	ErrChanged         = errors.New("jatah: the limit was changed concurrently")
 )
 
 // These causes wrap jatah.ErrInvalid.

@@ -95,7 +95,7 @@ func (p *Node) checkBackups(ctx context.Context, confirmed map[string]uint64) er
 		case err != nil:
 			return fmt.Errorf("%s does not respond", member)
 		case status.Epoch != own.Epoch:
-			return fmt.Errorf("%s has another membership view", member)
+			return fmt.Errorf("%s has a different membership view", member)
 		case status.UnderReplicated > 0:
 			return fmt.Errorf("%s has %d under-replicated partitions", member, status.UnderReplicated)
 		}

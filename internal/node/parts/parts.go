@@ -131,14 +131,14 @@ func (p *Node) whyNotSettled() error {
 		return errs.Explain(errs.ErrNotReady, "waiting for a stateful node to admit this one")
 	case p.Expect >= 2*stateful:
 		return errs.Explain(errs.ErrNotReady,
-			"%d of the %d stateful nodes of Config.Expect (cluster.expect) have met; start more than half",
+			"%d of the %d stateful nodes of Config.Expect (cluster.expect) have joined; start more than half",
 			stateful, p.Expect)
 	case !v.SeedQuorum:
 		return errs.Explain(errs.ErrNotReady,
 			"most seeds do not answer yet; start the other nodes, or correct Config.Join "+
 				"(cluster.join). Without an answer this node starts its own cluster after Config.Grace")
 	}
-	return errs.Explain(errs.ErrNotReady, "waiting for a place in the membership view")
+	return errs.Explain(errs.ErrNotReady, "waiting to be added to the membership view")
 }
 
 func isClosed(signal <-chan struct{}) bool {

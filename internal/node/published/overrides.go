@@ -110,7 +110,7 @@ func DecodeOverride(name string, value []byte) (*Override, error) {
 		return nil, err
 	}
 	if OverrideName(o.Limit, o.Override) != name {
-		return nil, fmt.Errorf("%w: the override has the name of another", wire.ErrMalformed)
+		return nil, fmt.Errorf("%w: the override is stored under the wrong name", wire.ErrMalformed)
 	}
 	o.encoded = value
 	o.Until = o.Until.UTC()

@@ -157,8 +157,8 @@ func (d *Dir) replaceLimits(pending []cluster.Change) error {
 	d.failures.Add(1)
 	if d.limits.warnedAt.IsZero() || now.Sub(d.limits.warnedAt) >= stateWarnEvery {
 		d.limits.warnedAt = now
-		d.cfg.Logger.Error("published limits and overrides not written; a stop of the whole cluster would forget "+
-			"what changed", "file", d.limitsPath(), "err", err)
+		d.cfg.Logger.Error("published limits and overrides not written; a full cluster restart would "+
+			"lose the changes", "file", d.limitsPath(), "err", err)
 	}
 	return errtext.Errorf("%w: %w", errs.ErrNotSaved, err)
 }

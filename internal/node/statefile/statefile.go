@@ -212,7 +212,7 @@ func readState(data []byte, want stateHeader) ([]byte, error) {
 	}
 	bodyEnd := len(data) - sha256.Size
 	if len(rest) == 0 || bodyEnd <= len(line) {
-		return nil, fmt.Errorf("%w: it ends too early", errForeign)
+		return nil, fmt.Errorf("%w: it is truncated", errForeign)
 	}
 	if sum := sha256.Sum256(data[:bodyEnd]); !bytes.Equal(sum[:], data[bodyEnd:]) {
 		return nil, fmt.Errorf("%w: its checksum is wrong, so it is damaged or was changed", errForeign)
@@ -310,7 +310,7 @@ func (d *Dir) writeLocked() error {
 	d.failures.Add(1)
 	if d.warnedAt.IsZero() || now.Sub(d.warnedAt) >= stateWarnEvery {
 		d.warnedAt = now
-		d.cfg.Logger.Error("state not written; a stop of the whole cluster would forget the usage since the last write",
+		d.cfg.Logger.Error("state not written; a full cluster restart would lose the usage since the last write",
 			"file", d.path, "err", err)
 	}
 	return fmt.Errorf("jatah: state not written: %w", err)

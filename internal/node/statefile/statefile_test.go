@@ -180,7 +180,7 @@ func TestBadStateIsSetAside(t *testing.T) {
 		{"one bit", flipped, "checksum"},
 		{"another format", []byte("{}\n" + strings.Repeat("x", 100)), "header"},
 		{"long and not ours", bytes.Repeat([]byte("x"), 1<<16), "header"},
-		{"a header only", good[:bytes.IndexByte(good, '\n')+1], "too early"},
+		{"a header only", good[:bytes.IndexByte(good, '\n')+1], "truncated"},
 		{"later version", later, "version 4 ... version 3"},
 		{"earlier version", earlier, "version 2 ... version 3"},
 		{"another node", written(t, "n2"), `"n2" ... "n1"`},

@@ -8,7 +8,7 @@ import (
 
 // The embedded middleware and that of the client explain a denial in the same words.
 const (
-	DetailLimited     = "Too many requests; try again when retry_after_ms have passed."
+	DetailLimited     = "Too many requests; retry after retry_after_ms milliseconds."
 	DetailNever       = "The limit does not allow this request, and waiting will not help."
 	DetailBlocked     = "The operator of this service has blocked these requests."
 	DetailUnavailable = "The request could not be decided; try again."

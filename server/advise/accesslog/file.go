@@ -113,7 +113,7 @@ func (f *file) fill() error {
 		}
 		f.take(line)
 		if f.misread() {
-			return fmt.Errorf("%s:%d: %w: %s. The line is %q. Say where the fields are with --format; "+
+			return fmt.Errorf("%s:%d: %w: %s. The line is %q. Specify the fields with --format; "+
 				"see jatah advise --help", f.name, f.first.Line, ErrUnknownFormat, f.first.Reason, f.first.Text)
 		}
 	}

@@ -114,7 +114,7 @@ function link(state, why) {
 			$("login-why"),
 			hasToken()
 				? "The token was not accepted: " + why
-				: "It needs the role read, or admin for changes. It stays in this tab and is forgotten with it.",
+				: "It needs the role read, or admin for changes. It is kept only until this tab is closed.",
 		);
 		put($("node"), location.host);
 		$("token").focus();

@@ -60,12 +60,12 @@ function showError(err) {
 }
 
 function describe(o) {
-	const end = o.until ? "until " + moment(o.until) : "without an end";
+	const end = o.until ? "until " + moment(o.until) : "with no expiry";
 	return `${effect(o)}, ${end}${o.by ? ", set by " + visible(o.by) : ""}`;
 }
 
 // replaces warns of the block or override that a new one ends.
-const replaces = (o) => (isOwn(o) ? ` This replaces: ${describe(o)}. That does not come back.` : "");
+const replaces = (o) => (isOwn(o) ? ` This replaces: ${describe(o)}. That is not restored later.` : "");
 
 // doubled suggests twice the rates of a quota such as "1000/month, billing day 3". A window rejects any other period.
 function doubled(text) {
@@ -146,7 +146,7 @@ export class ChangeForm {
 			done: "Reset",
 			limit: e.limit,
 			what: `${keyText(e.key)} in ${e.limit}`,
-			about: "The limit forgets this key's usage. A block or another override stays.",
+			about: "This clears the key's usage. A block or another override stays.",
 			run: () => send("DELETE", "/v1/keys?" + query({ limit: e.limit, key: e.key })),
 		});
 	}
@@ -175,7 +175,7 @@ export class ChangeForm {
 		offer(task.fields || []);
 		input("for").value = task.span || "";
 		const example = task.span === "window" ? "window (until this window ends) or" : "such as 30m or";
-		put($("hint-for"), example + " 24h; empty for no end");
+		put($("hint-for"), example + " 24h; empty for no expiry");
 		put(back.status, "");
 		put($("change-h"), `${task.verb} ${task.what}`);
 		put($("change-about"), task.about + (task.what.includes("\ufffd") ? notUTF8 : ""));

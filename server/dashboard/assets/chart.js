@@ -174,7 +174,7 @@ export class Chart {
 		put(this.denied, i >= 0 ? rate(r[i] || 0) : "–");
 		const most = Math.max(0, ...a.map(Number), ...r.map(Number));
 		this.none.hidden = most > 0;
-		put(this.none, t.length ? "No decisions in this time" : "Loading …");
+		put(this.none, t.length ? "No decisions in this period" : "Loading …");
 		this.box.setAttribute(
 			"aria-label",
 			last < 0

@@ -74,7 +74,7 @@ func (g group) text(name string) string {
 	case v.Shape == decode.String, v.Shape == decode.Whole, v.Shape == decode.Bool:
 		return v.Text
 	default:
-		g.parser.fail(v, "%s is %s: write a text, in quotes", name, v.Describe())
+		g.parser.fail(v, "%s is %s: write a quoted string", name, v.Describe())
 	}
 	return ""
 }

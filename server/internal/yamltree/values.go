@@ -92,7 +92,7 @@ func (c *converter) resolveAlias(n *ast.AliasNode) decode.Value {
 	target, defined := c.anchors[n.Value.GetToken().Value]
 	switch {
 	case !defined:
-		c.fail(n, "this alias has no anchor above it: define one with &, or put a text that begins with * in quotes")
+		c.fail(n, "this alias has no anchor above it: define one with &, or put a string that begins with * in quotes")
 	case c.aliased+target.size > maxAliased:
 		c.fail(n, "the aliases make the file too large: check that this is the right file")
 		target = anchor{}

@@ -16,7 +16,7 @@ import (
 //     and repair finds a part that the head does not know yet. Besides, each member is in two pages.
 
 // errTorn is no reply, because a repaired value is not torn.
-const errTorn = "ERR the pages of the value do not agree: retry the command"
+const errTorn = "ERR the pages of the value are inconsistent: retry the command"
 
 // repair stores the key's value anew, from the pages that are there.
 func (c *call) repair() {
