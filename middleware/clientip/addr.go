@@ -67,20 +67,6 @@ func isPort(s string) bool {
 func isUnix(peer string) bool { return peer == "" || peer[0] == '@' || peer[0] == '/' }
 
 // trim removes the white space that HTTP allows around the entries of a list.
-func trim(s string) string { return trimLeft(trimRight(s)) }
+func trim(s string) string { return strings.Trim(s, " \t") }
 
-func trimLeft(s string) string {
-	for s != "" && isSpace(s[0]) {
-		s = s[1:]
-	}
-	return s
-}
-
-func trimRight(s string) string {
-	for s != "" && isSpace(s[len(s)-1]) {
-		s = s[:len(s)-1]
-	}
-	return s
-}
-
-func isSpace(c byte) bool { return c == ' ' || c == '\t' }
+func trimLeft(s string) string { return strings.TrimLeft(s, " \t") }
