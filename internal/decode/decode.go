@@ -85,7 +85,7 @@ func (n Node) reportUnknown(member Node, f *Field, target reflect.Value) {
 			return
 		}
 	}
-	member.ReportName("%s", words.UnknownField(member.Name(), what, f.Names(), nil))
+	member.ReportName("%s", words.UnknownField(member.Name(), what, f.Names()))
 }
 
 func (n Node) reportMissing(f *Field) {

@@ -43,7 +43,7 @@ func Options(text string, known []string, problem func(field, text string)) (opt
 		case name == "name", name == "plans", name == "overrides":
 			problem(name, "cannot be written here: define the limit in a file, or publish it")
 		case !slices.Contains(known, name):
-			problem("", UnknownField(name, "an option of a limit", known, nil))
+			problem("", UnknownField(name, "an option of a limit", known))
 		case name == "rates" && seen[name]:
 			problem(name, "must come first, joined by +: write 10/s+500/h")
 		case seen[name]:

@@ -27,16 +27,9 @@ func Nearest(word string, known []string) string {
 	return best
 }
 
-// UnknownField returns the message for an unknown field, with a suggestion.
-// others maps the fields of other sections to those sections.
-func UnknownField(name, where string, known []string, others map[string]string) string {
+// UnknownField returns the message for a name that is not among the known ones, with the nearest of them.
+func UnknownField(name, where string, known []string) string {
 	text := fmt.Sprintf("%q is not %s", Shorten(name), where)
-	if section, ok := others[name]; ok {
-		if section == "" {
-			return text + ": it belongs at the top level, not indented"
-		}
-		return text + ": it belongs under " + section
-	}
 	if near := Nearest(name, known); near != "" {
 		return fmt.Sprintf("%s: did you mean %q?", text, near)
 	}
