@@ -58,20 +58,17 @@ var fleets = []fleet{
 // Embedded is the suite of an ordinary limit under an ordinary load.
 func Embedded() report.Suite {
 	summary := report.Summary{
-		Title: "Embedded nodes beside Redis",
-		Conditions: "50 000 users of 100/min send 3000 requests a second, on loopback. Each instance is a process.\n" +
-			"Processor time is that of all processes, for each request.",
+		Conditions: "50,000 users with a limit of 100/min send 3,000 requests per second. CPU time is what the limiter\n" +
+			"adds to all processes. They share one machine, which inflates the latency of Redis at 30 instances.",
 		Columns: []report.Column{
-			{Label: "processor µs", Case: "processor time", Unit: "µs"},
-			{Label: "added by the limiter", Case: "added processor time", Unit: "µs"},
+			{Label: "CPU µs per request", Case: "added processor time", Unit: "µs"},
 			{Label: "median µs", Case: "latency p50", Unit: "µs"},
 			{Label: "p99 µs", Case: "latency p99", Unit: "µs"},
-			{Label: "% that wait", Case: "waited", Unit: "%"},
 		},
 	}
 	for _, f := range fleets {
 		if f.limiter != noLimiter {
-			summary.Ours = append(summary.Ours, f.String()) // Others would be compared across sizes
+			summary.Peers = append(summary.Peers, f.String())
 		}
 	}
 	return report.Suite{
@@ -184,7 +181,7 @@ func (f fleet) measure(ctx context.Context, program, dir string, length time.Dur
 // emit reports the result. ofLoad is the processor time of the same load without a limiter.
 func (r result) emit(peer string, ofLoad time.Duration, emit func(report.Sample)) {
 	figure := func(name, unit string, value float64) {
-		emit(report.Sample{Case: name, Peer: peer, Unit: unit, Values: []float64{value}, Plain: true})
+		emit(report.Sample{Case: name, Peer: peer, Unit: unit, Value: value})
 	}
 	slices.Sort(r.Latencies)
 	calls := float64(len(r.Latencies))
@@ -203,14 +200,14 @@ const mostWaited = 10
 // checkEmbedded looks at three nodes. It leaves out processor time, which a busy machine changes too much.
 func checkEmbedded(set report.Set) (bad []error) {
 	ours, theirs := fleet{equalPeers, 3}.String(), fleet{redisRate, 3}.String()
-	if denied, ok := set.Median("embedded", "denied", "%", ours); !ok || denied > 0 {
+	if denied, ok := set.Median("denied", "%", ours); !ok || denied > 0 {
 		bad = append(bad, fmt.Errorf("embedded: %s: %.3g %% were denied, want none", ours, denied))
 	}
-	if waited, ok := set.Median("embedded", "waited", "%", ours); !ok || waited > mostWaited {
+	if waited, ok := set.Median("waited", "%", ours); !ok || waited > mostWaited {
 		bad = append(bad, fmt.Errorf("embedded: %s: %.3g %% waited, want at most %d", ours, waited, mostWaited))
 	}
-	our, _ := set.Median("embedded", "latency p50", "µs", ours)
-	if their, ok := set.Median("embedded", "latency p50", "µs", theirs); ok && our > their {
+	our, _ := set.Median("latency p50", "µs", ours)
+	if their, ok := set.Median("latency p50", "µs", theirs); ok && our > their {
 		bad = append(bad, fmt.Errorf("embedded: %s: the median is %.1f µs, of %s %.1f µs", ours, our, redisRate, their))
 	}
 	return bad

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
 )
 
@@ -39,15 +41,28 @@ func TestAnInterruptLeavesNothingRunning(t *testing.T) {
 			cancel()
 		}
 	}}
-	err := Flood().Run(ctx, o, func(report.Sample) {})
+	err := Speed().Run(ctx, o, func(report.Sample) {})
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v, want %v", err, context.Canceled)
 	}
-	want := 4 // Redis, three nodes
+	want := 3 // Redis and two nodes
 	if ran != want {
 		t.Errorf("%d processes ran, want %d", ran, want)
 	}
 	if left := children(t); len(left) != 0 {
 		t.Errorf("processes %v still run", left)
+	}
+}
+
+// needs skips a test that starts servers where it cannot.
+func needs(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts Redis and nodes; leave out -short to run it")
+	}
+	for _, program := range []string{servers.RedisProgram, "go"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skipf("needs %s in PATH: %v", program, err)
+		}
 	}
 }

@@ -1,10 +1,10 @@
 package distributed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,121 +12,35 @@ import (
 	"github.com/jatah-io/jatah/bench/report"
 )
 
-// tally holds the callers' results in one measurement.
+// tally holds the results of one caller, or the sum of several.
 type tally struct {
-	calls  int64
-	failed int64 // calls without an answer
-	answer
-	err error // the first failure
-}
-
-func (s *tally) add(a answer, err error) {
-	s.calls++
-	if err != nil {
-		s.failed++
-		if s.err == nil {
-			s.err = err
-		}
-		return
-	}
-	s.answer = s.plus(a)
-}
-
-func (s *tally) merge(o tally) {
-	s.calls += o.calls
-	s.failed += o.failed
-	s.answer = s.plus(o.answer)
-	if s.err == nil {
-		s.err = o.err
-	}
-}
-
-// decisions counts the regular decisions. It leaves out fallbacks, and denials by an ample limit.
-func (s *tally) decisions() int { return s.allowed }
-
-// check denies a measurement in which nothing was decided.
-func (s *tally) check(t *target) error {
-	switch {
-	case s.decisions() > 0:
-		return nil
-	case s.err != nil:
-		return fmt.Errorf("distributed: %s decided nothing: %w", t.name, s.err)
-	}
-	return fmt.Errorf(
-		"distributed: %s allowed nothing, but denied %d although the limit is ample, and %d were decided by a fallback",
-		t.name, s.denied, s.byFallback())
-}
-
-// uncounted describes the calls that did not count, or returns "". Under an ample limit, denials do not count.
-func (s *tally) uncounted(ample bool) string {
-	all := float64(s.failed) + float64(s.allowed+s.denied+s.byFallback())
-	var parts []string
-	add := func(n int, what string) {
-		if n > 0 {
-			parts = append(parts, fmt.Sprintf("%.2g%% %s", 100*float64(n)/all, what))
-		}
-	}
-	add(int(s.failed), "failed")
-	add(s.byFallback(), "were decided by a fallback")
-	if ample {
-		add(s.denied, "were denied although the limit is ample")
-	}
-	text := strings.Join(parts, ", ")
-	if s.err != nil {
-		text += fmt.Sprintf(" (%v)", s.err)
-	}
-	return text
+	calls, decisions int   // failures, denials and fallbacks are not decisions
+	err              error // the first failure
+	took, cpu        time.Duration
 }
 
 // patience is how long a measurement waits for a caller's first decision on a busy machine.
 const patience = 20 * time.Second
 
-// timed has one caller run for a while and counts how long each call took.
-func timed(ctx context.Context, t *target, length time.Duration) (*report.Histogram, tally, error) {
-	c := callersOf(t, 1)[0]
-	h := new(report.Histogram)
-	var s tally
-	for start := time.Now(); ctx.Err() == nil; {
-		before := time.Now()
-		a, err := c.call(ctx)
-		h.Add(time.Since(before))
-		s.add(a, err)
-		elapsed := before.Sub(start)
-		done := elapsed > length && s.decisions() > 0
-		if done || elapsed > length+patience {
-			err := s.check(t)
-			return h, s, err
-		}
-	}
-	return nil, s, ctx.Err()
-}
-
-// speed is the result of one measurement.
-type speed struct {
-	perSecond float64       // decisions
-	cpu       time.Duration // of all processes, for each decision
-	tally
-}
-
-// together has callers run at once for a while, and each until it got a decision.
-func together(ctx context.Context, t *target, callers int, length time.Duration) (speed, error) {
+// load runs callers for a while, each of which calls again as soon as it has an answer.
+func (t target) load(ctx context.Context, callers int, length time.Duration) (sum tally, err error) {
 	var stop atomic.Bool
 	var wg sync.WaitGroup
-	cs := callersOf(t, callers)
-	seen := make([]tally, callers)
-	before, err := t.cpu()
-	if err != nil {
-		return speed{}, err
-	}
+	keys, seen := t.drawn(), make([]tally, callers)
+	before, errBefore := t.cpu()
 	start := time.Now()
-	for i, c := range cs {
+	for i := range seen {
 		wg.Go(func() {
 			var s tally // of its own, so that callers share no cache line
 			awaitsFirst := func() bool {
-				return s.decisions() == 0 && ctx.Err() == nil && time.Since(start) < length+patience
+				return s.decisions == 0 && ctx.Err() == nil && time.Since(start) < length+patience
 			}
-			for !stop.Load() || awaitsFirst() {
-				s.add(c.call(ctx))
+			for ; !stop.Load() || awaitsFirst(); s.calls++ {
+				if ok, err := t.take(ctx, keys[(997*i+s.calls)%len(keys)]); ok {
+					s.decisions++
+				} else {
+					s.err = cmp.Or(s.err, err)
+				}
 			}
 			seen[i] = s
 		})
@@ -134,21 +48,30 @@ func together(ctx context.Context, t *target, callers int, length time.Duration)
 	sleep(ctx, length)
 	stop.Store(true)
 	wg.Wait()
-	took := time.Since(start)
-	after, err := t.cpu()
-	var sum speed
+	sum.took = time.Since(start)
+	after, errAfter := t.cpu()
+	sum.cpu = after - before
 	for _, s := range seen {
-		sum.merge(s)
+		sum.calls += s.calls
+		sum.decisions += s.decisions
+		sum.err = cmp.Or(sum.err, s.err)
 	}
-	if err := errors.Join(ctx.Err(), err); err != nil {
-		return sum, err
+	if sum.decisions == 0 {
+		err = errors.Join(fmt.Errorf("distributed: %s admitted none of %d calls", t.name, sum.calls), sum.err)
 	}
-	if err := sum.check(t); err != nil {
-		return sum, err
+	return sum, errors.Join(ctx.Err(), err, errBefore, errAfter)
+}
+
+// timed returns a target for a single caller, which records the latency of each call in h.
+func (t target) timed(h *report.Histogram) target {
+	take := t.take
+	t.take = func(ctx context.Context, key string) (bool, error) {
+		start := time.Now()
+		ok, err := take(ctx, key)
+		h.Add(time.Since(start))
+		return ok, err
 	}
-	sum.perSecond = float64(sum.decisions()) / took.Seconds()
-	sum.cpu = (after - before) / time.Duration(sum.decisions())
-	return sum, nil
+	return t
 }
 
 func sleep(ctx context.Context, d time.Duration) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"strconv"
 	"sync"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 const onceDoc = `A million users, each once, under a limit of 5 a day. Three nodes are called in turn, over HTTP or
@@ -22,8 +20,7 @@ at their Redis ports. They keep each key twice, and one Redis keeps it once. The
 and 12 callers call them at once. Single requests are measured with a tenth of the users.
 
 Processor time and memory are those of all servers together, without the callers, until a second after the last answer.
-The 13 bytes of the key are subtracted once. Counted memory is what the servers report (jatah_memory_bytes,
-used_memory). Resident memory includes garbage that Go has not collected yet.`
+The 13 bytes of the key are subtracted once. Resident memory includes garbage that Go has not collected yet.`
 
 const (
 	onceCallers = 12
@@ -31,17 +28,16 @@ const (
 
 	onceHTTP      = "jatah, HTTP"
 	onceRedisPort = "jatah, Redis port"
+	onceRedis     = "redis"
 )
 
 // Once is the suite of keys that are used once.
 func Once() report.Suite {
 	return report.Suite{
-		Name: "once", Doc: onceDoc, Baseline: onceHTTP, Modules: modules[1:2], Run: runOnce,
+		Name: "once", Doc: onceDoc, Modules: modules[1:2], Run: runOnce, Check: checkOnce,
 		Summary: report.Summary{
-			Title: "Three nodes beside Redis: each key once",
-			Conditions: "Processor time and memory of all servers, for each new key.\n" +
-				"Three nodes keep each key twice. Their Redis ports get INCR and EXPIRE, as the one Redis does.",
-			Ours: []string{onceHTTP, onceRedisPort}, Others: []string{"redis"},
+			Conditions: "CPU time and memory of all servers, per key. Three Jatah nodes store each key twice.\n" +
+				"Their Redis ports get `INCR` and `EXPIRE`, as Redis does.",
 			Columns: []report.Column{
 				{Label: "µs, single requests", Case: "processor time batch=1", Unit: "µs"},
 				{Label: "µs, batches of 100", Case: "processor time batch=100", Unit: "µs"},
@@ -51,28 +47,39 @@ func Once() report.Suite {
 	}
 }
 
-// A store is a target whose servers say how many bytes they hold.
-type store struct {
-	target
-	counted func() (float64, error)
+// checkOnce fails if the HTTP API costs far more than the Redis port. It usually costs twice as much.
+func checkOnce(set report.Set) []error {
+	const most = 6
+	web, _ := set.Median("processor time batch=1", "µs", onceHTTP)
+	port, _ := set.Median("processor time batch=1", "µs", onceRedisPort)
+	if web <= most*port {
+		return nil
+	}
+	return []error{fmt.Errorf("a take over HTTP costs %.1f µs, want at most %d times the Redis port's %.1f µs",
+		web, most, port)}
 }
 
-type openStore func(ctx context.Context, dir string, batch int, all *cleanup) (*store, error)
+// A store is running servers with their clients.
+type store struct {
+	*servers.Group
+	name string
+	// take requests one token of each key in one call, and returns how many were admitted without a fallback.
+	take func(ctx context.Context, caller int, keys []string) (int, error)
+}
 
 func runOnce(ctx context.Context, o report.Options, emit func(report.Sample)) error {
 	turns := []struct{ batch, users int }{{100, 1_000_000}, {1, 100_000}}
 	if o.Short {
-		turns = turns[:1]
-		turns[0].users = 20_000
+		turns[0].users, turns[1].users = 20_000, 5000
 		o.Rounds = 1
 	}
 	for range o.Rounds {
 		for _, c := range turns {
-			for _, open := range []openStore{threeNodes, threeRedisPorts, oneRedis} {
+			for _, name := range []string{onceHTTP, onceRedisPort, onceRedis} {
 				var all cleanup
-				s, err := open(ctx, o.Dir, c.batch, &all)
+				s, err := openStore(ctx, o.Dir, name, &all)
 				if err == nil {
-					err = s.measure(ctx, c.users, emit)
+					err = s.measure(ctx, c.users, c.batch, emit)
 				} else if errors.Is(err, exec.ErrNotFound) && o.Short {
 					o.Log("Redis is left out: %v", err)
 					continue
@@ -86,12 +93,14 @@ func runOnce(ctx context.Context, o report.Options, emit func(report.Sample)) er
 	return nil
 }
 
-func (s *store) measure(ctx context.Context, users int, emit func(report.Sample)) error {
+func (s *store) measure(ctx context.Context, users, batch int, emit func(report.Sample)) error {
 	before, err := s.usage()
 	if err != nil {
 		return err
 	}
-	got, err := s.takeEach(ctx, users)
+	start := time.Now()
+	got, err := s.takeEach(ctx, users, batch)
+	took := time.Since(start)
 	if err != nil {
 		return err
 	}
@@ -100,53 +109,52 @@ func (s *store) measure(ctx context.Context, users int, emit func(report.Sample)
 	if err != nil {
 		return err
 	}
-	perUser := func(name, unit string, sum float64) {
-		emit(report.Sample{Case: name, Peer: s.name, Note: s.note, Unit: unit, Plain: unit == "%",
-			Params: map[string]float64{"batch": float64(s.batch)}, Values: []float64{sum / float64(users)}})
+	figure := func(name, unit string, value float64) {
+		name = fmt.Sprint(name, " batch=", batch)
+		emit(report.Sample{Case: name, Peer: s.name, Note: s.Note, Unit: unit, Value: value})
 	}
-	perUser("processor time", "µs", report.Micros(after.cpu-before.cpu))
-	perUser("denied or decided by a fallback", "%", 100*float64(users-got.allowed))
-	if s.batch > 1 {
-		keys := float64(users * onceKeyLen)
-		perUser("counted memory", "B/key", after.counted-before.counted-keys)
-		perUser("resident memory", "B/key", after.resident-before.resident-keys)
+	figure("processor time", "µs", report.Micros(after.cpu-before.cpu)/float64(users))
+	figure("throughput", "decisions/s", float64(got)/took.Seconds())
+	figure("denied or decided by a fallback", "%", 100*float64(users-got)/float64(users))
+	if batch > 1 {
+		figure("resident memory", "B/key", (after.resident-before.resident)/float64(users)-float64(onceKeyLen))
 	}
 	return nil
 }
 
 // takeEach takes one token for each user.
-func (s *store) takeEach(ctx context.Context, users int) (sum answer, err error) {
+func (s *store) takeEach(ctx context.Context, users, batch int) (sum int, err error) {
 	var callers sync.WaitGroup
-	var answers [onceCallers]answer
+	var answers [onceCallers]int
 	var errs [onceCallers]error
 	for c := range onceCallers {
 		callers.Go(func() {
-			keys := make([]string, s.batch)
-			for first := c * s.batch; first < users && errs[c] == nil; first += onceCallers * s.batch {
+			keys := make([]string, batch)
+			for first := c * batch; first < users && errs[c] == nil; first += onceCallers * batch {
 				for i := range keys {
 					keys[i] = fmt.Sprintf("user:%08d", first+i)
 				}
-				got, err := s.take(ctx, c%s.clients, keys)
-				answers[c] = answers[c].plus(got)
+				got, err := s.take(ctx, c, keys)
+				answers[c] += got
 				errs[c] = err
 			}
 		})
 	}
 	callers.Wait()
 	for _, a := range answers {
-		sum = sum.plus(a)
+		sum += a
 	}
 	return sum, errors.Join(errs[:]...)
 }
 
 // usage is what the servers of a store have used so far.
 type usage struct {
-	cpu               time.Duration
-	counted, resident float64
+	cpu      time.Duration
+	resident float64
 }
 
 func (s *store) usage() (u usage, err error) {
-	for _, p := range s.procs {
+	for _, p := range s.Procs {
 		cpu, err := p.CPU()
 		if err != nil {
 			return u, err
@@ -158,29 +166,73 @@ func (s *store) usage() (u usage, err error) {
 		u.cpu += cpu
 		u.resident += float64(resident)
 	}
-	u.counted, err = s.counted()
-	return u, err
+	return u, nil
 }
 
-func startThreeNodes(ctx context.Context, dir string, all *cleanup) (*servers.Group, error) {
-	return startNodes(ctx, dir, 3, []string{"daily=5/24h"}, all)
-}
-
-func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {
-	g, err := startThreeNodes(ctx, dir, all)
+func openStore(ctx context.Context, dir, name string, all *cleanup) (s *store, err error) {
+	s = &store{name: name}
+	if name == onceRedis {
+		s.Group, err = servers.Redis(ctx, dir)
+	} else {
+		s.Group, err = servers.Nodes(ctx, dir, 3, nil, "daily=5/24h")
+	}
 	if err != nil {
 		return nil, err
 	}
-	clients, err := clientsOf(g)
-	if err != nil {
-		return nil, err
+	all.add(s.Stop)
+	if name == onceHTTP {
+		err = s.dialHTTP()
+	} else {
+		s.dialRedis(all)
 	}
-	t := target{name: onceHTTP, note: g.Note, clients: len(clients), batch: batch, procs: g.Procs}
-	t.take = httpBatch(clients, "daily")
-	if batch == 1 {
-		t.take = httpTake(clients, "daily")
+	return s, err
+}
+
+func (s *store) dialHTTP() error {
+	clients, err := clientsOf(s.Group)
+	s.take = func(ctx context.Context, caller int, keys []string) (n int, err error) {
+		for _, d := range takeDaily(ctx, clients[caller%len(clients)], keys) {
+			if d.Err != nil {
+				return n, d.Err
+			}
+			if admitted(d) {
+				n++
+			}
+		}
+		return n, nil
 	}
-	return &store{t, func() (float64, error) { return countedByNodes(ctx, g) }}, nil
+	return err
+}
+
+// takeDaily sends a single take for one key, and a batch for several.
+func takeDaily(ctx context.Context, c *client.Client, keys []string) []client.Decision {
+	daily := c.Limiter("daily")
+	if len(keys) == 1 {
+		return []client.Decision{daily.Take(ctx, client.Key{keys[0]}, 1)}
+	}
+	requests := make([]client.Request, len(keys))
+	for i, key := range keys {
+		requests[i] = client.Request{Limiter: daily, Key: client.Key{key}, Cost: 1}
+	}
+	return c.Batch(ctx, requests)
+}
+
+func (s *store) dialRedis(all *cleanup) {
+	var dbs []*redis.Client
+	for _, addr := range s.Redis {
+		db := redis.NewClient(&redis.Options{Addr: addr})
+		all.add(db.Close)
+		dbs = append(dbs, db)
+	}
+	s.take = func(ctx context.Context, caller int, keys []string) (int, error) {
+		pipe := dbs[caller%len(dbs)].Pipeline()
+		for _, key := range keys {
+			pipe.Incr(ctx, key)
+			pipe.Expire(ctx, key, 24*time.Hour)
+		}
+		_, err := pipe.Exec(ctx)
+		return len(keys), err
+	}
 }
 
 func clientsOf(g *servers.Group) (clients []*client.Client, err error) {
@@ -192,57 +244,4 @@ func clientsOf(g *servers.Group) (clients []*client.Client, err error) {
 		clients = append(clients, c)
 	}
 	return clients, nil
-}
-
-func countedByNodes(ctx context.Context, g *servers.Group) (sum float64, err error) {
-	for _, addr := range g.HTTP {
-		bytes, err := proc.Metric(ctx, addr, "jatah_memory_bytes")
-		if err != nil {
-			return 0, err
-		}
-		sum += bytes
-	}
-	return sum, nil
-}
-
-func threeRedisPorts(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {
-	g, err := startThreeNodes(ctx, dir, all)
-	if err != nil {
-		return nil, err
-	}
-	t, _ := counting(onceRedisPort, g, g.Redis, batch, all)
-	return &store{t, func() (float64, error) { return countedByNodes(ctx, g) }}, nil
-}
-
-func oneRedis(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {
-	g, err := servers.Redis(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
-	all.add(g.Stop)
-	t, dbs := counting("redis", g, []string{g.Addr}, batch, all)
-	return &store{t, func() (float64, error) {
-		return strconv.ParseFloat(dbs[0].InfoMap(ctx, "memory").Item("Memory", "used_memory"), 64)
-	}}, nil
-}
-
-// counting is a target that sends INCR and EXPIRE for each key. It has one client for each address.
-func counting(name string, g *servers.Group, addrs []string, batch int, all *cleanup) (t target, dbs []*redis.Client) {
-	for _, addr := range addrs {
-		db := redis.NewClient(&redis.Options{Addr: addr})
-		all.add(db.Close)
-		dbs = append(dbs, db)
-	}
-	t = target{name: name, note: "INCR and EXPIRE in a pipeline; " + g.Note, clients: len(dbs), batch: batch,
-		procs: g.Procs}
-	t.take = func(ctx context.Context, client int, keys []string) (answer, error) {
-		pipe := dbs[client].Pipeline()
-		for _, key := range keys {
-			pipe.Incr(ctx, key)
-			pipe.Expire(ctx, key, 24*time.Hour)
-		}
-		_, err := pipe.Exec(ctx)
-		return answer{allowed: len(keys)}, err
-	}
-	return t, dbs
 }

@@ -3,6 +3,7 @@ package life
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -58,15 +59,13 @@ func sizes(short bool) (traffic, topology []int) {
 // Suite is the suite life. It needs the go command, and must run inside the module bench.
 func Suite() report.Suite {
 	summary := report.Summary{
-		Title: "Embedded nodes: who waits for the network",
-		Conditions: "100 requests a second for each node, in virtual time. " +
-			"With Redis, each request waits and costs 2 packets.\n" +
+		Conditions: "Each node gets 100 requests per second, in virtual time. All packets count.\n" +
 			"Browsers have 100/min, and API keys 10/s with a burst of 20. Equal peers have the default settings.\n" +
 			"With 3 stateful nodes, all others are stateless, and the limits have `mode: hybrid`.",
 	}
 	for _, top := range topologies {
 		for _, c := range top.classes() {
-			summary.Ours = append(summary.Ours, top.peer(c))
+			summary.Peers = append(summary.Peers, top.peer(c))
 		}
 	}
 	_, topologySizes := sizes(false)
@@ -76,8 +75,7 @@ func Suite() report.Suite {
 			summary.Columns = append(summary.Columns, column)
 		}
 	}
-	check := func(set report.Set) []error { return exceeded(set.All("life")) }
-	return report.Suite{Name: "life", Doc: doc, Summary: summary, Run: run, Check: check}
+	return report.Suite{Name: "life", Doc: doc, Summary: summary, Run: run, Check: exceeded, Chart: chart}
 }
 
 // run has one round, because the machine does not change the figures.
@@ -93,14 +91,38 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) error 
 	if err != nil {
 		return fmt.Errorf("life: %w", err)
 	}
-	var samples []report.Sample
+	var samples report.Set
 	if err := json.Unmarshal(text, &samples); err != nil {
 		return fmt.Errorf("life: %s: %w", file, err)
 	}
 	for _, one := range samples {
 		emit(one)
 	}
-	return nil
+	return missing(samples, o.Short)
+}
+
+// missing reports each figure that a whole run should have, so that no bound holds for lack of a measurement.
+func missing(set report.Set, short bool) error {
+	var errs []error
+	need := func(peer string, sizes []int) {
+		for _, nodes := range sizes {
+			for _, unit := range []string{waitUnit, packetUnit, overAdmissionUnit, falseDenialsUnit} {
+				if _, ok := set.Median(caseOf(nodes), unit, peer); !ok {
+					errs = append(errs, fmt.Errorf("life: %s, %s: %q was not measured", caseOf(nodes), peer, unit))
+				}
+			}
+		}
+	}
+	trafficSizes, topologySizes := sizes(short)
+	for _, c := range classes() {
+		need(c.name, trafficSizes)
+	}
+	for _, top := range topologies {
+		for _, c := range top.classes() {
+			need(top.peer(c), topologySizes)
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // boundsOf returns the highest figures that a peer may have in a case, by unit.
@@ -130,11 +152,11 @@ func boundsOf(peer, size string) map[string]float64 {
 }
 
 // exceeded reports each figure that is beyond its bound.
-func exceeded(samples []report.Sample) (bad []error) {
+func exceeded(samples report.Set) (bad []error) {
 	for _, s := range samples {
-		if most, ok := boundsOf(s.Peer, s.Case)[s.Unit]; ok && s.Values[0] > most {
+		if most, ok := boundsOf(s.Peer, s.Case)[s.Unit]; ok && s.Value > most {
 			bad = append(bad, fmt.Errorf("life: %s, %s: got %.4g %s, want at most %v",
-				s.Case, s.Peer, s.Values[0], s.Unit, most))
+				s.Case, s.Peer, s.Value, s.Unit, most))
 		}
 	}
 	return bad

@@ -8,9 +8,6 @@ import (
 )
 
 const (
-	// farOff is the multiple of the floor's time at which a run fails. The floor reads the clock too.
-	// The goal is 1.5. The rest allows for noise.
-	farOff = 4
 	// behind is the multiple of a peer's time at which a run fails. The fastest peers also spend most of their time on
 	// the clock, and runs differ by a factor of two.
 	behind = 2
@@ -23,25 +20,20 @@ func checkTake(set report.Set) []error {
 	var bad []error
 	for _, c := range []string{"hot1/seq", "denied/seq"} {
 		for _, p := range []string{baseline, fixedWindow, slidingWindow} {
-			if allocs, ok := set.Median("local", c, "allocs/op", p); !ok || allocs > mostAllocs {
+			if allocs, ok := set.Median(c, "allocs/op", p); !ok || allocs > mostAllocs {
 				bad = append(bad, fmt.Errorf("local: %s: %s allocates %.3f times per decision, want 0 (measured: %v)",
 					c, p, allocs, ok))
 			}
 		}
 	}
-	// With many keys, the ticks and the caches make runs differ by a factor of two.
-	for c, noise := range map[string]float64{"hot1/seq": 1, "keys10k/seq": 2} {
-		ours, ok := set.Median("local", c, "cpu ns/op", baseline)
+	for _, c := range []string{"hot1/seq", "keys10k/seq"} {
+		ours, ok := set.Median(c, "cpu ns/op", baseline)
 		if !ok {
 			bad = append(bad, fmt.Errorf("local: %s: %s was not measured", c, baseline))
 			continue
 		}
-		if least, ok := set.Median("local", c, "cpu ns/op", "floor"); ok && ours > noise*farOff*least {
-			bad = append(bad, fmt.Errorf("local: %s: %s takes %.1f ns, more than %v times the floor's %.1f ns",
-				c, baseline, ours, noise*farOff, least))
-		}
 		for _, p := range rivals() {
-			if theirs, ok := set.Median("local", c, "cpu ns/op", p); ok && ours > behind*theirs {
+			if theirs, ok := set.Median(c, "cpu ns/op", p); ok && ours > behind*theirs {
 				bad = append(bad, fmt.Errorf("local: %s: %s takes %.1f ns, %s %.1f ns", c, baseline, ours, p, theirs))
 			}
 		}
@@ -49,11 +41,11 @@ func checkTake(set report.Set) []error {
 	return bad
 }
 
-// rivals are the peers that are neither ours nor the floor. A run may not have measured all of them.
+// rivals are the peers that are not ours. A run may not have measured all of them.
 func rivals() []string {
 	var names []string
 	for _, p := range peers() {
-		if !strings.HasPrefix(p.name, baseline) && p.name != "floor" {
+		if !strings.HasPrefix(p.name, baseline) {
 			names = append(names, p.name)
 		}
 	}

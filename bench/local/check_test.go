@@ -14,7 +14,6 @@ func results(changed map[[3]string]float64) report.Set {
 	good := map[[3]string]float64{}
 	for _, c := range []string{"hot1/seq", "keys10k/seq", "denied/seq"} {
 		good[[3]string{c, "cpu ns/op", baseline}] = 20
-		good[[3]string{c, "cpu ns/op", "floor"}] = 14
 		for _, p := range rivals() {
 			good[[3]string{c, "cpu ns/op", p}] = 90
 		}
@@ -29,11 +28,11 @@ func results(changed map[[3]string]float64) report.Set {
 	for k, v := range good {
 		if v >= 0 {
 			samples = append(samples, report.Sample{
-				Suite: "local", Case: k[0], Unit: k[1], Peer: k[2], Values: []float64{v},
+				Case: k[0], Unit: k[1], Peer: k[2], Value: v,
 			})
 		}
 	}
-	return report.Collect(samples)
+	return samples
 }
 
 func TestCheckFindsOnlyWhatIsFarOff(t *testing.T) {
@@ -50,15 +49,12 @@ func TestCheckFindsOnlyWhatIsFarOff(t *testing.T) {
 			[]string{"hot1/seq: jatah allocates 1.000"}},
 		{"an allocation for denials", map[[3]string]float64{{"denied/seq", "allocs/op", baseline}: 2},
 			[]string{"denied/seq: jatah allocates 2.000"}},
-		{"far from the floor", map[[3]string]float64{{"keys10k/seq", "cpu ns/op", baseline}: 113},
-			[]string{"keys10k/seq: jatah takes 113.0 ns, more than 8 times"}},
 		{"far slower than a peer", map[[3]string]float64{{"hot1/seq", "cpu ns/op", "throttled"}: 9},
 			[]string{"hot1/seq: jatah takes 20.0 ns, throttled 9.0"}},
 		{"not measured", map[[3]string]float64{{"hot1/seq", "cpu ns/op", baseline}: missing},
 			[]string{"hot1/seq: jatah was not measured"}},
 		{"allocations not measured", map[[3]string]float64{{"denied/seq", "allocs/op", baseline}: missing},
 			[]string{"denied/seq: jatah allocates"}},
-		{"no floor", map[[3]string]float64{{"hot1/seq", "cpu ns/op", "floor"}: missing}, nil},
 	} {
 		got := checkTake(results(c.changed))
 		if len(got) != len(c.want) {
@@ -73,25 +69,19 @@ func TestCheckFindsOnlyWhatIsFarOff(t *testing.T) {
 	}
 }
 
-func TestRivalsAreNeitherOursNorTheFloor(t *testing.T) {
-	got := strings.Join(rivals(), " ") // all but five of peers, and gubernator
-	if strings.Contains(got, "jatah") || strings.Contains(got, "floor") || len(rivals()) != len(peers())-5+1 {
-		t.Errorf("rivals: %s", got)
-	}
-}
-
 // A turn counts every take once, for each goroutine, and finds wrong answers.
 func TestTurn(t *testing.T) {
 	for _, goroutines := range []int{1, 2} {
-		forwarded := int64(7)
-		s := &subject{take: func(key string) bool { return key == "user:0" }, notLocal: func() int64 { return forwarded }}
-		c, err := s.turn(draw(1, uniform), goroutines, 5*time.Millisecond)
+		s := &subject{take: func(key string) bool { return key == "user:0" }}
+		c, err := s.turn(draw(1), goroutines, 5*time.Millisecond)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c.ops < chunk || c.ops%chunk != 0 || c.allowed != c.ops || c.forwarded != forwarded ||
-			c.clock < 5*time.Millisecond {
-			t.Errorf("%d goroutines: %+v", goroutines, c)
+		if c.ops < chunk || c.ops%chunk != 0 {
+			t.Fatalf("%d goroutines: got %d takes, want a positive multiple of %d", goroutines, c.ops, chunk)
+		}
+		if c.clock < 5*time.Millisecond {
+			t.Errorf("%d goroutines: the turn took %v, want at least 5ms", goroutines, c.clock)
 		}
 		if err := c.expect(ample); err != nil {
 			t.Error(err)
@@ -107,38 +97,10 @@ func TestTurn(t *testing.T) {
 }
 
 func TestWarmGoesThroughAllDraws(t *testing.T) {
-	d := draw(1, uniform)
+	d := draw(1)
 	takes := 0
 	s := &subject{take: func(string) bool { takes++; return true }}
 	if err := s.warm(t.Context(), d); err != nil || takes != d.mask+1 {
 		t.Errorf("%d takes, want %d: %v", takes, d.mask+1, err)
-	}
-}
-
-func TestMemoryIsWhatTheKeysTake(t *testing.T) {
-	const keys = 100_000
-	for _, c := range []struct {
-		peer        string
-		least, most float64
-	}{
-		{"floor", 40, 50},         // 2^18 slots of 16 bytes, and 2 for the length
-		{"x/time/rate", 150, 300}, // a limiter, an entry of a sync.Map
-	} {
-		for _, p := range peers() {
-			if p.name != c.peer {
-				continue
-			}
-			var got float64
-			if err := weigh(t.Context(), p, keys, func(s report.Sample) {
-				if s.Unit == "B/key" {
-					got = s.Values[0]
-				}
-			}); err != nil {
-				t.Fatal(err)
-			}
-			if got < c.least || got > c.most {
-				t.Errorf("%s: %.1f bytes per key, want %v to %v", c.peer, got, c.least, c.most)
-			}
-		}
 	}
 }

@@ -1,7 +1,5 @@
 // Package local measures Jatah and other limiters as libraries in one process.
 //
-// Its suites are local, keys, memory, escrow and latency. bench/README.md describes them.
-//
 // # Guarantees
 //
 // All peers get the same keys in the same order. The keys are drawn before the clock starts, and lie next to each other

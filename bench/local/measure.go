@@ -25,9 +25,9 @@ func (p peer) known(ctx context.Context, q quota, n int) (*subject, error) {
 			s.close()
 			return nil, ctx.Err()
 		}
-		if err := s.know(keyOf(i)); err != nil {
+		if !s.take(keyOf(i)) {
 			s.close()
-			return nil, fmt.Errorf("%s: %w", p.name, err)
+			return nil, fmt.Errorf("%w: the first request of %q was denied", ErrWrongAnswers, keyOf(i))
 		}
 		if q == spent {
 			s.take(keyOf(i))
@@ -36,24 +36,13 @@ func (p peer) known(ctx context.Context, q quota, n int) (*subject, error) {
 	return s, nil
 }
 
-func (s *subject) know(key string) error {
-	if s.learn != nil {
-		return s.learn(key)
-	}
-	if !s.take(key) {
-		return fmt.Errorf("%w: the first request of %q was denied", ErrWrongAnswers, key)
-	}
-	return nil
-}
-
 // cost is the measurement of one turn of a peer.
 type cost struct {
-	ops       int64
-	allowed   int64
-	forwarded int64 // not decided in memory
-	clock     time.Duration
-	cpu       time.Duration // of the whole process, with what the peer does in the background
-	mallocs   uint64
+	ops     int64
+	allowed int64
+	clock   time.Duration
+	cpu     time.Duration // of the whole process, with what the peer does in the background
+	mallocs uint64
 }
 
 // chunk is the number of takes between two looks at the clock.
@@ -73,7 +62,7 @@ func (s *subject) turn(d *draws, goroutines int, length time.Duration) (cost, er
 			at := g * (d.mask + 1) / goroutines
 			ready.Done()
 			end := (<-begin).Add(length)
-			for time.Now().Before(end) {
+			for results[g].ops == 0 || time.Now().Before(end) {
 				results[g].allowed += s.some(d, at)
 				results[g].ops += chunk
 				at += chunk
@@ -102,9 +91,6 @@ func (s *subject) turn(d *draws, goroutines int, length time.Duration) (cost, er
 	for _, r := range results {
 		c.ops += r.ops
 		c.allowed += r.allowed
-	}
-	if s.notLocal != nil {
-		c.forwarded = s.notLocal()
 	}
 	return c, nil
 }
@@ -144,8 +130,11 @@ func (c cost) expect(q quota) error {
 	return nil
 }
 
-// inMemory is the part of the operations that were decided in memory.
-func (c cost) inMemory() float64 { return 1 - float64(c.forwarded)/float64(c.ops) }
-
 // per is the time for each operation, in nanoseconds.
 func (c cost) per(d time.Duration) float64 { return float64(d) / float64(c.ops) }
+
+// quietHeap collects until no garbage is left. Objects with finalizers and objects in pools need a second round.
+func quietHeap() {
+	runtime.GC()
+	runtime.GC()
+}

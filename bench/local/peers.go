@@ -16,7 +16,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bench/floor"
 )
 
 // quota is a limit in the terms that all peers have in common.
@@ -31,8 +30,6 @@ func (q quota) burst() int64 { return min(q.tokens, 100) }
 var (
 	// ample never denies. It refills a token each nanosecond, which is faster than any peer takes them.
 	ample = quota{3_600_000_000_000, time.Hour}
-	// lasting refills so slowly that no limiter may forget a key that was used once.
-	lasting = quota{1000, 1000 * time.Hour}
 	// spent denies all but the first request of a key.
 	spent = quota{1, 1000 * time.Hour}
 )
@@ -43,8 +40,6 @@ type peer struct {
 	note string // what it is, how it is set up, what it leaves out; for the report
 	// blocks: it delays requests instead of denying them.
 	blocks bool
-	// big adds a measurement with ten million keys. Only Jatah, the floor and the best peers get it.
-	big bool
 	// open makes a limiter for the given number of keys.
 	open func(ctx context.Context, q quota, keys int) (*subject, error)
 }
@@ -52,30 +47,20 @@ type peer struct {
 // subject is an open peer.
 type subject struct {
 	// take requests one token of a key, and says whether it got it.
-	take func(key string) bool
-	// learn makes a key known, which may cost a token. Nil: a take does.
-	learn func(key string) error
-	// notLocal says how many of the takes since the last call were not decided in memory. Nil: all were.
-	notLocal func() int64
-	close    func()
+	take  func(key string) bool
+	close func()
 }
 
 func peers() []peer {
 	return []peer{
-		ours(baseline, jatah.Config{}, jatah.Limit{}, "`jatah.Start` with a zero Config: a node alone"),
-		ours(fixedWindow, jatah.Config{}, jatah.Limit{Algorithm: jatah.FixedWindow},
-			"a node alone, with 100 tokens in each window"),
-		ours(slidingWindow, jatah.Config{}, jatah.Limit{Algorithm: jatah.SlidingWindow},
-			"a node alone, with 100 tokens in each window"),
-		ours("jatah split", member(), jatah.Limit{Mode: jatah.Split}, "mode split, on a network in memory"),
-		{name: "floor", big: true, open: openFloor,
-			note: "what the machine allows: clock, hash, table, key comparison and one compare-and-swap, " +
-				"without refill, growth or API; made for the number of keys"},
-		{name: "go-limiter", big: true, open: openGoLimiter,
+		ours(baseline, jatah.TokenBucket, "`jatah.Start` with a zero Config: a node alone"),
+		ours(fixedWindow, jatah.FixedWindow, "a node alone, with 100 tokens in each window"),
+		ours(slidingWindow, jatah.SlidingWindow, "a node alone, with 100 tokens in each window"),
+		{name: "go-limiter", open: openGoLimiter,
 			note: "`memorystore` with its defaults but for the limit: a window that refills all at once, " +
 				"so up to twice the limit across its edge; always one token; forgets keys after 12 hours. " +
 				"Its interval is an hour: its ticks lose tokens above some 31 000 per second and interval"},
-		{name: "throttled", big: true, open: openThrottled,
+		{name: "throttled", open: openThrottled,
 			note: "GCRA on `memstore`, without a bound for the number of keys, which is quicker than the LRU " +
 				"of its examples; never forgets a key. It repeats a compare-and-swap until that succeeds. " +
 				"With its default of 10 attempts, some requests of two goroutines on one key failed. " +
@@ -91,17 +76,6 @@ func peers() []peer {
 			note: "a `ratelimit.Limiter` for each key in a `sync.Map`; it delays and never denies, " +
 				"so it has no denials to measure; never forgets a key"},
 	}
-}
-
-// openFloor gives each key its tokens when it is made known. A take reads the clock, as each exact limiter must.
-func openFloor(_ context.Context, q quota, keys int) (*subject, error) {
-	t := floor.New(keys, keyBytes(keys))
-	start := time.Now()
-	return &subject{
-		take:  func(key string) bool { return time.Since(start) >= 0 && t.Take(key, 1) },
-		learn: func(key string) error { return t.Give(key, q.tokens) },
-		close: func() {},
-	}, nil
 }
 
 func openXTime(_ context.Context, q quota, _ int) (*subject, error) {

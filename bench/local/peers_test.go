@@ -1,7 +1,6 @@
 package local
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -25,11 +24,6 @@ func TestEachPeerAdmitsItsLimit(t *testing.T) {
 			}
 			for _, key := range []string{"a", "b"} {
 				got, spentOn := 0, 0
-				if p.name == "floor" {
-					if err := s.learn(key); err != nil {
-						t.Fatal(err)
-					}
-				}
 				for range 3 * tokens {
 					if s.take(key) {
 						got++
@@ -76,21 +70,9 @@ func TestAmpleAndSpent(t *testing.T) {
 	}
 }
 
-func TestKeyBytes(t *testing.T) {
-	for _, n := range []int{0, 1, 9, 10, 11, 100, 101, 12345} {
-		want := 0
-		for i := range n {
-			want += len(keyOf(i))
-		}
-		if got := keyBytes(n); got != want {
-			t.Errorf("keyBytes(%d) = %d, want %d", n, got, want)
-		}
-	}
-}
-
 func TestDraws(t *testing.T) {
 	counts := make(map[string]int)
-	even, again := draw(100, uniform), draw(100, uniform)
+	even, again := draw(100), draw(100)
 	for i := range even.mask + 1 {
 		counts[even.at(i)]++
 		if even.at(i) != again.at(i+again.mask+1) {
@@ -100,16 +82,5 @@ func TestDraws(t *testing.T) {
 	if len(counts) != 100 || counts["user:0"] > 2*counts["user:99"] {
 		t.Errorf("100 keys evenly: %d different, the first %d times and the last %d",
 			len(counts), counts["user:0"], counts["user:99"])
-	}
-	clear(counts)
-	skewed := draw(1_000_000, zipf)
-	for i := range skewed.mask + 1 {
-		counts[skewed.at(i)]++
-	}
-	if part := float64(counts["user:0"]) / float64(skewed.mask+1); part < 0.05 || part > 0.2 {
-		t.Errorf("the first key has %.3f of the requests, want about a tenth", part)
-	}
-	if got := fmt.Sprint(draw(1, zipf).at(77)); got != "user:0" {
-		t.Errorf("the only key is %q", got)
 	}
 }

@@ -8,11 +8,6 @@ import (
 	"github.com/jatah-io/jatah/bench/report"
 )
 
-// Suites are the suites of this package.
-func Suites() []report.Suite {
-	return []report.Suite{takeSuite(), keysSuite(), memorySuite(), escrowSuite(), latencySuite()}
-}
-
 // modules are those of the peers.
 func modules() []string {
 	return []string{"github.com/go-chi/httprate", "github.com/gubernator-io/gubernator/v2",
@@ -24,30 +19,24 @@ const takeDoc = `Each peer decides about one token of one key, in one process. A
 A bucket has a burst of 100, and refills a token each nanosecond. The other libraries' windows last an hour,
 and have the tokens of that hour. So no peer denies. A single denial fails the run, except in the case denied.
 
-- hot1 is one key. keys1k, keys10k, keys100k and uniform1M are that many keys, used evenly.
+- hot1 is one key. keys10k, keys100k and uniform1M are that many keys, used evenly.
 - new is the first request of each of a million keys. It includes building the key.
-- zipf1M is a million keys that are used by Zipf's law with exponent 1.1. denied is one key without tokens.
+- denied is one key without tokens.
 - seq is one goroutine. par is two at once, and the time is for both together.
 - ns/op is time on the clock. cpu ns/op and allocs/op include the peer's work in the background.
-- The gain of two goroutines is the time of seq divided by that of par.
 
 All times include drawing the key from a list, and a call through a function value.`
 
-func takeSuite() report.Suite {
+// Suite is the suite local.
+func Suite() report.Suite {
 	return report.Suite{
-		Name: "local", Doc: takeDoc, Baseline: baseline, Modules: modules(), Run: runTake, Check: checkTake,
+		Name: "local", Doc: takeDoc, Modules: modules(), Run: runTake, Check: checkTake,
 		Summary: report.Summary{
-			Title: "One process",
-			Conditions: "Nanoseconds for a decision with `jatah.Config{}` and a burst of 100, " +
-				"beside other libraries.\n" +
-				"One goroutine takes, unless the table says otherwise.",
-			Ours: []string{baseline, fixedWindow, slidingWindow}, Others: rivals(),
+			Conditions: "Nanoseconds per decision, with a burst of 100.",
 			Columns: []report.Column{
 				{Label: "1 key", Case: "hot1/seq", Unit: "ns/op"},
 				{Label: "1 key, 2 goroutines", Case: "hot1/par", Unit: "ns/op"},
-				{Label: "1000 keys", Case: "keys1k/seq", Unit: "ns/op"},
 				{Label: "10 000 keys", Case: "keys10k/seq", Unit: "ns/op"},
-				{Label: "10 000 keys, 2 goroutines", Case: "keys10k/par", Unit: "ns/op"},
 				{Label: "100 000 keys", Case: "keys100k/seq", Unit: "ns/op"},
 				{Label: "a million keys", Case: "uniform1M/seq", Unit: "ns/op"},
 				{Label: "a new key", Case: "new/seq", Unit: "ns/op"},
@@ -57,125 +46,71 @@ func takeSuite() report.Suite {
 	}
 }
 
-// group is cases for which a peer is opened once in a round.
-type group struct {
+// workload is the keys and the limit of a case.
+type workload struct {
+	name  string
 	keys  int
 	limit quota
-	cases []takeCase
-}
-
-type takeCase struct {
-	name   string
-	spread spread
 }
 
 const mostKeys = 1_000_000
 
-func groups(short bool) []group {
-	hot := group{1, ample, []takeCase{{"hot1", uniform}}}
-	few := group{1000, ample, []takeCase{{"keys1k", uniform}}}
-	some := group{10_000, ample, []takeCase{{"keys10k", uniform}}}
-	more := group{100_000, ample, []takeCase{{"keys100k", uniform}}}
-	many := group{mostKeys, ample, []takeCase{{"zipf1M", zipf}, {"uniform1M", uniform}}}
-	denied := group{1, spent, []takeCase{{"denied", uniform}}}
-	if short {
-		return []group{hot, some, denied}
-	}
-	return []group{hot, few, some, more, many, denied}
-}
-
-// turnLength is how long a peer has its turn in a case.
-func turnLength(short bool) time.Duration {
-	if short {
-		return 100 * time.Millisecond // so that each turn of a node has one tick in it
-	}
-	return 300 * time.Millisecond
-}
-
 func runTake(ctx context.Context, o report.Options, emit func(report.Sample)) error {
-	for _, g := range groups(o.Short) {
-		drawn := make(map[spread]*draws)
-		for _, c := range g.cases {
-			drawn[c.spread] = draw(g.keys, c.spread)
-		}
+	loads := []workload{
+		{"hot1", 1, ample}, {"denied", 1, spent}, {"keys10k", 10_000, ample},
+		{"keys100k", 100_000, ample}, {"uniform1M", mostKeys, ample},
+	}
+	length := 300 * time.Millisecond
+	if o.Short {
+		loads, length = loads[:3], 100*time.Millisecond // so that each turn of a node has one tick in it
+	}
+	for _, w := range loads {
+		drawn := draw(w.keys)
 		for round := range o.Rounds {
 			for _, p := range peersOf(o) {
-				if g.limit == spent && p.blocks {
+				if w.limit == spent && p.blocks {
 					continue
 				}
-				if err := g.measure(ctx, p, drawn, turnLength(o.Short), emit); err != nil {
-					return fmt.Errorf("%s, %d keys: %w", p.name, g.keys, err)
+				if err := w.measure(ctx, p, drawn, length, emit); err != nil {
+					return fmt.Errorf("%s, %s: %w", p.name, w.name, err)
 				}
 			}
-			o.Log("local: %s: round %d of %d", g.cases[0].name, round+1, o.Rounds)
+			o.Log("local: %s: round %d of %d", w.name, round+1, o.Rounds)
 		}
 	}
 	return nil
 }
 
-// measure gives one peer its turn in all cases of the group.
-func (g group) measure(
-	ctx context.Context, p peer, drawn map[spread]*draws, length time.Duration, emit func(report.Sample),
-) error {
+// measure gives one peer a turn with one goroutine, and a turn with two.
+func (w workload) measure(ctx context.Context, p peer, d *draws, length time.Duration, emit func(report.Sample)) error {
+	figure := func(name, unit string, value float64) {
+		emit(report.Sample{Case: name, Peer: p.name, Unit: unit, Value: value, Note: p.note})
+	}
 	quietHeap()
 	start := time.Now()
-	s, err := p.known(ctx, g.limit, g.keys)
+	s, err := p.known(ctx, w.limit, w.keys)
 	if err != nil {
 		return err
 	}
 	defer s.close()
-	if g.keys == mostKeys {
-		perKey := float64(time.Since(start)) / mostKeys
-		emit(report.Sample{Case: "new/seq", Peer: p.name, Unit: "ns/op", Values: []float64{perKey}})
+	if w.keys == mostKeys {
+		figure("new/seq", "ns/op", float64(time.Since(start))/mostKeys)
 	}
-	for _, c := range g.cases {
-		if err := s.warm(ctx, drawn[c.spread]); err != nil {
+	if err := s.warm(ctx, d); err != nil {
+		return err
+	}
+	for i, name := range []string{w.name + "/seq", w.name + "/par"} {
+		quietHeap()
+		got, err := s.turn(d, i+1, length)
+		if err == nil {
+			err = got.expect(w.limit)
+		}
+		if err != nil {
 			return err
 		}
-		var alone float64
-		for _, how := range ways() {
-			quietHeap()
-			got, err := s.turn(drawn[c.spread], how.goroutines, length)
-			if err == nil {
-				err = got.expect(g.limit)
-			}
-			if err != nil {
-				return err
-			}
-			got.emit(report.Sample{Case: c.name + "/" + how.name, Peer: p.name, Note: p.note}, s, emit)
-			if how.goroutines == 1 {
-				alone = got.per(got.clock)
-				continue
-			}
-			emit(report.Sample{
-				Case: c.name, Peer: p.name, Unit: "gain of two goroutines",
-				Values: []float64{alone / got.per(got.clock)},
-			})
-		}
+		figure(name, "ns/op", got.per(got.clock))
+		figure(name, "cpu ns/op", got.per(got.cpu))
+		figure(name, "allocs/op", float64(got.mallocs)/float64(got.ops))
 	}
 	return nil
-}
-
-// way is the number of concurrent callers.
-type way struct {
-	name       string
-	goroutines int
-}
-
-func ways() []way { return []way{{"seq", 1}, {"par", 2}} }
-
-// emit reports the cost of one turn in several units. The given sample is the template for each.
-func (c cost) emit(as report.Sample, s *subject, emit func(report.Sample)) {
-	figure := func(unit string, value float64, plain bool) {
-		as.Unit = unit
-		as.Values = []float64{value}
-		as.Plain = plain
-		emit(as)
-	}
-	figure("ns/op", c.per(c.clock), false)
-	figure("cpu ns/op", c.per(c.cpu), false)
-	figure("allocs/op", float64(c.mallocs)/float64(c.ops), true)
-	if s.notLocal != nil {
-		figure("decided in memory/op", c.inMemory(), true)
-	}
 }

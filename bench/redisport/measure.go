@@ -6,13 +6,12 @@ import (
 	"encoding/csv"
 	"errors"
 	"fmt"
-	"github.com/jatah-io/jatah/bench/internal/servers"
 	"net"
 	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
-	"sync"
+
+	"github.com/jatah-io/jatah/bench/internal/servers"
 )
 
 const client = "redis-benchmark"
@@ -23,32 +22,20 @@ type measurement struct {
 	p99, cpu float64 // µs
 }
 
-// measure runs one client for each port of a row's target, all at once.
+// measure gives a row one turn.
 func measure(ctx context.Context, r *row, calls int) (measurement, error) {
-	ports := r.target.addrs
-	each := (calls/len(ports)/r.pipeline + 1) * r.pipeline
-	rates := make([]float64, len(ports))
-	tails := make([]float64, len(ports))
-	errs := make([]error, len(ports))
-	before, errBefore := servers.CPU(r.target.group.Procs)
-	var clients sync.WaitGroup
+	calls = (calls/r.pipeline + 1) * r.pipeline
 	command := "-r 100000 " + strings.ReplaceAll(r.command, "{tag}", "")
 	if r.target.cluster {
 		command = "--cluster -r 6 " + r.command // each call gets one of 16384 tags, which makes 98 304 keys
 	}
-	for i, addr := range ports {
-		host, number, _ := net.SplitHostPort(addr)
-		args := fmt.Sprintf("-h %s -p %s -c %d -P %d -n %d --csv %s", host, number,
-			(r.connections+i)/len(ports), r.pipeline, each, command)
-		clients.Go(func() { rates[i], tails[i], errs[i] = runClient(ctx, strings.Fields(args)) })
-	}
-	clients.Wait()
+	host, port, _ := net.SplitHostPort(r.target.addr)
+	args := fmt.Sprintf("-h %s -p %s -c %d -P %d -n %d --csv %s", host, port, r.connections, r.pipeline, calls, command)
+	before, errBefore := servers.CPU(r.target.group.Procs)
+	rate, p99, err := runClient(ctx, strings.Fields(args))
 	after, errAfter := servers.CPU(r.target.group.Procs)
-	return measurement{
-		rate: slices.Min(rates) * float64(len(ports)), // the turn lasts until the slowest client is done
-		p99:  slices.Max(tails),
-		cpu:  float64((after - before).Microseconds()) / float64(each*len(ports)),
-	}, errors.Join(append(errs, errBefore, errAfter)...)
+	cpu := float64((after - before).Microseconds()) / float64(calls)
+	return measurement{rate, p99, cpu}, errors.Join(err, errBefore, errAfter)
 }
 
 // runClient returns calls a second, and the p99 in µs. The client fails if the server answers with an error.

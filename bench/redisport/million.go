@@ -59,11 +59,7 @@ func Million(ctx context.Context, dir string, keys int, out io.Writer) (err erro
 	if keys < writers {
 		return fmt.Errorf("%d counters are too few; take at least %d", keys, writers)
 	}
-	program, err := servers.BuildNode(ctx, dir)
-	if err != nil {
-		return err
-	}
-	g, err := servers.Nodes(ctx, dir, program, nodes, nil, "api=1000/s")
+	g, err := servers.Nodes(ctx, dir, nodes, nil, "api=1000/s")
 	if err != nil {
 		return err
 	}

@@ -16,22 +16,13 @@ const baseline = "Redis"
 const doc = `redis-benchmark calls each peer in turn, over loopback TCP. Clients and servers share the machine's cores.
 The processor time is that of all servers of a peer, backups included. The latency is that of a whole pipeline.
 
-- *hot key*: one key with a limit of 1 000 000 a second. Calls beyond the limit are denied, and count as calls.
-- *100 000 keys*: random keys with a limit of 100 a minute.
-- *script*: 100 000 keys, and a script with the commands of rate-limiter-flexible: SET NX, INCRBY and PTTL.
+Each call uses one of 100 000 keys, with a limit of 100 a minute. The script has the commands of rate-limiter-flexible:
+SET NX, INCRBY and PTTL. Redis has no CL.THROTTLE. Jatah has three nodes:
 
-Redis has no CL.THROTTLE, so its rows show INCREX. Jatah sends each INCREX to the owner of its key.
-The peers of Jatah are:
-
-- *alone*: a node without a cluster.
-- *the owner*: three nodes in the default mode. All calls go to the node that owns the keys.
-- *one of three*: the same nodes. All calls go to another node, which forwards them.
-- *one of three, cluster mode*: three nodes with redis.cluster. All calls go to one of them.
+- *the owner*: in the default mode, all calls go to the node that owns the keys.
+- *another node*: all calls go to another node, which forwards counters and scripts.
 - *cluster client*: with redis.cluster, redis-benchmark --cluster sends each key to its owner. It runs three threads,
-  and rounds its time up to 0.25 s, so these rates are up to a seventh too low. *Redis Cluster* is three servers without
-  replicas under the same client.
-- *all three*: the default mode. Three clients, one for each node, share the connections. The p99 is the worst one.
-- *1 core*: each node runs with GOMAXPROCS=1.`
+  and rounds its time up to 0.25 s, so these rates are up to a seventh too low.`
 
 // script counts a request in a window, and returns the count and the time that is left.
 const script = `local key, cost, window = KEYS[1], ARGV[1], ARGV[2]
@@ -45,12 +36,19 @@ return {used, left}`
 
 // Suite needs redis-benchmark and a redis-server with INCREX in PATH. A short run does nothing without them.
 func Suite() report.Suite {
-	return report.Suite{Name: "redis", Doc: doc, Baseline: baseline, Run: run, Summary: summary}
+	return report.Suite{Name: "redis", Doc: doc, Run: run, Summary: report.Summary{
+		Conditions: "Calls per second from redis-benchmark, with 50 connections and 100,000 keys. Jatah has three nodes.",
+		Columns: []report.Column{
+			{Label: "`INCREX`", Case: "INCREX connections=50 pipeline=1", Unit: "calls/s"},
+			{Label: "in pipelines of 16", Case: "INCREX connections=50 pipeline=16", Unit: "calls/s"},
+			{Label: "a Lua script", Case: "script connections=50 pipeline=1", Unit: "calls/s"},
+		},
+	}}
 }
 
 // row is one line of the results.
 type row struct {
-	name, peer            string
+	name                  string
 	target                target
 	command               string // a cluster client replaces {tag}; other clients get the keys without it
 	connections, pipeline int
@@ -58,28 +56,18 @@ type row struct {
 }
 
 func rows(t *targets) (all []*row) {
-	add := func(name, variant, command string, peers ...target) {
-		for _, load := range []struct{ connections, pipeline int }{{1, 1}, {1, 16}, {50, 1}, {50, 16}} {
-			for _, peer := range peers {
-				onlyManyConnections := len(peer.addrs) > 1 || peer.cluster || name == "script"
-				if load.connections == 1 && onlyManyConnections {
-					continue
-				}
-				all = append(all, &row{name: name, peer: peer.name + variant, target: peer, command: command,
-					connections: load.connections, pipeline: load.pipeline})
-			}
+	add := func(name, command string, connections, pipeline int, peers ...target) {
+		name = fmt.Sprintf("%s connections=%d pipeline=%d", name, connections, pipeline)
+		for _, peer := range peers {
+			all = append(all, &row{name: name, target: peer, command: command, connections: connections, pipeline: pipeline})
 		}
 	}
-	const throttle = ", CL.THROTTLE"
-	hot := []target{t.alone, t.oneOfThree, t.allThree}
-	many := []target{t.alone, t.owner, t.oneOfThree, t.spread, t.cluster}
-	add("hot key", "", "INCREX i UBOUND 1000000 EX 1 ENX", slices.Insert(hot, 0, t.redis)...)
-	add("hot key", throttle, "CL.THROTTLE t 999999 1000000 1", hot...)
-	add("100 000 keys", "", "INCREX {tag}i:__rand_int__ UBOUND 100 EX 60 ENX",
-		slices.Insert(many, 0, t.redis, t.redisCluster)...)
-	add("100 000 keys", throttle, "CL.THROTTLE {tag}t:__rand_int__ 99 100 60", many...)
-	add("script", "", "EVALSHA "+t.sha+" 1 {tag}s:__rand_int__ 1 60",
-		t.redis, t.aloneOnOneCore, t.alone, t.owner, t.oneOfThree, t.clusterOnOneCore, t.cluster)
+	const increx = "INCREX {tag}i:__rand_int__ UBOUND 100 EX 60 ENX"
+	add("INCREX", increx, 1, 1, t.redis, t.owner, t.other)
+	add("INCREX", increx, 50, 1, t.redis, t.owner, t.other, t.cluster)
+	add("INCREX", increx, 50, 16, t.redis, t.owner, t.other, t.cluster)
+	add("script", "EVALSHA "+t.sha+" 1 {tag}s:__rand_int__ 1 60", 50, 1, t.redis, t.owner, t.other, t.cluster)
+	add("CL.THROTTLE", "CL.THROTTLE {tag}t:__rand_int__ 99 100 60", 50, 1, t.owner, t.other, t.cluster)
 	return all
 }
 
@@ -110,7 +98,7 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err e
 		for _, r := range all {
 			m, err := measure(ctx, r, r.calls(turn))
 			if err != nil {
-				return fmt.Errorf("%s, %s: %w", r.name, r.peer, err)
+				return fmt.Errorf("%s, %s: %w", r.name, r.target.name, err)
 			}
 			r.rate = m.rate
 			if round > 0 {
@@ -132,6 +120,5 @@ func (r *row) calls(turn time.Duration) int {
 }
 
 func (r *row) sample(unit string, value float64) report.Sample {
-	return report.Sample{Case: r.name, Peer: r.peer, Unit: unit, Values: []float64{value}, Note: r.target.note,
-		Params: map[string]float64{"connections": float64(r.connections), "pipeline": float64(r.pipeline)}}
+	return report.Sample{Case: r.name, Peer: r.target.name, Unit: unit, Value: value, Note: r.target.note}
 }

@@ -57,23 +57,6 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	return h.max
 }
 
-// XTail labels the axis of Tail.
-const XTail = "1/(1 - quantile): 10 is p90, 100 p99, 1000 p99.9"
-
-// Tail returns the distribution as a curve for a logarithmic axis labelled XTail. X is 1/(1-q), and Y is the quantile
-// in the given unit. The curve ends where fewer than ten samples remain.
-func (h *Histogram) Tail(unit time.Duration) []Point {
-	var points []Point
-	for decade := 1.0; decade <= float64(h.n)/10; decade *= 10 {
-		for _, step := range []float64{1, 2, 5} {
-			if x := decade * step; x > 1 && x <= float64(h.n)/10 {
-				points = append(points, Point{x, float64(h.Quantile(1-1/x)) / float64(unit)})
-			}
-		}
-	}
-	return points
-}
-
 // bucketOf: the first 2*fine durations have a bucket each; beyond that each power of two has fine buckets.
 func bucketOf(v uint64) int {
 	shift := max(bits.Len64(v)-fineBits-1, 0)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestBucketsAreNarrowAndMeet(t *testing.T) {
@@ -42,21 +44,14 @@ func TestQuantilesBesideSortedDurations(t *testing.T) {
 			t.Errorf("quantile %v: %v, want %v", q, got, want)
 		}
 	}
-	tail := h.Tail(time.Microsecond)
-	if first, last := tail[0], tail[len(tail)-1]; first.X != 2 || last.X != 10_000 {
-		t.Errorf("the tail goes from %v to %v, want from 2 to 10000", first.X, last.X)
-	}
-	if !slices.IsSortedFunc(tail, func(a, b Point) int { return int(a.Y - b.Y) }) {
-		t.Errorf("the tail falls: %v", tail)
-	}
 }
 
 func TestEmptyHistogram(t *testing.T) {
 	var h Histogram
 	h.Merge(new(Histogram))
-	if h.Count() != 0 || h.Max() != 0 || h.Quantile(0.5) != 0 || len(h.Tail(1)) != 0 {
-		t.Error("an empty histogram holds something")
-	}
+	expect.Equal(t, "Count", h.Count(), 0)
+	expect.Equal(t, "Max", h.Max(), 0)
+	expect.Equal(t, "median", h.Quantile(0.5), 0)
 	h.Add(-time.Second)
 	if h.Quantile(1) != 0 || h.Count() != 1 {
 		t.Error("a negative duration does not count as 0")

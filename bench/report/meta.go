@@ -1,117 +1,60 @@
 package report
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
-// Meta describes the machine and the code of a run. Make it with Look, before the run.
+// Meta says which code was measured, and where.
 type Meta struct {
-	Start      time.Time
-	Took       time.Duration
-	Commit     string // short; with "-dirty" behind it where files are changed
-	Command    string
-	Rounds     int
-	Short      bool
-	Processor  string
-	Processors int // that Go uses at once
-	Memory     string
-	Kernel     string
-	Go         string
-	LoadBefore string // averages over 1, 5 and 15 minutes
-	LoadAfter  string
-	Versions   []string // "path version" of every module measured
+	Commit string // with "-dirty" if the code had uncommitted changes
+	Facts  []string
 }
 
-// Look describes this machine, this program and the commit of the working directory. Missing facts are "unknown".
-func Look(ctx context.Context, suites []Suite, o Options) Meta {
-	m := Meta{Start: time.Now(), Commit: commit(ctx), Command: "go run ./cmd/all " + strings.Join(os.Args[1:], " "),
-		Rounds: o.Rounds, Short: o.Short,
-		Processor: field("/proc/cpuinfo", "model name"), Processors: runtime.GOMAXPROCS(0),
-		Memory: field("/proc/meminfo", "MemTotal"),
-		Kernel: kernel(), Go: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, LoadBefore: Load()}
-	m.Command = strings.TrimSpace(m.Command)
-	m.Versions = versions(suites)
+// Describe returns the Meta of a run that has just ended. root is the directory of the repository.
+func (s Suite) Describe(ctx context.Context, root string, rounds int) Meta {
+	m := Meta{Commit: commit(ctx, root), Facts: []string{
+		fmt.Sprintf("date: %s; `-rounds %d`", time.Now().UTC().Format(time.DateOnly), rounds),
+		fmt.Sprintf("machine: %s, %d processors", find("/proc/cpuinfo", `model name\s*: (.*)`), runtime.GOMAXPROCS(0)),
+		fmt.Sprintf("system: %s %s/%s", runtime.Version(), runtime.GOOS, runtime.GOARCH),
+		"load average at the end: " + find("/proc/loadavg", `(\S+ \S+ \S+)`),
+	}}
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, d := range info.Deps {
+			if slices.Contains(s.Modules, d.Path) {
+				m.Facts = append(m.Facts, d.Path+" "+d.Version)
+			}
+		}
+	}
 	return m
 }
 
-const unknown = "unknown"
-
-// Load is the load average of the machine over 1, 5 and 15 minutes.
-func Load() string {
-	text, err := os.ReadFile("/proc/loadavg")
-	if f := strings.Fields(string(text)); err == nil && len(f) >= 3 {
-		return strings.Join(f[:3], " ")
-	}
-	return unknown
-}
-
-func commit(ctx context.Context) string {
-	id, err := exec.CommandContext(ctx, "git", "rev-parse", "--short=10", "HEAD").Output()
+func commit(ctx context.Context, root string) string {
+	id, err := exec.CommandContext(ctx, "git", "-C", root, "rev-parse", "--short=10", "HEAD").Output()
 	if err != nil {
-		return unknown
+		return "unknown"
 	}
 	short := strings.TrimSpace(string(id))
-	// Untracked files, such as the results of other runs, change nothing that is measured.
-	changed, err := exec.CommandContext(ctx, "git", "status", "--porcelain", "--untracked-files=no").Output()
-	if err != nil || len(changed) > 0 {
+	// Pages and charts do not count, because the previous suite has just rewritten some.
+	if exec.CommandContext(ctx, "git", "-C", root, "diff", "--quiet", "HEAD", "--", ":!*.md", ":!*.svg").Run() != nil {
 		short += "-dirty"
 	}
 	return short
 }
 
-// field is the value of the first "name: value" in the file.
-func field(file, name string) string {
-	f, err := os.Open(file)
-	if err != nil {
-		return unknown
+// find returns the group of the pattern's first match in a file.
+func find(file, pattern string) string {
+	text, _ := os.ReadFile(file) // only Linux has these files
+	if m := regexp.MustCompile(pattern).FindSubmatch(text); m != nil {
+		return string(m[1])
 	}
-	defer f.Close()
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		if k, v, ok := strings.Cut(lines.Text(), ":"); ok && strings.TrimSpace(k) == name {
-			return strings.TrimSpace(v)
-		}
-	}
-	return unknown
+	return "unknown"
 }
-
-func kernel() string {
-	var u unix.Utsname
-	if err := unix.Uname(&u); err != nil {
-		return unknown
-	}
-	return unix.ByteSliceToString(u.Sysname[:]) + " " + unix.ByteSliceToString(u.Release[:])
-}
-
-func versions(suites []Suite) []string {
-	var names []string
-	for _, s := range suites {
-		names = append(names, s.Modules...)
-	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return nil
-	}
-	var out []string
-	for _, d := range info.Deps {
-		if slices.Contains(names, d.Path) {
-			out = append(out, fmt.Sprintf("%s %s", d.Path, d.Version))
-		}
-	}
-	slices.Sort(out)
-	return out
-}
-
-// Stem names the files of a run: "<date>-<commit>".
-func (m Meta) Stem() string { return m.Start.UTC().Format("2006-01-02") + "-" + m.Commit }

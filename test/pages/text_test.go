@@ -120,7 +120,7 @@ func TestExcerptsAreInTheirFiles(t *testing.T) {
 
 // numbers matches the part of a page that quotes results, and resultsLink the pages of results that it links.
 var (
-	numbers     = regexp.MustCompile(`(?s)<!-- numbers -->.*<!-- end of numbers -->`)
+	numbers     = regexp.MustCompile(`(?s)<!-- numbers of .*<!-- end of numbers -->`)
 	resultsLink = regexp.MustCompile(`bench/results/\S+\.md`)
 )
 

@@ -7,139 +7,88 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log"
 	"os"
 	"os/signal"
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
+	"github.com/jatah-io/jatah/bench/distributed"
 	"github.com/jatah-io/jatah/bench/internal/driver"
+	"github.com/jatah-io/jatah/bench/internal/servers"
+	"github.com/jatah-io/jatah/bench/life"
+	"github.com/jatah-io/jatah/bench/local"
+	"github.com/jatah-io/jatah/bench/redisport"
 	"github.com/jatah-io/jatah/bench/report"
 )
 
 // Main runs the command, and exits if it fails. With a nil driver, the suites skip gubernator.
 func Main(gubernator driver.Gubernator) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, os.Args[1:], suites(), gubernator, os.Stdout, os.Stderr)
+	suites := []report.Suite{
+		local.Suite(), life.Suite(), distributed.Embedded(), distributed.Speed(), distributed.Once(), redisport.Suite(),
+	}
+	err := run(ctx, os.Args[1:], suites, report.Options{Log: log.Printf, Gubernator: gubernator}, os.Stdout)
 	stop()
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-	case err != nil:
-		fmt.Fprintln(os.Stderr, "all:", err)
-		os.Exit(1)
+	if err != nil {
+		log.Fatal(err)
 	}
 }
 
 // errUsage is wrapped by errors about flags.
 var errUsage = errors.New("bad flags")
 
-// config holds the flags.
-type config struct {
-	dir    string
-	suites []report.Suite
-	short  bool
-	rounds int
-}
-
-func parse(args []string, all []report.Suite, stderr io.Writer) (config, error) {
-	var c config
-	var only string
-	f := flag.NewFlagSet("all", flag.ContinueOnError)
-	f.SetOutput(stderr)
-	f.StringVar(&c.dir, "o", "results", "write the page and its plots into this `directory`")
-	f.StringVar(&only, "only", "", "run only these `suites`, separated by commas: "+strings.Join(names(all), ", "))
-	f.BoolVar(&c.short, "short", false, "take a minute, and fail on allocations and on ratios that are far off")
-	f.IntVar(&c.rounds, "rounds", 0, "how often each peer has its turn; 0: five times, or three in a short run")
-	if err := f.Parse(args); err != nil {
-		return c, err
+// run runs the suites that the flags select. A suite that fails does not stop the others.
+func run(ctx context.Context, args []string, suites []report.Suite, o report.Options, stdout io.Writer) (err error) {
+	var names []string
+	for _, s := range suites {
+		names = append(names, s.Name)
 	}
-	if f.NArg() > 0 {
-		return c, fmt.Errorf("%w: %q is no flag; name suites with -only", errUsage, f.Arg(0))
-	}
+	f := flag.NewFlagSet("all", flag.ExitOnError)
+	only := f.String("only", strings.Join(names, ","), "run only these `suites`")
+	f.BoolVar(&o.Short, "short", false, "take a minute, and print the results instead of publishing them")
+	f.IntVar(&o.Rounds, "rounds", 3, "how often each peer has its turn")
+	_ = f.Parse(args) // exits on an error
+	wanted := strings.Split(*only, ",")
 	switch {
-	case c.rounds < 0:
-		return c, fmt.Errorf("%w: -rounds is %d, and must be at least 1, or 0 for the default", errUsage, c.rounds)
-	case c.rounds == 0 && c.short:
-		c.rounds = 3
-	case c.rounds == 0:
-		c.rounds = 5
+	case f.NArg() > 0, slices.ContainsFunc(wanted, func(name string) bool { return !slices.Contains(names, name) }):
+		return fmt.Errorf("%w: select suites with -only, from %s", errUsage, strings.Join(names, ","))
+	case o.Rounds < 1:
+		return fmt.Errorf("%w: -rounds must be at least 1", errUsage)
 	}
-	c.suites = all
-	if only != "" {
-		wanted := strings.Split(only, ",")
-		for _, name := range wanted {
-			if !slices.Contains(names(all), name) {
-				return c, fmt.Errorf("%w: there is no suite %q; there are: %s",
-					errUsage, name, strings.Join(names(all), ", "))
-			}
+	if o.Dir, err = os.MkdirTemp("", "jatah-bench-"); err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(o.Dir) }()
+	var errs []error
+	for _, name := range wanted {
+		o.Log("suite %s", name)
+		if err := runSuite(ctx, suites[slices.Index(names, name)], o, stdout); err != nil {
+			errs = append(errs, fmt.Errorf("suite %s: %w", name, err))
 		}
-		c.suites = slices.DeleteFunc(slices.Clone(all), func(s report.Suite) bool {
-			return !slices.Contains(wanted, s.Name)
-		})
 	}
-	return c, nil
+	return errors.Join(errs...)
 }
 
-func names(suites []report.Suite) []string {
-	var out []string
-	for _, s := range suites {
-		out = append(out, s.Name)
-	}
-	return out
-}
-
-// run is the program. It writes the results even if a suite has failed.
-func run(
-	ctx context.Context, args []string, all []report.Suite, gubernator driver.Gubernator, stdout, stderr io.Writer,
-) error {
-	c, err := parse(args, all, stderr)
+// runSuite publishes results even if they exceed their bounds, but keeps the previous ones if the suite cannot finish.
+func runSuite(ctx context.Context, s report.Suite, o report.Options, stdout io.Writer) error {
+	root, err := servers.Root(ctx)
 	if err != nil {
 		return err
 	}
-	scratch, err := os.MkdirTemp("", "jatah-bench-")
+	set, err := s.Measure(ctx, o)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.RemoveAll(scratch) }()
-	start := time.Now()
-	o := report.Options{Short: c.short, Rounds: c.rounds, Dir: scratch, Log: func(format string, a ...any) {
-		fmt.Fprintf(stderr, "%7.1fs  %s\n", time.Since(start).Seconds(), fmt.Sprintf(format, a...))
-	}}
-	o.Gubernator = gubernator
-	if gubernator == nil {
-		o.Log("without gubernator: run this command in bench/gubernator to include it")
+	meta := s.Describe(ctx, root, o.Rounds)
+	if o.Short {
+		fmt.Fprintln(stdout, s.Page(meta, set))
+	} else {
+		err = s.Publish(root, meta, set)
 	}
-	meta := report.Look(ctx, c.suites, o)
-	samples, failed := report.RunSuites(ctx, c.suites, o)
-	meta.Took = time.Since(start)
-	meta.LoadAfter = report.Load()
-	if len(samples) == 0 {
-		return errors.Join(failed, errors.New("nothing was measured"))
+	if s.Check != nil {
+		err = errors.Join(append(s.Check(set), err)...)
 	}
-	name, err := report.Write(c.dir, meta, c.suites, samples)
-	if err != nil {
-		return errors.Join(failed, err)
-	}
-	fmt.Fprintln(stdout, name)
-	off := check(c.suites, samples)
-	if c.short {
-		return errors.Join(failed, off)
-	}
-	if off != nil {
-		fmt.Fprintf(stderr, "far off:\n%v\n", off)
-	}
-	return failed
-}
-
-// check lets each measured suite check its results.
-func check(suites []report.Suite, samples []report.Sample) error {
-	set := report.Collect(samples)
-	var off []error
-	for _, s := range suites {
-		if s.Check != nil && len(set.All(s.Name)) > 0 {
-			off = append(off, s.Check(set)...)
-		}
-	}
-	return errors.Join(off...)
+	return err
 }

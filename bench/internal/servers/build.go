@@ -5,19 +5,25 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 )
 
-// BuildNode builds the program jatah into dir and returns its path. Flags go to go build, such as -race. Call it inside
-// the module bench.
-func BuildNode(ctx context.Context, dir string, flags ...string) (string, error) {
-	where, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/jatah-io/jatah").Output()
+// Root returns the directory of the repository. Call it inside the module bench.
+func Root(ctx context.Context) (string, error) {
+	dir, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/jatah-io/jatah").Output()
 	if err != nil {
-		return "", fmt.Errorf("servers: where the module of the node is: %w; "+
-			"run this inside the module bench, with the go command in PATH", err)
+		return "", fmt.Errorf("servers: finding the repository with go list: %w", err)
 	}
-	return build(ctx, strings.TrimSpace(string(where)), dir, "jatah", "./cmd/jatah", flags...)
+	return strings.TrimSpace(string(dir)), nil
+}
+
+// buildNode builds the program jatah into dir and returns its path.
+func buildNode(ctx context.Context, dir string) (string, error) {
+	root, err := Root(ctx)
+	if err != nil {
+		return "", err
+	}
+	return build(ctx, root, dir, "jatah", "./cmd/jatah")
 }
 
 // BuildHere builds a program of the module bench, or of one that its go.mod requires, and returns its path in dir.
@@ -26,12 +32,12 @@ func BuildHere(ctx context.Context, dir, pkg string) (string, error) {
 }
 
 // build runs go build in a directory, "" being the current one.
-func build(ctx context.Context, in, dir, name, pkg string, flags ...string) (string, error) {
+func build(ctx context.Context, in, dir, name, pkg string) (string, error) {
 	program, err := filepath.Abs(filepath.Join(dir, name))
 	if err != nil {
 		return "", fmt.Errorf("servers: %w", err)
 	}
-	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", program}, flags, []string{pkg})...)
+	cmd := exec.CommandContext(ctx, "go", "build", "-o", program, pkg)
 	cmd.Dir = in
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("servers: building %s: %w\n%s", name, err, out)

@@ -19,10 +19,7 @@ func Gubernator(ctx context.Context, dir, program string, n int) (*Group, error)
 	if err != nil {
 		return nil, err
 	}
-	g := &Group{GRPC: addrs[:n], HTTP: addrs[n:], Note: "one process, its defaults"}
-	if n > 1 {
-		g.Note = fmt.Sprintf("%d processes, its defaults", n)
-	}
+	g := &Group{GRPC: addrs[:n], HTTP: addrs[n:], Note: fmt.Sprintf("%d processes, its defaults", n)}
 	for i := range n {
 		p, err := proc.Start(ctx, proc.Spec{
 			Name: fmt.Sprintf("gubernator %d", i+1), Program: program, Args: []string{"-peers", strings.Join(g.GRPC, ",")},

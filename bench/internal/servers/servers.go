@@ -23,7 +23,7 @@ type Group struct {
 	Procs []*proc.Process
 	HTTP  []string // "host:port" of each, if it speaks HTTP
 	GRPC  []string // of each, if it speaks gRPC
-	Redis []string // of each node
+	Redis []string // of each, if it speaks the Redis protocol
 	Bind  []string // of each, for traffic among them
 	Addr  string   // of a server that is alone
 	Note  string   // how it was started, for reports
@@ -38,7 +38,7 @@ func (g *Group) Stop() error { return proc.StopAll(g.Procs) }
 const RedisProgram = "redis-server"
 
 // Redis starts a redis-server that keeps nothing on disk.
-func Redis(ctx context.Context, dir string, flags ...string) (*Group, error) {
+func Redis(ctx context.Context, dir string) (*Group, error) {
 	program, err := exec.LookPath(RedisProgram)
 	if err != nil {
 		return nil, fmt.Errorf("servers: %w; install it, on Debian with apt-get install redis-server", err)
@@ -52,7 +52,7 @@ func Redis(ctx context.Context, dir string, flags ...string) (*Group, error) {
 	defer func() { _ = db.Close() }()
 	p, err := proc.Start(ctx, proc.Spec{
 		Program: program,
-		Args:    append(flags, "--bind", "127.0.0.1", "--port", port, "--save", "", "--appendonly", "no", "--dir", dir),
+		Args:    []string{"--bind", "127.0.0.1", "--port", port, "--save", "", "--appendonly", "no", "--dir", dir},
 		Dir:     dir,
 		Ready: func(ctx context.Context) error {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addrs[0]) // the client would log each refusal
@@ -66,7 +66,7 @@ func Redis(ctx context.Context, dir string, flags ...string) (*Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Group{Procs: []*proc.Process{p}, Addr: addrs[0]}
+	g := &Group{Procs: []*proc.Process{p}, Addr: addrs[0], Redis: addrs}
 	info, err := db.InfoMap(ctx, "server").Result()
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("servers: reading the version of Redis: %w", err), g.Stop())
@@ -75,9 +75,13 @@ func Redis(ctx context.Context, dir string, flags ...string) (*Group, error) {
 	return g, nil
 }
 
-// Nodes starts n nodes "s1", "s2"... and waits until all have a lease. The limits have the form of the flag --limit. A
-// single node runs without a cluster. env holds additional environment variables, each "NAME=value".
-func Nodes(ctx context.Context, dir, program string, n int, env []string, limits ...string) (*Group, error) {
+// Nodes starts n nodes "s1", "s2"... and waits until all have a lease. The limits have the form of the flag --limit.
+// env holds additional environment variables, each "NAME=value".
+func Nodes(ctx context.Context, dir string, n int, env []string, limits ...string) (*Group, error) {
+	program, err := buildNode(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
 	addrs, err := proc.Addresses(3 * n)
 	if err != nil {
 		return nil, err
@@ -85,12 +89,9 @@ func Nodes(ctx context.Context, dir, program string, n int, env []string, limits
 	g := &Group{HTTP: addrs[:n], Bind: addrs[n : 2*n], Redis: addrs[2*n:], Note: "jatah serve"}
 	for i := range n {
 		args := []string{"serve", "--http", g.HTTP[i], "--node", fmt.Sprintf("s%d", i+1), "--log-level", "warn"}
-		args = append(args, "--redis", g.Redis[i])
-		if n > 1 {
-			args = append(args, "--bind", g.Bind[i])
-			for _, to := range g.Bind[:i] {
-				args = append(args, "--join", to)
-			}
+		args = append(args, "--redis", g.Redis[i], "--bind", g.Bind[i])
+		for _, to := range g.Bind[:i] {
+			args = append(args, "--join", to)
 		}
 		for _, l := range limits {
 			args = append(args, "--limit", l)

@@ -7,7 +7,6 @@ import (
 	"github.com/jatah-io/jatah/bench/distributed"
 	"github.com/jatah-io/jatah/bench/internal/driver"
 	"github.com/jatah-io/jatah/bench/local"
-	"github.com/jatah-io/jatah/bench/overhttp"
 	"github.com/jatah-io/jatah/bench/report"
 )
 
@@ -29,7 +28,7 @@ func TestLibraryAdmitsItsLimit(t *testing.T) {
 
 func TestSuitesMeasureGubernator(t *testing.T) {
 	if testing.Short() {
-		t.Skip("starts servers and needs wrk; leave out -short to run it")
+		t.Skip("starts servers; leave out -short to run it")
 	}
 	behaviors := []string{"gubernator", "gubernator no batching", "gubernator GLOBAL"}
 	for _, c := range []struct {
@@ -37,20 +36,17 @@ func TestSuitesMeasureGubernator(t *testing.T) {
 		name, unit string
 		peers      []string
 	}{
-		{local.Suites()[0], "hot1/seq", "ns/op", []string{"gubernator"}},
+		{local.Suite(), "hot1/seq", "ns/op", []string{"gubernator"}},
 		{distributed.Speed(), "decisions callers=64", "decisions/s", behaviors},
-		{distributed.Flood(), "admitted", "admitted/limit", behaviors},
-		{overhttp.Suite(), "batch of 100", "decisions/s", []string{"gubernator HTTP", "gubernator gRPC"}},
 	} {
 		t.Run(c.suite.Name, func(t *testing.T) {
 			o := report.Options{Short: true, Rounds: 1, Dir: t.TempDir(), Log: t.Logf, Gubernator: adapter{}}
-			samples, err := report.RunSuites(t.Context(), []report.Suite{c.suite}, o)
+			set, err := c.suite.Measure(t.Context(), o)
 			if err != nil {
 				t.Fatal(err)
 			}
-			set := report.Collect(samples)
 			for _, peer := range c.peers {
-				if got, ok := set.Median(c.suite.Name, c.name, c.unit, peer); !ok || got <= 0 {
+				if got, ok := set.Median(c.name, c.unit, peer); !ok || got <= 0 {
 					t.Errorf("%s, %s: %v %s, want a positive result", peer, c.name, got, c.unit)
 				}
 			}

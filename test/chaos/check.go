@@ -1,0 +1,178 @@
+package main
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/envelope"
+)
+
+// tolerance is one token, for rounding at the ends of an interval.
+const tolerance = 1
+
+// events are the steps, and the pauses that the machine made.
+func (r *run) events() (all []event) {
+	for _, d := range r.steps {
+		all = append(all, d.event)
+	}
+	r.watch.mu.Lock()
+	defer r.watch.mu.Unlock()
+	for _, p := range r.watch.paused {
+		for _, d := range r.steps {
+			pausedThisNode := d.event.kind == Pause && d.Nodes[0] == p.nodes[0]
+			if pausedThisNode && d.event.overlaps(p.from, p.to) {
+				p.times-- // the step caused this pause, and not the machine
+				break
+			}
+		}
+		if p.times > 0 {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+// checkLimits checks the over-admission of all tracks, and the utilization of the saturated ones.
+func (r *run) checkLimits() {
+	events := r.events()
+	for _, t := range slices.Concat(r.load.tracks, r.load.flashes) {
+		r.checkTrack(t, events)
+	}
+	for _, t := range r.load.tracks {
+		if use := r.use(t); r.checksUse() && t.rule.checked && use < leastUse {
+			r.brokenf("limit %s: in all quiet periods together %s of r·t were used, less than %s",
+				t.rule.name, percent(use), percent(leastUse))
+		}
+	}
+}
+
+// leastUse is the minimum utilization, as a fraction of r·t. It leaves a margin for noise below the guaranteed 0.99.
+const leastUse = 0.95
+
+// checksUse is false where quiet periods are too short to tell.
+func (r *run) checksUse() bool { return r.o.Soak == 0 && r.o.Quiet >= 5*time.Second }
+
+// checkErrors checks that nodes without a fault gave no errors, except while the machine stalled.
+func (r *run) checkErrors() {
+	broken := make(map[string]int)
+	for _, f := range r.load.wrong {
+		ofBusyMachine := f.kind == late || f.kind == unused
+		if !ofBusyMachine && !r.pausedAround(f) {
+			broken[f.kind]++
+		}
+	}
+	if len(broken) > 0 {
+		r.brokenf("nodes that no fault had touched made no decision: %s", counts(broken))
+	}
+}
+
+// pausedAround reports whether the machine paused the node near the time of a failure.
+func (r *run) pausedAround(f failure) bool {
+	return r.machinePaused(f.at-2*tryTimeout, f.at+tryTimeout, f.node)
+}
+
+// checkTrack checks the over-admission of one track.
+func (r *run) checkTrack(t *track, events []event) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	rate, burst := float64(t.rule.rate), float64(t.rule.burst)
+	beyond := envelope.Worst(t.parts.Owned, rate, burst, t.tolerances(events, r.o.Nodes)...)
+	who := "owners"
+	if e := t.parts.BeyondShares(rate, burst, r.o.fewest()); e.Tokens > beyond.Tokens {
+		beyond = e
+		who = "a share"
+	}
+	if t.rule.fallback == "share" { // otherwise the owners have admitted everything
+		rows := r.rows(total{rate, burst, t.rule.hasAllowance(), t.fallbacks}, events)
+		if e := envelope.Worst(t.admitted, rate, burst, rows...); e.Tokens > beyond.Tokens {
+			beyond = e
+			who = "all nodes together"
+		}
+	}
+	if beyond.Tokens > tolerance {
+		r.tooMuch++
+		r.brokenf("limit %s, key %s: %s admitted %.1f tokens too many, from %.3f s to %.3f s (%s)",
+			t.rule.name, t.key, who,
+			beyond.Tokens, beyond.From.Seconds(), beyond.To.Seconds(), r.around(beyond.From, beyond.To))
+	}
+}
+
+// around names the steps that an interval meets.
+func (r *run) around(from, to time.Duration) string {
+	var met []string
+	for _, d := range r.steps {
+		if d.event.overlaps(from, to) {
+			met = append(met, strings.Join(strings.Fields(d.Step.String()), " "))
+		}
+	}
+	if len(met) == 0 {
+		return "no step was on"
+	}
+	return "while: " + strings.Join(met, "; ")
+}
+
+// use is the part of r·t that was admitted in quiet periods, or NaN if there were none.
+func (r *run) use(t *track) float64 {
+	var sum int
+	var length time.Duration
+	for _, d := range r.steps {
+		// A debt is repaid out of the limit. That takes up to b/r for each event in which nodes may have made a debt.
+		from := d.quiet
+		if r.o.Quiet > 4*time.Second {
+			from += 2 * time.Second
+		}
+		if d.until-from < time.Second || r.machinePaused(from, d.until) {
+			continue
+		}
+		sum += t.between(from, d.until)
+		length += d.until - from
+	}
+	return float64(sum) / (float64(t.rule.rate) * length.Seconds())
+}
+
+// machinePaused reports whether one of the nodes noticed a pause in an interval. Without nodes, any node counts.
+func (r *run) machinePaused(from, to time.Duration, nodes ...int) bool {
+	r.watch.mu.Lock()
+	defer r.watch.mu.Unlock()
+	return slices.ContainsFunc(r.watch.paused, func(p event) bool {
+		entry := len(nodes) == 0 || slices.Contains(nodes, p.nodes[0])
+		return entry && p.overlaps(from, to)
+	})
+}
+
+// checkPermits checks how many permits were held at once.
+func (r *run) checkPermits() {
+	events := r.events()
+	n, at := mostHeld(r.load.permits, func(at time.Duration) bool {
+		return slices.ContainsFunc(events, func(e event) bool {
+			return e.losesBackups() && e.overlaps(at, at)
+		})
+	})
+	if n > maxPermits {
+		r.brokenf("%d permits were held at once at %.3f s, and %d are promised (%s)",
+			n, at.Seconds(), maxPermits, r.around(at, at))
+	}
+}
+
+// badLine matches the log lines that fail the run.
+var badLine = regexp.MustCompile(
+	`^panic:|state file cannot be used|^fatal error:|WARNING: DATA RACE|level=ERROR msg="?http: panic`)
+
+// checkLogs looks for panics, races and unusable state files in the logs of all nodes.
+func (r *run) checkLogs() {
+	for _, n := range r.c.nodes {
+		text, err := os.ReadFile(n.log())
+		if err != nil {
+			continue // the guest may never have run
+		}
+		for line := range strings.Lines(string(text)) {
+			line = strings.TrimSpace(line)
+			if badLine.MatchString(line) {
+				r.brokenf("the log of %s has %q", n.name, line)
+			}
+		}
+	}
+}

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// denial is a denied request of a user within the limit.
+type denial struct {
+	span
+	limit       string
+	node, owner int // the node that got the request, and the key's owner while no member is missing
+	cause       cause
+	text        string
+}
+
+// span is a part of the run.
+type span struct{ from, to time.Duration }
+
+func (s span) meets(from, to time.Duration) bool { return s.from <= to && from <= s.to }
+
+// cause is the source of a denial.
+type cause string
+
+const (
+	wronged     cause = "wronged"          // an owner, or a node that had not served its share: nothing excuses that
+	beyondShare cause = "beyond the share" // a node that could not reach the owner, and had served its share
+	unavailable cause = "unavailable"      // a node that could not reach the owner, with the 503 of wait
+	heldTokens  cause = "held tokens"      // an owner that may have counted a request whose answer a fault lost
+)
+
+const (
+	// failOver is how long a cluster may take to replace an owner, or to take a member back. It promises about 1 s.
+	failOver = 2 * time.Second
+	// relayTime is how long a cluster may take to relay around a failed link.
+	relayTime = 10 * time.Second
+	// forwardTimeout is how long nodes wait for an owner.
+	forwardTimeout = 50 * time.Millisecond
+)
+
+// separates reports whether the event may have kept the denying node from reaching the key's owner. Graceful restarts
+// and joins never do.
+func (e event) separates(f denial) bool {
+	bystander := e.stateless && !slices.Contains(e.nodes, f.node)
+	if !traitOf(e.kind).loses || bystander {
+		return false
+	}
+	until := failOver
+	if f.cause == unavailable && e.losesBackups() {
+		until += time.Second // the key is unavailable until it has refilled
+	}
+	if f.meets(e.injected.from, e.injected.to+until) { // all leases may end with a leader
+		return true
+	}
+	if !f.meets(e.injected.from, e.over+until) {
+		return false
+	}
+	switch e.kind {
+	case Blackout, Loss:
+		return true
+	case Pause, Isolate, Halves: // the others have a new owner by now
+		return slices.Contains(e.nodes, f.node)
+	case OneWay, Corner: // one link has failed, which may also be the one from the owner to its backup or the leader
+		atTheLink := slices.Contains(e.nodes, f.node) || slices.Contains(e.nodes, f.owner)
+		return atTheLink && f.from <= e.injected.to+relayTime
+	}
+	return false
+}
+
+// The rulings on a denial.
+const (
+	counted  = "counted"
+	inFault  = "in a fault"
+	inAStall = "in a stall"
+)
+
+// ruling decides whether a denial counts as a false denial.
+func (r *run) ruling(f denial) string {
+	separates := func(d done) bool { return d.event.separates(f) }
+	switch {
+	case f.cause == wronged:
+		return counted
+	case f.cause == heldTokens:
+		return inFault
+	case slices.ContainsFunc(r.steps, separates):
+		return inFault
+	case r.stalledAround(f.span):
+		return inAStall
+	}
+	return counted
+}
+
+// stalledAround reports whether the machine stalled during a request, or just before or after it.
+func (r *run) stalledAround(request span) bool {
+	return slices.ContainsFunc(r.load.stalls, func(s span) bool {
+		return s.meets(request.from-r.load.pace, request.to+r.load.pace)
+	})
+}
+
+// stalled returns the part of the run in which a stall would excuse a denial.
+func (r *run) stalled() float64 {
+	var sum, until time.Duration
+	byStart := func(a, b span) int { return cmp.Compare(a.from, b.from) }
+	for _, s := range slices.SortedFunc(slices.Values(r.load.stalls), byStart) {
+		if end := s.to + r.load.pace; end > until {
+			start := max(until, s.from-r.load.pace)
+			sum += end - start
+			until = end
+		}
+	}
+	return sum.Seconds() / r.ended.Seconds()
+}
+
+// share is the minimum that one node must serve a user while it cannot reach the owner.
+type share struct {
+	rate, burst float64 // of the user's limit
+	members     float64
+	known       float64 // the least balance that the node may know
+	tokens      float64
+	lost        float64       // tokens of requests without an answer: a paused node decides them all when it wakes
+	at          time.Duration // when tokens was computed
+	outage      bool          // the node's last answer came from the share
+	used        bool          // any of its answers did
+}
+
+func (s *share) refill(now time.Duration) {
+	refilled := s.rate / s.members * (now - s.at).Seconds()
+	s.tokens = min(s.tokens+refilled, s.burst/s.members)
+	s.at = now
+	if !s.outage {
+		s.tokens = min(s.tokens, s.known/s.members)
+	}
+}
+
+// decided notes a decision from the share, and reports whether the node had to admit the request.
+// A share is max(cost, b/K), so the first request may take the whole balance, except for the tokens that are held.
+func (s *share) decided(when span, cost, held float64, allowed bool) (due bool) {
+	s.refill(when.from)
+	fitsShare := cost+tolerance <= s.tokens-s.lost
+	fitsAsFirst := !s.used && s.lost == 0 && cost+tolerance <= s.known-held
+	due = fitsShare || fitsAsFirst
+	s.refill(when.to)
+	if allowed {
+		s.tokens -= cost
+	}
+	s.outage = true
+	s.used = true
+	return due
+}

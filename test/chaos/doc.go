@@ -1,0 +1,27 @@
+// Command chaos puts real processes under load, injects random faults, and checks from outside that there is neither
+// over-admission nor a false denial. README.md shows how to run it.
+//
+// The seed determines a schedule of steps, each one fault with its victims and duration. An event lasts from just
+// before a fault until the cluster has recovered; a stall of the machine is an event too. A track records the
+// admissions of one key, with the times of each request and response.
+//
+// # What is checked
+//
+//   - In every interval, a track admits at most b + r·t plus the over-admission that its events allow (see promise and
+//     unreported). An admission counts only if the interval contains both its request and its response, so reported
+//     over-admission is real.
+//   - Owners, acting owners and shares together stay within the sum of the applicable rows of
+//     docs/reference/guarantees.md (see run.rows).
+//   - No user within the limit is denied. A node that cannot reach the owner must serve its share, and may deny the
+//     rest (see run.ruling). Other users get at most their bound (see user.bound).
+//   - A key holds no more permits than its limit.
+//   - A counter of the Redis port is exact, except for what docs/reference/redis.md allows after a fault, and
+//     transactions are atomic (see counterVerdict.check).
+//   - Nodes that no fault has affected respond without errors.
+//   - The cluster recovers within two minutes of every fault.
+//   - Nodes exit only on SIGTERM, with code 0 and within 10 seconds. No log contains a panic or a data race.
+//   - Changed limits and reloads reach every node.
+//   - Saturated limits are fully used between faults, if the limit guarantees that.
+//
+// The same seed gives the same schedule, but real processes never repeat exactly.
+package main

@@ -1,0 +1,292 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
+)
+
+// quota is how many tokens a user has for a day. The plan "pro" has twice as many.
+// Hardly a token refills in a user's life, so a token that the cluster loses stays lost.
+const quota = 1000
+
+// dailyLimits are the limits of users, with the default fallback. The first one is defined while the cluster runs.
+func dailyLimits() []client.Limit {
+	rate := fmt.Sprintf("%d/d", quota)
+	return []client.Limit{
+		{Name: "daily-late", Rate: rate},
+		{Name: "daily-hybrid", Rate: rate},
+		{Name: "daily-strict", Rate: rate, Mode: "strict"},
+		{Name: "daily-window", Rate: rate, Algorithm: "sliding_window"},
+		{Name: "daily-plans", Rate: rate, Plans: map[string]client.Plan{"pro": {Rate: fmt.Sprintf("%d/d", 2*quota)}}},
+	}
+}
+
+// steadyRate is the rate a second and the burst of steadyLimits.
+const steadyRate = 20
+
+// steadyLimits are the limits of users who send requests continuously.
+func steadyLimits() []client.Limit {
+	rate := fmt.Sprintf("%d/s", steadyRate)
+	return []client.Limit{{Name: "steady-share", Rate: rate}, {Name: "steady-wait", Rate: rate, Fallback: "wait"}}
+}
+
+const day = 24 * time.Hour
+
+// longestRefill is the longest refill time of a limit with an allowance.
+const longestRefill = 10 * time.Minute
+
+// exact returns the exact rule for a rate.
+func exact(algorithm string, rate bucket.Rate) *bucket.Rule {
+	a, err := bucket.Compile(bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{rate}})
+	if err != nil {
+		panic(err) // the arguments are constants of this file
+	}
+	return a
+}
+
+// user is one key from its first request to its last. It sends one request at a time, except in a rush.
+type user struct {
+	span
+	verdict      checker.Checker // of this user alone, so that the memory goes with the user
+	key          *checker.Key
+	request      request
+	waits        bool    // the limit has the fallback wait
+	hasAllowance bool    // the limit has an allowance
+	hybrid       bool    // the limit has mode hybrid, and smallRate
+	shares       []share // by node
+	answers      []answer
+	denials      []denial
+	// held are the tokens of requests whose answer from the owner may have been lost. The owner may have counted them.
+	held float64
+	// twice are the tokens that a share admitted after a timeout. They count twice if the owner's answer was lost.
+	twice  float64
+	beyond bool // the user requested more than the limit
+}
+
+// answer is a node's decision. The source "deny" stands for 503.
+type answer struct {
+	span
+	client.Decision
+	node int
+}
+
+func newUser(l client.Limit, rate bucket.Rate, name string, nodes int, now time.Duration) *user {
+	u := &user{request: request{Limit: l.Name, Key: client.Key{name}, Cost: 1}, waits: l.Fallback == "wait"}
+	u.from = now
+	u.hybrid = l.Mode == "hybrid"
+	u.hasAllowance = !u.waits && l.Mode != "strict" && rate.Per <= longestRefill
+	u.verdict.Lag = 200 * time.Millisecond // two ticks
+	u.key = u.verdict.Key(l.Name+" "+name, exact(l.Algorithm, rate))
+	b := float64(rate.Count)
+	full := share{rate: b / rate.Per.Seconds(), burst: b, members: float64(nodes), known: b, tokens: b, at: now}
+	u.shares = slices.Repeat([]share{full}, nodes)
+	return u
+}
+
+// answered records the decision for the user's request. Denials are checked at the end, when all faults are known.
+func (u *user) answered(now int64, a answer, owner int) {
+	u.answers = append(u.answers, a)
+	s := &u.shares[a.node]
+	why := wronged
+	s.known = min(s.known, u.key.Balance(now))
+	switch {
+	case a.Source == "deny" && u.waits:
+		why = unavailable
+	case a.Source == "share" && !u.waits:
+		u.held += float64(a.Cost)
+		if !s.decided(a.span, float64(a.Cost), u.held, a.OK) {
+			why = beyondShare
+		}
+		if a.OK && a.to-a.from >= forwardTimeout {
+			u.twice += float64(a.Cost)
+		}
+	default:
+		if daily := u.shares[0].burst >= quota; daily && u.key.Balance(now)-u.twice < float64(a.Cost) {
+			why = heldTokens // other limits refill them within a second
+		}
+		s.known = float64(a.Remaining)
+		s.outage = false
+	}
+	if a.OK {
+		u.key.Admit(now, a.Cost)
+		return
+	}
+	before := u.verdict.Excused
+	u.key.Excuse(a.Cost)
+	if u.verdict.Excused > before { // the user is within its limit
+		u.denials = append(u.denials, denial{a.span, u.request.Limit, a.node, owner, why,
+			fmt.Sprintf("%s has %.1f left, owner %s%s", u.request.Key, u.key.Balance(now), nodeName(owner), u.trail(6))})
+	}
+}
+
+// trail returns the last n answers in words.
+func (u *user) trail(n int) (text string) {
+	for _, a := range u.answers[max(0, len(u.answers)-n):] {
+		outcome := "denied"
+		if a.OK {
+			outcome = "admitted"
+		}
+		text += fmt.Sprintf("; %.2f s at %s: %d %s by %s, %d left",
+			a.to.Seconds(), nodeName(a.node), a.Cost, outcome, a.Source, a.Remaining)
+	}
+	return text
+}
+
+// users starts users that nobody has seen, until ctx ends.
+func (r *run) users(ctx context.Context) {
+	limits := dailyLimits()
+	var all sync.WaitGroup
+	defer all.Wait()
+	for _, l := range steadyLimits() {
+		for _, percent := range []int{50, 80, 95} {
+			all.Go(func() {
+				for i := 0; ctx.Err() == nil; i++ {
+					r.stay(ctx, l, percent, i)
+				}
+			})
+		}
+	}
+	all.Go(func() {
+		for i := 0; ctx.Err() == nil; i++ {
+			all.Go(func() { r.rush(ctx, rushLimits()[0], rushRate, i) })
+			all.Go(func() { r.rush(ctx, rushLimits()[1], smallRate, i) })
+			pause(ctx, 10*r.load.pace)
+		}
+	})
+	for i := 0; ctx.Err() == nil; i++ {
+		all.Go(func() { r.live(ctx, limits[i%len(limits)], i) })
+		pause(ctx, r.load.pace/2)
+	}
+}
+
+// stay simulates a user who sends 200 requests at the given percentage of the limit. Every other user sticks to one
+// node, and the rest use the nodes in turn.
+func (r *run) stay(ctx context.Context, l client.Limit, percent, number int) {
+	name := fmt.Sprintf("u%d-at-%d", number, percent)
+	u := newUser(l, bucket.Per(steadyRate, time.Second), name, len(r.c.nodes), r.load.now())
+	tick := time.NewTicker(100 * time.Second / time.Duration(percent*steadyRate))
+	defer tick.Stop()
+	sticky := number%2 == 0
+	turn := number / 2
+	for i := 0; i < 200 && ctx.Err() == nil; i++ {
+		r.take(ctx, u, turn)
+		if !sticky {
+			turn++
+		}
+		<-tick.C
+	}
+	r.tally.add(u)
+}
+
+// habit is how a user with a daily limit behaves.
+type habit struct {
+	requests int
+	mostCost int64
+	mostGap  time.Duration // between two requests
+}
+
+func drawHabit(rng *rand.Rand) habit {
+	switch rng.IntN(10) {
+	case 0, 1, 2: // these come back, and stay within the limit
+		return habit{requests: 4, mostCost: quota / 4, mostGap: 8 * time.Second}
+	case 3: // these request several times the limit
+		return habit{requests: 16, mostCost: quota / 3, mostGap: 500 * time.Millisecond}
+	default: // most users come once
+		return habit{requests: 1, mostCost: quota, mostGap: time.Millisecond}
+	}
+}
+
+// live plays one user. Each request has another cost and goes to any node that is ready.
+func (r *run) live(ctx context.Context, l client.Limit, number int) {
+	rng := rand.New(rand.NewPCG(r.o.Seed, uint64(number)))
+	h := drawHabit(rng)
+	most := h.mostCost
+	u := newUser(l, bucket.Per(quota, day), fmt.Sprintf("u%d", number), len(r.c.nodes), r.load.now())
+	for i := 0; i < h.requests && ctx.Err() == nil; i++ {
+		if l.Plans != nil && i == 2 {
+			u.request.Plan = "pro"
+			most *= 2
+			u.key.Change(time.Now().UnixNano(), exact(l.Algorithm, bucket.Per(2*quota, day)), bucket.Switched)
+		}
+		costs := []int64{1, 1 + rng.Int64N(most), most, most}
+		u.request.Cost = costs[rng.IntN(len(costs))]
+		r.take(ctx, u, rng.Int())
+		pause(ctx, time.Duration(rng.Int64N(int64(h.mostGap))))
+	}
+	r.tally.add(u)
+	if r.o.Soak > 0 { // a soak checks the memory of nodes, which would grow with each user
+		_ = r.c.nodes[number%r.c.size].client.Limiter(l.Name).Reset(ctx, u.request.Key) // few fail, and those keys stay
+	}
+}
+
+// take sends the user's request to one of the nodes that are ready.
+func (r *run) take(ctx context.Context, u *user, turn int) {
+	ready := r.readyNodes()
+	if len(ready) == 0 {
+		return
+	}
+	n := ready[turn%len(ready)]
+	troubled := n.troubled.Load() > 0
+	sent := r.load.now()
+	u.send(time.Now().UnixNano())
+	d := u.request.limiter(n).Take(ctx, u.request.Key, u.request.Cost)
+	r.record(ctx, u, call{span{sent, r.load.now()}, n, troubled}, d)
+}
+
+func (r *run) readyNodes() []*node {
+	return slices.DeleteFunc(slices.Clone(r.c.nodes), func(n *node) bool { return !n.ready.Load() })
+}
+
+// call is one HTTP request of a user.
+type call struct {
+	span
+	node     *node
+	troubled bool // the node had trouble at the time of the request
+}
+
+// request is a take that may be sent to any node.
+type request struct {
+	Limit, Plan string
+	Key         client.Key
+	Cost        int64
+}
+
+func (q request) limiter(n *node) *client.Limiter { return n.client.Limiter(q.Limit).Plan(q.Plan) }
+
+// isUnavailable reports whether a node that has started could not decide.
+func isUnavailable(err error) bool {
+	p, ok := errors.AsType[*client.Problem](err)
+	return ok && p.Type == "urn:jatah:problem:unavailable"
+}
+
+// send notes that a request of the user begins.
+func (u *user) send(now int64) {
+	u.beyond = u.beyond || u.key.Balance(now) < float64(u.request.Cost)
+	u.key.Send(now, u.request.Cost)
+}
+
+// record notes how a request of the user ended.
+func (r *run) record(ctx context.Context, u *user, c call, d client.Decision) {
+	n := c.node
+	u.to = max(u.to, c.to)
+	if isUnavailable(d.Err) && n.ready.Load() {
+		d = client.Decision{Cost: u.request.Cost, Source: "deny"}
+	}
+	if d.Err != nil { // the request may have been charged, so it stays pending for the checker
+		u.shares[n.index].lost += float64(u.request.Cost)
+		u.held += float64(u.request.Cost)
+		r.load.failed(ctx, n, c.troubled, d.Err)
+		return
+	}
+	r.load.decisions.Add(1)
+	u.answered(time.Now().UnixNano(), answer{c.span, d, n.index}, r.c.owner(u.request))
+}

@@ -1,0 +1,104 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+)
+
+func TestTheVerdictOnUsers(t *testing.T) {
+	const yes, no, lost = 0, 1, 2
+	type request struct {
+		cost   int64
+		answer int
+		source string
+	}
+	full, first, rest := request{quota, yes, "owner"}, request{100, yes, "share"}, request{101, no, "share"}
+	acting := request{quota, yes, "share"}
+	const denied = "denied: api 1"
+	for _, c := range []struct {
+		name     string // "wait" in it sets the fallback, and "stall" adds a stall
+		served   int    // requests of other users, in a run of 2 s
+		fault    Kind
+		requests []request
+		broken   string
+	}{
+		{"a token is left", 10, Clock, []request{{quota - 1, yes, "owner"}, {1, no, "owner"}}, denied},
+		{"a remembered denial", 10, Clock, []request{{1, no, "local"}}, denied},
+		{"a token too many is denied", 10, Clock, []request{full, {1, no, "owner"}}, ""},
+		{"no fault excuses an owner", 10, Kill, []request{{1, no, "owner"}}, denied},
+		{"a first request may be dear", 10, Kill, []request{{490, no, "share"}}, denied},
+		// Seed 2712 met this under 37 % packet loss. If only the owner's answer is lost, 332 tokens are not held.
+		{"333 of 665 under packet loss", 10, Loss, []request{{335, yes, "owner"}, {333, no, "share"}}, ""},
+		{"330 of 665 under packet loss", 10, Loss, []request{{335, yes, "owner"}, {330, no, "share"}}, denied},
+		{"within the share", 10, Kill, []request{first, {99, no, "share"}}, denied},
+		{"beyond the share", 10, Kill, []request{first, rest}, ""},
+		{"beyond the share in a restart", 10, Restart, []request{first, rest}, denied},
+		{"a rare stall", 100, Clock, []request{first, rest}, ""},
+		{"frequent stalls", 100, Clock, []request{first, rest, rest}, "stalled"},
+		{"wait in a fault", 10, Kill, []request{{1, no, "deny"}}, ""},
+		{"wait in a join", 10, Join, []request{{1, no, "deny"}}, denied},
+		{"share must decide", 10, Kill, []request{{1, no, "deny"}}, denied},
+		{"a lost answer may be charged", 10, Kill, []request{{quota, lost, ""}, {1, no, "owner"}}, ""},
+		{"a lost answer is no over-admission", 10, Clock, []request{{quota, lost, ""}, full}, ""},
+		{"too few are counted", 9, Kill, nil, "only 9"},
+		{"a restart allows no over-admission", 10, Restart, []request{full, {2, yes, "owner"}}, "over-admission of 2 "},
+		{"a share may be too much", 10, Clock, []request{full, first}, ""},
+		{"more than a share", 10, Clock, []request{full, first, {300, yes, "share"}}, "over-admission of 400"},
+		{"all rows add up", 10, Loss, []request{full, full, acting, acting}, ""},
+		{"more than all rows", 10, Loss, []request{full, full, first, acting, acting}, "over-admission of 3100"},
+		{"a crash costs one burst", 10, Kill, []request{full, acting}, ""},
+		{"three bursts for one crash", 10, Kill, []request{full, acting, full}, "over-admission of 2000"},
+		{"a crash forgets the last moment", 10, Kill, []request{full, full}, ""},
+		{"a crash forgets no more than b", 10, Kill, []request{full, full, {2, yes, "owner"}}, "over-admission of 1002"},
+	} {
+		r := &run{o: Options{Log: t.Logf, Nodes: 5}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
+		r.steps, r.tally.served, r.ended = []done{{event: event{kind: c.fault, times: 1}}}, c.served, 2*time.Second
+		u, now := newUser(client.Limit{Name: "api"}, bucket.Per(quota, day), "u", 5, 0), time.Now().UnixNano()
+		u.waits = strings.Contains(c.name, "wait")
+		if strings.Contains(c.name, "stall") {
+			r.load.stalls = []span{{}}
+		}
+		for _, q := range c.requests {
+			if u.key.Send(now, q.cost); q.answer != lost {
+				d := client.Decision{OK: q.answer == yes, Cost: q.cost, Source: q.source}
+				d.Remaining = max(0, int64(u.key.Balance(now))-q.cost)
+				u.answered(now, answer{Decision: d}, 0)
+			}
+		}
+		r.tally.add(u)
+		lines := strings.Join(r.promises(), "\n")
+		got, want := strings.Join(r.broken, "\n"), c.broken != ""
+		expect.Equal(t, c.name+": the verdict says BROKEN", strings.Contains(lines, "BROKEN"), want)
+		if (got != "") != want || !strings.Contains(got, c.broken) {
+			t.Errorf("%s: broken %q, want %q\n%s", c.name, got, c.broken, lines)
+		}
+	}
+}
+
+// Each fault lasts from second 10 to second 30.
+func TestWhomAFaultSeparates(t *testing.T) {
+	const owner, entry, other = 0, 1, 2
+	for _, c := range []struct {
+		kind           Kind
+		victim, second int
+		want           bool
+	}{
+		{Kill, owner, 9, false}, {Kill, owner, 11, true}, {Kill, owner, 13, false},
+		{Isolate, owner, 15, false}, {Isolate, entry, 15, true}, {Isolate, entry, 25, true}, {Isolate, entry, 33, false},
+		{Corner, owner, 15, true}, {Corner, other, 15, false}, {Corner, owner, 21, false},
+		{OneWay, entry, 19, true}, {OneWay, entry, 21, false},
+		{Restart, owner, 11, false}, {Loss, other, 15, true},
+	} {
+		at := time.Duration(c.second) * time.Second
+		e := event{kind: c.kind, nodes: []int{c.victim}, over: 30 * time.Second}
+		e.injected = span{10 * time.Second, 10 * time.Second}
+		if got := e.separates(denial{span: span{at, at}, node: entry, owner: owner}); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
