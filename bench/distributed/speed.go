@@ -75,10 +75,11 @@ func runSpeed(ctx context.Context, o report.Options, emit func(report.Sample)) (
 func (t target) measure(ctx context.Context, length time.Duration, emit func(report.Sample)) error {
 	const callers = 64
 	var latency report.Histogram
-	_, errWarm := t.load(ctx, callers, length/2) // opens connections and obtains grants
-	many, errMany := t.load(ctx, callers, length)
+	_, errWarm := t.load(ctx, 1, length/2)
 	one, errOne := t.timed(&latency).load(ctx, 1, 2*length)
-	if err := cmp.Or(errWarm, errMany, errOne); err != nil {
+	_, errDial := t.load(ctx, callers, length/2) // opens the connections
+	many, errMany := t.load(ctx, callers, length)
+	if err := cmp.Or(errWarm, errOne, errDial, errMany); err != nil {
 		return err
 	}
 	figure := func(name, unit string, value float64) {
