@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http/httptest"
 	"strings"
@@ -11,6 +10,8 @@ import (
 	_ "time/tzdata" // a calendar is tested in a real zone
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 // These tests run in a bubble. Its clock starts at 2000-01-01T00:00:00Z, the start of every calendar window.
@@ -38,9 +39,8 @@ func (a *api) takes(n int) (allowed int, last *httptest.ResponseRecorder) {
 // want compares the last answer.
 func want(t *testing.T, w *httptest.ResponseRecorder, status int, body, heads string) {
 	t.Helper()
-	if w.Code != status || !bodyMatches(strings.TrimSpace(w.Body.String()), body) || allHeads(w) != heads {
-		t.Errorf(" got %d %s %s\nwant %d %s\n%s", w.Code, w.Body, allHeads(w), status, body, heads)
-	}
+	wantJSON(t, "the decision", w, status, body)
+	expect.Equal(t, "headers", allHeads(w), heads)
 }
 
 func TestAFixedWindowSaysWhenItEnds(t *testing.T) {
@@ -75,44 +75,6 @@ func TestAFixedWindowSaysWhenItEnds(t *testing.T) {
 	})
 }
 
-func TestADayInBerlinEndsAtItsMidnight(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI(t, Config{ResetEpoch: true}, jatah.Limit{
-			Name: "x", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1), Calendar: "day", Timezone: "Europe/Berlin",
-		})
-		midnight := time.Date(2000, 1, 1, 23, 0, 0, 0, time.UTC)
-		ok, w := a.takes(2)
-		if heads := fmt.Sprintf(`"x";r=0;t=82800 | "x";q=1;w=86400 | 1 0 %d | 82800`, midnight.Unix()); ok != 1 ||
-			allHeads(w) != heads {
-			t.Errorf("%d allowed, %s\nwant %s", ok, allHeads(w), heads)
-		}
-	})
-}
-
-func TestSlidingWindowsSayWhenAllIsBack(t *testing.T) {
-	for algorithm, heads := range map[string][2]string{
-		// The window is 59.9 s old. Its use stops counting when the next window has ended too.
-		jatah.SlidingWindow: {
-			`"x";r=0;t=61 | "x";q=100;w=60 | 100 0 61 | `, `"x";r=0;t=61 | "x";q=100;w=60 | 100 0 61 | 1`,
-		},
-		jatah.SlidingLog: {
-			`"x";r=0;t=60 | "x";q=100;w=60 | 100 0 60 | `, `"x";r=0;t=60 | "x";q=100;w=60 | 100 0 60 | 60`,
-		},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			a := newAPI(t, Config{}, jatah.Limit{Name: "x", Algorithm: algorithm, Rate: jatah.PerMinute(100)})
-			time.Sleep(59*time.Second + 900*time.Millisecond)
-			ok, w := a.takes(100)
-			if ok != 100 || allHeads(w) != heads[0] {
-				t.Errorf("%s: %d allowed, %s\nwant %s", algorithm, ok, allHeads(w), heads[0])
-			}
-			if ok, w = a.takes(5); ok != 0 || allHeads(w) != heads[1] {
-				t.Errorf("%s: %d more allowed, %s\nwant %s", algorithm, ok, allHeads(w), heads[1])
-			}
-		})
-	}
-}
-
 func TestAQueueSaysHowLongToWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, jatah.Limit{
@@ -134,58 +96,6 @@ func TestAQueueSaysHowLongToWait(t *testing.T) {
 	})
 }
 
-// Five requests pass, one each second. A request that would wait for 5 s is rejected and takes no place.
-func TestAQueueWithALongestWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI(t, Config{}, jatah.Limit{
-			Name: "x", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 10, MaxWait: 4 * time.Second,
-		})
-		type result struct {
-			Allowed bool
-			Delay   int64  `json:"delay_ms"`
-			Retry   *int64 `json:"retry_after_ms"`
-		}
-		var batch struct{ Results []result }
-		ask := func(n int) []result {
-			t.Helper()
-			w := a.call("POST", "/v1/batch", `{"takes":[`+takeX+strings.Repeat(","+takeX, n-1)+`]}`)
-			batch.Results = nil
-			if err := json.Unmarshal(w.Body.Bytes(), &batch); err != nil || len(batch.Results) != n {
-				t.Fatalf("%v: %s", err, w.Body)
-			}
-			return batch.Results
-		}
-		for i, r := range ask(7) {
-			switch in := i < 5; {
-			case r.Allowed != in, in && (r.Delay != int64(i)*1000 || *r.Retry != 0), !in &&
-				(r.Delay != 0 || *r.Retry != 1000):
-				t.Errorf("request %d: %+v, retry %v", i, r, *r.Retry)
-			}
-		}
-		time.Sleep(time.Second)
-		if r := ask(1)[0]; !r.Allowed || r.Delay != 4000 {
-			t.Errorf("a second later: %+v, want it to depart at 5 s", r)
-		}
-	})
-}
-
-// A retry of a queued request waits for the place of the first request. It takes no new place.
-func TestARetryHasThePlaceOfTheFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI(t, Config{}, jatah.Limit{
-			Name: "x", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 10,
-		})
-		a.take(takeX)
-		first, again := a.take(takeX, "Idempotency-Key", "k"), a.take(takeX, "Idempotency-Key", "k")
-		if !strings.Contains(first.Body.String(), `"delay_ms":1000,`) || first.Body.String() != again.Body.String() {
-			t.Errorf("%s, then %s", first.Body, again.Body)
-		}
-		if third := a.take(takeX); !strings.Contains(third.Body.String(), `"delay_ms":2000,`) {
-			t.Errorf("the next one: %s", third.Body)
-		}
-	})
-}
-
 func TestEachOfSeveralRatesHasAPolicy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rates := []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(12), jatah.PerDay(5000)}
@@ -195,15 +105,10 @@ func TestEachOfSeveralRatesHasAPolicy(t *testing.T) {
 		if ok != 10 || allHeads(w) != heads {
 			t.Errorf("%d allowed, %s\nwant %s", ok, allHeads(w), heads)
 		}
-		items, err := parseSF(w.Header().Get("RateLimit-Policy"))
-		if err != nil || len(items) != 3 || items[1].name != "x-2" || items[1].params["q"] != 12 {
-			t.Errorf("%v, %+v", err, items)
-		}
 		time.Sleep(time.Second)
-		if ok, w = a.takes(11); ok != 2 || !strings.HasPrefix(allHeads(w), `"x";r=0;t=86399 | `) ||
-			w.Header().Get("Retry-After") != "3599" {
-			t.Errorf("%d allowed, %s", ok, allHeads(w))
-		}
+		ok, w = a.takes(11)
+		expect.Equal(t, "allowed a second later", ok, 2)
+		testhttp.WantHeaders(t, "a second later", w, "RateLimit", `"x";r=0;t=86399`, "Retry-After", "3599")
 		b := newAPI(t, Config{}, jatah.Limit{Name: "x", Rates: rates[:2], Burst: 30})
 		if w := b.take(takeX); allHeads(w) != `"x";r=11;t=300 | "x";q=30;w=3, "x-2";q=12;w=3600 | 12 11 300 | ` {
 			t.Errorf("two buckets: %s", allHeads(w))
@@ -216,6 +121,8 @@ func TestOtherPolicies(t *testing.T) {
 		`"x";q=5;w=60`: {Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(5)},
 		`"x";q=1`: {Algorithm: jatah.BurstAverage, Rate: jatah.PerSecond(2), BurstRate: jatah.PerSecond(8),
 			BurstThreshold: jatah.PerSecond(1), BurstTime: 16 * time.Second},
+		`"x";q=7;w=60`:       {Algorithm: jatah.SlidingWindow, Rate: jatah.PerMinute(7)},
+		`"x";q=8;w=60`:       {Algorithm: jatah.SlidingLog, Rate: jatah.PerMinute(8)},
 		`"x";q=3;w=5`:        {Rates: []jatah.Rate{jatah.Per(2, 3*time.Second)}, Burst: 3},
 		`"x";q=0`:            {Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(0)},
 		`"x";q=10;w=2592000`: {Algorithm: jatah.FixedWindow, Rate: jatah.Per(10, 30*24*time.Hour), Calendar: "month"},

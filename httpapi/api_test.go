@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -12,7 +13,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
@@ -26,7 +29,18 @@ type api struct {
 
 func newAPI(t testing.TB, cfg Config, limits ...jatah.Limit) *api {
 	t.Helper()
-	node := testnode.Start(t, jatah.Config{}, limits...)
+	return apiOf(t, testnode.Start(t, jatah.Config{}, limits...), cfg)
+}
+
+// apisOf returns an API for each node of a cluster.
+func apisOf(t testing.TB, c *testnode.Cluster, cfg Config) (apis []*api) {
+	for _, node := range c.Nodes() {
+		apis = append(apis, apiOf(t, node, cfg))
+	}
+	return apis
+}
+
+func apiOf(t testing.TB, node *jatah.Node, cfg Config) *api {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -54,48 +68,61 @@ func (a *api) take(body string, head ...string) *httptest.ResponseRecorder {
 	return a.call("POST", "/v1/take", body, head...)
 }
 
+// want sends a call such as "GET /path", and checks its status and some pieces of its response.
+func (a *api) want(status int, call, body string, pieces ...string) *httptest.ResponseRecorder {
+	a.t.Helper()
+	method, target, _ := strings.Cut(call, " ")
+	w := a.call(method, target, body)
+	testhttp.Want(a.t, fmt.Sprintf("%s %.200s", call, body), w, status, pieces...)
+	return w
+}
+
+// bodyAs decodes a response, and ends the test unless it has the status.
+func bodyAs[T any](t testing.TB, w *httptest.ResponseRecorder, status int) (body T) {
+	t.Helper()
+	if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil || w.Code != status {
+		t.Fatalf("got %d %s (%v), want %d with a %T", w.Code, w.Body, err, status, body)
+	}
+	return body
+}
+
+// wantJSON checks the status and the whole body, which ends with a newline. See [bodyMatches].
+func wantJSON(t testing.TB, what string, w *httptest.ResponseRecorder, status int, body string) {
+	t.Helper()
+	if w.Code != status || !bodyMatches(w.Body.String(), body+"\n") {
+		t.Errorf("%s:\n got %d %swant %d %s", what, w.Code, w.Body, status, body)
+	}
+}
+
 // remaining looks at a key without touching it.
 func (a *api) remaining(limit, key string) int64 {
 	a.t.Helper()
 	w := a.call("GET", "/v1/peek?limit="+limit+"&key="+key, "")
-	var got struct {
-		Remaining int64 `json:"remaining"`
-	}
-	if w.Code != 200 || json.Unmarshal(w.Body.Bytes(), &got) != nil {
-		a.t.Fatalf("peek: %d %s", w.Code, w.Body)
-	}
-	return got.Remaining
+	return bodyAs[struct{ Remaining int64 }](a.t, w, 200).Remaining
 }
 
 // wantProblem checks that a response is a problem, in full and of a kind. states lists the facts of its detail.
 func wantProblem(t testing.TB, w *httptest.ResponseRecorder, status int, slug, field, states string) {
 	t.Helper()
-	if w.Code != status {
-		t.Errorf("status %d, want %d: %s", w.Code, status, w.Body)
-	}
-	if got := w.Header().Get("Content-Type"); got != "application/problem+json" {
-		t.Errorf("Content-Type %q", got)
-	}
-	if got, want := w.Header().Get("Content-Length"), strconv.Itoa(w.Body.Len()); got != want {
-		t.Errorf("Content-Length %q, want %s", got, want)
-	}
+	testhttp.Want(t, slug, w, status)
+	testhttp.WantHeaders(t, slug, w, "Content-Type", "application/problem+json", "Content-Length",
+		strconv.Itoa(w.Body.Len()))
 	checkProblem(t, w.Body.Bytes(), status, slug, field, states)
 }
 
 func checkProblem(t testing.TB, body []byte, status int, slug, field, states string) {
 	t.Helper()
-	var p struct {
+	type document struct {
 		Type, Title, Detail, Field string
 		Status                     int
 	}
+	var p document
 	dec := json.NewDecoder(strings.NewReader(string(body)))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&p); err != nil {
 		t.Fatalf("%v in %s", err, body)
 	}
-	if p.Type != problems.Type+slug || p.Status != status || p.Title != http.StatusText(status) || p.Field != field {
-		t.Errorf("got %+v, want type %s, status %d, field %q", p, slug, status, field)
-	}
+	expect.Equal(t, "problem", p, document{problems.Type + slug, http.StatusText(status), p.Detail, field, status})
 	if !facts.In(p.Detail, states) {
 		t.Errorf("detail %q, want it to state %q", p.Detail, states)
 	}

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // badTakes are the bodies that take, refund and charge reject, each with what
@@ -85,22 +87,20 @@ type badTake struct {
 }
 
 func TestBadInputIsRejectedWithASentenceAndChargesNothing(t *testing.T) {
+	node := testnode.Start(t, jatah.Config{}, perHour("api", 10))
+	apiOf(t, node, Config{}).take(`{"limit":"api","key":"u","cost":4}`)
 	for _, call := range []string{"take", "refund", "charge"} {
 		for _, row := range badTakes() {
 			t.Run(call+"/"+row.name, func(t *testing.T) {
-				a := newAPI(t, Config{}, perMinute("api", 10, 10))
-				a.take(`{"limit":"api","key":"u","cost":4}`)
-				before := a.remaining("api", "u")
+				a := apiOf(t, node, Config{})
 				w := a.call("POST", "/v1/"+call, row.body)
 				wantProblem(t, w, row.status, row.slug, row.field, row.states)
 				for name := range w.Header() {
-					if strings.HasPrefix(name, "X-Rate") || strings.HasPrefix(name, "Rate") || name == "Retry-After" {
+					if strings.Contains(name, "Rate") || name == "Retry-After" {
 						t.Errorf("a problem has the header %s of a decision", name)
 					}
 				}
-				if after := a.remaining("api", "u"); after != before {
-					t.Errorf("remaining %d, was %d", after, before)
-				}
+				expect.Equal(t, "remaining", a.remaining("api", "u"), 6)
 			})
 		}
 	}
@@ -178,6 +178,13 @@ func TestBadRequestsOutsideTheBody(t *testing.T) {
 		{"POST", "/v1/forget", "", nil, 400, "bad-query", "node", "node is missing"},
 		{"POST", "/v1/forget?node=ghost", "", nil, 404, "unknown-node", "node", `No member is named "ghost"`},
 		{"GET", "/v1/cluster?x=1", "", nil, 400, "bad-query", "x", "takes none"},
+		{"GET", "/v1/top?limit=none", "", nil, 404, "unknown-limit", "limit", `"none" ... api.`},
+		{"GET", "/v1/top?n=0", "", nil, 400, "bad-query", "n", "1 to 100."},
+		{"GET", "/v1/top?n=101", "", nil, 400, "bad-query", "n", "1 to 100."},
+		{"GET", "/v1/top?n=x", "", nil, 400, "bad-query", "n", "1 to 100."},
+		{"GET", "/v1/top?n=1&n=2", "", nil, 400, "bad-query", "n", "2 times"},
+		{"GET", "/v1/top?limit=a&limit=b", "", nil, 400, "bad-query", "limit", "2 times"},
+		{"GET", "/v1/top?key=a", "", nil, 400, "bad-query", "key", `"key" ... limit, n.`},
 	} {
 		t.Run(row.method+" "+row.target, func(t *testing.T) {
 			a := newAPI(t, Config{}, perMinute("api", 10, 10))
@@ -187,9 +194,7 @@ func TestBadRequestsOutsideTheBody(t *testing.T) {
 			if row.status == 405 && !strings.HasSuffix(row.detail, w.Header().Get("Allow")) {
 				t.Errorf("Allow %q, detail %q", w.Header().Get("Allow"), row.detail)
 			}
-			if got := a.remaining("api", "u"); got != 6 {
-				t.Errorf("remaining %d, want 6", got)
-			}
+			expect.Equal(t, "remaining", a.remaining("api", "u"), 6)
 		})
 	}
 }
@@ -222,9 +227,9 @@ func batchKeepsGoodItems(t *testing.T) {
 		{"limit":"api","key":"u","cost":12},
 		{"limit":"api","key":"u","cost":0}
 	]}`)
-	var got struct{ Results []json.RawMessage }
-	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || w.Code != 200 || len(got.Results) != 10 {
-		t.Fatalf("%v: %d %s", err, w.Code, w.Body)
+	got := bodyAs[struct{ Results []json.RawMessage }](t, w, 200)
+	if len(got.Results) != 10 {
+		t.Fatalf("got %s, want 10 results", w.Body)
 	}
 	for i, want := range map[int]string{
 		0: `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":9,"retry_after_ms":0,"reset_after_ms":6000,` +
@@ -282,17 +287,11 @@ func TestBadBatchesAreRejectedAsAWhole(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			a := newAPI(t, Config{}, perMinute("api", 10, 10))
 			wantProblem(t, a.call("POST", "/v1/batch", row.body), row.status, row.slug, row.field, row.states)
-			if got := a.remaining("api", "u"); got != 10 {
-				t.Errorf("remaining %d, want 10", got)
-			}
+			expect.Equal(t, "remaining", a.remaining("api", "u"), 10)
 		})
 	}
 	a := newAPI(t, Config{}, perMinute("api", 1, 1000))
-	if w := a.call("POST", "/v1/batch", `{"takes":[]}`); w.Code != 200 || w.Body.String() != "{\"results\":[]}\n" {
-		t.Errorf("no takes: %d %s", w.Code, w.Body)
-	}
-	w := a.call("POST", "/v1/batch", `{"takes":[`+strings.Repeat(good+",", 999)+good+`]}`)
-	if w.Code != 200 || a.remaining("api", "u") != 0 {
-		t.Errorf("1000 takes: %d, remaining %d", w.Code, a.remaining("api", "u"))
-	}
+	wantJSON(t, "no takes", a.call("POST", "/v1/batch", `{"takes":[]}`), 200, `{"results":[]}`)
+	a.want(200, "POST /v1/batch", `{"takes":[`+strings.Repeat(good+",", 999)+good+`]}`)
+	expect.Equal(t, "remaining after 1000 takes", a.remaining("api", "u"), 0)
 }

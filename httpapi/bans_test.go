@@ -1,19 +1,21 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/google/go-cmp/cmp/cmpopts"
+
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -26,7 +28,7 @@ var banning = middleware.Rule{
 	},
 }
 
-// reject has a user rejected by a node's edge.
+// exhaust sends requests of a user until the rule set bans it.
 func (a *api) exhaust(user string) {
 	a.t.Helper()
 	e := a.h.RuleSet()
@@ -45,54 +47,37 @@ type listed struct {
 	Answered, Missing []string
 }
 
-func (a *api) bans(query string) (b listed) {
+func (a *api) bans(query string) listed {
 	a.t.Helper()
-	w := a.call("GET", "/v1/penalties"+query, "")
-	dec := json.NewDecoder(w.Body)
-	dec.DisallowUnknownFields()
-	if err := dec.Decode(&b); w.Code != 200 || err != nil || b.Bans == nil || b.Answered == nil ||
-		b.Missing == nil {
-		a.t.Fatalf("%d %v %+v", w.Code, err, b)
-	}
-	return b
+	return bodyAs[listed](a.t, a.want(200, "GET /v1/penalties"+query, "", `"bans":[`, `"answered":[`, `"missing":[`), 200)
+}
+
+// firstBan is how the API lists the first ban of a key.
+func (a *api) firstBan(rule string, left time.Duration, key ...string) banBody {
+	return banBody{Rule: rule, Key: key, Node: a.node.Name(), Left: client.Duration{Duration: left}, Level: 1}
 }
 
 func TestBansAreListedAndLifted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perHour("api", 2))
-		if b := a.bans(""); len(b.Bans) != 0 || len(b.Answered) != 1 {
-			t.Errorf("without an edge: %+v", b)
-		}
+		self := []string{a.node.Name()}
+		expect.Equal(t, "without rules", a.bans(""), listed{Answered: self})
 		a.setRuleSet(banning)
 		a.exhaust("bob")
 		time.Sleep(20 * time.Second)
 		a.exhaust("\xff\x00eve")
-		b := a.bans("?rule=login&n=1")
-		if len(b.Bans) != 1 || len(b.Missing) != 0 {
-			t.Fatalf("%+v", b)
-		}
-		if p := b.Bans[0]; !slices.Equal(p.Key, []string{"\ufffd\x00eve", "x"}) || p.Rule != "login" ||
-			p.Node != b.Answered[0] || p.Left.Milliseconds() != 60_000 || p.Level != 1 {
-			t.Errorf("%+v", p)
-		}
-		if b := a.bans(""); len(b.Bans) != 2 || b.Bans[1].Left.Milliseconds() != 40_000 {
-			t.Errorf("%+v", b)
-		}
-		if b := a.bans("?rule=other"); len(b.Bans) != 0 {
-			t.Errorf("%+v", b)
+		eve, bob := a.firstBan("login", time.Minute, "\ufffd\x00eve", "x"), a.firstBan("login", 40*time.Second, "bob", "x")
+		for query, want := range map[string][]banBody{"?rule=login&n=1": {eve}, "": {eve, bob}, "?rule=other": nil} {
+			expect.Equal(t, "bans"+query, a.bans(query), listed{Bans: want, Answered: self})
 		}
 		lift := func(user string) *httptest.ResponseRecorder {
 			return a.call("DELETE", "/v1/penalties?rule=login&key="+url.QueryEscape(user)+"&key=x", "")
 		}
 		for _, user := range []string{"bob", "\xff\x00eve"} {
-			if w := lift(user); w.Code != 200 || !strings.HasPrefix(w.Body.String(), `{"lifted":["`) {
-				t.Errorf("%q: %d %s", user, w.Code, w.Body)
-			}
+			testhttp.Want(t, user, lift(user), 200, `{"lifted":["`)
 			wantProblem(t, lift(user), 404, "unknown-ban", "key", `"login"`)
 		}
-		if b := a.bans(""); len(b.Bans) != 0 {
-			t.Errorf("%+v", b)
-		}
+		expect.Equal(t, "bans after lifting", a.bans("").Bans, nil)
 	})
 }
 
@@ -116,13 +101,7 @@ func TestQuestionsAboutBansAreChecked(t *testing.T) {
 func TestBansOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{perHour("api", 2)}})
-		var nodes []*api
-		for _, node := range c.Nodes() {
-			nodes = append(nodes, &api{
-				t: t, node: node,
-				h: New(node, Config{Logger: slog.New(slog.DiscardHandler), Access: Access{InsecureAdmin: true}}),
-			})
-		}
+		nodes := apisOf(t, c, Config{})
 		nodes[0].setRuleSet(banning)
 		nodes[1].setRuleSet(banning)
 		nodes[0].exhaust("bob")
@@ -130,23 +109,17 @@ func TestBansOfAllNodes(t *testing.T) {
 		nodes[1].exhaust("eve")
 		b := nodes[2].bans("")
 		if len(b.Bans) != 3 || fmt.Sprint(b.Answered, b.Missing) != "[n1 n2 n3] []" {
-			t.Fatalf("%+v", b)
+			t.Fatalf("got %+v, want 3 bans and answers of all nodes", b)
 		}
-		if w := nodes[2].call("DELETE", "/v1/penalties?rule=login&key=bob&key=x", ""); w.Code != 200 ||
-			strings.TrimSpace(w.Body.String()) != `{"lifted":["n1","n2"],"missing":[]}` {
-			t.Errorf("%d %s", w.Code, w.Body)
-		}
+		nodes[2].want(200, "DELETE /v1/penalties?rule=login&key=bob&key=x", "", `{"lifted":["n1","n2"],"missing":[]}`)
 		if texts := changesAt(nodes[2].node); len(texts) != 1 || !strings.Contains(texts[0], `"bob" "x", rule "login"`) {
 			t.Errorf("the events are %q", texts)
 		}
-		if b := nodes[0].bans(""); len(b.Bans) != 1 || b.Bans[0].Key.String() != `["eve" "x"]` ||
-			b.Bans[0].Node != "n2" {
-			t.Errorf("%+v", b)
-		}
+		expect.Equal(t, "bans after lifting", nodes[0].bans("").Bans,
+			[]banBody{nodes[1].firstBan("login", 0, "eve", "x")},
+			cmpopts.IgnoreFields(banBody{}, "Left"))
 		c.Crash(2)
-		if b := nodes[0].bans(""); fmt.Sprint(b.Answered, b.Missing) != "[n1 n3] [n2]" {
-			t.Errorf("%+v", b)
-		}
+		expect.Equal(t, "after a crash", nodes[0].bans(""), listed{Answered: []string{"n1", "n3"}, Missing: []string{"n2"}})
 		wantProblem(t, nodes[0].call("DELETE", "/v1/penalties?rule=login&key=eve&key=x", ""), 503, "unavailable", "",
 			"n2 did not answer")
 	})
@@ -156,16 +129,9 @@ func TestBansOfAllNodes(t *testing.T) {
 func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var own *middleware.RuleSet
-		a := newAPI(
-			t,
-			Config{RuleSets: func() []*middleware.RuleSet { return []*middleware.RuleSet{nil, own, own} }},
-			perHour("api", 2),
-			perHour("wrong", 2),
-		)
-		defer a.node.Close()
-		if b := a.bans(""); len(b.Bans) != 0 {
-			t.Errorf("without an edge: %+v", b)
-		}
+		ruleSets := func() []*middleware.RuleSet { return []*middleware.RuleSet{nil, own, own} }
+		a := newAPI(t, Config{RuleSets: ruleSets}, perHour("api", 2), perHour("wrong", 2))
+		expect.Equal(t, "bans without rules", a.bans("").Bans, nil)
 		login := middleware.Rule{
 			Name: "passwords",
 			Ban:  &middleware.Ban{After: 1, Base: time.Hour},
@@ -185,26 +151,16 @@ func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 		for range 4 {
 			served.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "POST", "/login", nil))
 		}
-		b := a.bans("")
-		if len(b.Bans) != 2 || b.Bans[0].Rule != "passwords" || b.Bans[0].Left.Milliseconds() != 3_600_000 ||
-			b.Bans[1].Rule != "login" {
-			t.Errorf("%+v", b)
-		}
-		if b := a.bans("?n=1"); len(b.Bans) != 1 || b.Bans[0].Rule != "passwords" {
-			t.Errorf("%+v", b)
-		}
+		want := []banBody{a.firstBan("passwords", time.Hour, "bob"), a.firstBan("login", time.Minute, "bob", "x")}
+		expect.Equal(t, "bans", a.bans("").Bans, want)
+		expect.Equal(t, "the longest ban", a.bans("?n=1").Bans, want[:1])
 		told := a.call("GET", "/v1/edge", "").Body.String()
 		if strings.Count(told, `{"rule":"passwords","admitted":2,"denied":2,`) != 1 ||
 			strings.Count(told, `{"rule":"login",`) != 1 {
-			t.Error(told)
+			t.Errorf("got %s, want each rule once, and passwords with 2 admitted and 2 denied", told)
 		}
-		for _, lift := range []struct{ rule, key string }{{"passwords", "key=bob"}, {"login", "key=bob&key=x"}} {
-			if w := a.call("DELETE", "/v1/penalties?rule="+lift.rule+"&"+lift.key, ""); w.Code != 200 {
-				t.Errorf("%v: %d %s", lift, w.Code, w.Body)
-			}
-		}
-		if b := a.bans(""); len(b.Bans) != 0 {
-			t.Errorf("%+v", b)
-		}
+		a.want(200, "DELETE /v1/penalties?rule=passwords&key=bob", "")
+		a.want(200, "DELETE /v1/penalties?rule=login&key=bob&key=x", "")
+		expect.Equal(t, "bans after lifting", a.bans("").Bans, nil)
 	})
 }

@@ -41,6 +41,7 @@ func newAgain(target, body string) *again {
 
 func (a *again) serve(h http.Handler) int {
 	clear(a.w.head)
+	a.w.status = http.StatusOK // unless the handler sets another
 	a.body.Reset(a.text)
 	h.ServeHTTP(&a.w, a.r)
 	return a.w.status
@@ -50,28 +51,27 @@ const benchBody = `{"limit":"api","key":"user:12345","cost":1}`
 
 func bigLimit() jatah.Limit { return perSecond("api", 1_000_000_000, 1_000_000_000) }
 
+// The key and the header values are allocated, because net/http and outer handlers may read them after this handler
+// has returned. The rest is pooled, or made once for a limit.
 func TestTakeAllocatesLittle(t *testing.T) {
 	scale.SkipUnderRace(t)
-	a := newAPI(t, Config{}, bigLimit())
-	req := newAgain("/v1/take", benchBody)
-	n := testing.AllocsPerRun(1000, func() {
-		if req.serve(a.h) != 200 {
-			t.Fatal(req.w.status)
+	l := bigLimit()
+	l.Plans = map[string]jatah.Plan{"big": {Rate: l.Rate, Burst: l.Burst}}
+	for name, c := range map[string]struct {
+		path, body string
+		tokens     *Tokens
+		most       float64
+	}{
+		"a take":         {"/v1/take", benchBody, nil, 2},
+		"with a token":   {"/v1/take", benchBody, tokensFor(t), 2},
+		"under a plan":   {"/v1/take", `{"limit":"api","key":"user:12345","plan":"big"}`, nil, 3}, // on a shared table
+		"a batch of 100": {"/v1/batch", `{"takes":[` + strings.Repeat(benchBody+",", 99) + benchBody + `]}`, nil, 102},
+	} {
+		a, req := newAPI(t, Config{Access: Access{Tokens: c.tokens}}, l), newAgain(c.path, c.body)
+		req.r.Header.Set("Authorization", "Bearer "+takeToken)
+		if n := testing.AllocsPerRun(300, func() { req.serve(a.h) }); n > c.most || req.w.status != 200 {
+			t.Errorf("%s: got %d with %v allocations, want 200 with at most %v", name, req.w.status, n, c.most)
 		}
-	})
-	// The key and the header values are allocated, because net/http and outer handlers may read them after this handler
-	// has returned. The rest is pooled, or made once for a limit.
-	if n > 2 {
-		t.Errorf("%v allocations for one take, want at most 2", n)
-	}
-}
-
-func TestBatchAllocatesItsKeys(t *testing.T) {
-	scale.SkipUnderRace(t)
-	a := newAPI(t, Config{}, bigLimit())
-	req := newAgain("/v1/batch", `{"takes":[`+strings.Repeat(benchBody+",", 99)+benchBody+`]}`)
-	if n := testing.AllocsPerRun(100, func() { req.serve(a.h) }); n > 102 {
-		t.Errorf("%v allocations for a batch of 100, want at most its keys and 2 for Content-Length", n)
 	}
 }
 
@@ -81,7 +81,7 @@ func BenchmarkTakeHandler(b *testing.B) {
 	b.RunParallel(func(pb *testing.PB) {
 		for req := newAgain("/v1/take", benchBody); pb.Next(); {
 			if req.serve(a.h) != 200 {
-				b.Fatal(req.w.status)
+				b.Fatalf("status = %d, want 200", req.w.status)
 			}
 		}
 	})
@@ -93,7 +93,7 @@ func BenchmarkTakeHandlerDenied(b *testing.B) {
 	b.ReportAllocs()
 	for req := newAgain("/v1/take", benchBody); b.Loop(); {
 		if req.serve(a.h) != 429 {
-			b.Fatal(req.w.status)
+			b.Fatalf("status = %d, want 429", req.w.status)
 		}
 	}
 }
@@ -111,7 +111,7 @@ func BenchmarkDecodeTake(b *testing.B) {
 	b.ReportAllocs()
 	for body := []byte(benchBody); b.Loop(); {
 		if _, p := decodeTake(body, takeShape); p != nil {
-			b.Fatal(p)
+			b.Fatalf("the body is rejected: %s", p.detail)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // bookingCluster returns three nodes whose limits all admit one token in 10 s, by themselves, a plan or a parent.
-func bookingCluster(t *testing.T) (apis []*api) {
+func bookingCluster(t *testing.T) []*api {
 	slow := jatah.PerMinute(6)
 	c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{
 		perMinute("bucket", 6, 1), perMinute("total", 6, 1),
@@ -24,10 +24,7 @@ func bookingCluster(t *testing.T) (apis []*api) {
 		{Name: "log", Rate: jatah.Per(1, 10*time.Second), Algorithm: jatah.SlidingLog},
 	}})
 	time.Sleep(2 * time.Second) // for the backups
-	for _, node := range c.Nodes() {
-		apis = append(apis, &api{t: t, node: node, h: New(node, Config{})})
-	}
-	return apis
+	return apisOf(t, c, Config{})
 }
 
 // wantBooking checks the outcome of a take with max_wait_ms, in whole seconds.

@@ -72,10 +72,10 @@ func TestChangesSayWhatTheyDid(t *testing.T) {
 				}
 				w := a.call(method, target, body)
 				if got = w.Body.String(); w.Code >= 300 {
-					t.Fatalf("%s: %s", change, got)
+					t.Fatalf("%s: got %s, want success", change, got)
 				}
 			}
-			if !strings.Contains(got, c.want) || c.want == quiet && strings.Contains(got, "warnings") {
+			if noisy := c.want == quiet && strings.Contains(got, "warnings"); noisy || !strings.Contains(got, c.want) {
 				t.Errorf("%s:\ngot  %swant %s", c.changes, got, c.want)
 			}
 		})
@@ -114,8 +114,6 @@ func TestAResetNamesABanThatRemains(t *testing.T) {
 		a := newAPI(t, Config{}, perHour("api", 2))
 		a.setRuleSet(banning)
 		a.exhaust("bob")
-		if w := a.call("DELETE", "/v1/keys?limit=api&key=bob&key=x", ""); !strings.Contains(w.Body.String(), "bans") {
-			t.Error(w.Body)
-		}
+		a.want(200, "DELETE /v1/keys?limit=api&key=bob&key=x", "", "bans")
 	})
 }

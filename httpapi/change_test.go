@@ -1,11 +1,11 @@
 package httpapi
 
 import (
-	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -26,19 +26,10 @@ func TestAnswersSpeakOfTheChangedLimit(t *testing.T) {
 			} {
 				l := perMinute("api", step.burst, step.burst)
 				l.Mode = mode
-				if _, err := testnode.Define(a.node, l); err != nil {
-					t.Fatal(err)
-				}
-				h := a.take(`{"limit":"api","key":"u"}`).Header()
-				if h.Get("RateLimit-Policy") != step.policy || h.Get("X-RateLimit-Limit") != step.limit ||
-					h.Get("X-RateLimit-Remaining") != step.remaining {
-					t.Errorf("%v, burst %d: %v, want %+v", mode, step.burst, h, step)
-				}
-				w := a.call("GET", "/v1/peek?limit=api&key=u", "")
-				want := `"burst":` + step.limit + `,"remaining":` + step.remaining + `,`
-				if !strings.Contains(w.Body.String(), want) {
-					t.Errorf("%v, burst %d: peek says %s, want %s", mode, step.burst, w.Body, want)
-				}
+				testnode.Limit(t, a.node, l)
+				testhttp.WantHeaders(t, mode, a.take(`{"limit":"api","key":"u"}`),
+					"RateLimit-Policy", step.policy, "X-RateLimit-Limit", step.limit, "X-RateLimit-Remaining", step.remaining)
+				a.want(200, "GET /v1/peek?limit=api&key=u", "", `"burst":`+step.limit+`,"remaining":`+step.remaining+`,`)
 			}
 		})
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -24,11 +26,7 @@ func threeAPIs(t *testing.T, cfg jatah.Config) (c *testnode.Cluster, apis []*api
 	if err := c.Net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond}); err != nil {
 		t.Fatal(err)
 	}
-	for _, node := range c.Nodes() {
-		h := New(node, Config{Access: Access{InsecureAdmin: true}, Logger: cfg.Logger})
-		apis = append(apis, &api{t: t, node: node, h: h})
-	}
-	return c, apis
+	return c, apisOf(t, c, Config{Logger: cfg.Logger})
 }
 
 // changesAt returns the texts of a node's events about changes.
@@ -57,7 +55,7 @@ func TestEachChangeIsLoggedOnceAndIsAnEventAtAllNodes(t *testing.T) {
 			{inspect.MemberForgotten, "POST", "/v1/forget?node=n3", "", `"n3"`},
 		} {
 			if w := apis[i%2].call(step.method, step.target, step.body, "Jatah-User", "ann\x1b[2J"); w.Code > 299 {
-				t.Fatal(step.action, w.Body)
+				t.Fatalf("%s: got %s, want success", step.action, w.Body)
 			}
 			time.Sleep(100 * time.Millisecond)
 			if n := log.Count(slog.LevelInfo, "action="+step.action, "by="+who); n != 1 {
@@ -65,9 +63,8 @@ func TestEachChangeIsLoggedOnceAndIsAnEventAtAllNodes(t *testing.T) {
 			}
 			for _, a := range apis[:2] {
 				texts := changesAt(a.node)
-				if len(texts) != i+1 || !strings.HasPrefix(texts[i], step.action+" by "+who) ||
-					!strings.Contains(texts[i], step.what) {
-					t.Fatalf("after %s, %s has %q", step.action, a.node.Name(), texts)
+				if want := step.action + " by " + who + " ... " + step.what; len(texts) != i+1 || !facts.In(texts[i], want) {
+					t.Fatalf("events of %s = %q, want %d, the last with %s", a.node.Name(), texts, i+1, want)
 				}
 			}
 		}
@@ -167,9 +164,7 @@ func TestOfConditionalChangesAtAllNodesOneWins(t *testing.T) {
 			w := apis[0].call("PUT", "/v1/limits/api", `{"rate":"1/h"}`, condition...)
 			wantProblem(t, w, 503, "unavailable", "", "leader")
 		}
-		if w := apis[1].call("DELETE", "/v1/limits/api", "", condition...); w.Code != 204 {
-			t.Errorf("at the majority: %d %s", w.Code, w.Body)
-		}
+		testhttp.Want(t, "at the majority", apis[1].call("DELETE", "/v1/limits/api", "", condition...), 204)
 	})
 }
 

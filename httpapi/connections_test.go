@@ -3,60 +3,24 @@ package httpapi
 import (
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"math/big"
 	"net"
 	"net/http"
-	"net/netip"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testca"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
-
-// pipes is a network in memory, for servers in bubbles.
-type pipes struct {
-	conns chan net.Conn
-	done  chan struct{}
-}
-
-func newPipes() *pipes { return &pipes{make(chan net.Conn), make(chan struct{})} }
-
-func (p *pipes) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.conns:
-		return c, nil
-	case <-p.done:
-		return nil, net.ErrClosed
-	}
-}
-func (p *pipes) Close() error   { close(p.done); return nil }
-func (p *pipes) Addr() net.Addr { return &net.UnixAddr{Name: "memory"} }
-
-// peerConn is a pipe that says from where it comes.
-type peerConn struct {
-	net.Conn
-	peer string
-}
-
-func (c peerConn) RemoteAddr() net.Addr {
-	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(c.peer))
-}
-
-// dial is a connection from an address.
-func (p *pipes) dial(peer string) net.Conn {
-	client, server := net.Pipe()
-	p.conns <- peerConn{server, peer}
-	return client
-}
 
 // closedAfter is how long it takes until the other side closes, whatever it says before.
 func closedAfter(t *testing.T, c net.Conn, most time.Duration) time.Duration {
@@ -74,11 +38,11 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 		a := newAPI(t, Config{}, perMinute("api", 10, 10))
 		defer a.node.Close()
 		srv := NewServer(a.h, slog.New(slog.DiscardHandler))
-		p := newPipes()
+		p := testhttp.Listen()
 		go srv.Serve(p)
 		defer srv.Close()
 		slow := func(text, more string, every time.Duration) time.Duration {
-			c := p.dial("192.0.2.1:9")
+			c := p.DialFrom("192.0.2.1:9")
 			defer c.Close()
 			done := make(chan struct{})
 			go func() { // drips for as long as it is listened to
@@ -108,7 +72,7 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 				t.Errorf("%s: cut off after %v, want %v", s.what, took, s.most)
 			}
 		}
-		idle := p.dial("192.0.2.1:9")
+		idle := p.DialFrom("192.0.2.1:9")
 		defer idle.Close()
 		go io.WriteString(idle, "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
 		if took := closedAfter(t, idle, time.Hour); took != 2*time.Minute {
@@ -118,14 +82,14 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 }
 
 func TestAHandshakeThatDoesNotComeEnds(t *testing.T) {
-	cert := selfSigned(t)
+	cert := certificate(t)
 	synctest.Test(t, func(t *testing.T) {
 		srv := NewServer(http.NotFoundHandler(), slog.New(slog.DiscardHandler))
 		srv.TLSConfig = &tls.Config{Certificates: []tls.Certificate{cert}}
-		p := newPipes()
+		p := testhttp.Listen()
 		go srv.ServeTLS(p, "", "")
 		defer srv.Close()
-		c := p.dial("192.0.2.1:9")
+		c := p.DialFrom("192.0.2.1:9")
 		defer c.Close()
 		if took := closedAfter(t, c, time.Hour); took != 5*time.Second {
 			t.Errorf("closed after %v", took)
@@ -136,10 +100,10 @@ func TestAHandshakeThatDoesNotComeEnds(t *testing.T) {
 func TestHeadersBeyondTheBoundAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		srv := NewServer(http.NotFoundHandler(), slog.New(slog.DiscardHandler))
-		p := newPipes()
+		p := testhttp.Listen()
 		go srv.Serve(p)
 		defer srv.Close()
-		c := p.dial("192.0.2.1:9")
+		c := p.DialFrom("192.0.2.1:9")
 		defer c.Close()
 		go func() {
 			io.WriteString(c, "GET / HTTP/1.1\r\nHost: x\r\n")
@@ -154,7 +118,7 @@ func TestHeadersBeyondTheBoundAreRejected(t *testing.T) {
 			t.Error(err)
 		}
 		if !strings.HasPrefix(answer.String(), "HTTP/1.1 431 ") {
-			t.Errorf("%q", answer.String())
+			t.Errorf("got %q, want status 431", answer.String())
 		}
 	})
 }
@@ -173,7 +137,7 @@ func TestWhatNetHTTPReportsIsBounded(t *testing.T) {
 		time.Sleep(time.Second)
 		srv.ErrorLog.Print("http: later")
 		if !strings.Contains(log.String(), `level=WARN msg="http: later" others=990`) {
-			t.Error(log.String())
+			t.Errorf("log = %s, want a warning with others=990", &log)
 		}
 		log.Reset()
 		srv.ErrorLog.Print(strings.Repeat("x", 100_000))
@@ -184,7 +148,7 @@ func TestWhatNetHTTPReportsIsBounded(t *testing.T) {
 }
 
 func TestServeSpeaksTLSAndHTTP2WithATLSConfig(t *testing.T) {
-	cert := selfSigned(t)
+	cert := certificate(t)
 	srv := NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Proto) }), nil)
 	srv.TLSConfig = &tls.Config{Certificates: []tls.Certificate{cert}}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -203,9 +167,7 @@ func TestServeSpeaksTLSAndHTTP2WithATLSConfig(t *testing.T) {
 	}
 	body, _ := io.ReadAll(resp.Body)
 	resp.Body.Close()
-	if string(body) != "HTTP/2.0" {
-		t.Errorf("%q", body)
-	}
+	expect.Equal(t, "protocol", string(body), "HTTP/2.0")
 	tr.CloseIdleConnections()
 	cancel()
 	if err := <-done; err != nil {
@@ -213,23 +175,13 @@ func TestServeSpeaksTLSAndHTTP2WithATLSConfig(t *testing.T) {
 	}
 }
 
-func selfSigned(t *testing.T) tls.Certificate {
+func certificate(t *testing.T) tls.Certificate {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	dir := t.TempDir()
+	testca.New(t, dir, "ca.pem").Sign("node", time.Now().Add(time.Hour))
+	cert, err := tls.LoadX509KeyPair(filepath.Join(dir, "node.pem"), filepath.Join(dir, "node-key.pem"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	form := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, form, form, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
+	return cert
 }

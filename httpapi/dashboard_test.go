@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // The dashboard gets only its own paths. An unknown path still gets a problem response.
@@ -11,9 +13,7 @@ func TestDashboardIsMounted(t *testing.T) {
 	page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "page ", r.URL.Path) })
 	a := newAPI(t, Config{Dashboard: page}, perMinute("api", 1, 1))
 	for _, path := range []string{"/", "/dashboard/app.js", "/v1/dashboard/stream"} {
-		if w := a.call("GET", path, ""); w.Code != 200 || w.Body.String() != "page "+path {
-			t.Errorf("%s: %d %s", path, w.Code, w.Body)
-		}
+		expect.Equal(t, "body", a.want(200, "GET "+path, "").Body.String(), "page "+path)
 		wantProblem(t, a.call("POST", path, ""), 405, "method-not-allowed", "", "use GET, HEAD")
 	}
 	for _, path := range []string{"/other", "/index.html", "/v1/", "/v1/none"} {
@@ -40,11 +40,7 @@ func TestDashboardLearnsItsAccess(t *testing.T) {
 	} {
 		a := newAPI(t, Config{Dashboard: http.NotFoundHandler()})
 		a.h.SetAccess(c.access)
-		if w := a.call("GET", "/v1/dashboard/access", "", c.head...); w.Body.String() != c.want+"\n" {
-			t.Errorf("%v: %d %s, want %s", c.head, w.Code, w.Body, c.want)
-		}
-		if rejected := a.h.AccessStats(); rejected != (AccessStats{}) {
-			t.Errorf("%v: %+v", c.head, rejected)
-		}
+		wantJSON(t, c.head[1], a.call("GET", "/v1/dashboard/access", "", c.head...), 200, c.want)
+		expect.Equal(t, "rejections", a.h.AccessStats(), AccessStats{})
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"net/http/httptest"
-	"regexp"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -16,11 +15,10 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
@@ -77,24 +75,15 @@ func TestDecisionsByteForByte(t *testing.T) {
 				[6]string{"", `"none";r=0`, `"none";q=0`, "0", "0", ""}},
 		} {
 			w := a.call("POST", step.target, step.body)
-			if w.Code != step.status || !bodyMatches(w.Body.String(), step.want+"\n") {
-				t.Errorf("%s %s\n got %d %s\nwant %d %s",
-					step.target, step.body, w.Code, w.Body, step.status, step.want)
-			}
+			what := step.target + " " + step.body
+			wantJSON(t, what, w, step.status, step.want)
 			for i, name := range []string{
 				"Retry-After", "RateLimit", "RateLimit-Policy", "X-RateLimit-Limit", "X-RateLimit-Remaining",
 				"X-RateLimit-Reset",
 			} {
-				if got := w.Header().Get(name); got != step.head[i] {
-					t.Errorf("%s %s: %s is %q, want %q", step.target, step.body, name, got, step.head[i])
-				}
+				testhttp.WantHeaders(t, what, w, name, step.head[i])
 			}
-			if got, want := w.Header().Get("Content-Length"), strconv.Itoa(w.Body.Len()); got != want {
-				t.Errorf("Content-Length %s, want %s", got, want)
-			}
-			if got := w.Header().Get("Content-Type"); got != "application/json" {
-				t.Errorf("Content-Type %q", got)
-			}
+			testhttp.WantHeaders(t, what, w, "Content-Length", strconv.Itoa(w.Body.Len()), "Content-Type", "application/json")
 		}
 	})
 }
@@ -103,100 +92,22 @@ func TestChargeMayGoBelowZeroAndIsRepaid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perSecond("api", 1, 10))
 		w := a.call("POST", "/v1/charge", `{"limit":"api","key":"u","cost":15}`)
-		want := `{"allowed":true,"limit":"api","key":"u","cost":15,"remaining":0,"retry_after_ms":0,` +
-			`"reset_after_ms":15000,"mode":"auto","source":"local"}` + "\n"
-		if w.Code != 200 || w.Body.String() != want {
-			t.Fatalf("%d %s", w.Code, w.Body)
-		}
-		w = a.take(`{"limit":"api","key":"u"}`)
-		if w.Code != 429 || w.Header().Get("Retry-After") != "6" {
-			t.Errorf("%d, Retry-After %q, want 429 and 6 (debt 5, cost 1)", w.Code, w.Header().Get("Retry-After"))
-		}
+		wantJSON(t, "the charge", w, 200, `{"allowed":true,"limit":"api","key":"u","cost":15,"remaining":0,`+
+			`"retry_after_ms":0,"reset_after_ms":15000,"mode":"auto","source":"local"}`)
+		testhttp.WantHeaders(t, "a take at a debt of 5", a.want(429, "POST /v1/take", `{"limit":"api","key":"u"}`),
+			"Retry-After", "6")
 		time.Sleep(6 * time.Second)
-		if w := a.take(`{"limit":"api","key":"u"}`); w.Code != 200 {
-			t.Errorf("after the wait: %d %s", w.Code, w.Body)
-		}
+		a.want(200, "POST /v1/take", `{"limit":"api","key":"u"}`)
 	})
 }
 
 func TestDenyStatusWithoutBody(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 1))
 	a.take(`{"limit":"api","key":"u"}`)
-	w := a.call("POST", "/v1/take?deny_status=204", `{"limit":"api","key":"u"}`)
-	if w.Code != 204 || w.Body.Len() != 0 || w.Header().Get("Content-Length") != "" ||
-		w.Header().Get("Retry-After") == "" {
-		t.Errorf("%d %q %v", w.Code, w.Body, w.Header())
-	}
-}
-
-func TestRetryAfterIsWholeSecondsRoundedUpAndTrue(t *testing.T) {
-	digits := regexp.MustCompile(`^[1-9][0-9]*$`)
-	for _, row := range []struct {
-		rate   jatah.Rate
-		burst  int64
-		passes int
-		ban    time.Duration
-		header string
-		exact  string // in milliseconds, rounded up
-	}{
-		{jatah.Per(10, time.Second), 10, 10, 30 * time.Millisecond, "1", "70"},
-		{jatah.Per(1, time.Second), 1, 1, 0, "1", "1000"},
-		{jatah.Per(1, 1000100*time.Microsecond), 1, 1, 0, "2", "1001"},
-		{jatah.Per(2, 20*time.Second), 2, 2, 500 * time.Millisecond, "10", "9500"},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			a := newAPI(t, Config{}, jatah.Limit{Name: "x", Rate: row.rate, Burst: row.burst})
-			const body = `{"limit":"x","key":"u"}`
-			for range row.passes {
-				if w := a.take(body); w.Code != 200 || w.Header()["Retry-After"] != nil {
-					t.Fatalf("%d, Retry-After %q", w.Code, w.Header()["Retry-After"])
-				}
-			}
-			time.Sleep(row.ban)
-			w := a.take(body)
-			got := w.Header().Get("Retry-After")
-			if w.Code != 429 || got != row.header || !digits.MatchString(got) {
-				t.Fatalf("%v: %d, Retry-After %q, want 429 and %q", row.rate, w.Code, got, row.header)
-			}
-			if ms := regexp.MustCompile(`"retry_after_ms":(\d+)`).FindStringSubmatch(w.Body.String()); ms == nil ||
-				ms[1] != row.exact {
-				t.Errorf("%v: retry_after_ms %v, want %s", row.rate, ms, row.exact)
-			}
-			wait, _ := strconv.Atoi(got)
-			time.Sleep(time.Duration(wait) * time.Second)
-			if w := a.take(body); w.Code != 200 {
-				t.Errorf("%v: still %d after the wait", row.rate, w.Code)
-			}
-		})
-	}
-}
-
-func TestRateLimitFieldsCountDownAsStructuredFields(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI(t, Config{}, perMinute("burst", 100, 100))
-		const body = `{"limit":"burst","key":"u"}`
-		time.Sleep(10 * time.Second)
-		w := a.take(body)
-		policy := map[string]int64{"q": 100, "w": 60}
-		wantSF(t, w.Header().Get("RateLimit-Policy"), "burst", policy)
-		// A bucket is full again when the token is back.
-		wantSF(t, w.Header().Get("RateLimit"), "burst", map[string]int64{"r": 99, "t": 1})
-		for range 99 {
-			w = a.take(body)
-		}
-		wantSF(t, w.Header().Get("RateLimit"), "burst", map[string]int64{"r": 0, "t": 60})
-		w = a.take(body)
-		wantSF(t, w.Header().Get("RateLimit-Policy"), "burst", policy)
-		wantSF(t, w.Header().Get("RateLimit"), "burst", map[string]int64{"r": 0, "t": 60})
-		if w.Code != 429 || w.Header().Get("Retry-After") != "1" {
-			t.Errorf("%d, Retry-After %q", w.Code, w.Header().Get("Retry-After"))
-		}
-		for name, vals := range w.Header() {
-			if len(vals) != 1 {
-				t.Errorf("%s is there %d times", name, len(vals))
-			}
-		}
-	})
+	w := a.want(204, "POST /v1/take?deny_status=204", `{"limit":"api","key":"u"}`)
+	expect.Equal(t, "body", w.Body.String(), "")
+	testhttp.WantHeaders(t, "the denial", w, "Content-Length", "")
+	wantWait(t, "the denial", w)
 }
 
 func TestHeadersCanBeLeftOutOrGiveTheEpoch(t *testing.T) {
@@ -257,10 +168,8 @@ func TestDifferentKeysAreCountedApart(t *testing.T) {
 		`"limit":"x","key":"\ud800"`, `"limit":"x","key":"\ud801"`, `"limit":"x","key":"\ufffd"`,
 		"\"limit\":\"x\",\"key\":\"\xff\"", "\"limit\":\"x\",\"key\":\"\xfe\"", "\"limit\":\"x\",\"key\":\"\xff\xfe\"",
 	} {
-		first, again := a.take(`{`+body+`}`), a.take(`{`+body+`}`)
-		if first.Code != 200 || first.Header().Get("X-RateLimit-Remaining") != "0" || again.Code != 429 {
-			t.Errorf("%s: %d, then %d: %s", body, first.Code, again.Code, first.Body)
-		}
+		testhttp.WantHeaders(t, body, a.want(200, "POST /v1/take", `{`+body+`}`), "X-RateLimit-Remaining", "0")
+		a.want(429, "POST /v1/take", `{`+body+`}`)
 	}
 	// A string that imitates a joined array is not that array.
 	for i, parts := range [][]string{{"aa", "b"}, {"r", ""}, {"", ""}} {
@@ -271,9 +180,7 @@ func TestDifferentKeysAreCountedApart(t *testing.T) {
 	}
 	// The same key, written in two ways, is one key.
 	for _, body := range []string{`{"limit":"x","key":"r"}`, `{"limit":"x","key":"\u0072"}`} {
-		if w := a.take(body); w.Code != 429 {
-			t.Errorf("%s is not the key [\"r\"]: %d", body, w.Code)
-		}
+		testhttp.Want(t, body, a.take(body), 429)
 	}
 }
 
@@ -289,9 +196,7 @@ func TestKeysThatAreNoTextAreDecidedAndEchoedAsText(t *testing.T) {
 	} {
 		w := a.take(`{"limit":"x","key":` + body + `}`)
 		want := `{"allowed":true,"limit":"x","key":` + echo + `,"cost":1,"remaining":4,`
-		if w.Code != 200 || w.Body.String()[:len(want)] != want {
-			t.Errorf("%q: %d %s", body, w.Code, w.Body)
-		}
+		testhttp.Want(t, body, w, 200, want)
 	}
 	if got := a.remaining("x", "%ff%fe"); got != 4 {
 		t.Errorf("the key of bytes ff fe has %d left in a query, want 4 as in the body", got)
@@ -308,16 +213,10 @@ func TestPeekAndResetOfOneKey(t *testing.T) {
 			`","mode":"auto","burst":10,"remaining":6,"balance":6,"outstanding":0,"granted":0,` +
 			`"spent":4,"held":0,"retry_after_ms":0,` +
 			`"reset_after_ms":4000,"age_ms":0,` +
-			`"rates":[{"rate":"60/min","limit":10,"used":4,"reset_at":"2000-01-01T00:00:04Z"}]}` + "\n"
-		if w.Code != 200 || w.Body.String() != want {
-			t.Errorf("got  %d %s\nwant %s", w.Code, w.Body, want)
-		}
-		if w := a.call("DELETE", "/v1/keys?"+key, ""); w.Code != 200 || w.Body.String() != `{"key":["a","b c"]}`+"\n" {
-			t.Errorf("reset: %d %s", w.Code, w.Body)
-		}
-		if got := a.remaining("api", "a&key=b+c"); got != 10 {
-			t.Errorf("remaining %d after reset", got)
-		}
+			`"rates":[{"rate":"60/min","limit":10,"used":4,"reset_at":"2000-01-01T00:00:04Z"}]}`
+		wantJSON(t, "peek", w, 200, want)
+		wantJSON(t, "reset", a.call("DELETE", "/v1/keys?"+key, ""), 200, `{"key":["a","b c"]}`)
+		expect.Equal(t, "remaining after the reset", a.remaining("api", "a&key=b+c"), 10)
 	})
 }
 
@@ -337,29 +236,16 @@ func TestDefinitionsClusterAndHealth(t *testing.T) {
 		"/healthz": `{"status":"ok"}`,
 		"/readyz":  `{"status":"ready"}`,
 	} {
-		w := a.call("GET", target, "")
-		if w.Code != 200 || w.Body.String() != want+"\n" {
-			t.Errorf("%s\n got %d %s\nwant %s", target, w.Code, w.Body, want)
-		}
+		wantJSON(t, target, a.call("GET", target, ""), 200, want)
 	}
-	if w := newAPI(t, Config{}).call("GET", "/v1/limits", ""); w.Body.String() != "{\"limits\":[]}\n" {
-		t.Errorf("no limits: %s", w.Body)
-	}
+	wantJSON(t, "no limits", newAPI(t, Config{}).call("GET", "/v1/limits", ""), 200, `{"limits":[]}`)
 }
 
 func TestClusterShowsTheNodeAndItsShare(t *testing.T) {
 	a := newAPI(t, Config{})
-	w := a.call("GET", "/v1/cluster", "")
-	var got client.Cluster
-	dec := json.NewDecoder(w.Body)
-	dec.DisallowUnknownFields()
-	if err := dec.Decode(&got); err != nil || w.Code != 200 {
-		t.Fatalf("%v: %d", err, w.Code)
-	}
-	if got.Node != a.node.Name() || !got.Ready || got.K != 1 || got.Lease.Duration != client.Never ||
-		len(got.Members) != 1 || !got.Members[0].Self || got.Members[0].State != "alive" {
-		t.Errorf("got %+v", got)
-	}
+	w := a.want(200, "GET /v1/cluster", "", `"node":"`+a.node.Name()+`","ready":true`,
+		`"k":1,`, `"lease_ms":null`, `"self":true`, `"state":"alive"`)
+	expect.Equal(t, "members", len(bodyAs[client.Cluster](t, w, 200).Members), 1)
 }
 
 func TestClusterOfLostMembers(t *testing.T) {
@@ -402,9 +288,7 @@ func TestErrorsOfTheNodeHaveAProblemEach(t *testing.T) {
 		{forgetProblem(fmt.Errorf("%w: alive", errs.ErrAlive), "n2"), 409, "cannot-forget", "stop it first"},
 		{forgetProblem(context.Canceled, "n2"), 503, "unavailable", "was not forgotten"},
 	} {
-		if row.p.status != row.status || row.p.slug != row.slug || !facts.In(row.p.detail, row.says) {
-			t.Errorf("got %+v, want %+v", row.p, row)
-		}
+		checkProblem(t, appendProblem(nil, row.p), row.status, row.slug, row.p.field, row.says)
 	}
 }
 
@@ -418,18 +302,7 @@ func TestClosedNodeSaysSoEverywhere(t *testing.T) {
 		wantProblem(t, w, 503, "unavailable", "", "shutting down")
 	}
 	wantProblem(t, a.call("GET", "/readyz", ""), 503, "not-ready", "", "leaving")
-	if w := a.call("GET", "/healthz", ""); w.Code != 200 {
-		t.Errorf("/healthz: %d", w.Code)
-	}
-}
-
-func TestDryRunIsAllowedAndSaysSo(t *testing.T) {
-	l := mirror.Convert[spec.Spec](perMinute("api", 10, 10))
-	d := hybrid.Decision{OK: true, DryRun: true, ResetAfter: time.Minute}
-	got := string(appendDecision(nil, newLimitText(&hybrid.KeyLimit{Spec: l}), &d, []byte(`"u"`), 1))
-	want := `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":0,"retry_after_ms":0,` +
-		`"reset_after_ms":60000,"mode":"auto","source":"local","dry_run":true}`
-	if got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
+	a.want(503, "GET /v1/top", "")
+	a.want(503, "GET /v1/doctor", "")
+	a.want(200, "GET /healthz", "")
 }

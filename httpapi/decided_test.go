@@ -3,7 +3,7 @@ package httpapi
 import (
 	"context"
 	"fmt"
-	"slices"
+	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah"
@@ -46,7 +46,7 @@ func TestTheProgramIsToldOfEachCallThatWasDecided(t *testing.T) {
 	} {
 		told = nil
 		w := a.call("POST", c.path, c.body)
-		if want := []string{c.want}; c.want == "" && len(told) != 0 || c.want != "" && !slices.Equal(told, want) {
+		if strings.Join(told, "; ") != c.want {
 			t.Errorf("%s %s: told %q, want %q; answered %d %s", c.path, c.body, told, c.want, w.Code, w.Body)
 		}
 	}

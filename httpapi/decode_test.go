@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"reflect"
 	"regexp"
 	"runtime"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
@@ -118,8 +118,9 @@ func FuzzTakeBodiesReadAsEncodingJSONReadsThem(f *testing.F) {
 			t.Fatalf("%q: accepted %v, encoding/json %v (%+v)", body, p == nil, ok, p)
 		}
 		if p != nil {
-			if p.status != 400 || p.detail == "" || !json.Valid(appendProblem(nil, p)) {
-				t.Fatalf("%q: problem %+v", body, p)
+			expect.Equal(t, "status", p.status, 400)
+			if p.detail == "" || !json.Valid(appendProblem(nil, p)) {
+				t.Fatalf("%q: got the problem %+v, want valid JSON with a detail", body, p)
 			}
 			return
 		}
@@ -152,7 +153,7 @@ func TestManyEscapesTakeLittleMemory(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	if _, p := decodeTake(body, takeShape); p != nil {
-		t.Fatal(p.detail)
+		t.Fatalf("the body is rejected: %s", p.detail)
 	}
 	runtime.ReadMemStats(&after)
 	if n := after.TotalAlloc - before.TotalAlloc; n > 64<<20 {
@@ -178,8 +179,9 @@ func FuzzBatchesNeverPanic(f *testing.F) {
 		}
 		for i, got := range items {
 			alone, p := decodeTake(want.Takes[i], takeShape)
-			if !reflect.DeepEqual(got.bad, p) || p == nil && !reflect.DeepEqual(got.take, alone) {
-				t.Fatalf("%q: item %d is %+v, alone %+v, %+v", body, i, got, alone, p)
+			expect.Equal(t, fmt.Sprintf("problem of item %d of %q", i, body), got.bad, p)
+			if p == nil {
+				expect.Equal(t, fmt.Sprintf("item %d of %q", i, body), got.take, alone)
 			}
 		}
 	})
@@ -238,7 +240,7 @@ func FuzzJSONStringsAreReadBack(f *testing.F) {
 		b := problems.AppendString(nil, s)
 		var got string
 		if err := json.Unmarshal(b, &got); err != nil || !utf8.Valid(b) {
-			t.Fatalf("%q: %s: %v", s, b, err)
+			t.Fatalf("AppendString(%q) = %s (%v), want JSON in UTF-8", s, b, err)
 		}
 		if want := strings.Map(func(r rune) rune { return r }, s); got != want {
 			t.Fatalf("%q came back as %q", s, got)

@@ -3,8 +3,6 @@ package httpapi
 import (
 	"context"
 	"encoding/json"
-	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,30 +10,19 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 func TestDoctor(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 10))
-	w := a.call("GET", "/v1/doctor", "")
-	var b bodies.Diagnosis
-	if err := json.Unmarshal(w.Body.Bytes(), &b); err != nil || w.Code != http.StatusOK {
-		t.Fatalf("%d %s: %v", w.Code, w.Body, err)
+	b := bodyAs[bodies.Diagnosis](t, a.want(200, "GET /v1/doctor", "", `"missing":[]`, `"findings":[`), 200)
+	expect.Equal(t, "answered", b.Answered, []string{b.Node})
+	for _, f := range b.Findings {
+		expect.Equal(t, "level of "+f.Check, f.Level, "note")
 	}
-	if len(b.Answered) != 1 || b.Answered[0] != b.Node || b.Missing == nil || b.Findings == nil ||
-		slices.ContainsFunc(b.Findings, func(f bodies.Finding) bool { return f.Level != "note" }) {
-		t.Errorf("%s", w.Body)
-	}
-	if w := a.call("GET", "/v1/doctor?all=1", ""); w.Code != http.StatusBadRequest {
-		t.Errorf("%d %s", w.Code, w.Body)
-	}
-	if w := a.call("POST", "/v1/doctor", ""); w.Code != http.StatusMethodNotAllowed {
-		t.Errorf("%d %s", w.Code, w.Body)
-	}
-	a.node.Close()
-	if w := a.call("GET", "/v1/doctor", ""); w.Code != http.StatusServiceUnavailable {
-		t.Errorf("closed: %d %s", w.Code, w.Body)
-	}
+	a.want(400, "GET /v1/doctor?all=1", "")
+	a.want(405, "POST /v1/doctor", "")
 }
 
 func TestFindingsOverHTTP(t *testing.T) {
@@ -69,16 +56,15 @@ func TestConcurrentCallersShareARound(t *testing.T) {
 		synctest.Wait()
 		for range 40 {
 			wg.Go(func() {
-				if e := v.join(t.Context(), look); e == nil || e.err != nil || e.found.Node != "n1" {
-					t.Errorf("%+v", e)
+				if e := v.join(t.Context(), look); e.err != nil || e.found.Node != "n1" {
+					t.Errorf("got %+v, want the diagnosis of n1", e)
 				}
 			})
 		}
 		synctest.Wait()
 		leave()
 		wg.Wait()
-		if e := v.join(t.Context(), look); e == nil || e.err != nil || rounds.Load() != 2 {
-			t.Errorf("%+v after %d rounds", e, rounds.Load())
-		}
+		expect.Equal(t, "error of a later caller", v.join(t.Context(), look).err, nil)
+		expect.Equal(t, "rounds", rounds.Load(), 2)
 	})
 }

@@ -1,22 +1,19 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 func (a *api) explain(query string) (b client.Explanations) {
 	a.t.Helper()
-	w := a.call("GET", "/v1/explain"+query, "")
-	if err := json.Unmarshal(w.Body.Bytes(), &b); err != nil || w.Code != 200 || b.Explanations == nil {
-		a.t.Fatalf("%d %v %s", w.Code, err, w.Body)
-	}
-	return b
+	return bodyAs[client.Explanations](a.t, a.want(200, "GET /v1/explain"+query, "", `"explanations":[`), 200)
 }
 
 func TestExplain(t *testing.T) {
@@ -28,21 +25,20 @@ func TestExplain(t *testing.T) {
 		a.call("PUT", "/v1/overrides", `{"limit":"other","key":"ann","block":true,"note":"fraud"}`)
 		b := a.explain("?key=ann")
 		if len(b.Explanations) != 2 {
-			t.Fatalf("%+v", b)
+			t.Fatalf("got %+v, want 2 explanations", b)
 		}
-		if e := b.Explanations[0]; !e.Blocked || e.Block.Note != "fraud" || e.RetryAfter.Duration != client.Never {
-			t.Errorf("%+v", e)
-		}
-		if e := b.Explanations[1]; e.Denials != 1 || !e.LastDenied.Equal(time.Now()) || e.RetryAfter.Hours() != 1 {
-			t.Errorf("%+v", e)
-		}
+		blocked, denied := b.Explanations[0], b.Explanations[1]
+		expect.Equal(t, "Blocked", blocked.Blocked, true)
+		expect.Equal(t, "note", blocked.Block.Note, "fraud")
+		expect.Equal(t, "wait of the block", blocked.RetryAfter.Duration, client.Never)
+		expect.Equal(t, "Denials", denied.Denials, 1)
+		expect.Equal(t, "LastDenied", denied.LastDenied.Equal(time.Now()), true)
+		expect.Equal(t, "wait of the denial", denied.RetryAfter.Duration, time.Hour)
 		if b := a.explain("?key=acme&key=ann&limit=api"); len(b.Explanations) != 1 || !b.Explanations[0].InUse {
-			t.Errorf("%+v", b)
+			t.Errorf("got %+v, want one key in use", b)
 		}
 		for query, status := range map[string]int{"": 400, "?key=": 400, "?key=a&plan=b": 400, "?key=a&limit=b": 404} {
-			if w := a.call("GET", "/v1/explain"+query, ""); w.Code != status {
-				t.Errorf("%q: %d %s", query, w.Code, w.Body)
-			}
+			testhttp.Want(t, query, a.call("GET", "/v1/explain"+query, ""), status)
 		}
 	})
 }
@@ -54,7 +50,7 @@ func TestExplainNamesABan(t *testing.T) {
 		a.exhaust("bob")
 		for key, banned := range map[string]bool{"bob": true, "bo": false} {
 			if text := a.explain("?key=" + key).Text; strings.Contains(text[0], `rule "login"`) != banned {
-				t.Errorf("%s: %q", key, text)
+				t.Errorf("%s: got %q, want a ban named: %v", key, text, banned)
 			}
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -21,12 +22,8 @@ func TestNoClientMakesItsRequestUnavailable(t *testing.T) {
 		"/%zz", "search",
 	} {
 		head := []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", target, "X-Forwarded-For", "203.0.113.9"}
-		if w := a.call("GET", "/v1/forward-auth?deny_status=403", "", head...); w.Code != 403 {
-			t.Errorf("%s for nginx: %d %s", target, w.Code, w.Body)
-		}
-		if w := a.call("GET", "/v1/forward-auth", "", head...); w.Code != 400 {
-			t.Errorf("%s: %d %s", target, w.Code, w.Body)
-		}
+		testhttp.Want(t, target+" for nginx", a.call("GET", "/v1/forward-auth?deny_status=403", "", head...), 403)
+		testhttp.Want(t, target, a.call("GET", "/v1/forward-auth", "", head...), 400)
 	}
 }
 
@@ -62,9 +59,7 @@ func TestAPathAndAURLAreComparedByMeaning(t *testing.T) {
 		head := []string{
 			"X-Original-Method", "POST", "X-Original-URL", c.url, "X-Original-URI", c.uri, "X-Forwarded-Host", c.host,
 		}
-		if w := a.call("POST", "/v1/forward-auth", "", head...); w.Code != c.want {
-			t.Errorf("%+v: %d %s", c, w.Code, w.Body)
-		}
+		testhttp.Want(t, c, a.call("POST", "/v1/forward-auth", "", head...), c.want)
 		if w := a.call("POST", "/v1/forward-auth?deny_status=403", "", head...); c.want != 200 && w.Code != 403 {
 			t.Errorf("%+v for nginx: %d %s", c, w.Code, w.Body)
 		}
@@ -78,15 +73,12 @@ func TestEnvoyAppendsTheClientsPath(t *testing.T) {
 			"/": 200, "/orders/1": 200, "/a//b": 200, "/?deny_status=x": 200, "/../take": 200, "/a%2Fb,c": 200,
 			"/login": 429, "//login": 429, "/%6cogin?deny_status=402": 429, "/a/../login": 400,
 		} {
-			if w := a.call("POST", "http://shop.example"+prefix+target, ""); w.Code != want {
-				t.Errorf("%s%s: %d, want %d: %s", prefix, target, w.Code, want, w.Body)
-			}
+			testhttp.Want(t, prefix+target, a.call("POST", "http://shop.example"+prefix+target, ""), want)
 		}
 	}
 	planted := []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/health", "X-Forwarded-Host", "x"}
-	if w := a.call("POST", "http://shop.example/v1/ext-authz/login", "", planted...); w.Code != 429 {
-		t.Errorf("a client that describes another request: %d", w.Code)
-	}
+	testhttp.Want(t, "a client that describes another request",
+		a.call("POST", "http://shop.example/v1/ext-authz/login", "", planted...), 429)
 }
 
 // SetRuleSet rejects limits with a queue, but a limit can get a queue later.
@@ -94,9 +86,7 @@ func TestForwardAuthWaitsForATurnInAQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := gateAPI(t, Config{}, byAddress)
 		queue := jatah.Limit{Name: "address", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 5}
-		if _, err := testnode.Define(a.node, queue); err != nil {
-			t.Fatal(err)
-		}
+		testnode.Limit(t, a.node, queue)
 		time.Sleep(time.Minute)
 		began := time.Now()
 		for i := range time.Duration(3) {
@@ -120,8 +110,6 @@ func TestForwardAuthCountsPathVariants(t *testing.T) {
 			"X-Forwarded-Method", c.method, "X-Forwarded-Uri", c.uri, "X-Forwarded-Host", c.host,
 			"X-HTTP-Method-Override", c.override,
 		}
-		if w := a.call("GET", "/v1/forward-auth", "", head...); w.Code != 429 {
-			t.Errorf("%+v: %d %s", c, w.Code, w.Body)
-		}
+		testhttp.Want(t, c, a.call("GET", "/v1/forward-auth", "", head...), 429)
 	}
 }

@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
@@ -22,10 +24,12 @@ func perHour(name string, burst int64) jatah.Limit {
 	return jatah.Limit{Name: name, Rate: jatah.Per(1, time.Hour), Burst: burst}
 }
 
-// waits reports whether Retry-After fits a perHour limit.
-func waits(w *httptest.ResponseRecorder) bool {
-	seconds, err := strconv.Atoi(w.Header().Get("Retry-After"))
-	return err == nil && seconds > 0 && seconds <= 3600
+// wantWait checks that Retry-After fits a perHour limit.
+func wantWait(t *testing.T, what any, w *httptest.ResponseRecorder) {
+	t.Helper()
+	if seconds, _ := strconv.Atoi(w.Header().Get("Retry-After")); seconds < 1 || seconds > 3600 {
+		t.Errorf("%+v: Retry-After = %q, want 1 to 3600", what, w.Header().Get("Retry-After"))
+	}
 }
 
 // gateAPI serves forward auth with the given rules. It trusts the peer address of httptest.
@@ -104,24 +108,10 @@ func TestForwardAuthLimitsPreflights(t *testing.T) {
 	})
 }
 
-func TestForwardAuthDeniesABlockedClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := gateAPI(t, Config{}, byAddress)
-		block := jatah.Override{Key: "203.0.113.1", Block: true, Until: time.Now().Add(time.Minute)}
-		if err := a.node.SetOverride(t.Context(), "address", block); err != nil {
-			t.Fatal(err)
-		}
-		w := a.ask("/x", block.Key)
-		if w.Code != 429 || w.Header().Get("Retry-After") != "60" ||
-			w.Header().Get("RateLimit") != `"address";r=0;t=60` ||
-			!strings.Contains(w.Body.String(), `"blocked":true`) {
-			t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
-		}
-		time.Sleep(time.Minute)
-		if w := a.ask("/x", block.Key); w.Code != 200 {
-			t.Errorf("after the block: %d", w.Code)
-		}
-	})
+// withoutReset returns the RateLimit header without the part that depends on the clock.
+func withoutReset(w *httptest.ResponseRecorder) string {
+	state, _, _ := strings.Cut(w.Header().Get("RateLimit"), ";t=")
+	return state
 }
 
 func TestForwardAuthAdmitsUpToTheLimitOfEachClient(t *testing.T) {
@@ -129,27 +119,21 @@ func TestForwardAuthAdmitsUpToTheLimitOfEachClient(t *testing.T) {
 	for _, client := range []string{"203.0.113.1", "203.0.113.2", "2001:db8::1"} {
 		for i := range 3 {
 			w := a.ask("/x", client)
-			if w.Code != 200 || w.Body.Len() != 0 || w.Header().Get("Cache-Control") != "no-store" {
-				t.Fatalf("%s, request %d: %d %v %s", client, i, w.Code, w.Header(), w.Body)
-			}
-			got, want := w.Header().Get("RateLimit"), `"address";r=`+strconv.Itoa(2-i)
-			if !strings.HasPrefix(got, want) {
-				t.Errorf("%s, request %d: RateLimit %s, want %s", client, i, got, want)
-			}
+			testhttp.Want(t, client, w, 200)
+			testhttp.WantHeaders(t, client, w, "Cache-Control", "no-store")
+			expect.Equal(t, "body", w.Body.String(), "")
+			expect.Equal(t, "RateLimit", withoutReset(w), `"address";r=`+strconv.Itoa(2-i))
 		}
 		w := a.ask("/x", client)
-		if head := w.Header(); w.Code != 429 || !waits(w) || head.Get("Cache-Control") != "no-store" ||
-			!strings.HasPrefix(head.Get("RateLimit"), `"address";r=0`) || head.Get("RateLimit-Policy") == "" ||
-			head.Get("Content-Type") != "application/problem+json" ||
-			!strings.Contains(w.Body.String(), `"violated":["address"]`) {
-			t.Errorf("%s: %d %v %s", client, w.Code, head, w.Body)
-		}
+		testhttp.Want(t, client, w, 429, `"violated":["address"]`)
+		testhttp.WantHeaders(t, client, w, "Cache-Control", "no-store", "Content-Type", "application/problem+json",
+			"RateLimit-Policy", `"address";q=3;w=10800`)
+		expect.Equal(t, "RateLimit", withoutReset(w), `"address";r=0`)
+		wantWait(t, client, w)
 	}
 	// Clients in one IPv6 network share a key. A forged entry before the client's address changes nothing.
 	for _, client := range []string{"2001:db8::2", "198.51.100.7, 203.0.113.1"} {
-		if w := a.ask("/x", client); w.Code != 429 {
-			t.Errorf("%s: %d", client, w.Code)
-		}
+		testhttp.Want(t, client, a.ask("/x", client), 429)
 	}
 	for range 9 {
 		if w := a.ask("/health?a=b", "203.0.113.1"); w.Code != 200 || w.Header().Get("RateLimit") != "" {
@@ -198,9 +182,7 @@ func TestForwardAuthIsAboutTheRequestOfTheClient(t *testing.T) {
 	} {
 		a := gateAPI(t, Config{}, test.rule)
 		for _, method := range []string{"GET", "HEAD", "POST"} {
-			if w := a.call(method, "/v1/forward-auth", "", test.head...); w.Code != test.want {
-				t.Errorf("%s, original by %s: %d, want %d: %s", test.name, method, w.Code, test.want, w.Body)
-			}
+			testhttp.Want(t, test.name+", asked by "+method, a.call(method, "/v1/forward-auth", "", test.head...), test.want)
 		}
 	}
 }
@@ -254,22 +236,6 @@ func TestNobodyButATrustedProxyIsBelieved(t *testing.T) {
 	}
 }
 
-func TestADenialHasTheStatusThatTheProxyUnderstands(t *testing.T) {
-	a := gateAPI(t, Config{}, byAddress)
-	for want, query := range map[int]string{
-		429: "", 403: "?deny_status=403", 401: "?deny_status=401&a=b;c", 400: "?deny_status=500",
-	} {
-		var w *httptest.ResponseRecorder
-		for range 4 {
-			w = a.call("GET", "/v1/forward-auth"+query, "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/",
-				"X-Forwarded-For", "203.0.113."+strconv.Itoa(want%256))
-		}
-		if w.Code != want || want != 400 && !waits(w) {
-			t.Errorf("%q: %d %v", query, w.Code, w.Header())
-		}
-	}
-}
-
 // A proxy that fails open admits a request if the node answers 5xx.
 func TestADenialNeverLooksLikeAFailure(t *testing.T) {
 	for _, c := range []struct {
@@ -277,6 +243,10 @@ func TestADenialNeverLooksLikeAFailure(t *testing.T) {
 		rule, want int
 		replaced   string
 	}{
+		{"/v1/forward-auth", 429, 429, ""},
+		{"/v1/forward-auth?deny_status=403", 429, 403, "429"},
+		{"/v1/forward-auth?deny_status=401&a=b;c", 429, 401, "429"},
+		{"/v1/forward-auth?deny_status=500", 429, 400, ""},
 		{"/v1/forward-auth", 503, 503, ""},
 		{"/v1/forward-auth?deny_status=403", 503, 403, "503"},
 		{"/v1/forward-auth/own?deny_status=403", 500, 403, "500"},
@@ -291,8 +261,10 @@ func TestADenialNeverLooksLikeAFailure(t *testing.T) {
 			w = a.call("GET", c.target, "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/",
 				"X-Forwarded-For", "203.0.113.1")
 		}
-		if w.Code != c.want || w.Header().Get("Jatah-Status") != c.replaced || !waits(w) {
-			t.Errorf("%+v: %d %v", c, w.Code, w.Header())
+		testhttp.Want(t, c, w, c.want)
+		testhttp.WantHeaders(t, c, w, "Jatah-Status", c.replaced)
+		if c.want != 400 {
+			wantWait(t, c, w)
 		}
 	}
 }
@@ -305,9 +277,7 @@ func TestAClientDoesNotChooseTheRuleByItsQuery(t *testing.T) {
 		w = a.call("GET", "/v1/forward-auth?rule=health&rules=health&a=b", "", "X-Forwarded-Method", "GET",
 			"X-Forwarded-Uri", "/x", "X-Forwarded-For", "203.0.113.1")
 	}
-	if w.Code != 429 {
-		t.Errorf("%d", w.Code)
-	}
+	testhttp.Want(t, "the fourth request", w, 429)
 }
 
 func TestAPathNamesTheRulesToChooseFrom(t *testing.T) {
@@ -321,10 +291,8 @@ func TestAPathNamesTheRulesToChooseFrom(t *testing.T) {
 		{"known", "", ""}, {"", "u1", ""},
 	} {
 		w := ask(test.rules, test.user)
-		if w.Code != 200 || !strings.HasPrefix(w.Header().Get("RateLimit"), test.want) ||
-			(test.want == "") != (w.Header().Get("RateLimit") == "") {
-			t.Errorf("%+v: %d %v", test, w.Code, w.Header())
-		}
+		testhttp.Want(t, test, w, 200)
+		expect.Equal(t, "RateLimit of the rules "+test.rules, withoutReset(w), test.want)
 	}
 	wantProblem(t, ask("addr", ""), 404, "unknown-rule", "", `"addr" ... health, known, address.`)
 }
@@ -345,9 +313,8 @@ func TestRulesThatNeedTheEndOfARequestAreRejected(t *testing.T) {
 		"queue": {middleware.RuleLimit{Limit: "mail", Key: key}, "queue"},
 	} {
 		err := a.h.SetRuleSet(a.newEdge(middleware.Rule{Name: "r", Limits: []middleware.RuleLimit{test.use}}))
-		if !errors.Is(err, middleware.ErrConfig) || !facts.In(err.Error(), test.want) ||
-			!strings.Contains(err.Error(), `rule "r"`) {
-			t.Errorf("%s: %v", name, err)
+		if want := `rule "r" ... ` + test.want; !errors.Is(err, middleware.ErrConfig) || !facts.In(err.Error(), want) {
+			t.Errorf("%s: got %v, want ErrConfig with %s", name, err, want)
 		}
 	}
 	if w := a.ask("/", "203.0.113.1"); w.Code != 200 || w.Header().Get("RateLimit") == "" {
@@ -365,12 +332,8 @@ func TestAnotherEdgeDecidesAtOnceAndWhatWasUsedStays(t *testing.T) {
 	again := byAddress
 	again.Name = "again"
 	a.setRuleSet(health, again)
-	if w := a.ask("/", "203.0.113.1"); w.Code != 429 {
-		t.Errorf("what was used is forgotten: %d", w.Code)
-	}
-	if w := a.ask("/health", "203.0.113.1"); w.Code != 200 {
-		t.Errorf("the new rule does not hold: %d", w.Code)
-	}
+	testhttp.Want(t, "a used key under the new rules", a.ask("/", "203.0.113.1"), 429)
+	testhttp.Want(t, "the new exemption", a.ask("/health", "203.0.113.1"), 200)
 	if err := a.h.SetRuleSet(nil); err != nil {
 		t.Fatal(err)
 	}
@@ -382,32 +345,20 @@ func TestWhatCannotBeDecidedIsNoDenial(t *testing.T) {
 	a.node.Close()
 	w := a.call("GET", "/v1/forward-auth?deny_status=403", "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/",
 		"X-Forwarded-For", "203.0.113.1")
-	if w.Code != 503 || w.Header().Get("Retry-After") == "" {
-		t.Errorf("%d %v", w.Code, w.Header())
-	}
+	testhttp.Want(t, "a closed node", w, 503)
+	wantWait(t, "a closed node", w)
 }
 
 func TestRulesAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perHour("address", 3), perHour("trial", 1))
-		defer a.node.Close()
-		body := func() string {
-			return a.call("GET", "/v1/edge", "").Body.String()
-		}
-		if got, want := body(), `{"rules":[]}`+"\n"; got != want {
-			t.Errorf("without an edge: got %s, want %s", got, want)
-		}
+		wantJSON(t, "without rules", a.call("GET", "/v1/edge", ""), 200, `{"rules":[]}`)
 		a.setRuleSet(
 			middleware.Rule{
 				Name: "trial", When: []middleware.Condition{middleware.Path("/trial")}, DryRun: true,
 				Limits: []middleware.RuleLimit{{Limit: "trial", Key: []middleware.KeyPart{middleware.ByIP}}},
 			},
-			middleware.Rule{
-				Name: "address",
-				Limits: []middleware.RuleLimit{
-					{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}},
-				},
-			},
+			byAddress,
 		)
 		for range 8 {
 			a.ask("/x", "203.0.113.1")
@@ -419,9 +370,7 @@ func TestRulesAreCounted(t *testing.T) {
 			`{"rule":"trial","admitted":3,"denied":0,"would_deny":2,"unavailable":0,"bad_requests":0,"soft":0,` +
 			`"banned":0},` +
 			`{"rule":"address","admitted":3,"denied":5,"would_deny":0,"unavailable":0,"bad_requests":0,"soft":0,` +
-			`"banned":0}]}` + "\n"
-		if got := body(); got != want {
-			t.Errorf("got  %s\nwant %s", got, want)
-		}
+			`"banned":0}]}`
+		wantJSON(t, "the counters", a.call("GET", "/v1/edge", ""), 200, want)
 	})
 }

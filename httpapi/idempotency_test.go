@@ -3,21 +3,23 @@ package httpapi
 import (
 	"fmt"
 	"net/http/httptest"
-	"reflect"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func sameAnswer(t *testing.T, a, b *httptest.ResponseRecorder) {
 	t.Helper()
-	if a.Code != b.Code || a.Body.String() != b.Body.String() || !reflect.DeepEqual(a.Header(), b.Header()) {
-		t.Errorf("answers differ:\n%d %v %s%d %v %s", a.Code, a.Header(), a.Body, b.Code, b.Header(), b.Body)
-	}
+	expect.Equal(t, "status of the retry", b.Code, a.Code)
+	expect.Equal(t, "headers of the retry", b.Header(), a.Header())
+	expect.Equal(t, "body of the retry", b.Body.String(), a.Body.String())
 }
 
 func TestRetryWithinAMinuteHasTheSameAnswer(t *testing.T) {
@@ -54,9 +56,8 @@ func TestRetryOfADenialIsTheDenial(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		again := a.call("POST", target, body, "Idempotency-Key", "k")
 		sameAnswer(t, first, again)
-		if again.Code != 403 || again.Header().Get("Retry-After") != "1" {
-			t.Errorf("%d %v", again.Code, again.Header())
-		}
+		testhttp.Want(t, "the retry", again, 403)
+		testhttp.WantHeaders(t, "the retry", again, "Retry-After", "1")
 	})
 }
 
@@ -71,29 +72,23 @@ func TestIdempotencyKeyOfAnotherRequestIsRejected(t *testing.T) {
 		wantProblem(t, w, 422, "idempotency-key-reused", "Idempotency-Key", "use a new key")
 	}
 	// A charge may carry the id of the request whose take it settles.
-	if w := a.call("POST", "/v1/charge", `{"limit":"api","key":"u","cost":3}`, "Idempotency-Key", "k"); w.Code != 200 {
-		t.Errorf("charge: %d %s", w.Code, w.Body)
-	}
-	if got := a.remaining("api", "u"); got != 6 {
-		t.Errorf("remaining %d, want 6", got)
-	}
+	testhttp.Want(t, "a charge",
+		a.call("POST", "/v1/charge", `{"limit":"api","key":"u","cost":3}`, "Idempotency-Key", "k"), 200)
+	expect.Equal(t, "remaining", a.remaining("api", "u"), 6)
 }
 
 func TestProblemsAreNotRemembered(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 10, 10))
 	const body = `{"limit":"late","key":"u"}`
 	wantProblem(t, a.take(body, "Idempotency-Key", "k"), 404, "unknown-limit", "limit", "late")
-	if _, err := testnode.Define(a.node, perMinute("late", 1, 1)); err != nil {
-		t.Fatal(err)
-	}
-	if w := a.take(body, "Idempotency-Key", "k"); w.Code != 200 {
-		t.Errorf("once defined: %d %s", w.Code, w.Body)
-	}
+	testnode.Limit(t, a.node, perMinute("late", 1, 1))
+	testhttp.Want(t, "once defined", a.take(body, "Idempotency-Key", "k"), 200)
 }
 
 func TestRetriesAtOnceAreChargedOnce(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 100000))
-	const ids, each = 50, 20
+	const each = 20
+	ids := scale.Pick(5, 50)
 	answers := make([][each]*httptest.ResponseRecorder, ids)
 	var all sync.WaitGroup
 	for id := range ids {

@@ -4,7 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 func TestADefinitionStandsForAName(t *testing.T) {
@@ -28,12 +30,12 @@ func TestADefinitionStandsForAName(t *testing.T) {
 	} {
 		method, path, _ := strings.Cut(step.call, " ")
 		if w := a.call(method, path, step.body); w.Code != step.status || !facts.In(w.Body.String(), step.has) {
-			t.Errorf("%s %s: %d %s", step.call, step.body, w.Code, w.Body)
+			t.Errorf("%s %s: got %d %s, want %d with %s", step.call, step.body, w.Code, w.Body, step.status, step.has)
 		}
 	}
 	token := Token{Limits: []string{"1*", "5/s,burst=2"}}
-	if token.covers("1/s,parent=other") || !token.covers("5/s,burst=2") || !token.covers("1/users") {
-		t.Error("a prefix must not cover options")
+	for limit, want := range map[string]bool{"1/s,parent=other": false, "5/s,burst=2": true, "1/users": true} {
+		expect.Equal(t, "the token covers "+limit, token.covers(limit), want) // a prefix must not cover options
 	}
 }
 
@@ -45,8 +47,6 @@ func TestATokenCoversAllVariantsOfItsDefinition(t *testing.T) {
 	}
 	a := newAPI(t, Config{Access: Access{Tokens: tokens}})
 	for limit, want := range map[string]int{"5/m": 200, "5/min": 200, "5/60s": 200, "5/m,burst=9": 403} {
-		if w := a.take(`{"limit":"`+limit+`","key":"u"}`, "Jatah-Token", someToken); w.Code != want {
-			t.Errorf("%s: %d %s", limit, w.Code, w.Body)
-		}
+		testhttp.Want(t, limit, a.take(`{"limit":"`+limit+`","key":"u"}`, "Jatah-Token", someToken), want)
 	}
 }

@@ -1,13 +1,12 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"net/url"
-	"reflect"
 	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestKeysComeInPagesAndCanBeNamedAgain(t *testing.T) {
@@ -17,33 +16,28 @@ func TestKeysComeInPagesAndCanBeNamedAgain(t *testing.T) {
 	}
 	var got [][]string
 	for cursor := ""; len(got) == 0 || cursor != ""; {
-		var page client.KeyPage
-		w := a.call("GET", "/v1/keys?limit=api&count=1&cursor="+cursor, "")
-		if err := json.Unmarshal(w.Body.Bytes(), &page); err != nil || len(page.Keys) != 1 || page.Missing == nil {
-			t.Fatalf("%d %s", w.Code, w.Body)
+		w := a.want(200, "GET /v1/keys?limit=api&count=1&cursor="+cursor, "",
+			`"missing":[]`, `"used":4,`, `"remaining":6,`, `"burst":10,`)
+		page := bodyAs[client.KeyPage](t, w, 200)
+		if len(page.Keys) != 1 {
+			t.Fatalf("got %s, want one key", w.Body)
 		}
 		k := page.Keys[0]
-		if k.Used != 4 || k.Remaining != 6 || k.Burst != 10 || k.ResetAfter.Duration <= 0 || k.ResetAt.IsZero() {
-			t.Errorf("%s", w.Body)
+		if k.ResetAfter.Duration <= 0 || k.ResetAt.IsZero() {
+			t.Errorf("got %s, want a reset in the future", w.Body)
 		}
 		got = append(got, k.Key)
 		cursor = page.Next
 		a.call("DELETE", "/v1/keys?limit=api&"+url.Values{"key": k.Key}.Encode(), "")
 	}
-	if want := [][]string{{"org", "u"}, {"b"}, {"c\xff"}}; !reflect.DeepEqual(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-	if w := a.call("GET", "/v1/keys?limit=api", ""); !strings.Contains(w.Body.String(), `"keys":[],"next":""`) {
-		t.Errorf("after a reset of each listed key: %s", w.Body)
-	}
+	expect.Equal(t, "keys", got, [][]string{{"org", "u"}, {"b"}, {"c\xff"}})
+	a.want(200, "GET /v1/keys?limit=api", "", `"keys":[],"next":""`)
 }
 
 func TestKeysOfAnInlineLimit(t *testing.T) {
 	a := newAPI(t, Config{})
 	a.take(`{"limit":"5/h,burst=3","key":"u"}`)
-	if w := a.call("GET", "/v1/keys?limit=5/hour,burst=3", ""); !strings.Contains(w.Body.String(), `"key":"u"`) {
-		t.Errorf("%d %s", w.Code, w.Body)
-	}
+	a.want(200, "GET /v1/keys?limit=5/hour,burst=3", "", `"key":"u"`)
 }
 
 func TestKeysRejectsBadQueries(t *testing.T) {

@@ -13,14 +13,17 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 const quietTake = "POST /v1/take HTTP/1.1\r\nHost: x\r\nContent-Length: 25\r\n\r\n" + `{"limit":"api","key":"u"}`
 
 // servePooled serves an API whose connections have the bound of the least max_memory, about 34 MiB.
-func servePooled(t *testing.T, cfg Config) (*pipes, *connections.Pool) {
+func servePooled(t *testing.T, cfg Config) (*testhttp.Listener, *connections.Pool) {
 	unresponsive := slog.New(slog.DiscardHandler)
-	p, pool := newPipes(), connections.New(connections.Config{MaxMemory: 8 << 20, Logger: unresponsive})
+	p, pool := testhttp.Listen(), connections.New(connections.Config{MaxMemory: 8 << 20, Logger: unresponsive})
 	srv := NewServer(newAPI(t, cfg, perMinute("api", 10, 10)).h, unresponsive)
 	go srv.Serve(pool.Listen(p, connections.HTTP))
 	t.Cleanup(func() {
@@ -54,10 +57,10 @@ func TestUnfinishedRequestsShareOneBound(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p, pool := servePooled(t, Config{})
-			quiet := p.dial("192.0.2.1:9")
+			quiet := p.DialFrom("192.0.2.1:9")
 			answers := make(chan string, 50)
 			for range cap(answers) {
-				c := p.dial("192.0.2.1:9")
+				c := p.DialFrom("192.0.2.1:9")
 				go func() { answers <- exchangeOn(c, request) }()
 				time.Sleep(50 * time.Millisecond)
 			}
@@ -68,7 +71,7 @@ func TestUnfinishedRequestsShareOneBound(t *testing.T) {
 			if got := <-answers; !strings.HasPrefix(got, `503 {"type":"urn:jatah:problem:overloaded"`) {
 				t.Errorf("%s gets %q", what, got)
 			}
-			for _, c := range []net.Conn{quiet, p.dial("192.0.2.1:9")} {
+			for _, c := range []net.Conn{quiet, p.DialFrom("192.0.2.1:9")} {
 				if got := exchangeOn(c, quietTake); !strings.HasPrefix(got, "200 ") {
 					t.Errorf("beside %s, a quiet caller gets %q", what, got)
 				}
@@ -83,13 +86,13 @@ func TestUnreadAnswersCountAndBlockNoOtherReader(t *testing.T) {
 		large := func(w http.ResponseWriter, _ *http.Request) { w.Write(make([]byte, size)) }
 		p, pool := servePooled(t, Config{Metrics: http.HandlerFunc(large)})
 		for range 30 {
-			io.WriteString(p.dial("192.0.2.1:9"), scrape)
+			io.WriteString(p.DialFrom("192.0.2.1:9"), scrape)
 		}
 		time.Sleep(time.Second)
 		if s := pool.Stats(); s.Bytes > s.MaxBytes || s.EvictedForMemory == 0 {
-			t.Errorf("%+v", s)
+			t.Errorf("got %+v, want evictions that keep Bytes within MaxBytes", s)
 		}
-		if got := exchangeOn(p.dial("192.0.2.2:9"), scrape); len(got) != len("200 ")+size {
+		if got := exchangeOn(p.DialFrom("192.0.2.2:9"), scrape); len(got) != len("200 ")+size {
 			t.Errorf("another reader gets %.100q", got)
 		}
 	})
@@ -98,7 +101,7 @@ func TestUnreadAnswersCountAndBlockNoOtherReader(t *testing.T) {
 func TestOrdinaryRequestsLeaveNothingCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, pool := servePooled(t, Config{})
-		c := p.dial("192.0.2.1:9")
+		c := p.DialFrom("192.0.2.1:9")
 		body := `{"takes":[` + strings.Repeat(`{"limit":"api","key":"u"},`, 999) + `{"limit":"api","key":"u"}]}`
 		const batch = "POST /v1/batch HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s"
 		exchangeOn(c, fmt.Sprintf(batch, len(body), body))
@@ -106,9 +109,7 @@ func TestOrdinaryRequestsLeaveNothingCounted(t *testing.T) {
 			exchangeOn(c, quietTake)
 		}
 		synctest.Wait()
-		if s := pool.Stats(); s.Bytes != connections.Base {
-			t.Errorf("%+v", s)
-		}
+		expect.Equal(t, "counted bytes", pool.Stats().Bytes, connections.Base)
 	})
 }
 
@@ -123,16 +124,16 @@ func TestUnreadBodiesLeaveNothingCounted(t *testing.T) {
 func leavesNothing(t *testing.T, request string) {
 	synctest.Test(t, func(t *testing.T) {
 		p, pool := servePooled(t, Config{})
-		const clients = 40
+		clients := scale.Pick[int64](4, 40)
 		for range clients {
-			c := p.dial("192.0.2.1:9")
+			c := p.DialFrom("192.0.2.1:9")
 			for range 30 {
 				exchangeOn(c, request)
 			}
 		}
 		synctest.Wait()
 		if s := pool.Stats(); s.EvictedForMemory > 0 || s.Bytes != clients*connections.Base {
-			t.Errorf("%.60q: %+v", request, s)
+			t.Errorf("%.60q: got %+v, want no evictions and %d bytes", request, s, clients*connections.Base)
 		}
 	})
 }

@@ -15,13 +15,14 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 // serveSecure serves handler with TLS. Each handshake calls onHello.
-func serveSecure(t *testing.T, handler http.Handler, onHello func()) (*pipes, *connections.Pool) {
-	cert := selfSigned(t)
+func serveSecure(t *testing.T, handler http.Handler, onHello func()) (*testhttp.Listener, *connections.Pool) {
+	cert := certificate(t)
 	unresponsive := slog.New(slog.DiscardHandler)
-	p, pool := newPipes(), connections.New(connections.Config{Logger: unresponsive})
+	p, pool := testhttp.Listen(), connections.New(connections.Config{Logger: unresponsive})
 	srv := NewServer(handler, unresponsive)
 	srv.TLSConfig = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		onHello()
@@ -54,8 +55,8 @@ func (c *buffered) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func secureClient(p *pipes, peer string, http2 bool) *http.Client {
-	dial := func(context.Context, string, string) (net.Conn, error) { return &buffered{Conn: p.dial(peer)}, nil }
+func secureClient(p *testhttp.Listener, peer string, http2 bool) *http.Client {
+	dial := func(context.Context, string, string) (net.Conn, error) { return &buffered{Conn: p.DialFrom(peer)}, nil }
 	return &http.Client{Transport: &http.Transport{
 		DialContext:     dial,
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: http2,
@@ -103,7 +104,7 @@ func TestUnreadBodiesOfHTTP2LeaveNothingCounted(t *testing.T) {
 		post := func(size int) (counted int64) {
 			answer, err := client.Post("https://x/", "", strings.NewReader(strings.Repeat("x", size)))
 			if err != nil || answer.ProtoMajor != 2 {
-				t.Fatal(answer, err)
+				t.Fatalf("got %v, %v, want a response in HTTP/2", answer, err)
 			}
 			io.Copy(io.Discard, answer.Body)
 			answer.Body.Close()

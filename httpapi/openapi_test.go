@@ -15,6 +15,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3filter"
 	"github.com/getkin/kin-openapi/routers"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
@@ -100,7 +101,7 @@ func TestTheNodeServesAValidSpecWithoutAToken(t *testing.T) {
 	w := a.call("GET", "/openapi.yaml", "")
 	spec, err := openapi3.NewLoader().LoadFromData(w.Body.Bytes())
 	if err != nil {
-		t.Fatalf("%d: %v", w.Code, err)
+		t.Fatalf("loading a response with status %d: %v", w.Code, err)
 	}
 	if err := spec.Validate(t.Context()); err != nil {
 		t.Error(err)
@@ -124,9 +125,7 @@ func TestTheSpecListsExactlyTheCallsAndTheirRoles(t *testing.T) {
 			listed[method+" "+path] = role
 		}
 	}
-	if !maps.Equal(listed, want) {
-		t.Errorf("openapi.yaml has\n%v\nbut the node has\n%v", listed, want)
-	}
+	expect.Equal(t, "roles in openapi.yaml", listed, want)
 }
 
 func TestTheSpecHasExactlyTheFieldsThatTheNodeReads(t *testing.T) {
@@ -142,8 +141,6 @@ func TestTheSpecHasExactlyTheFieldsThatTheNodeReads(t *testing.T) {
 		}
 		slices.Sort(want)
 		listed := slices.Sorted(maps.Keys(strictSpec().Components.Schemas[name].Value.Properties))
-		if !slices.Equal(listed, want) {
-			t.Errorf("%s has the fields %v, want %v", name, listed, want)
-		}
+		expect.Equal(t, "fields of "+name, listed, want)
 	}
 }

@@ -1,9 +1,7 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,23 +9,13 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func apiWithPlans(t *testing.T) *api {
 	limit := perMinute("api", 10, 10)
 	limit.Plans = map[string]jatah.Plan{"pro": {Rate: jatah.Per(100, time.Minute)}}
 	return newAPI(t, Config{}, limit, jatah.Limit{Name: "exports", Algorithm: jatah.Concurrency, Max: 2})
-}
-
-// want sends a call, and checks its status and some pieces of its response.
-func (a *api) want(status int, call, body string, pieces ...string) {
-	a.t.Helper()
-	method, target, _ := strings.Cut(call, " ")
-	w := a.call(method, target, body)
-	lacks := func(piece string) bool { return !strings.Contains(w.Body.String(), piece) }
-	if w.Code != status || slices.ContainsFunc(pieces, lacks) {
-		a.t.Errorf("%s %s: %d %s, want %d with %s", call, body, w.Code, w.Body, status, pieces)
-	}
 }
 
 func TestABlockDeniesEveryCallUntilItEnds(t *testing.T) {
@@ -47,10 +35,9 @@ func TestABlockDeniesEveryCallUntilItEnds(t *testing.T) {
 				{429, "/v1/take-all", `{"takes":[{"limit":"api","key":"other"},` + take + `]}`},
 				{429, "/v1/acquire", `{"limit":"exports","key":"u"}`},
 			} {
-				a.want(c.status, "POST "+c.path, c.body, `"blocked":true`, `"retry_after_ms":`+wait+`,`)
-				body := a.call("POST", c.path, c.body).Body.String()
+				body := a.want(c.status, "POST "+c.path, c.body, `"blocked":true`, `"retry_after_ms":`+wait+`,`).Body.String()
 				if strings.Contains(body, "fraud") || strings.Contains(body, "the cost") {
-					t.Errorf("%s: %s", c.path, body)
+					t.Errorf("%s: got %s, want neither the note nor a cost as the reason", c.path, body)
 				}
 			}
 			time.Sleep(time.Hour)
@@ -122,9 +109,7 @@ func TestABadOverrideNamesItsFieldAndChangesNothing(t *testing.T) {
 	wantProblem(t, a.call("GET", "/v1/overrides?cursor=x", ""), 400, "bad-query", "cursor", "next")
 	wantProblem(t, a.call("DELETE", "/v1/overrides?limit=api", ""), 400, "bad-query", "key", "prefix")
 	a.want(200, "GET /v1/overrides", "", `"total":0`)
-	if events := changesAt(a.node); len(events) > 0 {
-		t.Errorf("rejected calls have made the events %q", events)
-	}
+	expect.Equal(t, "events of rejected calls", changesAt(a.node), nil)
 }
 
 func TestPagesOfOverridesSkipNoneWhileOthersAreRemoved(t *testing.T) {
@@ -143,9 +128,8 @@ func TestPagesOfOverridesSkipNoneWhileOthersAreRemoved(t *testing.T) {
 	}
 	for page := (client.OverridePage{}); page.Next != "" || got == nil; {
 		w := a.call("GET", "/v1/overrides?count=3&cursor="+page.Next, "")
-		page = client.OverridePage{}
-		if err := json.Unmarshal(w.Body.Bytes(), &page); err != nil || len(page.Overrides) == 0 {
-			t.Fatal(err, w.Body)
+		if page = bodyAs[client.OverridePage](t, w, 200); len(page.Overrides) == 0 {
+			t.Fatalf("got %s, want a page with overrides", w.Body)
 		}
 		for _, o := range page.Overrides {
 			query := fmt.Sprintf("limit=%s&key=%v", o.Limit, o.Key)
@@ -158,9 +142,7 @@ func TestPagesOfOverridesSkipNoneWhileOthersAreRemoved(t *testing.T) {
 			a.want(200, "DELETE /v1/overrides?"+got[len(got)-1], "")
 		}
 	}
-	if !slices.Equal(got, want) {
-		t.Errorf("the pages have\n%v, want\n%v", got, want)
-	}
+	expect.Equal(t, "listed overrides", got, want)
 }
 
 func TestAForeignPageCannotChangeOverrides(t *testing.T) {

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"encoding/json"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -10,23 +9,14 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
-type permitAnswer struct {
-	Allowed     *bool  `json:"allowed"`
-	Permit      string `json:"permit"`
-	ExpiresInMS int64  `json:"expires_in_ms"`
-	Remaining   int64  `json:"remaining"`
-	RetryMS     *int64 `json:"retry_after_ms"`
-}
-
-func (a *api) permit(target, body string, status int) (p permitAnswer) {
+// acquire returns the id of a permit, and checks some pieces of the response.
+func (a *api) acquire(body string, pieces ...string) string {
 	a.t.Helper()
-	w := a.call("POST", target, body)
-	if w.Code != status || json.Unmarshal(w.Body.Bytes(), &p) != nil {
-		a.t.Fatalf("%s %s: %d %s", target, body, w.Code, w.Body)
-	}
-	return p
+	return bodyAs[struct{ Permit string }](a.t, a.want(200, "POST /v1/acquire", body, pieces...), 200).Permit
 }
 
 func TestPermitsOverHTTP(t *testing.T) {
@@ -34,49 +24,30 @@ func TestPermitsOverHTTP(t *testing.T) {
 		a := newAPI(t, Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 30 * time.Second},
 			perSecond("api", 1, 1))
 		const ask = `{"limit":"jobs","key":["t","k"]}`
-		one := a.permit("/v1/acquire", ask, 200)
-		if one.Allowed == nil || !*one.Allowed || one.Permit == "" || one.ExpiresInMS != 30000 || one.Remaining != 1 {
-			t.Errorf("%+v", one)
+		one := a.acquire(ask, `"allowed":true`, `"expires_in_ms":30000}`, `"remaining":1,`)
+		two := a.acquire(`{"ttl_ms":5000,"limit":"jobs","key":["t","k"]}`, `"expires_in_ms":5000}`, `"remaining":0,`)
+		w := a.want(429, "POST /v1/acquire", ask)
+		testhttp.WantHeaders(t, "a third of two", w, "Retry-After", "1")
+		if body := w.Body.String(); strings.Contains(body, "permit") || strings.Contains(body, `"retry_after_ms":null`) {
+			t.Errorf("a third of two: got %s, want a wait and no permit", body)
 		}
-		two := a.permit("/v1/acquire", `{"ttl_ms":5000,"limit":"jobs","key":["t","k"]}`, 200)
-		if two.ExpiresInMS != 5000 || two.Remaining != 0 {
-			t.Errorf("%+v", two)
-		}
-		w := a.call("POST", "/v1/acquire", ask)
-		if w.Code != 429 || w.Header().Get("Retry-After") != "1" || strings.Contains(w.Body.String(), "permit") ||
-			strings.Contains(w.Body.String(), `"retry_after_ms":null`) {
-			t.Errorf("a third of two: %d %v %s", w.Code, w.Header(), w.Body)
-		}
-		if w := a.call("POST", "/v1/acquire?deny_status=200", ask); w.Code != 200 ||
-			!strings.Contains(w.Body.String(), `"allowed":false`) {
-			t.Errorf("%d %s", w.Code, w.Body)
-		}
+		a.want(200, "POST /v1/acquire?deny_status=200", ask, `"allowed":false`)
 		time.Sleep(4 * time.Second)
-		p := a.permit("/v1/acquire", `{"limit":"jobs","key":["t","k"],"permit":"`+two.Permit+`","ttl_ms":10000}`, 200)
-		if p.ExpiresInMS != 10000 || p.Permit != two.Permit {
-			t.Errorf("renewed: %+v", p)
-		}
+		renewed := a.acquire(`{"limit":"jobs","key":["t","k"],"permit":"`+two+`","ttl_ms":10000}`, `"expires_in_ms":10000}`)
+		expect.Equal(t, "renewed permit", renewed, two)
 		time.Sleep(9 * time.Second)
 		release := func(permit string) *httptest.ResponseRecorder {
 			return a.call("POST", "/v1/release", `{"limit":"jobs","key":["t","k"],"permit":"`+permit+`"}`)
 		}
-		if w := release(two.Permit); w.Code != 200 || w.Body.String() != "{\"released\":true}\n" {
-			t.Errorf("%d %s", w.Code, w.Body)
-		}
-		wantProblem(t, release(two.Permit), 404, "unknown-permit", "permit", "released")
+		wantJSON(t, "release", release(two), 200, `{"released":true}`)
+		wantProblem(t, release(two), 404, "unknown-permit", "permit", "released")
 		time.Sleep(20 * time.Second)
-		wantProblem(t, release(one.Permit), 404, "unknown-permit", "permit", "expired")
-		wantProblem(t, a.call("POST", "/v1/acquire", `{"limit":"jobs","key":["t","k"],"permit":"`+one.Permit+`"}`), 404,
+		wantProblem(t, release(one), 404, "unknown-permit", "permit", "expired")
+		wantProblem(t, a.call("POST", "/v1/acquire", `{"limit":"jobs","key":["t","k"],"permit":"`+one+`"}`), 404,
 			"unknown-permit", "permit", "expired")
-		a.permit("/v1/acquire", ask, 200)
-		if w := a.call("GET", "/v1/peek?limit=jobs&key=t&key=k", ""); !strings.Contains(w.Body.String(), `"held":1`) ||
-			!strings.Contains(w.Body.String(), `"remaining":1`) {
-			t.Errorf("%s", w.Body)
-		}
-		if w := a.call("GET", "/v1/limits/jobs", ""); !strings.Contains(w.Body.String(), `"max":2`) ||
-			!strings.Contains(w.Body.String(), `"ttl":"30s"`) {
-			t.Errorf("%s", w.Body)
-		}
+		a.acquire(ask)
+		a.want(200, "GET /v1/peek?limit=jobs&key=t&key=k", "", `"held":1`, `"remaining":1`)
+		a.want(200, "GET /v1/limits/jobs", "", `"max":2`, `"ttl":"30s"`)
 	})
 }
 
@@ -112,7 +83,7 @@ func TestBadRequestsForPermits(t *testing.T) {
 	} {
 		w := a.call("POST", "/v1/"+c.path, c.body)
 		if wantProblem(t, w, c.status, c.slug, c.field, c.says); t.Failed() {
-			t.Fatalf("%s %s", c.path, c.body)
+			t.Fatalf("the request was %s %s", c.path, c.body)
 		}
 	}
 	// A client that has hung up gets no permit, because it could not release the permit.
@@ -120,5 +91,5 @@ func TestBadRequestsForPermits(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	a.h.ServeHTTP(httptest.NewRecorder(), r.WithContext(ctx))
-	a.permit("/v1/acquire", `{"limit":"jobs","key":"k"}`, 200)
+	a.acquire(`{"limit":"jobs","key":"k"}`)
 }

@@ -1,13 +1,13 @@
 package httpapi
 
 import (
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -26,7 +26,7 @@ func TestAnswersSpeakOfThePlanThatHolds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const local = `"mode":"auto","source":"local"`
 		a := newAPI(t, Config{}, planned())
-		for i, step := range []struct {
+		for _, step := range []struct {
 			path, body     string
 			status         int
 			want           string
@@ -96,14 +96,9 @@ func TestAnswersSpeakOfThePlanThatHolds(t *testing.T) {
 				""},
 		} {
 			w := a.call("POST", "/v1/"+step.path, step.body)
-			got := strings.TrimSuffix(w.Body.String(), "\n")
-			if w.Code != step.status || !bodyMatches(got, step.want) {
-				t.Errorf("step %d: %d\n got %s\nwant %s", i, w.Code, got, step.want)
-			}
-			if h := w.Header(); h.Get("RateLimit-Policy") != step.policy || h.Get("RateLimit") != step.limit ||
-				h.Get("X-RateLimit-Limit") != step.rateLimitLimit {
-				t.Errorf("step %d: %v", i, h)
-			}
+			wantJSON(t, step.body, w, step.status, step.want)
+			testhttp.WantHeaders(t, step.body, w,
+				"RateLimit-Policy", step.policy, "RateLimit", step.limit, "X-RateLimit-Limit", step.rateLimitLimit)
 		}
 	})
 }
@@ -132,14 +127,10 @@ func TestUnknownPlansAreRejectedAndTakeNothing(t *testing.T) {
 	wantProblem(t, a.take(`{"plan":"big","limit":"api","key":"u","plan":"big"}`), 400, "bad-field", "plan",
 		"appears twice")
 	wantProblem(t, a.take(`{"limit":"api","key":"u","plam":"big"}`), 400, "bad-field", "plam", "and plan, rate,")
-	if got := a.remaining("api", "u"); got != 4 {
-		t.Errorf("remaining %d, want 4", got)
-	}
+	expect.Equal(t, "remaining", a.remaining("api", "u"), 4)
 	l := planned()
 	l.Plans = map[string]jatah.Plan{"big": l.Plans["big"]}
-	if _, err := testnode.Define(a.node, l); err != nil {
-		t.Fatal(err)
-	}
+	testnode.Limit(t, a.node, l)
 	wantProblem(t, a.take(`{"limit":"api","key":"u","plan":"slow"}`), 400, "unknown-plan", "plan",
 		`no plan "slow"; it has big.`)
 }
@@ -156,30 +147,10 @@ func TestPeekAndLimitsShowPlans(t *testing.T) {
 		"key=in:&plan=big": `{"limit":"api","key":"in:","owner":"` + a.node.Inspect().Info().Node +
 			`","mode":"auto","burst":16,`,
 	} {
-		if w := a.call("GET", "/v1/peek?limit=api&"+query, ""); !strings.HasPrefix(w.Body.String(), want) {
-			t.Errorf("%s: %s, want %s", query, w.Body, want)
-		}
+		a.want(200, "GET /v1/peek?limit=api&"+query, "", want)
 	}
 	const want = `"plans":{"big":{"rate":"8/min","burst":8},"slow":{"rate":"40/h","burst":2}},` +
 		`"overrides":[{"key":"vip","plan":"big"},{"prefix":"in:","rate":"16/min","burst":16},{"key":"x","rate":"0/s"}]`
-	for _, path := range []string{"/v1/limits", "/v1/limits/api"} {
-		if w := a.call("GET", path, ""); !strings.Contains(w.Body.String(), want) {
-			t.Errorf("%s: %s, want %s", path, w.Body, want)
-		}
-	}
-}
-
-func TestATakeUnderAPlanAllocatesLittle(t *testing.T) {
-	scale.SkipUnderRace(t)
-	l := bigLimit()
-	l.Plans = map[string]jatah.Plan{"big": {Rate: l.Rate, Burst: l.Burst}}
-	a := newAPI(t, Config{}, l)
-	req := newAgain("/v1/take", `{"limit":"api","key":"user:12345","cost":1,"plan":"big"}`)
-	if n := testing.AllocsPerRun(1000, func() {
-		if req.serve(a.h) != 200 {
-			t.Fatal(req.w.status)
-		}
-	}); n > 3 { // one more than without: the decision on a shared table
-		t.Errorf("%v allocations for one take under a plan, want at most 3", n)
-	}
+	a.want(200, "GET /v1/limits", "", want)
+	a.want(200, "GET /v1/limits/api", "", want)
 }

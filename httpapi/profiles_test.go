@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 const gzipMagic = "\x1f\x8b" // the format of pprof begins with it
@@ -17,9 +19,7 @@ func TestOnlyAdminsGetProfiles(t *testing.T) {
 	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}})
 	for _, path := range []string{"/debug/pprof/", "/debug/pprof/goroutine"} {
 		for token, want := range map[string]int{"": 401, takeToken: 403, readToken: 403, adminToken: 200} {
-			if w := a.call("GET", path, "", TokenHeader, token); w.Code != want {
-				t.Errorf("%s with the token %q: %d, want %d", path, token, w.Code, want)
-			}
+			testhttp.Want(t, path+" with the token "+token, a.call("GET", path, "", TokenHeader, token), want)
 		}
 	}
 	a.h.SetAccess(Access{}) // the requests of httptest come from another machine
@@ -30,14 +30,10 @@ func TestAnotherSiteCannotStartAProfile(t *testing.T) {
 	a := newAPI(t, Config{})
 	for _, method := range []string{"GET", "HEAD"} {
 		for _, target := range []string{"profile?seconds=1", "heap?gc=1"} {
-			if w := a.call(method, "/debug/pprof/"+target, "", "Sec-Fetch-Site", "cross-site"); w.Code != 403 {
-				t.Errorf("%s %s from another site: got %d, want 403", method, target, w.Code)
-			}
+			testhttp.Want(t, method+" "+target, a.call(method, "/debug/pprof/"+target, "", "Sec-Fetch-Site", "cross-site"), 403)
 		}
 	}
-	if w := a.call("GET", "/debug/pprof/heap", "", "Sec-Fetch-Site", "none"); w.Code != 200 {
-		t.Errorf("from the address bar: got %d, want 200", w.Code)
-	}
+	testhttp.Want(t, "from the address bar", a.call("GET", "/debug/pprof/heap", "", "Sec-Fetch-Site", "none"), 200)
 }
 
 func TestProfilesHaveTheFormatOfPprof(t *testing.T) {
@@ -50,7 +46,7 @@ func TestProfilesHaveTheFormatOfPprof(t *testing.T) {
 	} {
 		w := a.call("GET", "/debug/pprof/"+target, "")
 		if w.Code != 200 || !strings.HasPrefix(w.Body.String(), prefix) {
-			t.Errorf("%s: %d %.60q", target, w.Code, w.Body)
+			t.Errorf("%s: got %d %.60q, want 200 with the prefix %q", target, w.Code, w.Body, prefix)
 		}
 	}
 	wantProblem(t, a.call("GET", "/debug/pprof/cmdline", ""), 404, "unknown-path", "", "")
@@ -94,9 +90,7 @@ func TestProfilesDoNotPileUp(t *testing.T) {
 		}
 		close(slow.resume)
 		synctest.Wait()
-		if w := a.call("GET", "/debug/pprof/heap", ""); w.Code != 200 {
-			t.Errorf("after the first profile: %d %s", w.Code, w.Body)
-		}
+		testhttp.Want(t, "after the first profile", a.call("GET", "/debug/pprof/heap", ""), 200)
 	})
 }
 

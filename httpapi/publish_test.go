@@ -1,14 +1,13 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"fmt"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -16,29 +15,18 @@ func TestPutAndDeleteALimit(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("own", 10, 10))
 	put := func(want int, name, body string) string {
 		t.Helper()
-		w := a.call("PUT", "/v1/limits/"+name, body)
-		if w.Code != want {
-			t.Fatalf("%d %s, want %d", w.Code, w.Body, want)
-		}
-		if got := a.call("GET", "/v1/limits/"+name, "").Body.String(); got != w.Body.String() {
-			t.Errorf("PUT says %s, GET %s", w.Body, got)
-		}
+		w := a.want(want, "PUT /v1/limits/"+name, body)
+		expect.Equal(t, "GET after PUT", a.call("GET", "/v1/limits/"+name, "").Body.String(), w.Body.String())
 		return w.Body.String()
 	}
 	want := `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"auto",` +
 		`"fallback":"share","dry_run":false,"origin":"api"}` + "\n"
-	if got := put(201, "api", `{"rate":"100/min","burst":20}`); got != want {
-		t.Errorf("%s, want %s", got, want)
-	}
+	expect.Equal(t, "the definition", put(201, "api", `{"rate":"100/min","burst":20}`), want)
 	a.take(`{"limit":"api","key":"u","cost":5}`)
 	put(200, "api", `{"name":"api","rate":"100/min","burst":18}`)
-	if got := a.remaining("api", "u"); got != 13 {
-		t.Errorf("%d remain; what was used was not kept", got)
-	}
+	expect.Equal(t, "remaining under the new burst", a.remaining("api", "u"), 13)
 	put(201, "team/x:y", `{"rate":"5/s"}`)
-	if w := a.call("DELETE", "/v1/limits/team%2Fx%3Ay", ""); w.Code != 204 || w.Body.Len() != 0 {
-		t.Errorf("%d %s", w.Code, w.Body)
-	}
+	expect.Equal(t, "body of DELETE", a.want(204, "DELETE /v1/limits/team%2Fx%3Ay", "").Body.String(), "")
 	wantProblem(t, a.call("GET", "/v1/limits/team/x:y", ""), 404, "unknown-limit", "limit", "team/x:y")
 	wantProblem(t, a.call("DELETE", "/v1/limits/none", ""), 404, "unknown-limit", "limit", `"none"`)
 	wantProblem(t, a.call("DELETE", "/v1/limits/own", ""), 409, "defined-here", "name", "change it there")
@@ -51,9 +39,7 @@ func TestPutAndDeleteALimit(t *testing.T) {
 // The response to a bad body names the wrong field, and nothing changes.
 func TestPutRejectsBadLimits(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("own", 10, 10))
-	if w := a.call("PUT", "/v1/limits/api", `{"rate":"100/min","burst":20}`); w.Code != 201 {
-		t.Fatal(w.Body)
-	}
+	a.want(201, "PUT /v1/limits/api", `{"rate":"100/min","burst":20}`)
 	before := a.call("GET", "/v1/limits", "").Body.String()
 	for _, c := range []struct{ body, slug, field, states string }{
 		{``, "bad-body", "", "not JSON"},
@@ -103,27 +89,26 @@ func TestPutRejectsBadLimits(t *testing.T) {
 	}
 	wantProblem(t, a.call("PUT", "/v1/limits/api", `{"rate":"1/s","costs":{`+strings.Join(many, ",")+`}}`), 507,
 		"limits-full", "", "at most 65536")
-	if after := a.call("GET", "/v1/limits", "").Body.String(); after != before {
-		t.Errorf("it changed from %s to %s", before, after)
-	}
+	expect.Equal(t, "limits after rejected calls", a.call("GET", "/v1/limits", "").Body.String(), before)
 }
 
 // A problem is short, whatever the names and the number of the validation errors.
 func TestProblemsOfLimitsAreShort(t *testing.T) {
 	scale.SkipUnderRace(t)
 	a := newAPI(t, Config{})
-	many := make([]string, 20_000)
+	many := make([]string, scale.Pick(1000, 20_000))
 	for i := range many {
 		many[i] = fmt.Sprintf(`"field%d":1`, i)
 	}
-	long := strings.Repeat("é", 200_000)
+	long := strings.Repeat("é", scale.Pick(10_000, 200_000))
 	for name, c := range map[string]struct{ body, field, states string }{
 		"a long name": {`{"rate":"1/s","x` + long + `":1}`, "x" + strings.Repeat("é", 99) + "...",
 			"not a field ... name,"},
 		"a long plan": {`{"rate":"1/s","plans":{"` + long + `":{}}}`,
 			"plans." + strings.Repeat("é", 97) + "...", "has no rate"},
-		"many validation errors": {`{"rate":"1/s",` + strings.Join(many, ",") + `}`, "field0", "And 19995 more."},
-		"a long value":           {`{"rate":"` + long + `"}`, "rate", "malformed rate"},
+		"many validation errors": {`{"rate":"1/s",` + strings.Join(many, ",") + `}`, "field0",
+			fmt.Sprintf("And %d more.", len(many)-5)},
+		"a long value": {`{"rate":"` + long + `"}`, "rate", "malformed rate"},
 		"a long cost": {`{"rate":"1/s","costs":{"/` + long + `":"x"}}`, "costs./" + strings.Repeat("é", 96) + "...",
 			"needs a whole number"},
 		"a long parent": {`{"rate":"1/s","parent":"` + long + `"}`, "parent", "parent"},
@@ -142,7 +127,7 @@ func TestProblemsOfLimitsAreShort(t *testing.T) {
 
 // For limits of every kind, the response of GET can be sent back and changes nothing.
 func TestPutOfWhatGetReturned(t *testing.T) {
-	for i, l := range []jatah.Limit{
+	for _, l := range []jatah.Limit{
 		perMinute("x", 100, 20),
 		{Rate: jatah.Per(0, time.Hour)},
 		{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(500)}, Mode: jatah.Strict,
@@ -171,23 +156,13 @@ func TestPutOfWhatGetReturned(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := x.Limit()
-		body := a.call("GET", "/v1/limits/x", "").Body.String()
-		if w := a.call("PUT", "/v1/limits/x", body); w.Code != 200 || w.Body.String() != body {
-			t.Errorf("%d: %d %s, want %s", i, w.Code, w.Body, body)
-		}
-		if after := x.Limit(); !reflect.DeepEqual(after, before) {
-			t.Errorf("%d: it changed from %+v to %+v", i, before, after)
-		}
+		body := strings.TrimSpace(a.call("GET", "/v1/limits/x", "").Body.String())
+		wantJSON(t, "PUT", a.call("PUT", "/v1/limits/x", body), 200, body)
+		expect.Equal(t, "the limit after PUT", x.Limit(), before)
 		// And on a node that does not have it, it makes the same.
 		b := newAPI(t, Config{})
-		if w := b.call("PUT", "/v1/limits/x", body); w.Code != 201 || w.Body.String() != body {
-			t.Errorf("%d: %d %s, want %s", i, w.Code, w.Body, body)
-		}
-		var list struct{ Limits []json.RawMessage }
-		if err := json.Unmarshal(b.call("GET", "/v1/limits", "").Body.Bytes(), &list); err != nil ||
-			len(list.Limits) != 1 || string(list.Limits[0])+"\n" != body {
-			t.Errorf("%d: %v: %s", i, err, list.Limits)
-		}
+		wantJSON(t, "PUT at a new node", b.call("PUT", "/v1/limits/x", body), 201, body)
+		wantJSON(t, "its list", b.call("GET", "/v1/limits", ""), 200, `{"limits":[`+body+`]}`)
 	}
 }
 
@@ -200,8 +175,8 @@ func FuzzPutLimit(f *testing.F) {
 		a := *one
 		a.t = t
 		w := a.call("PUT", "/v1/limits/x", body)
-		if w.Code/100 == 5 && w.Code != 507 || w.Code/100 == 3 {
-			t.Errorf("%d %s", w.Code, w.Body)
+		if failed := w.Code/100 == 5 && w.Code != 507; failed || w.Code/100 == 3 {
+			t.Errorf("got %d %s, want 2xx, 4xx or 507", w.Code, w.Body)
 		}
 		if w.Code < 300 {
 			if again := a.call("PUT", "/v1/limits/x", w.Body.String()); again.Code != 200 ||

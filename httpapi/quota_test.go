@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestCallsAcceptAQuota(t *testing.T) {
@@ -43,7 +44,7 @@ func TestCallsAcceptAQuota(t *testing.T) {
 			w := a.call(method, "/v1/"+step.path, step.body)
 			body, policy := w.Body.String(), w.Header().Get("RateLimit-Policy")
 			if !strings.Contains(body, step.want) || !strings.Contains(policy, step.policy) {
-				t.Errorf("%+v: %s%s", step, body, policy)
+				t.Errorf("got %s%s, want %+v", body, policy, step)
 			}
 			if strings.Contains(body+policy, "with:") {
 				t.Errorf("%+v shows a hidden name: %s%s", step, body, policy)
@@ -71,7 +72,5 @@ func TestWrongQuotasAreRejectedAndTakeNothing(t *testing.T) {
 	}
 	wantProblem(t, a.call("GET", "/v1/peek?limit=api&key=u&burst=1&burst=2", ""), 400, "bad-query", "burst", "twice")
 	wantProblem(t, a.call("GET", "/v1/peek?limit=api&key=u&max=2", ""), 400, "bad-query", "max", "does not fit")
-	if got := a.remaining("api", "u"); got != 4 {
-		t.Errorf("remaining %d, want 4", got)
-	}
+	expect.Equal(t, "remaining", a.remaining("api", "u"), 4)
 }

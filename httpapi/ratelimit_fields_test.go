@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 func TestRateLimitFieldsOfUnusualLimits(t *testing.T) {
@@ -37,11 +38,10 @@ func TestRateLimitFieldsOfUnusualLimits(t *testing.T) {
 			if c.limit.Algorithm == jatah.Concurrency {
 				path, body = "/v1/acquire", `{"limit":"a","key":"k"}`
 			}
-			head := newAPI(t, Config{}, c.limit).call("POST", path, body).Header()
-			if head.Get("RateLimit-Policy") != `"a";`+c.policy || head.Get("RateLimit") != `"a";`+c.state ||
-				(head.Get("X-RateLimit-Reset") != "") != strings.Contains(c.state, "t=") {
-				t.Errorf("got %v, want %s and %s", head, c.policy, c.state)
-			}
+			w := newAPI(t, Config{}, c.limit).call("POST", path, body)
+			testhttp.WantHeaders(t, c.limit, w, "RateLimit-Policy", `"a";`+c.policy, "RateLimit", `"a";`+c.state)
+			_, reset, _ := strings.Cut(c.state, "t=")
+			testhttp.WantHeaders(t, c.limit, w, "X-RateLimit-Reset", reset)
 		})
 	}
 }

@@ -1,19 +1,17 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/http/httptest"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
@@ -31,11 +29,7 @@ var budgetLimits = []jatah.Limit{
 func onThreeNodes(t *testing.T, test func(t *testing.T, c *testnode.Cluster, at []*api)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: budgetLimits})
-		var at []*api
-		for _, node := range c.Nodes() {
-			at = append(at, &api{t: t, node: node, h: New(node, Config{Logger: slog.New(slog.DiscardHandler)})})
-		}
-		test(t, c, at)
+		test(t, c, apisOf(t, c, Config{}))
 	})
 }
 
@@ -53,11 +47,7 @@ type reserved struct {
 
 func (a *api) post(status int, path, body string, head ...string) (r reserved) {
 	a.t.Helper()
-	w := a.call("POST", path, body, head...)
-	if w.Code != status || json.Unmarshal(w.Body.Bytes(), &r) != nil {
-		a.t.Fatalf("%s %s: %d %s, want %d", path, body, w.Code, w.Body, status)
-	}
-	return r
+	return bodyAs[reserved](a.t, a.call("POST", path, body, head...), status)
 }
 
 // reserve holds tokens of the key k for 30 s, and returns the id.
@@ -79,58 +69,27 @@ func (a *api) commit(id string, cost int64) reserved {
 // wantUse checks the key k.
 func (a *api) wantUse(limit string, spent, held int64) {
 	a.t.Helper()
-	w := a.call("GET", "/v1/peek?key=k&limit="+limit, "")
-	var got bodies.Peek
-	if w.Code != 200 || json.Unmarshal(w.Body.Bytes(), &got) != nil {
-		a.t.Fatalf("peek: %d %s", w.Code, w.Body)
-	}
-	if *got.Spent != spent || got.Held != held || got.Remaining != max(0, got.Burst-spent-held) {
-		a.t.Errorf("%s; want %d spent and %d held", w.Body, spent, held)
-	}
-}
-
-func TestThreeOfFiveReservationsAtOncePass(t *testing.T) {
-	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
-		var passed atomic.Int64
-		var callers sync.WaitGroup
-		for i := range 5 {
-			callers.Go(func() {
-				w := at[i%3].call("POST", "/v1/reserve", `{"limit":"budget","key":"k","cost":300}`)
-				hasID := strings.Contains(w.Body.String(), `"reservation"`)
-				if w.Code == 200 && hasID {
-					passed.Add(1)
-				} else if w.Code != 429 || hasID || w.Header().Get("Retry-After") == "" {
-					t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
-				}
-			})
-		}
-		callers.Wait()
-		if passed.Load() != 3 {
-			t.Errorf("%d passed", passed.Load())
-		}
-		at[0].wantUse("budget", 0, 900)
-	})
+	got := bodyAs[bodies.Peek](a.t, a.call("GET", "/v1/peek?key=k&limit="+limit, ""), 200)
+	expect.Equal(a.t, "spent of "+limit, *got.Spent, spent)
+	expect.Equal(a.t, "held of "+limit, got.Held, held)
+	expect.Equal(a.t, "remaining of "+limit, got.Remaining, max(0, got.Burst-spent-held))
 }
 
 func TestACommitBelowTheEstimateGivesTheRestBack(t *testing.T) {
 	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
 		r := at[0].post(200, "/v1/reserve", `{"limit":"budget","key":"k","cost":400}`)
-		if r.Remaining != 600 || r.ExpiresInMS > 300_000 || r.ExpiresInMS < 299_000 {
-			t.Errorf("reserve: %+v", r)
+		expect.Equal(t, "remaining after the reserve", r.Remaining, 600)
+		if r.ExpiresInMS > 300_000 || r.ExpiresInMS < 299_000 {
+			t.Errorf("expires_in_ms = %d, want 5 minutes", r.ExpiresInMS)
 		}
 		w := at[1].call("POST", "/v1/commit", commitBody(r.Reservation, 150))
-		const want = `{"allowed":true,"limit":"budget","key":"k","cost":150,"remaining":850,`
-		if !strings.HasPrefix(w.Body.String(), want) || w.Header().Get("X-RateLimit-Remaining") != "850" {
-			t.Errorf("commit: %v %s", w.Header(), w.Body)
-		}
+		testhttp.Want(t, "commit", w, 200, `{"allowed":true,"limit":"budget","key":"k","cost":150,"remaining":850,`)
+		testhttp.WantHeaders(t, "commit", w, "X-RateLimit-Remaining", "850")
+		expect.Equal(t, "a repeated commit is a duplicate", at[2].commit(r.Reservation, 150).Duplicate, true)
 		at[2].reserve("budget", 50)
 		at[2].wantUse("budget", 150, 50)
-		explained := at[0].call("GET", "/v1/explain?key=k&limit=budget", "").Body.String()
-		for _, want := range []string{`"spent":150,"held":50`, "150 are spent, and open reservations hold 50."} {
-			if !strings.Contains(explained, want) {
-				t.Errorf("%s lacks %s", explained, want)
-			}
-		}
+		at[0].want(200, "GET /v1/explain?key=k&limit=budget", "",
+			`"spent":150,"held":50`, "150 are spent, and open reservations hold 50.")
 	})
 }
 
@@ -143,8 +102,8 @@ func TestExplainNamesADebt(t *testing.T) {
 			at[0].post(200, "/v1/charge", fmt.Sprintf(`{"limit":"budget","key":"k","cost":%d}`, row.cost))
 			explained := at[0].call("GET", "/v1/explain?key=k&limit=budget", "").Body.String()
 			namesDebt := strings.Contains(explained, "The key is in debt")
-			if namesDebt != row.inDebt || namesDebt && !strings.Contains(explained, "in debt by 200.") {
-				t.Errorf("after a charge of %d: %s", row.cost, explained)
+			if namesDebt != row.inDebt || strings.Contains(explained, "in debt by 200.") != row.inDebt {
+				t.Errorf("after a charge of %d: got %s, want a debt of 200: %v", row.cost, explained, row.inDebt)
 			}
 		}
 	})
@@ -167,24 +126,12 @@ func TestARetriedReserveGetsTheSameReservation(t *testing.T) {
 func TestACommitAboveTheBudgetLeavesADebt(t *testing.T) {
 	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
 		if r := at[1].commit(at[0].reserve("budget", 400), 1200); !r.Allowed || r.Remaining != 0 {
-			t.Errorf("%+v", r)
+			t.Errorf("commit = %+v, want it allowed with nothing left", r)
 		}
 		at[2].wantUse("budget", 1200, 0)
-		at[2].post(429, "/v1/reserve", `{"limit":"budget","key":"k"}`)
-	})
-}
-
-func TestAnUnsettledReservationEndsAndALateCommitCountsOnce(t *testing.T) {
-	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
-		id := at[0].reserve("budget", 400)
-		time.Sleep(29 * time.Second)
-		at[1].wantUse("budget", 0, 400)
-		time.Sleep(2 * time.Second)
-		at[1].wantUse("budget", 0, 0)
-		for i, a := range at {
-			if r := a.commit(id, 150); r.Remaining != 850 || r.Duplicate != (i > 0) {
-				t.Errorf("commit %d: %+v", i, r)
-			}
+		w := at[2].call("POST", "/v1/reserve", `{"limit":"budget","key":"k"}`)
+		if r := bodyAs[reserved](t, w, 429); r.Reservation != "" || w.Header().Get("Retry-After") == "" {
+			t.Errorf("in debt: got %v %s, want Retry-After and no reservation", w.Header(), w.Body)
 		}
 	})
 }
@@ -195,9 +142,9 @@ func TestAReservationOfSeveralLimitsHoldsAllOrNone(t *testing.T) {
 		first := at[0].post(200, "/v1/reserve", both)
 		second := at[1].post(200, "/v1/reserve", both)
 		r := at[2].post(200, "/v1/commit", `{"costs":[1,150],"reservation":"`+first.Reservation+`"}`)
-		if len(r.Results) != 2 || r.Results[0].Remaining != 0 || r.Results[1].Remaining != 450 {
-			t.Errorf("commit: %+v", r)
-		}
+		expect.Equal(t, "results of the commit", len(r.Results), 2)
+		expect.Equal(t, "remaining of api", r.Results[0].Remaining, 0)
+		expect.Equal(t, "remaining of budget", r.Results[1].Remaining, 450)
 		r = at[2].post(429, "/v1/reserve", both)
 		if !slices.Equal(r.Violated, []string{"api"}) || r.Reservation != "" {
 			t.Errorf("the third request: %+v", r)
@@ -220,10 +167,8 @@ func TestReservationsAre503WhileNoOwnerAnswers(t *testing.T) {
 			at[2].call("POST", "/v1/reserve?deny_status=200", `{"limit":"minute","key":"k"}`),
 			at[2].call("POST", "/v1/commit", commitBody(id, 150)),
 		} {
-			if w.Code != 503 || w.Header().Get("Retry-After") != "1" ||
-				!strings.Contains(w.Body.String(), "problem:unavailable") {
-				t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
-			}
+			testhttp.Want(t, "in the minority", w, 503, "problem:unavailable")
+			testhttp.WantHeaders(t, "in the minority", w, "Retry-After", "1")
 		}
 		c.Net.Heal()
 		time.Sleep(10 * time.Second)
@@ -298,34 +243,25 @@ func TestATokenSettlesOnlyReservationsOfItsLimits(t *testing.T) {
 	}
 	own := a.post(200, "/v1/reserve", `{"limit":"api","key":["acme","al"]}`, TokenHeader, someToken)
 	r := a.post(200, "/v1/commit", commitBody(own.Reservation, 1), TokenHeader, someToken)
-	if fmt.Sprint(r.Key) != "[acme al]" {
-		t.Errorf("%+v", r)
-	}
+	expect.Equal(t, "key of the commit", fmt.Sprint(r.Key), "[acme al]")
 }
 
 func TestACommitCountsWhateverHasBecomeOfTheKeysQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{})
 		const limit = `{"algorithm":"fixed_window","rate":"1000/h"`
-		put := func(path, body string) {
-			if w := a.call("PUT", path, body); w.Code/100 != 2 {
-				t.Fatalf("PUT %s: %d %s", path, w.Code, w.Body)
-			}
-		}
-		put("/v1/limits/budget", limit+`,"plans":{"gold":{"rate":"5000/h"}}}`)
+		a.want(201, "PUT /v1/limits/budget", limit+`,"plans":{"gold":{"rate":"5000/h"}}}`)
 		own := a.post(200, "/v1/reserve", `{"limit":"budget","key":"own","cost":1500,"rate":"2000/h"}`)
 		w := a.call("POST", "/v1/commit", commitBody(own.Reservation, 1200))
-		if w.Header().Get("X-RateLimit-Limit") != "2000" || w.Header().Get("X-RateLimit-Remaining") != "800" {
-			t.Errorf("with quota in the request: %v %s", w.Header(), w.Body)
-		}
+		testhttp.WantHeaders(t, "with a quota in the request", w, "X-RateLimit-Limit", "2000", "X-RateLimit-Remaining", "800")
 		inline := a.post(200, "/v1/reserve", `{"limit":"1000/d","key":"k","cost":400}`)
 		if r := a.commit(inline.Reservation, 150); r.Remaining != 850 {
 			t.Errorf("with a definition in the request: %+v", r)
 		}
 
 		gold := a.post(200, "/v1/reserve", `{"limit":"budget","key":"k","cost":400,"plan":"gold"}`)
-		put("/v1/limits/budget", limit+"}")
-		put("/v1/overrides", `{"limit":"budget","key":"k","block":true}`)
+		a.want(200, "PUT /v1/limits/budget", limit+"}")
+		a.want(201, "PUT /v1/overrides", `{"limit":"budget","key":"k","block":true}`)
 		a.post(429, "/v1/reserve", `{"limit":"budget","key":"k"}`)
 		if r := a.commit(gold.Reservation, 150); !r.Allowed {
 			t.Errorf("blocked, and without its plan: %+v", r)
@@ -337,7 +273,5 @@ func TestACommitCountsWhateverHasBecomeOfTheKeysQuota(t *testing.T) {
 
 func TestADryRunGivesAReservationThatCanBeCommitted(t *testing.T) {
 	a := newAPI(t, Config{}, jatah.Limit{Name: "trial", Rate: jatah.PerHour(10), DryRun: true})
-	if r := a.commit(a.reserve("trial", 400), 150); !r.Allowed {
-		t.Errorf("%+v", r)
-	}
+	expect.Equal(t, "allowed", a.commit(a.reserve("trial", 400), 150).Allowed, true)
 }

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -17,17 +16,8 @@ import (
 
 func apiOfNode(t *testing.T, cfg jatah.Config) *api {
 	t.Helper()
-	cfg.Node, cfg.Logger = "n1", slog.New(slog.DiscardHandler)
-	node := testnode.Start(t, cfg)
-	return &api{t: t, node: node, h: New(node, Config{Logger: cfg.Logger, Access: Access{InsecureAdmin: true}})}
-}
-
-// must sends a request and checks its status.
-func (a *api) must(status int, method, target, body string) {
-	a.t.Helper()
-	if w := a.call(method, target, body); w.Code != status {
-		a.t.Fatalf("%s %s: %d %s; want %d", method, target, w.Code, w.Body, status)
-	}
+	cfg.Node = "n1"
+	return apiOf(t, testnode.Start(t, cfg), Config{})
 }
 
 func TestAChangeThatCannotBeSavedIsNotMade(t *testing.T) {
@@ -50,7 +40,7 @@ func TestAChangeThatCannotBeSavedIsNotMade(t *testing.T) {
 				t.Errorf("%v has changed %s to %s", c, before, after)
 			}
 			os.Remove(obstacle)
-			a.must(c.status, c.method, "/v1/limits/a", c.body)
+			a.want(c.status, c.method+" /v1/limits/a", c.body)
 			crashed := t.TempDir()
 			if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
 				t.Fatal(err)
@@ -66,12 +56,12 @@ func TestHugeChargesDoNotFillTheMemoryForEver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := apiOfNode(t, jatah.Config{MaxKeys: 20, Limits: []jatah.Limit{perSecond("api", 10, 10)}})
 		for i := range 100 {
-			a.must(200, "POST", "/v1/charge", fmt.Sprintf(`{"limit":"api","key":"%d","cost":9223372036854775807}`, i/5))
+			a.want(200, "POST /v1/charge", fmt.Sprintf(`{"limit":"api","key":"%d","cost":9223372036854775807}`, i/5))
 		}
-		a.must(429, "POST", "/v1/take", `{"limit":"api","key":"0"}`)
-		a.must(503, "POST", "/v1/take", `{"limit":"api","key":"new"}`)
+		a.want(429, "POST /v1/take", `{"limit":"api","key":"0"}`)
+		a.want(503, "POST /v1/take", `{"limit":"api","key":"new"}`)
 		time.Sleep(time.Minute)
-		a.must(200, "POST", "/v1/take", `{"limit":"api","key":"new"}`)
+		a.want(200, "POST /v1/take", `{"limit":"api","key":"new"}`)
 	})
 }
 
@@ -89,8 +79,8 @@ func TestManyLimitsStayCheap(t *testing.T) {
 		a := apiOfNode(t, jatah.Config{})
 		before := heap()
 		for i := range limits {
-			a.must(201, "PUT", fmt.Sprint("/v1/limits/l", i), `{"rate":"1/h"}`)
-			a.must(200, "POST", "/v1/take", fmt.Sprintf(`{"limit":"l%d","key":"u"}`, i))
+			a.want(201, fmt.Sprint("PUT /v1/limits/l", i), `{"rate":"1/h"}`)
+			a.want(200, "POST /v1/take", fmt.Sprintf(`{"limit":"l%d","key":"u"}`, i))
 		}
 		if each := (heap() - before) / limits; each > 8<<10 {
 			t.Errorf("a limit takes %d bytes; see docs/how-to/bound-memory.md", each)
@@ -98,7 +88,7 @@ func TestManyLimitsStayCheap(t *testing.T) {
 		const unknown = `{"limit":"none","key":"u"}`
 		var start, end runtime.MemStats
 		runtime.ReadMemStats(&start)
-		a.must(200, "POST", "/v1/batch", `{"takes":[`+strings.Repeat(unknown+",", 999)+unknown+`]}`)
+		a.want(200, "POST /v1/batch", `{"takes":[`+strings.Repeat(unknown+",", 999)+unknown+`]}`)
 		runtime.ReadMemStats(&end)
 		if spent := end.TotalAlloc - start.TotalAlloc; spent > 20<<20 {
 			t.Errorf("a batch of unknown limits allocates %d MiB", spent>>20)

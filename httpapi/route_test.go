@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
@@ -31,7 +32,7 @@ func TestARouteStandsForItsCost(t *testing.T) {
 			{"/v1/charge", `{"limit":"api","key":"u","route":"/search/"}`, 200, `"cost":5,"remaining":93,`},
 			{"/v1/batch", `{"takes":[{"limit":"api","key":"v","route":"/export"},` +
 				`{"limit":"api","key":"v","route":"/x","cost":1},{"limit":"api","key":"v","route":"/search/*"}]}`,
-				200, `"cost":100,"remaining":100,`},
+				200, `"cost":100,"remaining":100, ... problem:bad-field ... "cost":5,"remaining":95,`},
 			{"/v1/take", `{"limit":"api","key":"u","route":"/export","cost":1}`, 400, `"field":"route"`},
 			{"/v1/take", `{"limit":"api","key":"u","cost":100,"route":"/export"}`, 400, `"field":"route"`},
 			{"/v1/take", `{"limit":"api","key":"u","route":5}`, 400, `route ... string`},
@@ -43,14 +44,8 @@ func TestARouteStandsForItsCost(t *testing.T) {
 			if r.Code != c.status || !facts.In(r.Body.String(), c.want) {
 				t.Errorf("%s %s: %d %s; want %d and %s", c.path, c.body, r.Code, r.Body, c.status, c.want)
 			}
-			if c.path == "/v1/batch" && (!strings.Contains(r.Body.String(), "problem:bad-field") ||
-				!strings.Contains(r.Body.String(), `"cost":5,"remaining":95,`)) {
-				t.Errorf("batch: %s", r.Body)
-			}
 		}
-		if st, err := mustLookup(t, a.node, "api").Peek(t.Context(), "u"); err != nil || st.Remaining != 93 {
-			t.Errorf("%+v, %v; want 93 tokens left, the bad requests took some", st, err)
-		}
+		expect.Equal(t, "remaining after the bad requests", a.remaining("api", "u"), 93)
 		body := a.call("GET", "/v1/limits", "").Body.String()
 		if !strings.Contains(body,
 			`"dry_run":false,"origin":"local","costs":{"/export":100,"/health":0,"/search/*":5}}`) ||

@@ -11,7 +11,10 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // serve runs Serve on a loopback port until the returned function is called.
@@ -50,8 +53,8 @@ func TestServeAnswersThenDrains(t *testing.T) {
 		b, err := io.ReadAll(resp.Body)
 		return resp.StatusCode, string(b), err
 	}
-	if code, b, err := post(""); code != 200 || !strings.Contains(b, `"remaining":9`) || err != nil {
-		t.Fatalf("%d %s %v", code, b, err)
+	if code, b, err := post(""); code != 200 || !strings.Contains(b, `"remaining":9`) {
+		t.Fatalf("got %d %s (%v), want 200 with 9 remaining", code, b, err)
 	}
 	running := make(chan int, 1)
 	go func() { code, _, _ := post("yes"); running <- code }()
@@ -117,9 +120,11 @@ func TestLargeBodyOverTheWireIsRejectedBeforeItIsSent(t *testing.T) {
 	defer c.Close()
 	io.WriteString(c, "POST /v1/take HTTP/1.1\r\nHost: x\r\nContent-Length: 2000000\r\nExpect: 100-continue\r\n\r\n")
 	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
-	if err != nil || resp.StatusCode != 413 || !resp.Close {
-		t.Errorf("%v %+v", err, resp)
+	if err != nil {
+		t.Fatal(err)
 	}
+	expect.Equal(t, "status", resp.StatusCode, 413)
+	expect.Equal(t, "connection closed", resp.Close, true)
 }
 
 func TestDenialsAndBadRequestsWriteNoLog(t *testing.T) {
@@ -143,22 +148,9 @@ func TestDenialsAndBadRequestsWriteNoLog(t *testing.T) {
 
 // Behind forward auth the headers are those of the client.
 func TestHeadersOfTheSizeThatProxiesLetThroughAreRead(t *testing.T) {
-	addr, stop := serve(t, newAPI(t, Config{}).h, nil, time.Second)
-	r, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+addr+"/healthz", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Header.Set("Cookie", "a="+strings.Repeat("x", 32<<10))
-	resp, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		t.Errorf("%s", resp.Status)
-	}
-	http.DefaultClient.CloseIdleConnections()
-	if err := stop(); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p, _ := servePooled(t, Config{})
+		request := "GET /healthz HTTP/1.1\r\nHost: x\r\nCookie: a=" + strings.Repeat("x", 32<<10) + "\r\n\r\n"
+		expect.Equal(t, "response", exchangeOn(p.DialFrom("192.0.2.1:9"), request), `200 {"status":"ok"}`+"\n")
+	})
 }

@@ -77,12 +77,12 @@ func (c *testClient) take() {
 	w := c.ask("/v1/take", body)
 	var got told
 	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil {
-		c.t.Errorf("%v: %s", err, w.Body)
+		c.t.Errorf("decoding %s: %v", w.Body, err)
 	}
 	c.check(body, got, want)
 	if h := w.Header(); h.Get("X-RateLimit-Remaining") != strconv.FormatInt(got.Remaining, 10) ||
 		!strings.HasPrefix(h.Get("RateLimit-Policy"), strconv.Quote(want.Limit)) {
-		c.t.Errorf("%s: %s %v", body, w.Body, h)
+		c.t.Errorf("%s: got the headers %v, want those of %s", body, h, w.Body)
 	}
 }
 
@@ -104,20 +104,20 @@ func (c *testClient) several(path string, bad bool) {
 	all := `{"takes":[` + strings.Join(bodies, ",") + `]}`
 	if c.rng.IntN(8) == 0 {
 		if w := c.ask(path, all[:len(all)-1-c.rng.IntN(min(30, len(all)-1))]); w.Code != 400 {
-			c.t.Errorf("%s: %d %s", all, w.Code, w.Body)
+			c.t.Errorf("%s, truncated: got %d %s, want 400", all, w.Code, w.Body)
 		}
 	}
 	var got struct{ Results []told }
 	w := c.ask(path, all)
 	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || len(got.Results) != len(bodies) {
-		c.t.Errorf("%s: %v: %s", all, err, w.Body)
+		c.t.Errorf("%s: got %s (%v), want %d results", all, w.Body, err, len(bodies))
 		return
 	}
 	for i, one := range got.Results {
 		if wants[i].Limit != "" {
 			c.check(bodies[i], one, wants[i])
 		} else if one.Error == nil || !strings.Contains(one.Error.Detail, strconv.Itoa(c.id)) {
-			c.t.Errorf("%s: %+v", bodies[i], one)
+			c.t.Errorf("%s: got %+v, want an error about client %d", bodies[i], one, c.id)
 		}
 	}
 }
@@ -156,9 +156,7 @@ func TestNoAnswerHasAnythingOfAnother(t *testing.T) {
 	for i := range 200 {
 		l := other
 		l.Burst += int64(i % 2)
-		if _, err := testnode.Define(a.node, l); err != nil {
-			t.Fatal(err)
-		}
+		testnode.Limit(t, a.node, l)
 	}
 	all.Wait()
 }

@@ -1,11 +1,14 @@
 package httpapi
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 func TestTakeAllByteForByte(t *testing.T) {
@@ -16,7 +19,7 @@ func TestTakeAllByteForByte(t *testing.T) {
 		child.Parent = "total"
 		a := newAPI(t, Config{}, perMinute("five", 5, 5), perMinute("three", 3, 3), dry,
 			perMinute("total", 6, 6), child)
-		for i, step := range []struct {
+		for _, step := range []struct {
 			query, body string
 			status      int
 			want        string
@@ -58,14 +61,9 @@ func TestTakeAllByteForByte(t *testing.T) {
 				"", `"child";r=6`},
 		} {
 			w := a.call("POST", "/v1/take-all"+step.query, step.body)
-			got := strings.TrimSuffix(w.Body.String(), "\n")
-			if w.Code != step.status || !bodyMatches(got, step.want) {
-				t.Errorf("step %d: %d\n got %s\nwant %s", i, w.Code, got, step.want)
-			}
-			if h := w.Header(); h.Get("Retry-After") != step.retry || h.Get("RateLimit") != step.limit ||
-				h.Get("Content-Type") != "application/json" {
-				t.Errorf("step %d: %v", i, h)
-			}
+			wantJSON(t, step.body, w, step.status, step.want)
+			testhttp.WantHeaders(t, step.body, w, "Retry-After", step.retry, "RateLimit", step.limit, "Content-Type",
+				"application/json")
 		}
 		if five, three := a.remaining("five", "u"), a.remaining("three", "u"); five != 3 || three != 1 {
 			t.Errorf("left are %d and %d, want 3 and 1", five, three)
@@ -99,19 +97,11 @@ func TestTakesUnderAParentTakeOfBoth(t *testing.T) {
 				`"retry_after_ms":0,"reset_after_ms":90000,"mode":"auto","source":"local"}`},
 		} {
 			w := a.call("POST", "/v1/"+step.path, `{"limit":"child","key":"`+step.key+`","cost":3}`)
-			got := strings.TrimSuffix(w.Body.String(), "\n")
-			if w.Code != step.status || !bodyMatches(got, step.want) {
-				t.Errorf("step %d: %d\n got %s\nwant %s", i, w.Code, got, step.want)
-			}
+			wantJSON(t, fmt.Sprint("step ", i), w, step.status, step.want)
 		}
 		w := a.call("POST", "/v1/batch", `{"takes":[{"limit":"child","key":"x"},{"limit":"total","key":"x"}]}`)
-		if !strings.HasPrefix(w.Body.String(), `{"results":[{"allowed":false,`) ||
-			!strings.Contains(w.Body.String(), `{"allowed":true,"limit":"total"`) {
-			t.Error(w.Body)
-		}
-		if w := a.call("GET", "/v1/limits/child", ""); !strings.Contains(w.Body.String(), `"parent":"total"`) {
-			t.Error(w.Body)
-		}
+		testhttp.Want(t, "a batch", w, 200, `{"results":[{"allowed":false,`, `{"allowed":true,"limit":"total"`)
+		a.want(200, "GET /v1/limits/child", "", `"parent":"total"`)
 	})
 }
 
@@ -137,9 +127,7 @@ func TestBadTakeAllsTakeNothing(t *testing.T) {
 		})
 	}
 	wantProblem(t, a.call("POST", "/v1/take-all?x=1", `{"takes":[`+good+`]}`), 400, "bad-query", "x", "")
-	if got := a.remaining("api", "u"); got != 10 {
-		t.Errorf("remaining %d, want 10", got)
-	}
+	expect.Equal(t, "remaining", a.remaining("api", "u"), 10)
 }
 
 func TestTakeAllIsRetried(t *testing.T) {

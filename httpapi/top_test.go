@@ -2,29 +2,22 @@ package httpapi
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 func (a *api) top(query string) (b bodies.Top) {
 	a.t.Helper()
-	w := a.call("GET", "/v1/top"+query, "")
-	if w.Code != 200 || w.Header().Get("Content-Type") != "application/json" ||
-		w.Header().Get("Cache-Control") != "no-store" {
-		a.t.Fatalf("%d %v %s", w.Code, w.Header(), w.Body)
-	}
-	dec := json.NewDecoder(w.Body)
-	dec.DisallowUnknownFields()
-	if err := dec.Decode(&b); err != nil {
-		a.t.Fatal(err)
-	}
-	return b
+	w := a.want(200, "GET /v1/top"+query, "", `"missing":[]`)
+	testhttp.WantHeaders(a.t, query, w, "Content-Type", "application/json", "Cache-Control", "no-store")
+	return bodyAs[bodies.Top](a.t, w, 200)
 }
 
 func TestTop(t *testing.T) {
@@ -33,31 +26,26 @@ func TestTop(t *testing.T) {
 		a.take(fmt.Sprintf(`{"limit":"api","key":["org","u%d"],"cost":%d}`, i, 1+i%8))
 		a.take(`{"limit":"api","key":"<b>\u001b\"","cost":5}`)
 	}
-	b := a.top("?limit=api")
-	if len(b.Limits) != 1 || len(b.Limits[0].Used) != 10 || len(b.Limits[0].Denied) != 1 || len(b.Answered) != 1 ||
-		b.Missing == nil || len(b.Missing) != 0 {
-		t.Fatalf("%+v", b)
+	for query, want := range map[string][]int{
+		"?limit=api": {10}, "": {10, 0}, "?limit=&n=3": {3, 0}, "?n=100&limit=api": {13},
+	} {
+		var got []int
+		for _, l := range a.top(query).Limits {
+			got = append(got, len(l.Used))
+		}
+		expect.Equal(t, "keys of each limit in top"+query, got, want)
 	}
-	l := b.Limits[0]
-	if l.Sample != 1 || l.SpanMS < 1000 || l.SpanMS > 60_000 {
-		t.Errorf("%+v", l)
+	a.want(200, "GET /v1/top", "", `"used":[]`, `"answered":["`+a.node.Name()+`"]`)
+	l := a.top("?limit=api").Limits[0]
+	if l.SpanMS < 1000 || l.SpanMS > 60_000 {
+		t.Errorf("span = %d ms, want 1 to 60 s", l.SpanMS)
 	}
-	first := l.Used[0]
-	if first.Key != "<b>\x1b\"" || first.Used != 10 || first.Denied != 10 || first.UsedRate <= 0 ||
-		first != l.Denied[0] {
-		t.Errorf("%+v", first)
-	}
-	if k, ok := l.Used[1].Key.([]any); !ok || len(k) != 2 || k[0] != "org" || k[1] != "u7" || l.Used[1].Used != 8 {
-		t.Errorf("%+v", l.Used[1])
-	}
-	if b := a.top(""); len(b.Limits) != 2 || len(b.Limits[1].Used) != 0 || b.Limits[1].Used == nil {
-		t.Errorf("%+v", b)
-	}
-	if b := a.top("?limit=&n=3"); len(b.Limits) != 2 || len(b.Limits[0].Used) != 3 {
-		t.Errorf("%+v", b)
-	}
-	if b := a.top("?n=100&limit=api"); len(b.Limits[0].Used) != 13 {
-		t.Errorf("%d keys", len(b.Limits[0].Used))
+	expect.Equal(t, "sample", l.Sample, 1)
+	expect.Equal(t, "denied keys", l.Denied, l.Used[:1])
+	expect.Equal(t, "a positive rate", l.Used[0].UsedRate > 0, true)
+	for i, want := range []string{`"<b>\x1b\"": 10 used, 10 denied`, `["org" "u7"]: 8 used, 0 denied`} {
+		k := l.Used[i]
+		expect.Equal(t, "top key", fmt.Sprintf("%q: %v used, %v denied", k.Key, k.Used, k.Denied), want)
 	}
 }
 
@@ -65,34 +53,7 @@ func TestTop(t *testing.T) {
 func TestTopOfOddKeys(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 10))
 	mustLookup(t, a.node, "api").Take(t.Context(), "\xff\x00", 1)
-	w := a.call("GET", "/v1/top?limit=api", "")
-	if !strings.Contains(w.Body.String(), `"key":"\ufffd\u0000"`) {
-		t.Errorf("%s", w.Body)
-	}
-}
-
-func TestTopIsRejected(t *testing.T) {
-	a := newAPI(t, Config{}, perMinute("api", 1, 10))
-	for _, c := range []struct {
-		query, slug, field, states string
-		status                     int
-	}{
-		{"?limit=none", "unknown-limit", "limit", `"none" ... api.`, 404},
-		{"?n=0", "bad-query", "n", "1 to 100.", 400},
-		{"?n=101", "bad-query", "n", "1 to 100.", 400},
-		{"?n=x", "bad-query", "n", "1 to 100.", 400},
-		{"?n=1&n=2", "bad-query", "n", "2 times", 400},
-		{"?limit=a&limit=b", "bad-query", "limit", "2 times", 400},
-		{"?key=a", "bad-query", "key", `"key" ... limit, n.`, 400},
-	} {
-		t.Run(c.query, func(t *testing.T) {
-			wantProblem(t, a.call("GET", "/v1/top"+c.query, ""), c.status, c.slug, c.field, c.states)
-		})
-	}
-	a.node.Close()
-	if w := a.call("GET", "/v1/top", ""); w.Code != 503 {
-		t.Errorf("%d from a node that is closed", w.Code)
-	}
+	a.want(200, "GET /v1/top?limit=api", "", `"key":"\ufffd\u0000"`)
 }
 
 // With the option set, every call logs its denials, in one line for each limit.
@@ -110,7 +71,7 @@ func TestDenialsAreLogged(t *testing.T) {
 					perMinute("api", 1, 10), perMinute("other", 1, 10),
 					jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
 				if _, d := mustLookup(t, a.node, "jobs").Acquire(t.Context(), "x", 0); !d.OK {
-					t.Fatal(d)
+					t.Fatalf("Acquire = %v, want a permit", d)
 				}
 				for range 3 {
 					a.call("POST", call.path, call.body)
@@ -121,9 +82,9 @@ func TestDenialsAreLogged(t *testing.T) {
 					want = 1
 				}
 				log := out.String()
-				if n := strings.Count(log, "msg=denied"); n != want ||
-					on && !strings.Contains(log, "msg=denied limit="+call.limit+" key="+call.key+" retry_after=") {
-					t.Errorf("the log has %q", log)
+				line := "msg=denied limit=" + call.limit + " key=" + call.key + " retry_after="
+				if strings.Count(log, "msg=denied") != want || strings.Count(log, line) != want {
+					t.Errorf("log = %q, want %d denials with %q", log, want, line)
 				}
 			})
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/middleware/clientip"
@@ -77,15 +78,15 @@ func unavailableUntil(t *testing.T, node *jatah.Node, mend func()) {
 	}
 	for _, c := range calls {
 		w := postOnce(h, c.path, c.body)
-		if w.Code != c.status || !strings.Contains(w.Body.String(), "problem:unavailable") ||
-			c.status == 503 && w.Header().Get("Retry-After") != "1" ||
-			c.body != "" && !strings.Contains(w.Body.String(), `"reason":"no-owner"`) {
-			t.Errorf("%s %s: %d %v %s", c.path, c.body, w.Code, w.Header(), w.Body)
+		testhttp.Want(t, c, w, c.status, "problem:unavailable")
+		if c.status == 503 {
+			testhttp.WantHeaders(t, c, w, "Retry-After", "1")
+		}
+		if c.body != "" {
+			testhttp.Want(t, c, w, c.status, `"reason":"no-owner"`)
 		}
 	}
-	if w := postOnce(h, "/v1/take", `{"limit":"trial","key":"k"}`); w.Code != 200 {
-		t.Errorf("a dry run rejects: %d %s", w.Code, w.Body)
-	}
+	testhttp.Want(t, "a dry run", postOnce(h, "/v1/take", `{"limit":"trial","key":"k"}`), 200)
 	if p := h.RuleSet().Bans("", 0); len(p) > 0 || node.Inspect().Stats().Unavailable < uint64(len(calls)) {
 		t.Errorf("bans %+v, %d counted as unavailable", p, node.Inspect().Stats().Unavailable)
 	}

@@ -1,12 +1,11 @@
 package httpapi
 
 import (
-	"net/http/httptest"
-	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -14,10 +13,8 @@ import (
 func TestADenialByFallbackIsNot429(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := cutOff(t, testnode.NewCluster(t, 5), jatah.FallbackDeny)
-		if _, err := testnode.Define(node, jatah.Limit{Name: "none", Rate: jatah.PerMinute(0)}); err != nil {
-			t.Fatal(err)
-		}
-		h := New(node, Config{})
+		testnode.Limit(t, node, jatah.Limit{Name: "none", Rate: jatah.PerMinute(0)})
+		a := apiOf(t, node, Config{})
 		for _, c := range []struct {
 			path, body string
 			status     int
@@ -28,16 +25,11 @@ func TestADenialByFallbackIsNot429(t *testing.T) {
 			{"/v1/take-all", `{"takes":[{"limit":"api","key":"k"},{"limit":"none","key":"k"}]}`, 429},
 			{"/v1/acquire", `{"limit":"jobs","key":"k"}`, 503},
 		} {
-			w := httptest.NewRecorder()
-			r := httptest.NewRequestWithContext(t.Context(), "POST", c.path, strings.NewReader(c.body))
-			r.Header.Set("Content-Type", "application/json")
-			h.ServeHTTP(w, r)
-			decided := strings.Contains(w.Body.String(), `"allowed":false`) &&
-				w.Header().Get("Content-Type") == "application/json"
-			if w.Code != c.status || !decided || c.status == 503 &&
-				(w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), `"source":"deny"`)) {
-				t.Errorf("%s %s: %d %v %s, want %d with the decision",
-					c.path, c.body, w.Code, w.Header(), w.Body, c.status)
+			w := a.want(c.status, "POST "+c.path, c.body, `"allowed":false`)
+			testhttp.WantHeaders(t, c, w, "Content-Type", "application/json")
+			if c.status == 503 {
+				testhttp.Want(t, c, w, 503, `"source":"deny"`)
+				wantWait(t, c, w)
 			}
 		}
 	})
