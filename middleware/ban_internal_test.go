@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -62,22 +63,14 @@ func TestTheStepsOfABan(t *testing.T) {
 		{Ban{Base: time.Second, Max: time.Second}, []time.Duration{time.Second}},
 		{Ban{Base: time.Hour}, []time.Duration{time.Hour}},
 	} {
-		got := compiled(t, c.p).lengths
-		if len(got) != len(c.want) {
-			t.Errorf("%+v: %v, want %v", c.p, got, c.want)
-			continue
+		var got []time.Duration
+		for _, length := range compiled(t, c.p).lengths {
+			got = append(got, time.Duration(length))
 		}
-		for i := range got {
-			if time.Duration(got[i]) != c.want[i] {
-				t.Errorf("%+v: step %d is %v, want %v", c.p, i, time.Duration(got[i]), c.want[i])
-			}
-		}
+		expect.Equal(t, fmt.Sprintf("steps of %+v", c.p), got, c.want)
 	}
-	p := compiled(t, Ban{})
-	if p.after != 10 || p.lengths[0] != int64(time.Second) || p.lengths[len(p.lengths)-1] != int64(15*time.Minute) ||
-		p.forget != int64(15*time.Minute) {
-		t.Errorf("the zero value is %+v", p)
-	}
+	defaults := Ban{After: 10, Base: time.Second, Max: 15 * time.Minute, Forget: 15 * time.Minute}
+	expect.Equal(t, "the zero value", compiled(t, Ban{}), compiled(t, defaults))
 }
 
 // model simulates a Ban one nanosecond at a time.
@@ -275,8 +268,9 @@ func TestBansOfRulesAreKeptApart(t *testing.T) {
 		t.Error("a ban by one rule holds for another")
 	}
 	at := func(ns int64) time.Time { return time.Unix(0, ns) }
-	if len(all.list(0, "a", at)) != 1 || len(all.list(0, "b", at)) != 0 || all.remove(0, "b", "k") ||
-		!all.remove(0, "a", "k") || all.remove(0, "a", "k") {
-		t.Error("lists or lifts of one rule reach another")
-	}
+	expect.Equal(t, "bans of a", len(all.list(0, "a", at)), 1)
+	expect.Equal(t, "bans of b", len(all.list(0, "b", at)), 0)
+	expect.Equal(t, "lifted by b", all.remove(0, "b", "k"), false)
+	expect.Equal(t, "lifted by a", all.remove(0, "a", "k"), true)
+	expect.Equal(t, "lifted twice", all.remove(0, "a", "k"), false)
 }

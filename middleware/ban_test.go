@@ -2,74 +2,65 @@ package middleware_test
 
 import (
 	"errors"
-	"net/http"
+	"fmt"
 	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/middleware"
 )
 
 func TestAKeyThatGoesOnIsBanned(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}, {Name: "all", Rate: jatah.PerHour(1000)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
-			{Name: "r", Ban: &middleware.Ban{After: 3, Base: 10 * time.Second, Max: 30 * time.Second,
-				Forget: time.Minute}, Limits: []middleware.RuleLimit{
-				{
-					Limit: "api",
-					Key:   []middleware.KeyPart{middleware.ByIP},
-				},
-				{Limit: "all", Key: []middleware.KeyPart{middleware.Constant("all")}},
-			}},
-		}})
+		e := ruleSetOf(t, node, middleware.Rule{
+			Name:   "r",
+			Ban:    &middleware.Ban{After: 3, Base: 10 * time.Second, Max: 30 * time.Second, Forget: time.Minute},
+			Limits: []middleware.RuleLimit{by("api", middleware.ByIP), forAll("all")},
+		})
 		ask := func() *middleware.Verdict { return decide(t, e, request("GET", "/", someone)) }
-		for i := range 4 {
-			if v := ask(); v.OK != (i == 0) || v.Banned != (i == 3) {
-				t.Fatalf("request %d: OK %v, banned %v", i, v.OK, v.Banned)
-			} else if v.Banned && v.RetryAfter != 10*time.Second {
-				t.Errorf("the ban is told as %v", v.RetryAfter)
+		provoke := func(ban time.Duration) {
+			t.Helper()
+			denied := verdict{Violated: "api", RetryAfter: time.Second}
+			for i, want := range []verdict{{OK: true}, denied, denied, bannedBy("api", ban)} {
+				wantVerdict(t, fmt.Sprint("request ", i), ask(), want)
 			}
 		}
+		provoke(10 * time.Second)
 		time.Sleep(4 * time.Second)
 		before := left(t, node, "all", "all")
 		for range 20 {
 			v := ask()
-			if v.OK || !v.Banned || v.RetryAfter != 6*time.Second || len(v.Violated) != 1 ||
-				v.Violated[0] != "api" || v.Err != nil {
-				t.Fatalf("in the ban: %+v", v)
-			}
-			if d := v.Takes[0].Decision; d.OK || d.RetryAfter != 6*time.Second || v.Takes[0].Limit().Name != "api" {
-				t.Fatalf("in the ban the decision is %+v", d)
+			wantVerdict(t, "in the ban", v, bannedBy("api", 6*time.Second))
+			expect.Equal(t, "limit of the take", v.Takes[0].Limit().Name, "api")
+			if d := v.Takes[0].Decision; d.OK || d.RetryAfter != 6*time.Second {
+				t.Fatalf("decision in the ban = %+v, want a denial for 6s", d)
 			}
 		}
 		if v := decide(t, e, request("GET", "/", "203.0.113.8:1")); !v.OK {
 			t.Error("another address is banned too")
 		}
-		if got := left(t, node, "all", "all"); got != before-1 {
-			t.Errorf("a ban takes: %v tokens were left, now %v", before, got)
-		}
-		if got := e.Bans("", 10); len(got) != 1 || got[0].Key != "203.0.113.7" || got[0].Rule != "r" ||
-			got[0].Level != 1 || got[0].Until != time.Now().Add(6*time.Second).Round(0) {
-			t.Errorf("the bans are %+v", got)
-		}
+		expect.Equal(t, "tokens after a ban, which takes none", left(t, node, "all", "all"), before-1)
+		expect.Equal(t, "bans", e.Bans("", 10),
+			[]middleware.BanState{{Rule: "r", Key: "203.0.113.7", Level: 1, Until: time.Now().Add(6 * time.Second)}})
 		time.Sleep(6 * time.Second) // 20 requests in it did not make it longer
-		for i := range 4 {
-			if v := ask(); v.OK != (i == 0) || i == 3 && v.RetryAfter != 20*time.Second {
-				t.Fatalf("after the ban, request %d: %+v", i, v)
-			}
-		}
-		if e.Unban("r", "203.0.113.8") || e.Unban("x", "203.0.113.7") || !e.Unban("r", "203.0.113.7") ||
-			e.Unban("r", "203.0.113.7") {
-			t.Error("lifted what is not there, or did not lift what is")
-		}
+		provoke(20 * time.Second)
+		expect.Equal(t, "Unban of another key", e.Unban("r", "203.0.113.8"), false)
+		expect.Equal(t, "Unban of another rule", e.Unban("x", "203.0.113.7"), false)
+		expect.Equal(t, "Unban", e.Unban("r", "203.0.113.7"), true)
+		expect.Equal(t, "a second Unban", e.Unban("r", "203.0.113.7"), false)
 		time.Sleep(time.Second)
-		if v := ask(); !v.OK || len(e.Bans("", 0)) != 0 {
-			t.Errorf("after it was lifted: %+v, %+v", v, e.Bans("", 0))
-		}
+		wantVerdict(t, "after Unban", ask(), verdict{OK: true})
+		expect.Equal(t, "bans after Unban", e.Bans("", 0), nil)
 	})
+}
+
+func bannedBy(limit string, wait time.Duration) verdict {
+	return verdict{Banned: true, Violated: limit, RetryAfter: wait}
 }
 
 // The limit may ask for a longer wait than the ban, or say that none helps.
@@ -78,24 +69,18 @@ func TestTheLongerWaitIsTold(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for limit, want := range map[string]time.Duration{"slow": time.Hour, "never": jatah.Never} {
 			e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
-				Ban: &middleware.Ban{After: 1, Base: time.Minute}, Limits: []middleware.RuleLimit{
-					{Limit: limit, Key: []middleware.KeyPart{middleware.ByIP}},
-				},
+				Ban: &middleware.Ban{After: 1, Base: time.Minute}, Limits: []middleware.RuleLimit{by(limit, middleware.ByIP)},
 			}}})
 			if limit == "slow" {
 				decide(t, e, request("GET", "/", someone))
 			}
-			if v := decide(t, e, request("GET", "/", someone)); v.OK || !v.Banned || v.RetryAfter != want {
-				t.Errorf("%s: %+v", limit, v)
-			}
+			wantVerdict(t, "the denial", decide(t, e, request("GET", "/", someone)), bannedBy(limit, want))
 			time.Sleep(20 * time.Second)
 			// During a ban the limit's last wait still applies. A wait of Never applied only to that one request.
 			if want -= 20 * time.Second; limit == "never" {
 				want = 40 * time.Second
 			}
-			if v := decide(t, e, request("GET", "/", someone)); v.OK || !v.Banned || v.RetryAfter != want {
-				t.Errorf("%s, in the ban: %+v", limit, v)
-			}
+			wantVerdict(t, "in the ban", decide(t, e, request("GET", "/", someone)), bannedBy(limit, want))
 		}
 	})
 }
@@ -108,12 +93,8 @@ func TestWhatMakesABan(t *testing.T) {
 		{Name: "dry", Rate: jatah.PerHour(1), DryRun: true},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		mine, all := middleware.RuleLimit{Limit: "mine", Key: []middleware.KeyPart{middleware.ByIP}}, middleware.RuleLimit{
-			Limit: "all", Key: []middleware.KeyPart{middleware.Constant("all")},
-		}
-		open, dry := middleware.RuleLimit{Limit: "open", Key: []middleware.KeyPart{middleware.ByIP}}, middleware.RuleLimit{
-			Limit: "dry", Key: []middleware.KeyPart{middleware.ByIP},
-		}
+		mine, all := by("mine", middleware.ByIP), forAll("all")
+		open, dry := by("open", middleware.ByIP), by("dry", middleware.ByIP)
 		bad := mine
 		bad.Cost = middleware.Query("rows").Per(1, middleware.Bounds{})
 		rules := []middleware.Rule{
@@ -135,30 +116,22 @@ func TestWhatMakesABan(t *testing.T) {
 			t.Fatal("the first request is denied")
 		}
 		for range 3 {
-			if v := ask("other", ""); v.OK || v.Banned || len(e.Bans("other", 0)) > 0 {
-				t.Errorf("denied by another limit: %+v", v)
-			}
+			wantVerdict(t, "denied by another limit", ask("other", ""), verdict{Violated: "all", RetryAfter: time.Hour})
+			expect.Equal(t, "bans by another limit", e.Bans("other", 0), nil)
 		}
-		if v := ask("that", ""); v.OK || !v.Banned || e.Bans("that", 0)[0].Key != "all" {
-			t.Errorf("denied by that limit: %+v", v)
-		}
+		wantVerdict(t, "denied by that limit", ask("that", ""), bannedBy("all", time.Hour))
+		expect.Equal(t, "the banned key", e.Bans("that", 0)[0].Key, "all")
 		first := ask("open", "")
-		if v := ask("open", ""); !first.OK || v.OK || !v.Banned {
-			t.Errorf("denied by a limit of permits: %+v", v)
-		}
+		wantVerdict(t, "the first permit", first, verdict{OK: true})
+		wantVerdict(t, "the second permit", ask("open", ""), bannedBy("open", time.Second))
 		first.Settle(t.Context(), middleware.Outcome{})
 		if ask("dry", ""); !ask("dry", "").OK || len(e.Bans("dry", 0)) > 0 {
 			t.Error("a limit in dry run bans")
 		}
 		for range 2 {
-			if v := ask("bad", "?rows=x"); v.Banned || !errors.Is(v.Err, middleware.ErrRequest) {
-				t.Errorf("a bad request: %+v", v)
-			}
-		}
-		for range 2 {
-			if v := ask("dry rule", ""); !v.OK || !v.Banned || !v.WouldDeny {
-				t.Errorf("a rule in dry run: %+v", v)
-			}
+			wantVerdict(t, "a bad request", ask("bad", "?rows=x"), verdict{Err: middleware.ErrRequest})
+			wantVerdict(t, "a rule in dry run", ask("dry rule", ""),
+				verdict{OK: true, Banned: true, WouldDeny: true, Violated: "all", RetryAfter: time.Hour})
 		}
 	})
 }
@@ -167,30 +140,21 @@ func TestWhatMakesABan(t *testing.T) {
 func TestABanOverHTTP(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
-			Ban: &middleware.Ban{After: 1, Base: 40 * time.Second}, Limits: []middleware.RuleLimit{
-				{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}},
-			},
+			Ban: &middleware.Ban{After: 1, Base: 40 * time.Second}, Limits: []middleware.RuleLimit{by("api", middleware.ByIP)},
 		}}})
-		served := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-		get := func() *httptest.ResponseRecorder {
-			w := httptest.NewRecorder()
-			served.ServeHTTP(w, request("GET", "/", someone))
-			return w
-		}
+		get := func() *httptest.ResponseRecorder { return record(e.Middleware(hello), request("GET", "/", someone)) }
 		get()
 		get()
 		time.Sleep(10 * time.Second)
 		w := get()
-		if h := w.Header(); w.Code != 429 || h.Get("Retry-After") != "30" || h.Get("RateLimit") != `"api";r=0;t=30` ||
-			!strings.Contains(w.Body.String(), `"violated":["api"],"retry_after_ms":30000`) {
-			t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
-		}
+		testhttp.Want(t, "in the ban", w, 429, `"violated":["api"],"retry_after_ms":30000`)
+		testhttp.WantHeaders(t, "in the ban", w, "Retry-After", "30", "RateLimit", `"api";r=0;t=30`)
 	})
 }
 
 func TestInvalidBansAreRejected(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
-		ruleLimits := []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}}
+		ruleLimits := []middleware.RuleLimit{by("api", middleware.ByIP)}
 		for want, p := range map[string]middleware.Ban{
 			"does not use":        {Limit: "other"},
 			"below 0":             {After: -1},
@@ -199,18 +163,11 @@ func TestInvalidBansAreRejected(t *testing.T) {
 		} {
 			_, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: ruleLimits, Ban: &p}}})
 			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), strings.TrimSuffix(want, ": ")) {
-				t.Errorf("%+v: %v", p, err)
+				t.Errorf("%+v: got %v, want ErrConfig with %q", p, err, want)
 			}
 		}
-		if _, err := middleware.New(
-			node,
-			middleware.Config{Rules: []middleware.Rule{{Ban: &middleware.Ban{}}}},
-		); !errors.Is(
-			err,
-			middleware.ErrConfig,
-		) {
-			t.Errorf("a rule that exempts: %v", err)
-		}
+		_, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Ban: &middleware.Ban{}}}})
+		expect.Equal(t, "error for a ban in a rule that exempts", err, middleware.ErrConfig)
 	})
 }
 
@@ -226,13 +183,9 @@ func TestBansSurviveAReload(t *testing.T) {
 		cfg.Before = old
 		cfg.Rules[0].Ban = &middleware.Ban{After: 1, Base: time.Second, Max: time.Second}
 		e := mustNew(t, node, cfg)
-		if v := decide(t, e, request("GET", "/", someone)); v.OK || v.RetryAfter != 40*time.Second {
-			t.Errorf("after a reload: %+v", v)
-		}
+		wantVerdict(t, "after a reload", decide(t, e, request("GET", "/", someone)), bannedBy("api", 40*time.Second))
 		time.Sleep(40 * time.Second)
 		decide(t, e, request("GET", "/", someone))
-		if v := decide(t, e, request("GET", "/", someone)); v.OK || v.RetryAfter != time.Second {
-			t.Errorf("a ban by the new rule: %+v", v)
-		}
+		wantVerdict(t, "a ban by the new rule", decide(t, e, request("GET", "/", someone)), bannedBy("api", time.Second))
 	})
 }

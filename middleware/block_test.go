@@ -1,7 +1,6 @@
 package middleware_test
 
 import (
-	"cmp"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -10,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -37,11 +38,9 @@ func TestABlockDeniesUntilItIsRemoved(t *testing.T) {
 				rule := middleware.Rule{Ban: &middleware.Ban{Limit: limit, After: 1, Base: time.Minute},
 					SoftLimit: 0.5}
 				for _, use := range c.ruleLimits {
-					rule.Limits = append(rule.Limits,
-						middleware.RuleLimit{Limit: use, Key: []middleware.KeyPart{middleware.Constant("k")}})
+					rule.Limits = append(rule.Limits, by(use, middleware.Constant("k")))
 				}
-				e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{rule}, FailOpen: true})
-				h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+				h := failingOpen(t, node, rule)(hello)
 				block := jatah.Override{Key: "k", Block: true, Note: "secret"}
 				if c.lasts > 0 {
 					block.Until = time.Now().Add(c.lasts)
@@ -50,8 +49,7 @@ func TestABlockDeniesUntilItIsRemoved(t *testing.T) {
 					t.Fatal(err)
 				}
 				for range 3 {
-					w := httptest.NewRecorder()
-					h.ServeHTTP(w, request("GET", "/", someone))
+					w := record(h, request("GET", "/", someone))
 					wantBlocked(t, w, c.retryAfter)
 					if reset := w.Header().Get("X-RateLimit-Reset"); limit == "api" && reset != c.retryAfter {
 						t.Errorf("the reset is %q, want %q", reset, c.retryAfter) // permits never have one
@@ -60,9 +58,7 @@ func TestABlockDeniesUntilItIsRemoved(t *testing.T) {
 				if err := node.RemoveOverride(t.Context(), limit, block); err != nil {
 					t.Fatal(err)
 				}
-				if status := serve(h, request("GET", "/", someone)); status != http.StatusOK {
-					t.Errorf("status %d after the block was removed", status)
-				}
+				expect.Equal(t, "status after the block", serve(h, request("GET", "/", someone)), http.StatusOK)
 			})
 		})
 	}
@@ -75,35 +71,24 @@ func TestFailOpenDoesNotAdmitABlockedKey(t *testing.T) {
 		e := mustNew(t, node, middleware.Config{FailOpen: true, Rules: []middleware.Rule{
 			{Limits: []middleware.RuleLimit{{Limit: "other", Key: key}, {Limit: "api", Key: key}}}}})
 		testnode.Remove(node, "other") // it comes back with permits, so each take of it fails
-		if _, err := testnode.Define(node, jatah.Limit{Name: "other", Algorithm: jatah.Concurrency, Max: 1}); err != nil {
-			t.Fatal(err)
-		}
+		testnode.Limit(t, node, jatah.Limit{Name: "other", Algorithm: jatah.Concurrency, Max: 1})
 		if err := node.SetOverride(t.Context(), "api", jatah.Override{Key: "k", Block: true}); err != nil {
 			t.Fatal(err)
 		}
-		w := httptest.NewRecorder()
-		e.Middleware(http.NotFoundHandler()).ServeHTTP(w, request("GET", "/", someone))
+		w := record(e.Middleware(http.NotFoundHandler()), request("GET", "/", someone))
 		wantBlocked(t, w, "")
 	})
 }
 
 func wantBlocked(t *testing.T, w *httptest.ResponseRecorder, retryAfter string) {
 	t.Helper()
-	var body struct {
-		Blocked bool
-		WaitMS  *int64 `json:"retry_after_ms"`
-	}
+	var body denialBody
 	if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil {
 		t.Fatal(err)
 	}
-	hasEnd, showsNote := body.WaitMS != nil, strings.Contains(w.Body.String(), "secret")
-	if w.Code != http.StatusTooManyRequests || !body.Blocked || hasEnd != (retryAfter != "") || showsNote {
-		t.Errorf("%d %s", w.Code, w.Body)
-	}
-	for name, want := range map[string]string{"Retry-After": retryAfter,
-		"X-RateLimit-Remaining": "0", "Jatah-Blocked": "true", "Jatah-Soft": ""} {
-		if got := w.Header().Get(name); got != want {
-			t.Errorf("%s is %q, want %s", name, got, cmp.Or(want, "none"))
-		}
-	}
+	testhttp.Want(t, "a blocked key", w, 429, `"blocked":true`)
+	testhttp.WantHeaders(t, "a blocked key", w, "Retry-After", retryAfter, "X-RateLimit-Remaining", "0", "Jatah-Blocked",
+		"true", "Jatah-Soft", "")
+	expect.Equal(t, "the body has a wait", body.RetryAfterMS != nil, retryAfter != "")
+	expect.Equal(t, "the body has the note", strings.Contains(w.Body.String(), "secret"), false)
 }

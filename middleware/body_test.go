@@ -15,6 +15,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -64,7 +65,8 @@ func TestTheHandlerGetsTheBodyAgain(t *testing.T) {
 			_, _ = middleware.Body("rows").Within(int64(1+rng.IntN(250))).Per(1, middleware.Bounds{Max: 5}).Of(q)
 		}
 		again, err := io.ReadAll(r.Body)
-		if !bytes.Equal(again, data) || broken != errors.Is(err, errBroken) || r.ContentLength != length {
+		expect.Equal(t, "ContentLength", r.ContentLength, length)
+		if !bytes.Equal(again, data) || broken != errors.Is(err, errBroken) {
 			t.Fatalf("seed %d: %q became %q, %v", seed, data, again, err)
 		}
 		if n, err := r.Body.Read(make([]byte, 1)); n != 0 || err == nil {
@@ -82,13 +84,8 @@ func TestNoMoreOfABodyIsReadThanSaid(t *testing.T) {
 	r := httptest.NewRequest("POST", "/", endless)
 	counted := &counting{Reader: endless}
 	r.Body = counted
-	if c, err := middleware.Body("rows").
-		Within(1000).
-		Per(1, middleware.Bounds{Max: 9}).Of(
-		e.RequestOf(r),
-	); !errors.Is(err, middleware.ErrRequest) {
-		t.Errorf("costs %d, %v", c, err)
-	}
+	_, err := middleware.Body("rows").Within(1000).Per(1, middleware.Bounds{Max: 9}).Of(e.RequestOf(r))
+	expect.Equal(t, "error for an endless body", err, middleware.ErrRequest)
 	if counted.n > 1001 {
 		t.Errorf("%d bytes were read", counted.n)
 	}
@@ -175,7 +172,7 @@ func TestBodiesOverHTTP(t *testing.T) {
 		fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: x\r\n%s\r\n\r\n%s", c.head, c.body)
 		res, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil {
-			t.Fatalf("%s: %v", c.name, err)
+			t.Fatalf("%s: reading the response: %v", c.name, err)
 		}
 		text, _ := io.ReadAll(res.Body)
 		if string(text) != c.want {
@@ -196,7 +193,7 @@ func TestAClientThatWaitsForContinue(t *testing.T) {
 	fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 13\r\nExpect: 100-continue\r\n\r\n")
 	in := bufio.NewReader(conn)
 	if line, err := in.ReadString('\n'); err != nil || line != "HTTP/1.1 100 Continue\r\n" {
-		t.Fatalf("%q, %v", line, err)
+		t.Fatalf("got %q, %v, want 100 Continue", line, err)
 	}
 	_, _ = in.ReadString('\n')
 	fmt.Fprint(conn, `{"rows":5000}`)
@@ -205,6 +202,6 @@ func TestAClientThatWaitsForContinue(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, _ := io.ReadAll(res.Body); !strings.HasPrefix(string(text), "cost 10, rejected false, length 13, 13 bytes") {
-		t.Errorf("%s", text)
+		t.Errorf("got %s, want a cost of 10 and all 13 bytes", text)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -26,9 +28,7 @@ func TestOnlyRealPreflightsAreFree(t *testing.T) {
 		return middleware.Rule{When: c, Limits: []middleware.RuleLimit{forAll("api")}}
 	}
 	keyedBy := func(header string) middleware.Rule {
-		return middleware.Rule{
-			Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader(header)}}},
-		}
+		return ruleOf(by("api", middleware.ByHeader(header)))
 	}
 	chunked, get := preflight(), preflight()
 	chunked.ContentLength, get.Method = -1, "GET"
@@ -53,12 +53,8 @@ func TestOnlyRealPreflightsAreFree(t *testing.T) {
 		"a method override":      {when(), preflight("X-HTTP-Method-Override", "POST"), 3},
 	} {
 		inBubble(t, threeAnHour, func(t *testing.T, node *jatah.Node) {
-			e, passed := mustNew(t, node, middleware.Config{Account: byHeader, Rules: []middleware.Rule{c.rule}}), 0
-			for range 10 {
-				if decide(t, e, c.r).OK {
-					passed++
-				}
-			}
+			e := mustNew(t, node, middleware.Config{Account: byHeader, Rules: []middleware.Rule{c.rule}})
+			passed := served(e.Middleware(hello), 10, func(int) *http.Request { return c.r })
 			if passed != c.pass {
 				t.Errorf("%s: %d passed, want %d", name, passed, c.pass)
 			}
@@ -69,7 +65,7 @@ func TestOnlyRealPreflightsAreFree(t *testing.T) {
 func TestAPageGetsItsWholeLimitAndReadsTheDenial(t *testing.T) {
 	const allow = "Access-Control-Allow-Origin"
 	inBubble(t, threeAnHour, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{forAll("api")}}}})
+		e := ruleSetOf(t, node, ruleOf(forAll("api")))
 		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Length", "6")
 			io.WriteString(w, "secret") // for any method
@@ -83,17 +79,18 @@ func TestAPageGetsItsWholeLimitAndReadsTheDenial(t *testing.T) {
 			{http.Header{allow: {shop}}, 429, shop},
 			{http.Header{"Vary": {"Origin"}}, 429, ""},
 		} {
-			w := httptest.NewRecorder()
-			h.ServeHTTP(w, preflight())
-			if w.Code != 200 || w.Body.Len() > 0 || w.Header().Get("Content-Length") != "" {
-				t.Errorf("preflight %d: %d %v %s", i, w.Code, w.Header(), w.Body)
-			}
+			w := record(h, preflight())
+			testhttp.Want(t, "a preflight", w, 200)
+			testhttp.WantHeaders(t, "a preflight", w, "Content-Length", "")
+			expect.Equal(t, "body of a preflight", w.Body.String(), "")
 			w = httptest.NewRecorder()
 			maps.Copy(w.Header(), c.outer)
 			h.ServeHTTP(w, request("PUT", "/cart", someone, "Origin", shop))
 			exposed := w.Header().Get("Access-Control-Expose-Headers")
-			if w.Code != c.status || w.Header().Get(allow) != c.origin || !strings.Contains(exposed, "Retry-After") {
-				t.Errorf("request %d: %d %v", i, w.Code, w.Header())
+			testhttp.Want(t, c, w, c.status)
+			testhttp.WantHeaders(t, c, w, allow, c.origin)
+			if !strings.Contains(exposed, "Retry-After") {
+				t.Errorf("request %d: exposed headers = %q, want Retry-After among them", i, exposed)
 			}
 		}
 	})

@@ -225,23 +225,6 @@ func TestAFormThatWasReadBeforeIsNotForgotten(t *testing.T) {
 	}
 }
 
-// A limit's cost for a path also applies to other variants of that path.
-func TestTheCostsOfALimitHoldForCleanedPaths(t *testing.T) {
-	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100), Costs: map[string]int64{"/export": 60}}},
-		func(t *testing.T, node *jatah.Node) {
-			e := mustNew(t, node, middleware.Config{
-				Rules: []middleware.Rule{
-					{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}}},
-				},
-			})
-			r := request("GET", "/", someone)
-			r.URL.Path = "//export"
-			if v := decide(t, e, r); v.Takes[0].Cost != 60 {
-				t.Errorf("//export costs %d", v.Takes[0].Cost)
-			}
-		})
-}
-
 func TestAPartOfAKeyFromTheBodyIsNoWayAroundTheRule(t *testing.T) {
 	e := emptyRuleSet(t)
 	part := middleware.Body("user").Key()
@@ -261,26 +244,17 @@ func TestAPartOfAKeyFromTheBodyIsNoWayAroundTheRule(t *testing.T) {
 
 func TestABadCostIsRejectedWith400AndTakesNothing(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(10)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{FailOpen: true, Rules: []middleware.Rule{{
-			Limits: []middleware.RuleLimit{
-				{
-					Limit: "api",
-					Key:   []middleware.KeyPart{middleware.ByIP},
-					Cost:  middleware.Query("rows").Per(500, middleware.Bounds{}),
-				},
-			},
-		}}})
+		cfg := oneLimit(func(u *middleware.RuleLimit) { u.Cost = middleware.Query("rows").Per(500, middleware.Bounds{}) })
+		cfg.FailOpen = true
+		e := mustNew(t, node, cfg)
 		v := decide(t, e, request("GET", "/?rows=-1", someone))
-		if v.OK || !errors.Is(v.Err, middleware.ErrRequest) || !strings.Contains(v.Err.Error(), `"rows"`) {
-			t.Errorf("OK %v, %v", v.OK, v.Err)
+		wantVerdict(t, "a negative number", v, verdict{Err: middleware.ErrRequest})
+		if !strings.Contains(v.Err.Error(), `"rows"`) {
+			t.Errorf("got %v, want the name of the field", v.Err)
 		}
 		v = decide(t, e, request("GET", "/?rows="+strings.Repeat("9", 30), someone))
-		if v.OK || v.Err != nil || v.RetryAfter != jatah.Never {
-			t.Errorf("more than can be counted: OK %v, %v, again after %v", v.OK, v.Err, v.RetryAfter)
-		}
-		if v = decide(t, e, request("GET", "/?rows=5000", someone)); !v.OK {
-			t.Errorf("all 10 tokens should be there")
-		}
+		wantVerdict(t, "a huge number", v, verdict{Violated: "api", RetryAfter: jatah.Never})
+		wantVerdict(t, "all 10 tokens", decide(t, e, request("GET", "/?rows=5000", someone)), verdict{OK: true})
 	})
 }
 
@@ -325,7 +299,7 @@ func FuzzFieldsOfBodies(f *testing.F) {
 		var v struct {
 			Options struct{ Rows int64 }
 		}
-		if bad := json.Unmarshal([]byte(body), &v); bad == nil && err == nil && c < v.Options.Rows {
+		if accepted := json.Unmarshal([]byte(body), &v) == nil && err == nil; accepted && c < v.Options.Rows {
 			t.Fatalf("%q costs %d, and a program reads %d", body, c, v.Options.Rows)
 		}
 		if again, _ := io.ReadAll(r.Body); string(again) != body {

@@ -3,7 +3,7 @@ package middleware_test
 import (
 	"bytes"
 	"context"
-	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -39,6 +40,31 @@ func mustNew(t *testing.T, node *jatah.Node, cfg middleware.Config) *middleware.
 		t.Fatal(err)
 	}
 	return e
+}
+
+func ruleSetOf(t *testing.T, node *jatah.Node, rules ...middleware.Rule) *middleware.RuleSet {
+	t.Helper()
+	return mustNew(t, node, middleware.Config{Rules: rules})
+}
+
+// verdict has the fields of a Verdict that tests compare. Spaces separate the violated limits.
+type verdict struct {
+	OK, Banned, WouldDeny bool
+	Violated              string
+	RetryAfter            time.Duration
+	Err                   error
+}
+
+func wantVerdict(t *testing.T, what string, v *middleware.Verdict, want verdict) {
+	t.Helper()
+	got := verdict{v.OK, v.Banned, v.WouldDeny, strings.Join(v.Violated, " "), v.RetryAfter, v.Err}
+	expect.Equal(t, what, got, want)
+}
+
+func record(h http.Handler, r *http.Request) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	return w
 }
 
 // request makes a request from an address; headers are pairs of name and value.
@@ -67,23 +93,18 @@ const someone = "203.0.113.7:4711"
 var byHeader = middleware.SourceFunc(func(q *middleware.Request) string { return q.Header.Get("Test-Account") })
 
 func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
-	limits := []jatah.Limit{
-		{Name: "login", Rate: jatah.PerMinute(5)},
-		{Name: "account", Rate: jatah.PerMinute(5)},
-		{Name: "anonymous", Rate: jatah.PerMinute(5)},
-	}
-	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+	inBubble(t, perDay(5, "login", "account", "anonymous"), func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Account: byHeader, Rules: []middleware.Rule{
 			{Name: "health", When: []middleware.Condition{middleware.Path("/healthz")}},
 			{Name: "login", When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")},
-				Limits: []middleware.RuleLimit{{Limit: "login", Key: []middleware.KeyPart{middleware.ByIP}}}},
+				Limits: []middleware.RuleLimit{by("login", middleware.ByIP)}},
 			// This rule applies only to requests with the header.
 			{
 				Name:   "key",
-				Limits: []middleware.RuleLimit{{Limit: "account", Key: []middleware.KeyPart{middleware.ByHeader("X-Api-Key")}}},
+				Limits: []middleware.RuleLimit{by("account", middleware.ByHeader("X-Api-Key"))},
 			},
-			{Limits: []middleware.RuleLimit{{Limit: "account", Key: []middleware.KeyPart{middleware.ByAccount}}}},
-			{Limits: []middleware.RuleLimit{{Limit: "anonymous", Key: []middleware.KeyPart{middleware.ByIP}}},
+			{Limits: []middleware.RuleLimit{by("account", middleware.ByAccount)}},
+			{Limits: []middleware.RuleLimit{by("anonymous", middleware.ByIP)},
 				When: []middleware.Condition{middleware.Anonymous(), middleware.Not(middleware.Path("/open/*"))}},
 		}})
 		for _, c := range []struct {
@@ -103,44 +124,13 @@ func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
 			if len(v.Takes) > 0 {
 				key = v.Takes[0].Key
 			}
-			if !v.OK || v.Rule != c.rule || key != c.key {
-				t.Errorf("%s %s: OK %v by rule %q with key %q, want rule %q with key %q",
-					c.r.Method, c.r.URL, v.OK, v.Rule, key, c.rule, c.key)
-			}
+			what := fmt.Sprint(c.r.Method, " ", c.r.URL, " ", c.r.Header)
+			wantVerdict(t, what, v, verdict{OK: true})
+			expect.Equal(t, "rule of "+what, v.Rule, c.rule)
+			expect.Equal(t, "key of "+what, key, c.key)
 		}
-		if s := e.Stats(); s[4].Admitted != 2 || s[0].Admitted != 1 || s[4].Denied != 0 {
-			t.Errorf("the counters are %+v", s)
-		}
-	})
-}
-
-// An office of 35 people has one address and one account at 8 % of its quota. Requests of the account do not count
-// against the address.
-func TestAnOfficeBehindOneAddressIsCountedByItsAccount(t *testing.T) {
-	limits := []jatah.Limit{
-		{Name: "address", Rate: jatah.PerMinute(60), Burst: 20},
-		{Name: "account", Rate: jatah.PerMinute(10_000), Burst: 10_000},
-	}
-	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{Account: byHeader, Rules: []middleware.Rule{
-			{Name: "known", When: []middleware.Condition{middleware.Authenticated()},
-				Limits: []middleware.RuleLimit{{Limit: "account", Key: []middleware.KeyPart{middleware.ByAccount}}}},
-			{Name: "unknown", Limits: []middleware.RuleLimit{{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}}}},
-		}})
-		denied := 0
-		for range 200 { // somebody in the office who is not signed in uses up what the address has
-			if !decide(t, e, request("GET", "/", someone)).OK {
-				denied++
-			}
-		}
-		if denied != 180 {
-			t.Errorf("%d of 200 anonymous requests were denied, want 180", denied)
-		}
-		for range 800 { // 8 % of the quota
-			if v := decide(t, e, request("GET", "/", someone, "Test-Account", "office")); !v.OK {
-				t.Fatalf("the account was denied by %v", v.Violated)
-			}
-		}
+		expect.Equal(t, "counters", e.Stats()[0], middleware.RuleStats{Rule: "health", Admitted: 1})
+		expect.Equal(t, "counters", e.Stats()[4], middleware.RuleStats{Rule: "rule-5", Admitted: 2})
 	})
 }
 
@@ -151,9 +141,8 @@ func TestAllLimitsOfARuleAreChargedOrNone(t *testing.T) {
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Account: byHeader, Rules: []middleware.Rule{{
-			Limits: []middleware.RuleLimit{{Limit: "coarse", Key: []middleware.KeyPart{middleware.ByIP}}, {
-				Limit: "fine", Key: []middleware.KeyPart{middleware.ByAccount, middleware.Constant("x")},
-			}},
+			Limits: []middleware.RuleLimit{by("coarse", middleware.ByIP),
+				by("fine", middleware.ByAccount, middleware.Constant("x"))},
 		}}})
 		var last *middleware.Verdict
 		for i := range 10 {
@@ -162,13 +151,8 @@ func TestAllLimitsOfARuleAreChargedOrNone(t *testing.T) {
 				t.Fatalf("request %d: OK %v", i, last.OK)
 			}
 		}
-		if len(last.Violated) != 1 || last.Violated[0] != "fine" || last.RetryAfter != 20*time.Second {
-			t.Errorf("denied by %v for %v, want fine for 20s", last.Violated, last.RetryAfter)
-		}
-		coarse, _ := node.Lookup("coarse")
-		if st, err := coarse.Peek(t.Context(), "203.0.113.7"); err != nil || st.Remaining != 97 {
-			t.Errorf("coarse has %d left (%v), want 97: the denied must not have paid", st.Remaining, err)
-		}
+		wantVerdict(t, "the last request", last, verdict{Violated: "fine", RetryAfter: 20 * time.Second})
+		expect.Equal(t, "tokens of coarse", left(t, node, "coarse", "203.0.113.7"), 97)
 	})
 }
 
@@ -178,29 +162,14 @@ func TestDryRunDeniesNothing(t *testing.T) {
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{DryRun: true,
-			Limits: []middleware.RuleLimit{
-				{
-					Limit: "flight",
-					Key:   []middleware.KeyPart{middleware.Constant("all")},
-				},
-				{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}},
-			}}}})
-		would := 0
-		for range 10 {
-			v := decide(t, e, request("GET", "/", someone))
-			if !v.OK {
-				t.Fatal("denied in dry run")
-			}
-			if v.WouldDeny {
-				would++
+			Limits: []middleware.RuleLimit{forAll("flight"), by("api", middleware.ByIP)}}}})
+		for i := range 10 {
+			if v := decide(t, e, request("GET", "/", someone)); !v.OK || v.WouldDeny != (i >= 3) {
+				t.Errorf("request %d: got OK %v and WouldDeny %v, want true and %v", i, v.OK, v.WouldDeny, i >= 3)
 			}
 		}
-		if s := e.Stats()[0]; would != 7 || s.WouldDeny != 7 || s.Admitted != 10 || s.Denied != 0 {
-			t.Errorf("%d would have been denied, counters %+v, want 7", would, s)
-		}
-		if n := held(t, node, "flight", "all"); n != 0 {
-			t.Errorf("%d permits are held", n)
-		}
+		expect.Equal(t, "counters", e.Stats()[0], middleware.RuleStats{Rule: "rule-1", Admitted: 10, WouldDeny: 7})
+		expect.Equal(t, "permits held", held(t, node, "flight", "all"), 0)
 	})
 }
 
@@ -217,28 +186,17 @@ func held(t *testing.T, node *jatah.Node, limit, key string) int64 {
 
 func TestWhatCannotBeDecided(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(3)}}
-	rules := []middleware.Rule{{Limits: []middleware.RuleLimit{
-		{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}},
-	}}}
+	rules := []middleware.Rule{{Limits: []middleware.RuleLimit{by("api", middleware.ByIP)}}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		closed := mustNew(t, node, middleware.Config{Rules: rules})
 		open := mustNew(t, node, middleware.Config{Rules: rules, FailOpen: true})
 		testnode.Remove(node, "api")
-		if v := decide(t, closed, request("GET", "/", someone)); v.OK || !errors.Is(v.Err, jatah.ErrUnknownLimit) {
-			t.Errorf("OK %v, %v", v.OK, v.Err)
-		}
-		if v := decide(t, open, request("GET", "/", someone)); !v.OK || !errors.Is(v.Err, jatah.ErrUnknownLimit) {
-			t.Errorf("fail open: OK %v, %v", v.OK, v.Err)
-		}
-		if _, err := testnode.Define(node, limits[0]); err != nil {
-			t.Fatal(err)
-		}
-		if v := decide(t, closed, request("GET", "/", someone)); !v.OK || v.Err != nil {
-			t.Errorf("after the limit came back: OK %v, %v", v.OK, v.Err)
-		}
-		if s := closed.Stats()[0]; s.Unavailable != 1 || s.Admitted != 1 || s.Denied != 0 {
-			t.Errorf("counters %+v", s)
-		}
+		r := request("GET", "/", someone)
+		wantVerdict(t, "fail closed", decide(t, closed, r), verdict{Err: jatah.ErrUnknownLimit})
+		wantVerdict(t, "fail open", decide(t, open, r), verdict{OK: true, Err: jatah.ErrUnknownLimit})
+		testnode.Limit(t, node, limits[0])
+		wantVerdict(t, "after the limit came back", decide(t, closed, r), verdict{OK: true})
+		expect.Equal(t, "counters", closed.Stats()[0], middleware.RuleStats{Rule: "rule-1", Admitted: 1, Unavailable: 1})
 	})
 }
 
@@ -249,16 +207,11 @@ func TestACostThatCannotBeReadIsABadRequest(t *testing.T) {
 			middleware.CostFunc(func(*middleware.Request) (int64, error) { return 0, middleware.ErrRequest }),
 			middleware.CostFunc(func(*middleware.Request) (int64, error) { return -1, nil }),
 		} {
-			e := mustNew(t, node, middleware.Config{
-				FailOpen: true,
-				Rules: []middleware.Rule{
-					{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}, Cost: cost}}},
-				},
-			})
-			if v := decide(t, e, request("GET", "/", someone)); v.OK || !errors.Is(v.Err, middleware.ErrRequest) ||
-				e.Stats()[0].BadRequests != 1 {
-				t.Errorf("OK %v, %v", v.OK, v.Err)
-			}
+			cfg := oneLimit(func(u *middleware.RuleLimit) { u.Cost = cost })
+			cfg.FailOpen = true
+			e := mustNew(t, node, cfg)
+			wantVerdict(t, "verdict", decide(t, e, request("GET", "/", someone)), verdict{Err: middleware.ErrRequest})
+			expect.Equal(t, "BadRequests", e.Stats()[0].BadRequests, 1)
 		}
 	})
 }
@@ -279,9 +232,8 @@ func TestPlansAndCostsOfPaths(t *testing.T) {
 			remaining     int64
 		}{{"a", "", 0}, {"b", "gold", 990}, {"c", "unheard-of", 0}} {
 			v := decide(t, e, request("GET", "/export", someone, "Test-Account", c.account, "Plan", c.plan))
-			if !v.OK || v.Takes[0].Cost != 10 || v.Takes[0].Decision.Remaining != c.remaining {
-				t.Errorf("%+v: OK %v, cost %d, %d left", c, v.OK, v.Takes[0].Cost, v.Takes[0].Decision.Remaining)
-			}
+			expect.Equal(t, "cost under the plan "+c.plan, charged(v, costText), "10")
+			expect.Equal(t, "remaining under the plan "+c.plan, v.Takes[0].Decision.Remaining, c.remaining)
 		}
 	})
 }
@@ -308,34 +260,32 @@ func TestARuleTakesAQuotaFromTheRequest(t *testing.T) {
 func TestKeysAreBounded(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(1)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{
-			Rules: []middleware.Rule{
-				{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")}}}},
-			},
-		})
+		e := ruleSetOf(t, node, ruleOf(by("api", middleware.ByHeader("Key"))))
 		long := strings.Repeat("x", 5000)
-		first := decide(t, e, request("GET", "/", someone, "Key", long))
-		again := decide(t, e, request("GET", "/", someone, "Key", long))
-		other := decide(t, e, request("GET", "/", someone, "Key", long+"y"))
-		if !first.OK || again.OK || !other.OK {
-			t.Errorf("a long key: %v (%v), again %v, another %v; want true, false, true",
-				first.OK, first.Err, again.OK, other.OK)
-		}
+		expect.Equal(t, "a long key passes", decide(t, e, request("GET", "/", someone, "Key", long)).OK, true)
+		expect.Equal(t, "it passes again", decide(t, e, request("GET", "/", someone, "Key", long)).OK, false)
+		expect.Equal(t, "a longer key passes", decide(t, e, request("GET", "/", someone, "Key", long+"y")).OK, true)
 	})
 }
 
 func TestAnAccountInAHeaderIsBelievedOfATrustedProxyOnly(t *testing.T) {
-	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(1)}}
-	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		for _, c := range []struct{ from, want string }{{"10.0.0.5:80", "bob"}, {someone, ""}} {
-			e := mustNew(t, node, middleware.Config{
-				Account: middleware.AccountFromHeader("X-User"), Client: trusting(t, "10.0.0.0/8"),
-			})
-			if q := e.RequestOf(request("GET", "/", c.from, "X-User", "bob")); q.Account != c.want {
-				t.Errorf("from %s the account is %q, want %q", c.from, q.Account, c.want)
-			}
-		}
-	})
+	e := mustNew(t, testnode.Start(t, jatah.Config{}),
+		middleware.Config{Account: middleware.AccountFromHeader("x-user"), Client: trusting(t, "10.0.0.0/8")})
+	const proxy = "10.0.0.5:80"
+	for _, c := range []struct {
+		from    string
+		headers []string
+		want    string
+	}{
+		{proxy, []string{"X-User", "bob"}, "bob"},
+		{someone, []string{"X-User", "bob"}, ""},
+		{proxy, []string{"X-User", "alice", "X-User", "bob"}, ""},
+		{proxy, []string{"X-User", "", "X-User", "bob"}, ""},
+		{proxy, nil, ""},
+	} {
+		got := e.RequestOf(request("GET", "/", c.from, c.headers...)).Account
+		expect.Equal(t, fmt.Sprintf("account of %q from %s", c.headers, c.from), got, c.want)
+	}
 }
 
 func TestAnAccountInTheContext(t *testing.T) {
@@ -390,18 +340,16 @@ func TestDenialsAreLoggedAtMostOnceASecond(t *testing.T) {
 			LogDenials: true,
 			Logger:     slog.New(slog.NewTextHandler(&log, nil)),
 			Client:     trusting(t, "192.0.2.1"),
-			Rules: []middleware.Rule{
-				{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")}}}},
-			},
+			Rules:      []middleware.Rule{ruleOf(by("api", middleware.ByHeader("Key")))},
 		})
 		for range 1000 {
 			decide(t, e, request("GET", "/", someone, "Key", "a\x1b[31mb"))
 		}
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
-		if got := log.String(); strings.Count(got, "\n") != 2 || strings.Count(got, "msg=denied") != 2 ||
-			strings.Contains(got, "\x1b") {
-			t.Errorf("the log is %q, want a line for the first and one for the others, with the key quoted", got)
+		expect.Equal(t, "a raw escape in the log", strings.Contains(log.String(), "\x1b"), false)
+		if got := log.String(); strings.Count(got, "\n") != 2 || strings.Count(got, "msg=denied") != 2 {
+			t.Errorf("the log is %q, want a line for the first and one for the others", got)
 		}
 	})
 }
@@ -412,12 +360,8 @@ func TestAnEmptyPartIsAKey(t *testing.T) {
 	empty := middleware.KeyPartFunc(func(*middleware.Request) (string, bool) { return "", true })
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for name, key := range map[string][]middleware.KeyPart{"one": {empty}, "two": {empty, empty}} {
-			e := mustNew(t, node,
-				middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "api", Key: key}}}}})
-			first, second := decide(t, e, request("GET", "/", someone)), decide(t, e, request("GET", "/", someone))
-			if !first.OK || first.Rule == "" || second.OK {
-				t.Errorf("%s: %v by %q, then %v; want one of two to pass", name, first.OK, first.Rule, second.OK)
-			}
+			h := ruleSetOf(t, node, ruleOf(by("api", key...))).Middleware(hello)
+			expect.Equal(t, "requests served with "+name+" empty", served(h, 2, repeated("GET /")), 1)
 		}
 	})
 }

@@ -27,11 +27,7 @@ func TestTheHandlerGetsTheLettersOfAName(t *testing.T) {
 // A browser sends a cookie once for each domain and path that has set it.
 func TestAConditionAcceptsACookieWithManyValues(t *testing.T) {
 	inBubble(t, perDay(1000, "known", "rest"), func(t *testing.T, node *jatah.Node) {
-		e := mustNew(
-			t,
-			node,
-			middleware.Config{Rules: []middleware.Rule{ruleFor("known", middleware.HasCookie("sid")), ruleFor("rest")}},
-		)
+		e := ruleSetOf(t, node, ruleFor("known", middleware.HasCookie("sid")), ruleFor("rest"))
 		charges(t, e, limitName, map[string]string{
 			"GET /|Cookie: sid=a; sid=b; sid=c":       "known",
 			"GET /|Cookie: sid=a; sid=b; sid=c; sid=": "known, rest",

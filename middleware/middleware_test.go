@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
@@ -41,9 +42,7 @@ func TestAPanicGoesOnAsItWas(t *testing.T) {
 			}); got != want {
 				t.Errorf("the panic is %v, want %v", got, want)
 			}
-			if n := held(t, node, "flight", "all"); n != 0 {
-				t.Errorf("after the panic %d permits are held", n)
-			}
+			expect.Equal(t, "permits held after the panic", held(t, node, "flight", "all"), 0)
 		}
 	})
 }
@@ -65,7 +64,7 @@ func TestAHijackedConnectionHoldsItsPermit(t *testing.T) {
 			line, _ := rw.ReadString('\n')
 			_, _ = io.WriteString(conn, line)
 		})))
-		conn, err := s.pipes.dial(t.Context(), "", "")
+		conn, err := s.ln.DialContext(t.Context(), "", "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +73,7 @@ func TestAHijackedConnectionHoldsItsPermit(t *testing.T) {
 		in := bufio.NewReader(conn)
 		res, err := http.ReadResponse(in, nil)
 		if err != nil || res.StatusCode != http.StatusSwitchingProtocols {
-			t.Fatalf("%v, %v", res, err)
+			t.Fatalf("got %v, %v, want status 101", res, err)
 		}
 		time.Sleep(20 * time.Second)
 		if a := s.get(); a.StatusCode != 503 || held(t, node, "flight", "all") != 1 {
@@ -82,12 +81,10 @@ func TestAHijackedConnectionHoldsItsPermit(t *testing.T) {
 		}
 		_, _ = io.WriteString(conn, "bye\n")
 		if line, err := in.ReadString('\n'); line != "bye\n" {
-			t.Errorf("%q, %v", line, err)
+			t.Errorf("got %q, %v, want the echo bye", line, err)
 		}
 		synctest.Wait()
-		if n := held(t, node, "flight", "all"); n != 0 {
-			t.Errorf("after it was closed %d permits are held", n)
-		}
+		expect.Equal(t, "permits held after the close", held(t, node, "flight", "all"), 0)
 	})
 }
 
@@ -102,12 +99,10 @@ func TestTheBodyOfADeniedRequestIsNotRead(t *testing.T) {
 		h := limiting(t, node, middleware.Response{}, "closed")(hello)
 		r := request("POST", "/", someone)
 		r.Body, r.ContentLength = unread{t}, 1<<40
-		if got := serve(h, r); got != 429 {
-			t.Errorf("status %d", got)
-		}
+		expect.Equal(t, "status", serve(h, r), 429)
 		// A client that waits for "100 Continue" never sends the body.
 		s := serveHTTP(t, h)
-		conn, err := s.pipes.dial(t.Context(), "", "")
+		conn, err := s.ln.DialContext(t.Context(), "", "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -150,7 +145,7 @@ func TestAHandlerSeesItsVerdict(t *testing.T) {
 					t.Errorf("%s: a verdict by rule %q", path, got.Rule)
 				}
 			case got == nil || got.Rule != want || !got.OK:
-				t.Errorf("%s: %+v", path, got)
+				t.Errorf("%s: got %+v, want it admitted by the rule %s", path, got, want)
 			}
 		}
 		outer := limiting(t, node, middleware.Response{}, "outer")
@@ -167,11 +162,7 @@ func TestAHandlerSeesItsVerdict(t *testing.T) {
 // A goroutine that a handler has left behind may look at the verdict while others are decided.
 func TestAVerdictStaysWithItsRequest(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.Per(100, 24*time.Hour)})
-	e := mustNew(t, node, middleware.Config{
-		Rules: []middleware.Rule{
-			{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")}}}},
-		},
-	})
+	e := ruleSetOf(t, node, ruleOf(by("api", middleware.ByHeader("Key"))))
 	var left sync.WaitGroup
 	over := make(chan struct{})
 	h := e.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -214,7 +205,7 @@ func TestWhatTheServerNeedsOfARequestIsHandedBack(t *testing.T) {
 			var body bytes.Buffer
 			form := multipart.NewWriter(&body)
 			part, _ := form.CreateFormFile("f", "f.bin")
-			_, _ = part.Write(bytes.Repeat([]byte("x"), 20<<20))
+			_, _ = part.Write([]byte("more than the handler keeps in memory"))
 			_ = form.Close()
 			r := httptest.NewRequest("POST", "/upload/a", &body)
 			r.Header.Set("Content-Type", form.FormDataContentType())
@@ -242,7 +233,7 @@ func TestEventsAreStreamed(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		use := forAll("api")
 		use.Counts = func(int) bool { return true } // so that the writer is wrapped
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{use}}}})
+		e := ruleSetOf(t, node, ruleOf(use))
 		s := serveHTTP(t, e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			for range 3 {
 				_, _ = io.WriteString(w, "tick\n")
@@ -261,9 +252,7 @@ func TestEventsAreStreamed(t *testing.T) {
 		for lines := bufio.NewScanner(res.Body); lines.Scan(); {
 			at = append(at, time.Since(began).String())
 		}
-		if got := strings.Join(at, " "); got != "0s 1s 2s" {
-			t.Errorf("the lines came at %s", got)
-		}
+		expect.Equal(t, "arrival of the lines", strings.Join(at, " "), "0s 1s 2s")
 	})
 }
 
@@ -275,7 +264,7 @@ func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 		use.After = []middleware.After{
 			func(_ *middleware.Request, o middleware.Outcome) int64 { got = o; return o.Bytes },
 		}
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{use}}}})
+		e := ruleSetOf(t, node, ruleOf(use))
 		var h http.HandlerFunc
 		s := serveHTTP(t, e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h(w, r) })))
 		for _, c := range []struct {
@@ -339,8 +328,11 @@ func TestDenyingAllocatesNoMoreThanAdmitting(t *testing.T) {
 	}
 	// A denial allocates the key and the header values. An admission also allocates the verdict and a copy of the
 	// request.
-	if allocs["deny"] > 3 || allocs["admit"] > 5 || allocs["observed"] > allocs["admit"] ||
-		allocs["two-limits-deny"] > allocs["two-limits"] {
-		t.Errorf("allocations: %v", allocs)
+	for name, most := range map[string]float64{
+		"deny": 3, "admit": 5, "observed": allocs["admit"], "two-limits-deny": allocs["two-limits"],
+	} {
+		if allocs[name] > most {
+			t.Errorf("%s: got %v allocations, want at most %v", name, allocs[name], most)
+		}
 	}
 }

@@ -1,8 +1,7 @@
 package middleware_test
 
 import (
-	"net/http/httptest"
-	"strings"
+	"fmt"
 	"testing"
 
 	"github.com/jatah-io/jatah"
@@ -37,13 +36,11 @@ func TestJSONThatIsSentAsSomethingElseIsNotCheap(t *testing.T) {
 			{"text/plain", `{"rows":500}`, 500},
 			{"", `{"rows":500}`, 500},
 		} {
-			r := httptest.NewRequest("POST", "/", strings.NewReader(c.body))
-			r.RemoteAddr = someone
-			r.Header.Set("Content-Type", c.kind)
-			v := e.Decide(t.Context(), e.RequestOf(r))
-			if got := v.Takes[0].Cost; v.OK != (c.cost > 0) || v.OK && got != c.cost {
-				t.Errorf("%q as %q: OK %v, costs %d, want %d: %v", c.body, c.kind, v.OK, got, c.cost, v.Err)
+			want := fmt.Sprint(c.cost)
+			if c.cost == 0 {
+				want = "400"
 			}
+			charges(t, e, costText, map[string]string{"POST /|Content-Type: " + c.kind + "||" + c.body: want})
 		}
 	})
 }

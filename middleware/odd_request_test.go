@@ -2,13 +2,14 @@ package middleware_test
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -20,13 +21,9 @@ func TestAHEADRequestIsNotChargedForBytesThatAreNotSent(t *testing.T) {
 			_, _ = w.Write(make([]byte, 100))
 		}))
 		serve(h, request("HEAD", "/", someone))
-		if got := left(t, node, "api", "203.0.113.7"); got != 49 {
-			t.Errorf("after HEAD %v are left, want 49", got)
-		}
+		expect.Equal(t, "tokens after HEAD", left(t, node, "api", "203.0.113.7"), 49)
 		serve(h, request("GET", "/", someone))
-		if got := left(t, node, "api", "203.0.113.7"); got != 38 {
-			t.Errorf("after GET %v are left, want 38", got)
-		}
+		expect.Equal(t, "tokens after GET", left(t, node, "api", "203.0.113.7"), 38)
 	})
 }
 
@@ -73,26 +70,6 @@ func TestAHandlerMayAskForCloseNotify(t *testing.T) {
 	})).ServeHTTP(w, request("GET", "/", someone))
 }
 
-func TestAnAccountThatIsNamedTwiceIsNobodys(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node,
-			middleware.Config{Account: middleware.AccountFromHeader("x-user"), Client: trusting(t, "10.0.0.0/8")})
-		for _, c := range []struct {
-			headers []string
-			account string
-		}{
-			{[]string{"X-User", "bob"}, "bob"},
-			{[]string{"X-User", "alice", "X-User", "bob"}, ""},
-			{[]string{"X-User", "", "X-User", "bob"}, ""},
-			{nil, ""},
-		} {
-			if got := e.RequestOf(request("GET", "/", "10.0.0.1:80", c.headers...)).Account; got != c.account {
-				t.Errorf("%q: the account is %q, want %q", c.headers, got, c.account)
-			}
-		}
-	})
-}
-
 func TestADescribedTargetWithAFragmentIsNone(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{})
@@ -117,15 +94,8 @@ func TestAFieldThatIsSentAsAnArrayCounts(t *testing.T) {
 			"rows[]=500": 500, "rows%5B%5D=500": 500, "Rows[0]=5&rows[1]=500": 500, "rows=1&rows[a][b]=500": 500,
 			"a[rows]=500": 1, "rowsx[]=500": 1, "=5": 1,
 		} {
-			r := request("POST", "/?"+text, someone)
-			if v := query.Decide(t.Context(), query.RequestOf(r)); v.Takes[0].Cost != cost {
-				t.Errorf("?%s costs %d, want %d", text, v.Takes[0].Cost, cost)
-			}
-			r = httptest.NewRequest("POST", "/", strings.NewReader(text))
-			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-			if v := body.Decide(t.Context(), body.RequestOf(r)); v.Takes[0].Cost != cost {
-				t.Errorf("the form %s costs %d, want %d", text, v.Takes[0].Cost, cost)
-			}
+			charges(t, query, costText, map[string]string{"POST /?" + text: fmt.Sprint(cost)})
+			charges(t, body, costText, map[string]string{"POST /|" + asForm + "||" + text: fmt.Sprint(cost)})
 		}
 	})
 }
@@ -135,7 +105,7 @@ func TestHostIsAHeader(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
 			When:   []middleware.Condition{middleware.HasHeader("Host"), middleware.HeaderIs("host", "shop.example")},
-			Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Host")}}},
+			Limits: []middleware.RuleLimit{by("api", middleware.ByHeader("Host"))},
 		}}})
 		if v := decide(t, e, request("GET", "http://shop.example/", someone)); v.Rule == "" ||
 			v.Takes[0].Key != "shop.example" {

@@ -1,12 +1,11 @@
 package middleware_test
 
 import (
-	"errors"
-	"net/http"
 	"net/http/httptest"
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -18,7 +17,7 @@ func TestAPathThatIsReadInTwoWays(t *testing.T) {
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		use := func(limit string) []middleware.RuleLimit {
-			return []middleware.RuleLimit{{Limit: limit, Key: []middleware.KeyPart{middleware.ByIP}}}
+			return []middleware.RuleLimit{by(limit, middleware.ByIP)}
 		}
 		e := mustNew(t, node, middleware.Config{FailOpen: true, Rules: []middleware.Rule{
 			{Name: "health", When: []middleware.Condition{middleware.Path("/health")}},
@@ -75,9 +74,11 @@ func TestAPathThatIsReadInTwoWays(t *testing.T) {
 			if len(v.Takes) > 0 {
 				cost = v.Takes[0].Cost
 			}
-			if v.OK != c.ok || v.Rule != c.rule || cost != c.cost || !v.OK && !errors.Is(v.Err, middleware.ErrRequest) {
-				t.Errorf("%s: OK %v by rule %q, costs %d, want %v by %q, %d: %v",
-					c.target, v.OK, v.Rule, cost, c.ok, c.rule, c.cost, v.Err)
+			expect.Equal(t, "OK of "+c.target, v.OK, c.ok)
+			expect.Equal(t, "rule of "+c.target, v.Rule, c.rule)
+			expect.Equal(t, "cost of "+c.target, cost, c.cost)
+			if !v.OK {
+				expect.Equal(t, "error of "+c.target, v.Err, middleware.ErrRequest)
 			}
 			v.Settle(t.Context(), middleware.Outcome{})
 			if q, err := e.Describe(t.Context(), "GET", "h", c.target, someone, nil); err != nil {
@@ -86,10 +87,6 @@ func TestAPathThatIsReadInTwoWays(t *testing.T) {
 				t.Errorf("%s described: OK %v by rule %q", c.target, of.OK, of.Rule)
 			}
 		}
-		w := httptest.NewRecorder()
-		e.Middleware(http.NotFoundHandler()).ServeHTTP(w, request("GET", "/search/../health", someone))
-		if w.Code != http.StatusBadRequest {
-			t.Errorf("answered %d %s", w.Code, w.Body)
-		}
+		expect.Equal(t, "status", serve(e.Middleware(hello), request("GET", "/search/../health", someone)), 400)
 	})
 }

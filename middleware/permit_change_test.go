@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/middleware"
 )
 
 // A running handler keeps its permit when the limit's TTL gets shorter or longer.
@@ -16,21 +16,13 @@ func TestAPermitOutlivesAChangeOfItsLimit(t *testing.T) {
 	for _, ttl := range []time.Duration{2 * time.Second, time.Minute} {
 		inBubble(t, []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: 30 * time.Second}},
 			func(t *testing.T, node *jatah.Node) {
-				all := []middleware.KeyPart{middleware.Constant("all")}
-				e := mustNew(
-					t,
-					node,
-					middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight", Key: all}}}}},
-				)
+				e := ruleSetOf(t, node, ruleOf(forAll("flight")))
 				h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 					time.Sleep(10 * time.Minute)
 				}))
 				go serve(h, request("GET", "/", someone))
 				time.Sleep(time.Second)
-				_, err := testnode.Define(node, jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: ttl})
-				if err != nil {
-					t.Fatal(err)
-				}
+				testnode.Limit(t, node, jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: ttl})
 				for range 118 {
 					time.Sleep(5 * time.Second)
 					if n := held(t, node, "flight", "all"); n != 1 {
@@ -50,29 +42,17 @@ func TestAPermitOutlivesAChangeOfItsLimit(t *testing.T) {
 func TestAPermitWhoseLimitIsGone(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: 3 * time.Second}},
 		func(t *testing.T, node *jatah.Node) {
-			all := []middleware.KeyPart{middleware.Constant("all")}
-			e := mustNew(
-				t,
-				node,
-				middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight", Key: all}}}}},
-			)
+			e := ruleSetOf(t, node, ruleOf(forAll("flight")))
 			h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(time.Minute) }))
 			status := make(chan int, 1)
 			go func() { status <- serve(h, request("GET", "/", someone)) }()
 			time.Sleep(time.Second)
 			testnode.Remove(node, "flight")
 			time.Sleep(10 * time.Second)
-			if got := serve(h, request("GET", "/", someone)); got != http.StatusServiceUnavailable {
-				t.Errorf("without the limit: status %d, want 503", got)
-			}
-			if _, err := testnode.Define(node, jatah.Limit{Name: "flight", Rate: jatah.PerSecond(1)}); err != nil {
-				t.Fatal(err)
-			}
-			if got := serve(h, request("GET", "/", someone)); got != http.StatusServiceUnavailable {
-				t.Errorf("while it counts tokens: status %d, want 503", got)
-			}
-			if got := <-status; got != http.StatusOK {
-				t.Errorf("the first request: status %d", got)
-			}
+			expect.Equal(t, "status without the limit", serve(h, request("GET", "/", someone)), http.StatusServiceUnavailable)
+			testnode.Limit(t, node, jatah.Limit{Name: "flight", Rate: jatah.PerSecond(1)})
+			expect.Equal(t, "status while it counts tokens", serve(h, request("GET", "/", someone)),
+				http.StatusServiceUnavailable)
+			expect.Equal(t, "status of the first request", <-status, http.StatusOK)
 		})
 }

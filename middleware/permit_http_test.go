@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -53,13 +54,7 @@ func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
 				inner = mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{When: both.When,
 					Limits: []middleware.RuleLimit{forAll("none")}}}}).Middleware(work)
 			}
-			s := serveHTTP(t, mustNew(
-				t,
-				node,
-				middleware.Config{
-					Rules: []middleware.Rule{both, {Limits: []middleware.RuleLimit{forAll("flight")}}},
-				},
-			).Middleware(inner))
+			s := serveHTTP(t, ruleSetOf(t, node, both, ruleOf(forAll("flight"))).Middleware(inner))
 
 			if _, err := s.try("GET", "/panic", nil); err == nil {
 				t.Error("a handler that panics answers")
@@ -89,22 +84,16 @@ func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
 			if !sawGone.Load() {
 				t.Error("the handler did not notice that its client is gone; this test proves nothing")
 			}
-			if a := s.get(); a.StatusCode != 200 {
-				t.Errorf("after it: %d", a.StatusCode)
-			}
+			expect.Equal(t, "status after the handler", s.get().StatusCode, 200)
 			inFlight("after all have ended", 0)
 
 			at(3)
 			for range 5 {
-				if a := s.do("GET", "/closed", nil); a.StatusCode != 429 {
-					t.Errorf("on the route that is closed: %d", a.StatusCode)
-				}
+				expect.Equal(t, "status on the closed route", s.do("GET", "/closed", nil).StatusCode, 429)
 				inFlight("after a denial by the other limit", 0)
 			}
 			at(3.1)
-			if a := s.get(); a.StatusCode != 200 {
-				t.Errorf("at the end: %d", a.StatusCode)
-			}
+			expect.Equal(t, "status at the end", s.get().StatusCode, 200)
 		})
 	}
 }

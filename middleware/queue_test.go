@@ -4,11 +4,11 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -16,13 +16,8 @@ import (
 func TestTheMiddlewareWaitsForATurnInAQueue(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 5}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(
-			t,
-			node,
-			middleware.Config{FailOpen: true, Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{forAll("api")}}}},
-		)
 		began, served := time.Now(), []float64{}
-		h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		h := failingOpen(t, node, ruleOf(forAll("api")))(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 			served = append(served, time.Since(began).Seconds())
 		}))
 		for _, patience := range []time.Duration{time.Hour, time.Millisecond, time.Hour, time.Hour} {
@@ -30,9 +25,7 @@ func TestTheMiddlewareWaitsForATurnInAQueue(t *testing.T) {
 			h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
 			cancel()
 		}
-		if !slices.Equal(served, []float64{0, 1, 2}) {
-			t.Errorf("served after %v seconds", served)
-		}
+		expect.Equal(t, "seconds until each was served", served, []float64{0, 1, 2})
 	})
 }
 
@@ -41,7 +34,7 @@ func TestASlowRequestGivesNothingToTheNextWindow(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		use := forAll("api")
 		use.Counts = func(int) bool { return false }
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{use}}}})
+		e := ruleSetOf(t, node, ruleOf(use))
 		api, _ := node.Lookup("api")
 		var key string
 		e.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

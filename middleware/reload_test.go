@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
@@ -35,7 +36,7 @@ func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 								Ban:       &middleware.Ban{After: 2, Base: 10 * time.Millisecond, Max: time.Second},
 								SoftLimit: 0.5,
 								Limits: []middleware.RuleLimit{
-									{Limit: "a", Key: []middleware.KeyPart{middleware.Constant("all")}},
+									forAll("a"),
 									{Limit: "b", Key: key},
 								},
 							},
@@ -82,18 +83,12 @@ func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 				}
 			}
 			testnode.Remove(node, "a")
-			if _, err := testnode.Define(node, permits); err != nil {
-				t.Fatal(err)
-			}
+			testnode.Limit(t, node, permits)
 			build()
 			time.Sleep(5 * time.Second)
 			synctest.Wait()
-			if n := held(t, node, "a", "all"); n != 0 {
-				t.Errorf("%d permits are held at the end", n)
-			}
+			expect.Equal(t, "permits held at the end", held(t, node, "a", "all"), 0)
 			got := serve(current.Load().Middleware(http.NotFoundHandler()), request("GET", "/", someone, "K", "new"))
-			if got != http.StatusNotFound {
-				t.Errorf("at the end: status %d", got)
-			}
+			expect.Equal(t, "status at the end", got, http.StatusNotFound)
 		})
 }

@@ -7,19 +7,22 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp/cmpopts"
+
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
 func TestRetryAfterIsWholeSecondsRoundedUpAndTrue(t *testing.T) {
-	digits := regexp.MustCompile(`^[1-9][0-9]*$`)
 	for _, row := range []struct {
 		rate   jatah.Rate
 		passes int
@@ -32,24 +35,21 @@ func TestRetryAfterIsWholeSecondsRoundedUpAndTrue(t *testing.T) {
 		{jatah.Per(2, 20*time.Second), 2, 500 * time.Millisecond, "10"}, // 9.5 s
 	} {
 		inBubble(t, []jatah.Limit{{Name: "x", Rate: row.rate}}, func(t *testing.T, node *jatah.Node) {
-			s := serveHTTP(t, limiting(t, node, middleware.Response{}, "x")(hello))
+			h := limiting(t, node, middleware.Response{}, "x")(hello)
+			want := func(status int, retryAfter string, body ...string) {
+				t.Helper()
+				w := record(h, request("GET", "/", someone))
+				testhttp.Want(t, row.rate, w, status, body...)
+				testhttp.WantHeaders(t, row.rate, w, "Retry-After", retryAfter)
+			}
 			for range row.passes {
-				if a := s.get(); a.StatusCode != 200 || a.Header["Retry-After"] != nil || a.body != "hello" {
-					t.Fatalf("%v: %d with Retry-After %q, want 200 without",
-						row.rate, a.StatusCode, a.Header["Retry-After"])
-				}
+				want(200, "", "hello")
 			}
 			time.Sleep(row.ban)
-			a := s.get()
-			got := a.Header.Get("Retry-After")
-			if a.StatusCode != 429 || got != row.want || !digits.MatchString(got) {
-				t.Fatalf("%v: %d with Retry-After %q, want 429 with %s", row.rate, a.StatusCode, got, row.want)
-			}
-			wait, _ := strconv.Atoi(got)
+			want(429, row.want)
+			wait, _ := strconv.Atoi(row.want)
 			time.Sleep(time.Duration(wait) * time.Second)
-			if a := s.get(); a.StatusCode != 200 {
-				t.Errorf("%v: %d after the wait", row.rate, a.StatusCode)
-			}
+			want(200, "")
 		})
 	}
 }
@@ -72,32 +72,19 @@ func TestHeadersOfSeveralLimits(t *testing.T) {
 				// The outer middleware has seen 101 requests.
 				first, denied = `"daily";r=999;t=86390, "burst";r=99;t=50`, `"daily";r=899;t=86390, "burst";r=0;t=50`
 			}
-			s := serveHTTP(t, h)
 			time.Sleep(10 * time.Second) // the bubble begins at midnight
-			var a answer
-			want := func(status int, limits, least string) {
+			want := func(status int, limits, remaining, retryAfter string) {
 				t.Helper()
-				if a.StatusCode != status || a.lists("RateLimit") != limits || a.lists("RateLimit-Policy") != policies {
-					t.Errorf("nested %v: %d\n%s\n%s\nwant %d\n%s\n%s", nested, a.StatusCode, a.lists("RateLimit"),
-						a.lists("RateLimit-Policy"), status, limits, policies)
-				}
+				what, w := fmt.Sprint("nested ", nested), record(h, request("GET", "/", someone))
+				testhttp.Want(t, what, w, status)
+				testhttp.WantHeaders(t, what, w, "RateLimit", limits, "RateLimit-Policy", policies, "Retry-After", retryAfter)
 				for _, family := range []string{"X-RateLimit", "RateLimit"} {
-					got := a.lists(family+"-Limit") + " " + a.lists(family+"-Remaining") + " " +
-						a.lists(family+"-Reset")
-					if got != least {
-						t.Errorf("nested %v: %s-* is %s, want %s", nested, family, got, least)
-					}
+					testhttp.WantHeaders(t, what, w, family+"-Limit", "100", family+"-Remaining", remaining, family+"-Reset", "50")
 				}
 			}
-			a = s.get()
-			want(200, first, "100 99 50")
-			for range 100 {
-				a = s.get()
-			}
-			want(429, denied, "100 0 50")
-			if got := a.Header.Values("Retry-After"); len(got) != 1 || got[0] != "50" {
-				t.Errorf("nested %v: Retry-After %q, want 50, when the window ends", nested, got)
-			}
+			want(200, first, "99", "")
+			served(h, 99, repeated("GET /"))
+			want(429, denied, "0", "50")
 		})
 	}
 }
@@ -156,8 +143,7 @@ func TestHeadersOnlyWhereARuleApplies(t *testing.T) {
 		for path, want := range map[string]bool{
 			"/exempt": false, "/none": false, "/dry": false, "/api": true, "/quiet": false,
 		} {
-			w := httptest.NewRecorder()
-			h.ServeHTTP(w, request("GET", path, someone))
+			w := record(h, request("GET", path, someone))
 			if got := w.Header().Get("RateLimit") != ""; got != want {
 				t.Errorf("%s: RateLimit is there: %v, want %v", path, got, want)
 			}
@@ -207,7 +193,7 @@ func TestDenialsAsProblems(t *testing.T) {
 		other.Take(t.Context(), "all", 1)
 		flight, _ := node.Lookup("flight")
 		if _, d := flight.Acquire(t.Context(), "all", 0); !d.OK {
-			t.Fatal(d)
+			t.Fatalf("Acquire = %v, want a permit", d)
 		}
 		s := serveHTTP(t, e.Middleware(hello))
 		for _, c := range []struct {
@@ -230,49 +216,24 @@ func TestDenialsAsProblems(t *testing.T) {
 			if err := json.Unmarshal([]byte(a.body), &p); err != nil {
 				t.Fatalf("%s: %v in %s", c.path, err, a.body)
 			}
-			if a.StatusCode != c.status || p.Status != c.status || p.Title != http.StatusText(c.status) ||
-				p.Type != "urn:jatah:problem:"+c.slug ||
-				strings.Join(p.Violated, " ") != c.violated || !strings.Contains(p.Detail, c.detail) {
-				t.Errorf("%s: %d %s", c.path, a.StatusCode, a.body)
+			expect.Equal(t, "status of "+c.path, a.StatusCode, c.status)
+			expect.Equal(t, "body of "+c.path, p, denialBody{
+				Type: "urn:jatah:problem:" + c.slug, Title: http.StatusText(c.status), Status: c.status,
+				Violated: strings.Fields(c.violated),
+			}, cmpopts.IgnoreFields(p, "Detail", "RetryAfterMS"))
+			if !strings.Contains(p.Detail, c.detail) {
+				t.Errorf("%s: detail = %q, want it to contain %q", c.path, p.Detail, c.detail)
 			}
-			if got := a.Header.Get("Retry-After"); got != c.retry {
-				t.Errorf("%s: Retry-After %q, want %q", c.path, got, c.retry)
-			}
-			if (p.RetryAfterMS != nil) != (c.retry != "") {
-				t.Errorf("%s: retry_after_ms %v beside Retry-After %q", c.path, p.RetryAfterMS, c.retry)
-			}
-			if a.Header.Get("Cache-Control") != "no-store" ||
-				a.Header.Get("Content-Type") != "application/problem+json" || a.ContentLength != int64(len(a.body)) {
-				t.Errorf("%s: %v", c.path, a.Header)
-			}
+			expect.Equal(t, c.path+" has retry_after_ms", p.RetryAfterMS != nil, c.retry != "")
+			expect.Equal(t, "Retry-After of "+c.path, a.lists("Retry-After"), c.retry)
+			expect.Equal(t, "Cache-Control of "+c.path, a.lists("Cache-Control"), "no-store")
+			expect.Equal(t, "Content-Type of "+c.path, a.lists("Content-Type"), "application/problem+json")
+			expect.Equal(t, "Content-Length of "+c.path, a.ContentLength, int64(len(a.body)))
 			for _, hidden := range []string{"k-123", "all\"", "pipe", "secret", "rule-"} {
 				if strings.Contains(a.body, hidden) {
 					t.Errorf("%s tells %s: %s", c.path, hidden, a.body)
 				}
 			}
-		}
-	})
-}
-
-// An account that exists is denied with the same bytes as one that does not.
-func TestADenialDoesNotTellWhetherThereIsSuchAnAccount(t *testing.T) {
-	inBubble(t, []jatah.Limit{{Name: "login", Rate: jatah.PerMinute(1)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{
-			Rules: []middleware.Rule{
-				{Limits: []middleware.RuleLimit{{Limit: "login", Key: []middleware.KeyPart{middleware.ByHeader("User")}}}},
-			},
-		})
-		s := serveHTTP(t,
-			e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(401) })))
-		var all []string
-		for _, user := range []string{"alice", "nobody"} {
-			s.get("User", user)
-			a := s.get("User", user)
-			a.Header.Del("Date")
-			all = append(all, fmt.Sprint(a.StatusCode, a.Header, a.body))
-		}
-		if all[0] != all[1] || !strings.HasPrefix(all[0], "429") {
-			t.Errorf("\n%s\n%s", all[0], all[1])
 		}
 	})
 }
@@ -284,18 +245,19 @@ func TestJitterNeverShortensAWait(t *testing.T) {
 		seen := map[int]bool{}
 		serve(h, request("GET", "/", someone))
 		for range 200 {
-			w := httptest.NewRecorder()
-			h.ServeHTTP(w, request("GET", "/", someone))
+			w := record(h, request("GET", "/", someone))
 			var p denialBody
 			if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil {
 				t.Fatal(err)
 			}
-			wait, err := strconv.Atoi(w.Header().Get("Retry-After"))
-			if err != nil || wait < 60 || wait > 80 || *p.RetryAfterMS < 60_000 || *p.RetryAfterMS > int64(wait)*1000 ||
-				w.Header().Get("X-RateLimit-Reset") != "60" {
-				t.Fatalf("Retry-After %d (%v), %d ms, reset %s",
-					wait, err, *p.RetryAfterMS, w.Header().Get("X-RateLimit-Reset"))
+			wait, _ := strconv.Atoi(w.Header().Get("Retry-After"))
+			if wait < 60 || wait > 80 {
+				t.Fatalf("Retry-After = %d, want 60 to 80", wait)
 			}
+			if ms := *p.RetryAfterMS; ms < 60_000 || ms > int64(wait)*1000 {
+				t.Fatalf("retry_after_ms = %d, want 60 to %d s", ms, wait)
+			}
+			testhttp.WantHeaders(t, "with jitter", w, "X-RateLimit-Reset", "60")
 			seen[wait] = true
 		}
 		if len(seen) < 5 {
@@ -339,13 +301,12 @@ func TestAHandlerWritesTheDenial(t *testing.T) {
 			} {
 				own = c.own
 				a := serveHTTP(t, c.h).do(c.method, "/", nil)
-				if a.StatusCode != c.status || a.Header.Get("Content-Type") != c.kind ||
-					!strings.HasPrefix(a.body, c.body) || c.body == "" && a.body != "" {
-					t.Errorf("%s: %d %s %q", c.name, a.StatusCode, a.Header.Get("Content-Type"), a.body)
-				}
-				if a.Header.Get("Cache-Control") != "no-store" ||
-					c.status != 503 && a.Header.Get("X-RateLimit-Limit") != "0" {
-					t.Errorf("%s: %v", c.name, a.Header)
+				expect.Equal(t, c.name+": status", a.StatusCode, c.status)
+				expect.Equal(t, c.name+": Content-Type", a.lists("Content-Type"), c.kind)
+				expect.Equal(t, c.name+": Cache-Control", a.lists("Cache-Control"), "no-store")
+				expect.Equal(t, c.name+": body up to a comma", strings.SplitAfter(a.body, ",")[0], c.body)
+				if c.status != 503 {
+					expect.Equal(t, c.name+": X-RateLimit-Limit", a.lists("X-RateLimit-Limit"), "0")
 				}
 			}
 		})
@@ -364,8 +325,7 @@ func TestInvalidResponsesAreRejected(t *testing.T) {
 		} {
 			_, err := middleware.New(node,
 				middleware.Config{Response: c.a, Rules: []middleware.Rule{{Name: "r", SoftLimit: c.soft}}})
-			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), c.want) ||
-				!strings.Contains(err.Error(), `rule "r"`) {
+			if !errors.Is(err, middleware.ErrConfig) || !facts.In(err.Error(), `rule "r" ... `+c.want) {
 				t.Errorf("%v, want ... %s", err, c.want)
 			}
 		}

@@ -8,18 +8,10 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// lone is a node with a limit of ten.
-func lone(t *testing.T) (*jatah.Node, *jatah.Limiter) {
-	t.Helper()
-	node := testnode.Start(t, jatah.Config{})
-	return node, testnode.Limit(t, node, jatah.Limit{Name: "api", Rate: jatah.PerDay(10)})
-}
-
 // A request that fallback allow admitted took no tokens. Only its extra cost is charged.
 func TestWhatWasOnlyAllowedGivesNothingBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node, l := lone(t)
-		defer node.Close()
+		l := testnode.Limit(t, testnode.Start(t, jatah.Config{}), jatah.Limit{Name: "api", Rate: jatah.PerDay(10)})
 		l.Take(t.Context(), "k", 6)
 		for _, c := range []struct {
 			d      jatah.Decision

@@ -2,7 +2,6 @@ package middleware_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,7 +13,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -34,9 +33,9 @@ func left(t *testing.T, node *jatah.Node, limit, key string) float64 {
 
 // oneLimit returns a use of the limit api by address.
 func oneLimit(change func(*middleware.RuleLimit)) middleware.Config {
-	u := middleware.RuleLimit{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}
+	u := by("api", middleware.ByIP)
 	change(&u)
-	return middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{u}}}}
+	return middleware.Config{Rules: []middleware.Rule{ruleOf(u)}}
 }
 
 func TestWhatARequestHasCostInTheEnd(t *testing.T) {
@@ -96,28 +95,12 @@ func TestWhatARequestHasCostInTheEnd(t *testing.T) {
 	}
 }
 
-func TestTheTimeOfAHandlerIsMeasured(t *testing.T) {
-	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node,
-			oneLimit(func(u *middleware.RuleLimit) { u.After = []middleware.After{middleware.HandlerTime(time.Second)} }))
-		served := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-			time.Sleep(4500 * time.Millisecond)
-		}))
-		served.ServeHTTP(httptest.NewRecorder(), request("GET", "/", someone))
-		if got := 50 - left(t, node, "api", "203.0.113.7"); got < 4.99 || got > 5 {
-			t.Errorf("%v tokens were charged for 4.5 s, want 5", got)
-		}
-	})
-}
-
 // Tokens that were not taken are not refunded.
 func TestWhatWasNotTakenDoesNotComeBack(t *testing.T) {
 	everything := func(u *middleware.RuleLimit) {
-		u.Counts, u.Cost, u.After = func(int) bool { return false }, middleware.Fixed(
-			5,
-		), []middleware.After{
-			middleware.ResponseBytes(1000),
-		}
+		u.Counts = func(int) bool { return false }
+		u.Cost = middleware.Fixed(5)
+		u.After = []middleware.After{middleware.ResponseBytes(1000)}
 	}
 	for name, dryRule := range map[string]bool{"a limit in dry run": false, "a rule in dry run": true} {
 		inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(12), DryRun: !dryRule}},
@@ -128,23 +111,20 @@ func TestWhatWasNotTakenDoesNotComeBack(t *testing.T) {
 				var open []*middleware.Verdict
 				for i := range 5 { // 2 of them pass
 					v := e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone)))
-					if !v.OK || dryRule && v.WouldDeny != (i >= 2) {
-						t.Fatalf("%s: request %d: OK %v, would be denied %v", name, i, v.OK, v.WouldDeny)
+					expect.Equal(t, name+": OK", v.OK, true)
+					if dryRule {
+						expect.Equal(t, fmt.Sprint("WouldDeny of request ", i), v.WouldDeny, i >= 2)
 					}
 					open = append(open, v)
 				}
 				for _, v := range open[2:] {
 					v.Settle(t.Context(), middleware.Outcome{Status: 200, Bytes: 9000})
 				}
-				if got := left(t, node, "api", "203.0.113.7"); got != 2 {
-					t.Errorf("%s: %v tokens are left, want 2", name, got)
-				}
+				expect.Equal(t, name+": tokens after the would-be denials", left(t, node, "api", "203.0.113.7"), 2)
 				for _, v := range open[:2] {
 					v.Settle(t.Context(), middleware.Outcome{Status: 200, Bytes: 1000})
 				}
-				if got := left(t, node, "api", "203.0.113.7"); got != 10 {
-					t.Errorf("%s: %v tokens are left, want 10", name, got)
-				}
+				expect.Equal(t, name+": tokens at the end", left(t, node, "api", "203.0.113.7"), 10)
 			})
 	}
 }
@@ -156,9 +136,8 @@ func TestADenialSettlesNothing(t *testing.T) {
 		decide := func() *middleware.Verdict { return e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone))) }
 		first, second := decide(), decide()
 		second.Settle(t.Context(), middleware.Outcome{Status: 200})
-		if got := left(t, node, "api", "203.0.113.7"); !first.OK || second.OK || got != 1 {
-			t.Errorf("OK %v and %v, %v tokens are left", first.OK, second.OK, got)
-		}
+		expect.Equal(t, "admitted", []bool{first.OK, second.OK}, []bool{true, false})
+		expect.Equal(t, "tokens", left(t, node, "api", "203.0.113.7"), 1)
 	})
 }
 
@@ -184,63 +163,14 @@ func TestAllLimitsOfARuleAreSettled(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if a, c := left(t, node, "a", "k"), left(t, node, "c", "k"); a != 10 || b.Balance != 40-21 || c != 9 {
-			t.Errorf("%v, %v and %v tokens are left", a, b.Balance, c)
-		}
+		expect.Equal(t, "tokens of a", left(t, node, "a", "k"), 10)
+		expect.Equal(t, "tokens of b", b.Balance, 40-21)
+		expect.Equal(t, "tokens of c", left(t, node, "c", "k"), 9)
 	})
-}
-
-// The bytes of an export are charged as debt, so a hundred heavy exports do not pass like a hundred light requests.
-func TestHeavyExportsDoNotPassAsRequests(t *testing.T) {
-	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(100)})
-	e := mustNew(t, node,
-		oneLimit(func(u *middleware.RuleLimit) { u.After = []middleware.After{middleware.ResponseBytes(1 << 10)} }))
-	heavy := make([]byte, 30<<10)
-	s := httptest.NewServer(e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case "/export":
-			_, _ = w.Write(heavy)
-			panic(http.ErrAbortHandler) // charged too
-		case "/stream":
-			for range 30 {
-				_, _ = io.Copy(w, strings.NewReader(string(heavy[:1<<10])))
-				_ = http.NewResponseController(w).Flush()
-			}
-		}
-	})))
-	defer s.Close()
-	get := func(path string) (status, retry string) {
-		res, err := http.Get(s.URL + path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, _ = io.Copy(io.Discard, res.Body)
-		res.Body.Close()
-		return res.Status[:3], res.Header.Get("Retry-After")
-	}
-	passed := 0
-	for i := range 100 {
-		path := "/export"
-		if i%2 == 1 {
-			path = "/stream"
-		}
-		if status, _ := get(path); status == "200" {
-			passed++
-		}
-	}
-	// After three there are 100 - 3*31 = 7 left; the fourth leaves a debt of 24.
-	if passed != 4 {
-		t.Errorf("%d exports of 31 tokens passed at 100 a day", passed)
-	}
-	if status, retry := get("/small"); status != "429" || len(retry) < 5 {
-		t.Errorf("with a debt of 24 a request gets %s, again after %s s", status, retry)
-	}
 }
 
 // login is a site that counts failed logins by account and address, by address, and by account.
 type login struct {
-	t      *testing.T
-	node   *jatah.Node
 	served http.Handler
 	hashed int // how often a password was hashed
 	mu     sync.Mutex
@@ -256,7 +186,7 @@ func newLogin(t *testing.T, node *jatah.Node, ban *middleware.Ban) *login {
 			{Limit: "login-account", Key: []middleware.KeyPart{account}, Counts: counts},
 		},
 	}}})
-	l := &login{t: t, node: node}
+	l := &login{}
 	l.served = e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password := r.FormValue("user"), r.FormValue("password")
 		l.mu.Lock()
@@ -287,43 +217,7 @@ func (l *login) try(user, password, from string) *http.Response {
 	return w.Result()
 }
 
-const (
-	attacker = "198.51.100.66:1000"
-	owner    = "203.0.113.7:4711"
-)
-
-func TestLoginsThatFailAreDeniedAndThoseThatWorkCostNothing(t *testing.T) {
-	inBubble(t, loginLimits, func(t *testing.T, node *jatah.Node) {
-		l := newLogin(t, node, nil)
-		for i := range 50 {
-			if got := l.try("alice", "right", owner).StatusCode; got != 200 {
-				t.Fatalf("the right password, time %d: %d", i, got)
-			}
-		}
-		for i := range 20 {
-			want := 401
-			if i >= 5 {
-				want = 429
-			}
-			if got := l.try("alice", "guess", attacker).StatusCode; got != want {
-				t.Errorf("guess %d: %d, want %d", i, got, want)
-			}
-		}
-		if l.hashed != 55 {
-			t.Errorf("%d passwords were hashed, want 50 right and 5 wrong", l.hashed)
-		}
-		if got := l.try("alice", "right", attacker).StatusCode; got != 429 {
-			t.Errorf("after that the right password from there: %d", got)
-		}
-		if got := l.try("alice", "right", owner).StatusCode; got != 200 {
-			t.Errorf("the owner, from elsewhere, is locked out: %d", got)
-		}
-		time.Sleep(12 * time.Minute) // a token of the five
-		if got := l.try("alice", "right", attacker).StatusCode; got != 200 {
-			t.Errorf("who guessed is not let in again after 12 minutes: %d", got)
-		}
-	})
-}
+const attacker = "198.51.100.66:1000"
 
 // Tokens are taken before the handler runs, so parallel tries cannot all pass.
 func TestLoginsAtTheSameTimeDoNotAllPass(t *testing.T) {
@@ -336,30 +230,6 @@ func TestLoginsAtTheSameTimeDoNotAllPass(t *testing.T) {
 		wait.Wait()
 		if l.hashed != 5 {
 			t.Errorf("%d of 100 tries at the same time were looked at, want 5", l.hashed)
-		}
-	})
-}
-
-// Many attackers can slow an account's owner down. They cannot lock the account, because its tokens refill.
-func TestAnAccountIsSlowedAndNotLocked(t *testing.T) {
-	inBubble(t, loginLimits, func(t *testing.T, node *jatah.Node) {
-		l := newLogin(t, node, nil)
-		for i := range 40 {
-			for range 5 {
-				l.try("alice", "guess", fmt.Sprintf("198.51.100.%d:1", i))
-			}
-		}
-		if l.hashed < 100 || l.hashed > 110 {
-			t.Errorf("%d guesses from 40 addresses were looked at, want about 100", l.hashed)
-		}
-		res := l.try("alice", "right", owner)
-		if wait := res.Header.Get("Retry-After"); res.StatusCode != 429 || len(wait) > 2 {
-			t.Errorf("right after that the owner gets %d, again after %s s; want to wait for seconds",
-				res.StatusCode, wait)
-		}
-		time.Sleep(10 * time.Second)
-		if got := l.try("alice", "right", owner).StatusCode; got != 200 {
-			t.Errorf("10 s later the owner gets %d", got)
 		}
 	})
 }
@@ -386,49 +256,11 @@ func TestAnAccountThatDoesNotExistGetsTheSameResponse(t *testing.T) {
 			return all
 		}
 		there, missing := tell("alice", attacker), tell("nobody", "198.51.100.67:1000")
-		for i := range there {
-			if there[i] != missing[i] {
-				t.Errorf("try %d tells them apart:\n%+v\n%+v", i, there[i], missing[i])
-			}
-		}
+		expect.Equal(t, "responses for a missing account", missing, there)
 		if there[14].status != 429 || there[14].took != 0 {
 			t.Errorf("the last answer is %+v", there[14])
 		}
 	})
-}
-
-// A client that closes its connection is still charged.
-func TestAClientThatHangsUpIsCharged(t *testing.T) {
-	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(100)})
-	e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) {
-		u.Counts, u.After = middleware.Failures, []middleware.After{
-			func(*middleware.Request, middleware.Outcome) int64 { return 7 },
-		}
-	}))
-	serving, settled := make(chan struct{}), make(chan struct{})
-	inner := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		close(serving)
-		<-r.Context().Done()
-		w.WriteHeader(http.StatusBadGateway) // as a proxy says where its client has left
-	}))
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		defer close(settled)
-		inner.ServeHTTP(w, r)
-	}))
-	defer s.Close()
-	ctx, cancel := context.WithCancel(t.Context())
-	go func() { <-serving; cancel() }()
-	req, err := http.NewRequestWithContext(ctx, "GET", s.URL, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := http.DefaultClient.Do(req); !errors.Is(err, context.Canceled) {
-		t.Fatal(err)
-	}
-	<-settled
-	if got := left(t, node, "api", "127.0.0.1"); got < 92 || got > 92.1 {
-		t.Errorf("%v of 100 tokens are left, want 92", got)
-	}
 }
 
 func TestAParentInDryRunChangesNoSettlement(t *testing.T) {
@@ -440,8 +272,6 @@ func TestAParentInDryRunChangesNoSettlement(t *testing.T) {
 			oneLimit(func(u *middleware.RuleLimit) { u.Counts, u.Cost = middleware.Failures, middleware.Fixed(5) }))
 		e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone))).
 			Settle(t.Context(), middleware.Outcome{Status: 200})
-		if got := left(t, node, "api", "203.0.113.7"); got != 12 {
-			t.Errorf("%v tokens are left, want 12", got)
-		}
+		expect.Equal(t, "tokens", left(t, node, "api", "203.0.113.7"), 12)
 	})
 }

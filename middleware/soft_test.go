@@ -1,6 +1,7 @@
 package middleware_test
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -8,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -23,12 +26,9 @@ func TestASoftLimitBeforeDenial(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{
-				Name: "login",
-				When: []middleware.Condition{middleware.Path("/login")},
-				Limits: []middleware.RuleLimit{
-					forAll("login"),
-					forAll("daily"),
-				},
+				Name:      "login",
+				When:      []middleware.Condition{middleware.Path("/login")},
+				Limits:    []middleware.RuleLimit{forAll("login"), forAll("daily")},
 				SoftLimit: 0.7,
 			},
 			{Name: "exempt", When: []middleware.Condition{middleware.Path("/exempt")}},
@@ -42,28 +42,22 @@ func TestASoftLimitBeforeDenial(t *testing.T) {
 			if i >= 7 && i <= 10 { // 70 % of 10; then denied
 				want = "login"
 			}
-			if got := w.Header().Get("Jatah-Soft"); got != want || w.Header().Get("Seen") != want ||
-				(w.Code == 429) != (i > 10) {
-				t.Errorf("request %d: status %d, header %q, the handler saw %q, want %q",
-					i, w.Code, got, w.Header().Get("Seen"), want)
-			}
+			what := fmt.Sprint("request ", i)
+			testhttp.WantHeaders(t, what, w, "Jatah-Soft", want, "Seen", want)
+			expect.Equal(t, what+" denied", w.Code == 429, i > 10)
 			if r.Header.Get("Jatah-Soft") != "made up" {
 				t.Error("the request of the caller was changed")
 			}
 		}
-		if s := e.Stats()[0]; s.Soft != 4 || s.Admitted != 10 {
-			t.Errorf("counters %+v, want 4 soft", s)
-		}
+		expect.Equal(t, "counters", e.Stats()[0], middleware.RuleStats{Rule: "login", Admitted: 10, Denied: 2, Soft: 4})
 		for _, path := range []string{"/exempt", "/none"} { // what is made up is believed nowhere
-			w := httptest.NewRecorder()
-			h.ServeHTTP(w, request("GET", path, someone, "Jatah-Soft", "made up"))
+			w := record(h, request("GET", path, someone, "Jatah-Soft", "made up"))
 			if got := w.Header().Get("Seen"); got != "" || w.Code != 200 {
 				t.Errorf("%s: the handler saw %q", path, got)
 			}
 		}
 		time.Sleep(time.Minute) // it ends by itself
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, request("POST", "/login", someone))
+		w := record(h, request("POST", "/login", someone))
 		if w.Code != 200 || w.Header()["Jatah-Soft"] != nil {
 			t.Errorf("a minute later: %d, %v", w.Code, w.Header()["Jatah-Soft"])
 		}
@@ -80,11 +74,8 @@ func TestASoftLimitInDryRunIsOnlyCounted(t *testing.T) {
 			},
 		}})
 		for range 4 {
-			w := httptest.NewRecorder()
-			e.Middleware(seen("Jatah-Soft")).ServeHTTP(w, request("GET", "/", someone, "Jatah-Soft", "made up"))
-			if w.Header().Get("Seen") != "" || w.Header().Get("Jatah-Soft") != "" {
-				t.Errorf("headers %v", w.Header())
-			}
+			w := record(e.Middleware(seen("Jatah-Soft")), request("GET", "/", someone, "Jatah-Soft", "made up"))
+			testhttp.WantHeaders(t, "in dry run", w, "Seen", "", "Jatah-Soft", "")
 		}
 		if s := e.Stats()[0]; s.Soft != 3 {
 			t.Errorf("counters %+v, want 3 soft", s)
@@ -98,10 +89,7 @@ func TestALimitInDryRunNeitherWarnsNorHidesAnEnforcedOne(t *testing.T) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{Limits: []middleware.RuleLimit{forAll("dry"), forAll("api")}, SoftLimit: 0.5},
 		}})
-		w := httptest.NewRecorder()
-		e.Middleware(seen(middleware.SoftHeader)).ServeHTTP(w, request("GET", "/", someone))
-		if w.Header().Get("Seen") != "" || w.Header().Get("X-RateLimit-Remaining") != "49" {
-			t.Errorf("headers %v, want no warning and 49 left", w.Header())
-		}
+		w := record(e.Middleware(seen(middleware.SoftHeader)), request("GET", "/", someone))
+		testhttp.WantHeaders(t, "beside a dry run", w, "Seen", "", "X-RateLimit-Remaining", "49")
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -29,10 +30,7 @@ func TestHandlersThatAreLeftBehind(t *testing.T) {
 		}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{
-				Limits: []middleware.RuleLimit{
-					{Limit: "flight", Key: []middleware.KeyPart{middleware.Constant("all")}},
-					user,
-				},
+				Limits:    []middleware.RuleLimit{forAll("flight"), user},
 				SoftLimit: 0.5,
 			},
 		}})
@@ -44,8 +42,7 @@ func TestHandlersThatAreLeftBehind(t *testing.T) {
 				}
 				_, _ = fmt.Fprint(w, r.URL.Path, r.Pattern)
 				time.Sleep(2 * time.Millisecond)
-				if body, err := io.ReadAll(r.Body); err == nil && len(body) > 0 &&
-					!bytes.Contains(body, []byte(r.Header.Get("User"))) {
+				if body, _ := io.ReadAll(r.Body); len(body) > 0 && !bytes.Contains(body, []byte(r.Header.Get("User"))) {
 					t.Errorf("%s has the body %s", r.Header.Get("User"), body)
 				}
 			}
@@ -76,8 +73,6 @@ func TestHandlersThatAreLeftBehind(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if n := held(t, node, "flight", "all"); n != 0 {
-			t.Errorf("%d permits are held at the end", n)
-		}
+		expect.Equal(t, "permits held at the end", held(t, node, "flight", "all"), 0)
 	})
 }

@@ -1,7 +1,6 @@
 package middleware_test
 
 import (
-	"encoding/json"
 	"net/http/httptest"
 	"strconv"
 	"testing"
@@ -9,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -65,22 +66,20 @@ func TestAnUnresponsiveOwnerIsNoReachedLimit(t *testing.T) {
 							here++
 							continue
 						}
-						var p denialBody
-						wait, _ := strconv.Atoi(w.Header().Get("Retry-After"))
-						if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil || w.Code != c.status ||
-							p.Type != "urn:jatah:problem:"+c.slug || wait < 1 {
-							t.Fatalf("%d, Retry-After %d, %s, want %d %s", w.Code, wait, w.Body, c.status, c.slug)
+						testhttp.Want(t, node.Name(), w, c.status, `"type":"urn:jatah:problem:`+c.slug+`"`)
+						if wait, _ := strconv.Atoi(w.Header().Get("Retry-After")); wait < 1 {
+							t.Fatalf("Retry-After = %d, want at least 1", wait)
 						}
 					}
 					passed += here
 					if here < c.least || here > c.most {
 						t.Errorf("%s admits %d, want %d to %d", node.Name(), here, c.least, c.most)
 					}
-					s := e.Stats()[0]
-					if c.unavailable && (s.Unavailable != 200 || s.Denied != 0) ||
-						!c.unavailable && (s.Unavailable != 0 || s.Admitted+s.Denied != 200) {
-						t.Errorf("counted as %+v", s)
+					want := middleware.RuleStats{Rule: "rule-1", Admitted: uint64(here), Denied: uint64(200 - here)}
+					if c.unavailable {
+						want.Denied, want.Unavailable = 0, 200
 					}
+					expect.Equal(t, "counters", e.Stats()[0], want)
 					if got := len(e.Bans("", 0)) > 0; got != c.hit {
 						t.Errorf("a client has denials on its account: %v, want %v", got, c.hit)
 					}
@@ -95,9 +94,9 @@ func TestAnUnresponsiveOwnerIsNoReachedLimit(t *testing.T) {
 				time.Sleep(8 * time.Second)
 				cluster.Net.Heal()
 				time.Sleep(4 * time.Second)
-				if st, err := api.Peek(t.Context(), "all"); err != nil ||
-					c.fallback != jatah.FallbackAllow && st.Remaining > int64(100-passed) {
-					t.Errorf("%d were admitted during the cut, and %+v is left, %v", passed, st, err)
+				st, err = api.Peek(t.Context(), "all")
+				if lost := c.fallback != jatah.FallbackAllow && st.Remaining > int64(100-passed); err != nil || lost {
+					t.Errorf("after the partition: got %d left, %v, want at most %d", st.Remaining, err, 100-passed)
 				}
 			})
 		})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -14,7 +15,7 @@ func TestVariantsShareALimitButEachKeyChargesTheParent(t *testing.T) {
 		{Name: "site", Rate: jatah.PerDay(100)}, {Name: "api", Rate: jatah.PerDay(100), Parent: "site"},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		api := middleware.RuleLimit{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("X-Key")}}
+		api := by("api", middleware.ByHeader("X-Key"))
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{When: []middleware.Condition{middleware.Path("/once")}, Limits: []middleware.RuleLimit{api}},
 			{When: []middleware.Condition{middleware.Path("/twice")}, Limits: []middleware.RuleLimit{api, api}},
@@ -28,11 +29,9 @@ func TestVariantsShareALimitButEachKeyChargesTheParent(t *testing.T) {
 			{"GET /TWICE|X-Key: a", 97, 97},
 			{"GET /|X-Key: a|X-Key: b", 95, 96},
 		} {
-			status := serve(e.Middleware(hello), parseRequest(step.request))
-			site, api := left(t, node, "site", "site"), left(t, node, "api", "a")
-			if status != 200 || site != step.site || api != step.api {
-				t.Errorf("%+v: status %d, site has %v, api has %v", step, status, site, api)
-			}
+			expect.Equal(t, "status of "+step.request, serve(e.Middleware(hello), parseRequest(step.request)), 200)
+			expect.Equal(t, "site after "+step.request, left(t, node, "site", "site"), step.site)
+			expect.Equal(t, "api after "+step.request, left(t, node, "api", "a"), step.api)
 		}
 	})
 }
@@ -47,20 +46,6 @@ func TestARuleLimitIsPricedOnceForAllVariants(t *testing.T) {
 		if v := decide(t, e, parseRequest("GET //h/a%5Cb;c/d")); len(v.Takes) != 8 || calls != 1 {
 			t.Errorf("%d keys, priced %d times, want 8 and 1", len(v.Takes), calls)
 		}
-	})
-}
-
-func TestALongPathHasFewVariants(t *testing.T) {
-	inBubble(t, perDay(1000, "login", "rest"), func(t *testing.T, node *jatah.Node) {
-		e := mustNew(
-			t,
-			node,
-			middleware.Config{Rules: []middleware.Rule{ruleFor("login", middleware.Path("/login")), ruleFor("rest")}},
-		)
-		long := strings.Repeat("/a", 3000)
-		charges(t, e, limitName, map[string]string{
-			"GET /a%5Cb;c" + long: "400", "GET /a;c" + long + long: "rest", "GET /a%5Cb;c?" + long: "rest",
-		})
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -62,9 +63,10 @@ func TestUnknownNamesAreReported(t *testing.T) {
 					t.Errorf("got %d warnings in 90 s, want 2", got)
 				}
 				d, _ := node.Inspect().Doctor(t.Context())
-				if got := fmt.Sprint(d.Findings); !strings.Contains(got, c.finding) || len(got) > 400 || d.Findings[0].Note {
+				if got := fmt.Sprint(d.Findings); !strings.Contains(got, c.finding) || len(got) > 400 {
 					t.Errorf("got findings %s, want a short problem with %s", got, c.finding)
 				}
+				expect.Equal(t, "the finding is only a note", d.Findings[0].Note, false)
 				time.Sleep(10 * time.Minute)
 				if d, err := node.Inspect().Doctor(t.Context()); err != nil || len(d.Findings) > 0 {
 					t.Errorf("ten minutes later: got %v, %v, want no findings", d.Findings, err)

@@ -1,13 +1,12 @@
 package middleware_test
 
 import (
-	"errors"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -80,23 +79,17 @@ func TestAnUnreadableBodyIsRejected(t *testing.T) {
 			cfg.Rules = append(cfg.Rules, middleware.Rule{}) // an exemption to escape to
 			e := mustNew(t, node, cfg)
 			for text, reason := range unreadable {
-				w := httptest.NewRecorder()
-				e.Middleware(hello).ServeHTTP(w, parseRequest(text))
+				w := record(e.Middleware(hello), parseRequest(text))
 				if w.Code != 400 || !strings.Contains(w.Body.String(), reason) {
 					t.Errorf("%s, %.100q: %d %s, want 400 and %q", name, text, w.Code, w.Body, reason)
 				}
 			}
-			if v := decideWithoutBody(t, e, parseRequest(post)); v.OK || !errors.Is(v.Err, middleware.ErrRequest) {
-				t.Errorf("%s in forward auth: OK %v, %v", name, v.OK, v.Err)
-			}
+			wantVerdict(t, name+" in forward auth", decideWithoutBody(t, e, parseRequest(post)),
+				verdict{Err: middleware.ErrRequest})
 			r := parseRequest(post)
 			r.Body, r.ContentLength = &tracked{Reader: failing(body)}, -1
-			if status := serve(e.Middleware(hello), r); status != 400 {
-				t.Errorf("%s, a truncated body: status %d", name, status)
-			}
-			if status := serve(e.Middleware(hello), parseRequest(post+"||"+body)); status != 200 {
-				t.Errorf("%s, a readable body: status %d", name, status)
-			}
+			expect.Equal(t, name+": status of a truncated body", serve(e.Middleware(hello), r), 400)
+			expect.Equal(t, name+": status of a readable body", serve(e.Middleware(hello), parseRequest(post+"||"+body)), 200)
 		}
 	})
 }

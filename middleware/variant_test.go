@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -53,7 +54,7 @@ func ruleFor(name string, when ...middleware.Condition) middleware.Rule {
 	return middleware.Rule{
 		Name:   name,
 		When:   when,
-		Limits: []middleware.RuleLimit{{Limit: name, Key: []middleware.KeyPart{middleware.ByIP}}},
+		Limits: []middleware.RuleLimit{by(name, middleware.ByIP)},
 	}
 }
 
@@ -320,7 +321,7 @@ func TestNoVariantMakesARequestCheap(t *testing.T) {
 		}
 		charges(t, costing(middleware.Cost{}), costText, map[string]string{
 			"GET /EXPORT": "50", "GET /export;x": "50", "GET /Export.csv/": "50", "GET /reportall": "40",
-			"GET /Search/a": "5", "GET /search": "5", "GET /exports": "1",
+			"GET /Search/a": "5", "GET /search": "5", "GET /exports": "1", "GET //export": "50",
 			"GET /all.csv%20": "30", "GET /all.csv.json": "30", "GET /all": "1",
 			"GET /health": "0", "GET /HEALTH": "1", "GET /health;x": "1", "GET /static/A.css": "0",
 		})
@@ -361,9 +362,8 @@ func TestTheRulesOfAllVariantsAreChargedOnceOrNotAtAll(t *testing.T) {
 				t.Errorf("status %d with %v left, want %d with 90", status, tokens, want)
 			}
 		}
-		if s := e.Stats()[0]; s.Admitted != 1 || s.Denied != 1 || held(t, node, "flight", "k") != 0 {
-			t.Errorf("the counters are %+v, or a permit is still held", s)
-		}
+		expect.Equal(t, "counters", e.Stats()[0], middleware.RuleStats{Rule: "export", Admitted: 1, Denied: 1})
+		expect.Equal(t, "permits held at the end", held(t, node, "flight", "k"), 0)
 	})
 }
 
@@ -373,8 +373,7 @@ func TestTheVariantsOfARequestAreBounded(t *testing.T) {
 		count := middleware.ConditionFunc(func(*middleware.Request) bool { calls++; return true })
 		tried := ruleFor("tried", middleware.Method("PUT"))
 		tried.DryRun = true
-		e := mustNew(t, node,
-			middleware.Config{Rules: []middleware.Rule{tried, ruleFor("login", count, middleware.Path("/a/login"))}})
+		e := ruleSetOf(t, node, tried, ruleFor("login", count, middleware.Path("/a/login")))
 		charges(t, e, limitName, map[string]string{"post //h/a%5CLOGIN.json;x?_method=get": "400"})
 		if calls > 32 {
 			t.Errorf("%d variants were tried", calls)
@@ -397,7 +396,9 @@ func TestALongRequestHasFewerVariants(t *testing.T) {
 		if calls > 8 {
 			t.Errorf("%d variants were tried", calls)
 		}
+		deep := strings.Repeat("/a", 3000)
 		charges(t, e, limitName, map[string]string{
+			"GET /a%5Cb;c" + deep: "400", "GET /a;c" + deep + deep: "rest", "GET /a%5Cb;c?" + deep: "rest",
 			fourWays: "rest", "GET /LOGIN.json|Cookie: a=" + long: "login, rest",
 			"GET /a|Cookie: a=" + strings.Repeat(long, 10): "rest",
 		})

@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // through serves one request with a wrapped writer. It returns the response and the writer's record.
@@ -71,10 +73,9 @@ func TestTheResponseIsRecorded(t *testing.T) {
 		}, 200, 0},
 	} {
 		res, body, noted := through(t, 0, c.h)
-		if noted.status != c.status || noted.bytes != c.bytes || int64(len(body)) != c.bytes {
-			t.Errorf("%s: noted %d with %d bytes, want %d with %d",
-				c.name, noted.status, noted.bytes, c.status, c.bytes)
-		}
+		expect.Equal(t, c.name+": recorded status", noted.status, c.status)
+		expect.Equal(t, c.name+": recorded bytes", noted.bytes, c.bytes)
+		expect.Equal(t, c.name+": bytes sent", int64(len(body)), c.bytes)
 		if c.status != 0 && res.StatusCode != c.status {
 			t.Errorf("%s: the client saw %d", c.name, res.StatusCode)
 		}
@@ -129,10 +130,11 @@ func (c *copied) ReadFrom(r io.Reader) (int64, error) { c.calls++; return io.Cop
 func TestReadFromReachesTheWriterBelow(t *testing.T) {
 	below := &copied{ResponseWriter: httptest.NewRecorder()}
 	noted := &writer{ResponseWriter: below}
-	if n, err := io.Copy(noted, io.LimitReader(strings.NewReader("hello, world"), 5)); n != 5 ||
-		err != nil || below.calls != 1 || noted.bytes != 5 {
-		t.Errorf("%d bytes (%v), %d calls, noted %d", n, err, below.calls, noted.bytes)
+	if n, err := io.Copy(noted, io.LimitReader(strings.NewReader("hello, world"), 5)); n != 5 || err != nil {
+		t.Errorf("Copy = %d, %v, want 5", n, err)
 	}
+	expect.Equal(t, "calls of ReadFrom", below.calls, 1)
+	expect.Equal(t, "recorded bytes", noted.bytes, 5)
 }
 
 func TestHTTP2CanBeFlushedAndNotHijacked(t *testing.T) {
@@ -152,7 +154,8 @@ func TestHTTP2CanBeFlushedAndNotHijacked(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	if body, err := io.ReadAll(res.Body); err != nil || string(body) != "hello" || res.ProtoMajor != 2 {
-		t.Errorf("%q over %s, %v", body, res.Proto, err)
+	expect.Equal(t, "protocol", res.Proto, "HTTP/2.0")
+	if body, err := io.ReadAll(res.Body); err != nil || string(body) != "hello" {
+		t.Errorf("body = %q, %v, want hello", body, err)
 	}
 }

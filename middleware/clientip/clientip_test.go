@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
@@ -226,21 +227,16 @@ func TestPeers(t *testing.T) {
 			}
 			req := request(c.peer, "X-Forwarded-For", "203.0.113.9")
 			got := r.Addr(req)
-			if got.String() != c.client || r.Key(got) != c.key || r.TrustedPeer(req.RemoteAddr) != c.trusted {
-				t.Errorf("unix %v: %q: %s, key %s, trusted %v; want %s, %s, %v",
-					unix, c.peer, got, r.Key(got), r.TrustedPeer(req.RemoteAddr),
-					c.client, c.key, c.trusted)
-			}
-			if of := r.AddrOf(c.peer, req.Header); of != got || r.TrustedPeer(c.peer) != c.trusted {
-				t.Errorf("without a request: %s, trusted %v", of, r.TrustedPeer(c.peer))
-			}
+			what := fmt.Sprintf("peer %q, TrustUnix %v: ", c.peer, unix)
+			expect.Equal(t, what+"Addr", got.String(), c.client)
+			expect.Equal(t, what+"AddrOf", r.AddrOf(c.peer, req.Header), got)
+			expect.Equal(t, what+"Key", r.Key(got), c.key)
+			expect.Equal(t, what+"TrustedPeer", r.TrustedPeer(c.peer), c.trusted)
 		}
 		if got := r.Addr(request("@", "X-Forwarded-For", "unknown")); got.IsValid() {
 			t.Errorf("over a unix socket, unreadable: %s", got)
 		}
-		if got := r.AddrOf("192.0.2.1:80", nil); got != netip.MustParseAddr("192.0.2.1") {
-			t.Error(got)
-		}
+		expect.Equal(t, "AddrOf without headers", r.AddrOf("192.0.2.1:80", nil), netip.MustParseAddr("192.0.2.1"))
 	}
 }
 
@@ -307,7 +303,9 @@ func TestConfigErrorsSayWhatToDo(t *testing.T) {
 		{Config{TrustedProxies: []netip.Prefix{{}}}, "not valid"},
 		{Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/8")}}, "10.0.0.0/8"},
 	} {
-		if r, err := New(c.c); r != nil || !errors.Is(err, ErrConfig) || !facts.In(err.Error(), c.says) {
+		r, err := New(c.c)
+		expect.Equal(t, "resolver beside an error", r, nil)
+		if !errors.Is(err, ErrConfig) || !facts.In(err.Error(), c.says) {
 			t.Errorf("%+v: %v; want %s", c.c, err, c.says)
 		}
 	}

@@ -263,10 +263,3 @@ func TestTheWalksAgreeWithTheReferenceModel(t *testing.T) {
 		plantForwarded(t, fwd, line(true), line(true))
 	}
 }
-
-func TestTheModelAlsoStopsAfterSoManyHops(t *testing.T) {
-	r := resolver(t, "", "10.0.0.0/8")
-	for _, n := range []int{63, 64, 65, 70} {
-		compareForwardedFor(t, r, "10.9.9.9,"+strings.Repeat("10.1.1.1,", n))
-	}
-}

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
-	"strings"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
@@ -30,7 +30,7 @@ func TestParseProxies(t *testing.T) {
 			t.Errorf("%q: %v, %v; want %s", c.in, got, err, c.want)
 		}
 		if _, err := New(Config{TrustedProxies: got, Logger: quiet}); err != nil {
-			t.Errorf("%q: %v", c.in, err)
+			t.Errorf("New rejects %q: %v", c.in, err)
 		}
 	}
 }
@@ -51,8 +51,8 @@ func TestParseProxiesSaysWhatToDo(t *testing.T) {
 		{"fe80::%eth0/64", "zone"},
 	} {
 		got, err := ParseProxies([]string{"192.0.2.1", c.in})
-		if got != nil || !errors.Is(err, ErrConfig) || !facts.In(err.Error(), c.says) ||
-			!strings.Contains(err.Error(), "trusted proxy") {
+		expect.Equal(t, "networks beside an error", got, nil)
+		if !errors.Is(err, ErrConfig) || !facts.In(err.Error(), "trusted proxy ... "+c.says) {
 			t.Errorf("%q: %v, %v; want %q", c.in, got, err, c.says)
 		}
 	}

@@ -1,6 +1,7 @@
 package clientip
 
 import (
+	"fmt"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -38,7 +39,7 @@ func TestVisitorsWhoShareAKeyAreReported(t *testing.T) {
 			r.Addr(request(c.peer, c.header, strings.Split(value, "|")...))
 		}
 		got := lines()
-		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want)) {
+		if wantLines := min(1, len(c.want)); len(got) != wantLines || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%s: logged %q, want %q", c.name, got, c.want)
 		}
 	}

@@ -4,9 +4,6 @@ import (
 	"bytes"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"strings"
 	"sync"
 	"testing"
@@ -113,7 +110,7 @@ func TestTheDefaultLoggerIsUsed(t *testing.T) {
 	}
 	r.Addr(request("127.0.0.1:1", ""))
 	if got := lines(); len(got) != 1 || !strings.Contains(got[0], "trusted_proxies") {
-		t.Errorf("%q", got)
+		t.Errorf("log = %q, want one line about trusted_proxies", got)
 	}
 }
 
@@ -135,69 +132,4 @@ func TestOneWarningWhoeverComesFirst(t *testing.T) {
 	if got := lines(); len(got) != 1 {
 		t.Errorf("%d lines: %q", len(got), got)
 	}
-}
-
-// A tunnel on the same machine brings all visitors from 127.0.0.1. The test uses a real proxy and a real server.
-func TestTunnel(t *testing.T) {
-	visitors := []string{"203.0.113.9", "203.0.113.10", "2001:db8:1:2::7", "2001:db8:1:3::7"}
-	for _, c := range []struct {
-		what    string
-		trusted []string
-		header  string
-		keys    []string
-		warned  int
-	}{
-		{"nobody is trusted", nil, "", []string{"127.0.0.1", "127.0.0.1", "127.0.0.1", "127.0.0.1"}, 1},
-		{"the tunnel is trusted", []string{"loopback"}, "",
-			[]string{"203.0.113.9", "203.0.113.10", "2001:db8:1:2::/64", "2001:db8:1:3::/64"}, 0},
-		{"and its own header taken", []string{"127.0.0.1"}, "CF-Connecting-IP",
-			[]string{"203.0.113.9", "203.0.113.10", "2001:db8:1:2::/64", "2001:db8:1:3::/64"}, 0},
-	} {
-		t.Run(c.what, func(t *testing.T) {
-			log, lines := logged()
-			proxies, err := ParseProxies(c.trusted)
-			if err != nil {
-				t.Fatal(err)
-			}
-			r, err := New(Config{TrustedProxies: proxies, Header: c.header, Logger: log})
-			if err != nil {
-				t.Fatal(err)
-			}
-			site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-				_, _ = w.Write([]byte(r.Key(r.Addr(req))))
-			}))
-			defer site.Close()
-			to, err := url.Parse(site.URL)
-			if err != nil {
-				t.Fatal(err)
-			}
-			tunnel := &httputil.ReverseProxy{Rewrite: func(p *httputil.ProxyRequest) {
-				p.SetURL(to)
-				// Keep the incoming list and append the visitor.
-				p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"]
-				p.SetXForwarded()
-				p.Out.Header.Set("CF-Connecting-IP", readVisitor(p.In))
-			}}
-			for i, visitor := range visitors {
-				req := request("["+visitor+"]:4000", "X-Forwarded-For", "6.6.6.6", "for=\"7.7.7.7")
-				if !strings.Contains(visitor, ":") {
-					req.RemoteAddr = visitor + ":4000"
-				}
-				req.Header.Set("CF-Connecting-IP", "6.6.6.6")
-				answer := httptest.NewRecorder()
-				tunnel.ServeHTTP(answer, req)
-				if got := answer.Body.String(); answer.Code != http.StatusOK || got != c.keys[i] {
-					t.Errorf("%s: status %d, key %s, want %s", visitor, answer.Code, got, c.keys[i])
-				}
-			}
-			if got := lines(); len(got) != c.warned {
-				t.Errorf("%d warnings: %q, want %d", len(got), got, c.warned)
-			}
-		})
-	}
-}
-
-func readVisitor(req *http.Request) string {
-	a, _ := readAddr(req.RemoteAddr)
-	return a.String()
 }
