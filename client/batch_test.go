@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -47,7 +49,7 @@ func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		s := &slow{next: api(node(t, perMinute("api", 1, 1000)))}
 		random := rand.New(rand.NewPCG(seed, 1))
 		var mu sync.Mutex
@@ -74,51 +76,40 @@ func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 					ctx = short
 				}
 				d := c.Limiter(limit).Take(ctx, k, cost)
-				var p *client.Problem
 				switch {
 				case kind == 0:
-					if !errors.Is(d.Err, client.ErrUnknownLimit) ||
-						!strings.Contains(d.Err.Error(), strconv.Quote(limit)) || !errors.As(d.Err, &p) ||
-						p.Addr != "http://n1" {
-						t.Errorf("%d: %+v", i, d)
-					}
+					wantError(t, limit, d.Err, client.ErrUnknownLimit, strconv.Quote(limit))
+					expect.Equal(t, "address of the problem", problemIn(d.Err).Addr, "http://n1")
 					rejected.Add(1)
 				case kind == 1:
-					if !errors.As(d.Err, &p) || p.Field != "key" || p.Status != 400 {
-						t.Errorf("%d: %+v", i, d)
-					}
+					wantBadField(t, d.Err, "key")
 					rejected.Add(1)
 				case kind == 2 && d.Err != nil:
-					if !errors.Is(d.Err, context.DeadlineExceeded) {
-						t.Errorf("%d: %v", i, d.Err)
-					}
+					wantError(t, k, d.Err, context.DeadlineExceeded)
 					gone.Add(1)
-				case !d.OK || d.Cost != cost || d.Remaining != 1000-cost ||
-					d.Key[0] != k[0]:
-					t.Errorf("%d: %+v", i, d)
 				default:
+					wantAllowed(t, k, d, 1000-cost)
+					expect.Equal(t, "cost", d.Cost, cost)
+					expect.Equal(t, "key", d.Key, k)
 					decided.Add(1)
 				}
 			})
 		}
 		wg.Wait()
-		if gone.Load() == 0 || rejected.Load() == 0 || decided.Load() < 150 {
-			t.Errorf("%d gone, %d rejected, %d decided: that tests nothing",
-				gone.Load(), rejected.Load(), decided.Load())
-		}
+		wantBetween(t, "callers that left", gone.Load(), 1, 150)
+		wantBetween(t, "rejected takes", rejected.Load(), 1, 150)
+		wantBetween(t, "decided takes", decided.Load(), 150, 300)
 		s.mu.Lock() // a request whose callers have all gone may still be on its way
 		defer s.mu.Unlock()
-		if n := s.calls["/v1/take"] + s.calls["/v1/batch"]; s.most < 2 || s.most > 16 || n > 200 {
-			t.Errorf("%d requests, the largest with %d takes", n, s.most)
-		}
-		t.Logf("%v, the largest of %d", s.calls, s.most)
+		wantBetween(t, "requests", s.calls["/v1/take"]+s.calls["/v1/batch"], 1, 200)
+		wantBetween(t, "takes in the largest request", s.most, 2, 16)
 	})
 }
 
 // The first take is sent at once. The takes that come meanwhile share the next request.
 func TestNobodyWaitsForCompany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		s := &slow{next: api(node(t, perMinute("api", 1, 1000))), delay: func() time.Duration { return 10 * ms }}
 		l.serve("n1", s)
 		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 50}, "n1")
@@ -137,15 +128,12 @@ func TestNobodyWaitsForCompany(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if s.calls["/v1/take"] != 1 || s.calls["/v1/batch"] != 1 || s.most != 40 {
-			t.Errorf("%v, %d", s.calls, s.most)
-		}
+		expect.Equal(t, "requests", s.calls, map[string]int{"/v1/take": 1, "/v1/batch": 1})
+		expect.Equal(t, "takes in the batch", s.most, 40)
 		for range 3 {
 			take1(t.Context(), c)
 		}
-		if s.calls["/v1/take"] != 4 {
-			t.Errorf("takes in turn are no batches: %v", s.calls)
-		}
+		expect.Equal(t, "requests after three takes in turn", s.calls, map[string]int{"/v1/take": 4, "/v1/batch": 1})
 	})
 }
 
@@ -168,7 +156,7 @@ func group(t *testing.T, c *client.Client, ctxs ...context.Context) []error {
 func TestWhoGoesAwayDoesNotCancelTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cancelled atomic.Bool
-		l := newLab(t)
+		l := newNetwork(t)
 		first := true
 		l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body) // or the server does not notice who hangs up
@@ -207,7 +195,7 @@ func TestWhoGoesAwayDoesNotCancelTheOthers(t *testing.T) {
 		}
 		first = true
 		if errs = group(t, c, within(50*ms), within(60*ms)); errs[0] == nil || errs[1] == nil {
-			t.Error(errs)
+			t.Errorf("got %v, want errors for both callers that left", errs)
 		}
 		if time.Sleep(ms); !cancelled.Load() {
 			t.Error("nobody waited for the request any more, and it went on")
@@ -237,7 +225,7 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t)
+				l := newNetwork(t)
 				s := &script{
 					steps: append([]http.HandlerFunc{func(w http.ResponseWriter,
 						r *http.Request) {
@@ -249,15 +237,12 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 				cfg := client.Config{Timeout: 5 * time.Second, MaxBatch: 10}
 				errs := group(t, l.client(cfg, "n1"), t.Context(), t.Context())
 				for i, err := range errs {
-					var p *client.Problem
-					if errors.Is(c.want[i], errProblem) && !errors.As(err, &p) ||
-						!errors.Is(c.want[i], errProblem) && !errors.Is(err, c.want[i]) {
-						t.Errorf("%d: %v, want %v", i, err, c.want[i])
-					}
+					wantError(t, fmt.Sprint("take ", i), err, c.want[i])
 				}
-				if got := s.requests(); len(got) != c.tries+1 || got[1].uri != "/v1/batch" || got[1].idempotencyKey != "" {
-					t.Errorf("%+v", got)
-				}
+				got := s.requests()
+				expect.Equal(t, "requests", len(got), c.tries+1)
+				expect.Equal(t, "path", got[1].uri, "/v1/batch")
+				expect.Equal(t, "Idempotency-Key", got[1].idempotencyKey, "")
 			})
 		})
 	}
@@ -266,24 +251,20 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 // A take with a key is sent and repeated alone.
 func TestALoneTakeIsRepeatedAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		s := &script{steps: []http.HandlerFunc{cut, yes}}
+		l := newNetwork(t)
+		s := scripted(cut, yes)
 		l.serve("n1", s)
 		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 10}, "n1")
-		if err := take1(keyed(t.Context()), c).Err; err != nil {
-			t.Error(err)
-		}
-		if got := s.requests(); len(got) != 2 || got[0].uri != "/v1/take" || got[0].idempotencyKey == "" ||
-			got[1].idempotencyKey != got[0].idempotencyKey || got[1].body != got[0].body {
-			t.Errorf("%+v", got)
-		}
+		wantError(t, "take", take1(keyed(t.Context()), c).Err, nil)
+		want := seen{method: "POST", uri: "/v1/take", body: `{"limit":"api","key":"u1","cost":1}`, idempotencyKey: "k"}
+		expect.Equal(t, "requests", s.requests(), []seen{want, want}, anyTime)
 	})
 }
 
 // The body of a shared request stays within the node's size limit.
 func TestSharedRequestsAreNotTooLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		var largest atomic.Int64
 		l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
@@ -307,8 +288,6 @@ func TestSharedRequestsAreNotTooLarge(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if n := largest.Load(); n > 1<<20 || n < 1<<19 {
-			t.Errorf("the largest body has %d bytes", n)
-		}
+		wantBetween(t, "bytes of the largest body", largest.Load(), 1<<19, 1<<20)
 	})
 }

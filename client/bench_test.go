@@ -28,7 +28,7 @@ func benchmarkTake(b *testing.B, callers int, cfg client.Config) {
 		wg.Go(func() {
 			for left.Add(-1) >= 0 {
 				if d := take1(context.Background(), c); !d.OK {
-					b.Errorf("%+v", d)
+					b.Errorf("got %+v, want it allowed", d)
 					return
 				}
 			}

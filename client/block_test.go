@@ -2,14 +2,13 @@ package client_test
 
 import (
 	"context"
-	"errors"
-	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -30,19 +29,19 @@ func blockedForAMinute(t *testing.T) *jatah.Node {
 
 func TestWaitEndsSoonAfterABlockIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		l.serve("n1", api(blockedForAMinute(t)))
 		limiter := l.client(client.Config{}, "n1").Limiter("api")
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 		defer cancel()
 		d := limiter.Wait(ctx, key("k"), 1)
-		if !errors.Is(d.Err, client.ErrDeadline) || !d.Blocked || d.RetryAfter != time.Hour || time.Since(began) != 0 {
-			t.Errorf("with a deadline before the end of the block: %+v", d)
-		}
-		if err := limiter.Wait(t.Context(), key("k"), 1).Err; err != nil || time.Since(began) > 70*time.Second {
-			t.Errorf("%v after %v", err, time.Since(began))
-		}
+		wantError(t, "a deadline before the end of the block", d.Err, client.ErrDeadline)
+		expect.Equal(t, "Blocked", d.Blocked, true)
+		expect.Equal(t, "RetryAfter", d.RetryAfter, time.Hour)
+		expect.Equal(t, "time to fail", time.Since(began), 0)
+		wantError(t, "no deadline", limiter.Wait(t.Context(), key("k"), 1).Err, nil)
+		wantBetween(t, "the wait", time.Since(began), time.Minute, 70*time.Second)
 	})
 }
 
@@ -53,16 +52,13 @@ func TestAPauseEndsSoonAfterABlockIsRemoved(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l := newLab(t)
+		l := newNetwork(t)
 		l.serve("app", e.Middleware(yes))
 		c, _ := paced(l, client.TransportConfig{Retry: client.Retry{Attempts: 1}})
-		if status, err := get(t.Context(), t, c, "http://app/"); status != http.StatusTooManyRequests {
-			t.Errorf("during the block: %d, %v", status, err)
-		}
+		wantGet(t, c, "http://app/", 429)
 		time.Sleep(61 * time.Second)
 		began := time.Now()
-		if status, err := get(t.Context(), t, c, "http://app/"); status != http.StatusOK || time.Since(began) != 0 {
-			t.Errorf("after the block: %d, %v after %v", status, err, time.Since(began))
-		}
+		wantGet(t, c, "http://app/", 200)
+		expect.Equal(t, "the wait after the block", time.Since(began), 0)
 	})
 }

@@ -1,9 +1,9 @@
 package client_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"reflect"
 	"strings"
@@ -12,9 +12,11 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/google/go-cmp/cmp/cmpopts"
+
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func key(parts ...string) client.Key { return parts }
@@ -23,40 +25,26 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster(t, client.Config{}, perMinute("api", 100, 20))
 		l := c.Limiter("api")
-		fields := func(d client.Decision) string { return fmt.Sprintf("%#v", d) }
 		want := client.Decision{
 			OK: true, Limit: "api", Key: key("u1"), Cost: 5, Remaining: 15, ResetAfter: 3 * time.Second,
 			Mode: "auto", Source: "local",
 		}
-		if d := l.Take(t.Context(), key("u1"), 5); fields(d) != fields(want) {
-			t.Errorf("take: %+v", d)
-		}
+		expect.Equal(t, "a take", l.Take(t.Context(), key("u1"), 5), want)
 		want.OK, want.Cost, want.RetryAfter = false, 16, 600*time.Millisecond
-		if d := l.Take(t.Context(), key("u1"), 16); fields(d) != fields(want) {
-			t.Errorf("a denial: %+v", d)
-		}
+		expect.Equal(t, "a denial", l.Take(t.Context(), key("u1"), 16), want)
 		want.Cost, want.RetryAfter, want.Reason = 21, client.Never,
 			"the cost 21 exceeds the burst 20; the request can never pass"
-		if d := l.Take(t.Context(), key("u1"), 21); fields(d) != fields(want) {
-			t.Errorf("never: %+v", d)
-		}
-		if d := l.Refund(t.Context(), key("u1"), 2); !d.OK || d.Remaining != 17 {
-			t.Errorf("refund: %+v", d)
-		}
-		if d := l.Charge(t.Context(), key("u1"), 18); !d.OK || d.Remaining > 0 {
-			t.Errorf("charge: %+v", d)
-		}
-		st, err := l.Peek(t.Context(), key("u1"))
-		if err != nil || st.Balance != -1 || st.Burst != 20 || st.Owner != "n1" ||
-			st.RetryAfter != 1200*time.Millisecond || st.Mode != "auto" {
-			t.Errorf("peek: %+v, %v", st, err)
-		}
-		if err := l.Reset(t.Context(), key("u1")); err != nil {
-			t.Error(err)
-		}
-		if d := l.Take(t.Context(), key("u1"), 0); d.Err != nil || d.Remaining != 20 {
-			t.Errorf("a look after the reset: %+v", d)
-		}
+		expect.Equal(t, "a cost above the burst", l.Take(t.Context(), key("u1"), 21), want)
+		wantAllowed(t, "refund", l.Refund(t.Context(), key("u1"), 2), 17)
+		wantAllowed(t, "charge", l.Charge(t.Context(), key("u1"), 18), 0)
+		st := peek(t, l, key("u1"))
+		expect.Equal(t, "Balance", st.Balance, -1)
+		expect.Equal(t, "Burst", st.Burst, 20)
+		expect.Equal(t, "Owner", st.Owner, "n1")
+		expect.Equal(t, "RetryAfter", st.RetryAfter, 1200*ms)
+		expect.Equal(t, "Mode", st.Mode, "auto")
+		wantError(t, "reset", l.Reset(t.Context(), key("u1")), nil)
+		wantAllowed(t, "after the reset", l.Take(t.Context(), key("u1"), 0), 20)
 	})
 }
 
@@ -71,10 +59,9 @@ func TestKeysAreCountedApart(t *testing.T) {
 	}
 	for i, k := range keys {
 		cost := int64(i + 1)
-		if d := c.Limiter("api").Take(t.Context(), k, cost); d.Err != nil ||
-			d.Remaining != 1000-cost || !reflect.DeepEqual(d.Key, k) {
-			t.Errorf("%v: %+v", k, d)
-		}
+		d := c.Limiter("api").Take(t.Context(), k, cost)
+		wantAllowed(t, k, d, 1000-cost)
+		expect.Equal(t, "key", d.Key, k)
 	}
 	var batch []client.Request
 	for _, k := range keys {
@@ -83,17 +70,13 @@ func TestKeysAreCountedApart(t *testing.T) {
 	results := c.Batch(t.Context(), batch)
 	all := c.TakeAll(t.Context(), batch)
 	if !all.OK {
-		t.Fatalf("%+v", all)
+		t.Fatalf("TakeAll = %+v, want it allowed", all)
 	}
 	for i, k := range keys {
 		left := 1000 - int64(i+1)
-		st, err := c.Limiter("api").Peek(t.Context(), k)
-		if err != nil || st.Remaining != left {
-			t.Errorf("peek %v: %+v, %v; want %d", k, st, err, left)
-		}
-		if results[i].Err != nil || results[i].Remaining != left || all.Decisions[i].Remaining != left {
-			t.Errorf("%v: batch %+v, all %+v; want %d", k, results[i], all.Decisions[i], left)
-		}
+		expect.Equal(t, "Peek of "+k.String(), peek(t, c.Limiter("api"), k).Remaining, left)
+		wantAllowed(t, "Batch of "+k.String(), results[i], left)
+		wantAllowed(t, "TakeAll of "+k.String(), all.Decisions[i], left)
 	}
 }
 
@@ -105,7 +88,7 @@ func FuzzRequestsAreJSON(f *testing.F) {
 		l := new(client.Client).Limiter(limit).Route(route).Plan(route)
 		body := client.Encode(client.Request{Limiter: l, Key: key(a, b), Cost: cost})
 		if !json.Valid(body) {
-			t.Fatalf("%q", body)
+			t.Fatalf("got %q, want JSON", body)
 		}
 		if !utf8.ValidString(limit+" "+route) || !utf8.Valid(body) {
 			return
@@ -127,33 +110,22 @@ func TestTakeAllAndBatch(t *testing.T) {
 	a, b := c.Limiter("a"), c.Limiter("b")
 	rs := []client.Request{{Limiter: a, Key: key("u"), Cost: 3}, {Limiter: b, Key: key("u"), Cost: 3}}
 	all := c.TakeAll(t.Context(), rs)
-	if all.Err != nil || all.OK || !reflect.DeepEqual(all.Violated, []string{"b"}) || !all.Decisions[0].OK ||
-		all.Decisions[1].OK {
-		t.Errorf("denied: %+v", all)
-	}
+	wantError(t, "a denial", all.Err, nil)
+	expect.Equal(t, "OK of all, a and b", []bool{all.OK, all.Decisions[0].OK, all.Decisions[1].OK},
+		[]bool{false, true, false})
+	expect.Equal(t, "Violated", all.Violated, []string{"b"})
 	rs[1].Cost = 2
 	if all = c.TakeAll(t.Context(), rs); !all.OK || all.Decisions[0].Remaining != 7 {
 		t.Errorf("allowed: %+v", all)
 	}
 	rs[1].Limiter = c.Limiter("nope")
-	if err := c.TakeAll(t.Context(), rs).Err; !errors.Is(err, client.ErrUnknownLimit) ||
-		!strings.Contains(err.Error(), "takes[1].limit") {
-		t.Errorf("an unknown limit: %v", err)
-	}
+	wantError(t, "TakeAll", c.TakeAll(t.Context(), rs).Err, client.ErrUnknownLimit, "takes[1].limit")
 	results := c.Batch(t.Context(), append(rs, client.Request{Limiter: a.Route("/x"), Key: key("u"), Cost: 1},
 		client.Request{Limiter: a, Key: key("u"), Cost: 4}))
-	if r := results[0]; r.Err != nil || !r.OK || r.Remaining != 4 {
-		t.Errorf("0: %+v", r)
-	}
-	if r := results[1]; !errors.Is(r.Err, client.ErrUnknownLimit) {
-		t.Errorf("1: %+v", r)
-	}
-	if r := results[2]; !errors.Is(r.Err, client.ErrInvalid) || !facts.In(r.Err.Error(), "cost ... route") {
-		t.Errorf("2: %+v", r)
-	}
-	if r := results[3]; r.Err != nil || !r.OK || r.Remaining != 0 {
-		t.Errorf("3: %+v", r)
-	}
+	wantAllowed(t, "item 0", results[0], 4)
+	wantError(t, "item 1", results[1].Err, client.ErrUnknownLimit)
+	wantError(t, "item 2", results[2].Err, client.ErrInvalid, "cost ... route")
+	wantAllowed(t, "item 3", results[3], 0)
 	if got, all := c.Batch(t.Context(), nil), c.TakeAll(t.Context(), nil); len(got) != 0 || !all.OK {
 		t.Errorf("nothing: %v, %+v", got, all)
 	}
@@ -182,16 +154,10 @@ func TestALargeBatchIsSplit(t *testing.T) {
 
 func TestRequestsBringAQuota(t *testing.T) {
 	l := cluster(t, client.Config{}, perMinute("api", 100, 20)).Limiter("api")
-	if d := l.With(client.Plan{Rate: "10/day"}).Take(t.Context(), key("k"), 9); d.Err != nil || d.Remaining != 1 {
-		t.Errorf("%+v", d)
-	}
+	wantAllowed(t, "10 a day", l.With(client.Plan{Rate: "10/day"}).Take(t.Context(), key("k"), 9), 1)
 	upgraded := l.With(client.Plan{Rates: []string{"15/day"}, Burst: new(int64(20))})
-	if st, err := upgraded.Peek(t.Context(), key("k")); err != nil || st.Remaining != 11 {
-		t.Errorf("%+v, %v", st, err)
-	}
-	if d := upgraded.Take(t.Context(), key("k"), 1); d.Err != nil || d.Remaining != 10 {
-		t.Errorf("%+v", d)
-	}
+	expect.Equal(t, "remaining after the upgrade", peek(t, upgraded, key("k")).Remaining, 11)
+	wantAllowed(t, "after the upgrade", upgraded.Take(t.Context(), key("k"), 1), 10)
 }
 
 func TestPlansAndRoutes(t *testing.T) {
@@ -200,17 +166,15 @@ func TestPlansAndRoutes(t *testing.T) {
 	limit.Costs = map[string]int64{"/export": 7}
 	c := cluster(t, client.Config{}, limit)
 	l := c.Limiter("api")
-	if d := l.Plan("pro").Take(t.Context(), key("p"), 30); d.Err != nil || d.Plan != "pro" || d.Remaining != 20 {
-		t.Errorf("%+v", d)
-	}
-	if err := l.Plan("gold").Take(t.Context(), key("p"), 30).Err; !errors.Is(err, client.ErrInvalid) {
-		t.Errorf("%v", err)
-	}
-	if d := l.Route("/export").Take(t.Context(), key("r"), 0); d.Err != nil || d.Cost != 7 || d.Remaining != 13 {
-		t.Errorf("%+v", d)
-	}
-	if st, err := l.Plan("pro").Peek(t.Context(), key("new")); err != nil || st.Plan != "pro" || st.Burst != 50 {
-		t.Errorf("%+v, %v", st, err)
+	d := l.Plan("pro").Take(t.Context(), key("p"), 30)
+	wantAllowed(t, "a plan", d, 20)
+	expect.Equal(t, "Plan", d.Plan, "pro")
+	wantError(t, "an unknown plan", l.Plan("gold").Take(t.Context(), key("p"), 30).Err, client.ErrInvalid)
+	d = l.Route("/export").Take(t.Context(), key("r"), 0)
+	wantAllowed(t, "a route", d, 13)
+	expect.Equal(t, "Cost", d.Cost, 7)
+	if st := peek(t, l.Plan("pro"), key("new")); st.Plan != "pro" || st.Burst != 50 {
+		t.Errorf("Peek = %+v, want the plan pro with a burst of 50", st)
 	}
 }
 
@@ -219,46 +183,34 @@ func TestPermits(t *testing.T) {
 		c := cluster(t, client.Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1,
 			TTL: 30 * time.Second}, perSecond("api", 1, 1))
 		p, d := c.Limiter("jobs").Acquire(t.Context(), key("u"), 10*time.Second)
-		if !d.OK || p.ID() == "" || d.ResetAfter != client.Never ||
-			time.Until(p.Expires()) != 10*time.Second {
-			t.Fatalf("%+v, %+v", p, d)
+		if !d.OK || p.ID() == "" {
+			t.Fatalf("Acquire = %+v, %+v, want a permit", p, d)
 		}
+		expect.Equal(t, "ResetAfter", d.ResetAfter, client.Never)
+		expect.Equal(t, "lifetime", time.Until(p.Expires()), 10*time.Second)
 		none, d := c.Limiter("jobs").Acquire(t.Context(), key("u"), 0)
-		if d.Err != nil || d.OK || none != nil || none.Release(t.Context()) != nil {
-			t.Errorf("a second: %+v, %+v", none, d)
+		wantDenied(t, "a second permit", d)
+		expect.Equal(t, "a denied permit is nil", none == nil, true)
+		wantError(t, "releasing nil", none.Release(t.Context()), nil)
+		if left, err := p.Renew(t.Context(), 0); err != nil || left != 30*time.Second {
+			t.Errorf("Renew = %v, %v, want 30s", left, err)
 		}
-		if left, err := p.Renew(t.Context(), 0); err != nil || left != 30*time.Second ||
-			time.Until(p.Expires()) != left {
-			t.Errorf("renewed for %v, %v", left, err)
-		}
-		ended, cancel := testContext(t)
+		expect.Equal(t, "renewed lifetime", time.Until(p.Expires()), 30*time.Second)
+		ended, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := p.Release(ended); err != nil {
-			t.Errorf("released when the context had ended: %v", err)
-		}
-		if err := p.Release(t.Context()); err != nil {
-			t.Errorf("released twice: %v", err)
-		}
-		if err := c.Limiter("jobs").Permit(key("u"), p.ID()).Release(t.Context()); !errors.Is(err, client.ErrPermit) {
-			t.Errorf("released by its id: %v", err)
-		}
+		wantError(t, "a release with an ended context", p.Release(ended), nil)
+		wantError(t, "a second release", p.Release(t.Context()), nil)
+		wantError(t, "a release by id", c.Limiter("jobs").Permit(key("u"), p.ID()).Release(t.Context()), client.ErrPermit)
 		p, d = c.Limiter("jobs").Acquire(t.Context(), key("u"), 0)
 		if d.Err != nil || p == nil {
 			t.Fatalf("after the release: %v, %v", p, d.Err)
 		}
-		var pr *client.Problem
-		if _, d := c.Limiter("jobs").Acquire(t.Context(), key("u"), -time.Second); !errors.As(d.Err, &pr) ||
-			pr.Field != "ttl_ms" {
-			t.Errorf("a negative ttl: %v", d.Err)
-		}
-		if _, d := c.Limiter("api").Acquire(t.Context(), key("u"), 0); !errors.As(d.Err, &pr) || pr.Status != 400 ||
-			pr.Field != "limit" {
-			t.Errorf("a limit of tokens: %v", d.Err)
-		}
+		_, d = c.Limiter("jobs").Acquire(t.Context(), key("u"), -time.Second)
+		wantBadField(t, d.Err, "ttl_ms")
+		_, d = c.Limiter("api").Acquire(t.Context(), key("u"), 0)
+		wantBadField(t, d.Err, "limit")
 		time.Sleep(31 * time.Second)
-		if err := p.Release(t.Context()); !errors.Is(err, client.ErrPermit) {
-			t.Errorf("released after it expired: %v", err)
-		}
+		wantError(t, "a release after expiry", p.Release(t.Context()), client.ErrPermit)
 	})
 }
 
@@ -268,28 +220,24 @@ func TestPermitsUnderAPlan(t *testing.T) {
 			Plans: map[string]jatah.Plan{"pro": {Max: 10}}, Overrides: []jatah.Override{{Key: "acme", Max: 25}}})
 		ctx, jobs := t.Context(), c.Limiter("jobs")
 		p, d := jobs.Plan("pro").Acquire(ctx, key("u"), 0)
-		if d.Err != nil || d.Plan != "pro" || d.Remaining != 9 {
-			t.Fatalf("%+v", d)
-		}
+		wantAllowed(t, "Acquire", d, 9)
+		expect.Equal(t, "Plan", d.Plan, "pro")
 		if _, err := p.Renew(ctx, 0); err != nil {
 			t.Error(err)
 		}
-		if st, err := jobs.Peek(ctx, key("u")); err != nil || st.Plan != "pro" || st.Burst != 10 || st.Held != 1 {
-			t.Errorf("%+v, %v", st, err)
-		}
-		if _, d := jobs.Acquire(ctx, key("u"), 0); d.Err != nil || d.OK {
-			t.Errorf("without the plan: %+v", d)
-		}
-		if err := p.Release(ctx); err != nil {
-			t.Error(err)
-		}
-		if _, d := jobs.Plan("gold").Acquire(ctx, key("u"), 0); !errors.Is(d.Err, client.ErrInvalid) {
-			t.Errorf("an unknown plan: %v", d.Err)
-		}
+		st := peek(t, jobs, key("u"))
+		expect.Equal(t, "Plan of the key", st.Plan, "pro")
+		expect.Equal(t, "Burst", st.Burst, 10)
+		expect.Equal(t, "Held", st.Held, 1)
+		_, d = jobs.Acquire(ctx, key("u"), 0)
+		wantDenied(t, "without the plan", d)
+		wantError(t, "Release", p.Release(ctx), nil)
+		_, d = jobs.Plan("gold").Acquire(ctx, key("u"), 0)
+		wantError(t, "an unknown plan", d.Err, client.ErrInvalid)
 		all, err := c.Limits(ctx)
-		if err != nil || all[0].Plans["pro"].Max != 10 || all[0].Overrides[0].Max != 25 {
-			t.Errorf("%+v, %v", all, err)
-		}
+		wantError(t, "Limits", err, nil)
+		expect.Equal(t, "Max of the plan", all[0].Plans["pro"].Max, 10)
+		expect.Equal(t, "Max of the override", all[0].Overrides[0].Max, 25)
 	})
 }
 
@@ -308,41 +256,42 @@ func TestDefinitionsAndMembers(t *testing.T) {
 			{Key: "vip", PlanName: "pro"}, {Prefix: "in:", Plan: client.Plan{Rate: "9/s", Burst: &nine}},
 		},
 	}
-	if ls, err := c.Limits(t.Context()); err != nil || len(ls) != 1 || !reflect.DeepEqual(ls[0], want) {
-		t.Errorf("%+v, %v", ls, err)
-	}
+	all, err := c.Limits(t.Context())
+	wantError(t, "Limits", err, nil)
+	expect.Equal(t, "Limits", all, []client.Limit{want})
 	l, err := c.Limiter("team/api").Limit(t.Context())
-	if want.ETag = l.ETag; err != nil || !reflect.DeepEqual(l, want) {
-		t.Errorf("%+v, %v", l, err)
-	}
-	if _, err := c.Limiter("nope").Limit(t.Context()); !errors.Is(err, client.ErrUnknownLimit) {
-		t.Error(err)
-	}
+	wantError(t, "Limit", err, nil)
+	expect.Equal(t, "Limit", l, want, cmpopts.IgnoreFields(l, "ETag"))
+	_, err = c.Limiter("nope").Limit(t.Context())
+	wantError(t, "an unknown limit", err, client.ErrUnknownLimit)
+	wantError(t, "Forget", c.Forget(t.Context(), "n 9&"), client.ErrUnknownNode, "n 9&")
+	wantError(t, "Ready", c.Ready(t.Context()), nil)
+
 	v, err := c.Cluster(t.Context())
-	if err != nil || v.Node != "n1" || !v.Ready || v.K != 1 || v.HandoffTimeout.Seconds() != 2 ||
-		v.Grace.Duration != time.Minute || len(v.Members) != 1 {
-		t.Fatalf("%+v, %v", v, err)
+	if err != nil || len(v.Members) != 1 {
+		t.Fatalf("Cluster = %+v, %v, want one member", v, err)
 	}
-	if m := v.Members[0]; m.Name != "n1" || !m.Self || m.State != "alive" || !m.InView || !m.Leased ||
-		m.Partitions == 0 || m.Incarnation == "" {
-		t.Errorf("%+v", m)
+	expect.Equal(t, "Cluster", v, client.Cluster{
+		Node: "n1", Ready: true, K: 1,
+		HandoffTimeout: client.Duration{Duration: 2 * time.Second}, Grace: client.Duration{Duration: time.Minute},
+	}, cmpopts.IgnoreFields(v, "Leader", "Epoch", "Lease", "Partitions", "Members"))
+	m := v.Members[0]
+	expect.Equal(t, "member", m, client.Member{Name: "n1", Self: true, State: "alive", InView: true, Leased: true},
+		cmpopts.IgnoreFields(m, "Partitions", "Incarnation", "Since", "Version", "Voter"))
+	if m.Partitions == 0 || m.Incarnation == "" {
+		t.Errorf("member = %+v, want partitions and an incarnation", m)
 	}
-	if err := c.Forget(t.Context(), "n 9&"); !errors.Is(err, client.ErrUnknownNode) ||
-		!strings.Contains(err.Error(), `n 9&`) {
-		t.Error(err)
+
+	r, err := c.Do(t.Context(), "POST", "/v1/take", map[string]any{"limit": "team/api", "key": "u", "cost": 99})
+	if err != nil || !strings.Contains(string(r.Body), `"allowed":false`) {
+		t.Fatalf("Do = %+v, %v, want a denial", r, err)
 	}
-	if err := c.Ready(t.Context()); err != nil {
-		t.Error(err)
-	}
-	if r, err := c.Do(t.Context(), "POST", "/v1/take",
-		map[string]any{"limit": "team/api", "key": "u", "cost": 99}); err != nil || r.Status != 429 ||
-		r.Header.Get("Ratelimit") == "" || !strings.Contains(string(r.Body), `"allowed":false`) {
-		t.Errorf("%+v, %v", r, err)
-	}
+	expect.Equal(t, "status", r.Status, 429)
+	expect.Equal(t, "RateLimit", r.Header.Get("RateLimit"), `"team/api";r=20`)
 }
 
 func TestLimitsAreWrittenAsTheAPIWantsThem(t *testing.T) {
-	l := newLab(t)
+	l := newNetwork(t)
 	s := &script{steps: []http.HandlerFunc{
 		says(201, "{}"), says(200, "{}"), problem(409, "defined-in-file"), says(204, ""),
 		problem(409, "defined-in-file"),
@@ -354,52 +303,32 @@ func TestLimitsAreWrittenAsTheAPIWantsThem(t *testing.T) {
 		Name: "a/b", Rate: "5/s", Burst: &burst,
 		Overrides: []client.Override{{Key: "x", PlanName: "p"}, {Prefix: "y", Plan: client.Plan{Rate: "1/s"}}},
 	}
-	for range 2 {
-		if err := c.Publish(t.Context(), limit); err != nil {
-			t.Error(err)
-		}
+	for _, want := range []error{nil, nil, client.ErrConflict} {
+		wantError(t, "Publish", c.Publish(t.Context(), limit), want)
 	}
-	if err := c.Publish(t.Context(), limit); !errors.Is(err, client.ErrConflict) {
-		t.Error(err)
+	for _, want := range []error{nil, client.ErrConflict} {
+		wantError(t, "Unpublish", c.Unpublish(t.Context(), "a/b"), want)
 	}
-	if err := c.Unpublish(t.Context(), "a/b"); err != nil {
-		t.Error(err)
-	}
-	if err := c.Unpublish(t.Context(), "a/b"); !errors.Is(err, client.ErrConflict) {
-		t.Error(err)
-	}
-	got := s.requests()
 	const body = `{"name":"a/b","rate":"5/s","burst":0,"dry_run":false,` +
 		`"overrides":[{"key":"x","plan":"p"},{"prefix":"y","rate":"1/s"}]}`
-	if got[0].method != "PUT" || got[0].uri != "/v1/limits/a%2Fb" || got[0].body != body || got[3].method != "DELETE" ||
-		got[3].uri != got[0].uri {
-		t.Errorf("%+v", got)
-	}
+	put, remove := seen{method: "PUT", uri: "/v1/limits/a%2Fb", body: body}, seen{method: "DELETE",
+		uri: "/v1/limits/a%2Fb"}
+	expect.Equal(t, "requests", s.requests(), []seen{put, put, put, remove, remove}, anyTime)
 }
 
 func TestProblemsAreMatched(t *testing.T) {
 	c := cluster(t, client.Config{}, perSecond("api", 1, 1))
 	err := c.Limiter("apo").Take(t.Context(), key("u"), 0).Err
-	var p *client.Problem
-	if !errors.As(err, &p) || p.Status != 404 || p.Type != "urn:jatah:problem:unknown-limit" ||
-		p.Title != "Not Found" || p.Field != "limit" ||
-		p.Addr != "http://n1" || !strings.Contains(p.Detail, "api") {
-		t.Errorf("%+v", p)
+	expect.Equal(t, "problem", problemIn(err), client.Problem{
+		Addr: "http://n1", Status: 404, Type: "urn:jatah:problem:unknown-limit", Title: "Not Found", Field: "limit",
+	}, cmpopts.IgnoreFields(client.Problem{}, "Detail"))
+	wantError(t, "Take", err, client.ErrUnknownLimit, `client: ... http://n1 ... 404 ... limit: ... "apo" ... api`)
+	for _, other := range []error{client.ErrInvalid, client.ErrConflict, client.ErrUncertain} {
+		expect.Equal(t, "it matches "+other.Error(), errors.Is(err, other), false)
 	}
-	if !errors.Is(err, client.ErrUnknownLimit) || errors.Is(err, client.ErrInvalid) ||
-		errors.Is(err, client.ErrConflict) || errors.Is(err, client.ErrUncertain) {
-		t.Error(err)
-	}
-	if !facts.In(err.Error(), `client: ... http://n1 ... 404 ... limit: ... "apo" ... api`) {
-		t.Errorf("%q", err)
-	}
-	for _, r := range []client.Request{
-		{Key: key("u"), Cost: -1}, {Key: key("")}, {Key: key()}, {Key: key(strings.Repeat("x", 1025))},
-	} {
-		err := c.Limiter("api").Take(t.Context(), r.Key, r.Cost).Err
-		if !errors.Is(err, client.ErrInvalid) || !errors.As(err, &p) || p.Field == "" {
-			t.Errorf("%+v: %v", r, err)
-		}
+	wantBadField(t, c.Limiter("api").Take(t.Context(), key("u"), -1).Err, "cost")
+	for _, k := range []client.Key{key(""), key(), key(strings.Repeat("x", 1025))} {
+		wantBadField(t, c.Limiter("api").Take(t.Context(), k, 0).Err, "key")
 	}
 }
 
@@ -417,13 +346,13 @@ func TestBadSettings(t *testing.T) {
 		{client.Config{Addrs: ok, Retry: client.Retry{Attempts: -1}}, "Retry"},
 		{client.Config{Addrs: ok, MaxBatch: 1001}, "MaxBatch"},
 	} {
-		if _, err := client.New(c.cfg); !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%+v: %v, want %q", c.cfg, err, c.want)
-		}
+		_, err := client.New(c.cfg)
+		wantError(t, c.cfg, err, client.ErrConfig, c.want)
 	}
 	for _, addr := range []string{"127.0.0.1:8080", "http://n1/", "https://x.example/jatah", "[::1]:1"} {
-		if _, err := client.New(client.Config{Addrs: []string{addr}}); err != nil {
-			t.Errorf("%s: %v", addr, err)
-		}
+		_, err := client.New(client.Config{Addrs: []string{addr}})
+		wantError(t, addr, err, nil)
 	}
+	_, err := client.NewTransport(nil, client.TransportConfig{Retry: client.Retry{Max: -1}})
+	wantError(t, "NewTransport", err, client.ErrConfig)
 }

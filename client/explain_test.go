@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"errors"
 	"testing"
 	"testing/synctest"
 
@@ -12,15 +11,12 @@ func TestExplain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster(t, client.Config{}, perMinute("api", 1, 10))
 		key := client.Key{"org", "a&b"}
-		if err := c.Limiter("api").Take(t.Context(), key, 10).Err; err != nil {
-			t.Fatal(err)
-		}
+		wantAllowed(t, "Take", c.Limiter("api").Take(t.Context(), key, 10), 0)
 		all, err := c.Explain(t.Context(), key, "")
-		if err != nil || len(all.Explanations) != 1 || !all.Explanations[0].InUse {
-			t.Errorf("%+v, %v", all, err)
+		if len(all.Explanations) != 1 || !all.Explanations[0].InUse {
+			t.Errorf("Explain = %+v, %v, want one key in use", all, err)
 		}
-		if _, err := c.Explain(t.Context(), key, "no"); !errors.Is(err, client.ErrUnknownLimit) {
-			t.Error(err)
-		}
+		_, err = c.Explain(t.Context(), key, "no")
+		wantError(t, "an unknown limit", err, client.ErrUnknownLimit)
 	})
 }

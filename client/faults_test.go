@@ -2,26 +2,26 @@ package client_test
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/google/go-cmp/cmp/cmpopts"
+
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // A node remembers an Idempotency-Key for a minute. The client does not repeat an uncertain call after that.
 func TestNothingIsChargedTwiceAfterALongPause(t *testing.T) {
 	for name, second := range map[string]http.HandlerFunc{
-		"told to wait": func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Retry-After", "59")
-			w.WriteHeader(http.StatusServiceUnavailable) // of a proxy that has nobody to ask
-		},
+		"told to wait": says(503, "", "Retry-After", "59"), // of a proxy that has nobody to ask
 		"often": func(w http.ResponseWriter, _ *http.Request) {
 			time.Sleep(4 * time.Second)
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -30,13 +30,13 @@ func TestNothingIsChargedTwiceAfterALongPause(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t)
+				l := newNetwork(t)
 				n := node(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(1000)})
 				real, calls, broken := api(n), 0, second
 				l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					switch calls++; {
 					case calls == 1: // carried out, and the answer lost
-						real.ServeHTTP(discarded{}, r)
+						real.ServeHTTP(httptest.NewRecorder(), r)
 						w.WriteHeader(http.StatusGatewayTimeout)
 					case calls == 2 || name != "told to wait" && calls < 25:
 						broken(w, r)
@@ -49,29 +49,20 @@ func TestNothingIsChargedTwiceAfterALongPause(t *testing.T) {
 					retry.Max, retry.Base = 5*time.Second, 5*time.Second
 				}
 				c := l.client(client.Config{Timeout: time.Hour, Retry: retry}, "n1")
-				begin := time.Now()
 				err := c.Limiter("api").Take(keyed(t.Context()), key("a"), 1).Err
 				lim, _ := n.Lookup("api")
 				s, _ := lim.Peek(t.Context(), "a")
-				if s.Balance < 999 || s.Balance >= 1000 || err == nil || !errors.Is(err, client.ErrUncertain) {
-					t.Errorf("after %v %v of 1000 are left, and the error is %v", time.Since(begin), s.Balance, err)
-				}
+				wantError(t, "Take", err, client.ErrUncertain)
+				expect.Equal(t, "whole tokens left of 1000", int(s.Balance), 999)
 			})
 		})
 	}
 }
 
-// discarded is an answer that nobody gets.
-type discarded struct{}
-
-func (discarded) Header() http.Header         { return http.Header{} }
-func (discarded) Write(b []byte) (int, error) { return len(b), nil }
-func (discarded) WriteHeader(int)             {}
-
 // A denial with an endless body does not block the retry.
 func TestADenialWithoutEndIsNotReadToItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		calls := 0
 		l.serve("one", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if calls++; calls > 1 {
@@ -90,7 +81,7 @@ func TestADenialWithoutEndIsNotReadToItsEnd(t *testing.T) {
 		defer cancel()
 		status, err := get(ctx, t, c, "http://one/")
 		if status != 200 || err != nil {
-			t.Errorf("%d, %v", status, err)
+			t.Errorf("got %d, %v, want 200", status, err)
 		}
 		time.Sleep(time.Minute) // until the handler sees that nobody is there
 	})
@@ -122,7 +113,7 @@ func TestIdleConnectionsOfTheBaseAreClosed(t *testing.T) {
 // An invalid take does not affect the others in its request.
 func TestAnInvalidTakeSpoilsNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		s := &slow{next: api(node(t, perMinute("api", 1, 1000))), delay: func() time.Duration { return time.Second }}
 		l.serve("n1", s)
 		c := l.client(client.Config{Timeout: time.Minute, MaxBatch: 100}, "n1")
@@ -159,8 +150,9 @@ func TestAnInvalidTakeSpoilsNoOther(t *testing.T) {
 		}
 		for range odd {
 			r := <-results
-			if good := r.i == 0 || r.i >= 9; good != (r.d.Err == nil) || (r.i == 11) == r.d.OK && good {
-				t.Errorf("%d: %+v", r.i, r.d)
+			valid := r.i == 0 || r.i >= 9
+			if ok := valid && r.i != 11; valid != (r.d.Err == nil) || r.d.OK != ok {
+				t.Errorf("take %d = %+v, want valid %v and OK %v", r.i, r.d, valid, ok)
 			}
 		}
 	})
@@ -168,7 +160,7 @@ func TestAnInvalidTakeSpoilsNoOther(t *testing.T) {
 
 // The password of an address, which is sent, is not shown in errors.
 func TestAPasswordIsNotShown(t *testing.T) {
-	l := newLab(t)
+	l := newNetwork(t)
 	statuses := []http.HandlerFunc{func(w http.ResponseWriter, r *http.Request) {
 		if _, password, _ := r.BasicAuth(); password != "s3cret" {
 			t.Errorf("sent %q", password)
@@ -179,8 +171,7 @@ func TestAPasswordIsNotShown(t *testing.T) {
 	for _, host := range []string{"n1", "nobody"} {
 		c := l.client(client.Config{Retry: client.Retry{Attempts: 1}}, "http://me:s3cret@"+host)
 		err := c.Limiter("api").Take(t.Context(), key("a"), 1).Err
-		if err == nil || strings.Contains(err.Error(), "s3cret") || !strings.Contains(err.Error(), "me:xxxxx@"+host) {
-			t.Error(err)
-		}
+		wantError(t, host, err, cmpopts.AnyError, "me:xxxxx@"+host)
+		wantHidden(t, err, "s3cret")
 	}
 }

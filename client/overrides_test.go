@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/jatah-io/jatah/client"
@@ -14,31 +13,23 @@ func TestAListedOverrideCanBeSetAgainAndRemoved(t *testing.T) {
 	} {
 		o.Block = true
 		o.For = "1h"
-		if err := c.SetOverride(t.Context(), "api", o); err != nil {
-			t.Fatalf("%+v: %v", o, err)
-		}
+		wantError(t, o, c.SetOverride(t.Context(), "api", o), nil)
 	}
 	d := c.Limiter("api").Take(t.Context(), key("acme", "eve"), 1)
 	if d.Err != nil || !d.Blocked {
-		t.Errorf("%+v", d)
+		t.Errorf("Take = %+v, want it blocked", d)
 	}
 	page, err := c.Overrides(t.Context(), "api", "")
 	if err != nil || len(page.Overrides) != 4 {
-		t.Fatalf("%+v, %v", page, err)
+		t.Fatalf("Overrides = %+v, %v, want 4", page, err)
 	}
 	for _, o := range page.Overrides {
 		if !o.Block || o.Until.IsZero() {
-			t.Errorf("%+v", o)
+			t.Errorf("got %+v, want a block with an end", o)
 		}
-		if err := c.SetOverride(t.Context(), "api", o); err != nil {
-			t.Errorf("%+v: %v", o, err)
-		}
-		if err := c.RemoveOverride(t.Context(), "api", o); err != nil {
-			t.Errorf("%+v: %v", o, err)
-		}
-		if err := c.RemoveOverride(t.Context(), "api", o); !errors.Is(err, client.ErrUnknownOverride) {
-			t.Errorf("%+v: %v", o, err)
-		}
+		wantError(t, o, c.SetOverride(t.Context(), "api", o), nil)
+		wantError(t, o, c.RemoveOverride(t.Context(), "api", o), nil)
+		wantError(t, o, c.RemoveOverride(t.Context(), "api", o), client.ErrUnknownOverride)
 	}
 	if err := c.SetOverride(t.Context(), "api", client.Override{Key: "\xff", Block: true}); err == nil {
 		t.Error("a key that is not UTF-8 has blocked another key")
@@ -55,10 +46,6 @@ func TestAnOldETagChangesNoLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.Rate = "2/s"
-	if err := c.Publish(t.Context(), l); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Publish(t.Context(), l); !errors.Is(err, client.ErrChanged) {
-		t.Error(err)
-	}
+	wantError(t, "the current ETag", c.Publish(t.Context(), l), nil)
+	wantError(t, "an old ETag", c.Publish(t.Context(), l), client.ErrChanged)
 }

@@ -1,7 +1,7 @@
 package client_test
 
 import (
-	"errors"
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 var budget = jatah.Limit{Name: "budget", Algorithm: jatah.AnchoredWindow, Rate: jatah.Per(1000, 24*time.Hour)}
@@ -26,38 +27,30 @@ func TestAReservationIsSettledOnceAlsoByItsID(t *testing.T) {
 		c := cluster(t, client.Config{}, budget)
 		ctx, key := t.Context(), client.Key{"u1"}
 		r, d := c.Limiter("budget").Reserve(ctx, key, 400, time.Minute)
-		if d.Err != nil || d.Remaining != 600 {
-			t.Fatal(d)
-		}
+		wantAllowed(t, "Reserve", d, 600)
 		wantUse(t, c, 0, 400)
 		denied, d := c.Limiter("budget").Reserve(ctx, key, 601, 0)
-		if d.Err != nil || d.OK || denied.ID() != "" {
-			t.Error(denied, d)
-		}
-		if err := denied.Cancel(ctx).Err; !errors.Is(err, client.ErrUnknownReservation) {
-			t.Errorf("cancelling the zero value: %v", err)
-		}
+		wantDenied(t, "more than the rest", d)
+		expect.Equal(t, "ID of a denied reservation", denied.ID(), "")
+		wantError(t, "cancelling the zero value", denied.Cancel(ctx).Err, client.ErrUnknownReservation)
 		s := c.Reservation(r.ID()).Commit(ctx, 150)
-		if s.Err != nil || s.Duplicate || s.Decisions[0].Remaining != 850 {
-			t.Error(s)
-		}
-		if s := r.Cancel(ctx); s.Err != nil || !s.Duplicate || s.Decisions[0].Remaining != 850 {
-			t.Error(s)
-		}
+		wantError(t, "Commit", s.Err, nil)
+		wantAllowed(t, "Commit", s.Decisions[0], 850)
+		expect.Equal(t, "Commit is a duplicate", s.Duplicate, false)
+		s = r.Cancel(ctx)
+		wantError(t, "Cancel", s.Err, nil)
+		wantAllowed(t, "Cancel", s.Decisions[0], 850)
+		expect.Equal(t, "Cancel is a duplicate", s.Duplicate, true)
 		wantUse(t, c, 150, 0)
-		if err := c.Reservation("nonsense").Cancel(ctx).Err; !errors.Is(err, client.ErrUnknownReservation) {
-			t.Error(err)
-		}
+		wantError(t, "a wrong id", c.Reservation("nonsense").Cancel(ctx).Err, client.ErrUnknownReservation)
 		time.Sleep(time.Hour + 2*time.Minute)
-		if err := r.Commit(ctx, 150).Err; !errors.Is(err, client.ErrReservationExpired) {
-			t.Error(err)
-		}
+		wantError(t, "a late commit", r.Commit(ctx, 150).Err, client.ErrReservationExpired)
 	})
 }
 
 func TestACommitOutlivesItsContextAndALostAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		h := api(node(t, budget, perMinute("api", 10, 10)))
 		l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/v1/commit" {
@@ -68,25 +61,26 @@ func TestACommitOutlivesItsContextAndALostAnswer(t *testing.T) {
 		}))
 		l.serve("n2", h)
 		c := l.client(client.Config{}, "n1", "n2")
-		ctx, cancel := testContext(t)
+		ctx, cancel := context.WithCancel(t.Context())
 		r, all := c.ReserveAll(ctx, 0, []client.Request{
 			{Limiter: c.Limiter("api"), Key: client.Key{"u1"}, Cost: 1},
 			{Limiter: c.Limiter("budget"), Key: client.Key{"u1"}, Cost: 400},
 		})
 		cancel()
 		if !all.OK {
-			t.Fatal(all)
+			t.Fatalf("ReserveAll = %+v, want it allowed", all)
 		}
-		if s := r.Commit(ctx, 1, 500); s.Err != nil || !s.Duplicate || len(s.Decisions) != 2 {
-			t.Error(s)
-		}
+		s := r.Commit(ctx, 1, 500)
+		wantError(t, "Commit", s.Err, nil)
+		expect.Equal(t, "Duplicate", s.Duplicate, true)
+		expect.Equal(t, "decisions", len(s.Decisions), 2)
 		wantUse(t, c, 500, 0)
 	})
 }
 
 func TestACommitTriesAllNodesForABoundedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		var nodes [2]script
 		for i, host := range []string{"n1", "n2"} {
 			nodes[i].steps = []http.HandlerFunc{problem(503, "unavailable", "Retry-After", "1")}
@@ -94,10 +88,8 @@ func TestACommitTriesAllNodesForABoundedTime(t *testing.T) {
 		}
 		began := time.Now()
 		err := l.client(client.Config{}, "n1", "n2").Reservation("id").Commit(t.Context(), 1).Err
-		took := time.Since(began)
-		if !errors.Is(err, client.ErrUnavailable) || took < 9*time.Second || took > 10*time.Second {
-			t.Errorf("after %v: %v", took, err)
-		}
+		wantError(t, "Commit", err, client.ErrUnavailable)
+		wantBetween(t, "time to fail", time.Since(began), 9*time.Second, 10*time.Second)
 		if len(nodes[0].requests()) < 3 || len(nodes[1].requests()) < 3 {
 			t.Errorf("the nodes got %d and %d tries", len(nodes[0].requests()), len(nodes[1].requests()))
 		}

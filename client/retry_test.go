@@ -6,12 +6,16 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/google/go-cmp/cmp/cmpopts"
+
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // pausesOf checks that each gap between two tries is within its range [low, high).
@@ -21,9 +25,7 @@ func pausesOf(t *testing.T, got []seen, want ...[2]time.Duration) {
 		t.Fatalf("%d tries, want %d", len(got), len(want)+1)
 	}
 	for i, w := range want {
-		if d := got[i+1].at.Sub(got[i].at); d < w[0] || d > w[1] {
-			t.Errorf("pause %d is %v, want %v to %v", i, d, w[0], w[1])
-		}
+		wantBetween(t, fmt.Sprint("pause ", i), got[i+1].at.Sub(got[i].at), w[0], w[1])
 	}
 }
 
@@ -70,22 +72,16 @@ func TestRejectedCallsAreRetried(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t)
+				l := newNetwork(t)
 				s := &script{steps: c.steps}
 				l.serve("n1", s)
 				cfg := client.Config{Timeout: 10 * time.Second, Retry: c.retry}
-				err := take1(keyed(t.Context()), l.client(cfg, "n1")).Err
-				var p *client.Problem
-				if errors.Is(c.fails, errProblem) && !errors.As(err, &p) ||
-					!errors.Is(c.fails, errProblem) && !errors.Is(err, c.fails) {
-					t.Errorf("%v, want %v", err, c.fails)
-				}
+				wantError(t, "Take", take1(keyed(t.Context()), l.client(cfg, "n1")).Err, c.fails)
 				got := s.requests()
 				pausesOf(t, got, c.want...)
 				for _, r := range got {
-					if r.idempotencyKey != "k" || r.body != `{"limit":"api","key":"u1","cost":1}` {
-						t.Errorf("%+v after %+v", r, got[0])
-					}
+					expect.Equal(t, "Idempotency-Key", r.idempotencyKey, "k")
+					expect.Equal(t, "body", r.body, `{"limit":"api","key":"u1","cost":1}`)
 				}
 			})
 		})
@@ -94,12 +90,10 @@ func TestRejectedCallsAreRetried(t *testing.T) {
 
 func keyed(ctx context.Context) context.Context { return client.WithIdempotencyKey(ctx, "k") }
 
-var errProblem = errors.New("any problem")
-
 // A node remembers the answer that was lost, so it is charged once.
 func TestALostAnswerIsChargedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		h := api(node(t, perMinute("api", 1, 100)))
 		lose := 0 // so many answers
 		l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -107,7 +101,7 @@ func TestALostAnswerIsChargedOnce(t *testing.T) {
 				h.ServeHTTP(w, r)
 				return
 			}
-			h.ServeHTTP(&deaf{head: http.Header{}}, r)
+			h.ServeHTTP(httptest.NewRecorder(), r)
 			cut(w, r)
 		}))
 		c := l.client(client.Config{}, "n1")
@@ -118,27 +112,16 @@ func TestALostAnswerIsChargedOnce(t *testing.T) {
 			if i == 0 { // the other calls get a key from the client
 				ctx = keyed(ctx)
 			}
-			if d := call(ctx, key("u"), 10); !d.OK {
-				t.Errorf("%d: %+v", i, d)
-			}
+			wantAllowed(t, fmt.Sprint("call ", i), call(ctx, key("u"), 10), []int64{90, 80, 90}[i])
 		}
 		lose = 2
 		all := c.TakeAll(keyed(t.Context()), []client.Request{{Limiter: c.Limiter("api"), Key: key("u"), Cost: 5}})
 		if !all.OK || all.Decisions[0].Remaining != 85 {
-			t.Errorf("%+v", all)
+			t.Errorf("TakeAll = %+v, want it allowed with 85 remaining", all)
 		}
-		if st, err := api.Peek(t.Context(), key("u")); err != nil || st.Remaining != 85 {
-			t.Errorf("%+v, %v; want 100-10-10+10-5 left", st, err)
-		}
+		expect.Equal(t, "remaining", peek(t, api, key("u")).Remaining, 100-10-10+10-5)
 	})
 }
-
-// deaf takes an answer that goes nowhere.
-type deaf struct{ head http.Header }
-
-func (d *deaf) Header() http.Header         { return d.head }
-func (d *deaf) WriteHeader(int)             {}
-func (d *deaf) Write(b []byte) (int, error) { return len(b), nil }
 
 func TestAnotherNodeIsTriedOnlyIfThatCountsOnce(t *testing.T) {
 	charging := func(c *client.Client, ctx context.Context) error { return take1(ctx, c).Err }
@@ -193,7 +176,7 @@ func TestAnotherNodeIsTriedOnlyIfThatCountsOnce(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t)
+				l := newNetwork(t)
 				one, two := &script{steps: c.n1}, &script{steps: c.n2}
 				stop := func() {}
 				if c.n1 != nil {
@@ -225,30 +208,27 @@ func TestAnotherNodeIsTriedOnlyIfThatCountsOnce(t *testing.T) {
 // The next call avoids a hanging node, even if the call that noticed had no time to try another.
 func TestANodeThatHangsIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		hangs, works := &script{steps: []http.HandlerFunc{unresponsive}}, &script{steps: []http.HandlerFunc{yes}}
+		l := newNetwork(t)
+		hangs, works := scripted(unresponsive), scripted(yes)
 		l.serve("n1", hangs)
 		l.serve("n2", works)
 		c := l.client(client.Config{}, "n1", "n2")
 		ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
 		defer cancel()
 		begin := time.Now()
-		if err := take1(ctx, c).Err; !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrUncertain) {
-			t.Error(err)
-		}
-		if d := time.Since(begin); d != 100*ms {
-			t.Errorf("it took %v", d)
-		}
-		if err := take1(t.Context(), c).Err; err != nil || len(works.requests()) != 1 || len(hangs.requests()) != 1 {
-			t.Errorf("%v: %d, %d", err, len(hangs.requests()), len(works.requests()))
-		}
+		err := take1(ctx, c).Err
+		wantError(t, "the first take", err, context.DeadlineExceeded)
+		wantError(t, "the first take", err, client.ErrUncertain)
+		expect.Equal(t, "time to fail", time.Since(begin), 100*ms)
+		wantError(t, "the second take", take1(t.Context(), c).Err, nil)
+		expect.Equal(t, "requests of n1 and n2", []int{len(hangs.requests()), len(works.requests())}, []int{1, 1})
 	})
 }
 
 func TestTimeoutBoundsTheWholeCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		s := &script{steps: []http.HandlerFunc{unresponsive}}
+		l := newNetwork(t)
+		s := scripted(unresponsive)
 		l.serve("n1", s)
 		begin := time.Now()
 		err := take1(keyed(t.Context()), l.client(client.Config{}, "n1")).Err
@@ -261,8 +241,8 @@ func TestTimeoutBoundsTheWholeCall(t *testing.T) {
 // The callers of a shared request time out before the request does.
 func TestANodeThatStallsASharedRequestIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		s := &script{steps: []http.HandlerFunc{yes, unresponsive}}
+		l := newNetwork(t)
+		s := scripted(yes, unresponsive)
 		l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(ms)
 			s.ServeHTTP(w, r)
@@ -281,8 +261,8 @@ func TestANodeThatStallsASharedRequestIsLeft(t *testing.T) {
 func TestWhatCannotBeInTimeFailsAtOnce(t *testing.T) {
 	for _, retryAfter := range []string{"2", "1"} {
 		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t)
-			s := &script{steps: []http.HandlerFunc{says(503, "", "Retry-After", retryAfter), yes}}
+			l := newNetwork(t)
+			s := scripted(says(503, "", "Retry-After", retryAfter), yes)
 			l.serve("n1", s)
 			retry := client.Retry{Base: time.Minute, Max: time.Minute}
 			c := l.client(client.Config{Timeout: time.Minute, Retry: retry}, "n1")
@@ -291,47 +271,46 @@ func TestWhatCannotBeInTimeFailsAtOnce(t *testing.T) {
 			begin := time.Now()
 			err := take1(ctx, c).Err
 			took := time.Since(begin)
-			var p *client.Problem
-			if retryAfter == "2" && (!errors.Is(err, client.ErrDeadline) || !errors.As(err, &p) ||
-				p.RetryAfter != 2*time.Second || took != 0) {
-				t.Errorf("%v after %v", err, took)
+			if retryAfter == "1" { // the backoff gives way
+				wantError(t, "a wait that fits", err, nil)
+				wantBetween(t, "the wait", took, time.Second, 1250*ms)
+				return
 			}
-			if retryAfter == "1" && (err != nil || took < time.Second || took > 1250*ms) { // the backoff gives way
-				t.Errorf("%v after %v", err, took)
-			}
+			wantError(t, "a wait beyond the deadline", err, client.ErrDeadline)
+			expect.Equal(t, "RetryAfter", problemIn(err).RetryAfter, 2*time.Second)
+			expect.Equal(t, "time to fail", took, 0)
 		})
 	}
 }
 
 func TestAContextThatEndsEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		l.serve("n1", &script{steps: []http.HandlerFunc{says(503, "", "Retry-After", "30")}})
+		l := newNetwork(t)
+		l.serve("n1", scripted(says(503, "", "Retry-After", "30")))
 		c := l.client(client.Config{Timeout: time.Minute}, "n1")
-		ctx, cancel := testContext(t)
+		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
 		begin := time.Now()
 		err := take1(ctx, c).Err
-		var p *client.Problem
-		if !errors.Is(err, context.Canceled) || !errors.As(err, &p) || errors.Is(err, client.ErrUncertain) ||
-			time.Since(begin) != time.Second {
-			t.Errorf("%v after %v", err, time.Since(begin))
-		}
+		wantError(t, "Take", err, context.Canceled)
+		wantError(t, "Take", err, errProblem)
+		expect.Equal(t, "uncertain", errors.Is(err, client.ErrUncertain), false)
+		expect.Equal(t, "time to fail", time.Since(begin), time.Second)
 	})
 }
 
 func TestNothingIsSentWhenTheContextHasEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		s := &script{steps: []http.HandlerFunc{yes}}
+		l := newNetwork(t)
+		s := scripted(yes)
 		l.serve("n1", s)
-		ended, cancel := testContext(t)
+		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		for _, cfg := range []client.Config{{}, {MaxBatch: 9}} {
 			err := take1(ended, l.client(cfg, "n1")).Err
-			if !errors.Is(err, context.Canceled) || errors.Is(err, client.ErrUncertain) || len(s.requests()) != 0 {
-				t.Errorf("%v, %d requests", err, len(s.requests()))
-			}
+			wantError(t, cfg, err, context.Canceled)
+			expect.Equal(t, "uncertain", errors.Is(err, client.ErrUncertain), false)
+			expect.Equal(t, "requests", s.requests(), nil)
 		}
 	})
 }
@@ -349,34 +328,24 @@ func TestARetryThatFindsItDoneIsNoError(t *testing.T) {
 			"delete": {"unknown-limit", func(c *client.Client) error { return c.Unpublish(t.Context(), "x") }},
 			"forget": {"unknown-node", func(c *client.Client) error { return c.Forget(t.Context(), "x") }},
 		} {
-			l := newLab(t)
-			l.serve("n1", &script{steps: []http.HandlerFunc{cut, problem(404, c.slug), problem(404, c.slug)}})
+			l := newNetwork(t)
+			l.serve("n1", scripted(cut, problem(404, c.slug), problem(404, c.slug)))
 			cl := l.client(client.Config{}, "n1")
-			if err := c.call(cl); err != nil {
-				t.Errorf("%s: %v", name, err)
-			}
-			if err := c.call(cl); err == nil {
-				t.Errorf("%s: what was never there is an error", name)
-			}
+			wantError(t, name+" after a lost answer", c.call(cl), nil)
+			wantError(t, name+" of what was never there", c.call(cl), errProblem)
 		}
 	})
 }
 
 func TestReadyIfAnyNodeIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		l.serve("n2", &script{steps: []http.HandlerFunc{
 			problem(503, "not-ready", "Retry-After", "1"), problem(503, "not-ready"), says(200, "{}"),
 		}})
 		c := l.client(client.Config{}, "n1", "n2")
-		if err := c.Ready(t.Context()); !errors.Is(err, client.ErrUnavailable) {
-			t.Error(err)
-		}
-		if err := c.Ready(t.Context()); !errors.Is(err, client.ErrUnavailable) {
-			t.Error(err)
-		}
-		if err := c.Ready(t.Context()); err != nil {
-			t.Error(err)
+		for i, want := range []error{client.ErrUnavailable, client.ErrUnavailable, nil} {
+			wantError(t, fmt.Sprint("call ", i), c.Ready(t.Context()), want)
 		}
 	})
 }
@@ -432,9 +401,9 @@ func FuzzRetryAfter(f *testing.F) {
 	f.Add("1", "")
 	f.Add("Sun, 01 Mar 2026 12:00:00 GMT", "Sun, 01 Mar 2026 11:00:00 GMT")
 	f.Fuzz(func(t *testing.T, value, date string) {
-		if d, ok := client.RetryAfter(http.Header{"Retry-After": {value}, "Date": {date}}, time.Unix(0, 0)); d < 0 ||
-			d > 0 && !ok {
-			t.Errorf("%v, %v", d, ok)
+		d, ok := client.RetryAfter(http.Header{"Retry-After": {value}, "Date": {date}}, time.Unix(0, 0))
+		if stray := d > 0 && !ok; d < 0 || stray {
+			t.Errorf("got %v, %v, want 0 or a valid positive wait", d, ok)
 		}
 	})
 }
@@ -442,18 +411,12 @@ func FuzzRetryAfter(f *testing.F) {
 // Errors get logged, so they must not contain the key.
 func TestErrorsDoNotNameTheKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newLab(t).client(client.Config{}, "n1")
-		for i, err := range []error{
-			c.Limiter("api").Reset(t.Context(), key("secret")),
-			func() error {
-				_, err := c.Limiter("api").Peek(t.Context(), key("secret"))
-				return err
-			}(),
-		} {
-			if text := fmt.Sprint(err); err == nil || strings.Contains(text, "secret") ||
-				!strings.Contains(text, "http://n1") {
-				t.Errorf("%d: %s", i, text)
-			}
+		c := newNetwork(t).client(client.Config{}, "n1")
+		_, peekErr := c.Limiter("api").Peek(t.Context(), key("secret"))
+		for call, err := range map[string]error{"Peek": peekErr,
+			"Reset": c.Limiter("api").Reset(t.Context(), key("secret"))} {
+			wantError(t, call, err, cmpopts.AnyError, "http://n1")
+			wantHidden(t, err, "secret")
 		}
 	})
 }

@@ -45,17 +45,15 @@ func TestTheTransportWaitsAsRealRemotesAsk(t *testing.T) {
 					}
 					w.WriteHeader(c.status)
 				}
-				l := newLab(t)
-				l.serve("one", &script{steps: []http.HandlerFunc{refuse, yes}})
+				l := newNetwork(t)
+				l.serve("one", scripted(refuse, yes))
 				web, _ := paced(l, client.TransportConfig{})
 				began, want := time.Now(), 200
 				if c.wait == 0 {
 					want = c.status
 				}
-				status, err := get(t.Context(), t, web, "http://one/")
-				if took := time.Since(began); status != want || took < c.wait || took > c.wait+101*ms {
-					t.Errorf("%d, %v after %v; want %d after %v", status, err, took, want, c.wait)
-				}
+				wantGet(t, web, "http://one/", want)
+				wantBetween(t, "the wait", time.Since(began), c.wait, c.wait+101*ms)
 			})
 		})
 	}

@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"encoding/pem"
 	"errors"
-	"fmt"
 	"io"
 	"log"
 	"net"
@@ -20,7 +19,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // door accepts its tokens and records every token that it sees.
@@ -36,13 +35,10 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	sent := r.Header.Get("Authorization")
 	d.heard = append(d.heard, sent)
 	if !d.good[strings.TrimPrefix(sent, "Bearer ")] {
-		w.Header().Set("Content-Type", "application/problem+json")
-		w.WriteHeader(http.StatusUnauthorized)
-		fmt.Fprint(w, `{"type":"urn:jatah:problem:unauthenticated","title":"Unauthorized","status":401,"detail":"No."}`)
+		problem(401, "unauthenticated")(w, r)
 		return
 	}
-	fmt.Fprint(w, `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":1,"retry_after_ms":0,`+
-		`"reset_after_ms":0,"mode":"auto","source":"local"}`)
+	yes(w, r)
 }
 
 func (d *door) change(good ...string) {
@@ -71,14 +67,9 @@ func replace(t *testing.T, path, content string) {
 func TestATokenFromAFileIsReplacedWithoutAFailure(t *testing.T) {
 	path := tokenFile(t, "first\n")
 	synctest.Test(t, func(t *testing.T) {
-		l, d := newLab(t), &door{}
+		l, d := newNetwork(t), &door{}
 		l.serve("n1", d)
-		c, err := client.New(client.Config{
-			Addrs: []string{"n1"}, HTTP: l.http, TokenFile: path, Retry: client.Retry{Attempts: 1},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := l.client(client.Config{TokenFile: path, Retry: client.Retry{Attempts: 1}}, "n1")
 		take := func() error { return take1(t.Context(), c).Err }
 		d.change("first")
 		if err := take(); err != nil {
@@ -110,10 +101,10 @@ func TestATokenFromAFileIsReplacedWithoutAFailure(t *testing.T) {
 		}
 		d.change()
 		os.Remove(path)
-		if err := take(); !errors.Is(err, client.ErrUnauthenticated) || len(d.heard) != 1 ||
-			strings.Contains(err.Error(), "third") {
-			t.Errorf("%v, heard %q", err, d.heard)
-		}
+		err := take()
+		wantError(t, "without the file", err, client.ErrUnauthenticated)
+		wantHidden(t, err, "third")
+		expect.Equal(t, "tokens sent", d.heard, []string{"Bearer third"})
 	})
 }
 
@@ -163,10 +154,9 @@ func TestSettingsOfTokensAndCertificatesThatAreRefused(t *testing.T) {
 		"HTTP ... TLSClientConfig":   {CAFile: path, HTTP: http.DefaultClient},
 	} {
 		cfg.Addrs = []string{"n1"}
-		if _, err := client.New(cfg); !errors.Is(err, client.ErrConfig) || !facts.In(err.Error(), want) ||
-			strings.Contains(err.Error(), "a b") {
-			t.Errorf("%v, want %q", err, want)
-		}
+		_, err := client.New(cfg)
+		wantError(t, "New", err, client.ErrConfig, want)
+		wantHidden(t, err, "a b")
 	}
 }
 
@@ -232,7 +222,7 @@ func TestWhoIsNotLetInHasDoneNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := take1(t.Context(), c).Err; err == nil || errors.Is(err, client.ErrUncertain) != uncertain {
-			t.Errorf("%v: %v", alert, err)
+			t.Errorf("%v: got %v, want an error with uncertain %v", alert, err, uncertain)
 		}
 	}
 }

@@ -8,16 +8,19 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
-// paced is an http.Client over a Transport in a lab.
-func paced(l *lab, cfg client.TransportConfig) (*http.Client, *client.Transport) {
+// paced is an http.Client over a Transport on a network.
+func paced(l *network, cfg client.TransportConfig) (*http.Client, *client.Transport) {
 	l.t.Helper()
 	tr, err := client.NewTransport(l.http.Transport, cfg)
 	if err != nil {
@@ -38,6 +41,13 @@ func get(ctx context.Context, t *testing.T, c *http.Client, url string) (int, er
 	}
 	resp.Body.Close()
 	return resp.StatusCode, nil
+}
+
+func wantGet(t *testing.T, c *http.Client, url string, want int) {
+	t.Helper()
+	if status, err := get(t.Context(), t, c, url); status != want {
+		t.Errorf("GET %s = %d, %v, want %d", url, status, err, want)
+	}
 }
 
 type waiter = func(*http.Request, string) error
@@ -63,18 +73,14 @@ func TestRequestsArePacedByALimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t)
-				one, two := &script{steps: []http.HandlerFunc{yes}}, &script{steps: []http.HandlerFunc{yes}}
+				l := newNetwork(t)
+				one, two := scripted(yes), scripted(yes)
 				l.serve("one", one)
 				l.serve("two", two)
 				c, _ := paced(l, client.TransportConfig{Wait: newWaiter(t)})
 				var wg sync.WaitGroup
 				for _, url := range []string{"http://one/a", "http://ONE/b", "http://one/c", "http://two/"} {
-					wg.Go(func() {
-						if status, err := get(t.Context(), t, c, url); status != 200 {
-							t.Errorf("%s: %d, %v", url, status, err)
-						}
-					})
+					wg.Go(func() { wantGet(t, c, url, 200) })
 				}
 				wg.Wait()
 				pausesOf(t, one.requests(), [2]time.Duration{500 * ms, 800 * ms}, [2]time.Duration{450 * ms, 900 * ms})
@@ -84,10 +90,11 @@ func TestRequestsArePacedByALimit(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
 				defer cancel()
 				begin := time.Now()
-				if _, err := get(ctx, t, c, "http://one/"); !errors.Is(err, client.ErrDeadline) &&
-					!errors.Is(err, jatah.ErrDeadline) || time.Since(begin) != 0 {
-					t.Errorf("%v after %v", err, time.Since(begin))
+				_, err := get(ctx, t, c, "http://one/")
+				if !errors.Is(err, client.ErrDeadline) && !errors.Is(err, jatah.ErrDeadline) {
+					t.Errorf("got %v, want ErrDeadline", err)
 				}
+				expect.Equal(t, "time to fail", time.Since(begin), 0)
 			})
 		})
 	}
@@ -95,8 +102,8 @@ func TestRequestsArePacedByALimit(t *testing.T) {
 
 func TestWaitGetsTheRequestAndItsKey(t *testing.T) {
 	var got []string
-	l := newLab(t)
-	l.serve("one", &script{steps: []http.HandlerFunc{yes}})
+	l := newNetwork(t)
+	l.serve("one", scripted(yes))
 	c, _ := paced(l, client.TransportConfig{
 		Wait: func(r *http.Request, key string) error {
 			cost := len(r.URL.Path)
@@ -108,15 +115,10 @@ func TestWaitGetsTheRequestAndItsKey(t *testing.T) {
 		},
 		Key: func(r *http.Request) string { return r.URL.Path },
 	})
-	if status, err := get(t.Context(), t, c, "http://one/a"); status != 200 {
-		t.Error(status, err)
-	}
-	if _, err := get(t.Context(), t, c, "http://one/abc"); !errors.Is(err, io.ErrNoProgress) {
-		t.Error(err)
-	}
-	if strings.Join(got, ",") != "/a 2,/abc 4" {
-		t.Error(got)
-	}
+	wantGet(t, c, "http://one/a", 200)
+	_, err := get(t.Context(), t, c, "http://one/abc")
+	wantError(t, "a failing Wait", err, io.ErrNoProgress)
+	expect.Equal(t, "calls of Wait", got, []string{"/a 2", "/abc 4"})
 }
 
 // A denial pauses all requests to its host, and no others.
@@ -133,8 +135,8 @@ func TestADenialPausesTheHost(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t)
-				one, two := &script{steps: []http.HandlerFunc{denial, yes}}, &script{steps: []http.HandlerFunc{yes}}
+				l := newNetwork(t)
+				one, two := scripted(denial, yes), scripted(yes)
 				l.serve("one", one)
 				l.serve("two", two)
 				c, tr := paced(l, client.TransportConfig{})
@@ -143,40 +145,26 @@ func TestADenialPausesTheHost(t *testing.T) {
 				for i := range 5 {
 					wg.Go(func() {
 						time.Sleep(time.Duration(i) * time.Second)
-						if status, err := get(t.Context(), t, c, "http://one/"); status != 200 {
-							t.Errorf("%d: %d, %v", i, status, err)
-						}
-						if took := time.Since(begin); took < 30*time.Second || took > 30200*ms {
-							t.Errorf("%d: after %v", i, took)
-						}
+						wantGet(t, c, "http://one/", 200)
+						wantBetween(t, "the pause", time.Since(begin), 30*time.Second, 30200*ms)
 					})
 				}
 				time.Sleep(2500 * ms)
-				if status, err := get(t.Context(), t, c, "http://two/"); status != 200 || time.Since(begin) != 2500*ms {
-					t.Errorf("%d, %v after %v", status, err, time.Since(begin))
-				}
-				if client.Paused(tr) != 1 {
-					t.Errorf("%d keys are paused", client.Paused(tr))
-				}
+				wantGet(t, c, "http://two/", 200)
+				expect.Equal(t, "paused keys", client.Paused(tr), 1)
 				late, cancel := context.WithTimeout(t.Context(), 27*time.Second)
 				defer cancel()
-				if _, err := get(late, t, c, "http://one/"); !errors.Is(err, client.ErrDeadline) ||
-					!strings.Contains(err.Error(), `paused "one"`) || time.Since(begin) != 2500*ms {
-					t.Errorf("%v after %v", err, time.Since(begin))
-				}
-				gone, cancel := testContext(t)
+				_, err := get(late, t, c, "http://one/")
+				wantError(t, "a deadline within the pause", err, client.ErrDeadline, `paused "one"`)
+				expect.Equal(t, "time after two calls that must not wait", time.Since(begin), 2500*ms)
+				gone, cancel := context.WithCancel(t.Context())
 				time.AfterFunc(time.Second, cancel)
-				if _, err := get(gone, t, c, "http://one/"); !errors.Is(err, context.Canceled) ||
-					time.Since(begin) != 3500*ms {
-					t.Errorf("%v after %v", err, time.Since(begin))
-				}
+				_, err = get(gone, t, c, "http://one/")
+				wantError(t, "a cancelled request", err, context.Canceled)
+				expect.Equal(t, "time after the cancellation", time.Since(begin), 3500*ms)
 				wg.Wait()
-				if n := len(one.requests()); n != 6 {
-					t.Errorf("%d requests, want the first and the 5", n)
-				}
-				if client.Paused(tr) != 0 {
-					t.Errorf("%d keys are remembered after the pause", client.Paused(tr))
-				}
+				expect.Equal(t, "requests", len(one.requests()), 1+5)
+				expect.Equal(t, "paused keys at the end", client.Paused(tr), 0)
 			})
 		})
 	}
@@ -187,17 +175,13 @@ func TestTheLimitHoldsAfterAPause(t *testing.T) {
 	for _, seconds := range []string{"2", "10", "60"} { // the requests need 20 s without a pause
 		synctest.Test(t, func(t *testing.T) {
 			out, _ := node(t, perSecond("out", 2, 1)).Lookup("out")
-			l := newLab(t)
-			s := &script{steps: []http.HandlerFunc{yes, yes, says(429, "", "Retry-After", seconds), yes}}
+			l := newNetwork(t)
+			s := scripted(yes, yes, says(429, "", "Retry-After", seconds), yes)
 			l.serve("one", s)
 			c, _ := paced(l, client.TransportConfig{Wait: waitFor(out)})
 			var wg sync.WaitGroup
 			for range 40 {
-				wg.Go(func() {
-					if status, err := get(t.Context(), t, c, "http://one/"); status != 200 {
-						t.Errorf("%d, %v", status, err)
-					}
-				})
+				wg.Go(func() { wantGet(t, c, "http://one/", 200) })
 			}
 			wg.Wait()
 			got := s.requests()
@@ -238,7 +222,7 @@ func TestWhatCanBeSentAgainIsSentAgain(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t)
+				l := newNetwork(t)
 				s := &script{steps: c.steps}
 				l.serve("one", s)
 				hc, _ := paced(l, client.TransportConfig{})
@@ -255,16 +239,19 @@ func TestWhatCanBeSentAgainIsSentAgain(t *testing.T) {
 				}
 				body, err := io.ReadAll(resp.Body)
 				resp.Body.Close()
-				if resp.StatusCode != c.status || err != nil || c.status == 429 && string(body) != "slow down" {
-					t.Errorf("%d %q, %v; want %d", resp.StatusCode, body, err, c.status)
+				wantError(t, "reading the body", err, nil)
+				expect.Equal(t, "status", resp.StatusCode, c.status)
+				if c.status == 429 {
+					expect.Equal(t, "body of the denial", string(body), "slow down")
 				}
 				got := s.requests()
-				if len(got) != c.tries {
-					t.Errorf("%d tries, want %d", len(got), c.tries)
-				}
+				expect.Equal(t, "attempts", len(got), c.tries)
 				for i, r := range got {
-					if c.body != nil && r.body != "text" || i > 0 && got[i].at.Sub(got[i-1].at) < time.Second {
-						t.Errorf("%d: %+v", i, r)
+					if c.body != nil {
+						expect.Equal(t, fmt.Sprint("body of attempt ", i), r.body, "text")
+					}
+					if i > 0 {
+						wantBetween(t, "the pause", r.at.Sub(got[i-1].at), time.Second, time.Minute)
 					}
 				}
 			})
@@ -274,21 +261,16 @@ func TestWhatCanBeSentAgainIsSentAgain(t *testing.T) {
 
 func TestALongPauseFailsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		s := &script{steps: []http.HandlerFunc{says(429, "", "Retry-After", "99999999999999999999"), yes}}
+		l := newNetwork(t)
+		s := scripted(says(429, "", "Retry-After", "99999999999999999999"), yes)
 		l.serve("one", s)
 		c, _ := paced(l, client.TransportConfig{})
-		if status, err := get(t.Context(), t, c, "http://one/"); status != 429 {
-			t.Error(status, err)
-		}
-		if _, err := get(t.Context(), t, c, "http://one/"); !errors.Is(err, client.ErrPaused) ||
-			len(s.requests()) != 1 {
-			t.Error(err)
-		}
+		wantGet(t, c, "http://one/", 429)
+		_, err := get(t.Context(), t, c, "http://one/")
+		wantError(t, "in the pause", err, client.ErrPaused)
+		expect.Equal(t, "requests", len(s.requests()), 1)
 		time.Sleep(24*time.Hour + time.Minute)
-		if status, err := get(t.Context(), t, c, "http://one/"); status != 200 {
-			t.Errorf("a day later: %d, %v", status, err)
-		}
+		wantGet(t, c, "http://one/", 200)
 	})
 }
 
@@ -297,16 +279,14 @@ func TestPausesGrow(t *testing.T) {
 	var longest time.Duration
 	for range 40 { // pauses are random
 		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t)
+			l := newNetwork(t)
 			no := says(429, "")
-			s := &script{steps: []http.HandlerFunc{no, no, no, no, no, yes, no, yes}}
+			s := scripted(no, no, no, no, no, yes, no, yes)
 			l.serve("one", s)
 			retry := client.Retry{Attempts: 9, Base: time.Second, Max: 6 * time.Second}
 			c, _ := paced(l, client.TransportConfig{Retry: retry})
 			for range 2 {
-				if status, err := get(t.Context(), t, c, "http://one/"); status != 200 {
-					t.Error(status, err)
-				}
+				wantGet(t, c, "http://one/", 200)
 			}
 			// Waiters continue up to Base after the end of a pause.
 			upTo := func(seconds time.Duration) [2]time.Duration { return [2]time.Duration{0, seconds * time.Second} }
@@ -323,12 +303,12 @@ func TestPausesGrow(t *testing.T) {
 // Concurrent denials raise the backoff only once.
 func TestDenialsTogetherAreOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		no := func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(10 * ms)
 			says(429, "")(w, r)
 		}
-		s := &script{steps: []http.HandlerFunc{no, no, no, no, no, no, no, no, no, no, yes}}
+		s := scripted(no, no, no, no, no, no, no, no, no, no, yes)
 		l.serve("one", s)
 		c, _ := paced(l, client.TransportConfig{
 			Retry: client.Retry{Base: time.Second, Max: time.Hour},
@@ -336,20 +316,17 @@ func TestDenialsTogetherAreOne(t *testing.T) {
 		begin := time.Now()
 		var wg sync.WaitGroup
 		for range 10 {
-			wg.Go(func() {
-				if status, err := get(t.Context(), t, c, "http://one/"); status != 200 || time.Since(begin) > 2011*ms {
-					t.Errorf("%d, %v after %v", status, err, time.Since(begin))
-				}
-			})
+			wg.Go(func() { wantGet(t, c, "http://one/", 200) })
 		}
 		wg.Wait()
+		wantBetween(t, "time for all", time.Since(begin), 0, 2011*ms)
 	})
 }
 
 func TestTheMemoryForPausesIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		s := &script{steps: []http.HandlerFunc{says(429, "", "Retry-After", "60")}}
+		l := newNetwork(t)
+		s := scripted(says(429, "", "Retry-After", "60"))
 		l.serve("one", s)
 		c, tr := paced(l, client.TransportConfig{
 			Key: func(r *http.Request) string { return r.URL.Path }, Retry: client.Retry{Attempts: 1},
@@ -357,14 +334,10 @@ func TestTheMemoryForPausesIsBounded(t *testing.T) {
 		client.SetMaxPaused(tr, 8)
 		for i := range 40 {
 			get(t.Context(), t, c, fmt.Sprintf("http://one/%d", i))
-			if n := client.Paused(tr); n > 8 {
-				t.Fatalf("%d keys", n)
-			}
+			wantBetween(t, "paused keys", client.Paused(tr), 0, 8)
 			time.Sleep(time.Second)
 		}
-		if len(s.requests()) != 40 {
-			t.Errorf("%d requests", len(s.requests()))
-		}
+		expect.Equal(t, "requests", len(s.requests()), 40)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := get(ctx, t, c, "http://one/39"); !errors.Is(err, client.ErrDeadline) {
@@ -372,9 +345,7 @@ func TestTheMemoryForPausesIsBounded(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		get(t.Context(), t, c, "http://one/new")
-		if n := client.Paused(tr); n != 1 {
-			t.Errorf("%d keys are remembered, most of them of pauses that are over", n)
-		}
+		expect.Equal(t, "paused keys an hour later", client.Paused(tr), 1)
 	})
 }
 
@@ -388,11 +359,11 @@ func TestBodiesAreClosed(t *testing.T) {
 		}{
 			"not let in": {func(*http.Request, string) error { return io.ErrNoProgress },
 				"http://one/", io.ErrNoProgress},
-			"not there": {nil, "http://nowhere/", errAny},
+			"not there": {nil, "http://nowhere/", testhttp.ErrRefused},
 			"answered":  {nil, "http://one/", nil},
 		} {
-			l := newLab(t)
-			l.serve("one", &script{steps: []http.HandlerFunc{yes}})
+			l := newNetwork(t)
+			l.serve("one", scripted(yes))
 			_, tr := paced(l, client.TransportConfig{Wait: c.limit})
 			body := &closer{Reader: strings.NewReader("text")}
 			r, err := http.NewRequestWithContext(t.Context(), "POST", c.url, body)
@@ -400,45 +371,22 @@ func TestBodiesAreClosed(t *testing.T) {
 				t.Fatal(err)
 			}
 			resp, err := tr.RoundTrip(r)
-			if (err != nil) != (c.want != nil) || !errors.Is(c.want, errAny) && !errors.Is(err, c.want) {
-				t.Errorf("%s: %v", name, err)
-			}
+			wantError(t, name, err, c.want)
 			if err == nil {
 				resp.Body.Close()
 			}
 			synctest.Wait()
-			if !body.isClosed() {
-				t.Errorf("%s: the body is not closed", name)
-			}
+			expect.Equal(t, name+": body closed", body.closed.Load(), true)
 		}
 	})
 }
 
-var errAny = errors.New("any error")
-
 type closer struct {
 	io.Reader
-	mu     sync.Mutex
-	closed bool
+	closed atomic.Bool
 }
 
 func (c *closer) Close() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.closed = true
+	c.closed.Store(true)
 	return nil
-}
-
-func (c *closer) isClosed() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.closed
-}
-
-func TestBadSettingsOfATransport(t *testing.T) {
-	for _, cfg := range []client.TransportConfig{{Retry: client.Retry{Max: -1}}} {
-		if _, err := client.NewTransport(nil, cfg); !errors.Is(err, client.ErrConfig) {
-			t.Errorf("%+v: %v", cfg, err)
-		}
-	}
 }

@@ -30,7 +30,7 @@ func ownerlessFor(d time.Duration) http.HandlerFunc {
 func TestANodeThatReachesNoOwner(t *testing.T) {
 	var cfg client.Config
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		l.serve("n1", ownerlessFor(time.Minute))
 		l.serve("n2", ownerlessFor(0))
 		if d := l.client(cfg, "n1", "n2").Limiter("api").Take(t.Context(), key("u"), 1); !d.OK {
@@ -47,9 +47,7 @@ func TestANodeThatReachesNoOwner(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if err := api.Wait(ctx, key("u"), 1).Err; !errors.Is(err, client.ErrDeadline) {
-			t.Errorf("a short wait: %v", err)
-		}
+		wantError(t, "a short wait", api.Wait(ctx, key("u"), 1).Err, client.ErrDeadline)
 		if d := api.Wait(t.Context(), key("u"), 1); !d.OK {
 			t.Errorf("a long wait: %v", d.Err)
 		}

@@ -13,63 +13,41 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
-
-func TestWaitPassesWhenTheLimitLetsIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		api := cluster(t, client.Config{}, perSecond("api", 1, 2)).Limiter("api")
-		begin := time.Now()
-		for i, earliest := range []time.Duration{0, 0, time.Second, 2 * time.Second} {
-			d := api.Wait(t.Context(), key("u"), 1)
-			if took := time.Since(begin); !d.OK || took < earliest || took > earliest+100*ms {
-				t.Errorf("%d: after %v, %+v", i, took, d)
-			}
-		}
-	})
-}
 
 func TestWaitFailsAtOnceWhenItCannotSucceed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := cluster(t, client.Config{}, perSecond("api", 1, 10)).Limiter("api")
 		begin := time.Now()
 		if d := api.Wait(t.Context(), key("u"), 11); !errors.Is(d.Err, client.ErrImpossible) || d.Reason == "" {
-			t.Errorf("%+v", d)
+			t.Errorf("got %+v, want ErrImpossible with a reason", d)
 		}
 		api.Take(t.Context(), key("u"), 10)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		if d := api.Wait(ctx, key("u"), 5); !errors.Is(d.Err, client.ErrDeadline) || d.RetryAfter != 5*time.Second {
-			t.Errorf("%+v", d)
+			t.Errorf("got %+v, want ErrDeadline and a wait of 5s", d)
 		}
-		if time.Since(begin) != 0 {
-			t.Errorf("it took %v", time.Since(begin))
-		}
-		if d := api.Take(ctx, key("u"), 0); d.Err != nil || d.Remaining != 0 {
-			t.Errorf("%+v", d)
-		}
+		expect.Equal(t, "time to fail", time.Since(begin), 0)
+		wantAllowed(t, "a free take", api.Take(ctx, key("u"), 0), 0)
 		time.AfterFunc(time.Second, cancel)
-		if err := api.Wait(ctx, key("u"), 2).Err; !errors.Is(err, context.Canceled) || time.Since(begin) != time.Second {
-			t.Errorf("%v after %v", err, time.Since(begin))
-		}
-		if err := api.Wait(t.Context(), key(""), 1).Err; err == nil {
-			t.Error("a problem is an error")
-		}
+		wantError(t, "a cancelled wait", api.Wait(ctx, key("u"), 2).Err, context.Canceled)
+		expect.Equal(t, "time until the cancellation", time.Since(begin), time.Second)
+		wantBadField(t, api.Wait(t.Context(), key(""), 1).Err, "key")
 	})
 }
 
 // A fallback's denial names no wait. It ends when the owner answers.
 func TestWaitOutlastsAFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		const body = `{"allowed":false,"limit":"api","key":"u1","cost":1,"remaining":0,"retry_after_ms":null,` +
 			`"reset_after_ms":null,"mode":"auto","source":"deny"}`
-		s := &script{steps: []http.HandlerFunc{says(429, body), says(429, body), denied("700"), yes}}
+		s := scripted(says(429, body), says(429, body), denied("700"), yes)
 		l.serve("n1", s)
-		if d := l.client(client.Config{}, "n1").Limiter("api").Wait(keyed(t.Context()), key("u1"), 1); d.Err != nil ||
-			!d.OK {
-			t.Errorf("%+v", d)
-		}
+		wantAllowed(t, "Wait", l.client(client.Config{}, "n1").Limiter("api").Wait(keyed(t.Context()), key("u1"), 1), 19)
 		got := s.requests()
 		pausesOf(t, got, [2]time.Duration{0, 50 * ms}, [2]time.Duration{0, 100 * ms},
 			[2]time.Duration{700 * ms, 900 * ms})
@@ -88,7 +66,7 @@ func TestManyWait(t *testing.T) {
 		for range 30 {
 			wg.Go(func() {
 				if d := api.Wait(t.Context(), key("u"), 1); !d.OK {
-					t.Errorf("%+v", d)
+					t.Errorf("got %+v, want it allowed", d)
 				}
 			})
 		}
@@ -101,7 +79,7 @@ func TestManyWait(t *testing.T) {
 
 func TestWaitersWithDeadlinesKeepTheRateUnderOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newNetwork(t)
 		node := httpapi.New(testnode.Start(t, jatah.Config{}, perSecond("api", 10, 1)), httpapi.Config{})
 		l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(30 * ms)
@@ -122,9 +100,7 @@ func TestWaitersWithDeadlinesKeepTheRateUnderOverload(t *testing.T) {
 		}
 		wg.Wait()
 		time.Sleep(time.Second) // for the handlers of abandoned requests
-		if got := passed.Load(); got < 58 || got > 60 {
-			t.Errorf("got %d calls in 6 s, want 58 to 60", got)
-		}
+		wantBetween(t, "calls in 6 s", passed.Load(), 58, 60)
 	})
 }
 
@@ -136,15 +112,16 @@ func TestWaitWaitsOutADelay(t *testing.T) {
 		for i := range 2 {
 			if d := calls.Take(t.Context(), key("u"), 1); !d.OK ||
 				d.Delay != time.Duration(i)*time.Second {
-				t.Errorf("%+v", d)
+				t.Errorf("got %+v, want a delay of %d s", d, i)
 			}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if d := calls.Wait(ctx, key("u"), 1); !errors.Is(d.Err, client.ErrDeadline) || d.OK ||
-			d.RetryAfter != 2*time.Second || time.Since(begin) != 0 {
-			t.Errorf("%+v after %v", d, time.Since(begin))
-		}
+		d := calls.Wait(ctx, key("u"), 1)
+		wantError(t, "a short deadline", d.Err, client.ErrDeadline)
+		expect.Equal(t, "OK", d.OK, false)
+		expect.Equal(t, "RetryAfter", d.RetryAfter, 2*time.Second)
+		expect.Equal(t, "time to fail", time.Since(begin), 0)
 		// The failed waiter took no place.
 		if d := calls.Wait(t.Context(), key("u"), 1); !d.OK ||
 			time.Since(begin) != 2*time.Second {

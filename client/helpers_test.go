@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -9,49 +10,29 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// lab is a network in memory, so that tests with waits run in synctest bubbles.
-type lab struct {
+// network connects clients to named hosts in memory, so that tests with waits run in synctest bubbles.
+type network struct {
 	t     testing.TB
 	http  *http.Client
 	mu    sync.Mutex
-	hosts map[string]*listener
+	hosts map[string]*testhttp.Listener
 }
 
-type listener struct {
-	addr  string
-	conns chan net.Conn
-	once  sync.Once
-	done  chan struct{}
-}
-
-func (l *listener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.conns:
-		return c, nil
-	case <-l.done:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *listener) Close() error {
-	l.once.Do(func() { close(l.done) })
-	return nil
-}
-
-func (l *listener) Addr() net.Addr { return &net.UnixAddr{Name: l.addr} }
-
-func newLab(t testing.TB) *lab {
-	l := &lab{t: t, hosts: make(map[string]*listener)}
+func newNetwork(t testing.TB) *network {
+	l := &network{t: t, hosts: make(map[string]*testhttp.Listener)}
 	pool := &http.Transport{DialContext: l.dial, MaxIdleConnsPerHost: 100}
 	l.http = &http.Client{Transport: pool}
 	t.Cleanup(pool.CloseIdleConnections)
@@ -60,8 +41,8 @@ func newLab(t testing.TB) *lab {
 
 // serve lets a host answer until the test ends or stop is called. stop cuts the connections. The cleanup waits for
 // running handlers, because a bubble must not leave goroutines asleep.
-func (l *lab) serve(host string, h http.Handler) (stop func()) {
-	ln := &listener{addr: host, conns: make(chan net.Conn), done: make(chan struct{})}
+func (l *network) serve(host string, h http.Handler) (stop func()) {
+	ln := testhttp.Listen()
 	l.mu.Lock()
 	l.hosts[host+":80"] = ln
 	l.mu.Unlock()
@@ -86,27 +67,18 @@ func (l *lab) serve(host string, h http.Handler) (stop func()) {
 	return stop
 }
 
-func (l *lab) dial(ctx context.Context, _, addr string) (net.Conn, error) {
+func (l *network) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	l.mu.Lock()
 	ln := l.hosts[strings.ToLower(addr)]
 	l.mu.Unlock()
-	refused := &net.OpError{Op: "dial", Net: "mem", Err: syscall.ECONNREFUSED}
 	if ln == nil {
-		return nil, refused
+		return nil, testhttp.ErrRefused
 	}
-	here, there := net.Pipe()
-	select {
-	case ln.conns <- there:
-		return here, nil
-	case <-ln.done:
-		return nil, refused
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	return ln.DialContext(ctx, "", addr)
 }
 
-// client returns a client for hosts of the lab. It always starts with the first host.
-func (l *lab) client(cfg client.Config, hosts ...string) *client.Client {
+// client returns a client for hosts of the network. It always starts with the first host.
+func (l *network) client(cfg client.Config, hosts ...string) *client.Client {
 	l.t.Helper()
 	cfg.HTTP, cfg.Addrs = l.http, hosts
 	c, err := client.New(cfg)
@@ -133,7 +105,7 @@ func api(n *jatah.Node) http.Handler {
 
 // cluster is a client of a real node.
 func cluster(t testing.TB, cfg client.Config, limits ...jatah.Limit) *client.Client {
-	l := newLab(t)
+	l := newNetwork(t)
 	l.serve("n1", api(node(t, limits...)))
 	return l.client(cfg, "n1")
 }
@@ -144,6 +116,11 @@ type script struct {
 	mu    sync.Mutex
 	seen  []seen
 }
+
+func scripted(steps ...http.HandlerFunc) *script { return &script{steps: steps} }
+
+// anyTime compares requests whenever they arrived.
+var anyTime = cmpopts.IgnoreFields(seen{}, "at")
 
 type seen struct {
 	at                   time.Time
@@ -215,6 +192,74 @@ func perMinute(name string, n, burst int64) jatah.Limit {
 	return jatah.Limit{Name: name, Rate: jatah.Per(n, time.Minute), Burst: burst}
 }
 
-func testContext(t testing.TB) (context.Context, context.CancelFunc) {
-	return context.WithCancel(t.Context())
+func peek(t *testing.T, l *client.Limiter, k client.Key) client.State {
+	t.Helper()
+	st, err := l.Peek(t.Context(), k)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return st
+}
+
+// problemIn returns the problem that err wraps, or the zero value.
+func problemIn(err error) client.Problem {
+	if p, ok := errors.AsType[*client.Problem](err); ok {
+		return *p
+	}
+	return client.Problem{}
+}
+
+// errProblem matches any Problem in wantError.
+var errProblem = errors.New("any problem")
+
+// wantError checks that err matches target, which may be nil or cmpopts.AnyError, and states the facts of [facts.In].
+func wantError(t *testing.T, what any, err, target error, states ...string) {
+	t.Helper()
+	matches := errors.Is(err, target)
+	switch target {
+	case errProblem:
+		matches = problemIn(err).Status != 0
+	case cmpopts.AnyError:
+		matches = err != nil
+	}
+	if list := strings.Join(states, " ... "); !matches || !facts.In(fmt.Sprint(err), list) {
+		t.Errorf("%+v: error = %v, want %v %s", what, err, target, list)
+	}
+}
+
+func wantBadField(t *testing.T, err error, field string) {
+	t.Helper()
+	wantError(t, field, err, client.ErrInvalid)
+	if p := problemIn(err); p.Status != 400 || p.Field != field {
+		t.Errorf("error = %v, want 400 for the field %s", err, field)
+	}
+}
+
+func wantHidden(t *testing.T, err error, secret string) {
+	t.Helper()
+	if strings.Contains(fmt.Sprint(err), secret) {
+		t.Errorf("error = %v, want it without %q", err, secret)
+	}
+}
+
+func wantAllowed(t *testing.T, what any, d client.Decision, remaining int64) {
+	t.Helper()
+	wantError(t, what, d.Err, nil)
+	if !d.OK || d.Remaining != remaining {
+		t.Errorf("%v: got %+v, want it allowed with %d remaining", what, d, remaining)
+	}
+}
+
+func wantDenied(t *testing.T, what string, d client.Decision) {
+	t.Helper()
+	if d.OK || d.Err != nil {
+		t.Errorf("%s: got %+v, want a denial", what, d)
+	}
+}
+
+func wantBetween[T ~int | ~int64](t *testing.T, what string, got, least, most T) {
+	t.Helper()
+	if got < least || got > most {
+		t.Errorf("%s = %v, want %v to %v", what, got, least, most)
+	}
 }
