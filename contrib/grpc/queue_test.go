@@ -11,7 +11,6 @@ import (
 	"github.com/jatah-io/jatah"
 	jatahgrpc "github.com/jatah-io/jatah/contrib/grpc"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/middleware"
 )
 
 func TestCallsAndStreamsWaitForATurnInAQueue(t *testing.T) {
@@ -22,14 +21,7 @@ func TestCallsAndStreamsWaitForATurnInAQueue(t *testing.T) {
 	for _, side := range []string{"server", "client"} {
 		synctest.Test(t, func(t *testing.T) {
 			node := testnode.Start(t, jatah.Config{}, queue)
-			c := serve(
-				t,
-				node,
-				s,
-				[]middleware.Rule{
-					{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.Constant("all")}}}},
-				},
-			)
+			c := serve(t, node, s, forAll("api"))
 			if side == "client" {
 				api, _ := node.Lookup("api")
 				c = serve(t, node, s, nil, grpc.WithUnaryInterceptor(jatahgrpc.UnaryClient(api, nil)),
@@ -41,11 +33,7 @@ func TestCallsAndStreamsWaitForATurnInAQueue(t *testing.T) {
 					t.Errorf("%s, call %d: %v after %v", side, i, err, time.Since(began))
 				}
 			}
-			stream, err := c.Watch(t.Context(), &healthpb.HealthCheckRequest{})
-			if err == nil {
-				_, err = stream.Recv()
-			}
-			if err != nil || time.Since(began) != 2*time.Second {
+			if _, err := watchOnce(t.Context(), c); err != nil || time.Since(began) != 2*time.Second {
 				t.Errorf("%s, stream: %v after %v", side, err, time.Since(began))
 			}
 		})

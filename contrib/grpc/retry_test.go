@@ -13,7 +13,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/middleware"
 )
 
 const retryPolicy = `{"methodConfig": [{"name": [{}], "retryPolicy": {"maxAttempts": 5, "initialBackoff": "1s",
@@ -64,10 +63,7 @@ func TestClientsStillRetry(t *testing.T) {
 				return ss.Send(&healthpb.HealthCheckResponse{})
 			}
 			node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: c.burst})
-			rules := []middleware.Rule{
-				{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.Constant("all")}}}},
-			}
-			client := serve(t, node, s, rules, grpc.WithDefaultServiceConfig(retryPolicy))
+			client := serve(t, node, s, forAll("api"), grpc.WithDefaultServiceConfig(retryPolicy))
 			for i := range 2 {
 				if header, err := c.call(t.Context(), client); err != nil || len(header.Get("ratelimit")) != 1 {
 					t.Errorf("%s, number %d: %v, header %v", c.name, i, err, header)

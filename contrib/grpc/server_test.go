@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -84,6 +85,12 @@ func serve(
 	return healthpb.NewHealthClient(conn)
 }
 
+// forAll returns one rule, under which all calls share a key of the limit.
+func forAll(limit string) []middleware.Rule {
+	key := []middleware.KeyPart{middleware.Constant("all")}
+	return []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: limit, Key: key}}}}
+}
+
 // as returns a context that calls as the account.
 func as(ctx context.Context, account string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "test-account", account)
@@ -114,8 +121,8 @@ func TestCallsAreLimitedByAccount(t *testing.T) {
 			t.Fatalf("call %d: %v", i, err)
 		}
 	}
-	if got := header.Get("ratelimit"); len(got) != 1 || got[0] != `"api";r=0;t=3600` && got[0] != `"api";r=0;t=3599` {
-		t.Errorf("ratelimit: %q", got)
+	if got := strings.Join(header.Get("ratelimit"), ", "); got != `"api";r=0;t=3600` && got != `"api";r=0;t=3599` {
+		t.Errorf("ratelimit = %q, want none left for an hour", got)
 	}
 	var trailer metadata.MD
 	err := check(as(t.Context(), "ann"), c, grpc.Trailer(&trailer))
@@ -123,12 +130,12 @@ func TestCallsAreLimitedByAccount(t *testing.T) {
 	if st.Code() != codes.ResourceExhausted || len(st.Details()) != 1 {
 		t.Fatalf("the fourth call: %v with details %v", err, st.Details())
 	}
-	info, ok := st.Details()[0].(*errdetails.RetryInfo)
-	if wait := info.GetRetryDelay().AsDuration(); !ok || wait <= 19*time.Minute || wait > 20*time.Minute {
+	info, _ := st.Details()[0].(*errdetails.RetryInfo)
+	if wait := info.GetRetryDelay().AsDuration(); wait <= 19*time.Minute || wait > 20*time.Minute {
 		t.Errorf("come back in %v, want about 20m", wait)
 	}
-	if got := trailer.Get("retry-after"); len(got) != 1 || got[0] != "1200" && got[0] != "1199" {
-		t.Errorf("retry-after: %q", got)
+	if got := strings.Join(trailer.Get("retry-after"), ", "); got != "1200" && got != "1199" {
+		t.Errorf("retry-after = %q, want about 1200", got)
 	}
 	if err := check(as(t.Context(), "bob"), c); err != nil {
 		t.Errorf("another account: %v", err)
@@ -153,14 +160,7 @@ func TestAPermitIsHeldWhileTheCallRuns(t *testing.T) {
 			return nil
 		},
 	}
-	c := serve(
-		t,
-		node,
-		s,
-		[]middleware.Rule{{Limits: []middleware.RuleLimit{
-			{Limit: "flight", Key: []middleware.KeyPart{middleware.Constant("all")}},
-		}}},
-	)
+	c := serve(t, node, s, forAll("flight"))
 	for range 3 { // each gives back what it held
 		if err := check(t.Context(), c); status.Code(err) != codes.Internal {
 			t.Fatalf("a handler that panics: %v", err)
@@ -174,7 +174,7 @@ func TestAPermitIsHeldWhileTheCallRuns(t *testing.T) {
 	<-begun
 	leave() // the handler goes on
 	if _, err := first.Recv(); status.Code(err) != codes.Canceled {
-		t.Errorf("%v", err)
+		t.Errorf("Recv = %v, want CANCELLED", err)
 	}
 	if err := check(t.Context(), c); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a second call: %v, want RESOURCE_EXHAUSTED", err)
@@ -227,11 +227,7 @@ func TestClientsPaceTheirCalls(t *testing.T) {
 	if err := check(t.Context(), c); err != nil {
 		t.Fatal(err)
 	}
-	w, err := c.Watch(t.Context(), &healthpb.HealthCheckRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := w.Recv(); err != nil {
+	if _, err := watchOnce(t.Context(), c); err != nil {
 		t.Fatal(err)
 	}
 	hasty, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -260,8 +256,11 @@ func TestABlockedCallIsToldTheEndOfItsBlock(t *testing.T) {
 		for _, detail := range st.Details() {
 			wait = detail.(*errdetails.RetryInfo).GetRetryDelay().AsDuration().Round(time.Hour)
 		}
-		if st.Code() != codes.ResourceExhausted || wait != want || len(trailer.Get("jatah-blocked")) != 1 {
-			t.Errorf("%s: %v, a wait of %v, %v", account, st, wait, trailer)
+		if st.Code() != codes.ResourceExhausted || wait != want {
+			t.Errorf("%s: got %v with a wait of %v, want RESOURCE_EXHAUSTED with %v", account, st, wait, want)
+		}
+		if len(trailer.Get("jatah-blocked")) != 1 {
+			t.Errorf("%s: trailer = %v, want jatah-blocked", account, trailer)
 		}
 	}
 }

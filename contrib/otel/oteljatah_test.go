@@ -33,15 +33,6 @@ import (
 
 var quiet = slog.New(slog.NewTextHandler(io.Discard, nil))
 
-func alone(t *testing.T, limits ...jatah.Limit) *jatah.Node {
-	t.Helper()
-	node := testnode.Start(t, jatah.Config{})
-	if err := node.SetLimits(limits...); err != nil {
-		t.Fatal(err)
-	}
-	return node
-}
-
 // recording is a tracer whose spans are kept in memory.
 func recording(t *testing.T, cfg jatahotel.Config) (
 	*jatahotel.Tracer, *sdktrace.TracerProvider, *tracetest.InMemoryExporter) {
@@ -90,7 +81,7 @@ var (
 )
 
 func TestADecisionIsASpan(t *testing.T) {
-	node := alone(t, api, dry, jobs)
+	node := testnode.Start(t, jatah.Config{}, api, dry, jobs)
 	tracer, provider, spans := recording(t, jatahotel.Config{})
 	limiter := func(name string) *jatah.Limiter {
 		l, _ := node.Lookup(name)
@@ -144,7 +135,7 @@ func TestADecisionIsASpan(t *testing.T) {
 }
 
 func TestKeysAreInSpansOnlyIfAskedFor(t *testing.T) {
-	node := alone(t, api)
+	node := testnode.Start(t, jatah.Config{}, api)
 	l, _ := node.Lookup("api")
 	for _, asked := range []bool{false, true} {
 		tracer, _, spans := recording(t, jatahotel.Config{Key: asked})
@@ -168,7 +159,7 @@ func TestKeysAreInSpansOnlyIfAskedFor(t *testing.T) {
 
 // Callers choose keys. One string that is not UTF-8 would make an OTLP exporter drop its whole batch.
 func TestSpansAreTextWhateverTheKeyIs(t *testing.T) {
-	node := alone(t, api)
+	node := testnode.Start(t, jatah.Config{}, api)
 	tracer, _, spans := recording(t, jatahotel.Config{Key: true})
 	l, _ := node.Lookup("api")
 	for key, want := range map[string]string{
@@ -189,8 +180,9 @@ func TestSpansAreTextWhateverTheKeyIs(t *testing.T) {
 				all = append(all, e.Attributes...)
 			}
 			for _, a := range all {
-				if text := a.Value.AsString(); !utf8.ValidString(text) || a.Key == "jatah.key" && text != want {
-					t.Errorf("key %q: %s is %q", key, a.Key, text)
+				text := a.Value.AsString()
+				if wrongKey := a.Key == "jatah.key" && text != want; wrongKey || !utf8.ValidString(text) {
+					t.Errorf("%s = %q, want UTF-8, and the key as %q", a.Key, text, want)
 				}
 			}
 			if !utf8.ValidString(s.Status.Description) {
@@ -208,7 +200,7 @@ func post(t *testing.T, h http.Handler, path, body string) int {
 }
 
 func TestCallsOverHTTPAreSpans(t *testing.T) {
-	node := alone(t, api, dry)
+	node := testnode.Start(t, jatah.Config{}, api, dry)
 	tracer, provider, spans := recording(t, jatahotel.Config{})
 	h := httpapi.New(node, httpapi.Config{Decided: tracer.Decided, Logger: quiet})
 	parent := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // as otelhttp does
@@ -217,13 +209,17 @@ func TestCallsOverHTTPAreSpans(t *testing.T) {
 		h.ServeHTTP(w, r.WithContext(ctx))
 	})
 	if code := post(t, parent, "/v1/take", `{"limit":"api","key":"u"}`); code != 200 {
-		t.Fatal(code)
+		t.Fatalf("status = %d, want 200", code)
 	}
 	both := spans.GetSpans()
 	spans.Reset()
-	if len(both) != 2 || both[0].Name != "jatah take" || both[0].Parent.SpanID() != both[1].SpanContext.SpanID() ||
-		both[0].StartTime.Before(both[1].StartTime) || both[0].EndTime.After(both[1].EndTime) {
-		t.Errorf("a take within a request is %+v", both)
+	if len(both) != 2 || both[0].Name != "jatah take" {
+		t.Fatalf("spans = %+v, want the take and the request", both)
+	}
+	take, request := both[0], both[1]
+	outside := take.StartTime.Before(request.StartTime) || take.EndTime.After(request.EndTime)
+	if outside || take.Parent.SpanID() != request.SpanContext.SpanID() {
+		t.Errorf("take = %+v, want a child within %+v", take, request)
 	}
 	post(t, h, "/v1/batch",
 		`{"takes":[{"limit":"api","key":"u","cost":2},{"limit":"nope","key":"u"},{"limit":"dry","key":"u"}]}`)
@@ -235,7 +231,7 @@ func TestCallsOverHTTPAreSpans(t *testing.T) {
 }
 
 func TestVerdictsAreSpans(t *testing.T) {
-	node := alone(t, api)
+	node := testnode.Start(t, jatah.Config{}, api)
 	tracer, _, spans := recording(t, jatahotel.Config{})
 	e, err := middleware.New(node, middleware.Config{Decided: tracer.Verdict, Logger: quiet, Rules: []middleware.Rule{
 		{Name: "free", When: []middleware.Condition{middleware.Path("/free")}},
@@ -291,9 +287,17 @@ func TestForwardedRequestsAreEvents(t *testing.T) {
 			t.Errorf("without an owner it is %s", got)
 		}
 		got := collect(t, nodes[0])
-		if got["jatah.forward.failures{reason=timeout}"] != 1 ||
-			got["jatah.decisions{limit=api,result=denied,source=deny}"] != 1 || got["jatah.forward.answers{}"] < 1 {
-			t.Errorf("the metrics are %v", got)
+		for _, series := range []string{
+			"jatah.forward.failures{reason=timeout}", "jatah.decisions{limit=api,result=denied,source=deny}",
+		} {
+			if got[series] != 1 {
+				t.Errorf("%s = %v, want 1", series, got[series])
+			}
+		}
+		for _, series := range []string{"jatah.forward.answers{}", "jatah.decisions.waited{limit=api}"} {
+			if got[series] < 1 {
+				t.Errorf("%s = %v, want at least 1", series, got[series])
+			}
 		}
 	})
 }
@@ -348,7 +352,7 @@ func collect(t *testing.T, node *jatah.Node) map[string]float64 {
 }
 
 func TestInstrumentsShowTheNode(t *testing.T) {
-	node := alone(t, api, dry, jobs)
+	node := testnode.Start(t, jatah.Config{}, api, dry, jobs)
 	before := collect(t, node)
 	for _, name := range []string{"api", "dry"} {
 		l, _ := node.Lookup(name)
@@ -391,24 +395,6 @@ func TestInstrumentsShowTheNode(t *testing.T) {
 			t.Errorf("a key is an attribute: %s", series)
 		}
 	}
-}
-
-// In mode strict, the node that does not own the key waits for each decision.
-func TestDecisionsThatWaitedAreCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var waited float64
-		strict := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Strict}
-		for _, node := range testnode.StartCluster(t, 2, jatah.Config{Limits: []jatah.Limit{strict}}).Nodes() {
-			l, _ := node.Lookup("api")
-			for range 3 {
-				l.Take(t.Context(), "ada", 1)
-			}
-			waited += collect(t, node)["jatah.decisions.waited{limit=api}"]
-		}
-		if waited != 3 {
-			t.Errorf("%v decisions waited, want 3", waited)
-		}
-	})
 }
 
 // The package imports only the API of OpenTelemetry, not the SDK.

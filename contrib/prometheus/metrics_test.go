@@ -19,6 +19,7 @@ import (
 	"github.com/jatah-io/jatah/contrib/metrics"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -32,7 +33,7 @@ func scrape(t testing.TB, h *httpapi.Handler) map[string]float64 {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/metrics", nil))
 	if w.Code != 200 {
-		t.Fatalf("%d %s", w.Code, w.Body)
+		t.Fatalf("GET /metrics = %d %s, want 200", w.Code, w.Body)
 	}
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(w.Body)
@@ -152,9 +153,7 @@ func TestSeriesDoNotGrowWithKeys(t *testing.T) {
 	}
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest("GET", "/%c0", nil))
-	if w.Code != 404 {
-		t.Errorf("/%%c0: %d", w.Code)
-	}
+	expect.Equal(t, "status of an invalid path", w.Code, 404)
 	for i := range many() {
 		if code := take(fmt.Sprint("many-", i)); code != 200 {
 			t.Fatalf("key %d: %d", i, code)
@@ -185,11 +184,18 @@ func TestHistogramIsCumulative(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := got.Histogram
-	if h.GetSampleCount() != 12 || h.GetSampleSum() != 1 || len(h.Bucket) != 2 ||
-		h.Bucket[0].GetUpperBound() != 0.001 || h.Bucket[0].GetCumulativeCount() != 3 ||
-		h.Bucket[1].GetUpperBound() != 0.01 || h.Bucket[1].GetCumulativeCount() != 7 {
-		t.Errorf("got %v", h)
+	expect.Equal(t, "count", h.GetSampleCount(), 12)
+	expect.Equal(t, "sum", h.GetSampleSum(), 1)
+	expect.Equal(t, "buckets", classicBuckets(h), map[float64]uint64{0.001: 3, 0.01: 7})
+}
+
+// classicBuckets returns the cumulative counts by upper bound.
+func classicBuckets(h *dto.Histogram) map[float64]uint64 {
+	counts := map[float64]uint64{}
+	for _, b := range h.Bucket {
+		counts[b.GetUpperBound()] += b.GetCumulativeCount()
 	}
+	return counts
 }
 
 func TestLimitNamesAreAlwaysGoodLabels(t *testing.T) {
@@ -234,13 +240,12 @@ func TestHistogramHasBothForms(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := got.Histogram
-	if h.GetSampleCount() != 10 || h.GetSampleSum() != 40 || h.GetSchema() != 3 || h.GetZeroCount() != 2 ||
-		h.GetZeroThreshold() != 1.0/(1<<20) {
-		t.Errorf("got %v", h)
-	}
-	if len(h.Bucket) != 1 || h.Bucket[0].GetCumulativeCount() != 5 || h.Bucket[0].GetUpperBound() != 1 {
-		t.Errorf("the classic buckets are %v", h.Bucket)
-	}
+	expect.Equal(t, "count", h.GetSampleCount(), 10)
+	expect.Equal(t, "sum", h.GetSampleSum(), 40)
+	expect.Equal(t, "schema", h.GetSchema(), 3)
+	expect.Equal(t, "zero count", h.GetZeroCount(), 2)
+	expect.Equal(t, "zero threshold", h.GetZeroThreshold(), 1.0/(1<<20))
+	expect.Equal(t, "classic buckets", classicBuckets(h), map[float64]uint64{1: 5})
 	native, index, n := map[int32]int64{}, int32(0), int64(0)
 	deltas := h.PositiveDelta
 	for _, span := range h.PositiveSpan {

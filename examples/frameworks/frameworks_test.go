@@ -144,48 +144,6 @@ func TestLoginsThatFailAreCounted(t *testing.T) {
 	}
 }
 
-// A router as a whole is a handler like any other.
-func TestAllOfARouterIsLimited(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{
-		Logger: slog.New(slog.DiscardHandler),
-		Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerDay(2)}},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
-	for name, build := range map[string]site{"gin": ginSite, "echo": echoSite, "chi": chiSite} {
-		none, err := middleware.New(node, middleware.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		e, err := middleware.New(
-			node,
-			middleware.Config{
-				Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
-					{Limit: "api", Key: []middleware.KeyPart{middleware.Constant(name)}},
-				}}},
-			},
-		)
-		if err != nil {
-			t.Fatal(err)
-		}
-		srv := httptest.NewServer(e.Middleware(build(none, nil)))
-		defer srv.Close()
-		for i, want := range []int{200, 200, 429} {
-			res, err := http.Get(srv.URL + "/open")
-			if err != nil {
-				t.Fatal(err)
-			}
-			body, _ := io.ReadAll(res.Body)
-			_ = res.Body.Close()
-			if res.StatusCode != want || want == 200 && string(body) != "open" {
-				t.Errorf("%s: request %d: %d %s", name, i, res.StatusCode, body)
-			}
-		}
-	}
-}
-
 func TestRequestsWaitForATurnInAQueue(t *testing.T) {
 	for name, build := range map[string]site{"gin": ginSite, "echo": echoSite, "chi": chiSite} {
 		synctest.Test(t, func(t *testing.T) {

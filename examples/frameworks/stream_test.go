@@ -46,16 +46,16 @@ func TestGinStreamsBehindTheMiddleware(t *testing.T) {
 		defer srv.Close()
 		res, err := http.Get(srv.URL)
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: GET failed: %v", name, err)
 		}
 		body, _ := io.ReadAll(res.Body)
 		_ = res.Body.Close()
 		if res.StatusCode != 200 || string(body) != "xxx" {
-			t.Errorf("%s: %d %q", name, res.StatusCode, body)
+			t.Errorf("%s: got %d %q, want 200 xxx", name, res.StatusCode, body)
 		}
 	}
 	l, _ := node.Lookup("api")
-	if s, err := l.Peek(t.Context(), "127.0.0.1"); err != nil || s.Balance < 92 || s.Balance >= 93 {
+	if s, err := l.Peek(t.Context(), "127.0.0.1"); err != nil || int(s.Balance) != 92 {
 		t.Errorf("%v are left, want 92: %v", s.Balance, err)
 	}
 }

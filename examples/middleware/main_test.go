@@ -45,7 +45,7 @@ func TestWhoIsCountedByWhat(t *testing.T) {
 	} {
 		if w := send(c.method, c.target, c.form, c.session); w.Code != c.status ||
 			w.Header().Get("X-RateLimit-Remaining") != c.left {
-			t.Errorf("%+v: %d %v", c, w.Code, w.Header())
+			t.Errorf("got %d %v, want %+v", w.Code, w.Header(), c)
 		}
 	}
 	if w := send("POST", "/login", "user=+Alice&password=right", ""); w.Code != http.StatusOK {
