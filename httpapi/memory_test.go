@@ -2,11 +2,13 @@ package httpapi
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -135,5 +137,20 @@ func leavesNothing(t *testing.T, request string) {
 		if s := pool.Stats(); s.EvictedForMemory > 0 || s.Bytes != clients*connections.Base {
 			t.Errorf("%.60q: got %+v, want no evictions and %d bytes", request, s, clients*connections.Base)
 		}
+	})
+}
+
+func TestAReportThatGetsNoTurnIsOverloaded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		report := fewAtOnce(func(http.ResponseWriter, *http.Request) { <-t.Context().Done() })
+		for range reportsAtOnce {
+			go report(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
+		}
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		w := httptest.NewRecorder()
+		report(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+		wantProblem(t, w, 503, "overloaded", "", "")
 	})
 }
