@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -125,6 +124,9 @@ func (p *Process) Ended() <-chan struct{} { return p.ended }
 // Err returns nil if the process exited with code 0. Call it after Ended is closed.
 func (p *Process) Err() error { return p.err }
 
+// ExitCode returns -1 if a signal ended the process. Call it after Ended is closed.
+func (p *Process) ExitCode() int { return p.cmd.ProcessState.ExitCode() }
+
 // Stop ends the process. It fails if the process had already ended, because that spoils a measurement.
 func (p *Process) Stop() error {
 	select {
@@ -148,22 +150,18 @@ func (p *Process) end() error {
 	return errors.Join(fmt.Errorf("proc: %s did not end within %v of SIGTERM and was killed", p.name, stopTime), err)
 }
 
-// logTail returns the end of the process's log.
-func (p *Process) logTail() string {
-	f, err := os.Open(p.log)
-	if err != nil {
-		return err.Error()
-	}
-	defer f.Close()
-	const most = 4096
-	if info, err := f.Stat(); err == nil && info.Size() > most {
-		_, _ = f.Seek(-most, io.SeekEnd)
-	}
-	text, err := io.ReadAll(f)
+// Log returns the process's output so far, or the error of reading it.
+func (p *Process) Log() string {
+	text, err := os.ReadFile(p.log)
 	if err != nil {
 		return err.Error()
 	}
 	return string(text)
+}
+
+func (p *Process) logTail() string {
+	text := p.Log()
+	return text[max(0, len(text)-4096):]
 }
 
 // CPU is the processor time that the process has used so far, in steps of 10 ms. It needs Linux.

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func sleeper(t *testing.T) Spec {
@@ -80,8 +82,7 @@ func TestAProcessThatEndsByItself(t *testing.T) {
 	}
 	spec := Spec{Program: program, Args: []string{"-c", "echo no port; exit 3"}, Dir: t.TempDir()}
 	spec.Ready = func(context.Context) error { return errors.New("not yet") }
-	if _, err := Start(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "no port") ||
-		!strings.Contains(err.Error(), "exit status 3") {
+	if _, err := Start(t.Context(), spec); err == nil || !facts.In(err.Error(), "exit status 3 ... no port") {
 		t.Errorf("error %v, want the exit status and what it said", err)
 	}
 	spec.Ready = nil

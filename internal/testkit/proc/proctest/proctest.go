@@ -1,0 +1,54 @@
+// Package proctest runs processes for the length of a test. Each function fails the test on an error.
+//
+// It is separate from package proc, which the program links for its demo and so must not import package testing.
+package proctest
+
+import (
+	"net"
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/proc"
+)
+
+// Start starts a process, and kills it when the test ends. A failed test shows the end of its log. Start sets spec.Dir.
+func Start(tb testing.TB, spec proc.Spec) *proc.Process {
+	tb.Helper()
+	spec.Dir = tb.TempDir()
+	p, err := proc.Start(tb.Context(), spec)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() {
+		_ = p.Kill() // fails if the test has stopped the process
+		if tb.Failed() {
+			log := p.Log()
+			tb.Logf("log of %s %q:\n%s", spec.Program, spec.Args, log[max(0, len(log)-64<<10):])
+		}
+	})
+	return p
+}
+
+// Addresses is like [proc.Addresses].
+func Addresses(tb testing.TB, n int) []string {
+	tb.Helper()
+	all, err := proc.Addresses(n)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return all
+}
+
+// Redis starts redis-server without persistence, and returns a connection to it.
+func Redis(tb testing.TB, args ...string) net.Conn {
+	tb.Helper()
+	address := Addresses(tb, 1)[0]
+	host, port, _ := net.SplitHostPort(address)
+	args = append([]string{"--bind", host, "--port", port, "--save", ""}, args...)
+	Start(tb, proc.Spec{Program: "redis-server", Args: args, Ready: proc.TCPReady(address)})
+	conn, err := net.Dial("tcp", address)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
