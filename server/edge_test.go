@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"log/slog"
 	"net/http/httptest"
 	"strings"
@@ -38,9 +39,7 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 			return err
 		}
 		for _, l := range cfg.Limits {
-			if _, err := testnode.Define(node, mirror.Convert[jatah.Limit](l)); err != nil {
-				t.Fatal(err)
-			}
+			testnode.Limit(t, node, mirror.Convert[jatah.Limit](l))
 		}
 		change()
 		return nil
@@ -65,8 +64,7 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 		{"no edge any more", "", "", 404, ""},
 	} {
 		err := next(step.text)
-		if step.rejected == "" && err != nil ||
-			step.rejected != "" && (err == nil || !strings.Contains(err.Error(), step.rejected)) {
+		if (err == nil) != (step.rejected == "") || !strings.Contains(fmt.Sprint(err), step.rejected) {
 			t.Errorf("%s: %v, want %q", step.what, err, step.rejected)
 		}
 		if code, head := ask(); code != step.code || !strings.HasPrefix(head, step.ratelimit) {

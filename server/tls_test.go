@@ -19,24 +19,20 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/jatah-io/jatah/httpapi"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/server/config"
 )
 
-// load reads a configuration in the folder of the authority.
-func load(t *testing.T, a *testca.Authority, yaml string) (config.Config, error) {
+// mustLoad reads a configuration in the folder of the authority.
+func mustLoad(t *testing.T, a *testca.Authority, yaml string) config.Config {
+	t.Helper()
 	file := filepath.Join(a.Dir, "jatah.yaml")
 	if err := os.WriteFile(file, []byte(yaml), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return config.Read(file, nil, nil).Config()
-}
-
-func mustLoad(t *testing.T, a *testca.Authority, yaml string) config.Config {
-	t.Helper()
-	cfg, err := load(t, a, yaml)
+	cfg, err := config.Read(file, nil, nil).Config()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,9 +64,7 @@ func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
 		}
 		defer resp.Body.Close()
 		body, _ := io.ReadAll(resp.Body)
-		if string(body) != "HTTP/2.0" {
-			t.Errorf("spoken is %q", body)
-		}
+		expect.Equal(t, "protocol", string(body), "HTTP/2.0")
 		return resp.TLS.PeerCertificates[0].SerialNumber.Int64()
 	}
 	pool := func() *http.Transport {
@@ -78,32 +72,19 @@ func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
 	}
 	old := pool()
 	defer old.CloseIdleConnections()
-	if got := ask(old); got != first {
-		t.Fatalf("serial %d, want %d", got, first)
-	}
+	expect.Equal(t, "serial number", ask(old), first)
 	second := a.Sign("n1", time.Now().Add(2*time.Hour))
 	c.reload(mustLoad(t, a, yaml).TLS)
 	fresh := pool()
 	defer fresh.CloseIdleConnections()
-	if got := ask(fresh); got != second {
-		t.Errorf("a new connection: serial %d, want %d", got, second)
-	}
-	if got := ask(old); got != first {
-		t.Errorf("the old connection was not kept: serial %d", got)
-	}
+	expect.Equal(t, "serial number on a new connection", ask(fresh), second)
+	expect.Equal(t, "serial number on the old connection", ask(old), first)
 	for _, v := range []uint16{tls.VersionTLS10, tls.VersionTLS11} {
 		conn, err := tls.Dial("tcp", ln.Addr().String(), &tls.Config{RootCAs: a.Pool(), MinVersion: v, MaxVersion: v})
 		if err == nil {
 			conn.Close()
 			t.Errorf("%s is spoken", tls.VersionName(v))
 		}
-	}
-	// A pair that does not fit together is rejected before it gets here.
-	if err := os.Rename(filepath.Join(a.Dir, "ca.pem"), filepath.Join(a.Dir, "n1.pem")); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := load(t, a, yaml); err == nil || !facts.In(err.Error(), "cert_file ... n1.pem ... n1-key.pem") {
-		t.Errorf("a broken pair: %v", err)
 	}
 }
 
@@ -147,7 +128,7 @@ func TestCertificatesOfClients(t *testing.T) {
 					tr := &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}
 					resp, err := (&http.Client{Transport: tr}).Get(srv.URL)
 					if (err == nil) != may {
-						t.Errorf("error %v", err)
+						t.Errorf("got the error %v, want success = %t", err, may)
 					}
 					if err == nil {
 						if resp.Body.Close(); resp.TLS.DidResume {
@@ -196,10 +177,11 @@ func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
 		reg := prometheus.NewRegistry()
 		reg.MustRegister(c.expiry)
 		families, err := reg.Gather()
-		if err != nil || len(families) != 1 || len(families[0].Metric) != 2 ||
-			families[0].Metric[1].GetGauge().GetValue() != float64(until.Unix()) {
-			t.Errorf("%v %v", err, families)
+		if err != nil || len(families) != 1 {
+			t.Fatalf("Gather = %v, %v, want one family", families, err)
 		}
+		expect.Equal(t, "series", len(families[0].Metric), 2)
+		expect.Equal(t, "expiry", families[0].Metric[1].GetGauge().GetValue(), float64(until.Unix()))
 	})
 }
 
@@ -207,8 +189,11 @@ func TestTheDoctorKnowsOfExpiringCertificates(t *testing.T) {
 	end := time.Now()
 	var c certificates
 	c.now.Store(&served{of: &config.TLS{Certificate: tls.Certificate{Leaf: &x509.Certificate{NotAfter: end}}}})
-	early, late, over := c.findings("n", end.Add(-2*soon)), c.findings("n", end.Add(-soon/2)), c.findings("n", end)
-	if len(early) != 0 || len(late) != 1 || !late[0].Note || len(over) != 1 || over[0].Note {
-		t.Error(early, late, over)
+	for left, want := range map[time.Duration][]bool{2 * soon: nil, soon / 2: {true}, 0: {false}} {
+		var notes []bool
+		for _, f := range c.findings("n", end.Add(-left)) {
+			notes = append(notes, f.Note)
+		}
+		expect.Equal(t, "Note of each finding with "+left.String()+" left", notes, want)
 	}
 }

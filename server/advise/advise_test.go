@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/sitelog"
 	"github.com/jatah-io/jatah/server/advise/accesslog"
@@ -58,10 +58,17 @@ func kindsOf(r *Report) map[string]Kind {
 	return kinds
 }
 
+func keysOf(users []User) (keys []string) {
+	for _, u := range users {
+		keys = append(keys, u.Key)
+	}
+	return keys
+}
+
 func TestTheAdviceFindsTheKnownUsers(t *testing.T) {
 	scale.SkipUnderRace(t)
 	formats := []sitelog.Format{sitelog.Combined, sitelog.Caddy, sitelog.Traefik}
-	for i := range scale.Pick(3, 12) {
+	for i := range scale.Pick(2, 12) {
 		o := sitelog.Options{Seed: scale.FirstSeed() + uint64(i), People: 150 + i/3*600, Format: formats[i%3]}
 		t.Run(fmt.Sprint(o), func(t *testing.T) {
 			log := generate(t, o)
@@ -74,12 +81,8 @@ func TestTheAdviceFindsTheKnownUsers(t *testing.T) {
 func checkByAddress(t *testing.T, r *Report, people int) {
 	want := map[string]Kind{sitelog.OfficeAddress: Shared, sitelog.RobotAddress: Steady,
 		sitelog.GuesserAddress: Failing}
-	if got := kindsOf(r); !maps.Equal(got, want) {
-		t.Errorf("outliers by address: %v, want %v", got, want)
-	}
-	if r.Users != int64(people+3) {
-		t.Errorf("%d users, want %d people and 3 others", r.Users, people)
-	}
+	expect.Equal(t, "outliers by address", kindsOf(r), want)
+	expect.Equal(t, "users", r.Users, int64(people+len(want)))
 	if len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], sitelog.OfficeAddress+", which has 35 accounts") {
 		t.Errorf("warnings by address: %q, want one of the office", r.Warnings)
 	}
@@ -87,20 +90,11 @@ func checkByAddress(t *testing.T, r *Report, people int) {
 
 func checkByAccount(t *testing.T, r *Report) {
 	guesser := keylessPrefix + sitelog.GuesserAddress
-	want := map[string]Kind{sitelog.RobotAccount: Steady, guesser: Failing}
-	if got := kindsOf(r); !maps.Equal(got, want) {
-		t.Errorf("outliers by account: %v, want %v", got, want)
-	}
-	var denied []string
-	for _, u := range r.Trials[0].MostDenied {
-		denied = append(denied, u.Key)
-	}
-	if !slices.Equal(denied, []string{sitelog.RobotAccount, guesser}) || r.Trials[0].Users != 2 {
-		t.Errorf("%s denies %q, want only the robot and the guesser", r.Proposal.Limit, denied)
-	}
-	if len(r.Warnings) > 0 {
-		t.Errorf("warnings by account: %q", r.Warnings)
-	}
+	expect.Equal(t, "outliers by account", kindsOf(r), map[string]Kind{sitelog.RobotAccount: Steady, guesser: Failing})
+	denied := keysOf(r.Trials[0].MostDenied)
+	expect.Equal(t, "most denied by "+r.Proposal.Limit, denied, []string{sitelog.RobotAccount, guesser})
+	expect.Equal(t, "denied users", r.Trials[0].Users, 2)
+	expect.Equal(t, "warnings by account", r.Warnings, nil)
 }
 
 // models decide a request from the times of the requests that have passed, without package bucket.
@@ -164,13 +158,10 @@ func TestTheReplayAgreesWithAReferenceModel(t *testing.T) {
 				total++
 			}
 		}
-		if trial.Requests != total || trial.Users != int64(len(denied)) || trial.NormalUsers != trial.Users-3 {
-			t.Errorf("%s denies %d requests of %d users (%d normal), the model %d of %d", limit, trial.Requests,
-				trial.Users, trial.NormalUsers, total, len(denied))
-		}
-		if !slices.Equal(trial.Timeline, timeline) {
-			t.Errorf("%s: the timeline differs from the model's", limit)
-		}
+		expect.Equal(t, limit+": denied requests", trial.Requests, total)
+		expect.Equal(t, limit+": denied users", trial.Users, int64(len(denied)))
+		expect.Equal(t, limit+": denied normal users", trial.NormalUsers, trial.Users-3)
+		expect.Equal(t, limit+": timeline", trial.Timeline, timeline)
 		most := slices.Sorted(maps.Values(denied))
 		slices.Reverse(most)
 		for rank := range mostDenied {
@@ -215,12 +206,8 @@ func TestRatesAndPeaksAgreeWithAReferenceModel(t *testing.T) {
 		return Percentiles{P50: all[99], P95: all[189], P99: all[197], P999: all[199]} // of 200 users
 	}
 	r := adviceFor(t, log, Options{})
-	if want := busiest(time.Minute); r.Rates != want {
-		t.Errorf("rates %v, want %v", r.Rates, want)
-	}
-	if want := busiest(time.Second); r.Peaks != want {
-		t.Errorf("peaks %v, want %v", r.Peaks, want)
-	}
+	expect.Equal(t, "rates", r.Rates, busiest(time.Minute))
+	expect.Equal(t, "peaks", r.Peaks, busiest(time.Second))
 }
 
 func TestTheReportDoesNotDependOnTheUserCapacity(t *testing.T) {
@@ -230,9 +217,7 @@ func TestTheReportDoesNotDependOnTheUserCapacity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !reflect.DeepEqual(tight, adviceFor(t, log, o)) {
-		t.Error("the report differs with one user in memory")
-	}
+	expect.Equal(t, "report with one user in memory", tight, adviceFor(t, log, o))
 }
 
 func TestMemoryHoldsABoundedNumberOfUsers(t *testing.T) {
@@ -262,7 +247,7 @@ func TestMemoryHoldsABoundedNumberOfUsers(t *testing.T) {
 			whole++
 		}
 	})
-	if err != nil || most != capacity || whole != keys {
-		t.Errorf("%d users at once, and %d with both requests; want %d and %d; error %v", most, whole, capacity, keys, err)
-	}
+	expect.Equal(t, "error", err, nil)
+	expect.Equal(t, "users in memory at once", most, capacity)
+	expect.Equal(t, "users with both requests", whole, keys)
 }

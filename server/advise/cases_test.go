@@ -2,6 +2,7 @@ package advise
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/sitelog"
 )
 
@@ -21,17 +23,11 @@ type logLine struct {
 }
 
 func logOf(n int, line func(i int) logLine) (log []byte) {
-	orDash := func(text string) string {
-		if text == "" {
-			return "-"
-		}
-		return text
-	}
 	for i := range n {
 		l := line(i)
 		at := sitelog.Start.Add(time.Duration(l.second) * time.Second).Format("02/Jan/2006:15:04:05 -0700")
 		log = fmt.Appendf(log, `%s - %s [%s] "GET /%s HTTP/1.1" 200 5 "-" "curl" "%s"`+"\n",
-			l.address, orDash(l.account), at, l.path, orDash(l.forwarded))
+			l.address, cmp.Or(l.account, "-"), at, l.path, cmp.Or(l.forwarded, "-"))
 	}
 	return log
 }
@@ -104,9 +100,9 @@ func TestAShortFloodStaysOutOfTheProposal(t *testing.T) {
 		return logLine{address: fmt.Sprint("192.0.2.", i/5-200), second: i / 5}
 	})
 	r := adviceFor(t, log, Options{})
-	if r.Proposal.Limit != "5/min,burst=6" || r.Proposal.Recovery != 72 || kindsOf(r)["198.51.100.1"] != Heavy {
-		t.Errorf("proposal %+v, outliers %v", r.Proposal, r.Outliers)
-	}
+	expect.Equal(t, "proposal", r.Proposal.Limit, "5/min,burst=6")
+	expect.Equal(t, "recovery", r.Proposal.Recovery, 72)
+	expect.Equal(t, "kind of the flood", kindsOf(r)["198.51.100.1"], Heavy)
 }
 
 func TestATypoADayIsNoGuessing(t *testing.T) {
@@ -123,10 +119,8 @@ func TestKeysAreThoseOfTheMiddleware(t *testing.T) {
 	addresses := []string{"2001:db8::1", "2001:db8::2", "2001:db8:0:1::1", "192.0.2.1", "::ffff:192.0.2.1"}
 	r := adviceFor(t, logOf(len(addresses), func(i int) logLine { return logLine{address: addresses[i]} }),
 		Options{Limits: rulesOf(t, "1/min")})
-	denied := r.Trials[1].MostDenied
-	if r.Users != 3 || len(denied) != 2 || denied[0].Key != "192.0.2.1" || denied[1].Key != "2001:db8::/64" {
-		t.Errorf("%d users, denied %v", r.Users, denied)
-	}
+	expect.Equal(t, "users", r.Users, 3)
+	expect.Equal(t, "denied keys", keysOf(r.Trials[1].MostDenied), []string{"192.0.2.1", "2001:db8::/64"})
 }
 
 func TestPathChoosesAPartOfTheSite(t *testing.T) {
@@ -156,8 +150,9 @@ func TestHostileKeysAreEscapedAndStayApart(t *testing.T) {
 	r := adviceFor(t, append(log, "\x1b[2J\n"...), Options{Key: ByAccount, Limits: rulesOf(t, "1/min")})
 	text := textOf(t, r)
 	escaped := utf8.ValidString(text) && !strings.ContainsAny(text, "\x1b\u202e")
-	if r.Users != 2 || !escaped || !strings.Contains(text, `access.log:5: \x1b[2J`) {
-		t.Errorf("%d users, want 2, in the text\n%q", r.Users, text)
+	expect.Equal(t, "users", r.Users, 2)
+	if !escaped || !strings.Contains(text, `access.log:5: \x1b[2J`) {
+		t.Errorf("got %q, want escaped text that quotes line 5", text)
 	}
 }
 

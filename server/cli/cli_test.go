@@ -6,13 +6,23 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah/server/config"
 )
+
+// execute runs a command in this process, and returns its output.
+func execute(args ...string) (string, error) {
+	var out strings.Builder
+	root := newRoot()
+	root.SetArgs(args)
+	root.SetOut(&out)
+	root.SetErr(io.Discard)
+	err := root.Execute()
+	return out.String(), err
+}
 
 func TestLocalURL(t *testing.T) {
 	for listen, want := range map[string]string{
@@ -51,12 +61,9 @@ func TestJSONOutputHasNoTerminalControls(t *testing.T) {
 		"keys api", "top", "explain k", "take api k", "limits", "cluster", "doctor",
 		"override list", "override api k 1/s --for 1h",
 	} {
-		var out bytes.Buffer
-		root := newRoot()
-		root.SetArgs(append(strings.Fields(command), "--json", "--addr", node.URL))
-		root.SetOut(&out)
-		if err := root.Execute(); !strings.Contains(out.String(), escaped) {
-			t.Errorf("%s --json: got %q, %v, want output with %s", command, &out, err, escaped)
+		out, err := execute(append(strings.Fields(command), "--json", "--addr", node.URL)...)
+		if !strings.Contains(out, escaped) {
+			t.Errorf("%s --json: got %q, %v, want output with %s", command, out, err, escaped)
 		}
 	}
 }
@@ -88,22 +95,15 @@ func TestEscapeCodesOnlyForATerminal(t *testing.T) {
 func TestEveryCommandExplainsItself(t *testing.T) {
 	for _, name := range commandNames(newRoot()) {
 		for _, args := range [][]string{{name, "-h"}, {"help", name}, {name, "word", "--help"}} {
-			var out bytes.Buffer
-			root := newRoot()
-			root.SetArgs(args)
-			root.SetOut(&out)
-			if err := root.Execute(); err != nil || !strings.Contains(out.String(), "\n  jatah "+name) {
-				t.Errorf("%q: %v, %q", args, err, &out)
+			if out, err := execute(args...); err != nil || !strings.Contains(out, "\n  jatah "+name) {
+				t.Errorf("jatah %q: got %q, %v, want its usage", args, out, err)
 			}
 		}
 	}
 }
 
 func TestALargeDefinitionIsRejected(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "limit.yaml")
-	if err := os.WriteFile(file, []byte("name: api\n"+strings.Repeat("#", maxDefinition)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := tempFile(t, "name: api\n"+strings.Repeat("#", maxDefinition))
 	if _, _, err := readDefinition(file); err == nil {
 		t.Error("the file was read")
 	}
@@ -111,10 +111,7 @@ func TestALargeDefinitionIsRejected(t *testing.T) {
 
 // Files from Windows end their lines with CR LF.
 func TestARotationCopesWithCarriageReturns(t *testing.T) {
-	f := secretFlags{file: filepath.Join(t.TempDir(), "secret")}
-	if err := os.WriteFile(f.file, []byte("# ours\r\nMDEyMzQ1Njc4OWFiY2RlZg==\r\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	f := secretFlags{file: tempFile(t, "# ours\r\nMDEyMzQ1Njc4OWFiY2RlZg==\r\n")}
 	for range rotationSteps {
 		if err := f.rotate(t.Context(), io.Discard); err != nil {
 			t.Fatal(err)
@@ -122,6 +119,6 @@ func TestARotationCopesWithCarriageReturns(t *testing.T) {
 	}
 	data, err := os.ReadFile(f.file)
 	if err != nil || !regexp.MustCompile(`^# ours\r\n\S{44}\n$`).Match(data) {
-		t.Errorf("%q, %v", data, err)
+		t.Errorf("got the file %q, %v, want the comment and one new secret", data, err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/admin"
@@ -64,14 +65,11 @@ func startQuotaCluster(t *testing.T, size int, mode jatah.Mode) quotaCluster {
 
 func (c quotaCluster) run(args ...string) string {
 	c.t.Helper()
-	var out strings.Builder
-	root := newRoot()
-	root.SetArgs(args)
-	root.SetOut(&out)
-	if err := root.Execute(); err != nil && !errors.Is(err, exitError{code: exitDenied}) {
+	out, err := execute(args...)
+	if err != nil && !errors.Is(err, exitError{code: exitDenied}) {
 		c.t.Fatalf("jatah %q: %v", args, err)
 	}
-	return out.String()
+	return out
 }
 
 // export returns the rows of "jatah keys --csv".
@@ -92,30 +90,23 @@ func TestUsageSurvivesExportAndImport(t *testing.T) {
 		keys := []client.Key{
 			{"acme", "bob"}, {"a", ""}, {"=1+1"}, {"\xff\x00\r\n"}, {`"a",b;`}, {`["a" "b"]`}, {" ü&+"},
 		}
-		for i := range scale.Times(200) {
+		for i := range scale.Pick(50, 2000) {
 			keys = append(keys, client.Key{fmt.Sprint("customer-", i)})
 		}
 		from := startQuotaCluster(t, 1, jatah.Auto)
 		for i, key := range keys {
 			limiter := from.Plan([]string{"", "pro"}[i%2]).With(client.Plan{BillingDay: i % 3 * 14})
-			if d := limiter.Charge(t.Context(), key, int64(1+i%150)); !d.OK {
+			if d := limiter.Charge(t.Context(), key, int64(1+i*7%150)); !d.OK {
 				t.Fatalf("Charge(%s): got %+v, want OK", key, d)
 			}
 		}
 		file, want := tempFile(t, from.run("keys", "quota", "--csv")), from.export()
+		expect.Equal(t, "exported keys", len(want), len(keys))
 		for _, mode := range []jatah.Mode{jatah.Auto, jatah.Hybrid} {
 			to := startQuotaCluster(t, 3, mode)
 			for _, round := range []string{"first", "second"} {
 				to.run("import", "quota", file)
-				got := to.export()
-				if len(got) != len(keys) {
-					t.Fatalf("%v, %s import: got %d keys, want %d", mode, round, len(got), len(keys))
-				}
-				for i := range got {
-					if got[i] != want[i] {
-						t.Fatalf("%v, %s import: got row %s, want %s", mode, round, got[i], want[i])
-					}
-				}
+				expect.Equal(t, fmt.Sprintf("%v, rows after the %s import", mode, round), to.export(), want)
 			}
 		}
 	})
@@ -161,9 +152,7 @@ func TestOnCallCommandsKeepTheQuotaOfAKey(t *testing.T) {
 				"take quota --cost 0", "take quota --cost 4500", "explain", "block quota", "take quota",
 			} {
 				c.run(append(strings.Fields(command), key)...)
-				if got := c.export(); !slices.Equal(got, want) {
-					t.Errorf("after jatah %s %s: got %q, want %q", command, key, got, want)
-				}
+				expect.Equal(t, "rows after jatah "+command+" "+key, c.export(), want)
 			}
 		}
 	})

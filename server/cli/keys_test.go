@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestKeysFollowsTheCursorAndAsksAgain(t *testing.T) {
@@ -33,14 +34,12 @@ func TestKeysFollowsTheCursorAndAsksAgain(t *testing.T) {
 	}
 	var keys []struct{ Key string }
 	if err := json.Unmarshal([]byte(out.String()), &keys); err != nil || fmt.Sprint(keys) != "[{a} {b}]" {
-		t.Errorf("%s: %v", &out, err)
+		t.Errorf("got %s, %v, want JSON with the keys a and b", &out, err)
 	}
 	close(cursors)
 	var asked []string
 	for cursor := range cursors {
 		asked = append(asked, cursor)
 	}
-	if !slices.Equal(asked, []string{"", "1", "1", "2"}) {
-		t.Errorf("cursors %q", asked)
-	}
+	expect.Equal(t, "cursors", asked, []string{"", "1", "1", "2"})
 }

@@ -3,8 +3,6 @@ package cli
 import (
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -26,14 +24,8 @@ func TestPutPrintsItsChangesAndUndoesNoOtherChange(t *testing.T) {
 		handler.ServeHTTP(w, r)
 	}))
 	defer server.Close()
-	f := limitsFlags{node: api{base: server.URL}, put: filepath.Join(t.TempDir(), "limit.yaml")}
 	put := func(definition string) (string, error) {
-		if err := os.WriteFile(f.put, []byte(definition), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		var out strings.Builder
-		err := f.putLimit(t.Context(), &out)
-		return out.String(), err
+		return execute("limits", "--addr", server.URL, "--put", tempFile(t, definition))
 	}
 
 	const last = `{name: api, rate: 9/min, burst: 5, plans: {team: {rate: 3/s}}, costs: {/a: 2}}`
@@ -48,7 +40,7 @@ func TestPutPrintsItsChangesAndUndoesNoOtherChange(t *testing.T) {
 		{last, "api is unchanged"},
 	} {
 		if out, err := put(step.definition); err != nil || !strings.Contains(out, step.want) {
-			t.Errorf("%s: %v\n%s", step.definition, err, out)
+			t.Errorf("%s: got %q, %v, want output with %q", step.definition, out, err, step.want)
 		}
 	}
 	for _, name := range []string{"api", "new"} {

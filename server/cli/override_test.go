@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // An operator pastes the printed commands into a shell, and clients choose the keys in them.
@@ -24,17 +26,16 @@ func TestAShellReadsQuotedWordsBack(t *testing.T) {
 	} {
 		quoted := shellWord(word)
 		got, err := exec.CommandContext(t.Context(), "bash", "-c", "printf '<%s>' "+quoted).Output()
-		if err != nil || string(got) != "<"+word+">" || printable(quoted) != quoted {
+		expect.Equal(t, "printable form", printable(quoted), quoted)
+		if err != nil || string(got) != "<"+word+">" {
 			t.Errorf("%q is written as %q, and read as %q: %v", word, quoted, got, err)
 		}
 	}
 }
 
 func TestAKeyThatIsNotUTF8IsNotSentAsAnother(t *testing.T) {
-	root := newRoot()
-	root.SetArgs([]string{"block", "api", "a\xff"})
-	if err := root.Execute(); !errors.As(err, new(usageError)) {
-		t.Error(err)
+	if _, err := execute("block", "api", "a\xff"); !errors.As(err, new(usageError)) {
+		t.Errorf("got %v, want a usage error", err)
 	}
 }
 
@@ -59,9 +60,10 @@ func TestTheListOfOverridesHasAllPages(t *testing.T) {
 	defer node.Close()
 	a := api{base: node.URL}
 	all, err := a.overrides(t.Context(), url.Values{"limit": {"api"}})
-	if err != nil || len(all) != 3 || all[2].Limit != "api" {
-		t.Errorf("%+v, %v", all, err)
+	if err != nil || len(all) != 3 {
+		t.Fatalf("got %+v, %v, want three overrides", all, err)
 	}
+	expect.Equal(t, "limit in the last request", all[2].Limit, "api")
 }
 
 func TestABillingDayGoesWithQuotaOrStandsAlone(t *testing.T) {
@@ -80,14 +82,9 @@ func TestABillingDayGoesWithQuotaOrStandsAlone(t *testing.T) {
 		"u 5/mnth --billing-day 15":     "the last argument must be a quota",
 		"u --billing-day 0":             "from 1 to 31",
 	} {
-		var out strings.Builder
-		root := newRoot()
-		root.SetOut(&out)
-		root.SetErr(io.Discard)
-		root.SetArgs(strings.Fields("override x " + args + " --addr " + node.URL))
-		err := root.Execute()
-		if got := fmt.Sprint(&out, err); !strings.Contains(got, want) {
-			t.Errorf("%s: %s", args, got)
+		out, err := execute(strings.Fields("override x " + args + " --addr " + node.URL)...)
+		if got := fmt.Sprint(out, err); !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want output with %q", args, got, want)
 		}
 	}
 }

@@ -107,7 +107,7 @@ func certificates(ts *testscript.TestScript, _ bool, names []string) {
 
 type scriptT struct{ ts *testscript.TestScript }
 
-func (t scriptT) Fatal(args ...any) { t.ts.Fatalf("%s", fmt.Sprint(args...)) }
+func (t scriptT) Fatal(args ...any) { t.ts.Fatalf("making certificates: %s", fmt.Sprint(args...)) }
 
 // answer STATUS BODY starts a fake node that gives one answer to all requests. A BODY of @FILE is read from that file.
 // $JATAH_ADDR is the node's URL, and $FAKE its address. The node writes each request to a line of the file requests.

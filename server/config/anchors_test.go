@@ -1,9 +1,10 @@
 package config
 
 import (
-	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 const anchoredFile = `
@@ -40,14 +41,7 @@ edge:
     - {name: a, path: [/a, /b], limits: [{limit: api, key: address}]}
     - {name: b, not: {path: [/a, /b]}, limits: [{limit: login, key: address}, {limit: api, key: address}]}
 `
-	want, err := Merge(&Document{"f.yaml", []byte(writtenOut)}, nil, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	got, err := Merge(&Document{"f.yaml", []byte(anchoredFile)}, nil, nil)
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got  %+v, %v\nwant %+v", got, err, want)
-	}
+	expect.Equal(t, "configuration", mustMerge(t, anchoredFile), mustMerge(t, writtenOut))
 }
 
 func TestErrorsWithAnchorsHaveTheirPlace(t *testing.T) {
@@ -59,23 +53,15 @@ func TestErrorsWithAnchorsHaveTheirPlace(t *testing.T) {
 		"a merged wrong field": {"cluster: &a {name: c}\ntls: {<<: *a}\n", "f.yaml:1:14: tls.name:"},
 		"one limit twice": {"limits:\n- &a {name: a, rate: 1/s}\n- *a\n",
 			"f.yaml:3:3: limits.a: ... line 2 of f.yaml"},
+		"aliases that multiply": {
+			"a: &a [x]\n" + strings.Repeat("a: &a [*a, *a, *a, *a, *a, *a, *a, *a, *a, *a]\n", 100), "f.yaml:7:"},
+		"aliases for more than a file may hold": {
+			"a: &a {" + strings.Repeat("unknown: 1, ", 1000) + "}\nlimits: [" + strings.Repeat("*a, ", 400) + "]\n",
+			"f.yaml:2:"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := Merge(&Document{"f.yaml", []byte(c.file)}, nil, nil)
+			_, err := mergeFile(c.file)
 			expectProblems(t, err, c.want)
 		})
 	}
-}
-
-func TestAliasesCannotMakeAFileHuge(t *testing.T) {
-	file := "a: &a [x]\n" + strings.Repeat("a: &a [*a, *a, *a, *a, *a, *a, *a, *a, *a, *a]\n", 100)
-	_, err := Merge(&Document{"f.yaml", []byte(file)}, nil, nil)
-	expectProblems(t, err, "f.yaml:7:")
-}
-
-func TestAliasesStandForNoMoreThanAFileMayHold(t *testing.T) {
-	fields := strings.Repeat("unknown: 1, ", 1000)
-	file := "a: &a {" + fields + "}\nlimits: [" + strings.Repeat("*a, ", 400) + "]\n"
-	_, err := Merge(&Document{"f.yaml", []byte(file)}, nil, nil)
-	expectProblems(t, err, "f.yaml:2:")
 }

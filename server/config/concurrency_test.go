@@ -1,25 +1,20 @@
 package config
 
 import (
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestThePlansOfAConcurrencyLimitHaveAMax(t *testing.T) {
-	read := func(fields string) (Config, error) {
-		return Merge(&Document{"f.yaml", []byte("limits: [{name: jobs, " + fields + "}]")}, nil, nil)
-	}
+	file := func(fields string) string { return "limits: [{name: jobs, " + fields + "}]" }
 	const jobs = "algorithm: concurrency, max: 2, "
 	want := spec.Spec{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2,
 		Plans: map[string]spec.Plan{"pro": {Max: 10}}, Overrides: []spec.Override{{Key: "acme", Max: 25}}}
-	cfg, err := read(jobs + "plans: {pro: {max: 10}}, overrides: [{key: acme, max: 25}]")
-	if err != nil || !cfg.Limits[0].Equal(want) {
-		t.Errorf("%+v, %v", cfg, err)
-	}
+	cfg := mustMerge(t, file(jobs+"plans: {pro: {max: 10}}, overrides: [{key: acme, max: 25}]"))
+	expect.Equal(t, "limit", cfg.Limits[0], want)
 	for fields, says := range map[string]string{
 		jobs + "plans: {pro: {}}":                                             "`max: `",
 		jobs + "plans: {pro: {max: 0}}":                                       "too small",
@@ -28,36 +23,7 @@ func TestThePlansOfAConcurrencyLimitHaveAMax(t *testing.T) {
 		"rate: 1/s, plans: {pro: {max: 3}}":                                   "max has no meaning",
 		"rate: 1/s, overrides: [{key: k, rate: 2/s, max: 3}]":                 "max has no meaning",
 	} {
-		if _, err := read(fields); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: %v, which does not say %q", fields, err, says)
-		}
-	}
-}
-
-func TestAConcurrencyLimitHasAMaxAndNoRate(t *testing.T) {
-	want := spec.Spec{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 30 * time.Second}
-	file := &Document{
-		"f.yaml", []byte("limits:\n  - name: jobs\n    algorithm: concurrency\n    max: 2\n    ttl: 30s\n"),
-	}
-	fromFile, err := Merge(file, nil, nil)
-	if err != nil || len(fromFile.Limits) != 1 || !fromFile.Limits[0].Equal(want) {
-		t.Errorf("from a file: %+v, %v", fromFile.Limits, err)
-	}
-	fromVariable, err := Merge(nil, []string{"JATAH_LIMITS=jobs=algorithm=concurrency,max=2,ttl=30s"}, nil)
-	if err != nil || len(fromVariable.Limits) != 1 || !fromVariable.Limits[0].Equal(want) {
-		t.Errorf("from a variable: %+v, %v", fromVariable.Limits, err)
-	}
-	for limit, says := range map[string]string{
-		"jobs=algorithm=concurrency":                 "max is 0",
-		"jobs=5/s,algorithm=concurrency,max=2":       "rate has no meaning",
-		"jobs=5/s,max=2":                             "max has no meaning",
-		"jobs=5/s,ttl=30s":                           "only the algorithm concurrency has a ttl",
-		"jobs=algorithm=concurrency,max=0":           "too small",
-		"jobs=algorithm=concurrency,max=1,ttl=never": "not a duration",
-	} {
-		if _, err := Merge(nil, []string{"JATAH_LIMITS=" + limit}, nil); err == nil ||
-			!strings.Contains(err.Error(), says) {
-			t.Errorf("%s: %v, which does not say %q", limit, err, says)
-		}
+		_, err := mergeFile(file(fields))
+		expectError(t, fields, err, says)
 	}
 }

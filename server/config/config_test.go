@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +14,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 const wholeFile = `
@@ -46,10 +48,6 @@ limits:
 `
 
 func TestEveryFieldOfTheFileIsRead(t *testing.T) {
-	got, err := Merge(&Document{"jatah.yaml", []byte(wholeFile)}, nil, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
 	want := Config{
 		HTTP: "127.0.0.1:9090", LogDenials: true,
 		Node: node.Config{
@@ -60,52 +58,25 @@ func TestEveryFieldOfTheFileIsRead(t *testing.T) {
 			ForwardTimeout: 20 * time.Millisecond, Expect: 3, Grace: jatah.Never,
 		},
 		Limits: []spec.Spec{
-			{Name: "api", Rate: mustRate(t, "100/min"), Burst: 20, Algorithm: "token_bucket",
-				Mode: mustMode(t, "strict"), Fallback: mustFallback(t, "wait"), DryRun: true},
-			{Name: "login", Rate: mustRate(t, "5/min")},
+			{Name: "api", Rate: jatah.PerMinute(100), Burst: 20, Algorithm: "token_bucket",
+				Mode: jatah.Strict, Fallback: jatah.FallbackWait, DryRun: true},
+			{Name: "login", Rate: jatah.PerMinute(5)},
 		},
 	}
-	if !reflect.DeepEqual(got, want) {
-		t.Errorf("got  %+v\nwant %+v", got, want)
-	}
+	expect.Equal(t, "configuration", mustMerge(t, wholeFile), want)
 }
 
 func TestNothingGivenIsALoneNodeOnLoopback(t *testing.T) {
 	for _, doc := range []string{
 		"", "# nothing\n", "---\n", "cluster:\nlimits:\n", "cluster:\n  # join: [a]\n  join:\n",
 	} {
-		got, err := Merge(&Document{"jatah.yaml", []byte(doc)}, nil, nil)
-		if err != nil {
-			t.Errorf("%q: %v", doc, err)
-		}
-		if want := (Config{HTTP: DefaultHTTP}); !reflect.DeepEqual(got, want) {
-			t.Errorf("%q: got %+v, want %+v", doc, got, want)
-		}
-	}
-}
-
-func TestABurstIsJudgedByTheRateOfItsLimit(t *testing.T) {
-	want := spec.Spec{Name: "api", Rate: mustRate(t, "1000000/s"), Burst: 5_000_000_000}
-	file := "limits: [{name: api, rate: 1000000/s, burst: 5000000000}]\n"
-	fromFile, err := Merge(&Document{"f.yaml", []byte(file)}, nil, nil)
-	if err != nil || !slices.EqualFunc(fromFile.Limits, []spec.Spec{want}, spec.Spec.Equal) {
-		t.Errorf("from a file: %+v, %v; want %+v", fromFile.Limits, err, want)
-	}
-	fromFlag, err := Merge(nil, nil, []Setting{{"--limit", "limits", "api=1000000/s,burst=5000000000"}})
-	if err != nil || !slices.EqualFunc(fromFlag.Limits, []spec.Spec{want}, spec.Spec.Equal) {
-		t.Errorf("from a flag: %+v, %v; want %+v", fromFlag.Limits, err, want)
-	}
-	if _, err := Merge(nil, nil, []Setting{{"--limit", "limits", "api=1/s,burst=5000000000"}}); err == nil ||
-		!strings.Contains(err.Error(), "more than 100 years") {
-		t.Errorf("a burst that takes 158 years to fill: %v; want it rejected for that", err)
+		expect.Equal(t, "configuration of "+doc, mustMerge(t, doc), Config{HTTP: DefaultHTTP})
 	}
 }
 
 func TestAByteOrderMarkIsNoPartOfTheFirstField(t *testing.T) {
-	got, err := Merge(&Document{"f.yaml", []byte("\ufeffhttp: 127.0.0.1:9090\r\nnode: n1\r\n")}, nil, nil)
-	if err != nil || got.HTTP != "127.0.0.1:9090" || got.Node.Node != "n1" {
-		t.Errorf("%+v, %v", got, err)
-	}
+	got := mustMerge(t, "\ufeffhttp: 127.0.0.1:9090\r\nnode: n1\r\n")
+	expect.Equal(t, "configuration", got, Config{HTTP: "127.0.0.1:9090", Node: node.Config{Node: "n1"}})
 }
 
 func TestAddressesNeedNoQuotesWhereverTheyStand(t *testing.T) {
@@ -115,24 +86,17 @@ func TestAddressesNeedNoQuotesWhereverTheyStand(t *testing.T) {
 		"cluster:\n  join:\n  - 10.0.0.1:7946\n  - n2.example:7946\n  - n3",
 		"cluster: {join: [\"10.0.0.1:7946\", 'n2.example:7946', n3]}",
 	} {
-		got, err := Merge(&Document{"jatah.yaml", []byte(doc)}, nil, nil)
-		if want := []string{"10.0.0.1:7946", "n2.example:7946", "n3"}; err != nil ||
-			!slices.Equal(got.Node.Join, want) {
-			t.Errorf("%q: join %q, error %v", doc, got.Node.Join, err)
-		}
+		expect.Equal(t, doc, mustMerge(t, doc).Node.Join, []string{"10.0.0.1:7946", "n2.example:7946", "n3"})
 	}
 	for _, doc := range []string{"cluster: {join: [a: 1]}", "cluster: {join: [{a: 1}]}", "cluster: {join: [a : 1]}"} {
-		if got, err := Merge(&Document{"jatah.yaml", []byte(doc)}, nil, nil); err == nil {
+		if got, err := mergeFile(doc); err == nil {
 			t.Errorf("%q: accepted as %q", doc, got.Node.Join)
 		}
 	}
 }
 
 func TestAnyClusterFieldOpensTheClusterPortOnLoopback(t *testing.T) {
-	got, err := Merge(nil, []string{"JATAH_CLUSTER_EXPECT=3"}, nil)
-	if err != nil || got.Node.Bind != DefaultBind {
-		t.Errorf("bind %q, error %v; want %s", got.Node.Bind, err, DefaultBind)
-	}
+	expect.Equal(t, "bind", mustMerge(t, "", "JATAH_CLUSTER_EXPECT=3").Node.Bind, DefaultBind)
 }
 
 func TestFlagsBeatEnvironmentBeatFile(t *testing.T) {
@@ -149,17 +113,18 @@ func TestFlagsBeatEnvironmentBeatFile(t *testing.T) {
 		HTTP: "127.0.0.1:1",
 		Node: node.Config{Node: "environment", Cluster: "flag", Join: []string{"a", "b"}, Bind: DefaultBind},
 		Limits: []spec.Spec{
-			{Name: "api", Rate: mustRate(t, "5/s"), Fallback: mustFallback(t, "deny")},
-			{Name: "login", Rate: mustRate(t, "3/s"), Burst: 7},
-			{Name: "extra", Rate: mustRate(t, "4/s"), Mode: mustMode(t, "split")},
+			{Name: "api", Rate: jatah.PerSecond(5), Fallback: jatah.FallbackDeny},
+			{Name: "login", Rate: jatah.PerSecond(3), Burst: 7},
+			{Name: "extra", Rate: jatah.PerSecond(4), Mode: jatah.Split},
 		},
 	}
-	if !reflect.DeepEqual(got, want) {
-		t.Errorf("got  %+v\nwant %+v", got, want)
-	}
+	expect.Equal(t, "configuration", got, want)
 }
 
-func TestEveryFieldHasAVariable(t *testing.T) {
+func TestEveryFieldHasAVariableAndSaysIfItNeedsARestart(t *testing.T) {
+	// These fields change while the node runs, or need no restart of their own.
+	reloads := regexp.MustCompile(
+		`^(edge\..*|tls\..*|tokens_file|insecure_admin|limits_dir|cluster\.secret_file|envoy\.config)$`)
 	values := map[string]string{
 		"http": "127.0.0.1:1", "node": "n", "state_dir": "d", "limits_dir": "l",
 		"log_denials": "true", "max_keys": "7", "max_memory": "64MiB", "overflow": "allow", "cluster.name": "c",
@@ -185,10 +150,13 @@ func TestEveryFieldHasAVariable(t *testing.T) {
 		}
 		l := merge(nil, []string{Variable(f.path) + "=" + value}, nil)
 		if len(l.problems) > 0 {
-			t.Error(l.problems)
+			t.Errorf("%s: got %v, want no problem", f.path, l.problems)
 		}
 		if reflect.DeepEqual(l.cfg, Config{HTTP: DefaultHTTP}) {
 			t.Errorf("%s changes nothing", Variable(f.path))
+		}
+		if !reloads.MatchString(f.path) {
+			expect.Equal(t, "fields that need a restart", NeedRestart(Config{HTTP: DefaultHTTP}, l.cfg), []string{f.path})
 		}
 	}
 }
@@ -197,25 +165,15 @@ func TestLinksOfAServiceCalledJatahAreNoSettings(t *testing.T) {
 	environ := []string{"JATAH_SERVICE_HOST=10.0.0.1", "JATAH_SERVICE_PORT=80", "JATAH_SERVICE_PORT_HTTP=80",
 		"JATAH_PORT=tcp://10.0.0.1:80", "JATAH_PORT_80_TCP=tcp://10.0.0.1:80", "JATAH_PORT_80_TCP_ADDR=10.0.0.1",
 		"JATAH_HEADLESS_SERVICE_HOST=10.0.0.2", "JATAH_HEADLESS_PORT_7946_UDP_PROTO=udp"}
-	if cfg, err := Merge(nil, environ, nil); err != nil || cfg.Warnings != nil {
-		t.Error(cfg.Warnings, err)
-	}
+	expect.Equal(t, "warnings", mustMerge(t, "", environ...).Warnings, nil)
 }
 
 func TestStateIsKeptBesideTheConfiguration(t *testing.T) {
 	dir := t.TempDir()
 	file := write(t, filepath.Join(dir, "jatah.yaml"), "state_dir: state\n")
-	for want, flags := range map[string][]Setting{
-		filepath.Join(dir, "state"): nil, "here": {{"--state-dir", "state_dir", "here"}},
-	} {
-		cfg, err := Read(file, nil, flags).Config()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if cfg.Node.StateDir != want {
-			t.Errorf("flags %v: %q, want %q", flags, cfg.Node.StateDir, want)
-		}
-	}
+	expect.Equal(t, "state_dir of the file", mustLoad(t, file, nil).Node.StateDir, filepath.Join(dir, "state"))
+	flag := Setting{"--state-dir", "state_dir", "here"}
+	expect.Equal(t, "state_dir of the flag", mustLoad(t, file, nil, flag).Node.StateDir, "here")
 }
 
 func TestSecretFileIsFoundBesideTheConfiguration(t *testing.T) {
@@ -223,39 +181,25 @@ func TestSecretFileIsFoundBesideTheConfiguration(t *testing.T) {
 	secret := []byte("0123456789abcdef01234567")
 	write(t, filepath.Join(dir, "secret"), base64.StdEncoding.EncodeToString(secret)+"\n")
 	file := write(t, filepath.Join(dir, "jatah.yaml"), "cluster: {bind: 0.0.0.0:7946, secret_file: secret}\n")
-	cfg, err := Read(file, nil, nil).Config()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(cfg.Node.Secrets()) != 1 || !slices.Equal(cfg.Node.Secrets()[0], secret) {
-		t.Errorf("secret %q", cfg.Node.Secrets())
-	}
+	cfg := mustLoad(t, file, nil)
+	expect.Equal(t, "secrets of the file", cfg.Node.Secrets(), [][]byte{secret})
 	host, _ := os.Hostname()
-	if cfg.Node.Node != host {
-		t.Errorf("node %q, want the host's name %q", cfg.Node.Node, host)
-	}
+	expect.Equal(t, "node", cfg.Node.Node, host)
 
 	// A secret of a later layer is the one that counts.
-	cfg, err = Read(file, []string{"JATAH_CLUSTER_SECRET=MDEyMzQ1Njc4OWFiY2RlZg=="}, nil).Config()
-	if err != nil || string(cfg.Node.Secrets()[0]) != "0123456789abcdef" {
-		t.Errorf("secret %q, error %v", cfg.Node.Secrets(), err)
-	}
+	environ := []string{"JATAH_CLUSTER_SECRET=MDEyMzQ1Njc4OWFiY2RlZg=="}
+	cfg = mustLoad(t, file, environ)
+	expect.Equal(t, "secret of the variable", string(cfg.Node.Secrets()[0]), "0123456789abcdef")
 	other := write(t, filepath.Join(dir, "other"), "MTExMTExMTExMTExMTExMQ==")
-	cfg, err = Read(file, []string{"JATAH_CLUSTER_SECRET=MDEyMzQ1Njc4OWFiY2RlZg=="},
-		[]Setting{{"--secret-file", "cluster.secret_file", other}}).Config()
-	if err != nil || string(cfg.Node.Secrets()[0]) != "1111111111111111" {
-		t.Errorf("secret %q, error %v", cfg.Node.Secrets(), err)
-	}
+	cfg = mustLoad(t, file, environ, Setting{"--secret-file", "cluster.secret_file", other})
+	expect.Equal(t, "secret of the flag", string(cfg.Node.Secrets()[0]), "1111111111111111")
 }
 
 func TestUnreadableSourcesAreNamed(t *testing.T) {
 	dir := t.TempDir()
 	file := write(t, filepath.Join(dir, "jatah.yaml"), "cluster:\n  secret_file: absent\n")
 	_, err := Read(file, nil, nil).Config()
-	if want := file + ":2:16: cluster.secret_file: "; err == nil || !strings.Contains(err.Error(), want) ||
-		!strings.Contains(err.Error(), "no such file") {
-		t.Errorf("got %v, want %q", err, want)
-	}
+	expectProblems(t, err, file+":2:16: cluster.secret_file:  ... no such file")
 	if _, err = Read(filepath.Join(dir, "absent.yaml"), nil, nil).Config(); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v, want that the file does not exist", err)
 	}
@@ -273,29 +217,33 @@ func write(t *testing.T, path, content string) string {
 	return path
 }
 
-func mustRate(t *testing.T, s string) jatah.Rate {
+func mergeFile(text string, environ ...string) (Config, error) {
+	return Merge(&Document{"f.yaml", []byte(text)}, environ, nil)
+}
+
+func mustMerge(t *testing.T, text string, environ ...string) Config {
 	t.Helper()
-	r, err := jatah.ParseRate(s)
+	cfg, err := mergeFile(text, environ...)
+	if err != nil {
+		t.Fatalf("file %q and variables %q: got %v, want no error", text, environ, err)
+	}
+	return cfg
+}
+
+// mustLoad reads a configuration from disk, with the files that it names.
+func mustLoad(t *testing.T, path string, environ []string, flags ...Setting) Config {
+	t.Helper()
+	cfg, err := Read(path, environ, flags).Config()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return r
+	return cfg
 }
 
-func mustMode(t *testing.T, s string) jatah.Mode {
+// expectError checks that err states the facts of want, which " ... " separates.
+func expectError(t *testing.T, what string, err error, want string) {
 	t.Helper()
-	var m jatah.Mode
-	if err := m.UnmarshalText([]byte(s)); err != nil {
-		t.Fatal(err)
+	if err == nil || !facts.In(err.Error(), want) {
+		t.Errorf("%.100q: got %v, want an error with %q", what, err, want)
 	}
-	return m
-}
-
-func mustFallback(t *testing.T, s string) jatah.Fallback {
-	t.Helper()
-	var f jatah.Fallback
-	if err := f.UnmarshalText([]byte(s)); err != nil {
-		t.Fatal(err)
-	}
-	return f
 }

@@ -2,10 +2,10 @@ package config
 
 import (
 	"net/netip"
-	"reflect"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -44,10 +44,6 @@ edge:
 `
 
 func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
-	got, err := Merge(&Document{"jatah.yaml", []byte(edgeFile)}, nil, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
 	var proxies []netip.Prefix
 	for _, s := range []string{"10.0.0.0/8", "::1/128", "127.0.0.0/8", "::1/128"} {
 		proxies = append(proxies, netip.MustParsePrefix(s))
@@ -89,128 +85,105 @@ func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
 				Limits: []EdgeLimit{{Limit: "api", Key: []string{"route", "method", "cookie:sid"}, Plan: "header:X-Plan"}}},
 		},
 	}
-	if !reflect.DeepEqual(got.Edge, want) {
-		t.Errorf("got  %+v\nwant %+v", got.Edge, want)
-	}
+	expect.Equal(t, "edge", mustMerge(t, edgeFile).Edge, want)
 }
 
 func TestTheEnvironmentBeatsTheEdgeOfTheFile(t *testing.T) {
-	got, err := Merge(&Document{"jatah.yaml", []byte(edgeFile)},
-		[]string{"JATAH_EDGE_TRUSTED_PROXIES=192.0.2.1, private", "JATAH_EDGE_FAIL_OPEN=false"}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if e := got.Edge; len(e.TrustedProxies) != 5 || e.TrustedProxies[0] != netip.MustParsePrefix("192.0.2.1/32") ||
-		e.FailOpen || len(e.Rules) != 3 {
-		t.Errorf("got %+v", e)
-	}
+	e := mustMerge(t, edgeFile, "JATAH_EDGE_TRUSTED_PROXIES=192.0.2.1, private", "JATAH_EDGE_FAIL_OPEN=false").Edge
+	expect.Equal(t, "trusted proxies", len(e.TrustedProxies), 5)
+	expect.Equal(t, "first trusted proxy", e.TrustedProxies[0].String(), "192.0.2.1/32")
+	expect.Equal(t, "fail_open", e.FailOpen, false)
+	expect.Equal(t, "rules", len(e.Rules), 3)
+}
+
+// withRule returns an edge section whose only rule has these fields.
+func withRule(fields string) string { return "edge:\n  rules:\n    - {name: a, " + fields + "}\n" }
+
+// withLimit is like withRule, for more fields of the rule's only limit.
+func withLimit(fields string) string {
+	return withRule("limits: [{limit: api, key: address, " + fields + "}]")
 }
 
 // invalidEdges are invalid edge sections, below two limits on the first two lines, and their problems.
 var invalidEdges = []struct{ name, edge, want string }{
 	{"a field that is none", "edge:\n  trusted_proxy: [10.0.0.1]\n",
 		`f.yaml:4:3: edge.trusted_proxy: ... did you mean "trusted_proxies"`},
-	{"a field of the top level", "edge: {limits: []}\n",
-		`f.yaml:3:8: edge.limits:`},
+	{"a field of the top level", "edge: {limits: []}\n", `f.yaml:3:8: edge.limits:`},
 	{"a proxy that is none", "edge: {trusted_proxies: [10.0.0.1/8]}\n",
 		`f.yaml:3:25: edge.trusted_proxies: ... 10.0.0.0/8`},
-	{"a header without trust", "edge: {client_header: CF-Connecting-IP}\n",
-		`f.yaml:3:23: edge.client_header:`},
-	{"an account without trust", "edge: {account_header: X-User}\n",
-		`f.yaml:3:24: edge.account_header:`},
+	{"a header without trust", "edge: {client_header: CF-Connecting-IP}\n", `f.yaml:3:23: edge.client_header:`},
+	{"an account without trust", "edge: {account_header: X-User}\n", `f.yaml:3:24: edge.account_header:`},
 	{"a header that is none", "edge: {trusted_proxies: [private], account_header: \"X User\"}\n",
 		`f.yaml:3:52: edge.account_header:`},
-	{"a prefix too long", "edge: {ipv6_prefix: 129}\n",
-		`f.yaml:3:21: edge.ipv6_prefix:`},
-	{"rules that are no list", "edge: {rules: {name: a}}\n",
-		`f.yaml:3:15: edge.rules:`},
+	{"a prefix too long", "edge: {ipv6_prefix: 129}\n", `f.yaml:3:21: edge.ipv6_prefix:`},
+	{"rules that are no list", "edge: {rules: {name: a}}\n", `f.yaml:3:15: edge.rules:`},
 	{"a rule that is empty", "edge:\n  rules:\n    -\n", `f.yaml:5:7: edge.rules[0]:`},
 	{"a rule without a name", "edge:\n  rules:\n    - exempt: true\n", `f.yaml:5:7: edge.rules[0]:`},
 	{"a name of two words", "edge:\n  rules:\n    - {name: a b, exempt: true}\n", `f.yaml:5:14: edge.rules[0].name: `},
 	{"a name given twice", "edge:\n  rules:\n    - {name: a, exempt: true}\n    - {name: a, exempt: true}\n",
 		`f.yaml:6:8: edge.rules[1].name: ... line 5 of f.yaml`},
-	{"a rule that does nothing", "edge:\n  rules:\n    - {name: a, path: /x}\n",
-		`f.yaml:5:7: edge.rules[0]:`},
-	{"exempt and used", "edge:\n  rules:\n    - {name: a, exempt: true, limits: [{limit: api, key: address}]}\n",
+	{"a rule that does nothing", withRule("path: /x"), `f.yaml:5:7: edge.rules[0]:`},
+	{"exempt and used", withRule("exempt: true, limits: [{limit: api, key: address}]"),
 		`f.yaml:5:17: edge.rules[0].exempt:`},
-	{"exempt in dry run", "edge:\n  rules:\n    - {name: a, exempt: true, dry_run: true}\n",
-		`f.yaml:5:7: edge.rules[0]:`},
-	{"for whom", "edge:\n  rules:\n    - {name: a, for: anonymus, exempt: true}\n",
+	{"exempt in dry run", withRule("exempt: true, dry_run: true"), `f.yaml:5:7: edge.rules[0]:`},
+	{"for whom", withRule("for: anonymus, exempt: true"),
 		`f.yaml:5:22: edge.rules[0].for: ... did you mean "anonymous"`},
-	{"a path that is none", "edge:\n  rules:\n    - {name: a, path: [/a, api], exempt: true}\n",
-		`f.yaml:5:28: edge.rules[0].path:`},
-	{"a star within", "edge:\n  rules:\n    - {name: a, path: /img*, exempt: true}\n",
-		`f.yaml:5:23: edge.rules[0].path:`},
-	{"an escaped path", "edge:\n  rules:\n    - {name: a, path: /a%20b, exempt: true}\n",
-		`f.yaml:5:23: edge.rules[0].path: ... write "/a b"`},
-	{"a path that is not clean", "edge:\n  rules:\n    - {name: a, path: /a//b, exempt: true}\n",
+	{"a path that is none", withRule("path: [/a, api], exempt: true"), `f.yaml:5:28: edge.rules[0].path:`},
+	{"a star within", withRule("path: /img*, exempt: true"), `f.yaml:5:23: edge.rules[0].path:`},
+	{"an escaped path", withRule("path: /a%20b, exempt: true"), `f.yaml:5:23: edge.rules[0].path: ... write "/a b"`},
+	{"a path that is not clean", withRule("path: /a//b, exempt: true"),
 		`f.yaml:5:23: edge.rules[0].path: ... write "/a/b"`},
-	{"a method in small letters", "edge:\n  rules:\n    - {name: a, method: get, exempt: true}\n",
-		`f.yaml:5:25: edge.rules[0].method:`},
-	{"an empty list", "edge:\n  rules:\n    - {name: a, path: [], exempt: true}\n",
-		`f.yaml:5:23: edge.rules[0].path:`},
-	{"not of nothing", "edge:\n  rules:\n    - {name: a, not: [/x], exempt: true}\n",
-		`f.yaml:5:22: edge.rules[0].not:`},
-	{"not for whom", "edge:\n  rules:\n    - {name: a, not: {for: anonymous}, exempt: true}\n",
-		`f.yaml:5:23: edge.rules[0].not.for:`},
-	{"a limit that is none", "edge:\n  rules:\n    - {name: a, limits: [{limit: apo, key: address}]}\n",
+	{"a method in small letters", withRule("method: get, exempt: true"), `f.yaml:5:25: edge.rules[0].method:`},
+	{"an empty list", withRule("path: [], exempt: true"), `f.yaml:5:23: edge.rules[0].path:`},
+	{"not of nothing", withRule("not: [/x], exempt: true"), `f.yaml:5:22: edge.rules[0].not:`},
+	{"not for whom", withRule("not: {for: anonymous}, exempt: true"), `f.yaml:5:23: edge.rules[0].not.for:`},
+	{"a limit that is none", withRule("limits: [{limit: apo, key: address}]"),
 		`f.yaml:5:34: edge.rules[0].limits[0].limit: ... did you mean "api"`},
-	{"no limit", "edge:\n  rules:\n    - {name: a, limits: [{key: address}]}\n",
-		`f.yaml:5:26: edge.rules[0].limits[0]:`},
-	{"no key", "edge:\n  rules:\n    - {name: a, limits: [{limit: api}]}\n",
-		`f.yaml:5:26: edge.rules[0].limits[0]:`},
-	{"a part that is none", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: [addrss]}]}\n",
+	{"no limit", withRule("limits: [{key: address}]"), `f.yaml:5:26: edge.rules[0].limits[0]:`},
+	{"no key", withRule("limits: [{limit: api}]"), `f.yaml:5:26: edge.rules[0].limits[0]:`},
+	{"a part that is none", withRule("limits: [{limit: api, key: [addrss]}]"),
 		`f.yaml:5:45: edge.rules[0].limits[0].key: ... did you mean "address"`},
-	{"a header of no name", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: \"header:\"}]}\n",
+	{"a header of no name", withRule("limits: [{limit: api, key: \"header:\"}]"),
 		`f.yaml:5:44: edge.rules[0].limits[0].key:`},
-	{"a plan that is none", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, plan: por}]}\n",
+	{"a plan that is none", withLimit("plan: por"),
 		`f.yaml:5:59: edge.rules[0].limits[0].plan: ... did you mean "pro"`},
-	{"a cost that never passes", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, cost: 51}]}\n",
-		`f.yaml:5:59: edge.rules[0].limits[0].cost:`},
-	{"requests in flight", "edge:\n  rules:\n    - {name: a, limits: [{limit: jobs, key: address}]}\n",
+	{"a cost that never passes", withLimit("cost: 51"), `f.yaml:5:59: edge.rules[0].limits[0].cost:`},
+	{"requests in flight", withRule("limits: [{limit: jobs, key: address}]"),
 		`f.yaml:5:34: edge.rules[0].limits[0].limit:`},
-	{"a queue", "edge:\n  rules:\n    - {name: a, limits: [{limit: mail, key: address}]}\n",
-		`f.yaml:5:34: edge.rules[0].limits[0].limit:`},
-	{"a charge afterwards", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, after: 1}]}\n",
-		`f.yaml:5:53: edge.rules[0].limits[0].after: ... middleware`},
-	{"a cost by nothing", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, cost: {per: 5}}]}\n",
-		`f.yaml:5:59: edge.rules[0].limits[0].cost:`},
-	{"a cost by a body", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, cost: {body: rows}}]}\n",
+	{"a queue", withRule("limits: [{limit: mail, key: address}]"), `f.yaml:5:34: edge.rules[0].limits[0].limit:`},
+	{"a charge afterwards", withLimit("after: 1"), `f.yaml:5:53: edge.rules[0].limits[0].after: ... middleware`},
+	{"a cost by nothing", withLimit("cost: {per: 5}"), `f.yaml:5:59: edge.rules[0].limits[0].cost:`},
+	{"a cost by a body", withLimit("cost: {body: rows}"),
 		`f.yaml:5:60: edge.rules[0].limits[0].cost.body: ... middleware`},
-	{"a cost in two ways", "edge:\n  rules:\n" +
-		"    - {name: a, limits: [{limit: api, key: address, cost: {query: q, per: 1, values: {a: 2}}}]}\n",
+	{"a cost in two ways", withLimit("cost: {query: q, per: 1, values: {a: 2}}"),
 		`f.yaml:5:59: edge.rules[0].limits[0].cost:`},
 	{"a cost that is no number",
-		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, cost: {query: q, values: {a: b}}}]}\n",
+		withLimit("cost: {query: q, values: {a: b}}"),
 		`f.yaml:5:82: edge.rules[0].limits[0].cost.values.a:`},
 	{"a table that never passes",
-		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, cost: {query: q, values: {a: 51}}}]}\n",
+		withLimit("cost: {query: q, values: {a: 51}}"),
 		`f.yaml:5:59: edge.rules[0].limits[0].cost:`},
-	{"bounds that cross", "edge:\n  rules:\n" +
-		"    - {name: a, limits: [{limit: api, key: address, cost: {query: q, per: 5, min: 3, max: 2}}]}\n",
+	{"bounds that cross", withLimit("cost: {query: q, per: 5, min: 3, max: 2}"),
 		`f.yaml:5:59: edge.rules[0].limits[0].cost:`},
 	{"an invalid inline definition",
-		"edge:\n  rules:\n    - {name: a, limits: [{limit: 1/year, key: address}]}\n",
+		withRule("limits: [{limit: 1/year, key: address}]"),
 		`f.yaml:5:34: edge.rules[0].limits[0].limit:`},
 	{"a ban of another limit",
-		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], ban: {limit: mail}}\n",
+		withRule("limits: [{limit: api, key: address}], ban: {limit: mail}"),
 		`f.yaml:5:55: edge.rules[0].ban:`},
 	{"a ban longer than the longest",
-		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], ban: {base: 1h, max: 1m}}\n",
+		withRule("limits: [{limit: api, key: address}], ban: {base: 1h, max: 1m}"),
 		`f.yaml:5:60: edge.rules[0].ban:`},
 	{"a soft limit of 1",
-		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], soft_limit: 1}\n",
+		withRule("limits: [{limit: api, key: address}], soft_limit: 1"),
 		`f.yaml:5:67: edge.rules[0].soft_limit:`},
-	{"a status that is no denial", "edge: {response: {status: 200}}\n",
-		`f.yaml:3:27: edge.response.status:`},
+	{"a status that is no denial", "edge: {response: {status: 200}}\n", `f.yaml:3:27: edge.response.status:`},
 	{"a status that asks for a password", "edge: {response: {status: 401}}\n", `f.yaml:3:27: edge.response.status:`},
 	{"a type that is none", "edge: {response: {page: x, content_type: html/}}\n",
 		`f.yaml:3:42: edge.response.content_type:`},
-	{"a type of no page", "edge: {response: {content_type: text/plain}}\n",
-		`f.yaml:3:18: edge.response:`},
+	{"a type of no page", "edge: {response: {content_type: text/plain}}\n", `f.yaml:3:18: edge.response:`},
 	{"an empty page", "edge: {response: {page: ''}}\n", `f.yaml:3:25: edge.response.page:`},
-	{"a reset that is none", "edge: {response: {reset: unix}}\n",
-		`f.yaml:3:26: edge.response.reset:`},
+	{"a reset that is none", "edge: {response: {reset: unix}}\n", `f.yaml:3:26: edge.response.reset:`},
 	{"a response that is none", "edge: {response: 403}\n", `f.yaml:3:18: edge.response:`},
 }
 
@@ -220,7 +193,7 @@ func TestEdgeErrorsHaveAPosition(t *testing.T) {
 		" {name: mail, rate: 1/s, algorithm: leaky_bucket, queue: 5}]\n"
 	for _, one := range invalidEdges {
 		t.Run(one.name, func(t *testing.T) {
-			_, err := Merge(&Document{"f.yaml", []byte(limits + one.edge)}, nil, nil)
+			_, err := mergeFile(limits + one.edge)
 			expectProblems(t, err, one.want)
 		})
 	}

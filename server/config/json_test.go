@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // JSON is YAML too. So the same text is the same limit, or has the same errors, in a file and in the body of a call.
@@ -71,9 +72,7 @@ func TestJSONMeansWhatTheFileMeans(t *testing.T) {
 			}
 			inFile = append(inFile, path+": "+strings.ReplaceAll(p.Text, ", limits[0]", ""))
 		}
-		if !slices.Equal(texts, inFile) {
-			t.Errorf("%s\n as JSON %q\n in file %q", body, texts, inFile)
-		}
+		expect.Equal(t, "problems as JSON of "+body, texts, inFile)
 		if ok != (fileErr == nil) {
 			t.Errorf("%s: good as JSON %v, in the file %v", body, ok, fileErr)
 			continue

@@ -16,9 +16,7 @@ func TestWhatIsNestedWithoutEndIsRejected(t *testing.T) {
 		_, asMain := merge(&doc, nil, nil).finish()
 		_, asLimits := merge(nil, nil, nil, doc).finish()
 		for _, err := range []error{asMain, asLimits} {
-			if err == nil || !strings.Contains(err.Error(), "lists and groups are nested") {
-				t.Errorf("%.20q: %v", text, err)
-			}
+			expectError(t, text, err, "lists and groups are nested")
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -23,9 +24,7 @@ func TestParentsMayFollowTheirChildren(t *testing.T) {
 	for _, l := range cfg.Limits {
 		got = append(got, l.Name+"<"+l.Parent)
 	}
-	if s := strings.Join(got, " "); s != "tenant<region other< region<total total< late<probe probe<" {
-		t.Error(s)
-	}
+	expect.Equal(t, "parents", strings.Join(got, " "), "tenant<region other< region<total total< late<probe probe<")
 }
 
 func TestBadParentsAreRejected(t *testing.T) {
@@ -54,7 +53,7 @@ func TestBadParentsAreRejected(t *testing.T) {
 			[]string{`f.yaml:2:34: limits[0].parent: ... "b c" ... 1 to 64`}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := Merge(&Document{Name: "f.yaml", Data: []byte(row.file)}, nil, nil)
+			_, err := mergeFile(row.file)
 			expectProblems(t, err, row.want...)
 		})
 	}
@@ -62,25 +61,11 @@ func TestBadParentsAreRejected(t *testing.T) {
 
 // A chain that a node would reject is rejected in the file, and the longest that it takes is not.
 func TestLongestChainOfParents(t *testing.T) {
-	for n, want := range map[int]string{8: "",
-		9: `f.yaml:11:5: limits.l9.parent: ... 8 parents ... "l9" under "l8"`} {
-		file := "limits:\n  - {name: l0, rate: 5/s}\n"
-		for i := 1; i <= n; i++ {
-			file += fmt.Sprintf("  - {name: l%d, rate: 5/s, parent: l%d}\n", i, i-1)
-		}
-		cfg, err := Merge(&Document{Name: "f.yaml", Data: []byte(file)}, nil, nil)
-		if want != "" {
-			expectProblems(t, err, want)
-			continue
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		node := testnode.Open(t, jatah.Config{})
-		for _, l := range cfg.Limits {
-			if _, err := testnode.Define(node, mirror.Convert[jatah.Limit](l)); err != nil {
-				t.Errorf("%d parents: %v", n, err)
-			}
-		}
+	file := "limits:\n  - {name: l0, rate: 5/s}\n"
+	for i := 1; i <= 8; i++ {
+		file += fmt.Sprintf("  - {name: l%d, rate: 5/s, parent: l%d}\n", i, i-1)
 	}
+	testnode.Open(t, jatah.Config{Limits: mirror.Convert[[]jatah.Limit](mustMerge(t, file).Limits)})
+	_, err := mergeFile(file + "  - {name: l9, rate: 5/s, parent: l8}\n")
+	expectProblems(t, err, `f.yaml:11:5: limits.l9.parent: ... 8 parents ... "l9" under "l8"`)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestPlansAndOverrides(t *testing.T) {
@@ -41,16 +42,12 @@ limits:
     costs: {/export: 60}
     name: api
 `
-	for name, doc := range map[string]string{"inline": inline, "block": block} {
-		cfg, err := Merge(&Document{"f.yaml", []byte(doc)}, nil, nil)
-		if err != nil || !cfg.Limits[0].Equal(want) {
-			t.Errorf("%s: %+v, %v; want\n%+v", name, cfg.Limits, err, want)
-		}
-	}
+	expect.Equal(t, "limit in flow style", mustMerge(t, inline).Limits[0], want)
+	expect.Equal(t, "limit in block style", mustMerge(t, block).Limits[0], want)
 	for _, none := range []string{"", "    plans:\n    overrides:\n", "    plans: {}\n    overrides: []\n"} {
-		cfg, err := Merge(&Document{"f.yaml", []byte("limits:\n  - name: api\n    rate: 200/min\n" + none)}, nil, nil)
-		if err != nil || cfg.Limits[0].Plans != nil || cfg.Limits[0].Overrides != nil {
-			t.Errorf("%q: %+v, %v", none, cfg.Limits, err)
+		l := mustMerge(t, "limits:\n  - name: api\n    rate: 200/min\n"+none).Limits[0]
+		if l.Plans != nil || l.Overrides != nil {
+			t.Errorf("%q: got %#v and %#v, want nil plans and overrides", none, l.Plans, l.Overrides)
 		}
 	}
 }
@@ -110,20 +107,12 @@ func TestErrorsInPlansAreRejectedAtTheirPlace(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			doc := "limits:\n  - name: api\n    rate: 5/s\n    burst: 20\n" + c.more
-			_, err := Merge(&Document{"f.yaml", []byte(doc)}, nil, nil)
+			_, err := mergeFile(doc)
 			expectProblems(t, err, c.want...)
 		})
 	}
-	for compact, want := range map[string]string{
-		"api=5/s,plans=pro":     `--limit: limits.api.plans:`,
-		"api=5/s,overrides=vip": `--limit: limits.api.overrides:`,
-		"api=5/s,plan=pro":      `--limit: limits.api: ... did you mean "plans"`,
-	} {
-		_, err := Merge(nil, nil, []Setting{{"--limit", "limits", compact}})
-		expectProblems(t, err, want)
-	}
 	const windows = "limits: [{name: api, rate: 5/s, algorithm: fixed_window, plans: {a: {rate: 1/s}, " +
 		"b: {rate: 2/s, burst: 3}}}]"
-	_, err := Merge(&Document{"f.yaml", []byte(windows)}, nil, nil)
+	_, err := mergeFile(windows)
 	expectProblems(t, err, `f.yaml:1:82: limits[0].plans.b:`)
 }

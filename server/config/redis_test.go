@@ -25,7 +25,7 @@ func TestRedisPort(t *testing.T) {
 		"redis: {bind: localhost:1, mode: split}":                   "write auto or strict",
 		"redis: {bind: localhost:1, advertise: 0.0.0.0:1}":          "clients cannot dial",
 	} {
-		cfg, err := Merge(&Document{Name: "f.yaml", Data: []byte(file)}, nil, nil)
+		cfg, err := mergeFile(file)
 		if got := fmt.Sprint(cfg.Redis, err); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", file, got, want)
 		}

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -10,10 +9,7 @@ import (
 )
 
 func TestTheReferenceListsExactlyTheSettings(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/configuration.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := mustRead(t, "../../docs/reference/configuration.md")
 	want := []string{"limits JATAH_LIMITS --limit"}
 	for _, f := range nodeFields {
 		want = append(want, strings.TrimSuffix(f.path+" "+Variable(f.path)+" --"+f.flag, " --"))
@@ -55,11 +51,5 @@ func TestTheReferenceListsExactlyTheSettings(t *testing.T) {
 }
 
 func TestTheSampleFileIsValid(t *testing.T) {
-	data, err := os.ReadFile("../../deploy/jatah.yaml")
-	if err == nil {
-		_, err = Merge(&Document{"jatah.yaml", data}, nil, nil)
-	}
-	if err != nil {
-		t.Error(err)
-	}
+	mustMerge(t, string(mustRead(t, "../../deploy/jatah.yaml")))
 }

@@ -25,7 +25,7 @@ func validator(t *testing.T, path string) func(text string) error {
 		var l loader
 		root := l.parseYAML(Document{"f.yaml", []byte(text)})
 		if l.problems != nil {
-			t.Fatal(l.problems)
+			t.Fatalf("parsing %q: %v", text, l.problems)
 		}
 		return schema.Validate(asJSON(root.Value))
 	}
@@ -98,7 +98,7 @@ func TestTheSchemaAcceptsValidConfigurations(t *testing.T) {
 	}
 	for text, source := range valid {
 		if err := validate(text); err != nil {
-			t.Errorf("%s: %v", source, err)
+			t.Errorf("the schema rejects %s: %v", source, err)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestTheSchemaAndANodeRejectTypicalErrors(t *testing.T) {
 		if validate(text) == nil {
 			t.Errorf("the schema accepts %s", text)
 		}
-		if _, err := Merge(&Document{"f.yaml", []byte(text)}, nil, nil); err == nil {
+		if _, err := mergeFile(text); err == nil {
 			t.Errorf("a node accepts %s", text)
 		}
 	}

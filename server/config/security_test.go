@@ -1,46 +1,25 @@
 package config
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
-	"math/big"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
-// pair writes a certificate that is its own authority, and its key, as PEM.
+// pair returns a new certificate and its key, as PEM.
 func pair(t *testing.T, until time.Time) (cert, key string) {
-	t.Helper()
-	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	form := &x509.Certificate{SerialNumber: big.NewInt(until.Unix()), Subject: pkix.Name{CommonName: "n1"},
-		NotBefore: until.Add(-time.Hour), NotAfter: until,
-		DNSNames: []string{"localhost"}, IsCA: true, BasicConstraintsValid: true}
-	der, err := x509.CreateCertificate(rand.Reader, form, form, &k.PublicKey, k)
-	if err != nil {
-		t.Fatal(err)
-	}
-	raw, err := x509.MarshalPKCS8PrivateKey(k)
-	if err != nil {
-		t.Fatal(err)
-	}
-	block := func(kind string, b []byte) string {
-		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: b}))
-	}
-	return block("CERTIFICATE", der), block("PRIVATE KEY", raw)
+	ca := testca.New(t, t.TempDir(), "ca.pem")
+	ca.Sign("n1", until)
+	return string(mustRead(t, ca.Dir+"/n1.pem")), string(mustRead(t, ca.Dir+"/n1-key.pem"))
 }
 
 // inDir writes files into a new directory.
@@ -67,22 +46,15 @@ func TestCertificatesAndTokensAreReadFromFilesBesideTheConfiguration(t *testing.
 	dir := inDir(t, map[string]string{"c.pem": cert, "k.pem": key, "ca.pem": cert + other, "tokens": goodTokens,
 		"jatah.yaml": "tls: {cert_file: c.pem, key_file: k.pem, client_ca_file: ca.pem}\n" +
 			"tokens_file: tokens\nmax_connections: 7\n"})
-	cfg, err := Read(filepath.Join(dir, "jatah.yaml"), nil, nil).Config()
-	if err != nil {
-		t.Fatal(err)
-	}
-	tl := cfg.TLS
-	if tl.ClientAuth != tls.RequireAndVerifyClientCert ||
-		!tl.Certificate.Leaf.NotAfter.Equal(until) ||
-		tl.ClientCAs == nil || !tl.ClientCAsUntil.Equal(until.Add(-time.Hour)) {
-		t.Errorf("%+v", tl)
-	}
-	if cfg.Tokens.Len() != 2 || cfg.MaxConnections != 7 || cfg.Access().Tokens != cfg.Tokens {
-		t.Errorf("%+v", cfg)
-	}
-	if len(cfg.Warnings) != 0 {
-		t.Errorf("warned: %q", cfg.Warnings)
-	}
+	cfg := mustLoad(t, filepath.Join(dir, "jatah.yaml"), nil)
+	expect.Equal(t, "client_auth", cfg.TLS.ClientAuth, tls.RequireAndVerifyClientCert)
+	expect.Equal(t, "expiry of the certificate", cfg.TLS.Certificate.Leaf.NotAfter, until)
+	expect.Equal(t, "has client CAs", cfg.TLS.ClientCAs != nil, true)
+	expect.Equal(t, "expiry of the client CAs", cfg.TLS.ClientCAsUntil, until.Add(-time.Hour))
+	expect.Equal(t, "tokens", cfg.Tokens.Len(), 2)
+	expect.Equal(t, "tokens of Access", cfg.Access().Tokens, cfg.Tokens)
+	expect.Equal(t, "max_connections", cfg.MaxConnections, 7)
+	expect.Equal(t, "warnings", cfg.Warnings, nil)
 }
 
 func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
@@ -100,65 +72,48 @@ func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 	environ := []string{
 		"JATAH_TLS_CERT_FILE=" + at("c.pem"), "JATAH_TLS_KEY_FILE=" + at("k.pem"), "JATAH_TOKENS_FILE=" + at("tokens"),
 	}
-	cfg, err := Read("", environ, nil).Config()
-	if err != nil {
-		t.Fatal(err)
+	if got := mustLoad(t, "", environ).Warnings; len(got) != 2 || !facts.In(fmt.Sprint(got), "k.pem ... "+at("tokens")) {
+		t.Errorf("got the warnings %q, want one for the key and one for the tokens", got)
 	}
-	if len(cfg.Warnings) != 2 || !strings.Contains(cfg.Warnings[0], "k.pem") ||
-		!strings.Contains(cfg.Warnings[1], "tokens") {
-		t.Errorf("%q", cfg.Warnings)
-	}
-	cfg, err = Read("", append(environ[:1:1], environ[1], "JATAH_TOKENS_FILE="+at("digests")), nil).Config()
-	if err != nil || len(cfg.Warnings) != 1 {
-		t.Errorf("digests: %v %q", err, cfg.Warnings)
-	}
+	environ[2] = "JATAH_TOKENS_FILE=" + at("digests")
+	expect.Equal(t, "warnings with digests", len(mustLoad(t, "", environ).Warnings), 1)
 }
 
 // No error message shows a token, or text that may be a token.
 func TestErrorsInTokensAreToldWithoutTheToken(t *testing.T) {
-	for content, want := range map[string]string{
-		"":                    "the list is empty",
-		webToken:              "1:1: ... `tokens:`",
-		"- " + webToken:       "1:1: ... a list",
-		"tokens: " + webToken: "1:9: tokens: needs a list",
-		"tokens: [{name: a, role: take, token: *" + webToken + " }]": ":1:39: ",
-		"tokens: []":                       "the list is empty",
-		"tokens: [" + webToken + "]":       "tokens[0]: needs fields",
-		"tokens:\n- {" + webToken + ": x}": "2:4: tokens[0]: ... name, role, token",
-		webToken + ": x":                   "has an unknown field",
-		"tokens: [{name: a, role: take}]":  "needs either `token: `",
-		"tokens: [{role: take, token: " + webToken +
-			"}]": "has no name",
-		"tokens: [{name: a, token: " + webToken +
-			"}]": "has no role",
-		"tokens: [{name: a, role: " + webToken +
-			", token: x}]": "tokens[0].role: ... take, read or admin",
-		"tokens: [{name: a, role: take, token: " + webToken + ", sha256: " + opsDigest +
-			"}]": "needs either",
-		"tokens: [{name: a, role: take, token: web-0123456789abcdef}]": "tokens[0].token: ... 20 ... 24",
-		"tokens: [{name: a, role: take, sha256: " + webToken +
-			"}]": "64 hexadecimal digits",
-		"tokens: [{name: a b, role: take, token: " + webToken +
-			"}]": "is not a valid name",
-		"tokens: [{name: a, role: [], token: " + webToken +
-			"}]": "tokens[0].role: ",
-		"tokens: [{name: a, role: read, limits: [x], token: " + webToken +
-			"}]": "only role",
-		"tokens: [{name: a, role: take, limits: x, token: " + webToken +
-			"}]": "needs a list",
-		"tokens: [{name: a, role: take, token: " + webToken + "}, {name: a, role: read, sha256: " + opsDigest +
-			"}]": `named "a"`,
-		"tokens: [{name: a, role: take, token: " + webToken + "}, {name: b, role: read, token: " + webToken +
-			"}]": `"a" and "b"`,
-		"tokens: [{name: a, role: take, token: \"" + webToken +
-			"}]": "not YAML",
-		"tokens:\n- {name: a, role: take, token: " + webToken + ", token: " + webToken +
-			"}": "given twice",
+	secrets := strings.NewReplacer("TOKEN", webToken, "DIGEST", opsDigest)
+	for _, c := range []struct{ content, want string }{
+		{"", "the list is empty"},
+		{"TOKEN", "1:1: ... `tokens:`"},
+		{"- TOKEN", "1:1: ... a list"},
+		{"tokens: TOKEN", "1:9: tokens: needs a list"},
+		{"tokens: [{name: a, role: take, token: *TOKEN }]", ":1:39: "},
+		{"tokens: []", "the list is empty"},
+		{"tokens: [TOKEN]", "tokens[0]: needs fields"},
+		{"tokens:\n- {TOKEN: x}", "2:4: tokens[0]: ... name, role, token"},
+		{"TOKEN: x", "has an unknown field"},
+		{"tokens: [{name: a, role: take}]", "needs either `token: `"},
+		{"tokens: [{role: take, token: TOKEN}]", "has no name"},
+		{"tokens: [{name: a, token: TOKEN}]", "has no role"},
+		{"tokens: [{name: a, role: TOKEN, token: x}]", "tokens[0].role: ... take, read or admin"},
+		{"tokens: [{name: a, role: take, token: TOKEN, sha256: DIGEST}]", "needs either"},
+		{"tokens: [{name: a, role: take, token: web-0123456789abcdef}]", "tokens[0].token: ... 20 ... 24"},
+		{"tokens: [{name: a, role: take, sha256: TOKEN}]", "64 hexadecimal digits"},
+		{"tokens: [{name: a b, role: take, token: TOKEN}]", "is not a valid name"},
+		{"tokens: [{name: a, role: [], token: TOKEN}]", "tokens[0].role: "},
+		{"tokens: [{name: a, role: read, limits: [x], token: TOKEN}]", "only role"},
+		{"tokens: [{name: a, role: take, limits: x, token: TOKEN}]", "needs a list"},
+		{"tokens: [{name: a, role: take, token: TOKEN}, {name: a, role: read, sha256: DIGEST}]", `named "a"`},
+		{"tokens: [{name: a, role: take, token: TOKEN}, {name: b, role: read, token: TOKEN}]", `"a" and "b"`},
+		{`tokens: [{name: a, role: take, token: "TOKEN}]`, "not YAML"},
+		{"tokens:\n- {name: a, role: take, token: TOKEN, token: TOKEN}", "given twice"},
 	} {
+		content := secrets.Replace(c.content)
 		file := write(t, filepath.Join(t.TempDir(), "tokens"), content)
 		_, err := Read("", []string{"JATAH_TOKENS_FILE=" + file}, nil).Config()
-		if !errors.As(err, new(Problems)) || !facts.In(err.Error(), want) || !strings.Contains(err.Error(), file) {
-			t.Errorf("%q: %v, want %q", content, err, want)
+		expectError(t, content, err, c.want)
+		if !errors.As(err, new(Problems)) || !strings.Contains(err.Error(), file) {
+			t.Errorf("%q: got %v, want Problems that name the file", content, err)
 		} else if strings.Contains(err.Error(), "0123456789abcdef") || strings.Contains(err.Error(), "1234567890123") {
 			t.Errorf("%q: the token is shown: %v", content, err)
 		}
@@ -195,9 +150,7 @@ func TestErrorsInTLSAreRejected(t *testing.T) {
 		}
 	}
 	file := write(t, filepath.Join(dir, "jatah.yaml"), "tls: {cert_file: \"\", key_file: \"\"}\n")
-	if cfg, err := Read(file, nil, nil).Config(); err != nil || cfg.TLS != nil {
-		t.Errorf("empty names: %v %+v", err, cfg.TLS)
-	}
+	expect.Equal(t, "TLS with empty names", mustLoad(t, file, nil).TLS, nil)
 }
 
 func TestChangedCertificatesAndTokensChangeTheFingerprint(t *testing.T) {
@@ -211,12 +164,8 @@ func TestChangedCertificatesAndTokensChangeTheFingerprint(t *testing.T) {
 	}
 	for _, name := range []string{"c", "k", "t"} {
 		before := s.Fingerprint()
-		f, err := os.OpenFile(filepath.Join(dir, name), os.O_APPEND|os.O_WRONLY, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		f.WriteString("\n")
-		f.Close()
+		path := filepath.Join(dir, name)
+		write(t, path, string(mustRead(t, path))+"\n")
 		if s = s.Again(); s.Fingerprint() == before {
 			t.Errorf("a change of %s shows nowhere", name)
 		}
@@ -229,21 +178,18 @@ func TestChangedCertificatesAndTokensChangeTheFingerprint(t *testing.T) {
 	// Other names in the configuration are other files.
 	write(t, filepath.Join(dir, "jatah.yaml"), "tokens_file: u\n")
 	write(t, filepath.Join(dir, "u"), goodTokens)
-	if cfg, err := s.Again().Config(); err != nil || cfg.Tokens.Len() != 2 || cfg.TLS != nil {
-		t.Errorf("%v %+v", err, cfg)
-	}
+	cfg, err := s.Again().Config()
+	expect.Equal(t, "error", err, nil)
+	expect.Equal(t, "TLS", cfg.TLS, nil)
+	expect.Equal(t, "tokens", cfg.Tokens.Len(), 2)
 }
 
 func TestVariablesOfClientsAreNoSettings(t *testing.T) {
 	environ := []string{"JATAH_ADDR=https://x", "JATAH_TOKEN=x", "JATAH_CA=x", "JATAH_CERT=x", "JATAH_KEY=x"}
-	if _, err := Merge(nil, environ, nil); err != nil {
-		t.Error(err)
-	}
+	mustMerge(t, "", environ...)
 	environ = append(environ, "JATAH_TOKEN_FILE=x")
-	if _, err := Merge(nil, environ, nil); err == nil ||
-		!strings.Contains(err.Error(), "JATAH_TOKENS_FILE") {
-		t.Errorf("a name that may have been meant for another: %v", err)
-	}
+	_, err := Merge(nil, environ, nil)
+	expectError(t, "a name that may have been meant for another", err, "JATAH_TOKENS_FILE")
 	if _, err := Merge(nil, environ, []Setting{{"--tokens-file", "tokens_file", "t"}}); err != nil {
 		t.Error(err)
 	}
@@ -264,10 +210,9 @@ func TestAnExposedAPIGetsAWarning(t *testing.T) {
 
 		"http: 0.0.0.0:1\ntls: {cert_file: c, key_file: k, client_ca_file: a}": "",
 	} {
-		cfg, err := Merge(&Document{"f.yaml", []byte(file)}, nil, nil)
-		got := strings.Join(cfg.Warnings, "|")
-		if err != nil || !strings.HasPrefix(got, want) || (got == "") != (want == "") {
-			t.Errorf("%s: %q, %v; want %q", file, got, err, want)
+		got := strings.Join(mustMerge(t, file).Warnings, "|")
+		if !strings.HasPrefix(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: got the warnings %q, want %q", file, got, want)
 		}
 	}
 }

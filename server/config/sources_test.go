@@ -1,16 +1,14 @@
 package config
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
-	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -77,16 +75,9 @@ func TestDirectoryOfLimits(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := tree(t, t.TempDir(), append([]string{"jatah.yaml", "limits_dir: d\n"}, c.files...)...)
-			cfg, err := Read(filepath.Join(dir, "jatah.yaml"), nil, nil).Config()
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got := limitNames(cfg); !slices.Equal(got, c.want) {
-				t.Errorf("the limits are %q, want %q", got, c.want)
-			}
-			if want := filepath.Join(dir, "d"); cfg.LimitsDir != want {
-				t.Errorf("the directory is %q, want %q", cfg.LimitsDir, want)
-			}
+			cfg := mustLoad(t, filepath.Join(dir, "jatah.yaml"), nil)
+			expect.Equal(t, "limits", limitNames(cfg), c.want)
+			expect.Equal(t, "limits_dir", cfg.LimitsDir, filepath.Join(dir, "d"))
 		})
 	}
 }
@@ -144,29 +135,19 @@ func TestErrorsInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 func TestVariablesAndFlagsBeatTheDirectory(t *testing.T) {
 	dir := tree(t, t.TempDir(), "d/a.yaml", apiFile, "d/b.yaml", loginFile, "e/c.yaml", loginFile, "jatah.yaml",
 		"limits_dir: e\n")
-	cfg, err := Read(filepath.Join(dir, "jatah.yaml"),
+	cfg := mustLoad(t, filepath.Join(dir, "jatah.yaml"),
 		[]string{"JATAH_LIMITS_DIR=" + filepath.Join(dir, "d"), "JATAH_LIMITS=api=7/s"},
-		[]Setting{{"--limit", "limits", "login=8/s"}}).Config()
-	if err != nil {
-		t.Fatal(err)
-	}
+		Setting{"--limit", "limits", "login=8/s"})
 	want := []spec.Spec{{Name: "api", Rate: jatah.PerSecond(7)}, {Name: "login", Rate: jatah.PerSecond(8)}}
-	if !slices.EqualFunc(cfg.Limits, want, spec.Spec.Equal) {
-		t.Errorf("the limits are %+v, want %+v", cfg.Limits, want)
-	}
-	cfg, err = Read("", nil, []Setting{{"--limits-dir", "limits_dir", filepath.Join(dir, "e")}}).Config()
-	if err != nil || !slices.Equal(limitNames(cfg), []string{"login"}) {
-		t.Errorf("without a file: %+v, %v", cfg.Limits, err)
-	}
+	expect.Equal(t, "limits", cfg.Limits, want)
+	cfg = mustLoad(t, "", nil, Setting{"--limits-dir", "limits_dir", filepath.Join(dir, "e")})
+	expect.Equal(t, "limits without a file", limitNames(cfg), []string{"login"})
 }
 
 // The configuration file may live in the directory itself.
 func TestTheConfigurationFileIsNotReadAgainAsLimits(t *testing.T) {
 	dir := tree(t, t.TempDir(), "jatah.yaml", "limits_dir: .\nnode: n\n"+apiFile, "login.yaml", loginFile)
-	cfg, err := Read(filepath.Join(dir, "jatah.yaml"), nil, nil).Config()
-	if err != nil || !slices.Equal(limitNames(cfg), []string{"api", "login"}) {
-		t.Errorf("%+v, %v", cfg.Limits, err)
-	}
+	expect.Equal(t, "limits", limitNames(mustLoad(t, filepath.Join(dir, "jatah.yaml"), nil)), []string{"api", "login"})
 }
 
 func TestFingerprintChangesWithTheContentOnly(t *testing.T) {
@@ -190,9 +171,7 @@ func TestFingerprintChangesWithTheContentOnly(t *testing.T) {
 	} {
 		step.do()
 		again := s.Again()
-		if got := again.Fingerprint() != s.Fingerprint(); got != step.changes {
-			t.Errorf("%s: changed is %v", step.what, got)
-		}
+		expect.Equal(t, step.what+": fingerprint changed", again.Fingerprint() != s.Fingerprint(), step.changes)
 		fresh := Read(filepath.Join(dir, "jatah.yaml"), nil, nil)
 		if fresh.Fingerprint() != again.Fingerprint() {
 			t.Errorf("%s: reading again is not the same as reading anew", step.what)
@@ -205,92 +184,31 @@ func TestEmptiedFile(t *testing.T) {
 	dir := tree(t, t.TempDir(), "a.yaml", " \n", "b.yaml", "# none\nlimits: []\n", "c.yaml",
 		"# The limits\n\n  # of the shop")
 	for _, name := range []string{"a.yaml", "c.yaml"} {
-		if err := Read(filepath.Join(dir, name), nil, nil).Emptied(); err == nil ||
-			!strings.Contains(err.Error(), name+":1:1: the file is empty") {
-			t.Errorf("a file of white space or of comments: %v", err)
-		}
+		expectError(t, name, Read(filepath.Join(dir, name), nil, nil).Emptied(), name+":1:1: the file is empty")
 	}
 	for _, path := range []string{"", filepath.Join(dir, "b.yaml"), filepath.Join(dir, "gone.yaml")} {
-		if err := Read(path, nil, nil).Emptied(); err != nil {
-			t.Errorf("%q: %v", path, err)
-		}
+		expect.Equal(t, "Emptied of "+path, Read(path, nil, nil).Emptied(), nil)
 	}
 }
 
 func TestWhatANodeRejectsIsToldWithItsPlace(t *testing.T) {
 	dir := tree(t, t.TempDir(), "d/a.yaml", loginFile, "d/b.yaml",
 		"limits:\n  - name: api\n    algorithm: concurrency\n    max: 2\n")
-	node := testnode.Start(t, jatah.Config{Node: "n"})
-	if err := node.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}); err != nil {
-		t.Fatal(err)
-	}
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)})
 	s := Read("", []string{"JATAH_LIMITS_DIR=" + filepath.Join(dir, "d")}, nil)
 	cfg, err := s.Config()
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = s.Blame(testnode.Internal(node).SetLimits(cfg.Limits...))
-	if want := filepath.Join(dir, "d", "b.yaml") +
-		`:2:5: limits.api:`; err == nil ||
-		!strings.HasPrefix(err.Error(), want) {
-		t.Errorf("%v, want %s", err, want)
-	}
-	if err := s.Blame(jatah.ErrClosed); !errors.Is(err, jatah.ErrClosed) {
-		t.Errorf("another error became %v", err)
-	}
+	expectProblems(t, err, filepath.Join(dir, "d", "b.yaml")+":2:5: limits.api:")
+	expect.Equal(t, "Blame of another error", s.Blame(jatah.ErrClosed), jatah.ErrClosed)
 }
 
-func TestFieldsThatNeedARestartAreNamed(t *testing.T) {
-	base, err := Merge(nil, nil, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	values := map[string]string{"cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==",
-		"cluster.insecure": "true", "cluster.expect": "7", "log_denials": "true", "redis.cluster": "true",
-		"max_keys": "7", "max_memory": "1.5GiB", "overflow": "allow", "redis.mode": "strict", "redis.flush": "false",
-		"envoy.all_or_none": "true", "envoy.headers": "true", "cluster.stateless": "true", "cluster.packet_size": "1200"}
-	for _, f := range nodeFields {
-		// These fields change while the node runs.
-		if strings.HasPrefix(f.path, edgePath+".") || strings.HasPrefix(f.path, tlsPath+".") ||
-			f.path == tokensFilePath || f.path == "insecure_admin" {
-			continue
-		}
-		// These fields need no restart of their own.
-		if f.path == limitsDirPath || f.path == secretFilePath || f.path == envoyConfigPath {
-			continue
-		}
-		value := values[f.path]
-		switch {
-		case f.Kind == decode.Duration, f.path == "cluster.grace":
-			value = "7s"
-		case f.Kind == decode.Integer && value == "":
-			value = "7"
-		case value == "" && strings.Contains(f.Want, "address"):
-			value = "127.0.0.1:7"
-		case value == "":
-			value = "x"
-		}
-		l := merge(nil, []string{Variable(f.path) + "=" + value}, nil)
-		if len(l.problems) > 0 {
-			t.Fatal(l.problems)
-		}
-		if got := NeedRestart(base, l.cfg); !slices.Equal(got, []string{f.path}) {
-			t.Errorf("%s: %q is named", f.path, got)
-		}
-	}
-	changed := base
-	changed.TLS = &TLS{}
-	if got := NeedRestart(base, changed); !slices.Equal(got, []string{tlsPath}) {
-		t.Errorf("TLS needs a restart by %q", got)
-	}
-	started := changed
-	started.TLS = &TLS{CertFile: "other"}
-	if got := NeedRestart(started, changed); got != nil {
-		t.Errorf("another certificate needs a restart by %q", got)
-	}
-	changed = base
-	changed.Limits, changed.LimitsDir = []spec.Spec{{Name: "x"}}, "d"
-	if got := NeedRestart(base, changed); got != nil {
-		t.Errorf("limits need a restart by %q", got)
-	}
+func TestOnlyTurningTLSOnNeedsARestart(t *testing.T) {
+	secure := Config{TLS: &TLS{}}
+	expect.Equal(t, "restart for TLS", NeedRestart(Config{}, secure), []string{tlsPath})
+	expect.Equal(t, "restart for another certificate", NeedRestart(Config{TLS: &TLS{CertFile: "other"}}, secure), nil)
+	limits := Config{Limits: []spec.Spec{{Name: "x"}}, LimitsDir: "d"}
+	expect.Equal(t, "restart for limits", NeedRestart(Config{}, limits), nil)
 }

@@ -1,15 +1,18 @@
 package config
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+)
 
 // These tests give values as deployment tools write them.
 
 func TestNumbersAsHelmWritesThem(t *testing.T) {
-	file := &Document{Name: "f.yaml", Data: []byte("limits: [{name: a, rate: 1e+06/d, burst: 1e+06}]")}
-	cfg, err := Merge(file, []string{"JATAH_MAX_KEYS=8.388608e+06"}, nil)
-	if err != nil || cfg.Node.MaxKeys != 8388608 || cfg.Limits[0].Burst != 1e6 || cfg.Limits[0].Rate.Count != 1e6 {
-		t.Errorf("%+v, %v", cfg, err)
-	}
+	cfg := mustMerge(t, "limits: [{name: a, rate: 1e+06/d, burst: 1e+06}]", "JATAH_MAX_KEYS=8.388608e+06")
+	expect.Equal(t, "max_keys", cfg.Node.MaxKeys, 8388608)
+	expect.Equal(t, "burst", cfg.Limits[0].Burst, 1e6)
+	expect.Equal(t, "rate", cfg.Limits[0].Rate.Count, 1e6)
 	for _, bad := range []string{"1.25e1", "1e99", "1e-1"} {
 		if _, err := Merge(nil, []string{"JATAH_MAX_KEYS=" + bad}, nil); err == nil {
 			t.Errorf("%s is accepted", bad)
@@ -24,14 +27,14 @@ func TestMemoryAsKubernetesWritesIt(t *testing.T) {
 	} {
 		cfg, err := Merge(nil, []string{"JATAH_MAX_MEMORY=" + text}, nil)
 		if cfg.Node.MaxMemory != want || (err != nil) != (want == 0) {
-			t.Errorf("%s: %d, %v", text, cfg.Node.MaxMemory, err)
+			t.Errorf("%s: got %d, %v, want %d", text, cfg.Node.MaxMemory, err, want)
 		}
 	}
 }
 
 func TestSpaceAroundAVariableIsIgnored(t *testing.T) {
-	cfg, err := Merge(nil, []string{"JATAH_STATE_DIR=/data ", "JATAH_HTTP=:80\r", "JATAH_NODE=\n"}, nil)
-	if err != nil || cfg.Node.StateDir != "/data" || cfg.HTTP != ":80" || cfg.Node.Node != "" {
-		t.Errorf("%+v, %v", cfg, err)
-	}
+	cfg := mustMerge(t, "", "JATAH_STATE_DIR=/data ", "JATAH_HTTP=:80\r", "JATAH_NODE=\n")
+	expect.Equal(t, "state_dir", cfg.Node.StateDir, "/data")
+	expect.Equal(t, "http", cfg.HTTP, ":80")
+	expect.Equal(t, "node", cfg.Node.Node, "")
 }

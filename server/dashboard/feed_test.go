@@ -3,12 +3,12 @@ package dashboard
 import (
 	"fmt"
 	"math"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // nodeStats are the counters of a node with one limit.
@@ -54,13 +54,14 @@ func TestRatesAreOfEachNode(t *testing.T) {
 		}
 	}
 	p := f.historyOf("api")
-	if len(p.Times) != 6 || p.Allowed[0] != 110 || p.Denied[5] != 0 || !p.Recorded {
-		t.Errorf("the history is %+v", p)
-	}
+	expect.Equal(t, "samples", len(p.Times), 6)
+	expect.Equal(t, "first allowed rate", p.Allowed[0], 110)
+	expect.Equal(t, "last denied rate", p.Denied[5], 0)
+	expect.Equal(t, "recorded", p.Recorded, true)
 	u := f.rates["api"]
-	if u.allowed != 1058 || u.denied != 522 || len(u.sources) != 2 {
-		t.Errorf("the counters of api: %+v", u)
-	}
+	expect.Equal(t, "allowed", u.allowed, 1058)
+	expect.Equal(t, "denied", u.denied, 522)
+	expect.Equal(t, "sources", len(u.sources), 2)
 }
 
 // A dry run's denials are shown as allowed.
@@ -72,10 +73,12 @@ func TestADryRunDeniesNobody(t *testing.T) {
 		f.take(now.Add(time.Duration(i)*time.Second), []inspect.NodeStats{s, nodeStats("n2", "api", 3*i, 2*i)})
 	}
 	u := f.rates["api"]
-	if u.now != (rate{20, 2}) || u.dry != 7 || u.allowed != 170 || u.denied != 2 || f.state.now != (rate{20, 2}) ||
-		f.last["n1"].rate != (rate{17, 0}) {
-		t.Errorf("%+v, all together %+v, n1 %+v", u, f.state.now, f.last["n1"].rate)
-	}
+	expect.Equal(t, "rate of api", u.now, rate{20, 2})
+	expect.Equal(t, "rate of dry run denials", u.dry, 7)
+	expect.Equal(t, "allowed", u.allowed, 170)
+	expect.Equal(t, "denied", u.denied, 2)
+	expect.Equal(t, "rate of all limits", f.state.now, rate{20, 2})
+	expect.Equal(t, "rate of n1", f.last["n1"].rate, rate{17, 0})
 }
 
 // The part that waited is of the recent decisions of all nodes, and not of those since the start.
@@ -115,18 +118,14 @@ func TestDigitsAreCalm(t *testing.T) {
 		return f.rates["api"].smooth.allowed
 	}
 	step(5)
-	if got := step(100); got != 100 {
-		t.Errorf("the first rate is %v: there was nothing to smooth it with", got)
-	}
+	expect.Equal(t, "first rate, with nothing to smooth it", step(100), 100)
 	if got := step(200); !near(got, 140) || f.rates["api"].now.allowed != 200 {
 		t.Errorf("a jump from 100 to 200 is told as %v", got)
 	}
 	for range 40 {
 		step(0)
 	}
-	if got := step(0); got != 0 {
-		t.Errorf("long after the last, %v a second", got)
-	}
+	expect.Equal(t, "rate long after the last request", step(0), 0)
 }
 
 func TestHistoryIsBounded(t *testing.T) {
@@ -136,12 +135,11 @@ func TestHistoryIsBounded(t *testing.T) {
 		busy[fmt.Sprint("l", i)] = rate{1, 2}
 	}
 	h.add(now, rate{5, 6}, busy)
-	if len(h.limits) != maxSeries {
-		t.Errorf("%d limits are recorded", len(h.limits))
-	}
-	if p := h.of("another"); p.Recorded || len(p.Times) != 1 || p.Allowed[0] != 0 {
-		t.Errorf("one beyond the capacity: %+v", p)
-	}
+	expect.Equal(t, "recorded limits", len(h.limits), maxSeries)
+	beyond := h.of("another")
+	expect.Equal(t, "a limit beyond the capacity is recorded", beyond.Recorded, false)
+	expect.Equal(t, "its times", beyond.Times, []int64{now.UnixMilli()})
+	expect.Equal(t, "its rates", beyond.Allowed, []float32{0})
 	var used string // a limit that has a history
 	for used = range h.limits {
 		break
@@ -149,24 +147,17 @@ func TestHistoryIsBounded(t *testing.T) {
 	for i := range samples + 10 {
 		h.add(now.Add(time.Duration(i+1)*time.Second), rate{float64(i), 0}, map[string]rate{used: {float64(i), 0}})
 	}
-	if len(h.limits) != 1 {
-		t.Errorf("%d limits are recorded, of which one was used in the last minutes", len(h.limits))
+	expect.Equal(t, "recorded limits when one is in use", len(h.limits), 1)
+	for _, limit := range []string{"", used} {
+		p := h.of(limit)
+		expect.Equal(t, "samples", len(p.Times), samples)
+		expect.Equal(t, "span", p.Times[samples-1]-p.Times[0], 1000*(samples-1))
+		expect.Equal(t, "oldest rate of "+limit, p.Allowed[0], 10)
+		expect.Equal(t, "newest rate of "+limit, p.Allowed[samples-1], samples+9)
 	}
-	p := h.of("")
-	if len(p.Times) != samples || p.Allowed[samples-1] != samples+9 || p.Allowed[0] != 10 ||
-		p.Times[samples-1]-p.Times[0] != 1000*(samples-1) {
-		t.Errorf("%d samples from %v to %v", len(p.Times), p.Allowed[0], p.Allowed[samples-1])
-	}
-	if p := h.of(used); p.Allowed[0] != 10 || p.Allowed[samples-1] != samples+9 {
-		t.Errorf("of one limit: %v to %v", p.Allowed[0], p.Allowed[samples-1])
-	}
-	if p := h.of("another"); !p.Recorded {
-		t.Error("there is capacity again, but not for what was not used")
-	}
+	expect.Equal(t, "an unused limit is recorded when there is capacity", h.of("another").Recorded, true)
 	h.add(now.Add(time.Hour), rate{}, map[string]rate{"back": {3, 0}})
-	if p := h.of("back"); p.Allowed[samples-1] != 3 || p.Allowed[samples-2] != 0 {
-		t.Errorf("of a new one: %v", p.Allowed[samples-3:])
-	}
+	expect.Equal(t, "last rates of a new limit", h.of("back").Allowed[samples-2:], []float32{0, 3})
 }
 
 // The chart never runs backwards, even if the clock is set back.
@@ -176,10 +167,9 @@ func TestHistoryIsInTheOrderOfTime(t *testing.T) {
 		h.add(begin.Add(time.Duration(at)*time.Second), rate{allowed: float64(i)}, nil)
 	}
 	p := h.of("")
-	if want := []int64{941_000, 942_000}; !slices.Equal(p.Times, want) || !slices.Equal(p.Allowed, []float32{5, 6}) ||
-		len(p.Denied) != 2 {
-		t.Errorf("the history is %+v, want the times %v", p, want)
-	}
+	expect.Equal(t, "times", p.Times, []int64{941_000, 942_000})
+	expect.Equal(t, "allowed", p.Allowed, []float32{5, 6})
+	expect.Equal(t, "denied", p.Denied, []float32{0, 0})
 }
 
 func TestQuantilesOfAsks(t *testing.T) {
@@ -222,10 +212,6 @@ func TestFallbacksAreSummedAndDenialsComeFirst(t *testing.T) {
 		cutOff.Stats.Limits[0].Allowed[jatah.SourceShare] = 10 * i
 		f.take(now.Add(time.Duration(i)*time.Second), []inspect.NodeStats{cutOff, nodeStats("n2", "api", 500*i, 0)})
 	}
-	if got := f.byFallback(); got != 10 {
-		t.Errorf("%v decisions a second by fallback, want 10", got)
-	}
-	if got := f.busiest(); !slices.Equal(got, []string{"login", "api"}) {
-		t.Errorf("the limits come in the order %v", got)
-	}
+	expect.Equal(t, "decisions a second by fallback", f.byFallback(), 10)
+	expect.Equal(t, "order of the limits", f.busiest(), []string{"login", "api"})
 }

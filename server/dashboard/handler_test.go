@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -17,15 +16,13 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func lone(t *testing.T, limits ...jatah.Limit) (*jatah.Node, *Handler) {
 	t.Helper()
-	n := testnode.Start(t, jatah.Config{Node: "n1", Version: "v1"})
-	if err := n.SetLimits(limits...); err != nil {
-		t.Fatal(err)
-	}
+	n := testnode.Start(t, jatah.Config{Node: "n1", Version: "v1"}, limits...)
 	h := New(n)
 	t.Cleanup(h.Close)
 	return n, h
@@ -41,14 +38,20 @@ func call(h http.Handler, method, target string, head ...string) *httptest.Respo
 	return w
 }
 
+func expectResponse(t *testing.T, what string, w *httptest.ResponseRecorder, status int, header, value string) {
+	t.Helper()
+	expect.Equal(t, what+": status", w.Code, status)
+	expect.Equal(t, what+": "+header, w.Header().Get(header), value)
+}
+
 // The page refers only to existing files of this server, and has no inline code.
 func TestAssets(t *testing.T) {
 	_, h := lone(t)
 	w := call(h, "GET", "/")
 	page := w.Body.String()
-	if w.Code != 200 || w.Header().Get("Content-Type") != "text/html; charset=utf-8" ||
-		!strings.Contains(page, "<title>Jatah</title>") {
-		t.Fatalf("%d %v", w.Code, w.Header())
+	expectResponse(t, "page", w, 200, "Content-Type", "text/html; charset=utf-8")
+	if !strings.Contains(page, "<title>Jatah</title>") {
+		t.Fatalf("got %q, want a page with the title Jatah", page)
 	}
 	for _, part := range []string{"default-src 'none'", "script-src 'self'", "frame-ancestors 'none'",
 		"require-trusted-types-for 'script'"} {
@@ -66,9 +69,10 @@ func TestAssets(t *testing.T) {
 			continue
 		}
 		w := call(h, "GET", "/dashboard/"+name)
-		if w.Code != 200 || w.Header().Get("Content-Type") != a.kind || a.kind == "" ||
-			w.Header().Get("X-Content-Type-Options") != "nosniff" || w.Body.Len() == 0 {
-			t.Errorf("%s: %d %v", name, w.Code, w.Header())
+		expectResponse(t, name, w, 200, "Content-Type", a.kind)
+		expectResponse(t, name, w, 200, "X-Content-Type-Options", "nosniff")
+		if a.kind == "" || w.Body.Len() == 0 {
+			t.Errorf("%s: got %d bytes of type %q, want a body and a type", name, w.Body.Len(), a.kind)
 		}
 		if w := call(h, "GET", "/dashboard/"+name, "If-None-Match",
 			`"x", W/`+a.tag); w.Code != http.StatusNotModified || w.Body.Len() != 0 {
@@ -91,10 +95,8 @@ func TestAssets(t *testing.T) {
 	}
 	for _, c := range []string{"/dashboard/none.js", "/dashboard/index.html", "/dashboard/", "/dashboard/../handler.go",
 		"/v1/dashboard/none", "/other"} {
-		if w := call(h, "GET", c); w.Code != 404 && w.Code != 307 && w.Code != 301 {
-			t.Errorf("%s: %d", c, w.Code)
-		} else if w.Code == 404 && w.Header().Get("Content-Type") != "application/problem+json" {
-			t.Errorf("%s: %v", c, w.Header())
+		if w := call(h, "GET", c); w.Code != 307 && w.Code != 301 {
+			expectResponse(t, c, w, 404, "Content-Type", "application/problem+json")
 		}
 	}
 }
@@ -105,15 +107,13 @@ func TestBadQueries(t *testing.T) {
 		strings.Repeat("x", maxName+1)} {
 		for _, path := range []string{Stream, History} {
 			w := call(h, "GET", path+q)
-			if w.Code != 400 || w.Header().Get("Content-Type") != "application/problem+json" ||
-				!json.Valid(w.Body.Bytes()) {
-				t.Errorf("%s%s: %d %s", path, q, w.Code, w.Body)
+			expectResponse(t, path+q, w, 400, "Content-Type", "application/problem+json")
+			if !json.Valid(w.Body.Bytes()) {
+				t.Errorf("%s%s: got %s, want JSON", path, q, w.Body)
 			}
 		}
 	}
-	if w := call(h, "HEAD", Stream); w.Code != 200 || w.Header().Get("Cache-Control") != "no-store" {
-		t.Errorf("HEAD: %d %v", w.Code, w.Header())
-	}
+	expectResponse(t, "HEAD", call(h, "HEAD", Stream), 200, "Cache-Control", "no-store")
 }
 
 // reader reads a stream of events.
@@ -177,19 +177,23 @@ func TestStreamOfANode(t *testing.T) {
 		defer end()
 		var p historyBody
 		r.next("history", &p)
-		if len(p.Times) != 4 || p.Allowed[1] != 10 || p.Denied[1] != 5 {
-			t.Errorf("the history is %+v", p)
-		}
+		expect.Equal(t, "samples", len(p.Times), 4)
+		expect.Equal(t, "allowed", p.Allowed, []float32{0, 10, 0, 0})
+		expect.Equal(t, "denied", p.Denied, []float32{0, 5, 0, 0})
 		var f frame
 		r.next("frame", &f)
-		if f.Node != "n1" || f.Scope != "node" || !f.Ready || f.K != 1 || f.LeaseMS != nil || f.Version != "v1" ||
-			len(f.Members) != 1 || f.Members[0].Rates == nil {
-			t.Errorf("%+v", f)
+		if len(f.Members) != 1 || len(f.Limits) != 1 {
+			t.Fatalf("got %+v, want one member and one limit", f)
 		}
-		if len(f.Limits) != 1 || f.Limits[0].Name != "api" || f.Limits[0].Allowed != 10 || f.Limits[0].Denied != 5 ||
-			f.Limits[0].Rate != "10/h" || f.LimitsTotal != 3 || f.Matching != 1 {
-			t.Errorf("%d of %d limits: %+v", f.Matching, f.LimitsTotal, f.Limits)
-		}
+		expect.Equal(t, "frame", frame{Node: f.Node, Scope: f.Scope, Ready: f.Ready, K: f.K, Version: f.Version},
+			frame{Node: "n1", Scope: "node", Ready: true, K: 1, Version: "v1"})
+		expect.Equal(t, "lease", f.LeaseMS, nil)
+		expect.Equal(t, "the member has rates", f.Members[0].Rates != nil, true)
+		expect.Equal(t, "all limits", f.LimitsTotal, 3)
+		expect.Equal(t, "matching limits", f.Matching, 1)
+		expect.Equal(t, "limit", f.Limits[0].Name+"="+f.Limits[0].Rate, "api=10/h")
+		expect.Equal(t, "allowed", f.Limits[0].Allowed, 10)
+		expect.Equal(t, "denied", f.Limits[0].Denied, 5)
 		if len(f.Events) == 0 || f.Events[0].Kind != "started" {
 			t.Errorf("events: %+v", f.Events)
 		}
@@ -202,15 +206,13 @@ func TestStreamOfANode(t *testing.T) {
 		for range 40 {
 			r.next("frame", &f)
 		}
-		if took := time.Since(begun); took != 40*time.Second {
-			t.Errorf("40 frames took %v", took)
-		}
+		expect.Equal(t, "time for 40 frames", time.Since(begun), 40*time.Second)
 		var of historyBody
 		w := call(h, "GET", History+"?limit=api")
-		if err := json.Unmarshal(w.Body.Bytes(), &of); err != nil || of.Limit != "api" || of.Allowed[1] != 10 ||
-			w.Header().Get("Cache-Control") != "no-store" {
-			t.Errorf("%v %s", err, w.Body)
-		}
+		expectResponse(t, "history", w, 200, "Cache-Control", "no-store")
+		expect.Equal(t, "decoding error", json.Unmarshal(w.Body.Bytes(), &of), nil)
+		expect.Equal(t, "limit of the history", of.Limit, "api")
+		expect.Equal(t, "allowed in the history", of.Allowed[1], 10)
 		h.Close()
 		h.Close()
 		r.next("end", &struct{}{})
@@ -226,9 +228,10 @@ func TestStreamsAreBounded(t *testing.T) {
 			r.next("history", &historyBody{})
 			ends = append(ends, end)
 		}
-		if w := call(h, "GET", Stream); w.Code != 503 || w.Header().Get("Retry-After") == "" ||
-			!strings.Contains(w.Body.String(), "too-many-streams") {
-			t.Errorf("one more: %d %s", w.Code, w.Body)
+		w := call(h, "GET", Stream)
+		expect.Equal(t, "status of one more stream", w.Code, 503)
+		if w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "too-many-streams") {
+			t.Errorf("got %v and %s, want Retry-After and too-many-streams", w.Header(), w.Body)
 		}
 		ends[0]()
 		synctest.Wait()
@@ -264,26 +267,28 @@ func TestStreamOfACluster(t *testing.T) {
 			}
 		}
 		r.next("frame", &f)
-		if f.Now.Allowed < 10 || len(f.Missing)+len(f.Unknown) != 0 || len(f.Limits) != 1 ||
-			f.Limits[0].Allowed != 20 {
-			t.Errorf("%+v", f)
+		if f.Now.Allowed < 10 || len(f.Limits) != 1 {
+			t.Fatalf("got %+v, want one limit and at least 10 allowed a second", f)
 		}
+		expect.Equal(t, "missing and unknown members", len(f.Missing)+len(f.Unknown), 0)
+		expect.Equal(t, "allowed", f.Limits[0].Allowed, 20)
+		expect.Equal(t, "members", len(f.Members), 3)
 		for _, m := range f.Members {
-			if m.Answered != "yes" || m.Rates == nil || m.K != 4 {
-				t.Errorf("%+v", m)
-			}
+			expect.Equal(t, m.Name+" answered", m.Answered, "yes")
+			expect.Equal(t, m.Name+" has rates", m.Rates != nil, true)
+			expect.Equal(t, "k of "+m.Name, m.K, 4)
 		}
-		if len(f.Members) != 3 || f.Stateless.Count != 1 || f.Stateless.Rates.Allowed == 0 {
-			t.Errorf("got %d members and %+v, want 3 and the rate of one stateless node", len(f.Members), f.Stateless)
+		if f.Stateless.Count != 1 || f.Stateless.Rates.Allowed == 0 {
+			t.Errorf("got %+v, want the rate of one stateless node", f.Stateless)
 		}
 		c.Crash(4)
 		c.Crash(3)
 		for range 5 {
 			r.next("frame", &f)
 		}
-		if len(f.Missing) != 1 || f.Missing[0] != "n3" || f.Members[2].Answered != "no" || f.Members[2].Rates != nil {
-			t.Errorf("without n3: missing %v, %+v", f.Missing, f.Members[2])
-		}
+		expect.Equal(t, "missing members", f.Missing, []string{"n3"})
+		expect.Equal(t, "n3 answered", f.Members[2].Answered, "no")
+		expect.Equal(t, "rates of n3", f.Members[2].Rates, nil)
 		end()
 		time.Sleep(lingerTime + 2*time.Second)
 		h.sampler.mu.Lock()
@@ -321,16 +326,16 @@ func TestTheFirstPageOfAClusterIsComplete(t *testing.T) {
 		var f frame
 		r.next("history", &p)
 		r.next("frame", &f)
-		if len(p.Times) < 20 || slices.Min(p.Allowed) != 30 || slices.Max(p.Allowed) != 30 || f.Now.Allowed != 30 {
-			t.Errorf("want 30 a second: the history has %v, and the first frame %v", p.Allowed, f.Now.Allowed)
-		}
+		expect.Equal(t, "history", p.Allowed, slices.Repeat([]float32{30}, max(20, len(p.Times))))
+		expect.Equal(t, "rate in the first frame", f.Now.Allowed, 30)
 		ofAPI := func() (p historyBody) {
 			_ = json.Unmarshal(call(pages[0], "GET", History+"?scope=cluster&limit=api").Body.Bytes(), &p)
 			return p
 		}
-		if p := ofAPI(); len(p.Times) < 20 || !slices.IsSorted(p.Times) || p.Allowed[0] != 30 {
-			t.Errorf("of one limit: %+v", p)
+		if p = ofAPI(); len(p.Times) < 20 || !slices.IsSorted(p.Times) {
+			t.Fatalf("got the times %v for one limit, want at least 20 in order", p.Times)
 		}
+		expect.Equal(t, "first rate of one limit", p.Allowed[0], 30)
 		pages[2].Close()
 		if p := ofAPI(); len(p.Times) > 2 {
 			t.Errorf("a member has no history, but the chart has %v", p.Allowed)
@@ -343,20 +348,16 @@ func TestStreamOutlivesTheServersBounds(t *testing.T) {
 	_, h := lone(t)
 	srv := &http.Server{Handler: h, ReadTimeout: time.Second, WriteTimeout: time.Second}
 	srv.RegisterOnShutdown(h.Close)
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(ln) }()
-	resp, err := http.Get("http://" + ln.Addr().String() + Stream)
+	ts := httptest.NewUnstartedServer(nil)
+	ts.Config = srv
+	ts.Start()
+	defer ts.Close()
+	resp, err := http.Get(ts.URL + Stream)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if ct := resp.Header.Get("Content-Type"); ct != "text/event-stream; charset=utf-8" {
-		t.Errorf("Content-Type %q", ct)
-	}
+	expect.Equal(t, "Content-Type", resp.Header.Get("Content-Type"), "text/event-stream; charset=utf-8")
 	s := bufio.NewScanner(resp.Body)
 	s.Buffer(nil, 1<<20)
 	r := reader{t, s}
@@ -368,6 +369,5 @@ func TestStreamOutlivesTheServersBounds(t *testing.T) {
 	if err := srv.Shutdown(ctx); err != nil {
 		t.Errorf("the stream kept the server: %v", err)
 	}
-	<-served
 	r.next("end", &struct{}{})
 }

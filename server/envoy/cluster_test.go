@@ -63,7 +63,7 @@ func TestAFloodOfDenialsHardlyForwards(t *testing.T) {
 				const calls = 3000
 				for range calls {
 					if got := answerTo(t, s, user+hits); !strings.HasPrefix(got, "OVER_LIMIT") {
-						t.Fatal(got)
+						t.Fatalf("got %s, want OVER_LIMIT", got)
 					}
 					time.Sleep(time.Millisecond)
 				}
@@ -209,7 +209,7 @@ func (f *fleet) traffic(t *testing.T, end time.Time) {
 			case strings.HasPrefix(got, "OVER_LIMIT"):
 				f.denied[key]++
 			default:
-				t.Errorf("%s: %s", key, got)
+				t.Errorf("%s: got %s, want a decision", key, got)
 			}
 		})
 		time.Sleep(10 * time.Millisecond)

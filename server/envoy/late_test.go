@@ -17,7 +17,6 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/envoy"
-	"github.com/jatah-io/jatah/server/envoy/rules"
 )
 
 // slowDown delays the messages from the first node to the second.
@@ -52,10 +51,7 @@ descriptors:
   - {key: user, rate_limit: {unit: hour, requests_per_unit: 900}}
   - {key: ip, rate_limit: {unit: minute, requests_per_unit: 100}}
 `
-	next, err := rules.Parse(rules.File{Name: "shop.yaml", Data: []byte(file)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	next := parseRules(t, file)
 	for _, allOrNone := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			c, s := startShop(t, envoy.Config{AllOrNone: allOrNone})
@@ -67,9 +63,7 @@ descriptors:
 			synctest.Wait() // the call waits for the owner
 
 			for _, limit := range next.Limits() {
-				if _, err := testnode.Define(c.Node(1), limit); err != nil {
-					t.Error(err)
-				}
+				testnode.Limit(t, c.Node(1), limit)
 			}
 			s.SetRules(next)
 			testnode.Remove(c.Node(1), userLimit)
@@ -109,10 +103,7 @@ func TestACrashGivesAnExhaustedKeyNothing(t *testing.T) {
 	for _, c := range scale.Rows(2, cases...) {
 		synctest.Test(t, func(t *testing.T) {
 			const file = "domain: shop\ndescriptors: [{key: user, rate_limit: {unit: %s, requests_per_unit: %d}}]"
-			set, err := rules.Parse(rules.File{Name: "shop.yaml", Data: fmt.Appendf(nil, file, c.unit, c.count)})
-			if err != nil {
-				t.Fatal(err)
-			}
+			set := parseRules(t, fmt.Sprintf(file, c.unit, c.count))
 			cluster := testnode.StartCluster(t, c.nodes, jatah.Config{Limits: set.Limits()})
 			cluster.Net.Set(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
 			var servers []*envoy.Server

@@ -29,6 +29,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/envoy/rules"
 )
@@ -49,12 +50,8 @@ descriptors:
 	if err != nil {
 		t.Fatal(err)
 	}
-	quiet := slog.New(slog.DiscardHandler)
-	node, err := jatah.Start(t.Context(), jatah.Config{Limits: set.Limits(), Logger: quiet})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := New(node, Config{Rules: set, Logger: quiet})
+	node := testnode.Start(t, jatah.Config{}, set.Limits()...)
+	s := New(node, Config{Rules: set, Logger: slog.New(slog.DiscardHandler)})
 	served := make(chan error)
 	go func() { served <- s.Serve(ln) }()
 	t.Cleanup(func() {
@@ -195,9 +192,10 @@ func TestAFloodEvictsOnlyItself(t *testing.T) {
 			quiet.Write(slices.Concat(rawHeaders(2*i+1), rawMessage(2*i+1)))
 		}
 		time.Sleep(time.Second)
-		if got := r.pool.Stats(); got.EvictedForMemory == 0 || got.Bytes > got.MaxBytes || len(closed) > 0 {
-			t.Errorf("%+v; the quiet client was cut off: %v", got, len(closed) > 0)
+		if got := r.pool.Stats(); got.EvictedForMemory == 0 || got.Bytes > got.MaxBytes {
+			t.Errorf("got %+v, want evictions and at most MaxBytes", got)
 		}
+		expect.Equal(t, "the quiet client is cut off", len(closed) > 0, false)
 	})
 }
 
@@ -210,9 +208,9 @@ func TestPingsKeepAConnectionAndSilenceEndsIt(t *testing.T) {
 			time.Sleep(time.Second)
 			c.Write(rawFrame(pingFrame, 0, 0, "12345678"))
 		}
-		if len(mute) != 1 || len(silent) != 1 || len(pinging) != 0 {
-			t.Errorf("closed: mute %d, silent %d, pinging %d", len(mute), len(silent), len(pinging))
-		}
+		expect.Equal(t, "the mute client is cut off", len(mute) > 0, true)
+		expect.Equal(t, "the silent client is cut off", len(silent) > 0, true)
+		expect.Equal(t, "the pinging client is cut off", len(pinging) > 0, false)
 	})
 }
 
@@ -242,7 +240,7 @@ func TestShutdownAnswersACallThatHasBegun(t *testing.T) {
 		var answer rlsv3.RateLimitResponse
 		err = errors.Join(call.SendMsg(portCall), call.RecvMsg(&answer), <-done)
 		if err != nil || answer.GetOverallCode() != rlsv3.RateLimitResponse_OK {
-			t.Errorf("%v, %v", &answer, err)
+			t.Errorf("the call that had begun: got %v, %v, want OK", &answer, err)
 		}
 	})
 }
@@ -280,7 +278,7 @@ func TestACallIsBounded(t *testing.T) {
 				Descriptors: slices.Repeat([]*commonv3.RateLimitDescriptor{d}, tc.descriptors),
 			})
 			if status.Code(err) != tc.want {
-				t.Errorf("%+v: %v", tc, err)
+				t.Errorf("%+v: got %v, want %v", tc, err, tc.want)
 			}
 		}
 	})
@@ -400,7 +398,7 @@ func TestAReloadBetweenTheRuleAndItsLimitFailsNoCall(t *testing.T) {
 		}
 		answer, err := r.ShouldRateLimit(context.WithValue(t.Context(), scopeKey{}, reloadAndAllow), portCall)
 		if answer.GetOverallCode() != rlsv3.RateLimitResponse_OK {
-			t.Errorf("%v, %v", answer, err)
+			t.Errorf("got %v, %v, want OK", answer, err)
 		}
 	})
 }

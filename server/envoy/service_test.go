@@ -20,6 +20,7 @@ import (
 	jatahprom "github.com/jatah-io/jatah/contrib/prometheus"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/envoy"
@@ -53,13 +54,18 @@ descriptors:
   - {key: lost, rate_limit: {limit: lost}}
 `
 
-// shop returns the rules, and a Config with all their limits but "lost".
-func shop(tb testing.TB) (*rules.Set, jatah.Config) {
+func parseRules(tb testing.TB, text string) *rules.Set {
 	tb.Helper()
-	set, err := rules.Parse(rules.File{Name: "shop.yaml", Data: []byte(shopRules)})
+	set, err := rules.Parse(rules.File{Name: "shop.yaml", Data: []byte(text)})
 	if err != nil {
 		tb.Fatal(err)
 	}
+	return set
+}
+
+// shop returns the rules, and a Config with all their limits but "lost".
+func shop(tb testing.TB) (*rules.Set, jatah.Config) {
+	set := parseRules(tb, shopRules)
 	return set, jatah.Config{Limits: append(set.Limits(),
 		jatah.Limit{Name: "bucket", Rate: jatah.PerMinute(6),
 			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.Per(50, 10*time.Second)}}},
@@ -428,9 +434,10 @@ func TestDescriptorsAreKeysLikeOthers(t *testing.T) {
 			t.Errorf("top: %+v, %v", top, err)
 		}
 		page, err := look.Keys(ctx, inspect.KeysQuery{Limit: limit, Contains: "vip"})
-		if err != nil || len(page.Keys) != 1 || page.Keys[0].Remaining != 29 {
-			t.Errorf("keys: %+v, %v", page, err)
+		if err != nil || len(page.Keys) != 1 {
+			t.Fatalf("Keys = %+v, %v, want one key", page, err)
 		}
+		expect.Equal(t, "tokens of vip1", page.Keys[0].Remaining, 29)
 		why, err := look.Explain(ctx, inspect.ExplainQuery{Key: "alice", Limit: limit})
 		if err != nil || why.Explanations[0].Remaining != 3 {
 			t.Errorf("explain: %+v, %v", why, err)

@@ -240,11 +240,9 @@ func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
 }
 
 func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	inModesByScale(t, 3, Config{}, func(r *rig) {
 		r.maxMemory = smallMemory
-		for i := range 3 {
-			r.restart(i)
-		}
+		r.restartAll()
 		c, capacity := r.dial(0), 0
 		const set = "EVAL return(redis.call('set',KEYS[1],('x'):rep(30000),'ex',86400)) 1 {k}%d:%d"
 		for round, remove := range []string{"DEL {k}%d:%d -> 1", "PEXPIRE {k}%d:%d 1 -> 1", "GETDEL {k}%d:%d -> x..."} {

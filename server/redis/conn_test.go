@@ -166,7 +166,7 @@ func TestUnreadRepliesCount(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		if s := pool.Stats(); s.Bytes > s.MaxBytes || s.EvictedForMemory == 0 {
-			t.Errorf("%+v", s)
+			t.Errorf("got %+v, want evictions and at most MaxBytes", s)
 		}
 		quiet.expect("INCR n -> 1")
 		time.Sleep(time.Minute)

@@ -5,7 +5,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -42,9 +41,7 @@ func TestFlushStaysDone(t *testing.T) {
 		},
 		"rolling restart": func(r *rig, _ int, flush func()) {
 			flush()
-			for i := range 3 {
-				r.restart(i)
-			}
+			r.restartAll()
 		},
 		"the former owner was cut off": func(r *rig, owner int, flush func()) {
 			r.nodes.Net.Isolate(testnode.Addr(owner + 1))
@@ -97,9 +94,7 @@ func TestLateStateFileDoesNotUndoAFlush(t *testing.T) {
 	t.Parallel()
 	inModesByScale(t, 3, Config{}, func(r *rig) {
 		r.stateDir = r.t.TempDir()
-		for i := range 3 {
-			r.restart(i)
-		}
+		r.restartAll()
 		r.dial(0).fill("old", 200)
 		time.Sleep(time.Second)
 		saved := r.stateDir
@@ -107,9 +102,7 @@ func TestLateStateFileDoesNotUndoAFlush(t *testing.T) {
 		c := r.dial(0)
 		c.expect("DBSIZE -> 0\nFLUSHDB -> OK\nSET old0 new -> OK")
 		r.stateDir = saved
-		for i := range 3 {
-			r.restart(i)
-		}
+		r.restartAll()
 		r.dial(0).expect("KEYS * -> [old0]\nGET old0 -> new")
 	})
 }
@@ -134,19 +127,12 @@ func TestFlushOutlivesACrashOfAllNodes(t *testing.T) {
 	}
 }
 
-// replaceCluster ends all nodes at once, and starts them with another folder for their state files.
+// replaceCluster kills all nodes at once, and starts them with another folder for their state files.
 func (r *rig) replaceCluster(stateDir string) {
-	var all sync.WaitGroup
-	for i := range r.servers {
-		all.Go(func() { r.kill(i) })
-	}
-	all.Wait()
+	r.atOnce(r.kill)
 	time.Sleep(time.Second)
 	r.stateDir = stateDir
-	for i := range r.servers {
-		r.start(i)
-	}
-	r.waitForAll()
+	r.startAll()
 }
 
 func TestFlushWithoutABackupIsNotOK(t *testing.T) {
@@ -284,9 +270,7 @@ func TestFlushInALateStateFileSparesLaterKeys(t *testing.T) {
 		r.replaceCluster(r.t.TempDir())
 		r.dial(0).expect("SET later 1 -> OK")
 		r.stateDir = saved
-		for i := range 3 {
-			r.restart(i)
-		}
+		r.restartAll()
 		r.dial(0).expect("MGET old saved later -> [nil 1 1]")
 	})
 }

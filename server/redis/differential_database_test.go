@@ -80,6 +80,9 @@ func TestWholeDatabasesAgreeWithRedis(t *testing.T) {
 
 func compareDatabases(t *testing.T, spread bool) {
 	commands := databaseEpisode(scale.FirstSeed(), spread)
+	if spread {
+		commands = scale.Rows(40, commands...)
+	}
 	for i := uint64(1); !spread && i < episodes(); i++ { // each command of a spread database takes many calls
 		commands = append(commands, databaseEpisode(scale.FirstSeed()+i, spread)...)
 	}

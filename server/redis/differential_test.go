@@ -2,7 +2,6 @@ package redis
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"net"
 	"os/exec"
@@ -13,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/server/redis/internal/command"
 	"github.com/jatah-io/jatah/server/redis/internal/resp"
@@ -139,38 +138,16 @@ func exchange(t *testing.T, conn net.Conn, commands [][]string) (replies []resp.
 			unread = unread[:len(unread)+n]
 		}
 		if err != nil {
-			t.Fatalf("%q: %v", commands[len(replies)], err)
+			t.Fatalf("reading the reply to %q: %v", commands[len(replies)], err)
 		}
 	}
 	return replies
 }
 
-func startRedis(t *testing.T) (conn net.Conn) {
-	program, err := exec.LookPath("redis-server")
-	if err != nil || runtime.GOARCH != "amd64" {
+func startRedis(t *testing.T) net.Conn {
+	if _, err := exec.LookPath("redis-server"); err != nil || runtime.GOARCH != "amd64" {
 		t.Skip("needs redis-server on amd64; other processors give Redis another precision for floats")
 	}
-	addresses, err := proc.Addresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	host, port, _ := net.SplitHostPort(addresses[0])
-	server, err := proc.Start(t.Context(), proc.Spec{
-		Program: program,
-		// Only a hash that is stored as a listpack keeps the order of its fields.
-		Args: []string{"--bind", host, "--port", port, "--save", "", "--hash-max-listpack-value", "100000"},
-		Dir:  t.TempDir(),
-		Ready: func(context.Context) (err error) {
-			conn, err = net.Dial("tcp", addresses[0])
-			return err
-		},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		conn.Close()
-		server.Stop()
-	})
-	return conn
+	// Only a hash that is stored as a listpack keeps the order of its fields.
+	return proctest.Redis(t, "--hash-max-listpack-value", "100000")
 }

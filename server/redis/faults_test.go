@@ -120,11 +120,7 @@ func TestKillLosesAtMostTheLastTick(t *testing.T) {
 func TestRollingRestartLosesNothing(t *testing.T) {
 	t.Parallel()
 	inModesByScale(t, 3, Config{}, func(r *rig) {
-		underLoad(r, 0, func() {
-			for i := range 3 {
-				r.restart(i)
-			}
-		})
+		underLoad(r, 0, r.restartAll)
 	})
 }
 

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -120,27 +120,20 @@ func TestALongLogOutlivesACrashAndRestarts(t *testing.T) {
 			members := strings.Fields(strings.Trim(c.do("ZRANGE log 0 -1"), "[]"))
 			left, _ := strconv.Atoi(c.do("ZCARD log"))
 			old := slices.DeleteFunc(slices.Clone(members), func(m string) bool { return m[0] == 'a' })
-			if left != len(members) || left < count-inOneTick || len(old) != filled {
-				r.t.Fatalf("%d of %d are left; ZRANGE has %d, and %d old ones", left, count, len(members), len(old))
+			expect.Equal(r.t, "ZCARD", left, len(members))
+			expect.Equal(r.t, "old members", len(old), filled)
+			if left < count-inOneTick {
+				r.t.Fatalf("%d of %d members are left, want at most %d lost", left, count, inOneTick)
 			}
 			count = left
 			r.start(owner)
 			r.waitForAll()
 		}
 		r.stateDir = r.t.TempDir()
-		for i := range 3 {
-			r.restart(i)
-		}
-		var stopping sync.WaitGroup
-		for i := range 3 {
-			stopping.Go(func() { r.stop(i) })
-		}
-		stopping.Wait()
+		r.restartAll()
+		r.atOnce(r.stop)
 		time.Sleep(time.Minute)
-		for i := range 3 {
-			r.start(i)
-		}
-		r.waitForAll()
+		r.startAll()
 		time.Sleep(25 * time.Second)
 		r.dial(0).expect(fmt.Sprintf("ZREMRANGEBYRANK log 1 -1 -> %d", count-1))
 	})

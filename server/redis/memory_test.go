@@ -18,9 +18,7 @@ const smallMemory = node.MinMemory
 func inBoundedCluster(t *testing.T, spread bool, nodes, maxKeys int, maxMemory int64, test func(*rig)) {
 	inClusterAt(t, time.Time{}, spread, nodes, Config{}, func(r *rig) {
 		r.maxKeys, r.maxMemory = maxKeys, maxMemory
-		for i := range nodes {
-			r.restart(i)
-		}
+		r.restartAll()
 		test(r)
 	})
 }

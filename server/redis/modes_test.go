@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/redis/internal/keyspace"
@@ -170,9 +171,8 @@ func TestNobodySeesHalfOfATransaction(t *testing.T) {
 					replies := c.send("MULTI", "INCR a", "SELECT 1", "INCR b", "SELECT 0", "INCR c", "EXEC", "MGET a c")
 					written := strings.Fields(strings.Trim(replies[6], "[]"))
 					read := strings.Fields(strings.Trim(replies[7], "[]"))
-					if written[0] != written[2] || written[0] != written[4] || read[0] != read[1] {
-						t.Errorf("the counters differ: %v", replies[6:])
-					}
+					expect.Equal(r.t, "replies of EXEC", written, []string{written[0], "OK", written[0], "OK", written[0]})
+					expect.Equal(r.t, "c in MGET a c", read[1], read[0])
 				}
 			})
 		}
@@ -275,9 +275,7 @@ func TestLongKeysOutliveRestartsAndACrash(t *testing.T) {
 		}
 		r.cfg.Strict = true
 		r.stateDir = r.t.TempDir()
-		for i := range 3 {
-			r.restart(i)
-		}
+		r.restartAll()
 		for i := range 3 {
 			use(i)
 			time.Sleep(time.Second)
@@ -287,15 +285,8 @@ func TestLongKeysOutliveRestartsAndACrash(t *testing.T) {
 			r.waitForAll()
 		}
 		use(0)
-		var stopping sync.WaitGroup
-		for i := range 3 {
-			stopping.Go(func() { r.stop(i) })
-		}
-		stopping.Wait()
-		for i := range 3 {
-			r.start(i)
-		}
-		r.waitForAll()
+		r.atOnce(r.stop)
+		r.startAll()
 		use(1)
 		r.dial(0).expect("DEL " + long + "1 -> 1\nCL.THROTTLE " + long + "1 99 1 86400 -> [0 100 99 ...")
 		r.dial(0).expect("INCR " + long + "12 -> ERR the key is longer...")

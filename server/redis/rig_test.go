@@ -73,10 +73,7 @@ func inClusterAt(t *testing.T, start time.Time, spread bool, nodes int, cfg Conf
 				r.kill(i)
 			}
 		})
-		for i := range nodes {
-			r.start(i)
-		}
-		r.waitForAll()
+		r.startAll()
 		test(r)
 	})
 }
@@ -134,6 +131,29 @@ func (r *rig) restart(i int) {
 	r.stop(i)
 	r.start(i)
 	r.waitForAll()
+}
+
+func (r *rig) startAll() {
+	for i := range r.servers {
+		r.start(i)
+	}
+	r.waitForAll()
+}
+
+// restartAll is a rolling restart.
+func (r *rig) restartAll() {
+	for i := range r.servers {
+		r.restart(i)
+	}
+}
+
+// atOnce calls f for all nodes concurrently.
+func (r *rig) atOnce(f func(i int)) {
+	var all sync.WaitGroup
+	for i := range r.servers {
+		all.Go(func() { f(i) })
+	}
+	all.Wait()
 }
 
 func (r *rig) stop(i int) {

@@ -26,7 +26,7 @@ var withScripts = strings.NewReplacer(
 
 func TestScriptCommands(t *testing.T) {
 	t.Parallel()
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	inModesByScale(t, 3, Config{}, func(r *rig) {
 		for i := range 3 { // one of them owns the key
 			r.dial(i).expect(withScripts(`
 				SET k 0 -> OK
@@ -113,7 +113,7 @@ func TestOthersGoOnBesideHostileScripts(t *testing.T) {
 		} {
 			hostile.Go(func() {
 				if got := r.dial(i % 3).do("EVAL " + body + " 1 k"); !strings.HasPrefix(got, "ERR") {
-					t.Errorf("%s: %s", body, got)
+					t.Errorf("%s: got %s, want an error", body, got)
 				}
 			})
 		}

@@ -13,6 +13,7 @@ import (
 	"testing/iotest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/sitelog"
 )
 
@@ -81,8 +82,11 @@ func TestOrderOfTime(t *testing.T) {
 		{"small files joined newest first", []string{lines(20, 2*day) + lines(20, day) + few}, 0},
 	} {
 		_, s, err := readAll(t, Options{}, c.logs...)
-		if err != nil || s.Unreadable != 0 || s.TooLate != c.tooLate {
-			t.Errorf("%s: got %+v and error %v, want %d too late", c.name, s, err, c.tooLate)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s.Unreadable != 0 || s.TooLate != c.tooLate {
+			t.Errorf("%s: got %+v, want none unreadable and %d too late", c.name, s, c.tooLate)
 		}
 	}
 }
@@ -92,16 +96,14 @@ func TestLinesOfEveryShape(t *testing.T) {
 	first := "\xef\xbb\xbf" + caddyAccess + "\r\n\r\nnonsense\r\n"
 	second := long(3*bufferSize) + long(2*maxLine) + traefikAccess
 	entries, s, err := readAll(t, Options{}, zipped(t, first)+zipped(t, second))
-	if err != nil || s.Lines != 5 || s.Unreadable != 2 ||
-		s.FirstUnreadable != (Line{"0", 3, "nonsense", errNoFormat.Error()}) {
-		t.Fatalf("got %+v and error %v", s, err)
+	if err != nil {
+		t.Fatal(err)
 	}
-	if !slices.Equal(s.Formats, []string{"Caddy", "combined", "Traefik"}) {
-		t.Errorf("the formats are %v", s.Formats)
-	}
-	if n := len(entries[0].Path); n != maxValue {
-		t.Errorf("the long path has %d bytes, want %d", n, maxValue)
-	}
+	expect.Equal(t, "lines", s.Lines, 5)
+	expect.Equal(t, "unreadable lines", s.Unreadable, 2)
+	expect.Equal(t, "first unreadable line", s.FirstUnreadable, Line{"0", 3, "nonsense", errNoFormat.Error()})
+	expect.Equal(t, "formats", s.Formats, []string{"Caddy", "combined", "Traefik"})
+	expect.Equal(t, "length of the long path", len(entries[0].Path), maxValue)
 }
 
 func TestLongValuesShrinkTheWindow(t *testing.T) {
@@ -186,8 +188,8 @@ func BenchmarkRead(b *testing.B) {
 			log, _ := site(b, sitelog.Options{Lines: n, Format: format})
 			for b.Loop() {
 				s, err := Read([]Source{{"site", strings.NewReader(log)}}, Options{}, func(*Entry) error { return nil })
-				if err != nil || s.Lines != n || s.Unreadable+s.TooLate > 0 {
-					b.Fatal(s, err)
+				if read := s.Lines - s.Unreadable - s.TooLate; err != nil || read != n {
+					b.Fatalf("Read = %+v, %v; want %d entries", s, err, n)
 				}
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*n), "ns/line")

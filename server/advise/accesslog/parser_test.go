@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 var noon = time.Date(2026, 3, 2, 12, 0, 0, 0, time.UTC)
@@ -101,9 +103,11 @@ func TestTimeFormats(t *testing.T) {
 		`"2026/03/02 12:00:00"`: 0, `"2026/03/02 12:00:00.250"`: fraction, `"02/Mar/2026:12:00:00.250"`: fraction,
 	} {
 		got, _, err := readAll(t, Options{Format: "time=a.t,address=ip"}, `{"ip":"::1","a":{"t":`+text+`}}`)
-		if err != nil || !got[0].Time.Equal(noon.Add(after)) || got[0].Coarse != (after == 0) {
-			t.Errorf("%s: got %+v, %v", text, got, err)
+		if err != nil {
+			t.Fatalf("reading %s: %v", text, err)
 		}
+		expect.Equal(t, "time of "+text, got[0].Time, noon.Add(after))
+		expect.Equal(t, "Coarse of "+text, got[0].Coarse, after == 0)
 	}
 }
 
@@ -177,9 +181,8 @@ func TestRecipes(t *testing.T) {
 		}
 		for _, e := range entries {
 			isLocal := e.Address == "127.0.0.1" || e.Address == "::1"
-			if !isLocal || e.Path != "/a" || e.Status != 200 || e.Coarse {
-				t.Errorf("%s: got %+v", recipe[1], e)
-			}
+			expect.Equal(t, string(recipe[1])+": loopback, path, status and Coarse",
+				[]any{isLocal, e.Path, int(e.Status), e.Coarse}, []any{true, "/a", 200, false})
 		}
 	}
 }

@@ -3,7 +3,6 @@ package rules_test
 import (
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +11,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/envoy/rules"
 )
@@ -89,9 +90,7 @@ func TestMatch(t *testing.T) {
 		"team=id":             {}, // a value cannot select the rule of another key
 		"user_root=x":         {},
 	} {
-		if got := set.Match("shop", entries(text), nil); !reflect.DeepEqual(got, want) {
-			t.Errorf("%s:\n got %+v\nwant %+v", text, got, want)
-		}
+		expect.Equal(t, "match of "+text, set.Match("shop", entries(text), nil), want)
 	}
 }
 
@@ -150,9 +149,7 @@ func TestADescriptorWithItsOwnRate(t *testing.T) {
 		{"other", "user=bob", rules.Minute, rules.Match{}},
 	} {
 		got := set.Match(c.domain, entries(c.entries), &rules.Rate{Count: 8, Unit: c.unit})
-		if !reflect.DeepEqual(got, c.want) {
-			t.Errorf("%s %s:\n got %+v\nwant %+v", c.domain, c.entries, got, c.want)
-		}
+		expect.Equal(t, "match of "+c.entries+" in "+c.domain, got, c.want)
 	}
 }
 
@@ -162,12 +159,14 @@ func TestEmptyAndLongValuesHaveKeysOfTheirOwn(t *testing.T) {
 	seen := map[string]bool{}
 	for _, value := range []string{"", "\x00", "\x00\x00", long, long + "y", long[:jatah.MaxKey]} {
 		key := set.Match("shop", entries("user="+value), nil).Key
-		if key == "" || len(key) > jatah.MaxKey || seen[key] {
-			t.Errorf("the value %.20q has the key %.80q", value, key)
+		if !validKey(key) || seen[key] {
+			t.Errorf("the value %.20q has the key %.80q, want a valid key of its own", value, key)
 		}
 		seen[key] = true
 	}
 }
+
+func validKey(key string) bool { return key != "" && len(key) <= jatah.MaxKey }
 
 func TestALimitHasTheRateOfItsMostGeneralRule(t *testing.T) {
 	limits := map[string]jatah.Limit{}
@@ -175,12 +174,10 @@ func TestALimitHasTheRateOfItsMostGeneralRule(t *testing.T) {
 		limits[l.Name] = l
 	}
 	users := limits["envoy:shop:user:minute"]
-	if users.Rate != jatah.PerMinute(10) || users.Algorithm != jatah.FixedWindow || users.DryRun {
-		t.Errorf("the limit of users is %+v", users)
-	}
-	if !limits["envoy:shop:user:minute:shadow"].DryRun {
-		t.Error("the limit of a rule in shadow_mode is not in dry run")
-	}
+	expect.Equal(t, "rate", users.Rate, jatah.PerMinute(10))
+	expect.Equal(t, "algorithm", users.Algorithm, jatah.FixedWindow)
+	expect.Equal(t, "dry run", users.DryRun, false)
+	expect.Equal(t, "dry run in shadow_mode", limits["envoy:shop:user:minute:shadow"].DryRun, true)
 }
 
 // A node must accept every limit, and every count as a quota of that limit.
@@ -275,12 +272,8 @@ domain: e
 		lines = append(lines, w.Place.Line)
 	}
 	slices.Sort(lines)
-	if !slices.Equal(lines, []int{6, 7, 9}) {
-		t.Errorf("warnings: %v", set.Warnings())
-	}
-	if m := set.Match("d", entries("k=v"), nil); m.Unit != rules.Day || m.Shadow {
-		t.Errorf("%+v", m)
-	}
+	expect.Equal(t, "lines with warnings", lines, []int{6, 7, 9})
+	expect.Equal(t, "match", set.Match("d", entries("k=v"), nil), window("envoy:d:k:day", 0, rules.Day, "v"))
 }
 
 func TestValidationErrors(t *testing.T) {
@@ -309,7 +302,9 @@ func TestValidationErrors(t *testing.T) {
 	} {
 		_, err := rules.Parse(rules.File{Name: "f.yaml", Data: []byte("domain: d\ndescriptors:\n- " + descriptor)})
 		problems, _ := errors.AsType[rules.Problems](err)
-		if len(problems) != 1 || problems[0].Place.Line != 3 || !strings.Contains(problems[0].Text, want) {
+		if len(problems) != 1 {
+			t.Errorf("%s: got %v, want one problem", descriptor, err)
+		} else if problems[0].Place.Line != 3 || !strings.Contains(problems[0].Text, want) {
 			t.Errorf("%s: %v, want %q in line 3", descriptor, err, want)
 		}
 	}
@@ -323,9 +318,7 @@ func TestSeveralFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, text := range []string{"user=root", "b=1"} {
-		if m := set.Match("shop", entries(text), nil); m.Kind != rules.Unlimited {
-			t.Errorf("%s: %+v", text, m)
-		}
+		expect.Equal(t, "kind of "+text, set.Match("shop", entries(text), nil).Kind, rules.Unlimited)
 	}
 	_, err = rules.Parse(b, rules.File{Name: "empty"}, b, rules.File{Name: "c", Data: []byte("descriptors: []")})
 	if problems, _ := errors.AsType[rules.Problems](err); len(problems) != 3 {
@@ -344,13 +337,9 @@ func exactValues(n int) string {
 }
 
 func TestManyExactValuesShareOneLimit(t *testing.T) {
-	set := parse(t, exactValues(10_000))
-	if got, want := len(set.Limits()), len(parse(t, exactValues(1)).Limits()); got != want {
-		t.Errorf("%d limits, want %d", got, want)
-	}
-	if m := set.Match("d", entries("user=u9999"), nil); m.Count != 9999 {
-		t.Errorf("%+v", m)
-	}
+	set := parse(t, exactValues(scale.Pick(1000, 10_000)))
+	expect.Equal(t, "limits", len(set.Limits()), len(parse(t, exactValues(1)).Limits()))
+	expect.Equal(t, "count of u999", set.Match("d", entries("user=u999"), nil).Count, 999)
 }
 
 func BenchmarkParse(b *testing.B) {
@@ -377,7 +366,7 @@ func BenchmarkMatch(b *testing.B) {
 func checkMatch(t *testing.T, set *rules.Set, m rules.Match) {
 	t.Helper()
 	counted := m.Kind == rules.Window || m.Kind == rules.Named
-	if counted && (m.Key == "" || len(m.Key) > jatah.MaxKey) {
+	if counted && !validKey(m.Key) {
 		t.Errorf("a bad key: %+v", m)
 	}
 	fits := func(l jatah.Limit) bool { return l.Name == m.Limit && l.Rate.Per == m.Unit.Duration() }

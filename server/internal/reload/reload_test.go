@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
@@ -97,9 +99,7 @@ func (g *reloadRig) expect(what string, applied, rejected uint64, limits ...stri
 	for _, l := range g.node.Limits() {
 		have = append(have, l.Name+"="+l.Rate.String())
 	}
-	if !slices.Equal(have, limits) {
-		g.t.Errorf("%s: the limits are %q, want %q", what, have, limits)
-	}
+	expect.Equal(g.t, what+": limits", have, limits)
 }
 
 const (
@@ -125,7 +125,7 @@ func TestTheDoctorKnowsWhatAReloadLeftUndone(t *testing.T) {
 			time.Sleep(4 * pollTime)
 			d, err := g.node.Inspect().Doctor(t.Context())
 			if got := fmt.Sprint(d.Findings); err != nil || !strings.Contains(got, step.want) {
-				t.Errorf("%q: %s, %v", step.file, got, err)
+				t.Errorf("%q: got %s, %v, want findings with %q", step.file, got, err, step.want)
 			}
 		}
 	})
@@ -133,25 +133,20 @@ func TestTheDoctorKnowsWhatAReloadLeftUndone(t *testing.T) {
 
 // A reload that hangs, as on files over a network that does not answer, does not keep the process from ending.
 func TestAReloadThatHangsDoesNotKeepTheProcess(t *testing.T) {
-	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "jatah.yaml"), []byte(oneLimit), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	g := newReloadRig(t, dir)
-	hangs, free := make(chan struct{}), make(chan struct{})
-	g.Parts = append(g.Parts, func(config.Config) (func(), error) {
-		close(hangs)
-		<-free
-		return nil, errors.New("too late")
+	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
+		hangs, free := make(chan struct{}), make(chan struct{})
+		g.Parts = append(g.Parts, func(config.Config) (func(), error) {
+			close(hangs)
+			<-free
+			return nil, errors.New("too late")
+		})
+		stop := g.Start(t.Context(), g.signals)
+		g.signals <- syscall.SIGHUP
+		<-hangs
+		stop()
+		close(free)
+		expect.Equal(t, "warnings", g.logged.Count(slog.LevelWarn), 1)
 	})
-	stop := g.Start(t.Context(), g.signals)
-	g.signals <- syscall.SIGHUP
-	<-hangs
-	stop()
-	close(free)
-	if g.logged.Count(slog.LevelWarn) != 1 {
-		t.Errorf("nothing is said: %s", g.logged)
-	}
 }
 
 // A save in several steps is one reload, of the last of them.
@@ -248,9 +243,9 @@ func TestSIGHUPReloadsWhateverHasChanged(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		time.Sleep(time.Minute)
-		applied, rejected := g.outcomes()
-		if applied < 5 || applied > 7 || rejected != 0 {
-			t.Errorf("%d reloads and %d rejections, with a file that changed for 20 seconds", applied, rejected)
+		applied, _ := g.outcomes()
+		if applied < 5 || applied > 7 {
+			t.Errorf("got %d reloads of a file that changed for 20 seconds, want 5 to 7", applied)
 		}
 		g.expect("in the end", applied, 0, "api=50/min", "other=299/min")
 	})
@@ -281,20 +276,15 @@ func TestARejectedConfigurationChangesNothing(t *testing.T) {
 				defined := g.node.Limits()
 				g.save("jatah.yaml", c.content)
 				g.reload("a test", g.last.Again())
-				if got := g.node.Limits(); !slices.EqualFunc(got, defined, testnode.Equal) {
-					t.Errorf("the limits are now %+v", got)
-				}
-				if applied, rejected := g.outcomes(); applied != 0 || rejected != 1 || g.successful() {
-					t.Errorf("%d applied, %d rejected, successful: %v", applied, rejected, g.successful())
-				}
+				expect.Equal(t, "limits", g.node.Limits(), defined)
+				g.expect("a bad file", 0, 1, "jobs="+defined[0].Rate.String())
+				expect.Equal(t, "successful", g.successful(), false)
 				for _, want := range c.want {
 					if !facts.In(g.rejections(), want) {
 						t.Errorf("the log does not say %s", want)
 					}
 				}
-				if n := g.logged.Count(slog.LevelError); n != len(c.want) {
-					t.Errorf("%d errors are told, want %d", n, len(c.want))
-				}
+				expect.Equal(t, "logged errors", g.logged.Count(slog.LevelError), len(c.want))
 				g.save("jatah.yaml", start+"  - {name: api, rate: 1/s}\n")
 				g.reload("a test", g.last.Again())
 				var events []string
@@ -303,9 +293,9 @@ func TestARejectedConfigurationChangesNothing(t *testing.T) {
 						events = append(events, e.Kind+": "+e.Text)
 					}
 				}
-				if len(events) != 2 || !strings.HasPrefix(events[0], "reload rejected: ") ||
-					!strings.HasPrefix(events[1], "reload: ") || !facts.In(events[1], "a test ... added: api") {
-					t.Errorf("the events are %q", events)
+				want := regexp.MustCompile(`^reload rejected: .*\nreload: .*a test.*added: api.*$`)
+				if !want.MatchString(strings.Join(events, "\n")) {
+					t.Errorf("got the events %q, want %s", events, want)
 				}
 				if len(g.node.Limits()) != 2 || !g.successful() {
 					t.Errorf("a good file after the bad one is not taken: %+v", g.node.Limits())
@@ -356,9 +346,7 @@ func TestPartsChangeWithTheLimits(t *testing.T) {
 		verdict = nil
 		g.reload("a test", g.last.Again())
 		g.expect("a part agrees", 1, 1, "api=50/min", "other=7/min")
-		if present != "api old other " {
-			t.Errorf("when the part changed there were %q", present)
-		}
+		expect.Equal(t, "limits when the part changed", present, "api old other ")
 	})
 }
 
@@ -422,9 +410,7 @@ func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
 			g.save("jatah.yaml", c.after+twoLimits)
 			for range 2 { // the second reload must not take the first one's ports for open
 				g.reload("a test", g.last.Again())
-				if got != c.want {
-					t.Errorf("the rules are %q, want %q", got, c.want)
-				}
+				expect.Equal(t, "access rules", got, c.want)
 			}
 			g.expect("the limits change all the same", 2, 0, "api=50/min", "other=7/min")
 			if c.held != "" && !g.needsRestart(c.held) {

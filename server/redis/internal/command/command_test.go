@@ -146,7 +146,8 @@ func FuzzRun(f *testing.F) {
 				t.Fatalf("%q is not one reply", w.Buf)
 			}
 			mayChange := cmd.Writes && w.Buf[0] != '-'
-			if string(data) != original || !mayChange && !reflect.DeepEqual(tx.Values, before) {
+			changed := !mayChange && !reflect.DeepEqual(tx.Values, before)
+			if string(data) != original || changed {
 				t.Errorf("the value has changed; the reply is %q", w.Buf)
 			}
 		}

@@ -25,7 +25,7 @@ func do(t testing.TB, tx keyspace.Tx, args ...any) (texts []string) {
 	items := []resp.Reply{reply}
 	switch reply.Type {
 	case '-':
-		t.Fatalf("%.80s: %s", fmt.Sprintln(args...), reply.Text)
+		t.Fatalf("%.80s: got %s, want no error", fmt.Sprintln(args...), reply.Text)
 	case '*':
 		items = reply.Items
 	}
@@ -165,7 +165,7 @@ func pages(tx *keyspacetest.Tx, kind byte) (listed, stored int) {
 }
 
 func TestPagesAgreeWithASlice(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range scale.Pick[uint64](2, 6) {
 		w := newModel(t, seed)
 		for round := range 6 {
 			w.grow(w.IntN(400))
@@ -191,7 +191,7 @@ func TestPagesAgreeWithASlice(t *testing.T) {
 
 // A backup has all new parts of the last tick, and any of its other changes.
 func TestATornValueLosesOnlyTheLastTick(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range scale.Pick[uint64](24, 60) {
 		w := newModel(t, seed)
 		w.grow([]int{20, 150, 300}[seed%3])
 		old, before := maps.Clone(w.tx.Values), w.want()
@@ -300,7 +300,7 @@ func (s *sliding) request(commands string) (bytes int) {
 }
 
 func TestALongLogIsChangedInPart(t *testing.T) {
-	s := newSliding(t, 100_000) // 3 MB in each sequence
+	s := newSliding(t, scale.Pick(30_000, 100_000)) // up to 3 MB in each sequence
 	for name, commands := range logRequests {
 		s.now = s.size // time that passed with the other log would expire many entries in one request
 		for range scale.Pick(60, 300) {
@@ -310,10 +310,10 @@ func TestALongLogIsChangedInPart(t *testing.T) {
 			}
 		}
 	}
-	expect(t, s, "LLEN list", ":100000")
+	expect(t, s, "LLEN list", fmt.Sprint(":", s.size))
 
 	s.Full = true // that must not stop a removal
-	expect(t, s, "ZREMRANGEBYRANK k 0 -4", ":99...")
+	expect(t, s, "ZREMRANGEBYRANK k 0 -4", fmt.Sprint(":", s.size-3))
 	s.Full = false
 	expect(t, s, "ZREMRANGEBYRANK k 0 0", ":1")
 	if listed, _ := pages(&s.Tx, sortedSet); listed != 0 {

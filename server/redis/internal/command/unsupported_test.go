@@ -33,8 +33,11 @@ func TestUnsupportedNamesAreBoundedAndForgotten(t *testing.T) {
 			t.Errorf("after a day: %v", got)
 		}
 		sadd, all := strings.Count(log.String(), "command=SADD"), strings.Count(log.String(), "WARN")
-		if sadd != 2 || all != maxUnsupported+1 || u.Total.Load() != 1006 {
-			t.Errorf("%d warnings, %d of them about SADD, and a total of %d", all, sadd, u.Total.Load())
+		if sadd != 2 || all != maxUnsupported+1 {
+			t.Errorf("got %d warnings, %d of them about SADD; want %d and 2", all, sadd, maxUnsupported+1)
+		}
+		if got := u.Total.Load(); got != 1006 {
+			t.Errorf("Total = %d, want 1006", got)
 		}
 	})
 }

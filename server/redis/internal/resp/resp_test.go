@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 var commands = []struct{ sent, want string }{
@@ -38,10 +39,10 @@ func TestParse(t *testing.T) {
 		got := fmt.Sprintf("%q", cmd)
 		if err != nil {
 			got = strings.TrimPrefix(err.Error(), "Protocol error: ")
+		} else {
+			expect.Equal(t, "bytes read of "+c.sent, n, len(c.sent))
 		}
-		if got != c.want || err == nil && n != len(c.sent) {
-			t.Errorf("%q: got %s after %d bytes, want %s", c.sent, got, n, c.want)
-		}
+		expect.Equal(t, "result for "+c.sent, got, c.want)
 	}
 	if _, _, err := Parse(make([]byte, maxInline), nil); !errors.Is(err, errInline) {
 		t.Errorf("an endless line: %v", err)
@@ -86,9 +87,8 @@ func TestParseReply(t *testing.T) {
 		{Type: '+', Text: []byte("OK")},
 		{Type: '#', Int: 1},
 	}}
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, %v", got, err)
-	}
+	expect.Equal(t, "error", err, nil)
+	expect.Equal(t, "reply", got, want)
 	tooDeep := strings.Repeat("*1\r\n", 2000) + "_\r\n"
 	for _, bad := range []string{"?\r\n", ":x\r\n", "$1\r\nab\r\n", "*-2\r\n", tooDeep} {
 		if _, _, err := ParseReply([]byte(bad)); err == nil {
@@ -147,8 +147,10 @@ func FuzzParse(f *testing.F) {
 			}
 		}
 		want, _ := strconv.ParseInt(before, 10, 64)
-		if got, ok := ParseInt(buf); ok != (fmt.Sprint(want) == before) || ok && got != want {
-			t.Errorf("ParseInt gave %d, %v", got, ok)
+		if got, ok := ParseInt(buf); ok != (fmt.Sprint(want) == before) {
+			t.Errorf("ParseInt accepts %q: got %t, want %t", buf, ok, !ok)
+		} else if ok {
+			expect.Equal(t, "ParseInt", got, want)
 		}
 		if string(buf) != before {
 			t.Error("the input was changed")

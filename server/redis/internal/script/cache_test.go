@@ -42,7 +42,7 @@ func TestTheCacheCountsWhatScriptsReallyTake(t *testing.T) {
 		cache, before := New(quiet, b), heap()
 		for i := range 6 {
 			if _, _, err := cache.Load(fmt.Appendf(nil, "%s --%d", body, i)); err != nil {
-				t.Fatalf("%s: %v", name, err)
+				t.Fatalf("loading %s: %v", name, err)
 			}
 		}
 		if grown := heap() - before; b.Bytes() < grown*9/10 || b.Bytes() > b.ForScripts() {

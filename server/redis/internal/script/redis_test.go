@@ -1,7 +1,6 @@
 package script
 
 import (
-	"context"
 	"flag"
 	"math/rand/v2"
 	"net"
@@ -12,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/server/redis/internal/resp"
 )
@@ -97,28 +96,7 @@ func startRedis(t *testing.T) *realRedis {
 	if !regexp.MustCompile(`v=([89]|\d\d)\.`).Match(version) {
 		t.Skip("needs redis-server 8 or later")
 	}
-	addresses, err := proc.Addresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	host, port, _ := net.SplitHostPort(addresses[0])
-	redis := &realRedis{t: t}
-	server, err := proc.Start(t.Context(), proc.Spec{
-		Dir:     t.TempDir(),
-		Program: "redis-server",
-		Args:    []string{"--bind", host, "--port", port, "--save", ""},
-		Ready: func(context.Context) (err error) {
-			redis.conn, err = net.Dial("tcp", addresses[0])
-			return err
-		},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		redis.conn.Close()
-		server.Kill()
-	})
+	redis := &realRedis{t, proctest.Redis(t)}
 	redis.do("HELLO", []byte("3"))
 	return redis
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	memory "github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/ring"
 	"github.com/jatah-io/jatah/server/redis/internal/keyspace"
 	"github.com/jatah-io/jatah/server/redis/internal/keyspace/keyspacetest"
@@ -127,9 +128,10 @@ func TestAHostileScriptFailsAndChangesNothing(t *testing.T) {
 			tx := newTx()
 			got := eval(tx, "redis.call('incr', KEYS[1]) "+c.body)
 			runtime.ReadMemStats(&after)
-			if got[0] != '-' || !strings.Contains(got, c.want) || len(tx.Values) > 0 {
-				t.Errorf("%.100s: %.200q and %d keys, want an error with %q", c.body, got, len(tx.Values), c.want)
+			if got[0] != '-' || !strings.Contains(got, c.want) {
+				t.Errorf("%.100s: got %.200q, want an error with %q", c.body, got, c.want)
 			}
+			expect.Equal(t, fmt.Sprintf("keys after %.100s", c.body), len(tx.Values), 0)
 			if mb := (after.TotalAlloc - before.TotalAlloc) >> 20; mb > 100 {
 				t.Errorf("%.100s: allocated %d MB", c.body, mb)
 			}
@@ -149,9 +151,7 @@ func TestLargeHonestScriptsFit(t *testing.T) {
 			"for i = 1, 1000 do redis.call('zadd', KEYS[1], i, i) end return redis.call('zcard', '{k}a')": 1000,
 			"return #{" + strings.Repeat("1, ", 50) + "a = 1, unpack(ARGV)}":                              53,
 		} {
-			if got := eval(newTx(), body); got != fmt.Sprintf(":%d\r\n", want) {
-				t.Errorf("%s: %q", body, got)
-			}
+			expect.Equal(t, "reply to "+body, eval(newTx(), body), fmt.Sprintf(":%d\r\n", want))
 		}
 	})
 }
@@ -196,7 +196,7 @@ func TestChangedArgumentsDoNotReachTheNextScript(t *testing.T) {
 func TestNoWayOut(t *testing.T) {
 	for name := range strings.FieldsSeq("io os require package debug dofile loadfile load loadstring getfenv print") {
 		if got := eval(newTx(), "return "+name); !strings.Contains(got, "nonexistent global") {
-			t.Errorf("%s: %q", name, got)
+			t.Errorf("%s: got %q, want a nonexistent global", name, got)
 		}
 	}
 }
@@ -236,8 +236,8 @@ func TestTheCacheDropsTheOldestThatIsNotKept(t *testing.T) {
 			}
 			names = append(names, []byte(strings.ToUpper(s.SHA)))
 		}
-		if cache.Find(names[0]) == nil || cache.Find(names[1]) != nil || cache.Find(names[2]) == nil {
-			t.Errorf("scripts of %d bytes: the cache does not hold the right %d", size, capacity)
+		for i, want := range []bool{true, false, true} {
+			expect.Equal(t, fmt.Sprintf("script %d of %d bytes is cached", i, size), cache.Find(names[i]) != nil, want)
 		}
 	}
 }

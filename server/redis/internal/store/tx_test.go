@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/kv"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/server/redis/internal/keyspace"
 )
 
@@ -34,9 +35,12 @@ func compareWithAMap(t *testing.T) {
 			want, found := model[key]
 			found = found && (want.Expires == 0 || want.Expires >= now/ms)
 			got, ok := tx.Get(key)
-			if same := got.Kind == want.Kind && got.Expires == want.Expires; ok != found ||
-				ok && (!same || string(got.Data) != string(want.Data)) {
-				t.Fatalf("key %s is %v, %v; want %v, %v", key, got, ok, want, found)
+			if ok != found {
+				t.Fatalf("key %s exists: got %t, want %t", key, ok, found)
+			}
+			same := got.Kind == want.Kind && got.Expires == want.Expires && string(got.Data) == string(want.Data)
+			if found && !same {
+				t.Fatalf("key %s is %v, want %v", key, got, want)
 			}
 			switch i := rng.IntN(len(points)); rng.IntN(9) {
 			case 0:
@@ -85,7 +89,7 @@ func compareKeys(t *testing.T, tx keyspace.Tx, model map[string]keyspace.Value) 
 	for cursor := tx.Scan(0, 3, visit); cursor != 0; {
 		cursor = tx.Scan(cursor, 3, visit)
 	}
-	if size := tx.Size(); !maps.Equal(got, want) || visits != len(want) || size != len(want) {
-		t.Fatalf("a scan finds %v in %d visits, and the size is %d; want %v", got, visits, size, want)
-	}
+	expect.Equal(t, "keys of a scan", got, want)
+	expect.Equal(t, "visits", visits, len(want))
+	expect.Equal(t, "size", tx.Size(), len(want))
 }
