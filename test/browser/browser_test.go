@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -155,7 +156,7 @@ func js[T any](x *tab, expr string) T {
 	x.Helper()
 	v, err := chromedp.Run(x.ctx, chromedp.Evaluate[T](expr))
 	if err != nil {
-		x.Fatalf("%v: %s", err, expr)
+		x.Fatalf("evaluating %s: %v", expr, err)
 	}
 	return v
 }
@@ -202,14 +203,10 @@ func (x *tab) clean(may ...string) {
 	x.Helper()
 	x.mu.Lock()
 	defer x.mu.Unlock()
-next:
 	for _, p := range x.problems {
-		for _, m := range may {
-			if strings.Contains(p, m) {
-				continue next
-			}
+		if !slices.ContainsFunc(may, func(m string) bool { return strings.Contains(p, m) }) {
+			x.Errorf("the console said: %s", p)
 		}
-		x.Errorf("the console said: %s", p)
 	}
 }
 

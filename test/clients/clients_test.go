@@ -2,6 +2,7 @@ package clients
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 func TestUnmodifiedClients(t *testing.T) {
@@ -43,7 +46,9 @@ func checkLibraries(t *testing.T, c *cluster, startAll func(t *testing.T, fronts
 			}
 		})
 	}
-	if report := c.get(t, 0, "/v1/doctor"); bytes.Contains(report, []byte("Failed calls")) {
+	var report json.RawMessage
+	check(t, proc.GetJSON(t.Context(), "http://"+c.http[0]+"/v1/doctor", &report))
+	if bytes.Contains(report, []byte("Failed calls")) {
 		t.Errorf("a library has sent a command that the port lacks: %s", report)
 	}
 	t.Run("faults", func(t *testing.T) { checkFaults(t, c, forFaults) })
@@ -73,7 +78,8 @@ func (l *library) checkAnswers(t *testing.T, user string, start time.Time) {
 	expect := func(allowed bool, remaining string) answer {
 		t.Helper()
 		a := l.mustSend(t, http.MethodGet, user, time.Hour)
-		if a.allowed != allowed || a.remaining != remaining && !l.noRemaining {
+		wrongBalance := a.remaining != remaining && !l.noRemaining
+		if a.allowed != allowed || wrongBalance {
 			t.Fatalf("%s: got %+v, want allowed %v and %s remaining", user, a, allowed, remaining)
 		}
 		return a

@@ -1,12 +1,9 @@
 package clients
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"sync/atomic"
@@ -14,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 )
 
 const nodes = 3
@@ -39,38 +37,17 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func freeAddresses(t *testing.T, n int) []string {
-	addresses, err := proc.Addresses(n)
-	check(t, err)
-	return addresses
-}
-
-// run starts a process for the rest of the test. A failed test shows the end of the process's log.
-func run(t *testing.T, spec proc.Spec) *proc.Process {
-	spec.Dir = t.TempDir()
-	spec.Log = filepath.Join(spec.Dir, "log")
-	p, err := proc.Start(t.Context(), spec)
-	check(t, err)
-	t.Cleanup(func() {
-		p.Kill() // fails if the test has stopped the process
-		if log, _ := os.ReadFile(spec.Log); t.Failed() {
-			t.Logf("%s %q:\n%s", spec.Program, spec.Args, log[max(0, len(log)-3000):])
-		}
-	})
-	return p
-}
-
 func buildNode(t *testing.T) (program string) {
 	program = filepath.Join(t.TempDir(), "jatah")
 	build := exec.Command("go", "-C", "../..", "build", "-o", program, "./cmd/jatah")
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("building jatah: %v\n%s", err, out)
 	}
 	return program
 }
 
 func startCluster(t *testing.T, program string, spread bool, flags ...string) *cluster {
-	free := freeAddresses(t, 3*nodes)
+	free := proctest.Addresses(t, 3*nodes)
 	c := &cluster{t: t, program: program, spread: spread, flags: flags,
 		http: free[:nodes], gossip: free[nodes : 2*nodes], redis: free[2*nodes:]}
 	for i := range nodes {
@@ -91,7 +68,7 @@ func (c *cluster) start(i int) {
 	for _, address := range c.gossip {
 		args = append(args, "--join", address)
 	}
-	c.processes[i] = run(c.t, proc.Spec{Program: c.program, Args: append(args, c.flags...)})
+	c.processes[i] = proctest.Start(c.t, proc.Spec{Program: c.program, Args: append(args, c.flags...)})
 }
 
 // waitForAll returns when every node is ready and has a view of all nodes and no handoff.
@@ -104,22 +81,10 @@ func (c *cluster) waitForAll(t *testing.T) {
 				K, Handoffs int
 				Lease       int `json:"lease_ms"`
 			}
-			check(t, json.Unmarshal(c.get(t, i, "/v1/cluster"), &view))
+			check(t, proc.GetJSON(t.Context(), "http://"+c.http[i]+"/v1/cluster", &view))
 			return view.K == nodes && view.Lease > 0 && view.Handoffs == 0
 		})
 	}
-}
-
-func (c *cluster) get(t *testing.T, node int, path string) []byte {
-	response, err := web.Get("http://" + c.http[node] + path)
-	check(t, err)
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	check(t, err)
-	if response.StatusCode != http.StatusOK {
-		t.Fatalf("%s: %s: %s", path, response.Status, body)
-	}
-	return body
 }
 
 func eventually(t *testing.T, what string, holds func() bool) {

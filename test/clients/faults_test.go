@@ -139,7 +139,7 @@ func (c *crowd) verify(t *testing.T, kill span, stops []span) {
 			// A command whose reply was lost may have counted, as with Redis.
 			inDoubt = inDoubt || a.err != nil || a.end.Sub(a.start) > slowCall || a.overlaps(kill) ||
 				c.piecemeal && slices.ContainsFunc(stops, a.overlaps)
-			if !a.allowed && allowed < limit && !inDoubt {
+			if deniedEarly := !a.allowed && allowed < limit; deniedEarly && !inDoubt {
 				t.Errorf("%s: user %d was denied after %d requests, %v after the kill",
 					c.name, user, allowed, a.end.Sub(kill.to))
 			}

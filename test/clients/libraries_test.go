@@ -1,16 +1,15 @@
 package clients
 
 import (
-	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os/exec"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 )
 
 // limit is the number of requests that every application allows in a window.
@@ -86,17 +85,11 @@ func startApp(t *testing.T, fronts []string, file, interpreter string, probe ...
 	if exec.Command(interpreter, probe...).Run() != nil {
 		return nil
 	}
-	own := freeAddresses(t, 1)
-	run(t, proc.Spec{
+	own := proctest.Addresses(t, 1)
+	proctest.Start(t, proc.Spec{
 		Program: interpreter,
 		Args:    append([]string{"testdata/" + file, own[0]}, fronts...),
-		Ready: func(context.Context) error {
-			conn, err := net.Dial("tcp", own[0])
-			if err != nil {
-				return err
-			}
-			return conn.Close()
-		},
+		Ready:   proc.TCPReady(own[0]),
 	})
 	return own
 }
@@ -107,9 +100,9 @@ func startTraefik(t *testing.T, fronts []string) []string {
 	if err != nil {
 		return nil
 	}
-	own := freeAddresses(t, nodes)
+	own := proctest.Addresses(t, nodes)
 	for i, address := range own {
-		run(t, proc.Spec{
+		proctest.Start(t, proc.Spec{
 			Program: program,
 			Args: []string{"--entrypoints.web.address=" + address, "--providers.file.filename=testdata/traefik.yaml",
 				"--ping.manualrouting", "--ping.entrypoint=web", "--global.checknewversion=false"},

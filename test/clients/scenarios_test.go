@@ -25,6 +25,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
@@ -80,12 +81,12 @@ func TestScenarios(t *testing.T) {
 - {name: fast, rate: 10/s, burst: 1}
 - {name: local, rate: 300/day, mode: split}
 `
-	secure, caFile := freeAddresses(t, 1)[0], filepath.Join(ca.Dir, "ca.pem")
+	secure, caFile := proctest.Addresses(t, 1)[0], filepath.Join(ca.Dir, "ca.pem")
 	drivers := startDrivers(t, caFile)
 	probe, err := client.New(client.Config{Addrs: []string{"https://" + secure}, CAFile: caFile})
 	check(t, err)
 	file("tokens", "tokens: [{name: web, role: take, token: "+token+"}]")
-	run(t, proc.Spec{Program: program, Ready: probe.Ready, Args: []string{"serve", "--http", secure, "--config",
+	proctest.Start(t, proc.Spec{Program: program, Ready: probe.Ready, Args: []string{"serve", "--http", secure, "--config",
 		file("secure.yaml", limits+"tokens_file: tokens\ntls: {cert_file: node.pem, key_file: node-key.pem}")}})
 	c := startCluster(t, program, false, "--config", file("jatah.yaml", limits))
 
@@ -129,7 +130,7 @@ func (s *scene) do(o op) reply {
 func (s *scene) connect(o op) {
 	o.Op, o.Timeout = "new", cmp.Or(o.Timeout, 30_000)
 	if r := s.do(o); r.Error != "" {
-		s.Fatal(r.Detail)
+		s.Fatalf("creating the client: %s", r.Detail)
 	}
 }
 
@@ -347,12 +348,12 @@ func noOwner(s *scene) {
 	})
 	s.connect(op{Addrs: []string{cutOff}})
 	s.want(s.op("wait", "api", 1), "allowed")
-	s.connect(op{Addrs: append(freeAddresses(s.T, 2), cutOff)})
+	s.connect(op{Addrs: append(proctest.Addresses(s.T, 2), cutOff)})
 	s.wantStatus("api", true, "u", "503")
 }
 
 func allDown(s *scene) {
-	s.connect(op{Addrs: freeAddresses(s.T, nodes)})
+	s.connect(op{Addrs: proctest.Addresses(s.T, nodes)})
 	s.want(s.op("take", "api", 1), "unavailable")
 	s.wantStatus("api", false, "u", "503")
 	s.wantStatus("api", true, "u", "200")

@@ -125,7 +125,7 @@ func eachBlock(t *testing.T, language string, check func(*testing.T, block) erro
 				continue
 			}
 			if err := check(t, b); err != nil {
-				t.Errorf("%s:%d: %v", p.path, b.line, err)
+				t.Errorf("%s:%d: invalid %s block: %v", p.path, b.line, language, err)
 			}
 		}
 	})

@@ -86,7 +86,7 @@ func TestCommandsInProseExist(t *testing.T) {
 	eachPage(t, func(t *testing.T, p page) {
 		for _, span := range codeSpan.FindAllString(p.prose, -1) {
 			if err := checkCalls(t, strings.Trim(span, "`")); err != nil {
-				t.Errorf("%s: %s: %v", p.path, span, err)
+				t.Errorf("%s: invalid command %s: %v", p.path, span, err)
 			}
 		}
 	})

@@ -65,7 +65,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	eachPage(t, func(t *testing.T, p page) {
 		for _, target := range p.links() {
 			if err := follow(t, target); err != nil {
-				t.Errorf("%s: %v", p.path, err)
+				t.Errorf("%s: broken link: %v", p.path, err)
 			}
 		}
 	})
@@ -79,7 +79,7 @@ func TestCodeNamesPagesThatExist(t *testing.T) {
 		}
 		for _, target := range pageInCode.FindAllString(text, -1) {
 			if err := follow(t, target); err != nil {
-				t.Errorf("%s: %v", file, err)
+				t.Errorf("%s: broken reference: %v", file, err)
 			}
 		}
 	}

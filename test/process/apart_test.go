@@ -1,70 +1,46 @@
 package process
 
 import (
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
-)
 
-// secretFiles returns a function that creates or replaces a file of secrets, and returns its path.
-func secretFiles(t *testing.T) func(name string, secrets ...string) string {
-	dir := t.TempDir()
-	return func(name string, secrets ...string) string {
-		file := filepath.Join(dir, name)
-		if err := os.WriteFile(file+".new", []byte(strings.Join(secrets, "\n")+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Rename(file+".new", file); err != nil {
-			t.Fatal(err)
-		}
-		return file
-	}
-}
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
+)
 
 // A node without seeds and with another first secret starts its own cluster. When the older cluster finds it, the node
 // restarts within its process and joins.
 func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 	besideOthers(t)
 	a, b := newSecret(), newSecret()
-	write := secretFiles(t)
-	place := lastingPorts(t, 1)[0]
-	old := startServer(t, "--node", "n1", "--bind", "127.0.0.1:0", "--join", place, "--secret-file",
-		write("old", a, b), "--limit", "api=10/s")
+	dir := t.TempDir()
+	place := proctest.Addresses(t, 1)[0]
+	old := startWithSecret(t, dir, "n1", a+"\n"+b, "--bind", "127.0.0.1:0", "--join", place)
 	old.waitReady()
-	apart := startServer(t, "--node", "n2", "--bind", place, "--secret-file", write("apart", b),
-		"--limit", "api=10/s")
+	apart := startWithSecret(t, dir, "n2", b, "--bind", place)
 	apart.waitReady() // if n1 reached it any sooner, it would simply join
-	write("apart", b, a)
+	writeFile(t, dir, "n2", b+"\n"+a)
 	entry := apart.waitLog("starting again, to join the older cluster")
-	if entry["member"] != "n1" || entry["address"] != old.bind {
-		t.Errorf("%v", entry)
-	}
+	expect.Equal(t, "member in the log", entry["member"], "n1")
+	expect.Equal(t, "address in the log", entry["address"], any(old.bind))
 	wait(t, "two members being seen", func() bool { return len(old.members("alive")) == 2 })
-	terminate(t, apart)
-	terminate(t, old)
+	terminate(t, apart, old)
 }
 
 // A node that restarts within its process uses the reloaded secrets. The others would reject its original ones.
 func TestANodeThatStartsAgainHasWhatItWasGivenSince(t *testing.T) {
 	besideOthers(t)
 	a, b, c := newSecret(), newSecret(), newSecret()
-	write := secretFiles(t)
-	old := startServer(t, "--node", "n1", "--bind", "127.0.0.1:0", "--secret-file", write("old", a),
-		"--limit", "api=10/s")
+	dir := t.TempDir()
+	old := startWithSecret(t, dir, "n1", a, "--bind", "127.0.0.1:0")
 	old.waitReady()
-	apart := startServer(t, "--node", "n2", "--bind", "127.0.0.1:0", "--secret-file", write("apart", b),
-		"--limit", "api=10/s")
+	apart := startWithSecret(t, dir, "n2", b, "--bind", "127.0.0.1:0")
 	apart.waitReady()
-	write("old", c)
-	write("apart", c)
+	writeFile(t, dir, "n1", c)
+	writeFile(t, dir, "n2", c)
 	old.waitLog("secrets changed")
 	apart.waitLog("secrets changed")
-	between := startServer(t, "--node", "n3", "--bind", "127.0.0.1:0", "--join", old.bind+","+apart.bind,
-		"--secret-file", write("between", c), "--limit", "api=10/s")
+	between := startWithSecret(t, dir, "n3", c, "--bind", "127.0.0.1:0", "--join", old.bind+","+apart.bind)
 	apart.waitLog("starting again, to join the older cluster")
 	wait(t, "three members being seen", func() bool { return len(old.members("alive")) == 3 })
-	terminate(t, between)
-	terminate(t, apart)
-	terminate(t, old)
+	terminate(t, between, apart, old)
 }

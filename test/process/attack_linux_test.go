@@ -9,9 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -19,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
@@ -82,24 +81,17 @@ func chartValue(t *testing.T, pattern string) int {
 
 func numberIn(t *testing.T, path, pattern string) int {
 	t.Helper()
-	text, err := os.ReadFile(path)
-	found := regexp.MustCompile(pattern).FindSubmatch(text)
+	found := regexp.MustCompile(pattern).FindStringSubmatch(textOf(t, path))
 	if found == nil {
-		t.Fatalf("%s has no %s: %v", path, pattern, err)
+		t.Fatalf("%s has no %s", path, pattern)
 	}
-	n, _ := strconv.Atoi(string(found[1]))
+	n, _ := strconv.Atoi(found[1])
 	return n
 }
 
 func (s *siege) start(t *testing.T) {
 	a := testca.New(t, t.TempDir(), "ca.pem")
-	file := func(name, content string) string {
-		path := filepath.Join(a.Dir, name)
-		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
+	file := func(name, content string) string { return writeFile(t, a.Dir, name, content) }
 	file("secret", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=")
 	file("rules.yaml", "domain: d\ndescriptors: [{key: k, rate_limit: {unit: day, requests_per_unit: 1}}]\n")
 	settings := fmt.Sprintf("max_memory: %dMiB\n", chartValue(t, `(?m)^maxMemory: (\d+)MiB`)) +
@@ -116,11 +108,10 @@ func (s *siege) start(t *testing.T) {
 		s.secure.RootCAs, s.secure.ServerName = a.Pool(), "127.0.0.1"
 		settings += "tls: {cert_file: n.pem, key_file: n-key.pem}\n"
 	}
-	path, binds := file("jatah.yaml", settings), lastingPorts(t, s.size)
+	path, binds := file("jatah.yaml", settings), proctest.Addresses(t, s.size)
 	for i, bind := range binds {
-		node := launchCommand(t, exec.Command(binary, "serve", "--log-format", "json", "--config", path,
-			"--expect", fmt.Sprint(s.size),
-			"--node", fmt.Sprint("n", i+1), "--bind", bind, "--join", binds[0], "--state-dir", t.TempDir()))
+		node := launch(t, "--config", path, "--expect", fmt.Sprint(s.size),
+			"--node", fmt.Sprint("n", i+1), "--bind", bind, "--join", binds[0], "--state-dir", t.TempDir())
 		node.http, node.bind = node.waitLog("answering HTTP")["http"].(string), bind
 		s.nodes = append(s.nodes, node)
 	}
@@ -235,7 +226,7 @@ func (s *siege) fillKeys(t *testing.T) {
 
 // peakOf returns the highest resident memory of a process so far, in MiB.
 func peakOf(t *testing.T, node *server) int {
-	return numberIn(t, fmt.Sprintf("/proc/%d/status", node.cmd.Process.Pid), `VmHWM:\s*(\d+) kB`) >> 10
+	return numberIn(t, fmt.Sprintf("/proc/%d/status", node.PID()), `VmHWM:\s*(\d+) kB`) >> 10
 }
 
 // verify checks the highest memory of each node, and that the attack has reached the bound.
@@ -243,7 +234,7 @@ func (s *siege) verify(t *testing.T) {
 	most := chartValue(t, `limits: {memory: (\d+)Mi}`)
 	for i, node := range s.nodes {
 		peak := peakOf(t, node)
-		ticks := numberIn(t, fmt.Sprintf("/proc/%d/stat", node.cmd.Process.Pid), `\)(?: \S+){11} (\d+)`)
+		ticks := numberIn(t, fmt.Sprintf("/proc/%d/stat", node.PID()), `\)(?: \S+){11} (\d+)`)
 		t.Logf("n%d had at most %d MiB, and ran for %d s in user mode", i+1, peak, ticks/100)
 		if peak > most {
 			t.Errorf("n%d has outgrown its container of %d MiB", i+1, most)

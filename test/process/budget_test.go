@@ -75,7 +75,7 @@ func TestABudgetHoldsThoughItsOwnerIsKilled(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	if _, d := limiters[0].Reserve(ctx, key, estimate, reservationTTL); !d.OK { // is never settled
-		t.Fatal(d)
+		t.Fatalf("Reserve = %+v, want OK", d)
 	}
 
 	var s spending

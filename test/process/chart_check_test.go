@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -19,13 +18,7 @@ import (
 func install(t *testing.T, values string) (string, error) {
 	t.Helper()
 	root := t.TempDir()
-	write := func(path, text string) {
-		_ = os.MkdirAll(filepath.Dir(path), 0o755) // WriteFile reports a failure
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write(root+"/values.yaml", values)
+	writeFile(t, root, "values.yaml", values)
 	rendered, err := tryHelmTemplate(t, "shop", chartDir, "--set", "existingSecret=s", "--values", root+"/values.yaml",
 		"--show-only", "templates/check.yaml")
 	if err != nil {
@@ -54,7 +47,7 @@ func install(t *testing.T, values string) (string, error) {
 		if volume, ok := strings.CutSuffix(strings.TrimPrefix(path, check+"volumeMounts."), ".mountPath"); ok {
 			_ = os.MkdirAll(value, 0o755) // an optional ConfigMap that is missing leaves it empty
 			for name, text := range files[job[pod+"volumes."+volume+".configMap.name"]] {
-				write(filepath.Join(value, name), text)
+				writeFile(t, value, name, text)
 			}
 		}
 	}
@@ -67,15 +60,12 @@ func install(t *testing.T, values string) (string, error) {
 
 func TestTheChartRejectsMisconfigurations(t *testing.T) {
 	besideOthers(t)
-	all, err := os.ReadFile(chartDir + "/ci/all-values.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	all := textOf(t, chartDir+"/ci/all-values.yaml")
 	for _, values := range []string{
-		"{}", "{extraEnv: null, extraVolumes: null, podLabels: null}", strings.Replace(string(all), "\nsecret:", "\n#", 1),
+		"{}", "{extraEnv: null, extraVolumes: null, podLabels: null}", strings.Replace(all, "\nsecret:", "\n#", 1),
 	} {
 		if out, err := install(t, values); err != nil || !strings.Contains(out, "limit api: 100/min") {
-			t.Errorf("%s: %s%v", values, out, err)
+			t.Errorf("%s: got %q, %v, want the limit api", values, out, err)
 		}
 	}
 	const tokens = "tokens: {secretName: t}\n"

@@ -10,10 +10,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/goccy/go-yaml"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 var updateManifests = flag.Bool("update-manifests", false, "render deploy/kubernetes/jatah.yaml from the chart")
@@ -34,9 +37,7 @@ func helmTemplate(t *testing.T, args ...string) string {
 
 func tryHelmTemplate(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	if _, err := exec.LookPath("helm"); err != nil {
-		t.Skip("helm is not installed; .ci/run tools installs it")
-	}
+	needTool(t, "helm")
 	var complaints strings.Builder
 	helm := exec.Command("helm", append([]string{"template", "--kube-version", "1.30.0"}, args...)...)
 	helm.Stderr = &complaints
@@ -58,38 +59,23 @@ func TestManifestsFollowTheChart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got, err := os.ReadFile(renderedManifests)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(got) != want {
+	if textOf(t, renderedManifests) != want {
 		t.Errorf("%s is stale: run this test with -update-manifests", renderedManifests)
 	}
 }
 
 // renderShop renders a chart that has ours as a dependency. It returns the objects.
-func renderShop(t *testing.T, release, dependencies, values string) (objects []map[string]any) {
+func renderShop(t *testing.T, release, dependencies, values string) []map[string]any {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.CopyFS(filepath.Join(dir, "charts"), os.DirFS("../../deploy/helm")); err != nil {
 		t.Fatal(err)
 	}
 	chart := "{apiVersion: v2, name: shop, version: 1.0.0, dependencies: [" + dependencies + "]}"
-	for name, content := range map[string]string{"Chart.yaml": chart, "values.yaml": values} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for doc := range strings.SplitSeq(helmTemplate(t, release, dir), "\n---\n") {
-		var o map[string]any
-		if err := yaml.Unmarshal([]byte(doc), &o); err != nil {
-			t.Fatalf("%v in %s", err, doc)
-		}
-		if o != nil {
-			objects = append(objects, o)
-		}
-	}
-	return objects
+	writeFile(t, dir, "Chart.yaml", chart)
+	writeFile(t, dir, "values.yaml", values)
+	objects := documents[map[string]any](t, helmTemplate(t, release, dir))
+	return slices.DeleteFunc(objects, func(o map[string]any) bool { return o == nil })
 }
 
 func nameOf(o map[string]any) string {
@@ -109,8 +95,9 @@ func TestTheChartIsADependency(t *testing.T) {
 	for _, o := range renderShop(t, "shop", ourChart+`, {name: jatah, version: "*", alias: Log_Ins}`, values) {
 		seen[[2]any{o["kind"], nameOf(o)}] = true
 	}
-	if len(seen) != 18 || !seen[[2]any{"Service", "shop-jatah"}] || !seen[[2]any{"Service", "log-ins-shop-jatah"}] {
-		t.Errorf("want nine objects for each of two clusters: %v", seen)
+	expect.Equal(t, "objects of two clusters", len(seen), 2*9)
+	if !seen[[2]any{"Service", "shop-jatah"}] || !seen[[2]any{"Service", "log-ins-shop-jatah"}] {
+		t.Errorf("got %v, want a Service for each cluster", seen)
 	}
 }
 
@@ -178,11 +165,7 @@ func TestTheChartOpensTheEnvoyPort(t *testing.T) {
 	mounts := strings.NewReplacer("/etc/jatah-envoy", dir)
 	files := map[string]map[string]string{}
 	var environ []string
-	for doc := range strings.SplitSeq(rendered, "\n---\n") {
-		var o object
-		if err := yaml.Unmarshal([]byte(doc), &o); err != nil {
-			t.Fatal(err)
-		}
+	for _, o := range documents[object](t, rendered) {
 		if o.Kind == "ConfigMap" {
 			files[o.Metadata.Name] = o.Data
 		}
@@ -196,8 +179,6 @@ func TestTheChartOpensTheEnvoyPort(t *testing.T) {
 	if !strings.Contains(rules, "domain: shop") {
 		t.Errorf("the ConfigMap has the rules %q", rules)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "shop.yaml"), []byte(rules), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, dir, "shop.yaml", rules)
 	accepted(t, "jatah.yaml", files["jatah"]["jatah.yaml"], environ)
 }

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/goccy/go-yaml"
 )
 
 const (
@@ -22,11 +20,7 @@ func renderFields(t *testing.T, args ...string) map[string]string {
 	t.Helper()
 	fields := map[string]string{}
 	rendered := helmTemplate(t, append([]string{"shop", chartDir, "--namespace", "prod"}, args...)...)
-	for doc := range strings.SplitSeq(rendered, "\n---\n") {
-		var o map[string]any
-		if err := yaml.Unmarshal([]byte(doc), &o); err != nil {
-			t.Fatalf("%v in %s", err, doc)
-		}
+	for _, o := range documents[map[string]any](t, rendered) {
 		flatten(fields, fmt.Sprint(o["kind"]), o)
 	}
 	return fields

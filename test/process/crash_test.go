@@ -119,6 +119,6 @@ func TestNoRequestWaitsOutALongTimeoutForAKilledOwner(t *testing.T) {
 	nodes[2].kill()
 	// The network itself gives up after 30 s.
 	if d, err := nodes[0].request(&http.Client{Timeout: 20 * time.Second}, "api", key); err != nil || !d.OK {
-		t.Errorf("%+v, %v", d, err)
+		t.Errorf("got %+v, %v, want OK", d, err)
 	}
 }

@@ -1,9 +1,7 @@
 package process
 
 import (
-	"bytes"
-	"os"
-	"path/filepath"
+	"cmp"
 	"regexp"
 	"strconv"
 	"strings"
@@ -11,6 +9,7 @@ import (
 
 	"github.com/goccy/go-yaml"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/server/config"
 )
 
@@ -49,16 +48,13 @@ type container struct {
 	}
 }
 
-func readObjects(t *testing.T, path string) (all []object) {
+// documents decodes each document of a YAML stream.
+func documents[T any](t *testing.T, text string) (all []T) {
 	t.Helper()
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for doc := range bytes.SplitSeq(b, []byte("\n---\n")) {
-		var o object
-		if err := yaml.Unmarshal(doc, &o); err != nil {
-			t.Fatalf("%s: %v", path, err)
+	for doc := range strings.SplitSeq(text, "\n---\n") {
+		var o T
+		if err := yaml.Unmarshal([]byte(doc), &o); err != nil {
+			t.Fatalf("decoding %s: %v", doc, err)
 		}
 		all = append(all, o)
 	}
@@ -78,7 +74,7 @@ func TestNodesStartInKubernetes(t *testing.T) {
 	var configs, headless, pods int
 	var file string // the ConfigMap comes before the pods, and the sidecars share it
 	for _, path := range []string{renderedManifests, "../../deploy/kubernetes/sidecar.yaml"} {
-		for _, o := range readObjects(t, path) {
+		for _, o := range documents[object](t, textOf(t, path)) {
 			switch o.Kind {
 			case "ConfigMap":
 				configs++
@@ -88,17 +84,16 @@ func TestNodesStartInKubernetes(t *testing.T) {
 					continue
 				}
 				headless++
-				if protocols := len(o.Spec.Ports); !o.Spec.PublishNotReadyAddresses || protocols != 2 ||
-					o.Spec.Ports[0].Protocol == o.Spec.Ports[1].Protocol {
-					t.Errorf("%s: %s hides nodes that are joining, or has not both protocols: %+v",
-						path, o.Metadata.Name, o.Spec)
+				expect.Equal(t, path+": publishNotReadyAddresses", o.Spec.PublishNotReadyAddresses, true)
+				if ports := o.Spec.Ports; len(ports) != 2 || ports[0].Protocol == ports[1].Protocol {
+					t.Errorf("%s: %s has the ports %+v, want TCP and UDP", path, o.Metadata.Name, ports)
 				}
 			case "StatefulSet", "Deployment":
 				pods++
 				s := o.Spec.Template.Spec
-				if s.EnableServiceLinks == nil || *s.EnableServiceLinks || s.Grace < 15 {
-					t.Errorf("%s: %s gives nodes variables of services, or too little time to leave: %+v",
-						path, o.Metadata.Name, s)
+				expect.Equal(t, path+": enableServiceLinks", s.EnableServiceLinks, new(false))
+				if s.Grace < 15 {
+					t.Errorf("%s: %s gives nodes %d s to leave, want at least 15", path, o.Metadata.Name, s.Grace)
 				}
 				for _, c := range append(s.Containers, s.InitContainers...) {
 					if c.Name != "jatah" {
@@ -106,39 +101,25 @@ func TestNodesStartInKubernetes(t *testing.T) {
 					}
 					var environ []string
 					for _, e := range c.Env {
-						value := e.Value
-						if value == "" { // of the pod
-							value = "10.0.0.7"
-						}
-						environ = append(environ, e.Name+"="+value)
+						environ = append(environ, e.Name+"="+cmp.Or(e.Value, "10.0.0.7")) // the pod supplies the empty ones
 					}
 					accepted(t, path, file, environ)
 				}
 			}
 		}
 	}
-	if configs != 1 || headless != 2 || pods != 2 {
-		t.Errorf("%d configurations, %d headless services, %d sets of pods; want 1, 2, 2", configs, headless, pods)
-	}
+	expect.Equal(t, "configurations", configs, 1)
+	expect.Equal(t, "headless services", headless, 2)
+	expect.Equal(t, "sets of pods", pods, 2)
 }
 
 func TestNodesStartInCompose(t *testing.T) {
-	b, err := os.ReadFile("../../deploy/compose.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
 	var file struct {
 		Services map[string]struct {
 			Environment map[string]string
 		}
 	}
-	if err := yaml.Unmarshal(b, &file); err != nil {
-		t.Fatal(err)
-	}
-	limits, err := os.ReadFile("../../deploy/compose/jatah.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	decodeFile(t, "compose.yaml", yaml.Unmarshal, &file)
 	nodes := 0
 	for name, s := range file.Services {
 		if s.Environment["JATAH_NODE"] == "" {
@@ -149,14 +130,12 @@ func TestNodesStartInCompose(t *testing.T) {
 		for k, v := range s.Environment {
 			environ = append(environ, k+"="+v)
 		}
-		accepted(t, "compose.yaml", string(limits), environ)
+		accepted(t, "compose.yaml", repoText(t, "deploy/compose/jatah.yaml"), environ)
 		if s.Environment["JATAH_NODE"] != name || !strings.Contains(s.Environment["JATAH_CLUSTER_JOIN"], name+":7946") {
-			t.Errorf("%s: %v", name, s.Environment)
+			t.Errorf("got %v, want %s as the node's name and among its seeds", s.Environment, name)
 		}
 	}
-	if nodes != 3 {
-		t.Errorf("%d nodes", nodes)
-	}
+	expect.Equal(t, "nodes", nodes, 3)
 }
 
 // Each container's memory must follow the formula of docs/how-to/bound-memory.md.
@@ -175,69 +154,48 @@ func TestABoundOnMemoryLeavesCapacityForAllThatIsNotKeys(t *testing.T) {
 		"helm/jatah/values.yaml": {`limits: {memory: (\d+)Mi}`, `(?m)^maxMemory: (\d+)MiB`},
 		"jatah.service":          {`MemoryMax=(\d+)M`, `JATAH_MAX_MEMORY=(\d+)MiB`, `GOMEMLIMIT=(\d+)MiB`},
 	} {
-		b, err := os.ReadFile(filepath.Join("../../deploy", path))
-		if err != nil {
-			t.Fatal(err)
-		}
-		limit, keys := number(string(b), forms[0]), number(string(b), forms[1])
+		text := repoText(t, "deploy/"+path)
+		limit, keys := number(text, forms[0]), number(text, forms[1])
 		collector := keys*5/4 + 110 // what the node derives without GOMEMLIMIT
 		if forms[2] != "" {
-			collector = number(string(b), forms[2])
+			collector = number(text, forms[2])
 		}
-		if keys == 0 || keys*5/4+150 > limit || collector >= limit || collector < limit/5*4 || keys*5/4+64 > collector {
-			t.Errorf("%s: of %d MiB %d for keys, and the collector works from %d on", path, limit, keys, collector)
+		if need := keys*5/4 + 150; keys == 0 || need > limit {
+			t.Errorf("%s: got %d MiB in all and %d for keys, want at least %d and 1", path, limit, keys, need)
+		}
+		if least := max(limit/5*4, keys*5/4+64); collector < least || collector >= limit {
+			t.Errorf("%s: GOMEMLIMIT is %d MiB, want %d to %d", path, collector, least, limit-1)
 		}
 	}
 }
 
-// TestTheImageIsHealthCheckedByACommandThatExists.
 func TestTheImageIsHealthCheckedByACommandThatExists(t *testing.T) {
 	needProcesses(t)
-	b, err := os.ReadFile("../../deploy/Dockerfile")
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := regexp.MustCompile(`HEALTHCHECK .* CMD \["/jatah", "(\w+)"\]`).FindSubmatch(b)
+	text := repoText(t, "deploy/Dockerfile")
+	m := regexp.MustCompile(`HEALTHCHECK .* CMD \["/jatah", "(\w+)"\]`).FindStringSubmatch(text)
 	if m == nil {
 		t.Fatal("no health check")
 	}
-	if code, out, _ := program(t, string(m[1]), "-h"); code != 0 ||
-		!strings.Contains(out, "jatah "+string(m[1])) {
-		t.Errorf("%s: code %d, %s", m[1], code, out)
-	}
+	expectCommand(t, 0, "jatah "+m[1], m[1], "-h")
 }
 
 func TestTheImageIsPinnedAndHasLicences(t *testing.T) {
-	text, err := os.ReadFile("../../deploy/Dockerfile")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := repoText(t, "deploy/Dockerfile")
 	pinned := regexp.MustCompile(`^FROM (scratch|base|runtime)\s|@sha256:[0-9a-f]{64}\s`)
-	unwrapped := strings.ReplaceAll(string(text), "\\\n", "")
+	unwrapped := strings.ReplaceAll(text, "\\\n", "")
 	for line := range strings.Lines(unwrapped) {
 		if strings.HasPrefix(line, "FROM") && !pinned.MatchString(line) {
 			t.Errorf("no digest: %s", line)
 		}
 	}
-	if !strings.Contains(string(text), " server/internal/licenses/licenses.txt /licenses/") {
+	if !strings.Contains(text, " server/internal/licenses/licenses.txt /licenses/") {
 		t.Error("the licences are not copied")
 	}
 }
 
-func textOf(t *testing.T, path string) string {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
-}
-
 func TestTheChartsPageListsEveryValue(t *testing.T) {
 	var values map[string]any
-	if err := yaml.Unmarshal([]byte(textOf(t, chartDir+"/values.yaml")), &values); err != nil {
-		t.Fatal(err)
-	}
+	decodeFile(t, "helm/jatah/values.yaml", yaml.Unmarshal, &values)
 	page := textOf(t, chartDir+"/README.md")
 	for name := range values {
 		if !strings.Contains(page, "`"+name+"`") {
@@ -251,9 +209,7 @@ func TestAllNameTheSameTagOfTheImage(t *testing.T) {
 	var chart struct {
 		AppVersion string `yaml:"appVersion"`
 	}
-	if err := yaml.Unmarshal([]byte(textOf(t, chartDir+"/Chart.yaml")), &chart); err != nil {
-		t.Fatal(err)
-	}
+	decodeFile(t, "helm/jatah/Chart.yaml", yaml.Unmarshal, &chart)
 	tag := regexp.MustCompile("(?:image: \"?jatah\\b:?|newTag: |\\$IMAGE:|image\\.tag=|VERSION=v|the tag `)([-\\w.]*)")
 	for _, file := range []string{
 		"deploy/helm/jatah/README.md",

@@ -3,7 +3,6 @@
 package process
 
 import (
-	"encoding/json"
 	"os/exec"
 	"testing"
 	"time"
@@ -20,10 +19,10 @@ type diagnosis struct {
 func TestDoctorNamesAClosedDirection(t *testing.T) {
 	besideOthers(t)
 	r := newRig(t, 3, nil, "--limit", "api=100/min")
-	err := r.lab.in(nodeLabel(2), func() {
-		drop := exec.Command("iptables", "-A", "INPUT", "-p", "udp", "-s", r.lab.address(1, 1), "-j", "DROP")
+	err := r.lab.In(2, func() {
+		drop := exec.Command("iptables", "-A", "INPUT", "-p", "udp", "-s", r.lab.Address(1, 1), "-j", "DROP")
 		if out, err := drop.CombinedOutput(); err != nil {
-			t.Errorf("%v: %s", err, out)
+			t.Errorf("iptables: %v: %s", err, out)
 		}
 	})
 	if err != nil {
@@ -50,6 +49,5 @@ func TestDoctorNamesAClosedDirection(t *testing.T) {
 			t.Errorf("the other direction is open: %+v", f)
 		}
 	}
-	b, err := json.Marshal(v)
-	t.Logf("%s (%v)", b, err)
+	t.Logf("%+v", v)
 }

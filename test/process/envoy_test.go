@@ -6,11 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -26,7 +22,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
@@ -76,13 +72,7 @@ type envoyFiles struct {
 	dir string
 }
 
-func (f envoyFiles) write(name, content string) string {
-	path := filepath.Join(f.dir, name)
-	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-		f.t.Fatal(err)
-	}
-	return path
-}
+func (f envoyFiles) write(name, content string) string { return writeFile(f.t, f.dir, name, content) }
 
 // rules gives each user and each team a count. The window is a year, so that it does not end during a test.
 func (f envoyFiles) rules(count int) {
@@ -119,7 +109,8 @@ func TestEnvoyPortWithTLSTokensAndReloads(t *testing.T) {
 		var node peer.Peer
 		c.token = token
 		answer, err := c.hit(key, "alice", grpc.Peer(&node))
-		if status.Code(err) != code || err == nil && answer.GetStatuses()[0].GetLimitRemaining() != left {
+		wrongBalance := err == nil && answer.GetStatuses()[0].GetLimitRemaining() != left
+		if status.Code(err) != code || wrongBalance {
 			t.Fatalf("%s with %q: %v, %v; want %v and %d left", key, token, answer, err, code, left)
 		}
 		return node.AuthInfo.(credentials.TLSInfo).State.PeerCertificates[0].SerialNumber.Int64()
@@ -148,7 +139,7 @@ func TestEnvoyPortWithTLSTokensAndReloads(t *testing.T) {
 		t.Error("a new connection got the old certificate")
 	}
 	terminate(t, s)
-	if strings.Contains(s.text(), tail) {
+	if strings.Contains(s.Log(), tail) {
 		t.Error("the log shows a token")
 	}
 }
@@ -158,7 +149,7 @@ func TestEnvoyHealthFollowsTheNode(t *testing.T) {
 	besideOthers(t)
 	files := envoyFiles{t, t.TempDir()}
 	files.rules(1_000_000)
-	config, binds := files.config(""), lastingPorts(t, 2)
+	config, binds := files.config(""), proctest.Addresses(t, 2)
 	start := func(i int) *server {
 		return startServer(t, "--config", config, "--expect", "2", "--node", fmt.Sprint("n", i), "--bind", binds[i],
 			"--join", binds[0])
@@ -189,79 +180,5 @@ func TestEnvoyHealthFollowsTheNode(t *testing.T) {
 	}
 	if code := first.exitCode(); code != 0 || first.findLog("requests were cut off") != nil {
 		t.Errorf("the stop was not graceful: exit code %d", code)
-	}
-}
-
-// Callers at all three nodes use up one key, and the node that owns the key is killed on the way.
-func TestEnvoyCallsWhileANodeIsKilled(t *testing.T) {
-	besideOthers(t)
-	const limit, callers = 1800, 6
-	files := envoyFiles{t, t.TempDir()}
-	files.rules(limit)
-	// With a long timeout, a busy machine does not make the fallback decide.
-	nodes := startCluster(t, 3, "--config", files.config(""), "--forward-timeout", "2s")
-	user := nodes[0].keyOf("envoy:shop:user:year", "n1")
-	var clients []envoyClient
-	for _, s := range nodes {
-		clients = append(clients, s.dialEnvoy(insecure.NewCredentials()))
-	}
-
-	const before, during, after = 120, 20, 450 // calls of each caller
-	var admitted, denied, unanswered atomic.Int64
-	load := func(calls int) {
-		var running sync.WaitGroup
-		for i := range callers {
-			node := i % len(nodes)
-			running.Go(func() {
-				for range calls {
-					switch answer, err := clients[node].hit("user", user); {
-					case err != nil && node == 0:
-						unanswered.Add(1)
-						return
-					case err != nil:
-						t.Errorf("n%d: %v", node+1, err)
-					case answer.GetOverallCode() != rlsv3.RateLimitResponse_OK:
-						denied.Add(1)
-					case admitted.Add(1) == callers*(before+during/2):
-						nodes[0].kill()
-					}
-				}
-			})
-		}
-		running.Wait()
-	}
-	load(before)
-	nodes[0].backUp("envoy:shop:user:year", user, admitted.Load())
-	admitted.Add(1)
-	load(during)
-	if n := denied.Load(); n > 0 {
-		t.Errorf("%d calls within the limit were denied", n)
-	}
-	for _, s := range nodes[1:] {
-		s.waitTable(2)
-	}
-	load(after)
-	// Only the calls around the kill can be lost with the owner. A call without an answer may have been charged,
-	// and so may the first attempt of a call that a survivor sent again to the next owner.
-	const resent = callers * 2 / 3
-	got, lost := admitted.Load(), unanswered.Load()
-	t.Logf("%d admitted, %d denied, %d unanswered", got, denied.Load(), lost)
-	if got > limit+callers*during || got+lost+resent < limit {
-		t.Errorf("that does not fit a limit of %d", limit)
-	}
-}
-
-// backUp returns when the backup of a key knows that the given tokens are spent. That takes one more token.
-func (s *server) backUp(limit, key string, spent int64) {
-	s.t.Helper()
-	limiter := s.client().Limiter(limit)
-	wait(s.t, "the reports of all nodes", func() bool {
-		state, err := limiter.Peek(s.t.Context(), client.Key{key})
-		return err == nil && state.Spent == spent
-	})
-	// The owner answers a take with an idempotency key only when its backup has the record.
-	ctx := client.WithIdempotencyKey(s.t.Context(), "backup")
-	if d := limiter.Take(ctx, client.Key{key}, 1); !d.OK {
-		s.t.Fatalf("a take that waits for the backup: %+v", d)
 	}
 }

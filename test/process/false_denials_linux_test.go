@@ -89,9 +89,9 @@ func (c *crowd) request(name string, key *checker.Key, turn int) {
 	var err error
 	var at *server
 	for i := range c.rig.nodes {
-		if m := c.rig.nodes[(turn+i)%len(c.rig.nodes)]; !m.isDown() {
+		if m := c.rig.nodes[(turn+i)%len(c.rig.nodes)]; !m.down.Load() {
 			at = m.server()
-			if d, err = at.request(c.rig.web, perUser.name, name); err == nil || !m.isDown() {
+			if d, err = at.request(c.rig.web, perUser.name, name); err == nil || !m.down.Load() {
 				break
 			}
 		}

@@ -3,10 +3,8 @@
 package process
 
 import (
-	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // hourly is a limit whose keys gain one token in 36 s.
@@ -32,9 +31,12 @@ type slow struct {
 
 // take asks a node for some tokens of the key, and says whether it got them.
 func (k *slow) take(r *rig, m *member, cost int) (bool, error) {
-	down, sent := m.isDown(), time.Since(r.begin)
+	down, sent := m.down.Load(), time.Since(r.begin)
 	d, err := m.server().requestCost(r.web, hourly, k.key, cost)
-	if err != nil && (down || m.isDown()) {
+	if errors.Is(err, errUnavailable) {
+		err = errors.New("got 503, want a decision by the fallback share") // flood.add would excuse errUnavailable
+	}
+	if err != nil && (down || m.down.Load()) {
 		return false, nil
 	}
 	a := envelope.Admission{Sent: sent, Done: time.Since(r.begin)}
@@ -43,21 +45,6 @@ func (k *slow) take(r *rig, m *member, cost int) (bool, error) {
 		k.add(m.server(), a, d, nil)
 	}
 	return d.OK, err
-}
-
-// requestCost takes tokens over HTTP.
-func (s *server) requestCost(client *http.Client, limit, key string, cost int) (d decision, err error) {
-	body := fmt.Sprintf(`{"limit":%q,"key":%q,"cost":%d}`, limit, key, cost)
-	resp, err := client.Post("http://"+s.http+"/v1/take", "application/json", strings.NewReader(body))
-	if err != nil {
-		return d, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusTooManyRequests {
-		answer, _ := io.ReadAll(resp.Body)
-		return d, fmt.Errorf("status %s: %s", resp.Status, answer)
-	}
-	return d, json.NewDecoder(resp.Body).Decode(&d)
 }
 
 // exhaust takes tokens at all nodes in turn, until each node passes on the owner's denial. It ignores decisions by
@@ -117,7 +104,7 @@ func TestARollingRestartForgetsNothingAndDeniesNobody(t *testing.T) {
 		})
 	}
 	for i, m := range r.nodes {
-		m.setDown(true)
+		m.down.Store(true)
 		sent := time.Now()
 		terminate(t, m.server())
 		took := time.Since(sent)
@@ -125,7 +112,7 @@ func TestARollingRestartForgetsNothingAndDeniesNobody(t *testing.T) {
 		if took > 10*time.Second {
 			t.Errorf("%s took %v to end, longer than 10 s", m.name, took)
 		}
-		if text := m.server().text(); strings.Contains(text, "before all usage was handed over") {
+		if text := m.server().Log(); strings.Contains(text, "before all usage was handed over") {
 			t.Errorf("%s did not hand everything off:\n%s", m.name, text)
 		}
 		r.bringBack(i, 1)
@@ -144,7 +131,7 @@ func TestARollingRestartForgetsNothingAndDeniesNobody(t *testing.T) {
 	}
 	verifySlow(t, r, keys)
 	for _, s := range busy {
-		s.waitUsed()
+		waitUsed(s)
 		s.verify("rolling restart, saturated")
 	}
 }
@@ -188,33 +175,25 @@ func TestSecretsBeyondLoopback(t *testing.T) {
 	}
 
 	seed := r.nodes[0].server().bind
-	other := r.run(0, 2, "--node", "stranger", "--join", seed, "--secret-file", secretFile(t))
-	if code, text := other.exitCode(), other.text(); code != exitFailed || !strings.Contains(text, "secret") ||
-		!strings.Contains(text, seed) {
-		t.Errorf("a node with another secret: exit code %d, says %q; want %d, the word secret and the seed",
-			code, text, exitFailed)
-	}
-	open := r.run(0, 2, "--node", "stranger", "--join", seed, "--insecure")
-	if code, text := open.exitCode(), open.text(); code != exitFailed || !strings.Contains(text, "secret") ||
-		!strings.Contains(text, seed) {
-		t.Errorf("a node without encryption: exit code %d, says %q; want %d, the word secret and the seed",
-			code, text, exitFailed)
-	}
-	bare := r.run(0, 2, "--node", "stranger", "--join", seed)
-	if code, text := bare.exitCode(), bare.text(); code != exitFailed || !strings.Contains(text, "secret") ||
-		!strings.Contains(text, "insecure") {
-		t.Errorf("a node without a secret: exit code %d, says %q; want %d, and both ways out", code, text, exitFailed)
-	}
-	for what, s := range map[string]*server{"another secret": other, "no encryption": open, "no secret": bare} {
-		t.Logf("%s: %s", what, strings.TrimSpace(s.text()))
+	for _, c := range []struct {
+		args []string
+		want string // beside the word "secret"
+	}{
+		{[]string{"--secret-file", secretFile(t)}, seed},
+		{[]string{"--insecure"}, seed},
+		{nil, "insecure"},
+	} {
+		s := r.run(0, 2, append(c.args, "--node", "stranger", "--join", seed)...)
+		expect.Equal(t, fmt.Sprint("exit code with ", c.args), s.exitCode(), exitFailed)
+		if text := s.Log(); !strings.Contains(text, "secret") || !strings.Contains(text, c.want) {
+			t.Errorf("a node with %q says %q, want the word secret and %s", c.args, text, c.want)
+		}
 	}
 	for _, m := range r.nodes {
 		r.waitAlive(m, 2) // the two nodes, and no stranger
 		m.server().signal(syscall.SIGTERM)
 	}
 	for _, m := range r.nodes {
-		if code := m.server().exitCode(); code != 0 {
-			t.Errorf("%s: exit code %d", m.name, code)
-		}
+		expect.Equal(t, "exit code of "+m.name, m.server().exitCode(), 0)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/netlab"
 )
 
 func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
@@ -16,7 +18,7 @@ func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
 	for _, l := range r.rules {
 		keys = append(keys, r.keyOf(l, r.rng.IntN(3)))
 	}
-	r.lab.apply(r.lab.everywhere(0.3)...)
+	r.apply(r.lab.Everywhere(0.3)...)
 	var streams []*stream
 	for i, l := range r.rules {
 		streams = append(streams, r.load(l, keys[i], pressure{2, 15 * time.Millisecond}, r.every()...))
@@ -30,7 +32,7 @@ func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
 	for _, s := range streams {
 		s.verify("loss of 30 %")
 	}
-	dropped := r.lab.apply()
+	dropped := r.apply()
 	t.Logf("%d packets dropped", dropped)
 	if dropped == 0 {
 		t.Error("no packet was dropped: there was no fault")
@@ -45,29 +47,25 @@ func TestCutsShorterThanGrace(t *testing.T) {
 	owner := r.rng.IntN(3)
 	forwarder := r.except(owner)[r.rng.IntN(2)]
 	busy := r.everyKind(owner)
-	for _, s := range busy {
-		s.waitUsed()
-	}
-	partition := func(name string, faults []fault, lasts func()) {
+	waitUsed(busy...)
+	partition := func(name string, faults []netlab.Drop, lasts func()) {
 		idle := r.idleKeys(owner)
-		r.strike(func() { r.lab.apply(faults...) })
+		r.strike(func() { r.apply(faults...) })
 		flashes := r.flash(idle, sudden, r.every()...)
 		lasts()
-		if dropped := r.lab.apply(); dropped == 0 {
+		if dropped := r.apply(); dropped == 0 {
 			t.Errorf("%s: no packet was dropped", name)
 		}
 		for _, s := range flashes {
 			s.verify(name + ", full bucket")
 		}
 		r.waitWhole()
-		for _, s := range busy {
-			s.waitUsed()
-		}
+		waitUsed(busy...)
 	}
 	short := func() { sleep(1500 * time.Millisecond) }
-	partition("forwarder does not reach owner", []fault{{forwarder + 1, owner + 1, 1}}, short)
-	partition("owner does not reach forwarder", []fault{{owner + 1, forwarder + 1, 1}}, short)
-	partition("owner apart from two forwarders", between(labNumbers(owner), labNumbers(r.except(owner)...), 1), func() {
+	partition("forwarder does not reach owner", []netlab.Drop{{From: forwarder + 1, To: owner + 1, Loss: 1}}, short)
+	partition("owner does not reach forwarder", []netlab.Drop{{From: owner + 1, To: forwarder + 1, Loss: 1}}, short)
+	partition("owner apart from two forwarders", r.isolation(owner), func() {
 		for _, i := range r.except(owner) {
 			r.waitAlive(r.nodes[i], 2)
 		}
@@ -84,9 +82,7 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 	owner := r.rng.IntN(3)
 	forwarder := r.except(owner)[r.rng.IntN(2)]
 	busy := r.everyKind(owner)
-	for _, s := range busy {
-		s.waitUsed()
-	}
+	waitUsed(busy...)
 	// stop pauses a node. The running nodes get a flash of requests at once. All nodes get another flash, on other
 	// keys, when the node wakes up. The node may decide these requests before it notices its pause.
 	stop := func(name string, victim int, lasts func()) {
@@ -100,13 +96,13 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 		s := r.nodes[victim].server()
 		before := paused([]*server{s})
 		// The node resets connections whose time for a first request runs out in the pause.
-		r.nodes[victim].setDown(true)
+		r.nodes[victim].down.Store(true)
 		sleep(100 * time.Millisecond)
 		r.strike(func() { s.signal(syscall.SIGSTOP) })
 		flashes := r.flash(atFault, sudden, r.except(victim)...)
 		lasts()
 		r.web.CloseIdleConnections()
-		r.nodes[victim].setDown(false)
+		r.nodes[victim].down.Store(false)
 		last := r.flash(atEnd, salvo, victim)
 		sleep(50 * time.Millisecond)
 		s.signal(syscall.SIGCONT)
@@ -123,9 +119,7 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 			s.verify(name + ", full bucket on waking")
 		}
 		r.waitWhole()
-		for _, s := range busy {
-			s.waitUsed()
-		}
+		waitUsed(busy...)
 	}
 	short := func() { sleep(1500 * time.Millisecond) }
 	stop("owner pauses", owner, short)
@@ -147,9 +141,7 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)
 	busy := r.everyKind(owner)
-	for _, s := range busy {
-		s.waitUsed()
-	}
+	waitUsed(busy...)
 	stall := watchStalls(t)
 	crash := func(name string, which int, meanwhile func()) {
 		idle := r.idleKeys(owner)
@@ -162,9 +154,7 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 			s.verify(name + ", full bucket")
 		}
 		r.waitWhole()
-		for _, s := range busy {
-			s.waitUsed()
-		}
+		waitUsed(busy...)
 	}
 	crash("owner is killed, declared dead, back at another address", 2, func() {
 		for _, i := range r.except(owner) {
@@ -196,7 +186,7 @@ func TestASplitLongerThanGrace(t *testing.T) {
 		key := r.keyOf(l, r.rng.IntN(3))
 		streams = append(streams, []*stream{r.load(l, key, steady, sides[0]...), r.load(l, key, steady, sides[1]...)})
 	}
-	r.strike(func() { r.lab.apply(between(labNumbers(sides[0]...), labNumbers(sides[1]...), 1)...) })
+	r.strike(func() { r.apply(r.isolation(loner)...) })
 	for _, side := range sides {
 		for _, i := range side {
 			r.waitAlive(r.nodes[i], len(side))
@@ -204,11 +194,9 @@ func TestASplitLongerThanGrace(t *testing.T) {
 		}
 	}
 	for _, both := range streams {
-		for _, s := range both {
-			s.waitUsed()
-		}
+		waitUsed(both...)
 	}
-	if dropped := r.lab.apply(); dropped == 0 {
+	if dropped := r.apply(); dropped == 0 {
 		t.Error("no packet was dropped")
 	}
 	r.waitWhole()

@@ -73,10 +73,10 @@ func (s *stream) request(m *member, pace time.Duration) {
 	tick := time.NewTicker(pace)
 	defer tick.Stop()
 	for ; !s.ended.Load(); <-tick.C {
-		down, sent := m.isDown(), time.Since(s.rig.begin)
+		down, sent := m.down.Load(), time.Since(s.rig.begin)
 		at := m.server()
 		d, err := at.request(s.rig.web, s.rule.name, s.key)
-		if err != nil && (down || m.isDown()) {
+		if err != nil && (down || m.down.Load()) {
 			continue
 		}
 		s.add(at, envelope.Admission{Sent: sent, Done: time.Since(s.rig.begin)}, d, err)
@@ -89,13 +89,15 @@ func (s *stream) stop() {
 	s.workers.Wait()
 }
 
-// waitUsed waits until the limit has been used, but for a tenth, for two seconds.
-func (s *stream) waitUsed() {
-	s.rig.t.Helper()
+// waitUsed waits until the limit of each stream has been used, but for a tenth, for two seconds.
+func waitUsed(streams ...*stream) {
 	const window = 2
-	wait(s.rig.t, "nine tenths of "+s.rule.name+" being used", func() bool {
-		return s.admittedInLast(window*time.Second) >= window*s.rule.rate*9/10
-	})
+	for _, s := range streams {
+		s.rig.t.Helper()
+		wait(s.rig.t, "nine tenths of "+s.rule.name+" being used", func() bool {
+			return s.admittedInLast(window*time.Second) >= window*s.rule.rate*9/10
+		})
+	}
 }
 
 // verify stops the stream and checks the first promise. A load that stays below the limit shows nothing. So on a slow

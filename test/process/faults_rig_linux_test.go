@@ -3,19 +3,17 @@
 package process
 
 import (
-	"crypto/rand"
-	"encoding/base64"
 	"fmt"
 	mathrand "math/rand/v2"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/netlab"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -31,7 +29,7 @@ func kinds() []rule {
 // rig is a cluster of processes in a lab, encrypted, with limits.
 type rig struct {
 	t      *testing.T
-	lab    *lab
+	lab    *netlab.Lab
 	rng    *mathrand.Rand
 	web    *http.Client // from the hub
 	rules  []rule
@@ -50,25 +48,13 @@ type member struct {
 	mu   sync.Mutex
 	s    *server
 	all  []*server
-	down bool // requests may fail
+	down atomic.Bool // requests may fail
 }
 
 func (m *member) server() *server {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.s
-}
-
-func (m *member) setDown(down bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.down = down
-}
-
-func (m *member) isDown() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.down
 }
 
 // newRig starts n nodes that know how many they are meant to be.
@@ -84,15 +70,15 @@ func startRig(t *testing.T, n, seeds int, rules []rule, args ...string) *rig {
 	r := &rig{t: t, lab: newLab(t, n), rules: rules, begin: time.Now()}
 	// The seed chooses keys and victims. Real processes do not replay, but the keys get the same owners.
 	r.rng = mathrand.New(mathrand.NewPCG(scale.FirstSeed(), 0))
-	transport := &http.Transport{DialContext: r.lab.dial, MaxIdleConnsPerHost: 128, IdleConnTimeout: spareTime}
+	transport := &http.Transport{DialContext: r.lab.Dial, MaxIdleConnsPerHost: 128, IdleConnTimeout: spareTime}
 	r.web = &http.Client{Transport: transport}
 	t.Cleanup(transport.CloseIdleConnections)
 
 	for i := range n {
 		if i < seeds {
-			r.seeds = append(r.seeds, r.lab.address(i+1, 1)+":7946")
+			r.seeds = append(r.seeds, r.lab.Address(i+1, 1)+":7946")
 		}
-		r.nodes = append(r.nodes, &member{name: nodeLabel(i + 1)})
+		r.nodes = append(r.nodes, &member{name: fmt.Sprint("n", i+1)})
 	}
 	r.args = append([]string{"--secret-file", secretFile(t)}, args...)
 	for _, l := range rules {
@@ -108,23 +94,14 @@ func startRig(t *testing.T, n, seeds int, rules []rule, args ...string) *rig {
 	return r
 }
 
-func secretFile(t *testing.T) string {
-	t.Helper()
-	secret := make([]byte, 32)
-	rand.Read(secret)
-	path := filepath.Join(t.TempDir(), "secret")
-	if err := os.WriteFile(path, []byte(base64.StdEncoding.EncodeToString(secret)+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
+func secretFile(t *testing.T) string { return writeFile(t, t.TempDir(), "secret", newSecret()) }
 
 // launch starts the process of node i at one of its two addresses.
 func (r *rig) launch(i, which int) {
 	r.t.Helper()
 	m := r.nodes[i]
 	if i < len(r.seeds) { // as a name server would
-		r.seeds[i] = r.lab.address(i+1, which) + ":7946"
+		r.seeds[i] = r.lab.Address(i+1, which) + ":7946"
 	}
 	s := r.run(i, which, append([]string{"--node", m.name, "--join", strings.Join(r.seeds, ",")}, r.args...)...)
 	m.mu.Lock()
@@ -140,7 +117,7 @@ func (r *rig) strike(fault func()) {
 }
 
 func (r *rig) kill(i int) {
-	r.nodes[i].setDown(true)
+	r.nodes[i].down.Store(true)
 	r.strike(r.nodes[i].server().kill)
 }
 
@@ -149,15 +126,15 @@ func (r *rig) bringBack(i, which int) {
 	r.t.Helper()
 	r.launch(i, which)
 	r.nodes[i].server().waitReady()
-	r.nodes[i].setDown(false)
+	r.nodes[i].down.Store(false)
 }
 
 // run starts a process in the namespace of node i.
 func (r *rig) run(i, which int, args ...string) *server {
 	r.t.Helper()
-	address := r.lab.address(i+1, which)
+	address := r.lab.Address(i+1, which)
 	var s *server
-	err := r.lab.in(nodeLabel(i+1), func() {
+	err := r.lab.In(i+1, func() {
 		s = launch(r.t, append([]string{"--http", address + ":8080", "--bind", address + ":7946"}, args...)...)
 	})
 	if err != nil {
@@ -203,14 +180,6 @@ func (r *rig) except(i int) (others []int) {
 		}
 	}
 	return others
-}
-
-// labNumbers are nodes as the lab counts them, from 1.
-func labNumbers(nodes ...int) (out []int) {
-	for _, i := range nodes {
-		out = append(out, i+1)
-	}
-	return out
 }
 
 // keyOf finds an unused key that a node owns.

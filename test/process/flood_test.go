@@ -107,7 +107,7 @@ func (f *flood) wasDenied() bool {
 func paused(servers []*server) int {
 	n := 0
 	for _, s := range servers {
-		n += strings.Count(s.text(), "this node was paused")
+		n += strings.Count(s.Log(), "this node was paused")
 	}
 	return n
 }
@@ -136,7 +136,9 @@ func (f *flood) verifyBounds(t *testing.T, fault string, l rule, nodes, pauses i
 	overAdmission(t, fault, l, f.admitted, (f.last - f.first).Seconds(), fmt.Sprintf(
 		"denied %d, unavailable %d, slowest %v, decided by %v, %d pauses of the machine",
 		f.denied, f.unavailable, f.slowest.Round(time.Millisecond), f.sources, pauses))
-	if l.fallback == "share" && f.unavailable > 0 || l.fallback == "wait" && f.sources["share"]+f.sources["deny"] > 0 {
+	shareFailed := l.fallback == "share" && f.unavailable > 0
+	waitDecided := l.fallback == "wait" && f.sources["share"]+f.sources["deny"] > 0
+	if shareFailed || waitDecided {
 		t.Errorf("%s, %s: without an owner, share must decide and wait must answer 503", fault, l.name)
 	}
 	rate, burst := float64(l.rate), float64(l.burst)

@@ -3,7 +3,6 @@ package process
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -19,7 +18,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 )
 
 // gatewayRig is a gateway with its upstream, and with a proxy before each node that can lose answers.
@@ -53,9 +54,7 @@ func newGatewayRig(t *testing.T, nodes []*server, command []string) *gatewayRig 
 		g.unused = append(g.unused, name)
 	}
 	file, _ := json.Marshal(customers)
-	if err := os.WriteFile(filepath.Join(g.dir, "customers.json"), file, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, g.dir, "customers.json", string(file))
 	listen := func(h http.HandlerFunc) string {
 		srv := httptest.NewServer(h)
 		t.Cleanup(srv.Close)
@@ -82,34 +81,13 @@ func newGatewayRig(t *testing.T, nodes []*server, command []string) *gatewayRig 
 
 // start runs a new gateway.
 func (g *gatewayRig) start(t *testing.T, answerSeconds int) {
-	g.addr = lastingPorts(t, 1)[0]
+	g.addr = proctest.Addresses(t, 1)[0]
 	_, port, _ := net.SplitHostPort(g.addr)
-	log := filepath.Join(g.dir, port+".log")
 	own := []string{"PORT=" + port, fmt.Sprint("ANSWER_SECONDS=", answerSeconds),
 		"CUSTOMERS=" + filepath.Join(g.dir, "customers.json")}
-	p, err := proc.Start(t.Context(), proc.Spec{
-		Program: g.command[0], Args: g.command[1:], Env: slices.Concat(g.env, own),
-		Dir: g.dir, Log: log, Ready: g.listening,
+	g.process = proctest.Start(t, proc.Spec{
+		Program: g.command[0], Args: g.command[1:], Env: slices.Concat(g.env, own), Ready: proc.TCPReady(g.addr),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	g.process = p
-	t.Cleanup(func() {
-		p.Kill()
-		if t.Failed() {
-			text, _ := os.ReadFile(log)
-			t.Logf("log of the gateway:\n%s", text)
-		}
-	})
-}
-
-func (g *gatewayRig) listening(context.Context) error {
-	conn, err := net.Dial("tcp", g.addr)
-	if err != nil {
-		return err
-	}
-	return conn.Close()
 }
 
 // run runs a case with a new customer.
@@ -191,9 +169,9 @@ func (g *gatewayRig) wantAnswer(t *testing.T, status int, body string) http.Head
 	resp := g.call(t)
 	defer resp.Body.Close()
 	got, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != status || string(got) != body {
-		t.Errorf("the answer is %d %q (%v), want %d %q", resp.StatusCode, got, err, status, body)
-	}
+	expect.Equal(t, "error", err, nil)
+	expect.Equal(t, "status", resp.StatusCode, status)
+	expect.Equal(t, "body", string(got), body)
 	return resp.Header
 }
 

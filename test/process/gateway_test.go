@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 // The gateways of examples/gateway run as processes, between three nodes and a fake chat API.
@@ -38,7 +40,7 @@ func TestGatewayRecipes(t *testing.T) {
 		gateway := filepath.Join(t.TempDir(), "gateway.exe")
 		build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", gateway, source)
 		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("building the gateway: %v\n%s", err, out)
 		}
 		testGateway(t, nodes, gateway)
 	})
@@ -165,7 +167,7 @@ func (g *gatewayRig) gatewayIsStopped(t *testing.T) {
 	if err := g.process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	wait(t, "the gateway closing its port", func() bool { return g.listening(t.Context()) != nil })
+	wait(t, "the gateway closing its port", func() bool { return proc.TCPReady(g.addr)(t.Context()) != nil })
 	resume()
 	g.wantSpent(t, 900)
 }

@@ -2,13 +2,11 @@ package process
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"encoding/json"
-	"io"
 	"maps"
 	"net/http"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -46,19 +44,8 @@ type exported struct {
 // exports scrapes a node of a cluster of two that has everything.
 func exports(t *testing.T) (page []byte, metrics map[string]exported) {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "jatah.yaml")
-	if err := os.WriteFile(file, []byte(everything), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s := startCluster(t, 2, "--config", file)[0]
-	resp, err := http.Get("http://" + s.http + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if page, err = io.ReadAll(resp.Body); err != nil {
-		t.Fatal(err)
-	}
+	s := startCluster(t, 2, "--config", configFile(t, everything))[0]
+	page = []byte(s.get("/metrics"))
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(bytes.NewReader(page))
 	if err != nil {
@@ -84,7 +71,7 @@ func exports(t *testing.T) (page []byte, metrics map[string]exported) {
 		t.Fatal(err)
 	}
 	for _, p := range problems {
-		t.Errorf("%s: %s", p.Metric, p.Text)
+		t.Errorf("promlint rejects %s: %s", p.Metric, p.Text)
 	}
 	return page, metrics
 }
@@ -94,11 +81,7 @@ func familiesWithTLS(t *testing.T) map[string]*dto.MetricFamily {
 	t.Helper()
 	a := testca.New(t, t.TempDir(), "ca.pem")
 	a.Sign("n1", time.Now().Add(time.Hour))
-	file := filepath.Join(a.Dir, "jatah.yaml")
-	if err := os.WriteFile(file, []byte("tls: {cert_file: n1.pem, key_file: n1-key.pem}\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s := startServer(t, "--config", file)
+	s := startServer(t, "--config", writeFile(t, a.Dir, "jatah.yaml", "tls: {cert_file: n1.pem, key_file: n1-key.pem}"))
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.Pool()}, DisableKeepAlives: true}
 	resp, err := (&http.Client{Transport: transport}).Get("https://" + s.http + "/metrics")
 	if err != nil {
@@ -127,12 +110,8 @@ func TestMetricsAreThoseOfTheirPageAndFiles(t *testing.T) {
 var pageRow = regexp.MustCompile("(?m)^\\| `(jatah_[a-z0-9_]+)` \\| (\\w+) \\| ([^|]*) \\|[^|]+\\|$")
 
 func comparePage(t *testing.T, metrics map[string]exported) {
-	text, err := os.ReadFile(metricsPage)
-	if err != nil {
-		t.Fatal(err)
-	}
 	described := map[string]bool{}
-	for _, row := range pageRow.FindAllStringSubmatch(string(text), -1) {
+	for _, row := range pageRow.FindAllStringSubmatch(textOf(t, metricsPage), -1) {
 		name, kind, labels := row[1], row[2], strings.ReplaceAll(row[3], "`", "")
 		if described[name] {
 			t.Errorf("%s has %s twice", metricsPage, name)
@@ -162,15 +141,7 @@ func comparePage(t *testing.T, metrics map[string]exported) {
 
 // labelList is the names of a metric's labels as the page has them.
 func labelList(x exported) string {
-	var names []string
-	for name := range x.labels {
-		names = append(names, name)
-	}
-	if len(names) == 0 {
-		return "–"
-	}
-	slices.Sort(names)
-	return strings.Join(names, " ")
+	return cmp.Or(strings.Join(slices.Sorted(maps.Keys(x.labels)), " "), "–")
 }
 
 // expressions are the queries of a file of deploy/, by where they are in it.
@@ -178,12 +149,8 @@ type expressions map[string]string
 
 func decodeFile(t *testing.T, name string, decode func([]byte, any) error, into any) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../../deploy", name))
-	if err == nil {
-		err = decode(text, into)
-	}
-	if err != nil {
-		t.Fatalf("%s: %v", name, err)
+	if err := decode([]byte(repoText(t, "deploy/"+name)), into); err != nil {
+		t.Fatalf("decoding %s: %v", name, err)
 	}
 }
 
@@ -219,8 +186,7 @@ func ruleExpressions(t *testing.T) (all expressions, records map[string]bool) {
 	var rules struct {
 		Groups []struct{ Rules []rule }
 	}
-	decodeFile(t, "helm/jatah/prometheus-rules.yaml",
-		func(b []byte, v any) error { return yaml.Unmarshal(b, v) }, &rules)
+	decodeFile(t, "helm/jatah/prometheus-rules.yaml", yaml.Unmarshal, &rules)
 	var cases struct {
 		Tests []struct {
 			AlertRuleTest []struct {
@@ -229,7 +195,7 @@ func ruleExpressions(t *testing.T) (all expressions, records map[string]bool) {
 			} `yaml:"alert_rule_test"`
 		}
 	}
-	decodeFile(t, "prometheus-rules.test.yaml", func(b []byte, v any) error { return yaml.Unmarshal(b, v) }, &cases)
+	decodeFile(t, "prometheus-rules.test.yaml", yaml.Unmarshal, &cases)
 	fires, rests := map[string]bool{}, map[string]bool{}
 	for _, c := range cases.Tests {
 		for _, a := range c.AlertRuleTest {
@@ -237,10 +203,7 @@ func ruleExpressions(t *testing.T) (all expressions, records map[string]bool) {
 			rests[a.Alertname] = rests[a.Alertname] || len(a.ExpAlerts) == 0
 		}
 	}
-	text, err := os.ReadFile(metricsPage)
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := textOf(t, metricsPage)
 	all, records = expressions{}, map[string]bool{}
 	for _, g := range rules.Groups {
 		for _, r := range g.Rules {
@@ -252,7 +215,7 @@ func ruleExpressions(t *testing.T) (all expressions, records map[string]bool) {
 			if !fires[r.Alert] || !rests[r.Alert] {
 				t.Errorf("prometheus-rules.test.yaml has no case where %s fires, and one where it does not", r.Alert)
 			}
-			if !strings.Contains(string(text), "`"+r.Alert+"`") {
+			if !strings.Contains(page, "`"+r.Alert+"`") {
 				t.Errorf("%s does not say what to do about %s", metricsPage, r.Alert)
 			}
 		}
@@ -268,9 +231,7 @@ var (
 
 func compareFiles(t *testing.T, metrics map[string]exported) {
 	all, records := ruleExpressions(t)
-	for where, expr := range dashboardExpressions(t) {
-		all[where] = expr
-	}
+	maps.Copy(all, dashboardExpressions(t))
 	if len(all) < 60 {
 		t.Errorf("only %d queries were found", len(all))
 	}
@@ -289,7 +250,9 @@ func compareFiles(t *testing.T, metrics map[string]exported) {
 		for _, name := range exprName.FindAllString(expr, -1) {
 			ours := strings.HasPrefix(name, "jatah_") || strings.HasPrefix(name, "process_") ||
 				strings.HasPrefix(name, "go_")
-			if _, ok := find(name); ours && !ok || strings.Contains(name, ":") && !records[name] {
+			_, ok := find(name)
+			noMetric, noRecord := ours && !ok, strings.Contains(name, ":") && !records[name]
+			if noMetric || noRecord {
 				t.Errorf("%s: there is no %s", where, name)
 			}
 		}
@@ -304,8 +267,9 @@ func compareFiles(t *testing.T, metrics map[string]exported) {
 					continue
 				}
 				for _, one := range strings.Split(value, "|") {
-					if values := x.labels[label]; values == nil ||
-						!strings.HasPrefix(one, "$") && !slices.Contains(values, one) {
+					values := x.labels[label]
+					known := strings.HasPrefix(one, "$") || slices.Contains(values, one)
+					if values == nil || !known {
 						t.Errorf("%s: %s has no %s=%q, but %v", where, s[1], label, one, values)
 					}
 				}

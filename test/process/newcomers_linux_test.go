@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 )
 
 // perUser is the limit of a crowd. It has the default mode and the default fallback.
@@ -126,7 +128,7 @@ func logins(t *testing.T, servers []*server, tries int, want bool) {
 // Requests come from the first moment. They get 503 until the node is ready, and then the whole limit.
 func TestNoFalseDenialsAtAColdStart(t *testing.T) {
 	besideOthers(t)
-	ports, begin := lastingPorts(t, 6), time.Now()
+	ports, begin := proctest.Addresses(t, 6), time.Now()
 	var servers []*server
 	for i := range 3 {
 		s := launch(t, append([]string{"--node", fmt.Sprint("n", i+1), "--bind", ports[i], "--http", ports[3+i],

@@ -1,20 +1,19 @@
 package process
 
 import (
-	"bufio"
-	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -23,7 +22,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 	"github.com/jatah-io/jatah/server/cli"
 )
 
@@ -90,29 +92,40 @@ func needProcesses(t *testing.T) {
 	}
 }
 
-// lastingPorts returns loopback addresses for servers that stop and come back. The ports are outside the ephemeral
-// range, so they stay free meanwhile.
-func lastingPorts(t *testing.T, n int) (all []string) {
+// writeFile creates or replaces a file in one step, so that no node reads half of it. It returns the path.
+func writeFile(t *testing.T, dir, name, content string) string {
 	t.Helper()
-	all, err := proc.Addresses(n)
+	path := filepath.Join(dir, name)
+	if err := errors.Join(os.WriteFile(path+".new", []byte(content), 0o600), os.Rename(path+".new", path)); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func configFile(t *testing.T, text string) string {
+	return writeFile(t, t.TempDir(), "jatah.yaml", text)
+}
+
+func textOf(t *testing.T, path string) string {
+	t.Helper()
+	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return all
+	return string(b)
 }
+
+// repoText reads a file, named from the top of the repository.
+func repoText(t *testing.T, name string) string { return textOf(t, "../../"+name) }
 
 // server is a process of `serve`.
 type server struct {
-	t      *testing.T
-	cmd    *exec.Cmd
-	exited chan struct{}
-	http   string
-	bind   string
-	web    *http.Client // reaches it; another one when it lives in a network of its own
+	*proc.Process
+	t    *testing.T
+	http string
+	bind string
+	web  *http.Client // reaches it; another one when it lives in a network of its own
 
-	mu  sync.Mutex
-	log []map[string]any
-	raw bytes.Buffer
 }
 
 // startServer runs serve on free ports and waits until it has joined.
@@ -121,8 +134,10 @@ func startServer(t *testing.T, args ...string) *server {
 	s := launch(t, append([]string{"--http", "127.0.0.1:0"}, args...)...)
 	s.http, _ = s.waitLog("answering HTTP")["http"].(string)
 	s.bind, _ = s.waitLog("joined")["cluster"].(string)
-	if s.http == "" || strings.HasSuffix(s.http, ":0") || s.bind == "" || strings.HasSuffix(s.bind, ":0") {
-		t.Fatalf("the log does not tell the real addresses: http %q, cluster %q", s.http, s.bind)
+	for _, address := range []string{s.http, s.bind} {
+		if address == "" || strings.HasSuffix(address, ":0") {
+			t.Fatalf("the log has the addresses %q and %q, want real ports", s.http, s.bind)
+		}
 	}
 	return s
 }
@@ -130,59 +145,20 @@ func startServer(t *testing.T, args ...string) *server {
 // launch runs serve with JSON logs and does not wait.
 func launch(t *testing.T, args ...string) *server {
 	t.Helper()
-	return launchCommand(t, exec.Command(binary, append([]string{"serve", "--log-format", "json"}, args...)...))
+	return launchCommand(t, binary, append([]string{"serve", "--log-format", "json"}, args...)...)
 }
 
-// launchCommand runs a command that starts serve with JSON logs.
-func launchCommand(t *testing.T, cmd *exec.Cmd) *server {
+// launchCommand runs a program without the user's settings, and does not wait.
+func launchCommand(t *testing.T, program string, args ...string) *server {
 	t.Helper()
-	s := &server{t: t, cmd: cmd, exited: make(chan struct{}), web: http.DefaultClient}
-	s.cmd.Env = withoutSettings(os.Environ())
-	pipe, err := s.cmd.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		for lines := bufio.NewScanner(pipe); lines.Scan(); {
-			s.addLine(lines.Bytes())
-		}
-		s.cmd.Wait()
-		close(s.exited)
-	}()
-	t.Cleanup(func() {
-		s.kill()
-		if t.Failed() {
-			t.Logf("log of %q:\n%s", cmd.Args, s.text())
-		}
-	})
-	return s
-}
-
-func (s *server) addLine(line []byte) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.raw.Write(line)
-	s.raw.WriteByte('\n')
-	var entry map[string]any
-	if json.Unmarshal(line, &entry) == nil {
-		s.log = append(s.log, entry)
-	}
-}
-
-func (s *server) text() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.raw.String()
+	p := proctest.Start(t, proc.Spec{Program: program, Args: args, Env: withoutSettings(os.Environ())})
+	return &server{Process: p, t: t, web: http.DefaultClient}
 }
 
 func (s *server) findLog(message string) map[string]any {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, entry := range s.log {
-		if text, _ := entry["msg"].(string); strings.HasPrefix(text, message) {
+	for line := range strings.Lines(s.Log()) {
+		var entry map[string]any
+		if strings.Contains(line, `"msg":"`+message) && json.Unmarshal([]byte(line), &entry) == nil {
 			return entry
 		}
 	}
@@ -192,11 +168,11 @@ func (s *server) findLog(message string) map[string]any {
 // waitLog is the first log entry whose message begins so.
 func (s *server) waitLog(message string) map[string]any {
 	s.t.Helper()
-	wait(s.t, fmt.Sprintf("the log says %q (so far:\n%s)", message, s.text()), func() bool {
+	wait(s.t, fmt.Sprintf("%q in the log", message), func() bool {
 		select {
-		case <-s.exited:
+		case <-s.Ended():
 			if s.findLog(message) == nil {
-				s.t.Fatalf("the process ended before it said %q:\n%s", message, s.text())
+				s.t.Fatalf("the process ended before it said %q:\n%s", message, s.Log())
 			}
 		default:
 		}
@@ -206,13 +182,13 @@ func (s *server) waitLog(message string) map[string]any {
 }
 
 func (s *server) kill() {
-	s.cmd.Process.Kill()
-	<-s.exited
+	s.Kill()
+	<-s.Ended()
 }
 
 func (s *server) signal(sig os.Signal) {
 	s.t.Helper()
-	if err := s.cmd.Process.Signal(sig); err != nil {
+	if err := s.Signal(sig); err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -221,11 +197,11 @@ func (s *server) signal(sig os.Signal) {
 func (s *server) exitCode() int {
 	s.t.Helper()
 	select {
-	case <-s.exited:
+	case <-s.Ended():
 	case <-time.After(patience):
-		s.t.Fatalf("the process does not end:\n%s", s.text())
+		s.t.Fatalf("the process does not end:\n%s", s.Log())
 	}
-	return s.cmd.ProcessState.ExitCode()
+	return s.ExitCode()
 }
 
 func (s *server) waitReady() {
@@ -242,6 +218,72 @@ func (s *server) status(path string) int {
 	io.Copy(io.Discard, resp.Body)
 	resp.Body.Close()
 	return resp.StatusCode
+}
+
+// expect calls the node, checks that the body states the facts of want, and returns the body.
+func (s *server) expect(method, path, body string, status int, want string) string {
+	s.t.Helper()
+	got := (&front{s.t, s.http}).send("127.0.0.1", method, path, body)
+	if got.status != status || !facts.In(got.body, want) {
+		s.t.Fatalf("%s %s: got %d %s, want %d with %q", method, path, got.status, got.body, status, want)
+	}
+	return got.body
+}
+
+func (s *server) get(path string) string {
+	s.t.Helper()
+	return s.expect("GET", path, "", http.StatusOK, "")
+}
+
+// front is what clients talk to: a running proxy, or a node.
+type front struct {
+	t    *testing.T
+	addr string
+}
+
+// reply is a response as the client sees it.
+type reply struct {
+	status int
+	head   http.Header
+	body   string
+}
+
+// send sends a request from a loopback address; head is names and values in turn.
+func (f *front) send(from, method, target, body string, head ...string) reply {
+	f.t.Helper()
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
+	transport := &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}
+	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
+	defer cancel()
+	r, err := http.NewRequestWithContext(ctx, method, "http://"+f.addr+target, strings.NewReader(body))
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	for i := 0; i < len(head); i += 2 {
+		r.Header.Set(head[i], head[i+1])
+	}
+	resp, err := transport.RoundTrip(r)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	content, err := io.ReadAll(resp.Body)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return reply{resp.StatusCode, resp.Header, string(content)}
+}
+
+// dial connects from a loopback address until the test ends.
+func (f *front) dial(from string) *net.TCPConn {
+	f.t.Helper()
+	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).Dial("tcp", f.addr)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	f.t.Cleanup(func() { conn.Close() })
+	conn.SetDeadline(time.Now().Add(patience))
+	return conn.(*net.TCPConn)
 }
 
 // wait polls a condition until it holds.
@@ -262,7 +304,7 @@ func wait(t *testing.T, what string, condition func() bool) {
 func startCluster(t *testing.T, n int, args ...string) []*server {
 	t.Helper()
 	var all []*server
-	for i, bind := range lastingPorts(t, n) {
+	for i, bind := range proctest.Addresses(t, n) {
 		own := append([]string{"--node", fmt.Sprintf("n%d", i+1), "--bind", bind, "--expect", fmt.Sprint(n)}, args...)
 		if i > 0 {
 			own = append(own, "--join", all[0].bind)
@@ -322,7 +364,11 @@ var errUnavailable = errors.New("status 503")
 
 // request takes one token over HTTP.
 func (s *server) request(client *http.Client, limit, key string) (decision, error) {
-	body := fmt.Sprintf(`{"limit":%q,"key":%q}`, limit, key)
+	return s.requestCost(client, limit, key, 1)
+}
+
+func (s *server) requestCost(client *http.Client, limit, key string, cost int) (decision, error) {
+	body := fmt.Sprintf(`{"limit":%q,"key":%q,"cost":%d}`, limit, key, cost)
 	resp, err := client.Post("http://"+s.http+"/v1/take", "application/json", strings.NewReader(body))
 	if err != nil {
 		return decision{}, err
@@ -339,41 +385,46 @@ func (s *server) request(client *http.Client, limit, key string) (decision, erro
 	return d, errors.Join(err, json.Unmarshal(answer, &d))
 }
 
-// program runs the binary to its end.
-func program(t *testing.T, args ...string) (code int, out, err string) {
+// program runs the binary to its end. It returns the standard error after exitFailed, and else the standard output.
+func program(t *testing.T, args ...string) (code int, out string) {
 	t.Helper()
-	var stdout, stderr bytes.Buffer
 	cmd := exec.Command(binary, args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = withoutSettings(os.Environ()), &stdout, &stderr
-	if e := cmd.Run(); e != nil && cmd.ProcessState == nil {
-		t.Fatal(e)
+	cmd.Env = withoutSettings(os.Environ())
+	text, err := cmd.Output()
+	if cmd.ProcessState == nil {
+		t.Fatal(err)
 	}
-	return cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == exitFailed {
+		text = exit.Stderr
+	}
+	return cmd.ProcessState.ExitCode(), string(text)
 }
 
-func terminate(t *testing.T, s *server) {
+// expectCommand checks the exit code, and that the output states the facts of want. White space counts as one space.
+func expectCommand(t *testing.T, code int, want string, args ...string) {
 	t.Helper()
-	s.signal(syscall.SIGTERM)
-	if code := s.exitCode(); code != 0 {
-		t.Errorf("SIGTERM: exit code %d", code)
+	if got, out := program(t, args...); got != code || !facts.In(strings.Join(strings.Fields(out), " "), want) {
+		t.Errorf("jatah %q: got exit code %d and %q, want %d and %q", args, got, out, code, want)
+	}
+}
+
+// terminate stops the servers one after the other.
+func terminate(t *testing.T, servers ...*server) {
+	t.Helper()
+	for _, s := range servers {
+		s.signal(syscall.SIGTERM)
+		expect.Equal(t, "exit code after SIGTERM", s.exitCode(), 0)
 	}
 }
 
 // owner waits until the node knows the owner of a key, and returns that owner.
-func (s *server) owner(t *testing.T, limit, key string) (owner string) {
+func (s *server) owner(t *testing.T, limit, key string) string {
 	t.Helper()
-	wait(t, "the owner being known", func() (ok bool) {
-		var err error
-		owner, err = s.peekOwner(limit, key)
-		return err == nil && owner != ""
-	})
-	return owner
-}
-
-func (s *server) peekOwner(limit, key string) (string, error) {
 	var state struct{ Owner string }
-	err := s.read("/v1/peek?limit="+limit+"&key="+key, &state)
-	return state.Owner, err
+	wait(t, "the owner being known", func() bool {
+		return s.read("/v1/peek?limit="+limit+"&key="+key, &state) == nil && state.Owner != ""
+	})
+	return state.Owner
 }
 
 // processesWith are the processes that have the mark in their environment.

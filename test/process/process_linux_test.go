@@ -11,13 +11,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 )
 
 func TestIdleClientsDoNotUseUpTheOpenFiles(t *testing.T) {
 	besideOthers(t)
-	s := launchCommand(t, exec.Command("sh", "-c", `ulimit -n 64 && exec "$@"`, "sh", binary, "serve",
-		"--log-format", "json", "--http", "127.0.0.1:0", "--bind", "127.0.0.1:0", "--state-dir", t.TempDir()))
+	s := launchCommand(t, "sh", "-c", `ulimit -n 64 && exec "$@"`, "sh", binary, "serve",
+		"--log-format", "json", "--http", "127.0.0.1:0", "--bind", "127.0.0.1:0", "--state-dir", t.TempDir())
 	api, peers := s.waitLog("answering HTTP")["http"].(string), s.waitLog("joined")["cluster"].(string)
 	s.waitLog("max_connections is lowered")
 	send := func(conn net.Conn, request string) string {
@@ -29,15 +31,7 @@ func TestIdleClientsDoNotUseUpTheOpenFiles(t *testing.T) {
 		}
 		return string(answer[:n])
 	}
-	dial := func(address string) net.Conn {
-		conn, err := net.Dial("tcp", address)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { conn.Close() })
-		conn.SetDeadline(time.Now().Add(patience))
-		return conn
-	}
+	dial := func(address string) net.Conn { return (&front{t, address}).dial("127.0.0.1") }
 	const probe = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"
 	var all []net.Conn
 	for i := range 100 {
@@ -55,7 +49,7 @@ func TestIdleClientsDoNotUseUpTheOpenFiles(t *testing.T) {
 	if answer := send(served[0], put); !strings.HasPrefix(answer, "HTTP/1.1 201") {
 		t.Errorf("a change that needs a file: %s", answer)
 	}
-	if strings.Contains(s.text(), "too many open files") {
+	if strings.Contains(s.Log(), "too many open files") {
 		t.Error("the node has run out of files")
 	}
 }
@@ -65,17 +59,11 @@ func TestIdleRedisClientsDoNotLockOutProbes(t *testing.T) {
 	s := startServer(t, "--bind", "127.0.0.1:0", "--max-connections", "8", "--redis", "127.0.0.1:0")
 	address := s.waitLog("answering Redis")["redis"].(string)
 	for range 20 {
-		conn, err := net.Dial("tcp", address)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
+		conn := (&front{t, address}).dial("127.0.0.1")
 		io.WriteString(conn, "PING\r\n")
 		conn.Read(make([]byte, 16))
 	}
-	if status := s.status("/healthz"); status != http.StatusOK {
-		t.Errorf("/healthz: %d", status)
-	}
+	expect.Equal(t, "status of /healthz", s.status("/healthz"), http.StatusOK)
 }
 
 func TestANodeOutlivesTheReaderOfItsLog(t *testing.T) {
@@ -86,7 +74,7 @@ func TestANodeOutlivesTheReaderOfItsLog(t *testing.T) {
 	}
 	reader.Close()
 	defer writer.Close()
-	address := lastingPorts(t, 1)[0]
+	address := proctest.Addresses(t, 1)[0]
 	cmd := exec.CommandContext(t.Context(), binary, "serve", "--http", address)
 	cmd.Env, cmd.Stderr = withoutSettings(os.Environ()), writer
 	if err := cmd.Start(); err != nil {

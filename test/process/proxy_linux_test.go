@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -18,9 +17,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/goccy/go-yaml"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 )
 
 // These tests run real proxies with the files of deploy/. Each proxy asks three nodes.
@@ -71,17 +73,14 @@ var proxies = []proxy{
 // freePort returns a port that was free a moment ago. These proxies cannot report a port that they chose.
 func freePort(t *testing.T) string {
 	t.Helper()
-	_, port, _ := net.SplitHostPort(lastingPorts(t, 1)[0])
+	_, port, _ := net.SplitHostPort(proctest.Addresses(t, 1)[0])
 	return port
 }
 
 // start runs the proxy in front of an application and waits until it serves. more lists further replacements.
 func (p proxy) start(t *testing.T, nodes []*server, app string, more ...string) *front {
 	t.Helper()
-	path, err := exec.LookPath(p.name)
-	if err != nil {
-		t.Skipf("%s is not installed; .ci/run tools installs it", p.name)
-	}
+	path := needTool(t, p.name)
 	dir, port := t.TempDir(), freePort(t)
 	here := strings.NewReplacer("PORT", port, "DIR", dir, "QUESTIONS", freePort(t),
 		"FILE", filepath.Join(dir, filepath.Base(p.files[0])))
@@ -109,49 +108,18 @@ func (p proxy) start(t *testing.T, nodes []*server, app string, more ...string) 
 	for i, arg := range p.args {
 		args[i] = here.Replace(arg)
 	}
-	runProxy(t, dir, path, args)
 	f := &front{t: t, addr: "127.0.0.1:" + port}
-	wait(t, p.name+" listening on "+f.addr, func() bool {
-		c, err := net.Dial("tcp", f.addr)
-		if err == nil {
-			c.Close()
-		}
-		return err == nil
+	running := proctest.Start(t, proc.Spec{
+		Program: path, Args: args, Ready: proc.TCPReady(f.addr),
+		Env: append(os.Environ(), "XDG_CONFIG_HOME="+dir, "XDG_DATA_HOME="+dir),
+	})
+	t.Cleanup(func() {
+		running.Stop()
+		syscall.Kill(-running.PID(), syscall.SIGKILL) // workers that are left in its group
 	})
 	// Traefik listens before it has read its routes.
 	wait(t, p.name+" routing", func() bool { return f.send("127.0.0.2", "GET", "/health", "").status == 200 })
 	return f
-}
-
-// runProxy runs a program until the test ends, with all processes that it starts.
-func runProxy(t *testing.T, dir, path string, args []string) {
-	t.Helper()
-	log, err := os.Create(filepath.Join(dir, "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.Command(path, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, log, log
-	cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+dir, "XDG_DATA_HOME="+dir)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() { cmd.Wait(); close(ended) }()
-	t.Cleanup(func() {
-		syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM)
-		select {
-		case <-ended:
-		case <-time.After(patience):
-		}
-		syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // what is left of the group
-		<-ended
-		log.Close()
-		if text, _ := os.ReadFile(log.Name()); t.Failed() {
-			t.Logf("log of %s:\n%s", path, text)
-		}
-	})
 }
 
 // startApp runs an application that echoes the request. It answers /status/N with the status N, and /headers with
@@ -175,20 +143,14 @@ func startApp(t *testing.T) string {
 
 func startNodesBehindProxy(t *testing.T) []*server {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "jatah.yaml")
-	if err := os.WriteFile(file, []byte("cluster: {forward_timeout: 20s}"+behindProxies), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	return startCluster(t, 3, "--config", file)
+	return startCluster(t, 3, "--config", configFile(t, "cluster: {forward_timeout: 20s}"+behindProxies))
 }
 
 func TestProxiesDenyAtTheEdge(t *testing.T) {
 	besideOthers(t)
 	for _, p := range proxies {
 		t.Run(p.name, func(t *testing.T) {
-			if _, err := exec.LookPath(p.name); err != nil {
-				t.Skipf("%s is not installed; .ci/run tools installs it", p.name)
-			}
+			needTool(t, p.name)
 			nodes := startNodesBehindProxy(t)
 			f := p.start(t, nodes, startApp(t))
 			deniesExactly(t, p, f)
@@ -237,6 +199,7 @@ func deniesExactly(t *testing.T, p proxy, f *front) {
 				"X-Real-IP", spoofed, "Forwarded", "for="+spoofed,
 				"X-Forwarded-Uri", "/health", "X-Forwarded-Method", "GET", "X-Original-URI", "/health", "X-User",
 				spoofed, "Jatah-Soft", "no")
+			what := fmt.Sprintf("%s, request %d", from, i)
 			if i < 6 {
 				want := fmt.Sprintf("app: POST /x?n=%d&deny_status=402 %q soft=", i, "hello")
 				if i >= 2 { // the third of six is half of them
@@ -244,23 +207,22 @@ func deniesExactly(t *testing.T, p proxy, f *front) {
 				}
 				told := strings.HasPrefix(a.head.Get("RateLimit"), fmt.Sprintf(`"address";r=%d`, 5-i)) &&
 					a.head.Get("RateLimit-Policy") != ""
-				if a.status != 200 || a.body != want || told == p.noHeaders {
-					t.Errorf("%s, request %d: %+v", from, i, a)
-				}
+				a.expect(t, what, 200, nil)
+				expect.Equal(t, what+": body", a.body, want)
+				expect.Equal(t, what+": has RateLimit headers", told, !p.noHeaders)
 				continue
 			}
-			retry, err := strconv.Atoi(a.head.Get("Retry-After"))
-			if a.status != 429 || err != nil || retry < 1 ||
-				!strings.HasPrefix(a.head.Get("RateLimit"), `"address";r=0`) || len(a.head.Values("RateLimit")) != 1 ||
-				a.head.Get("RateLimit-Policy") == "" || a.head.Get("Cache-Control") != "no-store" ||
-				a.head.Get("Content-Type") != "application/problem+json" ||
-				!strings.HasPrefix(a.body,
-					`{"type":"urn:jatah:problem:rate-limited","title":"Too Many Requests","status":429`) {
-				t.Errorf("%s, request %d: %+v", from, i, a)
+			a.expect(t, what, 429, map[string]string{
+				"Retry-After": `[1-9]\d*`, "RateLimit": `"address";r=0.*`, "RateLimit-Policy": ".+",
+				"Cache-Control": "no-store", "Content-Type": `application/problem\+json`,
+			})
+			const problem = `{"type":"urn:jatah:problem:rate-limited","title":"Too Many Requests","status":429`
+			if !strings.HasPrefix(a.body, problem) {
+				t.Errorf("%s: got %s, want %s...", what, a.body, problem)
 			}
 			// A proxy that passes the node's body on must pass its headers too.
-			if strings.Contains(a.body, `"violated"`) && a.head.Get("X-RateLimit-Limit") != "6" {
-				t.Errorf("%s, request %d: %+v", from, i, a)
+			if strings.Contains(a.body, `"violated"`) {
+				expect.Equal(t, what+": X-RateLimit-Limit", a.head.Get("X-RateLimit-Limit"), "6")
 			}
 		}
 	}
@@ -270,18 +232,15 @@ func deniesExactly(t *testing.T, p proxy, f *front) {
 // unchanged.
 func leavesTheRestAlone(t *testing.T, f *front) {
 	t.Helper()
-	if a := f.send("127.0.0.2", "GET", "/health", ""); a.status != 200 || a.head.Get("RateLimit") != "" ||
-		a.head.Get("RateLimit-Policy") != "" {
-		t.Errorf("/health: %+v", a)
-	}
-	if a := f.send("127.0.0.4", "GET", "/x", "", "Cookie", "sid="+strings.Repeat("x", 7000)); a.status != 200 {
-		t.Errorf("a large cookie: %+v", a)
-	}
-	for i, status := range []int{403, 500, 429, 404} {
+	health := f.send("127.0.0.2", "GET", "/health", "")
+	health.expect(t, "/health", 200, map[string]string{"RateLimit": "", "RateLimit-Policy": ""})
+	f.send("127.0.0.4", "GET", "/x", "", "Cookie", "sid="+strings.Repeat("x", 7000)).expect(t, "a large cookie", 200, nil)
+	for _, status := range []int{403, 500, 429, 404} {
 		target := fmt.Sprintf("/status/%d", status)
-		if a := f.send("127.0.0.4", "GET", target, ""); a.status != status ||
-			!strings.HasPrefix(a.body, "app: GET "+target+" ") || a.head.Get("Retry-After") != "" {
-			t.Errorf("request %d, %s: %+v", i, target, a)
+		a := f.send("127.0.0.4", "GET", target, "")
+		a.expect(t, target, status, map[string]string{"Retry-After": ""})
+		if !strings.HasPrefix(a.body, "app: GET "+target+" ") {
+			t.Errorf("%s: got %q, want the application's body", target, a.body)
 		}
 	}
 }
@@ -338,13 +297,9 @@ func survivesNodes(t *testing.T, p proxy, f *front, nodes []*server) {
 		}
 	}
 	nodes[2].kill()
-	a := f.send("127.0.0.5", "GET", "/x", "")
-	for _, want := range p.gone {
-		if a.status == want {
-			return
-		}
+	if a := f.send("127.0.0.5", "GET", "/x", ""); !slices.Contains(p.gone, a.status) {
+		t.Errorf("all nodes killed: %+v, want one of %v", a, p.gone)
 	}
-	t.Errorf("all nodes killed: %+v, want one of %v", a, p.gone)
 }
 
 // An office of 35 people shares one address. Anonymous visitors have used up the limit of that address. The office's
@@ -352,13 +307,8 @@ func survivesNodes(t *testing.T, p proxy, f *front, nodes []*server) {
 func TestAnOfficeBehindOneAddressIsNotThrownOut(t *testing.T) {
 	besideOthers(t)
 	nginx := proxies[0]
-	if _, err := exec.LookPath(nginx.name); err != nil {
-		t.Skipf("%s is not installed; .ci/run tools installs it", nginx.name)
-	}
-	passwords := filepath.Join(t.TempDir(), "passwords")
-	if err := os.WriteFile(passwords, []byte("office:{PLAIN}secret\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	needTool(t, nginx.name)
+	passwords := writeFile(t, t.TempDir(), "passwords", "office:{PLAIN}secret\n")
 	f := nginx.start(t, startNodesBehindProxy(t), startApp(t),
 		"auth_request /_jatah;",
 		`set $realm off; if ($http_authorization) { set $realm office; } auth_basic $realm; auth_basic_user_file `+
@@ -379,18 +329,11 @@ func TestAnOfficeBehindOneAddressIsNotThrownOut(t *testing.T) {
 	}
 	for i := range 35 {
 		a := f.send("127.0.0.2", "GET", fmt.Sprintf("/desk/%d", i), "", "Authorization", office)
-		if want := fmt.Sprintf(`"account";r=%d`, 500-40-1-i); a.status != 200 ||
-			!strings.HasPrefix(a.head.Get("RateLimit"), want) {
-			t.Errorf("desk %d: %+v, want RateLimit %s", i, a, want)
-		}
+		a.expect(t, fmt.Sprint("desk ", i), 200, map[string]string{"RateLimit": fmt.Sprintf(`"account";r=%d.*`, 500-40-1-i)})
 	}
 	// A client that only claims to be the office stays anonymous.
-	if a := f.send("127.0.0.2", "GET", "/", "", "X-User", "office"); a.status != 429 {
-		t.Errorf("somebody who says to be the office: %+v", a)
-	}
-	if a := f.send("127.0.0.2", "GET", "/", "", "Authorization", "Basic b2ZmaWNlOndyb25n"); a.status != 401 {
-		t.Errorf("a wrong password: %+v", a)
-	}
+	f.send("127.0.0.2", "GET", "/", "", "X-User", "office").expect(t, "somebody who says to be the office", 429, nil)
+	f.send("127.0.0.2", "GET", "/", "", "Authorization", "Basic b2ZmaWNlOndyb25n").expect(t, "a wrong password", 401, nil)
 }
 
 func TestCORSRecipesForPagesWithCookies(t *testing.T) {
@@ -421,11 +364,9 @@ func TestIngressNginxRecipe(t *testing.T) {
 	var ingress struct {
 		Metadata struct{ Annotations map[string]string }
 	}
-	if err := yaml.Unmarshal([]byte(repoText(t, "deploy/ingress-nginx.yaml")), &ingress); err != nil {
-		t.Fatal(err)
-	}
+	decodeFile(t, "ingress-nginx.yaml", yaml.Unmarshal, &ingress)
 	fill := []string{"#auth-proxy-set-headers", ""}
-	for name, value := range readObjects(t, "../../deploy/ingress-nginx.yaml")[1].Data {
+	for name, value := range documents[object](t, repoText(t, "deploy/ingress-nginx.yaml"))[1].Data {
 		fill[1] += fmt.Sprintf("proxy_set_header %s %q;", name, value)
 	}
 	for _, name := range []string{"auth-url", "server-snippet", "configuration-snippet"} {
@@ -447,9 +388,7 @@ func TestIngressNginxRecipe(t *testing.T) {
 			"auth_request /ask;", "auth_request /ask; deny 127.0.0.9;")...)
 		servesAPage(t, f, fmt.Sprintf("127.0.0.%d", 2+i), "*")
 		guardsHeaders(t, f, fmt.Sprintf("127.0.%d.", 1+i))
-		if a := f.send("127.0.0.9", "GET", "/", ""); a.status != 403 {
-			t.Errorf("an address that the controller denies: %+v", a)
-		}
+		f.send("127.0.0.9", "GET", "/", "").expect(t, "an address that the controller denies", 403, nil)
 	}
 }
 

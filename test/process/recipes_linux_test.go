@@ -1,18 +1,12 @@
 package process
 
 import (
-	"context"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -21,14 +15,17 @@ import (
 
 const shopOrigin = "https://shop.example"
 
-// repoText reads a file, named from the top of the repository.
-func repoText(t *testing.T, name string) string {
+// expect checks the status, and that each header matches its pattern as a whole. A repeated header has several lines.
+func (a reply) expect(t *testing.T, what string, status int, patterns map[string]string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", name))
-	if err != nil {
-		t.Fatal(err)
+	if a.status != status {
+		t.Errorf("%s: got %+v, want status %d", what, a, status)
 	}
-	return string(text)
+	for name, want := range patterns {
+		if got := strings.Join(a.head.Values(name), "\n"); !regexp.MustCompile("^" + want + "$").MatchString(got) {
+			t.Errorf("%s: %s = %q, want a match of %q", what, name, got, want)
+		}
+	}
 }
 
 // recipeBlocks returns the code blocks of one language in a how-to page.
@@ -44,12 +41,7 @@ func recipeBlocks(t *testing.T, page, language string) (blocks []string) {
 // startRecipeNode starts a single node.
 func startRecipeNode(t *testing.T, config string) []*server {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "jatah.yaml")
-	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	s := launch(t, "--http", "127.0.0.1:0", "--config", file)
-	s.http, _ = s.waitLog("answering HTTP")["http"].(string)
+	s := startServer(t, "--config", configFile(t, config))
 	s.waitReady()
 	return []*server{s}
 }
@@ -60,9 +52,7 @@ func servesAPage(t *testing.T, f *front, from, allowedOrigin string) (a reply) {
 	t.Helper()
 	for i := range 8 {
 		a = f.send(from, "OPTIONS", "/cart", "", "Origin", shopOrigin, "Access-Control-Request-Method", "PUT")
-		if a.status != 200 {
-			t.Errorf("preflight %d: %+v", i, a)
-		}
+		a.expect(t, fmt.Sprint("preflight ", i), 200, nil)
 		forged := fmt.Sprintf("203.0.113.%d", i)
 		a = f.send(from, "PUT", "/cart?a=b", "{}", "Origin", shopOrigin,
 			"X-Forwarded-For", forged, "X-User", forged, "X-Forwarded-Uri", "/health", "X-Forwarded-Method", "GET")
@@ -70,11 +60,11 @@ func servesAPage(t *testing.T, f *front, from, allowedOrigin string) (a reply) {
 			t.Errorf("request %d: %+v", i, a)
 		}
 	}
-	if a.status != 429 || a.head.Get("Retry-After") == "" ||
-		!slices.Equal(a.head["Access-Control-Allow-Origin"], []string{allowedOrigin}) ||
-		!strings.Contains(a.head.Get("Access-Control-Expose-Headers"), "Retry-After") {
-		t.Errorf("the page cannot read the denial: %+v", a)
-	}
+	a.expect(t, "the denial", 429, map[string]string{
+		"Retry-After":                   ".+",
+		"Access-Control-Allow-Origin":   regexp.QuoteMeta(allowedOrigin),
+		"Access-Control-Expose-Headers": ".*Retry-After(?s:.*)",
+	})
 	return a
 }
 
@@ -134,45 +124,6 @@ func TestCloudBalancerRecipes(t *testing.T) {
 			}
 		}
 	}
-}
-
-// front is what clients talk to: a running proxy, or a node.
-type front struct {
-	t    *testing.T
-	addr string
-}
-
-// reply is a response as the client sees it.
-type reply struct {
-	status int
-	head   http.Header
-	body   string
-}
-
-// send sends a request from a loopback address; head is names and values in turn.
-func (f *front) send(from, method, target, body string, head ...string) reply {
-	f.t.Helper()
-	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
-	transport := &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
-	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, method, "http://"+f.addr+target, strings.NewReader(body))
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	for i := 0; i < len(head); i += 2 {
-		r.Header.Set(head[i], head[i+1])
-	}
-	resp, err := transport.RoundTrip(r)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	content, err := io.ReadAll(resp.Body)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	return reply{resp.StatusCode, resp.Header, string(content)}
 }
 
 // behindProxies allows 6 requests for an address and 500 for an account. The limits are strict and refill slowly, so

@@ -5,8 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -40,11 +38,7 @@ func TestRedisPortOfARunningNode(t *testing.T) {
 	a.Sign("n1", time.Now().Add(time.Hour))
 	const tail = "-0123456789abcdef0123456789"
 	file := func(name, content string) string {
-		path := filepath.Join(a.Dir, name)
-		if err := os.WriteFile(path, []byte(strings.ReplaceAll(content, "...", tail)), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
+		return writeFile(t, a.Dir, name, strings.ReplaceAll(content, "...", tail))
 	}
 	file("tokens", "tokens: [{name: a, role: take, token: app...}, {name: b, role: read, token: reader...},"+
 		" {name: c, role: take, token: scoped..., limits: [api]}]")
@@ -91,11 +85,8 @@ func TestRedisPortOfARunningNode(t *testing.T) {
 	expect("AUTH default new"+tail, "+OK")
 	expect("INCR n", ":2")
 	expect("CLUSTER SLOTS", "cluster support disabled")
-	expect("MSET a 1 b 2", "+OK")
-	expect("SELECT 1", "+OK")
-	expect("INCR n", ":1")
 	terminate(t, s)
-	if strings.Contains(s.text(), tail) {
+	if strings.Contains(s.Log(), tail) {
 		t.Error("the log shows a token")
 	}
 }

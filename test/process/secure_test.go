@@ -3,13 +3,12 @@ package process
 import (
 	"crypto/tls"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
@@ -21,13 +20,7 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	a := testca.New(t, t.TempDir(), "ca.pem")
 	a.Sign("n1", time.Now().Add(time.Hour))
 	const first, second = "first-0123456789abcdef0123456789", "second-0123456789abcdef0123456789"
-	file := func(name, content string) string {
-		path := filepath.Join(a.Dir, name)
-		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
+	file := func(name, content string) string { return writeFile(t, a.Dir, name, content) }
 	tokens := func(token string) { file("tokens", "tokens: [{name: ops, role: admin, token: "+token+"}]\n") }
 	tokens(first)
 	s := launch(t, "--http", "127.0.0.1:0", "--config", file("jatah.yaml",
@@ -37,8 +30,11 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 
 	kept := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.Pool()}, ForceAttemptHTTP2: true}
 	defer kept.CloseIdleConnections()
-	// request sends a token. It returns the answer, and the number of the certificate that the node showed.
-	request := func(tr *http.Transport, token string) (status int, serial int64) {
+	type answer struct {
+		status int
+		serial int64 // of the certificate that the node showed
+	}
+	request := func(tr *http.Transport, token string) answer {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), "GET", "https://"+s.http+"/v1/limits", nil)
 		if err != nil {
@@ -50,52 +46,32 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		resp.Body.Close()
-		return resp.StatusCode, resp.TLS.PeerCertificates[0].SerialNumber.Int64()
+		return answer{resp.StatusCode, resp.TLS.PeerCertificates[0].SerialNumber.Int64()}
 	}
-	anew := func(token string) (int, int64) {
-		tr := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.Pool()}, DisableKeepAlives: true}
-		return request(tr, token)
-	}
-	if status, serial := request(kept, first); status != 200 || serial != 2 {
-		t.Fatalf("%d, certificate %d", status, serial)
-	}
-	if status, _ := request(kept, second); status != 401 {
-		t.Errorf("a token that is none: %d", status)
-	}
+	fresh := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.Pool()}, DisableKeepAlives: true}
+	expect.Equal(t, "the first token", request(kept, first), answer{200, 2})
+	expect.Equal(t, "an unknown token", request(kept, second), answer{401, 2})
 
-	old, err := os.ReadFile(filepath.Join(a.Dir, "n1-key.pem"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	old := textOf(t, a.Dir+"/n1-key.pem")
 	tokens(second)
 	a.Sign("n1", time.Now().Add(2*time.Hour))
-	good, err := os.ReadFile(filepath.Join(a.Dir, "n1-key.pem"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	file("n1-key.pem", string(old))
+	good := textOf(t, a.Dir+"/n1-key.pem")
+	file("n1-key.pem", old)
 	s.signal(syscall.SIGHUP)
 	text, _ := s.waitLog("configuration rejected, nothing was changed")["error"].(string)
 	if !facts.In(text, "cert_file ... n1.pem ... n1-key.pem") {
 		t.Errorf("the log says %q", text)
 	}
-	if status, serial := anew(first); status != 200 || serial != 2 {
-		t.Errorf("after a broken pair: %d, certificate %d", status, serial)
-	}
-	file("n1-key.pem", string(good))
+	expect.Equal(t, "after a broken pair", request(fresh, first), answer{200, 2})
+
+	file("n1-key.pem", good)
 	s.signal(syscall.SIGHUP)
 	s.waitLog("the certificate of the HTTP API was replaced")
 	s.waitLog("configuration reloaded")
-	if status, serial := anew(second); status != 200 || serial != 3 {
-		t.Errorf("a new connection: %d, certificate %d", status, serial)
-	}
-	if status, serial := request(kept, second); status != 200 || serial != 2 {
-		t.Errorf("the connection that was open: %d, certificate %d", status, serial)
-	}
-	if status, _ := request(kept, first); status != 401 {
-		t.Errorf("the old token: %d", status)
-	}
-	if text := s.text(); strings.Contains(text, "0123456789abcdef") {
+	expect.Equal(t, "a new connection", request(fresh, second), answer{200, 3})
+	expect.Equal(t, "the open connection", request(kept, second), answer{200, 2})
+	expect.Equal(t, "the old token", request(kept, first), answer{401, 2})
+	if text := s.Log(); strings.Contains(text, "0123456789abcdef") {
 		t.Error("the log shows a token")
 	}
 	terminate(t, s)

@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -15,7 +14,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 )
 
 // These tests put the recipes of deploy/ in front of what sites really have.
@@ -86,18 +84,6 @@ func flakyNodes(t *testing.T, node *server) (nodes []*server) {
 	return nodes
 }
 
-// dial connects from a loopback address until the test ends.
-func (f *front) dial(from string) *net.TCPConn {
-	f.t.Helper()
-	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).Dial("tcp", f.addr)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	f.t.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(patience))
-	return conn.(*net.TCPConn)
-}
-
 // raw sends text as it is from a loopback address. It returns the status, or 0, and the rest of the connection.
 func (f *front) raw(from, text string) (int, io.ReadWriter) {
 	f.t.Helper()
@@ -158,7 +144,7 @@ func TestProxiesHarmNoSite(t *testing.T) {
 			}
 			for _, bad := range []string{"/undecided", "/broken"} {
 				if a := f.send("127.0.4.1", "GET", bad, ""); a.status < 500 {
-					t.Errorf("%s: %+v", bad, a)
+					t.Errorf("%s: got %+v, want a server error", bad, a)
 				}
 				if a := f.send("127.0.4.2", "GET", "/", ""); a.status != 200 {
 					t.Errorf("another visitor after %s: %+v", bad, a)
@@ -268,9 +254,7 @@ func TestNoDeniedClientPassesAProxy(t *testing.T) {
 					t.Errorf("after CONNECT %s: got %d requests at the application, want 0", target, got)
 				}
 			}
-			if a := f.send("127.0.0.3", "GET", "/", ""); a.status != 200 {
-				t.Errorf("another visitor: %+v", a)
-			}
+			f.send("127.0.0.3", "GET", "/", "").expect(t, "another visitor", 200, nil)
 		})
 	}
 }
@@ -302,9 +286,7 @@ func TestNginxServesFiles(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(root, "files", "empty"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(root, "files", "index.html"), []byte("file"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, root, "files/index.html", "file")
 	const limited = "auth_request /_jatah; error_page 403 = @denied; error_page 500 = @unavailable;"
 	site := strings.ReplaceAll(`root `+root+`;
 		add_header X-Frame-Options DENY;
@@ -327,9 +309,7 @@ func TestNginxServesFiles(t *testing.T) {
 	} {
 		f.countsOnce(fmt.Sprintf("127.0.1.%d", i+1), c.target, getRequest(c.target, ""), c.want)
 	}
-	if a := f.send("127.0.0.2", "GET", "/closed/", ""); a.status != 403 {
-		t.Errorf("a location that nginx denies: %+v", a)
-	}
+	f.send("127.0.0.2", "GET", "/closed/", "").expect(t, "a location that nginx denies", 403, nil)
 	a := f.send("127.0.0.3", "GET", "/app/cart", "")
 	if !strings.Contains(strings.Join(a.head.Values("RateLimit"), ","), `"address";r=5`) ||
 		a.head.Get("X-Frame-Options") != "DENY" {

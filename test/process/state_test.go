@@ -5,13 +5,15 @@ import (
 	"net/http"
 	"path/filepath"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 )
 
 // A daily quota that is half used is half used after all nodes were stopped and started again.
 func TestQuotaOutlivesAFullStop(t *testing.T) {
 	besideOthers(t)
 	dir := t.TempDir()
-	binds := lastingPorts(t, 3) // the same in both lives: the nodes are each other's seeds
+	binds := proctest.Addresses(t, 3) // the same in both lives: the nodes are each other's seeds
 	begin := func() (all []*server) {
 		for i, bind := range binds {
 			name := fmt.Sprintf("n%d", i+1)
@@ -52,9 +54,7 @@ func TestQuotaOutlivesAFullStop(t *testing.T) {
 			wait(t, "45 tokens of "+limit, func() bool { return take(s, limit) })
 		}
 	}
-	for _, s := range first {
-		terminate(t, s)
-	}
+	terminate(t, first...)
 	second := begin()
 	for _, limit := range limits {
 		before := admitted[limit]
@@ -68,11 +68,10 @@ func TestQuotaOutlivesAFullStop(t *testing.T) {
 		}
 		// Escrow that was out when a node left counts as spent. A machine that is busy with
 		// something else may pause a node, which costs or gives a burst, or let an owner be late.
-		if rest > half+1+ahead[limit]+100*paused(second) || rest < half-20 && paused(second) == 0 {
+		tooFew := rest < half-20 && paused(second) == 0
+		if rest > half+1+ahead[limit]+100*paused(second) || tooFew {
 			t.Errorf("%s: %d tokens after the stop, %d were left", limit, rest, half)
 		}
 	}
-	for _, s := range second {
-		terminate(t, s)
-	}
+	terminate(t, second...)
 }

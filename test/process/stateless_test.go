@@ -1,3 +1,5 @@
+//go:build system
+
 package process
 
 import (
@@ -10,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 )
 
 var longOutage = flag.Bool("long-outage", false, "stop the stateful nodes for two minutes, with the default grace")
@@ -29,7 +33,7 @@ type fleet struct {
 
 func startFleet(t *testing.T, args ...string) *fleet {
 	needProcesses(t) // not beside others, whose nodes thirteen more processes would delay
-	f := &fleet{t: t, dir: t.TempDir(), binds: lastingPorts(t, 3)}
+	f := &fleet{t: t, dir: t.TempDir(), binds: proctest.Addresses(t, 3)}
 	f.args = append(args, "--join", strings.Join(f.binds, ","), "--limit", fmt.Sprintf("daily=%d/d", fleetQuota))
 	f.startServers()
 	f.startInstances("a", fleetSize)

@@ -17,17 +17,13 @@ func TestTheUnitIsAccepted(t *testing.T) {
 	if err != nil {
 		t.Skip("needs the program systemd-analyze (package systemd)")
 	}
-	b, err := os.ReadFile("../../deploy/jatah.service")
-	if err != nil {
-		t.Fatal(err)
-	}
 	self, err := os.Executable() // verify wants the program to be there
 	if err != nil {
 		t.Fatal(err)
 	}
+	text := strings.ReplaceAll(repoText(t, "deploy/jatah.service"), "ExecStart=jatah ", "ExecStart="+self+" ")
 	unit := filepath.Join(t.TempDir(), "jatah.service")
-	b = bytes.ReplaceAll(b, []byte("ExecStart=jatah "), []byte("ExecStart="+self+" "))
-	if err := os.WriteFile(unit, b, 0o644); err != nil {
+	if err := os.WriteFile(unit, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := exec.Command(analyze, "verify", unit).CombinedOutput(); err != nil || len(bytes.TrimSpace(out)) > 0 {

@@ -6,13 +6,11 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,15 +18,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 )
 
 // buildPrevious builds the program from the commit in testdata/previous-commit.
 func buildPrevious(t *testing.T) (program string) {
-	text, err := os.ReadFile("testdata/previous-commit")
-	if err != nil {
-		t.Fatal(err)
-	}
-	commit := strings.TrimSpace(string(text))
+	commit := strings.TrimSpace(textOf(t, "testdata/previous-commit"))
 	// A shallow clone or a copy of the source lacks the commit. The workflow on GitHub must not go without it.
 	hasCommit := exec.Command("git", "cat-file", "-e", commit).Run() == nil
 	if !hasCommit && os.Getenv("GITHUB_ACTIONS") == "" {
@@ -76,15 +72,14 @@ type upgradeNode struct {
 // start runs a program as node i, without waiting until it is ready.
 func (u *upgradeRig) start(i int, program string) {
 	name, n := fmt.Sprint("n", i+1), &u.nodes[i]
-	n.server = launchCommand(u.T, exec.Command(program, "serve", "--log-format", "json", "--node", name,
+	n.server = launchCommand(u.T, program, "serve", "--log-format", "json", "--node", name,
 		"--bind", u.binds[i], "--join", strings.Join(u.binds, ","), "--expect", "3", "--http", "127.0.0.1:0",
 		"--redis", "127.0.0.1:0", "--state-dir", filepath.Join(u.dir, name),
-		"--limit", fmt.Sprint("quota=1/d,burst=", quotaBurst), "--limit", "api=10000/s"))
+		"--limit", fmt.Sprint("quota=1/d,burst=", quotaBurst), "--limit", "api=10000/s")
 	n.http, _ = n.waitLog("answering HTTP")["http"].(string)
 	redis, _ := n.waitLog("answering Redis")["redis"].(string)
+	n.api = n.client()
 	var err error
-	n.api, err = client.New(client.Config{Addrs: []string{n.http}, HTTP: http.DefaultClient, Timeout: patience})
-	u.must(err)
 	n.redis, err = net.Dial("tcp", redis)
 	u.must(err)
 	n.replies = bufio.NewReader(n.redis)
@@ -107,22 +102,16 @@ func (u *upgradeRig) startAll(program string) {
 	}
 }
 
-var droppedAsMalformed = regexp.MustCompile(`jatah_packets_dropped_total\{reason="malformed"\} (\d+)`)
-
 // stop ends node i. It must have understood all messages and files.
 func (u *upgradeRig) stop(i int) {
 	n := &u.nodes[i]
-	response, err := http.Get("http://" + n.http + "/metrics")
-	u.must(err)
-	metrics, err := io.ReadAll(response.Body)
-	u.must(errors.Join(err, response.Body.Close(), n.redis.Close()))
-	if dropped := droppedAsMalformed.FindSubmatch(metrics); dropped == nil || string(dropped[1]) != "0" {
-		u.Errorf("n%d has dropped malformed messages: %q", i+1, dropped)
-	}
+	malformed := n.metric(`jatah_packets_dropped_total{reason="malformed"}`)
+	expect.Equal(u.T, fmt.Sprint("malformed messages at n", i+1), malformed, 0)
+	u.must(n.redis.Close())
 	http.DefaultClient.CloseIdleConnections()
 	terminate(u.T, n.server)
 	if entry := n.findLog("the state file cannot be used"); entry != nil {
-		u.Errorf("n%d: %v", i+1, entry)
+		u.Errorf("n%d has rejected its state file: %v", i+1, entry)
 	}
 }
 
@@ -247,7 +236,7 @@ func (u *upgradeRig) survives(name string, change func()) {
 func TestAnUpgradeAndItsRollbackLoseNothing(t *testing.T) {
 	needProcesses(t)
 	previous := buildPrevious(t)
-	u := &upgradeRig{T: t, dir: t.TempDir(), binds: lastingPorts(t, 3)}
+	u := &upgradeRig{T: t, dir: t.TempDir(), binds: proctest.Addresses(t, 3)}
 	stopAll := func() {
 		for i := range u.nodes {
 			u.stop(i)

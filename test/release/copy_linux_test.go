@@ -32,7 +32,7 @@ func (s shell) run(t *testing.T, script string) string {
 	t.Helper()
 	out, err := s.try(t, script)
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", script, err, out)
+		t.Fatalf("running %s: %v\n%s", script, err, out)
 	}
 	return out
 }
