@@ -118,8 +118,8 @@ func TestErrorsInTheLimitFlag(t *testing.T) {
 		"a=1/s,burst=5000000000":                   "limits.a ... more than 100 years",
 
 		"a=algorithm=concurrency":                 "limits.a ... max is 0",
-		"a=5/s,algorithm=concurrency,max=2":       "limits.a ... rate has no meaning",
-		"a=5/s,max=2":                             "limits.a ... max has no meaning",
+		"a=5/s,algorithm=concurrency,max=2":       "limits.a ... rate does not apply",
+		"a=5/s,max=2":                             "limits.a ... max does not apply",
 		"a=5/s,ttl=30s":                           "limits.a ... only the algorithm concurrency has a ttl",
 		"a=algorithm=concurrency,max=0":           "limits.a ... too small",
 		"a=algorithm=concurrency,max=1,ttl=never": "limits.a ... not a duration",

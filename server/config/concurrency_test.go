@@ -18,10 +18,10 @@ func TestThePlansOfAConcurrencyLimitHaveAMax(t *testing.T) {
 	for fields, says := range map[string]string{
 		jobs + "plans: {pro: {}}":                                             "`max: `",
 		jobs + "plans: {pro: {max: 0}}":                                       "too small",
-		jobs + "plans: {pro: {rate: 1/s}}":                                    "rate has no meaning",
+		jobs + "plans: {pro: {rate: 1/s}}":                                    "rate does not apply",
 		jobs + "plans: {a: {max: 3}}, overrides: [{key: k, plan: a, max: 3}]": "keep the plan, or the quota",
-		"rate: 1/s, plans: {pro: {max: 3}}":                                   "max has no meaning",
-		"rate: 1/s, overrides: [{key: k, rate: 2/s, max: 3}]":                 "max has no meaning",
+		"rate: 1/s, plans: {pro: {max: 3}}":                                   "max does not apply",
+		"rate: 1/s, overrides: [{key: k, rate: 2/s, max: 3}]":                 "max does not apply",
 	} {
 		_, err := mergeFile(file(fields))
 		expectError(t, fields, err, says)

@@ -19,7 +19,7 @@ func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 	apart := startWithSecret(t, dir, "n2", b, "--bind", place)
 	apart.waitReady() // if n1 reached it any sooner, it would simply join
 	writeFile(t, dir, "n2", b+"\n"+a)
-	entry := apart.waitLog("starting again, to join the older cluster")
+	entry := apart.waitLog("restarting to join the older cluster")
 	expect.Equal(t, "member in the log", entry["member"], "n1")
 	expect.Equal(t, "address in the log", entry["address"], any(old.bind))
 	wait(t, "two members being seen", func() bool { return len(old.members("alive")) == 2 })
@@ -40,7 +40,7 @@ func TestANodeThatStartsAgainHasWhatItWasGivenSince(t *testing.T) {
 	old.waitLog("secrets changed")
 	apart.waitLog("secrets changed")
 	between := startWithSecret(t, dir, "n3", c, "--bind", "127.0.0.1:0", "--join", old.bind+","+apart.bind)
-	apart.waitLog("starting again, to join the older cluster")
+	apart.waitLog("restarting to join the older cluster")
 	wait(t, "three members being seen", func() bool { return len(old.members("alive")) == 3 })
 	terminate(t, between, apart, old)
 }
