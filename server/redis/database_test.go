@@ -215,6 +215,7 @@ func TestWhereWholeDatabasesAreRejected(t *testing.T) {
 	})
 	inSpreadCluster(t, 1, Config{}, func(r *rig) {
 		r.dial(0).expect(`
+			FLUSHDB now -> ERR syntax error
 			EVAL return(redis.call('dbsize')) 1 k -> ERR with 'redis.cluster: true'...
 			MULTI -> OK
 			FLUSHDB -> ERR with 'redis.cluster: true'...`)

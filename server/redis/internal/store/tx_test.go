@@ -89,7 +89,9 @@ func compareKeys(t *testing.T, tx keyspace.Tx, model map[string]keyspace.Value) 
 	for cursor := tx.Scan(0, 3, visit); cursor != 0; {
 		cursor = tx.Scan(cursor, 3, visit)
 	}
-	expect.Equal(t, "keys of a scan", got, want)
+	if !maps.Equal(got, want) {
+		t.Fatalf("a scan finds %v, want %v", got, want)
+	}
 	expect.Equal(t, "visits", visits, len(want))
 	expect.Equal(t, "size", tx.Size(), len(want))
 }
