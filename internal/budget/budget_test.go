@@ -3,20 +3,18 @@ package budget
 import (
 	"math"
 	"sync"
-	"sync/atomic"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestBytesEndAtTheBound(t *testing.T) {
 	b := New(0, 100)
-	if !b.Take(Escrow, 95) || b.Take(Owned, 6) || !b.Take(Owned, 5) {
-		t.Errorf("%d bytes are taken, want 95 and 5 but not 6", b.Bytes())
-	}
+	expect.Equal(t, "takes", []bool{b.Take(Escrow, 95), b.Take(Owned, 6), b.Take(Owned, 5)}, []bool{true, false, true})
 	b.Add(Backups, 50)
 	b.Add(Escrow, -50)
-	if b.Bytes() != 100 || b.Part(Escrow) != 45 || b.Part(Owned) != 5 || b.Part(Backups) != 50 {
-		t.Errorf("%d are used: %d, %d, %d", b.Bytes(), b.Part(Escrow), b.Part(Owned), b.Part(Backups))
-	}
+	expect.Equal(t, "Bytes()", b.Bytes(), 100)
+	expect.Equal(t, "parts", []int64{b.Part(Escrow), b.Part(Owned), b.Part(Backups)}, []int64{45, 5, 50})
 	if b.Take(Escrow, 1) {
 		t.Error("what was added beyond the bound does not count")
 	}
@@ -24,9 +22,8 @@ func TestBytesEndAtTheBound(t *testing.T) {
 
 func TestKeysEndAtTheBound(t *testing.T) {
 	b := New(2, 0)
-	if !b.TakeKey(Records) || !b.TakeKey(Owned) || b.TakeKey(Records) || !b.Tight() {
-		t.Fatalf("%d keys, want 2 and a full budget", b.Keys())
-	}
+	expect.Equal(t, "takes", []bool{b.TakeKey(Records), b.TakeKey(Owned), b.TakeKey(Records)}, []bool{true, true, false})
+	expect.Equal(t, "Tight()", b.Tight(), true)
 	if b.AddKeys(Backups, 5); !b.TakeKey(Backups) || b.Keys() != 2 {
 		t.Error("the keys of a backup count")
 	}
@@ -48,30 +45,26 @@ func TestTightComesBeforeFull(t *testing.T) {
 // Two callers never get the same capacity. Capacity that is released can be used again.
 func TestBoundsHoldBesideOthers(t *testing.T) {
 	b := New(50, 1000)
-	var most atomic.Int64
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
+			var keys, bytes int64
 			for range 2000 {
 				if b.TakeKey(Records) {
-					if n := b.Keys(); n > 50 {
-						most.Store(n)
-					}
+					keys = max(keys, b.Keys())
 					b.AddKeys(Records, -1)
 				}
 				if b.Take(Permits, 300) {
-					if n := b.Bytes(); n > 1000 {
-						most.Store(n)
-					}
+					bytes = max(bytes, b.Bytes())
 					b.Add(Permits, -300)
 				}
 			}
+			expect.InRange(t, "most keys", keys, 0, 50)
+			expect.InRange(t, "most bytes", bytes, 0, 1000)
 		})
 	}
 	all.Wait()
-	if most.Load() != 0 || b.Keys() != 0 || b.Bytes() != 0 || b.Part(Permits) != 0 {
-		t.Errorf("at most %d; %d keys and %d bytes are left", most.Load(), b.Keys(), b.Bytes())
-	}
+	expect.Equal(t, "keys, bytes and bytes of permits", []int64{b.Keys(), b.Bytes(), b.Part(Permits)}, []int64{0, 0, 0})
 }
 
 func TestNoBudgetHasNoBounds(t *testing.T) {

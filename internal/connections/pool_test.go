@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 const mib = 1 << 20
@@ -66,9 +68,8 @@ func TestAFloodEvictsOnlyItself(t *testing.T) {
 				}
 				quiet = append(quiet, dial(p, HTTP, "10.0.0.1", "web"))
 				time.Sleep(grace + 1)
-				if s := p.Stats(); s.Bytes > s.MaxBytes || s.Open > int(p.maxConns) {
-					t.Errorf("%s: %+v", name, s)
-				}
+				expect.InRange(t, name+": bytes", p.Stats().Bytes, 0, p.Stats().MaxBytes)
+				expect.InRange(t, name+": open connections", p.Stats().Open, 0, int(p.maxConns))
 				for i, c := range quiet {
 					if c.Err() != nil {
 						t.Errorf("%s, at most %d: quiet connection %d is evicted", name, most, i)
@@ -171,12 +172,11 @@ func TestNothingIsLeftAfterAnyHistory(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		s := p.Stats()
-		if s.Bytes != 0 || s.Open != 0 || s.EvictedForMemory == 0 || p.closing != [ports]usage{} {
-			t.Errorf("%+v, closing %+v", s, p.closing)
-		}
-		if n := len(p.callers[HTTP]) + len(p.callers[Redis]) + len(p.callers[Cluster]); n > 0 {
-			t.Errorf("%d entries are left", n)
-		}
+		expect.Equal(t, "bytes", s.Bytes, 0)
+		expect.Equal(t, "open connections", s.Open, 0)
+		expect.Equal(t, "closing connections", p.closing, [ports]usage{})
+		expect.Equal(t, "some were evicted for memory", s.EvictedForMemory > 0, true)
+		expect.Equal(t, "callers left", len(p.callers[HTTP])+len(p.callers[Redis])+len(p.callers[Cluster]), 0)
 	})
 }
 
@@ -252,8 +252,6 @@ func TestAddressesAreCountedByNetworkAndThenForgotten(t *testing.T) {
 		}
 		time.Sleep(grace)
 		synctest.Wait()
-		if n := strings.Count(log.String(), "\n"); n != 1 {
-			t.Errorf("%d warnings in one second", n)
-		}
+		expect.Equal(t, "warnings in one second", strings.Count(log.String(), "\n"), 1)
 	})
 }

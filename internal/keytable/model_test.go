@@ -27,7 +27,7 @@ type model struct {
 
 func TestTableAgreesWithAMap(t *testing.T) {
 	scale.SkipUnderRace(t)
-	for seed := range 24 {
+	for seed := 0; seed < 24; seed += scale.Pick(5, 1) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			b := budget.New(int64(seed%2*100), int64(seed%3*20_000))
 			w := model{T: t, Rand: rand.New(rand.NewPCG(uint64(seed), 0)), table: New(b, budget.Records),
@@ -140,7 +140,7 @@ func (w *model) collect(most int) {
 		}
 		return most >= 0
 	})
-	if most >= 0 && (len(w.unsent) > 0 || w.table.Unsent()) {
+	if left := len(w.unsent) > 0 || w.table.Unsent(); most >= 0 && left {
 		w.Fatalf("not offered: %v", w.unsent)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 const keyLen = len("user:00000000")
@@ -81,8 +82,8 @@ func TestLargeRecords(t *testing.T) {
 	for _, size := range []int{3 << 20, 3<<20 + 1, 2 << 20, 1} {
 		var got Record
 		r.Data = slices.Repeat([]byte{7}, size)
-		if !table.Put(&r, false) || !table.Get("", r.Key, &got) || !slices.Equal(got.Data, r.Data) {
-			t.Errorf("got %d bytes of %d", len(got.Data), size)
+		if stored := table.Put(&r, false) && table.Get("", r.Key, &got); !stored || !slices.Equal(got.Data, r.Data) {
+			t.Errorf("got %d bytes (stored: %v), want the %d that were put", len(got.Data), stored, size)
 		}
 	}
 	if r.Key += "k"; table.Put(&r, true) {
@@ -133,12 +134,8 @@ func TestARuleForEachKeyCostsOnlyItsBytes(t *testing.T) {
 		r.Rule = fmt.Sprintf("%0*d", ruleLen, i)
 		table.Put(r, false)
 	}
-	if n := len(table.kinds.all); n > 20 {
-		t.Errorf("to find a rule takes up to %d steps", n)
-	}
-	if each := table.Bytes() / 20_000; each > int64(2*(keyLen+ruleLen+10)) {
-		t.Errorf("a record takes %d bytes", each)
-	}
+	expect.InRange(t, "steps to find a rule", len(table.kinds.all), 0, 20)
+	expect.InRange(t, "bytes of a record", table.Bytes()/20_000, 0, int64(2*(keyLen+ruleLen+10)))
 }
 
 // definition is the name of a limit that a request has brought along.

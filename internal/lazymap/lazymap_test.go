@@ -3,15 +3,17 @@ package lazymap
 import (
 	"maps"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestAMapIsMadeByItsFirstWrite(t *testing.T) {
 	var m Map[string, *int]
 	_, loaded := Load(&m, "a")
 	_, deleted := Delete(&m, "a")
-	if loaded || deleted || Len(&m) != 0 || len(maps.Collect(All(&m))) != 0 || m.table.Load() != nil {
-		t.Fatal("an empty map has a value, or takes memory")
-	}
+	expect.Equal(t, "an empty map has a value", loaded || deleted, false)
+	expect.Equal(t, "entries of an empty map", Len(&m)+len(maps.Collect(All(&m))), 0)
+	expect.Equal(t, "table of an empty map", m.table.Load(), nil)
 
 	one, two := new(1), new(2)
 	Store(&m, "a", one)

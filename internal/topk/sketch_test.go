@@ -9,6 +9,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -49,14 +50,15 @@ func TestSketchBounds(t *testing.T) {
 			s.Add(key, n)
 			model.add(key, n)
 		})
-		if len(s.slots) > k || len(s.index) != len(s.slots) || len(s.heap) != len(s.slots) {
-			t.Fatalf("k %d: %d slots, %d in the index, %d in the heap", k, len(s.slots), len(s.index), len(s.heap))
-		}
+		expect.InRange(t, "slots", len(s.slots), 1, k)
+		expect.Equal(t, "size of the index", len(s.index), len(s.slots))
+		expect.Equal(t, "size of the heap", len(s.heap), len(s.slots))
 		var sum int64
 		for pos, i := range s.heap {
 			x := &s.slots[i]
 			sum += x.count
-			if x.pos != uint32(pos) || s.index[x.key] != i || pos > 0 && s.at(uint32(pos-1)/2) > x.count {
+			belowParent := pos > 0 && s.at(uint32(pos-1)/2) > x.count
+			if linked := x.pos == uint32(pos) && s.index[x.key] == i; !linked || belowParent {
 				t.Fatalf("k %d: slot %d is out of place", k, i)
 			}
 		}
@@ -68,8 +70,8 @@ func TestSketchBounds(t *testing.T) {
 			if n < least || n > most {
 				t.Fatalf("k %d: %s counts %d, said to be from %d to %d", k, key, n, least, most)
 			}
-			if n > model.total()/int64(k) && !s.has(key) {
-				t.Fatalf("k %d: %s counts %d of %d and is not kept", k, key, n, model.total())
+			if n > sum/int64(k) && !s.has(key) {
+				t.Fatalf("k %d: %s counts %d of %d and is not kept", k, key, n, sum)
 			}
 		}
 	}
@@ -80,7 +82,7 @@ func TestRecentBounds(t *testing.T) {
 	scale.SkipUnderRace(t)
 	rng := seeded(t)
 	const nodes = 3
-	for round := range 5 {
+	for round := range scale.Pick(2, 5) {
 		var all []Summary
 		this, was := exact{}, exact{}
 		part := rng.Float64()
@@ -142,26 +144,17 @@ func TestRecentSamples(t *testing.T) {
 	rng := seeded(t)
 	r, model := NewRecent(0), exact{}
 	const ticks, each = 10, 50_000
-	taken := 0
 	for i := range ticks {
 		stream(rng, 1.5, 1000, each, 1, func(key string, n int64) {
 			model.add(key, n)
 			r.Note(key, n)
 		})
-		r.mu.Lock()
-		taken += Budget - r.left
-		r.mu.Unlock()
 		r.Tick(int64(i+1) * int64(100*time.Millisecond))
 	}
 	r.Note("large", 1_000_000)
 	s := r.Summary(int64(ticks) * int64(100*time.Millisecond))
-	if s.Sample < each/Budget/2 || s.Sample > 4*each/Budget*2 {
-		t.Errorf("one in %d is counted of %d in a tick", s.Sample, each)
-	}
-	if large := s.Items[0]; large.Key == "k0" && s.Find("large").Count != 1_000_000 ||
-		large.Key != "k0" && large.Count != 1_000_000 {
-		t.Errorf("the large one counts %d", s.Find("large").Count)
-	}
+	expect.InRange(t, "Sample", s.Sample, each/Budget/2, 4*each/Budget*2)
+	expect.Equal(t, "count of the large key", s.Find("large").Count, 1_000_000)
 	for i := range 5 { // the largest keys
 		key := fmt.Sprint("k", i)
 		n, x := model[key], s.Find(key)
@@ -172,9 +165,7 @@ func TestRecentSamples(t *testing.T) {
 	for range 40 { // After a quiet time, sampling ends.
 		r.Tick(int64(ticks) * int64(100*time.Millisecond))
 	}
-	if r.every.Load() != 1 {
-		t.Errorf("one in %d is counted at rest", r.every.Load())
-	}
+	expect.Equal(t, "sampling interval at rest", r.every.Load(), 1)
 }
 
 // Counts fade after one minute and are gone after two.
@@ -199,9 +190,7 @@ func TestRecentForgets(t *testing.T) {
 	if x := r.Summary(int64(time.Hour)); x.Items[0].Rate != 1 {
 		t.Errorf("60 in a minute: %v a second", x.Items[0].Rate)
 	}
-	if x := NewRecent(5).Summary(5); x.Span != time.Second || x.Items != nil || x.Floor != 0 {
-		t.Errorf("a new one says %+v", x)
-	}
+	expect.Equal(t, "first summary", NewRecent(5).Summary(5), Summary{Span: time.Second, Sample: 1})
 }
 
 // A million keys do not grow the sketch, and do not hide a heavy key.
@@ -219,15 +208,12 @@ func TestFloodOfKeys(t *testing.T) {
 		}
 	}
 	s := r.Summary(now)
-	if len(s.Items) > Keys || len(r.current.index) > Keys || cap(r.current.slots) > 2*Keys {
-		t.Errorf("%d keys are listed, %d kept, capacity for %d", len(s.Items), len(r.current.index), cap(r.current.slots))
-	}
-	if x := s.Items[0]; x.Key != "attacker" || x.Count < int64(n/100) || x.Count > int64(n/33) {
-		t.Errorf("first comes %.20q with %d; the attacker had %d", x.Key, x.Count, n/50)
-	}
-	if size := Keys * (unsafe.Sizeof(slot{}) + 4); size > 20<<10 {
-		t.Errorf("the slots of a sketch take %d bytes", size)
-	}
+	expect.InRange(t, "listed keys", len(s.Items), 1, Keys)
+	expect.InRange(t, "kept keys", len(r.current.index), 1, Keys)
+	expect.InRange(t, "capacity", cap(r.current.slots), 1, 2*Keys)
+	expect.Equal(t, "first key", s.Items[0].Key, "attacker")
+	expect.InRange(t, "its count", s.Items[0].Count, int64(n/100), int64(n/33))
+	expect.InRange(t, "size of the slots", Keys*(unsafe.Sizeof(slot{})+4), 0, 20<<10)
 }
 
 func TestCountsSaturate(t *testing.T) {
@@ -237,9 +223,7 @@ func TestCountsSaturate(t *testing.T) {
 		s.Add("b", math.MaxInt64)
 		s.Add("c", math.MaxInt64)
 	}
-	if s.Floor() != math.MaxInt64 {
-		t.Errorf("floor %d", s.Floor())
-	}
+	expect.Equal(t, "Floor()", s.Floor(), math.MaxInt64)
 	r := NewRecent(0)
 	for range 3 {
 		r.Note("a", math.MaxInt64)
@@ -247,24 +231,17 @@ func TestCountsSaturate(t *testing.T) {
 		r.Note("", -5)
 	}
 	m := Merge([]Summary{r.Summary(0), r.Summary(int64(Window) + 1), r.Summary(int64(Window) + 2)})
-	if len(m.Items) != 1 || m.Items[0].Count != math.MaxInt64 || m.Items[0].Error < 0 {
-		t.Errorf("%+v", m)
-	}
+	expect.Equal(t, "items", len(m.Items), 1)
+	expect.Equal(t, "Count", m.Items[0].Count, math.MaxInt64)
+	expect.InRange(t, "Error", m.Items[0].Error, 0, math.MaxInt64)
 }
 
 func TestCut(t *testing.T) {
-	s := Summary{Floor: 1, Items: []Item{{Key: "a", Count: 9}, {Key: "bb", Count: 5, Error: 3}, {Key: "c", Count: 4}}}
-	one := s
-	if one.Truncate(1, 1000); len(one.Items) != 1 || one.Floor != 8 {
-		t.Errorf("%+v", one)
-	}
-	small := s
-	if small.Truncate(3, 90); len(small.Items) != 2 || small.Floor != 4 {
-		t.Errorf("%+v", small)
-	}
-	all := s
-	if all.Truncate(5, 1000); len(all.Items) != 3 || all.Floor != 1 {
-		t.Errorf("%+v", all)
+	items := []Item{{Key: "a", Count: 9}, {Key: "bb", Count: 5, Error: 3}, {Key: "c", Count: 4}}
+	for _, c := range []struct{ keys, bytes, kept, floor int }{{1, 1000, 1, 8}, {3, 90, 2, 4}, {5, 1000, 3, 1}} {
+		s := Summary{Floor: 1, Items: items}
+		s.Truncate(c.keys, c.bytes)
+		expect.Equal(t, fmt.Sprintf("%+v", c), s, Summary{Floor: int64(c.floor), Items: items[:c.kept]})
 	}
 }
 

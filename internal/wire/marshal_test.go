@@ -35,14 +35,18 @@ type laterMessage struct {
 	Best  item
 }
 
+func decodesTo[T any](t *testing.T, b []byte, want T) {
+	t.Helper()
+	var got T
+	if err := Unmarshal(b, &got); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("Unmarshal = %+v, %v, want %+v", got, err, want)
+	}
+}
+
 func TestFieldsOfLaterVersionsAreSkipped(t *testing.T) {
 	first := laterItem{"a", -7, []byte("d"), []item{{Name: "x"}}, strings.Repeat("long", 5000)}
 	b := Marshal(laterMessage{[]laterItem{first, {Name: "b"}}, true, 2.5, item{Name: "y"}})
-	want := message{[]item{{"a", -7, []byte("d")}, {Name: "b"}}, true}
-	var got message
-	if err := Unmarshal(b, &got); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%+v, %v", got, err)
-	}
+	decodesTo(t, b, message{[]item{{"a", -7, []byte("d")}, {Name: "b"}}, true})
 	for n := range b {
 		if Unmarshal(b[:n], new(message)) == nil {
 			t.Errorf("%d of %d bytes pass", n, len(b))
@@ -52,11 +56,7 @@ func TestFieldsOfLaterVersionsAreSkipped(t *testing.T) {
 
 func TestFieldsThatAnEarlierVersionLacksAreZero(t *testing.T) {
 	b := Marshal(message{[]item{{"a", -7, []byte("d")}, {Name: "b"}}, true})
-	want := laterMessage{Items: []laterItem{{Name: "a", Age: -7, Data: []byte("d")}, {Name: "b"}}, Last: true}
-	var got laterMessage
-	if err := Unmarshal(b, &got); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%+v, %v", got, err)
-	}
+	decodesTo(t, b, laterMessage{Items: []laterItem{{Name: "a", Age: -7, Data: []byte("d")}, {Name: "b"}}, Last: true})
 }
 
 func TestUnknownFieldsArePassedOn(t *testing.T) {
@@ -118,10 +118,7 @@ func TestTaggedFieldsAreLeftOut(t *testing.T) {
 	if want := Marshal(struct{ A, B int }{1, 3}); !bytes.Equal(b, want) {
 		t.Errorf("wrote %x, want %x", b, want)
 	}
-	var got tagged
-	if err := Unmarshal(b, &got); err != nil || got != (tagged{1, 0, 3}) {
-		t.Errorf("%+v, %v", got, err)
-	}
+	decodesTo(t, b, tagged{1, 0, 3})
 }
 
 func FuzzUnmarshal(f *testing.F) {
@@ -129,12 +126,9 @@ func FuzzUnmarshal(f *testing.F) {
 	f.Add([]byte{GroupCode, 5, 0xdd, 0xff, 0xff, 0xff, 0xff})
 	f.Add(append([]byte{GroupCode, 0xe9, 7, 0x91}, bytes.Repeat([]byte{GroupCode}, 1000)...))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var got, again message
-		if Unmarshal(b, &got) != nil {
-			return
-		}
-		if err := Unmarshal(Marshal(got), &again); err != nil || !reflect.DeepEqual(got, again) {
-			t.Errorf("%+v came back as %+v, %v", got, again, err)
+		var got message
+		if Unmarshal(b, &got) == nil {
+			decodesTo(t, Marshal(got), got)
 		}
 	})
 }

@@ -2,8 +2,11 @@ package wire
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func writeSample(w *Writer) {
@@ -28,7 +31,7 @@ func TestValuesComeBackWithoutAllocation(t *testing.T) {
 	var r Reader
 	if n := testing.AllocsPerRun(10, func() {
 		if writeSample(&w); !readSample(&r, w.Bytes()) {
-			t.Fatalf("%x: %v", w.Bytes(), r.Err())
+			t.Fatalf("%x is not read back as the sample: %v", w.Bytes(), r.Err())
 		}
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
@@ -46,9 +49,9 @@ func TestCutInputFailsForGood(t *testing.T) {
 	for n := range w.Len() {
 		ok := readSample(&r, w.Bytes()[:n])
 		r.Fail(errors.New("a later error"))
-		if ok || !errors.Is(r.Err(), ErrMalformed) || r.More() || r.Uint() != 0 {
-			t.Errorf("%d of %d bytes: %v", n, w.Len(), r.Err())
-		}
+		expect.Equal(t, fmt.Sprint(n, " bytes: error"), r.Err(), ErrMalformed)
+		expect.Equal(t, fmt.Sprint(n, " bytes: success, More and Uint"), []any{ok, r.More(), r.Uint()},
+			[]any{false, false, uint64(0)})
 	}
 }
 

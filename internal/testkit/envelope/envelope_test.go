@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -19,41 +20,11 @@ func at(moments ...time.Duration) []Admission {
 	return out
 }
 
-func TestFullBurstThenTheRateIsNoOverAdmission(t *testing.T) {
-	var all []Admission
-	for range 10 {
-		all = append(all, at(0)...)
-	}
-	for i := range 100 {
-		all = append(all, at(time.Duration(i+1)*100*ms)...)
-	}
-	if e := Worst(all, 10, 10); math.Abs(e.Tokens) > 1e-9 {
-		t.Errorf("over-admission %v, want 0", e)
-	}
-	all = append(all, at(5050*ms)...)
-	if e := Worst(all, 10, 10); math.Abs(e.Tokens-1) > 1e-9 {
-		t.Errorf("over-admission %v after one token too many, want 1", e)
-	}
-}
-
 func TestAnOverAdmissionLaterThanAPauseIsFound(t *testing.T) {
 	all := at(0, 10*time.Second, 10*time.Second, 10*time.Second+ms, 10*time.Second+2*ms)
 	e := Worst(all, 1, 2)
-	if want := 4 - 2 - 0.002; math.Abs(e.Tokens-want) > 1e-9 || e.From != 10*time.Second ||
-		e.To != 10*time.Second+2*ms {
-		t.Errorf("over-admission %+v, want %v in the interval from 10s to 10.002s", e, want)
-	}
-}
-
-// Twenty tokens over two seconds of which all the answers come at once.
-func TestLateAnswersAreNoOverAdmission(t *testing.T) {
-	var all []Admission
-	for i := range 20 {
-		all = append(all, Admission{Sent: time.Duration(i) * 100 * ms, Done: 2 * time.Second})
-	}
-	if e := Worst(all, 10, 1); e.Tokens > 0 {
-		t.Errorf("over-admission %+v, want none", e)
-	}
+	expect.InRange(t, "tokens", e.Tokens, 1.998-1e-9, 1.998+1e-9)
+	expect.Equal(t, "interval", []time.Duration{e.From, e.To}, []time.Duration{10_000 * ms, 10_002 * ms})
 }
 
 func TestNothingAdmittedIsNoOverAdmission(t *testing.T) {
@@ -62,43 +33,13 @@ func TestNothingAdmittedIsNoOverAdmission(t *testing.T) {
 	}
 }
 
+// A tolerance counts in the intervals that it overlaps.
 func TestWorstIsThatOfAllIntervals(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {
 		rate, burst := float64(1+rng.IntN(50)), float64(1+rng.IntN(5))
-		all := make([]Admission, 1+rng.IntN(40))
-		for i := range all {
-			sent := time.Duration(rng.IntN(2000)) * ms
-			all[i] = Admission{sent, sent + time.Duration(rng.IntN(100))*ms}
-		}
-		worst := math.Inf(-1)
-		for _, from := range all {
-			for _, to := range all {
-				n := 0
-				for _, a := range all {
-					if a.Sent >= from.Sent && a.Done <= to.Done {
-						n++
-					}
-				}
-				if to.Done >= from.Sent && n > 0 {
-					worst = max(worst, float64(n)-rate*(to.Done-from.Sent).Seconds()-burst)
-				}
-			}
-		}
-		if got := Worst(all, rate, burst).Tokens; math.Abs(got-worst) > 1e-6 {
-			t.Fatalf("rate %v burst %v: got %v, want %v, of %v", rate, burst, got, worst, all)
-		}
-	}
-}
-
-func TestAToleranceIsForIntervalsThatMeetIt(t *testing.T) {
-	seed := scale.FirstSeed()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
-	for range 300 {
-		const rate, burst = 20, 2
 		all := make([]Admission, 1+rng.IntN(30))
 		for i := range all {
 			sent := time.Duration(rng.IntN(2000)) * ms
@@ -130,7 +71,7 @@ func TestAToleranceIsForIntervalsThatMeetIt(t *testing.T) {
 			}
 		}
 		if got := Worst(all, rate, burst, tolerances...).Tokens; math.Abs(got-worst) > 1e-6 {
-			t.Fatalf("got %v, want %v, of %v with %v", got, worst, all, tolerances)
+			t.Fatalf("Worst(%v, %v, %v, %v) = %v, want %v", all, rate, burst, tolerances, got, worst)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -36,8 +37,6 @@ func TestOnlyFieldsAtTheEndOfAGroupMayBeAdded(t *testing.T) {
 		"outside of groups": {append(bytes.Clone(old), 0), false},
 		"nothing":           {nil, false},
 	} {
-		if got := extends(c.now, old); got != c.want {
-			t.Errorf("%s: %v", name, got)
-		}
+		expect.Equal(t, name, extends(c.now, old), c.want)
 	}
 }

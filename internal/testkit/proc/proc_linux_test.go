@@ -3,6 +3,7 @@ package proc
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,15 +12,17 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
-func sleeper(t *testing.T) Spec {
+func shell(t *testing.T, script string) Spec {
 	t.Helper()
-	program, err := exec.LookPath("sleep")
+	program, err := exec.LookPath("sh")
 	if err != nil {
-		t.Skipf("needs sleep in PATH: %v", err)
+		t.Skipf("needs sh in PATH: %v", err)
 	}
-	return Spec{Program: program, Args: []string{"600"}, Dir: t.TempDir()}
+	return Spec{Program: program, Args: []string{"-c", script}, Dir: t.TempDir()}
 }
 
 func gone(t *testing.T, pid int) {
@@ -30,7 +33,7 @@ func gone(t *testing.T, pid int) {
 }
 
 func TestStopEndsTheProcess(t *testing.T) {
-	p, err := Start(t.Context(), sleeper(t))
+	p, err := Start(t.Context(), shell(t, "exec sleep 600"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,12 +52,8 @@ func TestStopEndsTheProcess(t *testing.T) {
 func TestAProcessThatNeverBecomesReadyIsEnded(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	never := errors.New("not yet")
-	program, err := exec.LookPath("sh")
-	if err != nil {
-		t.Skipf("needs sh in PATH: %v", err)
-	}
 	file := filepath.Join(t.TempDir(), "pid")
-	spec := Spec{Program: program, Args: []string{"-c", "echo $$ >" + file + "; exec sleep 600"}, Dir: t.TempDir()}
+	spec := shell(t, "echo $$ >"+file+"; exec sleep 600")
 	var pid int
 	spec.Ready = func(context.Context) error {
 		text, _ := os.ReadFile(file)
@@ -74,14 +73,10 @@ func TestAProcessThatNeverBecomesReadyIsEnded(t *testing.T) {
 }
 
 func TestAProcessThatEndsByItself(t *testing.T) {
-	program, err := exec.LookPath("sh")
-	if err != nil {
-		t.Skipf("needs sh in PATH: %v", err)
-	}
-	spec := Spec{Program: program, Args: []string{"-c", "echo no port; exit 3"}, Dir: t.TempDir()}
+	spec := shell(t, "echo no port; exit 3")
 	spec.Ready = func(context.Context) error { return errors.New("not yet") }
-	if _, err := Start(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "no port") ||
-		!strings.Contains(err.Error(), "exit status 3") {
+	_, err := Start(t.Context(), spec)
+	if text := fmt.Sprint(err); !strings.Contains(text, "no port") || !strings.Contains(text, "exit status 3") {
 		t.Errorf("error %v, want the exit status and what it said", err)
 	}
 	spec.Ready = nil
@@ -104,9 +99,7 @@ func TestAddressesDiffer(t *testing.T) {
 	for _, a := range addrs {
 		seen[a] = true
 	}
-	if len(seen) != 50 {
-		t.Errorf("%d different addresses of 50: %v", len(seen), addrs)
-	}
+	expect.Equal(t, "different addresses", len(seen), 50)
 }
 
 func TestParseCPU(t *testing.T) {

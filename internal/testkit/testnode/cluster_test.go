@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -26,9 +27,10 @@ func TestUsageOutlivesACrashAndARestart(t *testing.T) {
 		time.Sleep(10 * time.Second)
 
 		after, _ := c.Restart(1).Lookup("api")
-		if state, err := after.Peek(t.Context(), "k"); err != nil || state.Remaining != 6 || len(c.Nodes()) != 3 {
-			t.Errorf("%d nodes run, and the new one sees %+v, %v", len(c.Nodes()), state, err)
+		if state, err := after.Peek(t.Context(), "k"); err != nil || state.Remaining != 6 {
+			t.Errorf("Peek at the new node = %+v, %v, want 6 remaining", state, err)
 		}
+		expect.Equal(t, "running nodes", len(c.Nodes()), 3)
 	})
 }
 
@@ -38,8 +40,6 @@ func TestAFailedStartLeavesTheHostFree(t *testing.T) {
 		if _, err := c.TryOpen(1, jatah.Config{Limits: []jatah.Limit{{Name: "api"}}}); !errors.Is(err, jatah.ErrLimit) {
 			t.Fatalf("a limit without a rate: %v", err)
 		}
-		if name := c.Start(1, jatah.Config{}).Name(); name != "n1" {
-			t.Errorf("the node has the name %q", name)
-		}
+		expect.Equal(t, "name", c.Start(1, jatah.Config{}).Name(), "n1")
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // page is a log in a buffer, each line with the second in which it came.
@@ -47,13 +49,6 @@ func (p *page) read() []string {
 	return slices.Clone(p.lines)
 }
 
-func expect(t *testing.T, lines []string, want ...string) {
-	t.Helper()
-	if got := strings.Join(lines, "\n"); got != strings.Join(want, "\n") {
-		t.Errorf("the log has\n%s\nwant\n%s", got, strings.Join(want, "\n"))
-	}
-}
-
 // The first denial is logged at once and the others as a sum. No count is lost.
 func TestOneLineASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -66,9 +61,7 @@ func TestOneLineASecond(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		l.mu.Lock()
-		if len(l.recent) != 0 {
-			t.Errorf("%d limits are remembered", len(l.recent))
-		}
+		expect.Equal(t, "remembered limits", len(l.recent), 0)
 		l.mu.Unlock()
 		l.Note("api", "late", 0)
 		time.Sleep(time.Minute)
@@ -78,7 +71,7 @@ func TestOneLineASecond(t *testing.T) {
 				lines[i], lines[i+1] = lines[i+1], lines[i]
 			}
 		}
-		expect(t, lines,
+		expect.Equal(t, "log", lines, []string{
 			`0s msg=denied limit=api key="user 0" retry_after=2ms`,
 			`0s msg=denied limit=sms key=b retry_after=never`,
 			`1s msg=denied limit=api key="user 1" retry_after=2ms requests=41`,
@@ -87,7 +80,7 @@ func TestOneLineASecond(t *testing.T) {
 			`2s msg=denied limit=sms key=b retry_after=never requests=42`,
 			`3s msg=denied limit=api key="user 84" retry_after=2ms requests=16`,
 			`3s msg=denied limit=sms key=b retry_after=never requests=16`,
-			`1h0m2.4s msg=denied limit=api key=late retry_after=0s`)
+			`1h0m2.4s msg=denied limit=api key=late retry_after=0s`})
 	})
 }
 
@@ -105,13 +98,10 @@ func TestFloodsOfDenials(t *testing.T) {
 		}
 		wg.Wait()
 		time.Sleep(time.Minute)
-		if lines := p.read(); len(lines) != 2 || !strings.HasPrefix(lines[1], "10s ") ||
-			!strings.HasSuffix(lines[1], "requests=79999") {
-			t.Errorf("%q", lines)
+		if lines := p.read(); len(lines) != 2 || !regexp.MustCompile(`^10s .*requests=79999$`).MatchString(lines[1]) {
+			t.Errorf("log = %q, want a second line after 10s with requests=79999", lines)
 		}
-		if n := testing.AllocsPerRun(1000, func() { l.Note("api", "a", 0) }); n != 0 {
-			t.Errorf("a denial allocates %v times", n)
-		}
+		expect.Equal(t, "allocations of a denial", testing.AllocsPerRun(1000, func() { l.Note("api", "a", 0) }), 0)
 		time.Sleep(time.Minute)
 	})
 }
@@ -157,9 +147,9 @@ func TestAFloodOfDefinitionsSharesOneLine(t *testing.T) {
 		}
 		log.Note("api", "k", time.Second)
 		time.Sleep(3 * Interval)
-		expect(t, p.read()[manyLimits:],
+		expect.Equal(t, "log", p.read()[manyLimits:], []string{
 			"0s msg=denied limit=(inline) key=k retry_after=1s",
 			"0s msg=denied limit=api key=k retry_after=1s",
-			"1s msg=denied limit=(inline) key=k retry_after=1s requests=89")
+			"1s msg=denied limit=(inline) key=k retry_after=1s requests=89"})
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func window(name string, n int64, per time.Duration) *hybrid.KeyLimit {
@@ -137,9 +138,7 @@ func TestMergeTellsOfTheDenial(t *testing.T) {
 	o := Options{Legacy: true}
 	rendered(o, time.Minute, Item{window("burst", 100, time.Minute), denied(time.Minute)}).Merge(head, o)
 	got := show(head, "X-RateLimit-Limit", "X-RateLimit-Reset", "RateLimit-Limit", "Retry-After")
-	if got != "100 | 60 | 100 | 60" {
-		t.Error(got)
-	}
+	expect.Equal(t, "headers", got, "100 | 60 | 100 | 60")
 }
 
 func FuzzMembers(f *testing.F) {
@@ -149,8 +148,8 @@ func FuzzMembers(f *testing.F) {
 	f.Fuzz(func(t *testing.T, line string) {
 		var all []string
 		for name, m := range members(line) {
-			if m == "" || !strings.HasPrefix(m, strings.TrimRight(name, " \t")) || !strings.Contains(line, m) {
-				t.Fatalf("%q: name %q, member %q", line, name, m)
+			if inLine := m != "" && strings.Contains(line, m); !inLine || !strings.HasPrefix(m, strings.TrimRight(name, " \t")) {
+				t.Fatalf("got the member %q, want a part of %q that begins with %q", m, line, name)
 			}
 			param(m, ";r=")
 			all = append(all, m)
