@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -63,6 +64,9 @@ func TestBillingMonthsAgainstAWalkThroughTheDates(t *testing.T) {
 		}
 		dates := walkDates(zone, c.from, c.to)
 		for billingDay := 1; billingDay <= 31; billingDay++ {
+			if billingDay > 4 && billingDay < scale.Pick(28, 0) {
+				continue // every month has these days
+			}
 			rule := monthly(t, c.zone, billingDay)
 			first := 0
 			for i, next := range dates {
@@ -87,7 +91,8 @@ func checkMonth(t *testing.T, rule *Rule, days []dayStart, end int64) {
 			o, _ := rule.Take(&s, now, 1000)
 			left := time.Duration(end - now)
 			toldRight := o.Reset == left && rule.Wait(s, now, 1) == left && left <= rule.Retention()
-			if !toldRight || rule.Remaining(s, end-1) != 0 || rule.Remaining(s, end) != 1000 {
+			refillsAtEnd := rule.Remaining(s, end-1) == 0 && rule.Remaining(s, end) == 1000
+			if !toldRight || !refillsAtEnd {
 				t.Fatalf("%s at %v: %+v, want an end at %v", rule, time.Unix(0, now).UTC(), o, time.Unix(0, end).UTC())
 			}
 		}
@@ -131,14 +136,10 @@ func TestARefundStaysInItsBillingMonth(t *testing.T) {
 	taken := wall(t, "2023-02-27T23:00:00Z")
 	s := rule.Charge(State{}, taken, 400)
 	s = rule.Refund(s, taken+int64(time.Minute), 100, Taken{Ago: time.Minute})
-	if got := rule.Remaining(s, s.Updated); got != 700 {
-		t.Errorf("%d are left after a refund in the same month", got)
-	}
+	expect.Equal(t, "tokens after a refund in the same month", rule.Remaining(s, s.Updated), 700)
 	now := taken + int64(2*time.Hour)
 	s = rule.Refund(rule.Charge(s, now, 500), now, 300, Taken{Ago: 2 * time.Hour})
-	if got := rule.Remaining(s, now); got != 500 {
-		t.Errorf("%d are left after a refund for the month before", got)
-	}
+	expect.Equal(t, "tokens after a refund for the month before", rule.Remaining(s, now), 500)
 }
 
 func TestBillingDayInTheTextOfARule(t *testing.T) {
@@ -158,7 +159,7 @@ func TestBillingDayInTheTextOfARule(t *testing.T) {
 		{"1000/d" + fixed + ",calendar=day", 1},
 	} {
 		if _, err := Parse(fmt.Sprint(c.limit, ",billing_day=", c.day)); !errors.Is(err, ErrSpec) {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("%s with day %d: got %v, want ErrSpec", c.limit, c.day, err)
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"math"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func FuzzParse(f *testing.F) {
@@ -17,11 +19,14 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		k := newKey(t, r.String())
-		if k.rule.String() != r.String() || k.rule.Limit() != r.Limit() || k.rule.Retention() != r.Retention() {
-			t.Fatalf("%s is read back as %s", r, k.rule)
+		expect.Equal(t, "text after a round trip", k.rule.String(), r.String())
+		expect.Equal(t, "limit after a round trip", k.rule.Limit(), r.Limit())
+		expect.Equal(t, "retention after a round trip", k.rule.Retention(), r.Retention())
+		if k.charge(r.Limit()); r.PerSecond() == 0 {
+			return
 		}
-		if k.charge(r.Limit()); r.PerSecond() > 0 && (k.remaining() != 0 || k.reset() > r.Retention() &&
-			k.reset() != Never) {
+		outlastsRetention := k.reset() > r.Retention() && k.reset() != Never
+		if k.remaining() != 0 || outlastsRetention {
 			t.Fatalf("%s: all is used, but %d are left, and it is new in %v", r, k.remaining(), k.reset())
 		}
 	})

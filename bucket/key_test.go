@@ -33,10 +33,6 @@ func tens() []string {
 
 func source() *rand.Rand { return rand.New(rand.NewPCG(1, 1)) }
 
-func specMinute(algorithm string, n int64) Spec {
-	return Spec{Algorithm: algorithm, Rates: []Rate{Per(n, time.Minute)}}
-}
-
 func mustCompile(t testing.TB, s Spec) *Rule {
 	t.Helper()
 	r, err := Compile(s)
@@ -53,14 +49,16 @@ type key struct {
 	now   int64
 }
 
-func newKey(t testing.TB, text string) *key {
+func mustParse(t testing.TB, text string) *Rule {
 	t.Helper()
 	r, err := Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &key{rule: r, now: t0}
+	return r
 }
+
+func newKey(t testing.TB, text string) *key { return &key{rule: mustParse(t, text), now: t0} }
 
 func (k *key) remaining() int64           { return k.rule.Remaining(k.state, k.now) }
 func (k *key) tokens() float64            { return k.rule.Tokens(k.state, k.now) }

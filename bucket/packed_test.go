@@ -4,16 +4,9 @@ import (
 	"slices"
 	"testing"
 	"time"
-)
 
-func mustParse(t testing.TB, text string) *Rule {
-	t.Helper()
-	r, err := Parse(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return r
-}
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+)
 
 func TestPackedAgreesWithItsRule(t *testing.T) {
 	for _, text := range []string{
@@ -44,8 +37,10 @@ func TestPackedAgreesWithItsRule(t *testing.T) {
 			word, got = p.Take(word, now-origin, n)
 			want, _ := r.Take(&s, now, n)
 			want.Remaining = max(0, want.Remaining)
-			sameState := r.Tokens(p.Unpack(nil, word, origin, now), now) == r.Tokens(s, now)
-			if !fits || got != want || !sameState || p.FullAt(word, 0) != time.Duration(now-origin)+want.Reset {
+			if got, want := r.Tokens(p.Unpack(nil, word, origin, now), now), r.Tokens(s, now); !fits || got != want {
+				t.Fatalf("%s: packed tokens = %v (fits: %v), want %v", text, got, fits, want)
+			}
+			if got != want || p.FullAt(word, 0) != time.Duration(now-origin)+want.Reset {
 				t.Fatalf("%s, a cost of %d after %v: got %+v, want %+v", text, n, time.Duration(now-origin), got, want)
 			}
 		}
@@ -136,9 +131,8 @@ func TestLateChargeAdmitsNoMoreThanInOrderCharge(t *testing.T) {
 			last := r.Charge(State{without.Updated, slices.Clone(without.Data)}, now, n)
 			late, used := r.ChargeLate(without, at, n, idle)
 			got, least, most := r.Tokens(late, now), r.Tokens(last, now), r.Tokens(inOrder, now)
-			if got > most+1e-6 || got < least-1e-6 || used > idle {
-				t.Fatalf("%s: %v tokens, want %v to %v; %v of %v used", text, got, least, most, used, idle)
-			}
+			expect.InRange(t, text+": tokens", got, least-1e-6, most+1e-6)
+			expect.InRange(t, text+": idle time used", used, 0, idle)
 		}
 	}
 }

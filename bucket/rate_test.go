@@ -3,12 +3,13 @@ package bucket
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestParseRate(t *testing.T) {
@@ -61,9 +62,9 @@ func TestParseRate(t *testing.T) {
 		{"3/ns", Per(3, 1), "3/ns"},
 	} {
 		got, err := ParseRate(c.in)
-		if err != nil || got != c.want || got.String() != c.text {
-			t.Errorf("%q: %+v (%v), %v; want %+v (%s)", c.in, got, got, err, c.want, c.text)
-		}
+		expect.Equal(t, c.in+": error", err, nil)
+		expect.Equal(t, c.in+": rate", got, c.want)
+		expect.Equal(t, c.in+": text", got.String(), c.text)
 	}
 }
 
@@ -99,10 +100,8 @@ func TestParseRateErrorsAreActionable(t *testing.T) {
 		{"4/ns", ErrRateRange, "faster"},
 	} {
 		_, err := ParseRate(c.in)
-		if !errors.Is(err, c.is) || !facts.In(err.Error(), c.says) || !strings.HasPrefix(err.Error(),
-			"bucket: ") {
-			t.Errorf("%q: %v; want %v with %q", c.in, err, c.is, c.says)
-		}
+		expect.ErrorSays(t, c.in, err, c.is, c.says)
+		expect.Equal(t, c.in+": the error names its package", strings.HasPrefix(fmt.Sprint(err), "bucket: "), true)
 	}
 }
 
@@ -124,26 +123,13 @@ func TestParseDuration(t *testing.T) {
 }
 
 func TestValidateRate(t *testing.T) {
-	for _, c := range []struct {
-		r  Rate
-		ok bool
-	}{
-		{Rate{}, true},
-		{Per(0, time.Hour), true},
-		{Per(0, -1), true},
-		{Per(-1, time.Second), false},
-		{Per(1, 0), false},
-		{Per(1, -time.Second), false},
-		{Per(1, year), true},
-		{Per(1, year+1), false},
-		{Per(3, 1), true},
-		{Per(4, 1), false},
-		{Per(math.MaxInt64, math.MaxInt64), true},
-		{Per(math.MaxInt64, 1), false},
-		{Per(1, math.MaxInt64), false},
+	for want, rates := range map[error][]Rate{
+		nil: {{}, Per(0, time.Hour), Per(0, -1), Per(1, year), Per(3, 1), Per(math.MaxInt64, math.MaxInt64)},
+		ErrRateRange: {Per(-1, time.Second), Per(1, 0), Per(1, -time.Second), Per(1, year+1), Per(4, 1),
+			Per(math.MaxInt64, 1), Per(1, math.MaxInt64)},
 	} {
-		if err := c.r.Validate(); (err == nil) != c.ok || err != nil && !errors.Is(err, ErrRateRange) {
-			t.Errorf("%+v: %v", c.r, err)
+		for _, r := range rates {
+			expect.Equal(t, fmt.Sprintf("%#v.Validate()", r), r.Validate(), want)
 		}
 	}
 }
@@ -151,20 +137,15 @@ func TestValidateRate(t *testing.T) {
 func TestRateAsText(t *testing.T) {
 	var c struct{ Rate Rate }
 	if err := json.Unmarshal([]byte(`{"Rate":"5r/m"}`), &c); err != nil || c.Rate != Per(5, time.Minute) {
-		t.Errorf("%v, %v", c, err)
+		t.Errorf("Unmarshal = %v, %v, want 5/min", c, err)
 	}
 	if b, err := json.Marshal(c); err != nil || string(b) != `{"Rate":"5/min"}` {
-		t.Errorf("%s, %v", b, err)
+		t.Errorf("Marshal = %s, %v, want 5/min", b, err)
 	}
-	if err := json.Unmarshal([]byte(`{"Rate":"often"}`), &c); !errors.Is(err, ErrRateSyntax) {
-		t.Error(err)
-	}
-	if _, err := json.Marshal(Per(-1, time.Second)); !errors.Is(err, ErrRateRange) {
-		t.Error(err)
-	}
-	if s := Per(5, -time.Second).String(); s != "5/-1s" {
-		t.Error(s)
-	}
+	expect.Equal(t, "Unmarshal of a word", json.Unmarshal([]byte(`{"Rate":"often"}`), &c), ErrRateSyntax)
+	_, err := json.Marshal(Per(-1, time.Second))
+	expect.Equal(t, "Marshal of a negative count", err, ErrRateRange)
+	expect.Equal(t, "String of a negative period", Per(5, -time.Second).String(), "5/-1s")
 }
 
 func FuzzParseRate(f *testing.F) {
@@ -176,7 +157,7 @@ func FuzzParseRate(f *testing.F) {
 		r, err := ParseRate(s)
 		if err != nil {
 			if !errors.Is(err, ErrRateSyntax) && !errors.Is(err, ErrRateRange) {
-				t.Fatalf("%q: %v", s, err)
+				t.Fatalf("ParseRate(%q) = %v, want ErrRateSyntax or ErrRateRange", s, err)
 			}
 			return
 		}
@@ -200,7 +181,7 @@ func FuzzRateString(f *testing.F) {
 		if valid := r.Validate(); (valid == nil) != (err == nil) {
 			t.Fatalf("%+v: %v, but reading %q: %v", r, valid, s, err)
 		}
-		if err == nil && again != r && (r.Count != 0 || r.Per > 0) {
+		if hasPeriod := err == nil && r.Per > 0; hasPeriod && again != r {
 			t.Fatalf("%+v is written %q, read %+v", r, s, again)
 		}
 	})

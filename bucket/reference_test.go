@@ -122,7 +122,8 @@ func TestRulesMatchTheReferenceModel(t *testing.T) {
 				t.Fatalf("%s after %v: %d tokens at %d, want %d", text, h, got, k.now, want)
 			}
 			then := k.now + int64(k.wait(n))
-			if h.remaining(spec, then) < n || then > k.now && h.remaining(spec, then-1) >= n {
+			tooLate := then > k.now && h.remaining(spec, then-1) >= n
+			if h.remaining(spec, then) < n || tooLate {
 				t.Fatalf("%s after %v: %d is not the first time with %d tokens", text, h, then, n)
 			}
 			if k.remaining() < 0 || rnd.IntN(2) == 0 { // otherwise it may run into debt

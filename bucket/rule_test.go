@@ -1,11 +1,13 @@
 package bucket
 
 import (
+	"fmt"
 	"math"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestRuleProperties(t *testing.T) {
@@ -47,9 +49,9 @@ func TestDebtIsCapped(t *testing.T) {
 func TestRateZeroDeniesAllAndCountsNothing(t *testing.T) {
 	for _, kind := range []string{"", ",burst=5", fixed, anchored, sliding, logged, queued} {
 		k := newKey(t, "0/s"+kind)
-		if k.charge(3); k.tokens() != 0 || k.remaining() != 0 || k.wait(0) != Never || k.reset() != 0 {
-			t.Errorf("%s: %v tokens, wait %v, new in %v", k.rule, k.tokens(), k.wait(0), k.reset())
-		}
+		k.charge(3)
+		expect.Equal(t, kind+": tokens and whole tokens", []float64{k.tokens(), float64(k.remaining())}, []float64{0, 0})
+		expect.Equal(t, kind+": wait and reset", []time.Duration{k.wait(0), k.reset()}, []time.Duration{Never, 0})
 	}
 }
 
@@ -132,9 +134,7 @@ func TestHeldRefundsAddAtMostOneBurst(t *testing.T) {
 			k.charge(k.remaining())
 			cancel()
 		}
-		if atOnce > 200 {
-			t.Errorf("after %d s of holding, %d tokens passed at once", hold, atOnce)
-		}
+		expect.InRange(t, fmt.Sprintf("tokens at once after %d s of holding", hold), atOnce, 0, 200)
 	}
 }
 
@@ -199,19 +199,16 @@ func TestAddKeepsAges(t *testing.T) {
 			spend(k, t0+int64(i/2)*1e6, 2)
 			spend(both, k.now, 2)
 		}
-		if got := a.rule.Remaining(a.rule.Add(State{}, b.state, a.now, 3), a.now); got != 7 {
-			t.Errorf("%s: %d left after adding at most 3", text, got)
-		}
+		expect.Equal(t, text+": tokens after adding at most 3",
+			a.rule.Remaining(a.rule.Add(State{}, b.state, a.now, 3), a.now), 7)
 		a.now, both.now = t0+2e6, t0+2e6
 		a.state = a.rule.Add(a.state, b.state, a.now, math.MaxInt64)
+		expect.Equal(t, text+": tokens", a.remaining(), 2)
 		// Two buckets have refilled side by side for 2 ms.
-		if early := both.reset() - a.reset(); a.remaining() != 2 || early < 0 || early > 2*time.Millisecond {
-			t.Errorf("%s: %d left, new in %v, want %v", text, a.remaining(), a.reset(), both.reset())
-		}
+		expect.InRange(t, text+": reset", a.reset(), both.reset()-2*time.Millisecond, both.reset())
 		later := b.now + int64(b.reset())
-		if got := a.rule.Reset(a.rule.Add(State{}, b.state, later, 10), later); got != 0 {
-			t.Errorf("%s: tokens that are over count for %v", text, got)
-		}
+		expect.Equal(t, text+": reset after adding expired usage",
+			a.rule.Reset(a.rule.Add(State{}, b.state, later, 10), later), 0)
 	}
 }
 
@@ -315,9 +312,7 @@ func TestSharesAddUpToTheLimit(t *testing.T) {
 			for rank := range k {
 				passed += spendMany(&key{rule: newKey(t, text).rule.Share(k, rank)}, t0, 11)
 			}
-			if passed != 10 {
-				t.Errorf("%s: %d shares let %d pass", text, k, passed)
-			}
+			expect.Equal(t, fmt.Sprintf("%s: tokens of %d shares", text, k), passed, 10)
 		}
 	}
 }

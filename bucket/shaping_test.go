@@ -2,54 +2,26 @@ package bucket
 
 import (
 	"math/big"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
-// depart takes one token and returns when it departs, in seconds after t0.
-func depart(m *key, now int64) (float64, bool) {
-	if !spend(m, now, 1) {
-		return 0, false
-	}
-	return float64(now-t0)/1e9 + m.rule.Delay(m.state, m.now).Seconds(), true
-}
-
 func TestQueueSpacesDeparturesAndDeniesImmediately(t *testing.T) {
-	s := specMinute("leaky_bucket", 5)
-	s.Queue = 5
-	m := &key{rule: mustCompile(t, s)}
-	for i := range 6 {
-		if at, ok := depart(m, t0); !ok || at != float64(12*i) {
-			t.Errorf("request %d departs at %v, %v", i, at, ok)
+	for text, want := range map[string][]float64{ // delays in seconds
+		"5/min,algorithm=leaky_bucket,queue=5":               {0, 12, 24, 36, 48, 60},
+		"5/min,algorithm=leaky_bucket,queue=10,max_wait=48s": {0, 12, 24, 36, 48},
+		"5/min,burst=6": {0, 0, 0, 0, 0, 0},
+	} {
+		k := newKey(t, text)
+		var delays []float64
+		for len(delays) < 20 && spend(k, t0, 1) {
+			delays = append(delays, k.rule.Delay(k.state, t0).Seconds())
 		}
-	}
-	if _, ok := depart(m, t0); ok || m.wait(1) != 12*time.Second {
-		t.Errorf("the seventh: %v, wait %v", ok, m.wait(1))
-	}
-}
-
-func TestRequestBeyondMaxWaitIsNotQueued(t *testing.T) {
-	m := &key{rule: mustCompile(t, Spec{Algorithm: "leaky_bucket", Rates: []Rate{Per(1, time.Second)},
-		Queue: 10, MaxWait: 4 * time.Second})}
-	for i := range 5 {
-		if at, ok := depart(m, t0); !ok || at != float64(i) {
-			t.Errorf("request %d departs at %v, %v", i, at, ok)
-		}
-	}
-	if _, ok := depart(m, t0); ok || m.wait(1) != time.Second {
-		t.Errorf("a wait of 5 s: %v, wait %v", ok, m.wait(1))
-	}
-	if at, ok := depart(m, t0+second); !ok || at != 5 {
-		t.Errorf("a second later it departs at %v, %v", at, ok)
-	}
-}
-
-func TestABucketOfTheSameSizeDoesNotDelay(t *testing.T) {
-	s := specMinute("token_bucket", 5)
-	s.Burst = 6
-	m := &key{rule: mustCompile(t, s)}
-	if got := spendMany(m, t0, 7); got != 6 || m.wait(1) != 12*time.Second {
-		t.Errorf("%d pass, then wait %v", got, m.wait(1))
+		expect.Equal(t, text+": delays", delays, want)
+		expect.Equal(t, text+": wait after the denial", k.wait(1), 12*time.Second)
 	}
 }
 
@@ -143,8 +115,8 @@ func TestQueueAgreesWithAListOfDepartures(t *testing.T) {
 			}
 		}
 	}
-	if allowed < 1000 || delayed < 500 || denied < 500 {
-		t.Errorf("%d allowed, %d of them delayed, %d denied: too few", allowed, delayed, denied)
+	if allowed < 1000 || min(delayed, denied) < 500 {
+		t.Errorf("%d allowed, %d delayed, %d denied, want at least 1000, 500 and 500", allowed, delayed, denied)
 	}
 }
 
@@ -164,22 +136,12 @@ func saturate(m *key, from int64, seconds int) []int {
 	}
 }
 
+// twoOrEight bursts for 1/s * 16 s / 8/s = 2 s.
+const twoOrEight = "2/s,algorithm=burst_average,burst_rate=8/s,burst_threshold=1/s,burst_time=16s"
+
 func TestABurstByAverageLastsAsTheFormulaSays(t *testing.T) {
-	s := Spec{
-		Algorithm: "burst_average", Rates: []Rate{Per(2, time.Second)},
-		BurstRate: Per(8, time.Second), BurstThreshold: Per(1, time.Second), BurstTime: 16 * time.Second,
-	}
-	m := &key{rule: mustCompile(t, s)}
-	got := saturate(m, t0, 40)
-	for i, n := range got {
-		want := 2
-		if i < 2 { // 1/s * 16 s / 8/s
-			want = 8
-		}
-		if n != want {
-			t.Errorf("second %d: %d, want %d", i, n, want)
-		}
-	}
+	m := newKey(t, twoOrEight)
+	expect.Equal(t, "tokens in each second", saturate(m, t0, 40), append([]int{8, 8}, slices.Repeat([]int{2}, 38)...))
 	// After being idle for burst_time, it bursts again.
 	m.now = t0 + 40*second
 	reset := m.reset()
@@ -192,17 +154,11 @@ func TestABurstByAverageLastsAsTheFormulaSays(t *testing.T) {
 	if m.reset() != 0 || reset > 17*time.Second {
 		t.Errorf("not as new after %v", reset)
 	}
-	if got := saturate(m, again, 3); got[0] != 8 || got[1] != 8 || got[2] != 2 {
-		t.Errorf("the second burst: %v", got)
-	}
+	expect.Equal(t, "the second burst", saturate(m, again, 3), []int{8, 8, 2})
 }
 
 func TestALoadBelowTheThresholdKeepsItsBurst(t *testing.T) {
-	s := Spec{
-		Algorithm: "burst_average", Rates: []Rate{Per(2, time.Second)}, Burst: 4,
-		BurstRate: Per(8, time.Second), BurstThreshold: Per(1, time.Second), BurstTime: 16 * time.Second,
-	}
-	m := &key{rule: mustCompile(t, s)}
+	m := newKey(t, twoOrEight+",burst=4")
 	for i := range int64(20) { // 4 at once each 8 s: half the threshold
 		if got := spendMany(m, t0+i*8*second, 4); got != 4 {
 			t.Fatalf("only %d pass", got)

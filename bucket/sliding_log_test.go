@@ -1,8 +1,11 @@
 package bucket
 
 import (
+	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestLogRemoveDropsExactlyTheGivenRange(t *testing.T) {
@@ -13,16 +16,18 @@ func TestLogRemoveDropsExactlyTheGivenRange(t *testing.T) {
 		}
 		return e
 	}
+	entries := func(e events) (all []string) {
+		for i := range e.len() {
+			all = append(all, fmt.Sprint(e.from(i), " since age ", e.age(i)))
+		}
+		return all
+	}
 	for lo := range len(ages) + 1 {
 		for hi := lo; hi <= len(ages)+1; hi++ {
 			got := logOf(ages)
 			got.remove(int64(lo), int64(hi))
 			want := logOf(slices.Concat(ages[:max(0, len(ages)-hi)], ages[len(ages)-lo:]))
-			for i := range max(got.len(), want.len()) {
-				if got.len() != want.len() || got.age(i) != want.age(i) || got.from(i) != want.from(i) {
-					t.Fatalf("from %d to %d: got %v, want %v", lo, hi, got, want)
-				}
-			}
+			expect.Equal(t, fmt.Sprintf("remove(%d, %d)", lo, hi), entries(got), entries(want))
 		}
 	}
 }

@@ -2,24 +2,21 @@ package bucket
 
 import (
 	"errors"
-	"slices"
+	"fmt"
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestEveryAlgorithmIsInTheTable(t *testing.T) {
 	want := []string{"token_bucket", "fixed_window", "anchored_window",
 		"sliding_window", "sliding_log", "leaky_bucket",
 		"burst_average", "concurrency"}
-	if got := Algorithms(); !slices.Equal(got, want) {
-		t.Errorf("%v", got)
-	}
+	expect.Equal(t, "Algorithms()", Algorithms(), want)
 	a := mustCompile(t, Spec{Rates: []Rate{Per(5, time.Second), Per(3, time.Minute)}})
-	if a.Spec().Algorithm != "token_bucket" || a.Limit() != 3 || a.DenyAll() {
-		t.Errorf("%+v, limit %d", a.Spec(), a.Limit())
-	}
+	expect.Equal(t, "default algorithm", a.Spec().Algorithm, "token_bucket")
+	expect.Equal(t, "Limit()", a.Limit(), 3)
 	a.Spec().Rates[0] = Rate{}
 	if a.DenyAll() || a.Spec().Rates[0].Count != 5 {
 		t.Error("an algorithm can be changed from outside")
@@ -68,17 +65,13 @@ func TestABadDefinitionNamesItsField(t *testing.T) {
 		{change(func(s *Spec) { s.BurstThreshold = Per(1200, time.Minute) }), "burst_threshold ... burst_rate"},
 	} {
 		_, err := Compile(c.spec)
-		if !errors.Is(err, ErrSpec) || !facts.In(err.Error(), c.says) {
-			t.Errorf("%+v: %v, which does not say %q", c.spec, err, c.says)
-		}
+		expect.ErrorSays(t, fmt.Sprintf("Compile(%+v)", c.spec), err, ErrSpec, c.says)
 	}
 	for _, s := range []Spec{
 		burst, {Rates: []Rate{{}}}, {Algorithm: "leaky_bucket", Rates: r, MaxWait: time.Second},
 		{Algorithm: "fixed_window", Rates: []Rate{Per(10, week)}, Calendar: "week", Timezone: "America/New_York"},
 	} {
-		if _, err := Compile(s); err != nil {
-			t.Errorf("%+v: %v", s, err)
-		}
+		mustCompile(t, s)
 	}
 }
 

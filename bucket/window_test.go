@@ -1,80 +1,31 @@
 package bucket
 
 import (
+	"fmt"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
-func TestSlidingWindowWeightsThePreviousWindow(t *testing.T) {
-	m := &key{rule: mustCompile(t, specMinute("sliding_window", 100))}
-	if got := spendMany(m, t0+59_900_000_000, 100); got != 100 {
-		t.Errorf("%d pass", got)
-	}
-	if got := spendMany(m, t0+60*second, 100); got != 0 || m.tokens() != 0 || m.wait(1) != 600*time.Millisecond {
-		t.Errorf("at the turn %d pass, %v free, wait %v", got, m.tokens(), m.wait(1))
-	}
-	if got := spendMany(m, t0+60_600_000_000, 2); got != 1 {
-		t.Errorf("%d pass 0.6 s later", got)
-	}
-}
-
-func TestSlidingWindowOfOneSpacesRequests(t *testing.T) {
-	m := &key{rule: mustCompile(t, Spec{Algorithm: "sliding_window", Rates: []Rate{Per(1, time.Second)}})}
-	for _, step := range []struct {
-		ms int64
-		ok bool
-	}{{0, true}, {1001, false}, {1999, false}, {2000, true}} {
-		if got := spend(m, t0+step.ms*int64(time.Millisecond), 1); got != step.ok {
-			t.Errorf("at %d ms: %v", step.ms, got)
-		}
-	}
-}
-
-func TestASlidingLogCountsEachEventForItsPeriod(t *testing.T) {
-	m := &key{rule: mustCompile(t, specMinute("sliding_log", 100))}
-	spendMany(m, t0+59_900_000_000, 100)
-	if got := spendMany(m, t0+60*second, 100); got != 0 || m.wait(1) != 59_900*time.Millisecond {
-		t.Errorf("%d pass, wait %v", got, m.wait(1))
-	}
-	if got := spendMany(m, t0+60_600_000_000, 2); got != 0 {
-		t.Errorf("%d pass", got)
-	}
-	one := &key{rule: mustCompile(t, Spec{Algorithm: "sliding_log", Rates: []Rate{Per(1, time.Second)}})}
-	if !spend(one, t0, 1) || !spend(one, t0+1_001_000_000, 1) {
-		t.Error("1.001 s after the other it does not pass")
-	}
-}
-
-func TestDenialsAreNotCounted(t *testing.T) {
-	for _, c := range []struct {
-		name    string
-		waits   [2]time.Duration
-		at60    bool
-		free60  float64
-		retry60 time.Duration
+// Worked examples. TestRulesMatchTheReferenceModel checks the general case.
+func TestWindowsAroundTheirEnd(t *testing.T) {
+	const ms = time.Millisecond
+	for text, steps := range map[string][]struct {
+		at      time.Duration
+		allowed int           // of 101 takes
+		wait    time.Duration // for one more
 	}{
-		{"sliding_window", [2]time.Duration{65 * time.Second, 64 * time.Second}, false, 0, 6 * time.Second},
-		{"sliding_log", [2]time.Duration{59 * time.Second, 58 * time.Second}, true, 9, 0},
-		{"fixed_window", [2]time.Duration{59 * time.Second, 58 * time.Second}, true, 9, 0},
+		"100/min" + fixed:   {{59_900 * ms, 100, 100 * ms}, {time.Minute, 100, time.Minute}},
+		"100/min" + sliding: {{59_900 * ms, 100, 700 * ms}, {time.Minute, 0, 600 * ms}, {60_600 * ms, 1, 600 * ms}},
+		"100/min" + logged:  {{59_900 * ms, 100, time.Minute}, {time.Minute, 0, 59_900 * ms}},
+		"1/s" + sliding:     {{0, 1, 2000 * ms}, {1001 * ms, 0, 999 * ms}, {1999 * ms, 0, ms}, {2000 * ms, 1, 2000 * ms}},
+		"1/s" + logged:      {{0, 1, time.Second}, {999 * ms, 0, ms}, {time.Second, 1, time.Second}},
 	} {
-		m := &key{rule: mustCompile(t, specMinute(c.name, 10))}
-		if got := spendMany(m, t0, 10); got != 10 {
-			t.Errorf("%s: %d pass", c.name, got)
-		}
-		for i := range int64(59) {
-			if spend(m, t0+(i+1)*second, 1) {
-				t.Errorf("%s: passes after %d s", c.name, i+1)
-			}
-			if i < 2 && m.wait(1) != c.waits[i] {
-				t.Errorf("%s: wait %v, want %v", c.name, m.wait(1), c.waits[i])
-			}
-		}
-		if ok := spend(m, t0+60*second, 1); ok != c.at60 || m.tokens() != c.free60 || m.wait(1) != c.retry60 {
-			t.Errorf("%s: at 60 s %v, %v free, wait %v", c.name, ok, m.tokens(), m.wait(1))
-		}
-		if c.name == "sliding_window" {
-			if spend(m, t0+65_900_000_000, 1) || !spend(m, t0+66*second, 1) || m.tokens() != 0 {
-				t.Errorf("it does not pass at 66 s and not before: %v free", m.tokens())
+		k := newKey(t, text)
+		for _, s := range steps {
+			if got := spendMany(k, t0+int64(s.at), 101); got != s.allowed || k.wait(1) != s.wait {
+				t.Errorf("%s at %v: %d allowed, then a wait of %v, want %d and %v", text, s.at, got, k.wait(1), s.allowed, s.wait)
 			}
 		}
 	}
@@ -82,10 +33,7 @@ func TestDenialsAreNotCounted(t *testing.T) {
 
 func TestFullLogMergesEventsConservatively(t *testing.T) {
 	rnd := source()
-	s := specMinute("sliding_log", 50)
-	s.MaxLog = 8
-	a := mustCompile(t, s)
-	m := &key{rule: a}
+	m := newKey(t, "50/min"+logged+",max_log=8")
 	var log []int64
 	now := t0
 	passed := 0
@@ -104,8 +52,8 @@ func TestFullLogMergesEventsConservatively(t *testing.T) {
 			t.Fatalf("51 within %v", time.Duration(log[i]-log[i-50]))
 		}
 	}
-	if a.Coalesced() == 0 || passed < 2000 {
-		t.Errorf("%d pass, merged %d times", passed, a.Coalesced())
+	if m.rule.Coalesced() == 0 || passed < 2000 {
+		t.Errorf("%d allowed with %d merges, want at least 2000 and 1", passed, m.rule.Coalesced())
 	}
 }
 
@@ -121,15 +69,12 @@ func wall(t *testing.T, s string) int64 {
 func TestDaysInBerlinLast23And25Hours(t *testing.T) {
 	m := &key{rule: mustCompile(t, Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)},
 		Calendar: "day", Timezone: "Europe/Berlin"})}
-	step := func(at string, times, allowed int, free float64, reset, retry int64) {
+	step := func(at string, times, allowed int, free, reset, retry float64) {
 		t.Helper()
-		if got := spendMany(m, wall(t, at), times); got != allowed {
-			t.Errorf("%s: %d pass", at, got)
-		}
-		if m.tokens() != free || m.reset() != time.Duration(reset)*time.Second ||
-			m.wait(1) != time.Duration(retry)*time.Second {
-			t.Errorf("%s: %v free, reset %v, wait %v", at, m.tokens(), m.reset(), m.wait(1))
-		}
+		expect.Equal(t, at+": allowed", spendMany(m, wall(t, at), times), allowed)
+		expect.Equal(t, at+": tokens", m.tokens(), free)
+		expect.Equal(t, at+": reset", m.reset().Seconds(), reset)
+		expect.Equal(t, at+": wait", m.wait(1).Seconds(), retry)
 	}
 	step("2024-03-30T23:30:00Z", 1, 1, 9, 81000, 0)
 	step("2024-10-26T22:30:00Z", 9, 9, 1, 88200, 0)
@@ -168,9 +113,8 @@ func TestCalendarWindows(t *testing.T) {
 			t.Fatal(err)
 		}
 		w, start, end := calendar{c.unit, zone, 1}, wall(t, c.start), wall(t, c.end)
-		if got := w.end(wall(t, c.now)); got != end || w.end(start) != end || w.end(start-1) != start {
-			t.Errorf("%+v: ends at %v", c, time.Unix(0, got).UTC())
-		}
+		got := []int64{w.end(start - 1), w.end(start), w.end(wall(t, c.now))}
+		expect.Equal(t, fmt.Sprint(c, ": ends before the start, at it, and now"), got, []int64{start, end, end})
 	}
 }
 
@@ -204,23 +148,6 @@ func TestCalendarWindowsCoverAllTime(t *testing.T) {
 	}
 }
 
-func TestFixedWindowPassesTwiceTheLimitAroundItsEnd(t *testing.T) {
-	m := &key{rule: mustCompile(t, Spec{Algorithm: "fixed_window", Rates: []Rate{Per(100, time.Minute)}})}
-	at := t0 + 59_900_000_000
-	if got := spendMany(m, at, 101); got != 100 {
-		t.Errorf("%d pass before the end of the window", got)
-	}
-	if w := m.wait(1); w != 100*time.Millisecond {
-		t.Errorf("wait %v", w)
-	}
-	if got := spendMany(m, t0+60*second, 101); got != 100 {
-		t.Errorf("%d pass after the end of the window", got)
-	}
-	if w := m.wait(1); w != time.Minute {
-		t.Errorf("wait %v", w)
-	}
-}
-
 func TestAnchoredWindowRefundsOnlyItsOwnTokens(t *testing.T) {
 	k := newKey(t, "10/min"+anchored)
 	k.now += 50 * second
@@ -239,10 +166,7 @@ func TestAnchoredWindowRefundsOnlyItsOwnTokens(t *testing.T) {
 func TestAddMovesNoUsageIntoTheWindowOfAFasterClock(t *testing.T) {
 	const edge, ms = int64(480_000 * time.Hour), int64(time.Millisecond)
 	for text, want := range map[string]int64{"100/h,algorithm=fixed_window": 99, "100/h,algorithm=sliding_window": 59} {
-		rule, err := Parse(text)
-		if err != nil {
-			t.Fatal(err)
-		}
+		rule := mustParse(t, text)
 		for _, swapped := range []bool{false, true} {
 			a, b := rule.Charge(State{}, edge-50*ms, 80), rule.Charge(State{}, edge+10*ms, 1)
 			if b.Updated = edge - 40*ms; swapped {

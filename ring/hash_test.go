@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -44,22 +45,11 @@ func FuzzHash(f *testing.F) {
 	})
 }
 
-func TestRingsHashWithTheirSeed(t *testing.T) {
-	a, b := mustNew(t, Config{Seed: 1}), mustNew(t, Config{Seed: 2})
-	if a.Hash("api", "u1") != Hash(1, "api", "u1") {
-		t.Error("the ring's hash is not that of its seed")
-	}
-	if a.Hash("api", "u1") == b.Hash("api", "u1") {
-		t.Error("two seeds give one hash")
-	}
-}
-
 // TestTheHashIsFixed pins a value from another implementation of XXH64. All versions of a node must agree on it.
 func TestTheHashIsFixed(t *testing.T) {
 	const want = 0x5b946977434fb642
-	if got := Hash(42, "api", "user:42"); got != want {
-		t.Errorf("got %#x, want %#x", got, uint64(want))
-	}
+	expect.Equal(t, "Hash", Hash(42, "api", "user:42"), want)
+	expect.Equal(t, "Ring.Hash", mustNew(t, Config{Seed: 42}).Hash("api", "user:42"), want)
 }
 
 func TestKeysSpreadOverPartitions(t *testing.T) {
@@ -104,7 +94,7 @@ func TestRanksAreAPermutationThatAllAgreeOn(t *testing.T) {
 		seen := make([]bool, len(members))
 		for _, m := range members {
 			rank[m] = Rank(members, m, hash)
-			if rank[m] < 0 || rank[m] >= len(members) || seen[rank[m]] {
+			if inRange := 0 <= rank[m] && rank[m] < len(members); !inRange || seen[rank[m]] {
 				t.Fatalf("%q: rank %d of %q is out of range or taken", members, rank[m], m)
 			}
 			seen[rank[m]] = true

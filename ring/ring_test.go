@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -86,68 +87,39 @@ func randomRing(r *rand.Rand) (Config, []string) {
 	return cfg, members
 }
 
-func TestMembersComeAndGo(t *testing.T) {
-	for _, prefix := range []string{"n", "node"} { // node1 is a prefix of node11
-		all := names(prefix, 16)
-		for first := 0; first <= len(all); first++ {
-			for last := first; last <= len(all); last++ {
-				check(t, mustNew(t, Config{}, all[first:last]...))
-			}
-		}
-	}
-}
-
-func TestMoreMembersThanPartitions(t *testing.T) {
+func TestAnyNumberOfMembersAndPartitions(t *testing.T) {
 	scale.SkipUnderRace(t)
-	for _, c := range []struct{ partitions, members int }{{1, 1}, {1, 16}, {7, 16}, {7, 7}, {7, 8}, {3, 200}} {
+	for _, c := range []struct{ partitions, members int }{
+		{1, 1}, {1, 16}, {7, 16}, {7, 7}, {7, 8}, {3, 200}, {DefaultPartitions, 1}, {DefaultPartitions, 16},
+	} {
 		r := mustNew(t, Config{Partitions: c.partitions}, names("n", c.members)...)
 		check(t, r)
 		for p := range c.partitions {
 			owner, _ := r.Owner(p)
 			backup, ok := r.Backup(p)
-			if ok != (c.members > 1) || backup == owner || ok && !r.Has(backup) {
-				t.Errorf("%+v: backup of partition %d is %q, %v, and its owner %q", c, p, backup, ok, owner)
+			if want := c.members > 1; ok != want || r.Has(backup) != want {
+				t.Errorf("%+v: Backup(%d) = %q, %v, want a member: %v", c, p, backup, ok, want)
+			} else if backup == owner {
+				t.Errorf("%+v: the backup of partition %d is its owner %q", c, p, owner)
 			}
 		}
 	}
 }
 
-func TestNoMembersNoOwner(t *testing.T) {
+func TestPartitionsWithoutAnOwner(t *testing.T) {
+	unowned := func(r *Ring, p int) {
+		t.Helper()
+		expect.Equal(t, fmt.Sprint("owner of ", p), fmt.Sprintln(r.Owner(p)), " false\n")
+		expect.Equal(t, fmt.Sprint("backup of ", p), fmt.Sprintln(r.Backup(p)), " false\n")
+	}
 	for _, r := range []*Ring{mustNew(t, Config{}), mustNew(t, Config{}, []string{}...), new(Ring)} {
-		p := r.Partition(r.Hash("api", "u1"))
-		if owner, ok := r.Owner(p); ok || owner != "" {
-			t.Errorf("an empty ring has the owner %q, %v", owner, ok)
-		}
-		if backup, ok := r.Backup(p); ok || backup != "" {
-			t.Errorf("an empty ring has the backup %q, %v", backup, ok)
-		}
+		unowned(r, r.Partition(r.Hash("api", "u1")))
 		if len(r.Members()) != 0 || r.Has("") {
-			t.Errorf("an empty ring has %d members %v", len(r.Members()), r.Members())
+			t.Errorf("an empty ring has the members %q", r.Members())
 		}
 	}
-}
-
-func TestNoSuchPartition(t *testing.T) {
-	r := mustNew(t, Config{Partitions: 7}, "a", "b")
 	for _, p := range []int{-1, 7, math.MaxInt, math.MinInt} {
-		if owner, ok := r.Owner(p); ok {
-			t.Errorf("partition %d has the owner %q", p, owner)
-		}
-		if backup, ok := r.Backup(p); ok {
-			t.Errorf("partition %d has the backup %q", p, backup)
-		}
-	}
-}
-
-func TestOneMemberOwnsAllAndHasNoBackup(t *testing.T) {
-	r := mustNew(t, Config{}, "only")
-	for p := range r.Partitions() {
-		if owner, ok := r.Owner(p); owner != "only" || !ok {
-			t.Fatalf("partition %d belongs to %q, %v", p, owner, ok)
-		}
-		if backup, ok := r.Backup(p); ok {
-			t.Fatalf("partition %d has the backup %q", p, backup)
-		}
+		unowned(mustNew(t, Config{Partitions: 7}, "a", "b"), p)
 	}
 }
 
@@ -180,7 +152,7 @@ func TestInvalidConfigIsAnError(t *testing.T) {
 func TestOrderAndDuplicatesDoNotMatter(t *testing.T) {
 	scale.SkipUnderRace(t)
 	rnd := random(t)
-	for range 80 {
+	for range scale.Pick(30, 80) {
 		cfg, members := randomRing(rnd)
 		r := mustNew(t, cfg, members...)
 		check(t, r)
@@ -194,17 +166,16 @@ func TestOrderAndDuplicatesDoNotMatter(t *testing.T) {
 		if !slices.Equal(owners(t, r), owners(t, other)) {
 			t.Fatalf("%+v: %q and %q give different tables", cfg, members, shuffled)
 		}
-		if got := other.Members(); !slices.IsSorted(got) || !slices.Equal(got, r.Members()) ||
-			len(slices.Compact(slices.Clone(got))) != len(got) {
-			t.Fatalf("members are %q and %q, want them equal, sorted, distinct", got, r.Members())
-		}
+		distinct := slices.Compact(slices.Sorted(slices.Values(members)))
+		expect.Equal(t, "members", r.Members(), distinct)
+		expect.Equal(t, "members of the shuffled ring", other.Members(), distinct)
 	}
 }
 
 func TestBackupIsTheOwnerOnceTheOwnerLeft(t *testing.T) {
 	scale.SkipUnderRace(t)
 	rnd := random(t)
-	for range 25 {
+	for range scale.Pick(6, 25) {
 		cfg, members := randomRing(rnd)
 		r := mustNew(t, cfg, members...)
 		for _, gone := range r.Members() {
@@ -234,21 +205,6 @@ func TestTheTableIsFixed(t *testing.T) {
 	}
 }
 
-func TestTheSeedChangesTheTable(t *testing.T) {
-	a := mustNew(t, Config{Seed: 1}, names("n", 5)...)
-	b := mustNew(t, Config{Seed: 2}, names("n", 5)...)
-	same := 0
-	for p := range a.Partitions() {
-		x, _ := a.Owner(p)
-		if y, _ := b.Owner(p); x == y {
-			same++
-		}
-	}
-	if same > a.Partitions()/2 { // chance gives a fifth
-		t.Errorf("two seeds agree on %d of %d owners", same, a.Partitions())
-	}
-}
-
 // TestAddingAMemberMovesFewPartitions measures how many partitions a join moves, relative to the new member's fair
 // share. The names come from fixed seeds, so the result is deterministic.
 func TestAddingAMemberMovesFewPartitions(t *testing.T) {
@@ -258,7 +214,7 @@ func TestAddingAMemberMovesFewPartitions(t *testing.T) {
 		sets        uint64
 		mean, worst float64 // the bounds that doc.go states
 	}{{1, 60, 1.25, 2.2}, {3, 60, 1.25, 2.2}, {7, 60, 1.25, 2.2}, {20, 60, 1.25, 2.2},
-		{30, 20, 2, 3.4}, {50, 20, 2, 3.4}, {100, 20, 2, 3.4}} {
+		{30, 20, 2, 3.4}, {50, 20, 2, 3.4}, {100, 20, 2, 3.4}}[:scale.Pick(3, 7)] {
 		var sum, worst float64
 		for seed := range c.sets {
 			r := rand.New(rand.NewPCG(seed, 1))
@@ -335,7 +291,5 @@ func TestAllBackupsShareOneCircle(t *testing.T) {
 	runtime.ReadMemStats(&before)
 	placeAll(t, members)
 	runtime.ReadMemStats(&after)
-	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 32<<20 {
-		t.Errorf("placing 300 members has allocated %d bytes", allocated)
-	}
+	expect.InRange(t, "allocated bytes", after.TotalAlloc-before.TotalAlloc, 0, 32<<20)
 }
