@@ -30,10 +30,10 @@ func TestAddressOfAHostWithDocker(t *testing.T) {
 	} {
 		if err := lab.In(1, func() {
 			if out, err := exec.Command("sh", "-c", step.change).CombinedOutput(); err != nil {
-				t.Fatalf("%s: %v: %s", step.change, err, out)
+				t.Fatalf("%s failed: %v: %s", step.change, err, out)
 			}
 			ip, err := firstAddress(Config{Join: step.join, host: thisHost{}}, netip.IPv4Unspecified())
-			if (err != nil) != (step.want == "") || err == nil && ip.String() != step.want {
+			if wrong := err == nil && ip.String() != step.want; wrong || (err != nil) != (step.want == "") {
 				t.Errorf("after %q: %v, %v; want %q", step.change, ip, err, step.want)
 			}
 		}); err != nil {

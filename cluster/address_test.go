@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -13,7 +12,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // fakeHost has an address in each network. The first network that fits is the route, and /0 is the default route.
@@ -57,7 +56,8 @@ func TestWhichAddressIsChosen(t *testing.T) {
 	} {
 		cfg := Config{Join: strings.Fields(c.join), host: interfaces(strings.Fields(c.host)...)}
 		ip, err := firstAddress(cfg, netip.IPv6Unspecified())
-		if err == nil && ip.String() != c.want || err != nil && !strings.HasPrefix(err.Error(), c.want) {
+		failsAsWanted := err != nil && strings.HasPrefix(err.Error(), c.want)
+		if found := err == nil && ip.String() == c.want; !found && !failsAsWanted {
 			t.Errorf("host %s, join %s: %v, %v; want %s", c.host, c.join, ip, err, c.want)
 		}
 	}
@@ -84,10 +84,7 @@ func forward[T any](done <-chan struct{}, to chan<- T, from <-chan T) {
 
 // moveTo switches to another address. The old one refuses connections.
 func (r *roaming) moveTo(w *world, i int) {
-	tr, err := w.net.Transport(at(i))
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	tr := w.transport(i)
 	go forward(w.t.Context().Done(), r.packets, tr.PacketCh())
 	go forward(w.t.Context().Done(), r.streams, tr.StreamCh())
 	if old := r.now.Swap(tr); old != nil {
@@ -155,9 +152,7 @@ func TestAddressChangesUnderARunningNode(t *testing.T) {
 
 func TestCheckAddressesNeedsAnAddressToAdvertise(t *testing.T) {
 	cfg := Config{Name: "n1", Bind: "0.0.0.0:7946", Insecure: true, host: interfaces("127.0.0.1/8")}
-	if err := CheckAddresses(t.Context(), cfg); !errors.Is(err, ErrConfig) || !facts.In(err.Error(), "advertise") {
-		t.Errorf("a host with only loopback: %v", err)
-	}
+	expect.ErrorSays(t, "a host with only loopback", CheckAddresses(t.Context(), cfg), ErrConfig, "advertise")
 	cfg.host = interfaces("127.0.0.1/8", "10.0.0.1/8")
 	if err := CheckAddresses(t.Context(), cfg); err != nil {
 		t.Error(err)

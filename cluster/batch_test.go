@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -94,9 +95,7 @@ func TestBatcherLosesNothing(t *testing.T) {
 		}
 		senders.Wait()
 		spawned.Wait()
-		if len(out.ids) != 8*each {
-			t.Errorf("%d of %d were written", len(out.ids), 8*each)
-		}
+		expect.Equal(t, "written frames", len(out.ids), 8*each)
 		next := make(map[uint64]uint64)
 		for _, id := range out.ids {
 			if id&0xffffffff != next[id>>32] {
@@ -118,9 +117,7 @@ func TestBatcherBatchesOnlyWhenBusy(t *testing.T) {
 		for i := range uint64(20) {
 			_ = b.add(kindMsg, i+1, nil)
 		}
-		if took := time.Since(began); took != 100*time.Microsecond {
-			t.Errorf("adding to a busy batcher took %v", took)
-		}
+		expect.Equal(t, "time after adding to a busy batcher", time.Since(began), 100*time.Microsecond)
 		time.Sleep(10 * time.Millisecond)
 		out.mu.Lock()
 		defer out.mu.Unlock()
@@ -148,9 +145,7 @@ func TestBatcherDoesNotStarveItsCaller(t *testing.T) {
 		}()
 		began := time.Now()
 		_ = b.add(kindMsg, 0, nil)
-		if took := time.Since(began); took > 20*time.Millisecond {
-			t.Errorf("add took %v", took)
-		}
+		expect.InRange(t, "time of add", time.Since(began), 0, 20*time.Millisecond)
 		close(stop)
 		time.Sleep(time.Second)
 	})
@@ -174,9 +169,8 @@ func TestBatcherQueueIsBounded(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if taken < 1000 || taken > maxQueued/900 || dropped != 2000-taken {
-			t.Errorf("%d taken, %d dropped", taken, dropped)
-		}
+		expect.InRange(t, "queued frames", taken, 1000, maxQueued/900)
+		expect.Equal(t, "dropped frames", dropped, 2000-taken)
 		close(block)
 	})
 }

@@ -53,7 +53,7 @@ func TestFalseProofOfDeathIsRevoked(t *testing.T) {
 		n1.Cluster.mu.Unlock()
 		w.within(50*time.Millisecond, "n3 is lost", func() bool { return lostNames(n1.View()) == "n3" })
 		w.net.Heal()
-		w.within(200*time.Millisecond, "n3 is back", func() bool { return alive("n1 n2 n3", n1) })
+		w.awaitMembers(200*time.Millisecond, "n1 n2 n3", n1)
 	})
 }
 
@@ -65,7 +65,7 @@ func TestRestartedSeedWithoutJoinIsFound(t *testing.T) {
 			n2.Dead(t.Context(), "n1", process(n1.inc))
 			time.Sleep(away)
 			n1 = w.start(1, Config{Name: "n1", Logger: quiet()})
-			w.within(600*time.Millisecond, "n1 is found", func() bool { return alive("n1 n2 n3", n1, n2, n3) })
+			w.awaitMembers(600*time.Millisecond, "n1 n2 n3", n1, n2, n3)
 		})
 	}
 }

@@ -2,11 +2,10 @@ package cluster
 
 import (
 	"bytes"
-	"errors"
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/internal/datagram"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -39,11 +38,8 @@ func TestGoldenOfPackets(t *testing.T) {
 	golden.Written(t, "packet", p.Bytes())
 
 	for name, secrets := range map[string][][]byte{"datagram": nil, "datagram-sealed": {secret('a', 32)}} {
-		codec, err := datagram.New("jatah", secrets)
-		if err != nil {
-			t.Fatal(err)
-		}
-		now := codec.Encode(append(make([]byte, codec.HeaderSize()), "a packet"...))
+		codec := newCodec(t, "jatah", secrets...)
+		now := encoded(codec, []byte("a packet"))
 		if got, ok := codec.Decode(golden.Bytes(t, name, now)); !ok || string(got) != "a packet" {
 			t.Errorf("%s of the previous release: %q, %v", name, got, ok)
 		}
@@ -81,7 +77,5 @@ func TestRegisterPreservesUnknownFields(t *testing.T) {
 
 func TestAnUnknownOperationIsNotSupported(t *testing.T) {
 	_, err := new(Cluster).handleControl(nil, wire.Marshal(control{Op: 200}))
-	if !errors.Is(err, wire.ErrNotSupported) {
-		t.Error(err)
-	}
+	expect.Equal(t, "error", err, wire.ErrNotSupported)
 }

@@ -8,14 +8,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // seedError returns the HashSeedError that stopped a node, or nil.
 func seedError(n *node) *HashSeedError {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	var e *HashSeedError
-	errors.As(n.down, &e)
+	e, _ := errors.AsType[*HashSeedError](n.downError())
 	return e
 }
 
@@ -39,23 +38,19 @@ func TestNoNodeYieldsToADeadProcess(t *testing.T) {
 		w.net.Heal()
 		time.Sleep(10 * time.Second)
 		n2, n3 := w.start(2, w.standalone("n2", nil, b, a)), w.start(3, w.standalone("n3", []string{at(2)}, b, a))
-		w.within(time.Minute, "two members", func() bool { return alive("n2 n3", n2, n3) })
+		w.awaitMembers(time.Minute, "n2 n3", n2, n3)
 		for range 3 {
 			for _, n := range []*node{n2, n3} {
-				if err := (&delegate{n.Cluster}).NotifyAlive(&kept); !errors.Is(err, ErrMismatch) {
-					t.Errorf("%v", err)
-				}
+				expect.Equal(t, "NotifyAlive", (&delegate{n.Cluster}).NotifyAlive(&kept), ErrMismatch)
 			}
 			time.Sleep(10 * time.Second)
 		}
-		if seedError(n2) != nil || seedError(n3) != nil || !alive("n2 n3", n2, n3) {
-			t.Errorf("%v, %v", seedError(n2), seedError(n3))
-		}
+		w.wantMembers("n2 n3", n2, n3)
 		// The node does shut down for a live process of the older cluster.
 		restartingNode := w.start(1, w.standalone("n1", nil, a, b))
 		restartingNode.setMeta(func(m *meta) { m.SeedCreated = 1 })
 		other := w.start(4, w.standalone("n4", []string{at(1)}, a, b))
-		w.within(time.Minute, "two others", func() bool { return alive("n1 n4", restartingNode, other) })
+		w.awaitMembers(time.Minute, "n1 n4", restartingNode, other)
 		_ = restartingNode.pushPull(n2.Addr())
 		w.within(10*time.Second, "n2 gives up", func() bool { return seedError(n2) != nil })
 	})
@@ -70,7 +65,7 @@ func TestNoClusterYieldsToASingleNode(t *testing.T) {
 		for i := 1; i <= 5; i++ {
 			ns = append(ns, w.start(i, w.standalone(fmt.Sprint("n", i), []string{at(1), at(2)}, a, b)))
 		}
-		w.within(time.Minute, "five members", func() bool { return alive("n1 n2 n3 n4 n5", ns...) })
+		w.awaitMembers(time.Minute, "n1 n2 n3 n4 n5", ns...)
 		w.net.Isolate(at(6))
 		lonely := w.start(6, w.standalone("n6", []string{at(1)}, b, a))
 		lonely.setMeta(func(m *meta) { m.SeedCreated = 1 })
@@ -78,12 +73,8 @@ func TestNoClusterYieldsToASingleNode(t *testing.T) {
 		w.net.Heal()
 		w.within(30*time.Second, "the lonely one gives up", func() bool { return seedError(lonely) != nil })
 		time.Sleep(time.Minute)
-		for _, n := range ns {
-			if seedError(n) != nil {
-				t.Errorf("%s: %v", n.cfg.Name, seedError(n))
-			}
-		}
+		w.wantMembers("n1 n2 n3 n4 n5", ns...)
 		back := w.start(6, w.standalone("n6", []string{seedError(lonely).Addr}, b, a))
-		w.within(time.Minute, "six members", func() bool { return alive("n1 n2 n3 n4 n5 n6", append(ns, back)...) })
+		w.awaitMembers(time.Minute, "n1 n2 n3 n4 n5 n6", append(ns, back)...)
 	})
 }

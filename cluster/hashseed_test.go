@@ -3,18 +3,27 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/ring"
 )
 
+// secured configures a node with secrets.
+func (w *world) secured(name string, secrets ...[]byte) Config {
+	c := w.config(name)
+	c.Secrets = secrets
+	return c
+}
+
 // seeded configures a node that derives its hash seed from the secret.
 func (w *world) seeded(name string, secrets ...[]byte) Config {
-	c := w.config(name)
-	c.Secrets, c.SecretSeed = secrets, true
+	c := w.secured(name, secrets...)
+	c.SecretSeed = true
 	return c
 }
 
@@ -22,7 +31,7 @@ func TestHashSeedSurvivesSecretRotation(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b := secret('a', 16), secret('b', 32)
 		n1, n2 := w.start(1, w.seeded("n1", a)), w.start(2, w.seeded("n2", a))
-		w.within(time.Minute, "two members", func() bool { return alive("n1 n2", n1, n2) })
+		w.awaitMembers(time.Minute, "n1 n2", n1, n2)
 		want := hashSeed(a, "jatah")
 		for _, list := range [][][]byte{{a, b}, {b, a}, {b}} {
 			for _, n := range []*node{n1, n2} {
@@ -53,25 +62,17 @@ func TestHashSeedSurvivesSecretRotation(t *testing.T) {
 
 func TestSimultaneousStartsAgreeOnTheHashSeed(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		var mu sync.Mutex
-		var ns []*node
+		ns := make([]*node, 4)
 		var wg sync.WaitGroup
-		for i := range 4 {
-			wg.Go(func() {
-				n := w.start(i+1, w.seeded(fmt.Sprint("n", i+1), secret('a', 16)))
-				mu.Lock()
-				defer mu.Unlock()
-				ns = append(ns, n)
-			})
+		for i := range ns {
+			wg.Go(func() { ns[i] = w.start(i+1, w.seeded(fmt.Sprint("n", i+1), secret('a', 16))) })
 		}
 		wg.Wait()
-		w.within(time.Minute, "four members", func() bool { return alive("n1 n2 n3 n4", ns...) })
+		w.awaitMembers(time.Minute, "n1 n2 n3 n4", ns...)
 		for _, n := range ns {
 			n.Cluster.mu.Lock()
-			sameAge := n.meta.SeedCreated == ns[0].meta.SeedCreated
-			if n.meta.Seed != hashSeed(secret('a', 16), "jatah") || !sameAge {
-				t.Errorf("%s: %x of %d", n.cfg.Name, n.meta.Seed, n.meta.SeedCreated)
-			}
+			expect.Equal(t, "seed of "+n.cfg.Name, n.meta.Seed, hashSeed(secret('a', 16), "jatah"))
+			expect.Equal(t, "age of the seed of "+n.cfg.Name, n.meta.SeedCreated, ns[0].meta.SeedCreated)
 			n.Cluster.mu.Unlock()
 		}
 	})
@@ -80,33 +81,26 @@ func TestSimultaneousStartsAgreeOnTheHashSeed(t *testing.T) {
 func TestWithoutASecretTheSeedIsZero(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		if n := w.start(1, w.seeded("n1")); n.meta.Seed != 0 || n.meta.SeedPending {
-			t.Errorf("%+v", n.meta)
+			t.Errorf("seed = %x (pending: %v), want a final 0", n.meta.Seed, n.meta.SeedPending)
 		}
 		cfg := w.seeded("n2", secret('a', 16))
 		cfg.Ring.Seed = 7
 		if _, err := w.try(2, cfg); !errors.Is(err, ErrConfig) {
-			t.Errorf("with a seed besides: %v", err)
+			t.Errorf("with a seed besides: got %v, want ErrConfig", err)
 		}
 	})
 }
 
 func TestRingCallbackErrorFailsStart(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		tr, err := w.net.Transport(at(1))
-		if err != nil {
-			t.Fatal(err)
-		}
 		cfg := w.seeded("n1", secret('a', 16))
-		cfg.Transport = tr
+		cfg.Transport = w.transport(1)
 		no := errors.New("no")
-		if _, err := Start(t.Context(), cfg, Events{Ring: func(r ring.Config) error {
-			if r.Seed != hashSeed(cfg.Secrets[0], "jatah") || r.Partitions != ring.DefaultPartitions {
-				t.Errorf("%+v", r)
-			}
+		_, err := Start(t.Context(), cfg, Events{Ring: func(r ring.Config) error {
+			expect.Equal(t, "ring", r, ring.Config{Seed: hashSeed(cfg.Secrets[0], "jatah"), Partitions: ring.DefaultPartitions})
 			return no
-		}}); !errors.Is(err, no) {
-			t.Errorf("%v", err)
-		}
+		}})
+		expect.Equal(t, "error of Start", err, no)
 	})
 }
 
@@ -129,16 +123,15 @@ func TestYoungerClusterYields(t *testing.T) {
 		w.net.Heal()
 		w.within(20*time.Second, "n3 gives up", func() bool { return seedError(new3) != nil })
 		e := seedError(new3)
-		if !errors.Is(e, ErrMismatch) || e.Addr != at(1) && e.Addr != at(2) ||
-			strings.Contains(e.Error(), fmt.Sprint(old1.meta.Seed)) {
-			t.Errorf("%v", e)
+		expect.Equal[error](t, "error of n3", e, ErrMismatch)
+		if !slices.Contains([]string{at(1), at(2)}, e.Addr) || strings.Contains(e.Error(), fmt.Sprint(old1.meta.Seed)) {
+			t.Errorf("got %v, want an address of the older cluster, but not its seed", e)
 		}
 		again3 := w.start(3, w.standalone("n3", []string{e.Addr}, b, a))
 		w.within(30*time.Second, "n4 gives up as well", func() bool { return seedError(new4) != nil })
 		again4 := w.start(4, w.standalone("n4", []string{at(3), seedError(new4).Addr}, b, a))
-		w.within(20*time.Second, "one cluster", func() bool { return alive("n1 n2 n3 n4", old1, old2, again3, again4) })
-		if seedError(old1) != nil || seedError(old2) != nil || again3.meta.Seed != hashSeed(a, "jatah") {
-			t.Errorf("%v %v", seedError(old1), seedError(old2))
-		}
+		w.awaitMembers(20*time.Second, "n1 n2 n3 n4", old1, old2, again3, again4)
+		w.wantMembers("n1 n2 n3 n4", old1, old2)
+		expect.Equal(t, "seed of n3", again3.meta.Seed, hashSeed(a, "jatah"))
 	})
 }

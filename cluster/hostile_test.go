@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -65,57 +65,28 @@ type hostileWorld struct {
 }
 
 func newHostileWorld(w *world) *hostileWorld {
-	h := &hostileWorld{world: w}
+	h := &hostileWorld{world: w, nodes: make([]*node, 3), taps: make([]*tap, 3), stranger: w.transport(9)}
 	for i := range 3 {
 		h.boot(i)
 	}
 	h.settle()
-	var err error
-	if h.stranger, err = w.net.Transport(at(9)); err != nil {
-		w.t.Fatal(err)
-	}
 	return h
 }
 
 // boot starts or restarts one node.
 func (h *hostileWorld) boot(i int) {
 	h.t.Helper()
-	tr, err := h.net.Transport(at(i + 1))
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	t := &tap{Transport: tr}
-	n := &node{addr: at(i + 1), executed: make(map[string]int)}
+	h.taps[i] = &tap{Transport: h.transport(i + 1)}
 	cfg := h.seeded(fmt.Sprint("n", i+1), secret('a', 16))
-	cfg.Register, cfg.Transport = NewRegister(func([]string) {}), t
-	n.Cluster, err = Start(h.t.Context(), cfg, Events{
-		Packet: func(from string, msg []byte) {
-			n.mu.Lock()
-			defer n.mu.Unlock()
-			n.packets = append(n.packets, from+" "+string(msg))
-		},
-		Call: func(_ context.Context, from string, req []byte) ([]byte, error) {
-			n.mu.Lock()
-			defer n.mu.Unlock()
-			n.executed[string(req)]++
-			return req, nil
-		},
-		Down: func(err error) { h.t.Errorf("n%d goes down: %v", i+1, err) },
-	})
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	h.t.Cleanup(func() { _ = n.Close() })
-	if i < len(h.nodes) {
-		h.nodes[i], h.taps[i] = n, t
-		return
-	}
-	h.nodes, h.taps = append(h.nodes, n), append(h.taps, t)
+	cfg.Register, cfg.Transport = NewRegister(func([]string) {}), h.taps[i]
+	n := h.start(i+1, cfg)
+	h.nodes[i] = n
+	h.t.Cleanup(func() { expect.Equal(h.t, "error that stopped "+cfg.Name, n.downError(), nil) })
 }
 
 func (h *hostileWorld) settle() {
 	h.t.Helper()
-	h.within(time.Minute, "three members", func() bool { return alive("n1 n2 n3", h.nodes...) })
+	h.awaitMembers(time.Minute, "n1 n2 n3", h.nodes...)
 	time.Sleep(5 * time.Second)
 }
 
@@ -221,13 +192,14 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 			sent++
 		}
 		time.Sleep(20 * time.Second)
-		if after := h.state(); after != before {
-			t.Errorf("before: %s\nafter: %s", before, after)
-		}
+		expect.Equal(t, "state after the attack", h.state(), before)
 		if now, _ := h.dropped(); now-was != sent {
 			t.Errorf("%d of %d were counted as foreign", now-was, sent)
 		}
 		h.sendTraffic(2)
+		// Only the secret was missing: with it, the stranger's packet is accepted.
+		h.inject(encoded(newCodec(t, "jatah", secret('a', 16)), packet), at(2))
+		w.awaitMembers(time.Second, "n2 n3", h.nodes[1])
 	})
 }
 
@@ -259,9 +231,7 @@ func TestReplayedTrafficChangesNothing(t *testing.T) {
 				}
 			}
 			time.Sleep(15 * time.Second)
-			if after := h.state(); after != before {
-				t.Errorf("%s: before: %s\nafter: %s", what, before, after)
-			}
+			expect.Equal(t, "state after a replay "+what, h.state(), before)
 			if _, now := h.dropped(); now == was {
 				t.Errorf("%s: nothing was counted", what)
 			}
@@ -283,9 +253,7 @@ func TestReplayedTrafficChangesNothing(t *testing.T) {
 		h.boot(0)
 		h.settle()
 		replay("after a restart", same)
-		if n := len(h.nodes[0].packets); n > 0 {
-			t.Errorf("%d messages for an earlier process were taken", n)
-		}
+		expect.Equal(t, "accepted messages for an earlier process", len(h.nodes[0].packets), 0)
 		h.sendTraffic(2)
 	})
 }

@@ -69,7 +69,7 @@ func TestRequestIsAcceptedAfterLeave(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r := <-n1.request("n2", "x"); r.reply != "x" || r.took > time.Millisecond {
-			t.Errorf("%+v", r)
+			t.Errorf("request = %+v, want the reply x within 1ms", r)
 		}
 	})
 }
@@ -95,8 +95,6 @@ func TestANewcomerDoesNotCountAMemberThatHasJustLeft(t *testing.T) {
 		if err := n3.sendControlAll(t.Context(), n3.livePeers(), control{Op: opLeave}); err != nil {
 			t.Fatal(err)
 		}
-		if n4 := w.start(4, w.config("n4")); !alive("n1 n2 n4", n4) {
-			t.Errorf("n4 sees %s", names(n4.View()))
-		}
+		w.wantMembers("n1 n2 n4", w.start(4, w.config("n4")))
 	})
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"math"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // packetFilter is a transport that drops the packets selected by drop. Streams are unaffected.
@@ -50,23 +52,10 @@ func TestCheckLinkDistinguishesFaults(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
-				tr, err := w.net.Transport(at(1))
-				if err != nil {
-					t.Fatal(err)
-				}
-				s := &packetFilter{Transport: tr}
+				s := &packetFilter{Transport: w.transport(1)}
 				cfg := w.config("n1")
 				cfg.Transport = s
-				n1, err := Start(t.Context(), cfg, Events{})
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer n1.Close()
-				n2, err := w.try(2, w.config("n2"))
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer n2.Close()
+				n1, n2 := w.start(1, cfg), w.start(2, w.config("n2"))
 				time.Sleep(3 * time.Second)
 				c.fault(w, s)
 				received := n1.PacketsFrom("n2")
@@ -85,9 +74,7 @@ func TestCheckLinkDistinguishesFaults(t *testing.T) {
 				if there.RoundTrip, back.RoundTrip = 0, 0; there != c.there || back != c.back {
 					t.Errorf("there %+v, back %+v; want %+v and %+v", there, back, c.there, c.back)
 				}
-				if took := time.Since(begin); took > 2*2*echoTimeout {
-					t.Errorf("it took %v", took)
-				}
+				expect.InRange(t, "time of both checks", time.Since(begin), 0, 2*2*echoTimeout)
 				if n1.PacketsFrom("n2") == received || n1.PacketsFrom("n3") != 0 {
 					t.Errorf("n1 received %d packets from n2, before %d, and %d of n3",
 						n1.PacketsFrom("n2"), received, n1.PacketsFrom("n3"))
@@ -103,7 +90,8 @@ func TestCheckLinkDistinguishesFaults(t *testing.T) {
 // ReceiveBuffer reports the size that the kernel gave, or 0.
 func TestReceiveBufferReportsTheActualSize(t *testing.T) {
 	c := startReal(t, Config{Name: "n1", Bind: "127.0.0.1:0"}, Events{})
-	if wanted, given := c.transport.ReceiveBuffer(); wanted != 0 && (wanted != 4<<20 || given < 2048) {
-		t.Errorf("wanted %d, given %d", wanted, given)
+	if wanted, given := c.transport.ReceiveBuffer(); wanted != 0 {
+		expect.Equal(t, "requested size", wanted, 4<<20)
+		expect.InRange(t, "actual size", given, 2048, math.MaxInt)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestCallsRunOnceUnderLoss(t *testing.T) {
@@ -19,20 +20,12 @@ func TestCallsRunOnceUnderLoss(t *testing.T) {
 		w.set(simnet.Conditions{Loss: 0.2, Duplicate: 0.1, DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond})
 		for i := range 500 {
 			req := fmt.Sprint("call ", i)
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-			got, err := n1.Call(ctx, "n2", []byte(req))
-			cancel()
+			got, err := n1.Call(w.timeout(5*time.Second), "n2", []byte(req))
 			if err != nil || string(got) != "re "+req {
 				t.Fatalf("call %d: %q, %v", i, got, err)
 			}
 		}
-		n2.mu.Lock()
-		defer n2.mu.Unlock()
-		for req, times := range n2.executed {
-			if times != 1 {
-				t.Errorf("%q was executed %d times", req, times)
-			}
-		}
+		n2.ranOnce(t, 500)
 		s := n2.Stats()
 		if n1.Stats().Resends == 0 || s.Duplicates == 0 {
 			t.Errorf("nothing was lost: %+v", s)
@@ -42,35 +35,22 @@ func TestCallsRunOnceUnderLoss(t *testing.T) {
 
 func TestCallErrors(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, n3 := w.three()
-		if _, err := n1.Call(t.Context(), "n2", []byte("fail me")); !errors.Is(err, ErrRemote) ||
-			!strings.Contains(err.Error(), "refused: me") {
-			t.Errorf("handler's error: %v", err)
+		n1, _, _ := w.three()
+		call := func(ctx context.Context, to string) error {
+			_, err := n1.Call(ctx, to, []byte("fail me"))
+			return err
 		}
-		for _, to := range []string{"n7", "n1"} {
-			if _, err := n1.Call(t.Context(), to, nil); !errors.Is(err, ErrUnknownMember) {
-				t.Errorf("call to %s: %v", to, err)
-			}
-		}
+		expect.ErrorSays(t, "failing handler", call(t.Context(), "n2"), ErrRemote, "refused: me")
+		expect.Equal(t, "call to an unknown name", call(t.Context(), "n7"), ErrUnknownMember)
+		expect.Equal(t, "call to itself", call(t.Context(), "n1"), ErrUnknownMember)
 		w.net.Isolate(at(3))
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		defer cancel()
 		began := time.Now()
-		if _, err := n1.Call(ctx, "n3", nil); !errors.Is(err, context.DeadlineExceeded) ||
-			time.Since(began) != 50*time.Millisecond {
-			t.Errorf("unresponsive member: %v after %v", err, time.Since(began))
-		}
-		if _, err := n1.Call(t.Context(), "n3", nil); !errors.Is(err, ErrUnknownMember) { // until it is lost
-			t.Errorf("lost member: %v", err)
-		}
-		if err := n1.Send("n2", make([]byte, n1.MaxMessage()+1)); !errors.Is(err, ErrTooLarge) {
-			t.Errorf("large message: %v", err)
-		}
+		expect.Equal(t, "call to an isolated member", call(w.timeout(50*time.Millisecond), "n3"), context.DeadlineExceeded)
+		expect.Equal(t, "time of that call", time.Since(began), 50*time.Millisecond)
+		expect.Equal(t, "call that lasts until the member is lost", call(t.Context(), "n3"), ErrUnknownMember)
+		expect.Equal(t, "large message", n1.Send("n2", make([]byte, n1.MaxMessage()+1)), ErrTooLarge)
 		_ = n1.Close()
-		if _, err := n1.Call(t.Context(), "n2", nil); !errors.Is(err, ErrClosed) {
-			t.Errorf("after Close: %v", err)
-		}
-		_, _ = n2, n3
+		expect.Equal(t, "call after Close", call(t.Context(), "n2"), ErrClosed)
 	})
 }
 
@@ -78,8 +58,7 @@ func TestBigMessagesGoOverStreams(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, _, _ := w.three()
 		w.set(simnet.Conditions{Loss: 0.05, DelayMin: time.Millisecond, DelayMax: 3 * time.Millisecond})
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		defer cancel()
+		ctx := w.timeout(20 * time.Second)
 		big := bytes.Repeat([]byte("x"), 1<<20)
 		if got, err := n1.Call(ctx, "n2", big); err != nil || len(got) != len(big)+3 {
 			t.Errorf("big request: %d bytes, %v", len(got), err)
@@ -92,9 +71,7 @@ func TestBigMessagesGoOverStreams(t *testing.T) {
 				t.Errorf("request of %d: %d bytes, %v", size, len(r.reply), r.err)
 			}
 		}
-		if err := n1.Request("n2", make([]byte, MaxTransfer+1), nil); !errors.Is(err, ErrTooLarge) {
-			t.Errorf("too large: %v", err)
-		}
+		expect.Equal(t, "too large", n1.Request("n2", make([]byte, MaxTransfer+1), nil), ErrTooLarge)
 	})
 }
 
@@ -105,23 +82,15 @@ func TestCallRunsOnceAcrossANetworkPartition(t *testing.T) {
 		n1, n2, _ := w.three()
 		w.net.Cut(at(2), at(1)) // requests arrive, responses do not
 		done := make(chan error, 1)
-		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-		defer cancel()
+		ctx := w.timeout(3 * time.Minute)
 		go func() {
 			_, err := n1.Call(ctx, "n2", []byte("once"))
 			done <- err
 		}()
 		time.Sleep(2 * time.Minute)
 		w.net.Heal()
-		err := <-done
-		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("the test shows nothing, because the call has ended with %v", err)
-		}
-		n2.mu.Lock()
-		defer n2.mu.Unlock()
-		if n2.executed["once"] != 1 {
-			t.Errorf("executed %d times; the call's error: %v", n2.executed["once"], err)
-		}
+		expect.Equal(t, "error of the call", <-done, context.DeadlineExceeded)
+		n2.ranOnce(t, 1)
 	})
 }
 
@@ -137,11 +106,7 @@ func TestRequestRunsOnce(t *testing.T) {
 		time.Sleep(time.Second)
 		again("slow x")
 
-		n2.mu.Lock()
-		if n2.executed["slow x"] != 1 {
-			t.Errorf("executed %d times", n2.executed["slow x"])
-		}
-		n2.mu.Unlock()
+		n2.ranOnce(t, 1)
 
 		n2.Cluster.mu.Lock()
 		sender := n2.peers[process(n1.inc)].node
@@ -153,11 +118,7 @@ func TestRequestRunsOnce(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		again("slow x")
 		time.Sleep(time.Second)
-		n2.mu.Lock()
-		defer n2.mu.Unlock()
-		if n2.executed["slow x"] != 1 {
-			t.Errorf("executed %d times after the sender was off the list", n2.executed["slow x"])
-		}
+		n2.ranOnce(t, 1)
 	})
 }
 
@@ -184,9 +145,7 @@ func TestQueuedMessagesShareAPacket(t *testing.T) {
 				t.Errorf("%s sent %d packets, want 1", name, got)
 			}
 			<-answered
-			if n1.Stats().Resends != before.Resends {
-				t.Errorf("%s left the request to its retransmission", name)
-			}
+			expect.Equal(t, "retransmissions after "+name, n1.Stats().Resends, before.Resends)
 		}
 	})
 }

@@ -3,11 +3,12 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestNameIsFreeAfterAGracefulLeave(t *testing.T) {
@@ -16,31 +17,26 @@ func TestNameIsFreeAfterAGracefulLeave(t *testing.T) {
 		if err := n2.Leave(t.Context()); err != nil {
 			t.Errorf("leave: %v", err)
 		}
-		if !alive("n1 n3", n1, n3) {
-			t.Errorf("after the leave n1 sees %s, n3 sees %s", names(n1.View()), names(n3.View()))
-		}
-		if got := lostNames(n1.View()); got != "n2 left" {
-			t.Errorf("n1 has lost %q", got)
-		}
+		w.wantMembers("n1 n3", n1, n3)
+		w.wantLost("n2 left", n1)
 		_ = n2.Close()
 		time.Sleep(time.Second)
 
 		again := w.start(9, w.config("n2"))
-		took := w.within(5*time.Second, "n2 at its new address", func() bool {
-			for _, n := range []*node{n1, n3, again} {
-				if m, _ := n.View().Member("n2"); m.Addr != at(9) || len(n.View().Members) != 3 {
-					return false
-				}
-			}
-			return true
-		})
-		t.Logf("back after %v", took)
-		if got := lostNames(n1.View()); got != "" {
-			t.Errorf("n1 still has lost %q", got)
-		}
+		w.within(5*time.Second, "n2 at its new address", func() bool { return again.holdsName(n1, n3, again) })
+		w.wantMembers("n1 n2 n3", n1, n3, again)
+		w.wantLost("", n1)
 		if got, err := n1.Call(t.Context(), "n2", []byte("x")); string(got) != "re x" {
 			t.Errorf("call to the new n2: %q, %v", got, err)
 		}
+	})
+}
+
+// holdsName reports whether the nodes know this process and its address under its name.
+func (n *node) holdsName(nodes ...*node) bool {
+	return !slices.ContainsFunc(nodes, func(other *node) bool {
+		m, _ := other.View().Member(n.cfg.Name)
+		return m.Incarnation != n.inc || m.Addr != n.addr
 	})
 }
 
@@ -52,24 +48,14 @@ func TestCrashedNodeComesBack(t *testing.T) {
 				w.crash(n2)
 				began := time.Now()
 				again := w.start(address, w.config("n2"))
-				started := time.Since(began)
+				expect.InRange(t, "time of the start", time.Since(began), 0, 5*time.Second)
 				w.within(3*time.Second, "n2's new incarnation everywhere", func() bool {
-					for _, n := range []*node{n1, n3} {
-						if m, _ := n.View().Member("n2"); m.Incarnation != again.inc {
-							return false
-						}
-					}
-					return alive("n1 n2 n3", n1, n3, again)
+					return again.holdsName(n1, n3) && alive("n1 n2 n3", n1, n3, again)
 				})
-				t.Logf("started in %v", started)
-				if started > 5*time.Second {
-					t.Errorf("start took %v though the old process was gone", started)
-				}
 				// The dead process must not get the name back when memberlist notices its death.
 				time.Sleep(time.Minute)
-				if m, _ := n1.View().Member("n2"); m.Incarnation != again.inc || again.down != nil {
-					t.Errorf("a minute later: %+v, down: %v", m, again.down)
-				}
+				expect.Equal(t, "the new process holds the name", again.holdsName(n1), true)
+				w.wantMembers("n1 n2 n3", again)
 			})
 		})
 	}
@@ -86,12 +72,9 @@ func TestDuplicateNameIsRejected(t *testing.T) {
 				n1.mu.Unlock()
 				began := time.Now()
 				_, err := w.try(9, w.config("n2"))
-				if took := time.Since(began); !errors.Is(err, ErrNameTaken) || took > 10*time.Second {
-					t.Fatalf("after %v: %v", took, err)
-				}
-				if s := err.Error(); !strings.Contains(s, `"n2"`) || !strings.Contains(s, at(2)) {
-					t.Errorf("the error names neither the name nor who has it: %v", err)
-				}
+				expect.ErrorSays(t, "start", err, ErrNameTaken, `"n2"`)
+				expect.ErrorSays(t, "start", err, ErrNameTaken, at(2))
+				expect.InRange(t, "time of the start", time.Since(began), 0, 10*time.Second)
 				w.set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 				for range 60 {
 					time.Sleep(time.Second)
@@ -104,9 +87,7 @@ func TestDuplicateNameIsRejected(t *testing.T) {
 				if loss == 0 && len(n1.views) != views {
 					t.Errorf("n1 got %d new views", len(n1.views)-views)
 				}
-				if n2.down != nil {
-					t.Errorf("the first n2 went down: %v", n2.down)
-				}
+				expect.Equal(t, "error that stopped the first n2", n2.down, nil)
 			})
 		})
 	}
@@ -118,13 +99,9 @@ func TestDuplicateNameIsDetectedByIndirectPing(t *testing.T) {
 		w.net.Cut(at(9), at(2)) // the newcomer cannot reach the holder of its name
 		w.net.Cut(at(2), at(9))
 		_, err := w.try(9, w.config("n2"))
-		if !errors.Is(err, ErrNameTaken) {
-			t.Fatalf("start: %v", err)
-		}
+		expect.Equal(t, "error of the start", err, ErrNameTaken)
 		time.Sleep(30 * time.Second)
-		if !alive("n1 n2 n3", n1, n2, n3) || n2.down != nil {
-			t.Errorf("disturbed: %s, %v", names(n1.View()), n2.down)
-		}
+		w.wantMembers("n1 n2 n3", n1, n2, n3)
 	})
 }
 
@@ -133,20 +110,13 @@ func TestDuplicateNameAcrossANetworkPartition(t *testing.T) {
 		n1, n2, n3 := w.three()
 		w.net.Isolate(at(9))
 		other := w.start(9, w.config("n2")) // reaches no seed, so it is alone
-		if names(other.View()) != "n2" {
-			t.Fatalf("alone with %s", names(other.View()))
-		}
+		w.wantMembers("n2", other)
 		time.Sleep(time.Minute)
 		w.net.Heal()
-		w.within(30*time.Second, "the later one goes down", func() bool {
-			other.mu.Lock()
-			defer other.mu.Unlock()
-			return errors.Is(other.down, ErrNameTaken)
-		})
+		w.within(30*time.Second, "the later one goes down", func() bool { return errors.Is(other.downError(), ErrNameTaken) })
 		time.Sleep(30 * time.Second)
-		if m, _ := n1.View().Member("n2"); m.Addr != at(2) || !alive("n1 n2 n3", n1, n2, n3) || n2.down != nil {
-			t.Errorf("n1 sees %+v of %s; n2 down: %v", m, names(n1.View()), n2.down)
-		}
+		expect.Equal(t, "the first process holds the name", n2.holdsName(n1), true)
+		w.wantMembers("n1 n2 n3", n1, n2, n3)
 	})
 }
 
@@ -157,16 +127,10 @@ func TestPausedProcessShutsDownIfItsNameWasTaken(t *testing.T) {
 		again := w.start(9, w.config("n2"))
 		time.Sleep(time.Minute)
 		w.net.Resume(at(2))
-		w.within(time.Minute, "the old process goes down", func() bool {
-			n2.mu.Lock()
-			defer n2.mu.Unlock()
-			return n2.down != nil
-		})
+		w.within(time.Minute, "the old process goes down", func() bool { return n2.downError() != nil })
 		time.Sleep(30 * time.Second)
-		if m, _ := n1.View().Member("n2"); m.Incarnation != again.inc || !alive("n1 n2 n3", n1, n3, again) ||
-			again.down != nil {
-			t.Errorf("n1 sees %s; the new one is down: %v", names(n1.View()), again.down)
-		}
+		expect.Equal(t, "the new process holds the name", again.holdsName(n1), true)
+		w.wantMembers("n1 n2 n3", n1, n3, again)
 	})
 }
 
@@ -182,9 +146,8 @@ func TestDuplicateNameIsRejectedPromptlyWithADeadSeed(t *testing.T) {
 				cfg.Join = append(cfg.Join, at(7))
 				began := time.Now()
 				_, err := w.try(9, cfg)
-				if took := time.Since(began); !errors.Is(err, ErrNameTaken) || took > 10*time.Second {
-					t.Errorf("after %v: %v", took, err)
-				}
+				expect.Equal(t, "error of the start", err, ErrNameTaken)
+				expect.InRange(t, "time of the start", time.Since(began), 0, 10*time.Second)
 			})
 		})
 	}

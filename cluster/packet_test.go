@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // listener is a cluster of incarnation 1 that knows the process of incarnation 1<<40. It has no network.
@@ -56,16 +58,14 @@ func TestPacketsThatAreDropped(t *testing.T) {
 	}
 	w := newPacket(1<<40, 1, frame{kindEnd + 3, 2, []byte("new")})
 	msg.write(&w.Writer)
-	if c.receive(w.Bytes()); len(got) != 1 || got[0] != "body" || c.counters.dropNewer.Load() != 1 {
-		t.Errorf("after a frame of a newer version: got %q", got)
-	}
+	c.receive(w.Bytes())
+	expect.Equal(t, "messages after a frame of a newer version", got, []string{"body"})
+	expect.Equal(t, "dropped frames", c.counters.dropNewer.Load(), 1)
 }
 
 func TestFullFrameFillsAPacket(t *testing.T) {
 	w := newPacket(newIncarnation(), newIncarnation(), frame{kindControl, firstID, make([]byte, 900)})
-	if w.Len() != headerOverhead+frameOverhead+900 {
-		t.Errorf("%d bytes", w.Len())
-	}
+	expect.Equal(t, "packet size", w.Len(), headerOverhead+frameOverhead+900)
 }
 
 func TestReceivingDoesNotAllocate(t *testing.T) {
@@ -99,20 +99,17 @@ func TestMetaFitsMemberlist(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Ring.Seed, c.Ring.Partitions = 1<<63, 1<<20
-	m := meta{Claim: 1 << 63, Started: 1 << 62}
 	n := newMeta(c, 1<<63, time.Unix(0, 0))
-	n.Claim, n.Started = m.Claim, m.Started
+	n.Claim, n.Started = 1<<63, 1<<62
 	n.Moves, n.Addr = 1<<31, "[fd00:1111:2222:3333:4444:5555:6666:7777]:17946"
 	n.SeedCreated, n.Secrets = 1<<62, strings.Repeat("s", MaxSecrets*fingerprintSize)
 	n.Sync, n.Settle = Never, Never
 	b := n.encode()
-	if len(b) > 512 {
-		t.Errorf("the largest metadata has %d bytes", len(b))
-	}
+	expect.InRange(t, "size of the largest metadata", len(b), 0, 512)
 	name, got, err := decodeMeta(wireName(c.Name, process(1<<63)), b)
-	if err != nil || name != c.Name || got != n {
-		t.Errorf("read back: %+v, %v", got, err)
-	}
+	expect.Equal(t, "error of decodeMeta", err, nil)
+	expect.Equal(t, "decoded name", name, c.Name)
+	expect.Equal(t, "decoded metadata", got, n)
 }
 
 func TestOutranksIsATotalOrder(t *testing.T) {
@@ -126,7 +123,7 @@ func TestOutranksIsATotalOrder(t *testing.T) {
 		if a != b && a.outranks(&b) == b.outranks(&a) {
 			t.Fatalf("between %+v and %+v", a, b)
 		}
-		if a.outranks(&b) && b.outranks(&c) && !a.outranks(&c) {
+		if chained := a.outranks(&b) && b.outranks(&c); chained && !a.outranks(&c) {
 			t.Fatalf("no order among %+v, %+v, %+v", a, b, c)
 		}
 	}

@@ -1,14 +1,13 @@
 package cluster
 
 import (
-	"bytes"
-	"errors"
-	"log/slog"
-	"sync"
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
 func TestProtocolNegotiation(t *testing.T) {
@@ -34,27 +33,19 @@ func TestProtocolNegotiation(t *testing.T) {
 
 func TestProtocolMismatchIsReported(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		var log lockedBuffer
+		var log testlog.Log
 		cfg := w.config("n1")
-		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		cfg.Logger = log.Logger()
 		n1 := w.start(1, cfg)
-		far := n1.meta
-		far.Protocol, far.Newest = 2, 3
-		err := n1.meta.checkSettings(&far)
-		const want = "protocol ... 17 here ... 2 to 3 there ... upgrade"
-		if !errors.Is(err, ErrMismatch) || !facts.In(err.Error(), want) {
-			t.Errorf("%v", err)
-		}
 		// An older build is rejected, and both sides report why.
 		cfg = w.config("n2")
 		cfg.oldest, cfg.newest = 2, 3
-		if _, err := w.try(2, cfg); !errors.Is(err, ErrMismatch) ||
-			!facts.In(err.Error(), "protocol ... 2 to 3 here ... 16 there") {
-			t.Errorf("start: %v", err)
-		}
+		_, err := w.try(2, cfg)
+		expect.ErrorSays(t, "start", err, ErrMismatch, fmt.Sprintf("protocol ... 2 to 3 here ... %d there", Protocol))
 		time.Sleep(time.Second)
-		if !alive("n1", n1) || !facts.In(log.String(), want) {
-			t.Errorf("%s; the log: %s", names(n1.View()), log.String())
+		w.wantMembers("n1", n1)
+		if want := fmt.Sprintf("protocol ... %d here ... 2 to 3 there ... upgrade", Protocol); !facts.In(log.String(), want) {
+			t.Errorf("got the log:\n%swant %q", &log, want)
 		}
 		// A later build that still speaks this protocol joins.
 		cfg = w.config("n3")
@@ -63,22 +54,4 @@ func TestProtocolMismatchIsReported(t *testing.T) {
 			t.Errorf("the later build sees %+v", m)
 		}
 	})
-}
-
-// lockedBuffer is a log that is read while it is written.
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lockedBuffer) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(b)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
 }

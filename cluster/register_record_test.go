@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -58,9 +59,9 @@ func TestExpiredEntriesLeaveATombstoneOnlyToShadowOlderOnes(t *testing.T) {
 			reader := NewRegister(nil)
 			restore(t, reader, files[len(files)-1], files[0])
 			for _, r := range []*Register{writer, reader} {
-				if content(r) != "" || len(r.plain.records) != c.tombstones || r.digest() != writer.digest() {
-					t.Errorf("%v: %q in %d records", c.ends, content(r), len(r.plain.records))
-				}
+				expect.Equal(t, fmt.Sprint(c.ends, ": content"), content(r), "")
+				expect.Equal(t, fmt.Sprint(c.ends, ": tombstones"), len(r.plain.records), c.tombstones)
+				expect.Equal(t, fmt.Sprint(c.ends, ": digest"), r.digest(), writer.digest())
 			}
 		})
 	}
@@ -75,7 +76,7 @@ func TestBulkNamesHaveBoundsOfTheirOwn(t *testing.T) {
 		writes[i].Name = fmt.Sprint(BulkPrefix, i)
 	}
 	if _, err := r.Prepare(writes...); !errors.Is(err, ErrFull) {
-		t.Errorf("one name too many: %v", err)
+		t.Errorf("one name too many: got %v, want ErrFull", err)
 	}
 	change, err := r.Prepare(writes[1:]...)
 	if err != nil || len(r.BulkNames()) != 0 {

@@ -2,50 +2,44 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
+
+// startWith starts the node n<i> with a register.
+func (w *world) startWith(i int, r *Register) *node {
+	cfg := w.config(fmt.Sprint("n", i))
+	cfg.Register = r
+	return w.start(i, cfg)
+}
 
 // registered starts n nodes with a register each.
 func (w *world) registered(n int) (nodes []*node, rs []*Register) {
 	w.t.Helper()
 	for i := range n {
-		cfg := w.config(fmt.Sprint("n", i+1))
-		cfg.Register = NewRegister(nil)
-		rs = append(rs, cfg.Register)
-		nodes = append(nodes, w.start(i+1, cfg))
+		rs = append(rs, NewRegister(nil))
+		nodes = append(nodes, w.startWith(i+1, rs[i]))
 	}
-	w.within(time.Minute, "all members", func() bool {
-		for _, n1 := range nodes {
-			if len(n1.View().Members) != n {
-				return false
-			}
-		}
-		return true
-	})
+	w.awaitEachOther(time.Minute, nodes)
 	return nodes, rs
 }
 
 func TestRegisterReachesAll(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		var told []string
-		cfg := w.config("n1")
-		cfg.Register = NewRegister(func(names []string) { told = append(told, names...) })
-		first := w.start(1, cfg)
-		cfg2, cfg3 := w.config("n2"), w.config("n3")
-		cfg2.Register, cfg3.Register = NewRegister(nil), NewRegister(nil)
-		n2 := w.start(2, cfg2)
-		w.start(3, cfg3)
-		rs := []*Register{cfg.Register, cfg2.Register, cfg3.Register}
-		w.within(time.Minute, "three members", func() bool { return alive("n1 n2 n3", first, n2) })
+		rs := []*Register{NewRegister(func(names []string) { told = append(told, names...) }), NewRegister(nil),
+			NewRegister(nil)}
+		first, n2, _ := w.startWith(1, rs[0]), w.startWith(2, rs[1]), w.startWith(3, rs[2])
+		w.awaitMembers(time.Minute, "n1 n2 n3", first, n2)
 
 		put(t, rs[1], "a", "1")
 		put(t, rs[1], "big", strings.Repeat("x", MaxValue))
@@ -55,22 +49,16 @@ func TestRegisterReachesAll(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if d := time.Since(begin); d > 100*time.Millisecond || !sameContent(rs) {
-			t.Errorf("after %v: same %v", d, sameContent(rs))
-		}
-		if fmt.Sprint(told) != "[a big]" {
-			t.Errorf("told of %v", told)
-		}
+		expect.InRange(t, "time of both announcements", time.Since(begin), 0, 100*time.Millisecond)
+		wantSame(t, rs...)
+		expect.Equal(t, "changed names", told, []string{"a", "big"})
 		rs[0].delete("a")
-		if err := first.Announce(t.Context(), "a"); err != nil || !sameContent(rs) {
-			t.Error(err)
-		}
+		expect.Equal(t, "error of Announce", first.Announce(t.Context(), "a"), nil)
+		wantSame(t, rs...)
 		// An idle cluster sends very little.
 		before := w.net.Stats()
 		time.Sleep(time.Minute)
-		if streams := n2.Stats().StreamsOut; streams > 4 {
-			t.Errorf("%d streams", streams)
-		}
+		expect.InRange(t, "streams", n2.Stats().StreamsOut, 0, 4)
 		if w.net.Stats() == before {
 			t.Error("the network stands still")
 		}
@@ -80,7 +68,7 @@ func TestRegisterReachesAll(t *testing.T) {
 func TestLateJoinerHasTheRegister(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
-		nodes, rs := w.registered(2)
+		_, rs := w.registered(2)
 		for i := range 3000 {
 			put(t, rs[i%2], fmt.Sprint("name", i), strings.Repeat("v", i%1000))
 			if i%10 == 0 {
@@ -88,16 +76,11 @@ func TestLateJoinerHasTheRegister(t *testing.T) {
 			}
 		}
 		w.within(time.Minute, "two agree", func() bool { return sameContent(rs) })
-		cfg := w.config("n3")
-		cfg.Register = NewRegister(nil)
-		put(t, cfg.Register, "own", "1")
-		n3 := w.start(3, cfg)
-		rs = append(rs, cfg.Register)
-		if d := w.within(time.Second, "three agree",
-			func() bool { return sameContent(rs) }); len(rs[0].Names()) != 2701 {
-			t.Errorf("after %v: %d names", d, len(rs[0].Names()))
-		}
-		_, _ = n3, nodes
+		rs = append(rs, NewRegister(nil))
+		put(t, rs[2], "own", "1")
+		w.startWith(3, rs[2])
+		w.within(time.Second, "three agree", func() bool { return sameContent(rs) })
+		expect.Equal(t, "names", len(rs[0].Names()), 2701)
 	})
 }
 
@@ -105,15 +88,9 @@ func TestAnnounceHonorsItsContext(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		nodes, rs := w.registered(3)
 		w.net.Isolate(at(3))
-		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-		defer cancel()
 		put(t, rs[0], "a", "1")
-		if err := nodes[0].Announce(ctx, "a"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("%v", err)
-		}
-		if content(rs[1]) != "a=1" || content(rs[2]) != "" {
-			t.Errorf("%q and %q", content(rs[1]), content(rs[2]))
-		}
+		expect.Equal(t, "Announce", nodes[0].Announce(w.timeout(time.Second/2), "a"), context.DeadlineExceeded)
+		expect.Equal(t, "content of n2 and n3", []string{content(rs[1]), content(rs[2])}, []string{"a=1", ""})
 		w.net.Reconnect(at(3))
 		w.within(3*time.Second, "the third has it", func() bool { return sameContent(rs) })
 	})
@@ -126,23 +103,14 @@ func TestAnnounceAfterResponsesWereLost(t *testing.T) {
 		w.noRelays = true
 		nodes, rs := w.registered(3)
 		w.net.Cut(at(3), at(1)) // it stays a member, since n2 can reach it
-		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-		defer cancel()
 		put(t, rs[0], "a", "1")
-		if err := nodes[0].Announce(ctx, "a"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("%v", err)
-		}
+		expect.Equal(t, "Announce", nodes[0].Announce(w.timeout(time.Second/2), "a"), context.DeadlineExceeded)
 		time.Sleep(3 * requestTimeout)
-		if content(rs[2]) != "a=1" || !alive("n1 n2 n3", nodes...) {
-			t.Fatalf("the test shows nothing: %q", content(rs[2]))
-		}
+		expect.Equal(t, "content of n3", content(rs[2]), "a=1")
+		w.wantMembers("n1 n2 n3", nodes...)
 		w.net.Heal()
-		ctx, cancel = context.WithTimeout(t.Context(), 30*time.Second)
-		defer cancel()
 		put(t, rs[0], "a", "2")
-		if err := nodes[0].Announce(ctx, "a"); err != nil {
-			t.Errorf("%v", err)
-		}
+		expect.Equal(t, "Announce over the healed link", nodes[0].Announce(w.timeout(30*time.Second), "a"), nil)
 	})
 }
 
@@ -154,9 +122,7 @@ func TestRegisterReplicatesThroughAThirdNode(t *testing.T) {
 		w.net.Cut(at(1), at(3))
 		w.net.Cut(at(3), at(1))
 		put(t, rs[0], "a", "1")
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-		defer cancel()
-		_ = nodes[0].Announce(ctx, "a")
+		_ = nodes[0].Announce(w.timeout(10*time.Millisecond), "a")
 		// The second node pulls from a random member about once a second. Ten seconds would sometimes be too short.
 		w.within(time.Minute, "the third has it", func() bool { return sameContent(rs) })
 	})
@@ -178,14 +144,7 @@ func TestRegistersAgreeAfterRandomSchedules(t *testing.T) {
 // sameProcesses reports whether no view contains a former process. A restarted node fetches the register before the
 // others see it.
 func sameProcesses(nodes []*node) bool {
-	for _, n := range nodes {
-		for _, m := range n.View().Members {
-			if first, ok := nodes[0].View().Member(m.Name); !ok || first.Incarnation != m.Incarnation {
-				return false
-			}
-		}
-	}
-	return true
+	return !slices.ContainsFunc(nodes, func(n *node) bool { return !n.holdsName(nodes...) })
 }
 
 func randomSchedule(w *world, rng *rand.Rand) {
@@ -193,14 +152,9 @@ func randomSchedule(w *world, rng *rand.Rand) {
 	bad := simnet.Conditions{Loss: 0.2, Duplicate: 0.1, DelayMin: 200 * time.Microsecond,
 		DelayMax: 20 * time.Millisecond}
 	good := simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: time.Millisecond}
-	set := func(c simnet.Conditions) {
-		if err := w.net.Set(c); err != nil {
-			t.Fatal(err)
-		}
-	}
-	set(good)
+	w.set(good)
 	nodes, rs := w.registered(4)
-	set(bad)
+	w.set(bad)
 	down := -1
 	for i := range 60 {
 		n := rng.IntN(len(nodes))
@@ -215,12 +169,8 @@ func randomSchedule(w *world, rng *rand.Rand) {
 		case down >= 0 && rng.IntN(3) == 0:
 			kept := rs[down].Encode()
 			rs[down] = NewRegister(nil)
-			if err := rs[down].Restore(kept); err != nil {
-				t.Fatal(err)
-			}
-			cfg := w.config(fmt.Sprint("n", down+1))
-			cfg.Register = rs[down]
-			nodes[down] = w.start(down+1, cfg)
+			restore(t, rs[down], kept)
+			nodes[down] = w.startWith(down+1, rs[down])
 			down = -1
 		case n != down:
 			name := fmt.Sprint("name", rng.IntN(6))
@@ -229,24 +179,20 @@ func randomSchedule(w *world, rng *rand.Rand) {
 			} else {
 				put(t, rs[n], name, fmt.Sprint("value", i))
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(rng.IntN(100))*time.Millisecond)
-			_ = nodes[n].Announce(ctx, name)
-			cancel()
+			_ = nodes[n].Announce(w.timeout(time.Duration(rng.IntN(100))*time.Millisecond), name)
 		}
 		time.Sleep(time.Duration(rng.IntN(3000)) * time.Millisecond)
 	}
 	w.net.Heal()
 	if down >= 0 {
-		cfg := w.config(fmt.Sprint("n", down+1))
 		rs[down] = NewRegister(nil)
-		cfg.Register = rs[down]
-		nodes[down] = w.start(down+1, cfg)
+		nodes[down] = w.startWith(down+1, rs[down])
 	}
 	w.within(2*time.Minute, "all agree", func() bool {
 		return sameContent(rs) && alive("n1 n2 n3 n4", nodes...) && sameProcesses(nodes)
 	})
 	// Let false suspicions clear first. A node that is considered dead misses writes, and would write with an old version.
-	set(good)
+	w.set(good)
 	time.Sleep(30 * time.Second)
 	w.within(time.Minute, "all see each other", func() bool {
 		return alive("n1 n2 n3 n4", nodes...) && sameProcesses(nodes)

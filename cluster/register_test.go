@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -65,19 +66,15 @@ func TestRegisterAlone(t *testing.T) {
 	put(t, r, "a", "1")
 	put(t, r, "b", "2")
 	put(t, r, "a", "3")
-	if got := content(r); got != "a=3 b=2" {
-		t.Errorf("%s", got)
-	}
-	if !r.delete("a") || r.delete("a") || r.delete("none") {
-		t.Error("only a name with a value can be deleted")
-	}
+	expect.Equal(t, "content", content(r), "a=3 b=2")
+	expect.Equal(t, "deletions", []bool{r.delete("a"), r.delete("a"), r.delete("none")}, []bool{true, false, false})
 	if _, ok := r.Get("a"); ok || content(r) != "b=2" {
-		t.Errorf("%s", content(r))
+		t.Errorf("content = %q (a is found: %v), want only b=2", content(r), ok)
 	}
 	put(t, r, "a", "4")
-	if got := content(r); got != "a=4 b=2" || len(r.plain.tombstones) != 0 || r.plain.bytes != 2 {
-		t.Errorf("%s, %d removals, %d bytes", got, len(r.plain.tombstones), r.plain.bytes)
-	}
+	expect.Equal(t, "content after another write", content(r), "a=4 b=2")
+	expect.Equal(t, "tombstones", len(r.plain.tombstones), 0)
+	expect.Equal(t, "bytes", r.plain.bytes, 2)
 }
 
 func TestRegisterBounds(t *testing.T) {
@@ -89,15 +86,11 @@ func TestRegisterBounds(t *testing.T) {
 	if err := r.put(strings.Repeat("n", maxName+1), nil); err == nil {
 		t.Error("a name that is too long was taken")
 	}
-	if err := r.put("big", make([]byte, MaxValue+1)); !errors.Is(err, ErrFull) {
-		t.Errorf("a value that is too large: %v", err)
-	}
+	expect.Equal(t, "a value that is too large", r.put("big", make([]byte, MaxValue+1)), ErrFull)
 	for i := range MaxNames {
 		put(t, r, fmt.Sprint(i), "v")
 	}
-	if err := r.put("more", nil); !errors.Is(err, ErrFull) {
-		t.Errorf("one name too many: %v", err)
-	}
+	expect.Equal(t, "one name too many", r.put("more", nil), ErrFull)
 	put(t, r, "7", "a name that is there can change")
 	if !r.delete("8") {
 		t.Fatal("not removed")
@@ -114,9 +107,7 @@ func TestRegisterBounds(t *testing.T) {
 	for i := 0; r.plain.bytes+MaxValue <= maxValues; i++ {
 		put(t, r, fmt.Sprint("big", i), strings.Repeat("v", MaxValue))
 	}
-	if err := r.put("last", make([]byte, MaxValue)); !errors.Is(err, ErrFull) {
-		t.Errorf("too many bytes in all: %v", err)
-	}
+	expect.Equal(t, "too many bytes in all", r.put("last", make([]byte, MaxValue)), ErrFull)
 	// Records from other nodes are bounded too. The fullest register fits into one message.
 	var ws []record
 	for i := range 4 * MaxNames {
@@ -127,11 +118,9 @@ func TestRegisterBounds(t *testing.T) {
 		ws = append(ws, w)
 	}
 	r = NewRegister(nil)
-	err := r.Restore(wire.Marshal(ws))
-	size := len(r.Encode())
-	if !errors.Is(err, ErrFull) || len(r.plain.records) != 2*MaxNames+maxTombstones || size > MaxTransfer {
-		t.Errorf("%d records of %d bytes, %v", len(r.plain.records), size, err)
-	}
+	expect.Equal(t, "error of Restore", r.Restore(wire.Marshal(ws)), ErrFull)
+	expect.Equal(t, "records", len(r.plain.records), 2*MaxNames+maxTombstones)
+	expect.InRange(t, "encoded size", len(r.Encode()), 0, MaxTransfer)
 	if !r.delete(ws[1].Name) {
 		t.Error("nothing can be removed from a register that is too full")
 	}
@@ -142,7 +131,7 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 	t.Parallel()
 	seed := scale.FirstSeed()
 	rng := rand.New(rand.NewPCG(seed, 0))
-	for range scale.Times(20) {
+	for range scale.Pick(8, 200) {
 		writers := make([]*Register, 3)
 		for i := range writers {
 			writers[i] = NewRegister(nil)
@@ -194,12 +183,10 @@ func TestTombstonesAreRetained(t *testing.T) {
 		put(t, a, fmt.Sprint(i), "v")
 		a.delete(fmt.Sprint(i))
 	}
-	if err := errors.Join(b.Restore(a.Encode()), b.Restore(early)); err != nil || a.digest() != b.digest() {
-		t.Errorf("the two differ: %v", err)
-	}
-	if err := b.Restore(old); err != nil || content(b) != "first=1" {
-		t.Errorf("%q is back, %v", content(b), err)
-	}
+	restore(t, b, a.Encode(), early)
+	wantSame(t, a, b)
+	restore(t, b, old)
+	expect.Equal(t, "content after an old file", content(b), "first=1")
 }
 
 func TestPullBringsOnlyTheShardThatDiffers(t *testing.T) {
@@ -207,16 +194,14 @@ func TestPullBringsOnlyTheShardThatDiffers(t *testing.T) {
 	for i := range 5 * shards {
 		put(t, ahead, fmt.Sprint(BulkPrefix, i), "v")
 	}
-	if err := behind.Restore(ahead.Encode()); err != nil {
-		t.Fatal(err)
-	}
+	restore(t, behind, ahead.Encode())
 	put(t, ahead, "#7", "w")
 	digest := behind.digest()
 	sums := ahead.diffGroups(digest[:])
 	got := ahead.find(pageQuery{Shards: behind.diffShards(sums)})
-	if len(sums) > perGroup || len(got) > 20 || !slices.Contains(got, ahead.record("#7")) {
-		t.Errorf("%d sums and %d records", len(sums), len(got))
-	}
+	expect.InRange(t, "sums", len(sums), 1, perGroup)
+	expect.InRange(t, "records", len(got), 1, 20)
+	expect.Equal(t, "the changed record is found", slices.Contains(got, ahead.record("#7")), true)
 }
 
 func TestRegisterOnDisk(t *testing.T) {
@@ -228,18 +213,15 @@ func TestRegisterOnDisk(t *testing.T) {
 		}
 	}
 	b := NewRegister(func([]string) { t.Error("changed is for others") })
-	if err := b.Restore(a.Encode()); err != nil || content(a) != content(b) || a.digest() != b.digest() ||
-		a.clock != b.clock {
-		t.Errorf("%v: %s, want %s", err, content(b), content(a))
-	}
-	for _, bad := range [][]byte{nil, {0x93}, []byte("text"), bytes.Repeat([]byte{0xff}, 100)} {
-		if err := b.Restore(bad); err == nil || content(a) != content(b) {
-			t.Errorf("%q: %v", bad, err)
+	restore(t, b, a.Encode())
+	wantSame(t, a, b)
+	expect.Equal(t, "clock", b.clock, a.clock)
+	badRecord := wire.Marshal([]record{{Name: "good", Version: 9, Value: []byte("v")}, {Name: "bad"}})
+	for _, bad := range [][]byte{nil, {0x93}, []byte("text"), bytes.Repeat([]byte{0xff}, 100), badRecord} {
+		if b.Restore(bad) == nil {
+			t.Errorf("Restore(%q) = nil, want an error", bad)
 		}
-	}
-	bad := wire.Marshal([]record{{Name: "good", Version: 9, Value: []byte("v")}, {Name: "bad"}})
-	if err := b.Restore(bad); err == nil || content(a) != content(b) {
-		t.Errorf("a malformed record: %v", err)
+		wantSame(t, a, b)
 	}
 }
 
@@ -280,9 +262,7 @@ func FuzzRegisterMessages(f *testing.F) {
 					t.Errorf("%+v was taken", w)
 				}
 			}
-			if cfg.Register.clock > maxClock {
-				t.Errorf("clock %d", cfg.Register.clock)
-			}
+			expect.InRange(t, "clock", cfg.Register.clock, 0, maxClock)
 			_ = n.Close()
 			time.Sleep(time.Minute)
 		})
@@ -290,9 +270,18 @@ func FuzzRegisterMessages(f *testing.F) {
 }
 
 func sameContent(rs []*Register) bool {
-	return !slices.ContainsFunc(rs, func(r *Register) bool {
+	return !slices.ContainsFunc(rs[1:], func(r *Register) bool {
 		return r.digest() != rs[0].digest() || content(r) != content(rs[0])
 	})
+}
+
+// wantSame checks that all registers equal the first one.
+func wantSame(t *testing.T, rs ...*Register) {
+	t.Helper()
+	for _, r := range rs[1:] {
+		expect.Equal(t, "content", content(r), content(rs[0]))
+		expect.Equal(t, "digest", r.digest(), rs[0].digest())
+	}
 }
 
 // A member sends the highest possible version. The other members can still write all names, including that one.
@@ -300,9 +289,7 @@ func TestMaxVersionDoesNotBlockWrites(t *testing.T) {
 	a, b := NewRegister(nil), NewRegister(nil)
 	forged := record{Name: "forged", Version: maxClock, Origin: 1 << 63, Value: []byte("x")}
 	for _, r := range []*Register{a, b} {
-		if err := r.Restore(wire.Marshal([]record{forged})); err != nil {
-			t.Fatal("it is not taken")
-		}
+		restore(t, r, wire.Marshal([]record{forged}))
 	}
 	for i := range 20 {
 		put(t, a, "forged", fmt.Sprint("a", i))
@@ -316,9 +303,7 @@ func TestMaxVersionDoesNotBlockWrites(t *testing.T) {
 			a.Restore(encodeRecords(records(b)))
 			b.Restore(encodeRecords(records(a)))
 		}
-		if content(a) != content(b) || a.digest() != b.digest() {
-			t.Fatalf("%s and %s", content(a), content(b))
-		}
+		wantSame(t, a, b)
 		if v, ok := a.Get("other"); !ok || string(v) != fmt.Sprint(i) {
 			t.Errorf("other is %q", v)
 		}

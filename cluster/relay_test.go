@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
@@ -32,8 +33,7 @@ func (t withoutRelays) WriteToAddress(b []byte, to memberlist.Address) (time.Tim
 func (w *world) logged(size int) (nodes []*node, log *testlog.Log) {
 	log = new(testlog.Log)
 	for i := 1; i <= size; i++ {
-		cfg := w.config(fmt.Sprint("n", i))
-		cfg.Secrets = [][]byte{secret('a', 16)}
+		cfg := w.secured(fmt.Sprint("n", i), secret('a', 16))
 		cfg.Logger = log.Logger()
 		nodes = append(nodes, w.start(i, cfg))
 	}
@@ -92,9 +92,8 @@ func TestAFailedLinkIsRelayedUntilItHeals(t *testing.T) {
 						t.Errorf("want one start and one end with %s:\n%s", to, log)
 					}
 				}
-				if n1.relayName("n2") != "" || n2.relayName("n1") != "" || log.Count(slog.LevelWarn, "relay") != 2 {
-					t.Errorf("a healthy link is relayed:\n%s", log)
-				}
+				expect.Equal(t, "relays of the healed link", n1.relayName("n2")+n2.relayName("n1"), "")
+				expect.Equal(t, "warnings about relays", log.Count(slog.LevelWarn, "relay"), 2)
 			})
 		})
 	}
@@ -127,9 +126,8 @@ func TestAStalledMemberIsNotRelayed(t *testing.T) {
 		}
 		time.Sleep(stall)
 		const others = 10 // digests and pulls of the register
-		if got := nodes[2].Stats().PacketsIn - before; got > int64(stall/routeCheckInterval)+others {
-			t.Errorf("the third member got %d packets", got)
-		}
+		expect.InRange(t, "packets at the third member", nodes[2].Stats().PacketsIn-before, 0,
+			int64(stall/routeCheckInterval)+others)
 		w.net.Resume(at(2))
 		time.Sleep(10 * time.Second)
 		if done.Load() != 100 || log.Count(slog.LevelWarn, "relay") > 0 {

@@ -19,7 +19,7 @@ func TestReplaysOfAProcessThatIsGone(t *testing.T) {
 		gone := h.nodes[2]
 		_ = gone.Close() // as if it had crashed
 		h.nodes = h.nodes[:2]
-		w.within(time.Minute, "it is found dead", func() bool { return alive("n1 n2", h.nodes...) })
+		w.awaitMembers(time.Minute, "n1 n2", h.nodes...)
 		for _, n := range h.nodes {
 			if err := n.Forget("n3"); err != nil && len(n.View().Lost) > 0 {
 				t.Fatal(err)
@@ -27,24 +27,15 @@ func TestReplaysOfAProcessThatIsGone(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		time.Sleep(10 * time.Minute)
-		revived := 0
 		for range 3 {
 			for _, d := range record {
 				h.inject(d.b, d.to)
 			}
-			for range 100 {
-				time.Sleep(100 * time.Millisecond)
-				if !alive("n1 n2", h.nodes...) {
-					revived++
-				}
-			}
+			time.Sleep(10 * time.Second)
 		}
-		t.Logf("the dead process was a member for about %v of 30 s", time.Duration(revived)*100*time.Millisecond)
-		w.within(time.Minute, "only those that live are members", func() bool { return alive("n1 n2", h.nodes...) })
+		w.awaitMembers(time.Minute, "n1 n2", h.nodes...)
 		time.Sleep(5 * time.Second)
-		if !alive("n1 n2", h.nodes...) {
-			t.Errorf("%s, %s", names(h.nodes[0].View()), names(h.nodes[1].View()))
-		}
+		w.wantMembers("n1 n2", h.nodes...)
 		h.sendTraffic(2)
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 type result struct {
@@ -69,7 +70,7 @@ func TestRequestsRunOnceOnABadNetwork(t *testing.T) {
 				for i := range 40 {
 					msg := fmt.Sprint("echo ", caller, i, strings.Repeat(fmt.Sprint(100+i), size/3))
 					if r := <-n1.request("n2", msg); r.err != nil || r.reply != msg {
-						t.Errorf("%.20q: %.20q, %v", msg, r.reply, r.err)
+						t.Errorf("reply = %.20q, %v, want %.20q", r.reply, r.err, msg)
 					}
 				}
 			})
@@ -92,9 +93,7 @@ func TestRequestsOfSomeKilobytesNeedNoStream(t *testing.T) {
 				t.Errorf("%d bytes: %d came back after %v, %v", size, len(r.reply), r.took, r.err)
 			}
 		}
-		if n := n1.Stats().StreamsOut + n2.Stats().StreamsOut; n > 0 {
-			t.Errorf("%d streams", n)
-		}
+		expect.Equal(t, "streams", n1.Stats().StreamsOut+n2.Stats().StreamsOut, 0)
 	})
 }
 
@@ -109,9 +108,7 @@ func TestStuckRequestDoesNotBlockOthers(t *testing.T) {
 		}
 		<-n1.request("n2", "echo "+strings.Repeat("x", 5000))
 		time.Sleep(time.Millisecond)
-		if size := n2.cachedBytes("n1"); size > 100 {
-			t.Errorf("%d bytes of responses are cached", size)
-		}
+		expect.InRange(t, "bytes of cached responses", n2.cachedBytes("n1"), 0, 100)
 		if r := <-stuck; !errors.Is(r.err, context.DeadlineExceeded) || r.took.Round(time.Second) != requestTimeout {
 			t.Errorf("the stuck one: %+v", r)
 		}
@@ -141,11 +138,11 @@ func TestRequestOutlastsAFalseFailure(t *testing.T) {
 		done := n1.request("n2", "slow")
 		time.Sleep(time.Millisecond)
 		w.net.Isolate(at(2))
-		w.within(25*time.Second, "n2 is lost", func() bool { return alive("n1 n3", n1) })
+		w.awaitMembers(25*time.Second, "n1 n3", n1)
 		time.Sleep(time.Second)
 		w.net.Heal()
 		if r := <-done; r.reply != "slow" {
-			t.Errorf("%+v", r)
+			t.Errorf("request = %+v, want the reply slow", r)
 		}
 		n2.ranOnce(t, 1)
 	})
@@ -156,7 +153,7 @@ func TestRequestsEnd(t *testing.T) {
 		n1, n2, n3 := w.three()
 		ends := func(why string, done <-chan result, want error) {
 			if r := <-done; !errors.Is(r.err, want) || r.took > time.Second {
-				t.Errorf("%s: %+v", why, r)
+				t.Errorf("%s: request = %+v, want %v within 1s", why, r, want)
 			}
 		}
 		done := n1.request("n3", "never")
@@ -216,15 +213,13 @@ func TestRetransmissionAdaptsToTheRoundTripTime(t *testing.T) {
 			return n1.Stats().Resends - before
 		}
 		resendsOf(30) // the node learns the round-trip time
-		if resends := resendsOf(10); resends != 0 {
-			t.Errorf("%d repeats without a loss", resends)
-		}
+		expect.Equal(t, "retransmissions without a loss", resendsOf(10), 0)
 		w.net.Cut(at(1), at(2))
 		done := n1.request("n2", "echo")
 		time.Sleep(trip / 4)
 		w.net.Heal()
-		if r := <-done; r.err != nil || r.took < 2*trip || r.took > 3*trip {
-			t.Errorf("after one loss: %+v, want two to three round trips", r)
-		}
+		r := <-done
+		expect.Equal(t, "error after one loss", r.err, nil)
+		expect.InRange(t, "time with one loss", r.took, 2*trip, 3*trip)
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func (w *world) joining(name string, join ...string) Config {
@@ -39,8 +40,9 @@ func TestSeedQuorumCountsHosts(t *testing.T) {
 			cfg.Resolver = hostNames()
 			begin := time.Now()
 			n := w.start(1, cfg)
-			if took := time.Since(begin); n.View().SeedQuorum != want || want && took > 250*time.Millisecond {
-				t.Errorf("join %q: reached is %v after %v", join, n.View().SeedQuorum, took)
+			expect.Equal(t, "SeedQuorum with the seeds "+join, n.View().SeedQuorum, want)
+			if want {
+				expect.InRange(t, "time of the start with the seeds "+join, time.Since(begin), 0, 250*time.Millisecond)
 			}
 			time.Sleep(absentTimeout + time.Second)
 			if got := n.View().SeedQuorum; got != (want || join == "unknown") {
@@ -104,7 +106,7 @@ func TestNodesThatStartTogetherMeetAtOnce(t *testing.T) {
 		for i := 5; i > 0; i-- { // the only seed comes last
 			nodes = append(nodes, w.start(i, w.joining(fmt.Sprint("n", i), at(1))))
 		}
-		w.within(300*time.Millisecond, "five members", func() bool { return alive("n1 n2 n3 n4 n5", nodes...) })
+		w.awaitMembers(300*time.Millisecond, "n1 n2 n3 n4 n5", nodes...)
 	})
 }
 
@@ -118,9 +120,7 @@ func TestDeadMembersDoNotDelayAStart(t *testing.T) {
 			w.crash(n3)
 			begin := time.Now()
 			w.start(4, w.config(name))
-			if took := time.Since(begin); took > 250*time.Millisecond {
-				t.Errorf("%s started in %v", name, took)
-			}
+			expect.InRange(t, "time to start "+name, time.Since(begin), 0, 250*time.Millisecond)
 		})
 	}
 }
@@ -130,12 +130,12 @@ func TestStartWaitsForAFarSeed(t *testing.T) {
 		w.start(1, w.joining("n1"))
 		w.set(simnet.Conditions{DelayMin: 150 * time.Millisecond, DelayMax: 150 * time.Millisecond})
 		if _, err := w.try(3, w.joining("n1", at(1))); !errors.Is(err, ErrNameTaken) {
-			t.Errorf("the only seed is far: %v", err)
+			t.Errorf("the only seed is far: got %v, want ErrNameTaken", err)
 		}
 		cfg := w.config("n1")
 		cfg.Profile = WAN
 		if _, err := w.try(4, cfg); !errors.Is(err, ErrNameTaken) {
-			t.Errorf("another seed refuses first: %v", err)
+			t.Errorf("another seed refuses first: got %v, want ErrNameTaken", err)
 		}
 	})
 }

@@ -2,27 +2,32 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestFingerprintsNameSecrets(t *testing.T) {
 	a, b := secret('a', 16), secret('b', 16)
-	if f := Fingerprint(a); len(f) != 8 || f != Fingerprint(bytes.Clone(a)) || f == Fingerprint(b) ||
-		f == Fingerprint(secret('a', 32)) {
-		t.Errorf("%q", f)
+	expect.Equal(t, "length of a fingerprint", len(Fingerprint(a)), 8)
+	if f := Fingerprint(a); f == Fingerprint(b) || f == Fingerprint(secret('a', 32)) {
+		t.Errorf("different secrets have the fingerprint %q", f)
 	}
-	want := []string{Fingerprint(a), Fingerprint(b)}
-	if got := splitFingerprints(fingerprints([][]byte{a, b})); !slices.Equal(got, want) {
-		t.Errorf("%q, want %q", got, want)
-	}
+	got := splitFingerprints(fingerprints([][]byte{bytes.Clone(a), b}))
+	expect.Equal(t, "fingerprints", got, []string{Fingerprint(a), Fingerprint(b)})
 	if hashSeed(a, "x") == hashSeed(b, "x") || hashSeed(a, "x") == hashSeed(a, "y") {
 		t.Error("the seed does not depend on the secret, or not on the label")
 	}
@@ -52,14 +57,8 @@ func TestUseKeysUpdatesTheKeyring(t *testing.T) {
 		if err := useKeys(ring, k(c[1])); err != nil {
 			t.Errorf("%s to %s: %v", c[0], c[1], err)
 		}
-		got := ring.GetKeys()
-		same := len(got) == len(c[1]) && bytes.Equal(got[0], k(c[1])[0])
-		for _, key := range k(c[1]) {
-			same = same && slices.ContainsFunc(got, func(o []byte) bool { return bytes.Equal(o, key) })
-		}
-		if !same {
-			t.Errorf("%s to %s: %q", c[0], c[1], got)
-		}
+		expect.Equal(t, c[0]+": primary key", ring.GetKeys()[0], k(c[1])[0])
+		expect.Equal(t, c[0]+": keys", ring.GetKeys(), k(c[1]), cmpopts.SortSlices(bytes.Compare))
 		if !reflect.DeepEqual(before, was) { // memberlist reads these slices without a lock
 			t.Errorf("%s to %s: a list that somebody may read has changed", c[0], c[1])
 		}
@@ -69,9 +68,7 @@ func TestUseKeysUpdatesTheKeyring(t *testing.T) {
 func TestBadListsOfSecretsChangeNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b := secret('a', 16), secret('b', 32)
-		cfg := w.config("n1")
-		cfg.Secrets = [][]byte{a}
-		n := w.start(1, cfg)
+		n := w.start(1, w.secured("n1", a))
 		var many [][]byte
 		for i := range MaxSecrets + 1 {
 			many = append(many, secret(byte(i), 16))
@@ -79,33 +76,22 @@ func TestBadListsOfSecretsChangeNothing(t *testing.T) {
 		for name, list := range map[string][][]byte{"none": nil, "a short one": {a, secret('b', 15)},
 			"one twice": {a, b, a}, "too many": many} {
 			if err := n.SetSecrets(list); !errors.Is(err, ErrConfig) || strings.Contains(err.Error(), string(a)) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: got %v, want ErrConfig without the secret", name, err)
 			}
 		}
-		if got := n.Secrets(); len(got) != 1 || !bytes.Equal(got[0], a) {
-			t.Errorf("%q", got)
-		}
+		expect.Equal(t, "Secrets()", n.Secrets(), [][]byte{a})
 		mine := bytes.Clone(b)
 		if err := n.SetSecrets([][]byte{mine, a}); err != nil {
 			t.Fatal(err)
 		}
 		clear(mine) // the list is the caller's
-		if m, _ := n.View().Member("n1"); !slices.Equal(m.Secrets(), []string{Fingerprint(b), Fingerprint(a)}) {
-			time.Sleep(time.Second)
-			if m, _ = n.View().Member("n1"); !slices.Equal(m.Secrets(), []string{Fingerprint(b), Fingerprint(a)}) {
-				t.Errorf("%q", m.Secrets())
-			}
-		}
-		cfg = w.config("n2")
-		cfg.Join = nil
-		open := w.start(2, cfg)
-		if err := open.SetSecrets([][]byte{a}); !errors.Is(err, ErrConfig) {
-			t.Errorf("of a node without one: %v", err)
-		}
+		time.Sleep(time.Second)
+		m, _ := n.View().Member("n1")
+		expect.Equal(t, "fingerprints", m.Secrets(), []string{Fingerprint(b), Fingerprint(a)})
+
+		expect.Equal(t, "SetSecrets of a node without one", w.start(2, w.joining("n2")).SetSecrets([][]byte{a}), ErrConfig)
 		_ = n.Close()
-		if err := n.SetSecrets([][]byte{a}); !errors.Is(err, ErrClosed) {
-			t.Errorf("after Close: %v", err)
-		}
+		expect.Equal(t, "SetSecrets after Close", n.SetSecrets([][]byte{a}), ErrClosed)
 	})
 }
 
@@ -117,26 +103,18 @@ func TestSecretRotationDropsNothing(t *testing.T) {
 		old, next := secret('a', 16), secret('b', 32)
 		var ns []*node
 		for i := range 5 {
-			cfg := w.config(fmt.Sprint("n", i+1))
-			cfg.Secrets = [][]byte{old}
-			ns = append(ns, w.start(i+1, cfg))
+			ns = append(ns, w.start(i+1, w.secured(fmt.Sprint("n", i+1), old)))
 		}
-		w.within(time.Minute, "five members", func() bool { return alive("n1 n2 n3 n4 n5", ns...) })
+		w.awaitMembers(time.Minute, "n1 n2 n3 n4 n5", ns...)
 		time.Sleep(5 * time.Second)
 		var before []Stats
 		for _, n := range ns {
 			before = append(before, n.Stats())
 		}
-		done := make(chan bool)
-		stop := make(chan bool)
-		go func() {
-			defer close(done)
-			for i := 0; ; i++ {
-				select {
-				case <-stop:
-					return
-				default:
-				}
+		var traffic sync.WaitGroup
+		ctx, stop := context.WithCancel(t.Context())
+		traffic.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ {
 				from, to := ns[i%5], ns[(i+1+i/5%4)%5].cfg.Name
 				req := fmt.Sprint(i)
 				if i%10 == 0 {
@@ -145,9 +123,9 @@ func TestSecretRotationDropsNothing(t *testing.T) {
 				if _, err := from.Call(t.Context(), to, []byte(req)); err != nil {
 					t.Errorf("%s to %s: %v", from.cfg.Name, to, err)
 				}
-				time.Sleep(3 * time.Millisecond)
+				time.Sleep(scale.Pick(23*time.Millisecond, 3*time.Millisecond))
 			}
-		}()
+		})
 		for _, list := range [][][]byte{{old, next}, {next, old}, {next}} {
 			for _, n := range ns {
 				if err := n.SetSecrets(list); err != nil {
@@ -164,15 +142,17 @@ func TestSecretRotationDropsNothing(t *testing.T) {
 				})
 			})
 		}
-		close(stop)
-		<-done
+		stop()
+		traffic.Wait()
+		faults := func(s Stats) Stats {
+			return Stats{DropMalformed: s.DropMalformed, DropUnknown: s.DropUnknown, Resends: s.Resends,
+				SendErrors: s.SendErrors}
+		}
 		for i, n := range ns {
 			s, was := n.Stats(), before[i]
-			if s.DropForeign+s.DropMalformed+s.DropUnknown+s.Resends+s.SendErrors !=
-				was.DropForeign+was.DropMalformed+was.DropUnknown+was.Resends+was.SendErrors ||
-				s.DropForeign != 0 || s.Calls < was.Calls+100 {
-				t.Errorf("%s: %+v, before %+v", n.cfg.Name, s, was)
-			}
+			expect.Equal(t, "faults of "+n.cfg.Name, faults(s), faults(was))
+			expect.Equal(t, "foreign packets at "+n.cfg.Name, s.DropForeign, 0)
+			expect.InRange(t, "calls of "+n.cfg.Name, s.Calls-was.Calls, 100, math.MaxInt64)
 			for _, v := range n.views {
 				if len(v.Lost) > 0 {
 					t.Errorf("%s: lost %s", n.cfg.Name, lostNames(v))
@@ -180,10 +160,7 @@ func TestSecretRotationDropsNothing(t *testing.T) {
 			}
 		}
 		// A node that has only the old secret is now rejected.
-		cfg := w.config("n6")
-		cfg.Secrets = [][]byte{old}
-		if _, err := w.try(6, cfg); !errors.Is(err, ErrSecret) {
-			t.Errorf("with the old secret: %v", err)
-		}
+		_, err := w.try(6, w.secured("n6", old))
+		expect.Equal(t, "start with the old secret", err, ErrSecret)
 	})
 }

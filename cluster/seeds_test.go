@@ -3,11 +3,11 @@ package cluster
 import (
 	"context"
 	"errors"
-	"net/netip"
+	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestParseSeed(t *testing.T) {
@@ -26,13 +26,11 @@ func TestParseSeed(t *testing.T) {
 		got := s.addr.String()
 		switch {
 		case err != nil:
-			t.Errorf("%q: %v", in, err)
-			continue
+			got = err.Error()
 		case s.srv != "":
 			got = "srv " + s.srv
 		case s.host != "":
-			got = s.host + " " +
-				strings.TrimPrefix(netip.AddrPortFrom(netip.IPv4Unspecified(), s.port).String(), "0.0.0.0:")
+			got = fmt.Sprint(s.host, " ", s.port)
 		}
 		if got != want {
 			t.Errorf("%q: got %s, want %s", in, got, want)
@@ -67,9 +65,7 @@ func FuzzParseSeed(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in string) {
 		s, err := parseSeed(in)
 		if err != nil {
-			if !errors.Is(err, ErrConfig) {
-				t.Errorf("%q: %v", in, err)
-			}
+			expect.Equal(t, "error", err, ErrConfig)
 			return
 		}
 		kinds := 0
@@ -78,8 +74,8 @@ func FuzzParseSeed(f *testing.F) {
 				kinds++
 			}
 		}
-		if kinds != 1 || s.srv == "" && !s.addr.IsValid() && s.port == 0 {
-			t.Errorf("%q: %+v", in, s)
+		if lacksPort := s.host != "" && s.port == 0; kinds != 1 || lacksPort {
+			t.Errorf("parseSeed(%q) = %+v, want either an address, a host and port, or an SRV name", in, s)
 		}
 	})
 }
@@ -135,9 +131,7 @@ func TestSecretIsNeededBeyondLoopback(t *testing.T) {
 		{Bind: "127.0.0.1:7", Advertise: "10.0.0.5"}} {
 		c.host = interfaces("10.0.0.5/8")
 		_, err := findAddresses(context.Background(), c)
-		if !errors.Is(err, ErrConfig) || !facts.In(err.Error(), "secret ... insecure") {
-			t.Errorf("%s without a secret: %v", c.Bind, err)
-		}
+		expect.ErrorSays(t, c.Bind+" without a secret", err, ErrConfig, "secret ... insecure")
 		c.Secrets = [][]byte{make([]byte, 16)}
 		if _, err := findAddresses(context.Background(), c); err != nil {
 			t.Errorf("%s with a secret: %v", c.Bind, err)

@@ -1,9 +1,9 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"net"
 	"net/netip"
@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // Another build may have other constants in package ring.
@@ -24,7 +24,7 @@ func TestConstantsOfTheRingMustAgree(t *testing.T) {
 	otherReplication.Replication++
 	for _, theirs := range []meta{otherLoad, otherReplication} {
 		if err := ours.checkSettings(&theirs); !errors.Is(err, ErrMismatch) {
-			t.Errorf("load %v, replication %d: %v", theirs.Load, theirs.Replication, err)
+			t.Errorf("load %v, replication %d: got %v, want ErrMismatch", theirs.Load, theirs.Replication, err)
 		}
 	}
 }
@@ -42,16 +42,24 @@ func TestConstantsMustAgree(t *testing.T) {
 				cfg := w.config("n4")
 				change(&cfg)
 				_, err := w.try(4, cfg)
-				if !errors.Is(err, ErrMismatch) || !facts.In(err.Error(), field) {
-					t.Errorf("start: %v", err)
-				}
+				expect.ErrorSays(t, "start", err, ErrMismatch, field)
 				time.Sleep(20 * time.Second)
-				if !alive("n1 n2 n3", n1, n2, n3) || lostNames(n1.View()) != "" {
-					t.Errorf("disturbed: %s, lost %s", names(n1.View()), lostNames(n1.View()))
-				}
+				w.wantMembers("n1 n2 n3", n1, n2, n3)
+				w.wantLost("", n1)
 			})
 		})
 	}
+}
+
+func TestMetadataSentDirectlyMustAgree(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, n2, _ := w.three()
+		n2.Cluster.mu.Lock()
+		changed := n2.meta
+		n2.Cluster.mu.Unlock()
+		changed.Partitions++
+		expect.Equal(t, "applyMeta", n1.applyMeta(n1.snap.Load().byName["n2"], changed.encode()), ErrMismatch)
+	})
 }
 
 func TestLongestSettleAndGraceCount(t *testing.T) {
@@ -59,7 +67,7 @@ func TestLongestSettleAndGraceCount(t *testing.T) {
 		a, b := w.config("n1"), w.config("n2")
 		a.Settle, b.Grace = 5*time.Second, Never
 		n1, n2 := w.start(1, a), w.start(2, b)
-		w.within(time.Minute, "two members", func() bool { return alive("n1 n2", n1, n2) })
+		w.awaitMembers(time.Minute, "n1 n2", n1, n2)
 		for _, n := range []*node{n1, n2} {
 			if v := n.View(); v.Settle != 5*time.Second || v.Grace != math.MaxInt64 {
 				t.Errorf("%s: settle %v, grace %v", v.Self, v.Settle, v.Grace)
@@ -75,22 +83,8 @@ func TestOtherClustersAreIgnored(t *testing.T) {
 		cfg.ClusterName = "another"
 		n2 := w.start(2, cfg)
 		time.Sleep(30 * time.Second)
-		if !alive("n1", n1) || !alive("n2", n2) {
-			t.Errorf("%s and %s", names(n1.View()), names(n2.View()))
-		}
-	})
-}
-
-func TestSecretsMustAgreeWithASeedThatHasNone(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		cfg := w.config("n1")
-		cfg.Secrets = nil
-		w.start(1, cfg)
-		cfg = w.config("n2")
-		cfg.Secrets = [][]byte{bytes.Repeat([]byte{1}, 32)}
-		if _, err := w.try(2, cfg); !errors.Is(err, ErrSecret) {
-			t.Errorf("got %v, want ErrSecret", err)
-		}
+		w.wantMembers("n1", n1)
+		w.wantMembers("n2", n2)
 	})
 }
 
@@ -120,23 +114,19 @@ func TestRejectionReachesOnlyMatchingJoinAttempts(t *testing.T) {
 }
 
 func TestSecretsMustAgree(t *testing.T) {
-	key := func(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
+	a, b := secret('a', 32), secret('b', 32)
+	for _, c := range []struct{ seed, joiner [][]byte }{{nil, [][]byte{a}}, {[][]byte{a}, nil},
+		{[][]byte{a}, [][]byte{b}}} {
+		inBubble(t, func(t *testing.T, w *world) {
+			w.start(1, w.secured("n1", c.seed...))
+			_, err := w.try(2, w.secured("n2", c.joiner...))
+			expect.Equal(t, fmt.Sprintf("start with the secrets %q", c), err, ErrSecret)
+		})
+	}
+	// A rolling key rotation: the new key is first added in second place.
 	inBubble(t, func(t *testing.T, w *world) {
-		cfg := w.config("n1")
-		cfg.Secrets = [][]byte{key(1)}
-		n1 := w.start(1, cfg)
-		for _, wrong := range [][][]byte{nil, {key(2)}} {
-			cfg := w.config("n2")
-			cfg.Secrets = wrong
-			if _, err := w.try(2, cfg); !errors.Is(err, ErrSecret) {
-				t.Errorf("with %d other secrets: %v", len(wrong), err)
-			}
-		}
-		// A rolling key rotation: the new key is first added in second place.
-		cfg = w.config("n3")
-		cfg.Secrets = [][]byte{key(1), key(2)}
-		n3 := w.start(3, cfg)
-		w.within(time.Minute, "two members", func() bool { return alive("n1 n3", n1, n3) })
+		n1, n3 := w.start(1, w.secured("n1", a)), w.start(3, w.secured("n3", a, b))
+		w.awaitMembers(time.Minute, "n1 n3", n1, n3)
 		if got, err := n1.Call(t.Context(), "n3", []byte("x")); string(got) != "re x" {
 			t.Errorf("call: %q, %v", got, err)
 		}
@@ -188,14 +178,14 @@ func TestSeedsFromDNS(t *testing.T) {
 					return cfg
 				}
 				n1, n2 := w.start(1, config("n1")), w.start(2, config("n2"))
-				w.within(time.Minute, "two members", func() bool { return alive("n1 n2", n1, n2) })
+				w.awaitMembers(time.Minute, "n1 n2", n1, n2)
 				n3 := w.start(3, Config{Name: "n3", Logger: quiet()})
 				// A third address appears in DNS, then the name server goes away.
 				dns.mu.Lock()
 				dns.hosts["nodes.example"] = append(dns.hosts["nodes.example"], "10.0.0.3")
 				dns.hosts["b.example"] = append(dns.hosts["b.example"], "10.0.0.3")
 				dns.mu.Unlock()
-				w.within(time.Minute, "a third is found", func() bool { return alive("n1 n2 n3", n1, n2, n3) })
+				w.awaitMembers(time.Minute, "n1 n2 n3", n1, n2, n3)
 				dns.mu.Lock()
 				dns.hosts, dns.srv = nil, nil
 				dns.mu.Unlock()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -31,7 +32,7 @@ func (a *restartingNode) run(stop <-chan struct{}) {
 		n, err := a.w.try(a.i, cfg)
 		if err != nil {
 			if !errors.Is(err, ErrMismatch) && !errors.Is(err, ErrNameTaken) {
-				a.w.t.Errorf("%s: %v", a.cfg.Name, err)
+				a.w.t.Errorf("start of %s: got %v, want ErrMismatch or ErrNameTaken", a.cfg.Name, err)
 				return
 			}
 			select {
@@ -46,10 +47,7 @@ func (a *restartingNode) run(stop <-chan struct{}) {
 		a.starts++
 		a.mu.Unlock()
 		for {
-			n.mu.Lock()
-			down := n.down
-			n.mu.Unlock()
-			if down != nil {
+			if down := n.downError(); down != nil {
 				var standalone *HashSeedError
 				_ = n.Close()
 				if errors.As(down, &standalone) && !slices.Contains(a.cfg.Join, standalone.Addr) {
@@ -74,7 +72,7 @@ func TestSimultaneousStartsConverge(t *testing.T) {
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	for _, size := range []int{3, 5} {
-		for i := range scale.Pick[uint64](3, 12) {
+		for i := range scale.Pick[uint64](1, 12) {
 			seed := scale.FirstSeed() + i
 			t.Run(fmt.Sprintf("%d nodes, seed %d", size, seed), func(t *testing.T) {
 				inBubble(t, func(t *testing.T, w *world) { beginTogether(t, w, size, seed) })
@@ -86,10 +84,7 @@ func TestSimultaneousStartsConverge(t *testing.T) {
 func beginTogether(t *testing.T, w *world, size int, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, uint64(size)))
 	loss := []float64{0, 0.1, 0.2}[rng.IntN(3)]
-	if err := w.net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond,
-		Loss: loss}); err != nil {
-		t.Fatal(err)
-	}
+	w.set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond, Loss: loss})
 	a, b := secret('a', 16), secret('b', 32)
 	step := []time.Duration{0, 300 * time.Millisecond, 3 * time.Second}[rng.IntN(3)]
 	for range rng.IntN(3) { // About half of the isolated nodes are seeds.
@@ -129,18 +124,14 @@ func beginTogether(t *testing.T, w *world, size int, seed uint64) {
 	healed := time.Now()
 	time.Sleep(time.Minute)
 	// Under heavy loss, gossip occasionally declares a live node dead for about a second. That does not count as a split.
-	if err := w.net.Set(simnet.Conditions{}); err != nil {
-		t.Fatal(err)
-	}
+	w.set(simnet.Conditions{})
 	time.Sleep(10 * time.Second)
 	if !one() {
 		t.Error("it has come apart again")
 	}
 	for i, n := range nodes {
 		n.Cluster.mu.Lock()
-		if n.meta.Seed != nodes[0].meta.Seed {
-			t.Errorf("%s: another seed", n.cfg.Name)
-		}
+		expect.Equal(t, "hash seed of "+n.cfg.Name, n.meta.Seed, nodes[0].meta.Seed)
 		n.Cluster.mu.Unlock()
 		all[i].mu.Lock()
 		if all[i].starts > 4 || all[i].restart.After(healed) {

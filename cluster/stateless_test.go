@@ -49,14 +49,13 @@ func TestStatelessMemberIsNeverLost(t *testing.T) {
 		}
 		w.crash(n2)
 		time.Sleep(2 * time.Minute)
-		if got := n1.View(); len(got.Members) != 1 || len(got.Lost) != 0 {
-			t.Errorf("got members %q and lost %q, want only the member n1", names(got), lostNames(got))
-		}
+		w.wantMembers("n1", n1)
+		w.wantLost("", n1)
 		if log.Count(slog.LevelWarn) > 0 {
 			t.Errorf("got the log:\n%swant no warning", &log)
 		}
 		w.net.Heal()
-		w.within(3*time.Second, "the partition heals", func() bool { return alive("n1 n3", n1, n3) })
+		w.awaitMembers(3*time.Second, "n1 n3", n1, n3)
 	})
 }
 
@@ -77,7 +76,7 @@ func TestStatelessNodesFindARestartedServer(t *testing.T) {
 			dns.mu.Unlock()
 			time.Sleep(leftRetention + time.Minute)
 			n3 := start(3)
-			w.within(100*time.Millisecond, "the instances meet", func() bool { return alive("n2 n3", n2, n3) })
+			w.awaitMembers(100*time.Millisecond, "n2 n3", n2, n3)
 			n1 = w.start(host, w.joining("n1"))
 			w.within(5*time.Second, name, func() bool { return alive("n1 n2 n3", n1, n2, n3) })
 		})
@@ -113,6 +112,6 @@ func TestRestartedServerAdoptsTheSeedOfStatelessNodes(t *testing.T) {
 		n1 = w.start(1, w.standalone("n1", nil, b))
 		w.within(5*time.Second, "the server yields", func() bool { return seedError(n1) != nil })
 		n1 = w.start(1, w.standalone("n1", []string{seedError(n1).Addr}, b))
-		w.within(time.Second, "two members", func() bool { return alive("n1 n2", n1, n2) })
+		w.awaitMembers(time.Second, "n1 n2", n1, n2)
 	})
 }

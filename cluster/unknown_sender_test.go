@@ -30,7 +30,7 @@ func TestSenderConsideredDeadIsContactedDirectly(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.crash(n3)
-		w.within(30*time.Second, "n3 is lost", func() bool { return alive("n1 n2", n1, n2) })
+		w.awaitMembers(30*time.Second, "n1 n2", n1, n2)
 		a, ok := n1.pushPullTarget(process(n3.inc))
 		if !ok || a.String() != at(3) {
 			t.Errorf("target %v, %v for the dead n3, want its own address %s", a, ok, at(3))

@@ -3,8 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"io"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // world is a network in a bubble and the nodes on it.
@@ -28,10 +27,7 @@ func inBubble(t *testing.T, f func(t *testing.T, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) })
 		w := &world{t: t, net: simnet.New(1)}
-		if err := w.net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond,
-			DelayMax: 400 * time.Microsecond}); err != nil {
-			t.Fatal(err)
-		}
+		w.set(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 400 * time.Microsecond})
 		f(t, w)
 	})
 }
@@ -50,24 +46,43 @@ type node struct {
 	down     error
 }
 
+// downError returns the error that has stopped the node, or nil.
+func (n *node) downError() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.down
+}
+
 // config returns a node's configuration. The seeds are the first two addresses.
 func (w *world) config(name string) Config {
 	return Config{
 		Name: name, Join: []string{at(1), at(2)}, HTTP: name + ".example:80", Version: "v1",
-		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+		Logger: quiet(),
 	}
 }
 
-// try starts a node at address i.
-func (w *world) try(i int, cfg Config) (*node, error) {
+func (w *world) transport(i int) *simnet.Transport {
 	w.t.Helper()
 	tr, err := w.net.Transport(at(i))
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	cfg.Transport = tr
+	return tr
+}
+
+func (w *world) timeout(d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(w.t.Context(), d)
+	w.t.Cleanup(cancel)
+	return ctx
+}
+
+// try starts a node at address i.
+func (w *world) try(i int, cfg Config) (_ *node, err error) {
+	w.t.Helper()
 	if w.noRelays {
-		cfg.Transport = withoutRelays{tr}
+		cfg.Transport = withoutRelays{w.transport(i)}
+	} else if cfg.Transport == nil {
+		cfg.Transport = w.transport(i)
 	}
 	n := &node{addr: at(i), executed: make(map[string]int)}
 	n.Cluster, err = Start(w.t.Context(), cfg, Events{
@@ -152,12 +167,50 @@ func names(v *View) string {
 
 // alive reports whether every node's view has exactly these members.
 func alive(want string, nodes ...*node) bool {
+	return !slices.ContainsFunc(nodes, func(n *node) bool { return names(n.View()) != want })
+}
+
+// wantMembers checks that every node runs, and that its view has exactly these members.
+func (w *world) wantMembers(want string, nodes ...*node) {
+	w.t.Helper()
+	w.awaitMembers(0, want, nodes...)
 	for _, n := range nodes {
-		if names(n.View()) != want {
-			return false
+		expect.Equal(w.t, "error that stopped "+n.cfg.Name, n.downError(), nil)
+	}
+}
+
+// awaitMembers waits in virtual time until every node's view has exactly these members.
+func (w *world) awaitMembers(limit time.Duration, want string, nodes ...*node) {
+	w.t.Helper()
+	for begin := time.Now(); !alive(want, nodes...); time.Sleep(pollInterval) {
+		if limit == 0 || time.Since(begin) > limit {
+			got := map[string]string{}
+			for _, n := range nodes {
+				got[n.cfg.Name] = names(n.View())
+			}
+			w.t.Fatalf("members after %v = %q, want %q at each node", limit, got, want)
 		}
 	}
-	return true
+}
+
+// awaitEachOther waits until the nodes form a cluster without other members.
+func (w *world) awaitEachOther(limit time.Duration, nodes []*node) {
+	w.t.Helper()
+	var want []string
+	for _, n := range nodes {
+		want = append(want, n.cfg.Name)
+	}
+	slices.Sort(want)
+	w.awaitMembers(limit, strings.Join(want, " "), nodes...)
+}
+
+func (w *world) wantLost(want string, nodes ...*node) {
+	w.t.Helper()
+	for _, n := range nodes {
+		if got := lostNames(n.View()); got != want {
+			w.t.Fatalf("lost members of %s = %q, want %q", n.cfg.Name, got, want)
+		}
+	}
 }
 
 func lostNames(v *View) string {
@@ -172,17 +225,16 @@ func lostNames(v *View) string {
 	return strings.Join(s, ", ")
 }
 
-// within waits in virtual time until ok returns true, and returns how long that took.
-func (w *world) within(limit time.Duration, what string, ok func() bool) time.Duration {
+const pollInterval = 50 * time.Millisecond
+
+// within waits in virtual time until ok returns true.
+func (w *world) within(limit time.Duration, what string, ok func() bool) {
 	w.t.Helper()
-	begin := time.Now()
-	for !ok() {
+	for begin := time.Now(); !ok(); time.Sleep(pollInterval) {
 		if time.Since(begin) > limit {
 			w.t.Fatalf("after %v: not yet: %s", limit, what)
 		}
-		time.Sleep(50 * time.Millisecond)
 	}
-	return time.Since(begin)
 }
 
 // crash stops a node as kill -9 does: its port closes without a leave.

@@ -3,6 +3,8 @@ package fanout
 import (
 	"bytes"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // Arbitrary bytes are either rejected or decode to a request with the same encoding.
@@ -13,9 +15,10 @@ func FuzzRequest(f *testing.F) {
 		if topic, q, ok := decodeRequest(b); ok && !bytes.Equal(encodeRequest(topic, q), b) {
 			t.Errorf("%v became %q, %q", b, topic, q)
 		}
-		if body, err := decodeResponse("hello", b); (err == nil) != (len(b) > 0 && len(b) <= 1+MaxResponse && b[0] == 0) ||
-			err == nil && len(body) != len(b)-1 {
-			t.Errorf("%v became %v, %v", b, body, err)
+		body, err := decodeResponse("hello", b)
+		valid := len(b) > 0 && len(b) <= 1+MaxResponse && b[0] == 0
+		if expect.Equal(t, "the response is accepted", err == nil, valid) && valid {
+			expect.Equal(t, "body", body, b[1:])
 		}
 	})
 }

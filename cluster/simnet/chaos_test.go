@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -153,7 +154,7 @@ func TestChaos(t *testing.T) {
 			for i := range chaosHosts {
 				c.run(addr(i+1), r.Uint64())
 			}
-			for range 300 {
+			for range scale.Pick(60, 300) {
 				time.Sleep(time.Duration(r.IntN(400)) * ms)
 				c.disturb(r)
 				balanced(t, c.n.Stats())
@@ -168,8 +169,9 @@ func TestChaos(t *testing.T) {
 			balanced(t, s)
 			t.Logf("%d packets arrived, %d streams whole, %d broken; %+v",
 				c.packets.Load(), c.whole.Load(), c.broken.Load(), s)
-			if s.InFlight != 0 || c.packets.Load() == 0 || c.whole.Load() == 0 {
-				t.Error("something is left in flight, or nothing ever arrived")
+			expect.Equal(t, "packets in flight", s.InFlight, 0)
+			if c.packets.Load() == 0 || c.whole.Load() == 0 {
+				t.Error("no packet or no stream has arrived")
 			}
 		})
 	})

@@ -2,18 +2,16 @@ package simnet_test
 
 import (
 	"errors"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestCutIsOneWayAndDropsWhatIsInFlight(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
+	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		set(t, n, simnet.Conditions{DelayMin: 10 * ms, DelayMax: 10 * ms})
 		number(t, a, addr(2), 1)
 		time.Sleep(5 * ms)
@@ -21,21 +19,13 @@ func TestCutIsOneWayAndDropsWhatIsInFlight(t *testing.T) {
 		number(t, a, addr(2), 2)
 		number(t, b, addr(1), 3)
 		time.Sleep(20 * ms)
-		if got := numbers(b); got != nil {
-			t.Errorf("through the cut came %v", got)
-		}
-		if got := numbers(a); !slices.Equal(got, []int{3}) {
-			t.Errorf("the other way came %v, want [3]", got)
-		}
-		if s := n.LinkStats(addr(1), addr(2)); s.Cut != 2 {
-			t.Errorf("counted %d cut, want 2", s.Cut)
-		}
+		expect.Equal(t, "packets through the cut", numbers(b), nil)
+		expect.Equal(t, "packets in the other direction", numbers(a), []int{3})
+		expect.Equal(t, "Stats.Cut", n.LinkStats(addr(1), addr(2)).Cut, 2)
 		n.Mend(addr(1), addr(2))
 		number(t, a, addr(2), 4)
 		time.Sleep(20 * ms)
-		if got := numbers(b); !slices.Equal(got, []int{4}) {
-			t.Errorf("after mending came %v, want [4]", got)
-		}
+		expect.Equal(t, "packets after Mend", numbers(b), []int{4})
 		balanced(t, n.Stats())
 	})
 }
@@ -70,33 +60,30 @@ func TestPartitionIsolateHeal(t *testing.T) {
 		for i := range 4 {
 			hosts = append(hosts, host(t, n, addr(i+1)))
 		}
-		expect := func(what, want string) {
-			t.Helper()
-			if got := reach(t, hosts); got != want {
-				t.Errorf("%s: got %q, want %q", what, got, want)
-			}
-		}
-		expect("at first", ".xxx x.xx xx.x xxx. ")
+		const whole = ".xxx x.xx xx.x xxx. "
+		expect.Equal(t, "links at first", reach(t, hosts), whole)
 		n.Partition([]string{addr(1), addr(2)}, []string{addr(3)})
-		expect("4 is in no group", ".x.x x..x ...x xxx. ")
+		expect.Equal(t, "links with 4 in no group", reach(t, hosts), ".x.x x..x ...x xxx. ")
 		n.Partition([]string{addr(1)}, []string{addr(2)}, []string{addr(4)})
-		expect("added", ".... .... ...x ..x. ")
+		expect.Equal(t, "links after a second Partition", reach(t, hosts), ".... .... ...x ..x. ")
 		n.Heal()
-		expect("healed", ".xxx x.xx xx.x xxx. ")
+		expect.Equal(t, "links after Heal", reach(t, hosts), whole)
 		n.Isolate(addr(4))
 		n.Cut(addr(1), addr(2))
-		expect("isolated, and a one-way cut", "..x. x.x. xx.. .... ")
+		expect.Equal(t, "links after Isolate and Cut", reach(t, hosts), "..x. x.x. xx.. .... ")
 		n.Reconnect(addr(4))
-		expect("connected again, the cut stays", "..xx x.xx xx.x xxx. ")
+		expect.Equal(t, "links after Reconnect", reach(t, hosts), "..xx x.xx xx.x xxx. ")
 		n.Heal()
-		expect("healed again", ".xxx x.xx xx.x xxx. ")
+		expect.Equal(t, "error of SetLink", n.SetLink(addr(2), addr(1), simnet.Conditions{Loss: 1}), nil)
+		set(t, n, simnet.Conditions{})
+		expect.Equal(t, "links after SetLink and Set", reach(t, hosts), ".xxx ..xx xx.x xxx. ")
+		n.UnsetLink(addr(2), addr(1))
+		expect.Equal(t, "links after UnsetLink", reach(t, hosts), whole)
 	})
 }
 
 func TestPausedHostFindsItsPacketsLater(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
+	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		n.Pause(addr(2))
 		for i := range 2000 {
 			number(t, a, addr(2), i)
@@ -112,11 +99,7 @@ func TestPausedHostFindsItsPacketsLater(t *testing.T) {
 		if !first.Timestamp.Equal(resumed) {
 			t.Errorf("stamped %v before it was read", resumed.Sub(first.Timestamp))
 		}
-		got := numbers(b)
-		if len(got) != 1499 || !slices.IsSorted(got) || got[0] != 1 {
-			t.Errorf("found %d packets more, in order: %v, want the 1499 after the first",
-				len(got), slices.IsSorted(got))
-		}
+		expect.Equal(t, "packets after the first", numbers(b), upTo(1500)[1:])
 		s := n.Stats()
 		balanced(t, s)
 		if s.Overflow != 500 || s.Muted != 1 {
@@ -124,16 +107,12 @@ func TestPausedHostFindsItsPacketsLater(t *testing.T) {
 		}
 		number(t, b, addr(1), 2)
 		time.Sleep(ms)
-		if got := numbers(a); !slices.Equal(got, []int{2}) {
-			t.Errorf("after the pause came %v, want [2]", got)
-		}
+		expect.Equal(t, "packets after the pause", numbers(a), []int{2})
 	})
 }
 
 func TestAddressPassesToTheNextHost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		a, old := host(t, n, addr(1)), host(t, n, addr(2))
+	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, old *simnet.Transport) {
 		if _, err := n.Transport(addr(2)); !errors.Is(err, simnet.ErrInUse) {
 			t.Errorf("second host at one address: %v, want ErrInUse", err)
 		}
@@ -146,24 +125,13 @@ func TestAddressPassesToTheNextHost(t *testing.T) {
 		number(t, a, addr(2), 2)
 		next := host(t, n, addr(2)) // while 2 is in flight
 		time.Sleep(ms)
-		if got := numbers(next); !slices.Equal(got, []int{2}) {
-			t.Errorf("the next host got %v, want [2]", got)
-		}
-		if got := numbers(old); got != nil {
-			t.Errorf("the crashed host got %v", got)
-		}
-		if err := old.Shutdown(); err != nil {
-			t.Errorf("shutting down after a crash: %v", err)
-		}
+		expect.Equal(t, "packets of the next host", numbers(next), []int{2})
+		expect.Equal(t, "packets of the crashed host", numbers(old), nil)
+		expect.Equal(t, "Shutdown after a crash", old.Shutdown(), nil)
 		number(t, a, addr(2), 3) // the old transport's Shutdown took nothing from the new one
 		time.Sleep(ms)
-		if got := numbers(next); !slices.Equal(got, []int{3}) {
-			t.Errorf("the next host got %v, want [3]", got)
-		}
-		s := n.Stats()
-		balanced(t, s)
-		if s.Nobody != 1 {
-			t.Errorf("counted %d to nobody, want 1", s.Nobody)
-		}
+		expect.Equal(t, "later packets of the next host", numbers(next), []int{3})
+		balanced(t, n.Stats())
+		expect.Equal(t, "Stats.Nobody", n.Stats().Nobody, 1)
 	})
 }

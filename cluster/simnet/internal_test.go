@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -30,9 +31,7 @@ func TestQueueGivesTheEarliestFirst(t *testing.T) {
 		}
 		floor = e
 	}
-	if len(q.heap) != 0 {
-		t.Errorf("%d events are left over", len(q.heap))
-	}
+	expect.Equal(t, "events left", len(q.heap), 0)
 }
 
 // The network retains no state for a stream, however its two ends finish.
@@ -91,11 +90,10 @@ func TestStreamsAreForgotten(t *testing.T) {
 			time.Sleep(time.Second)
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			if len(n.pipes) != 0 || len(ta.conns) != 0 || len(tb.conns) != 0 || len(n.queue.heap) != 0 ||
-				n.timerAt != idle {
-				t.Errorf("%s: left are %d pipes, %d and %d ends, %d events, timer at %v",
-					what, len(n.pipes), len(ta.conns), len(tb.conns), len(n.queue.heap), n.timerAt)
-			}
+			expect.Equal(t, what+": pipes", len(n.pipes), 0)
+			expect.Equal(t, what+": open ends", len(ta.conns)+len(tb.conns), 0)
+			expect.Equal(t, what+": events", len(n.queue.heap), 0)
+			expect.Equal(t, what+": timer", n.timerAt, idle)
 		})
 	}
 }

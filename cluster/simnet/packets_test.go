@@ -3,6 +3,7 @@ package simnet_test
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -10,10 +11,31 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/google/go-cmp/cmp/cmpopts"
+
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 const ms = time.Millisecond
+
+func addr(i int) string { return fmt.Sprintf("10.0.0.%d:7946", i) }
+
+// twoHosts runs a test in a bubble, on a network with hosts at the first two addresses.
+func twoHosts(t *testing.T, seed uint64, test func(t *testing.T, n *simnet.Network, a, b *simnet.Transport)) {
+	synctest.Test(t, func(t *testing.T) {
+		n := simnet.New(seed)
+		test(t, n, host(t, n, addr(1)), host(t, n, addr(2)))
+	})
+}
+
+// upTo returns the numbers from 0 to n-1.
+func upTo(n int) (all []int) {
+	for i := range n {
+		all = append(all, i)
+	}
+	return all
+}
 
 // host opens a transport or fails the test.
 func host(t testing.TB, n *simnet.Network, addr string) *simnet.Transport {
@@ -75,9 +97,7 @@ func balanced(t testing.TB, s simnet.Stats) {
 }
 
 func TestPacketArrivesAfterTheDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
+	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		set(t, n, simnet.Conditions{DelayMin: 5 * ms, DelayMax: 5 * ms})
 		start := time.Now()
 		buf := []byte("hello")
@@ -95,24 +115,8 @@ func TestPacketArrivesAfterTheDelay(t *testing.T) {
 	})
 }
 
-func TestSameDelayKeepsTheOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
-		for i := range 1000 {
-			number(t, a, addr(2), i)
-		}
-		time.Sleep(ms)
-		if got := numbers(b); len(got) != 1000 || !slices.IsSorted(got) {
-			t.Errorf("%d packets arrived, in order: %v; want 1000 in order", len(got), slices.IsSorted(got))
-		}
-	})
-}
-
 func TestDelayIsUniformBetweenItsBounds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(3)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
+	twoHosts(t, 3, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		set(t, n, simnet.Conditions{DelayMin: 10 * ms, DelayMax: 30 * ms})
 		var sum time.Duration
 		const count = 2000
@@ -127,32 +131,25 @@ func TestDelayIsUniformBetweenItsBounds(t *testing.T) {
 			sum += d
 		}
 		// Standard error of the mean: 20ms/sqrt(12*2000) = 0.13 ms.
-		if mean := sum / count; mean < 19*ms || mean > 21*ms {
-			t.Errorf("mean delay %v, want about 20ms", mean)
-		}
+		expect.InRange(t, "mean delay", sum/count, 19*ms, 21*ms)
 	})
 }
 
 func TestLossIsAsConfiguredAndRepeatsWithTheSeed(t *testing.T) {
 	run := func(seed uint64) (got []int) {
-		synctest.Test(t, func(t *testing.T) {
-			n := simnet.New(seed)
-			a, b := host(t, n, addr(1)), host(t, n, addr(2))
+		twoHosts(t, seed, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 			set(t, n, simnet.Conditions{Loss: 0.1, DelayMax: ms})
 			got = exchange(t, n, a, b, 10_000)
 			s := n.LinkStats(addr(1), addr(2))
 			balanced(t, s)
-			if s.Packets != 10_000 || s.Bytes != 40_000 || int(s.Delivered) != len(got) {
-				t.Errorf("%d arrived, counted %+v", len(got), s)
-			}
+			arrived := uint64(len(got))
+			expect.Equal(t, "Stats", s, simnet.Stats{Packets: 10_000, Bytes: 40_000, Delivered: arrived, Lost: 10_000 - arrived})
 		})
 		return got
 	}
 	first := run(7)
 	// Standard deviation: sqrt(10000 * 0.1 * 0.9) = 30.
-	if lost := 10_000 - len(first); math.Abs(float64(lost)-1000) > 150 {
-		t.Errorf("lost %d of 10000, want about 1000", lost)
-	}
+	expect.InRange(t, "lost packets", 10_000-len(first), 850, 1150)
 	if !slices.Equal(first, run(7)) {
 		t.Error("another run with the same seed lost other packets")
 	}
@@ -185,32 +182,21 @@ func TestOtherLinksDoNotShiftTheFateOfAPacket(t *testing.T) {
 }
 
 func TestDuplicates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(2)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
+	twoHosts(t, 2, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		set(t, n, simnet.Conditions{Duplicate: 1, DelayMin: ms, DelayMax: 9 * ms})
 		got := exchange(t, n, a, b, 100)
-		slices.Sort(got)
-		for i := range 100 {
-			if 2*i+1 >= len(got) || got[2*i] != i || got[2*i+1] != i {
-				t.Fatalf("want each of 100 packets twice, got %v", got)
-			}
-		}
+		expect.Equal(t, "packets", got, slices.Repeat(upTo(100), 2), cmpopts.SortSlices(func(a, b int) bool { return a < b }))
 		set(t, n, simnet.Conditions{Duplicate: 0.2})
 		exchange(t, n, a, b, 5000)
 		s := n.Stats()
 		balanced(t, s)
 		// Standard deviation: sqrt(5000 * 0.2 * 0.8) = 28.
-		if d := float64(s.Duplicated - 100); math.Abs(d-1000) > 140 {
-			t.Errorf("%v of 5000 packets were doubled, want about 1000", d)
-		}
+		expect.InRange(t, "duplicates of 5000 packets", s.Duplicated-100, 860, 1140)
 	})
 }
 
 func TestStragglersArriveLate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(2)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
+	twoHosts(t, 2, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		set(t, n, simnet.Conditions{Straggle: 0.1, StraggleMin: 50 * ms, StraggleMax: 60 * ms})
 		got := exchange(t, n, a, b, 2000)
 		if len(got) != 2000 {
@@ -221,33 +207,13 @@ func TestStragglersArriveLate(t *testing.T) {
 			if i < newest {
 				late++
 				// Packets are sent 1 ms apart, until the last one.
-				if newest < 1999 && newest-i < 48 || newest-i > 61 {
+				if early := newest < 1999 && newest-i < 48; early || newest-i > 61 {
 					t.Errorf("packet %d came after packet %d, want 50 to 60 between them", i, newest)
 				}
 			}
 			newest = max(newest, i)
 		}
-		if late < 130 || late > 270 {
-			t.Errorf("%d of 2000 straggled, want about 200", late)
-		}
-	})
-}
-
-func TestConditionsOfOneLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		hosts := []*simnet.Transport{host(t, n, addr(1)), host(t, n, addr(2)), host(t, n, addr(3))}
-		if err := n.SetLink(addr(1), addr(2), simnet.Conditions{Loss: 1}); err != nil {
-			t.Fatal(err)
-		}
-		set(t, n, simnet.Conditions{})
-		if got, want := reach(t, hosts), "..x x.x xx. "; got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-		n.UnsetLink(addr(1), addr(2))
-		if got, want := reach(t, hosts), ".xx x.x xx. "; got != want {
-			t.Errorf("undone: got %q, want %q", got, want)
-		}
+		expect.InRange(t, "stragglers", late, 130, 270)
 	})
 }
 
@@ -258,9 +224,7 @@ func TestLoopbackIgnoresConditions(t *testing.T) {
 		set(t, n, simnet.Conditions{Loss: 1, DelayMin: time.Hour, DelayMax: time.Hour})
 		n.Isolate(addr(1))
 		number(t, a, addr(1), 5)
-		if got := numbers(a); !slices.Equal(got, []int{5}) {
-			t.Errorf("got %v, want [5]", got)
-		}
+		expect.Equal(t, "packets", numbers(a), []int{5})
 	})
 }
 
@@ -282,12 +246,8 @@ func TestBadInputIsRejected(t *testing.T) {
 		{Loss: -0.1}, {Loss: 1.1}, {Loss: math.NaN()}, {Duplicate: 2}, {Straggle: -1},
 		{DelayMin: 2, DelayMax: 1}, {DelayMin: -1}, {StraggleMin: 2, StraggleMax: 1},
 	} {
-		if err := n.Set(bad); !errors.Is(err, simnet.ErrConditions) {
-			t.Errorf("Set(%+v): %v, want ErrConditions", bad, err)
-		}
-		if err := n.SetLink(addr(1), addr(2), bad); !errors.Is(err, simnet.ErrConditions) {
-			t.Errorf("SetLink(%+v): %v, want ErrConditions", bad, err)
-		}
+		expect.Equal(t, fmt.Sprintf("Set(%+v)", bad), n.Set(bad), simnet.ErrConditions)
+		expect.Equal(t, fmt.Sprintf("SetLink(%+v)", bad), n.SetLink(addr(1), addr(2), bad), simnet.ErrConditions)
 	}
 	if _, err := a.WriteTo(make([]byte, 65508), addr(2)); !errors.Is(err, simnet.ErrTooLong) {
 		t.Errorf("packet of 65508 bytes: %v, want ErrTooLong", err)

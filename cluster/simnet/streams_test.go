@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // dial connects two hosts and returns both ends.
@@ -26,6 +27,33 @@ func dial(t testing.TB, from, to *simnet.Transport) (near, far net.Conn) {
 		t.Fatal(err)
 	}
 	return near, <-to.StreamCh()
+}
+
+func write(t testing.TB, c net.Conn, text string) {
+	t.Helper()
+	if _, err := io.WriteString(c, text); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func wantRead(t testing.TB, c net.Conn, want string) {
+	t.Helper()
+	buf := make([]byte, 10)
+	if k, err := c.Read(buf); err != nil || string(buf[:k]) != want {
+		t.Fatalf("Read = %q, %v, want %q", buf[:k], err, want)
+	}
+}
+
+// readError waits for one byte.
+func readError(c net.Conn) error {
+	_, err := c.Read(make([]byte, 1))
+	return err
+}
+
+// writeError writes more than the buffers hold.
+func writeError(c net.Conn) error {
+	_, err := c.Write(make([]byte, 1<<20))
+	return err
 }
 
 func isTimeout(err error) bool {
@@ -40,33 +68,19 @@ func TestStreamCarriesBothWays(t *testing.T) {
 		a, b := host(t, n, addr(1)), host(t, n, addr(2))
 		start := time.Now()
 		near, far := dial(t, a, b)
-		if took := time.Since(start); took != 10*ms {
-			t.Errorf("connecting took %v, want a round trip of 10ms", took)
-		}
-		if near.RemoteAddr().String() != addr(2) || far.LocalAddr().String() != addr(2) ||
-			near.LocalAddr().String() != far.RemoteAddr().String() {
-			t.Errorf("ends do not match: %v-%v and %v-%v",
-				near.LocalAddr(), near.RemoteAddr(), far.LocalAddr(), far.RemoteAddr())
-		}
+		expect.Equal(t, "time to connect", time.Since(start), 10*ms)
+		expect.Equal(t, "remote address of the near end", near.RemoteAddr().String(), addr(2))
+		expect.Equal(t, "local address of the far end", far.LocalAddr().String(), addr(2))
+		expect.Equal(t, "remote address of the far end", far.RemoteAddr().String(), near.LocalAddr().String())
+
 		start = time.Now()
-		buf := make([]byte, 10)
-		for _, step := range []struct {
-			from, to net.Conn
-			msg      string
-		}{{near, far, "ping"}, {far, near, "pong"}} {
-			if _, err := step.from.Write([]byte(step.msg)); err != nil {
-				t.Fatal(err)
-			}
-			if k, err := step.to.Read(buf); err != nil || string(buf[:k]) != step.msg {
-				t.Fatalf("read %q, %v, want %q", buf[:k], err, step.msg)
-			}
-		}
-		if took := time.Since(start); took != 10*ms {
-			t.Errorf("there and back took %v, want 10ms", took)
-		}
-		if _, err := near.Write([]byte("bye")); err != nil {
-			t.Fatal(err)
-		}
+		write(t, near, "ping")
+		wantRead(t, far, "ping")
+		write(t, far, "pong")
+		wantRead(t, near, "pong")
+		expect.Equal(t, "round trip", time.Since(start), 10*ms)
+
+		write(t, near, "bye")
 		if err := near.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -76,19 +90,13 @@ func TestStreamCarriesBothWays(t *testing.T) {
 		if rest, err := io.ReadAll(far); err != nil || string(rest) != "bye" {
 			t.Errorf("the rest is %q, %v, want bye and a clean end", rest, err)
 		}
-		if _, err := near.Read(buf); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("read of a closed stream: %v, want net.ErrClosed", err)
-		}
-		if _, err := far.Write(buf); !errors.Is(err, syscall.EPIPE) {
-			t.Errorf("write to a closed reader: %v, want EPIPE", err)
-		}
+		expect.Equal(t, "read of a closed stream", readError(near), net.ErrClosed)
+		expect.Equal(t, "write to a closed reader", writeError(far), error(syscall.EPIPE))
 	})
 }
 
 func TestStreamIsReliableOnALossyNetwork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
+	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		near, far := dial(t, a, b)
 		set(t, n, simnet.Conditions{Loss: 0.2, Duplicate: 0.5, DelayMax: 50 * ms, Straggle: 0.1,
 			StraggleMax: time.Second})
@@ -113,9 +121,8 @@ func TestStreamIsReliableOnALossyNetwork(t *testing.T) {
 		if err != nil || !bytes.Equal(sent.Sum(nil), got.Sum(nil)) {
 			t.Errorf("%d bytes arrived, %v, and are not those sent", total, err)
 		}
-		if s := n.LinkStats(addr(1), addr(2)); s.StreamBytes != uint64(total) || s.Dials != 1 || s.Connected != 1 {
-			t.Errorf("%d bytes arrived on one stream, counted %+v", total, s)
-		}
+		want := simnet.Stats{StreamBytes: uint64(total), Dials: 1, Connected: 1}
+		expect.Equal(t, "Stats", n.LinkStats(addr(1), addr(2)), want)
 	})
 }
 
@@ -123,9 +130,8 @@ func TestStreamDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
 		near, far := dial(t, host(t, n, addr(1)), host(t, n, addr(2)))
-		buf := make([]byte, 1)
 		start := time.Now()
-		expect := func(what string, err error, after time.Duration) {
+		timesOut := func(what string, err error, after time.Duration) {
 			t.Helper()
 			if took := time.Since(start); !isTimeout(err) || took != after {
 				t.Errorf("%s ended after %v with %v, want a timeout after %v", what, took, err, after)
@@ -133,46 +139,28 @@ func TestStreamDeadlines(t *testing.T) {
 			start = time.Now()
 		}
 		_ = near.SetReadDeadline(start.Add(time.Second))
-		_, err := near.Read(buf)
-		expect("read", err, time.Second)
-		_, err = near.Read(buf)
-		expect("read past the deadline", err, 0)
+		timesOut("read", readError(near), time.Second)
+		timesOut("read past the deadline", readError(near), 0)
 
 		_ = near.SetReadDeadline(time.Time{})
 		time.AfterFunc(3*time.Second, func() { _ = near.SetReadDeadline(time.Now()) })
-		_, err = near.Read(buf)
-		expect("waiting read whose deadline is set", err, 3*time.Second)
+		timesOut("waiting read whose deadline is set", readError(near), 3*time.Second)
 
 		_ = near.SetDeadline(start.Add(time.Second))
 		time.AfterFunc(ms, func() { _ = near.SetDeadline(start.Add(5 * time.Second)) })
-		_, err = near.Read(buf)
-		expect("waiting read whose deadline is put off", err, 5*time.Second)
+		timesOut("waiting read whose deadline is put off", readError(near), 5*time.Second)
 
 		_ = near.SetWriteDeadline(start.Add(2 * time.Second))
 		k, err := near.Write(make([]byte, 1<<20))
-		expect("write that nobody reads", err, 2*time.Second)
-		if k <= 0 || k > 1<<17 {
-			t.Errorf("%d bytes fitted into the buffers, want a window", k)
-		}
+		timesOut("write that nobody reads", err, 2*time.Second)
+		expect.InRange(t, "buffered bytes", k, 1, 1<<17)
 		_ = near.SetDeadline(time.Time{})
-		_ = near.Close()
+		time.AfterFunc(time.Second, func() { _ = near.Close() })
+		expect.Equal(t, "read that Close ends", readError(near), net.ErrClosed)
 		if rest, err := io.ReadAll(far); err != nil || len(rest) != k {
 			t.Errorf("%d bytes arrived, %v, want the %d written", len(rest), err, k)
 		}
-		if err := near.SetDeadline(time.Time{}); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("deadline of a closed stream: %v, want net.ErrClosed", err)
-		}
-	})
-}
-
-func TestCloseWakesAReader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		near, _ := dial(t, host(t, n, addr(1)), host(t, n, addr(2)))
-		time.AfterFunc(time.Second, func() { _ = near.Close() })
-		if _, err := near.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("read ended with %v, want net.ErrClosed", err)
-		}
+		expect.Equal(t, "deadline of a closed stream", near.SetDeadline(time.Time{}), net.ErrClosed)
 	})
 }
 
@@ -186,32 +174,23 @@ func TestStreamStallsOnACutLinkAndResumes(t *testing.T) {
 			} else {
 				n.Cut(addr(1), addr(2))
 			}
-			if _, err := near.Write([]byte("x")); err != nil {
-				t.Fatal(err)
-			}
-			buf := make([]byte, 10)
+			write(t, near, "x")
 			_ = far.SetReadDeadline(time.Now().Add(time.Minute))
-			if _, err := far.Read(buf); !isTimeout(err) {
+			if err := readError(far); !isTimeout(err) {
 				t.Errorf("read through a cut: %v, want a timeout", err)
 			}
 			_ = far.SetReadDeadline(time.Time{})
 			time.AfterFunc(time.Minute, n.Heal)
-			if k, err := far.Read(buf); err != nil || string(buf[:k]) != "x" {
-				t.Errorf("after the cut: read %q, %v, want x", buf[:k], err)
-			}
+			wantRead(t, far, "x")
 		})
 	}
 }
 
 func TestPausedHostAcceptsAndReadsLater(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
+	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		near, far := dial(t, a, b)
 		n.Pause(addr(2))
-		if _, err := near.Write([]byte("x")); err != nil {
-			t.Fatal(err)
-		}
+		write(t, near, "x")
 		second, err := a.DialTimeout(addr(2), time.Second) // the kernel answers, not the process
 		if err != nil {
 			t.Fatal(err)
@@ -231,9 +210,7 @@ func TestPausedHostAcceptsAndReadsLater(t *testing.T) {
 		}
 		_ = far.SetDeadline(time.Time{})
 		time.AfterFunc(time.Minute, func() { n.Resume(addr(2)) })
-		if k, err := far.Read(buf); err != nil || string(buf[:k]) != "x" {
-			t.Errorf("after the pause: read %q, %v, want x", buf[:k], err)
-		}
+		wantRead(t, far, "x")
 		if c := <-b.StreamCh(); c.RemoteAddr().String() != second.LocalAddr().String() {
 			t.Errorf("accepted %v, want the end of %v", c.RemoteAddr(), second.LocalAddr())
 		}
@@ -241,9 +218,7 @@ func TestPausedHostAcceptsAndReadsLater(t *testing.T) {
 }
 
 func TestDialFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
+	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		try := func() (time.Duration, error) {
 			start := time.Now()
 			c, err := a.DialTimeout(addr(2), 10*time.Second)
@@ -252,7 +227,7 @@ func TestDialFails(t *testing.T) {
 			}
 			return time.Since(start), err
 		}
-		for _, cut := range []Link{{addr(1), addr(2)}, {addr(2), addr(1)}} {
+		for _, cut := range []simnet.Link{{From: addr(1), To: addr(2)}, {From: addr(2), To: addr(1)}} {
 			n.Cut(cut.From, cut.To)
 			if took, err := try(); !isTimeout(err) || took != 10*time.Second {
 				t.Errorf("with %v cut: %v after %v, want a timeout after 10s", cut, err, took)
@@ -262,9 +237,16 @@ func TestDialFails(t *testing.T) {
 		// The attempts are at 0, 1, 3 and 7 s.
 		n.Isolate(addr(2))
 		time.AfterFunc(2*time.Second, n.Heal)
-		if took, err := try(); err != nil || took < 3*time.Second || took > 3*time.Second+10*ms {
-			t.Errorf("healed after 2 s: %v after %v, want a stream after 3 s", err, took)
+		took, err := try()
+		expect.Equal(t, "error of a dial over a link that heals", err, nil)
+		expect.InRange(t, "time of that dial", took, 3*time.Second, 3*time.Second+10*ms)
+		set(t, n, simnet.Conditions{DelayMin: 5 * ms, DelayMax: 5 * ms})
+		time.AfterFunc(ms, func() { n.Isolate(addr(2)) })
+		if _, err := try(); !isTimeout(err) {
+			t.Errorf("with a cut during the handshake: %v, want a timeout", err)
 		}
+		n.Heal()
+
 		set(t, n, simnet.Conditions{DelayMin: time.Minute, DelayMax: time.Minute})
 		if took, err := try(); !isTimeout(err) || took != 10*time.Second {
 			t.Errorf("over a minute's delay: %v after %v, want a timeout after 10s", err, took)
@@ -281,66 +263,33 @@ func TestDialFails(t *testing.T) {
 	})
 }
 
-type Link = simnet.Link
-
+// A reset does not cross a cut link, so it arrives when the network heals.
 func TestCrashResetsStreams(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
-		reading, _ := dial(t, a, b)
-		writing, _ := dial(t, a, b)
-		_, own := dial(t, a, b)
-		var all sync.WaitGroup
-		all.Go(func() {
-			if _, err := reading.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("a waiting read got %v, want ECONNRESET", err)
+	for _, cutFor := range []time.Duration{0, time.Minute} {
+		twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+			crash := time.Now().Add(time.Second)
+			var all sync.WaitGroup
+			for what, op := range map[string]func(net.Conn) error{"read": readError, "write": writeError} {
+				near, _ := dial(t, a, b)
+				all.Go(func() {
+					expect.Equal(t, "error of a waiting "+what, op(near), error(syscall.ECONNRESET))
+					expect.InRange(t, "time until the reset of a "+what, time.Since(crash), cutFor, max(cutFor, ms))
+				})
 			}
-		})
-		all.Go(func() {
-			if _, err := writing.Write(make([]byte, 1<<20)); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("a waiting write got %v, want ECONNRESET", err)
+			_, own := dial(t, a, b)
+			all.Go(func() { expect.Equal(t, "read of the crashed host", readError(own), net.ErrClosed) })
+			if time.Sleep(time.Until(crash)); cutFor > 0 {
+				n.Isolate(addr(2))
+				time.AfterFunc(cutFor, n.Heal)
 			}
+			n.Crash(addr(2))
+			all.Wait()
 		})
-		all.Go(func() {
-			if _, err := own.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-				t.Errorf("the crashed host's read got %v, want net.ErrClosed", err)
-			}
-		})
-		time.Sleep(time.Second)
-		n.Crash(addr(2))
-		all.Wait()
-	})
-}
-
-func TestResetDoesNotCrossACutLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
-		reading, _ := dial(t, a, b)
-		writing, _ := dial(t, a, b)
-		n.Isolate(addr(2))
-		n.Crash(addr(2))
-		start := time.Now()
-		time.AfterFunc(time.Minute, n.Heal)
-		var all sync.WaitGroup
-		for what, op := range map[string]func() error{
-			"read":  func() error { _, err := reading.Read(make([]byte, 1)); return err },
-			"write": func() error { _, err := writing.Write(make([]byte, 1<<20)); return err },
-		} {
-			all.Go(func() {
-				if err := op(); !errors.Is(err, syscall.ECONNRESET) || time.Since(start) != time.Minute {
-					t.Errorf("%s got %v after %v, want ECONNRESET when the network heals", what, err, time.Since(start))
-				}
-			})
-		}
-		all.Wait()
-	})
+	}
 }
 
 func TestBacklogIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		a, b := host(t, n, addr(1)), host(t, n, addr(2))
+	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		var err error
 		connected := 0
 		for ; connected < 1000 && err == nil; connected++ {
@@ -376,9 +325,9 @@ func TestCloseLeaksNothing(t *testing.T) {
 		n.Isolate(addr(3))
 		n.Pause(addr(2))
 		calls := []func() error{
-			func() error { _, err := near.Read(make([]byte, 1)); return err },
-			func() error { _, err := near.Write(make([]byte, 1<<20)); return err },
-			func() error { _, err := far.Read(make([]byte, 1)); return err },
+			func() error { return readError(near) },
+			func() error { return writeError(near) },
+			func() error { return readError(far) },
 			func() error { _, err := c.DialTimeout(addr(1), 0); return err },
 			func() error { _, err := a.DialTimeout(addr(3), time.Hour); return err },
 			func() error { _, err := b.DialTimeout(addr(1), time.Hour); return err },
@@ -393,16 +342,12 @@ func TestCloseLeaksNothing(t *testing.T) {
 			}()
 		}
 		time.Sleep(time.Second)
-		if ended.Load() != 0 {
-			t.Errorf("%d calls ended before Close", ended.Load())
-		}
+		expect.Equal(t, "calls that ended before Close", ended.Load(), 0)
 		if err := n.Close(); err != nil {
 			t.Error(err)
 		}
 		synctest.Wait()
-		if int(ended.Load()) != len(calls) {
-			t.Errorf("%d of %d calls ended at Close", ended.Load(), len(calls))
-		}
+		expect.Equal(t, "calls that ended at Close", int(ended.Load()), len(calls))
 		for _, tr := range []*simnet.Transport{a, b, c} {
 			if err := tr.Shutdown(); err != nil {
 				t.Error(err)

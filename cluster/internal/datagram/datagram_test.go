@@ -58,13 +58,13 @@ func TestDecodeRequiresMatchingLabelAndSecret(t *testing.T) {
 					t.Errorf("%s: it is readable, or not", c.name)
 				}
 				got, ok := r.Decode(d)
-				if ok != c.want || ok && !bytes.Equal(got, packet) {
+				if intact := ok && bytes.Equal(got, packet); ok != c.want || intact != c.want {
 					t.Errorf("%s: %d bytes: %v, want %v", c.name, size, ok, c.want)
 				}
 			}
 		}
-		if kept := len(r.readers); kept > 1 || !c.want && kept > 0 {
-			t.Errorf("%s: %d keys are kept", c.name, kept)
+		if keptForStranger := !c.want && len(r.readers) > 0; len(r.readers) > 1 || keptForStranger {
+			t.Errorf("%s: %d keys are cached, want at most that of an accepted sender", c.name, len(r.readers))
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // A second goroutine reads while a handler is blocked. Datagrams are still handled once, in order and one at a time.
@@ -87,9 +89,9 @@ func TestReceiveQueueIsBounded(t *testing.T) {
 		if <-stays {
 			t.Error("the first reader goes on, beside the second")
 		}
-		if handled+dropped != n+1 || handled-1 != maxQueuedInput/1000 || reads != 1 {
-			t.Errorf("%d handled, %d dropped of %d; %d more readers", handled, dropped, n+1, reads)
-		}
+		expect.Equal(t, "handled", handled, 1+maxQueuedInput/1000)
+		expect.Equal(t, "dropped", dropped, n+1-handled)
+		expect.Equal(t, "additional readers", reads, 1)
 		in.close()
 	})
 }

@@ -34,8 +34,8 @@ func TestUDPSocketAgreesWithPackageNet(t *testing.T) {
 					t.Fatalf("to %v: %d, %v", to, n, err)
 				}
 				n, sender, err := read(buf)
-				if string(buf[:n]) != "hello" || sender.Addr().Unmap() != from.Addr() || sender.Port() != from.Port() {
-					t.Fatalf("from %v: %q from %v, %v", from, buf[:n], sender, err)
+				if string(buf[:n]) != "hello" || netip.AddrPortFrom(sender.Addr().Unmap(), sender.Port()) != from {
+					t.Fatalf("read %q from %v, %v, want hello from %v", buf[:n], sender, err, from)
 				}
 				return sender
 			}
@@ -49,7 +49,7 @@ func TestUDPSocketAgreesWithPackageNet(t *testing.T) {
 			}
 			go ours.Close()
 			if _, _, err := ours.ReadFromUDPAddrPort(buf); !errors.Is(err, net.ErrClosed) {
-				t.Errorf("a read that Close ends: %v", err)
+				t.Errorf("a read that Close ends: got %v, want net.ErrClosed", err)
 			}
 		})
 	}
