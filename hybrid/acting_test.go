@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // stall is a cluster of five in which the owner of "k" has just stalled. The key has used so many tokens there.
@@ -35,20 +36,27 @@ func (n *simNode) burst(key string, takes int) (passed int) {
 	return passed
 }
 
+// takeAsActingOwner returns the answer that the node gives to a take of "k" as its acting owner.
+func (n *simNode) takeAsActingOwner(cost int64, unanswered owner.Unanswered) owner.Decision {
+	var r request
+	r.init(n.limit, "k", owner.Take, cost)
+	r.Acting = &unanswered
+	n.e.serveAsActingOwner(n.e.Now(), &r.Request, &r.answer)
+	return r.answer
+}
+
 // One node gets more than its share, and all nodes together no more than the balance. No share adds to that.
 func TestAnActingOwnerDecidesForAllNodes(t *testing.T) {
 	eachQuota(t, func(t *testing.T, s Spec) {
 		w, backup, third := stall(t, s, 30)
-		expect(t, "passed at two nodes", []int{third.burst("k", 40), backup.burst("k", 40)}, 40, 20)
+		expect.Equal(t, "passed at two nodes", []int{third.burst("k", 40), backup.burst("k", 40)}, []int{40, 20})
 		for _, wait := range []int64{0, longOutage} {
 			w.sleep(wait)
 			for _, n := range w.others("k") {
-				expect(t, "passed later at "+n.name, []int{n.takes("k", 10)}, 0)
+				expect.Equal(t, "passed later at "+n.name, n.takes("k", 10), 0)
 			}
 		}
-		if w.slowest > 100*ms {
-			t.Errorf("a decision took %v", time.Duration(w.slowest))
-		}
+		expect.InRange(t, "slowest decision", time.Duration(w.slowest), 0, 100*time.Millisecond)
 		w.restoreLinks()
 		w.sleep(sec)
 		w.verifyQuotas()
@@ -65,9 +73,7 @@ func TestANewBackupDoesNotActAsOwner(t *testing.T) {
 	w.sleep(sec)
 	_, _, third := w.roles("k")
 	w.mute(o)
-	if passed := third.burst("k", 100); passed > 100/4 {
-		t.Errorf("%d takes passed, which is more than a share", passed)
-	}
+	expect.InRange(t, "passed on one share", third.burst("k", 100), 0, 100/4)
 }
 
 // A node has flooded an owner that had died. The record has changed since, but only at the new owner.
@@ -81,22 +87,14 @@ func TestTakesThatADeadOwnerNeverSawAreNotReturned(t *testing.T) {
 	w.sleep(sec)
 	backup.charge("k", 50)
 
-	var r request
-	r.init(backup.limit, "k", owner.Take, 1)
-	r.Acting = &unanswered
-	if backup.e.serveAsActingOwner(backup.e.Now(), &r.Request, &r.answer); r.answer.Status != owner.Denied {
-		t.Errorf("got %+v, want a denial", r.answer)
-	}
+	expect.Equal(t, "status", backup.takeAsActingOwner(1, unanswered).Status, owner.Denied)
 }
 
 // Most of a flood was sent after the record's last change, so the owner cannot have counted it.
 func TestAnActingOwnerReturnsOnlyTheCostOfOneUnansweredTake(t *testing.T) {
-	w, backup, _ := stall(t, slow(100), 100)
-	var r request
-	r.init(backup.limit, "k", owner.Take, 1)
-	r.Acting = &owner.Unanswered{Tokens: 100, Since: backup.e.Now() - sec}
-	if backup.e.serveAsActingOwner(backup.e.Now(), &r.Request, &r.answer); r.answer.Free > 0 {
-		w.t.Errorf("got %+v, want no tokens left", r.answer)
+	_, backup, _ := stall(t, slow(100), 100)
+	if d := backup.takeAsActingOwner(1, owner.Unanswered{Tokens: 100, Since: backup.e.Now() - sec}); d.Free > 0 {
+		t.Errorf("got %+v, want no tokens left", d)
 	}
 }
 
@@ -106,14 +104,14 @@ func TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted(t *testing.T) {
 	eachQuota(t, func(t *testing.T, s Spec) {
 		w, backup, third := stall(t, s, 30)
 		o := w.owner("k")
-		expect(t, "passed at the acting owner", []int{third.burst("k", 40)}, 40)
+		expect.Equal(t, "passed at the acting owner", third.burst("k", 40), 40)
 		w.lose = func(from, _ *simNode, kind byte) bool { return from == third && kind == forward.Kind }
 		o.kill()
 		w.sleep(sec)
-		expect(t, "passed at the new owner", []int{backup.takes("k", 90)}, 20)
+		expect.Equal(t, "passed at the new owner", backup.takes("k", 90), 20)
 		w.restoreLinks()
 		w.sleep(sec)
-		expect(t, "counted after the backlogs", []int{int(w.counted("k")), int(w.peek("k").Outstanding)}, 90, 0)
+		expect.Equal(t, "counted after the backlogs", []int{int(w.counted("k")), int(w.peek("k").Outstanding)}, []int{90, 0})
 	})
 }
 
@@ -122,14 +120,14 @@ func TestRepeatedStallsCountNoTokenTwice(t *testing.T) {
 	w, _, third := stall(t, slow(90), 0)
 	o := w.owner("k")
 	for range 2 {
-		expect(t, "passed in a stall", []int{third.burst("k", 25)}, 25)
+		expect.Equal(t, "passed in a stall", third.burst("k", 25), 25)
 		w.restoreLinks()
 		w.sleep(sec / 2)
 		o.takes("k", 5)
 		w.sleep(2 * tick)
 		w.mute(o)
 	}
-	expect(t, "passed in the last stall", []int{third.burst("k", 90)}, 30)
+	expect.Equal(t, "passed in the last stall", third.burst("k", 90), 30)
 }
 
 // The owner has admitted two takes, but its answers are slow. Later it is the acting owner for a third, as in a join.
@@ -169,12 +167,8 @@ func TestATakeThatFollowsItsKeyCountsOnce(t *testing.T) {
 func (w *world) expectAtEachActingOwner(when string, tokens int64) {
 	w.t.Helper()
 	for _, n := range w.nodes {
-		var r request
-		r.init(n.limit, "k", owner.Take, tokens)
-		r.Acting = new(owner.Unanswered)
-		n.e.serveAsActingOwner(n.e.Now(), &r.Request, &r.answer)
-		if r.answer.Status == owner.Denied {
-			w.t.Errorf("%s: the bucket of %s has %d tokens, not %d", when, n.name, r.answer.Free, tokens)
+		if d := n.takeAsActingOwner(tokens, owner.Unanswered{}); d.Status == owner.Denied {
+			w.t.Errorf("%s: the bucket of %s has %d tokens, want %d", when, n.name, d.Free, tokens)
 		}
 	}
 }
@@ -190,7 +184,7 @@ func TestATakeAllWaitsOnceForAnUnresponsiveOwner(t *testing.T) {
 	all := third.e.BeginAll(context.Background(), []Take{first.wants(60), second.wants(1)})
 	second.spendAllowance()
 	if d := all.Finish(third.ctx()); !d.OK || w.now-began > 60*ms {
-		t.Errorf("after %v: %+v", time.Duration(w.now-began), d)
+		t.Errorf("got %+v after %v, want it allowed within 60ms", d, time.Duration(w.now-began))
 	}
 }
 
@@ -199,26 +193,22 @@ func TestAFloodDoesNotReachTheActingOwner(t *testing.T) {
 	backup.burst("k", 90)
 	w.sleep(5 * tick)
 	before := w.waited
-	expect(t, "passed", []int{third.paced("k", 500, ms)}, 0)
-	if waited := w.waited - before; waited > 6 {
-		t.Errorf("%d of 500 requests in half a second have waited", waited)
-	}
+	expect.Equal(t, "passed", third.paced("k", 500, ms), 0)
+	expect.InRange(t, "requests of 500 that waited", w.waited-before, 0, 6)
 }
 
 func TestTheShareDecidesIfTheActingOwnerIsUnresponsiveToo(t *testing.T) {
 	w, _, third := stall(t, slow(90), 0)
 	w.mute(third)
-	expect(t, "passed", []int{third.burst("k", 90)}, 18)
-	if w.slowest > 100*ms {
-		t.Errorf("a decision took %v", time.Duration(w.slowest))
-	}
+	expect.Equal(t, "passed", third.burst("k", 90), 18)
+	expect.InRange(t, "slowest decision", time.Duration(w.slowest), 0, 100*time.Millisecond)
 }
 
 func TestAnIsolatedNodeDoesNotActAsOwner(t *testing.T) {
 	w, backup, _ := stall(t, slow(90), 0)
 	w.isolate(backup)
 	w.sleep(5 * tick)
-	expect(t, "passed", []int{backup.burst("k", 90)}, 18)
+	expect.Equal(t, "passed", backup.burst("k", 90), 18)
 }
 
 // Neither a denied take-all nor a refund leaves the acting owner's bucket charged.
@@ -233,7 +223,7 @@ func TestTheActingOwnerGetsTokensBack(t *testing.T) {
 	}
 	elsewhere.passes(10)
 	all := third.e.TakeAll(third.ctx(), []Take{u.wants(50), elsewhere.wants(1)})
-	u.check(!all.OK && all.Decisions[0].Source == SourceShare, "%+v", all)
+	u.check(!all.OK && all.Decisions[0].Source == SourceShare, "got %+v, want a denial after a take by share", all)
 	w.sleep(roundTrip) // nobody waits until the acting owner has the tokens back
 	u.passes(50)
 	u.refund(50)
@@ -256,7 +246,7 @@ func TestALateAdmissionByAnActingOwnerCostsNothing(t *testing.T) {
 	}
 	w.lose = muted
 	w.sleep(2 * tick)
-	expect(t, "passed afterwards", []int{third.burst("k", 90)}, 89)
+	expect.Equal(t, "passed afterwards", third.burst("k", 90), 89)
 }
 
 // A node has joined, and its records do not arrive. It must not take the keys for full.
@@ -282,7 +272,7 @@ func TestANewOwnerWithoutRecordsDoesNotActAsOwner(t *testing.T) {
 	})
 	w.sleep(2 * tick)
 	_, _, third := w.roles(moved)
-	expect(t, "passed", []int{third.burst(moved, 90)}, 50)
+	expect.Equal(t, "passed", third.burst(moved, 90), 50)
 }
 
 // expectOnlyShares fails if one of the nodes of an idleFleet lets in more than its share.
@@ -290,9 +280,7 @@ func expectOnlyShares(t *testing.T, nodes []*simNode, key string) {
 	t.Helper()
 	const share = 4 // 100 tokens among 31 nodes
 	for _, n := range nodes {
-		if passed := n.burst(key, 3*share); passed > share {
-			t.Errorf("%s has let in %d, and its share is %d", n.name, passed, share)
-		}
+		expect.InRange(t, "passed at "+n.name, n.burst(key, 3*share), 0, share)
 	}
 }
 
@@ -300,7 +288,7 @@ func expectOnlyShares(t *testing.T, nodes []*simNode, key string) {
 func TestAnOutageThatIsNoticedLateBringsNoSecondBucket(t *testing.T) {
 	w, asker, home, key := idleFleet(t)
 	w.mute(home)
-	expect(t, "passed at first", []int{asker.burst(key, 100)}, 100)
+	expect.Equal(t, "passed at first", asker.burst(key, 100), 100)
 	w.sleep(5*sec + tick)
 	expectOnlyShares(t, w.others(key), key)
 }
@@ -357,7 +345,7 @@ func TestATimeoutThatOvertakesTheAnswerDeniesNobody(t *testing.T) {
 			t.Errorf("%s: the take was counted against itself: %+v", name, ended.result)
 		}
 		w.sleep(sec)
-		expect(t, name+": tokens left", []int{third.takes("k", 90)}, 30)
+		expect.Equal(t, name+": tokens left", third.takes("k", 90), 30)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // This file has one scenario for each rule of allowances. mutants_test.go shows that they fail without the rules.
@@ -105,7 +106,7 @@ func TestUnconfirmedUsageIsBounded(t *testing.T) {
 		unconfirmed := a.spendAllowance()
 		w.restoreLinks()
 		w.sleep(2 * tick)
-		expect(t, fmt.Sprint(c), []int{first, unconfirmed, a.spendAllowance()}, c.want, 0, c.want)
+		expect.Equal(t, fmt.Sprint(c), []int{first, unconfirmed, a.spendAllowance()}, []int{c.want, 0, c.want})
 	}
 }
 
@@ -121,7 +122,8 @@ func TestOneSyncForEachOwnerAndTick(t *testing.T) {
 		}
 		w.sleep(tick / 2)
 	}
-	a.check(*syncs >= 9 && *syncs <= 11 && a.forwarded() == forwarded, "%d syncs in ten ticks", *syncs)
+	expect.InRange(t, "syncs in ten ticks", *syncs, 9, 11)
+	expect.Equal(t, "forwarded requests", a.forwarded(), forwarded)
 }
 
 func TestAConfirmationDoesNotRenewALowBalanceKey(t *testing.T) {
@@ -160,7 +162,7 @@ func TestTheOwnerRecallsBeforeTheLastTokens(t *testing.T) {
 		recalls := a.w.countSent(allowance.KindRecall)
 		b.passesAtOnce(10)
 		got := []int{a.spendAllowance(), home.takes("k", 50), *recalls}
-		expect(t, algorithm, append(got, home.takes("k", 100), b.spendAllowance()), 25, 50, 0, 15, 0)
+		expect.Equal(t, algorithm, append(got, home.takes("k", 100), b.spendAllowance()), []int{25, 50, 0, 15, 0})
 	}
 }
 
@@ -184,7 +186,7 @@ func TestAnUnresponsiveNodeIsChargedOnlyWhenItReports(t *testing.T) {
 	home, a, b := allowanceUsers(t, perMinute(100))
 	w := a.w
 	w.mute(a.simNode)
-	expect(t, "passed", []int{a.spendAllowance(), b.takes("k", 200)}, 25, 100)
+	expect.Equal(t, "passed", []int{a.spendAllowance(), b.takes("k", 200)}, []int{25, 100})
 	home.check(w.slowest < int64(home.e.cfg.ForwardTimeout), "a decision took %v", time.Duration(w.slowest))
 	w.restoreLinks()
 	w.sleep(3 * tick)
@@ -210,7 +212,7 @@ func TestAChangeOfTheLimitRevokesAllowances(t *testing.T) {
 		b.passesAtOnce(10)
 		home.define(perMinute(int64(tokens))) // the others have not received it yet
 		got := []int{home.takes("k", 300), b.spendAllowance(), b.neighbours(1)[0].spendAllowance()}
-		expect(t, fmt.Sprint(tokens), got, tokens-35, 0, 0)
+		expect.Equal(t, fmt.Sprint(tokens), got, []int{tokens - 35, 0, 0})
 	}
 }
 
@@ -220,7 +222,7 @@ func TestALoweredLimitGivesIdleKeysALowBalance(t *testing.T) {
 	home.change(perMinute(60))
 	a.w.sleep(2 * tick)
 	a.w.giveAllowances()
-	expect(t, "allowances", []int{a.spendAllowance(), a.neighbours(1)[0].spendAllowance()}, 0, 15)
+	expect.Equal(t, "allowances", []int{a.spendAllowance(), a.neighbours(1)[0].spendAllowance()}, []int{0, 15})
 }
 
 func TestANewOwnerAssumesThatAllHoldAllowances(t *testing.T) {
@@ -230,7 +232,7 @@ func TestANewOwnerAssumesThatAllHoldAllowances(t *testing.T) {
 		spent += n.user("k").spendAllowance()
 	}
 	heir := w.retire(w.owner("k"), "k")
-	expect(t, "passed", []int{spent, heir.takes("k", 100)}, 48, 52)
+	expect.Equal(t, "passed", []int{spent, heir.takes("k", 100)}, []int{48, 52})
 }
 
 func TestANewOwnerFindsTheLowBalanceKeysThatItGets(t *testing.T) {
@@ -240,7 +242,7 @@ func TestANewOwnerFindsTheLowBalanceKeysThatItGets(t *testing.T) {
 	w.sleep(2 * sec)
 	for _, n := range w.giveAllowances().others("k") {
 		u := n.user("k")
-		expect(t, n.name, []int{u.spendAllowance(), u.neighbours(1)[0].spendAllowance()}, 0, 25)
+		expect.Equal(t, n.name, []int{u.spendAllowance(), u.neighbours(1)[0].spendAllowance()}, []int{0, 25})
 	}
 }
 
@@ -308,7 +310,8 @@ func TestARefundFirstCancelsUnsentUsage(t *testing.T) {
 	d := a.passesAtOnce(5)
 	forwarded := a.forwarded()
 	got := refund(3, d, 0)
-	a.check(got.OK && got.Remaining == 98 && a.forwarded() == forwarded, "the refund was not local: %+v", got)
+	a.check(got.OK && got.Remaining == 98, "refund = %+v, want 98 remaining", got)
+	expect.Equal(t, "forwarded requests", a.forwarded(), forwarded)
 	refund(2, d, time.Minute) // of another window
 	a.has(98)
 	a.check(refund(2, d, 0).Source == SourceOwner, "reported usage was cancelled locally")
@@ -354,7 +357,7 @@ func TestAFullLowBalanceSetSuspendsTheLimit(t *testing.T) {
 	}
 	w.sleep(sec)
 	b.check(home.e.lowBalance.Suspended("api") && !b.hasAllowance(), "allowances survive a full set")
-	expect(t, "passed", []int{b.takes("k", 200)}, 100)
+	expect.Equal(t, "passed", b.takes("k", 200), 100)
 	w.sleep(61 * sec)
 	b.passesAtOnce(1)
 }
@@ -367,7 +370,8 @@ func TestALateReportCostsNoRefill(t *testing.T) {
 		a.w.sleep(8 * tick)
 		home.passes(meanwhile)
 		st, _, err := a.l.Peek(a.ctx(), a.key, 0) // it carries the usage
-		a.check(err == nil && math.Abs(st.Balance-float64(100-meanwhile)) < 0.1, "%+v, %v", st, err)
+		expect.Equal(t, "error of Peek", err, nil)
+		expect.InRange(t, "balance", st.Balance, 99.9-float64(meanwhile), 100.1-float64(meanwhile))
 	}
 }
 
@@ -393,7 +397,7 @@ func TestWhichLimitsHaveAllowances(t *testing.T) {
 		t.Helper()
 		_, a, _ := allowanceUsers(t, s)
 		told, _ := Allowance(s, 3)
-		expect(t, fmt.Sprint(a.w.rule(s), s.Mode, s.Fallback), []int{a.spendAllowance(), int(told)}, want, want)
+		expect.Equal(t, fmt.Sprint(a.w.rule(s), s.Mode, s.Fallback), []int{a.spendAllowance(), int(told)}, []int{want, want})
 	}
 	for text, want := range map[string]int{
 		"100/m": 25, "100/10m": 25, "100/11m": 0, "100/s+1000/m": 25, "100/s+10000/h": 0, "4/s": 1, "3/s": 0,

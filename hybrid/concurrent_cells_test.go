@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // Takes without a lock race with ticks, and with the calls that freeze the key's cell. Exactly the burst passes.
@@ -61,8 +62,8 @@ func raceOnOneCell(t *testing.T, spec Spec) {
 		x := l.e.Stats().Limits[0]
 		allowed := x.Allowed[SourceLocal] + x.Allowed[SourceOwner]
 		denied := x.Denied[SourceLocal] + x.Denied[SourceOwner]
-		expect(t, "passed, allowed and denied", []int{int(passed.Load()), int(allowed), int(denied)},
-			burst, burst, 2+takers*takes-burst)
+		expect.Equal(t, "passed, allowed and denied", []int{int(passed.Load()), int(allowed), int(denied)},
+			[]int{burst, burst, 2 + takers*takes - burst})
 	})
 }
 
@@ -82,9 +83,7 @@ func TestACrowdOfQuietKeysLeavesTheCellsToHotOnes(t *testing.T) {
 			use(strconv.Itoa(i), 2, 0)
 		}
 		time.Sleep(time.Second)
-		if bytes := l.e.Memory().Parts["escrow"]; bytes > 100_000 {
-			t.Errorf("quiet cells take %d bytes", bytes)
-		}
+		expect.InRange(t, "bytes of quiet cells", l.e.Memory().Parts["escrow"], 0, 100_000)
 		if use("quiet", 200, 6*time.Millisecond) || !use("hot", 1000, time.Millisecond) {
 			t.Error("in a crowd, the hot key must get a cell, and the quiet key none")
 		}

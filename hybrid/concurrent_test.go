@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -97,9 +98,8 @@ func TestConcurrentCallsAddUp(t *testing.T) {
 				allowed += x.Allowed[SourceLocal] + x.Allowed[SourceOwner]
 				denied += x.Denied[SourceLocal] + x.Denied[SourceOwner]
 			}
-			if passed.Load() != tokens || allowed != tokens || denied != tokens/2 {
-				t.Errorf("%d nodes: %d passed; counted are %d and %d", nodes, passed.Load(), allowed, denied)
-			}
+			got := []uint64{uint64(passed.Load()), allowed, denied}
+			expect.Equal(t, fmt.Sprint(nodes, " nodes: passed, allowed and denied"), got, []uint64{tokens, tokens, tokens / 2})
 		})
 	}
 }
@@ -184,9 +184,10 @@ func TestConcurrentFloodKeepsToMaxMemory(t *testing.T) {
 		}
 		wg.Wait()
 		m, d := l.e.Memory(), l.Take(ctx, "in debt", 1)
-		if m.Used > bound || m.Used < bound/2 || m.Overflowed[OverflowDeny] != overflowed.Load() ||
-			d.OK || d.Err != nil {
-			t.Errorf("%d keys found no room: %+v; the key in debt gets %+v", overflowed.Load(), m, d)
+		expect.InRange(t, "used bytes", m.Used, bound/2, bound)
+		expect.Equal(t, "overflowed keys", m.Overflowed[OverflowDeny], overflowed.Load())
+		if d.OK || d.Err != nil {
+			t.Errorf("the key in debt gets %+v, want a plain denial", d)
 		}
 		time.Sleep(15 * time.Second)
 		if m := l.e.Memory(); usedForKeys(m) != 0 || m.Full {

@@ -2,11 +2,13 @@ package hybrid
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // Requests are denied until a charge is repaid, and no longer.
@@ -14,12 +16,10 @@ func TestDebtIsRepaidByRefill(t *testing.T) {
 	for i := range 6 {
 		w := quiet(t, 3, 0, inMode(testSpec(10, 10), Mode(i/3), FallbackShare))
 		n, other := w.nodes[i%3], w.nodes[(i+1)%3]
-		if d := n.charge("k", 30); !d.OK || d.Remaining != 0 || d.RetryAfter != 0 {
-			t.Errorf("charge: %+v", d)
-		}
+		expect.Equal(t, "charge", n.charge("k", 30), Decision{OK: true}, onlyFields("OK", "Remaining", "RetryAfter"))
 		early := other.paced("k", 418, 5*ms)
 		w.sleep(tick + 20*ms) // a denial under overload is cached for a tick
-		expect(t, "passed before and after 2.1 s", []int{early, other.takes("k", 1)}, 0, 1)
+		expect.Equal(t, "passed before and after 2.1 s", []int{early, other.takes("k", 1)}, []int{0, 1})
 	}
 }
 
@@ -30,9 +30,8 @@ func TestDebtOfAnySizeIsPaid(t *testing.T) {
 	}
 	w.restoreLinks()
 	w.sleep(sec)
-	if d := n.takeSync("k", 1); d.OK || d.Err != nil || d.Source != SourceOwner || n.e.Stats().Backlogs > 0 {
-		t.Errorf("a key in debt: %+v", d)
-	}
+	expect.Equal(t, "take of a key in debt", n.takeSync("k", 1), Decision{Source: SourceOwner}, onlyOutcome)
+	expect.Equal(t, "backlogs", n.e.Stats().Backlogs, 0)
 }
 
 // The fast rate has forgotten the outage, the slow one has not.
@@ -42,12 +41,12 @@ func TestDebtIsChargedRateByRate(t *testing.T) {
 	w.restoreLinks()
 	w.sleep(sec / 2)
 	got := []int{during, n.takes("k", 30), n.paced("k", 100, sec/8)}
-	expect(t, "passed in the outage, at once after it, and later", got, 50, 30, 70)
+	expect.Equal(t, "passed in the outage, at once after it, and later", got, []int{50, 30, 70})
 }
 
 func TestAChargeCountsOnceThroughARestart(t *testing.T) {
 	w, n := outage(t, slow(90), 0)
-	expect(t, "passed by fallback", []int{n.takes("k", 10)}, 10)
+	expect.Equal(t, "passed by fallback", n.takes("k", 10), 10)
 	o := w.owner("k")
 	o.kill()
 	w.restoreLinks()
@@ -63,9 +62,7 @@ func TestALateTakeCountsOnce(t *testing.T) {
 			w := quiet(t, 3, 0, slow(100))
 			o, _, n := w.roles("k")
 			w.lose = func(from, _ *simNode, kind byte) bool { return kind == forward.Kind && (from == o) == answer }
-			if d := n.takeSync("k", 10); !d.OK || d.Source != SourceShare {
-				t.Fatalf("got %+v, want it allowed by share", d)
-			}
+			expect.Equal(t, "take", n.takeSync("k", 10), Decision{OK: true, Source: SourceShare}, onlyOutcome)
 			w.after(late, w.restoreLinks)
 			w.sleep(2 * sec)
 			w.verifyQuotas()
@@ -83,7 +80,7 @@ func TestSplitSharesAddUpToTheLimit(t *testing.T) {
 						t.Errorf("%s of %d admits %d of %d", n.name, nodes, own, burst)
 					}
 				}
-				expect(t, "tokens and messages", []int{int(w.used[key]), w.messages}, burst, 0)
+				expect.Equal(t, "tokens and messages", []int{int(w.used[key]), w.messages}, []int{burst, 0})
 			}
 		}
 	}
@@ -92,15 +89,15 @@ func TestSplitSharesAddUpToTheLimit(t *testing.T) {
 func TestSplitFollowsTheMembers(t *testing.T) {
 	w := quiet(t, 3, 0, inMode(testSpec(60, 60), Split, FallbackShare))
 	n := w.nodes[0]
-	expect(t, "one of three", []int{n.takes("k", 100)}, 20)
+	expect.Equal(t, "one of three", n.takes("k", 100), 20)
 	w.nodes[1].kill()
 	w.nodes[2].kill()
 	w.detect()
 	w.sleep(8 * sec)
-	expect(t, "the last of three", []int{n.takes("k", 100)}, 60)
+	expect.Equal(t, "the last of three", n.takes("k", 100), 60)
 	w.revive(w.nodes[1])
 	w.sleep(4 * sec)
-	expect(t, "two nodes", []int{n.takes("k", 100), w.nodes[1].takes("k", 100)}, 30, 30)
+	expect.Equal(t, "two nodes", []int{n.takes("k", 100), w.nodes[1].takes("k", 100)}, []int{30, 30})
 }
 
 // The answer to a take is delayed for longer than the bucket needs to refill, so the take is too old to be undone.
@@ -114,9 +111,7 @@ func TestAnUndoAfterTheFillTimeReturnsNothing(t *testing.T) {
 		o.charge("k", 10)
 		w.restoreLinks()
 		w.sleep(3 * tick)
-		if got := o.takes("k", 10); got > 4 {
-			t.Errorf("world %d: %d tokens are back after three ticks", i, got)
-		}
+		expect.InRange(t, fmt.Sprint("tokens after three ticks in world ", i), o.takes("k", 10), 0, 4)
 	}
 }
 
@@ -128,7 +123,7 @@ func TestALateAnswerIsNotRefundedUnderFallbackWait(t *testing.T) {
 		n.takeSync("k", 20)
 		w.restoreLinks()
 		w.sleep(2 * sec)
-		expect(t, "tokens admitted and counted", []int{int(w.used["k"]), int(w.counted("k"))}, 0, want)
+		expect.Equal(t, "tokens admitted and counted", []int{int(w.used["k"]), int(w.counted("k"))}, []int{0, want})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/failover"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // longOutage is a time after which the nodes have noticed an outage, and use no acting owner any more.
@@ -19,7 +20,7 @@ const longOutage = int64(failover.ActingPeriod) + 5*tick
 func outage(t testing.TB, s Spec, used int) (*world, *simNode) {
 	w := quiet(t, 3, 0, s)
 	o, _, n := w.roles("k")
-	expect(t, "passed before the outage", []int{n.takes("k", used)}, used)
+	expect.Equal(t, "passed before the outage", n.takes("k", used), used)
 	w.sleep(2 * tick)
 	w.mute(o)
 	w.sleep(longOutage)
@@ -48,15 +49,13 @@ func TestUnresponsiveOwner(t *testing.T) {
 		}
 		w.restoreLinks()
 		w.sleep(3 * tick)
-		expect(t, f.String()+": passed afterwards", []int{n.takes("k", 10)}, 5)
+		expect.Equal(t, f.String()+": passed afterwards", n.takes("k", 10), 5)
 	}
 }
 
 func TestACheckWithoutTheOwnerNamesTheFallback(t *testing.T) {
 	_, n := outage(t, slow(5), 0)
-	if d := n.takeSync("k", 0); !d.OK || d.Source != SourceShare {
-		t.Errorf("got %v by %v, want it allowed by %v", d, d.Source, SourceShare)
-	}
+	expect.Equal(t, "check", n.takeSync("k", 0), Decision{OK: true, Source: SourceShare}, onlyOutcome)
 }
 
 func TestShareIsAPartOfTheLastBalance(t *testing.T) {
@@ -66,9 +65,10 @@ func TestShareIsAPartOfTheLastBalance(t *testing.T) {
 			passed := n.takes("k", 100)
 			w.sleep(3 * sec)
 			d := n.takeSync("k", 1)
-			if passed != share || d.OK || d.Err != nil || d.Source != SourceShare || d.RetryAfter <= 0 ||
-				(d.RetryAfter > time.Second) != (used == 90) {
-				t.Errorf("%d used: %d passed, want %d; then %+v", used, passed, share, d)
+			expect.Equal(t, fmt.Sprint("passed after ", used), passed, share)
+			expect.Equal(t, "the next take", d, Decision{Source: SourceShare}, onlyOutcome)
+			if d.RetryAfter <= 0 || (d.RetryAfter > time.Second) != (used == 90) {
+				t.Errorf("%d used: RetryAfter = %v, want more than 1s only for an empty key", used, d.RetryAfter)
 			}
 			w.restoreLinks()
 			w.sleep(sec)
@@ -86,7 +86,7 @@ func TestShareOfAKeyThatWasUsedOnce(t *testing.T) {
 		w.isolate(n)
 		w.detect()
 		w.sleep(10 * sec)
-		expect(t, fmt.Sprint("passed after ", used), []int{n.takes("k", 100)}, share)
+		expect.Equal(t, fmt.Sprint("passed after ", used), n.takes("k", 100), share)
 	}
 }
 
@@ -98,16 +98,15 @@ func TestShareOfAWindowIsNewWithTheWindow(t *testing.T) {
 	next := n.takes("k", 100)
 	w.restoreLinks()
 	w.sleep(sec)
-	expect(t, "passed in the old window, the next, and at the owner", []int{old, next, n.takes("k", 100)}, 10, 30, 60)
+	expect.Equal(t, "passed in the old window, the next, and at the owner", []int{old, next, n.takes("k", 100)},
+		[]int{10, 30, 60})
 }
 
 // The first request may cost all that the key had. A take-all that fails does not count as the first.
 func TestDearFirstRequest(t *testing.T) {
 	eachQuota(t, func(t *testing.T, s Spec) {
 		w, n := outage(t, s, 30)
-		if d := n.takeSync("k", 61); d.OK {
-			t.Errorf("61 of 60: %+v", d)
-		}
+		expect.Equal(t, "61 of 60 are allowed", n.takeSync("k", 61).OK, false)
 		w.mute(n)
 		s.Name, s.Fallback = "denied", FallbackDeny
 		takes := []Take{{Limit: n.limit, Key: "k", Cost: 50}}
@@ -118,9 +117,8 @@ func TestDearFirstRequest(t *testing.T) {
 				}
 			}
 		}
-		if dear, next := n.takeSync("k", 50), n.takeSync("k", 1); !dear.OK || dear.Source != SourceShare || next.OK {
-			t.Errorf("50 of 60: %+v, and then %+v", dear, next)
-		}
+		expect.Equal(t, "50 of 60", n.takeSync("k", 50), Decision{OK: true, Source: SourceShare}, onlyOutcome)
+		expect.Equal(t, "one more is allowed", n.takeSync("k", 1).OK, false)
 		w.restoreLinks()
 		w.sleep(sec)
 		w.verifyQuotas()
@@ -131,9 +129,7 @@ func TestDearFirstRequest(t *testing.T) {
 func TestDearRequestsPassAtTheRateOfTheShare(t *testing.T) {
 	w, n := outage(t, testSpec(30, 30), 0)
 	for i := range 9 {
-		if d := n.takeSync("k", 20); d.OK != (i%3 == 0) {
-			t.Errorf("after %d ms: %+v", 700*i, d)
-		}
+		expect.Equal(t, fmt.Sprintf("allowed after %d ms", 700*i), n.takeSync("k", 20).OK, i%3 == 0)
 		w.sleep(700 * ms)
 	}
 }
@@ -143,9 +139,7 @@ func TestDryRunPassesWithoutAnOwner(t *testing.T) {
 		s := slow(5)
 		s.Fallback, s.DryRun = f, true
 		_, n := outage(t, s, 5)
-		if d := n.takeSync("k", 1); !d.OK || !d.DryRun || d.Err != nil {
-			t.Errorf("%v: %+v", f, d)
-		}
+		expect.Equal(t, f.String(), n.takeSync("k", 1), Decision{OK: true, DryRun: true}, onlyFields("OK", "DryRun", "Err"))
 		all := n.e.TakeAll(n.ctx(), []Take{{Limit: n.limit, Key: "k", Cost: 1}})
 		if !all.OK || !all.Decisions[0].DryRun {
 			t.Errorf("%v, a take-all: %+v", f, all)
@@ -161,7 +155,7 @@ func TestShareIsNotGivenAgainUnderTheNextUnresponsiveOwner(t *testing.T) {
 	first := n.takes("k", 100)
 	o.kill()
 	w.sleep(2 * sec)
-	expect(t, "passed under each owner", []int{first, n.takes("k", 100)}, 20, 0)
+	expect.Equal(t, "passed under each owner", []int{first, n.takes("k", 100)}, []int{20, 0})
 	w.restoreLinks()
 	w.sleep(sec)
 	w.verifyQuotas()
@@ -172,9 +166,8 @@ func TestFallbackOfAQueueSpacesDepartures(t *testing.T) {
 	last := n.takeSync("k", 1).Delay
 	for range 5 {
 		d := n.takeSync("k", 1)
-		if !d.OK || d.Source != SourceShare || d.Delay-last < 99*time.Millisecond {
-			t.Errorf("after one that departs in %v: %+v", last, d)
-		}
+		expect.Equal(t, "take", d, Decision{OK: true, Source: SourceShare}, onlyOutcome)
+		expect.InRange(t, "time between departures", d.Delay-last, 99*time.Millisecond, time.Second)
 		last = d.Delay
 	}
 }
@@ -200,9 +193,7 @@ func TestAShortTickDoesNotShortenTheAskTimeout(t *testing.T) {
 	o, _, n := w.start(3).roles("k")
 	w.mute(o)
 	w.after(60*ms, w.restoreLinks)
-	if d := n.takeSync("k", 1); !d.OK {
-		t.Errorf("%+v", d)
-	}
+	n.spend("k", 1)
 }
 
 // The owner carries each take out, and its answers are lost. The backup's copy of the record has the takes.
@@ -214,10 +205,8 @@ func TestATakeIsNotCountedAgainstItself(t *testing.T) {
 		o.charge("k", 1000-668)
 		w.sleep(2 * tick)
 		w.lose = func(from, _ *simNode, kind byte) bool { return from == o && kind == forward.Kind }
-		for i, cost := range costs {
-			if d := backup.takeSync("k", cost); !d.OK {
-				t.Errorf("take %d of %v, with 668 left: %+v", i, costs, d)
-			}
+		for _, cost := range costs {
+			backup.spend("k", cost)
 		}
 		w.restoreLinks()
 		w.sleep(sec)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // slowJoin lets a node join whose handoff does not end. It returns a user whose key moves there, at a third node.
@@ -42,11 +43,9 @@ func (w *world) endHandoff() {
 func TestANewOwnerDecidesBeforeTheHandoffEnds(t *testing.T) {
 	test := func(t *testing.T, s Spec) {
 		u := slowJoin(t, s)
-		if d := u.takeSync(u.key, 30); !d.OK || d.Source != SourceOwner {
-			t.Errorf("the owner has not allowed the take: %+v", d)
-		}
+		expect.Equal(t, "take", u.takeSync(u.key, 30), Decision{OK: true, Source: SourceOwner}, onlyOutcome)
 		u.w.sleep(longOutage)
-		expect(t, "passed", []int{u.burst(u.key, 90)}, 20)
+		expect.Equal(t, "passed", u.burst(u.key, 90), 20)
 		u.w.endHandoff()
 		u.w.verifyQuotas()
 	}
@@ -71,9 +70,7 @@ func TestATakeWaitsForABusyNewBackup(t *testing.T) {
 	w.sleep(sec)
 	w.holdRecords()
 	w.after(3*tick/2, w.restoreLinks)
-	if d := third.takeSync("k", 1); !d.OK {
-		t.Errorf("the take has not passed: %+v", d)
-	}
+	third.spend("k", 1)
 }
 
 // The copies to the new backups begin only when the handoffs end. That may be long after the view.
@@ -83,9 +80,7 @@ func TestATakeWaitsForABusyBackupAfterALongHandoff(t *testing.T) {
 	u.w.endHandoff()
 	u.w.holdRecords()
 	u.w.after(3*tick/2, u.w.restoreLinks)
-	if d := u.takeSync(u.key, 1); !d.OK {
-		t.Errorf("the take has not passed: %+v", d)
-	}
+	u.spend(u.key, 1)
 }
 
 // Large messages with records come over streams, and overtake the heartbeats in the queue of a busy newcomer.
@@ -131,21 +126,11 @@ func TestATakeWaitsForAnOwnerThatCopiesManyKeys(t *testing.T) {
 	w := busyWorld(t, slow(90))
 	o, _, third := w.roles("k")
 	o.forwardDelay = 2 * tick
-	if d := third.takeSync("k", 1); d.Source != SourceOwner {
-		t.Errorf("the busy owner has not decided: %+v", d)
-	}
-
+	expect.Equal(t, "source", third.takeSync("k", 1).Source, SourceOwner)
 	o.forwardDelay = sec
-	began := w.now
-	if d := third.takeSync("k", 1); !d.OK || w.now-began >= 4*tick {
-		t.Errorf("a take has waited %v: %+v", time.Duration(w.now-began), d)
-	}
-
-	w.sleep(3 * sec)
-	began = w.now
-	if d := third.takeSync("k", 1); !d.OK || w.now-began > tick {
-		t.Errorf("after the copy, a take has waited %v: %+v", time.Duration(w.now-began), d)
-	}
+	third.spendWithin("k", 4*tick-1)
+	w.sleep(3 * sec) // the copy ends
+	third.spendWithin("k", tick)
 }
 
 // The owner also waits longer for a recall. Otherwise it would give out the allowance of a busy node again.
@@ -158,7 +143,7 @@ func TestARecallWaitsWhileManyKeysAreCopied(t *testing.T) {
 	spent := busy.spendAllowance()
 	busy.paused = true
 	w.after(tick, func() { busy.paused = false })
-	expect(t, "passed in all", []int{spent + o.burst("k", 100)}, 100)
+	expect.Equal(t, "passed in all", spent+o.burst("k", 100), 100)
 }
 
 // A crash may be a stall, which must not make requests wait. So the copies after it do not lengthen the wait.
@@ -171,8 +156,5 @@ func TestATakeDoesNotWaitForTheCopiesAfterACrash(t *testing.T) {
 	w.sleep(sec / 2)
 	_, _, third := w.roles("k")
 	o.forwardDelay = 2 * tick
-	began := w.now
-	if d := third.takeSync("k", 1); !d.OK || w.now-began > tick {
-		t.Errorf("a take has waited %v: %+v", time.Duration(w.now-began), d)
-	}
+	third.spendWithin("k", tick)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -131,9 +132,7 @@ func laterWorld(t *testing.T, s Spec, kinds map[byte]bool) *world {
 	}
 	t.Cleanup(func() {
 		for _, n := range w.nodes {
-			if dropped := n.e.stats.Malformed.Load(); dropped > 0 {
-				t.Errorf("%s has dropped %d messages", n.name, dropped)
-			}
+			expect.Equal(t, "malformed messages at "+n.name, n.e.stats.Malformed.Load(), 0)
 		}
 	})
 	return w.start(3)

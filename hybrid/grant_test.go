@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestAKeyUsedOnceIsForwardedOnce(t *testing.T) {
@@ -16,7 +17,7 @@ func TestAKeyUsedOnceIsForwardedOnce(t *testing.T) {
 	kept := a.e.budget.Part(budget.Escrow)
 	a.w.sleep(10 * sec)
 	a.check(sent.forwards == 100 && kept == 0, "100 keys cost %d messages and %d bytes at the sender", sent.forwards, kept)
-	a.check(home.e.Stats().Owned == 100, "the owner has %+v", home.e.Memory())
+	expect.Equal(t, "keys of the owner", home.e.Stats().Owned, 100)
 }
 
 func TestAGrantBeginsWithTheSecondTakeInASecond(t *testing.T) {
@@ -26,8 +27,9 @@ func TestAGrantBeginsWithTheSecondTakeInASecond(t *testing.T) {
 		d, left := a.passes(1), a.granted(a.key)
 		a.check(d.Source == SourceOwner && (left > 0) == (i == 2), "take %d: a grant of %d", i, left)
 	}
-	d := a.passes(1)
-	a.check(d.Source == SourceLocal && d.Remaining == 896 && a.forwarded() == 3, "from the grant: %+v", d)
+	want := Decision{Source: SourceLocal, Remaining: 896}
+	expect.Equal(t, "take from the grant", a.passes(1), want, onlyFields("Source", "Remaining"))
+	expect.Equal(t, "forwarded requests", a.forwarded(), 3)
 }
 
 func TestAGrantIsAtMostWhatRefillsInASecond(t *testing.T) {
@@ -72,8 +74,8 @@ func TestAnUnspentGrantIsReturned(t *testing.T) {
 		a.passes(1)
 		event(a)
 		a.w.sleep(2 * sec)
-		st := home.has(float64(900 - used))
-		a.check(st.Outstanding == 0 && (name != "idle" || a.e.Stats().HotKeys == 0), "%s: %+v", name, st)
+		expect.Equal(t, name+": outstanding tokens", home.has(float64(900-used)).Outstanding, 0)
+		a.check(name != "idle" || a.e.Stats().HotKeys == 0, "the idle key is still hot")
 	}
 }
 
@@ -82,8 +84,7 @@ func TestWaitIsShortWhileAGrantIsUnreachable(t *testing.T) {
 	_, a, b := threeUsers(t, granting())
 	left := 900 - a.obtainGrant()
 	a.paused = true
-	d := b.denied(left)
-	b.check(d.RetryAfter <= time.Second, "%+v", d)
+	expect.InRange(t, "RetryAfter", b.denied(left).RetryAfter, 1, time.Second)
 }
 
 func TestLostAndDuplicatedPacketsChangeNoBalance(t *testing.T) {

@@ -140,7 +140,7 @@ func TestAResponseInFlightIsNotLost(t *testing.T) {
 			w.pause(sec/2, n)
 		}
 		if w.sleep(2 * sec); !got.OK || got.Remaining != 30 {
-			t.Errorf("%s: %+v", what, got)
+			t.Errorf("%s: got %+v, want it allowed with 30 remaining", what, got)
 		}
 		w.verifyQuotas()
 	}
@@ -184,9 +184,7 @@ func TestWaitSitsOutRecordsThatTakeLong(t *testing.T) {
 		return w.owner(key) == next
 	})
 	w.after(6*tick, w.restoreLinks)
-	if d := w.nodes[0].takeSync(key, 1); !d.OK {
-		t.Errorf("%+v", d)
-	}
+	w.nodes[0].spend(key, 1)
 }
 
 // This test hangs if the lease waits for the store.

@@ -7,6 +7,8 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // idleFleet is a cluster in which a turn of heartbeats takes 3 s. Neither the forwarding node nor the owner leads,
@@ -45,7 +47,7 @@ func (w *world) heartbeatsIn(ticks int64, a, b *simNode) (count int64) {
 
 // Up to five nodes send each other a heartbeat in each tick. In a larger cluster, each sends one and responds to one.
 func TestMessagesAtRest(t *testing.T) {
-	for nodes, perTick := range map[int]int{3: 2, 5: 4, 6: 2, 10: 2, 40: 2} {
+	for nodes, perTick := range map[int]int{3: 2, 5: 4, 6: 2, 10: 2, scale.Pick(15, 40): 2} {
 		w := quiet(t, nodes, 0, slow(1))
 		w.sleep(3 * sec)
 		w.messages = 0
@@ -68,9 +70,7 @@ func TestAnIdlePeerIsResponsive(t *testing.T) {
 			}
 		}
 	}
-	if longest < time.Second || longest > 3100*time.Millisecond {
-		t.Errorf("the longest time without a response was %v, want up to one turn", longest)
-	}
+	expect.InRange(t, "longest time without a response", longest, time.Second, 3100*time.Millisecond)
 }
 
 func TestAPeerInUseGetsAHeartbeatInEachTick(t *testing.T) {
@@ -80,13 +80,9 @@ func TestAPeerInUseGetsAHeartbeatInEachTick(t *testing.T) {
 		asker.user(key).passes(1)
 		got += w.heartbeatsIn(2, asker, home)
 	}
-	if got < 18 || got > 24 {
-		t.Errorf("%d heartbeats and responses in 10 ticks with forwarded requests, want about 20", got)
-	}
+	expect.InRange(t, "heartbeats and responses in 10 ticks with forwarded requests", got, 18, 24)
 	w.sleep(2 * sec)
-	if got := w.heartbeatsIn(30, asker, home); got > 4 {
-		t.Errorf("%d heartbeats and responses in an idle turn, want at most 4", got)
-	}
+	expect.InRange(t, "heartbeats and responses in an idle turn", w.heartbeatsIn(30, asker, home), 0, 4)
 }
 
 // The backup's state file covers the time up to a second before its last contact with the owner.
@@ -111,17 +107,9 @@ func TestRequestsStopWaitingForAnUnreachableIdlePeer(t *testing.T) {
 	w, asker, home, key := idleFleet(t)
 	w.until(4*sec, "a long pause of heartbeats", func() bool { return asker.sees(home).SinceContact > time.Second })
 	w.sever(asker, home)
-	began := w.now
-	asker.user(key).passes(1)
-	if waited := time.Duration(w.now - began); waited > asker.e.cfg.ForwardTimeout+10*time.Millisecond {
-		t.Errorf("the first request has waited %v", waited)
-	}
+	asker.spendWithin(key, int64(asker.e.cfg.ForwardTimeout)+10*ms)
 	w.sleep(3 * tick)
-	began = w.now
-	asker.user(key).passes(1)
-	if waited := time.Duration(w.now - began); waited > 5*time.Millisecond { // a round trip to the acting owner
-		t.Errorf("a later request has waited %v", waited)
-	}
+	asker.spendWithin(key, 5*ms) // a round trip to the acting owner
 
 	w.sleep(10 * sec) // the peer is no longer in use
 	if !asker.sees(home).Unresponsive {

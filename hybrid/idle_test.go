@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/kv"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -28,17 +29,10 @@ func runAlone(t *testing.T, s Spec, test func(*testing.T, *Engine, *Limit)) {
 	})
 }
 
-func wantTicksAtMost(t *testing.T, e *Engine, most uint64) {
-	t.Helper()
-	if ticks := e.Stats().Ticks.Count; ticks > most {
-		t.Errorf("%d ticks, want at most %d", ticks, most)
-	}
-}
-
 func TestAnIdleNodeTicksOnceAnHour(t *testing.T) {
 	runAlone(t, testSpec(10, 10), func(t *testing.T, e *Engine, _ *Limit) {
 		time.Sleep(30 * day)
-		wantTicksAtMost(t, e, 30*24+20)
+		expect.InRange(t, "ticks", e.Stats().Ticks.Count, 0, 30*24+20)
 	})
 }
 
@@ -52,10 +46,8 @@ func TestANodeSleepsBetweenTakesOfAQuota(t *testing.T) {
 			}
 			time.Sleep(time.Hour)
 		}
-		wantTicksAtMost(t, e, 20*rounds)
-		if allowed := e.Stats().Limits[0].Allowed[SourceLocal]; allowed != 3*rounds {
-			t.Errorf("%d takes were counted, want %d", allowed, 3*rounds)
-		}
+		expect.InRange(t, "ticks", e.Stats().Ticks.Count, 0, 20*rounds)
+		expect.Equal(t, "counted takes", e.Stats().Limits[0].Allowed[SourceLocal], 3*rounds)
 	})
 }
 
@@ -66,12 +58,10 @@ func TestASleepingNodeEvictsOnTime(t *testing.T) {
 		time.Sleep(90 * time.Minute)
 		l.Take(t.Context(), "k", 1)
 		time.Sleep(10*time.Minute + time.Duration(keepFull) - time.Millisecond)
-		before := e.Budget().Keys()
+		expect.Equal(t, "keys before the time", e.Budget().Keys(), 1)
 		time.Sleep(1200 * time.Millisecond)
-		if after := e.Budget().Keys(); before != 1 || after != 0 {
-			t.Errorf("%d keys before the time, and %d after it; want 1 and 0", before, after)
-		}
-		wantTicksAtMost(t, e, 30)
+		expect.Equal(t, "keys after the time", e.Budget().Keys(), 0)
+		expect.InRange(t, "ticks", e.Stats().Ticks.Count, 0, 30)
 	})
 }
 
@@ -87,7 +77,7 @@ func TestANodeStaysAwakeWhileAKeyHasACell(t *testing.T) {
 			t.Errorf("the ticks have counted %d takes, want 100", counted)
 		}
 		time.Sleep(day)
-		wantTicksAtMost(t, e, 1100)
+		expect.InRange(t, "ticks", e.Stats().Ticks.Count, 0, 1100)
 	})
 }
 
@@ -106,7 +96,7 @@ func TestASleepingNodeForgetsPermitsOnTime(t *testing.T) {
 	runAlone(t, atOnce(2), func(t *testing.T, _ *Engine, l *Limit) {
 		time.Sleep(90 * time.Minute)
 		if _, d := l.Acquire(t.Context(), "k", 20*time.Second); !d.OK {
-			t.Fatal(d)
+			t.Fatalf("Acquire = %+v, want a permit", d)
 		}
 		time.Sleep(20*time.Second + 200*time.Millisecond)
 		if held := l.stats.Permits.Load(); held != 0 {
@@ -141,8 +131,6 @@ func TestASleepingNodeEvictsValuesOnTime(t *testing.T) {
 			t.Fatal("the value is not stored")
 		}
 		time.Sleep(time.Minute)
-		if n := e.Values().Len(); n != 0 {
-			t.Errorf("%d values are left after their expiry", n)
-		}
+		expect.Equal(t, "values after their expiry", e.Values().Len(), 0)
 	})
 }

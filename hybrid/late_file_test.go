@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // useAll takes 40 tokens of each key, and gives it a value.
@@ -74,7 +76,7 @@ func TestAnOldFileUndoesNothingAtANodeAlone(t *testing.T) {
 				lone.w.keys, lone.w.now, lone.w.queue = w.keys, w.now, nil
 				for _, node := range order {
 					err := lone.e.Restore(time.Unix(0, worldEpoch+w.now), saved[node])
-					lone.check(err == nil, "%v", err)
+					expect.Equal(t, "error of Restore", err, nil)
 				}
 				lone.allHave(c.left - 1)
 			})

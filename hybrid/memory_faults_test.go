@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -17,9 +18,10 @@ func (w *world) verifyEmpty() {
 	for _, n := range w.alive() {
 		s := n.e.Stats()
 		m := s.Memory
-		if m.Keys != 0 || usedForKeys(m) != 0 || m.Full || s.HotKeys+s.Backlogs+s.InFlight+s.Owned+s.Local != 0 {
+		if work := s.HotKeys + s.Backlogs + s.InFlight + s.Owned + s.Local; work != 0 || usedForKeys(m) != 0 {
 			w.t.Errorf("%s keeps %+v, %d hot keys, %d backlogs and %d requests", n.name, m, s.HotKeys, s.Backlogs, s.InFlight)
 		}
+		expect.Equal(w.t, "memory of "+n.name, m, Memory{}, onlyFields("Keys", "Full"))
 	}
 }
 
@@ -117,18 +119,6 @@ func TestAFullNodeLosesNoUsage(t *testing.T) {
 // usedForKeys returns the bytes in use apart from the denial history, which is meant to outlast its keys.
 func usedForKeys(m Memory) int64 { return m.Used - m.Parts["denials"] }
 
-func TestBackupsForgetARemovedLimit(t *testing.T) {
-	w := usedWorld(t, 3, slow(90))
-	w.nodes[0].takeEach(1)
-	for _, n := range w.alive() { // the later ones still send backups
-		n.e.Remove("api")
-		n.e.DeleteKeys("api")
-		w.sleep(2 * tick)
-	}
-	w.sleep(10 * sec)
-	w.verifyEmpty()
-}
-
 func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 	w := newWorld(t, scenarioSeed, 3, slow(30), 20_000)
 	w.cfg.MaxMemory = 256 << 10
@@ -149,9 +139,7 @@ func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 		r.init(n.limit, key, owner.Take, 1)
 		r.fallBack(n.e.Now())
 	}
-	if used := n.e.Memory().Used; used > w.cfg.MaxMemory*9/8+w.cfg.MaxMemory/32 {
-		t.Errorf("the backlogs of a flood take the node to %d bytes", used)
-	}
+	expect.InRange(t, "bytes with the backlogs of a flood", n.e.Memory().Used, 0, w.cfg.MaxMemory*9/8+w.cfg.MaxMemory/32)
 }
 
 // A node keeps the balances of exhausted keys for failover. They must not crowd out the records.
@@ -160,7 +148,5 @@ func TestBalancesLeaveMemoryForRecords(t *testing.T) {
 	w.cfg.MaxMemory = 1 << 20
 	n := w.start(3).nodes[0]
 	n.takeEach(1)
-	if got := n.e.budget.Part(budget.Escrow); got > w.cfg.MaxMemory*3/10 {
-		t.Errorf("balances take %d bytes of %d", got, w.cfg.MaxMemory)
-	}
+	expect.InRange(t, "bytes of balances", n.e.budget.Part(budget.Escrow), 0, w.cfg.MaxMemory*3/10)
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
@@ -23,14 +24,16 @@ func TestOverflowPolicies(t *testing.T) {
 				} else {
 					d = u.e.TakeAll(u.ctx(), []Take{u.wants(1)}).Decisions[0]
 				}
-				u.check([]bool{
-					OverflowDeny:  !d.OK && errors.Is(d.Err, ErrOverflow) && d.RetryAfter == u.e.cfg.Tick,
-					OverflowAllow: d.OK && d.Source == SourceAllow,
-				}[policy], "%v, key %d: %+v", policy, i, d)
+				if policy == OverflowAllow {
+					u.check(d.OK && d.Source == SourceAllow, "got %+v, want it allowed uncounted", d)
+				} else {
+					u.check(!d.OK && errors.Is(d.Err, ErrOverflow), "got %+v, want ErrOverflow", d)
+					u.check(d.RetryAfter == u.e.cfg.Tick, "RetryAfter = %v, want a tick", d.RetryAfter)
+				}
 			}
 			debtor.has(-3)
-			debtor.check(debtor.e.Memory().Overflowed[policy] == keys && debtor.w.owner("k").e.Memory().Full,
-				"%v: %+v", policy, debtor.e.Memory())
+			expect.Equal(t, "overflowed keys", debtor.e.Memory().Overflowed[policy], keys)
+			expect.Equal(t, "the owner is full", debtor.w.owner("k").e.Memory().Full, true)
 		}
 	}
 }
@@ -50,9 +53,10 @@ func TestOnlyFullKeysAreEvicted(t *testing.T) {
 		if errors.Is(d.Err, ErrOverflow) {
 			overflowed++
 			u.check(inUse >= 40 && fullAt[u.key] <= w.now, "overflow with %d keys in use", inUse)
-		} else if u.check(d.OK == (next <= w.now+10*sec) && u.e.budget.Keys() <= 40, "%+v", d); d.OK {
+		} else if u.check(d.OK == (next <= w.now+10*sec), "got %+v, want the opposite", d); d.OK {
 			fullAt[u.key] = next
 		}
+		expect.InRange(t, "keys", u.e.budget.Keys(), 0, 40)
 	}
 	u.check(overflowed > 100, "only %d keys overflowed", overflowed)
 }
@@ -67,7 +71,8 @@ func TestOverflowIsLoggedOnceAMinute(t *testing.T) {
 		u.w.sleep(35 * sec)
 		full := log.Count(slog.LevelWarn, "overflow", "max_keys=5")
 		recovered := log.Count(slog.LevelInfo, "keys", "bytes")
-		u.check(full == want && recovered == want && !u.e.Memory().Full, "want both lines %d times:\n%s", want, &log)
+		u.check(full == want && recovered == want, "want both lines %d times:\n%s", want, &log)
+		expect.Equal(t, "Memory.Full", u.e.Memory().Full, false)
 	}
 }
 
@@ -82,5 +87,5 @@ func TestLogsDoNotOutgrowMaxMemory(t *testing.T) {
 		}
 	}
 	users[0].denied(1)
-	first.check(first.e.Memory().Used <= most*11/10, "%+v", first.e.Memory())
+	expect.InRange(t, "used bytes", first.e.Memory().Used, 0, most*11/10)
 }

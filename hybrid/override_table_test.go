@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -126,7 +127,8 @@ func (u user) agreesWith(atRunTime, defined plainOverrides) {
 	wait := atRunTime.blockedFor(u.key, now, 10*time.Second)
 	o, _ = u.l.OverrideFor(u.key)
 	d := u.try(0)
-	u.check(d.RetryAfter == wait && d.Blocked == (wait > 0) && o.Block == d.Blocked, "%#v, want a wait of %v", d, wait)
+	u.check(d.RetryAfter == wait && d.Blocked == (wait > 0), "got %#v, want a block for %v", d, wait)
+	u.check(o.Block == d.Blocked, "OverrideFor has Block = %v, want %v", o.Block, d.Blocked)
 }
 
 // manyOverrides returns a running engine whose limit has n overrides, of keys or of prefixes. They are for
@@ -159,9 +161,7 @@ func TestALookupOfOverridesAllocatesNothing(t *testing.T) {
 			l.catalog.Resolve(&l.variant, key, l.hashOf(key), 1, 0)
 		}
 	})
-	if allocs != 0 {
-		t.Errorf("%v allocations", allocs)
-	}
+	expect.Equal(t, "allocations", allocs, 0)
 }
 
 func BenchmarkTakeWithOverrides(b *testing.B) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // override sets overrides on all nodes at once.
@@ -30,7 +31,8 @@ func (u user) isBlocked(cost int64, wait time.Duration) {
 	u.w.t.Helper()
 	before := u.w.now
 	d := u.denied(cost)
-	u.check(d.Blocked && d.RetryAfter == wait && d.Remaining == 0 && u.w.now == before, "want a block: %#v", d)
+	u.check(d.Blocked && d.RetryAfter == wait, "got %#v, want a block for %v", d, wait)
+	u.check(d.Remaining == 0 && u.w.now == before, "%d remain after %d ns, want 0 at once", d.Remaining, u.w.now-before)
 }
 
 // passing takes single tokens at the users in turn, until all are denied. It returns how many have passed.
@@ -58,7 +60,7 @@ func TestAKeyKeepsItsUsageThroughOverrides(t *testing.T) {
 				u.override(quota(530))
 				changed := passing(u)
 				u.removeOverride(Override{Key: "k"})
-				expect(t, "passed", []int{own, raised, changed, passing(u), passing(u.on("k2"))}, 100, 400, 30, 0, 100)
+				expect.Equal(t, "passed", []int{own, raised, changed, passing(u), passing(u.on("k2"))}, []int{100, 400, 30, 0, 100})
 			})
 		})
 	}
@@ -77,7 +79,7 @@ func TestARaiseInvalidatesDenialsAndEscrowAtEveryNode(t *testing.T) {
 		for _, u := range all {
 			u.passes(1)
 		}
-		expect(t, "passed", []int{own, 3 + passing(all...)}, 100, 400)
+		expect.Equal(t, "passed", []int{own, 3 + passing(all...)}, []int{100, 400})
 	}
 }
 
@@ -85,7 +87,7 @@ func TestARaiseAppliesBeforeTheOwnerReceivesIt(t *testing.T) {
 	_, a, _ := allowanceUsers(t, perMinute(100))
 	own := passing(a)
 	a.l.SetOverrides([]Override{{Key: "k", Rate: bucket.Per(500, time.Minute)}}, nil)
-	expect(t, "passed", []int{own, passing(a)}, 100, 400)
+	expect.Equal(t, "passed", []int{own, passing(a)}, []int{100, 400})
 }
 
 func TestARaisedKeyRefillsAtItsNewRateAtOnce(t *testing.T) {
@@ -107,7 +109,7 @@ func TestKeysWithEqualOverridesShareAllowances(t *testing.T) {
 	a.override(Override{Key: others[0].key, Rate: rate}, Override{Key: others[1].key, Rate: rate})
 	others[0].passes(1)
 	a.w.sleep(2 * tick)
-	expect(t, "allowance", []int{others[1].spendAllowance()}, 100)
+	expect.Equal(t, "allowance", others[1].spendAllowance(), 100)
 }
 
 func TestAKeyHasALowBalanceWhenItsRaiseExpires(t *testing.T) {
@@ -128,7 +130,7 @@ func TestAKeyHasALowBalanceWhenItsRaiseExpires(t *testing.T) {
 			a.w.sleep(2 * roundTrip)
 			home.check(!a.hasAllowance(), "%+v: the key has an allowance", o)
 			a.w.giveAllowances()
-			expect(t, "allowance", []int{a.spendAllowance(), a.neighbours(1)[0].spendAllowance()}, 0, 25)
+			expect.Equal(t, "allowance", []int{a.spendAllowance(), a.neighbours(1)[0].spendAllowance()}, []int{0, 25})
 			after, _ := home.e.lowBalance.Start()
 			home.check(after == start, "%+v has restarted the low-balance set", o)
 		}
@@ -163,16 +165,16 @@ func TestOverridesFollowTheDefinition(t *testing.T) {
 	u.override(pro, burst)
 	capacities := func() []int { return []int{int(u.l.For("k").Capacity()), int(u.l.For("b").Capacity())} }
 	u.change(withPro(600))
-	expect(t, "another burst", capacities(), 600, 7)
+	expect.Equal(t, "another burst", capacities(), []int{600, 7})
 
 	u.change(yearly(FixedWindow, 100))
-	expect(t, "no plan and no burst", capacities(), 100, 100)
+	expect.Equal(t, "no plan and no burst", capacities(), []int{100, 100})
 	_, origin := u.l.OverrideFor("k")
 	u.check(origin == spec.NoOverride && errors.Is(u.l.CheckEffect(pro), spec.ErrUnknownPlan), "the plan is in effect")
 	u.check(u.l.CheckEffect(burst) != nil, "the burst fits a window")
 
 	u.change(withPro(300))
-	expect(t, "both again", capacities(), 300, 7)
+	expect.Equal(t, "both again", capacities(), []int{300, 7})
 	u.setOverrides(nil, []Override{pro, burst})
 	u.change(s)
 	u.check(!u.l.catalog.HasOverrides(), "something is left of the overrides")
@@ -199,7 +201,7 @@ func TestABlockChangesNothingButTheDecision(t *testing.T) {
 		u.e.CountAll()
 		_, denied := u.l.Top()
 		u.check(len(denied.Items) == 1, "top lacks the denials: %+v", denied)
-		expect(t, "denied", []int{int(u.l.stats.Denied[SourceLocal].Load())}, 4)
+		expect.Equal(t, "denied", int(u.l.stats.Denied[SourceLocal].Load()), 4)
 	})
 }
 
@@ -229,8 +231,7 @@ func TestAnOwnerNamesTheEndOfAnOverrideThatOnlyItHas(t *testing.T) {
 	home, a, _ := threeUsers(t, inMode(slow(100), Strict, FallbackShare))
 	home.l.SetOverrides([]Override{{Key: "k", Rate: bucket.Per(1, day), Until: home.in(sec)}}, nil)
 	a.passes(1)
-	d := a.denied(1)
-	a.check(d.RetryAfter <= time.Second, "%v", d)
+	expect.InRange(t, "RetryAfter", a.denied(1).RetryAfter, 1, time.Second)
 }
 
 func TestAFloodOfABlockedKeyIsCountedByTheTick(t *testing.T) {
@@ -243,8 +244,8 @@ func TestAFloodOfABlockedKeyIsCountedByTheTick(t *testing.T) {
 		u.check(errors.Is(u.try(-1).Err, ErrNegativeCost), "a negative cost is no error")
 		u.removeOverride(Override{Key: "k", Block: true})
 		found, _, _ := u.e.Denials(func(*Denials) bool { return true })
-		u.check(len(found) == 1 && found[0].Count == 1000 && found[0].Cause == DeniedByBlock, "%+v", found)
-		expect(t, "passed", []int{passing(u)}, 100)
+		expect.Equal(t, "denials", found, []Denials{{Count: 1000, Cause: DeniedByBlock}}, onlyFields("Count", "Cause"))
+		expect.Equal(t, "passed", passing(u), 100)
 	})
 }
 
@@ -274,8 +275,9 @@ func TestABlockStopsATakeAll(t *testing.T) {
 	child.isBlocked(1, time.Second)
 
 	all := u.e.TakeAll(u.ctx(), []Take{{Limit: u.l, Key: "k", Cost: 1}, {Limit: child.l, Key: "k", Cost: 1}})
-	u.check(!all.OK && !all.Decisions[0].Blocked && all.Decisions[1].Blocked, "%+v", all)
-	u.check(strings.Join(all.Violated, ",") == "api" && all.RetryAfter == time.Second, "%+v", all)
+	want := AllDecision{Violated: []string{"api"}, RetryAfter: time.Second}
+	expect.Equal(t, "take-all", all, want, onlyFields("OK", "Violated", "RetryAfter"))
+	expect.Equal(t, "its decisions", all.Decisions, []Decision{{}, {Blocked: true}}, onlyFields("Blocked"))
 	u.has(100)
 	child.has(10)
 	parent.has(100)
@@ -287,7 +289,8 @@ func TestABlockDeniesOnlyNewPermits(t *testing.T) {
 		held, _ := u.l.Acquire(u.ctx(), "k", 0)
 		u.override(Override{Key: "k", Block: true, Until: u.in(sec)})
 		p, d := u.l.Acquire(u.ctx(), "k", 0)
-		u.check(d.Blocked && d.OK == dryRun && d.DryRun == dryRun && d.RetryAfter == time.Second, "%#v", d)
+		want := Decision{Blocked: true, OK: dryRun, DryRun: dryRun, RetryAfter: time.Second}
+		expect.Equal(t, "Acquire", d, want, onlyFields("Blocked", "OK", "DryRun", "RetryAfter"))
 		_, err := u.l.Renew(u.ctx(), "k", held.ID(), 0)
 		u.check(err == nil && u.l.Release(u.ctx(), "k", held.ID()) == nil, "a held permit is lost: %v", err)
 		u.check(!dryRun || u.l.Release(u.ctx(), "k", p.ID()) == nil, "the permit of a dry run is unknown")
@@ -302,7 +305,7 @@ func TestASleepingNodeDropsAnOverrideAtItsEnd(t *testing.T) {
 		time.Sleep(life - 1)
 		before := l.For("k").Capacity()
 		time.Sleep(time.Nanosecond)
-		expect(t, "burst", []int{int(before), int(l.For("k").Capacity())}, 1, 10)
+		expect.Equal(t, "burst", []int{int(before), int(l.For("k").Capacity())}, []int{1, 10})
 		time.Sleep(time.Second)
 		if l.catalog.HasOverrides() {
 			t.Error("the override is still in memory")
@@ -347,7 +350,8 @@ func TestCheckOverrideNamesTheBadField(t *testing.T) {
 	} {
 		err := c.s.CheckOverride(c.o, now)
 		bad := &spec.OverrideError{}
-		if err != nil && (!errors.As(err, &bad) || !errors.Is(err, ErrInvalid)) || bad.Field != c.field {
+		described := errors.As(err, &bad) && errors.Is(err, ErrInvalid)
+		if described != (err != nil) || bad.Field != c.field {
 			t.Errorf("%.99v: %v in field %q, want field %q", c.o, err, bad.Field, c.field)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func permitSpec(most int64, ttl time.Duration) Spec {
@@ -32,7 +34,7 @@ func TestChangesOfOwnerKeepPermits(t *testing.T) {
 		w := newWorld(t, scenarioSeed, 4, inMode(permitSpec(4, time.Hour), Auto, FallbackWait), 10).start(3)
 		o, other, holder := w.roles(w.keys[0])
 		for _, key := range w.keys {
-			expect(t, "acquired", []int{holder.acquires(key)}, 4)
+			expect.Equal(t, "acquired", holder.acquires(key), 4)
 		}
 		w.every(3*ms, func() {
 			if !other.serves() {
@@ -65,7 +67,7 @@ func TestACrashFreesThePermitsOfItsProcessOnly(t *testing.T) {
 		w.sleep(3 * sec)
 		soon := other.acquires("k")
 		w.sleep(8 * sec)
-		expect(t, "free soon, and after the time to live", []int{soon, other.acquires("k")}, 3, 1)
+		expect.Equal(t, "free soon, and after the time to live", []int{soon, other.acquires("k")}, []int{3, 1})
 	}
 }
 
@@ -76,7 +78,7 @@ func TestALostAnswerLeaksNoPermit(t *testing.T) {
 	unanswered := n.acquires("k")
 	w.restoreLinks()
 	w.sleep(2 * sec)
-	expect(t, "acquired without an answer, and free later", []int{unanswered, other.acquires("k")}, 0, 4)
+	expect.Equal(t, "acquired without an answer, and free later", []int{unanswered, other.acquires("k")}, []int{0, 4})
 }
 
 func TestAReleaseElsewhereMayOvertakeAPermitOfTheFallback(t *testing.T) {
@@ -88,7 +90,7 @@ func TestAReleaseElsewhereMayOvertakeAPermitOfTheFallback(t *testing.T) {
 		_ = other.limit.Release(other.ctx(), key, p.ID())
 		w.restoreLinks()
 		w.sleep(2 * sec)
-		expect(t, "free after a release for "+key, []int{other.acquires("k")}, free)
+		expect.Equal(t, "free after a release for "+key, other.acquires("k"), free)
 	}
 }
 
@@ -103,7 +105,7 @@ func TestAReleaseThatTheBackupMissedOutlastsItsOwner(t *testing.T) {
 	n.limit.AcquireFor(n.ctx(), "k", 0)
 	w.restoreLinks()
 	w.sleep(3 * sec)
-	expect(t, "free", []int{n.acquires("k")}, 3)
+	expect.Equal(t, "free", n.acquires("k"), 3)
 }
 
 // In a full stop, an announcement could reach an owner with a stale record: see Engine.tickPermits.

@@ -6,9 +6,7 @@ import (
 	"time"
 )
 
-func atOnce(permits int64) Spec {
-	return Spec{Name: "api", Algorithm: Concurrency, Max: permits, TTL: time.Minute}
-}
+func atOnce(permits int64) Spec { return permitSpec(permits, time.Minute) }
 
 func TestAPermitIsRenewedAndReleasedAtAnyNode(t *testing.T) {
 	s := atOnce(3)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestALargePartitionIsRescannedInSteps(t *testing.T) {
@@ -85,9 +87,7 @@ func TestRulesThatMustBeParsedAreSweptInSteps(t *testing.T) {
 		more, _ := e.owner.Store.Evict(now, now, 10*manyRules, 1)
 		gone += more
 	}
-	if gone != manyRules {
-		t.Errorf("%d of %d records are gone", gone, manyRules)
-	}
+	expect.Equal(t, "evicted records", gone, manyRules)
 }
 
 func TestRulesThatMustBeParsedMakeTheStepsOfARescanSmaller(t *testing.T) {
@@ -98,7 +98,5 @@ func TestRulesThatMustBeParsedMakeTheStepsOfARescanSmaller(t *testing.T) {
 	for home.e.owner.Rescan(home.e.Now(), rescanStep) {
 		steps++
 	}
-	if perStep := (manyRules - cachedRules) / steps; perStep > 50 {
-		t.Errorf("each of %d steps has parsed at least %d rules", steps, perStep)
-	}
+	expect.InRange(t, "rules parsed in each step", (manyRules-cachedRules)/steps, 0, 50)
 }

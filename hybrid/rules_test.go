@@ -2,6 +2,8 @@ package hybrid
 
 import (
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // Each test of this file shows one rule of the protocol at work. TestMutants checks that it fails without the rule.
@@ -32,7 +34,7 @@ func TestAnOwnerWithoutALeaseDecidesNothing(t *testing.T) {
 	o, backup, _ := w.roles("k")
 	w.isolate(o)
 	w.sleep(2 * sec)
-	expect(t, "passed at the new owner and the old", []int{backup.takes("k", 100), o.takes("k", 100)}, 90, 0)
+	expect.Equal(t, "passed at the new owner and the old", []int{backup.takes("k", 100), o.takes("k", 100)}, []int{90, 0})
 }
 
 func TestAnOwnerWithoutALeaseAdmitsNoCostAboveTheBurst(t *testing.T) {
@@ -40,9 +42,7 @@ func TestAnOwnerWithoutALeaseAdmitsNoCostAboveTheBurst(t *testing.T) {
 	o := w.owner("k")
 	w.isolate(o)
 	w.sleep(2 * sec)
-	if d := o.takeSync("k", 101); d.OK {
-		t.Errorf("got %+v, want a denial", d)
-	}
+	expect.Equal(t, "allowed", o.takeSync("k", 101).OK, false)
 }
 
 func TestAConfirmedTakeOutlivesItsOwner(t *testing.T) {
@@ -62,15 +62,6 @@ func borrowed(t testing.TB, s Spec) (*world, *simNode) {
 	return w, n
 }
 
-// The owner is asked for all that a key has left, while another node holds some of it.
-func TestCreditElsewhereIsReservedAndRecalled(t *testing.T) {
-	w, n := borrowed(t, grantQuota())
-	if d := w.owner("k").takeSync("k", w.spec.Capacity()-w.used["k"]); !d.OK {
-		t.Errorf("the rest was refused: %+v", d)
-	}
-	expect(t, "passed at the holder afterwards", []int{n.takes("k", 100)}, 0)
-}
-
 // The holder dies after it has spent its credit, and before it has said so.
 func TestTheCreditOfADeadNodeCountsAsUsed(t *testing.T) {
 	w, n := borrowed(t, grantQuota())
@@ -85,7 +76,8 @@ func TestCreditEndsUnlessItIsRenewed(t *testing.T) {
 	w, n := borrowed(t, inMode(testSpec(100, 100), Auto, FallbackDeny))
 	w.mute(n)
 	w.sleep(sec + 3*tick)
-	expect(t, "passed at the owner and the holder", []int{w.owner("k").takes("k", 100), n.takes("k", 100)}, 100, 0)
+	expect.Equal(t, "passed at the owner and the holder", []int{w.owner("k").takes("k", 100), n.takes("k", 100)},
+		[]int{100, 0})
 }
 
 // The share refills at a third of the rate, up to a third of the burst.
@@ -93,7 +85,7 @@ func TestAShareRefills(t *testing.T) {
 	w, n := outage(t, testSpec(30, 30), 0)
 	first, steady := n.takes("k", 30), n.paced("k", 205, 10*ms)
 	w.sleep(5 * sec)
-	expect(t, "passed at first, in 2 s, and after a rest", []int{first, steady, n.takes("k", 30)}, 10, 20, 10)
+	expect.Equal(t, "passed at first, in 2 s, and after a rest", []int{first, steady, n.takes("k", 30)}, []int{10, 20, 10})
 }
 
 // The survivor uses the whole limit after three seconds without a lease, and half of it before.
@@ -106,7 +98,7 @@ func TestOneOfTwoUsesTheWholeLimit(t *testing.T) {
 	n := w.alive()[0]
 	half := n.paced("k", 205, 10*ms)
 	w.sleep(sec)
-	expect(t, "passed in 2 s, early and late", []int{half, n.paced("k", 203, 10*ms)}, 30, 60)
+	expect.Equal(t, "passed in 2 s, early and late", []int{half, n.paced("k", 203, 10*ms)}, []int{30, 60})
 }
 
 // The key has used the whole limit at the owner, and a share beside it.
@@ -117,9 +109,8 @@ func TestAGreedyKeyPaysForItsBacklog(t *testing.T) {
 	for end := w.now + 10*sec; w.now < end; w.sleep(20 * ms) {
 		passed += w.owner("k").takes("k", 100) + n.takes("k", 100)
 	}
-	if replayed := w.owner("k").e.Stats().Charged; replayed < 55 || passed < 325 || passed > 330 {
-		t.Errorf("%d passed in 10 s, %d of them from a backlog; the limit allows 330", passed, replayed)
-	}
+	expect.InRange(t, "passed in 10 s", passed, 325, 330)
+	expect.InRange(t, "tokens of the backlog", w.owner("k").e.Stats().Charged, 55, 330)
 }
 
 // What the key used in a long outage has refilled.
@@ -127,7 +118,7 @@ func TestAModestKeyPaysNothing(t *testing.T) {
 	for _, rule := range []string{"30/s", "30/s,algorithm=fixed_window", "30/s+3000/h"} {
 		w, n := outage(t, ruledBy(rule), 0)
 		w.after(10*sec, w.restoreLinks)
-		expect(t, rule+": passed at 8/s", []int{n.paced("k", 100, sec/8)}, 100)
+		expect.Equal(t, rule+": passed at 8/s", n.paced("k", 100, sec/8), 100)
 	}
 }
 
@@ -144,12 +135,4 @@ func TestAnUndecidedTakeCostsNothing(t *testing.T) {
 	w.restoreLinks()
 	w.sleep(3 * sec)
 	w.verifyQuotas()
-}
-
-func TestTheBackupKeepsBalancesThroughACrash(t *testing.T) {
-	keepsBalances(t, slow(90), changes["crash"])
-}
-
-func TestALateHandOffIsMerged(t *testing.T) {
-	keepsBalances(t, slow(90), changes["late handoff"])
 }

@@ -5,9 +5,15 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -37,10 +43,10 @@ func ruledBy(text string) Spec {
 func eachQuota(t *testing.T, test func(*testing.T, Spec)) {
 	t.Run("plain", func(t *testing.T) { test(t, slow(90)) })
 	t.Run("strict", func(t *testing.T) { test(t, inMode(slow(90), Strict, FallbackShare)) })
-	for _, text := range []string{
-		"90/24h+300/168h", "90/24h,algorithm=fixed_window", "90/24h,algorithm=sliding_window",
-		"90/24h,algorithm=sliding_log", "90/24h+300/168h,algorithm=sliding_log",
-	} {
+	for _, text := range scale.Rows(2,
+		"90/24h,algorithm=fixed_window", "90/24h+300/168h,algorithm=sliding_log",
+		"90/24h+300/168h", "90/24h,algorithm=sliding_window", "90/24h,algorithm=sliding_log",
+	) {
 		t.Run(text, func(t *testing.T) { test(t, ruledBy(text)) })
 	}
 }
@@ -75,11 +81,20 @@ func (n *simNode) spend(key string, cost int64) {
 	}
 }
 
+// spendWithin is a take of one token that must be allowed in time.
+func (n *simNode) spendWithin(key string, limit int64) {
+	n.w.t.Helper()
+	began := n.w.now
+	n.spend(key, 1)
+	expect.InRange(n.w.t, "time of a take", time.Duration(n.w.now-began), 0, time.Duration(limit))
+}
+
 // takeEach takes from all keys. Only a fallback or full memory may deny a take that fits.
 func (n *simNode) takeEach(cost int64) {
 	for _, key := range n.w.keys {
 		fits := n.w.used[key]+cost <= n.w.spec.Capacity()
-		if d := n.takeSync(key, cost); fits && !d.OK && d.Err == nil && d.Source <= SourceOwner {
+		d := n.takeSync(key, cost)
+		if deniedByLimit := !d.OK && d.Err == nil && d.Source <= SourceOwner; fits && deniedByLimit {
 			n.w.t.Fatalf("%s denies %d tokens of %s, which has used %d: %+v", n.name, cost, key, n.w.used[key], d)
 		}
 	}
@@ -146,8 +161,11 @@ func (w *world) verifyQuotas() {
 		if got := w.counted(key); got != used {
 			w.t.Fatalf("%s has used %d, and %s counts %d", key, used, w.owner(key).name, got)
 		}
-		if rest := w.spec.Capacity() - used; rest > 0 && !n.takeSync(key, rest).OK || n.takeSync(key, 1).OK {
-			w.t.Fatalf("%s does not get exactly the %d that it has left", key, rest)
+		if rest := w.spec.Capacity() - used; rest > 0 {
+			n.spend(key, rest)
+		}
+		if d := n.takeSync(key, 1); d.OK {
+			w.t.Fatalf("%s has no tokens left: got %+v, want a denial", key, d)
 		}
 	}
 }
@@ -160,13 +178,16 @@ func (w *world) verifyUsed(key string, least, most int64) {
 	}
 }
 
-// expect compares numbers.
-func expect(t testing.TB, what string, got []int, want ...int) {
-	t.Helper()
-	if !slices.Equal(got, want) {
-		t.Errorf("%s: got %v, want %v", what, got, want)
-	}
+// onlyFields makes expect.Equal ignore all other fields of the outermost structs.
+func onlyFields(names ...string) cmp.Option {
+	return cmp.FilterPath(func(p cmp.Path) bool {
+		field, _, _ := strings.Cut(p.String(), ".")
+		return field != "" && !slices.Contains(names, field)
+	}, cmp.Ignore())
 }
+
+// onlyOutcome compares decisions without their numbers.
+var onlyOutcome = onlyFields("OK", "Source", "Err")
 
 // Refund returns n tokens of an unknown take to a key, and none to its parents.
 func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {

@@ -3,6 +3,7 @@ package hybrid
 import (
 	"bytes"
 	"errors"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -105,8 +107,10 @@ func TestOverloadAtAnOwner(t *testing.T) {
 			for _, u := range users {
 				a.take(u.key, 1, func(d Decision) {
 					decided++
-					u.check(d.OK && (d.Source == SourceOwner || !c.all) || !c.all &&
-						errors.Is(d.Err, ErrUnavailable), "%+v", d)
+					if c.all {
+						u.check(d.OK && d.Source == SourceOwner, "got %+v, want it allowed by the owner", d)
+					}
+					u.check(d.OK || errors.Is(d.Err, ErrUnavailable), "got %+v, want it allowed or ErrUnavailable", d)
 				})
 			}
 			a.check(seen.forwards < 20, "%d messages have left before the first answer", seen.forwards)
@@ -117,7 +121,7 @@ func TestOverloadAtAnOwner(t *testing.T) {
 				a.check(d.Source == SourceOwner && decided < keys/2, "a known key, after %d new ones: %+v", decided, d)
 			}
 			w.until(2*sec, "all decisions", func() bool { return decided == keys })
-			a.check(c.least <= w.slowest && w.slowest <= c.most, "the last took %v", time.Duration(w.slowest))
+			expect.InRange(t, "slowest decision in ns", w.slowest, c.least, c.most)
 			for i := 0; c.all && i < keys; i += 10 {
 				home.on(users[i].key).has(89)
 			}
@@ -174,7 +178,8 @@ func FuzzReply(f *testing.F) {
 		converse(home, a)
 		a.w.isolate(a.simNode)
 		d := a.try(2)
-		a.check(d.Remaining >= 0 && d.Remaining <= 900 && d.RetryAfter >= 0, "%+v", d)
+		expect.InRange(t, "Remaining", d.Remaining, 0, 900)
+		expect.InRange(t, "RetryAfter", d.RetryAfter, 0, math.MaxInt64)
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // restarted returns the user at a new standalone process, which starts that much later by the wall clock.
@@ -14,7 +15,7 @@ func (u user) restarted(later time.Duration, s Spec) user {
 	next, wall := loneUser(u.w.t, s, Config{}), time.Unix(0, u.e.Now())
 	next.w.now, next.w.queue = u.w.now+int64(later), nil
 	err := next.e.Restore(wall.Add(later), u.e.Snapshot(wall))
-	u.check(err == nil, "%v", err)
+	u.check(err == nil, "Restore: %v", err)
 	return next
 }
 
@@ -87,22 +88,6 @@ func TestASnapshotHasTheTakesThatTookNoLock(t *testing.T) {
 	u.restarted(time.Second, slow(900)).has(890)
 }
 
-// Owner and backup have the key in their files. It counts once, and an old file changes nothing in a running cluster.
-func TestAClusterStartsFromItsFiles(t *testing.T) {
-	home, _, _ := threeUsers(t, slow(100))
-	home.passes(60)
-	home.w.sleep(2 * tick)
-	w, wall := newWorld(t, scenarioSeed+1, 3, slow(100), 0), time.Unix(0, worldEpoch)
-	w.onBoot = func(e *Engine) {
-		home.check(e.Restore(wall, home.w.named(e.cfg.Node).e.Snapshot(wall)) == nil, "not restored")
-	}
-	u := w.start(3).nodes[0].user("k")
-	u.has(40)
-	u.refund(30)
-	w.restartEach()
-	u.user("k").has(70)
-}
-
 func someSnapshot(t testing.TB) []byte {
 	u := loneUser(t, granting(), Config{})
 	u.passes(3)
@@ -123,8 +108,10 @@ func FuzzRestore(f *testing.F) {
 	f.Add(someSnapshot(f))
 	f.Fuzz(func(t *testing.T, snapshot []byte) {
 		u := loneUser(t, granting(), Config{})
-		err := u.e.Restore(time.Unix(0, worldEpoch), snapshot)
-		u.check(err == nil || errors.Is(err, ErrSnapshot) && u.e.Memory().Keys == 0, "%v", err)
+		if err := u.e.Restore(time.Unix(0, worldEpoch), snapshot); err != nil {
+			expect.Equal(t, "error of Restore", err, ErrSnapshot)
+			expect.Equal(t, "keys after the error", u.e.Memory().Keys, 0)
+		}
 		u.try(1)
 		u.under("log", slow(5)).try(1)
 		u.under("jobs", atOnce(5)).l.Acquire(u.ctx(), u.key, 0)

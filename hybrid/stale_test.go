@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // files are the state files of a world's nodes, by name.
@@ -115,11 +118,7 @@ func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
 			t.Run(scenarioName+"/"+changeName, func(t *testing.T) {
 				w, saved := savingWorld(t)
 				n := w.nodes[0]
-				for _, key := range w.keys {
-					n.user(key).passes(40)
-					n.user(key).do("fill", key, 5)
-				}
-				w.sleep(3 * sec)
+				n.useAll()
 				saved.write(w.nodes[2])
 				scenario(w, saved, func() {
 					for _, key := range w.keys {
@@ -128,17 +127,10 @@ func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
 					}
 					w.sleep(40 * sec) // the owners forget the deleted values
 				})
-				check := func() {
-					for _, key := range w.keys {
-						u := n.user(key)
-						u.has(c.left)
-						u.check(u.do("get", key) == "", "the deleted value is back")
-					}
-				}
-				check()
+				n.allHave(c.left)
 				w.nodes[1].kill() // the backups must agree
 				w.reviveAll()
-				check()
+				n.allHave(c.left)
 			})
 		}
 	}
@@ -168,8 +160,9 @@ func TestTombstonesOvertakeTheEndOfAHandoff(t *testing.T) {
 
 // Each node stops under a different view. One file is lost, and the nodes start in every order.
 func TestFilesOfASlowStopAddUp(t *testing.T) {
+	orders := [][]int{{0, 1, 2}, {2, 1, 0}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}}
 	for lost := range 3 {
-		for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
+		for _, order := range scale.Rows(2, orders...) {
 			t.Run(fmt.Sprint(lost, order), func(t *testing.T) {
 				w, saved := savingWorld(t)
 				w.nodes[0].takeEach(10)
@@ -206,9 +199,7 @@ func TestASlowStopFillsNoNodeBeyondItsBound(t *testing.T) {
 		n.e.Leave()
 		n.settle()
 		w.until(sec, "the leave", n.e.Left)
-		if used := n.e.Memory().Used; used > bound*14/10 {
-			t.Errorf("%s has %d bytes", n.name, used)
-		}
+		expect.InRange(t, "bytes at "+n.name, n.e.Memory().Used, 0, bound*14/10)
 		saved.write(n)
 		n.kill()
 		w.detect()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // mixed is a quiet world of some stateful nodes, followed by stateless ones. One more stateless node may join.
@@ -36,15 +37,15 @@ func TestStatelessMembersComeAndGoWithoutRevokingAllowances(t *testing.T) {
 	w := mixed(t, 1, 2, perMinute(120))
 	a, epoch := w.nodes[1].user("k"), w.nodes[0].e.Info().Epoch
 	w.every(ms, func() { a.check(a.hasAllowance(), "the allowance is gone at %d ms", w.now/ms) })
-	expect(t, "allowances of two", w.spendAllowances("before"), 30, 30)
+	expect.Equal(t, "allowances of two", w.spendAllowances("before"), []int{30, 30})
 	w.revive(w.nodes[3])
 	w.awaitMembers(4)
 	w.sleep(tick)
-	expect(t, "allowances of three", w.giveAllowances().spendAllowances("joined"), 20, 20, 20)
+	expect.Equal(t, "allowances of three", w.giveAllowances().spendAllowances("joined"), []int{20, 20, 20})
 	w.nodes[2].kill()
 	w.awaitMembers(3)
-	expect(t, "allowances after a crash", w.giveAllowances().spendAllowances("crashed"), 30, 30)
-	expect(t, "epoch", []int{int(w.nodes[0].e.Info().Epoch)}, int(epoch))
+	expect.Equal(t, "allowances after a crash", w.giveAllowances().spendAllowances("crashed"), []int{30, 30})
+	expect.Equal(t, "epoch", int(w.nodes[0].e.Info().Epoch), int(epoch))
 }
 
 // The only holder is far away, and has an open account when a second one joins.
@@ -61,7 +62,7 @@ func TestANewcomerWaitsUntilOtherAllowancesHaveShrunk(t *testing.T) {
 	for range 31 {
 		far.take("k", 1, func(Decision) {})
 	}
-	expect(t, "forwarded of 31 takes", []int{w.waited - waited}, 1)
+	expect.Equal(t, "forwarded of 31 takes", w.waited-waited, 1)
 }
 
 // A burst of 4 has an allowance for two other nodes, but not for three.
@@ -69,10 +70,10 @@ func TestTheDefaultModeIsExactWhileItOutgrowsItsAllowance(t *testing.T) {
 	w := mixed(t, 1, 2, perMinute(4))
 	home := w.nodes[0]
 	w.holdSyncs()
-	expect(t, "allowances", w.spendAllowances("k"), 1, 1)
+	expect.Equal(t, "allowances", w.spendAllowances("k"), []int{1, 1})
 	w.revive(w.nodes[3])
 	w.awaitMembers(4)
-	expect(t, "admitted by the owner after the join", []int{home.takes("k", 9)}, 2)
+	expect.Equal(t, "admitted by the owner after the join", home.takes("k", 9), 2)
 
 	w.restoreLinks()
 	w.sleep(tick)
@@ -80,8 +81,8 @@ func TestTheDefaultModeIsExactWhileItOutgrowsItsAllowance(t *testing.T) {
 	w.nodes[3].kill()
 	w.awaitMembers(3)
 	w.giveAllowances().giveAllowances().giveAllowances()
-	expect(t, "allowances of a full key", w.spendAllowances("full"), 1, 1)
-	expect(t, "allowances of an empty key", w.spendAllowances("emptied"), 0, 0)
+	expect.Equal(t, "allowances of a full key", w.spendAllowances("full"), []int{1, 1})
+	expect.Equal(t, "allowances of an empty key", w.spendAllowances("emptied"), []int{0, 0})
 }
 
 // The owner spends all but its reserve, and then nine nodes spend one token each.
@@ -112,7 +113,7 @@ func TestADeadStatelessNodeDelaysOneRecallAndNoViewChange(t *testing.T) {
 			slow++
 		}
 	}
-	expect(t, "takes over 20 ms", []int{slow}, 1)
+	expect.Equal(t, "takes over 20 ms", slow, 1)
 	began := w.now
 	if w.retire(w.owner("k"), "k"); w.now-began > 2*tick {
 		t.Errorf("a handoff took %d ms, want at most 200", (w.now-began)/ms)
@@ -135,7 +136,7 @@ func TestAStatelessNodeNeverContinuesAlone(t *testing.T) {
 	w.detect()
 	w.sleep(2 * int64(w.cfg.Grace))
 	n := w.nodes[1]
-	expect(t, "admitted tokens and owned partitions", []int{n.takes("k", 200), n.e.Info().Owned}, 50, 0)
+	expect.Equal(t, "admitted tokens and owned partitions", []int{n.takes("k", 200), n.e.Info().Owned}, []int{50, 0})
 }
 
 func TestAnIdleStatelessNodeSendsLittleAndOnlyToStatefulOnes(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
@@ -47,8 +48,10 @@ func TestEachDecisionOfAHotKeyIsCounted(t *testing.T) {
 				}
 			}
 			x := u.e.Stats().Limits[0]
-			u.check(x.Allowed[SourceLocal]+x.Allowed[SourceOwner] == 300 && x.NearLimit == 60 &&
-				x.Denied[SourceLocal]+x.Denied[SourceOwner] == 100 && (x.DryRun == 100) == s.DryRun, "%+v", x)
+			expect.Equal(t, "allowed", x.Allowed[SourceLocal]+x.Allowed[SourceOwner], 300)
+			expect.Equal(t, "denied", x.Denied[SourceLocal]+x.Denied[SourceOwner], 100)
+			expect.Equal(t, "near the limit", x.NearLimit, 60)
+			expect.Equal(t, "the denials count as a dry run", x.DryRun == 100, s.DryRun)
 			u.inTop(900, 100)
 		})
 	}
@@ -64,7 +67,7 @@ func TestALogThatIsTooSmallIsReportedOnce(t *testing.T) {
 		u.w.sleep(tick)
 	}
 	x := u.e.Stats().Limits[0]
-	u.check(x.Merged > 0 && x.Keys == 1, "%+v", x)
+	u.check(x.Merged > 0 && x.Keys == 1, "got %+v, want one key and merged events", x)
 	logged := log.Find(slog.LevelWarn, "limit")
 	u.check(len(logged) == 1 && facts.In(logged[0].Message, "max_log"), "log: %s", &log)
 }

@@ -23,7 +23,7 @@ func BenchmarkTakeFromRecord(b *testing.B) {
 	ctx := b.Context()
 	for i := 0; b.Loop(); i++ {
 		if d := l.Take(ctx, keys[i%len(keys)], 1); !d.OK {
-			b.Fatal(d)
+			b.Fatalf("got %+v, want it allowed", d)
 		}
 	}
 }

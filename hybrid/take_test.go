@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -39,8 +40,9 @@ func followTwin(u user) {
 			left = min(left, d.Remaining)
 		}
 		reset := rule.Reset(state, now)
-		u.check(d.Remaining == left && (d.RetryAfter-wait).Abs() <= 1 && d.ResetAfter == reset,
-			"step %d, cost %d: %+v, want %d left, a wait of %v and a reset in %v", i, cost, d, left, wait, reset)
+		u.check(d.Remaining == left, "step %d: Remaining = %d, want %d", i, d.Remaining, left)
+		u.check((d.RetryAfter-wait).Abs() <= 1, "step %d: RetryAfter = %v, want %v", i, d.RetryAfter, wait)
+		u.check(d.ResetAfter == reset, "step %d: ResetAfter = %v, want %v", i, d.ResetAfter, reset)
 	}
 }
 
@@ -94,7 +96,7 @@ func TestADenialLetsCheaperRequestsPass(t *testing.T) {
 			for range 2 * hotLocal {
 				d := u.denied(5)
 				days := d.RetryAfter.Round(time.Minute).Hours() / 24
-				u.check(d.Remaining == left && days == float64(5-left), "%+v", d)
+				u.check(d.Remaining == left && days == float64(5-left), "got %+v, want %d left and %d days", d, left, 5-left)
 			}
 			u.check(u.try(1).OK == (left > 0), "one of %d tokens", left)
 		}
@@ -164,7 +166,7 @@ func TestSmallBurstsUseTheirRate(t *testing.T) {
 		least       float64
 	}{{10, 1, 0.95}, {50, 1, 0.9}, {50, 2, 0.95}, {50, 5, 0.98}, {200, 5, 0.97}} {
 		s := testSpec(c.rate, c.burst)
-		for _, s.Mode = range []Mode{Auto, Strict} {
+		for _, s.Mode = range scale.Rows(1, Auto, Strict) {
 			quiet(t, 5, 0, s).saturate(3*float64(c.rate), 10*sec, (*world).anyNode, c.least)
 		}
 	}
@@ -172,11 +174,9 @@ func TestSmallBurstsUseTheirRate(t *testing.T) {
 
 func TestACanceledTakeCostsNothing(t *testing.T) {
 	_, a, _ := threeUsers(t, slow(9))
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	a.check(errors.Is(a.l.Take(ctx, a.key, 4).Err, context.Canceled), "the take was not canceled")
-	all := a.e.TakeAll(ctx, []Take{a.wants(3), a.on("other").wants(3)})
-	a.check(errors.Is(all.Err, context.Canceled), "%+v", all)
+	expect.Equal(t, "error of Take", a.l.Take(impatient(), a.key, 4).Err, context.Canceled)
+	all := a.e.TakeAll(impatient(), []Take{a.wants(3), a.on("other").wants(3)})
+	expect.Equal(t, "error of TakeAll", all.Err, context.Canceled)
 	a.w.sleep(tick)
 	a.has(9)
 	a.on("other").has(9)

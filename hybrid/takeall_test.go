@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -17,7 +18,8 @@ func (u user) wants(cost int64) Take { return Take{Limit: u.l, Key: u.key, Cost:
 func (u user) together(violated string, takes ...Take) AllDecision {
 	u.w.t.Helper()
 	d := u.e.TakeAll(u.ctx(), takes)
-	u.check(d.OK == (violated == "") && (d.OK || slices.Equal(d.Violated, []string{violated})), "%+v", d)
+	u.check(d.OK == (violated == ""), "got %+v, want OK = %v", d, !d.OK)
+	u.check(d.OK || slices.Equal(d.Violated, []string{violated}), "Violated = %q, want %q", d.Violated, violated)
 	return d
 }
 
@@ -32,13 +34,14 @@ func TestTakeAllChargesAllOrNothing(t *testing.T) {
 			for _, a.key = range []string{"k", "l", "m", "n"} { // with different owners
 				b := a.under("b", s)
 				d := a.together("b", a.wants(4), b.wants(4))
-				a.check(d.RetryAfter == bucket.Never && d.Decisions[0].OK && d.Decisions[0].Remaining == 5, "%+v", d)
+				expect.Equal(t, "wait for a cost above the burst", d.RetryAfter, bucket.Never)
+				expect.Equal(t, "the other part", d.Decisions[0], Decision{OK: true, Remaining: 5}, onlyFields("OK", "Remaining"))
 				d = a.together("", a.wants(3), b.wants(3))
-				a.check(d.Decisions[0].Remaining == 2 && d.Decisions[1].Remaining == 0, "%+v", d)
+				expect.Equal(t, "decisions", d.Decisions, []Decision{{Remaining: 2}, {}}, onlyFields("Remaining"))
 				forwards := a.forwarded()
 				for range 50 {
 					d = a.together("b", a.wants(2), b.wants(1))
-					a.check(d.RetryAfter > 23*time.Hour && d.Decisions[0].Remaining == 2, "%+v", d)
+					a.check(d.RetryAfter > 23*time.Hour && d.Decisions[0].Remaining == 2, "got %+v, want a day's wait and 2 left", d)
 				}
 				a.check(a.forwarded() <= forwards+3, "a known denial has cost %d forwards", a.forwarded()-forwards)
 				a.has(2)
@@ -54,9 +57,10 @@ func TestTakeAllOfOddRequests(t *testing.T) {
 		u.together("")
 		u.together("api", u.wants(3), u.wants(3))
 		d := u.e.TakeAll(u.ctx(), []Take{u.wants(1), u.on("other").wants(1), u.wants(-1)})
-		u.check(!d.OK && errors.Is(d.Err, ErrNegativeCost), "%+v", d)
+		u.check(!d.OK && errors.Is(d.Err, ErrNegativeCost), "got %+v, want ErrNegativeCost", d)
 		d = u.together("", u.wants(2), u.on("other").wants(5), u.wants(3), u.under("dry", dry).wants(3))
-		u.check(d.Decisions[0] == d.Decisions[2] && d.Decisions[3].DryRun, "%+v", d)
+		expect.Equal(t, "second decision for one key", d.Decisions[2], d.Decisions[0])
+		expect.Equal(t, "DryRun", d.Decisions[3].DryRun, true)
 		u.together("", u.wants(0))
 		u.has(0)
 		u.charge(1)
@@ -107,7 +111,7 @@ func TestTakeAllThatIsGivenUpCostsNothing(t *testing.T) {
 	}
 	w.mute(w.nodes[1]) // so that some parts are decided by fallback
 	if all := n.e.TakeAll(impatient(), takes); all.OK || !errors.Is(all.Err, context.Canceled) {
-		t.Errorf("%+v", all)
+		t.Errorf("got %+v, want context.Canceled", all)
 	}
 	n.settle()
 	w.after(2*tick, w.restoreLinks)

@@ -4,6 +4,9 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestTheBackupDecidesASecondAfterACrash(t *testing.T) {
@@ -157,7 +160,7 @@ func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 // All nodes flood new keys, while two of five are isolated for about a lease. With fallback wait, they respond
 // only afterwards. By then another owner has given the same tokens away, so nobody may spend their grants.
 func TestLateResponsesOfAFormerOwnerBringNoGrant(t *testing.T) {
-	for _, seed := range []uint64{21, 150, 382} { // few seeds have such responses
+	for _, seed := range scale.Rows[uint64](1, 21, 150, 382) { // few seeds have such responses
 		w := newWorld(t, seed, 5, inMode(testSpec(40, 80), Auto, FallbackWait), 4).start(5)
 		for _, key := range w.keys {
 			withinLimit := func(Decision) { w.verifyUsed(key, 0, 80+(40*w.now+sec/2)/sec) }
@@ -177,7 +180,7 @@ func TestLateResponsesOfAFormerOwnerBringNoGrant(t *testing.T) {
 		w.restoreLinks()
 		w.sleep(4 * sec)
 		for _, key := range w.keys {
-			expect(t, "passed after a rest", []int{w.nodes[0].takes(key, 80)}, 80)
+			expect.Equal(t, "passed after a rest", w.nodes[0].takes(key, 80), 80)
 		}
 	}
 }
@@ -190,7 +193,7 @@ func TestOneCrashCostsOneBurst(t *testing.T) {
 		w := newWorld(t, 8+i, nodes, s, 1).start(nodes).giveAllowances()
 		w.sleep(tick + w.uniform(tick))
 		o := w.owner(w.keys[0])
-		expect(t, "passed at the owner", []int{o.takes(w.keys[0], 100)}, 100)
+		expect.Equal(t, "passed at the owner", o.takes(w.keys[0], 100), 100)
 		o.kill()
 		w.load(2000)
 		w.sleep(sec)

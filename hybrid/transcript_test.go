@@ -97,7 +97,7 @@ func (tr *transcript) runBlock(block string) string {
 func (tr *transcript) runCommand(args []string) {
 	check := func(err error) {
 		if err != nil {
-			tr.t.Fatalf("%v: %v", args, err)
+			tr.t.Fatalf("command %v: %v", args, err)
 		}
 	}
 	switch w := tr.w; args[0] {

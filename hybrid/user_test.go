@@ -134,7 +134,8 @@ func (u user) passesAtOnce(cost int64) Decision {
 func (u user) denied(cost int64) Decision {
 	u.w.t.Helper()
 	d := u.try(cost)
-	u.check(!d.OK && d.Err == nil && d.RetryAfter > 0, "a cost of %d is not denied: %+v", cost, d)
+	u.check(!d.OK && d.Err == nil, "a cost of %d is not denied: %+v", cost, d)
+	u.check(d.RetryAfter > 0, "the denial names no wait: %+v", d)
 	return d
 }
 

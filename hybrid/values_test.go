@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -142,12 +143,13 @@ func TestANodeWithoutAHandlerKeepsValues(t *testing.T) {
 	a.answers(1, "get k")
 }
 
-// Six counters get 100 increments a second each, far below their bound.
+// Counters get 100 increments a second each, far below their bound.
 func TestCountersOutliveAFault(t *testing.T) {
+	counters := scale.Pick(3, 6)
 	for i, row := range []struct {
 		name   string
 		lost   int64                      // increments of one counter
-		errors int                        // of all counters
+		errors int                        // of six counters
 		fault  func(w *world, x *simNode) // x owns the first counter
 	}{
 		{"rolling restart", 0, 0, func(w *world, _ *simNode) { w.restartEach() }},
@@ -173,7 +175,7 @@ func TestCountersOutliveAFault(t *testing.T) {
 				w.onBoot = serveCounters
 				w.cfg.SpreadValues = (seed+uint64(i))%2 == 0
 				w.start(3)
-				var sent, added [6]int64
+				sent, added := make([]int64, counters), make([]int64, counters)
 				failed := 0
 				w.every(10*ms, func() {
 					for i := range sent {
@@ -196,14 +198,9 @@ func TestCountersOutliveAFault(t *testing.T) {
 				row.fault(w, home)
 				w.run(20 * sec)
 				for i := range sent {
-					least, most := added[i]-row.lost, sent[i]
-					if got := integer(w.alive()[0].do("get", i)); got < least || got > most {
-						t.Errorf("counter %d is %d, want %d to %d", i, got, least, most)
-					}
+					expect.InRange(t, fmt.Sprint("counter ", i), integer(w.alive()[0].do("get", i)), added[i]-row.lost, sent[i])
 				}
-				if failed > row.errors {
-					t.Errorf("%d calls failed, want at most %d", failed, row.errors)
-				}
+				expect.InRange(t, "failed calls", failed, 0, row.errors*counters/6)
 			})
 		})
 	}
@@ -266,9 +263,7 @@ func TestThrottlesShareAKeyThatDeleteResets(t *testing.T) {
 	throttled(a, 5).passes(5)
 	throttled(b, 7).passes(2)
 	throttled(b, 7).denied(1)
-	if keys := home.e.Stats().Owned; keys != 1 {
-		t.Errorf("the owner of the slot has %d keys", keys)
-	}
+	expect.Equal(t, "keys at the owner of the slot", home.e.Stats().Owned, 1)
 	b.answers(true, "del k")
 	b.e.Values().ForgetThrottle("k")
 	b.answers(false, "del k")

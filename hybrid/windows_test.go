@@ -3,6 +3,8 @@ package hybrid
 import (
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // The asker's clock is 5 s ahead.
@@ -12,7 +14,7 @@ func TestWindowsFollowTheClockOfTheOwner(t *testing.T) {
 		_, _, asker := w.roles("k")
 		asker.skew += 5 * sec
 		w.run(17 * sec)
-		expect(t, "passed", []int{asker.takes("k", 20)}, 10)
+		expect.Equal(t, "passed", asker.takes("k", 20), 10)
 		for _, n := range w.nodes {
 			d := n.takeSync("k", 1)
 			st, _, _ := n.limit.Peek(n.ctx(), "k", 0)
@@ -25,7 +27,7 @@ func TestWindowsFollowTheClockOfTheOwner(t *testing.T) {
 		w.run(19 * sec)
 		early := asker.paced("k", 20, 50*ms)
 		w.sleep(roundTrip)
-		expect(t, "passed before and after the end", []int{early, asker.takes("k", 20)}, 0, 10)
+		expect.Equal(t, "passed before and after the end", []int{early, asker.takes("k", 20)}, []int{0, 10})
 	}
 }
 
@@ -53,7 +55,7 @@ func TestTheNextWindowIsThereForAllNodes(t *testing.T) {
 	w := quiet(t, 3, 0, ruledBy("1000/10s,algorithm=fixed_window"))
 	w.load(600)
 	w.run(10*sec - ms)
-	expect(t, "passed in the first window", []int{int(w.used[w.keys[0]])}, 1000)
+	expect.Equal(t, "passed in the first window", int(w.used[w.keys[0]]), 1000)
 	allowed := func(n *simNode) uint64 {
 		by := n.e.Stats().Limits[0].Allowed
 		return by[SourceLocal] + by[SourceOwner]
@@ -67,7 +69,7 @@ func TestTheNextWindowIsThereForAllNodes(t *testing.T) {
 		})
 	}
 	w.sleep(3 * sec)
-	expect(t, "passed in both windows", []int{int(w.used[w.keys[0]])}, 2000)
+	expect.Equal(t, "passed in both windows", int(w.used[w.keys[0]]), 2000)
 }
 
 // The owner counts 30 takes, but its answers arrive in the next window, in which the fallback has allowed 30 more.
@@ -83,7 +85,8 @@ func TestLateAnswersCancelNoBacklogOfTheNextWindow(t *testing.T) {
 	during := n.takes("k", 30)
 	w.restoreLinks()
 	w.sleep(10 * sec)
-	expect(t, "passed in the new window, during and after the fault", []int{during, n.takes("k", 100)}, 30, 70)
+	expect.Equal(t, "passed in the new window, during and after the fault", []int{during, n.takes("k", 100)},
+		[]int{30, 70})
 }
 
 // Traffic within the limit lasts until a window ends. The next window has exactly its count, whatever the node's clock.
@@ -97,7 +100,7 @@ func TestGrantsCountInTheWindowInWhichTheyWereSpent(t *testing.T) {
 			count := 60 + 3*i
 			before := n.paced("k", int(count), 995*ms/count)
 			w.run((2*i+3)*sec + ms)
-			expect(t, "passed in two windows", []int{before, n.takes("k", 200)}, int(count), 100)
+			expect.Equal(t, "passed in two windows", []int{before, n.takes("k", 200)}, []int{int(count), 100})
 		}
 	}
 }
@@ -108,5 +111,5 @@ func TestACachedDenialEndsWithItsWindow(t *testing.T) {
 	w.run(4*sec - 250*ms)
 	before := n.paced("k", 48, 5*ms)
 	w.run(4 * sec)
-	expect(t, "passed in two windows", []int{before, n.takes("k", 20)}, 10, 10)
+	expect.Equal(t, "passed in two windows", []int{before, n.takes("k", 20)}, []int{10, 10})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -74,7 +75,7 @@ func TestTrafficWithinTheLimitIsDecidedLocally(t *testing.T) {
 		if got := float64(w.sources[SourceLocal]) / float64(w.offered); got < c.local {
 			t.Errorf("%v: %.4f of the decisions were local, want %v", w.rule(c.spec), got, c.local)
 		}
-		expect(t, "denied", []int{w.denied}, 0)
+		expect.Equal(t, "denied", w.denied, 0)
 	}
 }
 

@@ -1,9 +1,11 @@
 package kv
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -21,9 +23,10 @@ func TestThrottleKeysAreShortAndApartAndKeepTheirSlot(t *testing.T) {
 	for space := range Spaces {
 		for _, key := range []string{"", "k", "a{b}c", long + "1", long + "2", long + "{b}", ThrottleKey(1, "k")} {
 			name := ThrottleKey(space, key)
-			if seen[name] || len(name) > longestPlainKey || ring.Slot(name) != ring.Slot(key) {
-				t.Errorf("%.20q in space %d gives %.50q", key, space, name)
-			}
+			what := fmt.Sprintf("ThrottleKey(%d, %.20q)", space, key)
+			expect.Equal(t, what+" is taken", seen[name], false)
+			expect.Equal(t, "slot of "+what, ring.Slot(name), ring.Slot(key))
+			expect.InRange(t, "length of "+what, len(name), 0, longestPlainKey)
 			seen[name] = true
 		}
 	}

@@ -20,7 +20,7 @@ func FuzzRuleOfADefinition(f *testing.F) {
 		}
 		c, _ := Compile(spec)
 		if _, err := bucket.Parse(c.Rule.String()); err != nil {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("the rule of %q cannot be read back: %v", text, err)
 		}
 	})
 }

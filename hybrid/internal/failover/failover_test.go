@@ -1,7 +1,6 @@
 package failover
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -9,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 const now = int64(time.Hour)
@@ -72,9 +72,7 @@ func TestBacklogsAreReplayedOnceAndInOrder(t *testing.T) {
 	k.drain(1, now)
 	k.Cancel(k.request(owner.Take, 2), true, now)
 	k.Cancel(k.request(owner.Take, 3), false, now)
-	if got := k.drain(1, now); got != 2 {
-		t.Errorf("2 unused tokens went back into the share, and %d came out", got)
-	}
+	expect.Equal(t, "tokens after 2 went back into the share", k.drain(1, now), 2)
 	k.Defer(*k.request(owner.Refund, 9), now) // more than the backlog
 	if k.Defer(owner.Request{Policy: &k.policy, Key: "other", Op: owner.Charge, Tokens: 1}, now) {
 		t.Error("a second backlog exceeds the capacity")
@@ -98,7 +96,7 @@ func TestBacklogsAreReplayedOnceAndInOrder(t *testing.T) {
 			t.Fatal("a failed replay is retried immediately")
 		}
 	}
-	if !slices.Equal(sent, []int64{7, 12, 9, 9}) || k.Backlogs() != 0 || k.budget.Bytes() != 0 {
-		t.Errorf("the replays were %v; %d backlogs and %d bytes are left", sent, k.Backlogs(), k.budget.Bytes())
-	}
+	expect.Equal(t, "replayed tokens", sent, []int64{7, 12, 9, 9})
+	expect.Equal(t, "backlogs left", k.Backlogs(), 0)
+	expect.Equal(t, "bytes left", k.budget.Bytes(), 0)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 const start, tick = int64(time.Hour), int64(100 * time.Millisecond)
@@ -73,13 +74,12 @@ func TestConcurrentUseOfAGrant(t *testing.T) {
 	}
 	wg.Wait()
 	c, spent := k.Report(false, start), tokens.Load()+uncounted.Load()
-	if spent == 0 || c.Used != spent || spent+c.Returned+k.Left() != granted.Load() {
-		t.Errorf("%d were granted, %d spent and %d are left, but the report is %+v", granted.Load(), spent, k.Left(), c)
-	}
-	if k.allowed != allowed.Load() || k.tokens != tokens.Load() || k.denied != denied.Load() {
-		t.Errorf("counted are %d takes of %d tokens and %d denials, want %d, %d and %d",
-			k.allowed, k.tokens, k.denied, allowed.Load(), tokens.Load(), denied.Load())
-	}
+	expect.InRange(t, "spent tokens", spent, 1, granted.Load())
+	expect.Equal(t, "reported tokens", c.Used, spent)
+	expect.Equal(t, "spent, returned and left tokens", spent+c.Returned+k.Left(), granted.Load())
+	expect.Equal(t, "counted takes", k.allowed, allowed.Load())
+	expect.Equal(t, "counted tokens", k.tokens, tokens.Load())
+	expect.Equal(t, "counted denials", k.denied, denied.Load())
 }
 
 func TestWhatIsLeftOfAGrantOfTen(t *testing.T) {

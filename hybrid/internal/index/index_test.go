@@ -22,9 +22,10 @@ func TestAnIndexAgreesWithAMap(t *testing.T) {
 				delete(want, hash)
 				x.Delete(hash)
 			}
-			other := 2 * rng.Uint64N(500)
-			if x.Get(hash) != want[hash] || x.Get(other) != want[other] || x.Empty() != (len(want) == 0) {
-				t.Fatalf("index and map differ at %d or %d, with %d values", hash, other, len(want))
+			for _, h := range []uint64{hash, 2 * rng.Uint64N(500)} {
+				if x.Get(h) != want[h] || x.Empty() != (len(want) == 0) {
+					t.Fatalf("Get(%d) = %p and Empty() = %v, want %p and %d values", h, x.Get(h), x.Empty(), want[h], len(want))
+				}
 			}
 		}
 		seen := map[uint64]bool{}
@@ -62,7 +63,8 @@ func TestReadersFindTheirValuesWhileTheTableChanges(t *testing.T) {
 	x.Put(0, new(uint64))
 	wg.Go(func() {
 		for i := uint64(0); !done.Load(); i = (i + 2) % 1000 {
-			if v := x.Get(i); x.Get(0) == nil || v != nil && *v != i {
+			v := x.Get(i)
+			if wrong := v != nil && *v != i; wrong || x.Get(0) == nil {
 				t.Errorf("a value is lost, or %d has a wrong one", i)
 				return
 			}

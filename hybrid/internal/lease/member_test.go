@@ -1,10 +1,10 @@
 package lease
 
 import (
-	"slices"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -77,10 +77,10 @@ func TestMemberWithoutResponsesStaysOutAndLearnsViews(t *testing.T) {
 		lead, p, v := w.leader(), w.other(), w.epoch()
 		w.block(6*sec, func(from, to *process) bool { return from == lead && to == p })
 		w.run(6*sec - ms)
-		lapsed := slices.Equal(p.view.Lapsed, []string{p.Name})
-		if w.epoch() != v+1 || !lapsed || !p.Status().HandedOff || w.gap > 650*ms {
-			t.Errorf("want one view without %s, known to all; gap %v\n%v", p.Name, w.gap, w)
-		}
+		expect.Equal(t, "epoch", w.epoch(), v+1)
+		expect.Equal(t, "lapsed members", p.view.Lapsed, []string{p.Name})
+		expect.Equal(t, "HandedOff", p.Status().HandedOff, true)
+		expect.InRange(t, "gap", w.gap, 0, 650*ms)
 		w.await("the return", 300*ms, w.whole)
 	})
 }
@@ -151,9 +151,9 @@ func TestLeaverStaysUntilItHasHandedOver(t *testing.T) {
 		t.Fatal("left while moving")
 	}
 	w.await("the stayer is the only member and voter", 10*ms, func() bool { return p.dead && w.whole() })
-	if w.gap > 5*ms || len(q.view.Lapsed) > 0 || q.view.Cluster != p.view.Cluster {
-		t.Errorf("gap %v, view %+v", w.gap, q.view)
-	}
+	expect.InRange(t, "gap", w.gap, 0, 5*ms)
+	expect.Equal(t, "lapsed members", q.view.Lapsed, nil)
+	expect.Equal(t, "cluster", q.view.Cluster, p.view.Cluster)
 }
 
 func TestAllLeaveAtOnce(t *testing.T) {
@@ -232,7 +232,5 @@ func TestLoneMemberAllocatesNothing(t *testing.T) {
 			t.Fatal("no lease")
 		}
 	})
-	if allocs > 0 {
-		t.Errorf("%v allocations in each beat", allocs)
-	}
+	expect.Equal(t, "allocations in each beat", allocs, 0)
 }

@@ -118,7 +118,8 @@ func TestStormsEndInOneCluster(t *testing.T) {
 			kinds := []faultKinds{allFaults, partitionsAndPauses, allFaults, crashesAndLeaves}[(int(seed)+i)%4]
 			w.storm(kinds)
 			w.await("one cluster of all", 5*sec, w.whole)
-			if w.twice > 0 || w.apart > 0 && s.grace == 0 && kinds != allFaults {
+			splitWithoutCause := w.apart > 0 && s.grace == 0 && kinds != allFaults
+			if w.twice > 0 || splitWithoutCause {
 				t.Errorf("%+v: two deciders %d times in one cluster, %d times in two", s, w.twice, w.apart)
 			}
 			if w.apart > 0 {

@@ -270,9 +270,14 @@ func (w *world) engine(p *process) {
 	}
 	for p.Status().View != p.view {
 		t := p.Status().View
-		if old := p.view; !validMembers(t.Members) || !w.tolerant && old != nil && old.Cluster == t.Cluster &&
-			(t.Epoch <= old.Epoch || t.Epoch == old.Epoch+1 && !slices.Equal(t.Previous, old.Members)) {
-			w.t.Fatalf("%v got %+v after %+v", p.Peer, t, old)
+		if !validMembers(t.Members) {
+			w.t.Fatalf("%v got a view with invalid members: %+v", p.Peer, t)
+		}
+		if old := p.view; !w.tolerant && old != nil && old.Cluster == t.Cluster {
+			wrongPrevious := t.Epoch == old.Epoch+1 && !slices.Equal(t.Previous, old.Members)
+			if t.Epoch <= old.Epoch || wrongPrevious {
+				w.t.Fatalf("%v got %+v, want a successor of %+v", p.Peer, t, old)
+			}
 		}
 		p.view, p.owner, p.before = t, w.owners(t.Members), w.owners(t.Previous)
 		p.Ack(w.clock(p), t, true)

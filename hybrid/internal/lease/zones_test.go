@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // inZones returns a member for each letter, which is its zone. A dash names no zone, and a capital is Leaving.
@@ -94,8 +96,6 @@ func TestAClusterOutlivesAZoneAfterJoinsAndLeaves(t *testing.T) {
 			w.killHost(p)
 		}
 		w.await("a cluster without the zone", 2*sec, w.whole)
-		if w.twice+w.apart > 0 {
-			t.Errorf("two deciders %d+%d times", w.twice, w.apart)
-		}
+		expect.Equal(t, "moments with two deciders", w.twice+w.apart, 0)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -44,16 +45,12 @@ func TestMessagesDelayedByANetworkPartitionDoNotLookNew(t *testing.T) {
 	see(map[string]uint64{"a": 1})
 	now += keepGone
 	see(map[string]uint64{"a": 1})
-	if left := len(m.Routes().gone); left != 0 {
-		t.Errorf("%d peers are remembered after a minute", left)
-	}
+	expect.Equal(t, "peers remembered after a minute", len(m.Routes().gone), 0)
 }
 
 // A node forwards to itself, and stalls before it reads the request. The times in the request must not move with that.
 func TestAnOwnMessageKeepsItsTime(t *testing.T) {
 	const sent, now = int64(time.Second), int64(2 * time.Second)
 	m := New(Config{Node: "a", Process: 1, Now: func() int64 { return now }})
-	if got := m.SentAt(m.Process(), sent, now); got != sent {
-		t.Errorf("a message of %v counts as one of %v", time.Duration(sent), time.Duration(got))
-	}
+	expect.Equal(t, "SentAt", m.SentAt(m.Process(), sent, now), sent)
 }

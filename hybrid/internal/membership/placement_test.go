@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/lease"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -77,9 +78,7 @@ func TestBackupsInZonesAreEvenAndMoveLittle(t *testing.T) {
 		}
 		mean := ring.DefaultPartitions / len(zones)
 		for name, n := range backups {
-			if n > 2*mean {
-				t.Errorf("%s: %s has %d backups, and the mean is %d", zones, name, n, mean)
-			}
+			expect.InRange(t, zones+": backups of "+name, n, 0, 2*mean)
 		}
 		if moved > 3*mean { // the newcomer gets a mean of backups, and a mean of partitions that need another backup
 			t.Errorf("%s: a join moves %d backups, and the mean is %d", zones, moved, mean)

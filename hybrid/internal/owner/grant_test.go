@@ -1,12 +1,14 @@
 package owner
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 var tenASecond = bucket.Spec{Rates: []bucket.Rate{bucket.Per(10, time.Second)}, Burst: 100}
@@ -48,9 +50,8 @@ func TestGrantLifecycle(t *testing.T) {
 		for i, s := range steps {
 			l.now += s.pause
 			d, recalls := l.decide(o, s.request)
-			if d.Status != s.status || d.Used != s.used || d.Free != s.free || len(recalls) != s.recalls {
-				t.Errorf("%s, step %d: %+v with the recalls %v", name, i, d, recalls)
-			}
+			expect.Equal(t, fmt.Sprintf("%s, step %d: status, used, free and recalls", name, i),
+				[]any{d.Status, d.Used, d.Free, len(recalls)}, []any{s.status, s.used, s.free, s.recalls})
 		}
 	}
 }
@@ -71,8 +72,8 @@ func TestGrantsAreRecalledTogetherWithAllowances(t *testing.T) {
 		o.cfg.LowBalance, l.policy.HasAllowance = set, true
 
 		d, recalls := l.decide(o, Request{Tokens: cost})
-		if d.Status != Retry || len(set.Recalls()) != 2 || len(recalls) != want {
-			t.Errorf("cost %d: %+v with the recalls %v, want %d", cost, d, recalls, want)
-		}
+		expect.Equal(t, "status", d.Status, Retry)
+		expect.Equal(t, "recalled allowances", len(set.Recalls()), 2)
+		expect.Equal(t, fmt.Sprint("grants recalled for a cost of ", cost), len(recalls), want)
 	}
 }

@@ -1,7 +1,6 @@
 package owner
 
 import (
-	"bytes"
 	"slices"
 	"testing"
 	"time"
@@ -88,13 +87,10 @@ func (l *fixture) after(record *replica.Record, requests ...Request) *replica.Re
 
 // recordOf returns a copy of the record that an owner has.
 func (l *fixture) recordOf(o *Owner) *replica.Record {
-	p, _ := o.Store.Lock(0, l.now)
-	defer p.Unlock()
-	record := new(replica.Record)
-	if !p.Get("api", "k", record) {
+	record := (&testOwner{l, o}).record()
+	if record == nil {
 		l.Fatal("the owner has no record")
 	}
-	record.Data = bytes.Clone(record.Data)
 	return record
 }
 

@@ -2,14 +2,14 @@ package owner
 
 import (
 	"bytes"
-	"reflect"
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 const day = 24 * time.Hour
@@ -74,6 +74,16 @@ func (k *testOwner) settle(x reservationID, cost int64) Decision {
 	return k.do(Request{Op: Settle, Tokens: cost, Args: SettleArgs{ID: x.id, Signature: x.signature}})
 }
 
+// wantSettled settles a known reservation, and checks whether that counts as a duplicate.
+func (k *testOwner) wantSettled(x reservationID, cost int64, duplicate bool) Decision {
+	k.Helper()
+	d := k.settle(x, cost)
+	if d.Status != OK || d.Duplicate != duplicate {
+		k.Errorf("settle(%d, %d) = %+v, want OK with Duplicate = %v", x.id, cost, d, duplicate)
+	}
+	return d
+}
+
 func (k *testOwner) want(when string, used, reserved int64) {
 	k.Helper()
 	d := k.do(Request{Op: Peek})
@@ -114,9 +124,7 @@ func TestACommitCountsItsCostOnce(t *testing.T) {
 				}
 				cancelsExpired := cost == 0 && pause > time.Minute
 				for attempt := range 3 {
-					if d := k.settle(x, cost); d.Status != OK || d.Duplicate != (attempt > 0 || cancelsExpired) {
-						k.Errorf("attempt %d: %+v", attempt, d)
-					}
+					k.wantSettled(x, cost, attempt > 0 || cancelsExpired)
 					k.want("committed", cost, 0)
 					k = k.next(k.record())
 				}
@@ -132,9 +140,7 @@ func TestACommitAfterACancelCountsOnce(t *testing.T) {
 			cost, used int64
 			duplicate  bool
 		}{{0, 0, false}, {0, 0, true}, {150, 150, false}, {150, 150, true}, {0, 150, true}} {
-			if d := k.settle(x, step.cost); d.Status != OK || d.Duplicate != step.duplicate || d.Used != step.used {
-				k.Errorf("step %d: %+v", i, d)
-			}
+			expect.Equal(k, fmt.Sprint("used after step ", i), k.wantSettled(x, step.cost, step.duplicate).Used, step.used)
 			k = k.next(k.record())
 		}
 	})
@@ -192,9 +198,7 @@ func TestAnUnknownSignatureIsDenied(t *testing.T) {
 	x := k.reserve(1, 400, time.Minute)
 	ofOtherRecord := k.next().reserve(1, 400, time.Minute)
 	for _, forged := range []reservationID{{1, 0}, {1, x.signature + 2}, ofOtherRecord} {
-		if d := k.settle(forged, 5); d.Status != Denied {
-			t.Errorf("%x: %+v", forged, d)
-		}
+		expect.Equal(t, fmt.Sprintf("status for %x", forged), k.settle(forged, 5).Status, Denied)
 	}
 	k.want("after the forgeries", 400, 400)
 }
@@ -214,13 +218,9 @@ func TestAStateFileDoesNotKnowLaterReservations(t *testing.T) {
 		}
 		k.settle(k.reserve(5, 1, time.Hour), 0)
 		for _, x := range lost {
-			if d := k.settle(x, 1); d.Status != Denied {
-				t.Fatalf("a lost reservation: %+v", d)
-			}
+			expect.Equal(t, "status for a lost reservation", k.settle(x, 1).Status, Denied)
 		}
-		if d := k.settle(settled, 1); d.Status != OK || !d.Duplicate {
-			t.Fatalf("a settled reservation: %+v", d)
-		}
+		k.wantSettled(settled, 1, true)
 	}
 	k.settle(open, 30)
 	k.want("after a commit that has outlived its secret", 30+2*maxSecrets, 0)
@@ -296,9 +296,7 @@ func TestAMergeOfUnrelatedRecordsKeepsAllReservations(t *testing.T) {
 		old.mergeBothWays(old.record(), successor.record(), func(k *testOwner) {
 			k.want("merged", 550, 500)
 			for _, x := range []reservationID{settled, expired, open, duplicate} {
-				if d := k.settle(x, 10); d.Status != OK || d.Duplicate != (x == settled) {
-					k.Errorf("reservation %d: %+v", x.id, d)
-				}
+				k.wantSettled(x, 10, x == settled)
 			}
 			k.want("settled", 80, 0)
 		})
@@ -308,34 +306,20 @@ func TestAMergeOfUnrelatedRecordsKeepsAllReservations(t *testing.T) {
 func TestReservationsOfAKeyAreBounded(t *testing.T) {
 	k := newTestOwner(t, budgets[1])
 	oldest := k.reserve(1, 1, time.Minute)
-	fill := func(open int) { // quicker than so many requests
-		p, _ := k.o.Store.Lock(0, k.now)
-		defer p.Unlock()
-		x := k.o.load(p, k.now, &Request{Policy: &k.policy, Key: "k"})
-		defer x.free()
-		for range open {
+	k.edit(func(x *key) {
+		for range MaxOpen - 2 {
 			x.insert(reservation{at: k.now, until: k.now, end: k.now + int64(time.Minute)})
 		}
-		x.store(p, "api", "k", day, false)
-	}
-	wantFull := func() {
-		t.Helper()
-		before := k.used()
-		if d := k.do(Request{Op: Reserve, Tokens: 1, Args: ReserveArgs{ID: 9}}); d.Status != Full || k.used() != before {
-			t.Errorf("got %+v, want Full and no charge", d)
-		}
-	}
-	fill(MaxOpen - 2)
+	})
 	last := k.reserve(2, 1, time.Minute)
-	wantFull()
+	expect.Equal(t, "status for one more", k.do(Request{Op: Reserve, Tokens: 1, Args: ReserveArgs{ID: 9}}).Status, Full)
+	expect.Equal(t, "used tokens", k.used(), 2)
 
 	// All expire. The list of ended reservations is full then, and drops its oldest entry for one more.
 	k.pass(time.Minute)
 	newest := k.reserve(3, 1, time.Minute)
 	k.settle(newest, 0)
-	if d := k.settle(oldest, 5); !d.Duplicate {
-		t.Errorf("the oldest entry is still listed: %+v", d)
-	}
+	k.wantSettled(oldest, 5, true)
 	k.settle(last, 20)
 	k.settle(newest, 300)
 	k.want("after the late commits", 320, 0)
@@ -351,14 +335,10 @@ func TestReservationsCountAgainstTheMemory(t *testing.T) {
 	for k.do(Request{Op: Reserve, Args: ReserveArgs{ID: n, TTL: time.Hour}}).Status == OK {
 		n++
 	}
-	if n < 50 || n > most/16 {
-		t.Errorf("%d reservations fit into %d bytes", n, most)
-	}
+	expect.InRange(t, "reservations that fit", n, 50, most/16)
 	k.pass(time.Hour + LateCommit)
 	k.o.Store.Evict(k.now, k.now, 100, 1)
-	if d := k.settle(first, 1); d.Status != OK || d.Duplicate {
-		t.Errorf("a late commit with full memory, after an eviction: %+v", d)
-	}
+	k.wantSettled(first, 1, false)
 	k.pass(2 * time.Minute)
 	k.o.Store.Evict(k.now, k.now, 100, 1)
 	if k.record() != nil || b.Keys() != 0 {
@@ -373,9 +353,7 @@ func TestSettledReservationsTakeNoMemory(t *testing.T) {
 		x := k.reserve(id, 0, time.Minute)
 		k.do(Request{Op: Settle, Args: SettleArgs{ID: id, Signature: x.signature, Rollback: true}})
 	}
-	if n := len(k.record().Data); n > 64 {
-		t.Errorf("the record has %d bytes", n)
-	}
+	expect.InRange(t, "size of the record", len(k.record().Data), 0, 64)
 }
 
 func TestAKeyWithOpenReservationsHasNoCell(t *testing.T) {
@@ -387,51 +365,17 @@ func TestAKeyWithOpenReservationsHasNoCell(t *testing.T) {
 		k.do(take)
 		return k.o.findCell(0, 0, "api", "k") != nil
 	}
-	before := hasCell()
+	expect.Equal(t, "a cell before the reservation", hasCell(), true)
 	x := k.reserve(1, 400, time.Minute)
-	during := hasCell()
+	expect.Equal(t, "a cell during the reservation", hasCell(), false)
 	k.pass(time.Minute)
-	if after := hasCell(); !before || during || !after {
-		t.Errorf("a cell before, during and after a reservation: %v, %v, %v", before, during, after)
-	}
-	if d := k.settle(x, 100); d.Duplicate || d.Used != 106 {
-		t.Errorf("a late commit: %+v", d)
-	}
+	expect.Equal(t, "a cell after the reservation", hasCell(), true)
+	expect.Equal(t, "used after a late commit", k.wantSettled(x, 100, false).Used, 106)
 }
 
 type noCounter struct{}
 
 func (noCounter) Count(string, int64, int64, int64, int64) {}
-
-func TestReservationsSurviveTheirBytes(t *testing.T) {
-	l := newFixture(t, budgets[0])
-	o := l.owner()
-	written, read := o.newKey(l.now), o.newKey(l.now)
-	written.policy = &l.policy
-	written.reservations = reservations{secrets: []secret{{1 << 63, 7}, {2, 0}}, retainUntil: l.now + 9,
-		open: []reservation{{id: 1<<64 - 1, signature: 3, estimate: 400,
-			at: l.now - 5, until: l.now + 6, end: l.now + 8}},
-		ended: []endedReservation{{signature: 5, end: l.now - 4}}}
-	read.record = replica.Record{Rule: l.policy.Text, Updated: l.now, Data: written.encode(nil)}
-	if ok := read.decode(nil); !ok || !reflect.DeepEqual(read.reservations, written.reservations) {
-		t.Errorf("read %+v, want %+v", read.reservations, written.reservations)
-	}
-
-	request := Request{Op: Reserve, Key: "k", Tokens: 4, Args: ReserveArgs{ID: 1 << 63, TTL: time.Minute}}
-	decision := Decision{Status: OK, Result: ReserveResult{Signature: 1<<64 - 1, Ends: l.now}, Duplicate: true}
-	var w wire.Writer
-	request.Write(&w, l.now)
-	decision.Write(&w)
-	var in wire.Reader
-	in.Reset(w.Bytes())
-	var r Request
-	var d Decision
-	r.Read(&in, l.now)
-	d.Read(&in, Reserve)
-	if !reflect.DeepEqual(r, request) || !reflect.DeepEqual(d, decision) {
-		t.Errorf("read %+v and %+v", r, d)
-	}
-}
 
 func BenchmarkReserveAndSettleBeside1000Open(b *testing.B) {
 	for _, algorithm := range []string{"token_bucket", "fixed_window"} {

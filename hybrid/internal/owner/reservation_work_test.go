@@ -12,17 +12,24 @@ import (
 func fullyReserved(t testing.TB, algorithm string, open int64) *testOwner {
 	k := newTestOwner(t, bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{bucket.Per(open, 365*day)}})
 	k.reserve(0, 1, time.Minute)
+	k.edit(func(x *key) {
+		for id := range uint64(open - 1) {
+			k.pass(time.Millisecond)
+			x.now = k.now
+			x.reserve(&Request{Op: Reserve, Tokens: 1, Args: ReserveArgs{ID: id + 1, TTL: time.Minute}}, &Decision{Status: OK})
+		}
+	})
+	return k
+}
+
+// edit changes the key directly, which is quicker than many requests.
+func (k *testOwner) edit(change func(*key)) {
 	p, _ := k.o.Store.Lock(0, k.now)
 	defer p.Unlock()
 	x := k.o.load(p, k.now, &Request{Policy: &k.policy, Key: "k"})
 	defer x.free()
-	for id := range uint64(open - 1) { // quicker than so many requests
-		k.pass(time.Millisecond)
-		x.now = k.now
-		x.reserve(&Request{Op: Reserve, Tokens: 1, Args: ReserveArgs{ID: id + 1, TTL: time.Minute}}, &Decision{Status: OK})
-	}
+	change(x)
 	x.store(p, "api", "k", day, false)
-	return k
 }
 
 func TestADenialWaitsForManyExpiries(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -171,9 +172,7 @@ func TestRecordsFollowTheirOwner(t *testing.T) {
 	c.has("c", 100, "z", true)
 	c.has("a", 100, "z", false)
 	c.has("b", 0, "", false)
-	if c.largest > batch*packet {
-		t.Errorf("a message has %d bytes, a packet %d", c.largest, packet)
-	}
+	expect.InRange(t, "size of the largest message", c.largest, 0, batch*packet)
 }
 
 func TestRecordsOfARemovedOwnerAreMergedWhenItReturns(t *testing.T) {
@@ -203,9 +202,7 @@ func TestConfirmWaitsForTheBackup(t *testing.T) {
 		})
 		c.settle()
 	}
-	if confirmed != 20 {
-		t.Errorf("%d of 20 changes were confirmed", confirmed)
-	}
+	expect.Equal(t, "confirmed changes", confirmed, 20)
 }
 
 // Two keys of one partition each fill a packet, and their waiters alternate.
@@ -282,9 +279,7 @@ func TestASnapshotStaysUntilItsOwnerAcceptsIt(t *testing.T) {
 	c.change("a", "", "c") // c keeps the former view
 	c.restore("c", before.stores["a"])
 	c.settle()
-	if c.bytes > bulkBytes {
-		t.Errorf("%d bytes were sent to an owner that takes none", c.bytes)
-	}
+	expect.InRange(t, "bytes sent to an owner that accepts none", c.bytes, 0, bulkBytes)
 	c.change("a", "", "")
 	c.stores["a"].Open(c.now, ViewID{1, c.epoch}, true, true, 0)
 	c.settle()
@@ -306,13 +301,9 @@ func TestADeliveredSnapshotIsKeptWhenItsOwnerChanges(t *testing.T) {
 	}
 	c.run(keepSnapshotTicks / 3)
 	c.has("b", 10, "x", true)
-	if kept := c.stores["c"].snapshots; kept != partitions {
-		t.Errorf("%d of %d snapshots are kept", kept, partitions)
-	}
+	expect.Equal(t, "snapshots after the change", c.stores["c"].snapshots, partitions)
 	c.settle()
-	if kept := c.stores["c"].snapshots; kept != 0 {
-		t.Errorf("%d snapshots are kept forever", kept)
-	}
+	expect.Equal(t, "snapshots at the end", c.stores["c"].snapshots, 0)
 }
 
 // roundTrip takes a tick, and lands the messages that are in flight.

@@ -2,10 +2,10 @@ package reservation
 
 import (
 	"errors"
-	"reflect"
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -19,9 +19,7 @@ func someID() *ID {
 
 func TestAnIDSurvivesOnlyUnchanged(t *testing.T) {
 	text := someID().String()
-	if got := Parse(text); !reflect.DeepEqual(got, someID()) {
-		t.Fatalf("%+v", got)
-	}
+	expect.Equal(t, "parsed ID", Parse(text), someID())
 	for i := range text {
 		changed := []byte(text)
 		changed[i] ^= 1

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestDurationsAreCountedInTheRightBuckets(t *testing.T) {
@@ -25,18 +27,17 @@ func TestDurationsAreCountedInTheRightBuckets(t *testing.T) {
 	for _, n := range h.Fine {
 		fine += n
 	}
-	if fine != h.Count || h.Fine[0] != 3 || h.Fine[len(h.Fine)-1] != 1 {
-		t.Errorf("the fine buckets have %d, %d of them first and %d last; want 8, 3 and 1",
-			fine, h.Fine[0], h.Fine[len(h.Fine)-1])
-	}
+	expect.Equal(t, "sum, first and last of the fine buckets", []uint64{fine, h.Fine[0], h.Fine[len(h.Fine)-1]},
+		[]uint64{8, 3, 1})
 	const seed = 7
 	rng := rand.New(rand.NewPCG(seed, seed))
 	bound := func(i int) float64 { return math.Exp2(float64(h.FineFirst+i) / 8) }
 	for range 10_000 {
 		ns := int64(math.Exp2(rng.Float64() * 36)) // up to a minute
 		i, s := fineIndex(ns), float64(ns)/1e9
-		if i < 0 || i >= len(h.Fine) || i > 0 && s <= bound(i-1)*(1-1e-12) ||
-			i < len(h.Fine)-1 && s > bound(i)*(1+1e-12) {
+		expect.InRange(t, "index", i, 0, len(h.Fine)-1)
+		tooHigh, tooLow := i > 0 && s <= bound(i-1)*(1-1e-12), i < len(h.Fine)-1 && s > bound(i)*(1+1e-12)
+		if tooHigh || tooLow {
 			t.Fatalf("seed %d: %d ns are in bucket %d, which ends at %v s", seed, ns, i, bound(i))
 		}
 	}

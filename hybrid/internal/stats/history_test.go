@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 const start = int64(1000 * time.Hour)
@@ -57,9 +58,7 @@ func TestAFloodDisplacesOnlyItself(t *testing.T) {
 		t.Error("no gap covers the evicted keys")
 	}
 	for _, gap := range gaps {
-		if gap.Group != "api" {
-			t.Errorf("the gap %+v is not in the flooded limit", gap)
-		}
+		expect.Equal(t, "limit of a gap", gap.Group, "api")
 	}
 }
 
@@ -98,9 +97,7 @@ func TestGapsTellTheTruth(t *testing.T) {
 		}
 	}
 	h.Expire(start + int64(now+Retention+time.Hour))
-	if b.Bytes() != 0 {
-		t.Errorf("%d bytes are left", b.Bytes())
-	}
+	expect.Equal(t, "bytes left", b.Bytes(), 0)
 }
 
 func TestAKeyStaysForADayAfterItsLastDenial(t *testing.T) {
