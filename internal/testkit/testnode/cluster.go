@@ -131,6 +131,14 @@ func (c *Cluster) Restart(i int) *jatah.Node {
 	return c.Start(i, c.process(i).cfg)
 }
 
+// SetConditions sets the delay and the loss of all links.
+func (c *Cluster) SetConditions(conditions simnet.Conditions) {
+	c.tb.Helper()
+	if err := c.Net.Set(conditions); err != nil {
+		c.tb.Fatal(err)
+	}
+}
+
 // Node returns the latest node of host i.
 func (c *Cluster) Node(i int) *jatah.Node { return c.process(i).node }
 
