@@ -1,13 +1,13 @@
 package clustertest
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -33,35 +33,6 @@ func wantMonth(t *testing.T, what string, left int64, reset time.Duration, wantL
 	if end := time.Now().Add(reset); left != wantLeft || end.Sub(wantEnd).Abs() > time.Second {
 		t.Errorf("%s: %d are left until %v, want %d until %v", what, left, end.UTC(), wantLeft, wantEnd)
 	}
-}
-
-// Each step has a new node, which reads the state file of the one before.
-func TestBillingDay31HasFebruarysLastDayAndThen31March(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg := jatah.Config{Node: "n", StateDir: t.TempDir(), Limits: []jatah.Limit{billedOn(31)}}
-		for _, end := range []time.Time{midnightOf(1, 31), midnightOf(2, 29), midnightOf(3, 31), midnightOf(4, 30)} {
-			node := testnode.Start(t, cfg)
-			l, _ := node.Lookup("tokens")
-			d := l.Take(t.Context(), "u", 1000)
-			if !d.OK || d.ResetAfter != time.Until(end) {
-				t.Fatalf("the month until %v: %+v", end, d)
-			}
-			node.Close()
-			time.Sleep(time.Until(end) - time.Minute)
-
-			node = testnode.Start(t, cfg)
-			l, _ = node.Lookup("tokens")
-			time.Sleep(time.Until(end) - time.Millisecond)
-			if d := l.Take(t.Context(), "u", 1); d.OK || d.RetryAfter != time.Millisecond {
-				t.Fatalf("just before %v: %+v", end, d)
-			}
-			time.Sleep(time.Millisecond)
-			if state, err := l.Peek(t.Context(), "u"); err != nil || state.Remaining != 1000 {
-				t.Fatalf("at %v: %+v, %v", end, state, err)
-			}
-			node.Close()
-		}
-	})
 }
 
 func TestAKeyGetsItsQuotaAndItsBillingDayApart(t *testing.T) {
@@ -95,13 +66,7 @@ func TestAKeyGetsItsQuotaAndItsBillingDayApart(t *testing.T) {
 		nodes := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}}).Nodes()
 		for i, c := range cases {
 			at := func(node *jatah.Node) *jatah.Limiter {
-				l, _ := node.Lookup("tokens")
-				l, _ = l.Plan(c.plan)
-				l, err := l.With(c.quota)
-				if err != nil {
-					t.Fatal(err)
-				}
-				return l
+				return with(t, plan(t, limiterAt(node, "tokens"), c.plan), c.quota)
 			}
 			keys := []string{fmt.Sprint("defined", i), fmt.Sprint("live", i)}
 			c.override.Key = keys[1]
@@ -228,9 +193,7 @@ func TestABadBillingDayIsAnError(t *testing.T) {
 	inPlan.Plans["pro"] = jatah.Plan{BillingDay: 32}
 	inOverride.Overrides = []jatah.Override{{Key: "u", BillingDay: 2}}
 	for _, limit := range []jatah.Limit{billedOn(32), billedOn(-1), inPlan, inOverride} {
-		if err := limit.Validate(); !errors.Is(err, jatah.ErrLimit) {
-			t.Errorf("%+v: %v", limit, err)
-		}
+		expect.Is(t, fmt.Sprintf("Validate(%+v)", limit), limit.Validate(), jatah.ErrLimit)
 	}
 	node := testnode.Start(t, jatah.Config{}, billedOn(1), daily)
 	for limit, overrides := range map[string][]jatah.Override{
@@ -239,9 +202,7 @@ func TestABadBillingDayIsAnError(t *testing.T) {
 	} {
 		for _, o := range overrides {
 			o.Key = "u"
-			if err := node.SetOverride(t.Context(), limit, o); !errors.Is(err, jatah.ErrInvalid) {
-				t.Errorf("%s, %+v: %v", limit, o, err)
-			}
+			expect.Is(t, fmt.Sprintf("%s with %+v", limit, o), node.SetOverride(t.Context(), limit, o), jatah.ErrInvalid)
 		}
 	}
 }

@@ -215,6 +215,8 @@ func (h *host) try() (*life, error) {
 
 func (h *host) node() *jatah.Node { return h.life.Load().node }
 
+func (h *host) limiter() *jatah.Limiter { return h.life.Load().lim }
+
 // crash ends the process as kill -9 does.
 func (h *host) crash() {
 	l := h.life.Swap(nil)
@@ -349,7 +351,7 @@ func (b *bubble) owner(key string) *host {
 // yet replaced.
 func (b *bubble) find(key string) *host {
 	for _, h := range b.up() {
-		st, _ := h.life.Load().lim.Peek(b.t.Context(), key) // the State names the owner even with an error
+		st, _ := h.limiter().Peek(b.t.Context(), key) // the State names the owner even with an error
 		if i := slices.IndexFunc(b.hosts, func(h *host) bool {
 			return h.name == st.Owner && h.life.Load() != nil
 		}); i >= 0 {

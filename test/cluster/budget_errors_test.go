@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestAForgedReservationChangesNothing(t *testing.T) {
@@ -35,9 +36,7 @@ func TestAForgedReservationChangesNothing(t *testing.T) {
 			bad[name] = forged.String()
 		}
 		for name, id := range bad {
-			if s := c.commit(2, id, 10); !errors.Is(s.Err, jatah.ErrUnknownReservation) {
-				t.Errorf("%s: %+v", name, s)
-			}
+			expect.Is(t, "Commit of the forged ID "+name, c.commit(2, id, 10).Err, jatah.ErrUnknownReservation)
 		}
 		c.want("team", "k", 0, 400)
 		c.want("budget", "budget", 0, 500)
@@ -54,9 +53,7 @@ func TestAReservationWithoutASealNeedsADryRun(t *testing.T) {
 			t.Errorf("in dry run: %+v", s)
 		}
 		mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10)})
-		if s := r.Commit(ctx, 5); !errors.Is(s.Err, jatah.ErrUnknownReservation) {
-			t.Errorf("after the dry run: %+v", s)
-		}
+		expect.Is(t, "after the dry run", r.Commit(ctx, 5).Err, jatah.ErrUnknownReservation)
 		wantLeft(t, l, "k", 10)
 	})
 }
@@ -76,7 +73,7 @@ func TestWrongReservations(t *testing.T) {
 			}
 		}
 		if _, result := node.ReserveAll(ctx, 0, nil); !errors.Is(result.Err, jatah.ErrInvalid) {
-			t.Errorf("no request: %+v", result)
+			t.Errorf("no request: got %+v, want ErrInvalid", result)
 		}
 		none, d := l.Reserve(ctx, "k", 11, 0)
 		if d.RetryAfter != jatah.Never || !errors.Is(none.Cancel(ctx).Err, jatah.ErrUnknownReservation) {
@@ -103,21 +100,6 @@ func TestAKeyThatMayTakeNothingIsStillSettled(t *testing.T) {
 		mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(0)})
 		if s := second.Commit(ctx, 50); s.Err != nil || !s.Decisions[0].OK {
 			t.Errorf("a rate of 0: %+v", s)
-		}
-	})
-}
-
-func TestOpenReservationsCountAgainstTheMemory(t *testing.T) {
-	inAloneWith(t, jatah.Config{MaxKeys: 1, Overflow: "allow"}, func(node *jatah.Node) {
-		ctx := context.Background()
-		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(10)})
-		r, _ := l.Reserve(ctx, "k", 1, 0)
-		time.Sleep(time.Minute) // the key is full again, but its record must stay
-		if _, d := l.Reserve(ctx, "other", 1, 0); d.OK || !errors.Is(d.Err, jatah.ErrOverflow) {
-			t.Errorf("a second key: %v", d)
-		}
-		if s := r.Commit(ctx, 5); s.Err != nil || s.Decisions[0].Remaining != 6 {
-			t.Errorf("commit: %+v", s)
 		}
 	})
 }

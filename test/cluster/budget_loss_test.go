@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // These tests hold the table "What a failure can lose" of docs/how-to/budgets.md.
@@ -92,9 +93,9 @@ func (l *ledger) ownerAndBackup() []*host {
 
 func (l *ledger) reserve(key string, estimate int64) string {
 	l.b.t.Helper()
-	r, d := l.b.up()[0].life.Load().lim.Reserve(l.b.t.Context(), key, estimate, time.Hour)
+	r, d := l.b.up()[0].limiter().Reserve(l.b.t.Context(), key, estimate, time.Hour)
 	if !d.OK {
-		l.b.t.Fatalf("reserving %d: %+v", estimate, d)
+		l.b.t.Fatalf("reserving %d: got %v, want allowed", estimate, d)
 	}
 	return r.ID()
 }
@@ -130,10 +131,8 @@ func (l *ledger) wantCommit(id string, cost int64, want commitOutcome) {
 
 func (l *ledger) want(spent, held int64) {
 	l.b.t.Helper()
-	state, err := l.b.up()[0].life.Load().lim.Peek(l.b.t.Context(), ledgerKey)
-	if err != nil || state.Spent != spent || state.Reserved != held {
-		l.b.t.Errorf("%d are spent and %d held (%v), want %d and %d", state.Spent, state.Reserved, err, spent, held)
-	}
+	state := peek(l.b.t, l.b.up()[0].limiter(), ledgerKey)
+	expect.Has(l.b.t, "the budget", state, expect.Values{"Spent": spent, "Reserved": held})
 }
 
 // calm waits until the nodes that run have settled who owns what.

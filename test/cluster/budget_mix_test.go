@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -54,9 +55,8 @@ func TestTakesAndReservationsShareAKeyAtTenNodes(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			most := 100 + int(time.Since(start)*100/time.Minute)
-			if passed < 100 || passed > most || len(hadEscrow) < 2 {
-				c.t.Errorf("%s: %d have passed, want 100 to %d; escrow was at %v", algorithm, passed, most, hadEscrow)
-			}
+			expect.InRange(c.t, algorithm+": passed", passed, 100, most)
+			expect.InRange(c.t, algorithm+": nodes with escrow", len(hadEscrow), 2, 10)
 		})
 	}
 }

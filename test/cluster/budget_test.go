@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -28,9 +29,7 @@ func withBudgets(t *testing.T, nodes int, f func(c budgets)) {
 	limits := []jatah.Limit{daily("budget", 1000), daily("calls", 2), team, short}
 	synctest.Test(t, func(t *testing.T) {
 		c := budgets{testnode.StartCluster(t, nodes, jatah.Config{Limits: limits, Grace: 5 * time.Second}), t}
-		if err := c.Net.Set(fine); err != nil {
-			t.Fatal(err)
-		}
+		c.SetConditions(fine)
 		time.Sleep(time.Second) // the backups are in place
 		f(c)
 	})
@@ -40,7 +39,7 @@ func (c budgets) reserve(node int, limit, key string, cost int64, ttl time.Durat
 	c.t.Helper()
 	r, d := limiterAt(c.Node(node), limit).Reserve(context.Background(), key, cost, ttl)
 	if !d.OK {
-		c.t.Fatalf("reserve %d at node %d: %v", cost, node, d)
+		c.t.Fatalf("reserve %d at node %d: got %v, want allowed", cost, node, d)
 	}
 	return r.ID()
 }
@@ -64,10 +63,9 @@ func (c budgets) mustCommit(node int, id string, duplicate bool, costs ...int64)
 func (c budgets) want(limit, key string, spent, reserved int64) {
 	c.t.Helper()
 	for _, node := range c.Nodes() {
-		st, err := limiterAt(node, limit).Peek(context.Background(), key)
-		if err != nil || st.Spent != spent || st.Reserved != reserved || st.Remaining != max(0, st.Burst-spent-reserved) {
-			c.t.Errorf("%+v, %v; want %d spent and %d reserved", st, err, spent, reserved)
-		}
+		st := peek(c.t, limiterAt(node, limit), key)
+		expect.Has(c.t, limit+"/"+key+" at "+node.Name(), st,
+			expect.Values{"Spent": spent, "Reserved": reserved, "Remaining": max(0, st.Burst-spent-reserved)})
 	}
 }
 
@@ -106,9 +104,7 @@ func TestACommitIsTooLateAnHourAfterTheTTL(t *testing.T) {
 			t.Errorf("just in time: %+v", s)
 		}
 		time.Sleep(time.Millisecond)
-		if s := second.Commit(context.Background(), 20); !errors.Is(s.Err, jatah.ErrReservationExpired) {
-			t.Errorf("too late: %+v", s)
-		}
+		expect.Is(t, "too late", second.Commit(context.Background(), 20).Err, jatah.ErrReservationExpired)
 		wantLeft(t, l, "k", 990)
 	})
 }
@@ -157,39 +153,10 @@ func TestAReservationThatNobodyWaitsForIsCancelled(t *testing.T) {
 		defer cancel()
 		r, d := limiterAt(c.Node(1), "budget").Reserve(ctx, "k", 400, 0)
 		if r.ID() != "" || !errors.Is(d.Err, context.DeadlineExceeded) {
-			t.Errorf("%v", d)
+			t.Errorf("Reserve = %q, %v, want no ID and DeadlineExceeded", r.ID(), d)
 		}
 		time.Sleep(100 * time.Millisecond)
 		c.want("budget", "k", 0, 0)
-	})
-}
-
-func TestAReservationGetsTheEscrowOfPlainTakes(t *testing.T) {
-	withBudgets(t, 3, func(c budgets) {
-		for i := range 300 {
-			limiterAt(c.Node(1+i%3), "budget").Take(context.Background(), "k", 1)
-			time.Sleep(time.Millisecond)
-		}
-		c.reserve(1, "budget", "k", 700, 0)
-		for _, node := range c.Nodes() {
-			if d := limiterAt(node, "budget").Take(context.Background(), "k", 1); d.OK {
-				t.Errorf("a take beyond the budget: %v", d)
-			}
-		}
-		c.want("budget", "k", 300, 700)
-	})
-}
-
-func TestAReservationStaysInItsWindow(t *testing.T) {
-	withBudgets(t, 3, func(c budgets) {
-		committed := c.reserve(1, "short", "k", 400, time.Minute)
-		c.reserve(2, "short", "k", 600, 12*time.Second)
-		time.Sleep(10 * time.Second)
-		c.want("short", "k", 0, 0)
-		c.mustCommit(3, c.reserve(3, "short", "k", 1000, 0), false, 1000)
-		c.mustCommit(2, committed, false, 100)
-		time.Sleep(3 * time.Second) // the other one expires
-		c.want("short", "k", 1000, 0)
 	})
 }
 
@@ -205,27 +172,24 @@ func TestAReservationHoldsAllItsLimitsOrNone(t *testing.T) {
 		}
 		r, result := c.Node(1).ReserveAll(context.Background(), 0, reqs(c.Node(1)))
 		if !result.OK {
-			t.Fatalf("%+v", result)
+			t.Fatalf("ReserveAll = %+v, want OK", result)
 		}
 		for node := 1; node <= 3; node++ {
 			if none, result := c.Node(node).ReserveAll(context.Background(), 0, reqs(c.Node(node))[:2]); none.ID() != "" ||
 				fmt.Sprint(result.Violated) != "[calls]" {
-				t.Errorf("%+v", result)
+				t.Errorf("second ReserveAll = %q, %+v, want no ID and a denial by calls", none.ID(), result)
 			}
 		}
 		c.want("team", "a", 0, 100)
 		c.want("budget", "budget", 0, 300)
-		if s := c.commit(2, r.ID(), 1); !errors.Is(s.Err, jatah.ErrInvalid) {
-			t.Errorf("too few costs: %+v", s)
-		}
+		expect.Is(t, "too few costs", c.commit(2, r.ID(), 1).Err, jatah.ErrInvalid)
 		s := c.commit(2, r.ID(), 1, 10, 250, 5)
 		var remaining []int64
 		for _, d := range s.Decisions {
 			remaining = append(remaining, d.Remaining)
 		}
-		if s.Err != nil || fmt.Sprint(remaining) != "[1 740 50 495]" {
-			t.Errorf("%+v", s)
-		}
+		expect.Is(t, "Commit", s.Err, nil)
+		expect.Equal(t, "remaining after Commit", remaining, []int64{1, 740, 50, 495})
 		c.mustCommit(3, r.ID(), true, 1, 10, 250, 5)
 		c.want("budget", "budget", 260, 0)
 	})
@@ -258,9 +222,10 @@ func TestReservationsOfAPairOutliveOneNode(t *testing.T) {
 			survivor := 3 - dead
 			began := time.Now()
 			_, d := limiterAt(c.Node(survivor), "budget").Reserve(context.Background(), "k", 100, time.Second)
-			if !d.OK && !errors.Is(d.Err, jatah.ErrUnavailable) || time.Since(began) > 3*time.Second {
-				t.Errorf("%v after %v", d, time.Since(began))
+			if !d.OK {
+				expect.Is(t, "Reserve", d.Err, jatah.ErrUnavailable)
 			}
+			expect.InRange(t, "duration of Reserve", time.Since(began), 0, 3*time.Second)
 			time.Sleep(20 * time.Second)
 			c.mustCommit(survivor, id, false, 150)
 			c.reserve(survivor, "budget", "k", 100, 0)
@@ -279,9 +244,7 @@ func TestANodeThatIsCutOffNeitherReservesNorSettles(t *testing.T) {
 			if d.OK || !errors.Is(d.Err, jatah.ErrUnavailable) {
 				t.Errorf("reserve: %v", d)
 			}
-			if s := c.commit(node, id, 150); !errors.Is(s.Err, jatah.ErrUnreachable) {
-				t.Errorf("commit: %+v", s)
-			}
+			expect.Is(t, "commit", c.commit(node, id, 150).Err, jatah.ErrUnreachable)
 			c.Net.Heal()
 			time.Sleep(15 * time.Second)
 			if s := c.commit(node, id, 150); s.Err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -59,7 +60,7 @@ func TestCapacityIsWhatCanPassAtOnce(t *testing.T) {
 			row.limit.Name = "x"
 			api, err := testnode.Define(node, row.limit)
 			if err != nil {
-				t.Fatalf("%s: %v", name, err)
+				t.Fatalf("defining %s: %v", name, err)
 			}
 			now := api.Limit()
 			if row.limit.Capacity() != row.capacity || now.Capacity() != row.capacity {
@@ -69,9 +70,9 @@ func TestCapacityIsWhatCanPassAtOnce(t *testing.T) {
 			if d := api.Take(t.Context(), name, row.capacity+1); d.OK || d.RetryAfter != jatah.Never {
 				t.Errorf("%s: one more than its capacity: %+v", name, d)
 			}
-			if d := api.Take(t.Context(), name, row.capacity); row.capacity > 0 &&
-				(!d.OK || (d.Delay > 0) != mirror.Convert[spec.Spec](row.limit).Queued()) {
-				t.Errorf("%s: its capacity: %+v", name, d)
+			if d := api.Take(t.Context(), name, row.capacity); row.capacity > 0 {
+				wantOK(t, name+": its capacity", d)
+				expect.Equal(t, name+": delayed", d.Delay > 0, mirror.Convert[spec.Spec](row.limit).Queued())
 			}
 			if again := api.Limit(); !testnode.Equal(again, now) || again.Validate() != nil {
 				t.Errorf("%s: the definition in use, %+v, is not valid: %v", name, again, again.Validate())

@@ -70,7 +70,7 @@ func TestChangesInUseOnAllNodesAtOnce(t *testing.T) {
 			}
 			for _, h := range b.hosts {
 				if err := h.node().SetLimits(b.limit); err != nil {
-					b.problem("%v", err)
+					b.problem("SetLimits: %v", err)
 				}
 			}
 			b.within(2*time.Minute, "all agree", b.agree)
@@ -129,7 +129,7 @@ func (b *bubble) changeAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 		}
 	}
 	if err != nil {
-		b.problem("%v", err)
+		b.problem("a change failed with an unexpected error: %v", err)
 	}
 }
 

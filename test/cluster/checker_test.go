@@ -45,7 +45,8 @@ func (h *host) take(key string, cost int64) (d jatah.Decision) {
 	}
 	begin, ready := b.now(), testnode.Decides(l.node)
 	d = l.lim.Take(context.Background(), key, cost)
-	if errors.Is(d.Err, jatah.ErrUnavailable) && ready && b.limit.Fallback != jatah.FallbackWait {
+	mustDecide := ready && b.limit.Fallback != jatah.FallbackWait
+	if mustDecide && errors.Is(d.Err, jatah.ErrUnavailable) {
 		b.problem("%s is ready and cannot decide a request", h.name)
 	}
 	b.decided(h, l, key, cost, d, b.now()-begin)

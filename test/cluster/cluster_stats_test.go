@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // kinds returns the kind and the member of each event of a node.
@@ -27,25 +27,24 @@ func TestClusterStatsAlone(t *testing.T) {
 		api.Take(t.Context(), "a", 1)
 	}
 	n.Inspect().Note(inspect.Event{Kind: "reload", Text: "applied", Seq: 77})
-	if es := n.Inspect().Events(0); len(es) < 2 || es[len(es)-1].Kind == "" ||
-		!slices.ContainsFunc(es, func(e inspect.Event) bool {
-			return e.Kind == "reload" && e.Text == "applied" && e.Seq < 77
-		}) {
-		t.Errorf("events: %+v", es)
+	events := n.Inspect().Events(0)
+	i := slices.IndexFunc(events, func(e inspect.Event) bool { return e.Kind == "reload" })
+	if i < 1 || events[len(events)-1].Kind == "" {
+		t.Fatalf("events = %+v, want the start and a reload", events)
 	}
+	expect.Has(t, "the reload", events[i], expect.Values{"Text": "applied", "Seq": i + 1})
 	c, err := n.Inspect().ClusterStats(t.Context())
-	if err != nil || len(c.Nodes) != 1 || c.Missing != nil || c.Unknown != nil {
-		t.Fatalf("%+v, %v", c, err)
+	if err != nil || len(c.Nodes) != 1 {
+		t.Fatalf("ClusterStats = %+v, %v, want one node", c, err)
 	}
+	expect.Has(t, "ClusterStats", c, expect.Values{"Missing": nil, "Unknown": nil})
 	want := []inspect.LimitStats{{Name: "api", NearLimit: 1, Keys: 1}}
 	want[0].Allowed[jatah.SourceLocal], want[0].Denied[jatah.SourceLocal] = 2, 1
-	if x := c.Nodes[0]; x.Node != n.Name() || !x.Ready || x.K != 1 || x.Omitted != 0 ||
-		!reflect.DeepEqual(x.Stats.Limits, want) || x.Stats.Members != 1 {
-		t.Errorf("%+v", x)
-	}
+	expect.Has(t, "the node", c.Nodes[0], expect.Values{"Node": n.Name(), "Ready": true, "K": 1, "Omitted": 0})
+	expect.Has(t, "its statistics", c.Nodes[0].Stats, expect.Values{"Limits": want, "Members": 1})
 	n.Close()
 	if _, err := n.Inspect().ClusterStats(t.Context()); !errors.Is(err, jatah.ErrClosed) {
-		t.Errorf("after Close: %v", err)
+		t.Errorf("after Close: got %v, want ErrClosed", err)
 	}
 }
 
@@ -56,7 +55,7 @@ func TestClusterStatsCountTheDecisionsThatWaited(t *testing.T) {
 			b.start(3)
 			for _, h := range b.hosts {
 				for range 5 {
-					h.life.Load().lim.Take(b.t.Context(), "ada", 1)
+					h.limiter().Take(b.t.Context(), "ada", 1)
 				}
 			}
 			c, err := b.hosts[0].node().Inspect().ClusterStats(b.t.Context())
@@ -79,7 +78,7 @@ func TestClusterStatsOfACluster(t *testing.T) {
 		allowed, denied := uint64(0), uint64(0)
 		for i := range 30 {
 			for _, h := range b.hosts {
-				if h.life.Load().lim.Take(ctx, fmt.Sprint("k", i%3), 1).OK {
+				if h.limiter().Take(ctx, fmt.Sprint("k", i%3), 1).OK {
 					allowed++
 				} else {
 					denied++
@@ -90,9 +89,10 @@ func TestClusterStatsOfACluster(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		for _, h := range b.hosts {
 			c, err := h.node().Inspect().ClusterStats(ctx)
-			if err != nil || len(c.Nodes) != 4 || c.Missing != nil || c.Unknown != nil {
-				b.t.Fatalf("%s: %+v, %v", h.name, c, err)
+			if err != nil || len(c.Nodes) != 4 {
+				b.t.Fatalf("ClusterStats at %s = %+v, %v, want four nodes", h.name, c, err)
 			}
+			expect.Has(b.t, "ClusterStats at "+h.name, c, expect.Values{"Missing": nil, "Unknown": nil})
 			var yes, no, forwards uint64
 			for _, n := range c.Nodes {
 				forwards += n.Stats.Forward.Latency.Count
@@ -100,21 +100,20 @@ func TestClusterStatsOfACluster(t *testing.T) {
 					yes += allowed
 					no += n.Stats.Limits[0].Denied[source]
 				}
-				if !n.Ready || n.K != 4 || n.Stats.Members != 4 || n.Stats.PacketsOut == 0 {
-					b.t.Errorf("%s of %s: %+v", h.name, n.Node, n)
-				}
+				expect.Has(b.t, n.Node, n, expect.Values{"Ready": true, "K": 4})
+				expect.Equal(b.t, "members of "+n.Node, n.Stats.Members, 4)
+				expect.Equal(b.t, n.Node+" has sent packets", n.Stats.PacketsOut > 0, true)
 			}
-			if yes != allowed || no != denied || forwards == 0 {
-				b.t.Errorf("%s: %d allowed, %d denied, %d forwards; %d and %d were",
-					h.name, yes, no, forwards, allowed, denied)
-			}
+			expect.Equal(b.t, "allowed, as seen by "+h.name, yes, allowed)
+			expect.Equal(b.t, "denied, as seen by "+h.name, no, denied)
+			expect.Equal(b.t, h.name+" sees forwarded requests", forwards > 0, true)
 		}
 		b.hosts[2].crash()
 		b.hosts[3].leave()
 		c, err := b.hosts[0].node().Inspect().ClusterStats(ctx)
-		if err != nil || len(c.Nodes) != 2 || !slices.Equal(c.Missing, []string{"n3"}) {
-			b.t.Errorf("without two: %+v, %v", c, err)
-		}
+		expect.Is(b.t, "ClusterStats without two nodes", err, nil)
+		expect.Equal(b.t, "nodes that answered", len(c.Nodes), 2)
+		expect.Equal(b.t, "missing nodes", c.Missing, []string{"n3"})
 		noted := func(event string) {
 			b.within(gossipTime, event, func() bool { return slices.Contains(kinds(b.hosts[0].node()), event) })
 		}

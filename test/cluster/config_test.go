@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -19,7 +20,7 @@ func TestConfigLimitsAreTheProgramsOwn(t *testing.T) {
 		t.Error("a limit that stands before its parent is not in use")
 	}
 	if _, err := n.Publish(t.Context(), all); !errors.Is(err, errs.ErrDefined) {
-		t.Errorf("Publish: %v", err)
+		t.Errorf("Publish: got %v, want ErrDefined", err)
 	}
 	if err := n.SetLimits(all); err != nil || len(n.Limits()) != 1 {
 		t.Errorf("SetLimits: %v, and left %v", err, n.Limits())
@@ -60,8 +61,9 @@ func TestANodeWithABadLimitNeverBecomesAMember(t *testing.T) {
 			b.tune = func(c *jatah.Config) { c.Limits = []jatah.Limit{good, bad} }
 			_, err := h.try()
 			var named *errs.LimitError
-			if !errors.Is(err, jatah.ErrLimit) || !errors.As(err, &named) || named.Limit != bad.Name {
-				b.t.Errorf("%s: %v", bad.Name, err)
+			expect.Is(b.t, bad.Name, err, jatah.ErrLimit)
+			if !errors.As(err, &named) || named.Limit != bad.Name {
+				b.t.Errorf("got %v, want a LimitError for %s", err, bad.Name)
 			}
 			time.Sleep(time.Second)
 			if members := b.hosts[0].node().Inspect().Info().Members; len(members) != 2 {

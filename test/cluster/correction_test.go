@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -21,9 +22,8 @@ func TestACommitAfterACancelCharges(t *testing.T) {
 		r, _ := api.Reserve(t.Context(), "k", 400, time.Minute)
 		r.Cancel(t.Context())
 		first, retry := r.Commit(t.Context(), 150), r.Commit(t.Context(), 150)
-		if first.Err != nil || first.Duplicate || !retry.Duplicate {
-			t.Errorf("the commit gave %+v, and its retry %+v", first, retry)
-		}
+		expect.Has(t, "the commit", first, expect.Values{"Err": nil, "Duplicate": false})
+		expect.Has(t, "its retry", retry, expect.Values{"Duplicate": true})
 		wantLeft(t, api, "k", 850)
 	})
 }
@@ -45,7 +45,7 @@ func TestARetriedReserveNeverReportsAnEndedHold(t *testing.T) {
 		wantLeft(t, api, "k", 600)
 		r.Commit(t.Context(), 150)
 		if _, result := reserve(1); !errors.Is(result.Err, hybrid.ErrKeyReused) {
-			t.Errorf("retried after the commit: %+v", result)
+			t.Errorf("retried after the commit: got %+v, want ErrKeyReused", result)
 		}
 		wantLeft(t, api, "k", 850)
 	})
@@ -66,7 +66,7 @@ func TestALateCorrectionDoesNotUndoAnUpgrade(t *testing.T) {
 			internal(free).Settle(t.Context(), receiptOf("k", 10, d), actual, time.Second)
 			time.Sleep(2 * time.Minute)
 			if d := pro.Take(t.Context(), "k", 1000); !d.OK {
-				t.Errorf("after a correction to %d and two idle minutes: %v", actual, d)
+				t.Errorf("after a correction to %d and two idle minutes: got %v, want allowed", actual, d)
 			}
 		})
 	}
@@ -83,8 +83,6 @@ func TestACheckSetsThePlanForTheCharges(t *testing.T) {
 		pro.Take(t.Context(), "k", 0)
 		pro.Charge(t.Context(), "k", 900)
 		time.Sleep(time.Minute)
-		if d := pro.Take(t.Context(), "k", 1000); !d.OK {
-			t.Errorf("after an idle minute: %v", d)
-		}
+		wantOK(t, "after an idle minute", pro.Take(t.Context(), "k", 1000))
 	})
 }

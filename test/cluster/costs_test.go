@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -61,15 +62,16 @@ func TestCostsAreChecked(t *testing.T) {
 		// the burst is that of the rate
 		{"/a", 11, `"/a" ... 11 ... burst 10`},
 		{"", 1, `"*"`},
-		{"/a/*/b", 1, `"/a/*/b" ... star`},
-		{"/a/**", 1, `"/a/**" ... star`},
+		{"/a/*/b", 1, `"/a/*/b" ... wildcard`},
+		{"/a/**", 1, `"/a/**" ... wildcard`},
 		{"/" + strings.Repeat("a", 1024), 1, "1024"},
 	} {
 		limit.Costs = map[string]int64{c.route: c.cost, "/fine": 1}
 		err := limit.Validate()
-		if c.want == "" && err != nil ||
-			c.want != "" && (!errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), c.want)) {
-			t.Errorf("%.20q: %d: %v; want %q", c.route, c.cost, err, c.want)
+		if c.want == "" {
+			expect.Is(t, c.route, err, nil)
+		} else if !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), c.want) {
+			t.Errorf("%.20q at a cost of %d: got %v, want ErrLimit with %q", c.route, c.cost, err, c.want)
 		}
 	}
 	off := jatah.Limit{Name: "off", Rate: jatah.PerSecond(0), Costs: map[string]int64{"/a": 5}}
@@ -95,9 +97,7 @@ func TestCostsBelongToTheDefinition(t *testing.T) {
 			t.Errorf("%v; want ErrLimit", err)
 		}
 		limit.Costs = map[string]int64{"/a": 7}
-		if _, err := testnode.Define(n, limit); err != nil {
-			t.Fatal(err)
-		}
+		testnode.Limit(t, n, limit)
 		if got, shown := internal(l).Cost("/a"), n.Limits()[0].Costs["/a"]; got != 7 || shown != 7 {
 			t.Errorf("after the new definition the cost is %d and shown as %d, want 7", got, shown)
 		}
@@ -136,8 +136,6 @@ func TestAMissingRateIsAnError(t *testing.T) {
 		{Name: "api", Burst: 20},
 		{Name: "api", Algorithm: jatah.FixedWindow},
 	} {
-		if err := l.Validate(); !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), "rate ... missing") {
-			t.Errorf("%+v: %v", l, err)
-		}
+		expect.ErrorSays(t, "Validate", l.Validate(), jatah.ErrLimit, "rate ... missing")
 	}
 }

@@ -12,13 +12,14 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // lanCluster starts the nodes 1 to size, spread over so many zones, on a fast network. Node 1 is the leader.
 func lanCluster(t *testing.T, size, zones int, limit jatah.Limit) *testnode.Cluster {
 	c := testnode.NewCluster(t, 1)
-	c.Net.Set(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+	c.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
 	for i := 1; i <= size; i++ {
 		cfg := jatah.Config{Limits: []jatah.Limit{limit}}
 		if i > 1 {
@@ -51,7 +52,7 @@ func TestOneKillCostsAtMostOneBurst(t *testing.T) {
 	const size, burst, allowance = 10, 100, 5
 	bucket := jatah.Limit{Name: "api", Rate: jatah.PerMinute(burst)}
 	window := jatah.Limit{Name: "api", Rate: jatah.PerDay(burst), Algorithm: jatah.FixedWindow}
-	for name, c := range map[string]struct {
+	cases := map[string]struct {
 		limit         jatah.Limit
 		victim, zones int
 		most          int64
@@ -60,7 +61,9 @@ func TestOneKillCostsAtMostOneBurst(t *testing.T) {
 		"leader":   {bucket, 1, 0, 2*burst + allowance + 3},
 		"zones":    {bucket, size, 3, 2*burst + allowance + 3},
 		"window":   {window, size, 3, 2 * burst},
-	} {
+	}
+	for _, name := range scale.Rows(1, "zones", "leader", "follower", "window") {
+		c := cases[name]
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cluster := lanCluster(t, size, c.zones, c.limit)
@@ -141,9 +144,7 @@ func TestAnIdleKeyRefillsAtTheRateOfItsNewOwner(t *testing.T) {
 		c.Node(1).Close()
 		time.Sleep(2 * time.Second)
 		api, _ = next.Lookup("api")
-		if d := api.Take(t.Context(), "k", 10); !d.OK {
-			t.Error(d)
-		}
+		wantOK(t, "a burst after two idle seconds", api.Take(t.Context(), "k", 10))
 	})
 }
 
@@ -195,7 +196,7 @@ func TestADistantOwnerKeepsItsTurnUnderAShortDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lanCluster(t, 2, 0, jatah.Limit{Name: "api", Rate: jatah.PerDay(1000)})
 		key := keysOwnedBy(t, c.Node(2), 1)[0]
-		c.Net.Set(simnet.Conditions{DelayMin: 6 * time.Millisecond, DelayMax: 6 * time.Millisecond})
+		c.SetConditions(simnet.Conditions{DelayMin: 6 * time.Millisecond, DelayMax: 6 * time.Millisecond})
 		time.Sleep(3 * time.Second)
 		api, _ := c.Node(1).Lookup("api")
 		ctx := hybrid.DecideBy(t.Context(), time.Now().Add(20*time.Millisecond))
@@ -234,9 +235,7 @@ func TestTheActingOwnerAnswersChecksAndKeepsAnUpgrade(t *testing.T) {
 		}
 		checks.Wait()
 		time.Sleep(time.Minute + time.Second)
-		if d := pro.Take(t.Context(), upgraded, 1000); !d.OK {
-			t.Errorf("after an idle minute: %v", d)
-		}
+		wantOK(t, "after an idle minute", pro.Take(t.Context(), upgraded, 1000))
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestADecisionPrintsItsMeaning(t *testing.T) {
@@ -49,20 +50,20 @@ func TestErrorsComeWithoutAWait(t *testing.T) {
 				"Batch": n.Batch(ctx, reqs)[0], "TakeAll": all.Decisions[0],
 				"Result": {OK: all.OK, RetryAfter: all.RetryAfter, Err: all.Err},
 			} {
-				if d.OK || d.RetryAfter != 0 || !errors.Is(d.Err, want) || !strings.HasPrefix(d.String(), "jatah: ") {
-					t.Errorf("%s(%.10q, %d): %v, retry after %v", call, key, cost, d, d.RetryAfter)
+				what := fmt.Sprintf("%s(%.10q, %d)", call, key, cost)
+				expect.Has(t, what, d, expect.Values{"OK": false, "RetryAfter": 0, "Err": want})
+				if !strings.HasPrefix(d.String(), "jatah: ") {
+					t.Errorf("%s prints %q, want the package's prefix", what, d)
 				}
 			}
 		}
 		check("", 1, jatah.ErrInvalid)
 		check(strings.Repeat("k", 1025), 1, jatah.ErrInvalid)
 		check("k", -1, jatah.ErrInvalid)
-		if p, d := api.Acquire(ctx, "k", 0); p != nil || d.RetryAfter != 0 || !errors.Is(d.Err, jatah.ErrInvalid) {
-			t.Errorf("Acquire: %v, retry after %v", d, d.RetryAfter)
-		}
-		if d := api.Take(ctx, "k", 5); !d.OK {
-			t.Errorf("bad calls have cost tokens: %v", d)
-		}
+		p, d := api.Acquire(ctx, "k", 0)
+		expect.Equal(t, "the permit", p, nil)
+		expect.Has(t, "Acquire", d, expect.Values{"RetryAfter": 0, "Err": jatah.ErrInvalid})
+		wantOK(t, "bad calls have cost tokens", api.Take(ctx, "k", 5))
 		n.Close()
 		check("other", 1, jatah.ErrClosed)
 	})
@@ -86,9 +87,7 @@ func TestMembersSeeEachOthersAddresses(t *testing.T) {
 		b.tune = func(c *jatah.Config) { c.HTTP, c.Redis = c.Node+":80", c.Node+":6379" }
 		b.start(2)
 		for _, m := range b.hosts[0].node().Inspect().Info().Members {
-			if m.HTTP != m.Name+":80" || m.Redis != m.Name+":6379" {
-				b.t.Errorf("%+v", m)
-			}
+			expect.Has(b.t, m.Name, m, expect.Values{"HTTP": m.Name + ":80", "Redis": m.Name + ":6379"})
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -80,9 +81,8 @@ func TestDefinitionsInRequestsKeepToTheirShare(t *testing.T) {
 				}
 			}
 			n, counted := grown(), internalNode(node).Engine().Memory().Used
-			if !errors.Is(err, jatah.ErrOverflow) || counted > maxMemory/8 || counted < n*8/10 {
-				t.Errorf("%.20s: %d bytes, of which %d are counted; %v", format, n, counted, err)
-			}
+			expect.Is(t, "the last Resolve", err, jatah.ErrOverflow)
+			expect.InRange(t, fmt.Sprintf("bytes counted for %.20s", format), counted, n*8/10, maxMemory/8)
 			time.Sleep(61 * time.Second)
 			if _, err := internalNode(node).Resolve("7/d"); err != nil {
 				t.Errorf("after an idle minute: %v", err)
@@ -129,7 +129,7 @@ func TestPublishedLimitsAndTheirTopKeysKeepToTheirShares(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if _, err := publish(120, 1000); !errors.Is(err, jatah.ErrLimit) {
-			t.Errorf("a limit beyond the share: %v", err)
+			t.Errorf("a limit beyond the share: got %v, want ErrLimit", err)
 		}
 		if _, err := publish(0, 5); err != nil {
 			t.Errorf("a change that needs no more capacity: %v", err)

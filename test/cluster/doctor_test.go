@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"errors"
+	"fmt"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -70,8 +72,9 @@ func (b *bubble) found(d inspect.Diagnosis, want ...[2]string) {
 		return
 	}
 	for i, f := range d.Findings {
-		if f.Check != want[i][0] || !facts.In(f.Problem+" "+f.Advice, want[i][1]) || f.Advice == "" {
-			b.t.Errorf("finding %d is %+v; want %q", i, f, want[i])
+		expect.Equal(b.t, fmt.Sprint("check of finding ", i), f.Check, want[i][0])
+		if !facts.In(f.Problem+" "+f.Advice, want[i][1]) || f.Advice == "" {
+			b.t.Errorf("finding %d = %+v, want advice and %q", i, f, want[i][1])
 		}
 	}
 }
@@ -87,10 +90,7 @@ func TestDoctorOfAWholeCluster(t *testing.T) {
 			t.Errorf("it took %v where all is well", took)
 		}
 		b.found(d)
-		if want := []string{"n1", "n2", "n3", "n4"}; d.Node != "n3" || !slices.Equal(d.Answered, want) ||
-			d.Missing != nil {
-			t.Errorf("%+v", d)
-		}
+		expect.Has(t, "Doctor", d, expect.Values{"Node": "n3", "Answered": []string{"n1", "n2", "n3", "n4"}, "Missing": nil})
 	})
 }
 
@@ -118,16 +118,14 @@ func TestDoctorNotesBurstsThatAreTooSmall(t *testing.T) {
 func TestDoctorAlone(t *testing.T) {
 	n, _ := lone(t, doctorLimit)
 	d, err := n.Inspect().Doctor(t.Context())
-	if err != nil || len(d.Answered) != 1 || slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool {
-		return !f.Note
-	}) {
-		t.Errorf("%+v, %v", d, err)
-	}
+	expect.Is(t, "Doctor", err, nil)
+	expect.Equal(t, "nodes that answered", d.Answered, []string{n.Name()})
+	expect.Equal(t, "problems", slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool { return f.Note }), nil)
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.Inspect().Doctor(t.Context()); !errors.Is(err, jatah.ErrClosed) {
-		t.Errorf("closed: %v", err)
+		t.Errorf("closed: got %v, want ErrClosed", err)
 	}
 }
 
@@ -168,10 +166,11 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 						d.Findings = slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool {
 							return f.Check == "members"
 						})
-						if len(d.Findings) != 1 || d.Findings[0].Check != c.want[0] ||
-							!slices.Equal(d.Findings[0].Nodes, []string{"n1", "n2"}) {
-							t.Errorf("asked %s: %+v", h.name, d)
+						if len(d.Findings) != 1 {
+							b.t.Fatalf("findings at %s = %+v, want one", h.name, d.Findings)
 						}
+						expect.Has(b.t, "finding at "+h.name, d.Findings[0],
+							expect.Values{"Check": c.want[0], "Nodes": []string{"n1", "n2"}})
 						continue
 					}
 					b.found(d, c.want)
@@ -216,9 +215,7 @@ func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
 		other := doctorLimit
 		other.Burst++
 		for i, l := range []jatah.Limit{other, {Name: "login", Rate: jatah.PerMinute(5)}} {
-			if _, err := testnode.Define(b.hosts[i].node(), l); err != nil {
-				t.Fatal(err)
-			}
+			testnode.Limit(t, b.hosts[i].node(), l)
 		}
 		b.hosts[3].crash()
 		b.together(gossipTime, 3)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // dryLimits would deny or delay, each in its own way.
@@ -72,9 +73,8 @@ func TestAChildInDryRunLeavesAllToItsParent(t *testing.T) {
 				r, _ = l.Reserve(context.Background(), "k", 100, 0)
 				r.Commit(context.Background(), 190)
 				wantLeft(t, parent, "all", 10)
-				if d := l.Take(context.Background(), "k", 70); d.OK || d.DryRun || d.RetryAfter != time.Minute {
-					t.Errorf("%v, want the parent's wait of a minute", d)
-				}
+				expect.Has(t, "a take beyond the parent", l.Take(context.Background(), "k", 70),
+					expect.Values{"OK": false, "DryRun": false, "RetryAfter": time.Minute})
 				began := time.Now()
 				if err := l.Wait(context.Background(), "k", 70).Err; err != nil || time.Since(began) != time.Minute {
 					t.Errorf("Wait took %v, want a minute; error %v", time.Since(began), err)
@@ -92,9 +92,9 @@ func TestADryRunNeitherDeniesNorDelays(t *testing.T) {
 				waited := l.Wait(ctx, key, 1)
 				all := node.TakeAll(ctx, []jatah.Request{{Limiter: l, Key: key, Cost: 1}})
 				for i, d := range []jatah.Decision{waited, all.Decisions[0], l.Take(ctx, key, 1), l.Charge(ctx, key, 1)} {
-					if !d.OK || d.Err != nil || d.Delay != 0 || time.Since(began) != 0 {
-						t.Errorf("%s, key %q, call %d: %v after %v", name, key, i, d, time.Since(began))
-					}
+					what := fmt.Sprintf("%s, key %q, call %d", name, key, i)
+					expect.Has(t, what, d, expect.Values{"OK": true, "Err": nil, "Delay": 0})
+					expect.Equal(t, what+": wait", time.Since(began), 0)
 				}
 			}
 		})
@@ -114,7 +114,7 @@ func TestADryRunGivesPermitsWithoutCapacity(t *testing.T) {
 
 func TestADryRunLeavesItsCapacityToEnforcedLimits(t *testing.T) {
 	const capacity = 20
-	withCapacity(t, capacity, func(node *jatah.Node) {
+	inAloneWith(t, jatah.Config{MaxKeys: capacity}, func(node *jatah.Node) {
 		dry := mustLimit(t, node, jatah.Limit{Name: "dry", Rate: jatah.PerDay(10), DryRun: true})
 		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(1)})
 		for i := range capacity {
@@ -122,7 +122,7 @@ func TestADryRunLeavesItsCapacityToEnforcedLimits(t *testing.T) {
 				dry.Take(t.Context(), fmt.Sprint(j), 1)
 			}
 			if d := l.Take(t.Context(), fmt.Sprint(i), 1); !d.OK {
-				t.Fatalf("key %d: %v", i, d)
+				t.Fatalf("key %d: got %v, want allowed", i, d)
 			}
 		}
 		dry.Take(t.Context(), "new", 1)

@@ -46,9 +46,7 @@ func TestAKeyFreesCapacityAsSoonAsItIsFull(t *testing.T) {
 			t.Fatal("a second key has found capacity")
 		}
 		time.Sleep(100 * time.Microsecond)
-		if d := l.Take(t.Context(), "second", 1); !d.OK {
-			t.Error(d)
-		}
+		wantOK(t, "a second key when the first is full", l.Take(t.Context(), "second", 1))
 	})
 }
 
@@ -64,7 +62,7 @@ func TestFullKeysFreeCapacityForPermits(t *testing.T) {
 		time.Sleep(time.Second)
 		for i := range 900 {
 			if _, d := permits.Acquire(t.Context(), long, 0); !d.OK {
-				t.Fatalf("permit %d: %v", i, d)
+				t.Fatalf("permit %d: got %v, want allowed", i, d)
 			}
 		}
 	})

@@ -74,11 +74,12 @@ func eitherRole(t *testing.T, n int, story func(b *bubble, victim *host)) {
 
 func TestEachOfThreeIsReplacedUnderANewName(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(*host){"killed": (*host).crash, "dead host": (*host).die} {
+	ends := map[string]func(*host){"killed": (*host).crash, "dead host": (*host).die}
+	for _, name := range scale.Rows(1, "dead host", "killed") {
 		t.Run(name, func(t *testing.T) {
 			underLoad(t, 3, 3, func(b *bubble) {
 				for i, h := range b.hosts[:3] {
-					end(h)
+					ends[name](h)
 					b.leased(time.Second, b.up()...)
 					b.hosts[3+i].open()
 					b.leased(time.Second, b.up()...)

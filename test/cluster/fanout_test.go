@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -172,14 +173,14 @@ func TestCallAllIsBounded(t *testing.T) {
 				case errors.Is(r.Err, fanout.ErrNoResponse) && strings.Contains(r.Err.Error(), "busy"):
 					busy.Add(1)
 				default:
-					b.t.Errorf("%v", r.Err)
+					b.t.Errorf("got %v, want an answer or a busy member", r.Err)
 				}
 			})
 		}
 		wg.Wait()
-		if most.Load() != 16 || ok.Load() != 16 || busy.Load() != 24 {
-			b.t.Errorf("%d ran at once, %d were answered, %d found it busy", most.Load(), ok.Load(), busy.Load())
-		}
+		expect.Equal(b.t, "concurrent handlers", most.Load(), 16)
+		expect.Equal(b.t, "answered calls", ok.Load(), 16)
+		expect.Equal(b.t, "calls that found it busy", busy.Load(), 24)
 		b.weather(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 20 * time.Millisecond, Loss: 0.2,
 			Duplicate: 0.2})
 		for range 50 {
@@ -211,8 +212,8 @@ func TestCallAllOlderVersions(t *testing.T) {
 		// Bytes that are no question change nothing.
 		for _, q := range [][]byte{nil, {}, {1}, {1, 9, 'h'}, {2, 5, 'h', 'e', 'l', 'l', 'o'},
 			bytes.Repeat([]byte{255}, 1000)} {
-			if b, err := old.Call(t.Context(), "new", q); err != nil || len(b) != 1 || b[0] != 1 {
-				t.Errorf("question %v: %v, %v", q, b, err)
+			if b, err := old.Call(t.Context(), "new", q); err != nil || !bytes.Equal(b, []byte{1}) {
+				t.Errorf("Call(%v) = %v, %v, want [1]", q, b, err)
 			}
 		}
 		_ = n.Close()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -25,8 +26,8 @@ func forEachPair(t *testing.T, story func(b *bubble, denied *jatah.Limiter, key 
 					for _, giver := range b.hosts {
 						for _, denied := range b.hosts {
 							key := giver.name + denied.name
-							giver.life.Load().lim.Take(context.Background(), key, 1)
-							story(b, denied.life.Load().lim, key, func() { back(giver.life.Load().lim, key) })
+							giver.limiter().Take(context.Background(), key, 1)
+							story(b, denied.limiter(), key, func() { back(giver.limiter(), key) })
 						}
 					}
 				})
@@ -41,9 +42,7 @@ func TestNoNodeRepeatsADenialAfterTokensCameBack(t *testing.T) {
 			l.Take(b.t.Context(), key, 1)
 		}
 		giveBack()
-		if d := l.Take(b.t.Context(), key, 1); !d.OK {
-			b.t.Errorf("%s: %v", key, d)
-		}
+		wantOK(b.t, "a take of "+key, l.Take(b.t.Context(), key, 1))
 	})
 }
 
@@ -58,9 +57,7 @@ func TestWaitersAtAllNodesHearThatTokensCameBack(t *testing.T) {
 		giveBack()
 		select {
 		case err := <-passed:
-			if err != nil {
-				b.t.Errorf("%s: %v", key, err)
-			}
+			expect.Is(b.t, "Wait for "+key, err, nil)
 		case <-time.After(20 * time.Millisecond):
 			b.t.Errorf("%s: the request still waits", key)
 		}
@@ -94,15 +91,13 @@ func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
 	inBubble(t, 1, slow(3, jatah.Strict, jatah.FallbackShare), 0, func(b *bubble) {
 		b.start(3)
 		owner := b.owner("k")
-		l := b.others(owner)[0].life.Load().lim
+		l := b.others(owner)[0].limiter()
 		drain(l, "k")
-		if err := owner.life.Load().lim.Reset(context.Background(), "k"); err != nil {
+		if err := owner.limiter().Reset(context.Background(), "k"); err != nil {
 			t.Fatal(err)
 		}
 		owner.die()
-		if d := l.Take(context.Background(), "k", 1); !d.OK {
-			t.Error(d)
-		}
+		wantOK(t, "a take without the owner", l.Take(context.Background(), "k", 1))
 	})
 }
 
@@ -112,14 +107,14 @@ func TestAResetFillsTheShareOfEachNode(t *testing.T) {
 		for _, resetter := range b.hosts {
 			for _, h := range b.hosts {
 				for range 40 {
-					h.life.Load().lim.Take(b.t.Context(), "k", 1)
+					h.limiter().Take(b.t.Context(), "k", 1)
 				}
 			}
-			if err := resetter.life.Load().lim.Reset(b.t.Context(), "k"); err != nil {
+			if err := resetter.limiter().Reset(b.t.Context(), "k"); err != nil {
 				t.Fatal(err)
 			}
 			for _, h := range b.hosts {
-				if d := h.life.Load().lim.Take(b.t.Context(), "k", 3); !d.OK || d.Remaining != 0 {
+				if d := h.limiter().Take(b.t.Context(), "k", 3); !d.OK || d.Remaining != 0 {
 					t.Errorf("%s, after a reset at %s: %v", h.name, resetter.name, d)
 				}
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -28,31 +29,28 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 				key = st.Key
 			}
 		}
-		expect := func(when string, timedOut, unresponsive, canceled uint64) {
+		wantCounts := func(when string, timedOut, unresponsive, canceled uint64) {
 			t.Helper()
 			a := nodes[0].Inspect().Stats().Forward
-			if a.TimedOut != timedOut || a.Unresponsive != unresponsive || a.Canceled != canceled {
-				t.Errorf("%s: %d timed out, %d of unresponsive owners, %d canceled; want %d, %d, %d",
-					when, a.TimedOut, a.Unresponsive, a.Canceled, timedOut, unresponsive, canceled)
-			}
+			expect.Has(t, when, a, expect.Values{"TimedOut": timedOut, "Unresponsive": unresponsive, "Canceled": canceled})
 		}
 		if d := l.Take(t.Context(), key, 1); d.Source != jatah.SourceOwner {
 			t.Errorf("with an owner: %+v", d)
 		}
-		expect("with an owner", 0, 0, 0)
+		wantCounts("with an owner", 0, 0, 0)
 
 		c.Net.Isolate(nodes[1].Addr())
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, cancel)
 		l.Take(ctx, key, 1)
-		expect("when the context has ended", 0, 0, 1)
+		wantCounts("when the context has ended", 0, 0, 1)
 		time.Sleep(100 * time.Millisecond) // the previous forwarded request goes on without its caller
 		before := nodes[0].Inspect().Stats().Forward.TimedOut
 		time.Sleep(time.Second)
 		for range 3 {
 			l.Take(t.Context(), key, 1)
 		}
-		expect("when the owner is known to be unresponsive", before, 3, 1)
+		wantCounts("when the owner is known to be unresponsive", before, 3, 1)
 		if n := nodes[0].Inspect().Stats().Ticks; n.Count == 0 {
 			t.Error("no tick was timed")
 		}

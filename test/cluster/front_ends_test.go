@@ -23,16 +23,9 @@ type frontEnd func(key string) (ok bool)
 
 func openFrontEnds(t *testing.T, node *jatah.Node) map[string]frontEnd {
 	ctx, rate := t.Context(), jatah.Per(100, 5*time.Minute)
-	define := func(l jatah.Limit) *jatah.Limiter {
-		limiter, err := testnode.Define(node, l)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return limiter
-	}
-	api := define(jatah.Limit{Name: "api", Rate: rate})
-	define(jatah.Limit{Name: "site", Rate: jatah.PerMinute(100_000)})
-	child := define(jatah.Limit{Name: "child", Rate: rate, Parent: "site"})
+	api := testnode.Limit(t, node, jatah.Limit{Name: "api", Rate: rate})
+	testnode.Limit(t, node, jatah.Limit{Name: "site", Rate: jatah.PerMinute(100_000)})
+	child := testnode.Limit(t, node, jatah.Limit{Name: "child", Rate: rate, Parent: "site"})
 	throttle, err := internalNode(node).Engine().Throttle(100, 100, 5*time.Minute, false)
 	if err != nil {
 		t.Fatal(err)

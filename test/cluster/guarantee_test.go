@@ -19,6 +19,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
@@ -41,10 +42,10 @@ func reportsDebt(t *testing.T, n *jatah.Node) bool {
 // One tenant sends 5000 requests a second, alone or beside nine that send 50.
 func TestAGreedyTenantStarvesNobody(t *testing.T) {
 	seconds := scale.Pick[int64](3, 20)
-	for _, tenants := range []int64{1, 10} {
+	for _, tenants := range scale.Rows[int64](1, 10, 1) {
 		synctest.Test(t, func(t *testing.T) {
 			c := testnode.StartCluster(t, 3, jatah.Config{Limits: fairLimits(time.Second)})
-			c.Net.Set(simnet.Conditions{DelayMin: time.Millisecond / 2, DelayMax: time.Millisecond / 2})
+			c.SetConditions(simnet.Conditions{DelayMin: time.Millisecond / 2, DelayMax: time.Millisecond / 2})
 			time.Sleep(time.Second)
 			var passed, quiet, denied, waited atomic.Int64
 			var calls sync.WaitGroup
@@ -65,12 +66,10 @@ func TestAGreedyTenantStarvesNobody(t *testing.T) {
 			}
 			calls.Wait()
 			total := 1000 * (1 + seconds)
-			t.Logf("%d passed of %d; of %d quiet requests, %d were denied and %d waited",
-				passed.Load(), total, quiet.Load(), denied.Load(), waited.Load())
-			usesTotal := passed.Load() >= total*98/100 && passed.Load() <= total+100
-			if !usesTotal || denied.Load() > 0 || waited.Load() > quiet.Load()/20 || reportsDebt(t, c.Node(1)) {
-				t.Fail()
-			}
+			expect.InRange(t, "requests that passed", passed.Load(), total*98/100, total+100)
+			expect.Equal(t, "quiet requests that were denied", denied.Load(), 0)
+			expect.InRange(t, "quiet requests that waited", waited.Load(), 0, quiet.Load()/20)
+			expect.Equal(t, "the doctor reports a debt", reportsDebt(t, c.Node(1)), false)
 		})
 	}
 }
@@ -146,7 +145,7 @@ func TestATotalCountsEveryGuaranteedTake(t *testing.T) {
 			takes := []hybrid.Take{{Limit: l, Key: key, Cost: 10}}
 			takes[0].Idempotency = hybrid.NewIdempotency("", "take", "1", takes)
 			if d := l.Engine().BeginAll(t.Context(), takes).Finish(t.Context()); d.Decisions[0].Remaining != int64(990-10*i) {
-				t.Errorf("%s: %v", key, d)
+				t.Errorf("take of %s = %v, want %d left", key, d, 990-10*i)
 			}
 		}
 		borrowed := l.Engine().BeginAll(t.Context(), []hybrid.Take{{Limit: l, Key: "c", Cost: 200}})
@@ -171,8 +170,6 @@ func TestInvalidGuarantees(t *testing.T) {
 		limits := append(fairLimits(time.Second), jatah.Limit{Name: "top", Rate: jatah.PerSecond(1)})
 		change(&limits[0], &limits[1])
 		_, err := jatah.Start(t.Context(), jatah.Config{Limits: limits})
-		if !errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), advice) {
-			t.Errorf("got %v, want an error that says %q", err, advice)
-		}
+		expect.ErrorSays(t, "Start", err, jatah.ErrLimit, advice)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -78,9 +79,7 @@ func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
 		var answers sync.Map
 		repeat := func(n *jatah.Node) {
 			d, id := call.at(n, "a")
-			if !d.OK || d.Err != nil {
-				c.t.Errorf("%+v", d)
-			}
+			wantOK(c.t, "the call at "+n.Name(), d)
 			answer := fmt.Sprint(d.Remaining, d.ResetAfter, id)
 			if first, _ := answers.LoadOrStore("first", answer); first != answer {
 				c.t.Errorf("%s after %s", answer, first)
@@ -111,7 +110,7 @@ func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
 				other := old%3 + 1
 				c.Net.Isolate(testnode.Addr(old))
 				if d, _ := call.at(c.Node(old), "a"); !errors.Is(d.Err, jatah.ErrUnavailable) {
-					c.t.Fatalf("without a backup: %+v", d)
+					c.t.Fatalf("without a backup: got %+v, want ErrUnavailable", d)
 				}
 				time.Sleep(5 * time.Second)
 				c.use(other, 10)
@@ -121,9 +120,8 @@ func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
 				c.Net.Heal()
 				time.Sleep(8 * time.Second)
 				for _, n := range c.Nodes() {
-					if d, _ := call.at(n, "a"); !d.OK || d.Err != nil {
-						c.t.Errorf("%+v", d)
-					}
+					d, _ := call.at(n, "a")
+					wantOK(c.t, "the retry at "+n.Name(), d)
 				}
 				c.want("budget", "k", 110+call.spent, call.reserved)
 			})
@@ -184,9 +182,8 @@ func TestADeniedTakeAllIsGivenBackByItsRetry(t *testing.T) {
 
 		limiterAt(c.Node(holder), "calls").Reset(ctx, key) // the first denial holds nevertheless
 		for _, n := range append(c.Nodes(), c.Nodes()...) {
-			if r := internalNode(n).Idempotent("", "a").TakeAll(ctx, reqs(n)); r.OK || r.Err != nil || len(r.Violated) != 1 {
-				t.Errorf("%+v", r)
-			}
+			expect.Has(t, "the retry at "+n.Name(), internalNode(n).Idempotent("", "a").TakeAll(ctx, reqs(n)),
+				expect.Values{"OK": false, "Err": nil, "Violated": []string{"calls"}})
 			c.want("budget", "k", 0, 0)
 		}
 	})
@@ -200,9 +197,7 @@ func TestAnIdempotencyKeyOfOtherArgumentsCountsNothing(t *testing.T) {
 				[]node.Request{requestAt(n, "budget", "k", 30), requestAt(n, "budget", second, 1)})
 		}
 		takeAll(1, "x")
-		if r := takeAll(2, "y"); !errors.Is(r.Err, hybrid.ErrKeyReused) {
-			t.Errorf("%+v", r)
-		}
+		expect.Is(t, "TakeAll with other arguments", takeAll(2, "y").Err, hybrid.ErrKeyReused)
 		c.want("budget", "k", 30, 0)
 		c.want("budget", "y", 0, 0)
 	})
@@ -233,27 +228,21 @@ func TestAFloodOfIdempotencyKeysLeavesCapacityForOthers(t *testing.T) {
 		if grown := memory() - before; grown < cfg.MaxMemory/32 || grown > cfg.MaxMemory/8 {
 			t.Errorf("%d takes have taken %d bytes", passed, grown)
 		}
-		if d := take(2, "quiet", 0); !d.OK {
-			t.Errorf("another scope: %+v", d)
-		}
+		wantOK(t, "another scope", take(2, "quiet", 0))
 		for i := range 50 {
 			if d := limiterAt(c.Node(3), "budget").Take(context.Background(), fmt.Sprint(i), 1); !d.OK {
-				t.Errorf("a new key without an idempotency key: %+v", d)
+				t.Errorf("a new key without an idempotency key: got %v, want allowed", d)
 			}
 		}
 		time.Sleep(55 * time.Second)
-		if d := take(3, "flood", 0); !d.OK || d.Remaining != 1e6-1 {
-			t.Errorf("the first of the flood: %+v", d)
-		}
+		wantAllowed(t, "the first of the flood", take(3, "flood", 0), 1e6-1)
 		c.want("budget", "k", int64(passed)+1, 0)
 
 		time.Sleep(30 * time.Second)
 		if grown := memory() - before; grown > cfg.MaxMemory/64 {
 			t.Errorf("%d bytes stay", grown)
 		}
-		if d := take(1, "flood", passed); !d.OK {
-			t.Errorf("afterwards: %+v", d)
-		}
+		wantOK(t, "afterwards", take(1, "flood", passed))
 	})
 }
 

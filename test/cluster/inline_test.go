@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -72,10 +72,8 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 		}
 	}
 	for text, want := range wrong {
-		if _, err := spec.Parse(text); !errors.Is(err, jatah.ErrLimit) ||
-			!facts.In(err.Error(), want) {
-			t.Errorf("%q: %v; want %q in the error", text, err, want)
-		}
+		_, err := spec.Parse(text)
+		expect.ErrorSays(t, text, err, jatah.ErrLimit, want)
 	}
 	for name, valid := range map[string]bool{"100/min": false, "0.5/s": false, "1/users": true, "v1/s": true} {
 		if err := (jatah.Limit{Name: name, Rate: jatah.PerSecond(1)}).Validate(); (err == nil) != valid {

@@ -26,10 +26,7 @@ func nodesForKeys(t *testing.T) map[string]*jatah.Limiter {
 			{Name: "split", Rate: jatah.PerHour(1), Burst: 1000, Mode: jatah.Split},
 			{Name: "strict", Rate: jatah.PerHour(1), Burst: 1000, Mode: jatah.Strict},
 		} {
-			x, err := testnode.Define(node, l)
-			if err != nil {
-				t.Fatal(err)
-			}
+			x := testnode.Limit(t, node, l)
 			limiters[name+" "+l.Name] = x
 		}
 	}
@@ -44,7 +41,7 @@ func TestTakeDoesNotKeepTheKey(t *testing.T) {
 		for i := range 100 {
 			buf = append(buf[:0], jatah.Key("tenant", fmt.Sprint(i))...)
 			if d := l.Take(ctx, unsafe.String(&buf[0], len(buf)), int64(1+i)); !d.OK {
-				t.Fatalf("%s: %+v", name, d)
+				t.Fatalf("%s: got %v, want allowed", name, d)
 			}
 		}
 		clear(buf)
@@ -66,7 +63,7 @@ func TestTakeAllocatesNothing(t *testing.T) {
 		key := jatah.Key("tenant", "7")
 		admit := func() {
 			if d := l.Take(ctx, key, 1); !d.OK {
-				t.Fatalf("%s: %+v", name, d)
+				t.Fatalf("%s: got %v, want allowed", name, d)
 			}
 		}
 		admit()
@@ -77,7 +74,7 @@ func TestTakeAllocatesNothing(t *testing.T) {
 		}
 		deny := func() {
 			if d := l.Take(ctx, key, 1); d.OK || d.Err != nil {
-				t.Fatalf("%s: %+v", name, d)
+				t.Fatalf("%s: got %v, want denied", name, d)
 			}
 		}
 		deny()

@@ -102,3 +102,9 @@ func TestCloseWithoutATable(t *testing.T) {
 		})
 	}
 }
+
+// left returns a key's tokens at its owner, plus all escrow.
+func (b *bubble) left(key string) int64 {
+	b.t.Helper()
+	return peek(b.t, b.up()[0].limiter(), key).Remaining
+}

@@ -3,13 +3,12 @@ package clustertest
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -32,7 +31,7 @@ func TestLimitsComeBackAsTheyWereDefined(t *testing.T) {
 		node := testnode.Start(t, jatah.Config{})
 		h, err := testnode.Define(node, l)
 		if err != nil {
-			t.Errorf("%s: %v", l.Name, err)
+			t.Errorf("defining %s: %v", l.Name, err)
 			continue
 		}
 		if got := h.Limit(); !testnode.Equal(got, l) {
@@ -58,9 +57,7 @@ func TestDefinitionsThatCannotBe(t *testing.T) {
 		"two overrides":      {Rate: jatah.PerSecond(1), Overrides: []jatah.Override{{Key: "a"}, {Key: "a"}}},
 	} {
 		l.Name = "api"
-		if err := l.Validate(); !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), want) {
-			t.Errorf("%+v: %v, want it to say %q", l, err, want)
-		}
+		expect.ErrorSays(t, "Validate", l.Validate(), jatah.ErrLimit, want)
 	}
 }
 
@@ -69,24 +66,20 @@ func TestAPlanIsNamedByTheCaller(t *testing.T) {
 	api := testnode.Limit(t, node, jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Burst: 10,
 		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(100), Burst: 100}}})
 	if _, err := api.Plan("gold"); !errors.Is(err, spec.ErrUnknownPlan) {
-		t.Errorf("a plan that does not exist: %v", err)
+		t.Errorf("a plan that does not exist: got %v, want ErrUnknownPlan", err)
 	}
 	pro, err := api.Plan("pro")
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx := context.Background()
-	if d := api.Take(ctx, "u", 10); !d.OK || d.Remaining != 0 {
-		t.Errorf("10 of 10: %+v", d)
-	}
-	if d := pro.Take(ctx, "u", 90); !d.OK || d.Remaining != 0 {
-		t.Errorf("as pro 90 more: %+v", d)
-	}
+	wantAllowed(t, "10 of 10", api.Take(ctx, "u", 10), 0)
+	wantAllowed(t, "as pro 90 more", pro.Take(ctx, "u", 90), 0)
 	ds := node.Batch(ctx, []jatah.Request{{Limiter: pro, Key: "w", Cost: 50},
 		{Key: "w", Cost: 1}, {Limiter: limiterAt(node, "api"), Key: "w", Cost: 1}})
-	if !ds[0].OK || !errors.Is(ds[1].Err, jatah.ErrInvalid) || ds[2].OK {
-		t.Errorf("a batch with plans: %+v", ds)
-	}
+	wantOK(t, "50 as pro in a batch", ds[0])
+	expect.Is(t, "a request without a Limiter", ds[1].Err, jatah.ErrInvalid)
+	expect.Has(t, "one more without the plan", ds[2], expect.Values{"OK": false})
 }
 
 func TestARateOfZeroHasNoBurst(t *testing.T) {
@@ -99,8 +92,6 @@ func TestARateOfZeroHasNoBurst(t *testing.T) {
 		"override":     {Rate: some, Overrides: []jatah.Override{{Key: "k", Rate: never, Burst: 1000}}},
 	} {
 		l.Name = "api"
-		if err := l.Validate(); !errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), "1000/year") {
-			t.Errorf("%s: %v, want advice to use a slow rate", name, err)
-		}
+		expect.ErrorSays(t, name, l.Validate(), jatah.ErrLimit, "1000/year")
 	}
 }

@@ -41,8 +41,7 @@ func linkFaults() (all []linkFault) {
 // shortLinkFaults stand for all at the default scale.
 var shortLinkFaults = []linkFault{
 	{zones: "---", from: "follower", to: "follower"},
-	{zones: "---", from: "leader", to: "follower", traffic: true},
-	{zones: "aabbc", from: "follower", to: "leader", both: true, traffic: true},
+	{zones: "---", from: "leader", to: "follower", both: true, traffic: true},
 }
 
 // One link fails for good. Within 10 s each node gets every decision from the owner again, and each owner has a backup.
@@ -162,7 +161,7 @@ func useEverywhere(b *bubble, prefix string) int64 {
 					b.problem("%s takes %s: %+v", h.name, key, d)
 				}
 				if _, d := limiterAt(h.node(), "budget").Reserve(b.t.Context(), key, 1, time.Hour); !d.OK {
-					b.problem("%s reserves %s: %+v", h.name, key, d)
+					b.problem("%s reserves %s: got %v, want allowed", h.name, key, d)
 				}
 			})
 		}

@@ -28,7 +28,7 @@ func TestExhaustedQuotasFallBackToForwarding(t *testing.T) {
 			for first := range 100 {
 				calls.Go(func() {
 					for i := first; i < keys; i += 100 {
-						if d := b.hosts[(i+shift)%nodes].life.Load().lim.Take(b.t.Context(), b.keys[i], cost); d.OK != want {
+						if d := b.hosts[(i+shift)%nodes].limiter().Take(b.t.Context(), b.keys[i], cost); d.OK != want {
 							b.problem("%s, cost %d: %v", b.keys[i], cost, d)
 						}
 					}
@@ -42,7 +42,7 @@ func TestExhaustedQuotasFallBackToForwarding(t *testing.T) {
 				l, _ := b.hosts[i%nodes].node().Lookup(limit)
 				before := b.now()
 				if d := l.Take(b.t.Context(), fmt.Sprint("fresh-", i), 1); !d.OK {
-					b.problem("%s: a fresh key: %v", limit, d)
+					b.problem("%s: a fresh key: got %v, want allowed", limit, d)
 				}
 				if b.now() > before {
 					waited += 100 / float64(takes)
@@ -79,7 +79,7 @@ func TestAFullStopKeepsUnreportedUsage(t *testing.T) {
 		b.startAll(0)
 		time.Sleep(time.Second)
 		for _, key := range b.keys {
-			if st, err := b.hosts[0].life.Load().lim.Peek(b.t.Context(), key); err != nil || st.Remaining != 70 {
+			if st, err := b.hosts[0].limiter().Peek(b.t.Context(), key); err != nil || st.Remaining != 70 {
 				b.problem("%s has %d tokens, want 70: %v", key, st.Remaining, err)
 			}
 		}
@@ -96,7 +96,7 @@ func TestHeadersOmitAGuessedBalance(t *testing.T) {
 			testnode.Limit(b.t, h.node(), jatah.Limit{Name: "fast", Rate: jatah.PerMinute(5000), Mode: jatah.Hybrid})
 		}
 		for _, key := range []string{"http", "quota", "quota+fast"} {
-			b.owner(key).life.Load().lim.Take(b.t.Context(), key, 400)
+			b.owner(key).limiter().Take(b.t.Context(), key, 400)
 			node := b.others(b.owner(key))[0].node()
 			var front http.Handler = httpapi.New(node, httpapi.Config{})
 			if key != "http" {

@@ -1,11 +1,13 @@
 package clustertest
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -23,28 +25,23 @@ func TestLongestNamesAndKeys(t *testing.T) {
 				for range 10 {
 					for _, h := range b.hosts {
 						for _, key := range b.keys {
-							if d := h.take(key, 1); !d.OK ||
-								d.Source != jatah.SourceLocal && d.Source != jatah.SourceOwner {
-								t.Errorf("%s, %.3s: %+v", h.name, key, d)
+							if d := h.take(key, 1); !d.OK || isFallback(d.Source) {
+								t.Errorf("%s, %.3s: got %v by %v, want allowed without the fallback", h.name, key, d, d.Source)
 							}
 						}
 					}
 					time.Sleep(150 * time.Millisecond)
 				}
 				time.Sleep(10 * time.Second) // unused escrow goes back
-				left := func(least, most int64) {
+				wantUsageKept := func() {
 					t.Helper()
 					for _, h := range b.up() {
 						for _, key := range b.keys {
-							if st, err := h.life.Load().lim.Peek(b.t.Context(), key); err != nil ||
-								st.Remaining < least || st.Remaining > most {
-								t.Errorf("%s, %.3s: %d are left, want %d to %d; %v",
-									h.name, key, st.Remaining, least, most, err)
-							}
+							expect.Equal(t, fmt.Sprintf("tokens of %.3s at %s", key, h.name), peek(b.t, h.limiter(), key).Remaining, 70)
 						}
 					}
 				}
-				left(70, 70)
+				wantUsageKept()
 				for _, h := range b.up() {
 					if s := h.node().Inspect().Stats(); s.Dropped["unsent"]+s.Dropped["malformed"]+s.Overflows > 0 {
 						t.Errorf("%s: %v, %d overflows", h.name, s.Dropped, s.Overflows)
@@ -53,10 +50,10 @@ func TestLongestNamesAndKeys(t *testing.T) {
 				b.hosts[2].leave()
 				b.together(20*time.Second, 2)
 				time.Sleep(3 * time.Second)
-				left(70, 70)
+				wantUsageKept()
 				b.hosts[1].crash()
 				b.together(time.Second, 1)
-				left(70, 70)
+				wantUsageKept()
 			})
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -35,22 +36,24 @@ func TestALossIsReported(t *testing.T) {
 			h.open()
 		}
 	}
-	for _, tt := range []struct {
+	cases := []struct {
 		name                string
 		nodes               int // those after the sixth are stateless
 		event               func(*bubble)
 		disks, lost, logged bool
 	}{
-		{name: "two killed", nodes: 6, event: kill(4, 6), lost: true, logged: true},
-		{name: "two restarted", nodes: 6, event: restart(0, 2, 0), lost: true, logged: true},
-		{name: "a majority restarted", nodes: 5, event: restart(2, 5, 0), lost: true, logged: true},
 		{name: "all seeds restarted", nodes: 3, event: restart(0, 2, 0), lost: true, logged: true},
 		{name: "a rolling restart after a loss", nodes: 5, event: func(b *bubble) { kill(3, 5)(b); roll(b) },
 			lost: true, logged: true},
 		{name: "one killed", nodes: 3, event: kill(0, 1)},
+		{name: "rolling restart", nodes: 3, event: roll},
+		{name: "a majority restarted from files", nodes: 5, disks: true, event: restart(2, 5, 0)},
+		{name: "two return late with files", nodes: 6, disks: true, event: restart(4, 6, 5*time.Second), logged: true},
+		{name: "two killed", nodes: 6, event: kill(4, 6), lost: true, logged: true},
+		{name: "two restarted", nodes: 6, event: restart(0, 2, 0), lost: true, logged: true},
+		{name: "a majority restarted", nodes: 5, event: restart(2, 5, 0), lost: true, logged: true},
 		{name: "one of two killed", nodes: 2, event: kill(0, 1)},
 		{name: "stateless killed", nodes: 8, event: kill(6, 8)},
-		{name: "rolling restart", nodes: 3, event: roll},
 		{name: "scaling", nodes: 3, event: func(b *bubble) {
 			b.add(2)
 			b.hosts[3].open()
@@ -60,9 +63,8 @@ func TestALossIsReported(t *testing.T) {
 			b.hosts[2].leave()
 		}},
 		{name: "all restarted from files", nodes: 3, disks: true, event: restart(0, 3, 0)},
-		{name: "a majority restarted from files", nodes: 5, disks: true, event: restart(2, 5, 0)},
-		{name: "two return late with files", nodes: 6, disks: true, event: restart(4, 6, 5*time.Second), logged: true},
-	} {
+	}
+	for _, tt := range scale.Rows(6, cases...) {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
 			inBubble(t, 1, daily, 0, func(b *bubble) {
@@ -76,7 +78,7 @@ func TestALossIsReported(t *testing.T) {
 				b.start(tt.nodes)
 				b.keys = keyOfEachPartition(b.hosts[0].node())
 				for _, key := range b.keys {
-					b.hosts[0].life.Load().lim.Take(b.t.Context(), key, 10)
+					b.hosts[0].limiter().Take(b.t.Context(), key, 10)
 				}
 				time.Sleep(6 * time.Second)
 				began := time.Now()
@@ -106,10 +108,7 @@ func (b *bubble) checkLoss(wantLoss bool, began time.Time) {
 	first := b.up()[0]
 	want := 0
 	for _, key := range b.keys {
-		st, err := first.life.Load().lim.Peek(b.t.Context(), key)
-		if err != nil {
-			b.t.Fatal(err)
-		}
+		st := peek(b.t, first.limiter(), key)
 		if st.Spent == 0 {
 			want++
 		}

@@ -93,7 +93,7 @@ func BenchmarkTakeNear(b *testing.B) {
 	l := withGrants(b, []string{"u"})
 	ctx := context.Background()
 	if d := l.Take(ctx, "u", 9<<40/10); !d.OK || d.Remaining*5 >= 1<<40 {
-		b.Fatalf("%+v", d)
+		b.Fatalf("got %v, want allowed with less than a fifth left", d)
 	}
 	b.Run("seq", func(b *testing.B) {
 		b.ReportAllocs()

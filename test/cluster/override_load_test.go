@@ -46,9 +46,7 @@ func startOnCall(t *testing.T) *onCall {
 	c := &onCall{t: t, cluster: testnode.StartCluster(t, size, jatah.Config{}),
 		serving: make([]atomic.Pointer[jatah.Node], size),
 		rng:     rand.New(&lockedSource{pcg: rand.NewPCG(scale.FirstSeed(), 0)})}
-	if err := c.cluster.Net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: time.Millisecond}); err != nil {
-		t.Fatal(err)
-	}
+	c.cluster.SetConditions(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: time.Millisecond})
 	for i := range size {
 		c.serve(i, c.cluster.Node(i+1))
 	}
@@ -174,7 +172,7 @@ func (c *onCall) drain(key string) (passed int) {
 func (c *onCall) raise(key string) {
 	reservation, d := limiterAt(c.anyNode(), "daily").Reserve(c.t.Context(), key, 30, 0)
 	if !d.OK {
-		c.t.Fatalf("%s: %v", key, d)
+		c.t.Fatalf("Reserve(%s) = %v, want allowed", key, d)
 	}
 	before := c.drain(key)
 	c.set("daily", jatah.Override{Key: key, Rate: jatah.PerDay(250)})

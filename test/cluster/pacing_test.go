@@ -382,9 +382,11 @@ func (p *pacing) wantRate(rate int64, callers int, leastShare float64) {
 		each[d.caller] += float64(d.cost) / p.span.Seconds()
 		sum += float64(d.cost) / p.span.Seconds()
 	}
-	p.t.Logf("got %.1f tokens/s as %.1f, want %d and at least %.1f each", sum, each, rate, leastShare*want)
-	if sum < 0.95*want || sum > 1.05*want || slices.Min(each) < leastShare*want {
-		p.t.Fail()
+	if sum < 0.95*want || sum > 1.05*want {
+		p.t.Errorf("got %.1f tokens/s, want %d", sum, rate)
+	}
+	if slices.Min(each) < leastShare*want {
+		p.t.Errorf("the callers got %.1f tokens/s, want at least %.1f each", each, leastShare*want)
 	}
 }
 

@@ -9,21 +9,6 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// drain takes single tokens until the limit denies, and returns how many passed.
-func drain(l *jatah.Limiter, key string) (passed int) {
-	for l.Take(context.Background(), key, 1).OK {
-		passed++
-	}
-	return passed
-}
-
-func wantLeft(t *testing.T, l *jatah.Limiter, key string, want int64) {
-	t.Helper()
-	if s, err := l.Peek(t.Context(), key); err != nil || s.Remaining != want {
-		t.Errorf("%s has %d left for %s, want %d; error %v", s.Limit, s.Remaining, key, want, err)
-	}
-}
-
 // takeToCancel makes a plain take, and returns a function that settles it at a cost of 0.
 func takeToCancel(ctx context.Context, l *jatah.Limiter, key string, cost int64) func() jatah.Decision {
 	d, at := l.Take(ctx, key, cost), time.Now()

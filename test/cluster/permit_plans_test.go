@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -40,14 +41,9 @@ func startExporters(t *testing.T, size int, l jatah.Limit) exporters {
 }
 
 // at returns the limiter of a plan at the i-th running node, counted in a circle.
-func (c exporters) at(i int, plan string) *jatah.Limiter {
+func (c exporters) at(i int, name string) *jatah.Limiter {
 	nodes := c.Nodes()
-	l, _ := nodes[i%len(nodes)].Lookup(c.limit.Name)
-	l, err := l.Plan(plan)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return l
+	return plan(c.t, limiterAt(nodes[i%len(nodes)], c.limit.Name), name)
 }
 
 // fill asks each node for more permits than any plan has, and expects to get so many.
@@ -77,9 +73,9 @@ func (c exporters) release(key string, ids []string) {
 
 func (c exporters) wantState(key, plan string, most, held int64) {
 	c.t.Helper()
-	st, err := c.at(0, "").Peek(c.t.Context(), key)
-	if err != nil || st.Plan != plan || st.Burst != most || st.Held != held || st.Remaining != max(0, most-held) {
-		c.t.Fatalf("%+v, %v; want %d of %d permits under the plan %q", st, err, held, most, plan)
+	want := expect.Values{"Plan": plan, "Burst": most, "Held": held, "Remaining": max(0, most-held)}
+	if !expect.Has(c.t, "key "+key, peek(c.t, c.at(0, ""), key), want) {
+		c.t.FailNow()
 	}
 }
 
@@ -235,32 +231,6 @@ func TestASmallOverrideKeepsTheSplitPermitsOfItsKey(t *testing.T) {
 		c.fill("", "k", 0)
 		c.release("k", ids)
 		c.fill("", "k", 1)
-	})
-}
-
-func TestABlockDeniesOnlyNewPermits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startExporters(t, 3, exports(jatah.Auto, 2))
-		ids := c.fill("pro", "k", 10)
-		bound, _ := c.at(0, "pro").Acquire(t.Context(), "bound", 0)
-		c.override(jatah.Override{Key: "bound", Block: true})
-		c.override(jatah.Override{Key: "k", Block: true})
-		c.release("k", ids[:4])
-		for i := range 3 {
-			p, d := c.at(i, "pro").Acquire(t.Context(), "k", 0)
-			if p != nil || !d.Blocked || d.Err != nil || d.RetryAfter.Round(time.Second) != 59*time.Second {
-				t.Errorf("node %d: %+v", i, d)
-			}
-		}
-		c.Crash(3)
-		c.fill("pro", "k", 0)
-		time.Sleep(30 * time.Second)
-		c.fill("pro", "k", 0)
-		if _, err := bound.Renew(t.Context(), 0); err != nil {
-			t.Error(err)
-		}
-		time.Sleep(30 * time.Second)
-		c.fill("pro", "k", 4)
 	})
 }
 

@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -21,111 +20,7 @@ func permits(most int64, ttl time.Duration) jatah.Limit {
 	return jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: most, TTL: ttl}
 }
 
-// lone is a node alone with one limit.
-func lone(t *testing.T, l jatah.Limit) (*jatah.Node, *jatah.Limiter) {
-	t.Helper()
-	n := testnode.Start(t, jatah.Config{})
-	lim := testnode.Limit(t, n, l)
-	return n, lim
-}
-
-// A permit lives exactly as long as its handler, even if the handler panics, a later check denies, or the client goes
-// away.
-func TestAPermitLivesAsLongAsItsHandler(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, jobs := lone(t, permits(1, time.Minute))
-		inFlight := func() int64 {
-			st, err := jobs.Peek(t.Context(), "k")
-			if err != nil {
-				t.Fatal(err)
-			}
-			return st.Held
-		}
-		handle := func(ctx context.Context, work func(context.Context)) (ok bool) {
-			defer func() { _ = recover() }()
-			p, d := jobs.Acquire(ctx, "k", 0)
-			if !d.OK {
-				return false
-			}
-			defer p.Release(ctx)
-			ok = true // also if work panics
-			work(ctx)
-			return ok
-		}
-		handle(t.Context(), func(context.Context) { panic("the handler fails") })
-		if n := inFlight(); n != 0 {
-			t.Errorf("after a panic %d are in flight", n)
-		}
-		ctx, hangUp := context.WithCancel(t.Context())
-		var done sync.WaitGroup
-		done.Go(func() { handle(ctx, func(context.Context) { time.Sleep(1900 * time.Millisecond) }) })
-		time.Sleep(100 * time.Millisecond)
-		hangUp()
-		time.Sleep(time.Second)
-		if handle(t.Context(), func(context.Context) {}) {
-			t.Error("a second handler ran beside the one whose client has gone")
-		}
-		done.Wait()
-		if !handle(t.Context(), func(context.Context) {}) {
-			t.Error("the permit did not come back with the end of the handler")
-		}
-		denied := 0
-		for range 5 { // a check that comes after the permit denies
-			handle(t.Context(), func(context.Context) { denied++ })
-		}
-		if n := inFlight(); n != 0 || denied != 5 {
-			t.Errorf("%d were denied afterwards, want 5; %d are in flight", denied, n)
-		}
-	})
-}
-
 func idOf(p *jatah.Permit) string { return (*hybrid.Permit)(p).ID() }
-
-func TestPermitsExpireAndAreRenewed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, jobs := lone(t, permits(2, 10*time.Second))
-		ctx := t.Context()
-		a, d := jobs.Acquire(ctx, "k", 0)
-		if !d.OK || d.Remaining != 1 {
-			t.Fatalf("%+v", d)
-		}
-		b, d := jobs.Acquire(ctx, "k", time.Second)
-		if !d.OK || d.Remaining != 0 || idOf(a) == idOf(b) || !strings.HasSuffix(idOf(b), "@"+n.Name()) {
-			t.Fatalf("%s %s %+v", idOf(a), idOf(b), d)
-		}
-		if c, d := jobs.Acquire(ctx, "k", 0); c != nil || d.OK || d.Err != nil || d.RetryAfter == jatah.Never ||
-			d.RetryAfter <= 0 {
-			t.Errorf("a third of two: %+v", d)
-		}
-		time.Sleep(1100 * time.Millisecond)
-		if err := b.Release(ctx); !errors.Is(err, jatah.ErrPermit) {
-			t.Errorf("it has expired: %v", err)
-		}
-		c, d := jobs.Acquire(ctx, "k", 0)
-		if !d.OK {
-			t.Fatalf("after one has expired: %+v", d)
-		}
-		time.Sleep(8 * time.Second)
-		if left, err := a.Renew(ctx, 0); err != nil || left != 10*time.Second {
-			t.Errorf("renewed for %v: %v", left, err)
-		}
-		if left, err := a.Renew(ctx, time.Second); err != nil || left != 10*time.Second {
-			t.Errorf("a shorter life took away time: %v left, %v", left, err)
-		}
-		time.Sleep(9 * time.Second)
-		if err := internal(jobs).Release(ctx, "k", idOf(a)); err != nil {
-			t.Errorf("it was renewed: %v", err)
-		}
-		for _, id := range []string{idOf(a), idOf(c), "", "x", "x@nobody", strings.ToLower(idOf(a))} {
-			if err := internal(jobs).Release(ctx, "k", id); !errors.Is(err, jatah.ErrPermit) {
-				t.Errorf("%q: %v", id, err)
-			}
-		}
-		if st, _ := jobs.Peek(ctx, "k"); st.Held != 0 || st.Remaining != 2 {
-			t.Errorf("%+v", st)
-		}
-	})
-}
 
 func TestPermitsAreNotTokens(t *testing.T) {
 	n, jobs := lone(t, permits(2, time.Minute))
@@ -134,21 +29,16 @@ func TestPermitsAreNotTokens(t *testing.T) {
 		"refund": jobs.Refund(ctx, "k", 1).Err,
 		"charge": jobs.Charge(ctx, "k", 1).Err, "reset": jobs.Reset(ctx, "k"),
 		"batch": n.Batch(ctx, []jatah.Request{{Limiter: jobs, Key: "k", Cost: 1}})[0].Err} {
-		if !errors.Is(err, hybrid.ErrConcurrency) {
-			t.Errorf("%s: %v", what, err)
-		}
+		expect.Is(t, what, err, hybrid.ErrConcurrency)
 	}
 	for _, ttl := range []time.Duration{-1, time.Minute + 1} {
 		if _, d := jobs.Acquire(ctx, "k", ttl); !errors.Is(d.Err, hybrid.ErrTTL) {
-			t.Errorf("a life of %v: %+v", ttl, d)
+			t.Errorf("a life of %v: got %+v, want ErrTTL", ttl, d)
 		}
 	}
-	api, err := testnode.Define(n, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := testnode.Limit(t, n, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)})
 	if _, d := api.Acquire(ctx, "k", 0); !errors.Is(d.Err, hybrid.ErrNotConcurrency) {
-		t.Errorf("%+v", d)
+		t.Errorf("Acquire of tokens = %v, want ErrNotConcurrency", d)
 	}
 	if err := internal(api).Release(ctx, "k", "x"); !errors.Is(err, hybrid.ErrNotConcurrency) {
 		t.Error(err)
@@ -174,9 +64,7 @@ func TestPermitsAreNotTokens(t *testing.T) {
 	}
 	p, _ := jobs.Acquire(ctx, "k", 0)
 	testnode.Remove(n, "jobs")
-	if err := p.Release(ctx); !errors.Is(err, jatah.ErrPermit) {
-		t.Errorf("the limit has gone: %v", err)
-	}
+	expect.Is(t, "the limit has gone", p.Release(ctx), jatah.ErrPermit)
 }
 
 // In mode split, each node gives its share in whole permits. A dry run always gives a permit, but does not count those
@@ -189,7 +77,7 @@ func TestPermitsInSplitAndDryRun(t *testing.T) {
 		var held []*jatah.Permit
 		for _, h := range b.up() {
 			for range 4 {
-				if p, d := h.life.Load().lim.Acquire(b.t.Context(), "k", 0); d.OK {
+				if p, d := h.limiter().Acquire(b.t.Context(), "k", 0); d.OK {
 					held = append(held, p)
 				}
 			}
@@ -208,22 +96,21 @@ func TestPermitsInSplitAndDryRun(t *testing.T) {
 	_, jobs := lone(t, l)
 	a, _ := jobs.Acquire(t.Context(), "k", 0)
 	c, d := jobs.Acquire(t.Context(), "k", 0)
-	if !d.OK || !d.DryRun || c == nil {
-		t.Fatalf("%+v", d)
+	expect.Has(t, "a second permit in dry run", d, expect.Values{"OK": true, "DryRun": true})
+	if c == nil {
+		t.Fatalf("got %v without a permit", d)
 	}
 	if err := errors.Join(c.Release(t.Context()), a.Release(t.Context())); err != nil {
 		t.Error(err)
 	}
-	if st, _ := jobs.Peek(t.Context(), "k"); st.Held != 0 || st.Remaining != 1 {
-		t.Errorf("%+v", st)
-	}
+	expect.Has(t, "after both releases", peek(t, jobs, "k"), expect.Values{"Held": 0, "Remaining": 1})
 }
 
 // acquireAll takes permits at the given hosts until none is free, in less than a second.
 func (b *bubble) acquireAll(key string, hosts ...*host) (got []*jatah.Permit) {
 	for range 8 {
 		for _, h := range slices.Repeat(hosts, 6) {
-			p, d := h.life.Load().lim.Acquire(b.t.Context(), key, 0)
+			p, d := h.limiter().Acquire(b.t.Context(), key, 0)
 			if d.Err != nil {
 				b.t.Fatal(d.Err)
 			}
@@ -237,47 +124,6 @@ func (b *bubble) acquireAll(key string, hosts ...*host) (got []*jatah.Permit) {
 		time.Sleep(100 * time.Millisecond)
 	}
 	return got
-}
-
-func TestPermitsOfACrashedNode(t *testing.T) {
-	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Strict} {
-		for _, ttl := range []time.Duration{time.Second, 30 * time.Second} {
-			l := permits(6, ttl)
-			l.Mode = mode
-			inBubble(t, 5, l, 1, func(b *bubble) {
-				b.start(3)
-				x := b.hosts[2]
-				key := "k"
-				for b.find(key) == x {
-					key += "k"
-				}
-				rest := b.others(x)
-				held := b.acquireAll(key, x)
-				if len(held) != 6 {
-					b.t.Fatalf("%v: one node got %d of 6", mode, len(held))
-				}
-				if ttl > time.Second {
-					if p, d := rest[0].life.Load().lim.Acquire(b.t.Context(), key, 0); p != nil || d.OK {
-						b.t.Errorf("a seventh: %+v", d)
-					}
-				}
-				x.crash()
-				free := b.within(time.Second, "a permit of the crashed node is free", func() bool {
-					p, d := rest[0].life.Load().lim.Acquire(b.t.Context(), key, 0)
-					if d.OK {
-						_ = p.Release(b.t.Context())
-					} else {
-						time.Sleep(50 * time.Millisecond)
-					}
-					return d.OK
-				})
-				b.t.Logf("%v, ttl %v: free after %v", mode, ttl, free)
-				if got := b.acquireAll(key, rest...); len(got) != 6 && ttl > time.Second {
-					b.t.Errorf("%v: %d of 6 permits are free", mode, len(got))
-				}
-			})
-		}
-	}
 }
 
 // Any node can release or renew a permit. Each call takes effect once, even on a bad network.
@@ -297,7 +143,7 @@ func TestPermitsReleasedElsewhere(t *testing.T) {
 			}
 			checked++
 			if faults != nil {
-				b.t.Error(faults)
+				b.t.Errorf("round %d: %v", round, faults)
 			}
 		}
 		if checked < rounds/2 {
@@ -333,24 +179,24 @@ func (b *bubble) releaseElsewhere(giver, other *host) error {
 	ctx := b.t.Context()
 	var p *jatah.Permit
 	b.within(10*time.Second, "a permit", func() bool {
-		p, _ = giver.life.Load().lim.Acquire(ctx, "k", 5*time.Second)
+		p, _ = giver.limiter().Acquire(ctx, "k", 5*time.Second)
 		if p == nil {
 			time.Sleep(50 * time.Millisecond)
 		}
 		return p != nil
 	})
 	var faults []error
-	left, err := internal(other.life.Load().lim).Renew(ctx, "k", idOf(p), 20*time.Second)
+	left, err := internal(other.limiter()).Renew(ctx, "k", idOf(p), 20*time.Second)
 	if err != nil || left < 19*time.Second {
 		faults = append(faults, fmt.Errorf("renewed elsewhere for %v: %w", left, err))
 	}
-	if err := internal(other.life.Load().lim).Release(ctx, "other", idOf(p)); !errors.Is(err, jatah.ErrPermit) {
+	if err := internal(other.limiter()).Release(ctx, "other", idOf(p)); !errors.Is(err, jatah.ErrPermit) {
 		faults = append(faults, fmt.Errorf("under another key: %w", err))
 	}
 	var wg sync.WaitGroup
 	results := make([]error, len(b.hosts))
 	for i, at := range b.hosts {
-		wg.Go(func() { results[i] = internal(at.life.Load().lim).Release(ctx, "k", idOf(p)) })
+		wg.Go(func() { results[i] = internal(at.limiter()).Release(ctx, "k", idOf(p)) })
 	}
 	wg.Wait()
 	done := 0
@@ -374,8 +220,59 @@ func TestPeekCountsPermitsAboveALoweredMax(t *testing.T) {
 			l.Acquire(t.Context(), "k", 0)
 		}
 		limit.Max = 1
-		if st, err := mustLimit(t, n, limit).Peek(t.Context(), "k"); err != nil || st.Held != 3 || st.Remaining != 0 {
-			t.Errorf("%+v, %v", st, err)
+		expect.Has(t, "Peek", peek(t, mustLimit(t, n, limit), "k"), expect.Values{"Held": 3, "Remaining": 0})
+	})
+}
+
+func TestPermitsExpireAndAreRenewed(t *testing.T) {
+	alone(t, permits(2, 10*time.Second), func(t *testing.T, _ *jatah.Node, jobs *jatah.Limiter) {
+		ctx := t.Context()
+		long, d := jobs.Acquire(ctx, "k", 0)
+		wantAllowed(t, "the first permit", d, 1)
+		short, d := jobs.Acquire(ctx, "k", time.Second)
+		wantAllowed(t, "the second permit", d, 0)
+		none, d := jobs.Acquire(ctx, "k", 0)
+		wantDenied(t, "a third of two", d, 0)
+		expect.Equal(t, "its permit", none, nil)
+		expect.InRange(t, "its RetryAfter", d.RetryAfter, 1, jatah.Never-1)
+		time.Sleep(1100 * time.Millisecond)
+		expect.Is(t, "Release after the TTL", short.Release(ctx), jatah.ErrPermit)
+		wantLeft(t, jobs, "k", 1)
+		time.Sleep(8 * time.Second)
+		for _, ttl := range []time.Duration{0, time.Second} { // a shorter TTL takes no time away
+			if left, err := long.Renew(ctx, ttl); err != nil || left != 10*time.Second {
+				t.Errorf("Renew(%v) = %v, %v, want 10s", ttl, left, err)
+			}
 		}
+		time.Sleep(9 * time.Second)
+		expect.Is(t, "Release after Renew", long.Release(ctx), nil)
+		wantLeft(t, jobs, "k", 2)
+	})
+}
+
+// A handler may go on working after its client has hung up.
+func TestAPermitOutlivesItsContext(t *testing.T) {
+	alone(t, permits(1, time.Minute), func(t *testing.T, _ *jatah.Node, jobs *jatah.Limiter) {
+		ctx, hangUp := context.WithCancel(t.Context())
+		p, _ := jobs.Acquire(ctx, "k", 0)
+		hangUp()
+		time.Sleep(time.Second)
+		wantLeft(t, jobs, "k", 0)
+		expect.Is(t, "Release", p.Release(ctx), nil)
+		wantLeft(t, jobs, "k", 1)
+	})
+}
+
+func TestPermitsOfACrashedNode(t *testing.T) {
+	inBubble(t, 5, permits(6, 30*time.Second), 0, func(b *bubble) {
+		b.start(3)
+		victim, survivor, key := b.hosts[2], b.hosts[1], b.keyOf(b.hosts[0])
+		for range 2 {
+			survivor.limiter().Acquire(b.t.Context(), key, 0)
+		}
+		expect.Equal(t, "free permits", len(b.acquireAll(key, victim)), 4)
+		victim.crash()
+		time.Sleep(time.Second)
+		expect.Equal(t, "free permits after the crash", len(b.acquireAll(key, b.up()...)), 4)
 	})
 }

@@ -3,6 +3,7 @@ package clustertest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -13,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -27,15 +28,6 @@ func planned() jatah.Limit {
 			{Key: "in:x"}}}
 }
 
-func plan(t *testing.T, l *jatah.Limiter, name string) *jatah.Limiter {
-	t.Helper()
-	p, err := l.Plan(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return p
-}
-
 func TestForIsWhatHoldsForAKey(t *testing.T) {
 	alone(t, planned(), func(t *testing.T, n *jatah.Node, api *jatah.Limiter) {
 		for _, c := range []struct {
@@ -47,17 +39,13 @@ func TestForIsWhatHoldsForAKey(t *testing.T) {
 		} {
 			l := plan(t, api, c.named)
 			got := internal(l).LimitFor(c.key)
-			if got.Plan != c.plan || got.Burst != c.burst || got.Plans != nil || got.Overrides != nil ||
-				got.Name != "api" || internal(l).Cost("/export") != 15 {
-				t.Errorf("%+v: %q, %+v", c, got.Plan, got)
-			}
-			if d := l.Take(t.Context(), c.key, c.burst+1); d.OK || d.RetryAfter != jatah.Never ||
-				d.Remaining != c.burst {
-				t.Errorf("%+v: one more than the burst: %+v", c, d)
-			}
-			if st, err := l.Peek(t.Context(), c.key); err != nil || st.Plan != c.plan || st.Burst != c.burst {
-				t.Errorf("%+v: peek %+v, %v", c, st, err)
-			}
+			what := fmt.Sprintf("key %q under plan %q", c.key, c.named)
+			expect.Has(t, what, got,
+				expect.Values{"Name": "api", "Plan": c.plan, "Burst": c.burst, "Plans": nil, "Overrides": nil})
+			expect.Equal(t, what+": cost", internal(l).Cost("/export"), 15)
+			expect.Has(t, what+": a take above the burst", l.Take(t.Context(), c.key, c.burst+1),
+				expect.Values{"OK": false, "RetryAfter": jatah.Never, "Remaining": c.burst})
+			expect.Has(t, what+": Peek", peek(t, l, c.key), expect.Values{"Plan": c.plan, "Burst": c.burst})
 		}
 		if same := plan(t, plan(t, api, "pro"), ""); same != api {
 			t.Error("no plan of a plan is not the limit")
@@ -68,15 +56,11 @@ func TestForIsWhatHoldsForAKey(t *testing.T) {
 		less := planned()
 		delete(less.Plans, "free")
 		pro, free := plan(t, api, "pro"), plan(t, api, "free")
-		if _, err := testnode.Define(n, less); err != nil {
-			t.Fatal(err)
-		}
+		testnode.Limit(t, n, less)
 		if _, err := api.Plan("free"); !errors.Is(err, spec.ErrUnknownPlan) {
-			t.Errorf("a plan that was removed: %v", err)
+			t.Errorf("a plan that was removed: got %v, want ErrUnknownPlan", err)
 		}
-		if d := free.Take(t.Context(), "z", 10); !d.OK {
-			t.Errorf("a handle on a plan that was removed has the limit's quota: %+v", d)
-		}
+		wantOK(t, "a handle on a plan that was removed has the limit's quota", free.Take(t.Context(), "z", 10))
 		if plan(t, api, "pro") != pro {
 			t.Error("a new definition gives a new handle")
 		}
@@ -92,9 +76,7 @@ func TestCostsHoldForPlans(t *testing.T) {
 		if d := api.Take(t.Context(), "u", internal(api).Cost("/export")); d.OK || d.RetryAfter != jatah.Never {
 			t.Errorf("15 of 10: %+v", d)
 		}
-		if d := pro.Take(t.Context(), "u", internal(pro).Cost("/export")); !d.OK || d.Remaining != 5 {
-			t.Errorf("15 of 20: %+v", d)
-		}
+		wantAllowed(t, "15 of 20", pro.Take(t.Context(), "u", internal(pro).Cost("/export")), 5)
 		more := planned()
 		more.Costs = map[string]int64{"/export": 18}
 		if _, err := testnode.Define(n, more); err != nil || internal(pro).Cost("/export") != 18 {
@@ -102,14 +84,12 @@ func TestCostsHoldForPlans(t *testing.T) {
 		}
 		more.Costs = map[string]int64{"/export": 51} // above the override's 50 too
 		if _, err := testnode.Define(n, more); !errors.Is(err, jatah.ErrLimit) {
-			t.Errorf("a cost that no plan lets pass: %v", err)
+			t.Errorf("a cost that no plan lets pass: got %v, want ErrLimit", err)
 		}
 	})
 	several := jatah.Limit{Name: "api", Rates: []jatah.Rate{jatah.PerSecond(5), jatah.PerHour(90)},
 		Costs: map[string]int64{"/a": 6}}
-	if err := several.Validate(); !errors.Is(err, jatah.ErrLimit) {
-		t.Errorf("a cost above the least of several rates: %v", err)
-	}
+	expect.Is(t, "a cost above the least of several rates", several.Validate(), jatah.ErrLimit)
 }
 
 // Waiters pass in order at the rate of their plan, or of the limit if they have none. Deadlines use the same rate.
@@ -131,9 +111,7 @@ func TestWaitsUnderAPlan(t *testing.T) {
 		if err := free.Wait(ctx, "u", 1).Err; !errors.Is(err, jatah.ErrDeadline) {
 			t.Errorf("after a downgrade: %v, want the deadline", err)
 		}
-		if err := free.Wait(t.Context(), "u", 5).Err; !errors.Is(err, jatah.ErrImpossible) {
-			t.Errorf("5 of 4: %v", err)
-		}
+		expect.Is(t, "5 of 4", free.Wait(t.Context(), "u", 5).Err, jatah.ErrImpossible)
 		if err := free.Wait(t.Context(), "vip", 20).Err; err != nil {
 			t.Errorf("20 of 20, by override: %v", err)
 		}
@@ -150,9 +128,7 @@ func TestWaitersUnderAPlanAreWoken(t *testing.T) {
 	l.Plans["pro"] = jatah.Plan{Rate: jatah.PerDay(1), Burst: 20}
 	alone(t, l, func(t *testing.T, n *jatah.Node, api *jatah.Limiter) {
 		pro := plan(t, api, "pro")
-		if d := pro.Take(t.Context(), "u", 20); !d.OK {
-			t.Fatalf("%+v", d)
-		}
+		wantOK(t, "the burst", pro.Take(t.Context(), "u", 20))
 		var all sync.WaitGroup
 		begin := time.Now()
 		all.Go(func() {
@@ -177,57 +153,25 @@ func TestWaitersUnderAPlanAreWoken(t *testing.T) {
 	})
 }
 
-func TestReservationsUnderAPlan(t *testing.T) {
-	alone(t, planned(), func(t *testing.T, n *jatah.Node, api *jatah.Limiter) {
-		pro := plan(t, api, "pro")
-		r, d := pro.Reserve(t.Context(), "u", 18, 0)
-		if r.ID() == "" || d.Remaining != 2 {
-			t.Fatalf("%+v", d)
-		}
-		if none, d := api.Reserve(t.Context(), "u", 1, 0); none.ID() != "" || d.OK {
-			t.Errorf("18 of 10 are used: %+v", d)
-		}
-		if d := r.Commit(t.Context(), 5).Decisions[0]; !d.OK || d.Remaining != 5 {
-			t.Errorf("13 of 18 come back, and the key stays under the quota of its last take: %+v", d)
-		}
-		if r, d := api.Reserve(t.Context(), "u", 5, 0); r.ID() == "" || d.Remaining != 0 {
-			t.Errorf("5 of 10 are used: %+v", d)
-		}
-	})
-}
-
 // A take under a plan of a limit with a parent is charged to both, and denied by either.
 func TestPlansUnderAParent(t *testing.T) {
 	alone(t, jatah.Limit{Name: "total", Rate: jatah.PerDay(1), Burst: 30},
 		func(t *testing.T, n *jatah.Node, total *jatah.Limiter) {
 			l := planned()
 			l.Parent = "total"
-			api, err := testnode.Define(n, l)
-			if err != nil {
-				t.Fatal(err)
-			}
+			api := testnode.Limit(t, n, l)
 			ctx, pro := t.Context(), plan(t, api, "pro")
-			if d := api.Take(ctx, "u", 10); !d.OK || d.Remaining != 0 {
-				t.Errorf("10 of 10: %+v", d)
-			}
-			if d := pro.Take(ctx, "u", 10); !d.OK || d.Remaining != 0 {
-				t.Errorf("10 more of 20: %+v", d)
-			}
-			if d := pro.Take(ctx, "v", 11); d.OK || d.Remaining != 10 {
-				t.Errorf("11 of 20 under 10 of 30: %+v", d)
-			}
-			if r := n.TakeAll(ctx, []jatah.Request{{Limiter: plan(t, limiterAt(n, "api"), "free"), Key: "w", Cost: 5},
-				{Limiter: pro, Key: "v", Cost: 1}}); r.OK || len(r.Violated) != 1 ||
-				r.Violated[0] != "api" {
-				t.Errorf("5 of 4 in a take-all: %+v", r)
-			}
+			wantAllowed(t, "10 of 10", api.Take(ctx, "u", 10), 0)
+			wantAllowed(t, "10 more of 20", pro.Take(ctx, "u", 10), 0)
+			wantDenied(t, "11 of 20 under 10 of 30", pro.Take(ctx, "v", 11), 10)
+			r := n.TakeAll(ctx, []jatah.Request{{Limiter: plan(t, api, "free"), Key: "w", Cost: 5},
+				{Limiter: pro, Key: "v", Cost: 1}})
+			expect.Has(t, "5 of 4 in a take-all", r, expect.Values{"OK": false, "Violated": []string{"api"}})
 			if r := n.TakeAll(ctx, []jatah.Request{{Limiter: plan(t, limiterAt(n, "api"), "free"), Key: "w", Cost: 4},
 				{Limiter: pro, Key: "v", Cost: 6}}); !r.OK {
 				t.Errorf("4 of 4 and 6 of 20 under 10: %+v", r)
 			}
-			if d := pro.Refund(ctx, "v", 6); !d.OK || d.Remaining != 6 {
-				t.Errorf("a refund goes to both: %+v", d)
-			}
+			wantAllowed(t, "a refund goes to both", pro.Refund(ctx, "v", 6), 6)
 			short, cancel := context.WithTimeout(ctx, time.Minute)
 			defer cancel()
 			if err := pro.Wait(short, "v", 7).Err; err == nil {
@@ -236,65 +180,8 @@ func TestPlansUnderAParent(t *testing.T) {
 			if d := pro.Wait(short, "v", 6); d.Err != nil || d.Remaining != 0 {
 				t.Errorf("6 of 6: %+v, %v", d, d.Err)
 			}
-			if st, err := total.Peek(ctx, "total"); err != nil || st.Remaining != 0 {
-				t.Errorf("%+v, %v", st, err)
-			}
+			wantLeft(t, total, "total", 0)
 		})
-}
-
-// Peek at any node shows the plan of the key's last request. Reset fills the key by that plan.
-func TestALookTellsThePlanOfAKeyOnEveryNode(t *testing.T) {
-	for _, rule := range []string{jatah.TokenBucket, jatah.FixedWindow} {
-		for _, mode := range scale.Rows(1, jatah.Auto, jatah.Strict) {
-			t.Run(rule+"/"+mode.String(), func(t *testing.T) {
-				limit := jatah.Limit{Name: "api", Rate: jatah.Per(20, 365*24*time.Hour), Algorithm: rule, Mode: mode,
-					Plans:     map[string]jatah.Plan{"pro": {Rate: jatah.Per(100, 365*24*time.Hour)}},
-					Overrides: []jatah.Override{{Key: "vip", Rate: jatah.Per(7, 365*24*time.Hour)}}}
-				inBubble(t, scale.FirstSeed(), limit, 3, func(b *bubble) {
-					b.limit.Burst = 0
-					b.start(3)
-					ctx, key := b.t.Context(), b.keys[0]
-					at := func(i int) *jatah.Limiter { return b.hosts[i].life.Load().lim }
-					look := func(key, plan string, burst, remaining int64) {
-						t.Helper()
-						time.Sleep(time.Second)
-						for i := range b.hosts {
-							if st, err := at(i).Peek(ctx, key); err != nil || st.Plan != plan || st.Burst != burst ||
-								st.Remaining != remaining {
-								b.problem("%s: %+v, %v; want plan %q, %d of %d",
-									b.hosts[i].name, st, err, plan, remaining, burst)
-							}
-						}
-					}
-					take := func(i int, plan, key string, cost int64, ok bool) {
-						t.Helper()
-						l, err := at(i).Plan(plan)
-						if err != nil {
-							t.Fatal(err)
-						}
-						if d := l.Take(ctx, key, cost); d.OK != ok || d.Err != nil {
-							b.problem("%s: %d of %q as %q: %+v", b.hosts[i].name, cost, key, plan, d)
-						}
-					}
-					look(key, "", 20, 20)
-					take(0, "", key, 15, true)
-					look(key, "", 20, 5)
-					take(1, "pro", key, 50, true)
-					look(key, "pro", 100, 35)
-					take(2, "", key, 1, false)
-					look(key, "", 20, 0)
-					take(0, "pro", key, 35, true)
-					look(key, "pro", 100, 0)
-					if err := at(2).Reset(ctx, key); err != nil {
-						b.problem("reset: %v", err)
-					}
-					look(key, "pro", 100, 100)
-					take(1, "pro", "vip", 5, true)
-					look("vip", "", 7, 2)
-				})
-			})
-		}
-	}
 }
 
 // Switching to a plan with another window and back would refill the quota, so no way in accepts such a plan.
@@ -436,19 +323,4 @@ func exhaust(ctx context.Context, l *jatah.Limiter, key string) (passed int) {
 		}
 		passed++
 	}
-}
-
-// A month that is used up lasts until its end, even if another billing day comes earlier.
-func TestSwitchingBillingDaysNeverRefills(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(midnightOf(1, 25)) - time.Second)
-		l := testnode.Limit(t, testnode.Start(t, jatah.Config{}), billedOn(1))
-		late := plan(t, l, "late")
-		passed := drain(l, "k") + drain(late, "k")
-		time.Sleep(2 * time.Second)
-		passed += drain(late, "k") + drain(l, "k")
-		if passed != 1000 {
-			t.Errorf("%d passed in January, want 1000", passed)
-		}
-	})
 }

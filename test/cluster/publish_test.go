@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -10,7 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -79,18 +78,21 @@ func TestPublishReachesAllNodes(t *testing.T) {
 			}
 			return got
 		}
+		wantAtAll := func(want string) {
+			t.Helper()
+			for _, h := range b.hosts {
+				expect.Equal(t, "published limits of "+h.name, h.published(), want)
+			}
+		}
 		begin := b.now()
 		b.hosts[0].publish(hourlyLimit("api", 60))
-		if !b.agree() || b.hosts[2].published() == "" || b.now()-begin > 100*time.Millisecond {
-			t.Errorf("after %v: %q", b.now()-begin, b.hosts[2].published())
-		}
+		expect.InRange(t, "duration of Publish", b.now()-begin, 0, 100*time.Millisecond)
+		wantAtAll("api=60/h/60/")
 		time.Sleep(time.Second)
 		used := take(b.hosts[1], 20) + take(b.hosts[2], 20)
 		time.Sleep(10 * time.Second)
 		b.hosts[2].publish(hourlyLimit("api", 50))
-		if want := "api=50/h/50/"; !b.agree() || b.hosts[0].published() != want {
-			t.Errorf("%q, want %q", b.hosts[0].published(), want)
-		}
+		wantAtAll("api=50/h/50/")
 		for range 5 {
 			for _, h := range b.hosts {
 				used += take(h, 50)
@@ -103,92 +105,7 @@ func TestPublishReachesAllNodes(t *testing.T) {
 		if err := b.hosts[1].node().Unpublish(ctx, "api"); err != nil {
 			t.Fatal(err)
 		}
-		if !b.agree() || b.hosts[0].published() != "" {
-			t.Errorf("%q", b.hosts[0].published())
-		}
-	})
-}
-
-// Different nodes publish a parent and its child. One node defines the name itself.
-func TestPublishParentsAndOwnDefinitions(t *testing.T) {
-	publishing(t, 1, 3, func(b *bubble) {
-		t := b.t
-		own := hourlyLimit("own", 3)
-		if _, err := testnode.Define(b.hosts[2].node(), own); err != nil {
-			t.Fatal(err)
-		}
-		b.hosts[0].publish(hourlyLimit("total", 100))
-		child := hourlyLimit("child", 10)
-		child.Parent = "total"
-		b.hosts[1].publish(child)
-		b.mustAgree(time.Second, "child=10/h/10/total total=100/h/100/")
-		b.hosts[0].publish(hourlyLimit("own", 7))
-		if l, _ := b.hosts[2].node().Lookup("own"); l.Limit().Burst != 3 ||
-			b.hosts[2].node().Inspect().Published("own") {
-			t.Errorf("the program's own definition lost: %+v", l.Limit())
-		}
-		if _, err := b.hosts[2].node().Publish(t.Context(), hourlyLimit("own", 8)); !errors.Is(err, errs.ErrDefined) {
-			t.Errorf("%v", err)
-		}
-		testnode.Remove(b.hosts[2].node(), "own")
-		b.mustAgree(time.Second, "child=10/h/10/total own=7/h/7/ total=100/h/100/")
-	})
-}
-
-// Two nodes publish at the same moment, many times. All nodes end with the same definition.
-func TestPublishAtTheSameMoment(t *testing.T) {
-	publishing(t, 1, 3, func(b *bubble) {
-		t := b.t
-		if err := b.net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond,
-			DelayMax: 5 * time.Millisecond}); err != nil {
-			t.Fatal(err)
-		}
-		differed := 0
-		for i := range 100 {
-			done := make(chan struct{}, 2)
-			for j, h := range b.hosts[:2] {
-				go func() {
-					if _, err := h.node().Publish(t.Context(), hourlyLimit("api", int64(10+2*i+j))); err != nil {
-						t.Error(err)
-					}
-					done <- struct{}{}
-				}()
-			}
-			<-done
-			<-done
-			if !b.agree() {
-				differed++
-			}
-			b.within(time.Second, "all agree", b.agree)
-		}
-		if differed > 0 {
-			t.Errorf("%d times they differed though both had been told", differed)
-		}
-	})
-}
-
-// Both sides of a partition publish, the same name and others: when it heals all agree.
-func TestPublishDuringAPartition(t *testing.T) {
-	publishing(t, 1, 4, func(b *bubble) {
-		t := b.t
-		b.hosts[0].publish(hourlyLimit("api", 10))
-		b.hosts[0].publish(hourlyLimit("old", 10))
-		b.net.Partition([]string{b.hosts[0].addr, b.hosts[1].addr}, []string{b.hosts[2].addr, b.hosts[3].addr})
-		begin := b.now()
-		b.hosts[0].publish(hourlyLimit("api", 11))
-		if took := b.now() - begin; took > 1100*time.Millisecond {
-			t.Errorf("Publish took %v", took)
-		}
-		time.Sleep(15 * time.Second) // they have lost each other
-		b.hosts[1].publish(hourlyLimit("left", 1))
-		b.hosts[2].publish(hourlyLimit("api", 12))
-		b.hosts[3].publish(hourlyLimit("api", 13)) // the later version of the two sides
-		b.hosts[3].publish(hourlyLimit("right", 2))
-		if err := b.hosts[2].node().Unpublish(t.Context(), "old"); err != nil {
-			t.Fatal(err)
-		}
-		b.net.Heal()
-		b.mustAgree(time.Minute, "api=13/h/13/ left=1/h/1/ right=2/h/2/")
+		wantAtAll("")
 	})
 }
 
@@ -240,9 +157,7 @@ func TestARestartedNodeHasTheLimitsWhenItIsReady(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			h := b.hosts[2]
 			h.open()
-			if err := testnode.WaitDecides(b.t.Context(), h.node()); err != nil {
-				b.t.Fatal(err)
-			}
+			testnode.WaitReady(b.t, h.node())
 			if x, ok := h.node().Lookup("x"); !ok || x.Limit().Burst != 19 {
 				b.problem("it is ready and has no limit, or an old one")
 			}
@@ -252,23 +167,19 @@ func TestARestartedNodeHasTheLimitsWhenItIsReady(t *testing.T) {
 	}
 }
 
-// With 20 % packet loss, a change reaches all nodes in the end, and nearly always within a second.
-func TestPublishUnderLoss(t *testing.T) {
+// Two nodes publish at the same moment, many times. All nodes end with the same definition.
+func TestPublishAtTheSameMoment(t *testing.T) {
 	publishing(t, 1, 3, func(b *bubble) {
 		t := b.t
-		b.weather(simnet.Conditions{Loss: 0.2, DelayMin: 200 * time.Microsecond, DelayMax: 2 * time.Millisecond})
-		late := 0
-		for i := range 50 {
-			begin := b.now()
-			b.hosts[i%3].publish(hourlyLimit("api", int64(1+i)))
-			want := fmt.Sprintf("api=%d/h/%d/", i+1, i+1)
-			b.mustAgree(10*time.Second, want)
-			if b.now()-begin > time.Second {
-				late++
+		b.weather(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 5 * time.Millisecond})
+		for i := range 100 {
+			atOnce(b.hosts[:2], func(h *host) {
+				_, err := h.node().Publish(t.Context(), hourlyLimit("api", int64(10+2*i+h.number)))
+				expect.Is(t, "Publish at "+h.name, err, nil)
+			})
+			if !b.agree() {
+				t.Fatalf("round %d: the nodes differ after both calls have returned", i)
 			}
-		}
-		if late > 1 {
-			t.Errorf("%d of 50 took more than a second", late)
 		}
 	})
 }

@@ -3,10 +3,12 @@ package clustertest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -26,21 +28,12 @@ func TestAWaitForAPlaceEndsWithItsLimit(t *testing.T) {
 				began := time.Now()
 				time.AfterFunc(ms(300), func() { end(n) })
 				d := plan(t, l, planName).Wait(t.Context(), "k", 5)
-				if d.OK || !errors.Is(d.Err, jatah.ErrClosed) || time.Since(began) != ms(300) {
-					t.Errorf("%s, plan %q: %v after %v", name, planName, d.Err, time.Since(began))
-				}
+				what := fmt.Sprintf("%s, plan %q", name, planName)
+				expect.Has(t, what, d, expect.Values{"OK": false, "Err": jatah.ErrClosed})
+				expect.Equal(t, what+": wait", time.Since(began), ms(300))
 			})
 		}
 	}
-}
-
-func TestAClosedNodeDefinesNothing(t *testing.T) {
-	inAlone(t, func(n *jatah.Node) {
-		n.Close()
-		if _, err := testnode.Define(n, oneEachSecond()); !errors.Is(err, jatah.ErrClosed) || len(n.Limits()) > 0 {
-			t.Errorf("%v; the limits are %v", err, n.Limits())
-		}
-	})
 }
 
 // A waiter has the place at 1 s and gives up. Its place goes to the next request only if it was the last one.

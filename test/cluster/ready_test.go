@@ -1,13 +1,9 @@
 package clustertest
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,8 +12,10 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -76,24 +74,6 @@ func TestTheNextNodeMayCrashOnceARestartedNodeIsReady(t *testing.T) {
 	})
 }
 
-// syncBuffer collects the lines of a log.
-type syncBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *syncBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *syncBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
-
 // n2 has too little memory to be the backup of n1's keys.
 func TestReadinessWaitsForBackupsForAMinuteAtMost(t *testing.T) {
 	t.Parallel()
@@ -104,8 +84,8 @@ func TestReadinessWaitsForBackupsForAMinuteAtMost(t *testing.T) {
 		owner := c.Start(1, cfg)
 		takeOnce(t, owner, 30_000)
 
-		var log syncBuffer
-		cfg.Node, cfg.MaxMemory, cfg.Logger = "n2", 8<<20, slog.New(slog.NewTextHandler(&log, nil))
+		var log testlog.Log
+		cfg.Node, cfg.MaxMemory, cfg.Logger = "n2", 8<<20, log.Logger()
 		cfg.Transport = testnode.Transport(t, c.Net, testnode.Addr(2))
 		began := time.Now()
 		joiner, err := jatah.Start(t.Context(), cfg)
@@ -115,10 +95,7 @@ func TestReadinessWaitsForBackupsForAMinuteAtMost(t *testing.T) {
 		defer joiner.Close()
 
 		time.Sleep(59 * time.Second)
-		err = joiner.Ready()
-		if !errors.Is(err, errs.ErrNotReady) || !facts.In(err.Error(), "backups ... n1 has ... under-replicated") {
-			t.Errorf("after 59 s, Ready returns %v", err)
-		}
+		expect.ErrorSays(t, "Ready after 59 s", joiner.Ready(), errs.ErrNotReady, "backups ... n1 has ... under-replicated")
 		if got := takeOnce(t, joiner, 20); got != 20 {
 			t.Errorf("the node has allowed %d of 20 requests while it waits", got)
 		}
@@ -150,9 +127,7 @@ func TestAReadyNodeStaysReadyWhenItsBackupsStopAnswering(t *testing.T) {
 			t.Error("the isolated node has no under-replicated partitions")
 		}
 		for _, n := range c.Nodes() {
-			if err := n.Ready(); err != nil {
-				t.Errorf("%s: %v", n.Name(), err)
-			}
+			expect.Is(t, "Ready at "+n.Name(), n.Ready(), nil)
 		}
 		c.Net.Reconnect(testnode.Addr(3))
 		time.Sleep(10 * time.Second)

@@ -16,13 +16,13 @@ func TestADenialLeavesNoEscrowOfAWindowUnused(t *testing.T) {
 		b.weather(simnet.Conditions{})
 		owner, holder := b.hosts[0], b.hosts[1]
 		key := b.keyOf(owner)
-		take := func(h *host, cost int64) bool { return h.life.Load().lim.Take(b.t.Context(), key, cost).OK }
+		take := func(h *host, cost int64) bool { return h.limiter().Take(b.t.Context(), key, cost).OK }
 		time.Sleep(time.Second - b.now()%time.Second)
 		take(owner, 60)
 		for range 5 {
 			take(holder, 1)
 		}
-		if st, _ := owner.life.Load().lim.Peek(b.t.Context(), key); st.Outstanding == 0 || take(owner, 50) {
+		if st, _ := owner.limiter().Peek(b.t.Context(), key); st.Outstanding == 0 || take(owner, 50) {
 			b.t.Fatalf("%+v: want escrow at another node, and no capacity for 50 tokens", st)
 		}
 		time.Sleep(40 * time.Millisecond)
@@ -43,7 +43,7 @@ func TestALargeDenialHoldsBackNoSmallRequest(t *testing.T) {
 		b.weather(simnet.Conditions{})
 		time.Sleep(time.Second)
 		owner, holder, key := b.hosts[0], b.hosts[1], b.keyOf(b.hosts[0])
-		take := func(h *host, cost int64) bool { return h.life.Load().lim.Take(b.t.Context(), key, cost).OK }
+		take := func(h *host, cost int64) bool { return h.limiter().Take(b.t.Context(), key, cost).OK }
 		for range 6 {
 			take(holder, 1)
 		}

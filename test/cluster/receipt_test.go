@@ -1,15 +1,16 @@
 package clustertest
 
 import (
-	"errors"
-	"github.com/jatah-io/jatah/internal/node"
 	"math"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/node"
+
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -33,9 +34,7 @@ func TestSettleRejectsBadInputAndChangesNothing(t *testing.T) {
 			"negative actual": {receiptOf("k", 20, d), math.MinInt64},
 		} {
 			got := internal(child).Settle(t.Context(), c.receipt, c.actual, 0)
-			if got.OK || !errors.Is(got.Err, jatah.ErrInvalid) {
-				t.Errorf("%s: %+v", name, got)
-			}
+			expect.Has(t, name, got, expect.Values{"OK": false, "Err": jatah.ErrInvalid})
 		}
 		wantLeft(t, child, "k", 80)
 		wantLeft(t, parent, "parent", 80)
@@ -62,9 +61,7 @@ func TestAResultThatIsNotOKHasNothingToSettle(t *testing.T) {
 			"wrong":  {Key: "k", Cost: 1},
 		} {
 			result := internalNode(n).TakeAll(t.Context(), []node.Request{{Limiter: internal(api), Key: "k", Cost: 20}, second})
-			if d := internal(api).Settle(t.Context(), result.Receipt(0), 0, 0); !errors.Is(d.Err, jatah.ErrInvalid) {
-				t.Errorf("%s: %+v", name, d)
-			}
+			expect.Is(t, name, internal(api).Settle(t.Context(), result.Receipt(0), 0, 0).Err, jatah.ErrInvalid)
 		}
 		wantLeft(t, api, "k", 50)
 	})
@@ -75,27 +72,21 @@ func TestADetachedPermitIsKnownByItsID(t *testing.T) {
 		ctx := t.Context()
 		jobs := mustLimit(t, n, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
 		tokens := mustLimit(t, n, slowBucket("tokens", ""))
-		want := func(call string, got, want error) {
-			t.Helper()
-			if !errors.Is(got, want) {
-				t.Errorf("%s: %v, want %v", call, got, want)
-			}
-		}
 		_, d := internal(jobs).AcquireDetached(ctx, "", 0)
-		want("acquire without a key", d.Err, jatah.ErrInvalid)
+		expect.Is(t, "acquire without a key", d.Err, jatah.ErrInvalid)
 		permit, _ := internal(jobs).AcquireDetached(ctx, "k", 0)
 
 		_, err := internal(jobs).Renew(ctx, "k", permit.ID(), time.Hour)
-		want("renew beyond the TTL", err, jatah.ErrInvalid)
+		expect.Is(t, "renew beyond the TTL", err, jatah.ErrInvalid)
 		_, err = internal(jobs).Renew(ctx, "k", permit.ID(), 0)
-		want("renew", err, nil)
+		expect.Is(t, "renew", err, nil)
 
-		want("release under another key", internal(jobs).Release(ctx, "other", permit.ID()), jatah.ErrPermit)
-		want("release without an ID", internal(jobs).Release(ctx, "k", ""), jatah.ErrPermit)
-		want("release without a key", internal(jobs).Release(ctx, "", permit.ID()), jatah.ErrInvalid)
-		want("release of tokens", internal(tokens).Release(ctx, "k", permit.ID()), jatah.ErrInvalid)
-		want("release", internal(jobs).Release(ctx, "k", permit.ID()), nil)
-		want("second release", internal(jobs).Release(ctx, "k", permit.ID()), jatah.ErrPermit)
+		expect.Is(t, "release under another key", internal(jobs).Release(ctx, "other", permit.ID()), jatah.ErrPermit)
+		expect.Is(t, "release without an ID", internal(jobs).Release(ctx, "k", ""), jatah.ErrPermit)
+		expect.Is(t, "release without a key", internal(jobs).Release(ctx, "", permit.ID()), jatah.ErrInvalid)
+		expect.Is(t, "release of tokens", internal(tokens).Release(ctx, "k", permit.ID()), jatah.ErrInvalid)
+		expect.Is(t, "release", internal(jobs).Release(ctx, "k", permit.ID()), nil)
+		expect.Is(t, "second release", internal(jobs).Release(ctx, "k", permit.ID()), jatah.ErrPermit)
 	})
 }
 

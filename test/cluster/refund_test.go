@@ -5,21 +5,12 @@ import (
 	"errors"
 	"math"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
-
-// withCapacity runs f with a node alone that has capacity for so many keys.
-func withCapacity(t *testing.T, keys int, f func(node *jatah.Node)) {
-	synctest.Test(t, func(t *testing.T) {
-		node := testnode.Start(t, jatah.Config{MaxKeys: keys})
-		f(node)
-	})
-}
 
 // waysToFill make the key "k" full.
 var waysToFill = map[string]func(*testing.T, *jatah.Limiter){
@@ -29,34 +20,32 @@ var waysToFill = map[string]func(*testing.T, *jatah.Limiter){
 
 func TestAKeyThatIsMadeFullLeavesItsCapacityAtOnce(t *testing.T) {
 	for way, fill := range waysToFill {
-		withCapacity(t, 1, func(node *jatah.Node) {
+		inAloneWith(t, jatah.Config{MaxKeys: 1}, func(node *jatah.Node) {
 			l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10)})
 			l.Take(t.Context(), "k", 10)
 			if d := l.Take(t.Context(), "new", 1); !errors.Is(d.Err, jatah.ErrOverflow) {
-				t.Fatalf("without capacity: %v", d)
+				t.Fatalf("without capacity: got %v, want ErrOverflow", d)
 			}
 			fill(t, l)
 			if d := l.Take(t.Context(), "new", 1); !d.OK {
-				t.Errorf("after a %s: %v", way, d)
+				t.Errorf("after a %s: got %v, want allowed", way, d)
 			}
 		})
 	}
 }
 
 func TestDeniedTakesOfOneInstantKeepNoPlaceInTheQueueOfTheParent(t *testing.T) {
-	withCapacity(t, 2, func(node *jatah.Node) {
+	inAloneWith(t, jatah.Config{MaxKeys: 2}, func(node *jatah.Node) {
 		parent := mustLimit(t, node,
 			jatah.Limit{Name: "all", Rate: jatah.PerHour(1), Algorithm: jatah.LeakyBucket, Queue: 50})
 		child := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10), Parent: "all"})
 		child.Take(t.Context(), "k", 1)
 		for _, key := range []string{"a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "l", "m"} {
 			if d := child.Take(t.Context(), key, 1); !errors.Is(d.Err, jatah.ErrOverflow) {
-				t.Fatalf("without capacity: %v", d)
+				t.Fatalf("without capacity: got %v, want ErrOverflow", d)
 			}
 		}
-		if d := parent.Take(t.Context(), "all", 1); d.Delay != time.Hour {
-			t.Errorf("the second request in the queue: %v", d)
-		}
+		expect.Equal(t, "the second request in the queue: Delay", parent.Take(t.Context(), "all", 1).Delay, time.Hour)
 	})
 }
 
@@ -94,9 +83,7 @@ func TestCancelOfARequestThatHasDepartedFreesNoOtherPlace(t *testing.T) {
 		l.Take(t.Context(), "k", 1) // departs after 1 s
 		time.Sleep(1600 * time.Millisecond)
 		first.Cancel(t.Context())
-		if d := l.Take(t.Context(), "k", 1); d.Delay != 400*time.Millisecond {
-			t.Errorf("the third request: %v", d)
-		}
+		expect.Equal(t, "the third request: Delay", l.Take(t.Context(), "k", 1).Delay, 400*time.Millisecond)
 	})
 }
 
@@ -111,12 +98,12 @@ func TestAGrantDoesNotCountAfterTheKeyWasMadeFull(t *testing.T) {
 			b.start(3)
 			for range 50 {
 				for _, h := range b.hosts {
-					h.life.Load().lim.Take(ctx, "k", 1)
+					h.limiter().Take(ctx, "k", 1)
 				}
 			}
-			fill(b.hosts[0].life.Load().lim)
+			fill(b.hosts[0].limiter())
 			for _, h := range b.hosts { // a look reports the escrow of its node
-				if st, err := h.life.Load().lim.Peek(ctx, "k"); err != nil || st.Remaining != limit.Burst {
+				if st, err := h.limiter().Peek(ctx, "k"); err != nil || st.Remaining != limit.Burst {
 					t.Errorf("after a %s, %s sees %d tokens; error %v", way, h.name, st.Remaining, err)
 				}
 			}

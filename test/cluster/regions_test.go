@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -38,15 +39,8 @@ func startRegions(t *testing.T, interval time.Duration) regions {
 
 // setDistance sets the time of a packet between two nodes, and lets the nodes measure it.
 func (r regions) setDistance(oneWay time.Duration) {
-	if err := r.Net.Set(simnet.Conditions{DelayMin: oneWay, DelayMax: oneWay + oneWay/10}); err != nil {
-		r.t.Fatal(err)
-	}
+	r.SetConditions(simnet.Conditions{DelayMin: oneWay, DelayMax: oneWay + oneWay/10})
 	time.Sleep(3 * time.Second)
-}
-
-func (r regions) limiter(host int, limit string) *jatah.Limiter {
-	l, _ := r.Node(host).Lookup(limit)
-	return l
 }
 
 // admitted sends n requests, one after each gap, to the hosts in turn. No request may end in the fallback.
@@ -55,12 +49,11 @@ func (r regions) admitted(limit, key string, n int, gap time.Duration, hosts ...
 	var ok, fellBack atomic.Int64
 	for i := range n {
 		requests.Go(func() {
-			d := r.limiter(hosts[i%len(hosts)], limit).Take(r.t.Context(), key, 1)
+			d := limiterAt(r.Node(hosts[i%len(hosts)]), limit).Take(r.t.Context(), key, 1)
 			if d.OK {
 				ok.Add(1)
 			}
-			byFallback := d.Source != jatah.SourceLocal && d.Source != jatah.SourceOwner
-			if d.Err != nil || byFallback {
+			if d.Err != nil || isFallback(d.Source) {
 				fellBack.Add(1)
 			}
 		})
@@ -76,11 +69,7 @@ func (r regions) admitted(limit, key string, n int, gap time.Duration, hosts ...
 // play lets some users of each kind call at the same time.
 func (r regions) play() {
 	var users sync.WaitGroup
-	want := func(what string, got, least, most int64) {
-		if got < least || got > most {
-			r.t.Errorf("%s: %d requests passed, want %d to %d", what, got, least, most)
-		}
-	}
+	want := func(what string, got, least, most int64) { expect.InRange(r.t, "passed of "+what, got, least, most) }
 	for i := range 6 {
 		key, home := fmt.Sprint("user", i), 1+i%regionCount
 		users.Go(func() {
@@ -89,7 +78,7 @@ func (r regions) play() {
 		users.Go(func() {
 			// All nodes hold allowances when the owner comes to the second half.
 			want("a quota", r.admitted("daily", key, 60, 25*time.Millisecond, 1, 2, 3), 40, 40)
-			if err := r.limiter(home, "daily").Reset(r.t.Context(), key); err != nil {
+			if err := limiterAt(r.Node(home), "daily").Reset(r.t.Context(), key); err != nil {
 				r.t.Error(err)
 			}
 			want("a quota after a reset", r.admitted("daily", key, 60, 0, 1, 2, 3), 40, 40)
@@ -131,7 +120,7 @@ func TestRegionsKeepThePromises(t *testing.T) {
 
 // waitForStalledOwner returns how long a request at n1 waits for n2 when that has just stalled.
 func (r regions) waitForStalledOwner() time.Duration {
-	l := r.limiter(1, "strict")
+	l := limiterAt(r.Node(1), "strict")
 	for i := range 100 {
 		state, err := l.Peek(r.t.Context(), fmt.Sprint("key", i))
 		if err != nil || state.Owner != "n2" {

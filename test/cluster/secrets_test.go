@@ -12,6 +12,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -26,8 +28,8 @@ func (b *bubble) calm(what string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for src, n := range b.bySource {
-		if src != jatah.SourceLocal && src != jatah.SourceOwner && n > 0 {
-			b.t.Errorf("seed %d: %s: %d of %d decisions by %v", b.seed, what, n, b.offered, src)
+		if isFallback(src) {
+			b.t.Errorf("seed %d: %s: %d of %d decisions by %v, want none", b.seed, what, n, b.offered, src)
 		}
 	}
 }
@@ -37,12 +39,12 @@ func (b *bubble) calm(what string) {
 func TestSecretsChangeUnderLoad(t *testing.T) {
 	t.Parallel()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 40}
-	inBubble(t, 1, limit, 20, func(b *bubble) {
+	inBubble(t, 1, limit, scale.Pick(5, 20), func(b *bubble) {
 		old, next := secretOf('a'), secretOf('b')
 		b.tune = func(c *jatah.Config) { c.Secret = old }
 		b.start(5)
 		b.generate()
-		b.offer(2000)
+		b.offer(100 * float64(len(b.keys)))
 		time.Sleep(2 * time.Second)
 		for _, list := range [][][]byte{{old, next}, {next, old}, {next}} {
 			for _, h := range b.hosts {
@@ -55,9 +57,9 @@ func TestSecretsChangeUnderLoad(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		b.calm("changing secrets")
 		for _, h := range b.hosts {
-			if s := h.node().Inspect().Stats(); s.Dropped["foreign"] != 0 || s.Members != 5 || s.MembersFailed != 0 {
-				t.Errorf("%s: %+v, %d members", h.name, s.Dropped, s.Members)
-			}
+			s := h.node().Inspect().Stats()
+			expect.Has(t, h.name, s, expect.Values{"Members": 5, "MembersFailed": 0})
+			expect.Equal(t, "foreign packets at "+h.name, s.Dropped["foreign"], 0)
 			// Gossip may miss a node. The next exchange of the whole state then tells it.
 			stale := func(m inspect.MemberInfo) bool {
 				return !slices.Equal(m.Secrets, []string{cluster.Fingerprint(next)})
@@ -82,16 +84,12 @@ func TestSetSecretsRejectsWhatItCannotBecome(t *testing.T) {
 	inBubble(t, 1, slow(10, jatah.Auto, jatah.FallbackShare), 1, func(b *bubble) {
 		b.add(1)
 		n := b.hosts[0].open().node
-		if err := n.SetSecrets(secretOf('a')); !errors.Is(err, jatah.ErrConfig) {
-			t.Errorf("of a node without any: %v", err)
-		}
+		expect.Is(t, "of a node without any", n.SetSecrets(secretOf('a')), jatah.ErrConfig)
 		alone := testnode.Open(b.t, jatah.Config{Node: "alone"})
-		if err := alone.SetSecrets(secretOf('a')); !errors.Is(err, jatah.ErrConfig) {
-			t.Errorf("of a node alone: %v", err)
-		}
+		expect.Is(t, "of a node alone", alone.SetSecrets(secretOf('a')), jatah.ErrConfig)
 		if _, err := jatah.Start(context.Background(), jatah.Config{Node: "x", Bind: "127.0.0.1:0",
 			ExtraSecrets: [][]byte{secretOf('a')}}); !errors.Is(err, jatah.ErrConfig) {
-			t.Errorf("ExtraSecrets without Secret: %v", err)
+			t.Errorf("ExtraSecrets without Secret: got %v, want ErrConfig", err)
 		}
 	})
 }
@@ -103,18 +101,16 @@ func TestPlacementDependsOnTheSecret(t *testing.T) {
 			b.tune = func(c *jatah.Config) { c.Secret = secret }
 			b.start(3)
 			for i := range 60 {
-				st, err := b.hosts[0].life.Load().lim.Peek(context.Background(), fmt.Sprint(i))
-				if err != nil {
-					t.Fatal(err)
-				}
+				st := peek(b.t, b.hosts[0].limiter(), fmt.Sprint(i))
 				list = append(list, st.Owner)
 			}
 		})
 		return list
 	}
 	none, a, again, other := owners(nil), owners(secretOf('a')), owners(secretOf('a')), owners(secretOf('b'))
-	if slices.Equal(none, a) || slices.Equal(a, other) || !slices.Equal(a, again) {
-		t.Errorf("%v\n%v\n%v\n%v", none, a, again, other)
+	expect.Equal(t, "owners under the same secret", again, a)
+	if slices.Equal(none, a) || slices.Equal(a, other) {
+		t.Errorf("owners without a secret and under two secrets should differ:\n%v\n%v\n%v", none, a, other)
 	}
 }
 
@@ -132,14 +128,14 @@ func TestStateIsReadUnderAnotherSeed(t *testing.T) {
 			b.tune = func(c *jatah.Config) { c.Secret, c.StateDir = secret, dirs[c.Node] }
 			b.startAll(0)
 			for i := range keys {
-				lim := b.hosts[i%3].life.Load().lim
+				lim := b.hosts[i%3].limiter()
 				st, err := lim.Peek(context.Background(), fmt.Sprint(i))
 				if want := int64(50 - round*each); err != nil || st.Remaining != want {
 					t.Errorf("round %d, key %d: %+v, %v; want %d left", round+1, i, st, err, want)
 				}
 				for range each {
 					if d := lim.Take(context.Background(), fmt.Sprint(i), 1); !d.OK {
-						t.Errorf("round %d, key %d: %+v", round+1, i, d)
+						t.Errorf("round %d, key %d: got %v, want allowed", round+1, i, d)
 					}
 				}
 			}

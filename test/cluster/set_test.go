@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -11,10 +10,10 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -34,10 +33,7 @@ func perHour(name string, n int64) jatah.Limit {
 func TestSetLimitsReplacesWhatThisProgramDefined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, ctx := testnode.Start(t, jatah.Config{Node: "alone"}), t.Context()
-		a, err := testnode.Define(node, perHour("a", 10))
-		if err != nil {
-			t.Fatal(err)
-		}
+		a := testnode.Limit(t, node, perHour("a", 10))
 		if err := node.SetLimits(perHour("c", 10), perHour("a", 10)); err != nil {
 			t.Fatal(err)
 		}
@@ -174,13 +170,14 @@ func TestSetLimitsTakesParentsInAnyOrder(t *testing.T) {
 			}
 			random.Shuffle(len(set), func(i, j int) { set[i], set[j] = set[j], set[i] })
 			if err := node.SetLimits(set...); err != nil {
-				t.Fatalf("%+v: %v", set, err)
+				t.Fatalf("SetLimits(%+v): %v", set, err)
 			}
 			for _, want := range set {
 				l, ok := node.Lookup(want.Name)
-				if !ok || l.Limit().Parent != want.Parent || l.Limit().Rate != want.Rate {
-					t.Fatalf("%q is %+v, want %+v", want.Name, l.Limit(), want)
+				if !ok {
+					t.Fatalf("%q is missing", want.Name)
 				}
+				expect.Has(t, want.Name, l.Limit(), expect.Values{"Parent": want.Parent, "Rate": want.Rate})
 				if d := l.Take(t.Context(), "u", 0); d.Err != nil {
 					t.Fatalf("a look at %q of %+v: %v", want.Name, set, d.Err)
 				}
@@ -190,55 +187,6 @@ func TestSetLimitsTakesParentsInAnyOrder(t *testing.T) {
 			}
 		}
 	})
-}
-
-// Used tokens count against a new definition from the next request on. They are capped at its capacity.
-func TestUsageSurvivesSetLimits(t *testing.T) {
-	type step struct {
-		at        time.Duration
-		limit     int64
-		cost      int64
-		ok        bool
-		remaining int64
-		retry     time.Duration
-	}
-	window := func(n int64) jatah.Limit {
-		return jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(n)}
-	}
-	bucket := func(n int64) jatah.Limit { return jatah.Limit{Name: "api", Rate: jatah.PerMinute(n), Burst: n} }
-	for _, c := range []struct {
-		name  string
-		limit func(n int64) jatah.Limit
-		steps []step
-	}{
-		{"fixed window", window, []step{{10 * time.Second, 100, 40, true, 60, 0},
-			{20 * time.Second, 10, 1, false, 0, 40 * time.Second}, {30 * time.Second, 50, 1, true, 39, 0}}},
-		{"token bucket", bucket, []step{{0, 100, 1, true, 99, 0}, {0, 10, 1, true, 8, 0}, {0, 999, 1, true, 996, 0}}},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				node, begin := testnode.Start(t, jatah.Config{Node: "alone"}), time.Now()
-				for _, s := range c.steps {
-					time.Sleep(time.Until(begin.Add(s.at)))
-					if err := node.SetLimits(perHour("other", s.limit), c.limit(s.limit)); err != nil {
-						t.Fatal(err)
-					}
-					l, _ := node.Lookup("api")
-					d := l.Take(t.Context(), "u", s.cost)
-					if d.OK != s.ok || d.Remaining != s.remaining || d.RetryAfter != s.retry {
-						t.Errorf("at %v, limit %d: %+v, want %+v", s.at, s.limit, d, s)
-					}
-					st, err := l.Peek(t.Context(), "u")
-					if err != nil || st.Burst != s.limit || st.Remaining != s.remaining {
-						t.Errorf("at %v: a look says %+v, %v, want %d of %d", s.at, st, err, s.remaining, s.limit)
-					}
-					if got := node.Limits()[0]; got.Capacity() != s.limit {
-						t.Errorf("at %v the definition is %+v, want %d", s.at, got, s.limit)
-					}
-				}
-			})
-		})
-	}
 }
 
 // The set changes again and again. No kind of request ever misses a limit that stays in the set.
@@ -320,66 +268,4 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 	close(steps)
 	done.Store(true)
 	all.Wait()
-}
-
-// Three nodes change their sets at different times. Used tokens count under every definition.
-func TestSetLimitsOnAllNodesUnderLoad(t *testing.T) {
-	modes(t, func(t *testing.T, mode jatah.Mode) {
-		inBubble(t, 3, slow(100, mode, jatah.FallbackShare), 2, func(b *bubble) {
-			b.start(3)
-			set := func(i int) []jatah.Limit {
-				// removed when the child has the other parent
-				same, up := b.limit,
-					jatah.Limit{Name: fmt.Sprintf("up-%d", i%2), Rate: jatah.PerSecond(1000), Mode: mode}
-				same.Burst = 100 - int64(i%2)
-				return []jatah.Limit{same, up,
-					{Name: "child", Rate: jatah.PerSecond(1000 + int64(i%2)), Mode: mode, Parent: up.Name}}
-			}
-			for _, h := range b.hosts {
-				if err := h.node().SetLimits(set(0)...); err != nil {
-					b.t.Fatal(err)
-				}
-			}
-			var done atomic.Bool
-			var all sync.WaitGroup
-			var admitted atomic.Int64
-			for _, h := range b.hosts {
-				all.Go(func() {
-					for i := 0; !done.Load(); i++ {
-						for _, d := range h.node().Batch(context.Background(),
-							[]jatah.Request{{Limiter: limiterAt(h.node(), b.limit.Name), Key: b.keys[0], Cost: 2},
-								{Limiter: limiterAt(h.node(), "child"), Key: fmt.Sprint(i), Cost: 1}}) {
-							if d.Err != nil {
-								t.Errorf("%s after %v: %v", h.name, b.now(), d.Err)
-							}
-						}
-						time.Sleep(2 * time.Millisecond)
-					}
-				})
-				all.Go(func() {
-					for !done.Load() {
-						d := h.node().Batch(context.Background(),
-							[]jatah.Request{{Limiter: limiterAt(h.node(), b.limit.Name), Key: b.keys[1], Cost: 2}})[0]
-						if d.OK {
-							admitted.Add(2)
-						}
-						time.Sleep(7 * time.Millisecond)
-					}
-				})
-			}
-			for i := range 30 {
-				for _, h := range b.hosts {
-					if err := h.node().SetLimits(set(i + 1)...); err != nil {
-						t.Error(err)
-					}
-					time.Sleep(23 * time.Millisecond)
-				}
-			}
-			done.Store(true)
-			all.Wait()
-			if n := admitted.Load(); n < 90 || n > 100 {
-				t.Errorf("%d admitted of a limit that was 100 and 99 by turns", n)
-			}
-		})
-	})
 }

@@ -49,7 +49,7 @@ func TestThreeNodes(t *testing.T) {
 	for _, n := range nodes {
 		for start := time.Now(); len(n.Inspect().Info().Members) != 3 || n.Ready() != nil; {
 			if time.Since(start) > gossipTime {
-				t.Fatalf("%s: %+v", n.Name(), n.Inspect().Info())
+				t.Fatalf("%s: got %+v, want a ready node with three members", n.Name(), n.Inspect().Info())
 			}
 			time.Sleep(10 * time.Millisecond)
 		}

@@ -21,11 +21,9 @@ func TestLimitLeavesSplitWithAnotherAlgorithm(t *testing.T) {
 		}
 		for _, next := range []jatah.Limit{slow(30, jatah.Auto, jatah.FallbackShare), first,
 			slow(30, jatah.Strict, jatah.FallbackShare)} {
-			if _, err := testnode.Define(l.node, next); err != nil {
-				b.t.Fatal(err)
-			}
+			testnode.Limit(b.t, l.node, next)
 			if d := l.lim.Take(b.t.Context(), b.keys[0], 1); !d.OK {
-				b.t.Errorf("in mode %v: %+v", next.Mode, d)
+				b.t.Errorf("in mode %v: got %v, want allowed", next.Mode, d)
 			}
 		}
 	})

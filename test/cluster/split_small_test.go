@@ -2,13 +2,13 @@ package clustertest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestSplitServesItsRateWithFewerTokensThanNodes(t *testing.T) {
@@ -22,7 +22,7 @@ func TestSplitServesItsRateWithFewerTokensThanNodes(t *testing.T) {
 			}
 			for turn := range 60 {
 				if d := take(turn); !d.OK {
-					t.Fatalf("%s, request %d within the limit: %v", name, turn, d)
+					t.Fatalf("%s, request %d within the limit: got %v, want allowed", name, turn, d)
 				}
 				if take(turn + 1).OK {
 					t.Fatalf("%s, request %d: two have passed at once, with a burst of 1", name, turn)
@@ -38,7 +38,7 @@ func TestSplitHasSharesAgainWhenNodesLeave(t *testing.T) {
 		b.start(3)
 		for nodes, want := range []jatah.Source{jatah.SourceOwner, jatah.SourceLocal} {
 			for _, h := range b.up() {
-				if d := h.life.Load().lim.Take(context.Background(), fmt.Sprint(nodes, h.name), 1); !d.OK || d.Source != want {
+				if d := h.limiter().Take(context.Background(), fmt.Sprint(nodes, h.name), 1); !d.OK || d.Source != want {
 					t.Errorf("%s of %d nodes: %v by %v, want %v", h.name, len(b.up()), d, d.Source, want)
 				}
 			}
@@ -53,7 +53,7 @@ func TestSplitGivesFewerPermitsThanNodesAtEachNode(t *testing.T) {
 		func(b *bubble) {
 			b.start(3)
 			for _, h := range b.hosts {
-				p, d := h.life.Load().lim.Acquire(context.Background(), "k", 0)
+				p, d := h.limiter().Acquire(context.Background(), "k", 0)
 				if err := p.Release(context.Background()); !d.OK || err != nil {
 					t.Errorf("%s: %v, release: %v", h.name, d, err)
 				}
@@ -64,13 +64,11 @@ func TestSplitGivesFewerPermitsThanNodesAtEachNode(t *testing.T) {
 func TestSplitSaysWhyACostWithinTheBurstNeverPasses(t *testing.T) {
 	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Mode: jatah.Split}, 0, func(b *bubble) {
 		b.start(3)
-		l := b.hosts[0].life.Load().lim
+		l := b.hosts[0].limiter()
 		if d := l.Take(context.Background(), "k", 5); d.RetryAfter != jatah.Never || !strings.Contains(d.String(), "share") {
-			t.Error(d)
+			t.Errorf("got %v, want a permanent denial that names the share", d)
 		}
 		err := l.Wait(context.Background(), "k", 5).Err
-		if !errors.Is(err, jatah.ErrImpossible) || !strings.Contains(err.Error(), "share") {
-			t.Error(err)
-		}
+		expect.ErrorSays(t, "Wait", err, jatah.ErrImpossible, "share")
 	})
 }

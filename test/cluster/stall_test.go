@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
@@ -47,7 +48,7 @@ func playStalls(t *testing.T, size int, isLeader bool, stalls []time.Duration) {
 	c := testnode.StartCluster(t, size, jatah.Config{Limits: append(slices.Clone(pageLimits),
 		jatah.Limit{Name: "parent", Rate: jatah.PerSecond(1000)},
 		jatah.Limit{Name: "quota", Rate: jatah.Per(stallQuota, 365*24*time.Hour)})})
-	c.Net.Set(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+	c.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
 	var names []string
 	for _, n := range c.Nodes() {
 		names = append(names, n.Name())
@@ -93,14 +94,9 @@ func playStalls(t *testing.T, size int, isLeader bool, stalls []time.Duration) {
 
 		time.Sleep(time.Second)
 		quota, _ := others[0].Lookup("quota")
-		st, err := quota.Peek(t.Context(), greedy)
 		got := passed.Load()
-		t.Logf("stall of %v: %d of a quota of %d passed", stall, got, stallQuota)
-		withinBound := got >= stallQuota && got <= 2*stallQuota
-		if err != nil || st.Spent != got || !withinBound {
-			t.Errorf("stall of %v: %d of a quota of %d passed, and %d are charged (%v)", stall, got, stallQuota,
-				st.Spent, err)
-		}
+		expect.InRange(t, fmt.Sprint("passed in a stall of ", stall), got, stallQuota, 2*stallQuota)
+		expect.Equal(t, fmt.Sprint("charged after a stall of ", stall), peek(t, quota, greedy).Spent, got)
 	}
 }
 

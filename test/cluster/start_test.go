@@ -19,7 +19,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -91,9 +91,7 @@ func TestOnlyMostOfTheExpectedFoundACluster(t *testing.T) {
 		first.open()
 		time.Sleep(6 * time.Second)
 		first.wantUnavailable()
-		if err := first.node().Ready(); !errors.Is(err, errs.ErrNotReady) || !facts.In(err.Error(), "1 of ... 3") {
-			t.Errorf("one of three says %v", err)
-		}
+		expect.ErrorSays(t, "Ready at one of three", first.node().Ready(), errs.ErrNotReady, "1 of ... 3")
 		for _, h := range b.hosts[1:] {
 			h.open()
 			b.leased(2*time.Second, b.up()...)

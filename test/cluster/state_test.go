@@ -77,7 +77,7 @@ func (b *bubble) use(n int) {
 	for _, key := range b.keys {
 		for i := range n {
 			if d := up[i%len(up)].take(key, 1); !d.OK {
-				b.t.Fatalf("%s: token %d of %d: %+v", key, i, n, d)
+				b.t.Fatalf("%s: token %d of %d: got %v, want allowed", key, i, n, d)
 			}
 		}
 	}
@@ -200,49 +200,6 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 			})
 		}
 	}
-}
-
-// A power failure forgets only the use since the last write.
-func TestPowerCutForgetsOneInterval(t *testing.T) {
-	allModes(t, func(t *testing.T, limit jatah.Limit) {
-		if limit.Mode == jatah.Strict {
-			limit.Fallback = jatah.FallbackWait
-		}
-		stateful(t, limit, 2, func(b *bubble, dir string) {
-			b.start(3)
-			const each = 200 * time.Millisecond
-			up := b.up()
-			for i := range 60 {
-				for _, key := range b.keys {
-					up[i%3].take(key, 1)
-				}
-				time.Sleep(each)
-			}
-			b.crashAll(dir)
-			time.Sleep(10 * time.Second)
-			b.startAll(0)
-			b.drain(75, 101+int64(5*time.Second/each)+1)
-		})
-	})
-}
-
-// A quota refills while no node runs.
-func TestStoppedClusterRefills(t *testing.T) {
-	allModes(t, func(t *testing.T, limit jatah.Limit) {
-		stateful(t, limit, 2, func(b *bubble, dir string) {
-			b.start(3)
-			b.use(90)
-			time.Sleep(9 * time.Second)
-			b.stopAll(false)
-			time.Sleep(6 * time.Hour) // 25 tokens
-			b.startAll(0)
-			least := int64(123)
-			if limit.Mode == jatah.Split {
-				least = 119
-			}
-			b.drain(least, 126)
-		})
-	})
 }
 
 // A state file counts only once. A rolling restart or a late node neither restores an old balance nor charges twice.

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -57,7 +57,7 @@ func TestLosingStatelessNodesLosesNoQuota(t *testing.T) {
 			want -= 100
 			for i, key := range b.keys {
 				instances := b.up()[3:]
-				d := instances[i%len(instances)].life.Load().lim.Take(b.t.Context(), key, 100)
+				d := instances[i%len(instances)].limiter().Take(b.t.Context(), key, 100)
 				if d.Source != jatah.SourceOwner || d.Remaining != want {
 					b.t.Fatalf("after %s, %s: got %v from %v, want %d left at the owner", after, key, d, d.Source, want)
 				}
@@ -123,7 +123,7 @@ func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 		expect := func(h *host, key string, want int) {
 			b.t.Helper()
 			got := 0
-			for h.life.Load().lim.Take(b.t.Context(), key, 1).OK {
+			for h.limiter().Take(b.t.Context(), key, 1).OK {
 				got++
 			}
 			if got != want {
@@ -220,8 +220,6 @@ func TestAStatelessNodeNeedsSeedsAndNoStateDir(t *testing.T) {
 		"StateDir": {Stateless: true, Bind: "127.0.0.1:0", Join: []string{"127.0.0.1:1"}, StateDir: t.TempDir()},
 	} {
 		_, err := jatah.Start(t.Context(), cfg)
-		if !errors.Is(err, jatah.ErrConfig) || !strings.Contains(err.Error(), setting) {
-			t.Errorf("got %v, want ErrConfig about %s", err, setting)
-		}
+		expect.ErrorSays(t, "Start", err, jatah.ErrConfig, setting)
 	}
 }

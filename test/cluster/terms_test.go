@@ -6,6 +6,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -29,15 +30,15 @@ func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 				t.Errorf("%s: other terms at the second time", requests[i].key)
 			}
 		}
-		if first[0] != internal(api).LimitFor("w") || first[1] != internal(api).LimitFor("vip") || first[0] == first[1] ||
-			first[2] == first[3] {
-			t.Error("keys with the same quota have the same terms, and others have others")
+		if first[0] != internal(api).LimitFor("w") || first[1] != internal(api).LimitFor("vip") {
+			t.Error("keys with the same quota have different terms")
+		}
+		if first[0] == first[1] || first[2] == first[3] {
+			t.Error("keys with different quotas have the same terms")
 		}
 		changed := func(what string, l jatah.Limit) {
 			t.Helper()
-			if _, err := testnode.Define(n, l); err != nil {
-				t.Fatal(err)
-			}
+			testnode.Limit(t, n, l)
 			now := all()
 			for i := range now {
 				if now[i] == first[i] {
@@ -49,9 +50,8 @@ func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 		l := planned()
 		l.Burst = 11
 		changed("burst", l)
-		if internal(api).LimitFor("u").Burst != 11 || internal(api).LimitFor("vip").Burst != 20 {
-			t.Errorf("%+v %+v", internal(api).LimitFor("u"), internal(api).LimitFor("vip"))
-		}
+		expect.Equal(t, "burst of u", internal(api).LimitFor("u").Burst, 11)
+		expect.Equal(t, "burst of vip", internal(api).LimitFor("vip").Burst, 20)
 	})
 }
 

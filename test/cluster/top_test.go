@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -28,9 +29,7 @@ func topOf(t *testing.T, n *jatah.Node, limit string, keys int) inspect.Top {
 func TestTopAlone(t *testing.T) {
 	n, api := lone(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(10), Burst: 10})
 	for _, name := range []string{"zero", "idle"} {
-		if _, err := testnode.Define(n, jatah.Limit{Name: name, Rate: jatah.PerHour(0)}); err != nil {
-			t.Fatal(err)
-		}
+		testnode.Limit(t, n, jatah.Limit{Name: name, Rate: jatah.PerHour(0)})
 	}
 	ctx := t.Context()
 	api.Take(ctx, jatah.Key("a", "b"), 3)
@@ -41,38 +40,36 @@ func TestTopAlone(t *testing.T) {
 	zero, _ := n.Lookup("zero")
 	zero.Take(ctx, "x", 1)
 	top := topOf(t, n, "api", 10)
-	if len(top.Limits) != 1 || len(top.Answered) != 1 || top.Missing != nil {
-		t.Fatalf("%+v", top)
-	}
+	expect.Has(t, "Top", top, expect.Values{"Answered": []string{n.Name()}, "Missing": nil})
+	expect.Equal(t, "number of limits", len(top.Limits), 1)
 	l := top.Limits[0]
-	if l.Limit != "api" || l.Sample != 1 || l.Span < time.Second || len(l.Used) != 2 || len(l.Denied) != 1 {
-		t.Fatalf("%+v", l)
+	expect.Has(t, "the limit", l, expect.Values{"Limit": "api", "Sample": 1})
+	if l.Span < time.Second || len(l.Used) != 2 {
+		t.Fatalf("got %+v, want two used keys over at least a second", l)
 	}
 	for i, want := range []inspect.TopKey{{Key: "c", Used: 28, Denied: 1}, {Key: jatah.Key("a", "b"), Used: 3}} {
-		if x := l.Used[i]; x.Key != want.Key || x.Used != want.Used || x.Denied != want.Denied || x.UsedError != 0 ||
-			x.UsedRate != float64(x.Used)/l.Span.Seconds() {
-			t.Errorf("place %d: %+v, want %+v", i, x, want)
-		}
+		expect.Has(t, fmt.Sprint("place ", i), l.Used[i], expect.Values{"Key": want.Key, "Used": want.Used,
+			"Denied": want.Denied, "UsedError": 0, "UsedRate": float64(want.Used) / l.Span.Seconds()})
 	}
-	if l.Denied[0] != l.Used[0] {
-		t.Errorf("%+v", l.Denied[0])
-	}
+	expect.Equal(t, "denied keys", l.Denied, l.Used[:1])
 	all := topOf(t, n, "", 1)
-	if len(all.Limits) != 3 || all.Limits[0].Limit != "api" || len(all.Limits[0].Used) != 1 ||
-		len(all.Limits[1].Used) != 0 || all.Limits[2].Denied[0].Key != "x" {
-		t.Errorf("%+v", all)
+	if len(all.Limits) != 3 || all.Limits[0].Limit != "api" {
+		t.Fatalf("got %+v, want three limits, beginning with api", all)
 	}
+	expect.Equal(t, "used keys of api", len(all.Limits[0].Used), 1)
+	expect.Equal(t, "used keys of idle", all.Limits[1].Used, nil)
+	expect.Equal(t, "denied key of zero", all.Limits[2].Denied[0].Key, "x")
 	for _, keys := range []int{-1, 0, inspect.MaxTop + 1} {
 		if _, err := n.Inspect().Top(ctx, "api", keys); !errors.Is(err, jatah.ErrInvalid) {
-			t.Errorf("%d keys: %v", keys, err)
+			t.Errorf("%d keys: got %v, want ErrInvalid", keys, err)
 		}
 	}
 	if _, err := n.Inspect().Top(ctx, "none", 1); !errors.Is(err, jatah.ErrUnknownLimit) {
-		t.Errorf("%v", err)
+		t.Errorf("Top of an unknown limit: got %v, want ErrUnknownLimit", err)
 	}
 	n.Close()
 	if _, err := n.Inspect().Top(ctx, "api", 1); !errors.Is(err, jatah.ErrClosed) {
-		t.Errorf("%v", err)
+		t.Errorf("Top after Close: got %v, want ErrClosed", err)
 	}
 }
 
@@ -101,7 +98,7 @@ func TestTopOfACluster(t *testing.T) {
 						continue
 					}
 					key, cost := fmt.Sprint("user ", i), 1+rng.Int64N(5)
-					if d := h.life.Load().lim.Take(context.Background(), key, cost); d.OK {
+					if d := h.limiter().Take(context.Background(), key, cost); d.OK {
 						used[key] += cost
 					} else {
 						denied[key]++
@@ -120,19 +117,19 @@ func TestTopOfACluster(t *testing.T) {
 		}
 		for _, h := range b.hosts {
 			top := topOf(b.t, h.node(), "api", 30)
-			if !slices.Equal(top.Answered, []string{"n1", "n2", "n3"}) || top.Missing != nil || len(top.Limits) != 1 {
-				b.t.Fatalf("%v answered, %v are missing", top.Answered, top.Missing)
-			}
+			expect.Has(b.t, "Top at "+h.name, top, expect.Values{"Answered": []string{"n1", "n2", "n3"}, "Missing": nil})
+			expect.Equal(b.t, "number of limits", len(top.Limits), 1)
 			l := top.Limits[0]
-			if len(l.Used) != 30 || len(l.Denied) == 0 || l.Used[0].Used != most(used) ||
-				l.Denied[0].Denied != most(denied) {
-				b.t.Errorf("%d and %d keys, the first with %d of %d and %d of %d",
-					len(l.Used), len(l.Denied), l.Used[0].Used, most(used), l.Denied[0].Denied, most(denied))
+			if len(l.Used) != 30 || len(l.Denied) == 0 {
+				b.t.Fatalf("got %d used and %d denied keys, want 30 and some", len(l.Used), len(l.Denied))
 			}
+			expect.Equal(b.t, "highest usage", l.Used[0].Used, most(used))
+			expect.Equal(b.t, "most denials", l.Denied[0].Denied, most(denied))
 			for i, x := range l.Used {
-				if x.Used != used[x.Key] || x.Denied != denied[x.Key] || x.UsedError != 0 || x.DeniedError != 0 ||
-					i > 0 && x.Used > l.Used[i-1].Used {
-					b.t.Errorf("%s: %+v; %d were used, %d denied", h.name, x, used[x.Key], denied[x.Key])
+				expect.Has(b.t, x.Key+" at "+h.name, x,
+					expect.Values{"Used": used[x.Key], "Denied": denied[x.Key], "UsedError": 0, "DeniedError": 0})
+				if i > 0 && x.Used > l.Used[i-1].Used {
+					b.t.Errorf("%s: place %d has used more than the one before", h.name, i)
 				}
 			}
 		}
@@ -154,42 +151,10 @@ func TestTopOfACluster(t *testing.T) {
 		time.Sleep(70 * time.Second)
 		caller := internalNode(b.hosts[0].node()).Topics()
 		b.within(gossipTime, "the grace of n3 is over", func() bool { return len(caller.Members()) == 2 })
-		if top := topOf(b.t, b.hosts[0].node(), "api", 10); top.Missing != nil ||
-			top.Limits[0].Used != nil && top.Limits[0].Used[0].Used >= most(used) {
-			b.t.Errorf("a minute later: %+v", top)
-		}
-	})
-}
-
-// A flood of new keys hides no heavy key, and all counts stay within the stated errors.
-func TestTopUnderAFlood(t *testing.T) {
-	inBubble(t, 35, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000}, 0, func(b *bubble) {
-		b.start(3)
-		used := map[string]int64{}
-		take := func(h *host, key string, cost int64) {
-			if d := h.life.Load().lim.Take(context.Background(), key, cost); d.OK {
-				used[key] += cost
-			}
-		}
-		for i := range 100 {
-			for j, h := range b.hosts {
-				for k := range 30 {
-					take(h, fmt.Sprintf("flood-%d-%d-%d", i, j, k), 1)
-				}
-			}
-			take(b.hosts[i%3], "steady", 2)
-			take(b.hosts[0], "local", 1)
-			time.Sleep(100 * time.Millisecond)
-		}
-		time.Sleep(200 * time.Millisecond)
-		l := topOf(b.t, b.hosts[1].node(), "api", 100).Limits[0]
-		if len(l.Used) != 100 || l.Used[0].Key != "steady" || l.Used[1].Key != "local" {
-			b.t.Errorf("%d keys, the first are %+v", len(l.Used), l.Used[:2])
-		}
-		for _, x := range l.Used {
-			if n := used[x.Key]; n < x.Used || n > x.Used+x.UsedError {
-				b.t.Errorf("%s has used %d, said to be from %d to %d", x.Key, n, x.Used, x.Used+x.UsedError)
-			}
+		top = topOf(b.t, b.hosts[0].node(), "api", 10)
+		expect.Equal(b.t, "missing nodes a minute later", top.Missing, nil)
+		for _, x := range top.Limits[0].Used {
+			expect.InRange(b.t, x.Key+" a minute later", x.Used, 0, most(used)-1)
 		}
 	})
 }

@@ -189,7 +189,9 @@ func (u *users) check(planned bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, l := range u.limits {
-		if j := &l.checker; j.FalseDenials > 0 || j.LongWaits > 0 || planned && j.OverAdmission > tolerance {
+		j := &l.checker
+		overAdmitted := planned && j.OverAdmission > tolerance
+		if j.FalseDenials+j.LongWaits > 0 || overAdmitted {
 			b.t.Errorf("seed %d: %s breaks a promise: %v", b.seed, l.def.Name, j)
 		} else {
 			b.t.Logf("%s: %v", l.def.Name, j)

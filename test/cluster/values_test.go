@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/kv"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
@@ -147,14 +148,12 @@ func (c *valueCluster) check(lost int64) {
 	c.t.Logf("%d calls passed, %d failed, the longest took %v; %d takes were denied, the longest took %v",
 		c.added, c.failed, c.longestCall, c.deniedTakes, c.longestTake)
 	least, most, err := counterCall{First: busyCounters.First, Last: busyCounters.Last}.on(c.via.Load())
-	if err != nil || least < c.added-lost || most > c.added+c.unknown {
-		c.t.Errorf("the busy counters are %d to %d after %d additions and %d unknown ones; %v",
-			least, most, c.added, c.unknown, err)
-	}
+	expect.Is(c.t, "reading the busy counters", err, nil)
+	expect.InRange(c.t, "the least busy counter", least, c.added-lost, c.added+c.unknown)
+	expect.InRange(c.t, "the greatest busy counter", most, c.added-lost, c.added+c.unknown)
 	least, most, err = counterCall{Last: idleCounters - 1}.on(c.via.Load())
-	if err != nil || least != 1 || most != 1 {
-		c.t.Errorf("the idle counters are %d to %d, want 1; %v", least, most, err)
-	}
+	expect.Is(c.t, "reading the idle counters", err, nil)
+	expect.Equal(c.t, "range of the idle counters", []int64{least, most}, []int64{1, 1})
 }
 
 func (c *valueCluster) wantOwner(want string) {
@@ -182,9 +181,9 @@ func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
 			c.wantOwner(step.owner)
 		}
 		c.check(0)
-		if c.failed > 0 || c.deniedTakes > 0 || c.longestCall > 100*time.Millisecond {
-			t.Error("the clients have noticed the restarts")
-		}
+		expect.Equal(t, "failed calls", c.failed, 0)
+		expect.Equal(t, "denied takes", c.deniedTakes, 0)
+		expect.InRange(t, "the longest call", c.longestCall, 0, 100*time.Millisecond)
 		if info := internalNode(c.Node(1)).Engine().Info(); info.Partitions != ring.DefaultPartitions || info.Owned > 120 {
 			t.Errorf("the owner of the values reports %d of %d partitions", info.Owned, info.Partitions)
 		}
@@ -233,9 +232,7 @@ func TestCallsWaitForALongHandOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startValueCluster(t, 4, 2000)
 		const delay = 20 * time.Millisecond
-		if err := c.Net.Set(simnet.Conditions{DelayMin: delay, DelayMax: delay}); err != nil {
-			t.Fatal(err)
-		}
+		c.SetConditions(simnet.Conditions{DelayMin: delay, DelayMax: delay})
 		c.startClients()
 		var leaving sync.WaitGroup
 		leaving.Go(func() { _ = c.Node(1).Close() })

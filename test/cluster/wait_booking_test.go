@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // Callers offer twice the rate for 20 s, and hang up after 1 s. Their bookings often go to a call that costs more.
@@ -24,7 +25,7 @@ func TestCanceledWaitsOfMixedCostsKeepTheRate(t *testing.T) {
 			ctx, cancel := context.WithCancel(context.Background())
 			time.AfterFunc(time.Second, cancel)
 			all.Go(func() {
-				if b.hosts[i%3].life.Load().lim.Wait(ctx, "k", cost).OK {
+				if b.hosts[i%3].limiter().Wait(ctx, "k", cost).OK {
 					passed.Add(cost)
 				}
 			})
@@ -47,7 +48,7 @@ func TestWaitsThatMayPassShareRoundTrips(t *testing.T) {
 		inBubble(t, 1, limit, 1, func(b *bubble) {
 			b.start(3)
 			b.weather(simnet.Conditions{DelayMin: ms(2), DelayMax: ms(2)})
-			l := b.others(b.owner("k"))[0].life.Load().lim
+			l := b.others(b.owner("k"))[0].limiter()
 			began := b.now()
 			var all sync.WaitGroup
 			for range 100 {
@@ -82,15 +83,11 @@ func TestAWaitAtTheParentFollowsChangesOfTheChild(t *testing.T) {
 	} {
 		inBubble(t, 1, free, 1, func(b *bubble) {
 			b.start(1)
-			node, l := b.hosts[0].node(), b.hosts[0].life.Load().lim
-			if err := node.SetLimits(child, total); err != nil {
-				b.problem("%s: %v", name, err)
-			}
+			node, l := b.hosts[0].node(), b.hosts[0].limiter()
+			expect.Is(b.t, name+": SetLimits", node.SetLimits(child, total), nil)
 			l.Take(ctx, "k", 1)
 			time.AfterFunc(time.Second, func() {
-				if err := c.change(node); err != nil {
-					b.problem("%s: %v", name, err)
-				}
+				expect.Is(b.t, name+": the change", c.change(node), nil)
 			})
 			began := b.now()
 			d := l.Wait(ctx, "k", 1)

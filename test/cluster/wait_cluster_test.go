@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -17,7 +18,6 @@ func TestDeadlinesInACluster(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10}
 	inBubble(t, scale.FirstSeed(), limit, 1, func(b *bubble) {
 		b.start(3)
-		begin := b.now()
 		var all sync.WaitGroup
 		var mu sync.Mutex
 		var passed, late, lost int
@@ -28,7 +28,7 @@ func TestDeadlinesInACluster(t *testing.T) {
 				ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 				defer cancel()
 				came := b.now()
-				d := h.life.Load().lim.Wait(ctx, b.keys[0], 1)
+				d := h.limiter().Wait(ctx, b.keys[0], 1)
 				mu.Lock()
 				defer mu.Unlock()
 				switch {
@@ -51,9 +51,8 @@ func TestDeadlinesInACluster(t *testing.T) {
 		}
 		all.Wait()
 		// 10 at once, 20 in two seconds.
-		if passed < 28 || passed > 31 || late < 20 {
-			b.problem("%d passed and %d were told that they are too late, in %v", passed, late, b.now()-begin)
-		}
+		expect.InRange(b.t, "waits that passed", passed, 28, 31)
+		expect.InRange(b.t, "waits that got ErrDeadline", late, 20, 60)
 		if lost > 3 { // a balance may be 0.2 s old, which is two tokens
 			b.problem("%d were told late that they are too late", lost)
 		}
@@ -75,13 +74,13 @@ func TestAnUnresponsiveOwnerDeniesNoDeadline(t *testing.T) {
 				time.Sleep(ms(100 + i))
 				ctx, cancel := context.WithTimeout(context.Background(), 2500*time.Millisecond)
 				defer cancel()
-				if d := other.life.Load().lim.Wait(ctx, b.keys[0], 1); d.Err != nil {
+				if d := other.limiter().Wait(ctx, b.keys[0], 1); d.Err != nil {
 					b.problem("number %d: %+v, %v", i, d, d.Err)
 				}
 			})
 		}
 		time.Sleep(300 * time.Millisecond)
-		if q := internal(other.life.Load().lim).Handle().WaitedKeys(); q != 1 {
+		if q := internal(other.limiter()).Handle().WaitedKeys(); q != 1 {
 			b.problem("%d queues while the owner is unresponsive, want one", q)
 		}
 		b.heal()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -66,8 +67,9 @@ func TestTenThousandWaitersLeaveNothingBehind(t *testing.T) {
 					}
 				}
 			}
-			if len(passed) != keys || fates["too late"] < 1000 || fates["gave up"] < 1000 || fates["passed"] < 3000 {
-				t.Errorf("seed %d: %v over %d keys: the test shows nothing", seed, fates, len(passed))
+			expect.Equal(t, "keys with departures", len(passed), keys)
+			for fate, least := range map[string]int{"too late": 1000, "gave up": 1000, "passed": 3000} {
+				expect.InRange(t, fmt.Sprintf("seed %d: %s", seed, fate), fates[fate], least, 10_000)
 			}
 		})
 }

@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestWaitFollowsOverrides(t *testing.T) {
@@ -24,9 +24,8 @@ func TestWaitFollowsOverrides(t *testing.T) {
 			t.Helper()
 			begin := time.Now()
 			err := l.Wait(t.Context(), "k", 1).Err
-			if took := time.Since(begin); !errors.Is(err, wantErr) || took < want || took > want+time.Millisecond {
-				t.Errorf("%s: %v after %v, want %v after %v", what, err, took, wantErr, want)
-			}
+			expect.Is(t, what, err, wantErr)
+			expect.InRange(t, what+": wait", time.Since(begin), want, want+time.Millisecond)
 		}
 		limit.SetOverrides([]spec.Override{block}, nil)
 		waits("a block without an end", 0, jatah.ErrImpossible)
@@ -59,9 +58,8 @@ func TestWaitOutlastsAnOverrideThatAdmitsNothing(t *testing.T) {
 		for range 2 { // the second one joins a queue
 			waiters.Go(func() {
 				err := l.Wait(ctx, "k", 1).Err
-				if late := time.Since(end); err != nil || late < 0 || late > time.Millisecond {
-					t.Errorf("%v, %v after the end", err, late)
-				}
+				expect.Is(t, "Wait", err, nil)
+				expect.InRange(t, "wait after the end of the override", time.Since(end), 0, time.Millisecond)
 			})
 			synctest.Wait()
 		}

@@ -13,30 +13,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
-
-// alone runs f in virtual time with a node without a network and one limit, and checks that no waiter and no queue is
-// left.
-func alone(t *testing.T, limit jatah.Limit, f func(t *testing.T, n *jatah.Node, l *jatah.Limiter)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		n := testnode.Start(t, jatah.Config{})
-		l := testnode.Limit(t, n, limit)
-		f(t, n, l)
-		synctest.Wait()
-		if q := internal(l).Handle().WaitedKeys(); q != 0 {
-			t.Errorf("%d keys have a queue though nobody waits", q)
-		}
-		if err := n.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
-// ms makes test tables short.
-func ms(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 
 // visit is one call of Wait.
 type visit struct {
@@ -72,7 +52,7 @@ func play(t *testing.T, l *jatah.Limiter, key string, visits []visit) {
 			if d.Err == nil {
 				v.passed = v.ended
 			}
-			if d.OK != (d.Err == nil) || !errors.Is(d.Err, d.Err) {
+			if d.OK != (d.Err == nil) {
 				t.Errorf("visit %d: decision %+v with error %v", i, d, d.Err)
 			}
 		})
@@ -151,7 +131,8 @@ func TestWaitersPassAsInAReferenceModel(t *testing.T) {
 						t.Errorf("visit %d %+v: %v; want the context's error when it was cancelled", i, v, v.err)
 					}
 				}
-				if passed < 20 || kind != "patient" && passed == len(visits) {
+				nobodyGaveUp := kind != "patient" && passed == len(visits)
+				if passed < 20 || nobodyGaveUp {
 					t.Errorf("%d of %d passed: the test shows nothing", passed, len(visits))
 				}
 			})
@@ -245,16 +226,13 @@ func TestWaitDeniesAtOnce(t *testing.T) {
 					}
 					if c.rate != (jatah.Rate{}) {
 						limit.Rate, limit.Burst = c.rate, 0
-						if _, err := testnode.Define(n, limit); err != nil {
-							t.Fatal(err)
-						}
+						testnode.Limit(t, n, limit)
 					}
 					before, _ := l.Peek(hold, "k")
 					begin := time.Now()
 					d := l.Wait(ctx, key, c.cost)
-					if !errors.Is(d.Err, c.want) || d.OK || !errors.Is(d.Err, d.Err) || time.Since(begin) != 0 {
-						t.Errorf("after %v: %+v, %v; want %v at once", time.Since(begin), d, d.Err, c.want)
-					}
+					expect.Has(t, "Wait", d, expect.Values{"OK": false, "Err": c.want})
+					expect.Equal(t, "duration of Wait", time.Since(begin), 0)
 					if after, _ := l.Peek(hold, "k"); !reflect.DeepEqual(after, before) {
 						t.Errorf("the key changed from %+v to %+v", before, after)
 					}
@@ -310,9 +288,7 @@ func TestALimitDefinedAnewHasItsOwnQueues(t *testing.T) {
 		if err != nil || again == l {
 			t.Fatalf("the removed limit's handle is given out again, %v", err)
 		}
-		if d := again.Wait(t.Context(), "k", 1); d.Err != nil {
-			t.Errorf("%+v, %v", d, d.Err)
-		}
+		wantOK(t, "Wait", again.Wait(t.Context(), "k", 1))
 		if same, ok := n.Lookup("api"); !ok || same != again {
 			t.Error("Lookup gives another handle than Limit")
 		}
@@ -346,9 +322,7 @@ func TestWaitersUseTokensThatComeEarly(t *testing.T) {
 				var all sync.WaitGroup
 				for range 10 {
 					all.Go(func() {
-						if d := l.Wait(t.Context(), "k", 1); d.Err != nil {
-							t.Errorf("%+v, %v", d, d.Err)
-						}
+						wantOK(t, "Wait", l.Wait(t.Context(), "k", 1))
 					})
 				}
 				time.Sleep(ms(3300))

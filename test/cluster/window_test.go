@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // A partition outlasts grace and reaches into a one-minute window. Neither side exceeds the limit. After the heal, the
@@ -33,9 +34,8 @@ func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
 		at(40)
 		for _, h := range b.hosts {
 			d := h.take(key, 1)
-			if off := (d.RetryAfter - 20*time.Second).Abs(); d.OK || d.Remaining != 0 || off > 200*time.Millisecond {
-				t.Errorf("%s: %+v, want nothing left for 20 s more", h.name, d)
-			}
+			wantDenied(t, "a take at "+h.name, d, 0)
+			expect.InRange(t, "RetryAfter at "+h.name, d.RetryAfter, ms(19_800), ms(20_200))
 		}
 		at(61)
 		n := int64(0)
@@ -45,6 +45,21 @@ func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
 		}
 		if n != 10 {
 			t.Errorf("%d pass in the next window, want 10", n)
+		}
+	})
+}
+
+// A bubble's clock begins at 2000-01-01T00:00:00Z.
+func TestADayIsThatOfItsTimeZone(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		for zone, turn := range map[string]time.Duration{"": 24 * time.Hour, "UTC": 24 * time.Hour,
+			"Europe/Berlin": 23 * time.Hour, "Asia/Kolkata": 18*time.Hour + 30*time.Minute,
+			"America/New_York": 5 * time.Hour} {
+			api := mustLimit(t, node, jatah.Limit{Name: "in/" + zone, Algorithm: jatah.FixedWindow,
+				Rate: jatah.PerDay(5), Calendar: "day", Timezone: zone})
+			expect.Equal(t, zone+": passed", drain(api, "u"), 5)
+			expect.Has(t, zone+": the sixth take", api.Take(t.Context(), "u", 1),
+				expect.Values{"Err": nil, "RetryAfter": turn, "ResetAfter": turn})
 		}
 	})
 }

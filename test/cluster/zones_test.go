@@ -38,7 +38,7 @@ type zoned struct {
 // startZoned starts a node for each letter of the layout, which is its zone. A dash names no zone.
 func startZoned(t *testing.T, seed uint64, layout string, cfg jatah.Config) *zoned {
 	z := &zoned{Cluster: testnode.NewCluster(t, seed), t: t, cfg: cfg, rng: rand.New(rand.NewPCG(seed, 1))}
-	z.Net.Set(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+	z.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
 	z.cfg.Limits = []jatah.Limit{
 		{Name: "plain", Rate: jatah.PerDay(100)},
 		{Name: "confirmed", Rate: jatah.PerDay(100), Fallback: jatah.FallbackWait},
@@ -56,9 +56,9 @@ func startZoned(t *testing.T, seed uint64, layout string, cfg jatah.Config) *zon
 		once := internalNode(n).Idempotent("", key).Take(t.Context(), internal(confirmed), key, 30, 0)
 		r, reserved := confirmed.Reserve(t.Context(), key, 20, time.Hour)
 		z.reservations[i] = r.ID()
-		if !taken.OK || !once.OK || !reserved.OK {
-			t.Errorf("key %d: %+v, %+v, %+v", i, taken, once, reserved)
-		}
+		wantOK(t, "take of "+key, taken)
+		wantOK(t, "idempotent take of "+key, jatah.Decision(once))
+		wantOK(t, "reservation of "+key, reserved)
 	})
 	if _, _, err := (counterCall{Last: zoneCounters, Add: 1}).on(z.Node(1)); err != nil {
 		t.Fatal(err)
@@ -129,11 +129,9 @@ func (z *zoned) check() {
 		commit := r.Commit(ctx, 10)
 		last := confirmed.Take(ctx, key, 60)
 		err := errors.Join(peekErr, repeat.Err, idErr, commit.Err, last.Err)
-		if err != nil || state.Remaining != 60 || !last.OK || last.Remaining != 0 {
-			report.Do(func() {
-				z.t.Errorf("key %d: plain has %d of 60 left, and the last take gives %+v: %v",
-					i, state.Remaining, last, err)
-			})
+		got := fmt.Sprintf("plain: %d left; last take: %t, %d left", state.Remaining, last.OK, last.Remaining)
+		if want := "plain: 60 left; last take: true, 0 left"; err != nil || got != want {
+			report.Do(func() { z.t.Errorf("key %d: got %q (%v), want %q", i, got, err, want) })
 		}
 	})
 	if least, most, err := (counterCall{Last: zoneCounters}).on(z.Nodes()[0]); least != 1 || most != 1 {
@@ -198,7 +196,7 @@ var zoneFaults = []struct {
 func TestNoKeyIsLostWithAZone(t *testing.T) {
 	t.Parallel()
 	for _, layout := range scale.Rows(1, "aaabbc", "bacaa", "cbacbacba", "aaabcdefg") {
-		for _, fault := range zoneFaults {
+		for _, fault := range scale.Rows(4, zoneFaults...) {
 			t.Run(layout+"/"+fault.name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					z := startZoned(t, scale.FirstSeed(), layout, jatah.Config{})
@@ -284,7 +282,7 @@ func TestMembersShowTheirZones(t *testing.T) {
 func TestABadZoneIsRejected(t *testing.T) {
 	for _, zone := range []string{"eu west", "a\n", "a\xff", strings.Repeat("a", 65)} {
 		if _, err := jatah.Start(t.Context(), jatah.Config{Zone: zone}); !errors.Is(err, jatah.ErrConfig) {
-			t.Errorf("%q: %v", zone, err)
+			t.Errorf("zone %q: got %v, want ErrConfig", zone, err)
 		}
 	}
 }
