@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bandwidth"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -30,9 +31,9 @@ func TestBuffersMayExceedTheBurst(t *testing.T) {
 			var out strings.Builder
 			start, from := time.Now(), iotest.DataErrReader(strings.NewReader(text))
 			_, err := io.Copy(bandwidth.NewWriter(t.Context(), &out, l, "k"), bandwidth.NewReader(t.Context(), from, l, "k"))
-			if took := time.Since(start); err != nil || out.String() != text || took.Round(time.Second/10) != 9*time.Second {
-				t.Errorf("%s: %d bytes in %v, want 500 in 9s: %v", limit.Name, out.Len(), took, err)
-			}
+			expect.Is(t, limit.Name+": Copy", err, nil)
+			expect.Equal(t, limit.Name+": output", out.String(), text)
+			expect.Equal(t, limit.Name+": duration", time.Since(start).Round(time.Second/10), 9*time.Second)
 		})
 	}
 }

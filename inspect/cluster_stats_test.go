@@ -3,7 +3,6 @@ package inspect
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"runtime"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -49,9 +49,9 @@ func TestStatsOfOtherVersions(t *testing.T) {
 		Allowed, Denied []uint64
 		DryRun          uint64
 	}{"api", 0, []uint64{1, 2, 3, 4, 5, 6, 7}, []uint64{8}, 9}), &got)
-	if err != nil || got.Allowed[1] != 2 || got.Denied != [hybrid.Sources]uint64{8} || got.DryRun != 9 {
-		t.Errorf("%+v, %v", got, err)
-	}
+	expect.Is(t, "Unmarshal", err, nil)
+	expect.Equal(t, "Allowed[1]", got.Allowed[1], 2)
+	expect.Has(t, "statistics", got, expect.Values{"Denied": [hybrid.Sources]uint64{8}, "DryRun": 9})
 }
 
 func TestStatsThatCannotBe(t *testing.T) {
@@ -64,9 +64,8 @@ func TestStatsThatCannotBe(t *testing.T) {
 	} {
 		s := someStats()
 		spoil(&s.Stats)
-		if got, err := readStats("n2", wire.Marshal(&s)); !errors.Is(err, fanout.ErrBadResponse) {
-			t.Errorf("%s: %v, %+v", name, err, got)
-		}
+		_, err := readStats("n2", wire.Marshal(&s))
+		expect.Is(t, name, err, fanout.ErrBadResponse)
 	}
 }
 
@@ -74,14 +73,13 @@ func TestStatsThatCannotBe(t *testing.T) {
 func TestStatsOfAMemberThatCannotTell(t *testing.T) {
 	n := alone(t)
 	n.parts.Topics.Handle(statsTopic, nil)
-	if c, err := n.ClusterStats(t.Context()); err != nil || c.Nodes != nil || c.Missing != nil || len(c.Unknown) != 1 ||
-		c.Unknown[0] != "n1" {
-		t.Errorf("an earlier version: %+v, %v", c, err)
-	}
+	c, err := n.ClusterStats(t.Context())
+	expect.Is(t, "an earlier version", err, nil)
+	expect.Has(t, "an earlier version", c, expect.Values{"Nodes": nil, "Missing": nil, "Unknown": []string{"n1"}})
 	n.parts.Topics.Handle(statsTopic, func(context.Context, string, []byte) ([]byte, error) { return []byte{0xc1}, nil })
-	if c, err := n.ClusterStats(t.Context()); err != nil || c.Nodes != nil || len(c.Missing) != 1 || c.Unknown != nil {
-		t.Errorf("an answer that cannot be read: %+v, %v", c, err)
-	}
+	c, err = n.ClusterStats(t.Context())
+	expect.Is(t, "an unreadable answer", err, nil)
+	expect.Has(t, "an unreadable answer", c, expect.Values{"Nodes": nil, "Missing": []string{"n1"}, "Unknown": nil})
 }
 
 func FuzzStatsResponse(f *testing.F) {
@@ -91,16 +89,13 @@ func FuzzStatsResponse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := readStats("n2", b)
 		if err != nil {
-			if !errors.Is(err, fanout.ErrBadResponse) {
-				t.Errorf("%v", err)
-			}
+			expect.Is(t, "readStats", err, fanout.ErrBadResponse)
 			return
 		}
 		again, err := readStats("n2", wire.Marshal(&got))
-		if err != nil || len(again.Stats.Limits) != len(got.Stats.Limits) ||
-			again.Stats.Forward.Latency.Count != got.Stats.Forward.Latency.Count {
-			t.Errorf("%+v was read again as %+v, %v", got, again, err)
-		}
+		expect.Is(t, "reading it again", err, nil)
+		expect.Equal(t, "number of limits", len(again.Stats.Limits), len(got.Stats.Limits))
+		expect.Equal(t, "number of latencies", again.Stats.Forward.Latency.Count, got.Stats.Forward.Latency.Count)
 	})
 }
 
@@ -116,9 +111,7 @@ func TestStatsTakeNoMoreRoomThanTheyHave(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		_, err := readStats("n2", b)
 		runtime.ReadMemStats(&after)
-		if !errors.Is(err, fanout.ErrBadResponse) {
-			t.Errorf("%s: %v", name, err)
-		}
+		expect.Is(t, name, err, fanout.ErrBadResponse)
 		if used := after.TotalAlloc - before.TotalAlloc; used > 32<<20 {
 			t.Errorf("%s: %d bytes took %d MiB to read", name, len(b), used>>20)
 		}
@@ -144,9 +137,10 @@ func TestStatsAreBounded(t *testing.T) {
 		t.Fatalf("%d bytes, %v", len(b), err)
 	}
 	s, err := readStats("n1", b)
-	if err != nil || len(s.Stats.Limits) < 2000 || s.Omitted != 6000-len(s.Stats.Limits) {
-		t.Fatalf("%d limits, %d omitted, %v", len(s.Stats.Limits), s.Omitted, err)
+	if err != nil || len(s.Stats.Limits) < 2000 {
+		t.Fatalf("got %d limits (%v), want at least 2000", len(s.Stats.Limits), err)
 	}
+	expect.Equal(t, "omitted limits", s.Omitted, 6000-len(s.Stats.Limits))
 	if last := s.Stats.Limits[len(s.Stats.Limits)-1]; !strings.HasSuffix(last.Name, "05999") ||
 		decisions(&last) != 1 {
 		t.Errorf("the one that is used is not among them: the last is %+v", last)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // Different definitions have different digests. Unused fields do not matter.
@@ -15,8 +16,10 @@ func TestDigestsTellDefinitionsApart(t *testing.T) {
 	b.Overrides = []jatah.Override{{Key: "vip", Rate: jatah.PerSecond(2)}}
 	same := a
 	same.Costs, same.Plans = map[string]int64{}, map[string]jatah.Plan{}
-	if inspect.DigestLimit(a) != inspect.DigestLimit(same) || inspect.DigestLimit(a) == inspect.DigestLimit(b) ||
-		inspect.DigestLimit(a) == inspect.DigestLimit(jatah.Limit{Name: "api", Rate: jatah.PerMinute(5)}) {
-		t.Error(inspect.DigestLimit(a), inspect.DigestLimit(same), inspect.DigestLimit(b))
+	expect.Equal(t, "digest with empty maps", inspect.DigestLimit(same), inspect.DigestLimit(a))
+	for _, other := range []jatah.Limit{b, {Name: "api", Rate: a.Rate}} {
+		if inspect.DigestLimit(other) == inspect.DigestLimit(a) {
+			t.Errorf("%+v has the same digest as %+v", other, a)
+		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func perMinute(count, burst int64) spec.Spec {
@@ -58,18 +57,9 @@ func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 		{"override", 10, override, `override for "ada" ... api ... burst of 10`},
 	} {
 		if err := c.spec.Validate(); err != nil {
-			t.Fatalf("%s: %v", c.name, err)
+			t.Fatalf("%s is invalid: %v", c.name, err)
 		}
-		got := burstFindings(c.nodes, nil, c.spec)
-		if c.want == "" {
-			if len(got) > 0 {
-				t.Errorf("%s: %+v", c.name, got)
-			}
-			continue
-		}
-		if len(got) != 1 || !got[0].Note || !facts.In(got[0].Problem+" "+got[0].Advice, c.want) {
-			t.Errorf("%s: %+v; want a note with %q", c.name, got, c.want)
-		}
+		wantFinding(t, c.name, burstFindings(c.nodes, nil, c.spec), true, c.want)
 	}
 }
 
@@ -78,9 +68,7 @@ func TestAnExcessAboveTheBurstIsAProblem(t *testing.T) {
 	s.Mode = spec.Hybrid
 	s.Plans = map[string]spec.Plan{"free": {Rate: s.Rate, Burst: 19}}
 	const want = "plan free ... 30 nodes ... by 20 tokens ... burst to 20,"
-	if got := burstFindings(30, nil, s); len(got) != 1 || got[0].Note || !facts.In(got[0].Problem+got[0].Advice, want) {
-		t.Errorf("got %+v, want one problem with %q", got, want)
-	}
+	wantFinding(t, "30 nodes", burstFindings(30, nil, s), false, want)
 }
 
 func TestOfManySmallBurstsThoseThatWaitMostAreListed(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cluster/fanout"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
@@ -120,19 +121,24 @@ func TestFindingsOfANode(t *testing.T) {
 		w.reports["n2"].Links = []link{{To: "n1", Addr: "10.0.0.1:7946", Reach: reach}}
 		c.change(&w, w.reports["n2"])
 		got := w.findings()
-		if c.check == "" {
-			if len(got) > 0 {
-				t.Errorf("%s: %+v", c.name, got)
-			}
-			continue
+		wantFinding(t, c.name, got, c.note, c.want)
+		for _, f := range got {
+			expect.Equal(t, c.name+": check", f.Check, c.check)
+			expect.Equal(t, c.name+": order of the nodes", f.Nodes, slices.Sorted(slices.Values(f.Nodes)))
 		}
-		if len(got) != 1 || got[0].Check != c.check || got[0].Note != c.note ||
-			!facts.In(got[0].Problem+" "+got[0].Advice, c.want) || got[0].Advice == "" {
-			t.Errorf("%s: %+v; want %q", c.name, got, c.want)
-		}
-		if len(got) > 0 && !slices.IsSorted(got[0].Nodes) {
-			t.Errorf("%s: the nodes are not sorted: %v", c.name, got[0].Nodes)
-		}
+	}
+}
+
+// wantFinding checks that there is exactly one finding, which states the wanted facts. An empty want means none.
+func wantFinding(t *testing.T, what string, got []Finding, note bool, want string) {
+	t.Helper()
+	switch {
+	case want == "":
+		expect.Equal(t, what+": findings", got, nil)
+	case len(got) != 1, got[0].Advice == "":
+		t.Errorf("%s: got %+v, want one finding with advice", what, got)
+	case got[0].Note != note, !facts.In(got[0].Problem+" "+got[0].Advice, want):
+		t.Errorf("%s: got %+v, want Note = %t and %q", what, got[0], note, want)
 	}
 }
 
@@ -144,9 +150,13 @@ func TestManyFindingsOfAKindAreCounted(t *testing.T) {
 	}
 	all = append(all, Finding{Check: "limits"})
 	got := ordered(all)
-	if len(got) != 1+maxFindings+1+1 || got[0].Check != "limits" ||
-		!strings.Contains(got[1+maxFindings].Problem, "5 more") || !got[len(got)-1].Note {
-		t.Errorf("%+v", got)
+	if len(got) != maxFindings+3 {
+		t.Fatalf("got %d findings, want %d", len(got), maxFindings+3)
+	}
+	expect.Equal(t, "the first check", got[0].Check, "limits")
+	expect.Equal(t, "the last finding is a note", got[len(got)-1].Note, true)
+	if summary := got[1+maxFindings].Problem; !strings.Contains(summary, "5 more") {
+		t.Errorf("got the summary %q, want 5 more", summary)
 	}
 }
 
@@ -200,9 +210,10 @@ func TestACheckupOfALaterVersionIsRead(t *testing.T) {
 	}
 	later := append([]byte(`{"Novel":[{"x":1}],`), b[1:]...)
 	c, err := readCheckup(append(later, slices.Repeat([]byte{' '}, 2000)...))
-	if err != nil || c.PacketSize != 1400 || !slices.Equal(c.Members, well().Members) {
-		t.Errorf("%+v, %v", c, err)
+	if err != nil {
+		t.Fatal(err)
 	}
+	expect.Has(t, "checkup", c, expect.Values{"PacketSize": 1400, "Members": well().Members})
 	for _, bad := range []string{"", "{", `{"Links":7}`, "[]"} {
 		if _, err := readCheckup([]byte(bad)); err == nil {
 			t.Errorf("%q is read", bad)

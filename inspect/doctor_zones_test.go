@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 	"unicode"
-
-	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func TestFindingsOfZones(t *testing.T) {
@@ -30,15 +28,6 @@ func TestFindingsOfZones(t *testing.T) {
 				Zone: strings.Trim(strings.ToLower(string(letter)), "x"), Voter: unicode.IsUpper(letter)})
 		}
 		w.checkZones()
-		if c.want == "" && len(w.out) == 0 {
-			continue
-		}
-		if c.want == "" || len(w.out) != 1 {
-			t.Errorf("%s: %+v", c.zones, w.out)
-			continue
-		}
-		if f := w.out[0]; f.Note != c.note || !facts.In(f.Problem+" "+f.Advice, c.want) {
-			t.Errorf("%s: %+v", c.zones, f)
-		}
+		wantFinding(t, c.zones, w.out, c.note, c.want)
 	}
 }

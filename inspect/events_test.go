@@ -1,14 +1,15 @@
 package inspect
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
 	"time"
-	"unicode/utf8"
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
@@ -27,9 +28,7 @@ func TestEventsAreARing(t *testing.T) {
 		n     int
 	}{{0, 8, MaxEvents}, {7, 8, MaxEvents}, {8, 9, MaxEvents - 1}, {all - 1, all, 1}, {all, 0, 0}, {all + 100, 0, 0}} {
 		got := l.after(c.since)
-		if len(got) != c.n || c.n > 0 && got[0].Seq != c.first {
-			t.Errorf("after %d: %d events, want %d from %d", c.since, len(got), c.n, c.first)
-		}
+		expect.Equal(t, fmt.Sprint("number of events after ", c.since), len(got), c.n)
 		for i, e := range got {
 			if e.Seq != c.first+uint64(i) || e.Time.IsZero() {
 				t.Fatalf("after %d: place %d is %+v", c.since, i, e)
@@ -43,10 +42,8 @@ func TestEventsAreCutToSize(t *testing.T) {
 	l.note(Event{Kind: strings.Repeat("k", 1000), Node: strings.Repeat("n", 1000),
 		Text: strings.Repeat("x", MaxEventText-1) + "äöü", Seq: 99})
 	e := l.after(0)[0]
-	if e.Seq != 1 || len(e.Kind) != maxEventWord || len(e.Node) != maxEventWord || len(e.Text) != MaxEventText-1 ||
-		!utf8.ValidString(e.Text) {
-		t.Errorf("%d, %d, %d, %d bytes: %+v", e.Seq, len(e.Kind), len(e.Node), len(e.Text), e)
-	}
+	expect.Has(t, "event", e, expect.Values{"Seq": 1, "Kind": strings.Repeat("k", maxEventWord),
+		"Node": strings.Repeat("n", maxEventWord), "Text": strings.Repeat("x", MaxEventText-1)})
 }
 
 // watched is a watcher with its events.

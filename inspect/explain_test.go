@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -69,6 +70,13 @@ func mentions(text []string, words string) bool {
 	return strings.Contains(strings.Join(text, "\n"), words)
 }
 
+func wantMention(t *testing.T, text []string, words string) {
+	t.Helper()
+	if !mentions(text, words) {
+		t.Errorf("got the text %q, want %q in it", text, words)
+	}
+}
+
 func threeNodes(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
 	t.Helper()
 	return testnode.StartCluster(t, 3, jatah.Config{Limits: limits})
@@ -104,17 +112,14 @@ func TestExplainJudgesTheCostOfTheLastDenial(t *testing.T) {
 					l.Take(t.Context(), key, cost)
 				}
 				e := explainOne(t, c.Node(1), key)
-				if e.Verdict != inspect.VerdictDenied || e.LastCost != 9000 || !mentions(e.Text[:1], "cost 9000") ||
-					e.RetryAfter.Round(time.Minute) != 24*time.Minute {
-					t.Errorf("%+v", e)
-				}
+				expect.Has(t, key, e, expect.Values{"Verdict": inspect.VerdictDenied, "LastCost": 9000})
+				expect.Equal(t, key+": RetryAfter", e.RetryAfter.Round(time.Minute), 24*time.Minute)
+				wantMention(t, e.Text[:1], "cost 9000")
 			}
 		}
 		l, _ := c.Node(1).Lookup("api")
 		l.Refund(t.Context(), "0-0", 4000)
-		if e := explainOne(t, c.Node(2), "0-0"); e.Verdict != inspect.VerdictAllowed {
-			t.Errorf("%+v", e)
-		}
+		expect.Equal(t, "verdict after a refund", explainOne(t, c.Node(2), "0-0").Verdict, inspect.VerdictAllowed)
 	})
 }
 
@@ -130,15 +135,17 @@ func TestTopSubtractsWhatAnyNodeReturns(t *testing.T) {
 		l.Take(t.Context(), "refunded", 500)
 		other.Refund(t.Context(), "refunded", 200)
 		top, _ := c.Node(3).Inspect().Top(t.Context(), "api", 10)
-		if used := top.Limits[0].Used; len(used) != 2 || used[0].Used != 300 || used[1].Used != 100 {
-			t.Errorf("%+v", used)
+		var used []int64
+		for _, k := range top.Limits[0].Used {
+			used = append(used, k.Used)
 		}
+		expect.Equal(t, "usage of the top keys", used, []int64{300, 100})
 		for i := range 1000 { // more keys than a node tracks
 			r, _ := l.Reserve(t.Context(), fmt.Sprint(i), 9000, time.Minute)
 			r.Commit(t.Context(), 10)
 		}
 		if top, _ := c.Node(3).Inspect().Top(t.Context(), "api", 10); len(top.Limits[0].Used) != 10 {
-			t.Errorf("%+v", top)
+			t.Errorf("Top = %+v, want 10 keys", top)
 		}
 	})
 }
@@ -155,10 +162,9 @@ func TestExplainCountsTheDenialsOfAllNodes(t *testing.T) {
 			}
 			for _, n := range c.Nodes() { // no look changes what the next one sees
 				e := explainOne(t, n, "ann")
-				if e.Denials != want || e.Plan != "pro" || e.Source != inspect.FromPlan || e.Burst != 5 ||
-					e.Remaining != 0 || e.RetryAfter.Round(time.Minute) != 12*time.Minute {
-					t.Errorf("want %d denials: %+v", want, e)
-				}
+				expect.Has(t, "Explain at "+n.Name(), e,
+					expect.Values{"Denials": want, "Plan": "pro", "Source": inspect.FromPlan, "Burst": 5, "Remaining": 0})
+				expect.Equal(t, "RetryAfter", e.RetryAfter.Round(time.Minute), 12*time.Minute)
 			}
 		})
 	}
@@ -172,12 +178,11 @@ func TestExplainKnowsThePlanOfAFullKeyFromItsDenial(t *testing.T) {
 		time.Sleep(5 * time.Hour)
 		e := explainOne(t, n, "ann")
 		lag := e.LastDenied.Sub(deniedAt).Abs() // the tick notes the denial
-		if e.InUse || e.Plan != "pro" || e.Remaining != 5 || e.RetryAfter != 0 || lag > 100*time.Millisecond {
-			t.Errorf("%+v", e)
-		}
+		expect.Has(t, "the full key", e, expect.Values{"InUse": false, "Plan": "pro", "Remaining": 5, "RetryAfter": 0})
+		expect.InRange(t, "error of LastDenied", lag, 0, 100*time.Millisecond)
 		time.Sleep(22 * time.Hour)
 		if all := explain(t, n, "ann"); len(all.Explanations) != 0 || time.Since(all.DenialsSince) != 24*time.Hour {
-			t.Errorf("%+v", all)
+			t.Errorf("after a day: got %+v, want no key and a history of 24h", all)
 		}
 	})
 }
@@ -192,21 +197,17 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if e := explainOne(t, n, "vip-1"); e.Source != inspect.FromDefinitionOverride || e.Burst != 5 {
-			t.Errorf("%+v", e)
-		}
+		expect.Has(t, "vip-1", explainOne(t, n, "vip-1"), expect.Values{"Source": inspect.FromDefinitionOverride, "Burst": 5})
 
 		set(jatah.Override{Key: "bob", Rate: jatah.Per(9, time.Hour), Until: time.Now().Add(time.Hour), Note: "\x1b"})
 		denialsOf(t, n, take{Limit: "api", Key: "bob"}, 1)
 		e := explainOne(t, n, "bob")
-		if e.Source != inspect.FromOverride || e.Override.By != "ops" || e.Remaining != 8 || mentions(e.Text, "\x1b") {
-			t.Errorf("%+v", e)
-		}
+		expect.Has(t, "bob", e, expect.Values{"Source": inspect.FromOverride, "Remaining": 8})
+		expect.Equal(t, "author of the override", e.Override.By, "ops")
+		expect.Equal(t, "the text has an escape character", mentions(e.Text, "\x1b"), false)
 
 		set(jatah.Override{Prefix: jatah.KeyPrefix("idle"), Block: true})
-		if all := explain(t, n, "idle"); !mentions(all.Text, "The block for all keys") {
-			t.Errorf("%+v", all)
-		}
+		wantMention(t, explain(t, n, "idle").Text, "The block for all keys")
 
 		ann := jatah.Key("acme", "ann")
 		denialsOf(t, n, take{Limit: "api", Key: ann}, 2) // the next token comes in 30 minutes
@@ -214,8 +215,9 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 			set(jatah.Override{Prefix: jatah.KeyPrefix("acme"), Block: true, Until: time.Now().Add(block)})
 			denialsOf(t, n, take{Limit: "api", Key: ann}, 1)
 			e = explainOne(t, n, "acme")
-			if !e.Blocked || !e.Block.Block || e.Denials == 0 || e.RetryAfter != max(block, 30*time.Minute) {
-				t.Errorf("%+v", e)
+			expect.Has(t, "the blocked key", e, expect.Values{"Blocked": true, "RetryAfter": max(block, 30*time.Minute)})
+			if !e.Block.Block || e.Denials == 0 {
+				t.Errorf("got %+v, want the block and its denials", e)
 			}
 		}
 	})
@@ -231,14 +233,13 @@ func TestExplainCoversParentsPermitsAndDryRun(t *testing.T) {
 				Plans: map[string]jatah.Plan{"pro": {Max: 2}}})
 		denialsOf(t, n, take{Limit: "child", Key: "greedy"}, 1)
 		denialsOf(t, n, take{Limit: "child", Key: "ann"}, 2)
-		if e := explainOne(t, n, "ann"); e.Denials != 2 || e.Remaining != 9 || e.RetryAfter != time.Hour {
-			t.Errorf("%+v", e)
-		}
+		expect.Has(t, "under a parent", explainOne(t, n, "ann"),
+			expect.Values{"Denials": 2, "Remaining": 9, "RetryAfter": time.Hour})
 
 		denialsOf(t, n, take{Limit: "trial", Key: "bob"}, 8)
-		if e := explainOne(t, n, "bob"); e.Denials != 0 || e.RetryAfter != 0 || !mentions(e.Text, "7 times") {
-			t.Errorf("%+v", e)
-		}
+		dry := explainOne(t, n, "bob")
+		expect.Has(t, "in dry run", dry, expect.Values{"Denials": 0, "RetryAfter": 0})
+		wantMention(t, dry.Text, "7 times")
 
 		export, _ := n.Lookup("export")
 		pro, _ := export.Plan("pro")
@@ -246,9 +247,8 @@ func TestExplainCoversParentsPermitsAndDryRun(t *testing.T) {
 			testnode.InternalLimiter(pro).AcquireDetached(t.Context(), "cy", time.Minute)
 		}
 		e := explainOne(t, n, "cy")
-		if e.Denials != 1 || e.Plan != "pro" || e.Burst != 2 || e.Remaining != 0 || e.RetryAfter == jatah.Never {
-			t.Errorf("%+v", e)
-		}
+		expect.Has(t, "permits", e, expect.Values{"Denials": 1, "Plan": "pro", "Burst": 2, "Remaining": 0})
+		expect.InRange(t, "wait for a permit", e.RetryAfter, 0, jatah.Never-1)
 	})
 }
 
@@ -266,17 +266,15 @@ func TestExplainFindsPartsAndPutsDeniedKeysFirst(t *testing.T) {
 		denialsOf(t, n, take{Limit: "api", Key: jatah.Key("acme2", "ann")}, 3)
 		denialsOf(t, n, take{Limit: "api", Key: jatah.Key("acme", "zoe")}, 3)
 		all := explain(t, n, "acme")
-		if !all.More || len(all.Explanations) != inspect.MaxExplanations || len(strings.Join(all.Text, "")) > 400 {
-			t.Fatalf("%d explanations, more %v, %q", len(all.Explanations), all.More, all.Text)
-		}
+		expect.Equal(t, "More", all.More, true)
+		expect.Equal(t, "number of explanations", len(all.Explanations), inspect.MaxExplanations)
+		expect.InRange(t, "length of the summary", len(strings.Join(all.Text, "")), 0, 400)
 		if got := all.Explanations; got[0].Key != jatah.Key("acme", "zoe") || got[1].Key != "acme" {
 			t.Errorf("first come %q and %q", got[0].Key, got[1].Key)
 		}
 
 		denialsOf(t, n, take{Limit: "api", Key: "2001:db8:1:2::/64"}, 3)
-		if e := explainOne(t, n, "2001:DB8:1:2::7"); e.Denials != 1 {
-			t.Errorf("%+v", e)
-		}
+		expect.Equal(t, "denials of an address in the network", explainOne(t, n, "2001:DB8:1:2::7").Denials, 1)
 	})
 }
 
@@ -291,11 +289,12 @@ func TestExplainSaysHowFarAFloodHasCutTheMemory(t *testing.T) {
 			denialsOf(t, n, take{Limit: "closed", Key: fmt.Sprint(i)}, 1)
 		}
 		if all := explain(t, n, "ann"); len(all.Explanations) != 1 || !all.DenialsSince.Equal(time.Now()) {
-			t.Errorf("%+v", all)
+			t.Errorf("got %+v, want one key and a history that begins now", all)
 		}
 		all, err := n.Inspect().Explain(t.Context(), inspect.ExplainQuery{Key: "ann", Limit: "api"})
-		if err != nil || len(all.Explanations) != 1 || all.DenialsSince.After(started) {
-			t.Errorf("%+v, %v", all, err)
+		expect.Is(t, "Explain", err, nil)
+		if len(all.Explanations) != 1 || all.DenialsSince.After(started) {
+			t.Errorf("another limit: got %+v, want one key and its whole history", all)
 		}
 	})
 }
@@ -341,12 +340,12 @@ func TestExplainTellsOfAnUnresponsiveOwner(t *testing.T) {
 		c.Net.Partition([]string{testnode.Addr(1)}, []string{testnode.Addr(2)}, []string{testnode.Addr(3)})
 		time.Sleep(time.Second)
 		denied := denialsOf(t, c.Node(1), take{Limit: "api", Key: ofN3[0]}, 3)
-		if e := explainOne(t, c.Node(1), ofN3[0]); !e.Unresponsive || e.Denials != denied || denied == 0 {
-			t.Errorf("%+v", e)
-		}
+		expect.InRange(t, "denials by the fallback", denied, 1, 3)
+		expect.Has(t, "a key of n3", explainOne(t, c.Node(1), ofN3[0]),
+			expect.Values{"Unresponsive": true, "Denials": denied})
 		all := explain(t, c.Node(1), ofN3[1])
 		if !slices.Contains(all.Missing, "n3") || !mentions(all.Text, "did not respond for api") {
-			t.Errorf("%+v", all)
+			t.Errorf("got %+v, want n3 missing and a text that says so", all)
 		}
 	})
 }

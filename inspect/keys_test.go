@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -27,7 +27,7 @@ func listKeys(tb testing.TB, node *jatah.Node, q inspect.KeysQuery) (all []inspe
 	for {
 		page, err := node.Inspect().Keys(tb.Context(), q)
 		if err != nil || len(page.Missing) > 0 {
-			tb.Fatal(err, page.Missing)
+			tb.Fatalf("Keys: got error %v and missing nodes %v, want none", err, page.Missing)
 		}
 		all = append(all, page.Keys...)
 		if page.Next == "" {
@@ -37,27 +37,26 @@ func listKeys(tb testing.TB, node *jatah.Node, q inspect.KeysQuery) (all []inspe
 	}
 }
 
-// startThree starts three nodes with a limit.
-func startThree(t *testing.T, limit jatah.Limit) *testnode.Cluster {
-	c := testnode.StartCluster(t, 3, jatah.Config{})
-	for _, node := range c.Nodes() {
-		testnode.Limit(t, node, limit)
+func onlyKey(t *testing.T, keys []inspect.KeyUsage) inspect.KeyUsage {
+	t.Helper()
+	if len(keys) != 1 {
+		t.Fatalf("got the keys %+v, want one", keys)
 	}
-	return c
+	return keys[0]
 }
 
 func spend(tb testing.TB, node *jatah.Node, key string, cost int64) {
 	tb.Helper()
 	l, _ := node.Lookup("api")
 	if d := l.Take(tb.Context(), key, cost); !d.OK {
-		tb.Fatalf("%q: %+v", key, d)
+		tb.Fatalf("Take(%q) = %v, want allowed", key, d)
 	}
 }
 
 // The model is a map. Between the pages, tables grow, a node leaves and comes back, and another one crashes.
 func TestEachKeyIsListedOnceThroughTrafficAndRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startThree(t, slowLimit)
+		c := threeNodes(t, slowLimit)
 		model := map[string]int64{}
 		traffic := func(round, keys int) {
 			for i := range keys {
@@ -76,21 +75,22 @@ func TestEachKeyIsListedOnceThroughTrafficAndRestarts(t *testing.T) {
 			round++
 			page, err := c.Node(1+round%3).Inspect().Keys(t.Context(), q)
 			if err != nil || len(page.Keys) > q.Count {
-				t.Fatal(err, len(page.Keys))
+				t.Fatalf("got %d keys (%v), want at most %d", len(page.Keys), err, q.Count)
 			}
 			for _, k := range page.Keys {
-				if listed[k.Key] || k.Used != model[k.Key] || k.Remaining != 100-k.Used {
-					t.Fatalf("%+v: used %d, listed before: %v", k, model[k.Key], listed[k.Key])
+				if listed[k.Key] {
+					t.Fatalf("%q is listed twice", k.Key)
 				}
+				expect.Has(t, k.Key, k, expect.Values{"Used": model[k.Key], "Remaining": 100 - k.Used})
 				listed[k.Key] = true
 			}
 			q.Cursor = page.Next
 			switch round {
 			case 1:
 				_ = c.Node(2).Close()
-				testnode.Limit(t, c.Restart(2), slowLimit)
+				c.Restart(2)
 			case 2:
-				testnode.Limit(t, c.Restart(1), slowLimit)
+				c.Restart(1)
 			}
 			traffic(round, 300)
 		}
@@ -110,7 +110,7 @@ func TestEachKeyIsListedOnceThroughTrafficAndRestarts(t *testing.T) {
 
 func TestAnUnresponsiveOwnerLeavesNoGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startThree(t, slowLimit)
+		c := threeNodes(t, slowLimit)
 		for i := range 100 {
 			spend(t, c.Node(1), fmt.Sprint(i), 1)
 		}
@@ -130,21 +130,19 @@ func TestAnUnresponsiveOwnerLeavesNoGap(t *testing.T) {
 
 func TestSharesAreAddedUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startThree(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(3), Burst: 90, Mode: jatah.Split})
+		c := threeNodes(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(3), Burst: 90, Mode: jatah.Split})
 		for i := 1; i <= 3; i++ {
 			spend(t, c.Node(i), "k", int64(i))
 		}
 		q := inspect.KeysQuery{Limit: "api"}
 		all := listKeys(t, c.Node(1), q)
-		if len(all) != 1 || all[0].Used != 6 || all[0].Remaining != 84 || all[0].Burst != 90 {
-			t.Fatalf("%+v", all)
-		}
+		expect.Has(t, "the key", onlyKey(t, all), expect.Values{"Used": 6, "Remaining": 84, "Burst": 90})
 		c.Crash(3)
 		time.Sleep(20 * time.Second)
 		page, err := c.Node(1).Inspect().Keys(t.Context(), q)
-		if err != nil || len(page.Keys) != 1 || !slices.Equal(page.Missing, []string{"n3"}) {
-			t.Errorf("%+v, %v", page, err)
-		}
+		expect.Is(t, "Keys after the crash", err, nil)
+		onlyKey(t, page.Keys)
+		expect.Equal(t, "missing nodes", page.Missing, []string{"n3"})
 	})
 }
 
@@ -178,9 +176,7 @@ func TestAListingShowsWhatAPeekShows(t *testing.T) {
 					Remaining: st.Remaining, Burst: st.Burst, ResetAfter: st.ResetAfter,
 					ResetAt: st.Rates[len(st.Rates)-1].ResetAt, Rates: mirror.Convert[[]inspect.RateUsage](st.Rates)})
 			}
-			if !reflect.DeepEqual(all, want) {
-				t.Errorf("%s:\n got %+v\nwant %+v", algorithm, all, want)
-			}
+			expect.Equal(t, "keys of a "+algorithm, all, want)
 		})
 	}
 }
@@ -189,7 +185,7 @@ func TestAListingFollowsOverridesAndModes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := slowLimit
 		limit.Plans = map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(2), Burst: 200}}
-		c := startThree(t, limit)
+		c := threeNodes(t, limit)
 		for _, key := range []string{"a", "b", "c"} {
 			spend(t, c.Node(1), key, 5)
 		}
@@ -228,9 +224,7 @@ func TestAListingCountsPermits(t *testing.T) {
 	done, _ := l.Acquire(t.Context(), "done", 0)
 	_ = done.Release(t.Context())
 	want := []inspect.KeyUsage{{Key: "busy", Used: 2, Remaining: 3, Burst: 5, ResetAfter: jatah.Never}}
-	if all := listKeys(t, node, inspect.KeysQuery{Limit: "api"}); !reflect.DeepEqual(all, want) {
-		t.Errorf("%+v", all)
-	}
+	expect.Equal(t, "keys", listKeys(t, node, inspect.KeysQuery{Limit: "api"}), want)
 }
 
 func TestARareKeyIsOnTheFirstPage(t *testing.T) {
@@ -243,15 +237,15 @@ func TestARareKeyIsOnTheFirstPage(t *testing.T) {
 	spend(t, node, jatah.Key("b", "ob"+strings.Repeat(".", 'b'-2)), 1) // The length of the second part reads as "b".
 	for _, text := range []string{"bob", "he-"} {
 		page, err := node.Inspect().Keys(t.Context(), inspect.KeysQuery{Limit: "api", Contains: text, Count: 5})
-		if err != nil || len(page.Keys) != 1 || page.Keys[0].Key != rare || page.Next != "" {
-			t.Errorf("%s: %+v, %v", text, page, err)
-		}
+		expect.Is(t, "search for "+text, err, nil)
+		expect.Equal(t, "key with "+text, onlyKey(t, page.Keys).Key, rare)
+		expect.Equal(t, "next cursor", page.Next, "")
 	}
 }
 
 func TestLongKeysMakeShortPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startThree(t, slowLimit)
+		c := threeNodes(t, slowLimit)
 		const keys = 3300 // more than fit into the answers
 		for i := range keys {
 			spend(t, c.Node(1), fmt.Sprintf("%01024d", i), 1)
@@ -282,7 +276,7 @@ func TestBadKeysQueries(t *testing.T) {
 		{}:                     jatah.ErrUnknownLimit,
 	} {
 		if _, err := node.Inspect().Keys(t.Context(), q); !errors.Is(err, want) {
-			t.Errorf("%+v: %v", q, err)
+			t.Errorf("Keys(%+v) = %v, want %v", q, err, want)
 		}
 	}
 }
@@ -343,7 +337,7 @@ func timeTakes(ctx context.Context, l *jatah.Limiter, keys int) (took []time.Dur
 func TestEveryNodeShowsTheUsageOfEachRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rates := []jatah.Rate{jatah.PerSecond(100), jatah.PerDay(1000)}
-		c := startThree(t, jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rates: rates})
+		c := threeNodes(t, jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rates: rates})
 		for range 9 {
 			spend(t, c.Node(1), "acme", 95)
 			time.Sleep(2 * time.Second)
@@ -353,13 +347,11 @@ func TestEveryNodeShowsTheUsageOfEachRate(t *testing.T) {
 		for _, node := range c.Nodes() {
 			l, _ := node.Lookup("api")
 			st, _ := l.Peek(t.Context(), "acme")
-			if st.Spent != 855 || st.Burst != 1000 || st.Remaining != 100 || st.Rates[1] != jatah.RateUsage(want) {
-				t.Errorf("Peek = %+v, want 100 remaining and %+v", st, want)
-			}
+			expect.Has(t, "Peek", st, expect.Values{"Spent": 855, "Burst": 1000, "Remaining": 100})
+			expect.Equal(t, "the daily rate in Peek", st.Rates[1], jatah.RateUsage(want))
 			all := listKeys(t, node, inspect.KeysQuery{Limit: "api"})
-			if len(all) != 1 || all[0].Used != 855 || all[0].Remaining != 100 || all[0].Rates[1] != want {
-				t.Errorf("Keys = %+v, want 100 remaining and %+v", all, want)
-			}
+			expect.Has(t, "Keys", onlyKey(t, all), expect.Values{"Used": 855, "Remaining": 100})
+			expect.Equal(t, "the daily rate in Keys", all[0].Rates[1], want)
 		}
 	})
 }
@@ -367,7 +359,7 @@ func TestEveryNodeShowsTheUsageOfEachRate(t *testing.T) {
 func TestTheFullestKeysAreRankedByTheirOwnQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const month = 30 * 24 * time.Hour
-		c := startThree(t, jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Calendar: "month",
+		c := threeNodes(t, jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Calendar: "month",
 			Rate: jatah.Per(1000, month), Plans: map[string]jatah.Plan{"pro": {Rate: jatah.Per(9000, month)}},
 			Overrides: []jatah.Override{{Key: "small", Rate: jatah.Per(10, month), BillingDay: 15}}})
 		l, _ := c.Node(1).Lookup("api")
@@ -394,9 +386,8 @@ func TestTheFullestKeysAreRankedByTheirOwnQuota(t *testing.T) {
 			if want := want[:min(count, matches)]; !slices.Equal(got, want) || page.Truncated != (count < matches) {
 				t.Fatalf("count %d: got %v (truncated: %v, %v), want %v", count, got, page.Truncated, err, want)
 			}
-			if k := page.Keys[0]; k.Used != 12 || k.BillingDay != 15 || !k.ResetAt.Equal(renewal) {
-				t.Errorf("got %+v, want 12 used until billing day 15", k)
-			}
+			expect.Has(t, "the fullest key", page.Keys[0], expect.Values{"Used": 12, "BillingDay": 15})
+			expect.Equal(t, "its renewal", page.Keys[0].ResetAt, renewal)
 		}
 	})
 }

@@ -116,10 +116,7 @@ func TestAFlappingNetworkDoesNotFloodTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLoggedCluster(t)
 		// With the profile wan, gossip needs longer than this test to declare a member failed.
-		limiter, err := testnode.Define(c.start(1, "wan"), jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		limiter := testnode.Limit(t, c.start(1, "wan"), jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)})
 		c.start(2, "wan")
 		c.start(3, "wan")
 		time.Sleep(3 * time.Second)

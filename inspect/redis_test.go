@@ -1,6 +1,10 @@
 package inspect
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+)
 
 func TestDoctorFindsAMemberWithoutRedisCommands(t *testing.T) {
 	w := review{reports: map[string]*checkup{"a": {Redis: RedisStats{Serving: true}}, "embedded": {}}}
@@ -8,7 +12,9 @@ func TestDoctorFindsAMemberWithoutRedisCommands(t *testing.T) {
 		t.Errorf("without any port: %+v", w.out)
 	}
 	w.info.Members = []MemberInfo{{Name: "a", Redis: "10.0.0.1:6379"}}
-	if w.checkRedis(); len(w.out) != 2 || !w.out[0].Note || w.out[1].Note || w.out[1].Nodes[0] != "embedded" {
-		t.Errorf("with a port: %+v", w.out)
+	if w.checkRedis(); len(w.out) != 2 {
+		t.Fatalf("with a port: got %+v, want two findings", w.out)
 	}
+	expect.Has(t, "first finding", w.out[0], expect.Values{"Note": true})
+	expect.Has(t, "second finding", w.out[1], expect.Values{"Note": false, "Nodes": []string{"embedded"}})
 }

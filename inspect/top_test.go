@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"reflect"
 	"runtime"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -47,17 +47,15 @@ func FuzzTopResponse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a, err := readTop(b, "")
 		if err != nil {
-			if !errors.Is(err, fanout.ErrBadResponse) {
-				t.Errorf("%v", err)
-			}
+			expect.Is(t, "readTop", err, fanout.ErrBadResponse)
 			return
 		}
 		for _, l := range a.Limits {
 			s := l.Used
 			top := mergeTop(l.Name, []topk.Summary{s, s}, l.Returned, []topk.Summary{l.Denied}, MaxTop)
 			for _, x := range append(top.Used, top.Denied...) {
-				if x.Used < 0 || x.UsedError < 0 || x.Denied < 0 || x.DeniedError < 0 || !(x.UsedRate >= 0) {
-					t.Errorf("%+v", x)
+				if min(x.Used, x.UsedError, x.Denied, x.DeniedError) < 0 || !(x.UsedRate >= 0) {
+					t.Errorf("got %+v, want no negative number", x)
 				}
 			}
 		}
@@ -91,7 +89,7 @@ func TestTopAnswersThatCannotBe(t *testing.T) {
 		}
 		b := wire.Marshal(&a)
 		if _, err := readTop(b, "api"); (err == nil) != (spoil == nil) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want an error: %t", name, err, spoil != nil)
 		}
 	}
 }
@@ -199,7 +197,7 @@ func TestTopMessagesOfALaterVersion(t *testing.T) {
 	known := topk.Summary{Span: 1e9, Sample: 1,
 		Items: []topk.Item{{Key: "a", Count: 3, Error: 2, Rate: 3}, {Key: "b", Count: 2, Rate: 2}}}
 	want := topResponse{Limits: []topLimit{{"api", known, known, nil}}}
-	if a, err := readTop(b, "api"); err != nil || !reflect.DeepEqual(a, want) {
-		t.Errorf("%+v, %v", a, err)
-	}
+	got, err := readTop(b, "api")
+	expect.Is(t, "readTop", err, nil)
+	expect.Equal(t, "response", got, want)
 }

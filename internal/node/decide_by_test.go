@@ -27,9 +27,7 @@ func TestDecideByLetsTheFallbackDecideAndCountsOnce(t *testing.T) {
 			api, _ = node.Lookup("api")
 		}
 		const delay, patience = 15 * time.Millisecond, 5 * time.Millisecond
-		if err := c.Net.Set(simnet.Conditions{DelayMin: delay, DelayMax: delay}); err != nil {
-			t.Fatal(err)
-		}
+		c.SetConditions(simnet.Conditions{DelayMin: delay, DelayMax: delay})
 
 		began := time.Now()
 		ctx := hybrid.DecideBy(t.Context(), began.Add(patience))

@@ -21,6 +21,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
@@ -68,6 +69,15 @@ func mustPublish(t *testing.T, n *Node, l spec.Spec) *Limiter {
 	return x
 }
 
+func lookupPublished(t *testing.T, n *Node, name string) *Limiter {
+	t.Helper()
+	l, ok := n.Lookup(name)
+	if !ok || !n.Inspect().Published(name) {
+		t.Fatalf("%s is not a published limit in use", name)
+	}
+	return l
+}
+
 func hourly(name string, burst int64) spec.Spec {
 	return spec.Spec{Name: name, Rate: bucket.Per(burst, time.Hour), Burst: burst}
 }
@@ -101,41 +111,25 @@ func TestPublishOnAStandaloneNode(t *testing.T) {
 		if log.CountErrors(slog.LevelWarn, errs.ErrDefined) != 1 {
 			t.Errorf("nothing is said: %s", log)
 		}
-		for _, err := range []error{func() error {
-			_, err := n.Publish(t.Context(), hourly("api", 9))
-			return err
-		}(), n.Unpublish(t.Context(), "api")} {
-			if !errors.Is(err, errs.ErrDefined) {
-				t.Errorf("%v", err)
-			}
-		}
+		_, err := n.Publish(t.Context(), hourly("api", 9))
+		expect.Is(t, "Publish of a shadowed limit", err, errs.ErrDefined)
+		expect.Is(t, "Unpublish of a shadowed limit", n.Unpublish(t.Context(), "api"), errs.ErrDefined)
 		used(3, false)
-		if n.SetLimits(ownLimitsExcept(n, "api")...) != nil {
-			t.Error("there was one")
-		}
+		expect.Is(t, "SetLimits", n.SetLimits(ownLimitsExcept(n, "api")...), nil)
 		used(4, true)
-		if l := x.Limit(); l.Burst != 8 {
-			t.Errorf("burst %d", l.Burst)
-		}
+		expect.Equal(t, "burst", x.Limit().Burst, 8)
 		if err := n.Unpublish(t.Context(), "api"); err != nil {
 			t.Fatal(err)
 		}
 		if _, ok := n.Lookup("api"); ok || n.Inspect().Published("api") {
 			t.Error("still there")
 		}
-		if err := n.Unpublish(t.Context(), "api"); !errors.Is(err, errs.ErrUnknownLimit) {
-			t.Errorf("%v", err)
-		}
-		if err := n.Unpublish(t.Context(), "day"); !errors.Is(err, errs.ErrDefined) {
-			t.Errorf("%v", err)
-		}
+		expect.Is(t, "a second Unpublish", n.Unpublish(t.Context(), "api"), errs.ErrUnknownLimit)
+		expect.Is(t, "Unpublish of the program's limit", n.Unpublish(t.Context(), "day"), errs.ErrDefined)
 		n.Close()
-		if _, err := n.Publish(t.Context(), hourly("late", 1)); !errors.Is(err, hybrid.ErrClosed) {
-			t.Errorf("%v", err)
-		}
-		if err := n.Unpublish(t.Context(), "late"); !errors.Is(err, hybrid.ErrClosed) {
-			t.Errorf("%v", err)
-		}
+		_, err = n.Publish(t.Context(), hourly("late", 1))
+		expect.Is(t, "Publish after Close", err, hybrid.ErrClosed)
+		expect.Is(t, "Unpublish after Close", n.Unpublish(t.Context(), "late"), hybrid.ErrClosed)
 	})
 }
 
@@ -153,7 +147,7 @@ func TestPublishChecksFirst(t *testing.T) {
 			{Name: "new", Rate: bucket.Per(20, time.Hour), Parent: "none"},
 		} {
 			if _, err := n.Publish(t.Context(), bad); !errors.Is(err, spec.ErrLimit) {
-				t.Errorf("%+v: %v", bad, err)
+				t.Errorf("Publish(%+v) = %v, want ErrLimit", bad, err)
 			}
 		}
 		huge := hourly("api", 10)
@@ -162,12 +156,11 @@ func TestPublishChecksFirst(t *testing.T) {
 			huge.Costs[fmt.Sprint(i, strings.Repeat("x", 900))] = 1
 		}
 		if _, err := n.Publish(t.Context(), huge); !errors.Is(err, errs.ErrFull) {
-			t.Errorf("%v", err)
+			t.Errorf("a huge definition: got %v, want ErrFull", err)
 		}
-		if y, ok := n.Lookup("api"); !ok || y != x || remaining(t, x, "k") != 6 || !n.Inspect().Published("api") ||
-			len(x.Limit().Costs) > 0 {
-			t.Errorf("it changed: %v %+v", ok, x.Limit())
-		}
+		expect.Equal(t, "the Limiter is the same", lookupPublished(t, n, "api") == x, true)
+		expect.Equal(t, "remaining", remaining(t, x, "k"), 6)
+		expect.Equal(t, "costs", x.Limit().Costs, nil)
 		if _, ok := n.Lookup("new"); ok {
 			t.Error("defined after all")
 		}
@@ -182,14 +175,14 @@ func TestPublishAnotherKind(t *testing.T) {
 		for _, l := range kinds {
 			if x := mustPublish(t, n, l); x.Limit().Algorithm != map[bool]string{true: spec.Concurrency,
 				false: spec.TokenBucket}[l.Max > 0] {
-				t.Errorf("%+v", x.Limit())
+				t.Errorf("got %+v, want the algorithm of %+v", x.Limit(), l)
 			}
 		}
 		if _, err := define(n, kinds[1]); err != nil || n.Inspect().Published("x") {
-			t.Fatalf("%v", err)
+			t.Fatalf("the program's limit has not replaced the published one: %v", err)
 		}
 		if err := n.SetLimits(); err != nil || !n.Inspect().Published("x") {
-			t.Errorf("%v", err)
+			t.Errorf("the published limit has not returned: %v", err)
 		}
 		if x, ok := n.Lookup("x"); !ok || x.Limit().Burst != 6 {
 			t.Error("the published one has not taken over")
@@ -214,7 +207,7 @@ func TestARejectedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 		x := mustPublish(t, n, spec.Spec{Name: "x", Algorithm: spec.Concurrency, Max: 1})
 		p, d := x.Acquire(t.Context(), "k", 0)
 		if !d.OK {
-			t.Fatalf("%+v", d)
+			t.Fatalf("Acquire = %v, want allowed", d)
 		}
 		orphan := spec.Spec{Name: "x", Rate: bucket.Per(5, time.Hour), Parent: "none"}
 		for what, err := range map[string]error{
@@ -225,9 +218,7 @@ func TestARejectedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 				t.Errorf("rejected for %s: %v", what, err)
 			}
 		}
-		if now, ok := n.Lookup("x"); !ok || now != x || !n.Inspect().Published("x") {
-			t.Fatal("it is gone, or another")
-		}
+		expect.Equal(t, "the Limiter is the same", lookupPublished(t, n, "x") == x, true)
 		if _, d := x.Acquire(t.Context(), "k", 0); d.OK || d.Err != nil {
 			t.Errorf("a second permit of one: %+v", d)
 		}
@@ -298,7 +289,7 @@ func TestPublishedChildrenWaitForTheirParents(t *testing.T) {
 		more[0].Parent = "f"
 		arrive(t, n, func(r *cluster.Register) { put(t, r, more...) })
 		if _, ok := n.Lookup("e"); !ok || log.Count(slog.LevelWarn) != warnings {
-			t.Errorf("%v: %s", ok, log)
+			t.Errorf("e is in use: %t, want true and no new warning:\n%s", ok, log)
 		}
 	})
 }
@@ -343,7 +334,7 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 		for name, l := range map[string]spec.Spec{"itself": under(hourly("a", 5), "c"),
 			"permits": {Name: "a", Algorithm: spec.Concurrency, Max: 1}} {
 			if _, err := n.Publish(t.Context(), l); !errors.Is(err, spec.ErrLimit) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: got %v, want ErrLimit", name, err)
 			}
 		}
 		if err := n.Unpublish(t.Context(), "a"); !errors.Is(err, hybrid.ErrParent) ||
@@ -383,7 +374,7 @@ func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 		t.Error("what was in use is not")
 	}
 	if _, ok := n.Lookup("new"); ok || log.CountErrors(slog.LevelWarn, published.ErrUnreadable) != 2 {
-		t.Errorf("%v: %s", ok, log)
+		t.Errorf("new is in use: %t, want false and two warnings:\n%s", ok, log)
 	}
 	n.catalog.requestSave()
 	n.Close()
@@ -392,7 +383,7 @@ func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 		t.Errorf("kept as %q", b)
 	}
 	if log.CountErrors(slog.LevelWarn, published.ErrUnreadable) != 2 {
-		t.Errorf("%s", log)
+		t.Errorf("want two warnings after the restart, got:\n%s", log)
 	}
 	mustPublish(t, n, hourly("api", 11)) // anew
 	if err := n.Unpublish(t.Context(), "new"); err != nil {
@@ -421,10 +412,7 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	n, _ = begin(t, dir, "n1")
-	x, ok := n.Lookup("api")
-	if !ok || !n.Inspect().Published("api") || remaining(t, x, "k") != 7 {
-		t.Fatalf("after a restart: %v", ok)
-	}
+	expect.Equal(t, "remaining after a restart", remaining(t, lookupPublished(t, n, "api"), "k"), 7)
 	if err := n.catalog.register.Restore(old); err != nil {
 		t.Fatal(err)
 	}
@@ -440,7 +428,7 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 		}
 		n, log := begin(t, dir, "n1")
 		if _, ok := n.Lookup("api"); ok || log.Count(slog.LevelError, "file="+name, "set_aside_as", "err") != 1 {
-			t.Errorf("%s: %v, %s", what, ok, log)
+			t.Errorf("%s: api is in use: %t, want false and one logged error:\n%s", what, ok, log)
 		}
 		n.Close()
 	}

@@ -46,9 +46,7 @@ func TestManyOverridesCostLittleTraffic(t *testing.T) {
 		// On a slow network, each pull finds a change that is still on its way.
 		const singles = 100
 		slow := simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 40 * time.Millisecond}
-		if err := c.Net.Set(slow); err != nil {
-			t.Fatal(err)
-		}
+		c.SetConditions(slow)
 		began := time.Now()
 		loading := traffic(c, func() {
 			for i := range singles {

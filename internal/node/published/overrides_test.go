@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -114,7 +115,7 @@ func TestChangesAtTwoNodesDoNotUndoEachOther(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		wantBlocked(t, "both c d", c.Nodes()...)
 		if d := take(t, c.Node(3), "a", 1); !d.OK {
-			t.Errorf("after the removal: %+v", d)
+			t.Errorf("after the removal: got %v, want allowed", d)
 		}
 	})
 }
@@ -145,9 +146,9 @@ func TestOverridesSurviveAStopOfAllNodes(t *testing.T) {
 		copied := afterCrash(t, dir)
 		for _, n := range testnode.StartCluster(t, 3, withAPI(copied)).Nodes() {
 			count := len(n.Inspect().Overrides("api"))
-			if count != 301 || !take(t, n, "late", 1).Blocked || take(t, n, "removed", 1).Blocked {
-				t.Errorf("%s has %d overrides, or the wrong ones", n.Name(), count)
-			}
+			expect.Equal(t, "overrides at "+n.Name(), count, 301)
+			expect.Equal(t, "late is blocked at "+n.Name(), take(t, n, "late", 1).Blocked, true)
+			expect.Equal(t, "removed is blocked at "+n.Name(), take(t, n, "removed", 1).Blocked, false)
 		}
 	})
 }
@@ -159,9 +160,7 @@ func TestARaisedKeyKeepsItsUseThroughARestart(t *testing.T) {
 		set(t, n, jatah.Override{Key: "a", Rate: jatah.PerDay(100)})
 		take(t, n, "a", 30)
 		n.Close()
-		if d := take(t, alone(t, withAPI(dir)), "a", 1); d.Remaining != 69 {
-			t.Errorf("%+v", d)
-		}
+		expect.Equal(t, "remaining after the restart", take(t, alone(t, withAPI(dir)), "a", 1).Remaining, 69)
 	})
 }
 
@@ -190,9 +189,9 @@ func TestAnOverrideOutlivesItsLimit(t *testing.T) {
 		}
 		unused := func() string {
 			o, ok := n.Inspect().Override("api", spec.Override{Key: "a"})
-			if !ok || o.By != "ann" || !o.At.Equal(time.Now()) {
-				t.Errorf("%+v", o)
-			}
+			expect.Equal(t, "the override exists", ok, true)
+			expect.Equal(t, "its author", o.By, "ann")
+			expect.Equal(t, "its time", o.At, time.Now())
 			return o.Unused
 		}
 		if _, err := testnode.Define(n, jatah.Limit{Name: "api", Rate: api.Rate}); err != nil || unused() == "" {
@@ -204,7 +203,7 @@ func TestAnOverrideOutlivesItsLimit(t *testing.T) {
 		}
 		remove(t, n, "b")
 		if _, err := n.Publish(ctx, api); err != nil || unused() != "" {
-			t.Fatal(err, unused())
+			t.Fatalf("after Publish (%v), the override is still unused: %s", err, unused())
 		}
 		if !take(t, n, "a", 50).OK || !take(t, n, "b", 1).OK {
 			t.Error("the new limit has other overrides")
@@ -249,7 +248,7 @@ func TestEndedOverridesGiveTheirMemoryBack(t *testing.T) {
 		}
 		set(t, n, list[:1200]...)
 		if err := n.SetOverride(t.Context(), "api", list[1200:]...); !errors.Is(err, errs.ErrFull) {
-			t.Fatalf("the test shows nothing: %v", err)
+			t.Fatalf("the test shows nothing: got %v, want ErrFull", err)
 		}
 		counted := func() int64 { return testnode.Internal(n).Engine().Budget().Part(budget.Overrides) }
 		before := counted()
@@ -271,9 +270,7 @@ func TestEqualQuotaAreChargedOnce(t *testing.T) {
 		different[i] = jatah.Override{Key: fmt.Sprint(i), Rate: jatah.PerDay(int64(1 + i))}
 	}
 	set(t, n, equal...)
-	if err := n.SetOverride(t.Context(), "api", different...); !errors.Is(err, errs.ErrFull) {
-		t.Errorf("a plan for each key: %v", err)
-	}
+	expect.Is(t, "a plan for each key", n.SetOverride(t.Context(), "api", different...), errs.ErrFull)
 	set(t, n, different[:10]...)
 	for _, o := range equal {
 		if err := n.RemoveOverride(t.Context(), "api", o); err != nil {
@@ -319,9 +316,7 @@ func TestANodeHasTheOverridesBeforeItIsAMember(t *testing.T) {
 		c := testnode.StartCluster(t, 2, withAPI(""))
 		set(t, c.Node(1), blocks(2000)...)
 		slow := simnet.Conditions{DelayMin: 5 * time.Millisecond, DelayMax: 5 * time.Millisecond}
-		if err := c.Net.Set(slow); err != nil {
-			t.Fatal(err)
-		}
+		c.SetConditions(slow)
 		cfg := withAPI("")
 		cfg.Join = []string{testnode.Addr(1)}
 		before := c.Net.Stats().StreamBytes

@@ -3,7 +3,6 @@ package published_test
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"math"
 	"math/rand/v2"
 	"reflect"
@@ -18,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -86,8 +86,8 @@ func roundTrip(t *testing.T, seed uint64, l jatah.Limit) {
 		t.Fatal(err)
 	}
 	got, err := published.Decode(b)
-	if err != nil || !got.Equal(mirror.Convert[spec.Spec](l)) || !sameLimit(b, b) {
-		t.Errorf("seed %d: %v\n%+v\n%+v", seed, err, got, l)
+	if err != nil || !got.Equal(mirror.Convert[spec.Spec](l)) {
+		t.Errorf("seed %d: Decode = %+v, %v, want %+v", seed, got, err, l)
 	}
 }
 
@@ -160,9 +160,10 @@ func TestPublishedLimitsOfOtherVersions(t *testing.T) {
 		{[]byte{0xc1, 13, 1, 0x81, 0xa5, 'R', 'a', 't', 'e', 's', 0xdd, 0xff, 0xff, 0xff, 0xff}, "malformed"},
 		{nil, "malformed"},
 	} {
-		if l, err := published.Decode(c.value); !errors.Is(err, published.ErrUnreadable) ||
-			!strings.Contains(fmt.Sprint(err), c.want) || l.Name != "" {
-			t.Errorf("%x: %v, %+v, want %s", c.value, err, l, c.want)
+		l, err := published.Decode(c.value)
+		expect.Equal(t, "name of an unreadable limit", l.Name, "")
+		if !errors.Is(err, published.ErrUnreadable) || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("Decode(%x) = %v, want ErrUnreadable with %q", c.value, err, c.want)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func inFleet(t *testing.T, keys int, play func(*fleet)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fleet{T: t, cluster: testnode.NewCluster(t, 1), dir: dir, keys: keys, nodes: map[string]*jatah.Node{},
 			addrs: map[string]string{}}
-		f.cluster.Net.Set(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+		f.cluster.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
 		play(f)
 	})
 }
@@ -123,7 +123,7 @@ func (f *fleet) each(at string, do func(l *jatah.Limiter, key string)) {
 func (f *fleet) use(at string, tokens int64) {
 	f.each(at, func(l *jatah.Limiter, key string) {
 		if d := l.Take(context.Background(), key, tokens); !d.OK {
-			f.Errorf("%+v", d)
+			f.Errorf("Take = %v, want allowed", d)
 		}
 	})
 	time.Sleep(300 * time.Millisecond)

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/statefile"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
@@ -30,10 +31,7 @@ func begin(t *testing.T, dir, name string) (*jatah.Node, *jatah.Limiter, *testlo
 	t.Helper()
 	log := &testlog.Log{}
 	n := testnode.Open(t, jatah.Config{Node: name, StateDir: dir, Logger: log.Logger()})
-	l, err := testnode.Define(n, perDay)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := testnode.Limit(t, n, perDay)
 	return n, l, log
 }
 
@@ -74,14 +72,12 @@ func TestStateOfOneNode(t *testing.T) {
 		if err := n.Close(); err != nil {
 			t.Error(err)
 		}
-		if s := n.Inspect().Stats(); s.StateWrites != 2 || s.StateFailures != 0 {
-			t.Errorf("%d writes, %d failures", s.StateWrites, s.StateFailures)
-		}
+		expect.Has(t, "Stats", n.Inspect().Stats(), expect.Values{"StateWrites": 2, "StateFailures": 0})
 	}
 	for path, mode := range map[string]os.FileMode{dir: 0o700 | os.ModeDir, dir + "/n1.state": 0o600,
 		dir + "/n1.lock": 0o600} {
 		if st, err := os.Stat(path); err != nil || st.Mode() != mode {
-			t.Errorf("%s: %v, %v", path, st, err)
+			t.Errorf("Stat(%s) = %v, %v, want mode %v", path, st, err, mode)
 		}
 	}
 	if left, _ := filepath.Glob(dir + "/*"); len(left) != 2 {
@@ -109,9 +105,7 @@ func TestStateIsWrittenWhileTheNodeRuns(t *testing.T) {
 		n, l, _ := begin(t, dir, "n1")
 		l.Take(t.Context(), "k", 40)
 		time.Sleep(statefile.Interval + time.Second)
-		if s := n.Inspect().Stats(); s.StateWrites != 2 {
-			t.Errorf("%d writes", s.StateWrites)
-		}
+		expect.Equal(t, "writes", n.Inspect().Stats().StateWrites, 2)
 		var err error
 		if saved, err = os.ReadFile(dir + "/n1.state"); err != nil {
 			t.Fatal(err)
@@ -126,9 +120,7 @@ func TestStateIsWrittenWhileTheNodeRuns(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) { // begins when the other bubble did: the clock went back
 		n, l, _ := begin(t, dir, "n1")
-		if got := remaining(t, l, "k"); got != 60 {
-			t.Errorf("%d left", got)
-		}
+		expect.Equal(t, "remaining", remaining(t, l, "k"), 60)
 		if err := n.Close(); err != nil {
 			t.Error(err)
 		}
@@ -155,11 +147,11 @@ func TestStateDirThatCannotBe(t *testing.T) {
 	}
 	if _, err := jatah.Start(t.Context(), jatah.Config{Node: "n1", StateDir: file}); !errors.Is(err, jatah.ErrConfig) ||
 		!strings.Contains(err.Error(), "StateDir") {
-		t.Errorf("%v", err)
+		t.Errorf("a file as the directory: got %v, want ErrConfig about StateDir", err)
 	}
 	if _, err := testnode.TryOpen(t.Context(), jatah.Config{Node: "n1", StateDir: t.TempDir(),
 		StateInterval: time.Millisecond}); !errors.Is(err, jatah.ErrConfig) {
-		t.Errorf("%v", err)
+		t.Errorf("an interval of 1ms: got %v, want ErrConfig", err)
 	}
 }
 
@@ -190,9 +182,7 @@ func TestBadStateIsSetAside(t *testing.T) {
 			t.Fatal(err)
 		}
 		n, l, log := begin(t, dir, "n1")
-		if got := remaining(t, l, "k"); got != 100 {
-			t.Errorf("%s: %d left", c.name, got)
-		}
+		expect.Equal(t, c.name+": remaining", remaining(t, l, "k"), 100)
 		told := log.Find(slog.LevelError, "file="+filepath.Join(dir, "n1.state"), "set_aside_as")
 		if len(told) != 1 || !facts.In(fmt.Sprint(told[0].Attrs["err"]), c.want) {
 			t.Errorf("%s: the log says %s", c.name, log)
@@ -203,9 +193,7 @@ func TestBadStateIsSetAside(t *testing.T) {
 		} else if kept, err := os.ReadFile(bad[0]); err != nil || !bytes.Equal(kept, c.data) {
 			t.Errorf("%s: the file was changed: %v", c.name, err)
 		}
-		if err := n.Close(); err != nil {
-			t.Errorf("%s: %v", c.name, err)
-		}
+		expect.Is(t, c.name+": Close", n.Close(), nil)
 	}
 }
 
@@ -236,12 +224,12 @@ func TestDamagedStateIsNoticed(t *testing.T) {
 	}
 	for n := range good {
 		if _, err := statefile.Read(good[:n]); !errors.Is(err, statefile.ErrForeign) {
-			t.Fatalf("%d of %d bytes: %v", n, len(good), err)
+			t.Fatalf("%d of %d bytes: got %v, want ErrForeign", n, len(good), err)
 		}
 		bad := bytes.Clone(good)
 		bad[n] ^= 1 << rand.New(rand.NewPCG(seed, uint64(n))).IntN(8)
 		if _, err := statefile.Read(bad); !errors.Is(err, statefile.ErrForeign) {
-			t.Fatalf("seed %d: byte %d changed: %v", seed, n, err)
+			t.Fatalf("seed %d: byte %d changed: got %v, want ErrForeign", seed, n, err)
 		}
 	}
 }
@@ -266,11 +254,9 @@ func TestStateThatCannotBeWritten(t *testing.T) {
 		}
 		time.Sleep(2*statefile.WarnEvery + time.Second)
 		if d := l.Take(t.Context(), "k", 1); !d.OK {
-			t.Errorf("%+v", d)
+			t.Errorf("Take = %v, want allowed", d)
 		}
-		if got := n.Inspect().Stats().StateFailures; got != 24 {
-			t.Errorf("%d failures", got)
-		}
+		expect.Equal(t, "failed writes", n.Inspect().Stats().StateFailures, 24)
 		if got := log.Count(slog.LevelError, "file="+filepath.Join(dir, "n1.state"), "err"); got != 2 {
 			t.Errorf("%d lines in the log:\n%s", got, log)
 		}
@@ -287,9 +273,13 @@ func TestStateName(t *testing.T) {
 		"a%2Fb": "a%252Fb", "é": "%C3%A9",
 		strings.Repeat("/", 128): "", strings.Repeat("/", 127) + "a": ""} {
 		got := statefile.Name(name)
-		if want != "" && got != want || len(got) > 160 || strings.ContainsAny(got, `/\:`) || seen[got] != "" {
-			t.Errorf("%q became %q, want %q (also %q)", name, got, want, seen[got])
+		if want != "" {
+			expect.Equal(t, "file name of "+name, got, want)
 		}
+		if len(got) > 160 || strings.ContainsAny(got, `/\:`) {
+			t.Errorf("Name(%q) = %q, want a short name without separators", name, got)
+		}
+		expect.Equal(t, "another node with the file "+got, seen[got], "")
 		seen[got] = name
 	}
 }
@@ -302,10 +292,7 @@ func TestAClockThatWentBackCostsOneWindow(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				time.Sleep(start)
 				n, _, _ := begin(t, dir, "n1")
-				l, err := testnode.Define(n, jatah.Limit{Name: "short", Algorithm: algorithm, Rate: jatah.Per(5, 5*time.Second)})
-				if err != nil {
-					t.Fatal(err)
-				}
+				l := testnode.Limit(t, n, jatah.Limit{Name: "short", Algorithm: algorithm, Rate: jatah.Per(5, 5*time.Second)})
 				f(t, l)
 			})
 		}
@@ -313,7 +300,7 @@ func TestAClockThatWentBackCostsOneWindow(t *testing.T) {
 		process(0, func(t *testing.T, l *jatah.Limiter) {
 			d := l.Take(t.Context(), "k", 1)
 			if d.OK || d.RetryAfter > 6*time.Second {
-				t.Fatalf("%s: %+v", algorithm, d)
+				t.Fatalf("%s: got %v, want a wait of at most 6s", algorithm, d)
 			}
 			if time.Sleep(d.RetryAfter); !l.Take(t.Context(), "k", 1).OK {
 				t.Errorf("%s: rejected after the wait of %v", algorithm, d.RetryAfter)
