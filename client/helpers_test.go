@@ -216,7 +216,7 @@ var errProblem = errors.New("any problem")
 func wantError(t *testing.T, what any, err, target error, states ...string) {
 	t.Helper()
 	matches := errors.Is(err, target)
-	switch target {
+	switch target { //nolint:errorlint // these are markers, and AnyError is every error
 	case errProblem:
 		matches = problemIn(err).Status != 0
 	case cmpopts.AnyError:

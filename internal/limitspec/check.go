@@ -116,7 +116,7 @@ func noPlan(name string, known []string) string {
 	if near := words.Nearest(name, known); near != "" {
 		return fmt.Sprintf("%s: did you mean %q?", text, near)
 	}
-	return text + "; there are " + strings.Join(known, ", ")
+	return text + "; choose from " + strings.Join(known, ", ")
 }
 
 // blame reports the error of an invalid limit as near to its cause as possible. Validate does not name a field. So

@@ -33,5 +33,5 @@ func UnknownField(name, where string, known []string) string {
 	if near := Nearest(name, known); near != "" {
 		return fmt.Sprintf("%s: did you mean %q?", text, near)
 	}
-	return text + "; there are " + strings.Join(known, ", ")
+	return text + "; choose from " + strings.Join(known, ", ")
 }

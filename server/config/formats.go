@@ -125,5 +125,5 @@ func suggest(name string, known []string, ifNone string) string {
 	if near := words.Nearest(name, known); near != "" {
 		return fmt.Sprintf("did you mean %q?", near)
 	}
-	return "there are " + strings.Join(known, ", ")
+	return "choose from " + strings.Join(known, ", ")
 }

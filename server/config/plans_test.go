@@ -85,7 +85,7 @@ func TestErrorsInPlansAreRejectedAtTheirPlace(t *testing.T) {
 			"      - {key: a, plan: fre}\n      - {key: b, plan: pro}\n      - {key: c, plan: enterprise}\n", []string{
 			`f.yaml:5:44: limits[0].plans.pro.rate: `,
 			`f.yaml:7:24: limits[0].overrides[0].plan: ... did you mean "free"`,
-			`f.yaml:9:24: limits[0].overrides[2].plan: ... there are free, pro`,
+			`f.yaml:9:24: limits[0].overrides[2].plan: ... choose from free, pro`,
 		}},
 		{"a plan where there are none", "    overrides: [{key: a, plan: pro}]\n", []string{
 			`f.yaml:5:32: limits[0].overrides[0].plan:`}},

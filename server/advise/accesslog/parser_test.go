@@ -186,7 +186,7 @@ func TestRecipes(t *testing.T) {
 		for _, e := range entries {
 			isLocal := e.Address == "127.0.0.1" || e.Address == "::1"
 			expect.Equal(t, string(recipe[1])+": loopback, path, status and Coarse",
-				[]any{isLocal, e.Path, int(e.Status), e.Coarse}, []any{true, "/a", 200, false})
+				[]any{isLocal, e.Path, e.Status, e.Coarse}, []any{true, "/a", 200, false})
 		}
 	}
 }
