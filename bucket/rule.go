@@ -73,11 +73,12 @@ func capacity(a algorithm) int64 { return a.level(State{}, 0).whole }
 type Rule struct {
 	algorithm algorithm // all rates together
 	limit     int64
-	denyAll   bool
 	perSecond float64
 	rates     multiRate
-	undivided multiRate // the rates before any Share
-	k, rank   int64     // of a share
+	whole     *Rule // before any Share
+	k         int64 // of a share
+	rank      int32 // of a share; with 64 bits, a Rule would exceed 256 bytes
+	denyAll   bool
 	text      string
 	spec      Spec
 }
@@ -151,7 +152,7 @@ func (r *Rule) Share(k, rank int) *Rule {
 		return r
 	}
 	n, i := int64(k), int64(min(max(rank, 0), k-1))
-	share := &Rule{spec: r.spec, undivided: r.undivided, rates: r.rates.divide(n, i), k: r.k * n, rank: r.rank + r.k*i}
+	share := &Rule{spec: r.spec, whole: r.whole, rates: r.rates.divide(n, i), k: r.k * n, rank: r.rank + int32(r.k*i)}
 	return share.finish()
 }
 

@@ -115,7 +115,7 @@ func Compile(s Spec) (*Rule, error) {
 		rule.rates = append(rule.rates, a)
 		s.Burst = 0 // only the first rate has a burst of its own
 	}
-	rule.undivided = rule.rates
+	rule.whole = rule
 	return rule.finish(), nil
 }
 

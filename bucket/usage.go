@@ -28,7 +28,7 @@ func (r *Rule) Usage(s State, now int64) []Usage {
 		u := Usage{Rate: rate}
 		var full int64
 		if rate.Count > 0 {
-			full, u.Limit = capacity(a), capacity(r.undivided[i])
+			full, u.Limit = capacity(a), capacity(r.whole.rates[i])
 		}
 		u.Used = max(0, full-a.level(part, now).whole)
 		if reset := a.reset(part, now); reset > 0 && reset != Never {
