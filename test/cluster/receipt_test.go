@@ -82,7 +82,9 @@ func TestADetachedPermitIsKnownByItsID(t *testing.T) {
 		expect.Is(t, "renew", err, nil)
 
 		expect.Is(t, "release under another key", internal(jobs).Release(ctx, "other", permit.ID()), jatah.ErrPermit)
-		expect.Is(t, "release without an ID", internal(jobs).Release(ctx, "k", ""), jatah.ErrPermit)
+		for _, id := range []string{"", "x", "x@nobody", permit.ID()[1:]} {
+			expect.Is(t, "release of ID "+id, internal(jobs).Release(ctx, "k", id), jatah.ErrPermit)
+		}
 		expect.Is(t, "release without a key", internal(jobs).Release(ctx, "", permit.ID()), jatah.ErrInvalid)
 		expect.Is(t, "release of tokens", internal(tokens).Release(ctx, "k", permit.ID()), jatah.ErrInvalid)
 		expect.Is(t, "release", internal(jobs).Release(ctx, "k", permit.ID()), nil)
