@@ -216,8 +216,8 @@ var errProblem = errors.New("any problem")
 func wantError(t *testing.T, what any, err, target error, states ...string) {
 	t.Helper()
 	matches := errors.Is(err, target)
-	switch target { //nolint:errorlint // these are markers, and AnyError is every error
-	case errProblem:
+	switch target {
+	case errProblem: //nolint:errorlint // these are markers, and AnyError is every error
 		matches = problemIn(err).Status != 0
 	case cmpopts.AnyError:
 		matches = err != nil
