@@ -182,3 +182,13 @@ func TestTheChartOpensTheEnvoyPort(t *testing.T) {
 	writeFile(t, dir, "shop.yaml", rules)
 	accepted(t, "jatah.yaml", files["jatah"]["jatah.yaml"], environ)
 }
+
+// needTool returns the path of a program, or skips the test.
+func needTool(t *testing.T, name string) string {
+	t.Helper()
+	path, err := exec.LookPath(name)
+	if err != nil {
+		t.Skipf("%s is not installed; .ci/run tools installs it", name)
+	}
+	return path
+}

@@ -4,22 +4,11 @@ package process
 
 import (
 	"errors"
-	"os/exec"
 	"sync"
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/netlab"
 )
-
-// needTool returns the path of a program, or skips the test.
-func needTool(t *testing.T, name string) string {
-	t.Helper()
-	path, err := exec.LookPath(name)
-	if err != nil {
-		t.Skipf("%s is not installed; .ci/run tools installs it", name)
-	}
-	return path
-}
 
 // claiming is held while a lab is claimed, because the search for abandoned labs tries their locks.
 var claiming sync.Mutex
