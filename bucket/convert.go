@@ -10,7 +10,7 @@ import (
 const SlowRefill = 10 * time.Minute
 
 // Change is the reason why a key gets another rule. It determines what happens to usage above the new capacity.
-// Each rate is judged by its old definition, and a slow window always keeps its usage in full.
+// The old definition determines whether a rate is slow. A slow window always keeps its usage in full.
 type Change uint8
 
 const (

@@ -72,6 +72,9 @@ var mutants = []mutant{
 		"limit || r.Books()", "limit && !r.Books()", bookings("rushes", "no little traffic")},
 	{"a booking departs after its whole delay", "internal/owner/booking.go",
 		"k.took(", "out.Wait -= out.Wait / 10; k.took(", bookings("rushes", "no little traffic")},
+	{"only the last booking is returned", "internal/owner/booking.go",
+		"As[RefundArgs](r.Args).Taken(k.now)", "bucket.Taken{Reset: rule.Reset(k.state, k.now)}",
+		scenario("../test/cluster", "TestNoTwoRequestsDepartTogether")},
 
 	// Stateless members.
 	{"a newcomer waits for room", "internal/lowbalance/holders.go",

@@ -17,7 +17,7 @@ var defined = []struct {
 	want       spec.Spec
 }{
 	{"rate: 100/min, burst: 20", "100/min,burst=20", spec.Spec{Rate: jatah.PerMinute(100), Burst: 20}},
-	// A burst is judged by the rate of its limit.
+	// A burst is validated against the rate of its limit.
 	{"rate: 1000000/s, burst: 5000000000", "1000000/s,burst=5000000000",
 		spec.Spec{Rate: jatah.PerSecond(1e6), Burst: 5e9}},
 	{`rate: 200/min, costs: {"/export": 100, "/search/*": 5, /free: 0}, burst: 150`,

@@ -72,7 +72,7 @@ func Run(ctx context.Context, o Options) error {
 	}
 	if err = r.c.start(ctx); err == nil {
 		err = r.play(ctx)
-		r.judge()
+		r.finalCheck()
 	}
 	err = errors.Join(err, r.saveEvidence(dir), r.c.close())
 	if len(r.broken) > 0 {

@@ -6,11 +6,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // Callers offer twice the rate for 20 s, and hang up after 1 s. Their bookings often go to a call that costs more.
@@ -96,4 +98,47 @@ func TestAWaitAtTheParentFollowsChangesOfTheChild(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Seven stateless nodes share 100/min while the three stateful ones are replaced. Some of the callers hang up.
+func TestStatelessNodesShareARateThroughADeployment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const interval = 600 * time.Millisecond
+		cfg := jatah.Config{Limits: []jatah.Limit{{Name: "out", Rate: jatah.PerMinute(100), Burst: 1}}}
+		c := testnode.StartCluster(t, 3, cfg)
+		cfg.Stateless, cfg.Join = true, []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
+		for i := 4; i <= 10; i++ {
+			c.Start(i, cfg)
+		}
+		ctx, stop := cancelAfter(t.Context(), 70*interval-interval/2)
+		defer stop()
+		var workers sync.WaitGroup
+		var last atomic.Int64
+		var passed [7]atomic.Int64
+		for i := range 2 * len(passed) {
+			l, _ := c.Node(4 + i/2).Lookup("out")
+			workers.Go(func() {
+				for ctx.Err() == nil {
+					call, cancel := cancelAfter(ctx, []time.Duration{ms(1013), time.Minute}[i%2])
+					if l.Wait(call, "k", 1).OK {
+						passed[i/2].Add(1)
+						now := time.Now().UnixNano()
+						if gap := time.Duration(now - last.Swap(now)); gap < interval-ms(10) {
+							t.Errorf("got a gap of %v between two calls, want %v", gap, interval)
+						}
+					}
+					cancel()
+				}
+			})
+		}
+		for i := 1; i <= 3; i++ {
+			time.Sleep(5 * time.Second)
+			c.Node(i).Close()
+			c.Restart(i)
+		}
+		workers.Wait()
+		for i := range passed {
+			expect.InRange(t, "calls of a node", passed[i].Load(), 9, 11)
+		}
+	})
 }

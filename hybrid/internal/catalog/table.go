@@ -123,7 +123,11 @@ func (t *prefixTree) find(key string, now int64, accept filter) (winner *entry) 
 // mayMatch checks only the root. If it returns false, no prefix matches the key.
 func (t *prefixTree) mayMatch(key string) bool {
 	rest, ok := strings.CutPrefix(key, t.label)
-	return ok && (t.entries != nil || rest != "" && t.child(rest[0]) != nil)
+	if !ok {
+		return false
+	}
+	continues := rest != "" && t.child(rest[0]) != nil
+	return t.entries != nil || continues
 }
 
 func (t *prefixTree) child(first byte) *prefixTree {
