@@ -144,6 +144,9 @@ func TestOverridesSurviveAStopOfAllNodes(t *testing.T) {
 		remove(t, c.Node(2), "removed")
 
 		copied := afterCrash(t, dir)
+		for i := 1; i <= 3; i++ { // or they would run through the cleanup of the second cluster
+			c.Crash(i)
+		}
 		for _, n := range testnode.StartCluster(t, 3, withAPI(copied)).Nodes() {
 			count := len(n.Inspect().Overrides("api"))
 			expect.Equal(t, "overrides at "+n.Name(), count, 301)
@@ -167,7 +170,9 @@ func TestARaisedKeyKeepsItsUseThroughARestart(t *testing.T) {
 // A node that was away still has a block without an end. Its replacement has ended and expired meanwhile.
 func TestAnEndedOverrideDoesNotUncoverAnOlderOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.StartCluster(t, 3, withAPI(""))
+		cfg := withAPI("")
+		cfg.SyncInterval = time.Second // makes the idle minutes cheap
+		c := testnode.StartCluster(t, 3, cfg)
 		set(t, c.Node(1), block("a"))
 		c.Net.Isolate(testnode.Addr(3))
 		set(t, c.Node(1), jatah.Override{Key: "a", Block: true, Until: time.Now().Add(5 * time.Second)})

@@ -95,7 +95,7 @@ func roundTrip(t *testing.T, seed uint64, l jatah.Limit) {
 func TestPublishedLimitsKeepAllFields(t *testing.T) {
 	seed := scale.FirstSeed()
 	rng := rand.New(rand.NewPCG(seed, 0))
-	for range 200 {
+	for range scale.Times(20) {
 		var l jatah.Limit
 		filled(t, rng, reflect.ValueOf(&l).Elem())
 		roundTrip(t, seed, l)
