@@ -70,9 +70,7 @@ func TestAKeyGetsItsQuotaAndItsBillingDayApart(t *testing.T) {
 			}
 			keys := []string{fmt.Sprint("defined", i), fmt.Sprint("live", i)}
 			c.override.Key = keys[1]
-			if err := nodes[1].SetOverride(t.Context(), "tokens", c.override); err != nil {
-				t.Fatal(err)
-			}
+			setOverride(t, nodes[1], "tokens", c.override)
 			for _, key := range keys {
 				at(nodes[0]).Take(t.Context(), key, 100)
 				left := c.limit - 100
@@ -115,30 +113,24 @@ func TestABillingDayChangesInTheMiddleOfAMonth(t *testing.T) {
 			node = testnode.Start(t, cfg)
 			l, _ = node.Lookup("tokens")
 		}
-		set := func(o jatah.Override) {
-			t.Helper()
-			if err := node.SetOverride(t.Context(), "tokens", o); err != nil {
-				t.Fatal(err)
-			}
-		}
 		take("day 1", 900, midnightOf(4, 1))
 		l = testnode.Limit(t, node, billedOn(15))
 		take("a new day of the limit", 800, midnightOf(4, 1))
 		restartAt(midnightOf(4, 1))
 		take("the month after that", 900, midnightOf(4, 15))
-		set(jatah.Override{Prefix: "acme:", BillingDay: 20})
+		setOverride(t, node, "tokens", jatah.Override{Prefix: "acme:", BillingDay: 20})
 		take("the day of a prefix", 800, midnightOf(4, 15))
-		set(jatah.Override{Key: "acme:u", Rate: monthly(2000)})
+		setOverride(t, node, "tokens", jatah.Override{Key: "acme:u", Rate: monthly(2000)})
 		restartAt(midnightOf(4, 15))
 		take("a raise under the prefix", 1900, midnightOf(4, 20))
-		set(jatah.Override{Key: "acme:u", Rate: monthly(2000), BillingDay: 31})
-		set(jatah.Override{Key: "acme:u", Rate: monthly(3000)})
+		setOverride(t, node, "tokens", jatah.Override{Key: "acme:u", Rate: monthly(2000), BillingDay: 31})
+		setOverride(t, node, "tokens", jatah.Override{Key: "acme:u", Rate: monthly(3000)})
 		restartAt(midnightOf(4, 20))
 		take("a raise that replaces an override with a day", 2900, midnightOf(4, 30))
 		restartAt(midnightOf(4, 21))
 		take("after a restart", 2800, midnightOf(4, 30))
 
-		set(jatah.Override{Key: "acme:u", BillingDay: 29, Until: time.Now().Add(time.Minute)})
+		setOverride(t, node, "tokens", jatah.Override{Key: "acme:u", BillingDay: 29, Until: time.Now().Add(time.Minute)})
 		if d := l.Take(t.Context(), "acme:u", 1000); d.OK || d.RetryAfter != time.Minute {
 			t.Errorf("a wait must end with the override that gives the day: %+v", d)
 		}
@@ -153,13 +145,8 @@ func TestABlockLeavesTheOverrideInPlace(t *testing.T) {
 			nodes := testnode.StartCluster(t, size, jatah.Config{Limits: []jatah.Limit{billedOn(10)}}).Nodes()
 			l, _ := nodes[size-1].Lookup("tokens")
 			pro, _ := l.Plan("pro")
-			set := func(all ...jatah.Override) {
-				if err := nodes[0].SetOverride(t.Context(), "tokens", all...); err != nil {
-					t.Fatal(err)
-				}
-			}
 			// Each key has 5000 a month from the 20th: by its override, by that of a prefix, and by its plan.
-			set(jatah.Override{Key: "acme", Rate: monthly(5000), BillingDay: 20},
+			setOverride(t, nodes[0], "tokens", jatah.Override{Key: "acme", Rate: monthly(5000), BillingDay: 20},
 				jatah.Override{Prefix: "b", Plan: "pro"})
 			for key, c := range map[string]struct {
 				caller *jatah.Limiter
@@ -172,7 +159,7 @@ func TestABlockLeavesTheOverrideInPlace(t *testing.T) {
 				what := fmt.Sprintf("%s on %d nodes", key, size)
 				c.caller.Take(t.Context(), key, 3000)
 				c.block.Block, c.block.Until = true, time.Now().Add(time.Second)
-				set(c.block)
+				setOverride(t, nodes[0], "tokens", c.block)
 				if d := l.Take(t.Context(), key, 1); !d.Blocked {
 					t.Errorf("%s: got %v, want blocked", what, d)
 				}

@@ -88,9 +88,7 @@ func TestAKeyThatMayTakeNothingIsStillSettled(t *testing.T) {
 		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(100)})
 		first, _ := l.Reserve(ctx, "k", 40, 0)
 		second, _ := l.Reserve(ctx, "k", 40, 0)
-		if err := node.SetOverride(ctx, "api", jatah.Override{Key: "k", Block: true}); err != nil {
-			t.Fatal(err)
-		}
+		setOverride(t, node, "api", jatah.Override{Key: "k", Block: true})
 		if _, d := l.Reserve(ctx, "k", 1, 0); d.OK || !d.Blocked {
 			t.Errorf("a blocked key: %v", d)
 		}

@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -16,7 +15,7 @@ import (
 
 // ledger is the history of one key. Its older part is in the state files, and its newer part is not.
 type ledger struct {
-	b     *bubble
+	cc    *checkedCluster
 	files map[string][]byte // the state files between the two parts
 
 	// The ids of the reservations.
@@ -33,20 +32,20 @@ const (
 func withLedger(t *testing.T, nodes int, stateFiles bool, f func(l *ledger)) {
 	dir := t.TempDir()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerDay(1000), Algorithm: jatah.FixedWindow}
-	inBubble(t, 1, limit, 0, func(b *bubble) {
+	inCluster(t, 1, limit, 0, func(cc *checkedCluster) {
 		if stateFiles {
-			b.tune = func(c *jatah.Config) { c.StateDir = filepath.Join(dir, c.Node) }
+			cc.tune = func(c *jatah.Config) { c.StateDir, c.StateInterval = filepath.Join(dir, c.Node), time.Second }
 		}
-		b.start(nodes)
-		l := &ledger{b: b, files: map[string][]byte{}}
+		cc.start(nodes)
+		l := &ledger{cc: cc}
 		l.oldCommitted = l.reserve(ledgerKey, 400)
 		l.wantCommit(l.oldCommitted, 100, counted)
 		l.oldOpen = l.reserve(ledgerKey, 200)
 		l.newlyCommitted = l.reserve(ledgerKey, 50)
 		l.newlyCanceled = l.reserve(ledgerKey, 40)
-		time.Sleep(5500 * time.Millisecond)
+		time.Sleep(1500 * time.Millisecond)
 		if stateFiles {
-			l.readFiles(dir)
+			l.files = cc.stateFiles(dir)
 		}
 		l.wantCommit(l.newlyCommitted, 30, counted)
 		l.wantCommit(l.newlyCanceled, 0, counted)
@@ -56,46 +55,19 @@ func withLedger(t *testing.T, nodes int, stateFiles bool, f func(l *ledger)) {
 	})
 }
 
-func (l *ledger) readFiles(dir string) {
-	for _, h := range l.b.hosts {
-		data, err := os.ReadFile(h.stateFile(dir))
-		if err != nil {
-			l.b.t.Fatal(err)
-		}
-		l.files[h.stateFile(dir)] = data
-	}
-}
-
 // kill ends the nodes at once, before their next write of the state file.
-func (l *ledger) kill(hosts ...*host) {
-	var ended []<-chan struct{}
-	for _, h := range hosts {
-		h.life.Store(nil)
-		ended = append(ended, l.b.nodes.Crash(h.number))
-	}
-	for i, h := range hosts {
-		<-ended[i]
-		for name, data := range l.files {
-			if filepath.Base(filepath.Dir(name)) != h.name {
-				continue
-			}
-			if err := os.WriteFile(name, data, 0o600); err != nil {
-				l.b.t.Fatal(err)
-			}
-		}
-	}
-}
+func (l *ledger) kill(hosts ...*host) { l.cc.kill(l.files, hosts...) }
 
 func (l *ledger) ownerAndBackup() []*host {
-	owner, backup := ownersOf(l.b.up()[0].node(), "api", ledgerKey)
-	return slices.DeleteFunc(l.b.up(), func(h *host) bool { return h.name != owner && h.name != backup })
+	owner, backup := ownersOf(l.cc.up()[0].node(), "api", ledgerKey)
+	return slices.DeleteFunc(l.cc.up(), func(h *host) bool { return h.name != owner && h.name != backup })
 }
 
 func (l *ledger) reserve(key string, estimate int64) string {
-	l.b.t.Helper()
-	r, d := l.b.up()[0].limiter().Reserve(l.b.t.Context(), key, estimate, time.Hour)
+	l.cc.t.Helper()
+	r, d := l.cc.up()[0].limiter().Reserve(l.cc.t.Context(), key, estimate, time.Hour)
 	if !d.OK {
-		l.b.t.Fatalf("reserving %d: got %v, want allowed", estimate, d)
+		l.cc.t.Fatalf("reserving %d: got %v, want allowed", estimate, d)
 	}
 	return r.ID()
 }
@@ -109,40 +81,40 @@ const (
 )
 
 func (l *ledger) wantCommit(id string, cost int64, want commitOutcome) {
-	l.b.t.Helper()
-	r, err := l.b.up()[0].node().Reservation(id)
+	l.cc.t.Helper()
+	r, err := l.cc.up()[0].node().Reservation(id)
 	if err != nil {
-		l.b.t.Fatal(err)
+		l.cc.t.Fatal(err)
 	}
-	s := r.Commit(l.b.t.Context(), cost)
+	s := r.Commit(l.cc.t.Context(), cost)
 	got := counted
 	switch {
 	case errors.Is(s.Err, jatah.ErrUnknownReservation):
 		got = forgotten
 	case s.Err != nil:
-		l.b.t.Fatalf("the commit of %d: %v", cost, s.Err)
+		l.cc.t.Fatalf("the commit of %d: %v", cost, s.Err)
 	case s.Duplicate:
 		got = duplicateOK
 	}
 	if got != want {
-		l.b.t.Errorf("the commit of %d is %s, want %s", cost, got, want)
+		l.cc.t.Errorf("the commit of %d is %s, want %s", cost, got, want)
 	}
 }
 
 func (l *ledger) want(spent, held int64) {
-	l.b.t.Helper()
-	state := peek(l.b.t, l.b.up()[0].limiter(), ledgerKey)
-	expect.Has(l.b.t, "the budget", state, expect.Values{"Spent": spent, "Reserved": held})
+	l.cc.t.Helper()
+	state := peek(l.cc.t, l.cc.up()[0].limiter(), ledgerKey)
+	expect.Has(l.cc.t, "the budget", state, expect.Values{"Spent": spent, "Reserved": held})
 }
 
 // calm waits until the nodes that run have settled who owns what.
 func (l *ledger) calm() {
-	l.b.together(time.Minute, len(l.b.up()))
+	l.cc.together(time.Minute, len(l.cc.up()))
 	time.Sleep(2 * time.Second)
 }
 
 func (l *ledger) wantNothingLost() {
-	l.b.t.Helper()
+	l.cc.t.Helper()
 	l.calm()
 	l.want(allSpent, allHeld)
 	l.wantCommit(l.oldCommitted, 100, duplicateOK)
@@ -154,7 +126,7 @@ func (l *ledger) wantNothingLost() {
 }
 
 func (l *ledger) wantAllLost() {
-	l.b.t.Helper()
+	l.cc.t.Helper()
 	l.calm()
 	l.want(0, 0)
 	l.wantCommit(l.oldOpen, 5, forgotten)
@@ -164,7 +136,7 @@ func (l *ledger) wantAllLost() {
 }
 
 func (l *ledger) wantNewerPartLost() {
-	l.b.t.Helper()
+	l.cc.t.Helper()
 	l.calm()
 	l.want(savedSpent, savedHeld)
 	l.wantCommit(l.oldCommitted, 100, duplicateOK)
@@ -179,7 +151,7 @@ func (l *ledger) wantNewerPartLost() {
 func TestABudgetLosesNothingWithOneNode(t *testing.T) {
 	for i := range 3 {
 		withLedger(t, 3, false, func(l *ledger) {
-			l.kill(l.b.hosts[i])
+			l.kill(l.cc.hosts[i])
 			l.wantNothingLost()
 		})
 	}
@@ -211,17 +183,17 @@ func TestABudgetWithoutOwnerAndBackup(t *testing.T) {
 
 func TestABudgetWhenANodeAloneIsKilled(t *testing.T) {
 	withLedger(t, 1, true, func(l *ledger) {
-		l.kill(l.b.hosts...)
-		l.b.startAll(0)
+		l.kill(l.cc.hosts...)
+		l.cc.startAll(0)
 		l.wantNewerPartLost()
 	})
 }
 
 func TestABudgetWhenAllNodesEnd(t *testing.T) {
 	t.Parallel()
-	together := func(l *ledger) { l.b.stopAll(true) }
-	inTurn := func(l *ledger) { l.b.stopAll(false) }
-	killed := func(l *ledger) { l.kill(l.b.hosts...) }
+	together := func(l *ledger) { l.cc.stopAll(true) }
+	inTurn := func(l *ledger) { l.cc.stopAll(false) }
+	killed := func(l *ledger) { l.kill(l.cc.hosts...) }
 	for _, c := range []struct {
 		name       string
 		stateFiles bool
@@ -239,7 +211,7 @@ func TestABudgetWhenAllNodesEnd(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			withLedger(t, 3, c.stateFiles, func(l *ledger) {
 				c.end(l)
-				l.b.startAll(0)
+				l.cc.startAll(0)
 				c.want(l)
 			})
 		})

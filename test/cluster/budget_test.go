@@ -122,9 +122,9 @@ func TestACommitCountsOnceAcrossCrashes(t *testing.T) {
 					call(owner%4 + 1)
 				}
 				c.Crash(owner)
-				time.Sleep(5 * time.Second)
+				time.Sleep(2 * time.Second)
 				c.Restart(owner)
-				time.Sleep(3 * time.Second)
+				time.Sleep(2 * time.Second)
 			}
 			var id string
 			beforeACrash(func(node int) { id = c.reserve(node, "budget", "k", 400, 0) })
@@ -226,7 +226,7 @@ func TestReservationsOfAPairOutliveOneNode(t *testing.T) {
 				expect.Is(t, "Reserve", d.Err, jatah.ErrUnavailable)
 			}
 			expect.InRange(t, "duration of Reserve", time.Since(began), 0, 3*time.Second)
-			time.Sleep(20 * time.Second)
+			time.Sleep(10 * time.Second) // beyond Grace
 			c.mustCommit(survivor, id, false, 150)
 			c.reserve(survivor, "budget", "k", 100, 0)
 			c.want("budget", "k", 150, 100)
@@ -246,7 +246,7 @@ func TestANodeThatIsCutOffNeitherReservesNorSettles(t *testing.T) {
 			}
 			expect.Is(t, "commit", c.commit(node, id, 150).Err, jatah.ErrUnreachable)
 			c.Net.Heal()
-			time.Sleep(15 * time.Second)
+			time.Sleep(5 * time.Second)
 			if s := c.commit(node, id, 150); s.Err != nil {
 				t.Errorf("commit after the partition: %+v", s)
 			}

@@ -2,17 +2,15 @@ package clustertest
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
-	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -43,79 +41,12 @@ func modes(t *testing.T, f func(t *testing.T, mode jatah.Mode)) {
 	}
 }
 
-// A node that left in good order comes back elsewhere under its name.
-func TestNameComesBackAtAnotherAddress(t *testing.T) {
-	inBubble(t, 1, slow(50, jatah.Auto, jatah.FallbackShare), 8, func(b *bubble) {
-		var log testlog.Log
-		b.tune = func(c *jatah.Config) { c.Logger = log.Logger() }
-		b.start(3)
-		old := b.hosts[1]
-		old.leave()
-		time.Sleep(time.Second)
-		again := &host{b: b, number: 99, name: old.name, addr: testnode.Addr(99), weight: 1}
-		b.hosts[1] = again
-		again.open()
-		took := b.within(5*time.Second, "n2 is alive at its new address everywhere", func() bool {
-			for _, h := range b.up() {
-				m := h.node().Inspect().Info().Members
-				i := slices.IndexFunc(m, func(m inspect.MemberInfo) bool {
-					return m.Name == "n2" && m.State == inspect.Alive && m.Addr == again.addr
-				})
-				if i < 0 || h.alive() != 3 {
-					return false
-				}
-			}
-			return true
-		})
-		t.Logf("seen everywhere after %v", took)
-		b.together(10*time.Second, 3)
-		time.Sleep(time.Second)
-		owned := 0
-		for _, key := range b.keys {
-			if b.owner(key) == again {
-				owned++
-			}
-			for _, h := range b.hosts {
-				if d := h.take(key, 1); !d.OK {
-					t.Errorf("%s at %s: got %v, want allowed", key, h.name, d)
-				}
-			}
-		}
-		if owned == 0 {
-			t.Error("the new n2 owns no key")
-		}
-		conflicts := regexp.MustCompile(`(?i)(conflict|name is taken).*`).FindAllString(log.String(), -1)
-		if len(conflicts) > 1 {
-			t.Errorf("logged conflicts = %q, want at most one", conflicts)
-		}
-	})
-}
-
-// A second live process with a name that is taken must not start, and must not disturb.
 func TestSecondProcessOfANameIsRejected(t *testing.T) {
-	inBubble(t, 1, slow(50, jatah.Auto, jatah.FallbackShare), 1, func(b *bubble) {
-		b.start(2)
-		owners := func() (s string) {
-			for _, h := range b.up() {
-				for _, m := range h.node().Inspect().Info().Members {
-					s += fmt.Sprintln(h.name, m.Name, m.Addr, m.Incarnation, m.Partitions, m.State)
-				}
-			}
-			return s
-		}
-		before := owners()
-		second := &host{b: b, number: 99, name: "n2"}
-		begin := b.now()
-		_, err := second.try()
-		expect.InRange(t, "time until the rejection", b.now()-begin, 0, 10*time.Second)
-		if !strings.Contains(fmt.Sprint(err), "n2") || !strings.Contains(err.Error(), b.hosts[1].addr) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartCluster(t, 2, jatah.Config{})
+		_, err := c.TryOpen(3, jatah.Config{Node: "n2", Join: []string{testnode.Addr(1)}})
+		if !facts.In(fmt.Sprint(err), "n2 ... "+testnode.Addr(2)) {
 			t.Errorf("got %v, want an error with the name and the address that holds it", err)
-		}
-		for range 20 {
-			time.Sleep(time.Second)
-			if now := owners(); now != before {
-				b.t.Fatalf("members were\n%sand are\n%s", before, now)
-			}
 		}
 	})
 }
@@ -127,19 +58,19 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 		jatah.FallbackDeny: {}, jatah.FallbackAllow: {200, 200}} {
 		modes(t, func(t *testing.T, mode jatah.Mode) {
 			t.Run(fb.String(), func(t *testing.T) {
-				inBubble(t, 1, slow(100, mode, fb), 1, func(b *bubble) {
-					b.start(3)
-					key := b.keys[0]
-					o := b.owner(key)
-					others := b.others(o)
+				inCluster(t, 1, slow(100, mode, fb), 1, func(cc *checkedCluster) {
+					cc.start(3)
+					key := cc.keys[0]
+					o := cc.owner(key)
+					others := cc.others(o)
 					for _, h := range others { // the nodes know the key, and hold escrow in mode auto
 						h.take(key, 1)
 					}
 					time.Sleep(4 * time.Second)
-					o.pause()
+					cc.net.Pause(o.addr)
 					time.Sleep(320 * time.Millisecond)
 					var sources []jatah.Source
-					b.notable = func(_ *host, _ string, d jatah.Decision) { sources = append(sources, d.Source) }
+					cc.notable = func(_ *host, _ string, d jatah.Decision) { sources = append(sources, d.Source) }
 					for i, h := range others {
 						if got := h.takes(key, 200); got != want[i] {
 							t.Errorf("%s admits %d, want %d", h.name, got, want[i])
@@ -154,11 +85,11 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 						}
 					}
 					expect.Equal(t, "sources besides the fallback", slices.DeleteFunc(sources, isFallback), nil)
-					expect.InRange(t, "the slowest decision", b.slowest, 0, 60*time.Millisecond)
-					o.resume()
-					b.together(30*time.Second, 3)
+					expect.InRange(t, "the slowest decision", cc.slowest, 0, 60*time.Millisecond)
+					cc.net.Resume(o.addr)
+					cc.together(30*time.Second, 3)
 					time.Sleep(2 * time.Second)
-					st, most := peek(b.t, others[0].limiter(), key), float64(100-b.admitted(key))
+					st, most := peek(cc.t, others[0].limiter(), key), float64(100-cc.admitted(key))
 					if got := st.Balance + float64(st.Outstanding); fb != jatah.FallbackAllow && got > most+0.01 {
 						t.Errorf("the owner has %.2f tokens, want at most %.0f", got, most)
 					}

@@ -24,25 +24,25 @@ func TestChangesInUseOnAllNodesAtOnce(t *testing.T) {
 	t.Parallel()
 	for i := range scale.Pick(1, 3) {
 		seed := scale.FirstSeed() + uint64(i)
-		publishing(t, seed, 3, func(b *bubble) {
+		publishing(t, seed, 3, func(cc *checkedCluster) {
 			rng := rand.New(rand.NewPCG(seed, 4))
 			for range scale.Pick(4, 8) {
-				ctx, cancel := context.WithCancel(b.t.Context())
+				ctx, cancel := context.WithCancel(cc.t.Context())
 				var all sync.WaitGroup
-				for _, h := range b.up() {
+				for _, h := range cc.up() {
 					n := h.node()
 					for range 2 {
 						r := rand.New(rand.NewPCG(rng.Uint64(), 5))
 						q := rand.New(rand.NewPCG(rng.Uint64(), 6))
 						all.Go(func() {
 							for ctx.Err() == nil {
-								b.changeAny(ctx, r, n)
+								cc.changeAny(ctx, r, n)
 								time.Sleep(time.Duration(r.IntN(100)) * time.Millisecond)
 							}
 						})
 						all.Go(func() {
 							for ctx.Err() == nil {
-								b.useAny(ctx, q, n)
+								cc.useAny(ctx, q, n)
 								time.Sleep(time.Duration(q.IntN(10)) * time.Millisecond)
 							}
 						})
@@ -50,30 +50,30 @@ func TestChangesInUseOnAllNodesAtOnce(t *testing.T) {
 				}
 				switch rng.IntN(4) {
 				case 0:
-					b.net.Partition([]string{b.hosts[0].addr}, []string{b.hosts[1].addr, b.hosts[2].addr})
+					cc.net.Partition([]string{cc.hosts[0].addr}, []string{cc.hosts[1].addr, cc.hosts[2].addr})
 				case 1:
-					b.weather(simnet.Conditions{Loss: 0.3, Duplicate: 0.2, DelayMin: time.Millisecond,
+					cc.nodes.SetConditions(simnet.Conditions{Loss: 0.3, Duplicate: 0.2, DelayMin: time.Millisecond,
 						DelayMax: 30 * time.Millisecond})
 				case 2:
-					b.hosts[rng.IntN(3)].crash()
+					cc.hosts[rng.IntN(3)].crash()
 				}
 				time.Sleep(time.Duration(500+rng.IntN(2500)) * time.Millisecond)
 				cancel()
 				all.Wait()
-				b.net.Heal()
-				b.weather(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: time.Millisecond})
-				for _, h := range b.hosts {
+				cc.net.Heal()
+				cc.nodes.SetConditions(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: time.Millisecond})
+				for _, h := range cc.hosts {
 					if h.life.Load() == nil {
 						h.open()
 					}
 				}
 			}
-			for _, h := range b.hosts {
-				if err := h.node().SetLimits(b.limit); err != nil {
-					b.problem("SetLimits: %v", err)
+			for _, h := range cc.hosts {
+				if err := h.node().SetLimits(cc.limit); err != nil {
+					cc.problem("SetLimits: %v", err)
 				}
 			}
-			b.within(2*time.Minute, "all agree", b.agree)
+			cc.within(2*time.Minute, "all agree", cc.agree)
 		})
 	}
 }
@@ -83,7 +83,7 @@ func anyName(rng *rand.Rand) string { return fmt.Sprint("l", rng.IntN(5)) }
 func anyLimit(rng *rand.Rand) jatah.Limit {
 	n := 1 + rng.Int64N(50)
 	kinds := []jatah.Limit{
-		hourlyLimit("", n),
+		perHour("", n),
 		{Algorithm: jatah.Concurrency, Max: n},
 		{Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(n)},
 		{Algorithm: jatah.SlidingLog, Rate: jatah.PerMinute(n)},
@@ -104,7 +104,7 @@ func anyLimit(rng *rand.Rand) jatah.Limit {
 	return l
 }
 
-func (b *bubble) changeAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
+func (cc *checkedCluster) changeAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(rng.IntN(50))*time.Millisecond)
 	defer cancel()
 	var err error
@@ -116,9 +116,9 @@ func (b *bubble) changeAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 	case 3:
 		testnode.Remove(n, anyName(rng))
 	case 4:
-		err = n.SetLimits(b.limit, anyLimit(rng), anyLimit(rng))
+		err = n.SetLimits(cc.limit, anyLimit(rng), anyLimit(rng))
 	case 5:
-		err = n.SetLimits(b.limit)
+		err = n.SetLimits(cc.limit)
 	default:
 		_, err = n.Publish(ctx, anyLimit(rng))
 	}
@@ -129,11 +129,11 @@ func (b *bubble) changeAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 		}
 	}
 	if err != nil {
-		b.problem("a change failed with an unexpected error: %v", err)
+		cc.problem("a change failed with an unexpected error: %v", err)
 	}
 }
 
-func (b *bubble) useAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
+func (cc *checkedCluster) useAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 	x, ok := n.Lookup(anyName(rng))
 	if !ok {
 		return
@@ -162,28 +162,28 @@ func (b *bubble) useAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 	for i := range scale.Pick(1, 3) {
 		seed := scale.FirstSeed() + uint64(i)
-		inBubble(t, seed, hourlyLimit("node", 10), 0, func(b *bubble) {
-			b.tune = func(c *jatah.Config) { c.ForwardTimeout = 200 * time.Millisecond } // two round trips of this weather
-			b.start(3)
-			b.together(time.Minute, 3)
-			b.weather(simnet.Conditions{Loss: 0.3, DelayMin: time.Millisecond, DelayMax: 50 * time.Millisecond})
+		inCluster(t, seed, perHour("node", 10), 0, func(cc *checkedCluster) {
+			cc.tune = func(c *jatah.Config) { c.ForwardTimeout = 200 * time.Millisecond } // two round trips of this weather
+			cc.start(3)
+			cc.together(time.Minute, 3)
+			cc.nodes.SetConditions(simnet.Conditions{Loss: 0.3, DelayMin: time.Millisecond, DelayMax: 50 * time.Millisecond})
 			const burst = 20
 			var admitted [3]atomic.Int64
 			var all sync.WaitGroup
-			end := time.Now().Add(20 * time.Second)
-			for i, h := range b.hosts {
+			end := time.Now().Add(10 * time.Second)
+			for i, h := range cc.hosts {
 				n := h.node()
 				if i == 0 {
 					all.Go(func() {
-						limit := hourlyLimit("new", burst)
+						limit := perHour("new", burst)
 						limit.Fallback = jatah.FallbackWait // many answers take longer than ForwardTimeout here
-						_, _ = n.Publish(b.t.Context(), limit)
+						_, _ = n.Publish(cc.t.Context(), limit)
 					})
 				}
 				for k := range admitted {
 					all.Go(func() {
 						for time.Now().Before(end) {
-							if x, ok := n.Lookup("new"); ok && x.Take(b.t.Context(), fmt.Sprint("k", k), 1).OK {
+							if x, ok := n.Lookup("new"); ok && x.Take(cc.t.Context(), fmt.Sprint("k", k), 1).OK {
 								admitted[k].Add(1)
 							}
 							time.Sleep(5 * time.Millisecond)
@@ -194,7 +194,7 @@ func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 			all.Wait()
 			for k := range admitted {
 				if n := admitted[k].Load(); n > burst || n < burst/3 {
-					b.problem("k%d: %d admitted of %d", k, n, burst)
+					cc.problem("k%d: %d admitted of %d", k, n, burst)
 				}
 			}
 		})

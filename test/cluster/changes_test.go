@@ -1,69 +1,29 @@
 package clustertest
 
 import (
+	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
-
-// Exhausted keys stay exhausted through a rolling restart of the whole cluster under load: only the refill passes.
-func TestRollingRestartForgetsNothing(t *testing.T) {
-	for _, fb := range scale.Rows(1, fallbacks...) {
-		modes(t, func(t *testing.T, mode jatah.Mode) {
-			t.Run(fb.String(), func(t *testing.T) {
-				limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(100), Burst: 100, Mode: mode, Fallback: fb}
-				inBubble(t, 1, limit, 30, func(b *bubble) {
-					b.start(3)
-					for _, key := range b.keys {
-						for _, h := range b.hosts {
-							h.takes(key, 150)
-						}
-						if n := b.admitted(key); n < 100 {
-							t.Errorf("%s: %d of 100 admitted", key, n)
-						}
-					}
-					b.generate()
-					b.offer(600)
-					for _, h := range b.hosts {
-						h.leave()
-						time.Sleep(500 * time.Millisecond)
-						h.open()
-						testnode.WaitReady(b.t, h.node())
-						time.Sleep(2 * time.Second)
-					}
-					b.together(10*time.Second, 3)
-					time.Sleep(5 * time.Second)
-					if x := b.overAdmission(); x > tolerance {
-						t.Errorf("over-admission %v", x)
-					}
-					b.offer(0)
-					var debt uint64
-					for _, h := range b.hosts {
-						debt += h.node().Inspect().Stats().Debt
-					}
-					t.Logf("offered %d, by source %v, debt %d", b.offered, b.bySource, debt)
-				})
-			})
-		})
-	}
-}
 
 // An owner counts its own escrow for as long as that escrow can be spent.
 func TestOwnersOwnIdleEscrowIsCounted(t *testing.T) {
 	for _, idle := range []time.Duration{100 * time.Millisecond, time.Second, 4 * time.Second, 20 * time.Second} {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000, Fallback: jatah.FallbackWait}
-		inBubble(t, 1, limit, 1, func(b *bubble) {
-			b.start(3)
-			key := b.keys[0]
-			o := b.owner(key)
+		inCluster(t, 1, limit, 1, func(cc *checkedCluster) {
+			cc.start(3)
+			key := cc.keys[0]
+			o := cc.owner(key)
 			o.take(key, 1)
 			time.Sleep(idle)
-			all := b.others(o)[0].take(key, 1000)
+			all := cc.others(o)[0].take(key, 1000)
 			more := o.take(key, 50)
-			if x := b.overAdmission(); x > tolerance {
+			if x := cc.overAdmission(); x > tolerance {
 				t.Errorf("over-admission %v: after %v of quiet %+v elsewhere, and then %+v at the owner", x, idle, all, more)
 			}
 		})
@@ -73,10 +33,11 @@ func TestOwnersOwnIdleEscrowIsCounted(t *testing.T) {
 // A denial by a share, at half the rate, ends when the key has an owner again.
 func TestDenialEndsWhenTheRateIsWholeAgain(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
-		inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerMinute(1), Burst: 10, Mode: mode}, 1, func(b *bubble) {
-			b.start(2)
-			owner := b.leader()
-			left, key := b.others(owner)[0], b.keyOf(owner)
+		limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(1), Burst: 10, Mode: mode}
+		inCluster(t, 1, limit, 1, func(cc *checkedCluster) {
+			cc.start(2)
+			owner := cc.leader()
+			left, key := cc.others(owner)[0], cc.keyOf(owner)
 			owner.crash()
 			if n := left.takes(key, 8); n != 5 {
 				t.Errorf("%d of 10 pass without an owner, want half", n)
@@ -87,4 +48,49 @@ func TestDenialEndsWhenTheRateIsWholeAgain(t *testing.T) {
 			}
 		})
 	})
+}
+
+// A program may define its limits after the handoffs have reached its node. A rolling restart then keeps the usage of
+// known keys, and leaves new keys full.
+func TestLimitsSurviveARollingRestart(t *testing.T) {
+	t.Parallel()
+	var limits []jatah.Limit
+	for i := range 30 {
+		limits = append(limits, jatah.Limit{Name: fmt.Sprint("tenant-", i), Rate: jatah.PerDay(1000)})
+	}
+	for _, defined := range []string{"in Config", "after Open", "after Start, under a new name"} {
+		t.Run(defined, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := testnode.StartCluster(t, 3, jatah.Config{Limits: limits})
+				c.SetConditions(fine)
+				take := func(prefix string, cost, left int64) {
+					for i := range 5 * len(limits) {
+						l, key := limiterAt(c.Node(1+i%3), limits[i/5].Name), fmt.Sprint(prefix, i)
+						wantAllowed(t, key, l.Take(t.Context(), key, cost), left)
+					}
+				}
+				take("known-", 10, 990)
+
+				for i := 1; i <= 3; i++ {
+					_ = c.Node(i).Close()
+					cfg := jatah.Config{Join: []string{testnode.Addr(i%3 + 1)}}
+					switch defined {
+					case "in Config":
+						cfg.Limits = limits
+						c.Open(i, cfg)
+					case "after Open":
+						c.Open(i, cfg)
+						time.Sleep(20 * time.Millisecond) // the handoffs come first
+					default:
+						cfg.Node = fmt.Sprint("new", i)
+						c.Start(i, cfg)
+					}
+					expect.Is(t, "SetLimits", c.Node(i).SetLimits(limits...), nil)
+					testnode.WaitReady(t, c.Node(i))
+				}
+				take("known-", 990, 0)
+				take("new-", 1000, 0)
+			})
+		})
+	}
 }

@@ -1,10 +1,10 @@
 package clustertest
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math"
+	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// The checker of a bubble verifies the first promise: never more than the limit. For the second one see users.
+// The checker of a cluster verifies the first promise: never more than the limit. For the second one see users.
 
 // meter records the tokens that the whole cluster has allowed for one key.
 type meter struct {
@@ -39,21 +39,21 @@ func (m *meter) worst() float64 { return checker.OverAdmission(m.rule, m.admissi
 
 // take asks for cost tokens at one host, waits for the decision and tells the checker.
 func (h *host) take(key string, cost int64) (d jatah.Decision) {
-	b, l := h.b, h.life.Load()
-	if l == nil || h.paused.Load() {
+	cc, l := h.cc, h.life.Load()
+	if l == nil {
 		return d
 	}
-	begin, ready := b.now(), testnode.Decides(l.node)
+	begin, ready := cc.now(), testnode.Decides(l.node)
 	d = l.lim.Take(context.Background(), key, cost)
-	mustDecide := ready && b.limit.Fallback != jatah.FallbackWait
+	mustDecide := ready && cc.limit.Fallback != jatah.FallbackWait
 	if mustDecide && errors.Is(d.Err, jatah.ErrUnavailable) {
-		b.problem("%s is ready and cannot decide a request", h.name)
+		cc.problem("%s is ready and cannot decide a request", h.name)
 	}
-	b.decided(h, l, key, cost, d, b.now()-begin)
+	cc.decided(h, l, key, cost, d, cc.now()-begin)
 	return d
 }
 
-func (b *bubble) decided(h *host, l *life, key string, cost int64, d jatah.Decision, took time.Duration) {
+func (cc *checkedCluster) decided(h *host, l *life, key string, cost int64, d jatah.Decision, took time.Duration) {
 	if h.life.Load() != l {
 		return // the process is gone: nobody gets this answer
 	}
@@ -61,71 +61,58 @@ func (b *bubble) decided(h *host, l *life, key string, cost int64, d jatah.Decis
 	case errors.Is(d.Err, jatah.ErrClosed): // it left in this very moment
 		return
 	case d.Err != nil && (d.OK || !errors.Is(d.Err, jatah.ErrUnavailable)):
-		b.problem("%s: decision: %v", h.name, d.Err)
-	case d.RetryAfter < 0 || d.ResetAfter < 0 || d.Remaining < 0 || d.Remaining > b.most(),
+		cc.problem("%s: decision: %v", h.name, d.Err)
+	case d.RetryAfter < 0 || d.ResetAfter < 0 || d.Remaining < 0 || d.Remaining > cc.rule.Limit(),
 		d.OK != (d.RetryAfter == 0):
-		b.problem("%s: impossible decision %+v", h.name, d)
+		cc.problem("%s: impossible decision %+v", h.name, d)
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.offered++
-	b.bySource[d.Source]++
-	b.slowest = max(b.slowest, took)
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	cc.offered++
+	cc.bySource[d.Source]++
+	cc.slowest = max(cc.slowest, took)
 	if d.OK && cost > 0 {
-		b.admit(l, key, cost, d.Source, took)
+		cc.admit(l, key, cost, d.Source, took)
 	}
 	if d.Source == jatah.SourceOwner {
-		delete(b.spells, spell{l, key})
+		delete(cc.spells, spell{l, key})
 	}
-	if b.notable != nil {
-		b.notable(h, key, d)
+	if cc.notable != nil {
+		cc.notable(h, key, d)
 	}
 }
 
-// admit tells the checker of tokens that passed. Called with bubble.mu held.
-func (b *bubble) admit(l *life, key string, cost int64, source jatah.Source, took time.Duration) {
-	m := b.meter(key)
+// admit tells the checker of tokens that passed. Called with cc.mu held.
+func (cc *checkedCluster) admit(l *life, key string, cost int64, source jatah.Source, took time.Duration) {
+	m := cc.meter(key)
 	if m.admit(took, cost); source == jatah.SourceShare {
-		b.allowShare(l, key)
+		cc.allowShare(l, key)
 	} else {
 		m.owners.admit(took, cost)
 	}
 }
 
-func (b *bubble) meter(key string) *meter {
-	m := b.meters[key]
+func (cc *checkedCluster) meter(key string) *meter {
+	m := cc.meters[key]
 	if m == nil {
-		m = b.newMeter()
-		b.meters[key], m.owners = m, b.newMeter()
+		m = &meter{rule: cc.rule, owners: &meter{rule: cc.rule}}
+		cc.meters[key] = m
 	}
 	return m
 }
 
-func (b *bubble) newMeter() *meter {
-	plain, _ := bucket.Compile(bucket.Spec{Rates: []bucket.Rate{b.limit.Rate}, Burst: b.limit.Burst})
-	return &meter{rule: cmp.Or(b.alg, plain)}
-}
-
-// most is the largest cost that can pass.
-func (b *bubble) most() int64 {
-	if b.alg != nil {
-		return b.alg.Limit()
-	}
-	return b.limit.Burst
-}
-
 // admitted returns the tokens that were allowed for a key so far.
-func (b *bubble) admitted(key string) int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.meter(key).admitted
+func (cc *checkedCluster) admitted(key string) int64 {
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	return cc.meter(key).admitted
 }
 
 // overAdmission is the worst that the checker saw, over all keys.
-func (b *bubble) overAdmission() (x float64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, m := range b.meters {
+func (cc *checkedCluster) overAdmission() (x float64) {
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	for _, m := range cc.meters {
 		x = max(x, m.worst())
 	}
 	return x
@@ -149,40 +136,40 @@ func sharers(i inspect.Info) float64 {
 }
 
 // allowShare adds what the formula allows a node without an owner: ceil(b/K) when a spell begins, and then r/K.
-// K is 1 for one of two members that has no lease. Called with bubble.mu held.
-func (b *bubble) allowShare(l *life, key string) {
-	last, ok := b.spells[spell{l, key}]
-	if ok && last.at == b.now() {
+// K is 1 for one of two members that has no lease. Called with cc.mu held.
+func (cc *checkedCluster) allowShare(l *life, key string) {
+	last, ok := cc.spells[spell{l, key}]
+	if ok && last.at == cc.now() {
 		return
 	}
-	info, m := l.node.Inspect().Info(), b.meter(key)
+	info, m := l.node.Inspect().Info(), cc.meter(key)
 	k := sharers(info)
 	if k == 2 && info.Lease == 0 {
 		k = 1
 	}
 	if ok {
-		m.shares += perSecond(b.limit) * (b.now() - last.at).Seconds() / k
+		m.shares += perSecond(cc.limit) * (cc.now() - last.at).Seconds() / k
 	}
 	if !ok || k < last.k {
-		m.shares += math.Ceil(float64(b.most()) / k)
+		m.shares += math.Ceil(float64(cc.rule.Limit()) / k)
 	}
 	if !ok {
-		last.began = b.now()
+		last.began = cc.now()
 	}
-	if b.now() < last.began+envelope.FailoverWindow {
-		b.allowPools(m)
+	if cc.now() < last.began+envelope.FailoverWindow {
+		cc.allowPools(m)
 	}
-	b.spells[spell{l, key}] = shared{last.began, b.now(), k}
+	cc.spells[spell{l, key}] = shared{last.began, cc.now(), k}
 }
 
 // allowPools counts the outages of a key, and adds r while an acting owner may decide beside another node.
-func (b *bubble) allowPools(m *meter) {
-	if gap := b.now() - m.pooledAt; m.pooledAt != 0 && gap < envelope.FailoverWindow {
-		m.shares += perSecond(b.limit) * gap.Seconds()
+func (cc *checkedCluster) allowPools(m *meter) {
+	if gap := cc.now() - m.pooledAt; m.pooledAt != 0 && gap < envelope.FailoverWindow {
+		m.shares += perSecond(cc.limit) * gap.Seconds()
 	} else {
 		m.outages++
 	}
-	m.pooledAt = b.now()
+	m.pooledAt = cc.now()
 }
 
 // shared is the first and the last admission of a spell.
@@ -194,51 +181,74 @@ type shared struct {
 // checkOverAdmission checks the first promise for all keys. forgotten is the number of tokens that lost owners may have
 // allowed after their last backup. Owners may add no more than that. Owners and acting owners together may add
 // one burst for each failure, and the shares of the fallback come on top.
-func (b *bubble) checkOverAdmission(forgotten float64) {
-	b.t.Helper()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	burst := float64(b.most())
+func (cc *checkedCluster) checkOverAdmission(forgotten float64) {
+	cc.t.Helper()
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	burst := float64(cc.rule.Limit())
 	slack := tolerance
-	for key, m := range b.meters {
+	for key, m := range cc.meters {
 		byOwners, total := forgotten+slack, max(forgotten, m.outages*burst)+m.shares+slack
 		if m.owners.worst() > byOwners || m.worst() > total {
-			b.t.Errorf("seed %d: %s: over-admission %.2f by owners and %.2f in all; promised are %.2f and %.2f",
-				b.seed, key, m.owners.worst(), m.worst(), byOwners, total)
+			cc.t.Errorf("seed %d: %s: over-admission %.2f by owners and %.2f in all; promised are %.2f and %.2f",
+				cc.seed, key, m.owners.worst(), m.worst(), byOwners, total)
 		}
 	}
 }
 
-// relayedAfter is the time within which a third node relays around a single failed link.
-const relayedAfter = 10 * time.Second
-
 // failOver is how long keys may be without an owner after a fault has begun or ended.
 const failOver = 1500 * time.Millisecond
 
-// disturb notes that a fault begins or ends now. Called with bubble.mu held.
-func (b *bubble) disturb() { b.calmAt = max(b.calmAt, b.now()+failOver) }
+// disturb notes that a fault begins or ends now. Called with cc.mu held.
+func (cc *checkedCluster) disturb() { cc.calmAt = max(cc.calmAt, cc.now()+failOver) }
 
-// outOfReach says that a fault keeps a node from an owner that can decide for a key. Called with bubble.mu held.
-func (b *bubble) outOfReach(n *jatah.Node, limit, key string) bool {
-	if b.lossy || b.now() < b.calmAt {
+// outOfReach says that a fault keeps a node from an owner that can decide for a key. Called with cc.mu held.
+func (cc *checkedCluster) outOfReach(n *jatah.Node, limit, key string) bool {
+	if cc.now() < cc.calmAt {
 		return true
 	}
-	// A link has two entries.
-	relayed := len(b.droppedLinks) == 2 && len(b.up()) > 2 && b.now() >= b.droppedAt+relayedAfter
-	if (len(b.droppedLinks) == 0 || relayed) && len(b.paused) == 0 {
+	if len(cc.droppedLinks) == 0 {
 		return false
 	}
 	if n.Inspect().Info().Lease == 0 { // its table may be old
 		return true
 	}
 	owner, backup := ownersOf(n, limit, key)
-	if l, _ := n.Lookup(limit); l.Limit().Fallback == jatah.FallbackWait && b.droppedLinks[[2]string{owner, backup}] {
+	if l, _ := n.Lookup(limit); l.Limit().Fallback == jatah.FallbackWait && cc.droppedLinks[[2]string{owner, backup}] {
 		return true // no answer is confirmed
 	}
-	for _, h := range b.hosts {
-		if l := h.life.Load(); l != nil && h.name == owner && !b.paused[owner] {
-			return b.droppedLinks[[2]string{n.Name(), owner}] || l.node.Inspect().Info().Lease == 0
+	for _, h := range cc.hosts {
+		if l := h.life.Load(); l != nil && h.name == owner {
+			return cc.droppedLinks[[2]string{n.Name(), owner}] || l.node.Inspect().Info().Lease == 0
 		}
 	}
 	return false
 }
+
+// calm says that all decisions were made from escrow or by the owner, and that none went beyond the limit.
+func (cc *checkedCluster) calm(what string) {
+	cc.t.Helper()
+	if x := cc.overAdmission(); x > tolerance {
+		cc.t.Errorf("seed %d: %s: %.3f tokens beyond the limit", cc.seed, what, x)
+	}
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	for src, n := range cc.bySource {
+		if isFallback(src) {
+			cc.t.Errorf("seed %d: %s: %d of %d decisions by %v, want none", cc.seed, what, n, cc.offered, src)
+		}
+	}
+}
+
+// ruleOf returns the exact rule of a limit with one rate. Package bucket tests its arithmetic.
+func ruleOf(t *testing.T, l jatah.Limit) *bucket.Rule {
+	t.Helper()
+	rule, err := bucket.Compile(bucket.Spec{Algorithm: l.Algorithm, Rates: []jatah.Rate{l.Rate}, Burst: l.Burst,
+		Queue: l.Queue})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return rule
+}
+
+func perSecond(l jatah.Limit) float64 { return float64(l.Rate.Count) / l.Rate.Per.Seconds() }

@@ -51,20 +51,20 @@ func TestClusterStatsAlone(t *testing.T) {
 // In mode strict, a decision waits at every node but the key's owner. In mode split, no decision waits.
 func TestClusterStatsCountTheDecisionsThatWaited(t *testing.T) {
 	for mode, want := range map[jatah.Mode]uint64{jatah.Strict: 2 * 5, jatah.Split: 0} {
-		inBubble(t, 72, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: mode}, 0, func(b *bubble) {
-			b.start(3)
-			for _, h := range b.hosts {
+		inCluster(t, 72, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: mode}, 0, func(cc *checkedCluster) {
+			cc.start(3)
+			for _, h := range cc.hosts {
 				for range 5 {
-					h.limiter().Take(b.t.Context(), "ada", 1)
+					h.limiter().Take(cc.t.Context(), "ada", 1)
 				}
 			}
-			c, err := b.hosts[0].node().Inspect().ClusterStats(b.t.Context())
+			c, err := cc.hosts[0].node().Inspect().ClusterStats(cc.t.Context())
 			var waited uint64
 			for _, n := range c.Nodes {
 				waited += n.Stats.Limits[0].Waited
 			}
 			if err != nil || waited != want {
-				b.t.Errorf("%v: %d decisions waited, want %d (%v)", mode, waited, want, err)
+				cc.t.Errorf("%v: %d decisions waited, want %d (%v)", mode, waited, want, err)
 			}
 		})
 	}
@@ -72,12 +72,12 @@ func TestClusterStatsCountTheDecisionsThatWaited(t *testing.T) {
 
 // Every node gets the counters of all members, names the unresponsive ones, and has events for joins and departures.
 func TestClusterStatsOfACluster(t *testing.T) {
-	inBubble(t, 71, jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: 20}, 0, func(b *bubble) {
-		b.start(4)
+	inCluster(t, 71, jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: 20}, 0, func(cc *checkedCluster) {
+		cc.start(4)
 		ctx := context.Background()
 		allowed, denied := uint64(0), uint64(0)
 		for i := range 30 {
-			for _, h := range b.hosts {
+			for _, h := range cc.hosts {
 				if h.limiter().Take(ctx, fmt.Sprint("k", i%3), 1).OK {
 					allowed++
 				} else {
@@ -87,12 +87,12 @@ func TestClusterStatsOfACluster(t *testing.T) {
 			time.Sleep(20 * time.Millisecond)
 		}
 		time.Sleep(200 * time.Millisecond)
-		for _, h := range b.hosts {
+		for _, h := range cc.hosts {
 			c, err := h.node().Inspect().ClusterStats(ctx)
 			if err != nil || len(c.Nodes) != 4 {
-				b.t.Fatalf("ClusterStats at %s = %+v, %v, want four nodes", h.name, c, err)
+				cc.t.Fatalf("ClusterStats at %s = %+v, %v, want four nodes", h.name, c, err)
 			}
-			expect.Has(b.t, "ClusterStats at "+h.name, c, expect.Values{"Missing": nil, "Unknown": nil})
+			expect.Has(cc.t, "ClusterStats at "+h.name, c, expect.Values{"Missing": nil, "Unknown": nil})
 			var yes, no, forwards uint64
 			for _, n := range c.Nodes {
 				forwards += n.Stats.Forward.Latency.Count
@@ -100,28 +100,28 @@ func TestClusterStatsOfACluster(t *testing.T) {
 					yes += allowed
 					no += n.Stats.Limits[0].Denied[source]
 				}
-				expect.Has(b.t, n.Node, n, expect.Values{"Ready": true, "K": 4})
-				expect.Equal(b.t, "members of "+n.Node, n.Stats.Members, 4)
-				expect.Equal(b.t, n.Node+" has sent packets", n.Stats.PacketsOut > 0, true)
+				expect.Has(cc.t, n.Node, n, expect.Values{"Ready": true, "K": 4})
+				expect.Equal(cc.t, "members of "+n.Node, n.Stats.Members, 4)
+				expect.Equal(cc.t, n.Node+" has sent packets", n.Stats.PacketsOut > 0, true)
 			}
-			expect.Equal(b.t, "allowed, as seen by "+h.name, yes, allowed)
-			expect.Equal(b.t, "denied, as seen by "+h.name, no, denied)
-			expect.Equal(b.t, h.name+" sees forwarded requests", forwards > 0, true)
+			expect.Equal(cc.t, "allowed, as seen by "+h.name, yes, allowed)
+			expect.Equal(cc.t, "denied, as seen by "+h.name, no, denied)
+			expect.Equal(cc.t, h.name+" sees forwarded requests", forwards > 0, true)
 		}
-		b.hosts[2].crash()
-		b.hosts[3].leave()
-		c, err := b.hosts[0].node().Inspect().ClusterStats(ctx)
-		expect.Is(b.t, "ClusterStats without two nodes", err, nil)
-		expect.Equal(b.t, "nodes that answered", len(c.Nodes), 2)
-		expect.Equal(b.t, "missing nodes", c.Missing, []string{"n3"})
+		cc.hosts[2].crash()
+		cc.hosts[3].leave()
+		c, err := cc.hosts[0].node().Inspect().ClusterStats(ctx)
+		expect.Is(cc.t, "ClusterStats without two nodes", err, nil)
+		expect.Equal(cc.t, "nodes that answered", len(c.Nodes), 2)
+		expect.Equal(cc.t, "missing nodes", c.Missing, []string{"n3"})
 		noted := func(event string) {
-			b.within(gossipTime, event, func() bool { return slices.Contains(kinds(b.hosts[0].node()), event) })
+			cc.within(gossipTime, event, func() bool { return slices.Contains(kinds(cc.hosts[0].node()), event) })
 		}
 		for _, want := range []string{"started n1", "ready ", "joined n2", "joined n3", "failed n3", "left n4"} {
 			noted(want)
 		}
-		if err := b.hosts[0].node().Forget(ctx, "n3"); err != nil {
-			b.t.Error(err)
+		if err := cc.hosts[0].node().Forget(ctx, "n3"); err != nil {
+			cc.t.Error(err)
 		}
 		noted("forgotten n3")
 	})

@@ -53,21 +53,21 @@ func TestConfigLimitsGoOnFromTheStateFile(t *testing.T) {
 
 func TestANodeWithABadLimitNeverBecomesAMember(t *testing.T) {
 	good := jatah.Limit{Name: "api", Rate: jatah.PerDay(10)}
-	inBubble(t, 1, good, 0, func(b *bubble) {
-		b.start(2)
+	inCluster(t, 1, good, 0, func(cc *checkedCluster) {
+		cc.start(2)
 		for _, bad := range []jatah.Limit{good, {Name: "no rate"}, {Name: "orphan", Rate: good.Rate, Parent: "none"}} {
-			b.add(1)
-			h := b.hosts[len(b.hosts)-1]
-			b.tune = func(c *jatah.Config) { c.Limits = []jatah.Limit{good, bad} }
+			cc.add(1)
+			h := cc.hosts[len(cc.hosts)-1]
+			cc.tune = func(c *jatah.Config) { c.Limits = []jatah.Limit{good, bad} }
 			_, err := h.try()
 			var named *errs.LimitError
-			expect.Is(b.t, bad.Name, err, jatah.ErrLimit)
+			expect.Is(cc.t, bad.Name, err, jatah.ErrLimit)
 			if !errors.As(err, &named) || named.Limit != bad.Name {
-				b.t.Errorf("got %v, want a LimitError for %s", err, bad.Name)
+				cc.t.Errorf("got %v, want a LimitError for %s", err, bad.Name)
 			}
 			time.Sleep(time.Second)
-			if members := b.hosts[0].node().Inspect().Info().Members; len(members) != 2 {
-				b.t.Errorf("%s: members %+v", bad.Name, members)
+			if members := cc.hosts[0].node().Inspect().Info().Members; len(members) != 2 {
+				cc.t.Errorf("%s: members %+v", bad.Name, members)
 			}
 		}
 	})

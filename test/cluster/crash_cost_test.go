@@ -209,8 +209,8 @@ func TestADistantOwnerKeepsItsTurnUnderAShortDeadline(t *testing.T) {
 func TestTheActingOwnerAnswersChecksAndKeepsAnUpgrade(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := lanCluster(t, 5, 0, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100),
-			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerMinute(1000)}}})
+		c := lanCluster(t, 5, 0, jatah.Limit{Name: "api", Rate: jatah.Per(100, 10*time.Second),
+			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.Per(1000, 10*time.Second)}}})
 		keys := keysOwnedBy(t, c.Node(5), 2)
 		inDebt, upgraded := keys[0], keys[1]
 		atOwner, _ := c.Node(5).Lookup("api")
@@ -234,8 +234,8 @@ func TestTheActingOwnerAnswersChecksAndKeepsAnUpgrade(t *testing.T) {
 			t.Errorf("during the failover: %v, by %v", d, d.Source)
 		}
 		checks.Wait()
-		time.Sleep(time.Minute + time.Second)
-		wantOK(t, "after an idle minute", pro.Take(t.Context(), upgraded, 1000))
+		time.Sleep(11 * time.Second)
+		wantOK(t, "after an idle period", pro.Take(t.Context(), upgraded, 1000))
 	})
 }
 

@@ -83,11 +83,11 @@ func TestDoneIsClosedByClose(t *testing.T) {
 }
 
 func TestMembersSeeEachOthersAddresses(t *testing.T) {
-	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerHour(5)}, 1, func(b *bubble) {
-		b.tune = func(c *jatah.Config) { c.HTTP, c.Redis = c.Node+":80", c.Node+":6379" }
-		b.start(2)
-		for _, m := range b.hosts[0].node().Inspect().Info().Members {
-			expect.Has(b.t, m.Name, m, expect.Values{"HTTP": m.Name + ":80", "Redis": m.Name + ":6379"})
+	inCluster(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerHour(5)}, 1, func(cc *checkedCluster) {
+		cc.tune = func(c *jatah.Config) { c.HTTP, c.Redis = c.Node+":80", c.Node+":6379" }
+		cc.start(2)
+		for _, m := range cc.hosts[0].node().Inspect().Info().Members {
+			expect.Has(cc.t, m.Name, m, expect.Values{"HTTP": m.Name + ":80", "Redis": m.Name + ":6379"})
 		}
 	})
 }

@@ -43,11 +43,10 @@ func isForARelay(packet []byte) bool {
 }
 
 // sieves puts a packetSieve between each node and the network.
-func (b *bubble) sieves() map[string]*packetSieve {
+func (cc *checkedCluster) sieves() map[string]*packetSieve {
 	all := map[string]*packetSieve{}
-	b.tune = func(c *jatah.Config) {
-		i := slices.IndexFunc(b.hosts, func(h *host) bool { return h.name == c.Node })
-		s := &packetSieve{Transport: testnode.Transport(b.t, b.net, b.hosts[i].addr)}
+	cc.tune = func(c *jatah.Config) {
+		s := &packetSieve{Transport: testnode.Transport(cc.t, cc.net, cc.host(c.Node).addr)}
 		all[c.Node], c.Transport = s, s
 	}
 	return all
@@ -55,26 +54,26 @@ func (b *bubble) sieves() map[string]*packetSieve {
 
 // doctor returns a node's findings.
 func (h *host) doctor() inspect.Diagnosis {
-	h.b.t.Helper()
-	d, err := h.node().Inspect().Doctor(h.b.t.Context())
+	h.cc.t.Helper()
+	d, err := h.node().Inspect().Doctor(h.cc.t.Context())
 	if err != nil {
-		h.b.t.Fatal(err)
+		h.cc.t.Fatal(err)
 	}
 	return d
 }
 
 // found checks that the findings have these checks and state these facts, in this order.
-func (b *bubble) found(d inspect.Diagnosis, want ...[2]string) {
-	b.t.Helper()
+func (cc *checkedCluster) found(d inspect.Diagnosis, want ...[2]string) {
+	cc.t.Helper()
 	if len(d.Findings) != len(want) {
-		b.t.Errorf("asked by %s, answered by %v: %d findings, want %d:\n%+v",
+		cc.t.Errorf("asked by %s, answered by %v: %d findings, want %d:\n%+v",
 			d.Node, d.Answered, len(d.Findings), len(want), d.Findings)
 		return
 	}
 	for i, f := range d.Findings {
-		expect.Equal(b.t, fmt.Sprint("check of finding ", i), f.Check, want[i][0])
+		expect.Equal(cc.t, fmt.Sprint("check of finding ", i), f.Check, want[i][0])
 		if !facts.In(f.Problem+" "+f.Advice, want[i][1]) || f.Advice == "" {
-			b.t.Errorf("finding %d = %+v, want advice and %q", i, f, want[i][1])
+			cc.t.Errorf("finding %d = %+v, want advice and %q", i, f, want[i][1])
 		}
 	}
 }
@@ -82,14 +81,14 @@ func (b *bubble) found(d inspect.Diagnosis, want ...[2]string) {
 var doctorLimit = jatah.Limit{Name: "api", Rate: jatah.PerMinute(60), Burst: 10}
 
 func TestDoctorOfAWholeCluster(t *testing.T) {
-	inBubble(t, 1, doctorLimit, 1, func(b *bubble) {
-		b.start(4)
+	inCluster(t, 1, doctorLimit, 1, func(cc *checkedCluster) {
+		cc.start(4)
 		begin := time.Now()
-		d := b.hosts[2].doctor()
+		d := cc.hosts[2].doctor()
 		if took := time.Since(begin); took > 50*time.Millisecond {
 			t.Errorf("it took %v where all is well", took)
 		}
-		b.found(d)
+		cc.found(d)
 		expect.Has(t, "Doctor", d, expect.Values{"Node": "n3", "Answered": []string{"n1", "n2", "n3", "n4"}, "Missing": nil})
 	})
 }
@@ -97,20 +96,20 @@ func TestDoctorOfAWholeCluster(t *testing.T) {
 func TestDoctorNotesBurstsThatAreTooSmall(t *testing.T) {
 	login := jatah.Limit{Name: "login", Rate: jatah.PerMinute(5),
 		Plans: map[string]jatah.Plan{"staff": {Rate: jatah.PerMinute(6)}, "guest": {Rate: jatah.PerMinute(1)}}}
-	inBubble(t, 1, login, 1, func(b *bubble) {
-		b.start(4)
-		inline, err := internalNode(b.hosts[0].node()).Resolve("100/min,burst=4")
+	inCluster(t, 1, login, 1, func(cc *checkedCluster) {
+		cc.start(4)
+		inline, err := internalNode(cc.hosts[0].node()).Resolve("100/min,burst=4")
 		if err != nil {
-			b.t.Fatal(err)
+			cc.t.Fatal(err)
 		}
-		d := b.hosts[0].doctor()
+		d := cc.hosts[0].doctor()
 		runtime.KeepAlive(inline)
-		b.found(d,
+		cc.found(d,
 			[2]string{"burst", "100/min,burst=4 ... burst of 4 ... 4 nodes"},
 			[2]string{"burst", "burst to 6. ... mode hybrid: ... by 1 token"},
 			[2]string{"burst", "plan guest ... login"})
 		if slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool { return !f.Note }) {
-			b.t.Errorf("a healthy cluster has a problem: %+v", d.Findings)
+			cc.t.Errorf("a healthy cluster has a problem: %+v", d.Findings)
 		}
 	})
 }
@@ -133,28 +132,28 @@ func TestDoctorAlone(t *testing.T) {
 func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		fault func(b *bubble, sieves map[string]*packetSieve)
+		fault func(cc *checkedCluster, sieves map[string]*packetSieve)
 		want  [2]string
 	}{
-		{"UDP from n1 to n2", func(b *bubble, s map[string]*packetSieve) {
-			drop := func(to string, _ []byte) bool { return to == b.hosts[1].addr }
+		{"UDP from n1 to n2", func(cc *checkedCluster, s map[string]*packetSieve) {
+			drop := func(to string, _ []byte) bool { return to == cc.hosts[1].addr }
 			s["n1"].drop.Store(&drop)
 		}, [2]string{"packets", "n1 ... n2 ... Open UDP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
-		{"large packets from n2 to n1", func(b *bubble, s map[string]*packetSieve) {
-			drop := func(to string, packet []byte) bool { return to == b.hosts[0].addr && len(packet) > 1372 }
+		{"large packets from n2 to n1", func(cc *checkedCluster, s map[string]*packetSieve) {
+			drop := func(to string, packet []byte) bool { return to == cc.hosts[0].addr && len(packet) > 1372 }
 			s["n2"].drop.Store(&drop)
 		}, [2]string{"full_packets", "1400 bytes ... n2 ... n1 ... MTU of 1448"}},
-		{"all from n1 to n2", func(b *bubble, _ map[string]*packetSieve) {
-			b.net.Cut(b.hosts[0].addr, b.hosts[1].addr)
+		{"all from n1 to n2", func(cc *checkedCluster, _ map[string]*packetSieve) {
+			cc.net.Cut(cc.hosts[0].addr, cc.hosts[1].addr)
 		},
 			[2]string{"packets", "n1 ... n2 ... other direction ... UDP and TCP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inBubble(t, 2, doctorLimit, 1, func(b *bubble) {
-				sieves := b.sieves()
-				b.start(3)
-				c.fault(b, sieves)
-				for _, h := range []*host{b.hosts[2], b.hosts[1], b.hosts[0]} {
+			inCluster(t, 2, doctorLimit, 1, func(cc *checkedCluster) {
+				sieves := cc.sieves()
+				cc.start(3)
+				c.fault(cc, sieves)
+				for _, h := range []*host{cc.hosts[2], cc.hosts[1], cc.hosts[0]} {
 					time.Sleep(1100 * time.Millisecond) // each call gets a new examination
 					d := h.doctor()
 					// A closed way to or from the leader also costs a lease; see the next test.
@@ -167,13 +166,13 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 							return f.Check == "members"
 						})
 						if len(d.Findings) != 1 {
-							b.t.Fatalf("findings at %s = %+v, want one", h.name, d.Findings)
+							cc.t.Fatalf("findings at %s = %+v, want one", h.name, d.Findings)
 						}
-						expect.Has(b.t, "finding at "+h.name, d.Findings[0],
+						expect.Has(cc.t, "finding at "+h.name, d.Findings[0],
 							expect.Values{"Check": c.want[0], "Nodes": []string{"n1", "n2"}})
 						continue
 					}
-					b.found(d, c.want)
+					cc.found(d, c.want)
 				}
 			})
 		})
@@ -181,16 +180,16 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 }
 
 func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
-	inBubble(t, 2, doctorLimit, 1, func(b *bubble) {
-		sieves := b.sieves()
-		b.start(3)
-		leader := b.hosts[0].node().Inspect().Info().Leader
-		others := slices.DeleteFunc(slices.Clone(b.hosts), func(h *host) bool { return h.name == leader })
+	inCluster(t, 2, doctorLimit, 1, func(cc *checkedCluster) {
+		sieves := cc.sieves()
+		cc.start(3)
+		leader := cc.hosts[0].node().Inspect().Info().Leader
+		others := slices.DeleteFunc(slices.Clone(cc.hosts), func(h *host) bool { return h.name == leader })
 		deaf := others[0]
 		drop := func(to string, packet []byte) bool { return to == deaf.addr || isForARelay(packet) }
 		sieves[leader].drop.Store(&drop)
 		time.Sleep(2 * time.Second)
-		b.found(others[1].doctor(),
+		cc.found(others[1].doctor(),
 			[2]string{"lease", deaf.name + " ... no lease ... " + leader},
 			[2]string{"membership", deaf.name + " ... not in"},
 			[2]string{"packets", "at " + deaf.name})
@@ -199,34 +198,34 @@ func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
 
 // The doctor finds a crashed member, a limit with two definitions, a missing limit, and settings that differ.
 func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
-	inBubble(t, 3, doctorLimit, 1, func(b *bubble) {
-		b.tune = func(c *jatah.Config) {
-			c.Expect = 4
+	inCluster(t, 3, doctorLimit, 1, func(cc *checkedCluster) {
+		cc.tune = func(c *jatah.Config) {
+			c.Expect, c.Grace = 4, 10*time.Second
 			if c.Node == "n2" {
 				c.Expect = 0
 			}
 		}
-		b.add(4)
-		for _, h := range b.hosts {
+		cc.add(4)
+		for _, h := range cc.hosts {
 			h.open()
 		}
-		b.together(30*time.Second, 4)
+		cc.together(30*time.Second, 4)
 		time.Sleep(3 * time.Second)
 		other := doctorLimit
 		other.Burst++
 		for i, l := range []jatah.Limit{other, {Name: "login", Rate: jatah.PerMinute(5)}} {
-			testnode.Limit(t, b.hosts[i].node(), l)
+			testnode.Limit(t, cc.hosts[i].node(), l)
 		}
-		b.hosts[3].crash()
-		b.together(gossipTime, 3)
+		cc.hosts[3].crash()
+		cc.together(gossipTime, 3)
 		time.Sleep(2 * time.Second)
-		b.found(b.hosts[1].doctor(),
+		cc.found(cc.hosts[1].doctor(),
 			[2]string{"limits", "api ... on n1, ... on n2 and n3"},
 			[2]string{"limits", "login ... on n2 ... not on n1 and n3"},
 			[2]string{"settings", "cluster.expect ... n1 and n3: 4 ... n2: 0"},
 			[2]string{"members", "n4 ... taken over"})
-		time.Sleep(30 * time.Second) // longer than grace
-		d := b.hosts[0].doctor()
+		time.Sleep(20 * time.Second) // longer than grace
+		d := cc.hosts[0].doctor()
 		if !slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool {
 			return f.Check == "members" && facts.In(f.Problem, "3 of ... 4")
 		}) {

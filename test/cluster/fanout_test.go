@@ -57,98 +57,100 @@ func greet(n *jatah.Node) fanout.Handler {
 
 func TestCallAllAlone(t *testing.T) {
 	n := testnode.Start(t, jatah.Config{Node: "n1"})
-	internalNode(n).Topics().Handle("hello", greet(n))
-	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello", []byte("x")), "n1: n1 hears x of n1")
-	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "other", nil), "n1: unknown topic")
-	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "", nil), "n1: unknown topic")
-	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello"+strings.Repeat("o", 1000), nil),
+	topics := internalNode(n).Topics()
+	topics.Handle("hello", greet(n))
+	expectReplies(t, topics.CallAll(t.Context(), "hello", []byte("x")), "n1: n1 hears x of n1")
+	expectReplies(t, topics.CallAll(t.Context(), "other", nil), "n1: unknown topic")
+	expectReplies(t, topics.CallAll(t.Context(), "", nil), "n1: unknown topic")
+	expectReplies(t, topics.CallAll(t.Context(), "hello"+strings.Repeat("o", 1000), nil),
 		"n1: unknown topic")
-	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello", make([]byte, fanout.MaxRequest+1)),
+	expectReplies(t, topics.CallAll(t.Context(), "hello", make([]byte, fanout.MaxRequest+1)),
 		"n1: bad response")
-	internalNode(n).Topics().Handle("hello", nil)
-	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello", nil), "n1: unknown topic")
-	internalNode(n).Topics().Handle("fails", func(context.Context, string, []byte) ([]byte, error) {
+	topics.Handle("hello", nil)
+	expectReplies(t, topics.CallAll(t.Context(), "hello", nil), "n1: unknown topic")
+	topics.Handle("fails", func(context.Context, string, []byte) ([]byte, error) {
 		return nil, errors.New("no such file" + strings.Repeat("!", 5000))
 	})
-	rs := internalNode(n).Topics().CallAll(t.Context(), "fails", nil)
+	rs := topics.CallAll(t.Context(), "fails", nil)
 	expectReplies(t, rs, "n1: bad response")
 	if text := rs[0].Err.Error(); !strings.Contains(text, "no such file") || len(text) > 1200 {
 		t.Errorf("the error has %d bytes: %.100s", len(text), text)
 	}
-	internalNode(n).Topics().Handle("long", func(context.Context, string, []byte) ([]byte, error) {
+	topics.Handle("long", func(context.Context, string, []byte) ([]byte, error) {
 		return make([]byte, fanout.MaxResponse+1), nil
 	})
-	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "long", nil), "n1: bad response")
+	expectReplies(t, topics.CallAll(t.Context(), "long", nil), "n1: bad response")
 	n.Close()
-	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "long", nil), "n1: no response")
+	expectReplies(t, topics.CallAll(t.Context(), "long", nil), "n1: no response")
 }
 
 // All members answer small and large questions. Then one lacks the topic, one is slow and one is dead. CallAll still
 // keeps its deadline.
 func TestCallAllMembers(t *testing.T) {
-	inBubble(t, 31, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(b *bubble) {
-		b.start(4)
-		caller := b.hosts[1].node()
-		for _, h := range b.hosts {
+	inCluster(t, 31, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(cc *checkedCluster) {
+		cc.tune = func(c *jatah.Config) { c.Grace = 5 * time.Second }
+		cc.start(4)
+		caller := cc.hosts[1].node()
+		for _, h := range cc.hosts {
 			n := h.node()
 			internalNode(n).Topics().Handle("hello", greet(n))
 			internalNode(n).Topics().Handle("double", func(_ context.Context, _ string, q []byte) ([]byte, error) {
 				return slices.Concat(q, q), nil
 			})
 		}
-		expectReplies(b.t, internalNode(caller).Topics().CallAll(b.t.Context(), "hello", []byte("x")),
+		expectReplies(cc.t, internalNode(caller).Topics().CallAll(cc.t.Context(), "hello", []byte("x")),
 			"n1: n1 hears x of n2, n2: n2 hears x of n2, n3: n3 hears x of n2, n4: n4 hears x of n2")
 		large := bytes.Repeat([]byte("x"), fanout.MaxRequest)
-		for _, r := range internalNode(caller).Topics().CallAll(b.t.Context(), "double", large) {
+		for _, r := range internalNode(caller).Topics().CallAll(cc.t.Context(), "double", large) {
 			if r.Err != nil || len(r.Body) != 2*len(large) {
-				b.t.Errorf("%s: %d bytes, %v", r.Node, len(r.Body), r.Err)
+				cc.t.Errorf("%s: %d bytes, %v", r.Node, len(r.Body), r.Err)
 			}
 		}
 
-		internalNode(b.hosts[0].node()).Topics().Handle("hello", nil)
-		late := internalNode(b.hosts[2].node()).Topics()
+		internalNode(cc.hosts[0].node()).Topics().Handle("hello", nil)
+		late := internalNode(cc.hosts[2].node()).Topics()
 		late.Handle("hello", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		})
-		b.hosts[3].crash()
-		begin := b.now()
-		expectReplies(b.t, internalNode(caller).Topics().CallAll(b.t.Context(), "hello", []byte("x")),
+		cc.hosts[3].crash()
+		begin := cc.now()
+		expectReplies(cc.t, internalNode(caller).Topics().CallAll(cc.t.Context(), "hello", []byte("x")),
 			"n1: unknown topic, n2: n2 hears x of n2, n3: no response, n4: no response")
-		if took := b.now() - begin; took > 2100*time.Millisecond {
-			b.t.Errorf("it took %v without a deadline", took)
+		if took := cc.now() - begin; took > 2100*time.Millisecond {
+			cc.t.Errorf("it took %v without a deadline", took)
 		}
-		ctx, cancel := context.WithTimeout(b.t.Context(), 100*time.Millisecond)
+		ctx, cancel := context.WithTimeout(cc.t.Context(), 100*time.Millisecond)
 		defer cancel()
-		begin = b.now()
+		begin = cc.now()
 		internalNode(caller).Topics().CallAll(ctx, "hello", nil)
-		if took := b.now() - begin; took > 110*time.Millisecond {
-			b.t.Errorf("it took %v with a deadline of 100ms", took)
+		if took := cc.now() - begin; took > 110*time.Millisecond {
+			cc.t.Errorf("it took %v with a deadline of 100ms", took)
 		}
 
-		b.within(time.Minute, "the dead one is found dead", func() bool {
-			return b.hosts[0].alive() == 3 && b.hosts[1].alive() == 3
+		cc.within(time.Minute, "the dead one is found dead", func() bool {
+			return cc.hosts[0].alive() == 3 && cc.hosts[1].alive() == 3
 		})
 		// The dead member still has a Reply.
-		begin = b.now()
-		expectReplies(b.t, internalNode(b.hosts[0].node()).Topics().CallAll(b.t.Context(), "double", []byte("x")),
+		begin = cc.now()
+		expectReplies(cc.t, internalNode(cc.hosts[0].node()).Topics().CallAll(cc.t.Context(), "double", []byte("x")),
 			"n1: xx, n2: xx, n3: xx, n4: no response")
-		if took := b.now() - begin; took > time.Second {
-			b.t.Errorf("%v were waited for a member known to have failed", took)
+		if took := cc.now() - begin; took > time.Second {
+			cc.t.Errorf("%v were waited for a member known to have failed", took)
 		}
-		b.within(gossipTime, "its grace is over", func() bool { return len(internalNode(caller).Topics().Members()) == 3 })
-		b.hosts[2].leave()
-		expectReplies(b.t, internalNode(caller).Topics().CallAll(b.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
+		cc.within(gossipTime, "its grace is over", func() bool { return len(internalNode(caller).Topics().Members()) == 3 })
+		cc.hosts[2].leave()
+		expectReplies(cc.t, internalNode(caller).Topics().CallAll(cc.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
 	})
 }
 
 // A node answers at most 16 questions of a topic at once. It runs each once, even if packets are lost or doubled.
 func TestCallAllIsBounded(t *testing.T) {
-	inBubble(t, 32, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(b *bubble) {
-		b.start(2)
-		caller := b.hosts[0].node()
+	inCluster(t, 32, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(cc *checkedCluster) {
+		cc.start(2)
+		caller := cc.hosts[0].node()
 		var running, most, runs atomic.Int64
-		for _, h := range b.hosts {
+		for _, h := range cc.hosts {
 			self := h.name
 			internalNode(h.node()).Topics().Handle("slow", func(context.Context, string, []byte) ([]byte, error) {
 				if self == "n2" {
@@ -167,27 +169,27 @@ func TestCallAllIsBounded(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 40 {
 			wg.Go(func() {
-				switch r := internalNode(caller).Topics().CallAll(b.t.Context(), "slow", nil)[1]; {
+				switch r := internalNode(caller).Topics().CallAll(cc.t.Context(), "slow", nil)[1]; {
 				case r.Err == nil:
 					ok.Add(1)
 				case errors.Is(r.Err, fanout.ErrNoResponse) && strings.Contains(r.Err.Error(), "busy"):
 					busy.Add(1)
 				default:
-					b.t.Errorf("got %v, want an answer or a busy member", r.Err)
+					cc.t.Errorf("got %v, want an answer or a busy member", r.Err)
 				}
 			})
 		}
 		wg.Wait()
-		expect.Equal(b.t, "concurrent handlers", most.Load(), 16)
-		expect.Equal(b.t, "answered calls", ok.Load(), 16)
-		expect.Equal(b.t, "calls that found it busy", busy.Load(), 24)
-		b.weather(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 20 * time.Millisecond, Loss: 0.2,
+		expect.Equal(cc.t, "concurrent handlers", most.Load(), 16)
+		expect.Equal(cc.t, "answered calls", ok.Load(), 16)
+		expect.Equal(cc.t, "calls that found it busy", busy.Load(), 24)
+		cc.nodes.SetConditions(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 20 * time.Millisecond, Loss: 0.2,
 			Duplicate: 0.2})
 		for range 50 {
-			expectReplies(b.t, internalNode(caller).Topics().CallAll(b.t.Context(), "count", nil), "n1: ok, n2: ok")
+			expectReplies(cc.t, internalNode(caller).Topics().CallAll(cc.t.Context(), "count", nil), "n1: ok, n2: ok")
 		}
 		if runs.Load() != 100 {
-			b.t.Errorf("50 questions ran %d times on two nodes", runs.Load())
+			cc.t.Errorf("50 questions ran %d times on two nodes", runs.Load())
 		}
 	})
 }

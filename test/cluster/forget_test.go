@@ -17,17 +17,17 @@ var waysBack = map[string]func(*jatah.Limiter, string){
 }
 
 // forEachPair plays a story for each node that gives a token back, and each node that is denied before.
-func forEachPair(t *testing.T, story func(b *bubble, denied *jatah.Limiter, key string, giveBack func())) {
+func forEachPair(t *testing.T, story func(cc *checkedCluster, denied *jatah.Limiter, key string, giveBack func())) {
 	for name, back := range waysBack {
 		for _, mode := range scale.Rows(1, jatah.Auto, jatah.Strict) {
 			t.Run(name+"/"+mode.String(), func(t *testing.T) {
-				inBubble(t, 1, slow(1, mode, jatah.FallbackShare), 0, func(b *bubble) {
-					b.start(3)
-					for _, giver := range b.hosts {
-						for _, denied := range b.hosts {
+				inCluster(t, 1, slow(1, mode, jatah.FallbackShare), 0, func(cc *checkedCluster) {
+					cc.start(3)
+					for _, giver := range cc.hosts {
+						for _, denied := range cc.hosts {
 							key := giver.name + denied.name
 							giver.limiter().Take(context.Background(), key, 1)
-							story(b, denied.limiter(), key, func() { back(giver.limiter(), key) })
+							story(cc, denied.limiter(), key, func() { back(giver.limiter(), key) })
 						}
 					}
 				})
@@ -37,29 +37,29 @@ func forEachPair(t *testing.T, story func(b *bubble, denied *jatah.Limiter, key 
 }
 
 func TestNoNodeRepeatsADenialAfterTokensCameBack(t *testing.T) {
-	forEachPair(t, func(b *bubble, l *jatah.Limiter, key string, giveBack func()) {
+	forEachPair(t, func(cc *checkedCluster, l *jatah.Limiter, key string, giveBack func()) {
 		for range 40 {
-			l.Take(b.t.Context(), key, 1)
+			l.Take(cc.t.Context(), key, 1)
 		}
 		giveBack()
-		wantOK(b.t, "a take of "+key, l.Take(b.t.Context(), key, 1))
+		wantOK(cc.t, "a take of "+key, l.Take(cc.t.Context(), key, 1))
 	})
 }
 
 func TestWaitersAtAllNodesHearThatTokensCameBack(t *testing.T) {
-	forEachPair(t, func(b *bubble, l *jatah.Limiter, key string, giveBack func()) {
+	forEachPair(t, func(cc *checkedCluster, l *jatah.Limiter, key string, giveBack func()) {
 		passed := make(chan error, 1)
 		go func() {
-			err := l.Wait(b.t.Context(), key, 1).Err
+			err := l.Wait(cc.t.Context(), key, 1).Err
 			passed <- err
 		}()
 		time.Sleep(500 * time.Millisecond)
 		giveBack()
 		select {
 		case err := <-passed:
-			expect.Is(b.t, "Wait for "+key, err, nil)
+			expect.Is(cc.t, "Wait for "+key, err, nil)
 		case <-time.After(20 * time.Millisecond):
-			b.t.Errorf("%s: the request still waits", key)
+			cc.t.Errorf("%s: the request still waits", key)
 		}
 	})
 }
@@ -88,10 +88,10 @@ func TestAQueueNamesNoOldWaitAfterAReset(t *testing.T) {
 }
 
 func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
-	inBubble(t, 1, slow(3, jatah.Strict, jatah.FallbackShare), 0, func(b *bubble) {
-		b.start(3)
-		owner := b.owner("k")
-		l := b.others(owner)[0].limiter()
+	inCluster(t, 1, slow(3, jatah.Strict, jatah.FallbackShare), 0, func(cc *checkedCluster) {
+		cc.start(3)
+		owner := cc.owner("k")
+		l := cc.others(owner)[0].limiter()
 		drain(l, "k")
 		if err := owner.limiter().Reset(context.Background(), "k"); err != nil {
 			t.Fatal(err)
@@ -102,19 +102,19 @@ func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
 }
 
 func TestAResetFillsTheShareOfEachNode(t *testing.T) {
-	inBubble(t, 1, slow(9, jatah.Split, jatah.FallbackShare), 0, func(b *bubble) {
-		b.start(3)
-		for _, resetter := range b.hosts {
-			for _, h := range b.hosts {
+	inCluster(t, 1, slow(9, jatah.Split, jatah.FallbackShare), 0, func(cc *checkedCluster) {
+		cc.start(3)
+		for _, resetter := range cc.hosts {
+			for _, h := range cc.hosts {
 				for range 40 {
-					h.limiter().Take(b.t.Context(), "k", 1)
+					h.limiter().Take(cc.t.Context(), "k", 1)
 				}
 			}
-			if err := resetter.limiter().Reset(b.t.Context(), "k"); err != nil {
+			if err := resetter.limiter().Reset(cc.t.Context(), "k"); err != nil {
 				t.Fatal(err)
 			}
-			for _, h := range b.hosts {
-				if d := h.limiter().Take(b.t.Context(), "k", 3); !d.OK || d.Remaining != 0 {
+			for _, h := range cc.hosts {
+				if d := h.limiter().Take(cc.t.Context(), "k", 3); !d.OK || d.Remaining != 0 {
 					t.Errorf("%s, after a reset at %s: %v", h.name, resetter.name, d)
 				}
 			}

@@ -3,7 +3,6 @@
 package clustertest
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"io"
@@ -64,17 +63,9 @@ func forwarder(b *testing.B, apart bool, secret []byte) (l *jatah.Limiter, keys 
 		if err != nil {
 			b.Fatal(err)
 		}
-		out, err := cmd.StdoutPipe()
-		if err != nil {
-			b.Fatal(err)
-		}
 		if err := cmd.Start(); err != nil {
 			b.Fatal(err)
 		}
-		go func() {
-			for s := bufio.NewScanner(out); s.Scan(); {
-			}
-		}()
 		b.Cleanup(func() {
 			_ = in.Close()
 			_ = cmd.Wait()

@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -23,12 +22,7 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 			slices.Reverse(nodes)
 		}
 		l, _ := nodes[0].Lookup("api")
-		key := ""
-		for i := 0; key == ""; i++ {
-			if st, err := l.Peek(t.Context(), fmt.Sprint("k", i)); err == nil && st.Owner == nodes[1].Name() {
-				key = st.Key
-			}
-		}
+		key := keysOwnedBy(t, nodes[1], 1)[0]
 		wantCounts := func(when string, timedOut, unresponsive, canceled uint64) {
 			t.Helper()
 			a := nodes[0].Inspect().Stats().Forward

@@ -70,18 +70,18 @@ func openFrontEnds(t *testing.T, node *jatah.Node) map[string]frontEnd {
 
 // At each front end, the first request of a key waits for nobody, and a rush at all nodes gets exactly the limit.
 func TestEveryFrontEndUsesAllowances(t *testing.T) {
-	inBubble(t, scale.FirstSeed(), jatah.Limit{Name: "unused", Rate: jatah.PerSecond(1)}, 0, func(b *bubble) {
-		b.start(5)
+	inCluster(t, scale.FirstSeed(), jatah.Limit{Name: "unused", Rate: jatah.PerSecond(1)}, 0, func(cc *checkedCluster) {
+		cc.start(5)
 		var all []map[string]frontEnd
-		for _, h := range b.hosts {
-			all = append(all, openFrontEnds(b.t, h.node()))
+		for _, h := range cc.hosts {
+			all = append(all, openFrontEnds(cc.t, h.node()))
 		}
 		for name := range all[0] {
 			visit := func(prefix string) time.Duration {
 				begin := time.Now()
 				for i := range 200 {
 					if !all[i%len(all)][name](fmt.Sprint(name, prefix, i)) {
-						b.problem("%s: a new key was denied", name)
+						cc.problem("%s: a new key was denied", name)
 					}
 				}
 				return time.Since(begin)
@@ -91,7 +91,7 @@ func TestEveryFrontEndUsesAllowances(t *testing.T) {
 				time.Sleep(200 * time.Millisecond)
 			}
 			if waited := visit("new"); waited > 0 {
-				b.problem("%s: new keys have waited for %v", name, waited)
+				cc.problem("%s: new keys have waited for %v", name, waited)
 			}
 
 			var passed atomic.Int64
@@ -106,7 +106,7 @@ func TestEveryFrontEndUsesAllowances(t *testing.T) {
 				})
 			}
 			if rush.Wait(); passed.Load() != 100 {
-				b.problem("%s: %d of a rush have passed, want 100", name, passed.Load())
+				cc.problem("%s: %d of a rush have passed, want 100", name, passed.Load())
 			}
 		}
 	})

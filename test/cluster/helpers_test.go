@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/ring"
 )
 
 // inAlone runs f in virtual time, with a node that is alone.
@@ -140,3 +141,41 @@ func wantDenied(t *testing.T, what string, d jatah.Decision, remaining int64) {
 	t.Helper()
 	expect.Has(t, what, d, expect.Values{"OK": false, "Err": nil, "Remaining": remaining})
 }
+
+func setOverride(t *testing.T, n *jatah.Node, limit string, overrides ...jatah.Override) {
+	t.Helper()
+	if err := n.SetOverride(t.Context(), limit, overrides...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func setLimits(t *testing.T, n *jatah.Node, limits ...jatah.Limit) {
+	t.Helper()
+	if err := n.SetLimits(limits...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// ownersOf returns the owner and the backup of a key by the node's membership view. It sends no message.
+func ownersOf(n *jatah.Node, limit, key string) (owner, backup string) {
+	var names []string
+	for _, m := range internalNode(n).Engine().Info().Members {
+		if m.Partitions > 0 {
+			names = append(names, m.Name)
+		}
+	}
+	r, _ := ring.New(internalNode(n).Engine().Ring(), names)
+	p := r.Partition(r.Hash(limit, key))
+	owner, _ = r.Owner(p)
+	backup, _ = r.Backup(p)
+	return owner, backup
+}
+
+// ownerOf is the first result of ownersOf.
+func ownerOf(n *jatah.Node, limit, key string) string {
+	owner, _ := ownersOf(n, limit, key)
+	return owner
+}
+
+// slowSync is a SyncInterval that makes idle time cheap, for tests that wait for a long timer.
+const slowSync = 500 * time.Millisecond

@@ -91,7 +91,7 @@ func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
 		}
 		all.Wait()
 		c.Crash(c.owner()) // before the next tick
-		time.Sleep(5 * time.Second)
+		time.Sleep(2 * time.Second)
 		for _, n := range c.Nodes() {
 			repeat(n)
 		}
@@ -145,7 +145,7 @@ func TestAnAnsweredCommitOutlivesTheReturnOfItsOwner(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 			other.Wait()
-			time.Sleep(8 * time.Second)
+			time.Sleep(4 * time.Second)
 			if st, err := limiterAt(c.Node(old), "budget").Peek(ctx, "k"); err != nil || st.Spent != 150 {
 				t.Errorf("after a partition of %v: %+v, %v; want 150 spent", outage, st, err)
 			}
@@ -207,7 +207,7 @@ func TestAFloodOfIdempotencyKeysLeavesCapacityForOthers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1e6)}
-		cfg := jatah.Config{Limits: []jatah.Limit{limit}, MaxMemory: 8 << 20, MaxKeys: 100}
+		cfg := jatah.Config{Limits: []jatah.Limit{limit}, MaxMemory: 8 << 20, MaxKeys: 100, SyncInterval: slowSync}
 		c := budgets{testnode.StartCluster(t, 3, cfg), t}
 		time.Sleep(time.Second)
 		take := func(node int, scope string, id int) jatah.Decision {

@@ -84,15 +84,16 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 
 func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}, 1, func(b *bubble) {
-		b.start(3)
+	inCluster(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}, 1, func(cc *checkedCluster) {
+		cc.tune = func(c *jatah.Config) { c.SyncInterval = slowSync }
+		cc.start(3)
 		texts := []string{"6/d", "6/24h,burst=6", "rate=6/day"}
 		round := func(want bool) {
 			for key := range 30 {
-				for i, h := range b.up() {
+				for i, h := range cc.up() {
 					r := []jatah.Request{{Limiter: limiterAt(h.node(), texts[i]), Key: fmt.Sprint(key), Cost: 1}}
-					if d := h.node().Batch(b.t.Context(), r)[0]; d.OK != want || d.Err != nil {
-						b.t.Fatalf("key %d at %s: %v", key, h.name, d)
+					if d := h.node().Batch(cc.t.Context(), r)[0]; d.OK != want || d.Err != nil {
+						cc.t.Fatalf("key %d at %s: %v", key, h.name, d)
 					}
 				}
 			}
@@ -102,8 +103,8 @@ func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
 		runtime.GC()
 		round(true)
 		time.Sleep(time.Second)
-		b.hosts[0].crash()
-		time.Sleep(5 * time.Second)
+		cc.hosts[0].crash()
+		time.Sleep(10 * time.Second)
 		round(false)
 	})
 }

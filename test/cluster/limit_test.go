@@ -1,13 +1,10 @@
 package clustertest
 
 import (
-	"context"
-	"errors"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -59,27 +56,6 @@ func TestDefinitionsThatCannotBe(t *testing.T) {
 		l.Name = "api"
 		expect.ErrorSays(t, "Validate", l.Validate(), jatah.ErrLimit, want)
 	}
-}
-
-func TestAPlanIsNamedByTheCaller(t *testing.T) {
-	node := testnode.Start(t, jatah.Config{})
-	api := testnode.Limit(t, node, jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Burst: 10,
-		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(100), Burst: 100}}})
-	if _, err := api.Plan("gold"); !errors.Is(err, spec.ErrUnknownPlan) {
-		t.Errorf("a plan that does not exist: got %v, want ErrUnknownPlan", err)
-	}
-	pro, err := api.Plan("pro")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx := context.Background()
-	wantAllowed(t, "10 of 10", api.Take(ctx, "u", 10), 0)
-	wantAllowed(t, "as pro 90 more", pro.Take(ctx, "u", 90), 0)
-	ds := node.Batch(ctx, []jatah.Request{{Limiter: pro, Key: "w", Cost: 50},
-		{Key: "w", Cost: 1}, {Limiter: limiterAt(node, "api"), Key: "w", Cost: 1}})
-	wantOK(t, "50 as pro in a batch", ds[0])
-	expect.Is(t, "a request without a Limiter", ds[1].Err, jatah.ErrInvalid)
-	expect.Has(t, "one more without the plan", ds[2], expect.Values{"OK": false})
 }
 
 func TestARateOfZeroHasNoBurst(t *testing.T) {

@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -52,69 +51,69 @@ func TestTheClusterRoutesAroundAFailedLink(t *testing.T) {
 		t.Run(f.String(), func(t *testing.T) {
 			lasts := 15 * time.Second
 			if len(f.zones) == 3 { // larger clusters cost too much time
-				lasts = scale.Pick(lasts, 3*time.Minute)
+				lasts = scale.Pick(lasts, time.Minute) // beyond Grace, and two exchanges of the whole state
 			}
-			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)}
-			inBubble(t, scale.FirstSeed(), limit, 4, func(b *bubble) { f.run(b, lasts) })
+			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10}
+			inCluster(t, scale.FirstSeed(), limit, 4, func(cc *checkedCluster) { f.run(cc, lasts) })
 		})
 	}
 }
 
-func (f linkFault) run(b *bubble, lasts time.Duration) {
-	from, to := f.start(b)
+func (f linkFault) run(cc *checkedCluster, lasts time.Duration) {
+	from, to := f.start(cc)
 	if f.traffic {
-		b.generate()
-		b.offer(100)
+		cc.generate()
+		cc.offer(100)
 	}
 	time.Sleep(2 * time.Second)
-	f.dropLink(b, from, to)
+	f.dropLink(cc, from, to)
 	time.Sleep(10 * time.Second)
-	b.offer(0)
+	cc.offer(0)
 	epoch := epochAt(from)
-	useEverywhere(b, "early")
+	useEverywhere(cc, "early")
 	if f.from == "leader" || f.to == "leader" { // a member loses its lease before the relay is in place
-		b.checkOverAdmission(float64(b.limit.Burst))
+		cc.checkOverAdmission(float64(cc.limit.Burst))
 	} else {
-		b.checkOverAdmission(float64(b.limit.Burst/2) / float64(len(f.zones)-1)) // one allowance
+		cc.checkOverAdmission(float64(cc.limit.Burst/2) / float64(len(f.zones)-1)) // one allowance
 	}
 
 	time.Sleep(lasts)
-	useEverywhere(b, "late")
-	b.heal()
+	useEverywhere(cc, "late")
+	cc.heal()
 	time.Sleep(8 * time.Second) // the relay is out of use
-	useEverywhere(b, "healed")
-	for _, h := range b.up() {
+	useEverywhere(cc, "healed")
+	for _, h := range cc.up() {
 		if got := epochAt(h); got != epoch {
-			b.problem("%s has epoch %d, and had %d ten seconds after the failure", h.name, got, epoch)
+			cc.problem("%s has epoch %d, and had %d ten seconds after the failure", h.name, got, epoch)
 		}
 	}
 
 	// The usage during a second failure must reach the backups, or it is lost with its owner.
-	f.dropLink(b, from, to)
+	f.dropLink(cc, from, to)
 	time.Sleep(10 * time.Second)
-	used := useEverywhere(b, "replicated")
+	used := useEverywhere(cc, "replicated")
 	time.Sleep(300 * time.Millisecond)
 	from.crash()
 	time.Sleep(3 * time.Second)
-	for i := range linkKeys {
+	for i := range keysPerHost * len(cc.hosts) {
 		for _, limit := range []string{"strict", "budget"} {
-			st, err := limiterAt(to.node(), limit).Peek(b.t.Context(), fmt.Sprint("replicated", i))
+			st, err := limiterAt(to.node(), limit).Peek(cc.t.Context(), fmt.Sprint("replicated", i))
 			if err != nil || st.Remaining != st.Burst-used {
-				b.problem("after the crash: %+v, %v; want %d used", st, err, used)
+				cc.problem("after the crash: %+v, %v; want %d used", st, err, used)
 			}
 		}
 	}
 
 	from.open() // a node can join although the link is still down
-	b.together(15*time.Second, len(f.zones))
+	cc.together(15*time.Second, len(f.zones))
 	time.Sleep(5 * time.Second)
-	useEverywhere(b, "restarted")
+	useEverywhere(cc, "restarted")
 }
 
 // start starts the cluster, and returns the two ends of the link.
-func (f linkFault) start(b *bubble) (from, to *host) {
-	b.tune = func(c *jatah.Config) {
-		i := slices.IndexFunc(b.hosts, func(h *host) bool { return h.name == c.Node })
+func (f linkFault) start(cc *checkedCluster) (from, to *host) {
+	cc.tune = func(c *jatah.Config) {
+		i := cc.host(c.Node).number - 1
 		if f.zones[i] != '-' {
 			c.Zone = f.zones[i : i+1]
 		}
@@ -123,9 +122,9 @@ func (f linkFault) start(b *bubble) (from, to *host) {
 			{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1000)},
 		}
 	}
-	b.start(len(f.zones))
-	leader := b.leader()
-	followers := b.others(leader)
+	cc.start(len(f.zones))
+	leader := cc.leader()
+	followers := cc.others(leader)
 	from, to = followers[0], followers[len(followers)-1] // in different zones, so that backups cross the link
 	if f.from == "leader" {
 		from = leader
@@ -136,36 +135,36 @@ func (f linkFault) start(b *bubble) (from, to *host) {
 	return from, to
 }
 
-func (f linkFault) dropLink(b *bubble, from, to *host) {
-	b.dropLink(from, to)
+func (f linkFault) dropLink(cc *checkedCluster, from, to *host) {
+	cc.dropLink(from, to)
 	if f.both {
-		b.dropLink(to, from)
+		cc.dropLink(to, from)
 	}
 }
 
 func epochAt(h *host) uint64 { return h.node().Inspect().Info().Epoch }
 
-// linkKeys is enough keys for some to have their owner and their backup at the ends of the link.
-const linkKeys = 100
+// keysPerHost gives enough keys for some to have their owner and their backup at the ends of the link.
+const keysPerHost = 10
 
 // useEverywhere makes a strict take and a reservation for each key at each node, which the owner must allow.
 // It returns the usage of each key.
-func useEverywhere(b *bubble, prefix string) int64 {
+func useEverywhere(cc *checkedCluster, prefix string) int64 {
 	var all sync.WaitGroup
-	for _, h := range b.up() {
-		for i := range linkKeys {
+	for _, h := range cc.up() {
+		for i := range keysPerHost * len(cc.hosts) {
 			all.Go(func() {
 				key := fmt.Sprint(prefix, i)
-				d := limiterAt(h.node(), "strict").Take(b.t.Context(), key, 1)
+				d := limiterAt(h.node(), "strict").Take(cc.t.Context(), key, 1)
 				if !d.OK || d.Source == jatah.SourceShare {
-					b.problem("%s takes %s: %+v", h.name, key, d)
+					cc.problem("%s takes %s: %+v", h.name, key, d)
 				}
-				if _, d := limiterAt(h.node(), "budget").Reserve(b.t.Context(), key, 1, time.Hour); !d.OK {
-					b.problem("%s reserves %s: got %v, want allowed", h.name, key, d)
+				if _, d := limiterAt(h.node(), "budget").Reserve(cc.t.Context(), key, 1, time.Hour); !d.OK {
+					cc.problem("%s reserves %s: got %v, want allowed", h.name, key, d)
 				}
 			})
 		}
 	}
 	all.Wait()
-	return int64(len(b.up()))
+	return int64(len(cc.up()))
 }

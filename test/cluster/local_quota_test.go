@@ -19,17 +19,18 @@ import (
 // An owner's low-balance set holds 7,000 keys. A quota that fills it is forwarded, and other limits stay local.
 func TestExhaustedQuotasFallBackToForwarding(t *testing.T) {
 	t.Parallel()
-	nodes, keys := scale.Pick(2, 3), scale.Pick(20_000, 100_000)
-	inBubble(t, 1, jatah.Limit{Name: "quota", Rate: jatah.PerDay(20), Mode: jatah.Hybrid}, keys, func(b *bubble) {
-		b.tune = func(c *jatah.Config) { c.Limits = []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}} }
-		b.start(nodes)
+	nodes, keys := scale.Pick(2, 3), scale.Pick(17_000, 30_000)
+	limit := jatah.Limit{Name: "quota", Rate: jatah.PerDay(20), Mode: jatah.Hybrid}
+	inCluster(t, 1, limit, keys, func(cc *checkedCluster) {
+		cc.tune = func(c *jatah.Config) { c.Limits = []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}} }
+		cc.start(nodes)
 		takeEach := func(shift int, cost int64, want bool) {
 			var calls sync.WaitGroup
 			for first := range 100 {
 				calls.Go(func() {
 					for i := first; i < keys; i += 100 {
-						if d := b.hosts[(i+shift)%nodes].limiter().Take(b.t.Context(), b.keys[i], cost); d.OK != want {
-							b.problem("%s, cost %d: %v", b.keys[i], cost, d)
+						if d := cc.hosts[(i+shift)%nodes].limiter().Take(cc.t.Context(), cc.keys[i], cost); d.OK != want {
+							cc.problem("%s, cost %d: %v", cc.keys[i], cost, d)
 						}
 					}
 				})
@@ -39,19 +40,19 @@ func TestExhaustedQuotasFallBackToForwarding(t *testing.T) {
 		expectWaits := func(limit string, takes int, least, most float64) { // in percent
 			var waited float64
 			for i := range takes {
-				l, _ := b.hosts[i%nodes].node().Lookup(limit)
-				before := b.now()
-				if d := l.Take(b.t.Context(), fmt.Sprint("fresh-", i), 1); !d.OK {
-					b.problem("%s: a fresh key: got %v, want allowed", limit, d)
+				l, _ := cc.hosts[i%nodes].node().Lookup(limit)
+				before := cc.now()
+				if d := l.Take(cc.t.Context(), fmt.Sprint("fresh-", i), 1); !d.OK {
+					cc.problem("%s: a fresh key: got %v, want allowed", limit, d)
 				}
-				if b.now() > before {
+				if cc.now() > before {
 					waited += 100 / float64(takes)
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
-			b.t.Logf("%s: %.2f %% waited", limit, waited)
+			cc.t.Logf("%s: %.2f %% waited", limit, waited)
 			if waited < least || waited > most {
-				b.problem("%s: %.2f %% waited, want %v to %v", limit, waited, least, most)
+				cc.problem("%s: %.2f %% waited, want %v to %v", limit, waited, least, most)
 			}
 		}
 		expectWaits("quota", 300, 0, 5)
@@ -67,20 +68,21 @@ func TestExhaustedQuotasFallBackToForwarding(t *testing.T) {
 
 func TestAFullStopKeepsUnreportedUsage(t *testing.T) {
 	t.Parallel()
-	stateful(t, jatah.Limit{Name: "quota", Rate: jatah.PerDay(100), Mode: jatah.Hybrid}, 20, func(b *bubble, _ string) {
-		b.start(3)
-		b.use(10)
+	limit := jatah.Limit{Name: "quota", Rate: jatah.PerDay(100), Mode: jatah.Hybrid}
+	stateful(t, limit, 20, func(cc *checkedCluster, _ string) {
+		cc.start(3)
+		cc.use(10)
 		time.Sleep(time.Second)
-		before := b.now()
-		if b.use(20); b.now() > before {
-			b.t.Error("some takes were forwarded")
+		before := cc.now()
+		if cc.use(20); cc.now() > before {
+			cc.t.Error("some takes were forwarded")
 		}
-		b.stopAll(true)
-		b.startAll(0)
+		cc.stopAll(true)
+		cc.startAll(0)
 		time.Sleep(time.Second)
-		for _, key := range b.keys {
-			if st, err := b.hosts[0].limiter().Peek(b.t.Context(), key); err != nil || st.Remaining != 70 {
-				b.problem("%s has %d tokens, want 70: %v", key, st.Remaining, err)
+		for _, key := range cc.keys {
+			if st, err := cc.hosts[0].limiter().Peek(cc.t.Context(), key); err != nil || st.Remaining != 70 {
+				cc.problem("%s has %d tokens, want 70: %v", key, st.Remaining, err)
 			}
 		}
 	})
@@ -88,16 +90,17 @@ func TestAFullStopKeepsUnreportedUsage(t *testing.T) {
 
 func TestHeadersOmitAGuessedBalance(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 1, jatah.Limit{Name: "quota", Rate: jatah.PerDay(1000), Mode: jatah.Hybrid}, 20, func(b *bubble) {
-		b.start(3)
-		b.use(3) // each node meets each owner
-		for _, h := range b.hosts {
-			testnode.Limit(b.t, h.node(), jatah.Limit{Name: "child", Rate: jatah.PerMinute(5000), Parent: "quota"})
-			testnode.Limit(b.t, h.node(), jatah.Limit{Name: "fast", Rate: jatah.PerMinute(5000), Mode: jatah.Hybrid})
+	limit := jatah.Limit{Name: "quota", Rate: jatah.PerDay(1000), Mode: jatah.Hybrid}
+	inCluster(t, 1, limit, 20, func(cc *checkedCluster) {
+		cc.start(3)
+		cc.use(3) // each node meets each owner
+		for _, h := range cc.hosts {
+			testnode.Limit(cc.t, h.node(), jatah.Limit{Name: "child", Rate: jatah.PerMinute(5000), Parent: "quota"})
+			testnode.Limit(cc.t, h.node(), jatah.Limit{Name: "fast", Rate: jatah.PerMinute(5000), Mode: jatah.Hybrid})
 		}
 		for _, key := range []string{"http", "quota", "quota+fast"} {
-			b.owner(key).limiter().Take(b.t.Context(), key, 400)
-			node := b.others(b.owner(key))[0].node()
+			cc.owner(key).limiter().Take(cc.t.Context(), key, 400)
+			node := cc.others(cc.owner(key))[0].node()
 			var front http.Handler = httpapi.New(node, httpapi.Config{})
 			if key != "http" {
 				var rule middleware.Rule
@@ -107,7 +110,7 @@ func TestHeadersOmitAGuessedBalance(t *testing.T) {
 				}
 				rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{rule}})
 				if err != nil {
-					b.t.Fatal(err)
+					cc.t.Fatal(err)
 				}
 				front = rules.Middleware(http.NotFoundHandler())
 			}
@@ -118,11 +121,11 @@ func TestHeadersOmitAGuessedBalance(t *testing.T) {
 				w := httptest.NewRecorder()
 				front.ServeHTTP(w, r)
 				if got := w.Header().Get("X-RateLimit-Remaining"); got != want {
-					b.t.Errorf("%s: remaining: got %q, want %q", key, got, want)
+					cc.t.Errorf("%s: remaining: got %q, want %q", key, got, want)
 				}
 				expect := func(text, part string, want bool) {
 					if got := strings.Contains(text, part); got != want {
-						b.t.Errorf("%s: %q contains %q: got %t, want %t", key, text, part, got, want)
+						cc.t.Errorf("%s: %q contains %q: got %t, want %t", key, text, part, got, want)
 					}
 				}
 				expect(fmt.Sprint(w.Header()), "X-Ratelimit-Reset:", want != "")
@@ -132,14 +135,14 @@ func TestHeadersOmitAGuessedBalance(t *testing.T) {
 				expect(w.Body.String(), `"guessed":true`, key == "http" && want == "")
 			}
 		}
-		node := b.others(b.owner("new"))[0].node()
-		if d := limiterAt(node, "quota").Take(b.t.Context(), "new", 1001); !d.Guessed {
-			b.t.Errorf("a cost above the burst: got %v, want a guess", d)
+		node := cc.others(cc.owner("new"))[0].node()
+		if d := limiterAt(node, "quota").Take(cc.t.Context(), "new", 1001); !d.Guessed {
+			cc.t.Errorf("a cost above the burst: got %v, want a guess", d)
 		}
 		// All children share the key "quota", which was used above.
-		for _, h := range b.hosts {
-			if d := limiterAt(h.node(), "child").Take(b.t.Context(), "new", 1); d.Guessed != (d.Remaining > 600) {
-				b.t.Errorf("under a parent: got %v, guessed %t, want a guess only above 600", d, d.Guessed)
+		for _, h := range cc.hosts {
+			if d := limiterAt(h.node(), "child").Take(cc.t.Context(), "new", 1); d.Guessed != (d.Remaining > 600) {
+				cc.t.Errorf("under a parent: got %v, guessed %t, want a guess only above 600", d, d.Guessed)
 			}
 		}
 	})

@@ -16,15 +16,15 @@ func TestLongestNamesAndKeys(t *testing.T) {
 	for _, mode := range scale.Rows(1, jatah.Auto, jatah.Strict) {
 		t.Run(mode.String(), func(t *testing.T) {
 			limit := jatah.Limit{Name: strings.Repeat("n", 64), Rate: jatah.PerHour(1), Burst: 100, Mode: mode}
-			inBubble(t, 1, limit, 0, func(b *bubble) {
+			inCluster(t, 1, limit, 0, func(cc *checkedCluster) {
 				for _, c := range "abcdefghijkl" {
-					b.keys = append(b.keys, strings.Repeat(string(c), jatah.MaxKey))
+					cc.keys = append(cc.keys, strings.Repeat(string(c), jatah.MaxKey))
 				}
-				loneSeed(b)
-				b.start(3)
+				loneSeed(cc)
+				cc.start(3)
 				for range 10 {
-					for _, h := range b.hosts {
-						for _, key := range b.keys {
+					for _, h := range cc.hosts {
+						for _, key := range cc.keys {
 							if d := h.take(key, 1); !d.OK || isFallback(d.Source) {
 								t.Errorf("%s, %.3s: got %v by %v, want allowed without the fallback", h.name, key, d, d.Source)
 							}
@@ -32,27 +32,27 @@ func TestLongestNamesAndKeys(t *testing.T) {
 					}
 					time.Sleep(150 * time.Millisecond)
 				}
-				time.Sleep(10 * time.Second) // unused escrow goes back
+				time.Sleep(2 * time.Second) // unused escrow goes back
 				wantUsageKept := func() {
 					t.Helper()
-					for _, h := range b.up() {
-						for _, key := range b.keys {
-							expect.Equal(t, fmt.Sprintf("tokens of %.3s at %s", key, h.name), peek(b.t, h.limiter(), key).Remaining, 70)
+					for _, h := range cc.up() {
+						for _, key := range cc.keys {
+							expect.Equal(t, fmt.Sprintf("tokens of %.3s at %s", key, h.name), peek(cc.t, h.limiter(), key).Remaining, 70)
 						}
 					}
 				}
 				wantUsageKept()
-				for _, h := range b.up() {
+				for _, h := range cc.up() {
 					if s := h.node().Inspect().Stats(); s.Dropped["unsent"]+s.Dropped["malformed"]+s.Overflows > 0 {
 						t.Errorf("%s: %v, %d overflows", h.name, s.Dropped, s.Overflows)
 					}
 				}
-				b.hosts[2].leave()
-				b.together(20*time.Second, 2)
-				time.Sleep(3 * time.Second)
+				cc.hosts[2].leave()
+				cc.together(20*time.Second, 2)
+				time.Sleep(time.Second)
 				wantUsageKept()
-				b.hosts[1].crash()
-				b.together(time.Second, 1)
+				cc.hosts[1].crash()
+				cc.together(time.Second, 1)
 				wantUsageKept()
 			})
 		})

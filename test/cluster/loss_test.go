@@ -17,20 +17,20 @@ import (
 
 func TestALossIsReported(t *testing.T) {
 	t.Parallel()
-	kill := func(from, to int) func(*bubble) {
-		return func(b *bubble) { (&ledger{b: b}).kill(b.hosts[from:to]...) }
+	kill := func(from, to int) func(*checkedCluster) {
+		return func(cc *checkedCluster) { cc.kill(nil, cc.hosts[from:to]...) }
 	}
-	restart := func(from, to int, after time.Duration) func(*bubble) {
-		return func(b *bubble) {
-			kill(from, to)(b)
+	restart := func(from, to int, after time.Duration) func(*checkedCluster) {
+		return func(cc *checkedCluster) {
+			kill(from, to)(cc)
 			time.Sleep(after)
-			for _, h := range b.hosts[from:to] {
+			for _, h := range cc.hosts[from:to] {
 				h.open()
 			}
 		}
 	}
-	roll := func(b *bubble) {
-		for _, h := range b.up() {
+	roll := func(cc *checkedCluster) {
+		for _, h := range cc.up() {
 			time.Sleep(3 * time.Second)
 			h.leave()
 			h.open()
@@ -39,11 +39,11 @@ func TestALossIsReported(t *testing.T) {
 	cases := []struct {
 		name                string
 		nodes               int // those after the sixth are stateless
-		event               func(*bubble)
+		event               func(*checkedCluster)
 		disks, lost, logged bool
 	}{
 		{name: "all seeds restarted", nodes: 3, event: restart(0, 2, 0), lost: true, logged: true},
-		{name: "a rolling restart after a loss", nodes: 5, event: func(b *bubble) { kill(3, 5)(b); roll(b) },
+		{name: "a rolling restart after a loss", nodes: 5, event: func(cc *checkedCluster) { kill(3, 5)(cc); roll(cc) },
 			lost: true, logged: true},
 		{name: "one killed", nodes: 3, event: kill(0, 1)},
 		{name: "rolling restart", nodes: 3, event: roll},
@@ -54,39 +54,39 @@ func TestALossIsReported(t *testing.T) {
 		{name: "a majority restarted", nodes: 5, event: restart(2, 5, 0), lost: true, logged: true},
 		{name: "one of two killed", nodes: 2, event: kill(0, 1)},
 		{name: "stateless killed", nodes: 8, event: kill(6, 8)},
-		{name: "scaling", nodes: 3, event: func(b *bubble) {
-			b.add(2)
-			b.hosts[3].open()
-			b.hosts[4].open()
-			b.together(time.Minute, 5)
-			b.hosts[1].leave()
-			b.hosts[2].leave()
+		{name: "scaling", nodes: 3, event: func(cc *checkedCluster) {
+			cc.add(2)
+			cc.hosts[3].open()
+			cc.hosts[4].open()
+			cc.together(time.Minute, 5)
+			cc.hosts[1].leave()
+			cc.hosts[2].leave()
 		}},
 		{name: "all restarted from files", nodes: 3, disks: true, event: restart(0, 3, 0)},
 	}
 	for _, tt := range scale.Rows(6, cases...) {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			inBubble(t, 1, daily, 0, func(b *bubble) {
+			inCluster(t, 1, daily, 0, func(cc *checkedCluster) {
 				var log testlog.Log
-				b.tune = func(c *jatah.Config) {
+				cc.tune = func(c *jatah.Config) {
 					c.Logger, c.Stateless = log.Logger(), c.Node > "n6"
 					if tt.disks {
 						c.StateDir = filepath.Join(dir, c.Node)
 					}
 				}
-				b.start(tt.nodes)
-				b.keys = keyOfEachPartition(b.hosts[0].node())
-				for _, key := range b.keys {
-					b.hosts[0].limiter().Take(b.t.Context(), key, 10)
+				cc.start(tt.nodes)
+				cc.keys = keyOfEachPartition(cc.hosts[0].node())
+				for _, key := range cc.keys {
+					cc.hosts[0].limiter().Take(cc.t.Context(), key, 10)
 				}
-				time.Sleep(6 * time.Second)
+				time.Sleep(2 * time.Second)
 				began := time.Now()
-				tt.event(b)
+				tt.event(cc)
 				time.Sleep(10 * time.Second)
-				b.checkLoss(tt.lost, began)
+				cc.checkLoss(tt.lost, began)
 				if got := log.Count(slog.LevelError) > 0; got != tt.logged {
-					b.t.Errorf("logged an error: got %t, want %t: %v", got, tt.logged, log.Find(slog.LevelError))
+					cc.t.Errorf("logged an error: got %t, want %t: %v", got, tt.logged, log.Find(slog.LevelError))
 				}
 			})
 		})
@@ -104,29 +104,29 @@ func keyOfEachPartition(n *jatah.Node) []string {
 }
 
 // checkLoss compares the reported loss with the keys that have no usage.
-func (b *bubble) checkLoss(wantLoss bool, began time.Time) {
-	first := b.up()[0]
+func (cc *checkedCluster) checkLoss(wantLoss bool, began time.Time) {
+	first := cc.up()[0]
 	want := 0
-	for _, key := range b.keys {
-		st := peek(b.t, first.limiter(), key)
+	for _, key := range cc.keys {
+		st := peek(cc.t, first.limiter(), key)
 		if st.Spent == 0 {
 			want++
 		}
 	}
 	var loss inspect.Loss
-	for _, h := range b.up() {
+	for _, h := range cc.up() {
 		loss = loss.Plus(h.node().Inspect().Info().Loss)
 	}
 	if loss.Partitions != want {
-		b.t.Errorf("lost partitions: got %d, want %d", loss.Partitions, want)
+		cc.t.Errorf("lost partitions: got %d, want %d", loss.Partitions, want)
 	}
-	share := 100 * float64(want) / float64(len(b.keys))
+	share := 100 * float64(want) / float64(len(cc.keys))
 	at := time.Unix(0, loss.At).UTC()
 	if wantLoss && at.Sub(began).Abs() > 10*time.Second {
-		b.t.Errorf("time of the loss: got %v, want about %v", at, began)
+		cc.t.Errorf("time of the loss: got %v, want about %v", at, began)
 	}
 	findings := fmt.Sprint(first.doctor().Findings)
 	if found := facts.In(findings, fmt.Sprintf("%.1f%% ... %s", share, at.Format(time.RFC3339))); found != wantLoss {
-		b.t.Errorf("the doctor reports a loss: got %t, want %t: %s", found, wantLoss, findings)
+		cc.t.Errorf("the doctor reports a loss: got %t, want %t: %s", found, wantLoss, findings)
 	}
 }

@@ -33,9 +33,7 @@ func TestNearIsWhatDecisionsSaid(t *testing.T) {
 					{Name: "strict", Rate: jatah.PerHour(20), Burst: 20, Mode: jatah.Strict},
 					{Name: "window", Rate: jatah.PerHour(20), Algorithm: jatah.FixedWindow},
 				}
-				if err := node.SetLimits(limits...); err != nil {
-					t.Fatal(err)
-				}
+				setLimits(t, node, limits...)
 				want := map[string]uint64{}
 				for _, l := range limits {
 					x, _ := node.Lookup(l.Name)

@@ -138,9 +138,7 @@ func TestADefinitionIsSmall(t *testing.T) {
 	for i := range tenants {
 		tenants[i] = jatah.Limit{Name: fmt.Sprint("tenant/", i), Rate: jatah.PerDay(100)}
 	}
-	if err := node.SetLimits(tenants...); err != nil {
-		t.Fatal(err)
-	}
+	setLimits(t, node, tenants...)
 	for _, tenant := range tenants {
 		l, _ := node.Lookup(tenant.Name)
 		l.Take(t.Context(), "user", 1)

@@ -27,13 +27,13 @@ func decisions(n *jatah.Node, limit string) (sum uint64) {
 }
 
 // loneSeed makes hosts that know of the first only, so that this one may be the only member.
-func loneSeed(b *bubble) {
-	b.tune = func(c *jatah.Config) { c.Join = []string{b.hosts[0].addr} }
+func loneSeed(cc *checkedCluster) {
+	cc.tune = func(c *jatah.Config) { c.Join = []string{cc.hosts[0].addr} }
 }
 
-func (b *bubble) admittedOfAll() (n int64) {
-	for _, k := range b.keys {
-		n += b.admitted(k)
+func (cc *checkedCluster) admittedOfAll() (n int64) {
+	for _, k := range cc.keys {
+		n += cc.admitted(k)
 	}
 	return n
 }
@@ -42,11 +42,11 @@ func (b *bubble) admittedOfAll() (n int64) {
 func TestTheOnlyMemberIsClosedWhileTakesGoOn(t *testing.T) {
 	const burst, keys = 100_000, 8
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(1), Burst: burst}
-	stateful(t, limit, 1, func(b *bubble, _ string) {
-		tune := b.tune
-		b.tune = func(c *jatah.Config) { tune(c); c.Join = []string{b.hosts[0].addr} }
-		b.start(1)
-		h := b.hosts[0]
+	stateful(t, limit, 1, func(cc *checkedCluster, _ string) {
+		tune := cc.tune
+		cc.tune = func(c *jatah.Config) { tune(c); c.Join = []string{cc.hosts[0].addr} }
+		cc.start(1)
+		h := cc.hosts[0]
 		l := h.life.Load()
 		var wg sync.WaitGroup
 		var used [4][keys]int64
@@ -70,7 +70,7 @@ func TestTheOnlyMemberIsClosedWhileTakesGoOn(t *testing.T) {
 		h.leave()
 		wg.Wait()
 		h.open()
-		testnode.WaitReady(b.t, h.node())
+		testnode.WaitReady(cc.t, h.node())
 		time.Sleep(3 * time.Second)
 		for i := range keys {
 			var sum int64
@@ -89,51 +89,52 @@ func TestTheOnlyMemberIsClosedWhileTakesGoOn(t *testing.T) {
 // given. Every decision is counted once.
 func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 	for _, fb := range scale.Rows(1, fallbacks...) {
-		inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 40, Fallback: fb}, 20, func(b *bubble) {
-			b.tune = func(c *jatah.Config) {
-				c.Join = []string{b.hosts[0].addr}
+		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 40, Fallback: fb}
+		inCluster(t, 1, limit, 20, func(cc *checkedCluster) {
+			cc.tune = func(c *jatah.Config) {
+				c.Join = []string{cc.hosts[0].addr}
 				c.Limits = []jatah.Limit{{Name: "slow", Rate: jatah.PerHour(1), Burst: 100, Fallback: fb}}
 			}
 			var decided [2]atomic.Uint64
-			b.notable = func(h *host, _ string, d jatah.Decision) {
+			cc.notable = func(h *host, _ string, d jatah.Decision) {
 				if d.Err == nil {
 					decided[h.number-1].Add(1)
 				}
 			}
 			checkAtRest := func() {
-				b.offer(0)
+				cc.offer(0)
 				time.Sleep(time.Second)
-				for i, h := range b.up() {
+				for i, h := range cc.up() {
 					expect.Equal(t, "decisions counted by "+h.name, decisions(h.node(), "api"), decided[i].Load())
 					for used := range int64(50) {
-						wantLeft(b.t, limiterAt(h.node(), "slow"), fmt.Sprint(used), 100-used)
+						wantLeft(cc.t, limiterAt(h.node(), "slow"), fmt.Sprint(used), 100-used)
 					}
 				}
 			}
-			b.start(1)
-			b.add(1)
+			cc.start(1)
+			cc.add(1)
 			for used := range 50 {
 				for range used {
-					limiterAt(b.hosts[0].node(), "slow").Take(b.t.Context(), fmt.Sprint(used), 1)
+					limiterAt(cc.hosts[0].node(), "slow").Take(cc.t.Context(), fmt.Sprint(used), 1)
 				}
 			}
-			b.generate()
-			b.offer(4000)
+			cc.generate()
+			cc.offer(4000)
 			time.Sleep(2 * time.Second)
-			b.hosts[1].open()
-			b.together(20*time.Second, 2)
+			cc.hosts[1].open()
+			cc.together(20*time.Second, 2)
 			time.Sleep(2 * time.Second)
 			checkAtRest()
 
-			b.offer(4000)
-			b.hosts[1].leave()
-			b.together(20*time.Second, 1)
-			before, seconds := b.admittedOfAll(), scale.Pick[int64](4, 10)
+			cc.offer(4000)
+			cc.hosts[1].leave()
+			cc.together(20*time.Second, 1)
+			before, seconds := cc.admittedOfAll(), scale.Pick[int64](4, 10)
 			time.Sleep(time.Duration(seconds) * time.Second)
-			if got, full := b.admittedOfAll()-before, seconds*50*20; got < full*97/100 {
+			if got, full := cc.admittedOfAll()-before, seconds*50*20; got < full*97/100 {
 				t.Errorf("%v: alone again, it admits %d, want about %d", fb, got, full)
 			}
-			if x := b.overAdmission(); x > tolerance {
+			if x := cc.overAdmission(); x > tolerance {
 				t.Errorf("%v: over-admission = %v, want 0", fb, x)
 			}
 			checkAtRest()

@@ -17,7 +17,7 @@ import (
 )
 
 // overrideSpreads is more time than an override needs to reach every node.
-const overrideSpreads = 2 * time.Second
+const overrideSpreads = time.Second
 
 // onCall is a cluster under everyday load, whose operators set overrides all the time.
 type onCall struct {
@@ -150,9 +150,7 @@ func (c *onCall) measure(what string, story func()) float64 {
 }
 
 func (c *onCall) set(limit string, o jatah.Override) {
-	if err := c.anyNode().SetOverride(c.t.Context(), limit, o); err != nil {
-		c.t.Fatal(err)
-	}
+	setOverride(c.t, c.anyNode(), limit, o)
 	time.Sleep(overrideSpreads)
 }
 
@@ -214,18 +212,18 @@ func TestOverridesKeepThePromisesUnderLoad(t *testing.T) {
 		defer stop()
 		c.traffic(ctx)
 		c.set("api", jatah.Override{Key: "attacker", Block: true})
-		time.Sleep(5 * time.Second)
+		time.Sleep(time.Second)
 		usual := c.measure("without changes", func() { time.Sleep(5 * time.Second) })
 
 		c.churn(ctx, 50, c.anyKeyOverride)
 		withKeys := c.measure("overrides of keys", func() {
 			c.raise("first")
-			time.Sleep(4 * time.Second)
+			time.Sleep(2 * time.Second)
 		})
 		c.churn(ctx, 1, c.anyPrefixOverride)
 		withPrefixes := c.measure("and of prefixes", func() {
 			c.raise("second")
-			time.Sleep(4 * time.Second)
+			time.Sleep(2 * time.Second)
 		})
 		if withKeys > usual+0.01 || withPrefixes > usual+0.01 {
 			t.Error("overrides make other keys wait")

@@ -231,6 +231,9 @@ func overload(crowd int, end withTimeout, patience time.Duration) func(*pacing) 
 			})
 		}
 		time.Sleep(2 * patience)
+		if crowd == 1 { // an even load shows its rate sooner
+			p.span /= 2
+		}
 		p.wantRate(p.rate, 3, 0)
 	}
 }
@@ -295,7 +298,7 @@ func startPacing(t *testing.T, size int, limit, parent jatah.Limit) *pacing {
 	if manyCalls := p.rate == 5000 || p.rate == 100e6; manyCalls {
 		p.span = 2 * time.Second
 	}
-	time.Sleep(2 * time.Second)
+	time.Sleep(time.Second)
 	p.key, p.began = "k", time.Now()
 	for size > 1 && ownerOf(p.nodes[0], "out", p.key) == "n1" {
 		p.key += "k"

@@ -134,13 +134,13 @@ func TestPermitsAndTheirPlanSurviveACrashAndAHandOff(t *testing.T) {
 			held[key] = c.fill("pro", key, 10)
 		}
 		c.Crash(3)
-		time.Sleep(10 * time.Second)
+		time.Sleep(3 * time.Second)
 		for key := range held {
 			c.wantState(key, "pro", 10, 10)
 			c.fill("free", key, 0)
 		}
 		testnode.Limit(t, c.Restart(3), c.limit)
-		time.Sleep(10 * time.Second)
+		time.Sleep(3 * time.Second)
 		for key, ids := range held {
 			c.wantState(key, "free", 2, 10)
 			c.release(key, ids[:8])
@@ -170,7 +170,7 @@ func TestTheFallbackSharesTheMaxOfThePlan(t *testing.T) {
 				t.Fatalf("under the plan %s the node has given %d, want %d", step.plan, len(ids), step.want)
 			}
 		}
-		time.Sleep(30 * time.Second)
+		time.Sleep(5 * time.Second)
 		c.fill("pro", "k", 6) // the new owner has heard of the four
 		c.release("k", ids)
 	})
@@ -187,13 +187,13 @@ func TestSplitPermitsStayCountedUnderAnotherPlan(t *testing.T) {
 	})
 }
 
-// override sets an override that ends in a minute, and waits until all nodes have it.
+const overrideLasts = 3 * time.Second
+
+// override sets an override that ends, and waits a second until all nodes have it.
 func (c exporters) override(o jatah.Override) {
 	c.t.Helper()
-	o.Until = time.Now().Add(time.Minute)
-	if err := c.Nodes()[1].SetOverride(c.t.Context(), c.limit.Name, o); err != nil {
-		c.t.Fatal(err)
-	}
+	o.Until = time.Now().Add(overrideLasts)
+	setOverride(c.t, c.Nodes()[1], c.limit.Name, o)
 	time.Sleep(time.Second)
 }
 
@@ -209,7 +209,7 @@ func TestARaiseOfPermitsEndsAndLeavesThemHeld(t *testing.T) {
 				if mode == jatah.Auto { // in mode Split, a peek sees only the share of its node
 					c.wantState("k", plan, 10, 10)
 				}
-				time.Sleep(time.Minute)
+				time.Sleep(overrideLasts)
 				if mode == jatah.Auto && plan == "" {
 					c.wantState("k", "", 3, 10)
 				}
@@ -241,7 +241,7 @@ func TestALateReleaseOutlivesItsOverride(t *testing.T) {
 		c := startExporters(t, 3, exports(jatah.Auto, 2))
 		c.override(jatah.Override{Key: "k", Max: 10})
 		ids := c.fill("", "k", 10)
-		time.Sleep(58500 * time.Millisecond)
+		time.Sleep(overrideLasts - 1500*time.Millisecond)
 		st, _ := c.at(0, "").Peek(t.Context(), "k")
 		c.Crash(1 + slices.IndexFunc(c.Nodes(), func(n *jatah.Node) bool { return n.Name() == st.Owner }))
 		for _, id := range ids {
@@ -249,7 +249,7 @@ func TestALateReleaseOutlivesItsOverride(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		time.Sleep(30 * time.Second)
+		time.Sleep(5 * time.Second)
 		c.fill("", "k", 3)
 	})
 }

@@ -228,9 +228,7 @@ func TestAnOverrideOfOneRateKeepsTheOthers(t *testing.T) {
 			}
 			slowly()
 			override := jatah.Override{Key: "k", Rate: c.rate, Until: time.Now().Add(c.lasts)}
-			if err := n.SetOverride(t.Context(), "q", override); err != nil {
-				t.Fatal(err)
-			}
+			setOverride(t, n, "q", override)
 			if passed := slowly(); passed != c.want {
 				t.Errorf("override %v: %d more passed, want %d", c.rate, passed, c.want)
 			}

@@ -70,7 +70,7 @@ func TestTheNextNodeMayCrashOnceARestartedNodeIsReady(t *testing.T) {
 			}
 		}
 		c.Crash(2)
-		c.check(0)
+		c.check()
 	})
 }
 

@@ -15,7 +15,7 @@ import (
 // waysToFill make the key "k" full.
 var waysToFill = map[string]func(*testing.T, *jatah.Limiter){
 	"reset":  func(t *testing.T, l *jatah.Limiter) { l.Reset(t.Context(), "k") },
-	"refund": func(t *testing.T, l *jatah.Limiter) { l.Refund(t.Context(), "k", 10) },
+	"refund": func(t *testing.T, l *jatah.Limiter) { l.Refund(t.Context(), "k", 1000) },
 }
 
 func TestAKeyThatIsMadeFullLeavesItsCapacityAtOnce(t *testing.T) {
@@ -66,9 +66,9 @@ func TestARepeatedDenialNamesTheWaitOfItsOwnPlan(t *testing.T) {
 }
 
 func TestAParentInModeSplitSaysWhyACostNeverPasses(t *testing.T) {
-	inBubble(t, 1, jatah.Limit{Name: "all", Rate: jatah.PerSecond(10), Mode: jatah.Split}, 0, func(b *bubble) {
-		b.start(2)
-		child := mustLimit(t, b.hosts[0].node(), jatah.Limit{Rate: jatah.PerSecond(10), Parent: "all"})
+	inCluster(t, 1, jatah.Limit{Name: "all", Rate: jatah.PerSecond(10), Mode: jatah.Split}, 0, func(cc *checkedCluster) {
+		cc.start(2)
+		child := mustLimit(t, cc.hosts[0].node(), jatah.Limit{Rate: jatah.PerSecond(10), Parent: "all"})
 		d := child.Take(t.Context(), "k", 6)
 		if d.OK || !facts.In(d.String(), "split ... share ... burst") {
 			t.Errorf("6 of a share of 5: %v", d)
@@ -90,19 +90,16 @@ func TestCancelOfARequestThatHasDepartedFreesNoOtherPlace(t *testing.T) {
 func TestAGrantDoesNotCountAfterTheKeyWasMadeFull(t *testing.T) {
 	ctx := context.Background()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: 100_000} // too slow for allowances
-	for way, fill := range map[string]func(*jatah.Limiter){
-		"reset":  func(l *jatah.Limiter) { l.Reset(ctx, "k") },
-		"refund": func(l *jatah.Limiter) { l.Refund(ctx, "k", 1000) },
-	} {
-		inBubble(t, 1, limit, 0, func(b *bubble) {
-			b.start(3)
+	for way, fill := range waysToFill {
+		inCluster(t, 1, limit, 0, func(cc *checkedCluster) {
+			cc.start(3)
 			for range 50 {
-				for _, h := range b.hosts {
+				for _, h := range cc.hosts {
 					h.limiter().Take(ctx, "k", 1)
 				}
 			}
-			fill(b.hosts[0].limiter())
-			for _, h := range b.hosts { // a look reports the escrow of its node
+			fill(cc.t, cc.hosts[0].limiter())
+			for _, h := range cc.hosts { // a look reports the escrow of its node
 				if st, err := h.limiter().Peek(ctx, "k"); err != nil || st.Remaining != limit.Burst {
 					t.Errorf("after a %s, %s sees %d tokens; error %v", way, h.name, st.Remaining, err)
 				}

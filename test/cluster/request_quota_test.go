@@ -41,7 +41,7 @@ func TestAnUpgradeKeepsTheUse(t *testing.T) {
 				c.Node(i).Close()
 				<-c.Crash(i)
 				c.Restart(i)
-				time.Sleep(5 * time.Second)
+				time.Sleep(time.Second)
 			}
 		},
 	}
@@ -51,11 +51,11 @@ func TestAnUpgradeKeepsTheUse(t *testing.T) {
 			t.Run(name+"/"+limit.Algorithm, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
-					time.Sleep(5 * time.Second)
+					time.Sleep(time.Second)
 					use9000(t, c.Node(1))
 					time.Sleep(time.Second)
 					event(t, c)
-					time.Sleep(15 * time.Second)
+					time.Sleep(7 * time.Second) // a key that seems full is evicted
 					want11000(t, c.Node(2))
 				})
 			})
@@ -109,8 +109,8 @@ func TestQuotasOutliveAStateFile(t *testing.T) {
 func TestTakesUnderQuotasCountAfterAPartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{monthlyBudget}})
-		time.Sleep(5 * time.Second)
+		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{monthlyBudget}, SyncInterval: slowSync})
+		time.Sleep(time.Second)
 		c.Net.Partition([]string{testnode.Addr(3)}, []string{testnode.Addr(1), testnode.Addr(2)})
 		time.Sleep(10 * time.Second)
 		for i := range customers {
@@ -135,7 +135,7 @@ func TestTakesUnderQuotasCountAfterAPartition(t *testing.T) {
 func TestAHotKeyUnderQuotasStaysWithinThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{monthlyBudget}})
-		time.Sleep(5 * time.Second)
+		time.Sleep(time.Second)
 		passed := 0
 		for i := range 3000 {
 			quota := aMonth(1000)
@@ -157,7 +157,7 @@ func TestLooksShowTheQuotaAndChangeNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "tokens", Rate: jatah.PerDay(1), Plans: map[string]jatah.Plan{"pro": aMonth(5)}}
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
-		time.Sleep(5 * time.Second)
+		time.Sleep(time.Second)
 		pro := plan(t, limiterAt(c.Node(1), "tokens"), "pro")
 		r := jatah.Request{Limiter: with(t, pro, jatah.Plan{Burst: 9}), Key: "ann", Cost: 6}
 		if all := c.Node(1).TakeAll(t.Context(), []jatah.Request{r}); !all.OK {
@@ -294,7 +294,7 @@ func TestTakesUnderQuotasAreAsLocalAsUnderAPlan(t *testing.T) {
 		quota := jatah.Plan{Rate: jatah.PerMinute(100)}
 		limit := jatah.Limit{Name: "tokens", Rate: jatah.PerDay(1), Plans: map[string]jatah.Plan{"pro": quota}}
 		nodes := testnode.StartCluster(t, scale.Pick(4, 10), jatah.Config{Limits: []jatah.Limit{limit}}).Nodes()
-		time.Sleep(5 * time.Second)
+		time.Sleep(time.Second)
 		const users, rounds, warmUp = 40, 12, 2
 		var local [2]int
 		for round := range rounds {

@@ -129,24 +129,24 @@ func TestAReservationEndsWithItsLimit(t *testing.T) {
 // A reservation with a cancelled context is still settled at the key's owner.
 func TestCommitInAClusterOutlivesTheContext(t *testing.T) {
 	limit := jatah.Limit{Name: "llm", Rate: jatah.PerDay(1), Burst: 100}
-	inBubble(t, scale.FirstSeed(), limit, 1, func(b *bubble) {
-		b.start(3)
-		l := b.others(b.owner(b.keys[0]))[0].limiter()
+	inCluster(t, scale.FirstSeed(), limit, 1, func(cc *checkedCluster) {
+		cc.start(3)
+		l := cc.others(cc.owner(cc.keys[0]))[0].limiter()
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		for i := range 20 {
-			r, d := l.Reserve(context.Background(), b.keys[0], 3, 0)
+			r, d := l.Reserve(context.Background(), cc.keys[0], 3, 0)
 			if r.ID() == "" {
-				b.problem("reservation %d: %+v", i, d)
+				cc.problem("reservation %d: %+v", i, d)
 				return
 			}
 			if d := r.Commit(ctx, int64(1+i%2*4)).Decisions[0]; !d.OK || d.Err != nil {
-				b.problem("reservation %d: %+v", i, d)
+				cc.problem("reservation %d: %+v", i, d)
 			}
 		}
 		time.Sleep(time.Second)
-		if st, err := l.Peek(context.Background(), b.keys[0]); err != nil || st.Remaining != 40 {
-			b.problem("%+v, %v; want 40 tokens left", st, err)
+		if st, err := l.Peek(context.Background(), cc.keys[0]); err != nil || st.Remaining != 40 {
+			cc.problem("%+v, %v; want 40 tokens left", st, err)
 		}
 	})
 }

@@ -34,9 +34,7 @@ func TestSetLimitsReplacesWhatThisProgramDefined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, ctx := testnode.Start(t, jatah.Config{Node: "alone"}), t.Context()
 		a := testnode.Limit(t, node, perHour("a", 10))
-		if err := node.SetLimits(perHour("c", 10), perHour("a", 10)); err != nil {
-			t.Fatal(err)
-		}
+		setLimits(t, node, perHour("c", 10), perHour("a", 10))
 		c, _ := node.Lookup("c")
 		for range 3 {
 			a.Take(ctx, "u", 1)
@@ -51,9 +49,7 @@ func TestSetLimitsReplacesWhatThisProgramDefined(t *testing.T) {
 			{[]jatah.Limit{perHour("b", 10), perHour("a", 10), perHour("c", 10)}, []string{"a", "b", "c"}, 5},
 			{[]jatah.Limit{{Name: "a", Rate: jatah.PerHour(10), Costs: map[string]int64{"/x": 3}}}, []string{"a"}, 4},
 		} {
-			if err := node.SetLimits(step.set...); err != nil {
-				t.Fatal(err)
-			}
+			setLimits(t, node, step.set...)
 			if got := names(node); !slices.Equal(got, step.want) {
 				t.Errorf("the limits are %q, want %q", got, step.want)
 			}
@@ -90,9 +86,7 @@ func TestSetLimitsChangesNothingIfOneIsRejected(t *testing.T) {
 			return l
 		}
 		before := []jatah.Limit{perHour("api", 5), under("child", "api"), jobs}
-		if err := node.SetLimits(before...); err != nil {
-			t.Fatal(err)
-		}
+		setLimits(t, node, before...)
 		defined := node.Limits()
 		chain := []jatah.Limit{perHour("c0", 1)}
 		for i := range 9 {
@@ -204,9 +198,7 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 		return []jatah.Limit{child, comes, perHour("same", 1_000_000), perHour("changed", n),
 			{Name: "jobs", Algorithm: jatah.Concurrency, Max: 100 + int64(i%2)}}
 	}
-	if err := node.SetLimits(set(0)...); err != nil {
-		t.Fatal(err)
-	}
+	setLimits(t, node, set(0)...)
 	var done atomic.Bool
 	var requests atomic.Int64
 	var all sync.WaitGroup

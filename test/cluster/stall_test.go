@@ -3,6 +3,7 @@ package clustertest
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -106,7 +107,7 @@ func fillPartition(t *testing.T, r *ring.Ring, n *jatah.Node, key string) {
 	quota, _ := n.Lookup("quota")
 	partition := r.Partition(r.Hash("quota", key))
 	for i, keys := 0, 0; keys < 300; i++ {
-		other := fmt.Sprint(key, "-neighbor-", i)
+		other := key + "-neighbor-" + strconv.Itoa(i)
 		if r.Partition(r.Hash("quota", other)) == partition {
 			quota.Take(t.Context(), other, 1)
 			keys++

@@ -14,27 +14,24 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/memberlist"
-
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// nameServer gives the addresses of all hosts of a bubble, from a time on.
+// nameServer gives the addresses of all hosts of a cluster, from a time on.
 type nameServer struct {
-	b    *bubble
+	cc   *checkedCluster
 	from time.Duration
 }
 
 func (s nameServer) LookupNetIP(_ context.Context, _, name string) (addrs []netip.Addr, err error) {
-	if s.b.now() < s.from {
+	if s.cc.now() < s.from {
 		return nil, &net.DNSError{Err: "server misbehaving", Name: name, IsTemporary: true}
 	}
-	for _, h := range s.b.hosts {
+	for _, h := range s.cc.hosts {
 		addrs = append(addrs, netip.MustParseAddrPort(h.addr).Addr())
 	}
 	return addrs, nil
@@ -47,7 +44,7 @@ func (nameServer) LookupSRV(context.Context, string, string, string) (string, []
 // wantUnavailable checks that a node neither admits nor denies.
 func (h *host) wantUnavailable() {
 	if d := h.take("early", 1); d.OK || !errors.Is(d.Err, jatah.ErrUnavailable) {
-		h.b.problem("%s answers %+v, want unavailable", h.name, d)
+		h.cc.problem("%s answers %+v, want unavailable", h.name, d)
 	}
 }
 
@@ -64,18 +61,18 @@ func TestANewClusterIsReadyAndFull(t *testing.T) {
 	} {
 		for _, fb := range fallbacks {
 			t.Run(fmt.Sprint(c.name, ", ", fb), func(t *testing.T) {
-				inBubble(t, 1, slow(10, jatah.Auto, fb), 12, func(b *bubble) {
-					b.tune = func(cfg *jatah.Config) {
-						cfg.Join, cfg.Resolver = []string{"jatah.test:7946"}, nameServer{b, c.resolves}
+				inCluster(t, 1, slow(10, jatah.Auto, fb), 12, func(cc *checkedCluster) {
+					cc.tune = func(cfg *jatah.Config) {
+						cfg.Join, cfg.Resolver = []string{"jatah.test:7946"}, nameServer{cc, c.resolves}
 					}
-					b.add(3)
-					atOnce(b.hosts[:c.unresponsive], (*host).die)
-					atOnce(b.hosts[c.unresponsive:], b.boot)
-					time.Sleep(c.resolves - b.now())
-					atOnce(b.up(), (*host).wantUnavailable)
-					b.leased(c.resolves+2*time.Second-b.now(), b.up()...)
-					b.use(10)
-					b.drain(10, 10)
+					cc.add(3)
+					atOnce(cc.hosts[:c.unresponsive], (*host).die)
+					atOnce(cc.hosts[c.unresponsive:], cc.boot)
+					time.Sleep(c.resolves - cc.now())
+					atOnce(cc.up(), (*host).wantUnavailable)
+					cc.leased(c.resolves+2*time.Second-cc.now(), cc.up()...)
+					cc.use(10)
+					cc.drain(10, 10)
 				})
 			})
 		}
@@ -84,45 +81,33 @@ func TestANewClusterIsReadyAndFull(t *testing.T) {
 
 // With Expect a minority founds no cluster, however long it waits: neither at the start nor behind a partition.
 func TestOnlyMostOfTheExpectedFoundACluster(t *testing.T) {
-	inBubble(t, 1, slow(10, jatah.Strict, jatah.FallbackWait), 12, func(b *bubble) {
-		b.tune = func(c *jatah.Config) { c.Expect, c.Grace = 3, 2*time.Second }
-		b.add(3)
-		first := b.hosts[0]
+	inCluster(t, 1, slow(10, jatah.Strict, jatah.FallbackWait), 12, func(cc *checkedCluster) {
+		cc.tune = func(c *jatah.Config) { c.Expect, c.Grace = 3, 2*time.Second }
+		cc.add(3)
+		first := cc.hosts[0]
 		first.open()
 		time.Sleep(6 * time.Second)
 		first.wantUnavailable()
 		expect.ErrorSays(t, "Ready at one of three", first.node().Ready(), errs.ErrNotReady, "1 of ... 3")
-		for _, h := range b.hosts[1:] {
+		for _, h := range cc.hosts[1:] {
 			h.open()
-			b.leased(2*time.Second, b.up()...)
+			cc.leased(2*time.Second, cc.up()...)
 		}
-		b.use(4)
+		cc.use(4)
 		time.Sleep(time.Second)
-		b.partition(b.hosts[:1], b.hosts[1:])
+		cc.partition(cc.hosts[:1], cc.hosts[1:])
 		time.Sleep(8 * time.Second)
 		first.wantUnavailable()
-		b.drain(10, 10)
-		b.heal()
-		b.leased(5*time.Second, b.hosts...)
-		b.drain(10, 10)
+		cc.drain(10, 10)
+		cc.heal()
+		cc.leased(5*time.Second, cc.hosts...)
+		cc.drain(10, 10)
 	})
-}
-
-// narrowPath drops the UDP packets above a size.
-type narrowPath struct {
-	*simnet.Transport
-	size *atomic.Int64
-}
-
-func (p narrowPath) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
-	if int64(len(b)) > p.size.Load() {
-		return time.Now(), nil
-	}
-	return p.Transport.WriteToAddress(b, to)
 }
 
 // Nodes that meet over TCP say why their packets are lost, and bootstrap no separate clusters, even after Grace.
 func TestDroppedPacketsAreReported(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		stateful, ready int
 		stagger         time.Duration
@@ -140,10 +125,12 @@ func TestDroppedPacketsAreReported(t *testing.T) {
 				var size atomic.Int64
 				size.Store(tc.size)
 				var starts sync.WaitGroup
+				tooLarge := func(_ string, packet []byte) bool { return int64(len(packet)) > size.Load() }
 				for i := range logs {
+					sieve := &packetSieve{Transport: testnode.Transport(t, c.Net, testnode.Addr(i+1))}
+					sieve.drop.Store(&tooLarge)
 					cfg := jatah.Config{Join: []string{testnode.Addr(1), testnode.Addr(2)}, Grace: 5 * time.Second,
-						Stateless: i == tc.stateful, Logger: logs[i].Logger(),
-						Transport: narrowPath{testnode.Transport(t, c.Net, testnode.Addr(i+1)), &size}}
+						Stateless: i == tc.stateful, Logger: logs[i].Logger(), Transport: sieve}
 					starts.Go(func() {
 						if _, err := c.TryOpen(i+1, cfg); err != nil {
 							t.Error(err)

@@ -8,48 +8,56 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// stateful is a bubble whose nodes keep their state, each in a directory of its own.
-func stateful(t *testing.T, limit jatah.Limit, keys int, f func(b *bubble, dir string)) {
+// stateful is a cluster whose nodes keep their state, each in a directory of its own.
+func stateful(t *testing.T, limit jatah.Limit, keys int, f func(cc *checkedCluster, dir string)) {
 	dir := t.TempDir()
-	inBubble(t, 1, limit, keys, func(b *bubble) {
-		b.tune = func(c *jatah.Config) { c.StateDir = filepath.Join(dir, c.Node) }
-		f(b, dir)
+	inCluster(t, 1, limit, keys, func(cc *checkedCluster) {
+		cc.tune = func(c *jatah.Config) { c.StateDir = filepath.Join(dir, c.Node) }
+		f(cc, dir)
 	})
 }
 
 func (h *host) stateFile(dir string) string { return filepath.Join(dir, h.name, h.name+".state") }
 
-// crashAll ends all processes at once, like a power failure. The files stay as they are.
-func (b *bubble) crashAll(dir string) {
-	b.t.Helper()
+// stateFiles returns the state files of the running nodes, by their paths.
+func (cc *checkedCluster) stateFiles(dir string) map[string][]byte {
 	files := map[string][]byte{}
-	var ended []<-chan struct{}
-	for _, h := range b.up() {
+	for _, h := range cc.up() {
 		data, err := os.ReadFile(h.stateFile(dir))
 		if err != nil {
-			b.t.Fatal(err)
+			cc.t.Fatal(err)
 		}
 		files[h.stateFile(dir)] = data
-		h.life.Store(nil)
-		ended = append(ended, b.nodes.Crash(h.number))
 	}
-	for _, done := range ended {
-		<-done // the node has released its lock
+	return files
+}
+
+// kill ends processes at once. It puts their files back, because a node in a test still writes when it crashes.
+func (cc *checkedCluster) kill(files map[string][]byte, hosts ...*host) {
+	for _, h := range hosts {
+		h.crash()
 	}
-	for name, data := range files {
-		if err := os.WriteFile(name, data, 0o600); err != nil {
-			b.t.Fatal(err)
+	for _, h := range hosts {
+		<-cc.nodes.Crash(h.number) // the node has released its lock
+		for name, data := range files {
+			if filepath.Base(name) == h.name+".state" {
+				expect.Is(cc.t, "restoring "+name, os.WriteFile(name, data, 0o600), nil)
+			}
 		}
 	}
 }
 
+// crashAll ends all processes at once, like a power failure. The files stay as they are.
+func (cc *checkedCluster) crashAll(dir string) { cc.kill(cc.stateFiles(dir), cc.up()...) }
+
 // stopAll ends all processes in good order: one after the other, or all at the same time.
-func (b *bubble) stopAll(together bool) {
+func (cc *checkedCluster) stopAll(together bool) {
 	var ended sync.WaitGroup
-	for _, h := range b.up() {
+	for _, h := range cc.up() {
 		if together {
 			ended.Go(h.leave)
 			continue
@@ -61,43 +69,43 @@ func (b *bubble) stopAll(together bool) {
 }
 
 // startAll starts a process on each host, some time apart.
-func (b *bubble) startAll(apart time.Duration) {
-	b.t.Helper()
-	for _, h := range b.hosts {
+func (cc *checkedCluster) startAll(apart time.Duration) {
+	cc.t.Helper()
+	for _, h := range cc.hosts {
 		h.open()
 		time.Sleep(apart)
 	}
-	b.together(time.Minute, len(b.hosts))
+	cc.together(time.Minute, len(cc.hosts))
 }
 
 // use takes the given number of tokens from each key, at all nodes in turn.
-func (b *bubble) use(n int) {
-	b.t.Helper()
-	up := b.up()
-	for _, key := range b.keys {
+func (cc *checkedCluster) use(n int) {
+	cc.t.Helper()
+	up := cc.up()
+	for _, key := range cc.keys {
 		for i := range n {
 			if d := up[i%len(up)].take(key, 1); !d.OK {
-				b.t.Fatalf("%s: token %d of %d: got %v, want allowed", key, i, n, d)
+				cc.t.Fatalf("%s: token %d of %d: got %v, want allowed", key, i, n, d)
 			}
 		}
 	}
 }
 
 // drain takes all that is left of each key, and checks how much was admitted in all.
-func (b *bubble) drain(least, most int64) {
-	b.t.Helper()
+func (cc *checkedCluster) drain(least, most int64) {
+	cc.t.Helper()
 	for range 4 {
-		for _, key := range b.keys {
-			for _, h := range b.up() {
+		for _, key := range cc.keys {
+			for _, h := range cc.up() {
 				for h.take(key, 1).OK {
 				}
 			}
 		}
 		time.Sleep(200 * time.Millisecond) // escrow that another node holds comes back
 	}
-	for _, key := range b.keys {
-		if n := b.admitted(key); n < least || n > most {
-			b.t.Errorf("%s: %d tokens were admitted in all, want %d to %d", key, n, least, most)
+	for _, key := range cc.keys {
+		if n := cc.admitted(key); n < least || n > most {
+			cc.t.Errorf("%s: %d tokens were admitted in all, want %d to %d", key, n, least, most)
 		}
 	}
 }
@@ -138,27 +146,27 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 				if limit.Mode == jatah.Strict {
 					limit.Fallback = jatah.FallbackWait
 				}
-				stateful(t, limit, 12, func(b *bubble, dir string) {
-					b.start(3)
-					b.use(50)
-					time.Sleep(14 * time.Second) // escrow is back, and all is on disk
+				stateful(t, limit, 12, func(cc *checkedCluster, dir string) {
+					cc.start(3)
+					cc.use(50)
 					if how.crash {
-						b.crashAll(dir)
+						time.Sleep(6 * time.Second) // all is on disk
+						cc.crashAll(dir)
 					} else {
-						b.stopAll(how.together)
+						cc.stopAll(how.together)
 					}
 					time.Sleep(30 * time.Second)
-					b.startAll(how.apart)
+					cc.startAll(how.apart)
 					least := int64(100)
 					if limit.Mode == jatah.Split {
 						least = 94 // each share loses its fraction
 					}
-					b.drain(least, 100)
-					if x := b.overAdmission(); x > tolerance {
+					cc.drain(least, 100)
+					if x := cc.overAdmission(); x > tolerance {
 						t.Errorf("over-admission %v", x)
 					}
-					b.keys = []string{"never used", "nor this"}
-					b.drain(least, 100)
+					cc.keys = []string{"never used", "nor this"}
+					cc.drain(least, 100)
 				})
 			})
 		})
@@ -169,33 +177,36 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 // Their records are charged when they come, once, on top of what was used meanwhile.
 func TestLateStateFilesAreChargedOnce(t *testing.T) {
 	t.Parallel()
-	for name, stop := range map[string]func(*bubble, string){
-		"one after the other": func(b *bubble, _ string) { b.stopAll(false) },
-		"all together":        func(b *bubble, _ string) { b.stopAll(true) },
-		"power failure":       (*bubble).crashAll,
-		"one is killed first": func(b *bubble, _ string) {
-			b.hosts[1].crash()
+	for name, stop := range map[string]func(*checkedCluster, string){
+		"one after the other": func(cc *checkedCluster, _ string) { cc.stopAll(false) },
+		"all together":        func(cc *checkedCluster, _ string) { cc.stopAll(true) },
+		"power failure": func(cc *checkedCluster, dir string) {
+			time.Sleep(5 * time.Second) // all is on disk
+			cc.crashAll(dir)
+		},
+		"one is killed first": func(cc *checkedCluster, _ string) {
+			cc.hosts[1].crash()
 			time.Sleep(time.Second)
-			b.stopAll(true)
+			cc.stopAll(true)
 		},
 	} {
 		for _, algorithm := range scale.Rows(1, jatah.TokenBucket, jatah.FixedWindow) {
 			limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: daily.Rate, Mode: jatah.Strict,
 				Fallback: jatah.FallbackWait}
 			t.Run(name+", "+algorithm, func(t *testing.T) {
-				stateful(t, limit, 12, func(b *bubble, dir string) {
-					b.start(3)
-					b.use(20)
+				stateful(t, limit, 12, func(cc *checkedCluster, dir string) {
+					cc.start(3)
+					cc.use(20)
 					for range 2 {
-						time.Sleep(6 * time.Second) // all is on disk
-						stop(b, dir)
-						for i, h := range b.hosts {
+						time.Sleep(time.Second)
+						stop(cc, dir)
+						for i, h := range cc.hosts {
 							h.open()
-							b.together(2*time.Second, i+1)
-							b.use(5)
+							cc.together(2*time.Second, i+1)
+							cc.use(5)
 						}
 					}
-					b.drain(100, 100)
+					cc.drain(100, 100)
 				})
 			})
 		}
@@ -208,38 +219,30 @@ func TestOldStateStaysInThePast(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := daily
 		limit.Mode = mode
-		stateful(t, limit, 3, func(b *bubble, dir string) {
-			b.start(3)
-			b.use(30)
-			time.Sleep(9 * time.Second)
-			b.stopAll(true)
-			b.startAll(0)
-			b.use(30)
-			time.Sleep(10 * time.Second)
+		stateful(t, limit, 3, func(cc *checkedCluster, dir string) {
+			cc.start(3)
+			cc.use(30)
+			cc.stopAll(true)
+			cc.startAll(0)
+			cc.use(30)
+			time.Sleep(6 * time.Second) // all is on disk
 			for range 2 {
-				for _, h := range b.hosts { // rolling
+				for _, h := range cc.hosts { // rolling
 					h.leave()
 					time.Sleep(time.Second)
 					h.open()
-					b.together(time.Minute, 3)
+					cc.together(time.Minute, 3)
 					time.Sleep(time.Second)
 				}
 			}
 			// One crashes with a full file, and comes back to a cluster that went on.
-			h := b.hosts[1]
-			old, err := os.ReadFile(h.stateFile(dir))
-			if err != nil {
-				t.Fatal(err)
-			}
-			h.crash()
+			h := cc.hosts[1]
+			cc.kill(cc.stateFiles(dir), h)
 			time.Sleep(2 * time.Second)
-			if err := os.WriteFile(h.stateFile(dir), old, 0o600); err != nil {
-				t.Fatal(err)
-			}
 			h.open()
-			b.together(time.Minute, 3)
+			cc.together(time.Minute, 3)
 			time.Sleep(3 * time.Second)
-			b.drain(100, 100)
+			cc.drain(100, 100)
 		})
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -20,53 +19,50 @@ import (
 )
 
 // startMixed starts three stateful nodes and some stateless ones. Hosts that are added later are stateless too.
-func (b *bubble) startMixed(stateless int) {
-	b.t.Helper()
-	b.tune = func(c *jatah.Config) {
+func (cc *checkedCluster) startMixed(stateless int) {
+	cc.t.Helper()
+	cc.tune = func(c *jatah.Config) {
 		c.Join = []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
 		c.Stateless = !slices.Contains([]string{"n1", "n2", "n3"}, c.Node)
 	}
-	b.start(3 + stateless)
+	cc.start(3 + stateless)
 }
 
 // replaceInstances is a deployment that replaces the stateless nodes, five at a time.
-func (b *bubble) replaceInstances(stop func(*host)) {
-	for old := range slices.Chunk(b.up()[3:], 5) {
-		b.add(len(old))
-		added := b.hosts[len(b.hosts)-len(old):]
+func (cc *checkedCluster) replaceInstances(stop func(*host)) {
+	for old := range slices.Chunk(cc.up()[3:], 5) {
+		cc.add(len(old))
+		added := cc.hosts[len(cc.hosts)-len(old):]
 		for _, h := range added {
 			h.open()
 		}
 		for _, h := range added {
-			testnode.WaitReady(b.t, h.node())
+			testnode.WaitReady(cc.t, h.node())
 		}
-		var stopping sync.WaitGroup
-		for _, h := range old {
-			stopping.Go(func() { stop(h) })
-		}
-		stopping.Wait()
+		atOnce(old, stop)
 		time.Sleep(time.Second)
 	}
 }
 
 func TestLosingStatelessNodesLosesNoQuota(t *testing.T) {
-	inBubble(t, 1, jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000)}, 300, func(b *bubble) {
-		b.startMixed(scale.Pick(7, 20))
+	t.Parallel()
+	inCluster(t, 1, jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000)}, 300, func(cc *checkedCluster) {
+		cc.startMixed(scale.Pick(7, 20))
 		want := int64(1000)
 		takeAll := func(after string) {
 			want -= 100
-			for i, key := range b.keys {
-				instances := b.up()[3:]
-				d := instances[i%len(instances)].limiter().Take(b.t.Context(), key, 100)
+			for i, key := range cc.keys {
+				instances := cc.up()[3:]
+				d := instances[i%len(instances)].limiter().Take(cc.t.Context(), key, 100)
 				if d.Source != jatah.SourceOwner || d.Remaining != want {
-					b.t.Fatalf("after %s, %s: got %v from %v, want %d left at the owner", after, key, d, d.Source, want)
+					cc.t.Fatalf("after %s, %s: got %v from %v, want %d left at the owner", after, key, d, d.Source, want)
 				}
 			}
 		}
 		takeAll("the start")
-		b.replaceInstances((*host).crash)
+		cc.replaceInstances((*host).crash)
 		takeAll("a deployment without Close")
-		for _, h := range b.up()[4:] {
+		for _, h := range cc.up()[4:] {
 			h.die()
 		}
 		takeAll("the loss of most hosts")
@@ -76,26 +72,27 @@ func TestLosingStatelessNodesLosesNoQuota(t *testing.T) {
 // Each instance gets 100 requests a second, from users who send two a second. The burst is too small for the
 // default mode.
 func TestHybridStaysLocalDuringADeployment(t *testing.T) {
+	t.Parallel()
 	scale.SkipUnderRace(t)
-	const instances = 20
+	instances := scale.Pick(10, 20)
 	stops := map[string]func(*host){"Close": (*host).leave, "kill": (*host).crash}
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 20, Mode: jatah.Hybrid}
 	for _, name := range scale.Rows(1, "kill", "Close") {
-		inBubble(t, 1, limit, 50*instances, func(b *bubble) {
-			b.startMixed(instances)
+		inCluster(t, 1, limit, 50*instances, func(cc *checkedCluster) {
+			cc.startMixed(instances)
 			var requests, waited, denied atomic.Int64
 			go func() {
-				rng := rand.New(rand.NewPCG(b.seed, 2))
-				for ; !b.done.Load(); time.Sleep(10 * time.Millisecond / instances) {
-					nodes := slices.DeleteFunc(b.nodes.Nodes(), func(n *jatah.Node) bool { return n.Ready() != nil })
+				rng := rand.New(rand.NewPCG(cc.seed, 2))
+				for ; !cc.done.Load(); time.Sleep(10 * time.Millisecond / time.Duration(instances)) {
+					nodes := slices.DeleteFunc(cc.nodes.Nodes(), func(n *jatah.Node) bool { return n.Ready() != nil })
 					if len(nodes) <= 3 {
 						continue
 					}
 					api, _ := nodes[3+rng.IntN(len(nodes)-3)].Lookup("api")
-					key := b.keys[rng.IntN(len(b.keys))]
+					key := cc.keys[rng.IntN(len(cc.keys))]
 					go func() {
 						began := time.Now()
-						if d := api.Take(b.t.Context(), key, 1); !d.OK && d.Err == nil {
+						if d := api.Take(cc.t.Context(), key, 1); !d.OK && d.Err == nil {
 							denied.Add(1)
 						}
 						if requests.Add(1); time.Since(began) > 0 {
@@ -104,10 +101,10 @@ func TestHybridStaysLocalDuringADeployment(t *testing.T) {
 					}()
 				}
 			}()
-			before := b.net.Stats().Packets
-			b.replaceInstances(stops[name])
+			before := cc.net.Stats().Packets
+			cc.replaceInstances(stops[name])
 			time.Sleep(2 * time.Second) // until the last killed nodes are removed
-			packets := float64(b.net.Stats().Packets-before) / float64(requests.Load())
+			packets := float64(cc.net.Stats().Packets-before) / float64(requests.Load())
 			percent := 100 * float64(waited.Load()) / float64(requests.Load())
 			t.Logf("%s: %.1f%% of %d requests have waited, %.2f packets each", name, percent, requests.Load(), packets)
 			if percent > 5 || denied.Load() > 0 {
@@ -118,48 +115,44 @@ func TestHybridStaysLocalDuringADeployment(t *testing.T) {
 }
 
 func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
-	inBubble(t, 1, jatah.Limit{Name: "daily", Rate: jatah.PerDay(60)}, 0, func(b *bubble) {
-		b.startMixed(3)
+	inCluster(t, 1, jatah.Limit{Name: "daily", Rate: jatah.PerDay(60)}, 0, func(cc *checkedCluster) {
+		cc.startMixed(3)
 		expect := func(h *host, key string, want int) {
-			b.t.Helper()
-			got := 0
-			for h.limiter().Take(b.t.Context(), key, 1).OK {
-				got++
-			}
-			if got != want {
-				b.t.Errorf("%s admitted %d requests of %s, want %d", h.name, got, key, want)
+			cc.t.Helper()
+			if got := drain(h.limiter(), key); got != want {
+				cc.t.Errorf("%s admitted %d requests of %s, want %d", h.name, got, key, want)
 			}
 		}
-		for _, h := range b.hosts[:3] {
+		for _, h := range cc.hosts[:3] {
 			h.crash()
 		}
 		time.Sleep(25 * time.Second) // beyond grace
-		expect(b.hosts[3], "ada", 60/6)
+		expect(cc.hosts[3], "ada", 60/6)
 
 		var log testlog.Log
-		tune := b.tune
-		b.tune = func(c *jatah.Config) {
+		tune := cc.tune
+		cc.tune = func(c *jatah.Config) {
 			if tune(c); c.Node == "n7" { // n8 knows of no other instance
 				c.Join, c.Logger = append(c.Join, testnode.Addr(4)), log.Logger()
 			}
 		}
-		b.add(2)
-		for _, h := range b.hosts[6:] {
+		cc.add(2)
+		for _, h := range cc.hosts[6:] {
 			h.open()
-			b.within(4*time.Second, "a new instance is ready", func() bool { return h.node().Ready() == nil })
+			cc.within(4*time.Second, "a new instance is ready", func() bool { return h.node().Ready() == nil })
 		}
-		expect(b.hosts[6], "ada", 60/4)
-		expect(b.hosts[7], "bob", 60)
+		expect(cc.hosts[6], "ada", 60/4)
+		expect(cc.hosts[7], "bob", 60)
 		if got := log.Count(slog.LevelWarn, "share=1/4"); got != 1 {
-			b.t.Errorf("got %d warnings that name the share, want 1:\n%s", got, &log)
+			cc.t.Errorf("got %d warnings that name the share, want 1:\n%s", got, &log)
 		}
 
-		for _, h := range b.hosts[:3] {
+		for _, h := range cc.hosts[:3] {
 			h.open()
 		}
-		b.together(5*time.Second, 8)
+		cc.together(5*time.Second, 8)
 		time.Sleep(time.Second)
-		expect(b.hosts[4], "ada", 60-10-15)
+		expect(cc.hosts[4], "ada", 60-10-15)
 	})
 }
 

@@ -24,6 +24,7 @@ func TestTakeAllTellsBadInput(t *testing.T) {
 		expect.Has(t, "TakeAll", r, expect.Values{"OK": false, "Err": want})
 		expect.Is(t, "the good request", r.Decisions[0].Err, nil)
 		expect.Is(t, "the bad request", r.Decisions[1].Err, want)
+		expect.Is(t, "Batch", n.Batch(t.Context(), []jatah.Request{bad})[0].Err, want)
 	}
 	if d := n.Batch(t.Context(), []jatah.Request{{Limiter: api, Key: "u"}})[0]; d.Remaining != 5 {
 		t.Errorf("after bad input: got %v, want 5 left", d)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -80,8 +81,8 @@ func TestTopOfACluster(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 3))
-	inBubble(t, 34, jatah.Limit{Name: "api", Rate: jatah.PerSecond(40), Burst: 40}, 0, func(b *bubble) {
-		b.start(3)
+	inCluster(t, 34, jatah.Limit{Name: "api", Rate: jatah.PerSecond(40), Burst: 40}, 0, func(cc *checkedCluster) {
+		cc.start(3)
 		used, denied := map[string]int64{}, map[string]int64{}
 		const keys = 40
 		weights := make([][3]float64, keys)
@@ -90,9 +91,9 @@ func TestTopOfACluster(t *testing.T) {
 				weights[i][j] = rng.Float64() * float64(keys-i) / keys
 			}
 		}
-		begin := b.now()
-		for b.now()-begin < scale.Pick(5*time.Second, 20*time.Second) {
-			for j, h := range b.hosts {
+		begin := cc.now()
+		for cc.now()-begin < scale.Pick(5*time.Second, 20*time.Second) {
+			for j, h := range cc.hosts {
 				for i := range weights {
 					if rng.Float64() > weights[i][j] {
 						continue
@@ -108,53 +109,47 @@ func TestTopOfACluster(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		time.Sleep(200 * time.Millisecond) // the next sync
-		most := func(m map[string]int64) int64 {
-			var all []int64
-			for _, n := range m {
-				all = append(all, n)
-			}
-			return slices.Max(all)
-		}
-		for _, h := range b.hosts {
-			top := topOf(b.t, h.node(), "api", 30)
-			expect.Has(b.t, "Top at "+h.name, top, expect.Values{"Answered": []string{"n1", "n2", "n3"}, "Missing": nil})
-			expect.Equal(b.t, "number of limits", len(top.Limits), 1)
+		most := func(m map[string]int64) int64 { return slices.Max(slices.Collect(maps.Values(m))) }
+		for _, h := range cc.hosts {
+			top := topOf(cc.t, h.node(), "api", 30)
+			expect.Has(cc.t, "Top at "+h.name, top, expect.Values{"Answered": []string{"n1", "n2", "n3"}, "Missing": nil})
+			expect.Equal(cc.t, "number of limits", len(top.Limits), 1)
 			l := top.Limits[0]
 			if len(l.Used) != 30 || len(l.Denied) == 0 {
-				b.t.Fatalf("got %d used and %d denied keys, want 30 and some", len(l.Used), len(l.Denied))
+				cc.t.Fatalf("got %d used and %d denied keys, want 30 and some", len(l.Used), len(l.Denied))
 			}
-			expect.Equal(b.t, "highest usage", l.Used[0].Used, most(used))
-			expect.Equal(b.t, "most denials", l.Denied[0].Denied, most(denied))
+			expect.Equal(cc.t, "highest usage", l.Used[0].Used, most(used))
+			expect.Equal(cc.t, "most denials", l.Denied[0].Denied, most(denied))
 			for i, x := range l.Used {
-				expect.Has(b.t, x.Key+" at "+h.name, x,
+				expect.Has(cc.t, x.Key+" at "+h.name, x,
 					expect.Values{"Used": used[x.Key], "Denied": denied[x.Key], "UsedError": 0, "DeniedError": 0})
 				if i > 0 && x.Used > l.Used[i-1].Used {
-					b.t.Errorf("%s: place %d has used more than the one before", h.name, i)
+					cc.t.Errorf("%s: place %d has used more than the one before", h.name, i)
 				}
 			}
 		}
 
-		b.hosts[2].crash()
-		begin = b.now()
-		top := topOf(b.t, b.hosts[0].node(), "", 100)
-		if took := b.now() - begin; took > 2100*time.Millisecond {
-			b.t.Errorf("it took %v with a dead member", took)
+		cc.hosts[2].crash()
+		begin = cc.now()
+		top := topOf(cc.t, cc.hosts[0].node(), "", 100)
+		if took := cc.now() - begin; took > 2100*time.Millisecond {
+			cc.t.Errorf("it took %v with a dead member", took)
 		}
 		if !slices.Equal(top.Missing, []string{"n3"}) || !slices.Equal(top.Answered, []string{"n1", "n2"}) {
-			b.t.Errorf("%v answered, %v are missing", top.Answered, top.Missing)
+			cc.t.Errorf("%v answered, %v are missing", top.Answered, top.Missing)
 		}
 		for _, x := range top.Limits[0].Used {
 			if x.Used > used[x.Key] || x.Used == 0 {
-				b.t.Errorf("without n3 %q has used %d of %d", x.Key, x.Used, used[x.Key])
+				cc.t.Errorf("without n3 %q has used %d of %d", x.Key, x.Used, used[x.Key])
 			}
 		}
 		time.Sleep(70 * time.Second)
-		caller := internalNode(b.hosts[0].node()).Topics()
-		b.within(gossipTime, "the grace of n3 is over", func() bool { return len(caller.Members()) == 2 })
-		top = topOf(b.t, b.hosts[0].node(), "api", 10)
-		expect.Equal(b.t, "missing nodes a minute later", top.Missing, nil)
+		caller := internalNode(cc.hosts[0].node()).Topics()
+		cc.within(gossipTime, "the grace of n3 is over", func() bool { return len(caller.Members()) == 2 })
+		top = topOf(cc.t, cc.hosts[0].node(), "api", 10)
+		expect.Equal(cc.t, "missing nodes a minute later", top.Missing, nil)
 		for _, x := range top.Limits[0].Used {
-			expect.InRange(b.t, x.Key+" a minute later", x.Used, 0, most(used)-1)
+			expect.InRange(cc.t, x.Key+" a minute later", x.Used, 0, most(used)-1)
 		}
 	})
 }

@@ -16,6 +16,7 @@ func calendarMonth(name string, rate jatah.Rate, mode jatah.Mode) jatah.Limit {
 
 // A typo is deployed node by node under traffic, and is reverted in the same way.
 func TestARevertedTypoErasesNoUsage(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Hybrid} {
 		right := calendarMonth("plan", monthly(100_000), mode)
 		for name, typo := range map[string]jatah.Limit{
@@ -44,15 +45,15 @@ func revertTypo(t *testing.T, size int, right, typo jatah.Limit) {
 		}
 	}
 	use(10_000)
-	for _, limit := range []jatah.Limit{typo, right} {
+	deploy := func(limit jatah.Limit, pause time.Duration) {
 		for _, n := range nodes {
 			use(1) // in mode hybrid, this is not yet reported
-			if err := n.SetLimits(limit); err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(6 * time.Second)
+			setLimits(t, n, limit)
+			time.Sleep(pause)
 		}
 	}
+	deploy(typo, 6*time.Second) // full keys and removed limits are dropped by then
+	deploy(right, time.Second)
 	l, _ := nodes[0].Lookup(right.Name)
 	for key, want := range admitted {
 		if state, err := l.Peek(t.Context(), key); err != nil || state.Spent != want {
@@ -75,9 +76,7 @@ func TestAnIdleKeyWithABillingDayFollowsItsPlan(t *testing.T) {
 		}
 		limit.Plans = map[string]jatah.Plan{"pro": {Rate: monthly(1000)}}
 		for _, n := range nodes {
-			if err := n.SetLimits(limit); err != nil {
-				t.Fatal(err)
-			}
+			setLimits(t, n, limit)
 		}
 		for i := range 10 {
 			if state, err := l.Peek(t.Context(), fmt.Sprint(i)); err != nil || state.Remaining != 910 {
@@ -116,9 +115,7 @@ func TestALowerOverrideDoesNotFreezeAFastLimit(t *testing.T) {
 			l, _ := n.Lookup("bytes")
 			key := fmt.Sprint("download", i)
 			l.Take(t.Context(), key, 9_000_000)
-			if err := n.SetOverride(t.Context(), "bytes", jatah.Override{Key: key, Rate: jatah.PerSecond(1000)}); err != nil {
-				t.Fatal(err)
-			}
+			setOverride(t, n, "bytes", jatah.Override{Key: key, Rate: jatah.PerSecond(1000)})
 			if d := l.Take(t.Context(), key, 1000); d.OK || d.RetryAfter > time.Second {
 				t.Errorf("a take at node %d got %v, want a wait of at most 1s", i, d)
 			}

@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,40 +14,34 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// users send requests to a bubble's nodes, and a checker for each limit checks the answers.
-// bubble.mu guards the checkers, the definitions and each user.
+// users send requests to a cluster's nodes, and a checker for each limit checks the answers.
+// cc.mu guards the checkers, the definitions and each user.
 type users struct {
-	b      *bubble
+	cc     *checkedCluster
 	limits []*checkedLimit
-	// paused is the sum of all pauses. Tokens that are spent in a pause begin to refill when the owner hears of them.
-	paused time.Duration
 }
 
 // checkedLimit is a limit with its checker.
 type checkedLimit struct {
 	def     jatah.Limit
+	rule    *bucket.Rule
 	checker checker.Checker
 	users   map[string]*user
 }
 
 type user struct {
 	key      *checker.Key
-	paused   time.Duration       // users.paused when the user came
 	mostUsed float64             // of the exact bucket, at any time
 	shares   map[*life]*ownShare // one K-th of the limit for each process, charged with what its fallback let in
 }
 
-func (b *bubble) users(limits ...jatah.Limit) *users {
-	u := &users{b: b}
+func (cc *checkedCluster) users(limits ...jatah.Limit) *users {
+	u := &users{cc: cc}
 	for _, l := range limits {
-		u.add(l)
+		j := checker.Checker{Lag: 300 * time.Millisecond} // a report comes with the next tick, and again to a new owner
+		u.limits = append(u.limits, &checkedLimit{def: l, rule: ruleOf(cc.t, l), checker: j, users: map[string]*user{}})
 	}
 	return u
-}
-
-func (u *users) add(l jatah.Limit) {
-	j := checker.Checker{Lag: 300 * time.Millisecond} // a report comes with the next tick, and again to a new owner
-	u.limits = append(u.limits, &checkedLimit{def: l, checker: j, users: map[string]*user{}})
 }
 
 // configure gives the limits to a node that starts.
@@ -56,15 +49,6 @@ func (u *users) configure(c *jatah.Config) {
 	for _, l := range u.limits {
 		c.Limits = append(c.Limits, l.def)
 	}
-}
-
-// rule is the exact rule of a limit.
-func (u *users) rule(l jatah.Limit) *bucket.Rule {
-	if len(l.Rates) == 0 {
-		l.Rates = []jatah.Rate{l.Rate}
-	}
-	l.Algorithm = cmp.Or(l.Algorithm, jatah.TokenBucket)
-	return ruleOf(u.b.t, l)
 }
 
 // ownShare is what one process has used of its share of a user's limit.
@@ -76,10 +60,10 @@ type ownShare struct {
 func (s *ownShare) tokens() float64 { return s.rule.Tokens(s.state, time.Now().UnixNano()) }
 func (s *ownShare) charge(n int64)  { s.state = s.rule.Charge(s.state, time.Now().UnixNano(), n) }
 
-// share returns the reference model of a node's own bucket for a user, and K. Called with bubble.mu held.
+// share returns the reference model of a node's own bucket for a user, and K. Called with cc.mu held.
 func (u *users) share(at *life, l *checkedLimit, x *user) (*ownShare, float64) {
 	k := sharers(at.node.Inspect().Info())
-	share := &ownShare{rule: u.rule(l.def).Share(int(k), 0)}
+	share := &ownShare{rule: l.rule.Share(int(k), 0)}
 	if old := x.shares[at]; old != nil {
 		share.state = share.rule.Convert(old.state, time.Now().UnixNano(), old.rule, bucket.Redefined)
 	}
@@ -88,12 +72,12 @@ func (u *users) share(at *life, l *checkedLimit, x *user) (*ownShare, float64) {
 }
 
 // excused says whether a denial by a ready node does not count. Only a node that cannot reach the owner is excused,
-// and with fallback share only after it has served its share. Called with bubble.mu held.
+// and with fallback share only after it has served its share. Called with cc.mu held.
 func (u *users) excused(at *life, l *checkedLimit, key string, cost int64, d jatah.Decision) bool {
 	switch x := l.users[key]; {
 	case l.def.Fallback == jatah.FallbackWait:
-		return errors.Is(d.Err, jatah.ErrUnavailable) && u.b.outOfReach(at.node, l.def.Name, key)
-	case d.Source != jatah.SourceShare || !u.b.outOfReach(at.node, l.def.Name, key):
+		return errors.Is(d.Err, jatah.ErrUnavailable) && u.cc.outOfReach(at.node, l.def.Name, key)
+	case d.Source != jatah.SourceShare || !u.cc.outOfReach(at.node, l.def.Name, key):
 		return false
 	default: // a share begins with one K-th of the balance that the node heard last
 		share, k := u.share(at, l, x)
@@ -103,30 +87,30 @@ func (u *users) excused(at *life, l *checkedLimit, key string, cost int64, d jat
 
 // take sends one request and tells the checker. It sends nothing to a host that is down or lacks the limit.
 func (u *users) take(h *host, l *checkedLimit, key string, cost int64) (d jatah.Decision) {
-	b, at := u.b, h.life.Load()
-	if at == nil || h.paused.Load() {
+	cc, at := u.cc, h.life.Load()
+	if at == nil {
 		return d
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
 	lim, ok := at.node.Lookup(l.def.Name)
 	if !ok {
 		return d
 	}
 	x, sent := l.users[key], time.Now()
 	if x == nil {
-		x = &user{key: l.checker.Key(key, u.rule(l.def)), paused: u.paused, shares: map[*life]*ownShare{}}
+		x = &user{key: l.checker.Key(key, l.rule), shares: map[*life]*ownShare{}}
 		l.users[key] = x
 	}
 	ready := testnode.Decides(at.node)
 	x.key.Send(sent.UnixNano(), cost)
-	b.mu.Unlock()
+	cc.mu.Unlock()
 	d = lim.Take(context.Background(), key, cost)
-	b.mu.Lock()
+	cc.mu.Lock()
 	switch now := time.Now().UnixNano(); {
 	case d.OK:
 		x.key.Admit(now, cost)
-		x.mostUsed = max(x.mostUsed, float64(u.rule(l.def).Limit())-x.key.Balance(now))
+		x.mostUsed = max(x.mostUsed, float64(l.rule.Limit())-x.key.Balance(now))
 		if d.Source == jatah.SourceShare {
 			share, _ := u.share(at, l, x)
 			share.charge(cost)
@@ -135,40 +119,23 @@ func (u *users) take(h *host, l *checkedLimit, key string, cost int64) (d jatah.
 		u.excused(at, l, key, cost, d):
 		x.key.Excuse(cost)
 	default:
-		x.key.Deny(now, cost, d.RetryAfter-(u.paused-x.paused),
+		x.key.Deny(now, cost, d.RetryAfter,
 			fmt.Sprintf("after %v at %s (owner %s, source %v, took %v, error %v)",
-				b.now(), at.node.Name(), ownerOf(at.node, l.def.Name, key), d.Source, time.Since(sent), d.Err))
+				cc.now(), at.node.Name(), ownerOf(at.node, l.def.Name, key), d.Source, time.Since(sent), d.Err))
 	}
 	return d
-}
-
-// send makes requests at all hosts, one in each gap on average. Half of them come from new users, the others from
-// regulars.
-func (u *users) send(gap time.Duration) {
-	b, hosts := u.b, slices.Clone(u.b.hosts)
-	rng := rand.New(rand.NewPCG(b.seed, 4))
-	go func() {
-		for i := 0; !b.done.Load(); i++ {
-			time.Sleep(time.Duration(rng.ExpFloat64() * float64(gap)))
-			l, key := u.limits[rng.IntN(len(u.limits))], fmt.Sprint("new-", i)
-			if rng.IntN(2) == 0 {
-				key = fmt.Sprint("regular-", i/200+rng.IntN(6))
-			}
-			go u.take(hosts[rng.IntN(len(hosts))], l, key, 1)
-		}
-	}()
 }
 
 // steady makes six users of each limit send evenly, at 50, 80 and 95 % of its rate. Each request goes to any node that
 // is ready.
 func (u *users) steady() {
-	b, hosts := u.b, slices.Clone(u.b.hosts)
+	cc, hosts := u.cc, slices.Clone(u.cc.hosts)
 	for _, l := range u.limits {
 		for i := range 6 {
 			gap := time.Duration(float64(time.Second) / perSecond(l.def) / []float64{0.5, 0.8, 0.95}[i%3])
-			rng := rand.New(rand.NewPCG(b.seed, uint64(100+i)))
+			rng := rand.New(rand.NewPCG(cc.seed, uint64(100+i)))
 			go func() {
-				for ; !b.done.Load(); time.Sleep(gap) {
+				for ; !cc.done.Load(); time.Sleep(gap) {
 					for _, j := range rng.Perm(len(hosts)) {
 						if at := hosts[j].life.Load(); at != nil && testnode.Decides(at.node) {
 							go u.take(hosts[j], l, fmt.Sprint("steady-", i), 1)
@@ -181,20 +148,18 @@ func (u *users) steady() {
 	}
 }
 
-// check fails the test if a user within the limit was denied or a wait was too long. If all changes were planned, any
-// over-admission fails it too.
-func (u *users) check(planned bool) {
-	b := u.b
-	b.t.Helper()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+// check fails the test if a user within the limit was denied, a wait was too long, or too much was admitted.
+func (u *users) check() {
+	cc := u.cc
+	cc.t.Helper()
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
 	for _, l := range u.limits {
 		j := &l.checker
-		overAdmitted := planned && j.OverAdmission > tolerance
-		if j.FalseDenials+j.LongWaits > 0 || overAdmitted {
-			b.t.Errorf("seed %d: %s breaks a promise: %v", b.seed, l.def.Name, j)
+		if j.FalseDenials+j.LongWaits > 0 || j.OverAdmission > tolerance {
+			cc.t.Errorf("seed %d: %s breaks a promise: %v", cc.seed, l.def.Name, j)
 		} else {
-			b.t.Logf("%s: %v", l.def.Name, j)
+			cc.t.Logf("%s: %v", l.def.Name, j)
 		}
 	}
 }

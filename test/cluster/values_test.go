@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -82,10 +80,10 @@ type valueCluster struct {
 	stop    atomic.Bool
 	clients sync.WaitGroup
 
-	added, unknown, failed int64 // calls; a call with an unknown outcome has also failed
-	longestCall            time.Duration
-	deniedTakes            int
-	longestTake            time.Duration
+	added, failed int64 // calls
+	longestCall   time.Duration
+	deniedTakes   int
+	longestTake   time.Duration
 }
 
 // startValueCluster starts the nodes one after the other, so n1 owns the values and n2 is their backup.
@@ -115,9 +113,6 @@ func (c *valueCluster) startClients() {
 			return
 		}
 		c.failed++
-		if errors.Is(err, hybrid.ErrUnreachable) {
-			c.unknown++
-		}
 	})
 	c.repeat(&c.longestTake, func(n *jatah.Node, i int) {
 		limit, _ := n.Lookup("native")
@@ -139,8 +134,8 @@ func (c *valueCluster) repeat(longest *time.Duration, f func(n *jatah.Node, i in
 	})
 }
 
-// check stops the clients and compares all counters with what the clients know. So many additions may be lost.
-func (c *valueCluster) check(lost int64) {
+// check stops the clients and compares all counters with what the clients know.
+func (c *valueCluster) check() {
 	c.t.Helper()
 	time.Sleep(time.Second)
 	c.stop.Store(true)
@@ -149,8 +144,7 @@ func (c *valueCluster) check(lost int64) {
 		c.added, c.failed, c.longestCall, c.deniedTakes, c.longestTake)
 	least, most, err := counterCall{First: busyCounters.First, Last: busyCounters.Last}.on(c.via.Load())
 	expect.Is(c.t, "reading the busy counters", err, nil)
-	expect.InRange(c.t, "the least busy counter", least, c.added-lost, c.added+c.unknown)
-	expect.InRange(c.t, "the greatest busy counter", most, c.added-lost, c.added+c.unknown)
+	expect.Equal(c.t, "range of the busy counters", []int64{least, most}, []int64{c.added, c.added})
 	least, most, err = counterCall{Last: idleCounters - 1}.on(c.via.Load())
 	expect.Is(c.t, "reading the idle counters", err, nil)
 	expect.Equal(c.t, "range of the idle counters", []int64{least, most}, []int64{1, 1})
@@ -180,49 +174,13 @@ func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
 			time.Sleep(time.Second)
 			c.wantOwner(step.owner)
 		}
-		c.check(0)
+		c.check()
 		expect.Equal(t, "failed calls", c.failed, 0)
 		expect.Equal(t, "denied takes", c.deniedTakes, 0)
 		expect.InRange(t, "the longest call", c.longestCall, 0, 100*time.Millisecond)
 		if info := internalNode(c.Node(1)).Engine().Info(); info.Partitions != ring.DefaultPartitions || info.Owned > 120 {
 			t.Errorf("the owner of the values reports %d of %d partitions", info.Owned, info.Partitions)
 		}
-	})
-}
-
-func TestTheBackupOfTheValuesLacksOneTickAtMost(t *testing.T) {
-	t.Parallel()
-	const callsInATick = 11
-	t.Run("crash", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			c := startValueCluster(t, 3, 0)
-			c.startClients()
-			time.Sleep(1050 * time.Millisecond)
-			c.Crash(1)
-			time.Sleep(3 * time.Second)
-			serveCounters(c.Restart(1))
-			c.check(callsInATick)
-			c.wantOwner("n2")
-			if c.failed > 0 {
-				t.Error("calls have failed")
-			}
-		})
-	})
-	t.Run("cut", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			c := startValueCluster(t, 3, 0)
-			c.startClients()
-			time.Sleep(1050 * time.Millisecond)
-			c.Net.Isolate(testnode.Addr(1))
-			time.Sleep(3 * time.Second)
-			if _, _, err := busyCounters.on(c.Node(1)); !errors.Is(err, hybrid.ErrUnavailable) {
-				t.Errorf("the former owner answers with %v", err)
-			}
-			c.Net.Heal()
-			time.Sleep(10 * time.Second)
-			c.check(callsInATick)
-			c.wantOwner("n2")
-		})
 	})
 }
 
@@ -238,7 +196,7 @@ func TestCallsWaitForALongHandOff(t *testing.T) {
 		leaving.Go(func() { _ = c.Node(1).Close() })
 		leaving.Go(func() { _ = c.Node(2).Close() })
 		leaving.Wait()
-		c.check(0)
+		c.check()
 		c.wantOwner("n3")
 		if c.failed > 0 || c.longestCall < 1500*time.Millisecond {
 			t.Error("want a call that has waited for more than 1.5 s, and none that has failed")

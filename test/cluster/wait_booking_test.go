@@ -17,8 +17,8 @@ import (
 
 // Callers offer twice the rate for 20 s, and hang up after 1 s. Their bookings often go to a call that costs more.
 func TestCanceledWaitsOfMixedCostsKeepTheRate(t *testing.T) {
-	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(b *bubble) {
-		b.start(3)
+	inCluster(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(cc *checkedCluster) {
+		cc.start(3)
 		var all sync.WaitGroup
 		var passed atomic.Int64
 		costs := rand.New(rand.NewPCG(1, 1))
@@ -27,7 +27,7 @@ func TestCanceledWaitsOfMixedCostsKeepTheRate(t *testing.T) {
 			ctx, cancel := context.WithCancel(context.Background())
 			time.AfterFunc(time.Second, cancel)
 			all.Go(func() {
-				if b.hosts[i%3].limiter().Wait(ctx, "k", cost).OK {
+				if cc.hosts[i%3].limiter().Wait(ctx, "k", cost).OK {
 					passed.Add(cost)
 				}
 			})
@@ -35,7 +35,7 @@ func TestCanceledWaitsOfMixedCostsKeepTheRate(t *testing.T) {
 		}
 		all.Wait()
 		if got := passed.Load(); got < 1900 || got > 2200 {
-			b.problem("%d tokens passed, want 1900 to 2200", got)
+			cc.problem("%d tokens passed, want 1900 to 2200", got)
 		}
 	})
 }
@@ -47,22 +47,22 @@ func TestWaitsThatMayPassShareRoundTrips(t *testing.T) {
 		"dry run":     {Rate: jatah.PerHour(1), DryRun: true},
 	} {
 		limit.Name, limit.Mode = "api", jatah.Strict
-		inBubble(t, 1, limit, 1, func(b *bubble) {
-			b.start(3)
-			b.weather(simnet.Conditions{DelayMin: ms(2), DelayMax: ms(2)})
-			l := b.others(b.owner("k"))[0].limiter()
-			began := b.now()
+		inCluster(t, 1, limit, 1, func(cc *checkedCluster) {
+			cc.start(3)
+			cc.nodes.SetConditions(simnet.Conditions{DelayMin: ms(2), DelayMax: ms(2)})
+			l := cc.others(cc.owner("k"))[0].limiter()
+			began := cc.now()
 			var all sync.WaitGroup
 			for range 100 {
 				all.Go(func() {
 					if d := l.Wait(context.Background(), "k", 1); !d.OK {
-						b.problem("%s: got %v, want OK", name, d)
+						cc.problem("%s: got %v, want OK", name, d)
 					}
 				})
 			}
 			all.Wait()
-			if took := b.now() - began; took > ms(20) {
-				b.problem("%s: 100 calls took %v, want at most 20ms", name, took)
+			if took := cc.now() - began; took > ms(20) {
+				cc.problem("%s: 100 calls took %v, want at most 20ms", name, took)
 			}
 		})
 	}
@@ -83,18 +83,18 @@ func TestAWaitAtTheParentFollowsChangesOfTheChild(t *testing.T) {
 			return n.SetOverride(ctx, "api", jatah.Override{Key: "k", Block: true})
 		}, false, 61 * time.Second},
 	} {
-		inBubble(t, 1, free, 1, func(b *bubble) {
-			b.start(1)
-			node, l := b.hosts[0].node(), b.hosts[0].limiter()
-			expect.Is(b.t, name+": SetLimits", node.SetLimits(child, total), nil)
+		inCluster(t, 1, free, 1, func(cc *checkedCluster) {
+			cc.start(1)
+			node, l := cc.hosts[0].node(), cc.hosts[0].limiter()
+			expect.Is(cc.t, name+": SetLimits", node.SetLimits(child, total), nil)
 			l.Take(ctx, "k", 1)
 			time.AfterFunc(time.Second, func() {
-				expect.Is(b.t, name+": the change", c.change(node), nil)
+				expect.Is(cc.t, name+": the change", c.change(node), nil)
 			})
-			began := b.now()
+			began := cc.now()
 			d := l.Wait(ctx, "k", 1)
-			if took := b.now() - began; d.OK != c.wantOK || took > c.within {
-				b.problem("%s: got %v after %v, want OK = %t within %v", name, d, took, c.wantOK, c.within)
+			if took := cc.now() - began; d.OK != c.wantOK || took > c.within {
+				cc.problem("%s: got %v after %v, want OK = %t within %v", name, d, took, c.wantOK, c.within)
 			}
 		})
 	}
@@ -102,6 +102,7 @@ func TestAWaitAtTheParentFollowsChangesOfTheChild(t *testing.T) {
 
 // Seven stateless nodes share 100/min while the three stateful ones are replaced. Some of the callers hang up.
 func TestStatelessNodesShareARateThroughADeployment(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const interval = 600 * time.Millisecond
 		cfg := jatah.Config{Limits: []jatah.Limit{{Name: "out", Rate: jatah.PerMinute(100), Burst: 1}}}

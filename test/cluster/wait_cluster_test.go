@@ -16,19 +16,19 @@ import (
 // later, because denials can be a little old. A failed wait costs nothing, and all other waiters pass.
 func TestDeadlinesInACluster(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10}
-	inBubble(t, scale.FirstSeed(), limit, 1, func(b *bubble) {
-		b.start(3)
+	inCluster(t, scale.FirstSeed(), limit, 1, func(cc *checkedCluster) {
+		cc.start(3)
 		var all sync.WaitGroup
 		var mu sync.Mutex
 		var passed, late, lost int
 		for i := range 60 { // the last would pass after 5 s
-			h := b.hosts[0]
+			h := cc.hosts[0]
 			all.Go(func() {
 				time.Sleep(ms(2 * i))
 				ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 				defer cancel()
-				came := b.now()
-				d := h.limiter().Wait(ctx, b.keys[0], 1)
+				came := cc.now()
+				d := h.limiter().Wait(ctx, cc.keys[0], 1)
 				mu.Lock()
 				defer mu.Unlock()
 				switch {
@@ -36,25 +36,25 @@ func TestDeadlinesInACluster(t *testing.T) {
 					passed++
 				case errors.Is(d.Err, jatah.ErrDeadline):
 					late++
-					took := b.now() - came
+					took := cc.now() - came
 					if took > ms(50) {
 						lost++
 					}
 					if left := 2*time.Second - took; d.RetryAfter <= left-ms(1) {
-						b.problem("number %d was denied and told to come back in %v, with %v to wait",
+						cc.problem("number %d was denied and told to come back in %v, with %v to wait",
 							i, d.RetryAfter, left)
 					}
 				case !errors.Is(d.Err, context.DeadlineExceeded):
-					b.problem("number %d: %v", i, d.Err)
+					cc.problem("number %d: %v", i, d.Err)
 				}
 			})
 		}
 		all.Wait()
 		// 10 at once, 20 in two seconds.
-		expect.InRange(b.t, "waits that passed", passed, 28, 31)
-		expect.InRange(b.t, "waits that got ErrDeadline", late, 20, 60)
+		expect.InRange(cc.t, "waits that passed", passed, 28, 31)
+		expect.InRange(cc.t, "waits that got ErrDeadline", late, 20, 60)
 		if lost > 3 { // a balance may be 0.2 s old, which is two tokens
-			b.problem("%d were told late that they are too late", lost)
+			cc.problem("%d were told late that they are too late", lost)
 		}
 	})
 }
@@ -62,11 +62,11 @@ func TestDeadlinesInACluster(t *testing.T) {
 // A denial by fallback ends no wait. The waiters pass when the owner answers again.
 func TestAnUnresponsiveOwnerDeniesNoDeadline(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: 10, Fallback: jatah.FallbackDeny}
-	inBubble(t, scale.FirstSeed(), limit, 1, func(b *bubble) {
-		b.start(3)
-		owner := b.owner(b.keys[0])
-		other := b.others(owner)[0]
-		b.partition([]*host{other}, b.others(other))
+	inCluster(t, scale.FirstSeed(), limit, 1, func(cc *checkedCluster) {
+		cc.start(3)
+		owner := cc.owner(cc.keys[0])
+		other := cc.others(owner)[0]
+		cc.partition([]*host{other}, cc.others(other))
 		time.Sleep(700 * time.Millisecond)
 		var all sync.WaitGroup
 		for i := range 5 {
@@ -74,16 +74,16 @@ func TestAnUnresponsiveOwnerDeniesNoDeadline(t *testing.T) {
 				time.Sleep(ms(100 + i))
 				ctx, cancel := context.WithTimeout(context.Background(), 2500*time.Millisecond)
 				defer cancel()
-				if d := other.limiter().Wait(ctx, b.keys[0], 1); d.Err != nil {
-					b.problem("number %d: %+v, %v", i, d, d.Err)
+				if d := other.limiter().Wait(ctx, cc.keys[0], 1); d.Err != nil {
+					cc.problem("number %d: %+v, %v", i, d, d.Err)
 				}
 			})
 		}
 		time.Sleep(300 * time.Millisecond)
 		if q := internal(other.limiter()).Handle().WaitedKeys(); q != 1 {
-			b.problem("%d queues while the owner is unresponsive, want one", q)
+			cc.problem("%d queues while the owner is unresponsive, want one", q)
 		}
-		b.heal()
+		cc.heal()
 		all.Wait()
 	})
 }

@@ -49,9 +49,7 @@ func TestWaitOutlastsAnOverrideThatAdmitsNothing(t *testing.T) {
 	alone(t, perHour("api", 2), func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 		end := time.Now().Add(time.Minute)
 		nothing := jatah.Override{Key: "k", Rate: jatah.PerDay(0), Until: end}
-		if err := n.SetOverride(t.Context(), "api", nothing); err != nil {
-			t.Fatal(err)
-		}
+		setOverride(t, n, "api", nothing)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		var waiters sync.WaitGroup

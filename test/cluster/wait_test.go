@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -197,27 +198,18 @@ func TestWaitDeniesAtOnce(t *testing.T) {
 		cost int64
 		want error
 	}{
-		{name: "above the burst", cost: 6, want: jatah.ErrImpossible},
-		{name: "rate 0", rate: jatah.PerSecond(0), cost: 1, want: jatah.ErrImpossible},
-		{name: "negative", cost: -1, want: hybrid.ErrNegativeCost},
-		{name: "no key", key: "-", cost: 1, want: hybrid.ErrKeyEmpty},
+		{name: "above the burst", key: "k", cost: 6, want: jatah.ErrImpossible},
+		{name: "rate 0", rate: jatah.PerSecond(0), key: "k", cost: 1, want: jatah.ErrImpossible},
+		{name: "negative", key: "k", cost: -1, want: hybrid.ErrNegativeCost},
+		{name: "no key", cost: 1, want: hybrid.ErrKeyEmpty},
 		{name: "long key", key: string(make([]byte, jatah.MaxKey+1)), cost: 1, want: hybrid.ErrKeyTooLong},
-		{name: "an ended context", ctx: cancelled, cost: 1, want: context.Canceled},
+		{name: "an ended context", ctx: cancelled, key: "k", cost: 1, want: context.Canceled},
 	} {
 		for _, busy := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/%v", c.name, busy), func(t *testing.T) {
 				limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: 5}
 				alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
-					ctx, key := c.ctx, c.key
-					switch key {
-					case "":
-						key = "k"
-					case "-":
-						key = ""
-					}
-					if ctx == nil {
-						ctx = context.Background()
-					}
+					ctx := cmp.Or(c.ctx, t.Context())
 					hold, release := context.WithCancel(t.Context())
 					if busy { // somebody waits
 						l.Charge(hold, "k", 100)
@@ -230,7 +222,7 @@ func TestWaitDeniesAtOnce(t *testing.T) {
 					}
 					before, _ := l.Peek(hold, "k")
 					begin := time.Now()
-					d := l.Wait(ctx, key, c.cost)
+					d := l.Wait(ctx, c.key, c.cost)
 					expect.Has(t, "Wait", d, expect.Values{"OK": false, "Err": c.want})
 					expect.Equal(t, "duration of Wait", time.Since(begin), 0)
 					if after, _ := l.Peek(hold, "k"); !reflect.DeepEqual(after, before) {

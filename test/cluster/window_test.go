@@ -13,14 +13,15 @@ import (
 func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
 	t.Parallel()
 	limit := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.Per(10, time.Minute)}
-	inBubble(t, 1, limit, 1, func(b *bubble) {
-		key := b.keys[0]
-		begin := b.begin.Add(time.Minute)
+	inCluster(t, 1, limit, 1, func(cc *checkedCluster) {
+		key := cc.keys[0]
+		begin := cc.begin.Add(time.Minute)
 		at := func(s int) { time.Sleep(time.Until(begin.Add(time.Duration(s) * time.Second))) }
-		at(-30) // grace is over when the window begins
-		b.start(3)
-		left, right := b.hosts[:2], b.hosts[2]
-		b.net.Partition([]string{left[0].addr, left[1].addr}, []string{right.addr})
+		at(-10) // grace is over when the window begins
+		cc.tune = func(c *jatah.Config) { c.Grace = 5 * time.Second }
+		cc.start(3)
+		left, right := cc.hosts[:2], cc.hosts[2]
+		cc.net.Partition([]string{left[0].addr, left[1].addr}, []string{right.addr})
 		at(10)
 		a, c := left[0].takes(key, 12), right.takes(key, 12)
 		at(15)
@@ -29,10 +30,10 @@ func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
 			t.Errorf("%d and %d pass, want 10 on each side", a, c)
 		}
 		at(20)
-		b.net.Heal()
-		b.together(15*time.Second, 3)
+		cc.net.Heal()
+		cc.together(15*time.Second, 3)
 		at(40)
-		for _, h := range b.hosts {
+		for _, h := range cc.hosts {
 			d := h.take(key, 1)
 			wantDenied(t, "a take at "+h.name, d, 0)
 			expect.InRange(t, "RetryAfter at "+h.name, d.RetryAfter, ms(19_800), ms(20_200))

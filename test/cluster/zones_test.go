@@ -227,7 +227,7 @@ func TestARollingRestartAddsZones(t *testing.T) {
 // One of the two zones has the majority of the voters. The other one goes on after grace.
 func TestEitherOfTwoZonesHasAllKeys(t *testing.T) {
 	t.Parallel()
-	const grace = 10 * time.Second // an idempotency key is remembered for longer
+	const grace = 5 * time.Second // an idempotency key is remembered for longer
 	for _, lost := range []string{"a", "b"} {
 		synctest.Test(t, func(t *testing.T) {
 			z := startZoned(t, scale.FirstSeed(), "aabb", jatah.Config{Grace: grace})
