@@ -41,7 +41,7 @@ func (c *client) bookBesideGrants() {
 			c.take(k, 1)
 			if i == 40 {
 				k.home = nil
-				c.spawn(func(c *client) { c.book(k, k.limit.Capacity()) })
+				c.spawn(func(c *client) { c.book(k, k.limit.capacity) })
 			}
 			c.sleep(10 * ms)
 		}

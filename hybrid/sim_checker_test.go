@@ -303,7 +303,7 @@ func (s *simulation) answers(k *simKey) (answers []answer) {
 // isByOwner says that an answer comes from the key's record, and not from an estimate or a share.
 func (s *simulation) isByOwner(k *simKey, op *operation) bool {
 	mayBeEstimate := op.kind == opTake && op.source(k) == SourceLocal && k.escrow > 0
-	neverFits := op.result.RetryAfter == bucket.Never || op.tokens > k.limit.Capacity() // no owner is asked
+	neverFits := op.result.RetryAfter == bucket.Never || op.tokens > k.limit.capacity // no owner is asked
 	return op.source(k) <= SourceOwner && k.limit.Mode != Split && !mayBeEstimate && !neverFits
 }
 
@@ -312,7 +312,7 @@ func (s *simulation) escrow(k *simKey) int64 {
 	if s.mostNodes == 1 || k.limit.Mode == Strict {
 		return 0
 	}
-	return k.allowance(2) + Excess(k.limit.Spec, s.mostNodes) + int64(s.mostNodes-1)*k.largestGrant()
+	return k.allowance(2) + k.limit.policy.Excess(s.mostNodes) + int64(s.mostNodes-1)*k.largestGrant()
 }
 
 // mostTokens returns the highest balance that an answer can have seen.
@@ -518,7 +518,7 @@ func (s *simulation) largestBurst(k *simKey, rule *bucket.Rule, op *operation) f
 	if k.varies() && !op.raised && !s.nearQuotaChange(k, op) && !owedByOneShare {
 		burst /= raise
 	}
-	burst += float64(Excess(k.limit.Spec, s.mostNodes))
+	burst += float64(k.limit.policy.Excess(s.mostNodes))
 	if s.has("full memory") { // "A full owner cannot store what nodes have spent of their allowances"
 		burst += float64(k.allowance(2))
 	}

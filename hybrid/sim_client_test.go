@@ -13,7 +13,9 @@ import (
 // A client is a coroutine, so it can use the blocking methods of an engine. It runs only when an event resumes it.
 type client struct {
 	*simulation
+	task   func(*client)
 	resume func()
+	stop   func()
 	yield  func(struct{}) bool
 }
 
@@ -23,22 +25,30 @@ var (
 	errRunEnded = errors.New("the simulation has ended")
 )
 
-// spawn starts a client.
-func (s *simulation) spawn(f func(*client)) {
+// spawn starts a client. It reuses an idle one, because growing a new stack costs more than most requests.
+func (s *simulation) spawn(task func(*client)) {
+	if len(s.idle) == 0 {
+		s.addClient()
+	}
+	c := lastOf(s.idle)
+	c.task, s.idle = task, s.idle[:len(s.idle)-1]
+	s.after(0, c.resume)
+}
+
+func (s *simulation) addClient() {
 	c := &client{simulation: s}
 	next, stop := iter.Pull(func(yield func(struct{}) bool) {
 		defer catch(errRunEnded, func() {})
-		c.yield = yield
-		f(c)
-	})
-	c.resume = func() {
-		if _, running := next(); !running {
-			delete(s.clients, c)
+		for c.yield = yield; ; c.suspend() {
+			c.task(c)
+			s.idle = append(s.idle, c)
 		}
-	}
-	s.clients[c] = stop
-	s.after(0, c.resume)
+	})
+	c.resume, c.stop = func() { next() }, stop
+	s.clients, s.idle = append(s.clients, c), append(s.idle, c)
 }
+
+func (s *simulation) allIdle() bool { return len(s.idle) == len(s.clients) }
 
 // catch recovers from a panic with the given error, and calls then. Defer it.
 func catch(want error, then func()) {

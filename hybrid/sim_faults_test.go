@@ -174,9 +174,10 @@ func (n *simNode) isFull() bool { return n.e.Now() < n.e.overflow.lastAt.Load()+
 
 // watch notes what the checker needs to know of the open incidents: K, and how often the view has changed.
 func (s *simulation) watch() {
+	owners := stateful(s.nodes)
 	for _, n := range s.alive() {
 		routes := n.e.members.Routes()
-		seesStateful := slices.ContainsFunc(stateful(s.nodes), func(o *simNode) bool { return o != n && n.view[o.id] != 0 })
+		seesStateful := slices.ContainsFunc(owners, func(o *simNode) bool { return o != n && n.view[o.id] != 0 })
 		outlivedItsPeers := !seesStateful && n.e.members.WithoutLease(n.e.Now()) > 0
 		if routes.Since == 0 || outlivedItsPeers {
 			if f := s.during(bothLost, s.now, s.now); f != nil && !n.stateless && n.reachesMost() {

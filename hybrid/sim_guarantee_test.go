@@ -14,8 +14,7 @@ func (s *simulation) drawGuarantee() *simLimit {
 	l.Parent, l.parent = parent.Name, s.addKey(parent, parent.Name, "")
 	rate := ratesOf(l.Spec)[0]
 	l.Guaranteed = bucket.Per(rate.Count/pick(s, []int64{1, 4, 20}), rate.Per)
-	l.guarantee = &simLimit{Spec: guaranteeOf(&l.Spec)}
-	l.guarantee.upper, l.guarantee.lower = s.bounds(l.guarantee.Spec)
+	l.guarantee = s.newLimit(guaranteeOf(&l.Spec))
 	s.drawn = append(s.drawn, "limit with a guarantee")
 	return l
 }
@@ -48,7 +47,7 @@ func (c *client) takeGuaranteed(k *simKey, cost int64) (op *operation, chain []R
 	})
 	c.endUnseen(g, op)
 	c.endUnseen(undo, op)
-	if op.result.Err != nil || cost > k.limit.parent.limit.Capacity() {
+	if op.result.Err != nil || cost > k.limit.parent.limit.capacity {
 		return op, nil
 	}
 	own, second := &x.parts[0], &x.parts[2]

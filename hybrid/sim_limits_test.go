@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
 // simRules are the limits from which a seed draws. A run is too short for those of an hour or more to refill, so the
@@ -29,6 +30,8 @@ const raise = 3
 // simLimit is a limit, and the rules by which the model follows its keys.
 type simLimit struct {
 	Spec
+	capacity  int64          // Spec.Capacity, which compiles the limit in each call
+	policy    *owner.Policy  // of the default quota
 	upper     []*bucket.Rule // one for each rate; each admits at least what the limit does
 	lower     *bucket.Rule   // admits at most that
 	parent    *simKey
@@ -52,9 +55,13 @@ func (s *simulation) drawLimit(rules []string) *simLimit {
 
 func (s *simulation) addLimit(spec Spec) *simLimit {
 	spec.Name = fmt.Sprint("limit-", len(s.limits))
-	l := &simLimit{Spec: spec}
+	s.limits = append(s.limits, s.newLimit(spec))
+	return lastOf(s.limits)
+}
+
+func (s *simulation) newLimit(spec Spec) *simLimit {
+	l := &simLimit{Spec: spec, capacity: spec.Capacity(), policy: policyOf(spec)}
 	l.upper, l.lower = s.bounds(spec)
-	s.limits = append(s.limits, l)
 	return l
 }
 

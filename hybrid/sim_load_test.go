@@ -47,7 +47,7 @@ func (k *simKey) confirmed() bool {
 
 // allowance returns the a of the guarantees. With two nodes, that is the most that all nodes can have together.
 func (k *simKey) allowance(nodes int) int64 {
-	a, _ := Allowance(k.limit.Spec, max(2, nodes))
+	a := k.limit.policy.Allowance(max(2, nodes))
 	if k.varies() {
 		return raise * (a + 1)
 	}
@@ -101,7 +101,7 @@ func (s *simulation) drawKey() *simKey {
 	if l == s.booked {
 		s.startBooking(k)
 	}
-	if b := l.Capacity(); s.has("large costs") && !l.permits() && s.oneIn(2) {
+	if b := l.capacity; s.has("large costs") && !l.permits() && s.oneIn(2) {
 		k.costs = []int64{1, 1 + s.rng.Int64N(min(b, 10)), max(1, b/int64(1+s.rng.IntN(6)))}
 	}
 	k.hurried = s.has("short deadlines") && !s.has("distance") && s.oneIn(2)
@@ -192,7 +192,7 @@ func (c *client) steady(k *simKey, speed float64) {
 // flood requests several bursts within a time.
 func (s *simulation) flood(k *simKey, bursts, within int64) {
 	const most = 150
-	tokens := bursts * k.limit.Capacity()
+	tokens := bursts * k.limit.capacity
 	if tokens > most && !k.limit.permits() {
 		k.costs = []int64{tokens/most + 1}
 	}
@@ -228,7 +228,7 @@ func (c *client) rushes() {
 	for ; c.loaded; c.sleep(c.exponential(20 * ms)) {
 		if changing := c.now < c.changedAt+2*tick; changing || c.oneIn(10) {
 			k, requests := c.drawKey(), pick(c.simulation, []int64{1, 4, 10, 20})
-			k.costs = []int64{max(1, k.limit.Capacity()/requests)}
+			k.costs = []int64{max(1, k.limit.capacity/requests)}
 			within := pick(c.simulation, []int64{5 * ms, 50 * ms, 500 * ms})
 			if c.oneIn(2) { // the other nodes are left with unreported usage
 				c.after(c.uniform(within/2), func() { k.home = pick(c.simulation, c.nodes[:c.seeds]) })
@@ -269,7 +269,7 @@ func (c *client) chaseLateAnswers(l *simLimit) {
 	for ; c.loss > 0; c.sleep(tick) {
 		k := c.addKey(l, c.nextKeyName(), "")
 		c.spawn(func(c *client) {
-			if op, _ := c.take(k, l.Capacity()/2); op.unanswered && op.done > op.sent {
+			if op, _ := c.take(k, l.capacity/2); op.unanswered && op.done > op.sent {
 				c.flood(k, 2, 2*tick)
 			}
 		})

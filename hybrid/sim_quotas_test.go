@@ -100,7 +100,7 @@ func (c *client) takeAt(ctx context.Context, n *simNode, op *operation) Decision
 	holds := o != nil && left > 0
 	d := n.handle(k).Take(ctx, k.name, op.tokens)
 	op.hasRemaining = true
-	waitsTooLong := holds && d.RetryAfter > left && op.tokens <= k.limit.Capacity() // a larger cost may never fit
+	waitsTooLong := holds && d.RetryAfter > left && op.tokens <= k.limit.capacity // a larger cost may never fit
 	if d.Err == nil && (d.Blocked != (holds && o.Block) || d.Blocked && d.OK || waitsTooLong) {
 		op.result, op.done = d, c.now
 		c.fail(&violation{op, k, fmt.Sprintf("a decision against the override %+v", o)})

@@ -80,9 +80,10 @@ type simulation struct {
 	keys      []*simKey
 	targets   []*simKey    // exhausted keys, which are flooded at each fault
 	retried   []*operation // failed attempts, which the histories do not show
-	clients   map[*client]func()
-	loaded    bool // users still send requests
-	holding   int  // while this is positive, the load balancer passes no request on
+	clients   []*client
+	idle      []*client // those without a task
+	loaded    bool      // users still send requests
+	holding   int       // while this is positive, the load balancer passes no request on
 
 	incidents  []*incident
 	definedAt  []int64           // see defineAll
@@ -116,7 +117,7 @@ func (s *simulation) among(names []string) []string {
 
 func newSimulation(t *testing.T, seed uint64) *simulation {
 	s := &simulation{world: newWorld(t, seed, 0, slow(1), 0), seed: seed, loaded: true,
-		clients: map[*client]func(){}, blocks: map[[2]int]int{}, broken: map[*simNode]bool{},
+		blocks: map[[2]int]int{}, broken: map[*simNode]bool{},
 		views: map[*simNode]string{}, files: map[*simNode][]byte{}}
 	s.choose()
 	return s
@@ -132,7 +133,7 @@ func simulate(t *testing.T, seed uint64, with ...string) (s *simulation) {
 	s.spawn((*client).changeQuotas)
 	s.runFaults()
 	s.loaded = false
-	s.until(time.Minute.Nanoseconds(), "all calls to return", func() bool { return len(s.clients) == 0 })
+	s.until(time.Minute.Nanoseconds(), "all calls to return", s.allIdle)
 	s.probeKeys()
 	if v := s.check(); v != nil {
 		s.fail(v)
@@ -301,7 +302,7 @@ func (s *simulation) probeKeys() {
 			}
 		})
 	}
-	s.until(recovery, "the last takes", func() bool { return len(s.clients) == 0 })
+	s.until(recovery, "the last takes", s.allIdle)
 }
 
 // mayBeSplit says that two clusters may exist: an incident has outlasted grace, half of the nodes have crashed and
@@ -444,8 +445,8 @@ func (s *simulation) finish() {
 	if cause := recover(); cause != nil {
 		s.t.Errorf("panic at %s: %v\n%s", seconds(s.now), cause, debug.Stack())
 	}
-	for _, stop := range s.clients {
-		stop()
+	for _, c := range s.clients {
+		c.stop()
 	}
 	if !s.t.Failed() {
 		return
