@@ -275,7 +275,7 @@ func TestANewOwnerWithoutRecordsDoesNotActAsOwner(t *testing.T) {
 	expect.Equal(t, "passed", third.burst(moved, 90), 50)
 }
 
-// expectOnlyShares fails if one of the nodes of an idleFleet lets in more than its share.
+// expectOnlyShares fails if one of the nodes of an idleWorld lets in more than its share.
 func expectOnlyShares(t *testing.T, nodes []*simNode, key string) {
 	t.Helper()
 	const share = 4 // 100 tokens among 31 nodes
@@ -286,7 +286,7 @@ func expectOnlyShares(t *testing.T, nodes []*simNode, key string) {
 
 // Idle nodes notice an outage one after the other. The last of them must still find the acting owner's first bucket.
 func TestAnOutageThatIsNoticedLateBringsNoSecondBucket(t *testing.T) {
-	w, asker, home, key := idleFleet(t)
+	w, asker, home, key := idleWorld(t)
 	w.mute(home)
 	expect.Equal(t, "passed at first", asker.burst(key, 100), 100)
 	w.sleep(5*sec + tick)
@@ -295,7 +295,7 @@ func TestAnOutageThatIsNoticedLateBringsNoSecondBucket(t *testing.T) {
 
 // The minority of a network partition has the backup. Its nodes lose their leases, even if they do not miss the owner.
 func TestANodeLongWithoutLeaseUsesNoActingOwner(t *testing.T) {
-	w, _, home, key := idleFleet(t)
+	w, _, home, key := idleWorld(t)
 	_, backup, _ := w.roles(key)
 	leader := w.named(home.e.Info().Leader)
 	rest := slices.DeleteFunc(w.others(key), func(n *simNode) bool { return n == backup || n == leader })

@@ -53,11 +53,6 @@ func TestUnresponsiveOwner(t *testing.T) {
 	}
 }
 
-func TestACheckWithoutTheOwnerNamesTheFallback(t *testing.T) {
-	_, n := outage(t, slow(5), 0)
-	expect.Equal(t, "check", n.takeSync("k", 0), Decision{OK: true, Source: SourceShare}, onlyOutcome)
-}
-
 func TestShareIsAPartOfTheLastBalance(t *testing.T) {
 	eachQuota(t, func(t *testing.T, s Spec) {
 		for used, share := range map[int]int{0: 30, 30: 20, 90: 0} {
@@ -175,6 +170,7 @@ func TestFallbackOfAQueueSpacesDepartures(t *testing.T) {
 func TestTheShareFollowsRefundsAndCharges(t *testing.T) {
 	_, n := outage(t, slow(90), 0)
 	u := n.user("k")
+	expect.Equal(t, "source of a check", u.passes(0).Source, SourceShare)
 	for range 100 {
 		u.passes(1)
 		u.refund(1)

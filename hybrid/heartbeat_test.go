@@ -6,14 +6,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
-	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// idleFleet is a cluster in which a turn of heartbeats takes 3 s. Neither the forwarding node nor the owner leads,
+// idleWorld is a cluster in which a turn of heartbeats takes 3 s. Neither the forwarding node nor the owner leads,
 // so a network partition between them costs no lease.
-func idleFleet(t *testing.T) (w *world, asker, home *simNode, key string) {
+func idleWorld(t *testing.T) (w *world, asker, home *simNode, key string) {
 	w = newWorld(t, scenarioSeed, 31, inMode(slow(100), Strict, FallbackShare), 20).start(31)
 	w.sleep(2 * sec)
 	leader := w.named(w.nodes[0].e.Info().Leader)
@@ -58,8 +57,9 @@ func TestMessagesAtRest(t *testing.T) {
 	}
 }
 
-func TestAnIdlePeerIsResponsive(t *testing.T) {
-	w, asker, _, _ := idleFleet(t)
+// A network partition between idle peers shows within a turn.
+func TestAnIdlePeerIsResponsiveUntilItsLinkFails(t *testing.T) {
+	w, asker, home, _ := idleWorld(t)
 	var longest time.Duration
 	for range 200 {
 		w.sleep(tick / 3)
@@ -71,10 +71,12 @@ func TestAnIdlePeerIsResponsive(t *testing.T) {
 		}
 	}
 	expect.InRange(t, "longest time without a response", longest, time.Second, 3100*time.Millisecond)
+	w.sever(asker, home)
+	w.poll(34*tick, "silence", func() bool { return asker.sees(home).Unresponsive && home.sees(asker).Unresponsive })
 }
 
 func TestAPeerInUseGetsAHeartbeatInEachTick(t *testing.T) {
-	w, asker, home, key := idleFleet(t)
+	w, asker, home, key := idleWorld(t)
 	var got int64
 	for range 5 {
 		asker.user(key).passes(1)
@@ -87,14 +89,8 @@ func TestAPeerInUseGetsAHeartbeatInEachTick(t *testing.T) {
 
 // The backup's state file covers the time up to a second before its last contact with the owner.
 func TestABackupKeepsContactAfterTheLastChange(t *testing.T) {
-	w, _, home, key := idleFleet(t)
-	var backup *simNode
-	w.lose = func(from, to *simNode, kind byte) bool {
-		if from == home && kind == replica.Kind {
-			backup = to
-		}
-		return false
-	}
+	w, _, home, key := idleWorld(t)
+	_, backup, _ := w.roles(key)
 	home.user(key).passes(1)
 	w.sleep(2 * tick)
 	if got := w.heartbeatsIn(12, home, backup); got < 22 {
@@ -104,8 +100,8 @@ func TestABackupKeepsContactAfterTheLastChange(t *testing.T) {
 
 // The owner keeps its lease, so only heartbeats can reveal the network partition.
 func TestRequestsStopWaitingForAnUnreachableIdlePeer(t *testing.T) {
-	w, asker, home, key := idleFleet(t)
-	w.until(4*sec, "a long pause of heartbeats", func() bool { return asker.sees(home).SinceContact > time.Second })
+	w, asker, home, key := idleWorld(t)
+	w.poll(4*sec, "a long pause of heartbeats", func() bool { return asker.sees(home).SinceContact > time.Second })
 	w.sever(asker, home)
 	asker.spendWithin(key, int64(asker.e.cfg.ForwardTimeout)+10*ms)
 	w.sleep(3 * tick)
@@ -122,15 +118,9 @@ func TestRequestsStopWaitingForAnUnreachableIdlePeer(t *testing.T) {
 	}
 }
 
-func TestANetworkPartitionBetweenIdlePeersShowsWithinATurn(t *testing.T) {
-	w, asker, home, _ := idleFleet(t)
-	w.sever(asker, home)
-	w.until(34*tick, "silence", func() bool { return asker.sees(home).Unresponsive && home.sees(asker).Unresponsive })
-}
-
 // Gossip says nothing here. The membership view tells each node whom to check.
 func TestAllNodesSeeADeadIdlePeerWithinASecondAndAHalf(t *testing.T) {
-	w, _, home, _ := idleFleet(t)
+	w, _, home, _ := idleWorld(t)
 	w.isolate(home)
 	w.sleep(15 * tick)
 	for _, n := range w.nodes {
@@ -142,7 +132,7 @@ func TestAllNodesSeeADeadIdlePeerWithinASecondAndAHalf(t *testing.T) {
 
 // Nobody forwards to a peer without a lease. So it must stay watched, or requests would avoid it until its next turn.
 func TestAnIdlePeerIsUsedAsSoonAsItsLeaseIsBack(t *testing.T) {
-	w, asker, home, _ := idleFleet(t)
+	w, asker, home, _ := idleWorld(t)
 	for _, n := range w.nodes {
 		n.leaseDelay = 600 * ms // no response from the leader arrives in time
 	}
@@ -154,7 +144,7 @@ func TestAnIdlePeerIsUsedAsSoonAsItsLeaseIsBack(t *testing.T) {
 	for _, n := range w.nodes {
 		n.leaseDelay = 0
 	}
-	w.until(10*sec, "leases", func() bool {
+	w.poll(10*sec, "leases", func() bool {
 		return !slices.ContainsFunc(w.nodes, func(n *simNode) bool { return n.e.Info().Lease == 0 })
 	})
 	w.sleep(3 * tick)

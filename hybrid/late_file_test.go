@@ -139,9 +139,8 @@ func TestAChangeHoldsForKeysThatWereUsedMeanwhile(t *testing.T) {
 
 // n1 was the backup of all values. It sends its snapshots to their owner n0, whose host is dead but not yet removed.
 func TestADeadHostDoesNotDelayARestore(t *testing.T) {
-	w, saved := newWorld(t, scenarioSeed, 5, slow(100), 12), files{}
-	w.cfg.Saves, w.onBoot = true, saved.restorer(w)
-	w.start(5).nodes[0].useAll()
+	w, saved := newWorld(t, scenarioSeed, 5, slow(100), 12).startSaving()
+	w.nodes[0].useAll()
 	dead, restarted := w.nodes[0], w.nodes[1]
 	saved.write(restarted)
 	restarted.kill()

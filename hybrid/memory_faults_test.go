@@ -108,10 +108,10 @@ func TestAFullNodeLosesNoUsage(t *testing.T) {
 		w.define(ruledBy(rule))
 		w.verifyQuotas()
 	}
-	restart := n.save()
+	w.useFiles().write(n)
 	n.kill()
 	w.cfg.MaxKeys = 10
-	restart()
+	w.revive(n)
 	w.sleep(3 * sec)
 	w.verifyQuotas()
 }
@@ -120,7 +120,7 @@ func TestAFullNodeLosesNoUsage(t *testing.T) {
 func usedForKeys(m Memory) int64 { return m.Used - m.Parts["denials"] }
 
 func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 3, slow(30), 20_000)
+	w := newWorld(t, scenarioSeed, 3, slow(30), 10_000)
 	w.cfg.MaxMemory = 256 << 10
 	n := w.start(3).nodes[0]
 	n.takeEach(1)

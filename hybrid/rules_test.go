@@ -6,7 +6,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
-// Each test of this file shows one rule of the protocol at work. TestMutants checks that it fails without the rule.
+// Each test of this file shows one rule of the protocol at work.
 
 // A newcomer is asked for keys whose records are still on their way.
 func TestANewOwnerWaitsForTheRecords(t *testing.T) {

@@ -91,8 +91,9 @@ func (n *simNode) spendWithin(key string, limit int64) {
 
 // takeEach takes from all keys. Only a fallback or full memory may deny a take that fits.
 func (n *simNode) takeEach(cost int64) {
+	capacity := n.w.spec.Capacity()
 	for _, key := range n.w.keys {
-		fits := n.w.used[key]+cost <= n.w.spec.Capacity()
+		fits := n.w.used[key]+cost <= capacity
 		d := n.takeSync(key, cost)
 		if deniedByLimit := !d.OK && d.Err == nil && d.Source <= SourceOwner; fits && deniedByLimit {
 			n.w.t.Fatalf("%s denies %d tokens of %s, which has used %d: %+v", n.name, cost, key, n.w.used[key], d)

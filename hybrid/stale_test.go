@@ -14,13 +14,20 @@ type files map[string][]byte
 
 // savingWorld has three nodes that serve counters, and start from their files.
 func savingWorld(t *testing.T) (*world, files) {
-	w, saved := newWorld(t, scenarioSeed, 3, slow(100), 12), files{}
-	w.cfg.Saves, w.onBoot = true, saved.restorer(w)
-	return w.start(3), saved
+	return newWorld(t, scenarioSeed, 3, slow(100), 12).startSaving()
 }
 
-func (f files) restorer(w *world) func(*Engine) {
-	return func(e *Engine) {
+// startSaving starts all nodes, with state files.
+func (w *world) startSaving() (*world, files) {
+	w.cfg.Saves = true
+	saved := w.useFiles()
+	return w.start(len(w.nodes)), saved
+}
+
+// useFiles makes each new process serve counters, and restore its file if there is one.
+func (w *world) useFiles() files {
+	f := files{}
+	w.onBoot = func(e *Engine) {
 		serveCounters(e)
 		if file := f[e.cfg.Node]; file != nil {
 			if err := e.Restore(time.Unix(0, worldEpoch+w.now), file); err != nil {
@@ -28,6 +35,7 @@ func (f files) restorer(w *world) func(*Engine) {
 			}
 		}
 	}
+	return f
 }
 
 func (f files) write(nodes ...*simNode) {
@@ -140,9 +148,8 @@ func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
 // previous owner before the reply to the handoff does.
 func TestTombstonesOvertakeTheEndOfAHandoff(t *testing.T) {
 	for seed := range uint64(8) {
-		w, saved := newWorld(t, scenarioSeed+seed, 3, slow(100), 12), files{}
-		w.cfg.Saves, w.onBoot = true, saved.restorer(w)
-		n := w.start(3).nodes[0]
+		w, saved := newWorld(t, scenarioSeed+seed, 3, slow(100), 12).startSaving()
+		n := w.nodes[0]
 		n.takeEach(40)
 		w.sleep(3 * sec)
 		saved.write(w.nodes[2])
@@ -188,9 +195,9 @@ func TestFilesOfASlowStopAddUp(t *testing.T) {
 // Six nodes leave one after the other. All keys would not fit into one node.
 func TestASlowStopFillsNoNodeBeyondItsBound(t *testing.T) {
 	const nodes, bound = 6, 1 << 20
-	w, saved := newWorld(t, scenarioSeed, nodes, slow(100), 0), files{}
+	w := newWorld(t, scenarioSeed, nodes, slow(100), 0)
 	w.cfg.MaxMemory, w.cfg.Saves, w.cfg.Ring.Partitions, w.gossipDelay = bound, true, 61, ms
-	w.onBoot = saved.restorer(w)
+	saved := w.useFiles()
 	for i := range 1500 {
 		w.keys = append(w.keys, fmt.Sprintf("%01000d", i))
 	}

@@ -3,7 +3,6 @@ package hybrid
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -33,26 +32,13 @@ func TestANewBackupGetsAllRecordsSoon(t *testing.T) {
 	w.verifyQuotas()
 }
 
-// save writes a node's state file. The result starts a new process from that file.
-func (n *simNode) save() (restart func()) {
-	w := n.w
-	file := n.e.Snapshot(time.Unix(0, worldEpoch+w.now))
-	return func() {
-		w.onBoot = func(e *Engine) {
-			if err := e.Restore(time.Unix(0, worldEpoch+w.now), file); err != nil {
-				w.t.Fatal(err)
-			}
-		}
-		w.revive(n)
-		w.onBoot = nil
-	}
-}
-
 func TestStateFilesHelpWhenOwnerAndBackupCrash(t *testing.T) {
 	for i := range 3 {
 		w := usedWorld(t, 3, slow(90))
+		saved := w.useFiles()
 		for _, n := range []*simNode{w.nodes[i], w.nodes[(i+1)%3]} {
-			w.after(0, n.save())
+			saved.write(n)
+			w.after(0, func() { w.revive(n) })
 			n.kill()
 		}
 		w.sleep(5 * sec)
@@ -70,12 +56,12 @@ func TestAnOldStateFileIsNotChargedAgain(t *testing.T) {
 		o.paused = true
 		w.sleep(2 * sec)
 		backup.spend("k", 5)
-		restart := backup.save()
+		w.useFiles().write(backup)
 		backup.limit.Refund(backup.ctx(), "k", 9)
 		o.paused = false
 		w.sleep(2 * sec)
 		backup.kill()
-		restart()
+		w.revive(backup)
 		w.sleep(3 * sec)
 		w.verifyQuotas()
 	})

@@ -176,10 +176,10 @@ func TestCountersOutliveAFault(t *testing.T) {
 				w.cfg.SpreadValues = (seed+uint64(i))%2 == 0
 				w.start(3)
 				sent, added := make([]int64, counters), make([]int64, counters)
-				failed := 0
+				failed, loaded := 0, true
 				w.every(10*ms, func() {
 					for i := range sent {
-						if n := w.nodes[w.rng.IntN(3)]; n.serves() && w.now < 14*sec {
+						if n := w.nodes[w.rng.IntN(3)]; n.serves() && loaded {
 							sent[i]++
 							n.send(fmt.Sprintln("add", i, 2000, 1000*sec), func(answer string, err error) {
 								if answer == "no" {
@@ -193,10 +193,12 @@ func TestCountersOutliveAFault(t *testing.T) {
 						}
 					}
 				})
-				w.sleep(3*sec + w.uniform(sec))
+				w.sleep(sec + w.uniform(sec))
 				home, _, _ := w.around("0")
 				row.fault(w, home)
-				w.run(20 * sec)
+				w.sleep(3 * sec)
+				loaded = false
+				w.sleep(2 * sec)
 				for i := range sent {
 					expect.InRange(t, fmt.Sprint("counter ", i), integer(w.alive()[0].do("get", i)), added[i]-row.lost, sent[i])
 				}

@@ -218,6 +218,16 @@ func (w *world) until(d int64, what string, ok func() bool) {
 	}
 }
 
+// poll is until for a condition that is too costly to check after each event. It checks every 10 ms.
+func (w *world) poll(d int64, what string, ok func() bool) {
+	for end := w.now + d; !ok(); w.sleep(10 * ms) {
+		if w.now >= end {
+			w.t.Helper()
+			w.t.Fatalf("waited %v in vain for %s", time.Duration(d), what)
+		}
+	}
+}
+
 // uniform is a duration from 0 up to d.
 func (w *world) uniform(d int64) int64 {
 	if w.steady {
