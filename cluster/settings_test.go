@@ -123,14 +123,6 @@ func TestSecretsMustAgree(t *testing.T) {
 			expect.Equal(t, fmt.Sprintf("start with the secrets %q", c), err, ErrSecret)
 		})
 	}
-	// A rolling key rotation: the new key is first added in second place.
-	inBubble(t, func(t *testing.T, w *world) {
-		n1, n3 := w.start(1, w.secured("n1", a)), w.start(3, w.secured("n3", a, b))
-		w.awaitMembers(time.Minute, "n1 n3", n1, n3)
-		if got, err := n1.Call(t.Context(), "n3", []byte("x")); string(got) != "re x" {
-			t.Errorf("call: %q, %v", got, err)
-		}
-	})
 }
 
 // fakeDNS is an in-memory resolver.

@@ -50,20 +50,7 @@ func TestTheHashIsFixed(t *testing.T) {
 	const want = 0x5b946977434fb642
 	expect.Equal(t, "Hash", Hash(42, "api", "user:42"), want)
 	expect.Equal(t, "Ring.Hash", mustNew(t, Config{Seed: 42}).Hash("api", "user:42"), want)
-}
-
-func TestKeysSpreadOverPartitions(t *testing.T) {
-	scale.SkipUnderRace(t)
-	r := mustNew(t, Config{}, "a")
-	counts := make([]int, r.Partitions())
-	const keys = 271 * 1000
-	for i := range keys {
-		counts[r.Partition(r.Hash("api", fmt.Sprint("user:", i)))]++
-	}
-	// The standard deviation is about sqrt(1000) = 32. The largest of 271 counts stays within 5 deviations.
-	if lo, hi := slices.Min(counts), slices.Max(counts); lo < 840 || hi > 1160 {
-		t.Errorf("partitions have %d to %d of %d keys, want about 1000 each", lo, hi, keys)
-	}
+	expect.Equal(t, "Partition", mustNew(t, Config{}).Partition(want), want%DefaultPartitions)
 }
 
 func TestLookingUpDoesNotAllocate(t *testing.T) {

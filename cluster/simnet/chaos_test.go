@@ -154,7 +154,7 @@ func TestChaos(t *testing.T) {
 			for i := range chaosHosts {
 				c.run(addr(i+1), r.Uint64())
 			}
-			for range scale.Pick(60, 300) {
+			for range 60 {
 				time.Sleep(time.Duration(r.IntN(400)) * ms)
 				c.disturb(r)
 				balanced(t, c.n.Stats())

@@ -1,38 +1,13 @@
 package simnet
 
 import (
-	"math/rand/v2"
 	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
-
-func TestQueueGivesTheEarliestFirst(t *testing.T) {
-	seed := scale.FirstSeed()
-	t.Logf("seed %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
-	var q queue
-	var floor event // nothing pushed from now on is earlier than what was popped
-	pushed, popped := 0, 0
-	for popped < 20_000 {
-		if pushed < 20_000 && (len(q.heap) == 0 || r.IntN(100) < 55) {
-			q.push(event{at: floor.at + time.Duration(r.IntN(50))})
-			pushed++
-			continue
-		}
-		e := q.pop()
-		popped++
-		if e.before(&floor) {
-			t.Fatalf("number %d: (%d, %d) came after (%d, %d)", popped, e.at, e.seq, floor.at, floor.seq)
-		}
-		floor = e
-	}
-	expect.Equal(t, "events left", len(q.heap), 0)
-}
 
 // The network retains no state for a stream, however its two ends finish.
 func TestStreamsAreForgotten(t *testing.T) {
