@@ -49,14 +49,12 @@ func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	synctest.Test(t, func(t *testing.T) {
-		l := newNetwork(t)
 		s := &slow{next: api(node(t, perMinute("api", 1, 1000)))}
 		random := rand.New(rand.NewPCG(seed, 1))
 		var mu sync.Mutex
 		pick := func(n int) int { mu.Lock(); defer mu.Unlock(); return random.IntN(n) }
 		s.delay = func() time.Duration { return time.Duration(pick(3000)) * time.Microsecond }
-		l.serve("n1", s)
-		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 16}, "n1")
+		c := clientOf(t, client.Config{Timeout: 5 * time.Second, MaxBatch: 16}, s)
 		var wg sync.WaitGroup
 		var gone, rejected, decided atomic.Int64
 		for i := range 300 {
@@ -96,23 +94,21 @@ func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		wantBetween(t, "callers that left", gone.Load(), 1, 150)
-		wantBetween(t, "rejected takes", rejected.Load(), 1, 150)
-		wantBetween(t, "decided takes", decided.Load(), 150, 300)
+		expect.InRange(t, "callers that left", gone.Load(), 1, 150)
+		expect.InRange(t, "rejected takes", rejected.Load(), 1, 150)
+		expect.InRange(t, "decided takes", decided.Load(), 150, 300)
 		s.mu.Lock() // a request whose callers have all gone may still be on its way
 		defer s.mu.Unlock()
-		wantBetween(t, "requests", s.calls["/v1/take"]+s.calls["/v1/batch"], 1, 200)
-		wantBetween(t, "takes in the largest request", s.most, 2, 16)
+		expect.InRange(t, "requests", s.calls["/v1/take"]+s.calls["/v1/batch"], 1, 200)
+		expect.InRange(t, "takes in the largest request", s.most, 2, 16)
 	})
 }
 
 // The first take is sent at once. The takes that come meanwhile share the next request.
 func TestNobodyWaitsForCompany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newNetwork(t)
 		s := &slow{next: api(node(t, perMinute("api", 1, 1000))), delay: func() time.Duration { return 10 * ms }}
-		l.serve("n1", s)
-		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 50}, "n1")
+		c := clientOf(t, client.Config{Timeout: 5 * time.Second, MaxBatch: 50}, s)
 		var wg sync.WaitGroup
 		begin := time.Now()
 		for i := range 41 {
@@ -225,7 +221,6 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newNetwork(t)
 				s := &script{
 					steps: append([]http.HandlerFunc{func(w http.ResponseWriter,
 						r *http.Request) {
@@ -233,9 +228,8 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 						yes(w, r)
 					}}, c.steps...),
 				}
-				l.serve("n1", s)
 				cfg := client.Config{Timeout: 5 * time.Second, MaxBatch: 10}
-				errs := group(t, l.client(cfg, "n1"), t.Context(), t.Context())
+				errs := group(t, clientOf(t, cfg, s), t.Context(), t.Context())
 				for i, err := range errs {
 					wantError(t, fmt.Sprint("take ", i), err, c.want[i])
 				}
@@ -251,10 +245,8 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 // A take with a key is sent and repeated alone.
 func TestALoneTakeIsRepeatedAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newNetwork(t)
 		s := scripted(cut, yes)
-		l.serve("n1", s)
-		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 10}, "n1")
+		c := clientOf(t, client.Config{Timeout: 5 * time.Second, MaxBatch: 10}, s)
 		wantError(t, "take", take1(keyed(t.Context()), c).Err, nil)
 		want := seen{method: "POST", uri: "/v1/take", body: `{"limit":"api","key":"u1","cost":1}`, idempotencyKey: "k"}
 		expect.Equal(t, "requests", s.requests(), []seen{want, want}, anyTime)
@@ -288,6 +280,6 @@ func TestSharedRequestsAreNotTooLarge(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		wantBetween(t, "bytes of the largest body", largest.Load(), 1<<19, 1<<20)
+		expect.InRange(t, "bytes of the largest body", largest.Load(), 1<<19, 1<<20)
 	})
 }

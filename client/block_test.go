@@ -29,9 +29,7 @@ func blockedForAMinute(t *testing.T) *jatah.Node {
 
 func TestWaitEndsSoonAfterABlockIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newNetwork(t)
-		l.serve("n1", api(blockedForAMinute(t)))
-		limiter := l.client(client.Config{}, "n1").Limiter("api")
+		limiter := clientOf(t, client.Config{}, api(blockedForAMinute(t))).Limiter("api")
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 		defer cancel()
@@ -41,7 +39,7 @@ func TestWaitEndsSoonAfterABlockIsRemoved(t *testing.T) {
 		expect.Equal(t, "RetryAfter", d.RetryAfter, time.Hour)
 		expect.Equal(t, "time to fail", time.Since(began), 0)
 		wantError(t, "no deadline", limiter.Wait(t.Context(), key("k"), 1).Err, nil)
-		wantBetween(t, "the wait", time.Since(began), time.Minute, 70*time.Second)
+		expect.InRange(t, "the wait", time.Since(began), time.Minute, 70*time.Second)
 	})
 }
 
@@ -54,7 +52,7 @@ func TestAPauseEndsSoonAfterABlockIsRemoved(t *testing.T) {
 		}
 		l := newNetwork(t)
 		l.serve("app", e.Middleware(yes))
-		c, _ := paced(l, client.TransportConfig{Retry: client.Retry{Attempts: 1}})
+		c := paced(t, l, client.TransportConfig{Retry: once})
 		wantGet(t, c, "http://app/", 429)
 		time.Sleep(61 * time.Second)
 		began := time.Now()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net/http"
 	"reflect"
 	"strings"
@@ -23,7 +24,7 @@ func key(parts ...string) client.Key { return parts }
 
 func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := cluster(t, client.Config{}, perMinute("api", 100, 20))
+		c := clientOfNode(t, client.Config{}, perMinute("api", 100, 20))
 		l := c.Limiter("api")
 		want := client.Decision{
 			OK: true, Limit: "api", Key: key("u1"), Cost: 5, Remaining: 15, ResetAfter: 3 * time.Second,
@@ -50,7 +51,7 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 
 // Equal lists of parts are the same key in every call. Different lists are different keys.
 func TestKeysAreCountedApart(t *testing.T) {
-	c := cluster(t, client.Config{}, perMinute("api", 1, 1000))
+	c := clientOfNode(t, client.Config{}, perMinute("api", 1, 1000))
 	keys := []client.Key{
 		key("a"), key("a", ""), key("", "a"), key("ab"), key("a", "b"), key("\x00a"), key("\x00\x01a"), key("\xff"),
 		key("\xfe"), key("�"),
@@ -85,8 +86,9 @@ func FuzzRequestsAreJSON(f *testing.F) {
 	f.Add("api", "a", "b", "/x", int64(0))
 	f.Add("\x00\"\\", "\xff", "\u2028<>", "", int64(-1))
 	f.Fuzz(func(t *testing.T, limit, a, b, route string, cost int64) {
-		l := new(client.Client).Limiter(limit).Route(route).Plan(route)
-		body := client.Encode(client.Request{Limiter: l, Key: key(a, b), Cost: cost})
+		var body []byte
+		c := clientOver(t, direct(func(_ http.ResponseWriter, r *http.Request) { body, _ = io.ReadAll(r.Body) }))
+		c.Limiter(limit).Route(route).Plan(route).Take(t.Context(), key(a, b), cost)
 		if !json.Valid(body) {
 			t.Fatalf("got %q, want JSON", body)
 		}
@@ -106,7 +108,7 @@ func FuzzRequestsAreJSON(f *testing.F) {
 }
 
 func TestTakeAllAndBatch(t *testing.T) {
-	c := cluster(t, client.Config{}, perMinute("a", 1, 10), perMinute("b", 1, 2))
+	c := clientOfNode(t, client.Config{}, perMinute("a", 1, 10), perMinute("b", 1, 2))
 	a, b := c.Limiter("a"), c.Limiter("b")
 	rs := []client.Request{{Limiter: a, Key: key("u"), Cost: 3}, {Limiter: b, Key: key("u"), Cost: 3}}
 	all := c.TakeAll(t.Context(), rs)
@@ -132,7 +134,7 @@ func TestTakeAllAndBatch(t *testing.T) {
 }
 
 func TestALargeBatchIsSplit(t *testing.T) {
-	c := cluster(t, client.Config{}, perMinute("api", 1, 1_000_000))
+	c := clientOfNode(t, client.Config{}, perMinute("api", 1, 1_000_000))
 	l := c.Limiter("api")
 	var many []client.Request
 	for range 1300 {
@@ -153,7 +155,7 @@ func TestALargeBatchIsSplit(t *testing.T) {
 }
 
 func TestRequestsBringAQuota(t *testing.T) {
-	l := cluster(t, client.Config{}, perMinute("api", 100, 20)).Limiter("api")
+	l := clientOfNode(t, client.Config{}, perMinute("api", 100, 20)).Limiter("api")
 	wantAllowed(t, "10 a day", l.With(client.Plan{Rate: "10/day"}).Take(t.Context(), key("k"), 9), 1)
 	upgraded := l.With(client.Plan{Rates: []string{"15/day"}, Burst: new(int64(20))})
 	expect.Equal(t, "remaining after the upgrade", peek(t, upgraded, key("k")).Remaining, 11)
@@ -164,7 +166,7 @@ func TestPlansAndRoutes(t *testing.T) {
 	limit := perMinute("api", 100, 20)
 	limit.Plans = map[string]jatah.Plan{"pro": {Rate: jatah.Per(10, time.Second), Burst: 50}}
 	limit.Costs = map[string]int64{"/export": 7}
-	c := cluster(t, client.Config{}, limit)
+	c := clientOfNode(t, client.Config{}, limit)
 	l := c.Limiter("api")
 	d := l.Plan("pro").Take(t.Context(), key("p"), 30)
 	wantAllowed(t, "a plan", d, 20)
@@ -180,7 +182,7 @@ func TestPlansAndRoutes(t *testing.T) {
 
 func TestPermits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := cluster(t, client.Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1,
+		c := clientOfNode(t, client.Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1,
 			TTL: 30 * time.Second}, perSecond("api", 1, 1))
 		p, d := c.Limiter("jobs").Acquire(t.Context(), key("u"), 10*time.Second)
 		if !d.OK || p.ID() == "" {
@@ -216,7 +218,7 @@ func TestPermits(t *testing.T) {
 
 func TestPermitsUnderAPlan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := cluster(t, client.Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1,
+		c := clientOfNode(t, client.Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1,
 			Plans: map[string]jatah.Plan{"pro": {Max: 10}}, Overrides: []jatah.Override{{Key: "acme", Max: 25}}})
 		ctx, jobs := t.Context(), c.Limiter("jobs")
 		p, d := jobs.Plan("pro").Acquire(ctx, key("u"), 0)
@@ -247,7 +249,7 @@ func TestDefinitionsAndMembers(t *testing.T) {
 	limit.Overrides = []jatah.Override{
 		{Key: "vip", Plan: "pro"}, {Prefix: "in:", Rate: jatah.Per(9, time.Second), Burst: 9},
 	}
-	c := cluster(t, client.Config{}, limit)
+	c := clientOfNode(t, client.Config{}, limit)
 	burst, fifty, nine := int64(20), int64(50), int64(9)
 	want := client.Limit{
 		Name: "team/api", Rate: "100/min", Burst: &burst, Algorithm: "token_bucket", Mode: "auto", Fallback: "share",
@@ -291,13 +293,11 @@ func TestDefinitionsAndMembers(t *testing.T) {
 }
 
 func TestLimitsAreWrittenAsTheAPIWantsThem(t *testing.T) {
-	l := newNetwork(t)
 	s := &script{steps: []http.HandlerFunc{
 		says(201, "{}"), says(200, "{}"), problem(409, "defined-in-file"), says(204, ""),
 		problem(409, "defined-in-file"),
 	}}
-	l.serve("n1", s)
-	c := l.client(client.Config{}, "n1")
+	c := clientOf(t, client.Config{}, s)
 	burst := int64(0)
 	limit := client.Limit{
 		Name: "a/b", Rate: "5/s", Burst: &burst,
@@ -317,7 +317,7 @@ func TestLimitsAreWrittenAsTheAPIWantsThem(t *testing.T) {
 }
 
 func TestProblemsAreMatched(t *testing.T) {
-	c := cluster(t, client.Config{}, perSecond("api", 1, 1))
+	c := clientOfNode(t, client.Config{}, perSecond("api", 1, 1))
 	err := c.Limiter("apo").Take(t.Context(), key("u"), 0).Err
 	expect.Equal(t, "problem", problemIn(err), client.Problem{
 		Addr: "http://n1", Status: 404, Type: "urn:jatah:problem:unknown-limit", Title: "Not Found", Field: "limit",

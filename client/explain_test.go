@@ -9,7 +9,7 @@ import (
 
 func TestExplain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := cluster(t, client.Config{}, perMinute("api", 1, 10))
+		c := clientOfNode(t, client.Config{}, perMinute("api", 1, 10))
 		key := client.Key{"org", "a&b"}
 		wantAllowed(t, "Take", c.Limiter("api").Take(t.Context(), key, 10), 0)
 		all, err := c.Explain(t.Context(), key, "")

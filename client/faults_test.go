@@ -76,7 +76,7 @@ func TestADenialWithoutEndIsNotReadToItsEnd(t *testing.T) {
 				time.Sleep(10 * time.Second)
 			}
 		}))
-		c, _ := paced(l, client.TransportConfig{})
+		c := paced(t, l, client.TransportConfig{})
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
 		status, err := get(ctx, t, c, "http://one/")
@@ -96,18 +96,10 @@ func (i *idle) CloseIdleConnections() { i.closed++ }
 
 func TestIdleConnectionsOfTheBaseAreClosed(t *testing.T) {
 	base := &idle{}
-	tr, err := client.NewTransport(base, client.TransportConfig{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	(&http.Client{Transport: tr}).CloseIdleConnections()
-	if base.closed != 1 {
-		t.Errorf("closed %d times", base.closed)
-	}
-	if tr, err = client.NewTransport(struct{ http.RoundTripper }{base}, client.TransportConfig{}); err != nil {
-		t.Fatal(err)
-	}
-	tr.CloseIdleConnections() // the base cannot: nothing happens
+	paced(t, base, client.TransportConfig{}).CloseIdleConnections()
+	expect.Equal(t, "calls of the base", base.closed, 1)
+	plain := paced(t, struct{ http.RoundTripper }{base}, client.TransportConfig{})
+	plain.CloseIdleConnections() // the base cannot: nothing happens
 }
 
 // An invalid take does not affect the others in its request.
@@ -169,7 +161,7 @@ func TestAPasswordIsNotShown(t *testing.T) {
 	}}
 	l.serve("n1", &script{steps: statuses})
 	for _, host := range []string{"n1", "nobody"} {
-		c := l.client(client.Config{Retry: client.Retry{Attempts: 1}}, "http://me:s3cret@"+host)
+		c := l.client(client.Config{Retry: once}, "http://me:s3cret@"+host)
 		err := c.Limiter("api").Take(t.Context(), key("a"), 1).Err
 		wantError(t, host, err, cmpopts.AnyError, "me:xxxxx@"+host)
 		wantHidden(t, err, "s3cret")

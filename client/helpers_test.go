@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -26,16 +27,15 @@ import (
 // network connects clients to named hosts in memory, so that tests with waits run in synctest bubbles.
 type network struct {
 	t     testing.TB
-	http  *http.Client
+	pool  *http.Transport
 	mu    sync.Mutex
 	hosts map[string]*testhttp.Listener
 }
 
 func newNetwork(t testing.TB) *network {
 	l := &network{t: t, hosts: make(map[string]*testhttp.Listener)}
-	pool := &http.Transport{DialContext: l.dial, MaxIdleConnsPerHost: 100}
-	l.http = &http.Client{Transport: pool}
-	t.Cleanup(pool.CloseIdleConnections)
+	l.pool = &http.Transport{DialContext: l.dial, MaxIdleConnsPerHost: 100}
+	t.Cleanup(l.pool.CloseIdleConnections)
 	return l
 }
 
@@ -80,15 +80,63 @@ func (l *network) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 // client returns a client for hosts of the network. It always starts with the first host.
 func (l *network) client(cfg client.Config, hosts ...string) *client.Client {
 	l.t.Helper()
-	cfg.HTTP, cfg.Addrs = l.http, hosts
-	c, err := client.New(cfg)
-	for err == nil && client.Current(c) != 0 {
-		c, err = client.New(cfg)
+	cfg.HTTP, cfg.Addrs = &http.Client{Transport: l}, hosts
+	for { // a new client picks a host at random
+		if c := newClient(l.t, cfg); len(hosts) == 1 || currentHost(c) == hosts[0] {
+			return c
+		}
 	}
+}
+
+// probe is the context key of a request that only reports its host.
+type probe struct{}
+
+func (l *network) RoundTrip(r *http.Request) (*http.Response, error) {
+	if host, ok := r.Context().Value(probe{}).(*string); ok {
+		*host = r.URL.Host
+		return direct(yes).RoundTrip(r)
+	}
+	return l.pool.RoundTrip(r)
+}
+
+// currentHost returns the host that a client of a network asks first. No handler sees a request.
+func currentHost(c *client.Client) (host string) {
+	_ = c.Ready(context.WithValue(context.Background(), probe{}, &host))
+	return host
+}
+
+// direct is a transport that calls a handler, without a connection.
+type direct http.HandlerFunc
+
+func (h direct) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	h(w, r)
+	return w.Result(), nil
+}
+
+func newClient(t testing.TB, cfg client.Config) *client.Client {
+	t.Helper()
+	c, err := client.New(cfg)
 	if err != nil {
-		l.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return c
+}
+
+// once disables retries.
+var once = client.Retry{Attempts: 1}
+
+// clientOver returns a client that sends each request once, over a transport.
+func clientOver(t testing.TB, transport http.RoundTripper) *client.Client {
+	web := &http.Client{Transport: transport}
+	return newClient(t, client.Config{Addrs: []string{"https://n1"}, HTTP: web, Retry: once})
+}
+
+// clientOf returns a client of the host n1, which h serves.
+func clientOf(t testing.TB, cfg client.Config, h http.Handler) *client.Client {
+	hosts := newNetwork(t)
+	hosts.serve("n1", h)
+	return hosts.client(cfg, "n1")
 }
 
 // node is a real node, alone.
@@ -103,11 +151,9 @@ func api(n *jatah.Node) http.Handler {
 	})
 }
 
-// cluster is a client of a real node.
-func cluster(t testing.TB, cfg client.Config, limits ...jatah.Limit) *client.Client {
-	l := newNetwork(t)
-	l.serve("n1", api(node(t, limits...)))
-	return l.client(cfg, "n1")
+// clientOfNode returns a client of a real node.
+func clientOfNode(t testing.TB, cfg client.Config, limits ...jatah.Limit) *client.Client {
+	return clientOf(t, cfg, api(node(t, limits...)))
 }
 
 // script answers each request with its next step, and repeats the last step. It records the requests.
@@ -254,12 +300,5 @@ func wantDenied(t *testing.T, what string, d client.Decision) {
 	t.Helper()
 	if d.OK || d.Err != nil {
 		t.Errorf("%s: got %+v, want a denial", what, d)
-	}
-}
-
-func wantBetween[T ~int | ~int64](t *testing.T, what string, got, least, most T) {
-	t.Helper()
-	if got < least || got > most {
-		t.Errorf("%s = %v, want %v to %v", what, got, least, most)
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 func TestKeysYieldsAllPagesWithExactKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := cluster(t, client.Config{}, perMinute("api", 1, 10))
+		c := clientOfNode(t, client.Config{}, perMinute("api", 1, 10))
 		want := []client.Key{{"org", "\xff"}, {"a"}, {"b\xfe"}}
 		for _, key := range want {
 			wantAllowed(t, key, c.Limiter("api").Take(t.Context(), key, 3), 7)

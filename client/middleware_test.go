@@ -57,10 +57,6 @@ func TestMiddlewareFailsClosedWithoutSockets(t *testing.T) {
 		pool := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
 			return nil, &net.OpError{Op: "dial", Err: errno}
 		}}
-		c, err := client.New(client.Config{Addrs: []string{"a:1"}, HTTP: &http.Client{Transport: pool}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		expect.Equal(t, "status after "+errno.Error(), failingOpen(t, c)(), want)
+		expect.Equal(t, "status after "+errno.Error(), failingOpen(t, clientOver(t, pool))(), want)
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 func TestAListedOverrideCanBeSetAgainAndRemoved(t *testing.T) {
-	c := cluster(t, client.Config{}, perMinute("api", 10, 10))
+	c := clientOfNode(t, client.Config{}, perMinute("api", 10, 10))
 	for _, o := range []client.Override{
 		{Key: "acme"}, {Key: key("acme", "bob")}, {Prefix: "acme"}, {Prefix: key("acme")},
 	} {
@@ -37,7 +37,7 @@ func TestAListedOverrideCanBeSetAgainAndRemoved(t *testing.T) {
 }
 
 func TestAnOldETagChangesNoLimit(t *testing.T) {
-	c := cluster(t, client.Config{})
+	c := clientOfNode(t, client.Config{})
 	if err := c.Publish(t.Context(), client.Limit{Name: "api", Rate: "1/s"}); err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ func wantUse(t *testing.T, c *client.Client, spent, held int64) {
 
 func TestAReservationIsSettledOnceAlsoByItsID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := cluster(t, client.Config{}, budget)
+		c := clientOfNode(t, client.Config{}, budget)
 		ctx, key := t.Context(), client.Key{"u1"}
 		r, d := c.Limiter("budget").Reserve(ctx, key, 400, time.Minute)
 		wantAllowed(t, "Reserve", d, 600)
@@ -89,7 +89,7 @@ func TestACommitTriesAllNodesForABoundedTime(t *testing.T) {
 		began := time.Now()
 		err := l.client(client.Config{}, "n1", "n2").Reservation("id").Commit(t.Context(), 1).Err
 		wantError(t, "Commit", err, client.ErrUnavailable)
-		wantBetween(t, "time to fail", time.Since(began), 9*time.Second, 10*time.Second)
+		expect.InRange(t, "time to fail", time.Since(began), 9*time.Second, 10*time.Second)
 		if len(nodes[0].requests()) < 3 || len(nodes[1].requests()) < 3 {
 			t.Errorf("the nodes got %d and %d tries", len(nodes[0].requests()), len(nodes[1].requests()))
 		}

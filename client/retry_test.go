@@ -25,7 +25,7 @@ func pausesOf(t *testing.T, got []seen, want ...[2]time.Duration) {
 		t.Fatalf("%d tries, want %d", len(got), len(want)+1)
 	}
 	for i, w := range want {
-		wantBetween(t, fmt.Sprint("pause ", i), got[i+1].at.Sub(got[i].at), w[0], w[1])
+		expect.InRange(t, fmt.Sprint("pause ", i), got[i+1].at.Sub(got[i].at), w[0], w[1])
 	}
 }
 
@@ -72,11 +72,9 @@ func TestRejectedCallsAreRetried(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newNetwork(t)
 				s := &script{steps: c.steps}
-				l.serve("n1", s)
 				cfg := client.Config{Timeout: 10 * time.Second, Retry: c.retry}
-				wantError(t, "Take", take1(keyed(t.Context()), l.client(cfg, "n1")).Err, c.fails)
+				wantError(t, "Take", take1(keyed(t.Context()), clientOf(t, cfg, s)).Err, c.fails)
 				got := s.requests()
 				pausesOf(t, got, c.want...)
 				for _, r := range got {
@@ -227,11 +225,9 @@ func TestANodeThatHangsIsLeft(t *testing.T) {
 
 func TestTimeoutBoundsTheWholeCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newNetwork(t)
 		s := scripted(unresponsive)
-		l.serve("n1", s)
 		begin := time.Now()
-		err := take1(keyed(t.Context()), l.client(client.Config{}, "n1")).Err
+		err := take1(keyed(t.Context()), clientOf(t, client.Config{}, s)).Err
 		if took, n := time.Since(begin), len(s.requests()); took != time.Second || n != 2 {
 			t.Errorf("got %d attempts in %v (%v), want 2 in 1s", n, took, err)
 		}
@@ -252,20 +248,16 @@ func TestANodeThatStallsASharedRequestIsLeft(t *testing.T) {
 			go take1(t.Context(), c)
 		}
 		time.Sleep(2 * time.Second)
-		if got := client.Current(c); got != 1 {
-			t.Errorf("got node %d, want 1", got)
-		}
+		expect.Equal(t, "current host", currentHost(c), "n2")
 	})
 }
 
 func TestWhatCannotBeInTimeFailsAtOnce(t *testing.T) {
 	for _, retryAfter := range []string{"2", "1"} {
 		synctest.Test(t, func(t *testing.T) {
-			l := newNetwork(t)
 			s := scripted(says(503, "", "Retry-After", retryAfter), yes)
-			l.serve("n1", s)
 			retry := client.Retry{Base: time.Minute, Max: time.Minute}
-			c := l.client(client.Config{Timeout: time.Minute, Retry: retry}, "n1")
+			c := clientOf(t, client.Config{Timeout: time.Minute, Retry: retry}, s)
 			ctx, cancel := context.WithTimeout(t.Context(), 1500*ms)
 			defer cancel()
 			begin := time.Now()
@@ -273,7 +265,7 @@ func TestWhatCannotBeInTimeFailsAtOnce(t *testing.T) {
 			took := time.Since(begin)
 			if retryAfter == "1" { // the backoff gives way
 				wantError(t, "a wait that fits", err, nil)
-				wantBetween(t, "the wait", took, time.Second, 1250*ms)
+				expect.InRange(t, "the wait", took, time.Second, 1250*ms)
 				return
 			}
 			wantError(t, "a wait beyond the deadline", err, client.ErrDeadline)
@@ -285,9 +277,7 @@ func TestWhatCannotBeInTimeFailsAtOnce(t *testing.T) {
 
 func TestAContextThatEndsEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newNetwork(t)
-		l.serve("n1", scripted(says(503, "", "Retry-After", "30")))
-		c := l.client(client.Config{Timeout: time.Minute}, "n1")
+		c := clientOf(t, client.Config{Timeout: time.Minute}, scripted(says(503, "", "Retry-After", "30")))
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
 		begin := time.Now()
@@ -301,13 +291,11 @@ func TestAContextThatEndsEndsTheWait(t *testing.T) {
 
 func TestNothingIsSentWhenTheContextHasEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newNetwork(t)
 		s := scripted(yes)
-		l.serve("n1", s)
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		for _, cfg := range []client.Config{{}, {MaxBatch: 9}} {
-			err := take1(ended, l.client(cfg, "n1")).Err
+			err := take1(ended, clientOf(t, cfg, s)).Err
 			wantError(t, cfg, err, context.Canceled)
 			expect.Equal(t, "uncertain", errors.Is(err, client.ErrUncertain), false)
 			expect.Equal(t, "requests", s.requests(), nil)
@@ -328,9 +316,7 @@ func TestARetryThatFindsItDoneIsNoError(t *testing.T) {
 			"delete": {"unknown-limit", func(c *client.Client) error { return c.Unpublish(t.Context(), "x") }},
 			"forget": {"unknown-node", func(c *client.Client) error { return c.Forget(t.Context(), "x") }},
 		} {
-			l := newNetwork(t)
-			l.serve("n1", scripted(cut, problem(404, c.slug), problem(404, c.slug)))
-			cl := l.client(client.Config{}, "n1")
+			cl := clientOf(t, client.Config{}, scripted(cut, problem(404, c.slug), problem(404, c.slug)))
 			wantError(t, name+" after a lost answer", c.call(cl), nil)
 			wantError(t, name+" of what was never there", c.call(cl), errProblem)
 		}
@@ -351,29 +337,35 @@ func TestReadyIfAnyNodeIs(t *testing.T) {
 }
 
 func TestBackoffStaysInItsBounds(t *testing.T) {
-	for _, r := range []client.Retry{
-		{}, {Base: 1, Max: 1}, {Base: time.Hour},
-		{Base: 3, Max: math.MaxInt64}, {Base: 10, Max: 3},
-	} {
-		base := int64(max(r.Base, 0))
-		if base == 0 {
-			base = int64(50 * ms)
-		}
-		for n := range 80 {
-			d, most := client.Backoff(r, n)
-			whole := most
-			if f := float64(base) * math.Pow(2, float64(n)); f < float64(most) {
-				whole = int64(f)
+	for _, r := range []client.Retry{{Base: 1, Max: 1}, {Base: 3, Max: time.Hour}, {Base: 10, Max: 3}} {
+		synctest.Test(t, func(t *testing.T) {
+			r.Attempts = 80 // more doublings than an int64 holds
+			s := scripted(says(503, ""))
+			take1(t.Context(), clientOf(t, client.Config{Timeout: 100 * time.Hour, Retry: r}, s))
+			var want [][2]time.Duration
+			for most := min(r.Base, r.Max); len(want) < r.Attempts-1; most = min(2*most, r.Max) {
+				want = append(want, [2]time.Duration{0, most})
 			}
-			if d < 0 || d > whole {
-				t.Errorf("%+v: pause %d is %d, want 0 to %d", r, n, d, whole)
-			}
-		}
+			pausesOf(t, s.requests(), want...)
+		})
 	}
 }
 
+// readRetryAfter returns the wait that a Client reads in a 503 with these headers, and whether a Transport pauses.
+func readRetryAfter(t *testing.T, value, date string) (wait time.Duration, pauses bool) {
+	synctest.Test(t, func(t *testing.T) {
+		busy := direct(says(503, "", "Retry-After", value, "Date", date))
+		wait = problemIn(take1(t.Context(), clientOver(t, busy)).Err).RetryAfter
+		web, began := paced(t, busy, client.TransportConfig{Retry: once}), time.Now()
+		wantGet(t, web, "http://one/", 503)
+		_, err := get(t.Context(), t, web, "http://one/")
+		pauses = errors.Is(err, client.ErrPaused) || time.Since(began) > 0
+	})
+	return wait, pauses
+}
+
 func TestRetryAfter(t *testing.T) {
-	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+	now := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // the start of a bubble
 	for _, c := range []struct {
 		value, date string
 		want        time.Duration
@@ -390,7 +382,7 @@ func TestRetryAfter(t *testing.T) {
 			5 * time.Second, true},
 		{now.Add(5 * time.Second).Format(http.TimeFormat), "yesterday", 5 * time.Second, true},
 	} {
-		d, ok := client.RetryAfter(http.Header{"Retry-After": {c.value}, "Date": {c.date}}, now)
+		d, ok := readRetryAfter(t, c.value, c.date)
 		if d != c.want || ok != c.ok {
 			t.Errorf("%q at %q: %v, %v; want %v, %v", c.value, c.date, d, ok, c.want, c.ok)
 		}
@@ -401,7 +393,7 @@ func FuzzRetryAfter(f *testing.F) {
 	f.Add("1", "")
 	f.Add("Sun, 01 Mar 2026 12:00:00 GMT", "Sun, 01 Mar 2026 11:00:00 GMT")
 	f.Fuzz(func(t *testing.T, value, date string) {
-		d, ok := client.RetryAfter(http.Header{"Retry-After": {value}, "Date": {date}}, time.Unix(0, 0))
+		d, ok := readRetryAfter(t, value, date)
 		if stray := d > 0 && !ok; d < 0 || stray {
 			t.Errorf("got %v, %v, want 0 or a valid positive wait", d, ok)
 		}

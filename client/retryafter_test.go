@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // A bubble starts on 1 January 2000, at the Unix time 946684800.
@@ -45,15 +46,13 @@ func TestTheTransportWaitsAsRealRemotesAsk(t *testing.T) {
 					}
 					w.WriteHeader(c.status)
 				}
-				l := newNetwork(t)
-				l.serve("one", scripted(refuse, yes))
-				web, _ := paced(l, client.TransportConfig{})
+				web := paced(t, serving(t, scripted(refuse, yes)), client.TransportConfig{})
 				began, want := time.Now(), 200
 				if c.wait == 0 {
 					want = c.status
 				}
 				wantGet(t, web, "http://one/", want)
-				wantBetween(t, "the wait", time.Since(began), c.wait, c.wait+101*ms)
+				expect.InRange(t, "the wait", time.Since(began), c.wait, c.wait+101*ms)
 			})
 		})
 	}

@@ -69,7 +69,7 @@ func TestATokenFromAFileIsReplacedWithoutAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, d := newNetwork(t), &door{}
 		l.serve("n1", d)
-		c := l.client(client.Config{TokenFile: path, Retry: client.Retry{Attempts: 1}}, "n1")
+		c := l.client(client.Config{TokenFile: path, Retry: once}, "n1")
 		take := func() error { return take1(t.Context(), c).Err }
 		d.change("first")
 		if err := take(); err != nil {
@@ -127,13 +127,8 @@ func TestATokenGoesNowhereElse(t *testing.T) {
 	} {
 		d.change("secret")
 		to = target
-		c, err := client.New(client.Config{
-			Addrs: []string{first.URL}, Token: "secret", Retry: client.Retry{Attempts: 1},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		err = take1(t.Context(), c).Err
+		c := newClient(t, client.Config{Addrs: []string{first.URL}, Token: "secret", Retry: once})
+		err := take1(t.Context(), c).Err
 		if len(d.heard) != want || (err == nil) != (want == 1) {
 			t.Errorf("to %s: %v, heard %q", target, err, d.heard)
 		}
@@ -168,19 +163,9 @@ func TestAClientTrustsTheAuthorityItIsGiven(t *testing.T) {
 	srv.StartTLS()
 	defer srv.Close()
 	ca := tokenFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: srv.Certificate().Raw})))
-	c, err := client.New(client.Config{
-		Addrs: []string{srv.URL}, Token: "secret", CAFile: ca, Retry: client.Retry{Attempts: 1},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := take1(t.Context(), c).Err; err != nil {
-		t.Error(err)
-	}
-	c, err = client.New(client.Config{Addrs: []string{srv.URL}, Token: "secret", Retry: client.Retry{Attempts: 1}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := newClient(t, client.Config{Addrs: []string{srv.URL}, Token: "secret", CAFile: ca, Retry: once})
+	wantError(t, "with the authority", take1(t.Context(), c).Err, nil)
+	c = newClient(t, client.Config{Addrs: []string{srv.URL}, Token: "secret", Retry: once})
 	var unknown *tls.CertificateVerificationError
 	if err := take1(t.Context(), c).Err; !errors.As(err, &unknown) || len(d.heard) != 1 {
 		t.Errorf("without it: %v, heard %q", err, d.heard)
@@ -215,12 +200,7 @@ func TestWhoIsNotLetInHasDoneNothing(t *testing.T) {
 			httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{})
 			return nil, alertError(t, alert)
 		})
-		c, err := client.New(client.Config{
-			Addrs: []string{"https://n1"}, HTTP: &http.Client{Transport: fails}, Retry: client.Retry{Attempts: 1},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := clientOver(t, fails)
 		if err := take1(t.Context(), c).Err; err == nil || errors.Is(err, client.ErrUncertain) != uncertain {
 			t.Errorf("%v: got %v, want an error with uncertain %v", alert, err, uncertain)
 		}

@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -19,14 +18,21 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
-// paced is an http.Client over a Transport on a network.
-func paced(l *network, cfg client.TransportConfig) (*http.Client, *client.Transport) {
-	l.t.Helper()
-	tr, err := client.NewTransport(l.http.Transport, cfg)
+// paced returns an http.Client with a Transport over base.
+func paced(t *testing.T, base http.RoundTripper, cfg client.TransportConfig) *http.Client {
+	t.Helper()
+	tr, err := client.NewTransport(base, cfg)
 	if err != nil {
-		l.t.Fatal(err)
+		t.Fatal(err)
 	}
-	return &http.Client{Transport: tr}, tr
+	return &http.Client{Transport: tr}
+}
+
+// serving returns a network on which h serves the host "one".
+func serving(t *testing.T, h http.Handler) *network {
+	hosts := newNetwork(t)
+	hosts.serve("one", h)
+	return hosts
 }
 
 func get(ctx context.Context, t *testing.T, c *http.Client, url string) (int, error) {
@@ -57,54 +63,34 @@ func waitFor(l *jatah.Limiter) waiter {
 }
 
 func TestRequestsArePacedByALimit(t *testing.T) {
-	limit := perSecond("out", 2, 1)
-	for name, newWaiter := range map[string]func(*testing.T) waiter{
-		"of a node that is embedded": func(t *testing.T) waiter {
-			l, ok := node(t, limit).Lookup("out")
-			if !ok {
-				t.Fatal("no limit")
-			}
-			return waitFor(l)
-		},
-		"of a cluster": func(t *testing.T) waiter {
-			l := cluster(t, client.Config{}, limit).Limiter("out")
-			return func(r *http.Request, host string) error { return l.Wait(r.Context(), key(host), 1).Err }
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				l := newNetwork(t)
-				one, two := scripted(yes), scripted(yes)
-				l.serve("one", one)
-				l.serve("two", two)
-				c, _ := paced(l, client.TransportConfig{Wait: newWaiter(t)})
-				var wg sync.WaitGroup
-				for _, url := range []string{"http://one/a", "http://ONE/b", "http://one/c", "http://two/"} {
-					wg.Go(func() { wantGet(t, c, url, 200) })
-				}
-				wg.Wait()
-				pausesOf(t, one.requests(), [2]time.Duration{500 * ms, 800 * ms}, [2]time.Duration{450 * ms, 900 * ms})
-				if len(two.requests()) != 1 {
-					t.Error("another host was not asked")
-				}
-				ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
-				defer cancel()
-				begin := time.Now()
-				_, err := get(ctx, t, c, "http://one/")
-				if !errors.Is(err, client.ErrDeadline) && !errors.Is(err, jatah.ErrDeadline) {
-					t.Errorf("got %v, want ErrDeadline", err)
-				}
-				expect.Equal(t, "time to fail", time.Since(begin), 0)
-			})
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		out, _ := node(t, perSecond("out", 2, 1)).Lookup("out")
+		l := newNetwork(t)
+		one, two := scripted(yes), scripted(yes)
+		l.serve("one", one)
+		l.serve("two", two)
+		c := paced(t, l, client.TransportConfig{Wait: waitFor(out)})
+		var wg sync.WaitGroup
+		for _, url := range []string{"http://one/a", "http://ONE/b", "http://one/c", "http://two/"} {
+			wg.Go(func() { wantGet(t, c, url, 200) })
+		}
+		wg.Wait()
+		pausesOf(t, one.requests(), [2]time.Duration{500 * ms, 800 * ms}, [2]time.Duration{450 * ms, 900 * ms})
+		if len(two.requests()) != 1 {
+			t.Error("another host was not asked")
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
+		defer cancel()
+		begin := time.Now()
+		_, err := get(ctx, t, c, "http://one/")
+		wantError(t, "a short deadline", err, jatah.ErrDeadline)
+		expect.Equal(t, "time to fail", time.Since(begin), 0)
+	})
 }
 
 func TestWaitGetsTheRequestAndItsKey(t *testing.T) {
 	var got []string
-	l := newNetwork(t)
-	l.serve("one", scripted(yes))
-	c, _ := paced(l, client.TransportConfig{
+	c := paced(t, serving(t, scripted(yes)), client.TransportConfig{
 		Wait: func(r *http.Request, key string) error {
 			cost := len(r.URL.Path)
 			got = append(got, fmt.Sprint(key, " ", cost))
@@ -123,51 +109,36 @@ func TestWaitGetsTheRequestAndItsKey(t *testing.T) {
 
 // A denial pauses all requests to its host, and no others.
 func TestADenialPausesTheHost(t *testing.T) {
-	date := func(d time.Duration) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) {
-			says(429, "", "Retry-After", time.Now().Add(d).UTC().Format(http.TimeFormat))(w, r)
-		}
-	}
-	for name, denial := range map[string]http.HandlerFunc{
-		"429 and seconds": says(429, "slow down", "Retry-After", "30"),
-		"503 and seconds": says(503, "slow down", "Retry-After", "30"),
-		"a date":          date(30 * time.Second),
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				l := newNetwork(t)
-				one, two := scripted(denial, yes), scripted(yes)
-				l.serve("one", one)
-				l.serve("two", two)
-				c, tr := paced(l, client.TransportConfig{})
-				begin := time.Now()
-				var wg sync.WaitGroup
-				for i := range 5 {
-					wg.Go(func() {
-						time.Sleep(time.Duration(i) * time.Second)
-						wantGet(t, c, "http://one/", 200)
-						wantBetween(t, "the pause", time.Since(begin), 30*time.Second, 30200*ms)
-					})
-				}
-				time.Sleep(2500 * ms)
-				wantGet(t, c, "http://two/", 200)
-				expect.Equal(t, "paused keys", client.Paused(tr), 1)
-				late, cancel := context.WithTimeout(t.Context(), 27*time.Second)
-				defer cancel()
-				_, err := get(late, t, c, "http://one/")
-				wantError(t, "a deadline within the pause", err, client.ErrDeadline, `paused "one"`)
-				expect.Equal(t, "time after two calls that must not wait", time.Since(begin), 2500*ms)
-				gone, cancel := context.WithCancel(t.Context())
-				time.AfterFunc(time.Second, cancel)
-				_, err = get(gone, t, c, "http://one/")
-				wantError(t, "a cancelled request", err, context.Canceled)
-				expect.Equal(t, "time after the cancellation", time.Since(begin), 3500*ms)
-				wg.Wait()
-				expect.Equal(t, "requests", len(one.requests()), 1+5)
-				expect.Equal(t, "paused keys at the end", client.Paused(tr), 0)
+	synctest.Test(t, func(t *testing.T) {
+		l := newNetwork(t)
+		one, two := scripted(says(429, "slow down", "Retry-After", "30"), yes), scripted(yes)
+		l.serve("one", one)
+		l.serve("two", two)
+		c := paced(t, l, client.TransportConfig{})
+		begin := time.Now()
+		var wg sync.WaitGroup
+		for i := range 5 {
+			wg.Go(func() {
+				time.Sleep(time.Duration(i) * time.Second)
+				wantGet(t, c, "http://one/", 200)
+				expect.InRange(t, "the pause", time.Since(begin), 30*time.Second, 30200*ms)
 			})
-		})
-	}
+		}
+		time.Sleep(2500 * ms)
+		wantGet(t, c, "http://two/", 200)
+		late, cancel := context.WithTimeout(t.Context(), 27*time.Second)
+		defer cancel()
+		_, err := get(late, t, c, "http://one/")
+		wantError(t, "a deadline within the pause", err, client.ErrDeadline, `paused "one"`)
+		expect.Equal(t, "time after two calls that must not wait", time.Since(begin), 2500*ms)
+		gone, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second, cancel)
+		_, err = get(gone, t, c, "http://one/")
+		wantError(t, "a cancelled request", err, context.Canceled)
+		expect.Equal(t, "time after the cancellation", time.Since(begin), 3500*ms)
+		wg.Wait()
+		expect.Equal(t, "requests", len(one.requests()), 1+5)
+	})
 }
 
 // Requests whose turns come during a pause must not leave together at its end.
@@ -175,10 +146,8 @@ func TestTheLimitHoldsAfterAPause(t *testing.T) {
 	for _, seconds := range []string{"2", "10", "60"} { // the requests need 20 s without a pause
 		synctest.Test(t, func(t *testing.T) {
 			out, _ := node(t, perSecond("out", 2, 1)).Lookup("out")
-			l := newNetwork(t)
 			s := scripted(yes, yes, says(429, "", "Retry-After", seconds), yes)
-			l.serve("one", s)
-			c, _ := paced(l, client.TransportConfig{Wait: waitFor(out)})
+			c := paced(t, serving(t, s), client.TransportConfig{Wait: waitFor(out)})
 			var wg sync.WaitGroup
 			for range 40 {
 				wg.Go(func() { wantGet(t, c, "http://one/", 200) })
@@ -222,10 +191,8 @@ func TestWhatCanBeSentAgainIsSentAgain(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newNetwork(t)
 				s := &script{steps: c.steps}
-				l.serve("one", s)
-				hc, _ := paced(l, client.TransportConfig{})
+				hc := paced(t, serving(t, s), client.TransportConfig{})
 				r, err := http.NewRequestWithContext(t.Context(), c.method, "http://one/x", c.body)
 				if err != nil {
 					t.Fatal(err)
@@ -251,7 +218,7 @@ func TestWhatCanBeSentAgainIsSentAgain(t *testing.T) {
 						expect.Equal(t, fmt.Sprint("body of attempt ", i), r.body, "text")
 					}
 					if i > 0 {
-						wantBetween(t, "the pause", r.at.Sub(got[i-1].at), time.Second, time.Minute)
+						expect.InRange(t, "the pause", r.at.Sub(got[i-1].at), time.Second, time.Minute)
 					}
 				}
 			})
@@ -261,10 +228,8 @@ func TestWhatCanBeSentAgainIsSentAgain(t *testing.T) {
 
 func TestALongPauseFailsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newNetwork(t)
 		s := scripted(says(429, "", "Retry-After", "99999999999999999999"), yes)
-		l.serve("one", s)
-		c, _ := paced(l, client.TransportConfig{})
+		c := paced(t, serving(t, s), client.TransportConfig{})
 		wantGet(t, c, "http://one/", 429)
 		_, err := get(t.Context(), t, c, "http://one/")
 		wantError(t, "in the pause", err, client.ErrPaused)
@@ -279,12 +244,10 @@ func TestPausesGrow(t *testing.T) {
 	var longest time.Duration
 	for range 40 { // pauses are random
 		synctest.Test(t, func(t *testing.T) {
-			l := newNetwork(t)
 			no := says(429, "")
 			s := scripted(no, no, no, no, no, yes, no, yes)
-			l.serve("one", s)
 			retry := client.Retry{Attempts: 9, Base: time.Second, Max: 6 * time.Second}
-			c, _ := paced(l, client.TransportConfig{Retry: retry})
+			c := paced(t, serving(t, s), client.TransportConfig{Retry: retry})
 			for range 2 {
 				wantGet(t, c, "http://one/", 200)
 			}
@@ -303,14 +266,12 @@ func TestPausesGrow(t *testing.T) {
 // Concurrent denials raise the backoff only once.
 func TestDenialsTogetherAreOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newNetwork(t)
 		no := func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(10 * ms)
 			says(429, "")(w, r)
 		}
 		s := scripted(no, no, no, no, no, no, no, no, no, no, yes)
-		l.serve("one", s)
-		c, _ := paced(l, client.TransportConfig{
+		c := paced(t, serving(t, s), client.TransportConfig{
 			Retry: client.Retry{Base: time.Second, Max: time.Hour},
 		})
 		begin := time.Now()
@@ -319,33 +280,27 @@ func TestDenialsTogetherAreOne(t *testing.T) {
 			wg.Go(func() { wantGet(t, c, "http://one/", 200) })
 		}
 		wg.Wait()
-		wantBetween(t, "time for all", time.Since(begin), 0, 2011*ms)
+		expect.InRange(t, "time for all", time.Since(begin), 0, 2011*ms)
 	})
 }
 
 func TestTheMemoryForPausesIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newNetwork(t)
-		s := scripted(says(429, "", "Retry-After", "60"))
-		l.serve("one", s)
-		c, tr := paced(l, client.TransportConfig{
-			Key: func(r *http.Request) string { return r.URL.Path }, Retry: client.Retry{Attempts: 1},
-		})
-		client.SetMaxPaused(tr, 8)
-		for i := range 40 {
-			get(t.Context(), t, c, fmt.Sprintf("http://one/%d", i))
-			wantBetween(t, "paused keys", client.Paused(tr), 0, 8)
+		const bound = 4096
+		c := paced(t, direct(says(429, "", "Retry-After", "36000")), client.TransportConfig{Retry: once})
+		for i := range bound + 1 {
+			wantGet(t, c, fmt.Sprint("http://host", i), 429)
 			time.Sleep(time.Second)
 		}
-		expect.Equal(t, "requests", len(s.requests()), 40)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		if _, err := get(ctx, t, c, "http://one/39"); !errors.Is(err, client.ErrDeadline) {
-			t.Errorf("the last is not paused: %v", err)
+		for _, i := range []int{1, bound} {
+			_, err := get(t.Context(), t, c, fmt.Sprint("http://host", i))
+			wantError(t, fmt.Sprint("host ", i), err, client.ErrPaused)
 		}
-		time.Sleep(time.Hour)
-		get(t.Context(), t, c, "http://one/new")
-		expect.Equal(t, "paused keys an hour later", client.Paused(tr), 1)
+		wantGet(t, c, "http://host0", 429) // its pause would have ended first, so it was evicted
+		time.Sleep(11 * time.Hour)
+		wantGet(t, c, "http://new", 429) // evicts the expired pauses
+		_, err := get(t.Context(), t, c, "http://new")
+		wantError(t, "a new host", err, client.ErrPaused)
 	})
 }
 
@@ -362,9 +317,7 @@ func TestBodiesAreClosed(t *testing.T) {
 			"not there": {nil, "http://nowhere/", testhttp.ErrRefused},
 			"answered":  {nil, "http://one/", nil},
 		} {
-			l := newNetwork(t)
-			l.serve("one", scripted(yes))
-			_, tr := paced(l, client.TransportConfig{Wait: c.limit})
+			tr := paced(t, serving(t, scripted(yes)), client.TransportConfig{Wait: c.limit}).Transport
 			body := &closer{Reader: strings.NewReader("text")}
 			r, err := http.NewRequestWithContext(t.Context(), "POST", c.url, body)
 			if err != nil {

@@ -19,7 +19,7 @@ import (
 
 func TestWaitFailsAtOnceWhenItCannotSucceed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		api := cluster(t, client.Config{}, perSecond("api", 1, 10)).Limiter("api")
+		api := clientOfNode(t, client.Config{}, perSecond("api", 1, 10)).Limiter("api")
 		begin := time.Now()
 		if d := api.Wait(t.Context(), key("u"), 11); !errors.Is(d.Err, client.ErrImpossible) || d.Reason == "" {
 			t.Errorf("got %+v, want ErrImpossible with a reason", d)
@@ -42,12 +42,10 @@ func TestWaitFailsAtOnceWhenItCannotSucceed(t *testing.T) {
 // A fallback's denial names no wait. It ends when the owner answers.
 func TestWaitOutlastsAFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newNetwork(t)
 		const body = `{"allowed":false,"limit":"api","key":"u1","cost":1,"remaining":0,"retry_after_ms":null,` +
 			`"reset_after_ms":null,"mode":"auto","source":"deny"}`
 		s := scripted(says(429, body), says(429, body), denied("700"), yes)
-		l.serve("n1", s)
-		wantAllowed(t, "Wait", l.client(client.Config{}, "n1").Limiter("api").Wait(keyed(t.Context()), key("u1"), 1), 19)
+		wantAllowed(t, "Wait", clientOf(t, client.Config{}, s).Limiter("api").Wait(keyed(t.Context()), key("u1"), 1), 19)
 		got := s.requests()
 		pausesOf(t, got, [2]time.Duration{0, 50 * ms}, [2]time.Duration{0, 100 * ms},
 			[2]time.Duration{700 * ms, 900 * ms})
@@ -60,7 +58,7 @@ func TestWaitOutlastsAFallback(t *testing.T) {
 // All waiters of a key pass at exactly its rate.
 func TestManyWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		api := cluster(t, client.Config{MaxBatch: 20}, perSecond("api", 10, 1)).Limiter("api")
+		api := clientOfNode(t, client.Config{MaxBatch: 20}, perSecond("api", 10, 1)).Limiter("api")
 		begin := time.Now()
 		var wg sync.WaitGroup
 		for range 30 {
@@ -100,13 +98,13 @@ func TestWaitersWithDeadlinesKeepTheRateUnderOverload(t *testing.T) {
 		}
 		wg.Wait()
 		time.Sleep(time.Second) // for the handlers of abandoned requests
-		wantBetween(t, "calls in 6 s", passed.Load(), 58, 60)
+		expect.InRange(t, "calls in 6 s", passed.Load(), 58, 60)
 	})
 }
 
 func TestWaitWaitsOutADelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		calls := cluster(t, client.Config{}, jatah.Limit{Name: "calls", Algorithm: jatah.LeakyBucket,
+		calls := clientOfNode(t, client.Config{}, jatah.Limit{Name: "calls", Algorithm: jatah.LeakyBucket,
 			Rate: jatah.Per(1, time.Second), Queue: 5}).Limiter("calls")
 		begin := time.Now()
 		for i := range 2 {
