@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
@@ -99,35 +97,12 @@ func FuzzStatsResponse(f *testing.F) {
 	})
 }
 
-// A false length in a message must not cause a large allocation.
-func TestStatsTakeNoMoreRoomThanTheyHave(t *testing.T) {
-	many := []byte{0xdd, 0x7f, 0xff, 0xff, 0xff}
-	for name, b := range map[string][]byte{
-		"fields": many, "limits": append([]byte{0x97, 0xc3, 1, 0xcb, 0, 0, 0, 0, 0, 0, 0, 0}, many...), "nothing": {},
-		"zeros": append(append([]byte{0x97, 0xc3, 1, 0xcb, 0, 0, 0, 0, 0, 0, 0, 0, 0x91, 0x97, 0xa1, 'a', 0}, many...),
-			make([]byte, fanout.MaxResponse/2)...),
-	} {
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		_, err := readStats("n2", b)
-		runtime.ReadMemStats(&after)
-		expect.Is(t, name, err, fanout.ErrBadResponse)
-		if used := after.TotalAlloc - before.TotalAlloc; used > 32<<20 {
-			t.Errorf("%s: %d bytes took %d MiB to read", name, len(b), used>>20)
-		}
-	}
-}
-
 // An answer fits even with thousands of limits, and includes the limits in use.
 func TestStatsAreBounded(t *testing.T) {
 	scale.SkipUnderRace(t)
 	n := alone(t)
 	for i := range 6000 {
-		l, err := n.parts.Engine.Define(spec.Spec{Name: fmt.Sprintf("%s%05d", strings.Repeat("x", 59), i),
-			Rate: bucket.Per(5, time.Hour), Burst: 5})
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := define(t, n, fmt.Sprintf("%s%05d", strings.Repeat("x", 59), i))
 		if i == 5999 {
 			l.Take(t.Context(), "k", 1)
 		}

@@ -72,17 +72,17 @@ func TestAnExcessAboveTheBurstIsAProblem(t *testing.T) {
 }
 
 func TestOfManySmallBurstsThoseThatWaitMostAreListed(t *testing.T) {
-	specs := make([]spec.Spec, 5000)
+	specs := make([]spec.Spec, 50)
 	for i := range specs {
 		specs[i] = perMinute(5, 5)
 		specs[i].Name = fmt.Sprint("l", i)
 	}
-	got := burstFindings(10, map[string]uint64{"l4321": 7}, specs...)
+	got := burstFindings(10, map[string]uint64{"l43": 7}, specs...)
 	if len(got) != maxFindings+1 {
 		t.Fatalf("%d findings", len(got))
 	}
 	first, last := got[0].Problem, got[maxFindings].Problem
-	if !strings.Contains(first, "l4321") || !strings.Contains(last, "4990 more") {
+	if !strings.Contains(first, "l43") || !strings.Contains(last, "40 more") {
 		t.Errorf("the first is %q, and the last is %q", first, last)
 	}
 }

@@ -10,8 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cluster/fanout"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
@@ -221,5 +223,31 @@ func TestACheckupOfALaterVersionIsRead(t *testing.T) {
 	}
 }
 
-// DigestLimit is for digest_test.go, which imports the root package.
-var DigestLimit = digestLimit
+// Different definitions have different digests. Unused fields do not matter.
+func TestDigestsTellDefinitionsApart(t *testing.T) {
+	a := spec.Spec{Name: "api", Rate: bucket.Per(5, time.Minute),
+		Overrides: []spec.Override{{Key: "vip", Rate: bucket.Per(1, time.Second)}}}
+	b := a
+	b.Overrides = []spec.Override{{Key: "vip", Rate: bucket.Per(2, time.Second)}}
+	same := a
+	same.Costs, same.Plans = map[string]int64{}, map[string]spec.Plan{}
+	expect.Equal(t, "digest with empty maps", digestLimit(same), digestLimit(a))
+	for _, other := range []spec.Spec{b, {Name: "api", Rate: a.Rate}} {
+		if digestLimit(other) == digestLimit(a) {
+			t.Errorf("%+v has the same digest as %+v", other, a)
+		}
+	}
+}
+
+func TestDoctorFindsAMemberWithoutRedisCommands(t *testing.T) {
+	w := review{reports: map[string]*checkup{"a": {Redis: RedisStats{Serving: true}}, "embedded": {}}}
+	if w.checkRedis(); len(w.out) != 0 {
+		t.Errorf("without any port: %+v", w.out)
+	}
+	w.info.Members = []MemberInfo{{Name: "a", Redis: "10.0.0.1:6379"}}
+	if w.checkRedis(); len(w.out) != 2 {
+		t.Fatalf("with a port: got %+v, want two findings", w.out)
+	}
+	expect.Has(t, "first finding", w.out[0], expect.Values{"Note": true})
+	expect.Has(t, "second finding", w.out[1], expect.Values{"Note": false, "Nodes": []string{"embedded"}})
+}

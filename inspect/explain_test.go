@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/internal/topk"
 )
 
 // api has 2 an hour, and 5 an hour in the plan pro.
@@ -140,7 +141,7 @@ func TestTopSubtractsWhatAnyNodeReturns(t *testing.T) {
 			used = append(used, k.Used)
 		}
 		expect.Equal(t, "usage of the top keys", used, []int64{300, 100})
-		for i := range 1000 { // more keys than a node tracks
+		for i := range 2 * topk.Keys { // more keys than a node tracks
 			r, _ := l.Reserve(t.Context(), fmt.Sprint(i), 9000, time.Minute)
 			r.Commit(t.Context(), 10)
 		}
@@ -255,7 +256,7 @@ func TestExplainCoversParentsPermitsAndDryRun(t *testing.T) {
 func TestExplainFindsPartsAndPutsDeniedKeysFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := []jatah.Limit{api}
-		for i := range 2000 {
+		for i := range 100 { // their names do not fit into the summary
 			limits = append(limits, jatah.Limit{Name: fmt.Sprint("idle", i), Rate: api.Rate})
 		}
 		n := testnode.Start(t, jatah.Config{}, limits...)

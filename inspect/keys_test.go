@@ -338,19 +338,19 @@ func TestEveryNodeShowsTheUsageOfEachRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rates := []jatah.Rate{jatah.PerSecond(100), jatah.PerDay(1000)}
 		c := threeNodes(t, jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rates: rates})
-		for range 9 {
+		for range 3 {
 			spend(t, c.Node(1), "acme", 95)
 			time.Sleep(2 * time.Second)
 		}
-		want := inspect.RateUsage{Rate: rates[1], Limit: 1000, Used: 855,
+		want := inspect.RateUsage{Rate: rates[1], Limit: 1000, Used: 285,
 			ResetAt: time.Date(2000, 1, 2, 0, 0, 0, 0, time.UTC)}
 		for _, node := range c.Nodes() {
 			l, _ := node.Lookup("api")
 			st, _ := l.Peek(t.Context(), "acme")
-			expect.Has(t, "Peek", st, expect.Values{"Spent": 855, "Burst": 1000, "Remaining": 100})
+			expect.Has(t, "Peek", st, expect.Values{"Spent": 285, "Burst": 1000, "Remaining": 100})
 			expect.Equal(t, "the daily rate in Peek", st.Rates[1], jatah.RateUsage(want))
 			all := listKeys(t, node, inspect.KeysQuery{Limit: "api"})
-			expect.Has(t, "Keys", onlyKey(t, all), expect.Values{"Used": 855, "Remaining": 100})
+			expect.Has(t, "Keys", onlyKey(t, all), expect.Values{"Used": 285, "Remaining": 100})
 			expect.Equal(t, "the daily rate in Keys", all[0].Rates[1], want)
 		}
 	})

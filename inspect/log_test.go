@@ -82,7 +82,7 @@ func TestEachChangeOfAMemberIsOneLogLine(t *testing.T) {
 		c := newLoggedCluster(t)
 		logs := func(want ...string) {
 			t.Helper()
-			time.Sleep(10 * time.Second)
+			time.Sleep(3 * time.Second)
 			c.expect(c.take(), want...)
 		}
 		n1 := c.start(1, "lan")
@@ -91,6 +91,7 @@ func TestEachChangeOfAMemberIsOneLogLine(t *testing.T) {
 		c.start(3, "lan")
 		logs("member joined n3")
 		c.nodes.Crash(3)
+		time.Sleep(7 * time.Second) // for the failure detector
 		logs("member failed n3")
 		n3 := c.start(3, "lan")
 		logs("member is back n3")
@@ -101,6 +102,7 @@ func TestEachChangeOfAMemberIsOneLogLine(t *testing.T) {
 		c.start(3, "lan")
 		logs("member is back n3")
 		c.nodes.Crash(3)
+		time.Sleep(7 * time.Second) // for the failure detector
 		logs("member failed n3")
 		if err := n1.Forget(t.Context(), "n3"); err != nil {
 			t.Fatal(err)

@@ -3,11 +3,8 @@ package inspect
 import (
 	"slices"
 	"testing"
-	"time"
 
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
@@ -15,10 +12,7 @@ func TestASearchFindsWholePartsInAllLimits(t *testing.T) {
 	n := alone(t)
 	var want []hybrid.KeyName
 	for _, limit := range []string{"a", "b"} {
-		l, err := n.parts.Engine.Define(spec.Spec{Name: limit, Rate: bucket.Per(1, time.Hour)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := define(t, n, limit)
 		for _, key := range []string{"bob", "bobby", keys.Join("org", "bob"), keys.Join("org", "bobby")} {
 			hybrid.Correction{N: 1}.Apply(t.Context(), hybrid.Receipt{Limit: l, Key: key})
 		}

@@ -3,17 +3,19 @@ package inspect_test
 import (
 	"errors"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// startFleet starts the stateful nodes n1 to n3, and the stateless nodes n4 to n6.
-func startFleet(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
+// startWithStateless starts the stateful nodes n1 to n3, and the stateless nodes n4 to n6.
+func startWithStateless(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
 	c := testnode.StartCluster(t, 3, jatah.Config{Limits: limits})
 	for i := 4; i <= 6; i++ {
 		c.Start(i, jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}, Limits: limits})
@@ -23,40 +25,46 @@ func startFleet(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
 }
 
 func TestKilledStatelessNodesRaiseNoAlarm(t *testing.T) {
-	for _, host := range []int{1, 4} {
-		synctest.Test(t, func(t *testing.T) {
-			c := startFleet(t, slowLimit)
-			n := c.Node(host).Inspect()
-			seen := uint64(len(n.Events(0)))
-			spend(t, c.Node(5), "k", 7)
-			c.Crash(5)
-			c.Crash(6)
-			began := time.Now()
-			keys := listKeys(t, c.Node(host), inspect.KeysQuery{Limit: "api"})
-			if took := time.Since(began); len(keys) != 1 || took > time.Second {
-				t.Errorf("n%d: got the keys %v after %v, want one at once", host, keys, took)
-			}
-			for ; time.Since(began) < 30*time.Second; time.Sleep(time.Second) {
-				e, errExplain := n.Explain(t.Context(), inspect.ExplainQuery{Key: "k"})
-				d, errDoctor := n.Doctor(t.Context())
-				missing, err := slices.Concat(e.Missing, d.Missing), errors.Join(errExplain, errDoctor)
-				if err != nil || len(missing)+len(d.Findings) > 0 {
-					t.Fatalf("n%d: got error %v, missing %v, findings %+v, want none", host, err, missing, d.Findings)
-				}
-			}
-			if events := n.Events(seen); len(events) > 0 {
-				t.Errorf("n%d: got the events %+v, want none", host, events)
-			}
-			if info := n.Info(); len(info.Members) != 4 || info.Stateless != 1 {
-				t.Errorf("n%d: got %+v, want four members, one of them stateless", host, info)
-			}
-		})
+	synctest.Test(t, func(t *testing.T) {
+		c := startWithStateless(t, slowLimit)
+		spend(t, c.Node(5), "k", 7)
+		var observers sync.WaitGroup
+		for _, host := range []int{1, 4} {
+			node := c.Node(host)
+			seen := uint64(len(node.Inspect().Events(0)))
+			observers.Go(func() {
+				time.Sleep(1) // until after the crashes
+				wantNoAlarm(t, node, seen)
+			})
+		}
+		c.Crash(5)
+		c.Crash(6)
+		observers.Wait()
+	})
+}
+
+// wantNoAlarm watches a node for 30 s. seen is the number of its earlier events.
+func wantNoAlarm(t *testing.T, node *jatah.Node, seen uint64) {
+	n, name, began := node.Inspect(), node.Name(), time.Now()
+	page, err := n.Keys(t.Context(), inspect.KeysQuery{Limit: "api"})
+	expect.Is(t, name+": Keys", err, nil)
+	expect.Equal(t, name+": keys", len(page.Keys), 1)
+	expect.InRange(t, name+": time for Keys", time.Since(began), 0, time.Second)
+	for ; time.Since(began) < 30*time.Second && !t.Failed(); time.Sleep(time.Second) {
+		e, errExplain := n.Explain(t.Context(), inspect.ExplainQuery{Key: "k"})
+		d, errDoctor := n.Doctor(t.Context())
+		expect.Is(t, name+": Explain and Doctor", errors.Join(errExplain, errDoctor), nil)
+		expect.Equal(t, name+": missing nodes", slices.Concat(page.Missing, e.Missing, d.Missing), nil)
+		expect.Equal(t, name+": findings", d.Findings, nil)
 	}
+	expect.Equal(t, name+": events", n.Events(seen), nil)
+	expect.Equal(t, name+": members", len(n.Info().Members), 4)
+	expect.Equal(t, name+": stateless members", n.Info().Stateless, 1)
 }
 
 func TestKeysIncludeTheSharesOfStatelessNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startFleet(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(60), Mode: jatah.Split})
+		c := startWithStateless(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(60), Mode: jatah.Split})
 		spend(t, c.Node(4), "k", 2)
 		if got := listKeys(t, c.Node(1), inspect.KeysQuery{Limit: "api"}); len(got) != 1 || got[0].Used != 2 {
 			t.Errorf("got %+v, want one key that has used 2", got)
