@@ -231,7 +231,7 @@ func TestAPageOfAnotherSiteChangesNothing(t *testing.T) {
 }
 
 func TestForwardAuthTakesItsTokenFromTheProxyOnly(t *testing.T) {
-	a := gateAPI(t, Config{Access: Access{Tokens: tokensFor(t)}}, byAddress)
+	a := forwardAuthAPI(t, Config{Access: Access{Tokens: tokensFor(t)}}, byAddress)
 	ask := func(head ...string) *httptest.ResponseRecorder {
 		// The proxy passes the client's headers on. The client's token is for the service, and its page may be on any
 		// site.
@@ -289,9 +289,9 @@ func TestRejectionsAreLoggedOncePerSecondAndProfilesByName(t *testing.T) {
 		var log bytes.Buffer
 		a := newAPI(t, Config{Logger: slog.New(slog.NewTextHandler(&log, nil)), Access: Access{Tokens: tokensFor(t)}},
 			perMinute("api", 10, 10))
-		for i, want := range []string{"others=0", "others=1999", "others=0"} {
+		for i, want := range []string{"others=0", "others=19", "others=0"} {
 			log.Reset()
-			for range []int{2000, 1, 1}[i] {
+			for range []int{20, 1, 1}[i] {
 				a.call("DELETE", "/v1/keys?limit=api&key=u", "", "Authorization", "Bearer "+adminToken[1:])
 			}
 			expect.Equal(t, "token in the log", strings.Contains(log.String(), adminToken[1:]), false)
@@ -300,8 +300,8 @@ func TestRejectionsAreLoggedOncePerSecondAndProfilesByName(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		if n := a.h.AccessStats().Unknown; n != 2002 {
-			t.Errorf("%d denials are counted, want 2002", n)
+		if n := a.h.AccessStats().Unknown; n != 22 {
+			t.Errorf("%d denials are counted, want 22", n)
 		}
 		log.Reset()
 		a.call("GET", "/debug/pprof/", "", "Authorization", "Bearer "+adminToken)

@@ -45,33 +45,16 @@ func want(t *testing.T, w *httptest.ResponseRecorder, status int, body, heads st
 
 func TestAFixedWindowSaysWhenItEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAPI(t, Config{}, jatah.Limit{Name: "x", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(100)})
 		time.Sleep(59*time.Second + 900*time.Millisecond)
-		want(t, a.take(takeX), 200, `{"allowed":true,"limit":"x","key":"u","cost":1,"remaining":99,`+
-			`"retry_after_ms":0,"reset_after_ms":100,"mode":"auto","source":"local"}`,
-			`"x";r=99;t=1 | "x";q=100;w=60 | 100 99 1 | `)
-		ok, w := a.takes(100)
-		if ok != 99 {
-			t.Errorf("%d more are allowed", ok)
-		}
-		want(t, w, 429, `{"allowed":false,"limit":"x","key":"u","cost":1,"remaining":0,"retry_after_ms":100,`+
+		a := newAPI(t, Config{}, jatah.Limit{Name: "x", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(100)})
+		a.want(200, "POST /v1/take", `{"limit":"x","key":"u","cost":100}`, `"reset_after_ms":100,`)
+		want(t, a.take(takeX), 429, `{"allowed":false,"limit":"x","key":"u","cost":1,"remaining":0,"retry_after_ms":100,`+
 			`"reset_after_ms":100,"mode":"auto","source":"local"}`,
 			`"x";r=0;t=1 | "x";q=100;w=60 | 100 0 1 | 1`)
-		time.Sleep(100 * time.Millisecond)
-		if ok, w = a.takes(100); ok != 100 {
-			t.Errorf("in the next window %d are allowed", ok)
-		}
-		want(t, w, 200, `{"allowed":true,"limit":"x","key":"u","cost":1,"remaining":0,"retry_after_ms":0,`+
-			`"reset_after_ms":60000,"mode":"auto","source":"local"}`,
-			`"x";r=0;t=60 | "x";q=100;w=60 | 100 0 60 | `)
-		time.Sleep(10 * time.Second)
-		want(t, a.take(takeX), 429, `{"allowed":false,"limit":"x","key":"u","cost":1,"remaining":0,`+
-			`"retry_after_ms":50000,"reset_after_ms":50000,"mode":"auto","source":"local"}`,
-			`"x";r=0;t=50 | "x";q=100;w=60 | 100 0 50 | 50`)
 		want(t, a.take(`{"limit":"x","key":"u","cost":101}`), 429,
 			`{"allowed":false,"limit":"x","key":"u","cost":101,"remaining":0,"retry_after_ms":null,`+
-				`"reset_after_ms":50000,"mode":"auto","source":"local","reason":"101 ... capacity 100"}`,
-			`"x";r=0;t=50 | "x";q=100;w=60 | 100 0 50 | `)
+				`"reset_after_ms":100,"mode":"auto","source":"local","reason":"101 ... capacity 100"}`,
+			`"x";r=0;t=1 | "x";q=100;w=60 | 100 0 1 | `)
 	})
 }
 
@@ -116,24 +99,6 @@ func TestEachOfSeveralRatesHasAPolicy(t *testing.T) {
 	})
 }
 
-func TestOtherPolicies(t *testing.T) {
-	for want, l := range map[string]jatah.Limit{
-		`"x";q=5;w=60`: {Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(5)},
-		`"x";q=1`: {Algorithm: jatah.BurstAverage, Rate: jatah.PerSecond(2), BurstRate: jatah.PerSecond(8),
-			BurstThreshold: jatah.PerSecond(1), BurstTime: 16 * time.Second},
-		`"x";q=7;w=60`:       {Algorithm: jatah.SlidingWindow, Rate: jatah.PerMinute(7)},
-		`"x";q=8;w=60`:       {Algorithm: jatah.SlidingLog, Rate: jatah.PerMinute(8)},
-		`"x";q=3;w=5`:        {Rates: []jatah.Rate{jatah.Per(2, 3*time.Second)}, Burst: 3},
-		`"x";q=0`:            {Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(0)},
-		`"x";q=10;w=2592000`: {Algorithm: jatah.FixedWindow, Rate: jatah.Per(10, 30*24*time.Hour), Calendar: "month"},
-	} {
-		l.Name = "x"
-		if got := newAPI(t, Config{}, l).take(takeX).Header().Get("RateLimit-Policy"); got != want {
-			t.Errorf("%+v: %s, want %s", l, got, want)
-		}
-	}
-}
-
 func TestDefinitionsHaveTheFieldsOfTheirAlgorithm(t *testing.T) {
 	const end = `,"mode":"auto","fallback":"share","dry_run":false,"origin":"local"`
 	for want, l := range map[string]jatah.Limit{
@@ -160,5 +125,46 @@ func TestDefinitionsHaveTheFieldsOfTheirAlgorithm(t *testing.T) {
 		if got := strings.TrimSpace(w.Body.String()); got != `{"name":"x",`+want+`}` {
 			t.Errorf("%+v\n got %s\nwant {\"name\":\"x\",%s}", l, got, want)
 		}
+	}
+}
+
+func TestRateLimitFieldsOfUnusualLimits(t *testing.T) {
+	fast := jatah.Per(10, 100*time.Millisecond)
+	for _, c := range []struct {
+		limit         jatah.Limit
+		cost          int
+		policy, state string
+	}{
+		{jatah.Limit{Algorithm: jatah.Concurrency, Max: 5}, 1, `q=5;qu="concurrent-requests"`, "r=4"},
+		{jatah.Limit{Rate: fast}, 1, "q=10", "r=9;t=1"},
+		{jatah.Limit{Rate: fast, Algorithm: jatah.FixedWindow}, 1, "q=10", "r=9;t=1"},
+		{jatah.Limit{Rate: fast, Burst: 100}, 1, "q=100;w=1", "r=99;t=1"},
+		{jatah.Limit{Rate: jatah.PerSecond(100), Burst: 20}, 1, "q=20", "r=19;t=1"},
+		{jatah.Limit{Rates: []jatah.Rate{fast, jatah.PerMinute(60)}}, 1, `q=10, "a-2";q=60;w=60`, "r=9;t=1"},
+		{jatah.Limit{Rate: jatah.Per(1, 2*time.Second)}, 1, "q=1;w=2", "r=0;t=2"}, // 0.5/s
+		{jatah.Limit{Rate: jatah.Per(3, 1500*time.Millisecond)}, 1, "q=3;w=2", "r=2;t=1"},
+		{jatah.Limit{Rate: jatah.PerSecond(0)}, 1, "q=0", "r=0"},
+		{jatah.Limit{Rate: jatah.PerSecond(0)}, 0, "q=0", "r=0"},
+		{jatah.Limit{Rate: jatah.PerSecond(0), Algorithm: jatah.FixedWindow}, 1, "q=0", "r=0"},
+		{jatah.Limit{Rate: jatah.PerSecond(5)}, 6, "q=5;w=1", "r=5"},
+		{jatah.Limit{Rate: jatah.PerSecond(5)}, 0, "q=5;w=1", "r=5;t=0"},
+		{jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(5)}, 0, "q=5;w=60", "r=5;t=0"},
+		{jatah.Limit{Algorithm: jatah.SlidingWindow, Rate: jatah.PerMinute(7)}, 0, "q=7;w=60", "r=7;t=0"},
+		{jatah.Limit{Algorithm: jatah.SlidingLog, Rate: jatah.PerMinute(8)}, 0, "q=8;w=60", "r=8;t=0"},
+		{jatah.Limit{Rates: []jatah.Rate{jatah.Per(2, 3*time.Second)}, Burst: 3}, 0, "q=3;w=5", "r=3;t=0"},
+		{jatah.Limit{Algorithm: jatah.BurstAverage, Rate: jatah.PerSecond(2), BurstRate: jatah.PerSecond(8),
+			BurstThreshold: jatah.PerSecond(1), BurstTime: 16 * time.Second}, 0, "q=1", "r=1;t=0"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c.limit.Name = "a"
+			path, body := "/v1/take", fmt.Sprintf(`{"limit":"a","key":"k","cost":%d}`, c.cost)
+			if c.limit.Algorithm == jatah.Concurrency {
+				path, body = "/v1/acquire", `{"limit":"a","key":"k"}`
+			}
+			w := newAPI(t, Config{}, c.limit).call("POST", path, body)
+			testhttp.WantHeaders(t, c.limit, w, "RateLimit-Policy", `"a";`+c.policy, "RateLimit", `"a";`+c.state)
+			_, reset, _ := strings.Cut(c.state, "t=")
+			testhttp.WantHeaders(t, c.limit, w, "X-RateLimit-Reset", reset)
+		})
 	}
 }

@@ -50,6 +50,9 @@ func apiOf(t testing.TB, node *jatah.Node, cfg Config) *api {
 	return &api{t: t, node: node, h: New(node, cfg)}
 }
 
+// in returns the same API for a subtest.
+func (a *api) in(t testing.TB) *api { return &api{t: t, node: a.node, h: a.h} }
+
 // call sends one request, and checks the exchange against openapi.yaml. head is names and values in turn.
 func (a *api) call(method, target, body string, head ...string) *httptest.ResponseRecorder {
 	a.t.Helper()

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // badTakes are the bodies that take, refund and charge reject, each with what
@@ -87,12 +86,12 @@ type badTake struct {
 }
 
 func TestBadInputIsRejectedWithASentenceAndChargesNothing(t *testing.T) {
-	node := testnode.Start(t, jatah.Config{}, perHour("api", 10))
-	apiOf(t, node, Config{}).take(`{"limit":"api","key":"u","cost":4}`)
+	shared := newAPI(t, Config{}, perHour("api", 10))
+	shared.take(`{"limit":"api","key":"u","cost":4}`)
 	for _, call := range []string{"take", "refund", "charge"} {
 		for _, row := range badTakes() {
 			t.Run(call+"/"+row.name, func(t *testing.T) {
-				a := apiOf(t, node, Config{})
+				a := shared.in(t)
 				w := a.call("POST", "/v1/"+call, row.body)
 				wantProblem(t, w, row.status, row.slug, row.field, row.states)
 				for name := range w.Header() {
@@ -121,6 +120,8 @@ func TestBadBodyOfUnknownLengthIsBounded(t *testing.T) {
 }
 
 func TestBadRequestsOutsideTheBody(t *testing.T) {
+	shared := newAPI(t, Config{}, perHour("api", 10))
+	shared.take(`{"limit":"api","key":"u","cost":4}`)
 	const good = `{"limit":"api","key":"u"}`
 	for _, row := range []struct {
 		method, target, body string
@@ -178,6 +179,13 @@ func TestBadRequestsOutsideTheBody(t *testing.T) {
 		{"POST", "/v1/forget", "", nil, 400, "bad-query", "node", "node is missing"},
 		{"POST", "/v1/forget?node=ghost", "", nil, 404, "unknown-node", "node", `No member is named "ghost"`},
 		{"GET", "/v1/cluster?x=1", "", nil, 400, "bad-query", "x", "takes none"},
+		{"GET", "/v1/penalties?n=0", "", nil, 400, "bad-query", "n", "1 to 500"},
+		{"GET", "/v1/penalties?n=501", "", nil, 400, "bad-query", "n", "1 to 500"},
+		{"GET", "/v1/penalties?rule=", "", nil, 400, "bad-query", "rule", "missing"},
+		{"GET", "/v1/penalties?key=x", "", nil, 400, "bad-query", "key", `"key" ... rule, n.`},
+		{"DELETE", "/v1/penalties?key=x", "", nil, 400, "bad-query", "rule", "missing"},
+		{"DELETE", "/v1/penalties?rule=x", "", nil, 400, "bad-query", "key", "missing"},
+		{"DELETE", "/v1/penalties?rule=x&rule=y&key=z", "", nil, 400, "bad-query", "rule", "2 times"},
 		{"GET", "/v1/top?limit=none", "", nil, 404, "unknown-limit", "limit", `"none" ... api.`},
 		{"GET", "/v1/top?n=0", "", nil, 400, "bad-query", "n", "1 to 100."},
 		{"GET", "/v1/top?n=101", "", nil, 400, "bad-query", "n", "1 to 100."},
@@ -187,8 +195,7 @@ func TestBadRequestsOutsideTheBody(t *testing.T) {
 		{"GET", "/v1/top?key=a", "", nil, 400, "bad-query", "key", `"key" ... limit, n.`},
 	} {
 		t.Run(row.method+" "+row.target, func(t *testing.T) {
-			a := newAPI(t, Config{}, perMinute("api", 10, 10))
-			a.take(`{"limit":"api","key":"u","cost":4}`)
+			a := shared.in(t)
 			w := a.call(row.method, row.target, row.body, row.head...)
 			wantProblem(t, w, row.status, row.slug, row.field, row.detail)
 			if row.status == 405 && !strings.HasSuffix(row.detail, w.Header().Get("Allow")) {

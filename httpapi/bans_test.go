@@ -81,22 +81,6 @@ func TestBansAreListedAndLifted(t *testing.T) {
 	})
 }
 
-func TestQuestionsAboutBansAreChecked(t *testing.T) {
-	a := newAPI(t, Config{}, perHour("api", 2))
-	for _, c := range []struct{ method, query, field, states string }{
-		{"GET", "?n=0", "n", "1 to 500"},
-		{"GET", "?n=501", "n", "1 to 500"},
-		{"GET", "?n=x", "n", "1 to 500"},
-		{"GET", "?rule=", "rule", "missing"},
-		{"GET", "?key=x", "key", `"key" ... rule, n.`},
-		{"DELETE", "?key=x", "rule", "missing"},
-		{"DELETE", "?rule=x", "key", "missing"},
-		{"DELETE", "?rule=x&rule=y&key=z", "rule", "2 times"},
-	} {
-		wantProblem(t, a.call(c.method, "/v1/penalties"+c.query, ""), 400, "bad-query", c.field, c.states)
-	}
-}
-
 // A key is banned at the node that rejected it. Any node can list and lift the bans of all nodes.
 func TestBansOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -139,7 +123,7 @@ func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 				{Limit: "wrong", Key: []middleware.KeyPart{middleware.Constant("bob")}, Counts: middleware.Failures},
 			},
 		}
-		own = a.newEdge(login)
+		own = a.newRuleSet(middleware.Config{}, login)
 		if err := a.h.SetRuleSet(own); err == nil {
 			t.Error("forward auth takes a rule that counts failures")
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -73,15 +74,19 @@ func TestMaxWaitBooksAtEveryNode(t *testing.T) {
 func TestARetryKeepsTheDepartureOfItsBooking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		apis := bookingCluster(t)
-		for _, fields := range []string{`"limit":"bucket"`, `"limit":"child"`, `"limit":"queue"`} {
+		limits := []string{`"limit":"bucket"`, `"limit":"child"`, `"limit":"queue"`}
+		for _, fields := range limits {
 			apis[0].wantBooking(fields, 0, "delay 0s")
-			for i, want := range []string{"delay 10s", "delay 6s", "delay 2s", "delay 0s"} {
+		}
+		for i, want := range []string{"delay 10s", "delay 6s", "delay 2s", "delay 0s"} {
+			for _, fields := range limits {
 				apis[i%3].wantBooking(fields, 60000, want, "Idempotency-Key", "k")
-				time.Sleep(4 * time.Second)
 			}
-			if w := apis[0].take(`{"key":"u",`+fields+`,"max_wait_ms":1}`, "Idempotency-Key", "k"); w.Code != 422 {
-				t.Errorf("%s with another max_wait_ms: got %d, want 422", fields, w.Code)
-			}
+			time.Sleep(4 * time.Second)
+		}
+		for _, fields := range limits {
+			w := apis[0].take(`{"key":"u",`+fields+`,"max_wait_ms":1}`, "Idempotency-Key", "k")
+			testhttp.Want(t, fields+" with another max_wait_ms", w, 422)
 			apis[0].wantBooking(fields, 60000, "delay 4s")
 		}
 	})

@@ -108,12 +108,3 @@ func newOnCallAPI(t *testing.T) *api {
 	a.h.cfg.RuleSets = func() []*middleware.RuleSet { return []*middleware.RuleSet{rules} }
 	return a
 }
-
-func TestAResetNamesABanThatRemains(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI(t, Config{}, perHour("api", 2))
-		a.setRuleSet(banning)
-		a.exhaust("bob")
-		a.want(200, "DELETE /v1/keys?limit=api&key=bob&key=x", "", "bans")
-	})
-}

@@ -23,9 +23,7 @@ import (
 // threeAPIs starts a cluster whose packets take a few milliseconds.
 func threeAPIs(t *testing.T, cfg jatah.Config) (c *testnode.Cluster, apis []*api) {
 	c = testnode.StartCluster(t, 3, cfg)
-	if err := c.Net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond}); err != nil {
-		t.Fatal(err)
-	}
+	c.SetConditions(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond})
 	return c, apisOf(t, c, Config{Logger: cfg.Logger})
 }
 
@@ -196,4 +194,30 @@ func TestConditionsOfAChange(t *testing.T) {
 	}
 	w := a.call("PUT", "/v1/limits/own", `{"rate":"1/s"}`, "If-Match", "*")
 	wantProblem(t, w, 409, "defined-here", "name", "/v1/overrides")
+}
+
+// Keys keep their usage when their limit changes. Every answer describes the current limit.
+func TestAnswersSpeakOfTheChangedLimit(t *testing.T) {
+	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Strict, jatah.Split} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newAPI(t, Config{})
+			for _, step := range []struct {
+				burst     int64
+				policy    string
+				limit     string
+				remaining string
+			}{
+				{100, `"api";q=100;w=60`, "100", "99"},
+				{10, `"api";q=10;w=60`, "10", "8"},
+				{1000, `"api";q=1000;w=60`, "1000", "997"},
+			} {
+				l := perMinute("api", step.burst, step.burst)
+				l.Mode = mode
+				testnode.Limit(t, a.node, l)
+				testhttp.WantHeaders(t, mode, a.take(`{"limit":"api","key":"u"}`),
+					"RateLimit-Policy", step.policy, "X-RateLimit-Limit", step.limit, "X-RateLimit-Remaining", step.remaining)
+				a.want(200, "GET /v1/peek?limit=api&key=u", "", `"burst":`+step.limit+`,"remaining":`+step.remaining+`,`)
+			}
+		})
+	}
 }

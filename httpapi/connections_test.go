@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -82,13 +81,8 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 }
 
 func TestAHandshakeThatDoesNotComeEnds(t *testing.T) {
-	cert := certificate(t)
 	synctest.Test(t, func(t *testing.T) {
-		srv := NewServer(http.NotFoundHandler(), slog.New(slog.DiscardHandler))
-		srv.TLSConfig = &tls.Config{Certificates: []tls.Certificate{cert}}
-		p := testhttp.Listen()
-		go srv.ServeTLS(p, "", "")
-		defer srv.Close()
+		p, _ := serveSecure(t, http.NotFoundHandler(), func() {})
 		c := p.DialFrom("192.0.2.1:9")
 		defer c.Close()
 		if took := closedAfter(t, c, time.Hour); took != 5*time.Second {
@@ -97,28 +91,15 @@ func TestAHandshakeThatDoesNotComeEnds(t *testing.T) {
 	})
 }
 
-func TestHeadersBeyondTheBoundAreRejected(t *testing.T) {
+// Behind forward auth the headers are those of the client, so the bound is above what proxies let through.
+func TestHeadersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		srv := NewServer(http.NotFoundHandler(), slog.New(slog.DiscardHandler))
-		p := testhttp.Listen()
-		go srv.Serve(p)
-		defer srv.Close()
-		c := p.DialFrom("192.0.2.1:9")
-		defer c.Close()
-		go func() {
-			io.WriteString(c, "GET / HTTP/1.1\r\nHost: x\r\n")
-			for {
-				if _, err := io.WriteString(c, "A: b\r\n"); err != nil {
-					return
-				}
+		p, _ := servePooled(t, Config{})
+		for size, want := range map[int]string{32 << 10: "200 ", 512 << 10: "431 "} {
+			request := "GET /healthz HTTP/1.1\r\nHost: x\r\nCookie: a=" + strings.Repeat("x", size) + "\r\n\r\n"
+			if got := exchangeOn(p.DialFrom("192.0.2.1:9"), request); !strings.HasPrefix(got, want) {
+				t.Errorf("a header of %d bytes: got %q, want the status %s", size, got, want)
 			}
-		}()
-		var answer bytes.Buffer
-		if _, err := io.Copy(&answer, c); err != nil && !errors.Is(err, io.ErrClosedPipe) {
-			t.Error(err)
-		}
-		if !strings.HasPrefix(answer.String(), "HTTP/1.1 431 ") {
-			t.Errorf("got %q, want status 431", answer.String())
 		}
 	})
 }

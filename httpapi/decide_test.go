@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/errs"
@@ -222,30 +221,22 @@ func TestPeekAndResetOfOneKey(t *testing.T) {
 
 func TestDefinitionsClusterAndHealth(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 100, 20), jatah.Limit{Name: "team/x:y", Rate: jatah.PerSecond(5)})
+	const (
+		defaults = `"algorithm":"token_bucket","mode":"auto","fallback":"share","dry_run":false,"origin":"local"}`
+		first    = `{"name":"api","rate":"100/min","burst":20,` + defaults
+		second   = `{"name":"team/x:y","rate":"5/s","burst":5,` + defaults
+	)
 	for target, want := range map[string]string{
-		"/v1/limits/api": `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"auto",` +
-			`"fallback":"share","dry_run":false,"origin":"local"}`,
-		"/v1/limits/team/x:y": `{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket","mode":"auto",` +
-			`"fallback":"share","dry_run":false,"origin":"local"}`,
-		"/v1/limits/team%2Fx%3Ay": `{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket",` +
-			`"mode":"auto","fallback":"share","dry_run":false,"origin":"local"}`,
-		"/v1/limits": `{"limits":[{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket",` +
-			`"mode":"auto","fallback":"share","dry_run":false,"origin":"local"},` +
-			`{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket","mode":"auto",` +
-			`"fallback":"share","dry_run":false,"origin":"local"}]}`,
-		"/healthz": `{"status":"ok"}`,
-		"/readyz":  `{"status":"ready"}`,
+		"/v1/limits/team/x:y":     second,
+		"/v1/limits/team%2Fx%3Ay": second,
+		"/v1/limits":              `{"limits":[` + first + "," + second + `]}`,
+		"/healthz":                `{"status":"ok"}`,
+		"/readyz":                 `{"status":"ready"}`,
 	} {
 		wantJSON(t, target, a.call("GET", target, ""), 200, want)
 	}
+	a.want(200, "GET /v1/cluster", "", `"node":"`+a.node.Name()+`","ready":true`, `"lease_ms":null`, `"self":true`)
 	wantJSON(t, "no limits", newAPI(t, Config{}).call("GET", "/v1/limits", ""), 200, `{"limits":[]}`)
-}
-
-func TestClusterShowsTheNodeAndItsShare(t *testing.T) {
-	a := newAPI(t, Config{})
-	w := a.want(200, "GET /v1/cluster", "", `"node":"`+a.node.Name()+`","ready":true`,
-		`"k":1,`, `"lease_ms":null`, `"self":true`, `"state":"alive"`)
-	expect.Equal(t, "members", len(bodyAs[client.Cluster](t, w, 200).Members), 1)
 }
 
 func TestClusterOfLostMembers(t *testing.T) {

@@ -43,7 +43,7 @@ func TestExplain(t *testing.T) {
 	})
 }
 
-func TestExplainNamesABan(t *testing.T) {
+func TestExplainAndResetNameABan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perHour("api", 2))
 		a.setRuleSet(banning)
@@ -53,5 +53,6 @@ func TestExplainNamesABan(t *testing.T) {
 				t.Errorf("%s: got %q, want a ban named: %v", key, text, banned)
 			}
 		}
+		a.want(200, "DELETE /v1/keys?limit=api&key=bob&key=x", "", "bans")
 	})
 }

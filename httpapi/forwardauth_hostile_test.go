@@ -16,7 +16,7 @@ func TestNoClientMakesItsRequestUnavailable(t *testing.T) {
 	costly := middleware.Rule{Name: "costly", When: []middleware.Condition{middleware.Path("/search/*")},
 		Limits: []middleware.RuleLimit{{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP},
 			Cost: middleware.Query("rows").Per(500, middleware.Bounds{})}}}
-	a := gateAPI(t, Config{}, health, costly)
+	a := forwardAuthAPI(t, Config{}, health, costly)
 	for _, target := range []string{
 		"/search/x?rows=1.5", "/search/x?rows=%zz", "/search/../health", "/search/x%2f..%2f..%2fhealth", "/search/x#y",
 		"/%zz", "search",
@@ -39,7 +39,7 @@ var shopLogin = middleware.Rule{
 }
 
 func TestAPathAndAURLAreComparedByMeaning(t *testing.T) {
-	a := gateAPI(t, Config{}, shopLogin)
+	a := forwardAuthAPI(t, Config{}, shopLogin)
 	for _, c := range []struct {
 		url, uri, host string
 		want           int
@@ -67,7 +67,7 @@ func TestAPathAndAURLAreComparedByMeaning(t *testing.T) {
 }
 
 func TestEnvoyAppendsTheClientsPath(t *testing.T) {
-	a := gateAPI(t, Config{}, health, shopLogin)
+	a := forwardAuthAPI(t, Config{}, health, shopLogin)
 	for _, prefix := range []string{forwardAuthPath, extAuthzPath} {
 		for target, want := range map[string]int{
 			"/": 200, "/orders/1": 200, "/a//b": 200, "/?deny_status=x": 200, "/../take": 200, "/a%2Fb,c": 200,
@@ -84,7 +84,7 @@ func TestEnvoyAppendsTheClientsPath(t *testing.T) {
 // SetRuleSet rejects limits with a queue, but a limit can get a queue later.
 func TestForwardAuthWaitsForATurnInAQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := gateAPI(t, Config{}, byAddress)
+		a := forwardAuthAPI(t, Config{}, byAddress)
 		queue := jatah.Limit{Name: "address", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 5}
 		testnode.Limit(t, a.node, queue)
 		time.Sleep(time.Minute)
@@ -98,7 +98,7 @@ func TestForwardAuthWaitsForATurnInAQueue(t *testing.T) {
 }
 
 func TestForwardAuthCountsPathVariants(t *testing.T) {
-	a := gateAPI(t, Config{}, health, shopLogin)
+	a := forwardAuthAPI(t, Config{}, health, shopLogin)
 	for _, c := range []struct{ method, uri, host, override string }{
 		{"post", "/login", "shop.example", ""},
 		{"POST", "/LOGIN;x", "shop.example", ""},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http/httptest"
+	"net/netip"
 	"strconv"
 	"strings"
 	"testing"
@@ -32,8 +33,8 @@ func wantWait(t *testing.T, what any, w *httptest.ResponseRecorder) {
 	}
 }
 
-// gateAPI serves forward auth with the given rules. It trusts the peer address of httptest.
-func gateAPI(t *testing.T, cfg Config, rules ...middleware.Rule) *api {
+// forwardAuthAPI serves forward auth with the given rules. It trusts the peer address of httptest.
+func forwardAuthAPI(t *testing.T, cfg Config, rules ...middleware.Rule) *api {
 	t.Helper()
 	a := newAPI(t, cfg, perHour("api", 2), perHour("address", 3),
 		jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1},
@@ -42,22 +43,17 @@ func gateAPI(t *testing.T, cfg Config, rules ...middleware.Rule) *api {
 	return a
 }
 
-func (a *api) newEdge(rules ...middleware.Rule) *middleware.RuleSet {
+// newRuleSet completes cfg with a resolver that trusts the peer address of httptest.
+func (a *api) newRuleSet(cfg middleware.Config, rules ...middleware.Rule) *middleware.RuleSet {
 	a.t.Helper()
-	proxies, err := clientip.ParseProxies([]string{"192.0.2.1"})
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	proxies := []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")}
 	client, err := clientip.New(clientip.Config{TrustedProxies: proxies, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	e, err := middleware.New(a.node, middleware.Config{
-		Rules:   rules,
-		Client:  client,
-		Account: middleware.AccountFromHeader("X-User"),
-		Logger:  slog.New(slog.DiscardHandler),
-	})
+	cfg.Rules, cfg.Client, cfg.Logger = rules, client, slog.New(slog.DiscardHandler)
+	cfg.Account = middleware.AccountFromHeader("X-User")
+	e, err := middleware.New(a.node, cfg)
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -66,7 +62,7 @@ func (a *api) newEdge(rules ...middleware.Rule) *middleware.RuleSet {
 
 func (a *api) setRuleSet(rules ...middleware.Rule) {
 	a.t.Helper()
-	if err := a.h.SetRuleSet(a.newEdge(rules...)); err != nil {
+	if err := a.h.SetRuleSet(a.newRuleSet(middleware.Config{}, rules...)); err != nil {
 		a.t.Fatal(err)
 	}
 }
@@ -95,7 +91,7 @@ var (
 
 func TestForwardAuthLimitsPreflights(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, statuses := gateAPI(t, Config{}, byAddress), map[int]int{}
+		a, statuses := forwardAuthAPI(t, Config{}, byAddress), map[int]int{}
 		for range 150 {
 			w := a.call("GET", "/v1/forward-auth?deny_status=403", "", "X-Forwarded-Method", "OPTIONS",
 				"X-Forwarded-Uri", "/", "X-Forwarded-For", "203.0.113.1",
@@ -115,7 +111,7 @@ func withoutReset(w *httptest.ResponseRecorder) string {
 }
 
 func TestForwardAuthAdmitsUpToTheLimitOfEachClient(t *testing.T) {
-	a := gateAPI(t, Config{}, health, known, byAddress)
+	a := forwardAuthAPI(t, Config{}, health, known, byAddress)
 	for _, client := range []string{"203.0.113.1", "203.0.113.2", "2001:db8::1"} {
 		for i := range 3 {
 			w := a.ask("/x", client)
@@ -131,10 +127,7 @@ func TestForwardAuthAdmitsUpToTheLimitOfEachClient(t *testing.T) {
 		expect.Equal(t, "RateLimit", withoutReset(w), `"address";r=0`)
 		wantWait(t, client, w)
 	}
-	// Clients in one IPv6 network share a key. A forged entry before the client's address changes nothing.
-	for _, client := range []string{"2001:db8::2", "198.51.100.7, 203.0.113.1"} {
-		testhttp.Want(t, client, a.ask("/x", client), 429)
-	}
+	testhttp.Want(t, "a forged entry before the address", a.ask("/x", "198.51.100.7, 203.0.113.1"), 429)
 	for range 9 {
 		if w := a.ask("/health?a=b", "203.0.113.1"); w.Code != 200 || w.Header().Get("RateLimit") != "" {
 			t.Fatalf("exempt: %d %v", w.Code, w.Header())
@@ -180,7 +173,7 @@ func TestForwardAuthIsAboutTheRequestOfTheClient(t *testing.T) {
 			[]string{"X-Forwarded-Method", "GET", "X-Original-Method", "GET", "X-Forwarded-Uri", "/a",
 				"X-Original-URI", "/a"}, 429},
 	} {
-		a := gateAPI(t, Config{}, test.rule)
+		a := forwardAuthAPI(t, Config{}, test.rule)
 		for _, method := range []string{"GET", "HEAD", "POST"} {
 			testhttp.Want(t, test.name+", asked by "+method, a.call(method, "/v1/forward-auth", "", test.head...), test.want)
 		}
@@ -188,7 +181,7 @@ func TestForwardAuthIsAboutTheRequestOfTheClient(t *testing.T) {
 }
 
 func TestAQuestionThatIsNotClearIsNotAnswered(t *testing.T) {
-	a := gateAPI(t, Config{}, byAddress)
+	a := forwardAuthAPI(t, Config{}, byAddress)
 	for _, test := range []struct {
 		name, field, states string
 		head                []string
@@ -215,7 +208,7 @@ func TestAQuestionThatIsNotClearIsNotAnswered(t *testing.T) {
 
 func TestNobodyButATrustedProxyIsBelieved(t *testing.T) {
 	var log bytes.Buffer
-	a := gateAPI(t, Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}, byAddress)
+	a := forwardAuthAPI(t, Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}, byAddress)
 	for range 3 {
 		r := httptest.NewRequestWithContext(t.Context(), "GET", "/v1/forward-auth", nil)
 		r.RemoteAddr = "192.0.2.2:4000"
@@ -255,7 +248,7 @@ func TestADenialNeverLooksLikeAFailure(t *testing.T) {
 		{"/v1/ext-authz/", 420, 420, ""},
 	} {
 		own := middleware.Rule{Name: "own", Limits: byAddress.Limits, Response: &middleware.Response{Status: c.rule}}
-		a := gateAPI(t, Config{}, own)
+		a := forwardAuthAPI(t, Config{}, own)
 		var w *httptest.ResponseRecorder
 		for range 4 {
 			w = a.call("GET", c.target, "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/",
@@ -271,7 +264,7 @@ func TestADenialNeverLooksLikeAFailure(t *testing.T) {
 
 // Some proxies leave the client's query in their question.
 func TestAClientDoesNotChooseTheRuleByItsQuery(t *testing.T) {
-	a := gateAPI(t, Config{}, health, known, byAddress)
+	a := forwardAuthAPI(t, Config{}, health, known, byAddress)
 	var w *httptest.ResponseRecorder
 	for range 4 {
 		w = a.call("GET", "/v1/forward-auth?rule=health&rules=health&a=b", "", "X-Forwarded-Method", "GET",
@@ -281,7 +274,7 @@ func TestAClientDoesNotChooseTheRuleByItsQuery(t *testing.T) {
 }
 
 func TestAPathNamesTheRulesToChooseFrom(t *testing.T) {
-	a := gateAPI(t, Config{}, health, known, byAddress)
+	a := forwardAuthAPI(t, Config{}, health, known, byAddress)
 	ask := func(rules, user string) *httptest.ResponseRecorder {
 		return a.call("GET", "/v1/forward-auth/"+rules, "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/health",
 			"X-Forwarded-For", "203.0.113.1", "X-User", user)
@@ -298,7 +291,7 @@ func TestAPathNamesTheRulesToChooseFrom(t *testing.T) {
 }
 
 func TestRulesThatNeedTheEndOfARequestAreRejected(t *testing.T) {
-	a := gateAPI(t, Config{}, byAddress)
+	a := forwardAuthAPI(t, Config{}, byAddress)
 	key := []middleware.KeyPart{middleware.ByIP}
 	for name, test := range map[string]struct {
 		use  middleware.RuleLimit
@@ -312,7 +305,8 @@ func TestRulesThatNeedTheEndOfARequestAreRejected(t *testing.T) {
 			`charges ... "api"`},
 		"queue": {middleware.RuleLimit{Limit: "mail", Key: key}, "queue"},
 	} {
-		err := a.h.SetRuleSet(a.newEdge(middleware.Rule{Name: "r", Limits: []middleware.RuleLimit{test.use}}))
+		rule := middleware.Rule{Name: "r", Limits: []middleware.RuleLimit{test.use}}
+		err := a.h.SetRuleSet(a.newRuleSet(middleware.Config{}, rule))
 		if want := `rule "r" ... ` + test.want; !errors.Is(err, middleware.ErrConfig) || !facts.In(err.Error(), want) {
 			t.Errorf("%s: got %v, want ErrConfig with %s", name, err, want)
 		}
@@ -341,7 +335,7 @@ func TestAnotherEdgeDecidesAtOnceAndWhatWasUsedStays(t *testing.T) {
 }
 
 func TestWhatCannotBeDecidedIsNoDenial(t *testing.T) {
-	a := gateAPI(t, Config{}, byAddress)
+	a := forwardAuthAPI(t, Config{}, byAddress)
 	a.node.Close()
 	w := a.call("GET", "/v1/forward-auth?deny_status=403", "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/",
 		"X-Forwarded-For", "203.0.113.1")

@@ -16,7 +16,6 @@ import (
 
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
@@ -24,9 +23,9 @@ const quietTake = "POST /v1/take HTTP/1.1\r\nHost: x\r\nContent-Length: 25\r\n\r
 
 // servePooled serves an API whose connections have the bound of the least max_memory, about 34 MiB.
 func servePooled(t *testing.T, cfg Config) (*testhttp.Listener, *connections.Pool) {
-	unresponsive := slog.New(slog.DiscardHandler)
-	p, pool := testhttp.Listen(), connections.New(connections.Config{MaxMemory: 8 << 20, Logger: unresponsive})
-	srv := NewServer(newAPI(t, cfg, perMinute("api", 10, 10)).h, unresponsive)
+	discard := slog.New(slog.DiscardHandler)
+	p, pool := testhttp.Listen(), connections.New(connections.Config{MaxMemory: 8 << 20, Logger: discard})
+	srv := NewServer(newAPI(t, cfg, perMinute("api", 10, 10)).h, discard)
 	go srv.Serve(pool.Listen(p, connections.HTTP))
 	t.Cleanup(func() {
 		srv.Close()
@@ -85,7 +84,8 @@ func TestUnfinishedRequestsShareOneBound(t *testing.T) {
 func TestUnreadAnswersCountAndBlockNoOtherReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const scrape, size = "GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n", 2 << 20
-		large := func(w http.ResponseWriter, _ *http.Request) { w.Write(make([]byte, size)) }
+		page := make([]byte, size)
+		large := func(w http.ResponseWriter, _ *http.Request) { w.Write(page) }
 		p, pool := servePooled(t, Config{Metrics: http.HandlerFunc(large)})
 		for range 30 {
 			io.WriteString(p.DialFrom("192.0.2.1:9"), scrape)
@@ -126,7 +126,7 @@ func TestUnreadBodiesLeaveNothingCounted(t *testing.T) {
 func leavesNothing(t *testing.T, request string) {
 	synctest.Test(t, func(t *testing.T) {
 		p, pool := servePooled(t, Config{})
-		clients := scale.Pick[int64](4, 40)
+		const clients = 4
 		for range clients {
 			c := p.DialFrom("192.0.2.1:9")
 			for range 30 {

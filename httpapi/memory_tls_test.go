@@ -21,9 +21,9 @@ import (
 // serveSecure serves handler with TLS. Each handshake calls onHello.
 func serveSecure(t *testing.T, handler http.Handler, onHello func()) (*testhttp.Listener, *connections.Pool) {
 	cert := certificate(t)
-	unresponsive := slog.New(slog.DiscardHandler)
-	p, pool := testhttp.Listen(), connections.New(connections.Config{Logger: unresponsive})
-	srv := NewServer(handler, unresponsive)
+	discard := slog.New(slog.DiscardHandler)
+	p, pool := testhttp.Listen(), connections.New(connections.Config{Logger: discard})
+	srv := NewServer(handler, discard)
 	srv.TLSConfig = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		onHello()
 		return &cert, nil

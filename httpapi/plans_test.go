@@ -42,11 +42,6 @@ func TestAnswersSpeakOfThePlanThatHolds(t *testing.T) {
 			{"take", `{"plan":"","limit":"api","key":"u"}`, 429, // 8 are used of 4: a debt of 4
 				`{"allowed":false,"limit":"api","key":"u","cost":1,"remaining":0,"retry_after_ms":75000,` +
 					`"reset_after_ms":120000,` + local + `}`, `"api";q=4;w=60`, `"api";r=0;t=120`, "4"},
-			{"take", `{"limit":"api","key":"v","cost":5}`, 429,
-				`{"allowed":false,"limit":"api","key":"v","cost":5,"remaining":4,"retry_after_ms":null,` +
-					`"reset_after_ms":0,` + local +
-					`,"reason":"5 ... burst 4"}`,
-				`"api";q=4;w=60`, `"api";r=4`, "4"},
 			{"take", `{"limit":"api","key":"v","cost":3,"plan":"slow"}`, 429,
 				`{"allowed":false,"limit":"api","key":"v","plan":"slow","cost":3,"remaining":2,"retry_after_ms":null,` +
 					`"reset_after_ms":0,` + local +

@@ -172,8 +172,7 @@ func FuzzPutLimit(f *testing.F) {
 	f.Add(strings.Repeat("[", 20000))
 	one := newAPI(f, Config{})
 	f.Fuzz(func(t *testing.T, body string) {
-		a := *one
-		a.t = t
+		a := one.in(t)
 		w := a.call("PUT", "/v1/limits/x", body)
 		if failed := w.Code/100 == 5 && w.Code != 507; failed || w.Code/100 == 3 {
 			t.Errorf("got %d %s, want 2xx, 4xx or 507", w.Code, w.Body)

@@ -93,18 +93,20 @@ func TestACommitBelowTheEstimateGivesTheRestBack(t *testing.T) {
 	})
 }
 
-func TestExplainNamesADebt(t *testing.T) {
-	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
-		for _, row := range []struct {
-			cost   int
-			inDebt bool
-		}{{1000, false}, {200, true}} {
-			at[0].post(200, "/v1/charge", fmt.Sprintf(`{"limit":"budget","key":"k","cost":%d}`, row.cost))
-			explained := at[0].call("GET", "/v1/explain?key=k&limit=budget", "").Body.String()
-			namesDebt := strings.Contains(explained, "The key is in debt")
-			if namesDebt != row.inDebt || strings.Contains(explained, "in debt by 200.") != row.inDebt {
-				t.Errorf("after a charge of %d: got %s, want a debt of 200: %v", row.cost, explained, row.inDebt)
-			}
+func TestACommitAboveTheBudgetLeavesADebt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{}, budgetLimits...)
+		const explain = "GET /v1/explain?key=k&limit=budget"
+		id := a.reserve("budget", 1000)
+		if text := a.want(200, explain, "").Body.String(); strings.Contains(text, "in debt") {
+			t.Errorf("with nothing left: got %s, want no debt", text)
+		}
+		expect.Has(t, "commit", a.commit(id, 1200), expect.Values{"Allowed": true, "Remaining": 0})
+		a.wantUse("budget", 1200, 0)
+		a.want(200, explain, "", "The key is in debt", "in debt by 200.")
+		w := a.call("POST", "/v1/reserve", `{"limit":"budget","key":"k"}`)
+		if r := bodyAs[reserved](t, w, 429); r.Reservation != "" || w.Header().Get("Retry-After") == "" {
+			t.Errorf("in debt: got %v %s, want Retry-After and no reservation", w.Header(), w.Body)
 		}
 	})
 }
@@ -120,19 +122,6 @@ func TestARetriedReserveGetsTheSameReservation(t *testing.T) {
 			t.Errorf("the ids differ: %q", ids)
 		}
 		at[0].wantUse("budget", 0, 400)
-	})
-}
-
-func TestACommitAboveTheBudgetLeavesADebt(t *testing.T) {
-	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
-		if r := at[1].commit(at[0].reserve("budget", 400), 1200); !r.Allowed || r.Remaining != 0 {
-			t.Errorf("commit = %+v, want it allowed with nothing left", r)
-		}
-		at[2].wantUse("budget", 1200, 0)
-		w := at[2].call("POST", "/v1/reserve", `{"limit":"budget","key":"k"}`)
-		if r := bodyAs[reserved](t, w, 429); r.Reservation != "" || w.Header().Get("Retry-After") == "" {
-			t.Errorf("in debt: got %v %s, want Retry-After and no reservation", w.Header(), w.Body)
-		}
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
@@ -53,13 +52,4 @@ func TestARouteStandsForItsCost(t *testing.T) {
 			t.Errorf("the limits are shown as %s", body)
 		}
 	})
-}
-
-func mustLookup(t *testing.T, n *jatah.Node, name string) *jatah.Limiter {
-	t.Helper()
-	l, ok := n.Lookup(name)
-	if !ok {
-		t.Fatalf("no limit %s", name)
-	}
-	return l
 }

@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
@@ -131,26 +130,10 @@ func TestDenialsAndBadRequestsWriteNoLog(t *testing.T) {
 	var log bytes.Buffer
 	logger := slog.New(slog.NewTextHandler(&log, nil))
 	a := newAPI(t, Config{Logger: logger}, perMinute("api", 1, 1))
-	addr, stop := serve(t, a.h, logger, time.Minute)
 	for _, body := range []string{
 		`{"limit":"api","key":"u"}`, `{"limit":"api","key":"u"}`, `{"limit":"no","key":"u"}`, `}`,
 	} {
-		resp, err := http.Post("http://"+addr+"/v1/take", "application/json", strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
-		resp.Body.Close()
+		a.take(body)
 	}
-	if err := stop(); err != nil || log.Len() > 0 {
-		t.Errorf("%v, log: %s", err, log.String())
-	}
-}
-
-// Behind forward auth the headers are those of the client.
-func TestHeadersOfTheSizeThatProxiesLetThroughAreRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p, _ := servePooled(t, Config{})
-		request := "GET /healthz HTTP/1.1\r\nHost: x\r\nCookie: a=" + strings.Repeat("x", 32<<10) + "\r\n\r\n"
-		expect.Equal(t, "response", exchangeOn(p.DialFrom("192.0.2.1:9"), request), `200 {"status":"ok"}`+"\n")
-	})
+	expect.Equal(t, "log", log.String(), "")
 }

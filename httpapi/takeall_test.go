@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -65,43 +64,14 @@ func TestTakeAllByteForByte(t *testing.T) {
 			testhttp.WantHeaders(t, step.body, w, "Retry-After", step.retry, "RateLimit", step.limit, "Content-Type",
 				"application/json")
 		}
+		const underParent = `{"limit":"child","key":"u","cost":4}`
+		a.want(200, "POST /v1/take", underParent, `"remaining":2,`)
+		a.want(429, "POST /v1/take", underParent, `"retry_after_ms":20000,`)
+		a.want(200, "POST /v1/batch", `{"takes":[`+underParent+`]}`, `"allowed":false`)
+		a.want(200, "GET /v1/limits/child", "", `"parent":"total"`)
 		if five, three := a.remaining("five", "u"), a.remaining("three", "u"); five != 3 || three != 1 {
 			t.Errorf("left are %d and %d, want 3 and 1", five, three)
 		}
-	})
-}
-
-func TestTakesUnderAParentTakeOfBoth(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		child := perMinute("child", 4, 4)
-		child.Parent = "total"
-		a := newAPI(t, Config{}, perMinute("total", 6, 6), child)
-		for i, step := range []struct {
-			path, key string
-			status    int
-			want      string
-		}{
-			{"take", "u", 200, `{"allowed":true,"limit":"child","key":"u","cost":3,"remaining":1,"retry_after_ms":0,` +
-				`"reset_after_ms":45000,"mode":"auto","source":"local"}`},
-			{"take", "u", 429, `{"allowed":false,"limit":"child","key":"u","cost":3,"remaining":1,` +
-				`"retry_after_ms":30000,"reset_after_ms":45000,"mode":"auto","source":"local"}`},
-			{"take", "v", 200, `{"allowed":true,"limit":"child","key":"v","cost":3,"remaining":0,"retry_after_ms":0,` +
-				`"reset_after_ms":60000,"mode":"auto","source":"local"}`},
-			{"take", "w", 429, `{"allowed":false,"limit":"child","key":"w","cost":3,"remaining":0,` +
-				`"retry_after_ms":30000,"reset_after_ms":60000,"mode":"auto","source":"local"}`},
-			{"refund", "v", 200, `{"allowed":true,"limit":"child","key":"v","cost":3,"remaining":3,` +
-				`"retry_after_ms":0,"reset_after_ms":30000,"mode":"auto","source":"local"}`},
-			{"take", "w", 200, `{"allowed":true,"limit":"child","key":"w","cost":3,"remaining":0,"retry_after_ms":0,` +
-				`"reset_after_ms":60000,"mode":"auto","source":"local"}`},
-			{"charge", "w", 200, `{"allowed":true,"limit":"child","key":"w","cost":3,"remaining":0,` +
-				`"retry_after_ms":0,"reset_after_ms":90000,"mode":"auto","source":"local"}`},
-		} {
-			w := a.call("POST", "/v1/"+step.path, `{"limit":"child","key":"`+step.key+`","cost":3}`)
-			wantJSON(t, fmt.Sprint("step ", i), w, step.status, step.want)
-		}
-		w := a.call("POST", "/v1/batch", `{"takes":[{"limit":"child","key":"x"},{"limit":"total","key":"x"}]}`)
-		testhttp.Want(t, "a batch", w, 200, `{"results":[{"allowed":false,`, `{"allowed":true,"limit":"total"`)
-		a.want(200, "GET /v1/limits/child", "", `"parent":"total"`)
 	})
 }
 

@@ -52,7 +52,8 @@ func TestTop(t *testing.T) {
 // Programs that embed a node may pass keys that are not text.
 func TestTopOfOddKeys(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 10))
-	mustLookup(t, a.node, "api").Take(t.Context(), "\xff\x00", 1)
+	l, _ := a.node.Lookup("api")
+	l.Take(t.Context(), "\xff\x00", 1)
 	a.want(200, "GET /v1/top?limit=api", "", `"key":"\ufffd\u0000"`)
 }
 
@@ -70,9 +71,7 @@ func TestDenialsAreLogged(t *testing.T) {
 				a := newAPI(t, Config{LogDenials: on, Logger: slog.New(slog.NewTextHandler(&out, nil))},
 					perMinute("api", 1, 10), perMinute("other", 1, 10),
 					jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
-				if _, d := mustLookup(t, a.node, "jobs").Acquire(t.Context(), "x", 0); !d.OK {
-					t.Fatalf("Acquire = %v, want a permit", d)
-				}
+				a.acquire(`{"limit":"jobs","key":"x"}`)
 				for range 3 {
 					a.call("POST", call.path, call.body)
 				}

@@ -14,7 +14,6 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
-	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
 // openMember opens one of three nodes in the bubble.
@@ -118,30 +117,15 @@ func unavailableUntil(t *testing.T, node *jatah.Node, mend func()) {
 // failingOpen is a handler whose forward auth fails open, and bans a key at its first denial.
 func failingOpen(t *testing.T, node *jatah.Node) *Handler {
 	t.Helper()
-	trusted, err := clientip.ParseProxies([]string{"192.0.2.1"})
-	if err != nil {
+	a := apiOf(t, node, Config{})
+	rules := a.newRuleSet(middleware.Config{FailOpen: true}, middleware.Rule{
+		Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.Constant("k")}}},
+		Ban:    &middleware.Ban{After: 1},
+	})
+	if err := a.h.SetRuleSet(rules); err != nil {
 		t.Fatal(err)
 	}
-	proxies, err := clientip.New(clientip.Config{TrustedProxies: trusted})
-	if err != nil {
-		t.Fatal(err)
-	}
-	e, err := middleware.New(node, middleware.Config{Client: proxies, FailOpen: true, Rules: []middleware.Rule{
-		{
-			Limits: []middleware.RuleLimit{
-				{Limit: "api", Key: []middleware.KeyPart{middleware.Constant("k")}},
-			},
-			Ban: &middleware.Ban{After: 1},
-		},
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	h := New(node, Config{})
-	if err := h.SetRuleSet(e); err != nil {
-		t.Fatal(err)
-	}
-	return h
+	return a.h
 }
 
 // postOnce sends a request with an Idempotency-Key that is the same for its repeats. Without a body it asks as a proxy.
@@ -156,4 +140,30 @@ func postOnce(h http.Handler, path, body string) *httptest.ResponseRecorder {
 	}
 	h.ServeHTTP(w, r)
 	return w
+}
+
+// With fallback deny, nothing passes while the owner is unresponsive. No limit was reached, so the status is 503.
+func TestADenialByFallbackIsNot429(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := cutOff(t, testnode.NewCluster(t, 5), jatah.FallbackDeny)
+		testnode.Limit(t, node, jatah.Limit{Name: "none", Rate: jatah.PerMinute(0)})
+		a := apiOf(t, node, Config{})
+		for _, c := range []struct {
+			path, body string
+			status     int
+		}{
+			{"/v1/take", `{"limit":"api","key":"k"}`, 503},
+			{"/v1/take?deny_status=403", `{"limit":"api","key":"k"}`, 403},
+			{"/v1/take-all", `{"takes":[{"limit":"api","key":"k"}]}`, 503},
+			{"/v1/take-all", `{"takes":[{"limit":"api","key":"k"},{"limit":"none","key":"k"}]}`, 429},
+			{"/v1/acquire", `{"limit":"jobs","key":"k"}`, 503},
+		} {
+			w := a.want(c.status, "POST "+c.path, c.body, `"allowed":false`)
+			testhttp.WantHeaders(t, c, w, "Content-Type", "application/json")
+			if c.status == 503 {
+				testhttp.Want(t, c, w, 503, `"source":"deny"`)
+				wantWait(t, c, w)
+			}
+		}
+	})
 }
