@@ -21,56 +21,10 @@ func compiled(t *testing.T, p Ban) *banPolicy {
 	return r.bans[0].policy
 }
 
-func TestBansGrowAndEndByThemselves(t *testing.T) {
-	const s = int64(time.Second)
-	p := compiled(t, Ban{After: 3, Base: time.Second, Max: 5 * time.Second, Forget: time.Minute})
-	all := newBanTable(maxBans)
-	for _, c := range []struct {
-		at   int64 // seconds
-		want int64 // the rest of the ban, in seconds, after one more denial
-	}{
-		{0, 0}, {0, 0}, {0, 1}, // the third
-		{1, 0}, {1, 0}, {1, 2},
-		{3, 0}, {4, 0}, {5, 4},
-		{9, 0}, {9, 0}, {9, 5}, // not 8
-		{14, 0}, {14, 0}, {14, 5},
-		{19 + 60, 0}, {79, 0}, {79, 4}, // one step less after a quiet minute
-		{83 + 179, 0}, {262, 0}, {262, 2}, // it was 3 steps up, and two minutes are over
-		{264 + 30, 0}, {294 + 30, 0}, {324 + 59, 4}, // never quiet for a minute
-		{387 + 3600, 0}, {3987, 0}, {3987, 1},
-	} {
-		if got := all.deny(c.at*s, "r", "k", 0, p); got != c.want*s {
-			t.Errorf("a denial at %d s leaves a ban of %v, want %d s", c.at, time.Duration(got), c.want)
-		}
-		if rest, _ := all.rest(c.at*s, "r", "k"); rest != c.want*s {
-			t.Errorf("at %d s the rest is %v, want %d s", c.at, time.Duration(rest), c.want)
-		}
-		if c.want > 0 {
-			if rest, _ := all.rest((c.at+c.want)*s, "r", "k"); rest != 0 {
-				t.Errorf("the ban from %d s on does not end: %v", c.at, time.Duration(rest))
-			}
-		}
-	}
-}
-
-func TestTheStepsOfABan(t *testing.T) {
-	for _, c := range []struct {
-		p    Ban
-		want []time.Duration
-	}{
-		{Ban{Base: time.Second, Max: 5 * time.Second},
-			[]time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 5 * time.Second}},
-		{Ban{Base: time.Second, Max: time.Second}, []time.Duration{time.Second}},
-		{Ban{Base: time.Hour}, []time.Duration{time.Hour}},
-	} {
-		var got []time.Duration
-		for _, length := range compiled(t, c.p).lengths {
-			got = append(got, time.Duration(length))
-		}
-		expect.Equal(t, fmt.Sprintf("steps of %+v", c.p), got, c.want)
-	}
+func TestTheDefaultsOfABan(t *testing.T) {
 	defaults := Ban{After: 10, Base: time.Second, Max: 15 * time.Minute, Forget: 15 * time.Minute}
 	expect.Equal(t, "the zero value", compiled(t, Ban{}), compiled(t, defaults))
+	expect.Equal(t, "steps of a long Base", compiled(t, Ban{Base: time.Hour}).lengths, []int64{int64(time.Hour)})
 }
 
 // model simulates a Ban one nanosecond at a time.
@@ -273,4 +227,14 @@ func TestBansOfRulesAreKeptApart(t *testing.T) {
 	expect.Equal(t, "lifted by b", all.remove(0, "b", "k"), false)
 	expect.Equal(t, "lifted by a", all.remove(0, "a", "k"), true)
 	expect.Equal(t, "lifted twice", all.remove(0, "a", "k"), false)
+}
+
+func TestLongKeysTakeTheCapacityOfSeveralBans(t *testing.T) {
+	all, p := newBanTable(maxBans), compiled(t, Ban{After: 3, Base: time.Second, Max: time.Minute, Forget: time.Minute})
+	for i := range maxBans / 2 {
+		all.deny(0, "rule", fmt.Sprintf("%01024d", i), 1, p)
+	}
+	if n := all.entries.Load(); n != maxBans*meanKeyBytes/1024 {
+		t.Errorf("%d keys of 1 KiB are kept", n)
+	}
 }

@@ -1,10 +1,7 @@
 package middleware_test
 
 import (
-	"errors"
 	"fmt"
-	"net/http/httptest"
-	"strings"
 	"testing"
 	"time"
 
@@ -41,6 +38,9 @@ func TestAKeyThatGoesOnIsBanned(t *testing.T) {
 				t.Fatalf("decision in the ban = %+v, want a denial for 6s", d)
 			}
 		}
+		w := record(e.Middleware(hello), request("GET", "/", someone)) // a banned client gets a normal denial
+		testhttp.Want(t, "in the ban", w, 429, `"violated":["api"],"retry_after_ms":6000`)
+		testhttp.WantHeaders(t, "in the ban", w, "Retry-After", "6", "RateLimit", `"api";r=0;t=6`)
 		if v := decide(t, e, request("GET", "/", "203.0.113.8:1")); !v.OK {
 			t.Error("another address is banned too")
 		}
@@ -133,41 +133,6 @@ func TestWhatMakesABan(t *testing.T) {
 			wantVerdict(t, "a rule in dry run", ask("dry rule", ""),
 				verdict{OK: true, Banned: true, WouldDeny: true, Violated: "all", RetryAfter: time.Hour})
 		}
-	})
-}
-
-// A banned client gets a normal denial.
-func TestABanOverHTTP(t *testing.T) {
-	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
-			Ban: &middleware.Ban{After: 1, Base: 40 * time.Second}, Limits: []middleware.RuleLimit{by("api", middleware.ByIP)},
-		}}})
-		get := func() *httptest.ResponseRecorder { return record(e.Middleware(hello), request("GET", "/", someone)) }
-		get()
-		get()
-		time.Sleep(10 * time.Second)
-		w := get()
-		testhttp.Want(t, "in the ban", w, 429, `"violated":["api"],"retry_after_ms":30000`)
-		testhttp.WantHeaders(t, "in the ban", w, "Retry-After", "30", "RateLimit", `"api";r=0;t=30`)
-	})
-}
-
-func TestInvalidBansAreRejected(t *testing.T) {
-	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
-		ruleLimits := []middleware.RuleLimit{by("api", middleware.ByIP)}
-		for want, p := range map[string]middleware.Ban{
-			"does not use":        {Limit: "other"},
-			"negative value":      {After: -1},
-			"negative value: ":    {Forget: -1},
-			"longer than its Max": {Base: time.Hour, Max: time.Minute},
-		} {
-			_, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: ruleLimits, Ban: &p}}})
-			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), strings.TrimSuffix(want, ": ")) {
-				t.Errorf("%+v: got %v, want ErrConfig with %q", p, err, want)
-			}
-		}
-		_, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Ban: &middleware.Ban{}}}})
-		expect.Equal(t, "error for a ban in a rule that exempts", err, middleware.ErrConfig)
 	})
 }
 

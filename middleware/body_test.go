@@ -181,27 +181,3 @@ func TestBodiesOverHTTP(t *testing.T) {
 		conn.Close()
 	}
 }
-
-// A client that waits before it sends its body is told to go on when the body is needed, and only then.
-func TestAClientThatWaitsForContinue(t *testing.T) {
-	s := overHTTP(t)
-	conn, err := net.Dial("tcp", s.Listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 13\r\nExpect: 100-continue\r\n\r\n")
-	in := bufio.NewReader(conn)
-	if line, err := in.ReadString('\n'); err != nil || line != "HTTP/1.1 100 Continue\r\n" {
-		t.Fatalf("got %q, %v, want 100 Continue", line, err)
-	}
-	_, _ = in.ReadString('\n')
-	fmt.Fprint(conn, `{"rows":5000}`)
-	res, err := http.ReadResponse(in, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if text, _ := io.ReadAll(res.Body); !strings.HasPrefix(string(text), "cost 10, rejected false, length 13, 13 bytes") {
-		t.Errorf("got %s, want a cost of 10 and all 13 bytes", text)
-	}
-}

@@ -1,6 +1,7 @@
 package middleware_test
 
 import (
+	"log/slog"
 	"testing"
 
 	"github.com/jatah-io/jatah"
@@ -9,40 +10,38 @@ import (
 )
 
 func TestPaths(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{})
-		for _, c := range []struct {
-			pattern, path string
-			want          bool
-		}{
-			{"/login", "/login", true},
-			{"/login", "/login/", true},
-			{"/login", "//login", true},
-			{"/login", "/./login", true},
-			{"/login", "/a/../login", true},
-			{"/login", "/logins", false},
-			{"/login", "/login/x", false},
-			{"/login", "/Login", false},
-			{"/api/*", "/api", true},
-			{"/api/*", "/api/", true},
-			{"/api/*", "/api/a/b", true},
-			{"/api/*", "/apis", false},
-			{"/users/*/keys", "/users/7/keys", true},
-			{"/users/*/keys", "/users/7/8/keys", false},
-			{"/users/*/keys", "/users//keys", false},
-			{"/users/*/keys", "/users/7", false},
-			{"/*", "/", true},
-			{"/*", "/a", true},
-			{"/", "/", true},
-			{"/", "/a", false},
-		} {
-			r := request("GET", "/", someone)
-			r.URL.Path = c.path
-			if got := middleware.Path(c.pattern).Matches(e.RequestOf(r)); got != c.want {
-				t.Errorf("%s for %s: %v, want %v", c.pattern, c.path, got, c.want)
-			}
+	e := emptyRuleSet(t)
+	for _, c := range []struct {
+		pattern, path string
+		want          bool
+	}{
+		{"/login", "/login", true},
+		{"/login", "/login/", true},
+		{"/login", "//login", true},
+		{"/login", "/./login", true},
+		{"/login", "/a/../login", true},
+		{"/login", "/logins", false},
+		{"/login", "/login/x", false},
+		{"/login", "/Login", false},
+		{"/api/*", "/api", true},
+		{"/api/*", "/api/", true},
+		{"/api/*", "/api/a/b", true},
+		{"/api/*", "/apis", false},
+		{"/users/*/keys", "/users/7/keys", true},
+		{"/users/*/keys", "/users/7/8/keys", false},
+		{"/users/*/keys", "/users//keys", false},
+		{"/users/*/keys", "/users/7", false},
+		{"/*", "/", true},
+		{"/*", "/a", true},
+		{"/", "/", true},
+		{"/", "/a", false},
+	} {
+		r := request("GET", "/", someone)
+		r.URL.Path = c.path
+		if got := middleware.Path(c.pattern).Matches(e.RequestOf(r)); got != c.want {
+			t.Errorf("%s for %s: %v, want %v", c.pattern, c.path, got, c.want)
 		}
-	})
+	}
 }
 
 func TestConditions(t *testing.T) {
@@ -85,7 +84,7 @@ func trusting(t *testing.T, proxies ...string) *clientip.Resolver {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := clientip.New(clientip.Config{TrustedProxies: trusted, Logger: quiet()})
+	r, err := clientip.New(clientip.Config{TrustedProxies: trusted, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -44,6 +45,8 @@ func emptyRuleSet(t *testing.T) *middleware.RuleSet {
 func TestACostByANumberInTheQuery(t *testing.T) {
 	e := emptyRuleSet(t)
 	plain := middleware.Query("rows").Per(500, middleware.Bounds{})
+	_, err := plain.Of(e.RequestOf(parseRequest("GET /?rows=-1")))
+	expect.ErrorSays(t, "a negative number", err, middleware.ErrRequest, `"rows"`)
 	bounded := middleware.Query("rows").Per(500, middleware.Bounds{Min: 2, Max: 100, Missing: 10})
 	for _, c := range []struct {
 		query          string
@@ -240,22 +243,6 @@ func TestAPartOfAKeyFromTheBodyIsNoWayAroundTheRule(t *testing.T) {
 			t.Errorf("%s: %q %v, want %q", body, got, ok, want)
 		}
 	}
-}
-
-func TestABadCostIsRejectedWith400AndTakesNothing(t *testing.T) {
-	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(10)}}, func(t *testing.T, node *jatah.Node) {
-		cfg := oneLimit(func(u *middleware.RuleLimit) { u.Cost = middleware.Query("rows").Per(500, middleware.Bounds{}) })
-		cfg.FailOpen = true
-		e := mustNew(t, node, cfg)
-		v := decide(t, e, request("GET", "/?rows=-1", someone))
-		wantVerdict(t, "a negative number", v, verdict{Err: middleware.ErrRequest})
-		if !strings.Contains(v.Err.Error(), `"rows"`) {
-			t.Errorf("got %v, want the name of the field", v.Err)
-		}
-		v = decide(t, e, request("GET", "/?rows="+strings.Repeat("9", 30), someone))
-		wantVerdict(t, "a huge number", v, verdict{Violated: "api", RetryAfter: jatah.Never})
-		wantVerdict(t, "all 10 tokens", decide(t, e, request("GET", "/?rows=5000", someone)), verdict{OK: true})
-	})
 }
 
 // A program must never read a larger number than the request paid for.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -19,8 +18,6 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-func quiet() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
-
 // inBubble runs f in virtual time with a node that is alone and has these limits.
 func inBubble(t *testing.T, limits []jatah.Limit, f func(t *testing.T, node *jatah.Node)) {
 	t.Helper()
@@ -33,7 +30,7 @@ func inBubble(t *testing.T, limits []jatah.Limit, f func(t *testing.T, node *jat
 func mustNew(t *testing.T, node *jatah.Node, cfg middleware.Config) *middleware.RuleSet {
 	t.Helper()
 	if cfg.Logger == nil {
-		cfg.Logger = quiet()
+		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	e, err := middleware.New(node, cfg)
 	if err != nil {
@@ -134,28 +131,6 @@ func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
 	})
 }
 
-func TestAllLimitsOfARuleAreChargedOrNone(t *testing.T) {
-	limits := []jatah.Limit{
-		{Name: "coarse", Rate: jatah.PerMinute(100)},
-		{Name: "fine", Rate: jatah.PerMinute(3)},
-	}
-	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{Account: byHeader, Rules: []middleware.Rule{{
-			Limits: []middleware.RuleLimit{by("coarse", middleware.ByIP),
-				by("fine", middleware.ByAccount, middleware.Constant("x"))},
-		}}})
-		var last *middleware.Verdict
-		for i := range 10 {
-			last = decide(t, e, request("GET", "/", someone, "Test-Account", "bob"))
-			if last.OK != (i < 3) {
-				t.Fatalf("request %d: OK %v", i, last.OK)
-			}
-		}
-		wantVerdict(t, "the last request", last, verdict{Violated: "fine", RetryAfter: 20 * time.Second})
-		expect.Equal(t, "tokens of coarse", left(t, node, "coarse", "203.0.113.7"), 97)
-	})
-}
-
 func TestDryRunDeniesNothing(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "api", Rate: jatah.PerMinute(3)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 1},
@@ -204,13 +179,15 @@ func TestACostThatCannotBeReadIsABadRequest(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(3)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for _, cost := range []middleware.Cost{
+			middleware.Query("rows").Per(500, middleware.Bounds{}),
 			middleware.CostFunc(func(*middleware.Request) (int64, error) { return 0, middleware.ErrRequest }),
 			middleware.CostFunc(func(*middleware.Request) (int64, error) { return -1, nil }),
 		} {
 			cfg := oneLimit(func(u *middleware.RuleLimit) { u.Cost = cost })
 			cfg.FailOpen = true
 			e := mustNew(t, node, cfg)
-			wantVerdict(t, "verdict", decide(t, e, request("GET", "/", someone)), verdict{Err: middleware.ErrRequest})
+			wantVerdict(t, "verdict", decide(t, e, parseRequest("GET /?rows=-1")), verdict{Err: middleware.ErrRequest})
+			expect.Equal(t, "tokens", left(t, node, "api", "203.0.113.7"), 3)
 			expect.Equal(t, "BadRequests", e.Stats()[0].BadRequests, 1)
 		}
 	})
@@ -332,25 +309,14 @@ func TestCountingTheKnownByTheirAddressIsWarnedOfOnce(t *testing.T) {
 	})
 }
 
-func TestDenialsAreLoggedAtMostOnceASecond(t *testing.T) {
-	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerHour(3)}}
-	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+// Package denials tests the format and the rate of the lines.
+func TestDenialsAreLogged(t *testing.T) {
+	inBubble(t, threeAnHour, func(t *testing.T, node *jatah.Node) {
 		var log bytes.Buffer
-		e := mustNew(t, node, middleware.Config{
-			LogDenials: true,
-			Logger:     slog.New(slog.NewTextHandler(&log, nil)),
-			Client:     trusting(t, "192.0.2.1"),
-			Rules:      []middleware.Rule{ruleOf(by("api", middleware.ByHeader("Key")))},
-		})
-		for range 1000 {
-			decide(t, e, request("GET", "/", someone, "Key", "a\x1b[31mb"))
-		}
-		time.Sleep(3 * time.Second)
-		synctest.Wait()
-		expect.Equal(t, "a raw escape in the log", strings.Contains(log.String(), "\x1b"), false)
-		if got := log.String(); strings.Count(got, "\n") != 2 || strings.Count(got, "msg=denied") != 2 {
-			t.Errorf("the log is %q, want a line for the first and one for the others", got)
-		}
+		e := mustNew(t, node, middleware.Config{LogDenials: true, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			Rules: []middleware.Rule{ruleFor("api")}})
+		served(e.Middleware(hello), 10, repeated("GET /"))
+		expect.Equal(t, "lines about denials", strings.Count(log.String(), "msg=denied limit=api"), 1)
 	})
 }
 

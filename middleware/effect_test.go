@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jatah-io/jatah"
 	m "github.com/jatah-io/jatah/middleware"
@@ -24,6 +25,8 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 	when := func(c ...m.Condition) m.Rule { return by(m.ByIP, c...) }
 	costs := func(c m.Cost) m.Config { return rules(charge(m.RuleLimit{Limit: "api", Key: ip, Cost: c})) }
 	accounts := func(r ...m.Rule) m.Config { return m.Config{Account: byHeader, Rules: r} }
+	banning := func(b m.Ban) m.Config { return rules(m.Rule{Limits: when().Limits, Ban: &b}) }
+	responding := func(r m.Response) m.Config { return m.Config{Response: r, Rules: []m.Rule{{Name: "r"}}} }
 	own := m.ConditionFunc(func(*m.Request) bool { panic("New called a function of the application") })
 	const shadowed = "WARN.*earlier rule"
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
@@ -58,6 +61,14 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 			{"ERR.*no request has the field", rules(by(m.Body("user.").Key()))},
 			{"ERR.*raise Max", costs(m.Query("n").Per(1, m.Bounds{Missing: 5, Max: 2}))},
 			{"ERR.*exempts", rules(m.Rule{DryRun: true})},
+			{"ERR", rules(m.Rule{Ban: &m.Ban{}})},
+			{"ERR.*does not use", banning(m.Ban{Limit: "other"})},
+			{"ERR.*negative value", banning(m.Ban{After: -1})},
+			{"ERR.*negative value", banning(m.Ban{Forget: -1})},
+			{"ERR.*longer than its Max", banning(m.Ban{Base: time.Hour, Max: time.Minute})},
+			{`ERR.*rule "r".*denies with the status 200`, responding(m.Response{Status: 200})},
+			{`ERR.*rule "r".*jitter of -1s`, responding(m.Response{Jitter: -time.Second})},
+			{`ERR.*rule "r".*soft limit of 80`, rules(m.Rule{Name: "r", SoftLimit: 80})},
 			{"WARN.*no rule has a limit", rules()},
 			{"WARN.*cost 0", costs(m.Fixed(0))},
 			{"WARN.*no plans", rules(charge(m.RuleLimit{Limit: "api", Key: ip, Plan: byHeader}))},

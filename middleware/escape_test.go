@@ -54,9 +54,7 @@ func repeated(text string) func(int) *http.Request {
 func startDistant(t *testing.T, limits []jatah.Limit) *testnode.Cluster {
 	t.Helper()
 	cluster := testnode.StartCluster(t, 3, jatah.Config{Limits: limits})
-	if err := cluster.Net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: time.Millisecond}); err != nil {
-		t.Fatal(err)
-	}
+	cluster.SetConditions(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: time.Millisecond})
 	return cluster
 }
 

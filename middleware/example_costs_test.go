@@ -23,7 +23,7 @@ func start(limits ...jatah.Limit) *jatah.Node {
 	return node
 }
 
-// A report costs one token for every 500 requested rows, and one for every MiB of the response.
+// A report costs one token for every 500 requested rows, and one for every KiB of the response.
 func Example_export() {
 	node := start(jatah.Limit{Name: "reports", Rate: jatah.PerHour(100)})
 	defer node.Close()
@@ -32,14 +32,14 @@ func Example_export() {
 		Limits: []middleware.RuleLimit{{
 			Limit: "reports", Key: []middleware.KeyPart{middleware.ByIP},
 			Cost:  middleware.Query("rows").Per(500, middleware.Bounds{Max: 40, Missing: 2}),
-			After: []middleware.After{middleware.ResponseBytes(1 << 20)},
+			After: []middleware.After{middleware.ResponseBytes(1 << 10)},
 		}},
 	}}})
 	if err != nil {
 		log.Fatal(err)
 	}
 	reports := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = w.Write(make([]byte, 64<<20))
+		_, _ = w.Write(make([]byte, 64<<10))
 	}))
 	for _, query := range []string{"?rows=10000", "?rows=10000", "", "?rows=all"} {
 		w := httptest.NewRecorder()

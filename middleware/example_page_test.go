@@ -3,13 +3,11 @@ package middleware_test
 import (
 	"context"
 	"net/http"
-	"net/http/httptest"
 	"os"
-	"os/exec"
 	"testing"
-	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -63,28 +61,26 @@ func asShown(ctx context.Context, addr string, mux http.Handler) error {
 const shownAddr = "JATAH_TEST_SHOWN_ADDR"
 
 func TestThePagesShowWhatWorks(t *testing.T) {
-	held := httptest.NewServer(nil) // an address that is free a moment later
-	addr := held.Listener.Addr().String()
-	held.Close()
-	server := exec.CommandContext(t.Context(), os.Args[0])
-	server.Env = append(os.Environ(), shownAddr+"="+addr)
-	if err := server.Start(); err != nil {
+	addrs, err := proc.Addresses(1)
+	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = server.Wait() }) // the context of the test is over by then
+	addr := addrs[0]
+	server, err := proc.Start(t.Context(), proc.Spec{Program: os.Args[0], Dir: t.TempDir(),
+		Env: append(os.Environ(), shownAddr+"="+addr), Ready: proc.TCPReady(addr)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Kill() })
 	ask := func(user string) (left string) {
 		r, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+addr+"/", nil)
 		r.Header.Set("Test-User", user)
-		for range 3000 {
-			res, err := http.DefaultClient.Do(r)
-			if err == nil {
-				res.Body.Close()
-				return res.Header.Get("X-RateLimit-Remaining")
-			}
-			time.Sleep(10 * time.Millisecond) // until it listens
+		res, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
 		}
-		t.Fatal("nobody answers")
-		return ""
+		res.Body.Close()
+		return res.Header.Get("X-RateLimit-Remaining")
 	}
 	for _, c := range []struct{ user, left string }{{"", "59"}, {"", "58"}, {"ada", "499"}, {"bob", "499"}} {
 		if got := ask(c.user); got != c.left {

@@ -12,15 +12,15 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// site serves a handler over HTTP and has a client for it.
-type site struct {
+// memoryServer serves a handler on in-memory connections, and has a client for it.
+type memoryServer struct {
 	t      *testing.T
 	ln     *testhttp.Listener
 	client *http.Client
 }
 
 // serveHTTP serves h until the test ends.
-func serveHTTP(t *testing.T, h http.Handler) *site {
+func serveHTTP(t *testing.T, h http.Handler) *memoryServer {
 	t.Helper()
 	p := testhttp.Listen()
 	srv := &http.Server{Handler: h, ErrorLog: log.New(io.Discard, "", 0)}
@@ -32,7 +32,7 @@ func serveHTTP(t *testing.T, h http.Handler) *site {
 		_ = srv.Close()
 		<-ended
 	})
-	return &site{t, p, &http.Client{Transport: transport}}
+	return &memoryServer{t, p, &http.Client{Transport: transport}}
 }
 
 // answer is a response whose body was read.
@@ -41,7 +41,7 @@ type answer struct {
 	body string
 }
 
-func (s *site) do(method, path string, body io.Reader, headers ...string) answer {
+func (s *memoryServer) do(method, path string, body io.Reader, headers ...string) answer {
 	s.t.Helper()
 	a, err := s.try(method, path, body, headers...)
 	if err != nil {
@@ -50,7 +50,7 @@ func (s *site) do(method, path string, body io.Reader, headers ...string) answer
 	return a
 }
 
-func (s *site) try(method, path string, body io.Reader, headers ...string) (answer, error) {
+func (s *memoryServer) try(method, path string, body io.Reader, headers ...string) (answer, error) {
 	r, err := http.NewRequestWithContext(s.t.Context(), method, "http://site.test"+path, body)
 	if err != nil {
 		return answer{}, err
@@ -67,7 +67,10 @@ func (s *site) try(method, path string, body io.Reader, headers ...string) (answ
 	return answer{res, string(text)}, err
 }
 
-func (s *site) get(headers ...string) answer { s.t.Helper(); return s.do("GET", "/", nil, headers...) }
+func (s *memoryServer) get(headers ...string) answer {
+	s.t.Helper()
+	return s.do("GET", "/", nil, headers...)
+}
 
 // lists are the lines of a header, as one list.
 func (a answer) lists(name string) string { return strings.Join(a.Header.Values(name), ", ") }

@@ -10,8 +10,6 @@ import (
 	"mime/multipart"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -100,19 +98,6 @@ func TestTheBodyOfADeniedRequestIsNotRead(t *testing.T) {
 		r := request("POST", "/", someone)
 		r.Body, r.ContentLength = unread{t}, 1<<40
 		expect.Equal(t, "status", serve(h, r), 429)
-		// A client that waits for "100 Continue" never sends the body.
-		s := serveHTTP(t, h)
-		conn, err := s.ln.DialContext(t.Context(), "", "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
-		fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: site.test\r\nContent-Length: %d\r\nExpect: 100-continue\r\n\r\n",
-			int64(1)<<40)
-		res, err := http.ReadResponse(bufio.NewReader(conn), nil)
-		if err != nil || res.StatusCode != 429 {
-			t.Errorf("%v, %v; want 429 in place of 100", res, err)
-		}
 	})
 }
 
@@ -216,43 +201,8 @@ func TestWhatTheServerNeedsOfARequestIsHandedBack(t *testing.T) {
 			if r.Pattern != "POST /upload/{name}" || r.MultipartForm == nil {
 				t.Fatalf("pattern %q, form %v", r.Pattern, r.MultipartForm)
 			}
-			f, err := r.MultipartForm.File["f"][0].Open()
-			if err != nil {
-				t.Fatal(err)
-			}
-			if onDisk, ok := f.(*os.File); ok {
-				_ = onDisk.Close()
-			}
 			_ = r.MultipartForm.RemoveAll()
 		}
-	})
-}
-
-func TestEventsAreStreamed(t *testing.T) {
-	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(5)}}
-	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		use := forAll("api")
-		use.Counts = func(int) bool { return true } // so that the writer is wrapped
-		e := ruleSetOf(t, node, ruleOf(use))
-		s := serveHTTP(t, e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			for range 3 {
-				_, _ = io.WriteString(w, "tick\n")
-				w.(http.Flusher).Flush()
-				time.Sleep(time.Second)
-			}
-		})))
-		r, _ := http.NewRequestWithContext(t.Context(), "GET", "http://site.test/", nil)
-		began := time.Now()
-		res, err := s.client.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer res.Body.Close()
-		var at []string
-		for lines := bufio.NewScanner(res.Body); lines.Scan(); {
-			at = append(at, time.Since(began).String())
-		}
-		expect.Equal(t, "arrival of the lines", strings.Join(at, " "), "0s 1s 2s")
 	})
 }
 

@@ -71,17 +71,15 @@ func TestAHandlerMayAskForCloseNotify(t *testing.T) {
 }
 
 func TestADescribedTargetWithAFragmentIsNone(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{})
-		for _, target := range []string{"/login#x", "/x?a=1#b", "/#"} {
-			if q, err := e.Describe(t.Context(), "GET", "", target, someone, nil); err == nil {
-				t.Errorf("%s is the path %q", target, q.Path)
-			}
+	e := emptyRuleSet(t)
+	for _, target := range []string{"/login#x", "/x?a=1#b", "/#"} {
+		if q, err := e.Describe(t.Context(), "GET", "", target, someone, nil); err == nil {
+			t.Errorf("%s is the path %q", target, q.Path)
 		}
-		if _, err := e.Describe(t.Context(), "GET", "", "/a%23b", someone, nil); err != nil {
-			t.Error(err)
-		}
-	})
+	}
+	if _, err := e.Describe(t.Context(), "GET", "", "/a%23b", someone, nil); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestAFieldThatIsSentAsAnArrayCounts(t *testing.T) {

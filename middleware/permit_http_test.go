@@ -42,12 +42,8 @@ func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
 					sawGone.Store(r.Context().Err() != nil)
 				}
 			})
-			both := middleware.Rule{
-				When: []middleware.Condition{
-					middleware.Path("/closed"),
-				},
-				Limits: []middleware.RuleLimit{forAll("flight"), forAll("none")},
-			}
+			both := ruleOf(forAll("flight"), forAll("none"))
+			both.When = []middleware.Condition{middleware.Path("/closed")}
 			inner := http.Handler(work)
 			if nested {
 				both.Limits = both.Limits[:1]

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -45,4 +46,50 @@ func TestARuleHoldsPermitsUnderThePlanOfTheClient(t *testing.T) {
 			time.Sleep(2 * time.Second)
 		}
 	})
+}
+
+// A running handler keeps its permit when the limit's TTL gets shorter or longer.
+func TestAPermitOutlivesAChangeOfItsLimit(t *testing.T) {
+	for _, ttl := range []time.Duration{2 * time.Second, time.Minute} {
+		inBubble(t, []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: 30 * time.Second}},
+			func(t *testing.T, node *jatah.Node) {
+				e := ruleSetOf(t, node, ruleOf(forAll("flight")))
+				h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+					time.Sleep(3 * time.Minute)
+				}))
+				go serve(h, request("GET", "/", someone))
+				time.Sleep(time.Second)
+				testnode.Limit(t, node, jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: ttl})
+				for range 34 {
+					time.Sleep(5 * time.Second)
+					if n := held(t, node, "flight", "all"); n != 1 {
+						t.Fatalf("ttl %v: %d permits are held while the handler works, want 1", ttl, n)
+					}
+				}
+				time.Sleep(20 * time.Second)
+				synctest.Wait()
+				if n := held(t, node, "flight", "all"); n != 0 {
+					t.Errorf("ttl %v: %d permits are held at the end", ttl, n)
+				}
+			})
+	}
+}
+
+// Handlers end normally if their limit is removed or starts to count tokens. The renewal does not spin.
+func TestAPermitWhoseLimitIsGone(t *testing.T) {
+	inBubble(t, []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: 3 * time.Second}},
+		func(t *testing.T, node *jatah.Node) {
+			e := ruleSetOf(t, node, ruleOf(forAll("flight")))
+			h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(time.Minute) }))
+			status := make(chan int, 1)
+			go func() { status <- serve(h, request("GET", "/", someone)) }()
+			time.Sleep(time.Second)
+			testnode.Remove(node, "flight")
+			time.Sleep(10 * time.Second)
+			expect.Equal(t, "status without the limit", serve(h, request("GET", "/", someone)), http.StatusServiceUnavailable)
+			testnode.Limit(t, node, jatah.Limit{Name: "flight", Rate: jatah.PerSecond(1)})
+			expect.Equal(t, "status while it counts tokens", serve(h, request("GET", "/", someone)),
+				http.StatusServiceUnavailable)
+			expect.Equal(t, "status of the first request", <-status, http.StatusOK)
+		})
 }

@@ -1,6 +1,7 @@
 package middleware_test
 
 import (
+	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"sync"
@@ -26,21 +27,12 @@ func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 		func(t *testing.T, node *jatah.Node) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			var current atomic.Pointer[middleware.RuleSet]
-			key := []middleware.KeyPart{middleware.ByHeader("K"), middleware.ByIP}
+			rule := ruleOf(forAll("a"), by("b", middleware.ByHeader("K"), middleware.ByIP))
+			rule.Ban = &middleware.Ban{After: 2, Base: 10 * time.Millisecond, Max: time.Second}
+			rule.SoftLimit = 0.5
 			build := func() {
-				e, err := middleware.New(node,
-					middleware.Config{FailOpen: rng.IntN(2) == 0, Before: current.Load(),
-						Rules: []middleware.Rule{
-							{
-								Name:      "r",
-								Ban:       &middleware.Ban{After: 2, Base: 10 * time.Millisecond, Max: time.Second},
-								SoftLimit: 0.5,
-								Limits: []middleware.RuleLimit{
-									forAll("a"),
-									{Limit: "b", Key: key},
-								},
-							},
-						}, Logger: quiet()})
+				e, err := middleware.New(node, middleware.Config{FailOpen: rng.IntN(2) == 0, Before: current.Load(),
+					Rules: []middleware.Rule{rule}, Logger: slog.New(slog.DiscardHandler)})
 				if err == nil { // else a is not there, or b has become something that it cannot be
 					current.Store(e)
 				}

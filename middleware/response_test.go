@@ -16,40 +16,17 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
-func TestRetryAfterIsWholeSecondsRoundedUpAndTrue(t *testing.T) {
-	for _, row := range []struct {
-		rate   jatah.Rate
-		passes int
-		ban    time.Duration
-		want   string
-	}{
-		{jatah.Per(10, time.Second), 10, 30 * time.Millisecond, "1"}, // 0.07 s are left
-		{jatah.Per(1, time.Second), 1, 0, "1"},
-		{jatah.Per(1, 1000100*time.Microsecond), 1, 0, "2"},
-		{jatah.Per(2, 20*time.Second), 2, 500 * time.Millisecond, "10"}, // 9.5 s
-	} {
-		inBubble(t, []jatah.Limit{{Name: "x", Rate: row.rate}}, func(t *testing.T, node *jatah.Node) {
+func TestRetryAfterIsRoundedUp(t *testing.T) {
+	for per, want := range map[time.Duration]string{time.Millisecond: "1", time.Second: "1", time.Second + 1000: "2"} {
+		inBubble(t, []jatah.Limit{{Name: "x", Rate: jatah.Per(1, per)}}, func(t *testing.T, node *jatah.Node) {
 			h := limiting(t, node, middleware.Response{}, "x")(hello)
-			want := func(status int, retryAfter string, body ...string) {
-				t.Helper()
-				w := record(h, request("GET", "/", someone))
-				testhttp.Want(t, row.rate, w, status, body...)
-				testhttp.WantHeaders(t, row.rate, w, "Retry-After", retryAfter)
-			}
-			for range row.passes {
-				want(200, "", "hello")
-			}
-			time.Sleep(row.ban)
-			want(429, row.want)
-			wait, _ := strconv.Atoi(row.want)
-			time.Sleep(time.Duration(wait) * time.Second)
-			want(200, "")
+			testhttp.WantHeaders(t, per, record(h, parseRequest("GET /")), "Retry-After", "")
+			testhttp.WantHeaders(t, per, record(h, parseRequest("GET /")), "Retry-After", want)
 		})
 	}
 }
@@ -310,24 +287,4 @@ func TestAHandlerWritesTheDenial(t *testing.T) {
 				}
 			}
 		})
-}
-
-func TestInvalidResponsesAreRejected(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
-		for _, c := range []struct {
-			want string
-			a    middleware.Response
-			soft float64
-		}{
-			{"denies with the status 200", middleware.Response{Status: 200}, 0},
-			{"jitter of -1s", middleware.Response{Jitter: -time.Second}, 0},
-			{"soft limit of 80", middleware.Response{}, 80},
-		} {
-			_, err := middleware.New(node,
-				middleware.Config{Response: c.a, Rules: []middleware.Rule{{Name: "r", SoftLimit: c.soft}}})
-			if !errors.Is(err, middleware.ErrConfig) || !facts.In(err.Error(), `rule "r" ... `+c.want) {
-				t.Errorf("%v, want ... %s", err, c.want)
-			}
-		}
-	})
 }

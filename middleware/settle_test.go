@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -172,8 +173,7 @@ func TestAllLimitsOfARuleAreSettled(t *testing.T) {
 // login is a site that counts failed logins by account and address, by address, and by account.
 type login struct {
 	served http.Handler
-	hashed int // how often a password was hashed
-	mu     sync.Mutex
+	hashed atomic.Int64 // how often a password was hashed
 }
 
 func newLogin(t *testing.T, node *jatah.Node, ban *middleware.Ban) *login {
@@ -189,9 +189,7 @@ func newLogin(t *testing.T, node *jatah.Node, ban *middleware.Ban) *login {
 	l := &login{}
 	l.served = e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password := r.FormValue("user"), r.FormValue("password")
-		l.mu.Lock()
-		l.hashed++
-		l.mu.Unlock()
+		l.hashed.Add(1)
 		time.Sleep(100 * time.Millisecond) // the hash, also of accounts that do not exist
 		if user == "alice" && password == "right" {
 			return
@@ -228,9 +226,7 @@ func TestLoginsAtTheSameTimeDoNotAllPass(t *testing.T) {
 			wait.Go(func() { l.try("alice", "guess", attacker) })
 		}
 		wait.Wait()
-		if l.hashed != 5 {
-			t.Errorf("%d of 100 tries at the same time were looked at, want 5", l.hashed)
-		}
+		expect.Equal(t, "passwords checked of 100 concurrent tries", l.hashed.Load(), 5)
 	})
 }
 

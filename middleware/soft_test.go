@@ -66,13 +66,7 @@ func TestASoftLimitBeforeDenial(t *testing.T) {
 
 func TestASoftLimitInDryRunIsOnlyCounted(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(4)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
-			{
-				DryRun:    true,
-				Limits:    []middleware.RuleLimit{forAll("api")},
-				SoftLimit: 0.5,
-			},
-		}})
+		e := ruleSetOf(t, node, middleware.Rule{DryRun: true, Limits: []middleware.RuleLimit{forAll("api")}, SoftLimit: 0.5})
 		for range 4 {
 			w := record(e.Middleware(seen("Jatah-Soft")), request("GET", "/", someone, "Jatah-Soft", "made up"))
 			testhttp.WantHeaders(t, "in dry run", w, "Seen", "", "Jatah-Soft", "")

@@ -28,12 +28,7 @@ func TestHandlersThatAreLeftBehind(t *testing.T) {
 			Limit: "api", Key: []middleware.KeyPart{middleware.Body("user").Key()}, Counts: middleware.Failures,
 			After: []middleware.After{middleware.ResponseBytes(1)},
 		}
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
-			{
-				Limits:    []middleware.RuleLimit{forAll("flight"), user},
-				SoftLimit: 0.5,
-			},
-		}})
+		e := ruleSetOf(t, node, middleware.Rule{Limits: []middleware.RuleLimit{forAll("flight"), user}, SoftLimit: 0.5})
 		slow := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			for range 5 {
 				takes := append([]middleware.Taken(nil), middleware.FromContext(r.Context()).Takes...)

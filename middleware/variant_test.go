@@ -259,12 +259,7 @@ func TestAllVariantsOfAValueShareItsKey(t *testing.T) {
 			"GET /|Cookie: sid=|Cookie: sid=ab":  "ab",
 			"GET /|Cookie: sid=x; sid=ab; sid=y": "400",
 		})
-		charges(
-			t,
-			keyedBy(t, node, middleware.ByMethod),
-			keyText,
-			map[string]string{"head /": "GET", "X1 /": "OTHER"},
-		)
+		charges(t, keyedBy(t, node, middleware.ByMethod), keyText, map[string]string{"head /": "GET", "X1 /": "OTHER"})
 	})
 }
 
@@ -273,6 +268,7 @@ func TestADecoyDoesNotHideTheNameOfALogin(t *testing.T) {
 		padding := "&x=" + strings.Repeat("x", middleware.BodyBytes)
 		charges(t, keyedBy(t, node, middleware.Body("user").Key()), keyText, map[string]string{
 			"POST /?user=ada|" + asForm + "||user=Ada":                    "ada",
+			"POST /?user=YILDIZ|" + asForm + "||user=Yıldız":              "yildiz",
 			"POST /?user=ada|" + asForm + "||password=x":                  "ada",
 			"POST /?user=ada|" + asForm + "||USER=decoy":                  "decoy, ada",
 			"POST /?user=ada|" + asJSON + `||{"user":"decoy"}`:            "decoy, ada",
@@ -303,6 +299,8 @@ func TestTheHandlerGetsTheNameThatWasCounted(t *testing.T) {
 		h := keyedBy(t, node, user.Key()).Middleware(login)
 		for text, want := range map[string]string{
 			"POST /?user=eve|" + asForm + "||USER=+Ada": "ada", "POST /?user=Bob": "bob", "POST /": "",
+			// Two small letters can have one capital. They share a key, but a database knows them apart.
+			"POST /|" + asForm + "||user=Yıldız": "yıldız", "POST /|" + asForm + "||user=Νίκος": "νίκος",
 		} {
 			if status := serve(h, parseRequest(text)); status != 200 || got != want {
 				t.Errorf("%q: status %d, and the handler gets %q, want %q", text, status, got, want)
@@ -416,5 +414,17 @@ func TestAPathIsReadOnceForAllRules(t *testing.T) {
 		if one, many := allocations(1), allocations(50); many > 2*one {
 			t.Errorf("%v allocations with 50 rules, and %v with one", many, one)
 		}
+	})
+}
+
+// A browser sends a cookie once for each domain and path that has set it.
+func TestAConditionAcceptsACookieWithManyValues(t *testing.T) {
+	inBubble(t, perDay(1000, "known", "rest"), func(t *testing.T, node *jatah.Node) {
+		e := ruleSetOf(t, node, ruleFor("known", middleware.HasCookie("sid")), ruleFor("rest"))
+		charges(t, e, limitName, map[string]string{
+			"GET /|Cookie: sid=a; sid=b; sid=c":       "known",
+			"GET /|Cookie: sid=a; sid=b; sid=c; sid=": "known, rest",
+			`GET /|Cookie: sid=""`:                    "rest",
+		})
 	})
 }

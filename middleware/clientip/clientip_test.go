@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
@@ -29,8 +28,7 @@ func resolver(t testing.TB, header string, proxies ...string) *Resolver {
 
 // request builds a server request with the given lines of one header.
 func request(peer, header string, lines ...string) *http.Request {
-	req := httptest.NewRequest(http.MethodGet, "/", nil)
-	req.RemoteAddr = peer
+	req := &http.Request{RemoteAddr: peer, Header: http.Header{}}
 	for _, line := range lines {
 		req.Header.Add(header, line)
 	}

@@ -21,6 +21,8 @@ var (
 	modelPairs   = regexp.MustCompile(`(` + modelToken + `)=(` + modelToken + `|` + modelQuoted + `)`)
 	modelEscape  = regexp.MustCompile(`(?s)\\(.)`)
 	modelNode    = regexp.MustCompile(`(?s)^([^:\[\]]*|\[[^\]]*\])(?::(?:[0-9]{1,5}|_[A-Za-z0-9._-]+))?$`)
+	controls     = regexp.MustCompile(`[\x00-\x08\x0a-\x1f\x7f]`)
+	needsEscape  = regexp.MustCompile(`["\\]`)
 	modelPort    = regexp.MustCompile(`:([0-9]{1,5})$`)
 	modelEntry   = regexp.MustCompile(`(?s)^([^:\[\]]*|\[[^\]]*\])(?::[0-9]{1,5})?$`)
 )
@@ -177,8 +179,8 @@ func plantForwarded(t *testing.T, r *Resolver, a, b string) {
 
 // quote writes a quoted string; controls are not allowed in it.
 func quote(s string) string {
-	s = regexp.MustCompile(`[\x00-\x08\x0a-\x1f\x7f]`).ReplaceAllString(s, "")
-	return `"` + regexp.MustCompile(`["\\]`).ReplaceAllString(s, `\$0`) + `"`
+	s = controls.ReplaceAllString(s, "")
+	return `"` + needsEscape.ReplaceAllString(s, `\$0`) + `"`
 }
 
 func fuzzSeeds(f *testing.F) {
