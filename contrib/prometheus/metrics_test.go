@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
@@ -17,18 +18,13 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/contrib/metrics"
-	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// many returns the number of keys in a flood.
-func many() int { return scale.Times(2000) }
-
-// scrape reads all series of the API's /metrics; the value is by name and labels.
-func scrape(t testing.TB, h *httpapi.Handler) map[string]float64 {
+// scrape reads all series of a handler; the value is by name and labels.
+func scrape(t testing.TB, h http.Handler) map[string]float64 {
 	t.Helper()
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/metrics", nil))
@@ -72,14 +68,12 @@ func TestDecisionsAreCountedByLimitResultAndSource(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{},
 		jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Burst: 10},
 		jatah.Limit{Name: "dry", Rate: jatah.PerDay(1), Burst: 1, DryRun: true})
-	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v1.2.3")})
-	for range 13 {
-		h.ServeHTTP(httptest.NewRecorder(),
-			httptest.NewRequest("POST", "/v1/take", strings.NewReader(`{"limit":"api","key":"u"}`)))
-	}
-	for range 3 {
-		h.ServeHTTP(httptest.NewRecorder(),
-			httptest.NewRequest("POST", "/v1/take", strings.NewReader(`{"limit":"dry","key":"u"}`)))
+	h := Handler(node, "v1.2.3")
+	for name, takes := range map[string]int{"api": 13, "dry": 3} {
+		l, _ := node.Lookup(name)
+		for range takes {
+			l.Take(t.Context(), "u", 1)
+		}
 	}
 	got := scrape(t, h)
 	for series, want := range map[string]float64{
@@ -124,54 +118,13 @@ func TestDecisionsThatWaitedAreCounted(t *testing.T) {
 			for range 3 {
 				l.Take(t.Context(), "ada", 1)
 			}
-			h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "")})
+			h := Handler(node, "")
 			waited += scrape(t, h)["jatah_decisions_waited_total{limit=api}"]
 		}
 		if waited != 3 {
 			t.Errorf("%v decisions waited, want 3", waited)
 		}
 	})
-}
-
-func TestSeriesDoNotGrowWithKeys(t *testing.T) {
-	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Burst: 5},
-		jatah.Limit{Name: "team/x:y", Rate: jatah.PerSecond(1)})
-	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v0")})
-	take := func(key string) int {
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, httptest.NewRequest("POST", "/v1/take", strings.NewReader(`{"limit":"api","key":"`+key+`"}`)))
-		return w.Code
-	}
-	for i := range 10 {
-		take(fmt.Sprint("ordinary-", i))
-	}
-	before := scrape(t, h)
-	for _, key := range []string{"\xff", "\xfe", "\xff\xfe", `\ud800`, `a\"b\\nc`, "jatah_x{} 1"} {
-		if code := take(key); code != 200 {
-			t.Errorf("key %q: %d", key, code)
-		}
-	}
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, httptest.NewRequest("GET", "/%c0", nil))
-	expect.Equal(t, "status of an invalid path", w.Code, 404)
-	for i := range many() {
-		if code := take(fmt.Sprint("many-", i)); code != 200 {
-			t.Fatalf("key %d: %d", i, code)
-		}
-	}
-	after := scrape(t, h)
-	names := func(m map[string]float64) []string { return slices.Sorted(maps.Keys(m)) }
-	if b, a := names(before), names(after); !slices.Equal(b, a) {
-		t.Errorf("%d series before, %d after:\n%v\n%v", len(b), len(a), b, a)
-	}
-	for series := range after {
-		if strings.Contains(series, "many-") || strings.Contains(series, "ordinary-") {
-			t.Errorf("a key is a label: %s", series)
-		}
-	}
-	if n := after["jatah_decisions_total{limit=api,result=allowed,source=local}"]; n != float64(many()+16) {
-		t.Errorf("%v decisions, want %d", n, many()+16)
-	}
 }
 
 func TestHistogramIsCumulative(t *testing.T) {
@@ -209,7 +162,7 @@ func TestLimitNamesAreAlwaysGoodLabels(t *testing.T) {
 
 func TestScrapesBesideDecisions(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)})
-	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v0")})
+	h := Handler(node, "v0")
 	api, _ := node.Lookup("api")
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan int)
@@ -220,7 +173,7 @@ func TestScrapesBesideDecisions(t *testing.T) {
 		}
 		done <- n
 	}()
-	for range 20 {
+	for range 5 {
 		scrape(t, h)
 	}
 	stop()

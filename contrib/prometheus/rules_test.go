@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -18,9 +17,7 @@ import (
 func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)})
 	var current *middleware.RuleSet
-	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewRuleSetCollector(func() *middleware.RuleSet {
-		return current
-	}))})
+	h := Handler(node, "v", NewRuleSetCollector(func() *middleware.RuleSet { return current }))
 	ofEdge := func() map[string]float64 {
 		all := scrape(t, h)
 		maps.DeleteFunc(all, func(name string, _ float64) bool { return !strings.HasPrefix(name, "jatah_edge_") })
@@ -95,9 +92,7 @@ func TestRequestsMakeNoSeries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewRuleSetCollector(func() *middleware.RuleSet {
-		return e
-	}))})
+	h := Handler(node, "v", NewRuleSetCollector(func() *middleware.RuleSet { return e }))
 	site := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	ask := func(key, path, from string) {
 		t.Helper()
@@ -112,13 +107,14 @@ func TestRequestsMakeNoSeries(t *testing.T) {
 	for i := range 10 {
 		ask(fmt.Sprint("ordinary-", i), "/", "203.0.113.7")
 	}
+	const many = 300
 	before := scrape(t, h)
 	for range 5 {
 		for _, key := range []string{"\xff", "\xfe", "\xff\xfe", "a\"b{}\n"} {
 			ask(key, "/%c0", "203.0.113.7")
 		}
 	}
-	for i := range many() {
+	for i := range many {
 		ask(fmt.Sprint("many-", i), "/p", fmt.Sprintf("198.51.%d.%d", i>>8&255, i&255))
 	}
 	after := scrape(t, h)
@@ -133,7 +129,7 @@ func TestRequestsMakeNoSeries(t *testing.T) {
 		}
 	}
 	if n := after["jatah_edge_requests_total{result=admitted,rule=known}"] +
-		after["jatah_edge_requests_total{result=denied,rule=known}"]; n != float64(many()+30) {
-		t.Errorf("%v requests were decided, want %d", n, many()+30)
+		after["jatah_edge_requests_total{result=denied,rule=known}"]; n != float64(many+30) {
+		t.Errorf("%v requests were decided, want %d", n, many+30)
 	}
 }

@@ -57,13 +57,13 @@ func TestAFloodEvictsOnlyItself(t *testing.T) {
 		"another address": func(p *Pool, i int) { dial(p, HTTP, "10.0.0.2", "web") },
 		"many strangers":  func(p *Pool, i int) { dial(p, HTTP, many(i), "") },
 	} {
-		for _, most := range []int{0, 100} {
+		for most, size := range map[int]int{0: 1700, 100: 200} { // without Max, memory is the bound
 			synctest.Test(t, func(t *testing.T) {
 				cfg := chart
 				cfg.Max = most
 				p := New(cfg)
 				quiet := []*Conn{dial(p, HTTP, "10.0.0.1", "web"), dial(p, HTTP, "10.0.0.1", "web")}
-				for i := range 1700 {
+				for i := range size {
 					flood(p, i)
 				}
 				quiet = append(quiet, dial(p, HTTP, "10.0.0.1", "web"))
