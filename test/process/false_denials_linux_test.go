@@ -23,7 +23,7 @@ const (
 // crowd is 18 users at 50, 80 and 95 % of perUser. Each asks the nodes in turn and skips those that are down.
 // Beside them one greedy user for each node asks for several times the limit.
 type crowd struct {
-	rig     *rig
+	cluster *netnsCluster
 	greedy  []*stream
 	ended   atomic.Bool
 	workers sync.WaitGroup
@@ -40,14 +40,14 @@ type aftermath struct {
 	sent, denied int
 }
 
-func (r *rig) crowd() *crowd {
+func (r *netnsCluster) crowd() *crowd {
 	exact, err := bucket.Compile(bucket.Spec{
 		Rates: []bucket.Rate{bucket.Per(int64(perUser.rate), time.Second)}, Burst: int64(perUser.burst),
 	})
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	c := &crowd{rig: r}
+	c := &crowd{cluster: r}
 	r.t.Cleanup(c.stop)
 	for i := range r.nodes {
 		c.greedy = append(c.greedy, r.load(perUser, r.keyOf(perUser, i), pressure{3, time.Second / 8}, r.every()...))
@@ -88,10 +88,10 @@ func (c *crowd) request(name string, key *checker.Key, turn int) {
 	var d decision
 	var err error
 	var at *server
-	for i := range c.rig.nodes {
-		if m := c.rig.nodes[(turn+i)%len(c.rig.nodes)]; !m.down.Load() {
+	for i := range c.cluster.nodes {
+		if m := c.cluster.nodes[(turn+i)%len(c.cluster.nodes)]; !m.down.Load() {
 			at = m.server()
-			if d, err = at.request(c.rig.web, perUser.name, name); err == nil || !m.down.Load() {
+			if d, err = at.request(c.cluster.web, perUser.name, name); err == nil || !m.down.Load() {
 				break
 			}
 		}
@@ -121,7 +121,7 @@ func (c *crowd) kill(i int) <-chan time.Time {
 	c.mu.Lock()
 	c.kills = append(c.kills, &aftermath{at: time.Now()})
 	c.mu.Unlock()
-	c.rig.kill(i)
+	c.cluster.kill(i)
 	return time.After(5 * time.Second)
 }
 
@@ -132,7 +132,7 @@ func (c *crowd) stop() {
 
 // verify stops the crowd and checks both promises.
 func (c *crowd) verify(fault string) {
-	t := c.rig.t
+	t := c.cluster.t
 	t.Helper()
 	c.stop()
 	for _, s := range c.greedy {
@@ -153,7 +153,7 @@ func (c *crowd) verify(fault string) {
 // The victim is the leader, because its death costs most.
 func TestNoFalseDenialsWhenANodeIsKilledForGood(t *testing.T) {
 	besideOthers(t)
-	r := startRig(t, 3, 3, []rule{perUser})
+	r := startNetnsNodes(t, 3, []rule{perUser})
 	c := r.crowd()
 	<-c.kill(r.leader())
 	c.verify("one of three killed for good")
@@ -161,7 +161,7 @@ func TestNoFalseDenialsWhenANodeIsKilledForGood(t *testing.T) {
 
 func TestNoFalseDenialsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
 	besideOthers(t)
-	r := startRig(t, 3, 3, []rule{perUser})
+	r := startNetnsNodes(t, 3, []rule{perUser})
 	c := r.crowd()
 	for i, m := range r.nodes {
 		next := c.kill(i)
@@ -174,7 +174,7 @@ func TestNoFalseDenialsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
 
 func TestNoFalseDenialsWhenEachOfTwoNodesIsKilled(t *testing.T) {
 	besideOthers(t)
-	r := startRig(t, 2, 2, []rule{perUser})
+	r := startNetnsNodes(t, 2, []rule{perUser})
 	c := r.crowd()
 	first := r.leader()
 	for _, i := range []int{1 - first, first} { // so one dies as a member, and one as the leader

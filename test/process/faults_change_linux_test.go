@@ -30,7 +30,7 @@ type slow struct {
 }
 
 // take asks a node for some tokens of the key, and says whether it got them.
-func (k *slow) take(r *rig, m *member, cost int) (bool, error) {
+func (k *slow) take(r *netnsCluster, m *member, cost int) (bool, error) {
 	down, sent := m.down.Load(), time.Since(r.begin)
 	d, err := m.server().requestCost(r.web, hourly, k.key, cost)
 	if errors.Is(err, errUnavailable) {
@@ -49,7 +49,7 @@ func (k *slow) take(r *rig, m *member, cost int) (bool, error) {
 
 // exhaust takes tokens at all nodes in turn, until each node passes on the owner's denial. It ignores decisions by
 // fallback, which a slow machine can cause.
-func (k *slow) exhaust(t *testing.T, r *rig) {
+func (k *slow) exhaust(t *testing.T, r *netnsCluster) {
 	t.Helper()
 	for cost := 10; cost >= 1; cost -= 9 {
 		late := func() int { return k.count("share") }
@@ -76,7 +76,7 @@ func (k *slow) exhaust(t *testing.T, r *rig) {
 // within the limit is denied.
 func TestARollingRestartForgetsNothingAndDeniesNobody(t *testing.T) {
 	besideOthers(t)
-	r := newRig(t, 3, kinds(), "--limit", hourlyFlag, "--limit", perUser.flag())
+	r := startNetnsCluster(t, 3, kinds(), "--limit", hourlyFlag, "--limit", perUser.flag())
 	var keys []*slow
 	for i := range 30 {
 		k := &slow{key: fmt.Sprintf("key-%d-%x", i, r.rng.Uint32())}
@@ -137,7 +137,7 @@ func TestARollingRestartForgetsNothingAndDeniesNobody(t *testing.T) {
 }
 
 // verifySlow compares each key with burst and refill, and logs the sums and the worst.
-func verifySlow(t *testing.T, r *rig, keys []*slow) {
+func verifySlow(t *testing.T, r *netnsCluster, keys []*slow) {
 	t.Helper()
 	admitted, allowed, worst, sent := 0, 0.0, 0.0, 0
 	bound := 1 + float64(r.unmeant()*perHour)
@@ -160,7 +160,7 @@ func verifySlow(t *testing.T, r *rig, keys []*slow) {
 
 func TestSecretsBeyondLoopback(t *testing.T) {
 	besideOthers(t)
-	r := newRig(t, 2, nil, "--limit", "api=1/h,burst=2")
+	r := startNetnsCluster(t, 2, nil, "--limit", "api=1/h,burst=2")
 	client := r.web
 	for i, want := range []bool{true, true, false} {
 		var d decision

@@ -13,7 +13,7 @@ import (
 
 func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
 	besideOthers(t)
-	r := newRig(t, 3, []rule{{"strict", 50, 100, "strict", "wait"}, {"auto", 50, 100, "auto", "wait"}})
+	r := startNetnsCluster(t, 3, []rule{{"strict", 50, 100, "strict", "wait"}, {"auto", 50, 100, "auto", "wait"}})
 	var keys []string
 	for _, l := range r.rules {
 		keys = append(keys, r.keyOf(l, r.rng.IntN(3)))
@@ -43,7 +43,7 @@ func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
 // owner apart from the others until they count it as failed.
 func TestCutsShorterThanGrace(t *testing.T) {
 	besideOthers(t)
-	r := newRig(t, 3, kinds())
+	r := startNetnsCluster(t, 3, kinds())
 	owner := r.rng.IntN(3)
 	forwarder := r.except(owner)[r.rng.IntN(2)]
 	busy := r.everyKind(owner)
@@ -78,7 +78,7 @@ func TestCutsShorterThanGrace(t *testing.T) {
 
 func TestPausesOfOwnerAndAsker(t *testing.T) {
 	besideOthers(t)
-	r := newRig(t, 3, kinds())
+	r := startNetnsCluster(t, 3, kinds())
 	owner := r.rng.IntN(3)
 	forwarder := r.except(owner)[r.rng.IntN(2)]
 	busy := r.everyKind(owner)
@@ -138,7 +138,7 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 // other case no member has noticed, and it has the same address.
 func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 	besideOthers(t)
-	r := newRig(t, 3, kinds())
+	r := startNetnsCluster(t, 3, kinds())
 	owner := r.rng.IntN(3)
 	busy := r.everyKind(owner)
 	waitUsed(busy...)
@@ -178,7 +178,7 @@ func TestASplitLongerThanGrace(t *testing.T) {
 	// The burst is small, so a doubled limit shows within seconds.
 	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"hybrid-wait", 30, 15, "auto", "wait"},
 		{"hybrid-share", 30, 15, "auto", "share"}}
-	r := startRig(t, 3, 3, rules, "--grace", grace.String()) // with expect, one of three would found no cluster
+	r := startNetnsNodes(t, 3, rules, "--grace", grace.String()) // with expect, one of three would found no cluster
 	loner := r.rng.IntN(3)
 	sides := [][]int{{loner}, r.except(loner)}
 	var streams [][]*stream // by limit and side

@@ -17,7 +17,7 @@ type stream struct {
 	flood
 	rule    rule
 	key     string
-	rig     *rig
+	cluster *netnsCluster
 	nodes   []int
 	ended   atomic.Bool
 	workers sync.WaitGroup
@@ -39,8 +39,8 @@ var (
 )
 
 // load begins a stream to some nodes.
-func (r *rig) load(limit rule, key string, p pressure, nodes ...int) *stream {
-	s := &stream{rule: limit, key: key, rig: r}
+func (r *netnsCluster) load(limit rule, key string, p pressure, nodes ...int) *stream {
+	s := &stream{rule: limit, key: key, cluster: r}
 	s.first, s.sources = time.Since(r.begin), map[string]int{}
 	s.last = s.first
 	s.press(p, nodes...)
@@ -53,13 +53,13 @@ func (s *stream) press(p pressure, nodes ...int) {
 	s.nodes = append(s.nodes, nodes...)
 	for _, i := range nodes {
 		for range p.workers {
-			s.workers.Go(func() { s.request(s.rig.nodes[i], p.pace) })
+			s.workers.Go(func() { s.request(s.cluster.nodes[i], p.pace) })
 		}
 	}
 }
 
 // everyKind begins a steady stream of each limit through all nodes, on keys that one node owns.
-func (r *rig) everyKind(owner int) (all []*stream) {
+func (r *netnsCluster) everyKind(owner int) (all []*stream) {
 	r.t.Helper()
 	for _, l := range r.rules {
 		all = append(all, r.load(l, r.keyOf(l, owner), steady, r.every()...))
@@ -67,19 +67,19 @@ func (r *rig) everyKind(owner int) (all []*stream) {
 	return all
 }
 
-func (r *rig) every() []int { return r.except(-1) }
+func (r *netnsCluster) every() []int { return r.except(-1) }
 
 func (s *stream) request(m *member, pace time.Duration) {
 	tick := time.NewTicker(pace)
 	defer tick.Stop()
 	for ; !s.ended.Load(); <-tick.C {
-		down, sent := m.down.Load(), time.Since(s.rig.begin)
+		down, sent := m.down.Load(), time.Since(s.cluster.begin)
 		at := m.server()
-		d, err := at.request(s.rig.web, s.rule.name, s.key)
+		d, err := at.request(s.cluster.web, s.rule.name, s.key)
 		if err != nil && (down || m.down.Load()) {
 			continue
 		}
-		s.add(at, envelope.Admission{Sent: sent, Done: time.Since(s.rig.begin)}, d, err)
+		s.add(at, envelope.Admission{Sent: sent, Done: time.Since(s.cluster.begin)}, d, err)
 	}
 }
 
@@ -93,8 +93,8 @@ func (s *stream) stop() {
 func waitUsed(streams ...*stream) {
 	const window = 2
 	for _, s := range streams {
-		s.rig.t.Helper()
-		wait(s.rig.t, "nine tenths of "+s.rule.name+" being used", func() bool {
+		s.cluster.t.Helper()
+		wait(s.cluster.t, "nine tenths of "+s.rule.name+" being used", func() bool {
 			return s.admittedInLast(window*time.Second) >= window*s.rule.rate*9/10
 		})
 	}
@@ -103,7 +103,7 @@ func waitUsed(streams ...*stream) {
 // verify stops the stream and checks the first promise. A load that stays below the limit shows nothing. So on a slow
 // machine the stream first goes on with more workers, until a request is denied.
 func (s *stream) verify(fault string) {
-	r := s.rig
+	r := s.cluster
 	r.t.Helper()
 	if !s.wasDenied() {
 		s.press(salvo, s.nodes...)
@@ -125,7 +125,7 @@ func admittedFrom(streams []*stream, from time.Duration) (all []envelope.Admissi
 
 // flash is a load that begins with a full bucket, at the moment of a fault: the
 // worst there is for nodes that cannot reach the owner. Begin it with an idle key.
-func (r *rig) flash(keys []flashKey, p pressure, nodes ...int) (all []*stream) {
+func (r *netnsCluster) flash(keys []flashKey, p pressure, nodes ...int) (all []*stream) {
 	for _, k := range keys {
 		all = append(all, r.load(k.rule, k.key, p, nodes...))
 	}
@@ -138,7 +138,7 @@ type flashKey struct {
 }
 
 // idleKeys returns full, unused keys that the node owns, for all hybrid limits.
-func (r *rig) idleKeys(owner int) (keys []flashKey) {
+func (r *netnsCluster) idleKeys(owner int) (keys []flashKey) {
 	r.t.Helper()
 	for _, l := range r.rules {
 		if l.mode == "auto" {

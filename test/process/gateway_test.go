@@ -54,8 +54,8 @@ func TestGatewayRecipes(t *testing.T) {
 }
 
 func testGateway(t *testing.T, nodes []*server, command ...string) {
-	rig := newGatewayRig(t, nodes, command)
-	rig.start(t, 180)
+	g := newTestedGateway(t, nodes, command)
+	g.start(t, 180)
 	for _, c := range []struct {
 		name   string
 		stream string // what the upstream sends
@@ -68,41 +68,41 @@ func testGateway(t *testing.T, nodes []*server, command ...string) {
 		{"break without usage", wordEvent, true, chatEstimate},
 		{"break after some usage", wordEvent + usageEvent(30) + wordEvent, true, 30},
 	} {
-		rig.run(t, c.name, func(t *testing.T) {
-			rig.upstream(func(w http.ResponseWriter, _ *http.Request) {
+		g.run(t, c.name, func(t *testing.T) {
+			g.upstream(func(w http.ResponseWriter, _ *http.Request) {
 				sendEvents(w, c.stream)
 				if c.breaks {
 					panic(http.ErrAbortHandler)
 				}
 			})
-			rig.wantAnswer(t, http.StatusOK, c.stream)
-			rig.wantSpent(t, c.cost)
+			g.wantAnswer(t, http.StatusOK, c.stream)
+			g.wantSpent(t, c.cost)
 		})
 	}
-	rig.run(t, "upstream rejects", rig.upstreamRejects)
-	rig.run(t, "upstream drops the call", rig.upstreamDrops)
-	rig.run(t, "budget used up", rig.budgetUsedUp)
-	rig.run(t, "answers of nodes get lost", rig.answersGetLost)
-	rig.run(t, "client hangs up", rig.clientHangsUp)
-	rig.run(t, "gateway is stopped", rig.gatewayIsStopped)
-	rig.start(t, 1)
-	rig.run(t, "endless answer after a hang-up", rig.endlessAnswer)
+	g.run(t, "upstream rejects", g.upstreamRejects)
+	g.run(t, "upstream drops the call", g.upstreamDrops)
+	g.run(t, "budget used up", g.budgetUsedUp)
+	g.run(t, "answers of nodes get lost", g.answersGetLost)
+	g.run(t, "client hangs up", g.clientHangsUp)
+	g.run(t, "gateway is stopped", g.gatewayIsStopped)
+	g.start(t, 1)
+	g.run(t, "endless answer after a hang-up", g.endlessAnswer)
 }
 
-func (g *gatewayRig) upstreamRejects(t *testing.T) {
+func (g *testedGateway) upstreamRejects(t *testing.T) {
 	g.upstream(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
 	g.wantAnswer(t, http.StatusBadGateway, "the upstream failed\n")
 	g.wantSpent(t, 0)
 }
 
-func (g *gatewayRig) upstreamDrops(t *testing.T) {
+func (g *testedGateway) upstreamDrops(t *testing.T) {
 	g.upstream(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	g.wantAnswer(t, http.StatusBadGateway, "the upstream failed\n")
 	g.wantSpent(t, 0)
 }
 
 // The denial comes from the customer's own amount, and the wait from the customer's billing day.
-func (g *gatewayRig) budgetUsedUp(t *testing.T) {
+func (g *testedGateway) budgetUsedUp(t *testing.T) {
 	const cost = chatBudget - chatEstimate + 1
 	g.upstream(func(w http.ResponseWriter, _ *http.Request) { sendEvents(w, usageEvent(cost)) })
 	g.wantAnswer(t, http.StatusOK, usageEvent(cost))
@@ -119,7 +119,7 @@ func (g *gatewayRig) budgetUsedUp(t *testing.T) {
 }
 
 // The first try of each call gets 503. The second is carried out, but its answer is lost.
-func (g *gatewayRig) answersGetLost(t *testing.T) {
+func (g *testedGateway) answersGetLost(t *testing.T) {
 	g.upstream(func(w http.ResponseWriter, _ *http.Request) { sendEvents(w, usageEvent(1500)) })
 	g.setFaults(true)
 	defer g.setFaults(false)
@@ -131,7 +131,7 @@ func (g *gatewayRig) answersGetLost(t *testing.T) {
 }
 
 // pausedAnswer makes the upstream send one word, and the rest after resume.
-func (g *gatewayRig) pausedAnswer() (resume func()) {
+func (g *testedGateway) pausedAnswer() (resume func()) {
 	resumed := make(chan struct{})
 	g.upstream(func(w http.ResponseWriter, r *http.Request) {
 		sendEvents(w, wordEvent)
@@ -147,7 +147,7 @@ func (g *gatewayRig) pausedAnswer() (resume func()) {
 	return func() { close(resumed) }
 }
 
-func (g *gatewayRig) clientHangsUp(t *testing.T) {
+func (g *testedGateway) clientHangsUp(t *testing.T) {
 	resume := g.pausedAnswer()
 	if !g.hangUpAfterAWord(t) {
 		t.Fatal("the first word has not arrived")
@@ -159,7 +159,7 @@ func (g *gatewayRig) clientHangsUp(t *testing.T) {
 	g.wantSpent(t, 900)
 }
 
-func (g *gatewayRig) gatewayIsStopped(t *testing.T) {
+func (g *testedGateway) gatewayIsStopped(t *testing.T) {
 	resume := g.pausedAnswer()
 	if !g.hangUpAfterAWord(t) {
 		t.Fatal("the first word has not arrived")
@@ -172,7 +172,7 @@ func (g *gatewayRig) gatewayIsStopped(t *testing.T) {
 	g.wantSpent(t, 900)
 }
 
-func (g *gatewayRig) endlessAnswer(t *testing.T) {
+func (g *testedGateway) endlessAnswer(t *testing.T) {
 	g.upstream(func(w http.ResponseWriter, r *http.Request) {
 		for tick := time.Tick(20 * time.Millisecond); r.Context().Err() == nil; <-tick {
 			sendEvents(w, wordEvent)

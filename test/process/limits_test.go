@@ -3,15 +3,18 @@ package process
 import (
 	"net/http"
 	"testing"
+
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // A limit that is sent to one of three nodes works on all, and survives a stop of all. A limit from a file stays
-// unchanged.
-func TestLimitsOverTheAPI(t *testing.T) {
+// unchanged, and its usage survives too.
+func TestLimitsAndUsageOutliveAFullStop(t *testing.T) {
 	besideOthers(t)
 	dir := t.TempDir()
 	start := func() []*server {
-		return startCluster(t, 3, "--state-dir", dir, "--limit", "own=10/min")
+		return startCluster(t, 3, "--state-dir", dir, "--limit", "own=100/d,fallback=wait")
 	}
 	nodes := start()
 	nodes[1].expect("PUT", "/v1/limits/api", `{"rate":"60/h","burst":30}`, 201, `"origin":"api"`)
@@ -26,11 +29,15 @@ func TestLimitsOverTheAPI(t *testing.T) {
 	expectCommand(t, 0, "changed api on all reachable nodes", "limits", "--addr", nodes[2].http, "--put", file)
 	expectCommand(t, 0, "api 60/h 25 token_bucket - the API, on all nodes ... this node's file or flags",
 		"limits", "--addr", nodes[0].http)
+	left := nodes[2].decided("own", "u").Remaining
 	terminate(t, nodes...)
 	nodes = start()
 	for _, s := range nodes {
 		s.expect("GET", "/v1/limits/api", "", 200, `"burst":25`)
 	}
+	var state client.State
+	wait(t, "the state of the key", func() bool { return nodes[0].read("/v1/peek?limit=own&key=u", &state) == nil })
+	expect.Equal(t, "tokens after a stop of all nodes", state.Remaining, left)
 	expectCommand(t, 0, "removed api", "limits", "--addr", nodes[0].http, "--remove", "api")
 	for _, s := range nodes {
 		wait(t, "the limit being gone", func() bool { return s.status("/v1/limits/api") == 404 })

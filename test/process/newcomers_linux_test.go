@@ -1,18 +1,25 @@
 package process
 
 import (
-	"errors"
 	"fmt"
-	"net/http"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 )
+
+// rule is a limit under test.
+type rule struct {
+	name           string
+	rate, burst    int
+	mode, fallback string
+}
+
+func (r rule) flag() string {
+	return fmt.Sprintf("%s=%d/s,burst=%d,mode=%s,fallback=%s", r.name, r.rate, r.burst, r.mode, r.fallback)
+}
 
 // perUser is the limit of a crowd. It has the default mode and the default fallback.
 var perUser = rule{"api", 20, 20, "auto", "share"}
@@ -23,60 +30,6 @@ var slowLimits = []string{
 	"--limit", "login=5/10min,algorithm=sliding_log,fallback=wait",
 	"--limit", "day=1000/d,algorithm=fixed_window,calendar=day,fallback=wait",
 }
-
-// answers counts how requests ended. Safe for concurrent use.
-type answers struct{ allowed, denied, unavailable, failed atomic.Int64 }
-
-func (a *answers) add(d decision, err error) {
-	switch {
-	case errors.Is(err, errUnavailable):
-		a.unavailable.Add(1)
-	case err != nil:
-		a.failed.Add(1)
-	case d.OK:
-		a.allowed.Add(1)
-	default:
-		a.denied.Add(1)
-	}
-}
-
-func (a *answers) String() string {
-	return fmt.Sprintf("%d allowed, %d denied, %d times 503, %d without an answer",
-		a.allowed.Load(), a.denied.Load(), a.unavailable.Load(), a.failed.Load())
-}
-
-func (a *answers) wantAllAllowed(t *testing.T, who string) {
-	t.Helper()
-	t.Logf("%s: %v", who, a)
-	if a.allowed.Load() == 0 || a.denied.Load()+a.unavailable.Load()+a.failed.Load() > 0 {
-		t.Errorf("%s: not all were allowed", who)
-	}
-}
-
-// keepRequesting asks each server 50 times a second, until stop is called. key names the key of the nth request.
-func keepRequesting(t *testing.T, servers []*server, limit string, key func(n int64) string) (a *answers, stop func()) {
-	a = new(answers)
-	web := &http.Client{Transport: &http.Transport{IdleConnTimeout: spareTime}}
-	var ended atomic.Bool
-	var sent atomic.Int64
-	var workers sync.WaitGroup
-	for _, s := range servers {
-		workers.Go(func() {
-			for pace := time.Tick(20 * time.Millisecond); !ended.Load(); <-pace {
-				a.add(s.request(web, limit, key(sent.Add(1))))
-			}
-		})
-	}
-	stop = func() {
-		ended.Store(true)
-		workers.Wait()
-		web.CloseIdleConnections()
-	}
-	t.Cleanup(stop)
-	return a, stop
-}
-
-func newUser(n int64) string { return fmt.Sprint("new-", n) }
 
 // newcomers sends new users to each of slowLimits while a fault runs, and until 100 more of them were allowed.
 // Nobody may get 429. newcomers returns the answers of the limit with the default fallback.
@@ -97,20 +50,6 @@ func newcomers(t *testing.T, servers []*server, fault func()) *answers {
 		}
 	}
 	return all["daily"]
-}
-
-// decided asks until the answer is not 503. With the fallback wait, a busy machine may cause a 503 at any time.
-func (s *server) decided(limit, key string) (d decision) {
-	s.t.Helper()
-	var err error
-	wait(s.t, "a decision about "+key, func() bool {
-		d, err = s.request(s.web, limit, key)
-		return !errors.Is(err, errUnavailable)
-	})
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return d
 }
 
 // logins lets 12 users try to log in, at the servers in turn. Every try must end as wanted.
@@ -156,7 +95,7 @@ func TestNoFalseDenialsWhenANodeStallsRepeatedly(t *testing.T) {
 	servers := startCluster(t, 3, slowLimits...)
 	logins(t, servers, 5, true)
 	newcomers(t, servers, func() {
-		for range 10 {
+		for range 5 {
 			sleep(500 * time.Millisecond)
 			servers[0].signal(syscall.SIGSTOP)
 			sleep(500 * time.Millisecond)

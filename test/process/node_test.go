@@ -443,3 +443,17 @@ func processesWith(mark string) []string {
 func withoutSettings(environ []string) []string {
 	return slices.DeleteFunc(environ, func(entry string) bool { return strings.HasPrefix(entry, "JATAH_") })
 }
+
+// decided asks until the answer is not 503. With the fallback wait, a busy machine may cause a 503 at any time.
+func (s *server) decided(limit, key string) (d decision) {
+	s.t.Helper()
+	var err error
+	wait(s.t, "a decision about "+key, func() bool {
+		d, err = s.request(s.web, limit, key)
+		return !errors.Is(err, errUnavailable)
+	})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return d
+}

@@ -81,10 +81,7 @@ func TestANodeOutlivesTheReaderOfItsLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { cmd.Wait() })
-	wait(t, "the node is ready", func() bool {
-		answer, err := http.Head("http://" + address + "/readyz")
-		return err == nil && answer.StatusCode == http.StatusOK
-	})
+	(&server{t: t, http: address, web: http.DefaultClient}).waitReady()
 }
 
 func TestSIGHUPDuringTheStart(t *testing.T) {

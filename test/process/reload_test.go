@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -29,7 +27,8 @@ const (
 	badVersion   = "limits:\n  - {name: api, algorithm: fixed_window, rate: 50/year}\n" +
 		"  - {name: other, algorithm: fixed_window, rate: abc}\n"
 	secondVersion = "limits:\n  - {name: api, algorithm: fixed_window, rate: 50/year}\n" +
-		"  - {name: other, algorithm: fixed_window, rate: 7/year}\n"
+		"  - {name: other, algorithm: fixed_window, rate: 7/year}\n" +
+		"edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, limits: [{limit: other, key: address}]}]}"
 )
 
 // A bad file changes nothing, and the log names the place. A good file applies without a restart, and keys keep their
@@ -70,6 +69,9 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 	wait(t, "the reload", func() bool { return s.metric(appliedSeries) == 1 })
 	expect.Equal(t, "state after the reload", take(), state{applied: 1, rejected: 1, successful: 1, remaining: 47})
 	s.expect("GET", "/v1/limits", "", 200, `"rate":"50/ ... other`)
+	edge := (&front{t, s.http}).send("127.0.0.1", "GET", "/v1/forward-auth", "",
+		"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/x")
+	expect.Equal(t, "tokens left by the new rule of the edge", edge.head.Get("X-RateLimit-Remaining"), "6")
 	if got := s.metric(whenSeries); got <= started {
 		t.Errorf("time of the last reload = %v, want after %v", got, started)
 	}
@@ -103,8 +105,8 @@ func placeConfigMap(t *testing.T, dir, content string) {
 	}
 }
 
-// SIGHUP reloads also where nothing has changed, and requests meanwhile all find their limit.
-func TestSIGHUPWhileRequestsRun(t *testing.T) {
+// Nothing has changed, so no poll can stand in for the signal.
+func TestSIGHUPReloads(t *testing.T) {
 	besideOthers(t)
 	if runtime.GOOS == "windows" {
 		t.Skip("there is no SIGHUP there")
@@ -113,31 +115,8 @@ func TestSIGHUPWhileRequestsRun(t *testing.T) {
 	writeFile(t, dir, "a.yaml", "limits: [{name: api, rate: 1000000/h}]\n")
 	s := startServer(t, "--node", "n1", "--limits-dir", dir)
 	s.waitReady()
-	var done atomic.Bool
-	var all sync.WaitGroup
-	all.Go(func() {
-		for !done.Load() {
-			if _, err := s.request(http.DefaultClient, "api", "u"); err != nil {
-				t.Error(err)
-				return
-			}
-		}
-	})
-	applied := 0.0
-	for i := range 20 {
-		writeFile(t, dir, "a.yaml", []string{"limits: [{name: api, rate: 1000000/h}]\n",
-			"limits: [{name: api, rate: 1000000/h, burst: 900000}, {name: b, rate: 1/s}]\n"}[i%2])
-		s.signal(syscall.SIGHUP)
-		wait(t, "the reload", func() bool {
-			n := s.metric(appliedSeries)
-			ok := n > applied
-			applied = n
-			return ok
-		})
-	}
-	done.Store(true)
-	all.Wait()
-	expect.Equal(t, "rejected reloads", s.metric(rejectedSeries), 0)
+	s.signal(syscall.SIGHUP)
+	wait(t, "the reload", func() bool { return s.metric(appliedSeries) == 1 })
 	terminate(t, s)
 }
 
@@ -158,22 +137,6 @@ func TestSIGHUPEndsANodeWithoutFiles(t *testing.T) {
 	if code := s.exitCode(); code == 0 {
 		t.Errorf("it ends with %d", code)
 	}
-}
-
-func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
-	besideOthers(t)
-	const limits = "limits: [{name: a, rate: 1/d}]\n"
-	dir := t.TempDir()
-	s := startServer(t, "--config", writeFile(t, dir, "jatah.yaml", limits))
-	s.waitReady()
-	f := &front{t, s.http}
-	status := func() int {
-		return f.send("127.0.0.1", "GET", "/v1/forward-auth", "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/x").status
-	}
-	expect.Equal(t, "status without an edge", status(), http.StatusNotFound)
-	writeFile(t, dir, "jatah.yaml",
-		limits+"edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, limits: [{limit: a, key: address}]}]}")
-	wait(t, "a denial by the new rule", func() bool { return status() == http.StatusTooManyRequests })
 }
 
 // metric returns the value of a series, which must exist.

@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
+	"syscall"
 	"testing"
-	"time"
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
@@ -39,17 +38,8 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 		s.waitReady()
 		wait(t, "all members being seen", func() bool { return len(s.members("alive")) == 3 })
 	}
-	var ended atomic.Bool
-	finished := make(chan struct{})
-	go func() {
-		defer close(finished)
-		for i := 0; !ended.Load(); i++ {
-			if d, err := servers[i%3].request(servers[i%3].web, "api", fmt.Sprint(i%50)); err != nil || !d.OK {
-				t.Errorf("n%d: got %+v, %v, want OK", i%3+1, d, err)
-			}
-			time.Sleep(5 * time.Millisecond)
-		}
-	}()
+	users, stop := keepRequesting(t, servers, "api", newUser)
+
 	addr := "http://" + servers[2].http
 	file := filepath.Join(dir, "n1")
 	for step := range 3 {
@@ -63,10 +53,14 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 		expect.Equal(t, "file after a step that came too early", textOf(t, file), rotated)
 		if step == 1 {
 			writeFile(t, dir, "n3", "nonsense") // the node keeps its secrets
+			servers[2].signal(syscall.SIGHUP)
 			servers[2].waitLog("configuration rejected")
 		}
 		writeFile(t, dir, "n2", rotated)
 		writeFile(t, dir, "n3", rotated)
+		for _, s := range servers {
+			s.signal(syscall.SIGHUP) // or the test starts commands until the next poll
+		}
 	}
 	last, err := config.ParseSecrets([]byte(textOf(t, file)))
 	if err != nil {
@@ -76,8 +70,8 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 		_, out := program(t, "secret", "list", "--addr", addr)
 		return strings.Count(out, cluster.Fingerprint(last[0])+"  -") == 3
 	})
-	ended.Store(true)
-	<-finished
+	stop()
+	users.wantAllAllowed(t, "users during the rotation")
 	old := writeFile(t, dir, "old", first)
 	stranger := launch(t, "--http", "127.0.0.1:0", "--node", "n4", "--bind", "127.0.0.1:0", "--join", servers[0].bind,
 		"--secret-file", old)

@@ -59,15 +59,6 @@ func TestASecondNodeOfTheSameNameIsRejected(t *testing.T) {
 	terminate(t, first)
 }
 
-func TestThreeNodesTogetherAdmitOneLimit(t *testing.T) {
-	besideOthers(t)
-	servers := startCluster(t, 3, "--limit", "api=50/s,burst=200,mode=strict")
-	var f flood
-	f.run(servers, "api", "user", time.Now(), f.untilDenied(4*time.Second))
-	f.verify(t, servers, rule{"api", 50, 200, "strict", "share"})
-	terminate(t, servers...)
-}
-
 func TestDemoKeepsItsPromisesAndLeavesNothingBehind(t *testing.T) {
 	besideOthers(t)
 	cmd := exec.Command(binary, "demo", "--keep")

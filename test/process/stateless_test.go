@@ -19,29 +19,29 @@ import (
 var longOutage = flag.Bool("long-outage", false, "stop the stateful nodes for two minutes, with the default grace")
 
 const (
-	fleetSize  = 10
-	fleetQuota = 260 // a day, so that no token refills within five minutes
+	instanceCount = 10
+	dailyQuota    = 260 // a day, so that no token refills within five minutes
 )
 
-// fleet is three servers with state_dir, and stateless instances.
-type fleet struct {
+// twoTiers is three servers with state_dir, and stateless instances.
+type twoTiers struct {
 	t                  *testing.T
 	dir                string
 	binds, args        []string
 	servers, instances []*server
 }
 
-func startFleet(t *testing.T, args ...string) *fleet {
+func startTwoTiers(t *testing.T, args ...string) *twoTiers {
 	needProcesses(t) // not beside others, whose nodes thirteen more processes would delay
-	f := &fleet{t: t, dir: t.TempDir(), binds: proctest.Addresses(t, 3)}
-	f.args = append(args, "--join", strings.Join(f.binds, ","), "--limit", fmt.Sprintf("daily=%d/d", fleetQuota))
+	f := &twoTiers{t: t, dir: t.TempDir(), binds: proctest.Addresses(t, 3)}
+	f.args = append(args, "--join", strings.Join(f.binds, ","), "--limit", fmt.Sprintf("daily=%d/d", dailyQuota))
 	f.startServers()
-	f.startInstances("a", fleetSize)
+	f.startInstances("a", instanceCount)
 	f.waitJoined()
 	return f
 }
 
-func (f *fleet) startServers() {
+func (f *twoTiers) startServers() {
 	f.servers = nil
 	for i, bind := range f.binds {
 		name := fmt.Sprint("n", i+1)
@@ -50,14 +50,14 @@ func (f *fleet) startServers() {
 	}
 }
 
-func (f *fleet) startInstances(prefix string, n int, args ...string) {
+func (f *twoTiers) startInstances(prefix string, n int, args ...string) {
 	for i := range n {
 		own := []string{"--node", fmt.Sprint(prefix, i), "--bind", "127.0.0.1:0", "--stateless"}
 		f.instances = append(f.instances, startServer(f.t, slices.Concat(own, f.args, args)...))
 	}
 }
 
-func (f *fleet) waitJoined() {
+func (f *twoTiers) waitJoined() {
 	all := slices.Concat(f.servers, f.instances)
 	for _, s := range all {
 		s.waitReady()
@@ -66,7 +66,7 @@ func (f *fleet) waitJoined() {
 }
 
 // take sends n requests to the instances in turn. It returns how many were admitted, and how many of those by a share.
-func (f *fleet) take(key string, n int, instances ...*server) (admitted, late int) {
+func (f *twoTiers) take(key string, n int, instances ...*server) (admitted, late int) {
 	f.t.Helper()
 	for i := range n {
 		d, err := instances[i%len(instances)].request(http.DefaultClient, "daily", key)
@@ -76,13 +76,15 @@ func (f *fleet) take(key string, n int, instances ...*server) (admitted, late in
 		if d.OK {
 			admitted++
 		}
-		late += spentAhead(d)
+		if d.OK && d.Source == "share" { // on a busy machine, the owner may be late without a fault
+			late++
+		}
 	}
 	return admitted, late
 }
 
 // checkQuotasAcross spends a part of some quotas before a fault, and the rest after it.
-func (f *fleet) checkQuotasAcross(fault func()) {
+func (f *twoTiers) checkQuotasAcross(fault func()) {
 	var admitted, late [3]int
 	for i := range admitted {
 		admitted[i], late[i] = f.take(fmt.Sprint("user", i), 100, f.instances...)
@@ -93,25 +95,25 @@ func (f *fleet) checkQuotasAcross(fault func()) {
 			a, l := f.take(fmt.Sprint("user", i), 5*len(f.instances), f.instances...)
 			admitted[i] += a
 			late[i] += l
-			return a == 0 && admitted[i]+late[i] >= fleetQuota
+			return a == 0 && admitted[i]+late[i] >= dailyQuota
 		})
 	}
-	f.t.Logf("admitted %v of %d; the fallback admitted %v", admitted, fleetQuota, late)
+	f.t.Logf("admitted %v of %d; the fallback admitted %v", admitted, dailyQuota, late)
 	for i, got := range admitted {
-		if got > fleetQuota+late[i] { // on a busy machine, an owner may answer too late
-			f.t.Errorf("user%d: got %d admitted, want at most %d + %d", i, got, fleetQuota, late[i])
+		if got > dailyQuota+late[i] { // on a busy machine, an owner may answer too late
+			f.t.Errorf("user%d: got %d admitted, want at most %d + %d", i, got, dailyQuota, late[i])
 		}
 	}
 }
 
 func TestQuotaOutlivesAllStatelessInstances(t *testing.T) {
-	f := startFleet(t)
+	f := startTwoTiers(t)
 	f.checkQuotasAcross(func() {
 		for _, s := range f.instances {
 			s.kill()
 		}
 		f.instances = nil
-		f.startInstances("b", fleetSize)
+		f.startInstances("b", instanceCount)
 		f.waitJoined()
 	})
 }
@@ -121,7 +123,7 @@ func TestStatelessInstancesOutliveAllServers(t *testing.T) {
 	if *longOutage {
 		outage, args = 2*time.Minute, nil
 	}
-	f := startFleet(t, args...)
+	f := startTwoTiers(t, args...)
 	f.checkQuotasAcross(func() {
 		for _, s := range f.servers {
 			s.signal(syscall.SIGTERM)
@@ -138,9 +140,9 @@ func TestStatelessInstancesOutliveAllServers(t *testing.T) {
 }
 
 // serveAlone checks that each instance admits new users but only its share of a quota, also one that starts last.
-func (f *fleet) serveAlone(outage time.Duration) {
-	const share = fleetQuota / fleetSize // at most, because servers that have left no longer count
-	greedy := make([]int, fleetSize+1)
+func (f *twoTiers) serveAlone(outage time.Duration) {
+	const share = dailyQuota / instanceCount // at most, because servers that have left no longer count
+	greedy := make([]int, instanceCount+1)
 	round := func() {
 		for i, s := range f.instances {
 			admitted, _ := f.take("greedy", share+1, s)
@@ -155,7 +157,7 @@ func (f *fleet) serveAlone(outage time.Duration) {
 	}
 	began := time.Now()
 	f.startInstances("late", 1, "--join", f.instances[0].bind)
-	f.instances[fleetSize].waitReady()
+	f.instances[instanceCount].waitReady()
 	f.t.Logf("a new instance was ready after %v", time.Since(began))
 	round()
 	f.t.Logf("the instances admitted %v of one key", greedy)

@@ -42,9 +42,7 @@ func TestTheUnitIsAccepted(t *testing.T) {
 
 func TestPrometheusAcceptsTheMetricsAndRules(t *testing.T) {
 	besideOthers(t)
-	if _, err := exec.LookPath("promtool"); err != nil {
-		t.Skip("there is no promtool (in Debian's package prometheus): the rules are not run")
-	}
+	needTool(t, "promtool")
 	page, _ := exports(t)
 	promtool := func(in []byte, args ...string) {
 		t.Helper()

@@ -49,8 +49,8 @@ const (
 	quotaBurst = 30_000
 )
 
-// upgradeRig is three nodes with state files behind a load balancer, and what their users have been told.
-type upgradeRig struct {
+// mixedCluster is three nodes with state files behind a load balancer, and what their users have been told.
+type mixedCluster struct {
 	*testing.T
 	dir   string
 	binds []string
@@ -70,7 +70,7 @@ type upgradeNode struct {
 }
 
 // start runs a program as node i, without waiting until it is ready.
-func (u *upgradeRig) start(i int, program string) {
+func (u *mixedCluster) start(i int, program string) {
 	name, n := fmt.Sprint("n", i+1), &u.nodes[i]
 	n.server = launchCommand(u.T, program, "serve", "--log-format", "json", "--node", name,
 		"--bind", u.binds[i], "--join", strings.Join(u.binds, ","), "--expect", "3", "--http", "127.0.0.1:0",
@@ -85,14 +85,14 @@ func (u *upgradeRig) start(i int, program string) {
 	n.replies = bufio.NewReader(n.redis)
 }
 
-func (u *upgradeRig) must(err error) {
+func (u *mixedCluster) must(err error) {
 	u.Helper()
 	if err != nil {
 		u.Fatal(err)
 	}
 }
 
-func (u *upgradeRig) startAll(program string) {
+func (u *mixedCluster) startAll(program string) {
 	for i := range u.nodes {
 		u.start(i, program)
 	}
@@ -103,7 +103,7 @@ func (u *upgradeRig) startAll(program string) {
 }
 
 // stop ends node i. It must have understood all messages and files.
-func (u *upgradeRig) stop(i int) {
+func (u *mixedCluster) stop(i int) {
 	n := &u.nodes[i]
 	malformed := n.metric(`jatah_packets_dropped_total{reason="malformed"}`)
 	expect.Equal(u.T, fmt.Sprint("malformed messages at n", i+1), malformed, 0)
@@ -126,7 +126,7 @@ func (n *upgradeNode) add(amount int) (sum int64, err error) {
 }
 
 // use sends the requests of one user to a node. All are within their limits.
-func (u *upgradeRig) use(n *upgradeNode, user int) error {
+func (u *mixedCluster) use(n *upgradeNode, user int) error {
 	n.serving.RLock()
 	defer n.serving.RUnlock()
 	for _, limit := range []string{"quota", "api"} {
@@ -144,7 +144,7 @@ func (u *upgradeRig) use(n *upgradeNode, user int) error {
 }
 
 // load uses all nodes until stop is called.
-func (u *upgradeRig) load() (stop func()) {
+func (u *mixedCluster) load() (stop func()) {
 	var stopped atomic.Bool
 	var users sync.WaitGroup
 	for i := range u.nodes {
@@ -165,7 +165,7 @@ func (u *upgradeRig) load() (stop func()) {
 }
 
 // replace restarts node i with another program.
-func (u *upgradeRig) replace(i int, program string) {
+func (u *mixedCluster) replace(i int, program string) {
 	n := &u.nodes[i]
 	n.serving.Lock()
 	defer n.serving.Unlock()
@@ -176,7 +176,7 @@ func (u *upgradeRig) replace(i int, program string) {
 }
 
 // roll replaces one node after the other under load. Each mix of builds serves some hundred requests.
-func (u *upgradeRig) roll(program string) {
+func (u *mixedCluster) roll(program string) {
 	stop := u.load()
 	defer stop()
 	serve := func() {
@@ -191,7 +191,7 @@ func (u *upgradeRig) roll(program string) {
 }
 
 // has waits until each node says that a key has so many tokens. A debt may still be on its way.
-func (u *upgradeRig) has(limit, key string, want int64) {
+func (u *mixedCluster) has(limit, key string, want int64) {
 	u.Helper()
 	for i := range u.nodes {
 		var state client.State
@@ -209,7 +209,7 @@ func (u *upgradeRig) has(limit, key string, want int64) {
 }
 
 // survives makes a limit, an override and a reservation, and checks all state after a change.
-func (u *upgradeRig) survives(name string, change func()) {
+func (u *mixedCluster) survives(name string, change func()) {
 	u.Log(name)
 	ctx, api := u.Context(), u.nodes[0].api
 	u.must(api.Publish(ctx, client.Limit{Name: name, Rate: "10/d"}))
@@ -236,7 +236,7 @@ func (u *upgradeRig) survives(name string, change func()) {
 func TestAnUpgradeAndItsRollbackLoseNothing(t *testing.T) {
 	needProcesses(t)
 	previous := buildPrevious(t)
-	u := &upgradeRig{T: t, dir: t.TempDir(), binds: proctest.Addresses(t, 3)}
+	u := &mixedCluster{T: t, dir: t.TempDir(), binds: proctest.Addresses(t, 3)}
 	stopAll := func() {
 		for i := range u.nodes {
 			u.stop(i)

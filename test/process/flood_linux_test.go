@@ -1,3 +1,5 @@
+//go:build system
+
 package process
 
 import (
@@ -12,17 +14,6 @@ import (
 
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
 )
-
-// rule is a limit under test.
-type rule struct {
-	name           string
-	rate, burst    int
-	mode, fallback string
-}
-
-func (r rule) flag() string {
-	return fmt.Sprintf("%s=%d/s,burst=%d,mode=%s,fallback=%s", r.name, r.rate, r.burst, r.mode, r.fallback)
-}
 
 // flood is the result of many requests for one key.
 type flood struct {
@@ -77,23 +68,12 @@ func (f *flood) add(at *server, a envelope.Admission, d decision, err error) {
 	}
 	f.slowest = max(f.slowest, a.Done-a.Sent)
 	f.sources[d.Source]++
-	f.parts.Add(at.http, a, d.OK, byShare(d))
+	f.parts.Add(at.http, a, d.OK, d.Source == "share")
 	if d.OK {
 		f.admitted = append(f.admitted, a)
 	} else {
 		f.denied++
 	}
-}
-
-func lasting(d time.Duration) func() bool {
-	end := time.Now().Add(d)
-	return func() bool { return time.Now().After(end) }
-}
-
-// untilDenied ends a flood after d, or later if a slow machine has not emptied the bucket by then.
-func (f *flood) untilDenied(d time.Duration) func() bool {
-	over, hopeless := lasting(d), lasting(d+patience)
-	return func() bool { return over() && f.wasDenied() || hopeless() }
 }
 
 func (f *flood) wasDenied() bool {
@@ -110,17 +90,6 @@ func paused(servers []*server) int {
 		n += strings.Count(s.Log(), "this node was paused")
 	}
 	return n
-}
-
-// byShare reports whether the fallback share decided. On a busy machine that happens without a fault.
-func byShare(d decision) bool { return d.Source == "share" }
-
-// spentAhead returns the over-admission that a decision may cause: one token if the owner did not answer in time.
-func spentAhead(d decision) int {
-	if d.OK && byShare(d) {
-		return 1
-	}
-	return 0
 }
 
 // loss says between which moments a node was killed, stopped or partitioned.
@@ -173,19 +142,4 @@ func overAdmission(t *testing.T, fault string, l rule, admitted []envelope.Admis
 		fault, l.mode, l.fallback,
 		len(admitted), allowed, 100*float64(len(admitted))/allowed, worst.Tokens, more)
 	return worst
-}
-
-// verify checks a flood without faults. The limit must be used, unless the machine made a node late.
-func (f *flood) verify(t *testing.T, servers []*server, l rule) {
-	t.Helper()
-	f.verifyBounds(t, "no fault", l, len(servers), paused(servers), nil)
-	if f.denied == 0 {
-		t.Error("nothing was denied: the load was too small to show anything")
-	}
-	allowed := float64(l.burst) + float64(l.rate)*(f.last-f.first).Seconds()
-	if paused(servers) > 0 || f.sources["share"] > 0 {
-		t.Log("this machine is too busy to tell how much of the limit is used")
-	} else if float64(len(f.admitted)) < 0.97*allowed {
-		t.Errorf("admitted %d, less than 97 %% of %.1f", len(f.admitted), allowed)
-	}
 }

@@ -23,8 +23,8 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 )
 
-// gatewayRig is a gateway with its upstream, and with a proxy before each node that can lose answers.
-type gatewayRig struct {
+// testedGateway is a gateway with its upstream, and with a proxy before each node that can lose answers.
+type testedGateway struct {
 	command  []string
 	env      []string
 	dir      string
@@ -41,8 +41,8 @@ type gatewayRig struct {
 	tries  map[string][]string // by path: the nodes that were asked since the faults began
 }
 
-func newGatewayRig(t *testing.T, nodes []*server, command []string) *gatewayRig {
-	g := &gatewayRig{command: command, dir: t.TempDir(), node: nodes[0].client()}
+func newTestedGateway(t *testing.T, nodes []*server, command []string) *testedGateway {
+	g := &testedGateway{command: command, dir: t.TempDir(), node: nodes[0].client()}
 	g.billing = time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, 10)
 	if g.billing.Day() == 1 { // That is also the limit's own day.
 		g.billing = g.billing.AddDate(0, 0, 1)
@@ -80,7 +80,7 @@ func newGatewayRig(t *testing.T, nodes []*server, command []string) *gatewayRig 
 }
 
 // start runs a new gateway.
-func (g *gatewayRig) start(t *testing.T, answerSeconds int) {
+func (g *testedGateway) start(t *testing.T, answerSeconds int) {
 	g.addr = proctest.Addresses(t, 1)[0]
 	_, port, _ := net.SplitHostPort(g.addr)
 	own := []string{"PORT=" + port, fmt.Sprint("ANSWER_SECONDS=", answerSeconds),
@@ -91,33 +91,33 @@ func (g *gatewayRig) start(t *testing.T, answerSeconds int) {
 }
 
 // run runs a case with a new customer.
-func (g *gatewayRig) run(t *testing.T, name string, f func(*testing.T)) {
+func (g *testedGateway) run(t *testing.T, name string, f func(*testing.T)) {
 	g.customer = g.unused[0]
 	g.unused = g.unused[1:]
 	t.Run(name, f)
 }
 
-func (g *gatewayRig) upstream(answer http.HandlerFunc) {
+func (g *testedGateway) upstream(answer http.HandlerFunc) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.answer = answer
 }
 
-func (g *gatewayRig) setFaults(on bool) {
+func (g *testedGateway) setFaults(on bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.faulty = on
 	g.tries = map[string][]string{}
 }
 
-func (g *gatewayRig) triedNodes(path string) []string {
+func (g *testedGateway) triedNodes(path string) []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.Clone(g.tries[path])
 }
 
 // countTry returns the number of this try, from 1, or 0 if there are no faults.
-func (g *gatewayRig) countTry(path, node string) int {
+func (g *testedGateway) countTry(path, node string) int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.faulty {
@@ -127,7 +127,7 @@ func (g *gatewayRig) countTry(path, node string) int {
 	return len(g.tries[path])
 }
 
-func (g *gatewayRig) proxy(w http.ResponseWriter, r *http.Request, node string) {
+func (g *testedGateway) proxy(w http.ResponseWriter, r *http.Request, node string) {
 	body, _ := io.ReadAll(r.Body)
 	try := g.countTry(r.URL.Path, node)
 	if try == 1 {
@@ -151,7 +151,7 @@ func (g *gatewayRig) proxy(w http.ResponseWriter, r *http.Request, node string) 
 }
 
 // call sends a request whose estimate is chatEstimate.
-func (g *gatewayRig) call(t *testing.T) *http.Response {
+func (g *testedGateway) call(t *testing.T) *http.Response {
 	t.Helper()
 	body := fmt.Sprintf("%-*s", chatBytes, `{"model":"m","messages":[{"role":"user","content":"hi"}],"max_tokens":1000}`)
 	req, _ := http.NewRequest(http.MethodPost, "http://"+g.addr+"/v1/chat/completions", strings.NewReader(body))
@@ -164,7 +164,7 @@ func (g *gatewayRig) call(t *testing.T) *http.Response {
 	return resp
 }
 
-func (g *gatewayRig) wantAnswer(t *testing.T, status int, body string) http.Header {
+func (g *testedGateway) wantAnswer(t *testing.T, status int, body string) http.Header {
 	t.Helper()
 	resp := g.call(t)
 	defer resp.Body.Close()
@@ -176,7 +176,7 @@ func (g *gatewayRig) wantAnswer(t *testing.T, status int, body string) http.Head
 }
 
 // hangUpAfterAWord reports whether the word has arrived.
-func (g *gatewayRig) hangUpAfterAWord(t *testing.T) bool {
+func (g *testedGateway) hangUpAfterAWord(t *testing.T) bool {
 	t.Helper()
 	resp := g.call(t)
 	defer resp.Body.Close()
@@ -184,7 +184,7 @@ func (g *gatewayRig) hangUpAfterAWord(t *testing.T) bool {
 	return line+"\n" == wordEvent
 }
 
-func (g *gatewayRig) budget(t *testing.T) (state client.State) {
+func (g *testedGateway) budget(t *testing.T) (state client.State) {
 	t.Helper()
 	own := client.Plan{Rate: fmt.Sprint(chatBudget, "/month"), BillingDay: g.billing.Day()}
 	wait(t, "a look at the budget", func() bool {
@@ -196,7 +196,7 @@ func (g *gatewayRig) budget(t *testing.T) (state client.State) {
 }
 
 // wantSpent waits until nothing is held, and checks the budget.
-func (g *gatewayRig) wantSpent(t *testing.T, tokens int64) {
+func (g *testedGateway) wantSpent(t *testing.T, tokens int64) {
 	t.Helper()
 	wait(t, "the reservation being settled", func() bool { return g.budget(t).Held == 0 })
 	if state := g.budget(t); state.Spent != tokens || state.Remaining != chatBudget-tokens {
