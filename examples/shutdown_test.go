@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -20,6 +19,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
@@ -28,30 +29,24 @@ func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
-	peer, err := jatah.Start(t.Context(),
-		jatah.Config{Node: "peer", Bind: "127.0.0.1:0", Profile: "lan", Logger: slog.New(slog.DiscardHandler)})
-	check(t, err)
-	defer peer.Close()
+	peer := testnode.Start(t, jatah.Config{Node: "peer", Bind: "127.0.0.1:0", Profile: "lan"})
 
 	for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt} {
 		name := signal.String()
 		t.Run(name, func(t *testing.T) {
-			addrs, err := proc.Addresses(2)
-			check(t, err)
+			addrs := proctest.Addresses(t, 2)
 			args := []string{"-node", name, "-http", addrs[0], "-admin", addrs[1],
 				"-bind", "127.0.0.1:0", "-join", peer.Addr(), "-limits", "embed/limits.yaml", "-insecure"}
-			p, err := proc.Start(t.Context(), proc.Spec{
+			p := proctest.Start(t, proc.Spec{
 				Program: filepath.Join(bin, "embed"), Args: args, Env: []string{},
-				Dir: t.TempDir(), Ready: proc.HTTPReady("http://" + addrs[1] + "/readyz"),
+				Ready: proc.HTTPReady("http://" + addrs[1] + "/readyz"),
 			})
-			check(t, err)
-			defer p.Kill()
 			awaitState(t, peer, name, inspect.Alive)
 
-			await(t, "the port is open", func() bool { return listens(addrs[0]) })
+			check(t, p.WaitReady(t.Context(), proc.TCPReady(addrs[0])))
 			finish := beginRequest(t, addrs[0], "user="+name)
 			check(t, p.Signal(signal))
-			await(t, "the port is closed", func() bool { return !listens(addrs[0]) })
+			await(t, "the port is closed", func() bool { return proc.TCPReady(addrs[0])(t.Context()) != nil })
 			awaitState(t, peer, name, inspect.Alive) // The running request still needs the node.
 			want := http.StatusOK
 			if got := finish(); got != want {
@@ -84,14 +79,6 @@ func beginRequest(t *testing.T, addr, form string) (finish func() int) {
 		t.Fatalf("status %d before the form was sent", got)
 	}
 	return func() int { return send(form) }
-}
-
-func listens(addr string) bool {
-	conn, err := net.Dial("tcp", addr)
-	if err == nil {
-		conn.Close()
-	}
-	return err == nil
 }
 
 func awaitState(t *testing.T, peer *jatah.Node, name, state string) {

@@ -8,11 +8,11 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 // The node's start can fail at its port and at its files, with the same errors of the system.
@@ -30,16 +30,11 @@ func TestOnlyAFailedListenIsBlamedOnTheAddress(t *testing.T) {
 func TestTheGateIsOpenOnlyWhileTheNodeMayGetRequests(t *testing.T) {
 	g := &gate{}
 	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "api") })
-	get := func(path string) (int, string) {
-		w := httptest.NewRecorder()
-		g.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
-		return w.Code, w.Body.String()
-	}
 	expect := func(when, path string, status int, body string) {
 		t.Helper()
-		if s, b := get(path); s != status || !strings.Contains(b, body) {
-			t.Errorf("%s: %s answers %d %q, want %d %q", when, path, s, b, status, body)
-		}
+		w := httptest.NewRecorder()
+		g.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+		testhttp.Want(t, when+": "+path, w, status, body)
 	}
 	expect("joining", "/healthz", 200, "ok")
 	expect("joining", "/readyz", 503, "joining")

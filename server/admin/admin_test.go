@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/admin"
 )
@@ -43,9 +44,7 @@ func TestAccessFollowsTheTokensFile(t *testing.T) {
 			r.Header.Set("Authorization", "Bearer "+token)
 			w := httptest.NewRecorder()
 			h.ServeHTTP(w, r)
-			if w.Code != status || !strings.Contains(w.Body.String(), text) {
-				t.Errorf("GET %s: got %d %s, want %d with %q", path, w.Code, w.Body, status, text)
-			}
+			testhttp.Want(t, "GET "+path, w, status, text)
 		}
 		save(first)
 		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerHour(5)}}

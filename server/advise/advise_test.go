@@ -192,9 +192,10 @@ func checkCourse(t *testing.T, u User) {
 
 func TestRatesAndPeaksAgreeWithAReferenceModel(t *testing.T) {
 	log := generate(t, sitelog.Options{Seed: 8, People: 197})
+	users := timesByUser(t, log)
 	busiest := func(length time.Duration) Percentiles {
 		var all []int64
-		for _, times := range timesByUser(t, log) {
+		for _, times := range users {
 			most := 0
 			for i, at := range times {
 				end, _ := slices.BinarySearchFunc(times, at.Add(length), time.Time.Compare)

@@ -22,16 +22,6 @@ func pair(t *testing.T, until time.Time) (cert, key string) {
 	return string(mustRead(t, ca.Dir+"/n1.pem")), string(mustRead(t, ca.Dir+"/n1-key.pem"))
 }
 
-// inDir writes files into a new directory.
-func inDir(t *testing.T, files map[string]string) string {
-	t.Helper()
-	dir := t.TempDir()
-	for name, content := range files {
-		write(t, filepath.Join(dir, name), content)
-	}
-	return dir
-}
-
 const (
 	webToken   = "web-0123456789abcdef0123456789"
 	opsDigest  = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
@@ -43,9 +33,9 @@ func TestCertificatesAndTokensAreReadFromFilesBesideTheConfiguration(t *testing.
 	until := time.Date(2031, 5, 1, 0, 0, 0, 0, time.UTC)
 	cert, key := pair(t, until)
 	other, _ := pair(t, until.Add(-time.Hour))
-	dir := inDir(t, map[string]string{"c.pem": cert, "k.pem": key, "ca.pem": cert + other, "tokens": goodTokens,
-		"jatah.yaml": "tls: {cert_file: c.pem, key_file: k.pem, client_ca_file: ca.pem}\n" +
-			"tokens_file: tokens\nmax_connections: 7\n"})
+	dir := tree(t, t.TempDir(), "c.pem", cert, "k.pem", key, "ca.pem", cert+other, "tokens", goodTokens,
+		"jatah.yaml", "tls: {cert_file: c.pem, key_file: k.pem, client_ca_file: ca.pem}\n"+
+			"tokens_file: tokens\nmax_connections: 7\n")
 	cfg := mustLoad(t, filepath.Join(dir, "jatah.yaml"), nil)
 	expect.Equal(t, "client_auth", cfg.TLS.ClientAuth, tls.RequireAndVerifyClientCert)
 	expect.Equal(t, "expiry of the certificate", cfg.TLS.Certificate.Leaf.NotAfter, until)
@@ -59,10 +49,10 @@ func TestCertificatesAndTokensAreReadFromFilesBesideTheConfiguration(t *testing.
 
 func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 	cert, key := pair(t, time.Now().Add(time.Hour))
-	dir := inDir(t, map[string]string{
-		"c.pem": cert, "k.pem": key, "tokens": goodTokens,
-		"digests": "tokens: [{name: ops, role: admin, sha256: " + opsDigest + "}]",
-	})
+	dir := tree(t, t.TempDir(),
+		"c.pem", cert, "k.pem", key, "tokens", goodTokens,
+		"digests", "tokens: [{name: ops, role: admin, sha256: "+opsDigest+"}]",
+	)
 	for _, name := range []string{"c.pem", "k.pem", "tokens", "digests"} {
 		if err := os.Chmod(filepath.Join(dir, name), 0o644); err != nil {
 			t.Fatal(err)
@@ -123,7 +113,7 @@ func TestErrorsInTokensAreToldWithoutTheToken(t *testing.T) {
 func TestErrorsInTLSAreRejected(t *testing.T) {
 	cert, key := pair(t, time.Now().Add(time.Hour))
 	_, otherKey := pair(t, time.Now().Add(time.Hour))
-	dir := inDir(t, map[string]string{"c": cert, "k": key, "other": otherKey, "none": "hello", "mixed": cert + key})
+	dir := tree(t, t.TempDir(), "c", cert, "k", key, "other", otherKey, "none", "hello", "mixed", cert+key)
 	for content, want := range map[string]string{
 		"tls: {cert_file: c}": "1:18: tls.key_file: is missing",
 		"tls: {key_file: k}":  "tls.cert_file: is missing",
@@ -155,9 +145,9 @@ func TestErrorsInTLSAreRejected(t *testing.T) {
 
 func TestChangedCertificatesAndTokensChangeTheFingerprint(t *testing.T) {
 	cert, key := pair(t, time.Now().Add(time.Hour))
-	dir := inDir(t, map[string]string{
-		"c": cert, "k": key, "t": goodTokens, "jatah.yaml": "tls: {cert_file: c, key_file: k}\ntokens_file: t\n",
-	})
+	dir := tree(t, t.TempDir(),
+		"c", cert, "k", key, "t", goodTokens, "jatah.yaml", "tls: {cert_file: c, key_file: k}\ntokens_file: t\n",
+	)
 	s := Read(filepath.Join(dir, "jatah.yaml"), nil, nil)
 	if again := s.Again(); again.Fingerprint() != s.Fingerprint() {
 		t.Error("nothing has changed")

@@ -24,7 +24,7 @@ func tree(t *testing.T, dir string, files ...string) string {
 		if target, link := strings.CutPrefix(files[i+1], "-> "); link {
 			err = os.Symlink(target, path)
 		} else {
-			err = os.WriteFile(path, []byte(files[i+1]), 0o644)
+			err = os.WriteFile(path, []byte(files[i+1]), 0o600)
 		}
 		if err != nil {
 			t.Fatal(err)

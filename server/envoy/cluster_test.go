@@ -33,12 +33,13 @@ func ownedBy(t *testing.T, node *jatah.Node, limit string) string {
 
 const userLimit = "envoy:shop:user:minute"
 
-// startAtMinute returns a cluster at the beginning of a minute.
-func startAtMinute(t *testing.T, size int, cfg jatah.Config) *testnode.Cluster {
+// startAt returns a cluster at a time after the start of the bubble, which is the beginning of a minute.
+func startAt(t *testing.T, at time.Duration, size int, cfg jatah.Config) *testnode.Cluster {
 	t.Helper()
-	time.Sleep(55 * time.Second) // time passes faster without nodes
+	reached := time.After(at)
+	time.Sleep(at - 5*time.Second) // time passes faster without nodes
 	c := testnode.StartCluster(t, size, cfg)
-	sleepToNextMinute()
+	<-reached
 	return c
 }
 
@@ -46,9 +47,17 @@ func startAtMinute(t *testing.T, size int, cfg jatah.Config) *testnode.Cluster {
 func startShop(t *testing.T, cfg envoy.Config) (*testnode.Cluster, *envoy.Server) {
 	t.Helper()
 	set, nodeConfig := shop(t)
-	c := startAtMinute(t, 3, nodeConfig)
+	c := startAt(t, time.Minute, 3, nodeConfig)
 	cfg.Rules = set
 	return c, envoy.New(c.Node(1), cfg)
+}
+
+// startShopLate is like startShop, but returns a second before a minute ends.
+func startShopLate(t *testing.T) (*testnode.Cluster, *envoy.Server) {
+	t.Helper()
+	set, cfg := shop(t)
+	c := startAt(t, 59*time.Second, 3, cfg)
+	return c, envoy.New(c.Node(1), envoy.Config{Rules: set})
 }
 
 func TestAFloodOfDenialsHardlyForwards(t *testing.T) {
@@ -77,9 +86,8 @@ func TestAFloodOfDenialsHardlyForwards(t *testing.T) {
 }
 
 func TestNoChargeReachesTheNextWindow(t *testing.T) {
-	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s := startShop(t, envoy.Config{})
+		c, s := startShopLate(t)
 		user := "user=" + ownedBy(t, c.Node(2), userLimit)
 		answerTo(t, s, user+"+8")
 		// The take reaches the owner in this minute. A charge would reach it in the next.
@@ -97,10 +105,7 @@ func TestTheFallbackDecidesBeforeTheDeadline(t *testing.T) {
 			key := func(limit string) string { return limit + "=" + ownedBy(t, c.Node(2), limit) }
 			share, deny, wait, child := key("share"), key("deny"), key("wait"), key("child")
 			user := "user=" + ownedBy(t, c.Node(2), userLimit)
-			slow := simnet.Conditions{DelayMin: 30 * time.Millisecond, DelayMax: 30 * time.Millisecond}
-			if err := c.Net.SetLink(testnode.Addr(2), testnode.Addr(1), slow); err != nil {
-				t.Fatal(err)
-			}
+			slowDown(t, c, 2, 1, 30*time.Millisecond)
 			for _, step := range [][2]string{
 				{share + "+100 " + child, "OK"},
 				{share + "-30", "OK"},
@@ -154,8 +159,8 @@ func TestDescriptorsWaitForTheirOwnersTogether(t *testing.T) {
 	})
 }
 
-// fleet is some nodes behind a balancer, under the rule of 100 a minute for each ip.
-type fleet struct {
+// balancedCluster is some nodes behind a balancer, under the rule of 100 a minute for each ip.
+type balancedCluster struct {
 	*testnode.Cluster
 	servers []atomic.Pointer[envoy.Server] // by host; nil while the balancer sends no calls there
 
@@ -170,7 +175,7 @@ type fleet struct {
 
 // traffic sends 100 calls a second until the end. Half are for 500 quiet keys. Three hot keys get the others, and
 // change every ten seconds. One more key gets 100 calls in 40 s, which is just its limit.
-func (f *fleet) traffic(t *testing.T, end time.Time) {
+func (f *balancedCluster) traffic(t *testing.T, end time.Time) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var calls sync.WaitGroup
 	defer calls.Wait()
@@ -222,8 +227,8 @@ func TestAFleetKeepsThePromisesThroughACrashAndARollingRestart(t *testing.T) {
 		set, cfg := shop(t)
 		cfg.Limits = set.Limits()
 		size := scale.Pick(3, 10)
-		f := &fleet{
-			Cluster: startAtMinute(t, size, cfg),
+		f := &balancedCluster{
+			Cluster: startAt(t, time.Minute, size, cfg),
 			servers: make([]atomic.Pointer[envoy.Server], 1+size),
 			allowed: map[string]int{}, denied: map[string]int{}, late: map[string]int{},
 		}
@@ -264,7 +269,7 @@ func TestAFleetKeepsThePromisesThroughACrashAndARollingRestart(t *testing.T) {
 // crashedKey is a hot key whose owner crashes while the key is in use.
 const crashedKey = "hot1_0"
 
-func (f *fleet) ownerOf(t *testing.T, key string) (host int) {
+func (f *balancedCluster) ownerOf(t *testing.T, key string) (host int) {
 	t.Helper()
 	limiter, _ := f.Node(1).Lookup("envoy:shop:ip:minute")
 	state, err := limiter.Peek(t.Context(), key)
@@ -277,7 +282,7 @@ func (f *fleet) ownerOf(t *testing.T, key string) (host int) {
 	return host
 }
 
-func (f *fleet) check(t *testing.T) {
+func (f *balancedCluster) check(t *testing.T) {
 	for key, denied := range f.denied {
 		if f.allowed[key]+denied <= 100 {
 			t.Errorf("%s was within its limit, but %d of its calls were denied", key, denied)

@@ -19,23 +19,21 @@ import (
 	"github.com/jatah-io/jatah/server/envoy"
 )
 
-// slowDown delays the messages from the first node to the second.
-func slowDown(t *testing.T, c *testnode.Cluster, delay time.Duration) {
+// slowDown delays the messages from one host to another.
+func slowDown(t *testing.T, c *testnode.Cluster, from, to int, delay time.Duration) {
 	t.Helper()
 	slow := simnet.Conditions{DelayMin: delay, DelayMax: delay}
-	if err := c.Net.SetLink(testnode.Addr(1), testnode.Addr(2), slow); err != nil {
+	if err := c.Net.SetLink(testnode.Addr(from), testnode.Addr(to), slow); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func TestASlowOwnerGetsNoChargeInTheNextWindow(t *testing.T) {
-	scale.SkipUnderRace(t)
-	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s := startShop(t, envoy.Config{})
+		c, s := startShopLate(t)
 		user := "user=" + ownedBy(t, c.Node(2), userLimit)
 		time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute - 100*time.Millisecond)))
-		slowDown(t, c, 200*time.Millisecond)
+		slowDown(t, c, 1, 2, 200*time.Millisecond)
 		wantAnswer(t, s, user+"+11", "OVER_LIMIT 0 of 10/MINUTE 1s")
 		time.Sleep(300 * time.Millisecond)
 		c.Net.UnsetLink(testnode.Addr(1), testnode.Addr(2))
@@ -57,7 +55,7 @@ descriptors:
 			c, s := startShop(t, envoy.Config{AllOrNone: allOrNone})
 			ip := "ip=" + ownedBy(t, c.Node(1), "envoy:shop:ip:minute")
 			user := "user=" + ownedBy(t, c.Node(2), userLimit)
-			slowDown(t, c, 30*time.Millisecond)
+			slowDown(t, c, 1, 2, 30*time.Millisecond)
 			answer := make(chan string)
 			go func() { answer <- answerTo(t, s, ip+" "+user+"+3") }()
 			synctest.Wait() // the call waits for the owner

@@ -63,19 +63,19 @@ descriptors:
 	return s
 }
 
-// portRig is a port in memory, for a bubble.
-type portRig struct {
+// memoryPort is a port in memory, for a bubble.
+type memoryPort struct {
 	*Server
 	t    *testing.T
 	ln   *bufconn.Listener
 	pool *connections.Pool
 }
 
-func onPort(t *testing.T, test func(*testing.T, portRig)) {
+func onPort(t *testing.T, test func(*testing.T, memoryPort)) {
 	synctest.Test(t, func(t *testing.T) {
 		ln := bufconn.Listen(1 << 20)
 		pool := connections.New(connections.Config{MaxMemory: 1, Logger: slog.New(slog.DiscardHandler)})
-		test(t, portRig{servePort(t, pool.Listen(ln, connections.Envoy)), t, ln, pool})
+		test(t, memoryPort{servePort(t, pool.Listen(ln, connections.Envoy)), t, ln, pool})
 		time.Sleep(time.Second) // evicted connections end
 	})
 }
@@ -92,7 +92,7 @@ func dialPort(t testing.TB, dial func(context.Context) (net.Conn, error)) *grpc.
 }
 
 // raw sends bytes. The result has all that the port sends, once the port has closed the connection.
-func (r portRig) raw(first []byte) (net.Conn, <-chan []byte) {
+func (r memoryPort) raw(first []byte) (net.Conn, <-chan []byte) {
 	c, err := r.ln.Dial()
 	if err != nil {
 		r.t.Fatal(err)
@@ -161,7 +161,7 @@ func TestSlowClientsAreCountedAndCutOff(t *testing.T) {
 		"an unread answer": {noWindow, rawMessage},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onPort(t, func(t *testing.T, r portRig) {
+			onPort(t, func(t *testing.T, r memoryPort) {
 				sent := rawGreeting(tc.settings)
 				for i := range uint32(100) {
 					sent = slices.Concat(sent, rawHeaders(2*i+1), tc.message(2*i+1))
@@ -181,7 +181,7 @@ func TestSlowClientsAreCountedAndCutOff(t *testing.T) {
 }
 
 func TestAFloodEvictsOnlyItself(t *testing.T) {
-	onPort(t, func(t *testing.T, r portRig) {
+	onPort(t, func(t *testing.T, r memoryPort) {
 		quiet, closed := r.raw(rawGreeting(""))
 		flood := rawGreeting("")
 		for i := range uint32(maxStreams) {
@@ -200,7 +200,7 @@ func TestAFloodEvictsOnlyItself(t *testing.T) {
 }
 
 func TestPingsKeepAConnectionAndSilenceEndsIt(t *testing.T) {
-	onPort(t, func(t *testing.T, r portRig) {
+	onPort(t, func(t *testing.T, r memoryPort) {
 		_, mute := r.raw(nil)
 		_, silent := r.raw(rawGreeting(""))
 		c, pinging := r.raw(slices.Concat(rawGreeting(""), rawHeaders(1), rawMessage(1)))
@@ -215,7 +215,7 @@ func TestPingsKeepAConnectionAndSilenceEndsIt(t *testing.T) {
 }
 
 func TestShutdownAnswersACallThatHasBegun(t *testing.T) {
-	onPort(t, func(t *testing.T, r portRig) {
+	onPort(t, func(t *testing.T, r memoryPort) {
 		client := dialPort(t, r.ln.DialContext)
 		call, err := client.NewStream(t.Context(), &grpc.StreamDesc{}, rlsv3.RateLimitService_ShouldRateLimit_FullMethodName)
 		if err != nil {
@@ -246,7 +246,7 @@ func TestShutdownAnswersACallThatHasBegun(t *testing.T) {
 }
 
 func TestShutdownCutsWhenItsTimeIsOver(t *testing.T) {
-	onPort(t, func(t *testing.T, r portRig) {
+	onPort(t, func(t *testing.T, r memoryPort) {
 		_, got := r.raw(slices.Concat(rawGreeting(""), rawHeaders(1)))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -261,7 +261,7 @@ func TestShutdownCutsWhenItsTimeIsOver(t *testing.T) {
 }
 
 func TestACallIsBounded(t *testing.T) {
-	onPort(t, func(t *testing.T, r portRig) {
+	onPort(t, func(t *testing.T, r memoryPort) {
 		client := rlsv3.NewRateLimitServiceClient(dialPort(t, r.ln.DialContext))
 		for _, tc := range []struct {
 			domain, descriptors, entries int
@@ -295,7 +295,7 @@ func callWith(key, value string) []byte {
 }
 
 func TestAnyValueIsDecided(t *testing.T) {
-	onPort(t, func(t *testing.T, r portRig) {
+	onPort(t, func(t *testing.T, r memoryPort) {
 		client := dialPort(t, r.ln.DialContext)
 		long := strings.Repeat("k", 60<<10)
 		for _, want := range []string{"OK", "OVER_LIMIT"} {
@@ -313,7 +313,7 @@ func TestAnyValueIsDecided(t *testing.T) {
 
 // Envoy sends the calls of many clients over one connection.
 func TestLongHeadersDoNotCloseEnvoysConnection(t *testing.T) {
-	onPort(t, func(t *testing.T, r portRig) {
+	onPort(t, func(t *testing.T, r memoryPort) {
 		message := callWith("user", strings.Repeat("k", 60<<10))
 		body := append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)
 		c, closed := r.raw(rawGreeting(""))
@@ -390,7 +390,7 @@ func BenchmarkPort(b *testing.B) {
 }
 
 func TestAReloadBetweenTheRuleAndItsLimitFailsNoCall(t *testing.T) {
-	onPort(t, func(t *testing.T, r portRig) {
+	onPort(t, func(t *testing.T, r memoryPort) {
 		reloadAndAllow := func(limit string) bool { // a call checks its scope just before it looks the limit up
 			r.SetRules(nil)
 			testnode.Remove((*jatah.Node)(r.node), limit)

@@ -21,7 +21,6 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/envoy"
 	"github.com/jatah-io/jatah/server/envoy/rules"
@@ -402,10 +401,9 @@ func TestAnUndecidedDescriptorLiftsNoOther(t *testing.T) {
 }
 
 func TestOwnLimitsCannotCrowdOutTheRules(t *testing.T) {
-	scale.SkipUnderRace(t)
-	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		set, cfg := shop(t)
+		cfg.MaxMemory = node.MinMemory // a small cache fills sooner
 		s := envoy.New(testnode.Start(t, cfg), envoy.Config{Rules: set})
 		full := false
 		for count := 1000; count < 30_000 && !full; count++ {
@@ -423,7 +421,7 @@ func TestDescriptorsAreKeysLikeOthers(t *testing.T) {
 		const limit = userLimit
 		ctx := t.Context()
 		set, cfg := shop(t)
-		c := startAtMinute(t, 3, cfg)
+		c := startAt(t, time.Minute, 3, cfg)
 		s := envoy.New(c.Node(1), envoy.Config{Rules: set, Headers: true})
 		answerTo(t, s, "user=alice+7 user=vip1 shadow=alice+3 own=alice@5")
 		time.Sleep(time.Second)

@@ -13,7 +13,7 @@ import (
 )
 
 func TestClusterSlotsLeadToTheOwners(t *testing.T) {
-	inSpreadCluster(t, 3, Config{}, func(r *rig) {
+	inSpreadCluster(t, 3, Config{}, func(r *ports) {
 		clients := map[string]*client{"10.0.0.1": r.dial(0), "10.0.0.2": r.dial(1), "10.0.0.3": r.dial(2)}
 		slots, nodes := r.dial(0).do("CLUSTER SLOTS"), r.dial(1).do("CLUSTER NODES")
 		var owners []*client
@@ -70,9 +70,9 @@ func TestAddressesThatClientsCanReach(t *testing.T) {
 }
 
 func TestAStatelessNodeServesAllKeysButIsNoShard(t *testing.T) {
-	inSpreadCluster(t, 4, Config{}, func(r *rig) {
+	inSpreadCluster(t, 4, Config{}, func(r *ports) {
 		r.stop(3)
-		r.stateless = true
+		r.next.Stateless = true
 		r.start(3)
 		time.Sleep(5 * time.Second)
 		r.dial(0).expect(withScripts("SCRIPT LOAD $incr -> $sha"))

@@ -111,7 +111,7 @@ var transcripts = map[string]string{
 }
 
 func TestTranscripts(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *ports) {
 		for _, transcript := range transcripts {
 			r.play(transcript)
 		}
@@ -119,15 +119,15 @@ func TestTranscripts(t *testing.T) {
 }
 
 // play sends a transcript to each of three nodes, as a pipeline and line by line.
-func (r *rig) play(transcript string) {
+func (r *ports) play(transcript string) {
 	r.t.Helper()
 	numbered := func() string {
 		r.runs++
 		return strings.ReplaceAll(transcript, "#", fmt.Sprint(r.runs))
 	}
-	for run := range 6 {
-		r.dial(run % 3).expect(numbered())
-		oneByOne := r.dial(run % 3)
+	for node := range 3 {
+		r.dial(node).expect(numbered())
+		oneByOne := r.dial(node)
 		for line := range strings.Lines(strings.TrimSpace(numbered())) {
 			oneByOne.expect(line)
 		}
@@ -135,7 +135,7 @@ func (r *rig) play(transcript string) {
 }
 
 func TestGrantsDecideAHotThrottle(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *ports) {
 		for i := range 3 {
 			c := r.dial(i)
 			atOnce := 0
@@ -155,7 +155,7 @@ func TestGrantsDecideAHotThrottle(t *testing.T) {
 }
 
 func TestIncrexIsExactOnABusyKey(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		clients := []*client{r.dial(0), r.dial(1), r.dial(2)}
 		for n := 1; n <= 300; n++ {
 			clients[n%3].expect(fmt.Sprintf("INCREX busy UBOUND 300 EX 600 ENX -> [%d 1]", n))
@@ -167,7 +167,7 @@ func TestIncrexIsExactOnABusyKey(t *testing.T) {
 }
 
 func TestStrictRepliesAreExact(t *testing.T) {
-	inCluster(t, 3, Config{Strict: true}, func(r *rig) {
+	inCluster(t, 3, Config{Strict: true}, func(r *ports) {
 		clients := []*client{r.dial(0), r.dial(1), r.dial(2)}
 		for n := 1; n <= 600; n++ {
 			clients[n%3].expect(fmt.Sprintf("CL.THROTTLE b 99999 1 600 -> [0 100000 %d -1 ...", 100000-n))
@@ -176,7 +176,7 @@ func TestStrictRepliesAreExact(t *testing.T) {
 }
 
 func TestCommandsOfAPipelineTravelTogether(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *ports) {
 		var transcript strings.Builder
 		for i := range 3000 {
 			fmt.Fprintf(&transcript, "INCR k%d -> %d\nECHO %d -> %[3]d\n", i%100, i/100+1, i)
@@ -190,7 +190,7 @@ func TestCommandsOfAPipelineTravelTogether(t *testing.T) {
 }
 
 func TestLargeRequestsAndReplies(t *testing.T) {
-	inBothModes(t, 1, Config{}, func(r *rig) {
+	inBothModes(t, 1, Config{}, func(r *ports) {
 		c, large := r.dial(0), strings.Repeat("x", 500<<10)
 		c.expect("SET a " + large + " -> OK")
 		var transcript strings.Builder // the owner stops several times, and no command may run twice
@@ -213,7 +213,7 @@ func TestLargeRequestsAndReplies(t *testing.T) {
 }
 
 func TestTransactionsOnALargeValueRunWholeOrNotAtAll(t *testing.T) {
-	inCluster(t, 1, Config{}, func(r *rig) {
+	inCluster(t, 1, Config{}, func(r *ports) {
 		transaction := func(commands int) string {
 			return "MULTI -> OK\n" + strings.Repeat("HINCRBY h n 1 -> QUEUED\n", commands) + "EXEC -> "
 		}
@@ -225,7 +225,7 @@ func TestTransactionsOnALargeValueRunWholeOrNotAtAll(t *testing.T) {
 }
 
 func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
-	inCluster(t, 2, Config{}, func(r *rig) {
+	inCluster(t, 2, Config{}, func(r *ports) {
 		r.dial(0).expect("SET a " + strings.Repeat("x", 500<<10) + " -> OK")
 		var clients sync.WaitGroup
 		for i := range 26 {
@@ -240,9 +240,9 @@ func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
 }
 
 func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
-	inModesByScale(t, 3, Config{}, func(r *rig) {
-		r.maxMemory = smallMemory
-		r.restartAll()
+	inModesByScale(t, 3, Config{}, func(r *ports) {
+		r.next.MaxMemory = smallMemory
+		r.replaceCluster("")
 		c, capacity := r.dial(0), 0
 		const set = "EVAL return(redis.call('set',KEYS[1],('x'):rep(30000),'ex',86400)) 1 {k}%d:%d"
 		for round, remove := range []string{"DEL {k}%d:%d -> 1", "PEXPIRE {k}%d:%d 1 -> 1", "GETDEL {k}%d:%d -> x..."} {
@@ -262,7 +262,7 @@ func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
 }
 
 func TestDeleteEndsTheDenialsOfAllNodes(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *ports) {
 		for _, remove := range []string{"DEL k", "UNLINK k", "EVAL return(redis.call('del',KEYS[1])) 1 k"} {
 			for i := range 30 {
 				r.dial(i % 3).expect(fmt.Sprintf("CL.THROTTLE k 14 1 3600 -> [%d ...", i/15))

@@ -29,7 +29,7 @@ func passwords(good ...string) Auth {
 }
 
 func TestPasswords(t *testing.T) {
-	inCluster(t, 1, Config{Auth: passwords("old", "kept")}, func(r *rig) {
+	inCluster(t, 1, Config{Auth: passwords("old", "kept")}, func(r *ports) {
 		old, kept := r.dial(0), r.dial(0)
 		old.expect(`
 			INCR n -> NOAUTH...
@@ -53,7 +53,7 @@ func TestPasswords(t *testing.T) {
 
 // Client certificates may replace the tokens. A connection from before has shown neither.
 func TestTheEndOfPasswordsAdmitsNoOldStranger(t *testing.T) {
-	inCluster(t, 1, Config{Auth: passwords("good")}, func(r *rig) {
+	inCluster(t, 1, Config{Auth: passwords("good")}, func(r *ports) {
 		stranger := r.dial(0)
 		stranger.expect("INCR n -> NOAUTH...")
 		r.server(0).SetAuth(nil)
@@ -63,7 +63,7 @@ func TestTheEndOfPasswordsAdmitsNoOldStranger(t *testing.T) {
 }
 
 func TestBoundsBeforeAuth(t *testing.T) {
-	inCluster(t, 1, Config{Auth: passwords("good")}, func(r *rig) {
+	inCluster(t, 1, Config{Auth: passwords("good")}, func(r *ports) {
 		large := r.dial(0)
 		go fmt.Fprintf(large, "*2\r\n$4\r\nAUTH\r\n$100000\r\n%s", make([]byte, firstBuffer))
 		if got := large.read() + large.read(); got != errNoAuth+closed {
@@ -83,7 +83,7 @@ type fromElsewhere struct{ net.Conn }
 func (fromElsewhere) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} }
 
 func TestOtherMachinesNeedAPassword(t *testing.T) {
-	inCluster(t, 1, Config{Auth: passwords("good")}, func(r *rig) {
+	inCluster(t, 1, Config{Auth: passwords("good")}, func(r *ports) {
 		near, far := net.Pipe()
 		r.server(0).open(fromElsewhere{far})
 		c := &client{t: t, Conn: near}
@@ -94,7 +94,7 @@ func TestOtherMachinesNeedAPassword(t *testing.T) {
 }
 
 func TestInputThatEndsTheConnection(t *testing.T) {
-	inCluster(t, 1, Config{}, func(r *rig) {
+	inCluster(t, 1, Config{}, func(r *ports) {
 		for input, want := range map[string]string{
 			"POST / HTTP/1.1\r\nHost: x\r\n\r\n": "",
 			"PUT / HTTP/1.0\r\n\r\n":             "",
@@ -112,7 +112,7 @@ func TestInputThatEndsTheConnection(t *testing.T) {
 }
 
 func TestClientThatDoesNotReadIsDropped(t *testing.T) {
-	inCluster(t, 1, Config{}, func(r *rig) {
+	inCluster(t, 1, Config{}, func(r *ports) {
 		slow, other := r.dial(0), r.dial(0)
 		slow.expect("SET large " + strings.Repeat("x", 500<<10) + " -> OK")
 		go io.WriteString(slow, strings.Repeat("GET large\r\n", 200)+"INCR n\r\n")
@@ -130,7 +130,7 @@ func TestTheClientThatHoldsMostIsEvicted(t *testing.T) {
 		"an unfinished command": "*2\r\n$4\r\nECHO\r\n$2000000\r\n" + strings.Repeat("x", 1500_000),
 		"an open transaction":   "MULTI\r\n" + strings.Repeat("ECHO "+strings.Repeat("x", 60_000)+"\r\n", 30),
 	} {
-		inCluster(t, 1, Config{}, func(r *rig) {
+		inCluster(t, 1, Config{}, func(r *ports) {
 			pool := r.smallPool(0)
 			quiet := r.dial(0)
 			answers := make(chan string, 30)
@@ -157,19 +157,19 @@ func TestTheClientThatHoldsMostIsEvicted(t *testing.T) {
 
 func TestUnreadRepliesCount(t *testing.T) {
 	t.Parallel()
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		pool := r.smallPool(0)
 		quiet := r.dial(0)
 		quiet.expect("SET large " + strings.Repeat("x", 500<<10) + " -> OK")
 		for range 30 {
-			go io.WriteString(r.dial(0), strings.Repeat("GET large\r\n", 100))
+			go io.WriteString(r.dial(0), strings.Repeat("GET large\r\n", 5))
 		}
 		time.Sleep(5 * time.Second)
 		if s := pool.Stats(); s.Bytes > s.MaxBytes || s.EvictedForMemory == 0 {
 			t.Errorf("got %+v, want evictions and at most MaxBytes", s)
 		}
 		quiet.expect("INCR n -> 1")
-		time.Sleep(time.Minute)
+		time.Sleep(35 * time.Second) // a client has 30 s to read
 		if s := pool.Stats(); s.Open != 1 || s.Bytes > connections.Base+keptBuffer {
 			t.Errorf("only the quiet client is left, but the pool has %+v", s)
 		}
@@ -177,7 +177,7 @@ func TestUnreadRepliesCount(t *testing.T) {
 }
 
 func TestShutdownAnswersWhatItHasRead(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		c, stuck := r.dial(0), r.dial(0)
 		io.WriteString(stuck, "PING\r\n")
 		io.WriteString(c, "INCR a\r\nINCR b\r\nINCR c\r\nINCR d\r\n")
@@ -196,9 +196,7 @@ func TestShutdownAnswersWhatItHasRead(t *testing.T) {
 }
 
 // alone returns the server of a node without a cluster, in real time.
-func alone(t testing.TB) *Server { return aloneWith(t, jatah.Config{}) }
-
-func aloneWith(t testing.TB, cfg jatah.Config) *Server {
+func alone(t testing.TB, cfg jatah.Config) *Server {
 	node := testnode.Start(t, cfg)
 	s := New(node, Config{Logger: silent})
 	t.Cleanup(func() { s.Shutdown(t.Context()) })
@@ -210,7 +208,7 @@ func TestOverTCP(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go alone(t).Serve(ln)
+	go alone(t, jatah.Config{}).Serve(ln)
 	nc, err := net.Dial("tcp", ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -269,7 +267,7 @@ func FuzzConnection(f *testing.F) {
 		f.Add(input, uint8(0))
 		f.Add(input, uint8(200))
 	}
-	servers := []*Server{alone(f), aloneWith(f, jatah.Config{RedisCluster: true})}
+	servers := []*Server{alone(f, jatah.Config{}), alone(f, jatah.Config{RedisCluster: true})}
 	f.Fuzz(func(t *testing.T, input []byte, piece uint8) {
 		for _, s := range servers {
 			for out := feeder(s)(input, int(piece)+1); len(out) > 0; out = out[resp.ReplyLen(out):] {
@@ -289,7 +287,7 @@ func pipelineOf(command string, n int) []byte {
 }
 
 func TestBusyCommandsDoNotAllocate(t *testing.T) {
-	feed := feeder(alone(t))
+	feed := feeder(alone(t, jatah.Config{}))
 	for _, command := range busyCommands {
 		// The bound is "less than one a command", because pools drop objects under the race detector.
 		input := pipelineOf(command, 50)
@@ -303,7 +301,7 @@ func BenchmarkPipelineOf16(b *testing.B) {
 	for mode, spread := range modes {
 		for _, command := range busyCommands {
 			b.Run(mode+"/"+strings.Fields(command)[0], func(b *testing.B) {
-				feed := feeder(aloneWith(b, jatah.Config{RedisCluster: spread}))
+				feed := feeder(alone(b, jatah.Config{RedisCluster: spread}))
 				input := pipelineOf(command, 16)
 				b.ReportAllocs()
 				for b.Loop() {

@@ -26,24 +26,24 @@ func (c *client) fill(prefix string, n int) {
 }
 
 // nodeOf returns the number of the node that owns a key.
-func (r *rig) nodeOf(key string) int {
+func (r *ports) nodeOf(key string) int {
 	owners := r.server(0).values.Owners()
 	return int(owners[ring.SlotPartition(ring.Slot(key), len(owners))][1] - '1')
 }
 
 func TestFlushStaysDone(t *testing.T) {
 	t.Parallel()
-	faults := map[string]func(r *rig, owner int, flush func()){
-		"crash right after the reply": func(r *rig, owner int, flush func()) {
+	faults := map[string]func(r *ports, owner int, flush func()){
+		"crash right after the reply": func(r *ports, owner int, flush func()) {
 			flush()
 			r.kill(owner)
 			time.Sleep(5 * time.Second)
 		},
-		"rolling restart": func(r *rig, _ int, flush func()) {
+		"rolling restart": func(r *ports, _ int, flush func()) {
 			flush()
 			r.restartAll()
 		},
-		"the former owner was cut off": func(r *rig, owner int, flush func()) {
+		"the former owner was cut off": func(r *ports, owner int, flush func()) {
 			r.nodes.Net.Isolate(testnode.Addr(owner + 1))
 			time.Sleep(5 * time.Second)
 			flush()
@@ -53,12 +53,12 @@ func TestFlushStaysDone(t *testing.T) {
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
-			inModesByScale(t, 3, Config{Strict: true}, func(r *rig) { flushThrough(r, fault) })
+			inModesByScale(t, 3, Config{Strict: true}, func(r *ports) { flushThrough(r, fault) })
 		})
 	}
 }
 
-func flushThrough(r *rig, fault func(r *rig, owner int, flush func())) {
+func flushThrough(r *ports, fault func(r *ports, owner int, flush func())) {
 	owner := r.nodeOf("t")
 	other := (owner + 1) % 3
 	c := r.dial(other)
@@ -71,7 +71,7 @@ func flushThrough(r *rig, fault func(r *rig, owner int, flush func())) {
 
 func TestKeysWrittenRightAfterAFlushSurvive(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{Strict: true}, func(r *rig) {
+	inModesByScale(t, 3, Config{Strict: true}, func(r *ports) {
 		owner := r.nodeOf("k0")
 		c := r.dial((owner + 1) % 3)
 		for _, n := range []int{80, 50} {
@@ -92,16 +92,15 @@ func TestKeysWrittenRightAfterAFlushSurvive(t *testing.T) {
 // The new cluster has never seen the old keys, so only the mark of the flush can keep them out.
 func TestLateStateFileDoesNotUndoAFlush(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{}, func(r *rig) {
-		r.stateDir = r.t.TempDir()
-		r.restartAll()
+	inModesByScale(t, 3, Config{}, func(r *ports) {
+		r.replaceCluster(r.t.TempDir())
 		r.dial(0).fill("old", 200)
 		time.Sleep(time.Second)
-		saved := r.stateDir
+		saved := r.next.StateDir
 		r.replaceCluster(r.t.TempDir())
 		c := r.dial(0)
 		c.expect("DBSIZE -> 0\nFLUSHDB -> OK\nSET old0 new -> OK")
-		r.stateDir = saved
+		r.next.StateDir = saved
 		r.restartAll()
 		r.dial(0).expect("KEYS * -> [old0]\nGET old0 -> new")
 	})
@@ -110,15 +109,14 @@ func TestLateStateFileDoesNotUndoAFlush(t *testing.T) {
 // A copy of the files at the moment of the reply is what a crash of all nodes would leave.
 func TestFlushOutlivesACrashOfAllNodes(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
-		inCluster(t, nodes, Config{}, func(r *rig) {
-			r.replaceCluster(r.t.TempDir())
+		inClusterOf(t, nodes, jatah.Config{StateDir: t.TempDir()}, Config{}, func(r *ports) {
 			c := r.dial(0)
 			c.fill("old", 200)
 			c.expect("SELECT 1 -> OK\nSET other 1 -> OK\nSELECT 0 -> OK")
 			time.Sleep(11 * time.Second) // all nodes save the keys
 			c.expect("FLUSHDB -> OK")
 			crashed := r.t.TempDir()
-			if err := os.CopyFS(crashed, os.DirFS(r.stateDir)); err != nil {
+			if err := os.CopyFS(crashed, os.DirFS(r.next.StateDir)); err != nil {
 				r.t.Fatal(err)
 			}
 			r.replaceCluster(crashed)
@@ -128,15 +126,15 @@ func TestFlushOutlivesACrashOfAllNodes(t *testing.T) {
 }
 
 // replaceCluster kills all nodes at once, and starts them with another folder for their state files.
-func (r *rig) replaceCluster(stateDir string) {
+func (r *ports) replaceCluster(stateDir string) {
 	r.atOnce(r.kill)
 	time.Sleep(time.Second)
-	r.stateDir = stateDir
+	r.next.StateDir = stateDir
 	r.startAll()
 }
 
 func TestFlushWithoutABackupIsNotOK(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		owner := r.nodeOf("k")
 		r.nodes.Net.Isolate(testnode.Addr(owner + 1))
 		r.dial(owner).expect("FLUSHDB -> CLUSTERDOWN...")
@@ -145,7 +143,7 @@ func TestFlushWithoutABackupIsNotOK(t *testing.T) {
 
 func TestFlushResetsThrottlesButNoLimit(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{}, func(r *rig) {
+	inModesByScale(t, 3, Config{}, func(r *ports) {
 		native, err := testnode.Define((*jatah.Node)(r.server(0).node), jatah.Limit{Name: "native", Rate: jatah.PerDay(1)})
 		if err != nil || !native.Take(r.t.Context(), "k", 1).OK {
 			r.t.Fatal("the first take fails:", err)
@@ -176,7 +174,7 @@ func TestFlushResetsThrottlesButNoLimit(t *testing.T) {
 }
 
 func TestFlushAllResetsTheThrottlesOfEachDatabase(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		c := r.dial(1)
 		for range 2 {
 			for _, db := range []string{"0", "7", "15"} {
@@ -188,7 +186,7 @@ func TestFlushAllResetsTheThrottlesOfEachDatabase(t *testing.T) {
 }
 
 func TestFlushKeepsToItsDatabase(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		const used = "SET k 1 -> OK\nCL.THROTTLE t 0 1 3600 -> [0...\n"
 		r.dial(1).expect(used + "SELECT 3 -> OK\n" + used + `
 			FLUSHDB -> OK
@@ -206,14 +204,14 @@ func TestFlushKeepsToItsDatabase(t *testing.T) {
 }
 
 func TestWhereWholeDatabasesAreRejected(t *testing.T) {
-	inCluster(t, 1, Config{NoFlush: true}, func(r *rig) {
+	inCluster(t, 1, Config{NoFlush: true}, func(r *ports) {
 		r.dial(0).expect(`
 			SET k 1 -> OK
 			FLUSHDB -> ERR FLUSHDB and FLUSHALL are turned off...
 			EVAL return(redis.call('flushall')) 0 -> ERR FLUSHDB and FLUSHALL are turned off...
 			DBSIZE -> 1`)
 	})
-	inSpreadCluster(t, 1, Config{}, func(r *rig) {
+	inSpreadCluster(t, 1, Config{}, func(r *ports) {
 		r.dial(0).expect(`
 			FLUSHDB now -> ERR syntax error
 			EVAL return(redis.call('dbsize')) 1 k -> ERR with 'redis.cluster: true'...
@@ -223,7 +221,7 @@ func TestWhereWholeDatabasesAreRejected(t *testing.T) {
 }
 
 func TestScanFindsEachKeyThroughGrowthAndANewOwner(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *ports) {
 		const keys = 5000 // with one tag, so that a partition takes several steps in both modes
 		r.dial(0).fill("{k}", keys)
 		var found []string
@@ -246,7 +244,7 @@ func TestScanFindsEachKeyThroughGrowthAndANewOwner(t *testing.T) {
 }
 
 func TestManyKeysNeedScan(t *testing.T) {
-	inCluster(t, 1, Config{}, func(r *rig) {
+	inCluster(t, 1, Config{}, func(r *ports) {
 		c := r.dial(0)
 		c.fill(strings.Repeat("k", 1000), 2500)
 		c.expect(`
@@ -263,14 +261,13 @@ func TestManyKeysNeedScan(t *testing.T) {
 }
 
 func TestFlushInALateStateFileSparesLaterKeys(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
-		saved := r.t.TempDir()
-		r.replaceCluster(saved)
+	saved := t.TempDir()
+	inClusterOf(t, 3, jatah.Config{StateDir: saved}, Config{}, func(r *ports) {
 		r.dial(0).expect("SET old 1 -> OK\nFLUSHDB -> OK\nSET saved 1 -> OK")
 		time.Sleep(time.Second)
 		r.replaceCluster(r.t.TempDir())
 		r.dial(0).expect("SET later 1 -> OK")
-		r.stateDir = saved
+		r.next.StateDir = saved
 		r.restartAll()
 		r.dial(0).expect("MGET old saved later -> [nil 1 1]")
 	})

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/server/redis/internal/resp"
 )
@@ -87,7 +87,7 @@ func compareDatabases(t *testing.T, spread bool) {
 		commands = append(commands, databaseEpisode(scale.FirstSeed()+i, spread)...)
 	}
 	want := exchange(t, startRedis(t), commands)
-	inClusterAt(t, time.Time{}, spread, 3, Config{}, func(r *rig) {
+	inClusterOf(t, 3, jatah.Config{RedisCluster: spread}, Config{}, func(r *ports) {
 		for i, got := range exchange(r.t, r.dial(1), commands) {
 			sortKeys(got)
 			sortKeys(want[i])

@@ -10,8 +10,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/server/redis/internal/command"
@@ -60,7 +62,9 @@ func compareWithRedis(t *testing.T, spread bool) {
 	took := time.Since(start)
 	start = start.Round(0) // the monotonic clock means nothing in virtual time
 
-	inClusterAt(t, start, spread, 3, Config{Strict: true}, func(r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(start))
+		r := startPorts(t, 3, jatah.Config{RedisCluster: spread}, Config{Strict: true})
 		nodes := []net.Conn{r.dial(0), r.dial(1), r.dial(2)}
 		for _, recording := range recordings {
 			recording.replay(r.t, nodes, func() time.Duration { return took + time.Since(start) })

@@ -52,7 +52,7 @@ type user struct {
 	longestWait     time.Duration // between two decisions
 }
 
-func (u *user) run(r *rig, ask limiter, done *atomic.Bool) {
+func (u *user) run(r *ports, ask limiter, done *atomic.Bool) {
 	last := time.Now()
 	for turn := 0; !done.Load(); turn++ {
 		c := r.dial(turn % 3)
@@ -73,14 +73,14 @@ func (u *user) run(r *rig, ask limiter, done *atomic.Bool) {
 
 // underLoad runs a fault while greedy users go beyond their limits and compliant users stay far below theirs.
 // A greedy user must get its limit, give or take slack.
-func underLoad(r *rig, slack int, fault func()) {
+func underLoad(r *ports, slack int, fault func()) {
 	const greedy, compliant = 100, 10000
 	var users []*user
 	var done atomic.Bool
 	var running sync.WaitGroup
 	defer done.Store(true)
 	keys := 2 // of each limiter
-	if r.spread {
+	if r.next.RedisCluster {
 		keys = 12 // so that every node owns some
 	}
 	for name, ask := range limiters {
@@ -108,7 +108,7 @@ func underLoad(r *rig, slack int, fault func()) {
 
 func TestKillLosesAtMostTheLastTick(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{}, func(r *rig) {
+	inModesByScale(t, 3, Config{}, func(r *ports) {
 		const requestsInATick = int(100*time.Millisecond/pace) + 1
 		underLoad(r, requestsInATick, func() {
 			r.kill(r.owner())
@@ -119,13 +119,13 @@ func TestKillLosesAtMostTheLastTick(t *testing.T) {
 
 func TestRollingRestartLosesNothing(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{}, func(r *rig) {
+	inModesByScale(t, 3, Config{}, func(r *ports) {
 		underLoad(r, 0, r.restartAll)
 	})
 }
 
 func TestNodeThatIsCutOffGivesNoNumbers(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *ports) {
 		c := r.dial(0)
 		c.expect("INCR a -> 1\nINCR b -> 1\nINCR c -> 1")
 		time.Sleep(time.Second)
@@ -149,7 +149,7 @@ func TestNodeThatIsCutOffGivesNoNumbers(t *testing.T) {
 }
 
 func TestThrottleWaitsWhileItsNodeJoins(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		r.kill(2)
 		time.Sleep(10 * time.Second)
 		r.start(2)
@@ -167,7 +167,7 @@ func TestPanicEndsOnlyItsCommand(t *testing.T) {
 		decr(r, args)
 		panic("a bug")
 	}
-	inCluster(t, 1, Config{}, func(r *rig) {
+	inCluster(t, 1, Config{}, func(r *ports) {
 		r.dial(0).expect("INCR k -> 1\nDECR k -> ERR internal error...\nINCR k -> 2")
 		if n := r.server(0).node.Inspect().Stats().Panics; n != 1 {
 			t.Errorf("%d panics are counted, want 1", n)

@@ -39,7 +39,7 @@ func keptLimits() (all []jatah.Limit) {
 const logEntries = 400
 
 // fillState gives a node one of each thing that its files can have. It returns the id of a reservation.
-func fillState(r *rig) (reservation string) {
+func fillState(r *ports) (reservation string) {
 	ctx, node := r.t.Context(), (*jatah.Node)(r.server(0).node)
 	for _, limit := range keptLimits() {
 		l, err := node.Publish(ctx, limit)
@@ -74,7 +74,7 @@ func fillState(r *rig) (reservation string) {
 }
 
 // checkState looks for all that fillState has left.
-func checkState(r *rig, reservation string) {
+func checkState(r *ports, reservation string) {
 	ctx, node := r.t.Context(), (*jatah.Node)(r.server(0).node)
 	has := func(limit, key string, want int64) {
 		l, ok := node.Lookup(limit)
@@ -139,13 +139,13 @@ func laterFile(t *testing.T, file []byte) []byte {
 func TestGoldenOfStateFiles(t *testing.T) {
 	files := map[string][]byte{"n1.state": nil, "n1.limits": nil}
 	var reservation string
-	inCluster(t, 1, Config{}, func(r *rig) {
-		r.stateDir = t.TempDir()
+	inCluster(t, 1, Config{}, func(r *ports) {
+		r.next.StateDir = t.TempDir()
 		r.restart(0)
 		reservation = string(golden.Bytes(r.t, "reservation", []byte(fillState(r))))
 		r.stop(0)
 		for name := range files {
-			now, err := os.ReadFile(filepath.Join(r.stateDir, "n1", name))
+			now, err := os.ReadFile(filepath.Join(r.next.StateDir, "n1", name))
 			if err != nil {
 				r.t.Fatal(err)
 			}
@@ -162,8 +162,8 @@ func TestGoldenOfStateFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		inCluster(t, 1, Config{}, func(r *rig) {
-			r.stateDir = dir
+		inCluster(t, 1, Config{}, func(r *ports) {
+			r.next.StateDir = dir
 			r.restart(0)
 			checkState(r, reservation)
 		})

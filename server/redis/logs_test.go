@@ -53,21 +53,15 @@ func TestALongLogDeniesExactlyAtItsLimit(t *testing.T) {
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	for _, limit := range scale.Rows(1, 30_000, 100_000) {
-		inCluster(t, 1, Config{}, func(r *rig) {
+		inCluster(t, 1, Config{}, func(r *ports) {
 			c := r.dial(0)
 			fillLog(c, limit-20)
-			ask := func(at int) string { return c.do(fmt.Sprintf("EVAL %s 1 log %d %d", slidingLog, at, limit)) }
+			admits := func(at, want int) { c.expect(fmt.Sprintf("EVAL %s 1 log %d %d -> %d", slidingLog, at, limit, want)) }
 			for at := limit - 19; at <= limit; at++ {
-				if reply := ask(at); reply != "1" {
-					r.t.Fatalf("request %d of %d: %s", at, limit, reply)
-				}
+				admits(at, 1)
 			}
-			if reply := ask(limit); reply != "0" {
-				r.t.Fatalf("the request after %d: %s", limit, reply)
-			}
-			if reply := ask(limit + 100_000 - 1); reply != "1" { // all entries but one have expired
-				r.t.Fatalf("a late request: %s", reply)
-			}
+			admits(limit, 0)
+			admits(limit+100_000-1, 1) // all entries but one have expired
 			c.expect("ZCARD log -> 2")
 		})
 	}
@@ -77,7 +71,7 @@ func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	for _, end := range scale.Rows(1, "EXPIRE log 1", "FLUSHDB", "SET log 1") {
-		inCluster(t, 3, Config{}, func(r *rig) {
+		inCluster(t, 3, Config{}, func(r *ports) {
 			used := func() (bytes int64) {
 				for i := range 3 {
 					bytes += r.memory(i).Used
@@ -102,7 +96,7 @@ func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
 func TestALongLogOutlivesACrashAndRestarts(t *testing.T) {
 	scale.SkipUnderRace(t)
 	t.Parallel()
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		const filled, inOneTick = 5000, 100
 		fillLog(r.dial(0), filled)
 		time.Sleep(25 * time.Second) // the backup has checked each page
@@ -129,7 +123,7 @@ func TestALongLogOutlivesACrashAndRestarts(t *testing.T) {
 			r.start(owner)
 			r.waitForAll()
 		}
-		r.stateDir = r.t.TempDir()
+		r.next.StateDir = r.t.TempDir()
 		r.restartAll()
 		r.atOnce(r.stop)
 		time.Sleep(time.Minute)

@@ -14,19 +14,10 @@ import (
 
 const smallMemory = node.MinMemory
 
-// inBoundedCluster is inCluster with bounds on each node.
-func inBoundedCluster(t *testing.T, spread bool, nodes, maxKeys int, maxMemory int64, test func(*rig)) {
-	inClusterAt(t, time.Time{}, spread, nodes, Config{}, func(r *rig) {
-		r.maxKeys, r.maxMemory = maxKeys, maxMemory
-		r.restartAll()
-		test(r)
-	})
-}
-
-func (r *rig) memory(i int) hybrid.Memory { return r.server(i).node.Engine().Memory() }
+func (r *ports) memory(i int) hybrid.Memory { return r.server(i).node.Engine().Memory() }
 
 // fill sends a command for new keys, until 30 in a row have found memory full.
-func (r *rig) fill(format string) {
+func (r *ports) fill(format string) {
 	c := r.dial(0)
 	for i, full := 0, 0; full < 30; i++ {
 		if full++; !strings.HasPrefix(c.do(fmt.Sprintf(format, i)), "OOM") {
@@ -46,7 +37,7 @@ func setLarge(size int) string {
 var largeValues = []string{setLarge(200_000), setLarge(10_000), setLarge(500)}
 
 // newUsers returns how many of n new keys pass a limit at one node.
-func (r *rig) newUsers(node int, prefix string, n int) (passed int) {
+func (r *ports) newUsers(node int, prefix string, n int) (passed int) {
 	l, err := r.server(node).node.Resolve("1/h")
 	if err != nil {
 		r.t.Fatal(err)
@@ -74,7 +65,7 @@ func TestAFullPortLeavesRoomForLimits(t *testing.T) {
 	for _, name := range scale.Rows(2, "large values", "long throttles", "spread values", "long keys") {
 		c := cases[name]
 		t.Run(name, func(t *testing.T) {
-			inBoundedCluster(t, c.spread, 3, 0, smallMemory, func(r *rig) {
+			inClusterOf(t, 3, jatah.Config{RedisCluster: c.spread, MaxMemory: smallMemory}, Config{}, func(r *ports) {
 				check := func(when string) {
 					time.Sleep(time.Second)
 					if n := r.newUsers(1, when+longKey, 100); n != 100 {
@@ -97,7 +88,7 @@ func TestAFullPortLeavesRoomForLimits(t *testing.T) {
 
 func TestOnlyMemoryBoundsTheKeysOfThePort(t *testing.T) {
 	const maxKeys = 10
-	inBoundedCluster(t, false, 1, maxKeys, smallMemory, func(r *rig) {
+	inClusterOf(t, 1, jatah.Config{MaxKeys: maxKeys, MaxMemory: smallMemory}, Config{}, func(r *ports) {
 		c := r.dial(0)
 		for i := range 10 * maxKeys {
 			c.expect(fmt.Sprintf("INCR k%d -> 1\nCL.THROTTLE t%[1]d 5 1 3600 -> [0 ...", i))
@@ -120,7 +111,7 @@ func TestOnlyMemoryBoundsTheKeysOfThePort(t *testing.T) {
 func TestOwnersCannotOverfillOneBackup(t *testing.T) {
 	scale.SkipUnderRace(t)
 	t.Parallel()
-	inBoundedCluster(t, true, 5, 0, smallMemory, func(r *rig) {
+	inClusterOf(t, 5, jatah.Config{RedisCluster: true, MaxMemory: smallMemory}, Config{}, func(r *ports) {
 		backups := func() int64 { return r.memory(4).Parts["backups"] }
 		c, tags := r.dial(0), []int{}
 		for tag := range 60 { // find slots whose backup is the last node
@@ -141,8 +132,8 @@ func TestOwnersCannotOverfillOneBackup(t *testing.T) {
 }
 
 func TestFullLimitsLeaveRoomForThePort(t *testing.T) {
-	for _, bounds := range []hybrid.Memory{{MaxKeys: 800}, {Limit: smallMemory}} {
-		inBoundedCluster(t, false, 1, int(bounds.MaxKeys), bounds.Limit, func(r *rig) {
+	for _, bounds := range []jatah.Config{{MaxKeys: 800}, {MaxMemory: smallMemory}} {
+		inClusterOf(t, 1, bounds, Config{}, func(r *ports) {
 			if r.newUsers(0, strings.Repeat("k", 1000), 10_000) == 10_000 {
 				t.Fatal("the memory is not full")
 			}
@@ -154,7 +145,7 @@ func TestFullLimitsLeaveRoomForThePort(t *testing.T) {
 }
 
 func TestAFullPortEndsOnlyItsOwnAllowances(t *testing.T) {
-	inBoundedCluster(t, false, 3, 0, smallMemory, func(r *rig) {
+	inClusterOf(t, 3, jatah.Config{MaxMemory: smallMemory}, Config{}, func(r *ports) {
 		c := r.dial(0)
 		l, _ := r.server(0).node.Resolve("1000/s")
 		play := func(phase string) (throttled, asked int) {

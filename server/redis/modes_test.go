@@ -89,7 +89,7 @@ var singleTranscripts = map[string]string{
 }
 
 func TestThePortIsOneRedisByDefault(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		for _, transcript := range singleTranscripts {
 			r.play(transcript)
 		}
@@ -110,7 +110,7 @@ func (c *client) mentions(command, want string) {
 }
 
 func TestSpreadKeysKeepTheRulesOfRedisCluster(t *testing.T) {
-	inSpreadCluster(t, 3, Config{}, func(r *rig) {
+	inSpreadCluster(t, 3, Config{}, func(r *ports) {
 		r.play(withScripts(`
 			CLUSTER KEYSLOT {foo}bar -> 12182
 			READONLY -> OK
@@ -143,7 +143,7 @@ func TestAScriptOnTwoKeysAdmitsExactlyTheLimit(t *testing.T) {
 	const script = "for--[[]]_,k--[[]]in--[[]]ipairs(KEYS)do--[[]]" +
 		"if(tonumber(redis.call('get',k)or(0))>=10)then--[[]]return(0)end--[[]]end;" +
 		"redis.call('incr',KEYS[1])return(redis.call('incr',KEYS[2]))"
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		passed := make(chan string, 30)
 		var instances sync.WaitGroup
 		for i := range 30 {
@@ -162,7 +162,7 @@ func TestAScriptOnTwoKeysAdmitsExactlyTheLimit(t *testing.T) {
 }
 
 func TestNobodySeesHalfOfATransaction(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		var clients sync.WaitGroup
 		for i := range 9 {
 			clients.Go(func() {
@@ -182,7 +182,7 @@ func TestNobodySeesHalfOfATransaction(t *testing.T) {
 }
 
 func TestThrottlesOfAPipelineTravelTogether(t *testing.T) {
-	inCluster(t, 3, Config{Strict: true}, func(r *rig) {
+	inCluster(t, 3, Config{Strict: true}, func(r *ports) {
 		var transcript strings.Builder
 		for i := range 100 {
 			fmt.Fprintf(&transcript, "CL.THROTTLE k%d 9 1 60 -> [0 10 9 ...\n", i)
@@ -197,7 +197,7 @@ func TestThrottlesOfAPipelineTravelTogether(t *testing.T) {
 }
 
 func TestCommandsOfManyConnectionsShareMessages(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		const connections, each = 50, 20
 		entry := (r.owner() + 1) % 3
 		sent := func() uint64 {
@@ -221,7 +221,7 @@ func TestCommandsOfManyConnectionsShareMessages(t *testing.T) {
 }
 
 func TestCommandsDoNotWaitForAQueueOfLongScripts(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		owner := r.owner()
 		r.server(owner).longRuns <- struct{}{}
 		var slow sync.WaitGroup
@@ -237,7 +237,7 @@ func TestCommandsDoNotWaitForAQueueOfLongScripts(t *testing.T) {
 func TestLimitsDoNotWaitForARunningCommand(t *testing.T) {
 	decr := table["decr"].atOwner
 	defer func() { table["decr"].atOwner = decr }()
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		release := make(chan struct{})
 		table["decr"].atOwner = func(r *runner, args [][]byte) {
 			decr(r, args)
@@ -260,7 +260,7 @@ func TestLongKeysOutliveRestartsAndACrash(t *testing.T) {
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	long := strings.Repeat("k", keyspace.MaxKey-1)
-	inModesByScale(t, 3, Config{}, func(r *rig) {
+	inModesByScale(t, 3, Config{Strict: true}, func(r *ports) {
 		const burst = 100
 		uses := 0
 		use := func(node int) {
@@ -273,14 +273,12 @@ func TestLongKeysOutliveRestartsAndACrash(t *testing.T) {
 				}, "\n")))
 			}
 		}
-		r.cfg.Strict = true
-		r.stateDir = r.t.TempDir()
-		r.restartAll()
+		r.replaceCluster(r.t.TempDir())
 		for i := range 3 {
 			use(i)
 			time.Sleep(time.Second)
 			r.kill(i)
-			time.Sleep(5 * time.Second)
+			time.Sleep(failOver)
 			r.start(i)
 			r.waitForAll()
 		}

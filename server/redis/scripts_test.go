@@ -26,7 +26,7 @@ var withScripts = strings.NewReplacer(
 
 func TestScriptCommands(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{}, func(r *rig) {
+	inModesByScale(t, 3, Config{}, func(r *ports) {
 		for i := range 3 { // one of them owns the key
 			r.dial(i).expect(withScripts(`
 				SET k 0 -> OK
@@ -70,7 +70,7 @@ func TestScriptCommands(t *testing.T) {
 }
 
 func TestScriptsOutliveEveryNode(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		large := incr + "--" + strings.Repeat("x", 60000)
 		r.dial(0).expect("SCRIPT LOAD " + large + " -> " + nameOf(large))
 		r.dial(0).expect(withScripts("EVAL $incr 1 other -> 1"))
@@ -86,7 +86,7 @@ func TestScriptsOutliveEveryNode(t *testing.T) {
 }
 
 func TestOneNodeWithTheScriptIsEnough(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		for turn := range 9 {
 			c := r.dial(turn / 3)
 			c.expect("SCRIPT FLUSH -> OK")
@@ -101,7 +101,7 @@ func TestOneNodeWithTheScriptIsEnough(t *testing.T) {
 }
 
 func TestOthersGoOnBesideHostileScripts(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		var hostile sync.WaitGroup
 		r.server(0).longCalls <- struct{}{} // as if a long run were under way
 		for i, body := range []string{
@@ -129,7 +129,7 @@ func TestOthersGoOnBesideHostileScripts(t *testing.T) {
 }
 
 func TestOnlyTheOwnerCompilesAScriptFromAnotherNode(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		compiled := func() (nodes int) {
 			for i := range 3 {
 				if r.server(i).scripts.Find([]byte(nameOf(incr))).Compiled() {
@@ -151,7 +151,7 @@ func TestOnlyTheOwnerCompilesAScriptFromAnotherNode(t *testing.T) {
 }
 
 func TestAnOwnerBoundsItsRuns(t *testing.T) {
-	inCluster(t, 1, Config{}, func(r *rig) {
+	inCluster(t, 1, Config{}, func(r *ports) {
 		for command, runs := range map[string]chan struct{}{
 			"EVAL $slow 1 a -> 1": r.server(0).longRuns, "EVAL $incr 1 b -> 1": r.server(0).shortRuns,
 		} {

@@ -8,7 +8,7 @@ import (
 )
 
 func TestDoctorListsEachUnsupportedCommand(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		for node := range 3 {
 			r.dial(node).send("CLIENT CAPA redirect", "SENTINEL MASTERS", "SUBSCRIBE __Booksleeve_MasterChanged",
 				"GET", "SET k v EX never", "SET k ifeq EX 1")
@@ -36,7 +36,7 @@ func TestDoctorListsEachUnsupportedCommand(t *testing.T) {
 }
 
 func TestDoctorListsWhatClusterModeLacks(t *testing.T) {
-	inSpreadCluster(t, 3, Config{}, func(r *rig) {
+	inSpreadCluster(t, 3, Config{}, func(r *ports) {
 		r.dial(0).send("SELECT 0", "SELECT 1", "MSET a 1 b 2", "MULTI", "INCR a", "INCR b", "EXEC",
 			"EVAL redis.pcall('incr','b') 1 a")
 		expectProblems(r, "The Redis port rejects keys of several slots (CROSSSLOT). Failed calls: 3.",
@@ -45,7 +45,7 @@ func TestDoctorListsWhatClusterModeLacks(t *testing.T) {
 }
 
 // expectProblems compares the doctor's problems with the Redis port, without their common beginning.
-func expectProblems(r *rig, want ...string) {
+func expectProblems(r *ports, want ...string) {
 	r.t.Helper()
 	time.Sleep(2 * time.Second) // a node repeats its last report for a second
 	diagnosis, err := r.server(1).node.Inspect().Doctor(r.t.Context())

@@ -69,8 +69,8 @@ type tab struct {
 	problems []string
 }
 
-// open opens the dashboard of a site in a tab of a given width.
-func open(t *testing.T, s *site, width int64, scheme string) *tab {
+// open opens the dashboard of a cluster in a tab of a given width.
+func open(t *testing.T, s *servedCluster, width int64, scheme string) *tab {
 	t.Helper()
 	root, err := browser()
 	if err != nil {
@@ -249,7 +249,7 @@ func (x *tab) pictureOfSize(name string, width, height int64) {
 }
 
 func TestEmpty(t *testing.T) {
-	s := newSite(t, nil, "n1")
+	s := serveCluster(t, nil, "n1")
 	x := open(t, s, 1280, "dark")
 	x.says("#ready", "ready")
 	x.says("#limits-empty", "No limits yet")
@@ -264,7 +264,7 @@ func TestEmpty(t *testing.T) {
 // While the node has not responded, the page claims nothing about the traffic.
 func TestLoading(t *testing.T) {
 	streaming := make(chan struct{})
-	s := newSite(t, func(next http.Handler) http.Handler {
+	s := serveCluster(t, func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var released chan struct{}
 			switch r.URL.Path {
@@ -294,7 +294,7 @@ func TestLoading(t *testing.T) {
 }
 
 func TestUnderLoad(t *testing.T) {
-	s := newSite(t, nil, "n1", "n2", "n3")
+	s := serveCluster(t, nil, "n1", "n2", "n3")
 	s.busy()
 	s.nodes[0].Inspect().Note(inspect.Event{Kind: "reload", Text: "configuration reloaded: 6 limits"})
 	block := jatah.Override{Key: jatah.Key("acme", "user-45"), Block: true}
@@ -371,7 +371,7 @@ func (x *tab) keyboard() {
 }
 
 func TestOneNodeDead(t *testing.T) {
-	s := newSite(t, nil, "n1", "n2", "n3")
+	s := serveCluster(t, nil, "n1", "n2", "n3")
 	s.busy()
 	x := open(t, s, 1280, "light")
 	pose(20 * time.Second)
@@ -391,7 +391,7 @@ func TestOneNodeDead(t *testing.T) {
 }
 
 func TestLostUsage(t *testing.T) {
-	s := newSite(t, nil, "n1", "n2", "n3", "n4", "n5")
+	s := serveCluster(t, nil, "n1", "n2", "n3", "n4", "n5")
 	s.busy()
 	x := open(t, s, 1280, "light")
 	s.net.Crash(testnode.Addr(4))
@@ -407,7 +407,7 @@ func TestTenNodesWithLongNamesAndMarkup(t *testing.T) {
 	for i := 2; i <= 10; i++ {
 		names = append(names, fmt.Sprintf("n%02d-%seu-central-1%c", i, long, 'a'+i%3))
 	}
-	s := newSite(t, nil, names...)
+	s := serveCluster(t, nil, names...)
 	evil := `<img src=x onerror="window.hurt=1"><script>window.hurt=1</script>` + strings.Repeat("x", 300)
 	limit := "tenant/" + strings.Repeat("w", 57)
 	s.define(jatah.Limit{Name: limit, Rate: jatah.PerSecond(5)}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(50)})
@@ -445,7 +445,7 @@ func TestToken(t *testing.T) {
 			next.ServeHTTP(w, r)
 		})
 	}
-	s := newSite(t, guard, "n1")
+	s := serveCluster(t, guard, "n1")
 	x := open(t, s, 360, "dark")
 	x.until(`!document.querySelector("#login").hidden`)
 	x.run(chromedp.SendKeys(chromedp.ID("token"), "wrong"+kb.Enter))
@@ -461,7 +461,7 @@ func TestToken(t *testing.T) {
 
 // The node restarts while the page is open. The page shows the new events, although their numbers repeat the old ones.
 func TestANodeThatIsStartedAnew(t *testing.T) {
-	old := newSite(t, nil, "n1")
+	old := serveCluster(t, nil, "n1")
 	old.define(jatah.Limit{Name: "api", Rate: jatah.PerSecond(50)})
 	old.use(0, "api", "k", 10)
 	before, err := url.Parse(old.url)
@@ -473,7 +473,7 @@ func TestANodeThatIsStartedAnew(t *testing.T) {
 	}, FlushInterval: -1, ErrorHandler: func(http.ResponseWriter, *http.Request, error) {}}
 	running, kill := context.WithCancel(t.Context())
 	defer kill()
-	s := newSite(t, func(next http.Handler) http.Handler {
+	s := serveCluster(t, func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if running.Err() == nil {
 				ctx, cancel := context.WithCancel(r.Context())
@@ -502,7 +502,7 @@ func TestANodeThatIsStartedAnew(t *testing.T) {
 
 // A limit that was chosen stays chosen when there are more limits than a frame has, and others are busier.
 func TestAChosenLimitStaysChosen(t *testing.T) {
-	s := newSite(t, nil, "n1")
+	s := serveCluster(t, nil, "n1")
 	all := []jatah.Limit{{Name: "zz-quiet", Rate: jatah.PerSecond(50)}}
 	for i := range 210 {
 		all = append(all, jatah.Limit{Name: fmt.Sprintf("busy-%03d", i), Rate: jatah.PerSecond(50)})

@@ -18,8 +18,8 @@ import (
 	"github.com/jatah-io/jatah/server/dashboard"
 )
 
-// site is a cluster on a network in memory. Its first node serves HTTP.
-type site struct {
+// servedCluster is a cluster on a network in memory. Its first node serves HTTP.
+type servedCluster struct {
 	t     testing.TB
 	net   *simnet.Network
 	nodes []*jatah.Node
@@ -30,10 +30,10 @@ type site struct {
 
 var quiet = slog.New(slog.DiscardHandler)
 
-// newSite starts nodes with these names at the same time. guard wraps the API unless it is nil.
-func newSite(t testing.TB, guard func(http.Handler) http.Handler, names ...string) *site {
+// serveCluster starts nodes with these names at the same time. guard wraps the API unless it is nil.
+func serveCluster(t testing.TB, guard func(http.Handler) http.Handler, names ...string) *servedCluster {
 	t.Helper()
-	s := &site{t: t, net: simnet.New(1)}
+	s := &servedCluster{t: t, net: simnet.New(1)}
 	for i, name := range names {
 		cfg := jatah.Config{Node: name, Version: "v0.9.0", HTTP: fmt.Sprintf("10.0.0.%d:8080", i+1),
 			HandoffTimeout: time.Second, Profile: "local"}
@@ -75,7 +75,7 @@ func newSite(t testing.TB, guard func(http.Handler) http.Handler, names ...strin
 	return s
 }
 
-func (s *site) define(limits ...jatah.Limit) {
+func (s *servedCluster) define(limits ...jatah.Limit) {
 	s.t.Helper()
 	for _, n := range s.nodes {
 		if err := n.SetLimits(limits...); err != nil {
@@ -85,7 +85,7 @@ func (s *site) define(limits ...jatah.Limit) {
 }
 
 // use sends requests for one key to one node until the test ends.
-func (s *site) use(node int, limit, key string, perSecond float64) {
+func (s *servedCluster) use(node int, limit, key string, perSecond float64) {
 	l, ok := s.nodes[node].Lookup(limit)
 	if !ok {
 		s.t.Fatalf("no limit %q", limit)
@@ -104,7 +104,7 @@ func (s *site) use(node int, limit, key string, perSecond float64) {
 }
 
 // busy defines the limits of a typical service and sends traffic to them.
-func (s *site) busy() {
+func (s *servedCluster) busy() {
 	s.define(
 		jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: 200,
 			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(1000), Burst: 2000}}},

@@ -20,9 +20,9 @@ const (
 
 var bob = jatah.Key("acme", "bob")
 
-// onCallSite has three nodes whose limit api has denied bob. The limit refills too slowly to matter in a test.
-func onCallSite(t *testing.T) *site {
-	s := newSite(t, nil, "n1", "n2", "n3")
+// onCallCluster has three nodes whose limit api has denied bob. The limit refills too slowly to matter in a test.
+func onCallCluster(t *testing.T) *servedCluster {
+	s := serveCluster(t, nil, "n1", "n2", "n3")
 	s.define(
 		jatah.Limit{Name: "api", Rate: jatah.PerDay(5), Mode: jatah.Strict,
 			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(20)}}},
@@ -33,7 +33,7 @@ func onCallSite(t *testing.T) *site {
 }
 
 // admits takes from api at each node in turn, and checks that exactly want requests of a key pass.
-func (s *site) admits(key string, want int) {
+func (s *servedCluster) admits(key string, want int) {
 	s.t.Helper()
 	got := 0
 	for i := range want + 2*len(s.nodes) {
@@ -48,7 +48,7 @@ func (s *site) admits(key string, want int) {
 }
 
 // spreads waits until every node has as many overrides as the first.
-func (s *site) spreads() {
+func (s *servedCluster) spreads() {
 	s.t.Helper()
 	want := s.nodes[0].Inspect().Overrides("")
 	deadline := time.Now().Add(time.Minute)
@@ -62,7 +62,7 @@ func (s *site) spreads() {
 	}
 }
 
-func (s *site) requireTokens() {
+func (s *servedCluster) requireTokens() {
 	s.t.Helper()
 	all := []httpapi.Token{{Name: "dewi", Roles: httpapi.RoleAdmin}, {Name: "support", Roles: httpapi.RoleRead}}
 	for i, secret := range []string{adminToken, readerToken} {
@@ -141,7 +141,7 @@ func (x *tab) logIn(token string) {
 func TestExplainBlockAndRaise(t *testing.T) {
 	for name, mouse := range map[string]bool{"mouse": true, "keyboard": false} {
 		t.Run(name, func(t *testing.T) {
-			s := onCallSite(t)
+			s := onCallCluster(t)
 			s.requireTokens()
 			h := hand{open(t, s, 1280, "light"), mouse}
 			h.logIn(adminToken)
@@ -168,7 +168,7 @@ func (h hand) explain() {
 	h.until(`location.search === "?key=bob"`)
 }
 
-func (h hand) block(s *site) {
+func (h hand) block(s *servedCluster) {
 	h.activate(".explanation .block")
 	h.focused("#change-for")
 	h.fill("#change-note", "ticket 4711")
@@ -188,7 +188,7 @@ func (h hand) block(s *site) {
 	}
 }
 
-func (h hand) raise(s *site) {
+func (h hand) raise(s *servedCluster) {
 	h.activate(".explanation .raise")
 	h.says("#change-about", "It stays blocked")
 	h.fill("#change-rate", "plenty")
@@ -218,7 +218,7 @@ func (h hand) raise(s *site) {
 	s.admits(bob, 12)
 }
 
-func (h hand) remove(s *site) {
+func (h hand) remove(s *servedCluster) {
 	h.activate("#explain-close")
 	h.until(`location.search === ""`)
 	h.focused("#key-search button")
@@ -234,7 +234,7 @@ func (h hand) remove(s *site) {
 
 // A node without tokens takes changes from its own machine.
 func TestRaiseToAPlanAndToMorePermits(t *testing.T) {
-	s := onCallSite(t)
+	s := onCallCluster(t)
 	x := open(t, s, 1280, "dark")
 	x.says("#plans", "pro20/d")
 	x.click("#denials a")
@@ -263,7 +263,7 @@ func TestRaiseToAPlanAndToMorePermits(t *testing.T) {
 }
 
 func TestRaiseAMonthlyQuotaUntilItsWindowEnds(t *testing.T) {
-	s := newSite(t, nil, "n1")
+	s := serveCluster(t, nil, "n1")
 	s.define(jatah.Limit{Name: "api", Rate: jatah.Per(1000, 30*24*time.Hour), Algorithm: jatah.FixedWindow,
 		Calendar: "month", BillingDay: 15})
 	h := hand{open(t, s, 360, "light"), true}
@@ -281,7 +281,7 @@ func TestRaiseAMonthlyQuotaUntilItsWindowEnds(t *testing.T) {
 }
 
 func TestSuggestionsVerdictsAndWarnings(t *testing.T) {
-	s := newSite(t, nil, "n1", "n2", "n3")
+	s := serveCluster(t, nil, "n1", "n2", "n3")
 	s.define(jatah.Limit{Name: "tokens", Rate: jatah.PerDay(50_000), Mode: jatah.Strict})
 	tokens, _ := s.nodes[1].Lookup("tokens")
 	for range 6 {
@@ -309,7 +309,7 @@ func TestSuggestionsVerdictsAndWarnings(t *testing.T) {
 }
 
 func TestAReaderFollowsTheLinkOfATicket(t *testing.T) {
-	s := onCallSite(t)
+	s := onCallCluster(t)
 	s.requireTokens()
 	if err := s.nodes[0].SetOverride(t.Context(), "api", jatah.Override{Key: bob, Block: true}); err != nil {
 		t.Fatal(err)
@@ -336,7 +336,7 @@ func TestAReaderFollowsTheLinkOfATicket(t *testing.T) {
 }
 
 func TestHostileKeysAndNotes(t *testing.T) {
-	s := onCallSite(t)
+	s := onCallCluster(t)
 	markup := `<img src=x onerror="window.hurt=1">`
 	evil := markup + "&key=a#b / %2F+\u202e\n" + strings.Repeat("x", 700)
 	s.admits(evil, 5)
@@ -362,7 +362,7 @@ func TestHostileKeysAndNotes(t *testing.T) {
 }
 
 func TestManyOverridesAndKeysComeInPages(t *testing.T) {
-	s := newSite(t, nil, "n1")
+	s := serveCluster(t, nil, "n1")
 	s.define(jatah.Limit{Name: "api", Rate: jatah.PerDay(5)}, jatah.Limit{Name: "web", Rate: jatah.PerDay(5)})
 	many := make([]jatah.Override, 50_000)
 	for i := range many {

@@ -40,7 +40,7 @@ func openReport(t *testing.T, log, key, limit string, width int64, scheme string
 	if err := os.WriteFile(file, page.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return open(t, &site{url: "file://" + file}, width, scheme), report
+	return open(t, &servedCluster{url: "file://" + file}, width, scheme), report
 }
 
 // paints is an expression: whether a chart has a pixel near the colour of a variable of the style sheet.

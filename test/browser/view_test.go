@@ -9,9 +9,9 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// denyingSite has a busy limit that denies nobody, a dry run, and a limit that has denied mallory at another node.
-func denyingSite(t *testing.T) *site {
-	s := newSite(t, nil, "n1", "n2")
+// denyingCluster has a busy limit that denies nobody, a dry run, and a limit that has denied mallory at another node.
+func denyingCluster(t *testing.T) *servedCluster {
+	s := serveCluster(t, nil, "n1", "n2")
 	s.define(
 		jatah.Limit{Name: "api", Rate: jatah.PerSecond(100000), Fallback: jatah.FallbackAllow},
 		jatah.Limit{Name: "login", Rate: jatah.PerDay(1)},
@@ -29,7 +29,7 @@ func denyingSite(t *testing.T) *site {
 }
 
 func TestTheFirstScreenShowsWhoIsDeniedInTheCluster(t *testing.T) {
-	x := open(t, denyingSite(t), 1280, "light")
+	x := open(t, denyingCluster(t), 1280, "light")
 	x.says(".tile.allowed", "whole cluster")
 	x.says(".tile.denied", "of all decisions")
 	x.says("#denials tr:first-child", "mallorylogin")
@@ -43,7 +43,7 @@ func TestTheFirstScreenShowsWhoIsDeniedInTheCluster(t *testing.T) {
 }
 
 func TestALimitShowsThePartThatWaited(t *testing.T) {
-	s := newSite(t, nil, "n1", "n2")
+	s := serveCluster(t, nil, "n1", "n2")
 	s.define(
 		jatah.Limit{Name: "alone", Rate: jatah.PerSecond(1000), Mode: jatah.Split},
 		jatah.Limit{Name: "strict", Rate: jatah.PerSecond(1000), Mode: jatah.Strict},
@@ -64,7 +64,7 @@ func TestALimitShowsThePartThatWaited(t *testing.T) {
 }
 
 func TestTheViewIsInTheAddress(t *testing.T) {
-	s := denyingSite(t)
+	s := denyingCluster(t)
 	x := open(t, s, 1280, "light")
 	x.says("#limits-rows", "api")
 	x.click(`input[value="node"]`)
@@ -92,7 +92,7 @@ func TestTheViewIsInTheAddress(t *testing.T) {
 }
 
 func TestWhoIsNearTheirQuota(t *testing.T) {
-	s := newSite(t, nil, "n1")
+	s := serveCluster(t, nil, "n1")
 	s.define(jatah.Limit{Name: "api", Algorithm: jatah.AnchoredWindow,
 		Rates: []jatah.Rate{jatah.PerHour(900), jatah.PerDay(1000)}})
 	api, _ := s.nodes[0].Lookup("api")

@@ -32,7 +32,7 @@ func withoutDescriptors(t *testing.T, f func()) {
 // A process without file descriptors knows nothing of its files: they have neither changed nor are they rejected.
 func TestWithoutDescriptorsNothingIsRejected(t *testing.T) {
 	for _, content := range []string{oneLimit, "limits_dir: " + t.TempDir() + "\n" + oneLimit} {
-		inReloadRig(t, content, func(t *testing.T, g *reloadRig) {
+		withReloader(t, content, func(t *testing.T, g *reloadingNode) {
 			g.running()
 			time.Sleep(time.Second)
 			notes := g.logged.Count(slog.LevelInfo)

@@ -9,7 +9,7 @@ import (
 )
 
 // mountRules changes a directory as Kubernetes changes a mounted config map. The file's link stays, and ..data moves.
-func (g *reloadRig) mountRules(version, rateLimit string) {
+func (g *reloadingNode) mountRules(version, rateLimit string) {
 	g.t.Helper()
 	if err := os.MkdirAll(g.file("rules/"+version), 0o755); err != nil {
 		g.t.Fatal(err)
@@ -25,7 +25,7 @@ func (g *reloadRig) mountRules(version, rateLimit string) {
 
 func TestRulesOfEnvoyAreReloaded(t *testing.T) {
 	const name = "envoy:shop:user:day"
-	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
+	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		// takeLeaves lets the reloader see the files twice, and then takes one token.
 		takeLeaves := func(want int64) {
 			t.Helper()

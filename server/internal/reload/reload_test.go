@@ -26,8 +26,8 @@ import (
 	"github.com/jatah-io/jatah/server/config"
 )
 
-// reloadRig is a node alone with its reloader, whose files are in dir.
-type reloadRig struct {
+// reloadingNode is a node alone with its reloader, whose files are in dir.
+type reloadingNode struct {
 	*Reloader
 	t       *testing.T
 	dir     string
@@ -35,7 +35,7 @@ type reloadRig struct {
 	signals chan os.Signal
 }
 
-func newReloadRig(t *testing.T, dir string) *reloadRig {
+func startReloadingNode(t *testing.T, dir string) *reloadingNode {
 	t.Helper()
 	sources := config.Read(filepath.Join(dir, "jatah.yaml"), nil, nil)
 	cfg, err := sources.Config()
@@ -49,11 +49,11 @@ func newReloadRig(t *testing.T, dir string) *reloadRig {
 			t.Log(logged)
 		}
 	})
-	return &reloadRig{New(node, sources, cfg), t, dir, logged, make(chan os.Signal, 1)}
+	return &reloadingNode{New(node, sources, cfg), t, dir, logged, make(chan os.Signal, 1)}
 }
 
 // rejections returns the errors that the log gives for rejected configurations, one in each line.
-func (g *reloadRig) rejections() string {
+func (g *reloadingNode) rejections() string {
 	var text strings.Builder
 	for _, r := range g.logged.Find(slog.LevelError, "why") {
 		fmt.Fprintln(&text, r.Attrs["error"])
@@ -62,14 +62,14 @@ func (g *reloadRig) rejections() string {
 }
 
 // needsRestart reports whether a warning's list of settings ends with these, which are separated by spaces.
-func (g *reloadRig) needsRestart(settings string) bool {
+func (g *reloadingNode) needsRestart(settings string) bool {
 	return slices.ContainsFunc(g.logged.Find(slog.LevelWarn, "settings"), func(r testlog.Record) bool {
 		return strings.HasSuffix(fmt.Sprint(r.Attrs["settings"]), settings+"]")
 	})
 }
 
 // running runs the reloader until the test ends.
-func (g *reloadRig) running() {
+func (g *reloadingNode) running() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() { g.run(ctx, g.signals) })
@@ -79,10 +79,10 @@ func (g *reloadRig) running() {
 	})
 }
 
-func (g *reloadRig) file(name string) string { return filepath.Join(g.dir, name) }
+func (g *reloadingNode) file(name string) string { return filepath.Join(g.dir, name) }
 
 // save writes a file in one step.
-func (g *reloadRig) save(name, content string) {
+func (g *reloadingNode) save(name, content string) {
 	g.t.Helper()
 	if err := os.WriteFile(g.file(name), []byte(content), 0o644); err != nil {
 		g.t.Fatal(err)
@@ -90,7 +90,7 @@ func (g *reloadRig) save(name, content string) {
 }
 
 // expect checks the reloads so far, and the configuration in use.
-func (g *reloadRig) expect(what string, applied, rejected uint64, limits ...string) {
+func (g *reloadingNode) expect(what string, applied, rejected uint64, limits ...string) {
 	g.t.Helper()
 	if a, r := g.outcomes(); a != applied || r != rejected {
 		g.t.Errorf("%s: %d reloads applied and %d rejected, want %d and %d", what, a, r, applied, rejected)
@@ -107,16 +107,16 @@ const (
 	twoLimits = "limits:\n  - name: api\n    rate: 50/min\n  - name: other\n    rate: 7/min\n"
 )
 
-func inReloadRig(t *testing.T, content string, f func(t *testing.T, g *reloadRig)) {
+func withReloader(t *testing.T, content string, f func(t *testing.T, g *reloadingNode)) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "jatah.yaml"), []byte(content), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	synctest.Test(t, func(t *testing.T) { f(t, newReloadRig(t, dir)) })
+	synctest.Test(t, func(t *testing.T) { f(t, startReloadingNode(t, dir)) })
 }
 
 func TestTheDoctorKnowsWhatAReloadLeftUndone(t *testing.T) {
-	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
+	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		g.running()
 		for _, step := range []struct{ file, want string }{
 			{"limits: 5", "rejected"}, {oneLimit + "http: 127.0.0.1:1\n", "changes of http"}, {oneLimit, "[]"},
@@ -133,7 +133,7 @@ func TestTheDoctorKnowsWhatAReloadLeftUndone(t *testing.T) {
 
 // A reload that hangs, as on files over a network that does not answer, does not keep the process from ending.
 func TestAReloadThatHangsDoesNotKeepTheProcess(t *testing.T) {
-	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
+	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		hangs, free := make(chan struct{}), make(chan struct{})
 		g.Parts = append(g.Parts, func(config.Config) (func(), error) {
 			close(hangs)
@@ -151,7 +151,7 @@ func TestAReloadThatHangsDoesNotKeepTheProcess(t *testing.T) {
 
 // A save in several steps is one reload, of the last of them.
 func TestASaveInSeveralStepsIsOneReload(t *testing.T) {
-	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
+	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		g.running()
 		time.Sleep(time.Second + time.Millisecond) // no step of the test coincides with a poll
 		g.expect("nothing has changed", 0, 0, "api=5/min")
@@ -178,7 +178,7 @@ func TestASaveInSeveralStepsIsOneReload(t *testing.T) {
 }
 
 func TestAChangeIsFoundWithinTwoPolls(t *testing.T) {
-	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
+	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		g.running()
 		g.save("jatah.yaml", twoLimits)
 		time.Sleep(2 * pollTime)
@@ -190,7 +190,7 @@ func TestAChangeIsFoundWithinTwoPolls(t *testing.T) {
 // A file may be missing for a moment. If it stays missing, the reload is rejected once. The file is read when it is
 // back.
 func TestAFileThatIsMissing(t *testing.T) {
-	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
+	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		g.running()
 		time.Sleep(time.Second + time.Millisecond) // no step of the test coincides with a poll
 		remove := func() {
@@ -216,7 +216,7 @@ func TestAFileThatIsMissing(t *testing.T) {
 }
 
 func TestSIGHUPReloadsWhateverHasChanged(t *testing.T) {
-	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
+	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		g.running()
 		time.Sleep(time.Second + time.Millisecond) // no step of the test coincides with a poll
 		g.signals <- os.Interrupt
@@ -272,7 +272,7 @@ func TestARejectedConfigurationChangesNothing(t *testing.T) {
 		{"a directory that is not there", twoLimits + "limits_dir: none\n", []string{`jatah.yaml:6:13: limits_dir: `}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inReloadRig(t, start, func(t *testing.T, g *reloadRig) {
+			withReloader(t, start, func(t *testing.T, g *reloadingNode) {
 				defined := g.node.Limits()
 				g.save("jatah.yaml", c.content)
 				g.reload("a test", g.last.Again())
@@ -306,7 +306,7 @@ func TestARejectedConfigurationChangesNothing(t *testing.T) {
 }
 
 func TestSettingsThatNeedARestartAreNamed(t *testing.T) {
-	inReloadRig(t, "http: 127.0.0.1:1\n"+oneLimit, func(t *testing.T, g *reloadRig) {
+	withReloader(t, "http: 127.0.0.1:1\n"+oneLimit, func(t *testing.T, g *reloadingNode) {
 		g.save("jatah.yaml", "http: 127.0.0.1:2\ncluster: {grace: 5s, bind: 127.0.0.1:0}\n"+twoLimits)
 		g.reload("a test", g.last.Again())
 		g.expect("the limits count", 1, 0, "api=50/min", "other=7/min")
@@ -324,7 +324,7 @@ func TestSettingsThatNeedARestartAreNamed(t *testing.T) {
 
 // Parts are asked before anything changes, and change while the limits of both configurations are there.
 func TestPartsChangeWithTheLimits(t *testing.T) {
-	inReloadRig(t, oneLimit+"  - {name: old, rate: 1/s}\n", func(t *testing.T, g *reloadRig) {
+	withReloader(t, oneLimit+"  - {name: old, rate: 1/s}\n", func(t *testing.T, g *reloadingNode) {
 		reject, present := errors.New("the rules are wrong"), ""
 		verdict := reject
 		g.Parts = []Part{func(next config.Config) (func(), error) {
@@ -358,7 +358,7 @@ func TestALimitThatGoesDoesNotStandInTheWay(t *testing.T) {
 		}
 		return "limits:\n" + text + fmt.Sprintf("  - {name: c%d, rate: 1/s}\n", n)
 	}
-	inReloadRig(t, chain(1)+"  - {name: leaf, rate: 1/s, parent: c0}\n", func(t *testing.T, g *reloadRig) {
+	withReloader(t, chain(1)+"  - {name: leaf, rate: 1/s, parent: c0}\n", func(t *testing.T, g *reloadingNode) {
 		g.save("jatah.yaml", chain(8))
 		g.reload("a test", g.last.Again())
 		if applied, _ := g.outcomes(); applied != 1 || len(g.node.Limits()) != 9 {
@@ -367,12 +367,12 @@ func TestALimitThatGoesDoesNotStandInTheWay(t *testing.T) {
 	})
 }
 
-func (g *reloadRig) outcomes() (applied, rejected uint64) {
+func (g *reloadingNode) outcomes() (applied, rejected uint64) {
 	s := g.node.Inspect().Stats().Reloads
 	return s.Applied, s.Rejected
 }
 
-func (g *reloadRig) successful() bool { return !g.node.Inspect().Stats().Reloads.Failing }
+func (g *reloadingNode) successful() bool { return !g.node.Inspect().Stats().Reloads.Failing }
 
 // The rules of a file suit the ports of that file. The ports that are open may need stricter ones.
 func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
@@ -401,10 +401,10 @@ func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			a := testca.New(t, t.TempDir(), "ca.pem")
 			a.Sign("n1", time.Now().Add(time.Hour))
-			files := &reloadRig{t: t, dir: a.Dir}
+			files := &reloadingNode{t: t, dir: a.Dir}
 			files.save("tokens", "tokens: [{name: ops, role: admin, token: 0123456789abcdef0123456789}]\n")
 			files.save("jatah.yaml", c.before+oneLimit)
-			g := newReloadRig(t, a.Dir)
+			g := startReloadingNode(t, a.Dir)
 			var got string
 			g.Parts = []Part{func(next config.Config) (func(), error) { return func() { got = rulesOf(next) }, nil }}
 			g.save("jatah.yaml", c.after+twoLimits)
@@ -443,7 +443,7 @@ func rulesOf(cfg config.Config) string {
 
 // The role read sees the events, but must not see the files.
 func TestARejectedReloadQuotesNoFileInItsEvent(t *testing.T) {
-	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
+	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		g.save("jatah.yaml", oneLimit+"hunter2: pasted into the wrong window\n")
 		g.reload("a test", g.last.Again())
 		g.expect("an unknown field", 0, 1, "api=5/min")

@@ -23,69 +23,61 @@ import (
 
 var silent = slog.New(slog.DiscardHandler)
 
-// rig is a cluster in virtual time. Clients reach its ports through net.Pipe.
-type rig struct {
-	t         *testing.T
-	nodes     *testnode.Cluster // server i has host i+1
-	cfg       Config
-	spread    bool   // jatah.Config.RedisCluster
-	stateDir  string // if set, each node has a directory in it
-	maxKeys   int    // of the nodes that start from now on
-	maxMemory int64  // the same
-	stateless bool   // the same
-	runs      int    // of transcripts
-	servers   []atomic.Pointer[Server]
+// ports is a testnode.Cluster with a Redis port on each node. Clients reach the ports through net.Pipe.
+type ports struct {
+	t       *testing.T
+	nodes   *testnode.Cluster // server i has host i+1
+	cfg     Config
+	next    jatah.Config // of the nodes that start from now on; each gets a directory of its own in StateDir
+	runs    int          // of transcripts
+	servers []atomic.Pointer[Server]
 }
 
 // modes has the values of jatah.Config.RedisCluster, by the names of their subtests.
 var modes = map[string]bool{"single": false, "spread": true}
 
 // inCluster runs a test in the default mode, in which one node owns all keys.
-func inCluster(t *testing.T, nodes int, cfg Config, test func(*rig)) {
-	inClusterAt(t, time.Time{}, false, nodes, cfg, test)
+func inCluster(t *testing.T, nodes int, cfg Config, test func(*ports)) {
+	inClusterOf(t, nodes, jatah.Config{}, cfg, test)
 }
 
-func inSpreadCluster(t *testing.T, nodes int, cfg Config, test func(*rig)) {
-	inClusterAt(t, time.Time{}, true, nodes, cfg, test)
+func inSpreadCluster(t *testing.T, nodes int, cfg Config, test func(*ports)) {
+	inClusterOf(t, nodes, jatah.Config{RedisCluster: true}, cfg, test)
 }
 
-func inBothModes(t *testing.T, nodes int, cfg Config, test func(*rig)) {
+func inBothModes(t *testing.T, nodes int, cfg Config, test func(*ports)) {
 	for name, spread := range modes {
-		t.Run(name, func(t *testing.T) { inClusterAt(t, time.Time{}, spread, nodes, cfg, test) })
+		t.Run(name, func(t *testing.T) { inClusterOf(t, nodes, jatah.Config{RedisCluster: spread}, cfg, test) })
 	}
 }
 
 // inModesByScale is for slow tests: it is inCluster at the default scale, and inBothModes at any other.
-func inModesByScale(t *testing.T, nodes int, cfg Config, test func(*rig)) {
+func inModesByScale(t *testing.T, nodes int, cfg Config, test func(*ports)) {
 	scale.Pick(inCluster, inBothModes)(t, nodes, cfg, test)
 }
 
-// inClusterAt moves the virtual clock forward to start, before the nodes begin.
-func inClusterAt(t *testing.T, start time.Time, spread bool, nodes int, cfg Config, test func(*rig)) {
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(start))
-		cfg.Logger = silent
-		r := &rig{t: t, nodes: testnode.NewCluster(t, 1), cfg: cfg, servers: make([]atomic.Pointer[Server], nodes)}
-		r.spread = spread
-		r.nodes.Net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond})
-		t.Cleanup(func() {
-			for i := range nodes {
-				r.kill(i)
-			}
-		})
-		r.startAll()
-		test(r)
-	})
+func inClusterOf(t *testing.T, nodes int, node jatah.Config, cfg Config, test func(*ports)) {
+	synctest.Test(t, func(t *testing.T) { test(startPorts(t, nodes, node, cfg)) })
 }
 
-func (r *rig) server(i int) *Server { return r.servers[i].Load() }
+func startPorts(t *testing.T, nodes int, node jatah.Config, cfg Config) *ports {
+	cfg.Logger = silent
+	r := &ports{t: t, nodes: testnode.NewCluster(t, 1), cfg: cfg, next: node}
+	r.servers = make([]atomic.Pointer[Server], nodes)
+	r.nodes.SetConditions(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond})
+	t.Cleanup(func() { r.atOnce(r.kill) })
+	r.startAll()
+	return r
+}
 
-func (r *rig) start(i int) {
-	cfg := jatah.Config{Node: fmt.Sprint("n", i+1), Redis: "0.0.0.0:6379", MaxKeys: r.maxKeys, MaxMemory: r.maxMemory}
-	cfg.RedisCluster = r.spread
-	cfg.Stateless = r.stateless
-	if r.stateDir != "" {
-		cfg.StateDir = filepath.Join(r.stateDir, cfg.Node)
+func (r *ports) server(i int) *Server { return r.servers[i].Load() }
+
+func (r *ports) start(i int) {
+	cfg := r.next
+	cfg.Node = fmt.Sprint("n", i+1)
+	cfg.Redis = "0.0.0.0:6379"
+	if cfg.StateDir != "" {
+		cfg.StateDir = filepath.Join(cfg.StateDir, cfg.Node)
 	}
 	var node *jatah.Node
 	if len(r.servers) == 1 {
@@ -99,7 +91,7 @@ func (r *rig) start(i int) {
 }
 
 // waitForAll returns when every node is ready and knows that every node owns partitions.
-func (r *rig) waitForAll() {
+func (r *ports) waitForAll() {
 	deadline := time.Now().Add(2 * time.Minute)
 	for i := 0; i < len(r.servers); time.Sleep(100 * time.Millisecond) {
 		owners := map[string]bool{}
@@ -117,7 +109,7 @@ func (r *rig) waitForAll() {
 	time.Sleep(2 * time.Second) // for voters and backups
 }
 
-func (r *rig) kill(i int) {
+func (r *ports) kill(i int) {
 	r.nodes.Net.Crash(testnode.Addr(i + 1))
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -127,13 +119,13 @@ func (r *rig) kill(i int) {
 	both.Wait()
 }
 
-func (r *rig) restart(i int) {
+func (r *ports) restart(i int) {
 	r.stop(i)
 	r.start(i)
 	r.waitForAll()
 }
 
-func (r *rig) startAll() {
+func (r *ports) startAll() {
 	for i := range r.servers {
 		r.start(i)
 	}
@@ -141,14 +133,14 @@ func (r *rig) startAll() {
 }
 
 // restartAll is a rolling restart.
-func (r *rig) restartAll() {
+func (r *ports) restartAll() {
 	for i := range r.servers {
 		r.restart(i)
 	}
 }
 
 // atOnce calls f for all nodes concurrently.
-func (r *rig) atOnce(f func(i int)) {
+func (r *ports) atOnce(f func(i int)) {
 	var all sync.WaitGroup
 	for i := range r.servers {
 		all.Go(func() { f(i) })
@@ -156,7 +148,7 @@ func (r *rig) atOnce(f func(i int)) {
 	all.Wait()
 }
 
-func (r *rig) stop(i int) {
+func (r *ports) stop(i int) {
 	if err := r.server(i).Shutdown(r.t.Context()); err != nil {
 		r.t.Error(err)
 	}
@@ -166,19 +158,19 @@ func (r *rig) stop(i int) {
 }
 
 // owner returns the node that owns slot 0, and so all keys in the default mode.
-func (r *rig) owner() int {
+func (r *ports) owner() int {
 	name := r.server(0).values.Owners()[0]
 	return int(name[1] - '1')
 }
 
 // smallPool gives the connections of a node the bound that the least max_memory has.
-func (r *rig) smallPool(i int) *connections.Pool {
+func (r *ports) smallPool(i int) *connections.Pool {
 	pool := connections.New(connections.Config{MaxMemory: 8 << 20, Logger: silent})
 	r.server(i).ownPool = func() *connections.Pool { return pool }
 	return pool
 }
 
-func (r *rig) dial(i int) *client {
+func (r *ports) dial(i int) *client {
 	near, far := net.Pipe()
 	r.server(i).open(far)
 	return &client{t: r.t, Conn: near}
