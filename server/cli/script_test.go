@@ -8,10 +8,8 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -19,7 +17,6 @@ import (
 
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
-	"github.com/jatah-io/jatah/server/config"
 )
 
 func TestMain(m *testing.M) {
@@ -28,18 +25,8 @@ func TestMain(m *testing.M) {
 
 // TestScripts runs the scripts in testdata. Besides the commands of package testscript, they have those below.
 func TestScripts(t *testing.T) {
-	dir, err := filepath.Abs("testdata") // returns changes the working directory
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, entry := range os.Environ() {
-		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "JATAH_") {
-			t.Setenv(name, "") // restores the value afterwards
-			os.Unsetenv(name)
-		}
-	}
 	testscript.Run(t, testscript.Params{
-		Dir:                 dir,
+		Dir:                 "testdata",
 		RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("GORACE", "atexit_sleep_ms=0") // or each command takes a second under the race detector
@@ -52,7 +39,6 @@ func TestScripts(t *testing.T) {
 			return os.Geteuid() == 0, nil
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, negated bool, args []string){
-			"returns":      returns,
 			"exits":        exits,
 			"eventually":   eventually,
 			"address":      address,
@@ -77,32 +63,6 @@ func exits(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Check(err)
 	}
 	if strconv.Itoa(code) != args[0] {
-		ts.Fatalf("exit code %d, want %s", code, args[0])
-	}
-}
-
-// processState guards the working directory and the environment, because scripts run in parallel.
-var processState sync.Mutex
-
-// returns CODE jatah ARGS... is like exits, but saves the start of a process, which costs far more than most commands.
-// The command gets no standard input, and of the script's variables only $JATAH_ADDR.
-func returns(ts *testscript.TestScript, _ bool, args []string) {
-	processState.Lock()
-	defer processState.Unlock()
-	dir, err := os.Getwd()
-	ts.Check(err)
-	ts.Check(os.Chdir(ts.MkAbs(".")))
-	defer os.Chdir(dir)
-	if addr := ts.Getenv(config.ClientAddr); addr != "" {
-		ts.Check(os.Setenv(config.ClientAddr, addr))
-		defer os.Unsetenv(config.ClientAddr)
-	}
-
-	root := newRoot()
-	root.SetArgs(args[2:])
-	root.SetOut(ts.Stdout())
-	root.SetErr(ts.Stderr())
-	if code := report(root.ExecuteC()); strconv.Itoa(code) != args[0] {
 		ts.Fatalf("exit code %d, want %s", code, args[0])
 	}
 }
