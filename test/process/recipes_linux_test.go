@@ -65,6 +65,8 @@ func servesAPage(t *testing.T, f *front, from, allowedOrigin string) (a reply) {
 		"Access-Control-Allow-Origin":   regexp.QuoteMeta(allowedOrigin),
 		"Access-Control-Expose-Headers": ".*Retry-After(?s:.*)",
 	})
+	f.send(from, "GET", "/cart", "", "Accept", "text/html,*/*;q=0.8").expect(t, "a visit in a browser", 429,
+		map[string]string{"Retry-After": ".+", "Content-Type": "text/html.*"})
 	return a
 }
 
