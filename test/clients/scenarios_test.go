@@ -280,7 +280,7 @@ func sameResponses(s *scene) {
 		compare("*/*", "Remaining: 1")
 		compare("text/html", "Remaining: 0")
 		compare("*/*", "rate-limited")
-		compare("text/html,*/*;q=0.8", "<p>Try again in N seconds.</p>")
+		compare("text/html,*/*;q=0.8", "<p>Try again in 12 hours.</p>")
 		for _, addr := range []string{admin, s.cluster.http[0]} {
 			block := map[string]any{"limit": "web", "key": key, "block": true}
 			_, err := s.direct(addr).Do(s.Context(), http.MethodPut, "/v1/overrides", block)

@@ -136,12 +136,19 @@ function problem(headers: Headers, status: keyof typeof PROBLEMS, detail: string
 
 function page(headers: Headers): Verdict {
   headers.set("Content-Type", "text/html; charset=utf-8");
-  const seconds = headers.get("Retry-After");
-  const when = seconds ? `in ${seconds} second${seconds === "1" ? "" : "s"}` : "later";
+  const when = retryIn(headers.get("Retry-After"));
   const body =
     '<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">' +
     `<title>Too many requests</title><h1>Too many requests</h1><p>Try again ${when}.</p></html>\n`;
   return { headers, denial: { status: 429, body } };
+}
+
+function retryIn(header: string | null): string {
+  if (!header) return "later";
+  for (const [unit, seconds] of Object.entries({ days: 86400, hours: 3600, minutes: 60, seconds: 1 })) {
+    if (Number(header) >= 2 * seconds) return `in ${Math.ceil(Number(header) / seconds)} ${unit}`;
+  }
+  return "in 1 second";
 }
 
 const EXPOSED =

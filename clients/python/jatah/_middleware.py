@@ -53,10 +53,18 @@ def denial(d: Decision, limit: str, accept: str) -> Verdict:
     elif wait is None:
         detail = "The limit does not allow this request, and waiting will not help."
     if "text/html" in accept:
-        after = headers.get("retry-after", "")
-        when = {"": "later", "1": "in 1 second"}.get(after, f"in {after} seconds")
+        when = retry_in(headers.get("retry-after"))
         return Verdict({**headers, "content-type": "text/html; charset=utf-8"}, 429, PAGE.format(when).encode())
     return problem(429, "rate-limited", detail, headers, **extra, violated=[limit], retry_after_ms=wait)
+
+
+def retry_in(header: str | None) -> str:
+    if not header:
+        return "later"
+    for unit, seconds in (("days", 86400), ("hours", 3600), ("minutes", 60), ("seconds", 1)):
+        if int(header) >= 2 * seconds:
+            return f"in {math.ceil(int(header) / seconds)} {unit}"
+    return "in 1 second"
 
 
 class Middleware(Generic[C, R]):

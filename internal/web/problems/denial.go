@@ -1,8 +1,11 @@
 package problems
 
 import (
+	"fmt"
+	"math"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -20,15 +23,7 @@ func WritePage(w http.ResponseWriter, r *http.Request, status int) bool {
 	if status != http.StatusTooManyRequests || !strings.Contains(r.Header.Get("Accept"), "text/html") {
 		return false
 	}
-	var when string
-	switch seconds := w.Header().Get("Retry-After"); seconds {
-	case "":
-		when = "later"
-	case "1":
-		when = "in 1 second"
-	default:
-		when = "in " + seconds + " seconds"
-	}
+	when := retryIn(w.Header().Get("Retry-After"))
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Del("Content-Length")
 	w.WriteHeader(status)
@@ -37,6 +32,24 @@ func WritePage(w http.ResponseWriter, r *http.Request, status int) bool {
 			"<title>Too many requests</title><h1>Too many requests</h1><p>Try again " + when + ".</p></html>\n"))
 	}
 	return true
+}
+
+// retryIn puts a Retry-After into words. It rounds up, to the largest unit of which the wait has at least two.
+func retryIn(header string) string {
+	const minute, hour, day = 60, 3600, 86400
+	switch seconds, err := strconv.ParseFloat(header, 64); {
+	case err != nil:
+		return "later"
+	case seconds >= 2*day:
+		return fmt.Sprintf("in %.0f days", math.Ceil(seconds/day))
+	case seconds >= 2*hour:
+		return fmt.Sprintf("in %.0f hours", math.Ceil(seconds/hour))
+	case seconds >= 2*minute:
+		return fmt.Sprintf("in %.0f minutes", math.Ceil(seconds/minute))
+	case seconds >= 2:
+		return "in " + header + " seconds"
+	}
+	return "in 1 second"
 }
 
 const (
