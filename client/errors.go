@@ -113,7 +113,7 @@ func (p *Problem) Plain() string {
 	}
 	detailNamesField := strings.HasPrefix(p.Detail, p.Field+":")
 	if p.Field != "" && !detailNamesField {
-		b.WriteString(" for " + p.Field)
+		b.WriteString(" (field " + p.Field + ")")
 	}
 	if p.Detail != "" {
 		b.WriteString(": " + strings.TrimSuffix(p.Detail, "."))

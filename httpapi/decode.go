@@ -77,9 +77,8 @@ const takeExample = `{"limit":"...","key":"..."}`
 
 var (
 	takeShape = &shape{fieldLimit | fieldKey | fieldCost | fieldRoute | fieldPlan | tokenQuota,
-		"the fields are limit, key and cost, or route instead of cost, and plan, rate, rates, burst and billing_day",
-		takeExample}
-	bookingShape = &shape{takeShape.fields | fieldMaxWait, takeShape.hint + ", and max_wait_ms", takeExample}
+		"the fields are limit, key, cost (or route), plan, rate, rates, burst, billing_day", takeExample}
+	bookingShape = &shape{takeShape.fields | fieldMaxWait, takeShape.hint + ", max_wait_ms", takeExample}
 	refundShape  = &shape{takeShape.fields | fieldAgo | fieldResetAfter | fieldDelay,
 		takeShape.hint + "; ago_ms, reset_after_ms and delay_ms describe the take", takeExample}
 	acquireShape = &shape{fieldLimit | fieldKey | fieldPlan | fieldMax | fieldPermit | fieldTTL,
@@ -88,7 +87,7 @@ var (
 	batchShape   = &shape{fieldTakes, "the only field is takes", `{"takes":[` + takeExample + `]}`}
 
 	reserveShape = &shape{takeShape.fields | fieldTTL,
-		takeShape.hint + ", and ttl_ms; for several limits they are takes and ttl_ms", takeExample}
+		takeShape.hint + ", ttl_ms; for several limits they are takes and ttl_ms", takeExample}
 	reserveAllShape = &shape{fieldTakes | fieldTTL, "with takes, the only other field is ttl_ms", batchShape.example}
 	commitShape     = &shape{fieldReservation | fieldCost | fieldCosts, "the fields are reservation, and cost or costs",
 		`{"reservation":"...","cost":1}`}
@@ -464,7 +463,7 @@ func (s *scanner) fail(p *problem) { s.bad = cmp.Or(s.bad, p) }
 // malformed fails because the body is not JSON at this place.
 func (s *scanner) malformed(want string) {
 	if s.i == len(s.b) {
-		s.fail(badBody("The body is not valid JSON: it ends after %d bytes where %s should follow.", s.i, want))
+		s.fail(badBody("The body is not valid JSON: it ends at byte %d, where %s should follow.", s.i, want))
 		return
 	}
 	s.fail(badBody("The body is not valid JSON: at byte %d there is %s where %s should be.",

@@ -132,5 +132,5 @@ func (s *sightings) tellUnseen(t *text, subject string) {
 		t.addf("No node that responded has seen %s recently. Could not check %s.", subject, list(s.missing))
 		return
 	}
-	t.addf("No node has seen %s recently. Check the spelling.", subject)
+	t.addf("No node has usage for %s. Unless it has refilled since its last request, check the spelling.", subject)
 }

@@ -288,7 +288,7 @@ func (s *server) wait(ctx context.Context) error {
 
 // stop tells the balancers, lets running requests finish, and leaves.
 func (s *server) stop() {
-	s.Logger.Info("stopping: /readyz says 503")
+	s.Logger.Info("stopping: /readyz returns 503")
 	s.envoy.Leave()
 	s.gate.leave()
 	s.http.SetKeepAlivesEnabled(false)

@@ -37,7 +37,7 @@ func exactly(names ...string) cobra.PositionalArgs {
 // limitAndKey checks that a command was given a limit, and a key of one or more parts.
 func limitAndKey(_ *cobra.Command, args []string) error {
 	if len(args) < 2 {
-		return usagef("needs: LIMIT KEY")
+		return usagef("needs the arguments LIMIT and KEY")
 	}
 	return nil
 }
