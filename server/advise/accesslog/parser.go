@@ -39,6 +39,7 @@ var (
 // timeLayouts also match with a fraction of a second. A time without a zone is read as UTC.
 var timeLayouts = []string{
 	"02/Jan/2006:15:04:05 -0700", time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05", time.DateTime,
+	"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04:05 -0700",
 	"02/Jan/2006:15:04:05", // HAProxy
 	"2006/01/02 15:04:05",  // Caddy's wall
 	"2006-01-02\t15:04:05", // CloudFront, where date and time are two columns
