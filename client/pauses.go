@@ -19,7 +19,6 @@ const blockedPause = 5 * time.Second
 // pauses remembers which keys are paused, and until when.
 type pauses struct {
 	retry *Retry
-	max   int
 
 	mu   sync.Mutex
 	keys map[string]*pause
@@ -32,7 +31,7 @@ type pause struct {
 }
 
 func newPauses(retry *Retry) *pauses {
-	return &pauses{retry: retry, max: maxPausedKeys, keys: make(map[string]*pause)}
+	return &pauses{retry: retry, keys: make(map[string]*pause)}
 }
 
 // longest returns the longest pause that a request waits for, including the backoff.
@@ -46,7 +45,7 @@ func (p *pauses) throttled(key string, sent, now time.Time, after time.Duration)
 	defer p.mu.Unlock()
 	e := p.keys[key]
 	if e == nil {
-		p.evict(now)
+		p.evict()
 		e = &pause{}
 		p.keys[key] = e
 	}
@@ -70,23 +69,19 @@ func (p *pauses) passed(key string, sent time.Time) {
 	}
 }
 
-// evict makes space in a full table: it removes expired pauses, or else the one that ends first.
-func (p *pauses) evict(now time.Time) {
-	if len(p.keys) < p.max {
+// evict makes space in a full table: it removes the pause that ends first, or has ended first.
+func (p *pauses) evict() {
+	if len(p.keys) < maxPausedKeys {
 		return
 	}
 	var first string
 	var until time.Time
 	for key, e := range p.keys {
-		if !e.until.After(now) {
-			delete(p.keys, key)
-		} else if until.IsZero() || e.until.Before(until) {
+		if until.IsZero() || e.until.Before(until) {
 			first, until = key, e.until
 		}
 	}
-	if len(p.keys) >= p.max {
-		delete(p.keys, first)
-	}
+	delete(p.keys, first)
 }
 
 // left returns how long a key is paused.

@@ -297,10 +297,6 @@ func TestTheMemoryForPausesIsBounded(t *testing.T) {
 			wantError(t, fmt.Sprint("host ", i), err, client.ErrPaused)
 		}
 		wantGet(t, c, "http://host0", 429) // its pause would have ended first, so it was evicted
-		time.Sleep(11 * time.Hour)
-		wantGet(t, c, "http://new", 429) // evicts the expired pauses
-		_, err := get(t.Context(), t, c, "http://new")
-		wantError(t, "a new host", err, client.ErrPaused)
 	})
 }
 
