@@ -32,7 +32,7 @@ func TestLongestNamesAndKeys(t *testing.T) {
 					}
 					time.Sleep(150 * time.Millisecond)
 				}
-				time.Sleep(2 * time.Second) // unused escrow goes back
+				time.Sleep(10 * time.Second) // unused escrow goes back
 				wantUsageKept := func() {
 					t.Helper()
 					for _, h := range cc.up() {

@@ -98,6 +98,11 @@ func playStalls(t *testing.T, size int, isLeader bool, stalls []time.Duration) {
 		got := passed.Load()
 		expect.InRange(t, fmt.Sprint("passed in a stall of ", stall), got, stallQuota, 2*stallQuota)
 		expect.Equal(t, fmt.Sprint("charged after a stall of ", stall), peek(t, quota, greedy).Spent, got)
+		for user := range 100 {
+			if d := quota.Take(t.Context(), fmt.Sprint("new", round, "-", user), stallQuota); !d.OK {
+				t.Fatalf("a new user after a stall of %v: got %v, want the whole quota", stall, d)
+			}
+		}
 	}
 }
 

@@ -95,7 +95,7 @@ func TestNoFalseDenialsWhenANodeStallsRepeatedly(t *testing.T) {
 	servers := startCluster(t, 3, slowLimits...)
 	logins(t, servers, 5, true)
 	newcomers(t, servers, func() {
-		for range 5 {
+		for range 10 {
 			sleep(500 * time.Millisecond)
 			servers[0].signal(syscall.SIGSTOP)
 			sleep(500 * time.Millisecond)
