@@ -174,7 +174,7 @@ func (s *scene) app(framework, limit string, failOpen bool) (url string) {
 func (s *scene) reported() int64 { return s.do(op{Op: "errors"}).Count }
 
 // waits matches the durations in a response, which depend on the clock.
-var waits = regexp.MustCompile(`(;t=|Reset: |After: |_ms":|again in )\d+`)
+var waits = regexp.MustCompile(`(;t=|Reset: |After: |_ms":)\d+`)
 
 // visit returns the status of a response, followed by everything that the middleware has put into it.
 func visit(ctx context.Context, url, key, accept string) string {
