@@ -322,7 +322,7 @@ func TestProblemsAreMatched(t *testing.T) {
 	expect.Equal(t, "problem", problemIn(err), client.Problem{
 		Addr: "http://n1", Status: 404, Type: "urn:jatah:problem:unknown-limit", Title: "Not Found", Field: "limit",
 	}, cmpopts.IgnoreFields(client.Problem{}, "Detail"))
-	wantError(t, "Take", err, client.ErrUnknownLimit, `client: ... http://n1 ... 404 ... limit: ... "apo" ... api`)
+	wantError(t, "Take", err, client.ErrUnknownLimit, `client: ... http://n1 ... 404 ... field limit ... "apo" ... api`)
 	for _, other := range []error{client.ErrInvalid, client.ErrConflict, client.ErrUncertain} {
 		expect.Equal(t, "it matches "+other.Error(), errors.Is(err, other), false)
 	}

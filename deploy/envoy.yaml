@@ -28,7 +28,8 @@ static_resources:
               allowed_headers:
                 patterns: # add every header that your rules use
                 - exact: x-forwarded-for
-                - exact: accept # a browser that is denied gets a page
+                # A browser that is denied gets a page.
+                - exact: accept
                 # These tell a browser's preflight from a forged one.
                 - exact: origin
                 - exact: access-control-request-method

@@ -121,7 +121,7 @@ func TestUnknownPlansAreRejectedAndTakeNothing(t *testing.T) {
 	wantProblem(t, a.take(`{"limit":"api","key":"u","plan":null}`), 400, "bad-field", "plan", "must be a string")
 	wantProblem(t, a.take(`{"plan":"big","limit":"api","key":"u","plan":"big"}`), 400, "bad-field", "plan",
 		"appears twice")
-	wantProblem(t, a.take(`{"limit":"api","key":"u","plam":"big"}`), 400, "bad-field", "plam", "and plan, rate,")
+	wantProblem(t, a.take(`{"limit":"api","key":"u","plam":"big"}`), 400, "bad-field", "plam", "plan, rate,")
 	expect.Equal(t, "remaining", a.remaining("api", "u"), 4)
 	l := planned()
 	l.Plans = map[string]jatah.Plan{"big": l.Plans["big"]}

@@ -33,7 +33,7 @@ func TestKilledStatelessNodesRaiseNoAlarm(t *testing.T) {
 			node := c.Node(host)
 			seen := uint64(len(node.Inspect().Events(0)))
 			observers.Go(func() {
-				time.Sleep(1) // until after the crashes
+				time.Sleep(time.Nanosecond) // until after the crashes
 				wantNoAlarm(t, node, seen)
 			})
 		}
