@@ -303,7 +303,7 @@ func TestSuggestionsVerdictsAndWarnings(t *testing.T) {
 	h.run(chromedp.Navigate(s.url + "?key=initech&in=tokens"))
 	h.activate(".explanation .reset")
 	h.activate("#change-submit")
-	h.says("#explain-status .warning", "seen")
+	h.says("#explain-status .warning", "check the spelling")
 	h.says("#explain-status .suggestions", "user:initech")
 	h.clean()
 }
