@@ -96,6 +96,19 @@ func TestANodeThatAcceptsRecordsIsResponsive(t *testing.T) {
 	}
 }
 
+// A new view keeps all nodes busy for a moment, however few keys move. A deployment must not send takes to the
+// fallback.
+func TestATakeWaitsForItsOwnerAfterAGracefulChange(t *testing.T) {
+	w := quiet(t, 5, 0, slow(90))
+	o, backup, third := w.roles("k")
+	w.leave(backup, nil)
+	w.until(sec, "the new view", func() bool { return len(third.e.members.Routes().Names) == 4 })
+	o.forwardDelay = 2 * tick
+	expect.Equal(t, "source", third.takeSync("k", 1).Source, SourceOwner)
+	w.sleep(sec)
+	third.spendWithin("k", tick)
+}
+
 // fillPartition gives the partition of a key so many keys that its move keeps a node busy.
 func (w *world) fillPartition(key string) {
 	o := w.owner(key)

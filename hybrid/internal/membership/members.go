@@ -224,13 +224,13 @@ func (m *Members) Started() bool {
 	}
 }
 
-// Busy reports whether members are moving large partitions after a graceful change, and so may respond late. It is
-// false for a while after a crash, because a stalled host must not make requests wait.
+// Busy reports whether members may respond late because of a graceful change: they have just got its view, or are
+// moving large partitions. It is false for a while after a crash, because a stalled host must not make requests wait.
 func (m *Members) Busy(now int64) bool {
 	if at := m.crashAt.Load(); at != 0 && now < at+afterCrash {
 		return false
 	}
-	othersMove := now < m.bulkAt.Load()+m.HeartbeatTimeout()
+	othersMove := now < max(m.Routes().Since, m.bulkAt.Load())+m.HeartbeatTimeout()
 	return m.Started() && (othersMove || m.Store.MovesBulk(now))
 }
 
