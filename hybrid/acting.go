@@ -73,19 +73,21 @@ func (r *request) findActingOwner(now int64) *membership.Peer {
 	return acting
 }
 
-// wentUnanswered reports whether p is the request's first owner and has failed it, although p still counts as
-// available.
+// wentUnanswered reports whether the owner p has failed the request, although p still counts as available.
 //
 // Heartbeats take longer to reveal a crash than a request takes to time out, and asking that owner to act would cost a
-// second timeout. So the request is evidence of its own: an attempt has timed out, or p has sent nothing in the second
-// half of the wait. That says nothing about a later owner, which may only just have received its attempt.
+// second timeout. So the request is evidence of its own: an attempt has timed out, or the first owner has sent nothing
+// in the second half of the wait. An owner that has an attempt must not act even if it is healthy: it would count the
+// take, and then hold the same tokens for a replay that never comes.
 func (r *request) wentUnanswered(p *membership.Peer, now int64) bool {
 	m := r.limit.e.members
-	if p != r.to || p == m.Self || !m.Available(p, now) {
+	switch {
+	case !m.Available(p, now):
 		return false
-	}
-	if p == r.awaited {
+	case p == r.awaited:
 		return true
+	case p != r.to || p == m.Self:
+		return false
 	}
 	return r.began != 0 && m.LastContact(p.Name) < r.began+(now-r.began)/2
 }

@@ -163,6 +163,21 @@ func TestATakeThatFollowsItsKeyCountsOnce(t *testing.T) {
 	}
 }
 
+// A take follows its key to the successor of a crashed owner, and times out on its way there.
+func TestATakeThatTimesOutAtANewOwnerHoldsNoTokens(t *testing.T) {
+	for offset := int64(0); offset < 4*tick; offset += 20 * ms { // the successor takes over at any time of the wait
+		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
+		o, successor, third := w.roles("k")
+		o.kill()
+		w.sleep(offset)
+		successor.forwardDelay = 45 * ms
+		third.spend("k", 30)
+		successor.forwardDelay = 0
+		w.sleep(sec)
+		expect.Equal(t, fmt.Sprint("passed afterwards, offset ", time.Duration(offset)), third.takes("k", 90), 60)
+	}
+}
+
 // expectAtEachActingOwner fails if some node would deny so many tokens of "k" as the acting owner.
 func (w *world) expectAtEachActingOwner(when string, tokens int64) {
 	w.t.Helper()

@@ -164,6 +164,8 @@ var mutants = []mutant{
 		"since == 0 ||", "true ||", scenario(".", "TestAShareRefills")},
 	{"an owner does not fail over a take that it may have counted", "acting.go",
 		"p == r.awaited", "false", scenario(".", "TestSlowAnswersCountNoTokenTwice")},
+	{"nor does its successor", "acting.go",
+		"p == r.awaited", "p == r.awaited && p == r.to", scenario(".", "TestATakeThatTimesOutAtANewOwnerHoldsNoTokens")},
 	{"a new owner fetches records", "decide.go",
 		"d.Status == owner.Retry &&", "false &&",
 		simulator("slow join", "rushes", "no distance", "no overlapping faults")},
