@@ -186,15 +186,22 @@ func (q *actingRequest) Answered(d *owner.Decision, now int64) {
 		}
 		q.take.endWithoutOwner(q.to, d, now)
 	case declined:
-		m := q.e.members
-		backup := m.Routes().Backup(q.request.Partition)
-		backupMayAct := backup != q.to && m.Responsive(backup, now)
-		if backupMayAct && !q.take.reached(ending) {
-			q.resend(q.request.Op, backup, q.take, now)
-			return
-		}
-		q.take.giveUp(now)
+		q.askAgain(now)
 	default:
+		q.take.giveUp(now)
+	}
+}
+
+// askAgain handles a declined request. The take goes on to the backup, or else to the share. But if an owner has an
+// attempt, its answer may be near, so the request is repeated until it times out.
+func (q *actingRequest) askAgain(now int64) {
+	m := q.e.members
+	backup := m.Routes().Backup(q.request.Partition)
+	switch {
+	case q.take.reached(ending):
+	case backup != q.to && m.Responsive(backup, now):
+		q.resend(q.request.Op, backup, q.take, now)
+	case q.take.awaited == nil || !q.e.forwarder.Retry(&q.fwd, now):
 		q.take.giveUp(now)
 	}
 }

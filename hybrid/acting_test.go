@@ -76,6 +76,18 @@ func TestANewBackupDoesNotActAsOwner(t *testing.T) {
 	expect.InRange(t, "passed on one share", third.burst("k", 100), 0, 100/4)
 }
 
+// Nor does its refusal end a take that the owner is about to answer.
+func TestANewBackupLeavesATakeToASlowOwner(t *testing.T) {
+	w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
+	o, backup, _ := w.roles("k")
+	w.holdRecords()
+	backup.kill()
+	w.sleep(sec)
+	_, backup, _ = w.roles("k")
+	o.forwardDelay = 70 * ms
+	expect.Equal(t, "source", backup.takeSync("k", 30).Source, SourceOwner)
+}
+
 // A node has flooded an owner that had died. The record has changed since, but only at the new owner.
 func TestTakesThatADeadOwnerNeverSawAreNotReturned(t *testing.T) {
 	w := quiet(t, 5, 0, slow(100))
