@@ -64,7 +64,7 @@ type Config struct {
 	// With FallbackShare, it may then wait as long again for the key's backup.
 	//
 	// The timeout doubles if the backup must confirm, as with FallbackWait and permits. It grows to seven times the
-	// longest round trip between members, and to 0.3 s during a large handoff. It restarts while the owner works
+	// longest round trip between members, and to 0.3 s during a planned handoff. It restarts while the owner works
 	// through earlier requests and after a stall of this process, up to 20 timeouts in all. Reservations and requests with
 	// an idempotency key have no fallback, and use a longer timeout that outlasts a failover: 1.5 s by default.
 	ForwardTimeout time.Duration

@@ -33,6 +33,7 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 		}
 		wantCounts("with an owner", 0, 0, 0)
 
+		time.Sleep(time.Second) // timeouts are longer just after a join
 		c.Net.Isolate(nodes[1].Addr())
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, cancel)
