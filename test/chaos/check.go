@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -81,8 +82,9 @@ func (r *run) checkTrack(t *track, events []event) {
 	rate, burst := float64(t.rule.rate), float64(t.rule.burst)
 	beyond := envelope.Worst(t.parts.Owned, rate, burst, t.tolerances(events, r.o.Nodes)...)
 	who := "owners"
-	if e := t.parts.BeyondShares(rate, burst, r.o.fewest()); e.Tokens > beyond.Tokens {
-		beyond = e
+	beyondShares := t.parts.BeyondShares(rate, burst, r.o.fewest())
+	if beyondShares.Tokens > beyond.Tokens {
+		beyond = beyondShares
 		who = "a share"
 	}
 	if t.rule.fallback == "share" { // otherwise the owners have admitted everything
@@ -92,12 +94,29 @@ func (r *run) checkTrack(t *track, events []event) {
 			who = "all nodes together"
 		}
 	}
-	if beyond.Tokens > tolerance {
-		r.tooMuch++
-		r.brokenf("limit %s, key %s: %s admitted %.1f tokens too many, from %.3f s to %.3f s (%s)",
-			t.rule.name, t.key, who,
-			beyond.Tokens, beyond.From.Seconds(), beyond.To.Seconds(), r.around(beyond.From, beyond.To))
+	if beyond.Tokens <= tolerance {
+		return
 	}
+	finding := fmt.Sprintf("limit %s, key %s: %s admitted %.1f tokens too many, from %.3f s to %.3f s (%s)",
+		t.rule.name, t.key, who,
+		beyond.Tokens, beyond.From.Seconds(), beyond.To.Seconds(), r.around(beyond.From, beyond.To))
+	if beyondShares.Tokens <= tolerance && r.mayBeLateRecall(t, beyond) {
+		r.lateRecalls++
+		r.o.Log("excused by a stall: %s", finding)
+		return
+	}
+	r.tooMuch++
+	r.brokenf("%s", finding)
+}
+
+// mayBeLateRecall reports whether a stall of the machine explains the over-admission of a flash. An owner stops waiting
+// for a stalled node's answer to a recall, and may then admit that node's allowance again, as the guarantees say.
+// Stalls are frequent enough to hide a defect, so they excuse only one key, and another for every ten minutes.
+func (r *run) mayBeLateRecall(t *track, beyond envelope.OverAdmission) bool {
+	rare := r.lateRecalls <= int(r.ended/(10*time.Minute))
+	recalls := t.rule.hasAllowance() && slices.Contains(r.load.flashes, t)
+	small := beyond.Tokens <= allowance(t.rule.burst, r.o.Nodes)+tolerance
+	return rare && recalls && small && r.stalledAround(span{beyond.From, beyond.To})
 }
 
 // around names the steps that an interval meets.

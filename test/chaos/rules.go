@@ -129,11 +129,13 @@ func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 // hasAllowance reports whether nodes spend tokens of the limit without forwarding. Each rule refills within seconds.
 func (r rule) hasAllowance() bool { return r.mode == "auto" && r.fallback != "wait" }
 
+// allowance returns a = floor(b/2 / (K-1)), which each of K nodes may spend of a key with burst b.
+func allowance(burst int64, nodes int) float64 { return float64(burst / 2 / int64(nodes-1)) }
+
 // unreported returns the allowance whose usage may not reach the owners in time because of an event. It is m·a for m
-// dead, paused or partitioned nodes, where each of K nodes has a = floor(b/2 / (K-1)) tokens of a key with burst b.
+// dead, paused or partitioned nodes.
 func (e event) unreported(burst int64, nodes int) float64 {
-	allowance := burst / 2 / int64(nodes-1)
-	return float64(e.unresponsive(nodes)) * float64(allowance)
+	return float64(e.unresponsive(nodes)) * allowance(burst, nodes)
 }
 
 // unresponsive returns how many of the nodes are dead, paused or partitioned.

@@ -80,6 +80,34 @@ func TestTheVerdictOnUsers(t *testing.T) {
 	}
 }
 
+// The burst is 80, and each of the six nodes has an allowance of 8.
+func TestWhichOverAdmissionAStallExcuses(t *testing.T) {
+	for _, c := range []struct {
+		name, mode   string
+		keys, tokens int
+		stallAt      time.Duration
+		broken       int
+	}{
+		{"one allowance", "auto", 1, 88, 0, 0},
+		{"more than one allowance", "auto", 1, 90, 0, 1},
+		{"a stall at another time", "auto", 1, 88, time.Second, 1},
+		{"a limit without allowances", "strict", 1, 88, 0, 1},
+		{"only the first key", "auto", 3, 88, 0, 2},
+	} {
+		r := &run{o: Options{Log: t.Logf, Nodes: 6}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
+		r.load.stalls = []span{{c.stallAt, c.stallAt}}
+		for range c.keys {
+			flash := newTrack(rule{mode: c.mode, fallback: "share", rate: 40, burst: 80}, "flash")
+			for range c.tokens {
+				flash.add(&node{}, 0, 0, client.Decision{OK: true, Source: "owner"})
+			}
+			r.load.flashes = append(r.load.flashes, flash)
+		}
+		r.checkLimits()
+		expect.Equal(t, c.name+": failed checks", len(r.broken), c.broken)
+	}
+}
+
 // Each fault lasts from second 10 to second 30.
 func TestWhomAFaultSeparates(t *testing.T) {
 	const owner, entry, other = 0, 1, 2
