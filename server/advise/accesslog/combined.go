@@ -30,6 +30,9 @@ func (f *format) splitCombined(line []byte, v *values) error {
 			account = name
 		}
 	}
+	if _, name, ok := bytes.Cut(account, []byte(`" - `)); ok && account[0] == '"' { // the same list in quotes
+		account = name
+	}
 	var host []byte
 	if first, second, ok := bytes.Cut(address, []byte(" ")); ok && !bytes.Contains(first, []byte(",")) {
 		if host, _, ok = bytes.Cut(first, []byte(":")); !ok {

@@ -48,6 +48,7 @@ var readable = []struct {
 	{"list of hops", `192.0.2.1, 10.0.0.1 - -` + stamp + `"-" - 0`, "",
 		Entry{Address: "10.0.0.1", Forwarded: "192.0.2.1"}},
 	{"list in brackets", `10.0.0.1 - [192.0.2.1, 10.0.0.2] - -` + stamp + `"-" - 0`, "", Entry{Address: "10.0.0.1"}},
+	{"list in quotes", `10.0.0.1 - "192.0.2.1, 10.0.0.2" - -` + stamp + `"-" - 0`, "", Entry{Address: "10.0.0.1"}},
 	{"list in brackets and account", `::1 - [::1] - ann` + stamp + `"-" - 0`, "",
 		Entry{Address: "::1", Account: "ann"}},
 	{"padded header", `unix: - -` + stamp + `"-" 400 0 "-" "-" "a` + strings.Repeat("b", maxValue) + `"`, "",
