@@ -64,6 +64,12 @@ var mutants = []mutant{
 	{"a new owner waits for the former one", "internal/lease/world_test.go",
 		"p.Status().Adopted {", "true {",
 		scenario("./internal/lease", "TestOneDecider/a_new_owner_waits_for_the_former_one")},
+	{"a graceful view lengthens the timeout", "internal/membership/members.go",
+		"max(m.Routes().Since, m.bulkAt.Load())", "m.bulkAt.Load()",
+		scenario(".", "TestATakeWaitsForItsOwnerAfterAGracefulChange")},
+	{"a backup's refusal leaves the take to its owner", "acting.go",
+		"q.take.awaited == nil || !q.e.forwarder.Retry(&q.fwd, now)", "true",
+		scenario(".", "TestANewBackupLeavesATakeToASlowOwner")},
 
 	// Bookings.
 	{"a booking recalls grants", "internal/owner/booking.go",

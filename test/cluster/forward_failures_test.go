@@ -13,7 +13,7 @@ import (
 )
 
 // A request without an answer is counted once, under its reason.
-func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
+func TestForwardsThatFailAreCountedByReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 2, jatah.Config{ForwardTimeout: 50 * time.Millisecond,
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Strict}}})
