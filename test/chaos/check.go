@@ -110,14 +110,26 @@ func (r *run) checkTrack(t *track, events []event) {
 }
 
 // mayBeLateRecall reports whether a stall of the machine explains the over-admission of a flash. An owner stops waiting
-// for a stalled node's answer to a recall, and may then admit that node's allowance again, as the guarantees say.
-// Stalls are frequent enough to hide a defect, so they excuse only one key, and another for every ten minutes.
+// for a stalled node's answer to a recall, and may then admit that node's allowance again.
+//
+// Stalls are frequent enough to hide a defect. So they excuse only one key, and another for every ten minutes, and none
+// in a step that changes or disturbs the members.
 func (r *run) mayBeLateRecall(t *track, beyond envelope.OverAdmission) bool {
+	if !t.rule.hasAllowance() || !slices.Contains(r.load.flashes, t) {
+		return false
+	}
+	for _, d := range r.steps {
+		if d.event.overlaps(beyond.From, beyond.To) && !d.event.keepsMembers() {
+			return false
+		}
+	}
 	rare := r.lateRecalls <= int(r.ended/(10*time.Minute))
-	recalls := t.rule.hasAllowance() && slices.Contains(r.load.flashes, t)
 	small := beyond.Tokens <= allowance(t.rule.burst, r.o.Nodes)+tolerance
-	return rare && recalls && small && r.stalledAround(span{beyond.From, beyond.To})
+	return rare && small && r.stalledAround(span{beyond.From, min(beyond.To, beyond.From+flashDrain)})
 }
+
+// flashDrain is the time in which a flash drains its key, and so causes the recall.
+const flashDrain = 100 * time.Millisecond
 
 // around names the steps that an interval meets.
 func (r *run) around(from, to time.Duration) string {

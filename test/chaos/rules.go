@@ -81,6 +81,11 @@ type event struct {
 // overlaps reports whether the event touches an interval.
 func (e event) overlaps(from, to time.Duration) bool { return span{e.from, e.to}.meets(from, to) }
 
+// keepsMembers reports whether the same nodes keep running and reach each other.
+func (e event) keepsMembers() bool {
+	return slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind)
+}
+
 // losesOwner reports whether the cluster may lose an owner without a handoff.
 func (e event) losesOwner() bool { return traitOf(e.kind).loses && !e.stateless }
 
@@ -111,7 +116,7 @@ func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 	pauseWithoutWait := e.kind == Pause && r.fallback != "wait"
 	backupKnowsAll := r.fallback == "wait" && e.kind != Blackout
 	switch {
-	case slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind):
+	case e.keepsMembers():
 		return 0
 	case r.mode == "split" && t.network:
 		isolated := float64(max(1, len(e.nodes)))

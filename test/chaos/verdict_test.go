@@ -83,25 +83,32 @@ func TestTheVerdictOnUsers(t *testing.T) {
 // The burst is 80, and each of the six nodes has an allowance of 8.
 func TestWhichOverAdmissionAStallExcuses(t *testing.T) {
 	for _, c := range []struct {
-		name, mode   string
+		name         string
 		keys, tokens int
-		stallAt      time.Duration
+		change       func(*run)
 		broken       int
 	}{
-		{"one allowance", "auto", 1, 88, 0, 0},
-		{"more than one allowance", "auto", 1, 90, 0, 1},
-		{"a stall at another time", "auto", 1, 88, time.Second, 1},
-		{"a limit without allowances", "strict", 1, 88, 0, 1},
-		{"only the first key", "auto", 3, 88, 0, 2},
+		{"one allowance", 1, 88, nil, 0},
+		{"more than one allowance", 1, 90, nil, 1},
+		{"three keys", 3, 88, nil, 2},
+		{"three keys in ten minutes", 3, 88, func(r *run) { r.ended = 10 * time.Minute }, 1},
+		{"a later stall", 1, 88, func(r *run) { r.load.stalls[0] = span{time.Second, time.Second} }, 1},
+		{"a join", 1, 88, func(r *run) { r.steps[0].event.kind = Join }, 1},
+		{"fallback wait", 1, 88, func(r *run) { r.load.flashes[0].rule.fallback = "wait" }, 1},
+		{"no flash", 1, 88, func(r *run) { r.load.tracks, r.load.flashes = r.load.flashes, nil }, 1},
 	} {
 		r := &run{o: Options{Log: t.Logf, Nodes: 6}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
-		r.load.stalls = []span{{c.stallAt, c.stallAt}}
+		r.steps = []done{{Step: Step{Kind: Files}, event: event{kind: Files}}}
+		r.load.stalls = []span{{}}
 		for range c.keys {
-			flash := newTrack(rule{mode: c.mode, fallback: "share", rate: 40, burst: 80}, "flash")
+			flash := newTrack(rule{mode: "auto", fallback: "share", rate: 40, burst: 80}, "flash")
 			for range c.tokens {
 				flash.add(&node{}, 0, 0, client.Decision{OK: true, Source: "owner"})
 			}
 			r.load.flashes = append(r.load.flashes, flash)
+		}
+		if c.change != nil {
+			c.change(r)
 		}
 		r.checkLimits()
 		expect.Equal(t, c.name+": failed checks", len(r.broken), c.broken)
