@@ -183,7 +183,7 @@ func TestTheShareFollowsRefundsAndCharges(t *testing.T) {
 	u.denied(0)
 }
 
-func TestAShortTickDoesNotShortenTheAskTimeout(t *testing.T) {
+func TestAShortTickDoesNotShortenTheForwardTimeout(t *testing.T) {
 	w := newWorld(t, scenarioSeed, 3, inMode(slow(90), Strict, FallbackWait), 1)
 	w.cfg.Tick = 10 * time.Millisecond
 	o, _, n := w.start(3).roles("k")

@@ -38,7 +38,7 @@ func OverAdmission(rule *bucket.Rule, admissions []Admission) (worst float64) {
 	return worst
 }
 
-// tally is an reference bucket whose debt has no bound.
+// tally is a reference bucket whose debt has no bound.
 type tally struct {
 	bucket.State
 	forgiven float64 // a rule bounds debts, but the tokens beyond that bound are over-admission too

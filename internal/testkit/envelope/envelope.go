@@ -57,7 +57,7 @@ func Worst(admissions []Admission, rate, burst float64, tolerances ...Tolerance)
 	tolerances = slices.Clone(tolerances)
 	slices.SortFunc(tolerances, func(a, b Tolerance) int { return cmp.Compare(a.From, b.From) })
 	for _, a := range byEnd {
-		// An tolerance is met by the intervals that end after it begins, if they begin before it ends.
+		// A tolerance is met by the intervals that end after it begins, if they begin before it ends.
 		for len(tolerances) > 0 && tolerances[0].From <= a.Done {
 			until, in := slices.BinarySearch(starts, tolerances[0].To)
 			if !in {
