@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -82,9 +81,8 @@ func (r *run) checkTrack(t *track, events []event) {
 	rate, burst := float64(t.rule.rate), float64(t.rule.burst)
 	beyond := envelope.Worst(t.parts.Owned, rate, burst, t.tolerances(events, r.o.Nodes)...)
 	who := "owners"
-	beyondShares := t.parts.BeyondShares(rate, burst, r.o.fewest())
-	if beyondShares.Tokens > beyond.Tokens {
-		beyond = beyondShares
+	if e := t.parts.BeyondShares(rate, burst, r.o.fewest()); e.Tokens > beyond.Tokens {
+		beyond = e
 		who = "a share"
 	}
 	if t.rule.fallback == "share" { // otherwise the owners have admitted everything
@@ -94,42 +92,13 @@ func (r *run) checkTrack(t *track, events []event) {
 			who = "all nodes together"
 		}
 	}
-	if beyond.Tokens <= tolerance {
-		return
+	if beyond.Tokens > tolerance {
+		r.tooMuch++
+		r.brokenf("limit %s, key %s: %s admitted %.1f tokens too many, from %.3f s to %.3f s (%s)",
+			t.rule.name, t.key, who,
+			beyond.Tokens, beyond.From.Seconds(), beyond.To.Seconds(), r.around(beyond.From, beyond.To))
 	}
-	finding := fmt.Sprintf("limit %s, key %s: %s admitted %.1f tokens too many, from %.3f s to %.3f s (%s)",
-		t.rule.name, t.key, who,
-		beyond.Tokens, beyond.From.Seconds(), beyond.To.Seconds(), r.around(beyond.From, beyond.To))
-	if beyondShares.Tokens <= tolerance && r.mayBeLateRecall(t, beyond) {
-		r.lateRecalls++
-		r.o.Log("excused by a stall: %s", finding)
-		return
-	}
-	r.tooMuch++
-	r.brokenf("%s", finding)
 }
-
-// mayBeLateRecall reports whether a stall of the machine explains the over-admission of a flash. An owner stops waiting
-// for a stalled node's answer to a recall, and may then admit that node's allowance again.
-//
-// Stalls are frequent enough to hide a defect. So they excuse only one key, and another for every ten minutes, and none
-// in a step that changes or disturbs the members.
-func (r *run) mayBeLateRecall(t *track, beyond envelope.OverAdmission) bool {
-	if !t.rule.hasAllowance() || !slices.Contains(r.load.flashes, t) {
-		return false
-	}
-	for _, d := range r.steps {
-		if d.event.overlaps(beyond.From, beyond.To) && !d.event.keepsMembers() {
-			return false
-		}
-	}
-	rare := r.lateRecalls <= int(r.ended/(10*time.Minute))
-	small := beyond.Tokens <= allowance(t.rule.burst, r.o.Nodes)+tolerance
-	return rare && small && r.stalledAround(span{beyond.From, min(beyond.To, beyond.From+flashDrain)})
-}
-
-// flashDrain is the time in which a flash drains its key, and so causes the recall.
-const flashDrain = 100 * time.Millisecond
 
 // around names the steps that an interval meets.
 func (r *run) around(from, to time.Duration) string {

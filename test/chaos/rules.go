@@ -81,11 +81,6 @@ type event struct {
 // overlaps reports whether the event touches an interval.
 func (e event) overlaps(from, to time.Duration) bool { return span{e.from, e.to}.meets(from, to) }
 
-// keepsMembers reports whether the same nodes keep running and reach each other.
-func (e event) keepsMembers() bool {
-	return slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind)
-}
-
 // losesOwner reports whether the cluster may lose an owner without a handoff.
 func (e event) losesOwner() bool { return traitOf(e.kind).loses && !e.stateless }
 
@@ -116,7 +111,7 @@ func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 	pauseWithoutWait := e.kind == Pause && r.fallback != "wait"
 	backupKnowsAll := r.fallback == "wait" && e.kind != Blackout
 	switch {
-	case e.keepsMembers():
+	case slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind):
 		return 0
 	case r.mode == "split" && t.network:
 		isolated := float64(max(1, len(e.nodes)))
@@ -134,13 +129,11 @@ func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 // hasAllowance reports whether nodes spend tokens of the limit without forwarding. Each rule refills within seconds.
 func (r rule) hasAllowance() bool { return r.mode == "auto" && r.fallback != "wait" }
 
-// allowance returns a = floor(b/2 / (K-1)), which each of K nodes may spend of a key with burst b.
-func allowance(burst int64, nodes int) float64 { return float64(burst / 2 / int64(nodes-1)) }
-
 // unreported returns the allowance whose usage may not reach the owners in time because of an event. It is m·a for m
-// dead, paused or partitioned nodes.
+// dead, paused or partitioned nodes, where each of K nodes has a = floor(b/2 / (K-1)) tokens of a key with burst b.
 func (e event) unreported(burst int64, nodes int) float64 {
-	return float64(e.unresponsive(nodes)) * allowance(burst, nodes)
+	allowance := burst / 2 / int64(nodes-1)
+	return float64(e.unresponsive(nodes)) * float64(allowance)
 }
 
 // unresponsive returns how many of the nodes are dead, paused or partitioned.

@@ -37,9 +37,7 @@ type run struct {
 	ended   time.Duration
 	mu      sync.Mutex
 	tally   tally
-
-	tooMuch     int // keys with more over-admission than is promised
-	lateRecalls int // keys whose over-admission a stall of the machine excuses
+	tooMuch int // keys with more over-admission than is promised
 
 	counters []*counter
 	// After a stop of all nodes, clients of the Redis port must wait until all nodes are back.

@@ -153,10 +153,8 @@ func (r *run) neverTooMuch() string {
 		}
 	}
 	return fmt.Sprintf("Never too much: %s. %d keys went beyond their bound. %d users requested more than their "+
-		"limit, and got %s of what one node admits. %d of them got too much, by at most %.0f tokens. "+
-		"Keys with one allowance too many while a node stalled on this machine: %d.",
-		keptOrBroken(r.tooMuch == 0), r.tooMuch, t.beyond, percent(t.used/float64(t.beyond)), over, worst,
-		r.lateRecalls)
+		"limit, and got %s of what one node admits. %d of them got too much, by at most %.0f tokens.",
+		keptOrBroken(r.tooMuch == 0), r.tooMuch, t.beyond, percent(t.used/float64(t.beyond)), over, worst)
 }
 
 func (r *run) noFalseDenials() string {

@@ -80,41 +80,6 @@ func TestTheVerdictOnUsers(t *testing.T) {
 	}
 }
 
-// The burst is 80, and each of the six nodes has an allowance of 8.
-func TestWhichOverAdmissionAStallExcuses(t *testing.T) {
-	for _, c := range []struct {
-		name         string
-		keys, tokens int
-		change       func(*run)
-		broken       int
-	}{
-		{"one allowance", 1, 88, nil, 0},
-		{"more than one allowance", 1, 90, nil, 1},
-		{"three keys", 3, 88, nil, 2},
-		{"three keys in ten minutes", 3, 88, func(r *run) { r.ended = 10 * time.Minute }, 1},
-		{"a later stall", 1, 88, func(r *run) { r.load.stalls[0] = span{time.Second, time.Second} }, 1},
-		{"a join", 1, 88, func(r *run) { r.steps[0].event.kind = Join }, 1},
-		{"fallback wait", 1, 88, func(r *run) { r.load.flashes[0].rule.fallback = "wait" }, 1},
-		{"no flash", 1, 88, func(r *run) { r.load.tracks, r.load.flashes = r.load.flashes, nil }, 1},
-	} {
-		r := &run{o: Options{Log: t.Logf, Nodes: 6}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
-		r.steps = []done{{Step: Step{Kind: Files}, event: event{kind: Files}}}
-		r.load.stalls = []span{{}}
-		for range c.keys {
-			flash := newTrack(rule{mode: "auto", fallback: "share", rate: 40, burst: 80}, "flash")
-			for range c.tokens {
-				flash.add(&node{}, 0, 0, client.Decision{OK: true, Source: "owner"})
-			}
-			r.load.flashes = append(r.load.flashes, flash)
-		}
-		if c.change != nil {
-			c.change(r)
-		}
-		r.checkLimits()
-		expect.Equal(t, c.name+": failed checks", len(r.broken), c.broken)
-	}
-}
-
 // Each fault lasts from second 10 to second 30.
 func TestWhomAFaultSeparates(t *testing.T) {
 	const owner, entry, other = 0, 1, 2
