@@ -44,12 +44,13 @@ func (c *Cluster) sendControl(ctx context.Context, p *peer, m control) ([]byte, 
 	return c.roundTrip(ctx, p, kindControl, wire.Marshal(&m))
 }
 
-// livePeers lists the processes that have neither left nor been proven dead.
+// livePeers lists the processes that have neither left nor been proven dead. It omits a crashed predecessor at this
+// node's own address.
 func (c *Cluster) livePeers() []*peer {
 	c.mu.Lock()
 	var all []*peer
 	for _, p := range c.peers {
-		if p.live() {
+		if p.live() && p.addr() != c.Addr() {
 			all = append(all, p)
 		}
 	}

@@ -134,6 +134,22 @@ func (c *Cluster) probe(a netip.AddrPort, timeout time.Duration) probeResult {
 	return res
 }
 
+// probeSharedAddresses probes each address that several live peers have. All but one of them have crashed, and would
+// otherwise stay live until gossip gives up on them. Called with mu held.
+func (c *Cluster) probeSharedAddresses() {
+	peersAt := make(map[netip.AddrPort]int, len(c.peers))
+	for _, p := range c.peers {
+		if p.live() {
+			peersAt[p.addr()]++
+		}
+	}
+	for addr, n := range peersAt {
+		if n > 1 {
+			c.spawn(func() { c.probe(addr, max(deathProbeTimeout, c.pingTimeout)) })
+		}
+	}
+}
+
 // recordDeaths marks all processes at an address as dead, except the one that responded. Called with mu held.
 func (c *Cluster) recordDeaths(res probeResult) {
 	for _, t := range c.processes {

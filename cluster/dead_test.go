@@ -44,6 +44,28 @@ func TestWhatProvesADeath(t *testing.T) {
 	}
 }
 
+// Gossip lists a crashed process for several seconds after its restart. It must not delay a node that leaves, or become
+// a member again when its successor leaves.
+func TestRestartedProcessLeavesNoPredecessor(t *testing.T) {
+	for _, name := range []string{"n3", "renamed"} {
+		inBubble(t, func(t *testing.T, w *world) {
+			n1, n2, n3 := w.three()
+			w.crash(n3)
+			n3 = w.start(3, w.config(name))
+			time.Sleep(100 * time.Millisecond)
+			for _, n := range []*node{n3, n2} {
+				begin := time.Now()
+				if err := n.Leave(t.Context()); err != nil || time.Since(begin) >= leaveTimeout {
+					t.Errorf("%s left after %v with error %v, want no timeout", n.cfg.Name, time.Since(begin), err)
+				}
+				if m, ok := n1.View().Member("n3"); ok {
+					t.Errorf("after %s left, process %x is the member n3, want none", n.cfg.Name, m.Process())
+				}
+			}
+		})
+	}
+}
+
 func TestFalseProofOfDeathIsRevoked(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, _, n3 := w.three()

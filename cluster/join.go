@@ -69,7 +69,7 @@ func (c *Cluster) join(ctx context.Context) error {
 func (c *Cluster) contactAll(ctx context.Context, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	contacted := map[netip.AddrPort]bool{c.Addr(): true}
+	contacted := map[netip.AddrPort]bool{}
 	done := make(chan struct{}, maxPushPulls)
 	running := 0
 	introduction, err := c.introduction()

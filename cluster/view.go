@@ -128,6 +128,7 @@ func (c *Cluster) rebuild() bool {
 
 	c.mu.Lock()
 	s.byProc = maps.Clone(c.peers)
+	c.probeSharedAddresses()
 	contested := c.chooseHolders(s)
 	c.noteLost(old, s, time.Now())
 	c.fillView(v, s)
