@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -8,8 +9,8 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// Nodes without state files are added and removed under load, until none of the first ones is left. No request is
-// denied, and each is charged exactly once.
+// Nodes without state files are added and removed under load, until none of the first ones is left. A node that is
+// ready allows every request, and each is charged exactly once.
 func TestResizingKeepsUsageExact(t *testing.T) {
 	t.Parallel()
 	const quota = 10000
@@ -54,6 +55,9 @@ func TestResizingKeepsUsageExact(t *testing.T) {
 
 				cc.offer(0)
 				time.Sleep(time.Second)
+				if !slices.ContainsFunc(cc.keys, func(key string) bool { return cc.admitted(key) > 0 }) {
+					t.Error("no request was allowed, want some")
+				}
 				for _, key := range cc.keys {
 					wantLeft(cc.t, cc.up()[0].limiter(), key, quota-cc.admitted(key))
 				}
