@@ -229,13 +229,13 @@ func (e *Engine) serveAsActingOwner(now int64, r *owner.Request, d *owner.Decisi
 	if !r.Op.Has(owner.Acting) || r.Policy.Permits {
 		return
 	}
-	record, complete := e.owner.State(now, *r)
+	record, escrowed, complete := e.owner.State(now, *r)
 	if !complete {
 		d.Status = declined
 		return
 	}
 	var state bucket.State
-	*d, state = e.failover.Act(r, record, e.members.NoticeWithin(), now)
+	*d, state = e.failover.Act(r, record, escrowed, e.members.NoticeWithin(), now)
 	if d.Status == owner.OK && r.Tokens > 0 {
 		e.owner.EscrowActing(now, r, state, now+int64(min(d.ResetAfter, failover.ActingPeriod)))
 	}

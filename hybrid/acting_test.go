@@ -127,6 +127,22 @@ func TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted(t *testing.T) {
 	})
 }
 
+// The same holds for the new owner's backup, which acts for the takes that time out just after the failover.
+func TestASecondActingOwnerHoldsBackWhatTheFirstAdmitted(t *testing.T) {
+	eachQuota(t, func(t *testing.T, s Spec) {
+		w, _, third := stall(t, s, 30)
+		expect.Equal(t, "passed at the first acting owner", third.burst("k", 40), 40)
+		w.lose = func(from, _ *simNode, kind byte) bool { return from == third && kind == forward.Kind }
+		w.owner("k").kill()
+		w.sleep(sec)
+		_, second, _ := w.roles("k")
+		for _, left := range []int64{10, 0} {
+			d := second.takeAsActingOwner(10, owner.Unanswered{})
+			expect.Has(t, "a take at the second", d, expect.Values{"Status": owner.OK, "Free": left})
+		}
+	})
+}
+
 // Between the stalls, the backlogs reach the backup's record, and the owner admits more. The acting bucket remains.
 func TestRepeatedStallsCountNoTokenTwice(t *testing.T) {
 	w, _, third := stall(t, slow(90), 0)

@@ -172,6 +172,8 @@ var mutants = []mutant{
 		"p == r.awaited", "false", scenario(".", "TestSlowAnswersCountNoTokenTwice")},
 	{"nor does its successor", "acting.go",
 		"p == r.awaited", "p == r.awaited && p == r.to", scenario(".", "TestATakeThatTimesOutAtANewOwnerHoldsNoTokens")},
+	{"an acting owner continues where the last one stopped", "internal/failover/acting.go",
+		"rule.Charge(state, now, escrowed)", "record", scenario(".", "TestASecondActingOwnerHoldsBackWhatTheFirstAdmitted")},
 	{"a new owner fetches records", "decide.go",
 		"d.Status == owner.Retry &&", "false &&",
 		simulator("slow join", "rushes", "no distance", "no overlapping faults")},

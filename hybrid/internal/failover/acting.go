@@ -79,8 +79,8 @@ func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, no
 // if Act cannot decide. Other nodes may notice the outage up to noticeWithin later than this one.
 //
 // Record and bucket may hold the same usage, because backlogs are replayed to the record. So they are not added up, and
-// the lower balance decides.
-func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int64) (
+// the lower balance decides. A new bucket also lacks the escrowed tokens, which an earlier acting owner has admitted.
+func (t *Table) Act(r *owner.Request, record bucket.State, escrowed, noticeWithin, now int64) (
 	d owner.Decision, state bucket.State) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
@@ -96,6 +96,8 @@ func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int
 		state = rule.Charge(state, now, beyondRecord) // a negative number charges nothing
 	} else if r.Op == owner.Refund || !t.canStoreHint(r) { // a new bucket has nothing to refund
 		return d, state
+	} else {
+		state = rule.Charge(state, now, escrowed)
 	}
 
 	d.Status = owner.OK

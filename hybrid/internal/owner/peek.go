@@ -107,11 +107,12 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 
 // State returns a copy of a key's tokens for an acting owner. It works on a backup and without a lease.
 // If this node decides, its grants count as spent, so that it admits no token both as owner and as acting owner.
+// Otherwise escrowed is what an acting owner has admitted beyond s: see EscrowActing.
 // complete reports whether this node has the partition's records.
 //
 // If another owner has changed the record since the request was sent to it, only its answer may have been lost. The
 // request's own cost is then returned, so that it is not counted against itself.
-func (o *Owner) State(now int64, r Request) (s bucket.State, complete bool) {
+func (o *Owner) State(now int64, r Request) (s bucket.State, escrowed int64, complete bool) {
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
 	r.Op = Check
@@ -120,12 +121,14 @@ func (o *Owner) State(now int64, r Request) (s bucket.State, complete bool) {
 	s = k.state
 	if decides {
 		s = k.withGrantsSpent()
+	} else if i := slices.IndexFunc(k.grants, grant.isActing); i >= 0 {
+		escrowed = k.grants[i].outstanding()
 	}
 	s = bucket.State{Updated: s.Updated, Data: slices.Clone(s.Data)}
 	if k.changedByFormerOwner(r.Acting.Since) {
 		s = r.Policy.Rule.Refund(s, now, min(r.Tokens, r.Acting.Tokens), bucket.Taken{})
 	}
-	return s, p.HasAll()
+	return s, escrowed, p.HasAll()
 }
 
 // loadFolded is load for a reader. It folds the key's cell, as the next tick would, but does not freeze it.
