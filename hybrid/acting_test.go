@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
@@ -141,6 +142,22 @@ func TestASecondActingOwnerHoldsBackWhatTheFirstAdmitted(t *testing.T) {
 			expect.Has(t, "a take at the second", d, expect.Values{"Status": owner.OK, "Free": left})
 		}
 	})
+}
+
+// Tokens that have refilled or were refunded since the first acting owner admitted them are not held back.
+func TestASecondActingOwnerHoldsBackOnlyWhatStillCounts(t *testing.T) {
+	w, _, third := stall(t, Spec{Name: "api", Rate: bucket.Per(30, time.Second), Burst: 90}, 0)
+	third.spend("k", 90)
+	w.lose = func(from, _ *simNode, kind byte) bool { return from == third && kind == forward.Kind }
+	w.owner("k").kill()
+	w.sleep(sec + 15*ms) // and half a token, because a replica's times are late by the network's delay
+	_, second, _ := w.roles("k")
+
+	var r request
+	r.init(second.limit, "k", owner.Refund, 20)
+	r.Acting = &owner.Unanswered{}
+	second.e.serveAsActingOwner(second.e.Now(), &r.Request, &r.answer)
+	expect.Equal(t, "tokens after a second and a refund", r.answer.Free, 30+20)
 }
 
 // Between the stalls, the backlogs reach the backup's record, and the owner admits more. The acting bucket remains.

@@ -94,7 +94,7 @@ func (t *Table) Act(r *owner.Request, record bucket.State, escrowed, noticeWithi
 		state = bucket.State{Updated: stored.Updated, Data: slices.Clone(stored.Data)}
 		beyondRecord := int64(rule.Tokens(state, now) - rule.Tokens(record, now))
 		state = rule.Charge(state, now, beyondRecord) // a negative number charges nothing
-	} else if r.Op == owner.Refund || !t.canStoreHint(r) { // a new bucket has nothing to refund
+	} else if nothingToRefund := r.Op == owner.Refund && escrowed == 0; nothingToRefund || !t.canStoreHint(r) {
 		return d, state
 	} else {
 		state = rule.Charge(state, now, escrowed)

@@ -101,9 +101,7 @@ func (k *key) applyReport(r *Request) *grant {
 	if g.state == writtenOff { // the whole rest was charged, so refund what the holder has not used
 		counted := min(used, g.unsettled())
 		// What has refilled since must not return a second time: the bucket may have been full in between.
-		rule := k.policy.Rule
-		stillCharged := rule.Limit() - rule.Remaining(rule.Charge(bucket.State{}, g.ends, g.unsettled()), k.now)
-		k.refund(min(g.unsettled()-counted, stillCharged), taken(k.now, g.ends, 0))
+		k.refund(min(g.unsettled()-counted, k.stillCharged(g.unsettled(), g.ends)), taken(k.now, g.ends, 0))
 		used -= counted
 		g.state = recalled
 		g.recalledAt = k.now
@@ -244,6 +242,12 @@ func (k *key) deny(n int64) time.Duration {
 		wait = min(wait, time.Duration(cfg.GrantTTL))
 	}
 	return wait
+}
+
+// stillCharged returns how many of n tokens, taken from a full bucket at the given time, have not refilled since.
+func (k *key) stillCharged(n, at int64) int64 {
+	rule := k.policy.Rule
+	return rule.Limit() - rule.Remaining(rule.Charge(bucket.State{}, at, n), k.now)
 }
 
 // withGrantsSpent returns the state that the key would have if all grants were spent now.

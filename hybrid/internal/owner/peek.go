@@ -107,7 +107,7 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 
 // State returns a copy of a key's tokens for an acting owner. It works on a backup and without a lease.
 // If this node decides, its grants count as spent, so that it admits no token both as owner and as acting owner.
-// Otherwise escrowed is what an acting owner has admitted beyond s: see EscrowActing.
+// Otherwise escrowed is what an acting owner has admitted beyond s, less the refill since: see EscrowActing.
 // complete reports whether this node has the partition's records.
 //
 // If another owner has changed the record since the request was sent to it, only its answer may have been lost. The
@@ -122,7 +122,7 @@ func (o *Owner) State(now int64, r Request) (s bucket.State, escrowed int64, com
 	if decides {
 		s = k.withGrantsSpent()
 	} else if i := slices.IndexFunc(k.grants, grant.isActing); i >= 0 {
-		escrowed = k.grants[i].outstanding()
+		escrowed = k.stillCharged(k.grants[i].outstanding(), k.grants[i].recalledAt)
 	}
 	s = bucket.State{Updated: s.Updated, Data: slices.Clone(s.Data)}
 	if k.changedByFormerOwner(r.Acting.Since) {
