@@ -87,16 +87,19 @@ func (t *Table) Act(r *owner.Request, record bucket.State, escrowed, noticeWithi
 	rule := r.Policy.Rule
 	state = record
 	var stored keytable.Record
-	if p.acting.Get(r.Policy.Limit, r.Key, &stored) && now < stored.Expires {
+	switch {
+	case p.acting.Get(r.Policy.Limit, r.Key, &stored) && now < stored.Expires:
 		if stored.Rule != r.Policy.Text { // the key has changed its plan, and must not get a bucket per plan
 			return d, state
 		}
 		state = bucket.State{Updated: stored.Updated, Data: slices.Clone(stored.Data)}
 		beyondRecord := int64(rule.Tokens(state, now) - rule.Tokens(record, now))
 		state = rule.Charge(state, now, beyondRecord) // a negative number charges nothing
-	} else if nothingToRefund := r.Op == owner.Refund && escrowed == 0; nothingToRefund || !t.canStoreHint(r) {
+	case r.Op == owner.Refund && escrowed == 0: // a new bucket would have nothing to refund
 		return d, state
-	} else {
+	case !t.canStoreHint(r):
+		return d, state
+	default:
 		state = rule.Charge(state, now, escrowed)
 	}
 
