@@ -12,7 +12,7 @@ var ErrBusy = errors.New("jatah: the send queue is full")
 
 const (
 	// maxQueued bounds the bytes queued for one member: a few milliseconds on a fast network. A longer queue would not
-	// help, because the protocol retransmits every 100 ms.
+	// help, because the protocol retransmits a request within 100 ms.
 	maxQueued = 1 << 20
 	// maxFlushed is how many packets a caller sends on behalf of others before it hands the queue to a new goroutine.
 	// Without it, a call might never return under constant load.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
 // peer is another process that memberlist considers alive, whether or not it is a member.
@@ -23,18 +25,21 @@ type peer struct {
 	linkErr error // see watchLink; guarded by Cluster.mu
 	*processInfo
 
-	inc         Incarnation
-	firstResend time.Duration // the initial retransmission timeout
-	received    atomic.Uint64 // datagrams received directly
-	urgent      atomic.Int32  // running streams of SendUrgent
-	forwarded   atomic.Int32  // streams of other processes that this node is relaying to it
-	watched     atomic.Bool   // watchLink is running
-	queued      atomic.Bool   // it is in Cluster.queued
-	route       route
-	out         *batcher
-	calls       calls
-	replies     replyCache
-	fragments   reassembler
+	createdAt        time.Time
+	firstResend      time.Duration // the initial retransmission timeout
+	longestRoundTrip int64         // see roundtrip.Longest
+
+	inc       Incarnation
+	received  atomic.Uint64 // datagrams received directly
+	urgent    atomic.Int32  // running streams of SendUrgent
+	forwarded atomic.Int32  // streams of other processes that this node is relaying to it
+	watched   atomic.Bool   // watchLink is running
+	queued    atomic.Bool   // it is in Cluster.queued
+	route     route
+	out       *batcher
+	calls     calls
+	replies   replyCache
+	fragments reassembler
 }
 
 // live reports whether the process has neither left nor been proven dead. Called with Cluster.mu held.
@@ -54,6 +59,8 @@ func (c *Cluster) newPeer(n *memberlist.Node, name string, m meta) *peer {
 	p.node.Addr = slices.Clone(n.Addr)
 	p.node.Meta = nil
 	p.inc = m.Incarnation
+	p.createdAt = time.Now()
+	p.longestRoundTrip = roundtrip.Longest(c.cfg.Profile == WAN)
 	switch c.cfg.Profile {
 	case Local:
 		p.firstResend = 10 * time.Millisecond

@@ -45,26 +45,27 @@ const (
 
 // calls tracks the outstanding requests to one process.
 type calls struct {
-	mu      sync.Mutex
-	slots   []*call        // nil: free
-	free    []int          // a stack, so that the next request frees the most recent cached response
-	path    roundtrip.Path // the round-trip time of the network alone
-	delay   time.Duration  // average response latency beyond path; 0 before the first response
-	firstAt time.Time      // the origin of path's clock
-	timer   *time.Timer    // wakes resendLoop; nil while it is not running
-	due     time.Time      // of the timer. Responses do not reset it, so most requests never touch it
+	mu     sync.Mutex
+	slots  []*call        // nil: free
+	free   []int          // a stack, so that the next request frees the most recent cached response
+	path   roundtrip.Path // the round-trip time of the network alone
+	delay  time.Duration  // average response latency beyond path; 0 before the first response
+	budget roundtrip.Budget
+	timer  *time.Timer // wakes resendLoop; nil while it is not running
+	due    time.Time   // of the timer. Responses do not reset it, so most requests never touch it
 }
 
 type call struct {
 	message
 	done       func([]byte, error)
 	began, due time.Time
+	sentAt     time.Time     // of the last transmission
 	wait       time.Duration // the current retransmission timeout
-	resent     bool
 }
 
 // Request sends msg to a member's Events.Request and retransmits it until a response arrives. The member executes it at
-// most once. Request never blocks and does not retain msg. Requests may be reordered.
+// most once. Request never blocks and does not retain msg. Requests may be reordered. A member that responds slowly or
+// not at all gets about four retransmitted packets a second, however many requests are outstanding.
 //
 // If Request returns an error (ErrUnknownMember, ErrTooLarge, ErrBusy or ErrClosed), nothing was sent and done is not
 // called. Otherwise done runs exactly once, on another goroutine and with no lock held. That is usually the goroutine
@@ -126,6 +127,7 @@ func (c *Cluster) newCall(p *peer, k kind, body []byte, done func([]byte, error)
 		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), MaxTransfer)
 	}
 	r := &call{done: done, began: time.Now()}
+	r.sentAt = r.began
 	r.kind = k
 	r.body = bytes.Clone(body)
 	r.fragmentable = k == kindRequest
@@ -187,6 +189,8 @@ func (p *peer) release(id uint64, responded bool) *call {
 	s.free = append(s.free, slot)
 	if responded && len(r.body) <= maxFragmented {
 		p.measure(r)
+		path := min(s.path.Load(), p.longestRoundTrip)
+		s.budget.Responded(p.packets(r), int64(time.Since(r.sentAt))-path)
 	}
 	return r
 }
@@ -238,11 +242,14 @@ func (c *Cluster) resendLoop(p *peer, timer *time.Timer) {
 	}
 }
 
-// resend retransmits a request, or aborts it if no response can arrive.
+// resend retransmits a request if the budget allows that, or aborts it if no response can arrive.
 func (c *Cluster) resend(p *peer, r *call) {
 	if err := c.abortReason(p, r); err != nil {
 		c.abort(p, r.id, err)
 		return
+	}
+	if !p.mayResend(r) {
+		return // it becomes due again
 	}
 	c.counters.resends.Add(1)
 	c.transmit(p, &r.message)
@@ -250,6 +257,30 @@ func (c *Cluster) resend(p *peer, r *call) {
 		_ = p.out.add(kindPoll, r.id, nil) // perhaps only the response was lost
 	}
 }
+
+// mayResend charges the retransmission of a request to the budget. It returns false if the budget is empty.
+func (p *peer) mayResend(r *call) bool {
+	s := &p.calls
+	now := time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.budget.Spend(p.packets(r), p.clock(now)) {
+		return false
+	}
+	r.sentAt = now
+	return true
+}
+
+// packets returns about how many packets carry a request. A stream counts as one, because TCP paces it.
+func (p *peer) packets(r *call) int {
+	if !r.fragmentable || len(r.body) > maxFragmented {
+		return 1
+	}
+	return 1 + len(r.body)/p.out.space
+}
+
+// clock converts a time for package roundtrip.
+func (p *peer) clock(t time.Time) int64 { return int64(t.Sub(p.createdAt)) }
 
 // overdue returns the requests that are due for retransmission and resets the timer. last tells resendLoop to exit.
 func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
@@ -265,7 +296,6 @@ func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
 		if closed || !r.due.After(now) {
 			r.wait = min(2*r.wait, max(maxResend, p.firstResend))
 			r.due = now.Add(r.wait)
-			r.resent = true
 			due = append(due, r)
 		}
 		if r.due.Before(s.due) {
@@ -324,15 +354,14 @@ func (p *peer) slack() time.Duration {
 func (p *peer) measure(r *call) {
 	s := &p.calls
 	if s.delay == 0 { // a first response may be slow for many reasons, so the estimate starts at zero
-		s.firstAt = r.began
-		s.path.Add(0, 0)
+		s.path.Add(0, p.clock(r.began))
 	}
 	took := time.Since(r.began)
 	if r.kind == kindRequest { // a Call's latency includes its handler, which may be slow
-		s.path.Add(int64(took), int64(r.began.Sub(s.firstAt)+took))
+		s.path.Add(int64(took), p.clock(r.began.Add(took)))
 	}
 	delay := max(took-time.Duration(s.path.Load()), 1)
-	if r.resent {
+	if resent := r.sentAt.After(r.began); resent {
 		// A packet was lost, or the round trip has grown. A little more than the average suits both cases.
 		delay = min(delay, p.slack()/3)
 	}

@@ -118,18 +118,52 @@ func TestStuckRequestDoesNotBlockOthers(t *testing.T) {
 func TestLostResponseToALargeRequestIsPolled(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
-		for _, size := range []int{5000, 100000} {
+		// While the handler runs, the retransmissions of the five fragments use up the budget, which then has to refill.
+		for size, within := range map[int]time.Duration{5000: 1500 * time.Millisecond, 100000: maxResend} {
+			time.Sleep(5 * time.Second)
 			done := n1.request("n2", "slow "+strings.Repeat("x", size))
 			time.Sleep(290 * time.Millisecond)
 			w.net.Cut(at(2), at(1))
 			time.Sleep(20 * time.Millisecond)
 			w.net.Heal()
-			if r := <-done; r.err != nil || r.took > 311*time.Millisecond+maxResend {
+			if r := <-done; r.err != nil || r.took > 311*time.Millisecond+within {
 				t.Errorf("%d bytes: %+v", size, r)
 			}
 		}
 		n2.ranOnce(t, 2)
 	})
+}
+
+// Two hundred requests wait for a member that is silent, or whose answers take long. Retransmitting each of them every
+// 100 ms would be 2,000 packets a second.
+func TestRetransmissionsHaveABudget(t *testing.T) {
+	for name, link := range map[string]simnet.Conditions{
+		"silent": {Loss: 1},
+		"slow":   {Loss: 0.5, DelayMin: 150 * time.Millisecond, DelayMax: 300 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, w *world) {
+				n1, n2, _ := w.three()
+				expect.Equal(t, "error", w.net.SetLink(at(1), at(2), link), nil)
+				before := n1.Stats().Resends
+				var pending []<-chan result
+				for i := range 200 {
+					pending = append(pending, n1.request("n2", fmt.Sprint("echo ", i)))
+					time.Sleep(10 * time.Millisecond)
+				}
+				// A slow answer looks prompt if it happens to arrive just after a retransmission.
+				expect.InRange(t, "retransmissions in 2 s", n1.Stats().Resends-before, 16, 2*(16+2*4))
+
+				expect.Equal(t, "error", w.net.SetLink(at(1), at(2), simnet.Conditions{}), nil)
+				healed := time.Now()
+				for _, done := range pending {
+					expect.Equal(t, "error after the repair", (<-done).err, nil)
+				}
+				expect.InRange(t, "time to catch up", time.Since(healed), 0, time.Second)
+				n2.ranOnce(t, 200)
+			})
+		})
+	}
 }
 
 func TestRequestOutlastsAFalseFailure(t *testing.T) {

@@ -1,7 +1,9 @@
-// Package roundtrip estimates the round-trip time to other nodes, so that timeouts can adapt to it.
+// Package roundtrip estimates the round-trip time to other nodes, so that timeouts can adapt to it, and bounds the
+// retransmissions to a node that responds slowly.
 //
-// The estimate covers only the network path. It excludes queueing, stalls and packet loss, because a timeout that grew
-// with them would hide a fault. All times are nanoseconds.
+// The estimate should cover only the network path, because a timeout that grew with queueing, stalls or packet loss
+// would hide a fault. A queue that never empties looks just like distance, however, so the configuration sets an upper
+// bound: see [Longest]. All times are nanoseconds.
 package roundtrip
 
 import (
@@ -13,6 +15,8 @@ import (
 const (
 	// Max is the longest round trip that timeouts adapt to. A node that answers more slowly counts as failing.
 	Max = int64(400 * time.Millisecond)
+	// MaxLAN takes the place of Max unless the nodes are configured as far apart. It covers the zones of a region.
+	MaxLAN = int64(10 * time.Millisecond)
 	// A round trip rises only after riseSamples longer samples in a row, which span riseTime.
 	// A stall of either node spoils the samples of one moment, however long it lasts.
 	riseSamples = 4
@@ -20,6 +24,14 @@ const (
 	// riseNotable is the least rise that is worth more samples.
 	riseNotable = int64(5 * time.Millisecond)
 )
+
+// Longest returns the longest round trip that timeouts adapt to, in a wide area network or in any other.
+func Longest(wan bool) int64 {
+	if wan {
+		return Max
+	}
+	return MaxLAN
+}
 
 // Path is the round trip to one node: the least of the recent samples, as min_rtt in BBR (Cardwell et al., 2016).
 // It falls with the first shorter sample. It rises within 2 s, if samples come four times a second or more.
