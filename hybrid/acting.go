@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -34,6 +35,7 @@ type actingRequest struct {
 	request owner.Request
 	fwd     forward.Request
 	take    *forwardedRequest // waits for the answer; nil: nobody does
+	until   int64             // when the take stops waiting for acting owners; 0: start sets it
 }
 
 // noteOutages records which partitions have no available owner.
@@ -92,8 +94,8 @@ func (r *request) wentUnanswered(p *membership.Peer, now int64) bool {
 	return r.began != 0 && m.LastContact(p.Name) < r.began+(now-r.began)/2
 }
 
-// prepareForActing prepares a take for the acting owner. It returns nil if there is none, or if this node already knows
-// that the take must be denied.
+// prepareForActing prepares a take for the acting owner. It returns nil if there is none, if it is late, or if this node
+// already knows that the take must be denied.
 func (r *request) prepareForActing(now int64) *actingRequest {
 	e := r.limit.e
 	if !r.mayUseActing() || e.closed() {
@@ -105,6 +107,9 @@ func (r *request) prepareForActing(now int64) *actingRequest {
 	}
 	unanswered := r.unanswered()
 	if e.failover.Denies(&r.Request, r.known(unanswered, now), now) {
+		return nil
+	}
+	if e.forwarder.Skip(acting, now) { // in an overload, the backups are late too
 		return nil
 	}
 	return r.copyForActing(acting, unanswered)
@@ -163,9 +168,10 @@ func (s *forwardedRequest) passToActing(awaited *membership.Peer, now int64) (wa
 // start sends the request. take may be nil.
 func (q *actingRequest) start(take *forwardedRequest, now int64) {
 	q.take = take
-	q.fwd = forward.Request{Body: &q.request, Handler: q, Class: forward.Acting, To: q.to}
-	// The take may have waited for its owner already, so replies to earlier requests do not extend this timeout.
-	q.fwd.Deadline = now + q.e.forwarder.Timeout(q.to)
+	// The take may have waited for its owner already, so replies to earlier requests do not extend this timeout, and
+	// neither does a second acting owner.
+	q.until = cmp.Or(q.until, now+q.e.forwarder.Timeout(q.to))
+	q.fwd = forward.Request{Body: &q.request, Handler: q, Class: forward.Acting, To: q.to, Deadline: q.until}
 	if started := q.e.forwarder.Start(&q.fwd, now); !started {
 		q.TimedOut(now)
 	}
@@ -216,6 +222,9 @@ func (q *actingRequest) TimedOut(now int64) {
 // resend starts another request for the same tokens.
 func (q *actingRequest) resend(op owner.Op, to *membership.Peer, take *forwardedRequest, now int64) {
 	next := &actingRequest{e: q.e, to: to, request: q.request}
+	if take != nil {
+		next.until = q.until
+	}
 	if op != next.request.Op { // the arguments belong to the take
 		next.request.Op, next.request.Args = op, nil
 	}

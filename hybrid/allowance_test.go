@@ -472,7 +472,7 @@ func TestUseOfOneAllowanceRenewsAllWithoutHeartbeats(t *testing.T) {
 // An owner that stops waiting for a recall spends its reserve, while the holder may still spend its allowance.
 func TestANewOwnerWaitsForDistantHolders(t *testing.T) {
 	w := newWorld(t, scenarioSeed, 4, testSpec(1, 100), 1)
-	w.nodes[0].distance, w.gossipDelay = 20*ms, ms
+	w.nodes[0].distance, w.gossipDelay, w.cfg.WAN = 20*ms, ms, true
 	n := w.start(3).nodes[3]
 	w.revive(n)
 	w.until(recovery, "the round trips", func() bool {

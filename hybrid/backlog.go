@@ -9,10 +9,11 @@ import (
 // charges, refunds and permit updates that have found no owner. Package failover stores it, and this file replays it.
 
 const (
-	// maxReplays bounds the requests in flight to one owner, so that new requests get through too.
-	maxReplays = 128
+	// maxReplays bounds the requests in flight to one owner. After an overload all nodes have a backlog, and with more
+	// the replays alone would make the owner late again.
+	maxReplays = 12
 	// maxReplaysAtOnce bounds the work of one call of Engine.replayBacklog.
-	maxReplaysAtOnce = 16 * maxReplays
+	maxReplaysAtOnce = 2048
 )
 
 // deferRequest queues a correction for the owner of its key, which must store it even if its memory is full.

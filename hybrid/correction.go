@@ -17,11 +17,11 @@ import (
 // A refund ends in the first of these ways that applies:
 //
 //  1. This node has spent as many tokens of its allowance, and has not reported them yet. They cancel out, and the
-//     owner learns of neither (cancelUnsent).
+//     owner learns of neither (cancelUnsent). The same goes for a take in this node's backlog (cancelUnreplayed).
 //  2. The owner answers. It applies the refund unless the take is too old (owner/refund.go), and the denials that nodes
 //     have cached are invalidated before the call returns (invalidateDenials).
-//  3. The owner is unavailable, or has only answered Retry. The refund succeeds. It cancels its take if that is still
-//     in this node's backlog, and otherwise waits there for an owner (deferToOwner).
+//  3. The owner is unavailable or late, or has only answered Retry. The refund succeeds, and waits for an owner in this
+//     node's backlog (deferToOwner).
 //  4. It was sent, and has no answer. The caller gets errRefundUnknown. The refund enters the backlog only if a late
 //     answer says that it was not applied (correctLate), or if that owner is proven dead (resendRefund).
 //
@@ -126,6 +126,24 @@ func cancelUnsent(refund *request, now int64) bool {
 	return ok
 }
 
+// cancelUnreplayed completes a refund without the owner, if its take is still in this node's backlog.
+//
+// In an overload, an owner may be late for a login's take, and then answer its refund. The key is full there, so the
+// refund would have no effect, and the replay would later charge a login that has succeeded.
+func cancelUnreplayed(refund *request, now int64) bool {
+	e := refund.limit.e
+	if e.failover.Backlogs() == 0 || refund.Idempotency != nil || refund.inBackground() {
+		return false
+	}
+	if !e.failover.CancelRefunded(&refund.Request, now) {
+		return false
+	}
+	refund.notifyActing(refund.findActingOwner(now), now)
+	refund.describeKnown(refund.known(owner.Unanswered{}, now), now)
+	refund.result.OK = true
+	return true
+}
+
 // deferToOwner is the fallback for a charge, a refund or a release. It accepts the request, and puts it into the
 // backlog unless the owner may still apply it. Only a refund whose outcome is unknown fails.
 func (f fallback) deferToOwner() {
@@ -163,7 +181,7 @@ func (s *forwardedRequest) resendRefund(now int64) {
 	}
 	e, next := s.limit.e, s.Request
 	args := owner.As[owner.RefundArgs](s.Args)
-	args.FirstSent = cmp.Or(args.FirstSent, s.fwd.Sent-e.members.Farthest.Load())
+	args.FirstSent = cmp.Or(args.FirstSent, s.fwd.Sent-e.members.LongestRoundTrip())
 	next.Args = args
 	e.deferRequest(next, now)
 }

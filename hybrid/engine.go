@@ -46,6 +46,7 @@ type Config struct {
 	Zone           string  // where it runs; backups and voters are spread over the zones; "": a zone of its own
 	Network        Network // nil: a standalone node, which owns all keys
 	Stateless      bool    // it owns no keys, is no backup and does not vote
+	WAN            bool    // the members may be far apart, so timeouts follow round trips of more than 10 ms
 	Ring           ring.Config
 	Tick           time.Duration // sync interval; 100 ms
 	ForwardTimeout time.Duration // minimum wait for an owner; see package forward; 50 ms
@@ -92,6 +93,9 @@ func (c *Config) ttl() int64 { return int64(max(5*c.Tick, time.Second/2)) }
 
 // sessionTTL is how long a node may spend allowances without a reply from their owner, in ns: 2 s by default.
 func (c *Config) sessionTTL() int64 { return 4 * c.ttl() }
+
+// recallTimeout is the least time that an owner waits for escrow, in ns: half as long as a request waits for the owner.
+func (c *Config) recallTimeout() int64 { return int64(c.ForwardTimeout) / 2 }
 
 // Engine decides for one node. It is safe for concurrent use, and must not be copied.
 type Engine struct {
@@ -181,6 +185,8 @@ func (e *Engine) initMembers() {
 		Spawn:          e.loops.spawn,
 		Wake:           e.loops.wake,
 		Stateless:      cfg.Stateless,
+		WAN:            cfg.WAN,
+		RecallTimeout:  cfg.recallTimeout(),
 		OnMembers:      e.onMembers,
 		OnView:         e.onView,
 		Recovered:      func(cause any) { e.Recovered("the leader election", cause) },
@@ -273,10 +279,9 @@ func (e *Engine) initForwarding() {
 // Budget returns the account of this node's memory.
 func (e *Engine) Budget() *budget.Budget { return e.budget }
 
-// recallTimeout is how long an owner waits for the escrow of a process, in ns: half as long as a request waits for the
-// owner.
+// recallTimeout is how long an owner waits for the escrow of a process, in ns.
 func (e *Engine) recallTimeout(holder uint64, now int64) int64 {
-	wait := e.members.Farthest.Wait(int64(e.cfg.ForwardTimeout) / 2)
+	wait := e.members.Farthest.Wait(e.cfg.recallTimeout())
 	if e.members.Busy(now) || e.members.MayTakeLonger(e.members.Running(holder), wait, now) {
 		return max(wait, e.members.HeartbeatTimeout()/2)
 	}

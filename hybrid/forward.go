@@ -61,7 +61,8 @@ func (s *forwardedRequest) reached(p phase) bool {
 //
 // An unavailable owner is worth waiting for only if nobody else can decide: the request must count once, or the key is
 // not shared with other nodes. And if an earlier part of the same take-all has timed out at this owner, a second
-// timeout would only double the caller's latency.
+// timeout would only double the caller's latency. A late owner is available but overloaded, and is spared the requests
+// that can do without it.
 func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 	e := r.limit.e
 	waitsLong := r.waitsForFailover(now)
@@ -71,16 +72,24 @@ func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 		r.countIn(&e.stats.Unresponsive)
 		return nil
 	}
+	if r.mayShed() && e.forwarder.Skip(r.to, now) {
+		r.awaited = r.to // so that it is not asked as the acting owner either
+		r.countIn(&e.stats.Late)
+		return nil
+	}
 	r.report(now)
 	s := r.copyToSend(then)
 	s.began = now
-	if waitsLong {
+	switch {
+	case waitsLong:
 		s.fwd.Patience = forward.Persistent
+	case r.mayShed():
+		s.fwd.Patience = forward.Short
 	}
 	if r.deadline != 0 && r.mayUseActing() && !r.def.unshared {
 		// The owner gets half of the caller's time, so that an acting owner can still answer if it has failed. A distant
 		// owner gets more, or each of its answers would come too late.
-		s.fwd.Deadline = now + max((r.deadline-now)/2, r.to.RoundTrip()*3/2)
+		s.fwd.Deadline = now + max((r.deadline-now)/2, e.members.Distance(r.to)*3/2)
 	}
 	if started := e.forwarder.Start(&s.fwd, now); !started {
 		r.countIn(&e.stats.Unresponsive)
@@ -128,6 +137,14 @@ func (r *request) waitsForFailover(now int64) bool {
 	}
 	e := r.limit.e
 	return e.alone() || e.members.WithoutLease(now) <= e.forwarder.FailoverTimeout()
+}
+
+// mayShed reports whether a caller waits for the request, although it can succeed without its owner: it is a take, a
+// charge or a refund under a fallback that admits. Any other request would fail without the owner, so it waits longer.
+func (r *request) mayShed() bool {
+	choice := r.def.spec.Fallback
+	admits := choice == spec.FallbackShare || choice == spec.FallbackAllow
+	return admits && r.Op.Has(owner.Acting) && r.Idempotency == nil && !r.inBackground()
 }
 
 // mayUseActing reports whether an acting owner may decide the request.

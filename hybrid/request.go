@@ -21,7 +21,7 @@ type request struct {
 	limit    *Limit
 	def      *definition
 	to       *membership.Peer // the owner; nil: none yet
-	awaited  *membership.Peer // the node whose attempt has timed out; it differs from to if the key has moved
+	awaited  *membership.Peer // the node that has timed out or is late; it differs from to if the key has moved
 	acting   *membership.Peer // the acting owner that has decided; nil: none
 	entry    *grant.Entry     // nil: the key is not hot
 	purpose  Purpose
@@ -184,6 +184,9 @@ func (r *request) run(ctx context.Context) *request {
 // and is later passed to then. If then is nil, call wait on the returned request.
 func (r *request) start(now int64, then func(*request)) *forwardedRequest {
 	if r.Op == owner.Refund && cancelUnsent(r, now) {
+		return nil
+	}
+	if r.Op == owner.Refund && cancelUnreplayed(r, now) {
 		return nil
 	}
 	here := r.here()

@@ -133,7 +133,9 @@ func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) 
 		w.Release()
 	}
 	forward.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
-		if e.stale(now, sent) {
+		// Nobody has stopped waiting for a replay. Refusing it would only make its sender repeat it, so the backlog would
+		// never drain while the owner's queue is long.
+		if r.Op != owner.Replay && e.stale(now, sent) {
 			e.stats.Stale.Add(1)
 			return
 		}
@@ -198,6 +200,9 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 		if needsBackup(r) && !plainPeek {
 			return false // d says Retry
 		}
+	}
+	if r.Grant.Want > 0 && e.members.TooSlow(r.From) {
+		r.Grant.Want = 0
 	}
 	theirs := r.Policy.Quota
 	e.useOwnPolicy(r, now)

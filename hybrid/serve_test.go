@@ -90,7 +90,8 @@ func TestOverloadAtAnOwner(t *testing.T) {
 		dies, all   bool // all: the owner decides all requests
 		least, most int64
 	}{
-		"share":       {FallbackShare, 3000, false, true, 150 * ms, sec},
+		"share":       {FallbackShare, 1000, false, true, 50 * ms, 200 * ms},
+		"slow, share": {FallbackShare, 6000, false, false, 150 * ms, 260 * ms}, // the acting owner decides the rest
 		"wait":        {FallbackWait, 3000, false, true, 150 * ms, sec},
 		"deny":        {FallbackDeny, 3000, false, true, 150 * ms, sec},
 		"too slow":    {FallbackWait, 60_000, false, false, sec, sec + 10*ms},

@@ -22,6 +22,9 @@ const (
 	actingTime = 3 * sec
 	// failoverWait is how long a request without a fallback waits for the next owner.
 	failoverWait = 1500 * ms
+	// longestTake is the fourth promise. For handoffTime after a change of members, longestTakeInChange replaces it.
+	longestTake, longestTakeInChange = 300 * ms, 550 * ms
+	handoffTime                      = 300 * ms
 	// spreadTime is how long a new definition or override takes to reach all nodes.
 	spreadTime = 2 * tick
 )
@@ -144,6 +147,8 @@ type operation struct {
 	keys         []*simKey
 	node         *simNode
 	sent, done   int64
+	latency      int64 // of the last call, without the load balancer; 0 if its own process was stalled
+	viewChanged  bool  // at its node, during the call or within handoffTime before it
 	tokens       int64
 	result       Decision
 	parts        map[*simKey]Decision // of a take with several keys
@@ -198,6 +203,9 @@ func (s *simulation) check() (first *violation) {
 	for _, k := range s.keys {
 		for _, op := range k.history {
 			explain(k, op)
+			if most, promised := s.longestWait(op); promised && op.latency > most {
+				report(op, k, "a wait of %v, want at most %v,", time.Duration(op.latency), time.Duration(most))
+			}
 		}
 	}
 	for _, op := range s.retried {
@@ -234,6 +242,26 @@ func (s *simulation) check() (first *violation) {
 		}
 	}
 	return first
+}
+
+// longestWait returns how long an operation may take, if the guarantees say so. They do for takes "with the default
+// settings", and under fallback allow. A take-all has the wait of one take for each of its steps.
+func (s *simulation) longestWait(op *operation) (most int64, promised bool) {
+	if op.what != "take" || s.cfg.WAN || slices.ContainsFunc(op.keys, (*simKey).mayBeUnavailable) {
+		return 0, false
+	}
+	most = longestTake
+	if op.viewChanged {
+		most = longestTakeInChange
+	}
+	steps := int64(1)
+	if len(op.keys) > 1 {
+		steps = int64(len(op.keys)) + 1 // the last one is the rollback
+	}
+	if op.keys[0].limit.guarantee != nil {
+		steps++
+	}
+	return steps * most, true
 }
 
 // checkUpperBound reports what needs more tokens than a key can have had under one of its rates.

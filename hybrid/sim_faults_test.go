@@ -22,6 +22,7 @@ var faults = map[string]func(*client){
 	"zone crash":      func(c *client) { c.crash("zone crash", c.zoneOf(c.victim()[0])...) },
 	"several crashes": func(c *client) { c.crash("several crashes", c.some()...) },
 	"replacement":     (*client).replaceHost,
+	"slow owner":      (*client).overload,
 	"stall":           (*client).stall,
 	"link":            (*client).failLink,
 	"isolation":       (*client).isolateOne,
@@ -37,7 +38,7 @@ var faults = map[string]func(*client){
 const deployment = "deployment"
 
 // commonFaults are drawn once more for each time that they are listed. The guarantees are tightest for them.
-var commonFaults = []string{"crash", "crash", "crash", "crash", "stall", "isolation", "join", "rolling restart"}
+var commonFaults = []string{"crash", "crash", "crash", "stall", "isolation", "join", "rolling restart"}
 
 // inflict runs a fault. Its victim is often the leader or the owner of an exhausted key. Floods begin just before.
 func (c *client) inflict(name string) {
@@ -447,6 +448,27 @@ func (c *client) stall() {
 	c.sleep(50*ms + c.uniform(pick(c.simulation, []int64{sec, 7 * sec})))
 	x.paused = false
 	c.sleep(tick)
+	c.close(f)
+}
+
+// overload lets one owner, or all of them, receive fewer packets than they are sent. They keep their leases, so no
+// failover ends that.
+func (c *client) overload() {
+	nodes := stateful(c.victim())
+	if len(nodes) == 0 || c.oneIn(3) {
+		nodes = stateful(c.alive())
+	}
+	f := c.open("overload of", lossy, nodes...)
+	f.failed = len(c.alive()) // any node may answer a recall too late
+	serviceTime, queue := pick(c.simulation, []int64{3 * ms, 10 * ms, 30 * ms}), pick(c.simulation, []int64{150 * ms, sec})
+	for _, n := range nodes {
+		n.serviceTime, n.longestQueue = serviceTime, queue
+	}
+	c.sleep(sec + c.uniform(6*sec))
+	for _, n := range nodes {
+		n.serviceTime = 0
+	}
+	c.sleep(queue)
 	c.close(f)
 }
 

@@ -344,9 +344,14 @@ func (c *client) attempt(op *operation, f func(context.Context, *simNode) Decisi
 	}
 	awaitsHandOff := c.handoffDelay > 0 && slices.ContainsFunc(op.keys, (*simKey).confirmed) // a fetch is not enough
 	op.hurried = timeout == shortDeadline || c.has("distance") || awaitsHandOff
+	began := c.now
 	if err := c.call(op.node, timeout, ending, func(ctx context.Context) { op.result = f(ctx, op.node) }); err != nil {
 		op.result = Decision{Err: err}
 	}
+	if op.node.pausedAt < began-tick { // a process needs up to a tick to catch up after a pause
+		op.latency = c.now - began
+	}
+	op.viewChanged = op.node.e.members.Routes().Since-op.node.skew > worldEpoch+began-handoffTime
 	byFallback := op.result.Source > SourceOwner && c.now > op.sent
 	op.done, op.unanswered = c.now, op.unanswered || op.result.Err != nil || byFallback
 }

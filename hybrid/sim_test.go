@@ -229,6 +229,7 @@ func (s *simulation) startCluster() {
 		s.skew = pick(s, []int64{5 * ms, 200 * ms})
 	}
 	s.cfg.Ring.Partitions, s.cfg.Ring.Seed = max(7, s.size), 1+s.rng.Uint64N(1000)
+	s.cfg.WAN = s.has("distance")
 	s.cfg.Grace, s.cfg.Saves = time.Duration(simGrace), s.has("state files")
 	if s.has("full memory") {
 		s.cfg.MaxKeys, s.cfg.Overflow = 10+s.rng.IntN(50), Overflow(s.rng.IntN(Overflows))

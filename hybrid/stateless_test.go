@@ -11,7 +11,17 @@ import (
 
 // mixed is a quiet world of some stateful nodes, followed by stateless ones. One more stateless node may join.
 func mixed(t testing.TB, stateful, stateless int, s Spec) *world {
+	return newWorld(t, scenarioSeed, stateful+stateless+1, s, 1).startMixed(stateful, stateless)
+}
+
+// mixedWAN is like mixed, for nodes that are configured as far apart.
+func mixedWAN(t testing.TB, stateful, stateless int, s Spec) *world {
 	w := newWorld(t, scenarioSeed, stateful+stateless+1, s, 1)
+	w.cfg.WAN = true
+	return w.startMixed(stateful, stateless)
+}
+
+func (w *world) startMixed(stateful, stateless int) *world {
 	for _, n := range w.nodes[stateful:] {
 		n.stateless = true
 	}
@@ -50,7 +60,7 @@ func TestStatelessMembersComeAndGoWithoutRevokingAllowances(t *testing.T) {
 
 // The only holder is far away, and has an open account when a second one joins.
 func TestANewcomerWaitsUntilOtherAllowancesHaveShrunk(t *testing.T) {
-	w := mixed(t, 1, 1, perMinute(120))
+	w := mixedWAN(t, 1, 1, perMinute(120))
 	far := w.nodes[1].user("k")
 	far.distance = 20 * ms
 	far.keepSyncing()
@@ -121,7 +131,7 @@ func TestADeadStatelessNodeDelaysOneRecallAndNoViewChange(t *testing.T) {
 }
 
 func TestAStatelessNodeWaitsForTheRecallOfADistantOne(t *testing.T) {
-	w := mixed(t, 3, 2, inMode(perMinute(100), Auto, FallbackDeny))
+	w := mixedWAN(t, 3, 2, inMode(perMinute(100), Auto, FallbackDeny))
 	w.nodes[4].distance = 40 * ms
 	for range 15 {
 		w.giveAllowances()

@@ -38,6 +38,7 @@ type Stats struct {
 
 	Forwarded, Resent, TimedOut uint64 // requests forwarded to an owner, their retries, and those without an answer
 	Unresponsive                uint64 // requests that were not forwarded, because their owner was unresponsive
+	Late                        uint64 // takes that were not forwarded, because their owner was late
 	Canceled                    uint64 // requests whose context ended before the owner answered
 	Unavailable                 uint64 // requests that ended with ErrUnavailable
 	InFlight                    int    // gauge
@@ -93,6 +94,7 @@ func (e *Engine) Stats() Stats {
 		Resent:         e.forwarder.Retries.Load(),
 		TimedOut:       c.TimedOut.Load(),
 		Unresponsive:   c.Unresponsive.Load(),
+		Late:           c.Late.Load(),
 		Canceled:       c.Canceled.Load(),
 		Unavailable:    c.Unavailable.Load(),
 		InFlight:       e.forwarder.Waiting(),

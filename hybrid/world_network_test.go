@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
 // The network of a world delays each packet by 0.2 to 1.2 ms. With world.loss it also loses, doubles and reorders.
@@ -74,7 +75,7 @@ func (n *simNode) Send(to string, msg []byte) error {
 	return nil
 }
 
-// Request retries and gives up as package cluster does.
+// Request retransmits within a budget and gives up, as package cluster does.
 func (n *simNode) Request(to string, msg []byte, done func([]byte, error)) error {
 	o := n.w.named(to)
 	if o == nil {
@@ -83,7 +84,12 @@ func (n *simNode) Request(to string, msg []byte, done func([]byte, error)) error
 	c := &simCall{from: n, to: o, caller: n.process, callee: o.process, began: n.w.now, msg: bytes.Clone(msg),
 		done: done}
 	n.w.observe(n, o, msg, nil)
-	c.send(5 * ms)
+	if n.budgets[c.callee] == nil {
+		n.budgets[c.callee] = new(roundtrip.Budget)
+	}
+	c.budget = n.budgets[c.callee]
+	c.send()
+	c.resendAfter(5*ms + 2*n.latency(o))
 	return nil
 }
 
@@ -97,16 +103,22 @@ func (w *world) observe(from, to *simNode, msg, reply []byte) {
 type simCall struct {
 	from, to                *simNode
 	caller, callee          uint64
-	began                   int64
+	began, sentAt           int64
+	budget                  *roundtrip.Budget
 	msg, reply              []byte
 	served, answered, ended bool
 	done                    func([]byte, error)
 }
 
-func (c *simCall) send(wait int64) {
+func (c *simCall) send() {
 	n := c.from
 	n.w.messages++
+	c.sentAt = n.w.now
 	n.deliver(c.to, c.callee, c.msg[0], c.msg, c.serve)
+}
+
+func (c *simCall) resendAfter(wait int64) {
+	n := c.from
 	n.after(wait, func() {
 		replaced := c.to.process != c.callee && n.view[c.to.id] == c.to.process
 		switch age := n.w.now - c.began; {
@@ -116,7 +128,10 @@ func (c *simCall) send(wait int64) {
 		case age >= 100*ms && (replaced || n.left[c.callee]):
 			c.end(nil, errNoMember)
 		default:
-			c.send(min(2*wait, 100*ms))
+			if c.budget.Spend(1, worldEpoch+n.w.now) { // a world delivers any message in one packet
+				c.send()
+			}
+			c.resendAfter(min(2*wait, 100*ms))
 		}
 	})
 }
@@ -147,6 +162,9 @@ func (c *simCall) answer() {
 func (c *simCall) end(reply []byte, err error) {
 	if !c.ended {
 		c.ended = true
+		if err == nil {
+			c.budget.Responded(1, c.from.w.now-c.sentAt-2*c.from.latency(c.to))
+		}
 		c.done(reply, err)
 	}
 }
@@ -185,7 +203,11 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 		copies = 2
 	}
 	for range copies {
-		d, packet := least+w.uniform(jitter), bytes.Clone(msg)
+		queued, fits := to.admit(kind)
+		if !fits {
+			continue
+		}
+		d, packet := least+queued+w.uniform(jitter), bytes.Clone(msg)
 		if w.loss > 0 && w.rng.Float64() < 0.02 {
 			d += w.uniform(400 * ms)
 		}
@@ -196,6 +218,20 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 			})
 		})
 	}
+}
+
+// admit returns how long a packet waits for an overloaded node, which needs serviceTime for each. A packet that would
+// wait for more than longestQueue does not fit. Those of leases bypass the queue, as they do in a real node.
+func (n *simNode) admit(kind byte) (wait int64, fits bool) {
+	if n.serviceTime == 0 || kind == kindLease {
+		return 0, true
+	}
+	doneAt := max(n.freeAt, n.w.now) + n.serviceTime
+	if doneAt > n.w.now+n.longestQueue {
+		return 0, false
+	}
+	n.freeAt = doneAt
+	return doneAt - n.w.now, true
 }
 
 // sever breaks the link between two nodes, both ways. Nobody is told.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/roundtrip"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -298,26 +299,30 @@ func (w *world) load(perSecond float64) {
 
 // simNode is one member: its engine, and what it believes of the others. It is the engine's Network too.
 type simNode struct {
-	w             *world
-	id            int
-	name, zone    string
-	e             *Engine
-	driver        *simDriver
-	limit         *Limit
-	stateless     bool
-	alive, paused bool
-	hostDown      bool // of a dead node: its host does not answer, so nothing proves the crash
-	process       uint64
-	view          map[int]uint64  // the processes that it sees
-	left          map[uint64]bool // the processes that it has seen leave
-	skew          int64           // its clock is so far ahead
-	untilAudit    int64           // steps
-	distance      int64           // delays all packets from and to this node
-	leaseDelay    int64           // of the lease packets to this node
-	forwardDelay  int64           // likewise for forwarded requests and their answers
-	acting        string          // the acting owner of the decision that begin is delivering
-	pollAt        int64           // by the engine's clock; 0: no poll is due
-	calls         []*call         // of clients that wait for this node
+	w                         *world
+	id                        int
+	name, zone                string
+	e                         *Engine
+	driver                    *simDriver
+	limit                     *Limit
+	stateless                 bool
+	alive, paused             bool
+	hostDown                  bool // of a dead node: its host does not answer, so nothing proves the crash
+	process                   uint64
+	view                      map[int]uint64               // the processes that it sees
+	left                      map[uint64]bool              // the processes that it has seen leave
+	skew                      int64                        // its clock is so far ahead
+	pausedAt                  int64                        // when a pause last held up one of its events
+	untilAudit                int64                        // steps
+	distance                  int64                        // delays all packets from and to this node
+	leaseDelay                int64                        // of the lease packets to this node
+	forwardDelay              int64                        // likewise for forwarded requests and their answers
+	serviceTime, longestQueue int64                        // of an overloaded node: see admit
+	freeAt                    int64                        // when its queue is empty
+	budgets                   map[uint64]*roundtrip.Budget // for retransmissions, by the receiving process
+	acting                    string                       // the acting owner of the decision that begin is delivering
+	pollAt                    int64                        // by the engine's clock; 0: no poll is due
+	calls                     []*call                      // of clients that wait for this node
 }
 
 // simDriver runs nothing by itself. The test calls tick and poll.
@@ -352,6 +357,7 @@ func (n *simNode) boot() {
 	n.skew = w.uniform(w.skew)
 	n.alive, n.paused, n.hostDown, n.process = true, false, false, 1+w.rng.Uint64N(1<<40-1)
 	n.view, n.left, n.pollAt = map[int]uint64{n.id: n.process}, map[uint64]bool{}, 0
+	n.budgets = map[uint64]*roundtrip.Budget{}
 	cfg.Node, cfg.Zone, cfg.Network = n.name, cmp.Or(n.zone, cfg.Zone), n
 	cfg.Stateless = n.stateless
 	n.driver = &simDriver{clock: func() int64 { return worldEpoch + w.now + n.skew }}
@@ -376,6 +382,7 @@ func (n *simNode) enter(process uint64, f func()) {
 	switch {
 	case !n.alive || n.process != process:
 	case n.paused:
+		n.pausedAt = n.w.now
 		n.after(20*ms+n.w.uniform(50*ms), f)
 	default:
 		f()

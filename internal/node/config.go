@@ -125,7 +125,7 @@ func (c Config) hybrid(net hybrid.Network, r ring.Config, maxMessage int) hybrid
 		Tick: c.SyncInterval, ForwardTimeout: c.ForwardTimeout,
 		HandoffTimeout: c.HandoffTimeout, Grace: engineGrace(c.Grace), Expect: c.Expect,
 		MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,
-		Stateless: c.Stateless, Saves: c.StateDir != "", Logger: c.Logger,
+		Stateless: c.Stateless, WAN: c.Profile == cluster.WAN, Saves: c.StateDir != "", Logger: c.Logger,
 	}
 }
 

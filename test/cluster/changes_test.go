@@ -39,6 +39,7 @@ func TestDenialEndsWhenTheRateIsWholeAgain(t *testing.T) {
 			owner := cc.leader()
 			left, key := cc.others(owner)[0], cc.keyOf(owner)
 			owner.crash()
+			time.Sleep(350 * time.Millisecond) // until it has lost contact, the backup acts as owner with the whole limit
 			if n := left.takes(key, 8); n != 5 {
 				t.Errorf("%d of 10 pass without an owner, want half", n)
 			}

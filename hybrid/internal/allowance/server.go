@@ -47,7 +47,7 @@ func (s *Server) ServeSync(now int64, in *wire.Reader) []byte {
 		return nil
 	}
 	var complete bool
-	if !full && !s.Budget.Tight() && s.Store.Leased(now) {
+	if !full && !s.Budget.Tight() && s.Store.Leased(now) && !s.Members.TooSlow(header.from) {
 		reply.update, complete, reply.renewed = s.LowBalance.Renew(now, header.view, header.from, header.cursor)
 		if !reply.renewed { // a new member may be waiting for the others
 			s.SendRecalls()

@@ -127,11 +127,7 @@ func (t *Table) Defer(r owner.Request, now int64) bool {
 		}
 		return true
 	}
-	// A refund cancels out locally if its take is still part of the backlog.
-	refund := owner.As[owner.RefundArgs](r.Args)
-	takeIsRecent := refund.TakenAt == 0 || refund.TakenAt >= pending.since
-	mayCancel := r.Op == owner.Refund && takeIsRecent && refund.FirstSent == 0
-	if mayCancel && pending.cancel(&r, true, now) {
+	if r.Op == owner.Refund && pending.cancelRefunded(&r, now) {
 		return true
 	}
 	r.Key = pending.key
@@ -159,6 +155,20 @@ func (t *Table) Cancel(r *owner.Request, unused bool, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	return p.backlogs[nameOf(r)].cancel(r, unused, now)
+}
+
+// CancelRefunded applies a refund to the key's backlog, if its take is still part of it, and reports whether it was.
+func (t *Table) CancelRefunded(refund *owner.Request, now int64) bool {
+	p := t.lock(refund.Partition)
+	defer p.mu.Unlock()
+	pending := p.backlogs[nameOf(refund)]
+	return pending != nil && pending.cancelRefunded(refund, now)
+}
+
+func (pending *backlog) cancelRefunded(refund *owner.Request, now int64) bool {
+	args := owner.As[owner.RefundArgs](refund.Args)
+	takeIsRecent := args.TakenAt == 0 || args.TakenAt >= pending.since
+	return takeIsRecent && args.FirstSent == 0 && pending.cancel(refund, true, now)
 }
 
 func (pending *backlog) cancel(r *owner.Request, unused bool, now int64) bool {

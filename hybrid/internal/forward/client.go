@@ -37,17 +37,20 @@ type Client struct {
 	Retries atomic.Uint64 // attempts after the first
 	cfg     Config
 
-	mu        sync.Mutex
-	waiting   []*Request
-	lanes     []*lane
-	byID      map[laneID]*lane
-	pollAt    int64 // 0: no Poll is due
-	resumedAt int64 // when the last pause of this node ended
-	closed    bool
+	mu           sync.Mutex
+	destinations map[*membership.Peer]*destination // of the lanes
+	waiting      []*Request
+	lanes        []*lane
+	byID         map[laneID]*lane
+	pollAt       int64 // 0: no Poll is due
+	resumedAt    int64 // when the last pause of this node ended
+	closed       bool
 }
 
 // New returns an idle client.
-func New(cfg Config) *Client { return &Client{cfg: cfg, byID: map[laneID]*lane{}} }
+func New(cfg Config) *Client {
+	return &Client{cfg: cfg, byID: map[laneID]*lane{}, destinations: map[*membership.Peer]*destination{}}
+}
 
 // Waiting returns the number of requests that have neither an answer nor timed out.
 func (c *Client) Waiting() int {
@@ -72,7 +75,9 @@ func (c *Client) Start(r *Request, now int64) bool {
 	}
 	var few [2]*batch
 	batches := few[:0]
-	if r.state == queued {
+	// The backlog starts many requests in a row. They leave with the next Poll, so that they share a message.
+	fromBacklog := r.Class == Background && r.Body.Op != owner.Report
+	if r.state == queued && !fromBacklog {
 		batches = c.pack(batches, r.lane, now)
 	}
 	c.pollBy(min(now+min(pollEvery, c.cfg.Timeout), r.Deadline))
@@ -148,7 +153,7 @@ func (c *Client) Poll(now int64) (next int64) {
 	var unsent, unanswered []*Request
 
 	c.mu.Lock()
-	if paused := c.pollAt != 0 && now-c.pollAt > c.cfg.Timeout/2; paused {
+	if c.paused(now) {
 		c.resume(now)
 	}
 	next = now + min(pollEvery, c.cfg.Timeout)
@@ -219,7 +224,7 @@ func (c *Client) pollLanes(now int64) (batches, dead []*batch) {
 		}
 		unused := len(l.batches) == 0 && len(l.queue) == 0 && now > l.sentAt+int64(time.Minute)
 		if unused {
-			delete(c.byID, l.laneID)
+			c.forget(l)
 		}
 		return unused
 	})

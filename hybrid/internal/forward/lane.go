@@ -31,6 +31,9 @@ const (
 
 func (c Class) opaque() bool { return c == Calls || c == SlowCalls }
 
+// prompt reports whether a healthy node answers the requests of this class at once.
+func (c Class) prompt() bool { return c != Confirmed && !c.opaque() }
+
 const (
 	// window is how many requests of a lane may be in flight. The windows of several nodes fit into a socket buffer.
 	window = 256
@@ -57,10 +60,11 @@ type laneID struct {
 // lane is the queue of one class of requests for one owner.
 type lane struct {
 	laneID
-	queue    []*Request
-	batches  []*batch // in flight
-	inFlight int      // the requests in them
-	overdue  int      // of these, the ones that have timed out
+	destination *destination
+	queue       []*Request
+	batches     []*batch // in flight
+	inFlight    int      // the requests in them
+	overdue     int      // of these, the ones that have timed out
 
 	sentAt                   int64 // when the last batch left
 	answeredAt, answeredSent int64 // when the last reply arrived, and when its batch had left
@@ -78,11 +82,23 @@ func (c *Client) laneFor(r *Request, to *membership.Peer) *lane {
 		voidable: r.Body.DroppedByMerge(), countsOnce: r.Patience == Persistent && !r.Class.opaque()}
 	l := c.byID[id]
 	if l == nil {
-		l = &lane{laneID: id}
+		if c.destinations[to] == nil {
+			c.destinations[to] = new(destination)
+		}
+		l = &lane{laneID: id, destination: c.destinations[to]}
+		l.destination.lanes++
 		c.byID[id] = l
 		c.lanes = append(c.lanes, l)
 	}
 	return l
+}
+
+// forget drops a lane from the indexes.
+func (c *Client) forget(l *lane) {
+	delete(c.byID, l.laneID)
+	if l.destination.lanes--; l.destination.lanes == 0 {
+		delete(c.destinations, l.to)
+	}
 }
 
 // pack appends the messages that may leave now.
@@ -98,6 +114,9 @@ func (c *Client) pack(batches []*batch, l *lane, now int64) []*batch {
 		l.batches = append(l.batches, b)
 		l.inFlight += len(b.requests)
 		l.sentAt = now
+		if l.class.prompt() {
+			l.destination.sent(now)
+		}
 		batches = append(batches, b)
 	}
 }
@@ -258,6 +277,7 @@ func (c *Client) finish(b *batch, reply []byte, failure owner.Status) {
 	}
 	l.batches = slices.Delete(l.batches, i, i+1)
 	l.inFlight -= len(b.requests)
+	l.destination.ended(b.requests[0].Sent)
 	if len(reply) > 0 {
 		l.answeredAt, l.answeredSent = now, b.requests[0].Sent
 	}

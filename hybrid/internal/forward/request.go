@@ -11,6 +11,10 @@
 // than 20 timeouts or beyond its deadline. Client.expiry is that rule. Only a [Persistent] request waits for an owner
 // that is known to be unresponsive. Under fallback wait, a pause of half a lease ends a request: see Client.resume.
 //
+// A request that can succeed without its owner must not stall its caller in an overload. So replies to other requests
+// extend the wait of such a [Short] request only briefly, and it is not sent at all to an owner that is late: see
+// [Client.Skip].
+//
 // # Locking
 //
 // Client.mu guards all lanes and the state of all requests. It is a leaf lock: messages are sent and handlers are
@@ -19,6 +23,7 @@ package forward
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -27,6 +32,9 @@ import (
 const (
 	// maxTimeouts bounds the total wait of a request that keeps seeing progress.
 	maxTimeouts = 20
+	// maxExtension is how long after its start a Short request still counts replies to others as progress. With the
+	// timeouts for the owner and the acting owner, of at most 70 ms each by default, a take returns within 0.3 s.
+	maxExtension = int64(150 * time.Millisecond)
 	// backupCopyTimeouts is for how many heartbeat timeouts after a handoff a new backup may still be receiving records.
 	backupCopyTimeouts = 10
 )
@@ -45,11 +53,16 @@ type Patience uint8
 const (
 	// Normal is Client.Timeout, or twice that if the answer waits for the backup.
 	Normal Patience = iota
+	// Short is like Normal, but replies to other requests extend the wait by at most maxExtension.
+	Short
 	// Long is Client.FailoverTimeout.
 	Long
 	// Persistent is like Long, but the request outlasts an unresponsive owner and goes on to the next one.
 	Persistent
 )
+
+// outlastsFailover reports whether the timeout is Client.FailoverTimeout.
+func (p Patience) outlastsFailover() bool { return p == Long || p == Persistent }
 
 // Request is one operation on its way to an owner, with all its attempts.
 type Request struct {
@@ -68,6 +81,7 @@ type Request struct {
 	index      int // in Client.waiting
 	lane       *lane
 	timeout    int64
+	startedAt  int64
 	progressAt int64
 	retries    int
 	retryAt    int64 // in state backoff
@@ -127,9 +141,9 @@ func (c *Client) FailoverTimeout() int64 {
 
 // startTimer sets the timeout of a new request, and bounds its deadline.
 func (c *Client) startTimer(r *Request, now int64) {
-	r.progressAt = now
+	r.startedAt, r.progressAt = now, now
 	r.timeout = c.Timeout(c.target(r))
-	if r.Patience != Normal {
+	if r.Patience.outlastsFailover() {
 		r.timeout = c.FailoverTimeout()
 	}
 	latest := now + maxTimeouts*r.timeout
@@ -139,8 +153,11 @@ func (c *Client) startTimer(r *Request, now int64) {
 	}
 }
 
-// resume ends a pause of this node, which shows as a late Poll. The pause says nothing about the owners, whose answers
-// may be waiting in the socket, so the timeouts of all requests start again.
+// paused reports whether this node is returning from a pause, which shows as a late Poll.
+func (c *Client) paused(now int64) bool { return c.pollAt != 0 && now-c.pollAt > c.cfg.Timeout/2 }
+
+// resume ends a pause of this node. The pause says nothing about the owners, whose answers may be waiting in the
+// socket, so the timeouts of all requests start again.
 //
 // Fallback wait needs an exception. Suppose that this node allows a take as its owner, and stalls before the backup has
 // the record. Its lease expires, and the backup takes over and admits the same tokens again. When this node resumes, it
@@ -165,8 +182,8 @@ func (c *Client) mayHaveLostLease(now int64) bool {
 
 // expiry notes the progress of a request, and returns when it times out if there is no more.
 //
-// A fixed timeout would mistake a busy owner for a failed one. In a flood, a request waits behind many others, and
-// sending it to the fallback would give up exact counting just when it matters. So the timeout starts again with each
+// A fixed timeout would mistake a busy owner for a failed one. In a burst, a request waits behind many others, and
+// sending it to the fallback would give up exact counting for no good reason. So the timeout starts again with each
 // reply to the requests ahead. A handoff also delays the answers of healthy nodes, and extends the wait as the package
 // comment describes. The deadline bounds all of this.
 func (c *Client) expiry(r *Request, now int64) int64 {
@@ -175,17 +192,29 @@ func (c *Client) expiry(r *Request, now int64) int64 {
 	// Replies count only for the first attempt. An owner that keeps answering owner.Retry would otherwise hold the
 	// request until its deadline.
 	if r.retries == 0 && r.isBehindLastReply() {
-		r.progressAt = max(r.progressAt, r.lane.answeredAt)
+		answeredAt := r.lane.answeredAt
+		if r.Patience == Short {
+			answeredAt = min(answeredAt, r.startedAt+maxExtension)
+		}
+		r.progressAt = max(r.progressAt, answeredAt)
 	}
 	needsBackup := r.Body.Policy.NeedsBackup
 	if m.Started() && (needsBackup || r.Patience == Persistent) {
 		r.progressAt = max(r.progressAt, m.MovingAt.Load())
 	}
-	timeout := r.timeout
-	if m.Busy(now) || needsBackup && c.backupsMayBeCopying(now) {
+	timeout := c.lengthenInHandoff(r.timeout, now)
+	if needsBackup && c.backupsMayBeCopying(now) {
 		timeout = max(timeout, m.HeartbeatTimeout())
 	}
 	return min(r.progressAt+timeout, r.Deadline)
+}
+
+// lengthenInHandoff returns a timeout, or a longer one while a graceful change of members may delay healthy nodes.
+func (c *Client) lengthenInHandoff(timeout, now int64) int64 {
+	if m := c.cfg.Members; m.Busy(now) {
+		return max(timeout, m.HeartbeatTimeout())
+	}
+	return timeout
 }
 
 // isBehindLastReply reports whether the lane's last reply was to a message that left no later than r.

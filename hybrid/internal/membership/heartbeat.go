@@ -157,7 +157,7 @@ func (m *Members) Tick(now int64, leaving bool) {
 		switch {
 		case m.watches(p, now) || hasTurn:
 		case !awaited:
-			p.idleUntil.Store(now + p.RoundTrip())
+			p.idleUntil.Store(now + m.Distance(p))
 			continue
 		case !overdue: // the response of a distant peer is still in flight
 			continue

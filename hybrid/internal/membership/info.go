@@ -16,7 +16,8 @@ type Info struct {
 	Leader         string        // empty if unknown
 	Epoch          uint64        // of the view; 0 if there is none
 	Lease          time.Duration // the remainder of this node's lease; 0 if it has none
-	Farthest       time.Duration // the longest round trip to a responsive member
+	Farthest       time.Duration // the longest measured round trip to a responsive member
+	WAN            bool          // see Config.WAN
 	HandoffTimeout time.Duration
 	Grace          time.Duration // negative means forever
 	Partitions     int           // of the ring; like Owned, it excludes the partitions that hold only values
@@ -56,7 +57,8 @@ func (m *Members) Info(now, longest int64) Info {
 	i := Info{Node: m.cfg.Node, Process: r.process, K: max(1, len(members)), Grace: r.grace, Leader: m.status.Leader,
 		Partitions: m.cfg.Ring.Partitions, Owned: owns[m.Self], Handoffs: m.progress.Handoffs,
 		HandoffTimeout: m.handoffTimeout(), Lease: time.Duration(max(0, min(m.status.Until-now, longest)))}
-	i.Farthest = time.Duration(m.Farthest.Load())
+	i.Farthest = time.Duration(m.LongestRoundTrip())
+	i.WAN = m.cfg.WAN
 	if m.status.View != nil {
 		i.Epoch = m.status.View.Epoch
 	}

@@ -72,7 +72,8 @@ type Config struct {
 	Partitions                  int // those of the ring, and the extra ones after them: see placement
 	Tick, HandoffTimeout, Grace time.Duration
 	Expect                      int
-	Stateless                   bool
+	Stateless, WAN              bool
+	RecallTimeout               int64 // see Members.TooSlow
 	Log                         *slog.Logger
 	Now                         func() int64
 	Spawn                       func(func())    // runs a function that may block
@@ -103,6 +104,9 @@ type Members struct {
 	ready     chan struct{}
 	createdAt int64
 	nextIdle  int // the index in Routes.others of the peer whose turn it is; only Tick uses it
+
+	longestRoundTrip, shortestRoundTrip atomic.Int64 // see FindFarthest
+	distanceLoggedAt                    int64        // only FindFarthest uses it
 
 	bulkAt  atomic.Int64 // when a heartbeat last said that its sender moves large partitions
 	crashAt atomic.Int64 // when a view last removed a member that had crashed, or 0

@@ -1,7 +1,17 @@
 package membership
 
-// RoundTrip returns the round-trip time to the peer, capped at roundtrip.Max. It is 0 for this node, for nil, and until
-// a few heartbeats have been echoed.
+import (
+	"cmp"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/roundtrip"
+)
+
+// distanceLogInterval is the least time between two warnings about a long round trip.
+const distanceLogInterval = int64(10 * time.Minute)
+
+// RoundTrip returns the measured round-trip time to the peer, capped at roundtrip.Max. It is 0 for this node, for nil,
+// and until a few heartbeats have been echoed. Timeouts use Members.Distance instead.
 func (p *Peer) RoundTrip() int64 {
 	if p == nil {
 		return 0
@@ -9,17 +19,68 @@ func (p *Peer) RoundTrip() int64 {
 	return p.trip.Load()
 }
 
-// FindFarthest updates Members.Farthest. Call it every tick. Unresponsive members do not count, because nobody waits
-// for them. A stateless node does not measure the other stateless ones, although its requests may wait for their
-// recalls, so it adopts what the owners have measured.
+// Distance returns the part of the round trip to p that timeouts allow for. p may be nil.
+//
+// A heartbeat that waits in the queue of an overloaded node takes as long as one to another continent. If timeouts
+// followed it, they would keep callers waiting just when the fallback should take over. So a long round trip counts
+// only with Config.WAN.
+func (m *Members) Distance(p *Peer) int64 { return min(p.RoundTrip(), roundtrip.Longest(m.cfg.WAN)) }
+
+// LongestRoundTrip returns the longest Peer.RoundTrip among the responsive members, as of the last tick.
+func (m *Members) LongestRoundTrip() int64 { return m.longestRoundTrip.Load() }
+
+// FindFarthest updates Members.Farthest to the longest Distance. Call it every tick. Members that are unresponsive or
+// too slow do not count, because nobody waits for them. A stateless node does not measure the other stateless ones,
+// although its requests may wait for their recalls, so it adopts what the owners have measured.
 func (m *Members) FindFarthest(now int64) {
-	var longest int64
+	var farthest, shortest int64
+	var slowest *Peer
 	for _, p := range m.Routes().watchable {
-		if m.mayBeWaitedFor(p, now) {
-			longest = max(longest, p.RoundTrip(), p.farthest.Load())
+		if !m.mayBeWaitedFor(p, now) {
+			continue
+		}
+		trip := p.RoundTrip()
+		if trip > slowest.RoundTrip() {
+			slowest = p
+		}
+		if trip > 0 && !p.stateless {
+			shortest = min(cmp.Or(shortest, trip), trip)
+		}
+		if !m.tooSlow(p) {
+			farthest = max(farthest, trip, p.farthest.Load())
 		}
 	}
-	m.Farthest.Store(longest)
+	m.Farthest.Store(min(farthest, roundtrip.Longest(m.cfg.WAN)))
+	m.longestRoundTrip.Store(slowest.RoundTrip())
+	m.shortestRoundTrip.Store(shortest)
+	m.warnOfDistance(slowest, now)
+}
+
+// warnOfDistance logs if the round trip to p is longer than timeouts allow for. p may be nil.
+func (m *Members) warnOfDistance(p *Peer, now int64) {
+	loggedRecently := m.distanceLoggedAt != 0 && now < m.distanceLoggedAt+distanceLogInterval
+	if p.RoundTrip() <= m.Distance(p) || loggedRecently {
+		return
+	}
+	m.distanceLoggedAt = now
+	m.cfg.Log.Warn("the round trip to a member is longer than timeouts allow for, so the fallback may decide; "+
+		"if the nodes are far apart, set cluster.profile (Config.Profile) to wan on all of them, "+
+		"and otherwise look for an overloaded node",
+		"member", p.Name, "round_trip", time.Duration(p.RoundTrip()).Round(time.Millisecond))
+}
+
+// TooSlow reports whether a process is a stateless node that would not answer a recall in time. It gets no escrow,
+// because every take that needed those tokens would wait for the recall in vain, at whichever node it arrives.
+func (m *Members) TooSlow(process uint64) bool {
+	p := m.Running(process)
+	return p != nil && m.tooSlow(p)
+}
+
+// tooSlow compares the round trip with the shortest one to a stateful member. If all of them are long, then this node
+// is the slow one, and taking escrow away would only send it more requests.
+func (m *Members) tooSlow(p *Peer) bool {
+	longestRecall := max(m.cfg.RecallTimeout, 3*roundtrip.Longest(m.cfg.WAN)) // see Farthest.Wait
+	return p.stateless && p.RoundTrip()-m.shortestRoundTrip.Load() > longestRecall
 }
 
 func (m *Members) mayBeWaitedFor(p *Peer, now int64) bool {
@@ -30,7 +91,7 @@ func (m *Members) mayBeWaitedFor(p *Peer, now int64) bool {
 // Members.Farthest. That happens just after a join, until the round trip is measured and the next tick has seen it.
 // p may be nil.
 func (m *Members) MayTakeLonger(p *Peer, wait, now int64) bool {
-	knownNear := p == m.Self || p.RoundTrip() > 0 && 2*p.RoundTrip() < wait
+	knownNear := p == m.Self || m.Distance(p) > 0 && 2*m.Distance(p) < wait
 	return p != nil && !knownNear && m.mayBeWaitedFor(p, now)
 }
 
@@ -40,7 +101,7 @@ func (m *Members) MayTakeLonger(p *Peer, wait, now int64) bool {
 // progress. So a request takes up to three round trips to the owner and two from there to the farthest member, plus two
 // more for a lost packet. This node's farthest member approximates the owner's.
 func (m *Members) ForwardTimeout(p *Peer, least int64) int64 {
-	toOwner := p.RoundTrip()
+	toOwner := m.Distance(p)
 	toFarthest := max(toOwner, m.Farthest.Load())
 	return max(least, 3*toOwner+4*toFarthest)
 }

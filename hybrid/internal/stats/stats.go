@@ -22,9 +22,9 @@ const Sources = 5
 
 // Node has the statistics of an engine that belong to no single limit. hybrid.Stats documents the counters.
 type Node struct {
-	Forwarded, TimedOut, Unresponsive, Canceled, Unavailable, Fallbacks atomic.Uint64 // requests
-	Unsent, Malformed, Stale                                            atomic.Uint64 // messages
-	Pauses, Panics                                                      atomic.Uint64
+	Forwarded, TimedOut, Unresponsive, Late, Canceled, Unavailable, Fallbacks atomic.Uint64 // requests
+	Unsent, Malformed, Stale                                                  atomic.Uint64 // messages
+	Pauses, Panics                                                            atomic.Uint64
 
 	ForwardLatency, Ticks Durations
 	LastTick              atomic.Int64 // its duration in ns

@@ -1,0 +1,60 @@
+package forward
+
+import (
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
+)
+
+// An overloaded node still answers heartbeats, so it counts as available, but each request waits in its queue and makes
+// that queue longer. Such a node is late: messages to it are a timeout old, and it has answered none that left after
+// them. A lost packet does not make a node late, because the answer to any later message proves that it keeps up.
+
+const (
+	// lateMessages is how many messages must be that old. A single slow answer says too little about the next one, and
+	// the fallback is less exact than an owner that is worth waiting for.
+	lateMessages = 2
+	// probeEvery is how often a late node still gets a request. After a network partition the old messages may be lost,
+	// and only the answer to a new one can show that the node is back.
+	probeEvery = int64(250 * time.Millisecond)
+)
+
+// destination tracks the messages to one node that it should answer at once, in all of its lanes.
+type destination struct {
+	lanes      int
+	unanswered []int64 // when each of them left, oldest first; excludes those that a later answer has overtaken
+	probedAt   int64   // when the last of them left, or Skip last let a request through
+}
+
+// sent records a message that leaves now.
+func (d *destination) sent(now int64) {
+	d.unanswered = append(d.unanswered, now)
+	d.probedAt = now
+}
+
+// ended records the outcome of a message that left at the time sent.
+func (d *destination) ended(sent int64) {
+	d.unanswered = slices.DeleteFunc(d.unanswered, func(at int64) bool { return at <= sent })
+}
+
+// Skip reports whether a request that has a fallback should not be sent to a node, because that node is late.
+// It returns false once in each probeEvery, and the caller should then send its request.
+func (c *Client) Skip(to *membership.Peer, now int64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d := c.destinations[to]
+	if d == nil || len(d.unanswered) < lateMessages {
+		return false
+	}
+	// After a pause of this node, the answers may be waiting in its socket.
+	waitingSince := max(d.unanswered[lateMessages-1], c.resumedAt)
+	if c.paused(now) || now < waitingSince+c.lengthenInHandoff(c.Timeout(to), now) {
+		return false
+	}
+	if now >= d.probedAt+probeEvery {
+		d.probedAt = now
+		return false
+	}
+	return true
+}
