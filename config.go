@@ -51,8 +51,9 @@ type Config struct {
 	ExtraSecrets [][]byte
 	// Insecure allows traffic without a secret beyond loopback. Anybody who reaches Bind can then join the cluster.
 	Insecure bool
-	// Profile sets the timeouts of the failure detector: "local", "lan" or "wan". The default is "local" if Bind is a
-	// loopback address, and "lan" otherwise.
+	// Profile sets the timeouts between nodes: "local", "lan" or "wan". The default is "local" if Bind is a loopback
+	// address, and "lan" otherwise. Set "wan" on all nodes if a round trip between them takes more than 10 ms. The other
+	// profiles treat such a delay as overload, so the fallback may decide in place of a distant owner.
 	Profile string
 	// PacketSize is the largest UDP payload, 1000 to 65000 bytes. Default 1400.
 	PacketSize int

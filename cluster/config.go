@@ -44,7 +44,8 @@ var (
 	ErrSecret = fmt.Errorf("%w: secrets differ between nodes", ErrConfig)
 )
 
-// Profiles set the timeouts of the failure detector.
+// Profiles set the timeouts of the failure detector and of retransmissions. Only WAN allows for round trips of more
+// than 10 ms, because a node cannot tell a distant member from an overloaded one.
 const (
 	Local = "local" // one machine: a crash is detected in 2 to 4 s
 	LAN   = "lan"   // one data center: 4 to 8 s
@@ -87,7 +88,7 @@ type Config struct {
 	// no effect.
 	SecretSeed bool
 
-	// Profile is Local, LAN or WAN. Default: Local when Bind is loopback, else LAN.
+	// Profile is Local, LAN or WAN. Use WAN on all nodes or on none. Default: Local when Bind is loopback, else LAN.
 	Profile string
 	// PacketSize is the largest UDP payload in bytes, all headers included: 1000 to 65000.
 	// Default 1400, which passes any ordinary network unfragmented.

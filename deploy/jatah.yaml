@@ -23,6 +23,7 @@ cluster:
   bind: 10.0.0.1:7946         # UDP and TCP between the nodes
   join: [10.0.0.1:7946, 10.0.0.2:7946, 10.0.0.3:7946]
   secret_file: /etc/jatah/secret # (umask 077; jatah secret new > /etc/jatah/secret); change it with: jatah secret rotate
+  # profile: wan              # on all nodes, if a round trip between them takes more than 10 ms
   sync_interval: 100ms
   forward_timeout: 50ms       # minimum timeout of a forwarded request; a distant or overloaded owner gets longer
   expect: 3                   # it takes two nodes to found a cluster, so a network partition never makes a second one

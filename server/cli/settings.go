@@ -26,6 +26,7 @@ var purposes = map[string]string{
 	"cluster.name": "the cluster's name; other clusters are ignored (default jatah)",
 	"cluster.bind": "the address for UDP and TCP between nodes (in a cluster, default " + config.DefaultBind +
 		")",
+	"cluster.profile":         "local, lan, or wan if round trips exceed 10 ms (default lan; on loopback, local)",
 	"cluster.sync_interval":   "the time between reports to owners; equal on all nodes (default 100ms)",
 	"cluster.forward_timeout": "the minimum timeout of a forwarded request; grows with the round trip (default 50ms)",
 	"cluster.packet_size":     "the largest UDP payload in bytes; lower it for overlay networks (default 1400)",

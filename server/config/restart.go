@@ -38,6 +38,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{"cluster.zone", a.Zone == b.Zone},
 		{secretPath, (len(a.Secrets()) == 0) == (len(b.Secrets()) == 0)}, // new secrets need no restart
 		{"cluster.insecure", a.Insecure == b.Insecure},
+		{"cluster.profile", a.Profile == b.Profile},
 		{"cluster.sync_interval", a.SyncInterval == b.SyncInterval},
 		{"cluster.forward_timeout", a.ForwardTimeout == b.ForwardTimeout},
 		{"cluster.expect", a.Expect == b.Expect},

@@ -96,6 +96,8 @@ type clusterSettings struct {
 	SecretFile string `yaml:"secret_file" flag:"secret-file" format:"secret_file"`
 	// Allows a cluster beyond loopback without a secret.
 	Insecure bool `yaml:"insecure" flag:"insecure"`
+	// Use wan on all nodes if a round trip between them exceeds 10 ms. The default is lan, or local on loopback.
+	Profile string `yaml:"profile" flag:"profile" enum:"local,lan,wan"`
 	// The time between reports to owners. It must be equal on all nodes. The default is 100ms.
 	Sync time.Duration `yaml:"sync_interval" flag:"sync-interval" min:"10ms" max:"1m" want:"a duration such as 100ms"`
 	// The minimum timeout for a request that is forwarded to its owner. It grows with the round trip. The default is 50ms.
@@ -164,6 +166,7 @@ func (s *settings) config() Config {
 			Stateless:      s.Cluster.Stateless,
 			Zone:           s.Cluster.Zone,
 			Insecure:       s.Cluster.Insecure,
+			Profile:        s.Cluster.Profile,
 			SyncInterval:   s.Cluster.Sync,
 			ForwardTimeout: s.Cluster.ForwardTimeout,
 			Expect:         s.Cluster.Expect,
