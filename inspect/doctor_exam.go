@@ -23,7 +23,7 @@ type checkup struct {
 	Protocol uint8
 	Members  []string          // the stateful members that it sees alive; sorted
 	Limits   map[string]string // by name, a digest of the definition
-	Settings map[string]string // settings that should be the same on all stateful nodes
+	Settings map[string]string // settings that should be the same on all nodes that report them
 	Links    []link            // see examineLinks; sorted
 
 	Stateless  bool
@@ -93,9 +93,7 @@ func (n *Node) examine(ctx context.Context) checkup {
 		return c
 	}
 	c.Stateless = n.parts.Stateless
-	if !c.Stateless {
-		c.Settings = n.sharedSettings()
-	}
+	c.Settings = n.sharedSettings()
 	c.Membership = n.membershipStatus()
 	c.Addr = n.parts.Cluster.Addr().String()
 	c.PacketSize = n.parts.Cluster.PacketSize()
@@ -162,7 +160,15 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 }
 
 // sharedSettings returns the settings that should be the same on all nodes, by their names in the configuration file.
+// Only the profile matters on a stateless node.
 func (n *Node) sharedSettings() map[string]string {
+	profile := "lan or local" // these two may be mixed, because they allow for the same round trips
+	if n.parts.Engine.Info().WAN {
+		profile = cluster.WAN
+	}
+	if n.parts.Stateless {
+		return map[string]string{"cluster.profile": profile}
+	}
 	yes := func(b bool) string {
 		if b {
 			return "set"
@@ -174,7 +180,7 @@ func (n *Node) sharedSettings() map[string]string {
 		g = cmp.Or(n.parts.Grace, time.Minute).String()
 	}
 	return map[string]string{
-		"cluster.grace": g, "cluster.expect": strconv.Itoa(n.parts.Expect),
+		"cluster.grace": g, "cluster.expect": strconv.Itoa(n.parts.Expect), "cluster.profile": profile,
 		"settle":    cmp.Or(n.parts.HandoffTimeout, 2*time.Second).String(),
 		"state_dir": yes(n.parts.State != nil),
 	}

@@ -53,6 +53,7 @@ func (w *review) findings() []Finding {
 	w.checkLoss()
 	w.checkLeases()
 	w.checkStateless()
+	w.checkProfile()
 	w.checkDistance()
 	w.checkViews()
 	for _, from := range w.names() {

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
 // membershipStatus is what a node knows of the membership view, the leader and its own lease.
@@ -20,13 +22,16 @@ type membershipStatus struct {
 
 	UnderReplicated int // see Info
 	Loss            Loss
+
+	FarthestMember string // the other end of Farthest
+	WAN            bool   // it runs under the profile wan
 }
 
 func (n *Node) membershipStatus() *membershipStatus {
-	s := n.parts.Engine.Health()
+	s, info := n.parts.Engine.Health(), n.parts.Engine.Info()
 	return &membershipStatus{Leader: s.Leader, Epoch: s.Epoch, Members: slices.Sorted(slices.Values(s.Members)),
 		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(n.began),
-		Farthest: n.parts.Engine.Info().Farthest, Tick: n.parts.SyncInterval,
+		Farthest: info.Farthest, FarthestMember: info.FarthestMember, WAN: info.WAN, Tick: n.parts.SyncInterval,
 		UnderReplicated: n.parts.Engine.UnderReplicated(), Loss: n.parts.Engine.Loss()}
 }
 
@@ -194,17 +199,44 @@ func (w *review) checkStateless() {
 // farApart is the round trip from which members count as being in different regions.
 const farApart = 20 * time.Millisecond
 
-// checkDistance looks at the longest round trip in the cluster.
-func (w *review) checkDistance() {
-	var name string
-	var worst membershipStatus
+// farthest returns the member that has measured the longest round trip, among those with or without the profile wan.
+func (w *review) farthest(wan bool) (name string, worst membershipStatus) {
 	for _, member := range w.names() {
-		if s := w.reports[member].Membership; s != nil && s.Farthest > worst.Farthest {
+		if s := w.reports[member].Membership; s != nil && s.WAN == wan && s.Farthest > worst.Farthest {
 			name, worst = member, *s
 		}
 	}
+	return name, worst
+}
+
+// checkProfile looks for a round trip that is too long for a member without the profile wan.
+func (w *review) checkProfile() {
+	const allowed = time.Duration(roundtrip.MaxLAN)
+	name, worst := w.farthest(false)
 	trip := worst.Farthest.Round(time.Millisecond)
-	seen := fmt.Sprintf("The round trip from %s to its farthest member takes %v.", name, trip)
+	if trip <= allowed {
+		return
+	}
+	ends := []string{name, worst.FarthestMember}
+	slices.Sort(ends)
+	problem := fmt.Sprintf("The round trip from %s to %s takes %v. Without the profile wan, timeouts allow for only %v, "+
+		"so the fallback may decide.", name, worst.FarthestMember, trip, allowed)
+	for _, m := range w.info.Members {
+		if m.Stateless && slices.Contains(ends, m.Name) {
+			problem += fmt.Sprintf(" The stateless node %s may get no escrow, so more of its requests wait for an owner.",
+				m.Name)
+		}
+	}
+	w.problem("distance", ends, problem,
+		"If the nodes are far apart, set cluster.profile (Config.Profile) to wan on all of them. "+
+			"An overloaded node looks the same, so otherwise check the CPU usage of both.")
+}
+
+// checkDistance looks at the longest round trip under the profile wan.
+func (w *review) checkDistance() {
+	name, worst := w.farthest(true)
+	trip := worst.Farthest.Round(time.Millisecond)
+	seen := fmt.Sprintf("The round trip from %s to %s takes %v.", name, worst.FarthestMember, trip)
 	// A lease lasts five ticks. Its renewal takes two round trips and a tick, and a packet may be lost.
 	longest := max(worst.Tick, 100*time.Millisecond) * 8 / 5
 	switch {

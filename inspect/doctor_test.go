@@ -49,14 +49,19 @@ func TestFindingsOfANode(t *testing.T) {
 		{"handoffs", func(_ *review, c *checkup) { c.HandoffsLost = 1 }, "handoffs", true, "1 partition"},
 		{"overrides", func(_ *review, c *checkup) { c.UnusedOverrides = 1 }, "overrides", true, "1 override"},
 		{"next zone", func(_ *review, c *checkup) { c.Membership.Farthest = 3 * time.Millisecond }, "", false, ""},
+		{"as far as lan allows", func(_ *review, c *checkup) { c.Membership.Farthest = 10 * time.Millisecond },
+			"", false, ""},
+		{"too far for lan", func(_ *review, c *checkup) {
+			c.Membership.Farthest, c.Membership.FarthestMember = 11*time.Millisecond, "n1"
+		}, "distance", false, "n2 to n1 ... 11ms ... cluster.profile ... wan ... overloaded"},
 		{"another region", func(_ *review, c *checkup) {
-			c.Membership.Farthest = 140 * time.Millisecond
+			c.Membership.Farthest, c.Membership.WAN = 140*time.Millisecond, true
 		}, "distance", true, "n2 ... 140ms"},
 		{"too far for leases", func(_ *review, c *checkup) {
-			c.Membership.Farthest = 300 * time.Millisecond
+			c.Membership.Farthest, c.Membership.WAN = 300*time.Millisecond, true
 		}, "distance", false, "n2 ... 300ms ... Leases"},
 		{"far, with longer leases", func(_ *review, c *checkup) {
-			c.Membership.Farthest, c.Membership.Tick = 300*time.Millisecond, 200*time.Millisecond
+			c.Membership.Farthest, c.Membership.Tick, c.Membership.WAN = 300*time.Millisecond, 200*time.Millisecond, true
 		}, "distance", true, "n2 ... 300ms"},
 		{"few forwards", func(_ *review, c *checkup) { c.Forwards, c.ForwardsTimedOut = 20, 15 }, "", false, ""},
 		{"memory", func(_ *review, c *checkup) { c.MemoryFull = true }, "memory", false, "no capacity"},

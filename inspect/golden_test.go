@@ -71,4 +71,10 @@ func TestGoldenOfACheckup(t *testing.T) {
 		t.Fatal(err)
 	}
 	golden.Read(t, "checkup-loss", now, want, readCheckup)
+
+	want.Membership.FarthestMember, want.Membership.WAN = "n2", true
+	if now, err = json.Marshal(want); err != nil {
+		t.Fatal(err)
+	}
+	golden.Read(t, "checkup-profile", now, want, readCheckup)
 }

@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,7 +14,9 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -34,7 +37,8 @@ var regionLimits = []jatah.Limit{
 }
 
 func startRegions(t *testing.T, interval time.Duration) regions {
-	return regions{testnode.StartCluster(t, regionCount, jatah.Config{SyncInterval: interval, Limits: regionLimits}), t}
+	cfg := jatah.Config{Profile: "wan", SyncInterval: interval, Limits: regionLimits}
+	return regions{testnode.StartCluster(t, regionCount, cfg), t}
 }
 
 // setDistance sets the time of a packet between two nodes, and lets the nodes measure it.
@@ -154,5 +158,77 @@ func TestTheWaitFollowsTheDistanceButNoStall(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+// wantWarnings checks how many warnings have the attribute, and that they state the facts.
+func wantWarnings(t *testing.T, log *testlog.Log, attr string, count int, stated string) {
+	t.Helper()
+	got := slices.DeleteFunc(log.Find(slog.LevelWarn, attr), func(r testlog.Record) bool {
+		return !facts.In(r.Message, stated)
+	})
+	if len(got) != count {
+		t.Errorf("got %d warnings with %s that state %q, want %d:\n%v", len(got), attr, stated, count, log)
+	}
+}
+
+// wantFinding checks that a check of the doctor has one finding, which states the facts. Without facts, it wants none.
+func wantFinding(t *testing.T, n *jatah.Node, check string, note bool, stated string) {
+	t.Helper()
+	d, err := n.Inspect().Doctor(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool { return f.Check != check })
+	if stated == "" {
+		expect.Equal(t, "number of findings of "+check, len(got), 0)
+	} else if len(got) != 1 || got[0].Note != note || !facts.In(got[0].Problem+" "+got[0].Advice, stated) {
+		t.Errorf("%s: got %+v, want one finding with Note = %t that states %q", check, got, note, stated)
+	}
+}
+
+func TestRegionsWithoutWANAreToldToSetIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log testlog.Log
+		r := regions{testnode.StartCluster(t, regionCount, jatah.Config{Logger: log.Logger()}), t}
+		r.setDistance(ms(4))
+		wantWarnings(t, &log, "round_trip", 0, "")
+		wantFinding(t, r.Node(1), "distance", false, "")
+
+		r.setDistance(ms(20))
+		wantWarnings(t, &log, "round_trip", regionCount, "cluster.profile ... wan")
+		wantFinding(t, r.Node(1), "distance", false, "cluster.profile ... wan ... overloaded")
+	})
+}
+
+func TestASlowStatelessNodeIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log testlog.Log
+		c := testnode.StartCluster(t, 2, jatah.Config{Logger: log.Logger()})
+		c.Start(3, jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}})
+		delayPacketsTo(t, c, 3, ms(60))
+		time.Sleep(3 * time.Second)
+		wantWarnings(t, &log, "member=n3", 2, "stateless ... no escrow")
+		wantFinding(t, c.Node(1), "distance", false, "stateless node n3 ... no escrow")
+	})
+}
+
+// delayPacketsTo delays all that a host receives, as the queue of an overloaded node does.
+func delayPacketsTo(t *testing.T, c *testnode.Cluster, host int, delay time.Duration) {
+	t.Helper()
+	for _, n := range c.Nodes() {
+		if to := testnode.Addr(host); n.Addr() != to {
+			if err := c.Net.SetLink(n.Addr(), to, simnet.Conditions{DelayMin: delay, DelayMax: delay}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+func TestTheDoctorFindsANodeWithAnotherProfile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startRegions(t, 0)
+		r.Start(4, jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}})
+		wantFinding(t, r.Node(1), "settings", false, "cluster.profile ... n3: wan ... n4: lan")
 	})
 }

@@ -17,6 +17,7 @@ type Info struct {
 	Epoch          uint64        // of the view; 0 if there is none
 	Lease          time.Duration // the remainder of this node's lease; 0 if it has none
 	Farthest       time.Duration // the longest measured round trip to a responsive member
+	FarthestMember string        // the name of that member
 	WAN            bool          // see Config.WAN
 	HandoffTimeout time.Duration
 	Grace          time.Duration // negative means forever
@@ -58,6 +59,9 @@ func (m *Members) Info(now, longest int64) Info {
 		Partitions: m.cfg.Ring.Partitions, Owned: owns[m.Self], Handoffs: m.progress.Handoffs,
 		HandoffTimeout: m.handoffTimeout(), Lease: time.Duration(max(0, min(m.status.Until-now, longest)))}
 	i.Farthest = time.Duration(m.LongestRoundTrip())
+	if p := m.slowest.Load(); p != nil {
+		i.FarthestMember = p.Name
+	}
 	i.WAN = m.cfg.WAN
 	if m.status.View != nil {
 		i.Epoch = m.status.View.Epoch

@@ -108,6 +108,8 @@ type Members struct {
 	longestRoundTrip, shortestRoundTrip atomic.Int64 // see FindFarthest
 	distanceLoggedAt                    int64        // only FindFarthest uses it
 
+	slowest atomic.Pointer[Peer] // the member with longestRoundTrip; nil: none is measured
+
 	bulkAt  atomic.Int64 // when a heartbeat last said that its sender moves large partitions
 	crashAt atomic.Int64 // when a view last removed a member that had crashed, or 0
 

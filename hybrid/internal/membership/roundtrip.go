@@ -53,6 +53,7 @@ func (m *Members) FindFarthest(now int64) {
 	m.Farthest.Store(min(farthest, roundtrip.Longest(m.cfg.WAN)))
 	m.longestRoundTrip.Store(slowest.RoundTrip())
 	m.shortestRoundTrip.Store(shortest)
+	m.slowest.Store(slowest)
 	m.warnOfDistance(slowest, now)
 }
 
@@ -63,7 +64,8 @@ func (m *Members) warnOfDistance(p *Peer, now int64) {
 		return
 	}
 	m.distanceLoggedAt = now
-	m.cfg.Log.Warn("the round trip to a member is longer than timeouts allow for, so the fallback may decide; "+
+	m.cfg.Log.Warn("the round trip to a member is longer than timeouts allow for, so the fallback may decide, "+
+		"and a slow stateless node may get no escrow; "+
 		"if the nodes are far apart, set cluster.profile (Config.Profile) to wan on all of them, "+
 		"and otherwise look for an overloaded node",
 		"member", p.Name, "round_trip", time.Duration(p.RoundTrip()).Round(time.Millisecond))
