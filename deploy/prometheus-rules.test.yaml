@@ -88,7 +88,7 @@ tests:
           - exp_labels: {limit: api, source: share, job: jatah, severity: warning}
             exp_annotations:
               summary: '0.6 decisions a second under limit api are made by fallback (share), because owners of keys are
-                unresponsive.'
+                unresponsive or late.'
               description: "A node is down, paused, or unreachable: look at JatahNodeMissing,
                 JatahMembersDisagree, jatah_members_unresponsive and jatah_forward_failures_total."
       - alertname: JatahFallbackInUse
@@ -243,10 +243,11 @@ tests:
               description: "foreign: another secret or cluster name, or somebody probes the port. malformed: another
                 version, or damage. newer: an upgrade is under way, and this node still has the old version. busy: the
                 node is overloaded. unsent: the socket or the network rejects them. See docs/reference/metrics.md."
-  # a loses a tenth of its questions, b one in a thousand and what its callers cancel.
+  # At a, neither reason alone reaches 5 %. b loses one request in a thousand, and what its callers cancel.
   - interval: 1m
     input_series:
-      - {series: 'jatah_forward_failures_total{job="jatah", instance="a", reason="timeout"}', values: '0+60x30'}
+      - {series: 'jatah_forward_failures_total{job="jatah", instance="a", reason="timeout"}', values: '0+20x30'}
+      - {series: 'jatah_forward_failures_total{job="jatah", instance="a", reason="late"}', values: '0+20x30'}
       - {series: 'jatah_forwards_total{job="jatah", instance="a"}', values: '0+600x30'}
       - {series: 'jatah_forward_failures_total{job="jatah", instance="b", reason="timeout"}', values: '0+1x30'}
       - {series: 'jatah_forward_failures_total{job="jatah", instance="b", reason="canceled"}', values: '0+600x30'}
@@ -260,7 +261,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
-              summary: 'More than 5 % of the requests that a forwards time out.'
+              summary: 'More than 5 % of the requests that a forwards time out or skip a late owner.'
               description: "Packets are lost, or an owner is overloaded or stalls. Run jatah doctor."
   # The disk is full from 5m to 8m.
   - interval: 1m

@@ -75,6 +75,7 @@ func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 	if r.mayShed() && e.forwarder.Skip(r.to, now) {
 		r.awaited = r.to // so that it is not asked as the acting owner either
 		r.countIn(&e.stats.Late)
+		r.countIn(&r.to.Skipped)
 		return nil
 	}
 	r.report(now)

@@ -186,13 +186,15 @@ type Health struct {
 	Members      []string // in that view
 	Leased       bool
 	Fallbacks    uint64 // takes and acquires that went to their fallback since the node became ready
+
+	Skipped map[string]uint64 // by member, the takes that were not forwarded to it because it was late; omits 0
 }
 
 // Health returns the node's current health.
 func (e *Engine) Health() Health {
 	info := e.Info()
 	h := Health{Counters: e.counters(), Leader: info.Leader, Epoch: info.Epoch, Leased: info.Lease > 0,
-		Fallbacks: e.stats.Fallbacks.Load()}
+		Fallbacks: e.stats.Fallbacks.Load(), Skipped: map[string]uint64{}}
 	for _, m := range info.Members {
 		if m.Stateless {
 			continue
@@ -202,6 +204,9 @@ func (e *Engine) Health() Health {
 		}
 		if m.Unresponsive {
 			h.Unresponsive = append(h.Unresponsive, m.Name)
+		}
+		if m.Skipped > 0 {
+			h.Skipped[m.Name] = m.Skipped
 		}
 	}
 	return h

@@ -43,6 +43,8 @@ type checkup struct {
 	UnusedOverrides      uint64    // that do not fit their limit
 	Findings             []Finding // see Node.AddChecks
 
+	LateOwners []string // that its takes have skipped within lateRetention
+
 	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
 }
 
@@ -94,6 +96,7 @@ func (n *Node) examine(ctx context.Context) checkup {
 	}
 	c.Stateless = n.parts.Stateless
 	c.Settings = n.sharedSettings()
+	c.LateOwners = n.watcher.recentlyLate(time.Now())
 	c.Membership = n.membershipStatus()
 	c.Addr = n.parts.Cluster.Addr().String()
 	c.PacketSize = n.parts.Cluster.PacketSize()

@@ -55,6 +55,7 @@ func (w *review) findings() []Finding {
 	w.checkStateless()
 	w.checkProfile()
 	w.checkDistance()
+	w.checkLateOwners()
 	w.checkViews()
 	for _, from := range w.names() {
 		for _, l := range w.reports[from].Links {

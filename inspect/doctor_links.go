@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 )
@@ -65,6 +66,24 @@ func (w *review) checkLink(from string, l *link) {
 			l.To, from, l.Unresponsive.Round(100*time.Millisecond)),
 			fmt.Sprintf("If it persists, %s is overloaded or was paused: check its CPU usage, "+
 				"its CPU limit and jatah_pauses_total.", l.To))
+	}
+}
+
+// checkLateOwners reports each late owner once, however many members have skipped it.
+func (w *review) checkLateOwners() {
+	skippedBy := map[string][]string{}
+	for _, name := range w.names() {
+		for _, owner := range w.reports[name].LateOwners {
+			skippedBy[owner] = append(skippedBy[owner], name)
+		}
+	}
+	for _, owner := range slices.Sorted(maps.Keys(skippedBy)) {
+		w.problem("forwards", []string{owner},
+			fmt.Sprintf("%s has answered late in the last minute, so the fallback has decided for its keys at %s.",
+				owner, list(skippedBy[owner])),
+			fmt.Sprintf("Give %s more CPU, or add stateful nodes. Set mode hybrid on slow quotas, so that fewer requests "+
+				"are forwarded. If the nodes are far apart, set cluster.profile (Config.Profile) to wan. "+
+				"If only one node finds owners late, check that node's CPU first.", owner))
 	}
 }
 

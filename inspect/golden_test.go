@@ -46,6 +46,8 @@ func TestGoldenOfStats(t *testing.T) {
 	golden.Both(t, "stats-answer", wire.Marshal(&want), want, read)
 	want.Loss = Loss{Partitions: 1, At: 2}
 	golden.Both(t, "stats-answer-loss", wire.Marshal(&want), want, read)
+	want.Stats.Forward.Late = 3
+	golden.Both(t, "stats-answer-late", wire.Marshal(&want), want, read)
 }
 
 func TestGoldenOfACheckup(t *testing.T) {
@@ -77,4 +79,10 @@ func TestGoldenOfACheckup(t *testing.T) {
 		t.Fatal(err)
 	}
 	golden.Read(t, "checkup-profile", now, want, readCheckup)
+
+	want.LateOwners = []string{"n2"}
+	if now, err = json.Marshal(want); err != nil {
+		t.Fatal(err)
+	}
+	golden.Read(t, "checkup-late", now, want, readCheckup)
 }

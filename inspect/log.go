@@ -8,22 +8,35 @@ import (
 )
 
 const (
-	// unresponsiveLogInterval is the minimum time between two warnings about the same member.
+	// unresponsiveLogInterval is the minimum time between two warnings of one kind about the same member.
 	unresponsiveLogInterval = time.Minute
 	// fallbackLogInterval is the minimum time between two warnings about the fallback.
 	fallbackLogInterval = 10 * time.Second
+	// latePolls is in how many consecutive polls takes must have skipped an owner before it is reported as late. A host
+	// that fails looks late too, until it counts as unresponsive, and that moment may span two polls.
+	latePolls = 3
+	// lateRetention is how long the doctor reports a late owner after takes have last skipped it.
+	lateRetention = time.Minute
 )
 
-// outageLog logs unresponsive owners and fallback decisions. It is rate limited, because a bad network can cause both
-// many times a second. It is not safe for concurrent use.
+// outageLog logs unresponsive and late owners, and fallback decisions. It is rate limited, because a bad network can
+// cause them many times a second. It is not safe for concurrent use.
 type outageLog struct {
 	logger *slog.Logger
 
 	warnedAt     map[string]time.Time // by member; kept for unresponsiveLogInterval
 	unresponsive map[string]bool      // members that were logged as unresponsive and have not recovered
+	late         map[string]lateOwner // the members that takes have ever skipped
 
 	fallbacks  uint64 // the engine's count at the last warning
 	fallbackAt time.Time
+}
+
+// lateOwner is what the polls have seen of a member that takes have skipped.
+type lateOwner struct {
+	skipped          uint64 // the engine's count at the last poll
+	polls            int    // consecutive polls at which that count had grown
+	lateAt, warnedAt time.Time
 }
 
 func newOutageLog(logger *slog.Logger) *outageLog {
@@ -46,6 +59,39 @@ func (l *outageLog) owners(unresponsive []string, now time.Time) {
 			l.logger.Info("owner is responsive again", "member", name)
 		}
 	}
+}
+
+// lateOwners logs the members that takes keep skipping. skipped is hybrid.Health.Skipped.
+func (l *outageLog) lateOwners(skipped map[string]uint64, now time.Time) {
+	before := l.late
+	l.late = make(map[string]lateOwner, len(skipped)) // without the members that have gone
+	for name, count := range skipped {
+		o := before[name]
+		if count > o.skipped {
+			o.polls++
+		} else {
+			o.polls = 0
+		}
+		o.skipped = count
+		if o.polls >= latePolls {
+			o.lateAt = now
+			if now.Sub(o.warnedAt) >= unresponsiveLogInterval {
+				o.warnedAt = now
+				l.logger.Warn("an owner answers late, so the fallback decides for its keys; "+
+					"give it more CPU, add stateful nodes, or set mode hybrid on slow quotas; "+
+					"if the nodes are far apart, set cluster.profile (Config.Profile) to wan; "+
+					"if no other node logs this, check this node's CPU first", "member", name)
+			}
+		}
+		l.late[name] = o
+	}
+}
+
+// recentlyLate returns the owners that were late within lateRetention, sorted.
+func (l *outageLog) recentlyLate(now time.Time) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(l.late)), func(name string) bool {
+		return now.Sub(l.late[name].lateAt) >= lateRetention
+	})
 }
 
 // drop forgets an unresponsive member without logging. The caller has logged what became of it.

@@ -17,6 +17,7 @@ type Node struct {
 	scans   chan struct{} // a semaphore for scans
 	exams   exams
 	events  eventLog
+	watcher *watcher
 	changes changeSender
 	redis   atomic.Pointer[func() RedisStats]
 
@@ -28,6 +29,7 @@ func init() { parts.Inspect = func(p *parts.Node) (any, parts.Watcher) { return 
 
 func newNode(parts *parts.Node) (*Node, parts.Watcher) {
 	n := &Node{parts: parts, began: time.Now(), scans: make(chan struct{}, maxScans)}
+	n.watcher = newWatcher(&n.events, parts.Logger)
 	parts.Topics.Handle(scanTopic, n.handleScan)
 	parts.Topics.Handle(topTopic, n.handleTop)
 	parts.Topics.Handle(doctorTopic, n.handleDoctor)
@@ -37,8 +39,7 @@ func newNode(parts *parts.Node) (*Node, parts.Watcher) {
 	parts.Topics.Handle(adoptTopic, n.adoptDenials)
 	parts.Topics.Handle(changesTopic, n.handleChanges)
 	n.Note(Event{Kind: EventStarted, Node: parts.Name, Text: parts.Name + " started"})
-	w := newWatcher(&n.events, parts.Logger)
-	return n, nodeWatcher{watcher: w, node: n}
+	return n, nodeWatcher{watcher: n.watcher, node: n}
 }
 
 // nodeWatcher implements parts.Watcher.

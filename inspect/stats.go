@@ -62,6 +62,7 @@ type ForwardStats struct {
 	Canceled               uint64 // requests whose context ended before the owner responded
 	InFlight               int    // gauge
 	Latency                Histogram
+	Late                   uint64 // takes that were not forwarded, because the owner was late with earlier requests
 }
 
 // ReloadStats counts the reloads of the node's files. Reading them at the start is not a reload.
@@ -81,7 +82,7 @@ func (n *Node) Stats() Stats {
 	s := Stats{
 		Forward: ForwardStats{
 			Sent: h.Forwarded, Resent: h.Resent, TimedOut: h.TimedOut, Unresponsive: h.Unresponsive, Canceled: h.Canceled,
-			InFlight: h.InFlight, Latency: h.ForwardLatency,
+			InFlight: h.InFlight, Latency: h.ForwardLatency, Late: h.Late,
 		},
 		Limits: h.Limits, Members: 1,
 

@@ -243,7 +243,7 @@ func (w *watcher) logLoss(l Loss, partitions int, now int64) {
 	w.loss = l
 }
 
-// logOutages logs unresponsive owners and the use of the fallback.
+// logOutages logs unresponsive and late owners, and the use of the fallback.
 func (w *watcher) logOutages(s *hybrid.Health, paused bool, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -251,7 +251,15 @@ func (w *watcher) logOutages(s *hybrid.Health, paused bool, now time.Time) {
 		gone := func(name string) bool { return w.alive[name] == 0 }
 		w.outages.owners(slices.DeleteFunc(slices.Clone(s.Unresponsive), gone), now)
 	}
+	w.outages.lateOwners(s.Skipped, now)
 	w.outages.fallback(s.Fallbacks, now)
+}
+
+// recentlyLate returns the owners that were late within lateRetention, sorted.
+func (w *watcher) recentlyLate(now time.Time) []string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.outages.recentlyLate(now)
 }
 
 // noteMembership records a new leader and a new membership view.

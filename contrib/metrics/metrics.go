@@ -97,8 +97,8 @@ func ofRequests(s *inspect.Stats) []Metric {
 			one(f.Resent)},
 		{Counter, "forwards_timed_out_total", "", "", "Forwarded requests that timed out.", one(f.TimedOut)},
 		{Counter, "forward_failures_total", "forward.failures", "{request}",
-			"Requests that got no response from the key's owner.", by("reason",
-				map[string]uint64{"timeout": f.TimedOut, "unresponsive": f.Unresponsive, "canceled": f.Canceled})},
+			"Requests that got no response from the key's owner.", by("reason", map[string]uint64{
+				"timeout": f.TimedOut, "unresponsive": f.Unresponsive, "late": f.Late, "canceled": f.Canceled})},
 		{UpDownCounter, "forwards_in_flight", "", "", "Forwarded requests awaiting a response.", one(f.InFlight)},
 		{Counter, "", "forward.answers", "{request}", "Forwarded requests that got a response.", one(f.Latency.Count)},
 		{Counter, "", "forward.duration", "s", "Total latency of forwarded requests: divide by jatah.forward.answers.",

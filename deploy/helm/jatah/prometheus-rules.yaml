@@ -40,7 +40,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value | printf "%.3g" }} decisions a second under limit {{ $labels.limit }} are made by fallback
-            ({{ $labels.source }}), because owners of keys are unresponsive.'
+            ({{ $labels.source }}), because owners of keys are unresponsive or late.'
           description: 'A node is down, paused, or unreachable: look at JatahNodeMissing, JatahMembersDisagree,
             jatah_members_unresponsive and jatah_forward_failures_total.'
       - alert: JatahNodeMissing
@@ -136,12 +136,12 @@ groups:
             is overloaded. unsent: the socket or the network rejects them. See docs/reference/metrics.md.'
       - alert: JatahForwardsTimeOut
         expr: |
-          sum by (job, instance) (rate(jatah_forward_failures_total{reason="timeout"}[5m]))
+          sum by (job, instance) (rate(jatah_forward_failures_total{reason=~"timeout|late"}[5m]))
             > 0.05 * sum by (job, instance) (rate(jatah_forwards_total[5m]))
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'More than 5 % of the requests that {{ $labels.instance }} forwards time out.'
+          summary: 'More than 5 % of the requests that {{ $labels.instance }} forwards time out or skip a late owner.'
           description: 'Packets are lost, or an owner is overloaded or stalls. Run jatah doctor.'
       - alert: JatahStateWritesFail
         expr: increase(jatah_state_writes_total{result="failed"}[5m]) > 0
