@@ -50,6 +50,7 @@ type Stats struct {
 	Panics                   uint64 // see Engine.Recovered
 	Memory                   Memory
 	Charged                  uint64        // tokens that this node has counted as owner after they were spent
+	Suspensions              uint64        // times that this node, as owner, has suspended allowances
 	Unsent, Malformed, Stale uint64        // messages
 	Tick                     time.Duration // gauge: the duration of the last tick
 	Ticks                    Histogram
@@ -104,6 +105,7 @@ func (e *Engine) Stats() Stats {
 		Evictions:      e.owner.Store.Evicted.Load() + e.split.Store.Evicted.Load(),
 		Panics:         c.Panics.Load(),
 		Memory:         e.Memory(),
+		Suspensions:    e.lowBalance.Suspensions.Load(),
 		Unsent:         c.Unsent.Load(),
 		Malformed:      c.Malformed.Load(),
 		Stale:          c.Stale.Load(),
@@ -187,14 +189,15 @@ type Health struct {
 	Leased       bool
 	Fallbacks    uint64 // takes and acquires that went to their fallback since the node became ready
 
-	Skipped map[string]uint64 // by member, the takes that were not forwarded to it because it was late; omits 0
+	Skipped   map[string]uint64 // by member, the takes that were not forwarded to it because it was late; omits 0
+	Suspended []string          // the limits whose allowances this node has suspended as owner; "" stands for all limits
 }
 
 // Health returns the node's current health.
 func (e *Engine) Health() Health {
 	info := e.Info()
 	h := Health{Counters: e.counters(), Leader: info.Leader, Epoch: info.Epoch, Leased: info.Lease > 0,
-		Fallbacks: e.stats.Fallbacks.Load(), Skipped: map[string]uint64{}}
+		Fallbacks: e.stats.Fallbacks.Load(), Skipped: map[string]uint64{}, Suspended: e.lowBalance.SuspendedLimits()}
 	for _, m := range info.Members {
 		if m.Stateless {
 			continue

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -90,7 +91,7 @@ func (n *Node) examine(ctx context.Context) checkup {
 			c.UnusedOverrides++
 		}
 	}
-	c.Findings = append(n.unknownNames(), n.runChecks()...)
+	c.Findings = slices.Concat(n.unknownNames(), n.suspensions(), n.runChecks())
 	if n.parts.Cluster == nil {
 		return c
 	}
@@ -116,6 +117,22 @@ func (n *Node) unknownNames() (all []Finding) {
 			Problem: fmt.Sprintf("A rule on %s used an unknown name at %s: %v.",
 				n.parts.Name, m.At.UTC().Format(time.RFC3339), m),
 			Advice: "Correct the name, or define it. This finding clears ten minutes after the last such request."})
+	}
+	return all
+}
+
+// suspensions reports the limits whose allowances this node has suspended. They are notes, because the limits hold.
+func (n *Node) suspensions() (all []Finding) {
+	for _, limit := range n.parts.Engine.Health().Suspended {
+		which := "all limits"
+		if limit != "" {
+			which = "the limit " + truncate(limit, maxEventWord)
+		}
+		all = append(all, Finding{Check: "allowances", Note: true,
+			Problem: fmt.Sprintf("%s has suspended the allowances of %s for a minute, because too many keys have less than "+
+				"half of their burst left. Requests wait for %[1]s meanwhile.", n.parts.Name, which),
+			Advice: "If this recurs, raise the burst, or add stateful nodes: each tracks about 7,000 such keys. " +
+				"In an attack, `jatah top` shows the heaviest keys."})
 	}
 	return all
 }

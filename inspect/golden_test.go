@@ -48,6 +48,8 @@ func TestGoldenOfStats(t *testing.T) {
 	golden.Both(t, "stats-answer-loss", wire.Marshal(&want), want, read)
 	want.Stats.Forward.Late = 3
 	golden.Both(t, "stats-answer-late", wire.Marshal(&want), want, read)
+	want.Stats.Suspensions = 4
+	golden.Both(t, "stats-answer-suspensions", wire.Marshal(&want), want, read)
 }
 
 func TestGoldenOfACheckup(t *testing.T) {

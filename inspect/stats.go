@@ -46,6 +46,7 @@ type Stats struct {
 	Rejoins, RejoinErrors uint64            // attempts to reach seeds and failed members, and those that failed
 	LookupErrors          uint64            // failed DNS lookups of names in Config.Join
 	UnknownNames          map[string]uint64 `msgpack:"-"` // the middleware's uses of an unknown "limit" or "plan"
+	Suspensions           uint64            // times that this node, as owner, suspended allowances
 }
 
 // MemoryStats describes the memory that a node uses for keys. See [hybrid.Memory] for the fields.
@@ -91,6 +92,7 @@ func (n *Node) Stats() Stats {
 
 		Debt: h.Charged, Pauses: h.Pauses, Panics: h.Panics, LeaseLapses: h.LeaseLapses, Unavailable: h.Unavailable,
 		HandoffsIn: h.HandoffsIn, HandoffsOut: h.HandoffsOut, HandoffsLost: h.HandoffsLost,
+		Suspensions: h.Suspensions,
 
 		Dropped: map[string]uint64{"malformed": h.Malformed, "stale": h.Stale, "unsent": h.Unsent},
 		Tick:    h.Tick, Ticks: h.Ticks,

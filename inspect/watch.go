@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -229,6 +230,19 @@ func (w *watcher) poll(s hybrid.Health, ready bool, now time.Time) {
 	}
 	w.noteUnresponsive(s.Unresponsive, paused, now)
 	w.logOutages(&s, paused, now)
+	w.logSuspensions(before.Suspended, s.Suspended)
+}
+
+// logSuspensions logs the limits that have lost their allowances since the previous poll. A suspension lasts a minute,
+// so the lines need no rate limit.
+func (w *watcher) logSuspensions(before, suspended []string) {
+	for _, limit := range suspended {
+		if !slices.Contains(before, limit) {
+			w.logger.Warn("allowances are suspended for a minute, because too many keys are near their limit; "+
+				"requests wait for this node meanwhile; if this recurs, raise the burst or add stateful nodes",
+				"limit", cmp.Or(limit, "(all)"))
+		}
+	}
 }
 
 // logLoss logs a loss once, although its partitions may move between nodes later. It waits until two polls agree,

@@ -109,6 +109,9 @@ func ofRequests(s *inspect.Stats) []Metric {
 			"Times that a rule used a limit or a plan that does not exist.", by("kind", s.UnknownNames)},
 		{Counter, "debt_tokens_total", "debt", "{token}",
 			"Tokens that this node, as owner, charged after they were spent.", one(s.Debt)},
+		{Counter, "allowance_suspensions_total", "allowance.suspensions", "{suspension}",
+			"Times that this node, as owner, suspended allowances because too many keys were near their limit.",
+			one(s.Suspensions)},
 	}
 }
 

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/jatah-io/jatah/inspect"
@@ -29,6 +30,20 @@ func TestAMemberThatHasLostItsLease(t *testing.T) {
 	} {
 		if v, ok := got[name]; !ok || v != want {
 			t.Errorf("%v is %v, want %v", name, v, want)
+		}
+	}
+}
+
+func TestSignsOfOverload(t *testing.T) {
+	all := Of(inspect.Stats{Forward: inspect.ForwardStats{Late: 3}, Suspensions: 4}, inspect.Info{})
+	for name, want := range map[string]Sample{
+		"forward_failures_total":      {Value: 3, Labels: []string{"late"}},
+		"allowance_suspensions_total": {Value: 4},
+	} {
+		i := slices.IndexFunc(all, func(m Metric) bool { return m.Prometheus == name })
+		isWanted := func(s Sample) bool { return s.Value == want.Value && slices.Equal(s.Labels, want.Labels) }
+		if i < 0 || !slices.ContainsFunc(all[i].Samples, isWanted) {
+			t.Errorf("%s lacks the sample %v", name, want)
 		}
 	}
 }

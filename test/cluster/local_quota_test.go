@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -11,7 +12,11 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -22,7 +27,13 @@ func TestExhaustedQuotasFallBackToForwarding(t *testing.T) {
 	nodes, keys := scale.Pick(2, 3), scale.Pick(17_000, 30_000)
 	limit := jatah.Limit{Name: "quota", Rate: jatah.PerDay(20), Mode: jatah.Hybrid}
 	inCluster(t, 1, limit, keys, func(cc *checkedCluster) {
-		cc.tune = func(c *jatah.Config) { c.Limits = []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}} }
+		var log testlog.Log
+		cc.tune = func(c *jatah.Config) {
+			c.Limits = []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}
+			if c.Node == cc.hosts[0].name {
+				c.Logger = log.Logger()
+			}
+		}
 		cc.start(nodes)
 		takeEach := func(shift int, cost int64, want bool) {
 			var calls sync.WaitGroup
@@ -60,10 +71,26 @@ func TestExhaustedQuotasFallBackToForwarding(t *testing.T) {
 		other.Go(func() { expectWaits("api", 7000, 0, 1) }) // until the suspension has ended, and begun again
 		takeEach(0, 20, true)
 		takeEach(1, 1, false)
+		time.Sleep(time.Second) // until the next poll logs the suspension
+		wantSuspensionReported(cc.t, cc.hosts[0].node(), &log)
 		other.Wait()
 		expectWaits("quota", 300, 40, 100)
 		takeEach(1, 1, false)
 	})
+}
+
+// wantSuspensionReported checks that the log, the statistics and the doctor show one suspension of the limit "quota".
+func wantSuspensionReported(t *testing.T, n *jatah.Node, log *testlog.Log) {
+	t.Helper()
+	wantWarnings(t, log, "limit=quota", 1, "suspended ... burst ... stateful nodes")
+	expect.Equal(t, "suspensions", n.Inspect().Stats().Suspensions, 1)
+	d, err := n.Inspect().Doctor(t.Context())
+	reported := slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool {
+		return f.Check == "allowances" && facts.In(f.Problem, n.Name()+" ... suspended ... limit quota")
+	})
+	if err != nil || !reported {
+		t.Errorf("the doctor finds %+v, %v; want the suspension at %s", d.Findings, err, n.Name())
+	}
 }
 
 func TestAFullStopKeepsUnreportedUsage(t *testing.T) {

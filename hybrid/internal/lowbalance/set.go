@@ -60,6 +60,8 @@ type Config struct {
 
 // Set holds the low-balance keys of one owner. It is safe for concurrent use.
 type Set struct {
+	Suspensions atomic.Uint64 // times that the set was full
+
 	cfg       Config
 	nodes     atomic.Int32 // members of both kinds
 	complete  atomic.Bool
@@ -193,6 +195,7 @@ func (s *Set) overflow(now int64) {
 		}
 	}
 	s.suspended[largest] = now + suspension
+	s.Suspensions.Add(1)
 	s.restart()
 }
 
@@ -201,6 +204,13 @@ func (s *Set) Suspended(limit string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.suspendedUntil(limit) != 0
+}
+
+// SuspendedLimits returns the limits that have lost their allowances, sorted. An empty name stands for all limits.
+func (s *Set) SuspendedLimits() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(maps.Keys(s.suspended))
 }
 
 // suspendedUntil returns when the suspension of a limit ends, or 0 if it has none.
