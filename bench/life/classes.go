@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // length is how long the traffic of each class is measured.
@@ -21,6 +24,7 @@ type class struct {
 	local    bool  // the waits and packets have bounds: see boundsOf
 	sparse   bool  // a node meets each owner so rarely that idle traffic makes up most packets
 	sticky   bool  // a user always uses the same node
+	oneKey   bool  // all users share a key
 	mostCost int64 // a request costs 1 to mostCost tokens; 0: always 1
 	grouped  bool  // a request also counts for the user's group, under groupLimit
 	// warmUp is how long the class runs before it is measured. A node's first request for each owner is forwarded.
@@ -67,6 +71,28 @@ func (t topology) classes() []class {
 		{name: "api-keys", limit: jatah.Limit{Rate: jatah.PerSecond(10), Burst: 20, Mode: t.mode}, warmUp: time.Second,
 			crowds: []crowd{{users: 50, gap: 500 * time.Millisecond, requests: 1}}},
 	}
+}
+
+// algorithmNodes is the size of the clusters that compare algorithms. Each node gets about 100 requests a second.
+const algorithmNodes = 6
+
+// algorithmClasses returns quiet keys and a busy key, all within their limit, for each algorithm that has allowances.
+// The engine says which those are, so a new algorithm is measured without a change here.
+func (t topology) algorithmClasses() (all []class) {
+	for _, algorithm := range bucket.Algorithms() {
+		probe := spec.Spec{Name: "probe", Algorithm: algorithm, Rate: jatah.PerMinute(100)}
+		if _, eligible := hybrid.Allowance(probe, algorithmNodes); !eligible {
+			continue
+		}
+		quiet := jatah.Limit{Algorithm: algorithm, Rate: jatah.PerMinute(100), Mode: t.mode}
+		busy := jatah.Limit{Algorithm: algorithm, Rate: jatah.PerSecond(1000), Mode: t.mode}
+		all = append(all,
+			class{name: algorithm + "-quiet", limit: quiet, warmUp: time.Second,
+				crowds: []crowd{{users: 273, gap: 15 * time.Second, requests: 10}}},
+			class{name: algorithm + "-busy", limit: busy, warmUp: 3 * time.Second, oneKey: true,
+				crowds: []crowd{{users: 1, gap: 10 * time.Millisecond, requests: 1}}})
+	}
+	return all
 }
 
 // peer is the name of a class in this topology, in the report.
@@ -142,6 +168,9 @@ func (c class) request(rng *rand.Rand, at time.Duration, user, nodes int) reques
 	q := request{at: at, node: rng.IntN(nodes)}
 	if c.sticky {
 		q.node = user % nodes
+	}
+	if c.oneKey {
+		user = 0
 	}
 	cost := 1 + rng.Int64N(max(1, c.mostCost))
 	q.parts = []charge{{Limit: c.name, Key: strconv.Itoa(user), Cost: cost}}

@@ -18,6 +18,9 @@ const doc = `Embedded nodes run in virtual time. A packet takes 0.5 ms. Each cla
 goes to any node.
 
 The rows "equal peers" and "3 stateful" compare the topologies, after 1 s of traffic. The summary has their settings.
+Those that name an algorithm have keys within their limit, at 600 requests a second in all. The quiet keys are browsers,
+and the busy key uses 60 % of 1000/s. Each algorithm that has allowances is measured, and at most 5 % may wait.
+
 The other rows compare kinds of traffic on equal peers with default settings, at about 300 requests a second for each.
 
 - browsers have 100/min. They load a page of 1 to 10 requests about every 15 s.
@@ -121,6 +124,9 @@ func missing(set report.Set, short bool) error {
 		for _, c := range top.classes() {
 			need(top.peer(c), topologySizes)
 		}
+		for _, c := range top.algorithmClasses() {
+			need(top.peer(c), []int{algorithmNodes})
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -133,6 +139,8 @@ func boundsOf(peer, size string) map[string]float64 {
 		c = classes()[i]
 	}
 	switch {
+	case comparesAlgorithms(peer):
+		most[waitUnit] = 5
 	case peer == fewStateful.name+": browsers" && size == caseOf(30):
 		// The allowance is down to one token, and two requests of a page still often reach the same node.
 		most[waitUnit], most[packetUnit] = 3, 1.5
@@ -149,6 +157,13 @@ func boundsOf(peer, size string) map[string]float64 {
 		most[waitUnit] = 5
 	}
 	return most
+}
+
+// comparesAlgorithms reports whether a peer is one of the algorithmClasses of a topology.
+func comparesAlgorithms(peer string) bool {
+	return slices.ContainsFunc(topologies, func(top topology) bool {
+		return slices.ContainsFunc(top.algorithmClasses(), func(c class) bool { return top.peer(c) == peer })
+	})
 }
 
 // exceeded reports each figure that is beyond its bound.
