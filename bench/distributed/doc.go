@@ -2,5 +2,6 @@
 // processes on the loopback interface.
 //
 // [Embedded] measures an ordinary limit under an ordinary load. [Speed] measures how long a decision on a hot key takes
-// and how many fit in a second. [Once] measures what a server spends on a key that is used once.
+// and how many fit in a second. [Once] measures what a server spends on a key that is used once. [Pressure] measures an
+// attack, and servers that stall.
 package distributed

@@ -16,39 +16,58 @@ import (
 	"github.com/jatah-io/jatah/bench/internal/servers"
 )
 
-// The load of all instances together. No user comes near the limit.
-const (
-	embeddedUsers     = 50_000
-	requestsPerSecond = 3000
-	limitPerMinute    = 100
-)
-
-// instance configures one process of the suite embedded. Without Redis and Join, it has no limiter.
+// instance configures one process of a fleet. Without Redis and Join, it has no limiter.
 type instance struct {
-	Index, Instances int
-	WarmUp, Length   time.Duration
-	Addr             string // for the calls of the suite
-	Redis            string
-	Bind, Join       string
-	Mode             jatah.Mode
-	Stateless        bool
+	Index      int
+	Addr       string // for the calls of the suite
+	Limits     []jatah.Limit
+	Redis      string
+	Bind, Join string
+	Members    int // of the cluster
+	Stateless  bool
 }
 
-// result is what one instance, or several, did under the load.
+// stream is the requests under one limit, of all instances together. Each request is from a random user.
+type stream struct {
+	Limit            string
+	Users, PerSecond int
+}
+
+// load is what a fleet sends. Its phases follow each other without a break, and each has a result of its own.
+type load struct {
+	Streams   []stream
+	Instances int // each sends an equal part
+	Begin     time.Time
+	Phases    []time.Duration
+}
+
+// result is what one instance, or several, did in a phase. A request belongs to the phase in which it was due.
 type result struct {
-	CPU                       time.Duration
-	Latencies                 []time.Duration // one for each request
-	Waited, Fallbacks, Denied int
+	counters
+	Latencies         []time.Duration // one for each request
+	Fallbacks, Denied int             // a request that failed counts as denied
+	LastDegraded      time.Time       // when the last of those requests returned
+}
+
+// counters are what a process has used.
+type counters struct {
+	CPU    time.Duration
+	Waited int // decisions that waited for another node
+	Sent   int // packets of the node, without gossip
+}
+
+func (c counters) since(before counters) counters {
+	return counters{c.CPU - before.CPU, c.Waited - before.Waited, c.Sent - before.Sent}
 }
 
 // limiter is the rate limiter of an instance.
 type limiter struct {
-	take   func(key string) (allowed, byFallback bool)
-	waited func() int // decisions that have waited for another node so far
+	take func(limit, key string) (allowed, byFallback bool)
+	node *jatah.Node // nil unless the limiter is Jatah
 }
 
 // RunInstance runs the instance that the JSON text describes, and returns only on an error. The instance answers
-// GET /ready once its limiter is ready, and GET /load after it has sent its part of the load.
+// GET /ready once its limiter is ready, and GET /load?json=LOAD after it has sent its part of the load.
 func RunInstance(text string) error {
 	var in instance
 	if err := json.Unmarshal([]byte(text), &in); err != nil {
@@ -58,74 +77,145 @@ func RunInstance(text string) error {
 	if err != nil {
 		return err
 	}
+	rng := rand.New(rand.NewPCG(1, uint64(in.Index)))
 	mux := http.NewServeMux()
 	mux.HandleFunc("/ready", func(http.ResponseWriter, *http.Request) {})
-	mux.HandleFunc("/load", func(w http.ResponseWriter, _ *http.Request) {
-		rng := rand.New(rand.NewPCG(1, uint64(in.Index)))
-		in.load(l, rng, in.WarmUp)
-		_ = json.NewEncoder(w).Encode(in.load(l, rng, in.Length))
+	mux.HandleFunc("/load", func(w http.ResponseWriter, r *http.Request) {
+		var ld load
+		if err := json.Unmarshal([]byte(r.FormValue("json")), &ld); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(ld.send(l, rng))
 	})
 	return http.ListenAndServe(in.Addr, mux)
 }
 
 func (in instance) open(ctx context.Context) (limiter, error) {
-	l := limiter{take: func(string) (bool, bool) { return true, false }, waited: func() int { return 0 }}
-	if in.Redis != "" {
-		rates := redis_rate.NewLimiter(redis.NewClient(&redis.Options{Addr: in.Redis}))
-		l.take = func(key string) (bool, bool) {
-			res, err := rates.Allow(ctx, key, redis_rate.PerMinute(limitPerMinute))
-			return err == nil && res.Allowed == 1, false
-		}
+	switch {
+	case in.Redis != "":
+		return in.openRedis(ctx), nil
+	case in.Join != "":
+		return in.openNode(ctx)
+	default:
+		return limiter{take: func(_, _ string) (bool, bool) { return true, false }}, nil
 	}
-	if in.Join == "" {
-		return l, nil
+}
+
+// openRedis makes each limit a GCRA of the same rate, because redis_rate has no other algorithm.
+func (in instance) openRedis(ctx context.Context) limiter {
+	rates := redis_rate.NewLimiter(redis.NewClient(&redis.Options{Addr: in.Redis}))
+	limits := make(map[string]redis_rate.Limit)
+	for _, l := range in.Limits {
+		limits[l.Name] = redis_rate.Limit{Rate: int(l.Rate.Count), Burst: int(l.Rate.Count), Period: l.Rate.Per}
 	}
+	return limiter{take: func(limit, key string) (bool, bool) {
+		res, err := rates.Allow(ctx, limit+":"+key, limits[limit])
+		return err == nil && res.Allowed == 1, false
+	}}
+}
+
+func (in instance) openNode(ctx context.Context) (limiter, error) {
 	node, err := jatah.Start(ctx, jatah.Config{
-		Limits: []jatah.Limit{{Name: "ordinary", Rate: jatah.PerMinute(limitPerMinute), Mode: in.Mode}},
+		Limits: in.Limits,
 		Node:   fmt.Sprint("e", in.Index), Bind: in.Bind, Join: []string{in.Join}, Stateless: in.Stateless,
 		Profile: "lan", // as between machines; the default on loopback gossips twice as often
 	})
 	if err != nil {
-		return l, err
+		return limiter{}, err
 	}
-	ordinary, _ := node.Lookup("ordinary")
-	l.take = func(key string) (bool, bool) {
-		d := ordinary.Take(ctx, key, 1)
+	limits := make(map[string]*jatah.Limiter)
+	for _, l := range in.Limits {
+		limits[l.Name], _ = node.Lookup(l.Name)
+	}
+	take := func(limit, key string) (bool, bool) {
+		d := limits[limit].Take(ctx, key, 1)
 		return d.OK, d.Source != jatah.SourceLocal && d.Source != jatah.SourceOwner
 	}
-	// Decision.Source cannot tell, because a node may be the owner itself.
-	l.waited = func() int { return int(node.Inspect().Stats().Limits[0].Waited) }
-	return l, awaitMembers(ctx, node, in.Instances, time.Now().Add(time.Minute))
+	return limiter{take, node}, awaitMembers(ctx, node, in.Members, time.Now().Add(time.Minute))
 }
 
-// load sends requests at random moments, however long their answers take.
-func (in instance) load(l limiter, rng *rand.Rand, length time.Duration) (r result) {
-	meanGap := float64(in.Instances) * float64(time.Second) / requestsPerSecond
-	waitedBefore := l.waited()
-	cpuBefore, _ := servers.OwnCPU() // getrusage fails only for invalid arguments
+func (l limiter) counters() (c counters) {
+	c.CPU, _ = servers.OwnCPU() // getrusage fails only for invalid arguments
+	if l.node == nil {
+		return c
+	}
+	stats := l.node.Inspect().Stats()
+	c.Sent = int(stats.PacketsOut)
+	for _, limit := range stats.Limits {
+		c.Waited += int(limit.Waited) // Decision.Source cannot tell, because a node may be the owner itself
+	}
+	return c
+}
+
+// send sends requests at random moments, however long their answers take, and returns a result for each phase.
+func (ld load) send(l limiter, rng *rand.Rand) []result {
+	meanGap := float64(ld.Instances) * float64(time.Second) / float64(ld.perSecond())
+	gap := func() time.Duration { return time.Duration(rng.ExpFloat64() * meanGap) }
+	results := make([]result, len(ld.Phases))
 	var mu sync.Mutex
 	var calls sync.WaitGroup
-	start := time.Now()
-	for due := time.Duration(0); due < length; due += time.Duration(rng.ExpFloat64() * meanGap) {
-		time.Sleep(due - time.Since(start))
-		key := keyName(rng.IntN(embeddedUsers))
-		calls.Go(func() {
-			sent := time.Now()
-			allowed, byFallback := l.take(key)
-			took := time.Since(sent)
-			mu.Lock()
-			defer mu.Unlock()
-			r.Latencies = append(r.Latencies, took)
-			if byFallback {
-				r.Fallbacks++
-			} else if !allowed {
-				r.Denied++
-			}
-		})
+	due, end := ld.Begin.Add(gap()), ld.Begin
+	for i, length := range ld.Phases {
+		r, before := &results[i], l.counters()
+		for end = end.Add(length); due.Before(end); due = due.Add(gap()) {
+			time.Sleep(time.Until(due))
+			limit, key := ld.draw(rng)
+			calls.Go(func() {
+				sent := time.Now()
+				allowed, byFallback := l.take(limit, key)
+				took := time.Since(sent)
+				mu.Lock()
+				defer mu.Unlock()
+				r.record(took, allowed, byFallback)
+			})
+		}
+		time.Sleep(time.Until(end))
+		r.counters = l.counters().since(before)
 	}
 	calls.Wait()
-	cpuAfter, _ := servers.OwnCPU()
-	r.CPU = cpuAfter - cpuBefore
-	r.Waited = l.waited() - waitedBefore
-	return r
+	return results
+}
+
+func (ld load) perSecond() (sum int) {
+	for _, s := range ld.Streams {
+		sum += s.PerSecond
+	}
+	return sum
+}
+
+// draw picks a stream in proportion to its rate, and one of its users.
+func (ld load) draw(rng *rand.Rand) (limit, key string) {
+	rest := ld.Streams
+	for n := rng.IntN(ld.perSecond()); n >= rest[0].PerSecond; rest = rest[1:] {
+		n -= rest[0].PerSecond
+	}
+	return rest[0].Limit, keyName(rng.IntN(rest[0].Users))
+}
+
+// record adds a request that has just returned.
+func (r *result) record(took time.Duration, allowed, byFallback bool) {
+	r.Latencies = append(r.Latencies, took)
+	if byFallback {
+		r.Fallbacks++
+	}
+	if !allowed {
+		r.Denied++
+	}
+	if byFallback || !allowed {
+		r.LastDegraded = time.Now()
+	}
+}
+
+// add adds the result of another instance.
+func (r *result) add(o result) {
+	r.CPU += o.CPU
+	r.Waited += o.Waited
+	r.Sent += o.Sent
+	r.Latencies = append(r.Latencies, o.Latencies...)
+	r.Fallbacks += o.Fallbacks
+	r.Denied += o.Denied
+	if o.LastDegraded.After(r.LastDegraded) {
+		r.LastDegraded = o.LastDegraded
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
@@ -51,6 +52,24 @@ func TestAnInterruptLeavesNothingRunning(t *testing.T) {
 	}
 	if left := children(t); len(left) != 0 {
 		t.Errorf("processes %v still run", left)
+	}
+}
+
+func TestAnInterruptEndsAStall(t *testing.T) {
+	needs(t)
+	server, err := servers.Redis(t.Context(), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond) // while the server is stopped
+	defer cancel()
+	d := deployment{servers: server.Procs}
+	_, err = d.follow(ctx, time.Now(), []phase{{length: time.Minute, stalled: true}})
+	if !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("error %v, want %v", err, context.DeadlineExceeded)
+	}
+	if err := server.Stop(); err != nil || server.Procs[0].Err() != nil {
+		t.Errorf("the server did not shut down by itself: %v", errors.Join(err, server.Procs[0].Err()))
 	}
 }
 

@@ -1,4 +1,4 @@
-// Command instance is one instance of a service with a rate limiter. The suite embedded starts many of them.
+// Command instance is one instance of a service with a rate limiter. The suites embedded and pressure start many.
 package main
 
 import (

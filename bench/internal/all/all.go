@@ -27,7 +27,8 @@ import (
 func Main(gubernator driver.Gubernator) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	suites := []report.Suite{
-		local.Suite(), life.Suite(), distributed.Embedded(), distributed.Speed(), distributed.Once(), redisport.Suite(),
+		local.Suite(), life.Suite(), distributed.Embedded(), distributed.Pressure(),
+		distributed.Speed(), distributed.Once(), redisport.Suite(),
 	}
 	err := run(ctx, os.Args[1:], suites, report.Options{Log: log.Printf, Gubernator: gubernator}, os.Stdout)
 	stop()
