@@ -185,12 +185,7 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 		mayHaveCounted = unanswered.In(b.At + e.replyTimeout())
 	}
 	if mayHaveCounted > 0 {
-		most := b.Rule.Limit()
-		if observed.At != 0 && observed.At < unanswered.Since {
-			// Tokens that the owner never counted must not be added back, so an older balance caps the result.
-			most = observed.Remaining(b.At)
-		}
-		b.Free = max(b.Free, min(b.Free+mayHaveCounted, most))
+		b.Free = max(b.Free, min(b.Free+mayHaveCounted, r.mostFree(observed, unanswered, b.At)))
 	}
 	b.Assumed = b.At == 0
 	if spent > 0 {
@@ -201,6 +196,23 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 		b.Free -= r.entry.Unreported()
 	}
 	return b
+}
+
+// mostFree returns how many tokens the key can have at a time, given the balance in the owner's last answer. Tokens that
+// the owner never counted must not be added back beyond that.
+//
+// An answer may be newer than the unanswered takes and still not include them: an overloaded owner keeps answering
+// while later takes wait in its queue. If those were added back, a flood would make its exhausted key look full. Only
+// the take itself may be in that balance, because its timeout can overtake its answer.
+func (r *request) mostFree(answered failover.Balance, unanswered owner.Unanswered, at int64) int64 {
+	if answered.At == 0 {
+		return answered.Rule.Limit()
+	}
+	most := answered.Remaining(at)
+	if wasSent := r.Op == owner.Take && r.began != 0; wasSent {
+		most += min(r.Tokens, unanswered.In(answered.At))
+	}
+	return min(most, answered.Rule.Limit())
 }
 
 // describeKnown resets the result to the numbers of a known balance.

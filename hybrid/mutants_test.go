@@ -236,6 +236,9 @@ var mutants = []mutant{
 		"r.Op != owner.Replay && ", "", scenario(".", "TestABacklogDrainsThroughALongQueue")},
 	{"a refund cancels a take in the backlog", "request.go",
 		"cancelUnreplayed(r, now)", "false", scenario(".", "TestARefundCancelsATakeInTheBacklog")},
+	{"a slow owner's answer caps the balance", "fallback.go",
+		"answered.At == 0", "answered.At == 0 || answered.At >= unanswered.Since",
+		scenario(".", "TestAFloodGainsNothingFromASlowOwner")},
 	{"retransmissions have a budget", "../cluster/request.go",
 		"!p.mayResend(r)", "false", scenario("../cluster", "TestRetransmissionsHaveABudget")},
 

@@ -106,6 +106,21 @@ func (u user) peekUntilAnswered() {
 	u.check(err == nil, "peek: %v", err)
 }
 
+// The owner keeps denying a flood, but slowly, so the node always has more takes that may have been counted.
+func TestAFloodGainsNothingFromASlowOwner(t *testing.T) {
+	w := quiet(t, 3, 0, inMode(slow(90), Strict, FallbackShare))
+	owner, backup, n := w.roles("k")
+	owner.charge("k", 90)
+	w.sleep(2 * tick)
+	n.user("k").peekUntilAnswered()
+	owner.forwardDelay, backup.forwardDelay = 80*ms, 80*ms
+	for range 1000 {
+		n.take("k", 1, func(Decision) {})
+		w.sleep(2 * ms)
+	}
+	expect.InRange(t, "passed", w.used["k"]-90, 0, 1) // one take may seem to have been counted against itself
+}
+
 // Every message waits for longer than an owner accepts for a take.
 func TestABacklogDrainsThroughALongQueue(t *testing.T) {
 	w, n := outage(t, slow(90), 0)
