@@ -62,12 +62,14 @@ type Config struct {
 	// all nodes.
 	SyncInterval time.Duration
 	// ForwardTimeout is how long a request waits for an owner before the fallback decides. Default 50 ms.
-	// With FallbackShare, it may then wait as long again for the key's backup.
+	// With FallbackShare, it may then wait as long again for the key's backup. With the default settings, a take of one
+	// limit returns within 0.3 s in all, or within 0.55 s during a planned handoff.
 	//
 	// The timeout doubles if the backup must confirm, as with FallbackWait and permits. It grows to seven times the
-	// longest round trip between members, and to 0.3 s during a planned handoff. It restarts while the owner works
-	// through earlier requests and after a stall of this process, up to 20 timeouts in all. Reservations and requests with
-	// an idempotency key have no fallback, and use a longer timeout that outlasts a failover: 1.5 s by default.
+	// longest round trip between members (see Profile), and to 0.3 s during a planned handoff. It restarts after a stall
+	// of this process, and while the owner works through earlier requests: for 150 ms with FallbackShare and
+	// FallbackAllow, and otherwise for up to 20 timeouts in all. Reservations and requests with an idempotency key have
+	// no fallback, and use a longer timeout that outlasts a failover: 1.5 s by default.
 	ForwardTimeout time.Duration
 	// HandoffTimeout bounds a new owner's wait for the previous owner's keys. The wait ends when no key has arrived for
 	// this long. Default 2 s.

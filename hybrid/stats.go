@@ -38,7 +38,7 @@ type Stats struct {
 
 	Forwarded, Resent, TimedOut uint64 // requests forwarded to an owner, their retries, and those without an answer
 	Unresponsive                uint64 // requests that were not forwarded, because their owner was unresponsive
-	Late                        uint64 // takes that were not forwarded, because their owner was late
+	Late                        uint64 // requests that were not forwarded, because their owner was late
 	Canceled                    uint64 // requests whose context ended before the owner answered
 	Unavailable                 uint64 // requests that ended with ErrUnavailable
 	InFlight                    int    // gauge
@@ -189,7 +189,7 @@ type Health struct {
 	Leased       bool
 	Fallbacks    uint64 // takes and acquires that went to their fallback since the node became ready
 
-	Skipped   map[string]uint64 // by member, the takes that were not forwarded to it because it was late; omits 0
+	Skipped   map[string]uint64 // by member, the requests not forwarded to it because it was late; omits 0
 	Suspended []string          // the limits whose allowances this node has suspended as owner; "" stands for all limits
 }
 

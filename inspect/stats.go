@@ -63,7 +63,7 @@ type ForwardStats struct {
 	Canceled               uint64 // requests whose context ended before the owner responded
 	InFlight               int    // gauge
 	Latency                Histogram
-	Late                   uint64 // takes that were not forwarded, because the owner was late with earlier requests
+	Late                   uint64 // requests that were not forwarded, because the owner was late with earlier requests
 }
 
 // ReloadStats counts the reloads of the node's files. Reading them at the start is not a reload.

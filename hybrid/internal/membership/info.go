@@ -41,7 +41,7 @@ type MemberInfo struct {
 	Partitions   int           // that it owns in this node's view
 	Unresponsive bool          // it has missed three heartbeats in a row
 	SinceContact time.Duration // since its last response; idle members get heartbeats only in turn
-	Skipped      uint64        // takes that were not forwarded to it, because it was late
+	Skipped      uint64        // requests that were not forwarded to it, because it was late
 }
 
 // Info describes the members and the lease. longest is the full duration of a lease.
