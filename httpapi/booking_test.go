@@ -18,8 +18,10 @@ func bookingCluster(t *testing.T) []*api {
 	slow := jatah.PerMinute(6)
 	c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{
 		perMinute("bucket", 6, 1), perMinute("total", 6, 1),
+		{Name: "line", Rate: slow, Algorithm: jatah.LeakyBucket, Queue: 10},
 		{Name: "fast", Rate: jatah.PerSecond(100), Plans: map[string]jatah.Plan{"slow": {Rate: slow, Burst: 1}}},
-		{Name: "child", Rate: jatah.PerDay(10), Parent: "total"},
+		{Name: "child", Rate: jatah.PerDay(10), Parent: "line"},
+		{Name: "tenant", Rate: jatah.PerDay(10), Parent: "total"},
 		{Name: "narrow", Rate: slow, Burst: 1, Parent: "fast"},
 		{Name: "queue", Rate: slow, Algorithm: jatah.LeakyBucket, Queue: 10},
 		{Name: "log", Rate: jatah.Per(1, 10*time.Second), Algorithm: jatah.SlidingLog},
@@ -62,11 +64,32 @@ func TestMaxWaitBooksAtEveryNode(t *testing.T) {
 		if got := apis[0].remaining("child", "u"); got != 6 {
 			t.Errorf("the child after 4 bookings and 6 denials: got %d tokens, want 6", got)
 		}
-		for _, cannotBook := range []string{`"limit":"log"`, `"limit":"narrow"`} {
+		for _, cannotBook := range []string{`"limit":"log"`, `"limit":"narrow"`, `"limit":"tenant"`} {
 			apis[0].wantBooking(cannotBook, 60000, "delay 0s")
 			for _, a := range apis {
 				a.wantBooking(cannotBook, 60000, "retry 10s")
 			}
+		}
+	})
+}
+
+func TestMaxWaitDoesNotPutAParentIntoDebt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		apis := apisOf(t, testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{
+			{Name: "site", Rate: jatah.PerMinute(1000)},
+			{Name: "customer", Rate: jatah.PerMinute(100), Parent: "site"},
+		}}), Config{})
+		for i := range 25 {
+			w := apis[i%3].take(fmt.Sprintf(`{"limit":"customer","key":"greedy%d","cost":100,"max_wait_ms":60000}`, i))
+			want := 200
+			if i >= 10 {
+				want = 429
+			}
+			testhttp.Want(t, fmt.Sprint("take ", i), w, want)
+		}
+		time.Sleep(time.Second)
+		for _, a := range apis {
+			testhttp.Want(t, "another customer", a.take(`{"limit":"customer","key":"ada"}`), 200)
 		}
 	})
 }

@@ -101,19 +101,26 @@ func (e *Engine) beginAll(ctx context.Context, takes []Take, failOpen bool) *All
 	return x
 }
 
-// book turns one part of a chain into a booking: its queue, or else its topmost limit. The others must have the tokens
+// book turns one part of a chain into a booking: its queue, or else its only limit. The others must have the tokens
 // now, because a request has only one departure, and would leave the earlier of two bookings late.
+//
+// A parent is booked only if it is a queue. Otherwise a few keys that accept a long delay would put it into debt, and
+// all other keys would be denied until that is repaid. Their callers retry instead.
 func (x *All) book(maxWait time.Duration) {
-	var top *part
+	var enforced []*part
 	for _, k := range x.links {
 		if p := &x.parts[k.part]; !p.def.spec.DryRun {
-			if top = p; p.def.spec.Queued() {
-				break
-			}
+			enforced = append(enforced, p)
 		}
 	}
-	if top != nil && top.role == limiting && top.mayBook() {
-		top.Args = owner.BookArgs{MaxWait: maxWait}
+	for _, p := range enforced {
+		alone := len(enforced) == 1 && p == &x.parts[x.links[0].part]
+		if alone || p.def.spec.Queued() {
+			if p.role == limiting && p.mayBook() {
+				p.Args = owner.BookArgs{MaxWait: maxWait}
+			}
+			return
+		}
 	}
 }
 
