@@ -144,7 +144,7 @@ func (k *key) renewGrant(g *grant, r *Request, d *Decision) {
 		return
 	}
 	if d.Status == OK && k.mayGrant(g, r) {
-		target := min(r.Grant.Want, k.grantLimit(g))
+		target := min(r.Grant.Want, k.grantLimit(g, r.Hash))
 		if target >= r.Tokens { // less would not serve one request of this cost
 			more := max(0, target-g.outstanding())
 			g.granted += more
@@ -168,13 +168,15 @@ func (k *key) mayGrant(g *grant, r *Request) bool {
 
 // grantLimit returns one node's share of the available tokens. It is at most one second of refill, because a node that
 // crashes takes its grant with it. A limit of 1000 a day therefore grants nothing.
-func (k *key) grantLimit(g *grant) int64 {
+func (k *key) grantLimit(g *grant, hash uint64) int64 {
 	free := k.available() - k.withheld + g.outstanding()
 	part := free / int64(len(k.grants)+1)                // one part stays with the owner
 	perSecond := int64(k.policy.Rule.PerSecond() + 1e-9) // a rounding error must not cost a token
 	most := min(MaxGrant, part, perSecond)
-	if k.withheld > 0 && most <= k.policy.Allowance(k.owner.cfg.LowBalance.Nodes()) {
-		return 0 // the allowance does as much, without extra reports
+	// An allowance would do as much, without extra reports. But a key stays in the low-balance set for a while after it
+	// has refilled, as at the start of each window, and has no allowance until it leaves.
+	if set := k.owner.cfg.LowBalance; k.withheld > 0 && most <= k.policy.Allowance(set.Nodes()) && !set.Has(hash) {
+		return 0
 	}
 	return most
 }
