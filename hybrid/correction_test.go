@@ -18,7 +18,7 @@ func TestDebtIsRepaidByRefill(t *testing.T) {
 		n, other := w.nodes[i%3], w.nodes[(i+1)%3]
 		expect.Equal(t, "charge", n.charge("k", 30), Decision{OK: true}, onlyFields("OK", "Remaining", "RetryAfter"))
 		early := other.paced("k", 418, 5*ms)
-		w.sleep(tick + 20*ms) // a denial under overload is cached for a tick
+		w.sleep(tick + 20*ms) // a flood is paused for at least a tick
 		expect.Equal(t, "passed before and after 2.1 s", []int{early, other.takes("k", 1)}, []int{0, 1})
 	}
 }

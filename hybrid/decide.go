@@ -6,7 +6,7 @@ import (
 )
 
 // decide applies any node's request to a key that this node owns. It evicts if a new key does not fit, and sends
-// recalls. It returns true if this node's own grant was returned, so that an immediate retry may succeed.
+// recalls and notices. It returns true if this node's own grant was returned, so that an immediate retry may succeed.
 func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (grantReturned bool) {
 	o := e.owner
 	if r.Policy.Split {
@@ -32,6 +32,9 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (grantRe
 	e.markActive()
 	if !e.alone() {
 		e.syncs.SendRecalls()
+	}
+	if d.Notify != 0 {
+		e.announceRegained(r, d.Notify)
 	}
 	for _, recall := range recalls {
 		if e.recallGrant(now, r, recall) {

@@ -132,8 +132,9 @@ type Engine struct {
 	waits    context.Context // ends with EndWaits
 	endWaits context.CancelFunc
 
-	lastTick int64 // only the tick uses it
-	followed int64 // membership.Routes.NamesSince at the last followMembers; only the poller uses it
+	lastTick    int64 // only the tick uses it
+	ownersSince int64 // membership.Routes.Since at the last followOwners; only the tick uses it
+	followed    int64 // membership.Routes.NamesSince at the last followMembers; only the poller uses it
 
 	acceptedUnknown atomic.Bool // another node holds an allowance for a limit that is not defined here
 

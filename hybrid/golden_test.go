@@ -3,6 +3,7 @@ package hybrid
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -26,6 +27,8 @@ func TestGoldenOfNotices(t *testing.T) {
 	home.w.onPacket = func(msg []byte) { last = bytes.Clone(msg) }
 	e.sendGrantRecall(peer, r, owner.Recall{Holder: 1, ID: 2, Granted: 3})
 	golden.Written(t, "recall", last)
+	e.announceRegained(r, math.MaxUint64)
+	golden.Written(t, "regained", last)
 	e.notifyIssuer(peer, 1, e.Now(), 2)
 	golden.Written(t, "permit", last)
 	e.releaseAtIssuer(peer, "api", "k", 1)

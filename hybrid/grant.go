@@ -7,6 +7,7 @@ import (
 
 // tickGrants reports the usage of grants to their owners, whose answers renew and replenish them.
 func (e *Engine) tickGrants(now int64) {
+	e.followOwners(now)
 	e.grants.Tick(now, func(entry *grant.Entry) {
 		var r request
 		if !r.initReport(e, entry) {

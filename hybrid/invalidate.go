@@ -8,8 +8,16 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// A node caches a denial briefly, and its waiting requests rely on it until they retry. A reset or a refund makes
-// that denial wrong, so these calls return only after the nodes have invalidated it.
+// A node repeats a denial for up to owner.MaxDenialTTL, and its waiting requests rely on it until they retry. Three
+// things make that denial wrong:
+//
+//   - A caller resets or refunds the key. The call returns only after the nodes have dropped it (invalidateDenials).
+//   - Tokens return that no caller waits for, as in the rollback of a take-all or a refund from the backlog. The owner
+//     tells the nodes that it has denied (announceRegained).
+//   - The key gets another owner, which may lack its record and does not know who was denied (followOwners).
+//
+// The last two only shorten the denial to a tick. A saturated parent has hundreds of rollbacks a second, and if each of
+// them dropped the denial, the whole flood would reach the owner.
 
 // Reset makes a key and its guarantee full again.
 // The owner first recalls all escrow. The error may be ErrUnreachable.
@@ -46,16 +54,53 @@ func (e *Engine) serveForget(r *owner.Request) {
 	}
 }
 
+// announceRegained tells some nodes that the key of a request has regained tokens. The owner names a node once for
+// each denial, so these notices cannot outnumber the denials by much.
+func (e *Engine) announceRegained(r *owner.Request, to owner.ProcessSet) {
+	msg := notice(kindRegained, r.Policy.Limit, r.Key)
+	for _, process := range e.members.Processes(to.Has) {
+		peer := e.members.Running(process)
+		if peer == nil || peer == e.members.Self {
+			continue
+		}
+		if err := e.cfg.Network.Request(peer.Name, msg, func([]byte, error) {}); err != nil {
+			e.stats.Unsent.Add(1)
+		}
+	}
+}
+
+// serveRegained handles the notice of announceRegained.
+func (e *Engine) serveRegained(limit, key string, now int64) {
+	if l, ok := e.Lookup(limit); ok {
+		if entry := l.grants.Find(key); entry != nil {
+			entry.Shorten(now)
+		}
+	}
+}
+
+// followOwners shortens all cached denials if the membership view has changed since its last call.
+func (e *Engine) followOwners(now int64) {
+	if since := e.members.Routes().Since; since != e.ownersSince {
+		e.ownersSince = since
+		for _, entry := range e.grants.Entries() {
+			entry.Shorten(now)
+		}
+	}
+}
+
 // invalidateDenials clears the cached denials of all nodes after a reset or a refund. The owner clears its own, so a
 // refund needs no message unless the owner has recently denied another node. In mode Split, a reset also refills the
 // share of every node.
 func invalidateDenials(ctx context.Context, r *request) {
-	if r.answer.Status != owner.OK || r.result.Err != nil {
+	if r.result.Err != nil {
 		return
 	}
 	e := r.limit.e
 	now := e.Now()
 	r.limit.invalidate(r.Key, now)
+	if r.answer.Status != owner.OK { // a refund has entered the backlog, and only the fallback knows of it so far
+		return
+	}
 	mayBeCached := r.answer.StaleDenials && !r.def.Split
 	concernsOthers := r.Op == owner.Reset || mayBeCached
 	if !concernsOthers || e.alone() {

@@ -142,7 +142,7 @@ func (e *Engine) forgetThrottle(r owner.Request) {
 	}
 	e.allowances.Forget(&r)
 	if entry := l.grants.Find(r.Key); entry != nil {
-		entry.Forget(owner.Reset)
+		entry.Invalidate(e.Now())
 		e.returnGrant(entry, owner.Recall{}, e.Now())
 	}
 }

@@ -3,6 +3,7 @@ package hybrid
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
@@ -18,21 +19,22 @@ import (
 // owner fails, it continues in acting.go and fallback.go.
 type request struct {
 	owner.Request
-	limit    *Limit
-	def      *definition
-	to       *membership.Peer // the owner; nil: none yet
-	awaited  *membership.Peer // the node that has timed out or is late; it differs from to if the key has moved
-	acting   *membership.Peer // the acting owner that has decided; nil: none
-	entry    *grant.Entry     // nil: the key is not hot
-	purpose  Purpose
-	route    route
-	resolved catalog.Resolution // of the key's overrides, when the request began
-	answer   owner.Decision
-	deadline int64 // when the caller of a take stops waiting; 0: never
-	began    int64 // when the request was first forwarded; 0: never
-	sent     int64 // when the answered attempt was sent
-	at       int64 // when the answer was decided
-	result   Decision
+	limit     *Limit
+	def       *definition
+	to        *membership.Peer // the owner; nil: none yet
+	awaited   *membership.Peer // the node that has timed out or is late; it differs from to if the key has moved
+	acting    *membership.Peer // the acting owner that has decided; nil: none
+	entry     *grant.Entry     // nil: the key is not hot
+	purpose   Purpose
+	route     route
+	plainTake bool               // a take from Limit.Begin, and not a part of a take-all or the attempt of a waiter
+	resolved  catalog.Resolution // of the key's overrides, when the request began
+	answer    owner.Decision
+	deadline  int64 // when the caller of a take stops waiting; 0: never
+	began     int64 // when the request was first forwarded; 0: never
+	sent      int64 // when the answered attempt was sent
+	at        int64 // when the answer was decided
+	result    Decision
 }
 
 // route records where a request got its result.
@@ -286,11 +288,26 @@ func (r *request) conclude(now int64) {
 	_, isBooking := r.Args.(owner.BookArgs) // its denial says nothing about a plain take
 	switch {
 	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil && !isBooking:
-		othersForward := !r.def.unshared && len(r.limit.e.members.Routes().Names) > 1
-		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.Tokens, d, othersForward, r.sent, now)
+		r.result.RetryAfter = r.cacheDenial(now)
 	case d.Status == owner.Denied:
 		r.result.RetryAfter = d.RetryAfter
 	}
+}
+
+// cacheDenial caches the owner's denial of a hot key, and returns the wait to report.
+func (r *request) cacheDenial(now int64) time.Duration {
+	m, d := r.limit.e.members, r.answer
+	if r.to == m.Self { // asking again is only a function call, so the owner does not track its own denials
+		d.StaleDenials = true
+	}
+	pause := grant.OneTick
+	switch {
+	case r.def.unshared || len(m.Routes().Names) == 1:
+		pause = grant.NoPause
+	case r.plainTake:
+		pause = grant.Growing
+	}
+	return r.entry.CacheDenial(&r.def.Policy, r.Tokens, &d, pause, r.sent, now)
 }
 
 // capWait applies Resolution.CapWait to the result. A block has its true wait already.

@@ -17,9 +17,10 @@ import (
 // The kinds of messages that the engine writes itself. Packages forward, allowance, replica and membership have their
 // own.
 const (
-	kindRecall  = 'C'
-	kindPermit  = 'P'
-	kindRelease = 'F'
+	kindRecall   = 'C'
+	kindRegained = 'D'
+	kindPermit   = 'P'
+	kindRelease  = 'F'
 )
 
 // ReceiveUrgent handles a message sent with Network.SendUrgent.
@@ -53,7 +54,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		answer = e.owner.Store.ServeFetch(now, in)
 	case membership.Kind:
 		e.members.Receive(now, in)
-	case kindRecall, kindPermit, kindRelease:
+	case kindRecall, kindRegained, kindPermit, kindRelease:
 		e.receiveNotice(now, kind, in)
 	default:
 		answer = []byte(wire.NotSupported)
@@ -87,6 +88,8 @@ func (e *Engine) receiveNotice(now int64, kind uint64, in *wire.Reader) {
 	case kindRecall:
 		limit, key := in.View(), in.View()
 		e.serveGrantRecall(now, limit, key, owner.Recall{Holder: in.Uint(), ID: in.Uint(), Granted: in.Int()})
+	case kindRegained:
+		e.serveRegained(in.View(), in.View(), now)
 	case kindPermit:
 		e.updatePermit(in.Uint(), now, in.Int())
 	case kindRelease:
@@ -204,7 +207,7 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 	if r.Grant.Want > 0 && e.members.TooSlow(r.From) {
 		r.Grant.Want = 0
 	}
-	theirs := r.Policy.Quota
+	theirs := r.Policy
 	e.useOwnPolicy(r, now)
 	for {
 		grantReturned := e.decide(now, r, d)
@@ -213,8 +216,11 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 			break
 		}
 	}
-	if d.Status == owner.Denied && r.Policy.Quota != theirs {
+	if d.Status == owner.Denied && r.Policy.Quota != theirs.Quota {
 		e.capWaitAtOwner(r, d, now)
+	}
+	if d.Status == owner.Denied && r.Policy.Text != theirs.Text {
+		d.StaleDenials = true // the sender may already have the raised limit that this node is about to get
 	}
 	if r.Op.Has(owner.ReturnsTokens) && d.Status == owner.OK { // a cached denial may be stale now
 		e.serveForget(r)

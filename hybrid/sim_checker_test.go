@@ -27,6 +27,8 @@ const (
 	handoffTime                      = 300 * ms
 	// spreadTime is how long a new definition or override takes to reach all nodes.
 	spreadTime = 2 * tick
+	// A node repeats a denial for longestDenial at most, and the pause of a flood starts over after pauseMemory.
+	longestDenial, pauseMemory = 5 * sec, 10 * sec
 )
 
 // lag is how late usage may reach an owner or a backup: "a tick (100 ms)", which a world stretches by up to 5%, and a
@@ -222,14 +224,18 @@ func (s *simulation) check() (first *violation) {
 		for _, rule := range k.upper {
 			s.checkUpperBound(k, rule, answers, report)
 		}
-		worst := newLedger(k.limit.lower, false, s.worstCase(k))
-		for _, a := range answers {
-			op, least := a.operation, s.leastTokens(k, a, worst)
-			if op.asks() && !op.result.OK && least >= float64(op.tokens) {
+		worstCase := s.worstCase(k)
+		worst := newLedger(k.limit.lower, false, worstCase)
+		for _, a := range denialsAmong(answers) {
+			if op, least := a.operation, s.leastTokens(k, a, worst); least >= float64(op.tokens) {
 				if owedBy[op]++; owedBy[op] == len(op.keys) {
 					report(op, op.keys[0], "false denial with %.2f tokens", least)
 				}
 			}
+		}
+		worst = newLedger(k.limit.lower, false, worstCase)
+		for _, a := range answers {
+			op, least := a.operation, s.leastTokens(k, a, worst)
 			want := int64(least-1e-6) - k.escrow // the ledger has the take itself
 			if got := op.result.Remaining; op.hasRemaining && got < want && s.isByOwner(k, op) {
 				report(op, k, "got %d, want at least %d remaining", got, want)
@@ -291,7 +297,8 @@ func (s *simulation) checkUpperBound(k *simKey, rule *bucket.Rule, answers []ans
 type answer struct {
 	*operation
 	asOf       int64
-	overloaded bool // the key had been denied within a tick before
+	deniedAsOf int64 // like asOf, for the outcome: a repeated denial has an old balance, but must usually still be right
+	overloaded bool  // the key had been denied within a tick before
 }
 
 // leaves returns what remains of a balance after the operation.
@@ -302,16 +309,30 @@ func (op *operation) leaves(tokens float64) int64 {
 	return int64(max(0, tokens))
 }
 
-// answers returns the answers about a key, by asOf. A node may repeat a denial "for about a tick", and for a quarter
-// of a tick and a round trip more while it asks the owner again, "but not beyond the end of a fixed window".
+// denialsAmong returns the denied requests, by the time from which each must be justified, which becomes its asOf.
+func denialsAmong(answers []answer) (denials []answer) {
+	for _, a := range answers {
+		if a.asks() && !a.result.OK {
+			a.asOf = a.deniedAsOf
+			denials = append(denials, a)
+		}
+	}
+	slices.SortStableFunc(denials, func(a, b answer) int { return cmp.Compare(a.asOf, b.asOf) })
+	return denials
+}
+
+// answers returns the answers about a key, by asOf. Any denial may be repeated "for about a tick", and for a quarter
+// of a tick and a round trip more while the node asks the owner again, but "never beyond the end of a fixed window".
+// See originOf for those that last longer.
 func (s *simulation) answers(k *simKey) (answers []answer) {
 	deniedAt := -sec
+	byOwner, floodUntil := map[*simNode][]ownersDenial{}, map[*simNode]int64{}
 	for _, op := range k.history {
 		d := op.result
 		if !op.asks() && op.kind != opPeek || d.Blocked || d.Err != nil || op.source(k) == SourceDeny {
 			continue
 		}
-		a := answer{op, op.sent, !d.OK && op.sent <= deniedAt+s.lag()+tick/4}
+		a := answer{operation: op, asOf: op.sent, overloaded: !d.OK && op.sent <= deniedAt+s.lag()+tick/4}
 		if f := s.during(planned, op.sent, op.done); f != nil && (f.row > oneFailure || op.source(k) == SourceShare) {
 			a.asOf -= f.lag()
 		} else if a.overloaded && op.source(k) == SourceLocal {
@@ -320,12 +341,72 @@ func (s *simulation) answers(k *simKey) (answers []answer) {
 				a.asOf = max(a.asOf, k.limit.windowStart(op.sent-s.roundTrip()))
 			}
 		}
+		a.deniedAsOf = a.asOf
+		switch denied := !d.OK && op.asks(); {
+		case denied && op.source(k) == SourceOwner:
+			inFlood := op.done < floodUntil[op.node]
+			if byOwner[op.node] = append(byOwner[op.node], ownersDenial{op, inFlood}); inFlood {
+				floodUntil[op.node] = op.done + pauseMemory
+			}
+		case denied && op.source(k) == SourceLocal:
+			floodUntil[op.node] = op.done + pauseMemory
+			balanceAt, rightAt := s.originOf(k, op, byOwner[op.node])
+			a.asOf, a.deniedAsOf = min(a.asOf, balanceAt), min(a.asOf, rightAt)
+		}
 		if answers = append(answers, a); !d.OK {
 			deniedAt = max(deniedAt, op.done)
 		}
 	}
 	slices.SortStableFunc(answers, func(a, b answer) int { return cmp.Compare(a.asOf, b.asOf) })
 	return answers
+}
+
+// ownersDenial is a denial that a node has received from an owner, and may repeat.
+type ownersDenial struct {
+	*operation
+	inFlood bool // the node has repeated another one, so its wait may include a long pause
+}
+
+// originOf returns since when a local denial may have its balance, and since when it may have been wrong.
+//
+// A node repeats a denial "until its wait has passed, for at most 5 s". That alone denies nothing within the limit. It
+// is wrong only in the pause of a flood, which a refund ends, or if a fault has made the node miss an invalidation.
+func (s *simulation) originOf(k *simKey, op *operation, earlier []ownersDenial) (balanceAt, rightAt int64) {
+	balanceAt, rightAt = op.sent, op.sent
+	renewal := tick/4 + s.roundTrip()
+	for _, first := range slices.Backward(earlier) {
+		age := op.sent - first.done - renewal
+		newWindow := k.limit.Algorithm == FixedWindow && first.done < k.limit.windowStart(op.sent-s.roundTrip())
+		if age > longestDenial || newWindow {
+			break
+		}
+		if age > int64(first.part(k).RetryAfter) && !k.varies() { // the end of an override caps the reported wait
+			continue
+		}
+		balanceAt = first.sent
+		plain := len(op.keys) == 1 && len(first.keys) == 1
+		paused := plain && first.inFlood && age <= k.longestPause() && !s.refundedBetween(k, first.done, op.sent)
+		if paused || s.during(oneFailure, first.sent, op.done) != nil {
+			rightAt = first.sent
+		}
+	}
+	return balanceAt, rightAt
+}
+
+// longestPause is "a quarter of the time in which a bucket refills", and for other rules "1/32 of their window".
+func (k *simKey) longestPause() int64 {
+	if k.limit.lower.Linear() {
+		return int64(k.limit.lower.Retention()) / 4
+	}
+	return int64(k.limit.lower.Retention()) / 32
+}
+
+// refundedBetween says that a refund or a reset has begun after one time, and has succeeded well before another.
+func (s *simulation) refundedBetween(k *simKey, from, until int64) bool {
+	return slices.ContainsFunc(k.history, func(op *operation) bool {
+		byOwner := op.result.OK && op.result.Source == SourceOwner
+		return op.kind == opRefund && op.tokens > 0 && byOwner && op.sent > from && op.done+s.lag()+tick/4 < until
+	})
 }
 
 // isByOwner says that an answer comes from the key's record, and not from an estimate or a share.

@@ -120,7 +120,7 @@ func (def *definition) takeAtOwner(ctx context.Context, d *Decision, key string,
 	// is forwarded, and Finish waits. If the owner is unresponsive, the limit's fallback decides.
 	var r request
 	r.resolved = resolved
-	r.purpose = purpose
+	r.purpose, r.plainTake = purpose, true
 	r.deadline = def.limit.e.deadlineOf(ctx)
 	r.Hash, r.Partition = hash, partition
 	if r.initPlaced(def, key, owner.Take, cost) {
@@ -199,7 +199,7 @@ func (def *definition) takeHot(d *Decision, key string, cost, now int64) bool {
 		def.describe(d, entry.Balance(left))
 		return true
 	}
-	wait, balance := entry.CachedDenial(cost, now)
+	wait, balance := entry.CachedDenial(cost, grant.Growing, now)
 	if wait == 0 {
 		return false
 	}

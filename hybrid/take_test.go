@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -150,13 +151,39 @@ func TestAChangeLiftsADenialWithinATick(t *testing.T) {
 	for _, change := range []func(home user){
 		user.reset,
 		func(home user) { home.refund(2) },
-		func(home user) { home.define(testSpec(1000, 5)) },
 	} {
 		home, a, _ := threeUsers(t, slow(5))
 		a.takes(a.key, 10)
 		change(home)
 		a.w.sleep(tick)
 		a.passes(2)
+	}
+}
+
+// A raised limit reaches the nodes one by one, and the owner's definition counts.
+func TestARaisedLimitLiftsADenial(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		deniedNode, earlier bool // whether the denied node gets the new definition, and whether before its denial
+		within              int64
+	}{
+		{"at both nodes", true, false, tick},
+		{"first at the denied node", true, true, tick},
+		{"only at the owner", false, false, int64(owner.MaxDenialTTL)},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			home, a, _ := threeUsers(t, slow(5))
+			if c.earlier {
+				a.define(testSpec(1000, 5))
+			}
+			a.takes(a.key, 10)
+			home.define(testSpec(1000, 5))
+			if c.deniedNode && !c.earlier {
+				a.define(testSpec(1000, 5))
+			}
+			a.w.sleep(c.within)
+			a.passes(2)
+		})
 	}
 }
 

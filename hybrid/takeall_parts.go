@@ -193,7 +193,7 @@ func (p *part) checkHere(now int64) {
 func (p *part) checkCachedDenial(now int64) {
 	p.describeKnown(p.known(owner.Unanswered{}, now), now)
 	if p.hasCurrentEntry() {
-		p.result.RetryAfter, _ = p.entry.CachedDenial(p.Tokens, now)
+		p.result.RetryAfter, _ = p.entry.CachedDenial(p.Tokens, grant.OneTick, now)
 	}
 	p.result.OK = p.result.RetryAfter == 0
 	p.decided = p.result.RetryAfter > 0

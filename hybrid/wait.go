@@ -30,7 +30,7 @@ var (
 // another node may be lost.
 const (
 	minRetryInterval = 200 * time.Microsecond
-	maxRetryInterval = owner.MaxDenialTTL
+	maxRetryInterval = owner.MaxWaiterSleep
 )
 
 // Wait blocks until the request is allowed, or fails with an error in the Decision. It uses real timers.

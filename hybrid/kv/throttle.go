@@ -83,7 +83,7 @@ func (v *Values) resetThrottle(key string) {
 }
 
 // ForgetThrottle drops what this node has cached of a key's throttle. Call it when a Call has reset that throttle.
-// The owner notifies all nodes too, but its message may be late or lost. A cached denial then lasts one more tick.
+// The owner notifies all nodes too, but its message may be late or lost.
 func (v *Values) ForgetThrottle(key string) { v.cfg.ForgetThrottle(v.throttleRequest(owner.Peek, key)) }
 
 // ForgetThrottles is ForgetThrottle for all keys of a space. Call it when a Call has cleared that space.

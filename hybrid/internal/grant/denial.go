@@ -11,55 +11,97 @@ import (
 // maxWait is the longest wait that can be added to a time without risk of overflow.
 const maxWait = time.Duration(math.MaxInt64 / 4)
 
-// denial is the owner's last denial. It is cached for about a tick, so that a flood is denied locally.
+// pauseMemory is the time without a denial after which the pause of a key starts over.
+const pauseMemory = int64(10 * time.Second)
+
+// A Pause says how long a node denies a flood without forwarding, even if the owner's wait is shorter. Without a pause,
+// all nodes would ask for each token that refills.
+type Pause uint8
+
+// The kinds of pauses.
+const (
+	NoPause Pause = iota // no other node forwards the key
+	OneTick              // for a take-all, because many innocent callers share a key such as a parent
+	Growing              // for a plain take: see Entry.adaptPause
+)
+
+// denial is the owner's last denial. The node repeats it until its wait has passed, so that a flood is denied locally.
 type denial struct {
 	cost       int64        // of the denied request
 	remaining  int64        // tokens at the owner
 	step       float64      // see Entry.step
 	at         int64        // when the answer arrived
-	stale      int64        // when it should be refreshed from the owner
+	stale      atomic.Int64 // when it should be refreshed from the owner; only Entry.Shorten changes it
 	ends       int64        // when its window ends, and the key may have tokens again
 	fitsAt     int64        // when cost tokens will be available
 	fullAt     int64        // when the key will be full
-	pacedUntil int64        // no request is forwarded before then
+	pacedUntil int64        // no request is forwarded before then, unless the denial is stale
 	renewing   atomic.Bool  // a request has been forwarded since stale
 	forwarded  atomic.Int64 // tokens of a flood that have been forwarded since at
 }
 
 // CacheDenial caches the denial of a request for n tokens that was forwarded at the time sent, and returns the wait to
-// report. With pace, a node that is denied repeatedly backs off before it forwards again.
-func (e *Entry) CacheDenial(policy *owner.Policy, n int64, d *owner.Decision, pace bool,
+// report.
+func (e *Entry) CacheDenial(policy *owner.Policy, n int64, d *owner.Decision, pause Pause,
 	sent, now int64) time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	outdated := e.policy.Load() != policy || sent < e.invalidatedAt
+	outdated := e.policy.Load() != policy || sent < e.invalidatedAt || e.dropped
 	if outdated || max(d.RetryAfter, d.ResetAfter) > maxWait {
 		return d.RetryAfter
 	}
 	_, left := window(policy, d, sent)
 	r := &denial{ends: sent + left, cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
-		at: now, stale: now + e.cfg.Tick, fitsAt: now + int64(d.RetryAfter), fullAt: now + int64(d.ResetAfter)}
-	deniedAgain := now < e.deniedAt+2*e.cfg.Tick+e.cfg.Farthest.Load()
-	if pace && deniedAgain {
-		r.pacedUntil = min(r.ends, now+int64(min(float64(e.cfg.Tick), longestPause(policy))))
+		at: now, fitsAt: now + int64(d.RetryAfter), fullAt: now + int64(d.ResetAfter)}
+	ttl := max(e.cfg.Tick, int64(owner.MaxDenialTTL))
+	if d.StaleDenials || sent < e.shortenedAt {
+		ttl = e.cfg.Tick
 	}
-	e.deniedAt = now
+	var pauseFor int64
+	if deniedAgain := now < e.deniedAt+2*e.cfg.Tick+e.cfg.Farthest.Load(); deniedAgain && pause != NoPause {
+		pauseFor = e.cfg.Tick
+	}
+	if pause == Growing {
+		e.adaptPause(now)
+		pauseFor = max(pauseFor, min(e.pause, int64(d.ResetAfter))) // a full key would discard its refill
+	}
+	if pauseFor > 0 {
+		r.pacedUntil = min(r.ends, now+min(pauseFor, ttl, int64(policy.LongestPause)))
+	}
+	until := max(r.fitsAt, r.pacedUntil)
+	r.stale.Store(min(max(until, now+e.cfg.Tick), now+ttl))
+	e.deniedAt, e.deniedFor = now, r.stale.Load()-now
 	e.denial.Store(r)
-	return time.Duration(max(r.fitsAt, r.pacedUntil) - now)
+	return time.Duration(until - now)
 }
 
-// longestPause returns how long a node may deny a flood without forwarding, in ns. A bucket keeps the tokens that
-// refill in the meantime. A sliding window loses those that are freed just before its end, so other rules get less.
-func longestPause(policy *owner.Policy) float64 {
-	refill := float64(policy.Rule.Limit()) / policy.Rule.PerSecond() * float64(time.Second)
-	if policy.Rule.Linear() {
-		return refill / 4
+// adaptPause sets the pause for a new denial. e.mu must be held.
+//
+// Callers that ignore their wait get twice as long a one. That alone would also punish a tenant at 110% of its limit,
+// because some of its many callers arrive during each wait. So the pause grows only if this node has repeated the last
+// denial more often than it has allowed a take since, and otherwise it shrinks.
+func (e *Entry) adaptPause(now int64) {
+	e.flushStats()
+	switch {
+	case now >= e.deniedAt+pauseMemory:
+		e.pause = 0
+	case e.ignored > 0:
+		e.pause = min(2*max(e.pause, e.deniedFor), int64(owner.MaxDenialTTL))
+	case e.pause > 2*e.cfg.Tick:
+		e.pause /= 2
+	default:
+		e.pause = 0
 	}
-	return refill / 32
+	e.ignored = 0
 }
 
 // Forget drops the cached denial after op has changed the key, unless op is a take that denial.forwarded includes.
 func (e *Entry) Forget(op owner.Op) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if op == owner.Take {
+		e.ignored--
+	}
 	r := e.denial.Load()
 	if r == nil {
 		return
@@ -78,14 +120,25 @@ func (e *Entry) Invalidate(now int64) {
 	e.denial.Store(nil)
 }
 
+// Shorten makes the cached denial, and those still in flight, stale a tick after their arrival.
+func (e *Entry) Shorten(now int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.shortenedAt = now
+	if r := e.denial.Load(); r != nil {
+		r.stale.Store(r.at + e.cfg.Tick)
+	}
+}
+
 // CachedDenial returns how long a request for n tokens must wait according to the cached denial. A wait of 0 means that
 // the request must be forwarded.
-func (e *Entry) CachedDenial(n, now int64) (time.Duration, Balance) {
+func (e *Entry) CachedDenial(n int64, pause Pause, now int64) (time.Duration, Balance) {
 	r := e.denial.Load()
 	if r == nil || n <= r.remaining || now >= r.ends {
 		return 0, Balance{}
 	}
-	if now >= r.stale && r.claimRenewal(now, e.cfg.Tick/4+e.cfg.Farthest.Load()) {
+	stale := r.stale.Load()
+	if now >= stale && r.claimRenewal(now-stale, e.cfg.Tick/4+e.cfg.Farthest.Load()) {
 		return 0, Balance{}
 	}
 	if !r.knowsWaitOf(n) {
@@ -96,9 +149,14 @@ func (e *Entry) CachedDenial(n, now int64) (time.Duration, Balance) {
 		until += int64(min(math.Ceil(float64(more)*r.step), float64(maxWait)))
 	}
 	if until > r.at && n >= r.cost {
-		until = max(until, r.pacedUntil)
+		pacedUntil := min(r.pacedUntil, stale)
+		if pause != Growing {
+			pacedUntil = min(pacedUntil, r.at+e.cfg.Tick)
+		}
+		until = max(until, pacedUntil)
 	}
-	if until <= now && r.pacedUntil != 0 {
+	// A request that passes here may yet take nothing, so its tokens count only for the last tick of the denial.
+	if until <= now && r.pacedUntil != 0 && now+e.cfg.Tick >= stale {
 		r.forwarded.Add(n)
 	}
 	balance := Balance{Remaining: r.remaining, ResetAfter: time.Duration(max(0, r.fullAt-now)), AsOf: r.at}
@@ -107,8 +165,8 @@ func (e *Entry) CachedDenial(n, now int64) (time.Duration, Balance) {
 
 // claimRenewal reports whether a request that finds the denial stale must be forwarded. In a flood, only the first one
 // is. The others are denied while it is in flight, for at most timeout.
-func (r *denial) claimRenewal(now, timeout int64) bool {
-	return now >= r.stale+timeout || !r.renewing.Swap(true)
+func (r *denial) claimRenewal(staleFor, timeout int64) bool {
+	return staleFor >= timeout || !r.renewing.Swap(true)
 }
 
 // knowsWaitOf reports whether the wait for n tokens follows from the denial. For a window, only the owner knows the
@@ -119,6 +177,12 @@ func (r *denial) knowsWaitOf(n int64) bool {
 	}
 	flood := r.pacedUntil != 0
 	return flood && n > r.cost
+}
+
+// repeatsDenial reports whether the entry has a denial that is neither stale nor past its window.
+func (e *Entry) repeatsDenial(now int64) bool {
+	r := e.denial.Load()
+	return r != nil && now < min(r.stale.Load(), r.ends)
 }
 
 // CountDenied counts a request that CachedDenial has denied.

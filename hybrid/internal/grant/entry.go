@@ -40,22 +40,24 @@ type Entry struct {
 	id      uint64
 	dropped bool // set by the tick under mu, so the tick itself may read it without
 
-	mu                sync.Mutex
-	granted, returned int64                          // running totals
-	answered          struct{ used, returned int64 } // the totals that the owner has confirmed
-	denied            atomic.Int64                   // not guarded by mu; placed here to stay off denial's cache line
-	blocked           atomic.Int64                   // like denied, for denials by a block
-	counted           int64                          // used tokens that are in the statistics
-	renewedAt         int64                          // when the last request that renewed the grant was sent
-	windowEnd         int64                          // see owner.GrantReport
-	usedAt            int64
-	deniedAt          int64
-	recall            owner.Recall // the last one: see DuplicateRecall
-	recalledAt        int64
-	invalidatedAt     int64 // see Invalidate
-	cost              int64 // of the last forwarded request
-	demand, peak      int64 // tokens requested in this tick, and a decaying maximum of that
-	reporting         bool  // a report is in flight
+	mu                  sync.Mutex
+	granted, returned   int64                          // running totals
+	answered            struct{ used, returned int64 } // the totals that the owner has confirmed
+	denied              atomic.Int64                   // not guarded by mu; placed here to stay off denial's cache line
+	blocked             atomic.Int64                   // like denied, for denials by a block
+	counted             int64                          // used tokens that are in the statistics
+	renewedAt           int64                          // when the last request that renewed the grant was sent
+	windowEnd           int64                          // see owner.GrantReport
+	usedAt              int64
+	deniedAt, deniedFor int64        // when the last denial arrived, and for how long it was cached
+	pause, ignored      int64        // see adaptPause; ignored is the repeated denials minus the allowed takes
+	recall              owner.Recall // the last one: see DuplicateRecall
+	recalledAt          int64
+	invalidatedAt       int64 // see Invalidate
+	shortenedAt         int64 // see Shorten
+	cost                int64 // of the last forwarded request
+	demand, peak        int64 // tokens requested in this tick, and a decaying maximum of that
+	reporting           bool  // a report is in flight
 }
 
 // Balance describes a key after a local decision.
@@ -309,8 +311,26 @@ func (e *Entry) flushStats() {
 	used := e.granted - e.returned - left
 	tokens := used - e.counted
 	e.counted += tokens
+	e.ignored += denied - takes
 	e.demand += tokens + min(denied*e.cost, owner.MaxGrant)
 	e.table.Count(e.Policy(), e.Key, takes, tokens, denied, 0)
+}
+
+// holdsOnlyDenial reports whether the entry has a denial, and no grant to spend or to report.
+// With evict, it marks such an entry as dropped, unless a request may be on its way to bring a grant.
+func (e *Entry) holdsOnlyDenial(evict bool, now int64) bool {
+	if e.denial.Load() == nil {
+		return false
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	only := e.settled() && !e.reporting
+	if only && evict && e.repeatsDenial(now) {
+		e.denial.Store(nil) // or the denials until its removal would not be counted
+		e.flushStats()
+		e.dropped = true
+	}
+	return only
 }
 
 // tick returns an idle grant, marks a finished entry as dropped, and reports whether a report is due.
@@ -329,7 +349,9 @@ func (e *Entry) tick(now int64) bool {
 	}
 	// After SettleWithin, the owner has forgotten the grant.
 	nothingToReport := e.settled() || now >= e.usedAt+owner.SettleWithin
-	finished := idle && nothingToReport
+	// The entry outlives its denial, or a flood that seldom reaches this node would have to become hot again each time.
+	recentlyDenied := e.denial.Load() != nil && now < e.deniedAt+2*e.deniedFor
+	finished := idle && nothingToReport && !recentlyDenied
 	if finished || e.table.closed.Load() {
 		e.flushStats()
 		e.dropped = true

@@ -2,6 +2,7 @@ package grant
 
 import (
 	"runtime"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -129,12 +130,34 @@ func TestTheBackoffInAFloodFitsTheRule(t *testing.T) {
 		}
 		k, denied := newHotKey(t), &owner.Decision{Status: owner.Denied, RetryAfter: time.Millisecond}
 		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
-		first := k.CacheDenial(k.Policy(), 1, denied, true, start, start)
-		second := k.CacheDenial(k.Policy(), 1, denied, true, start, start)
+		first := k.CacheDenial(k.Policy(), 1, denied, OneTick, start, start)
+		second := k.CacheDenial(k.Policy(), 1, denied, OneTick, start, start)
 		if first != denied.RetryAfter || second != c.want {
 			t.Errorf("%+v: the waits are %v and %v", c, first, second)
 		}
 	}
+}
+
+// A botnet gets ever new keys denied. Those that came first keep their entries, and a busy key still gets one.
+func TestDenialsFillAtMostHalfOfTheCache(t *testing.T) {
+	policy := newHotKey(t).Policy()
+	cache, table := NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(100, 0)}), &Table{}
+	for i := range 300 {
+		e := cache.Add(table, strconv.Itoa(i), start)
+		if e == nil {
+			t.Fatalf("the cache is full after %d denied keys", i)
+		}
+		e.Missed(policy, 1, start)
+		e.CacheDenial(policy, 1, &owner.Decision{Status: owner.Denied, RetryAfter: time.Hour}, Growing, start, start)
+		if i%10 == 9 {
+			cache.Tick(start, (*Entry).Reported)
+		}
+	}
+	cache.Tick(start+4*int64(time.Second), (*Entry).Reported)
+	expect.Equal(t, "entries", len(cache.Entries()), 50)
+	expect.Equal(t, "the first key has an entry", table.Find("0") != nil, true)
+	cache.Tick(start+10*int64(time.Second), (*Entry).Reported)
+	expect.Equal(t, "entries after the attack", len(cache.Entries()), 0)
 }
 
 func TestKeysThatShareASlotBothBecomeHot(t *testing.T) {

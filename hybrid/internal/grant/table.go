@@ -130,14 +130,15 @@ func (c *Cache) Add(t *Table, key string, now int64) *Entry {
 	if t.index.Get(hashOf(key)) != nil || t.closed.Load() {
 		return t.Find(key)
 	}
-	if int64(len(c.entries)) >= min(maxEntries, c.cfg.Budget.MaxKeys()) {
+	if int64(len(c.entries)) >= c.capacity() {
 		return nil
 	}
 	if !c.cfg.Budget.Take(budget.Escrow, size(key)) {
 		return nil
 	}
 	c.lastID++
-	e := &Entry{Key: strings.Clone(key), table: t, cfg: &c.cfg, id: c.lastID, usedAt: now}
+	// Without an entry, the node has missed any invalidation of a denial that is in flight.
+	e := &Entry{Key: strings.Clone(key), table: t, cfg: &c.cfg, id: c.lastID, usedAt: now, invalidatedAt: now}
 	if len(key) <= len(e.short) {
 		copy(e.short[:], key)
 		e.Key = unsafe.String(&e.short[0], len(key))
@@ -145,6 +146,11 @@ func (c *Cache) Add(t *Table, key string, now int64) *Entry {
 	t.index.Put(hashOf(key), e)
 	c.entries = append(c.entries, e)
 	return e
+}
+
+// capacity returns the most entries that the cache can have.
+func (c *Cache) capacity() int64 {
+	return min(maxEntries, c.cfg.Budget.MaxKeys(), c.cfg.Budget.MaxBytes()/size(""))
 }
 
 func size(key string) int64 {
@@ -162,11 +168,16 @@ func (c *Cache) Entries() []*Entry {
 // Tick returns grants that are idle or expired, and drops the entries of keys that have gone cold. It calls report for
 // each entry that has something to tell its owner. The caller must then call Entry.Reported once.
 // Call Tick from one goroutine at a time.
+//
+// Entries that hold only a denial keep at most half of the cache, and the newest of them are dropped. Otherwise a
+// botnet would leave no room for the grants of busy keys.
 func (c *Cache) Tick(now int64, report func(*Entry)) {
-	dropped := false
+	dropped, roomForDenials := false, c.capacity()/2
 	for _, e := range c.Entries() {
 		if e.tick(now) {
 			report(e)
+		} else if !e.dropped && e.holdsOnlyDenial(roomForDenials <= 0, now) {
+			roomForDenials--
 		}
 		dropped = dropped || e.dropped
 	}

@@ -182,6 +182,17 @@ func (m *Members) Peer(name string) *Peer { return m.Routes().peers[name] }
 // Running returns the peer with a process ID, or nil.
 func (m *Members) Running(process uint64) *Peer { return m.Routes().alive[process] }
 
+// Processes returns the IDs of the running processes that match, in ascending order.
+func (m *Members) Processes(match func(process uint64) bool) (found []uint64) {
+	for process := range m.Routes().alive {
+		if match(process) {
+			found = append(found, process)
+		}
+	}
+	slices.Sort(found) // so that seeded simulations are reproducible
+	return found
+}
+
 // Alive reports whether a process may still be running.
 func (m *Members) Alive(process uint64) bool { return m.Running(process) != nil }
 

@@ -53,5 +53,5 @@ func (k *key) unbook(r *Request, d *Decision) {
 		return
 	}
 	k.spent -= k.remaining() - before
-	k.changed = true
+	k.changed, k.regained = true, true
 }

@@ -24,11 +24,18 @@ const (
 
 // A Decision is the owner's reply to a request. Quantities are in tokens, or in permits.
 type Decision struct {
-	Status       Status
-	Duplicate    bool // the request was applied before, and has changed nothing now
-	Recall       bool // the node must return its grant
-	Unconfirmed  bool // the reply renews no allowance, usually because the key has a low balance
-	StaleDenials bool // the request has returned tokens, and another node may still have a denial of the key cached
+	Status      Status
+	Duplicate   bool // the request was applied before, and has changed nothing now
+	Recall      bool // the node must return its grant
+	Unconfirmed bool // the reply renews no allowance, usually because the key has a low balance
+
+	// StaleDenials warns of denials that the owner does not invalidate. With OK, the request has returned tokens, and
+	// another node may still rely on a denial of the key. With Denied, this denial may become wrong without notice, so
+	// the sender repeats it for only a tick.
+	StaleDenials bool
+	// Notify has the nodes whose cached denials the request has made wrong. The caller of Decide must tell them. It is
+	// not sent.
+	Notify ProcessSet
 
 	Free       int64         // neither used nor granted; negative for a debt
 	Used       int64         // missing from a full key, excluding outstanding grants

@@ -1,28 +1,116 @@
 package owner
 
-import "time"
+import (
+	"maps"
+	"time"
 
-// Nodes cache the owner's denials. A refund can invalidate a denial, and the nodes must then be notified. The owner
-// tracks how long its denials may be cached, so that most refunds need no notification.
+	"github.com/jatah-io/jatah/bucket"
+)
 
-// MaxDenialTTL is the longest time for which a waiting request trusts a denial before it is forwarded again.
-const MaxDenialTTL = time.Second
+// Other nodes repeat the owner's denial until its wait has passed, so they must be told if the key regains tokens
+// before that. The owner therefore remembers which keys it has denied, and to whom. The refund of any other key, such
+// as that of a successful login, needs no message.
 
-// denials holds the times until which other nodes may cache a denial, indexed by the top bits of the key's hash.
-// Keys share slots, so a refund may cause a needless notification.
-type denials [16]int64
+const (
+	// MaxDenialTTL is the longest time for which a node repeats a denial. It bounds the harm of a lost invalidation.
+	MaxDenialTTL = 5 * time.Second
+	// MaxWaiterSleep is the longest time for which a waiting request trusts a denial before it is forwarded again.
+	MaxWaiterSleep = time.Second
+	// maxDeniedKeys bounds the denied keys of a partition. That is 35,000 keys and about 2 MB for all partitions.
+	maxDeniedKeys = 128
+)
 
-// trackDenials records the denial of another node's request. For a refund, it reports in d whether such a denial
-// may still be cached.
-func (o *Owner) trackDenials(now int64, r *Request, d *Decision) {
-	until := &o.denials[r.Partition][r.Hash>>60] // four bits for 16 slots
-	waits := d.Status == Denied || d.Delay > 0   // a refund brings a booking forward
-	switch {
-	case waits && r.From != o.cfg.Node.Process():
-		cachedFor := int64(min(max(d.RetryAfter, d.Delay), MaxDenialTTL))
-		margin := 2 * (o.cfg.Tick + o.cfg.Farthest.Load())
-		*until = max(*until, now+cachedFor+margin)
-	case d.Status == OK && r.Op.Has(ReturnsTokens):
-		d.StaleDenials = now < *until
+// longestPause returns how long a node may deny a flood without forwarding. A bucket keeps the tokens that refill in
+// the meantime. A sliding window loses those that are freed just before its end, so other rules get less.
+func longestPause(rule *bucket.Rule, rates []bucket.Rate) time.Duration {
+	pause := float64(MaxDenialTTL)
+	for _, rate := range rates {
+		refill := float64(rule.Limit()) * float64(rate.Per) / float64(max(1, rate.Count))
+		if rule.Linear() {
+			pause = min(pause, refill/4)
+		} else {
+			pause = min(pause, refill/32)
+		}
+	}
+	return time.Duration(pause)
+}
+
+// A ProcessSet is a Bloom filter of process IDs: it may also have a process that was never added.
+type ProcessSet uint64
+
+func setOf(process uint64) ProcessSet { return 1 << (process * 0x9e3779b97f4a7c15 >> 58) }
+
+// Has reports whether a process may be in the set.
+func (s ProcessSet) Has(process uint64) bool { return s&setOf(process) != 0 }
+
+// denials holds the keys of one partition whose denials other nodes may still rely on.
+type denials struct {
+	keys    map[uint64]deniedKey // by hash
+	until   int64                // all of them have expired by then
+	sweepAt int64                // a full map is not searched for expired keys before then
+}
+
+type deniedKey struct {
+	waitersUntil int64      // waiters, and denials that are cached for only a tick, have ended by then
+	cachedUntil  int64      // all denials have ended by then
+	cachedBy     ProcessSet // the nodes that may repeat a denial for more than a tick
+}
+
+func (x deniedKey) until() int64 { return max(x.waitersUntil, x.cachedUntil) }
+
+// put stores a key, and reports whether there was room for it.
+func (s *denials) put(hash uint64, x deniedKey, now, tick int64) bool {
+	if _, found := s.keys[hash]; !found && len(s.keys) >= maxDeniedKeys {
+		if now >= s.sweepAt {
+			s.sweepAt = now + tick
+			maps.DeleteFunc(s.keys, func(_ uint64, x deniedKey) bool { return now >= x.until() })
+		}
+		if len(s.keys) >= maxDeniedKeys {
+			return false
+		}
+	}
+	if s.keys == nil {
+		s.keys = map[uint64]deniedKey{}
+	}
+	s.keys[hash] = x
+	s.until = max(s.until, x.until())
+	return true
+}
+
+// trackDenials reports in d which denials a request has made stale, and records its own denial.
+func (k *key) trackDenials(r *Request, d *Decision) {
+	cfg, all := &k.owner.cfg, &k.owner.denials[r.Partition]
+	if all.keys != nil && k.now >= all.until {
+		all.keys = nil // frees the memory after an attack
+	}
+	x := all.keys[r.Hash]
+	if k.now >= x.until() {
+		x = deniedKey{}
+	}
+	if d.Status == OK && r.Op.Has(ReturnsTokens) {
+		d.StaleDenials = x.until() != 0
+	}
+	if k.regained && x.cachedBy != 0 {
+		d.Notify = x.cachedBy
+		x.cachedBy, x.cachedUntil = 0, 0
+		all.keys[r.Hash] = x
+	}
+
+	waits := d.Status == Denied || d.Delay > 0 // a refund brings a booking forward
+	if !waits || r.From == cfg.Node.Process() {
+		return
+	}
+	margin := 2 * (cfg.Tick + cfg.Farthest.Load())
+	x.waitersUntil = max(x.waitersUntil, k.now+int64(min(max(d.RetryAfter, d.Delay), MaxWaiterSleep))+margin)
+	cached := d.Status == Denied && r.Op.Has(TakesTokens) && !r.Books()
+	unsettled := k.outstanding() > 0 // the wait assumes that the grants are spent, but they may still return
+	ttl := int64(min(max(d.RetryAfter, k.policy.LongestPause), MaxDenialTTL))
+	if cached && !unsettled && ttl > cfg.Tick {
+		x.cachedUntil = max(x.cachedUntil, k.now+ttl+margin)
+		x.cachedBy |= setOf(r.From)
+	}
+	tracked := all.put(r.Hash, x, k.now, cfg.Tick)
+	if cached {
+		d.StaleDenials = unsettled || !tracked
 	}
 }

@@ -19,6 +19,7 @@ type key struct {
 	record    replica.Record     // as it was read
 	hash      uint64             // of the record, for its table
 	changed   bool               // the record must be written back
+	regained  bool               // tokens have returned, so cached denials may be wrong
 	spent     int64              // tokens that this request adds to the version vector
 	recalls   []Recall           // for the caller of Decide
 	buffer    []byte             // scratch space
@@ -54,7 +55,7 @@ func (o *Owner) newKey(now int64) *key {
 func (k *key) clear() {
 	k.record.Rule = ""
 	k.record.Updated, k.record.Expires = 0, 0
-	k.changed = false
+	k.changed, k.regained = false, false
 	k.spent = 0
 	k.recalls = nil
 	k.withheld = 0

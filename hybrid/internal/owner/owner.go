@@ -147,7 +147,7 @@ func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, 
 	} else {
 		k.decideTokens(g, r, d)
 		if o.denials != nil {
-			o.trackDenials(k.now, r, d)
+			k.trackDenials(r, d)
 		}
 	}
 

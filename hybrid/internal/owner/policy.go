@@ -29,9 +29,10 @@ type Policy struct {
 	Hybrid       bool   // with HasAllowance: each node gets at least one token, even if the reserve is too small
 	Since        int64  // when this policy replaced another on this node; 0 if it is the first
 
-	Interval time.Duration // see bucket.Rule.Interval
-	NameHash keytable.Hash // of Limit
-	packed   bucket.Packed // nil: its keys get no cells
+	Interval     time.Duration // see bucket.Rule.Interval
+	LongestPause time.Duration // for which a node may deny a flood without forwarding
+	NameHash     keytable.Hash // of Limit
+	packed       bucket.Packed // nil: its keys get no cells
 
 	hadAllowance bool // an earlier policy had allowances
 	parsed       bool // it comes from a message or a record, not from a definition of this node
@@ -39,8 +40,10 @@ type Policy struct {
 
 // NewPolicy returns the policy of one quota of a limit.
 func NewPolicy(limit string, q quota.Quota, rule *bucket.Rule) Policy {
+	s := rule.Spec()
 	p := Policy{Limit: limit, Quota: q, Rule: rule, Text: rule.String() + "\n" + q.Encode(),
-		Permits: rule.Spec().Algorithm == "concurrency", Interval: rule.Interval(), NameHash: keytable.HashOf(limit)}
+		Permits: s.Algorithm == "concurrency", Interval: rule.Interval(), NameHash: keytable.HashOf(limit)}
+	p.LongestPause = longestPause(rule, s.Rates)
 	p.packed = rule.Packed()
 	return p
 }

@@ -59,7 +59,7 @@ func (k *key) refund(n int64, take bucket.Taken) {
 	before := k.remaining()
 	k.state = k.policy.Rule.Refund(k.state, k.now, n, take)
 	k.spent -= k.remaining() - before
-	k.changed = true
+	k.changed, k.regained = true, true
 }
 
 // taken describes a take at the time at, after which the key needed the duration reset to refill.

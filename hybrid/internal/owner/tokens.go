@@ -81,7 +81,7 @@ func (k *key) decide(r *Request, d *Decision) {
 	case Reset:
 		k.state.Data = k.state.Data[:0]
 		k.resetAt = k.now
-		k.changed = true
+		k.changed, k.regained = true, true
 	case Reserve:
 		k.reserve(r, d)
 	case Settle:
