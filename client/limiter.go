@@ -70,9 +70,9 @@ func (l *Limiter) decide(ctx context.Context, path string, key Key, body object)
 }
 
 // Wait is like Take, but blocks until the request passes. Under a bucket with one rate, it books tokens up to a minute
-// ahead and sleeps for their Delay, so waiters pass in order. After a denial, as under a window, it retries after
-// RetryAfter plus a random backoff. It keeps retrying while the key's owner is unavailable, and polls a blocked key
-// every five seconds. Its takes are never batched.
+// ahead and sleeps for their Delay, so waiters pass in order. After a denial, as under a window or a parent, it
+// retries after RetryAfter plus a random backoff. It keeps retrying while the key's owner is unavailable, and polls a
+// blocked key every five seconds. Its takes are never batched.
 //
 // The Decision is either OK or has an Err. Wait fails at once with ErrDeadline if the next attempt would miss the
 // deadline, and with ErrImpossible if waiting cannot help. A booking is final, so its tokens stay spent if ctx ends

@@ -55,6 +55,20 @@ func TestWaitOutlastsAFallback(t *testing.T) {
 	})
 }
 
+// A node books nothing under a parent, so the waiters retry after their denials.
+func TestWaitUnderAParent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		child := perSecond("api", 100, 100)
+		child.Parent = "site"
+		api := clientOfNode(t, client.Config{}, perSecond("site", 1, 1), child).Limiter("api")
+		begin := time.Now()
+		for range 4 {
+			expect.Has(t, "Wait", api.Wait(t.Context(), key("u"), 1), expect.Values{"OK": true, "Delay": 0})
+		}
+		expect.InRange(t, "time for four at one a second", time.Since(begin), 3*time.Second, 3200*ms)
+	})
+}
+
 // All waiters of a key pass at exactly its rate.
 func TestManyWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

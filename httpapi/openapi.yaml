@@ -1025,7 +1025,9 @@ components:
           type: integer
           minimum: 0
           maximum: 60000
-          description: The longest `delay_ms` that the caller accepts. Every call but `/v1/take` rejects it.
+          description: |
+            The longest `delay_ms` that the caller accepts. Every call but `/v1/take` rejects it. Under a parent, only
+            a queue gives a delay, and other limits deny as usual.
     Refund:
       type: object
       description: |

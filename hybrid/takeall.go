@@ -21,6 +21,7 @@ type Take struct {
 	Idempotency *Idempotency // nil, or the same for all takes of a call
 
 	// MaxWait, unless 0, is the longest Decision.Delay that the caller accepts. It needs a call with only this take.
+	// Under a parent, only a queue gives a delay.
 	MaxWait time.Duration
 }
 

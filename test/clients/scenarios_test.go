@@ -79,6 +79,8 @@ func TestScenarios(t *testing.T) {
 - {name: api, rate: 100/day, mode: strict, plans: {pro: {rate: 200/day}}}
 - {name: web, rate: 2/day, mode: strict}
 - {name: fast, rate: 10/s, burst: 1}
+- {name: site, rate: 10/s, burst: 1}
+- {name: child, rate: 100/s, parent: site}
 - {name: local, rate: 300/day, mode: split}
 `
 	secure, caFile := proctest.Addresses(t, 1)[0], filepath.Join(ca.Dir, "ca.pem")
@@ -232,6 +234,9 @@ func everyCall(s *scene) {
 
 	for range 3 {
 		s.want(s.op("wait", "fast", 1), "allowed")
+	}
+	for range 3 { // nothing is booked under a parent, so these must retry
+		s.want(s.op("wait", "child", 1), "allowed")
 	}
 	s.want(s.op("wait", "api", 101), "invalid")
 	late := s.op("wait", "api", 100)
