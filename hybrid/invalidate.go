@@ -123,7 +123,7 @@ func (e *Engine) broadcast(ctx context.Context, notice *owner.Request, now int64
 			continue
 		}
 		ack := make(acknowledgement, 2)
-		if e.forwarder.Start(&forward.Request{Body: notice, Handler: ack, To: peer}, now) {
+		if e.forwarder.Start(&forward.Request{Body: notice, Handler: ack, To: peer, Patience: forward.Short}, now) {
 			acks = append(acks, ack)
 		}
 	}
