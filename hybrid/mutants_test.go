@@ -168,6 +168,8 @@ var mutants = []mutant{
 		"pause != Growing", "false", scenario(".", "TestATakeAllPausesForOneTick")},
 	{"denials leave room for grants", "internal/grant/table.go",
 		"roomForDenials <= 0", "false", scenario("./internal/grant", "TestDenialsFillAtMostHalfOfTheCache")},
+	{"a key without allowances needs no reserve", "internal/owner/allowance.go",
+		" || k.grantNeedsReserve(r)", "", scenario("../test/cluster", "TestABusyWindowWithinItsLimitIsDecidedLocally")},
 	{"a grant expires", "engine.go",
 		"Tick: tick, TTL: cfg.ttl()", "Tick: tick, TTL: 1000 * cfg.ttl()", simulator("stall")},
 

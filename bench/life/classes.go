@@ -73,8 +73,8 @@ func (t topology) classes() []class {
 	}
 }
 
-// algorithmNodes is the size of the clusters that compare algorithms. Each node gets about 100 requests a second.
-const algorithmNodes = 6
+// algorithmNodes is the size of the clusters that compare algorithms.
+const algorithmNodes = 10
 
 // algorithmClasses returns quiet keys and a busy key, all within their limit, for each algorithm that has allowances.
 // The engine says which those are, so a new algorithm is measured without a change here.
@@ -90,7 +90,7 @@ func (t topology) algorithmClasses() (all []class) {
 			class{name: algorithm + "-quiet", limit: quiet, warmUp: time.Second,
 				crowds: []crowd{{users: 273, gap: 15 * time.Second, requests: 10}}},
 			class{name: algorithm + "-busy", limit: busy, warmUp: 3 * time.Second, oneKey: true,
-				crowds: []crowd{{users: 1, gap: 10 * time.Millisecond, requests: 1}}})
+				crowds: []crowd{{users: 1, gap: algorithmNodes * time.Second / 600, requests: 1}}})
 	}
 	return all
 }

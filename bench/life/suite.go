@@ -18,8 +18,8 @@ const doc = `Embedded nodes run in virtual time. A packet takes 0.5 ms. Each cla
 goes to any node.
 
 The rows "equal peers" and "3 stateful" compare the topologies, after 1 s of traffic. The summary has their settings.
-Those that name an algorithm have keys within their limit, at 600 requests a second in all. The quiet keys are browsers,
-and the busy key uses 60 % of 1000/s. Each algorithm that has allowances is measured, and at most 5 % may wait.
+Those that name an algorithm have keys within their limit. The quiet keys are browsers, and the busy key uses 60 % of
+1000/s. Each algorithm that has allowances is measured, and at most 5 % may wait.
 
 The other rows compare kinds of traffic on equal peers with default settings, at about 300 requests a second for each.
 

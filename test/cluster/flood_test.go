@@ -180,19 +180,23 @@ func TestABusyWindowWithinItsLimitIsDecidedLocally(t *testing.T) {
 		algorithm string
 		window    time.Duration
 		percent   int // of the limit
+		instances int
 	}{
-		{jatah.FixedWindow, time.Second, 60},
-		{jatah.SlidingWindow, time.Second, 60},
-		{jatah.FixedWindow, time.Second, 40},
-		{jatah.FixedWindow, time.Second, 90},
-		{jatah.TokenBucket, time.Second, 90},
-		{jatah.FixedWindow, 10 * time.Second, 60},
-		{jatah.SlidingWindow, 10 * time.Second, 90},
-		{jatah.FixedWindow, time.Minute, 60},
+		{jatah.FixedWindow, time.Second, 60, 10},
+		{jatah.SlidingWindow, time.Second, 60, 3},
+		{jatah.FixedWindow, time.Second, 60, 3},
+		{jatah.FixedWindow, time.Second, 60, 20},
+		{jatah.FixedWindow, time.Second, 40, 3},
+		{jatah.FixedWindow, time.Second, 90, 3},
+		{jatah.TokenBucket, time.Second, 90, 3},
+		{jatah.FixedWindow, 10 * time.Second, 60, 3},
+		{jatah.SlidingWindow, 10 * time.Second, 90, 3},
+		{jatah.FixedWindow, time.Minute, 60, 3},
 	}...) {
-		t.Run(fmt.Sprintf("%s of %v at %d%%", c.algorithm, c.window, c.percent), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%s of %v at %d%%, %d nodes", c.algorithm, c.window, c.percent, c.instances), func(t *testing.T) {
 			rate := jatah.Rate{Count: 1000 * int64(c.window/time.Second), Per: c.window}
-			inFleets(t, 3, []jatah.Limit{{Name: "api", Rate: rate, Algorithm: c.algorithm}}, func(f *fleet) {
+			limits := []jatah.Limit{{Name: "api", Rate: rate, Algorithm: c.algorithm}}
+			inFleets(t, c.instances, limits, func(f *fleet) {
 				f.send("api", 1, 10*c.percent, 2*c.window)
 				got := f.send("api", 1, 10*c.percent, max(c.window, 4*time.Second))
 				f.t.Logf("%.1f%% wait", got.percentWaited())

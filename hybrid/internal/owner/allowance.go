@@ -159,7 +159,8 @@ func (k *key) hasAllowance() bool {
 // low-balance set, and must wait until all nodes have received that and reported their usage.
 func (k *key) withholdReserve(r *Request) (wait bool) {
 	k.withheld = k.policy.allowanceReserve()
-	if !r.Policy.HasAllowance || !k.needsAllUsage(r) {
+	needsReserve := k.needsAllUsage(r) || k.grantNeedsReserve(r)
+	if !r.Policy.HasAllowance || !needsReserve {
 		return false
 	}
 	set := k.owner.cfg.LowBalance
@@ -192,6 +193,17 @@ func (k *key) needsAllUsage(r *Request) bool {
 		return r.Grant.Want > 0 && k.available() < k.withheld
 	}
 	return k.fillsUp(r)
+}
+
+// grantNeedsReserve reports whether the reserve would cut the grant that a request wants, although the key is in the
+// low-balance set and no node gets an allowance for it. A busy window stays in that set from one window to the next. If
+// the reserve were withheld, its grants would shrink to nothing in the middle of each, and the takes would wait.
+func (k *key) grantNeedsReserve(r *Request) bool {
+	if r.Grant.Want == 0 {
+		return false
+	}
+	part := (k.available() - k.withheld) / int64(len(k.grants)+1) // see grantLimit
+	return part < r.Grant.Want && k.owner.cfg.LowBalance.Has(r.Hash)
 }
 
 // fillsUp reports whether a request returns more tokens than the owner has counted, and so also unreported usage.
