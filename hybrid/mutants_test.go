@@ -251,6 +251,8 @@ var mutants = []mutant{
 		"now >= d.probedAt+probeEvery", "false", scenario(".", "TestALateOwnerIsProbed")},
 	{"a later answer shows that an owner keeps up", "internal/forward/late.go",
 		"at <= sent", "at == sent", scenario(".", "TestLostMessagesMakeNoOwnerLate")},
+	{"an outage makes no owner late", "internal/forward/late.go",
+		"d.ended(to.ResponsiveSince())", "", scenario(".", "TestAnOwnerIsNotLateAfterAnOutage")},
 	{"a pause of this node makes no owner late", "internal/forward/late.go",
 		"c.paused(now) || ", "", scenario(".", "TestAPauseOfThisNodeMakesNoOwnerLate")},
 	{"other answers extend a take's wait only briefly", "internal/forward/request.go",

@@ -63,6 +63,20 @@ func TestALateOwnerIsProbed(t *testing.T) {
 	}
 }
 
+// The messages that an outage has lost are still unanswered when heartbeats show that it is over.
+func TestAnOwnerIsNotLateAfterAnOutage(t *testing.T) {
+	w := quiet(t, 3, 0, inMode(slow(90), Strict, FallbackShare))
+	owner, _, n := w.roles("k")
+	n.budgets[owner.process].Spend(1000, worldEpoch+w.now)
+	w.mute(owner)
+	n.burst("k", 5)
+	w.sleep(sec)
+	w.restoreLinks()
+	w.sleep(3 * tick)
+	n.burst("k", 5)
+	expect.Equal(t, "takes that skipped the owner", n.e.Stats().Late, 0)
+}
+
 func TestLostMessagesMakeNoOwnerLate(t *testing.T) {
 	w := quiet(t, 3, 0, inMode(slow(90), Strict, FallbackShare))
 	owner, _, n := w.roles("k")

@@ -15,8 +15,8 @@ const (
 	// lateMessages is how many messages must be that old. A single slow answer says too little about the next one, and
 	// the fallback is less exact than an owner that is worth waiting for.
 	lateMessages = 2
-	// probeEvery is how often a late node still gets a request. After a network partition the old messages may be lost,
-	// and only the answer to a new one can show that the node is back.
+	// probeEvery is how often a late node still gets a request. Its queue may have dropped the old messages, and then only
+	// the answer to a new one can show that it has recovered.
 	probeEvery = int64(250 * time.Millisecond)
 )
 
@@ -33,7 +33,7 @@ func (d *destination) sent(now int64) {
 	d.probedAt = now
 }
 
-// ended records the outcome of a message that left at the time sent.
+// ended forgets the messages that left up to the time sent.
 func (d *destination) ended(sent int64) {
 	d.unanswered = slices.DeleteFunc(d.unanswered, func(at int64) bool { return at <= sent })
 }
@@ -44,7 +44,11 @@ func (c *Client) Skip(to *membership.Peer, now int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	d := c.destinations[to]
-	if d == nil || len(d.unanswered) < lateMessages {
+	if d == nil {
+		return false
+	}
+	d.ended(to.ResponsiveSince()) // a message that an outage has lost says nothing about the node's queue
+	if len(d.unanswered) < lateMessages {
 		return false
 	}
 	// After a pause of this node, the answers may be waiting in its socket.

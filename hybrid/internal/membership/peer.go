@@ -28,6 +28,7 @@ type Peer struct {
 	missed      atomic.Int32 // heartbeats sent since lastContact
 	lastContact atomic.Int64 // the last proof that both directions work
 	joinedAt    atomic.Int64 // see resetContact
+	returnedAt  atomic.Int64 // when it last responded after maxMissed heartbeats without a response
 	unleased    atomic.Bool  // the peer reports that it has no lease
 	probing     atomic.Bool  // a heartbeat is in flight as a request
 	admitted    atomic.Bool  // it has been in a view
@@ -49,8 +50,13 @@ type Peer struct {
 // NoteContact records a response from the peer.
 func (p *Peer) NoteContact(now int64) {
 	p.lastContact.Store(now)
-	p.missed.Store(0)
+	if p.missed.Swap(0) >= maxMissed {
+		p.returnedAt.Store(now)
+	}
 }
+
+// ResponsiveSince returns when the peer last became a member, or responded again after an outage.
+func (p *Peer) ResponsiveSince() int64 { return max(p.joinedAt.Load(), p.returnedAt.Load()) }
 
 // quietFor returns how long the peer has not responded, excluding idle time. The result may be negative.
 func (p *Peer) quietFor(now int64) int64 { return now - max(p.lastContact.Load(), p.idleUntil.Load()) }
