@@ -526,7 +526,9 @@ func (s *simulation) bestCase(k *simKey, rule *bucket.Rule) (entries []entry, ad
 		case op.kind == opTake && op.result.OK && op.source(k) != SourceAllow:
 			entries, admitted = append(entries, e), append(admitted, op)
 		case mayBeRefunded && rule.Linear(): // a bucket refills meanwhile
-			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, s.effectiveBy(op), -e.tokens))
+			// The next booking gets the refunded tokens, and counts here only when it departs.
+			departsBy := s.effectiveBy(op) + k.maxWait
+			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, departsBy, -e.tokens))
 		case mayBeRefunded && rule.WindowEnd(worldEpoch+e.from) <= worldEpoch+e.until+s.roundTrip():
 			// "Within a round trip of a window's end, a refund may count in the next window."
 			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, e.until+s.roundTrip(), -e.tokens))
