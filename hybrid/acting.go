@@ -94,8 +94,8 @@ func (r *request) wentUnanswered(p *membership.Peer, now int64) bool {
 	return r.began != 0 && m.LastContact(p.Name) < r.began+(now-r.began)/2
 }
 
-// prepareForActing prepares a take for the acting owner. It returns nil if there is none, if it is late, or if this node
-// already knows that the take must be denied.
+// prepareForActing prepares a take for the acting owner. It returns nil if there is none, if it is late, or if this
+// node already knows that the take must be denied.
 func (r *request) prepareForActing(now int64) *actingRequest {
 	e := r.limit.e
 	if !r.mayUseActing() || e.closed() {

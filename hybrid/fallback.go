@@ -198,8 +198,8 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 	return b
 }
 
-// mostFree returns how many tokens the key can have at a time, given the balance in the owner's last answer. Tokens that
-// the owner never counted must not be added back beyond that.
+// mostFree returns how many tokens the key can have at a time, given the balance in the owner's last answer. Tokens
+// that the owner never counted must not be added back beyond that.
 //
 // An answer may be newer than the unanswered takes and still not include them: an overloaded owner keeps answering
 // while later takes wait in its queue. If those were added back, a flood would make its exhausted key look full. Only

@@ -269,6 +269,8 @@ var mutants = []mutant{
 		"r.Op != owner.Replay && ", "", scenario(".", "TestABacklogDrainsThroughALongQueue")},
 	{"a refund cancels a take in the backlog", "request.go",
 		"cancelUnreplayed(r, now)", "false", scenario(".", "TestARefundCancelsATakeInTheBacklog")},
+	{"that refund reaches the acting owner", "correction.go",
+		"refund.awaited = refund.to", "", scenario(".", "TestRefundsReachTheBackupOfALateOwner")},
 	{"a slow owner's answer caps the balance", "fallback.go",
 		"answered.At == 0", "answered.At == 0 || answered.At >= unanswered.Since",
 		scenario(".", "TestAFloodGainsNothingFromASlowOwner")},

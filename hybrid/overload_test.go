@@ -114,6 +114,16 @@ func TestARefundCancelsATakeInTheBacklog(t *testing.T) {
 	u.has(5)
 }
 
+// Each login succeeds and is refunded. The backup has allowed them, so it must get the refunds too.
+func TestRefundsReachTheBackupOfALateOwner(t *testing.T) {
+	w, _, u := lateOwner(t, inMode(slow(5), Strict, FallbackShare), 200*ms)
+	for range 3 {
+		u.passes(5)
+		u.refund(5)
+		w.sleep(roundTrip)
+	}
+}
+
 // peekUntilAnswered has the owner answer a message, which ends its lateness.
 func (u user) peekUntilAnswered() {
 	_, _, err := u.l.Peek(u.ctx(), u.key, 0)
