@@ -63,9 +63,12 @@ type call struct {
 	wait       time.Duration // the current retransmission timeout
 }
 
+// resent reports whether the request has been retransmitted.
+func (r *call) resent() bool { return r.sentAt.After(r.began) }
+
 // Request sends msg to a member's Events.Request and retransmits it until a response arrives. The member executes it at
-// most once. Request never blocks and does not retain msg. Requests may be reordered. A member that responds slowly or
-// not at all gets about four retransmitted packets a second, however many requests are outstanding.
+// most once. Request never blocks and does not retain msg. Requests may be reordered. Retransmissions have a budget
+// that prompt responses refill, so a silent member gets four packets a second, however many requests are outstanding.
 //
 // If Request returns an error (ErrUnknownMember, ErrTooLarge, ErrBusy or ErrClosed), nothing was sent and done is not
 // called. Otherwise done runs exactly once, on another goroutine and with no lock held. That is usually the goroutine
@@ -190,7 +193,7 @@ func (p *peer) release(id uint64, responded bool) *call {
 	if responded && len(r.body) <= maxFragmented {
 		p.measure(r)
 		path := min(s.path.Load(), p.longestRoundTrip)
-		s.budget.Responded(p.packets(r), int64(time.Since(r.sentAt))-path)
+		s.budget.Responded(p.packets(r), int64(time.Since(r.sentAt))-path, r.resent())
 	}
 	return r
 }
@@ -361,7 +364,7 @@ func (p *peer) measure(r *call) {
 		s.path.Add(int64(took), p.clock(r.began.Add(took)))
 	}
 	delay := max(took-time.Duration(s.path.Load()), 1)
-	if resent := r.sentAt.After(r.began); resent {
+	if r.resent() {
 		// A packet was lost, or the round trip has grown. A little more than the average suits both cases.
 		delay = min(delay, p.slack()/3)
 	}

@@ -163,7 +163,7 @@ func (c *simCall) end(reply []byte, err error) {
 	if !c.ended {
 		c.ended = true
 		if err == nil {
-			c.budget.Responded(1, c.from.w.now-c.sentAt-2*c.from.latency(c.to))
+			c.budget.Responded(1, c.from.w.now-c.sentAt-2*c.from.latency(c.to), c.sentAt > c.began)
 		}
 		c.done(reply, err)
 	}

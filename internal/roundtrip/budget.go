@@ -8,7 +8,7 @@ const (
 	// One packet is added in each budgetInterval, so a node that has stopped answering is still found when it returns.
 	budgetInterval = int64(250 * time.Millisecond)
 	// budgetReward is what a prompt response earns for each packet of its request. It pays for the retransmissions on a
-	// link that loses up to three of four exchanges.
+	// link that loses more than half of all exchanges.
 	budgetReward = 3
 	// promptWithin is how much longer than the round trip a prompt response may take.
 	promptWithin = int64(50 * time.Millisecond)
@@ -18,7 +18,7 @@ const (
 //
 // A sender cannot tell a lost packet from one that waits in the queue of an overloaded node, where each retransmission
 // makes the overload worse. Exponential backoff is not enough, because every new request starts with a short timeout.
-// So only prompt responses earn retransmissions: a lossy link has many of them, and an overloaded node has none.
+// So only prompt responses earn retransmissions: a lossy link has many of them, and an overloaded node has few.
 //
 // The zero value is a full budget. A Budget is not safe for concurrent use.
 type Budget struct {
@@ -37,8 +37,15 @@ func (b *Budget) Spend(packets int, now int64) bool {
 
 // Responded records the response to a request of so many packets. delay is the time since the request was last sent,
 // less the round trip of the network.
-func (b *Budget) Responded(packets int, delay int64) {
-	if delay <= promptWithin {
-		b.fullAt = max(0, b.fullAt-budgetReward*int64(packets)*budgetInterval)
+//
+// After a retransmission, a response that looks prompt may be a slow one to an earlier attempt (Karn and Partridge,
+// 1987). It earns back only what the retransmission has cost, or slow responses would pay for ever more of them.
+func (b *Budget) Responded(packets int, delay int64, resent bool) {
+	if delay > promptWithin {
+		return
 	}
+	if !resent {
+		packets *= budgetReward
+	}
+	b.fullAt = max(0, b.fullAt-int64(packets)*budgetInterval)
 }

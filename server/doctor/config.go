@@ -105,7 +105,7 @@ func clusterFindings(cfg *config.Config) (all []Finding) {
 	}
 	if n.ForwardTimeout > longForwardTimeout {
 		all = append(all, Problemf("forward_timeout",
-			"Leave forward_timeout at 50ms: the wait follows the round trip.",
+			"Leave forward_timeout at 50ms. If the nodes are far apart, set cluster.profile to wan.",
 			"forward_timeout is %v: requests wait that long when an owner does not answer.", n.ForwardTimeout))
 	}
 	if n.Stateless { // it never starts a cluster

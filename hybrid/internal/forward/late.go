@@ -33,7 +33,7 @@ func (d *destination) sent(now int64) {
 	d.probedAt = now
 }
 
-// ended forgets the messages that left up to the time sent.
+// ended forgets the messages that left up to the time sent, because one of that time was answered or has failed.
 func (d *destination) ended(sent int64) {
 	d.unanswered = slices.DeleteFunc(d.unanswered, func(at int64) bool { return at <= sent })
 }
