@@ -234,6 +234,14 @@ func TestThePauseStartsOverWithoutDenials(t *testing.T) {
 	expect.InRange(t, "wait", d.RetryAfter, 1, time.Duration(3*tick))
 }
 
+func TestThePauseStartsOverAfterAReset(t *testing.T) {
+	a := pausedUser(t)
+	a.flood(4 * sec)
+	a.reset()
+	a.passes(600)
+	expect.InRange(t, "wait", a.try(1).RetryAfter, 1, time.Duration(tick))
+}
+
 // The owner cannot invalidate a denial that it has no room to remember, so nodes repeat that one for only a tick.
 func TestAnOwnerTracksABoundedNumberOfDenials(t *testing.T) {
 	_, a, _ := threeUsers(t, slow(1))

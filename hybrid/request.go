@@ -295,7 +295,7 @@ func (r *request) conclude(now int64) {
 func (r *request) cacheDenial(now int64) time.Duration {
 	m, d := r.limit.e.members, r.answer
 	if r.to == m.Self { // asking again is only a function call, so the owner does not track its own denials
-		d.StaleDenials = true
+		d.Provisional = true
 	}
 	pause := grant.OneTick
 	switch {

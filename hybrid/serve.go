@@ -220,7 +220,7 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 		e.capWaitAtOwner(r, d, now)
 	}
 	if d.Status == owner.Denied && r.Policy.Text != theirs.Text {
-		d.StaleDenials = true // the sender may already have the raised limit that this node is about to get
+		d.Provisional = true // the sender may already have the raised limit that this node is about to get
 	}
 	if r.Op.Has(owner.ReturnsTokens) && d.Status == owner.OK { // a cached denial may be stale now
 		e.serveForget(r)

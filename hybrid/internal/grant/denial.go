@@ -54,7 +54,7 @@ func (e *Entry) CacheDenial(policy *owner.Policy, n int64, d *owner.Decision, pa
 	r := &denial{ends: sent + left, cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
 		at: now, fitsAt: now + int64(d.RetryAfter), fullAt: now + int64(d.ResetAfter)}
 	ttl := max(e.cfg.Tick, int64(owner.MaxDenialTTL))
-	if d.StaleDenials || sent < e.shortenedAt {
+	if d.Provisional || sent < e.shortenedAt {
 		ttl = e.cfg.Tick
 	}
 	var pauseFor int64
@@ -62,7 +62,9 @@ func (e *Entry) CacheDenial(policy *owner.Policy, n int64, d *owner.Decision, pa
 		pauseFor = e.cfg.Tick
 	}
 	if pause == Growing {
-		e.adaptPause(now)
+		if sent >= e.deniedAt { // a take that was already in flight has ignored no wait
+			e.adaptPause(now)
+		}
 		pauseFor = max(pauseFor, min(e.pause, int64(d.ResetAfter))) // a full key would discard its refill
 	}
 	if pauseFor > 0 {
@@ -96,6 +98,7 @@ func (e *Entry) adaptPause(now int64) {
 }
 
 // Forget drops the cached denial after op has changed the key, unless op is a take that denial.forwarded includes.
+// It also counts an allowed take for adaptPause.
 func (e *Entry) Forget(op owner.Op) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -112,11 +115,12 @@ func (e *Entry) Forget(op owner.Op) {
 	}
 }
 
-// Invalidate drops the cached denial because the key has regained tokens. Denials still in flight are not cached.
+// Invalidate drops the cached denial because the key has regained tokens, and lets its pause start over. Denials still
+// in flight are not cached.
 func (e *Entry) Invalidate(now int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.invalidatedAt = now
+	e.invalidatedAt, e.deniedAt = now, 0
 	e.denial.Store(nil)
 }
 
@@ -155,7 +159,8 @@ func (e *Entry) CachedDenial(n int64, pause Pause, now int64) (time.Duration, Ba
 		}
 		until = max(until, pacedUntil)
 	}
-	// A request that passes here may yet take nothing, so its tokens count only for the last tick of the denial.
+	// A request that is let through makes the next one wait for a further token. But it may be cancelled, or be part of
+	// a take-all that is denied, and take nothing. So it counts only if the denial ends within a tick anyway.
 	if until <= now && r.pacedUntil != 0 && now+e.cfg.Tick >= stale {
 		r.forwarded.Add(n)
 	}

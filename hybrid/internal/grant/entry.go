@@ -138,6 +138,7 @@ func (e *Entry) Missed(policy *owner.Policy, n, now int64) {
 	if e.policy.Load() != policy {
 		e.drain()
 		e.denial.Store(nil)
+		e.deniedAt = 0  // the pause starts over
 		e.step.Store(0) // until the next answer under the new policy
 		e.policy.Store(policy)
 	} else if e.Left() < n || now >= e.until.Load() {
@@ -317,20 +318,25 @@ func (e *Entry) flushStats() {
 }
 
 // holdsOnlyDenial reports whether the entry has a denial, and no grant to spend or to report.
-// With evict, it marks such an entry as dropped, unless a request may be on its way to bring a grant.
-func (e *Entry) holdsOnlyDenial(evict bool, now int64) bool {
+func (e *Entry) holdsOnlyDenial() bool {
 	if e.denial.Load() == nil {
 		return false
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	only := e.settled() && !e.reporting
-	if only && evict && e.repeatsDenial(now) {
+	return e.settled() && !e.reporting
+}
+
+// evictDenial marks an entry that holds only a denial as dropped. If the denial has ended, the entry stays, because a
+// take may have been forwarded since, and its answer may bring a grant.
+func (e *Entry) evictDenial(now int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.settled() && e.repeatsDenial(now) {
 		e.denial.Store(nil) // or the denials until its removal would not be counted
 		e.flushStats()
 		e.dropped = true
 	}
-	return only
 }
 
 // tick returns an idle grant, marks a finished entry as dropped, and reports whether a report is due.

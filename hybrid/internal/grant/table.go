@@ -176,7 +176,10 @@ func (c *Cache) Tick(now int64, report func(*Entry)) {
 	for _, e := range c.Entries() {
 		if e.tick(now) {
 			report(e)
-		} else if !e.dropped && e.holdsOnlyDenial(roomForDenials <= 0, now) {
+		} else if !e.dropped && e.holdsOnlyDenial() {
+			if roomForDenials <= 0 {
+				e.evictDenial(now)
+			}
 			roomForDenials--
 		}
 		dropped = dropped || e.dropped

@@ -29,10 +29,10 @@ type Decision struct {
 	Recall      bool // the node must return its grant
 	Unconfirmed bool // the reply renews no allowance, usually because the key has a low balance
 
-	// StaleDenials warns of denials that the owner does not invalidate. With OK, the request has returned tokens, and
-	// another node may still rely on a denial of the key. With Denied, this denial may become wrong without notice, so
-	// the sender repeats it for only a tick.
+	// StaleDenials says that the request has returned tokens, and another node may still rely on a denial of the key.
 	StaleDenials bool
+	// Provisional says that this denial may become wrong without notice, so the sender repeats it for only a tick.
+	Provisional bool
 	// Notify has the nodes whose cached denials the request has made wrong. The caller of Decide must tell them. It is
 	// not sent.
 	Notify ProcessSet
@@ -74,7 +74,7 @@ const (
 	flagRecall = 1 << iota
 	flagUnconfirmed
 	flagDuplicate
-	flagStaleDenials
+	flagStaleDenials // of a denial, it means Provisional
 	flagResult
 	statusShift = iota
 )
@@ -83,7 +83,8 @@ const (
 func (d *Decision) Write(w *wire.Writer) {
 	defer w.End(w.Begin())
 	w.Uint(uint64(d.Status)<<statusShift | flag(flagRecall, d.Recall) | flag(flagUnconfirmed, d.Unconfirmed) |
-		flag(flagDuplicate, d.Duplicate) | flag(flagStaleDenials, d.StaleDenials) | flag(flagResult, d.Result != nil))
+		flag(flagDuplicate, d.Duplicate) | flag(flagStaleDenials, d.StaleDenials || d.Provisional) |
+		flag(flagResult, d.Result != nil))
 	for _, n := range [...]int64{d.Free, d.Used, d.Granted} {
 		w.Int(n)
 	}
@@ -101,7 +102,8 @@ func (d *Decision) Read(in *wire.Reader, op Op) {
 	d.Recall = head&flagRecall != 0
 	d.Unconfirmed = head&flagUnconfirmed != 0
 	d.Duplicate = head&flagDuplicate != 0
-	d.StaleDenials = head&flagStaleDenials != 0
+	d.StaleDenials = head&flagStaleDenials != 0 && d.Status != Denied
+	d.Provisional = head&flagStaleDenials != 0 && d.Status == Denied
 	d.Free = in.Int()
 	d.Used = in.Int()
 	d.Granted = natural(in)

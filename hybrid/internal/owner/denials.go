@@ -111,6 +111,6 @@ func (k *key) trackDenials(r *Request, d *Decision) {
 	}
 	tracked := all.put(r.Hash, x, k.now, cfg.Tick)
 	if cached {
-		d.StaleDenials = unsettled || !tracked
+		d.Provisional = unsettled || !tracked
 	}
 }
