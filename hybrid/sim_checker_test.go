@@ -22,9 +22,10 @@ const (
 	actingTime = 3 * sec
 	// failoverWait is how long a request without a fallback waits for the next owner.
 	failoverWait = 1500 * ms
-	// longestTake is the fourth promise. For handoffTime after a change of members, longestTakeInChange replaces it.
+	// longestTake is the fourth promise. While keys move, longestTakeInChange replaces it.
 	longestTake, longestTakeInChange = 300 * ms, 550 * ms
-	handoffTime                      = 300 * ms
+	// That lasts for handoffTime after a change of members, or for "2 s after large partitions have moved".
+	handoffTime, largeHandoffTime = 300 * ms, 3 * sec
 	// spreadTime is how long a new definition or override takes to reach all nodes.
 	spreadTime = 2 * tick
 	// A node repeats a denial for longestDenial at most, and the pause of a flood starts over after pauseMemory.
@@ -150,7 +151,7 @@ type operation struct {
 	node         *simNode
 	sent, done   int64
 	latency      int64 // of the last call, without the load balancer; 0 if its own process was stalled
-	viewChanged  bool  // at its node, during the call or within handoffTime before it
+	keysMoved    bool  // see simNode.movedKeysSince
 	tokens       int64
 	result       Decision
 	parts        map[*simKey]Decision // of a take with several keys
@@ -257,7 +258,7 @@ func (s *simulation) longestWait(op *operation) (most int64, promised bool) {
 		return 0, false
 	}
 	most = longestTake
-	if op.viewChanged {
+	if op.keysMoved {
 		most = longestTakeInChange
 	}
 	steps := int64(1)

@@ -351,9 +351,17 @@ func (c *client) attempt(op *operation, f func(context.Context, *simNode) Decisi
 	if op.node.pausedAt < began-tick { // a process needs up to a tick to catch up after a pause
 		op.latency = c.now - began
 	}
-	op.viewChanged = op.node.e.members.Routes().Since-op.node.skew > worldEpoch+began-handoffTime
+	op.keysMoved = op.node.movedKeysSince(began)
 	byFallback := op.result.Source > SourceOwner && c.now > op.sent
 	op.done, op.unanswered = c.now, op.unanswered || op.result.Err != nil || byFallback
+}
+
+// movedKeysSince says that a change of members was under way at a time, or has begun since. Only the node knows whether
+// the partitions were large, so within largeHandoffTime its word counts.
+func (n *simNode) movedKeysSince(at int64) bool {
+	at += worldEpoch + n.skew
+	age := at - n.e.members.Routes().Since
+	return age < handoffTime || age < largeHandoffTime && n.e.members.Busy(at)
 }
 
 // retry repeats an attempt until an owner has answered. A few failures end it if giveUp is set.
