@@ -89,7 +89,7 @@ tests:
             exp_annotations:
               summary: '0.6 decisions a second under limit api are made by fallback (share), because owners of keys are
                 unresponsive or late.'
-              description: "A node is down, paused, or unreachable: look at JatahNodeMissing,
+              description: "A node is down, overloaded or cut off: look at JatahNodeMissing,
                 JatahMembersDisagree, jatah_members_unresponsive and jatah_forward_failures_total."
       - alertname: JatahFallbackInUse
         eval_time: 20m

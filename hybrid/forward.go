@@ -75,7 +75,7 @@ func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 	if r.mayShed() && e.forwarder.Skip(r.to, now) {
 		r.awaited = r.to // so that it is not asked as the acting owner either
 		r.countIn(&e.stats.Late)
-		r.countIn(&r.to.Skipped)
+		r.countIn(&r.to.LateRequests)
 		return nil
 	}
 	r.report(now)
@@ -257,6 +257,9 @@ func mayResend(r *owner.Request, outcome owner.Status) bool {
 // TimedOut implements forward.Handler. It turns to an acting owner or the fallback, although the owner may still apply
 // the request.
 func (s *forwardedRequest) TimedOut(now int64) {
+	if s.fwd.Class == forward.Plain { // any other answer may have waited for the backup, or nobody waits for it
+		s.fwd.Awaited().LateRequests.Add(1)
+	}
 	if waits := s.passToActing(s.fwd.Awaited(), now); !waits {
 		s.giveUp(now)
 	}

@@ -189,15 +189,15 @@ type Health struct {
 	Leased       bool
 	Fallbacks    uint64 // takes and acquires that went to their fallback since the node became ready
 
-	Skipped   map[string]uint64 // by member, the requests not forwarded to it because it was late; omits 0
-	Suspended []string          // the limits whose allowances this node has suspended as owner; "" stands for all limits
+	LateRequests map[string]uint64 // by member, the requests that have timed out there or skipped it; omits 0
+	Suspended    []string          // the limits whose allowances this owner has suspended; "" stands for all limits
 }
 
 // Health returns the node's current health.
 func (e *Engine) Health() Health {
 	info := e.Info()
 	h := Health{Counters: e.counters(), Leader: info.Leader, Epoch: info.Epoch, Leased: info.Lease > 0,
-		Fallbacks: e.stats.Fallbacks.Load(), Skipped: map[string]uint64{}, Suspended: e.lowBalance.SuspendedLimits()}
+		Fallbacks: e.stats.Fallbacks.Load(), LateRequests: map[string]uint64{}, Suspended: e.lowBalance.SuspendedLimits()}
 	for _, m := range info.Members {
 		if m.Stateless {
 			continue
@@ -208,8 +208,8 @@ func (e *Engine) Health() Health {
 		if m.Unresponsive {
 			h.Unresponsive = append(h.Unresponsive, m.Name)
 		}
-		if m.Skipped > 0 {
-			h.Skipped[m.Name] = m.Skipped
+		if m.LateRequests > 0 {
+			h.LateRequests[m.Name] = m.LateRequests
 		}
 	}
 	return h

@@ -44,7 +44,7 @@ type checkup struct {
 	UnusedOverrides      uint64    // that do not fit their limit
 	Findings             []Finding // see Node.AddChecks
 
-	LateOwners []string // that its takes have skipped within lateRetention
+	LateOwners []string // that it has found late within lateRetention
 
 	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
 }

@@ -69,18 +69,18 @@ func (w *review) checkLink(from string, l *link) {
 	}
 }
 
-// checkLateOwners reports each late owner once, however many members have skipped it.
+// checkLateOwners reports each late owner once, however many members have found it late.
 func (w *review) checkLateOwners() {
-	skippedBy := map[string][]string{}
+	foundBy := map[string][]string{}
 	for _, name := range w.names() {
 		for _, owner := range w.reports[name].LateOwners {
-			skippedBy[owner] = append(skippedBy[owner], name)
+			foundBy[owner] = append(foundBy[owner], name)
 		}
 	}
-	for _, owner := range slices.Sorted(maps.Keys(skippedBy)) {
+	for _, owner := range slices.Sorted(maps.Keys(foundBy)) {
 		w.problem("forwards", []string{owner},
 			fmt.Sprintf("%s has answered late in the last minute, so the fallback has decided for its keys at %s.",
-				owner, list(skippedBy[owner])),
+				owner, list(foundBy[owner])),
 			fmt.Sprintf("Give %s more CPU, or add stateful nodes. Set mode hybrid on slow quotas, so that fewer requests "+
 				"are forwarded. If the nodes are far apart, set cluster.profile (Config.Profile) to wan. "+
 				"If only one node finds owners late, check that node's CPU first.", owner))

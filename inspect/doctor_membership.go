@@ -228,8 +228,8 @@ func (w *review) checkProfile() {
 		}
 	}
 	w.problem("distance", ends, problem,
-		"If the nodes are far apart, set cluster.profile (Config.Profile) to wan on all of them. "+
-			"An overloaded node looks the same, so otherwise check the CPU usage of both.")
+		"If the nodes are close to each other, one of them or the network is overloaded, so check their CPU usage. "+
+			"Only if they are far apart, set cluster.profile (Config.Profile) to wan on all nodes.")
 }
 
 // checkDistance looks at the longest round trip under the profile wan.

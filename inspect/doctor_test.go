@@ -53,7 +53,7 @@ func TestFindingsOfANode(t *testing.T) {
 			"", false, ""},
 		{"too far for lan", func(_ *review, c *checkup) {
 			c.Membership.Farthest, c.Membership.FarthestMember = 11*time.Millisecond, "n1"
-		}, "distance", false, "n2 to n1 ... 11ms ... cluster.profile ... wan ... overloaded"},
+		}, "distance", false, "n2 to n1 ... 11ms ... overloaded ... cluster.profile ... wan"},
 		{"another region", func(_ *review, c *checkup) {
 			c.Membership.Farthest, c.Membership.WAN = 140*time.Millisecond, true
 		}, "distance", true, "n2 ... 140ms"},

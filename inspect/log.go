@@ -12,10 +12,10 @@ const (
 	unresponsiveLogInterval = time.Minute
 	// fallbackLogInterval is the minimum time between two warnings about the fallback.
 	fallbackLogInterval = 10 * time.Second
-	// latePolls is in how many consecutive polls takes must have skipped an owner before it is reported as late. A host
-	// that fails looks late too, until it counts as unresponsive, and that moment may span two polls.
+	// latePolls is in how many consecutive polls requests must have skipped an owner or timed out there before it is
+	// reported. A host that fails looks late too, until it counts as unresponsive, and that moment may span two polls.
 	latePolls = 3
-	// lateRetention is how long the doctor reports a late owner after takes have last skipped it.
+	// lateRetention is how long the doctor reports a late owner after that has last happened.
 	lateRetention = time.Minute
 )
 
@@ -26,15 +26,15 @@ type outageLog struct {
 
 	warnedAt     map[string]time.Time // by member; kept for unresponsiveLogInterval
 	unresponsive map[string]bool      // members that were logged as unresponsive and have not recovered
-	late         map[string]lateOwner // the members that takes have ever skipped
+	late         map[string]lateOwner // the members that were ever late for a request
 
 	fallbacks  uint64 // the engine's count at the last warning
 	fallbackAt time.Time
 }
 
-// lateOwner is what the polls have seen of a member that takes have skipped.
+// lateOwner is what the polls have seen of a member that was late for a request.
 type lateOwner struct {
-	skipped          uint64 // the engine's count at the last poll
+	requests         uint64 // the engine's count at the last poll
 	polls            int    // consecutive polls at which that count had grown
 	lateAt, warnedAt time.Time
 }
@@ -61,18 +61,18 @@ func (l *outageLog) owners(unresponsive []string, now time.Time) {
 	}
 }
 
-// lateOwners logs the members that takes keep skipping. skipped is hybrid.Health.Skipped.
-func (l *outageLog) lateOwners(skipped map[string]uint64, now time.Time) {
+// lateOwners logs the members that keep being late. requests is hybrid.Health.LateRequests.
+func (l *outageLog) lateOwners(requests map[string]uint64, now time.Time) {
 	before := l.late
-	l.late = make(map[string]lateOwner, len(skipped)) // without the members that have gone
-	for name, count := range skipped {
+	l.late = make(map[string]lateOwner, len(requests)) // without the members that have gone
+	for name, count := range requests {
 		o := before[name]
-		if count > o.skipped {
+		if count > o.requests {
 			o.polls++
 		} else {
 			o.polls = 0
 		}
-		o.skipped = count
+		o.requests = count
 		if o.polls >= latePolls {
 			o.lateAt = now
 			if now.Sub(o.warnedAt) >= unresponsiveLogInterval {

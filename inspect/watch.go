@@ -265,7 +265,7 @@ func (w *watcher) logOutages(s *hybrid.Health, paused bool, now time.Time) {
 		gone := func(name string) bool { return w.alive[name] == 0 }
 		w.outages.owners(slices.DeleteFunc(slices.Clone(s.Unresponsive), gone), now)
 	}
-	w.outages.lateOwners(s.Skipped, now)
+	w.outages.lateOwners(s.LateRequests, now)
 	w.outages.fallback(s.Fallbacks, now)
 }
 

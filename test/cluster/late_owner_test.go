@@ -12,6 +12,21 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
+// Under this fallback no take skips the owner, and each of them times out instead.
+func TestAnOwnerAtWhichTakesTimeOutIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartCluster(t, 3,
+			jatah.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerDay(1000), Fallback: jatah.FallbackDeny}}})
+		time.Sleep(time.Second)
+		delayPacketsTo(t, c, 2, ms(120))
+		for i := range 100 {
+			limiterAt(c.Node(1), "api").Take(t.Context(), fmt.Sprint(i), 1)
+			time.Sleep(ms(30))
+		}
+		wantFinding(t, c.Node(3), "forwards", false, "n2 ... late ... at n1")
+	})
+}
+
 func TestALateOwnerIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log testlog.Log

@@ -197,7 +197,7 @@ func TestRegionsWithoutWANAreToldToSetIt(t *testing.T) {
 
 		r.setDistance(ms(20))
 		wantWarnings(t, &log, "round_trip", regionCount, "cluster.profile ... wan")
-		wantFinding(t, r.Node(1), "distance", false, "cluster.profile ... wan ... overloaded")
+		wantFinding(t, r.Node(1), "distance", false, "overloaded ... cluster.profile ... wan")
 	})
 }
 

@@ -41,7 +41,7 @@ type MemberInfo struct {
 	Partitions   int           // that it owns in this node's view
 	Unresponsive bool          // it has missed three heartbeats in a row
 	SinceContact time.Duration // since its last response; idle members get heartbeats only in turn
-	Skipped      uint64        // requests that were not forwarded to it, because it was late
+	LateRequests uint64        // see Peer.LateRequests
 }
 
 // Info describes the members and the lease. longest is the full duration of a lease.
@@ -73,7 +73,7 @@ func (m *Members) Info(now, longest int64) Info {
 	}
 	for name, p := range r.peers {
 		x := MemberInfo{Name: name, Partitions: owns[p], Voter: slices.Contains(m.status.Voters, name),
-			Leased: i.Lease > 0, Stateless: p.stateless, Skipped: p.Skipped.Load()}
+			Leased: i.Lease > 0, Stateless: p.stateless, LateRequests: p.LateRequests.Load()}
 		if e, ok := members[name]; ok {
 			x.InView, x.Leaving, x.Zone = true, e.Leaving, e.Zone
 		}

@@ -20,7 +20,7 @@ const driftDivisor = 1000
 type Peer struct {
 	Name            string
 	ReplaysInFlight atomic.Int32  // replays that were sent to the peer and await a reply
-	Skipped         atomic.Uint64 // requests that were not forwarded to the peer, because it was late
+	LateRequests    atomic.Uint64 // requests that have timed out at the peer, or skipped it because it was late
 	Dead            atomic.Bool   // a view has removed the process on proof of death
 
 	stateless bool
