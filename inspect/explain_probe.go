@@ -25,6 +25,7 @@ type probe struct {
 	applied             *spec.Spec // the limit under the quota of the key
 	state               hybrid.State
 	guarantee           *hybrid.State // nil: the key has none, or its owner did not respond
+	forwarded           bool          // other nodes send the key's takes to its owner, and cache its denials
 	planIsOld           bool          // the key is full, and its quota is that of its last denial
 	quotaBy             *Override     // of the definition or of SetOverride; nil: none
 	ownWait             time.Duration
@@ -66,6 +67,7 @@ func (k *probe) run(ctx context.Context, n *Node) {
 	k.limit = l.Current()
 	k.Algorithm = k.limit.Algorithm
 	k.DryRun = k.limit.DryRun
+	k.forwarded = n.parts.Engine.Info().K > 1 && k.limit.Mode != spec.Split && k.Algorithm != spec.Concurrency
 	k.findOverrides(n, l)
 	k.peek(ctx, l)
 	if k.foundNothing() {

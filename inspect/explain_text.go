@@ -33,6 +33,9 @@ func (k *probe) sentences(now time.Time) []string {
 		return t
 	}
 	k.tellNext(&t)
+	if k.mayBePaused(now) {
+		t.addf("A node may still deny it for up to %s if its callers have ignored Retry-After.", spanText(longestPause))
+	}
 	if k.Blocked {
 		t.addf("%s", overrideText(k.Block, now))
 	}
@@ -40,6 +43,15 @@ func (k *probe) sentences(now time.Time) []string {
 	k.tellLeft(&t, now)
 	k.tellQuota(&t, now)
 	return t
+}
+
+// longestPause is how long a node may deny a flood without asking the key's owner.
+const longestPause = 5 * time.Second
+
+// mayBePaused reports whether a node may deny the key although its owner has the tokens. A pause takes several denials.
+func (k *probe) mayBePaused(now time.Time) bool {
+	flooded := k.denied.Count > 2 && now.Sub(k.LastDenied) < longestPause
+	return k.forwarded && flooded && k.Verdict == VerdictAllowed
 }
 
 func (k *probe) tellDenials(t *text, now time.Time) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -207,6 +209,21 @@ func TestABusyWindowWithinItsLimitIsDecidedLocally(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The owner has tokens during a pause, so without a hint the explanation would contradict what the customer sees.
+func TestExplainMentionsAPause(t *testing.T) {
+	t.Parallel()
+	inFleets(t, 3, []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}, func(f *fleet) {
+		f.spend("api", 1, 100)
+		f.send("api", 1, 100, 3*time.Second)
+		for _, want := range []bool{true, false} {
+			time.Sleep(3 * time.Second)
+			report, err := f.instances[0].Inspect().Explain(f.t.Context(), inspect.ExplainQuery{Key: "0"})
+			expect.Equal(f.t, "error", err, nil)
+			expect.Equal(f.t, "a pause is mentioned", strings.Contains(fmt.Sprint(report), "may still deny"), want)
+		}
+	})
 }
 
 func TestAClientThatHonoursItsWaitLosesNothing(t *testing.T) {
