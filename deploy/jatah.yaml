@@ -25,7 +25,7 @@ cluster:
   secret_file: /etc/jatah/secret # (umask 077; jatah secret new > /etc/jatah/secret); change it with: jatah secret rotate
   # profile: wan              # on all nodes, if a round trip between them takes more than 10 ms
   sync_interval: 100ms
-  forward_timeout: 50ms       # minimum timeout of a forwarded request; a distant or overloaded owner gets longer
+  forward_timeout: 50ms       # minimum timeout of a forwarded request; a distant owner gets longer under wan
   expect: 3                   # it takes two nodes to found a cluster, so a network partition never makes a second one
   grace: 60s                  # nodes without a majority wait so long before they try to found a cluster
 

@@ -28,7 +28,7 @@ var purposes = map[string]string{
 		")",
 	"cluster.profile":         "local, lan, or wan if round trips exceed 10 ms (default lan; on loopback, local)",
 	"cluster.sync_interval":   "the time between reports to owners; equal on all nodes (default 100ms)",
-	"cluster.forward_timeout": "the minimum timeout of a forwarded request; grows with the round trip (default 50ms)",
+	"cluster.forward_timeout": "the minimum timeout of a forwarded request; grows with distance (default 50ms)",
 	"cluster.packet_size":     "the largest UDP payload in bytes; lower it for overlay networks (default 1400)",
 	"cluster.grace": "how long nodes without a majority wait before they start their own cluster, " +
 		"or never (default 60s)",

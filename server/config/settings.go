@@ -100,7 +100,8 @@ type clusterSettings struct {
 	Profile string `yaml:"profile" flag:"profile" enum:"local,lan,wan"`
 	// The time between reports to owners. It must be equal on all nodes. The default is 100ms.
 	Sync time.Duration `yaml:"sync_interval" flag:"sync-interval" min:"10ms" max:"1m" want:"a duration such as 100ms"`
-	// The minimum timeout for a request that is forwarded to its owner. It grows with the round trip. The default is 50ms.
+	// The minimum timeout for a request that is forwarded to its owner. It grows with the round trip, as far as the
+	// profile allows. The default is 50ms.
 	ForwardTimeout time.Duration `yaml:"forward_timeout" flag:"forward-timeout" min:"1ms" format:"forward_timeout"`
 	// The planned number of stateful nodes. A new cluster needs more than half of them.
 	Expect int `yaml:"expect" flag:"expect" max:"100000" format:"expect"`
