@@ -168,6 +168,11 @@ type operation struct {
 // asks says that the operation is a request that a limit allows or denies.
 func (op *operation) asks() bool { return op.kind == opTake || op.kind == opCheck }
 
+// mayBeGuaranteedAt says that k is the parent of a limit with a guarantee, within which the parent has no say.
+func (op *operation) mayBeGuaranteedAt(k *simKey) bool {
+	return k != op.keys[0] && op.keys[0].limit.guarantee != nil
+}
+
 // part returns the decision for one key.
 func (op *operation) part(k *simKey) Decision {
 	if d, ok := op.parts[k]; ok {
@@ -284,8 +289,7 @@ func (s *simulation) checkUpperBound(k *simKey, rule *bucket.Rule, answers []ans
 			continue
 		}
 		most := s.mostTokens(k, a, best)
-		mayBeGuaranteed := k != a.keys[0] && a.keys[0].limit.guarantee != nil // then its parent has no say
-		if a.kind == opCheck && a.result.OK && most <= -1 && !mayBeGuaranteed {
+		if a.kind == opCheck && a.result.OK && most <= -1 && !a.mayBeGuaranteedAt(k) {
 			report(a.operation, k, "a check that passes with a debt of %.2f tokens", -most)
 		}
 		if got, want := a.result.Remaining, a.leaves(most+1e-6)+k.escrow; a.hasRemaining && got > want {
@@ -437,6 +441,8 @@ var admitsBy = map[Fallback]Source{FallbackShare: SourceShare, FallbackAllow: So
 func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
 	d, grace := op.result, int64(s.cfg.Grace)
 	switch {
+	case op.kind == opCheck && d.OK && d.Source <= SourceOwner && op.mayBeGuaranteedAt(k):
+		return true
 	case op.asks() && d.OK && d.Source <= SourceOwner && k.limit.Mode != Split:
 		return !slices.ContainsFunc(s.incidents, func(f *incident) bool { return f.cutsOff(op) })
 	case d.Err == nil && op.source(k) <= SourceOwner, errors.Is(d.Err, errGaveUp):

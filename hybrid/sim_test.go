@@ -183,7 +183,8 @@ func (s *simulation) drawLimits() {
 	}
 	s.offered = slices.Clone(s.limits)
 	if child := s.limits[0]; s.has("parents") {
-		parent := s.drawLimit(simRules)
+		bothQueue := func(rule string) bool { return child.Queued() && strings.Contains(rule, "queue=") } // is invalid
+		parent := s.drawLimit(slices.DeleteFunc(slices.Clone(simRules), bothQueue))
 		child.Parent, child.parent = parent.Name, s.addKey(parent, parent.Name, "")
 	}
 	if s.has("parents") && s.oneIn(2) {
