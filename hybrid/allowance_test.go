@@ -392,6 +392,21 @@ func TestALateReportCountsInItsOwnWindow(t *testing.T) {
 	}
 }
 
+// The owner's clock is ahead, so its window ends between two takes that one report would carry.
+func TestAnAllowanceEndsWithTheOwnersWindow(t *testing.T) {
+	home, a, _ := allowanceUsers(t, limitOf("fixed_window", 100, time.Second))
+	w := a.w
+	home.skew += 50 * ms
+	w.run(sec - tick)
+	w.holdSyncs()
+	a.passesAtOnce(5)
+	w.run(sec - 25*ms)
+	a.passes(1)
+	w.restoreLinks()
+	w.sleep(3 * tick)
+	home.has(99)
+}
+
 func TestWhichLimitsHaveAllowances(t *testing.T) {
 	check := func(s Spec, want int) {
 		t.Helper()

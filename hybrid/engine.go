@@ -257,6 +257,7 @@ func (e *Engine) initForwarding() {
 		Send:       e.callMember,
 		Queue:      e.queueForMember,
 		Watch:      e.members.Use,
+		Clock:      e.members.ClockOffset,
 		Wake:       e.loops.wake,
 	}
 	e.allowances = allowance.NewTable(allowances)

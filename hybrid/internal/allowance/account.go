@@ -41,19 +41,20 @@ type Account struct {
 	next    *Account    // below it in that stack
 
 	// Guarded by Table.mu.
-	id               uint64
-	hash             uint64
-	partition        int
-	counter          owner.Counter
-	confirmed        int64 // the part of used that an owner has charged
-	sent             int64 // the part of used that an owner may have received
-	counted          int64 // the part of used that is in the statistics
-	openedAt, usedAt int64
-	unconfirmedSince int64 // when the oldest unconfirmed usage was first sent; 0: not sent
-	queued           bool  // in link.queue
-	inClosed         bool  // in link.closed
-	dropped          bool  // no longer in link.accounts
-	reused           bool  // used again after its first tick
+	id                  uint64
+	hash                uint64
+	partition           int
+	counter             owner.Counter
+	confirmed           int64 // the part of used that an owner has charged
+	sent                int64 // the part of used that an owner may have received
+	counted             int64 // the part of used that is in the statistics
+	openedAt, usedAt    int64
+	window, windowSince int64 // the end of the current window on the owner's clock, and when the account entered it
+	unconfirmedSince    int64 // when the oldest unconfirmed usage was first sent; 0: not sent
+	queued              bool  // in link.queue
+	inClosed            bool  // in link.closed
+	dropped             bool  // no longer in link.accounts
+	reused              bool  // used again after its first tick
 }
 
 func accountSize(key string) int64 {
@@ -81,6 +82,24 @@ func (a *Account) Spend(n, now int64) (balance grant.Balance, ok bool) {
 // covers reports whether n more tokens fit under the ceiling, within the session and the current window.
 func (a *Account) covers(used, n, now int64) bool {
 	return n <= a.ceiling.Load()-used && now < a.link.until.Load() && now < a.windowEnd.Load()
+}
+
+// enterWindow limits the account's usage to the owner's current window.
+//
+// The owner charges a whole report to the window of its last take. If this node's clock were a little behind, a take
+// just before its own end of the window would move a tick of usage into the next one, which would then deny as many
+// requests within the limit. So the window ends by the owner's clock, and rather too early than too late.
+func (a *Account) enterWindow(now int64) {
+	rule := a.policy.Rule
+	if rule.WindowEnd(now) == math.MaxInt64 {
+		a.windowEnd.Store(math.MaxInt64)
+		return
+	}
+	offset, uncertainty := a.link.table.cfg.Clock(a.link.owner.Name)
+	if end := rule.WindowEnd(now - offset); end != a.window {
+		a.window, a.windowSince = end, now
+	}
+	a.windowEnd.Store(a.window + offset - uncertainty)
 }
 
 // spend takes n tokens and returns the new total.

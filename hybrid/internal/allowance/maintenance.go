@@ -113,6 +113,7 @@ func (t *Table) move(old *Account, l *link) {
 		link: l, allowance: old.policy.Allowance(l.nodes),
 		confirmed: old.confirmed, sent: old.sent, counted: old.counted,
 		openedAt: old.openedAt, usedAt: old.usedAt, unconfirmedSince: old.unconfirmedSince,
+		window: old.window, windowSince: old.windowSince,
 	}
 	a.used.Store(old.used.Load())
 	a.ceiling.Store(min(a.confirmed+a.allowance, maxCeiling))

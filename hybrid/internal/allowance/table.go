@@ -64,6 +64,9 @@ type Config struct {
 	Queue      SendFunc          // may hold the request back until the end of the tick
 	Watch      func(name string) // has the failure detector watch a member for a while
 	Wake       func()            // schedules a call of Poll
+
+	// Clock returns what to add to a time on a member's clock to get this node's, and how much too late that may be.
+	Clock func(name string) (offset, uncertainty int64)
 }
 
 // Table holds the allowances of one node. It is safe for concurrent use.
@@ -217,7 +220,7 @@ func (t *Table) open(k *Key, n, now int64) *Account {
 	}
 	// A report covers a single window, so the account moves to the next one only when all usage is confirmed.
 	if a.unconfirmed() == 0 {
-		a.windowEnd.Store(k.Policy.Rule.WindowEnd(now))
+		a.enterWindow(now)
 	}
 	return a
 }
@@ -273,7 +276,7 @@ func (t *Table) Cancel(r *owner.Request, now int64) (balance grant.Balance, ok b
 	defer t.mu.Unlock()
 	rule, takenAt := a.policy.Rule, cmp.Or(owner.As[owner.RefundArgs](r.Args).TakenAt, now)
 	recent := now-takenAt < min(t.cfg.Tick, int64(rule.Retention()))
-	sameWindow := rule.WindowEnd(takenAt) == a.windowEnd.Load()
+	sameWindow := takenAt >= a.windowSince && now < a.windowEnd.Load()
 	if unsent := a.total() - a.sent; unsent < r.Tokens || !recent || !sameWindow {
 		return balance, false
 	}

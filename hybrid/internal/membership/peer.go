@@ -88,6 +88,18 @@ func (p *Peer) LocalTime(sent, now int64) int64 {
 	return min(now, sent+p.offset.Load()+drift)
 }
 
+// ClockOffset returns the local clock minus that of a node, or 0 if that is unknown. It takes no lock.
+//
+// The offset includes the delay of a packet, and so does the one by which that node converts this node's times. The
+// uncertainty is their sum, a round trip, plus what the clocks may drift in the two seconds between heartbeats.
+func (m *Members) ClockOffset(name string) (offset, uncertainty int64) {
+	p := m.Peer(name)
+	if !p.ClockKnown() {
+		return 0, 0
+	}
+	return p.offset.Load(), p.RoundTrip() + 2*int64(time.Second)/driftDivisor
+}
+
 // ClockKnown reports whether a heartbeat from the peer has arrived. Until then, LocalTime cannot tell the age of a
 // message. p may be nil.
 func (p *Peer) ClockKnown() bool { return p != nil && p.sent.Load() != 0 }
