@@ -479,7 +479,9 @@ func (s *simulation) lacksTime(op *operation) bool {
 		return op.keys[0].hurried && waited >= shortDeadline/2
 	}
 	defined := slices.ContainsFunc(s.definedAt, func(at int64) bool { return op.sent <= at && at <= op.done })
-	revokesAll := defined || s.has("small low-balance set")
+	regainsAllowance := func(k *simKey) bool { return k.allowance(2) > 0 && k.limit.policy.MaxNodes() < s.mostNodes }
+	hasShrunk := s.has(deployment) && slices.ContainsFunc(op.keys, regainsAllowance)
+	revokesAll := defined || hasShrunk || s.has("small low-balance set")
 	recallsAgain := recalls && revokesAll
 	notMeasured := s.during(planned, op.sent-sec, op.done) != nil
 	return waited >= forwardTimeout && (recallsAgain || notMeasured)
