@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"sync"
+	"time"
 )
 
 const (
@@ -14,8 +14,8 @@ const (
 	maxItems = 1000
 	// maxBody is the largest body that a node reads.
 	maxBody = 1 << 20
-	// emptyBatch is the body of a batch without its items.
-	emptyBatch = `{"takes":[]}`
+	// emptyBatch is the longest body of a batch without its items.
+	emptyBatch = `{"takes":[],"headers":true}`
 )
 
 // Batch decides independent requests in order, in as few HTTP requests as possible, and returns one Decision for each.
@@ -25,7 +25,7 @@ func (c *Client) Batch(ctx context.Context, reqs []Request) []Decision {
 	decisions := make([]Decision, 0, len(reqs))
 	for len(takes) > 0 {
 		n := batchLen(takes)
-		resp, err := c.do(ctx, batchCall(takes[:n]))
+		resp, err := c.do(ctx, &call{method: http.MethodPost, path: "/v1/batch", body: joinTakes(takes[:n]).end()})
 		var items []attempt
 		if err == nil {
 			items, err = splitBatch(resp, n)
@@ -60,10 +60,6 @@ func batchLen(takes [][]byte) int {
 	return len(takes)
 }
 
-func batchCall(takes [][]byte) *call {
-	return &call{method: http.MethodPost, path: "/v1/batch", body: joinTakes(takes).end()}
-}
-
 // splitBatch turns the response to a batch of n takes into an attempt for each.
 func splitBatch(resp Response, n int) ([]attempt, error) {
 	const what = "a result for each take"
@@ -93,7 +89,8 @@ func (a *attempt) classifyItem() {
 		return
 	}
 	p := parseProblem(a.resp.Addr, body.Error)
-	a.err = p
+	p.RetryAfter, _ = retryAfter(a.resp.itemHeader(), time.Now())
+	a.err, a.after = p, p.RetryAfter
 	switch {
 	case p.noOwner():
 		a.outcome = unsent
@@ -102,136 +99,13 @@ func (a *attempt) classifyItem() {
 	}
 }
 
-// batcher coalesces concurrent takes. It has at most one request in flight. Each caller does its own retries.
-type batcher struct {
-	c   *Client
-	max int
-
-	mu       sync.Mutex
-	inFlight bool
-	queue    []*queuedTake // in order of arrival; includes takes whose callers have left
-}
-
-// queuedTake is a take that waits to be sent with others.
-type queuedTake struct {
-	ctx    context.Context
-	k      *call
-	result chan attempt // buffered, so that the sender never waits for a caller that has left
-
-	// The batcher's lock guards the following fields.
-
-	gone    bool           // its caller no longer waits
-	request *sharedRequest // the request that carries the take; nil until it is sent
-}
-
-// sharedRequest carries several takes. It is cancelled when its last caller leaves.
-type sharedRequest struct {
-	cancel  context.CancelCauseFunc
-	waiters int
-}
-
-// round sends a take at once if no request is in flight, and otherwise queues it for the next one.
-func (b *batcher) round(ctx context.Context, k *call, at int) attempt {
-	b.mu.Lock()
-	if !b.inFlight {
-		b.inFlight = true
-		b.mu.Unlock()
-		defer b.sendNext()
-		return b.c.round(ctx, k, at)
+// itemHeader returns the headers in an item of a batch. It has none unless the request asked for them.
+func (r *Response) itemHeader() http.Header {
+	var item struct{ Headers map[string]string }
+	_ = json.Unmarshal(r.Body, &item) // the decision or the problem matters, and stands without headers
+	head := make(http.Header, len(item.Headers))
+	for name, value := range item.Headers {
+		head.Set(name, value)
 	}
-	take := &queuedTake{ctx: ctx, k: k, result: make(chan attempt, 1)}
-	b.queue = append(b.queue, take)
-	b.mu.Unlock()
-	select {
-	case a := <-take.result:
-		return a
-	case <-ctx.Done():
-		return b.leave(take, at)
-	}
-}
-
-// leave removes a caller whose context has ended. The other takes in its request go on.
-func (b *batcher) leave(take *queuedTake, at int) attempt {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	select {
-	case a := <-take.result: // the response arrived at the same moment
-		return a
-	default:
-	}
-	take.gone = true
-	a := attempt{outcome: unsent, at: at, err: errorf("no response: %w", take.ctx.Err())}
-	if request := take.request; request != nil {
-		a.outcome = unknown
-		request.waiters--
-		if request.waiters == 0 {
-			request.cancel(take.ctx.Err()) // a missed deadline counts against the node
-		}
-	}
-	return a
-}
-
-// sendNext is called when a request has returned. It starts the next one if takes are queued.
-func (b *batcher) sendNext() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	group := b.dequeue()
-	switch len(group) {
-	case 0:
-		b.inFlight = false
-	case 1:
-		group[0].request = &sharedRequest{cancel: func(error) {}, waiters: 1} // its own context ends it
-		go b.sendAlone(group[0])
-	default:
-		ctx, cancel := context.WithCancelCause(context.Background()) // no single caller may cancel the request
-		request := &sharedRequest{cancel, len(group)}
-		for _, take := range group {
-			take.request = request
-		}
-		go b.sendGroup(ctx, request, group)
-	}
-}
-
-// dequeue removes the takes for the next request from the queue.
-func (b *batcher) dequeue() (group []*queuedTake) {
-	size := len(emptyBatch)
-	for len(b.queue) > 0 && len(group) < b.max {
-		if take := b.queue[0]; !take.gone {
-			size += len(take.k.body) + 1
-			if size > maxBody && len(group) > 0 {
-				break
-			}
-			group = append(group, take)
-		}
-		b.queue[0] = nil
-		b.queue = b.queue[1:]
-	}
-	return group
-}
-
-func (b *batcher) sendAlone(take *queuedTake) {
-	defer b.sendNext()
-	take.result <- b.c.round(take.ctx, take.k, int(b.c.at.Load()))
-}
-
-func (b *batcher) sendGroup(ctx context.Context, request *sharedRequest, group []*queuedTake) {
-	defer b.sendNext()
-	defer request.cancel(nil)
-	takes := make([][]byte, len(group))
-	for i, take := range group {
-		takes[i] = take.k.body
-	}
-	whole := b.c.round(ctx, batchCall(takes), int(b.c.at.Load()))
-	var items []attempt
-	if whole.outcome == done && whole.err == nil {
-		items, whole.err = splitBatch(whole.resp, len(group))
-	}
-	for i, take := range group {
-		a := whole
-		if items != nil {
-			a = items[i]
-			a.at = whole.at
-		}
-		take.result <- a
-	}
+	return head
 }

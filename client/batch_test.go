@@ -54,7 +54,7 @@ func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 		var mu sync.Mutex
 		pick := func(n int) int { mu.Lock(); defer mu.Unlock(); return random.IntN(n) }
 		s.delay = func() time.Duration { return time.Duration(pick(3000)) * time.Microsecond }
-		c := clientOf(t, client.Config{Timeout: 5 * time.Second, MaxBatch: 16}, s)
+		c := clientOf(t, client.Config{Timeout: 5 * time.Second}, s)
 		var wg sync.WaitGroup
 		var gone, rejected, decided atomic.Int64
 		for i := range 300 {
@@ -97,47 +97,56 @@ func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 		expect.InRange(t, "callers that left", gone.Load(), 1, 150)
 		expect.InRange(t, "rejected takes", rejected.Load(), 1, 150)
 		expect.InRange(t, "decided takes", decided.Load(), 150, 300)
-		s.mu.Lock() // a request whose callers have all gone may still be on its way
+		time.Sleep(time.Second) // a request whose callers have all gone may still be on its way
+		s.mu.Lock()
 		defer s.mu.Unlock()
-		expect.InRange(t, "requests", s.calls["/v1/take"]+s.calls["/v1/batch"], 1, 200)
-		expect.InRange(t, "takes in the largest request", s.most, 2, 16)
+		expect.InRange(t, "requests", s.calls["/v1/batch"], 1, 200)
+		expect.InRange(t, "takes in the largest request", s.most, 2, 256)
 	})
 }
 
-// The first take is sent at once. The takes that come meanwhile share the next request.
+// The first four takes are sent at once. The takes that come meanwhile share requests.
 func TestNobodyWaitsForCompany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &slow{next: api(node(t, perMinute("api", 1, 1000))), delay: func() time.Duration { return 10 * ms }}
-		c := clientOf(t, client.Config{Timeout: 5 * time.Second, MaxBatch: 50}, s)
+		c := clientOf(t, client.Config{}, s)
 		var wg sync.WaitGroup
 		begin := time.Now()
-		for i := range 41 {
+		for i := range 4 + 256 + 40 {
 			wg.Go(func() {
-				time.Sleep(time.Duration(i) * 100 * time.Microsecond)
 				want := 20 * ms
-				if i == 0 {
+				if i < 4 {
 					want = 10 * ms
 				}
 				if err := take1(t.Context(), c).Err; err != nil || time.Since(begin) != want {
 					t.Errorf("%d: after %v, %v", i, time.Since(begin), err)
 				}
 			})
+			synctest.Wait()
 		}
 		wg.Wait()
-		expect.Equal(t, "requests", s.calls, map[string]int{"/v1/take": 1, "/v1/batch": 1})
-		expect.Equal(t, "takes in the batch", s.most, 40)
-		for range 3 {
-			take1(t.Context(), c)
-		}
-		expect.Equal(t, "requests after three takes in turn", s.calls, map[string]int{"/v1/take": 4, "/v1/batch": 1})
+		expect.Equal(t, "requests", s.calls, map[string]int{"/v1/batch": 6})
+		expect.Equal(t, "takes in the largest batch", s.most, 256)
 	})
 }
 
-// group starts one blocking take and then one take for each context. It returns the errors of the latter.
+// behindFour allows the first four requests after 10 ms, and passes later ones to next.
+func behindFour(next http.HandlerFunc) *script {
+	late := func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(10 * ms)
+		yes(w, r)
+	}
+	return scripted(late, late, late, late, next)
+}
+
+// group starts four takes that use up the requests in flight, and then one take for each context. It returns the
+// errors of the latter.
 func group(t *testing.T, c *client.Client, ctxs ...context.Context) []error {
 	errs := make([]error, len(ctxs))
 	var wg sync.WaitGroup
-	wg.Go(func() { take1(t.Context(), c) })
+	for range 4 {
+		wg.Go(func() { take1(t.Context(), c) })
+	}
 	synctest.Wait()
 	for i, ctx := range ctxs {
 		wg.Go(func() {
@@ -149,34 +158,25 @@ func group(t *testing.T, c *client.Client, ctxs ...context.Context) []error {
 	return errs
 }
 
+// within returns a context that ends after d.
+func within(t *testing.T, d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// allowsAll answers a batch of n takes.
+func allowsAll(n int) http.HandlerFunc {
+	return says(200, `{"results":[`+allowed+strings.Repeat(","+allowed, n-1)+"]}")
+}
+
 func TestWhoGoesAwayDoesNotCancelTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var cancelled atomic.Bool
-		l := newNetwork(t)
-		first := true
-		l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			body, _ := io.ReadAll(r.Body) // or the server does not notice who hangs up
-			if first {
-				first = false
-				time.Sleep(10 * ms)
-				yes(w, r)
-				return
-			}
-			select {
-			case <-time.After(100 * ms):
-				io.WriteString(w,
-					`{"results":[`+allowed+strings.Repeat(","+allowed, strings.Count(string(body), `"limit"`)-1)+"]}")
-			case <-r.Context().Done():
-				cancelled.Store(true)
-			}
+		c := clientOf(t, client.Config{}, behindFour(func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(100 * ms)
+			allowsAll(3)(w, r)
 		}))
-		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 10}, "n1")
-		within := func(d time.Duration) context.Context {
-			ctx, cancel := context.WithTimeout(t.Context(), d)
-			t.Cleanup(cancel)
-			return ctx
-		}
-		errs := group(t, c, t.Context(), within(5*ms), within(50*ms), t.Context())
+		errs := group(t, c, t.Context(), within(t, 5*ms), within(t, 50*ms), t.Context())
 		if errs[0] != nil || errs[3] != nil {
 			t.Errorf("those who stayed: %v", errs)
 		}
@@ -186,57 +186,38 @@ func TestWhoGoesAwayDoesNotCancelTheOthers(t *testing.T) {
 		if !errors.Is(errs[2], context.DeadlineExceeded) || !errors.Is(errs[2], client.ErrUncertain) {
 			t.Errorf("who left when it was sent: %v", errs[2])
 		}
-		if cancelled.Load() {
-			t.Error("the request was cancelled though some waited for it")
-		}
-		first = true
-		if errs = group(t, c, within(50*ms), within(60*ms)); errs[0] == nil || errs[1] == nil {
-			t.Errorf("got %v, want errors for both callers that left", errs)
-		}
-		if time.Sleep(ms); !cancelled.Load() {
-			t.Error("nobody waited for the request any more, and it went on")
-		}
 	})
 }
 
 func TestFaultsOfSharedTakes(t *testing.T) {
-	both := func(n int) http.HandlerFunc {
-		return says(200, `{"results":[`+allowed+strings.Repeat(","+allowed, n-1)+"]}")
-	}
 	mixed := says(200,
 		`{"results":[{"error":{"type":"urn:jatah:problem:unavailable","status":503,"detail":"Who knows."}},`+allowed+"]}")
 	for name, c := range map[string]struct {
-		steps []http.HandlerFunc // after the first, which is alone
+		steps []http.HandlerFunc // after the first four, which are alone
 		want  []error            // of the two that are together; nil: none
 		tries int
 	}{
-		"fine":               {[]http.HandlerFunc{both(2)}, []error{nil, nil}, 1},
+		"fine":               {[]http.HandlerFunc{allowsAll(2)}, []error{nil, nil}, 1},
 		"cut off":            {[]http.HandlerFunc{cut}, []error{client.ErrUncertain, client.ErrUncertain}, 1},
 		"one is unavailable": {[]http.HandlerFunc{mixed}, []error{client.ErrUncertain, nil}, 1},
-		"an item too few":    {[]http.HandlerFunc{both(1)}, []error{client.ErrResponse, client.ErrResponse}, 1},
+		"an item too few":    {[]http.HandlerFunc{allowsAll(1)}, []error{client.ErrResponse, client.ErrResponse}, 1},
 		"another answer": {[]http.HandlerFunc{says(200, "hello")},
 			[]error{client.ErrUncertain, client.ErrUncertain}, 1},
 		"a bad whole":       {[]http.HandlerFunc{problem(400, "bad-body")}, []error{errProblem, errProblem}, 1},
-		"busy, then single": {[]http.HandlerFunc{says(503, "", "Retry-After", "1"), yes, yes}, []error{nil, nil}, 3},
+		"busy, then single": {[]http.HandlerFunc{says(503, "", "Retry-After", "1"), yes}, []error{nil, nil}, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &script{
-					steps: append([]http.HandlerFunc{func(w http.ResponseWriter,
-						r *http.Request) {
-						time.Sleep(10 * ms)
-						yes(w, r)
-					}}, c.steps...),
-				}
-				cfg := client.Config{Timeout: 5 * time.Second, MaxBatch: 10}
+				s := behindFour(scripted(c.steps...).ServeHTTP)
+				cfg := client.Config{Timeout: 5 * time.Second}
 				errs := group(t, clientOf(t, cfg, s), t.Context(), t.Context())
 				for i, err := range errs {
 					wantError(t, fmt.Sprint("take ", i), err, c.want[i])
 				}
 				got := s.requests()
-				expect.Equal(t, "requests", len(got), c.tries+1)
-				expect.Equal(t, "path", got[1].uri, "/v1/batch")
-				expect.Equal(t, "Idempotency-Key", got[1].idempotencyKey, "")
+				expect.Equal(t, "requests", len(got), c.tries+4)
+				expect.Equal(t, "path", got[4].uri, "/v1/batch")
+				expect.Equal(t, "Idempotency-Key", got[4].idempotencyKey, "")
 			})
 		})
 	}
@@ -246,14 +227,14 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 func TestALoneTakeIsRepeatedAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := scripted(cut, yes)
-		c := clientOf(t, client.Config{Timeout: 5 * time.Second, MaxBatch: 10}, s)
+		c := clientOf(t, client.Config{Timeout: 5 * time.Second}, s)
 		wantError(t, "take", take1(keyed(t.Context()), c).Err, nil)
 		want := seen{method: "POST", uri: "/v1/take", body: `{"limit":"api","key":"u1","cost":1}`, idempotencyKey: "k"}
 		expect.Equal(t, "requests", s.requests(), []seen{want, want}, anyTime)
 	})
 }
 
-// The body of a shared request stays within the node's size limit.
+// The body of a shared request has at most 256 KiB.
 func TestSharedRequestsAreNotTooLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newNetwork(t)
@@ -269,7 +250,7 @@ func TestSharedRequestsAreNotTooLarge(t *testing.T) {
 			}
 			io.WriteString(w, `{"results":[`+allowed+strings.Repeat(","+allowed, len(b.Takes)-1)+"]}")
 		}))
-		c := l.client(client.Config{Timeout: 5 * time.Second, MaxBatch: 1000}, "n1")
+		c := l.client(client.Config{Timeout: 5 * time.Second}, "n1")
 		var wg sync.WaitGroup
 		for range 300 {
 			wg.Go(func() {
@@ -280,6 +261,6 @@ func TestSharedRequestsAreNotTooLarge(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		expect.InRange(t, "bytes of the largest body", largest.Load(), 1<<19, 1<<20)
+		expect.InRange(t, "bytes of the largest body", largest.Load(), 1<<17, 1<<18)
 	})
 }

@@ -42,7 +42,4 @@ func BenchmarkTake(b *testing.B) {
 	b.Run("alone", func(b *testing.B) { benchmarkTake(b, 1, client.Config{}) })
 	b.Run("alone, no retries", func(b *testing.B) { benchmarkTake(b, 1, client.Config{Retry: once}) })
 	b.Run("64 callers", func(b *testing.B) { benchmarkTake(b, 64, client.Config{Retry: once}) })
-	b.Run("64 callers, batched", func(b *testing.B) {
-		benchmarkTake(b, 64, client.Config{Retry: once, MaxBatch: 64})
-	})
 }

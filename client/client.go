@@ -2,11 +2,9 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -27,8 +25,8 @@ type Config struct {
 	// CAFile holds the PEM certificates that verify the nodes; the default is the system's pool. CertFile and KeyFile
 	// hold the client certificate, which is reread for each connection. They cannot be combined with HTTP.
 	CAFile, CertFile, KeyFile string
-	// HTTP sends the requests. Its Timeout should be 0. The default is like http.DefaultTransport, with its own
-	// connection pool and a third of Timeout for dialling.
+	// HTTP sends the requests. Its Timeout should be 0, and its idle connections are closed when a node stops. The
+	// default has its own connection pool, ignores HTTP_PROXY and HTTPS_PROXY, and gives dialling a third of Timeout.
 	HTTP *http.Client
 	// Header is sent with every request, for example for a proxy. A token replaces its Authorization.
 	Header http.Header
@@ -38,10 +36,6 @@ type Config struct {
 	Timeout time.Duration
 	// Retry bounds the retries of a call.
 	Retry Retry
-	// MaxBatch, if not 0, lets up to that many concurrent takes share an HTTP request, at most 1000. Takes that arrive
-	// while a request is in flight are sent together in the next one. This raises throughput, but a slow take delays
-	// all others. Takes with an idempotency key, and those of Wait, are always sent alone.
-	MaxBatch int
 }
 
 // A Client calls the nodes of one cluster. It is safe for concurrent use.
@@ -54,7 +48,10 @@ type Client struct {
 	retry   Retry
 	at      atomic.Int32 // index of the address that is tried first
 	token   *credential  // nil without a token
-	batcher *batcher     // nil without Config.MaxBatch
+
+	lastAnswer atomic.Pointer[time.Time] // when a node last answered; nil if none has
+	batcher    batcher
+	waits      waitQueues
 }
 
 // New returns a client without contacting a node. Errors wrap ErrConfig.
@@ -98,12 +95,7 @@ func New(cfg Config) (*Client, error) {
 	if c.retry, err = cfg.Retry.withDefaults(time.Minute); err != nil {
 		return nil, err
 	}
-	switch {
-	case cfg.MaxBatch < 0 || cfg.MaxBatch > maxItems:
-		return nil, errtext.Errorf("%w: MaxBatch: %d is not between 0 and %d", ErrConfig, cfg.MaxBatch, maxItems)
-	case cfg.MaxBatch > 0:
-		c.batcher = &batcher{c: c, max: cfg.MaxBatch}
-	}
+	c.batcher.c = c
 	c.at.Store(rand.Int32N(int32(len(c.addrs)))) // spreads clients over the nodes
 	return c, nil
 }
@@ -125,29 +117,6 @@ func baseOf(addr string) (base, shown string, err error) {
 func isBaseURL(u *url.URL) bool {
 	isHTTP := u.Scheme == "http" || u.Scheme == "https"
 	return isHTTP && u.Host != "" && u.RawQuery == "" && u.Fragment == ""
-}
-
-// newPool tunes http.DefaultTransport for few hosts and many callers. secure may be nil.
-func newPool(secure *tls.Config, dialTimeout time.Duration) http.RoundTripper {
-	t, ok := http.DefaultTransport.(*http.Transport)
-	switch {
-	case ok:
-		t = t.Clone()
-	case secure == nil: // the program has replaced the default transport
-		return http.DefaultTransport
-	default: // explicit TLS settings win
-		t = &http.Transport{
-			Proxy: http.ProxyFromEnvironment, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
-		}
-	}
-	if secure != nil {
-		t.TLSClientConfig = secure
-	}
-	// Dialling must time out before the attempt does. Only then does the client know that nothing was sent.
-	t.DialContext = (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext
-	t.MaxIdleConnsPerHost = 64
-	t.IdleConnTimeout = 30 * time.Second // sooner than the nodes, which wait 2 minutes
-	return t
 }
 
 // TakeAll charges all requests or none, even if their keys have different owners. An empty list is OK.

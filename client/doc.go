@@ -20,13 +20,20 @@
 // Calls that decide return a [Decision], [Result] or [Settlement] with the fields OK and Err. A denial is not an
 // error. Other calls return an error. Match errors with [errors.Is]; an error response of a node is a [*Problem].
 //
-// The client has no fallback: while no node responds, the caller chooses whether to fail open or closed.
+// While no node responds, calls fail, and the caller chooses whether to go on. The middleware has a [Fallback].
+//
+// # Batching
+//
+// A take leaves at once if fewer than 4 requests with takes are in flight. Otherwise it waits in a queue, and shares
+// the next request with up to 255 others. Each take still gets its own decision or error, and a caller that gives up
+// does not affect the others. Time in the queue counts toward [Config.Timeout]. While 10,000 takes are queued, a
+// further one fails at once with [ErrUnavailable]. Takes with an idempotency key, and those of Wait, are sent alone.
 //
 // # Retries
 //
-// The client starts at a random node and stays there until that node fails. It returns to a failed node only after all
-// others have failed too. Within [Config.Timeout], it retries a call, at any node, only if the call cannot
-// be applied twice:
+// The client starts at a random node and stays there until that node fails or announces that it is stopping. It
+// returns to such a node only after all others have failed too. Within [Config.Timeout], it retries a call, at any
+// node, only if the call cannot be applied twice:
 //
 //   - Refund, Charge and Reserve carry an idempotency key, and are never retried after the key expires.
 //   - Take and TakeAll are retried after a lost response only with [WithIdempotencyKey]. Acquire and Batch never are.

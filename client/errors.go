@@ -2,6 +2,7 @@ package client
 
 import (
 	"encoding/json"
+	"errors"
 	"net/http"
 	"strconv"
 	"strings"
@@ -20,6 +21,7 @@ var (
 	// and an unknown plan.
 	ErrInvalid = errtext.New("client", "invalid argument")
 	// ErrUnavailable means that a node responded but could not decide: it is not ready, or cannot reach the key's owner.
+	// It is also the error of a take that finds the client's queue full.
 	ErrUnavailable = errtext.New("client", "unavailable")
 	// ErrDeadline means that the context would end before the next attempt, or before the request could pass.
 	ErrDeadline = errtext.New("client", "the wait would exceed the context deadline")
@@ -136,6 +138,12 @@ func (p *Problem) slug() string {
 
 // noOwner reports whether the node could not reach the key's owner. Another node may reach it.
 func (p *Problem) noOwner() bool { return p.Is(ErrUnavailable) && p.Reason == "no-owner" }
+
+// isNoOwner reports whether err is the problem of a node that could not reach the key's owner.
+func isNoOwner(err error) bool {
+	p, ok := errors.AsType[*Problem](err)
+	return ok && p.noOwner()
+}
 
 // problem decodes an error response.
 func (r *Response) problem() *Problem {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -108,7 +109,7 @@ func TestAnInvalidTakeSpoilsNoOther(t *testing.T) {
 		l := newNetwork(t)
 		s := &slow{next: api(node(t, perMinute("api", 1, 1000))), delay: func() time.Duration { return time.Second }}
 		l.serve("n1", s)
-		c := l.client(client.Config{Timeout: time.Minute, MaxBatch: 100}, "n1")
+		c := l.client(client.Config{Timeout: time.Minute}, "n1")
 		api := c.Limiter("api")
 		odd := []client.Request{
 			{Limiter: api, Key: key("first"), Cost: 1}, // alone
@@ -120,6 +121,9 @@ func TestAnInvalidTakeSpoilsNoOther(t *testing.T) {
 			{Limiter: c.Limiter(strings.Repeat("l", 5000)), Key: key("x"), Cost: 1},
 			{Limiter: c.Limiter("a\"}]}{["), Key: key("x"), Cost: 1},
 			{Limiter: api.Plan("\x00\xff"), Key: key("x"), Cost: 1},
+			{Limiter: api, Key: key(strings.Repeat("k", 2<<20)), Cost: 1},
+			{Limiter: api.With(client.Plan{Rates: slices.Repeat([]string{"1/s"}, 9)}), Key: key("x"), Cost: 1},
+			{Limiter: api.With(client.Plan{Guaranteed: "x"}), Key: key("x"), Cost: 1},
 			{Limiter: api.Route("\xff\u2028\\"), Key: key("x")},                              // good
 			{Limiter: api, Key: client.Key{"\xff", "\x00", "\"", "\u2029", "\x7f"}, Cost: 1}, // good
 			{Limiter: api, Key: key("x"), Cost: 1 << 62},                                     // denied
@@ -129,6 +133,10 @@ func TestAnInvalidTakeSpoilsNoOther(t *testing.T) {
 			d client.Decision
 		}
 		results := make(chan result)
+		for range 3 { // so that the others share a request
+			go take1(t.Context(), c)
+		}
+		synctest.Wait()
 		for i, r := range odd {
 			go func() { results <- result{i, r.Limiter.Take(t.Context(), r.Key, r.Cost)} }()
 			go func() {
@@ -142,8 +150,8 @@ func TestAnInvalidTakeSpoilsNoOther(t *testing.T) {
 		}
 		for range odd {
 			r := <-results
-			valid := r.i == 0 || r.i >= 9
-			if ok := valid && r.i != 11; valid != (r.d.Err == nil) || r.d.OK != ok {
+			valid := r.i == 0 || r.i >= 12
+			if ok := valid && r.i != 14; valid != (r.d.Err == nil) || r.d.OK != ok {
 				t.Errorf("take %d = %+v, want valid %v and OK %v", r.i, r.d, valid, ok)
 			}
 		}

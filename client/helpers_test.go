@@ -189,11 +189,16 @@ func (s *script) requests() []seen {
 	return s.seen
 }
 
-// says answers with a status, a body and pairs of header name and value.
+// says answers with a status, a body and pairs of header name and value. To a batch, it sends a decision as the only
+// result.
 func says(status int, body string, head ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		for i := 0; i < len(head); i += 2 {
 			w.Header().Set(head[i], head[i+1])
+		}
+		if strings.HasSuffix(r.URL.Path, "/v1/batch") && strings.HasPrefix(body, `{"allowed"`) {
+			io.WriteString(w, `{"results":[`+body+"]}")
+			return
 		}
 		w.WriteHeader(status)
 		io.WriteString(w, body)

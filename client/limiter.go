@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -45,7 +44,7 @@ func (l *Limiter) Route(route string) *Limiter {
 }
 
 // Take charges cost tokens to the key if it has them, and denies the request otherwise. A cost of 0 only checks
-// the key.
+// the key. Concurrent takes share HTTP requests; see Batching in the package documentation.
 func (l *Limiter) Take(ctx context.Context, key Key, cost int64) Decision {
 	return l.decide(ctx, "/v1/take", key, Request{l, key, cost}.object())
 }
@@ -63,70 +62,6 @@ func (l *Limiter) Charge(ctx context.Context, key Key, n int64) Decision {
 
 func (l *Limiter) decide(ctx context.Context, path string, key Key, body object) Decision {
 	resp, err := l.c.do(ctx, l.c.chargingCall(ctx, path, body))
-	if err != nil {
-		return Decision{Err: err}
-	}
-	return resp.decision(key)
-}
-
-// Wait is like Take, but blocks until the request passes. Under a bucket with one rate, it books tokens up to a minute
-// ahead and sleeps for their Delay, so waiters pass in order. After a denial, as under a window or a parent, it
-// retries after RetryAfter plus a random backoff. It keeps retrying while the key's owner is unavailable, and polls a
-// blocked key every five seconds. Its takes are never batched.
-//
-// The Decision is either OK or has an Err. Wait fails at once with ErrDeadline if the next attempt would miss the
-// deadline, and with ErrImpossible if waiting cannot help. A booking is final, so its tokens stay spent if ctx ends
-// during the Delay. After any other failure nothing was taken, unless Err is also ErrUncertain.
-func (l *Limiter) Wait(ctx context.Context, key Key, cost int64) Decision {
-	for n := 0; ; n++ {
-		d := l.book(ctx, key, cost)
-		p, isProblem := errors.AsType[*Problem](d.Err)
-		mayRetry := !errors.Is(d.Err, ErrUncertain) && !errors.Is(d.Err, ErrDeadline)
-		after, cause := d.RetryAfter, errDenied
-		switch {
-		case isProblem && p.noOwner() && mayRetry:
-			after, cause = max(p.RetryAfter, time.Second), p // an item of a batch has no Retry-After
-		case d.Err != nil:
-			return d
-		case d.OK:
-			if d.Delay > 0 {
-				d.Err = sleep(ctx, d.Delay)
-				d.OK = d.Err == nil
-			}
-			return d
-		case d.permanent():
-			d.Err = fmt.Errorf("%w: %s", ErrImpossible, d.Reason)
-			return d
-		case after == Never: // a fallback denies until the owner responds
-			after = 0
-		case d.Blocked && endsInTime(ctx, after):
-			after = min(after, blockedPause)
-		}
-		if d.Err = l.c.retry.pause(ctx, after, n, cause); d.Err != nil {
-			return d
-		}
-	}
-}
-
-var errDenied = errors.New("client: denied")
-
-// endsInTime reports whether a wait ends before the deadline of ctx.
-func endsInTime(ctx context.Context, wait time.Duration) bool {
-	end, ends := ctx.Deadline()
-	return !ends || wait < time.Until(end)
-}
-
-// book is a take that accepts a Delay. It has no idempotency key, or each attempt of Wait would get the first denial.
-func (l *Limiter) book(ctx context.Context, key Key, cost int64) Decision {
-	maxWait := time.Minute // the most that a node accepts
-	if end, ends := ctx.Deadline(); ends {
-		// A tenth is left for the round trip. Under overload every booking gets almost the longest delay that it
-		// accepts, so all of them would otherwise miss their deadlines.
-		maxWait = min(maxWait, max(0, time.Until(end)/10*9))
-	}
-	body := Request{l, key, cost}.object().number("max_wait_ms", maxWait.Milliseconds())
-	k := &call{method: http.MethodPost, path: "/v1/take", body: body.end(), denies: true, attemptTimeout: l.c.timeout}
-	resp, err := l.c.do(ctx, k)
 	if err != nil {
 		return Decision{Err: err}
 	}

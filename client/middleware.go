@@ -6,163 +6,246 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
-// maxKey is the length of the longest key that a node accepts, in bytes.
-const maxKey = 1024
+const (
+	// maxKey is the length of the longest key that a node accepts, in bytes.
+	maxKey = 1024
+	// maxPath is the length of the longest path that a node reads. A longer one costs as much as the dearest route.
+	maxPath = 2048
+)
 
-var errKey = fmt.Errorf("%w: the key is empty or too long", ErrInvalid)
+var (
+	errKey   = fmt.Errorf("%w: the key is empty or too long", ErrInvalid)
+	errPanic = errors.New("client: a function of MiddlewareConfig panicked")
+)
 
-// MiddlewareConfig configures [Limiter.Middleware].
+// MiddlewareConfig configures [Limiter.Middleware]. All fields are optional. The functions are called concurrently.
 type MiddlewareConfig struct {
-	// Key returns whose usage a request counts toward. It is required.
+	// Key returns whose usage a request counts toward. The default is the [AddressKey] of its RemoteAddr. Behind a
+	// proxy that is the proxy's address, so find the visitor's, for example with package clientip.
 	Key func(*http.Request) Key
-	// FailOpen serves requests while no node responds. By default they get 503.
-	FailOpen bool
-	// OnError is called for each request without a decision. The default logs at most one line per second.
+	// Plan returns the name of the request's plan, or "" for the default quota. It replaces [Limiter.Plan]. An unknown
+	// plan is reported to OnError, and gets the default quota.
+	Plan func(*http.Request) string
+	// Cost returns the request's cost in tokens. The default is the cost of the Limiter's route if it has one, and
+	// otherwise what [Limit.Costs] lists for the request's path, or 1.
+	Cost func(*http.Request) int64
+	// Quota returns a quota or a billing day for the request. It replaces [Limiter.With].
+	Quota func(*http.Request) Plan
+	// Skip reports whether a request is exempt, such as a health check. Such a request needs no key and no node.
+	Skip func(*http.Request) bool
+	// Fallback decides while no node answers: [FallbackAllow] or a [LocalLimit]. By default requests get 503.
+	Fallback Fallback
+	// OnError is called for each request that no node has decided, even if the Fallback serves it. The default logs at
+	// most one line per second.
 	OnError func(*http.Request, error)
 }
 
-// Middleware returns middleware that takes one token, or the cost of the Limiter's route, for each request:
+// addresses trusts no proxy. It has no warnings to give, because it never sees a header.
+var addresses, _ = clientip.New(clientip.Config{Logger: slog.New(slog.DiscardHandler)}) // the settings are valid
+
+// AddressKey returns the key that the embedded middleware gives an IP address, which may have a port: "192.0.2.1" for
+// IPv4, and the network "2001:db8:1:2::/64" for IPv6, because one visitor can use all of its addresses. Everything that
+// is not an IP address, such as the peer of a unix socket, shares the key "unknown".
+func AddressKey(address string) Key { return Key{addresses.Key(addresses.AddrOf(address, nil))} }
+
+// Middleware returns middleware that applies the limit to each request:
 //
-//	handler := c.Limiter("api").Middleware(client.MiddlewareConfig{Key: userOf})(mux)
+//	handler := c.Limiter("api").Middleware(client.MiddlewareConfig{})(mux)
 //
-// Its headers and denials are those of the embedded middleware. A rejected call never fails open: an empty or overlong
-// key gets 400, and a wrong token or an unknown limit gets 500. Middleware panics if cfg.Key is nil.
+// Its headers and denials are those of the embedded middleware. If several are stacked, each adds its limit to the
+// headers that are lists, and the tightest limit supplies the others.
+//
+// A 429 is repeated from memory until its wait ends, for at most a second, so that an attack on one key hardly reaches
+// the nodes. A reset or a higher limit can therefore take a second to show.
+//
+// A CORS preflight needs no key and spends no tokens, and the response to it has no body. Each RemoteAddr may send 50
+// preflights a second, and 100 at once.
+//
+// A request with an empty or overlong key gets 400. A fault of the program gets 500: a wrong token, an unknown limit,
+// an invalid cost or quota, or a function of cfg that panics. The [Fallback] applies to neither.
 func (l *Limiter) Middleware(cfg MiddlewareConfig) func(http.Handler) http.Handler {
 	if cfg.Key == nil {
-		panic("client: MiddlewareConfig.Key is nil")
+		cfg.Key = func(r *http.Request) Key { return AddressKey(r.RemoteAddr) }
 	}
 	if cfg.OnError == nil {
 		var logged atomic.Int64
 		cfg.OnError = func(r *http.Request, err error) {
 			if now := time.Now().Unix(); logged.Swap(now) != now {
-				slog.WarnContext(r.Context(), "no rate limit decision", "limit", l.name, "error", err)
+				slog.WarnContext(r.Context(), "rate limit error", "limit", l.name, "error", err)
 			}
 		}
 	}
-	gate := &floodGate{slots: make(chan struct{}, maxInFlight)}
+	m := &middleware{
+		limiter: l, cfg: cfg,
+		preflights: localBuckets{interval: preflightInterval, burst: preflightBurst},
+		local:      localBuckets{interval: cfg.Fallback.interval, burst: cfg.Fallback.burst},
+	}
 	return func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			// A client that hangs up must not be able to cause an error, which might fail open.
-			d, outage := gate.admit(context.WithoutCancel(r.Context()), l, cfg.Key(r), w.Header())
-			if d.Err != nil {
-				cfg.OnError(r, d.Err)
-			}
-			problems.Expose(w.Header(), r.Header)
-			if d.OK && d.Delay > 0 {
-				d.Err = sleep(r.Context(), d.Delay)
-				d.OK = d.Err == nil
-			}
-			if failsOpen := outage && cfg.FailOpen; d.OK || failsOpen {
-				next.ServeHTTP(w, r)
-				return
-			}
-			deny(w, r, &d)
-		})
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.serve(w, r, next) })
 	}
 }
 
-// maxInFlight bounds the concurrent decisions of one middleware. Each needs a connection, and opening thousands takes
-// so long that all of them time out.
-const maxInFlight = 256
-
-var errBusy = fmt.Errorf("%w: all connections are busy", ErrUnavailable)
-
-// A floodGate keeps a flood from looking like an outage.
-type floodGate struct {
-	slots       chan struct{}
-	silentSince atomic.Pointer[time.Time] // the start of the first request since the last decision
+// middleware is the state that all handlers of one [Limiter.Middleware] share.
+type middleware struct {
+	limiter    *Limiter
+	cfg        MiddlewareConfig
+	denials    denialCache
+	preflights localBuckets
+	local      localBuckets // of a LocalLimit
 }
 
-// admit calls l.admit when a slot is free, unless that leaves the node less than half of the time.
-func (g *floodGate) admit(ctx context.Context, l *Limiter, key Key, head http.Header) (d Decision, outage bool) {
-	// A node would close the connection over a huge key, which looks like an outage.
-	if size := len(strings.Join(key, " ")); size == 0 || size > maxKey {
-		return Decision{Err: errKey}, false
-	}
-	ctx, cancel := context.WithTimeout(ctx, l.c.timeout)
-	defer cancel()
-	begin := time.Now()
-	g.silentSince.CompareAndSwap(nil, &begin)
-	flooded := len(g.slots) == maxInFlight
-	select {
-	case g.slots <- struct{}{}:
-		defer func() { <-g.slots }()
-		if d, outage = l.admit(ctx, key, head); !outage {
-			g.silentSince.Store(nil)
-			return d, false
+// A verdict is a decision with its rate limit headers, which may be nil.
+type verdict struct {
+	Decision
+	header http.Header
+}
+
+func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	var skip bool
+	err := recovered(func() { skip = m.cfg.Skip != nil && m.cfg.Skip(r) })
+	var v verdict
+	switch {
+	case err != nil:
+		v = m.fail(r, err)
+	case skip:
+		v.OK = true
+	case isPreflight(r):
+		v = localVerdict(m.preflights.take(AddressKey(r.RemoteAddr)))
+		if v.OK {
+			w = &bodyless{ResponseWriter: w}
 		}
-		flooded = flooded || len(g.slots) == maxInFlight
-	case <-time.After(l.c.timeout / 2):
-		d, flooded = Decision{Err: errBusy}, true
+	default:
+		v = m.decide(r)
 	}
-	// Stalled nodes fill the slots too, but then no request gets a decision.
-	since := g.silentSince.Load()
-	stalled := since != nil && begin.Sub(*since) > 3*l.c.timeout
-	return d, stalled || !flooded
+	if v.OK && v.Delay > 0 {
+		v.Err = sleep(r.Context(), v.Delay)
+		v.OK = v.Err == nil
+	}
+	v.setHeaders(w.Header(), r)
+	if v.OK {
+		next.ServeHTTP(w, r)
+		return
+	}
+	deny(w, r, &v.Decision)
 }
 
-// admit decides a request and copies the node's rate limit headers to head. outage reports an error that may fail open.
-func (l *Limiter) admit(ctx context.Context, key Key, head http.Header) (d Decision, outage bool) {
-	body := l.object(key).text("route", l.route).end()
-	k := &call{method: http.MethodPost, path: "/v1/take", body: body, denies: true}
-	resp, err := l.c.do(ctx, l.c.within(l.c.timeout, k))
-	if err != nil {
-		return Decision{Err: err}, !k.mustDeny && rejection(err) == nil
+// decide gets the verdict on a request that counts.
+func (m *middleware) decide(r *http.Request) verdict {
+	var t requestTake
+	if err := recovered(func() { t = m.takeOf(r) }); err != nil {
+		return m.fail(r, err)
 	}
-	for name, values := range resp.Header {
-		if strings.HasPrefix(strings.TrimPrefix(name, "X-"), "Ratelimit") || name == "Retry-After" {
-			head[name] = values
+	// The key is checked here as well, or it would pass unchecked in an outage.
+	if size := len(strings.Join(t.key, " ")); size == 0 || size > maxKey {
+		return m.fail(r, errKey)
+	}
+	id := tableKeyOf(t.encode())
+	if v, ok := m.denials.get(id); ok {
+		return v
+	}
+
+	// A visitor who hangs up must not be able to cause an error, which might select the fallback.
+	ctx, begin := context.WithoutCancel(r.Context()), time.Now()
+	v := t.send(ctx)
+	if p, ok := errors.AsType[*Problem](v.Err); ok && p.slug() == "unknown-plan" {
+		m.cfg.OnError(r, v.Err)
+		t.limiter = t.limiter.Plan("")
+		v = t.send(ctx)
+	}
+	if v.Err == nil {
+		m.denials.remember(id, v)
+		return v
+	}
+
+	fallsBack := m.cfg.Fallback.serves && m.limiter.c.isOutage(begin, v.Err)
+	m.cfg.OnError(r, v.Err)
+	switch {
+	case !fallsBack:
+		return v
+	case m.cfg.Fallback == FallbackAllow:
+		return localVerdict(0)
+	}
+	v = localVerdict(m.local.take(t.key))
+	v.Limit = m.limiter.name
+	return v
+}
+
+// fail reports an error that no fallback covers.
+func (m *middleware) fail(r *http.Request, err error) verdict {
+	m.cfg.OnError(r, err)
+	return verdict{Decision: Decision{Err: err}}
+}
+
+// recovered calls f, and returns its panic as an error.
+func recovered(f func()) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%w: %v\n%s", errPanic, cause, debug.Stack())
 		}
-	}
-	d = resp.decision(key)
-	return d, d.Err != nil
-}
-
-// rejection returns the problem in err if it is a redirect, or a 4xx other than 429.
-func rejection(err error) *Problem {
-	if p, ok := errors.AsType[*Problem](err); ok && p.Status < 500 && p.Status != http.StatusTooManyRequests {
-		return p
-	}
+	}()
+	f()
 	return nil
 }
 
-// deny responds to a request that may not pass.
-func deny(w http.ResponseWriter, r *http.Request, d *Decision) {
-	head := w.Header()
-	status, slug, detail := http.StatusTooManyRequests, "rate-limited", problems.DetailLimited
-	wait := `,"retry_after_ms":` + string(encode(Duration{d.RetryAfter}))
-	members := `,"violated":` + string(encode([]string{d.Limit})) + wait
-	switch p := rejection(d.Err); {
-	case errors.Is(d.Err, errKey), p != nil && strings.HasPrefix(p.Field, "key"):
-		status, slug, members = http.StatusBadRequest, "bad-request", ""
-		detail = "Rejected, because the rate limit key is missing or invalid."
-	case p != nil:
-		status, slug, detail, members = http.StatusInternalServerError, "internal", "The limiter is misconfigured.", ""
-	case d.Err != nil:
-		head.Set("Retry-After", "1")
-		wait = `,"retry_after_ms":1000`
-		fallthrough
-	case d.Source == "deny":
-		status, slug, detail, members = http.StatusServiceUnavailable, "unavailable", problems.DetailUnavailable, wait
-	case d.Blocked:
-		head.Set(problems.BlockedHeader, "true")
-		detail, members = problems.DetailBlocked, `,"blocked":true`+members
-	case d.RetryAfter == Never:
-		detail = problems.DetailNever
+// localVerdict allows a request if wait is 0, and otherwise denies it for that long.
+func localVerdict(wait time.Duration) verdict {
+	if wait == 0 {
+		return verdict{Decision: Decision{OK: true}}
 	}
-	head.Set("Cache-Control", "no-store")
-	problems.ShareDenial(head, r.Header)
-	if problems.WritePage(w, r, status) {
-		return
+	return verdict{Decision{RetryAfter: wait}, http.Header{"Retry-After": {ceilSeconds(wait)}}}
+}
+
+// A requestTake is the take for one HTTP request.
+type requestTake struct {
+	limiter *Limiter
+	key     Key
+	cost    int64
+	path    string // if not "", the node finds the cost
+}
+
+// takeOf calls the functions of the configuration.
+func (m *middleware) takeOf(r *http.Request) requestTake {
+	t := requestTake{limiter: m.limiter, key: m.cfg.Key(r)}
+	if m.cfg.Plan != nil {
+		t.limiter = t.limiter.Plan(m.cfg.Plan(r))
 	}
-	head.Set("Content-Type", problems.ContentType)
-	w.WriteHeader(status)
-	_, _ = w.Write(append(problems.Append(nil, slug, status, detail), members+"}\n"...)) // fails if the client has left
+	if m.cfg.Quota != nil {
+		t.limiter = t.limiter.With(m.cfg.Quota(r))
+	}
+	switch {
+	case m.cfg.Cost != nil:
+		t.limiter, t.cost = t.limiter.Route(""), m.cfg.Cost(r)
+	case t.limiter.route == "":
+		path := r.URL.EscapedPath()
+		if path == "" { // as in CONNECT
+			path = "/"
+		}
+		t.path = path[:min(len(path), maxPath+1)]
+	}
+	return t
+}
+
+func (t *requestTake) encode() []byte {
+	if t.path != "" {
+		return t.limiter.object(t.key).text("path", t.path).end()
+	}
+	return Request{t.limiter, t.key, t.cost}.object().end()
+}
+
+// send asks a node. It ignores an idempotency key in ctx, which is meant for the handler's own calls.
+func (t *requestTake) send(ctx context.Context) verdict {
+	c := t.limiter.c
+	resp, err := c.do(ctx, &call{body: t.encode(), batchable: true, timeout: c.timeout})
+	if err != nil {
+		return verdict{Decision: Decision{Err: err}}
+	}
+	return verdict{resp.decision(t.key), resp.itemHeader()}
 }

@@ -2,61 +2,185 @@ package client_test
 
 import (
 	"context"
-	"net"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"syscall"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/middleware"
 )
 
-// failingOpen returns a function that sends a request through middleware with FailOpen, and returns the status.
-func failingOpen(t *testing.T, c *client.Client) func() int {
-	handler := c.Limiter("api").Middleware(client.MiddlewareConfig{
-		Key:      func(*http.Request) client.Key { return client.Key{"u"} },
-		FailOpen: true,
-	})(yes)
-	return func() int {
-		w := httptest.NewRecorder()
-		handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil))
-		return w.Code
+var hello = says(200, "hello")
+
+// visit sends a request such as "GET /" with pairs of header name and value. The header From is the peer's address.
+func visit(h http.Handler, request string, head ...string) *httptest.ResponseRecorder {
+	method, target, _ := strings.Cut(request, " ")
+	r := httptest.NewRequestWithContext(context.Background(), method, target, nil)
+	for i := 0; i < len(head); i += 2 {
+		r.Header.Set(head[i], head[i+1])
+	}
+	if from := r.Header.Get("From"); from != "" {
+		r.RemoteAddr = from
+	}
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	return w
+}
+
+// statuses counts the statuses of n equal requests.
+func statuses(h http.Handler, n int, request string, head ...string) map[int]int {
+	got := map[int]int{}
+	for range n {
+		got[visit(h, request, head...).Code]++
+	}
+	return got
+}
+
+func byUser(r *http.Request) client.Key { return key(r.Header.Get("User")) }
+
+func ignore(*http.Request, error) {}
+
+func TestAddressKey(t *testing.T) {
+	for address, want := range map[string]string{
+		"192.0.2.1": "192.0.2.1", "192.0.2.1:80": "192.0.2.1", "[::ffff:192.0.2.1]:80": "192.0.2.1",
+		"2001:DB8:1:2::9": "2001:db8:1:2::/64", "[2001:db8:1:2::7%eth0]:80": "2001:db8:1:2::/64", "@": "unknown",
+	} {
+		expect.Equal(t, address, client.AddressKey(address), key(want))
 	}
 }
 
-// The node is healthy and denies everything, but needs longer for the whole flood than the client's timeout.
-func TestAFloodDoesNotFailOpen(t *testing.T) {
+// The same requests get the same responses from the embedded middleware, also if several are stacked.
+func TestMiddlewareRespondsLikeTheEmbeddedOne(t *testing.T) {
+	priced := perMinute("priced", 1, 12)
+	priced.Costs = map[string]int64{"/export": 5, "/free": 0}
+	limits := []jatah.Limit{perMinute("wide", 100, 100), perMinute("narrow", 3, 3), priced}
+	for _, stack := range [][]string{{"priced"}, {"wide", "narrow"}, {"narrow", "wide"}, {"narrow", "narrow"}} {
+		synctest.Test(t, func(t *testing.T) {
+			c, n := clientOfNode(t, client.Config{}, limits...), node(t, limits...)
+			var remote, embedded http.Handler = hello, hello
+			for _, name := range stack {
+				l, _ := n.Lookup(name)
+				embedded = middleware.Limit(l, middleware.ByIP)(embedded)
+				remote = c.Limiter(name).Middleware(client.MiddlewareConfig{})(remote)
+			}
+			for i, path := range []string{"/EXPORT", "/free", "/", "/free/../export", "/export/", "/%65xport", "/", "/"} {
+				head := []string{"From", fmt.Sprintf("[2001:db8::%d]:%d", i, 4000+i), "Origin", "https://shop.example"}
+				got, want := visit(remote, "GET "+path, head...), visit(embedded, "GET "+path, head...)
+				what := fmt.Sprint(stack, " ", i, " ", path)
+				expect.Equal(t, what+": status", got.Code, want.Code)
+				expect.Equal(t, what+": body", got.Body.String(), want.Body.String())
+				expect.Equal(t, what+": headers", joined(got.Header()), joined(want.Header()))
+			}
+		})
+	}
+}
+
+// joined puts the lines of each header together, and leaves out Content-Length, which the server adds.
+func joined(head http.Header) map[string]string {
+	all := map[string]string{}
+	for name, lines := range head {
+		all[name] = strings.Join(lines, ", ")
+	}
+	delete(all, "Content-Length")
+	return all
+}
+
+func TestMiddlewareOptions(t *testing.T) {
+	limit := perMinute("api", 1, 4)
+	limit.Plans = map[string]jatah.Plan{"pro": {Rate: jatah.Per(8, time.Minute), Burst: 8}}
+	limit.Costs = map[string]int64{"/export": 4, "search": 2}
+	plan := func(name string) func(*http.Request) string { return func(*http.Request) string { return name } }
+	cost := func(n int64) func(*http.Request) int64 { return func(*http.Request) int64 { return n } }
+	type config = client.MiddlewareConfig
+	for name, c := range map[string]struct {
+		cfg         config
+		route, path string
+		want        map[int]int
+		reported    bool
+	}{
+		"a plan":          {cfg: config{Plan: plan("pro")}, want: map[int]int{200: 8, 429: 2}},
+		"an unknown plan": {cfg: config{Plan: plan("gold")}, want: map[int]int{200: 4, 429: 6}, reported: true},
+		"a route":         {route: "search", path: "export", want: map[int]int{200: 2, 429: 8}},
+		"a cost":          {cfg: config{Cost: cost(1)}, route: "search", want: map[int]int{200: 4, 429: 6}},
+		"a negative cost": {cfg: config{Cost: cost(-1)}, want: map[int]int{500: 10}, reported: true},
+		"a huge path":     {path: strings.Repeat("é", 1<<19), want: map[int]int{200: 1, 429: 9}},
+		"no key":          {cfg: config{Key: byUser}, want: map[int]int{400: 10}, reported: true},
+		"a quota": {cfg: config{Quota: func(*http.Request) client.Plan { return client.Plan{Rate: "6/h"} }},
+			want: map[int]int{200: 6, 429: 4}},
+		"skipped": {cfg: config{Key: byUser, Skip: func(*http.Request) bool { return true }},
+			want: map[int]int{200: 10}},
+		"Key panics": {cfg: config{Key: func(*http.Request) client.Key { panic("bug") }, Fallback: client.FallbackAllow},
+			want: map[int]int{500: 10}, reported: true},
+		"Skip panics": {cfg: config{Skip: func(*http.Request) bool { panic("bug") }},
+			want: map[int]int{500: 10}, reported: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			reported := false
+			c.cfg.OnError = func(*http.Request, error) { reported = true }
+			h := clientOfNode(t, client.Config{}, limit).Limiter("api").Route(c.route).Middleware(c.cfg)(hello)
+			expect.Equal(t, name, statuses(h, 10, "GET /"+c.path), c.want)
+			expect.Equal(t, name+" is reported", reported, c.reported)
+		})
+	}
+}
+
+func TestPreflightsAreFreeWithinABound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, turn := newNetwork(t), make(chan struct{}, 1)
-		stop := l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			turn <- struct{}{}
-			time.Sleep(3 * ms)
-			<-turn
-			denied("1000")(w, r)
-		}))
-		send := failingOpen(t, l.client(client.Config{Timeout: time.Second}, "n1"))
-		statuses, got := make(chan int, 600), map[int]bool{}
-		for range cap(statuses) {
-			go func() { statuses <- send() }()
-			synctest.Wait()
+		nobody := newNetwork(t).client(client.Config{}, "n1")
+		h := nobody.Limiter("api").Middleware(client.MiddlewareConfig{Key: byUser, OnError: ignore})(hello)
+		asks := func(more ...string) []string {
+			return append(more, "Origin", "https://shop.example", "Access-Control-Request-Method", "POST")
 		}
-		for range cap(statuses) {
-			got[<-statuses] = true
+		expect.Equal(t, "at once", statuses(h, 110, "OPTIONS /", asks()...), map[int]int{200: 100, 429: 10})
+		other := visit(h, "OPTIONS /", asks("From", "192.0.2.9:1")...)
+		expect.Equal(t, "status for another address", other.Code, 200)
+		expect.Equal(t, "body", other.Body.String(), "")
+		time.Sleep(time.Second)
+		expect.Equal(t, "a second later", statuses(h, 60, "OPTIONS /", asks()...), map[int]int{200: 50, 429: 10})
+		for _, name := range []string{"Cookie", "Authorization", "X_Http_Method_Override"} {
+			expect.Equal(t, "with "+name, visit(h, "OPTIONS /", asks(name, "x")...).Code, 400)
 		}
-		expect.Equal(t, "statuses in the flood", got, map[int]bool{429: true, 503: true})
-		stop()
-		expect.Equal(t, "status in a real outage", send(), 200)
+		expect.Equal(t, "with _method", visit(h, "OPTIONS /?_method=PUT", asks()...).Code, 400)
 	})
 }
 
-func TestMiddlewareFailsClosedWithoutSockets(t *testing.T) {
-	for errno, want := range map[error]int{syscall.ECONNREFUSED: 200, syscall.EMFILE: 503} {
-		pool := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
-			return nil, &net.OpError{Op: "dial", Err: errno}
-		}}
-		expect.Equal(t, "status after "+errno.Error(), failingOpen(t, clientOver(t, pool))(), want)
-	}
+func TestDenialsAreRemembered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &slow{next: api(node(t, perMinute("api", 20, 1))), delay: func() time.Duration { return 0 }}
+		h := clientOf(t, client.Config{}, s).Limiter("api").Middleware(client.MiddlewareConfig{Key: byUser})(hello)
+		begin := time.Now()
+		for _, step := range []struct {
+			at            time.Duration
+			user          string
+			status, calls int
+			wait          time.Duration
+		}{
+			{0, "a", 200, 1, 0},
+			{500 * ms, "a", 429, 2, 2500 * ms},
+			{1200 * ms, "a", 429, 2, 1800 * ms},
+			{1200 * ms, "b", 200, 3, 0},
+			{1500 * ms, "a", 429, 4, 1500 * ms}, // for at most a second
+			{2900 * ms, "a", 429, 5, 100 * ms},
+			{3000 * ms, "a", 200, 6, 0}, // until the wait ends
+		} {
+			time.Sleep(step.at - time.Since(begin))
+			w := visit(h, "GET /", "User", step.user)
+			what := fmt.Sprint(step)
+			expect.Equal(t, what+": status and calls", []int{w.Code, s.calls["/v1/batch"]}, []int{step.status, step.calls})
+			if step.status == 429 {
+				seconds := fmt.Sprint(int((step.wait + time.Second - 1) / time.Second))
+				expect.Equal(t, what+": Retry-After", w.Header().Get("Retry-After"), seconds)
+				expect.Equal(t, what+": reset", w.Header().Get("X-RateLimit-Reset"), seconds)
+				expect.Equal(t, what+": RateLimit", w.Header().Get("RateLimit"), `"api";r=0;t=`+seconds)
+				member := fmt.Sprintf(`"retry_after_ms":%d}`, step.wait.Milliseconds())
+				expect.Equal(t, what+": body has "+member, strings.Contains(w.Body.String(), member), true)
+			}
+		}
+	})
 }

@@ -234,21 +234,33 @@ func TestTimeoutBoundsTheWholeCall(t *testing.T) {
 	})
 }
 
-// The callers of a shared request time out before the request does.
+// A shared request outlives its callers, and its timeout still counts against the node.
 func TestANodeThatStallsASharedRequestIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newNetwork(t)
-		s := scripted(yes, unresponsive)
-		l.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			time.Sleep(ms)
-			s.ServeHTTP(w, r)
-		}))
-		c := l.client(client.Config{MaxBatch: 10}, "n1", "n2")
-		for range 3 {
-			go take1(t.Context(), c)
-		}
-		time.Sleep(2 * time.Second)
+		l.serve("n1", behindFour(unresponsive))
+		c := l.client(client.Config{}, "n1", "n2")
+		group(t, c, t.Context(), t.Context())
+		time.Sleep(time.Second)
 		expect.Equal(t, "current host", currentHost(c), "n2")
+	})
+}
+
+func TestAStoppingNodeIsLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newNetwork(t)
+		one, two := scripted(yes, says(200, allowed, "Jatah-Stopping", "true")), scripted(yes)
+		l.serve("n1", one)
+		l.serve("n2", two)
+		c := l.client(client.Config{Retry: once}, "n1", "n2")
+		for i := range 5 {
+			wantAllowed(t, i, take1(t.Context(), c), 19)
+		}
+		expect.Equal(t, "requests of n1 and n2", []int{len(one.requests()), len(two.requests())}, []int{2, 3})
+
+		base := &idle{RoundTripper: direct(says(200, allowed, "Jatah-Stopping", "true"))}
+		take1(t.Context(), clientOver(t, base))
+		expect.Equal(t, "calls of CloseIdleConnections", base.closed, 1)
 	})
 }
 
@@ -294,12 +306,10 @@ func TestNothingIsSentWhenTheContextHasEnded(t *testing.T) {
 		s := scripted(yes)
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
-		for _, cfg := range []client.Config{{}, {MaxBatch: 9}} {
-			err := take1(ended, clientOf(t, cfg, s)).Err
-			wantError(t, cfg, err, context.Canceled)
-			expect.Equal(t, "uncertain", errors.Is(err, client.ErrUncertain), false)
-			expect.Equal(t, "requests", s.requests(), nil)
-		}
+		err := take1(ended, clientOf(t, client.Config{}, s)).Err
+		wantError(t, "Take", err, context.Canceled)
+		expect.Equal(t, "uncertain", errors.Is(err, client.ErrUncertain), false)
+		expect.Equal(t, "requests", s.requests(), nil)
 	})
 }
 

@@ -115,7 +115,7 @@ func TestATokenGoesNowhereElse(t *testing.T) {
 	defer other.Close()
 	var to string
 	first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/here" {
+		if r.URL.Path == "/here/v1/batch" {
 			d.ServeHTTP(w, r)
 			return
 		}
@@ -123,7 +123,8 @@ func TestATokenGoesNowhereElse(t *testing.T) {
 	}))
 	defer first.Close()
 	for target, want := range map[string]int{
-		other.URL + "/x": 0, "//" + other.Listener.Addr().String() + "/x": 0, "/here": 1, first.URL + "/here": 1,
+		other.URL + "/x": 0, "//" + other.Listener.Addr().String() + "/x": 0,
+		"/here/v1/batch": 1, first.URL + "/here/v1/batch": 1,
 	} {
 		d.change("secret")
 		to = target

@@ -14,7 +14,6 @@ import (
 	"reflect"
 	"slices"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/errtext"
@@ -35,10 +34,9 @@ type call struct {
 	idempotencyKey string // may be empty
 	safe           bool   // the call may be retried at any node
 	denies         bool   // a 429 or 503 may be a decision
-	batchable      bool   // the call may be an item of /v1/batch
+	batchable      bool   // the call is sent as an item of /v1/batch
 	untilDeadline  bool   // the context's deadline bounds the attempts, and Retry.Attempts does not
 	already        error  // the error that a retry gets after a successful attempt, if any
-	mustDeny       bool   // a node could not reach the key's owner, or this process ran out of sockets
 
 	timeout        time.Duration // bounds the whole call; 0 leaves that to the context
 	attemptTimeout time.Duration // 0 for that of administration
@@ -89,7 +87,7 @@ func (c *Client) do(ctx context.Context, k *call) (Response, error) {
 		defer cancel()
 	}
 	round := c.round
-	if k.batchable && c.batcher != nil {
+	if k.batchable {
 		round = c.batcher.round
 	}
 	at := int(c.at.Load())
@@ -226,7 +224,6 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) atte
 	resp, err := c.http.Do(req)
 	if err != nil {
 		a.outcome = w.outcomeOf(err)
-		k.mustDeny = k.mustDeny || outOfSockets(err)
 		if limited.Err() != nil && ctx.Err() == nil { // the attempt's timeout, not the caller's deadline
 			a.err = errorf("no response from %s within %v", a.resp.Addr, timeout)
 		} else {
@@ -247,7 +244,33 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) atte
 	default:
 		a.classify(k)
 	}
+	c.observe(&a)
 	return a
+}
+
+// stoppingHeader marks the responses of a node that still decides, but is about to close its connections.
+const stoppingHeader = "Jatah-Stopping"
+
+// observe notes what a response says about the nodes.
+func (c *Client) observe(a *attempt) {
+	if a.answered() {
+		c.lastAnswer.Store(new(time.Now()))
+	}
+	if a.resp.Header.Get(stoppingHeader) == "true" {
+		c.failOver(a.at)
+		// A take that is written while the node closes the connection would be uncertain. net/http cannot close the
+		// connections of one host, but the client has few to any other.
+		c.http.CloseIdleConnections()
+	}
+}
+
+// answered reports whether the response shows that a node is up. "Not ready" and the 5xx of a proxy do not.
+func (a *attempt) answered() bool {
+	if a.err == nil || a.resp.Status < http.StatusInternalServerError {
+		return true
+	}
+	p, ok := errors.AsType[*Problem](a.err)
+	return ok && p.slug() != "" && p.slug() != "not-ready"
 }
 
 var jsonType = []string{"application/json"}
@@ -266,7 +289,6 @@ func (a *attempt) classify(k *call) {
 	p := r.problem()
 	a.err = p
 	a.after = p.RetryAfter
-	k.mustDeny = k.mustDeny || p.noOwner()
 	switch r.Status {
 	case http.StatusTooManyRequests: // from a proxy
 		a.outcome = rejected
@@ -314,11 +336,6 @@ func (w *connTrace) outcomeOf(err error) outcome {
 		return unsent
 	}
 	return unknown
-}
-
-// outOfSockets reports an error that visitors can cause by holding connections open. It is no outage.
-func outOfSockets(err error) bool {
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
 func isDialError(err error) bool {

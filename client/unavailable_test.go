@@ -11,13 +11,15 @@ import (
 	"github.com/jatah-io/jatah/client"
 )
 
+const noOwner = `{"type":"urn:jatah:problem:unavailable","status":503,"reason":"no-owner"}`
+
 // ownerlessFor answers takes and batches as a node that reaches no owner for some time, and allows them afterwards.
 func ownerlessFor(d time.Duration) http.HandlerFunc {
 	end := time.Now().Add(d)
 	return func(w http.ResponseWriter, r *http.Request) {
 		status, body, item := 200, allowed, allowed
 		if time.Now().Before(end) {
-			status, body = 503, `{"type":"urn:jatah:problem:unavailable","status":503,"reason":"no-owner"}`
+			status, body = 503, noOwner
 			item = `{"error":` + body + "}"
 		}
 		if r.URL.Path == "/v1/batch" {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -72,7 +73,7 @@ func TestWaitUnderAParent(t *testing.T) {
 // All waiters of a key pass at exactly its rate.
 func TestManyWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		api := clientOfNode(t, client.Config{MaxBatch: 20}, perSecond("api", 10, 1)).Limiter("api")
+		api := clientOfNode(t, client.Config{}, perSecond("api", 10, 1)).Limiter("api")
 		begin := time.Now()
 		var wg sync.WaitGroup
 		for range 30 {
@@ -140,4 +141,53 @@ func TestWaitWaitsOutADelay(t *testing.T) {
 			t.Errorf("%+v after %v", d, time.Since(begin))
 		}
 	})
+}
+
+// Twice as many callers arrive as the limit admits, and each is cancelled after two seconds.
+func TestCancelledWaitersKeepTheRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &slow{next: api(node(t, perSecond("api", 10, 1))), delay: func() time.Duration { return 7 * ms }}
+		api := clientOf(t, client.Config{}, s).Limiter("api")
+		var mu sync.Mutex
+		var passed []int
+		var wg sync.WaitGroup
+		for i := range 300 {
+			wg.Go(func() {
+				ctx, cancel := context.WithCancel(t.Context())
+				defer time.AfterFunc(2*time.Second, cancel).Stop()
+				if api.Wait(ctx, key("u"), 1).OK {
+					mu.Lock()
+					defer mu.Unlock()
+					passed = append(passed, i)
+				}
+			})
+			time.Sleep(50 * ms)
+		}
+		wg.Wait()
+		expect.InRange(t, "calls in 17 s", len(passed), 168, 171)
+		expect.Equal(t, "they passed in order", slices.IsSorted(passed), true)
+		expect.InRange(t, "the next caller's wait", peek(t, api, key("u")).RetryAfter, 0, 200*ms)
+	})
+}
+
+func TestABookingIsInherited(t *testing.T) {
+	for _, c := range []struct {
+		cost int64
+		want time.Duration
+	}{{2, 2 * time.Second}, {1, 2 * time.Second}, {3, 5 * time.Second}} {
+		synctest.Test(t, func(t *testing.T) {
+			api := clientOfNode(t, client.Config{}, perSecond("api", 1, 3)).Limiter("api")
+			api.Take(t.Context(), key("u"), 3)
+			begin := time.Now()
+			for range 5 { // one after the other, so that the queue is empty in between
+				ctx, cancel := context.WithCancel(t.Context())
+				time.AfterFunc(100*ms, cancel)
+				wantError(t, "a cancelled wait", api.Wait(ctx, key("u"), 2).Err, context.Canceled)
+			}
+			wantError(t, "another key", api.Wait(within(t, ms), key("v"), 1).Err, nil)
+			wantError(t, "a deadline before the booking", api.Wait(within(t, ms), key("u"), 2).Err, client.ErrDeadline)
+			wantError(t, c.cost, api.Wait(t.Context(), key("u"), c.cost).Err, nil)
+			expect.Equal(t, "time to pass", time.Since(begin), c.want)
+		})
+	}
 }

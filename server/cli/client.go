@@ -35,6 +35,9 @@ const (
 	completionTime = 2 * time.Second
 )
 
+// httpClient is nil, which selects the client's own connection pool. Tests replace it to call a node without a socket.
+var httpClient *http.Client
+
 // api holds the address of a running node and the credentials for it.
 type api struct {
 	base                     string
@@ -78,7 +81,7 @@ func (a *api) newClient(attempts int) (c *client.Client, err error) {
 	if a.token != "" && a.tokenFile != "" {
 		return nil, errors.New("JATAH_TOKEN and JATAH_TOKEN_FILE are both set; keep one of them")
 	}
-	cfg := client.Config{Timeout: callTime, Retry: client.Retry{Attempts: attempts}}
+	cfg := client.Config{HTTP: httpClient, Timeout: callTime, Retry: client.Retry{Attempts: attempts}}
 	cfg.Header = http.Header{bodies.UserHeader: {whoAmI()}}
 	maps.Copy(cfg.Header, a.header)
 	for _, setting := range []struct {

@@ -53,10 +53,9 @@ func startQuotaCluster(t *testing.T, size int, mode jatah.Mode) quotaCluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(handler.Close)
-	network := http.DefaultTransport
-	t.Cleanup(func() { http.DefaultTransport = network })
-	http.DefaultTransport = handlerTransport{handler}
-	c, err := client.New(client.Config{Addrs: []string{defaultAddr}, Token: token, Timeout: time.Minute})
+	t.Cleanup(func() { httpClient = nil })
+	httpClient = &http.Client{Transport: handlerTransport{handler}}
+	c, err := client.New(client.Config{Addrs: []string{defaultAddr}, HTTP: httpClient, Token: token, Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,72 @@
+package client
+
+import (
+	"maps"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// maxDenialAge bounds how long a denial is repeated, and so how long a reset or a refund can go unnoticed.
+const maxDenialAge = time.Second
+
+// A denialCache remembers the 429s of a middleware by their whole take. The zero value is ready to use. It is safe for
+// concurrent use.
+type denialCache struct {
+	mu      sync.RWMutex
+	denials table[denial]
+}
+
+type denial struct {
+	verdict // its header is shared, and never changed
+	at      time.Time
+}
+
+// remember keeps a verdict if it is a 429. The denial of a limit's fallback says nothing about the key.
+func (c *denialCache) remember(take tableKey, v verdict) {
+	if v.OK || v.Source == "deny" {
+		return
+	}
+	now := time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.denials.put(take, denial{v, now}, now.Add(min(v.RetryAfter, maxDenialAge)))
+}
+
+// get returns the denial of an equal take, with its waits shortened by its age.
+func (c *denialCache) get(take tableKey) (v verdict, ok bool) {
+	now := time.Now()
+	c.mu.RLock()
+	e, ok := c.denials.get(take, now)
+	c.mu.RUnlock()
+	if !ok {
+		return v, false
+	}
+	v, age := e.value.verdict, now.Sub(e.value.at)
+	v.header = maps.Clone(v.header)
+	if v.RetryAfter != Never {
+		v.RetryAfter -= age
+		v.header.Set("Retry-After", ceilSeconds(v.RetryAfter))
+	}
+	if v.ResetAfter != Never {
+		v.shortenReset(age)
+	}
+	return v, true
+}
+
+// shortenReset counts down the headers that have ResetAfter. A reset that is a Unix time stays as it is.
+func (v *verdict) shortenReset(age time.Duration) {
+	before, after := ceilSeconds(v.ResetAfter), ceilSeconds(max(0, v.ResetAfter-age))
+	if rest, ok := strings.CutSuffix(v.header.Get("Ratelimit"), ";t="+before); ok {
+		v.header.Set("Ratelimit", rest+";t="+after)
+	}
+	for _, name := range []string{"X-Ratelimit-Reset", "Ratelimit-Reset"} {
+		if v.header.Get(name) == before {
+			v.header.Set(name, after)
+		}
+	}
+}
+
+// ceilSeconds formats a wait for a header. It rounds up, so that nobody retries too early.
+func ceilSeconds(d time.Duration) string { return strconv.FormatInt((ceilMillis(d)+999)/1000, 10) }

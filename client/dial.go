@@ -1,0 +1,95 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"time"
+)
+
+// newPool returns a connection pool for few hosts and many callers. secure may be nil.
+//
+// It takes nothing from http.DefaultTransport. A proxy in the environment is meant for the application's calls to the
+// internet, and would see every key and the token.
+func newPool(secure *tls.Config, dialTimeout time.Duration) http.RoundTripper {
+	d := &dialer{
+		timeout: dialTimeout,
+		lookup:  net.DefaultResolver.LookupHost,
+		connect: (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext,
+	}
+	return &http.Transport{
+		DialContext:         d.dial,
+		TLSClientConfig:     secure,
+		TLSHandshakeTimeout: 10 * time.Second,
+		ForceAttemptHTTP2:   true,
+		MaxIdleConnsPerHost: 64,
+		IdleConnTimeout:     30 * time.Second, // sooner than the nodes, which wait 2 minutes
+	}
+}
+
+// maxDialDelay is the longest head start of one address over the next, as recommended by RFC 8305.
+const maxDialDelay = 250 * time.Millisecond
+
+// A dialer connects to any address of a name. net.Dialer gives each address of a family at least two seconds, so with
+// our shorter timeout it would never get past a first address that drops packets.
+type dialer struct {
+	// timeout must end before the attempt's. Only then does the client know that nothing was sent.
+	timeout time.Duration
+	lookup  func(ctx context.Context, host string) ([]string, error)
+	connect func(ctx context.Context, network, addr string) (net.Conn, error)
+	dials   atomic.Uint32 // rotates the first address, which may belong to a node that accepts but is stalled
+}
+
+// dial returns the first connection that succeeds. It tries the next address as soon as one fails or is slow.
+func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, d.timeout)
+	defer cancel()
+	ips, err := d.lookup(ctx, host)
+	if err != nil {
+		return nil, err
+	}
+
+	type result struct {
+		conn net.Conn
+		err  error
+	}
+	results, returned := make(chan result), make(chan struct{})
+	defer close(returned)
+	try := func(ip string) {
+		conn, err := d.connect(ctx, network, net.JoinHostPort(ip, port))
+		select {
+		case results <- result{conn, err}:
+		case <-returned:
+			if err == nil {
+				conn.Close()
+			}
+		}
+	}
+	first := int((d.dials.Add(1) - 1) % uint32(len(ips)))
+	delay := min(maxDialDelay, d.timeout/time.Duration(len(ips)+1))
+	for started, failed := 0, 0; failed < len(ips); {
+		var slow <-chan time.Time
+		if started < len(ips) {
+			go try(ips[(first+started)%len(ips)])
+			started++
+			slow = time.After(delay)
+		}
+		select {
+		case r := <-results:
+			if r.err == nil {
+				return r.conn, nil
+			}
+			err = cmp.Or(err, r.err)
+			failed++
+		case <-slow:
+		}
+	}
+	return nil, err
+}

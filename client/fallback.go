@@ -1,0 +1,74 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+)
+
+// A Fallback says what the middleware does with a request during an outage. The zero value responds with 503.
+//
+// An outage means that the take failed, and that no node has answered any call of the Client for a whole
+// Config.Timeout, other than with "not ready". A slow or flooded node still answers some calls, so a visitor cannot
+// get past the limit by overloading it. A take that finds the client's queue full always gets 503.
+type Fallback struct {
+	serves   bool
+	interval time.Duration // between the tokens of a local limit; 0 for none
+	burst    int64
+}
+
+// FallbackAllow serves all requests during an outage.
+var FallbackAllow = Fallback{serves: true}
+
+// LocalLimit gives each key a token bucket in this process during an outage. It admits perSecond requests a second and
+// burst at once, whatever they cost, and responds to the others with 429. The nodes never learn of this usage.
+//
+// A middleware keeps at most 10,000 buckets. Beyond that it evicts those that are nearly full, so a flood of new keys
+// does not refill an empty one. LocalLimit panics unless both numbers are positive and a bucket refills in 100 years.
+func LocalLimit(perSecond float64, burst int64) Fallback {
+	const century = 100 * 365 * 24 * time.Hour
+	interval := max(1, math.Ceil(float64(time.Second)/perSecond))
+	valid := perSecond > 0 && burst > 0 && interval*float64(burst) <= float64(century)
+	if !valid {
+		panic(fmt.Sprintf("client: LocalLimit(%v, %d) needs a positive rate and burst that refill in 100 years, "+
+			"as in LocalLimit(10, 20)", perSecond, burst))
+	}
+	return Fallback{serves: true, interval: time.Duration(interval), burst: burst}
+}
+
+// isOutage reports whether a Fallback applies to a take that started at begin and has just failed with err.
+func (c *Client) isOutage(begin time.Time, err error) bool {
+	// After an idle period nobody has answered either, but a full queue says nothing about the nodes.
+	if errors.Is(err, errQueueFull) || isNoOwner(err) || isRejection(err) {
+		return false
+	}
+	last := c.lastAnswer.Load()
+	return last == nil || !last.After(begin) && time.Since(*last) >= c.timeout
+}
+
+// localBuckets holds a token bucket for each key. It is safe for concurrent use.
+type localBuckets struct {
+	interval time.Duration // between two tokens
+	burst    int64
+
+	mu      sync.Mutex
+	buckets table[struct{}] // an entry expires when its bucket is full again
+}
+
+// take spends a token of the key and returns 0, or returns the time until there is one.
+func (b *localBuckets) take(key Key) time.Duration {
+	id, now := tableKeyOf(newObject("", key)), time.Now()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	fullAt := now.Add(b.interval)
+	if e, ok := b.buckets.get(id, now); ok {
+		fullAt = e.expires.Add(b.interval)
+	}
+	if wait := fullAt.Sub(now) - time.Duration(b.burst)*b.interval; wait > 0 {
+		return wait
+	}
+	b.buckets.put(id, struct{}{}, fullAt)
+	return 0
+}

@@ -1,0 +1,122 @@
+package client_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+)
+
+func withFallback(c *client.Client, f client.Fallback) http.Handler {
+	return c.Limiter("api").Middleware(client.MiddlewareConfig{Key: byUser, Fallback: f, OnError: ignore})(hello)
+}
+
+func TestTheFallbackCoversOnlyAnOutage(t *testing.T) {
+	hangsUp := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+	byFallback := strings.NewReplacer("true", "false", "local", "deny").Replace(allowed)
+	for name, c := range map[string]struct {
+		node        http.HandlerFunc // after one good answer
+		soon, later int
+	}{
+		"stalled":             {unresponsive, 200, 200},
+		"hangs up":            {hangsUp, 503, 200},
+		"not ready":           {problem(503, "not-ready"), 503, 200},
+		"a proxy's error":     {says(502, ""), 503, 200},
+		"overloaded":          {problem(503, "overloaded"), 503, 503},
+		"no owner":            {says(200, `{"results":[{"error":`+noOwner+`}]}`), 503, 503},
+		"the limit's is deny": {says(503, byFallback), 503, 503},
+		"a wrong token":       {problem(401, "unauthenticated"), 500, 500},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cl := clientOf(t, client.Config{}, scripted(yes, c.node))
+			h := withFallback(cl, client.FallbackAllow)
+			visit(h, "GET /", "User", "a")
+			expect.Equal(t, name+", soon", visit(h, "GET /", "User", "a").Code, c.soon)
+			time.Sleep(time.Second)
+			expect.Equal(t, name+", later", visit(h, "GET /", "User", "a").Code, c.later)
+			expect.Equal(t, name+", without a key", visit(h, "GET /").Code, 400)
+			if c.later == 200 {
+				denying := withFallback(cl, client.Fallback{})
+				expect.Equal(t, name+", without a fallback", visit(denying, "GET /", "User", "a").Code, 503)
+			}
+		})
+	}
+}
+
+// The node is healthy and denies everything, but the flood fills the queue, and most takes time out in it.
+func TestAFloodDoesNotSelectTheFallback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		denial := strings.Replace(allowed, "true", "false", 1)
+		c := clientOver(t, direct(func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			time.Sleep(400 * ms)
+			io.WriteString(w, `{"results":[`+denial+strings.Repeat(","+denial, strings.Count(string(body), `"key"`)-1)+"]}")
+		}))
+		h := withFallback(c, client.FallbackAllow)
+		var mu sync.Mutex
+		var wg sync.WaitGroup
+		got := map[int]bool{}
+		flood := func(n int) {
+			for i := range n {
+				wg.Go(func() {
+					status := visit(h, "GET /", "User", fmt.Sprint(i)).Code
+					mu.Lock()
+					defer mu.Unlock()
+					got[status] = true
+				})
+			}
+			synctest.Wait()
+		}
+		flood(10_100)
+		begin := time.Now()
+		err := take1(t.Context(), c).Err
+		wantError(t, "a take at a full queue", err, client.ErrUnavailable)
+		expect.Equal(t, "uncertain", errors.Is(err, client.ErrUncertain), false)
+		expect.Equal(t, "time to fail", time.Since(begin), 0)
+		for range 6 {
+			time.Sleep(450 * ms)
+			flood(2000)
+		}
+		wg.Wait()
+		time.Sleep(time.Second) // for the requests whose callers have left
+		expect.Equal(t, "statuses", got, map[int]bool{429: true, 503: true})
+	})
+}
+
+func TestLocalLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := withFallback(clientOver(t, direct(says(502, ""))), client.LocalLimit(0.5, 3))
+		expect.Equal(t, "at once", statuses(h, 5, "GET /", "User", "a"), map[int]int{200: 3, 429: 2})
+		for i := range 12_000 {
+			if status := visit(h, "GET /", "User", fmt.Sprint(i)).Code; status != 200 {
+				t.Fatalf("new key %d: got %d, want 200", i, status)
+			}
+		}
+		w := visit(h, "GET /", "User", "a")
+		expect.Equal(t, "after a flood of keys", w.Code, 429)
+		expect.Equal(t, "Retry-After", w.Header().Get("Retry-After"), "2")
+		time.Sleep(2 * time.Second)
+		expect.Equal(t, "after the wait", statuses(h, 5, "GET /", "User", "a"), map[int]int{200: 1, 429: 4})
+	})
+}
+
+func TestLocalLimitRejectsBadNumbers(t *testing.T) {
+	for _, c := range []struct {
+		perSecond float64
+		burst     int64
+	}{{0, 1}, {-1, 1}, {math.NaN(), 1}, {1, 0}, {1, math.MaxInt64}} {
+		func() {
+			defer func() { expect.Equal(t, fmt.Sprint(c, " panics"), recover() != nil, true) }()
+			client.LocalLimit(c.perSecond, c.burst)
+		}()
+	}
+}

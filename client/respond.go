@@ -1,0 +1,68 @@
+package client
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/jatah-io/jatah/internal/web/problems"
+)
+
+// isRejection reports whether a call is wrong, so that no node would decide it: it is invalid, or its response was a
+// redirect or a 4xx other than 429.
+func isRejection(err error) bool {
+	if p, ok := errors.AsType[*Problem](err); ok {
+		return p.Status < http.StatusInternalServerError && p.Status != http.StatusTooManyRequests
+	}
+	return errors.Is(err, ErrInvalid)
+}
+
+// setHeaders adds the verdict's headers to those of any middleware around it.
+func (v *verdict) setHeaders(head http.Header, r *http.Request) {
+	if v.OK && v.header == nil {
+		return
+	}
+	mergeHeaders(head, v.header)
+	problems.Expose(head, r.Header)
+}
+
+// deny responds to a request that may not pass.
+func deny(w http.ResponseWriter, r *http.Request, d *Decision) {
+	head := w.Header()
+	violated := []string{}
+	if d.Limit != "" { // a preflight involves no limit
+		violated = append(violated, d.Limit)
+	}
+	status, slug, detail := http.StatusTooManyRequests, "rate-limited", problems.DetailLimited
+	wait := `,"retry_after_ms":` + string(encode(Duration{d.RetryAfter}))
+	members := `,"violated":` + string(encode(violated)) + wait
+	switch p, isProblem := errors.AsType[*Problem](d.Err); {
+	case errors.Is(d.Err, errKey), isProblem && strings.HasPrefix(p.Field, "key"):
+		status, slug, members = http.StatusBadRequest, "bad-request", ""
+		detail = "Rejected, because the rate limit key is missing or invalid."
+	case isRejection(d.Err), errors.Is(d.Err, errPanic):
+		status, slug, detail, members = http.StatusInternalServerError, "internal", "The limiter is misconfigured.", ""
+	case d.Err != nil:
+		head.Set("Retry-After", "1")
+		wait = `,"retry_after_ms":1000`
+		fallthrough
+	case d.Source == "deny":
+		status, slug, detail, members = http.StatusServiceUnavailable, "unavailable", problems.DetailUnavailable, wait
+	case d.Blocked:
+		head.Set(problems.BlockedHeader, "true")
+		detail, members = problems.DetailBlocked, `,"blocked":true`+members
+	case d.RetryAfter == Never:
+		detail = problems.DetailNever
+	}
+	head.Set("Cache-Control", "no-store")
+	for _, name := range []string{"Content-Encoding", "Content-Length", "Etag", "Last-Modified"} {
+		head.Del(name) // an outer handler may have set it for the normal response
+	}
+	problems.ShareDenial(head, r.Header)
+	if problems.WritePage(w, r, status) {
+		return
+	}
+	head.Set("Content-Type", problems.ContentType)
+	w.WriteHeader(status)
+	_, _ = w.Write(append(problems.Append(nil, slug, status, detail), members+"}\n"...)) // fails if the client has left
+}
