@@ -3,6 +3,9 @@ export class JatahError extends Error {
   override name = this.constructor.name;
 }
 
+/** The start of the type of each problem that a node reports. */
+export const PROBLEM = "urn:jatah:problem:";
+
 /** An error response of a node (RFC 9457). */
 export interface Problem {
   type?: string;
@@ -23,8 +26,11 @@ export class InvalidError extends JatahError {
 export class UnavailableError extends JatahError {
   /** The call may have been applied, so repeating it may count twice. */
   uncertain = false;
-  /** Do not fail open: the limit's fallback denies, or this process has run out of connections. */
-  mustDeny = false;
+  /**
+   * Do not fail open. It is false only if no node has answered anything for a whole timeout. Otherwise the cause may
+   * be a flood, which must not turn the limit off, or a limit whose own fallback denies.
+   */
+  mustDeny = true;
 }
 
 /** The tokens will not be available before the timeout of a wait. */

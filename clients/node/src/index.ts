@@ -1,4 +1,13 @@
-export * from "./client.js";
-export * from "./errors.js";
-export * from "./middleware.js";
-export type { Config } from "./transport.js";
+// The entry point for Node. It is CommonJS, so that `require` and `import` get the same copy of each class.
+import { BaseClient } from "./client.js";
+import { nodeNetwork } from "./network-node.js";
+import type { Config } from "./transport.js";
+
+export * from "./exports.js";
+
+/** A client of one cluster. Create one and share it, so that concurrent takes travel in one request. */
+export class Client extends BaseClient {
+  constructor(config: Config) {
+    super(config, nodeNetwork);
+  }
+}

@@ -1,117 +1,142 @@
-import { InvalidError, type Problem, UnavailableError } from "./errors.js";
+import { Clock } from "./clock.js";
+import type { Reply } from "./decision.js";
+import { InvalidError, UnavailableError } from "./errors.js";
+import type { Endpoint, HttpResponse, Network } from "./network.js";
+import { type Body, classify, type Failure, isResult, isSignOfLife, parse, rateLimitHeaders } from "./outcome.js";
+import { checkOptions } from "./validate.js";
 
 export interface Config {
   /** The nodes, as "host:port" or URLs. The default scheme is http. */
   addresses: readonly string[];
   token?: string;
-  /** The deadline of a call and its retries, 1000 by default. Refund, charge, commit and cancel get 10 times it. */
+  /**
+   * The deadline of a call and its retries, 1000 by default. Refund, charge, commit and cancel get 10 times it. Time
+   * during which the event loop is blocked does not count.
+   */
   timeoutMs?: number;
 }
 
 export interface Call {
   path: string;
-  /** Without a body, the call is a GET. */
-  body?: object;
+  /** JSON. Without it, the call is a GET. It is read anew for each attempt. */
+  body?: string;
   idempotencyKey?: string;
   /** The call may be repeated even without an idempotency key. */
   safe?: boolean;
   /** The call records usage, so it is retried for long enough to outlast a failover. */
   settles?: boolean;
-  /** An earlier deadline, on the clock of performance.now. */
-  deadline?: number;
+  /** Is set for a batch, which needs no slot because the batcher bounds its own requests. */
+  batch?: {
+    /** On the transport's clock. */
+    deadline: number;
+    /** Receives a result, and returns a failure if some takes need another attempt. */
+    read(body: Body): Failure | undefined;
+  };
 }
 
 interface Address {
   url: string;
+  endpoint: Endpoint;
   failedAt: number;
 }
 
-interface Failure {
-  /** Unsent: try another node at once. Rejected: nothing was done, try later. Unknown: it may have been applied. */
-  outcome: "unsent" | "rejected" | "unknown";
-  message: string;
-  cause?: unknown;
-  /** The node itself works, and need not be avoided. */
-  healthy?: boolean;
-  mustDeny?: boolean;
-  retryAfterMs?: number;
-}
-
-type Attempt = Failure | { outcome: "done"; result: object };
+type Attempt = Failure | { outcome: "done"; reply: Reply };
 
 const AVOID_MS = 10_000;
 const MAX_ROUNDS = 4;
-// fetch opens a connection for each concurrent request. Under a flood that takes so long that all of them time out.
-const MAX_IN_FLIGHT = 64;
+// Each call outside a batch needs a connection of its own. Opening thousands takes so long that all of them time out.
+const SLOTS = 64;
+const MAX_QUEUED = 10_000;
 // Nodes keep an idempotency key for a minute. A later retry could be applied twice.
 const IDEMPOTENCY_WINDOW_MS = 50_000;
-const PROBLEM = "urn:jatah:problem:";
+const HEADER_VALUE = /^[\x20-\x7e]+$/;
 
-/** Transport chooses nodes and retries calls. fetch pools connections, and drops idle ones long before a node does. */
+/** Transport chooses nodes, retries calls where that is safe, and tells an outage from other failures. */
 export class Transport {
+  readonly clock: Clock;
+  readonly timeoutMs: number;
+  readonly sharesIO: boolean;
   readonly #addresses: Address[];
-  readonly #headers = new Headers({ "Content-Type": "application/json" });
-  readonly #timeoutMs: number;
-  readonly #waiting: (() => void)[] = [];
+  readonly #headers: Record<string, string> = { "Content-Type": "application/json" };
+  readonly #queued: (() => void)[] = [];
+  #slotsInUse = 0;
   #current: number;
-  #inFlight = 0;
-  /** When a request last found all connections busy. */
-  #saturatedAt = -Infinity;
-  /** The start of the first call since the last answer. */
-  #silentSince = Infinity;
+  /** When a node last gave a sign of life, in real time. */
+  #answeredAt = -Infinity;
 
-  constructor({ addresses, token, timeoutMs = 1000 }: Config) {
-    if (addresses.length === 0) throw new TypeError("addresses must not be empty");
-    if (!(timeoutMs > 0)) throw new RangeError("timeoutMs must be positive");
-    this.#addresses = addresses.map((address) => ({ url: baseURL(address), failedAt: -Infinity }));
-    this.#current = Math.floor(Math.random() * addresses.length);
-    this.#timeoutMs = timeoutMs;
-    if (token) this.#headers.set("Authorization", `Bearer ${token}`);
-  }
-
-  /** Returns the response's fields in camel case, and its headers. */
-  async send<T>(call: Call): Promise<T> {
-    const begin = performance.now();
-    this.#silentSince = Math.min(this.#silentSince, begin);
-    try {
-      return await this.#retry<T>(call);
-    } catch (error) {
-      // A flood must not get past the limit. Stalled nodes keep all connections busy too, but then no call succeeds.
-      const saturated = this.#saturatedAt > begin - this.#timeoutMs;
-      const flooded = saturated && begin - this.#silentSince < 3 * this.#timeoutMs;
-      if (error instanceof UnavailableError) error.mustDeny ||= flooded;
-      throw error;
+  constructor(config: Config, network: Network) {
+    checkOptions("Client", config, ["addresses", "token", "timeoutMs"]);
+    const { addresses, token, timeoutMs = 1000 } = config;
+    if (!Array.isArray(addresses) || addresses.length === 0) {
+      throw new TypeError('addresses must be an array of at least one node, such as ["127.0.0.1:8080"]');
     }
+    if (!Number.isFinite(timeoutMs) || timeoutMs <= 0) throw new RangeError("timeoutMs must be a positive number");
+    if (token) {
+      if (!HEADER_VALUE.test(token.trim())) throw new TypeError("token must consist of printable ASCII characters");
+      this.#headers["Authorization"] = `Bearer ${token.trim()}`;
+    }
+    this.clock = new Clock(timeoutMs);
+    this.timeoutMs = timeoutMs;
+    this.sharesIO = network.sharesIO;
+    this.#addresses = addresses.map(baseURL).map((url) => ({
+      url,
+      endpoint: network.endpoint(url, timeoutMs),
+      failedAt: -Infinity,
+    }));
+    this.#current = Math.floor(Math.random() * addresses.length);
   }
 
-  async #retry<T>(call: Call): Promise<T> {
-    const totalMs = Math.min(this.#timeoutMs * (call.settles ? 10 : 1), IDEMPOTENCY_WINDOW_MS);
-    const deadline = Math.min(performance.now() + totalMs, call.deadline ?? Infinity);
-    const repeatable = call.safe || call.idempotencyKey !== undefined;
-    const attemptMs = repeatable ? this.#timeoutMs / 2 : this.#timeoutMs;
+  /** Tries the nodes in rounds, until one gives a result. It fails with InvalidError or UnavailableError. */
+  async send(call: Call): Promise<Reply> {
+    const { clock, timeoutMs } = this;
+    const { idempotencyKey } = call;
+    if (idempotencyKey !== undefined && !(typeof idempotencyKey === "string" && HEADER_VALUE.test(idempotencyKey))) {
+      throw new InvalidError("idempotencyKey must be a string of printable ASCII characters, such as a UUID");
+    }
+    const deadline = call.batch?.deadline ?? clock.now() + timeoutMs * (call.settles ? 10 : 1);
+    const lastRetryAt = performance.now() + IDEMPOTENCY_WINDOW_MS; // the node's time passes during a block too
+    const repeatable = call.safe || idempotencyKey !== undefined;
+    const attemptMs = repeatable ? timeoutMs / 2 : timeoutMs;
     const failures: Failure[] = [];
 
     for (let round = 1; ; round++) {
       for (const address of this.#order()) {
-        const leftMs = deadline - performance.now();
-        if (leftMs < 1) throw unavailable(call, failures);
-        const attempt = await this.#pooled(address.url, call, Math.min(attemptMs, leftMs));
-        if (attempt.outcome === "done") {
-          address.failedAt = -Infinity;
-          return attempt.result as T;
-        }
+        const now = clock.now();
+        if (now >= deadline || performance.now() > lastRetryAt) throw this.#giveUp(call, failures);
+        const end = Math.min(now + attemptMs, deadline);
+        const needsSlot = this.sharesIO && !call.batch;
+        const attempt = await (needsSlot ? this.#attemptInSlot(address, call, end) : this.#attempt(address, call, end));
+        if (attempt.outcome === "done") return attempt.reply;
         failures.push(attempt);
         if (!attempt.healthy) this.#avoid(address);
-        if (attempt.outcome === "unknown" && !repeatable) throw unavailable(call, failures);
+        if (attempt.outcome === "unknown" && !repeatable) throw this.#giveUp(call, failures);
         if (attempt.outcome === "rejected") break;
       }
       // A failover may take more rounds than usual, but there is none to wait for if no node can be reached.
       const awaitsFailover = call.settles && failures.some((failure) => failure.outcome !== "unsent");
-      const wasLast = round >= MAX_ROUNDS && !awaitsFailover;
-      const pauseMs = (failures.at(-1)?.retryAfterMs || 0) + Math.random() * Math.min(10 * 2 ** round, 1000);
-      if (wasLast || performance.now() + pauseMs >= deadline) throw unavailable(call, failures);
-      await sleep(pauseMs);
+      const wasLast = (round >= MAX_ROUNDS && !awaitsFailover) || failures.some((failure) => failure.lastRound);
+      const pauseMs = (failures.at(-1)?.retryAfterMs ?? 0) + Math.random() * Math.min(10 * 2 ** round, 1000);
+      if (wasLast || clock.now() + pauseMs >= deadline) throw this.#giveUp(call, failures);
+      await clock.sleep(pauseMs);
     }
+  }
+
+  /** Returns the error for a failure. It permits a fallback only if the nodes have been silent for a whole timeout. */
+  unavailable({ outcome, message, cause, mustDeny = false }: Failure): UnavailableError {
+    const error = new UnavailableError(message, cause === undefined ? undefined : { cause });
+    error.uncertain = outcome === "unknown";
+    error.mustDeny = mustDeny || performance.now() - this.#answeredAt < this.timeoutMs;
+    return error;
+  }
+
+  #giveUp(call: Call, failures: Failure[]): UnavailableError {
+    const uncertain = call.body !== undefined && failures.some((failure) => failure.outcome === "unknown");
+    return this.unavailable({
+      message: "no time was left for the call",
+      ...failures.at(-1),
+      outcome: uncertain ? "unknown" : "unsent",
+      mustDeny: failures.some((failure) => failure.mustDeny),
+    });
   }
 
   /** Lists the addresses from the current one on. Those that failed recently come last, the oldest failure first. */
@@ -126,125 +151,72 @@ export class Transport {
     this.#current = this.#addresses.indexOf(this.#order()[0] ?? address);
   }
 
-  /** Makes an attempt when a connection is free, unless that leaves the node less than half of the time. */
-  async #pooled(url: string, call: Call, timeoutMs: number): Promise<Attempt> {
-    const end = performance.now() + timeoutMs;
-    if (++this.#inFlight > MAX_IN_FLIGHT) {
-      this.#saturatedAt = performance.now();
-      await new Promise<void>((resolve) => this.#waiting.push(resolve));
-    }
+  /** Makes an attempt when a slot is free. The calls ahead have similar deadlines, so the queue needs no timer. */
+  async #attemptInSlot(address: Address, call: Call, end: number): Promise<Attempt> {
+    const busy: Failure = { outcome: "rejected", message: "too many calls are in progress", healthy: true };
+    if (this.#queued.length >= MAX_QUEUED) return { ...busy, mustDeny: true };
+    // An attempt that starts later would probably time out, and leave the call uncertain.
+    const latestStart = (this.clock.now() + end) / 2;
+    const queues = ++this.#slotsInUse > SLOTS;
+    if (queues) await new Promise<void>((resolve) => this.#queued.push(resolve));
     try {
-      const leftMs = end - performance.now();
-      if (leftMs >= timeoutMs / 2) return await this.#attempt(url, call, leftMs);
-      // The pause outlasts a decision's deadline, so only calls that record usage queue again.
-      return { outcome: "rejected", message: "all connections are busy", healthy: true, retryAfterMs: this.#timeoutMs };
+      return queues && this.clock.now() > latestStart ? busy : await this.#attempt(address, call, end);
     } finally {
-      this.#inFlight--;
-      this.#waiting.shift()?.();
+      this.#slotsInUse--;
+      this.#queued.shift()?.();
     }
   }
 
-  async #attempt(url: string, call: Call, timeoutMs: number): Promise<Attempt> {
-    // Bad arguments throw here, where they cannot be mistaken for a failed node.
-    const headers = new Headers(this.#headers);
-    if (call.idempotencyKey !== undefined) headers.set("Idempotency-Key", call.idempotencyKey);
-    const body = call.body && JSON.stringify(call.body);
-    const method = body ? "POST" : "GET";
-    const signal = AbortSignal.timeout(Math.ceil(timeoutMs));
-    let response: Response;
-    let text: string;
+  async #attempt(address: Address, call: Call, end: number): Promise<Attempt> {
+    const { idempotencyKey } = call;
+    const headers = idempotencyKey ? { ...this.#headers, "Idempotency-Key": idempotencyKey } : this.#headers;
+    const exchange = address.endpoint.request(call.path, headers, call.body);
+    // A host that is down does not refuse connections. Give up on it halfway, so that another node has time to answer.
+    const connectBy = this.#addresses.length > 1 ? (this.clock.now() + end) / 2 : end;
+    let cancelAlarm = this.clock.alarm(connectBy, () => {
+      if (!exchange.maybeSent) return exchange.abort(new Error("timed out while connecting"));
+      cancelAlarm = this.clock.alarm(end, () => exchange.abort(new Error("timed out")));
+    });
+    let response: HttpResponse;
     try {
-      response = await fetch(url + call.path, { method, headers, body, signal, redirect: "manual" });
-      text = await response.text();
-    } catch (error) {
-      return noResponse(url, error as Error);
+      response = await exchange.response;
+    } catch (cause) {
+      const { message, code } = cause as Error & { code?: string };
+      const outcome = exchange.maybeSent ? "unknown" : "unsent";
+      return { outcome, message: `no response from ${address.url}: ${message || code}`, cause };
+    } finally {
+      cancelAlarm();
     }
-    if (response.status < 500) this.#silentSince = Infinity;
-    return classify(url, call, response, parse(text));
+    return this.#read(address, call, response);
+  }
+
+  #read(address: Address, call: Call, response: HttpResponse): Attempt {
+    const { status, headers } = response;
+    const body = parse(response.text);
+    if (isSignOfLife(status, body)) this.#answeredAt = performance.now();
+    const stopping = headers["jatah-stopping"] === "true";
+    if (stopping) {
+      // The node still decides, but will soon close its idle connections. A request that crosses that close is lost.
+      address.endpoint.closeIdleConnections();
+      this.#avoid(address);
+    }
+    if (!isResult(status, body)) {
+      const failure = classify({ ...body, status }, headers["retry-after"], call.idempotencyKey !== undefined);
+      failure.message = `${address.url} responded with ${failure.message}`;
+      if (failure instanceof InvalidError) throw failure;
+      return failure;
+    }
+    if (!stopping) address.failedAt = -Infinity;
+    if (call.batch) return call.batch.read(body) ?? { outcome: "done", reply: body };
+    return { outcome: "done", reply: { ...body, headers: rateLimitHeaders(response) } };
   }
 }
 
 function baseURL(address: string): string {
-  const url = new URL(address.includes("://") ? address : `http://${address}`);
-  if (!/^https?:$/.test(url.protocol) || url.username || url.password) {
+  const text = String(address).includes("://") ? address : `http://${address}`;
+  const url = typeof address === "string" && URL.canParse(text) ? new URL(text) : undefined;
+  if (!url || !/^https?:$/.test(url.protocol) || url.username || url.password) {
     throw new TypeError("an address must be host:port, or an http or https URL without credentials");
   }
   return url.origin + url.pathname.replace(/\/+$/, "");
-}
-
-function unavailable(call: Call, failures: Failure[]): UnavailableError {
-  const last = failures.at(-1);
-  const error = new UnavailableError(last?.message ?? "no time was left for the call", { cause: last?.cause });
-  error.uncertain = call.body !== undefined && failures.some((failure) => failure.outcome === "unknown");
-  error.mustDeny = failures.some((failure) => failure.mustDeny);
-  return error;
-}
-
-type SystemError = Error & { code?: string; syscall?: string };
-
-/** Classifies an error of fetch. A timeout is always unknown, because fetch does not say whether it had connected. */
-function noResponse(url: string, error: Error): Failure {
-  const cause = (error.cause ?? error) as SystemError;
-  const causes: SystemError[] = cause instanceof AggregateError ? cause.errors : [cause]; // one for each IP address
-  return {
-    outcome: causes.every(precedesRequest) ? "unsent" : "unknown",
-    message: `no response from ${url}: ${cause.message || cause.code}`,
-    cause,
-    // A flood of requests can use up the sockets, and must not turn the limit off.
-    mustDeny: causes.every(({ code = "" }) => ["EMFILE", "ENFILE", "EADDRNOTAVAIL"].includes(code)),
-  };
-}
-
-function precedesRequest({ syscall, code = "" }: SystemError): boolean {
-  return syscall === "connect" || syscall === "getaddrinfo" || /CONNECT_TIMEOUT|CERT|UNABLE_TO_VERIFY/.test(code);
-}
-
-function classify(url: string, call: Call, { ok, status, headers }: Response, body: object): Attempt {
-  const refused = status === 429 || status === 503;
-  const isResult = ok && ["allowed", "remaining", "results"].some((field) => field in body);
-  const isDenial = refused && "allowed" in body;
-  if (isResult || isDenial) return { outcome: "done", result: { ...body, headers } };
-
-  const problem: Problem = { ...body, status };
-  const message = `${url} responded with ${status}: ${problem.detail ?? "not a response of the Jatah API"}`;
-  if (status < 500 && !refused) throw new InvalidError(message, problem);
-  if (!refused) return { outcome: "unknown", message };
-  if (problem.reason === "no-owner") {
-    // With an idempotency key, an owner keeps what it has counted for the retry.
-    return { outcome: call.idempotencyKey ? "unknown" : "unsent", message, mustDeny: true };
-  }
-  if (problem.type === PROBLEM + "not-ready") return { outcome: "unsent", message };
-  if (problem.type === PROBLEM + "unavailable") return { outcome: "unknown", message, healthy: true };
-  return { outcome: "rejected", message, healthy: true, retryAfterMs: 1000 * Number(headers.get("Retry-After")) };
-}
-
-function parse(text: string): object {
-  try {
-    return Object(JSON.parse(text, camelCase));
-  } catch {
-    return {}; // a proxy's error page
-  }
-}
-
-function camelCase(_name: string, value: unknown): unknown {
-  if (typeof value !== "object" || value === null || Array.isArray(value)) return value;
-  const rename = (name: string) => name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
-  return Object.fromEntries(Object.entries(value).map(([name, field]) => [rename(name), field]));
-}
-
-/** Sleeps for at least ms. One timer would not do: it may fire early, and overflows after 24 days. */
-export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
-  const end = performance.now() + ms;
-  for (let left = ms; left > 0 && !signal?.aborted; left = end - performance.now()) {
-    await new Promise<void>((resolve) => {
-      const wake = () => {
-        clearTimeout(timer);
-        signal?.removeEventListener("abort", wake);
-        resolve();
-      };
-      const timer = setTimeout(wake, Math.min(left, 2 ** 31 - 1));
-      signal?.addEventListener("abort", wake);
-    });
-  }
-  signal?.throwIfAborted();
 }

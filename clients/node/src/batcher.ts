@@ -1,0 +1,170 @@
+import type { Reply } from "./decision.js";
+import { InvalidError } from "./errors.js";
+import { type Body, classify, type Failure } from "./outcome.js";
+import type { Call, Transport } from "./transport.js";
+
+const MAX_IN_FLIGHT = 4;
+const MAX_TAKES = 256;
+// A UTF-16 unit takes at most 3 bytes, so this keeps a body with its envelope below 256 KiB.
+const MAX_CHARS = 85_000;
+const MAX_QUEUED = 10_000;
+
+interface Pending {
+  json: string;
+  /** On the transport's clock. */
+  deadline: number;
+  resolve(reply: Reply): void;
+  reject(error: unknown): void;
+}
+
+/**
+ * Batcher sends the takes of one turn of the event loop in one request, and likewise those that arrive while all
+ * requests are in flight. It never waits for a batch to fill.
+ *
+ * Takes leave in the order of their deadlines, and a request ends by the last deadline in it. So there is room for a
+ * queued take before its own deadline, and the queue needs no timer.
+ */
+export class Batcher {
+  readonly #transport: Transport;
+  readonly #queue: Pending[] = [];
+  #inFlight = 0;
+  #flushScheduled = false;
+
+  constructor(transport: Transport) {
+    this.#transport = transport;
+  }
+
+  /** Decides a take, which must be valid JSON. */
+  take(json: string): Promise<Reply> {
+    const transport = this.#transport;
+    return new Promise((resolve, reject) => {
+      const take = { json, deadline: transport.clock.now() + transport.timeoutMs, resolve, reject };
+      if (!transport.sharesIO) return void new Batch(transport, [take]).send();
+      if (this.#queue.length >= MAX_QUEUED) {
+        const message = `${MAX_QUEUED} takes are already queued`;
+        return reject(transport.unavailable({ outcome: "unsent", message, mustDeny: true }));
+      }
+      this.#queue.push(take);
+      this.#scheduleFlush();
+    });
+  }
+
+  #scheduleFlush(): void {
+    if (this.#flushScheduled || this.#inFlight >= MAX_IN_FLIGHT || this.#queue.length === 0) return;
+    this.#flushScheduled = true;
+    setImmediate(() => {
+      this.#flushScheduled = false;
+      this.#flush();
+    });
+  }
+
+  #flush(): void {
+    for (const take of removeExpired(this.#queue, this.#transport.clock.now())) {
+      take.reject(this.#transport.unavailable({ outcome: "unsent", message: "timed out in the client's queue" }));
+    }
+    while (this.#queue.length > 0 && this.#inFlight < MAX_IN_FLIGHT) {
+      this.#inFlight++;
+      void new Batch(this.#transport, this.#nextTakes()).send().then(() => {
+        this.#inFlight--;
+        this.#scheduleFlush();
+      });
+    }
+  }
+
+  /** Removes at least one take from the queue: validation keeps a single take far below the size of a batch. */
+  #nextTakes(): Pending[] {
+    let count = 0;
+    let chars = 0;
+    for (const { json } of this.#queue) {
+      chars += json.length + 1;
+      if (count === MAX_TAKES || (count > 0 && chars > MAX_CHARS)) break;
+      count++;
+    }
+    return this.#queue.splice(0, count);
+  }
+}
+
+/** One call of /v1/batch. Its takes are sent again only if they certainly were not applied. */
+class Batch {
+  readonly #transport: Transport;
+  readonly #deadline: number;
+  /** The takes of the current attempt. */
+  #takes: Pending[];
+  #cancelAlarm?: () => void;
+
+  constructor(transport: Transport, takes: Pending[]) {
+    this.#transport = transport;
+    this.#takes = takes;
+    this.#deadline = takes.at(-1)?.deadline ?? 0;
+  }
+
+  /** Settles every take, and never fails. */
+  async send(): Promise<void> {
+    const call: Call = {
+      path: "/v1/batch",
+      body: this.#body(),
+      batch: {
+        deadline: this.#deadline,
+        read: (body) => {
+          const failure = this.#settle(body);
+          if (failure) call.body = this.#body();
+          return failure;
+        },
+      },
+    };
+    this.#expireEarly(this.#takes);
+    try {
+      await this.#transport.send(call);
+    } catch (error) {
+      for (const take of this.#takes) take.reject(error);
+    }
+    this.#cancelAlarm?.();
+  }
+
+  #body(): string {
+    return `{"headers":true,"takes":[${this.#takes.map((take) => take.json).join(",")}]}`;
+  }
+
+  /** Fails the takes that have spent part of their time in the queue, while the request goes on for the others. */
+  #expireEarly(takes: readonly Pending[]): void {
+    const { clock } = this.#transport;
+    const first = takes[0];
+    if (!first || first.deadline + clock.stepMs >= this.#deadline) return;
+    this.#cancelAlarm = clock.alarm(first.deadline, () => {
+      const rest = [...takes];
+      const error = this.#transport.unavailable({ outcome: "unknown", message: "no response in time" });
+      for (const take of removeExpired(rest, clock.now())) take.reject(error);
+      this.#expireEarly(rest);
+    });
+  }
+
+  /** Settles the takes that have an outcome, and keeps those that another node may decide. */
+  #settle({ results }: Body): Failure | undefined {
+    if (!Array.isArray(results) || results.length !== this.#takes.length) {
+      return { outcome: "unknown", message: "the response does not have one result for each take" };
+    }
+    let retry: Failure | undefined;
+    this.#takes = this.#takes.filter((take, i) => {
+      const result = results[i];
+      if (typeof result?.allowed === "boolean") {
+        take.resolve(result);
+        return false;
+      }
+      const failure = classify(result?.error ?? {}, undefined, false);
+      if (failure instanceof InvalidError) take.reject(failure);
+      else if (failure.outcome !== "unsent") take.reject(this.#transport.unavailable(failure));
+      else {
+        retry = { ...failure, lastRound: true }; // a pause would hold up the takes of other keys in the queue
+        return true;
+      }
+      return false;
+    });
+    return retry;
+  }
+}
+
+/** Removes and returns the takes whose deadline has passed. They must be in the order of their deadlines. */
+function removeExpired(takes: Pending[], now: number): Pending[] {
+  const firstAlive = takes.findIndex((take) => take.deadline > now);
+  return takes.splice(0, firstAlive < 0 ? takes.length : firstAlive);
+}

@@ -1,0 +1,62 @@
+/** The longest delay that setTimeout accepts, about 24 days. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
+
+/**
+ * A clock for deadlines, in milliseconds, that stands still while the event loop is blocked. Without it, a handler
+ * that computes for two seconds would time out every pending call, although the responses are waiting to be read.
+ *
+ * A pending alarm reads the clock once per step. So if two readings are much further apart, the loop was blocked or no
+ * call was pending, and the gap counts as only two steps.
+ */
+export class Clock {
+  readonly stepMs: number;
+  #time = 0;
+  #readAt = performance.now();
+
+  constructor(timeoutMs: number) {
+    this.stepMs = Math.min(Math.max(timeoutMs / 10, 1), 50);
+  }
+
+  now(): number {
+    const real = performance.now();
+    this.#time += Math.min(real - this.#readAt, 2 * this.stepMs);
+    this.#readAt = real;
+    return this.#time;
+  }
+
+  /** Calls ring when the clock has reached time, but never synchronously. It returns a function that cancels. */
+  alarm(time: number, ring: () => void): () => void {
+    const arm = () => setTimeout(check, Math.min(Math.max(Math.ceil(time - this.now()), 1), this.stepMs));
+    const check = () => {
+      if (this.now() >= time) ring();
+      else timer = arm();
+    };
+    let timer = arm();
+    return () => clearTimeout(timer);
+  }
+
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => this.alarm(this.now() + ms, resolve));
+  }
+}
+
+/**
+ * Sleeps for at least ms of real time, or until the signal aborts, which is no error. One timer would not do, because
+ * it may fire early or overflow. A sleep in the background does not keep the process alive.
+ */
+export async function sleep(ms: number, how: { signal?: AbortSignal; background?: boolean } = {}): Promise<void> {
+  const { signal, background } = how;
+  const end = performance.now() + ms;
+  for (let left = ms; left > 0 && !signal?.aborted; left = end - performance.now()) {
+    await new Promise<void>((resolve) => {
+      const wake = () => {
+        clearTimeout(timer);
+        signal?.removeEventListener("abort", wake);
+        resolve();
+      };
+      const timer = setTimeout(wake, Math.min(left, MAX_TIMER_MS));
+      if (background) timer.unref?.(); // outside Node, a timer is a number
+      signal?.addEventListener("abort", wake);
+    });
+  }
+}

@@ -1,0 +1,75 @@
+export interface State {
+  limit: string;
+  remaining: number;
+  /** The wait until the request would pass, or null if waiting will not help. */
+  retryAfterMs: number | null;
+  /** The time until the key is full or its window ends, or null if unknown or never. */
+  resetAfterMs: number | null;
+  plan?: string;
+}
+
+export interface Decision extends State {
+  allowed: boolean;
+  /** The number of tokens that the request costs. */
+  cost: number;
+  /** How long to wait before proceeding, under a limit with a queue. */
+  delayMs?: number;
+  source: "local" | "owner" | "share" | "deny" | "allow";
+  /** Why waiting will not help. */
+  reason?: string;
+  blocked?: boolean;
+  dryRun?: boolean;
+  /** The rate limit headers and Retry-After, ready for your own response. */
+  readonly headers: Headers;
+}
+
+export interface Decisions {
+  allowed: boolean;
+  /** The limits known to have denied the request. */
+  violated?: string[];
+  results: Omit<Decision, "headers">[];
+  readonly headers: Headers;
+}
+
+export type HeaderValues = Record<string, string>;
+
+/** A result as a node spells it, with its rate limit headers. */
+export interface Reply {
+  headers?: HeaderValues;
+  allowed?: boolean;
+  source?: string;
+  blocked?: boolean;
+  delay_ms?: number;
+  retry_after_ms?: number | null;
+  reset_after_ms?: number | null;
+}
+
+/** Returns the fields of a reply in camel case. Headers cost more than the rest of a take, so they are built lazily. */
+export function toResult<T>(reply: Reply): T {
+  let headers: Headers | undefined;
+  const get = () => (headers ??= new Headers(reply.headers));
+  return Object.defineProperty(camelCase(reply), "headers", { get, enumerable: true }) as T;
+}
+
+/** Caches the conversion of field names. Nodes use a few dozen. */
+const names = new Map<string, string>();
+const MAX_NAMES = 256;
+
+function camelCase(value: unknown): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  if (Array.isArray(value)) return value.map(camelCase);
+  const result: Record<string, unknown> = {};
+  for (const name in value) {
+    if (name !== "headers") result[camelName(name)] = camelCase((value as Record<string, unknown>)[name]);
+  }
+  return result;
+}
+
+function camelName(name: string): string {
+  let camel = names.get(name);
+  if (camel === undefined) {
+    camel = name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+    if (names.size < MAX_NAMES) names.set(name, camel);
+  }
+  return camel;
+}

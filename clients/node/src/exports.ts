@@ -1,0 +1,10 @@
+// What both entry points export, besides their Client.
+export type { Reservation, ReserveOptions, Take, TakeOptions, WaitOptions } from "./client.js";
+export type { Decision, Decisions, State } from "./decision.js";
+export { DeadlineError, InvalidError, JatahError, type Problem, UnavailableError } from "./errors.js";
+export { addressKey } from "./middleware/address.js";
+export { type ExpressRequest, type ExpressResponse, limitExpress } from "./middleware/express.js";
+export { limitFetch } from "./middleware/fetch.js";
+export type { Fallback, MiddlewareOptions, PerRequest } from "./middleware/gate.js";
+export type { Config } from "./transport.js";
+export type { Key, Quota, Usage } from "./validate.js";

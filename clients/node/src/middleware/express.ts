@@ -1,0 +1,88 @@
+import type { BaseClient } from "../client.js";
+import { addressKey } from "./address.js";
+import { Gate, type MiddlewareOptions } from "./gate.js";
+import { setHeaders } from "./headers.js";
+import type { Verdict } from "./verdict.js";
+import type { Visit } from "./visit.js";
+
+/** The common parts of an Express request. For the others, annotate the parameter of your function. */
+export interface ExpressRequest {
+  ip?: string | undefined;
+  method: string;
+  originalUrl: string;
+  baseUrl: string;
+  path: string;
+  get(name: string): string | undefined;
+}
+
+export interface ExpressResponse {
+  statusCode: number;
+  getHeader(name: string): unknown;
+  setHeader(name: string, value: string): unknown;
+  removeHeader(name: string): unknown;
+  end(body: string): unknown;
+}
+
+/**
+ * Returns middleware for Express 4 and 5. The default key is the addressKey of req.ip, so behind a proxy, set Express's
+ * "trust proxy". Otherwise all visitors share the proxy's key. It throws if an option is unknown or invalid.
+ */
+export function limitExpress<Req extends ExpressRequest>(client: BaseClient, options: MiddlewareOptions<Req>) {
+  const gate = new Gate("limitExpress", client, options, (request) => addressKey(request.ip));
+  return (request: Req, response: ExpressResponse, next: (error?: unknown) => void): void => {
+    gate
+      .decide(request, visitOf(request))
+      .then((verdict) => {
+        apply(verdict, Boolean(request.get("origin")), response);
+        if (!verdict.denial) next();
+      })
+      .catch(next); // Express 4 ignores a rejected promise
+  };
+}
+
+function visitOf(request: ExpressRequest): Visit {
+  const target = request.originalUrl;
+  const [received = ""] = target.split("?", 1);
+  // Express routes "http://host/export" and "/export#x" to /export, so those must get its price.
+  const isPlain = target.startsWith("/") && !target.includes("#");
+  return {
+    method: request.method,
+    path: isPlain ? received : request.baseUrl + request.path,
+    query: target.slice(received.length),
+    header: (name) => request.get(name),
+  };
+}
+
+function apply(verdict: Verdict, crossOrigin: boolean, response: ExpressResponse): void {
+  setHeaders(verdict, crossOrigin, {
+    get: (name) => response.getHeader(name)?.toString() ?? null,
+    set: (name, value) => response.setHeader(name, value),
+    delete: (name) => response.removeHeader(name),
+  });
+  if (verdict.bodyless) dropBody(response);
+  if (verdict.denial) {
+    response.statusCode = verdict.denial.status;
+    response.setHeader("Content-Length", String(Buffer.byteLength(verdict.denial.body)));
+    response.end(verdict.denial.body);
+  }
+}
+
+type Method = (...args: unknown[]) => unknown;
+
+/** Makes a response ignore what is written to its body. */
+function dropBody(response: ExpressResponse): void {
+  const raw = response as unknown as Record<"writeHead" | "write" | "end" | "setHeader", Method>;
+  const { writeHead, write, end } = raw;
+  const callbacks = (args: unknown[]) => args.filter((arg) => typeof arg === "function");
+  raw.write = (...args) => write.call(raw, "", ...callbacks(args));
+  raw.end = (...args) => end.call(raw, "", ...callbacks(args));
+  raw.writeHead = (status, ...args) => {
+    // Headers that are passed here would override the length. They are an object, or names and values in turn.
+    const given = args.find((arg) => typeof arg === "object") ?? {};
+    const list: unknown[] = Array.isArray(given) ? given : Object.entries(given).flat();
+    for (let i = 0; i < list.length; i += 2) raw.setHeader(list[i], list[i + 1]);
+    response.removeHeader("Transfer-Encoding");
+    response.setHeader("Content-Length", "0");
+    return writeHead.call(raw, status);
+  };
+}

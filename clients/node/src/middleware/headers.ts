@@ -1,0 +1,80 @@
+import type { HeaderValues } from "../decision.js";
+import type { Verdict } from "./verdict.js";
+
+/** The headers of a response, in any framework. Names are case-insensitive. */
+export type ResponseHeaders = Pick<Headers, "get" | "set" | "delete">;
+
+const EXPOSE_HEADERS = "Access-Control-Expose-Headers";
+const EXPOSED =
+  "Retry-After, RateLimit, RateLimit-Policy, X-RateLimit-Limit, X-RateLimit-Remaining, X-RateLimit-Reset, " +
+  "RateLimit-Limit, RateLimit-Remaining, RateLimit-Reset";
+/** An outer handler may have set these for the normal response. */
+const STALE = ["Content-Encoding", "Content-Length", "ETag", "Last-Modified"];
+const SINGLE_VALUES = ["x-ratelimit-limit", "x-ratelimit-remaining", "x-ratelimit-reset"];
+/** A member of a list (RFC 9651). A quoted string may contain commas. */
+const MEMBER = /(?:"(?:[^"\\]|\\.)*"|[^,"])+/g;
+const QUOTED_NAME = /^"(?:[^"\\]|\\.)*"/;
+
+/** Adds a verdict's headers to a response that other limiters may have filled. */
+export function setHeaders({ headers, denial }: Verdict, crossOrigin: boolean, out: ResponseHeaders): void {
+  if (!headers) return;
+  const stacked = out.get("RateLimit-Policy") || out.get("RateLimit") || out.get("X-RateLimit-Remaining");
+  for (const [name, value] of Object.entries(stacked ? merge(headers, out) : headers)) out.set(name, value);
+  if (denial) {
+    for (const name of STALE) out.delete(name);
+    out.set("Cache-Control", "no-store");
+  }
+  if (!crossOrigin) return;
+  const exposed = out.get(EXPOSE_HEADERS);
+  if (!exposed?.includes(EXPOSED)) out.set(EXPOSE_HEADERS, exposed ? `${exposed}, ${EXPOSED}` : EXPOSED);
+  // A CORS handler behind the middleware never sees a denial. Browsers accept "*" only without cookies.
+  const corsHasRun = out.get("Access-Control-Allow-Origin") || out.get("Vary")?.includes("Origin");
+  if (denial && !corsHasRun) out.set("Access-Control-Allow-Origin", "*");
+}
+
+/** Returns the headers to set. The lists name every limit, and the tightest limit supplies the single values. */
+function merge(headers: HeaderValues, out: ResponseHeaders): HeaderValues {
+  const ours = Object.fromEntries(Object.entries(headers).map(([name, value]) => [name.toLowerCase(), value]));
+
+  const left = Number(ours["x-ratelimit-remaining"] ?? Infinity);
+  const theirsLeft = out.get("X-RateLimit-Remaining");
+  const winsTie = left === Number(theirsLeft) && "retry-after" in ours;
+  const tightest = theirsLeft === null || left < Number(theirsLeft) || winsTie;
+  for (const name of SINGLE_VALUES) {
+    if (tightest) out.delete(name);
+    else delete ours[name];
+  }
+
+  // One limit may be stacked with two keys. It is listed once, for the key that has less left.
+  const replaced = new Set<string>();
+  const mergeList = (field: string, replaces: (name: string, member: string, theirs: string) => boolean) => {
+    const list = members(out.get(field));
+    for (const [name, member] of members(ours[field])) {
+      const theirs = list.get(name);
+      if (theirs !== undefined && !replaces(name, member, theirs)) continue;
+      if (list.delete(name)) replaced.add(name);
+      list.set(name, member);
+    }
+    if (list.size > 0) ours[field] = [...list.values()].join(", ");
+  };
+  mergeList("ratelimit", (_, member, theirs) => hasLessLeft(member, theirs));
+  mergeList("ratelimit-policy", (name) => replaced.has(name));
+  return ours;
+}
+
+/** Returns the members of a list by their names. */
+function members(list: string | null | undefined): Map<string, string> {
+  const all = (list?.match(MEMBER) ?? []).map((member) => member.trim()).filter(Boolean);
+  return new Map(all.map((member) => [QUOTED_NAME.exec(member)?.[0] ?? member, member]));
+}
+
+/** Reports whether our member has fewer tokens left, or as many and a longer wait. */
+function hasLessLeft(ours: string, theirs: string): boolean {
+  if (parameter(ours, "r") !== parameter(theirs, "r")) return parameter(ours, "r") < parameter(theirs, "r");
+  return parameter(ours, "t") > parameter(theirs, "t");
+}
+
+function parameter(member: string, name: string): number {
+  const value = member.replace(QUOTED_NAME, "").split(`;${name}=`)[1];
+  return value === undefined ? Infinity : parseInt(value, 10);
+}

@@ -1,0 +1,89 @@
+import http from "node:http";
+import https from "node:https";
+import type { Socket } from "node:net";
+import { urlToHttpOptions } from "node:url";
+import type { Endpoint, Exchange, HttpResponse, Network } from "./network.js";
+
+// Nodes close idle connections after 2 minutes, and proxies usually after 1. A request that crosses the close is lost.
+const IDLE_MS = 30_000;
+// Far more than the response to a full batch. It protects against an address that is not a node.
+const MAX_RESPONSE_CHARS = 8 << 20;
+
+/** Uses node:http, which costs a fraction of the CPU time of fetch. */
+export const nodeNetwork: Network = {
+  sharesIO: true,
+  endpoint: (url, timeoutMs) => new NodeEndpoint(new URL(url), timeoutMs),
+};
+
+class NodeEndpoint implements Endpoint {
+  readonly #secure: boolean;
+  readonly #target: http.RequestOptions;
+  readonly #prefix: string;
+  // The application's global agent may use a proxy. An agent's idle sockets do not keep the process alive.
+  readonly #agent: http.Agent;
+
+  constructor(url: URL, timeoutMs: number) {
+    this.#secure = url.protocol === "https:";
+    this.#target = urlToHttpOptions(url);
+    this.#prefix = url.pathname === "/" ? "" : url.pathname;
+    this.#agent = new (this.#secure ? https : http).Agent({
+      keepAlive: true,
+      timeout: IDLE_MS,
+      // If a name has several addresses, try the next one in time. Node accepts no less than 10 ms.
+      autoSelectFamily: true,
+      autoSelectFamilyAttemptTimeout: Math.ceil(Math.min(Math.max(timeoutMs / 5, 10), 250)),
+    });
+    this.#agent.on("free", (socket: Socket) => socket.on("data", dropIdleSocket));
+  }
+
+  request(path: string, headers: Record<string, string>, body: string | undefined): Exchange {
+    const request = (this.#secure ? https : http).request({
+      agent: this.#agent,
+      host: this.#target.hostname,
+      port: this.#target.port,
+      method: body === undefined ? "GET" : "POST",
+      path: this.#prefix + path,
+      headers,
+    });
+    const exchange: Exchange = {
+      response: responseTo(request),
+      maybeSent: false,
+      abort(reason) {
+        request.emit("error", reason); // destroy reports nothing until the request has a socket
+        request.destroy();
+      },
+    };
+    request.on("socket", (socket) => {
+      socket.off("data", dropIdleSocket);
+      if (socket.connecting) socket.once(this.#secure ? "secureConnect" : "connect", () => (exchange.maybeSent = true));
+      else exchange.maybeSent = !socket.destroyed;
+    });
+    request.end(body);
+    return exchange;
+  }
+
+  closeIdleConnections(): void {
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+  }
+}
+
+/** A stopping node writes a last response to an idle connection. The agent would discard it, and reuse the socket. */
+function dropIdleSocket(this: Socket): void {
+  this.destroy();
+}
+
+function responseTo(request: http.ClientRequest): Promise<HttpResponse> {
+  return new Promise((resolve, reject) => {
+    request.on("error", reject);
+    request.on("response", (response) => {
+      let text = "";
+      response.setEncoding("utf8");
+      response.on("error", reject);
+      response.on("data", (chunk: string) => {
+        text += chunk;
+        if (text.length > MAX_RESPONSE_CHARS) response.destroy(new Error("the response is too large"));
+      });
+      response.on("end", () => resolve({ status: response.statusCode ?? 0, headers: response.headers, text }));
+    });
+  });
+}

@@ -1,0 +1,30 @@
+/** Sends HTTP requests with the means of one runtime. */
+export interface Network {
+  /** Calls may wait for each other. Edge runtimes forbid that: I/O belongs to the request that started it. */
+  sharesIO: boolean;
+  /** Opens no connection yet. The URL has no trailing slash. */
+  endpoint(url: string, timeoutMs: number): Endpoint;
+}
+
+/** The connections to one address. */
+export interface Endpoint {
+  /** Starts a POST, or a GET if there is no body. It follows no redirects. */
+  request(path: string, headers: Record<string, string>, body: string | undefined): Exchange;
+  closeIdleConnections(): void;
+}
+
+/** A request in progress. */
+export interface Exchange {
+  response: Promise<HttpResponse>;
+  /** Whether the node may have received the request. If not, it is safe to send it to another node. */
+  maybeSent: boolean;
+  /** Rejects the response with the reason, and drops the connection. */
+  abort(reason: Error): void;
+}
+
+export interface HttpResponse {
+  status: number;
+  /** The names are in lower case. */
+  headers: Record<string, string | string[] | undefined>;
+  text: string;
+}

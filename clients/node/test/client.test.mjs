@@ -1,0 +1,206 @@
+// These tests cover what is particular to Node, against a fake node. The scenarios in test/clients use real ones.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { createRequire } from "node:module";
+import { json } from "node:stream/consumers";
+import { test } from "node:test";
+import { promisify } from "node:util";
+import { addressKey, Client, InvalidError, limitExpress, limitFetch } from "jatah";
+
+const require = createRequire(import.meta.url);
+const { Buckets } = require("../dist/middleware/buckets.js");
+const { Denials } = require("../dist/middleware/denials.js");
+const PROBLEM = "urn:jatah:problem:";
+const allow = (take) => ({ allowed: true, key: take.key });
+
+async function listen(t, handler) {
+  const server = createServer(handler).listen(0, "127.0.0.1");
+  server.keepAliveTimeout = 0;
+  await once(server, "listening");
+  t.after(() => server.close().closeAllConnections());
+  return `127.0.0.1:${server.address().port}`;
+}
+
+/** Starts a node that answers each take with decide, and records the requests. */
+async function fakeNode(t, decide = allow) {
+  const requests = [];
+  const address = await listen(t, async (request, response) => {
+    const body = await json(request);
+    requests.push(body);
+    const decideOne = (take) => decide(take, response);
+    const result = body.takes ? { results: await Promise.all(body.takes.map(decideOne)) } : await decideOne(body);
+    response.end(JSON.stringify(result));
+  });
+  return { address, requests };
+}
+
+function connect(nodes, timeoutMs = 60_000) {
+  return new Client({ addresses: nodes.map((node) => node.address), timeoutMs });
+}
+
+function times(n, f) {
+  return Array.from({ length: n }, (_, i) => f(i));
+}
+
+test("require and import give the same classes", () => {
+  assert.equal(require("jatah").Client, Client);
+  assert.equal(require("jatah").InvalidError, InvalidError);
+});
+
+for (const [condition, requests] of [["node", 1], ["workerd", 3]]) {
+  test(`under the condition ${condition}, three takes need ${requests} requests, and the process exits`, async (t) => {
+    const node = await fakeNode(t);
+    const script = `const client = new (require("jatah").Client)({ addresses: ["${node.address}"], timeoutMs: 60000 });
+      Promise.all([1, 2, 3].map((key) => client.take("api", key))).then((all) => console.log(all.at(-1).key));`;
+    // The timeout is shorter than the life of an idle socket.
+    const options = { cwd: new URL("..", import.meta.url), timeout: 25_000 };
+    const { stdout } = await promisify(execFile)(process.execPath, ["-C", condition, "-e", script], options);
+    assert.equal(stdout, "3\n");
+    assert.equal(node.requests.length, requests);
+  });
+}
+
+test("batches are bounded in takes and bytes, and each caller gets its own result", async (t) => {
+  const node = await fakeNode(t);
+  const client = connect([node]);
+  const keys = times(1500, (i) => (i < 600 ? `${i}` : `${i}${"€".repeat(330)}`));
+  const decisions = await Promise.all(keys.map((key) => client.take("api", key)));
+  assert.deepEqual(decisions.map((decision) => decision.key), keys);
+  assert.equal(Math.max(...node.requests.map((body) => body.takes.length)), 256);
+  assert.ok(node.requests.every((body) => Buffer.byteLength(JSON.stringify(body)) <= 256 << 10));
+});
+
+test("a full queue never permits a fallback", async (t) => {
+  const client = connect([await fakeNode(t)]);
+  const takes = times(10_000, () => client.take("api", "a"));
+  await assert.rejects(client.take("api", "a"), { name: "UnavailableError", mustDeny: true, uncertain: false });
+  await Promise.all(takes);
+});
+
+test("only the takes without an owner are sent again", async (t) => {
+  let cutOff = true;
+  const decide = (take) => {
+    if (take.key !== "b" || !cutOff) return allow(take);
+    cutOff = false;
+    return { error: { type: PROBLEM + "unavailable", status: 503, reason: "no-owner" } };
+  };
+  const nodes = [await fakeNode(t, decide), await fakeNode(t, decide)];
+  const client = connect(nodes);
+  await Promise.all([client.take("api", "a"), client.take("api", "b")]);
+  const sent = nodes.flatMap((node) => node.requests).map((body) => body.takes.map((take) => take.key).join(""));
+  assert.deepEqual(sent.sort(), ["ab", "b"]);
+});
+
+test("a stalled node fails every take, also those in the queue, and permits a fallback", async (t) => {
+  const client = connect([await fakeNode(t, () => new Promise(() => {}))], 100);
+  const ends = await Promise.allSettled(times(1100, () => client.take("api", "a")));
+  assert.ok(ends.every(({ reason }) => reason.name === "UnavailableError" && !reason.mustDeny));
+});
+
+test("a take that crosses the close of a stopping node is sent again", async (t) => {
+  let calls = 0;
+  const address = await listen(t, (_, response) => {
+    if (++calls > 1) return response.end('{"results":[{"allowed":true}]}');
+    response.writeHead(408, { Connection: "close", "Jatah-Stopping": "true" }).end(`{"type":"${PROBLEM}not-ready"}`);
+  });
+  assert.equal((await connect([{ address }]).take("api", "a")).allowed, true);
+});
+
+test("an idle connection that receives data is dropped", async (t) => {
+  let socket;
+  const node = await fakeNode(t, (take, response) => {
+    socket = response.socket;
+    return allow(take);
+  });
+  await connect([node]).take("api", "a");
+  await new Promise(setImmediate);
+  socket.write("HTTP/1.1 408 Request Timeout\r\n\r\n");
+  await once(socket, "close", { signal: AbortSignal.timeout(25_000) });
+});
+
+test("the next waiter inherits the booking of one who gives up", async (t) => {
+  const first = new AbortController();
+  const node = await fakeNode(t, () => {
+    first.abort(new Error("gave up"));
+    return { allowed: true, delay_ms: 10 };
+  });
+  const client = connect([node]);
+  const [gone, next] = [client.wait("api", "a", { signal: first.signal }), client.wait("api", "a")];
+  await assert.rejects(gone, /gave up/);
+  assert.equal((await next).allowed, true);
+  assert.equal(node.requests.length, 1);
+});
+
+test("unknown options are errors", async () => {
+  const client = connect([{ address: "127.0.0.1:1" }]);
+  assert.throws(() => new Client({ addresses: ["a:1"], timeout: 1 }), /no option "timeout"/);
+  assert.throws(() => limitExpress(client, { limit: "api", failOpen: true }), /no option "failOpen"/);
+  assert.throws(() => limitExpress(client, { limit: "api", fallback: { rate: 1 } }), /no option "rate"/);
+  assert.throws(() => limitExpress(client, { limit: "api", quota: { day: 1 } }), /no option "day"/);
+  assert.throws(() => limitFetch(client, { limit: "api" }, () => new Response()), /needs the option key/);
+  for (const call of ["take", "wait", "refund", "charge", "peek", "reserve"]) {
+    await assert.rejects(client[call]("api", "a", { tier: "pro" }), /no option "tier"/);
+  }
+});
+
+test("a free preflight loses its body, however the handler writes it", async (t) => {
+  const middleware = limitExpress(connect([{ address: "127.0.0.1:1" }]), { limit: "api" });
+  const address = await listen(t, (request, response) => {
+    Object.assign(request, { originalUrl: request.url, get: (name) => request.headers[name] });
+    middleware(request, response, () => {
+      response.writeHead(200, { "Content-Length": 6, "Access-Control-Allow-Origin": "*" }).write("sec");
+      response.end("ret");
+    });
+  });
+  const headers = { Origin: "https://example.com", "Access-Control-Request-Method": "POST" };
+  const response = await fetch(`http://${address}`, { method: "OPTIONS", headers });
+  assert.equal(response.headers.get("Access-Control-Allow-Origin"), "*");
+  assert.equal(await response.text(), "");
+});
+
+test("addressKey", () => {
+  const keys = {
+    "192.0.2.1": ["192.0.2.1", "192.0.2.1:443", "::ffff:192.0.2.1", "[::FFFF:c000:201]:80", "64:ff9b::192.0.2.1"],
+    "2001:db8:1:2::/64": ["2001:db8:1:2::7", "[2001:0DB8:1:2:3:4:5:6]:443", "2001:db8:1:2::1%eth0"],
+    "2001:0:0:1::/64": ["2001:0:0:1:2:3:4:5"],
+    "2001:db8::/64": ["2001:db8::1"],
+    "::/64": ["::1"],
+    unknown: [undefined, "", "example.com", "192.0.2.01", "192.0.2.1:65536", "[192.0.2.1]", "1::2::3"],
+  };
+  for (const [key, addresses] of Object.entries(keys)) {
+    for (const address of addresses) assert.equal(addressKey(address), key, address);
+  }
+});
+
+test("a flood of keys evicts buckets, but not an empty one", () => {
+  const buckets = new Buckets(0.0001, 2);
+  assert.equal(buckets.take("abuser", 2), 0);
+  for (let i = 0; i < 25_000; i++) assert.equal(buckets.take(`${i}`), 0);
+  assert.ok(buckets.take("abuser") > 0);
+  assert.equal(buckets.take("0", 2), 0);
+});
+
+test("a remembered denial counts down, expires, and can be evicted", (t) => {
+  let now = 0;
+  const real = Object.getOwnPropertyDescriptor(globalThis, "performance");
+  Object.defineProperty(globalThis, "performance", { value: { now: () => now }, configurable: true });
+  t.after(() => Object.defineProperty(globalThis, "performance", real));
+  const denial = (retryMs, resetMs, retry, reset) => ({
+    retry_after_ms: retryMs,
+    reset_after_ms: resetMs,
+    headers: { "Retry-After": retry, RateLimit: `"api";r=0;t=${reset}`, "X-RateLimit-Reset": reset },
+  });
+  const denials = new Denials();
+  denials.add("long", denial(2100, 5100, "3", "6"));
+  denials.add("short", denial(200, 200, "1", "1"));
+  now = 200;
+  assert.deepEqual(denials.get("long"), denial(1900, 4900, "2", "5"));
+  assert.equal(denials.get("short"), undefined);
+  now = 1000;
+  assert.equal(denials.get("long"), undefined);
+  for (let i = 0; i <= 10_000; i++) denials.add(`${i}`, denial(200, 200, "1", "1"));
+  assert.equal(denials.get("0"), undefined);
+  assert.ok(denials.get("1"));
+});
