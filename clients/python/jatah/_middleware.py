@@ -1,161 +1,198 @@
-import json
+"""What the ASGI and the WSGI middleware share: everything but reading a request and writing a response."""
+
+import logging
 import math
-from collections.abc import Awaitable, Callable, Iterable, MutableMapping
-from http import HTTPStatus
+from collections.abc import Awaitable, Callable, Generator, Mapping
+from functools import partial
 from time import monotonic
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple, TypeVar, Union
+from urllib.parse import parse_qsl, quote_from_bytes
 
-from ._client import AsyncClient, C, Client, log
-from ._core import Steps
-from ._types import Decision, InvalidError, Key, Take, UnavailableError
+from . import _responses as responses
+from . import _wire as wire
+from ._address import address_key
+from ._buckets import Buckets, LocalLimit
+from ._denials import Denials
+from ._headers import EXPOSE, EXPOSED
+from ._process import PerProcess
+from ._responses import Verdict
+from ._types import Decision, Error, InvalidError, UnavailableError
 
-Message = MutableMapping[str, Any]
-R = TypeVar("R")
+T = TypeVar("T")
+Option = Union[T, Callable[[Any], T], Callable[[Any], Awaitable[T]]]
+Fallback = Union[Literal["deny", "allow"], LocalLimit]
+# The logic is a generator that yields whatever may be awaitable. ASGI awaits that, and WSGI sends it straight back.
+Flow = Generator[Any, Any, T]
+
+log = logging.getLogger("jatah")
 
 LOG_INTERVAL = 10.0  # seconds
-PAGE = (
-    '<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">'
-    "<title>Too many requests</title><h1>Too many requests</h1><p>Try again {}.</p></html>\n"
+MAX_PATH = 2049  # bytes; one more than a node reads, so that a longer path gets the highest price
+PRINTABLE = bytes(range(0x21, 0x7F))
+PREFLIGHT_LIMIT = LocalLimit(per_second=50, burst=100)  # for each address
+# No browser puts these into a preflight, and they could make a handler do real work.
+NEVER_IN_PREFLIGHT = (
+    "authorization", "cookie", "x-api-key", "content-type", "upgrade", "transfer-encoding",
+    "x-http-method-override", "x-http-method", "x-method-override",
 )
-EXPOSED = (
-    "Retry-After, RateLimit, RateLimit-Policy, X-RateLimit-Limit, X-RateLimit-Remaining, X-RateLimit-Reset, "
-    "RateLimit-Limit, RateLimit-Remaining, RateLimit-Reset"
-)
 
 
-class Verdict(NamedTuple):
-    headers: dict[str, str]
-    status: int = 0  # 0 lets the application respond
-    body: bytes = b""
+class Request(NamedTuple):
+    native: Any  # the scope or the environ, for the user's functions
+    method: str
+    path: bytes  # as received, without the query
+    query: str
+    address: str | None
+    header: Callable[[str], str]  # by lower-case name; "" if it is absent
+
+    def is_preflight(self) -> bool:
+        """Report whether this is a CORS preflight as a browser sends it: without credentials or a body."""
+        if self.method != "OPTIONS" or not self.header("origin") or not self.header("access-control-request-method"):
+            return False
+        has_body = self.header("content-length") not in ("", "0")
+        overrides_method = "_method" in dict(parse_qsl(self.query))
+        return not (has_body or overrides_method or any(map(self.header, NEVER_IN_PREFLIGHT)))
 
 
-def problem(status: int, slug: str, detail: str, headers: dict[str, str], **extra: object) -> Verdict:
-    body = {"type": f"urn:jatah:problem:{slug}", "title": HTTPStatus(status).phrase, "status": status, "detail": detail}
-    text = json.dumps({**body, **extra}, separators=(",", ":")) + "\n"
-    return Verdict({**headers, "content-type": "application/problem+json"}, status, text.encode())
+class Limiter:
+    """Decides the requests of one middleware. It is safe with threads."""
 
-
-def unavailable(headers: dict[str, str], wait: int | None) -> Verdict:
-    return problem(503, "unavailable", "The request could not be decided; try again.", headers, retry_after_ms=wait)
-
-
-def denial(d: Decision, limit: str, accept: str) -> Verdict:
-    headers = dict(d.headers)
-    wait = None if d.retry_after is None else max(1, round(d.retry_after * 1000))
-    if d.source == "deny":
-        return unavailable(headers, wait)
-    extra = {}
-    detail = "Too many requests; retry after retry_after_ms milliseconds."
-    if d.blocked:
-        detail = "The operator of this service has blocked these requests."
-        headers["jatah-blocked"] = "true"
-        extra["blocked"] = True
-    elif wait is None:
-        detail = "The limit does not allow this request, and waiting will not help."
-    if "text/html" in accept:
-        when = retry_in(headers.get("retry-after"))
-        return Verdict({**headers, "content-type": "text/html; charset=utf-8"}, 429, PAGE.format(when).encode())
-    return problem(429, "rate-limited", detail, headers, **extra, violated=[limit], retry_after_ms=wait)
-
-
-def retry_in(header: str | None) -> str:
-    if not header:
-        return "later"
-    for unit, seconds in (("days", 86400), ("hours", 3600), ("minutes", 60), ("seconds", 1)):
-        if int(header) >= 2 * seconds:
-            return f"in {math.ceil(int(header) / seconds)} {unit}"
-    return "in 1 second"
-
-
-class Middleware(Generic[C, R]):
     def __init__(
-        self, app: Callable[..., R], client: C, limit: str, key: Callable[[Message], Key | None], *,
-        fail_open: bool = False, on_error: Callable[[Exception], object] | None = None,
+        self, take: Callable[[bytes], Decision | Awaitable[Decision]], limit: str, options: Mapping[str, object],
+        fallback: Fallback, on_error: Callable[[Exception], object] | None,
     ) -> None:
-        """Take one token of `limit` for each request to `app`.
-
-        If no node decides, the response is 503 unless `fail_open` is set. A missing or invalid key gets 400, and any
-        other error 500; these never fail open. Every error goes to `on_error`, which logs a sample by default.
-        """
-        self.app = app
-        self._client: C = client
+        if fallback not in ("deny", "allow") and not isinstance(fallback, LocalLimit):
+            raise ValueError(f'fallback must be "deny", "allow" or a jatah.LocalLimit, not {fallback!r}')
+        if on_error is not None and not callable(on_error):
+            raise TypeError("on_error must be a function")
+        self._take = take
         self._limit = limit
-        self._key = key
-        self._fail_open = fail_open
+        self._options = options
+        self._fallback = fallback
         self._on_error = on_error or self._log
-        self._logged: dict[type, float] = {}  # by type, so that bad keys cannot hide an outage
+        self._logged: dict[tuple[type, bool], float] = {}  # by kind, so that bad keys cannot hide an outage or a bug
+        self._denials = PerProcess(Denials)
+        self._preflights = PerProcess(partial(Buckets, PREFLIGHT_LIMIT))
+        self._local = PerProcess(partial(Buckets, fallback)) if isinstance(fallback, LocalLimit) else None
+        self._check_constants()
 
-    def _log(self, error: Exception) -> None:
-        if monotonic() - self._logged.get(type(error), -math.inf) >= LOG_INTERVAL:
-            self._logged[type(error)] = monotonic()
-            log.error("no decision for the limit %r: %r", self._limit, error)
-
-    def _undecided(self, error: Exception) -> Verdict:
-        self._on_error(error)
-        if isinstance(error, UnavailableError):
-            return Verdict({}) if self._fail_open and not error.must_deny else unavailable({"retry-after": "1"}, 1000)
-        if isinstance(error, InvalidError) and error.field.startswith("key"):
-            return problem(400, "bad-request", "Rejected, because the rate limit key is missing or invalid.", {})
-        return problem(500, "internal", "The limiter is misconfigured.", {})
-
-    def _decide(self, request: Message, method: str, accept: str, has_origin: bool) -> Steps[Verdict]:
-        try:
-            d = yield from self._client._core.decide("take", Take(self._limit, self._key(request) or ""))
-        except Exception as error:
-            headers, status, body = self._undecided(error)
-        else:
-            headers, status, body = Verdict(dict(d.headers)) if d else denial(d, self._limit, accept)
-            if d and d.delay:
-                yield d.delay
+    def decide(self, request: Request) -> Flow[Verdict]:
+        verdict = self._decide_preflight(request) if request.is_preflight() else (yield from self._decide(request))
+        has_origin = bool(verdict.headers and request.header("origin"))
+        if not has_origin and not verdict.status:
+            return verdict
+        headers = dict(verdict.headers)
         if has_origin:
-            headers["access-control-expose-headers"] = EXPOSED
-        if status:
-            headers.update({"cache-control": "no-store", "content-length": str(len(body))})
+            headers[EXPOSE] = EXPOSED
+        if verdict.status:
+            headers.update({"cache-control": "no-store", "content-length": str(len(verdict.body))})
             if has_origin:  # the application's CORS handler never sees a denial
                 headers["access-control-allow-origin"] = "*"
-        return Verdict(headers, status, b"" if method == "HEAD" else body)
+        return verdict._replace(headers=headers, body=b"" if request.method == "HEAD" else verdict.body)
+
+    def _check_constants(self) -> None:
+        """Reject a wrong constant at the start, and not at every request."""
+        constants = {name: value for name, value in self._options.items() if value is not None and not callable(value)}
+        get = constants.get
+        try:
+            wire.take(self._limit, get("key", "key"), get("cost", 1), get("plan"), get("quota"))
+            skips(get("skip"))
+        except InvalidError as error:
+            raise ValueError(str(error)) from None
+
+    def _decide_preflight(self, request: Request) -> Verdict:
+        """A preflight has no key and spends no quota. Nothing is free without bound, so its address is limited."""
+        if wait := self._preflights.get().take(address_key(request.address)):
+            return responses.local_denial(wait, [], request.header("accept"))
+        return Verdict({}, drop_body=True)
+
+    def _decide(self, request: Request) -> Flow[Verdict]:
+        try:
+            take = yield from self._describe(request)
+        except Exception as error:
+            yield from self._report(error)
+            return responses.bad_key() if isinstance(error, BadKey) else responses.misconfigured()
+        if take is None:
+            return Verdict({})
+        try:
+            d = yield from self._ask(take)
+        except Error as error:  # not a cancellation, so a visitor who hangs up cannot select the fallback
+            yield from self._report(error)
+            return self._undecided(error, take, request)
+        if d.allowed:
+            return Verdict(d.headers, delay=d.delay)
+        return responses.denial(d, self._limit, request.header("accept"))
+
+    def _describe(self, request: Request) -> Flow[wire.JSON | None]:
+        """Return the request's take, or None if it is skipped."""
+        if skips((yield from self._option("skip", request))):
+            return None
+        by_address = self._options["key"] is None
+        key = address_key(request.address) if by_address else (yield from self._option("key", request))
+        try:
+            key = wire.key(key)  # before the other functions run, which may rely on a valid key
+        except InvalidError as error:
+            raise BadKey(str(error), "key") if error.field == "key" else error from None
+        plan = yield from self._option("plan", request)
+        quota = yield from self._option("quota", request)
+        cost = yield from self._option("cost", request)
+        if cost is not None:
+            return wire.take(self._limit, key, cost, plan, quota)
+        take = wire.subject(self._limit, key, plan, quota)
+        take["path"] = quote_from_bytes(request.path[:MAX_PATH], PRINTABLE)[:MAX_PATH] or "/"
+        return take
+
+    def _option(self, name: str, request: Request) -> Flow[object]:
+        option = self._options[name]
+        return (yield option(request.native)) if callable(option) else option
+
+    def _ask(self, take: wire.JSON) -> Flow[Decision]:
+        encoded, denials = wire.dump(take), self._denials.get()
+        if (remembered := denials.get(encoded)) is not None:
+            return remembered
+        try:
+            d: Decision = yield self._take(encoded)
+        except InvalidError as error:
+            if error.problem != "unknown-plan" or "plan" not in take:
+                raise
+            # A customer whose plan is not defined yet gets the limit's own quota, as in the embedded middleware.
+            yield from self._report(error)
+            d = yield self._take(wire.dump({name: value for name, value in take.items() if name != "plan"}))
+        if not d.allowed and d.source != "deny":
+            denials.add(encoded, d)
+        return d
+
+    def _undecided(self, error: Error, take: wire.JSON, request: Request) -> Verdict:
+        if not isinstance(error, UnavailableError):
+            return responses.bad_key() if blames_key(error) else responses.misconfigured()
+        if error.must_deny or self._fallback == "deny":
+            return responses.unavailable({"retry-after": "1"}, 1.0)
+        if self._local and (wait := self._local.get().take(repr(take["key"]), take.get("cost", 1))) != 0:
+            return responses.local_denial(wait, [self._limit], request.header("accept"))
+        return Verdict({})
+
+    def _report(self, error: Exception) -> Flow[None]:
+        try:
+            yield self._on_error(error)
+        except Exception as failure:
+            self._log(failure)
+
+    def _log(self, error: Exception) -> None:
+        kind = type(error), blames_key(error)
+        if monotonic() - self._logged.get(kind, -math.inf) >= LOG_INTERVAL:
+            self._logged[kind] = monotonic()
+            log.error("limit %r: %r", self._limit, error, exc_info=None if isinstance(error, Error) else error)
 
 
-class WSGIMiddleware(Middleware[Client, Iterable[bytes]]):
-    """Limits a WSGI application, such as Django or Flask. `key` receives the environ."""
-
-    def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        verdict = self._client._run(
-            self._decide(environ, environ["REQUEST_METHOD"], environ.get("HTTP_ACCEPT", ""), "HTTP_ORIGIN" in environ)
-        )
-
-        def start(status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Any:
-            return start_response(status, [*headers, *verdict.headers.items()], exc_info)
-
-        if not verdict.status:
-            return self.app(environ, start)
-        start(f"{verdict.status} {HTTPStatus(verdict.status).phrase}", [])
-        return [verdict.body]
+class BadKey(InvalidError):
+    """The request has no usable key. Unlike an error that a function raises, this is the visitor's fault."""
 
 
-class ASGIMiddleware(Middleware[AsyncClient, Awaitable[None]]):
-    """Limits an ASGI application, such as FastAPI. `key` receives the scope. A denied WebSocket handshake gets 403."""
+def blames_key(error: Exception) -> bool:
+    return isinstance(error, InvalidError) and error.field.startswith("key")
 
-    async def __call__(
-        self, scope: Message, receive: Callable[[], Awaitable[Message]], send: Callable[[Message], Awaitable[None]]
-    ) -> None:
-        if scope["type"] not in ("http", "websocket"):
-            return await self.app(scope, receive, send)
-        head = dict(scope["headers"])
-        accept = head.get(b"accept", b"").decode("latin-1")
-        # Cancellation is not an Exception, so a client that hangs up ends the request and cannot make it fail open.
-        verdict = await self._client._run(self._decide(scope, scope.get("method", ""), accept, b"origin" in head))
-        headers = [(name.encode(), value.encode()) for name, value in verdict.headers.items()]
 
-        async def respond(message: Message) -> None:
-            if message["type"] == "http.response.start":
-                message = {**message, "headers": [*message.get("headers", ()), *headers]}
-            await send(message)
-
-        if not verdict.status:
-            await self.app(scope, receive, respond)
-        elif scope["type"] == "websocket":
-            await send({"type": "websocket.close"})
-        else:
-            await respond({"type": "http.response.start", "status": verdict.status})
-            await respond({"type": "http.response.body", "body": verdict.body})
+def skips(value: object) -> bool:
+    if value is not None and not isinstance(value, bool):
+        raise InvalidError(f"skip must be True or False, not {type(value).__name__}", "skip")
+    return bool(value)

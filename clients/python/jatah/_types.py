@@ -2,7 +2,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, Union
 
-Key = Union[str, Sequence[str]]
+Key = Union[str, int, Sequence[Union[str, int]]]  # 42 and "42" are the same key
 
 
 class Error(Exception):
@@ -12,13 +12,18 @@ class Error(Exception):
 class InvalidError(Error):
     """The call was rejected, and repeating it will not help. `field` names the invalid field, if it is known."""
 
-    def __init__(self, detail: str, field: str = "") -> None:
+    def __init__(self, detail: str, field: str = "", problem: str = "") -> None:
         super().__init__(detail)
         self.field = field
+        self.problem = problem  # the node's name for the error, such as "unknown-plan"
 
 
 class UnavailableError(Error):
-    """No node decided. If `uncertain`, the call may have been applied. If `must_deny`, do not fail open."""
+    """No node decided. If `uncertain`, the call may have been applied.
+
+    `must_deny` is false only if no node has answered anything for a whole timeout. Otherwise do not fail open, because
+    the cause may be a flood of requests or the limit's own fallback.
+    """
 
     def __init__(self, detail: str, uncertain: bool = False, must_deny: bool = False) -> None:
         super().__init__(detail)
@@ -30,13 +35,24 @@ class DeadlineError(Error):
     """A wait cannot end within its timeout."""
 
 
+@dataclass(frozen=True, kw_only=True)
+class Quota:
+    """A quota that replaces that of the limit or plan for one call. The key keeps its usage."""
+
+    rate: str | None = None  # such as "100/month"
+    rates: Sequence[str] | None = None  # instead of rate: several that all apply
+    burst: int | None = None
+    billing_day: int | None = None  # the day on which the key's calendar month begins, from 1 to 31
+
+
 class Take(NamedTuple):
-    """One request of a take-all."""
+    """One request of `take_all` or `reserve_all`."""
 
     limit: str
     key: Key
     cost: int = 1
     plan: str = ""
+    quota: Quota | None = None
 
 
 @dataclass(frozen=True)
@@ -60,11 +76,17 @@ class Decision:
 
 @dataclass(frozen=True)
 class Result:
-    """The answer to a take-all, which is true if it is allowed."""
+    """The answer to several takes, all or none, which is true if it is allowed."""
 
     allowed: bool
     violated: Sequence[str]
     decisions: Sequence[Decision]
+
+    @property
+    def retry_after(self) -> float | None:
+        """The seconds until all takes would pass, or None if waiting will not help."""
+        waits = [d.retry_after for d in self.decisions if d.retry_after is not None]
+        return max(waits, default=0.0) if len(waits) == len(self.decisions) else None
 
     def __bool__(self) -> bool:
         return self.allowed

@@ -1,0 +1,100 @@
+from collections.abc import Awaitable, Callable, MutableMapping
+from inspect import isawaitable
+from typing import TYPE_CHECKING, Any, cast
+from urllib.parse import quote
+
+from ._headers import merge
+from ._middleware import Fallback, Flow, Limiter, Option, Request
+from ._responses import Verdict
+from ._sync import Client
+from ._types import Key, Quota
+
+if TYPE_CHECKING:
+    from ._async import AsyncClient
+
+Message = MutableMapping[str, Any]
+Send = Callable[[Message], Awaitable[None]]
+
+
+class ASGIMiddleware:
+    """Takes from `limit` for each request to an ASGI application, such as FastAPI.
+
+    `key`, `plan`, `cost`, `quota` and `skip` are values, or functions of the scope, which may be async. The default key
+    is the `address_key` of the client. Without a cost, the node prices the path by the limit's `costs`. A skipped
+    request needs no node, and neither does a CORS preflight.
+
+    `fallback` applies when no node has answered for a whole timeout: "deny" responds with 503, "allow" serves the
+    request, and a LocalLimit limits each key in this process. A missing, empty or overlong key gets 400, and any other
+    error 500. Every error goes to `on_error`, which logs a sample by default. A denied WebSocket handshake gets 403.
+    """
+
+    def __init__(
+        self, app: Callable[..., Awaitable[None]], client: "AsyncClient", limit: str, *,
+        key: Option[Key | None] = None, plan: Option[str | None] = None, cost: Option[int | None] = None,
+        quota: Option[Quota | None] = None, skip: Option[bool] = False, fallback: Fallback = "deny",
+        on_error: Callable[[Exception], object] | None = None,
+    ) -> None:
+        if isinstance(client, Client):
+            raise TypeError("ASGIMiddleware needs a jatah.AsyncClient, because a Client would block the event loop")
+        self.app = app
+        options = {"key": key, "plan": plan, "cost": cost, "quota": quota, "skip": skip}
+        self._limiter = Limiter(client._take, limit, options, fallback, on_error)
+
+    async def __call__(self, scope: Message, receive: Callable[[], Awaitable[Message]], send: Send) -> None:
+        if scope["type"] not in ("http", "websocket"):
+            return await self.app(scope, receive, send)
+        verdict = await run(self._limiter.decide(read(scope)))
+        if verdict.delay:
+            import asyncio  # not at the top, because it imports ssl
+
+            await asyncio.sleep(verdict.delay)
+        if not verdict.status:
+            await self.app(scope, receive, amending(send, verdict) if verdict.headers or verdict.drop_body else send)
+        elif scope["type"] == "websocket":
+            await send({"type": "websocket.close"})
+        else:
+            headers = [(name.encode(), value.encode()) for name, value in verdict.headers.items()]
+            await send({"type": "http.response.start", "status": verdict.status, "headers": headers})
+            await send({"type": "http.response.body", "body": verdict.body})
+
+
+def read(scope: Message) -> Request:
+    headers: dict[bytes, bytes] = {name: value for name, value in scope["headers"] if value}
+    path = scope.get("raw_path") or quote(scope["path"], errors="replace").encode()
+    client = scope.get("client")
+    return Request(
+        scope, scope.get("method", "GET"), path.partition(b"?")[0], scope.get("query_string", b"").decode("latin-1"),
+        client[0] if client else None, lambda name: headers.get(name.encode(), b"").decode("latin-1"),
+    )
+
+
+async def run(flow: Flow[Verdict]) -> Verdict:
+    try:
+        value = next(flow)
+        while True:
+            try:
+                if isawaitable(value):
+                    value = await value
+            except Exception as error:
+                value = flow.throw(error)
+            else:
+                value = flow.send(value)
+    except StopIteration as stop:
+        return cast(Verdict, stop.value)
+
+
+def amending(send: Send, verdict: Verdict) -> Send:
+    """Return a `send` that applies the verdict to the application's response."""
+
+    async def amended(message: Message) -> None:
+        if message["type"] == "http.response.start":
+            headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in message.get("headers", ())]
+            if verdict.drop_body:
+                headers = [header for header in headers if header[0].lower() != "content-length"]
+            merged = merge(verdict.headers, headers)
+            message = {**message, "headers": [(n.encode("latin-1"), v.encode("latin-1")) for n, v in merged]}
+        elif verdict.drop_body and message["type"] != "http.response.trailers":  # also the extensions that send files
+            message = {"type": "http.response.body", "more_body": message.get("more_body", False)}
+        await send(message)
+
+    return amended

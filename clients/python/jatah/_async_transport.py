@@ -1,0 +1,166 @@
+"""Performs steps with aiohttp."""
+
+import asyncio
+import contextvars
+import socket
+from collections.abc import AsyncGenerator
+from time import monotonic
+from typing import Any, cast
+
+import aiohttp
+from aiohttp.abc import AbstractResolver
+from yarl import URL
+
+from ._cluster import BATCH_PATH, IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
+from ._event_loop import Deadline, Scheduler
+
+
+class Attempt(Deadline):
+    """The deadline of a request, which is short until it has a connection. Until then it certainly was not sent."""
+
+    def __init__(self, scheduler: Scheduler, connect_end: float, end: float) -> None:
+        super().__init__(scheduler, min(connect_end, end))
+        self.sent = False
+        self._response_end = end
+
+    def connected(self) -> None:
+        self.sent = True
+        self.end = self._response_end
+
+
+current_attempt: contextvars.ContextVar[Attempt] = contextvars.ContextVar("jatah_attempt")
+
+
+class Connector(aiohttp.TCPConnector):
+    async def connect(self, *args: Any, **kwargs: Any) -> Any:
+        connection = await super().connect(*args, **kwargs)
+        current_attempt.get().connected()
+        return connection
+
+
+class FixedResolver(AbstractResolver):
+    """Leads to the address that the Cluster has chosen, while TLS and the Host header keep the name."""
+
+    def __init__(self, ip: str) -> None:
+        self._ip = ip
+
+    async def resolve(self, host: str, port: int = 0, family: int = socket.AF_UNSPEC) -> list[Any]:
+        family = socket.AF_INET6 if ":" in self._ip else socket.AF_INET
+        return [{"hostname": host, "host": self._ip, "port": port, "family": family, "proto": 0, "flags": 0}]
+
+    async def close(self) -> None:
+        """There is nothing to release."""
+
+
+class Pool:
+    """The connections to one IP address of a node."""
+
+    def __init__(self, cluster: Cluster, node: Node, ip: str) -> None:
+        tls: Any = cluster.tls() if node.secure else True  # the type of this argument differs between versions
+        self.session = aiohttp.ClientSession(
+            connector=Connector(resolver=FixedResolver(ip), ssl=tls, limit=0, keepalive_timeout=IDLE),
+            timeout=aiohttp.ClientTimeout(),  # none, because aiohttp would count the time of a blocked event loop
+            cookie_jar=aiohttp.DummyCookieJar(),
+            trust_env=False,
+        )
+        self.batch_url = URL(node.url + BATCH_PATH)  # parsed once, because nearly all requests go there
+        self.requests = 0  # in flight
+        self.used_at = monotonic()
+
+
+class Transport:
+    """The connections of one event loop. Call `run` only in a task of the Scheduler."""
+
+    def __init__(self, cluster: Cluster, scheduler: Scheduler) -> None:
+        self._cluster = cluster
+        self._scheduler = scheduler
+        self._slots = asyncio.Semaphore(MAX_UNBATCHED)
+        self._pools: dict[tuple[Node, str], Pool] = {}
+        self._closer: AsyncGenerator[None, None] | None = None
+
+    async def run(self, steps: Steps[T]) -> T:
+        result: Any = None
+        while True:
+            try:
+                step = steps.send(result)
+            except StopIteration as stop:
+                return cast(T, stop.value)
+            if isinstance(step, Request):
+                result = await self._send(step)
+            elif isinstance(step, Lookup):
+                result = await self._resolve(step)
+            else:
+                await asyncio.sleep(step)
+
+    async def close_idle(self, seconds: float = 0.0) -> None:
+        """Close the pools that have been idle for at least that long."""
+        before = monotonic() - seconds
+        idle = [address for address, pool in self._pools.items() if pool.requests == 0 and pool.used_at <= before]
+        for pool in [self._pools.pop(address) for address in idle]:
+            await pool.session.close()
+
+    async def _close_with_loop(self) -> AsyncGenerator[None, None]:
+        """asyncio.run closes all generators at its end, and asyncio has no other hook for that moment."""
+        try:
+            yield
+        finally:
+            await self.close_idle()
+
+    async def _resolve(self, lookup: Lookup) -> list[str]:
+        host, port = lookup.node.host, lookup.node.port
+        try:  # an IP address must not wait for the loop's executor, which the application may have filled
+            infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+        except (OSError, UnicodeError):
+            try:
+                with Deadline(self._scheduler, self._scheduler.clock.now() + lookup.seconds):
+                    infos = await self._scheduler.loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+            except (OSError, UnicodeError):
+                return []
+        return [str(info[4][0]) for info in infos]
+
+    async def _send(self, request: Request) -> Response | Failure:
+        end = self._scheduler.clock.now() + request.seconds
+        if request.call.batch:
+            return await self._exchange(request, end)
+        try:  # the node keeps half of the time, or a busy client would take it for stalled
+            with Deadline(self._scheduler, end - request.seconds / 2):
+                await self._slots.acquire()
+        except TimeoutError:
+            return Failure("all connections are busy", sent=False, busy=True)
+        try:
+            return await self._exchange(request, end)
+        finally:
+            self._slots.release()
+
+    async def _exchange(self, request: Request, end: float) -> Response | Failure:
+        call, address = request.call, (request.node, request.ip)
+        pool = self._pools.get(address) or await self._open(address)
+        url = pool.batch_url if call.batch else URL(request.node.url + call.path)
+        attempt = Attempt(self._scheduler, self._scheduler.clock.now() + request.connect_seconds, end)
+        current_attempt.set(attempt)
+        pool.requests += 1
+        try:
+            with attempt:
+                async with pool.session.request(
+                    call.method, url, data=call.body, headers=self._cluster.headers(call), allow_redirects=False
+                ) as raw:
+                    response = Response(raw.status, raw.headers, await raw.read())
+            if response.stopping and self._pools.get(address) is pool:
+                del self._pools[address]
+            return response
+        except (aiohttp.ClientError, OSError) as error:
+            return Failure(f"{type(error).__name__}: {error}".removesuffix(": "), attempt.sent)
+        finally:
+            pool.requests -= 1
+            pool.used_at = monotonic()
+            if pool.requests == 0 and self._pools.get(address) is not pool:
+                await pool.session.close()
+
+    async def _open(self, address: tuple[Node, str]) -> Pool:
+        if self._closer is None:
+            self._closer = self._close_with_loop()
+            await anext(self._closer)
+        await self.close_idle(IDLE)
+        if address not in self._pools:
+            self._pools[address] = Pool(self._cluster, *address)
+        return self._pools[address]

@@ -1,0 +1,73 @@
+"""What both clients know of batches. Takes that arise while requests are in flight leave together in the next one."""
+
+from collections import deque
+from collections.abc import Sequence
+from typing import TypeVar
+
+from . import _wire as wire
+from ._clock import Clock
+from ._cluster import BATCH_PATH, Call, Cluster, Steps
+from ._types import Decision, Error, InvalidError, UnavailableError
+
+MAX_IN_FLIGHT = 4  # batches
+MAX_TAKES = 256  # in a batch
+MAX_BYTES = 256 * 1024  # of a batch
+MAX_QUEUED = 10_000  # takes
+
+ENVELOPE = b'{"headers":true,"takes":[%b]}'
+QUEUE_FULL = f"{MAX_QUEUED} takes are already waiting to be sent"
+TIMED_OUT = "no decision within the timeout"
+INTERRUPTED = "the request was interrupted"
+
+Outcome = Decision | Error
+
+
+class Entry:
+    """A take that waits for its decision."""
+
+    def __init__(self, take: bytes, end: float) -> None:
+        self.take = take
+        self.end = end  # by the Clock
+
+    def abandoned(self) -> bool:
+        return False
+
+
+E = TypeVar("E", bound=Entry)
+
+
+def fill(batch: list[E], queue: deque[E]) -> None:
+    """Move the oldest takes from the queue to the batch, as many as fit."""
+    size = len(ENVELOPE) + sum(len(entry.take) + 1 for entry in batch)
+    while queue and len(batch) < MAX_TAKES:
+        size += len(queue[0].take) + 1
+        if batch and size > MAX_BYTES:
+            break
+        if not (entry := queue.popleft()).abandoned():
+            batch.append(entry)
+
+
+def send(cluster: Cluster, clock: Clock, batch: Sequence[Entry], end: float) -> Steps[list[Outcome]]:
+    """Return an outcome for each take. Takes whose deadline is before `end` give up by themselves."""
+    body = ENVELOPE % b",".join([entry.take for entry in batch])
+    try:
+        answer, _ = yield from cluster.send(Call(BATCH_PATH, body, end), clock)
+    except UnavailableError as error:  # each caller gets its own exception, because raising one changes it
+        return [UnavailableError(str(error), error.uncertain, error.must_deny) for _ in batch]
+    except InvalidError as error:  # its field is dropped, because that may belong to another caller's take
+        return [InvalidError(str(error), problem=error.problem) for _ in batch]
+    results = answer.get("results")
+    if not isinstance(results, list) or len(results) != len(batch):
+        return [UnavailableError("the response does not match the batch", True, True) for _ in batch]
+    return [outcome(result) for result in results]
+
+
+def outcome(result: wire.JSON) -> Outcome:
+    problem = result.get("error")
+    if problem is None:
+        return wire.decision(result, result.get("headers", {}))
+    detail = problem.get("detail", "the take failed")
+    if problem.get("status", 500) >= 500:
+        certain = problem.get("reason") == "no-owner" or wire.problem_name(problem) in ("not-ready", "overloaded")
+        return UnavailableError(detail, uncertain=not certain, must_deny=True)
+    return wire.rejection(problem, detail)

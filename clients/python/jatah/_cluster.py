@@ -1,0 +1,248 @@
+"""Chooses nodes and retries calls, without I/O. A call is a generator of steps, which either client performs."""
+
+import math
+import random
+from collections.abc import Generator, Iterable, Mapping
+from dataclasses import dataclass
+from time import monotonic
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, Union
+from urllib.parse import urlsplit
+
+from . import _wire as wire
+from ._clock import Clock
+from ._types import UnavailableError
+
+if TYPE_CHECKING:
+    import ssl
+
+T = TypeVar("T")
+
+BATCH_PATH = "/v1/batch"
+ROUNDS = 4  # through all nodes, for a call that decides
+AVOID = 10.0  # seconds for which a failed address is skipped while another responds
+# Nodes close idle connections after 2 minutes and proxies after one. A take that races with that cannot be retried.
+IDLE = 30.0
+MAX_UNBATCHED = 64  # concurrent requests other than batches
+
+
+class Node:
+    """One of the client's `addrs`. Its name may have several IP addresses, which fail independently."""
+
+    def __init__(self, url: str) -> None:
+        parts = urlsplit(url)
+        if not parts.hostname or parts.scheme not in ("http", "https") or "@" in parts.netloc or parts.query:
+            raise ValueError(f"{url!r} is not an address such as 10.0.0.1:8080 or https://jatah.internal")
+        self.url = url
+        self.secure = parts.scheme == "https"
+        self.host = parts.hostname
+        self.port = parts.port or (443 if self.secure else 80)
+        self.prefix = parts.path
+        self.failed_at: dict[str, float] = {}  # by IP address; -inf if it never has
+        self.lookup_failed_at = -math.inf
+        self.resolve_after = -math.inf  # the name is looked up whenever a new connection is likely to be needed
+
+    def oldest_failure(self) -> float:
+        return min(self.failed_at.copy().values(), default=self.lookup_failed_at)
+
+    def avoid(self, ip: str) -> None:
+        self.failed_at[ip] = monotonic()
+        self.resolve_after = -math.inf
+
+
+class Lookup(NamedTuple):
+    """A step that resolves a node's name. Its result is a list of IP addresses, which is empty after a failure."""
+
+    node: Node
+    seconds: float
+
+
+class Request(NamedTuple):
+    """A step that sends a request. Its result is a Response or a Failure."""
+
+    node: Node
+    ip: str
+    call: "Call"
+    seconds: float
+    connect_seconds: float
+
+
+Step = Union[Lookup, Request, float]  # a number is a pause in seconds
+Steps = Generator[Step, Any, T]
+
+
+class Response(NamedTuple):
+    status: int
+    headers: Mapping[str, str]  # by lower-case name
+    body: bytes
+
+    @property
+    def stopping(self) -> bool:
+        return "jatah-stopping" in self.headers
+
+
+class Failure(NamedTuple):
+    detail: str
+    sent: bool
+    busy: bool = False  # the client had no free connection, which is not the node's fault
+
+
+@dataclass
+class Call:
+    path: str
+    body: bytes | None  # None for a GET
+    end: float  # by the Clock
+    idempotency_key: str = ""
+    repeatable: bool = False  # sending it twice does no harm
+    persistent: bool = False  # retry until the end, because usage would be lost otherwise
+
+    # What the attempts have found so far.
+    detail: str = "the deadline has passed"
+    uncertain: bool = False
+    no_owner: bool = False
+
+    @property
+    def batch(self) -> bool:
+        return self.path == BATCH_PATH
+
+    @property
+    def method(self) -> str:
+        return "GET" if self.body is None else "POST"
+
+
+@dataclass
+class Round:
+    """What one pass through the nodes has found."""
+
+    pause: float  # before the next one
+    reached: bool = False  # some node may be up, so another round may help
+    responsive: bool = False  # some node has answered, so those that have failed are not worth the wait
+
+
+def backoff(rounds: int) -> float:
+    return random.uniform(0.5, 1) * 0.025 * (1 << min(rounds, 5))
+
+
+class Cluster:
+    """What a client knows of the nodes. It needs no lock: a race between threads only changes the choice of node."""
+
+    def __init__(self, addrs: str | Iterable[str], token: str, tls: "ssl.SSLContext | None", timeout: float) -> None:
+        scheme = "https://" if tls else "http://"
+        addrs = [addrs] if isinstance(addrs, str) else addrs
+        self.nodes = [Node((addr if "://" in addr else scheme + addr).rstrip("/")) for addr in addrs]
+        if not self.nodes:
+            raise ValueError("addrs must be one or more HTTP addresses")
+        token = token.strip()
+        if not (token.isascii() and token.isprintable()):
+            raise ValueError("token must be printable ASCII")
+        if not 0 < timeout < math.inf:
+            raise ValueError("timeout must be a positive number of seconds")
+        random.shuffle(self.nodes)
+        self.timeout = timeout
+        self._tls = tls
+        self._headers = {"Content-Type": "application/json"}
+        if token:
+            self._headers["Authorization"] = f"Bearer {token}"
+        self._answered_at = -math.inf
+        self._down = False  # a call has failed after a whole timeout of silence, and no node has answered since
+
+    def tls(self) -> "ssl.SSLContext":
+        if self._tls is None:
+            import ssl
+
+            self._tls = ssl.create_default_context()
+        return self._tls
+
+    def headers(self, call: Call) -> dict[str, str]:
+        return {**self._headers, "Idempotency-Key": call.idempotency_key} if call.idempotency_key else self._headers
+
+    def unavailable(self, detail: str, uncertain: bool) -> UnavailableError:
+        """Return the error of a call that has tried the nodes, or has waited a whole timeout for its turn."""
+        self._down = monotonic() - self._answered_at >= self.timeout
+        return UnavailableError(detail, uncertain, must_deny=not self._down)
+
+    def overloaded(self, detail: str) -> UnavailableError:
+        """Return the error of a call that found no room. After an idle hour, silence alone proves no outage."""
+        return UnavailableError(detail, must_deny=not self._down)
+
+    def send(self, call: Call, clock: Clock) -> Steps[tuple[wire.JSON, Mapping[str, str]]]:
+        """Try the nodes until one answers, and return the body and headers of its response."""
+        rounds = 0
+        while True:
+            this = Round(backoff(rounds))
+            # The sort is stable, so calls stay at one node until it fails, and then prefer the oldest failure.
+            for node in sorted(self.nodes, key=Node.oldest_failure):
+                if answer := (yield from self._try_node(node, call, this, clock)):
+                    return answer
+            rounds += 1
+            exhausted = rounds >= ROUNDS and not call.persistent
+            if exhausted or not this.reached or clock.now() + this.pause >= call.end:
+                raise self._give_up(call)
+            yield this.pause
+
+    def _try_node(
+        self, node: Node, call: Call, this: Round, clock: Clock
+    ) -> Steps[tuple[wire.JSON, Mapping[str, str]] | None]:
+        if monotonic() >= node.resolve_after and (left := call.end - clock.now()) > 0:
+            if ips := (yield Lookup(node, min(left, self.timeout / 2))):
+                node.failed_at = {ip: node.failed_at.get(ip, -math.inf) for ip in ips}
+            else:  # the addresses that are already known may still work
+                node.lookup_failed_at = monotonic()
+                call.detail = f"cannot resolve {node.host}"
+        for ip, failed_at in sorted(node.failed_at.copy().items(), key=lambda item: item[1]):
+            left = call.end - clock.now()
+            if left <= 0 or (this.responsive and monotonic() - failed_at < AVOID):
+                break
+            # A call that may be repeated keeps time for a second node.
+            seconds = min(left, self.timeout / 2) if call.repeatable else left
+            reply = yield Request(node, ip, call, seconds, min(seconds, self.timeout / 3))
+            if isinstance(reply, Failure):
+                self._note_failure(node, ip, call, this, reply)
+            elif body := self._read(node, ip, call, this, reply):
+                return body, reply.headers
+            if call.uncertain and not call.repeatable:
+                raise self._give_up(call)
+        return None
+
+    def _note_failure(self, node: Node, ip: str, call: Call, this: Round, failure: Failure) -> None:
+        if failure.busy and not call.persistent and not call.uncertain:
+            raise self.overloaded(failure.detail)
+        if not failure.busy:
+            node.avoid(ip)
+        call.detail = f"no response from {node.url}: {failure.detail}"
+        call.uncertain |= failure.sent
+        this.reached |= failure.sent or failure.busy
+
+    def _read(self, node: Node, ip: str, call: Call, this: Round, response: Response) -> wire.JSON | None:
+        """Return the body if it answers the call, or None if the call may be retried. Raise if it is rejected."""
+        status, body = response.status, wire.load(response.body)
+        decided = status in (200, 429, 503) and ("results" in body or "allowed" in body or "remaining" in body)
+        problem = "" if decided else wire.problem_name(body)
+        # A stopping node writes a 408 of this type to each idle connection, and decides nothing more on it.
+        refused = status in (429, 503) or problem == "not-ready"
+        rejected = not decided and not refused and status < 500
+        answered = decided or rejected or problem not in ("", "not-ready")
+        if answered:
+            self._answered_at, self._down = monotonic(), False
+            node.resolve_after = self._answered_at + IDLE
+        if response.stopping or not answered:
+            node.avoid(ip)
+        if decided:
+            return body
+        call.detail = body.get("detail") or f"unexpected response {status} from {node.url}"
+        if rejected:
+            raise wire.rejection(body, call.detail)
+        if body.get("reason") == "no-owner":
+            call.no_owner = True
+            call.uncertain |= call.repeatable  # an owner keeps what it has counted, for the retry
+        else:
+            call.uncertain |= not refused or problem == "unavailable"
+        this.reached = True
+        this.responsive |= answered
+        if answered and (after := response.headers.get("retry-after", "")).isdecimal():
+            this.pause = max(this.pause, float(after))
+        return None
+
+    def _give_up(self, call: Call) -> UnavailableError:
+        error = self.unavailable(call.detail, call.uncertain and call.method != "GET")
+        error.must_deny |= call.no_owner
+        return error

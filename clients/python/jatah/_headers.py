@@ -1,0 +1,74 @@
+"""Merges the rate limit headers of stacked middleware, as the embedded middleware does."""
+
+import math
+import re
+from collections.abc import Mapping
+
+Headers = list[tuple[str, str]]
+
+EXPOSE = "access-control-expose-headers"
+EXPOSED = (
+    "Retry-After, RateLimit, RateLimit-Policy, X-RateLimit-Limit, X-RateLimit-Remaining, X-RateLimit-Reset, "
+    "RateLimit-Limit, RateLimit-Remaining, RateLimit-Reset"
+)
+MEMBER = re.compile(r'(?:"(?:[^"\\]|\\.)*"|[^,"])+')  # of a list, in which commas may be quoted
+NAME = re.compile(r'"(?:[^"\\]|\\.)*"')
+
+
+def merge(ours: Mapping[str, str], theirs: Headers) -> Headers:
+    """Return the headers of the application's response together with ours, whose names are in lower case.
+
+    The lists RateLimit and RateLimit-Policy get the members of both. For members of the same name, and for headers with
+    a single value, the limit with less left wins.
+    """
+    present = {name.lower(): value for name, value in theirs}
+    if present.keys().isdisjoint(ours):
+        return [*theirs, *ours.items()]
+    added = dict(ours)
+    replaced: set[str] = set()
+    for prefix in ("x-ratelimit-", "ratelimit-"):
+        family = {prefix + "limit", prefix + "remaining", prefix + "reset"}
+        if family.isdisjoint(ours):
+            continue
+        our_rest, their_rest = number(ours.get(prefix + "remaining")), number(present.get(prefix + "remaining"))
+        if their_rest < our_rest or (their_rest == our_rest and "retry-after" in present):
+            added = {name: value for name, value in added.items() if name not in family}
+        else:
+            replaced |= family
+    lists = merge_lists([*ours.items()], theirs)
+    added |= lists
+    replaced |= lists.keys()
+    if any(value == EXPOSED for _, value in theirs):
+        added.pop(EXPOSE, None)
+    return [*(header for header in theirs if header[0].lower() not in replaced), *added.items()]
+
+
+def merge_lists(ours: Headers, theirs: Headers) -> dict[str, str]:
+    our_limits, their_limits = members(ours, "ratelimit"), members(theirs, "ratelimit")
+    shared = our_limits.keys() & their_limits.keys()
+    tighter = {name for name in shared if rank(their_limits[name]) < rank(our_limits[name])}
+    lists = {}
+    for field in ("ratelimit", "ratelimit-policy"):
+        merged = members(ours, field)
+        for name, member in members(theirs, field).items():
+            if name in tighter or name not in merged:
+                merged[name] = member
+        if merged:
+            lists[field] = ", ".join(merged.values())
+    return lists
+
+
+def members(headers: Headers, field: str) -> dict[str, str]:
+    """Return the members of a list by their names."""
+    found = [member.strip() for name, line in headers if name.lower() == field for member in MEMBER.findall(line)]
+    return {name[0] if (name := NAME.match(member)) else member: member for member in found if member}
+
+
+def rank(member: str) -> tuple[float, float]:
+    """Order the members of RateLimit from the tightest: by the tokens left, and then by the longer wait."""
+    parameters = dict(re.findall(r";(\w+)=([0-9]+)", NAME.sub("", member)))
+    return number(parameters.get("r")), -number(parameters.get("t"))
+
+
+def number(value: str | None) -> float:
+    return int(value) if value and value.isdecimal() else math.inf

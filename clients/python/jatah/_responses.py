@@ -1,0 +1,82 @@
+"""The middleware's own responses, in the words of the embedded middleware."""
+
+import json
+import math
+from collections.abc import Mapping
+from http import HTTPStatus
+from typing import NamedTuple
+
+from ._types import Decision
+
+PAGE = (
+    '<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">'
+    "<title>Too many requests</title><h1>Too many requests</h1><p>Try again {}.</p></html>\n"
+)
+
+
+class Verdict(NamedTuple):
+    headers: Mapping[str, str]  # by lower-case name
+    status: int = 0  # 0 lets the application respond
+    body: bytes = b""
+    delay: float = 0.0  # seconds to wait before the application runs
+    # Browsers never read the body of a preflight's response. Without it, a forged one gets no content for free.
+    drop_body: bool = False
+
+
+def problem(status: int, slug: str, detail: str, headers: Mapping[str, str], **extra: object) -> Verdict:
+    body = {"type": f"urn:jatah:problem:{slug}", "title": HTTPStatus(status).phrase, "status": status, "detail": detail}
+    text = json.dumps({**body, **extra}, separators=(",", ":")) + "\n"
+    return Verdict({**headers, "content-type": "application/problem+json"}, status, text.encode())
+
+
+def bad_key() -> Verdict:
+    return problem(400, "bad-request", "Rejected, because the rate limit key is missing or invalid.", {})
+
+
+def misconfigured() -> Verdict:
+    return problem(500, "internal", "The limiter is misconfigured.", {})
+
+
+def unavailable(headers: Mapping[str, str], wait: float | None) -> Verdict:
+    detail = "The request could not be decided; try again."
+    return problem(503, "unavailable", detail, headers, retry_after_ms=millis(wait))
+
+
+def denial(d: Decision, limit: str, accept: str) -> Verdict:
+    if d.source == "deny":
+        return unavailable(d.headers, d.retry_after)
+    return too_many(d.headers, d.retry_after, [limit], accept, d.blocked)
+
+
+def local_denial(wait: float | None, violated: list[str], accept: str) -> Verdict:
+    return too_many({} if wait is None else {"retry-after": str(math.ceil(wait))}, wait, violated, accept, False)
+
+
+def too_many(
+    headers: Mapping[str, str], wait: float | None, violated: list[str], accept: str, blocked: bool
+) -> Verdict:
+    extra = {}
+    detail = "Too many requests; retry after retry_after_ms milliseconds."
+    if blocked:
+        detail = "The operator of this service has blocked these requests."
+        headers = {**headers, "jatah-blocked": "true"}
+        extra["blocked"] = True
+    elif wait is None:
+        detail = "The limit does not allow this request, and waiting will not help."
+    if "text/html" in accept:
+        when = retry_in(headers.get("retry-after"))
+        return Verdict({**headers, "content-type": "text/html; charset=utf-8"}, 429, PAGE.format(when).encode())
+    return problem(429, "rate-limited", detail, headers, **extra, violated=violated, retry_after_ms=millis(wait))
+
+
+def millis(wait: float | None) -> int | None:
+    return None if wait is None else max(1, round(wait * 1000))
+
+
+def retry_in(header: str | None) -> str:
+    if not header:
+        return "later"
+    for unit, seconds in (("days", 86400), ("hours", 3600), ("minutes", 60), ("seconds", 1)):
+        if int(header) >= 2 * seconds:
+            return f"in {math.ceil(int(header) / seconds)} {unit}"
+    return "in 1 second"

@@ -1,0 +1,144 @@
+"""The queues of `wait`, one for each key.
+
+If every waiter booked its own tokens, those who give up would leave bookings that nobody uses, and under overload the
+rate would fall to zero. So only the head of a queue books, and the next waiter inherits what it leaves behind.
+"""
+
+import math
+import threading
+from collections import OrderedDict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from time import monotonic
+from typing import TYPE_CHECKING, Protocol
+
+from . import _wire as wire
+from ._calls import Calls
+from ._cluster import Steps, backoff
+from ._types import DeadlineError, Decision, InvalidError, UnavailableError
+
+if TYPE_CHECKING:
+    import asyncio
+
+MAX_WAIT_MS = 60_000  # the longest delay that a node books
+BLOCKED_PAUSE = 5.0  # seconds; a block may be lifted long before it expires
+MAX_ABANDONED = 10_000  # queues without waiters that keep a booking
+
+
+class Event(Protocol):
+    def set(self) -> None: ...
+
+
+def deadline(timeout: float | None) -> float:
+    """Return the end of a wait, by time.monotonic."""
+    if timeout is not None and math.isnan(timeout):
+        raise InvalidError("timeout must be a number of seconds, or None", "timeout")
+    return math.inf if timeout is None else monotonic() + timeout
+
+
+def seconds_until(end: float) -> float | None:
+    return None if end == math.inf else max(0.0, end - monotonic())
+
+
+def too_late() -> DeadlineError:
+    return DeadlineError("the request cannot be allowed within the timeout")
+
+
+class WaitQueue:
+    """The waiters of one key, and the tokens that are booked for them. Only the head calls its methods."""
+
+    def __init__(self, subject: wire.JSON) -> None:
+        self.waiters: OrderedDict[Event, None] = OrderedDict()
+        self.request: "asyncio.Task[float] | None" = None  # a booking in flight, which outlives a cancelled head
+        self.due = -math.inf  # when the booked tokens may be used, by time.monotonic
+        self._subject = subject
+        self._tokens = 0
+        self._decision: Decision | None = None
+
+    def covers(self, cost: int) -> bool:
+        return self._decision is not None and self._tokens >= cost
+
+    def worth_inheriting(self) -> bool:
+        """A booking that is past its time is not, because its heir would depart together with the next waiter."""
+        return self.due > monotonic() or (self.request is not None and not self.request.done())
+
+    def book(self, calls: Calls, cost: int, end: float) -> Steps[float]:
+        """Try once to book what is missing of `cost`. Return the seconds to pause before the next try."""
+        left = end - monotonic()
+        if left <= 0:
+            raise too_late()
+        missing = max(0, cost - self._tokens)
+        max_wait_ms = int(min(MAX_WAIT_MS, left * 900))  # a tenth is for the round trip
+        body = {**self._subject, "cost": missing, "max_wait_ms": max_wait_ms}
+        try:
+            # A waiter with a millisecond left must not make a healthy node look stalled.
+            d = wire.decision(*(yield from calls.post("take", body, seconds=max(left, calls.cluster.timeout / 4))))
+        except UnavailableError as error:
+            if error.uncertain or not error.must_deny or monotonic() + 1 >= end:
+                raise
+            return 1.0  # the key will soon have a new owner, or the client a free connection
+        if d.allowed:
+            self._tokens += missing
+            self._decision = d
+            self.due = max(self.due, d.received + d.delay)
+            return 0.0
+        if d.retry_after is None and d.source in ("local", "owner"):  # a fallback's denial ends with the outage
+            raise InvalidError(f"waiting will not help: {d.reason}")
+        pause = (1.0 if d.retry_after is None else d.retry_after) + backoff(0)
+        if monotonic() + pause >= end:
+            raise too_late()
+        return min(pause, BLOCKED_PAUSE) if d.blocked else pause
+
+    def delay(self, end: float) -> float:
+        """Return the seconds until the booked tokens may be used."""
+        now = monotonic()
+        if self.due > max(now, end):
+            raise too_late()
+        return max(0.0, self.due - now)
+
+    def spend(self, cost: int) -> Decision:
+        decision = self._decision
+        assert decision is not None
+        self._tokens -= cost
+        if self._tokens == 0:
+            self._decision = None
+        return decision
+
+
+class WaitQueues:
+    """It is safe with threads."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._active: dict[bytes, WaitQueue] = {}
+        self._abandoned: OrderedDict[bytes, WaitQueue] = OrderedDict()
+
+    @contextmanager
+    def join(self, subject: wire.JSON, turn: Event, end: float) -> Iterator[WaitQueue]:
+        """Hold a place in the key's queue. `turn` is set when that place is the head."""
+        name = wire.dump(subject)
+        with self._lock:
+            queue = self._active.get(name) or self._abandoned.pop(name, None)
+            if queue is None or not (queue.waiters or queue.worth_inheriting()):
+                queue = WaitQueue(subject)
+            self._active[name] = queue
+            queue.waiters[turn] = None
+            next(iter(queue.waiters)).set()
+        try:
+            if queue.due > end:
+                raise too_late()
+            yield queue
+        finally:
+            self._leave(name, queue, turn)
+
+    def _leave(self, name: bytes, queue: WaitQueue, turn: Event) -> None:
+        with self._lock:
+            del queue.waiters[turn]
+            if queue.waiters:
+                next(iter(queue.waiters)).set()
+                return
+            del self._active[name]
+            if queue.worth_inheriting():
+                self._abandoned[name] = queue
+                if len(self._abandoned) > MAX_ABANDONED:
+                    self._abandoned.popitem(last=False)

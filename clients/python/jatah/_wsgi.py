@@ -1,0 +1,98 @@
+import time
+from collections.abc import Callable, Iterable
+from http import HTTPStatus
+from inspect import iscoroutine, iscoroutinefunction
+from typing import Any, cast
+from urllib.parse import quote_from_bytes
+
+from ._headers import Headers, merge
+from ._middleware import Fallback, Flow, Limiter, Option, Request
+from ._responses import Verdict
+from ._sync import Client
+from ._types import Key, Quota
+
+Environ = dict[str, Any]
+
+NOT_ASYNC = "WSGIMiddleware cannot await: use ordinary functions and a jatah.Client"
+
+
+class WSGIMiddleware:
+    """Takes from `limit` for each request to a WSGI application, such as Django or Flask.
+
+    The options are those of ASGIMiddleware, but functions receive the environ and cannot be async.
+    """
+
+    def __init__(
+        self, app: Callable[..., Iterable[bytes]], client: Client, limit: str, *,
+        key: Option[Key | None] = None, plan: Option[str | None] = None, cost: Option[int | None] = None,
+        quota: Option[Quota | None] = None, skip: Option[bool] = False, fallback: Fallback = "deny",
+        on_error: Callable[[Exception], object] | None = None,
+    ) -> None:
+        if any(map(iscoroutinefunction, (client.take, key, plan, cost, quota, skip, on_error))):
+            raise TypeError(NOT_ASYNC)
+        self.app = app
+        options = {"key": key, "plan": plan, "cost": cost, "quota": quota, "skip": skip}
+        self._limiter = Limiter(client._take, limit, options, fallback, on_error)
+
+    def __call__(self, environ: Environ, start_response: Callable[..., Any]) -> Iterable[bytes]:
+        verdict = run(self._limiter.decide(read(environ)))
+        if verdict.status:
+            start_response(f"{verdict.status} {HTTPStatus(verdict.status).phrase}", [*verdict.headers.items()])
+            return [verdict.body]
+        if verdict.drop_body:
+            return self._without_body(environ, start_response)
+        if verdict.delay:
+            time.sleep(verdict.delay)
+
+        def start(status: str, headers: Headers, exc_info: Any = None) -> Any:
+            return start_response(status, merge(verdict.headers, headers), exc_info)
+
+        return self.app(environ, start)
+
+    def _without_body(self, environ: Environ, start_response: Callable[..., Any]) -> Iterable[bytes]:
+        def start(status: str, headers: Headers, exc_info: Any = None) -> Callable[[bytes], None]:
+            start_response(status, [header for header in headers if header[0].lower() != "content-length"], exc_info)
+            return lambda data: None
+
+        body = self.app(environ, start)
+        try:
+            next(filter(None, body), None)  # a generator may start its response as late as its first chunk
+        finally:
+            if hasattr(body, "close"):
+                body.close()
+        return []
+
+
+def read(environ: Environ) -> Request:
+    def header(name: str) -> str:
+        variable = name.upper().replace("-", "_")
+        if name == "content-type" and environ.get(variable) == "text/plain":
+            return ""  # what wsgiref, and so Django's development server, reports if there is none
+        return str(environ.get("HTTP_" + variable) or environ.get(variable) or "")
+
+    return Request(
+        environ, environ["REQUEST_METHOD"], path_of(environ), environ.get("QUERY_STRING", ""),
+        environ.get("REMOTE_ADDR"), header,
+    )
+
+
+def path_of(environ: Environ) -> bytes:
+    """Return the path as it was received if the server tells it, as gunicorn and uWSGI do, or else encode it again."""
+    target: str = environ.get("RAW_URI") or environ.get("REQUEST_URI") or ""
+    if target.startswith("/"):
+        return target.partition("?")[0].encode("latin-1", "replace")
+    decoded = environ.get("SCRIPT_NAME", "") + environ.get("PATH_INFO", "")
+    return quote_from_bytes(decoded.encode("latin-1", "replace"), "/:@!$&'()*+,;=").encode()
+
+
+def run(flow: Flow[Verdict]) -> Verdict:
+    try:
+        value = next(flow)
+        while True:
+            if iscoroutine(value):
+                value.close()
+                value = flow.throw(TypeError(NOT_ASYNC))
+            else:
+                value = flow.send(value)
+    except StopIteration as stop:
+        return cast(Verdict, stop.value)
