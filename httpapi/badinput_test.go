@@ -284,7 +284,7 @@ func TestBadBatchesAreRejectedAsAWhole(t *testing.T) {
 		{"takes null", `{"takes":null}`, 400, "bad-field", "takes", "must be an array"},
 		{"takes twice", `{"takes":[` + good + `],"takes":[]}`, 400, "bad-field", "takes", "appears twice"},
 		{"unknown field", `{"takes":[` + good + `],"atomic":true}`, 400, "bad-field", "atomic",
-			"the only field is takes"},
+			"the fields are takes and headers"},
 		{"too many", `{"takes":[` + strings.Repeat(good+",", 1000) + good + `]}`, 400, "bad-field", "takes",
 			"more than 1000 items"},
 		{"too large", `{"takes":[` + strings.Repeat(" ", MaxBody) + `]}`, 413, "body-too-large", "", "1 MiB"},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
 // batch decides many takes, each on its own.
@@ -31,7 +32,8 @@ func (h *Handler) decideBatch(r *http.Request, s *scratch) (p *problem) {
 	if p = readBody(r, s); p != nil {
 		return p
 	}
-	if _, p = h.readTakes(r.Context(), s, batchShape); p != nil {
+	options, p := h.readTakes(r.Context(), s, batchShape)
+	if p != nil {
 		return p
 	}
 	defer s.clearItems()
@@ -43,13 +45,13 @@ func (h *Handler) decideBatch(r *http.Request, s *scratch) (p *problem) {
 	began := h.now()
 	s.decisions = h.node.AppendBatch(r.Context(), s.decisions, s.reqs)
 	h.reportItems(r.Context(), "batch", began, s.items, s.decisions)
-	h.appendResults(s)
+	h.appendResults(s, options.headers)
 	s.countResponse(r.Context())
 	return nil
 }
 
-// appendResults appends the decisions as JSON.
-func (h *Handler) appendResults(s *scratch) {
+// appendResults appends the decisions as JSON. With headers, each also lists those that /v1/take would send.
+func (h *Handler) appendResults(s *scratch, headers bool) {
 	s.out = append(s.out[:0], `{"results":[`...)
 	decisions := s.decisions
 	for i := range s.items {
@@ -65,14 +67,32 @@ func (h *Handler) appendResults(s *scratch) {
 					h.logDenial(it.text, it.key, d)
 				}
 				s.out = appendDecision(s.out, it.text, d, it.echo, it.cost)
+				if headers {
+					h.cfg.decisionHeads(&s.heads, it.text, d, -1, time.Now)
+					h.addHeaders(s)
+				}
 				continue
 			}
 			it.bad = h.problemOf(d.Err, it.text.Name)
 		}
 		s.out = append(s.out, `{"error":`...)
 		s.out = append(appendProblem(s.out, it.bad), '}')
+		if headers {
+			s.heads.Begin(-1, it.bad.retry)
+			h.addHeaders(s)
+		}
 	}
 	s.out = append(s.out, "]}\n"...)
+}
+
+// addHeaders adds s.heads to the JSON object that s.out ends with, unless there are none.
+func (h *Handler) addHeaders(s *scratch) {
+	values := s.heads.Values()
+	if *values == (fields.Values{}) {
+		return
+	}
+	s.out = append(s.out[:len(s.out)-1], `,"headers":`...)
+	s.out = append(values.AppendJSON(s.out, h.cfg.fields()), '}')
 }
 
 // item is one take of several. bad says why it cannot be decided; limiter and text are nil then.
@@ -84,17 +104,17 @@ type item struct {
 }
 
 // readTakes reads {"takes":[...]} from s.in into s.items, with the limit of each. The problem is that of the whole
-// body. ttl is 0 unless the body has one.
-func (h *Handler) readTakes(ctx context.Context, s *scratch, of *shape) (ttl time.Duration, p *problem) {
-	items, ttl, p := decodeBatch(s.in, of, s.items[:0], h.cfg.MaxBatch)
+// body.
+func (h *Handler) readTakes(ctx context.Context, s *scratch, of *shape) (batchOptions, *problem) {
+	items, options, p := decodeBatch(s.in, of, s.items[:0], h.cfg.MaxBatch)
 	if p != nil {
 		s.items = nil // the pool must not keep the keys that were read
-		return 0, p
+		return options, p
 	}
 	s.items = items
 	if p := exchangeOf(ctx).reserve(s.size()); p != nil {
 		s.items = nil
-		return 0, p
+		return options, p
 	}
 	var last *item // the last valid take
 	for i := range items {
@@ -106,7 +126,7 @@ func (h *Handler) readTakes(ctx context.Context, s *scratch, of *shape) (ttl tim
 			last = it
 		}
 	}
-	return ttl, nil
+	return options, nil
 }
 
 // resolve sets the limiter and the text of a take. It reuses those of last if it can. last may be nil.
@@ -133,5 +153,6 @@ func (h *Handler) resolve(ctx context.Context, it, last *item) *problem {
 func (it *item) sameLimitAs(last *item) bool {
 	withoutPlans := len(it.plan) == 0 && len(last.plan) == 0
 	withoutQuota := it.quota.IsZero() && last.quota.IsZero()
-	return withoutPlans && withoutQuota && it.route == nil && bytes.Equal(it.limit, last.limit)
+	hasCost := it.route == nil && it.path == nil
+	return withoutPlans && withoutQuota && hasCost && bytes.Equal(it.limit, last.limit)
 }

@@ -193,7 +193,7 @@ func reject(w http.ResponseWriter, r *http.Request, p *problem) {
 	writeProblem(w, p)
 }
 
-// limiterOf finds the limit of a take under its plan and quota, and the cost of its route.
+// limiterOf finds the limit of a take under its plan and quota, and the cost of its route or path.
 func (h *Handler) limiterOf(ctx context.Context, t *take) (*node.Limiter, *problem) {
 	if p := h.outOfScope(ctx, t.limit); p != nil {
 		return nil, p
@@ -204,6 +204,9 @@ func (h *Handler) limiterOf(ctx context.Context, t *take) (*node.Limiter, *probl
 	}
 	if t.route != nil {
 		t.cost = l.Cost(string(t.route))
+	}
+	if t.path != nil {
+		t.cost = l.Handle().Costs().OfPath(string(t.path))
 	}
 	if len(t.plan) > 0 {
 		plan, p := underPlan(l, string(t.plan))

@@ -21,7 +21,8 @@ import (
 // take is the decoded body of a call about one key. Its byte slices live as long as the body does.
 type take struct {
 	limit  []byte
-	route  []byte // nil: the cost was given. Otherwise limiterOf finds the cost
+	route  []byte // nil: none was given. Otherwise limiterOf finds the cost
+	path   []byte // like route
 	plan   []byte // empty: none is named
 	key    string // as the limiter counts it
 	echo   []byte // the key as JSON, as it was sent
@@ -57,11 +58,14 @@ const (
 	fieldReservation
 	fieldCosts
 	fieldMaxWait
+	fieldPath
+	fieldHeaders
 )
 
 var fieldNames = []string{
 	"limit", "key", "cost", "route", "plan", "rate", "rates", "burst", "max", "billing_day",
 	"permit", "ttl_ms", "takes", "ago_ms", "reset_after_ms", "delay_ms", "reservation", "costs", "max_wait_ms",
+	"path", "headers",
 }
 
 // tokenQuota are the fields that give a limit of tokens another quota.
@@ -76,15 +80,16 @@ type shape struct {
 const takeExample = `{"limit":"...","key":"..."}`
 
 var (
-	takeShape = &shape{fieldLimit | fieldKey | fieldCost | fieldRoute | fieldPlan | tokenQuota,
-		"the fields are limit, key, cost (or route), plan, rate, rates, burst, billing_day", takeExample}
+	takeShape = &shape{fieldLimit | fieldKey | fieldCost | fieldRoute | fieldPath | fieldPlan | tokenQuota,
+		"the fields are limit, key, cost (or route, or path), plan, rate, rates, burst, billing_day", takeExample}
 	bookingShape = &shape{takeShape.fields | fieldMaxWait, takeShape.hint + ", max_wait_ms", takeExample}
 	refundShape  = &shape{takeShape.fields | fieldAgo | fieldResetAfter | fieldDelay,
 		takeShape.hint + "; ago_ms, reset_after_ms and delay_ms describe the take", takeExample}
 	acquireShape = &shape{fieldLimit | fieldKey | fieldPlan | fieldMax | fieldPermit | fieldTTL,
 		"the fields are limit, key, plan, max, ttl_ms and permit", takeExample}
 	releaseShape = &shape{fieldLimit | fieldKey | fieldPermit, "the fields are limit, key and permit", takeExample}
-	batchShape   = &shape{fieldTakes, "the only field is takes", `{"takes":[` + takeExample + `]}`}
+	batchShape   = &shape{fieldTakes | fieldHeaders, "the fields are takes and headers", `{"takes":[` + takeExample + `]}`}
+	takeAllShape = &shape{fieldTakes, "the only field is takes", batchShape.example}
 
 	reserveShape = &shape{takeShape.fields | fieldTTL,
 		takeShape.hint + ", ttl_ms; for several limits they are takes and ttl_ms", takeExample}
@@ -102,12 +107,22 @@ func decodeTake(body []byte, of *shape) (t take, p *problem) {
 	return t, s.bad
 }
 
+// batchOptions are the fields of a body beside its takes.
+type batchOptions struct {
+	ttl     time.Duration // 0: none was given
+	headers bool          // each result lists its headers
+}
+
 // decodeBatch reads {"takes":[...]} and appends to items. A bad take spoils only its item, if the body is valid JSON.
-func decodeBatch(body []byte, of *shape, items []item, most int) (_ []item, ttl time.Duration, p *problem) {
+func decodeBatch(body []byte, of *shape, items []item, most int) (_ []item, o batchOptions, p *problem) {
 	s := scanner{b: body}
 	seen := s.object(of, func(field int) {
-		if field == fieldTTL {
-			ttl = s.ttl()
+		switch field {
+		case fieldTTL:
+			o.ttl = s.ttl()
+			return
+		case fieldHeaders:
+			o.headers = s.boolean("headers")
 			return
 		}
 		if !s.accept('[') {
@@ -127,9 +142,9 @@ func decodeBatch(body []byte, of *shape, items []item, most int) (_ []item, ttl 
 	}
 	s.end()
 	if s.bad != nil {
-		return nil, 0, cmp.Or(checkJSON(body), s.bad)
+		return nil, o, cmp.Or(checkJSON(body), s.bad)
 	}
-	return items, ttl, nil
+	return items, o, nil
 }
 
 // batchItem reads one take of a batch. It moves a problem into the item, and goes on after that take.
@@ -176,6 +191,8 @@ func (s *scanner) take(t *take, of *shape) {
 			t.cost = s.cost()
 		case fieldRoute:
 			t.route = s.text("route", "route must be a string, as in the costs of the limit.")
+		case fieldPath:
+			t.path = s.text("path", "path must be a string, the path of the request without its query.")
 		case fieldPlan:
 			t.plan = s.text("plan", "plan must be a string, the name of one of the plans of the limit.")
 		case fieldRate, fieldRates, fieldBurst, fieldMax, fieldBillingDay:
@@ -205,6 +222,8 @@ func (s *scanner) take(t *take, of *shape) {
 		s.fail(badField("key", "key is missing; send an identifier such as a user ID or an IP address."))
 	case seen&fieldCost != 0 && seen&fieldRoute != 0:
 		s.fail(badField("route", "cost and route are both set; send only one of them."))
+	case seen&fieldPath != 0 && seen&(fieldCost|fieldRoute) != 0:
+		s.fail(badField("path", "path is set together with cost or route; send only one of them."))
 	}
 }
 
@@ -318,6 +337,19 @@ func (s *scanner) text(field, must string) []byte {
 		s.fail(badField(field, "%s", must))
 	}
 	return s.str()
+}
+
+// boolean reads the value of a field that must be true or false.
+func (s *scanner) boolean(field string) bool {
+	s.peek()
+	for _, word := range [...]string{"true", "false"} {
+		if bytes.HasPrefix(s.b[s.i:], []byte(word)) {
+			s.i += len(word)
+			return word == "true"
+		}
+	}
+	s.fail(badField(field, "%s must be true or false, written without quotes.", field))
+	return false
 }
 
 // number reads the value of a field that must be a number, and returns it as it is written.

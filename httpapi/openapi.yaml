@@ -75,7 +75,11 @@ paths:
         A call with an `Idempotency-Key` gets 400.
       tags: [decisions]
       x-role: take
-      requestBody: {$ref: "#/components/requestBodies/Takes"}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Batch"}
       responses:
         "200":
           description: One result for each take.
@@ -983,6 +987,11 @@ components:
     Route:
       type: string
       description: A route in the costs of the limit. It replaces `cost`.
+    Path:
+      type: string
+      description: >-
+        A visitor's URL path, percent-encoded and without the query. It replaces `cost` with the highest that the limit
+        lists for any reading of the path. A path that is malformed or longer than 2048 bytes costs the highest of all.
     Count: {type: integer, format: int64, minimum: 0}
     Spent: {type: integer, format: int64, minimum: 0, description: "The tokens that are used, without `held`."}
     Held: {type: integer, format: int64, minimum: 0, description: "The tokens of open reservations, or the permits."}
@@ -1016,6 +1025,7 @@ components:
         key: {$ref: "#/components/schemas/Key"}
         cost: {$ref: "#/components/schemas/Cost"}
         route: {$ref: "#/components/schemas/Route"}
+        path: {$ref: "#/components/schemas/Path"}
         plan: {type: string}
         rate: {$ref: "#/components/schemas/Rate"}
         rates: {$ref: "#/components/schemas/Rates"}
@@ -1028,6 +1038,16 @@ components:
           description: |
             The longest `delay_ms` that the caller accepts. Every call but `/v1/take` rejects it. Under a parent, only
             a queue gives a delay, and other limits deny as usual.
+    Batch:
+      type: object
+      additionalProperties: false
+      required: [takes]
+      properties:
+        takes:
+          type: array
+          maxItems: 1000
+          items: {$ref: "#/components/schemas/Take"}
+        headers: {type: boolean, description: Adds `headers` to each result.}
     Refund:
       type: object
       description: |
@@ -1040,6 +1060,7 @@ components:
         key: {$ref: "#/components/schemas/Key"}
         cost: {$ref: "#/components/schemas/Cost"}
         route: {$ref: "#/components/schemas/Route"}
+        path: {$ref: "#/components/schemas/Path"}
         plan: {type: string}
         rate: {$ref: "#/components/schemas/Rate"}
         rates: {$ref: "#/components/schemas/Rates"}
@@ -1057,6 +1078,7 @@ components:
         key: {$ref: "#/components/schemas/Key"}
         cost: {$ref: "#/components/schemas/Cost"}
         route: {$ref: "#/components/schemas/Route"}
+        path: {$ref: "#/components/schemas/Path"}
         plan: {type: string}
         rate: {$ref: "#/components/schemas/Rate"}
         rates: {$ref: "#/components/schemas/Rates"}
@@ -1124,6 +1146,7 @@ components:
       required: [allowed, limit, key, cost, remaining, retry_after_ms, reset_after_ms, mode, source]
       properties:
         allowed: {type: boolean}
+        headers: {$ref: "#/components/schemas/ResultHeaders"}
         limit: {$ref: "#/components/schemas/LimitName"}
         key: {$ref: "#/components/schemas/Key"}
         plan: {type: string, description: The plan that was used.}
@@ -1189,6 +1212,11 @@ components:
       required: [error]
       properties:
         error: {$ref: "#/components/schemas/Problem"}
+        headers: {$ref: "#/components/schemas/ResultHeaders"}
+    ResultHeaders:
+      type: object
+      description: The rate limit headers and `Retry-After` that a take would send. Only in a batch that asks for them.
+      additionalProperties: {type: string}
     KeyState:
       type: object
       required:

@@ -132,6 +132,7 @@ func TestTheSpecHasExactlyTheFieldsThatTheNodeReads(t *testing.T) {
 	for name, shape := range map[string]*shape{
 		"Take": bookingShape, "Refund": refundShape, "Acquire": acquireShape, "Release": releaseShape,
 		"Reserve": reserveShape, "ReserveAll": reserveAllShape, "Commit": commitShape, "Cancel": cancelShape,
+		"Batch": batchShape,
 	} {
 		var want []string
 		for i, field := range fieldNames {

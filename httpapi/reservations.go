@@ -63,7 +63,9 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a response
 func (h *Handler) readReserve(ctx context.Context, s *scratch) (ttl time.Duration, asList bool, p *problem) {
 	t, p := decodeTake(s.in, reserveShape)
 	if p != nil && p.field == "takes" {
-		ttl, p = h.readTakes(ctx, s, reserveAllShape)
+		var options batchOptions
+		options, p = h.readTakes(ctx, s, reserveAllShape)
+		ttl = options.ttl
 		return ttl, true, p
 	}
 	if p != nil {

@@ -15,7 +15,7 @@ import (
 
 // decideAll makes the decision about all takes in s.in together. The response's body is s.out.
 func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a response, p *problem) {
-	if _, p = h.readTakes(ctx, s, batchShape); p != nil {
+	if _, p = h.readTakes(ctx, s, takeAllShape); p != nil {
 		return a, p
 	}
 	defer s.clearItems()

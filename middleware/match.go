@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/jatah-io/jatah/internal/normalize"
 )
 
 // match is the rule of a request in one variant.
@@ -106,7 +108,7 @@ func (q *Request) findAll(rules []*rule, first match) []match {
 	}
 	q.variants.choose(0)
 	// No legitimate client needs a path whose rule depends on .. or %2F.
-	suspect := q.variants.bit(keepsDots) | q.variants.bit(keepsEncoded)
+	suspect := q.variants.bit(normalize.KeepsDots) | q.variants.bit(normalize.KeepsEncoded)
 	for i, m := range all {
 		plainVariant := i &^ suspect // the same variant, with no to both questions
 		if m.rule != all[plainVariant].rule {

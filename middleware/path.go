@@ -1,15 +1,10 @@
 package middleware
 
 import (
-	"net/url"
-	"path"
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/normalize"
 )
-
-// twice escapes an encoded slash again, so that it survives unescaping.
-var twice = strings.NewReplacer("%2F", "%252F", "%2f", "%252F")
 
 // knownPath is the path in one variant.
 type knownPath struct {
@@ -27,7 +22,7 @@ func (q *Request) path() string {
 	if !known.set {
 		before := q.unclear
 		q.unclear = nil
-		known.path = q.readPath()
+		known.path = normalize.Path(q.Path, q.rawPath, q.exempting, q.suppose)
 		known.unclear = q.unclear
 		known.set = true
 		q.unclear = before
@@ -36,52 +31,6 @@ func (q *Request) path() string {
 		q.unclear = known.unclear
 	}
 	return known.path
-}
-
-func (q *Request) readPath() string {
-	p := q.Path
-	encodedSlash := strings.Contains(q.rawPath, "%2F") || strings.Contains(q.rawPath, "%2f")
-	if encodedSlash && q.suppose(keepsEncoded) {
-		p, _ = url.PathUnescape(twice.Replace(q.rawPath)) // rawPath is valid
-	}
-	if strings.Contains(p, `\`) && q.suppose(turnsBackslash) {
-		p = strings.ReplaceAll(p, `\`, "/")
-	}
-	if strings.HasPrefix(p, "//") && q.suppose(readsHost) {
-		_, p, _ = cut(strings.TrimLeft(p, "/"))
-	}
-	if strings.Contains(p, ";") && q.suppose(dropsParameters) {
-		p = withoutParameters(p)
-	}
-	dots := strings.Contains(p, "/../") || strings.HasSuffix(p, "/..")
-	switch {
-	case dots && q.suppose(keepsDots):
-		return withoutEmpty(p)
-	case !dots && q.exempting:
-		return p
-	}
-	return cleaned(p)
-}
-
-// withoutParameters turns /a;x/b;y into /a/b.
-func withoutParameters(p string) string {
-	var b strings.Builder
-	for element := range strings.SplitSeq(strings.TrimPrefix(p, "/"), "/") {
-		name, _, _ := strings.Cut(element, ";")
-		b.WriteString("/" + name)
-	}
-	return b.String()
-}
-
-// withoutEmpty removes empty and "." elements.
-func withoutEmpty(p string) string {
-	var b strings.Builder
-	for element := range strings.SplitSeq(p, "/") {
-		if element != "" && element != "." {
-			b.WriteString("/" + element)
-		}
-	}
-	return b.String()
 }
 
 // under reports whether the path p matches a pattern in the current variant.
@@ -137,20 +86,4 @@ func cut(p string) (element, rest string, more bool) {
 		return p, "", false
 	}
 	return p[:i], p[i:], true
-}
-
-// cleaned removes empty, "." and ".." elements. The result ends in a slash if the path ends in one of them.
-func cleaned(p string) string {
-	if p == "" {
-		return "/"
-	}
-	if !strings.Contains(p, "//") && !strings.Contains(p, "/.") {
-		return p
-	}
-	c := path.Clean("/" + p)
-	namesDirectory := strings.HasSuffix(p, "/") || strings.HasSuffix(p, "/.") || strings.HasSuffix(p, "/..")
-	if namesDirectory && c != "/" {
-		c += "/"
-	}
-	return c
 }

@@ -2,11 +2,10 @@ package middleware
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"net/netip"
-	"net/url"
-	"strings"
+
+	"github.com/jatah-io/jatah/internal/normalize"
 )
 
 // Request is the view that rules have of a request from net/http, a proxy or another protocol. Rule functions must not
@@ -61,7 +60,7 @@ func (rs *RuleSet) describe(q *Request, r *http.Request) {
 	*q = Request{
 		Method: r.Method, Path: r.URL.Path, Host: r.Host, Header: r.Header, HTTP: r, ctx: r.Context(), set: rs,
 		rawQuery: r.URL.RawQuery,
-		rawPath:  rawPath(r.URL),
+		rawPath:  normalize.RawPath(r.URL),
 		peer:     r.RemoteAddr,
 	}
 	q.identify()
@@ -72,31 +71,19 @@ func (rs *RuleSet) describe(q *Request, r *http.Request) {
 func (rs *RuleSet) Describe(
 	ctx context.Context, method, host, target, peer string, header http.Header,
 ) (*Request, error) {
-	u, err := url.ParseRequestURI(target)
+	u, err := normalize.ParseTarget(target)
 	if err != nil {
 		return nil, err
-	}
-	if strings.Contains(target, "#") {
-		// Servers disagree on whether "#" ends the path. Legitimate clients never send it.
-		return nil, errors.New("it has a fragment")
 	}
 	if header == nil {
 		header = http.Header{}
 	}
 	q := &Request{
 		Method: method, Path: u.Path, Host: host, Header: header, ctx: ctx, set: rs, rawQuery: u.RawQuery, peer: peer,
-		rawPath: rawPath(u),
+		rawPath: normalize.RawPath(u),
 	}
 	q.identify()
 	return q, nil
-}
-
-// rawPath is empty for nearly all requests.
-func rawPath(u *url.URL) string {
-	if u.RawPath == "" {
-		return ""
-	}
-	return u.EscapedPath() // ignores RawPath if Path was changed
 }
 
 func (q *Request) identify() {

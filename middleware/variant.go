@@ -3,24 +3,22 @@ package middleware
 import (
 	"fmt"
 	"slices"
+
+	"github.com/jatah-io/jatah/internal/normalize"
 )
 
 // A question is a point on which applications normalize requests differently, such as whether /LOGIN is /login. A
 // variant of a request answers each question with yes or no. Conditions and key parts raise a question only if the
 // answer matters, so nearly all requests have a single variant.
-type question string
+type question = normalize.Question
 
+// Package normalize has the questions that change the path itself.
 const (
-	keepsDots       question = "keeps .."        // chi and gin do not clean paths
-	keepsEncoded    question = "keeps %2F"       // to http.ServeMux it is part of an element
-	turnsBackslash  question = "turns backslash" // IIS, and the URL parser of JavaScript
-	readsHost       question = "reads //host"    // the same parser takes //x/login for /login
-	dropsParameters question = "drops ;x"        // Java servers
-	ignoresCase     question = "ignores case"    // Express, ASP.NET
-	ignoresSuffix   question = "ignores .json"   // Rails
-	addsSlash       question = "adds a slash"    // most routers
-	raisesMethod    question = "takes post"      // Flask
-	obeysOverride   question = "obeys _method"   // Rails, Laravel, and middleware for most frameworks
+	ignoresCase   question = "ignores case"  // Express, ASP.NET
+	ignoresSuffix question = "ignores .json" // Rails
+	addsSlash     question = "adds a slash"  // most routers
+	raisesMethod  question = "takes post"    // Flask
+	obeysOverride question = "obeys _method" // Rails, Laravel, and middleware for most frameworks
 )
 
 // maxQuestions bounds the work for one request. Legitimate requests raise two or three.
@@ -28,10 +26,6 @@ const maxQuestions = 5
 
 // maxReadBytes bounds the size of the target and the headers, times the number of variants.
 const maxReadBytes = 256 << 10
-
-// maxPathBytes bounds the size of the path, times the number of variants. Each variant rebuilds the path several times.
-// A path of any size may have two variants.
-const maxPathBytes = 8 << 10
 
 // variants iterates over the variants of a request. The zero value is the first variant, which answers no to all.
 type variants struct {
@@ -73,9 +67,7 @@ func (q *Request) suppose(about question) bool {
 
 // affords reports whether the request is short enough for that many questions.
 func (q *Request) affords(questions int) bool {
-	variants := 1 << questions
-	pathFits := questions == 1 || len(q.Path) <= maxPathBytes/variants
-	return questions <= maxQuestions && pathFits && q.size() <= maxReadBytes/variants
+	return questions <= maxQuestions && normalize.Affords(q.Path, questions) && q.size() <= maxReadBytes>>questions
 }
 
 var errTooManyVariants = fmt.Errorf("%w: it is too ambiguous: "+

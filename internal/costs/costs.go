@@ -17,6 +17,7 @@ const MaxRoute = 1024
 type Table struct {
 	costs   map[string]int64 // as given to New
 	longest int              // of the routes, in bytes and in lower case
+	dearest int64            // the highest cost that any route has
 	literal index
 	folded  index // of the routes in lower case; exact routes have no trailing slash
 }
@@ -44,6 +45,10 @@ func New(costs map[string]int64) *Table {
 		longest = max(longest, len(route))
 	}
 	t := &Table{costs: maps.Clone(costs), longest: longest, literal: indexOf(costs)}
+	t.dearest = t.Of("") // the cost of routes that are not listed
+	for _, cost := range costs {
+		t.dearest = max(t.dearest, cost)
+	}
 	t.folded = t.literal
 	if !maps.Equal(folded, costs) {
 		t.folded = indexOf(folded)
@@ -116,6 +121,35 @@ func (t *Table) Highest(path string) int64 {
 	for _, route := range [...]string{path, stem + "/"} {
 		c, _ := t.folded.byPrefix(route)
 		highest = max(highest, c)
+	}
+	return highest
+}
+
+// maxPath is the longest path that OfPath reads, in bytes. Clients cut a path one byte later, to keep batches small.
+const maxPath = 2048
+
+// OfPath returns the cost of a path as it stands in a request line, without the query. That is the Highest of its
+// variants. A path that is too long, malformed or too ambiguous costs as much as the dearest route, so an odd path is
+// never cheaper and never an error.
+func (t *Table) OfPath(escaped string) int64 {
+	if len(t.costs) == 0 {
+		return 1
+	}
+	// A "?" may come from a framework that has unescaped %3F, so it is not safe to ignore what follows it.
+	if len(escaped) > maxPath || strings.Contains(escaped, "?") {
+		return t.dearest
+	}
+	u, err := normalize.ParseTarget(escaped)
+	if err != nil || u.Opaque != "" {
+		return t.dearest
+	}
+	variants, ok := normalize.Paths(u)
+	if !ok {
+		return t.dearest
+	}
+	var highest int64
+	for _, path := range variants {
+		highest = max(highest, t.Highest(path))
 	}
 	return highest
 }
