@@ -118,17 +118,21 @@ func (e *exchange) activate(nc net.Conn) {
 
 // closeOverloaded answers 503 on a raw connection, and closes it. No handler runs for an unfinished header.
 func closeOverloaded(nc net.Conn) {
-	p := overloaded()
+	writeLastResponse(nc, http.Header{"Retry-After": {"1"}}, overloaded())
+	_ = nc.Close()
+}
+
+// writeLastResponse writes a problem to an HTTP/1 connection on which no handler runs.
+func writeLastResponse(nc net.Conn, head http.Header, p *problem) {
+	head.Set("Content-Type", problems.ContentType)
 	body := append(appendProblem(nil, p), '\n')
 	answer := http.Response{
-		StatusCode: p.status, ProtoMajor: 1, ProtoMinor: 1, Close: true,
-		Header: http.Header{"Content-Type": {problems.ContentType}, "Retry-After": {"1"}},
-		Body:   io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
+		StatusCode: p.status, ProtoMajor: 1, ProtoMinor: 1, Close: true, Header: head,
+		Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
 	}
 	var whole bytes.Buffer
 	_ = answer.Write(&whole)       // a buffer does not fail
 	_, _ = nc.Write(whole.Bytes()) // the connection ends either way
-	_ = nc.Close()
 }
 
 // metered lets each request count while next serves it.

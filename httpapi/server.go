@@ -9,6 +9,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/connections"
 )
 
 // NewServer returns a server with timeouts and size bounds. Run it with [Serve], or stop it with Shutdown. For HTTPS,
@@ -42,31 +44,54 @@ func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 // returns. net/http closes the connection when four times as many wait.
 const maxStreams = 128
 
-// Serve serves on ln until ctx ends, with TLS if srv has a TLSConfig. Then it closes ln and waits up to drain for
-// running requests. It returns an error if the server failed or requests were cut off.
+// Serve serves on ln until ctx ends, with TLS if srv has a TLSConfig. Then it stops within drain, in three steps:
+//
+//  1. For half a second, or half of drain if that is less, it serves as before, but marks each response with
+//     "Connection: close" and "Jatah-Stopping: true", so that callers move to another node.
+//  2. It closes ln, and then the idle connections. A POST that crosses such a close gets 408, and is not served.
+//  3. It waits for running requests.
+//
+// It returns an error if the server failed or requests were cut off. It wraps srv's handler and hooks, so call it only
+// once for a server.
 func Serve(ctx context.Context, srv *http.Server, ln net.Listener, drain time.Duration) error {
-	failed := make(chan error, 1)
+	stop := newStopper(srv)
+	ended := make(chan error, 1)
 	go func() {
 		if srv.TLSConfig != nil {
-			failed <- srv.ServeTLS(ln, "", "")
+			ended <- srv.ServeTLS(ln, "", "")
 			return
 		}
-		failed <- srv.Serve(ln)
+		ended <- srv.Serve(ln)
 	}()
 	select {
-	case err := <-failed:
+	case err := <-ended:
 		return fmt.Errorf("httpapi: serving on %s: %w", ln.Addr(), err)
 	case <-ctx.Done():
 	}
 	// ctx has ended, so draining needs its own deadline.
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), drain)
 	defer cancel()
-	err := srv.Shutdown(end)
-	if err != nil {
-		err = fmt.Errorf("httpapi: requests were aborted after %v: %w", drain, errors.Join(err, srv.Close()))
+	stop.stopping.Store(true)
+	time.Sleep(min(maxNotice, drain/2))
+
+	closeListener(end, ln)
+	<-ended //nolint:errcheck // it says that ln is closed. From here on, stop knows all connections
+	stop.retireWaiting(end)
+	if err := srv.Shutdown(end); err != nil {
+		return fmt.Errorf("httpapi: requests were aborted after %v: %w", drain, errors.Join(err, srv.Close()))
 	}
-	<-failed //nolint:errcheck // after Shutdown, it is always http.ErrServerClosed
-	return err
+	return nil
+}
+
+// closeListener closes ln at a moment when no connection waits to be accepted, unless a flood leaves no such moment.
+func closeListener(ctx context.Context, ln net.Listener) {
+	ctx, cancel := context.WithTimeout(ctx, crossingTime)
+	defer cancel()
+	if bounded, ok := ln.(*Listener); ok {
+		ln = bounded.Listener
+	}
+	connections.AwaitEmptyBacklog(ctx, ln)
+	_ = ln.Close()
 }
 
 // ListenAndServe is [NewListener], [NewServer] and [Serve] on a TCP address such as 127.0.0.1:8080.

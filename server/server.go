@@ -33,7 +33,7 @@ import (
 // A stop may take 10 seconds. These steps leave one second to spare.
 const (
 	// noticeTime is how long the node keeps accepting connections after /readyz has turned to 503. Balancers need that
-	// time to move their traffic.
+	// time to move their traffic. httpapi.Serve gives the same notice on the HTTP port.
 	noticeTime = 500 * time.Millisecond
 	// drainTime is for requests that are running.
 	drainTime = 3 * time.Second
@@ -90,16 +90,17 @@ type server struct {
 	reloaded   atomic.Pointer[config.Config] // the last reloaded configuration, or nil
 	secrets    [][]byte                      // the last reloaded secrets, or nil
 
-	pool       *connections.Pool
-	certs      *certificates // nil without TLS
-	gate       gate
-	http       *http.Server
-	httpAddr   string
-	httpFailed chan error
-	redis      *redis.Server
-	envoy      *envoy.Server
-	node       *jatah.Node
-	api        *admin.Handler
+	pool      *connections.Pool
+	certs     *certificates // nil without TLS
+	gate      gate
+	http      *http.Server
+	httpAddr  string
+	httpEnded chan error         // gets the result of httpapi.Serve
+	stopHTTP  context.CancelFunc // begins the notice
+	redis     *redis.Server
+	envoy     *envoy.Server
+	node      *jatah.Node
+	api       *admin.Handler
 }
 
 // run serves until ctx ends or serving fails. The ports open first, so that /healthz answers while the node joins.
@@ -107,9 +108,10 @@ func (s *server) run(ctx context.Context) error {
 	s.pool = connections.New(connections.Config{
 		Max: s.Config.MaxConnections, MaxMemory: s.Config.Node.MaxMemory, Logger: s.Logger,
 	})
-	if err := s.serveHTTP(); err != nil {
+	if err := s.serveHTTP(ctx); err != nil {
 		return err
 	}
+	defer s.stopHTTP()
 	defer s.http.Close()
 	s.Config.LogWarnings(s.Logger)
 
@@ -169,7 +171,7 @@ func (s *server) run(ctx context.Context) error {
 }
 
 // serveHTTP opens the HTTP port. The gate answers there until the API exists.
-func (s *server) serveHTTP() error {
+func (s *server) serveHTTP(ctx context.Context) error {
 	ln, err := s.listen(s.Config.HTTP, connections.HTTP, "http", "--http")
 	if err != nil {
 		return err
@@ -180,18 +182,11 @@ func (s *server) serveHTTP() error {
 		s.certs = newCertificates(s.Config.TLS, s.Logger)
 		s.http.TLSConfig = s.certs.config()
 	}
-	s.httpFailed = make(chan error, 1)
-	go func() { s.httpFailed <- serveOn(s.http, ln) }()
+	ctx, s.stopHTTP = context.WithCancel(context.WithoutCancel(ctx))
+	s.httpEnded = make(chan error, 1)
+	go func() { s.httpEnded <- httpapi.Serve(ctx, s.http, ln, noticeTime+drainTime) }()
 	s.Logger.Info("answering HTTP", "http", s.httpAddr, "tls", s.Config.TLS != nil)
 	return nil
-}
-
-// serveOn answers until the server is closed.
-func serveOn(srv *http.Server, ln net.Listener) error {
-	if srv.TLSConfig != nil {
-		return srv.ServeTLS(ln, "", "")
-	}
-	return srv.Serve(ln)
 }
 
 // nodeConfig adds to the configuration what is known only once the ports are open.
@@ -278,8 +273,8 @@ func (s *server) wait(ctx context.Context) error {
 	select {
 	case <-s.node.Done():
 		return errors.Join(s.node.Err(), s.node.Close())
-	case err := <-s.httpFailed:
-		return errors.Join(fmt.Errorf("serving HTTP on %s: %w", s.httpAddr, err), s.node.Close())
+	case err := <-s.httpEnded:
+		return errors.Join(err, s.node.Close())
 	case <-ctx.Done():
 		s.stop()
 		return nil
@@ -291,7 +286,7 @@ func (s *server) stop() {
 	s.Logger.Info("stopping: /readyz returns 503")
 	s.envoy.Leave()
 	s.gate.leave()
-	s.http.SetKeepAlivesEnabled(false)
+	s.stopHTTP()
 	time.Sleep(noticeTime)
 
 	drain, cancel := context.WithTimeout(context.Background(), drainTime)
@@ -300,11 +295,10 @@ func (s *server) stop() {
 	var draining sync.WaitGroup
 	draining.Go(func() { redisErr = s.redis.Shutdown(drain) })
 	draining.Go(func() { envoyErr = s.envoy.Shutdown(drain) })
-	httpErr := s.http.Shutdown(drain)
+	httpErr := <-s.httpEnded
 	draining.Wait()
 	if err := errors.Join(httpErr, redisErr, envoyErr); err != nil {
 		s.Logger.Warn("requests were aborted", "after", drainTime, "error", err)
-		s.http.Close()
 	}
 
 	leave, cancel := context.WithTimeout(context.Background(), leaveTime)

@@ -53,7 +53,7 @@ func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go serveOn(srv, ln)
+	go srv.ServeTLS(ln, "", "")
 	defer srv.Close()
 	// ask is the serial number of the certificate that the server shows.
 	ask := func(tr *http.Transport) int64 {

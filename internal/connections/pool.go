@@ -176,6 +176,9 @@ type listener struct {
 	port Port
 }
 
+// Unwrap returns the listener that l accepts from.
+func (l *listener) Unwrap() net.Listener { return l.Listener }
+
 func (l *listener) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
 	if err != nil {
