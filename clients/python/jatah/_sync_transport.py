@@ -34,10 +34,10 @@ class Connection(http.client.HTTPConnection):
     def __init__(self, node: Node, sock: socket.socket) -> None:
         super().__init__(node.host, node.port)
         self.sock = sock
-        self._output: list[bytes] = []
+        self._unsent: list[bytes] = []
 
     def send(self, data: Any) -> None:
-        self._output.append(data)
+        self._unsent.append(data)
 
     def write(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> None:
         self.putrequest(method, path, skip_accept_encoding=True)
@@ -45,8 +45,8 @@ class Connection(http.client.HTTPConnection):
             self.putheader(name, value)
         self.putheader("Content-Length", str(len(body or b"")))
         self.endheaders()
-        self.sock.sendall(b"".join(self._output) + (body or b""))
-        self._output.clear()
+        self.sock.sendall(b"".join(self._unsent) + (body or b""))
+        self._unsent.clear()
 
 
 class Transport:
