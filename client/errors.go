@@ -136,6 +136,9 @@ func (p *Problem) slug() string {
 	return ""
 }
 
+// notReady reports whether the node did nothing because it is joining (503), or is closing the connection (408).
+func (p *Problem) notReady() bool { return p.slug() == "not-ready" }
+
 // noOwner reports whether the node could not reach the key's owner. Another node may reach it.
 func (p *Problem) noOwner() bool { return p.Is(ErrUnavailable) && p.Reason == "no-owner" }
 

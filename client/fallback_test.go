@@ -30,6 +30,7 @@ func TestTheFallbackCoversOnlyAnOutage(t *testing.T) {
 		"stalled":             {unresponsive, 200, 200},
 		"hangs up":            {hangsUp, 503, 200},
 		"not ready":           {problem(503, "not-ready"), 503, 200},
+		"stopping":            {problem(408, "not-ready"), 503, 200},
 		"a proxy's error":     {says(502, ""), 503, 200},
 		"overloaded":          {problem(503, "overloaded"), 503, 503},
 		"no owner":            {says(200, `{"results":[{"error":`+noOwner+`}]}`), 503, 503},

@@ -9,10 +9,10 @@ import (
 )
 
 // isRejection reports whether a call is wrong, so that no node would decide it: it is invalid, or its response was a
-// redirect or a 4xx other than 429.
+// redirect or a 4xx that is neither 429 nor "not ready".
 func isRejection(err error) bool {
 	if p, ok := errors.AsType[*Problem](err); ok {
-		return p.Status < http.StatusInternalServerError && p.Status != http.StatusTooManyRequests
+		return p.Status < http.StatusInternalServerError && p.Status != http.StatusTooManyRequests && !p.notReady()
 	}
 	return errors.Is(err, ErrInvalid)
 }

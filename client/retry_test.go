@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -148,6 +149,8 @@ func TestAnotherNodeIsTriedOnlyIfThatCountsOnce(t *testing.T) {
 		{name: "take, refused", call: charging, n2: []http.HandlerFunc{yes}, want2: 1},
 		{name: "take, not ready", call: charging, n1: []http.HandlerFunc{problem(503, "not-ready")},
 			n2: []http.HandlerFunc{yes}, want1: 1, want2: 1},
+		{name: "take, crosses the close", call: charging, n1: []http.HandlerFunc{problem(408, "not-ready")},
+			n2: []http.HandlerFunc{yes}, want1: 1, want2: 1},
 		{name: "take, both refused", call: charging, fails: true},
 		{name: "take, cut off", call: charging, n1: []http.HandlerFunc{cut, yes},
 			n2: []http.HandlerFunc{yes}, want1: 1, fails: true, uncertain: true},
@@ -261,6 +264,22 @@ func TestAStoppingNodeIsLeft(t *testing.T) {
 		base := &idle{RoundTripper: direct(says(200, allowed, "Jatah-Stopping", "true"))}
 		take1(t.Context(), clientOver(t, base))
 		expect.Equal(t, "calls of CloseIdleConnections", base.closed, 1)
+	})
+}
+
+// The node closes a connection between the moment when net/http picks it and the moment when it writes to it.
+func TestATakeOnAClosedIdleConnectionIsSentAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newNetwork(t)
+		stop := l.serve("n1", yes)
+		l.serve("n2", yes)
+		c := l.client(client.Config{Retry: once}, "n1", "n2")
+		take1(t.Context(), c)
+		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
+			stop()
+			synctest.Wait()
+		}})
+		wantAllowed(t, "Take", take1(ctx, c), 19)
 	})
 }
 

@@ -36,6 +36,7 @@ type call struct {
 	denies         bool   // a 429 or 503 may be a decision
 	batchable      bool   // the call is sent as an item of /v1/batch
 	untilDeadline  bool   // the context's deadline bounds the attempts, and Retry.Attempts does not
+	detached       bool   // the end of the context stops the retries, but not an attempt
 	already        error  // the error that a retry gets after a successful attempt, if any
 
 	timeout        time.Duration // bounds the whole call; 0 leaves that to the context
@@ -90,6 +91,10 @@ func (c *Client) do(ctx context.Context, k *call) (Response, error) {
 	if k.batchable {
 		round = c.batcher.round
 	}
+	roundCtx := ctx
+	if k.detached {
+		roundCtx = context.WithoutCancel(ctx)
+	}
 	at := int(c.at.Load())
 	begin := time.Now()
 	lost := false      // a response was lost
@@ -101,7 +106,7 @@ func (c *Client) do(ctx context.Context, k *call) (Response, error) {
 		return Response{}, err
 	}
 	for n := 0; ; n++ {
-		a := round(ctx, k, at)
+		a := round(roundCtx, k, at)
 		at = a.at
 		alreadyApplied := lost && k.already != nil && errors.Is(a.err, k.already)
 		if a.outcome == done && (a.err == nil || alreadyApplied) {
@@ -266,11 +271,12 @@ func (c *Client) observe(a *attempt) {
 
 // answered reports whether the response shows that a node is up. "Not ready" and the 5xx of a proxy do not.
 func (a *attempt) answered() bool {
-	if a.err == nil || a.resp.Status < http.StatusInternalServerError {
+	p, isProblem := errors.AsType[*Problem](a.err)
+	if !isProblem {
 		return true
 	}
-	p, ok := errors.AsType[*Problem](a.err)
-	return ok && p.slug() != "" && p.slug() != "not-ready"
+	fromProxy := p.slug() == "" && p.Status >= http.StatusInternalServerError
+	return !fromProxy && !p.notReady()
 }
 
 var jsonType = []string{"application/json"}
@@ -289,6 +295,10 @@ func (a *attempt) classify(k *call) {
 	p := r.problem()
 	a.err = p
 	a.after = p.RetryAfter
+	if p.notReady() {
+		a.outcome = unsent
+		return
+	}
 	switch r.Status {
 	case http.StatusTooManyRequests: // from a proxy
 		a.outcome = rejected
@@ -296,7 +306,7 @@ func (a *attempt) classify(k *call) {
 		switch {
 		case p.noOwner() && k.idempotencyKey != "": // an owner keeps what it has counted, for the retry
 			a.outcome = unknown
-		case p.slug() == "not-ready", p.noOwner():
+		case p.noOwner():
 			a.outcome = unsent
 		case p.Is(ErrUnavailable):
 			a.outcome = unknown
@@ -332,10 +342,17 @@ func (w *connTrace) outcomeOf(err error) outcome {
 	}
 	// In TLS 1.3, a client learns of a rejected certificate at its first read. The server has not read the request
 	// then.
-	if rejectsCertificate(err) {
+	if rejectsCertificate(err) || closedWhileIdle(err) {
 		return unsent
 	}
 	return unknown
+}
+
+// closedWhileIdle reports whether net/http saw the server close the connection before it could write the request.
+// net/http does not export that error, so only its text identifies it.
+func closedWhileIdle(err error) bool {
+	u, ok := errors.AsType[*url.Error](err)
+	return ok && u.Err.Error() == "http: server closed idle connection"
 }
 
 func isDialError(err error) bool {

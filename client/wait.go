@@ -197,15 +197,15 @@ func (w *waiter) await(ctx context.Context) (d Decision, gaveUp bool) {
 func (w *waiter) book(ctx context.Context, r Request) {
 	c, qs, q := r.Limiter.c, w.all, w.queue
 	body := r.object().number("max_wait_ms", w.maxWait().Milliseconds())
-	k := &call{method: http.MethodPost, path: "/v1/take", body: body.end(), denies: true, attemptTimeout: c.timeout}
-	if !w.deadline.IsZero() {
-		k.timeout = max(c.timeout, time.Until(w.deadline))
+	k := &call{
+		method: http.MethodPost, path: "/v1/take", body: body.end(),
+		denies: true, detached: true, attemptTimeout: c.timeout,
 	}
 	b := &booking{cost: r.Cost, answered: make(chan struct{})}
 	q.booking = b
 	go func() {
 		defer close(b.answered)
-		resp, err := c.do(context.WithoutCancel(ctx), k)
+		resp, err := c.do(ctx, k)
 		b.decision = Decision{Err: err}
 		if err == nil {
 			b.decision = resp.decision(r.Key)
