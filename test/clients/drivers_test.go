@@ -3,18 +3,14 @@
 package clients
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/jatah-io/jatah/client"
 )
@@ -24,29 +20,57 @@ const python = "/usr/bin/python3"
 
 // An op is a command for a driver, sent as one line of JSON.
 type op struct {
-	Op        string     `json:"op,omitempty"`
-	Addrs     []string   `json:"addrs,omitempty"`
-	Token     string     `json:"token,omitempty"`
-	CAFile    string     `json:"ca_file,omitempty"`
-	Timeout   int        `json:"timeout_ms,omitempty"`
-	Limit     string     `json:"limit,omitempty"`
-	Key       client.Key `json:"key,omitempty"`
-	Cost      int64      `json:"cost"`
-	Plan      string     `json:"plan,omitempty"`
-	Deadline  int        `json:"deadline_ms,omitempty"`
-	Takes     []op       `json:"takes,omitempty"`
-	Commit    int64      `json:"commit,omitempty"` // without it, an exception ends the scope of a reservation
-	Framework string     `json:"framework,omitempty"`
-	FailOpen  bool       `json:"fail_open,omitempty"`
+	Op    string         `json:"op,omitempty"`
+	Extra map[string]any `json:"extra,omitempty"` // further options, passed unchecked; "NaN" becomes that number
+
+	// "new" replaces the client.
+	Addrs   []string `json:"addrs,omitempty"`
+	Token   string   `json:"token,omitempty"`
+	CAFile  string   `json:"ca_file,omitempty"`
+	Timeout int      `json:"timeout_ms,omitempty"`
+
+	// The calls of the client have their own names. "flood" starts takes until one fails, and leaves the rest running.
+	Limit    string       `json:"limit,omitempty"`
+	Key      client.Key   `json:"key,omitempty"`
+	Cost     int64        `json:"cost"`
+	Plan     string       `json:"plan,omitempty"`
+	Quota    *client.Plan `json:"quota,omitempty"`
+	Deadline int          `json:"deadline_ms,omitempty"`
+	Takes    []op         `json:"takes,omitempty"`
+	Commit   int64        `json:"commit,omitempty"`   // without it, an exception ends the scope of a reservation
+	Block    int          `json:"block_ms,omitempty"` // how long the event loop is blocked once the call has begun
+
+	// "together" runs calls concurrently.
+	Calls  []op `json:"calls,omitempty"`
+	After  int  `json:"after_ms,omitempty"`   // when this call begins
+	GiveUp int  `json:"give_up_ms,omitempty"` // when its caller cancels it, where the language can
+
+	// "serve" starts an application.
+	Framework string  `json:"framework,omitempty"`
+	Layers    []layer `json:"layers,omitempty"`
+}
+
+// A layer configures one middleware. Unless it says otherwise, the key is the header X-Key.
+type layer struct {
+	Limit     string `json:"limit"`
+	ByAddress bool   `json:"by_address,omitempty"` // no key option; the framework trusts X-Forwarded-For
+	Fallback  string `json:"fallback,omitempty"`   // "local" is a burst of 2 and one token in 1000 seconds
+	// Values are options by name. Functions are too, but each is wrapped in a function of the request: "throw" throws,
+	// a name that begins with "X-" reads that header, and anything else is returned.
+	Values    map[string]any `json:"values,omitempty"`
+	Functions map[string]any `json:"functions,omitempty"`
+	Async     bool           `json:"async,omitempty"` // where the framework has async functions
 }
 
 type reply struct {
 	Allowed            bool
 	Remaining, Count   int64
 	Error, Detail, URL string
+	Key, RateLimit     string
+	Replies            []reply
 }
 
-// A driver operates one client. The applications that it serves take their key from the header X-Key.
+// A driver operates one client.
 type driver struct {
 	name       string
 	frameworks []string
@@ -60,6 +84,13 @@ func startDrivers(t *testing.T, caFile string) []*driver {
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("installing the packages: %v\n%s", err, out)
 	}
+	// No client may use a proxy of the environment, so this one refuses connections.
+	for _, name := range []string{"http_proxy", "https_proxy", "all_proxy", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"} {
+		t.Setenv(name, "http://127.0.0.1:1")
+	}
+	t.Setenv("no_proxy", "")
+	t.Setenv("NO_PROXY", "")
+	t.Setenv("NODE_USE_ENV_PROXY", "1")
 	start := func(program string, args ...string) func(op) (reply, error) {
 		cmd := exec.CommandContext(t.Context(), program, args...)
 		cmd.Dir, cmd.Stderr, cmd.Env = dir, os.Stderr, append(os.Environ(), "NODE_EXTRA_CA_CERTS="+caFile)
@@ -92,77 +123,4 @@ func serve(t *testing.T, h http.HandlerFunc) (url string) {
 	s := httptest.NewServer(h)
 	t.Cleanup(s.Close)
 	return s.URL
-}
-
-type goDriver struct {
-	t      *testing.T
-	c      *client.Client
-	errors atomic.Int64
-}
-
-func (g *goDriver) call(o op) (r reply, err error) {
-	ctx := g.t.Context()
-	if o.Deadline > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(o.Deadline)*time.Millisecond)
-		defer cancel()
-	}
-	l := g.c.Limiter(o.Limit).Plan(o.Plan)
-	var d client.Decision
-	switch o.Op {
-	case "new":
-		g.c, err = client.New(client.Config{
-			Addrs: o.Addrs, Token: o.Token, CAFile: o.CAFile, Timeout: time.Duration(o.Timeout) * time.Millisecond,
-		})
-	case "serve":
-		r.URL = serve(g.t, l.Middleware(client.MiddlewareConfig{
-			Key:      func(r *http.Request) client.Key { return client.Key{r.Header.Get("X-Key")} },
-			FailOpen: o.FailOpen,
-			OnError:  func(*http.Request, error) { g.errors.Add(1) },
-		})(app).ServeHTTP)
-	case "errors":
-		r.Count = g.errors.Load()
-	case "take":
-		d = l.Take(ctx, o.Key, o.Cost)
-	case "wait":
-		d = l.Wait(ctx, o.Key, o.Cost)
-	case "refund":
-		d = l.Refund(ctx, o.Key, o.Cost)
-	case "charge":
-		d = l.Charge(ctx, o.Key, o.Cost)
-	case "peek":
-		s, err := l.Peek(ctx, o.Key)
-		d = client.Decision{Remaining: s.Remaining, Err: err}
-	case "take_all":
-		var takes []client.Request
-		for _, take := range o.Takes {
-			takes = append(takes, client.Request{Limiter: g.c.Limiter(take.Limit), Key: take.Key, Cost: take.Cost})
-		}
-		all := g.c.TakeAll(ctx, takes)
-		d = client.Decision{OK: all.OK, Err: all.Err}
-	case "reserve":
-		var held client.Reservation
-		held, d = l.Reserve(ctx, o.Key, o.Cost, 0)
-		defer held.Cancel(ctx)
-		if d.OK && o.Commit > 0 {
-			d.Err = held.Commit(ctx, o.Commit).Err
-		}
-	}
-	r.Allowed, r.Remaining = d.OK, d.Remaining
-	if d.Err != nil {
-		r.Error, r.Detail = kindOf(d.Err), d.Err.Error()
-	}
-	return r, err
-}
-
-func kindOf(err error) string {
-	switch p, responded := errors.AsType[*client.Problem](err); {
-	case errors.Is(err, client.ErrUncertain):
-		return "uncertain"
-	case errors.Is(err, client.ErrImpossible), responded && p.Status/100 == 4:
-		return "invalid"
-	case errors.Is(err, client.ErrDeadline):
-		return "deadline"
-	}
-	return "unavailable"
 }

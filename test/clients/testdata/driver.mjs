@@ -1,33 +1,69 @@
-// Runs the scenarios' operations on the installed Node client. Each line of input and output is a JSON object.
+// Runs the scenarios' operations on the installed Node client. Each line of input and output is a JSON object, which
+// drivers_test.go describes.
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
-import { Client, DeadlineError, InvalidError, limitExpress, limitFetch, UnavailableError } from "jatah";
+import { setImmediate, setTimeout } from "node:timers/promises";
+import { isModuleNamespaceObject } from "node:util/types";
+import { addressKey, Client, DeadlineError, InvalidError, limitExpress, limitFetch, UnavailableError } from "jatah";
 
 let client;
 let errors = 0;
 
+const mapValues = (object, f) => Object.fromEntries(Object.entries(object ?? {}).map(([k, v]) => [k, f(v, k)]));
+
+/** Returns what a value of a command stands for. */
+function native(value) {
+  if (value?.rate) return { rate: value.rate, billingDay: value.billing_day };
+  return value === "NaN" ? NaN : value;
+}
+
+function middlewareOptions(layer, header) {
+  function toFunction(value, name) {
+    const read = (request) => {
+      if (value === "throw") throw new Error("the function failed");
+      if (!String(value).startsWith("X-")) return native(value);
+      return name === "skip" ? header(request, value) === "yes" : header(request, value);
+    };
+    return layer.async ? async (request) => read(await setImmediate(request)) : read;
+  }
+  return {
+    limit: layer.limit,
+    key: layer.by_address ? undefined : toFunction("X-Key"),
+    fallback: layer.fallback === "local" ? { perSecond: 0.001, burst: 2 } : layer.fallback,
+    onError: () => errors++,
+    ...mapValues(layer.values, native),
+    ...mapValues(layer.functions, toFunction),
+  };
+}
+
 const frameworks = {
-  async express(options) {
+  async express(layers) {
     const { default: express } = await import("express");
     return express()
-      .use(limitExpress(client, { ...options, key: (req) => req.get("X-Key") }))
-      .get("/", (_, res) => res.send("ok"));
+      .set("trust proxy", 1)
+      .use(layers.map((layer) => limitExpress(client, middlewareOptions(layer, (req, name) => req.get(name)))))
+      .use((_, res) => res.send("ok"));
   },
-  fetch(options) {
-    const handle = limitFetch(client, { ...options, key: (req) => req.headers.get("X-Key") }, () => new Response("ok"));
+  fetch(layers) {
+    const handle = layers.reduceRight(
+      (inner, layer) => limitFetch(client, middlewareOptions(layer, (req, name) => req.headers.get(name)), inner),
+      () => new Response("ok"),
+    );
     return async (req, res) => {
-      const response = await handle(new Request(`http://localhost${req.url}`, { headers: req.headers }));
+      const { method, headers } = req;
+      const response = await handle(new Request(`http://localhost${req.url}`, { method, headers }));
       res.writeHead(response.status, Object.fromEntries(response.headers)).end(await response.text());
     };
   },
 };
 
-async function reserve({ limit, key, cost, plan, commit }) {
+async function reserve({ limit, key, commit }, options) {
   const abandoned = new Error("the work failed");
   let result;
   try {
-    await client.withReservation(limit, key, { cost, plan }, async (reservation) => {
+    await client.withReservation(limit, key, options, async (reservation) => {
       result = reservation;
       if (commit === undefined) throw abandoned;
       if (reservation.allowed) await reservation.commit(commit);
@@ -38,42 +74,78 @@ async function reserve({ limit, key, cost, plan, commit }) {
   return result;
 }
 
-const summary = ({ remaining, allowed = remaining > 0 }) => ({ allowed, remaining });
+async function decide(call) {
+  const { op, limit, key = "", cost, plan, quota } = call;
+  const options = { cost, plan, quota: native(quota), ...mapValues(call.extra, native) };
+  if (op === "peek") delete options.cost;
+  if (op === "wait") {
+    options.timeoutMs = call.deadline_ms;
+    options.signal = call.give_up_ms && AbortSignal.timeout(call.give_up_ms);
+  }
+  const pending = op === "reserve" ? reserve(call, options) : client[op](limit, key, options);
+  if (call.block_ms) {
+    await setImmediate();
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, call.block_ms);
+  }
+  const { remaining, allowed = remaining > 0, headers } = await pending;
+  return { allowed, remaining, ratelimit: new Headers(headers).get("RateLimit") };
+}
+
+async function flood(call) {
+  let first;
+  for (let round = 0; round < 100 && !first; round++) {
+    for (let i = 0; i < 1000; i++) outcome({ ...call, op: "take" }).then((result) => (first ??= result));
+    await setTimeout(10);
+  }
+  return first ?? {};
+}
 
 async function run(call) {
-  const { op, limit, key = "", cost, plan } = call;
-  switch (op) {
+  switch (call.op) {
     case "new":
-      client = new Client({ addresses: call.addrs, token: call.token, timeoutMs: call.timeout_ms || undefined });
+      client = new Client({ addresses: call.addrs, token: call.token, timeoutMs: call.timeout_ms, ...call.extra });
       return {};
     case "serve": {
-      const app = await frameworks[call.framework]({ limit, failOpen: call.fail_open, onError: () => errors++ });
-      const server = createServer({ maxHeaderSize: 4 << 20 }, app).listen(0, "127.0.0.1");
+      const server = createServer(await frameworks[call.framework](call.layers)).listen(0, "127.0.0.1");
       await once(server, "listening");
       return { url: `http://127.0.0.1:${server.address().port}` };
     }
     case "errors":
       return { count: errors };
+    case "address_key":
+      return { key: addressKey(call.addrs[0]) };
+    case "require": {
+      const required = createRequire(import.meta.url)("jatah");
+      // With two copies of the classes, instanceof would fail in a program that loads the package both ways.
+      return { allowed: !isModuleNamespaceObject(required) && required.InvalidError === InvalidError };
+    }
+    case "together": {
+      const start = (one) => (one.after_ms ? setTimeout(one.after_ms, one).then(outcome) : outcome(one));
+      return { replies: await Promise.all(call.calls.map(start)) };
+    }
+    case "flood":
+      return flood(call);
     case "take_all": {
       const { allowed, results } = await client.takeAll(call.takes);
       return { allowed, remaining: Math.min(...results.map((result) => result.remaining)) };
     }
-    case "reserve":
-      return summary(await reserve(call));
     default:
-      return summary(await client[op](limit, key, { cost, plan, timeoutMs: call.deadline_ms || undefined }));
+      return decide(call);
   }
 }
 
 function kind(error) {
-  if (error instanceof InvalidError) return "invalid";
-  if (error instanceof DeadlineError) return "deadline";
+  if (error instanceof InvalidError || error instanceof TypeError) return "invalid";
+  if (error instanceof DeadlineError || ["AbortError", "TimeoutError"].includes(error.name)) return "deadline";
   if (error instanceof UnavailableError) return error.uncertain ? "uncertain" : "unavailable";
   throw error;
 }
 
+function outcome(call) {
+  return run(call).catch((error) => ({ error: kind(error), detail: error.message }));
+}
+
 for await (const line of createInterface({ input: process.stdin })) {
-  const result = await run(JSON.parse(line)).catch((error) => ({ error: kind(error), detail: error.message }));
-  console.log(JSON.stringify(result));
+  console.log(JSON.stringify(await outcome(JSON.parse(line))));
 }
 process.exit();

@@ -1,17 +1,25 @@
-"""Drives the Python client for the scenario table: `driver.py sync|async` answers one JSON object per line."""
+"""Drives the Python client for the scenario table: `driver.py sync|async` answers one JSON object per line.
+
+drivers_test.go describes the commands.
+"""
 
 import asyncio
 import contextlib
 import inspect
 import json
+import math
 import socket
 import ssl
 import sys
 import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import jatah
 
+SYNC = sys.argv[1] == "sync"
 errors = []
+background = []  # the event loop keeps only weak references to tasks
 urlpatterns = []  # for Django
 
 
@@ -19,34 +27,82 @@ class Abandoned(Exception):
     """Ends the scope of a reservation."""
 
 
-def serve_django(config, **options):
+def native(value):
+    """Returns what a value of a command stands for."""
+    if isinstance(value, dict):
+        return jatah.Quota(**value)
+    return math.nan if value == "NaN" else value
+
+
+def middleware_options(layer, header):
+    def function(name, value):
+        def read(request):
+            if value == "throw":
+                raise RuntimeError("the function failed")
+            if not str(value).startswith("X-"):
+                return native(value)
+            return header(request, value) == "yes" if name == "skip" else header(request, value)
+
+        async def read_later(request):
+            await asyncio.sleep(0)
+            return read(request)
+
+        return read_later if layer.get("async") and not SYNC else read
+
+    options = {"limit": layer["limit"], "on_error": lambda error, *_: errors.append(error)}
+    if not layer.get("by_address"):
+        options["key"] = function("key", "X-Key")
+    if fallback := layer.get("fallback"):
+        options["fallback"] = jatah.LocalLimit(per_second=0.001, burst=2) if fallback == "local" else fallback
+    options |= {name: native(value) for name, value in layer.get("values", {}).items()}
+    return options | {name: function(name, value) for name, value in layer.get("functions", {}).items()}
+
+
+def serve_django(client, layers):
     from django.conf import settings
     from django.core.servers.basehttp import ThreadedWSGIServer, WSGIRequestHandler
     from django.core.wsgi import get_wsgi_application
     from django.http import HttpResponse
-    from django.urls import path
+    from django.urls import re_path
+
+    def header(environ, name):
+        return environ.get("HTTP_" + name.upper().replace("-", "_"))
+
+    def behind_proxy(environ, start_response):
+        environ["REMOTE_ADDR"] = header(environ, "X-Forwarded-For") or environ["REMOTE_ADDR"]
+        return app(environ, start_response)
 
     if not settings.configured:
         settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"], SECRET_KEY="test", LOGGING_CONFIG=None)
-        urlpatterns.append(path("", lambda request: HttpResponse("ok")))
+        urlpatterns.append(re_path("", lambda request: HttpResponse("ok")))
+    app = get_wsgi_application()
+    for layer in reversed(layers):
+        app = jatah.WSGIMiddleware(app, client, **middleware_options(layer, header))
+    WSGIRequestHandler.log_message = lambda *_: None
     server = ThreadedWSGIServer(("127.0.0.1", 0), WSGIRequestHandler)
-    server.set_app(jatah.WSGIMiddleware(
-        get_wsgi_application(), jatah.Client(**config), key=lambda environ: environ.get("HTTP_X_KEY"), **options))
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    server.set_app(behind_proxy)
+    threading.Thread(target=server.serve_forever, args=[None], daemon=True).start()
     return server.server_port
 
 
-def serve_fastapi(config, **options):
+def serve_fastapi(client, layers):
     import fastapi
     import uvicorn
 
+    def header(scope, name):
+        return fastapi.Request(scope).headers.get(name)
+
+    async def ok():
+        return fastapi.Response("ok")
+
     app = fastapi.FastAPI()
-    app.get("/")(lambda: fastapi.Response("ok"))
-    app.add_middleware(jatah.ASGIMiddleware, client=jatah.AsyncClient(**config),
-                       key=lambda scope: fastapi.Request(scope).headers.get("X-Key"), **options)
+    app.add_api_route("/{path:path}", ok, methods=["GET", "OPTIONS"])
+    for layer in reversed(layers):
+        app.add_middleware(jatah.ASGIMiddleware, client=client, **middleware_options(layer, header))
+    app.build_middleware_stack()  # raises for a wrong option now, instead of in the first request
     listener = socket.create_server(("127.0.0.1", 0))
-    server = uvicorn.Server(uvicorn.Config(app, log_level="error"))
-    threading.Thread(target=server.run, args=([listener],), daemon=True).start()
+    server = uvicorn.Server(uvicorn.Config(app, log_level="error", lifespan="off"))
+    background.append(asyncio.create_task(server.serve([listener])))
     return listener.getsockname()[1]
 
 
@@ -56,51 +112,106 @@ async def resolve(value):
 
 async def call(client, q):
     if q["op"] == "take_all":
-        takes = [jatah.Take(t["limit"], t["key"], t.get("cost", 1)) for t in q["takes"]]
+        takes = [jatah.Take(t["limit"], t["key"], t["cost"]) for t in q["takes"]]
         result = await resolve(client.take_all(takes))
         return {"allowed": result.allowed, "remaining": min(d.remaining for d in result.decisions)}
-    args = {"limit": q.get("limit", ""), "key": q.get("key", ""), "plan": q.get("plan", "")}
+    args = {"limit": q.get("limit", ""), "key": q.get("key", "")}
+    args |= {name: native(q[name]) for name in ("cost", "plan", "quota") if name in q}
+    args |= {name: native(value) for name, value in q.get("extra", {}).items()}
     if q["op"] == "peek":
+        del args["cost"]
         state = await resolve(client.peek(**args))
         return {"allowed": state.remaining > 0, "remaining": state.remaining}
     if q["op"] == "wait":
-        args["timeout"] = q.get("deadline_ms", 0) / 1000 or None
-    d = await resolve(getattr(client, q["op"])(cost=q.get("cost", 1), **args))
+        give_up_ms = q.get("give_up_ms", 0) if SYNC else 0  # a thread cannot be cancelled
+        args["timeout"] = q.get("deadline_ms", give_up_ms) / 1000 or None
+    d = await resolve(getattr(client, q["op"])(**args))
     if q["op"] == "reserve":
         with contextlib.suppress(Abandoned):
             async with contextlib.AsyncExitStack() as stack:
-                enter = stack.enter_context if isinstance(client, jatah.Client) else stack.enter_async_context
-                reservation = await resolve(enter(d))
+                reservation = stack.enter_context(d) if SYNC else await stack.enter_async_context(d)
                 d = reservation.decision
                 if not reservation or "commit" not in q:
                     raise Abandoned
-                d = await resolve(reservation.commit(q["commit"]))
-    return {"allowed": d.allowed, "remaining": d.remaining}
+                await resolve(reservation.commit(q["commit"]))
+    return {"allowed": d.allowed, "remaining": d.remaining, "ratelimit": d.headers.get("ratelimit")}
+
+
+async def outcome(work):
+    try:
+        return await work
+    except jatah.UnavailableError as error:
+        return {"error": "uncertain" if error.uncertain else "unavailable", "detail": str(error)}
+    except (jatah.DeadlineError, asyncio.TimeoutError) as error:
+        return {"error": "deadline", "detail": str(error)}
+    except (jatah.InvalidError, TypeError, ValueError) as error:
+        return {"error": "invalid", "detail": repr(error)}
+
+
+async def together(client, calls):
+    def in_thread(q):
+        barrier.wait()
+        time.sleep(q.get("after_ms", 0) / 1000)
+        try:
+            outcome(call(client, q)).send(None)  # with the synchronous client, it never suspends
+        except StopIteration as stop:
+            return stop.value
+
+    async def in_task(q):
+        await asyncio.sleep(q.get("after_ms", 0) / 1000)
+        return await outcome(asyncio.wait_for(call(client, q), q.get("give_up_ms", 0) / 1000 or None))
+
+    if not SYNC:
+        return await asyncio.gather(*map(in_task, calls))
+    barrier = threading.Barrier(len(calls))
+    with ThreadPoolExecutor(len(calls)) as threads:
+        return list(threads.map(in_thread, calls))
+
+
+async def flood(client, q):
+    for _ in range(100):
+        takes = [asyncio.create_task(outcome(call(client, q | {"op": "take"}))) for _ in range(1000)]
+        background.extend(takes)
+        done, _ = await asyncio.wait(takes, timeout=0.01)
+        if done:
+            return done.pop().result()
+    return {}
+
+
+class Driver:
+    client = None
+
+    async def run(self, q):
+        match q["op"]:
+            case "new":
+                tls = ssl.create_default_context(cafile=q["ca_file"]) if q.get("ca_file") else None
+                options = {"token": q.get("token", ""), "tls": tls, "timeout": q.get("timeout_ms", 1000) / 1000}
+                old = self.client
+                self.client = (jatah.Client if SYNC else jatah.AsyncClient)(q["addrs"], **options, **q.get("extra", {}))
+                if old:
+                    await resolve(old.close() if SYNC else old.aclose())
+                return {}
+            case "serve":
+                serve = {"django": serve_django, "fastapi": serve_fastapi}[q["framework"]]
+                return {"url": f"http://127.0.0.1:{serve(self.client, q['layers'])}"}
+            case "errors":
+                return {"count": len(errors)}
+            case "address_key":
+                return {"key": jatah.address_key(q["addrs"][0])}
+            case "together":
+                return {"replies": await together(self.client, q["calls"])}
+            case "flood":
+                return await flood(self.client, q)
+        task = asyncio.create_task(call(self.client, q))
+        await asyncio.sleep(0)
+        time.sleep(q.get("block_ms", 0) / 1000)
+        return await task
 
 
 async def main():
+    driver = Driver()
     while line := await asyncio.to_thread(sys.stdin.readline):
-        q, answer = json.loads(line), {}
-        try:
-            if q["op"] == "new":
-                tls = ssl.create_default_context(cafile=q["ca_file"]) if q.get("ca_file") else None
-                timeout = q.get("timeout_ms", 0) / 1000 or 1
-                config = {"addrs": q["addrs"], "token": q.get("token", ""), "tls": tls, "timeout": timeout}
-                client = {"sync": jatah.Client, "async": jatah.AsyncClient}[sys.argv[1]](**config)
-            elif q["op"] == "serve":
-                serve = {"django": serve_django, "fastapi": serve_fastapi}[q["framework"]]
-                port = serve(config, limit=q["limit"], fail_open=q.get("fail_open", False), on_error=errors.append)
-                answer = {"url": f"http://127.0.0.1:{port}"}
-            elif q["op"] == "errors":
-                answer = {"count": len(errors)}
-            else:
-                answer = await call(client, q)
-        except jatah.UnavailableError as error:
-            answer = {"error": "uncertain" if error.uncertain else "unavailable", "detail": str(error)}
-        except jatah.Error as error:
-            answer = {"error": "deadline" if isinstance(error, jatah.DeadlineError) else "invalid"}
-            answer["detail"] = str(error)
-        print(json.dumps(answer), flush=True)
+        print(json.dumps(await outcome(driver.run(json.loads(line)))), flush=True)
 
 
 asyncio.run(main())

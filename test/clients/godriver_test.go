@@ -1,0 +1,184 @@
+//go:build unix
+
+package clients
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/client"
+)
+
+type goDriver struct {
+	t      *testing.T
+	c      *client.Client
+	errors atomic.Int64
+}
+
+func (g *goDriver) call(o op) (r reply, err error) {
+	ctx := g.t.Context()
+	if o.Deadline > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(o.Deadline)*time.Millisecond)
+		defer cancel()
+	}
+	if o.GiveUp > 0 { // unlike a deadline, the client cannot see this coming
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+		time.AfterFunc(time.Duration(o.GiveUp)*time.Millisecond, cancel)
+	}
+	l := g.c.Limiter(o.Limit).Plan(o.Plan)
+	if o.Quota != nil {
+		l = l.With(*o.Quota)
+	}
+	var d client.Decision
+	switch o.Op {
+	case "new":
+		g.c, err = client.New(client.Config{
+			Addrs: o.Addrs, Token: o.Token, CAFile: o.CAFile, Timeout: time.Duration(o.Timeout) * time.Millisecond,
+		})
+	case "serve":
+		r.URL = g.serve(o.Layers)
+	case "together":
+		r.Replies = make([]reply, len(o.Calls))
+		var calls sync.WaitGroup
+		for i, call := range o.Calls {
+			calls.Go(func() {
+				time.Sleep(time.Duration(call.After) * time.Millisecond)
+				r.Replies[i], _ = g.call(call) // only "new" returns an error
+			})
+		}
+		calls.Wait()
+	case "flood":
+		d = flood(ctx, l, o.Key)
+	case "address_key":
+		r.Key = client.AddressKey(o.Addrs[0])[0]
+	case "errors":
+		r.Count = g.errors.Load()
+	case "take":
+		d = l.Take(ctx, o.Key, o.Cost)
+	case "wait":
+		d = l.Wait(ctx, o.Key, o.Cost)
+	case "refund":
+		d = l.Refund(ctx, o.Key, o.Cost)
+	case "charge":
+		d = l.Charge(ctx, o.Key, o.Cost)
+	case "peek":
+		s, err := l.Peek(ctx, o.Key)
+		d = client.Decision{Remaining: s.Remaining, Err: err}
+	case "take_all":
+		var takes []client.Request
+		for _, take := range o.Takes {
+			takes = append(takes, client.Request{Limiter: g.c.Limiter(take.Limit), Key: take.Key, Cost: take.Cost})
+		}
+		all := g.c.TakeAll(ctx, takes)
+		d = client.Decision{OK: all.OK, Err: all.Err}
+	case "reserve":
+		var held client.Reservation
+		held, d = l.Reserve(ctx, o.Key, o.Cost, 0)
+		defer held.Cancel(ctx)
+		if d.OK && o.Commit > 0 {
+			d.Err = held.Commit(ctx, o.Commit).Err
+		}
+	}
+	r.Allowed, r.Remaining = d.OK, d.Remaining
+	if d.Err != nil {
+		r.Error, r.Detail = kindOf(d.Err), d.Err.Error()
+	}
+	return r, err
+}
+
+func kindOf(err error) string {
+	switch p, responded := errors.AsType[*client.Problem](err); {
+	case errors.Is(err, client.ErrUncertain):
+		return "uncertain"
+	case errors.Is(err, client.ErrImpossible), errors.Is(err, client.ErrInvalid), responded && p.Status/100 == 4:
+		return "invalid"
+	case errors.Is(err, client.ErrDeadline):
+		return "deadline"
+	}
+	return "unavailable"
+}
+
+func flood(ctx context.Context, l *client.Limiter, key client.Key) client.Decision {
+	first := make(chan client.Decision, 1)
+	for range 100 {
+		for range 1000 {
+			go func() {
+				select {
+				case first <- l.Take(ctx, key, 1):
+				default:
+				}
+			}()
+		}
+		select {
+		case d := <-first:
+			return d
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+	return <-first
+}
+
+func (g *goDriver) serve(layers []layer) (url string) {
+	var h http.Handler = app
+	for _, l := range slices.Backward(layers) {
+		h = g.c.Limiter(l.Limit).Middleware(g.config(l))(h)
+	}
+	return serve(g.t, func(w http.ResponseWriter, r *http.Request) {
+		r.RemoteAddr = cmp.Or(r.Header.Get("X-Forwarded-For"), r.RemoteAddr)
+		h.ServeHTTP(w, r)
+	})
+}
+
+func (g *goDriver) config(l layer) client.MiddlewareConfig {
+	cfg := client.MiddlewareConfig{OnError: func(*http.Request, error) { g.errors.Add(1) }}
+	switch l.Fallback {
+	case "allow":
+		cfg.Fallback = client.FallbackAllow
+	case "local":
+		cfg.Fallback = client.LocalLimit(0.001, 2)
+	}
+	options := map[string]any{}
+	if !l.ByAddress {
+		options["key"] = "X-Key"
+	}
+	maps.Copy(options, l.Values) // Go has only functions
+	maps.Copy(options, l.Functions)
+	for name, option := range options {
+		read := func(r *http.Request) any {
+			text, _ := option.(string)
+			switch {
+			case text == "throw":
+				panic("the function failed")
+			case strings.HasPrefix(text, "X-"):
+				return r.Header.Get(text)
+			}
+			return option
+		}
+		switch name {
+		case "key":
+			cfg.Key = func(r *http.Request) client.Key { return client.Key{fmt.Sprint(read(r))} }
+		case "plan":
+			cfg.Plan = func(r *http.Request) string { return read(r).(string) }
+		case "cost":
+			cfg.Cost = func(r *http.Request) int64 { return int64(read(r).(int)) }
+		case "quota":
+			cfg.Quota = func(r *http.Request) client.Plan { return read(r).(client.Plan) }
+		case "skip":
+			cfg.Skip = func(r *http.Request) bool { return read(r) == "yes" }
+		}
+	}
+	return cfg
+}
