@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/jatah-io/jatah/bench/clients"
 	"github.com/jatah-io/jatah/bench/distributed"
 	"github.com/jatah-io/jatah/bench/internal/driver"
 	"github.com/jatah-io/jatah/bench/internal/servers"
@@ -28,7 +29,7 @@ func Main(gubernator driver.Gubernator) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	suites := []report.Suite{
 		local.Suite(), life.Suite(), distributed.Embedded(), distributed.Pressure(),
-		distributed.Speed(), distributed.Once(), redisport.Suite(),
+		distributed.Speed(), distributed.Once(), redisport.Suite(), clients.Suite(),
 	}
 	err := run(ctx, os.Args[1:], suites, report.Options{Log: log.Printf, Gubernator: gubernator}, os.Stdout)
 	stop()

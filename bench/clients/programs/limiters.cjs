@@ -1,0 +1,14 @@
+// Connects to Jatah or Redis, for a limit of 100 a minute.
+const { readFileSync } = require("node:fs");
+
+const timeoutMs = 10_000; // a busy machine must not fail a call
+
+exports.jatahClient = (address) => new (require("jatah").Client)({ addresses: [address], timeoutMs });
+
+// Returns a function of a key that runs limit.lua.
+exports.redisTake = (address) => {
+  const Redis = require("ioredis");
+  const lua = readFileSync(`${__dirname}/limit.lua`, "utf8");
+  const client = new Redis(address, { commandTimeout: timeoutMs, scripts: { limit: { numberOfKeys: 1, lua } } });
+  return (key) => client.limit(key, 600, 100);
+};
