@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/web/cors"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
@@ -120,7 +121,7 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 	case isPreflight(r):
 		v = localVerdict(m.preflights.take(AddressKey(r.RemoteAddr)))
 		if v.OK {
-			w = &bodyless{ResponseWriter: w}
+			w = &cors.Bodyless{ResponseWriter: w}
 		}
 	default:
 		v = m.decide(r)

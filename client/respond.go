@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web/stacked"
 )
 
 // isRejection reports whether a call is wrong, so that no node would decide it: it is invalid, or its response was a
@@ -17,12 +18,33 @@ func isRejection(err error) bool {
 	return errors.Is(err, ErrInvalid)
 }
 
+// singleHeaders are the two families of headers that describe only one limit. A node may send either or both.
+var singleHeaders = [][3]string{
+	{"X-Ratelimit-Limit", "X-Ratelimit-Remaining", "X-Ratelimit-Reset"},
+	{"Ratelimit-Limit", "Ratelimit-Remaining", "Ratelimit-Reset"},
+}
+
 // setHeaders adds the verdict's headers to those of any middleware around it.
 func (v *verdict) setHeaders(head http.Header, r *http.Request) {
 	if v.OK && v.header == nil {
 		return
 	}
-	mergeHeaders(head, v.header)
+	if wait := v.header.Get("Retry-After"); wait != "" {
+		head.Set("Retry-After", wait)
+	}
+	stacked.Lists(head, v.header.Get("Ratelimit"), v.header.Get("Ratelimit-Policy"))
+	for _, names := range singleHeaders {
+		limit, remaining := v.header.Get(names[0]), v.header.Get(names[1])
+		if limit == "" || !stacked.Tighter(remaining, !v.OK, head[names[1]]) {
+			continue
+		}
+		for _, name := range names {
+			head.Del(name)
+			if value := v.header.Get(name); value != "" {
+				head.Set(name, value)
+			}
+		}
+	}
 	problems.Expose(head, r.Header)
 }
 

@@ -3,6 +3,8 @@ package middleware
 import (
 	"context"
 	"net/http"
+
+	"github.com/jatah-io/jatah/internal/web/cors"
 )
 
 // requestState is the middleware's memory for one request. It is reused only if no handler has seen it, because a
@@ -48,7 +50,7 @@ func (rs *RuleSet) Middleware(next http.Handler) http.Handler {
 		v := &f.verdict
 		rs.decide(r.Context(), v, &f.request)
 		if f.request.skippedRule != nil && len(v.Takes) == 0 {
-			w = &bodyless{ResponseWriter: w}
+			w = &cors.Bodyless{ResponseWriter: w}
 		}
 		switch {
 		case v.rule == nil:

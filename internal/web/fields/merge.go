@@ -1,11 +1,9 @@
 package fields
 
 import (
-	"iter"
-	"math"
 	"net/http"
-	"strconv"
-	"strings"
+
+	"github.com/jatah-io/jatah/internal/web/stacked"
 )
 
 // Merge adds the fields to a response that an outer limiter may have filled. It appends to the lists RateLimit and
@@ -28,140 +26,17 @@ func (v *Values) Merge(head http.Header, o Options) {
 		other.Legacy = rest.clearIfTighter(head, &LegacyNames)
 	}
 	rest.Put(head, other)
-
-	replaced := map[string]bool{}
-	mergeList(head, Names[RateLimit], v[RateLimit], func(name, ours, theirs string) bool {
-		replaced[name] = lessLeft(ours, theirs)
-		return replaced[name]
-	})
-	mergeList(head, Names[Policy], v[Policy], func(name, _, _ string) bool { return replaced[name] })
+	stacked.Lists(head, v[RateLimit], v[Policy])
 }
 
 // clearIfTighter deletes the named fields if v has less left than they say, or the same and denies. It reports
 // whether it has done so.
 func (v *Values) clearIfTighter(head http.Header, names *[Num - Limit]string) bool {
-	if there := head[names[Remaining-Limit]]; len(there) > 0 {
-		ours, theirs := number(v[Remaining]), number(there[0])
-		losesTie := theirs == ours && v[RetryAfter] == ""
-		if theirs < ours || losesTie {
-			return false
-		}
+	if !stacked.Tighter(v[Remaining], v[RetryAfter] != "", head[names[Remaining-Limit]]) {
+		return false
 	}
 	for _, name := range names {
 		delete(head, name)
 	}
 	return true
-}
-
-// mergeList appends our members to a list. better decides between two members with the same name.
-func mergeList(head http.Header, field, list string, better func(name, ours, theirs string) bool) {
-	if list == "" {
-		return
-	}
-	lines := head[field]
-	var fresh []string
-	for name, ours := range members(list) {
-		theirs, ok := find(lines, name)
-		if ok && !better(name, ours, theirs) {
-			continue
-		}
-		if ok {
-			lines = without(lines, name)
-		}
-		fresh = append(fresh, ours)
-	}
-	if len(fresh) > 0 {
-		lines = append(lines[:len(lines):len(lines)], strings.Join(fresh, ", ")) // copies shared lines
-	}
-	head[field] = lines
-}
-
-func find(lines []string, name string) (member string, ok bool) {
-	for _, line := range lines {
-		for n, m := range members(line) {
-			if n == name {
-				return m, true
-			}
-		}
-	}
-	return "", false
-}
-
-func without(lines []string, name string) []string {
-	var left []string
-	for _, line := range lines {
-		var kept []string
-		for n, m := range members(line) {
-			if n != name {
-				kept = append(kept, m)
-			}
-		}
-		if len(kept) > 0 {
-			left = append(left, strings.Join(kept, ", "))
-		}
-	}
-	return left
-}
-
-// lessLeft reports whether our member has fewer units left, or as many and a longer wait.
-func lessLeft(ours, theirs string) bool {
-	r, than := param(ours, ";r="), param(theirs, ";r=")
-	if r != than {
-		return r < than
-	}
-	return param(ours, ";t=") > param(theirs, ";t=")
-}
-
-// param returns a member's parameter, or math.MaxInt64 if it is missing.
-func param(member, key string) int64 {
-	_, params, ok := strings.Cut(member[len(quoted(member)):], key)
-	if !ok {
-		return math.MaxInt64
-	}
-	if i := strings.IndexAny(params, "; \t"); i >= 0 {
-		params = params[:i]
-	}
-	return number(params)
-}
-
-func number(s string) int64 {
-	n, err := strconv.ParseInt(s, 10, 64)
-	if err != nil {
-		return math.MaxInt64
-	}
-	return n
-}
-
-// members yields each member of a list with its quoted name. The name is "" if the member does not start with a string.
-func members(line string) iter.Seq2[string, string] {
-	return func(yield func(name, member string) bool) {
-		for line != "" {
-			line = strings.TrimLeft(line, ", \t")
-			name := quoted(line)
-			end := len(name)
-			for end < len(line) && line[end] != ',' {
-				end += max(1, len(quoted(line[end:])))
-			}
-			if m := strings.TrimRight(line[:end], " \t"); m != "" && !yield(name, m) {
-				return
-			}
-			line = line[end:]
-		}
-	}
-}
-
-// quoted returns the quoted string at the start of s, with its quotes, or "". An unclosed string runs to the end of s.
-func quoted(s string) string {
-	if s == "" || s[0] != '"' {
-		return ""
-	}
-	for i := 1; i < len(s); i++ {
-		switch s[i] {
-		case '\\':
-			i++
-		case '"':
-			return s[:i+1]
-		}
-	}
-	return s
 }
