@@ -1,197 +1,147 @@
 """A gateway that holds each customer to a budget, in front of a chat API with streamed answers.
 
-Usage: python3 gateway.py. docs/how-to/budgets.md explains it and lists the settings. It needs Python 3.9.
+Usage: python3 gateway.py. docs/how-to/budgets.md explains it and lists the settings. It needs FastAPI, uvicorn and
+the client with its extra: pip install fastapi uvicorn '../../clients/python[async]'.
 """
 
+import asyncio
 import contextlib
-import http.client
-import http.server
-import itertools
 import json
 import logging
 import math
 import os
-import random
-import signal
-import sys
-import time
-import urllib.error
-import urllib.request
-import uuid
+
+import aiohttp
+import uvicorn
+from fastapi import FastAPI, Request
+from fastapi.responses import PlainTextResponse, StreamingResponse
+
+import jatah
 
 PORT = int(os.environ.get("PORT", "8090"))
 NODES = os.environ.get("JATAH_URLS", "http://127.0.0.1:8080").split(",")
-JATAH_TOKEN = os.environ.get("JATAH_TOKEN")
 UPSTREAM_URL = os.environ["UPSTREAM_URL"]
 UPSTREAM_TOKEN = os.environ.get("UPSTREAM_TOKEN")
-ANSWER_SECONDS = int(os.environ.get("ANSWER_SECONDS", "180"))  # the longest answer, also after a hang-up
+ANSWER_SECONDS = int(os.environ.get("ANSWER_SECONDS", "180"))  # the longest answer
 
-IO_SECONDS = 30  # for one read or write
-RESERVE_SECONDS = 10
-SETTLE_SECONDS = 30  # much longer than the cluster needs to replace a node
-TTL_SECONDS = RESERVE_SECONDS + ANSWER_SECONDS + 2 * IO_SECONDS + SETTLE_SECONDS
+TTL_SECONDS = ANSWER_SECONDS + 60  # a reservation must outlast its answer
 MAX_BODY = 64 * 1024  # bytes
 MAX_OUTPUT = 4096  # tokens
-NETWORK_ERRORS = (OSError, http.client.HTTPException)
+BYTES_PER_TOKEN = 4  # roughly, for English text
+UPSTREAM_ERRORS = (aiohttp.ClientError, asyncio.TimeoutError)
 
 with open(os.environ.get("CUSTOMERS", "customers.json"), encoding="utf-8") as file:
     CUSTOMERS = json.load(file)  # by API key; a real gateway asks its database
 
+client = jatah.AsyncClient(NODES, token=os.environ.get("JATAH_TOKEN", ""), timeout=10)
 
-def post(url, token, body, timeout, headers=()):
-    """Returns the response, whatever its status is."""
-    request = urllib.request.Request(url, json.dumps(body).encode(), dict(headers))
-    request.add_header("Content-Type", "application/json")
-    if token:
-        request.add_header("Authorization", "Bearer " + token)
+
+@contextlib.asynccontextmanager
+async def lifespan(app):
+    app.state.upstream = aiohttp.ClientSession(
+        headers={"Authorization": f"Bearer {UPSTREAM_TOKEN}"} if UPSTREAM_TOKEN else {},
+        timeout=aiohttp.ClientTimeout(total=ANSWER_SECONDS),
+        connector=aiohttp.TCPConnector(limit=0),  # by default, the 101st answer would wait for a connection
+        raise_for_status=True,
+    )
+    async with app.state.upstream, client:  # at the end, the client finishes the last commits
+        yield
+
+
+app = FastAPI()
+app.router.lifespan_context = lifespan  # the same as FastAPI(lifespan=lifespan), which needs version 0.93
+
+
+@app.post("/v1/chat/completions")
+async def complete(request: Request):
+    customer = CUSTOMERS.get(request.headers.get("Authorization", "").removeprefix("Bearer "))
+    if customer is None:
+        return reject(401, "unknown API key")
     try:
-        return urllib.request.urlopen(request, timeout=timeout)
-    except urllib.error.HTTPError as response:
-        return response
+        chat, prompt = await read_chat(request)
+    except (ValueError, KeyError, TypeError):
+        return reject(400, f"send JSON of up to {MAX_BODY} bytes, with max_tokens of up to {MAX_OUTPUT}")
 
-
-def jatah(path, body, seconds, headers=()):
-    """Calls one node after the other until one decides. Raises OSError if none does within the seconds."""
-    deadline = time.monotonic() + seconds
-    for node in itertools.cycle(random.sample(NODES, len(NODES))):
-        try:
-            with post(node + path, JATAH_TOKEN, body, 3, headers) as response:
-                status, answer = response.status, response.read()
-        except NETWORK_ERRORS as error:
-            status, answer = 503, error  # The node may have done the work. The repeat does not count again.
-        if status in (200, 429):
-            return json.loads(answer)
-        if status < 500 or time.monotonic() > deadline:
-            raise OSError(f"{path}: status {status}: {answer}")
-        time.sleep(random.uniform(0.1, 0.5))
-
-
-def reserve(customer, estimate):
-    """Holds the estimate under all three limits, or under none."""
-    key = customer["name"]
+    name, estimate = customer["name"], prompt + chat["max_tokens"]
+    budget = jatah.Quota(rate=f"{customer['monthly_tokens']}/month", billing_day=customer["billing_day"])
     takes = [
-        {"limit": "requests", "key": key, "cost": 1},
-        {"limit": "tokens", "key": key, "cost": estimate},
-        {"limit": "budget", "key": key, "cost": estimate,
-         "rate": f"{customer['monthly_tokens']}/month", "billing_day": customer["billing_day"]},
+        jatah.Take("requests", name),
+        jatah.Take("tokens", name, estimate),
+        jatah.Take("budget", name, estimate, quota=budget),
     ]
-    body = {"takes": takes, "ttl_ms": TTL_SECONDS * 1000}
-    return jatah("/v1/reserve", body, RESERVE_SECONDS, {"Idempotency-Key": str(uuid.uuid4())})
-
-
-def settle(reservation, cost):
-    """Replaces the estimate by the cost. A call without any output is free."""
-    try:
-        if cost == 0:
-            jatah("/v1/cancel", {"reservation": reservation}, SETTLE_SECONDS)
-        else:
-            jatah("/v1/commit", {"reservation": reservation, "costs": [1, cost, cost]}, SETTLE_SECONDS)
-    except OSError as error:  # A commit still counts until an hour after the ttl.
-        logging.error("not settled: reservation %s, cost %d: %s", reservation, cost, error)
-
-
-def ask(chat):
-    """Calls the upstream, and returns its answer."""
-    response = post(UPSTREAM_URL, UPSTREAM_TOKEN, chat, IO_SECONDS)
-    if response.status != 200:
-        response.close()
-        raise OSError(f"status {response.status}")
-    return response
-
-
-def cost_after(line, cost, estimate):
-    """Returns the cost of an answer after one more line of it."""
-    try:
-        event = json.loads(line.removeprefix(b"data:"))
-    except ValueError:  # an empty line, a comment, or [DONE]
-        return cost
-    if event.get("usage"):
-        return event["usage"]["total_tokens"]
-    if event.get("choices") and cost == 0:
-        return estimate  # Output has begun. The estimate counts unless the usage follows.
-    return cost
-
-
-class Gateway(http.server.BaseHTTPRequestHandler):
-    timeout = IO_SECONDS
-    cost = 0  # tokens
-    hung_up = False
-
-    def do_POST(self):
-        customer = CUSTOMERS.get(self.headers.get("Authorization", "").removeprefix("Bearer "))
-        if customer is None:
-            return self.reject(401, "unknown API key")
+    async with client.reserve_all(takes, ttl=TTL_SECONDS) as reservation:
+        if not reservation:
+            wait = reservation.decision.retry_after  # None if waiting does not help
+            headers = {} if wait is None else {"Retry-After": str(math.ceil(wait))}
+            return reject(429, "over the limit: " + ", ".join(reservation.decision.violated), headers)
         try:
-            chat = self.read_chat()
-        except (ValueError, KeyError, TypeError):
-            return self.reject(400, f"send JSON of up to {MAX_BODY} bytes, with max_tokens of up to {MAX_OUTPUT}")
-        estimate = int(self.headers["Content-Length"]) // 4 + chat["max_tokens"]  # about 4 bytes are a token
-        try:
-            held = reserve(customer, estimate)
-        except OSError as error:
-            logging.error("no decision: %s", error)
-            return self.reject(503, "cannot check the budget; try again")
-        if not held["allowed"]:
-            waits = [result["retry_after_ms"] for result in held["results"]]  # None: waiting does not help
-            headers = {} if None in waits else {"Retry-After": math.ceil(max(waits) / 1000)}
-            return self.reject(429, "over the limit: " + ", ".join(held["violated"]), headers)
-        try:
-            self.relay(chat, estimate)
-        except NETWORK_ERRORS as error:
+            answer = await app.state.upstream.post(UPSTREAM_URL, json=chat)
+        except UPSTREAM_ERRORS as error:
             logging.error("upstream: %s", error)
-        finally:
-            settle(held["reservation"], self.cost)
+            return reject(502, "the upstream failed")  # nothing is used, so leaving the block cancels the reservation
+        use(reservation, prompt)
+        # The response is sent after this block has ended. stream() keeps the reservation until the last byte or a
+        # hang-up, and then commits what was used.
+        return StreamingResponse(reservation.stream(relay(answer, reservation, prompt)), media_type="text/event-stream")
 
-    def read_chat(self):
-        """Returns the request for the upstream. It has only fields that the estimate covers."""
-        length = int(self.headers["Content-Length"])
-        if not 0 < length <= MAX_BODY:
-            raise ValueError
-        body = json.loads(self.rfile.read(length))
-        chat = {name: body[name] for name in ("model", "messages", "max_tokens")}
-        if type(chat["max_tokens"]) is not int or not 0 < chat["max_tokens"] <= MAX_OUTPUT:
-            raise ValueError
-        return chat | {"stream": True, "stream_options": {"include_usage": True}}
 
-    def relay(self, chat, estimate):
-        """Streams the upstream's answer to the client, for ANSWER_SECONDS at most. Keeps self.cost up to date."""
-        deadline = time.monotonic() + ANSWER_SECONDS
+async def relay(answer, reservation, prompt):
+    """Yields the upstream's lines, and keeps the cost up to date. A hang-up closes the upstream's connection."""
+    output, reported = 0, None  # tokens
+    async with answer:
         try:
-            answer = ask(chat)
-        except NETWORK_ERRORS:
-            self.reject(502, "the upstream failed")
-            raise
-        with answer:
-            self.begin(200, {"Content-Type": "text/event-stream"})
-            for line in answer:
-                self.cost = cost_after(line, self.cost, estimate)
-                self.send(line)
-                if time.monotonic() > deadline:
-                    raise TimeoutError("the answer takes too long")
+            async for line in answer.content:
+                event = parse_event(line)
+                output += output_tokens(event)
+                if event.get("usage"):
+                    reported = event["usage"]["total_tokens"]
+                elif event.get("error") and output == 0:
+                    reported = 0  # a call that fails without any output is free
+                use(reservation, prompt + output if reported is None else reported)
+                yield line
+        except UPSTREAM_ERRORS as error:
+            logging.error("upstream: %r", error)
 
-    def reject(self, status, text, headers=()):
-        self.begin(status, {"Content-Type": "text/plain", **dict(headers)})
-        self.send(text.encode() + b"\n")
 
-    def begin(self, status, headers):
-        self.send_response(status)
-        for name, value in headers.items():
-            self.send_header(name, value)
-        with contextlib.suppress(OSError):
-            self.end_headers()
+def use(reservation, tokens):
+    """Sets the costs so far, in the order of the takes."""
+    reservation.used = [1, tokens, tokens] if tokens else 0
 
-    def send(self, data):
-        """Writes to the client. A hang-up is no error: the usage is still to come."""
-        if self.hung_up:
-            return
-        try:
-            self.wfile.write(data)
-        except OSError:
-            self.hung_up = True
+
+async def read_chat(request):
+    """Returns the request for the upstream, with only fields that the estimate covers, and the prompt's tokens."""
+    length = int(request.headers["Content-Length"])
+    if not 0 < length <= MAX_BODY or "Transfer-Encoding" in request.headers:
+        raise ValueError
+    body = await request.json()
+    chat = {name: body[name] for name in ("model", "messages", "max_tokens")}
+    if type(chat["max_tokens"]) is not int or not 0 < chat["max_tokens"] <= MAX_OUTPUT:
+        raise ValueError
+    return chat | {"stream": True, "stream_options": {"include_usage": True}}, length // BYTES_PER_TOKEN
+
+
+def parse_event(line):
+    try:
+        return json.loads(line.removeprefix(b"data:"))
+    except ValueError:  # an empty line, a comment, or [DONE]
+        return {}
+
+
+def output_tokens(event):
+    """Estimates the tokens of one event. The upstream reports its own count only at the end."""
+    texts = [choice.get("delta", {}).get("content") or "" for choice in event.get("choices") or []]
+    return sum(max(1, len(text.encode()) // BYTES_PER_TOKEN) for text in texts)
+
+
+def reject(status, text, headers=None):
+    return PlainTextResponse(text + "\n", status, headers)
+
+
+@app.exception_handler(jatah.UnavailableError)
+async def undecided(request, error):
+    logging.error("no decision: %s", error)
+    return reject(503, "cannot check the budget; try again")
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    with http.server.ThreadingHTTPServer(("127.0.0.1", PORT), Gateway) as server:
-        server.daemon_threads = False  # At the end, wait until the running calls are settled.
-        server.serve_forever()
+    uvicorn.run(app, host="127.0.0.1", port=PORT)

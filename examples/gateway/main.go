@@ -1,6 +1,6 @@
 // Command gateway holds each customer to a budget, in front of a chat API with streamed answers.
 //
-// docs/how-to/budgets.md explains it and lists the settings. gateway.py is the same program in Python.
+// docs/how-to/budgets.md explains it and lists the settings. gateway.py is its counterpart on FastAPI.
 package main
 
 import (

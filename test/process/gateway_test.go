@@ -7,6 +7,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -19,7 +22,8 @@ import (
 const (
 	chatBudget   = 5000 // tokens a month of each customer
 	chatBytes    = 400
-	chatEstimate = chatBytes/4 + 1000
+	chatPrompt   = chatBytes / 4
+	chatEstimate = chatPrompt + 1000
 	wordEvent    = `data: {"choices":[{"delta":{"content":"word"}}],"usage":null}` + "\n\n"
 	doneEvent    = "data: [DONE]\n\n"
 )
@@ -42,18 +46,36 @@ func TestGatewayRecipes(t *testing.T) {
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("building the gateway: %v\n%s", err, out)
 		}
-		testGateway(t, nodes, gateway)
+		g := testGateway(t, nodes, chatEstimate, gateway)
+		g.run(t, "client hangs up", g.clientHangsUp)
+		g.run(t, "gateway is stopped", g.gatewayIsStopped)
+		g.start(t, 1)
+		g.run(t, "endless answer after a hang-up", g.endlessAnswer)
 	})
 	t.Run("Python", func(t *testing.T) {
 		t.Parallel()
-		if err := exec.Command("python3", "-c", "import sys; assert sys.version_info >= (3, 9)").Run(); err != nil {
-			t.Skipf("python3 is missing or older than 3.9: %v", err)
-		}
-		testGateway(t, nodes, "python3", filepath.Join(source, "gateway.py"))
+		path := "PYTHONPATH=" + filepath.Join(source, "../../clients/python")
+		g := testGateway(t, nodes, chatPrompt+1, "env", path, gatewayPython(t), "-B", filepath.Join(source, "gateway.py"))
+		g.run(t, "hang-up costs what was sent", g.hangUpEndsTheAnswer)
+		g.run(t, "hang-up during a fast answer", g.hangUpDuringAFastAnswer)
+		g.run(t, "gateway is stopped", g.stopFinishesTheAnswer)
 	})
 }
 
-func testGateway(t *testing.T, nodes []*server, command ...string) {
+// gatewayPython returns an interpreter that has the gateway's packages. Debian's own may not be first in the path.
+func gatewayPython(t *testing.T) string {
+	const check = "import sys, aiohttp, fastapi, uvicorn; assert sys.version_info >= (3, 10)"
+	for _, python := range []string{"python3", "/usr/bin/python3"} {
+		if exec.Command("env", python, "-c", check).Run() == nil {
+			return python
+		}
+	}
+	t.Skip("needs Python 3.10 with aiohttp, FastAPI and uvicorn")
+	return ""
+}
+
+// testGateway runs the cases that both gateways share. unreported is the cost of one word without a report of usage.
+func testGateway(t *testing.T, nodes []*server, unreported int64, command ...string) *testedGateway {
 	g := newTestedGateway(t, nodes, command)
 	g.start(t, 180)
 	for _, c := range []struct {
@@ -65,17 +87,16 @@ func testGateway(t *testing.T, nodes []*server, command ...string) {
 		{"usage below the estimate", wordEvent + usageEvent(70) + doneEvent, false, 70},
 		{"usage above the estimate", wordEvent + usageEvent(1500) + doneEvent, false, 1500},
 		{"error in the place of output", `data: {"error":{"message":"busy"}}` + "\n\n", false, 0},
-		{"break without usage", wordEvent, true, chatEstimate},
+		{"break without usage", wordEvent, true, unreported},
 		{"break after some usage", wordEvent + usageEvent(30) + wordEvent, true, 30},
 	} {
 		g.run(t, c.name, func(t *testing.T) {
-			g.upstream(func(w http.ResponseWriter, _ *http.Request) {
-				sendEvents(w, c.stream)
-				if c.breaks {
-					panic(http.ErrAbortHandler)
-				}
-			})
-			g.wantAnswer(t, http.StatusOK, c.stream)
+			if c.breaks {
+				g.breakAfter(t, c.stream)
+			} else {
+				g.upstream(func(w http.ResponseWriter, _ *http.Request) { sendEvents(w, c.stream) })
+				g.wantAnswer(t, http.StatusOK, c.stream)
+			}
 			g.wantSpent(t, c.cost)
 		})
 	}
@@ -83,10 +104,30 @@ func testGateway(t *testing.T, nodes []*server, command ...string) {
 	g.run(t, "upstream drops the call", g.upstreamDrops)
 	g.run(t, "budget used up", g.budgetUsedUp)
 	g.run(t, "answers of nodes get lost", g.answersGetLost)
-	g.run(t, "client hangs up", g.clientHangsUp)
-	g.run(t, "gateway is stopped", g.gatewayIsStopped)
-	g.start(t, 1)
-	g.run(t, "endless answer after a hang-up", g.endlessAnswer)
+	return g
+}
+
+// breakAfter drops the upstream's connection once the client has the stream. An HTTP library may discard what it has
+// buffered when a connection breaks, so an earlier break would leave open what was sent.
+func (g *testedGateway) breakAfter(t *testing.T, stream string) {
+	received := make(chan struct{})
+	g.upstream(func(w http.ResponseWriter, _ *http.Request) {
+		sendEvents(w, stream)
+		<-received
+		panic(http.ErrAbortHandler)
+	})
+	drop := sync.OnceFunc(func() { close(received) })
+	defer drop()
+	resp := g.call(t)
+	defer resp.Body.Close()
+	got := make([]byte, len(stream))
+	if _, err := io.ReadFull(resp.Body, got); err != nil || string(got) != stream {
+		t.Fatalf("got %q and %v, want %q", got, err, stream)
+	}
+	drop()
+	if rest, err := io.ReadAll(resp.Body); err != nil || len(rest) > 0 {
+		t.Errorf("after the break got %q and %v, want a clean end", rest, err)
+	}
 }
 
 func (g *testedGateway) upstreamRejects(t *testing.T) {
@@ -181,6 +222,72 @@ func (g *testedGateway) endlessAnswer(t *testing.T) {
 	// On a busy machine the second may end before the first word. Such a call is free.
 	wait(t, "a first word", func() bool { return g.hangUpAfterAWord(t) })
 	g.wantSpent(t, chatEstimate)
+}
+
+// The estimate stays held while the answer streams, although the handler has long returned.
+func (g *testedGateway) hangUpEndsTheAnswer(t *testing.T) {
+	const words = 7
+	var closed atomic.Bool
+	g.upstream(func(w http.ResponseWriter, r *http.Request) {
+		sendEvents(w, strings.Repeat(wordEvent, words))
+		<-r.Context().Done()
+		closed.Store(true)
+	})
+	resp := g.call(t)
+	defer resp.Body.Close()
+	if _, err := io.ReadFull(resp.Body, make([]byte, words*len(wordEvent))); err != nil {
+		t.Fatal(err)
+	}
+	if state := g.budget(t); state.Held != chatEstimate || state.Spent != 0 {
+		t.Errorf("during the answer %d are held and %d spent, want %d and 0", state.Held, state.Spent, chatEstimate)
+	}
+	resp.Body.Close()
+	g.wantSpent(t, chatPrompt+words)
+	wait(t, "the gateway leaving the upstream", closed.Load)
+}
+
+// The client reads nothing, so its hang-up finds the gateway writing, and not waiting for the upstream.
+func (g *testedGateway) hangUpDuringAFastAnswer(t *testing.T) {
+	full := make(chan struct{})
+	g.upstream(func(w http.ResponseWriter, r *http.Request) {
+		sendEvents(w, wordEvent)
+		comment := ": " + strings.Repeat("x", 32<<10) + "\n"
+		for {
+			blocked := time.AfterFunc(time.Second, func() { close(full) })
+			_, err := io.WriteString(w, comment)
+			if !blocked.Stop() || err != nil {
+				break
+			}
+		}
+		<-r.Context().Done()
+	})
+	resp := g.call(t)
+	defer resp.Body.Close()
+	if _, err := io.ReadFull(resp.Body, make([]byte, len(wordEvent))); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-full:
+	case <-time.After(patience):
+		t.Fatal("the gateway never stops reading from the upstream")
+	}
+	resp.Body.Close()
+	g.wantSpent(t, chatPrompt+1)
+}
+
+func (g *testedGateway) stopFinishesTheAnswer(t *testing.T) {
+	resume := g.pausedAnswer()
+	resp := g.call(t)
+	defer resp.Body.Close()
+	if err := g.process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	wait(t, "the gateway closing its port", func() bool { return proc.TCPReady(g.addr)(t.Context()) != nil })
+	resume()
+	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
+		t.Error(err)
+	}
+	g.wantSpent(t, 900)
 }
 
 func sendEvents(w http.ResponseWriter, events string) {

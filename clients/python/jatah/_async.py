@@ -1,18 +1,17 @@
 import asyncio
 import os
 import ssl
-import weakref
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
-from typing import Generic
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 from . import _calls, _waiting
 from . import _wire as wire
 from ._async_batcher import Batcher
+from ._async_stream import Source, Stream
 from ._cluster import Cluster, Steps, T
 from ._event_loop import Scheduler
 from ._reservation import BaseReservation, Cost, D, Phase
-from ._types import DeadlineError, Decision, Key, Quota, Result, State, Take
+from ._types import Decision, Key, Quota, Result, State, Take
 
 
 class LoopState:
@@ -217,73 +216,3 @@ class AsyncReservation(BaseReservation[D]):
     async def _settle(self) -> None:
         if self._phase is not Phase.ENDED:
             await asyncio.shield(self._state.start(self._end(self._state.calls)))
-
-
-class Source(Generic[T]):
-    """The chunks of a stream. It outlives the Stream, in order to close them and settle the reservation."""
-
-    def __init__(
-        self, chunks: AsyncIterator[T], scheduler: Scheduler, settle: Callable[[], Awaitable[None]], expires: float
-    ) -> None:
-        self._chunks = chunks
-        self._scheduler = scheduler
-        self._settle = settle
-        self._reading = False
-        self._expired = False
-        self._closing: asyncio.Task[None] | None = None
-        self._timer = scheduler.loop.call_at(expires, self._expire)
-
-    async def read(self) -> T:
-        self._reading = True
-        try:
-            if self._expired:
-                raise DeadlineError("the stream has outlasted its reservation: raise ttl")
-            if self._closing:
-                raise StopAsyncIteration
-            return await anext(self._chunks)
-        except BaseException:
-            await asyncio.shield(self.close())
-            raise
-        finally:
-            self._reading = False
-
-    def close(self) -> "asyncio.Task[None]":
-        """Use a task of the client, because after a hang-up Starlette cancels every `await` of the request's task."""
-        if self._closing is None:
-            self._timer.cancel()
-            self._closing = self._scheduler.spawn(self._close())
-        return self._closing
-
-    def close_soon(self) -> None:
-        """The garbage collector calls this, in any thread."""
-        with suppress(RuntimeError):  # the loop is closed
-            self._scheduler.loop.call_soon_threadsafe(self.close)
-
-    def _expire(self) -> None:
-        self._expired = True
-        if not self._reading:  # a running generator cannot be closed, so the next read does it
-            self.close()
-
-    async def _close(self) -> None:
-        try:
-            if hasattr(self._chunks, "aclose"):
-                await self._chunks.aclose()  # first, because it may still update the cost
-        finally:
-            await self._settle()
-
-
-class Stream(Generic[T]):
-    """What a framework iterates. If the caller hangs up between two reads, Starlette drops it without closing it."""
-
-    def __init__(self, source: Source[T]) -> None:
-        self._source = source
-        weakref.finalize(self, source.close_soon)
-
-    def __aiter__(self) -> "Stream[T]":
-        return self
-
-    async def __anext__(self) -> T:
-        return await self._source.read()
-
-    async def aclose(self) -> None:
-        await asyncio.shield(self._source.close())

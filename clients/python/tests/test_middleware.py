@@ -1,0 +1,54 @@
+"""The parts of the middleware that keep state or parse text."""
+
+import unittest
+from unittest import mock
+
+import jatah
+from jatah import _buckets, _denials, _headers, _wire, _wsgi
+
+
+class MiddlewareTest(unittest.TestCase):
+    def test_address_key(self):
+        for address, key in {
+            "192.0.2.1": "192.0.2.1",
+            "192.0.2.1:80": "192.0.2.1",
+            "::ffff:192.0.2.1": "192.0.2.1",
+            "64:ff9b::192.0.2.1": "192.0.2.1",
+            "2001:DB8:1:2::9": "2001:db8:1:2::/64",
+            "[2001:db8:0:2::9]:443": "2001:db8:0:2::/64",
+            "fe80::1%eth0": "fe80::/64",
+            "::1": "::/64",
+            "192.0.2": "unknown",
+            "a\0b": "unknown",
+            "": "unknown",
+            None: "unknown",
+        }.items():
+            self.assertEqual(jatah.address_key(address), key, address)
+
+    def test_decoded_path_is_encoded_again(self):
+        self.assertEqual(_wsgi.path_of({"SCRIPT_NAME": "/app", "PATH_INFO": "/a%?#\xe9"}), b"/app/a%25%3F%23%E9")
+
+    def test_flood_of_keys_refills_no_empty_bucket(self):
+        buckets = _buckets.Buckets(jatah.LocalLimit(per_second=0.0001, burst=3))
+        self.assertEqual([buckets.take("abuser") == 0 for _ in range(4)], [True, True, True, False])
+        self.assertFalse(any(buckets.take(str(n)) for n in range(3 * _buckets.MAX_KEYS)))
+        self.assertLessEqual(len(buckets._full_at), _buckets.MAX_KEYS)
+        self.assertGreater(buckets.take("abuser"), 0)
+
+    def test_denial_counts_down_for_at_most_a_second(self):
+        headers = {"Retry-After": "3", "RateLimit": '"api";r=0;t=3', "X-RateLimit-Reset": "3"}
+        denial = _wire.decision({"retry_after_ms": 2250, "reset_after_ms": 2250}, headers)
+        denials = _denials.Denials()
+        denials.add(b"take", denial)
+        with mock.patch("jatah._denials.monotonic", lambda: denial.received + 0.5):
+            later = denials.get(b"take").headers
+            self.assertIsNone(denials.get(b"another take"))
+        self.assertEqual(later, {"retry-after": "2", "ratelimit": '"api";r=0;t=2', "x-ratelimit-reset": "2"})
+        with mock.patch("jatah._denials.monotonic", lambda: denial.received + 1.01):
+            self.assertIsNone(denials.get(b"take"))
+
+    def test_tighter_member_of_the_same_name_wins(self):
+        wide = {"ratelimit": '"a,b";r=9;t=1', "ratelimit-policy": '"a,b";q=10', "x-ratelimit-remaining": "9"}
+        tight = {"ratelimit": '"a,b";r=2;t=1', "ratelimit-policy": '"a,b";q=3', "x-ratelimit-remaining": "2"}
+        for ours, theirs in (wide, tight), (tight, wide):
+            self.assertCountEqual(_headers.merge(ours, [*theirs.items()]), tight.items())
