@@ -44,11 +44,27 @@ export interface Reply {
   reset_after_ms?: number | null;
 }
 
-/** Returns the fields of a reply in camel case. Headers cost more than the rest of a take, so they are built lazily. */
+/** Returns the fields of a reply in camel case, and its headers. */
 export function toResult<T>(reply: Reply): T {
-  let headers: Headers | undefined;
-  const get = () => (headers ??= new Headers(reply.headers));
-  return Object.defineProperty(camelCase(reply), "headers", { get, enumerable: true }) as T;
+  return copyFields(reply, new Result(reply.headers)) as T;
+}
+
+/** Creating a Headers object costs more than the rest of a batched take, so it waits until somebody reads it. */
+class Result {
+  static readonly #property = {
+    enumerable: true,
+    get(this: Result) {
+      return (this.#headers ??= new Headers(this.#values));
+    },
+  };
+
+  readonly #values: HeaderValues | undefined;
+  #headers?: Headers;
+
+  constructor(values: HeaderValues | undefined) {
+    this.#values = values;
+    Object.defineProperty(this, "headers", Result.#property); // a getter of the class would be lost in { ...result }
+  }
 }
 
 /** Caches the conversion of field names. Nodes use a few dozen. */
@@ -58,11 +74,15 @@ const MAX_NAMES = 256;
 function camelCase(value: unknown): unknown {
   if (typeof value !== "object" || value === null) return value;
   if (Array.isArray(value)) return value.map(camelCase);
-  const result: Record<string, unknown> = {};
-  for (const name in value) {
-    if (name !== "headers") result[camelName(name)] = camelCase((value as Record<string, unknown>)[name]);
+  return copyFields(value, {});
+}
+
+function copyFields(from: object, to: object): object {
+  const [source, target] = [from, to] as [Record<string, unknown>, Record<string, unknown>];
+  for (const name in source) {
+    if (name !== "headers") target[camelName(name)] = camelCase(source[name]);
   }
-  return result;
+  return to;
 }
 
 function camelName(name: string): string {

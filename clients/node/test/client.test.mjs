@@ -19,7 +19,10 @@ async function listen(t, handler) {
   const server = createServer(handler).listen(0, "127.0.0.1");
   server.keepAliveTimeout = 0;
   await once(server, "listening");
-  t.after(() => server.close().closeAllConnections());
+  t.after(() => {
+    server.close();
+    server.closeAllConnections();
+  });
   return `127.0.0.1:${server.address().port}`;
 }
 

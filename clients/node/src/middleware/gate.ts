@@ -74,12 +74,12 @@ export class Gate<Req> {
     const { limit, key, plan, cost, quota, skip } = this.#options;
     const accept = visit.header("accept") ?? "";
 
-    // 1. Read the request. Whatever the application's functions throw is its own fault, even one of our errors.
+    // 1. Read the request. The key comes first, because plan, cost and quota may rely on a known visitor.
     let id, usage;
     try {
       if (skip !== undefined && checkSkip(await valueFor(request, skip))) return {};
       if (isPreflight(visit)) return await this.#preflight(request, accept);
-      id = await valueFor(request, key);
+      id = checkKey(await valueFor(request, key));
       usage = {
         plan: (await valueFor(request, plan)) ?? undefined,
         cost: (await valueFor(request, cost)) ?? undefined,
@@ -87,7 +87,7 @@ export class Gate<Req> {
       };
     } catch (error) {
       this.#report(error, request);
-      return misconfigured();
+      return isBadKey(error) ? badKey() : misconfigured();
     }
 
     // 2. Get a decision. An unknown plan gets the default quota, so that a new plan's customers are not locked out.
