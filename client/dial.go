@@ -68,7 +68,7 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 		case results <- result{conn, err}:
 		case <-returned:
 			if err == nil {
-				conn.Close()
+				_ = conn.Close() // another address was faster
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ var (
 )
 
 // MiddlewareConfig configures [Limiter.Middleware]. All fields are optional. The functions are called concurrently.
+// For one request, Skip comes first and then Key. The others are called only if the key is valid.
 type MiddlewareConfig struct {
 	// Key returns whose usage a request counts toward. The default is the [AddressKey] of its RemoteAddr. Behind a
 	// proxy that is the proxy's address, so find the visitor's, for example with package clientip.
@@ -141,12 +143,9 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 // decide gets the verdict on a request that counts.
 func (m *middleware) decide(r *http.Request) verdict {
 	var t requestTake
-	if err := recovered(func() { t = m.takeOf(r) }); err != nil {
-		return m.fail(r, err)
-	}
-	// The key is checked here as well, or it would pass unchecked in an outage.
-	if size := len(strings.Join(t.key, " ")); size == 0 || size > maxKey {
-		return m.fail(r, errKey)
+	var invalid error
+	if err := recovered(func() { t, invalid = m.takeOf(r) }); err != nil || invalid != nil {
+		return m.fail(r, cmp.Or(err, invalid))
 	}
 	id := tableKeyOf(t.encode())
 	if v, ok := m.denials.get(id); ok {
@@ -212,9 +211,13 @@ type requestTake struct {
 	path    string // if not "", the node finds the cost
 }
 
-// takeOf calls the functions of the configuration.
-func (m *middleware) takeOf(r *http.Request) requestTake {
+// takeOf calls the functions of the configuration. It stops at an invalid key, because Plan or Quota may rely on the
+// user that the key names.
+func (m *middleware) takeOf(r *http.Request) (requestTake, error) {
 	t := requestTake{limiter: m.limiter, key: m.cfg.Key(r)}
+	if size := len(strings.Join(t.key, " ")); size == 0 || size > maxKey {
+		return t, errKey
+	}
 	if m.cfg.Plan != nil {
 		t.limiter = t.limiter.Plan(m.cfg.Plan(r))
 	}
@@ -231,7 +234,7 @@ func (m *middleware) takeOf(r *http.Request) requestTake {
 		}
 		t.path = path[:min(len(path), maxPath+1)]
 	}
-	return t
+	return t, nil
 }
 
 func (t *requestTake) encode() []byte {

@@ -111,6 +111,8 @@ func TestMiddlewareOptions(t *testing.T) {
 		"a negative cost": {cfg: config{Cost: cost(-1)}, want: map[int]int{500: 10}, reported: true},
 		"a huge path":     {path: strings.Repeat("é", 1<<19), want: map[int]int{200: 1, 429: 9}},
 		"no key":          {cfg: config{Key: byUser}, want: map[int]int{400: 10}, reported: true},
+		"no key, so no plan": {cfg: config{Key: byUser, Plan: func(*http.Request) string { panic("no user") }},
+			want: map[int]int{400: 10}, reported: true},
 		"a quota": {cfg: config{Quota: func(*http.Request) client.Plan { return client.Plan{Rate: "6/h"} }},
 			want: map[int]int{200: 6, 429: 4}},
 		"skipped": {cfg: config{Key: byUser, Skip: func(*http.Request) bool { return true }},

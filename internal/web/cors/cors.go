@@ -21,6 +21,7 @@ type Bodyless struct {
 	started bool
 }
 
+// WriteHeader removes Content-Length, which would promise a body.
 func (b *Bodyless) WriteHeader(status int) {
 	b.started = b.started || status >= http.StatusOK
 	b.Header().Del("Content-Length")
@@ -34,6 +35,7 @@ func (b *Bodyless) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// Flush sends the headers.
 func (b *Bodyless) Flush() {
 	_, _ = b.Write(nil)
 	_ = http.NewResponseController(b.ResponseWriter).Flush() // http.Flusher reports no errors
