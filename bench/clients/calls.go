@@ -54,14 +54,18 @@ func (c *caller) turn(callers int, length time.Duration) (float64, error) {
 
 // measureCalls emits the CPU time of a take. Each peer has its own process, so that it pays for its own garbage.
 func (b *bench) measureCalls(ctx context.Context, c client) error {
-	var processes [2]*caller
+	var processes []*caller
+	defer func() {
+		for _, p := range processes {
+			p.stop()
+		}
+	}()
 	for peer, name := range peers {
 		p, err := startCaller(ctx, c, name, b.addresses[peer])
 		if err != nil {
 			return err
 		}
-		defer p.stop()
-		processes[peer] = p
+		processes = append(processes, p)
 	}
 	for _, callers := range b.callers {
 		micros, err := b.alternate(b.callTurn, func(peer int, length time.Duration) (float64, error) {

@@ -40,7 +40,7 @@ func prepare(ctx context.Context, dir string) ([]client, error) {
 	return append(pythons, nodes...), errors.Join(pythonErr, nodeErr)
 }
 
-func program(root, name string) string { return filepath.Join(root, "bench/clients/programs", name) }
+func program(root, name string) string { return filepath.Join(root, "bench", "clients", "programs", name) }
 
 // pythonVersions fails without hiredis, because redis-py would be slower and the comparison too easy.
 const pythonVersions = `import platform, aiohttp, fastapi, hiredis, redis, uvicorn
@@ -48,7 +48,7 @@ modules = aiohttp, redis, hiredis, fastapi, uvicorn
 print("Python " + platform.python_version(), *(m.__name__ + " " + m.__version__ for m in modules), sep=", ")`
 
 func pythonClients(ctx context.Context, root string) ([]client, error) {
-	env := append(os.Environ(), "PYTHONPATH="+filepath.Join(root, "clients/python"), "PYTHONDONTWRITEBYTECODE=1")
+	env := append(os.Environ(), "PYTHONPATH="+filepath.Join(root, "clients", "python"), "PYTHONDONTWRITEBYTECODE=1")
 	for _, python := range []string{"python3", "/usr/bin/python3"} { // only the second may see Debian's packages
 		versions, err := output(ctx, env, python, "-c", pythonVersions)
 		if err != nil {
@@ -68,9 +68,9 @@ const nodeVersions = `["Node " + process.versions.node,
 
 // nodeClients compiles the client into dir. The other packages are those that the tests of the clients have locked.
 func nodeClients(ctx context.Context, root, dir string) ([]client, error) {
-	source, compiled := filepath.Join(root, "clients/node"), filepath.Join(dir, "node_modules")
-	tsc := filepath.Join(source, "node_modules/typescript/bin/tsc")
-	others := filepath.Join(root, "test/clients/testdata/node_modules")
+	source, compiled := filepath.Join(root, "clients", "node"), filepath.Join(dir, "node_modules")
+	tsc := filepath.Join(source, "node_modules", "typescript", "bin", "tsc")
+	others := filepath.Join(root, "test", "clients", "testdata", "node_modules")
 	env := append(os.Environ(), "NODE_ENV=production", "NODE_PATH="+compiled+string(os.PathListSeparator)+others)
 	versions, err := output(ctx, env, "node", "-p", nodeVersions)
 	if _, noCompiler := os.Stat(tsc); err != nil || noCompiler != nil {
