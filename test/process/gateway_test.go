@@ -55,7 +55,8 @@ func TestGatewayRecipes(t *testing.T) {
 	t.Run("Python", func(t *testing.T) {
 		t.Parallel()
 		path := "PYTHONPATH=" + filepath.Join(source, "../../clients/python")
-		g := testGateway(t, nodes, chatPrompt+1, "env", path, gatewayPython(t), "-B", filepath.Join(source, "gateway.py"))
+		program := filepath.Join(source, "gateway.py")
+		g := testGateway(t, nodes, chatPrompt+1, "env", path, gatewayPython(t), "-B", program)
 		g.run(t, "hang-up costs what was sent", g.hangUpEndsTheAnswer)
 		g.run(t, "hang-up during a fast answer", g.hangUpDuringAFastAnswer)
 		g.run(t, "gateway is stopped", g.stopFinishesTheAnswer)

@@ -89,8 +89,8 @@ class AsyncClient:
         the next one inherits its tokens.
         """
         state, turn, end = self._state(), asyncio.Event(), _waiting.deadline(timeout)
-        wire.integer(cost, "cost")
-        with state.waiting.join(wire.subject(limit, key, plan, quota), turn, end) as queue:
+        waiter = _waiting.Waiter(turn, wire.integer(cost, "cost"), end)
+        with state.waiting.join(wire.subject(limit, key, plan, quota), waiter) as queue:
             try:
                 if not turn.is_set():
                     await asyncio.wait_for(turn.wait(), _waiting.seconds_until(end))

@@ -1,3 +1,4 @@
+import time
 from collections.abc import Callable
 from time import monotonic
 
@@ -28,6 +29,11 @@ class Clock:
         if late > self.tick:
             self._skipped_until = now
             self._skipped += late
+
+    def sleep(self, seconds: float) -> None:
+        due = monotonic() + seconds
+        time.sleep(seconds)  # looked up now, because gevent replaces it
+        self.woke(due)
 
     def wait(self, ready: Callable[[float], bool], end: float) -> bool:
         """Call `ready`, which blocks for at most the given seconds, until it is true or the clock reaches `end`."""

@@ -37,7 +37,8 @@ class Client:
     """A client for the nodes at `addrs`. Create one and share it; it is safe with threads, gevent and forks.
 
     An address without a scheme uses HTTPS if `tls` is set. `timeout` bounds a call with all its retries, in seconds.
-    Refund, charge, commit and cancel get ten times as long. Calls raise InvalidError or UnavailableError.
+    Refund, charge, commit and cancel get ten times as long, and only the system's resolver bounds a DNS lookup.
+    Calls raise InvalidError or UnavailableError.
 
     In every call, `plan` names one of the limit's plans, and `quota` replaces the quota of the limit or plan.
     """
@@ -75,8 +76,8 @@ class Client:
         Raise DeadlineError as soon as it is known that `timeout` seconds cannot suffice.
         """
         state, turn, end = self._state.get(), threading.Event(), _waiting.deadline(timeout)
-        wire.integer(cost, "cost")
-        with state.waiting.join(wire.subject(limit, key, plan, quota), turn, end) as queue:
+        waiter = _waiting.Waiter(turn, wire.integer(cost, "cost"), end)
+        with state.waiting.join(wire.subject(limit, key, plan, quota), waiter) as queue:
             if not turn.wait(_waiting.seconds_until(end)):
                 raise _waiting.too_late()
             while not queue.covers(cost):

@@ -12,7 +12,7 @@ from ._types import Decision, Error, UnavailableError
 class Entry(_batch.Entry):
     def __init__(self, take: bytes, end: float) -> None:
         super().__init__(take, end)
-        self.queued = False
+        self.queued = True
         self.to_send: list[Entry] | None = None  # a batch that this entry's thread must send
         self.outcome: Outcome | None = None
         self.wakeup = threading.Lock()  # released once, when either of the two is set
@@ -22,8 +22,8 @@ class Entry(_batch.Entry):
 class Batcher:
     """Batches the takes of many threads, without a thread of its own that a fork would lose.
 
-    A thread sends its take at once if fewer than MAX_IN_FLIGHT batches are under way, and queues it otherwise. A thread
-    that has finished a batch forms the next one and hands it to its newest member, whose deadline is the last.
+    Every take joins the queue. Whenever another batch may start, the oldest takes leave the queue, and the thread of
+    the newest among them sends them all, because its deadline is the last. A lone take is thus sent by its own thread.
     """
 
     def __init__(self, cluster: Cluster, clock: Clock, run: Callable[[Steps[list[Outcome]]], list[Outcome]]) -> None:
@@ -33,21 +33,18 @@ class Batcher:
         self._lock = threading.Lock()
         self._queue: deque[Entry] = deque()
         self._in_flight = 0
+        self._starting = False  # a thread is about to send, and will take along whatever is in the queue by then
 
     def take(self, take: bytes) -> Decision:
         entry = Entry(take, self._clock.now() + self._cluster.timeout)
         with self._lock:
-            if self._in_flight < _batch.MAX_IN_FLIGHT:
-                self._in_flight += 1
-                entry.to_send = [entry]
-                entry.wakeup.release()
-            elif len(self._queue) < _batch.MAX_QUEUED:
-                entry.queued = True
-                self._queue.append(entry)
-            else:
+            if len(self._queue) >= _batch.MAX_QUEUED:
                 raise self._cluster.overloaded(_batch.QUEUE_FULL)
+            self._queue.append(entry)
+            self._start()
         try:
-            self._clock.wait(lambda step: entry.wakeup.acquire(timeout=step), entry.end)
+            if not entry.to_send:
+                self._clock.wait(lambda step: entry.wakeup.acquire(timeout=step), entry.end)
         finally:  # also after an interrupt, because other threads may depend on this one
             sent = self._leave_queue(entry)
             if entry.to_send:
@@ -70,9 +67,7 @@ class Batcher:
         sender.to_send = None
         outcomes: Sequence[Outcome] = ()
         try:
-            if self._queue:  # these takes have arrived while this thread was waking up
-                with self._lock:
-                    self._fill(batch)
+            self._gather(batch)
             outcomes = self._run(_batch.send(self._cluster, self._clock, batch, sender.end))
         finally:
             outcomes = outcomes or [UnavailableError(_batch.INTERRUPTED, True, True) for _ in batch]
@@ -80,15 +75,28 @@ class Batcher:
                 entry.outcome = outcome
                 if entry is not sender:
                     entry.wakeup.release()
-            self._hand_over()
-
-    def _hand_over(self) -> None:
-        batch: list[Entry] = []
-        with self._lock:
-            self._fill(batch)
-            if not batch:
+            with self._lock:
                 self._in_flight -= 1
-                return
+                self._start()
+
+    def _gather(self, batch: list[Entry]) -> None:
+        """Let the threads that are ready to run add their takes, as in one turn of an event loop."""
+        try:
+            if self._in_flight > 1:
+                self._clock.sleep(0)
+        finally:
+            with self._lock:
+                self._fill(batch)
+                self._starting = False
+                self._start()
+
+    def _start(self) -> None:
+        """Start a batch if one may start. The caller holds the lock."""
+        if self._queue and not self._starting and self._in_flight < _batch.MAX_IN_FLIGHT:
+            self._starting = True
+            self._in_flight += 1
+            batch: list[Entry] = []
+            self._fill(batch)
             batch[-1].to_send = batch
             batch[-1].wakeup.release()
 

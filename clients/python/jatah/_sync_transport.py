@@ -21,13 +21,6 @@ def readable(sock: socket.socket, seconds: float) -> bool:
     return bool(poll.poll(seconds * 1000))
 
 
-def resolve(node: Node) -> list[str]:
-    try:
-        return [str(info[4][0]) for info in socket.getaddrinfo(node.host, node.port, type=socket.SOCK_STREAM)]
-    except (OSError, UnicodeError):
-        return []
-
-
 class Connection(http.client.HTTPConnection):
     """Sends a request in one write. http.client would make two, which costs a system call and a packet more."""
 
@@ -69,9 +62,9 @@ class Transport:
             if isinstance(step, Request):
                 result = self._send(step)
             elif isinstance(step, Lookup):
-                result = resolve(step.node)
+                result = self._resolve(step.node)
             else:
-                time.sleep(step)
+                self._clock.sleep(step)
 
     def close_idle(self, seconds: float = 0.0) -> None:
         """Close the connections that have been idle for at least that long."""
@@ -82,6 +75,16 @@ class Transport:
                     idle.popleft()[1].close()
                 if not idle:
                     del self._idle[address]
+
+    def _resolve(self, node: Node) -> list[str]:
+        """A lookup cannot be interrupted. One that succeeds late is forgiven, since gevent may have been blocked."""
+        began = time.monotonic()
+        try:
+            infos = socket.getaddrinfo(node.host, node.port, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError):
+            return []
+        self._clock.woke(began)
+        return [str(info[4][0]) for info in infos]
 
     def _send(self, request: Request) -> Response | Failure:
         end = self._clock.now() + request.seconds

@@ -10,7 +10,7 @@ from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import contextmanager
 from time import monotonic
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from . import _wire as wire
 from ._calls import Calls
@@ -44,11 +44,18 @@ def too_late() -> DeadlineError:
     return DeadlineError("the request cannot be allowed within the timeout")
 
 
+class Waiter(NamedTuple):
+    turn: Event  # set when it is the head
+    cost: int
+    end: float  # by time.monotonic
+
+
 class WaitQueue:
     """The waiters of one key, and the tokens that are booked for them. Only the head calls its methods."""
 
     def __init__(self, subject: wire.JSON) -> None:
-        self.waiters: OrderedDict[Event, None] = OrderedDict()
+        self.waiters: OrderedDict[Waiter, None] = OrderedDict()
+        self.last: Waiter | None = None  # the newest of them, which the head may read without the lock
         self.request: "asyncio.Task[float] | None" = None  # a booking in flight, which outlives a cancelled head
         self.due = -math.inf  # when the booked tokens may be used, by time.monotonic
         self._subject = subject
@@ -68,7 +75,11 @@ class WaitQueue:
         if left <= 0:
             raise too_late()
         missing = max(0, cost - self._tokens)
-        max_wait_ms = int(min(MAX_WAIT_MS, left * 900))  # a tenth is for the round trip
+        # Under overload the head is always about to give up. It books even what only a later waiter can use, so that
+        # those in between need no round trip to learn that they are too late.
+        last = self.last
+        patience = left + max(0.0, last.end - end) if last and last.cost == cost and end < math.inf else left
+        max_wait_ms = int(min(MAX_WAIT_MS, patience * 900))  # a tenth is for the round trip
         body = {**self._subject, "cost": missing, "max_wait_ms": max_wait_ms}
         try:
             # A waiter with a millisecond left must not make a healthy node look stalled.
@@ -114,28 +125,30 @@ class WaitQueues:
         self._abandoned: OrderedDict[bytes, WaitQueue] = OrderedDict()
 
     @contextmanager
-    def join(self, subject: wire.JSON, turn: Event, end: float) -> Iterator[WaitQueue]:
-        """Hold a place in the key's queue. `turn` is set when that place is the head."""
+    def join(self, subject: wire.JSON, waiter: Waiter) -> Iterator[WaitQueue]:
+        """Hold a place in the key's queue."""
         name = wire.dump(subject)
         with self._lock:
             queue = self._active.get(name) or self._abandoned.pop(name, None)
             if queue is None or not (queue.waiters or queue.worth_inheriting()):
                 queue = WaitQueue(subject)
             self._active[name] = queue
-            queue.waiters[turn] = None
-            next(iter(queue.waiters)).set()
+            queue.waiters[waiter] = None
+            queue.last = waiter
+            next(iter(queue.waiters)).turn.set()
         try:
-            if queue.due > end:
+            if queue.due > max(waiter.end, monotonic()):
                 raise too_late()
             yield queue
         finally:
-            self._leave(name, queue, turn)
+            self._leave(name, queue, waiter)
 
-    def _leave(self, name: bytes, queue: WaitQueue, turn: Event) -> None:
+    def _leave(self, name: bytes, queue: WaitQueue, waiter: Waiter) -> None:
         with self._lock:
-            del queue.waiters[turn]
+            del queue.waiters[waiter]
+            queue.last = next(reversed(queue.waiters), None)
             if queue.waiters:
-                next(iter(queue.waiters)).set()
+                next(iter(queue.waiters)).turn.set()
                 return
             del self._active[name]
             if queue.worth_inheriting():

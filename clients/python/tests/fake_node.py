@@ -9,6 +9,8 @@ PATIENCE = 30  # seconds, for what should happen at once
 
 
 class FakeNode(ThreadingHTTPServer):
+    request_queue_size = 64
+
     def __init__(self, test, host="127.0.0.1", port=0):
         super().__init__((host, port), Handler)
         self.address = f"{host}:{self.server_port}"
