@@ -40,7 +40,9 @@ func prepare(ctx context.Context, dir string) ([]client, error) {
 	return append(pythons, nodes...), errors.Join(pythonErr, nodeErr)
 }
 
-func program(root, name string) string { return filepath.Join(root, "bench", "clients", "programs", name) }
+func program(root, name string) string {
+	return filepath.Join(root, "bench", "clients", "programs", name)
+}
 
 // pythonVersions fails without hiredis, because redis-py would be slower and the comparison too easy.
 const pythonVersions = `import platform, aiohttp, fastapi, hiredis, redis, uvicorn
