@@ -201,8 +201,9 @@ func paths(s *scene) {
 
 // A page on another origin gets its whole quota and can read the denial, but preflights are not free without bound.
 func preflights(s *scene) {
-	const page, freeBurst = "https://shop.example", 100
+	const page, freeBurst, freePerSecond = "https://shop.example", 100, 50
 	s.eachFramework(func(framework, key string) {
+		start := time.Now()
 		url := s.app(framework, layer{Limit: "web"})
 		preflight := func(headers ...string) response {
 			headers = append(headers, "Origin", page, "Access-Control-Request-Method", "POST")
@@ -223,27 +224,21 @@ func preflights(s *scene) {
 			}
 		}
 
+		// On a slow machine the bucket refills during the flood, so the upper bound grows with the time.
 		var passed atomic.Int64
-		var denied atomic.Bool
-		eventually(s.T, framework+" denies a flood of preflights", func() bool {
-			var flood sync.WaitGroup
-			for range 4 {
-				flood.Go(func() {
-					for range 25 {
-						switch preflight().status {
-						case 200:
-							passed.Add(1)
-						case 429:
-							denied.Store(true)
-						}
-					}
-				})
-			}
-			flood.Wait()
-			return denied.Load()
-		})
-		if n := passed.Load() + 3; n < freeBurst {
-			s.Errorf("%s: %d preflights passed, want at least %d", framework, n, freeBurst)
+		passed.Store(3)
+		var flood sync.WaitGroup
+		for range 4 {
+			flood.Go(func() {
+				for passed.Load() < 3*freeBurst && preflight().status == 200 {
+					passed.Add(1)
+				}
+			})
+		}
+		flood.Wait()
+		most := freeBurst + int64(freePerSecond*time.Since(start).Seconds())
+		if n := passed.Load(); n < freeBurst || n > most {
+			s.Errorf("%s: %d preflights passed, want %d to %d", framework, n, freeBurst, most)
 		}
 	})
 }

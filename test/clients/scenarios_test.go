@@ -111,8 +111,9 @@ func TestScenarios(t *testing.T) {
 	probe, err := client.New(client.Config{Addrs: []string{"https://" + secure}, CAFile: caFile})
 	check(t, err)
 	file("tokens", "tokens: [{name: web, role: take, token: "+token+"}]")
-	proctest.Start(t, proc.Spec{Program: program, Ready: probe.Ready, Args: []string{"serve", "--http", secure, "--config",
-		file("secure.yaml", limits+"tokens_file: tokens\ntls: {cert_file: node.pem, key_file: node-key.pem}")}})
+	config := file("secure.yaml", limits+"tokens_file: tokens\ntls: {cert_file: node.pem, key_file: node-key.pem}")
+	args := []string{"serve", "--http", secure, "--config", config}
+	proctest.Start(t, proc.Spec{Program: program, Ready: probe.Ready, Args: args})
 	c := startCluster(t, program, false, "--config", file("jatah.yaml", limits))
 
 	for _, scenario := range scenarios {
