@@ -59,6 +59,8 @@ class Batcher:
         # The other callers of this turn join, and a loop that was blocked notices connections that were closed.
         await asyncio.sleep(0)
         self._starting = False
+        for entry in _batch.shed(self._queue, self._cluster, self._scheduler.clock):
+            entry.settle(self._cluster.overloaded(_batch.BACKLOG))
         batch: list[Entry] = []
         _batch.fill(batch, self._queue)
         self._start()

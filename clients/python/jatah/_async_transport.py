@@ -13,6 +13,7 @@ from yarl import URL
 
 from ._cluster import BATCH_PATH, IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
 from ._event_loop import Deadline, Scheduler
+from ._failures import failed_lookup, out_of_descriptors
 
 
 class Attempt(Deadline):
@@ -106,7 +107,7 @@ class Transport:
         finally:
             await self.close_idle()
 
-    async def _resolve(self, lookup: Lookup) -> list[str]:
+    async def _resolve(self, lookup: Lookup) -> list[str] | Failure:
         host, port = lookup.node.host, lookup.node.port
         try:  # an IP address must not wait for the loop's executor, which the application may have filled
             infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
@@ -114,8 +115,8 @@ class Transport:
             try:
                 with Deadline(self._scheduler, self._scheduler.clock.now() + lookup.seconds):
                     infos = await self._scheduler.loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            except (OSError, UnicodeError):
-                return []
+            except (OSError, UnicodeError) as error:
+                return failed_lookup(lookup.node, error)
         return [str(info[4][0]) for info in infos]
 
     async def _send(self, request: Request) -> Response | Failure:
@@ -149,7 +150,8 @@ class Transport:
                 del self._pools[address]
             return response
         except (aiohttp.ClientError, OSError) as error:
-            return Failure(f"{type(error).__name__}: {error}".removesuffix(": "), attempt.sent)
+            detail = f"{type(error).__name__}: {error}".removesuffix(": ")
+            return Failure(detail, attempt.sent, busy=not attempt.sent and out_of_descriptors(error))
         finally:
             pool.requests -= 1
             pool.used_at = monotonic()

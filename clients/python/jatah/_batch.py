@@ -1,7 +1,7 @@
 """What both clients know of batches. Takes that arise while requests are in flight leave together in the next one."""
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import TypeVar
 
 from . import _wire as wire
@@ -16,6 +16,7 @@ MAX_QUEUED = 10_000  # takes
 
 ENVELOPE = b'{"headers":true,"takes":[%b]}'
 QUEUE_FULL = f"{MAX_QUEUED} takes are already waiting to be sent"
+BACKLOG = "the take has waited half of the timeout to be sent"
 TIMED_OUT = "no decision within the timeout"
 INTERRUPTED = "the request was interrupted"
 
@@ -34,6 +35,15 @@ class Entry:
 
 
 E = TypeVar("E", bound=Entry)
+
+
+def shed(queue: deque[E], cluster: Cluster, clock: Clock) -> Iterator[E]:
+    """Remove the takes that have less than half of their time left, which the node keeps.
+
+    Under a backlog every batch would otherwise expire before its response, and a healthy node would seem silent.
+    """
+    while queue and queue[0].end - clock.now() < cluster.timeout / 2:
+        yield queue.popleft()
 
 
 def fill(batch: list[E], queue: deque[E]) -> None:

@@ -50,7 +50,7 @@ class Node:
 
 
 class Lookup(NamedTuple):
-    """A step that resolves a node's name. Its result is a list of IP addresses, which is empty after a failure."""
+    """A step that resolves a node's name. Its result is a list of IP addresses, or a Failure."""
 
     node: Node
     seconds: float
@@ -83,7 +83,7 @@ class Response(NamedTuple):
 class Failure(NamedTuple):
     detail: str
     sent: bool
-    busy: bool = False  # the client had no free connection, which is not the node's fault
+    busy: bool = False  # the client had no free connection or file descriptor, which is not the node's fault
 
 
 @dataclass
@@ -99,6 +99,7 @@ class Call:
     detail: str = "the deadline has passed"
     uncertain: bool = False
     no_owner: bool = False
+    busy: bool = False
 
     @property
     def batch(self) -> bool:
@@ -160,9 +161,9 @@ class Cluster:
         self._down = monotonic() - self._answered_at >= self.timeout
         return UnavailableError(detail, uncertain, must_deny=not self._down)
 
-    def overloaded(self, detail: str) -> UnavailableError:
+    def overloaded(self, detail: str, uncertain: bool = False) -> UnavailableError:
         """Return the error of a call that found no room. After an idle hour, silence alone proves no outage."""
-        return UnavailableError(detail, must_deny=not self._down)
+        return UnavailableError(detail, uncertain, must_deny=not self._down)
 
     def send(self, call: Call, clock: Clock) -> Steps[tuple[wire.JSON, Mapping[str, str]]]:
         """Try the nodes until one answers, and return the body and headers of its response."""
@@ -183,11 +184,14 @@ class Cluster:
         self, node: Node, call: Call, this: Round, clock: Clock
     ) -> Steps[tuple[wire.JSON, Mapping[str, str]] | None]:
         if monotonic() >= node.resolve_after and (left := call.end - clock.now()) > 0:
-            if ips := (yield Lookup(node, min(left, self.timeout / 2))):
-                node.failed_at = {ip: node.failed_at.get(ip, -math.inf) for ip in ips}
+            found = yield Lookup(node, min(left, self.timeout / 2))
+            if not isinstance(found, Failure):
+                node.failed_at = {ip: node.failed_at.get(ip, -math.inf) for ip in found}
+            elif found.busy and not node.failed_at:
+                self._note_failure(node, "", call, this, found)
             else:  # the addresses that are already known may still work
                 node.lookup_failed_at = monotonic()
-                call.detail = f"cannot resolve {node.host}"
+                call.detail = found.detail
         for ip, failed_at in sorted(node.failed_at.copy().items(), key=lambda item: item[1]):
             left = call.end - clock.now()
             if left <= 0 or (this.responsive and monotonic() - failed_at < AVOID):
@@ -210,6 +214,7 @@ class Cluster:
             node.avoid(ip)
         call.detail = f"no response from {node.url}: {failure.detail}"
         call.uncertain |= failure.sent
+        call.busy |= failure.busy
         this.reached |= failure.sent or failure.busy
 
     def _read(self, node: Node, ip: str, call: Call, this: Round, response: Response) -> wire.JSON | None:
@@ -243,6 +248,7 @@ class Cluster:
         return None
 
     def _give_up(self, call: Call) -> UnavailableError:
-        error = self.unavailable(call.detail, call.uncertain and call.method != "GET")
+        uncertain = call.uncertain and call.method != "GET"
+        error = self.overloaded(call.detail, uncertain) if call.busy else self.unavailable(call.detail, uncertain)
         error.must_deny |= call.no_owner
         return error

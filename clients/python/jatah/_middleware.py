@@ -77,7 +77,7 @@ class Limiter:
         self._check_constants()
 
     def decide(self, request: Request) -> Flow[Verdict]:
-        verdict = self._decide_preflight(request) if request.is_preflight() else (yield from self._decide(request))
+        verdict = yield from self._decide(request)
         has_origin = bool(verdict.headers and request.header("origin"))
         if not has_origin and not verdict.status:
             return verdict
@@ -108,12 +108,14 @@ class Limiter:
 
     def _decide(self, request: Request) -> Flow[Verdict]:
         try:
+            if skips((yield from self._option("skip", request))):
+                return Verdict({})
+            if request.is_preflight():
+                return self._decide_preflight(request)
             take = yield from self._describe(request)
         except Exception as error:
             yield from self._report(error)
             return responses.bad_key() if isinstance(error, BadKey) else responses.misconfigured()
-        if take is None:
-            return Verdict({})
         try:
             d = yield from self._ask(take)
         except Error as error:  # not a cancellation, so a visitor who hangs up cannot select the fallback
@@ -123,10 +125,8 @@ class Limiter:
             return Verdict(d.headers, delay=d.delay)
         return responses.denial(d, self._limit, request.header("accept"))
 
-    def _describe(self, request: Request) -> Flow[wire.JSON | None]:
-        """Return the request's take, or None if it is skipped."""
-        if skips((yield from self._option("skip", request))):
-            return None
+    def _describe(self, request: Request) -> Flow[wire.JSON]:
+        """Return the request's take."""
         by_address = self._options["key"] is None
         key = address_key(request.address) if by_address else (yield from self._option("key", request))
         try:

@@ -11,7 +11,7 @@ from ._cluster import Cluster, T
 from ._process import PerProcess
 from ._reservation import BaseReservation, Cost, D, Phase
 from ._sync_batcher import Batcher
-from ._types import Decision, Key, Quota, Result, State, Take
+from ._types import DeadlineError, Decision, Key, Quota, Result, State, Take
 
 if TYPE_CHECKING:
     import ssl
@@ -38,7 +38,8 @@ class Client:
 
     An address without a scheme uses HTTPS if `tls` is set. `timeout` bounds a call with all its retries, in seconds.
     Refund, charge, commit and cancel get ten times as long, and only the system's resolver bounds a DNS lookup.
-    Calls raise InvalidError or UnavailableError.
+    Calls raise InvalidError or UnavailableError. A batch of takes is sent by one of its callers, so if that thread or
+    greenlet is killed, the other takes fail as uncertain.
 
     In every call, `plan` names one of the limit's plans, and `quota` replaces the quota of the limit or plan.
     """
@@ -106,11 +107,11 @@ class Client:
         self, limit: str, key: Key, cost: int = 1, *, plan: str = "", quota: Quota | None = None, ttl: float = 300
     ) -> "AbstractContextManager[Reservation[Decision]]":
         """Hold an estimated cost for a `with` block, for up to `ttl` seconds. See Reservation."""
-        return self._reserve(_calls.reserve(wire.take(limit, key, cost, plan, quota), ttl), wire.decision)
+        return self._reserve(wire.take(limit, key, cost, plan, quota), ttl, wire.decision)
 
     def reserve_all(self, takes: Iterable[Take], *, ttl: float = 300) -> "AbstractContextManager[Reservation[Result]]":
         """Like reserve, for every key or none."""
-        return self._reserve(_calls.reserve(_calls.several(takes), ttl), wire.result)
+        return self._reserve(_calls.several(takes), ttl, wire.result)
 
     def close(self) -> None:
         """Close the idle connections. A later call opens new ones."""
@@ -127,9 +128,11 @@ class Client:
 
     @contextmanager
     def _reserve(
-        self, body: wire.JSON, decode: Callable[[wire.JSON, Mapping[str, str]], D]
+        self, body: wire.JSON, ttl: float, decode: Callable[[wire.JSON, Mapping[str, str]], D]
     ) -> "Iterator[Reservation[D]]":
-        reservation = Reservation(self._state, self._state.get().post("reserve", body), decode)
+        body = _calls.reserve(body, ttl)
+        expires = time.monotonic() + ttl  # just before the node's ttl, which starts when the request arrives
+        reservation = Reservation(self._state, self._state.get().post("reserve", body), decode, expires)
         try:
             yield reservation
         except BaseException:
@@ -148,10 +151,11 @@ class Reservation(BaseReservation[D]):
 
     def __init__(
         self, state: PerProcess[ProcessState], answer: _calls.Answer,
-        decode: Callable[[wire.JSON, Mapping[str, str]], D],
+        decode: Callable[[wire.JSON, Mapping[str, str]], D], expires: float,
     ) -> None:
         BaseReservation.__init__(self, answer, decode)
         self._state = state
+        self._expires = expires
 
     def commit(self, cost: Cost) -> D:
         """Settle at the actual cost. Only the first commit counts, so it may be repeated after an error."""
@@ -162,10 +166,11 @@ class Reservation(BaseReservation[D]):
         """Keep the reservation beyond its block, for the body of a streamed response.
 
         The result yields `chunks`. It commits `used` when they end or fail, or when it is closed, as a WSGI server
-        does after the caller has hung up.
+        does after the caller has hung up. Starlette never closes it, so a timer does when `ttl` ends, in a thread of
+        its own and after any read in progress. A later read raises DeadlineError.
         """
         self._begin_stream()
-        return Stream(iter(chunks), self._settle)
+        return Stream(iter(chunks), self._settle, self._expires)
 
     def _settle(self) -> None:
         state = self._state.get()
@@ -175,23 +180,37 @@ class Reservation(BaseReservation[D]):
 class Stream(Generic[T]):
     """A generator would not do, because closing one that has not started skips its `finally`."""
 
-    def __init__(self, chunks: Iterator[T], settle: Callable[[], None]) -> None:
+    def __init__(self, chunks: Iterator[T], settle: Callable[[], None], expires: float) -> None:
         self._chunks = chunks
         self._settle = settle
+        self._lock = threading.RLock()  # a running generator cannot be closed, and only one thread may settle
+        self._expired = False
+        self._timer = threading.Timer(expires - time.monotonic(), self._expire)
+        self._timer.daemon = True
+        self._timer.start()
 
     def __iter__(self) -> "Stream[T]":
         return self
 
     def __next__(self) -> T:
-        try:
-            return next(self._chunks)
-        except BaseException:
-            self.close()
-            raise
+        with self._lock:
+            try:
+                if self._expired:
+                    raise DeadlineError("the stream has outlasted its reservation: raise ttl")
+                return next(self._chunks)
+            except BaseException:
+                self.close()
+                raise
 
     def close(self) -> None:
-        try:
-            if hasattr(self._chunks, "close"):
-                self._chunks.close()  # first, because it may still update the cost
-        finally:
-            self._settle()
+        self._timer.cancel()
+        with self._lock:
+            try:
+                if hasattr(self._chunks, "close"):
+                    self._chunks.close()  # first, because it may still update the cost
+            finally:
+                self._settle()
+
+    def _expire(self) -> None:
+        self._expired = True
+        self.close()

@@ -77,6 +77,8 @@ class Batcher:
                     entry.wakeup.release()
             with self._lock:
                 self._in_flight -= 1
+                if self._queue:
+                    self._shed()
                 self._start()
 
     def _gather(self, batch: list[Entry]) -> None:
@@ -86,7 +88,9 @@ class Batcher:
                 self._clock.sleep(0)
         finally:
             with self._lock:
-                self._fill(batch)
+                if self._queue:
+                    self._shed()
+                    self._fill(batch)
                 self._starting = False
                 self._start()
 
@@ -99,6 +103,12 @@ class Batcher:
             self._fill(batch)
             batch[-1].to_send = batch
             batch[-1].wakeup.release()
+
+    def _shed(self) -> None:
+        for entry in _batch.shed(self._queue, self._cluster, self._clock):
+            entry.queued = False
+            entry.outcome = self._cluster.overloaded(_batch.BACKLOG)
+            entry.wakeup.release()
 
     def _fill(self, batch: list[Entry]) -> None:
         _batch.fill(batch, self._queue)

@@ -11,6 +11,7 @@ from typing import Any, cast
 
 from ._clock import Clock
 from ._cluster import IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
+from ._failures import failed_lookup, out_of_descriptors
 
 
 def readable(sock: socket.socket, seconds: float) -> bool:
@@ -76,13 +77,13 @@ class Transport:
                 if not idle:
                     del self._idle[address]
 
-    def _resolve(self, node: Node) -> list[str]:
+    def _resolve(self, node: Node) -> list[str] | Failure:
         """A lookup cannot be interrupted. One that succeeds late is forgiven, since gevent may have been blocked."""
         began = time.monotonic()
         try:
             infos = socket.getaddrinfo(node.host, node.port, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError):
-            return []
+        except (OSError, UnicodeError) as error:
+            return failed_lookup(node, error)
         self._clock.woke(began)
         return [str(info[4][0]) for info in infos]
 
@@ -103,7 +104,7 @@ class Transport:
         try:
             connection = self._reuse(address) or self._connect(request)
         except OSError as error:
-            return Failure(repr(error), sent=False)
+            return Failure(repr(error), sent=False, busy=out_of_descriptors(error))
         sent = keep = False
         try:
             connection.write(call.method, node.prefix + call.path, call.body, self._cluster.headers(call))

@@ -77,11 +77,15 @@ def read(environ: Environ) -> Request:
 
 
 def path_of(environ: Environ) -> bytes:
-    """Return the path as it was received if the server tells it, as gunicorn and uWSGI do, or else encode it again."""
+    """Return the path as it was received if the server tells it, as gunicorn and uWSGI do, or else encode it again.
+
+    Below a mount, return only the part that the application routes on, because a caller may have chosen the rest:
+    gunicorn 20 takes SCRIPT_NAME from a request header.
+    """
     target: str = environ.get("RAW_URI") or environ.get("REQUEST_URI") or ""
-    if target.startswith("/"):
+    if target.startswith("/") and not environ.get("SCRIPT_NAME"):
         return target.partition("?")[0].encode("latin-1", "replace")
-    decoded = environ.get("SCRIPT_NAME", "") + environ.get("PATH_INFO", "")
+    decoded = environ.get("PATH_INFO", "")
     return quote_from_bytes(decoded.encode("latin-1", "replace"), "/:@!$&'()*+,;=").encode()
 
 

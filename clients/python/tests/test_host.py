@@ -112,6 +112,30 @@ class HostTest(unittest.TestCase):
             gc.collect()
         """)
 
+    def test_no_file_descriptor_is_no_outage(self):
+        self.script(FakeNode(self), """
+            import asyncio, contextlib, os, resource, socket, jatah
+            loop = asyncio.new_event_loop()
+            def take(client):
+                return client.take("api", "ada")
+            def take_in_loop(client):
+                return loop.run_until_complete(client.take("api", "ada"))
+            with jatah.Client(ADDRESS, timeout=30) as client:  # completes the imports
+                take(client)
+            jatah.AsyncClient(ADDRESS)
+            resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
+            with contextlib.suppress(OSError):
+                while True:
+                    os.open(os.devnull, os.O_RDONLY)
+            for address in ADDRESS, "jatah.test:1":
+                for kind, call in (jatah.Client, take), (jatah.AsyncClient, take_in_loop):
+                    try:
+                        raise AssertionError(call(kind(address, timeout=30)))
+                    except jatah.UnavailableError as error:
+                        assert error.must_deny and not error.uncertain, (address, kind)
+            os._exit(0)
+        """)
+
     @each_client
     def test_first_address_refuses(self, connect):
         node = FakeNode(self)

@@ -26,7 +26,12 @@ class MiddlewareTest(unittest.TestCase):
             self.assertEqual(jatah.address_key(address), key, address)
 
     def test_decoded_path_is_encoded_again(self):
-        self.assertEqual(_wsgi.path_of({"SCRIPT_NAME": "/app", "PATH_INFO": "/a%?#\xe9"}), b"/app/a%25%3F%23%E9")
+        self.assertEqual(_wsgi.path_of({"PATH_INFO": "/a%?#\xe9"}), b"/a%25%3F%23%E9")
+
+    def test_path_is_relative_to_the_mount(self):
+        environ = {"RAW_URI": "/x/%65xport?a", "SCRIPT_NAME": "/x", "PATH_INFO": "/export"}
+        self.assertEqual(_wsgi.path_of(environ), b"/export")
+        self.assertEqual(_wsgi.path_of({**environ, "SCRIPT_NAME": "", "PATH_INFO": "/x/export"}), b"/x/%65xport")
 
     def test_flood_of_keys_refills_no_empty_bucket(self):
         buckets = _buckets.Buckets(jatah.LocalLimit(per_second=0.0001, burst=3))

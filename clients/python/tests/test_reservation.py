@@ -1,5 +1,7 @@
 import asyncio
+import threading
 import unittest
+from unittest import mock
 
 from fake_node import ALLOWED, PATIENCE, FakeNode
 
@@ -98,3 +100,29 @@ class SyncTest(unittest.TestCase):
             stream.close()
             stream.close()
         self.assertEqual(node.calls[1:], [("/v1/commit", {"reservation": "r1", "cost": 2})])
+
+    def test_stream_that_is_never_closed_ends_with_its_ttl(self):
+        node = FakeNode(self)
+        with jatah.Client(node.address, timeout=PATIENCE) as client, mock.patch("threading.Timer") as timer:
+            with client.reserve("budget", "ada", 100, ttl=3600) as reservation:
+
+                def words():
+                    try:
+                        expiry.start()
+                        expiry.join(0.05)  # the ttl ends during a read
+                        reservation.used += 1
+                        yield "word"
+                    finally:
+                        reservation.used += 10
+
+                stream = reservation.stream(words())
+            seconds, expire = timer.call_args.args
+            self.assertTrue(3000 < seconds < 3600)
+            timer().start.assert_called_once()
+            expiry = threading.Thread(target=expire)
+            next(stream)
+            expiry.join()
+            self.assertEqual(node.calls[1:], [("/v1/commit", {"reservation": "r1", "cost": 11})])
+            timer().cancel.assert_called()
+            self.assertRaises(jatah.DeadlineError, next, stream)
+        self.assertEqual(len(node.calls), 2)
