@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/jatah-io/jatah/internal/errtext"
 )
@@ -42,6 +43,7 @@ type queuedTake struct {
 	body   []byte
 	result chan attempt // buffered, so that the sender never waits for a caller that has left
 	sent   bool         // guarded by the batcher's lock
+	sendBy time.Time    // when half of the caller's time has passed; zero if it has no deadline
 }
 
 // round is [Client.round] for a take. A batch goes to the client's current address, whatever its takes tried last.
@@ -72,6 +74,9 @@ func (b *batcher) submit(ctx context.Context, body []byte) attempt {
 		return attempt{err: errQueueFull}
 	}
 	take := &queuedTake{body: body, result: make(chan attempt, 1)}
+	if deadline, ok := ctx.Deadline(); ok {
+		take.sendBy = deadline.Add(-time.Until(deadline) / 2)
+	}
 	place := b.queue.PushBack(take)
 	b.mu.Unlock()
 
@@ -85,7 +90,7 @@ func (b *batcher) submit(ctx context.Context, body []byte) attempt {
 	if take.sent {
 		return attempt{outcome: unknown, err: errorf("no response: %w", ctx.Err())}
 	}
-	b.queue.Remove(place)
+	b.queue.Remove(place) // does nothing if dequeue has dropped it
 	return attempt{outcome: unsent, err: errorf("the take was still queued: %w", ctx.Err())}
 }
 
@@ -93,26 +98,31 @@ func (b *batcher) submit(ctx context.Context, body []byte) attempt {
 func (b *batcher) sendNext() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.queue.Len() == 0 {
+	takes, bodies := b.dequeue()
+	if len(takes) == 0 {
 		b.inFlight--
 		return
 	}
-	takes, bodies := b.dequeue()
 	go func() {
 		defer b.sendNext()
-		// The request goes on even if all its callers leave. In a flood, takes reach the front of the queue just before
-		// their deadlines. If that cancelled their requests, no answer would arrive, and it would look like an outage.
+		// The request goes on even if all its callers leave. In a flood, takes spend part of their time in the queue.
+		// If their deadlines cancelled the requests, a slow node would never answer, and it would look like an outage.
 		for i, a := range b.send(context.Background(), bodies) {
 			takes[i].result <- a
 		}
 	}()
 }
 
-// dequeue removes the takes for the next request from the queue.
+// dequeue removes the takes for the next request from the queue. It drops those that have less than half of their time
+// left, and their callers time out. Under a backlog, every take would otherwise be charged just as its caller leaves.
 func (b *batcher) dequeue() (takes []*queuedTake, bodies [][]byte) {
-	size := len(emptyBatch)
+	size, now := len(emptyBatch), time.Now()
 	for b.queue.Len() > 0 && len(takes) < maxBatchTakes {
 		take := b.queue.Front().Value.(*queuedTake)
+		if !take.sendBy.IsZero() && now.After(take.sendBy) {
+			b.queue.Remove(b.queue.Front())
+			continue
+		}
 		if size+len(take.body) > maxBatchBytes {
 			break
 		}

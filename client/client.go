@@ -49,9 +49,10 @@ type Client struct {
 	at      atomic.Int32 // index of the address that is tried first
 	token   *credential  // nil without a token
 
-	lastAnswer atomic.Pointer[time.Time] // when a node last answered; nil if none has
-	batcher    batcher
-	waits      waitQueues
+	// silentSince is when a node last answered, or could not be asked for lack of file descriptors; nil if never.
+	silentSince atomic.Pointer[time.Time]
+	batcher     batcher
+	waits       waitQueues
 }
 
 // New returns a client without contacting a node. Errors wrap ErrConfig.

@@ -1,12 +1,15 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"net/http"
+	"os"
+	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -86,10 +89,28 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 			if r.err == nil {
 				return r.conn, nil
 			}
-			err = cmp.Or(err, r.err)
+			if err == nil || lacksDescriptors(r.err) { // an address that was not tried may be alive
+				err = r.err
+			}
 			failed++
 		case <-slow:
 		}
 	}
 	return nil, err
+}
+
+// lacksDescriptors reports whether a connection or a lookup failed because no file descriptor was left.
+func lacksDescriptors(err error) bool {
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
+		// A DNSError keeps only the text of its cause.
+		if strings.HasSuffix(lookup.Err, syscall.EMFILE.Error()) || strings.HasSuffix(lookup.Err, syscall.ENFILE.Error()) {
+			return true
+		}
+		// A resolver that cannot open its configuration reports an unknown name. Only opening a file shows the reason.
+		var f *os.File
+		if f, err = os.Open(os.DevNull); err == nil {
+			_ = f.Close() // nothing was written
+		}
+	}
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }

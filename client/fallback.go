@@ -12,7 +12,8 @@ import (
 //
 // An outage means that the take failed, and that no node has answered any call of the Client for a whole
 // Config.Timeout, other than with "not ready". A slow or flooded node still answers some calls, so a visitor cannot
-// get past the limit by overloading it. A take that finds the client's queue full always gets 503.
+// get past the limit by overloading it. A take that finds the client's queue full, or no file descriptor for
+// a connection, always gets 503.
 type Fallback struct {
 	serves   bool
 	interval time.Duration // between the tokens of a local limit; 0 for none
@@ -44,7 +45,7 @@ func (c *Client) isOutage(begin time.Time, err error) bool {
 	if errors.Is(err, errQueueFull) || isNoOwner(err) || isRejection(err) {
 		return false
 	}
-	last := c.lastAnswer.Load()
+	last := c.silentSince.Load()
 	return last == nil || !last.After(begin) && time.Since(*last) >= c.timeout
 }
 

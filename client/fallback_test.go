@@ -5,9 +5,13 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -91,6 +95,80 @@ func TestAFloodDoesNotSelectTheFallback(t *testing.T) {
 		time.Sleep(time.Second) // for the requests whose callers have left
 		expect.Equal(t, "statuses", got, map[int]bool{429: true, 503: true})
 	})
+}
+
+// Takes arrive faster than the requests can carry them. Those that are sent, and so charged, must get their answer.
+func TestASteadyBacklog(t *testing.T) {
+	var sent atomic.Int64
+	denial := strings.Replace(allowed, "true", "false", 1)
+	healthy := func(_ *http.Request, takes int) (string, error) {
+		sent.Add(int64(takes))
+		time.Sleep(300 * ms)
+		return `{"results":[` + denial + strings.Repeat(","+denial, takes-1) + "]}", nil
+	}
+	hangs := func(r *http.Request, _ int) (string, error) {
+		<-r.Context().Done()
+		return "", r.Context().Err()
+	}
+	flood := func(node batchNode) map[int]int {
+		got := map[int]int{}
+		synctest.Test(t, func(t *testing.T) {
+			h := withFallback(clientOver(t, node), client.FallbackAllow)
+			var mu sync.Mutex
+			var wg sync.WaitGroup
+			for i := range 3000 {
+				wg.Go(func() {
+					status := visit(h, "GET /", "User", fmt.Sprint(i, bulky)).Code
+					mu.Lock()
+					defer mu.Unlock()
+					got[status]++
+				})
+				time.Sleep(ms)
+			}
+			wg.Wait()
+			time.Sleep(time.Second) // for the requests whose callers have left
+		})
+		return got
+	}
+	got := flood(healthy)
+	expect.Equal(t, "a healthy node", got, map[int]int{429: int(sent.Load()), 503: 3000 - int(sent.Load())})
+	expect.InRange(t, "takes that were not sent", got[503], 1, 2500)
+	expect.Equal(t, "a node that hangs", flood(hangs), map[int]int{200: 3000})
+}
+
+// bulky takes 6000 bytes in JSON, so that few takes fill a batch.
+var bulky = strings.Repeat("\x01", 1000)
+
+// batchNode is a transport that answers a batch of some takes with a body, or fails.
+type batchNode func(r *http.Request, takes int) (string, error)
+
+func (n batchNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	request, _ := io.ReadAll(r.Body)
+	body, err := n(r, strings.Count(string(request), `"key"`))
+	if err != nil {
+		return nil, err
+	}
+	return direct(says(200, body)).RoundTrip(r)
+}
+
+func TestALackOfFileDescriptorsIsNoOutage(t *testing.T) {
+	dialError := func(err error) error { return &net.OpError{Op: "dial", Err: os.NewSyscallError("socket", err)} }
+	for _, c := range []struct {
+		err  error
+		want int
+	}{
+		{dialError(syscall.EMFILE), 503},
+		{dialError(syscall.ENFILE), 503},
+		{&net.DNSError{Err: dialError(syscall.EMFILE).Error()}, 503},
+		{dialError(syscall.ECONNREFUSED), 200},
+		{&net.DNSError{Err: "no such host"}, 200},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			fails := batchNode(func(*http.Request, int) (string, error) { return "", c.err })
+			h := withFallback(clientOver(t, fails), client.FallbackAllow)
+			expect.Equal(t, c.err.Error(), visit(h, "GET /", "User", "a").Code, c.want)
+		})
+	}
 }
 
 func TestLocalLimit(t *testing.T) {

@@ -31,6 +31,7 @@ func TestDialPassesDeadAddresses(t *testing.T) {
 		{[]string{"refuses", "alive"}, 0, nil},
 		{[]string{"silent", "silent", "alive"}, 150 * time.Millisecond, nil},
 		{[]string{"refuses", "silent"}, 300 * time.Millisecond, syscall.ECONNREFUSED},
+		{[]string{"refuses", "no-descriptor"}, 0, syscall.EMFILE},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := &dialer{timeout: 300 * time.Millisecond}
@@ -42,6 +43,8 @@ func TestDialPassesDeadAddresses(t *testing.T) {
 					return nil, ctx.Err()
 				case "refuses:80":
 					return nil, syscall.ECONNREFUSED
+				case "no-descriptor:80":
+					return nil, syscall.EMFILE
 				}
 				conn, _ := net.Pipe()
 				return conn, nil

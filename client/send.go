@@ -229,6 +229,9 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) atte
 	resp, err := c.http.Do(req)
 	if err != nil {
 		a.outcome = w.outcomeOf(err)
+		if lacksDescriptors(err) { // a visitor can cause this, and it says nothing about the nodes
+			c.silentSince.Store(new(time.Now()))
+		}
 		if limited.Err() != nil && ctx.Err() == nil { // the attempt's timeout, not the caller's deadline
 			a.err = errorf("no response from %s within %v", a.resp.Addr, timeout)
 		} else {
@@ -259,7 +262,7 @@ const stoppingHeader = "Jatah-Stopping"
 // observe notes what a response says about the nodes.
 func (c *Client) observe(a *attempt) {
 	if a.answered() {
-		c.lastAnswer.Store(new(time.Now()))
+		c.silentSince.Store(new(time.Now()))
 	}
 	if a.resp.Header.Get(stoppingHeader) == "true" {
 		c.failOver(a.at)
