@@ -23,6 +23,9 @@ interface Pending {
  *
  * Takes leave in the order of their deadlines, and a request ends by the last deadline in it. So there is room for a
  * queued take before its own deadline, and the queue needs no timer.
+ *
+ * A take with less than half of its timeout left is not sent. Under a backlog, each request would otherwise end before
+ * its response, and healthy nodes would seem silent.
  */
 export class Batcher {
   readonly #transport: Transport;
@@ -59,7 +62,8 @@ export class Batcher {
   }
 
   #flush(): void {
-    for (const take of removeExpired(this.#queue, this.#transport.clock.now())) {
+    const { clock, timeoutMs } = this.#transport;
+    for (const take of removeExpired(this.#queue, clock.now() + timeoutMs / 2)) {
       take.reject(this.#transport.unavailable({ outcome: "unsent", message: "timed out in the client's queue" }));
     }
     while (this.#queue.length > 0 && this.#inFlight < MAX_IN_FLIGHT) {
@@ -163,8 +167,8 @@ class Batch {
   }
 }
 
-/** Removes and returns the takes whose deadline has passed. They must be in the order of their deadlines. */
-function removeExpired(takes: Pending[], now: number): Pending[] {
-  const firstAlive = takes.findIndex((take) => take.deadline > now);
+/** Removes and returns the takes that have expired by a time. They must be in the order of their deadlines. */
+function removeExpired(takes: Pending[], time: number): Pending[] {
+  const firstAlive = takes.findIndex((take) => take.deadline > time);
   return takes.splice(0, firstAlive < 0 ? takes.length : firstAlive);
 }

@@ -1,4 +1,4 @@
-import type { Exchange, HttpResponse, Network } from "./network.js";
+import type { Exchange, HttpResponse, Network, SystemError } from "./network.js";
 
 /** Uses fetch, and leaves the connections to the runtime. */
 export const fetchNetwork: Network = {
@@ -26,13 +26,6 @@ function request(url: string, headers: Record<string, string>, body: string | un
     abort: (reason) => controller.abort(reason),
   };
   return exchange;
-}
-
-interface SystemError {
-  code?: unknown;
-  syscall?: string;
-  /** One error for each address of a name. */
-  errors?: SystemError[];
 }
 
 function precedesRequest({ syscall, code }: SystemError): boolean {

@@ -1,8 +1,12 @@
+import { closeSync, openSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import type { Socket } from "node:net";
+import { devNull } from "node:os";
 import { urlToHttpOptions } from "node:url";
-import type { Endpoint, Exchange, HttpResponse, Network } from "./network.js";
+import {
+  type Endpoint, type Exchange, type HttpResponse, lacksDescriptors, type Network, type SystemError,
+} from "./network.js";
 
 // Nodes close idle connections after 2 minutes, and proxies usually after 1. A request that crosses the close is lost.
 const IDLE_MS = 30_000;
@@ -74,7 +78,7 @@ function dropIdleSocket(this: Socket): void {
 
 function responseTo(request: http.ClientRequest): Promise<HttpResponse> {
   return new Promise((resolve, reject) => {
-    request.on("error", reject);
+    request.on("error", (error: SystemError) => reject(trueCause(error)));
     request.on("response", (response) => {
       let text = "";
       response.setEncoding("utf8");
@@ -86,4 +90,14 @@ function responseTo(request: http.ClientRequest): Promise<HttpResponse> {
       response.on("end", () => resolve({ status: response.statusCode ?? 0, headers: response.headers, text }));
     });
   });
+}
+
+/** A resolver that cannot open its configuration reports an unknown name. Only opening a file shows the reason. */
+function trueCause(error: SystemError): SystemError {
+  try {
+    if (error.syscall === "getaddrinfo") closeSync(openSync(devNull, "r"));
+  } catch (cause) {
+    if (lacksDescriptors(cause as SystemError)) return cause as SystemError;
+  }
+  return error;
 }

@@ -28,3 +28,15 @@ export interface HttpResponse {
   headers: Record<string, string | string[] | undefined>;
   text: string;
 }
+
+export interface SystemError {
+  code?: unknown;
+  syscall?: string;
+  /** One error for each address of a name. */
+  errors?: SystemError[];
+}
+
+/** Reports whether the process or the system had no file descriptor left for a connection or a lookup. */
+export function lacksDescriptors(error: SystemError): boolean {
+  return (error.errors ?? [error]).some(({ code }) => code === "EMFILE" || code === "ENFILE");
+}

@@ -1,7 +1,7 @@
 import { Clock } from "./clock.js";
 import type { Reply } from "./decision.js";
 import { InvalidError, UnavailableError } from "./errors.js";
-import type { Endpoint, HttpResponse, Network } from "./network.js";
+import { type Endpoint, type HttpResponse, lacksDescriptors, type Network, type SystemError } from "./network.js";
 import { type Body, classify, type Failure, isResult, isSignOfLife, parse, rateLimitHeaders } from "./outcome.js";
 import { checkOptions } from "./validate.js";
 
@@ -61,8 +61,8 @@ export class Transport {
   readonly #queued: (() => void)[] = [];
   #slotsInUse = 0;
   #current: number;
-  /** When a node last gave a sign of life, in real time. */
-  #answeredAt = -Infinity;
+  /** When a node last gave a sign of life, or could not be asked for lack of file descriptors. In real time. */
+  #silentSince = -Infinity;
 
   constructor(config: Config, network: Network) {
     checkOptions("Client", config, ["addresses", "token", "timeoutMs"]);
@@ -125,7 +125,7 @@ export class Transport {
   unavailable({ outcome, message, cause, mustDeny = false }: Failure): UnavailableError {
     const error = new UnavailableError(message, cause === undefined ? undefined : { cause });
     error.uncertain = outcome === "unknown";
-    error.mustDeny = mustDeny || performance.now() - this.#answeredAt < this.timeoutMs;
+    error.mustDeny = mustDeny || performance.now() - this.#silentSince < this.timeoutMs;
     return error;
   }
 
@@ -181,9 +181,12 @@ export class Transport {
     try {
       response = await exchange.response;
     } catch (cause) {
-      const { message, code } = cause as Error & { code?: string };
+      const { message, code } = cause as Error & SystemError;
+      // A visitor can cause this by holding connections to the application. It says nothing about the nodes.
+      const mustDeny = lacksDescriptors(cause as SystemError);
+      if (mustDeny) this.#silentSince = performance.now();
       const outcome = exchange.maybeSent ? "unknown" : "unsent";
-      return { outcome, message: `no response from ${address.url}: ${message || code}`, cause };
+      return { outcome, message: `no response from ${address.url}: ${message || code}`, cause, mustDeny };
     } finally {
       cancelAlarm();
     }
@@ -193,7 +196,7 @@ export class Transport {
   #read(address: Address, call: Call, response: HttpResponse): Attempt {
     const { status, headers } = response;
     const body = parse(response.text);
-    if (isSignOfLife(status, body)) this.#answeredAt = performance.now();
+    if (isSignOfLife(status, body)) this.#silentSince = performance.now();
     const stopping = headers["jatah-stopping"] === "true";
     if (stopping) {
       // The node still decides, but will soon close its idle connections. A request that crosses that close is lost.

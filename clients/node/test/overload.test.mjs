@@ -1,0 +1,72 @@
+// A visitor who overloads the application must not be able to select the fallback, but an outage still does.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { createRequire } from "node:module";
+import { test } from "node:test";
+import { promisify } from "node:util";
+
+const require = createRequire(import.meta.url);
+const { Batcher } = require("../dist/batcher.js");
+const { Transport } = require("../dist/transport.js");
+
+/**
+ * Makes 2,000 large takes a second for 4 s of simulated time, and returns how those of the last 2 s ended. It calls
+ * node for each request.
+ */
+async function flood(t, node) {
+  let now = 0;
+  const real = Object.getOwnPropertyDescriptor(globalThis, "performance");
+  Object.defineProperty(globalThis, "performance", { value: { now: () => now }, configurable: true });
+  t.after(() => Object.defineProperty(globalThis, "performance", real));
+  const alarms = new Set();
+  const alarm = (time, ring) => {
+    const entry = { time, ring };
+    alarms.add(entry);
+    return () => alarms.delete(entry);
+  };
+  const request = (_path, _headers, body) => {
+    let abort;
+    const response = new Promise((resolve, reject) => {
+      abort = reject;
+      const text = JSON.stringify({ results: JSON.parse(body).takes.map(() => ({ allowed: false })) });
+      node({ answerAfter: (ms) => alarm(now + ms, () => resolve({ status: 200, headers: {}, text })), reject });
+    });
+    return { response, abort, maybeSent: true };
+  };
+  const transport = new Transport({ addresses: ["n1:80"] }, { sharesIO: true, endpoint: () => ({ request }) });
+  Object.assign(transport.clock, { now: () => now, alarm });
+  const batcher = new Batcher(transport);
+
+  const take = JSON.stringify({ path: "a".repeat(4000) });
+  const ends = [];
+  for (; now <= 5000; now += 10) {
+    for (const entry of [...alarms]) if (entry.time <= now && alarms.delete(entry)) entry.ring();
+    for (let i = 0; now < 4000 && i < 20; i++) {
+      const end = batcher.take(take).then(() => "decided", (error) => (error.mustDeny ? "503" : "fallback"));
+      if (now >= 2000) ends.push(end);
+    }
+    await new Promise(setImmediate);
+  }
+  return [...new Set(await Promise.all(ends))].sort();
+}
+
+for (const [name, node, want] of [
+  ["is healthy", ({ answerAfter }) => answerAfter(200), ["503", "decided"]],
+  ["hangs", () => {}, ["fallback"]],
+  ["fails at once", ({ reject }) => reject(new Error("reset")), ["fallback"]],
+]) {
+  test(`a backlog at a node that ${name}`, async (t) => assert.deepEqual(await flood(t, node), want));
+}
+
+// The first lookup of a process reports an unknown name if it cannot open the resolver's configuration.
+for (const host of ["127.0.0.1", "localhost"]) {
+  test(`a lack of file descriptors is no outage of ${host}`, { skip: process.platform === "win32" }, async () => {
+    const script = `const client = new (require("jatah").Client)({ addresses: ["${host}:1"], timeoutMs: 60000 });
+      const { stdout } = process;
+      try { for (;;) require("fs").openSync("/dev/null"); } catch {}
+      client.take("api", "a").catch((error) => stdout.write(String(error.mustDeny)));`;
+    const args = ["-c", 'ulimit -n 128 && exec "$0" -e "$1"', process.execPath, script];
+    const { stdout } = await promisify(execFile)("sh", args, { cwd: new URL("..", import.meta.url) });
+    assert.equal(stdout, "true");
+  });
+}
