@@ -63,7 +63,7 @@ export class Batcher {
 
   #flush(): void {
     const { clock, timeoutMs } = this.#transport;
-    for (const take of removeExpired(this.#queue, clock.now() + timeoutMs / 2)) {
+    for (const take of removeExpired(this.#queue, clock.tick() + timeoutMs / 2)) {
       take.reject(this.#transport.unavailable({ outcome: "unsent", message: "timed out in the client's queue" }));
     }
     while (this.#queue.length > 0 && this.#inFlight < MAX_IN_FLIGHT) {

@@ -5,22 +5,27 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
  * A clock for deadlines, in milliseconds, that stands still while the event loop is blocked. Without it, a handler
  * that computes for two seconds would time out every pending call, although the responses are waiting to be read.
  *
- * A pending alarm reads the clock once per step. So if two readings are much further apart, the loop was blocked or no
- * call was pending, and the gap counts as only two steps.
+ * A pending alarm makes the clock tick once per step. So if two ticks are much further apart, the loop was blocked or
+ * no call was pending, and the gap counts as only two steps. A reading is no tick, because one long turn of the loop
+ * may consist of thousands of takes that each read the clock.
  */
 export class Clock {
   readonly stepMs: number;
   #time = 0;
-  #readAt = performance.now();
+  #tickedAt = performance.now();
 
   constructor(timeoutMs: number) {
     this.stepMs = Math.min(Math.max(timeoutMs / 10, 1), 50);
   }
 
   now(): number {
-    const real = performance.now();
-    this.#time += Math.min(real - this.#readAt, 2 * this.stepMs);
-    this.#readAt = real;
+    return this.#time + Math.min(performance.now() - this.#tickedAt, 2 * this.stepMs);
+  }
+
+  /** Notes that the event loop has turned, and returns the time. */
+  tick(): number {
+    this.#time = this.now();
+    this.#tickedAt = performance.now();
     return this.#time;
   }
 
@@ -28,7 +33,7 @@ export class Clock {
   alarm(time: number, ring: () => void): () => void {
     const arm = () => setTimeout(check, Math.min(Math.max(Math.ceil(time - this.now()), 1), this.stepMs));
     const check = () => {
-      if (this.now() >= time) ring();
+      if (this.tick() >= time) ring();
       else timer = arm();
     };
     let timer = arm();

@@ -61,7 +61,7 @@ export class Transport {
   readonly #queued: (() => void)[] = [];
   #slotsInUse = 0;
   #current: number;
-  /** When a node last gave a sign of life, or could not be asked for lack of file descriptors. In real time. */
+  /** When a node last gave a sign of life, or this process was too busy to ask one. In real time. */
   #silentSince = -Infinity;
 
   constructor(config: Config, network: Network) {
@@ -177,13 +177,16 @@ export class Transport {
       if (!exchange.maybeSent) return exchange.abort(new Error("timed out while connecting"));
       cancelAlarm = this.clock.alarm(end, () => exchange.abort(new Error("timed out")));
     });
+    const sentAt = performance.now();
     let response: HttpResponse;
     try {
       response = await exchange.response;
     } catch (cause) {
       const { message, code } = cause as Error & SystemError;
-      // A visitor can cause this by holding connections to the application. It says nothing about the nodes.
-      const mustDeny = lacksDescriptors(cause as SystemError);
+      // A visitor can use up the file descriptors, or block the loop until the node closes a connection that has
+      // brought no request. Neither says anything about the nodes.
+      const wasBlocked = performance.now() - sentAt > 2 * this.timeoutMs && this.clock.now() < end;
+      const mustDeny = wasBlocked || lacksDescriptors(cause as SystemError);
       if (mustDeny) this.#silentSince = performance.now();
       const outcome = exchange.maybeSent ? "unknown" : "unsent";
       return { outcome, message: `no response from ${address.url}: ${message || code}`, cause, mustDeny };

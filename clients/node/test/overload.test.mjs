@@ -34,7 +34,7 @@ async function flood(t, node) {
     return { response, abort, maybeSent: true };
   };
   const transport = new Transport({ addresses: ["n1:80"] }, { sharesIO: true, endpoint: () => ({ request }) });
-  Object.assign(transport.clock, { now: () => now, alarm });
+  Object.assign(transport.clock, { now: () => now, tick: () => now, alarm });
   const batcher = new Batcher(transport);
 
   const take = JSON.stringify({ path: "a".repeat(4000) });
@@ -70,3 +70,30 @@ for (const host of ["127.0.0.1", "localhost"]) {
     assert.equal(stdout, "true");
   });
 }
+
+/** Returns a batcher on the real clock, and a function that makes time pass without a turn of the event loop. */
+function blockable(t, respond) {
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  const block = (ms) => (now += ms);
+  const request = (_path, _headers, body) => ({ response: respond(JSON.parse(body), block), maybeSent: true });
+  const transport = new Transport({ addresses: ["n1:80"] }, { sharesIO: true, endpoint: () => ({ request }) });
+  return { batcher: new Batcher(transport), block };
+}
+
+test("a long turn of the loop times out none of the takes that it consists of", async (t) => {
+  const { batcher, block } = blockable(t, async ({ takes }) => {
+    return { status: 200, headers: {}, text: JSON.stringify({ results: takes.map(() => ({ allowed: false })) }) };
+  });
+  const takes = Array.from({ length: 3000 }, () => (block(1), batcher.take("{}")));
+  assert.equal((await Promise.all(takes)).length, 3000);
+});
+
+test("a connection that the node closes while the loop is blocked is no outage", async (t) => {
+  const { batcher } = blockable(t, async (_, block) => {
+    await null; // the request has begun
+    block(6000);
+    throw new Error("reset");
+  });
+  await assert.rejects(batcher.take("{}"), { mustDeny: true });
+});
