@@ -43,6 +43,7 @@ async def lifespan(app):
         timeout=aiohttp.ClientTimeout(total=ANSWER_SECONDS),
         connector=aiohttp.TCPConnector(limit=0),  # by default, the 101st answer would wait for a connection
         raise_for_status=True,
+        read_bufsize=512 * 1024,  # a line may be twice as long
     )
     async with app.state.upstream, client:  # at the end, the client finishes the last commits
         yield
@@ -129,7 +130,8 @@ def parse_event(line):
 
 def output_tokens(event):
     """Estimates the tokens of one event. The upstream reports its own count only at the end."""
-    texts = [choice.get("delta", {}).get("content") or "" for choice in event.get("choices") or []]
+    deltas = [choice.get("delta", {}) for choice in event.get("choices") or []]
+    texts = ["".join(str(part) for part in delta.values() if part) for delta in deltas]  # content, or a tool call
     return sum(max(1, len(text.encode()) // BYTES_PER_TOKEN) for text in texts)
 
 
