@@ -41,7 +41,9 @@ function countDown(reply: Reply, elapsedMs: number): Reply {
   for (const [name, value] of Object.entries(headers)) {
     const lower = name.toLowerCase();
     if (retryMs !== null && lower === "retry-after") headers[name] = seconds(retryMs);
-    if (resetMs !== null && lower.endsWith("ratelimit-reset")) headers[name] = seconds(resetMs);
+    // A reset that is a Unix time stays as it is.
+    const isWait = value === seconds(reply.reset_after_ms ?? 0);
+    if (resetMs !== null && lower.endsWith("ratelimit-reset") && isWait) headers[name] = seconds(resetMs);
     if (resetMs !== null && lower === "ratelimit") headers[name] = value.replace(/;t=\d+$/, `;t=${seconds(resetMs)}`);
   }
   return { ...reply, retry_after_ms: retryMs, reset_after_ms: resetMs, headers };

@@ -10,7 +10,10 @@ const EXPOSED =
   "RateLimit-Limit, RateLimit-Remaining, RateLimit-Reset";
 /** An outer handler may have set these for the normal response. */
 const STALE = ["Content-Encoding", "Content-Length", "ETag", "Last-Modified"];
-const SINGLE_VALUES = ["x-ratelimit-limit", "x-ratelimit-remaining", "x-ratelimit-reset"];
+const SINGLE_VALUES = [
+  "x-ratelimit-limit", "x-ratelimit-remaining", "x-ratelimit-reset",
+  "ratelimit-limit", "ratelimit-remaining", "ratelimit-reset",
+];
 /** A member of a list (RFC 9651). A quoted string may contain commas. */
 const MEMBER = /(?:"(?:[^"\\]|\\.)*"|[^,"])+/g;
 const QUOTED_NAME = /^"(?:[^"\\]|\\.)*"/;
