@@ -31,8 +31,11 @@ var (
 // MiddlewareConfig configures [Limiter.Middleware]. All fields are optional. The functions are called concurrently.
 // For one request, Skip comes first and then Key. The others are called only if the key is valid.
 type MiddlewareConfig struct {
-	// Key returns whose usage a request counts toward. The default is the [AddressKey] of its RemoteAddr. Behind a
-	// proxy that is the proxy's address, so find the visitor's, for example with package clientip.
+	// Address returns the visitor's IP address, which may have a port. It gives the default key, and bounds preflights
+	// whatever the key is. The default is RemoteAddr. Behind a proxy all visitors would share that, so find the
+	// visitor's, for example with package clientip.
+	Address func(*http.Request) string
+	// Key returns whose usage a request counts toward. The default is the [AddressKey] of Address.
 	Key func(*http.Request) Key
 	// Plan returns the name of the request's plan, or "" for the default quota. It replaces [Limiter.Plan]. An unknown
 	// plan is reported to OnError, and gets the default quota.
@@ -66,17 +69,20 @@ func AddressKey(address string) Key { return Key{addresses.Key(addresses.AddrOf(
 // Its headers and denials are those of the embedded middleware. If several are stacked, each adds its limit to the
 // headers that are lists, and the tightest limit supplies the others.
 //
-// A 429 is repeated from memory until its wait ends, for at most a second, so that an attack on one key hardly reaches
-// the nodes. A reset or a higher limit can therefore take a second to show.
+// A 429 is repeated from memory until its wait ends, for at most a second, so that a visitor who repeats a request
+// hardly reaches the nodes. A reset or a higher limit can therefore take a second to show.
 //
-// A CORS preflight needs no key and spends no tokens, and the response to it has no body. Each RemoteAddr may send 50
+// A CORS preflight needs no key and spends no tokens, and the response to it has no body. Each address may send 50
 // preflights a second, and 100 at once.
 //
 // A request with an empty or overlong key gets 400. A fault of the program gets 500: a wrong token, an unknown limit,
 // an invalid cost or quota, or a function of cfg that panics. The [Fallback] applies to neither.
 func (l *Limiter) Middleware(cfg MiddlewareConfig) func(http.Handler) http.Handler {
+	if cfg.Address == nil {
+		cfg.Address = func(r *http.Request) string { return r.RemoteAddr }
+	}
 	if cfg.Key == nil {
-		cfg.Key = func(r *http.Request) Key { return AddressKey(r.RemoteAddr) }
+		cfg.Key = func(r *http.Request) Key { return AddressKey(cfg.Address(r)) }
 	}
 	if cfg.OnError == nil {
 		var logged atomic.Int64
@@ -121,7 +127,7 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 	case skip:
 		v.OK = true
 	case isPreflight(r):
-		v = localVerdict(m.preflights.take(AddressKey(r.RemoteAddr)))
+		v = m.preflight(r)
 		if v.OK {
 			w = &cors.Bodyless{ResponseWriter: w}
 		}
@@ -138,6 +144,15 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		return
 	}
 	deny(w, r, &v.Decision)
+}
+
+// preflight gets the verdict on a CORS preflight.
+func (m *middleware) preflight(r *http.Request) verdict {
+	var address string
+	if err := recovered(func() { address = m.cfg.Address(r) }); err != nil {
+		return m.fail(r, err)
+	}
+	return localVerdict(m.preflights.take(AddressKey(address)))
 }
 
 // decide gets the verdict on a request that counts.

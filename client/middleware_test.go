@@ -152,6 +152,21 @@ func TestPreflightsAreFreeWithinABound(t *testing.T) {
 	})
 }
 
+func TestVisitorsBehindAProxyShareNoPreflights(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nobody := newNetwork(t).client(client.Config{}, "n1")
+		h := nobody.Limiter("api").Middleware(client.MiddlewareConfig{
+			Address: func(r *http.Request) string { return r.Header.Get("X-Real-Ip") },
+			Key:     byUser,
+		})(hello)
+		from := func(address string) []string {
+			return []string{"X-Real-Ip", address, "Origin", "https://shop.example", "Access-Control-Request-Method", "POST"}
+		}
+		expect.Equal(t, "a flood", statuses(h, 110, "OPTIONS /", from("192.0.2.6")...), map[int]int{200: 100, 429: 10})
+		expect.Equal(t, "another visitor", visit(h, "OPTIONS /", from("192.0.2.1")...).Code, 200)
+	})
+}
+
 func TestDenialsAreRemembered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &slow{next: api(node(t, perMinute("api", 20, 1))), delay: func() time.Duration { return 0 }}

@@ -54,9 +54,6 @@ var visitors atomic.Int64
 // One visitor is one key, although its port or the end of its IPv6 address changes.
 func addressKeys(s *scene) {
 	for _, framework := range s.frameworks {
-		if framework == "fetch" {
-			continue // a Request has no address
-		}
 		n := visitors.Add(1)%255 + 1
 		url := s.app(framework, layer{Limit: "web", ByAddress: true})
 		for key, addresses := range map[string][3]string{

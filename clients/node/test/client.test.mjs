@@ -136,13 +136,25 @@ test("the next waiter inherits the booking of one who gives up", async (t) => {
   assert.equal(node.requests.length, 1);
 });
 
+test("limitFetch bounds the preflights of each address", async (t) => {
+  t.mock.method(performance, "now", () => 0);
+  const options = { limit: "api", address: (r) => r.headers.get("x-real-ip"), key: (r) => r.headers.get("x-api-key") };
+  const handler = limitFetch(connect([{ address: "127.0.0.1:1" }]), options, () => new Response());
+  const preflight = async (address) => {
+    const headers = { "x-real-ip": address, origin: "https://shop.example", "access-control-request-method": "POST" };
+    return (await handler(new Request("http://api.example/", { method: "OPTIONS", headers }))).status;
+  };
+  const flood = await Promise.all(times(101, () => preflight("192.0.2.6")));
+  assert.deepEqual([flood[99], flood[100], await preflight("192.0.2.1")], [200, 429, 200]);
+});
+
 test("unknown options are errors", async () => {
   const client = connect([{ address: "127.0.0.1:1" }]);
   assert.throws(() => new Client({ addresses: ["a:1"], timeout: 1 }), /no option "timeout"/);
   assert.throws(() => limitExpress(client, { limit: "api", failOpen: true }), /no option "failOpen"/);
   assert.throws(() => limitExpress(client, { limit: "api", fallback: { rate: 1 } }), /no option "rate"/);
   assert.throws(() => limitExpress(client, { limit: "api", quota: { day: 1 } }), /no option "day"/);
-  assert.throws(() => limitFetch(client, { limit: "api" }, () => new Response()), /needs the option key/);
+  assert.throws(() => limitFetch(client, { limit: "api" }, () => new Response()), /needs the option address/);
   for (const call of ["take", "wait", "refund", "charge", "peek", "reserve"]) {
     await assert.rejects(client[call]("api", "a", { tier: "pro" }), /no option "tier"/);
   }

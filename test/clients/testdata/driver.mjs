@@ -47,8 +47,10 @@ const frameworks = {
       .use((_, res) => res.send("ok"));
   },
   fetch(layers) {
+    const header = (req, name) => req.headers.get(name);
+    const address = (req) => header(req, "X-Forwarded-For") ?? "127.0.0.1";
     const handle = layers.reduceRight(
-      (inner, layer) => limitFetch(client, middlewareOptions(layer, (req, name) => req.headers.get(name)), inner),
+      (inner, layer) => limitFetch(client, { ...middlewareOptions(layer, header), address }, inner),
       () => new Response("ok"),
     );
     return async (req, res) => {

@@ -1,19 +1,23 @@
 import type { BaseClient } from "../client.js";
-import type { Key } from "../validate.js";
-import { Gate, type MiddlewareOptions, type PerRequest } from "./gate.js";
+import { addressKey } from "./address.js";
+import { Gate, type MiddlewareOptions } from "./gate.js";
 import { setHeaders } from "./headers.js";
 
 /**
- * Wraps a Request/Response handler. A Request has no address, so the key is required. For the same reason, CORS
- * preflights are bounded by their key, and those without one share a bound.
+ * Wraps a Request/Response handler. A Request has no address, so the option address must return the visitor's, as the
+ * platform reports it. It gives the default key, and bounds CORS preflights, which carry no credentials.
  * It throws if an option is unknown or invalid.
  */
 export function limitFetch<Req extends Request, Args extends unknown[]>(
   client: BaseClient,
-  options: MiddlewareOptions<Req> & { key: PerRequest<Req, Key> },
+  options: MiddlewareOptions<Req> & { address: (request: Req) => string | null | undefined },
   handler: (request: Req, ...args: Args) => Response | Promise<Response>,
 ): (request: Req, ...args: Args) => Promise<Response> {
-  const gate = new Gate<Req>("limitFetch", client, options);
+  const { address, ...others } = { ...options };
+  if (typeof address !== "function") {
+    throw new TypeError("limitFetch needs the option address: a function that returns the visitor's IP address");
+  }
+  const gate = new Gate<Req>("limitFetch", client, others, (request) => addressKey(address(request)));
   if (typeof handler !== "function") throw new TypeError("limitFetch needs a handler as its third argument");
   return async (request, ...args) => {
     const { pathname: path, search: query } = new URL(request.url);

@@ -46,25 +46,24 @@ const LOG_INTERVAL_MS = 10_000;
 export class Gate<Req> {
   readonly #client: BaseClient;
   readonly #options: MiddlewareOptions<Req>;
-  readonly #visitor: PerRequest<Req, Key>;
+  readonly #address: (request: Req) => string;
   readonly #fallback: "deny" | "allow" | Buckets;
   readonly #onError: (error: unknown, request: Req) => void;
   readonly #preflights = new Buckets(PREFLIGHTS_PER_SECOND, PREFLIGHT_BURST);
   readonly #denials = new Denials();
 
-  /** address returns the key of a request's address, if the framework knows it. Wrong options throw here. */
-  constructor(name: string, client: BaseClient, options: MiddlewareOptions<Req>, address?: (request: Req) => string) {
+  /** address returns the key of a request's address. Wrong options throw here. */
+  constructor(name: string, client: BaseClient, options: MiddlewareOptions<Req>, address: (request: Req) => string) {
     if (!(client instanceof BaseClient)) throw new TypeError(`${name} needs a Client as its first argument`);
     checkOptions(name, options, OPTIONS);
     const key = options.key ?? address;
-    if (key === undefined) throw new TypeError(`${name} needs the option key, because a Request has no address`);
     const { limit, plan, cost, quota, skip, fallback = "deny", onError = throttledLog() } = options;
     if (typeof onError !== "function") throw new TypeError("onError must be a function");
     checkSkip(constant(skip));
     takeBody(limit, constant(key) ?? "any", { plan: constant(plan), cost: constant(cost), quota: constant(quota) });
     this.#client = client;
     this.#options = { ...options, key };
-    this.#visitor = address ?? key;
+    this.#address = address;
     this.#fallback = fallback === "deny" || fallback === "allow" ? fallback : localLimit(fallback);
     this.#onError = onError;
   }
@@ -78,7 +77,7 @@ export class Gate<Req> {
     let id, usage;
     try {
       if (skip !== undefined && checkSkip(await valueFor(request, skip))) return {};
-      if (isPreflight(visit)) return await this.#preflight(request, accept);
+      if (isPreflight(visit)) return this.#preflight(request, accept);
       id = checkKey(await valueFor(request, key));
       usage = {
         plan: (await valueFor(request, plan)) ?? undefined,
@@ -125,14 +124,8 @@ export class Gate<Req> {
   }
 
   /** A preflight carries no credentials, so it spends no quota. A local bound keeps it from being free without end. */
-  async #preflight(request: Req, accept: string): Promise<Verdict> {
-    let visitor = "";
-    try {
-      visitor = JSON.stringify(checkKey(await valueFor(request, this.#visitor)));
-    } catch {
-      // A key function may need credentials. Preflights without a key share one bucket.
-    }
-    const waitMs = this.#preflights.take(visitor);
+  #preflight(request: Req, accept: string): Verdict {
+    const waitMs = this.#preflights.take(this.#address(request));
     return waitMs > 0 ? limitedLocally([], waitMs, accept) : { bodyless: true };
   }
 
