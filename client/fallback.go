@@ -11,9 +11,9 @@ import (
 // A Fallback says what the middleware does with a request during an outage. The zero value responds with 503.
 //
 // An outage means that the take failed, and that no node has answered any call of the Client for a whole
-// Config.Timeout, other than with "not ready". A slow or flooded node still answers some calls, so a visitor cannot
-// get past the limit by overloading it. A take that finds the client's queue full, or no file descriptor for
-// a connection, always gets 503.
+// Config.Timeout, other than with "not ready". A flood is therefore no outage while any node still answers some calls.
+// One that silences every node is, so prefer a [LocalLimit] to [FallbackAllow]. A take that finds the client's queue
+// full, or no file descriptor for a connection, always gets 503.
 type Fallback struct {
 	serves   bool
 	interval time.Duration // between the tokens of a local limit; 0 for none
@@ -46,7 +46,10 @@ func (c *Client) isOutage(begin time.Time, err error) bool {
 		return false
 	}
 	last := c.silentSince.Load()
-	return last == nil || !last.After(begin) && time.Since(*last) >= c.timeout
+	if last == nil { // no node has ever answered
+		return true
+	}
+	return !last.After(begin) && time.Since(*last) >= c.timeout
 }
 
 // localBuckets holds a token bucket for each key. It is safe for concurrent use.

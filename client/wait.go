@@ -155,8 +155,9 @@ func (w *waiter) pass(ctx context.Context, r Request) Decision {
 	if left := w.queue.booking; left != nil {
 		// A booking that is too small is waited out as well, so that the key's debt never grows.
 		d, gaveUp := w.await(ctx)
-		covers := r.Cost == left.cost || 0 < r.Cost && r.Cost < left.cost
-		if gaveUp || d.OK && covers {
+		cheaper := 0 < r.Cost && r.Cost < left.cost
+		inherited := d.OK && (r.Cost == left.cost || cheaper)
+		if gaveUp || inherited {
 			return d
 		}
 	}

@@ -162,7 +162,7 @@ class Cluster:
         return UnavailableError(detail, uncertain, must_deny=not self._down)
 
     def overloaded(self, detail: str, uncertain: bool = False) -> UnavailableError:
-        """Return the error of a call that found no room. After an idle hour, silence alone proves no outage."""
+        """Return the error of a call that this process was too busy to send. That is no evidence of an outage."""
         return UnavailableError(detail, uncertain, must_deny=not self._down)
 
     def send(self, call: Call, clock: Clock) -> Steps[tuple[wire.JSON, Mapping[str, str]]]:

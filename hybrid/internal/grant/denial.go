@@ -21,7 +21,7 @@ type Pause uint8
 // The kinds of pauses.
 const (
 	NoPause Pause = iota // no other node forwards the key
-	OneTick              // for a take-all, because many innocent callers share a key such as a parent
+	OneTick              // for a take-all, because many unrelated callers share a key such as a parent
 	Growing              // for a plain take: see Entry.adaptPause
 )
 
