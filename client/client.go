@@ -21,6 +21,9 @@ type Config struct {
 	Addrs []string
 	// Token is sent with every request, but never to another host after a redirect. TokenFile names a file that holds
 	// the token instead. It is reread every minute and whenever a node rejects the token, so that tokens can be rotated.
+	//
+	// This file and the three below may be a pipe, such as /dev/stdin. A process reads a pipe only once, in [New], and
+	// keeps the content, so it cannot be rotated.
 	Token, TokenFile string
 	// CAFile holds the PEM certificates that verify the nodes; the default is the system's pool. CertFile and KeyFile
 	// hold the client certificate, which is reread for each connection. They cannot be combined with HTTP.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -64,7 +63,7 @@ func bearer(token string) ([]string, error) {
 }
 
 func readToken(file string) ([]string, error) {
-	data, err := os.ReadFile(file)
+	data, err := readCredentialFile(file)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +112,7 @@ func transport(cfg *Config, dialTimeout time.Duration) (http.RoundTripper, error
 	}
 	t := &tls.Config{MinVersion: tls.VersionTLS12}
 	if cfg.CAFile != "" {
-		data, err := os.ReadFile(cfg.CAFile)
+		data, err := readCredentialFile(cfg.CAFile)
 		if err != nil {
 			return nil, badField("CAFile", err)
 		}
@@ -124,13 +123,13 @@ func transport(cfg *Config, dialTimeout time.Duration) (http.RoundTripper, error
 	}
 	if cfg.CertFile != "" || cfg.KeyFile != "" {
 		read := func() (*tls.Certificate, error) {
-			pair, err := tls.LoadX509KeyPair(cfg.CertFile, cfg.KeyFile)
+			pair, err := readKeyPair(cfg.CertFile, cfg.KeyFile)
 			if err != nil {
 				return nil, fmt.Errorf("CertFile and KeyFile: %w", err)
 			}
-			return &pair, nil
+			return pair, nil
 		}
-		if _, err := tls.LoadX509KeyPair(cfg.CertFile, cfg.KeyFile); err != nil {
+		if _, err := readKeyPair(cfg.CertFile, cfg.KeyFile); err != nil {
 			return nil, badField("CertFile and KeyFile", err)
 		}
 		// Each connection reads the files, so that certificates can be rotated.

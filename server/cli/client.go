@@ -55,7 +55,7 @@ func (a *api) register(cmd *cobra.Command) {
 	flags.StringVar(&a.base, "addr", "",
 		"`address` of a node's HTTP API, such as https://n1:8443; or JATAH_ADDR (default "+defaultAddr+")")
 	flags.StringVar(&a.tokenFile, "token-file", "",
-		"a `file` with the token to send; or JATAH_TOKEN_FILE, or the token itself in JATAH_TOKEN")
+		"a `file` or pipe with the token to send; or JATAH_TOKEN_FILE, or the token itself in JATAH_TOKEN")
 	flags.StringVar(&a.ca, "ca", "",
 		"a `file` with the CA certificates that verify the node, in PEM; or JATAH_CA (default the system's CAs)")
 	flags.StringVar(&a.cert, "cert", "", "a `file` with a client certificate, in PEM; or JATAH_CERT")
