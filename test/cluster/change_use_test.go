@@ -159,6 +159,9 @@ func (cc *checkedCluster) useAny(ctx context.Context, rng *rand.Rand, n *jatah.N
 }
 
 // A node uses a limit right after publishing it, when the key's owner may not know it yet. The limit must hold.
+//
+// The network is bad only until every node knows the limit. A take that times out may hold a token, and if that
+// happened to half of them, a node that admitted too many would go unnoticed.
 func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 	for i := range scale.Pick(1, 3) {
 		seed := scale.FirstSeed() + uint64(i)
@@ -168,35 +171,54 @@ func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 			cc.together(time.Minute, 3)
 			cc.nodes.SetConditions(simnet.Conditions{Loss: 0.3, DelayMin: time.Millisecond, DelayMax: 50 * time.Millisecond})
 			const burst = 20
-			var admitted [3]atomic.Int64
-			var all sync.WaitGroup
-			end := time.Now().Add(10 * time.Second)
-			for i, h := range cc.hosts {
-				n := h.node()
-				if i == 0 {
-					all.Go(func() {
-						limit := perHour("new", burst)
-						limit.Fallback = jatah.FallbackWait // many answers take longer than ForwardTimeout here
-						_, _ = n.Publish(cc.t.Context(), limit)
-					})
-				}
+			var admitted, failed [3]atomic.Int64
+			var all, informed sync.WaitGroup
+			var done atomic.Bool
+			all.Go(func() {
+				limit := perHour("new", burst)
+				limit.Fallback = jatah.FallbackWait // many answers take longer than ForwardTimeout here
+				_, _ = cc.hosts[0].node().Publish(cc.t.Context(), limit)
+			})
+			for _, h := range cc.hosts {
 				for k := range admitted {
+					informed.Add(1)
 					all.Go(func() {
-						for time.Now().Before(end) {
-							if x, ok := n.Lookup("new"); ok && x.Take(cc.t.Context(), fmt.Sprint("k", k), 1).OK {
+						limiter := awaitLimit(cc, h.node(), "new")
+						informed.Done()
+						for limiter != nil && !done.Load() {
+							switch d := limiter.Take(cc.t.Context(), fmt.Sprint("k", k), 1); {
+							case d.OK:
 								admitted[k].Add(1)
+							case d.Err != nil:
+								failed[k].Add(1)
 							}
 							time.Sleep(5 * time.Millisecond)
 						}
 					})
 				}
 			}
+			informed.Wait()
+			cc.nodes.SetConditions(fine)
+			time.Sleep(10 * time.Second)
+			done.Store(true)
 			all.Wait()
 			for k := range admitted {
-				if n := admitted[k].Load(); n > burst || n < burst/3 {
-					cc.problem("k%d: %d admitted of %d", k, n, burst)
+				n, mayBeHeld := admitted[k].Load(), failed[k].Load()
+				if n > burst || n+mayBeHeld < burst {
+					cc.problem("k%d: %d admitted of %d, and %d failed", k, n, burst, mayBeHeld)
 				}
 			}
 		})
 	}
+}
+
+// awaitLimit returns a limiter as soon as a node knows the limit. After a minute, it notes a problem and returns nil.
+func awaitLimit(cc *checkedCluster, n *jatah.Node, name string) *jatah.Limiter {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		if limiter, ok := n.Lookup(name); ok {
+			return limiter
+		}
+	}
+	cc.problem("a node has not learned of the limit %q", name)
+	return nil
 }
