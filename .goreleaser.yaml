@@ -48,7 +48,11 @@ nfpms:
       postinstall: deploy/package/postinstall
       preremove: deploy/package/preremove
     overrides:
+      # The script postinstall runs useradd.
+      rpm:
+        dependencies: [shadow-utils]
       deb:
+        dependencies: [passwd]
         recommends: [procps] # systemctl reload runs /bin/kill
 
 sboms:

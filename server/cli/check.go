@@ -20,7 +20,12 @@ import (
 
 const checkHelp = `Reads the file, the variables and the flags as serve does. It prints the settings, or every error.
 Run it where the node will run, because it tries the addresses and the state directory.
+Root can read files that the packaged service cannot. So if the directory of FILE has the group jatah, as /etc/jatah
+does, root runs the check as the user jatah.
 For advice on a valid configuration, run: jatah doctor --config FILE`
+
+// serviceUser is the user that the package creates and that deploy/jatah.service runs as.
+const serviceUser = "jatah"
 
 func checkCommand() *cobra.Command {
 	var given settings
@@ -37,7 +42,13 @@ func checkCommand() *cobra.Command {
 			if len(args) > 1 {
 				return usagef("name one file, as an argument or with --config")
 			}
-			return check(cmd.Context(), cmd.OutOrStdout(), cmp.Or(args...), given)
+			file := cmp.Or(args...)
+			if became, err := becomeServiceUser(file); err != nil {
+				return fmt.Errorf("cannot check %s as the user %s: %w", file, serviceUser, err)
+			} else if became {
+				fmt.Fprintf(cmd.ErrOrStderr(), "checking as the user %s, who runs the service\n", serviceUser)
+			}
+			return check(cmd.Context(), cmd.OutOrStdout(), file, given)
 		},
 	}
 	given.register(cmd.Flags())

@@ -4,4 +4,6 @@ package cli
 
 import "os"
 
-func ownAs(*os.File, string) error { return nil }
+func ownAs(*os.File, os.FileInfo) error { return nil }
+
+func becomeServiceUser(string) (bool, error) { return false, nil }

@@ -52,8 +52,16 @@ func (s *secretsFile) fingerprints() (list []string) {
 	return list
 }
 
-// write replaces the file atomically. Only its owner can read it.
+// write replaces the file atomically. It keeps the owner, the group and the mode, by which a node that runs as another
+// user reads the file.
 func (s *secretsFile) write(lines []string) error {
+	old, err := os.Stat(s.path)
+	if err != nil {
+		return err
+	}
+	if !old.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a regular file, so it cannot be changed: name the file that the node reads", s.path)
+	}
 	// Keep a link, and replace its target.
 	path, err := filepath.EvalSymlinks(s.path)
 	if err != nil {
@@ -64,7 +72,7 @@ func (s *secretsFile) write(lines []string) error {
 		return err
 	}
 	_, err = f.WriteString(strings.Join(lines, ""))
-	err = errors.Join(err, ownAs(f, path), f.Sync(), f.Close())
+	err = errors.Join(err, ownAs(f, old), f.Chmod(old.Mode().Perm()), f.Sync(), f.Close())
 	if err == nil {
 		err = os.Rename(f.Name(), path)
 	}
@@ -87,8 +95,8 @@ func (s *secretsFile) checkMembers(members []client.Member) error {
 		}
 	}
 	if len(late) > 0 {
-		return fmt.Errorf("%s; nothing was changed. Copy %s there first, and make the node read it (kill -HUP, "+
-			"or restart if systemd passes the file as a credential)", strings.Join(late, ", "), s.path)
+		return fmt.Errorf("%s; nothing was changed. Copy %s there first, and check the node's log if it does not "+
+			"reload the file", strings.Join(late, ", "), s.path)
 	}
 	return nil
 }

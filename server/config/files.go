@@ -6,7 +6,9 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"os/user"
 	"runtime"
+	"strconv"
 	"syscall"
 )
 
@@ -92,12 +94,34 @@ func (c *Config) credentialFiles() map[string]*string {
 	return paths
 }
 
-// ifAbsent returns the remedy if the file does not exist, and "" for other errors.
-func ifAbsent(err error, remedy string) string {
-	if errors.Is(err, fs.ErrNotExist) {
-		return "; " + remedy
+// adviceFor returns what to append to the error of a read: ifAbsent if the file does not exist, how to grant access if
+// it was refused, and otherwise "".
+func adviceFor(err error, ifAbsent string) string {
+	pathErr, hasPath := errors.AsType[*fs.PathError](err)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return "; " + ifAbsent
+	case errors.Is(err, fs.ErrPermission) && hasPath && runtime.GOOS != "windows":
+		return "; " + howToGrantAccess(pathErr.Path)
 	}
 	return ""
+}
+
+// howToGrantAccess says how to let this process read a file. The advice has a condition, because someone who checks a
+// node's files may not be the node's user, and must then not take the files away from it.
+func howToGrantAccess(path string) string {
+	name, group := strconv.Itoa(os.Geteuid()), strconv.Itoa(os.Getegid())
+	if u, err := user.LookupId(name); err == nil {
+		name = u.Username
+	}
+	if g, err := user.LookupGroupId(group); err == nil {
+		group = g.Name
+	}
+	if _, err := os.Stat(path); err != nil {
+		return fmt.Sprintf("the user %s cannot enter a directory on this path: keep the file in one that the node "+
+			"can enter, such as /etc/jatah", name)
+	}
+	return fmt.Sprintf("if the node runs as the user %s, run: chgrp %s %s && chmod g+rX %[3]s", name, group, path)
 }
 
 // isOutOfResources reports whether the process lacks file descriptors or memory.

@@ -116,7 +116,7 @@ func (l *loader) readSecretFile(file credentialFile) {
 	path, at := l.cfg.SecretFile, l.at[secretFilePath]
 	if file.err != nil {
 		remedy := "copy it from another node, or generate the first with: (umask 077; jatah secret new > " + path + ")"
-		l.problem(at, secretFilePath, "%v%s", file.err, ifAbsent(file.err, remedy))
+		l.problem(at, secretFilePath, "%v%s", file.err, adviceFor(file.err, remedy))
 		return
 	}
 	var err error

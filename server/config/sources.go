@@ -102,8 +102,7 @@ func (s *Sources) readMain() {
 	data, err := read(s.path)
 	if err != nil {
 		s.main = nil
-		s.mainErr = fmt.Errorf("config: %w%s", err,
-			ifAbsent(err, "name an existing file"))
+		s.mainErr = fmt.Errorf("config: %w%s", err, adviceFor(err, "name an existing file"))
 		return
 	}
 	s.main = &Document{Name: s.path, Data: data}

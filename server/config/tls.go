@@ -52,7 +52,7 @@ func (l *loader) readTLS(t *TLS, files map[string]credentialFile) {
 		}
 		file := files[path]
 		if file.err != nil {
-			l.problem(l.at[field], field, "%v", file.err)
+			l.problem(l.at[field], field, "%v%s", file.err, adviceFor(file.err, "name an existing file"))
 		}
 		return file, file.err == nil
 	}

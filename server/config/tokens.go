@@ -93,7 +93,7 @@ func (e *tokenEntry) token() httpapi.Token {
 func (l *loader) readTokens(file credentialFile) {
 	name := l.cfg.TokensFile
 	if file.err != nil {
-		remedy := ifAbsent(file.err, "create it with tokens: ["+tokenForm+"]")
+		remedy := adviceFor(file.err, "create it with tokens: ["+tokenForm+"]")
 		l.problem(l.at[tokensFilePath], tokensFilePath, "%v%s", file.err, remedy)
 		return
 	}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -94,5 +95,5 @@ func (d *yamlFiles) cannotRead(at place, field string, err error, remedy string)
 			text = pathErr.Path + " " + text
 		}
 	}
-	d.problems = append(d.problems, at.problem(field, text+"; "+remedy))
+	d.problems = append(d.problems, at.problem(field, text+cmp.Or(adviceFor(err, remedy), "; "+remedy)))
 }

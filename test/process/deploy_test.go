@@ -152,7 +152,7 @@ func TestABoundOnMemoryLeavesCapacityForAllThatIsNotKeys(t *testing.T) {
 		"kubernetes/sidecar.yaml": {`limits: {memory: (\d+)Mi}`, `JATAH_MAX_MEMORY, value: (\d+)MiB`,
 			`GOMEMLIMIT, value: (\d+)MiB`},
 		"helm/jatah/values.yaml": {`limits: {memory: (\d+)Mi}`, `(?m)^maxMemory: (\d+)MiB`},
-		"jatah.service":          {`MemoryMax=(\d+)M`, `JATAH_MAX_MEMORY=(\d+)MiB`, `GOMEMLIMIT=(\d+)MiB`},
+		"jatah.service":          {`MemoryMax=(\d+)M`, `max_memory: (\d+)MiB`, `GOMEMLIMIT=(\d+)MiB`},
 	} {
 		text := repoText(t, "deploy/"+path)
 		limit, keys := number(text, forms[0]), number(text, forms[1])

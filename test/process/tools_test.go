@@ -21,7 +21,7 @@ func TestTheUnitIsAccepted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := strings.ReplaceAll(repoText(t, "deploy/jatah.service"), "ExecStart=jatah ", "ExecStart="+self+" ")
+	text := strings.ReplaceAll(repoText(t, "deploy/jatah.service"), "=jatah ", "="+self+" ")
 	unit := filepath.Join(t.TempDir(), "jatah.service")
 	if err := os.WriteFile(unit, []byte(text), 0o644); err != nil {
 		t.Fatal(err)

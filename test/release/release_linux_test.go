@@ -32,7 +32,8 @@ func TestASnapshot(t *testing.T) {
 	t.Run("deb", func(t *testing.T) {
 		dist.run(t, "mkdir layers")
 		dist.expect(t, "unshare --mount --net --pid --fork bash -eu -o pipefail <<'END'\n"+useThePackage+"END",
-			stamp, "secret: 600", "first take: 200", "kept by the upgrade", "removed")
+			stamp, "secret: 640 root:jatah", "first take: 200", "cluster on 0.0.0.0:7946, encrypted",
+			"run: chgrp jatah /etc/jatah/secret", "kept by the upgrade", "removed")
 	})
 	t.Run("example", func(t *testing.T) {
 		// check tries the addresses, and this machine lacks those of the example.
@@ -43,7 +44,7 @@ func TestASnapshot(t *testing.T) {
 }
 
 // useThePackage installs, runs, upgrades and removes the package. All changes go to layers over the machine's folders.
-// The script stands in for systemd: it runs the unit's command with the unit's variables.
+// The script stands in for systemd: it runs the unit's command as the unit's user. test/deploy uses a real one.
 const useThePackage = `
 mount -t tmpfs tmpfs layers
 for dir in etc usr var; do
@@ -55,12 +56,11 @@ ip link set lo up
 
 dpkg --install *.deb
 /usr/bin/jatah version
-stat -c 'secret: %a' /etc/jatah/secret
+stat -c 'secret: %a %U:%G' /etc/jatah/secret
 
 unit=/usr/lib/systemd/system/jatah.service
-variables=$(sed -n 's|%d|/etc/jatah|; s|%S|/var/lib|; s/^Environment=//p' $unit)
-mkdir -p /var/lib/jatah
-env PATH=/usr/bin $variables $(sed -n 's/^ExecStart=//p' $unit) &
+as_jatah='setpriv --reuid jatah --regid jatah --init-groups'
+PATH=/usr/bin $as_jatah $(sed -n 's/^ExecStart=//p' $unit) &
 for _ in {1..600}; do
 	/usr/bin/jatah health && break
 	sleep 0.1
@@ -69,6 +69,10 @@ curl -sS --noproxy '*' -o /dev/null -w 'first take: %{http_code}\n' 127.0.0.1:80
 	-H 'Content-Type: application/json' -d '{"limit": "api", "key": "alice"}'
 kill $!
 wait $!
+
+/usr/bin/jatah check --bind 0.0.0.0:7946 /etc/jatah/jatah.yaml
+chmod 600 /etc/jatah/secret
+/usr/bin/jatah check /etc/jatah/jatah.yaml || chmod 640 /etc/jatah/secret
 
 echo '# changed' >>/etc/jatah/jatah.yaml
 before=$(cat /etc/jatah/*)
