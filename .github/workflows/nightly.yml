@@ -40,3 +40,17 @@ jobs:
           check-latest: true
       # The step race of .ci/run says why this takes one processor.
       - run: go test -race -short -cpu 1 ./test/cluster -timeout 80m
+
+  systemd:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    container:
+      image: golang:1.26 # Debian and root, as .ci/run expects
+      options: --privileged --init # for the namespaces and the cgroup in which systemd boots
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      # The runner's user owns the checkout, and Git would refuse it to root.
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run systemd
