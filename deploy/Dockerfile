@@ -4,7 +4,8 @@
 #   docker run --rm --read-only -p 127.0.0.1:8080:8080 jatah serve --http 0.0.0.0:8080 --limit api=100/min,burst=20
 
 # The digest decides, not the tag. docs/how-to/release.md says how to update it.
-FROM --platform=$BUILDPLATFORM \
+# Only BuildKit sets BUILDPLATFORM. The classic builder rejects an empty platform, and takes "linux" for this machine.
+FROM --platform=${BUILDPLATFORM:-linux} \
     golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS base
 RUN mkdir -p /out/state
 

@@ -193,6 +193,22 @@ func TestTheImageIsPinnedAndHasLicences(t *testing.T) {
 	}
 }
 
+// Debian's Docker has the classic builder as its default, and that knows nothing of what BuildKit has added.
+func TestTheImageNeedsNoBuildKit(t *testing.T) {
+	instructions := regexp.MustCompile(`(?m)^#.*`).ReplaceAllString(repoText(t, "deploy/Dockerfile"), "")
+	for pattern, problem := range map[string]string{
+		`--platform=\$(\w+|\{\w+\})`:                      "is empty without BuildKit, so give it a default",
+		`--(mount|network|chmod|link|parents|exclude)|<<`: "needs BuildKit",
+	} {
+		if found := regexp.MustCompile(pattern).FindString(instructions); found != "" {
+			t.Errorf("%s %s", found, problem)
+		}
+	}
+	if !strings.Contains(repoText(t, ".dockerignore"), "\ndeploy\n") {
+		t.Error(".dockerignore must list deploy, or the secret of compose.yaml is copied into the build")
+	}
+}
+
 func TestTheChartsPageListsEveryValue(t *testing.T) {
 	var values map[string]any
 	decodeFile(t, "helm/jatah/values.yaml", yaml.Unmarshal, &values)
