@@ -121,7 +121,8 @@ func howToGrantAccess(path string) string {
 		return fmt.Sprintf("the user %s cannot enter a directory on this path: keep the file in one that the node "+
 			"can enter, such as /etc/jatah", name)
 	}
-	return fmt.Sprintf("if the node runs as the user %s, run: chgrp %s %s && chmod g+rX %[3]s", name, group, path)
+	return fmt.Sprintf("use sudo if %s is not the node's user, and otherwise run: chgrp %s %s && chmod g+rX %[3]s",
+		name, group, path)
 }
 
 // isOutOfResources reports whether the process lacks file descriptors or memory.
