@@ -44,8 +44,10 @@ ENTRYPOINT ["/jatah"]
 CMD ["serve", "--config", "/etc/jatah/jatah.yaml"]
 
 # goreleaser builds this target, with the same binary as in the archives of the release.
+# The classic builder runs this stage on its way to the next one, when there is no such binary. A pattern may match
+# nothing as long as COPY has another source, which is why LICENSE is here.
 FROM runtime AS released
-COPY jatah /jatah
+COPY LICENSE jata[h] /
 
 # The last stage is the default.
 FROM runtime

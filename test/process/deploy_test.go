@@ -199,6 +199,7 @@ func TestTheImageNeedsNoBuildKit(t *testing.T) {
 	for pattern, problem := range map[string]string{
 		`--platform=\$(\w+|\{\w+\})`:                      "is empty without BuildKit, so give it a default",
 		`--(mount|network|chmod|link|parents|exclude)|<<`: "needs BuildKit",
+		`COPY (\S+ )*jatah `:                              "fails, because the classic builder runs unused stages",
 	} {
 		if found := regexp.MustCompile(pattern).FindString(instructions); found != "" {
 			t.Errorf("%s %s", found, problem)
