@@ -53,12 +53,12 @@ func digest(b []byte) uint64 {
 }
 
 // countsOnce reports whether a request may be retried at the next owner, and must not count twice there.
-// That applies to requests with an idempotency key, and to the steps of a reservation.
+// That applies to requests with an idempotency key, to the steps of a reservation, and to imports.
 func countsOnce(r *owner.Request) bool {
 	if r.Idempotency != nil {
 		return !r.Policy.Split // a share has no backup
 	}
-	return r.Op.Has(owner.OnReservation)
+	return r.Op.Has(owner.OnReservation) || r.Op == owner.Import
 }
 
 // needsBackup reports whether a request is never answered without the backup.

@@ -88,9 +88,9 @@ func (e *Engine) followOwners(now int64) {
 	}
 }
 
-// invalidateDenials clears the cached denials of all nodes after a reset or a refund. The owner clears its own, so a
-// refund needs no message unless the owner has recently denied another node. In mode Split, a reset also refills the
-// share of every node.
+// invalidateDenials clears the cached denials of all nodes after a reset, a refund or an import. The owner clears its
+// own, so only a reset needs a message unless the owner has recently denied another node. In mode Split, a reset also
+// refills the share of every node.
 func invalidateDenials(ctx context.Context, r *request) {
 	if r.result.Err != nil {
 		return

@@ -186,6 +186,8 @@ func (k *key) needsAllUsage(r *Request) bool {
 		return mayPass && k.available()-k.withheld < r.Tokens
 	case Charge, ChargeNow, Replay:
 		return r.Tokens > 0 && k.available()-k.withheld < r.Tokens
+	case Import:
+		return k.importNeedsReserve(r)
 	case Settle:
 		excess := k.excess(r)
 		return excess > 0 && k.available()-k.withheld < excess

@@ -63,7 +63,7 @@ func (r *Request) DecisionSize() int {
 	if r.Op == Peek {
 		return 300 + len(r.Key) // with four rates
 	}
-	if r.Op == Reserve {
+	if r.Op == Reserve || r.Op == Import {
 		return 60
 	}
 	return 40

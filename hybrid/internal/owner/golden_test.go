@@ -33,6 +33,7 @@ func TestGoldenOfRequests(t *testing.T) {
 		"renew":   {Op: Renew, Key: "k", Args: PermitArgs{ID: 2, TTL: 1}},
 		"book":    {Op: Take, Key: "k", Tokens: 1, Args: BookArgs{MaxWait: 2}},
 		"unbook":  {Op: Unbook, Key: "k", Tokens: 1, Args: RefundArgs{TakenAt: keptNow, ResetAfter: 3}},
+		"import":  {Op: Import, Key: "k", Args: ImportArgs{Used: 1, ResetAt: 2, SetsDay: true}},
 		"run":     {Op: Run, Args: Opaque("body")},
 		"acting":  {Op: Take, Key: "k", Tokens: 1, Acting: &Unanswered{Tokens: 2, Since: 997}},
 	} {
@@ -72,6 +73,7 @@ func TestGoldenOfDecisions(t *testing.T) {
 			Rates: []bucket.Usage{{Rate: bucket.Rate{Count: 1, Per: 2}, Limit: 3, Used: 4, ResetAt: 5}}}}},
 		"refund":  {Refund, Decision{Status: OK, StaleDenials: true}},
 		"reserve": {Reserve, Decision{Status: OK, Duplicate: true, Result: ReserveResult{Signature: 1<<64 - 1, Ends: 2}}},
+		"import":  {Import, Decision{Status: OK, Result: ImportResult{Raised: true, Moved: true}}},
 		"renew":   {Renew, Decision{Status: OK, Result: RenewResult(1)}},
 		"run":     {Run, Decision{Status: OK, Result: Opaque("body")}},
 	} {

@@ -34,6 +34,7 @@ type key struct {
 	fullAt          int64   // when the key was last full
 	idle            int64   // how long it had been full by then, at most maxIdle
 	resetAt         int64   // time of the last reset in a cluster, or 0
+	importedAt      int64   // when an import last raised the usage in a cluster, or 0
 	versions        []version
 	watermarks      []watermark
 	grants          []grant
@@ -75,7 +76,7 @@ func (k *key) clear() {
 func (k *key) clearHistory() {
 	k.fullAt = k.now
 	k.idle = maxIdle
-	k.resetAt = 0
+	k.resetAt, k.importedAt = 0, 0
 }
 
 // hasRecord reports whether the key was decoded from a record.

@@ -21,6 +21,8 @@ import (
 //  4. A reset in either record cancels the usage before it.
 //  5. The vectors do not track permits and reservations. The older record's are kept only if it is unrelated.
 //  6. An acting owner's escrow is kept unless a record has changed since, and so may include the deferred charges.
+//  7. An import restores usage that seemed lost, so a record from before it may have the same tokens. The result then
+//     has the lower of the two balances instead of the sum.
 //
 // For example, owner A counts 5 tokens, and B takes over with that record. Behind a network partition A counts 2 more,
 // while B counts 3. The vectors are {A: 7} and {A: 5, B: 3}, so B's record gains 2 tokens, for a total of 10.
@@ -108,6 +110,8 @@ func (m *merge) join() *replica.Record {
 		}
 	case m.newerMissedReset(): // rule 4
 		m.replayAfterReset()
+	case newer.importedAt > older.record.Updated: // rule 7
+		m.keepLowerBalance()
 	default:
 		m.addOlderUsage()     // rule 2
 		if m.mayHideUsage() { // rule 3
@@ -117,6 +121,7 @@ func (m *merge) join() *replica.Record {
 	if m.adoptsReservations { // rule 5
 		newer.adoptReservations(older, open)
 	}
+	newer.importedAt = max(newer.importedAt, older.importedAt)
 	newer.adoptWatermarks(older)
 	m.joinVersions()
 

@@ -228,6 +228,20 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
+// An owner may apply an import and be isolated before it answers, so that the next owner applies it too.
+func TestMergeCountsAnImportOnce(t *testing.T) {
+	for _, rule := range []bucket.Spec{hundreds[0], hundreds[2]} {
+		l := newFixture(t, rule)
+		raise := Request{Op: Import, Args: ImportArgs{Used: 40}}
+		used := l.after(nil, Request{Tokens: 5})
+		for name, base := range map[string]*replica.Record{"a new key": nil, "a used key": used} {
+			l.mergeTo(name, 42, l.after(base, raise), l.after(base, raise, Request{Tokens: 2}))
+		}
+		l.mergeTo("more than the import", 70, l.after(nil, Request{Tokens: 70}), l.after(nil, raise))
+		l.mergeTo("usage after the import", 43, l.after(nil, raise), l.after(nil, Request{Tokens: 3}))
+	}
+}
+
 // A network partition can delay a report until the owner has received the same usage by a merge.
 func TestMergeKeepsWatermarks(t *testing.T) {
 	for _, rule := range hundreds {

@@ -28,6 +28,7 @@ const (
 	Replay              // charge what a node has admitted without the owner: see ReplayArgs
 	Unbook              // return the tokens of a booking if it is the last: see RefundArgs
 	Cap                 // never sent: cap the usage after an override has changed
+	Import              // raise the usage to that of a backup: see ImportArgs
 	numOps
 )
 
@@ -63,6 +64,7 @@ var payloads = [numOps]struct{ args, result payloadReader }{
 	Renew:     {args: readValue[PermitArgs], result: readValue[RenewResult]},
 	Release:   {args: readValue[PermitArgs]},
 	Run:       {args: readOpaque, result: readOpaque},
+	Import:    {args: readValue[ImportArgs], result: readValue[ImportResult]},
 }
 
 // As returns p as a T, or the zero T if p is nil or belongs to another operation.
@@ -111,6 +113,7 @@ var traits = [numOps]Trait{
 	Unbook:    OnTokens | NeedsRate,
 	Cap:       OnTokens | NeedsRate,
 	Reset:     OnTokens,
+	Import:    OnTokens | SetsPlan | ReturnsTokens | NeedsRecord,
 	Reserve:   OnTokens | OnReservation | NeedsRate | Admits | TakesTokens | SetsPlan | NeedsRecord,
 	Settle:    OnTokens | OnReservation | ReturnsTokens | NeedsRecord,
 	Acquire:   NeedsRate | Admits | SetsPlan | NeedsRecord,

@@ -17,6 +17,7 @@ import (
 //	[tagPartial]
 //	[tagReset resetAt]
 //	[tagWatermarks maxIdle-idle n, and n watermarks]
+//	[tagImported n, and importedAt in n bytes]
 //	[any number of: a tag from tagLater down, n, and n bytes]
 //	lengths fullAt state.Updated
 //	versions
@@ -32,7 +33,8 @@ const (
 	tagReset      = -3
 	tagReserved   = -4
 	tagPartial    = -5 // each version includes its field partial
-	tagLater      = -6
+	tagImported   = -6
+	tagLater      = -7
 
 	bareByte = -2*tagBare - 1 // tagBare as a varint
 )
@@ -102,6 +104,11 @@ func (k *key) encodeTags(b []byte, partial bool) []byte {
 		for _, x := range k.watermarks {
 			b = appendVarints(b, int64(x.holder), int64(x.account), x.total, x.at-k.now)
 		}
+	}
+	if k.importedAt != 0 { // with its length, so that older versions can skip it
+		var at [binary.MaxVarintLen64]byte
+		n := binary.PutVarint(at[:], k.importedAt-k.now)
+		b = append(appendVarints(b, tagImported, int64(n)), at[:n]...)
 	}
 	return b
 }
@@ -203,6 +210,11 @@ func (k *key) decodeTags(in *headReader) (lengths int64, partial bool) {
 			x := watermark{holder: uint64(in.Int()), account: uint64(in.Int()), total: in.Int(), at: in.time()}
 			k.watermarks = append(k.watermarks, x)
 		}
+		next = in.Int()
+	}
+	if next == tagImported {
+		in.Int() // the length
+		k.importedAt = in.time()
 		next = in.Int()
 	}
 	for next <= tagLater {

@@ -82,6 +82,8 @@ func (k *key) decide(r *Request, d *Decision) {
 		k.state.Data = k.state.Data[:0]
 		k.resetAt = k.now
 		k.changed, k.regained = true, true
+	case Import:
+		k.importUsage(r, d)
 	case Reserve:
 		k.reserve(r, d)
 	case Settle:

@@ -1,0 +1,78 @@
+package bucket
+
+// Imported is the usage of a key as a backup or another system describes it.
+type Imported struct {
+	Used    int64 // tokens
+	ResetAt int64 // when Used is back at 0, in Unix nanoseconds; 0 if that is unknown
+	SetsDay bool  // the source names the key's billing day, so the rule knows when the window ends
+}
+
+// Expired reports whether the usage no longer counts.
+func (u Imported) Expired(now int64) bool { return u.ResetAt != 0 && u.ResetAt <= now }
+
+// Outlasts reports whether Import would keep the usage beyond its ResetAt. That happens under a fixed window without a
+// calendar, whose state can only hold the ends of the rule's own windows.
+func (r *Rule) Outlasts(u Imported, now int64) bool {
+	f, ok := r.algorithm.(*fixedWindow)
+	return ok && f.windows.calendar == nil && u.ResetAt > now && u.ResetAt < f.windows.end(now)-maxSkew
+}
+
+// Import raises the usage of a key to at least u, which must not have expired. Importing u again adds nothing, except
+// that a bucket is charged again for what has refilled, as far as ResetAt allows. An export's ResetAt allows none of
+// that. short reports that the cap on debt has kept some of the usage out.
+//
+// The rule must have one rate, and be a token bucket, a leaky bucket or a fixed window. The state of any other depends
+// on when each token was taken, which u does not tell, so it is left unchanged and reported as short.
+func (r *Rule) Import(s State, now int64, u Imported) (_ State, short bool) {
+	now = s.clock(now)
+	switch a := r.algorithm.(type) {
+	case *tokenBucket:
+		s.Data, short = a.raise(s, now, u)
+	case *fixedWindow:
+		s.Data, short = a.raise(s, now, u)
+	default:
+		return s, true
+	}
+	s.Updated = now
+	return s, short
+}
+
+// raise leaves out the tokens that have refilled since the export: a bucket of 30 a month that is full again tomorrow
+// lacks one token, whatever it lacked then.
+func (b *tokenBucket) raise(s State, now int64, u Imported) (data []byte, short bool) {
+	want := b.units(u.Used)
+	if u.ResetAt != 0 {
+		want = want.min(b.refill(u.ResetAt - now))
+	}
+	deficit := b.deficit(s, now)
+	deficit = b.addCapped(deficit, want.sub(deficit))
+	return writeDeficit(s.Data, deficit), deficit.less(want)
+}
+
+// raise also moves the end of the key's window, which an earlier import or take may have begun under a wrong billing
+// day. The end moves to that of the rule's own window, or to any other if u accounts for all of the key's usage.
+// Otherwise a small row that expires in a minute would take the usage of a whole month with it.
+func (f *fixedWindow) raise(s State, now int64, u Imported) (data []byte, short bool) {
+	c := f.advance(f.read(s, now), now)
+	knowsEnd := u.ResetAt != 0 || u.SetsDay
+	end := f.importedEnd(now, u.ResetAt)
+	mayMove := end == f.windows.end(now) || u.Used >= c.current
+	if knowsEnd && mayMove {
+		c.end = end
+	}
+	c.current = addCapped(c.current, max(0, u.Used-c.current), f.maxUsed)
+	return f.write(s.Data, c), c.current < u.Used
+}
+
+// importedEnd returns the end of the window in which imported usage counts. Under a calendar that is resetAt, which
+// differs from the rule's own end if the key's billing day has changed during its month. A time that differs only by
+// clock skew, or is more than a window away, means the rule's own end.
+func (f *fixedWindow) importedEnd(now, resetAt int64) int64 {
+	own := f.windows.end(now)
+	inReach := resetAt > now && resetAt-now <= int64(f.retention())
+	differs := max(own-resetAt, resetAt-own) > maxSkew
+	if f.windows.calendar != nil && inReach && differs {
+		return resetAt
+	}
+	return own
+}

@@ -1,0 +1,56 @@
+package bucket
+
+import (
+	"testing"
+	"time"
+)
+
+func TestImport(t *testing.T) {
+	const day = 24 * time.Hour
+	now := time.Date(2027, 4, 11, 0, 0, 0, 0, time.UTC).UnixNano()
+	in := func(d time.Duration) int64 { return now + int64(d) }
+	rates := []Rate{Per(3000, 30*day)}
+	tokens := Spec{Rates: rates}
+	month := Spec{Algorithm: "fixed_window", Rates: rates, Calendar: "month"}
+	daily := Spec{Algorithm: "fixed_window", Rates: []Rate{Per(3000, day)}}
+	for _, c := range []struct {
+		name  string
+		spec  Spec
+		has   int64
+		row   Imported
+		used  int64
+		reset time.Duration
+		short bool
+	}{
+		{"a bucket has refilled", tokens, 0, Imported{Used: 3000, ResetAt: in(day)}, 100, day, false},
+		{"a bucket has more", tokens, 200, Imported{Used: 3000, ResetAt: in(day)}, 200, 2 * day, false},
+		{"a bucket without a time", tokens, 100, Imported{Used: 300}, 300, 3 * day, false},
+		{"a bucket's debt", tokens, 0, Imported{Used: 1 << 62}, 27000, 270 * day, true},
+		{"an hour is left", month, 0, Imported{Used: 3000, ResetAt: in(time.Hour)}, 3000, time.Hour, false},
+		{"a wrong end", month, 3000, Imported{Used: 3000, ResetAt: in(time.Hour)}, 3000, time.Hour, false},
+		{"a later end", month, 10, Imported{Used: 50, ResetAt: in(25 * day)}, 50, 25 * day, false},
+		{"a small row", month, 700, Imported{Used: 50, ResetAt: in(time.Hour)}, 700, 20 * day, false},
+		{"clock skew", month, 0, Imported{Used: 50, ResetAt: in(20*day - time.Second)}, 50, 20 * day, false},
+		{"a distant end", month, 0, Imported{Used: 50, ResetAt: in(99 * day)}, 50, 20 * day, false},
+		{"a window's debt", month, 0, Imported{Used: 30000}, 27000, 20 * day, true},
+		{"no calendar", daily, 0, Imported{Used: 50, ResetAt: in(day + time.Hour)}, 50, day, false},
+	} {
+		rule, err := Compile(c.spec)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, short := rule.Import(rule.Charge(State{}, now, c.has), now, c.row)
+		if used, reset := rule.Usage(s, now)[0].Used, rule.Reset(s, now); used != c.used || reset != c.reset {
+			t.Errorf("%s: %d are used for %v, want %d for %v", c.name, used, reset, c.used, c.reset)
+		}
+		if short != c.short {
+			t.Errorf("%s: short is %v", c.name, short)
+		}
+		if later := in(time.Minute); c.row.ResetAt != 0 {
+			s, _ = rule.Import(s, later, c.row)
+			if got, want := rule.Reset(s, later), c.reset-time.Minute; got != want {
+				t.Errorf("%s: after a second import, the key is full in %v, want %v", c.name, got, want)
+			}
+		}
+	}
+}

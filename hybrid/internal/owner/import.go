@@ -1,0 +1,58 @@
+package owner
+
+import (
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// ImportArgs are the arguments of an Import. Unlike other times in requests, ResetAt is absolute, because it comes from
+// an owner's clock or from a calendar, and a repeated import must name the same moment.
+type ImportArgs bucket.Imported
+
+func (a ImportArgs) write(w *wire.Writer, _ int64) { w.Value(a) }
+
+// ImportResult is the result of an Import.
+type ImportResult struct {
+	Expired bool // the usage no longer counts
+	Raised  bool // the key has fewer tokens than before
+	Short   bool // the cap on debt has kept some of the usage out
+	Moved   bool // the key's window ends at another time than before
+}
+
+func (r ImportResult) write(w *wire.Writer, _ int64) { w.Value(r) }
+
+// importUsage applies an Import. The comparison and the change are one step under the partition's lock, so imports may
+// be repeated and may overlap.
+func (k *key) importUsage(r *Request, d *Decision) {
+	rule, usage := k.policy.Rule, bucket.Imported(As[ImportArgs](r.Args))
+	if usage.Expired(k.now) {
+		d.Result = ImportResult{Expired: true}
+		return
+	}
+	var result ImportResult
+	before, reset := k.remaining(), rule.Reset(k.state, k.now)
+	k.state, result.Short = rule.Import(k.state, k.now, usage)
+	added := before - k.remaining()
+	resetChanged := rule.Reset(k.state, k.now) != reset
+	result.Raised = added > 0
+	result.Moved = resetChanged && reset != 0 && !rule.Linear()
+	d.Result = result
+	if !result.Raised && !resetChanged {
+		return
+	}
+	if reset == 0 {
+		k.noteFull(k.record.Expires, k.now)
+	}
+	if result.Raised {
+		k.spent += min(added, maxSpent)
+		k.importedAt = k.now
+	}
+	k.changed = true
+	k.recallAll() // the key may now have less than was granted, or its window may end before the grants do
+}
+
+// importNeedsReserve reports whether an Import may use up tokens that are withheld for allowances.
+func (k *key) importNeedsReserve(r *Request) bool {
+	missing := As[ImportArgs](r.Args).Used - (k.policy.Rule.Limit() - k.remaining())
+	return missing > 0 && k.available()-k.withheld < missing
+}

@@ -1,0 +1,155 @@
+package clustertest
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// startWithInstances starts three stateful nodes, and returns the limit at each of three stateless ones.
+func startWithInstances(t *testing.T, limit jatah.Limit) (c *testnode.Cluster, instances []*jatah.Limiter) {
+	limits := []jatah.Limit{limit}
+	c = testnode.StartCluster(t, 3, jatah.Config{Limits: limits})
+	for i := 4; i <= 6; i++ {
+		n := c.Start(i, jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}, Limits: limits})
+		instances = append(instances, limiterAt(n, limit.Name))
+	}
+	time.Sleep(3 * time.Second) // the instances get escrow once their round trips are measured
+	return c, instances
+}
+
+func importRow(t *testing.T, l *jatah.Limiter, row hybrid.Row) hybrid.Imported {
+	t.Helper()
+	done, err := testnode.InternalLimiter(l).Handle().Import(t.Context(), row)
+	if err != nil {
+		t.Errorf("importing %+v: %v", row, err)
+	}
+	return done
+}
+
+func TestARepeatedImportRepairsPlanAndMonthAndOutlivesTheOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, at := startWithInstances(t, billedOn(10))
+		setOverride(t, c.Node(1), "tokens", jatah.Override{Key: "acme", Block: true})
+		expect.Equal(t, "without a plan", importRow(t, at[0], hybrid.Row{Key: "acme", Used: 9500}),
+			hybrid.Imported{Raised: true, Short: true, Used: 9000, Burst: 1000})
+		row := hybrid.Row{Key: "acme", Used: 9500, Plan: "big", BillingDay: 3}
+		expect.Equal(t, "with plan and day", importRow(t, at[1], row),
+			hybrid.Imported{Raised: true, PlanChanged: true, DayChanged: true, Used: 9500, Burst: 9000})
+
+		owner := ownerOf(c.Node(1), "tokens", "acme")
+		c.Crash(int(owner[1] - '0')) // at once: the import has waited for the backup
+		time.Sleep(10 * time.Second)
+		for _, again := range []hybrid.Row{row, {Key: "acme", Used: 20}} {
+			expect.Equal(t, "again", importRow(t, at[2], again), hybrid.Imported{Used: 9500, Burst: 9000})
+		}
+		st := peek(t, at[0], "acme")
+		expect.Equal(t, "plan", st.Plan, "big")
+		wantMonth(t, "after the crash", st.Remaining, st.ResetAfter, 0, midnightOf(time.January, 3))
+	})
+}
+
+func TestOverlappingImportsUnderTrafficCountEachTokenOnce(t *testing.T) {
+	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Hybrid} {
+		synctest.Test(t, func(t *testing.T) {
+			limit := billedOn(10)
+			limit.Mode = mode
+			_, at := startWithInstances(t, limit)
+			var callers sync.WaitGroup
+			var admitted atomic.Int64
+			for _, l := range at {
+				big := plan(t, l, "big")
+				callers.Go(func() {
+					for range 200 {
+						if big.Take(t.Context(), "acme", 1).OK {
+							admitted.Add(1)
+						}
+						time.Sleep(ms(10))
+					}
+				})
+				callers.Go(func() {
+					for range 5 {
+						importRow(t, l, hybrid.Row{Key: "acme", Used: 8700, Plan: "big"})
+						time.Sleep(ms(300))
+					}
+				})
+			}
+			callers.Wait()
+			time.Sleep(time.Second)
+			// The first take of each instance may precede the import, and is then part of the 8700.
+			if got := admitted.Load(); got < 300 || got > 303 {
+				t.Errorf("%v: %d requests passed, want 300 to 303", mode, got)
+			}
+			expect.Equal(t, fmt.Sprint(mode, ": usage"), peek(t, at[0], "acme").Spent, 9000)
+		})
+	}
+}
+
+func TestAnImportEndsEscrowAndCachedDenials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, at := startWithInstances(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100)})
+		for _, l := range at {
+			wantOK(t, "before the import", l.Take(t.Context(), "acme", 1))
+		}
+		importRow(t, at[0], hybrid.Row{Key: "acme", Used: 100})
+		for _, l := range at {
+			expect.Equal(t, "requests that pass after the import", drain(l, "acme"), 0)
+		}
+	})
+	synctest.Test(t, func(t *testing.T) {
+		_, at := startWithInstances(t, billedOn(10))
+		importRow(t, at[0], hybrid.Row{Key: "acme", Used: 1000})
+		for _, l := range at {
+			for range 100 {
+				wantDenied(t, "after the wrong import", l.Take(t.Context(), "acme", 1), 0)
+				time.Sleep(ms(10))
+			}
+		}
+		importRow(t, at[0], hybrid.Row{Key: "acme", Used: 1000, BillingDay: 2})
+		for _, l := range at {
+			d := l.Take(t.Context(), "acme", 1)
+			wantMonth(t, "the denial after the repair", d.Remaining, d.RetryAfter, 0, midnightOf(time.January, 2))
+		}
+		importRow(t, at[0], hybrid.Row{Key: "acme", Used: 1000, Plan: "big"})
+		for _, l := range at {
+			wantOK(t, "under the row's plan", plan(t, l, "big").Take(t.Context(), "acme", 1))
+		}
+	})
+}
+
+// The operator imports a backup because owner and backup are gone, and then both return with their state files.
+func TestImportedUsageIsNotAddedToARecordThatReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, cfg := testnode.NewCluster(t, 1), jatah.Config{Limits: []jatah.Limit{billedOn(10)}, Expect: 5}
+		for i := 1; i <= 5; i++ {
+			cfg.Join = append(cfg.Join, testnode.Addr(i))
+		}
+		for i := 1; i <= 5; i++ {
+			cfg.StateDir = t.TempDir()
+			c.Open(i, cfg)
+		}
+		testnode.WaitReady(t, c.Nodes()...)
+		wantOK(t, "the usage", limiterAt(c.Node(1), "tokens").Take(t.Context(), "acme", 600))
+		time.Sleep(10 * time.Second)
+		owner, backup := ownersOf(c.Node(1), "tokens", "acme")
+		lost := []int{int(owner[1] - '0'), int(backup[1] - '0')}
+		c.Crash(lost[0])
+		c.Crash(lost[1])
+		time.Sleep(20 * time.Second)
+		l := limiterAt(c.Nodes()[0], "tokens")
+		expect.Equal(t, "the import", importRow(t, l, hybrid.Row{Key: "acme", Used: 500}),
+			hybrid.Imported{Raised: true, Used: 500, Burst: 1000})
+		c.Restart(lost[0])
+		c.Restart(lost[1])
+		time.Sleep(10 * time.Second)
+		expect.Equal(t, "usage", peek(t, l, "acme").Spent, 600)
+	})
+}
