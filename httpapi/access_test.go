@@ -60,7 +60,7 @@ var needs = map[string]Role{
 	"GET /v1/explain": RoleRead,
 	"GET /v1/cluster": RoleRead, "GET /v1/top": RoleRead, "GET /v1/doctor": RoleRead,
 	"GET /v1/edge": RoleRead, "GET /v1/penalties": RoleRead, "GET /metrics": RoleRead,
-	"GET /v1/keys":    RoleRead,
+	"GET /v1/keys": RoleRead, "PUT /v1/keys": RoleTake,
 	"DELETE /v1/keys": RoleAdmin, "PUT /v1/limits/{name...}": RoleAdmin, "DELETE /v1/limits/{name...}": RoleAdmin,
 	"POST /v1/forget":      RoleAdmin,
 	"DELETE /v1/penalties": RoleAdmin,
@@ -150,6 +150,7 @@ func TestATokenForSomeLimitsReachesNoOther(t *testing.T) {
 		for _, path := range []string{"/v1/take", "/v1/charge", "/v1/refund"} {
 			testhttp.Want(t, path+" "+limit, a.call("POST", path, `{"limit":"`+limit+`","key":"u"}`, as...), want)
 		}
+		testhttp.Want(t, "import "+limit, a.call("PUT", "/v1/keys?key=u&used=1&limit="+limit, "", as...), want)
 	}
 	wantProblem(t, a.take(`{"limit":"other","key":"u"}`, as...), 403, "forbidden", "limit", "for api, login*")
 	wantProblem(t, a.call("POST", "/v1/acquire", `{"limit":"jobs","key":"u"}`, as...), 403, "forbidden", "limit",

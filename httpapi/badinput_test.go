@@ -156,7 +156,7 @@ func TestBadRequestsOutsideTheBody(t *testing.T) {
 		{"GET", "/v1/take", "", nil, 405, "method-not-allowed", "", "use POST"},
 		{"PUT", "/v1/batch", "", nil, 405, "method-not-allowed", "", "use POST"},
 		{"POST", "/v1/peek", "", nil, 405, "method-not-allowed", "", "use GET, HEAD"},
-		{"PUT", "/v1/keys?limit=api&key=u", "", nil, 405, "method-not-allowed", "", "use DELETE, GET, HEAD"},
+		{"POST", "/v1/keys?limit=api&key=u", "", nil, 405, "method-not-allowed", "", "use DELETE, GET, HEAD, PUT"},
 		{"GET", "/v1/forget?node=x", "", nil, 405, "method-not-allowed", "", "use POST"},
 		{"POST", "/healthz", "", nil, 405, "method-not-allowed", "", "use GET, HEAD"},
 		{"GET", "/", "", nil, 404, "unknown-path", "", `no endpoint at "/"`},

@@ -179,6 +179,7 @@ func (h *Handler) routes() []route {
 		{"GET", "/v1/peek", RoleRead, serveJSON(h.peek)},
 		{"GET", "/v1/explain", RoleRead, fewAtOnce(serveJSON(h.explain))},
 		{"GET", "/v1/keys", RoleRead, fewAtOnce(serveJSON(h.listKeys))},
+		{"PUT", "/v1/keys", RoleTake, serveJSON(h.importKey)},
 		{"DELETE", "/v1/keys", RoleAdmin, handle(h.resetKey)},
 		{"GET", "/v1/limits", RoleRead, fewAtOnce(serveJSON(h.listLimits))},
 		{"GET", "/v1/limits/{name...}", RoleRead, fewAtOnce(handle(h.getLimit))}, // a name may have slashes

@@ -400,6 +400,51 @@ paths:
             application/json:
               schema: {$ref: "#/components/schemas/Keys"}
         default: {$ref: "#/components/responses/Problem"}
+    put:
+      operationId: importKey
+      summary: Raise the usage of a key to that of a backup
+      description: >-
+        It never lowers usage, so it is safe to repeat. The limit must be a token bucket, a leaky bucket or a fixed
+        window, with one rate, and not in `split` mode.
+      tags: [limits]
+      x-role: take
+      parameters:
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/Key"
+        - name: used
+          in: query
+          required: true
+          description: The least usage that the key has afterwards, in tokens, less what a bucket has refilled.
+          schema: {type: integer, format: int64, minimum: 0}
+        - name: reset_at
+          in: query
+          description: When that usage is back at 0.
+          schema: {type: string, format: date-time}
+        - name: plan
+          in: query
+          description: The key's new plan. By default, it keeps its plan.
+          schema: {type: string}
+        - name: billing_day
+          in: query
+          description: The key's new billing day. By default, it keeps its billing day.
+          schema: {type: integer, minimum: 1, maximum: 31}
+      responses:
+        "200":
+          description: What the import has done.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [expired, raised, short, plan_changed, billing_day_changed, used, burst]
+                properties:
+                  expired: {type: boolean, description: "`reset_at` has passed, so nothing was imported."}
+                  raised: {type: boolean, description: The key had less usage.}
+                  short: {type: boolean, description: "The key still has less usage, because debt is capped."}
+                  plan_changed: {type: boolean}
+                  billing_day_changed: {type: boolean, description: Also true if the window has got another end.}
+                  used: {type: integer, format: int64, description: The key's usage afterwards. 0 if expired.}
+                  burst: {type: integer, format: int64, description: The key's quota afterwards. 0 if expired.}
+        default: {$ref: "#/components/responses/Problem"}
     delete:
       operationId: resetKey
       summary: Refill a key

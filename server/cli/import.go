@@ -1,12 +1,14 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"net/url"
+	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,36 +17,25 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const importHelp = `Raises each key of LIMIT to at least the usage in FILE, so an import can safely be repeated.
 FILE is the output of "jatah keys --csv", or CSV with the header key,used and optionally plan, billing_day and reset_at.
-Rows whose reset_at has passed are skipped. If any row is invalid, nothing is imported.
-Run one import at a time. A token needs the roles read and take.`
+A row's plan and billing day apply, and its usage ends at its reset_at. Rows whose reset_at has passed are skipped.
+If any row is invalid or was cut off, nothing is imported.
+LIMIT must be a token bucket, a leaky bucket or a fixed window, with one rate.
+Restore overrides first, with "jatah override import". A token needs the roles read and take.`
 
 const (
-	// importWorkers is the number of rows in flight. Each charge waits for the key's backup.
+	// importWorkers is the number of calls in flight. Each waits for the key's backup.
 	importWorkers = 64
-	// importAttempts lets a call outlast a failover. Retries also give each charge an idempotency key, so that it
-	// counts once and is never left to a fallback.
+	// importAttempts lets a call outlast a failover.
 	importAttempts   = 10
 	progressInterval = 2 * time.Second
 )
-
-// An outcome is what an import has done with one row.
-type outcome int
-
-const (
-	rowRaised outcome = iota
-	rowUnchanged
-	rowExpired
-	rowShort
-	numOutcomes
-)
-
-// errShort marks a failure that concerns only one row. Any other error stops the import.
-var errShort = errors.New("falls short")
 
 func importCommand() *cobra.Command {
 	var node api
@@ -60,7 +51,7 @@ func importCommand() *cobra.Command {
 			return node.completeLimit(cmd, args, prefix)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			limit, err := fetch[client.Limit](cmd.Context(), &node, "/v1/limits/"+url.PathEscape(args[0]))
+			limit, err := fetch[client.Limit](cmd.Context(), &node, limitPath(args[0]))
 			if err != nil {
 				return err
 			}
@@ -71,117 +62,156 @@ func importCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("%w; nothing was imported", err)
 			}
-			c, err := node.newClient(importAttempts)
-			if err != nil {
+			if node.client, err = node.newClient(importAttempts); err != nil {
 				return err
 			}
-			return importRows(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr(), c.Limiter(args[0]), rows)
+			warnOfImport(cmd.ErrOrStderr(), &limit, rows)
+			return node.importRows(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr(), args[0], rows)
 		},
 	}
 	node.register(cmd)
 	return cmd
 }
 
-// checkImportable rejects a limit under which a charge would change anything but the one counter that a row describes.
 func checkImportable(l *client.Limit) error {
+	return spec.CheckImport(l.Algorithm, len(l.Rates), l.Mode)
+}
+
+// warnOfImport says what an import into a limit leaves to its user.
+func warnOfImport(log io.Writer, limit *client.Limit, rows []usageRow) {
+	if limit.Parent != "" {
+		fmt.Fprintf(log, "warning: the parent %s is not charged; import its usage from a file of its own\n",
+			printable(limit.Parent))
+	}
+	lacksTime := func(r usageRow) bool { return r.resetAt.IsZero() && r.used > 0 }
+	if limit.Algorithm != jatah.FixedWindow && slices.ContainsFunc(rows, lacksTime) {
+		fmt.Fprintln(log, "warning: a row without reset_at counts as used just now, so a later import of this file "+
+			"charges the bucket again for what has refilled")
+	}
+}
+
+// importCounts are the numbers of rows by what an import has done with them.
+type importCounts struct {
+	raised, unchanged, expired, short int // each row counts in one of these, by its usage
+	plans, days                       int // that have changed
+	smallerQuotas                     int // keys whose burst is below that of their row
+}
+
+func (c *importCounts) add(row *usageRow, done *bodies.KeyImported) {
 	switch {
-	case l.Algorithm == jatah.Concurrency:
-		return errors.New("it counts permits, not usage")
-	case len(l.Rates) > 1:
-		return errors.New("each of its rates would be charged; give the quota a limit of its own")
-	case l.Parent != "":
-		return fmt.Errorf("its parent %q would be charged too; remove the field parent during the import", l.Parent)
-	case l.Mode == jatah.Split.String():
-		return errors.New("in split mode, only one node's share would be charged; use another mode")
+	case done.Expired:
+		c.expired++
+		return
+	case done.Short:
+		c.short++
+	case done.Raised:
+		c.raised++
+	default:
+		c.unchanged++
+	}
+	if done.PlanChanged {
+		c.plans++
+	}
+	if done.DayChanged {
+		c.days++
+	}
+	if done.Burst < row.burst {
+		c.smallerQuotas++
+	}
+}
+
+// importRows imports rows concurrently. It prints a summary to w, and progress and rows that fall short to log.
+func (a *api) importRows(ctx context.Context, w, log io.Writer, limit string, rows []usageRow) error {
+	var c importCounts
+	finished, err := importEach(ctx, log, len(rows), func(ctx context.Context, i int) (func(), error) {
+		row := &rows[i]
+		var done bodies.KeyImported
+		_, answer, err := a.call(ctx, http.MethodPut, "/v1/keys?"+row.query(limit), nil, http.StatusOK)
+		if err == nil {
+			err = a.decode(answer, &done)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w", row.line, err)
+		}
+		return func() {
+			c.add(row, &done)
+			if done.Short {
+				fmt.Fprintf(log, "line %d: %s falls short: usage is %d instead of %d, under a quota of %d\n",
+					row.line, harmlessKey(row.key), done.Used, row.used, done.Burst)
+			}
+		}, nil
+	})
+	fmt.Fprintf(w, "%d raised, %d unchanged, %d expired, %d short; plans changed: %d, billing days changed: %d\n",
+		c.raised, c.unchanged, c.expired, c.short, c.plans, c.days)
+	if c.smallerQuotas > 0 {
+		fmt.Fprintf(log, "warning: keys with a smaller quota than in the file: %d; if their overrides are missing, "+
+			"run `jatah override import`, and repeat this import\n", c.smallerQuotas)
+	}
+	switch {
+	case err != nil:
+		return stoppedAfter(finished, len(rows), err)
+	case c.short > 0:
+		return errors.New("some keys have more usage than their quota allows; name a larger plan in their rows or " +
+			"give them an override, and repeat the import")
 	}
 	return nil
 }
 
-// importRows imports rows concurrently. It prints a summary to w, and progress and rows that fall short to log.
-func importRows(ctx context.Context, w, log io.Writer, limiter *client.Limiter, rows []usageRow) error {
+// query encodes the row for PUT /v1/keys.
+func (r *usageRow) query(limit string) string {
+	q := url.Values{"limit": {limit}, "key": r.key, "used": {strconv.FormatInt(r.used, 10)}}
+	if r.plan != "" {
+		q.Set("plan", r.plan)
+	}
+	if r.billingDay != 0 {
+		q.Set("billing_day", strconv.Itoa(r.billingDay))
+	}
+	if !r.resetAt.IsZero() {
+		q.Set("reset_at", r.resetAt.Format(time.RFC3339Nano))
+	}
+	return q.Encode()
+}
+
+// importEach calls send concurrently for the entries 0 to n-1, and stops at the first error. send returns a function
+// that records the outcome. These run one at a time, so they may count and write to log, which also gets the progress.
+func importEach(
+	ctx context.Context, log io.Writer, n int, send func(ctx context.Context, i int) (record func(), err error),
+) (done int, err error) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var (
 		workers sync.WaitGroup
 		next    atomic.Int64
 
-		mu       sync.Mutex // guards log and the variables below
-		counts   [numOutcomes]int
-		done     int
+		mu       sync.Mutex // guards log, done and reported
 		reported = time.Now()
 	)
-	record := func(row *usageRow, result outcome, err error) {
-		mu.Lock()
-		defer mu.Unlock()
-		counts[result]++
-		done++
-		if err != nil {
-			fmt.Fprintf(log, "line %d: %s %s\n", row.line, harmlessKey(row.key), printable(err.Error()))
-		}
-		if time.Since(reported) >= progressInterval {
-			reported = time.Now()
-			fmt.Fprintf(log, "%d of %d rows\n", done, len(rows))
-		}
-	}
 	for range importWorkers {
 		workers.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(rows)); i = next.Add(1) - 1 {
-				result, err := rows[i].raise(ctx, limiter)
-				if err != nil && !errors.Is(err, errShort) {
+			for i := next.Add(1) - 1; i < int64(n); i = next.Add(1) - 1 {
+				record, err := send(ctx, int(i))
+				if err != nil {
 					stop(err)
 					return
 				}
-				record(&rows[i], result, err)
+				mu.Lock()
+				record()
+				done++
+				if time.Since(reported) >= progressInterval {
+					reported = time.Now()
+					fmt.Fprintf(log, "%d of %d\n", done, n)
+				}
+				mu.Unlock()
 			}
 		})
 	}
 	workers.Wait()
-
-	fmt.Fprintf(w, "%d raised, %d unchanged, %d expired, %d short\n",
-		counts[rowRaised], counts[rowUnchanged], counts[rowExpired], counts[rowShort])
-	switch {
-	case done < len(rows):
-		return fmt.Errorf("stopped after %d of %d rows: %s; it is safe to repeat the import",
-			done, len(rows), errtext.Plain(context.Cause(ctx)))
-	case counts[rowShort] > 0:
-		return errors.New("some keys have more usage than their quota allows; give them a larger plan or an " +
-			"override, and repeat the import")
+	if done < n {
+		return done, context.Cause(ctx)
 	}
-	return nil
+	return done, nil
 }
 
-// raise charges the difference between the row's usage and the key's. A charge sets the plan and billing day only of an
-// unused key, so an old file does not undo an upgrade. Open reservations count as usage, as they do in an export.
-func (r *usageRow) raise(ctx context.Context, limiter *client.Limiter) (outcome, error) {
-	limiter = limiter.Plan(r.plan)
-	before, err := limiter.Peek(ctx, r.key)
-	missing := r.used - before.Spent - before.Held
-	switch {
-	case err != nil:
-		return rowShort, err
-	case !r.resetAt.IsZero() && !time.Now().Before(r.resetAt): // checked this late because a window can end meanwhile
-		return rowExpired, nil
-	case missing <= 0:
-		return rowUnchanged, nil
-	}
-
-	d := limiter.With(client.Plan{BillingDay: r.billingDay}).Charge(ctx, r.key, missing)
-	if errors.Is(d.Err, client.ErrInvalid) {
-		return rowShort, fmt.Errorf("%w: %s", errShort, errtext.Plain(d.Err))
-	}
-	if d.Err != nil {
-		return rowShort, d.Err
-	}
-	counted := d.OK && !d.DryRun && d.Source != jatah.SourceAllow.String()
-	if counted && r.used <= before.Burst {
-		return rowRaised, nil
-	}
-
-	// Debt is capped, and a decision does not say by how much.
-	after, err := limiter.Peek(ctx, r.key)
-	if used := after.Spent + after.Held; used < r.used {
-		return rowShort, cmp.Or(err, fmt.Errorf("%w: usage is %d instead of %d, under a quota of %d",
-			errShort, used, r.used, after.Burst))
-	}
-	return rowRaised, nil
+func stoppedAfter(done, all int, cause error) error {
+	return fmt.Errorf("stopped after %d of %d, and it is safe to repeat the import: %s", done, all, errtext.Plain(cause))
 }

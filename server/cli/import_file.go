@@ -1,7 +1,7 @@
 package cli
 
 import (
-	"cmp"
+	"bytes"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -22,25 +22,29 @@ type usageRow struct {
 	line       int
 	key        client.Key
 	used       int64
-	plan       string
-	billingDay int       // 0: that of the plan or the limit
+	burst      int64     // the key's quota at the export; 0 if unknown
+	plan       string    // "": the key keeps its plan
+	billingDay int       // 0: the key keeps its billing day
 	resetAt    time.Time // zero: the row does not expire
 }
 
 // readUsage reads and validates a whole file.
 func readUsage(path string, limit *client.Limit) ([]usageRow, error) {
-	file, err := os.Open(path)
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close()
-	in := csv.NewReader(file)
+	if len(text) > 0 && !bytes.HasSuffix(text, []byte("\n")) { // "acme,95" may be all that is left of "acme,9500"
+		return nil, fmt.Errorf("%s:%d: the last line has no line break, so it may have been cut off "+
+			"(if it is complete, add one)", path, 1+bytes.Count(text, []byte("\n")))
+	}
+	in := csv.NewReader(bytes.NewReader(text))
 	columns, err := readColumns(in)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	var rows []usageRow
-	lines := map[string]int{} // by key; two rows in flight for one key would both be charged
+	lines := map[string]int{} // by key; of two rows for one key, either plan could win
 	cells := map[string]string{}
 	for {
 		record, err := in.Read()
@@ -101,8 +105,8 @@ func parseUsage(cells map[string]string, limit *client.Limit) (row usageRow, err
 		return row, fmt.Errorf("used is %q, want a whole number, at least 0", cells["used"])
 	}
 	row.plan = cells["plan"]
-	plan, ok := limit.Plans[row.plan]
-	if row.plan != "" && !ok {
+	row.burst, _ = strconv.ParseInt(cells["burst"], 10, 64) // it only serves for a warning
+	if _, ok := limit.Plans[row.plan]; row.plan != "" && !ok {
 		return row, fmt.Errorf("the limit has no plan %q", row.plan)
 	}
 	if text := cells["reset_at"]; text != "" {
@@ -117,9 +121,8 @@ func parseUsage(cells map[string]string, limit *client.Limit) (row usageRow, err
 			return row, fmt.Errorf("billing_day is %q, want 1 to 31", text)
 		case limit.Calendar != "month":
 			return row, errors.New("billing_day needs a limit with the calendar month")
-		case day != cmp.Or(plan.BillingDay, limit.BillingDay, 1): // otherwise the key should keep following its plan
-			row.billingDay = day
 		}
+		row.billingDay = day
 	}
 	return row, nil
 }
@@ -130,6 +133,10 @@ func parseKeyCells(key, query string) (client.Key, error) {
 		values, err := url.ParseQuery(query)
 		if err != nil || len(values) != 1 || !values.Has("key") {
 			return nil, fmt.Errorf("key_query is %q, want a URL query such as key=acme&key=bob", query)
+		}
+		if key != "" && key != harmlessKey(values["key"]) { // key_query ends an exported row
+			return nil, fmt.Errorf("key %q and key_query %q differ, so the row was cut off or edited "+
+				"(if key_query is right, empty the column key)", key, query)
 		}
 		return values["key"], nil
 	}

@@ -113,24 +113,53 @@ func TestUsageSurvivesExportAndImport(t *testing.T) {
 
 func TestImportRejectsInvalidFiles(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                              "empty",
-		"a,1":                           "must name the columns",
-		"key,used,plna":                 `"plna" is unknown`,
-		"key,used,used":                 "repeated",
-		"key,used\na":                   "wrong number of fields",
-		"key,used\n,1":                  "0 bytes",
-		"\ufeffkey,used\r\na,-1":        `:2: used is "-1"`,
-		"key,used\n\"\"\"=a\"\"\",1":    "needs the column key_query",
-		"key_query,used\nkey=a&b,1":     "want a URL query",
-		"key,used,plan\na,1,gold":       `no plan "gold"`,
-		"key,used,reset_at\na,1,Monday": "want a time",
-		"key,used,billing_day\na,1,32":  "want 1 to 31",
-		"key,used,billing_day\na,1,2":   "calendar month",
+		"":                               "empty",
+		"a,1":                            "must name the columns",
+		"key,used,plna":                  `"plna" is unknown`,
+		"key,used,used":                  "repeated",
+		"key,used\na":                    "wrong number of fields",
+		"key,used\n,1":                   "0 bytes",
+		"\ufeffkey,used\r\na,-1":         `:2: used is "-1"`,
+		"key,used\n\"\"\"=a\"\"\",1":     "needs the column key_query",
+		"key_query,used\nkey=a&b,1":      "want a URL query",
+		"key,used,plan\na,1,gold":        `no plan "gold"`,
+		"key,used,reset_at\na,1,Monday":  "want a time",
+		"key,used,billing_day\na,1,32":   "want 1 to 31",
+		"key,used,billing_day\na,1,2":    "calendar month",
+		"key,used,key_query\nab,1,key=a": "cut off",
 	} {
+		if text != "" {
+			text += "\n"
+		}
 		if _, err := readUsage(tempFile(t, text), &client.Limit{}); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: got %v, want an error with %q", text, err, want)
 		}
 	}
+}
+
+func TestImportRejectsAFileThatEndsWithinARow(t *testing.T) {
+	for _, text := range []string{"key,used\r\nacme,9500\r\n", keysAsCSV.head + "acme,,95,5,100,,,key=acme\n"} {
+		for n := range len(text) {
+			if rows, err := readUsage(tempFile(t, text[:n]), &client.Limit{}); len(rows) > 0 {
+				t.Errorf("%q: got %+v and %v, want no rows", text[:n], rows, err)
+			}
+		}
+	}
+}
+
+// A month keeps its end when the key's billing day changes, so only reset_at tells when the usage expires.
+func TestAnImportedMonthEndsWhenTheExportedOneWould(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from := startQuotaCluster(t, 1, jatah.Auto)
+		for _, day := range []int{2, 31} {
+			from.With(client.Plan{BillingDay: day}).Take(t.Context(), client.Key{"acme"}, 50)
+		}
+		file, want := tempFile(t, from.run("keys", "quota", "--csv")), from.export()
+		expect.Equal(t, "export", want, []string{"acme,,100,0,100,2000-01-02T00:00:00Z,31,key=acme\n"})
+		to := startQuotaCluster(t, 1, jatah.Auto)
+		to.run("import", "quota", file)
+		expect.Equal(t, "rows after the import", to.export(), want)
+	})
 }
 
 func TestOnCallCommandsKeepTheQuotaOfAKey(t *testing.T) {
@@ -151,6 +180,7 @@ func TestOnCallCommandsKeepTheQuotaOfAKey(t *testing.T) {
 				"take quota --cost 0", "take quota --cost 4500", "explain", "block quota", "take quota",
 			} {
 				c.run(append(strings.Fields(command), key)...)
+				c.run("import", "quota", tempFile(t, "key,used\n"+key+",5\n"))
 				expect.Equal(t, "rows after jatah "+command+" "+key, c.export(), want)
 			}
 		}

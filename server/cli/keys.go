@@ -52,7 +52,10 @@ func keysCommand() *cobra.Command {
 			case f.asCSV:
 				format = keysAsCSV
 			}
-			return f.list(cmd.Context(), cmd.OutOrStdout(), args[0], format)
+			if err := f.list(cmd.Context(), cmd.OutOrStdout(), args[0], format); err != nil || !f.asCSV {
+				return err
+			}
+			return f.warnUnlessImportable(cmd.Context(), cmd.ErrOrStderr(), args[0])
 		},
 	}
 	f.node.register(cmd)
@@ -60,8 +63,21 @@ func keysCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.above, "above", "",
 		"list only keys that have used at least this `percentage` of a rate, such as 80%, fullest first")
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print a JSON array")
-	cmd.Flags().BoolVar(&f.asCSV, "csv", false, "print CSV with a header")
+	cmd.Flags().BoolVar(&f.asCSV, "csv", false, "print CSV with a header, which \"jatah import\" reads")
 	return cmd
+}
+
+// warnUnlessImportable tells whoever makes a backup that it cannot be restored, before the day on which it is needed.
+// That is no error, because CSV also serves for reports.
+func (f *keysFlags) warnUnlessImportable(ctx context.Context, log io.Writer, name string) error {
+	limit, err := fetch[client.Limit](ctx, &f.node, limitPath(name))
+	if err != nil {
+		return err
+	}
+	if err := checkImportable(&limit); err != nil {
+		fmt.Fprintf(log, "warning: this is no backup, because `jatah import` rejects %s: %v\n", printable(name), err)
+	}
+	return nil
 }
 
 // list prints all pages. It prints nothing if the first page fails.

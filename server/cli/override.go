@@ -109,7 +109,7 @@ func overrideCommand() *cobra.Command {
 	cmd.Flags().Int64Var(&f.max, "max", 0, "the `permits` under a concurrency limit, instead of QUOTA")
 	cmd.Flags().IntVar(&f.day, "billing-day", 0, "the `day` on which the key's calendar months begin, 1 to 31")
 	cmd.Flags().BoolVar(&f.permanent, "permanent", false, "never expire, even under a limit with a calendar")
-	cmd.AddCommand(listCommand(&f.node), removeCommand(&f.node))
+	cmd.AddCommand(listCommand(&f.node), removeCommand(&f.node), importOverridesCommand(&f.node))
 	return cmd
 }
 

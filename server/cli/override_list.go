@@ -44,7 +44,7 @@ func listCommand(node *api) *cobra.Command {
 			return printOverrides(cmd.OutOrStdout(), all)
 		},
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the whole list as JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the whole list as JSON, which \"jatah override import\" reads")
 	return cmd
 }
 

@@ -27,6 +27,17 @@ type KeyReset struct {
 	Caveats
 }
 
+// KeyImported is the response of PUT /v1/keys. See hybrid.Imported for the meaning of the fields.
+type KeyImported struct {
+	Expired     bool  `json:"expired"`
+	Raised      bool  `json:"raised"`
+	Short       bool  `json:"short"`
+	PlanChanged bool  `json:"plan_changed"`
+	DayChanged  bool  `json:"billing_day_changed"`
+	Used        int64 `json:"used"`
+	Burst       int64 `json:"burst"`
+}
+
 // Caveats say why a change may not do what its author meant.
 type Caveats struct {
 	Warnings    []string            `json:"warnings,omitempty"`

@@ -1,0 +1,65 @@
+package httpapi
+
+import (
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+// importKey raises the usage of one key. The row is in the query, which unlike JSON can name a key that is not UTF-8.
+func (h *Handler) importKey(r *http.Request) (any, *problem) {
+	limit, row, p := readRow(r)
+	if p != nil {
+		return nil, p
+	}
+	if p := h.outOfScope(r.Context(), []byte(limit)); p != nil {
+		return nil, p
+	}
+	l, err := h.node.Resolve(limit)
+	if err != nil {
+		return nil, h.unknownLimitForCaller(r.Context(), limit, err)
+	}
+	if err := hybrid.CheckKey(row.Key); err != nil {
+		return nil, h.problemOf(err, limit)
+	}
+	if _, p := underPlan(l, row.Plan); p != nil {
+		return nil, p
+	}
+	if _, err := l.PreviewWith(spec.Plan{BillingDay: row.BillingDay}); err != nil {
+		return nil, badQuery("billing_day", "billing_day does not apply: %s.", errtext.Plain(err))
+	}
+	done, err := l.Handle().Import(r.Context(), row)
+	switch {
+	case errors.Is(err, hybrid.ErrOutlasts):
+		return nil, badQuery("reset_at", "reset_at is before the end of the limit's window, so the usage would count "+
+			"for too long. Give the limit a calendar, or leave reset_at out to accept that.")
+	case errors.Is(err, jatah.ErrInvalid):
+		return nil, badQuery("limit", "limit: %s.", errtext.Plain(err))
+	case err != nil:
+		return nil, h.problemOf(err, limit)
+	}
+	return bodies.KeyImported(done), nil
+}
+
+func readRow(r *http.Request) (limit string, row hybrid.Row, p *problem) {
+	q := readQuery(r, "limit", "key", "used", "reset_at", "plan", "billing_day")
+	limit = q.required("limit")
+	row = hybrid.Row{Key: jatah.Key(q.key()...), Plan: q.optional("plan"), BillingDay: q.number("billing_day", 1, 31, 0)}
+	var err error
+	if row.Used, err = strconv.ParseInt(q.required("used"), 10, 64); err != nil || row.Used < 0 {
+		q.fail("used", "used must be a whole number, at least 0.")
+	}
+	if text := q.optional("reset_at"); text != "" {
+		if row.ResetAt, err = time.Parse(time.RFC3339, text); err != nil {
+			q.fail("reset_at", "reset_at must be a time such as 2027-01-01T00:00:00Z.")
+		}
+	}
+	return limit, row, q.bad
+}

@@ -1,0 +1,41 @@
+package httpapi
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/jatah-io/jatah"
+)
+
+func TestAnImportDoesNotOutlastItsRow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{})
+		a.want(201, "PUT /v1/limits/daily", `{"rate":"100/d","algorithm":"fixed_window"}`, "")
+		const put = "PUT /v1/keys?limit=daily&key=a&used=100&reset_at="
+		a.want(400, put+"2000-01-01T01:00:00Z", "", "Give the limit a calendar")
+		a.want(200, put+"2000-01-02T00:00:00Z", "", `"raised":true`)
+	})
+}
+
+func TestImportOfAKey(t *testing.T) {
+	a := newAPI(t, Config{})
+	a.want(201, "PUT /v1/limits/quota", `{"rate":"100/d","plans":{"pro":{"rate":"1000/d"}}}`, "")
+	a.want(201, "PUT /v1/limits/log", `{"rate":"100/d","algorithm":"`+jatah.SlidingLog+`"}`, "")
+	const put = "PUT /v1/keys?limit=quota&key=a&key=b&"
+	a.want(200, put+"used=500&plan=pro", "", `"raised":true,"short":false,"plan_changed":true`)
+	a.want(200, put+"used=20", "", `"raised":false,"short":false,"plan_changed":false`)
+	a.want(200, put+"used=900&reset_at=0001-01-02T00:00:00Z", "", `"expired":true`)
+	a.want(200, "GET /v1/peek?limit=quota&key=a&key=b", "", `"spent":500`)
+	for query, want := range map[string]string{
+		"plan=pro":             "used is missing",
+		"used=-1":              "at least 0",
+		"used=1&reset_at=soon": "must be a time",
+		"used=1&plan=gold":     "it has pro",
+		"used=1&billing_day=2": "billing_day does not apply",
+	} {
+		a.want(400, put+query, "", want)
+	}
+	a.want(400, "PUT /v1/keys?limit=log&key=a&used=1", "", "use fixed_window or token_bucket")
+	a.want(400, "PUT /v1/keys?limit=quota&key=&used=1", "", "empty")
+	a.want(404, "PUT /v1/keys?limit=no&key=a&used=1", "", "unknown-limit")
+}

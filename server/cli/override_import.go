@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/errtext"
+)
+
+const importOverridesHelp = `Sets the blocks and overrides in FILE, the output of "jatah override list --json".
+Each keeps its expiry and its note, and replaces the one with the same key or prefix. Those that have expired are
+skipped, and those that FILE lacks stay. An import can safely be repeated. A token needs the role admin.`
+
+func importOverridesCommand(node *api) *cobra.Command {
+	return &cobra.Command{
+		Use:   "import FILE",
+		Short: "restore blocks and overrides from a JSON file",
+		Long:  importOverridesHelp,
+		Args:  exactly("FILE"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all, err := readOverrides(args[0])
+			if err != nil {
+				return fmt.Errorf("%w; nothing was imported", err)
+			}
+			if node.client, err = node.newClient(importAttempts); err != nil {
+				return err
+			}
+			return node.importOverrides(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr(), all)
+		},
+	}
+}
+
+// readOverrides reads a whole list. It rejects unknown fields, so that a misspelt "until" makes no block permanent.
+func readOverrides(path string) ([]client.Override, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	var list client.OverridePage
+	in := json.NewDecoder(file)
+	in.DisallowUnknownFields()
+	switch err := in.Decode(&list); {
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		return nil, fmt.Errorf("%s is empty or was cut off", path)
+	case err != nil:
+		return nil, fmt.Errorf("%s is not the output of `jatah override list --json`: %w", path, err)
+	case list.Overrides == nil || list.Next != "" || in.More():
+		return nil, fmt.Errorf("%s is not one whole list, as `jatah override list --json` prints it", path)
+	}
+	return list.Overrides, nil
+}
+
+// importOverrides sets the overrides that differ from those in force. One that the node rejects, as it does if the
+// limit is gone, is reported to log and does not keep the others out.
+func (a *api) importOverrides(ctx context.Context, w, log io.Writer, all []client.Override) error {
+	current, err := a.overrides(ctx, url.Values{})
+	if err != nil {
+		return err
+	}
+	inForce := map[overrideName]client.Override{}
+	for _, o := range current {
+		inForce[nameOf(&o)] = writable(o)
+	}
+	var added, replaced, unchanged, expired, rejected int
+	done, err := importEach(ctx, log, len(all), func(ctx context.Context, i int) (func(), error) {
+		o := writable(all[i])
+		reject := func(reason string) func() {
+			return func() {
+				rejected++
+				fmt.Fprintf(log, "%s %s: %s\n", printable(o.Limit), keysOf(&o), printable(reason))
+			}
+		}
+		hasExpired := func() bool { return !o.Until.IsZero() && !o.Until.After(time.Now()) }
+		switch {
+		case hasExpired():
+			return func() { expired++ }, nil
+		case reflect.DeepEqual(o, inForce[nameOf(&o)]):
+			return func() { unchanged++ }, nil
+		case strings.ContainsRune(strings.Join(slices.Concat(partsOf(o.Key), partsOf(o.Prefix)), ""), utf8.RuneError):
+			return reject("JSON has lost the bytes of this key that are not UTF-8; set it with Node.SetOverride"), nil
+		}
+		status, _, err := a.call(ctx, http.MethodPut, overridesPath, o, http.StatusOK, http.StatusCreated)
+		switch {
+		case status == http.StatusCreated:
+			return func() { added++ }, nil
+		case status == http.StatusOK:
+			return func() { replaced++ }, nil
+		case status != http.StatusBadRequest && status != http.StatusNotFound:
+			return nil, err
+		case hasExpired(): // while the call was in flight
+			return func() { expired++ }, nil
+		}
+		return reject(errtext.Plain(err)), nil
+	})
+	fmt.Fprintf(w, "%d added, %d replaced, %d unchanged, %d expired, %d rejected\n",
+		added, replaced, unchanged, expired, rejected)
+	switch {
+	case err != nil:
+		return stoppedAfter(done, len(all), err)
+	case rejected > 0:
+		return errors.New("some overrides were rejected; define their limits and plans, or correct the file, " +
+			"and repeat the import")
+	}
+	return nil
+}
+
+// An overrideName identifies an override: another one with the same name replaces it.
+type overrideName struct {
+	limit, keys string
+	block       bool
+}
+
+func nameOf(o *client.Override) overrideName { return overrideName{o.Limit, keysOf(o), o.Block} }
+
+// writable returns a listed override without the fields that only the node sets.
+func writable(o client.Override) client.Override {
+	o.By, o.At, o.Unused = "", time.Time{}, ""
+	o.Until = o.Until.UTC()
+	return o
+}
