@@ -5,6 +5,7 @@
 
 # The digest decides, not the tag. docs/how-to/release.md says how to update it.
 # Only BuildKit sets BUILDPLATFORM. The classic builder rejects an empty platform, and takes "linux" for this machine.
+# Buildah 1.28 rejects that, and needs --build-arg BUILDPLATFORM=linux/amd64, or linux/arm64 on such a machine.
 FROM --platform=${BUILDPLATFORM:-linux} \
     golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS base
 RUN mkdir -p /out/state
