@@ -15,8 +15,13 @@ func (l *loader) checkUnused() {
 		{"envoy.all_or_none", c.Envoy.Bind == "" && c.Envoy.AllOrNone},
 		{"envoy.headers", c.Envoy.Bind == "" && c.Envoy.Headers},
 	} {
-		if at, given := l.at[f.path]; given && f.unused {
-			port, _, _ := strings.Cut(f.path, ".")
+		at, given := l.at[f.path]
+		port, _, _ := strings.Cut(f.path, ".")
+		switch {
+		case !given || !f.unused:
+		case c.Node.Stateless: // A sidecar shares the file of the stateful nodes, but not their ports.
+			l.warn("%s has no effect on this stateless node, which has no %s.bind", f.path, port)
+		default:
 			l.problem(at, f.path, "needs the address of the port: set %s.bind, --%[1]s or JATAH_%s_BIND",
 				port, strings.ToUpper(port))
 		}
