@@ -190,16 +190,16 @@ spec:
         - name: jatah
           image: "jatah:0.1.0"
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           resources:
             limits:
               memory: 256Mi
             requests:
               cpu: 250m
               memory: 256Mi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           args: [serve, --config, /etc/jatah/jatah.yaml, --log-format, json, --log-level, info]
           env:
             - {name: JATAH_HTTP, value: "0.0.0.0:8080"}

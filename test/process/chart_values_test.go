@@ -11,6 +11,7 @@ import (
 const (
 	podSpec   = "StatefulSet.spec.template.spec."
 	nodeSpec  = podSpec + "containers.jatah."
+	hookSpec  = "Job.spec.template.spec.containers.check."
 	zoneValue = nodeSpec + "env.JATAH_CLUSTER_ZONE."
 )
 
@@ -65,6 +66,7 @@ var chartCases = []struct {
 		podSpec + "topologySpreadConstraints.1.topologyKey": "",
 		ownAntiAffinity: "kubernetes.io/hostname",
 		"NetworkPolicy.spec.egress.1.ports.0.port": "53",
+		nodeSpec + "resources.limits.cpu":          "",
 
 		"NetworkPolicy.spec.ingress.0.from.1.podSelector.matchLabels.jatah-stateless": "true",
 		"NetworkPolicy.spec.egress.0.to.1.podSelector.matchLabels.jatah-stateless":    "true",
@@ -76,6 +78,7 @@ var chartCases = []struct {
 	}},
 	{"all parts", "--values " + chartDir + "/ci/all-values.yaml", map[string]string{
 		"StatefulSet.metadata.name":                "limits",
+		"Secret.immutable":                         "true",
 		"StatefulSet.spec.serviceName":             "limits-peers",
 		nodeSpec + "env.JATAH_CLUSTER_JOIN.value":  "limits-peers:7946",
 		podSpec + "securityContext.runAsUser":      "4000",
@@ -92,9 +95,15 @@ var chartCases = []struct {
 		"NetworkPolicy.spec.ingress.2.from.0.podSelector.matchExpressions.0.values.0": "prometheus",
 		"NetworkPolicy.spec.ingress.2.ports.0.port":                                   "8080",
 		"PrometheusRule.spec.groups.jatah-records.rules.0.record":                     "job_limit:jatah_decisions:rate5m",
-		"Job.metadata.annotations.helm.sh/hook":                                       "pre-install,pre-upgrade",
+		"Job.metadata.annotations.helm.sh/hook":                                       "pre-install,pre-upgrade,pre-rollback",
 		"Job.spec.template.spec.volumes.limits.configMap.optional":                    "true",
 		podSpec + "volumes.limits.configMap.optional":                                 "",
+	}},
+	{"large nodes", "--set existingSecret=s,resources.requests.cpu=4,resources.limits.memory=8Gi", map[string]string{
+		nodeSpec + "resources.requests.cpu":    "4",
+		hookSpec + "resources.requests.cpu":    "10m",
+		hookSpec + "resources.requests.memory": "32Mi",
+		hookSpec + "resources.limits.memory":   "128Mi",
 	}},
 	{"own choices", "--set existingSecret=s,nameOverride=limiter,serviceAccount.create=false,zoneFieldPath= " +
 		"--set-json affinity.podAntiAffinity={}", map[string]string{

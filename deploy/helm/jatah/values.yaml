@@ -13,7 +13,7 @@ image:
 
 # The content of jatah.yaml: see docs/reference/configuration.md. The chart sets http, node, state_dir, max_memory, tls
 # and tokens_file. Under cluster it sets bind, join, advertise, expect, zone and secret_file.
-# Helm checks the names and types of the fields. Before an install or upgrade, a hook runs "jatah check".
+# Helm checks the names and types of the fields. Before an install, upgrade or rollback, a hook runs "jatah check".
 # Changed limits apply a minute or two after the upgrade. Other changes restart the pods one by one.
 config:
   cluster:
@@ -33,7 +33,8 @@ zoneFieldPath: metadata.labels['topology.kubernetes.io/zone']
 
 # The Secret that encrypts the traffic between nodes, and the key in it. Create it first:
 #   kubectl create secret generic jatah --from-literal=secret="$(openssl rand -base64 32)"
-# Or give the value here, base64 of 16, 24 or 32 bytes, and it is kept in a Secret of the release.
+# Never replace its value, which would split the cluster: see "Rotate the secret" in README.md.
+# Or give the value here, base64 of 16, 24 or 32 bytes. It is then kept in a Secret of the release, and cannot change.
 existingSecret: ""
 secretKey: secret
 secret: ""
@@ -76,9 +77,10 @@ service:
   port: 8080
   annotations: {}
 
+# Set no CPU limit. A throttled node counts as stalled, and the others then admit more than the limit.
 resources:
   requests: {cpu: 250m, memory: 256Mi}
-  limits: {memory: 256Mi} # Set no CPU limit. A node that is throttled for 0.3 s counts as stalled.
+  limits: {memory: 256Mi}
 maxMemory: 80MiB # The bound for keys: 0.8 * (memory limit - 150 MiB). See docs/how-to/bound-memory.md.
 
 podDisruptionBudget:

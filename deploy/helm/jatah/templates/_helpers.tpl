@@ -116,20 +116,21 @@ tolerations:
 {{- define "jatah.container" -}}
 image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
-resources:
-  {{- toYaml .Values.resources | nindent 2 }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{/* The metadata of a hook's object. A failed Job stays until the next attempt, so that its log can be read. */}}
+{{/*
+The metadata of a hook's object. A failed Job stays until the next attempt, so that its log can be read.
+Helm keeps a rejected upgrade as a revision, and would roll back to it like to any other. So a rollback is checked too.
+*/}}
 {{- define "jatah.hook" -}}
 labels:
   {{- include "jatah.labels" .root | nindent 2 }}
 annotations:
-  helm.sh/hook: pre-install,pre-upgrade
+  helm.sh/hook: pre-install,pre-upgrade,pre-rollback
   helm.sh/hook-weight: {{ .weight | quote }}
   helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}

@@ -54,6 +54,14 @@ spec:
       containers:
         - name: check
           {{- include "jatah.container" . | nindent 10 }}
+          # The check only reads files, and must find room even where no further node would fit.
+          resources:
+            requests: {cpu: 10m, memory: 32Mi}
+            limits:
+              memory: 128Mi
+              {{- with dig "limits" "cpu" "" (default dict .Values.resources) }}
+              cpu: {{ . | quote }} # a ResourceQuota may demand one
+              {{- end }}
           args: [check, /etc/jatah/jatah.yaml]
           terminationMessagePolicy: FallbackToLogsOnError
           env:

@@ -58,6 +58,8 @@ spec:
       containers:
         - name: jatah
           {{- include "jatah.container" . | nindent 10 }}
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
           args: [serve, --config, /etc/jatah/jatah.yaml, --log-format, {{ .Values.logFormat }}, --log-level, {{ .Values.logLevel }}]
           env:
             - {name: JATAH_HTTP, value: "0.0.0.0:8080"}
