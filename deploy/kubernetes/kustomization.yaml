@@ -8,7 +8,8 @@
 # JATAH_CLUSTER_EXPECT must equal the number of replicas.
 # On OpenShift, delete fsGroup, and change the port of DNS in the NetworkPolicy to 5353.
 #
-# sidecar.yaml adds a stateless node to each pod of your application.
+# embed.yaml and sidecar.yaml add a stateless node to each pod of your application.
+# To change the secret, run rotate-secret.sh, because replacing it splits the cluster.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [jatah.yaml]

@@ -1,7 +1,8 @@
 # This file puts a stateless node into each pod of an application, at 127.0.0.1:8080. Most decisions then stay within
-# the pod, and killing any number of pods loses no quota. A Go application can embed the node instead.
+# the pod, and killing any number of pods loses no quota. A Go application can use embed.yaml instead.
 #
-# It needs Kubernetes 1.30, and the three stateful nodes of kustomization.yaml, whose ConfigMap and Secret it shares.
+# It needs Kubernetes 1.30, and the stateful nodes of kustomization.yaml or of a Helm release named jatah, whose
+# ConfigMap and Secret it shares.
 #
 # By this Service, pods that start while all stateful nodes are down find each other, and share the limits.
 apiVersion: v1
@@ -82,7 +83,7 @@ spec:
             - {name: jatah-secret, mountPath: /etc/jatah-secret, readOnly: true}
       containers:
         - name: shop
-          image: shop # your application
+          image: shop:1 # your application
           lifecycle:
             preStop: {sleep: {seconds: 5}} # requests still come while the address leaves the endpoints
       volumes:

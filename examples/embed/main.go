@@ -15,12 +15,12 @@
 //
 //	go run ./examples/embed -node c -http 127.0.0.1:8093 -bind 127.0.0.1:7953 -join 127.0.0.1:7951 -stateless
 //
-// Instances on different machines also need the same secret in JATAH_SECRET: 32 random bytes in base64.
+// Instances on different machines also need the same -secret-file, which `jatah secret new` generates.
+// deploy/kubernetes/embed.yaml runs this program in Kubernetes.
 package main
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"flag"
 	"fmt"
@@ -46,12 +46,12 @@ import (
 const drainTime = 20 * time.Second
 
 type options struct {
-	addr, adminAddr, limits string
-	admin                   admin.Config
+	addr, adminAddr, limits, secretFile string
+	admin                               admin.Config
 }
 
 func main() {
-	var cfg jatah.Config
+	cfg := jatah.Config{MaxMemory: 32 << 20} // See docs/how-to/bound-memory.md.
 	var o options
 	flag.StringVar(&o.addr, "http", "127.0.0.1:8090", "`address` of the service")
 	flag.StringVar(&o.limits, "limits", "examples/embed/limits.yaml", "`file` with the limits")
@@ -61,6 +61,7 @@ func main() {
 	flag.StringVar(&cfg.Node, "node", "", "`name` of this instance, unique in the cluster (default: the host name)")
 	flag.StringVar(&cfg.Bind, "bind", "", "`address` for traffic between instances (default: run alone)")
 	join := flag.String("join", "", "the -bind `addresses` of all instances, separated by commas")
+	flag.StringVar(&o.secretFile, "secret-file", "", "`file` with the secret that encrypts the traffic between instances")
 	flag.BoolVar(&cfg.Stateless, "stateless", false, "leave the counts to the stateful instances of -join")
 	flag.Parse()
 	if *join != "" {
@@ -77,8 +78,12 @@ func run(cfg jatah.Config, o options) (err error) {
 	defer stop()
 	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
 
-	if cfg.Secret, err = base64.StdEncoding.DecodeString(os.Getenv("JATAH_SECRET")); err != nil {
-		return fmt.Errorf("JATAH_SECRET must be base64: %w", err)
+	if o.secretFile != "" {
+		secrets, err := readSecrets(o.secretFile)
+		if err != nil {
+			return err
+		}
+		cfg.Secret, cfg.ExtraSecrets = secrets[0], secrets[1:]
 	}
 	node, err := limitsfile.Start(ctx, cfg, o.limits)
 	if errors.Is(err, context.Canceled) {
@@ -89,6 +94,9 @@ func run(cfg jatah.Config, o options) (err error) {
 	}
 	// Close hands this node's counts to the other instances. It runs on SIGTERM only because that is caught above.
 	defer func() { err = errors.Join(err, node.Close()) }()
+	if o.secretFile != "" {
+		go followSecrets(ctx, node, o.secretFile)
+	}
 
 	// ListenAndServe drains its server when ctx ends. If one server fails or the node stops, both servers end.
 	var servers sync.WaitGroup
