@@ -54,3 +54,20 @@ jobs:
       # The runner's user owns the checkout, and Git would refuse it to root.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run systemd
+
+  kubernetes:
+    runs-on: ubuntu-latest # has kind, kubectl and helm
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          check-latest: true
+      - run: kind create cluster --kubeconfig "$RUNNER_TEMP/kind" --wait 5m
+      # Root installs buildah, and builds the images with it.
+      - run: >-
+          sudo env "PATH=$PATH" "JATAH_TEST_KUBECONFIG=$RUNNER_TEMP/kind"
+          JATAH_TEST_LOAD_IMAGE="kind load image-archive" .ci/run kubernetes

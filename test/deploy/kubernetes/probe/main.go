@@ -1,0 +1,42 @@
+// Command probe plays three parts in the pods of the Kubernetes test.
+//
+//	probe pause        waits for SIGTERM, as the first process of each pod
+//	probe shop         is an application with a sidecar: it passes the requests of port 8000 on to 127.0.0.1:8080
+//	probe load URL...  sends requests until its input ends, and prints a verdict for each line of input
+package main
+
+import (
+	"context"
+	"log"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/jatah-io/jatah/httpapi"
+)
+
+func main() {
+	if len(os.Args) < 2 {
+		log.Fatal("usage: probe pause|shop|load")
+	}
+	if err := run(os.Args[1], os.Args[2:]); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(part string, args []string) error {
+	if part == "load" {
+		return newLoad(args, os.Getenv("JATAH_TOKEN")).run(os.Stdin, os.Stdout)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	if part == "shop" {
+		sidecar := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "127.0.0.1:8080"})
+		return httpapi.ListenAndServe(ctx, ":8000", sidecar, nil, 10*time.Second)
+	}
+	<-ctx.Done()
+	return nil
+}
