@@ -61,7 +61,7 @@ func main() {
 	flag.StringVar(&cfg.Node, "node", "", "`name` of this instance, unique in the cluster (default: the host name)")
 	flag.StringVar(&cfg.Bind, "bind", "", "`address` for traffic between instances (default: run alone)")
 	join := flag.String("join", "", "the -bind `addresses` of all instances, separated by commas")
-	flag.StringVar(&o.secretFile, "secret-file", "", "`file` with the secret that encrypts the traffic between instances")
+	flag.StringVar(&o.secretFile, "secret-file", "", "`file` with the secret for traffic between instances")
 	flag.BoolVar(&cfg.Stateless, "stateless", false, "leave the counts to the stateful instances of -join")
 	flag.Parse()
 	if *join != "" {

@@ -95,15 +95,15 @@ var chartCases = []struct {
 		"NetworkPolicy.spec.ingress.2.from.0.podSelector.matchExpressions.0.values.0": "prometheus",
 		"NetworkPolicy.spec.ingress.2.ports.0.port":                                   "8080",
 		"PrometheusRule.spec.groups.jatah-records.rules.0.record":                     "job_limit:jatah_decisions:rate5m",
-		"Job.metadata.annotations.helm.sh/hook":                                       "pre-install,pre-upgrade,pre-rollback",
 		"Job.spec.template.spec.volumes.limits.configMap.optional":                    "true",
 		podSpec + "volumes.limits.configMap.optional":                                 "",
 	}},
-	{"large nodes", "--set existingSecret=s,resources.requests.cpu=4,resources.limits.memory=8Gi", map[string]string{
-		nodeSpec + "resources.requests.cpu":    "4",
-		hookSpec + "resources.requests.cpu":    "10m",
-		hookSpec + "resources.requests.memory": "32Mi",
-		hookSpec + "resources.limits.memory":   "128Mi",
+	{"the hook of large nodes", "--set existingSecret=s,resources.requests.cpu=4,resources.limits.memory=8Gi", map[string]string{
+		"Job.metadata.annotations.helm.sh/hook": "pre-install,pre-upgrade,pre-rollback",
+		nodeSpec + "resources.requests.cpu":     "4",
+		hookSpec + "resources.requests.cpu":     "10m",
+		hookSpec + "resources.requests.memory":  "32Mi",
+		hookSpec + "resources.limits.memory":    "128Mi",
 	}},
 	{"own choices", "--set existingSecret=s,nameOverride=limiter,serviceAccount.create=false,zoneFieldPath= " +
 		"--set-json affinity.podAntiAffinity={}", map[string]string{

@@ -56,7 +56,7 @@ func newNamespace(t *testing.T) *namespace {
 		if t.Failed() {
 			n.describe()
 		}
-		n.run(`kubectl delete namespace $NAMESPACE --timeout $TIMEOUT`)
+		n.run(`kubectl delete namespace $NAMESPACE --wait=false`) // run.sh waits
 	})
 	n.run(`kubectl create secret generic jatah --from-literal=secret="$(openssl rand -base64 32)"
 		kubectl create secret generic jatah-tokens \

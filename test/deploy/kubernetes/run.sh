@@ -21,8 +21,9 @@ done
 dir=$(mktemp -d -p /tmp)
 label=jatah-test=${dir##*.}
 clean_up() {
-	if [[ -n $kubeconfig ]]; then # an interrupted test leaves its namespaces behind
-		kubectl --kubeconfig "$kubeconfig" --cache-dir "$dir/cache" delete namespace --selector "$label" || true
+	if [[ -n $kubeconfig ]]; then # This waits for the namespaces to go, and also finds those of an interrupted test.
+		kubectl --kubeconfig "$kubeconfig" --cache-dir "$dir/cache" delete namespace --selector "$label" --timeout 5m ||
+			echo "delete the namespaces with the label $label yourself" >&2
 	fi
 	[[ ! -e $dir/box/pid ]] || ../box.sh stop "$dir/box"
 	rm -rf "$dir"

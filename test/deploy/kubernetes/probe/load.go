@@ -149,7 +149,8 @@ func (l *load) take(key int) int {
 			l.retries++
 		default:
 			u.uncertain++
-			l.failures = append(l.failures, fmt.Sprint(time.Now().Format(time.TimeOnly), " ", url, ": ", status, " ", answer))
+			now := time.Now().Format(time.TimeOnly)
+			l.failures = append(l.failures, fmt.Sprintf("%s %s: %d %s", now, url, status, answer))
 		}
 		l.mu.Unlock()
 		if !retry {
@@ -161,7 +162,8 @@ func (l *load) take(key int) int {
 func (l *load) send(url string, key int) (status int, answer string) {
 	req, err := http.NewRequest(http.MethodGet, fmt.Sprint(url, "?user=k", key), http.NoBody)
 	if strings.HasSuffix(url, "/v1/take") {
-		req, err = http.NewRequest(http.MethodPost, url, strings.NewReader(fmt.Sprintf(`{"limit":"api","key":"k%d"}`, key)))
+		body := fmt.Sprintf(`{"limit":"api","key":"k%d"}`, key)
+		req, err = http.NewRequest(http.MethodPost, url, strings.NewReader(body))
 	}
 	if err != nil {
 		return 0, err.Error()
