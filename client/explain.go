@@ -12,7 +12,8 @@ type Explanations struct {
 	Explanations []Explanation `json:"explanations"`          // the most relevant first
 	More         bool          `json:"more"`                  // some keys were omitted
 	Missing      []string      `json:"missing"`               // members that did not respond
-	DenialsSince time.Time     `json:"denials_since"`         // earlier denials may have been evicted
+	Lost         []string      `json:"lost"`                  // members that have gone with their denial history
+	DenialsSince time.Time     `json:"denials_since"`         // earlier denials may have been evicted or lost
 	Text         []string      `json:"text"`                  // a summary for people
 	Suggestions  []Suggestion  `json:"suggestions,omitempty"` // only if no node has seen the key
 }

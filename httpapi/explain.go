@@ -77,8 +77,8 @@ func addBans(all *inspect.Explanations, bans []activeBan) {
 func explanationsOf(key string, all *inspect.Explanations) client.Explanations {
 	b := client.Explanations{
 		Key: inspect.SplitKey(key), Explanations: make([]client.Explanation, len(all.Explanations)),
-		More: all.More, Missing: append([]string{}, all.Missing...), DenialsSince: all.DenialsSince.UTC(),
-		Text: all.Text, Suggestions: suggestionsOf(all.Suggestions),
+		More: all.More, Missing: append([]string{}, all.Missing...), Lost: append([]string{}, all.Lost...),
+		DenialsSince: all.DenialsSince.UTC(), Text: all.Text, Suggestions: suggestionsOf(all.Suggestions),
 	}
 	for i, e := range all.Explanations {
 		b.Explanations[i] = client.Explanation{

@@ -1440,7 +1440,7 @@ components:
         secrets: {$ref: "#/components/schemas/Names"}
     Explanations:
       type: object
-      required: [key, explanations, more, missing, denials_since, text]
+      required: [key, explanations, more, missing, lost, denials_since, text]
       properties:
         key: {$ref: "#/components/schemas/Key"}
         explanations:
@@ -1449,7 +1449,11 @@ components:
           items: {$ref: "#/components/schemas/Explanation"}
         more: {type: boolean, description: Some keys are left out.}
         missing: {$ref: "#/components/schemas/Names"}
-        denials_since: {type: string, format: date-time, description: Earlier denials may be forgotten.}
+        lost:
+          type: array
+          description: The last 16 members that have gone with their denial history, the latest first.
+          items: {type: string}
+        denials_since: {type: string, format: date-time, description: Earlier denials may be evicted or lost.}
         text: {$ref: "#/components/schemas/Sentences"}
         suggestions: {$ref: "#/components/schemas/Suggestions"}
     Suggestions:

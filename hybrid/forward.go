@@ -104,6 +104,7 @@ func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 func (r *request) copyToSend(then func(*request)) *forwardedRequest {
 	s := &forwardedRequest{request: *r, then: then}
 	s.route = forwarded
+	s.RecordDenial = r.denialIsFinal()
 	if r.Op != owner.Report {
 		s.Key = strings.Clone(r.Key) // the caller may reuse the key's memory
 	}
@@ -211,6 +212,7 @@ func (s *forwardedRequest) end(r *request, now int64) {
 func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 	e := s.limit.e
 	s.learn(d, s.fwd.Sent, now)
+	e.recordForwardedDenial(&s.Request, d, Denials{Received: 1}, now)
 	if s.Op == owner.Refund && d.Status == owner.Unknown {
 		s.resendRefund(now)
 	}

@@ -123,6 +123,34 @@ func (def *definition) recordDenials(key string, n, cost int64, cause stats.Caus
 	l.e.stats.Denials.Add(l.stats.Name, &d)
 }
 
+// denialIsFinal reports whether a denial of the request would reach a caller, and so belongs in the history.
+func (r *request) denialIsFinal() bool {
+	admits := r.Op.Has(owner.Admits) && r.purpose != attempt
+	return admits && !r.def.spec.DryRun && !IsReserved(r.def.Limit)
+}
+
+// recordForwardedDenial adds an owner's decision to the history if it is a denial that the request wants recorded.
+// The owner counts it as Issued, and the forwarding node as Received: see stats.Denials.
+func (e *Engine) recordForwardedDenial(r *owner.Request, d *owner.Decision, count Denials, now int64) {
+	if d.Status != owner.Denied || !r.RecordDenial {
+		return
+	}
+	count.Limit, count.Key, count.Quota = r.Policy.Limit, r.Key, r.Policy.Quota
+	count.First, count.Last = now, now
+	count.Cost = max(1, r.Tokens)
+	e.addDenials(&count)
+}
+
+// addDenials adds denials to the history. All limits that this node does not define share one group there, so that
+// their number does not matter.
+func (e *Engine) addDenials(d *Denials) {
+	group := InlineLimits
+	if _, named := lazymap.Load(&e.limits, d.Limit); named {
+		group = d.Limit
+	}
+	e.stats.Denials.Add(group, d)
+}
+
 // causeOf returns the cause of a denial.
 func causeOf(d *Decision) stats.Cause {
 	switch {

@@ -216,6 +216,7 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 			break
 		}
 	}
+	e.recordForwardedDenial(r, d, Denials{Issued: 1}, now)
 	if d.Status == owner.Denied && r.Policy.Quota != theirs.Quota {
 		e.capWaitAtOwner(r, d, now)
 	}

@@ -23,6 +23,9 @@ type (
 	DenialGap = stats.Gap
 )
 
+// DenialRetention is how long the history keeps a key after its last denial, unless it is full.
+const DenialRetention = stats.Retention
+
 // The values of Denials.Cause, other than the usual one: the key had too few tokens.
 const (
 	DeniedByCost     = stats.ByCost
@@ -240,15 +243,12 @@ func (e *Engine) AdoptDenials(list []Denials) {
 		quotaBytes := len(d.Quota.Plan) + len(d.Quota.Rates) + len(d.Quota.Guaranteed)
 		validTexts := CheckKey(d.Key) == nil && len(d.Limit) <= spec.MaxText && quotaBytes <= spec.MaxText
 		validTimes := d.First <= d.Last && d.Last > now-int64(stats.Retention)
-		if !validTexts || !validTimes || d.Count < 1 {
+		validCounts := min(d.Count, d.Issued, d.Received) >= 0 && max(d.Count, d.Issued, d.Received) > 0
+		if !validTexts || !validTimes || !validCounts {
 			continue
 		}
 		d.First = min(d.First, now) // the other node's clock may be ahead
 		d.Last = min(d.Last, now)
-		group := InlineLimits
-		if _, named := lazymap.Load(&e.limits, d.Limit); named {
-			group = d.Limit
-		}
-		e.stats.Denials.Add(group, &d)
+		e.addDenials(&d)
 	}
 }

@@ -33,6 +33,8 @@ const (
 	Plain Purpose = iota
 	// InOrder is for the takes of a batch. They reach an owner in order, unless packets are lost.
 	InOrder
+	// A waiter tries again after a denial, so its caller does not see that denial.
+	attempt
 
 	// Nobody waits for the result of these.
 	background // a report or a replay

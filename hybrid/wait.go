@@ -215,7 +215,7 @@ func (c *waitCall) book(ctx context.Context, horizon time.Duration) {
 	b.release(ctx)
 	rest, now := *b, c.limit.e.Now()
 	*b = booking{by: c}
-	var r request
+	r := request{purpose: attempt}
 	if r.init(c.limit, c.key, owner.Take, c.Cost) && !r.takeEscrowed(now) {
 		if r.mayBook() {
 			rate := r.Policy.Rule.PerSecond()

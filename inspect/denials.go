@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/fanout"
@@ -13,6 +14,7 @@ import (
 )
 
 // Each member keeps a history of its denials. Explain merges them, and a member that leaves hands its history off.
+// The history of a member that is killed is lost, and the stateful members remember that: see departures.
 
 const (
 	denialsTopic = "jatah.denials"
@@ -29,6 +31,7 @@ type denialsResponse struct {
 	More    bool
 	Gaps    []hybrid.DenialGap
 	Since   int64
+	Lost    []lostHistory
 }
 
 // denialHistory is the merged history of all members for some keys. Times are Unix nanoseconds.
@@ -36,12 +39,19 @@ type denialHistory struct {
 	denials []hybrid.Denials // a key may have one from each member
 	more    bool
 	gaps    []hybrid.DenialGap
-	since   int64 // since then, the history of all responding members is complete except for the gaps
+	since   int64         // since then, the history is complete except for the gaps, and the lost and missing members
+	lost    []lostHistory // the latest first
 	missing []string
 }
 
 func (n *Node) collectDenials(ctx context.Context, q ExplainQuery) (m denialHistory) {
-	for _, r := range n.parts.Topics.CallAll(ctx, denialsTopic, wire.Marshal(&q)) {
+	members := n.departures.members()
+	replies := n.parts.Topics.CallAll(ctx, denialsTopic, wire.Marshal(&q))
+	now := n.parts.Engine.Now()
+	m.since = now
+	for _, r := range replies {
+		stateless := members[r.Node].Stateless
+		delete(members, r.Node)
 		var a denialsResponse
 		if r.Err == nil {
 			r.Err = wire.Unmarshal(r.Body, &a)
@@ -53,12 +63,51 @@ func (n *Node) collectDenials(ctx context.Context, q ExplainQuery) (m denialHist
 		m.denials = append(m.denials, a.Denials[:min(len(a.Denials), maxDenials)]...)
 		m.more = m.more || a.More
 		m.gaps = append(m.gaps, a.Gaps...)
-		m.since = max(m.since, a.Since)
+		m.lost = append(m.lost, a.Lost...)
+		if !stateless { // it has seen every departure since then, so one such member is enough
+			m.since = min(m.since, a.Since)
+		}
 	}
-	if m.since == 0 { // no member responded
-		m.since = n.parts.Engine.Now()
+	// CallAll leaves out stateless members that do not respond. Most were killed so recently that gossip still lists them.
+	for name, member := range members {
+		m.lost = append(m.lost, lostHistory{Node: name, Process: member.Process(), At: now})
 	}
+	m.lost = latestLosses(m.lost, m.since)
 	return m
+}
+
+// totals sums up the denials of each key over all members. Count then includes the orphaned denials. A key is left out
+// if no caller has seen its denials, as when the owner's answer came too late.
+func (m *denialHistory) totals() (all []*hybrid.Denials) {
+	type id struct {
+		limit, key string
+		dryRun     bool
+	}
+	sums := map[id]*hybrid.Denials{}
+	for _, r := range m.denials {
+		if sum := sums[id{r.Limit, r.Key, r.DryRun}]; sum != nil {
+			sum.Add(&r)
+		} else {
+			sums[id{r.Limit, r.Key, r.DryRun}] = &r
+		}
+	}
+	for _, sum := range sums {
+		if sum.Count += sum.Orphaned(); sum.Count > 0 {
+			all = append(all, sum)
+		}
+	}
+	return all
+}
+
+// lostNames returns the members whose history is lost, the latest first. A name is listed once, however often it was
+// restarted.
+func (m *denialHistory) lostNames() (names []string) {
+	for _, l := range m.lost {
+		if !slices.Contains(names, l.Node) {
+			names = append(names, l.Node)
+		}
+	}
+	return names
 }
 
 // truncated returns the limits whose denials were evicted from a full history, and the time of the latest evicted
@@ -78,6 +127,9 @@ func (m *denialHistory) truncated(limit string) (limits []string, until int64) {
 // completeSince returns the time from which the history of a limit is complete.
 func (m *denialHistory) completeSince(limit string) time.Time {
 	_, until := m.truncated(limit)
+	if len(m.lost) > 0 {
+		until = max(until, m.lost[0].At)
+	}
 	return time.Unix(0, max(m.since, until))
 }
 
@@ -93,6 +145,13 @@ func (n *Node) handleDenials(_ context.Context, _ string, request []byte) ([]byt
 		underLimit := q.Limit == "" || r.Limit == q.Limit
 		return underLimit && matches(r.Key)
 	})
+	a.Since, a.Lost = n.departures.report(a.Since, n.parts.Engine.Now())
+	if gap := n.departures.adoptedGap(); gap != 0 {
+		a.Gaps = append(a.Gaps, hybrid.DenialGap{Until: gap})
+	}
+	if n.handedOff.Load() { // the successor reports them
+		a.Denials = nil
+	}
 	slices.SortFunc(a.Denials, func(a, b hybrid.Denials) int {
 		return cmp.Or(trueFirst(a.Key == q.Key, b.Key == q.Key), cmp.Compare(b.Last, a.Last))
 	})
@@ -107,34 +166,59 @@ func (n *Node) handleDenials(_ context.Context, _ string, request []byte) ([]byt
 	return wire.Marshal(&a), nil
 }
 
-type adoptRequest struct{ Denials []hybrid.Denials }
+// adoptRequest has either a part of a leaving member's history, or the notice that all parts were adopted.
+type adoptRequest struct {
+	Denials []hybrid.Denials
+
+	Done  uint64 // the process of the sender, in the notice
+	Since int64  // these two are as in denialsResponse, in the notice of a stateful member
+	Lost  []lostHistory
+	Gap   int64 // the sender has evicted denials up to then
+}
 
 // handoffDenials sends this node's history to a stateful member, as far as time allows, the most denied keys first.
+// If all of it has arrived, it tells the stateful members, which otherwise record the history as lost.
 func (n *Node) handoffDenials(ctx context.Context) {
-	members := n.Info().Members
-	successor := slices.IndexFunc(members, func(m MemberInfo) bool {
-		return m.State == Alive && !m.Self && !m.Stateless && !m.Leaving && !m.Unresponsive
+	stateful := slices.DeleteFunc(n.Info().Members, func(m MemberInfo) bool {
+		return m.State != Alive || m.Self || m.Stateless || m.Unresponsive
 	})
+	successor := slices.IndexFunc(stateful, func(m MemberInfo) bool { return !m.Leaving })
 	if successor < 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, handoffTime)
 	defer cancel()
-	all, _, _ := n.parts.Engine.Denials(func(*hybrid.Denials) bool { return true })
-	slices.SortFunc(all, func(a, b hybrid.Denials) int { return cmp.Compare(b.Count, a.Count) })
+	all, gaps, since := n.parts.Engine.Denials(func(*hybrid.Denials) bool { return true })
+	slices.SortFunc(all, func(a, b hybrid.Denials) int { return cmp.Compare(b.Count+b.Issued, a.Count+a.Issued) })
 	for len(all) > 0 {
 		count := fitRequest(all)
-		request := wire.Marshal(adoptRequest{all[:count]})
-		if _, err := n.parts.Topics.Call(ctx, members[successor].Name, adoptTopic, request); err != nil {
+		request := wire.Marshal(adoptRequest{Denials: all[:count]})
+		if _, err := n.parts.Topics.Call(ctx, stateful[successor].Name, adoptTopic, request); err != nil {
 			return // a retry could count them twice
 		}
 		all = all[count:]
 	}
+	n.handedOff.Store(true)
+
+	notice := adoptRequest{Done: n.departures.members()[n.parts.Name].Process(), Gap: n.departures.adoptedGap()}
+	if !n.parts.Stateless {
+		notice.Since, notice.Lost = n.departures.report(since, n.parts.Engine.Now())
+	}
+	for _, gap := range gaps {
+		notice.Gap = max(notice.Gap, gap.Until)
+	}
+	request := wire.Marshal(notice)
+	var wg sync.WaitGroup
+	for _, m := range stateful {
+		// A member that misses the notice only warns without need.
+		wg.Go(func() { _, _ = n.parts.Topics.Call(ctx, m.Name, adoptTopic, request) })
+	}
+	wg.Wait()
 }
 
 // fitRequest returns how many of the denials fit into one request.
 func fitRequest(all []hybrid.Denials) int {
-	const overhead = 64 // bytes of one entry without its texts, at most
+	const overhead = 84 // bytes of one entry without its texts, at most
 	bytes := overhead
 	for i, r := range all {
 		bytes += overhead + len(r.Limit) + len(r.Key) + len(r.Quota.Encode())
@@ -151,5 +235,8 @@ func (n *Node) adoptDenials(_ context.Context, _ string, request []byte) ([]byte
 		return nil, fmt.Errorf("malformed denials: %w", err)
 	}
 	n.parts.Engine.AdoptDenials(q.Denials)
+	if q.Done != 0 {
+		n.departures.adopt(&q)
+	}
 	return nil, nil
 }

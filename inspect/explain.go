@@ -66,7 +66,8 @@ type Explanations struct {
 	Explanations []Explanation // blocked keys first, then those that must wait, were denied, and are in use
 	More         bool          // some keys are left out
 	Missing      []string      // members that did not respond, sorted
-	DenialsSince time.Time     // earlier denials may have been evicted
+	Lost         []string      // the last 16 members that have gone with their denial history, the latest first
+	DenialsSince time.Time     // earlier denials may have been evicted or lost
 	Text         []string      // remarks on the whole result, such as the limits that know nothing of the key
 	Suggestions  []Suggestion  // only if no node has seen the key
 }
@@ -141,6 +142,8 @@ func (e *Explanation) rank() int {
 // plan. If q.Limit is set, it always lists the key itself.
 //
 // Each member keeps its denials for a day, in a 64th of Config.MaxMemory, and hands them off when it leaves.
+// If a member is killed instead, the result names it in Lost. Its denials then count only as far as the key's owner has
+// issued them, which excludes those that the member repeated from its cache.
 //
 // Explain takes at most about 3.5 s. Unresponsive members are not an error; the result names them. The errors are
 // jatah.ErrUnknownLimit, jatah.ErrInvalid for a bad key, and jatah.ErrClosed.
@@ -161,7 +164,8 @@ func (n *Node) Explain(ctx context.Context, q ExplainQuery) (Explanations, error
 	probes := s.probeAll(ctx)
 
 	now := time.Now()
-	all := Explanations{More: s.more, Missing: s.missing, DenialsSince: s.history.completeSince(q.Limit)}
+	all := Explanations{More: s.more, Missing: s.missing, Lost: s.history.lostNames(),
+		DenialsSince: s.history.completeSince(q.Limit)}
 	for _, k := range probes {
 		k.Text = k.sentences(now)
 		all.Explanations = append(all.Explanations, k.Explanation)
@@ -243,8 +247,8 @@ func (s *search) queryMembers(ctx context.Context) {
 	}
 	slices.Sort(s.missing)
 	s.missing = slices.Compact(s.missing)
-	for _, r := range s.history.denials {
-		s.add(r.Limit, r.Key).addDenials(&r)
+	for _, r := range s.history.totals() {
+		s.add(r.Limit, r.Key).setDenials(r)
 	}
 }
 

@@ -35,20 +35,14 @@ type probe struct {
 	unresponsiveParents []string
 }
 
-func (k *probe) addDenials(r *hybrid.Denials) {
-	sum := &k.denied
-	if r.DryRun {
-		sum = &k.dryDenied
+func (k *probe) setDenials(total *hybrid.Denials) {
+	if total.DryRun {
+		k.dryDenied = *total
+		return
 	}
-	if sum.Count == 0 {
-		*sum = *r
-	} else {
-		sum.Add(r)
-	}
-	if !r.DryRun {
-		k.Denials = sum.Count
-		k.LastDenied = time.Unix(0, sum.Last)
-	}
+	k.denied = *total
+	k.Denials = total.Count
+	k.LastDenied = time.Unix(0, total.Last)
 }
 
 func (k *probe) foundNothing() bool { return k.guess && !k.InUse }

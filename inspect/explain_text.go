@@ -230,10 +230,14 @@ func causeText(r *hybrid.Denials) string {
 }
 
 func countText(r *hybrid.Denials, now time.Time) string {
-	if r.Count == 1 {
-		return "That happened once."
+	happened := "That happened"
+	if r.Orphaned() > 0 { // the node that is gone may have repeated them from its cache
+		happened += " at least"
 	}
-	return fmt.Sprintf("That happened %d times since %s.", r.Count, clockText(time.Unix(0, r.First), now))
+	if r.Count == 1 {
+		return happened + " once."
+	}
+	return fmt.Sprintf("%s %d times since %s.", happened, r.Count, clockText(time.Unix(0, r.First), now))
 }
 
 // sentences says what concerns the whole search.
@@ -251,16 +255,37 @@ func (s *search) sentences(shown []Explanation, now time.Time) []string {
 		t.addf("More keys match than are shown. Name a limit, or all parts of the key.")
 	}
 	s.tellOtherLimits(&t)
+	s.tellCoverage(&t, now)
+	return t
+}
+
+// tellCoverage says which denials are on record, and which may be missing.
+func (s *search) tellCoverage(t *text, now time.Time) {
+	complete := "All denials"
 	if len(s.missing) > 0 {
+		complete = "All other denials"
 		t.addf("No response from %s. Keys and denials that only they know are missing.", list(s.missing))
 	}
-	t.addf("All denials since %s are on record. Earlier ones may be missing.",
+	if lost := s.history.lost; len(lost) > 0 {
+		complete = "All other denials"
+		t.addf("The records of %s are missing. The last such loss was noticed %s. If a node is killed or unreachable, "+
+			"only the denials that a key's owner issued to it are counted, and not those that it repeated by itself.",
+			s.history.lostText(), agoText(lost[0].At, now))
+	}
+	t.addf("%s since %s are on record. Earlier ones may be missing.", complete,
 		clockText(time.Unix(0, s.history.since), now))
 	if crowded, until := s.history.truncated(s.query.Limit); len(crowded) > 0 {
 		t.addf("But too many keys were denied under %s. There, denials up to %s may be missing.",
 			list(crowded), clockText(time.Unix(0, until), now))
 	}
-	return t
+}
+
+// lostText names the members whose history is lost.
+func (m *denialHistory) lostText() string {
+	if len(m.lost) == maxLost {
+		return list(m.lostNames()) + ", and perhaps of earlier nodes,"
+	}
+	return list(m.lostNames())
 }
 
 // tellGroups names the overrides that have the key among their first parts, unless an explanation shows them.

@@ -28,6 +28,10 @@ func TestGoldenOfQuestionsAndAnswers(t *testing.T) {
 	golden.Value(t, "denials-answer", denialsResponse{Denials: denials, More: true,
 		Gaps: []hybrid.DenialGap{{Group: "g", Until: 5}}, Since: 6})
 	golden.Value(t, "adopt-question", adoptRequest{Denials: denials})
+	lost := []lostHistory{{Node: "n2", Process: 1, At: 2}}
+	golden.Value(t, "denials-answer-lost",
+		denialsResponse{Denials: []hybrid.Denials{{Issued: 3, Received: 4}}, Lost: lost})
+	golden.Value(t, "adopt-question-done", adoptRequest{Done: 3, Since: 4, Lost: lost, Gap: 5})
 
 	golden.Value(t, "changes-question", changesRequest{Changes: []changeEvent{{Kind: "limit", Text: "changed"}}})
 

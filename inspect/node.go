@@ -21,6 +21,9 @@ type Node struct {
 	changes changeSender
 	redis   atomic.Pointer[func() RedisStats]
 
+	departures departures
+	handedOff  atomic.Bool // another member has adopted this node's history of denials
+
 	checksMu sync.Mutex
 	checks   []func() []Finding
 }
@@ -48,8 +51,12 @@ type nodeWatcher struct {
 	node    *Node
 }
 
-func (w nodeWatcher) View(v *cluster.View, now time.Time) { w.watcher.view(v, now) }
-func (w nodeWatcher) Run()                                { w.watcher.run(w.node) }
+func (w nodeWatcher) View(v *cluster.View, now time.Time) {
+	w.watcher.view(v, now)
+	w.node.departures.view(v, w.node.parts.Engine.Now())
+}
+
+func (w nodeWatcher) Run() { w.watcher.run(w.node) }
 
 func (w nodeWatcher) Stop() {
 	w.watcher.stop()

@@ -16,6 +16,9 @@ type Request struct {
 	Tokens int64   // 0 for an operation on permits
 	Args   Payload // nil if Op needs no further arguments
 
+	// RecordDenial asks the owner to keep a denial in its history too, because the sender's history ends with the sender.
+	RecordDenial bool
+
 	// Any request can report what its sender has spent from escrow, so that the owner counts that first.
 	Grant GrantReport
 	Usage Usage
@@ -98,7 +101,7 @@ func (u *Usage) Read(in *wire.Reader, sent int64) {
 	u.RefilledAt = max(0, sent+min(in.Int(), int64(MaxRefill)))
 }
 
-// Flags of a request. All but the first announce optional fields. The fields of a new flag go at the end.
+// Flags of a request. Most announce optional fields. The fields of a new flag go at the end.
 const (
 	flagForce = 1 << iota
 	flagGrant
@@ -106,6 +109,7 @@ const (
 	flagIdempotency
 	flagActing
 	flagArgs
+	flagRecordDenial
 )
 
 func flag(bit uint64, set bool) uint64 {
@@ -120,7 +124,8 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	defer w.End(w.Begin())
 	w.Uint(uint64(r.Op))
 	w.Uint(flag(flagForce, r.Force) | flag(flagGrant, r.Grant.ID != 0) | flag(flagUsage, r.Usage.Account != 0) |
-		flag(flagIdempotency, r.Idempotency != nil) | flag(flagActing, r.Acting != nil) | flag(flagArgs, r.Args != nil))
+		flag(flagIdempotency, r.Idempotency != nil) | flag(flagActing, r.Acting != nil) | flag(flagArgs, r.Args != nil) |
+		flag(flagRecordDenial, r.RecordDenial))
 	w.String(r.Key)
 	w.Int(r.Tokens)
 	if c := &r.Grant; c.ID != 0 {
@@ -196,7 +201,7 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 		return
 	}
 	flags := in.Uint()
-	*r = Request{Op: op, Force: flags&flagForce != 0}
+	*r = Request{Op: op, Force: flags&flagForce != 0, RecordDenial: flags&flagRecordDenial != 0}
 	r.Key = in.View()
 	r.Tokens = natural(in)
 	if flags&flagGrant != 0 {

@@ -18,7 +18,7 @@ const Retention = 24 * time.Hour
 const (
 	shards = 8
 	// The sizes of an entry without its strings, a group and an hour, including their slots in maps and slices.
-	entryBytes, groupBytes, hourBytes = 432, 128, 64
+	entryBytes, groupBytes, hourBytes = 448, 128, 64
 	// evictBatch bounds the entries that are evicted after one search for the largest group.
 	evictBatch = 16
 )
@@ -36,6 +36,13 @@ const (
 )
 
 // Denials sums up the denials of one key under one limit. Times are Unix nanoseconds.
+//
+// Count has the denials that a node has given to its callers, and is lost if that node is killed. So a forwarded denial
+// is also counted at both ends, as Issued by the owner and as Received by the node that forwarded it. Summed over all
+// nodes, the two cancel out, except for the denials of nodes that are gone. For example, if the owner has issued 8, and
+// the living nodes have received 5, then 3 are missing from their counts. An owner thus needs only one entry for a key,
+// however many nodes forward it.
+//
 // Nodes send this struct to each other, so add new fields at its end.
 type Denials struct {
 	Limit, Key  string
@@ -45,11 +52,22 @@ type Denials struct {
 	Count       int64
 	First, Last int64
 	Cost        int64 // of the last denial whose cost is known, or 0
+
+	Issued, Received int64
 }
+
+// Orphaned returns the denials that an owner has issued, and that are missing from Count. d must be the sum of all
+// nodes.
+func (d *Denials) Orphaned() int64 { return max(0, d.Issued-d.Received) }
+
+// repeated reports whether the key was denied more than once.
+func (d *Denials) repeated() bool { return max(d.Count, d.Issued, d.Received) > 1 }
 
 // Add merges more denials of the same key into d.
 func (d *Denials) Add(more *Denials) {
 	d.Count += more.Count
+	d.Issued += more.Issued
+	d.Received += more.Received
 	d.First = min(d.First, more.First)
 	if more.Last >= d.Last {
 		d.Last = more.Last
@@ -131,7 +149,7 @@ func (h *History) Add(groupName string, d *Denials) {
 		s.insert(groupName, d)
 		return
 	}
-	staysInPlace := e.Count > 1 && hourOf(d.Last) <= e.hour.number
+	staysInPlace := e.repeated() && hourOf(d.Last) <= e.hour.number
 	if staysInPlace {
 		e.Add(d)
 		return
@@ -301,7 +319,7 @@ type queue struct {
 }
 
 func (e *entry) queue() *queue {
-	if e.Count > 1 {
+	if e.repeated() {
 		return &e.hour.repeated
 	}
 	return &e.hour.once
