@@ -112,7 +112,9 @@ type Config struct {
 	// RedisCluster spreads the keys of the Redis port over all nodes, by the slots of Redis Cluster. By default one node
 	// owns them all and another is their backup, so any keys may share a command. It must be the same on all nodes.
 	RedisCluster bool
-	// Version is the version of this program as the other members see it, in at most 64 bytes.
+	// Version is the version of Jatah as the other members see it, in at most 64 bytes. The doctor reports nodes whose
+	// versions differ, so do not set it to your application's version. Default: the version of Jatah's module in this
+	// program, or none if go.mod replaces the module by a directory.
 	Version string
 
 	// Logger receives the log. Default: slog.Default().

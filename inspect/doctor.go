@@ -36,7 +36,8 @@ type Diagnosis struct {
 }
 
 // Doctor diagnoses problems in the whole cluster, such as blocked ports or clock skew, and gives advice. Each member
-// probes every stateful member with small packets, full-size packets and a stream, at most once a second.
+// probes every stateful member and up to 24 stateless ones with small packets, full-size packets and a stream, at most
+// once a second.
 //
 // Doctor waits until all have responded or ctx ends, and for at most 5 s if ctx has no deadline. The only error is
 // jatah.ErrClosed.

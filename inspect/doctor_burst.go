@@ -46,7 +46,10 @@ func (w *review) checkBurst(subject string, limit spec.Spec, plan spec.Plan) {
 			fmt.Sprintf("Raise %s to %d, so that the excess is at most one burst. "+
 				"Or remove the mode: the limit is then exact, but most decisions wait.", burstSetting(&s), (exact+2)/3))
 	}
-	if tokens, eligible := hybrid.Allowance(s, nodes); !eligible || tokens > 0 {
+	// A burst of 1 is there to space requests evenly, which a larger one would undo. Envoy's limits for descriptors that
+	// bring their own count have it too, as a placeholder.
+	paces := s.Capacity() == 1
+	if tokens, eligible := hybrid.Allowance(s, nodes); !eligible || tokens > 0 || paces {
 		return
 	}
 	advice := "Set"

@@ -46,6 +46,8 @@ func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 		{"strict", 10, strict, ""},
 		{"fallback wait", 10, careful, ""},
 		{"quota", 10, spec.Spec{Name: "api", Rate: bucket.Per(5, time.Hour), Burst: 5}, ""},
+		{"pacing", 10, perMinute(600, 1), ""},
+		{"a burst of two", 10, perMinute(600, 2), "api ... burst of 2"},
 		{"one too few", 10, perMinute(100, 17), "api ... 17 ... 10 nodes"},
 		{"both help", 30, perMinute(100, 50), "burst to 58. ... mode hybrid: ... by 4 tokens"},
 		{"logins", 10, perMinute(5, 5), "burst to 18. ... by 7 tokens"},

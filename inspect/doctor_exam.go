@@ -27,6 +27,7 @@ type checkup struct {
 	Settings map[string]string // settings that should be the same on all nodes that report them
 	Links    []link            // see examineLinks; sorted
 
+	Process    uint64 // see cluster.Member
 	Stateless  bool
 	Membership *membershipStatus // nil for a standalone node
 
@@ -52,11 +53,14 @@ type checkup struct {
 // link is one member as another member sees it.
 type link struct {
 	To           string
+	Process      uint64
 	Addr         string
 	Stateless    bool
 	Reach        cluster.LinkStatus
 	Received     uint64        // packets that came from it during the examination
 	Unresponsive time.Duration // how long it has been unresponsive; 0 if it responds
+
+	gone bool // it was no member any more when its turn came
 }
 
 // compareClock estimates the offset of the member's clock. It assumes that both directions take equally long.
@@ -71,6 +75,10 @@ const maxLinkChecks = 32
 // statelessLinks is how many links to stateless members a stateful node checks. Instances share their firewall rules,
 // so a sample finds a closed port, and the timeouts of many killed instances would delay the report.
 const statelessLinks = maxLinkChecks / 2
+
+// instanceLinks is how many links to other stateless members a stateless node checks. Up to 25 instances, that covers
+// every pair. In a larger cluster, the work of each node stays the same.
+const instanceLinks = 24
 
 // examine checks this node and its links.
 func (n *Node) examine(ctx context.Context) checkup {
@@ -104,7 +112,7 @@ func (n *Node) examine(ctx context.Context) checkup {
 	v := n.parts.Cluster.View()
 	c.Members = statefulNames(v)
 	self, _ := v.Member(n.parts.Name)
-	c.Protocol = self.Protocol
+	c.Protocol, c.Process = self.Protocol, self.Process()
 	c.Links = n.examineLinks(ctx, v)
 	return c
 }
@@ -137,21 +145,37 @@ func (n *Node) suspensions() (all []Finding) {
 	return all
 }
 
-// examineLinks checks the links to the other stateful members, and from a stateful node also to some stateless ones.
-func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
-	var links []link
-	sampled := 0
+// membersToCheck returns the other stateful members and a sample of the stateless ones, sorted by name. A stateless
+// node takes its neighbours on both sides in the order of names, so that both ends of a link check it.
+func membersToCheck(v *cluster.View) (chosen []cluster.Member) {
+	instances := slices.DeleteFunc(slices.Clone(v.Members), func(m cluster.Member) bool { return !m.Stateless })
+	self := slices.IndexFunc(instances, func(m cluster.Member) bool { return m.Name == v.Self })
+	inSample := func(i int) bool {
+		if self < 0 {
+			return i < statelessLinks
+		}
+		apart := max(i-self, self-i)
+		return min(apart, len(instances)-apart) <= instanceLinks/2
+	}
+	position := -1 // in instances
 	for _, m := range v.Members {
 		if m.Stateless {
-			if n.parts.Stateless || sampled == statelessLinks {
-				continue
-			}
-			sampled++
+			position++
 		}
-		if m.Name != n.parts.Name {
-			links = append(links,
-				link{To: m.Name, Addr: m.Addr, Stateless: m.Stateless, Received: n.parts.Cluster.PacketsFrom(m.Name)})
+		wanted := !m.Stateless || inSample(position)
+		if wanted && m.Name != v.Self {
+			chosen = append(chosen, m)
 		}
+	}
+	return chosen
+}
+
+// examineLinks checks the links to the members of membersToCheck.
+func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
+	var links []link
+	for _, m := range membersToCheck(v) {
+		links = append(links, link{To: m.Name, Process: m.Process(), Addr: m.Addr, Stateless: m.Stateless,
+			Received: n.parts.Cluster.PacketsFrom(m.Name)})
 	}
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxLinkChecks)
@@ -160,10 +184,13 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 			slots <- struct{}{}
 			defer func() { <-slots }()
 			l := &links[i]
-			l.Reach, _ = n.parts.Cluster.CheckLink(ctx, l.To) // an error leaves Reach empty
+			var err error
+			l.Reach, err = n.parts.Cluster.CheckLink(ctx, l.To)
+			l.gone = err != nil
 		})
 	}
 	wg.Wait()
+	links = slices.DeleteFunc(links, func(l link) bool { return l.gone })
 	unresponsive := map[string]time.Duration{}
 	for _, m := range n.Info().Members {
 		if m.Unresponsive {

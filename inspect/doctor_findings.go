@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -57,14 +58,7 @@ func (w *review) findings() []Finding {
 	w.checkDistance()
 	w.checkLateOwners()
 	w.checkViews()
-	for _, from := range w.names() {
-		for _, l := range w.reports[from].Links {
-			// Gossip may list a dead member for some seconds more.
-			if w.reports[l.To] != nil || !l.Stateless && !w.gone(l.To) {
-				w.checkLink(from, &l)
-			}
-		}
-	}
+	w.checkLinks()
 	w.checkLimits()
 	w.checkBursts()
 	w.checkDebts()
@@ -184,19 +178,29 @@ func (w *review) checkLimits() {
 					"Give all nodes the same file, or define it over the API; "+
 					"`jatah limits --addr` of each node shows what it has.")
 		}
-		if len(who) < len(w.reports) {
-			var without []string
-			for _, node := range w.names() {
-				if _, found := slices.BinarySearch(who, node); !found {
-					without = append(without, node)
-				}
-			}
+		without := slices.DeleteFunc(w.names(), func(node string) bool {
+			return slices.Contains(who, node) || !w.reports[node].needs(limit)
+		})
+		if len(without) > 0 {
 			w.problem("limits", without,
 				fmt.Sprintf("The limit %s is defined on %s and not on %s.", limit, list(who), list(without)),
 				"Requests for the limit fail at nodes that lack it. Give all nodes the same file, "+
 					"or define the limit over the API.")
 		}
 	}
+}
+
+// envoyPrefix begins the names of the limits that a server derives from the rules of its Envoy port.
+const envoyPrefix = "envoy:"
+
+// needs reports whether a node should have a limit that another node has. A stateless node without Envoy's rules, such
+// as an embedded one, never gets a request for their limits, and owns none of their keys.
+func (c *checkup) needs(limit string) bool {
+	isEnvoys := func(name string) bool { return strings.HasPrefix(name, envoyPrefix) }
+	if !c.Stateless || !isEnvoys(limit) {
+		return true
+	}
+	return slices.ContainsFunc(slices.Collect(maps.Keys(c.Limits)), isEnvoys)
 }
 
 // checkSettings looks for settings that differ between nodes.
@@ -219,15 +223,20 @@ func (w *review) checkSettings() {
 	}
 }
 
+// checkVersions looks for different versions and protocols. A node whose build has not recorded its version can only
+// differ by its protocol.
 func (w *review) checkVersions() {
 	said := map[string]string{}
+	versions, protocols := map[string]bool{}, map[uint8]bool{}
 	for node, r := range w.reports {
-		said[node] = r.Version
-		if r.Protocol > 0 {
-			said[node] = fmt.Sprintf("%s, protocol %d", r.Version, r.Protocol)
+		if r.Version != "" {
+			versions[r.Version] = true
 		}
+		protocols[r.Protocol] = true
+		said[node] = fmt.Sprintf("%s, protocol %d", cmp.Or(r.Version, "an unknown version"), r.Protocol)
 	}
-	if groups, text := grouped(said); groups > 1 {
+	if len(versions) > 1 || len(protocols) > 1 {
+		_, text := grouped(said)
 		w.note("versions", w.names(), fmt.Sprintf("The nodes run different versions: %s.", text),
 			"That is normal during an upgrade. Finish the upgrade.")
 	}

@@ -71,6 +71,19 @@ func TestFindingsOfANode(t *testing.T) {
 		{"version", func(_ *review, c *checkup) {
 			c.Version = "v2"
 		}, "versions", true, "n1: v1, protocol 2; n2: v2, protocol 2"},
+		{"unknown version", func(_ *review, c *checkup) { c.Version = "" }, "", false, ""},
+		{"unknown version of another protocol", func(_ *review, c *checkup) { c.Version, c.Protocol = "", 3 },
+			"versions", true, "n1: v1, protocol 2; n2: an unknown version, protocol 3"},
+		{"a server without Envoy's limits", func(w *review, _ *checkup) {
+			w.reports["n1"].Limits = map[string]string{"envoy:shop:day": "a"}
+		}, "limits", false, "envoy:shop:day ... not on n2"},
+		{"an instance without Envoy's limits", func(w *review, c *checkup) {
+			w.reports["n1"].Limits, c.Stateless = map[string]string{"envoy:shop:day": "a"}, true
+		}, "", false, ""},
+		{"a sidecar with other rules for Envoy", func(w *review, c *checkup) {
+			w.reports["n1"].Limits = map[string]string{"envoy:shop:day": "a", "envoy:blog:day": "a"}
+			c.Limits, c.Stateless = map[string]string{"envoy:shop:day": "a"}, true
+		}, "limits", false, "envoy:blog:day ... not on n2"},
 		{"view", func(_ *review, c *checkup) {
 			c.Members = []string{"n2"}
 		}, "views", false, "n1 ... not seen ... n2"},

@@ -1,3 +1,3 @@
 limits:
   - name: api
-    rate: 5/min
+    rate: 5/h

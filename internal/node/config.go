@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/buildinfo"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -43,6 +44,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.Logger = slog.Default()
 	}
 	c.Overflow = cmp.Or(c.Overflow, "deny")
+	c.Version = cmp.Or(c.Version, fmt.Sprintf("%.64s", buildinfo.Version())) // other members accept at most 64 bytes
 	return c, c.validate()
 }
 

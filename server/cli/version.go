@@ -1,12 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
-	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
+	"github.com/jatah-io/jatah/internal/buildinfo"
 	"github.com/jatah-io/jatah/server/internal/licenses"
 )
 
@@ -15,16 +16,8 @@ import (
 //	go build -ldflags "-X github.com/jatah-io/jatah/server/cli.stamped=v0.1.0" ...
 var stamped string
 
-// version returns the version of this binary. Between releases, Go derives it from the commit's time and hash.
-func version() string {
-	if stamped != "" {
-		return stamped
-	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
-		return info.Main.Version
-	}
-	return "devel"
-}
+// version returns the version of this binary.
+func version() string { return cmp.Or(stamped, buildinfo.Version(), "devel") }
 
 func versionCommand() *cobra.Command {
 	var withLicenses bool

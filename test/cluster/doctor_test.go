@@ -95,7 +95,7 @@ func TestDoctorOfAWholeCluster(t *testing.T) {
 
 func TestDoctorNotesBurstsThatAreTooSmall(t *testing.T) {
 	login := jatah.Limit{Name: "login", Rate: jatah.PerMinute(5),
-		Plans: map[string]jatah.Plan{"staff": {Rate: jatah.PerMinute(6)}, "guest": {Rate: jatah.PerMinute(1)}}}
+		Plans: map[string]jatah.Plan{"staff": {Rate: jatah.PerMinute(6)}, "guest": {Rate: jatah.PerMinute(2)}}}
 	inCluster(t, 1, login, 1, func(cc *checkedCluster) {
 		cc.start(4)
 		inline, err := internalNode(cc.hosts[0].node()).Resolve("100/min,burst=4")

@@ -11,6 +11,9 @@
 //   - sh must parse, and may name only files, jatah commands and flags that exist. With -shell, the blocks of a README,
 //     of a start page and of a page with the line <!-- run --> run in order, in a copy of the repository.
 //
+// The doctor must find nothing in a cluster that has the configuration or the limits of any block, deployment file or
+// example.
+//
 // Comments right above a block tell the test more:
 //
 //	<!-- go: var user string -->   declarations that the block needs

@@ -32,8 +32,8 @@ func needProgram(t *testing.T, name string) {
 	}
 }
 
-// jatah runs the program without the user's JATAH_ variables. An error includes the output.
-func jatah(t *testing.T, args ...string) (string, error) {
+// runJatah runs the program without the user's JATAH_ variables. An error includes the output.
+func runJatah(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	needProgram(t, "jatah")
 	cmd := exec.CommandContext(t.Context(), "jatah", args...)
@@ -57,25 +57,29 @@ func TestConfigurationsPassTheCheck(t *testing.T) {
 		if b.notes["yaml"] == "other" {
 			return yaml.Unmarshal([]byte(b.text), new(any))
 		}
-		dir, config := t.TempDir(), b.text
-		secret := base64.StdEncoding.EncodeToString([]byte("thirty-two bytes for this test.."))
-		tokens := fmt.Sprintf("tokens: [{name: test, role: admin, token: %q}]", secret)
-		if strings.HasPrefix(config, "tokens:") {
-			tokens, config = config, "tokens_file: tokens.yaml\n"
-		}
-		if !strings.Contains("\n"+config, "\nlimits:") {
-			config += "limits: [{name: api, rate: 100/min}]\n"
-		}
-		write(t, filepath.Join(dir, "secret_file"), secret)
-		write(t, filepath.Join(dir, "tokens_file"), tokens)
-		write(t, filepath.Join(dir, "jatah.yaml"), namedFile.ReplaceAllString(config, "$1: $1"))
-		_, err := jatah(t, "check", filepath.Join(dir, "jatah.yaml"))
+		_, err := runJatah(t, "check", writeConfiguration(t, t.TempDir(), b.text))
 		return err
 	})
 }
 
+// writeConfiguration writes a configuration and the files that it needs to dir, and returns its path.
+func writeConfiguration(t *testing.T, dir, config string) string {
+	secret := base64.StdEncoding.EncodeToString([]byte("thirty-two bytes for this test.."))
+	tokens := fmt.Sprintf("tokens: [{name: test, role: admin, token: %q}]", secret)
+	if strings.HasPrefix(config, "tokens:") {
+		tokens, config = config, "tokens_file: tokens.yaml\n"
+	}
+	if !strings.Contains("\n"+config, "\nlimits:") {
+		config += "limits: [{name: api, rate: 100/min}]\n"
+	}
+	write(t, filepath.Join(dir, "secret_file"), secret)
+	write(t, filepath.Join(dir, "tokens_file"), tokens)
+	write(t, filepath.Join(dir, "jatah.yaml"), namedFile.ReplaceAllString(config, "$1: $1"))
+	return filepath.Join(dir, "jatah.yaml")
+}
+
 func TestTheReferenceListsEveryCommand(t *testing.T) {
-	help, err := jatah(t, "help")
+	help, err := runJatah(t, "help")
 	commands := regexp.MustCompile(`(?m)^  ([a-z]+)  `).FindAllStringSubmatch(help, -1)
 	if len(commands) == 0 {
 		t.Fatalf("jatah help lists no commands: %v", err)

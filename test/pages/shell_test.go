@@ -37,7 +37,7 @@ func checkCalls(t *testing.T, script string) error {
 			continue
 		}
 		if helps[m[1]] == "" {
-			help, err := jatah(t, m[1], "-h")
+			help, err := runJatah(t, m[1], "-h")
 			if err != nil {
 				return err
 			}
