@@ -19,6 +19,7 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const importOverridesHelp = `Sets the blocks and overrides in FILE, the output of "jatah override list --json".
@@ -94,12 +95,20 @@ func (a *api) importOverrides(ctx context.Context, w, log io.Writer, all []clien
 		case strings.ContainsRune(strings.Join(slices.Concat(partsOf(o.Key), partsOf(o.Prefix)), ""), utf8.RuneError):
 			return reject("JSON has lost the bytes of this key that are not UTF-8; set it with Node.SetOverride"), nil
 		}
-		status, _, err := a.call(ctx, http.MethodPut, overridesPath, o, http.StatusOK, http.StatusCreated)
+		status, answer, err := a.call(ctx, http.MethodPut, overridesPath, o, http.StatusOK, http.StatusCreated)
 		switch {
 		case status == http.StatusCreated:
 			return func() { added++ }, nil
 		case status == http.StatusOK:
-			return func() { replaced++ }, nil
+			var set bodies.OverrideSet
+			err := a.decode(answer, &set)
+			return func() {
+				replaced++
+				if day := set.Override.BillingDay; day != o.BillingDay { // inherited: see jatah.Node.SetOverride
+					fmt.Fprintf(log, "warning: %s %s keeps the billing day %d, which the file lacks; if that is wrong, "+
+						"add billing_day to the entry, and repeat the import\n", printable(o.Limit), keysOf(&o), day)
+				}
+			}, err
 		case status != http.StatusBadRequest && status != http.StatusNotFound:
 			return nil, err
 		case hasExpired(): // while the call was in flight
