@@ -57,6 +57,23 @@ func TestARepeatedImportRepairsPlanAndMonthAndOutlivesTheOwner(t *testing.T) {
 	})
 }
 
+// Each node takes its turn, because the owner decides its own import without a message.
+func TestAnImportOfOnlyAPlanOutlivesTheOwner(t *testing.T) {
+	for i := 1; i <= 4; i++ {
+		synctest.Test(t, func(t *testing.T) {
+			c, at := startWithInstances(t, billedOn(10))
+			importRow(t, at[0], hybrid.Row{Key: "acme", Used: 500})
+			time.Sleep(time.Second)
+			done := importRow(t, limiterAt(c.Node(i), "tokens"), hybrid.Row{Key: "acme", Used: 500, Plan: "big"})
+			expect.Equal(t, "the import", done, hybrid.Imported{PlanChanged: true, Used: 500, Burst: 9000})
+			owner := ownerOf(c.Node(1), "tokens", "acme")
+			c.Crash(int(owner[1] - '0'))
+			time.Sleep(10 * time.Second)
+			expect.Equal(t, fmt.Sprint("plan after an import at node ", i), peek(t, at[1], "acme").Plan, "big")
+		})
+	}
+}
+
 func TestOverlappingImportsUnderTrafficCountEachTokenOnce(t *testing.T) {
 	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Hybrid} {
 		synctest.Test(t, func(t *testing.T) {

@@ -238,6 +238,9 @@ func TestMergeCountsAnImportOnce(t *testing.T) {
 			l.mergeTo(name, 42, l.after(base, raise), l.after(base, raise, Request{Tokens: 2}))
 		}
 		l.mergeTo("more than the import", 70, l.after(nil, Request{Tokens: 70}), l.after(nil, raise))
+		imported := l.after(nil, raise)
+		l.mergeTo("a failover after the import", 45,
+			l.after(imported, Request{Tokens: 2}), l.after(imported, Request{Tokens: 3}))
 		l.mergeTo("usage after the import", 43, l.after(nil, raise), l.after(nil, Request{Tokens: 3}))
 	}
 }
