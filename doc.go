@@ -8,7 +8,7 @@
 //	if err != nil {
 //		return err
 //	}
-//	api, _ := node.Lookup("api")
+//	api, _ := node.Lookup("api") // While the name is undefined, Take fails with ErrUnknownLimit.
 //
 //	if d := api.Take(ctx, "user:42", 1); !d.OK {
 //		fmt.Println(d) // denied, retry after 600ms

@@ -16,7 +16,8 @@ var (
 	// ErrLimit means that the definition of a limit is invalid, or conflicts with other limits.
 	ErrLimit = spec.ErrLimit
 
-	// ErrUnknownLimit means that the node has no limit of this name.
+	// ErrUnknownLimit means that the node has no limit of this name, or lacks the limit's Parent. A Limiter works again
+	// as soon as the name is defined.
 	ErrUnknownLimit = errs.ErrUnknownLimit
 
 	// ErrUnknownOverride means that there is no override for exactly this key or prefix, or that it has expired.
@@ -26,7 +27,7 @@ var (
 	// cost, an unknown plan, and Take on a Concurrency limit.
 	ErrInvalid = hybrid.ErrInvalid
 
-	// ErrClosed means that the node is closed, or that the limit was removed.
+	// ErrClosed means that the node is closed.
 	ErrClosed = hybrid.ErrClosed
 
 	// ErrUnavailable means that no owner could decide. The key may be within its limit, but the request must not pass.

@@ -10,8 +10,12 @@ import (
 	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
-// A Limiter decides the requests of one limit. Get it from [Node.Lookup], and keep it: it follows changes of the
-// definition until the limit is removed. It is safe for concurrent use, and must not be copied.
+// A Limiter decides the requests of one limit. Get it from [Node.Lookup], and keep it. It is safe for concurrent use,
+// and must not be copied.
+//
+// A Limiter stands for its name, and follows every change of the definition. While the name is undefined, calls fail
+// with [ErrUnknownLimit], including those that are waiting. They work again once it is defined, even with another
+// algorithm. The same goes for the Limiters of [Limiter.Plan] and [Limiter.With].
 //
 // A key has 1 to [MaxKey] bytes. Costs are in tokens, and must not be negative.
 type Limiter node.Limiter
@@ -29,13 +33,15 @@ func Key(parts ...string) string { return keys.Join(parts...) }
 // KeyPrefix("acme") matches Key("acme", "bob"). It matches neither Key("acme2", "bob") nor Key("acme").
 func KeyPrefix(parts ...string) string { return keys.Prefix(parts...) }
 
-// Limit returns the current definition, with its defaults.
+// Limit returns the current definition, with its defaults. While the name is undefined, it returns the last one, or
+// one with a rate of 0 if it knows none.
 func (l *Limiter) Limit() Limit { return limitOf(l.internal().Limit()) }
 
 // Plan returns the Limiter for one of Limit.Plans, or for the limit's default quota if the name is "". It is cheap
 // enough for each request. All plans share their keys, so a user who upgrades keeps the usage so far.
 //
-// The error is [ErrInvalid] for an unknown name. If the plan is removed later, its Limiter uses the default quota.
+// The error is [ErrUnknownLimit], or [ErrInvalid] for an unknown plan. If the plan is removed later, its Limiter uses
+// the default quota.
 func (l *Limiter) Plan(name string) (*Limiter, error) {
 	plan, err := l.internal().Plan(name)
 	return (*Limiter)(plan), err
@@ -51,8 +57,8 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 // With is cheap enough for each request, and the Limiter may be kept. If a later definition of the limit does not fit
 // the quota, a kept Limiter uses that of its plan or limit.
 //
-// The error is [ErrInvalid] if the quota does not fit the limit. It is [ErrOverflow] if this node has seen 10,000 other
-// quotas in the last minute, or as many as an eighth of Config.MaxMemory holds.
+// The error is [ErrUnknownLimit], or [ErrInvalid] if the quota does not fit the limit. It is [ErrOverflow] if this node
+// has seen 10,000 other quotas in the last minute, or as many as an eighth of Config.MaxMemory holds.
 func (l *Limiter) With(quota Plan) (*Limiter, error) {
 	with, err := l.internal().With(spec.Plan(quota))
 	return (*Limiter)(with), err
@@ -73,7 +79,7 @@ func (l *Limiter) Cost(route string) int64 { return l.internal().Cost(route) }
 // token bucket, a fixed window or a sliding window, with one rate and without a Parent or a Calendar.
 //
 // Decision.Err is [ErrInvalid] for an invalid key or cost. It may also be [ErrUnavailable], [ErrClosed], [ErrOverflow],
-// the context's error, or [ErrLimit] if the Parent was removed.
+// the context's error, or [ErrUnknownLimit] while the limit or its Parent is undefined.
 func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
 	// This duplicates node.Limiter.Take, because one more copy of the Decision would cost a tenth of the time.
 	limit := l.internal().Handle()

@@ -2,7 +2,10 @@ package jatah
 
 import "context"
 
-// Lookup returns the Limiter of a limit, or false if the node has no limit of this name.
+// Lookup returns the Limiter of a name, and reports whether the name is defined now. The Limiter is never nil: its
+// calls fail with [ErrUnknownLimit] until the name is defined. Check the second result to find a typo at the start.
+//
+// The node keeps nothing for an undefined name once its Limiter is garbage collected.
 func (n *Node) Lookup(name string) (*Limiter, bool) {
 	l, ok := n.internal().Lookup(name)
 	return (*Limiter)(l), ok
@@ -18,7 +21,8 @@ func (n *Node) Limits() []Limit { return convertAll(n.internal().Limits(), limit
 // is that capped at the new capacity. A change to or from mode Split resets the keys.
 //
 // A limit that is left out is replaced by the published limit of its name, if there is one. Otherwise calls on its
-// Limiter fail with [ErrClosed]. Its keys expire as usual, and so have their usage if the limit returns.
+// Limiter fail with [ErrUnknownLimit] until the name is defined again. Its keys and permits expire as usual, so a
+// mistake that is taken back loses no usage.
 //
 // If any limit is invalid, nothing changes, and the error joins one [ErrLimit] for each. A closed node returns
 // ErrClosed.

@@ -79,6 +79,8 @@ func (r Reservation) Expires() time.Time { return node.Reservation(r).Expires() 
 // After [ErrUnreachable], only some keys may be settled. Call Commit again with the same costs: no key counts them
 // twice. A Cancel instead would drop the cost of the keys that are still open.
 //
+// After [ErrUnknownLimit], nothing is settled. Call Commit again once the limit is defined, or at another node.
+//
 // The other errors are [ErrUnknownReservation], [ErrReservationExpired], [ErrClosed], and [ErrInvalid] for the costs.
 func (r Reservation) Commit(ctx context.Context, costs ...int64) Settlement {
 	return settlementOf(node.Reservation(r).Commit(ctx, costs...))

@@ -29,7 +29,8 @@ const (
 // The reader is not safe for concurrent use.
 //
 // Read returns the errors of r and of [jatah.Limiter.Wait]. If a wait fails, Read returns the chunk with the error, and
-// all later calls fail too. The end of ctx interrupts a wait, but not a call of r.
+// all later calls fail too. Only after [jatah.ErrUnknownLimit] do they wait for that chunk again, so reading goes on
+// once the limit is defined. The end of ctx interrupts a wait, but not a call of r.
 func NewReader(ctx context.Context, r io.Reader, limiter *jatah.Limiter, key string) io.Reader {
 	return &reader{pacer: pacer{ctx, limiter, key}, from: r}
 }
@@ -47,9 +48,13 @@ type reader struct {
 	pacer
 	from io.Reader
 	err  error // of a failed wait. It lasts because io.ReadFull drops an error that comes with enough bytes.
+	last int   // the bytes of the last chunk
 }
 
 func (r *reader) Read(buf []byte) (int, error) {
+	if errors.Is(r.err, jatah.ErrUnknownLimit) {
+		r.err = r.wait(r.last)
+	}
 	if r.err == nil {
 		r.err = r.ctx.Err()
 	}
@@ -57,6 +62,7 @@ func (r *reader) Read(buf []byte) (int, error) {
 		return 0, r.err
 	}
 	n, err := r.from.Read(r.chunk(buf))
+	r.last = n
 	if r.err = r.wait(n); r.err != nil {
 		return n, r.err
 	}

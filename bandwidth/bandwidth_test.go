@@ -83,3 +83,26 @@ func TestAStreamGetsItsGuaranteedRate(t *testing.T) {
 		}
 	})
 }
+
+func TestStreamsGoOnOnceTheLimitIsDefined(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := testnode.Start(t, jatah.Config{})
+		l, _ := n.Lookup("bytes")
+		w := bandwidth.NewWriter(t.Context(), io.Discard, l, "k")
+		r := bandwidth.NewReader(t.Context(), strings.NewReader("0123456789"), l, "k")
+		buf := make([]byte, 4)
+		for _, want := range []int{4, 0} { // the first chunk comes with the error
+			got, err := r.Read(buf)
+			expect.Equal(t, "bytes read", got, want)
+			expect.Is(t, "Read", err, jatah.ErrUnknownLimit)
+		}
+		_, err := w.Write(buf)
+		expect.Is(t, "Write", err, jatah.ErrUnknownLimit)
+
+		testnode.Limit(t, n, jatah.Limit{Name: "bytes", Rate: jatah.PerHour(100)})
+		_, err = io.Copy(w, r)
+		expect.Is(t, "Copy", err, nil)
+		state, _ := l.Peek(t.Context(), "k")
+		expect.Equal(t, "tokens left after reading 10 bytes and writing 6", state.Remaining, 84)
+	})
+}

@@ -267,7 +267,7 @@ func TestErrorsOfTheNodeHaveAProblemEach(t *testing.T) {
 		says   string
 	}{
 		{a.h.problemOf(jatah.ErrUnknownLimit, "x"), 404, "unknown-limit", `"x" ... api`},
-		{a.h.problemOf(jatah.ErrClosed, "removed"), 404, "unknown-limit", `"removed"`},
+		{a.h.problemOf(jatah.ErrClosed, "api"), 503, "unavailable", "shutting down"},
 		{a.h.problemOf(fmt.Errorf("now: %w", jatah.ErrOverflow), "api"), 503, "unavailable",
 			"max_keys ... max_memory"},
 		{a.h.problemOf(context.DeadlineExceeded, "api"), 503, "unavailable", "before it was decided"},

@@ -14,7 +14,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
@@ -59,7 +58,7 @@ func unavailable(format string, args ...any) *problem {
 // problemOf turns an error of the node into a problem.
 func (h *Handler) problemOf(err error, limit string) *problem {
 	switch {
-	case errors.Is(err, jatah.ErrUnknownLimit):
+	case errors.Is(err, jatah.ErrUnknownLimit) && !errors.Is(err, hybrid.ErrParent):
 		return h.unknownLimit(limit)
 	case errors.Is(err, spec.ErrUnknownPlan): // removed since it was looked up
 		return unknownPlan("The limit %s has no such plan any more.", quote(limit))
@@ -86,9 +85,6 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 			detail: "There is no such permit for this limit and key: it was released, or has expired, " +
 				"or the node that issued it is gone."}
 	case errors.Is(err, jatah.ErrClosed):
-		if _, err := h.node.Preview(limit); err != nil && errs.Decides(h.node.Ready()) {
-			return h.unknownLimit(limit) // removed since it was looked up
-		}
 		return unavailable("This node is shutting down; try another one.")
 	case errors.Is(err, jatah.ErrUnavailable):
 		p := unavailable("This node cannot reach the key's owner. Deny the request, or try again.")

@@ -151,7 +151,9 @@ func (h *Handler) readReserved(ctx context.Context, s *scratch, requests []node.
 			return p
 		}
 		if r.Limiter == nil {
-			return unknownReservation("This node does not have the limit " + quote(r.Limit) + " of the reservation.")
+			p := h.unknownLimit(r.Limit) // the reservation stays open, so the caller may try again
+			p.field = "reservation"
+			return p
 		}
 		echo, _ := json.Marshal(client.Key(inspect.SplitKey(r.Key))) // strings cannot fail
 		text := newLimitText(r.Limiter.LimitFor(r.Key))

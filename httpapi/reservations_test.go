@@ -264,3 +264,14 @@ func TestADryRunGivesAReservationThatCanBeCommitted(t *testing.T) {
 	a := newAPI(t, Config{}, jatah.Limit{Name: "trial", Rate: jatah.PerHour(10), DryRun: true})
 	expect.Equal(t, "allowed", a.commit(a.reserve("trial", 400), 150).Allowed, true)
 }
+
+func TestACommitCanBeRepeatedOnceItsLimitIsBack(t *testing.T) {
+	onThreeNodes(t, func(t *testing.T, c *testnode.Cluster, at []*api) {
+		body := commitBody(at[0].reserve("budget", 100), 40)
+		expect.Is(t, "SetLimits", c.Node(1).SetLimits(), nil)
+		failed := bodyAs[struct{ Type string }](t, at[0].call("POST", "/v1/commit", body), 404)
+		expect.Equal(t, "type of the problem", failed.Type, "urn:jatah:problem:unknown-limit")
+		expect.Is(t, "SetLimits", c.Node(1).SetLimits(budgetLimits...), nil)
+		expect.Equal(t, "remaining", at[0].post(200, "/v1/commit", body).Remaining, 960)
+	})
+}

@@ -95,7 +95,7 @@ func (b *booking) covers(c *waitCall) bool {
 		return false
 	}
 	def, was := b.current(), b.take.def
-	if def.Text != was.Text || def.spec.DryRun != was.spec.DryRun || c.blocked() || c.limit.gone.Load() {
+	if def.Text != was.Text || def.spec.DryRun != was.spec.DryRun || c.blocked() || c.limit.undefined.Load() {
 		return false
 	}
 	if b.by == c {

@@ -80,7 +80,7 @@ func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
 		above[0].Remaining = max(above[0].Remaining, results[len(chain)].Remaining)
 	}
 	for i, r := range chain[1:] {
-		if !r.Limit.gone.Load() && !r.Limit.Current().DryRun && !r.Decision.DryRun {
+		if !r.Limit.undefined.Load() && !r.Limit.Current().DryRun && !r.Decision.DryRun {
 			d.under(above[i])
 		}
 	}

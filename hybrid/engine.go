@@ -118,8 +118,9 @@ type Engine struct {
 	limits       lazymap.Map[string, *Limit]
 	inline       catalog.Inline
 	defining     sync.Mutex
-	serials      uint64    // under defining: the last family.serial
-	removed      []removal // under defining
+	serials      atomic.Uint64 // the last family.serial
+	handles      *handleSet    // a separate allocation, so that its cleanups do not keep the engine alive
+	removed      []removal     // under defining
 	takingAll    keyLocks
 	permits      *permit.Table[*Limit]
 	replaying    sync.Mutex
@@ -156,6 +157,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 		started: loops.now(),
 		budget:  budget.New(int64(cfg.MaxKeys), cfg.MaxMemory),
 	}
+	e.handles = new(handleSet)
 	e.waits, e.endWaits = context.WithCancel(context.Background())
 	e.stats.Init(e.budget)
 	e.permits = permit.NewTable[*Limit](e.budget)

@@ -120,7 +120,7 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 	}
 }
 
-// initReport prepares the report for a hot key. It returns false if the limit has been removed.
+// initReport prepares the report for a hot key. It returns false if the limit is gone.
 func (r *request) initReport(e *Engine, entry *grant.Entry) bool {
 	policy := entry.Policy()
 	if policy == nil || !r.initBackground(e, policy, entry.Key) {

@@ -35,8 +35,12 @@ func (r *request) fallBack(now int64) {
 	if r.takeGranted(now) {
 		return
 	}
-	if e.closed() || r.limit.gone.Load() {
+	if e.closed() {
 		r.fail(ErrClosed)
+		return
+	}
+	if r.limit.rejects(r.Op) {
+		r.fail(r.limit.errUnknown())
 		return
 	}
 	mustCountOnce := r.Idempotency != nil || r.Op.Has(owner.Admits) && countsOnce(&r.Request)

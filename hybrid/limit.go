@@ -1,7 +1,7 @@
 package hybrid
 
 import (
-	"context"
+	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -16,8 +16,8 @@ import (
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
-// Limit is a handle on a limit under one of its quotas. It remains valid when the limit is redefined, and is safe for
-// concurrent use. Get one from Engine.Define.
+// Limit is a handle on a limit under one of its quotas. It follows every definition of its name, and is safe for
+// concurrent use. Get one from Engine.Define or Engine.Named.
 type Limit struct {
 	*family
 	def     atomic.Pointer[definition]
@@ -41,16 +41,18 @@ type family struct {
 	grants  grant.Table
 	stats   *stats.Limit
 	costs   atomic.Pointer[costs.Table]
-	serial  uint64 // from 1; changes if the limit is removed and defined again
+	serial  uint64 // from 1
 	inline  bool   // the name of the limit is its definition
 
-	gone        atomic.Bool // the limit was removed
+	// undefined is set before the name's first definition, and after its removal. A request reads it first: if it is
+	// clear, the definition and the overrides are in place.
+	undefined   atomic.Bool
+	wasDefined  atomic.Bool // the name has had a definition
 	hadVariants atomic.Bool // some node has used a quota that the definition does not list
 	scan        prefixScan
 
-	waiters  waiting.Set[booking]
-	waits    context.Context    // ends when blocked calls of Wait must fail
-	endWaits context.CancelFunc // nil for an inline limit, which is never removed
+	waiters waiting.Set[booking]
+	waits   atomic.Pointer[waitEnd] // nil until a call of Wait blocks under this definition of the name
 }
 
 // definition is the compiled Spec of one handle. Replacing it invalidates all escrow that was issued under it.
@@ -104,13 +106,14 @@ func (e *Engine) install(s spec.Spec) *Limit {
 	s = s.WithDefaults()
 	l, exists := e.Lookup(s.Name)
 	if !exists {
-		l = e.newLimit(stats.NewLimit(s.Name, e.Now()))
-		l.waits, l.endWaits = context.WithCancel(e.waits)
+		l = e.named(s.Name)
+		l.wasDefined.Store(true)
+		l.grants.Open()
 	}
 	// Costs are stored separately, so that changing only them does not invalidate escrow.
 	l.costs.Store(costs.New(s.Costs))
 	s.Costs = nil
-	if d := l.def.Load(); exists && d.spec.Equal(s) && d.parent == l.Parent() {
+	if d := l.def.Load(); exists && d.spec.Equal(s) {
 		return l
 	}
 	if e.affectsAllowances(&s) {
@@ -120,8 +123,11 @@ func (e *Engine) install(s spec.Spec) *Limit {
 		defer e.loops.wake()
 		defer e.lowBalance.Restart()
 	}
+	if l.def.Load().Permits && s.Algorithm != spec.Concurrency {
+		l.dropPermits()
+	}
 	l.catalog.Define(s)
-	lazymap.Store(&e.limits, s.Name, l)
+	e.setDefined(s.Name, l, true)
 	l.waiters.Redefined()
 	return l
 }
@@ -146,8 +152,8 @@ func (l *Limit) mayHaveAllowances() bool {
 }
 
 func (e *Engine) newLimit(counts *stats.Limit) *Limit {
-	e.serials++
-	f := &family{e: e, serial: e.serials, stats: counts, waits: e.waits}
+	f := &family{e: e, serial: e.serials.Add(1), stats: counts}
+	f.costs.Store(costs.New(nil))
 	l := handleOf(f.catalog.Init(catalogHost{f}))
 	l.root = l
 	l.grants.Count = l.countLocal
@@ -176,9 +182,11 @@ func (l *Limit) define(valid spec.Spec) *definition {
 	if !spec.UsesEscrow(s.Mode) && !d.unshared {
 		d.ownSource = SourceOwner
 	}
-	d.parent, _ = l.e.Lookup(s.Parent)
+	if s.Parent != "" {
+		d.parent = l.e.named(s.Parent) // even while it is undefined, or a new quota would escape it
+	}
 	d.guarantee = l.e.findGuarantee(&s.Spec)
-	if old := l.def.Load(); old != nil {
+	if old := l.def.Load(); old != nil && !l.undefined.Load() {
 		d.Replace(&old.Policy, l.e.Now())
 	}
 	l.def.Store(d)
@@ -290,6 +298,18 @@ func (e *Engine) policyFor(limit string, q Quota, key string) *owner.Policy {
 	return nil
 }
 
+// findRemoved is findOrDefault for a limit that was removed. It returns nil if nothing refers to the limit any more.
+func (e *Engine) findRemoved(limit string, q Quota, key string) *Limit {
+	l := e.handles.find(limit)
+	if l == nil {
+		l, _ = e.Lookup(limit) // it may just have come back
+	}
+	if l == nil || !l.wasDefined.Load() {
+		return nil
+	}
+	return cmp.Or(l.ForQuota(q, key), l.For(key))
+}
+
 // removal is a limit whose keys this node has deleted. Until the others do so too, they may hand off its records.
 type removal struct {
 	name string
@@ -299,8 +319,8 @@ type removal struct {
 // removalDelay is an upper bound on the time that a removal takes to reach every node.
 const removalDelay = int64(5 * time.Second)
 
-// Remove removes a definition. Requests through an old handle get ErrClosed. The keys expire as usual, because other
-// nodes may still have the limit, and the removal may be a mistake.
+// Remove removes a definition. Requests get ErrUnknownLimit until the name is defined again. The keys and permits
+// expire as usual, because other nodes may still have the limit, and the removal may be a mistake.
 func (e *Engine) Remove(name string) bool {
 	e.defining.Lock()
 	defer e.defining.Unlock()
@@ -308,25 +328,21 @@ func (e *Engine) Remove(name string) bool {
 	return e.remove(name)
 }
 
-// Removed reports whether the limit was removed. A later limit of the same name has other handles.
-func (l *Limit) Removed() bool { return l.gone.Load() }
-
 // remove removes one definition, if it exists. The caller holds e.defining.
 func (e *Engine) remove(name string) bool {
-	l, ok := lazymap.Delete(&e.limits, name)
+	l, ok := lazymap.Load(&e.limits, name)
 	if !ok {
 		return false
 	}
-	l.gone.Store(true)
-	l.endWaits()
+	e.setDefined(name, l, false)
+	if w := l.waits.Swap(nil); w != nil {
+		w.cancel()
+	}
 	l.waiters.Redefined() // the calls of its children wait here too
 	e.grants.Close(&l.grants)
 	// Other nodes may still hold allowances. If the limit is defined again, affectsAllowances must know that.
 	if l.mayHaveAllowances() {
 		e.acceptedUnknown.Store(true)
-	}
-	if l.def.Load().Permits {
-		e.permits.RemoveFunc(func(p *permitEntry) bool { return p.Key.Limit == l })
 	}
 	e.markActive()
 	return true
@@ -336,6 +352,9 @@ func (e *Engine) remove(name string) bool {
 func (e *Engine) DeleteKeys(limit string) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
+	if l := e.handles.find(limit); l != nil && l.def.Load().Permits {
+		l.dropPermits()
+	}
 	for _, name := range []string{limit, limit + guaranteeSuffix} {
 		e.owner.Store.Drop(name, 0)
 		if !e.alone() {

@@ -207,7 +207,7 @@ func TestDeleteKeysLeavesNothing(t *testing.T) {
 		for _, n := range append(u.w.others(u.key), u.w.owner(u.key)) {
 			u.check(n.e.Remove("api") && !n.e.Remove("api"), "Remove does not say whether there was a limit")
 			n.e.DeleteKeys("api")
-			u.check(errors.Is(n.user(u.key).try(1).Err, ErrClosed), "an old handle still decides")
+			u.check(errors.Is(n.user(u.key).try(1).Err, ErrUnknownLimit), "an old handle still decides")
 			u.w.sleep(2 * tick)
 		}
 		u.w.sleep(removalDelay + sec)

@@ -17,7 +17,7 @@ type Miss struct {
 // String describes what is missing.
 func (m Miss) String() string {
 	if m.Plan == "" {
-		return fmt.Sprintf("the limit %q was removed or renamed", m.Limit)
+		return fmt.Sprintf("the limit %q was removed or never defined", m.Limit)
 	}
 	return fmt.Sprintf("the limit %q has no plan %s, so its default quota applies", m.Limit, m.Plan)
 }

@@ -57,8 +57,8 @@ func (l *Limit) CheckEffect(o spec.Override) error { return spec.CheckEffect(l.r
 // SetOverrides changes this node's run-time overrides, which take precedence over those of the definition. It removes
 // those with the Key, Prefix and Block of an entry in remove, and then adds or replaces those in set.
 //
-// The overrides survive a redefinition, but not Engine.Remove. One that does not fit the definition has no effect until
-// it fits: see CheckEffect.
+// The overrides stay with the handle, whatever happens to its definition. One that does not fit the definition has no
+// effect until it fits: see CheckEffect.
 func (l *Limit) SetOverrides(set, remove []spec.Override) {
 	if len(set) == 0 && len(remove) == 0 {
 		return
@@ -71,6 +71,15 @@ func (l *Limit) SetOverrides(set, remove []spec.Override) {
 	startScan := l.scan.add(change.Prefixes)
 	l.e.defining.Unlock()
 	l.root.overridesChanged(change.Keys, startScan)
+}
+
+// ReplaceOverrides replaces all run-time overrides. Call it before the name is defined, because the handle may still
+// have those of an earlier definition.
+func (l *Limit) ReplaceOverrides(set []spec.Override) {
+	l.e.defining.Lock()
+	old := l.catalog.Overrides()
+	l.e.defining.Unlock()
+	l.SetOverrides(set, old)
 }
 
 func (l *Limit) expireOverrides(now int64) {

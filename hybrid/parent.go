@@ -7,19 +7,17 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// ErrParent means that the parent of a limit was removed. The limit admits nothing until it is defined again.
+// ErrParent means that the parent of a limit was removed. The limit admits nothing until the parent is defined again.
 var ErrParent = fmt.Errorf("%w: the parent of the limit is not defined any more", spec.ErrLimit)
 
 // Parent returns the limit's parent, or nil. Each take also charges one key of the parent, which has the parent's name.
 // The parent may have been removed.
-func (l *Limit) Parent() *Limit {
-	p := l.def.Load().parent
-	if p != nil && p.gone.Load() {
-		if again, ok := l.e.Lookup(p.Current().Name); ok {
-			return again
-		}
-	}
-	return p
+func (l *Limit) Parent() *Limit { return l.def.Load().parent }
+
+// errUnder returns the error of a request whose parent is undefined. It matches ErrParent and ErrUnknownLimit.
+func (l *Limit) errUnder(parent *Limit) error {
+	const format = "%w: %q under %q%.0w" // the precision 0 leaves the text of ErrUnknownLimit out
+	return fmt.Errorf(format, ErrParent, l.Current().Name, parent.Current().Name, ErrUnknownLimit)
 }
 
 // hasParent reports whether Parent is non-nil. It is cheap enough for every take.

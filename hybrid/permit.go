@@ -55,17 +55,23 @@ func (p *Permit) Release(ctx context.Context) error {
 	if p == nil {
 		return nil
 	}
+	if p.outlived() {
+		return ErrPermit
+	}
 	return p.entry.Plan.Release(context.WithoutCancel(ctx), p.entry.Key.Name, p.id)
 }
 
 // Renew extends the permit to ttl from now; 0 means the limit's TTL. It returns the guaranteed remaining lifetime,
 // which is less than ttl while the owner of the key is unavailable. The errors are ErrPermit and ErrTTL.
 func (p *Permit) Renew(ctx context.Context, ttl time.Duration) (time.Duration, error) {
-	if p == nil {
+	if p == nil || p.outlived() {
 		return 0, ErrPermit
 	}
 	return p.entry.Plan.Renew(context.WithoutCancel(ctx), p.entry.Key.Name, p.id, ttl)
 }
+
+// outlived reports whether the permit's limit was removed, and has come back as one that counts tokens.
+func (p *Permit) outlived() bool { return !p.entry.Plan.def.Load().Permits }
 
 // Acquire takes a permit for a key, if one is free. It waits for the key's owner as Take does. The permit expires after
 // ttl, whose default and maximum is the limit's TTL, or when this process ends. It is nil unless the Decision is OK.
@@ -145,6 +151,8 @@ func (r *request) initPermit(l *Limit, key string, op owner.Op, args *owner.Perm
 	s, ttl := &r.def.spec, args.TTL
 	var err error
 	switch {
+	case errors.Is(r.result.Err, ErrUnknownLimit):
+		return false
 	case !r.def.Permits:
 		err = fmt.Errorf("%w: %q", ErrNotConcurrency, s.Name)
 	case ttl < 0 || ttl > s.TTL:
@@ -230,6 +238,11 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 }
 
 type permitEntry = permit.Entry[*Limit]
+
+// dropPermits forgets the permits of the limit that this node has issued.
+func (l *Limit) dropPermits() {
+	l.e.permits.RemoveFunc(func(p *permitEntry) bool { return p.Key.Limit == l })
+}
 
 // permitKey returns the key under which permits are counted. All plans of a limit share it.
 func (l *Limit) permitKey(key string) permit.Key[*Limit] {

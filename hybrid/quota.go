@@ -47,7 +47,8 @@ func (l *Limit) ForQuota(q Quota, key string) *Limit {
 }
 
 // With returns the handle for a per-request quota. Fields that are zero come from l. The handle is cached with the
-// inline limits, and counts toward their bound. The error wraps ErrInvalid, or is ErrTooManyInline.
+// inline limits, and counts toward their bound. The error wraps ErrInvalid or ErrUnknownLimit, or is
+// ErrTooManyInline.
 func (l *Limit) With(fields spec.Plan) (*Limit, error) {
 	q, err := l.requested(fields)
 	if err != nil {
@@ -84,6 +85,8 @@ func (l *Limit) PreviewWith(fields spec.Plan) (*Limit, error) {
 func (l *Limit) requested(fields spec.Plan) (Quota, error) {
 	own := l.Quota()
 	switch {
+	case l.undefined.Load():
+		return Quota{}, l.errUnknown()
 	case l.inline:
 		return Quota{}, quotaError("the limit %q is a definition and has its own quota; "+
 			"name a limit, or write the quota into the definition", l.Current().Name)

@@ -51,6 +51,12 @@ func (r *request) inBackground() bool { return r.purpose >= background }
 
 // init prepares a request. It returns false if it has set the result, because that does not depend on the key's record.
 func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
+	if l.rejects(op) {
+		r.limit, r.def, r.Key, r.Op, r.Tokens = l, l.def.Load(), key, op, n
+		r.Policy, r.resolved = &r.def.Policy, catalog.Resolution{Variant: &l.variant, Expiry: catalog.Never}
+		r.result = Decision{Mode: r.def.spec.Mode, Err: l.errUnknown()}
+		return false
+	}
 	if q := &l.def.Load().Quota; q.Source == quota.Overridden { // a receipt may outlive the override of its take
 		l = handleOf(l.catalog.Chosen(*q))
 	}
@@ -66,6 +72,16 @@ func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 	return r.initPlaced(handleOf(r.resolved.Variant).def.Load(), key, op, n)
 }
 
+// rejects reports whether an operation fails because the limit is undefined. The permits that were issued before can
+// still be renewed and released. Otherwise they would expire during their work, or block their keys after it.
+func (l *Limit) rejects(op owner.Op) bool {
+	if !l.undefined.Load() {
+		return false
+	}
+	onIssuedPermit := op == owner.Renew || op == owner.Release || op == owner.Hold
+	return !onIssuedPermit || !l.def.Load().Permits
+}
+
 // initPlaced is init for a request that has its Hash, Partition and resolution.
 func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) bool {
 	l := def.limit
@@ -78,7 +94,7 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 		r.result.Err = fmt.Errorf("%w: %q", unsupported, def.Limit)
 	case n < 0:
 		r.result.Err = fmt.Errorf("%w: %d", ErrNegativeCost, n)
-	case l.gone.Load() || l.e.closed():
+	case l.e.closed():
 		r.result.Err = ErrClosed
 	case op.Has(owner.Admits) && r.resolved.BlockedFor > 0:
 		def.describeBlock(&r.result, r.resolved.BlockedFor)
@@ -98,8 +114,11 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 }
 
 // initBackground prepares a report or a replay that arose under a policy. It returns false if the limit is gone.
+// A limit that was only removed still pays its debts, because it may come back.
 func (r *request) initBackground(e *Engine, policy *owner.Policy, key string) bool {
-	r.limit = e.findOrDefault(policy.Limit, policy.Quota, key)
+	if r.limit = e.findOrDefault(policy.Limit, policy.Quota, key); r.limit == nil {
+		r.limit = e.findRemoved(policy.Limit, policy.Quota, key)
+	}
 	if r.limit == nil {
 		return false
 	}

@@ -56,7 +56,11 @@ func (l *Limit) Take(ctx context.Context, key string, cost int64) (d Decision) {
 //
 // An ordinary take ends at step 4 or 5, without a lock and without an allocation.
 func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, purpose Purpose) *Pending {
-	// 1. Check the key. An implicit limit accepts any.
+	// 1. Check the name and the key. An implicit limit accepts any key.
+	if l.undefined.Load() {
+		*d = Decision{Mode: l.Current().Mode, Err: l.errUnknown()}
+		return nil
+	}
 	if err := CheckKey(key); err != nil && !isImplicit(l.Current().Name) {
 		*d = Decision{Mode: l.Current().Mode, Err: err}
 		return nil
@@ -80,7 +84,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 		def = handleOf(resolved.Variant).def.Load()
 	}
 
-	open := !l.gone.Load() && !e.closed()
+	open := !e.closed()
 	fitsBurst := cost > 0 && cost <= def.spec.Capacity
 	if open && resolved.BlockedFor > 0 { // a blocked key gets neither a cell nor escrow
 		if def.denyBlocked(d, key, cost, resolved.BlockedFor) {

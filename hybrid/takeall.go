@@ -85,8 +85,11 @@ func (e *Engine) BeginAllFailOpen(ctx context.Context, takes []Take) *All {
 }
 
 // MayFailOpen reports whether err is one of the node's own failures: it is closing, its memory is full, or the limit
-// was removed. An unresponsive owner is not among them, because the limit's fallback decides that case.
-func MayFailOpen(err error) bool { return errors.Is(err, ErrClosed) || errors.Is(err, ErrOverflow) }
+// is undefined. An unresponsive owner is not among them, because the limit's fallback decides that case.
+func MayFailOpen(err error) bool {
+	undefined := errors.Is(err, ErrUnknownLimit) && !errors.Is(err, ErrParent) // a child must not escape its own limit
+	return undefined || errors.Is(err, ErrClosed) || errors.Is(err, ErrOverflow)
+}
 
 func (e *Engine) beginAll(ctx context.Context, takes []Take, failOpen bool) *All {
 	x := e.newAll(owner.Take, takes)

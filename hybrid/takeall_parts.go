@@ -71,8 +71,9 @@ func (e *Engine) newAll(op owner.Op, takes []Take) *All {
 // lostParent reports whether a parent was removed while its part was being added.
 func (x *All) lostParent(takes []Take) bool {
 	return slices.ContainsFunc(x.links, func(k link) bool {
-		partGone := errors.Is(x.parts[k.part].result.Err, ErrClosed)
-		return partGone && !x.e.closed() && !takes[k.take].Limit.gone.Load()
+		err := x.parts[k.part].result.Err
+		partGone := errors.Is(err, ErrUnknownLimit) && !errors.Is(err, ErrParent)
+		return partGone && !takes[k.take].Limit.undefined.Load()
 	})
 }
 
@@ -83,14 +84,16 @@ func (x *All) addChain(op owner.Op, take int, t Take, index map[limitKey]int) {
 		p := x.link(take, limitKey{l.family, key}, index)
 		parent := l.Parent()
 		p.addCost(l, key, op, &t)
-		if parent != nil && parent.gone.Load() {
+		if parent != nil && parent.undefined.Load() {
 			parent = l.Parent() // the limit may just have been given another parent
 		}
 		switch {
 		case parent == nil:
 			return
-		case parent.gone.Load():
-			p.reject(fmt.Errorf("%w: %q under %q", ErrParent, p.def.Limit, parent.Current().Name))
+		case parent.undefined.Load():
+			if !l.undefined.Load() { // otherwise the part has its own error
+				p.reject(l.errUnder(parent))
+			}
 			return
 		case depth == spec.MaxParents:
 			p.reject(fmt.Errorf("%w %q: it has more than %d parents", spec.ErrLimit, t.Limit.Current().Name,

@@ -52,6 +52,29 @@ func (l *Limit) Wait(ctx context.Context, key string, cost int64) Decision {
 // EndWaits makes all present and future calls of [Limit.Wait] that block fail with ErrClosed.
 func (e *Engine) EndWaits() { e.endWaits() }
 
+// waitEnd ends the blocked calls of Wait when their limit is removed.
+type waitEnd struct {
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+// waitContext returns a context that ends with the next removal of the limit, or with [Engine.EndWaits].
+func (l *Limit) waitContext() context.Context {
+	if l.inline { // it is never removed, and the engine's context would keep a child forever
+		return l.e.waits
+	}
+	for {
+		if w := l.waits.Load(); w != nil {
+			return w.ctx
+		}
+		w := new(waitEnd)
+		w.ctx, w.cancel = context.WithCancel(l.e.waits)
+		if !l.waits.CompareAndSwap(nil, w) {
+			w.cancel()
+		}
+	}
+}
+
 // WaitedKeys returns the number of keys with a queue of waiters, under all quotas of the limit.
 func (l *Limit) WaitedKeys() int { return l.waiters.Len() }
 
@@ -63,6 +86,7 @@ type waitCall struct {
 	arrived int64
 	origin  *waitCall // the same call at the limit that the caller has named
 	queue   *waiting.Queue[booking]
+	waits   context.Context // as of the arrival, so that a short removal ends the call too
 
 	deniedAt *waitCall // of the origin: where the call has been found unable to pass
 }
@@ -86,7 +110,7 @@ func (l *Limit) wait(ctx context.Context, key string, cost int64, origin *waitCa
 	}
 
 	c := &waitCall{Waiter: waiting.Waiter{Cost: cost, Deadline: waiting.NoDeadline}, limit: l, key: key, arrived: now}
-	c.origin = cmp.Or(origin, c)
+	c.origin, c.waits = cmp.Or(origin, c), l.waitContext()
 	if end, ok := ctx.Deadline(); ok {
 		c.Deadline = waiting.Add(now, time.Until(end))
 	}
@@ -274,11 +298,11 @@ func (c *waitCall) awaitParent(ctx context.Context) (d Decision, binds bool) {
 		if parent == nil {
 			return Decision{}, false
 		}
-		if parent.gone.Load() && parent == c.limit.Parent() {
-			return Decision{Err: fmt.Errorf("%w: %q under %q", ErrParent, c.limit.Current().Name, parent.Current().Name)}, true
+		if parent.undefined.Load() && parent == c.limit.Parent() {
+			return Decision{Err: c.limit.errUnder(parent)}, true
 		}
 		d = c.awaitGuaranteeOr(ctx, parent)
-		if replaced := parent.gone.Load() || parent != c.limit.Parent(); d.Err == nil || !replaced {
+		if replaced := parent.undefined.Load() || parent != c.limit.Parent(); d.Err == nil || !replaced {
 			return d, d.Err != nil || !parent.Current().DryRun
 		}
 	}
@@ -295,14 +319,19 @@ func (c *waitCall) sleep(ctx context.Context, d time.Duration, wake <-chan struc
 		return true
 	case <-timeout:
 	case <-ctx.Done():
-	case <-c.origin.limit.waits.Done():
+	case <-c.origin.waits.Done():
 	}
 	return false
 }
 
 func (c *waitCall) interrupted(ctx context.Context) error {
-	if c.origin.limit.waits.Err() != nil || c.detached() {
+	switch {
+	case c.limit.e.waits.Err() != nil:
 		return ErrClosed
+	case c.origin.waits.Err() != nil:
+		return c.origin.limit.errUnknown()
+	case c.detached():
+		return c.limit.errUnknown() // awaitParent goes on to the new parent
 	}
 	return ctx.Err()
 }

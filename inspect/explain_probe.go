@@ -209,7 +209,7 @@ func (k *probe) peekAtParents(ctx context.Context, l *hybrid.Limit) {
 		state, _, err := l.Peek(ctx, name, k.LastCost)
 		wait := l.BlockedFor(name)
 		switch {
-		case errors.Is(err, hybrid.ErrClosed): // the parent was removed
+		case errors.Is(err, hybrid.ErrUnknownLimit): // the parent was removed
 			wait = bucket.Never
 		case err != nil:
 			k.unresponsiveParents = append(k.unresponsiveParents, name)

@@ -3,7 +3,6 @@ package middleware
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -123,8 +122,7 @@ func (v *Verdict) mayQueue() bool {
 
 // fail records that the node cannot decide a limit. It reports whether Config.FailOpen skips that limit.
 func (v *Verdict) fail(err error) (skip bool) {
-	ownFailure := hybrid.MayFailOpen(err) || errors.Is(err, jatah.ErrUnknownLimit)
-	if v.set.cfg.FailOpen && ownFailure {
+	if v.set.cfg.FailOpen && hybrid.MayFailOpen(err) {
 		v.skipped = err
 		return true
 	}
@@ -142,7 +140,14 @@ func (v *Verdict) price() bool {
 		if t.Decision.Err != nil && !v.fail(t.Decision.Err) {
 			return false
 		}
-		if t.limiter == nil || slices.Contains(v.rule.permits, i) {
+		if t.limiter == nil {
+			continue
+		}
+		permits := t.limiter.Handle().Current().Algorithm == jatah.Concurrency
+		if permits != slices.Contains(v.rule.permits, i) {
+			v.rule = v.rule.withUnit(i, permits)
+		}
+		if permits {
 			continue
 		}
 		if t.Cost, v.Err = v.request.highestCost(u, t.limiter); v.Err != nil {

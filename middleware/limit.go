@@ -20,7 +20,7 @@ import (
 // Responses carry the RateLimit and X-RateLimit-* headers. A denied request gets 429 with Retry-After, and one that the
 // node cannot decide gets 503. A request costs one token, or its path's entry in the limit's Costs. A concurrency limit
 // holds a permit until the handler returns, and a limit with a queue delays the request until its turn.
-// Limit panics if l is nil.
+// While the name of l is undefined, requests get 503, and the middleware logs a warning. Limit panics if l is nil.
 //
 // # Behind a proxy
 //
@@ -29,7 +29,7 @@ import (
 // whose Config.Client trusts your proxies (see the package clientip), with one rule that is keyed ByIP.
 func Limit(l *jatah.Limiter, key KeyPart, more ...KeyPart) func(http.Handler) http.Handler {
 	if l == nil {
-		panic("middleware: Limit got a nil Limiter; check the name that was passed to Node.Lookup")
+		panic("middleware: Limit got a nil Limiter; get one from Node.Lookup")
 	}
 	ruleFor := func(name string, parts ...KeyPart) Rule {
 		return Rule{Name: name, Limits: []RuleLimit{{Limit: l.Limit().Name, Key: parts, limiter: (*node.Limiter)(l)}}}

@@ -32,10 +32,7 @@ func hold(p *hybrid.Permit, l *node.Limiter) *heldPermit {
 // renewIn returns the time to the next renewal, which leaves room for two more tries. It reads the current TTL, because
 // the limit may change while the handler runs.
 func (h *heldPermit) renewIn() time.Duration {
-	if ttl := h.limiter.Limit().TTL; ttl > 0 {
-		return max(ttl/3, time.Millisecond)
-	}
-	return time.Second // the limit counts tokens now, but may count permits again
+	return max(h.limiter.Limit().TTL/3, time.Millisecond)
 }
 
 func (h *heldPermit) renew() {

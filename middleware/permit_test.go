@@ -88,8 +88,7 @@ func TestAPermitWhoseLimitIsGone(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			expect.Equal(t, "status without the limit", serve(h, request("GET", "/", someone)), http.StatusServiceUnavailable)
 			testnode.Limit(t, node, jatah.Limit{Name: "flight", Rate: jatah.PerSecond(1)})
-			expect.Equal(t, "status while it counts tokens", serve(h, request("GET", "/", someone)),
-				http.StatusServiceUnavailable)
+			expect.Equal(t, "status while it counts tokens", serve(h, request("GET", "/", someone)), http.StatusOK)
 			expect.Equal(t, "status of the first request", <-status, http.StatusOK)
 		})
 }

@@ -62,16 +62,16 @@ type RuleLimit struct {
 // settlesLate reports whether the final cost is known only when the request has ended.
 func (rl *RuleLimit) settlesLate() bool { return rl.Counts != nil || len(rl.After) > 0 }
 
-// lookup returns the current limiter of rl, or false if its limit has been removed.
+// lookup returns the current limiter of rl, or false while its limit is undefined.
 func (rs *RuleSet) lookup(rl *RuleLimit) (*node.Limiter, bool) {
 	if rl.limiter != nil {
-		return rl.limiter, !rl.limiter.Handle().Removed()
+		return rl.limiter, rl.limiter.Handle().Err() == nil
 	}
 	l, err := rs.node.Resolve(rl.Limit)
 	return l, err == nil
 }
 
-// noteMiss reports that the limit of rl lacks a plan, or that it has been removed if plan is "".
+// noteMiss reports that the limit of rl lacks a plan, or that it is undefined if plan is "".
 func (rs *RuleSet) noteMiss(rl *RuleLimit, plan string) {
 	if miss, sampled := rl.misses.Note(rl.Limit, plan); sampled {
 		rs.log.Warn("a rule uses an unknown name", "limit", rl.Limit, "reason", miss.String())
@@ -186,6 +186,19 @@ func (r *rule) add(u RuleLimit, l *node.Limiter) {
 	r.Limits = append(r.Limits, u)
 	r.limiters = append(r.limiters, l)
 	r.needsResponse = r.needsResponse || u.settlesLate()
+}
+
+// withUnit returns a copy of r in which the i-th limit counts permits instead of tokens, or the reverse. That happens
+// if a name gets its definition, or another one, after the rule was compiled.
+func (r *rule) withUnit(i int, permits bool) *rule {
+	changed := *r
+	from, to := &changed.permits, &changed.tokens
+	if permits {
+		from, to = to, from
+	}
+	*from = slices.DeleteFunc(slices.Clone(*from), func(other int) bool { return other == i })
+	*to = append(slices.Clone(*to), i)
+	return &changed
 }
 
 // The levels of strictness, in ascending order.

@@ -75,3 +75,27 @@ func TestUnknownNamesAreReported(t *testing.T) {
 		})
 	}
 }
+
+// The middleware is made before the name is defined, and the name then comes and goes with both kinds of limits.
+func TestLimitFollowsItsName(t *testing.T) {
+	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
+		l, _ := node.Lookup("api")
+		var h http.Handler
+		var inner int // the status of a second request, sent while the first is in flight
+		h = middleware.Limit(l, middleware.ByIP)(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/outer" {
+				inner = serve(h, request("GET", "/inner", someone))
+			}
+		}))
+		rate := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}
+		for _, limit := range []jatah.Limit{rate, {Name: "api", Algorithm: jatah.Concurrency, Max: 1}, rate} {
+			expect.Equal(t, "status without the limit", serve(h, request("GET", "/", someone)), 503)
+			expect.Is(t, "SetLimits", node.SetLimits(limit), nil)
+			for range 2 {
+				time.Sleep(time.Second)
+				expect.Equal(t, "statuses", []int{serve(h, request("GET", "/outer", someone)), inner}, []int{200, 429})
+			}
+			expect.Is(t, "SetLimits", node.SetLimits(), nil)
+		}
+	})
+}

@@ -127,18 +127,16 @@ func run(cfg jatah.Config, o options) (err error) {
 }
 
 func limited(node *jatah.Node) http.Handler {
+	api, _ := node.Lookup("api") // A reload may remove the limit, so the handler must expect that anyway.
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		api, ok := node.Lookup("api") // A reload may remove the limit, and bring it back with a new Limiter.
-		if !ok {
-			slog.Error("the limits file lacks a limit", "limit", "api")
-			http.Error(w, `the limit "api" is not defined`, http.StatusServiceUnavailable)
-			return
-		}
 		user := r.FormValue("user") // A real service takes the user from its authentication.
 		d := api.Take(r.Context(), user, 1)
 		switch {
 		case errors.Is(d.Err, jatah.ErrInvalid): // The name is empty or too long.
 			http.Error(w, d.Err.Error(), http.StatusBadRequest)
+		case errors.Is(d.Err, jatah.ErrUnknownLimit): // It works again once the limits file has the name.
+			slog.Error("the limits file lacks a limit", "limit", "api")
+			http.Error(w, `the limit "api" is not defined`, http.StatusServiceUnavailable)
 		case d.Err != nil: // The caller has done nothing wrong.
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "cannot decide now; try again", http.StatusServiceUnavailable)

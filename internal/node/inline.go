@@ -16,7 +16,7 @@ import (
 // The error is ErrUnknownLimit for a name, and ErrLimit for an invalid definition. It is ErrOverflow if the cache of
 // inline definitions is full.
 func (n *Node) Resolve(limit string) (*Limiter, error) {
-	if l, ok := n.Lookup(limit); ok {
+	if l, ok := n.Find(limit); ok {
 		return l, nil
 	}
 	if inline, ok := n.parts.Engine.FindInline(limit); ok {
@@ -33,7 +33,7 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 // Preview is like [Node.Resolve], but does not cache a new definition, so a read-only caller cannot fill the cache.
 // Use the Limiter for Limit, Peek and Reset, and not to take.
 func (n *Node) Preview(limit string) (*Limiter, error) {
-	if l, ok := n.Lookup(limit); ok {
+	if l, ok := n.Find(limit); ok {
 		return l, nil
 	}
 	return previewInline(n.parts.Engine, limit)

@@ -26,6 +26,9 @@ func (l *Limiter) LimitFor(key string) *hybrid.KeyLimit { return l.Handle().Limi
 
 // Plan returns the Limiter for one of the limit's plans, or for its default quota if the name is "".
 func (l *Limiter) Plan(name string) (*Limiter, error) {
+	if err := l.Handle().Err(); err != nil {
+		return nil, err
+	}
 	if plan, ok := l.Handle().Plan(name); ok {
 		return (*Limiter)(plan), nil
 	}

@@ -14,25 +14,33 @@ import (
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
-// define passes a valid definition to the engine. Lookup finds a new limit only once it has its overrides.
-// The caller holds n.defining.
+// define passes a valid definition to the engine. The caller holds n.defining.
 func (n *Node) define(l spec.Spec) error {
-	handle, err := n.parts.Engine.Define(l)
-	if err != nil {
+	handle, exists := lazymap.Load(&n.limiters, l.Name)
+	if !exists { // the application may hold the handle already, and its first take must not escape a block
+		handle = n.parts.Engine.Named(l.Name)
+		handle.ReplaceOverrides(n.overridesOf(l.Name))
+	}
+	if _, err := n.parts.Engine.Define(l); err != nil {
 		return err
 	}
 	for _, text := range LimitWarnings(l) {
 		n.cfg.Logger.Warn(text)
 	}
-	if _, exists := lazymap.Load(&n.limiters, l.Name); !exists {
-		handle.SetOverrides(n.overridesOf(l.Name), nil)
-		lazymap.Store(&n.limiters, l.Name, handle)
-	}
+	lazymap.Store(&n.limiters, l.Name, handle)
 	return nil
 }
 
-// Lookup returns the Limiter of a named limit.
+// Lookup returns the Limiter of a name, and whether the name is defined.
 func (n *Node) Lookup(name string) (*Limiter, bool) {
+	if l, ok := n.Find(name); ok {
+		return l, true
+	}
+	return (*Limiter)(n.parts.Engine.Named(strings.Clone(name))), false // the name may be part of a large request
+}
+
+// Find is like [Node.Lookup], but returns nil for an undefined name, so it never allocates.
+func (n *Node) Find(name string) (*Limiter, bool) {
 	l, ok := lazymap.Load(&n.limiters, name)
 	return (*Limiter)(l), ok
 }

@@ -45,7 +45,7 @@ func (n *Node) publish(ctx context.Context, l spec.Spec) (*Limiter, error) {
 			return nil, err
 		}
 	}
-	limiter, ok := n.Lookup(l.Name)
+	limiter, ok := n.Find(l.Name)
 	if !ok { // another node has removed it, or its parent, at this moment
 		return nil, fmt.Errorf("%w: %q was removed concurrently", errs.ErrUnknownLimit, l.Name)
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -59,7 +60,8 @@ func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.
 // correct changes the cost of a take. chain describes a take under a parent. Without a chain, take describes it.
 func (l *Limiter) correct(ctx context.Context, key string, take hybrid.Decision, chain []hybrid.Receipt,
 	c hybrid.Correction) hybrid.Decision {
-	if err := hybrid.CheckKey(key); err != nil {
+	// A call that fails must not change the parents, because its caller may repeat it.
+	if err := cmp.Or(l.Handle().Err(), hybrid.CheckKey(key)); err != nil {
 		return l.reject(err)
 	}
 	if chain == nil {

@@ -129,7 +129,7 @@ func (r Reservation) Commit(ctx context.Context, costs ...int64) hybrid.Settleme
 	limits := make([]*hybrid.Limit, len(costs))
 	for i, req := range r.Requests() {
 		if req.Limiter == nil {
-			err := fmt.Errorf("%w: this node has no limit %.80q", hybrid.ErrUnknownReservation, req.Limit)
+			err := fmt.Errorf("%w: %.80q", errs.ErrUnknownLimit, req.Limit)
 			return hybrid.Settlement{Err: err}
 		}
 		limits[i] = req.Limiter.Handle()

@@ -42,7 +42,12 @@ func (d *descriptor) denies() bool { return d.exceeded() && (!d.Quota || d.spent
 // undecided reports whether the node is closing or lacks a limit. Only these errors of a take are left to Envoy's
 // failure mode. Any other is a denial, as Config.Overflow and FallbackWait specify.
 func (d *descriptor) undecided() bool {
-	return errors.Is(d.decision.Err, jatah.ErrClosed) || errors.Is(d.decision.Err, jatah.ErrLimit)
+	return errors.Is(d.decision.Err, jatah.ErrClosed) || lacksLimit(d.decision.Err)
+}
+
+// lacksLimit reports whether an error means that a limit or its parent is undefined, or cannot be used.
+func lacksLimit(err error) bool {
+	return errors.Is(err, jatah.ErrUnknownLimit) || errors.Is(err, jatah.ErrLimit)
 }
 
 // denied reports whether the call is over a limit, whatever its undecided descriptors would have said.
@@ -102,7 +107,7 @@ func (c call) decide(ctx context.Context, all []descriptor) {
 func (c call) decideRemoved(ctx context.Context, req *rlsv3.RateLimitRequest, all []descriptor) {
 	var removed []int
 	for i := range all {
-		if errors.Is(all[i].decision.Err, jatah.ErrClosed) {
+		if errors.Is(all[i].decision.Err, jatah.ErrUnknownLimit) {
 			removed = append(removed, i)
 		}
 	}
@@ -235,7 +240,7 @@ func (c call) violated(own *hybrid.KeyLimit, names []string) *hybrid.KeyLimit {
 		if slices.Contains(names, limit.Name) {
 			return limit
 		}
-		parent, ok := c.server.node.Lookup(limit.Parent)
+		parent, ok := c.server.node.Find(limit.Parent)
 		if !ok {
 			break
 		}
@@ -311,7 +316,7 @@ func statusOf(err error) error {
 		return nil
 	case errors.Is(err, jatah.ErrOverflow):
 		return status.Error(codes.ResourceExhausted, err.Error())
-	case errors.Is(err, jatah.ErrInvalid), errors.Is(err, jatah.ErrLimit): // the rules do not fit the node's limits
+	case errors.Is(err, jatah.ErrInvalid), lacksLimit(err): // the rules do not fit the node's limits
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	return status.Error(codes.Unavailable, err.Error())

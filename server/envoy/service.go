@@ -92,7 +92,7 @@ func New(n *jatah.Node, cfg Config) *Server {
 func (s *Server) SetRules(set *rules.Set) {
 	next := &ruleSet{set: set, limiters: map[quotaKey]*node.Limiter{}}
 	for _, rule := range set.Rules() {
-		limit, ok := s.node.Lookup(rule.Limit)
+		limit, ok := s.node.Find(rule.Limit)
 		if !ok || rule.Kind != rules.Window {
 			continue
 		}

@@ -36,7 +36,11 @@ func TestAForgedReservationChangesNothing(t *testing.T) {
 			bad[name] = forged.String()
 		}
 		for name, id := range bad {
-			expect.Is(t, "Commit of the forged ID "+name, c.commit(2, id, 10).Err, jatah.ErrUnknownReservation)
+			want := jatah.ErrUnknownReservation
+			if name == "no limit" { // only an owner could tell it from a limit that is missing for a moment
+				want = jatah.ErrUnknownLimit
+			}
+			expect.Is(t, "Commit of the forged ID "+name, c.commit(2, id, 10).Err, want)
 		}
 		c.want("team", "k", 0, 400)
 		c.want("budget", "budget", 0, 500)

@@ -59,7 +59,8 @@ func TestPermitsAreNotTokens(t *testing.T) {
 	}
 	p, _ := jobs.Acquire(ctx, "k", 0)
 	testnode.Remove(n, "jobs")
-	expect.Is(t, "the limit has gone", p.Release(ctx), jatah.ErrPermit)
+	expect.Is(t, "Release without the limit", p.Release(ctx), nil)
+	expect.Is(t, "a second Release", p.Release(ctx), jatah.ErrPermit)
 }
 
 func TestPermitsExpireAndAreRenewed(t *testing.T) {

@@ -140,8 +140,8 @@ func TestWaitersUnderAPlanAreWoken(t *testing.T) {
 		api.Refund(t.Context(), "u", 2)
 		all.Wait()
 		all.Go(func() {
-			if err := pro.Wait(t.Context(), "u", 2).Err; !errors.Is(err, jatah.ErrClosed) {
-				t.Errorf("%v, want ErrClosed", err)
+			if err := pro.Wait(t.Context(), "u", 2).Err; !errors.Is(err, jatah.ErrUnknownLimit) {
+				t.Errorf("%v, want ErrUnknownLimit", err)
 			}
 		})
 		time.Sleep(ms(300))

@@ -16,6 +16,9 @@ func oneEachSecond() jatah.Limit {
 	return jatah.Limit{Name: "out", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 9}
 }
 
+// errorAfter has the error of a wait whose limit was removed, or whose node was closed.
+var errorAfter = map[string]error{"removed": jatah.ErrUnknownLimit, "closed": jatah.ErrClosed}
+
 func TestAWaitForAPlaceEndsWithItsLimit(t *testing.T) {
 	for name, end := range map[string]func(*jatah.Node){
 		"closed":  func(n *jatah.Node) { n.Close() },
@@ -29,7 +32,7 @@ func TestAWaitForAPlaceEndsWithItsLimit(t *testing.T) {
 				time.AfterFunc(ms(300), func() { end(n) })
 				d := plan(t, l, planName).Wait(t.Context(), "k", 5)
 				what := fmt.Sprintf("%s, plan %q", name, planName)
-				expect.Has(t, what, d, expect.Values{"OK": false, "Err": jatah.ErrClosed})
+				expect.Has(t, what, d, expect.Values{"OK": false, "Err": errorAfter[name]})
 				expect.Equal(t, what+": wait", time.Since(began), ms(300))
 			})
 		}

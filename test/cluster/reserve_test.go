@@ -114,13 +114,13 @@ func TestCommitLetsWaitersPass(t *testing.T) {
 	})
 }
 
-func TestAReservationEndsWithItsLimit(t *testing.T) {
+func TestACommitFailsWithoutItsLimit(t *testing.T) {
 	alone(t, slowBucket("llm", ""), func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 		r, _ := l.Reserve(t.Context(), "k", 10, 0)
 		testnode.Remove(n, "llm")
 		for range 2 {
-			if s := r.Commit(t.Context(), 5); !errors.Is(s.Err, jatah.ErrUnknownReservation) {
-				t.Errorf("%+v; want ErrUnknownReservation", s)
+			if s := r.Commit(t.Context(), 5); !errors.Is(s.Err, jatah.ErrUnknownLimit) {
+				t.Errorf("%+v; want ErrUnknownLimit", s)
 			}
 		}
 	})

@@ -63,8 +63,8 @@ func TestSetLimitsReplacesWhatThisProgramDefined(t *testing.T) {
 		if got := internal(a).Cost("/x"); got != 3 {
 			t.Errorf("the cost of a route is %d, want the new one, 3", got)
 		}
-		if d := c.Take(ctx, "u", 1); !errors.Is(d.Err, jatah.ErrClosed) {
-			t.Errorf("a limit that is gone says %+v, want ErrClosed", d)
+		if d := c.Take(ctx, "u", 1); !errors.Is(d.Err, jatah.ErrUnknownLimit) {
+			t.Errorf("a limit that is gone says %+v, want ErrUnknownLimit", d)
 		}
 		if err := node.SetLimits(); err != nil || len(node.Limits()) != 0 {
 			t.Errorf("an empty set: %v, and %q are left", err, names(node))

@@ -251,10 +251,8 @@ func TestWaitersEndWithTheLimit(t *testing.T) {
 						key := fmt.Sprint(i % 3)
 						l.Take(t.Context(), key, 1)
 						all.Go(func() {
-							if d := []*jatah.Limiter{l, other}[i%2].Wait(t.Context(), key, 1); !errors.Is(d.Err,
-								jatah.ErrClosed) {
-								t.Errorf("%+v, %v; want ErrClosed", d, d.Err)
-							}
+							d := []*jatah.Limiter{l, other}[i%2].Wait(t.Context(), key, 1)
+							expect.Is(t, "a wait", d.Err, errorAfter[name])
 						})
 					}
 					time.Sleep(time.Minute)
@@ -263,9 +261,7 @@ func TestWaitersEndWithTheLimit(t *testing.T) {
 					if took := time.Since(begin); took != time.Minute {
 						t.Errorf("they were told after %v, want at the end", took)
 					}
-					if err := l.Wait(t.Context(), "0", 1).Err; !errors.Is(err, jatah.ErrClosed) {
-						t.Errorf("a wait after the end: %v; want ErrClosed", err)
-					}
+					expect.Is(t, "a wait after the end", l.Wait(t.Context(), "0", 1).Err, errorAfter[name])
 				})
 		})
 	}
@@ -275,15 +271,16 @@ func TestWaitersEndWithTheLimit(t *testing.T) {
 func TestALimitDefinedAnewHasItsOwnQueues(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 1}
 	alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
+		wantOK(t, "Take", l.Take(t.Context(), "k", 1))
+		waited := make(chan error)
+		go func() { waited <- l.Wait(t.Context(), "k", 1).Err }()
+		synctest.Wait()
 		testnode.Remove(n, "api")
-		again, err := testnode.Define(n, limit)
-		if err != nil || again == l {
-			t.Fatalf("the removed limit's handle is given out again, %v", err)
+		if testnode.Limit(t, n, limit) != l {
+			t.Error("the name has got a second handle")
 		}
-		wantOK(t, "Wait", again.Wait(t.Context(), "k", 1))
-		if same, ok := n.Lookup("api"); !ok || same != again {
-			t.Error("Lookup gives another handle than Limit")
-		}
+		expect.Is(t, "the old Wait", <-waited, jatah.ErrUnknownLimit)
+		wantOK(t, "a new Wait", l.Wait(t.Context(), "k", 1))
 	})
 }
 

@@ -31,6 +31,18 @@ func (c *Catalog) SetOverrides(set, remove []spec.Override, now int64) Change {
 	return b.commit()
 }
 
+// Overrides returns the run-time overrides, in no particular order. The caller serializes it like SetOverrides.
+func (c *Catalog) Overrides() (all []spec.Override) {
+	lists := c.runTime.prefixes.Load().appendLists(nil)
+	for list := range c.runTime.keys.All {
+		lists = append(lists, *list)
+	}
+	for _, e := range slices.Concat(lists...) {
+		all = append(all, *e.override)
+	}
+	return all
+}
+
 // Expire removes a bounded number of expired overrides.
 func (c *Catalog) Expire(now int64) Change {
 	b := c.newBatch()

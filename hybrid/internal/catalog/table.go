@@ -120,6 +120,17 @@ func (t *prefixTree) find(key string, now int64, accept filter) (winner *entry) 
 	return winner
 }
 
+// appendLists appends the entries of all prefixes.
+func (t *prefixTree) appendLists(lists []entryList) []entryList {
+	if t == nil {
+		return lists
+	}
+	for _, child := range t.children {
+		lists = child.appendLists(lists)
+	}
+	return append(lists, t.entries)
+}
+
 // mayMatch checks only the root. If it returns false, no prefix matches the key.
 func (t *prefixTree) mayMatch(key string) bool {
 	rest, ok := strings.CutPrefix(key, t.label)

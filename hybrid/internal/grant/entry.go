@@ -38,7 +38,8 @@ type Entry struct {
 	table   *Table
 	cfg     *Config
 	id      uint64
-	dropped bool // set by the tick under mu, so the tick itself may read it without
+	dropped bool        // set by the tick under mu, so the tick itself may read it without
+	closed  atomic.Bool // its table was closed, and no longer indexes it
 
 	mu                  sync.Mutex
 	granted, returned   int64                          // running totals
@@ -358,7 +359,7 @@ func (e *Entry) tick(now int64) bool {
 	// The entry outlives its denial, or a flood that seldom reaches this node would have to become hot again each time.
 	recentlyDenied := e.denial.Load() != nil && now < e.deniedAt+2*e.deniedFor
 	finished := idle && nothingToReport && !recentlyDenied
-	if finished || e.table.closed.Load() {
+	if finished || e.closed.Load() {
 		e.flushStats()
 		e.dropped = true
 		return false

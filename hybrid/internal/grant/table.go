@@ -84,9 +84,13 @@ func (c *Cache) Close(t *Table) {
 	defer c.mu.Unlock()
 	t.closed.Store(true)
 	for e := range t.index.All {
+		e.closed.Store(true)
 		t.index.Delete(hashOf(e.Key))
 	}
 }
+
+// Open lets a closed table have entries again. The earlier ones stay closed.
+func (t *Table) Open() { t.closed.Store(false) }
 
 // A slot of Cache.recent packs 24 bits of the hash, an 8-bit count, and 32 bits of the time of the first request.
 const (
@@ -193,7 +197,9 @@ func (c *Cache) Tick(now int64, report func(*Entry)) {
 		if !e.dropped {
 			return false
 		}
-		e.table.index.Delete(hashOf(e.Key))
+		if !e.closed.Load() { // otherwise the key may have a new entry
+			e.table.index.Delete(hashOf(e.Key))
+		}
 		c.cfg.Budget.Add(budget.Escrow, -size(e.Key))
 		return true
 	})

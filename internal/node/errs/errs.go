@@ -16,7 +16,7 @@ import (
 
 // The root package exports these classes. It has the other classes from hybrid and cluster.
 var (
-	ErrUnknownLimit    = errors.New("jatah: unknown limit")
+	ErrUnknownLimit    = hybrid.ErrUnknownLimit
 	ErrUnknownOverride = errors.New("jatah: unknown override")
 	ErrChanged         = errors.New("jatah: the limit was changed concurrently")
 )

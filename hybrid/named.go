@@ -1,0 +1,119 @@
+package hybrid
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+	"time"
+	"weak"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/stats"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/lazymap"
+)
+
+// A handle stands for a name, and not for one definition. Remove only marks the handles of a name as undefined, and
+// Define brings the same ones back. So an application that keeps a handle outlives a mistake in its limits file, and
+// a take needs no lookup.
+
+// ErrUnknownLimit means that the name of a limit is not defined on this node.
+var ErrUnknownLimit = errors.New("jatah: unknown limit")
+
+// handleSet has the root handles of undefined names, for as long as anything else refers to a handle of that name. So
+// the names that callers look up take no memory once they drop the result.
+type handleSet struct {
+	// mu serializes changes of byName and Engine.limits, so that a name never gets a second handle while its first moves
+	// between them. Its holder never waits for Engine.defining.
+	mu     sync.Mutex
+	byName lazymap.Map[string, *weakHandle]
+}
+
+type weakHandle struct {
+	weak.Pointer[Limit]
+	cleanup runtime.Cleanup
+}
+
+func (s *handleSet) find(name string) *Limit {
+	if h, ok := lazymap.Load(&s.byName, name); ok {
+		return h.Value()
+	}
+	return nil
+}
+
+// add lists a handle. The caller holds s.mu.
+func (s *handleSet) add(name string, l *Limit) {
+	lazymap.Store(&s.byName, name, &weakHandle{weak.Make(l), runtime.AddCleanup(l, s.forget, name)})
+}
+
+// forget removes the entry of a handle that was garbage collected, unless the name has a new one.
+func (s *handleSet) forget(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.find(name) == nil {
+		lazymap.Delete(&s.byName, name)
+	}
+}
+
+// setDefined moves a root handle to Engine.limits, or back to Engine.handles. The caller holds e.defining.
+func (e *Engine) setDefined(name string, l *Limit, defined bool) {
+	e.handles.mu.Lock()
+	defer e.handles.mu.Unlock()
+	l.undefined.Store(!defined)
+	if !defined {
+		e.handles.add(name, l)
+		lazymap.Delete(&e.limits, name)
+		return
+	}
+	lazymap.Store(&e.limits, name, l)
+	if h, ok := lazymap.Delete(&e.handles.byName, name); ok {
+		h.cleanup.Stop()
+	}
+}
+
+// Named returns the handle of a name, whether or not that is defined. It never gives out a limit of the engine's own.
+func (e *Engine) Named(name string) *Limit {
+	if IsReserved(name) {
+		return e.newUndefined(name)
+	}
+	return e.named(name)
+}
+
+func (e *Engine) named(name string) *Limit {
+	find := func() *Limit {
+		defined, _ := lazymap.Load(&e.limits, name)
+		return cmp.Or(defined, e.handles.find(name))
+	}
+	if l := find(); l != nil {
+		return l
+	}
+	e.handles.mu.Lock()
+	defer e.handles.mu.Unlock()
+	l := find()
+	if l == nil {
+		l = e.newUndefined(name)
+		e.handles.add(name, l)
+	}
+	return l
+}
+
+// newUndefined returns a handle for a name that has no definition yet. It gets one that admits nothing, so that no
+// method needs a case for a missing definition.
+func (e *Engine) newUndefined(name string) *Limit {
+	l := e.newLimit(stats.NewLimit(name, e.Now()))
+	l.undefined.Store(true)
+	l.catalog.Define(spec.Spec{Name: name, Rate: bucket.Per(0, time.Second)}.WithDefaults())
+	return l
+}
+
+// Err returns an error that wraps ErrUnknownLimit while the name of the limit is undefined, and otherwise nil.
+func (l *Limit) Err() error {
+	if l.undefined.Load() {
+		return l.errUnknown()
+	}
+	return nil
+}
+
+func (l *Limit) errUnknown() error { return fmt.Errorf("%w: %.80q", ErrUnknownLimit, l.Current().Name) }
