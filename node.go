@@ -18,7 +18,8 @@ func (n *Node) internal() *node.Node { return (*node.Node)(n) }
 //
 // A standalone node decides at once. Joining a running cluster takes a moment, and forming a new one about two seconds.
 // If most hosts of Config.Join are unresponsive, Start waits for up to Config.Grace. Unlike [Node.Ready], it does not
-// wait for backups.
+// wait for backups. If the node meets an older cluster meanwhile, as when all stateful nodes restart after a rotation
+// of the secret, Start logs a warning and joins that cluster.
 //
 // The error is [ErrConfig], [ErrLimit], a network error, or the context's error.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
@@ -62,7 +63,8 @@ func (n *Node) Done() <-chan struct{} { return n.internal().Done() }
 // start a new one. The cases are:
 //
 //   - Another process holds the node's name after a network partition.
-//   - The node has met an older cluster that started with another secret: see [cluster.HashSeedError].
+//   - After Start has returned, the node has met an older cluster that started with another secret: see
+//     [cluster.HashSeedError].
 func (n *Node) Err() error { return n.internal().Err() }
 
 // Inspect gives access to the members, counters, top keys, events and health checks of the node and its cluster.

@@ -18,7 +18,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
@@ -41,9 +40,6 @@ const (
 	leaveTime = 5500 * time.Millisecond
 )
 
-// restartDelay lets other nodes notice that this one is gone, and lets its address become free.
-const restartDelay = 200 * time.Millisecond
-
 // Options are the inputs of [Run]. Every field is needed.
 type Options struct {
 	Sources *config.Sources  // the files, variables and flags, for reloads
@@ -58,27 +54,18 @@ type Options struct {
 // If the node meets an older cluster that it must join, Run starts the node again. The new node uses the last applied
 // configuration, because tokens, secrets and certificates may have changed.
 func Run(ctx context.Context, o Options) error {
-	var seeds []string
-	for {
+	err := node.Rejoin(ctx, o.Logger, func(seeds []string) error {
 		s := &server{Options: o, extraSeeds: seeds}
 		err := s.run(ctx)
-		var apart *cluster.HashSeedError
-		if !errors.As(err, &apart) || ctx.Err() != nil {
-			return err
-		}
-		o.Logger.Warn("restarting to join the older cluster", "member", apart.Node, "address", apart.Addr)
 		if reloaded := s.reloaded.Load(); reloaded != nil {
 			o.Config = *reloaded
 		}
-		if !slices.Contains(seeds, apart.Addr) {
-			seeds = append(seeds, apart.Addr)
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(restartDelay):
-		}
+		return err
+	})
+	if errors.Is(err, ctx.Err()) { // stopped between two nodes
+		return nil
 	}
+	return err
 }
 
 // server is one node with its ports, from its start to its end.

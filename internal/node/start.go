@@ -3,6 +3,8 @@ package node
 import (
 	"cmp"
 	"context"
+	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
@@ -18,8 +20,26 @@ import (
 // smallMessage is a size in bytes that fits into any packet. It is the bound until the cluster reports the real one.
 const smallMessage = 600
 
-// Start opens a node, and waits until it can decide.
-func Start(ctx context.Context, cfg Config) (*Node, error) {
+// Start opens a node, and waits until it can decide. If the node meets an older cluster meanwhile, it joins that one.
+func Start(ctx context.Context, cfg Config) (n *Node, err error) {
+	var lent *lentTransport
+	err = Rejoin(ctx, cmp.Or(cfg.Logger, slog.Default()), func(seeds []string) (err error) {
+		attempt := cfg
+		attempt.Join = slices.Concat(cfg.Join, seeds)
+		if cfg.Transport != nil {
+			lent = &lentTransport{Transport: cfg.Transport}
+			attempt.Transport = lent.forConfig()
+		}
+		n, err = startOnce(ctx, attempt)
+		return err
+	})
+	if lent != nil {
+		lent.give()
+	}
+	return n, err
+}
+
+func startOnce(ctx context.Context, cfg Config) (*Node, error) {
 	n, err := Open(ctx, cfg)
 	if err != nil {
 		return nil, err

@@ -5,14 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -86,6 +91,62 @@ func TestStateIsReadUnderAnotherSeed(t *testing.T) {
 			}
 			cc.use(7)
 			cc.stopAll(true)
+		}
+	})
+}
+
+// The restarted nodes derive a hash seed from the new secret, while the instances still have that of the old one.
+func TestStatefulNodesRestartTogetherAfterARotation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old, next := secretOf('o'), secretOf('n')
+		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100)}}
+		cfg := jatah.Config{Secret: old, StateDir: t.TempDir(), Limits: limits}
+		c := testnode.StartCluster(t, 3, cfg)
+		instances := startInstances(c, 3, jatah.Config{Secret: old, Limits: limits})
+		wantAllowed(t, "before", limiterAt(instances[0], "api").Take(t.Context(), "ada", 10), 90)
+		for _, secrets := range [][][]byte{{old, next}, {next, old}, {next}} {
+			for _, n := range c.Nodes() {
+				expect.Is(t, "SetSecrets", n.SetSecrets(secrets...), nil)
+			}
+			time.Sleep(time.Second)
+		}
+		var together sync.WaitGroup
+		for _, n := range c.Nodes()[:3] {
+			together.Go(func() { _ = n.Close() })
+		}
+		together.Wait()
+		time.Sleep(10 * time.Second)
+
+		// An instance that found the nodes in their first moments would pass on its seed before they derive one.
+		for i := range instances {
+			c.Net.Isolate(testnode.Addr(4 + i))
+		}
+		time.AfterFunc(ms(300), c.Net.Heal)
+		var log testlog.Log
+		cfg.Secret, cfg.Expect, cfg.Logger = next, 3, log.Logger()
+		cfg.Join = []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
+		servers := make([]*jatah.Node, 3)
+		for i := range servers {
+			own := cfg
+			own.Node, own.Transport = fmt.Sprint("n", i+1), testnode.Transport(t, c.Net, cfg.Join[i])
+			together.Go(func() {
+				var err error
+				servers[i], err = jatah.Start(t.Context(), own)
+				expect.Is(t, "Start of "+own.Node, err, nil)
+			})
+		}
+		together.Wait()
+		servers = slices.DeleteFunc(servers, func(n *jatah.Node) bool { return n == nil })
+		time.Sleep(5 * time.Second)
+		for i, n := range slices.Concat(servers, instances) {
+			d := limiterAt(n, "api").Take(t.Context(), "ada", 1)
+			wantAllowed(t, "a take at "+n.Name(), d, int64(89-i))
+			expect.Equal(t, "decided by the fallback", isFallback(d.Source), false)
+		}
+		expect.InRange(t, "restarts", log.Count(slog.LevelWarn, "member", "address"), 1, 6)
+		for i, n := range servers {
+			_ = n.Close()
+			testnode.Transport(t, c.Net, cfg.Join[i]) // Close has freed the address
 		}
 	})
 }

@@ -1,0 +1,87 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/jatah-io/jatah/cluster"
+)
+
+// restartDelay lets other nodes notice that this one is gone, and lets its address become free.
+const restartDelay = 200 * time.Millisecond
+
+// Rejoin calls run, and again whenever that fails because its node has met an older cluster with another hash seed. run
+// must close its node before it fails, and add seeds, which are members of those clusters, to Config.Join.
+//
+// That is the ordinary way back after a rotation of the secret. If all stateful nodes restart together, they derive a
+// seed from the new secret, and learn of the old one only when a stateless node finds them.
+func Rejoin(ctx context.Context, logger *slog.Logger, run func(seeds []string) error) error {
+	var seeds []string
+	for {
+		err := run(seeds)
+		older, apart := errors.AsType[*cluster.HashSeedError](err)
+		if !apart || ctx.Err() != nil {
+			return err
+		}
+		logger.Warn("restarting to join the older cluster", "member", older.Node, "address", older.Addr)
+		if !slices.Contains(seeds, older.Addr) {
+			seeds = append(seeds, older.Addr)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(restartDelay):
+		}
+	}
+}
+
+// lentTransport is Config.Transport during one attempt of Start. It defers Shutdown, because sockets can be opened
+// again for the next attempt, but the caller's transport cannot.
+type lentTransport struct {
+	memberlist.Transport
+
+	mu     sync.Mutex
+	given  bool // there is no further attempt
+	closed bool // Shutdown was called
+}
+
+func (t *lentTransport) Shutdown() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.closed = true
+	if !t.given {
+		return nil
+	}
+	return t.Transport.Shutdown()
+}
+
+// give leaves the transport to the node for good, and carries out a deferred Shutdown.
+func (t *lentTransport) give() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.given = true
+	if t.closed {
+		_ = t.Transport.Shutdown() // the node has failed, and reports why
+	}
+}
+
+// forConfig returns t with the optional methods of the transport that it wraps.
+func (t *lentTransport) forConfig() memberlist.Transport {
+	if aware, ok := t.Transport.(memberlist.NodeAwareTransport); ok {
+		return lentAwareTransport{aware, t}
+	}
+	return t
+}
+
+type lentAwareTransport struct {
+	memberlist.NodeAwareTransport
+	lent *lentTransport
+}
+
+func (t lentAwareTransport) Shutdown() error { return t.lent.Shutdown() }
