@@ -47,6 +47,7 @@ type Stats struct {
 	LookupErrors          uint64            // failed DNS lookups of names in Config.Join
 	UnknownNames          map[string]uint64 `msgpack:"-"` // the middleware's uses of an unknown "limit" or "plan"
 	Suspensions           uint64            // times that this node, as owner, suspended allowances
+	DifferingLimits       int               // gauge: limits that this stateless node defines differently from the leader
 }
 
 // MemoryStats describes the memory that a node uses for keys. See [hybrid.Memory] for the fields.
@@ -98,6 +99,7 @@ func (n *Node) Stats() Stats {
 		Tick:    h.Tick, Ticks: h.Ticks,
 	}
 	s.Redis = n.redisStats()
+	s.DifferingLimits = int(n.parts.DifferingLimits.Load())
 	s.UnknownNames, _ = n.parts.Engine.Misses().Read()
 	r := &n.parts.Reloads
 	s.Reloads = ReloadStats{Applied: r.Applied.Load(), Rejected: r.Rejected.Load(), Failing: r.Failing.Load() > 0,

@@ -56,6 +56,7 @@ func (n *Node) Limits() []spec.Spec {
 func (n *Node) remove(name string) {
 	n.parts.Engine.Remove(name)
 	delete(n.own, name)
+	delete(n.summaries, name)
 	lazymap.Delete(&n.limiters, name)
 }
 

@@ -78,6 +78,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	} else {
 		go n.parts.AwaitBackups(n.done)
 	}
+	if cfg.Stateless {
+		go n.compareLimits()
+	}
 	go n.watcher.Run()
 	go n.expireOverrides()
 	go n.logWait()
@@ -102,7 +105,7 @@ func (n *Node) logWait() {
 }
 
 func newNode(cfg Config) *Node {
-	n := &Node{cfg: cfg, done: make(chan struct{}), own: map[string]bool{}}
+	n := &Node{cfg: cfg, done: make(chan struct{}), own: map[string]bool{}, summaries: map[string]*summary{}}
 	n.catalog = newCatalog(n)
 	n.parts = &parts.Node{
 		Name: cfg.Node, HTTP: cfg.HTTP, Redis: cfg.Redis, Version: cfg.Version, Logger: cfg.Logger,
@@ -111,6 +114,7 @@ func newNode(cfg Config) *Node {
 	}
 	n.parts.Topics = fanout.New(cfg.Node, n.parts.Leaving.Load)
 	n.parts.Topics.Handle(swapTopic, n.serveSwap)
+	n.parts.Topics.Handle(compareTopic, n.serveCompare)
 	n.parts.ServeBackups()
 	inspector, watcher := parts.Inspect(n.parts)
 	n.inspect, _ = inspector.(*inspect.Node)
