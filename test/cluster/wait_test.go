@@ -280,6 +280,7 @@ func TestALimitDefinedAnewHasItsOwnQueues(t *testing.T) {
 			t.Error("the name has got a second handle")
 		}
 		expect.Is(t, "the old Wait", <-waited, jatah.ErrUnknownLimit)
+		time.AfterFunc(time.Second, func() { _ = l.Reset(t.Context(), "k") })
 		wantOK(t, "a new Wait", l.Wait(t.Context(), "k", 1))
 	})
 }
