@@ -37,6 +37,7 @@ func TestOperations(t *testing.T) {
 		kubectl run load --image pause:1 --env JATAH_TOKEN=$JATAH_TOKEN
 		kubectl wait pod/load --for condition=Ready --timeout $TIMEOUT`)
 	n.awaitMembers(3, 6, everything...)
+	n.await(inPod("jatah-0", "doctor"), "no problems found")
 	_, verdict := n.start(`kubectl exec -i load -- /probe load \
 		http://hello/ http://shop:8000/v1/take http://jatah:8080/v1/take`)
 
