@@ -3,6 +3,7 @@ package inspect
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -182,8 +183,8 @@ func (n *Node) handoffDenials(ctx context.Context) {
 	stateful := slices.DeleteFunc(n.Info().Members, func(m MemberInfo) bool {
 		return m.State != Alive || m.Self || m.Stateless || m.Unresponsive
 	})
-	successor := slices.IndexFunc(stateful, func(m MemberInfo) bool { return !m.Leaving })
-	if successor < 0 {
+	successors := slices.DeleteFunc(slices.Clone(stateful), func(m MemberInfo) bool { return m.Leaving })
+	if len(successors) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, handoffTime)
@@ -193,10 +194,16 @@ func (n *Node) handoffDenials(ctx context.Context) {
 	for len(all) > 0 {
 		count := fitRequest(all)
 		request := wire.Marshal(adoptRequest{Denials: all[:count]})
-		if _, err := n.parts.Topics.Call(ctx, stateful[successor].Name, adoptTopic, request); err != nil {
-			return // a retry could count them twice
+		_, err := n.parts.Topics.Call(ctx, successors[0].Name, adoptTopic, request)
+		rejected := errors.Is(err, fanout.ErrBadResponse)
+		switch {
+		case err == nil:
+			all = all[count:]
+		case rejected && len(successors) > 1: // it has begun to leave too
+			successors = successors[1:]
+		default:
+			return // if they have arrived, a retry would count them twice
 		}
-		all = all[count:]
 	}
 	n.handedOff.Store(true)
 
@@ -229,10 +236,15 @@ func fitRequest(all []hybrid.Denials) int {
 	return len(all)
 }
 
+// adoptDenials takes in a part of a leaving member's history, or its notice. A node that is leaving too rejects a part,
+// because it may have sent its own history already, and the part would then end with it.
 func (n *Node) adoptDenials(_ context.Context, _ string, request []byte) ([]byte, error) {
 	var q adoptRequest
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("malformed denials: %w", err)
+	}
+	if len(q.Denials) > 0 && n.parts.Leaving.Load() {
+		return nil, hybrid.ErrClosed
 	}
 	n.parts.Engine.AdoptDenials(q.Denials)
 	if q.Done != 0 {

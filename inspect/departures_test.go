@@ -100,6 +100,24 @@ func TestADeploymentLosesNoDenialOfAFlood(t *testing.T) {
 	})
 }
 
+// A helm upgrade replaces servers and instances side by side. None of them knows yet that n1 is leaving too.
+func TestMembersThatLeaveTogetherLoseNoDenial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startWithStateless(t, api)
+		var want int64
+		for _, host := range []int{1, 5, 6} {
+			want += denialsOf(t, c.Node(host), take{Limit: "api", Key: "ada"}, 200)
+		}
+		var wg sync.WaitGroup
+		for _, host := range []int{1, 5, 6} {
+			wg.Go(func() { closeNode(t, c.Node(host)) })
+		}
+		wg.Wait()
+		time.Sleep(2 * time.Second)
+		wantHistory(t, c, "after they have left", want)
+	})
+}
+
 func TestAnInstanceThatWasOnlyUnreachableLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startWithStateless(t, api)
