@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/buildinfo"
 )
 
 // review turns the checkups of all members into findings.
@@ -229,7 +230,7 @@ func (w *review) checkVersions() {
 	said := map[string]string{}
 	versions, protocols := map[string]bool{}, map[uint8]bool{}
 	for node, r := range w.reports {
-		if r.Version != "" {
+		if r.Version != "" && r.Version != buildinfo.Unknown {
 			versions[r.Version] = true
 		}
 		protocols[r.Protocol] = true

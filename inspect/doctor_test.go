@@ -72,6 +72,7 @@ func TestFindingsOfANode(t *testing.T) {
 			c.Version = "v2"
 		}, "versions", true, "n1: v1, protocol 2; n2: v2, protocol 2"},
 		{"unknown version", func(_ *review, c *checkup) { c.Version = "" }, "", false, ""},
+		{"a server built without a version", func(_ *review, c *checkup) { c.Version = "devel" }, "", false, ""},
 		{"unknown version of another protocol", func(_ *review, c *checkup) { c.Version, c.Protocol = "", 3 },
 			"versions", true, "n1: v1, protocol 2; n2: an unknown version, protocol 3"},
 		{"a server without Envoy's limits", func(w *review, _ *checkup) {

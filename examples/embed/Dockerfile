@@ -1,7 +1,9 @@
 # The image of deploy/kubernetes/embed.yaml:
 #
-#   CGO_ENABLED=0 GOOS=linux go build -o /tmp/hello/ ./examples/embed
+#   CGO_ENABLED=0 GOOS=linux go build -buildvcs=false -o /tmp/hello/ ./examples/embed
 #   docker build -f examples/embed/Dockerfile -t hello:1 /tmp/hello
+#
+# Without -buildvcs=false, Go takes a version from the commit, and the doctor notes that the servers' image has another.
 FROM scratch
 COPY embed /embed
 USER 65532:65532

@@ -17,7 +17,7 @@ import (
 var stamped string
 
 // version returns the version of this binary.
-func version() string { return cmp.Or(stamped, buildinfo.Version(), "devel") }
+func version() string { return cmp.Or(stamped, buildinfo.Version(), buildinfo.Unknown) }
 
 func versionCommand() *cobra.Command {
 	var withLicenses bool
