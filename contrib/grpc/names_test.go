@@ -1,0 +1,46 @@
+package jatahgrpc_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/jatah-io/jatah"
+	jatahgrpc "github.com/jatah-io/jatah/contrib/grpc"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// A limit of two calls is misspelt after the first call, and then corrected.
+func TestInterceptorsOutliveAMisspeltLimit(t *testing.T) {
+	api := jatah.Limit{Name: "api", Rate: jatah.PerDay(2)}
+	typo := jatah.Limit{Name: "apii", Rate: api.Rate}
+	for _, side := range []string{"server", "client"} {
+		t.Run(side, func(t *testing.T) {
+			node := testnode.Start(t, jatah.Config{}, api)
+			rules, options := forAll("api"), []grpc.DialOption(nil)
+			if side == "client" {
+				l, _ := node.Lookup("api")
+				rules[0].Limits = nil
+				options = append(options, grpc.WithUnaryInterceptor(jatahgrpc.UnaryClient(l, nil)))
+			}
+			c := serve(t, node, &service{}, rules, options...)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // the client does not wait for the next token
+			defer cancel()
+			for i, step := range []struct {
+				limit jatah.Limit
+				want  codes.Code
+			}{{api, codes.OK}, {typo, codes.Unavailable}, {api, codes.OK}, {api, codes.ResourceExhausted}} {
+				if err := node.SetLimits(step.limit); err != nil {
+					t.Fatal(err)
+				}
+				if err := check(ctx, c); status.Code(err) != step.want {
+					t.Errorf("call %d, with the limit %q: %v; want %v", i+1, step.limit.Name, err, step.want)
+				}
+			}
+		})
+	}
+}
