@@ -230,6 +230,35 @@ func TestASlipAdmitsNothingExtra(t *testing.T) {
 	}
 }
 
+// A flooded key has a cached denial when its limit goes. That ends with the limit, and the next flood gets a new one.
+func TestHotKeysAfterASlip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Mode: jatah.Strict}
+		cfg := jatah.Config{Limits: []jatah.Limit{api}}
+		c := testnode.StartCluster(t, 3, cfg)
+		l := limiterAt(startInstances(c, 1, cfg)[0], "api")
+		for range 3 {
+			var allowed, local int
+			for range 100 {
+				if d := l.Take(t.Context(), "k", 1); d.OK {
+					allowed++
+				} else if d.Source == jatah.SourceLocal {
+					local++
+				}
+				time.Sleep(ms(1))
+			}
+			expect.Equal(t, "allowed", allowed, 10)
+			expect.InRange(t, "local denials", local, 80, 90)
+
+			api.Rate.Count += 10
+			for _, n := range c.Nodes() {
+				setLimits(t, n)
+				setLimits(t, n, api)
+			}
+		}
+	})
+}
+
 // What the fallback has admitted reaches the owner, even if the fault ends while the limit is undefined.
 func TestASlipKeepsTheBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -290,7 +319,7 @@ func TestAnInstanceReportsADifferentDefinition(t *testing.T) {
 				}
 				time.Sleep(ms(20))
 			}
-			t.Logf("%s: %d of 100 takes have waited", when, waited)
+			expect.Equal(t, fmt.Sprintf("%s: most takes wait (%d of 100)", when, waited), waited > 50, differing > 0)
 			expect.Equal(t, when+": differing limits", n.Inspect().Stats().DifferingLimits, differing)
 			expect.Equal(t, when+": warnings", log.Count(slog.LevelWarn, "limit=api"), warnings)
 		}
