@@ -85,13 +85,15 @@ func TestCloseUnderLoadChargesWhatPassed(t *testing.T) {
 
 // A node that has nobody to hand over to does not wait for the deadline of Close.
 func TestCloseWithoutATable(t *testing.T) {
+	// A host that has just vanished is waited for twice: 0.5 s to adopt the history of denials, and 3 s for the goodbye.
+	const silence = 3500 * time.Millisecond
 	for name, c := range map[string]struct {
 		before func(cc *checkedCluster)
 		within time.Duration
 	}{
 		"not ready yet":            {func(cc *checkedCluster) { cc.add(2); cc.hosts[0].open(); cc.hosts[1].open() }, goodbye},
 		"the other is dead":        {func(cc *checkedCluster) { cc.start(2); cc.hosts[0].crash() }, goodbye + time.Second},
-		"its host is unresponsive": {func(cc *checkedCluster) { cc.start(2); cc.hosts[0].die() }, goodbye + 3*time.Second},
+		"its host is unresponsive": {func(cc *checkedCluster) { cc.start(2); cc.hosts[0].die() }, goodbye + silence},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 1, daily, 0, func(cc *checkedCluster) {
