@@ -98,7 +98,7 @@ var chartCases = []struct {
 		"Job.spec.template.spec.volumes.limits.configMap.optional":                    "true",
 		podSpec + "volumes.limits.configMap.optional":                                 "",
 	}},
-	{"the hook of large nodes", "--set existingSecret=s,resources.requests.cpu=4,resources.limits.memory=8Gi", map[string]string{
+	{"large nodes", "--set existingSecret=s,resources.requests.cpu=4,resources.limits.memory=8Gi", map[string]string{
 		"Job.metadata.annotations.helm.sh/hook": "pre-install,pre-upgrade,pre-rollback",
 		nodeSpec + "resources.requests.cpu":     "4",
 		hookSpec + "resources.requests.cpu":     "10m",
