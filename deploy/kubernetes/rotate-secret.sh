@@ -17,19 +17,21 @@ trap 'rm -rf "$dir"' EXIT
 kubectl get secret "$name" --output "go-template={{index .data \"$key\" | base64decode}}" >"$dir/secret"
 jatah secret list --file "$dir/secret" # A wrong address or token fails here, before anything has changed.
 
-# Repeats a command for five minutes, and then shows why it fails.
+# Repeats a command for five minutes, and then shows why it fails, and the advice.
 await() {
-	for _ in {1..150}; do
+	local deadline=$((SECONDS + 300))
+	while ((SECONDS < deadline)); do
 		if "$@" >"$dir/output" 2>&1; then return; fi
 		sleep 2
 	done
-	cat "$dir/output" >&2
-	echo "The rotation is not complete. Repair or restart those pods, and run this script again." >&2
+	sed 's/; nothing was changed.*//' "$dir/output" >&2 # The rest is advice for copying a file by hand.
+	echo "$advice" >&2
 	exit 1
 }
 file_has_one_secret() { [[ $(grep -c '^[[:space:]]*[^#[:space:]]' "$dir/secret") == 1 ]]; }
 members_have_one_secret() { jatah secret list | awk '{ print } NR > 1 && $3 != "-" { late = 1 } END { exit late }'; }
 
+advice="The rotation is not complete. Repair or restart those pods, and run this script again."
 while true; do
 	await jatah secret rotate --file "$dir/secret"
 	# The secrets go through a file, because other users of this machine can read a command's arguments.
@@ -38,5 +40,6 @@ while true; do
 	echo "$(head -n 1 "$dir/output") Waiting for all pods to load it."
 	if file_has_one_secret; then break; fi
 done
+advice="Restart the pods that still accept the old secret. That completes the rotation: do not run this script again."
 await members_have_one_secret
 cat "$dir/output"
