@@ -56,7 +56,7 @@ jobs:
       - run: .ci/run systemd
 
   kubernetes:
-    runs-on: ubuntu-latest # has kind, kubectl and helm
+    runs-on: ubuntu-latest # has kind, kubectl and helm. The pods need the 4 cores that public repositories get.
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4

@@ -3,6 +3,7 @@
 #
 # It needs the stateful nodes of kustomization.yaml, or of a Helm release named jatah, and shares their ConfigMap and
 # Secret. So the limits are in one place, and a rotation of the secret reaches all nodes.
+# It also needs Kubernetes 1.30, and the Secret jatah-tokens for its admin port, which that page creates.
 apiVersion: v1
 kind: Service
 metadata:
