@@ -99,8 +99,9 @@ func (rs *RuleSet) WarnForGRPC() {
 		return elements > 2 || elements < 2 && !strings.HasSuffix(pattern, "/*")
 	}
 	wrongPath := func(t term) bool { return t.kind == hasPath && every(t.values, fitsNoCall) }
+	needsQuery := func(t term) bool { return t.kind == hasQuery }
 	for _, r := range rs.rules {
-		if r.excludes(post) || slices.ContainsFunc(r.needs, wrongPath) {
+		if r.excludes(post) || slices.ContainsFunc(r.needs, wrongPath) || slices.ContainsFunc(r.needs, needsQuery) {
 			rs.log.Warn("a rule matches no gRPC call, which is always POST /package.Service/Method", "rule", r.Name)
 		}
 	}

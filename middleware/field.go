@@ -124,11 +124,7 @@ func (f Field) read(q *Request, l leaf) finding {
 func (f Field) ofPairs(raw string, l leaf) (r finding) {
 	for group := range strings.SplitSeq(raw, "&") {
 		for pair := range strings.SplitSeq(group, ";") {
-			escaped, value, _ := strings.Cut(pair, "=")
-			name, err := url.QueryUnescape(escaped)
-			if err != nil {
-				name = escaped
-			}
+			name, value := cutPair(pair)
 			if pair == "" || !f.isNamed(name) {
 				continue
 			}
@@ -143,6 +139,15 @@ func (f Field) ofPairs(raw string, l leaf) (r finding) {
 	return r
 }
 
+// cutPair splits name=value. It unescapes only the name, and leaves a name with a broken escape as it is.
+func cutPair(pair string) (name, escapedValue string) {
+	name, escapedValue, _ = strings.Cut(pair, "=")
+	if plain, err := url.QueryUnescape(name); err == nil {
+		name = plain
+	}
+	return name, escapedValue
+}
+
 // These replacers normalize the name of a form field as web frameworks do.
 var (
 	dotted      = strings.NewReplacer("[", ".", "]", "")            // user[name] is user.name
@@ -151,6 +156,7 @@ var (
 
 // isNamed reports whether name means the field. rows[] and rows[0] mean rows in some frameworks.
 func (f Field) isNamed(name string) bool {
+	name, _, _ = strings.Cut(name, "\x00") // PHP ends a name there
 	name = strings.TrimSpace(name)
 	if !strings.ContainsAny(name, "[]. ") && !strings.Contains(f.name, "[") {
 		return normalize.Same(f.name, name)

@@ -30,6 +30,7 @@ type Request struct {
 	peer          string
 	client        netip.Addr
 	resolved      bool
+	clientKnown   bool  // client is not merely the address of a proxy
 	keyHasAccount bool  // the current rule's keys contain the account
 	keyHasAddress bool  // they contain the address
 	freePreflight bool  // the request is a preflight, and the rule being tried does not count it
@@ -97,9 +98,10 @@ func (q *Request) identify() {
 func (q *Request) Context() context.Context { return context.WithoutCancel(q.ctx) }
 
 // Client returns the client's address as Config.Client resolves it. The result is invalid if the address is unknown.
+// If a trusted proxy names no client, it is the proxy's address, so use [Address] to give a network a privilege.
 func (q *Request) Client() netip.Addr {
 	if !q.resolved {
-		q.client = q.set.client.AddrOf(q.peer, q.Header)
+		q.client, q.clientKnown = q.set.client.Resolve(q.peer, q.Header)
 		q.resolved = true
 	}
 	return q.client

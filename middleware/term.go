@@ -6,15 +6,17 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/internal/normalize"
+	"github.com/jatah-io/jatah/internal/web/networks"
 )
 
 // A term describes what a condition or a key part requires of a request, so that New can check a rule.
 type term struct {
-	kind   termKind
-	values []string // paths, methods, or the name of a header or cookie; one of them must match
-	equals *string  // the value that a header must have; nil: any
-	terms  []term   // the operands of isNot and isAny
-	err    error    // why the constructor's arguments are invalid
+	kind     termKind
+	values   []string     // paths, methods, or the name of a header, cookie or parameter; one of them must match
+	equals   *string      // the value that a header must have; nil: any
+	networks networks.Set // of hasAddress
+	terms    []term       // the operands of isNot and isAny
+	err      error        // why the constructor's arguments are invalid
 }
 
 // termKind says what a term requires of a request.
@@ -25,10 +27,12 @@ const (
 	unknown                 // the application's own function
 	always
 	hasAccount
+	hasAddress
 	hasHeader
 	hasCookie
 	hasMethod
 	hasPath
+	hasQuery
 	isNot
 	isAny
 )
@@ -46,9 +50,9 @@ func (t term) check() error {
 	if t.kind == unset {
 		return errors.New("a condition or a part of a key is unset, or its function is nil: remove it")
 	}
-	isList := t.kind == hasPath || t.kind == hasMethod || t.kind == isAny
-	if isList && len(t.values)+len(t.terms) == 0 {
-		return errors.New("a call of Path, Method or Any has no arguments, so it matches nothing: add some")
+	isList := t.kind == hasPath || t.kind == hasMethod || t.kind == hasAddress || t.kind == isAny
+	if isList && t.err == nil && len(t.values)+len(t.networks)+len(t.terms) == 0 {
+		return errors.New("a call of Path, Method, Address or Any has no arguments, so it matches nothing: add some")
 	}
 	err := t.err
 	for _, inner := range t.terms {
@@ -75,6 +79,8 @@ func (t term) implies(u term) bool {
 		return false
 	case t.kind == isNot:
 		return u.terms[0].implies(t.terms[0])
+	case t.kind == hasAddress:
+		return every(t.networks, u.networks.Covers)
 	case u.equals != nil && (t.equals == nil || *t.equals != *u.equals):
 		return false
 	}
@@ -93,6 +99,8 @@ func (t term) excludes(u term) bool {
 		return t.implies(u.terms[0])
 	case u.kind == isAny:
 		return every(u.terms, t.excludes)
+	case t.kind == hasAddress && u.kind == hasAddress:
+		return !t.networks.Overlaps(u.networks)
 	case t.kind != u.kind, t.kind != hasPath && t.kind != hasMethod:
 		return false
 	}

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/web/networks"
 )
 
 // ErrConfig is wrapped by the errors for an invalid configuration.
@@ -50,18 +52,19 @@ type Config struct {
 
 // Resolver finds the clients of requests. It is safe for concurrent use. Use New; the zero value is not valid.
 type Resolver struct {
-	proxies proxySet
-	unix    bool
-	header  string
-	bits    int
-	warn    warnings
+	proxies   networks.Set
+	unix      bool
+	header    string
+	bits      int
+	forgeable bool // every hop is trusted, so the walk ends at an entry that the client has written
+	warn      warnings
 }
 
 // New returns a Resolver. Errors wrap ErrConfig.
 func New(c Config) (*Resolver, error) {
-	proxies, err := newProxySet(c.TrustedProxies)
+	proxies, err := networks.NewSet(c.TrustedProxies)
 	if err != nil {
-		return nil, err
+		return nil, &proxyError{err}
 	}
 	r := &Resolver{proxies: proxies, unix: c.TrustUnix, header: forwardedFor, bits: 64, warn: warnings{to: c.Logger}}
 	if c.Header != "" {
@@ -83,7 +86,8 @@ func New(c Config) (*Resolver, error) {
 		}
 		r.bits = c.IPv6Prefix
 	}
-	if r.readsList() && proxies.hasEverybody() {
+	r.forgeable = r.readsList() && proxies.HasEverybody()
+	if r.forgeable {
 		r.warn.everybody(r.header)
 	}
 	return r, nil
@@ -95,30 +99,38 @@ func (r *Resolver) Addr(req *http.Request) netip.Addr { return r.AddrOf(req.Remo
 
 // AddrOf is Addr for other protocols. peer may have a port. The names in h must be canonical, so fill h with h.Add.
 func (r *Resolver) AddrOf(peer string, h http.Header) netip.Addr {
-	addr, _ := readAddr(peer)
+	addr, _ := r.Resolve(peer, h)
+	return addr
+}
+
+// Resolve is like AddrOf, and also reports whether the address is known to be the client's. If the header of a trusted
+// proxy is missing or unreadable, addr is that of the proxy. It can serve as a key, but must not earn a privilege.
+// Neither must an entry of a list while all addresses are trusted, because the client may have written it.
+func (r *Resolver) Resolve(peer string, h http.Header) (addr netip.Addr, known bool) {
+	addr, _ = readAddr(peer)
 	if !r.trusts(peer, addr) {
 		r.warn.untrusted(addr, h, r.TrustsAny())
 		if !r.warn.untrustedOnce.Load() && r.warn.samples() {
 			r.warn.hiddenProxy(addr, r.lastOf(h[r.header]))
 		}
-		return addr
+		return addr, addr.IsValid()
 	}
 	lines := h[r.header]
 	if len(lines) == 0 {
 		r.warn.missing(addr, r.header, h)
-		return addr
+		return addr, false
 	}
 	var unread string
 	if r.readsList() {
-		addr, unread = r.walk(addr, lines)
+		addr, unread, known = r.walk(addr, lines)
 	} else if client, ok := r.read(trim(lines[0])); ok && len(lines) == 1 {
-		addr = client
+		addr, known = client, true
 	}
 	if r.warn.samples() {
 		r.warn.hiddenProxy(addr, r.lastOf([]string{unread}))
 		r.warn.oneClient(addr, r.header)
 	}
-	return addr
+	return addr, known && !r.forgeable
 }
 
 // readsList reports whether the header is a list of hops, and not one address.
@@ -134,9 +146,6 @@ func (r *Resolver) lastOf(lines []string) string {
 	return trim(entry)
 }
 
-// nat64 holds IPv4 clients behind a translator (RFC 6052). Counted by their /64, they would all share one key.
-var nat64 = netip.MustParsePrefix("64:ff9b::/96")
-
 // Key returns the key for an address: "192.0.2.1", an IPv6 network such as "2001:db8:1:2::/64", or Unknown. With
 // IPv6Prefix 128 the key is the plain address. A NAT64 address (64:ff9b::/96) has the key of its IPv4 address.
 func (r *Resolver) Key(a netip.Addr) string {
@@ -144,10 +153,7 @@ func (r *Resolver) Key(a netip.Addr) string {
 	if !a.IsValid() {
 		return Unknown
 	}
-	if nat64.Contains(a) {
-		raw := a.As16()
-		a = netip.AddrFrom4([4]byte(raw[12:]))
-	}
+	a = networks.Untranslated(a) // by their /64, all clients behind a translator would share one key
 	var buf [64]byte
 	if a.Is4() || r.bits == 128 {
 		return string(a.AppendTo(buf[:0]))
@@ -166,14 +172,15 @@ func (r *Resolver) TrustedPeer(peer string) bool {
 func (r *Resolver) TrustsAny() bool { return r.unix || len(r.proxies) > 0 }
 
 func (r *Resolver) trusts(peer string, addr netip.Addr) bool {
-	if addr.IsValid() && r.proxies.has(addr) {
+	if addr.IsValid() && r.proxies.Contains(addr) {
 		return true
 	}
 	return r.unix && isUnix(peer)
 }
 
 // walk reads a list from the right up to the first untrusted address. unread is the text to the left of that address.
-func (r *Resolver) walk(peer netip.Addr, lines []string) (client netip.Addr, unread string) {
+// known is false if the walk stops at a proxy, short of the client.
+func (r *Resolver) walk(peer netip.Addr, lines []string) (client netip.Addr, unread string, known bool) {
 	last := peer
 	hops := 0
 	for i := len(lines) - 1; i >= 0; i-- {
@@ -186,19 +193,19 @@ func (r *Resolver) walk(peer netip.Addr, lines []string) (client netip.Addr, unr
 			}
 			addr, ok := r.read(entry)
 			if !ok {
-				return last, ""
+				return last, "", false
 			}
 			last = addr
 			hops++
-			if hops == maxHops || !r.proxies.has(addr) {
+			if isClient := !r.proxies.Contains(addr); isClient || hops == maxHops {
 				if rest == "" && i > 0 {
 					rest = lines[i-1]
 				}
-				return last, rest
+				return last, rest, isClient
 			}
 		}
 	}
-	return last, ""
+	return last, "", hops > 0
 }
 
 // cut takes the right-most entry off a list.

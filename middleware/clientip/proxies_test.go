@@ -10,6 +10,8 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+
+	"github.com/jatah-io/jatah/internal/web/networks"
 )
 
 func TestParseProxies(t *testing.T) {
@@ -77,7 +79,7 @@ func TestProxySetHoldsWhatItsNetworksHold(t *testing.T) {
 			a := addr()
 			list[i] = netip.PrefixFrom(a, a.BitLen()-rnd.IntN(min(a.BitLen(), 112)/4)).Masked()
 		}
-		set, err := newProxySet(list)
+		set, err := networks.NewSet(list)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -89,8 +91,8 @@ func TestProxySetHoldsWhatItsNetworksHold(t *testing.T) {
 			if want {
 				found++
 			}
-			if set.has(a) != want {
-				t.Fatalf("%v in %v: %v, want %v", a, list, set.has(a), want)
+			if set.Contains(a) != want {
+				t.Fatalf("%v in %v: %v, want %v", a, list, set.Contains(a), want)
 			}
 		}
 	}

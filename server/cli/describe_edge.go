@@ -57,7 +57,7 @@ func describeMatch(m *config.EdgeMatch, not string) (parts []string) {
 	for _, one := range []struct {
 		what   string
 		values []string
-	}{{"path", m.Path}, {"method", m.Method}, {"header", m.Header}, {"cookie", m.Cookie}} {
+	}{{"path", m.Path}, {"method", m.Method}, {"header", m.Header}, {"cookie", m.Cookie}, {"address", m.Address}} {
 		if len(one.values) > 0 {
 			parts = append(parts, not+one.what+" "+strings.Join(one.values, " or "))
 		}

@@ -72,6 +72,8 @@ type EdgeMatch struct {
 	Header []string `yaml:"header,single,nonempty" format:"header_match"`
 	// Cookies that must be present.
 	Cookie []string `yaml:"cookie,single,nonempty" format:"cookie"`
+	// The client's address, as the trusted proxies report it: addresses, CIDR prefixes, loopback and private.
+	Address []string `yaml:"address,single,nonempty" format:"network"`
 }
 
 // planHeaderPrefix begins an EdgeLimit.Plan that names a header.
@@ -81,7 +83,7 @@ const planHeaderPrefix = "header:"
 type EdgeLimit struct {
 	// The name of a limit, or a definition such as 100/min.
 	Limit string `yaml:"limit,required,nonempty" want:"the name of a limit, such as api"`
-	// The parts of the key: account, address, route, method, header:NAME, cookie:NAME or text:WORD.
+	// The parts of the key: account, address, route, method, header:NAME, cookie:NAME, query:NAME or text:WORD.
 	Key []string `yaml:"key,required,single,nonempty" format:"key"`
 	// A plan of the limit, or header:NAME for a header that names the plan.
 	Plan string `yaml:"plan,nonempty" format:"plan"`

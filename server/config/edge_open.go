@@ -80,6 +80,9 @@ func (m *EdgeMatch) conditions() (all []middleware.Condition) {
 	if len(m.Cookie) > 0 {
 		all = append(all, anyOf(m.Cookie, middleware.HasCookie))
 	}
+	if len(m.Address) > 0 {
+		all = append(all, middleware.Address(m.Address...))
+	}
 	return all
 }
 
@@ -138,6 +141,8 @@ func keyPart(s string) middleware.KeyPart {
 		return middleware.ByHeader(name)
 	case "cookie":
 		return middleware.ByCookie(name)
+	case "query":
+		return middleware.ByQuery(name)
 	}
 	return middleware.Constant(name)
 }

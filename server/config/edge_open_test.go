@@ -1,8 +1,13 @@
 package config
 
 import (
+	"log/slog"
 	"net/http/httptest"
 	"testing"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestAPageIsServedWithItsType(t *testing.T) {
@@ -13,5 +18,33 @@ func TestAPageIsServedWithItsType(t *testing.T) {
 		if got := w.Header().Get("Content-Type"); got != want || w.Body.String() != r.Page {
 			t.Errorf("got %q as %q, want the page as %q", w.Body, got, want)
 		}
+	}
+}
+
+func TestRulesReadTheAddressAndTheQuery(t *testing.T) {
+	office := EdgeMatch{Address: []string{"198.51.100.64/26", "2001:db8:a::/48"}}
+	edge := Edge{Rules: []EdgeRule{
+		{Name: "key", Limits: []EdgeLimit{{Limit: "100/min", Key: []string{"query:api_key"}}}},
+		{Name: "visitors", Not: office, Limits: []EdgeLimit{{Limit: "200/min", Key: []string{"address"}}}},
+		{Name: "office", When: office, Exempt: true},
+	}}
+	rules, err := edge.Open(testnode.Start(t, jatah.Config{}), nil, slog.New(slog.DiscardHandler), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ target, peer, want string }{
+		{"/?api_key=Kk", "198.51.100.64:1", "key Kk"},
+		{"/", "198.51.100.64:1", "office"},
+		{"/", "[2001:db8:a:5::1]:1", "office"},
+		{"/", "198.51.100.128:1", "visitors 198.51.100.128"},
+	} {
+		r := httptest.NewRequest("GET", c.target, nil)
+		r.RemoteAddr = c.peer
+		v := rules.Decide(t.Context(), rules.RequestOf(r))
+		got := v.Rule
+		for _, take := range v.Takes {
+			got += " " + take.Key
+		}
+		expect.Equal(t, "rule and key of "+c.target+" from "+c.peer, got, c.want)
 	}
 }

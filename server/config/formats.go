@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/web/networks"
 	"github.com/jatah-io/jatah/internal/web/syntax"
 	"github.com/jatah-io/jatah/internal/words"
 )
@@ -56,6 +57,7 @@ func formats() map[string]decode.Format {
 		"method":       {Check: syntax.CheckMethod, Want: "methods such as POST"},
 		"header_match": {Check: checkHeaderMatch, Want: "headers such as X-Api-Key, or X-Env=test for one value"},
 		"cookie":       {Check: syntax.CheckCookie, Want: "names of cookies such as sid"},
+		"network":      {Check: checkNetwork, Want: "addresses or networks such as 192.0.2.1 or 2001:db8::/32"},
 		"key":          {Check: checkKeyPart, Want: "parts of a key such as account, address or header:X-Api-Key"},
 		"plan":         {Check: checkPlan, Want: "the name of a plan, or header:X-Plan"},
 		"content_type": {Check: checkContentType, Want: "the type of the page, such as text/plain; charset=utf-8"},
@@ -81,9 +83,14 @@ func checkHeaderMatch(s string) error {
 	return syntax.CheckHeader(name)
 }
 
+func checkNetwork(s string) error {
+	_, err := networks.Parse(s)
+	return err
+}
+
 var (
 	plainKeyParts = []string{"account", "address", "route", "method"}
-	namedKeyParts = []string{"header:NAME", "cookie:NAME", "text:WORD"}
+	namedKeyParts = []string{"header:NAME", "cookie:NAME", "query:NAME", "text:WORD"}
 )
 
 func checkKeyPart(s string) error {
@@ -95,6 +102,8 @@ func checkKeyPart(s string) error {
 		return syntax.CheckHeader(name)
 	case named && kind == "cookie":
 		return syntax.CheckCookie(name)
+	case named && kind == "query":
+		return syntax.CheckParameter(name)
 	case kind == "text" && name != "":
 		return nil
 	}

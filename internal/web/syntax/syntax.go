@@ -34,6 +34,15 @@ func CheckPath(s string) error {
 	return nil
 }
 
+// CheckParameter rejects the name of a query parameter that is empty, or has the punctuation of a query.
+func CheckParameter(s string) error {
+	if s == "" || strings.ContainsAny(s, "?&=;#% ") {
+		return fmt.Errorf("%q is not a query parameter: write only its name, without escapes, such as api_key",
+			words.Shorten(s))
+	}
+	return nil
+}
+
 // CheckMethod rejects a method that is invalid or not in upper case.
 func CheckMethod(s string) error {
 	if !isHTTPToken(s) || s != strings.ToUpper(s) {

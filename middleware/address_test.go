@@ -1,0 +1,96 @@
+package middleware_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	m "github.com/jatah-io/jatah/middleware"
+)
+
+// limitsOf returns the limits that a verdict has charged, separated by spaces.
+func limitsOf(v *m.Verdict) string {
+	var names []string
+	for _, t := range v.Takes {
+		names = append(names, t.Name)
+	}
+	return strings.Join(names, " ")
+}
+
+func limitWhen(limit string, when ...m.Condition) m.Rule {
+	return m.Rule{When: when, Limits: []m.RuleLimit{by(limit, m.ByIP)}}
+}
+
+func TestAddressSelectsTheRuleByTheResolvedClient(t *testing.T) {
+	const proxy, all = "10.0.0.1:80", "partner suspect rest"
+	inBubble(t, perDay(100, "partner", "suspect", "rest"), func(t *testing.T, node *jatah.Node) {
+		e := mustNew(t, node, m.Config{Client: trusting(t, "10.0.0.0/24"), Rules: []m.Rule{
+			{When: []m.Condition{m.Address("198.51.100.64/26", "2001:db8:a::5", "private", "64:ff9b::192.0.2.9")}},
+			limitWhen("partner", m.Address("192.0.2.0/24")),
+			limitWhen("suspect", m.Address("203.0.113.0/24")),
+			limitWhen("rest"),
+		}})
+		for _, c := range []struct{ peer, forwarded, want string }{
+			{proxy, "198.51.100.64", ""},
+			{proxy, "198.51.100.127", ""},
+			{proxy, "198.51.100.128", "rest"},
+			{proxy, "::ffff:198.51.100.64", ""},
+			{proxy, "64:ff9b::203.0.113.1", "suspect"},
+			{proxy, "192.0.2.9", ""},
+			{proxy, "192.0.2.10", "partner"},
+			{proxy, "2001:db8:a::5", ""},
+			{proxy, "2001:db8:a::6", "rest"}, // the same /64
+			{proxy, "10.0.0.7", ""},          // a client in the network of the proxies
+			{"198.51.100.64:1", "", ""},
+
+			// What a client claims does not count.
+			{proxy, "198.51.100.64, 203.0.113.1", "suspect"},
+			{someone, "198.51.100.64", "suspect"},
+
+			// The client is unknown, and the proxy's private address does not exempt it.
+			{proxy, "", all},
+			{proxy, ",", all},
+			{proxy, "198.51.100.64, unknown", all},
+			{proxy, "unknown, 10.0.0.2", all},
+			{proxy, "203.0.113.1" + strings.Repeat(", 10.0.0.2", 64), all},
+			{"@", "198.51.100.64", all},
+		} {
+			r := request("GET", "/", c.peer)
+			if c.forwarded != "" {
+				r.Header.Set("X-Forwarded-For", c.forwarded)
+			}
+			expect.Equal(t, fmt.Sprintf("limits of %q from %s", c.forwarded, c.peer), limitsOf(decide(t, e, r)), c.want)
+		}
+	})
+}
+
+func TestAnUnknownAddressEscapesNoLimit(t *testing.T) {
+	office := m.Address("198.51.100.0/24")
+	inBubble(t, perDay(100, "api"), func(t *testing.T, node *jatah.Node) {
+		for name, rules := range map[string][]m.Rule{
+			"limit inside":   {limitWhen("api", office)},
+			"limit outside":  {limitWhen("api", m.Not(office))},
+			"exempt inside":  {{When: []m.Condition{office}}, limitWhen("api")},
+			"exempt outside": {{When: []m.Condition{m.Not(office)}}, limitWhen("api")},
+		} {
+			expect.Equal(t, name, limitsOf(decide(t, ruleSetOf(t, node, rules...), request("GET", "/", "@"))), "api")
+
+			e := mustNew(t, node, m.Config{Client: trusting(t, "0.0.0.0/0"), Rules: rules})
+			for _, claimed := range []string{"198.51.100.1", "192.0.2.1"} {
+				r := request("GET", "/", someone, "X-Forwarded-For", claimed)
+				expect.Equal(t, name+", trusting everybody, from "+claimed, limitsOf(decide(t, e, r)), "api")
+			}
+		}
+		var many []m.Rule
+		for i := range 6 {
+			many = append(many, limitWhen("api", m.Address(fmt.Sprint("192.0.2.", i))))
+		}
+		v := decide(t, ruleSetOf(t, node, many...), request("GET", "/", "@"))
+		if !errors.Is(v.Err, m.ErrRequest) || !strings.Contains(v.Err.Error(), "address is unknown") {
+			t.Errorf("six open conditions: Err = %v, want a rejection that blames the address", v.Err)
+		}
+	})
+}

@@ -1,0 +1,58 @@
+package middleware
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+
+	"github.com/jatah-io/jatah/internal/web/syntax"
+)
+
+// ByQuery is the value of a query parameter, such as an API key, without its escapes. As with [ByHeader], case matters,
+// a rule does not match a request without the value, and the notes on invented and repeated values apply. For a name
+// that a person types, such as that of a login, use [Field.Key].
+//
+// Only some frameworks find the parameter api_key in ?API_KEY=k, ?api.key=k, ?api_key[]=k or ?a=1;api_key=k. Such a
+// request counts for the key k, and also as a request without the parameter. Frameworks also disagree about a value
+// with a broken escape or with an unescaped ; or #, so that request gets 400.
+func ByQuery(name string) KeyPart {
+	field := Query(name)
+	return claimedPart(newTerm(hasQuery, syntax.CheckParameter, name), func(q *Request) (string, bool) {
+		values, err := field.queryValues(q.rawQuery)
+		if err != nil {
+			q.unclear = err
+			return "", false
+		}
+		v := q.oneOf("parameter", name, values)
+		return v, v != ""
+	})
+}
+
+// queryValues returns the different values that applications may read for the field. "" stands for no value.
+func (f Field) queryValues(rawQuery string) (values []string, err error) {
+	certain := false // every application finds the field
+	for group := range strings.SplitSeq(rawQuery, "&") {
+		rest := group
+		for more := true; more; {
+			var pair string
+			pair, rest, more = strings.Cut(rest, ";")
+			name, escaped := cutPair(pair)
+			if !f.isNamed(name) {
+				continue
+			}
+			value, err := url.QueryUnescape(escaped)
+			if err != nil || more || strings.Contains(escaped, "#") {
+				return nil, fmt.Errorf("%w: the parameter %q has a ; or a # or a broken escape: percent-encode its value",
+					ErrRequest, f.name)
+			}
+			if name == f.name && pair == group {
+				certain = true
+			}
+			values = appendNew(values, strings.TrimSpace(value))
+		}
+	}
+	if len(values) > 0 && !certain {
+		values = appendNew(values, "")
+	}
+	return values, nil
+}
