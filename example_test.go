@@ -87,7 +87,7 @@ func Example_loginProtection() {
 		case r.Err != nil:
 			return "try again later"
 		case !r.OK:
-			return fmt.Sprint("too many attempts: ", r.Violated)
+			return "too many attempts" // r.Violated would tell a stranger that others are guessing this password
 		case password != "correct horse":
 			return "wrong password"
 		}
@@ -102,7 +102,7 @@ func Example_loginProtection() {
 	// welcome
 	// wrong password
 	// wrong password
-	// too many attempts: [account]
+	// too many attempts
 }
 
 // Each process of a cluster runs this code, on its own host.

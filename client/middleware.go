@@ -143,7 +143,7 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		next.ServeHTTP(w, r)
 		return
 	}
-	deny(w, r, &v.Decision)
+	v.deny(w, r)
 }
 
 // preflight gets the verdict on a CORS preflight.
@@ -189,7 +189,10 @@ func (m *middleware) decide(r *http.Request) verdict {
 		return localVerdict(0)
 	}
 	v = localVerdict(m.local.take(t.key))
-	v.Limit = m.limiter.name
+	v.Limit, v.Cost = m.limiter.name, t.cost
+	if m.cfg.Cost == nil {
+		v.Cost = 1 // only a node knows the cost of a route
+	}
 	return v
 }
 

@@ -12,7 +12,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -200,4 +202,21 @@ func TestDenialsAreRemembered(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestADenialHasTheCostAndNamesTheLimitOnlyBesideItsHeaders(t *testing.T) {
+	for omit, want := range map[bool]string{
+		false: `"cost":7,"violated":["api"],"retry_after_ms":`,
+		true:  `"cost":7,"retry_after_ms":`,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			server := httpapi.New(node(t, perMinute("api", 10, 10)),
+				httpapi.Config{OmitRateLimit: omit, OmitXRateLimit: omit})
+			h := clientOf(t, client.Config{}, server).Limiter("api").Middleware(client.MiddlewareConfig{
+				Cost: func(*http.Request) int64 { return 7 },
+			})(hello)
+			testhttp.Want(t, "first", visit(h, "GET /"), 200)
+			testhttp.Want(t, "second", visit(h, "GET /"), 429, want)
+		})
+	}
 }

@@ -48,16 +48,33 @@ func (v *verdict) setHeaders(head http.Header, r *http.Request) {
 	problems.Expose(head, r.Header)
 }
 
-// deny responds to a request that may not pass.
-func deny(w http.ResponseWriter, r *http.Request, d *Decision) {
-	head := w.Header()
-	violated := []string{}
-	if d.Limit != "" { // a preflight involves no limit
-		violated = append(violated, d.Limit)
+// hidesLimit reports whether a node has decided and has omitted all rate limit headers.
+func (v *verdict) hidesLimit() bool {
+	has := func(name string) bool { return v.header.Get(name) != "" }
+	return v.Source != "" && !has("Ratelimit") && !has("X-Ratelimit-Limit") && !has("Ratelimit-Limit")
+}
+
+// limitMembers returns the members of a 429 that describe the request's cost and limit.
+func (v *verdict) limitMembers() (members string) {
+	if v.Cost > 0 {
+		members = `,"cost":` + string(encode(v.Cost))
 	}
+	if v.hidesLimit() {
+		return members
+	}
+	violated := []string{}
+	if v.Limit != "" { // a preflight involves no limit
+		violated = append(violated, v.Limit)
+	}
+	return members + `,"violated":` + string(encode(violated))
+}
+
+// deny responds to a request that may not pass.
+func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
+	head, d := w.Header(), &v.Decision
 	status, slug, detail := http.StatusTooManyRequests, "rate-limited", problems.DetailLimited
 	wait := `,"retry_after_ms":` + string(encode(Duration{d.RetryAfter}))
-	members := `,"violated":` + string(encode(violated)) + wait
+	members := v.limitMembers() + wait
 	switch p, isProblem := errors.AsType[*Problem](d.Err); {
 	case errors.Is(d.Err, errKey), isProblem && strings.HasPrefix(p.Field, "key"):
 		status, slug, members = http.StatusBadRequest, "bad-request", ""

@@ -88,6 +88,9 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 	defer v.Settle(r.Context(), middleware.Outcome{})
 	if v.OK {
 		v.SetHeaders(w.Header())
+		if limits := v.SoftLimits(); limits != "" { // for the application, even if the rule hides them from clients
+			w.Header().Set(middleware.SoftHeader, limits)
+		}
 		w.WriteHeader(http.StatusOK)
 		return
 	}

@@ -368,3 +368,14 @@ func TestRulesAreCounted(t *testing.T) {
 		wantJSON(t, "the counters", a.call("GET", "/v1/edge", ""), 200, want)
 	})
 }
+
+func TestForwardAuthHidesLimitsButTellsTheApplicationOfASoftLimit(t *testing.T) {
+	rule := byAddress
+	rule.SoftLimit, rule.Response = 0.1, &middleware.Response{OmitRateLimit: true, OmitXRateLimit: true}
+	rule.Limits = []middleware.RuleLimit{{Limit: "address", Key: rule.Limits[0].Key, Cost: middleware.Fixed(2)}}
+	a := forwardAuthAPI(t, Config{}, rule)
+	testhttp.WantHeaders(t, "allowed", a.ask("/", "203.0.113.1"), "Jatah-Soft", "address", "RateLimit", "")
+	w := a.ask("/", "203.0.113.1")
+	testhttp.Want(t, "denied", w, 429, `"cost":2,"retry_after_ms":`)
+	wantWait(t, "denied", w)
+}

@@ -1654,5 +1654,12 @@ components:
             `no-owner` means that the request must not pass. `idempotency-full` means that its Idempotency-Key
             could not be remembered, and that nothing was counted.
         blocked: {type: boolean, description: Forward auth has denied a blocked key.}
-        violated: {$ref: "#/components/schemas/Names"}
+        cost:
+          type: integer
+          description: >-
+            The tokens that a request costs which forward auth has denied. If the limits charge different costs, this
+            is the highest. It is absent if the request costs nothing.
+        violated:
+          description: The limits that have denied the request. It is absent if the rule omits all rate limit headers.
+          allOf: [{$ref: "#/components/schemas/Names"}]
         retry_after_ms: {$ref: "#/components/schemas/Wait"}

@@ -82,6 +82,7 @@ func (v *Verdict) admit(ctx context.Context) bool {
 		return false
 	}
 	if v.denyIfBanned() {
+		v.priceBanned()
 		return false
 	}
 	if !v.price() {
@@ -155,6 +156,18 @@ func (v *Verdict) price() bool {
 		}
 	}
 	return true
+}
+
+// priceBanned computes the costs of a banned request, for its denial. A cost that cannot be computed stays 0, because
+// the ban denies the request in any case.
+func (v *Verdict) priceBanned() {
+	for i := range v.Takes {
+		if slices.Contains(v.rule.permits, i) {
+			v.Takes[i].Cost = 1
+		} else if cost, err := v.request.highestCost(&v.rule.Limits[i], v.rule.limiters[i]); err == nil {
+			v.Takes[i].Cost = cost
+		}
+	}
 }
 
 // log records a denial.

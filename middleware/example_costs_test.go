@@ -71,6 +71,8 @@ func Example_login() {
 			{Limit: "login-account", Key: []middleware.KeyPart{user}, Counts: middleware.Failures},
 		},
 		Ban: &middleware.Ban{After: 3, Base: time.Hour, Max: 24 * time.Hour},
+		// The headers would tell a stranger that somebody is guessing the account's password.
+		Response: &middleware.Response{OmitRateLimit: true, OmitXRateLimit: true},
 	}}})
 	if err != nil {
 		log.Fatal(err)

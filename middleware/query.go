@@ -42,8 +42,8 @@ func (f Field) queryValues(rawQuery string) (values []string, err error) {
 			}
 			value, err := url.QueryUnescape(escaped)
 			if err != nil || more || strings.Contains(escaped, "#") {
-				return nil, fmt.Errorf("%w: the parameter %q has a ; or a # or a broken escape: percent-encode its value",
-					ErrRequest, f.name)
+				return nil, fmt.Errorf("%w: the parameter %q has a ; or a # or a broken escape: "+
+					"percent-encode its value", ErrRequest, f.name)
 			}
 			if name == f.name && pair == group {
 				certain = true

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -21,6 +22,10 @@ type Response struct {
 	// OmitRateLimit leaves out RateLimit and RateLimit-Policy, OmitXRateLimit the X-RateLimit-* headers. Legacy adds
 	// the older RateLimit-Limit, -Remaining and -Reset. ResetEpoch makes resets Unix times in seconds instead of
 	// seconds from now.
+	//
+	// A response without any of these headers names no limit elsewhere either: a denial has no "violated", and only
+	// the handler gets the [SoftHeader]. Retry-After stays. Use this for a login, where the state of an account's limit
+	// would tell a stranger that somebody is guessing its password.
 	OmitRateLimit, OmitXRateLimit, Legacy, ResetEpoch bool
 	// Jitter is the longest random time added to Retry-After. It keeps denied clients from returning together.
 	Jitter time.Duration
@@ -49,6 +54,9 @@ func (a *Response) check(rule string) error {
 	}
 	return nil
 }
+
+// hidesLimits reports whether the response has no rate limit headers, and so must not name a limit elsewhere.
+func (a *Response) hidesLimits() bool { return a.OmitRateLimit && a.OmitXRateLimit && !a.Legacy }
 
 func (a *Response) fields() fields.Options {
 	return fields.Options{
@@ -104,7 +112,7 @@ func (v *Verdict) SetHeaders(head http.Header) {
 	if v.rule == nil {
 		return
 	}
-	if v.softLimits != "" {
+	if v.softLimits != "" && !v.rule.response.hidesLimits() {
 		head[SoftHeader] = []string{v.softLimits}
 	}
 	if len(v.Takes) == 0 || v.rule.DryRun {
@@ -131,7 +139,8 @@ func (v *Verdict) markBlocked(head http.Header) {
 // Deny writes the denial as the rule's Response says. The verdict must not be OK. Deny does not read the request's
 // body. For a request with an Origin it adds "Access-Control-Allow-Origin: *", unless a CORS handler has already run.
 //
-// The problem's type ends in rate-limited, too-many-in-flight, unavailable or bad-request. "violated" names the limits.
+// The problem's type ends in rate-limited, too-many-in-flight, unavailable or bad-request. "violated" names the limits,
+// unless the Response omits all rate limit headers. "cost" is the request's cost in tokens, if it has one.
 // "retry_after_ms" is the wait, or null if waiting does not help. A block adds "blocked":true, and the header
 // Jatah-Blocked. If the request accepts text/html, a 429 has a short page instead of the problem.
 func (v *Verdict) Deny(w http.ResponseWriter, r *http.Request) {
@@ -227,16 +236,33 @@ func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte
 	default:
 		b = problems.Append(b, slugLimited, status, problems.DetailLimited)
 	}
-	b = append(b, `,"violated":[`...)
-	for i, name := range v.Violated {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = problems.AppendString(b, name)
+	if cost := v.cost(); cost > 0 {
+		b = strconv.AppendInt(append(b, `,"cost":`...), cost, 10)
 	}
-	b = append(b, `],"retry_after_ms":`...)
+	if !v.rule.response.hidesLimits() {
+		b = append(b, `,"violated":[`...)
+		for i, name := range v.Violated {
+			if i > 0 {
+				b = append(b, ',')
+			}
+			b = problems.AppendString(b, name)
+		}
+		b = append(b, ']')
+	}
+	b = append(b, `,"retry_after_ms":`...)
 	b = fields.AppendMillis(b, wait)
 	return append(b, "}\n"...)
+}
+
+// cost returns the request's highest cost under the violated limits. If the response hides the limits, all of them
+// count, because the cost would otherwise tell which one has denied.
+func (v *Verdict) cost() (highest int64) {
+	for i := range v.Takes {
+		if t := &v.Takes[i]; t.denied || v.rule.response.hidesLimits() {
+			highest = max(highest, t.Cost)
+		}
+	}
+	return highest
 }
 
 // badDetail describes why a request is invalid.

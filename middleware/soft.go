@@ -7,9 +7,13 @@ import (
 	"strings"
 )
 
-// SoftHeader names the limits that have reached Rule.SoftLimit. It is set on the response and on the request that the
-// handler receives. If any rule has a soft limit, the middleware removes a client's own header of this name.
+// SoftHeader names the limits that have reached Rule.SoftLimit. It is set on the request that the handler receives,
+// and on the response unless that omits all rate limit headers. If any rule has a soft limit, the middleware removes a
+// client's own header of this name.
 const SoftHeader = "Jatah-Soft"
+
+// SoftLimits returns the value of the [SoftHeader] that the application should get, or "".
+func (v *Verdict) SoftLimits() string { return v.softLimits }
 
 // withoutSoft returns the request without a forged SoftHeader. It does not modify the caller's request.
 func (rs *RuleSet) withoutSoft(r *http.Request) *http.Request {

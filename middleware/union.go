@@ -26,6 +26,9 @@ func (q *Request) union(all []match) match {
 		if slices.ContainsFunc(all[:n], m.equal) {
 			continue
 		}
+		if m.rule.response.hidesLimits() && !union.response.hidesLimits() {
+			union.response = m.rule.response // or an ambiguous request would reveal the limits of a login
+		}
 		seen := map[limitKey]int{}
 		positions := make([]int, len(m.takes)) // in takes
 		for i, t := range m.takes {

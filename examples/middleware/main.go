@@ -72,6 +72,8 @@ func newRules(node *jatah.Node) (*middleware.RuleSet, error) {
 					{Limit: "login-account", Key: []middleware.KeyPart{user}, Counts: middleware.Failures},
 				},
 				Ban: &middleware.Ban{After: 10, Base: time.Second, Max: 15 * time.Minute},
+				// The headers would tell a stranger that somebody is guessing the account's password.
+				Response: &middleware.Response{OmitRateLimit: true, OmitXRateLimit: true},
 			},
 			{
 				Name: "export",

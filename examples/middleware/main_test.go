@@ -56,8 +56,12 @@ func TestWhoIsCountedByWhat(t *testing.T) {
 		if i >= 5 {
 			want = http.StatusTooManyRequests
 		}
-		if w := send("POST", "/login", "user=alice&password=guess", ""); w.Code != want {
+		w := send("POST", "/login", "user=alice&password=guess", "")
+		if w.Code != want {
 			t.Errorf("wrong password %d: %d", i+1, w.Code)
+		}
+		if w.Header().Get("RateLimit")+w.Header().Get("X-RateLimit-Limit") != "" {
+			t.Errorf("wrong password %d reveals the limits: %v", i+1, w.Header())
 		}
 	}
 	for _, form := range []string{"password=right", "USER=decoy&password=right", "user=decoy&password=right"} {

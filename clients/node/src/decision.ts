@@ -39,6 +39,7 @@ export interface Reply {
   allowed?: boolean;
   source?: string;
   blocked?: boolean;
+  cost?: number;
   delay_ms?: number;
   retry_after_ms?: number | null;
   reset_after_ms?: number | null;

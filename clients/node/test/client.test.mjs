@@ -12,6 +12,7 @@ import { addressKey, Client, InvalidError, limitExpress, limitFetch } from "jata
 const require = createRequire(import.meta.url);
 const { Buckets } = require("../dist/middleware/buckets.js");
 const { Denials } = require("../dist/middleware/denials.js");
+const { limited } = require("../dist/middleware/verdict.js");
 const PROBLEM = "urn:jatah:problem:";
 const allow = (take) => ({ allowed: true, key: take.key });
 
@@ -218,4 +219,10 @@ test("a remembered denial counts down, expires, and can be evicted", (t) => {
   for (let i = 0; i <= 10_000; i++) denials.add(`${i}`, denial(200, 200, "1", "1"));
   assert.equal(denials.get("0"), undefined);
   assert.ok(denials.get("1"));
+});
+
+test("a denial has the cost, and names the limit only beside its headers", () => {
+  const body = (headers) => limited("api", { cost: 7, retry_after_ms: 2250, headers }, "").denial.body;
+  assert.match(body({ RateLimit: '"api";r=0;t=3' }), /"cost":7,"violated":\["api"\],"retry_after_ms":2250}/);
+  assert.match(body({ "Retry-After": "3" }), /"cost":7,"retry_after_ms":2250}/);
 });

@@ -103,7 +103,7 @@ class Limiter:
     def _decide_preflight(self, request: Request) -> Verdict:
         """A preflight has no key and spends no quota. Nothing is free without bound, so its address is limited."""
         if wait := self._preflights.get().take(address_key(request.address)):
-            return responses.local_denial(wait, [], request.header("accept"))
+            return responses.local_denial(wait, 0, [], request.header("accept"))
         return Verdict({}, drop_body=True)
 
     def _decide(self, request: Request) -> Flow[Verdict]:
@@ -167,8 +167,9 @@ class Limiter:
             return responses.bad_key() if blames_key(error) else responses.misconfigured()
         if error.must_deny or self._fallback == "deny":
             return responses.unavailable({"retry-after": "1"}, 1.0)
-        if self._local and (wait := self._local.get().take(repr(take["key"]), take.get("cost", 1))) != 0:
-            return responses.local_denial(wait, [self._limit], request.header("accept"))
+        cost = take.get("cost", 1)
+        if self._local and (wait := self._local.get().take(repr(take["key"]), cost)) != 0:
+            return responses.local_denial(wait, cost, [self._limit], request.header("accept"))
         return Verdict({})
 
     def _report(self, error: Exception) -> Flow[None]:

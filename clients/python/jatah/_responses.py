@@ -45,17 +45,18 @@ def unavailable(headers: Mapping[str, str], wait: float | None) -> Verdict:
 def denial(d: Decision, limit: str, accept: str) -> Verdict:
     if d.source == "deny":
         return unavailable(d.headers, d.retry_after)
-    return too_many(d.headers, d.retry_after, [limit], accept, d.blocked)
+    shows_limit = any("ratelimit" in name for name in d.headers)  # a node that omits the headers hides the name too
+    return too_many(d.headers, d.retry_after, d.cost, [limit] if shows_limit else None, accept, d.blocked)
 
 
-def local_denial(wait: float | None, violated: list[str], accept: str) -> Verdict:
-    return too_many({} if wait is None else {"retry-after": str(math.ceil(wait))}, wait, violated, accept, False)
+def local_denial(wait: float | None, cost: int, violated: list[str], accept: str) -> Verdict:
+    return too_many({} if wait is None else {"retry-after": str(math.ceil(wait))}, wait, cost, violated, accept, False)
 
 
 def too_many(
-    headers: Mapping[str, str], wait: float | None, violated: list[str], accept: str, blocked: bool
+    headers: Mapping[str, str], wait: float | None, cost: int, violated: list[str] | None, accept: str, blocked: bool
 ) -> Verdict:
-    extra = {}
+    extra: dict[str, object] = {}
     detail = "Too many requests; retry after retry_after_ms milliseconds."
     if blocked:
         detail = "The operator of this service has blocked these requests."
@@ -66,7 +67,11 @@ def too_many(
     if "text/html" in accept:
         when = retry_in(headers.get("retry-after"))
         return Verdict({**headers, "content-type": "text/html; charset=utf-8"}, 429, PAGE.format(when).encode())
-    return problem(429, "rate-limited", detail, headers, **extra, violated=violated, retry_after_ms=millis(wait))
+    if cost:
+        extra["cost"] = cost
+    if violated is not None:
+        extra["violated"] = violated
+    return problem(429, "rate-limited", detail, headers, **extra, retry_after_ms=millis(wait))
 
 
 def millis(wait: float | None) -> int | None:

@@ -60,6 +60,7 @@ class Decision:
     """The answer to one request, which is true if it is allowed. Times are in seconds."""
 
     allowed: bool
+    cost: int  # in tokens
     remaining: int
     retry_after: float | None  # None if waiting will not help; see reason
     reset_after: float | None

@@ -109,6 +109,7 @@ def seconds(body: JSON, name: str) -> float | None:
 def decision(body: JSON, headers: Mapping[str, str]) -> Decision:
     return Decision(
         allowed=body.get("allowed") is True,
+        cost=body.get("cost", 0),
         remaining=body.get("remaining", 0),
         retry_after=seconds(body, "retry_after_ms"),
         reset_after=seconds(body, "reset_after_ms"),

@@ -4,7 +4,7 @@ import unittest
 from unittest import mock
 
 import jatah
-from jatah import _buckets, _denials, _headers, _wire, _wsgi
+from jatah import _buckets, _denials, _headers, _responses, _wire, _wsgi
 
 
 class MiddlewareTest(unittest.TestCase):
@@ -51,6 +51,14 @@ class MiddlewareTest(unittest.TestCase):
         self.assertEqual(later, {"retry-after": "2", "ratelimit": '"api";r=0;t=2', "x-ratelimit-reset": "2"})
         with mock.patch("jatah._denials.monotonic", lambda: denial.received + 1.01):
             self.assertIsNone(denials.get(b"take"))
+
+    def test_denial_has_the_cost_and_names_the_limit_only_beside_its_headers(self):
+        for headers, end in [
+            ({"RateLimit": '"api";r=0;t=3'}, b'"cost":7,"violated":["api"],"retry_after_ms":2250}\n'),
+            ({"Retry-After": "3"}, b'"cost":7,"retry_after_ms":2250}\n'),
+        ]:
+            body = _responses.denial(_wire.decision({"cost": 7, "retry_after_ms": 2250}, headers), "api", "").body
+            self.assertTrue(body.endswith(end), body)
 
     def test_tighter_member_of_the_same_name_wins(self):
         wide = {"ratelimit": '"a,b";r=9;t=1', "ratelimit-policy": '"a,b";q=10', "x-ratelimit-remaining": "9"}

@@ -112,7 +112,7 @@ export class Gate<Req> {
       return { headers: reply.headers };
     }
     if (reply.source === "deny") return unavailable(reply.retry_after_ms || undefined, reply.headers);
-    return limited([limit], reply, accept);
+    return limited(limit, reply, accept);
   }
 
   async #take(json: string): Promise<Reply> {
@@ -126,7 +126,7 @@ export class Gate<Req> {
   /** A preflight carries no credentials, so it spends no quota. A local bound keeps it from being free without end. */
   #preflight(request: Req, accept: string): Verdict {
     const waitMs = this.#preflights.take(this.#address(request));
-    return waitMs > 0 ? limitedLocally([], waitMs, accept) : { bodyless: true };
+    return waitMs > 0 ? limitedLocally([], 0, waitMs, accept) : { bodyless: true };
   }
 
   #undecided(error: unknown, take: TakeBody | undefined, accept: string): Verdict {
@@ -135,7 +135,7 @@ export class Gate<Req> {
     if (error.mustDeny || this.#fallback === "deny") return unavailable();
     if (this.#fallback === "allow") return {};
     const waitMs = this.#fallback.take(JSON.stringify([take.key].flat()), take.cost);
-    return waitMs > 0 ? limitedLocally([take.limit], waitMs, accept) : {};
+    return waitMs > 0 ? limitedLocally([take.limit], take.cost ?? 1, waitMs, accept) : {};
   }
 
   /** A faulty onError must neither change the response nor end the process with an unhandled rejection. */

@@ -32,11 +32,17 @@ export function unavailable(waitMs = 1000, headers: HeaderValues = {}): Verdict 
 }
 
 /** Returns the 429 of a bucket in this process, which has no rate limit headers. */
-export function limitedLocally(violated: string[], waitMs: number, accept: string): Verdict {
-  return limited(violated, { retry_after_ms: waitMs, headers: retryAfter(waitMs) }, accept);
+export function limitedLocally(violated: string[], cost: number, waitMs: number, accept: string): Verdict {
+  return tooMany(violated, { cost, retry_after_ms: waitMs, headers: retryAfter(waitMs) }, accept);
 }
 
-export function limited(violated: string[], reply: Reply, accept: string): Verdict {
+/** Returns the 429 for a node's denial. If the node omits the rate limit headers, the body names no limit either. */
+export function limited(limit: string, reply: Reply, accept: string): Verdict {
+  const showsLimit = Object.keys(reply.headers ?? {}).some((name) => /ratelimit/i.test(name));
+  return tooMany(showsLimit ? [limit] : undefined, reply, accept);
+}
+
+function tooMany(violated: string[] | undefined, reply: Reply, accept: string): Verdict {
   const { blocked, retry_after_ms: waitMs = null } = reply;
   const headers = { ...reply.headers };
   let detail = "Too many requests; retry after retry_after_ms milliseconds.";
@@ -47,7 +53,7 @@ export function limited(violated: string[], reply: Reply, accept: string): Verdi
     detail = "The limit does not allow this request, and waiting will not help.";
   }
   if (accept.includes("text/html")) return page(headers, waitMs);
-  return problem(429, detail, headers, { blocked, violated, retry_after_ms: waitMs });
+  return problem(429, detail, headers, { blocked, cost: reply.cost || undefined, violated, retry_after_ms: waitMs });
 }
 
 function retryAfter(waitMs: number): HeaderValues {
