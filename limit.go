@@ -182,8 +182,13 @@ type Plan struct {
 
 // Override gives one key, or all keys with a prefix, a fixed plan or a quota as in [Plan]. Fields that are zero come
 // from the limit. A Key takes precedence over a Prefix, and a longer prefix over a shorter one.
+//
+// A Key that is a CIDR prefix, such as "203.0.113.0/24", covers the keys of one part that are an address or a network
+// inside it. Each of them still counts apart. The override of the exact key wins, then that of the smallest network,
+// and then that of a Prefix. The block of a network denies its keys whatever overrides they have. Host bits are
+// ignored, and an IPv4-mapped address counts as IPv4.
 type Override struct {
-	// Exactly this key.
+	// Exactly this key, or all addresses in a CIDR prefix.
 	Key string `json:"key,omitzero" yaml:"key,omitempty" is:"nonempty" want:"a key such as vip"`
 	// Instead of Key: all keys that begin with this text.
 	Prefix string `json:"prefix,omitzero" yaml:"prefix,omitempty" is:"nonempty" want:"the beginning of keys"`

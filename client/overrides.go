@@ -18,7 +18,8 @@ import (
 type Override struct {
 	// Limit is the name of the limit. It is read-only.
 	Limit string `json:"limit,omitempty"`
-	// Key is a string, a []string or a [Key]. A list is read back as []any.
+	// Key is a string, a []string or a [Key]. A list is read back as []any. A CIDR prefix, such as
+	// "203.0.113.0/24", covers the keys of one part that are an address or a network inside it.
 	Key any `json:"key,omitempty"`
 	// Prefix selects the keys that begin with a text if it is a string, or with some parts if it is a list.
 	Prefix any `json:"prefix,omitempty"`

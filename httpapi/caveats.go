@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/web/bodies"
@@ -22,6 +23,7 @@ import (
 type limitUse struct {
 	client           *clientip.Resolver // of the rules that count by address, or else of any rules, or the default
 	byAddress        bool
+	byAddressAlone   bool // in a key of one part
 	enforced, dryRun bool // by some rule
 }
 
@@ -36,6 +38,7 @@ func (h *Handler) useOf(limit string) (u limitUse) {
 			for _, l := range rule.Limits {
 				if l.Limit == limit {
 					u.byAddress = u.byAddress || slices.Contains(l.Key, middleware.ByIP)
+					u.byAddressAlone = u.byAddressAlone || slices.Equal(l.Key, []middleware.KeyPart{middleware.ByIP})
 					u.enforced = u.enforced || !rule.DryRun
 					u.dryRun = u.dryRun || rule.DryRun
 				}
@@ -100,14 +103,43 @@ type change struct {
 	warnings []string
 }
 
-// prepareChange chooses the key or prefix that a change is meant for. Callers may use any text as a key, so an address
-// is normalized only if no node has seen it as written, and the limit is known to count normalized addresses.
-func (h *Handler) prepareChange(ctx context.Context, limit string, o spec.Override) *change {
+// prepareOverride is prepareChange for an override, whose key may be a network.
+func (h *Handler) prepareOverride(ctx context.Context, limit string, o spec.Override) *change {
 	use := h.useOf(limit)
+	network, isNetwork := cidr.Network(o.Key)
+	isOneClient := use.byAddress && network.IsSingleIP()
+	if !isNetwork || isOneClient {
+		return h.prepareChange(ctx, limit, o)
+	}
+	written := o.Key
+	o.Key = network.String()
+	c := h.newChange(ctx, &use, limit, o)
+	if cidr.Parse(written) != network {
+		c.warnf("%s has host bits set, so the change applies to the whole network %s.", written, network)
+	}
+	hasRules := use.enforced || use.dryRun
+	if hasRules && !use.byAddressAlone {
+		c.warnf("No rule counts %s by the address alone, and a network covers only such keys.", limit)
+	} else if key := use.client.Key(network.Addr()); !cidr.Covers(network, key) {
+		c.warnf("Edge rules and the middleware count %s as the key %s, so %s covers none of their keys. "+
+			"For them, name that key.", network.Addr(), key, network)
+	}
+	return c
+}
+
+func (h *Handler) newChange(ctx context.Context, use *limitUse, limit string, o spec.Override) *change {
 	c := &change{target: o, baseline: h.node.Inspect().Baseline(ctx, limit, o)}
 	if use.dryRun && !use.enforced {
 		c.warnf("All rules that use %s are in dry run, so they deny nobody.", limit)
 	}
+	return c
+}
+
+// prepareChange chooses the key or prefix that a change is meant for. Callers may use any text as a key, so an address
+// is normalized only if no node has seen it as written, and the limit is known to count normalized addresses.
+func (h *Handler) prepareChange(ctx context.Context, limit string, o spec.Override) *change {
+	use := h.useOf(limit)
+	c := h.newChange(ctx, &use, limit, o)
 	seen := c.baseline.Seen()
 	if seen && !use.byAddress {
 		return c
@@ -130,7 +162,8 @@ func (h *Handler) prepareChange(ctx context.Context, limit string, o spec.Overri
 		case strings.HasSuffix(part, "*"):
 			c.warnf("* is not a wildcard. For many keys, use a prefix.")
 		case network.IsValid() && !isKeyOfRules:
-			c.warnf("A key is compared as text, so %s does not cover the addresses in that network.", part)
+			c.warnf("Here %s is compared as text, and does not cover the addresses in that network. "+
+				"Only a block or an override whose whole key is the network does.", part)
 		}
 	}
 	return c

@@ -31,11 +31,23 @@ func TestChangesSayWhatTheyDid(t *testing.T) {
 			`"removed"`},
 		{`"edge","key":"2001:db8::7","block":true; GET /v1/explain?key=2001:db8::8`, `"verdict":"blocked"`},
 		{`DELETE /v1/keys?limit=edge&key=2001:db8::7`, `{"key":"2001:db8::/56"`},
-		{`"edge","key":"2001:db8::/64","block":true`, "does not cover the addresses"},
+		{`"edge","key":"2001:db8::/64","block":true`, "covers none of their keys"},
 		{`"api","key":"2001:db8::1","block":true`, quiet},                      // a caller uses this very key
 		{`"edge","key":"2001:db8::9","block":true`, "For them, name that key"}, // a caller and a rule differ
 		{`"api","key":"2001:db8::2","block":true`, "For them, name that key"},
-		{`"api","key":"2001:db8::/56","block":true`, "does not cover the addresses"},
+
+		{`"api","key":"2001:db8::/56","block":true`, quiet},
+		{`"edge","key":"203.0.113.0/24","block":true`, quiet},
+		{`"api","key":"203.0.113.9/24","block":true`, "the whole network 203.0.113.0/24"},
+		{`"api","key":"::ffff:203.0.113.0/120","block":true`, `"key":"203.0.113.0/24"`},
+		{`"child","key":"203.0.113.0/24","block":true`, "may cover nothing"},
+		{`"paths","key":"203.0.113.0/24","block":true`, "No rule counts paths by the address alone"},
+		{`"api","key":["203.0.113.0/24","x"],"block":true`, "does not cover the addresses"},
+		{`DELETE /v1/keys?limit=api&key=203.0.113.0/24`, "does not cover the addresses"},
+		{`"api","key":"2001:db8::/32","block":true; "api","key":"2001:db8::1","rate":"9/h"`, "still blocked"},
+		{`"api","key":"10.0.0.0/8","block":true; GET /v1/explain?key=10.1.2.3`, "block for the network 10.0.0.0/8"},
+		{`"api","key":"10.0.0.0/8","rate":"9/h"; GET /v1/explain?key=10.1.2.3`, "for the network 10.0.0.0/8"},
+		{`"api","key":"10.0.0.0/8","block":true; DELETE /v1/overrides?block=true&limit=api&key=10.0.0.1/8`, `"removed"`},
 
 		{`"api","prefix":"user:","block":true`, quiet},
 		{`"api","prefix":"usr:","block":true`, "a key with this prefix"},
@@ -88,7 +100,7 @@ func newOnCallAPI(t *testing.T) *api {
 		jatah.Limit{Name: "api", Rate: five, Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerHour(50)}}},
 		jatah.Limit{Name: "trial", Rate: five, DryRun: true}, jatah.Limit{Name: "child", Rate: five, Parent: "all"},
 		jatah.Limit{Name: "daily", Rate: jatah.PerDay(5), Algorithm: jatah.FixedWindow},
-		perHour("all", 1), perHour("idle", 5), perHour("edge", 5), perHour("watched", 5))
+		perHour("all", 1), perHour("idle", 5), perHour("edge", 5), perHour("watched", 5), perHour("paths", 5))
 	for _, take := range []string{
 		`"api","key":"user:initech"`, `"api","key":"pro","plan":"pro"`, `"api","key":"2001:db8::1"`,
 		`"child","key":"ann"`, `"edge","key":"2001:db8::9"`,
@@ -100,6 +112,8 @@ func newOnCallAPI(t *testing.T) *api {
 	rules, err := middleware.New((*jatah.Node)(a.h.node), middleware.Config{Client: resolver, Rules: []middleware.Rule{
 		{When: []middleware.Condition{middleware.Method("POST")}, DryRun: true,
 			Limits: []middleware.RuleLimit{{Limit: "watched", Key: byIP}}},
+		{When: []middleware.Condition{middleware.Method("PUT")},
+			Limits: []middleware.RuleLimit{{Limit: "paths", Key: append(byIP, middleware.ByRoute)}}},
 		{Limits: []middleware.RuleLimit{{Limit: "edge", Key: byIP}}},
 	}})
 	if err != nil {

@@ -567,6 +567,7 @@ paths:
       description: >-
         The status is 201 if the override is new, and 200 if it replaces one of the same key or prefix.
         A block neither replaces another kind of override nor is replaced by it.
+        A key that is a CIDR prefix covers the keys of one part that are an address or a network inside it.
       tags: [limits]
       x-role: admin
       requestBody:

@@ -47,7 +47,7 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	if p := b.problem(); p != nil {
 		return p
 	}
-	c := h.prepareChange(r.Context(), limit, o)
+	c := h.prepareOverride(r.Context(), limit, o)
 	o = c.target
 	if forWindow {
 		if h.definitionOf(limit) == nil {

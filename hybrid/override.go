@@ -129,8 +129,8 @@ type prefixScan struct {
 	running bool
 }
 
-// add queues prefixes, and reports whether the caller must start the scan.
-func (s *prefixScan) add(prefixes []string) (start bool) {
+// add queues prefixes and networks, and reports whether the caller must start the scan.
+func (s *prefixScan) add(prefixes []*spec.Override) (start bool) {
 	for _, prefix := range prefixes {
 		s.pending.Add(prefix)
 	}
@@ -139,7 +139,7 @@ func (s *prefixScan) add(prefixes []string) (start bool) {
 	return start
 }
 
-// scanPrefixes rechecks this node's keys that have a pending prefix. It reads the names of all records to find them.
+// scanPrefixes rechecks this node's keys of a pending prefix or network. It reads the names of all records.
 func (l *Limit) scanPrefixes() {
 	e, name := l.e, l.Current().Name
 	for {

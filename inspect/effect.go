@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/cidr"
 )
 
 // longDebt is how long a debt must last to deserve a warning.
@@ -117,7 +118,11 @@ func (b *Baseline) AfterOverride(ctx context.Context, o spec.Override) (e Effect
 		t.addf("%s is in dry run, so it denies nobody. Turn off dry_run to enforce this.", l.Name)
 	}
 	b.node.tellUnreached(&t)
-	e.Suggestions = b.tellUnseen(&t)
+	if _, isNetwork := cidr.Network(o.Key); isNetwork && b.recent.LimitUsed {
+		b.tellNoAddresses(ctx, &t)
+	} else {
+		e.Suggestions = b.tellUnseen(&t)
+	}
 	switch {
 	case b.key == nil:
 		b.tellShadows(&t, &o)
@@ -203,10 +208,29 @@ func (b *Baseline) tellUnseen(t *text) []Suggestion {
 	return b.recent.Similar
 }
 
+// tellNoAddresses warns if the limit has no key that any network could cover. A network that has sent nothing yet is
+// no reason to warn, because operators block such networks in advance.
+func (b *Baseline) tellNoAddresses(ctx context.Context, t *text) {
+	if b.Seen() || b.recent.Addresses {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTime)
+	defer cancel()
+	name := b.limit.Current().Name
+	if len(b.node.scanAll(ctx, scanRequest{Limit: name, Address: true, Count: 1}).keys) == 0 {
+		t.addf("No key that is an address was found under %s, so the network may cover nothing. It covers neither "+
+			`keys of several parts nor those that begin with "claimed:".`, name)
+	}
+}
+
 // tellShadows warns of the overrides that win over o, which has a prefix.
 func (b *Baseline) tellShadows(t *text, o *spec.Override) {
 	var winners []string
 	for other := range b.node.liveOverrides(b.limit.Current().Name) {
+		_, isNetwork := cidr.Network(other.Key)
+		if isNetwork && o.Block { // the override of a network exempts no key from a block
+			continue
+		}
 		narrower := other.Prefix != o.Prefix && strings.HasPrefix(other.Key+other.Prefix, o.Prefix)
 		competes := !other.Block && spec.OnlySetsDay(o) == spec.OnlySetsDay(&other.Override)
 		if narrower && competes && b.limit.CheckEffect(other.Override) == nil {
@@ -255,7 +279,7 @@ func (b *Baseline) tellQuotaChange(t *text, o *spec.Override, after *probe) {
 		return // the usage ends with the override, and leaves no debt
 	}
 	later := before.applied
-	if before.Source == FromOverride && before.quotaBy.Key != "" { // it was replaced, and does not come back
+	if before.Source == FromOverride && before.quotaBy.Key == o.Key { // it was replaced, and does not come back
 		later = limit
 	}
 	if debt, lasts := debtAfter(after.applied, later); !o.Until.IsZero() && lasts > longDebt {

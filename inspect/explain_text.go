@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/parts"
 )
@@ -183,8 +184,11 @@ func overrideText(o *Override, now time.Time) string {
 	return s
 }
 
-// scopeText names the keys of an override with a prefix.
+// scopeText names the keys of an override for a prefix or a network.
 func scopeText(o *Override) string {
+	if network, ok := cidr.Network(o.Key); ok {
+		return " for the network " + network.String()
+	}
 	if parts, ok := keys.SplitPrefix(o.Prefix); ok {
 		return fmt.Sprintf(" for all keys with the first parts %q", parts)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -32,11 +33,16 @@ type scanRequest struct {
 	Count  int
 	Prefix string // the key begins with it
 	Above  int    // see hybrid.ScanQuery
+
+	Address bool // the key is an address or a network
 }
 
 func (q *scanRequest) matches(key string) bool {
 	if !strings.Contains(key, q.Text) || !strings.HasPrefix(key, q.Prefix) {
 		return false
+	}
+	if q.Address {
+		return cidr.Parse(key).IsValid()
 	}
 	if q.Whole {
 		return key == q.Text || slices.Contains(SplitKey(key), q.Text)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -38,6 +39,7 @@ type sightings struct {
 	Seen      bool
 	LimitUsed bool         // the limit has decided a request since the member started
 	Similar   []Suggestion // the best first
+	Addresses bool         // the limit has a key that a network could cover
 
 	missing []string
 }
@@ -53,6 +55,7 @@ func (n *Node) collectSightings(ctx context.Context, q sightingsRequest) (all si
 		}
 		all.Seen = all.Seen || a.Seen
 		all.LimitUsed = all.LimitUsed || a.LimitUsed
+		all.Addresses = all.Addresses || a.Addresses
 		all.Similar = append(all.Similar, a.Similar...)
 	}
 	all.Similar = bestSuggestions(all.Similar, q.Limit)
@@ -81,6 +84,9 @@ func (n *Node) handleSightings(_ context.Context, _ string, request []byte) ([]b
 	}
 	var a sightings
 	consider := func(limit, key string) {
+		if limit == q.Limit && cidr.Parse(key).IsValid() {
+			a.Addresses = true
+		}
 		if q.covers(limit, key) {
 			a.Seen = true
 		} else if containsAny(strings.ToLower(key), texts) {

@@ -1,10 +1,10 @@
 package middleware
 
 import (
-	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
@@ -31,15 +31,10 @@ func (q *Request) notAnAddress(value string) string {
 	return value
 }
 
-// isAddressKey reports whether s has the form of a result of [clientip.Resolver.Key].
+// isAddressKey reports whether s could be a result of [clientip.Resolver.Key], or get the override of a network.
 func isAddressKey(s string) bool {
-	plausible := strings.IndexByte(s, '.') >= 0 || strings.IndexByte(s, ':') >= 0
-	if !plausible || strings.TrimLeft(s, "0123456789abcdef.:/") != "" { // ParseAddr would allocate an error
-		return s == clientip.Unknown
-	}
 	address, _, _ := strings.Cut(s, "/")
-	_, err := netip.ParseAddr(address)
-	return err == nil
+	return s == clientip.Unknown || cidr.Parse(address).IsValid()
 }
 
 // separateKeys marks all values of a claimed part, if the same limit has another key with a trusted part in its place.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
@@ -193,7 +194,7 @@ func (s *Spec) validateOverrides() error {
 		case o.Block || !o.Until.IsZero() || o.Note != "":
 			return Errorf(s.Name, "the override for %q has a block, an expiry or a note; "+
 				"a definition has none of them, so use SetOverride", text)
-		case seen[target{o.Key, o.Prefix}]:
+		case seen[target{cidr.Canonical(o.Key), o.Prefix}]:
 			return Errorf(s.Name, "two overrides for %q", text)
 		}
 		err := s.checkDay(&o)
@@ -203,7 +204,7 @@ func (s *Spec) validateOverrides() error {
 		if err != nil {
 			return Errorf(s.Name, "the override for %q: %s", text, errtext.Plain(err))
 		}
-		seen[target{o.Key, o.Prefix}] = true
+		seen[target{cidr.Canonical(o.Key), o.Prefix}] = true
 	}
 	return nil
 }

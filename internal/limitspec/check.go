@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
@@ -82,7 +83,7 @@ func (s *Spec) checkOverrides(n decode.Node) (ok bool) {
 		if !keys.Given() {
 			keys = item.Field("prefix")
 		}
-		earlier, duplicate := first[target{o.Key, o.Prefix}]
+		earlier, duplicate := first[target{cidr.Canonical(o.Key), o.Prefix}]
 		_, planExists := slices.BinarySearch(plans, o.Plan)
 		switch {
 		case o.Plan != "" && !planExists:
@@ -93,7 +94,7 @@ func (s *Spec) checkOverrides(n decode.Node) (ok bool) {
 				words.Shorten(keys.Text), earlier.Place())
 			ok = false
 		default:
-			first[target{o.Key, o.Prefix}] = keys
+			first[target{cidr.Canonical(o.Key), o.Prefix}] = keys
 		}
 	}
 	return ok

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/keys"
@@ -23,6 +24,9 @@ func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...spec.
 	names, err := n.setOverrides(limit, overrides, n.parts.Actor(ctx))
 	if err != nil || len(names) == 0 {
 		return err
+	}
+	for _, warning := range networkWarnings(limit, overrides) {
+		n.cfg.Logger.Warn(warning)
 	}
 	change := inspect.Change{Action: inspect.OverrideSet, Limit: limit, Text: fmt.Sprint(len(names), " overrides")}
 	if len(overrides) == 1 {
@@ -53,6 +57,7 @@ func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) 
 		if err := limiter.Current().CheckOverride(o, now); err != nil {
 			return nil, err
 		}
+		o.Key = cidr.Canonical(o.Key)
 		name := published.OverrideName(limit, o)
 		keepsDay := o.BillingDay == 0 && limiter.Current().Calendar == "month"
 		old := n.parts.Overrides.Get(name)
@@ -186,7 +191,7 @@ func overrideChange(action, limit string, o spec.Override) inspect.Change {
 	if o.Prefix != "" {
 		text = keysText(o) + ", " + text
 	}
-	return inspect.Change{Action: action, Limit: limit, Key: o.Key, Text: text}
+	return inspect.Change{Action: action, Limit: limit, Key: cidr.Canonical(o.Key), Text: text}
 }
 
 // keysText names the keys of an override.

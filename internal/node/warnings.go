@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/cidr"
 )
 
 // Warnings describes the settings that are valid but have no effect. A node logs them when it starts.
@@ -47,7 +48,18 @@ func LimitWarnings(l spec.Spec) (all []string) {
 		all = append(all, fmt.Sprintf("costs have no effect on the limit %q, "+
 			"where each request holds one permit: remove them", l.Name))
 	}
-	return all
+	return append(all, networkWarnings(l.Name, l.Overrides)...)
+}
+
+// networkWarnings describes the first override whose network is smaller than the usual key of an IPv6 client.
+func networkWarnings(limit string, overrides []spec.Override) []string {
+	for _, o := range overrides {
+		if network, ok := cidr.Network(o.Key); ok && network.Bits() > 64 {
+			return []string{fmt.Sprintf("the network %s covers no key of the limit %q if IPv6 clients count by their "+
+				"/64, as they do by default: name a prefix of at most 64 bits", network, limit)}
+		}
+	}
+	return nil
 }
 
 func hasAllowances(l *spec.Spec) bool {

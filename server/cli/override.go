@@ -26,10 +26,12 @@ import (
 const overridesPath = "/v1/overrides"
 
 const blockHelp = `Denies all requests of KEY under LIMIT, on all nodes. Several arguments are the parts of one key.
-The key keeps its usage and its override. "jatah unblock" ends the block, which is permanent without --for.`
+The key keeps its usage and its override. "jatah unblock" ends the block, which is permanent without --for.
+A KEY that is a CIDR prefix blocks all keys of one part that are an address or a network inside it.`
 
 const blockExamples = `  jatah block api user:42 --for 1h --note "ticket 1234"
   jatah block api acme bob              # the key of the two parts acme and bob
+  jatah block api 203.0.113.0/24        # all addresses in this network
   jatah block api acme --prefix         # all keys whose first part is acme
   jatah block api trial: --text-prefix  # all keys of one part that begin with trial:`
 
@@ -37,6 +39,7 @@ const overrideHelp = `Gives KEY another quota under LIMIT, on all nodes. Several
 QUOTA has one or more of rates, burst and guaranteed. Leave it out if you give --plan or --max.
 A rate replaces the limit's rate with the same period. Only a bucket with one rate accepts another period.
 With --billing-day alone, the key keeps its quota. Without --billing-day, it keeps its billing day.
+A KEY that is a CIDR prefix gives each address in it the quota, unless the address or a longer prefix has an override.
 
 Under a limit with a calendar, a QUOTA without --billing-day lasts until the key's window ends. Any other override
 has no end. Use --for or --permanent to choose. You must choose if such a QUOTA replaces a permanent override.
@@ -47,6 +50,7 @@ The override replaces an earlier one of the key, which is not restored later. A 
 const overrideExamples = `  jatah override api user:42 500/min --for 1d --note "ticket 1234"
   jatah override api user:42 10/s+5000/h,burst=50
   jatah override api acme --prefix --plan pro
+  jatah override api 198.51.100.0/24 1000/min
   jatah override exports user:42 --max 10
   jatah override tokens acme 50000/month --permanent
   jatah override tokens acme --billing-day 15`

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -89,7 +90,11 @@ func printOverrides(w io.Writer, all []client.Override) error {
 func keysOf(o *client.Override) string {
 	switch prefix := o.Prefix.(type) {
 	case nil:
-		return commandLine(partsOf(o.Key), nil)
+		parts := partsOf(o.Key)
+		if len(parts) == 1 {
+			parts = []string{cidr.Canonical(parts[0])}
+		}
+		return commandLine(parts, nil)
 	case string:
 		return commandLine([]string{prefix}, []string{"--text-prefix"})
 	}

@@ -12,12 +12,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/cidr"
 )
 
 // targetFlags say how to read the arguments KEY of a command.
 type targetFlags struct{ firstParts, textPrefix bool }
 
-// target is what an override is for: one key of a limit, or all its keys with a prefix.
+// target is what an override is for: one key of a limit, or all its keys with a prefix or in a network.
 type target struct {
 	targetFlags
 	limit string
@@ -87,11 +88,14 @@ func (t target) query() string {
 
 // String names the keys as the subject of a sentence.
 func (t target) String() string {
+	_, isNetwork := cidr.Network(t.parts[0])
 	switch {
 	case t.firstParts:
 		return fmt.Sprintf("each key whose parts begin with %q", t.parts)
 	case t.textPrefix:
 		return fmt.Sprintf("each key that begins with %q", t.parts[0])
+	case len(t.parts) == 1 && isNetwork:
+		return "each key in the network " + t.parts[0]
 	case len(t.parts) == 1:
 		return fmt.Sprintf("the key %q", t.parts[0])
 	}

@@ -157,6 +157,35 @@ func TestExplainBlockAndRaise(t *testing.T) {
 	}
 }
 
+func TestBlockANetwork(t *testing.T) {
+	s := onCallCluster(t)
+	s.requireTokens()
+	s.admits("203.0.113.1", 5)
+	h := hand{open(t, s, 1280, "light"), true}
+	h.logIn(adminToken)
+	lookUp := func(key string) {
+		h.fill("#key-query", key)
+		h.activate("#key-search button")
+		h.focused("#explain-h")
+	}
+	lookUp("203.0.113.0/24")
+	h.until(`[...document.querySelector("#explain-limit").options].some(o => o.value === "api")`)
+	h.until(`(s => (s.value = "api", s.dispatchEvent(new Event("change"))))(document.querySelector("#explain-limit"))`)
+	h.says(".explanation h3", "203.0.113.0/24 in api")
+	h.activate(".explanation .block")
+	h.says("#change-about", "each address in this network")
+	h.activate("#change-submit")
+	h.says("#explain-status", "Blocked 203.0.113.0/24 in api.")
+	h.until(shown(".explanation .unblock") + " === 1")
+	s.spreads()
+	s.admits("203.0.113.9", 0)
+
+	lookUp("203.0.113.9")
+	h.says(".explanation h3", "203.0.113.9 in api")
+	h.says(".explanation li", "The block for the network 203.0.113.0/24")
+	h.until(shown(".explanation .unblock") + " === 0") // it would unblock the whole network
+}
+
 // explain finds out why bob gets 429.
 func (h hand) explain() {
 	h.fill("#key-query", "bob")

@@ -23,6 +23,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/cidr"
 )
 
 // Host is the engine's side of a catalog.
@@ -75,9 +76,12 @@ func (c *Catalog) Define(s spec.Spec) {
 	}
 	table := &overrideTable{}
 	var prefixes *prefixTree
+	var networks *networkTable
 	for i := range s.Overrides {
 		o := &s.Overrides[i]
-		if o.Prefix != "" {
+		if network, ok := cidr.Network(o.Key); ok {
+			networks, _ = networks.with(network, o, c.newEntry(o))
+		} else if o.Prefix != "" {
 			prefixes, _ = prefixes.with(o.Prefix, o, c.newEntry(o))
 		} else {
 			hash := c.host.Hash(o.Key)
@@ -86,6 +90,7 @@ func (c *Catalog) Define(s spec.Spec) {
 		}
 	}
 	table.prefixes.Store(prefixes)
+	table.networks.Store(networks)
 	c.defined.Store(table.orNil())
 	c.plans.Store(&plans)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/cidr"
 )
 
 // Never is the expiry of something that does not expire. All times are in Unix nanoseconds by the engine's clock.
@@ -79,10 +80,12 @@ func (c *Catalog) MayOverride(key string, hash uint64) bool {
 // the chosen variant.
 func (c *Catalog) ResolveAt(chosen *Variant, key string, hash uint64, at int64) Resolution {
 	r := Resolution{Variant: chosen, Expiry: Never}
-	winner, _ := c.find(key, hash, at, (*entry).applies)
+	q := query{key: key, hash: hash}
+	c.parse(&q)
+	winner, _ := c.find(&q, at, (*entry).applies)
 	if winner != nil && winner.isBlock() {
-		r.BlockedFor = c.blockedFor(key, hash, winner, at)
-		winner, _ = c.find(key, hash, at, (*entry).setsQuota)
+		r.BlockedFor = c.blockedFor(&q, winner, at)
+		winner, _ = c.find(&q, at, (*entry).setsQuota)
 	}
 	if winner != nil {
 		r.Variant, r.Expiry = winner.variant, winner.expiry
@@ -91,7 +94,7 @@ func (c *Catalog) ResolveAt(chosen *Variant, key string, hash uint64, at int64) 
 	if day == 0 {
 		return r
 	}
-	if setter, _ := c.find(key, hash, at, (*entry).setsDay); setter != nil {
+	if setter, _ := c.find(&q, at, (*entry).setsDay); setter != nil {
 		day = setter.override.BillingDay
 		r.Expiry = min(r.Expiry, setter.expiry)
 	} else if winner != nil {
@@ -121,25 +124,38 @@ func (c *Catalog) Override(key string, hash uint64, now int64, skipBlocks bool) 
 	if skipBlocks {
 		accept = (*entry).setsQuota
 	}
-	if e, origin := c.find(key, hash, now, accept); e != nil {
+	q := query{key: key, hash: hash}
+	c.parse(&q)
+	if e, origin := c.find(&q, now, accept); e != nil {
 		return *e.override, origin
 	}
 	return spec.Override{}, spec.NoOverride
 }
 
-// find returns the accepted override with the highest precedence, or nil. Run-time overrides come first.
-func (c *Catalog) find(key string, hash uint64, at int64, accept filter) (*entry, spec.Origin) {
-	if e := c.active.Load().find(key, hash, at, accept); e != nil {
-		return e, spec.AtRunTime
+// parse sets the address of a query, if a search may need it.
+func (c *Catalog) parse(q *query) {
+	if c.active.Load().hasNetworks() || c.defined.Load().hasNetworks() {
+		q.address = cidr.Parse(q.key)
 	}
-	return c.defined.Load().find(key, hash, at, accept), spec.InDefinition
 }
 
-// blockedFor returns the time until no block applies to a key. When one block expires, that of a prefix may take over.
-func (c *Catalog) blockedFor(key string, hash uint64, block *entry, now int64) time.Duration {
-	table := c.active.Load()
+// find returns the accepted override with the highest precedence, or nil. Run-time overrides come first.
+func (c *Catalog) find(q *query, at int64, accept filter) (*entry, spec.Origin) {
+	if table := c.active.Load(); table != nil {
+		if e := table.find(q, at, accept); e != nil {
+			return e, spec.AtRunTime
+		}
+	}
+	if table := c.defined.Load(); table != nil {
+		return table.find(q, at, accept), spec.InDefinition
+	}
+	return nil, spec.NoOverride
+}
+
+// blockedFor returns the time until no block applies to a key. When one block expires, a wider one may take over.
+func (c *Catalog) blockedFor(q *query, block *entry, now int64) time.Duration {
 	for block.expiry != Never {
-		next := table.find(key, hash, block.expiry, (*entry).applies)
+		next := c.runTime.find(q, block.expiry, (*entry).applies)
 		if next == nil || !next.isBlock() {
 			return time.Duration(block.expiry - now)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/cidr"
 )
 
 // maxExpiries bounds the work of one call to Expire.
@@ -13,8 +14,9 @@ const maxExpiries = 5000
 
 // Change describes the effect of SetOverrides or Expire.
 type Change struct {
-	Keys, Prefixes []string // whose quota or billing day may be different now
-	AddedVariant   bool     // a new override refers to a variant
+	Keys         []string         // whose quota or billing day may be different now
+	Prefixes     []*spec.Override // the same for all keys of these prefixes and networks
+	AddedVariant bool             // a new override refers to a variant
 }
 
 // SetOverrides removes the run-time overrides with the Key, Prefix and Block of an entry in remove, and then adds or
@@ -34,6 +36,7 @@ func (c *Catalog) SetOverrides(set, remove []spec.Override, now int64) Change {
 // Overrides returns the run-time overrides, in no particular order. The caller serializes it like SetOverrides.
 func (c *Catalog) Overrides() (all []spec.Override) {
 	lists := c.runTime.prefixes.Load().appendLists(nil)
+	lists = c.runTime.networks.Load().appendLists(lists)
 	for list := range c.runTime.keys.All {
 		lists = append(lists, *list)
 	}
@@ -63,11 +66,15 @@ type batch struct {
 	*Catalog
 	keys     map[uint64]entryList // by hash
 	prefixes *prefixTree
+	networks *networkTable
 	change   Change
 }
 
 func (c *Catalog) newBatch() *batch {
-	return &batch{Catalog: c, keys: map[uint64]entryList{}, prefixes: c.runTime.prefixes.Load()}
+	return &batch{
+		Catalog: c, keys: map[uint64]entryList{},
+		prefixes: c.runTime.prefixes.Load(), networks: c.runTime.networks.Load(),
+	}
 }
 
 // newExpiring is newEntry with the expiry of an override, or nil if the override has expired or names no key.
@@ -103,17 +110,23 @@ func (b *batch) put(o *spec.Override, e *entry) {
 	if e != nil {
 		after = effect{e.variant, e.override.BillingDay}
 	}
-	switch {
-	case before == after:
-	case o.Prefix != "":
-		b.change.Prefixes = append(b.change.Prefixes, o.Prefix)
-	default:
+	if before == after {
+		return
+	}
+	if _, isNetwork := cidr.Network(o.Key); isNetwork || o.Prefix != "" {
+		b.change.Prefixes = append(b.change.Prefixes, o)
+	}
+	if o.Prefix == "" { // a network may be a key itself
 		b.change.Keys = append(b.change.Keys, o.Key)
 	}
 }
 
 // swap buffers the new entry for the Key, Prefix and Block of o, and returns the previous one. Both may be nil.
 func (b *batch) swap(o *spec.Override, e *entry) (old *entry) {
+	if network, ok := cidr.Network(o.Key); ok {
+		b.networks, old = b.networks.with(network, o, e)
+		return old
+	}
 	if o.Prefix != "" {
 		b.prefixes, old = b.prefixes.with(o.Prefix, o, e)
 		return old
@@ -130,6 +143,7 @@ func (b *batch) swap(o *spec.Override, e *entry) (old *entry) {
 // commit makes the batch visible to lookups.
 func (b *batch) commit() Change {
 	b.runTime.prefixes.Store(b.prefixes)
+	b.runTime.networks.Store(b.networks)
 	for hash, list := range b.keys {
 		b.runTime.setHash(hash, list)
 	}

@@ -1,12 +1,14 @@
 package catalog
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/index"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/cidr"
 )
 
 // overrideTable finds the overrides of a key without a lock. It has one writer at a time. The caller supplies the hash
@@ -14,6 +16,14 @@ import (
 type overrideTable struct {
 	keys     index.Index[entryList] // by hash
 	prefixes atomic.Pointer[prefixTree]
+	networks atomic.Pointer[networkTable]
+}
+
+// query is a key in the forms that a search needs.
+type query struct {
+	key     string
+	hash    uint64
+	address netip.Prefix // valid if the key is an address or a network, and some network has an override
 }
 
 // filter selects entries, for example [entry.applies].
@@ -51,24 +61,40 @@ func (l entryList) with(o *spec.Override, e *entry) (next entryList, old *entry)
 	return append(next, e), old
 }
 
-// find returns the accepted entry for the key itself, or else for its longest prefix, or nil. t may be nil.
-func (t *overrideTable) find(key string, hash uint64, now int64, accept filter) *entry {
-	if t == nil {
-		return nil
+// find returns the accepted entry for the key itself, or else for its smallest network, or else for its longest prefix,
+// or nil. No override exempts a key from the block of a network, and that of a network exempts it from no block.
+func (t *overrideTable) find(q *query, now int64, accept filter) *entry {
+	winner := t.ofHash(q.hash).find(q.key, now, accept)
+	isOwn := winner != nil
+	if prefixes := t.prefixes.Load(); !isOwn && prefixes != nil {
+		winner = prefixes.find(q.key, now, accept)
 	}
-	if own := t.ofHash(hash).find(key, now, accept); own != nil {
-		return own
+	if winner != nil && winner.isBlock() {
+		return winner
 	}
-	return t.prefixes.Load().find(key, now, accept)
+	ofNetwork := t.networks.Load().find(q.address, now, accept)
+	if ofNetwork == nil {
+		return winner
+	}
+	if isOwn && !ofNetwork.isBlock() {
+		return winner
+	}
+	return ofNetwork
 }
 
-// mayHave is a quick test that most keys without an override fail. t may be nil.
+// hasNetworks reports whether a network has an override. t may be nil.
+func (t *overrideTable) hasNetworks() bool { return t != nil && t.networks.Load() != nil }
+
+// mayHave is a quick test that most keys without an override fail, unless a network has one. t may be nil.
 func (t *overrideTable) mayHave(key string, hash uint64) bool {
 	if t == nil {
 		return false
 	}
+	if t.networks.Load() != nil || t.keys.Get(hash) != nil {
+		return true
+	}
 	tree := t.prefixes.Load()
-	return t.keys.Get(hash) != nil || tree != nil && tree.mayMatch(key)
+	return tree != nil && tree.mayMatch(key)
 }
 
 func (t *overrideTable) ofHash(hash uint64) entryList {
@@ -88,7 +114,7 @@ func (t *overrideTable) setHash(hash uint64, list entryList) {
 
 // orNil returns nil for an empty table, so that takes can skip it.
 func (t *overrideTable) orNil() *overrideTable {
-	if t.keys.Empty() && t.prefixes.Load() == nil {
+	if t.keys.Empty() && t.prefixes.Load() == nil && t.networks.Load() == nil {
 		return nil
 	}
 	return t
@@ -210,17 +236,27 @@ func (t *prefixTree) compact() *prefixTree {
 	return &merged
 }
 
-// PrefixSet is a set of key prefixes. The zero value is empty, and a copy does not see later additions.
-type PrefixSet struct{ tree *prefixTree }
-
-// Add adds a prefix.
-func (s *PrefixSet) Add(prefix string) {
-	o := &spec.Override{Prefix: prefix}
-	s.tree, _ = s.tree.with(prefix, o, &entry{expiry: Never, override: o})
+// PrefixSet is a set of key prefixes and networks. The zero value is empty, and a copy does not see later additions.
+type PrefixSet struct {
+	tree     *prefixTree
+	networks *networkTable
 }
 
-// Empty reports whether the set has no prefix.
-func (s *PrefixSet) Empty() bool { return s.tree == nil }
+// Add adds the Prefix of an override, or the network that its Key names.
+func (s *PrefixSet) Add(target *spec.Override) {
+	o := &spec.Override{Prefix: target.Prefix}
+	e := &entry{expiry: Never, override: o}
+	if network, ok := cidr.Network(target.Key); ok {
+		s.networks, _ = s.networks.with(network, o, e)
+	} else {
+		s.tree, _ = s.tree.with(o.Prefix, o, e)
+	}
+}
 
-// Matches reports whether the set has a prefix of key.
-func (s *PrefixSet) Matches(key string) bool { return s.tree.find(key, 0, (*entry).applies) != nil }
+// Empty reports whether the set has no prefix and no network.
+func (s *PrefixSet) Empty() bool { return *s == PrefixSet{} }
+
+// Matches reports whether the set has a prefix of key, or a network that covers it.
+func (s *PrefixSet) Matches(key string) bool {
+	return s.tree.find(key, 0, (*entry).applies) != nil || s.networks.find(cidr.Parse(key), 0, (*entry).applies) != nil
+}

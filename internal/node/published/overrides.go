@@ -14,6 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -88,8 +89,9 @@ func (users planUsers) remove(o *Override) int64 {
 }
 
 // OverrideName returns the name in the register for the Key, Prefix and Block of o. A key may be longer than a name.
+// All spellings of a network have the same name.
 func OverrideName(limit string, o spec.Override) string {
-	parts := []string{limit, o.Key, o.Prefix}
+	parts := []string{limit, cidr.Canonical(o.Key), o.Prefix}
 	if o.Block {
 		parts = append(parts, "block")
 	}

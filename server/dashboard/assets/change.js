@@ -65,7 +65,13 @@ function describe(o) {
 }
 
 // replaces warns of the block or override that a new one ends.
-const replaces = (o) => (isOwn(o) ? ` This replaces: ${describe(o)}. That is not restored later.` : "");
+const replaces = (o, key) => (isOwn(o, key) ? ` This replaces: ${describe(o)}. That is not restored later.` : "");
+
+// covers says that a change of a key such as 203.0.113.0/24 is for a whole network.
+function covers(key) {
+	const isNetwork = /^([\d.]{7,}|[\da-f]*:[\da-f:.]+)\/\d+$/i.test(String(key));
+	return isNetwork ? " The change applies to each address in this network." : "";
+}
 
 // doubled suggests twice the rates of a quota such as "1000/month, billing day 3". A window rejects any other period.
 function doubled(text) {
@@ -111,7 +117,7 @@ export class ChangeForm {
 			done: "Blocked",
 			limit: e.limit,
 			what: `${keyText(e.key)} in ${e.limit}`,
-			about: "All nodes deny every request of this key." + replaces(e.block),
+			about: "All nodes deny every request of this key." + covers(e.key) + replaces(e.block, e.key),
 			fields: ["for", "note"],
 			span: "1h",
 			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, block: true, ...entered() }),
@@ -127,13 +133,14 @@ export class ChangeForm {
 		const names = [e.algorithm === "concurrency" ? "max" : "rate", "for", "note"];
 		if (limit.burst && !limit.max) names.push("burst");
 		if (plans.length) names.push("plan");
+		const staysBlocked = e.block?.key === undefined ? "" : " It stays blocked."; // Only a prefix has exemptions.
 		put($("hint-rate"), "such as " + doubled(e.quota));
 		this.open(back, {
 			verb: "Raise",
 			done: "Changed the quota of",
 			limit: e.limit,
 			what: `${keyText(e.key)} in ${e.limit}`,
-			about: `The key gets ${e.quota} now.${isOwn(e.block) ? " It stays blocked." : ""}` + replaces(e.override),
+			about: `The key gets ${e.quota} now.${staysBlocked}` + covers(e.key) + replaces(e.override, e.key),
 			fields: names,
 			span: limit.calendar ? "window" : "24h",
 			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, ...entered() }),

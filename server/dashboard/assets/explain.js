@@ -13,8 +13,8 @@ export function keyLink(key, limit) {
 	return a;
 }
 
-// isOwn reports whether the block or override of an explanation was set for exactly its key, and not for a prefix.
-export const isOwn = (o) => o?.key !== undefined;
+// isOwn reports whether a block or an override was set for exactly this key, and not for a prefix or a wider network.
+export const isOwn = (o, key) => o?.key !== undefined && String(partsOf(o.key)) === String(partsOf(key));
 
 // suggest fills a list with links to the keys that the node suggests.
 export function suggest(list, suggestions = []) {
@@ -167,8 +167,8 @@ export class Explanation {
 					() => el("li"),
 					(li, i) => put(li, visible(e.text[i])),
 				);
-				card.querySelector(".remove").hidden = !isOwn(e.override);
-				card.querySelector(".unblock").hidden = !isOwn(e.block);
+				card.querySelector(".remove").hidden = !isOwn(e.override, e.key);
+				card.querySelector(".unblock").hidden = !isOwn(e.block, e.key);
 			},
 		);
 		if (hadFocus && focusIsLost()) $("explain-h").focus();

@@ -1,0 +1,109 @@
+package catalog
+
+import (
+	"net/netip"
+	"sync/atomic"
+
+	"github.com/gaissmai/bart"
+
+	"github.com/jatah-io/jatah/hybrid/spec"
+)
+
+// networkTable has the overrides whose key is a CIDR prefix. The nil table is empty.
+//
+// A table is immutable: an update copies the nodes on one path, and shares all others.
+type networkTable struct {
+	tree    *bart.Table[*networkEntries]
+	version uint64 // one more than that of the table from which it was made
+}
+
+// networkEntries has the entries of one network. At least one of them is not nil.
+type networkEntries struct {
+	block, other *entry
+	bits         int // the length of the prefix
+
+	// unblockedIn is a version of the table in which neither this network nor a wider one has a block. Searches set
+	// it, so that the next ones can stop at the longest prefix. A change of the table thus need not visit any subnet.
+	unblockedIn atomic.Uint64
+}
+
+// with returns a table that has e for a network and the Block of o, and the previous entry. Both entries may be nil.
+func (t *networkTable) with(network netip.Prefix, o *spec.Override, e *entry) (next *networkTable, old *entry) {
+	if t == nil {
+		t = &networkTable{tree: new(bart.Table[*networkEntries])}
+	}
+	entries := &networkEntries{bits: network.Bits()}
+	if before, ok := t.tree.Get(network); ok {
+		entries.block, entries.other = before.block, before.other
+	}
+	if o.Block {
+		old, entries.block = entries.block, e
+	} else {
+		old, entries.other = entries.other, e
+	}
+	next = &networkTable{version: t.version + 1}
+	if entries.block != nil || entries.other != nil {
+		next.tree = t.tree.InsertPersist(network, entries)
+	} else if next.tree = t.tree.DeletePersist(network); next.tree.Size() == 0 {
+		return nil, old
+	}
+	return next, old
+}
+
+// find returns an accepted block that covers an address or a network, or else the accepted entry for its longest
+// prefix, or nil.
+func (t *networkTable) find(inner netip.Prefix, now int64, accept filter) *entry {
+	if t == nil || !inner.IsValid() {
+		return nil
+	}
+	// The longest prefix nearly always decides, and a lookup is several times as fast as a search.
+	longest, _ := t.tree.Lookup(inner.Addr())
+	switch {
+	case longest == nil:
+		return nil
+	case longest.bits > inner.Bits(): // it covers only the beginning of inner
+	case longest.block != nil && accept(longest.block, now):
+		return longest.block
+	case longest.unblockedIn.Load() == t.version && accept(longest.other, now):
+		return longest.other
+	}
+	return t.search(inner, now, accept)
+}
+
+// search is find without its shortcuts. It visits the prefixes from the longest to the shortest.
+func (t *networkTable) search(inner netip.Prefix, now int64, accept filter) (winner *entry) {
+	var longest *networkEntries
+	hasBlock := false
+	for _, entries := range t.tree.Supernets(inner) {
+		if longest == nil {
+			longest = entries
+		}
+		if entries.block != nil && accept(entries.block, now) {
+			return entries.block
+		}
+		hasBlock = hasBlock || entries.block != nil
+		if winner == nil && entries.other != nil && accept(entries.other, now) {
+			winner = entries.other
+		}
+	}
+	// A store on every request would make cores contend for the cache line.
+	if longest != nil && !hasBlock && longest.unblockedIn.Load() != t.version {
+		longest.unblockedIn.Store(t.version)
+	}
+	return winner
+}
+
+// appendLists appends the entries of all networks.
+func (t *networkTable) appendLists(lists []entryList) []entryList {
+	if t == nil {
+		return lists
+	}
+	for _, entries := range t.tree.All() {
+		for _, e := range []*entry{entries.block, entries.other} {
+			if e != nil {
+				lists = append(lists, entryList{e})
+			}
+		}
+	}
+	return lists
+}

@@ -1,0 +1,153 @@
+package hybrid
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+)
+
+func TestNetworksCoverTheirKeys(t *testing.T) {
+	perHour := func(n int64) bucket.Rate { return bucket.Per(n, time.Hour) }
+	s := limitOf(TokenBucket, 100, time.Hour)
+	s.Overrides = []Override{{Key: "192.0.2.9/24", Rate: perHour(7)}}
+	u := loneUser(t, s, Config{})
+	all := []Override{
+		{Key: "10.0.0.0/8", Rate: perHour(8)}, {Key: "10.1.0.0/16", Rate: perHour(16), Until: u.in(sec)},
+		{Key: "10.1.1.1", Rate: perHour(32)}, {Prefix: "10.", Rate: perHour(3)}, {Prefix: "10.9.", Block: true},
+		{Key: "10.2.0.0/15", Block: true, Until: u.in(3 * sec)},
+		{Key: "10.2.0.0/16", Block: true, Until: u.in(sec)},
+		{Key: "10.2.2.0/24", Rate: perHour(24)}, {Key: "10.2.2.2", Rate: perHour(32)},
+		{Key: "2001:db8::/32", Rate: perHour(32)}, {Key: "2001:db8:0:1::/80", Rate: perHour(80)},
+	}
+	u.setOverrides(all, nil)
+	want := func(key string, burst int64, blockedFor time.Duration) {
+		t.Helper()
+		expect.Equal(t, "the burst of "+key, u.l.For(key).Capacity(), burst)
+		expect.Equal(t, "the wait of "+key, u.on(key).try(0).RetryAfter, blockedFor)
+	}
+	for key, burst := range map[string]int64{
+		"10.0.0.1": 8, "::ffff:10.0.0.1": 8, "10.1.0.1": 16, "10.1.0.0/24": 16, "10.1.1.1": 32, "192.0.2.1": 7,
+		"10.0.0.0/7": 3, "10.0.0.1:80": 3, "11.0.0.1": 100, "claimed:10.0.0.1": 100, "\x00\x0810.0.0.1\x01a": 100,
+		"2001:db8:0:1::/64": 32, "2001:DB8:0:1::1": 80, "2001:db9::/64": 100,
+	} {
+		want(key, burst, 0)
+	}
+	want("10.2.2.2", 32, 3*time.Second)
+	want("10.2.2.3", 24, 3*time.Second)
+	want("10.9.0.1", 8, bucket.Never)
+
+	u.w.now += sec // no tick: an expiry must not need one
+	want("10.1.0.1", 8, 0)
+	want("10.2.2.3", 24, 2*time.Second)
+	want("10.0.0.1", 8, 0)
+
+	wide := Override{Key: "0.0.0.0/0", Block: true} // the search has just seen 10.0.0.0/8 without a block
+	u.override(wide)
+	want("10.0.0.1", 8, bucket.Never)
+	want("2001:db8::/64", 32, 0)
+	u.removeOverride(wide)
+	want("10.0.0.1", 8, 0)
+
+	u.l.ReplaceOverrides(nil)
+	want("10.2.2.3", 100, 0)
+	s.Overrides = nil
+	u.change(s)
+	u.check(!u.l.catalog.HasOverrides(), "something is left of the overrides")
+}
+
+func TestAKeyHasALowBalanceWhenTheRaiseOfItsNetworkEnds(t *testing.T) {
+	const key = "203.0.113.9"
+	w := quiet(t, 3, 0, perMinute(100))
+	home, a := w.owner(key).user(key), w.others(key)[0].user(key)
+	o := Override{Key: "203.0.113.0/24", Rate: bucket.Per(1000, time.Minute)}
+	home.override(o)
+	a.w.sleep(2 * tick)
+	a.w.giveAllowances()
+	home.passes(90)
+	home.removeOverride(o)
+	a.w.sleep(2 * roundTrip)
+	a.w.giveAllowances()
+	expect.Equal(t, "allowance", a.spendAllowance(), 0)
+}
+
+// drawNetworks returns n overrides. Half are of IPv4 networks, and every other one of each family is a block.
+func drawNetworks(n int) []Override {
+	rng := rand.New(rand.NewPCG(1, 2))
+	set := make([]Override, n)
+	for i := range set {
+		a, b, c := byte(rng.Uint32()), byte(rng.Uint32()), byte(rng.Uint32())
+		network := netip.PrefixFrom(netip.AddrFrom4([4]byte{a % 192, b, c}), 16+rng.IntN(9))
+		if i%2 == 1 {
+			network = netip.PrefixFrom(netip.AddrFrom16([16]byte{0x20, 1, a | 16, b, c}), 32+rng.IntN(17))
+		}
+		set[i] = Override{Key: network.Masked().String(), Block: i%4 < 2}
+		if !set[i].Block {
+			set[i].Rate = bucket.Per(2e9, time.Second)
+		}
+	}
+	return set
+}
+
+// manyNetworks returns a running engine whose limit has n overrides of networks. They cover the networkKeys "inside".
+func manyNetworks(tb testing.TB, n int) *Limit {
+	l, set := manyOverrides(tb, 0, false), drawNetworks(n)
+	if n > 0 {
+		set[2].Key, set[3].Key = "203.0.113.0/24", "2001:db8:b000::/36"
+	}
+	l.SetOverrides(set, nil)
+	return l
+}
+
+var networkKeys = []struct{ name, text string }{
+	{"ipv4_inside", "203.0.113.57"}, {"ipv4_outside", "198.51.100.57"},
+	{"ipv6_inside", "2001:db8:b012:3456::/64"}, {"ipv6_outside", "2001:db8:c012:3456::/64"},
+	{"no_address", "3f2a9c1e-77b0"},
+}
+
+func TestALookupOfNetworksAllocatesNothing(t *testing.T) {
+	l := manyNetworks(t, 1000)
+	l.SetOverrides([]Override{{Key: "203.0.0.0/8", Block: true}}, nil)
+	allocs := testing.AllocsPerRun(1000, func() {
+		for _, key := range networkKeys {
+			l.catalog.Resolve(&l.variant, key.text, l.hashOf(key.text), 1, 0)
+		}
+	})
+	expect.Equal(t, "allocations", allocs, 0)
+}
+
+// A copy of the whole table for each change would show in the allocated bytes, which do not depend on the machine.
+func TestAddingANetworkDoesNotCopyTheOthers(t *testing.T) {
+	bytesEach := func(n int) uint64 {
+		l, set := manyNetworks(t, 0), drawNetworks(n)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for i := range set {
+			l.catalog.SetOverrides(set[i:i+1], nil, 0)
+		}
+		runtime.ReadMemStats(&after)
+		return (after.TotalAlloc - before.TotalAlloc) / uint64(n)
+	}
+	if few, many := bytesEach(1000), bytesEach(10_000); many > 3*few {
+		t.Errorf("a network allocates %d bytes among 10,000 and %d among 1,000, want at most three times as many", many, few)
+	}
+}
+
+func BenchmarkTakeWithNetworks(b *testing.B) {
+	for _, key := range networkKeys {
+		for _, n := range []int{0, 10_000} {
+			b.Run(fmt.Sprintf("%s/networks=%d", key.name, n), func(b *testing.B) {
+				l, ctx := manyNetworks(b, n), b.Context()
+				b.ReportAllocs()
+				for b.Loop() {
+					l.Take(ctx, key.text, 1)
+				}
+			})
+		}
+	}
+}
