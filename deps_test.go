@@ -25,7 +25,7 @@ var layers = []string{
 	"hybrid/... cluster/...",
 	". inspect internal/node/...",
 	"bandwidth client contrib/... httpapi middleware/... internal/limitspec internal/web/... " +
-		"server/dashboard server/envoy/... server/redis/...",
+		"server/dashboard server/internal/webui server/envoy/... server/redis/...",
 	"cmd/... server/...",
 }
 

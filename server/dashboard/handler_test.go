@@ -69,19 +69,19 @@ func TestAssets(t *testing.T) {
 			continue
 		}
 		w := call(h, "GET", "/dashboard/"+name)
-		expectResponse(t, name, w, 200, "Content-Type", a.kind)
+		expectResponse(t, name, w, 200, "Content-Type", a.Type)
 		expectResponse(t, name, w, 200, "X-Content-Type-Options", "nosniff")
-		if a.kind == "" || w.Body.Len() == 0 {
-			t.Errorf("%s: got %d bytes of type %q, want a body and a type", name, w.Body.Len(), a.kind)
+		if a.Type == "" || w.Body.Len() == 0 {
+			t.Errorf("%s: got %d bytes of type %q, want a body and a type", name, w.Body.Len(), a.Type)
 		}
 		if w := call(h, "GET", "/dashboard/"+name, "If-None-Match",
-			`"x", W/`+a.tag); w.Code != http.StatusNotModified || w.Body.Len() != 0 {
+			`"x", W/`+a.Tag); w.Code != http.StatusNotModified || w.Body.Len() != 0 {
 			t.Errorf("%s again: %d", name, w.Code)
 		}
 		if strings.HasSuffix(name, ".js") && name != "uplot.js" {
 			for _, bad := range []string{"innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(",
 				"http://", "https://"} {
-				if strings.Contains(string(a.body), bad) {
+				if strings.Contains(string(a.Body), bad) {
 					t.Errorf("%s has %q", name, bad)
 				}
 			}

@@ -321,26 +321,9 @@ for (const name of tabs) {
 	});
 }
 
-function theme(name, keep) {
-	if (name === "auto") delete document.documentElement.dataset.theme;
-	else document.documentElement.dataset.theme = name;
-	put($("theme"), "Theme: " + name);
-	if (keep)
-		try {
-			localStorage.setItem("jatah-theme", name);
-		} catch {
-			/* The theme then lasts until the page is closed. */
-		}
+addEventListener("themechange", () => {
 	traffic.restyle();
 	detail.restyle();
-}
-$("theme").addEventListener("click", () => {
-	const order = ["auto", "dark", "light"];
-	theme(order[(order.indexOf(document.documentElement.dataset.theme || "auto") + 1) % 3], true);
 });
-matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () =>
-	theme(document.documentElement.dataset.theme || "auto", false),
-);
-theme(document.documentElement.dataset.theme || "auto", false);
 
 applyView();
