@@ -45,6 +45,35 @@ func Recovery(burst int64, rate Rate) time.Duration {
 	return duration(r.Quo(tokens(burst), r), true)
 }
 
+// AverageBurst returns how long the first burst of an idle key lasts under a burst_average limit, and how many requests
+// of one token pass in it. That is burst_threshold * burst_time / burst_rate, rounded up to whole slices, for a client
+// that sends whenever it has a token, as a download does. Zero arrivals stand for such a client, and any other rate
+// caps its speed.
+//
+// The results are Never and math.MaxInt64 if the client is too slow to exceed the rate or to reach the threshold.
+// Compile must accept s.
+func AverageBurst(s Spec, arrivals Rate) (lasts time.Duration, serves int64) {
+	paced := arrivals != Rate{}
+	if paced && !faster(arrivals, s.Rates[0]) {
+		return Never, math.MaxInt64
+	}
+	within := func(d time.Duration, r Rate) int64 {
+		return whole(new(big.Rat).Mul(perNano(r), tokens(int64(d))), true)
+	}
+	slice := s.BurstTime / sliceCount
+	threshold := within(sliceCount*slice, s.BurstThreshold)
+	for lasts = slice; lasts <= sliceCount*slice; lasts += slice {
+		serves = max(s.Burst, 1) - 1 + within(lasts, s.BurstRate)
+		if paced {
+			serves = min(serves, within(lasts, arrivals))
+		}
+		if serves >= threshold {
+			return lasts, serves
+		}
+	}
+	return Never, math.MaxInt64
+}
+
 func perNano(r Rate) *big.Rat {
 	if r.Per <= 0 || r.Count <= 0 {
 		return new(big.Rat)

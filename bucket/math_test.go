@@ -21,3 +21,36 @@ func TestBurstMathEdgeCases(t *testing.T) {
 	expect.Equal(t, "Recovery of no tokens", Recovery(0, Rate{}), 0)
 	expect.Equal(t, "Recovery that overflows", Recovery(math.MaxInt64, Per(1, year)), Never)
 }
+
+// The formula agrees with the algorithm, for a client that sends whenever it has a token.
+func TestAverageBurst(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"burst_rate=8/s,burst_threshold=1/s,burst_time=16s":         2 * time.Second,
+		"burst_rate=8/s,burst_threshold=1/s,burst_time=16s,burst=9": time.Second,
+		"burst_rate=7/s,burst_threshold=2/s,burst_time=32s":         10 * time.Second,
+		"burst_rate=100/s,burst_threshold=99/s,burst_time=8s":       8 * time.Second,
+	} {
+		rule, err := Parse("2/s,algorithm=burst_average," + text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lasts, serves := AverageBurst(rule.Spec(), Rate{})
+		expect.Equal(t, text, lasts, want)
+		var state State
+		var served int64
+		for now := int64(0); now < int64(lasts); now += int64(rule.Wait(state, now, 1)) {
+			state = rule.Charge(state, now, 1)
+			served++
+		}
+		expect.Equal(t, text+": requests", serves, served)
+		next := int64(lasts + rule.Wait(state, int64(lasts), 1))
+		state = rule.Charge(state, next, 1)
+		if wait := rule.Wait(state, next, 1); wait.Round(time.Millisecond) != time.Second/2 {
+			t.Errorf("%s: after the burst, a token comes in %v", text, wait)
+		}
+	}
+	s := Spec{Rates: []Rate{Per(1, time.Second)}, BurstRate: Per(8, time.Second), BurstThreshold: Per(4, time.Second),
+		BurstTime: 16 * time.Second}
+	lasts, _ := AverageBurst(s, Per(3, time.Second))
+	expect.Equal(t, "a client below the threshold", lasts, Never)
+}

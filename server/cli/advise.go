@@ -46,7 +46,8 @@ The command reference has recipes for nginx, Envoy, HAProxy and ALB.
 
 Without a log, it computes how long a burst lasts, what it serves, and the time to recover:
 
-  jatah advise --limit 10/s,burst=100 --arrivals 50/s`
+  jatah advise --limit 10/s,burst=100 --arrivals 50/s
+  jatah advise --limit 2/s,algorithm=burst_average,burst_rate=8/s,burst_threshold=1/s,burst_time=16s`
 
 var errInterrupted = errors.New("interrupted")
 

@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// printBursts prints the arithmetic of token buckets. Zero arrivals stand for requests that all come at once.
+// printBursts prints the arithmetic of bursts. Zero arrivals stand for requests that all come at once.
 func printBursts(w io.Writer, rules []*bucket.Rule, arrivals bucket.Rate, asJSON bool) error {
 	var bursts []burst
 	for _, rule := range rules {
@@ -19,10 +20,14 @@ func printBursts(w io.Writer, rules []*bucket.Rule, arrivals bucket.Rate, asJSON
 		switch {
 		case rule.DenyAll():
 			return usagef("--limit %s denies everything, so it has no burst", rule)
+		case isAverage(rule):
+			bursts = append(bursts, newAverageBurst(rule, arrivals))
 		case queues, !rule.Linear():
-			return usagef("--limit %s: only a token bucket with one rate has a formula; name a log to try others", rule)
+			return usagef("--limit %s: only a token bucket with one rate and burst_average have a formula; "+
+				"name a log to try others", rule)
+		default:
+			bursts = append(bursts, newBurst(rule, arrivals))
 		}
-		bursts = append(bursts, newBurst(rule, arrivals))
 	}
 	if asJSON {
 		return printJSON(w, bursts)
@@ -34,7 +39,7 @@ func printBursts(w io.Writer, rules []*bucket.Rule, arrivals bucket.Rate, asJSON
 	return tab.Flush()
 }
 
-// burst is what a full token bucket does with requests that come evenly.
+// burst is what an unused key does with requests that come evenly.
 type burst struct {
 	rule           *bucket.Rule
 	rate, arrivals bucket.Rate
@@ -53,9 +58,44 @@ func newBurst(rule *bucket.Rule, arrivals bucket.Rate) burst {
 	return b
 }
 
+func isAverage(rule *bucket.Rule) bool { return rule.Spec().Algorithm == spec.BurstAverage }
+
+func newAverageBurst(rule *bucket.Rule, arrivals bucket.Rate) burst {
+	b := burst{rule: rule, arrivals: arrivals, recovery: rule.Spec().BurstTime}
+	b.lasts, b.serves = bucket.AverageBurst(rule.Spec(), arrivals)
+	return b
+}
+
 func (b burst) print(w io.Writer) {
-	size := b.rule.Limit()
 	fmt.Fprintln(w, b.rule)
+	if isAverage(b.rule) {
+		b.printAverage(w)
+	} else {
+		b.printBucket(w)
+	}
+}
+
+func (b burst) printAverage(w io.Writer) {
+	s := b.rule.Spec()
+	if b.lasts == bucket.Never {
+		fmt.Fprintf(w, "  the burst lasts\tfor ever\t%s is too slow to be held to %s\n", b.arrivals, s.Rates[0])
+	} else {
+		fmt.Fprintf(w, "  the burst lasts\t%s\tuntil the average over %s reaches %s\n",
+			roundedTime(b.lasts), s.BurstTime, s.BurstThreshold)
+		fmt.Fprintf(w, "  it serves\t%s\tto a client that waits for its tokens, at up to %s\n", b.served(), s.BurstRate)
+	}
+	fmt.Fprintf(w, "  it recovers in\t%s\tuntil the average is 0 again\n", roundedTime(b.recovery))
+}
+
+func (b burst) served() string {
+	if b.serves == 1 {
+		return "1 request"
+	}
+	return fmt.Sprintf("%d requests", b.serves)
+}
+
+func (b burst) printBucket(w io.Writer) {
+	size := b.rule.Limit()
 	switch {
 	case b.arrivals == (bucket.Rate{}):
 		fmt.Fprintf(w, "  it serves\t%d at once\tadd --arrivals to see how long the burst lasts\n", b.serves)
@@ -63,11 +103,7 @@ func (b burst) print(w io.Writer) {
 		fmt.Fprintf(w, "  the burst lasts\tfor ever\t%s does not empty the bucket\n", b.arrivals)
 	default:
 		fmt.Fprintf(w, "  the burst lasts\t%s\t%d / (%s - %s)\n", roundedTime(b.lasts), size, b.arrivals, b.rate)
-		noun := "requests"
-		if b.serves == 1 {
-			noun = "request"
-		}
-		fmt.Fprintf(w, "  it serves\t%d %s\t%s * %s\n", b.serves, noun, b.arrivals, roundedTime(b.lasts))
+		fmt.Fprintf(w, "  it serves\t%s\t%s * %s\n", b.served(), b.arrivals, roundedTime(b.lasts))
 	}
 	fmt.Fprintf(w, "  it recovers in\t%s\t%d / (%s)\n", roundedTime(b.recovery), size, b.rate)
 }
