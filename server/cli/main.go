@@ -112,7 +112,7 @@ func newRoot() *cobra.Command {
 		limitsCommand(), doctorCommand(), healthCommand(),
 		blockCommand(), unblockCommand(), overrideCommand(), resetCommand(),
 		forgetCommand(), secretCommand(),
-		adviseCommand(), demoCommand(), versionCommand(),
+		adviseCommand(), playgroundCommand(), demoCommand(), versionCommand(),
 	)
 	root.InitDefaultCompletionCmd()
 	completion, _, _ := root.Find([]string{"completion"})

@@ -1,4 +1,4 @@
-// Package uplot holds the chart library uPlot, unchanged, for the dashboard and for the report of jatah advise.
+// Package uplot holds the chart library uPlot, unchanged, for the dashboard, the playground and "jatah advise".
 package uplot
 
 import _ "embed"
