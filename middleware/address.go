@@ -27,7 +27,7 @@ func Address(list ...string) Condition {
 		if client := q.Client(); q.clientKnown {
 			return set.Contains(networks.Untranslated(client))
 		}
-		holds := !q.exempting && q.suppose(isInside)
+		holds := q.suppose(isInside) // both answers are tried, and an exemption yields to the other one's limits
 		if errors.Is(q.unclear, errTooManyVariants) {
 			q.unclear = errUnknownAddress
 		}

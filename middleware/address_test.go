@@ -94,3 +94,10 @@ func TestAnUnknownAddressEscapesNoLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestAnUnknownAddressCountsForTheRuleAfterANot(t *testing.T) {
+	inBubble(t, perDay(100, "generous", "strict"), func(t *testing.T, node *jatah.Node) {
+		e := ruleSetOf(t, node, limitWhen("generous", m.Not(m.Address("203.0.113.0/24"))), limitWhen("strict"))
+		expect.Equal(t, "limits", limitsOf(decide(t, e, request("GET", "/", "@"))), "generous strict")
+	})
+}
