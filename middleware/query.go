@@ -12,9 +12,9 @@ import (
 // a rule does not match a request without the value, and the notes on invented and repeated values apply. For a name
 // that a person types, such as that of a login, use [Field.Key].
 //
-// Only some frameworks find the parameter api_key in ?API_KEY=k, ?api.key=k, ?api_key[]=k or ?a=1;api_key=k. Such a
-// request counts for the key k, and also as a request without the parameter. Frameworks also disagree about a value
-// with a broken escape or with an unescaped ; or #, so that request gets 400.
+// Only some frameworks find the parameter api_key in ?API_KEY=k, ?api.key=k, ?api_key[]=k or ?a=1;api_key=k, after a #,
+// or after 1,000 other parameters. Such a request counts for the key k, and also as a request without the parameter.
+// Frameworks also disagree about a value with a broken escape or with an unescaped ; or #, so that request gets 400.
 func ByQuery(name string) KeyPart {
 	field := Query(name)
 	return claimedPart(newTerm(hasQuery, syntax.CheckParameter, name), func(q *Request) (string, bool) {
@@ -28,10 +28,16 @@ func ByQuery(name string) KeyPart {
 	})
 }
 
+// maxParameters is the number of parameters after which Express and PHP stop reading a query.
+const maxParameters = 1000
+
 // queryValues returns the different values that applications may read for the field. "" stands for no value.
 func (f Field) queryValues(rawQuery string) (values []string, err error) {
 	certain := false // every application finds the field
+	mayBeIgnored, groups := false, 0
 	for group := range strings.SplitSeq(rawQuery, "&") {
+		groups++
+		mayBeIgnored = mayBeIgnored || groups > maxParameters || strings.Contains(group, "#")
 		rest := group
 		for more := true; more; {
 			var pair string
@@ -45,7 +51,7 @@ func (f Field) queryValues(rawQuery string) (values []string, err error) {
 				return nil, fmt.Errorf("%w: the parameter %q has a ; or a # or a broken escape: "+
 					"percent-encode its value", ErrRequest, f.name)
 			}
-			if name == f.name && pair == group {
+			if name == f.name && pair == group && !mayBeIgnored {
 				certain = true
 			}
 			values = appendNew(values, strings.TrimSpace(value))

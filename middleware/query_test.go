@@ -12,6 +12,7 @@ import (
 
 func TestByQueryChargesEveryKeyThatTheApplicationMayRead(t *testing.T) {
 	const visitor, rejected = "203.0.113.7", "400"
+	padding := strings.Repeat("a&", 999)
 	inBubble(t, perDay(100, "key", "rest"), func(t *testing.T, node *jatah.Node) {
 		e := ruleSetOf(t, node, m.Rule{Limits: []m.RuleLimit{by("key", m.ByQuery("api_key"))}}, limitWhen("rest"))
 		for query, want := range map[string]string{
@@ -30,6 +31,10 @@ func TestByQueryChargesEveryKeyThatTheApplicationMayRead(t *testing.T) {
 			"api_key[]=k":                   "k " + visitor,
 			"api_key%00x=k":                 "k " + visitor,
 			"a=1;api_key=k":                 "k " + visitor,
+			"a#&api_key=k":                  "k " + visitor,
+			"api_key=k&a#":                  "k",
+			padding + "api_key=k":           "k",
+			padding + "a&api_key=k":         "k " + visitor,
 			"api_key=198.51.100.1":          "claimed:198.51.100.1",
 			"api_key=i&api_key=j&api_key=k": rejected,
 			"api_key=k;1":                   rejected,
