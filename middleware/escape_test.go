@@ -337,7 +337,7 @@ func TestAClientCannotNameAKeyOfAnotherKind(t *testing.T) {
 			{key{header}, key{address}, "GET /|X-Key: 198.51.100.7", "claimed:198.51.100.7"},
 			{key{header}, key{address}, "GET /|X-Key: 2001:db8::/64", "claimed:2001:db8::/64"},
 			{key{header}, key{address}, "GET /|X-Key: 2001:DB8::1", "claimed:2001:DB8::1"}, // a network covers it
-			{key{header}, key{address}, "GET /|X-Key: 203.0.113.7", "203.0.113.7"}, // its own
+			{key{header}, key{address}, "GET /|X-Key: 203.0.113.7", "203.0.113.7"},         // its own
 			{key{header}, key{address}, "GET /|X-Key: abc.def", "abc.def"},
 			{key{middleware.ByCookie("s")}, key{address}, "GET /|Cookie: s=198.51.100.7", "claimed:198.51.100.7"},
 			{key{middleware.Query("u").Key()}, key{address}, "GET /?u=198.51.100.7", "claimed:198.51.100.7"},
