@@ -1,10 +1,10 @@
 package hybrid
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -29,6 +29,8 @@ func TestNetworksCoverTheirKeys(t *testing.T) {
 	want := func(key string, burst int64, blockedFor time.Duration) {
 		t.Helper()
 		expect.Equal(t, "the burst of "+key, u.l.For(key).Capacity(), burst)
+		ofTake := handleOf(u.l.catalog.Resolve(&u.l.variant, key, u.l.hashOf(key), 1, u.e.Now()).Variant)
+		expect.Equal(t, "the burst in a take of "+key, ofTake.Capacity(), burst)
 		expect.Equal(t, "the wait of "+key, u.on(key).try(0).RetryAfter, blockedFor)
 	}
 	for key, burst := range map[string]int64{
@@ -51,6 +53,8 @@ func TestNetworksCoverTheirKeys(t *testing.T) {
 	u.override(wide)
 	want("10.0.0.1", 8, bucket.Never)
 	want("2001:db8::/64", 32, 0)
+	want("11.0.0.1", 100, bucket.Never)
+	want("11.0.0.1", 100, bucket.Never)
 	u.removeOverride(wide)
 	want("10.0.0.1", 8, 0)
 
@@ -98,7 +102,7 @@ func drawNetworks(n int) []Override {
 func manyNetworks(tb testing.TB, n int) *Limit {
 	l, set := manyOverrides(tb, 0, false), drawNetworks(n)
 	if n > 0 {
-		set[2].Key, set[3].Key = "203.0.113.0/24", "2001:db8:b000::/36"
+		set[0].Key, set[2].Key, set[3].Key = "192.0.2.0/24", "203.0.113.0/24", "2001:db8:b000::/36"
 	}
 	l.SetOverrides(set, nil)
 	return l
@@ -107,7 +111,7 @@ func manyNetworks(tb testing.TB, n int) *Limit {
 var networkKeys = []struct{ name, text string }{
 	{"ipv4_inside", "203.0.113.57"}, {"ipv4_outside", "198.51.100.57"},
 	{"ipv6_inside", "2001:db8:b012:3456::/64"}, {"ipv6_outside", "2001:db8:c012:3456::/64"},
-	{"no_address", "3f2a9c1e-77b0"},
+	{"ipv4_blocked", "192.0.2.57"}, {"no_address", "3f2a9c1e-77b0"},
 }
 
 func TestALookupOfNetworksAllocatesNothing(t *testing.T) {
@@ -138,16 +142,32 @@ func TestAddingANetworkDoesNotCopyTheOthers(t *testing.T) {
 	}
 }
 
+// BenchmarkTakeWithNetworks compares a take among 10,000 networks with one among none. The two take turns in batches
+// that are shorter than a time slice, so the medians leave out the time that other processes get.
 func BenchmarkTakeWithNetworks(b *testing.B) {
+	const batch = 500
 	for _, key := range networkKeys {
-		for _, n := range []int{0, 10_000} {
-			b.Run(fmt.Sprintf("%s/networks=%d", key.name, n), func(b *testing.B) {
-				l, ctx := manyNetworks(b, n), b.Context()
-				b.ReportAllocs()
-				for b.Loop() {
-					l.Take(ctx, key.text, 1)
+		b.Run(key.name, func(b *testing.B) {
+			limits, ctx := []*Limit{manyNetworks(b, 0), manyNetworks(b, 10_000)}, b.Context()
+			if key.name == "ipv4_blocked" { // a denial is other work, so compare it with that of the key's own block
+				limits[0].SetOverrides([]Override{{Key: key.text, Block: true}}, nil)
+			}
+			var times [2][]float64
+			for b.Loop() {
+				for i, l := range limits {
+					start := time.Now()
+					for range batch {
+						l.Take(ctx, key.text, 1)
+					}
+					times[i] = append(times[i], float64(time.Since(start))/batch)
 				}
-			})
-		}
+			}
+			median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
+			without, with := median(times[0]), median(times[1])
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(without, "ns/take-without")
+			b.ReportMetric(with, "ns/take-with")
+			b.ReportMetric(with/without, "ratio")
+		})
 	}
 }

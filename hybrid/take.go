@@ -79,7 +79,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 	def := l.def.Load()
 	hash, partition := def.place(key)
 	resolved := catalog.Resolution{Variant: &l.variant, Expiry: catalog.Never}
-	if l.catalog.HasOverrides() && l.catalog.MayOverride(key, hash) {
+	if l.catalog.HasOverrides() {
 		resolved = l.catalog.Resolve(&l.variant, key, hash, cost, now)
 		def = handleOf(resolved.Variant).def.Load()
 	}

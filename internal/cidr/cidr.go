@@ -36,6 +36,11 @@ func Covers(network netip.Prefix, key string) bool {
 // It accepts what package netip does, except for zones. Every take may call it, and netip would allocate an error for
 // each key that is not an address.
 func Parse(key string) netip.Prefix {
+	if groups, is64 := strings.CutSuffix(key, "::/64"); is64 {
+		if high, ok := readHalf(groups); ok {
+			return prefixOfIPv6(high, 0, 64)
+		}
+	}
 	if v4, rest, ok := cutIPv4(key); ok {
 		return prefixOfIPv4(v4, prefixLength(rest, 32))
 	}
@@ -47,6 +52,10 @@ func Parse(key string) netip.Prefix {
 	if isMapped := high == 0 && low>>32 == 0xffff; isMapped && bits >= 96 {
 		return prefixOfIPv4(uint32(low), bits-96)
 	}
+	return prefixOfIPv6(high, low, bits)
+}
+
+func prefixOfIPv6(high, low uint64, bits int) netip.Prefix {
 	var raw [16]byte
 	binary.BigEndian.PutUint64(raw[:8], high)
 	binary.BigEndian.PutUint64(raw[8:], low)
@@ -64,40 +73,44 @@ func prefixLength(s string, full int) int {
 	if s == "" {
 		return full
 	}
-	if length, end := decimalAt(s, 1); s[0] == '/' && end == len(s) {
-		return length
+	digits, ok := strings.CutPrefix(s, "/")
+	hasLeadingZero := len(digits) > 1 && digits[0] == '0'
+	if !ok || digits == "" || len(digits) > 3 || hasLeadingZero {
+		return -1
 	}
-	return -1
+	length := 0
+	for _, digit := range []byte(digits) {
+		if digit-'0' > 9 {
+			return -1
+		}
+		length = 10*length + int(digit-'0')
+	}
+	return length
 }
 
-// decimalAt reads a number of up to three digits from s[i:]. It is -1 if there is none. A leading zero ends the number.
-func decimalAt(s string, i int) (n, end int) {
-	if i >= len(s) || s[i]-'0' > 9 {
-		return -1, i
-	}
-	n = int(s[i] - '0')
-	for end = i + 1; n != 0 && n < 100 && end < len(s) && s[end]-'0' <= 9; end++ {
-		n = 10*n + int(s[end]-'0')
-	}
-	return n, end
-}
-
-// cutIPv4 reads the IPv4 address at the beginning of s.
+// cutIPv4 reads the IPv4 address at the beginning of s. A leading zero ends an octet.
 func cutIPv4(s string) (addr uint32, rest string, ok bool) {
-	for i, octets := 0, 1; ; octets++ {
-		octet, end := decimalAt(s, i)
-		if octet < 0 || octet > 255 {
-			return 0, "", false
+	var i uint // unsigned, which spares the compiler's bounds checks
+	end := uint(len(s))
+	for octets := 1; i < end && s[i]-'0' <= 9; octets++ {
+		octet := uint32(s[i] - '0')
+		if i++; octet != 0 && i < end && s[i]-'0' <= 9 {
+			octet = 10*octet + uint32(s[i]-'0')
+			if i++; i < end && s[i]-'0' <= 9 {
+				octet = 10*octet + uint32(s[i]-'0')
+				i++
+			}
 		}
-		addr = addr<<8 | uint32(octet)
+		addr = addr<<8 | octet
 		if octets == 4 {
-			return addr, s[end:], true
+			return addr, s[i:], octet <= 255
 		}
-		if end == len(s) || s[end] != '.' {
-			return 0, "", false
+		if octet > 255 || i >= end || s[i] != '.' {
+			break
 		}
-		i = end + 1
+		i++
 	}
+	return 0, "", false
 }
 
 const notHex = 0xff
@@ -114,6 +127,37 @@ var hexDigits = func() (values [256]byte) {
 	return values
 }()
 
+// readHalf reads up to four groups, such as "2001:db8:1", as the first half of an IPv6 address. That is the usual key
+// of an IPv6 client, for which cutIPv6 is too slow.
+func readHalf(s string) (high uint64, ok bool) {
+	for shift := 48; shift >= 0; shift -= 16 {
+		var group uint64
+		digits := 0
+		if len(s) >= 4 { // most groups have four digits
+			a, b, c, d := hexDigits[s[0]], hexDigits[s[1]], hexDigits[s[2]], hexDigits[s[3]]
+			if a|b|c|d != notHex {
+				group, digits = uint64(a<<4|b)<<8|uint64(c<<4|d), 4
+			}
+		}
+		for ; digits < 3 && digits < len(s) && s[digits] != ':'; digits++ {
+			value := hexDigits[s[digits]]
+			if value == notHex {
+				return 0, false
+			}
+			group = group<<4 | uint64(value)
+		}
+		high |= group << (shift & 63)
+		if digits == len(s) {
+			return high, digits > 0
+		}
+		if digits == 0 || s[digits] != ':' {
+			break
+		}
+		s = s[digits+1:]
+	}
+	return 0, false
+}
+
 // cutIPv6 reads the IPv6 address at the beginning of s, and returns its two halves.
 func cutIPv6(s string) (high, low uint64, rest string, ok bool) {
 	// Each group is shifted into high and low. At "::", those read so far move to their place in the head.
@@ -124,13 +168,6 @@ func cutIPv6(s string) (high, low uint64, rest string, ok bool) {
 	}
 	for {
 		start, group := i, uint64(0)
-		if len(s)-i >= 4 { // most groups have four digits, and reading them at once is much faster
-			four := s[i : i+4]
-			a, b, c, d := hexDigits[four[0]], hexDigits[four[1]], hexDigits[four[2]], hexDigits[four[3]]
-			if a|b|c|d != notHex {
-				group, i = uint64(a<<4|b)<<8|uint64(c<<4|d), i+4
-			}
-		}
 		for ; i < len(s) && hexDigits[s[i]] != notHex; i++ {
 			group = group<<4 | uint64(hexDigits[s[i]])
 		}

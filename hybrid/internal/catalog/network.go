@@ -22,9 +22,10 @@ type networkEntries struct {
 	block, other *entry
 	bits         int // the length of the prefix
 
-	// unblockedIn is a version of the table in which neither this network nor a wider one has a block. Searches set
-	// it, so that the next ones can stop at the longest prefix. A change of the table thus need not visit any subnet.
-	unblockedIn atomic.Uint64
+	// These are versions of the table. Searches set them, so that the next ones can stop at the longest prefix.
+	// A change of the table thus need not visit any subnet.
+	unblockedIn atomic.Uint64 // neither this network nor a wider one has a block
+	onlyBlockIn atomic.Uint64 // this network has only a block, and no wider one has an entry
 }
 
 // with returns a table that has e for a network and the Block of o, and the previous entry. Both entries may be nil.
@@ -64,6 +65,8 @@ func (t *networkTable) find(inner netip.Prefix, now int64, accept filter) *entry
 	case longest.bits > inner.Bits(): // it covers only the beginning of inner
 	case longest.block != nil && accept(longest.block, now):
 		return longest.block
+	case longest.onlyBlockIn.Load() == t.version:
+		return nil
 	case longest.unblockedIn.Load() == t.version && accept(longest.other, now):
 		return longest.other
 	}
@@ -73,9 +76,9 @@ func (t *networkTable) find(inner netip.Prefix, now int64, accept filter) *entry
 // search is find without its shortcuts. It visits the prefixes from the longest to the shortest.
 func (t *networkTable) search(inner netip.Prefix, now int64, accept filter) (winner *entry) {
 	var longest *networkEntries
-	hasBlock := false
+	hasBlock, found := false, 0
 	for _, entries := range t.tree.Supernets(inner) {
-		if longest == nil {
+		if found++; found == 1 {
 			longest = entries
 		}
 		if entries.block != nil && accept(entries.block, now) {
@@ -86,11 +89,19 @@ func (t *networkTable) search(inner netip.Prefix, now int64, accept filter) (win
 			winner = entries.other
 		}
 	}
-	// A store on every request would make cores contend for the cache line.
-	if longest != nil && !hasBlock && longest.unblockedIn.Load() != t.version {
-		longest.unblockedIn.Store(t.version)
+	switch {
+	case found == 1 && longest.other == nil:
+		t.mark(&longest.onlyBlockIn)
+	case found > 0 && !hasBlock:
+		t.mark(&longest.unblockedIn)
 	}
 	return winner
+}
+
+func (t *networkTable) mark(version *atomic.Uint64) {
+	if version.Load() != t.version { // a store on every request would make cores contend for the cache line
+		version.Store(t.version)
+	}
 }
 
 // appendLists appends the entries of all networks.

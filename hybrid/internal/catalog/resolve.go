@@ -3,6 +3,7 @@ package catalog
 import (
 	"cmp"
 	"math"
+	"net/netip"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -68,24 +69,23 @@ func (e *entry) setsDay(now int64) bool {
 // HasOverrides reports whether any key may have an override. It is cheap enough for every take.
 func (c *Catalog) HasOverrides() bool { return c.active.Load() != nil || c.defined.Load() != nil }
 
-// MayOverride reports whether a key may have an override. It is much cheaper than Resolve.
-func (c *Catalog) MayOverride(key string, hash uint64) bool {
-	return c.active.Load().mayHave(key, hash) || c.defined.Load().mayHave(key, hash)
-}
-
 // ResolveAt applies the overrides of a key to the variant that the caller has chosen.
 //
 // The quota and the billing day are resolved separately, so an override that raises a quota does not move the key's
 // month, and vice versa. The day comes from an override, or else from the plan that an override names, or else from
 // the chosen variant.
 func (c *Catalog) ResolveAt(chosen *Variant, key string, hash uint64, at int64) Resolution {
+	var q query
+	c.prepare(&q, key, hash)
+	return c.resolveAt(chosen, &q, at)
+}
+
+func (c *Catalog) resolveAt(chosen *Variant, q *query, at int64) Resolution {
 	r := Resolution{Variant: chosen, Expiry: Never}
-	q := query{key: key, hash: hash}
-	c.parse(&q)
-	winner, _ := c.find(&q, at, (*entry).applies)
+	winner, _ := c.find(q, at, (*entry).applies)
 	if winner != nil && winner.isBlock() {
-		r.BlockedFor = c.blockedFor(&q, winner, at)
-		winner, _ = c.find(&q, at, (*entry).setsQuota)
+		r.BlockedFor = c.blockedFor(q, winner, at)
+		winner, _ = c.find(q, at, (*entry).setsQuota)
 	}
 	if winner != nil {
 		r.Variant, r.Expiry = winner.variant, winner.expiry
@@ -94,7 +94,7 @@ func (c *Catalog) ResolveAt(chosen *Variant, key string, hash uint64, at int64) 
 	if day == 0 {
 		return r
 	}
-	if setter, _ := c.find(&q, at, (*entry).setsDay); setter != nil {
+	if setter, _ := c.find(q, at, (*entry).setsDay); setter != nil {
 		day = setter.override.BillingDay
 		r.Expiry = min(r.Expiry, setter.expiry)
 	} else if winner != nil {
@@ -107,9 +107,36 @@ func (c *Catalog) ResolveAt(chosen *Variant, key string, hash uint64, at int64) 
 // Resolve is ResolveAt for a take. If the current quota can never admit the cost, Expiry is when the first quota that
 // can takes effect, or Never.
 func (c *Catalog) Resolve(chosen *Variant, key string, hash uint64, cost, now int64) Resolution {
-	r := c.ResolveAt(chosen, key, hash, now)
+	active, defined := c.active.Load(), c.defined.Load()
+	mayHaveText := active.mayHave(key, hash) || defined.mayHave(key, hash)
+	atRunTime, inDefinition := active.ofNetworks(), defined.ofNetworks()
+	var address netip.Prefix
+	if atRunTime != nil || inDefinition != nil {
+		address = cidr.Parse(key)
+	}
+
+	// Most keys have no override, or only the quota of a network. They need none of the searches of resolveAt.
+	if !mayHaveText {
+		if !address.IsValid() {
+			return Resolution{Variant: chosen, Expiry: Never}
+		}
+		e := atRunTime.find(address, now, (*entry).applies)
+		if e == nil && inDefinition != nil {
+			e = inDefinition.find(address, now, (*entry).applies)
+		}
+		switch {
+		case chosen.spec.Load().MonthStart != 0: // any network may set the billing day
+		case e == nil:
+			return Resolution{Variant: chosen, Expiry: Never}
+		case !e.isBlock() && e.variant.Admits(cost):
+			return Resolution{Variant: e.variant, Expiry: e.expiry}
+		}
+	}
+
+	q := &query{key: key, hash: hash, address: address}
+	r := c.resolveAt(chosen, q, now)
 	for r.Expiry != Never && !r.Variant.Admits(cost) {
-		next := c.ResolveAt(chosen, key, hash, r.Expiry)
+		next := c.resolveAt(chosen, q, r.Expiry)
 		if next.Variant.Admits(cost) {
 			break
 		}
@@ -124,17 +151,18 @@ func (c *Catalog) Override(key string, hash uint64, now int64, skipBlocks bool) 
 	if skipBlocks {
 		accept = (*entry).setsQuota
 	}
-	q := query{key: key, hash: hash}
-	c.parse(&q)
+	var q query
+	c.prepare(&q, key, hash)
 	if e, origin := c.find(&q, now, accept); e != nil {
 		return *e.override, origin
 	}
 	return spec.Override{}, spec.NoOverride
 }
 
-// parse sets the address of a query, if a search may need it.
-func (c *Catalog) parse(q *query) {
-	if c.active.Load().hasNetworks() || c.defined.Load().hasNetworks() {
+// prepare fills in a query, and parses the key only if a search needs it.
+func (c *Catalog) prepare(q *query, key string, hash uint64) {
+	q.key, q.hash = key, hash
+	if c.active.Load().ofNetworks() != nil || c.defined.Load().ofNetworks() != nil {
 		q.address = cidr.Parse(q.key)
 	}
 }

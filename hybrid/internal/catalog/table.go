@@ -82,19 +82,21 @@ func (t *overrideTable) find(q *query, now int64, accept filter) *entry {
 	return ofNetwork
 }
 
-// hasNetworks reports whether a network has an override. t may be nil.
-func (t *overrideTable) hasNetworks() bool { return t != nil && t.networks.Load() != nil }
+// ofNetworks returns the overrides of networks, or nil. t may be nil.
+func (t *overrideTable) ofNetworks() *networkTable {
+	if t == nil {
+		return nil
+	}
+	return t.networks.Load()
+}
 
-// mayHave is a quick test that most keys without an override fail, unless a network has one. t may be nil.
+// mayHave is a quick test that most keys without an override fail. It ignores networks. t may be nil.
 func (t *overrideTable) mayHave(key string, hash uint64) bool {
 	if t == nil {
 		return false
 	}
-	if t.networks.Load() != nil || t.keys.Get(hash) != nil {
-		return true
-	}
 	tree := t.prefixes.Load()
-	return tree != nil && tree.mayMatch(key)
+	return t.keys.Get(hash) != nil || tree != nil && tree.mayMatch(key)
 }
 
 func (t *overrideTable) ofHash(hash uint64) entryList {
