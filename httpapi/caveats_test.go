@@ -47,7 +47,8 @@ func TestChangesSayWhatTheyDid(t *testing.T) {
 		{`"api","key":"2001:db8::/32","block":true; "api","key":"2001:db8::1","rate":"9/h"`, "still blocked"},
 		{`"api","key":"10.0.0.0/8","block":true; GET /v1/explain?key=10.1.2.3`, "block for the network 10.0.0.0/8"},
 		{`"api","key":"10.0.0.0/8","rate":"9/h"; GET /v1/explain?key=10.1.2.3`, "for the network 10.0.0.0/8"},
-		{`"api","key":"10.0.0.0/8","block":true; DELETE /v1/overrides?block=true&limit=api&key=10.0.0.1/8`, `"removed"`},
+		{`"api","key":"10.0.0.0/8","block":true; DELETE /v1/overrides?block=true&limit=api&key=10.0.0.1/8`,
+			`"removed"`},
 
 		{`"api","prefix":"user:","block":true`, quiet},
 		{`"api","prefix":"usr:","block":true`, "a key with this prefix"},

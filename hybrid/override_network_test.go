@@ -138,7 +138,7 @@ func TestAddingANetworkDoesNotCopyTheOthers(t *testing.T) {
 		return (after.TotalAlloc - before.TotalAlloc) / uint64(n)
 	}
 	if few, many := bytesEach(1000), bytesEach(10_000); many > 3*few {
-		t.Errorf("a network allocates %d bytes among 10,000 and %d among 1,000, want at most three times as many", many, few)
+		t.Errorf("got %d bytes for each of 10,000 and %d for each of 1,000, want at most 3 times that", many, few)
 	}
 }
 

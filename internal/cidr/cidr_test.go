@@ -40,8 +40,9 @@ func TestParseAgreesWithNetip(t *testing.T) {
 
 func TestCanonical(t *testing.T) {
 	for key, want := range map[string]string{
-		"203.0.113.9/24": "203.0.113.0/24", "::ffff:203.0.113.0/120": "203.0.113.0/24", "2001:DB8:0::/32": "2001:db8::/32",
-		"2001:DB8::1": "2001:DB8::1", "203.0.113.0/33": "203.0.113.0/33", "a/1": "a/1",
+		"203.0.113.9/24": "203.0.113.0/24", "::ffff:203.0.113.0/120": "203.0.113.0/24",
+		"2001:DB8:0::/32": "2001:db8::/32",
+		"2001:DB8::1":     "2001:DB8::1", "203.0.113.0/33": "203.0.113.0/33", "a/1": "a/1",
 	} {
 		if got := Canonical(key); got != want {
 			t.Errorf("Canonical(%q) = %q, want %q", key, got, want)

@@ -34,7 +34,9 @@ edge:
 		for i := range 6 {
 			url := "http://" + nodes[i%len(nodes)].http + "/v1/forward-auth"
 			r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil) // the URL is valid
-			r.Header = http.Header{"X-Forwarded-Method": {"GET"}, "X-Forwarded-Uri": {"/"}, "X-Forwarded-For": {address}}
+			r.Header = http.Header{
+				"X-Forwarded-Method": {"GET"}, "X-Forwarded-Uri": {"/"}, "X-Forwarded-For": {address},
+			}
 			response, err := http.DefaultClient.Do(r)
 			if err != nil {
 				t.Fatal(err)
