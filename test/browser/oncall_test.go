@@ -180,6 +180,8 @@ func TestBlockANetwork(t *testing.T) {
 	s.spreads()
 	s.admits("203.0.113.9", 0)
 
+	h.press(kb.Escape)
+	h.until(`!document.querySelector("dialog[open]")`)
 	lookUp("203.0.113.9")
 	h.says(".explanation h3", "203.0.113.9 in api")
 	h.says(".explanation li", "The block for the network 203.0.113.0/24")
