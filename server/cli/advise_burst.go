@@ -78,7 +78,7 @@ func (b burst) print(w io.Writer) {
 func (b burst) printAverage(w io.Writer) {
 	s := b.rule.Spec()
 	if b.lasts == bucket.Never {
-		fmt.Fprintf(w, "  the burst lasts\tfor ever\t%s is too slow to be held to %s\n", b.arrivals, s.Rates[0])
+		fmt.Fprintf(w, "  the burst lasts\tfor ever\ta client that sends %s is never slowed down\n", b.arrivals)
 	} else {
 		fmt.Fprintf(w, "  the burst lasts\t%s\tuntil the average over %s reaches %s\n",
 			roundedTime(b.lasts), s.BurstTime, s.BurstThreshold)
