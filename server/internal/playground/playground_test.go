@@ -51,6 +51,19 @@ func TestTheFiguresAgreeWithTheCurves(t *testing.T) {
 	expect.Equal(t, "figures at the rate", calm.Figures, figures{Recovery: 10})
 }
 
+func TestAFloodJustAboveTheRateEmptiesTheBucket(t *testing.T) {
+	for _, changes := range []string{"demand=12", "rate=9&demand=10", "rate=100&demand=120&burst=20&per=min"} {
+		if r := get[result](t, "limit", changes, 200); r.Figures.RetryAfter == 0 {
+			t.Errorf("%s: the burst lasts %v s, but nothing is denied in %v s", changes, r.Figures.Lasts, r.Length)
+		}
+	}
+}
+
+func TestALargeBurstAverageIsFasterThanItsRate(t *testing.T) {
+	r := get[result](t, "limit", "burst=1000&demand=20&pattern=steady", 200)
+	expect.Equal(t, "allowed in the first bar", r.trace("burst_average").AllowedBars[0], r.Traces[0].AllowedBars[0])
+}
+
 func TestARushAcrossTheEdge(t *testing.T) {
 	r := get[result](t, "limit", "pattern=edge", 200)
 	expect.Equal(t, "peak of the fixed window", r.trace("fixed_window").Peak, 200)
@@ -76,10 +89,12 @@ func TestExtremeSettingsHaveBoundedWork(t *testing.T) {
 				}
 			}
 		}
-		s := scenario{rate: bucket.Per(1, time.Hour), burst: maxBurst, demand: bucket.Per(maxDemand, time.Hour),
-			pattern: pattern, page: maxPage}
-		if n := len(s.arrivals(s.length())); n > maxArrivals {
-			t.Errorf("%s has %d arrivals", pattern, n)
+		for _, pair := range [][2]int64{{1, maxDemand}, {1, 7}, {10, 11}, {999, 1000}} {
+			s := scenario{rate: bucket.Per(pair[0], time.Hour), burst: maxBurst, demand: bucket.Per(pair[1], time.Hour),
+				pattern: pattern, page: maxPage}
+			if n := len(s.arrivals(s.length())); n > 100_000 {
+				t.Errorf("%s at %v has %d arrivals", pattern, pair, n)
+			}
 		}
 	}
 }

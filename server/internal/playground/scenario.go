@@ -16,8 +16,11 @@ const (
 	maxPage   = 500
 )
 
-// maxArrivals bounds the work of a run. If a demand has more requests, several arrive at the same instant.
-const maxArrivals = 4000
+// enoughArrivals draw a smooth curve. If a demand has more requests, several may arrive at once, to bound the work.
+const enoughArrivals = 4000
+
+// burstFactor is how many times faster than its rate burst_average is during a burst.
+const burstFactor = 4
 
 // algorithms are those that have a rate, in the order of the page.
 var algorithms = []string{
@@ -69,7 +72,7 @@ func (s scenario) spec(algorithm string) bucket.Spec {
 		spec.Queue = s.burst
 	case jatah.BurstAverage:
 		spec.Burst = 2 // A bucket of 1 would overflow between two requests, and so stay below the rate.
-		spec.BurstRate = bucket.Per(4*s.rate.Count, s.rate.Per)
+		spec.BurstRate = bucket.Per(burstFactor*s.rate.Count, s.rate.Per)
 		spec.BurstThreshold = s.rate
 		spec.BurstTime = max(s.window(), 16*time.Millisecond)
 	default:
@@ -81,7 +84,11 @@ func (s scenario) spec(algorithm string) bucket.Spec {
 // length returns the length of the timeline: enough for the bucket to empty and refill, and for some dozen requests.
 // It is a round number, so that the axis stands still during small moves of a slider.
 func (s scenario) length() time.Duration {
-	lasts := min(bucket.BurstDuration(s.burst, s.rate, s.demand), 3*s.window()/2)
+	lasts := bucket.BurstDuration(s.burst, s.rate, s.demand)
+	drains := s.pattern == "flood" || s.pattern == "steady"
+	if !drains || lasts > 10*s.window() { // Ten windows suffice for any two positions of the sliders.
+		lasts = min(lasts, 3*s.window()/2)
+	}
 	needed := max(5*s.window()/2, 4*lasts, s.timeFor(40))
 	for _, unit := range []time.Duration{time.Millisecond, time.Second, time.Minute} {
 		for _, n := range []time.Duration{3, 6, 12, 30, 60, 120} {
@@ -139,7 +146,9 @@ func (s scenario) arrivals(length time.Duration) []batch {
 	for _, b := range batches {
 		total += b.n
 	}
-	together := total/maxArrivals + 1
+	// Arrivals must be as frequent as the tokens of burst_average, or its small bucket would overflow between them.
+	perToken := max(1, s.demand.Count/(burstFactor*s.rate.Count))
+	together := min(total/enoughArrivals+1, perToken)
 	var arrivals []batch
 	for _, b := range batches {
 		for i := int64(0); i < b.n; i += together {
