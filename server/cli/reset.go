@@ -32,8 +32,8 @@ func resetCommand() *cobra.Command {
 			if err := node.decode(answer, &reset); err != nil {
 				return err
 			}
-			t.parts = reset.Key
-			fmt.Fprintf(cmd.OutOrStdout(), "Under %s, %s is full again. This cannot be undone.\n", t.limit, t)
+			fmt.Fprintf(cmd.OutOrStdout(), "Under %s, %s is full again. This cannot be undone.\n",
+				t.limit, oneKeyText(reset.Key))
 			printCaveats(cmd.ErrOrStderr(), &reset.Caveats)
 			return nil
 		},

@@ -96,10 +96,16 @@ func (t target) String() string {
 		return fmt.Sprintf("each key that begins with %q", t.parts[0])
 	case len(t.parts) == 1 && isNetwork:
 		return "each key in the network " + t.parts[0]
-	case len(t.parts) == 1:
-		return fmt.Sprintf("the key %q", t.parts[0])
 	}
-	return fmt.Sprintf("the key %q", t.parts)
+	return oneKeyText(t.parts)
+}
+
+// oneKeyText names exactly one key, even if it is a CIDR prefix.
+func oneKeyText(parts []string) string {
+	if len(parts) == 1 {
+		return fmt.Sprintf("the key %q", parts[0])
+	}
+	return fmt.Sprintf("the key %q", parts)
 }
 
 // commandToRestore returns the command line that gives the target an earlier override back. With nil, the command
