@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
@@ -90,6 +91,15 @@ func (o *Override) checkKeys() error {
 		return badOverride("prefix", "the prefix %.80q matches no key; give one or more whole parts of a key", o.Prefix)
 	case !isParts && strings.HasSuffix(o.Prefix, "*"):
 		return badOverride("prefix", "the prefix %.80q ends in *, which is not a wildcard; leave the * out", o.Prefix)
+	}
+	return o.checkPrefixIsText()
+}
+
+// checkPrefixIsText rejects a CIDR prefix in Prefix, where the word invites it but it would cover no address.
+func (o *Override) checkPrefixIsText() error {
+	if _, isNetwork := cidr.Network(o.Prefix); isNetwork {
+		return badOverride("prefix", "the prefix %q is compared as text and would cover no address; "+
+			"give the network as the key", o.Prefix)
 	}
 	return nil
 }

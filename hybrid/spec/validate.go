@@ -197,7 +197,7 @@ func (s *Spec) validateOverrides() error {
 		case seen[target{cidr.Canonical(o.Key), o.Prefix}]:
 			return Errorf(s.Name, "two overrides for %q", text)
 		}
-		err := s.checkDay(&o)
+		err := cmp.Or(o.checkPrefixIsText(), s.checkDay(&o))
 		if o.Plan != "" || o.hasQuota() {
 			err = cmp.Or(err, CheckEffect(s, &o))
 		}
