@@ -94,7 +94,7 @@ func playgroundFigures(t *testing.T, address string) {
 		x.reads("#retry", "1 s")
 		x.reads("#flag", "--limit api=10/s,burst=100")
 		x.reads("#queue-lasts", "2 s")
-		x.says("#routeros", "max-limit=2M/2M burst-limit=8M/8M burst-threshold=1M/1M burst-time=16s/16s")
+		x.says("#queue-command", "max-limit=2M/2M burst-limit=8M/8M burst-threshold=1M/1M burst-time=16s/16s")
 		x.chartsArePainted()
 		x.fits()
 		x.reportPicture(fmt.Sprintf("playground-%d-%s", view.width, view.scheme))

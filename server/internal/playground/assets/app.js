@@ -93,10 +93,10 @@ new Lab("mikrotik", (result, settings) => {
 	const columns = [[...speed, speed.at(-1)], average.map(() => result.threshold), average];
 	queueChart.show(columns, speed.length * slice, Math.max(...speed));
 	// A line must not break at the hyphen of a setting.
-	$("routeros").replaceChildren();
+	$("queue-command").replaceChildren();
 	for (const word of result.command.split(/( )/)) {
-		if (word === " ") $("routeros").append(word);
-		else add($("routeros"), "span").textContent = word;
+		if (word === " ") $("queue-command").append(word);
+		else add($("queue-command"), "span").textContent = word;
 	}
 });
 
