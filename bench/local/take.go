@@ -19,7 +19,7 @@ const takeDoc = `Each peer decides about one token of one key, in one process. A
 A bucket has a burst of 100, and refills a token each nanosecond. The other libraries' windows last an hour,
 and have the tokens of that hour. So no peer denies. A single denial fails the run, except in the case denied.
 
-- hot1 is one key. keys10k, keys100k and uniform1M are that many keys, used evenly.
+- hot1 is one key. keys10k to keys100k and uniform1M are that many keys, used evenly.
 - new is the first request of each of a million keys. It includes building the key.
 - denied is one key without tokens.
 - seq is one goroutine. par is two at once, and the time is for both together.
@@ -37,6 +37,8 @@ func Suite() report.Suite {
 				{Label: "1 key", Case: "hot1/seq", Unit: "ns/op"},
 				{Label: "1 key, 2 goroutines", Case: "hot1/par", Unit: "ns/op"},
 				{Label: "10 000 keys", Case: "keys10k/seq", Unit: "ns/op"},
+				{Label: "20 000 keys", Case: "keys20k/seq", Unit: "ns/op"},
+				{Label: "40 000 keys", Case: "keys40k/seq", Unit: "ns/op"},
 				{Label: "100 000 keys", Case: "keys100k/seq", Unit: "ns/op"},
 				{Label: "a million keys", Case: "uniform1M/seq", Unit: "ns/op"},
 				{Label: "a new key", Case: "new/seq", Unit: "ns/op"},
@@ -58,6 +60,7 @@ const mostKeys = 1_000_000
 func runTake(ctx context.Context, o report.Options, emit func(report.Sample)) error {
 	loads := []workload{
 		{"hot1", 1, ample}, {"denied", 1, spent}, {"keys10k", 10_000, ample},
+		{"keys20k", 20_000, ample}, {"keys40k", 40_000, ample},
 		{"keys100k", 100_000, ample}, {"uniform1M", mostKeys, ample},
 	}
 	length := 300 * time.Millisecond
