@@ -76,7 +76,8 @@ func (l *Limiter) Cost(route string) int64 { return l.internal().Cost(route) }
 //
 // Take does not wait for tokens. It may wait for the key's owner, normally up to Config.ForwardTimeout, and never
 // beyond the end of ctx. A local take of a recently used key takes no lock and allocates nothing, if the limit is a
-// token bucket, a fixed window or a sliding window, with one rate and without a Parent or a Calendar.
+// token bucket, a fixed window or a sliding window, with one rate and without a Parent or a Calendar. A node with more
+// than 16,384 such keys keeps only the busy ones free of locks.
 //
 // Decision.Err is [ErrInvalid] for an invalid key or cost. It may also be [ErrUnavailable], [ErrClosed], [ErrOverflow],
 // the context's error, or [ErrUnknownLimit] while the limit or its Parent is undefined.

@@ -93,3 +93,24 @@ func TestACrowdOfQuietKeysLeavesTheCellsToHotOnes(t *testing.T) {
 		}
 	})
 }
+
+// Cells pay off for busy keys, so those keep theirs even in a crowd.
+func TestACrowdOfBusyKeysKeepsItsCells(t *testing.T) {
+	const keys = 20_000
+	synctest.Test(t, func(t *testing.T) {
+		l := racing(t, 1, Config{}, Spec{Name: "api", Rate: bucket.Per(100, time.Hour), Burst: 1000})[0]
+		for range 25 {
+			for i := range keys {
+				l.Take(t.Context(), strconv.Itoa(i), 1)
+			}
+			time.Sleep(11 * time.Millisecond)
+			l.e.Stats() // folds the cells between two ticks, which must not make them look quiet
+		}
+		for i := range keys {
+			key := strconv.Itoa(i)
+			if hash, partition := l.e.place("api", key); l.e.owner.Cell(&l.def.Load().Policy, partition, hash, key) == nil {
+				t.Fatalf("the key %s has no cell", key)
+			}
+		}
+	})
+}

@@ -15,9 +15,9 @@ import (
 	"github.com/jatah-io/jatah/internal/topk"
 )
 
-// Every decision reaches the statistics through this file, in one of two ways:
+// Every decision reaches the statistics in one of two ways:
 //
-//   - request.count counts a decision of the slow path at once.
+//   - request.count counts a decision of the slow path at once, and so does definition.takePlain.
 //   - A lock-free decision is counted in its cell, allowance or grant, which the tick flushes to definition.Count
 //     or Limit.countLocal.
 //

@@ -54,7 +54,7 @@ func (l *Limit) Take(ctx context.Context, key string, cost int64) (d Decision) {
 // returns nil if it has written the decision to d, which must be zero. Otherwise pass the result to Finish, with the
 // same ctx. The owner gets half of the time that ctx leaves, so that an acting owner can still answer.
 //
-// An ordinary take ends at step 4 or 5, without a lock and without an allocation.
+// An ordinary take ends at step 4 or 5, without a lock and without an allocation. Step 6 locks one partition.
 func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, purpose Purpose) *Pending {
 	// 1. Check the name and the key. An implicit limit accepts any key.
 	if l.undefined.Load() {
@@ -114,6 +114,14 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 			def.observe(d)
 			return nil
 		}
+
+		// 6. Any other key of this node has only its record. If the take simply fits, it needs no request.
+		if def.decidesHere(partition) {
+			take := &owner.PlainTake{Policy: policy, Key: key, Tokens: cost, Hash: hash, Partition: partition}
+			if def.takePlain(d, o, take, now) {
+				return nil
+			}
+		}
 	}
 	return def.takeAtOwner(ctx, d, key, cost, purpose, hash, partition, resolved, now)
 }
@@ -122,7 +130,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 // goroutine grow, even for a take that ends earlier.
 func (def *definition) takeAtOwner(ctx context.Context, d *Decision, key string, cost int64, purpose Purpose,
 	hash uint64, partition int, resolved catalog.Resolution, now int64) *Pending {
-	// 6. Let the owner decide. If that is this node, it decides now, under the partition's lock. Otherwise the request
+	// 7. Let the owner decide. If that is this node, it decides now, under the partition's lock. Otherwise the request
 	// is forwarded, and Finish waits. If the owner is unresponsive, the limit's fallback decides.
 	var r request
 	r.resolved = resolved
@@ -138,7 +146,7 @@ func (def *definition) takeAtOwner(ctx context.Context, d *Decision, key string,
 		r.noteMiss(hotLocal, now) // a flood makes the key hot, for denyBlocked
 	}
 
-	// 7. Count the decision. A limit in dry run turns a denial into an admission here.
+	// 8. Count the decision. A limit in dry run turns a denial into an admission here.
 	r.finish(d)
 	return nil
 }
@@ -164,6 +172,35 @@ func (l *Limit) Finish(ctx context.Context, p *Pending) (d Decision) {
 // Chain returns the take-all of a take that also charges parents, or nil. Such a take is pending even if nothing
 // is forwarded.
 func (p *Pending) Chain() *All { return p.chain }
+
+// decidesHere reports whether this node has the records of a partition's keys, as their owner or for its share.
+func (def *definition) decidesHere(partition int) bool {
+	m := def.limit.e.members
+	if def.Split {
+		return m.Routes().Since != 0 // otherwise the size of a share may not be known yet
+	}
+	return def.unshared || m.Routes().Owners[partition] == m.Self
+}
+
+// takePlain allows and counts a take if Owner.TakePlain does.
+func (def *definition) takePlain(d *Decision, o *owner.Owner, take *owner.PlainTake, now int64) bool {
+	if def.private { // the owner need not hash the key again
+		take.TableHash = take.Hash
+	}
+	out := o.TakePlain(now, take)
+	if !out.OK {
+		return false
+	}
+	d.OK, d.Source = true, def.ownSource
+	def.describe(d, grant.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
+	l := def.limit
+	l.e.markActive()
+	l.catchUp()
+	l.stats.Allowed[d.Source].Add(1)
+	l.stats.TopUsed.Note(take.Key, take.Tokens)
+	def.observe(d)
+	return true
+}
 
 // takeFromEscrow decides a take from the allowance or a grant, if it can. Only opening an account takes a lock.
 func (def *definition) takeFromEscrow(d *Decision, key string, hash uint64, partition int, cost, now int64) bool {

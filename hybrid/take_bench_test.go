@@ -57,3 +57,46 @@ func BenchmarkServeDenial(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkOwner measures what an owner in a cluster does for one request, without the network and the replication.
+// Each of 40,000 keys is used once a second under a limit of 100 a minute, through any of ten other nodes or locally.
+func BenchmarkOwner(b *testing.B) {
+	const keys, senders, ticksPerSecond = 40_000, 10, 10
+	for _, kind := range []string{"local", "forwarded", "delta"} {
+		b.Run(kind, func(b *testing.B) {
+			s := slow(100)
+			s.Rate = bucket.Per(100, time.Minute)
+			first := onDefaultRing(b, 3, s).owner("k").user("k")
+			e, policy, users := first.e, &first.l.def.Load().Policy, first.neighbours(keys)
+			serve := func(i int) (ok bool) {
+				key, now := users[i%keys].key, e.Now()
+				if kind == "local" {
+					return first.l.Take(b.Context(), key, 1).OK
+				}
+				r := owner.Request{Policy: policy, Key: key, From: 1<<62 + uint64(i/keys%senders)}
+				var d owner.Decision
+				if kind == "forwarded" {
+					r.Tokens = 1
+					e.serveRequest(now, &r, &d)
+				} else {
+					r.Op = owner.Report
+					r.Usage = owner.Usage{Account: uint64(i + 1), Total: 1, Sent: now}
+					r.Usage.RefilledAt = now + int64(policy.Interval)
+					e.chargeUsage(now, &r, &d)
+				}
+				return d.Status == owner.OK
+			}
+			first.w.sleep(2 * sec)
+			for i := 0; b.Loop(); i++ {
+				if !serve(i) {
+					b.Fatalf("request %d has failed", i)
+				}
+				if i%(keys/ticksPerSecond) == 0 {
+					b.StopTimer()
+					first.w.sleep(tick)
+					b.StartTimer()
+				}
+			}
+		})
+	}
+}

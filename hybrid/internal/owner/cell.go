@@ -2,7 +2,6 @@ package owner
 
 import (
 	"math"
-	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -26,15 +25,19 @@ const (
 	frozen = math.MaxUint64
 	// A key gets a cell when it is used twice within recentUse, and loses it after being idle for as long.
 	recentUse = int64(4 * time.Second)
-	// Each tick must fold a cell, so it pays off only if it decides several takes per tick. An owner that reaches
-	// manyCells is therefore saturated for the next recentUse. During that time only a key that is used twice within
-	// hotUse can get a cell, and quiet keys lose theirs. Among very many keys, some are used twice by chance, so only
-	// one in hotOdds such takes opens a cell. A key that really is hot soon gets its turn.
-	manyCells = 1 << 14
-	hotUse    = int64(5 * time.Millisecond)
-	hotOdds   = 32
+	// Each tick must fold a cell that was used, which costs as much as the cell saves in about five takes. So the cell
+	// of a key that is used less than once in quietUse spares its takes the lock, but costs CPU time.
+	quietUse = int64(20 * time.Millisecond)
 	// maxCells bounds the work of a tick.
 	maxCells = 1 << 16
+	// An owner is saturated for the next recentUse if it has manyCells that are quiet. So is one with manyCells and
+	// more keys than maxCells: the takes without a cell would miss the CPU's cache in the index of the cells first.
+	manyCells = 1 << 14
+	// A saturated owner keeps cells only for the keys that are used once in hotUse, and leaves the rest to TakePlain.
+	// Among very many keys, some are used twice in that time by chance, so it opens at most one cell in openEvery. The
+	// hotter a key is, the sooner it gets its turn.
+	hotUse    = int64(2 * time.Millisecond)
+	openEvery = int64(5 * time.Millisecond)
 )
 
 // A Counter receives the statistics of lock-free decisions, some time after they were made.
@@ -86,6 +89,7 @@ type cells struct {
 	byPartition    []index.Index[Cell] // written under the lock of the partition
 	open           atomic.Int32
 	saturatedUntil atomic.Int64 // see manyCells
+	openedAt       atomic.Int64 // of the newest cell
 }
 
 func cellSize(key string) int64 {
@@ -238,8 +242,14 @@ func (o *Owner) fold(p *replica.Partition, c *Cell, word uint64, now int64) (dec
 func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 	decided := d.Status == OK || d.Status == Denied
 	ownTake := decided && r.Op == Take && r.Counter != nil
-	if c == nil && (!ownTake || !o.worthCell(k, d)) {
-		return
+	if c == nil {
+		sinceUse := k.now - k.record.Updated
+		if d.Status == Denied { // denials do not update the record, so assume that the key is in recent use
+			sinceUse = min(sinceUse, hotUse)
+		}
+		if !ownTake || !o.worthCell(r.Policy, k.now, sinceUse) {
+			return
+		}
 	}
 	possible := k.fitsCell(d)
 	if c != nil {
@@ -251,18 +261,22 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 		}
 		o.removeCell(r.Partition, c)
 	}
-	if ownTake && possible && !r.Policy.Transient {
+	if ownTake && possible && o.mayOpenCell(r.Policy) {
 		o.openCell(k, r)
 	}
 }
 
-// worthCell reports whether a key is in recent use, after a take with the decision d.
-func (o *Owner) worthCell(k *key, d *Decision) bool {
-	sinceUse := k.now - k.record.Updated
-	if k.now < o.cells.saturatedUntil.Load() {
-		return sinceUse < hotUse && rand.N(hotOdds) == 0
+// worthCell reports whether a take should give its key a cell. sinceUse is the time since the key's previous use.
+func (o *Owner) worthCell(policy *Policy, now, sinceUse int64) bool {
+	inUse := sinceUse < recentUse
+	if now < o.cells.saturatedUntil.Load() {
+		inUse = now >= o.cells.openedAt.Load()+openEvery && sinceUse < hotUse
 	}
-	return sinceUse < recentUse || d.Status == Denied // a denial does not update the record
+	return inUse && o.mayOpenCell(policy)
+}
+
+func (o *Owner) mayOpenCell(policy *Policy) bool {
+	return !policy.Transient && o.cells.open.Load() < maxCells && !o.budget.Tight()
 }
 
 // fitsCell reports whether a word is all that a take needs to know about the key. d is the key's last decision.
@@ -300,7 +314,7 @@ func (c *Cell) thaw(k *key) bool {
 // openCell gives a key a cell, if there is capacity.
 func (o *Owner) openCell(k *key, r *Request) {
 	all := &o.cells.byPartition[r.Partition]
-	if o.cells.open.Load() >= maxCells || all.Get(r.Hash) != nil || o.budget.Tight() {
+	if all.Get(r.Hash) != nil { // another key has the same hash
 		return
 	}
 	c := &Cell{policy: r.Policy, withholds: k.withheld > 0}
@@ -319,7 +333,8 @@ func (o *Owner) openCell(k *key, r *Request) {
 		return
 	}
 	all.Put(c.hash, c)
-	if open := o.cells.open.Add(1); open >= manyCells {
+	o.cells.openedAt.Store(k.now)
+	if open := o.cells.open.Add(1); open >= manyCells && o.budget.Keys() > maxCells {
 		o.cells.saturatedUntil.Store(k.now + recentUse)
 	}
 }
@@ -342,6 +357,7 @@ func (o *Owner) Flush(p *replica.Partition) {
 // Fold writes all cells to their records and to the statistics, and closes the cells that no longer pay off.
 func (o *Owner) Fold(now int64) {
 	saturated := now < o.cells.saturatedUntil.Load()
+	quiet := 0
 	for i := range o.cells.byPartition {
 		all := &o.cells.byPartition[i]
 		if all.Empty() {
@@ -350,10 +366,15 @@ func (o *Owner) Fold(now int64) {
 		p, _ := o.Store.Lock(i, now)
 		for c := range all.All {
 			var decisions int64
+			elapsed := now - c.usedAt // not always a tick, because reading the statistics folds the cells too
 			if word := c.word.Load(); word != c.folded || c.uncounted() {
 				decisions = o.fold(p, c, word, o.now())
 			}
-			tooQuiet := saturated && decisions < 2
+			gap := elapsed / (decisions + 1) // between two takes, on average
+			if gap > quietUse {
+				quiet++
+			}
+			tooQuiet := saturated && gap > hotUse
 			idle := now >= c.usedAt+recentUse
 			if tooQuiet || idle || now >= c.until {
 				o.freeze(p, c)
@@ -361,6 +382,9 @@ func (o *Owner) Fold(now int64) {
 			}
 		}
 		p.Unlock()
+	}
+	if quiet >= manyCells {
+		o.cells.saturatedUntil.Store(now + recentUse)
 	}
 }
 

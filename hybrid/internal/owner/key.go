@@ -90,8 +90,10 @@ func (k *key) read(p *replica.Partition, limit, name string, likely *Policy) boo
 	return p.GetHashed(k.hash, limit, name, &k.record) && k.decode(likely)
 }
 
-// after returns k.now plus d, without overflow.
-func (k *key) after(d time.Duration) int64 { return k.now + int64(min(d, math.MaxInt64/2)) }
+// after returns now plus d, without overflow.
+func after(now int64, d time.Duration) int64 { return now + int64(min(d, math.MaxInt64/2)) }
+
+func (k *key) after(d time.Duration) int64 { return after(k.now, d) }
 
 // store writes back a key from read or Owner.load, given that it is full again after reset. It returns false if a new
 // key does not fit.

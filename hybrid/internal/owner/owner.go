@@ -11,7 +11,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/invariant"
-	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
@@ -170,10 +169,7 @@ func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, 
 func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	k := o.newKey(now)
 	k.partition = p
-	k.hash = r.TableHash
-	if k.hash == 0 {
-		k.hash = keytable.HashOf(r.Key).In(r.Policy.NameHash)
-	}
+	k.hash = r.Policy.tableHash(r.Key, r.TableHash)
 	found := p.GetHashed(k.hash, r.Policy.Limit, r.Key, &k.record)
 	if !found || !k.decode(r.Policy) {
 		k.policy = cmp.Or(r.Usage.Former, r.Policy)

@@ -74,6 +74,14 @@ func (p *Policy) AwaitsBackup() bool {
 	return p.NeedsBackup || p.Permits
 }
 
+// tableHash returns the hash of a key's record. known is that hash if the caller has it already, and otherwise 0.
+func (p *Policy) tableHash(key string, known uint64) uint64 {
+	if known != 0 {
+		return known
+	}
+	return keytable.HashOf(key).In(p.NameHash)
+}
+
 // Write encodes the policy.
 func (p *Policy) Write(w *wire.Writer) {
 	defer w.End(w.Begin())

@@ -39,6 +39,8 @@ const (
 	bareByte = -2*tagBare - 1 // tagBare as a varint
 )
 
+func isBare(data []byte) bool { return len(data) > 0 && data[0] == bareByte }
+
 // The numbers of versions and grants share one varint, lengths, which usually takes one byte.
 const versionBase = maxVersions + 1
 
@@ -136,7 +138,7 @@ func (k *key) encodeReservations(b []byte) []byte {
 func (k *key) decode(likely *Policy) (ok bool) {
 	in := headReader{Reader: varint.Reader{Rest: k.record.Data}, updated: k.record.Updated}
 	k.now = max(k.now, in.updated) // another goroutine may have read the clock later but locked first
-	if len(in.Rest) > 0 && in.Rest[0] == bareByte {
+	if isBare(in.Rest) {
 		in.Rest = in.Rest[1:]
 		k.fullAt, k.state.Updated = in.updated, in.updated
 	} else {

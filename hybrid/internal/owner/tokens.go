@@ -54,13 +54,17 @@ func (k *key) take(r *Request, d *Decision) {
 // took records the outcome of a take that the rule has applied to the state.
 func (k *key) took(r *Request, d *Decision, out bucket.Outcome, wasFull bool) {
 	d.SetOutcome(out)
-	if !out.OK {
-		return
+	if out.OK {
+		k.noteTake(r.Tokens, wasFull)
 	}
+}
+
+// noteTake records that the rule has taken n tokens from the state.
+func (k *key) noteTake(n int64, wasFull bool) {
 	if wasFull {
 		k.noteFull(k.record.Expires, k.now)
 	}
-	k.spent += r.Tokens
+	k.spent += n
 	k.changed = true
 }
 

@@ -1,0 +1,83 @@
+package owner
+
+import (
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+)
+
+// A PlainTake is a take of this node that needs nothing but its decision. The fields are as in a Request, except that
+// Tokens is between 1 and the burst.
+type PlainTake struct {
+	Policy          *Policy
+	Key             string
+	Tokens          int64
+	Hash, TableHash uint64
+	Partition       int
+}
+
+// TakePlain is a shortcut for Decide, for the many keys that are too quiet for a cell. It allows a take under the same
+// conditions as a cell would, but works on the record, under the lock of the partition.
+//
+// It never denies. Unless the outcome is OK, nothing has changed and the caller must use Decide.
+func (o *Owner) TakePlain(now int64, t *PlainTake) (out bucket.Outcome) {
+	policy, set := t.Policy, o.cfg.LowBalance
+	if policy.packed == nil || policy.AwaitsBackup() {
+		return out
+	}
+	p, decides := o.Store.Lock(t.Partition, now)
+	defer p.Unlock()
+	restarting := set != nil && !set.Complete() // see awaitsRestart
+	hasCell := o.cells.byPartition[t.Partition].Get(t.Hash) != nil
+	if !decides || restarting || hasCell {
+		return out
+	}
+	hash := policy.tableHash(t.Key, t.TableHash)
+	var record replica.Record
+	if p.GetHashed(hash, policy.Limit, t.Key, &record) {
+		if record.Rule != policy.Text || o.worthCell(policy, now, now-record.Updated) {
+			return out
+		}
+		if standalone := p.WriterID() == 0; standalone && isBare(record.Data) {
+			return takeInPlace(p, now, t, &record)
+		}
+	}
+	k := o.newKey(now)
+	defer k.free()
+	k.hash, k.record, k.policy = hash, record, policy
+	return k.takePlain(p, t)
+}
+
+// takeInPlace applies a take to the bytes of a bare record, which the partition has just found.
+func takeInPlace(p *replica.Partition, now int64, t *PlainTake, r *replica.Record) bucket.Outcome {
+	now = max(now, r.Updated) // another goroutine may have read the clock later but locked first
+	state := bucket.State{Updated: r.Updated, Data: r.Data[1:]}
+	out, _ := t.Policy.Rule.Take(&state, now, t.Tokens)
+	if !out.OK {
+		return out
+	}
+	r.Updated, r.Expires = now, after(now, out.Reset)
+	if len(state.Data) == len(r.Data)-1 {
+		p.Rewrite(r.Updated, r.Expires, r.Data)
+	} else { // the counter of a window has gained or lost a byte
+		r.Data = append(r.Data[:1], state.Data...)
+		p.Put(r, true)
+	}
+	return out
+}
+
+// takePlain is the rest of TakePlain for a new key, and for a record in a cluster. The times in the header of such a
+// record are relative to its last change, so it must be encoded again.
+func (k *key) takePlain(p *replica.Partition, t *PlainTake) bucket.Outcome {
+	corrupt := k.hasRecord() && !k.decode(t.Policy)
+	if corrupt || len(k.grants) > 0 || k.hasReservations() {
+		return bucket.Outcome{}
+	}
+	out, wasFull := k.policy.Rule.Take(&k.state, k.now, t.Tokens)
+	needsReserve := out.Remaining < k.policy.allowanceReserve() && k.hasAllowance() // only Decide can recall it
+	if !out.OK || needsReserve {
+		return bucket.Outcome{}
+	}
+	k.noteTake(t.Tokens, wasFull)
+	out.OK = k.store(p, t.Policy.Limit, t.Key, out.Reset, false)
+	return out
+}

@@ -1,0 +1,93 @@
+package owner
+
+import (
+	"math/rand/v2"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// Two owners get the same requests, but one tries TakePlain first. Their decisions and records must stay the same.
+func TestTakePlainAgreesWithDecide(t *testing.T) {
+	for _, algorithm := range []string{"token_bucket", "fixed_window", "sliding_window"} {
+		// The counters of the windows pass 127, where they need another byte.
+		s := bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{bucket.Per(300, time.Second)}}
+		t.Run(algorithm+"/standalone", func(t *testing.T) {
+			l := newFixture(t, s)
+			standalone := func() *Owner {
+				return New(l.owner().cfg, replica.Config{Partitions: 1, Budget: budget.New(0, 0)})
+			}
+			l.compareWithDecide(standalone(), standalone())
+		})
+		t.Run(algorithm+"/cluster", func(t *testing.T) {
+			l := newFixture(t, s)
+			l.policy.HasAllowance = true
+			l.compareWithDecide(l.owner(), l.owner())
+		})
+	}
+}
+
+func (l *fixture) compareWithDecide(o, reference *Owner) {
+	const steps = 20_000
+	l.policy.Transient = true // otherwise TakePlain would leave a key in use to a cell
+	random := rand.New(rand.NewPCG(1, 2))
+	plain := 0
+	for i := range steps {
+		l.now += random.Int64N(100 * ms)
+		r := l.drawRequest(random, uint64(i+1))
+		var want, got Decision
+		reference.Decide(l.now, &r, &want)
+		var out bucket.Outcome
+		if r.Op == Take {
+			out = o.TakePlain(l.now, &PlainTake{Policy: r.Policy, Key: r.Key, Tokens: r.Tokens})
+		}
+		if out.OK {
+			got = Decision{Status: OK, Free: out.Remaining, ResetAfter: out.Reset}
+			plain++
+		} else {
+			o.Decide(l.now, &r, &got)
+		}
+		if got.Status != want.Status || got.Free != want.Free || got.ResetAfter != want.ResetAfter {
+			l.Fatalf("step %d: got %+v, want %+v", i, got, want)
+		}
+		if got, want := l.withoutWriters(o), l.withoutWriters(reference); !reflect.DeepEqual(got, want) {
+			l.Fatalf("step %d: the record is %+v, want %+v", i, got, want)
+		}
+	}
+	if plain < steps/4 {
+		l.Errorf("TakePlain has decided only %d of %d requests", plain, steps)
+	}
+}
+
+// drawRequest returns a take, or sometimes a request that adds a watermark, a grant or a debt to the record.
+func (l *fixture) drawRequest(random *rand.Rand, id uint64) Request {
+	r := Request{Policy: &l.policy, Key: "k", Tokens: 1 + random.Int64N(30)}
+	switch random.IntN(3000) {
+	case 0:
+		r.Op, r.From, r.Usage = Report, 2, Usage{Account: id, Total: 3, RefilledAt: l.now, Sent: l.now}
+	case 1:
+		r.Op, r.From, r.Grant = Report, 2, GrantReport{ID: id, Want: 50}
+	case 2:
+		r.Op, r.Tokens = Charge, 500
+	}
+	return r
+}
+
+// withoutWriters returns an owner's record without the writer IDs, which differ between owners.
+func (l *fixture) withoutWriters(o *Owner) *replica.Record {
+	record := l.recordOf(o)
+	k := o.newKey(record.Updated)
+	defer k.free()
+	if k.record = *record; !k.decode(nil) {
+		l.Fatalf("the record %+v is corrupt", record)
+	}
+	for i := range k.versions {
+		k.versions[i].writer = 0
+	}
+	record.Data = k.encode(nil)
+	return record
+}
