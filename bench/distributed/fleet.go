@@ -21,11 +21,12 @@ const instanceProgram = "github.com/jatah-io/jatah/bench/cmd/instance"
 
 // The limiters that the instances can have.
 const (
-	noLimiter   = "no limiter"
-	redisRate   = "redis_rate"
-	equalPeers  = "jatah, equal peers"
-	fewStateful = "jatah, 3 stateful" // the stateful nodes are among the instances
-	withServers = "jatah"             // the stateful nodes are further processes, which get no requests
+	noLimiter    = "no limiter"
+	redisRate    = "redis_rate"
+	equalPeers   = "jatah, equal peers"
+	fewStateful  = "jatah, 3 stateful" // the stateful nodes are among the instances
+	withServers  = "jatah"             // the stateful nodes are further processes, which get no requests
+	joinsServers = "jatah, stateless"  // the caller starts the servers, and names them in the template
 )
 
 const statefulNodes = 3
@@ -56,9 +57,10 @@ func (f fleet) run(ctx context.Context, program, dir string, limits []jatah.Limi
 }
 
 // start starts the servers, and the instances from a template. It returns when all are ready.
+// The template's Members is the number of nodes that run already.
 func (f fleet) start(ctx context.Context, program, dir string, in instance, all *cleanup) (*deployment, error) {
 	d := &deployment{fleet: f}
-	in.Members = f.instances
+	processes := f.instances
 	switch f.limiter {
 	case redisRate:
 		server, err := servers.Redis(ctx, dir)
@@ -68,14 +70,15 @@ func (f fleet) start(ctx context.Context, program, dir string, in instance, all 
 		all.add(server.Stop)
 		d.servers, in.Redis = server.Procs, server.Addr
 	case withServers:
-		in.Members += statefulNodes
+		processes += statefulNodes
 	}
-	free, err := proc.Addresses(2 * in.Members)
+	in.Members += processes
+	free, err := proc.Addresses(2 * processes)
 	if err != nil {
 		return nil, err
 	}
-	addrs, binds := free[:in.Members], free[in.Members:]
-	procs := make([]*proc.Process, in.Members)
+	addrs, binds := free[:processes], free[processes:]
+	procs := make([]*proc.Process, processes)
 	for i := range procs {
 		in.Index, in.Addr, in.Bind = i, addrs[i], binds[i]
 		switch f.limiter {
@@ -97,7 +100,7 @@ func (f fleet) start(ctx context.Context, program, dir string, in instance, all 
 			return nil, err
 		}
 	}
-	first := in.Members - f.instances
+	first := processes - f.instances
 	d.addrs, d.servers = addrs[first:], append(d.servers, procs[:first]...)
 	return d, nil
 }
@@ -111,7 +114,8 @@ type phase struct {
 // outcome is what all processes did in a phase.
 type outcome struct {
 	result
-	packets    int // on the loopback interface
+	serverCPU  time.Duration // the part of CPU that the servers used
+	packets    int           // on the loopback interface
 	begin, end time.Time
 }
 
@@ -161,8 +165,8 @@ func (d *deployment) follow(ctx context.Context, begin time.Time, phases []phase
 		if err := errors.Join(ctx.Err(), err, errBefore, errAfter); err != nil {
 			return nil, err
 		}
-		o := outcome{packets: packets - packetsBefore, begin: begin, end: end}
-		o.CPU = cpu - cpuBefore
+		o := outcome{serverCPU: cpu - cpuBefore, packets: packets - packetsBefore, begin: begin, end: end}
+		o.CPU = o.serverCPU
 		all, begin = append(all, o), end
 	}
 	return all, nil

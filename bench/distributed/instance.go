@@ -47,6 +47,7 @@ type result struct {
 	Latencies         []time.Duration // one for each request
 	Fallbacks, Denied int             // a request that failed counts as denied
 	LastDegraded      time.Time       // when the last of those requests returned
+	LastReturned      time.Time       // of all requests; long after the phase if the instance could not keep up
 }
 
 // counters are what a process has used.
@@ -196,6 +197,7 @@ func (ld load) draw(rng *rand.Rand) (limit, key string) {
 // record adds a request that has just returned.
 func (r *result) record(took time.Duration, allowed, byFallback bool) {
 	r.Latencies = append(r.Latencies, took)
+	r.LastReturned = time.Now()
 	if byFallback {
 		r.Fallbacks++
 	}
@@ -203,7 +205,7 @@ func (r *result) record(took time.Duration, allowed, byFallback bool) {
 		r.Denied++
 	}
 	if byFallback || !allowed {
-		r.LastDegraded = time.Now()
+		r.LastDegraded = r.LastReturned
 	}
 }
 
@@ -217,5 +219,8 @@ func (r *result) add(o result) {
 	r.Denied += o.Denied
 	if o.LastDegraded.After(r.LastDegraded) {
 		r.LastDegraded = o.LastDegraded
+	}
+	if o.LastReturned.After(r.LastReturned) {
+		r.LastReturned = o.LastReturned
 	}
 }

@@ -1,4 +1,4 @@
-// Command instance is one instance of a service with a rate limiter. The suites embedded and pressure start many.
+// Command instance is one instance of a service with a rate limiter. The suites of package distributed start many.
 package main
 
 import (
