@@ -244,8 +244,8 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 	ownTake := decided && r.Op == Take && r.Counter != nil
 	if c == nil {
 		sinceUse := k.now - k.record.Updated
-		if d.Status == Denied { // denials do not update the record, so assume that the key is in recent use
-			sinceUse = min(sinceUse, hotUse)
+		if d.Status == Denied { // denials do not update the record, so its age says nothing about their rate
+			sinceUse = min(sinceUse, quietUse) // the key counts as recently used, but not as hot
 		}
 		if !ownTake || !o.worthCell(r.Policy, k.now, sinceUse) {
 			return

@@ -3,6 +3,7 @@ package owner
 import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/invariant"
 )
 
 // A PlainTake is a take of this node that needs nothing but its decision. The fields are as in a Request, except that
@@ -30,6 +31,9 @@ func (o *Owner) TakePlain(now int64, t *PlainTake) (out bucket.Outcome) {
 	hasCell := o.cells.byPartition[t.Partition].Get(t.Hash) != nil
 	if !decides || restarting || hasCell {
 		return out
+	}
+	if invariant.Enabled {
+		o.Store.AssertLeaseholder(p, now, policy.Limit, t.Key)
 	}
 	hash := policy.tableHash(t.Key, t.TableHash)
 	var record replica.Record
