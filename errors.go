@@ -3,8 +3,8 @@ package jatah
 import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Match these errors with [errors.Is]. The text of an error has the details. A denial is not an error.

@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // A Limiter decides the requests of one limit. Get it from [Node.Lookup], and keep it. It is safe for concurrent use,

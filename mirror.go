@@ -3,7 +3,7 @@
 package jatah
 
 import (
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 func limitOf(l spec.Spec) Limit {

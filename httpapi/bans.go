@@ -12,8 +12,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/middleware"
 )
 

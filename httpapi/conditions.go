@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // tagOf returns the ETag of a definition. It depends only on the content, so all nodes give the same tag.

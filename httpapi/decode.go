@@ -15,7 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // take is the decoded body of a call about one key. Its byte slices live as long as the body does.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // underPlan returns the limiter of a plan.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // A handle stands for a name, and not for one definition. Remove only marks the handles of a name as undefined, and

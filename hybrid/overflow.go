@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Overflow is the policy for a new key when memory is full and no stored key has refilled, so that none can be evicted.

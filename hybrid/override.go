@@ -7,7 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // hashOf returns the hash by which the catalog finds the overrides of a key. It is the same under all quotas.

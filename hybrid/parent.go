@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // ErrParent means that the parent of a limit was removed. The limit admits nothing until the parent is defined again.

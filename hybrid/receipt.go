@@ -3,7 +3,7 @@ package hybrid
 import (
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Receipt describes what a take did at one limit. A take under parents has one receipt for each limit of the chain,

@@ -13,8 +13,8 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/reservation"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // A reservation is a take-all whose owners list its tokens until it is settled or expires. An owner answers only once

@@ -2,7 +2,7 @@ package hybrid
 
 import (
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Short names for the definitions that tests write.

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/words"
 )

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/fanout"
+	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/wire"
 )

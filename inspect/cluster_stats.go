@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/fanout"
 )
 
 // doctorTime bounds Doctor where its context has no deadline.

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/fanout"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/buildinfo"
+	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // review turns the checkups of all members into findings.

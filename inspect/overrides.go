@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Override is an override that jatah.Node.SetOverride has set.

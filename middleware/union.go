@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // union returns a match whose rule is a copy of the first match's, with the limits, keys and bans of all matches.

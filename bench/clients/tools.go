@@ -50,7 +50,7 @@ modules = aiohttp, redis, hiredis, fastapi, uvicorn
 print("Python " + platform.python_version(), *(m.__name__ + " " + m.__version__ for m in modules), sep=", ")`
 
 func pythonClients(ctx context.Context, root string) ([]client, error) {
-	env := append(os.Environ(), "PYTHONPATH="+filepath.Join(root, "clients", "python"), "PYTHONDONTWRITEBYTECODE=1")
+	env := append(os.Environ(), "PYTHONPATH="+filepath.Join(root, "sdk", "python"), "PYTHONDONTWRITEBYTECODE=1")
 	for _, python := range []string{"python3", "/usr/bin/python3"} { // only the second may see Debian's packages
 		versions, err := output(ctx, env, python, "-c", pythonVersions)
 		if err != nil {
@@ -70,13 +70,13 @@ const nodeVersions = `["Node " + process.versions.node,
 
 // nodeClients compiles the client into dir. The other packages are those that the tests of the clients have locked.
 func nodeClients(ctx context.Context, root, dir string) ([]client, error) {
-	source, compiled := filepath.Join(root, "clients", "node"), filepath.Join(dir, "node_modules")
+	source, compiled := filepath.Join(root, "sdk", "node"), filepath.Join(dir, "node_modules")
 	tsc := filepath.Join(source, "node_modules", "typescript", "bin", "tsc")
 	others := filepath.Join(root, "test", "clients", "testdata", "node_modules")
 	env := append(os.Environ(), "NODE_ENV=production", "NODE_PATH="+compiled+string(os.PathListSeparator)+others)
 	versions, err := output(ctx, env, "node", "-p", nodeVersions)
 	if _, noCompiler := os.Stat(tsc); err != nil || noCompiler != nil {
-		return nil, fmt.Errorf("%w: install Node, and run npm ci in clients/node and test/clients/testdata", errMissing)
+		return nil, fmt.Errorf("%w: install Node, and run npm ci in sdk/node and test/clients/testdata", errMissing)
 	}
 	if _, err := output(ctx, env, "node", tsc, "-p", source, "--outDir", filepath.Join(compiled, "jatah")); err != nil {
 		return nil, fmt.Errorf("compiling the Node client: %w", err)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/server/config"
+	"github.com/jatah-io/jatah/internal/server/config"
 )
 
 // readSecrets reads a file in the format of the server's secret_file. The first secret encrypts, and all decrypt.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 func checkName(name string) error { return validateAlone(spec.Spec{Name: name}) }

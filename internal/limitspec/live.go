@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // liveOverride is an override that is set while the nodes run, as it is written.

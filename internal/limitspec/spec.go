@@ -1,8 +1,8 @@
 package limitspec
 
 import (
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Spec is a limit that checks itself when it is read.

@@ -45,18 +45,18 @@ func TestCopiesAreUpToDate(t *testing.T) {
 		g.parse(name)
 	}
 	inSpec := strings.NewReplacer("Rate", "bucket.Rate")
-	g.writeGo("hybrid/spec", []string{"time", "", module + "bucket"},
+	g.writeGo("internal/spec", []string{"time", "", module + "bucket"},
 		g.copyOf("Limit", "Spec", inSpec)+g.copyOf("Plan", "Plan", inSpec)+g.copyOf("Override", "Override", inSpec))
 
 	aboveSpec := strings.NewReplacer("Mode", "spec.Mode", "Limit", "spec.Spec")
-	g.writeGo("hybrid", []string{"time", "", module + "bucket", module + "hybrid/spec"},
+	g.writeGo("hybrid", []string{"time", "", module + "bucket", module + "internal/spec"},
 		g.copyOf("Decision", "Decision", aboveSpec)+g.copyOf("State", "State", aboveSpec)+
 			g.copyOf("RateUsage", "RateUsage", inSpec))
 	g.writeGo("internal/node",
-		[]string{"log/slog", "time", "", "github.com/hashicorp/memberlist", "", module + "cluster", module + "hybrid/spec"},
+		[]string{"log/slog", "time", "", "github.com/hashicorp/memberlist", "", module + "cluster", module + "internal/spec"},
 		g.copyOf("Config", "Config", aboveSpec))
 
-	g.writeGo(".", []string{module + "hybrid/spec"},
+	g.writeGo(".", []string{module + "internal/spec"},
 		"\nfunc limitOf(l spec.Spec) Limit {\nreturn Limit{\n"+g.conversion()+"}\n}\n")
 	g.writeGo("client", nil, fmt.Sprintf(clientTypes, g.clientFields("Limit"), g.clientFields("Plan")))
 	g.writeSchemas()

@@ -10,10 +10,10 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // catalog has the published limits. The limits in use depend only on the register and on this node's own limits, never

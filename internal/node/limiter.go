@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Limiter decides the requests of one limit under one quota. It is the engine's handle with the checks of arguments

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // define passes a valid definition to the engine. The caller holds n.defining.

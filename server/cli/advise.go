@@ -20,9 +20,9 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/server/advise"
-	"github.com/jatah-io/jatah/server/advise/accesslog"
-	"github.com/jatah-io/jatah/server/config"
+	"github.com/jatah-io/jatah/internal/server/advise"
+	"github.com/jatah-io/jatah/internal/server/advise/accesslog"
+	"github.com/jatah-io/jatah/internal/server/config"
 )
 
 const adviseHelp = `Reads access logs, shows what users really do, and proposes a limit. Then it replays the logs

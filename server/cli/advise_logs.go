@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/jatah-io/jatah/server/advise/accesslog"
+	"github.com/jatah-io/jatah/internal/server/advise/accesslog"
 )
 
 // pipedLog returns the name - if a log comes through standard input. A terminal is no log. An empty pipe is none

@@ -14,8 +14,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/server/config"
-	"github.com/jatah-io/jatah/server/doctor"
+	"github.com/jatah-io/jatah/internal/server/config"
+	"github.com/jatah-io/jatah/internal/server/doctor"
 )
 
 const checkHelp = `Reads the file, the variables and the flags as serve does. It prints the settings, or every error.

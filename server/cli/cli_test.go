@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/server/config"
+	"github.com/jatah-io/jatah/internal/server/config"
 )
 
 // execute runs a command in this process, and returns its output.

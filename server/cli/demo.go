@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/server/demo"
+	"github.com/jatah-io/jatah/internal/server/demo"
 )
 
 const demoHelp = `Runs three nodes on this machine for about 30 seconds, through normal load, a

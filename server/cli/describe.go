@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // describeLimit prints a valid limit with its defaults, and one line for each plan, override and cost.

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/server"
+	"github.com/jatah-io/jatah/internal/server/config"
+	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/middleware"
-	"github.com/jatah-io/jatah/server"
-	"github.com/jatah-io/jatah/server/config"
 )
 
 // describeEdge returns one line for the trusted proxies and one for each rule.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/server/envoy/rules"
+	"github.com/jatah-io/jatah/internal/server/envoy/rules"
 )
 
 // foldEnvoyLimits takes out the limits that each of Envoy's domains has for each unit, because their rates mean

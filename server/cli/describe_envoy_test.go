@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/server/envoy/rules"
+	"github.com/jatah-io/jatah/internal/server/envoy/rules"
 )
 
 func TestTheListFoldsOnlyTheLimitsOfWholeDomains(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/jatah-io/jatah/internal/server/config"
+	"github.com/jatah-io/jatah/internal/server/doctor"
 	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/server/config"
-	"github.com/jatah-io/jatah/server/doctor"
 )
 
 const doctorHelp = `Finds problems in a cluster, and says how to fix them.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/server/config"
+	"github.com/jatah-io/jatah/internal/server/config"
 )
 
 // The exit codes.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/server/config"
-	"github.com/jatah-io/jatah/server/internal/playground"
+	"github.com/jatah-io/jatah/internal/server/config"
+	"github.com/jatah-io/jatah/internal/server/playground"
 )
 
 const playgroundHelp = `Serves a page on which you move sliders and watch what a rate and a burst do to a demand,

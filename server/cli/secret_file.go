@@ -12,7 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/server/config"
+	"github.com/jatah-io/jatah/internal/server/config"
 )
 
 // secretsFile is a file of secrets, line by line, so that comments stay.

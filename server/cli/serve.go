@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/server"
-	"github.com/jatah-io/jatah/server/config"
+	"github.com/jatah-io/jatah/internal/server"
+	"github.com/jatah-io/jatah/internal/server/config"
 )
 
 const serveHelp = `Runs one node. Without cluster settings, the node runs alone.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/jatah-io/jatah/server/config"
+	"github.com/jatah-io/jatah/internal/server/config"
 )
 
 // switches has the help texts of the flags without a value.

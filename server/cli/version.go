@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/internal/buildinfo"
-	"github.com/jatah-io/jatah/server/internal/licenses"
+	"github.com/jatah-io/jatah/internal/server/licenses"
 )
 
 // stamped sets the version for a build without Git history, as in a container:

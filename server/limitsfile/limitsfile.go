@@ -8,8 +8,8 @@ import (
 	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/server/config"
-	"github.com/jatah-io/jatah/server/internal/reload"
+	"github.com/jatah-io/jatah/internal/server/config"
+	"github.com/jatah-io/jatah/internal/server/reload"
 )
 
 // Start is like [jatah.Start], but takes the limits from the file at path, so cfg.Limits must be empty. The file has

@@ -14,8 +14,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/server/dashboard"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/server/dashboard"
 )
 
 // servedCluster is a cluster on a network in memory. Its first node serves HTTP.

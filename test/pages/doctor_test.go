@@ -20,10 +20,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/server/config"
+	"github.com/jatah-io/jatah/internal/server/doctor"
+	"github.com/jatah-io/jatah/internal/server/envoy/rules"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/server/config"
-	"github.com/jatah-io/jatah/server/doctor"
-	"github.com/jatah-io/jatah/server/envoy/rules"
 )
 
 // A setup is a cluster as a page, a deployment file or an example describes it.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/internal/server/config"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/server/config"
 )
 
 // startWithSecret starts a node whose file of secrets is in dir, and has the name of the node.

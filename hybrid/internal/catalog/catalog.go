@@ -22,8 +22,8 @@ import (
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/cidr"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Host is the engine's side of a catalog.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/gaissmai/bart"
 
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // networkTable has the overrides whose key is a CIDR prefix. The nil table is empty.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/cidr"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Never is the expiry of something that does not expire. All times are in Unix nanoseconds by the engine's clock.

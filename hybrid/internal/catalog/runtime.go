@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/cidr"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // maxExpiries bounds the work of one call to Expire.

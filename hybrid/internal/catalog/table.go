@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/index"
-	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/cidr"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // overrideTable finds the overrides of a key without a lock. It has one writer at a time. The caller supplies the hash

@@ -3,7 +3,7 @@ package catalog
 import (
 	"testing"
 
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 func TestKeysWithOneHashKeepTheirOverrides(t *testing.T) {

@@ -4,16 +4,16 @@
 set -euo pipefail
 python=$1
 testdata=$(cd "$(dirname "$0")" && pwd)
-clients=$testdata/../../../clients
+sdk=$testdata/../../../sdk
 cd "$2"
 
-cp -r "$clients/python" source # a build leaves files behind
+cp -r "$sdk/python" source # a build leaves files behind
 "$python" -m build --wheel --no-isolation --outdir . source
 "$python" -m venv --system-site-packages --without-pip python
 python/bin/python -m pip install --no-index ./*.whl
 cp "$testdata/driver.py" python
 
-(cd "$clients/node" && npm pack --pack-destination "$2")
+(cd "$sdk/node" && npm pack --pack-destination "$2")
 mkdir node
 cd node
 echo '{"private": true}' >package.json

@@ -1,0 +1,77 @@
+package config
+
+import (
+	"log/slog"
+
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+const (
+	// DefaultHTTP is on loopback, so a node without settings is closed to the network.
+	DefaultHTTP = "127.0.0.1:8080"
+	// DefaultBind is the address of the cluster if any field of that section is set.
+	DefaultBind = "127.0.0.1:7946"
+)
+
+// Config holds all settings of a node. Copies share their slices.
+type Config struct {
+	// HTTP is where the API listens, host:port; port 0 takes a free one.
+	HTTP string
+	// Redis describes the Redis port.
+	Redis Redis
+	// Envoy describes the port for Envoy, and its rules.
+	Envoy Envoy
+	// Node configures the embedded node. If no field of the section cluster is set, Bind is empty and the node runs
+	// alone.
+	Node node.Config
+	// SecretFile is the file that holds the secrets, "" when they are given
+	// directly or not at all. [Read] has read it into Node.Secrets.
+	SecretFile string
+	// LimitsDir is a directory with files of limits, "" if there is none. Their limits are in Limits.
+	LimitsDir string
+	// LogDenials logs denials, at most one line a second for each limit.
+	LogDenials bool
+	// TLS is nil for plain HTTP.
+	TLS *TLS
+	// TokensFile has the tokens of callers, "" if they need none. [Read] has read it into Tokens.
+	TokensFile string
+	Tokens     *httpapi.Tokens
+	// InsecureAdmin lets everybody do everything where there are no tokens.
+	InsecureAdmin bool
+	// MaxConnections bounds the connections of clients, on all ports together.
+	MaxConnections int
+	// Warnings describe settings that are valid but risky.
+	Warnings []string
+	// Limits are in the order of their first definition. The limits of Envoy.Rules come last.
+	Limits []spec.Spec
+	// Edge is nil if no field of it is set.
+	Edge *Edge
+}
+
+// LogWarnings logs each of the warnings.
+func (c *Config) LogWarnings(log *slog.Logger) {
+	for _, text := range c.Warnings {
+		log.Warn(text)
+	}
+}
+
+// Document is a configuration file and its content.
+type Document struct {
+	Name string
+	Data []byte
+}
+
+// Setting is a value given on the command line.
+type Setting struct {
+	Flag  string // as written, "--http"; messages name it
+	Field string // path of the field, "http"
+	Value string // lists: separated by commas
+}
+
+// Merge is [Read] without I/O. It reads no file that the settings name, and gives the node no default name. doc
+// may be nil.
+func Merge(doc *Document, environ []string, flags []Setting) (Config, error) {
+	return merge(doc, environ, flags).finish()
+}

@@ -1,0 +1,229 @@
+package config
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+// adviseOnGoOnly explains the fields that only a rule in Go can have.
+func adviseOnGoOnly(name string) string {
+	switch name {
+	case "after":
+		return "forward auth cannot charge after a request, because it does not see when the request ends; " +
+			"use the middleware in Go, or POST /v1/charge"
+	case "counts", "status":
+		return "forward auth cannot count by the response, because it does not see the response; " +
+			"use the middleware in Go, or POST /v1/refund"
+	case "body":
+		return "a body cannot be read here, as proxies do not send it; take a parameter of the query, " +
+			"or use the middleware in Go"
+	}
+	return ""
+}
+
+// Advice implements [decode.Adviser].
+func (*Edge) Advice(unknown string) string { return adviseOnSection(unknown) }
+
+// Advice implements [decode.Adviser].
+func (*EdgeRule) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
+
+// Advice implements [decode.Adviser].
+func (*EdgeLimit) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
+
+// Advice implements [decode.Adviser].
+func (*EdgeCost) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
+
+// Check implements [decode.Checker]. It rejects duplicate rule names.
+func (e *Edge) Check(n decode.Node) {
+	first := map[string]decode.Node{}
+	for i, r := range e.Rules {
+		rule := n.Field("rules").Item(i)
+		if !rule.Valid() {
+			continue
+		}
+		if earlier, repeated := first[r.Name]; repeated {
+			rule.Field("name").ReportName("two rules are named %q, here and at %s: rename one", r.Name, earlier.Place())
+			continue
+		}
+		first[r.Name] = rule
+	}
+}
+
+// Check implements [decode.Checker].
+func (r *EdgeRule) Check(n decode.Node) {
+	if !n.Valid() {
+		return
+	}
+	configuresDenials := n.Has("dry_run") || n.Has("soft_limit") || n.Has("ban") || n.Has("response")
+	switch {
+	case r.Exempt && n.Has("limits"):
+		n.Field("exempt").ReportName("the rule has limits too: keep either exempt or limits")
+	case !r.Exempt && !n.Has("limits"):
+		n.Report("has no limits: add `limits: [{limit: ..., key: [address]}]`, or `exempt: true` to count nothing")
+	case r.Exempt && configuresDenials:
+		n.Report("denies nothing, because it is exempt: remove dry_run, soft_limit, ban and response")
+	default:
+		r.checkSoftLimit(n.Field("soft_limit"))
+		r.checkBan(n.Field("ban"))
+	}
+}
+
+func (r *EdgeRule) checkSoftLimit(n decode.Node) {
+	if n.Given() && (r.SoftLimit <= 0 || r.SoftLimit >= 1) {
+		n.Report("%g is not a fraction of a limit: write more than 0 and less than 1, such as 0.8", r.SoftLimit)
+	}
+}
+
+func (r *EdgeRule) checkBan(n decode.Node) {
+	p := r.Ban
+	if p == nil {
+		return
+	}
+	if p.Max > 0 && p.Base > p.Max {
+		n.Report("begins with %v, which is longer than its max of %v", p.Base, p.Max)
+	}
+	used := slices.ContainsFunc(r.Limits, func(u EdgeLimit) bool { return u.Limit == p.Limit })
+	if p.Limit != "" && !used {
+		n.ReportName("counts denials by %q, which the rule does not use: name one of its limits",
+			words.Shorten(p.Limit))
+	}
+}
+
+// Check implements [decode.Checker].
+func (c *EdgeCost) Check(n decode.Node) {
+	bounded := c.Bounds != middleware.Bounds{}
+	switch {
+	case !n.Valid():
+	case n.Has("per") == n.Has("values"):
+		n.Report(`needs either per, as in {query: rows, per: 500}, ` +
+			`or values, as in {query: deep_scan, values: {"true": 5}}`)
+	case n.Has("values") && bounded:
+		n.Report(`has values, so min, max and missing have no effect: remove them; ` +
+			`the value "" sets the cost of a request without the parameter`)
+	case c.Max > 0 && c.Max < max(c.Min, c.Missing):
+		n.Report("has a max below `min` or `missing`: raise max")
+	}
+}
+
+// Check implements [decode.Checker].
+func (a *EdgeResponse) Check(n decode.Node) {
+	if a.Status == http.StatusUnauthorized {
+		n.Field("status").Report("401 is not a status for denials: write 429, or another status from 400 to 599")
+	}
+	if a.ContentType != "" && !n.Has("page") {
+		n.Report("content_type needs a page: add page, or remove content_type")
+	}
+}
+
+// edge returns the section edge, or nil if no layer sets any of it.
+func (l *loader) edge() *Edge {
+	edge := l.settings.Edge
+	_, hasField := l.lastInSection(edgePath)
+	if hasField || edge.Response != nil || edge.Rules != nil {
+		return &edge
+	}
+	return nil
+}
+
+// checkEdge checks what depends on all layers: the proxies, and the limits that the rules rl.
+func (l *loader) checkEdge() {
+	edge := l.cfg.Edge
+	if edge == nil {
+		return
+	}
+	for _, path := range []string{"edge.client_header", "edge.account_header"} {
+		if at, set := l.at[path]; set && len(edge.TrustedProxies) == 0 {
+			l.problem(at, path,
+				"has no effect while no proxy is trusted: name your proxies in trusted_proxies, or remove it")
+		}
+	}
+	for i, rule := range edge.Rules {
+		limits := l.rules.Item(i).Field("limits")
+		for j, rl := range rule.Limits {
+			if n := limits.Item(j); n.Valid() {
+				l.checkRuleLimit(rl, n)
+			}
+		}
+	}
+}
+
+func (l *loader) checkRuleLimit(rl EdgeLimit, n decode.Node) {
+	limit, found := l.findLimit(rl.Limit, n.Field("limit"))
+	switch {
+	case !found:
+		return
+	case limit.Algorithm == jatah.Concurrency:
+		n.Field("limit").Report("%q counts requests in flight, but forward auth does not see when a request ends: "+
+			"use a limit that has a rate, or the middleware in Go", rl.Limit)
+		return
+	case limit.Queued():
+		n.Field("limit").Report("%q has a queue, and a proxy does not wait: use a limit without a queue", rl.Limit)
+		return
+	}
+	namesPlan := rl.Plan != "" && !strings.HasPrefix(rl.Plan, planHeaderPrefix)
+	if _, exists := limit.Plans[rl.Plan]; namesPlan && !exists {
+		plans := slices.Sorted(maps.Keys(limit.Plans))
+		n.Field("plan").Report("the limit %q has no plan %q: %s",
+			rl.Limit, words.Shorten(rl.Plan), suggest(rl.Plan, plans, "it has no plans"))
+	}
+	if capacity := largestCapacity(limit); rl.Cost != nil && rl.Cost.highest() > capacity {
+		n.Field("cost").Report("the limit %q never lets more than %d pass at once: write that or less",
+			rl.Limit, capacity)
+	}
+}
+
+// findLimit finds a limit by its name, or parses its definition. Otherwise it reports a validation error at n.
+func (l *loader) findLimit(name string, n decode.Node) (spec.Spec, bool) {
+	if i := l.limitIndex(name); i >= 0 {
+		return l.limits[i], true
+	}
+	missing := name
+	if words.MeantAsDefinition(name) {
+		limit, err := spec.Parse(name)
+		if err != nil {
+			n.Report("%s", errtext.Plain(err))
+			return spec.Spec{}, false
+		}
+		if limit.Parent == "" || l.limitIndex(limit.Parent) >= 0 {
+			return limit, true
+		}
+		missing = limit.Parent
+	}
+	var names []string
+	for _, limit := range l.limits {
+		names = append(names, limit.Name)
+	}
+	n.Report("no limit is named %q: %s", words.Shorten(missing), suggest(missing, names, "define it under limits"))
+	return spec.Spec{}, false
+}
+
+// highest returns the highest configured cost, or 0 if only the request decides.
+func (c *EdgeCost) highest() (highest int64) {
+	switch {
+	case c.Query == "":
+		return c.Tokens
+	case c.Per > 0:
+		return max(c.Min, c.Max)
+	}
+	for _, cost := range c.Values {
+		highest = max(highest, cost)
+	}
+	return highest
+}
+
+// largestCapacity returns the largest cost that can pass under any plan or override.
+func largestCapacity(limit spec.Spec) (largest int64) {
+	for variant := range spec.Variants(&limit) {
+		largest = max(largest, variant.Capacity())
+	}
+	return largest
+}

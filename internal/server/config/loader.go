@@ -1,0 +1,196 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/internal/words"
+)
+
+// loader gathers values and errors from all layers.
+type loader struct {
+	settings settings // what the layers have written
+	cfg      Config   // the result; merge fills it from settings
+
+	at      map[string]place // where each field was last set
+	limitAt map[string]place // where each limit was last defined
+	limits  []spec.Spec      // in the order of their first definition
+	rules   decode.Node      // edge.rules in the file
+
+	problems Problems
+	warnings []string
+
+	hasClientTokenFile bool // the variable ClientTokenFile is set
+	hasLimits          bool // the file has a list of limits, which may be empty
+}
+
+// merge reads all layers. limitFiles are the files of limits_dir, which belong to the file's layer.
+func merge(file *Document, environ []string, flags []Setting, limitFiles ...Document) *loader {
+	l := &loader{
+		settings: settings{HTTP: DefaultHTTP},
+		at:       map[string]place{},
+		limitAt:  map[string]place{},
+	}
+	if file != nil {
+		l.readConfigFile(*file)
+	}
+	for _, limitFile := range limitFiles {
+		l.readLimitsFile(limitFile)
+	}
+	l.readEnvironment(environ)
+	for _, flag := range flags {
+		l.setText(place{layer: inFlags, source: flag.Flag}, flag.Field, flag.Value)
+	}
+
+	l.cfg = l.settings.config()
+	l.cfg.Limits = l.limits
+	l.cfg.Edge = l.edge()
+	l.chooseSecrets()
+	return l
+}
+
+func (l *loader) problem(at place, field, format string, args ...any) {
+	l.problems = append(l.problems, at.problem(field, fmt.Sprintf(format, args...)))
+}
+
+func (l *loader) warn(format string, args ...any) {
+	l.warnings = append(l.warnings, fmt.Sprintf(format, args...))
+}
+
+// sortProblemsFrom puts the problems of one file into the order of their lines. start is the index of the first.
+func (l *loader) sortProblemsFrom(start int) {
+	slices.SortStableFunc(l.problems[start:], func(a, b Problem) int { return a.Line - b.Line })
+}
+
+func (l *loader) readConfigFile(file Document) {
+	defer l.sortProblemsFrom(len(l.problems))
+	root := l.parseYAML(file)
+	if !root.Given() {
+		return
+	}
+	root.Decode(fileFields, &l.settings)
+	for _, f := range nodeFields {
+		if value := f.find(root); value.Valid() && value.Shape != decode.Null {
+			l.at[f.path] = placeOf(value.Value)
+		}
+	}
+	list := root.Field(limitsPath)
+	l.hasLimits = list.Given() && list.Shape != decode.Null
+	l.addLimits(l.settings.Limits, list)
+	l.rules = root.Field(edgePath).Field("rules")
+}
+
+// keepOnlyLimits drops all other settings of the file. A half-written file may end before its list of limits, and must
+// not remove them.
+func (l *loader) keepOnlyLimits(file string) {
+	if !l.hasLimits && l.cfg.LimitsDir == "" && len(l.problems) == 0 {
+		l.problem(startOf(file), limitsPath, "is missing: write a list of limits, or `limits: []` for no limits")
+	}
+	dirAt := l.at[limitsDirPath]
+	delete(l.at, limitsDirPath)
+	ignored := slices.Sorted(maps.Keys(l.at))
+	if l.rules.Given() {
+		ignored = append(ignored, "edge.rules")
+	}
+	if len(ignored) > 0 {
+		l.warn("%s: an embedded node uses only the limits, and ignores %s", file, strings.Join(ignored, ", "))
+	}
+	l.at = map[string]place{limitsDirPath: dirAt}
+	l.cfg = Config{HTTP: DefaultHTTP, Limits: l.limits, LimitsDir: l.cfg.LimitsDir}
+}
+
+// setText gives a field the value of a variable or flag.
+func (l *loader) setText(at place, path, value string) {
+	if path == limitsPath {
+		l.addCompactLimits(at, value)
+		return
+	}
+	f, known := fieldByPath(path)
+	if !known {
+		l.problem(at, path, "is not a setting")
+		return
+	}
+	texts := []string{value}
+	if f.Kind == decode.List {
+		texts = words.List(value, ",")
+	}
+	if err := f.set(&l.settings, texts); err != nil {
+		l.problem(at, path, "%s", errtext.Plain(err))
+		return
+	}
+	l.at[path] = at
+}
+
+// lastInSection returns the place of the section's last field that is set.
+func (l *loader) lastInSection(section string) (last place, found bool) {
+	for _, f := range nodeFields {
+		if at, set := l.at[f.path]; set && f.inSection(section) {
+			last = at
+			found = true
+		}
+	}
+	return last, found
+}
+
+// finish applies the rules that concern more than one field.
+func (l *loader) finish() (Config, error) {
+	if _, clustered := l.lastInSection(clusterPath); clustered && l.cfg.Node.Bind == "" {
+		l.cfg.Node.Bind = DefaultBind
+	}
+	l.checkAddresses()
+	l.checkStateless()
+	l.checkSecrets()
+	l.checkTLS()
+	l.checkHTTP()
+	l.checkRedis()
+	l.checkEnvoy()
+	l.checkTokenVariables()
+	l.checkParents()
+	l.checkEdge()
+	l.checkUnused()
+	if len(l.problems) > 0 {
+		return Config{}, l.problems
+	}
+	l.cfg.Warnings = l.warnings
+	return l.cfg, nil
+}
+
+func (l *loader) checkStateless() {
+	n := &l.cfg.Node
+	if n.Stateless && len(n.Join) == 0 {
+		l.problem(l.at[statelessPath], statelessPath,
+			"needs stateful nodes that keep the keys: list them in cluster.join, --join or JATAH_CLUSTER_JOIN")
+	}
+	if n.Stateless && n.StateDir != "" {
+		l.problem(l.at["state_dir"], "state_dir",
+			"a node with cluster.stateless has nothing to save: set state_dir only on the stateful nodes")
+	}
+}
+
+// resolvePaths makes the relative paths of a configuration file start at that file's directory. So the working
+// directory does not matter.
+func (l *loader) resolvePaths() {
+	paths := l.cfg.credentialFiles()
+	paths["state_dir"] = &l.cfg.Node.StateDir
+	paths[limitsDirPath] = &l.cfg.LimitsDir
+	for field, path := range paths {
+		l.resolvePath(field, path)
+	}
+	for i := range l.cfg.Envoy.Config {
+		l.resolvePath(envoyConfigPath, &l.cfg.Envoy.Config[i])
+	}
+}
+
+func (l *loader) resolvePath(field string, path *string) {
+	at := l.at[field]
+	relative := *path != "" && !filepath.IsAbs(*path)
+	if at.layer == inFile && relative {
+		*path = filepath.Join(filepath.Dir(at.source), *path)
+	}
+}

@@ -1,0 +1,288 @@
+package dashboard
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// maxLimits is how many limits a frame has; the page finds the others by name.
+const maxLimits = 200
+
+// frame holds the page's data for one second. Rates are per second, and times are Unix milliseconds.
+type frame struct {
+	Time       int64    `json:"time"`
+	Scope      string   `json:"scope"`
+	Node       string   `json:"node"`
+	Version    string   `json:"version"`
+	Ready      bool     `json:"ready"`
+	Reason     string   `json:"reason,omitempty"`
+	K          int      `json:"k"`
+	Leader     string   `json:"leader"`   // empty: the node knows of none
+	LeaseMS    *int64   `json:"lease_ms"` // time left; 0: no lease; null: the node runs alone
+	Partitions int      `json:"partitions"`
+	Members    []member `json:"members"` // the stateful ones, and this node
+	Missing    []string `json:"missing"` // cluster: members that did not respond
+	Unknown    []string `json:"unknown"` // cluster: members whose version is too old
+
+	Now         rateBody    `json:"now"`
+	Forward     forwardBody `json:"forward"`
+	Fallback    float64     `json:"fallback"` // decisions that a fallback made
+	Keys        int         `json:"keys"`
+	Overflows   uint64      `json:"overflows"`
+	Limits      []limit     `json:"limits"`
+	LimitsTotal int         `json:"limits_total"` // including those that do not match
+	Matching    int         `json:"limits_matching"`
+
+	LostPartitions int   `json:"lost_partitions"` // see inspect.Loss
+	LostAt         int64 `json:"lost_at"`
+
+	Stateless statelessBody `json:"stateless"`
+
+	Redis *redisBody `json:"redis"` // null: no member has a Redis port
+
+	Events []event `json:"events"` // since this stream's last frame
+}
+
+type rateBody struct {
+	Allowed float64 `json:"allowed"`
+	Denied  float64 `json:"denied"`
+}
+
+func (r rate) body() rateBody { return rateBody{roundRate(r.allowed), roundRate(r.denied)} }
+
+// statelessBody sums up the stateless members other than this node.
+type statelessBody struct {
+	Count int      `json:"count"`
+	Rates rateBody `json:"rates"` // only in the scope cluster
+}
+
+type redisBody struct {
+	Connections uint64  `json:"connections"`
+	Commands    float64 `json:"commands"`
+	Errors      float64 `json:"errors"`
+}
+
+type forwardBody struct {
+	TimedOut float64  `json:"timed_out"`
+	P50MS    *float64 `json:"p50_ms"` // null: nothing was forwarded recently
+	P99MS    *float64 `json:"p99_ms"`
+}
+
+type member struct {
+	Name           string    `json:"name"`
+	State          string    `json:"state"` // alive, failed or left
+	Self           bool      `json:"self"`
+	Unresponsive   bool      `json:"unresponsive"`
+	Addr           string    `json:"addr"`
+	HTTP           string    `json:"http"`
+	Version        string    `json:"version"`
+	Zone           string    `json:"zone,omitempty"`
+	Partitions     int       `json:"partitions"`
+	InView         bool      `json:"in_view"`
+	Stateless      bool      `json:"stateless"`
+	Voter          bool      `json:"voter"`
+	Leaving        bool      `json:"leaving"`
+	Leased         bool      `json:"leased"`
+	SinceContactMS int64     `json:"since_contact_ms"`
+	Since          int64     `json:"since,omitempty"`
+	Answered       string    `json:"answered"` // yes, no, unknown; node: empty
+	Rates          *rateBody `json:"rates"`    // null: not known
+	K              int       `json:"k"`        // 0: not known
+}
+
+type limit struct {
+	Name       string   `json:"name"`
+	Rate       string   `json:"rate"`
+	Burst      int64    `json:"burst"`
+	BillingDay int      `json:"billing_day,omitempty"`
+	Algorithm  string   `json:"algorithm"`
+	Mode       string   `json:"mode"`
+	Fallback   string   `json:"fallback"`
+	DryRun     bool     `json:"dry_run"`
+	Known      bool     `json:"known"` // this node has the limit too
+	Now        rateBody `json:"now"`   // of the last second
+	Smooth     rateBody `json:"smooth"`
+	Dry        float64  `json:"dry"`
+	Waited     float64  `json:"waited"`  // the fraction of Smooth that waited for another node, 0 to 1
+	Allowed    uint64   `json:"allowed"` // since the start
+	Denied     uint64   `json:"denied"`
+	Keys       int      `json:"keys"`
+	Permits    int      `json:"permits"`
+	Sources    []source `json:"sources"`
+}
+
+type source struct {
+	Source string `json:"source"`
+	rateBody
+}
+
+type event struct {
+	Seq  uint64 `json:"seq"`
+	Time int64  `json:"time"`
+	Kind string `json:"kind"`
+	Node string `json:"node"`
+	Text string `json:"text"`
+	Warn bool   `json:"warn"`
+}
+
+// roundRate rounds a rate to thousandths. NaN and infinity become 0, because JSON lacks them.
+func roundRate(f float64) float64 {
+	if math.IsNaN(f) || math.IsInf(f, 0) {
+		return 0
+	}
+	return math.Round(1000*f) / 1000
+}
+
+func millis(d time.Duration) int64 { return int64((d + time.Millisecond - 1) / time.Millisecond) }
+
+// millisOrNil returns milliseconds, or nil for jatah.Never.
+func millisOrNil(d time.Duration) *int64 {
+	if d == jatah.Never {
+		return nil
+	}
+	ms := millis(d)
+	return &ms
+}
+
+// view is the query of one stream.
+type view struct {
+	scope string // node or cluster
+	find  string // part of the names of limits, in lower case; "": all
+	limit string // a limit that every frame must include; "": none
+}
+
+// frame returns a feed's newest sample for one view, without events. ok is false until the feed has rates, which
+// takes two samples.
+func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
+	in := h.node.Inspect().Info()
+	fr = frame{
+		Scope: v.scope, Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Partitions: in.Partitions,
+		Leader: in.Leader, LeaseMS: millisOrNil(in.Lease),
+		Missing: append([]string{}, who.missing...), Unknown: append([]string{}, who.unknown...),
+		Members: []member{}, Limits: []limit{}, Events: []event{},
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.n < 2 {
+		return fr, false
+	}
+	fr.Time = f.at.UnixMilli()
+	var stateless rate
+	for _, m := range in.Members {
+		if m.Stateless && !m.Self {
+			fr.Stateless.Count++
+			if last := f.last[m.Name]; last != nil && last.at.Equal(f.at) {
+				stateless = stateless.plus(last.rate)
+			}
+			continue
+		}
+		if m.Self {
+			fr.Version = m.Version
+		}
+		fr.Members = append(fr.Members, h.member(f, &m, v, &who))
+	}
+	fr.Stateless.Rates = stateless.body()
+	s := &f.state
+	fr.Now = s.now.body()
+	fr.Fallback = roundRate(f.byFallback())
+	fr.Forward = forwardBody{TimedOut: roundRate(s.timedOut), P50MS: f.quantileMS(0.5), P99MS: f.quantileMS(0.99)}
+	fr.Keys = s.keys
+	fr.Overflows = s.overflow
+	fr.LostPartitions, fr.LostAt = s.loss.Partitions, time.Unix(0, s.loss.At).UnixMilli()
+	if slices.ContainsFunc(in.Members, func(m inspect.MemberInfo) bool { return m.Redis != "" }) {
+		fr.Redis = &redisBody{s.redis.Connections, roundRate(s.redis.Commands), roundRate(s.redis.Errors)}
+	}
+	h.addLimits(&fr, f, v)
+	return fr, true
+}
+
+func (f *feed) quantileMS(q float64) *float64 {
+	d, ok := f.quantile(q)
+	if !ok {
+		return nil
+	}
+	ms := roundRate(d.Seconds() * 1000)
+	return &ms
+}
+
+func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, who *answers) member {
+	x := member{Name: m.Name, State: m.State, Self: m.Self, Unresponsive: m.Unresponsive, Addr: m.Addr, HTTP: m.HTTP,
+		Version: m.Version, Zone: m.Zone, Partitions: m.Partitions, Stateless: m.Stateless,
+		InView: m.InView, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, SinceContactMS: millis(m.SinceContact)}
+	if !m.Since.IsZero() {
+		x.Since = m.Since.UnixMilli()
+	}
+	if v.scope == scopeNode && !m.Self {
+		return x
+	}
+	i := slices.IndexFunc(f.nodes, func(n inspect.NodeStats) bool { return n.Node == m.Name })
+	if i >= 0 {
+		if last := f.last[m.Name]; last.hasRate {
+			x.Rates = new(last.rate.body())
+		}
+		x.K = f.nodes[i].K
+	}
+	if v.scope == scopeCluster {
+		switch {
+		case i >= 0:
+			x.Answered = "yes"
+		case slices.Contains(who.unknown, m.Name):
+			x.Answered = "unknown"
+		case slices.Contains(who.missing, m.Name):
+			x.Answered = "no"
+		}
+	}
+	return x
+}
+
+// addLimits adds the busiest limits that match the view.
+func (h *Handler) addLimits(fr *frame, f *feed, v view) {
+	fr.LimitsTotal = len(f.rates)
+	var names []string
+	for _, name := range f.busiest() {
+		if v.find != "" && !strings.Contains(strings.ToLower(name), v.find) {
+			continue
+		}
+		fr.Matching++
+		if len(names) < maxLimits {
+			names = append(names, name)
+		}
+	}
+	if _, known := f.rates[v.limit]; known && !slices.Contains(names, v.limit) {
+		names = append(names, v.limit)
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		fr.Limits = append(fr.Limits, h.limit(name, f.rates[name]))
+	}
+}
+
+func (h *Handler) limit(name string, u *traffic) limit {
+	l := limit{Name: name, Mode: u.mode.String(), Now: u.now.body(), Smooth: u.smooth.body(), Dry: roundRate(u.dry),
+		Allowed: u.allowed, Denied: u.denied, Keys: u.keys, Permits: u.permits, Sources: []source{},
+		Waited: u.fractionWaited()}
+	if x, err := (*node.Node)(h.node).Preview(name); err == nil {
+		d := x.Limit()
+		l.Known = true
+		l.DryRun = d.DryRun
+		l.Burst = cmp.Or(d.Burst, d.Max)
+		l.BillingDay = d.BillingDay
+		l.Algorithm = cmp.Or(d.Algorithm, jatah.TokenBucket)
+		l.Mode = d.Mode.String()
+		l.Fallback = d.Fallback.String()
+		l.Rate = spec.Describe(spec.Plan{Rate: d.Rate, Rates: d.Rates})
+	}
+	for src, r := range u.sources {
+		l.Sources = append(l.Sources, source{src.String(), r.body()})
+	}
+	slices.SortFunc(l.Sources, func(a, b source) int { return cmp.Compare(a.Source, b.Source) })
+	return l
+}

@@ -1,0 +1,156 @@
+package dashboard
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/node"
+)
+
+const (
+	scopeNode    = "node"
+	scopeCluster = "cluster"
+
+	// sampleInterval is the time between two samples. responseTimeout bounds the wait for a member.
+	sampleInterval  = time.Second
+	responseTimeout = 800 * time.Millisecond
+	// samplingShare bounds the cost of sampling: reading counters takes at most 1/samplingShare of the time.
+	samplingShare = 20
+	// lingerTime is how long sampling goes on after the last page is closed, so a reloaded page keeps its history.
+	lingerTime = time.Minute
+)
+
+// answers lists the members whose counters are missing from a sample.
+type answers struct{ missing, unknown []string }
+
+// sampler reads the node's counters once a second. It also reads the cluster's while a page shows them.
+type sampler struct {
+	node    *jatah.Node
+	topics  *fanout.Topics
+	own     *feed
+	ctx     context.Context
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	mu       sync.Mutex
+	cluster  *feed // nil: nobody watches the cluster
+	watchers int   // of the cluster
+	since    time.Time
+	who      answers
+}
+
+func newSampler(n *jatah.Node) *sampler {
+	s := &sampler{node: n, topics: (*node.Node)(n).Topics(), own: newFeed()}
+	s.topics.Handle(historyTopic, s.serveHistory)
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.running.Go(s.runOwn)
+	return s
+}
+
+// stop ends the sampling and waits for its goroutines.
+func (s *sampler) stop() {
+	s.topics.Handle(historyTopic, nil)
+	s.mu.Lock()
+	s.cancel() // The lock keeps watch from starting a goroutine now.
+	s.mu.Unlock()
+	s.running.Wait()
+}
+
+// sleep waits for the next sample, and waits longer after a slow one. It returns false after stop.
+func (s *sampler) sleep(begun time.Time) bool {
+	took := time.Since(begun)
+	t := time.NewTimer(max(sampleInterval-took, samplingShare*took-took))
+	defer t.Stop()
+	select {
+	case <-s.ctx.Done():
+		return false
+	case <-t.C:
+		return true
+	}
+}
+
+func (s *sampler) runOwn() {
+	for {
+		begun := time.Now()
+		n := s.node.Inspect().NodeStats()
+		s.own.take(begun, []inspect.NodeStats{n})
+		if !s.sleep(begun) {
+			return
+		}
+	}
+}
+
+// runCluster polls the members until nobody has watched for a while.
+func (s *sampler) runCluster(f *feed) {
+	for s.wanted(f) {
+		begun := time.Now()
+		ctx, cancel := context.WithTimeout(s.ctx, responseTimeout)
+		c, err := s.node.Inspect().ClusterStats(ctx)
+		cancel()
+		if err == nil {
+			s.mu.Lock()
+			s.who = answers{c.Missing, c.Unknown}
+			s.mu.Unlock()
+			f.take(begun, c.Nodes) // the wait for an unresponsive member must not skew the others' rates
+		}
+		t := time.NewTimer(max(sampleInterval-time.Since(begun), sampleInterval/10))
+		select {
+		case <-s.ctx.Done():
+			t.Stop()
+			return
+		case <-t.C:
+		}
+	}
+}
+
+// wanted reports whether a page has shown the cluster recently. If not, it drops the feed.
+func (s *sampler) wanted(f *feed) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	watched := s.watchers > 0 || time.Since(s.since) < lingerTime
+	if watched && s.ctx.Err() == nil {
+		return true
+	}
+	if s.cluster == f {
+		s.cluster = nil
+	}
+	return false
+}
+
+// watch returns the feed of a scope. Call done when the feed is no longer needed.
+func (s *sampler) watch(scope string) (f *feed, done func()) {
+	if scope == scopeNode {
+		return s.own, func() {}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.cluster == nil {
+		s.cluster = newFeed()
+		s.who = answers{}
+		if s.ctx.Err() == nil {
+			f := s.cluster
+			s.running.Go(func() { s.runCluster(f) })
+		}
+	}
+	s.watchers++
+	return s.cluster, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.watchers--
+		s.since = time.Now()
+	}
+}
+
+// answered returns the members that are missing from the last sample.
+func (s *sampler) answered(scope string) answers {
+	if scope == scopeNode {
+		return answers{}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.who
+}

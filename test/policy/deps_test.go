@@ -1,0 +1,229 @@
+package policy
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+const module = "github.com/jatah-io/jatah"
+
+// TestMain runs the tests in the root of the repository, to which all their paths are relative.
+func TestMain(m *testing.M) {
+	if err := os.Chdir("../.."); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
+
+// layers lists the packages from the lowest layer to the highest, as ARCHITECTURE.md draws them. A package imports only
+// from its own layer and those below. "." is the root, and /... includes the packages below a name. The longest name
+// that matches a package counts.
+var layers = []string{
+	"bucket ring internal/... internal/server/uplot internal/server/yamltree",
+	"hybrid/... cluster/... internal/fanout internal/spec",
+	". inspect internal/node/...",
+	"bandwidth client contrib/... httpapi middleware/... internal/limitspec internal/web/... " +
+		"internal/server/dashboard internal/server/webui internal/server/envoy/... internal/server/redis/...",
+	"cmd/... server/... internal/server/...",
+}
+
+// outside are tests, their tools and examples, which may import any layer.
+const outside = "test/... internal/testkit/... examples/..."
+
+// rules keep the library light, and the engine testable. They also cover indirect imports.
+var rules = []struct{ packages, mustNotLink, reason string }{
+	{"bucket ring hybrid/...", "net", "tests replay the engine, so it does no I/O"},
+	{"cluster/...", module + "/hybrid/...", "the transport only carries bytes"},
+	{". bandwidth middleware/... httpapi", "github.com/goccy/... github.com/prometheus/... github.com/spf13/...",
+		"an application pays only for what it uses"},
+	{"client", module + "/hybrid/... " + module + "/cluster/...", "a client needs no engine"},
+	{"cmd/...", "testing", "it does not belong in a program"},
+}
+
+// withGRPC are the packages that may link gRPC: Envoy's service and the server. A program that embeds a node does not.
+const withGRPC = "internal/server/envoy internal/server internal/server/doctor server/cli cmd/..."
+
+// goPackage has the fields that we need from go list -json.
+type goPackage struct {
+	ImportPath, Dir, ForTest string
+	DepOnly                  bool
+	Imports, Deps            []string
+	TestImports              []string
+	XTestImports             []string
+	Module                   *struct {
+		Path, Version string
+		Main          bool
+	}
+}
+
+// goList lists the packages for Linux wherever the test runs: boot_linux.go is the only user of its dependency.
+var goList = sync.OnceValues(func() ([]byte, error) {
+	// The cache of go test does not see the files that go list reads. Reading every directory makes a changed import
+	// invalidate a cached result.
+	err := filepath.WalkDir(".", func(_ string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && (d.Name() == ".git" || d.Name() == "node_modules") {
+			return fs.SkipDir
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command("go", "list", "-deps", "-test", "-tags=system",
+		"-json=ImportPath,Dir,ForTest,DepOnly,Imports,Deps,TestImports,XTestImports,Module", "./...")
+	cmd.Env = append(os.Environ(), "GOOS=linux", "CGO_ENABLED=0", "GOWORK=off")
+	cmd.Stderr = os.Stderr
+	return cmd.Output()
+})
+
+// listPackages returns our packages and the module of everything that they and their tests need.
+func listPackages(t *testing.T) (mine []goPackage, all map[string]goPackage) {
+	t.Helper()
+	out, err := goList()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	all = make(map[string]goPackage)
+	for dec := json.NewDecoder(strings.NewReader(string(out))); ; {
+		var p goPackage
+		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			t.Fatalf("go list: %v", err)
+		}
+		all[p.ImportPath] = p
+		// Test binaries and packages recompiled for a test say nothing new.
+		if !p.DepOnly && p.ForTest == "" && !strings.HasSuffix(p.ImportPath, ".test") {
+			mine = append(mine, p)
+		}
+	}
+	if len(mine) < 6 {
+		t.Fatalf("go list found only %d packages of ours", len(mine))
+	}
+	return mine, all
+}
+
+// short is an import path of ours without the module; ok is false for the packages of others.
+func short(path string) (name string, ok bool) {
+	if path == module {
+		return ".", true
+	}
+	return strings.CutPrefix(path, module+"/")
+}
+
+// matches says whether one of the names in a cell of the tables stands for the package.
+func matches(cell, pkg string) bool {
+	return slices.ContainsFunc(strings.Fields(cell), func(name string) bool {
+		base, below := strings.CutSuffix(name, "/...")
+		return pkg == base || below && strings.HasPrefix(pkg, base+"/")
+	})
+}
+
+// layerOf returns the layer of a package, from 1 to 5, or 0 if it has none.
+func layerOf(pkg string) (layer int) {
+	longest := ""
+	for i, names := range layers {
+		for name := range strings.FieldsSeq(names) {
+			if matches(name, pkg) && len(name) > len(longest) {
+				layer, longest = i+1, name
+			}
+		}
+	}
+	return layer
+}
+
+func TestImportsGoOneWay(t *testing.T) {
+	mine, _ := listPackages(t)
+	for _, p := range mine {
+		name, _ := short(p.ImportPath)
+		layered := !matches(outside, name)
+		if layered && layerOf(name) == 0 {
+			t.Errorf("%q has no layer: add it to layers", name)
+		}
+		for _, path := range p.Imports {
+			imported, ours := short(path)
+			switch {
+			case !ours:
+			case layered && layerOf(imported) > layerOf(name):
+				t.Errorf("%q of layer %d imports %q of layer %d", name, layerOf(name), imported, layerOf(imported))
+			case matches("examples/...", name) && matches("internal/...", imported):
+				t.Errorf("%q imports %q, which an application cannot", name, imported)
+			}
+		}
+	}
+}
+
+func TestTheLibraryStaysLight(t *testing.T) {
+	mine, _ := listPackages(t)
+	for _, p := range mine {
+		name, _ := short(p.ImportPath)
+		for _, rule := range rules {
+			i := slices.IndexFunc(p.Deps, func(path string) bool { return matches(rule.mustNotLink, path) })
+			if i >= 0 && matches(rule.packages, name) {
+				t.Errorf("%q links %s, but must not: %s", name, p.Deps[i], rule.reason)
+			}
+		}
+		if !matches(withGRPC, name) && slices.Contains(p.Deps, "google.golang.org/grpc") {
+			t.Errorf("%q links gRPC, but only %q may", name, withGRPC)
+		}
+	}
+}
+
+// modules finds the modules that our code imports itself, tests included, with their versions. It does not
+// ask go.mod, where "// indirect" is only a comment and only sometimes right.
+func modules(t *testing.T) map[string]string {
+	mine, all := listPackages(t)
+	direct := make(map[string]string)
+	for _, p := range mine {
+		for _, path := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
+			if m := all[path].Module; m != nil && !m.Main {
+				direct[m.Path] = m.Version
+			}
+		}
+	}
+	return direct
+}
+
+// dependencyLine is a row of the table in docs/dependencies.md: module, version, why.
+var dependencyLine = regexp.MustCompile("(?m)^\\| `([^`]+)` \\| (v[^ ]+) \\| (.*\\S) \\|$")
+
+func TestEveryDependencyIsExplained(t *testing.T) {
+	const page = "docs/dependencies.md"
+	text, err := os.ReadFile(filepath.FromSlash(page))
+	if err != nil {
+		t.Fatal(err)
+	}
+	direct := modules(t)
+	explained := make(map[string]bool)
+	for _, row := range dependencyLine.FindAllStringSubmatch(string(text), -1) {
+		path, version := row[1], row[2]
+		if explained[path] {
+			t.Errorf("%s names %s twice", page, path)
+		}
+		explained[path] = true
+		switch have, ok := direct[path]; {
+		case !ok:
+			t.Errorf("%s explains %s, which nothing here imports: drop the line, and the requirement from go.mod",
+				page, path)
+		case have != version:
+			t.Errorf("%s explains %s %s, but go.mod selects %s: read what changed, then change the line",
+				page, path, version, have)
+		}
+	}
+	for path, version := range direct {
+		if !explained[path] {
+			t.Errorf("%s has no line for %s %s: every dependency is a risk that all users share, "+
+				"so say what it does for them and what was the alternative", page, path, version)
+		}
+	}
+}
