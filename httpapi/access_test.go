@@ -59,11 +59,11 @@ var needs = map[string]Role{
 	"GET /v1/peek": RoleRead, "GET /v1/limits": RoleRead, "GET /v1/limits/{name...}": RoleRead,
 	"GET /v1/explain": RoleRead,
 	"GET /v1/cluster": RoleRead, "GET /v1/top": RoleRead, "GET /v1/doctor": RoleRead,
-	"GET /v1/edge": RoleRead, "GET /v1/penalties": RoleRead, "GET /metrics": RoleRead,
+	"GET /v1/rules": RoleRead, "GET /v1/bans": RoleRead, "GET /metrics": RoleRead,
 	"GET /v1/keys": RoleRead, "PUT /v1/keys": RoleTake,
 	"DELETE /v1/keys": RoleAdmin, "PUT /v1/limits/{name...}": RoleAdmin, "DELETE /v1/limits/{name...}": RoleAdmin,
 	"POST /v1/forget":      RoleAdmin,
-	"DELETE /v1/penalties": RoleAdmin,
+	"DELETE /v1/bans": RoleAdmin,
 	"GET /healthz":         0, "GET /readyz": 0,
 }
 

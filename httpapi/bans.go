@@ -167,7 +167,7 @@ func (h *Handler) liftBan(r *http.Request) (any, *problem) {
 		return nil, &problem{
 			slug: "unknown-ban", status: http.StatusNotFound, field: "key",
 			detail: "No node has banned this key by the rule " + quote(rule) +
-				", nor counted denials of it; GET /v1/penalties lists them.",
+				", nor counted denials of it; GET /v1/bans lists them.",
 		}
 	}
 }

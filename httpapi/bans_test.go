@@ -49,7 +49,7 @@ type listed struct {
 
 func (a *api) bans(query string) listed {
 	a.t.Helper()
-	return bodyAs[listed](a.t, a.want(200, "GET /v1/penalties"+query, "", `"bans":[`, `"answered":[`, `"missing":[`), 200)
+	return bodyAs[listed](a.t, a.want(200, "GET /v1/bans"+query, "", `"bans":[`, `"answered":[`, `"missing":[`), 200)
 }
 
 // firstBan is how the API lists the first ban of a key.
@@ -71,7 +71,7 @@ func TestBansAreListedAndLifted(t *testing.T) {
 			expect.Equal(t, "bans"+query, a.bans(query), listed{Bans: want, Answered: self})
 		}
 		lift := func(user string) *httptest.ResponseRecorder {
-			return a.call("DELETE", "/v1/penalties?rule=login&key="+url.QueryEscape(user)+"&key=x", "")
+			return a.call("DELETE", "/v1/bans?rule=login&key="+url.QueryEscape(user)+"&key=x", "")
 		}
 		for _, user := range []string{"bob", "\xff\x00eve"} {
 			testhttp.Want(t, user, lift(user), 200, `{"lifted":["`)
@@ -95,7 +95,7 @@ func TestBansOfAllNodes(t *testing.T) {
 		if len(b.Bans) != 3 || fmt.Sprint(b.Answered, b.Missing) != "[n1 n2 n3] []" {
 			t.Fatalf("got %+v, want 3 bans and answers of all nodes", b)
 		}
-		nodes[2].want(200, "DELETE /v1/penalties?rule=login&key=bob&key=x", "", `{"lifted":["n1","n2"],"missing":[]}`)
+		nodes[2].want(200, "DELETE /v1/bans?rule=login&key=bob&key=x", "", `{"lifted":["n1","n2"],"missing":[]}`)
 		if texts := changesAt(nodes[2].node); len(texts) != 1 || !strings.Contains(texts[0], `"bob" "x", rule "login"`) {
 			t.Errorf("the events are %q", texts)
 		}
@@ -104,13 +104,13 @@ func TestBansOfAllNodes(t *testing.T) {
 			cmpopts.IgnoreFields(banBody{}, "Left"))
 		c.Crash(2)
 		expect.Equal(t, "after a crash", nodes[0].bans(""), listed{Answered: []string{"n1", "n3"}, Missing: []string{"n2"}})
-		wantProblem(t, nodes[0].call("DELETE", "/v1/penalties?rule=login&key=eve&key=x", ""), 503, "unavailable", "",
+		wantProblem(t, nodes[0].call("DELETE", "/v1/bans?rule=login&key=eve&key=x", ""), 503, "unavailable", "",
 			"n2 did not answer")
 	})
 }
 
 // Login rules count failures, so they run in the program's middleware. The API must show their bans too.
-func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
+func TestRuleSetsOfMiddlewareAreListed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var own *middleware.RuleSet
 		ruleSets := func() []*middleware.RuleSet { return []*middleware.RuleSet{nil, own, own} }
@@ -138,13 +138,13 @@ func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 		want := []banBody{a.firstBan("passwords", time.Hour, "bob"), a.firstBan("login", time.Minute, "bob", "x")}
 		expect.Equal(t, "bans", a.bans("").Bans, want)
 		expect.Equal(t, "the longest ban", a.bans("?n=1").Bans, want[:1])
-		told := a.call("GET", "/v1/edge", "").Body.String()
+		told := a.call("GET", "/v1/rules", "").Body.String()
 		if strings.Count(told, `{"rule":"passwords","admitted":2,"denied":2,`) != 1 ||
 			strings.Count(told, `{"rule":"login",`) != 1 {
 			t.Errorf("got %s, want each rule once, and passwords with 2 admitted and 2 denied", told)
 		}
-		a.want(200, "DELETE /v1/penalties?rule=passwords&key=bob", "")
-		a.want(200, "DELETE /v1/penalties?rule=login&key=bob&key=x", "")
+		a.want(200, "DELETE /v1/bans?rule=passwords&key=bob", "")
+		a.want(200, "DELETE /v1/bans?rule=login&key=bob&key=x", "")
 		expect.Equal(t, "bans after lifting", a.bans("").Bans, nil)
 	})
 }

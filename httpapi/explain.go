@@ -44,7 +44,7 @@ type activeBan struct {
 }
 
 func (b *activeBan) sentence() string {
-	return fmt.Sprintf("At %s, the rule %q bans the key %v for another %v. DELETE /v1/penalties lifts the ban.",
+	return fmt.Sprintf("At %s, the rule %q bans the key %v for another %v. DELETE /v1/bans lifts the ban.",
 		b.node, b.Rule, client.Key(inspect.SplitKey(string(b.Key))), max(time.Second, b.Left.Round(time.Second)))
 }
 

@@ -312,11 +312,11 @@ func TestRulesThatNeedTheEndOfARequestAreRejected(t *testing.T) {
 		}
 	}
 	if w := a.ask("/", "203.0.113.1"); w.Code != 200 || w.Header().Get("RateLimit") == "" {
-		t.Errorf("the edge from before does not decide any more: %d %v", w.Code, w.Header())
+		t.Errorf("the previous rule set does not decide any more: %d %v", w.Code, w.Header())
 	}
 }
 
-func TestAnotherEdgeDecidesAtOnceAndWhatWasUsedStays(t *testing.T) {
+func TestNewRulesApplyAtOnceAndKeepUsage(t *testing.T) {
 	a := newAPI(t, Config{}, perHour("address", 3))
 	wantProblem(t, a.ask("/", "203.0.113.1"), 404, "unknown-path", "", "the edge section")
 	a.setRuleSet(byAddress)
@@ -346,7 +346,7 @@ func TestWhatCannotBeDecidedIsNoDenial(t *testing.T) {
 func TestRulesAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perHour("address", 3), perHour("trial", 1))
-		wantJSON(t, "without rules", a.call("GET", "/v1/edge", ""), 200, `{"rules":[]}`)
+		wantJSON(t, "without rules", a.call("GET", "/v1/rules", ""), 200, `{"rules":[]}`)
 		a.setRuleSet(
 			middleware.Rule{
 				Name: "trial", When: []middleware.Condition{middleware.Path("/trial")}, DryRun: true,
@@ -365,7 +365,7 @@ func TestRulesAreCounted(t *testing.T) {
 			`"banned":0},` +
 			`{"rule":"address","admitted":3,"denied":5,"would_deny":0,"unavailable":0,"bad_requests":0,"soft":0,` +
 			`"banned":0}]}`
-		wantJSON(t, "the counters", a.call("GET", "/v1/edge", ""), 200, want)
+		wantJSON(t, "the counters", a.call("GET", "/v1/rules", ""), 200, want)
 	})
 }
 

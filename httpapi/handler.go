@@ -40,7 +40,7 @@ type Config struct {
 	// MaxBatch bounds the items of a batch or take-all. The default is 1000.
 	MaxBatch int
 
-	// RuleSets returns the current rules of the program's middleware, for /v1/edge and /v1/penalties. Forward auth uses
+	// RuleSets returns the current rules of the program's middleware, for /v1/rules and /v1/bans. Forward auth uses
 	// [Handler.SetRuleSet] instead. The function must be safe for concurrent use. It may be nil.
 	RuleSets func() []*middleware.RuleSet
 
@@ -192,9 +192,9 @@ func (h *Handler) routes() []route {
 		{"GET", "/v1/top", RoleRead, fewAtOnce(serveJSON(h.top))},
 		{"GET", "/v1/doctor", RoleRead, fewAtOnce(serveJSON(h.doctor))},
 		{"POST", "/v1/forget", RoleAdmin, handle(h.forget)},
-		{"GET", "/v1/edge", RoleRead, fewAtOnce(serveJSON(h.ruleStats))},
-		{"GET", "/v1/penalties", RoleRead, fewAtOnce(serveJSON(h.listBans))},
-		{"DELETE", "/v1/penalties", RoleAdmin, serveJSON(h.liftBan)},
+		{"GET", "/v1/rules", RoleRead, fewAtOnce(serveJSON(h.ruleStats))},
+		{"GET", "/v1/bans", RoleRead, fewAtOnce(serveJSON(h.listBans))},
+		{"DELETE", "/v1/bans", RoleAdmin, serveJSON(h.liftBan)},
 		{"GET", "/healthz", open, h.healthy},
 		{"GET", "/readyz", open, serveJSON(h.ready)},
 		{"GET", "/openapi.yaml", open, serveOpenAPI},

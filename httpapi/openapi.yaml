@@ -286,7 +286,7 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Admission"}
         default: {$ref: "#/components/responses/ProxyDenial"}
-  /v1/edge:
+  /v1/rules:
     get:
       operationId: getRuleCounters
       summary: Show this node's counters of rules
@@ -299,7 +299,7 @@ paths:
             application/json:
               schema: {$ref: "#/components/schemas/RuleCounters"}
         default: {$ref: "#/components/responses/Problem"}
-  /v1/penalties:
+  /v1/bans:
     get:
       operationId: listBans
       summary: List the banned and denied keys of all nodes
