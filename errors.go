@@ -3,7 +3,7 @@ package jatah
 import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -18,10 +18,10 @@ var (
 
 	// ErrUnknownLimit means that the node has no limit of this name, or lacks the limit's Parent. A Limiter works again
 	// as soon as the name is defined.
-	ErrUnknownLimit = errs.ErrUnknownLimit
+	ErrUnknownLimit = nodeerr.ErrUnknownLimit
 
 	// ErrUnknownOverride means that there is no override for exactly this key or prefix, or that it has expired.
-	ErrUnknownOverride = errs.ErrUnknownOverride
+	ErrUnknownOverride = nodeerr.ErrUnknownOverride
 
 	// ErrInvalid means that the call is invalid, so retrying does not help. Examples are an empty key, a negative
 	// cost, an unknown plan, and Take on a Concurrency limit.

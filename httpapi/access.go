@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -103,7 +103,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*htt
 	}
 	if need == RoleAdmin {
 		who := actorOf(r, token)
-		r = r.WithContext(parts.WithActor(r.Context(), who))
+		r = r.WithContext(audit.WithActor(r.Context(), who))
 		if r.Method == http.MethodGet { // the node notes all other admin calls as changes
 			h.gate.log.Info("profile requested", "path", quote(r.URL.Path), "by", who)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
@@ -191,12 +191,12 @@ func finite(f float64) float64 {
 // forgetProblem says why a member was not forgotten.
 func forgetProblem(err error, name string) *problem {
 	switch {
-	case errors.Is(err, errs.ErrUnknownNode):
+	case errors.Is(err, nodeerr.ErrUnknownNode):
 		return &problem{
 			slug: "unknown-node", status: http.StatusNotFound, field: "node",
 			detail: "No member is named " + quote(name) + "; GET /v1/cluster lists them.",
 		}
-	case errors.Is(err, errs.ErrAlive):
+	case errors.Is(err, nodeerr.ErrAlive):
 		return &problem{
 			slug: "cannot-forget", status: http.StatusConflict, field: "node",
 			detail: "Member " + quote(name) + " is alive; stop it first.",

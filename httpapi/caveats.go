@@ -12,8 +12,8 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/cidr"
+	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/keys"
-	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/middleware"
@@ -177,7 +177,7 @@ func (h *Handler) prepareChange(ctx context.Context, limit string, o spec.Overri
 }
 
 func (c *change) warnf(format string, args ...any) {
-	c.warnings = append(c.warnings, parts.Printable(fmt.Sprintf(format, args...)))
+	c.warnings = append(c.warnings, audit.Printable(fmt.Sprintf(format, args...)))
 }
 
 // caveats joins the warnings about a change that was made.

@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
@@ -81,7 +81,7 @@ func TestAChangeFromGoReachesTheOthersBeforeItsNodeCloses(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.Node(1).Inspect().NoteChange(parts.WithActor(t.Context(), "ann\nbob"), inspect.Change{Action: "test", Text: "x"})
+		c.Node(1).Inspect().NoteChange(audit.WithActor(t.Context(), "ann\nbob"), inspect.Change{Action: "test", Text: "x"})
 		if err := c.Node(1).Close(); err != nil {
 			t.Fatal(err)
 		}

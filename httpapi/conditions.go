@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -34,15 +34,15 @@ func (h *Handler) publishIf(r *http.Request, name string, old, next *spec.Spec) 
 	if old != nil {
 		current := h.bodyOf(*old)
 		if current.Origin == originLocal {
-			return errs.ErrDefined
+			return nodeerr.ErrDefined
 		}
 		tag = tagOf(current)
 	}
 	if wanted := r.Header["If-Match"]; wanted != nil && !hasTag(wanted, tag) {
-		return errs.ErrChanged
+		return nodeerr.ErrChanged
 	}
 	if hasTag(r.Header["If-None-Match"], tag) {
-		return errs.ErrChanged
+		return nodeerr.ErrChanged
 	}
 	return h.node.CompareAndPublish(r.Context(), name, old, next)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/web/fields"
@@ -276,7 +276,7 @@ func TestErrorsOfTheNodeHaveAProblemEach(t *testing.T) {
 		{ownerUnresponsive(hybrid.State{}), 503, "unavailable", "did not answer; try again."},
 		{ownerUnresponsive(hybrid.State{Age: 1234567 * time.Microsecond, Remaining: 7}), 503, "unavailable",
 			"1.235s ... 7 tokens"},
-		{forgetProblem(fmt.Errorf("%w: alive", errs.ErrAlive), "n2"), 409, "cannot-forget", "stop it first"},
+		{forgetProblem(fmt.Errorf("%w: alive", nodeerr.ErrAlive), "n2"), 409, "cannot-forget", "stop it first"},
 		{forgetProblem(context.Canceled, "n2"), 503, "unavailable", "was not forgotten"},
 	} {
 		checkProblem(t, appendProblem(nil, row.p), row.status, row.slug, row.p.field, row.says)

@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 )
 
 // keysTime bounds the wait for the owners. It ends before an attempt of the Go client does.
@@ -47,7 +47,7 @@ func (h *Handler) listKeys(r *http.Request) (any, *problem) {
 	defer cancel()
 	page, err := h.node.Inspect().Keys(ctx, q)
 	switch {
-	case errors.Is(err, errs.ErrCursor):
+	case errors.Is(err, nodeerr.ErrCursor):
 		return nil, badQuery("cursor", "cursor is not from a page of this limit; "+
 			"send the previous page's next field, or omit it to start over.")
 	case errors.Is(err, hybrid.ErrKeyTooLong):

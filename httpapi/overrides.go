@@ -12,8 +12,8 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitspec"
-	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
@@ -154,9 +154,9 @@ func (h *Handler) overrideProblem(err error, limit string, o spec.Override) *pro
 		return badField(invalid.Field, "%s: %s.", invalid.Field, invalid.Reason)
 	case errors.Is(err, jatah.ErrInvalid):
 		return badField("limit", "limit: %s.", errtext.Plain(err))
-	case errors.Is(err, errs.ErrNotSaved):
+	case errors.Is(err, nodeerr.ErrNotSaved):
 		return publishProblem(err, limit)
-	case errors.Is(err, errs.ErrFull):
+	case errors.Is(err, nodeerr.ErrFull):
 		return &problem{slug: "overrides-full", status: http.StatusInsufficientStorage,
 			detail: "There is no capacity for the override: " + errtext.Plain(err) + "."}
 	}

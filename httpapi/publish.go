@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitspec"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -216,12 +216,12 @@ func publishProblem(err error, name string) *problem {
 	}
 	text := errtext.Plain(err)
 	switch {
-	case errors.Is(err, errs.ErrDefined):
+	case errors.Is(err, nodeerr.ErrDefined):
 		return conflict("defined-here",
 			"The limit %s is defined by the file or the program of this node; change it there. "+
 				"To block one key or to give it another quota, set an override: PUT /v1/overrides, jatah block or "+
 				"jatah override.", quote(name))
-	case errors.Is(err, errs.ErrChanged):
+	case errors.Is(err, nodeerr.ErrChanged):
 		return &problem{slug: "precondition-failed", status: http.StatusPreconditionFailed,
 			detail: "Nothing was changed, because the limit " + quote(name) + " does not satisfy If-Match or " +
 				"If-None-Match. Somebody may have changed it. Read it again, and send its ETag with the quotes."}
@@ -235,11 +235,11 @@ func publishProblem(err error, name string) *problem {
 		return conflict("changed-meanwhile",
 			"The limit %s was removed at another node at the same time; send it again if you still need it.",
 			quote(name))
-	case errors.Is(err, errs.ErrNotSaved):
+	case errors.Is(err, nodeerr.ErrNotSaved):
 		return &problem{slug: "not-saved", status: http.StatusInsufficientStorage,
 			detail: "Nothing was changed, because this node could not save the change (" + text +
 				"). Free space in its state_dir, or try another node."}
-	case errors.Is(err, errs.ErrFull):
+	case errors.Is(err, nodeerr.ErrFull):
 		return &problem{slug: "limits-full", status: http.StatusInsufficientStorage,
 			detail: "There is no capacity for the limit: " + text + "."}
 	case errors.Is(err, jatah.ErrLimit): // the limit alone is valid

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/words"
 )
@@ -81,15 +81,15 @@ type Token struct {
 func DigestToken(token string) ([sha256.Size]byte, error) {
 	switch {
 	case len(token) < MinToken:
-		return [sha256.Size]byte{}, errs.Explain(ErrToken,
+		return [sha256.Size]byte{}, nodeerr.Explain(ErrToken,
 			"it has %d characters, but needs %d to be hard to guess (generate one with: openssl rand -hex 32)",
 			len(token), MinToken)
 	case len(token) > MaxToken:
 		return [sha256.Size]byte{},
-			errs.Explain(ErrToken, "it has %d characters, but at most %d fit into a header", len(token), MaxToken)
+			nodeerr.Explain(ErrToken, "it has %d characters, but at most %d fit into a header", len(token), MaxToken)
 	case strings.ContainsFunc(token, func(r rune) bool { return !tokenRune(r) }):
 		return [sha256.Size]byte{},
-			errs.Explain(ErrToken, "it has characters other than letters, digits and -._~+/= (generate one with: "+
+			nodeerr.Explain(ErrToken, "it has characters other than letters, digits and -._~+/= (generate one with: "+
 				"openssl rand -hex 32)")
 	}
 	return sha256.Sum256([]byte(token)), nil
@@ -116,9 +116,9 @@ type Tokens struct {
 func NewTokens(all ...Token) (*Tokens, error) {
 	switch {
 	case len(all) == 0:
-		return nil, errs.Explain(ErrToken, "the list is empty, so every call would be rejected")
+		return nil, nodeerr.Explain(ErrToken, "the list is empty, so every call would be rejected")
 	case len(all) > MaxTokens:
-		return nil, errs.Explain(ErrToken, "there are %d, but at most %d are allowed", len(all), MaxTokens)
+		return nil, nodeerr.Explain(ErrToken, "there are %d, but at most %d are allowed", len(all), MaxTokens)
 	}
 	t := &Tokens{}
 	for _, one := range all {
@@ -143,20 +143,20 @@ func NewTokens(all ...Token) (*Tokens, error) {
 func (t *Tokens) checkNew(one Token) error {
 	switch {
 	case one.Name == "":
-		return errs.Explain(ErrToken, "a token has no name")
+		return nodeerr.Explain(ErrToken, "a token has no name")
 	case one.Roles == 0 || one.Roles > RoleTake|RoleRead|RoleAdmin:
-		return errs.Explain(ErrToken, "%q has no role; give it take, read or admin", one.Name)
+		return nodeerr.Explain(ErrToken, "%q has no role; give it take, read or admin", one.Name)
 	case len(one.Limits) > 0 && one.Roles != RoleTake:
-		return errs.Explain(ErrToken, "%q is restricted to some limits, so its only role must be take", one.Name)
+		return nodeerr.Explain(ErrToken, "%q is restricted to some limits, so its only role must be take", one.Name)
 	case slices.Contains(one.Limits, ""):
-		return errs.Explain(ErrToken, "%q has a limit without a name", one.Name)
+		return nodeerr.Explain(ErrToken, "%q has a limit without a name", one.Name)
 	}
 	for _, other := range t.all {
 		if other.Name == one.Name {
-			return errs.Explain(ErrToken, "two tokens are named %q", one.Name)
+			return nodeerr.Explain(ErrToken, "two tokens are named %q", one.Name)
 		}
 		if other.Digest == one.Digest {
-			return errs.Explain(ErrToken, "%q and %q are the same secret; generate a new one", other.Name, one.Name)
+			return nodeerr.Explain(ErrToken, "%q and %q are the same secret; generate a new one", other.Name, one.Name)
 		}
 	}
 	return nil

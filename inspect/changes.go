@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/fanout"
-	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -44,29 +44,29 @@ type Change struct {
 //
 // The node records its own changes, such as those of jatah.Node.Publish. Call NoteChange for changes of your own.
 func (n *Node) NoteChange(ctx context.Context, c Change) {
-	who := n.parts.Actor(ctx)
+	who := audit.Actor(ctx, n.core.Name)
 	attributes := []any{"action", c.Action, "by", who}
 	var what []string
 	if c.Limit != "" {
-		attributes = append(attributes, "limit", parts.Printable(c.Limit))
+		attributes = append(attributes, "limit", audit.Printable(c.Limit))
 		what = append(what, "limit "+strconv.Quote(c.Limit))
 	}
 	if c.Key != "" {
 		key := quoteKey(c.Key)
-		attributes = append(attributes, "key", parts.Printable(strings.Join(SplitKey(c.Key), " ")))
+		attributes = append(attributes, "key", audit.Printable(strings.Join(SplitKey(c.Key), " ")))
 		what = append(what, "key "+truncate(key, maxKeyText))
 	}
 	if c.Text != "" {
-		attributes = append(attributes, "what", parts.Printable(c.Text))
+		attributes = append(attributes, "what", audit.Printable(c.Text))
 		what = append(what, c.Text)
 	}
-	n.parts.Logger.InfoContext(ctx, "admin change", attributes...)
+	n.core.Logger.InfoContext(ctx, "admin change", attributes...)
 
 	text := fmt.Sprintf("%s by %s: %s", c.Action, who, strings.Join(what, ", "))
-	e := changeEvent{Kind: truncate(c.Action, maxEventWord), Text: truncate(parts.Printable(text), MaxEventText)}
-	n.events.noteChange(n.parts.Name, e)
-	if n.parts.Cluster != nil {
-		n.changes.send(n.parts.Topics, e)
+	e := changeEvent{Kind: truncate(c.Action, maxEventWord), Text: truncate(audit.Printable(text), MaxEventText)}
+	n.events.noteChange(n.core.Name, e)
+	if n.core.Cluster != nil {
+		n.changes.send(n.core.Topics, e)
 	}
 }
 
@@ -86,7 +86,7 @@ type changesRequest struct{ Changes []changeEvent }
 
 // handleChanges adds the changes of another member to the event log.
 func (n *Node) handleChanges(_ context.Context, from string, request []byte) ([]byte, error) {
-	if from == n.parts.Name {
+	if from == n.core.Name {
 		return nil, nil // NoteChange has noted them
 	}
 	var q changesRequest

@@ -43,11 +43,11 @@ type NodeStats struct {
 // Counters restart at 0 with each process, so compute rates per node before you sum them. Each member reports about
 // 3000 limits at most.
 func (n *Node) ClusterStats(ctx context.Context) (ClusterStats, error) {
-	if n.parts.Leaving.Load() {
+	if n.core.Leaving.Load() {
 		return ClusterStats{}, hybrid.ErrClosed
 	}
 	var c ClusterStats
-	for _, r := range n.parts.Topics.CallAll(ctx, statsTopic, nil) {
+	for _, r := range n.core.Topics.CallAll(ctx, statsTopic, nil) {
 		var s NodeStats
 		err := r.Err
 		if err == nil {
@@ -67,9 +67,9 @@ func (n *Node) ClusterStats(ctx context.Context) (ClusterStats, error) {
 
 // NodeStats returns this node's entry of ClusterStats, with all fields.
 func (n *Node) NodeStats() NodeStats {
-	h := n.parts.Engine.Info()
-	return NodeStats{Node: n.parts.Name, Ready: n.parts.Ready() == nil, K: h.K, Stats: n.Stats(),
-		Loss: n.parts.Engine.Loss()}
+	h := n.core.Engine.Info()
+	return NodeStats{Node: n.core.Name, Ready: n.core.Ready() == nil, K: h.K, Stats: n.Stats(),
+		Loss: n.core.Engine.Loss()}
 }
 
 // handleStats sends this node's statistics. It ignores the request, which later versions may use.

@@ -47,8 +47,8 @@ type denialHistory struct {
 
 func (n *Node) collectDenials(ctx context.Context, q ExplainQuery) (m denialHistory) {
 	members := n.departures.members()
-	replies := n.parts.Topics.CallAll(ctx, denialsTopic, wire.Marshal(&q))
-	now := n.parts.Engine.Now()
+	replies := n.core.Topics.CallAll(ctx, denialsTopic, wire.Marshal(&q))
+	now := n.core.Engine.Now()
 	m.since = now
 	for _, r := range replies {
 		stateless := members[r.Node].Stateless
@@ -142,11 +142,11 @@ func (n *Node) handleDenials(_ context.Context, _ string, request []byte) ([]byt
 	}
 	matches := q.Matcher()
 	var a denialsResponse
-	a.Denials, a.Gaps, a.Since = n.parts.Engine.Denials(func(r *hybrid.Denials) bool {
+	a.Denials, a.Gaps, a.Since = n.core.Engine.Denials(func(r *hybrid.Denials) bool {
 		underLimit := q.Limit == "" || r.Limit == q.Limit
 		return underLimit && matches(r.Key)
 	})
-	a.Since, a.Lost = n.departures.report(a.Since, n.parts.Engine.Now())
+	a.Since, a.Lost = n.departures.report(a.Since, n.core.Engine.Now())
 	if gap := n.departures.adoptedGap(); gap != 0 {
 		a.Gaps = append(a.Gaps, hybrid.DenialGap{Until: gap})
 	}
@@ -189,12 +189,12 @@ func (n *Node) handoffDenials(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, handoffTime)
 	defer cancel()
-	all, gaps, since := n.parts.Engine.Denials(func(*hybrid.Denials) bool { return true })
+	all, gaps, since := n.core.Engine.Denials(func(*hybrid.Denials) bool { return true })
 	slices.SortFunc(all, func(a, b hybrid.Denials) int { return cmp.Compare(b.Count+b.Issued, a.Count+a.Issued) })
 	for len(all) > 0 {
 		count := fitRequest(all)
 		request := wire.Marshal(adoptRequest{Denials: all[:count]})
-		_, err := n.parts.Topics.Call(ctx, successors[0].Name, adoptTopic, request)
+		_, err := n.core.Topics.Call(ctx, successors[0].Name, adoptTopic, request)
 		rejected := errors.Is(err, fanout.ErrBadResponse)
 		switch {
 		case err == nil:
@@ -207,9 +207,9 @@ func (n *Node) handoffDenials(ctx context.Context) {
 	}
 	n.handedOff.Store(true)
 
-	notice := adoptRequest{Done: n.departures.members()[n.parts.Name].Process(), Gap: n.departures.adoptedGap()}
-	if !n.parts.Stateless {
-		notice.Since, notice.Lost = n.departures.report(since, n.parts.Engine.Now())
+	notice := adoptRequest{Done: n.departures.members()[n.core.Name].Process(), Gap: n.departures.adoptedGap()}
+	if !n.core.Stateless {
+		notice.Since, notice.Lost = n.departures.report(since, n.core.Engine.Now())
 	}
 	for _, gap := range gaps {
 		notice.Gap = max(notice.Gap, gap.Until)
@@ -218,7 +218,7 @@ func (n *Node) handoffDenials(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, m := range stateful {
 		// A member that misses the notice only warns without need.
-		wg.Go(func() { _, _ = n.parts.Topics.Call(ctx, m.Name, adoptTopic, request) })
+		wg.Go(func() { _, _ = n.core.Topics.Call(ctx, m.Name, adoptTopic, request) })
 	}
 	wg.Wait()
 }
@@ -243,10 +243,10 @@ func (n *Node) adoptDenials(_ context.Context, _ string, request []byte) ([]byte
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("malformed denials: %w", err)
 	}
-	if len(q.Denials) > 0 && n.parts.Leaving.Load() {
+	if len(q.Denials) > 0 && n.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
-	n.parts.Engine.AdoptDenials(q.Denials)
+	n.core.Engine.AdoptDenials(q.Denials)
 	if q.Done != 0 {
 		n.departures.adopt(&q)
 	}

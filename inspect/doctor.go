@@ -42,7 +42,7 @@ type Diagnosis struct {
 // Doctor waits until all have responded or ctx ends, and for at most 5 s if ctx has no deadline. The only error is
 // jatah.ErrClosed.
 func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
-	if n.parts.Leaving.Load() {
+	if n.core.Leaving.Load() {
 		return Diagnosis{}, hybrid.ErrClosed
 	}
 	if _, ok := ctx.Deadline(); !ok {
@@ -50,7 +50,7 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 		ctx, cancel = context.WithTimeout(ctx, doctorTime)
 		defer cancel()
 	}
-	replies := n.parts.Topics.Members()
+	replies := n.core.Topics.Members()
 	checkups := make([]*checkup, len(replies))
 	var wg sync.WaitGroup
 	for i := range replies {
@@ -60,16 +60,16 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 	}
 	debts := n.peekDebts(ctx)
 	wg.Wait()
-	w := review{self: n.parts.Name, info: n.Info(), expect: n.parts.Expect,
-		specs: n.parts.Engine.Specs(), waited: map[string]uint64{}, debts: debts,
+	w := review{self: n.core.Name, info: n.Info(), expect: n.core.Expect,
+		specs: n.core.Engine.Specs(), waited: map[string]uint64{}, debts: debts,
 		reports: map[string]*checkup{}, missing: map[string]error{}}
-	for _, l := range n.parts.Engine.InlineHandles() {
+	for _, l := range n.core.Engine.InlineHandles() {
 		w.specs = append(w.specs, l.Spec())
 	}
-	for _, l := range n.parts.Engine.Stats().Limits {
+	for _, l := range n.core.Engine.Stats().Limits {
 		w.waited[l.Name] = l.Waited
 	}
-	d := Diagnosis{Node: n.parts.Name}
+	d := Diagnosis{Node: n.core.Name}
 	for i, r := range replies {
 		if r.Absent() {
 			continue
@@ -120,14 +120,14 @@ func (n *Node) fetchCheckup(ctx context.Context, node string) (*checkup, error) 
 		err error
 	}
 	requests := [][]byte{{byPacket}, n.padForStream([]byte{byStream})}
-	if node == n.parts.Name {
+	if node == n.core.Name {
 		requests = requests[:1]
 	}
 	got := make(chan result, len(requests))
 	for _, q := range requests {
 		go func() {
 			sent := time.Now()
-			b, err := n.parts.Topics.Call(ctx, node, doctorTopic, q)
+			b, err := n.core.Topics.Call(ctx, node, doctorTopic, q)
 			if err != nil {
 				got <- result{err: err}
 				return
@@ -152,10 +152,10 @@ func (n *Node) fetchCheckup(ctx context.Context, node string) (*checkup, error) 
 
 // padForStream pads b with spaces so that it fits no packet and goes over a stream.
 func (n *Node) padForStream(b []byte) []byte {
-	if n.parts.Cluster == nil {
+	if n.core.Cluster == nil {
 		return b
 	}
-	return append(b, bytes.Repeat([]byte{' '}, max(0, n.parts.Cluster.MaxMessage()+1-len(b)))...)
+	return append(b, bytes.Repeat([]byte{' '}, max(0, n.core.Cluster.MaxMessage()+1-len(b)))...)
 }
 
 // handleDoctor sends this node's checkup.

@@ -16,8 +16,8 @@ func (n *Node) peekDebts(ctx context.Context) map[string]int64 {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	debts, seen := map[string]int64{}, map[string]bool{}
-	for _, child := range n.parts.Engine.Specs() {
-		parent, ok := n.parts.Engine.Lookup(child.Parent)
+	for _, child := range n.core.Engine.Specs() {
+		parent, ok := n.core.Engine.Lookup(child.Parent)
 		if !ok || !child.HasGuarantee() || seen[child.Parent] {
 			continue
 		}

@@ -82,9 +82,9 @@ const instanceLinks = 24
 
 // examine checks this node and its links.
 func (n *Node) examine(ctx context.Context) checkup {
-	c := checkup{Version: n.parts.Version, Members: []string{n.parts.Name}, Limits: map[string]string{},
+	c := checkup{Version: n.core.Version, Members: []string{n.core.Name}, Limits: map[string]string{},
 		Step: clockStep(n.began, time.Now())}
-	for _, l := range n.parts.Engine.Specs() {
+	for _, l := range n.core.Engine.Specs() {
 		c.Limits[l.Name] = digestLimit(l)
 	}
 	s := n.Stats()
@@ -100,18 +100,18 @@ func (n *Node) examine(ctx context.Context) checkup {
 		}
 	}
 	c.Findings = slices.Concat(n.unknownNames(), n.suspensions(), n.runChecks())
-	if n.parts.Cluster == nil {
+	if n.core.Cluster == nil {
 		return c
 	}
-	c.Stateless = n.parts.Stateless
+	c.Stateless = n.core.Stateless
 	c.Settings = n.sharedSettings()
 	c.LateOwners = n.watcher.recentlyLate(time.Now())
 	c.Membership = n.membershipStatus()
-	c.Addr = n.parts.Cluster.Addr().String()
-	c.PacketSize = n.parts.Cluster.PacketSize()
-	v := n.parts.Cluster.View()
+	c.Addr = n.core.Cluster.Addr().String()
+	c.PacketSize = n.core.Cluster.PacketSize()
+	v := n.core.Cluster.View()
 	c.Members = statefulNames(v)
-	self, _ := v.Member(n.parts.Name)
+	self, _ := v.Member(n.core.Name)
 	c.Protocol, c.Process = self.Protocol, self.Process()
 	c.Links = n.examineLinks(ctx, v)
 	return c
@@ -119,11 +119,11 @@ func (n *Node) examine(ctx context.Context) checkup {
 
 // unknownNames reports the limits and plans that the middleware has recently failed to find.
 func (n *Node) unknownNames() (all []Finding) {
-	_, misses := n.parts.Engine.Misses().Read()
+	_, misses := n.core.Engine.Misses().Read()
 	for _, m := range misses[:min(len(misses), maxFindings)] {
 		all = append(all, Finding{Check: "names",
 			Problem: fmt.Sprintf("A rule on %s used an unknown name at %s: %v.",
-				n.parts.Name, m.At.UTC().Format(time.RFC3339), m),
+				n.core.Name, m.At.UTC().Format(time.RFC3339), m),
 			Advice: "Correct the name, or define it. This finding clears ten minutes after the last such request."})
 	}
 	return all
@@ -131,14 +131,14 @@ func (n *Node) unknownNames() (all []Finding) {
 
 // suspensions reports the limits whose allowances this node has suspended. They are notes, because the limits hold.
 func (n *Node) suspensions() (all []Finding) {
-	for _, limit := range n.parts.Engine.Health().Suspended {
+	for _, limit := range n.core.Engine.Health().Suspended {
 		which := "all limits"
 		if limit != "" {
 			which = "the limit " + truncate(limit, maxEventWord)
 		}
 		all = append(all, Finding{Check: "allowances", Note: true,
 			Problem: fmt.Sprintf("%s has suspended the allowances of %s for a minute, because too many keys have less than "+
-				"half of their burst left. Requests wait for %[1]s meanwhile.", n.parts.Name, which),
+				"half of their burst left. Requests wait for %[1]s meanwhile.", n.core.Name, which),
 			Advice: "If this recurs, raise the burst, or add stateful nodes: each tracks about 7,000 such keys. " +
 				"In an attack, `jatah top` shows the heaviest keys."})
 	}
@@ -175,7 +175,7 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 	var links []link
 	for _, m := range membersToCheck(v) {
 		links = append(links, link{To: m.Name, Process: m.Process(), Addr: m.Addr, Stateless: m.Stateless,
-			Received: n.parts.Cluster.PacketsFrom(m.Name)})
+			Received: n.core.Cluster.PacketsFrom(m.Name)})
 	}
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxLinkChecks)
@@ -185,7 +185,7 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 			defer func() { <-slots }()
 			l := &links[i]
 			var err error
-			l.Reach, err = n.parts.Cluster.CheckLink(ctx, l.To)
+			l.Reach, err = n.core.Cluster.CheckLink(ctx, l.To)
 			l.gone = err != nil
 		})
 	}
@@ -200,7 +200,7 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 	for i := range links {
 		l := &links[i]
 		receivedBefore := l.Received
-		l.Received = n.parts.Cluster.PacketsFrom(l.To) - receivedBefore
+		l.Received = n.core.Cluster.PacketsFrom(l.To) - receivedBefore
 		l.Unresponsive = unresponsive[l.To]
 	}
 	return links
@@ -210,10 +210,10 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 // Only the profile matters on a stateless node.
 func (n *Node) sharedSettings() map[string]string {
 	profile := "lan or local" // these two may be mixed, because they allow for the same round trips
-	if n.parts.Engine.Info().WAN {
+	if n.core.Engine.Info().WAN {
 		profile = cluster.WAN
 	}
-	if n.parts.Stateless {
+	if n.core.Stateless {
 		return map[string]string{"cluster.profile": profile}
 	}
 	yes := func(b bool) string {
@@ -223,13 +223,13 @@ func (n *Node) sharedSettings() map[string]string {
 		return "not set"
 	}
 	g := "never"
-	if n.parts.Grace != bucket.Never {
-		g = cmp.Or(n.parts.Grace, time.Minute).String()
+	if n.core.Grace != bucket.Never {
+		g = cmp.Or(n.core.Grace, time.Minute).String()
 	}
 	return map[string]string{
-		"cluster.grace": g, "cluster.expect": strconv.Itoa(n.parts.Expect), "cluster.profile": profile,
-		"settle":    cmp.Or(n.parts.HandoffTimeout, 2*time.Second).String(),
-		"state_dir": yes(n.parts.State != nil),
+		"cluster.grace": g, "cluster.expect": strconv.Itoa(n.core.Expect), "cluster.profile": profile,
+		"settle":    cmp.Or(n.core.HandoffTimeout, 2*time.Second).String(),
+		"state_dir": yes(n.core.State != nil),
 	}
 }
 

@@ -28,11 +28,11 @@ type membershipStatus struct {
 }
 
 func (n *Node) membershipStatus() *membershipStatus {
-	s, info := n.parts.Engine.Health(), n.parts.Engine.Info()
+	s, info := n.core.Engine.Health(), n.core.Engine.Info()
 	return &membershipStatus{Leader: s.Leader, Epoch: s.Epoch, Members: slices.Sorted(slices.Values(s.Members)),
 		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(n.began),
-		Farthest: info.Farthest, FarthestMember: info.FarthestMember, WAN: info.WAN, Tick: n.parts.SyncInterval,
-		UnderReplicated: n.parts.Engine.UnderReplicated(), Loss: n.parts.Engine.Loss()}
+		Farthest: info.Farthest, FarthestMember: info.FarthestMember, WAN: info.WAN, Tick: n.core.SyncInterval,
+		UnderReplicated: n.core.Engine.UnderReplicated(), Loss: n.core.Engine.Loss()}
 }
 
 // checkSize checks the size of this node's membership view.

@@ -37,7 +37,7 @@ type Baseline struct {
 // Baseline looks up the Key or Prefix of target under a limit, in the whole cluster. It takes at most a second.
 func (n *Node) Baseline(ctx context.Context, limit string, target spec.Override) *Baseline {
 	b := &Baseline{node: n}
-	l, ok := n.parts.Engine.Lookup(limit)
+	l, ok := n.core.Engine.Lookup(limit)
 	name := target.Key + target.Prefix
 	if !ok || hybrid.CheckKey(name) != nil {
 		return b
@@ -167,11 +167,11 @@ func (k *probe) tellDebt(t *text) {
 // tellUnreached names the members that may still decide requests without a new override.
 func (n *Node) tellUnreached(t *text) {
 	info := n.Info()
-	if n.parts.Stateless && info.Lease == 0 {
+	if n.core.Stateless && info.Lease == 0 {
 		t.addf("This stateless node is on its own. The change may be lost if it stops before it has rejoined.")
 	}
 	var names []string
-	for _, r := range n.parts.Topics.Members() {
+	for _, r := range n.core.Topics.Members() {
 		if r.Err != nil {
 			names = append(names, r.Node)
 		}
@@ -202,7 +202,7 @@ func (b *Baseline) tellUnseen(t *text) []Suggestion {
 		b.recent.tellUnseen(t, "this key under "+name)
 	}
 	isChild := func(s spec.Spec) bool { return s.Parent == name }
-	if b.key != nil && b.key.Key != name && slices.ContainsFunc(b.node.parts.Engine.Specs(), isChild) {
+	if b.key != nil && b.key.Key != name && slices.ContainsFunc(b.node.core.Engine.Specs(), isChild) {
 		t.addf("As a parent, %s counts all requests of its children under the one key %q.", name, name)
 	}
 	return b.recent.Similar

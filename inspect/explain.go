@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -151,12 +151,12 @@ func (n *Node) Explain(ctx context.Context, q ExplainQuery) (Explanations, error
 	if err := hybrid.CheckKey(q.Key); err != nil {
 		return Explanations{}, err
 	}
-	if n.parts.Leaving.Load() {
+	if n.core.Leaving.Load() {
 		return Explanations{}, hybrid.ErrClosed
 	}
 	s := &search{node: n, query: q, names: q.names(), found: map[hybrid.KeyName]*probe{}}
 	if !s.chooseLimits() {
-		return Explanations{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, q.Limit)
+		return Explanations{}, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, q.Limit)
 	}
 	s.queryMembers(ctx)
 	s.addOverrides()
@@ -198,7 +198,7 @@ type search struct {
 
 // chooseLimits returns false for an unknown limit.
 func (s *search) chooseLimits() bool {
-	engine := s.node.parts.Engine
+	engine := s.node.core.Engine
 	if name := s.query.Limit; name != "" {
 		s.limits = []string{name}
 		_, known := engine.Lookup(name)
@@ -282,7 +282,7 @@ func (s *search) addOverrides() {
 		}
 	}
 	for _, name := range s.limits {
-		if l, ok := s.node.parts.Engine.Lookup(name); ok {
+		if l, ok := s.node.core.Engine.Lookup(name); ok {
 			for _, o := range l.Current().Overrides {
 				addKey(name, o.Key)
 			}
@@ -293,7 +293,7 @@ func (s *search) addOverrides() {
 // addOwnKey adds the key itself under each limit that may have something to say of it.
 func (s *search) addOwnKey() {
 	for _, limit := range s.limits {
-		l, ok := s.node.parts.Engine.Lookup(limit)
+		l, ok := s.node.core.Engine.Lookup(limit)
 		if !ok {
 			continue
 		}

@@ -54,14 +54,14 @@ func (k *probe) run(ctx context.Context, n *Node) {
 	k.Source = FromLimit
 	k.Verdict = VerdictUnknown
 	k.LastCost = k.lastDenials().Cost
-	l, ok := n.parts.Engine.Lookup(k.Limit)
+	l, ok := n.core.Engine.Lookup(k.Limit)
 	if !ok {
 		return
 	}
 	k.limit = l.Current()
 	k.Algorithm = k.limit.Algorithm
 	k.DryRun = k.limit.DryRun
-	k.forwarded = n.parts.Engine.Info().K > 1 && k.limit.Mode != spec.Split && k.Algorithm != spec.Concurrency
+	k.forwarded = n.core.Engine.Info().K > 1 && k.limit.Mode != spec.Split && k.Algorithm != spec.Concurrency
 	k.findOverrides(n, l)
 	k.peek(ctx, l)
 	if k.foundNothing() {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -194,7 +194,7 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 		limit.Overrides = []jatah.Override{{Prefix: "vip-", Plan: "pro"}}
 		n := testnode.Start(t, jatah.Config{}, limit)
 		set := func(o jatah.Override) {
-			if err := n.SetOverride(parts.WithActor(t.Context(), "ops"), "api", o); err != nil {
+			if err := n.SetOverride(audit.WithActor(t.Context(), "ops"), "api", o); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/cidr"
+	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/keys"
-	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -22,7 +22,7 @@ import (
 type text []string
 
 func (t *text) addf(format string, args ...any) {
-	*t = append(*t, parts.Printable(fmt.Sprintf(format, args...)))
+	*t = append(*t, audit.Printable(fmt.Sprintf(format, args...)))
 }
 
 // sentences begins with the verdict and the last denial, and then says why.

@@ -80,25 +80,25 @@ type MemberInfo struct {
 
 // Info describes the cluster as this node sees it.
 func (n *Node) Info() Info {
-	h := n.parts.Engine.Info()
-	i := Info{Node: n.parts.Name, Partitions: h.Partitions, K: h.K, Leader: h.Leader, Epoch: h.Epoch,
+	h := n.core.Engine.Info()
+	i := Info{Node: n.core.Name, Partitions: h.Partitions, K: h.K, Leader: h.Leader, Epoch: h.Epoch,
 		Lease: h.Lease, HandoffTimeout: h.HandoffTimeout, Grace: neverIfNegative(h.Grace), Handoffs: h.Handoffs,
-		UnderReplicated: n.parts.Engine.UnderReplicated(), Loss: n.parts.Engine.Loss()}
-	if err := n.parts.Ready(); err != nil {
+		UnderReplicated: n.core.Engine.UnderReplicated(), Loss: n.core.Engine.Loss()}
+	if err := n.core.Ready(); err != nil {
 		i.Reason = errtext.Plain(err)
 	} else {
 		i.Ready = true
 	}
-	if n.parts.Cluster == nil {
-		i.Members = []MemberInfo{{Name: n.parts.Name, HTTP: n.parts.HTTP, Redis: n.parts.Redis, Version: n.parts.Version,
+	if n.core.Cluster == nil {
+		i.Members = []MemberInfo{{Name: n.core.Name, HTTP: n.core.HTTP, Redis: n.core.Redis, Version: n.core.Version,
 			State: Alive, Self: true,
 			Incarnation: fmt.Sprintf("%016x", h.Process), Partitions: h.Partitions, InView: true, Leased: true}}
-		i.Leader = n.parts.Name
+		i.Leader = n.core.Name
 		i.Epoch = 0
 		i.Lease = bucket.Never
 		return i
 	}
-	v := n.parts.Cluster.View()
+	v := n.core.Cluster.View()
 	for _, m := range h.Members {
 		if m.Stateless && m.InView {
 			i.Stateless++
@@ -113,7 +113,7 @@ func (n *Node) Info() Info {
 }
 
 func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
-	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.parts.Name, Partitions: m.Partitions,
+	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.core.Name, Partitions: m.Partitions,
 		Unresponsive: m.Unresponsive, SinceContact: m.SinceContact, InView: m.InView,
 		Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, Stateless: m.Stateless}
 	x.Zone = m.Zone

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -79,10 +79,10 @@ type RateUsage = hybrid.RateUsage
 func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 	def, known := n.specOf(q.Limit)
 	if !known {
-		return KeyPage{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, q.Limit)
+		return KeyPage{}, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, q.Limit)
 	}
 	if q.Above > 0 && def.Mode == spec.Split {
-		return KeyPage{}, errs.Explain(hybrid.ErrInvalid, "in split mode no node knows a key's total usage; "+
+		return KeyPage{}, nodeerr.Explain(hybrid.ErrInvalid, "in split mode no node knows a key's total usage; "+
 			"list all keys")
 	}
 	q.Limit = def.Name
@@ -117,7 +117,7 @@ func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 
 // specOf returns the definition of a named or an inline limit. The caller must not change it.
 func (n *Node) specOf(limit string) (def *spec.Spec, known bool) {
-	if l, defined := n.parts.Engine.Lookup(limit); defined {
+	if l, defined := n.core.Engine.Lookup(limit); defined {
 		return l.Current(), limit != hybrid.InlineLimits && limit != hybrid.ThrottleLimit
 	}
 	inline, err := spec.Parse(limit)
@@ -135,7 +135,7 @@ func (n *Node) scanWhole(ctx context.Context, q scanRequest) (clusterScan, error
 	if q.Above > 0 { // the owners decode every record, and another round would start over
 		timeout = keysTime
 	}
-	for !n.parts.Leaving.Load() {
+	for !n.core.Leaving.Load() {
 		round, cancel := context.WithTimeout(ctx, timeout)
 		s := n.scanAll(round, q)
 		cancel()
@@ -149,7 +149,7 @@ func (n *Node) scanWhole(ctx context.Context, q scanRequest) (clusterScan, error
 			if n.Info().Lease == 0 {
 				why = "no leader responds"
 			}
-			return s, errs.Explain(hybrid.ErrUnreachable, "the owners of some keys are unreachable (%s); "+
+			return s, nodeerr.Explain(hybrid.ErrUnreachable, "the owners of some keys are unreachable (%s); "+
 				"retry the same page", cmp.Or(list(s.missing), why))
 		}
 	}
@@ -159,20 +159,20 @@ func (n *Node) scanWhole(ctx context.Context, q scanRequest) (clusterScan, error
 // request validates the query and converts it.
 func (q *KeysQuery) request() (scanRequest, error) {
 	if q.Count < 0 || q.Count > MaxKeys {
-		return scanRequest{}, errs.Explain(hybrid.ErrInvalid, "a page of %d keys; ask for 1 to %d", q.Count, MaxKeys)
+		return scanRequest{}, nodeerr.Explain(hybrid.ErrInvalid, "a page of %d keys; ask for 1 to %d", q.Count, MaxKeys)
 	}
 	if q.Above < 0 {
-		return scanRequest{}, errs.Explain(hybrid.ErrInvalid, "the percentage %d is negative", q.Above)
+		return scanRequest{}, nodeerr.Explain(hybrid.ErrInvalid, "the percentage %d is negative", q.Above)
 	}
 	if q.Above > 0 && q.Cursor != "" {
-		return scanRequest{}, errs.Explain(hybrid.ErrInvalid, "the fullest keys come in one page; leave the cursor out")
+		return scanRequest{}, nodeerr.Explain(hybrid.ErrInvalid, "the fullest keys come in one page; leave the cursor out")
 	}
 	if len(q.Contains) > hybrid.MaxKey {
-		return scanRequest{}, errs.Explain(hybrid.ErrKeyTooLong, "no key can contain more than %d bytes", hybrid.MaxKey)
+		return scanRequest{}, nodeerr.Explain(hybrid.ErrKeyTooLong, "no key can contain more than %d bytes", hybrid.MaxKey)
 	}
 	after, ok := readCursor(q.Limit, q.Cursor)
 	if !ok {
-		return scanRequest{}, errs.Explain(errs.ErrCursor, "the cursor is not from a page of this limit; "+
+		return scanRequest{}, nodeerr.Explain(nodeerr.ErrCursor, "the cursor is not from a page of this limit; "+
 			"pass it unchanged, or omit it to start over")
 	}
 	return scanRequest{Limit: q.Limit, Text: q.Contains, After: after, Count: cmp.Or(q.Count, DefaultKeys),

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/node/core"
 )
 
 // Node shows one node and its cluster. Get it from jatah.Node.Inspect. It is safe for concurrent use.
 type Node struct {
-	parts   *parts.Node
+	core    *core.Node
 	began   time.Time
 	scans   chan struct{} // a semaphore for scans
 	exams   exams
@@ -28,24 +28,24 @@ type Node struct {
 	checks   []func() []Finding
 }
 
-func init() { parts.Inspect = func(p *parts.Node) (any, parts.Watcher) { return newNode(p) } }
+func init() { core.Inspect = func(p *core.Node) (any, core.Watcher) { return newNode(p) } }
 
-func newNode(parts *parts.Node) (*Node, parts.Watcher) {
-	n := &Node{parts: parts, began: time.Now(), scans: make(chan struct{}, maxScans)}
-	n.watcher = newWatcher(&n.events, parts.Logger)
-	parts.Topics.Handle(scanTopic, n.handleScan)
-	parts.Topics.Handle(topTopic, n.handleTop)
-	parts.Topics.Handle(doctorTopic, n.handleDoctor)
-	parts.Topics.Handle(statsTopic, n.handleStats)
-	parts.Topics.Handle(denialsTopic, n.handleDenials)
-	parts.Topics.Handle(sightingsTopic, n.handleSightings)
-	parts.Topics.Handle(adoptTopic, n.adoptDenials)
-	parts.Topics.Handle(changesTopic, n.handleChanges)
-	n.Note(Event{Kind: EventStarted, Node: parts.Name, Text: parts.Name + " started"})
+func newNode(c *core.Node) (*Node, core.Watcher) {
+	n := &Node{core: c, began: time.Now(), scans: make(chan struct{}, maxScans)}
+	n.watcher = newWatcher(&n.events, c.Logger)
+	c.Topics.Handle(scanTopic, n.handleScan)
+	c.Topics.Handle(topTopic, n.handleTop)
+	c.Topics.Handle(doctorTopic, n.handleDoctor)
+	c.Topics.Handle(statsTopic, n.handleStats)
+	c.Topics.Handle(denialsTopic, n.handleDenials)
+	c.Topics.Handle(sightingsTopic, n.handleSightings)
+	c.Topics.Handle(adoptTopic, n.adoptDenials)
+	c.Topics.Handle(changesTopic, n.handleChanges)
+	n.Note(Event{Kind: EventStarted, Node: c.Name, Text: c.Name + " started"})
 	return n, nodeWatcher{watcher: n.watcher, node: n}
 }
 
-// nodeWatcher implements parts.Watcher.
+// nodeWatcher implements core.Watcher.
 type nodeWatcher struct {
 	watcher *watcher
 	node    *Node
@@ -53,7 +53,7 @@ type nodeWatcher struct {
 
 func (w nodeWatcher) View(v *cluster.View, now time.Time) {
 	w.watcher.view(v, now)
-	w.node.departures.view(v, w.node.parts.Engine.Now())
+	w.node.departures.view(v, w.node.core.Engine.Now())
 }
 
 func (w nodeWatcher) Run() { w.watcher.run(w.node) }
@@ -66,4 +66,4 @@ func (w nodeWatcher) Stop() {
 func (w nodeWatcher) HandOver(ctx context.Context) { w.node.handoffDenials(ctx) }
 
 // Published reports whether this node uses a published definition of the limit rather than a local one.
-func (n *Node) Published(limit string) bool { return n.parts.Published(limit) }
+func (n *Node) Published(limit string) bool { return n.core.Published(limit) }

@@ -15,7 +15,7 @@ import (
 type Override struct {
 	Limit string
 	spec.Override
-	By     string    // who set it: see parts.WithActor
+	By     string    // who set it: see audit.WithActor
 	At     time.Time // when it was set
 	Unused string    // why it has no effect on this node; empty if it has
 }
@@ -54,7 +54,7 @@ func (n *Node) OverridesAfter(limit string, after Override, count int) (page Ove
 func (n *Node) liveOverrides(limit string) iter.Seq[*published.Override] {
 	return func(yield func(*published.Override) bool) {
 		now := time.Now()
-		for _, o := range n.parts.Overrides.Sorted() {
+		for _, o := range n.core.Overrides.Sorted() {
 			underLimit := limit == "" || o.Limit == limit
 			if !underLimit || o.Ended(now) {
 				continue
@@ -68,7 +68,7 @@ func (n *Node) liveOverrides(limit string) iter.Seq[*published.Override] {
 
 // Override finds the override with the Key, Prefix and Block of o, unless it has ended. It reads local state.
 func (n *Node) Override(limit string, o spec.Override) (Override, bool) {
-	found := n.parts.Overrides.Get(published.OverrideName(limit, o))
+	found := n.core.Overrides.Get(published.OverrideName(limit, o))
 	if found == nil || found.Ended(time.Now()) {
 		return Override{}, false
 	}
@@ -78,7 +78,7 @@ func (n *Node) Override(limit string, o spec.Override) (Override, bool) {
 func (n *Node) describeOverride(o *published.Override) Override {
 	out := Override{Limit: o.Limit, Override: o.Override, By: o.By, At: o.At}
 	out.Rates = slices.Clone(o.Rates)
-	limit, ok := n.parts.Engine.Lookup(o.Limit)
+	limit, ok := n.core.Engine.Lookup(o.Limit)
 	if !ok {
 		out.Unused = "this node has no limit of this name"
 	} else if err := limit.CheckEffect(o.Override); err != nil {

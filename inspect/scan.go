@@ -63,9 +63,9 @@ type clusterScan struct {
 func (n *Node) scanAll(ctx context.Context, q scanRequest) (s clusterScan) {
 	count := q.Count
 	members := max(1, n.Info().stateful())
-	call := n.parts.Topics.CallStateful
+	call := n.core.Topics.CallStateful
 	if n.isSplit(q.Limit) { // stateless nodes count their shares too
-		call = n.parts.Topics.CallAll
+		call = n.core.Topics.CallAll
 	}
 	q.Count = min(count, count/members*5/4+100) // a member's part of the page, and some more for an uneven spread
 	owned := map[int]bool{}
@@ -86,7 +86,7 @@ func (n *Node) scanAll(ctx context.Context, q scanRequest) (s clusterScan) {
 			owned[partition] = true
 		}
 	}
-	s.whole = len(owned) == n.parts.Engine.Ring().Partitions
+	s.whole = len(owned) == n.core.Engine.Ring().Partitions
 	if q.Above == 0 {
 		s.merge()
 	} else {
@@ -103,7 +103,7 @@ func (n *Node) scanAll(ctx context.Context, q scanRequest) (s clusterScan) {
 // isSplit reports whether a limit has the mode Split. "" stands for any named limit.
 func (n *Node) isSplit(limit string) bool {
 	if limit == "" {
-		return slices.ContainsFunc(n.parts.Engine.Specs(), func(s spec.Spec) bool { return s.Mode == spec.Split })
+		return slices.ContainsFunc(n.core.Engine.Specs(), func(s spec.Spec) bool { return s.Mode == spec.Split })
 	}
 	s, _ := n.specOf(limit)
 	return s.Mode == spec.Split
@@ -168,7 +168,7 @@ func (n *Node) handleScan(ctx context.Context, _ string, request []byte) ([]byte
 		return nil, ctx.Err()
 	}
 	query := hybrid.ScanQuery{Limit: q.Limit, After: q.After, Match: q.matches, Count: q.Count, Above: q.Above}
-	a, err := n.parts.Engine.Scan(ctx, query)
+	a, err := n.core.Engine.Scan(ctx, query)
 	if err != nil {
 		return nil, err
 	}

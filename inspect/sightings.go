@@ -47,7 +47,7 @@ type sightings struct {
 func (n *Node) collectSightings(ctx context.Context, q sightingsRequest) (all sightings) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTime)
 	defer cancel()
-	for _, r := range n.parts.Topics.CallAll(ctx, sightingsTopic, wire.Marshal(&q)) {
+	for _, r := range n.core.Topics.CallAll(ctx, sightingsTopic, wire.Marshal(&q)) {
 		var a sightings
 		if r.Err != nil || wire.Unmarshal(r.Body, &a) != nil {
 			all.missing = append(all.missing, r.Node)
@@ -93,7 +93,7 @@ func (n *Node) handleSightings(_ context.Context, _ string, request []byte) ([]b
 			a.Similar = append(a.Similar, Suggestion{limit, key})
 		}
 	}
-	engine := n.parts.Engine
+	engine := n.core.Engine
 	engine.Denials(func(d *hybrid.Denials) bool {
 		consider(d.Limit, d.Key)
 		return false

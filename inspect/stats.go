@@ -80,7 +80,7 @@ type Histogram = hybrid.Histogram
 
 // Stats returns this node's statistics.
 func (n *Node) Stats() Stats {
-	h := n.parts.Engine.Stats()
+	h := n.core.Engine.Stats()
 	s := Stats{
 		Forward: ForwardStats{
 			Sent: h.Forwarded, Resent: h.Resent, TimedOut: h.TimedOut, Unresponsive: h.Unresponsive, Canceled: h.Canceled,
@@ -99,16 +99,16 @@ func (n *Node) Stats() Stats {
 		Tick:    h.Tick, Ticks: h.Ticks,
 	}
 	s.Redis = n.redisStats()
-	s.DifferingLimits = int(n.parts.DifferingLimits.Load())
-	s.UnknownNames, _ = n.parts.Engine.Misses().Read()
-	r := &n.parts.Reloads
+	s.DifferingLimits = int(n.core.DifferingLimits.Load())
+	s.UnknownNames, _ = n.core.Engine.Misses().Read()
+	r := &n.core.Reloads
 	s.Reloads = ReloadStats{Applied: r.Applied.Load(), Rejected: r.Rejected.Load(), Failing: r.Failing.Load() > 0,
 		LastApplied: *cmp.Or(r.LastApplied.Load(), &n.began)}
-	if n.parts.State != nil {
-		s.StateWrites, s.StateFailures = n.parts.State.Counts()
+	if n.core.State != nil {
+		s.StateWrites, s.StateFailures = n.core.State.Counts()
 	}
 	slices.SortFunc(s.Limits, compareNames)
-	if n.parts.Cluster != nil {
+	if n.core.Cluster != nil {
 		n.addClusterStats(&s)
 	}
 	return s
@@ -116,8 +116,8 @@ func (n *Node) Stats() Stats {
 
 // addClusterStats adds the counters of members and packets.
 func (n *Node) addClusterStats(s *Stats) {
-	c := n.parts.Cluster.Stats()
-	v := n.parts.Cluster.View()
+	c := n.core.Cluster.Stats()
+	v := n.core.Cluster.View()
 	s.Members = len(statefulNames(v))
 	for _, l := range v.Lost {
 		if !l.Left {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/fanout"
-	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
 	"github.com/jatah-io/jatah/internal/words"
@@ -66,22 +66,22 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 	if count < 1 || count > MaxTop {
 		return Top{}, fmt.Errorf("%w: %d keys of each limit; ask for 1 to %d", hybrid.ErrInvalid, count, MaxTop)
 	}
-	if n.parts.Leaving.Load() {
+	if n.core.Leaving.Load() {
 		return Top{}, hybrid.ErrClosed
 	}
 	switch {
 	case limit == "" || limit == hybrid.InlineLimits || limit == hybrid.ThrottleLimit:
-	case slices.Contains(n.parts.Engine.Names(), limit):
+	case slices.Contains(n.core.Engine.Names(), limit):
 	case words.MeantAsDefinition(limit):
 		limit = hybrid.InlineLimits
 	default:
-		return Top{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, limit)
+		return Top{}, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, limit)
 	}
 	q := wire.Marshal(&topRequest{Limit: limit})
 	var t Top
 	used, denied := map[string][]topk.Summary{}, map[string][]topk.Summary{}
 	returned := map[string][]topk.Summary{}
-	for _, r := range n.parts.Topics.CallAll(ctx, topTopic, q) {
+	for _, r := range n.core.Topics.CallAll(ctx, topTopic, q) {
 		var a topResponse
 		if r.Err == nil {
 			a, r.Err = readTop(r.Body, limit)
@@ -99,7 +99,7 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 	}
 	for name := range used {
 		top := mergeTop(name, used[name], returned[name], denied[name], count)
-		if l, ok := n.parts.Engine.Lookup(name); ok {
+		if l, ok := n.core.Engine.Lookup(name); ok {
 			markBlocked(l, top.Used)
 			markBlocked(l, top.Denied)
 		}
@@ -150,19 +150,19 @@ func (n *Node) handleTop(_ context.Context, _ string, request []byte) ([]byte, e
 		return nil, fmt.Errorf("malformed request: %w", err)
 	}
 	var names []string
-	for _, name := range n.parts.Engine.Names() {
+	for _, name := range n.core.Engine.Names() {
 		if q.Limit == "" || name == q.Limit {
 			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
-	n.parts.Engine.CountAll()
+	n.core.Engine.CountAll()
 	var a topResponse
 	const limitOverhead = 50 // bytes of a topLimit, without its name and its keys
 	bytesPerLimit := topBytes / max(1, len(names))
 	nameBytes := 0
 	for _, name := range names {
-		l, ok := n.parts.Engine.Lookup(name)
+		l, ok := n.core.Engine.Lookup(name)
 		nameBytes += len(name) + limitOverhead
 		if !ok || nameBytes > topNames {
 			continue

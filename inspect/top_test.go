@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/fanout"
-	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/node/core"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -22,19 +22,19 @@ import (
 
 // alone returns the Node of a running engine without a cluster.
 func alone(t *testing.T) *Node {
-	parts := &parts.Node{Name: "n1", Logger: slog.New(slog.DiscardHandler), Replicated: make(chan struct{})}
-	close(parts.Replicated) // as for any standalone node
-	parts.Topics = fanout.New("n1", parts.Leaving.Load)
-	parts.Engine = hybrid.New(hybrid.Config{Node: "n1"})
-	parts.Engine.Run()
-	t.Cleanup(parts.Engine.Close)
-	n, _ := newNode(parts)
+	c := &core.Node{Name: "n1", Logger: slog.New(slog.DiscardHandler), Replicated: make(chan struct{})}
+	close(c.Replicated) // as for any standalone node
+	c.Topics = fanout.New("n1", c.Leaving.Load)
+	c.Engine = hybrid.New(hybrid.Config{Node: "n1"})
+	c.Engine.Run()
+	t.Cleanup(c.Engine.Close)
+	n, _ := newNode(c)
 	return n
 }
 
 // define adds a limit of 5 an hour.
 func define(t *testing.T, n *Node, name string) *hybrid.Limit {
-	l, err := n.parts.Engine.Define(spec.Spec{Name: name, Rate: bucket.Per(5, time.Hour), Burst: 5})
+	l, err := n.core.Engine.Define(spec.Spec{Name: name, Rate: bucket.Per(5, time.Hour), Burst: 5})
 	if err != nil {
 		t.Fatal(err)
 	}

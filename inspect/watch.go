@@ -56,18 +56,18 @@ func (w *watcher) stop() { w.end.Do(func() { close(w.done) }) }
 
 // run polls until stop. A standalone node is polled once, because its health never changes.
 func (w *watcher) run(n *Node) {
-	if n.parts.Cluster == nil {
-		w.poll(n.parts.Engine.Health(), n.parts.Settled(), time.Now())
+	if n.core.Cluster == nil {
+		w.poll(n.core.Engine.Health(), n.core.Settled(), time.Now())
 		return
 	}
-	t := time.NewTicker(max(pollInterval, n.parts.SyncInterval))
+	t := time.NewTicker(max(pollInterval, n.core.SyncInterval))
 	defer t.Stop()
-	partitions := n.parts.Engine.Info().Partitions
+	partitions := n.core.Engine.Info().Partitions
 	// A node that restarts quickly gets its partitions back before another has logged their loss.
 	w.loggedUntil = n.began.Add(-incidentWindow).UnixNano()
 	for {
-		w.poll(n.parts.Engine.Health(), n.parts.Settled(), time.Now())
-		w.logLoss(n.parts.Engine.Loss(), partitions, n.parts.Engine.Now())
+		w.poll(n.core.Engine.Health(), n.core.Settled(), time.Now())
+		w.logLoss(n.core.Engine.Loss(), partitions, n.core.Engine.Now())
 		select {
 		case <-w.done:
 			return

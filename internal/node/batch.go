@@ -107,7 +107,7 @@ func (n *Node) TakeAllFailOpen(ctx context.Context, reqs []Request) Result {
 	if rejected.Err != nil {
 		return rejected
 	}
-	return finishAll(ctx, n.parts.Engine.BeginAllFailOpen(ctx, takes), takes)
+	return finishAll(ctx, n.core.Engine.BeginAllFailOpen(ctx, takes), takes)
 }
 
 func finishAll(ctx context.Context, all *hybrid.All, takes []hybrid.Take) Result {

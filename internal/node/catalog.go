@@ -11,7 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/lazymap"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -117,7 +117,7 @@ func (c *catalog) requestSave() {
 // registerChanged puts the changes of other members into use, and schedules a save of the register.
 func (n *Node) registerChanged(names []string) {
 	n.defining.Lock()
-	if n.parts.Engine != nil { // otherwise openState reads all names later
+	if n.core.Engine != nil { // otherwise openState reads all names later
 		n.syncRegister(names)
 	}
 	n.defining.Unlock()
@@ -128,7 +128,7 @@ func (n *Node) registerChanged(names []string) {
 func (n *Node) syncAllPublished() {
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	n.syncOverrides(append(n.catalog.register.BulkNames(), n.parts.Overrides.Names()...))
+	n.syncOverrides(append(n.catalog.register.BulkNames(), n.core.Overrides.Names()...))
 	names := slices.AppendSeq(n.catalog.register.Names(), maps.Keys(n.catalog.entries))
 	n.syncPublished(names...)
 }
@@ -192,11 +192,11 @@ func (n *Node) reviewPublished(name string) (depth int, usable bool) {
 		delete(c.warnings, name)
 		if c.inUse[name] != nil { // it was unpublished, which is the only change that deletes usage
 			n.dropPublished(name)
-			n.parts.Engine.DeleteKeys(name)
+			n.core.Engine.DeleteKeys(name)
 		}
 		return 0, false
 	case n.own[name]:
-		c.warn(name, shadowed, errs.ErrDefined)
+		c.warn(name, shadowed, nodeerr.ErrDefined)
 		return 0, false
 	case entry.err != nil:
 		c.warn(name, notInUse, entry.err) // the old definition stays in use

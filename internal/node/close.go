@@ -23,12 +23,12 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	n.closeOnce.Do(func() {
 		n.watcher.Stop()
 		n.endWaits()
-		if n.parts.Cluster != nil {
+		if n.core.Cluster != nil {
 			n.closeErr = n.leave(ctx)
 		}
-		n.parts.Engine.Close()
-		if n.parts.State != nil {
-			n.closeErr = errors.Join(n.closeErr, n.parts.State.Close())
+		n.core.Engine.Close()
+		if n.core.State != nil {
+			n.closeErr = errors.Join(n.closeErr, n.core.State.Close())
 		}
 		n.end(hybrid.ErrClosed)
 	})
@@ -39,17 +39,17 @@ func (n *Node) Shutdown(ctx context.Context) error {
 func (n *Node) endWaits() {
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	n.parts.Leaving.Store(true)
-	n.parts.Engine.EndWaits()
+	n.core.Leaving.Store(true)
+	n.core.Engine.EndWaits()
 }
 
 // leave hands off the keys, and notifies the other members.
 func (n *Node) leave(ctx context.Context) error {
 	n.watcher.HandOver(ctx)
-	n.parts.Engine.Leave()
+	n.core.Engine.Leave()
 	poll := time.NewTicker(2 * time.Millisecond)
 	defer poll.Stop()
-	for !n.parts.Engine.Left() && ctx.Err() == nil && n.Err() == nil {
+	for !n.core.Engine.Left() && ctx.Err() == nil && n.Err() == nil {
 		<-poll.C
 	}
 	if ctx.Err() != nil {
@@ -57,6 +57,6 @@ func (n *Node) leave(ctx context.Context) error {
 	}
 	// Close the engine first. No owner responds to a node that has left, so nobody would pay for its fallback's takes.
 	n.cancelProbes()
-	n.parts.Engine.Close()
-	return errors.Join(n.parts.Cluster.Leave(ctx), n.parts.Cluster.Close())
+	n.core.Engine.Close()
+	return errors.Join(n.core.Cluster.Leave(ctx), n.core.Cluster.Close())
 }

@@ -115,7 +115,7 @@ func (n *Node) serveCompare(_ context.Context, _ string, request []byte) ([]byte
 // compareLimits logs and counts the limits that this node defines differently from the leader, until the node ends.
 func (n *Node) compareLimits() {
 	select {
-	case <-n.parts.Engine.Ready():
+	case <-n.core.Engine.Ready():
 	case <-n.done:
 		return
 	}
@@ -124,7 +124,7 @@ func (n *Node) compareLimits() {
 		leader := n.inspect.Info().Leader
 		if differing, ok := n.compareWith(leader); ok {
 			n.logDifferences(leader, logged, differing)
-			n.parts.DifferingLimits.Store(int64(len(differing)))
+			n.core.DifferingLimits.Store(int64(len(differing)))
 			logged = differing
 		}
 		select {
@@ -153,7 +153,7 @@ func (n *Node) compareWith(member string) (differing map[string]string, ok bool)
 				q.Limits = append(q.Limits, comparedLimit{Name: name, Digest: s.digest})
 			}
 		}
-		response, err := n.parts.Topics.Call(ctx, member, compareTopic, wire.Marshal(&q))
+		response, err := n.core.Topics.Call(ctx, member, compareTopic, wire.Marshal(&q))
 		if err != nil || wire.Unmarshal(response, &a) != nil {
 			return nil, false
 		}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
@@ -13,7 +13,7 @@ func TestGoldenOfSwaps(t *testing.T) {
 	golden.Value(t, "swap-request", swapRequest{Name: "api", Actor: "ann", Old: []byte("sum"), Next: []byte("next")})
 	golden.Value(t, "swap-response", swapResponse{Class: 1, Text: "why"})
 	var classes []int
-	for _, class := range []error{errs.ErrChanged, errs.ErrFull, errs.ErrNotSaved} {
+	for _, class := range []error{nodeerr.ErrChanged, nodeerr.ErrFull, nodeerr.ErrNotSaved} {
 		classes = append(classes, slices.Index(swapErrors, class))
 	}
 	golden.Value(t, "swap-classes", classes)

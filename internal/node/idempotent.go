@@ -32,7 +32,7 @@ type Idempotent struct {
 // scope names the caller, and may be empty. Equal keys of different scopes are different keys. A scope that floods a
 // node with keys gets at most half of the memory for them.
 func (n *Node) Idempotent(scope, key string) Idempotent {
-	return Idempotent{n.parts.Engine, scope, key}
+	return Idempotent{n.core.Engine, scope, key}
 }
 
 // attempt begins an attempt of a call. It returns nil without a key.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/words"
 )
@@ -19,7 +19,7 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 	if l, ok := n.Find(limit); ok {
 		return l, nil
 	}
-	if inline, ok := n.parts.Engine.FindInline(limit); ok {
+	if inline, ok := n.core.Engine.FindInline(limit); ok {
 		return (*Limiter)(inline), nil
 	}
 	text := strings.Clone(limit) // the caller may reuse the memory of its text
@@ -27,7 +27,7 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return limiterOf(n.parts.Engine.DefineInline(text, s))
+	return limiterOf(n.core.Engine.DefineInline(text, s))
 }
 
 // Preview is like [Node.Resolve], but does not cache a new definition, so a read-only caller cannot fill the cache.
@@ -36,7 +36,7 @@ func (n *Node) Preview(limit string) (*Limiter, error) {
 	if l, ok := n.Find(limit); ok {
 		return l, nil
 	}
-	return previewInline(n.parts.Engine, limit)
+	return previewInline(n.core.Engine, limit)
 }
 
 func previewInline(e *hybrid.Engine, text string) (*Limiter, error) {
@@ -50,7 +50,7 @@ func previewInline(e *hybrid.Engine, text string) (*Limiter, error) {
 // parseInline parses a text that is not the name of any limit on the node.
 func parseInline(text string) (spec.Spec, error) {
 	if !words.MeantAsDefinition(text) {
-		return spec.Spec{}, fmt.Errorf("%w: %.80q", errs.ErrUnknownLimit, text)
+		return spec.Spec{}, fmt.Errorf("%w: %.80q", nodeerr.ErrUnknownLimit, text)
 	}
 	return spec.Parse(text)
 }

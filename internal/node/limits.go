@@ -10,7 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lazymap"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -18,10 +18,10 @@ import (
 func (n *Node) define(l spec.Spec) error {
 	handle, exists := lazymap.Load(&n.limiters, l.Name)
 	if !exists { // the application may hold the handle already, and its first take must not escape a block
-		handle = n.parts.Engine.Named(l.Name)
+		handle = n.core.Engine.Named(l.Name)
 		handle.ReplaceOverrides(n.overridesOf(l.Name))
 	}
-	if _, err := n.parts.Engine.Define(l); err != nil {
+	if _, err := n.core.Engine.Define(l); err != nil {
 		return err
 	}
 	for _, text := range LimitWarnings(l) {
@@ -36,7 +36,7 @@ func (n *Node) Lookup(name string) (*Limiter, bool) {
 	if l, ok := n.Find(name); ok {
 		return l, true
 	}
-	return (*Limiter)(n.parts.Engine.Named(strings.Clone(name))), false // the name may be part of a large request
+	return (*Limiter)(n.core.Engine.Named(strings.Clone(name))), false // the name may be part of a large request
 }
 
 // Find is like [Node.Lookup], but returns nil for an undefined name, so it never allocates.
@@ -47,20 +47,20 @@ func (n *Node) Find(name string) (*Limiter, bool) {
 
 // Limits returns the definitions of all limits with their defaults, sorted by name.
 func (n *Node) Limits() []spec.Spec {
-	limits := n.parts.Engine.Specs()
+	limits := n.core.Engine.Specs()
 	slices.SortFunc(limits, func(a, b spec.Spec) int { return strings.Compare(a.Name, b.Name) })
 	return limits
 }
 
 // remove drops a limit, published or not. The caller holds n.defining.
 func (n *Node) remove(name string) {
-	n.parts.Engine.Remove(name)
+	n.core.Engine.Remove(name)
 	delete(n.own, name)
 	delete(n.summaries, name)
 	lazymap.Delete(&n.limiters, name)
 }
 
-// SetLimits replaces the node's own limits, or changes nothing. The error joins one [errs.LimitError] for each invalid
+// SetLimits replaces the node's own limits, or changes nothing. The error joins one [nodeerr.LimitError] for each invalid
 // limit.
 func (n *Node) SetLimits(limits ...spec.Spec) error {
 	if err := validateAll(limits); err != nil {
@@ -68,7 +68,7 @@ func (n *Node) SetLimits(limits ...spec.Spec) error {
 	}
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	if n.parts.Leaving.Load() {
+	if n.core.Leaving.Load() {
 		return hybrid.ErrClosed
 	}
 	omitted := n.ownLimitsNotIn(limits)
@@ -81,7 +81,7 @@ func (n *Node) SetLimits(limits ...spec.Spec) error {
 			displaced = append(displaced, limits[i].Name)
 		}
 	}
-	if problems := n.parts.Engine.CheckAll(limits, slices.Concat(vanishing, displaced)); problems != nil {
+	if problems := n.core.Engine.CheckAll(limits, slices.Concat(vanishing, displaced)); problems != nil {
 		return joinProblems(limits, problems)
 	}
 	for _, name := range displaced {
@@ -89,7 +89,7 @@ func (n *Node) SetLimits(limits ...spec.Spec) error {
 	}
 	for _, l := range parentsFirst(limits) {
 		if err := n.define(l); err != nil {
-			return &errs.LimitError{Limit: l.Name, Err: err}
+			return &nodeerr.LimitError{Limit: l.Name, Err: err}
 		}
 		n.own[l.Name] = true
 	}
@@ -148,7 +148,7 @@ func joinProblems(limits []spec.Spec, problems []error) error {
 	var all []error
 	for i, err := range problems {
 		if err != nil {
-			all = append(all, &errs.LimitError{Limit: limits[i].Name, Err: err})
+			all = append(all, &nodeerr.LimitError{Limit: limits[i].Name, Err: err})
 		}
 	}
 	return errors.Join(all...)

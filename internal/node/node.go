@@ -18,17 +18,17 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/lazymap"
-	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/node/core"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 )
 
 // Node implements jatah.Node, and has the methods that only the front ends use. It is safe for concurrent use.
 // It must have no exported or embedded fields, because jatah.Node would expose them.
 type Node struct {
 	cfg     Config
-	parts   *parts.Node
+	core    *core.Node
 	inspect *inspect.Node
-	watcher parts.Watcher
+	watcher core.Watcher
 
 	done         chan struct{} // closed when the node has ended
 	closeOnce    sync.Once
@@ -47,18 +47,18 @@ func (n *Node) Name() string { return n.cfg.Node }
 
 // Addr returns the address for the Config.Join of other nodes, or "" for a standalone node.
 func (n *Node) Addr() string {
-	if n.parts.Cluster == nil {
+	if n.core.Cluster == nil {
 		return ""
 	}
-	return n.parts.Cluster.Addr().String()
+	return n.core.Cluster.Addr().String()
 }
 
 // Ready returns nil if the node can decide, and no longer waits for backups.
-func (n *Node) Ready() error { return n.parts.Ready() }
+func (n *Node) Ready() error { return n.core.Ready() }
 
 // WaitReady blocks until [Node.Ready] returns nil, the node stops, or ctx ends.
 func (n *Node) WaitReady(ctx context.Context) error {
-	return n.await(ctx, n.Ready, n.parts.Engine.Ready(), n.parts.Restored(), n.parts.Replicated)
+	return n.await(ctx, n.Ready, n.core.Engine.Ready(), n.core.Restored(), n.core.Replicated)
 }
 
 // await returns the result of check when all signals are closed, or when the node or ctx has ended.
@@ -80,11 +80,11 @@ func (n *Node) await(ctx context.Context, check func() error, signals ...<-chan 
 func (n *Node) Done() <-chan struct{} { return n.done }
 
 // Err returns why the node has stopped, or nil while it runs.
-func (n *Node) Err() error { return n.parts.Err() }
+func (n *Node) Err() error { return n.core.Err() }
 
 // end records the first reason why the node has ended.
 func (n *Node) end(cause error) {
-	if first := n.parts.End(cause); first {
+	if first := n.core.End(cause); first {
 		close(n.done)
 	}
 }
@@ -93,24 +93,24 @@ func (n *Node) end(cause error) {
 func (n *Node) Inspect() *inspect.Node { return n.inspect }
 
 // Engine returns the node's engine, which the node runs and closes. Define limits through the node.
-func (n *Node) Engine() *hybrid.Engine { return n.parts.Engine }
+func (n *Node) Engine() *hybrid.Engine { return n.core.Engine }
 
 // Topics carries the requests of the front ends to other members. It also works on a standalone node.
-func (n *Node) Topics() *fanout.Topics { return n.parts.Topics }
+func (n *Node) Topics() *fanout.Topics { return n.core.Topics }
 
-// Parts gives the front ends the node's logger, version and reload counters.
-func (n *Node) Parts() *parts.Node { return n.parts }
+// Core gives the front ends the node's logger, version and reload counters.
+func (n *Node) Core() *core.Node { return n.core }
 
 // SetSecrets replaces Config.Secrets while the node runs.
 func (n *Node) SetSecrets(secrets ...[]byte) error {
-	if n.parts.Cluster == nil {
+	if n.core.Cluster == nil {
 		if len(secrets) == 0 {
 			return nil
 		}
 		return fmt.Errorf("%w: this node is standalone, and has nothing to encrypt", cluster.ErrConfig)
 	}
 	before := n.fingerprints()
-	if err := n.parts.Cluster.SetSecrets(secrets); err != nil {
+	if err := n.core.Cluster.SetSecrets(secrets); err != nil {
 		return err
 	}
 	if after := n.fingerprints(); !slices.Equal(before, after) {
@@ -121,7 +121,7 @@ func (n *Node) SetSecrets(secrets ...[]byte) error {
 
 // fingerprints returns the fingerprints of this node's secrets.
 func (n *Node) fingerprints() (list []string) {
-	for _, s := range n.parts.Cluster.Secrets() {
+	for _, s := range n.core.Cluster.Secrets() {
 		list = append(list, cluster.Fingerprint(s))
 	}
 	return list
@@ -130,19 +130,19 @@ func (n *Node) fingerprints() (list []string) {
 // Forget tells all nodes that a failed member is dead.
 func (n *Node) Forget(ctx context.Context, name string) error {
 	if name == n.cfg.Node {
-		return fmt.Errorf("%w: %q is this node", errs.ErrAlive, name)
+		return fmt.Errorf("%w: %q is this node", nodeerr.ErrAlive, name)
 	}
-	if n.parts.Cluster == nil {
-		return fmt.Errorf("%w: %q; this node is standalone", errs.ErrUnknownNode, name)
+	if n.core.Cluster == nil {
+		return fmt.Errorf("%w: %q; this node is standalone", nodeerr.ErrUnknownNode, name)
 	}
-	v := n.parts.Cluster.View()
+	v := n.core.Cluster.View()
 	if _, alive := v.Member(name); alive {
-		return fmt.Errorf("%w: %q; stop it first", errs.ErrAlive, name)
+		return fmt.Errorf("%w: %q; stop it first", nodeerr.ErrAlive, name)
 	}
 	if !slices.ContainsFunc(v.Lost, func(l cluster.Lost) bool { return l.Name == name }) {
-		return fmt.Errorf("%w: %q", errs.ErrUnknownNode, name)
+		return fmt.Errorf("%w: %q", nodeerr.ErrUnknownNode, name)
 	}
-	if err := n.parts.Cluster.Forget(name); err != nil {
+	if err := n.core.Cluster.Forget(name); err != nil {
 		return err
 	}
 	n.inspect.NoteChange(ctx, inspect.Change{Action: inspect.MemberForgotten, Text: fmt.Sprintf("member %q", name)})

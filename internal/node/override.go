@@ -13,15 +13,16 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/lazymap"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // SetOverride sets overrides on all nodes.
 func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...spec.Override) error {
-	names, err := n.setOverrides(limit, overrides, n.parts.Actor(ctx))
+	names, err := n.setOverrides(limit, overrides, audit.Actor(ctx, n.core.Name))
 	if err != nil || len(names) == 0 {
 		return err
 	}
@@ -41,12 +42,12 @@ func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...spec.
 func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) ([]string, error) {
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	if n.parts.Leaving.Load() {
+	if n.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
 	limiter, ok := lazymap.Load(&n.limiters, limit)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, limit)
+		return nil, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, limit)
 	}
 	if len(overrides) == 0 {
 		return nil, nil
@@ -60,7 +61,7 @@ func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) 
 		o.Key = cidr.Canonical(o.Key)
 		name := published.OverrideName(limit, o)
 		keepsDay := o.BillingDay == 0 && limiter.Current().Calendar == "month"
-		old := n.parts.Overrides.Get(name)
+		old := n.core.Overrides.Get(name)
 		replaces := old != nil && !old.Ended(now)
 		if keepsDay && replaces {
 			o.BillingDay = old.BillingDay
@@ -83,13 +84,13 @@ func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) 
 
 // checkOverrideMemory checks that the overrides stay within their share of Config.MaxMemory, or do not grow.
 func (n *Node) checkOverrideMemory(byName map[string]*published.Override) error {
-	growth := n.parts.Overrides.Growth(byName)
+	growth := n.core.Overrides.Growth(byName)
 	if n.cfg.MaxMemory == 0 || growth <= 0 {
 		return nil
 	}
-	needed, share := n.parts.Overrides.Memory()+growth, n.parts.Engine.Budget().ForOverrides()
+	needed, share := n.core.Overrides.Memory()+growth, n.core.Engine.Budget().ForOverrides()
 	if needed > share {
-		return errs.Explain(errs.ErrFull, "the overrides would take %d KiB, and may take a quarter of max_memory, "+
+		return nodeerr.Explain(nodeerr.ErrFull, "the overrides would take %d KiB, and may take a quarter of max_memory, "+
 			"which is %d KiB; remove some, or raise max_memory", needed>>10, share>>10)
 	}
 	return nil
@@ -104,7 +105,7 @@ func (n *Node) RemoveOverride(ctx context.Context, limit string, o spec.Override
 	}
 	if removed == nil {
 		return fmt.Errorf("%w: the limit %q has no %s for %s",
-			errs.ErrUnknownOverride, limit, spec.Kind(o.Block), keysText(o))
+			nodeerr.ErrUnknownOverride, limit, spec.Kind(o.Block), keysText(o))
 	}
 	n.inspect.NoteChange(ctx, overrideChange(inspect.OverrideRemoved, limit, removed.Override))
 	n.announce(ctx, limit, []string{name})
@@ -115,10 +116,10 @@ func (n *Node) RemoveOverride(ctx context.Context, limit string, o spec.Override
 func (n *Node) removeOverride(name string) (*published.Override, error) {
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	if n.parts.Leaving.Load() {
+	if n.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
-	o := n.parts.Overrides.Get(name)
+	o := n.core.Overrides.Get(name)
 	if o == nil || o.Ended(time.Now()) {
 		return nil, nil
 	}
@@ -129,16 +130,16 @@ func (n *Node) removeOverride(name string) (*published.Override, error) {
 func (n *Node) syncOverrides(names []string) {
 	set, removed := map[string][]spec.Override{}, map[string][]spec.Override{} // by limit
 	var unreadable error
-	before := n.parts.Overrides.Memory()
+	before := n.core.Overrides.Memory()
 	for _, name := range names {
 		value, ok := n.catalog.register.Get(name)
 		if !ok {
-			if old := n.parts.Overrides.Remove(name); old != nil {
+			if old := n.core.Overrides.Remove(name); old != nil {
 				removed[old.Limit] = append(removed[old.Limit], old.Override)
 			}
 			continue
 		}
-		if n.parts.Overrides.Get(name).DecodedFrom(value) {
+		if n.core.Overrides.Get(name).DecodedFrom(value) {
 			continue
 		}
 		o, err := published.DecodeOverride(name, value)
@@ -146,10 +147,10 @@ func (n *Node) syncOverrides(names []string) {
 			unreadable = err // the old override stays in use
 			continue
 		}
-		n.parts.Overrides.Put(name, o)
+		n.core.Overrides.Put(name, o)
 		set[o.Limit] = append(set[o.Limit], o.Override)
 	}
-	n.parts.Engine.Budget().Add(budget.Overrides, n.parts.Overrides.Memory()-before) // a block must fit a full node too
+	n.core.Engine.Budget().Add(budget.Overrides, n.core.Overrides.Memory()-before) // a block must fit a full node too
 	if unreadable != nil {
 		n.cfg.Logger.Warn("this version cannot read an override, and passes it on unchanged", "err", unreadable)
 	}
@@ -164,7 +165,7 @@ func (n *Node) syncOverrides(names []string) {
 
 // overridesOf returns the overrides that a new limit begins with.
 func (n *Node) overridesOf(limit string) (list []spec.Override) {
-	for _, o := range n.parts.Overrides.Of(limit) {
+	for _, o := range n.core.Overrides.Of(limit) {
 		list = append(list, o.Override)
 	}
 	return list

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -47,7 +47,7 @@ func (n *Node) publish(ctx context.Context, l spec.Spec) (*Limiter, error) {
 	}
 	limiter, ok := n.Find(l.Name)
 	if !ok { // another node has removed it, or its parent, at this moment
-		return nil, fmt.Errorf("%w: %q was removed concurrently", errs.ErrUnknownLimit, l.Name)
+		return nil, fmt.Errorf("%w: %q was removed concurrently", nodeerr.ErrUnknownLimit, l.Name)
 	}
 	return limiter, nil
 }
@@ -61,10 +61,10 @@ func (n *Node) checkPublish(l *spec.Spec) (encoded []byte, err error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%w %q: %w", spec.ErrLimit, l.Name, err)
-	case n.parts.Leaving.Load():
+	case n.core.Leaving.Load():
 		return nil, hybrid.ErrClosed
 	case n.own[l.Name]:
-		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", errs.ErrDefined, l.Name)
+		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", nodeerr.ErrDefined, l.Name)
 	}
 	if err := n.checkChains(l); err != nil {
 		return nil, err
@@ -81,12 +81,12 @@ func (n *Node) checkMemory(l *spec.Spec) error {
 	if n.cfg.MaxMemory == 0 || growth <= 0 {
 		return nil
 	}
-	free := n.parts.Engine.Budget().ForPublished()
+	free := n.core.Engine.Budget().ForPublished()
 	for _, entry := range n.catalog.entries {
 		free -= memoryOf(&entry.limit)
 	}
 	if growth > free {
-		return errs.Explain(errs.ErrFull,
+		return nodeerr.Explain(nodeerr.ErrFull,
 			"published limits may take a quarter of max_memory; remove some, or raise max_memory")
 	}
 	return nil
@@ -146,18 +146,18 @@ func (n *Node) unpublish(ctx context.Context, name string) error {
 // checkUnpublish checks that this node may remove a published limit. The caller holds n.defining.
 func (n *Node) checkUnpublish(name string) error {
 	switch {
-	case n.parts.Leaving.Load():
+	case n.core.Leaving.Load():
 		return hybrid.ErrClosed
 	case n.own[name]:
-		return fmt.Errorf("%w: %q; remove it there", errs.ErrDefined, name)
+		return fmt.Errorf("%w: %q; remove it there", nodeerr.ErrDefined, name)
 	}
 	for _, child := range slices.Sorted(maps.Keys(n.catalog.children)) {
 		if n.catalog.inUse[child] != nil && n.catalog.entries[child].limit.Parent == name {
-			return errs.Explain(hybrid.ErrParent, "%q is the parent of %q; remove or change the child first", name, child)
+			return nodeerr.Explain(hybrid.ErrParent, "%q is the parent of %q; remove or change the child first", name, child)
 		}
 	}
 	if _, ok := n.catalog.register.Get(name); !ok || published.IsOverride(name) {
-		return fmt.Errorf("%w: %q", errs.ErrUnknownLimit, name)
+		return fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, name)
 	}
 	return nil
 }
@@ -166,14 +166,14 @@ func (n *Node) checkUnpublish(name string) error {
 func (n *Node) changeRegister(writes ...cluster.Write) error {
 	change, err := n.catalog.register.Prepare(writes...)
 	if errors.Is(err, cluster.ErrFull) {
-		return errs.Explain(errs.ErrFull, "%s", errtext.Plain(err))
+		return nodeerr.Explain(nodeerr.ErrFull, "%s", errtext.Plain(err))
 	}
 	if err != nil {
 		return err
 	}
-	if n.parts.State == nil {
+	if n.core.State == nil {
 		n.catalog.register.Commit(change)
-	} else if err := n.parts.State.Commit(change); err != nil {
+	} else if err := n.core.State.Commit(change); err != nil {
 		return err
 	}
 	n.syncRegister(namesOf(writes))
@@ -204,12 +204,12 @@ func (n *Node) changeLimit(ctx context.Context, name string, encoded []byte) err
 
 // announce tells the other members of a change to some names of the register.
 func (n *Node) announce(ctx context.Context, limit string, names []string) {
-	if n.parts.Cluster == nil {
+	if n.core.Cluster == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, announceWait*time.Duration(1+len(names)/namesPerWait))
 	defer cancel()
-	if err := n.parts.Cluster.Announce(ctx, names...); err != nil {
+	if err := n.core.Cluster.Announce(ctx, names...); err != nil {
 		n.cfg.Logger.Info("a change has not reached all nodes yet", "limit", limit, "err", err)
 	}
 }

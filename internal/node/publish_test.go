@@ -18,7 +18,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
@@ -108,12 +108,12 @@ func TestPublishOnAStandaloneNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		used(3, false)
-		if log.CountErrors(slog.LevelWarn, errs.ErrDefined) != 1 {
+		if log.CountErrors(slog.LevelWarn, nodeerr.ErrDefined) != 1 {
 			t.Errorf("nothing is said: %s", log)
 		}
 		_, err := n.Publish(t.Context(), hourly("api", 9))
-		expect.Is(t, "Publish of a shadowed limit", err, errs.ErrDefined)
-		expect.Is(t, "Unpublish of a shadowed limit", n.Unpublish(t.Context(), "api"), errs.ErrDefined)
+		expect.Is(t, "Publish of a shadowed limit", err, nodeerr.ErrDefined)
+		expect.Is(t, "Unpublish of a shadowed limit", n.Unpublish(t.Context(), "api"), nodeerr.ErrDefined)
 		used(3, false)
 		expect.Is(t, "SetLimits", n.SetLimits(ownLimitsExcept(n, "api")...), nil)
 		used(4, true)
@@ -124,8 +124,8 @@ func TestPublishOnAStandaloneNode(t *testing.T) {
 		if _, ok := n.Lookup("api"); ok || n.Inspect().Published("api") {
 			t.Error("still there")
 		}
-		expect.Is(t, "a second Unpublish", n.Unpublish(t.Context(), "api"), errs.ErrUnknownLimit)
-		expect.Is(t, "Unpublish of the program's limit", n.Unpublish(t.Context(), "day"), errs.ErrDefined)
+		expect.Is(t, "a second Unpublish", n.Unpublish(t.Context(), "api"), nodeerr.ErrUnknownLimit)
+		expect.Is(t, "Unpublish of the program's limit", n.Unpublish(t.Context(), "day"), nodeerr.ErrDefined)
 		n.Close()
 		_, err = n.Publish(t.Context(), hourly("late", 1))
 		expect.Is(t, "Publish after Close", err, hybrid.ErrClosed)
@@ -155,7 +155,7 @@ func TestPublishChecksFirst(t *testing.T) {
 		for i := range 100 {
 			huge.Costs[fmt.Sprint(i, strings.Repeat("x", 900))] = 1
 		}
-		if _, err := n.Publish(t.Context(), huge); !errors.Is(err, errs.ErrFull) {
+		if _, err := n.Publish(t.Context(), huge); !errors.Is(err, nodeerr.ErrFull) {
 			t.Errorf("a huge definition: got %v, want ErrFull", err)
 		}
 		expect.Equal(t, "the Limiter is the same", lookupPublished(t, n, "api") == x, true)

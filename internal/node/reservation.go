@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 )
 
 // DefaultReservationTTL is the lifetime of a reservation whose ttl is 0.
@@ -58,7 +58,7 @@ func checkReservation(ttl time.Duration, requests int) error {
 // Reservation parses the ID of a reservation.
 func (n *Node) Reservation(id string) (Reservation, error) {
 	parsed, err := hybrid.ParseReservationID(id)
-	return Reservation{engine: n.parts.Engine, id: parsed}, err
+	return Reservation{engine: n.core.Engine, id: parsed}, err
 }
 
 // ID returns the text for [Node.Reservation].
@@ -121,7 +121,7 @@ func (r Reservation) Commit(ctx context.Context, costs ...int64) hybrid.Settleme
 		return hybrid.Settlement{Err: fmt.Errorf("%w: nothing was reserved", hybrid.ErrUnknownReservation)}
 	}
 	if len(costs) != len(r.id.Takes) {
-		return hybrid.Settlement{Err: fmt.Errorf("%w: got %d, want %d", errs.ErrCosts, len(costs), len(r.id.Takes))}
+		return hybrid.Settlement{Err: fmt.Errorf("%w: got %d, want %d", nodeerr.ErrCosts, len(costs), len(r.id.Takes))}
 	}
 	if least := slices.Min(costs); least < 0 {
 		return hybrid.Settlement{Err: fmt.Errorf("%w: %d", hybrid.ErrNegativeCost, least)}
@@ -129,7 +129,7 @@ func (r Reservation) Commit(ctx context.Context, costs ...int64) hybrid.Settleme
 	limits := make([]*hybrid.Limit, len(costs))
 	for i, req := range r.Requests() {
 		if req.Limiter == nil {
-			err := fmt.Errorf("%w: %.80q", errs.ErrUnknownLimit, req.Limit)
+			err := fmt.Errorf("%w: %.80q", nodeerr.ErrUnknownLimit, req.Limit)
 			return hybrid.Settlement{Err: err}
 		}
 		limits[i] = req.Limiter.Handle()

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/fanout"
-	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/node/core"
 	"github.com/jatah-io/jatah/internal/node/statefile"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -44,7 +44,7 @@ func startOnce(ctx context.Context, cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := n.await(ctx, n.parts.CanDecide, n.parts.Engine.Ready(), n.parts.Restored()); err != nil {
+	if err := n.await(ctx, n.core.CanDecide, n.core.Engine.Ready(), n.core.Restored()); err != nil {
 		_ = n.Close()
 		return nil, err
 	}
@@ -74,9 +74,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	if cfg.alone() || cfg.Stateless { // no backup has moved
-		close(n.parts.Replicated)
+		close(n.core.Replicated)
 	} else {
-		go n.parts.AwaitBackups(n.done)
+		go n.core.AwaitBackups(n.done)
 	}
 	if cfg.Stateless {
 		go n.compareLimits()
@@ -96,7 +96,7 @@ func (n *Node) logWait() {
 		case <-n.done:
 		}
 		err := n.Ready()
-		if err == nil || n.Err() != nil || n.parts.Leaving.Load() {
+		if err == nil || n.Err() != nil || n.core.Leaving.Load() {
 			return
 		}
 		n.cfg.Logger.Info("waiting to become ready", "waited", time.Since(began).Round(time.Second),
@@ -107,16 +107,16 @@ func (n *Node) logWait() {
 func newNode(cfg Config) *Node {
 	n := &Node{cfg: cfg, done: make(chan struct{}), own: map[string]bool{}, summaries: map[string]*summary{}}
 	n.catalog = newCatalog(n)
-	n.parts = &parts.Node{
+	n.core = &core.Node{
 		Name: cfg.Node, HTTP: cfg.HTTP, Redis: cfg.Redis, Version: cfg.Version, Logger: cfg.Logger,
 		SyncInterval: cfg.SyncInterval, HandoffTimeout: cfg.HandoffTimeout, Grace: cfg.Grace, Expect: cfg.Expect,
 		Stateless: cfg.Stateless, Catalog: n.catalog, Replicated: make(chan struct{}),
 	}
-	n.parts.Topics = fanout.New(cfg.Node, n.parts.Leaving.Load)
-	n.parts.Topics.Handle(swapTopic, n.serveSwap)
-	n.parts.Topics.Handle(compareTopic, n.serveCompare)
-	n.parts.ServeBackups()
-	inspector, watcher := parts.Inspect(n.parts)
+	n.core.Topics = fanout.New(cfg.Node, n.core.Leaving.Load)
+	n.core.Topics.Handle(swapTopic, n.serveSwap)
+	n.core.Topics.Handle(compareTopic, n.serveCompare)
+	n.core.ServeBackups()
+	inspector, watcher := core.Inspect(n.core)
 	n.inspect, _ = inspector.(*inspect.Node)
 	n.watcher = watcher
 	return n
@@ -128,7 +128,7 @@ func (n *Node) runAlone() error {
 		return err
 	}
 	n.runState()
-	n.parts.Engine.Run()
+	n.core.Engine.Run()
 	return nil
 }
 
@@ -142,20 +142,20 @@ func (n *Node) joinCluster(ctx context.Context) error {
 		// The engine is made only now, because the cluster that was found decides how keys are placed.
 		Ring: func(r ring.Config) error { return n.openEngine(net, r, smallMessage) },
 		Joining: func(c *cluster.Cluster) {
-			n.parts.Cluster = c
-			n.parts.Topics.Connect(c)
-			n.parts.Engine.Fit(c.MaxMessage())
+			n.core.Cluster = c
+			n.core.Topics.Connect(c)
+			n.core.Engine.Fit(c.MaxMessage())
 			n.runState()
 		},
 		View:    n.setView,
-		Packet:  func(from string, msg []byte) { n.parts.Engine.Receive(from, msg) },
-		Request: func(from string, msg []byte, reply func([]byte)) { n.parts.Engine.Serve(from, msg, reply) },
-		Urgent:  func(from string, msg []byte) { n.parts.Engine.ReceiveUrgent(from, msg) },
-		Call:    n.parts.Topics.Serve,
+		Packet:  func(from string, msg []byte) { n.core.Engine.Receive(from, msg) },
+		Request: func(from string, msg []byte, reply func([]byte)) { n.core.Engine.Serve(from, msg, reply) },
+		Urgent:  func(from string, msg []byte) { n.core.Engine.ReceiveUrgent(from, msg) },
+		Call:    n.core.Topics.Serve,
 		Down:    n.end,
 	})
-	if err != nil && n.parts.State != nil {
-		n.parts.State.Abandon()
+	if err != nil && n.core.State != nil {
+		n.core.State.Abandon()
 	}
 	return err
 }
@@ -165,7 +165,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 func (n *Node) openEngine(net hybrid.Network, r ring.Config, maxMessage int) error {
 	e := hybrid.New(n.cfg.hybrid(net, r, maxMessage))
 	n.defining.Lock()
-	n.parts.Engine = e
+	n.core.Engine = e
 	n.defining.Unlock()
 	if err := n.SetLimits(n.cfg.Limits...); err != nil {
 		return err
@@ -176,9 +176,9 @@ func (n *Node) openEngine(net hybrid.Network, r ring.Config, maxMessage int) err
 // openState reads the state files if there are any, and puts the published limits into use.
 func (n *Node) openState() (err error) {
 	if n.cfg.StateDir != "" {
-		n.parts.State, err = statefile.Open(statefile.Config{
+		n.core.State, err = statefile.Open(statefile.Config{
 			Dir: n.cfg.StateDir, Node: n.cfg.Node, Cluster: n.cfg.Cluster, Interval: n.cfg.StateInterval,
-			Engine: n.parts.Engine, Register: n.catalog.register, Changes: n.catalog.changes, Restored: n.syncAllPublished,
+			Engine: n.core.Engine, Register: n.catalog.register, Changes: n.catalog.changes, Restored: n.syncAllPublished,
 			SyncInterval: cmp.Or(n.cfg.SyncInterval, defaultSync), Alone: n.cfg.alone(), Logger: n.cfg.Logger,
 		})
 	}
@@ -188,9 +188,9 @@ func (n *Node) openState() (err error) {
 
 // runState starts the writing of the state file. Call it before the node decides.
 func (n *Node) runState() {
-	if n.parts.State != nil {
-		n.parts.State.Run()
-		n.parts.Engine.Values().SaveWith(n.parts.State.Save)
+	if n.core.State != nil {
+		n.core.State.Run()
+		n.core.Engine.Values().SaveWith(n.core.State.Save)
 	}
 }
 
@@ -200,27 +200,27 @@ type network struct {
 	probes context.Context // ends when the node leaves
 }
 
-func (w network) Send(to string, msg []byte) error { return w.n.parts.Cluster.Send(to, msg) }
+func (w network) Send(to string, msg []byte) error { return w.n.core.Cluster.Send(to, msg) }
 
 func (w network) SendUrgent(to string, msg []byte) error {
-	return w.n.parts.Cluster.SendUrgent(to, msg)
+	return w.n.core.Cluster.SendUrgent(to, msg)
 }
 
 func (w network) Dead(name string, process uint64) bool {
-	return w.n.parts.Cluster.Dead(w.probes, name, process)
+	return w.n.core.Cluster.Dead(w.probes, name, process)
 }
 
 func (w network) Request(to string, msg []byte, done func([]byte, error)) error {
-	return w.n.parts.Cluster.Request(to, msg, done)
+	return w.n.core.Cluster.Request(to, msg, done)
 }
 
-func (w network) QueueSend(to string, msg []byte) error { return w.n.parts.Cluster.QueueSend(to, msg) }
+func (w network) QueueSend(to string, msg []byte) error { return w.n.core.Cluster.QueueSend(to, msg) }
 
 func (w network) QueueRequest(to string, msg []byte, done func([]byte, error)) error {
-	return w.n.parts.Cluster.QueueRequest(to, msg, done)
+	return w.n.core.Cluster.QueueRequest(to, msg, done)
 }
 
-func (w network) Flush() { w.n.parts.Cluster.Flush() }
+func (w network) Flush() { w.n.core.Cluster.Flush() }
 
 // setView tells the engine and the watcher about the members. The first view starts the engine.
 func (n *Node) setView(v *cluster.View) {
@@ -236,9 +236,9 @@ func (n *Node) setView(v *cluster.View) {
 	for _, l := range v.Lost {
 		gossip.Lost = append(gossip.Lost, hybrid.Lost{Name: l.Name, Left: l.Left})
 	}
-	n.parts.Engine.SetGossip(gossip)
+	n.core.Engine.SetGossip(gossip)
 	n.watcher.View(v, time.Now())
 	if v.Seq == 1 {
-		n.parts.Engine.Run()
+		n.core.Engine.Run()
 	}
 }

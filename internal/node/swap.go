@@ -12,8 +12,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/fanout"
-	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/node/audit"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -37,7 +37,7 @@ type swapResponse struct {
 }
 
 // swapErrors are the errors that keep their class on the way from the leader. The order is part of the protocol.
-var swapErrors = []error{errs.ErrChanged, errs.ErrFull, errs.ErrNotSaved}
+var swapErrors = []error{nodeerr.ErrChanged, nodeerr.ErrFull, nodeerr.ErrNotSaved}
 
 // CompareAndPublish is [Node.Publish] of next, but only if the published definition of the name still equals old.
 // A nil old means that this node has no such limit. A nil next removes the limit, as [Node.Unpublish] does.
@@ -52,32 +52,32 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *sp
 	if err != nil {
 		return err
 	}
-	q.Actor = n.parts.Actor(ctx)
+	q.Actor = audit.Actor(ctx, n.core.Name)
 	request := wire.Marshal(&q)
 	if len(request) > fanout.MaxRequest {
-		return errs.Explain(errs.ErrFull, "the definition has %d bytes; make it smaller", len(q.Next))
+		return nodeerr.Explain(nodeerr.ErrFull, "the definition has %d bytes; make it smaller", len(q.Next))
 	}
 	leader := n.inspect.Info().Leader
 	if leader == "" {
-		return errs.Explain(hybrid.ErrUnreachable, "a conditional change needs a leader, and this node knows "+
+		return nodeerr.Explain(hybrid.ErrUnreachable, "a conditional change needs a leader, and this node knows "+
 			"of no leader")
 	}
 	ctx, cancel := context.WithTimeout(ctx, swapWait)
 	defer cancel()
 	var a swapResponse
-	response, err := n.parts.Topics.Call(ctx, leader, swapTopic, request)
+	response, err := n.core.Topics.Call(ctx, leader, swapTopic, request)
 	if err == nil {
 		err = wire.Unmarshal(response, &a)
 	}
 	switch {
 	case err != nil:
-		return errs.Explain(hybrid.ErrUnreachable, "the leader %s has not confirmed the change: %w", leader, err)
+		return nodeerr.Explain(hybrid.ErrUnreachable, "the leader %s has not confirmed the change: %w", leader, err)
 	case a.Class == 0:
 		return nil
 	case a.Class < 0 || a.Class > len(swapErrors):
-		return errs.Explain(hybrid.ErrUnreachable, "the leader %s has rejected the change: %s", leader, a.Text)
+		return nodeerr.Explain(hybrid.ErrUnreachable, "the leader %s has rejected the change: %s", leader, a.Text)
 	}
-	return errs.Explain(swapErrors[a.Class-1], "at the leader %s: %s", leader, a.Text)
+	return nodeerr.Explain(swapErrors[a.Class-1], "at the leader %s: %s", leader, a.Text)
 }
 
 // prepareSwap checks a change as Publish and Unpublish do, and compares old with the definition in use.
@@ -104,7 +104,7 @@ func (n *Node) prepareSwap(name string, old, next *spec.Spec) (q swapRequest, er
 		unchanged = current != nil && current.limit.WithDefaults().Equal(old.WithDefaults())
 	}
 	if !unchanged {
-		return q, fmt.Errorf("%w: %q", errs.ErrChanged, name)
+		return q, fmt.Errorf("%w: %q", nodeerr.ErrChanged, name)
 	}
 	sum := sha256.Sum256(encoded)
 	q.Name = name
@@ -118,10 +118,10 @@ func (n *Node) serveSwap(ctx context.Context, _ string, request []byte) ([]byte,
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
-	if !n.parts.Settled() || n.inspect.Info().Leader != n.cfg.Node {
+	if !n.core.Settled() || n.inspect.Info().Leader != n.cfg.Node {
 		return nil, errors.New("it is not the leader now")
 	}
-	err := n.swap(parts.WithActor(ctx, q.Actor), q)
+	err := n.swap(audit.WithActor(ctx, q.Actor), q)
 	if err == nil {
 		n.announce(ctx, q.Name, []string{q.Name})
 		return wire.Marshal(&swapResponse{}), nil
@@ -139,10 +139,10 @@ func (n *Node) swap(ctx context.Context, q swapRequest) error {
 	encoded, _ := n.catalog.register.Get(q.Name)
 	sum := sha256.Sum256(encoded)
 	switch {
-	case n.parts.Leaving.Load():
+	case n.core.Leaving.Load():
 		return hybrid.ErrClosed
 	case !bytes.Equal(sum[:], q.Old):
-		return errs.Explain(errs.ErrChanged, "%q has a different definition", q.Name)
+		return nodeerr.Explain(nodeerr.ErrChanged, "%q has a different definition", q.Name)
 	case len(q.Next) == 0:
 		return n.changeLimit(ctx, q.Name, nil)
 	}

@@ -13,7 +13,7 @@ import (
 	jatahprom "github.com/jatah-io/jatah/contrib/prometheus"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/server/config"
 	"github.com/jatah-io/jatah/internal/server/dashboard"
 	"github.com/jatah-io/jatah/internal/server/reload"
@@ -46,7 +46,7 @@ type Handler struct {
 // and serve it at the root of a private listener. It uses the node's logger, and its goroutines end with the node.
 func New(n *jatah.Node, cfg Config) (*Handler, error) {
 	if cfg.TokensFile == "" && !cfg.Insecure {
-		return nil, errs.Explain(jatah.ErrConfig, "the admin handler needs a TokensFile, or Insecure to run without one")
+		return nil, nodeerr.Explain(jatah.ErrConfig, "the admin handler needs a TokensFile, or Insecure to run without one")
 	}
 	if cfg.TokensFile == "" {
 		return newHandler(n, cfg), nil
@@ -56,7 +56,7 @@ func New(n *jatah.Node, cfg Config) (*Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	file.LogWarnings((*node.Node)(n).Parts().Logger)
+	file.LogWarnings((*node.Node)(n).Core().Logger)
 	h := newHandler(n, cfg)
 	h.SetAccess(file.Access())
 	tokens := reload.New(n, sources, file)
@@ -69,21 +69,21 @@ func newHandler(n *jatah.Node, cfg Config) *Handler {
 	if cfg.RuleSet == nil {
 		cfg.RuleSet = func() *middleware.RuleSet { return nil }
 	}
-	parts := (*node.Node)(n).Parts()
+	core := (*node.Node)(n).Core()
 	h := &Handler{page: dashboard.New(n)}
 	var metrics http.Handler // its collectors need the API first
 	h.Handler = httpapi.New(n, httpapi.Config{
 		Dashboard:  h.page,
 		Metrics:    http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { metrics.ServeHTTP(w, r) }),
 		RuleSets:   func() []*middleware.RuleSet { return []*middleware.RuleSet{cfg.RuleSet()} },
-		Logger:     parts.Logger,
+		Logger:     core.Logger,
 		LogDenials: cfg.LogDenials,
 	})
 	own := []prometheus.Collector{
 		jatahprom.NewRuleSetCollector(func() *middleware.RuleSet { return cmp.Or(cfg.RuleSet(), h.RuleSet()) }),
 		prometheus.CollectorFunc(h.collectRejections),
 	}
-	metrics = jatahprom.Handler(n, parts.Version, append(own, cfg.Collectors...)...)
+	metrics = jatahprom.Handler(n, core.Version, append(own, cfg.Collectors...)...)
 	go func() {
 		<-n.Done()
 		h.Close()

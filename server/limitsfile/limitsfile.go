@@ -7,7 +7,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/server/config"
 	"github.com/jatah-io/jatah/internal/server/reload"
 )
@@ -20,7 +20,7 @@ import (
 // the node's log, its metrics and `jatah doctor`.
 func Start(ctx context.Context, cfg jatah.Config, path string) (*jatah.Node, error) {
 	if path == "" || len(cfg.Limits) > 0 {
-		return nil, errs.Explain(jatah.ErrConfig, "limitsfile.Start needs the path of a file, and an empty Config.Limits")
+		return nil, nodeerr.Explain(jatah.ErrConfig, "limitsfile.Start needs the path of a file, and an empty Config.Limits")
 	}
 	sources := config.ReadLimits(path)
 	file, err := sources.Config()
@@ -32,7 +32,7 @@ func Start(ctx context.Context, cfg jatah.Config, path string) (*jatah.Node, err
 	if err != nil {
 		return nil, err
 	}
-	file.LogWarnings((*node.Node)(n).Parts().Logger)
+	file.LogWarnings((*node.Node)(n).Core().Logger)
 	reload.New(n, sources, file).Start(context.WithoutCancel(ctx), nil)
 	return n, nil
 }

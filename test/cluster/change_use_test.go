@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -122,7 +122,7 @@ func (cc *checkedCluster) changeAny(ctx context.Context, rng *rand.Rand, n *jata
 	default:
 		_, err = n.Publish(ctx, anyLimit(rng))
 	}
-	for _, known := range []error{jatah.ErrLimit, jatah.ErrUnknownLimit, hybrid.ErrParent, errs.ErrDefined,
+	for _, known := range []error{jatah.ErrLimit, jatah.ErrUnknownLimit, hybrid.ErrParent, nodeerr.ErrDefined,
 		jatah.ErrClosed} {
 		if errors.Is(err, known) {
 			return

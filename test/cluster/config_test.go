@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -19,7 +19,7 @@ func TestConfigLimitsAreTheProgramsOwn(t *testing.T) {
 	if l, ok := n.Lookup("user"); !ok || !l.Take(t.Context(), "k", 10).OK {
 		t.Error("a limit that stands before its parent is not in use")
 	}
-	if _, err := n.Publish(t.Context(), all); !errors.Is(err, errs.ErrDefined) {
+	if _, err := n.Publish(t.Context(), all); !errors.Is(err, nodeerr.ErrDefined) {
 		t.Errorf("Publish: got %v, want ErrDefined", err)
 	}
 	if err := n.SetLimits(all); err != nil || len(n.Limits()) != 1 {
@@ -60,7 +60,7 @@ func TestANodeWithABadLimitNeverBecomesAMember(t *testing.T) {
 			h := cc.hosts[len(cc.hosts)-1]
 			cc.tune = func(c *jatah.Config) { c.Limits = []jatah.Limit{good, bad} }
 			_, err := h.try()
-			var named *errs.LimitError
+			var named *nodeerr.LimitError
 			expect.Is(cc.t, bad.Name, err, jatah.ErrLimit)
 			if !errors.As(err, &named) || named.Limit != bad.Name {
 				cc.t.Errorf("got %v, want a LimitError for %s", err, bad.Name)

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -95,7 +95,7 @@ func TestReadinessWaitsForBackupsForAMinuteAtMost(t *testing.T) {
 		defer joiner.Close()
 
 		time.Sleep(59 * time.Second)
-		expect.ErrorSays(t, "Ready after 59 s", joiner.Ready(), errs.ErrNotReady, "backups ... n1 has ... under-replicated")
+		expect.ErrorSays(t, "Ready after 59 s", joiner.Ready(), nodeerr.ErrNotReady, "backups ... n1 has ... under-replicated")
 		if got := takeOnce(t, joiner, 20); got != 20 {
 			t.Errorf("the node has allowed %d of 20 requests while it waits", got)
 		}

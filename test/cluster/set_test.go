@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -124,7 +124,7 @@ func TestSetLimitsChangesNothingIfOneIsRejected(t *testing.T) {
 			}
 			said := map[string]string{}
 			for _, one := range err.(interface{ Unwrap() []error }).Unwrap() {
-				var of *errs.LimitError
+				var of *nodeerr.LimitError
 				if !errors.As(one, &of) {
 					t.Fatalf("%s: %T, want LimitError", c.name, one)
 				}

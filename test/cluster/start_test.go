@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -88,7 +88,7 @@ func TestOnlyMostOfTheExpectedFoundACluster(t *testing.T) {
 		first.open()
 		time.Sleep(6 * time.Second)
 		first.wantUnavailable()
-		expect.ErrorSays(t, "Ready at one of three", first.node().Ready(), errs.ErrNotReady, "1 of ... 3")
+		expect.ErrorSays(t, "Ready at one of three", first.node().Ready(), nodeerr.ErrNotReady, "1 of ... 3")
 		for _, h := range cc.hosts[1:] {
 			h.open()
 			cc.leased(2*time.Second, cc.up()...)
@@ -146,7 +146,7 @@ func TestDroppedPacketsAreReported(t *testing.T) {
 					}
 					err, waits := node.Ready(), logs[i].Count(slog.LevelInfo, "waited", "reason")
 					if i < tc.ready || i == tc.stateful {
-						if !errs.Decides(err) {
+						if !nodeerr.Decides(err) {
 							t.Errorf("%s: Ready() = %v, want a node that decides", node.Name(), err)
 						}
 					} else if !strings.Contains(fmt.Sprint(err), tc.cause) || waits != 3 {

@@ -14,8 +14,8 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/node/audit"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -188,7 +188,7 @@ func TestAnEndedOverrideDoesNotUncoverAnOlderOne(t *testing.T) {
 func TestAnOverrideOutlivesItsLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := alone(t, withAPI(""))
-		ctx := parts.WithActor(t.Context(), "ann")
+		ctx := audit.WithActor(t.Context(), "ann")
 		if err := n.SetOverride(ctx, "api", jatah.Override{Key: "a", Plan: "pro"}, block("b")); err != nil {
 			t.Fatal(err)
 		}
@@ -233,12 +233,12 @@ func TestAnErrorChangesNoOverride(t *testing.T) {
 		want(jatah.ErrUnknownLimit, n.SetOverride(ctx, "none", block("b")))
 		want(jatah.ErrInvalid, n.SetOverride(ctx, "api", block("b"), jatah.Override{Key: "c", Plan: "none"}))
 		want(jatah.ErrUnknownOverride, n.RemoveOverride(ctx, "api", jatah.Override{Prefix: "a", Block: true}))
-		want(errs.ErrFull, n.SetOverride(ctx, "api", blocks(5000)...))
+		want(nodeerr.ErrFull, n.SetOverride(ctx, "api", blocks(5000)...))
 		if err := os.Mkdir(dir+"/n1.limits.tmp", 0o700); err != nil {
 			t.Fatal(err)
 		}
-		want(errs.ErrNotSaved, n.SetOverride(ctx, "api", block("b")))
-		want(errs.ErrNotSaved, n.RemoveOverride(ctx, "api", block("a")))
+		want(nodeerr.ErrNotSaved, n.SetOverride(ctx, "api", block("b")))
+		want(nodeerr.ErrNotSaved, n.RemoveOverride(ctx, "api", block("a")))
 	})
 }
 
@@ -252,7 +252,7 @@ func TestEndedOverridesGiveTheirMemoryBack(t *testing.T) {
 			list[i].Until = time.Now().Add(time.Second)
 		}
 		set(t, n, list[:1200]...)
-		if err := n.SetOverride(t.Context(), "api", list[1200:]...); !errors.Is(err, errs.ErrFull) {
+		if err := n.SetOverride(t.Context(), "api", list[1200:]...); !errors.Is(err, nodeerr.ErrFull) {
 			t.Fatalf("the test shows nothing: got %v, want ErrFull", err)
 		}
 		counted := func() int64 { return testnode.Internal(n).Engine().Budget().Part(budget.Overrides) }
@@ -275,7 +275,7 @@ func TestEqualQuotaAreChargedOnce(t *testing.T) {
 		different[i] = jatah.Override{Key: fmt.Sprint(i), Rate: jatah.PerDay(int64(1 + i))}
 	}
 	set(t, n, equal...)
-	expect.Is(t, "a plan for each key", n.SetOverride(t.Context(), "api", different...), errs.ErrFull)
+	expect.Is(t, "a plan for each key", n.SetOverride(t.Context(), "api", different...), nodeerr.ErrFull)
 	set(t, n, different[:10]...)
 	for _, o := range equal {
 		if err := n.RemoveOverride(t.Context(), "api", o); err != nil {

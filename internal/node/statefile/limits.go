@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 )
 
 // The register has the published limits and the overrides. It has a file of its own, which is written at each change.
@@ -97,7 +97,7 @@ func appendFrame(path string, content []byte) error {
 }
 
 // Commit saves a change, and then commits it to the register. If it cannot save, the register stays as it is, and the
-// error wraps errs.ErrNotSaved.
+// error wraps nodeerr.ErrNotSaved.
 func (d *Dir) Commit(change cluster.Change) error {
 	d.limits.Lock() // held until the register has the change, or a snapshot would drop it from the file
 	defer d.limits.Unlock()
@@ -160,7 +160,7 @@ func (d *Dir) replaceLimits(pending []cluster.Change) error {
 		d.cfg.Logger.Error("published limits and overrides not written; a full cluster restart would "+
 			"lose the changes", "file", d.limitsPath(), "err", err)
 	}
-	return errtext.Errorf("%w: %w", errs.ErrNotSaved, err)
+	return errtext.Errorf("%w: %w", nodeerr.ErrNotSaved, err)
 }
 
 // limitsDirty reports whether the file must be written again.

@@ -30,7 +30,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 )
 
 // Config says what a Dir keeps, and where.
@@ -108,7 +108,7 @@ func Open(cfg Config) (*Dir, error) {
 	switch {
 	case errors.Is(err, errLocked):
 		return nil, fmt.Errorf("%w: %s is in use by another process, which has locked %s; stop it, "+
-			"or give this node another name or StateDir (state_dir)", errs.ErrStateLocked, name, name+".lock")
+			"or give this node another name or StateDir (state_dir)", nodeerr.ErrStateLocked, name, name+".lock")
 	case err != nil:
 		return nil, notWritable(err)
 	}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/node/statefile"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
@@ -131,7 +131,7 @@ func TestStateInUseIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	n, _, _ := begin(t, dir, "n1")
 	_, err := testnode.TryOpen(t.Context(), jatah.Config{Node: "n1", StateDir: dir, Logger: slog.New(slog.DiscardHandler)})
-	if !errors.Is(err, errs.ErrStateLocked) || !strings.Contains(err.Error(), "n1.lock") {
+	if !errors.Is(err, nodeerr.ErrStateLocked) || !strings.Contains(err.Error(), "n1.lock") {
 		t.Errorf("a second node on the same file: %v", err)
 	}
 	if err := n.Close(); err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitspec"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/words"
 )
@@ -120,7 +120,7 @@ func (l *loader) addCompactLimit(at place, text string) {
 // checkParents reports each parent that a node would reject, at the place of its child.
 func (l *loader) checkParents() {
 	for _, err := range splitErrors(node.CheckLimits(l.limits...)) {
-		invalid, ok := errors.AsType[*errs.LimitError](err)
+		invalid, ok := errors.AsType[*nodeerr.LimitError](err)
 		if !ok {
 			continue
 		}
@@ -141,7 +141,7 @@ func (l *loader) checkParents() {
 func (s *Sources) Blame(err error) error {
 	var problems Problems
 	for _, one := range splitErrors(err) {
-		invalid, ok := errors.AsType[*errs.LimitError](one)
+		invalid, ok := errors.AsType[*nodeerr.LimitError](one)
 		if !ok {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -191,7 +191,7 @@ func (c *conn) clusterInfo([][]byte) {
 	all, _ := c.shards()
 	info := c.server.node.Inspect().Info()
 	state := "fail"
-	if errs.Decides(c.server.node.Ready()) {
+	if nodeerr.Decides(c.server.node.Ready()) {
 		state = "ok"
 	}
 	c.out.Verbatim(pairs{

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/node/core"
 	"github.com/jatah-io/jatah/internal/server/config"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -44,7 +44,7 @@ type Reloader struct {
 
 	node   *jatah.Node
 	log    *slog.Logger
-	counts *parts.Reloads
+	counts *core.Reloads
 
 	started config.Config   // the first configuration; some fields need a restart
 	current config.Config   // the last applied configuration, with the ports that are open
@@ -62,7 +62,7 @@ type Reloader struct {
 // New returns a reloader for a node that runs with cfg, the result of sources.Config. It logs the warnings of each
 // reload, and reports to the node's metrics and doctor.
 func New(n *jatah.Node, sources *config.Sources, cfg config.Config) *Reloader {
-	p := (*node.Node)(n).Parts()
+	p := (*node.Node)(n).Core()
 	r := &Reloader{node: n, log: p.Logger, counts: &p.Reloads, started: cfg, current: cfg, last: sources}
 	n.Inspect().AddChecks(r.findings)
 	return r

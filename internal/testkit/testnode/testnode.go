@@ -23,7 +23,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -137,4 +137,4 @@ func WaitDecides(ctx context.Context, n *jatah.Node) error {
 }
 
 // Decides reports whether a node is ready, or waits only for backups.
-func Decides(n *jatah.Node) bool { return errs.Decides(n.Ready()) }
+func Decides(n *jatah.Node) bool { return nodeerr.Decides(n.Ready()) }

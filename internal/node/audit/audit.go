@@ -1,4 +1,5 @@
-package parts
+// Package audit describes administrative changes for the audit log: who made them, and what they were.
+package audit
 
 import (
 	"context"
@@ -21,12 +22,12 @@ func WithActor(ctx context.Context, who string) context.Context {
 	return context.WithValue(ctx, actorKey{}, who)
 }
 
-// Actor returns the name that WithActor gave. Without one, it names the program of this node.
-func (p *Node) Actor(ctx context.Context) string {
+// Actor returns the name that WithActor gave. Without one, it names the program that runs the node.
+func Actor(ctx context.Context, node string) string {
 	if who, _ := ctx.Value(actorKey{}).(string); who != "" {
 		return who
 	}
-	return "the program of " + p.Name
+	return "the program of " + node
 }
 
 // Printable writes line breaks and other control characters as in a Go string. So a caller's text cannot forge a line

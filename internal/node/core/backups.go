@@ -1,4 +1,4 @@
-package parts
+package core
 
 import (
 	"context"
@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -30,17 +30,17 @@ type backupStatus struct {
 }
 
 // ServeBackups lets other members query the state of this node's backups. Call it before the node joins.
-func (p *Node) ServeBackups() {
-	p.Topics.Handle(backupsTopic, func(context.Context, string, []byte) ([]byte, error) {
-		epoch := p.Engine.Info().Epoch // read first, so that the count is never of an older view
-		return wire.Marshal(&backupStatus{Epoch: epoch, UnderReplicated: p.Engine.UnderReplicated()}), nil
+func (n *Node) ServeBackups() {
+	n.Topics.Handle(backupsTopic, func(context.Context, string, []byte) ([]byte, error) {
+		epoch := n.Engine.Info().Epoch // read first, so that the count is never of an older view
+		return wire.Marshal(&backupStatus{Epoch: epoch, UnderReplicated: n.Engine.UnderReplicated()}), nil
 	})
 }
 
-// AwaitBackups closes p.Replicated when the node has joined and no partition of the cluster is under-replicated, or
+// AwaitBackups closes n.Replicated when the node has joined and no partition of the cluster is under-replicated, or
 // maxBackupWait after the join. It returns then, or when done is closed.
-func (p *Node) AwaitBackups(done <-chan struct{}) {
-	for _, joined := range []<-chan struct{}{p.Engine.Ready(), p.Restored()} {
+func (n *Node) AwaitBackups(done <-chan struct{}) {
+	for _, joined := range []<-chan struct{}{n.Engine.Ready(), n.Restored()} {
 		select {
 		case <-joined:
 		case <-done:
@@ -51,13 +51,13 @@ func (p *Node) AwaitBackups(done <-chan struct{}) {
 	defer cancel()
 	confirmed := map[string]uint64{}
 	for ctx.Err() == nil {
-		err := p.checkBackups(ctx, confirmed)
+		err := n.checkBackups(ctx, confirmed)
 		if err == nil {
-			close(p.Replicated)
+			close(n.Replicated)
 			return
 		}
 		if ctx.Err() == nil { // a request that the deadline has interrupted says nothing about the member
-			p.backupWait.Store(&err)
+			n.backupWait.Store(&err)
 		}
 		select {
 		case <-time.After(backupPoll):
@@ -66,31 +66,31 @@ func (p *Node) AwaitBackups(done <-chan struct{}) {
 			return
 		}
 	}
-	p.Logger.Warn("ready without complete backups", "after", maxBackupWait, "reason", errtext.Plain(p.whyNotReplicated()))
-	close(p.Replicated)
+	n.Logger.Warn("ready without complete backups", "after", maxBackupWait, "reason", errtext.Plain(n.whyNotReplicated()))
+	close(n.Replicated)
 }
 
 // whyNotReplicated says what AwaitBackups is waiting for.
-func (p *Node) whyNotReplicated() error {
-	if err := p.Cluster.View().LinkErr; err != nil {
-		return errs.Explain(errs.ErrAwaitsBackups, "waiting for backups: %w", err)
+func (n *Node) whyNotReplicated() error {
+	if err := n.Cluster.View().LinkErr; err != nil {
+		return nodeerr.Explain(nodeerr.ErrAwaitsBackups, "waiting for backups: %w", err)
 	}
-	if why := p.backupWait.Load(); why != nil {
-		return errs.Explain(errs.ErrAwaitsBackups, "waiting for backups: %w", *why)
+	if why := n.backupWait.Load(); why != nil {
+		return nodeerr.Explain(nodeerr.ErrAwaitsBackups, "waiting for backups: %w", *why)
 	}
-	return errs.Explain(errs.ErrAwaitsBackups, "waiting for backups")
+	return nodeerr.Explain(nodeerr.ErrAwaitsBackups, "waiting for backups")
 }
 
 // checkBackups returns nil if all members have complete backups in this node's membership view. It stops at the first
 // member that has not. confirmed holds, by member, the epoch in which it need not be polled again. So a large
 // cluster that starts at once sends about one request for each pair of members.
-func (p *Node) checkBackups(ctx context.Context, confirmed map[string]uint64) error {
-	own := p.Engine.Health()
+func (n *Node) checkBackups(ctx context.Context, confirmed map[string]uint64) error {
+	own := n.Engine.Health()
 	for _, member := range own.Members {
 		if confirmed[member] == own.Epoch {
 			continue
 		}
-		status, err := p.fetchBackups(ctx, member)
+		status, err := n.fetchBackups(ctx, member)
 		switch {
 		case err != nil:
 			return fmt.Errorf("%s does not respond", member)
@@ -104,10 +104,10 @@ func (p *Node) checkBackups(ctx context.Context, confirmed map[string]uint64) er
 	return nil
 }
 
-func (p *Node) fetchBackups(ctx context.Context, member string) (status backupStatus, err error) {
+func (n *Node) fetchBackups(ctx context.Context, member string) (status backupStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, backupTimeout)
 	defer cancel()
-	answer, err := p.Topics.Call(ctx, member, backupsTopic, nil)
+	answer, err := n.Topics.Call(ctx, member, backupsTopic, nil)
 	if err == nil {
 		err = wire.Unmarshal(answer, &status)
 	}

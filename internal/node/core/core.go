@@ -1,5 +1,6 @@
-// Package parts holds the state of a node that package node shares with package inspect, which it imports.
-package parts
+// Package core holds a node's engine, cluster and readiness. Package node changes them and the inspector reads them,
+// so they live below both.
+package core
 
 import (
 	"context"
@@ -11,12 +12,12 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/fanout"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/node/statefile"
 )
 
-// Node has the parts of one node. node.Open sets the fields, and they do not change after it returns.
+// Node has the components of one node. node.Open sets the fields, and they do not change after it returns.
 type Node struct {
 	// These fields are copied from node.Config. Zero still means the default.
 	Name, HTTP, Redis, Version          string
@@ -71,55 +72,55 @@ type Watcher interface {
 }
 
 // End records why the node has ended. Only the first call counts, and it returns true.
-func (p *Node) End(cause error) (first bool) { return p.cause.CompareAndSwap(nil, &cause) }
+func (n *Node) End(cause error) (first bool) { return n.cause.CompareAndSwap(nil, &cause) }
 
 // Err returns why the node has ended, or nil while it runs.
-func (p *Node) Err() error {
-	if cause := p.cause.Load(); cause != nil {
+func (n *Node) Err() error {
+	if cause := n.cause.Load(); cause != nil {
 		return *cause
 	}
 	return nil
 }
 
 // Settled reports whether the node has joined its cluster and got its keys. It stays true.
-func (p *Node) Settled() bool { return isClosed(p.Engine.Ready()) }
+func (n *Node) Settled() bool { return isClosed(n.Engine.Ready()) }
 
 // Restored returns a channel that is closed when the state files that the node starts with are in use.
-func (p *Node) Restored() <-chan struct{} {
-	if p.State == nil {
-		return p.Engine.Ready()
+func (n *Node) Restored() <-chan struct{} {
+	if n.State == nil {
+		return n.Engine.Ready()
 	}
-	return p.State.Ready()
+	return n.State.Ready()
 }
 
 // Ready returns nil if the node can decide, and no longer waits for backups. Otherwise the error wraps
-// errs.ErrNotReady, and says why not.
-func (p *Node) Ready() error {
-	if err := p.CanDecide(); err != nil || isClosed(p.Replicated) {
+// nodeerr.ErrNotReady, and says why not.
+func (n *Node) Ready() error {
+	if err := n.CanDecide(); err != nil || isClosed(n.Replicated) {
 		return err
 	}
-	return p.whyNotReplicated()
+	return n.whyNotReplicated()
 }
 
 // CanDecide is like Ready, but ignores the backups.
-func (p *Node) CanDecide() error {
-	cause := p.Err()
+func (n *Node) CanDecide() error {
+	cause := n.Err()
 	switch {
 	case cause != nil && !errors.Is(cause, hybrid.ErrClosed):
-		return errs.Explain(errs.ErrNotReady, "%w", cause)
-	case p.Leaving.Load():
-		return errs.Explain(errs.ErrNotReady, "leaving the cluster")
-	case !p.Settled():
-		return p.whyNotSettled()
-	case !isClosed(p.Restored()):
-		return errs.Explain(errs.ErrNotReady, "reading the state files of former nodes")
+		return nodeerr.Explain(nodeerr.ErrNotReady, "%w", cause)
+	case n.Leaving.Load():
+		return nodeerr.Explain(nodeerr.ErrNotReady, "leaving the cluster")
+	case !n.Settled():
+		return n.whyNotSettled()
+	case !isClosed(n.Restored()):
+		return nodeerr.Explain(nodeerr.ErrNotReady, "reading the state files of former nodes")
 	}
 	return nil
 }
 
 // whyNotSettled says what a new member is waiting for.
-func (p *Node) whyNotSettled() error {
-	v := p.Cluster.View()
+func (n *Node) whyNotSettled() error {
+	v := n.Cluster.View()
 	stateful := 0
 	for _, m := range v.Members {
 		if !m.Stateless {
@@ -128,19 +129,19 @@ func (p *Node) whyNotSettled() error {
 	}
 	switch {
 	case v.LinkErr != nil:
-		return errs.Explain(errs.ErrNotReady, "%w", v.LinkErr)
-	case p.Stateless:
-		return errs.Explain(errs.ErrNotReady, "waiting for a stateful node to admit this one")
-	case p.Expect >= 2*stateful:
-		return errs.Explain(errs.ErrNotReady,
+		return nodeerr.Explain(nodeerr.ErrNotReady, "%w", v.LinkErr)
+	case n.Stateless:
+		return nodeerr.Explain(nodeerr.ErrNotReady, "waiting for a stateful node to admit this one")
+	case n.Expect >= 2*stateful:
+		return nodeerr.Explain(nodeerr.ErrNotReady,
 			"%d of the %d stateful nodes of Config.Expect (cluster.expect) have joined; start more than half",
-			stateful, p.Expect)
+			stateful, n.Expect)
 	case !v.SeedQuorum:
-		return errs.Explain(errs.ErrNotReady,
+		return nodeerr.Explain(nodeerr.ErrNotReady,
 			"most seeds do not answer yet; start the other nodes, or correct Config.Join "+
 				"(cluster.join). Without an answer this node starts its own cluster after Config.Grace")
 	}
-	return errs.Explain(errs.ErrNotReady, "waiting to be added to the membership view")
+	return nodeerr.Explain(nodeerr.ErrNotReady, "waiting to be added to the membership view")
 }
 
 func isClosed(signal <-chan struct{}) bool {

@@ -1,8 +1,8 @@
-// Package errs names the exact causes of errors.
+// Package nodeerr names the exact causes of errors.
 //
 // Users match a few classes, such as jatah.ErrInvalid. Our own layers need the cause, for example to name the bad
 // field of an HTTP request.
-package errs
+package nodeerr
 
 import (
 	"errors"
