@@ -19,7 +19,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -263,7 +263,8 @@ func problemIn(err error) client.Problem {
 // errProblem matches any Problem in wantError.
 var errProblem = errors.New("any problem")
 
-// wantError checks that err matches target, which may be nil or cmpopts.AnyError, and states the facts of [facts.In].
+// wantError checks that err matches target, which may be nil or cmpopts.AnyError, and checks its text with
+// [substr.InOrder].
 func wantError(t *testing.T, what any, err, target error, states ...string) {
 	t.Helper()
 	matches := errors.Is(err, target)
@@ -273,7 +274,7 @@ func wantError(t *testing.T, what any, err, target error, states ...string) {
 	case cmpopts.AnyError:
 		matches = err != nil
 	}
-	if list := strings.Join(states, " ... "); !matches || !facts.In(fmt.Sprint(err), list) {
+	if list := strings.Join(states, " ... "); !matches || !substr.InOrder(fmt.Sprint(err), list) {
 		t.Errorf("%+v: error = %v, want %v %s", what, err, target, list)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
@@ -44,7 +44,8 @@ func TestProtocolMismatchIsReported(t *testing.T) {
 		expect.ErrorSays(t, "start", err, ErrMismatch, fmt.Sprintf("protocol ... 2 to 3 here ... %d there", Protocol))
 		time.Sleep(time.Second)
 		w.wantMembers("n1", n1)
-		if want := fmt.Sprintf("protocol ... %d here ... 2 to 3 there ... upgrade", Protocol); !facts.In(log.String(), want) {
+		want := fmt.Sprintf("protocol ... %d here ... 2 to 3 there ... upgrade", Protocol)
+		if !substr.InOrder(log.String(), want) {
 			t.Errorf("got the log:\n%swant %q", &log, want)
 		}
 		// A later build that still speaks this protocol joins.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/internal/web/problems"
@@ -126,7 +126,7 @@ func checkProblem(t testing.TB, body []byte, status int, slug, field, states str
 		t.Fatalf("%v in %s", err, body)
 	}
 	expect.Equal(t, "problem", p, document{problems.Type + slug, http.StatusText(status), p.Detail, field, status})
-	if !facts.In(p.Detail, states) {
+	if !substr.InOrder(p.Detail, states) {
 		t.Errorf("detail %q, want it to state %q", p.Detail, states)
 	}
 }
@@ -143,14 +143,14 @@ func perMinute(name string, n, burst int64) jatah.Limit {
 var prose = regexp.MustCompile(`"(reason|detail)":"((?:[^"\\]|\\.)*)"`)
 
 // bodyMatches compares two JSON bodies byte for byte, except for their sentences. In place of a sentence, want has the
-// facts that the sentence must state: see [facts.In].
+// facts that the sentence must state: see [substr.InOrder].
 func bodyMatches(got, want string) bool {
 	if prose.ReplaceAllString(got, `"$1":""`) != prose.ReplaceAllString(want, `"$1":""`) {
 		return false
 	}
 	sentences := prose.FindAllStringSubmatch(got, -1)
 	for i, wanted := range prose.FindAllStringSubmatch(want, -1) {
-		if !facts.In(sentences[i][2], wanted[2]) {
+		if !substr.InOrder(sentences[i][2], wanted[2]) {
 			return false
 		}
 	}

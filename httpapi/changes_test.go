@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/audit"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -61,7 +61,7 @@ func TestEachChangeIsLoggedOnceAndIsAnEventAtAllNodes(t *testing.T) {
 			}
 			for _, a := range apis[:2] {
 				texts := changesAt(a.node)
-				if want := step.action + " by " + who + " ... " + step.what; len(texts) != i+1 || !facts.In(texts[i], want) {
+				if want := step.action + " by " + who + " ... " + step.what; len(texts) != i+1 || !substr.InOrder(texts[i], want) {
 					t.Fatalf("events of %s = %q, want %d, the last with %s", a.node.Name(), texts, i+1, want)
 				}
 			}

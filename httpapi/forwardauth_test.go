@@ -14,7 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/middleware/clientip"
@@ -307,7 +307,7 @@ func TestRulesThatNeedTheEndOfARequestAreRejected(t *testing.T) {
 	} {
 		rule := middleware.Rule{Name: "r", Limits: []middleware.RuleLimit{test.use}}
 		err := a.h.SetRuleSet(a.newRuleSet(middleware.Config{}, rule))
-		if want := `rule "r" ... ` + test.want; !errors.Is(err, middleware.ErrConfig) || !facts.In(err.Error(), want) {
+		if want := `rule "r" ... ` + test.want; !errors.Is(err, middleware.ErrConfig) || !substr.InOrder(err.Error(), want) {
 			t.Errorf("%s: got %v, want ErrConfig with %s", name, err, want)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
@@ -29,7 +29,7 @@ func TestADefinitionStandsForAName(t *testing.T) {
 		{"PUT /v1/limits/1%2Fh", `{"rate":"5/s"}`, 400, `looks like a rate`},
 	} {
 		method, path, _ := strings.Cut(step.call, " ")
-		if w := a.call(method, path, step.body); w.Code != step.status || !facts.In(w.Body.String(), step.has) {
+		if w := a.call(method, path, step.body); w.Code != step.status || !substr.InOrder(w.Body.String(), step.has) {
 			t.Errorf("%s %s: got %d %s, want %d with %s", step.call, step.body, w.Code, w.Body, step.status, step.has)
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/userinput"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
-	"github.com/jatah-io/jatah/internal/words"
 )
 
 // limitText holds the parts of a response that depend only on the limit. It never changes.
@@ -30,7 +30,7 @@ func newLimitText(l *hybrid.KeyLimit) *limitText {
 		heads:      fields.FixedOf(l),
 		beforeKey:  `,"limit":` + string(problems.AppendString(nil, l.Name)) + `,"key":`,
 		beforeCost: `,"cost":`,
-		inline:     words.MeantAsDefinition(l.Name),
+		inline:     userinput.MeantAsDefinition(l.Name),
 	}
 	if l.Plan != "" {
 		f.beforeCost = `,"plan":` + string(problems.AppendString(nil, l.Plan)) + f.beforeCost

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 )
 
 // A request may name its route instead of its cost; the limit knows what that costs.
@@ -40,7 +40,7 @@ func TestARouteStandsForItsCost(t *testing.T) {
 			{"/v1/take", `{"limit":"nope","key":"u","route":"/a"}`, 404, "unknown-limit"},
 		} {
 			r := a.call("POST", c.path, c.body)
-			if r.Code != c.status || !facts.In(r.Body.String(), c.want) {
+			if r.Code != c.status || !substr.InOrder(r.Body.String(), c.want) {
 				t.Errorf("%s %s: %d %s; want %d and %s", c.path, c.body, r.Code, r.Body, c.status, c.want)
 			}
 		}

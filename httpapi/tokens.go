@@ -10,7 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 const (
@@ -206,7 +206,7 @@ func patternCovers(pattern, limit string) bool {
 
 // canonical returns the normalized form of a definition, as responses show it. Any other text stays as it is.
 func canonical(limit string) string {
-	if words.MeantAsDefinition(limit) {
+	if userinput.MeantAsDefinition(limit) {
 		if l, err := spec.Parse(limit); err == nil {
 			return l.Name
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/topk"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // This fails to compile if Source outgrows the arrays of package stats.
@@ -125,7 +125,7 @@ func (e *Engine) Stats() Stats {
 		s.Charged = e.owner.Charged.Load()
 	}
 	for name, n := range keys {
-		if _, named := lazymap.Load(&e.limits, name); !named && words.MeantAsDefinition(name) {
+		if _, named := lazymap.Load(&e.limits, name); !named && userinput.MeantAsDefinition(name) {
 			keys[InlineLimits] += n
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
@@ -69,7 +69,7 @@ func TestALogThatIsTooSmallIsReportedOnce(t *testing.T) {
 	x := u.e.Stats().Limits[0]
 	u.check(x.Merged > 0 && x.Keys == 1, "got %+v, want one key and merged events", x)
 	logged := log.Find(slog.LevelWarn, "limit")
-	u.check(len(logged) == 1 && facts.In(logged[0].Message, "max_log"), "log: %s", &log)
+	u.check(len(logged) == 1 && substr.InOrder(logged[0].Message, "max_log"), "log: %s", &log)
 }
 
 func TestARecoveredPanicIsCountedAndLoggedWithItsStack(t *testing.T) {
@@ -83,5 +83,5 @@ func TestARecoveredPanicIsCountedAndLoggedWithItsStack(t *testing.T) {
 	}
 	u.check(u.e.Stats().Panics == 3, "%d panics are counted", u.e.Stats().Panics)
 	logged := log.Find(slog.LevelError, "panic=a bug")
-	u.check(len(logged) == 1 && facts.In(fmt.Sprint(logged[0].Attrs["stack"]), "stats_test.go"), "log: %s", &log)
+	u.check(len(logged) == 1 && substr.InOrder(fmt.Sprint(logged[0].Attrs["stack"]), "stats_test.go"), "log: %s", &log)
 }

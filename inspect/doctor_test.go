@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 )
 
 // well is a node with nothing wrong.
@@ -158,7 +158,7 @@ func wantFinding(t *testing.T, what string, got []Finding, note bool, want strin
 		expect.Equal(t, what+": findings", got, nil)
 	case len(got) != 1, got[0].Advice == "":
 		t.Errorf("%s: got %+v, want one finding with advice", what, got)
-	case got[0].Note != note, !facts.In(got[0].Problem+" "+got[0].Advice, want):
+	case got[0].Note != note, !substr.InOrder(got[0].Problem+" "+got[0].Advice, want):
 		t.Errorf("%s: got %+v, want Note = %t and %q", what, got[0], note, want)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 )
 
 func TestEventsAreARing(t *testing.T) {
@@ -129,7 +129,7 @@ func TestMembersComeAndGo(t *testing.T) {
 	x.view("n1", "n9")
 	x.expect("a view that was overtaken")
 	x.view("n1", "a", "b", "c", "d", "e", "f", "g", "h", "i", "j")
-	if e := x.log.after(x.seen); len(e) != 1 || !facts.In(e[0].Text, "10 ... a, b, c, d, e, f, g, h and 2 more") {
+	if e := x.log.after(x.seen); len(e) != 1 || !substr.InOrder(e[0].Text, "10 ... a, b, c, d, e, f, g, h and 2 more") {
 		t.Errorf("many at once: %+v", e)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/topk"
+	"github.com/jatah-io/jatah/internal/userinput"
 	"github.com/jatah-io/jatah/internal/wire"
-	"github.com/jatah-io/jatah/internal/words"
 )
 
 // MaxTop is the maximum number of keys in each list of [Node.Top].
@@ -72,7 +72,7 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 	switch {
 	case limit == "" || limit == hybrid.InlineLimits || limit == hybrid.ThrottleLimit:
 	case slices.Contains(n.core.Engine.Names(), limit):
-	case words.MeantAsDefinition(limit):
+	case userinput.MeantAsDefinition(limit):
 		limit = hybrid.InlineLimits
 	default:
 		return Top{}, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, limit)

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bench/report"
-	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 const (

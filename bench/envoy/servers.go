@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // build puts the program jatah into dir, and ratelimit too unless it cannot be downloaded. Call it in the directory

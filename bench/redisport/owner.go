@@ -9,7 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	jatah "github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // settle waits until every node has a lease, a view with all members, and no handoff.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // Decode reads the node into the struct that f describes and that target points to. It returns false if it has reported
@@ -81,11 +81,11 @@ func (n Node) reportUnknown(member Node, f *Field, target reflect.Value) {
 	}
 	if adviser, ok := cmp.Or(f.rules, target.Addr().Interface()).(Adviser); ok {
 		if advice := adviser.Advice(member.Name()); advice != "" {
-			member.ReportName("%q is not %s: %s", words.Shorten(member.Name()), what, advice)
+			member.ReportName("%q is not %s: %s", userinput.Shorten(member.Name()), what, advice)
 			return
 		}
 	}
-	member.ReportName("%s", words.UnknownField(member.Name(), what, f.Names()))
+	member.ReportName("%s", userinput.UnknownField(member.Name(), what, f.Names()))
 }
 
 func (n Node) reportMissing(f *Field) {
@@ -223,7 +223,7 @@ func (n Node) decodeScalar(f *Field, target reflect.Value) {
 func (f *Field) accepts(v Value) bool {
 	switch {
 	case f.Kind == Integer: // YAML takes 1e6 for a text, JSON for a fraction
-		return v.Shape == Whole || words.WithExponent.MatchString(v.Text)
+		return v.Shape == Whole || userinput.WithExponent.MatchString(v.Text)
 	case f.Kind == Number:
 		return v.isNumber()
 	case f.Kind == Boolean:

@@ -13,7 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // Set gives the field a value from outside a document, such as a flag. owner is the struct that has the field. A list
@@ -64,10 +64,10 @@ func (f *Field) checkText(text string) error {
 		return nil
 	}
 	looksLikeWord := !strings.ContainsAny(text, "0123456789")
-	if near := words.Nearest(text, f.Enum); near != "" && looksLikeWord {
-		return fmt.Errorf("%q is not valid: did you mean %q?", words.Shorten(text), near)
+	if near := userinput.Nearest(text, f.Enum); near != "" && looksLikeWord {
+		return fmt.Errorf("%q is not valid: did you mean %q?", userinput.Shorten(text), near)
 	}
-	return fmt.Errorf("%q is not valid: write %s", words.Shorten(text), oneOf(f.Enum))
+	return fmt.Errorf("%q is not valid: write %s", userinput.Shorten(text), oneOf(f.Enum))
 }
 
 func (f *Field) parse(text string, typ reflect.Type) (any, error) {
@@ -77,7 +77,7 @@ func (f *Field) parse(text string, typ reflect.Type) (any, error) {
 	case Number:
 		return f.parseNumber(text)
 	case Boolean:
-		return words.ParseBool(text)
+		return userinput.ParseBool(text)
 	case Duration:
 		return f.parseDuration(text)
 	}
@@ -90,7 +90,7 @@ func (f *Field) parse(text string, typ reflect.Type) (any, error) {
 }
 
 func (f *Field) parseInteger(text string, typ reflect.Type) (int64, error) {
-	n, err := words.ParseWhole(text, int64(bound(f.Min, 0)))
+	n, err := userinput.ParseWhole(text, int64(bound(f.Min, 0)))
 	switch {
 	case err != nil:
 		return 0, err
@@ -106,7 +106,7 @@ func (f *Field) parseNumber(text string) (float64, error) {
 	n, err := strconv.ParseFloat(text, 64)
 	switch {
 	case err != nil || math.IsNaN(n):
-		return 0, fmt.Errorf("%q is not a number: write %s", words.Shorten(text), f.Want)
+		return 0, fmt.Errorf("%q is not a number: write %s", userinput.Shorten(text), f.Want)
 	case n < bound(f.Min, math.Inf(-1)):
 		return 0, fmt.Errorf("%s is too small: write %s or more", text, f.Min)
 	case n > bound(f.Max, math.Inf(1)):

@@ -3,7 +3,7 @@ package decode
 import (
 	"fmt"
 
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // Shape is the type that a value has in its document.
@@ -42,9 +42,9 @@ func (v Value) Describe() string {
 	case Null:
 		return "empty"
 	case String:
-		return fmt.Sprintf("the text %q", words.Shorten(v.Text))
+		return fmt.Sprintf("the text %q", userinput.Shorten(v.Text))
 	case Whole, Fraction:
-		return "the number " + words.Shorten(v.Text)
+		return "the number " + userinput.Shorten(v.Text)
 	case Sequence:
 		return "a list"
 	case Group:

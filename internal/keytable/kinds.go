@@ -5,7 +5,7 @@ import (
 	"unique"
 
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // A kind is a pair of table and rule. Entries have its number in place of the two strings.
@@ -28,7 +28,7 @@ type name struct{ table, rule string }
 // inline limit may have its own.
 func sizeOfKind(table, rule string) int {
 	const inDictionary, ofItsOwn = 120, 320
-	if table == budget.ThrottleTable || words.MeantAsDefinition(table) {
+	if table == budget.ThrottleTable || userinput.MeantAsDefinition(table) {
 		return inDictionary + ofItsOwn + len(table) + len(rule)
 	}
 	return inDictionary

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // Check implements [decode.Checker].
@@ -91,7 +91,7 @@ func (s *Spec) checkOverrides(n decode.Node) (ok bool) {
 			ok = false
 		case duplicate:
 			keys.ReportName("%q is overridden twice, here and at %s: keep one",
-				words.Shorten(keys.Text), earlier.Place())
+				userinput.Shorten(keys.Text), earlier.Place())
 			ok = false
 		default:
 			first[target{cidr.Canonical(o.Key), o.Prefix}] = keys
@@ -110,11 +110,11 @@ func planNames(limit decode.Node) (names []string) {
 }
 
 func noPlan(name string, known []string) string {
-	text := fmt.Sprintf("there is no plan %q", words.Shorten(name))
+	text := fmt.Sprintf("there is no plan %q", userinput.Shorten(name))
 	if len(known) == 0 {
 		return text + ": define it under plans, or write the quota here"
 	}
-	if near := words.Nearest(name, known); near != "" {
+	if near := userinput.Nearest(name, known); near != "" {
 		return fmt.Sprintf("%s: did you mean %q?", text, near)
 	}
 	return text + "; choose from " + strings.Join(known, ", ")

@@ -7,7 +7,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // Resolve returns the Limiter for the name of a limit, or for an inline definition such as "100/min,burst=20". It is
@@ -49,7 +49,7 @@ func previewInline(e *hybrid.Engine, text string) (*Limiter, error) {
 
 // parseInline parses a text that is not the name of any limit on the node.
 func parseInline(text string) (spec.Spec, error) {
-	if !words.MeantAsDefinition(text) {
+	if !userinput.MeantAsDefinition(text) {
 		return spec.Spec{}, fmt.Errorf("%w: %.80q", nodeerr.ErrUnknownLimit, text)
 	}
 	return spec.Parse(text)

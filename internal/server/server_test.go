@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
@@ -22,7 +22,7 @@ func TestOnlyAFailedListenIsBlamedOnTheAddress(t *testing.T) {
 		t.Errorf("a directory that is not writable: %v", err)
 	}
 	port := fmt.Errorf("bind: %w", &net.OpError{Op: "listen", Addr: &net.TCPAddr{Port: 80}, Err: syscall.EACCES})
-	if err := explainListen(port, "cluster.bind", "--bind"); !facts.In(err.Error(), ":80 ... denied ... --bind") {
+	if err := explainListen(port, "cluster.bind", "--bind"); !substr.InOrder(err.Error(), ":80 ... denied ... --bind") {
 		t.Errorf("a privileged port: %v", err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // Any caller can send a definition with a request. These bounds keep it from pinning memory for years.
@@ -92,14 +92,14 @@ var optionFields = sync.OnceValue(func() *decode.Field { return decode.Compile[S
 // SetOptions sets fields from a text such as "100/min,burst=20". problem gets each error, with the name of its field
 // or "". The caller must still validate the limit as a whole.
 func (s *Spec) SetOptions(text string, problem func(field, text string)) {
-	for _, option := range words.Options(text, optionFields().Names(), problem) {
+	for _, option := range userinput.Options(text, optionFields().Names(), problem) {
 		if err := s.setOption(option); err != nil {
 			problem(option.Name, errtext.Plain(err))
 		}
 	}
 }
 
-func (s *Spec) setOption(option words.Option) (err error) {
+func (s *Spec) setOption(option userinput.Option) (err error) {
 	switch {
 	case option.Value == "":
 		err = errors.New("the value is missing")
@@ -109,7 +109,7 @@ func (s *Spec) setOption(option words.Option) (err error) {
 	case option.Name == "algorithm":
 		s.Algorithm, err = option.Value, CheckAlgorithm(option.Value)
 	case option.Name == "costs":
-		s.Costs, err = words.Costs(option.Value)
+		s.Costs, err = userinput.Costs(option.Value)
 	default:
 		err = optionFields().Field(option.Name).Set(reflect.ValueOf(s).Elem(), option.Value)
 	}

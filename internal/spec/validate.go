@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // MaxBurst is the largest burst. It leaves headroom, so that a float64 holds debts and sums of tokens exactly.
@@ -267,8 +267,8 @@ func CheckAlgorithm(name string) error {
 	if slices.Contains(known, name) {
 		return nil
 	}
-	if near := words.Nearest(name, known); near != "" {
-		return fmt.Errorf("%q is not an algorithm: did you mean %q?", words.Shorten(name), near)
+	if near := userinput.Nearest(name, known); near != "" {
+		return fmt.Errorf("%q is not an algorithm: did you mean %q?", userinput.Shorten(name), near)
 	}
-	return fmt.Errorf("%q is not an algorithm; use one of %s", words.Shorten(name), strings.Join(known, ", "))
+	return fmt.Errorf("%q is not an algorithm; use one of %s", userinput.Shorten(name), strings.Join(known, ", "))
 }

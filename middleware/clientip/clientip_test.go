@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 )
 
 // resolver trusts the networks named; the header may be empty.
@@ -303,7 +303,7 @@ func TestConfigErrorsSayWhatToDo(t *testing.T) {
 	} {
 		r, err := New(c.c)
 		expect.Equal(t, "resolver beside an error", r, nil)
-		if !errors.Is(err, ErrConfig) || !facts.In(err.Error(), c.says) {
+		if !errors.Is(err, ErrConfig) || !substr.InOrder(err.Error(), c.says) {
 			t.Errorf("%+v: %v; want %s", c.c, err, c.says)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 
 	"github.com/jatah-io/jatah/internal/web/networks"
 )
@@ -54,7 +54,7 @@ func TestParseProxiesSaysWhatToDo(t *testing.T) {
 	} {
 		got, err := ParseProxies([]string{"192.0.2.1", c.in})
 		expect.Equal(t, "networks beside an error", got, nil)
-		if !errors.Is(err, ErrConfig) || !facts.In(err.Error(), "trusted proxy ... "+c.says) {
+		if !errors.Is(err, ErrConfig) || !substr.InOrder(err.Error(), "trusted proxy ... "+c.says) {
 			t.Errorf("%q: %v, %v; want %q", c.in, got, err, c.says)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // noArguments checks that a command was given only flags.
@@ -64,7 +64,7 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	given := flagAsWritten(cmd, err)
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, "--"+f.Name) })
-	if near := words.Nearest(given, known); near != "" {
+	if near := userinput.Nearest(given, known); near != "" {
 		return usagef("there is no flag %s: did you mean %s?", given, near)
 	}
 	if takesArguments := cmd.Use != cmd.Name(); takesArguments {

@@ -19,8 +19,8 @@ import (
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/internal/userinput"
 	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/internal/words"
 )
 
 const overridesPath = "/v1/overrides"
@@ -153,7 +153,7 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 // parseQuota reads rates and a burst, such as 10/s+5000/h,burst=50.
 func parseQuota(text string) (o client.Override, err error) {
 	report := func(field, problem string) { err = cmp.Or(err, errors.New(strings.TrimSpace(field+" "+problem))) }
-	if len(words.Options(text, []string{"burst", "guaranteed"}, report)) == 0 {
+	if len(userinput.Options(text, []string{"burst", "guaranteed"}, report)) == 0 {
 		report("", fmt.Sprintf("%q has neither a rate nor a burst", text))
 	}
 	var quota spec.Spec

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/envelope"
+	"github.com/jatah-io/jatah/internal/envelope"
 )
 
 // tolerance is one token, for rounding at the ends of an interval.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/proc"
 	"github.com/jatah-io/jatah/internal/testkit/netlab"
-	"github.com/jatah-io/jatah/internal/testkit/proc"
 	"github.com/jatah-io/jatah/ring"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/jatah-io/jatah/internal/testkit/envelope"
+	"github.com/jatah-io/jatah/internal/envelope"
 )
 
 // afterEffects is how long after an event a call may still fail, or a failed call may still count.

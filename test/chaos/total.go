@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/envelope"
+	"github.com/jatah-io/jatah/internal/envelope"
 )
 
 // total is a key with the fallback share, as the table in docs/reference/guarantees.md sees it. All admissions of the

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/envelope"
+	"github.com/jatah-io/jatah/internal/envelope"
 )
 
 // The thresholds for false denials.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/proc"
-	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
+	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // limit is the number of requests that every application allows in a window.

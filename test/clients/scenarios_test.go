@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/proc"
-	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
+	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -45,7 +45,7 @@ func TestSecondProcessOfANameIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 2, jatah.Config{})
 		_, err := c.TryOpen(3, jatah.Config{Node: "n2", Join: []string{testnode.Addr(1)}})
-		if !facts.In(fmt.Sprint(err), "n2 ... "+testnode.Addr(2)) {
+		if !substr.InOrder(fmt.Sprint(err), "n2 ... "+testnode.Addr(2)) {
 			t.Errorf("got %v, want an error with the name and the address that holds it", err)
 		}
 	})

@@ -10,8 +10,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/envelope"
 	"github.com/jatah-io/jatah/internal/testkit/checker"
-	"github.com/jatah-io/jatah/internal/testkit/envelope"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 

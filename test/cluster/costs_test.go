@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -70,7 +70,7 @@ func TestCostsAreChecked(t *testing.T) {
 		err := limit.Validate()
 		if c.want == "" {
 			expect.Is(t, c.route, err, nil)
-		} else if !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), c.want) {
+		} else if !errors.Is(err, jatah.ErrLimit) || !substr.InOrder(err.Error(), c.want) {
 			t.Errorf("%.20q at a cost of %d: got %v, want ErrLimit with %q", c.route, c.cost, err, c.want)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -110,7 +110,7 @@ func TestDoctorNamesClosedPortsBetweenInstances(t *testing.T) {
 				for _, host := range []int{1, 5} { // a server, and an instance
 					found := f.findings(host)
 					i := slices.IndexFunc(found, func(f inspect.Finding) bool {
-						return f.Check == c.check && !f.Note && facts.In(f.Problem+" "+f.Advice, c.want)
+						return f.Check == c.check && !f.Note && substr.InOrder(f.Problem+" "+f.Advice, c.want)
 					})
 					if i < 0 {
 						t.Fatalf("n%d finds %+v, want the problem %s with %q", host, found, c.check, c.want)

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -72,7 +72,7 @@ func (cc *checkedCluster) found(d inspect.Diagnosis, want ...[2]string) {
 	}
 	for i, f := range d.Findings {
 		expect.Equal(cc.t, fmt.Sprint("check of finding ", i), f.Check, want[i][0])
-		if !facts.In(f.Problem+" "+f.Advice, want[i][1]) || f.Advice == "" {
+		if !substr.InOrder(f.Problem+" "+f.Advice, want[i][1]) || f.Advice == "" {
 			cc.t.Errorf("finding %d = %+v, want advice and %q", i, f, want[i][1])
 		}
 	}
@@ -227,7 +227,7 @@ func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
 		time.Sleep(20 * time.Second) // longer than grace
 		d := cc.hosts[0].doctor()
 		if !slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool {
-			return f.Check == "members" && facts.In(f.Problem, "3 of ... 4")
+			return f.Check == "members" && substr.InOrder(f.Problem, "3 of ... 4")
 		}) {
 			t.Errorf("after grace: %+v", d.Findings)
 		}

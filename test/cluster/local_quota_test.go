@@ -14,8 +14,8 @@ import (
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
@@ -86,7 +86,7 @@ func wantSuspensionReported(t *testing.T, n *jatah.Node, log *testlog.Log) {
 	expect.Equal(t, "suspensions", n.Inspect().Stats().Suspensions, 1)
 	d, err := n.Inspect().Doctor(t.Context())
 	reported := slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool {
-		return f.Check == "allowances" && facts.In(f.Problem, n.Name()+" ... suspended ... limit quota")
+		return f.Check == "allowances" && substr.InOrder(f.Problem, n.Name()+" ... suspended ... limit quota")
 	})
 	if err != nil || !reported {
 		t.Errorf("the doctor finds %+v, %v; want the suspension at %s", d.Findings, err, n.Name())

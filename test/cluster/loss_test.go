@@ -9,8 +9,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -126,7 +126,7 @@ func (cc *checkedCluster) checkLoss(wantLoss bool, began time.Time) {
 		cc.t.Errorf("time of the loss: got %v, want about %v", at, began)
 	}
 	findings := fmt.Sprint(first.doctor().Findings)
-	if found := facts.In(findings, fmt.Sprintf("%.1f%% ... %s", share, at.Format(time.RFC3339))); found != wantLoss {
+	if found := substr.InOrder(findings, fmt.Sprintf("%.1f%% ... %s", share, at.Format(time.RFC3339))); found != wantLoss {
 		cc.t.Errorf("the doctor reports a loss: got %t, want %t: %s", found, wantLoss, findings)
 	}
 }

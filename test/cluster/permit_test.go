@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -50,7 +50,7 @@ func TestPermitsAreNotTokens(t *testing.T) {
 		"max does not apply":     {Name: "x", Rate: jatah.PerSecond(1), Max: 1},
 		"concurrency ... remove": {Name: "api", Algorithm: jatah.Concurrency, Max: 1},
 	} {
-		if _, err := testnode.Define(n, l); !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), says) {
+		if _, err := testnode.Define(n, l); !errors.Is(err, jatah.ErrLimit) || !substr.InOrder(err.Error(), says) {
 			t.Errorf("%+v: %v, which does not say %q", l, err, says)
 		}
 	}

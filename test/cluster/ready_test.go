@@ -13,8 +13,8 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -105,7 +105,7 @@ func TestReadinessWaitsForBackupsForAMinuteAtMost(t *testing.T) {
 		if took := timeUntilReady(t, joiner); took > time.Second {
 			t.Errorf("ready after 59 s and %v", took)
 		}
-		if !facts.In(log.String(), "WARN ... "+warning+" ... n1 has") {
+		if !substr.InOrder(log.String(), "WARN ... "+warning+" ... n1 has") {
 			t.Errorf("the log has no warning:\n%s", log.String())
 		}
 		d, err := joiner.Inspect().Doctor(t.Context())

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 )
 
 // waysToFill make the key "k" full.
@@ -70,7 +70,7 @@ func TestAParentInModeSplitSaysWhyACostNeverPasses(t *testing.T) {
 		cc.start(2)
 		child := mustLimit(t, cc.hosts[0].node(), jatah.Limit{Rate: jatah.PerSecond(10), Parent: "all"})
 		d := child.Take(t.Context(), "k", 6)
-		if d.OK || !facts.In(d.String(), "split ... share ... burst") {
+		if d.OK || !substr.InOrder(d.String(), "split ... share ... burst") {
 			t.Errorf("6 of a share of 5: %v", d)
 		}
 	})

@@ -14,8 +14,8 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -165,7 +165,7 @@ func TestTheWaitFollowsTheDistanceButNoStall(t *testing.T) {
 func wantWarnings(t *testing.T, log *testlog.Log, attr string, count int, stated string) {
 	t.Helper()
 	got := slices.DeleteFunc(log.Find(slog.LevelWarn, attr), func(r testlog.Record) bool {
-		return !facts.In(r.Message, stated)
+		return !substr.InOrder(r.Message, stated)
 	})
 	if len(got) != count {
 		t.Errorf("got %d warnings with %s that state %q, want %d:\n%v", len(got), attr, stated, count, log)
@@ -182,7 +182,7 @@ func wantFinding(t *testing.T, n *jatah.Node, check string, note bool, stated st
 	got := slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool { return f.Check != check })
 	if stated == "" {
 		expect.Equal(t, "number of findings of "+check, len(got), 0)
-	} else if len(got) != 1 || got[0].Note != note || !facts.In(got[0].Problem+" "+got[0].Advice, stated) {
+	} else if len(got) != 1 || got[0].Note != note || !substr.InOrder(got[0].Problem+" "+got[0].Advice, stated) {
 		t.Errorf("%s: got %+v, want one finding with Note = %t that states %q", check, got, note, stated)
 	}
 }

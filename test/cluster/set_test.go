@@ -14,8 +14,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -131,7 +131,7 @@ func TestSetLimitsChangesNothingIfOneIsRejected(t *testing.T) {
 				said[of.Limit] = of.Error()
 			}
 			for name, text := range c.want {
-				if !facts.In(said[name], text) || !strings.Contains(said[name], name) {
+				if !substr.InOrder(said[name], text) || !strings.Contains(said[name], name) {
 					t.Errorf("%s: of %q it is said %q, want %q", c.name, name, said[name], text)
 				}
 			}

@@ -47,7 +47,7 @@ var rules = []struct{ packages, mustNotLink, reason string }{
 	{". bandwidth middleware/... httpapi", "github.com/goccy/... github.com/prometheus/... github.com/spf13/...",
 		"an application pays only for what it uses"},
 	{"client", module + "/hybrid/... " + module + "/cluster/...", "a client needs no engine"},
-	{"cmd/...", "testing", "it does not belong in a program"},
+	{"cmd/...", "testing " + module + "/internal/testkit/...", "test code does not belong in the shipped binary"},
 }
 
 // withGRPC are the packages that may link gRPC: Envoy's service and the server. A program that embeds a node does not.
@@ -154,6 +154,8 @@ func TestImportsGoOneWay(t *testing.T) {
 			imported, ours := short(path)
 			switch {
 			case !ours:
+			case layered && matches(outside, imported):
+				t.Errorf("%q imports %q, which is only for tests and examples", name, imported)
 			case layered && layerOf(imported) > layerOf(name):
 				t.Errorf("%q of layer %d imports %q of layer %d", name, layerOf(name), imported, layerOf(imported))
 			case matches("examples/...", name) && matches("internal/...", imported):

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 )
 
 // diagnosis is the answer of /v1/doctor.
@@ -37,15 +37,15 @@ func TestDoctorNamesAClosedDirection(t *testing.T) {
 		}
 		for _, f := range v.Findings {
 			if f.Check == "packets" &&
-				facts.In(f.Problem, "UDP ... from n1 ... n2 ... TCP") &&
-				facts.In(f.Advice, "UDP ... "+r.nodes[0].server().bind+" ... "+r.nodes[1].server().bind) {
+				substr.InOrder(f.Problem, "UDP ... from n1 ... n2 ... TCP") &&
+				substr.InOrder(f.Advice, "UDP ... "+r.nodes[0].server().bind+" ... "+r.nodes[1].server().bind) {
 				return true
 			}
 		}
 		return false
 	})
 	for _, f := range v.Findings {
-		if f.Check == "packets" && facts.In(f.Problem, "from n2") {
+		if f.Check == "packets" && substr.InOrder(f.Problem, "from n2") {
 			t.Errorf("the other direction is open: %+v", f)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/envelope"
+	"github.com/jatah-io/jatah/internal/envelope"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/envelope"
+	"github.com/jatah-io/jatah/internal/envelope"
 )
 
 // flood is the result of many requests for one key.

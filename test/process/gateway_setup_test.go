@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/proc"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/proc"
-	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // testedGateway is a gateway with its upstream, and with a proxy before each node that can lose answers.

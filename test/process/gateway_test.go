@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // The gateways of examples/gateway run as processes, between three nodes and a fake chat API.

@@ -22,10 +22,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/proc"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/testkit/proc"
-	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/server/cli"
 )
 
@@ -224,7 +224,7 @@ func (s *server) status(path string) int {
 func (s *server) expect(method, path, body string, status int, want string) string {
 	s.t.Helper()
 	got := (&front{s.t, s.http}).send("127.0.0.1", method, path, body)
-	if got.status != status || !facts.In(got.body, want) {
+	if got.status != status || !substr.InOrder(got.body, want) {
 		s.t.Fatalf("%s %s: got %d %s, want %d with %q", method, path, got.status, got.body, status, want)
 	}
 	return got.body
@@ -403,7 +403,7 @@ func program(t *testing.T, args ...string) (code int, out string) {
 // expectCommand checks the exit code, and that the output states the facts of want. White space counts as one space.
 func expectCommand(t *testing.T, code int, want string, args ...string) {
 	t.Helper()
-	if got, out := program(t, args...); got != code || !facts.In(strings.Join(strings.Fields(out), " "), want) {
+	if got, out := program(t, args...); got != code || !substr.InOrder(strings.Join(strings.Fields(out), " "), want) {
 		t.Errorf("jatah %q: got exit code %d and %q, want %d and %q", args, got, out, code, want)
 	}
 }

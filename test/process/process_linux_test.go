@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 func TestIdleClientsDoNotUseUpTheOpenFiles(t *testing.T) {

@@ -20,9 +20,9 @@ import (
 
 	"github.com/goccy/go-yaml"
 
+	"github.com/jatah-io/jatah/internal/proc"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/proc"
-	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // These tests run real proxies with the files of deploy/. Each proxy asks three nodes.

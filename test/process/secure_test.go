@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
@@ -59,7 +59,7 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	file("n1-key.pem", old)
 	s.signal(syscall.SIGHUP)
 	text, _ := s.waitLog("configuration rejected, nothing was changed")["error"].(string)
-	if !facts.In(text, "cert_file ... n1.pem ... n1-key.pem") {
+	if !substr.InOrder(text, "cert_file ... n1.pem ... n1-key.pem") {
 		t.Errorf("the log says %q", text)
 	}
 	expect.Equal(t, "after a broken pair", request(fresh, first), answer{200, 2})

@@ -18,8 +18,8 @@ import (
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/node/statefile"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -184,7 +184,7 @@ func TestBadStateIsSetAside(t *testing.T) {
 		n, l, log := begin(t, dir, "n1")
 		expect.Equal(t, c.name+": remaining", remaining(t, l, "k"), 100)
 		told := log.Find(slog.LevelError, "file="+filepath.Join(dir, "n1.state"), "set_aside_as")
-		if len(told) != 1 || !facts.In(fmt.Sprint(told[0].Attrs["err"]), c.want) {
+		if len(told) != 1 || !substr.InOrder(fmt.Sprint(told[0].Attrs["err"]), c.want) {
 			t.Errorf("%s: the log says %s", c.name, log)
 		}
 		bad, _ := filepath.Glob(dir + "/n1.state.bad-*")

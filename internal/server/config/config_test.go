@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 )
 
 const wholeFile = `
@@ -243,7 +243,7 @@ func mustLoad(t *testing.T, path string, environ []string, flags ...Setting) Con
 // expectError checks that err states the facts of want, which " ... " separates.
 func expectError(t *testing.T, what string, err error, want string) {
 	t.Helper()
-	if err == nil || !facts.In(err.Error(), want) {
+	if err == nil || !substr.InOrder(err.Error(), want) {
 		t.Errorf("%.100q: got %v, want an error with %q", what, err, want)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -94,7 +94,7 @@ func (r *EdgeRule) checkBan(n decode.Node) {
 	used := slices.ContainsFunc(r.Limits, func(u EdgeLimit) bool { return u.Limit == p.Limit })
 	if p.Limit != "" && !used {
 		n.ReportName("counts denials by %q, which the rule does not use: name one of its limits",
-			words.Shorten(p.Limit))
+			userinput.Shorten(p.Limit))
 	}
 }
 
@@ -173,7 +173,7 @@ func (l *loader) checkRuleLimit(rl EdgeLimit, n decode.Node) {
 	if _, exists := limit.Plans[rl.Plan]; namesPlan && !exists {
 		plans := slices.Sorted(maps.Keys(limit.Plans))
 		n.Field("plan").Report("the limit %q has no plan %q: %s",
-			rl.Limit, words.Shorten(rl.Plan), suggest(rl.Plan, plans, "it has no plans"))
+			rl.Limit, userinput.Shorten(rl.Plan), suggest(rl.Plan, plans, "it has no plans"))
 	}
 	if capacity := largestCapacity(limit); rl.Cost != nil && rl.Cost.highest() > capacity {
 		n.Field("cost").Report("the limit %q never lets more than %d pass at once: write that or less",
@@ -187,7 +187,7 @@ func (l *loader) findLimit(name string, n decode.Node) (spec.Spec, bool) {
 		return l.limits[i], true
 	}
 	missing := name
-	if words.MeantAsDefinition(name) {
+	if userinput.MeantAsDefinition(name) {
 		limit, err := spec.Parse(name)
 		if err != nil {
 			n.Report("%s", errtext.Plain(err))
@@ -202,7 +202,7 @@ func (l *loader) findLimit(name string, n decode.Node) (spec.Spec, bool) {
 	for _, limit := range l.limits {
 		names = append(names, limit.Name)
 	}
-	n.Report("no limit is named %q: %s", words.Shorten(missing), suggest(missing, names, "define it under limits"))
+	n.Report("no limit is named %q: %s", userinput.Shorten(missing), suggest(missing, names, "define it under limits"))
 	return spec.Spec{}, false
 }
 

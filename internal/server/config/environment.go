@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 const variablePrefix = "JATAH_"
@@ -77,7 +77,7 @@ func suggestVariable(name string, known []string) string {
 		trimmed[i] = strings.TrimPrefix(k, variablePrefix)
 	}
 	word := strings.TrimPrefix(name, variablePrefix)
-	if near := words.Nearest(word, trimmed); near != "" {
+	if near := userinput.Nearest(word, trimmed); near != "" {
 		return "did you mean " + variablePrefix + near + "?"
 	}
 	// JATAH_JOIN for JATAH_CLUSTER_JOIN, and JATAH_REDIS for JATAH_REDIS_BIND.

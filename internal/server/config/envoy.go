@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/server/envoy/rules"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // Envoy describes the port for Envoy's rate limit calls.
@@ -86,7 +86,7 @@ func (l *loader) checkNamedLimit(rule rules.Rule) {
 	i := l.limitIndex(rule.Limit)
 	if i < 0 {
 		names := slices.Sorted(maps.Keys(l.limitAt))
-		l.problem(at, "", "no limit is named %q: %s", words.Shorten(rule.Limit),
+		l.problem(at, "", "no limit is named %q: %s", userinput.Shorten(rule.Limit),
 			suggest(rule.Limit, names, "define it under limits"))
 		return
 	}
@@ -97,7 +97,7 @@ func (l *loader) checkNamedLimit(rule rules.Rule) {
 	}
 	if _, known := limit.Plans[rule.Plan]; rule.Plan != "" && !known {
 		plans := slices.Sorted(maps.Keys(limit.Plans))
-		l.problem(at, "", "the limit %q has no plan %q: %s", limit.Name, words.Shorten(rule.Plan),
+		l.problem(at, "", "the limit %q has no plan %q: %s", limit.Name, userinput.Shorten(rule.Plan),
 			suggest(rule.Plan, plans, "it has no plans"))
 	}
 }

@@ -10,9 +10,9 @@ import (
 
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/userinput"
 	"github.com/jatah-io/jatah/internal/web/networks"
 	"github.com/jatah-io/jatah/internal/web/syntax"
-	"github.com/jatah-io/jatah/internal/words"
 )
 
 // formats returns what the tags format refer to: checks, and descriptions that are too long for a tag.
@@ -108,7 +108,7 @@ func checkKeyPart(s string) error {
 		return nil
 	}
 	known := slices.Concat(plainKeyParts, namedKeyParts)
-	return fmt.Errorf("%q is not a part of a key: %s", words.Shorten(s), suggest(s, known, ""))
+	return fmt.Errorf("%q is not a part of a key: %s", userinput.Shorten(s), suggest(s, known, ""))
 }
 
 // checkPlan checks the form header:NAME. A plan's name is checked once the limits are known.
@@ -121,7 +121,7 @@ func checkPlan(s string) error {
 
 func checkContentType(s string) error {
 	if _, _, err := mime.ParseMediaType(s); err != nil {
-		return fmt.Errorf("%q is not a content type: write one such as text/plain; charset=utf-8", words.Shorten(s))
+		return fmt.Errorf("%q is not a content type: write one such as text/plain; charset=utf-8", userinput.Shorten(s))
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func suggest(name string, known []string, ifNone string) string {
 	if len(known) == 0 {
 		return ifNone
 	}
-	if near := words.Nearest(name, known); near != "" {
+	if near := userinput.Nearest(name, known); near != "" {
 		return fmt.Sprintf("did you mean %q?", near)
 	}
 	return "choose from " + strings.Join(known, ", ")

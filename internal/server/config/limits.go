@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // limitsFile is a file of limits_dir.
@@ -85,7 +85,7 @@ func limitPath(name string) string { return limitsPath + "." + name }
 // addCompactLimits reads the form of variables and flags:
 // "api=100/min,burst=20;login=5/min,mode=strict;sms=2/min+20/d;jobs=algorithm=concurrency,max=10".
 func (l *loader) addCompactLimits(at place, value string) {
-	for _, text := range words.List(value, ";") {
+	for _, text := range userinput.List(value, ";") {
 		l.addCompactLimit(at, text)
 	}
 }
@@ -129,7 +129,7 @@ func (l *loader) checkParents() {
 		if _, known := l.limitAt[child.Parent]; !known {
 			others := slices.Sorted(maps.Keys(l.limitAt))
 			others = slices.DeleteFunc(others, func(name string) bool { return name == child.Name })
-			text = fmt.Sprintf("no limit is named %q: %s", words.Shorten(child.Parent),
+			text = fmt.Sprintf("no limit is named %q: %s", userinput.Shorten(child.Parent),
 				suggest(child.Parent, others, "define it too"))
 		}
 		l.problem(l.limitAt[child.Name], limitPath(child.Name)+".parent", "%s", text)

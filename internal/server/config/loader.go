@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // loader gathers values and errors from all layers.
@@ -118,7 +118,7 @@ func (l *loader) setText(at place, path, value string) {
 	}
 	texts := []string{value}
 	if f.Kind == decode.List {
-		texts = words.List(value, ",")
+		texts = userinput.List(value, ",")
 	}
 	if err := f.set(&l.settings, texts); err != nil {
 		l.problem(at, path, "%s", errtext.Plain(err))

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
@@ -62,7 +62,8 @@ func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 	environ := []string{
 		"JATAH_TLS_CERT_FILE=" + at("c.pem"), "JATAH_TLS_KEY_FILE=" + at("k.pem"), "JATAH_TOKENS_FILE=" + at("tokens"),
 	}
-	if got := mustLoad(t, "", environ).Warnings; len(got) != 2 || !facts.In(fmt.Sprint(got), "k.pem ... "+at("tokens")) {
+	if got := mustLoad(t, "", environ).Warnings; len(got) != 2 ||
+		!substr.InOrder(fmt.Sprint(got), "k.pem ... "+at("tokens")) {
 		t.Errorf("got the warnings %q, want one for the key and one for the tokens", got)
 	}
 	environ[2] = "JATAH_TOKENS_FILE=" + at("digests")
@@ -133,7 +134,7 @@ func TestErrorsInTLSAreRejected(t *testing.T) {
 	} {
 		file := write(t, filepath.Join(dir, "jatah.yaml"), content+"\n")
 		if _, err := Read(file, nil, nil).Config(); !errors.As(err, new(Problems)) ||
-			!facts.In(err.Error(), want) {
+			!substr.InOrder(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", content, err, want)
 		} else if strings.Contains(err.Error(), "MHcC") || strings.Contains(err.Error(), "MIG") {
 			t.Errorf("%s: a key is shown: %v", content, err)

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // ErrBroken is returned by Run if a measurement violates a guarantee.

@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/server/redis/internal/command"
 	"github.com/jatah-io/jatah/internal/server/redis/internal/resp"
-	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/server/config"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -206,7 +206,7 @@ func TestAFileThatIsMissing(t *testing.T) {
 		remove()
 		time.Sleep(time.Minute)
 		g.expect("deleted", 0, 1, "api=5/min")
-		if !facts.In(g.rejections(), g.file("jatah.yaml")) {
+		if !substr.InOrder(g.rejections(), g.file("jatah.yaml")) {
 			t.Error("the log does not name the missing file")
 		}
 		g.save("jatah.yaml", oneLimit)
@@ -280,7 +280,7 @@ func TestARejectedConfigurationChangesNothing(t *testing.T) {
 				g.expect("a bad file", 0, 1, "jobs="+defined[0].Rate.String())
 				expect.Equal(t, "successful", g.successful(), false)
 				for _, want := range c.want {
-					if !facts.In(g.rejections(), want) {
+					if !substr.InOrder(g.rejections(), want) {
 						t.Errorf("the log does not say %s", want)
 					}
 				}
@@ -340,7 +340,7 @@ func TestPartsChangeWithTheLimits(t *testing.T) {
 		g.save("jatah.yaml", twoLimits)
 		g.reload("a test", g.last.Again())
 		g.expect("a part rejects", 0, 1, "api=5/min", "old=1/s")
-		if present != "" || !facts.In(g.rejections(), reject.Error()) {
+		if present != "" || !substr.InOrder(g.rejections(), reject.Error()) {
 			t.Errorf("a part that rejected has changed: %q", present)
 		}
 		verdict = nil

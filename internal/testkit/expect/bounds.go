@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/substr"
 )
 
 // InRange fails the test unless least <= got <= most.
@@ -16,10 +16,11 @@ func InRange[T cmp.Ordered](tb testing.TB, what string, got, least, most T) {
 	}
 }
 
-// ErrorSays fails the test unless err wraps target, which is not nil, and states a list of facts. See [facts.In].
+// ErrorSays fails the test unless err wraps target, which is not nil, and its text matches list.
+// See [substr.InOrder].
 func ErrorSays(tb testing.TB, what string, err, target error, list string) {
 	tb.Helper()
-	if !errors.Is(err, target) || !facts.In(err.Error(), list) {
+	if !errors.Is(err, target) || !substr.InOrder(err.Error(), list) {
 		tb.Errorf("%s: got the error %v, want %q with %q", what, err, target, list)
 	}
 }

@@ -7,20 +7,20 @@ import (
 	"path"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // CheckPath rejects a pattern that middleware.Path would misread.
 func CheckPath(s string) error {
-	shown := words.Shorten(s)
+	shown := userinput.Shorten(s)
 	if !strings.HasPrefix(s, "/") || strings.ContainsAny(s, "?#") {
 		return fmt.Errorf("%q is not a path: it must begin with / and have no query", shown)
 	}
 	if unescaped, err := url.PathUnescape(s); err == nil && unescaped != s {
-		return fmt.Errorf("%q has an escape, but rules see unescaped paths: write %q", shown, words.Shorten(unescaped))
+		return fmt.Errorf("%q has an escape, but rules see unescaped paths: write %q", shown, userinput.Shorten(unescaped))
 	}
 	if clean := path.Clean(s); s != clean && s != clean+"/" {
-		return fmt.Errorf("%q is not clean, but rules see cleaned paths: write %q", shown, words.Shorten(clean))
+		return fmt.Errorf("%q is not clean, but rules see cleaned paths: write %q", shown, userinput.Shorten(clean))
 	}
 	for element := range strings.SplitSeq(s[1:], "/") {
 		if element != "*" && strings.Contains(element, "*") {
@@ -38,7 +38,7 @@ func CheckPath(s string) error {
 func CheckParameter(s string) error {
 	if s == "" || strings.ContainsAny(s, "?&=;#% ") {
 		return fmt.Errorf("%q is not a query parameter: write only its name, without escapes, such as api_key",
-			words.Shorten(s))
+			userinput.Shorten(s))
 	}
 	return nil
 }
@@ -46,7 +46,7 @@ func CheckParameter(s string) error {
 // CheckMethod rejects a method that is invalid or not in upper case.
 func CheckMethod(s string) error {
 	if !isHTTPToken(s) || s != strings.ToUpper(s) {
-		return fmt.Errorf("%q is not a method: write it in capitals, such as POST", words.Shorten(s))
+		return fmt.Errorf("%q is not a method: write it in capitals, such as POST", userinput.Shorten(s))
 	}
 	return nil
 }
@@ -54,7 +54,7 @@ func CheckMethod(s string) error {
 // CheckHeader rejects a name that no header can have.
 func CheckHeader(s string) error {
 	if !isHTTPToken(s) {
-		return fmt.Errorf("%q is not a header name: write one such as X-Api-Key", words.Shorten(s))
+		return fmt.Errorf("%q is not a header name: write one such as X-Api-Key", userinput.Shorten(s))
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func CheckHeader(s string) error {
 // CheckCookie rejects a name that no cookie can have.
 func CheckCookie(s string) error {
 	if !isHTTPToken(s) {
-		return fmt.Errorf("%q is not a cookie name: write one such as sid", words.Shorten(s))
+		return fmt.Errorf("%q is not a cookie name: write one such as sid", userinput.Shorten(s))
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/server/redis/internal/resp"
-	"github.com/jatah-io/jatah/internal/testkit/proc/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 

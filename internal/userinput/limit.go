@@ -1,6 +1,6 @@
-// Package words parses numbers and one-line limit definitions, such as "100/min,burst=20", and suggests corrections.
-// Files, flags and requests all use it, so they share one grammar.
-package words
+// Package userinput parses numbers and one-line limit definitions, such as "100/min,burst=20", and suggests
+// corrections. Files, flags and requests all use it, so they share one grammar.
+package userinput
 
 import (
 	"fmt"

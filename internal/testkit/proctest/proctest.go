@@ -7,7 +7,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // Start starts a process, and kills it when the test ends. A failed test shows the end of its log. Start sets spec.Dir.

@@ -1,12 +1,12 @@
-package facts
+package substr
 
 import "testing"
 
-func TestFactsCountOnlyInTheirOrder(t *testing.T) {
+func TestSubstringsCountOnlyInTheirOrder(t *testing.T) {
 	for list, want := range map[string]bool{
 		"": true, "n2": true, "n2 ... 3s ... n1": true, "n1 ... n2": false, "n2 ... n2": false, "n2 ... 4s": false,
 	} {
-		if got := In("The clock of n2 is 3s behind that of n1.", list); got != want {
+		if got := InOrder("The clock of n2 is 3s behind that of n1.", list); got != want {
 			t.Errorf("%q: %v, want %v", list, got, want)
 		}
 	}
