@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -133,6 +134,22 @@ func (c *Client) TakeAll(ctx context.Context, reqs []Request) Result {
 		return failedResult(reqs, err)
 	}
 	return resp.result(reqs)
+}
+
+// Ready returns nil if any of the nodes is ready for requests. It does not wait.
+func (c *Client) Ready(ctx context.Context) error {
+	k := &call{method: http.MethodGet, path: "/readyz", safe: true}
+	var errs []error
+	for range c.addrs {
+		at := int(c.at.Load())
+		a := c.attempt(ctx, k, at)
+		if a.outcome == done && a.err == nil {
+			return nil
+		}
+		errs = append(errs, a.err)
+		c.failOver(at)
+	}
+	return errors.Join(errs...)
 }
 
 type idempotencyKeyName struct{}

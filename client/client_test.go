@@ -18,6 +18,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 func key(parts ...string) client.Key { return parts }
@@ -270,19 +272,18 @@ func TestDefinitionsAndMembers(t *testing.T) {
 	expect.Equal(t, "Limit", l, want, cmpopts.IgnoreFields(l, "ETag"))
 	_, err = c.Limiter("nope").Limit(t.Context())
 	wantError(t, "an unknown limit", err, client.ErrUnknownLimit)
-	wantError(t, "Forget", c.Forget(t.Context(), "n 9&"), client.ErrUnknownNode, "n 9&")
 	wantError(t, "Ready", c.Ready(t.Context()), nil)
 
-	v, err := c.Cluster(t.Context())
+	v, err := bodies.Get[bodies.Cluster](t.Context(), c, "/v1/cluster")
 	if err != nil || len(v.Members) != 1 {
 		t.Fatalf("Cluster = %+v, %v, want one member", v, err)
 	}
-	expect.Equal(t, "Cluster", v, client.Cluster{
+	expect.Equal(t, "Cluster", v, bodies.Cluster{
 		Node: "n1", Ready: true, K: 1,
-		HandoffTimeout: client.Duration{Duration: 2 * time.Second}, Grace: client.Duration{Duration: time.Minute},
+		HandoffTimeout: millis.Duration{Duration: 2 * time.Second}, Grace: millis.Duration{Duration: time.Minute},
 	}, cmpopts.IgnoreFields(v, "Leader", "Epoch", "Lease", "Partitions", "Members"))
 	m := v.Members[0]
-	expect.Equal(t, "member", m, client.Member{Name: "n1", Self: true, State: "alive", InView: true, Leased: true},
+	expect.Equal(t, "member", m, bodies.Member{Name: "n1", Self: true, State: "alive", InView: true, Leased: true},
 		cmpopts.IgnoreFields(m, "Partitions", "Incarnation", "Since", "Version", "Voter"))
 	if m.Partitions == 0 || m.Incarnation == "" {
 		t.Errorf("member = %+v, want partitions and an incarnation", m)

@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strconv"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 // Never is the duration of a wait that does not end.
@@ -56,10 +57,10 @@ func (d *Decision) UnmarshalJSON(data []byte) error {
 	body := struct {
 		fields
 		Allowed    *bool
-		DryRun     bool     `json:"dry_run"`
-		RetryAfter Duration `json:"retry_after_ms"`
-		ResetAfter Duration `json:"reset_after_ms"`
-		Delay      Duration `json:"delay_ms"`
+		DryRun     bool            `json:"dry_run"`
+		RetryAfter millis.Duration `json:"retry_after_ms"`
+		ResetAfter millis.Duration `json:"reset_after_ms"`
+		Delay      millis.Duration `json:"delay_ms"`
 	}{}
 	if err := json.Unmarshal(data, &body); err != nil {
 		return err
@@ -124,36 +125,4 @@ func (r *Response) result(reqs []Request) Result {
 		result.RetryAfter = max(result.RetryAfter, d.RetryAfter)
 	}
 	return result
-}
-
-// A Duration is a time.Duration in the form of the HTTP API: milliseconds, rounded up, or null for [Never].
-type Duration struct{ time.Duration }
-
-// MarshalJSON implements [json.Marshaler].
-func (d Duration) MarshalJSON() ([]byte, error) {
-	if d.Duration == Never {
-		return []byte("null"), nil
-	}
-	return strconv.AppendInt(nil, ceilMillis(d.Duration), 10), nil
-}
-
-// UnmarshalJSON implements [json.Unmarshaler].
-func (d *Duration) UnmarshalJSON(data []byte) error {
-	d.Duration = Never
-	if string(data) == "null" {
-		return nil
-	}
-	ms, err := strconv.ParseInt(string(data), 10, 64)
-	if ms <= Never.Milliseconds() {
-		d.Duration = time.Duration(ms) * time.Millisecond
-	}
-	return err
-}
-
-func ceilMillis(d time.Duration) int64 {
-	ms := d.Milliseconds()
-	if d%time.Millisecond > 0 {
-		ms++
-	}
-	return ms
 }

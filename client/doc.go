@@ -11,9 +11,9 @@
 //	case !d.OK: // denied; retry after d.RetryAfter
 //	}
 //
-// A [Limiter] makes the calls for one limit. A [Client] decides several requests at once, and manages limits,
-// overrides and the cluster. A [Transport] paces your own calls to other APIs. [Limiter.Middleware] limits the
-// requests to an HTTP handler.
+// A [Limiter] makes the calls for one limit. A [Client] decides several requests at once, and manages limits and
+// overrides. A [Transport] paces your own calls to other APIs. [Limiter.Middleware] limits the requests to an HTTP
+// handler. For the endpoints that operators use, such as /v1/cluster and /v1/keys, call [Client.Do].
 //
 // # Errors
 //

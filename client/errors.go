@@ -57,8 +57,6 @@ var (
 	ErrConflict = errtext.New("client", "conflict")
 	// ErrChanged means that a limit no longer has the given ETag (412).
 	ErrChanged = errtext.New("client", "the limit has changed")
-	// ErrUnknownNode means that the cluster has no member of this name.
-	ErrUnknownNode = errtext.New("client", "unknown node")
 )
 
 // errorf formats an error that begins with the name of this package.
@@ -74,7 +72,6 @@ var (
 		"reservation-expired": ErrReservationExpired,
 		"unavailable":         ErrUnavailable,
 		"unknown-limit":       ErrUnknownLimit,
-		"unknown-node":        ErrUnknownNode,
 		"unknown-override":    ErrUnknownOverride,
 		"unknown-permit":      ErrPermit,
 		"unknown-reservation": ErrUnknownReservation,

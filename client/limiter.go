@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"strconv"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 // A Limiter makes the calls for one limit. It is immutable, and safe for concurrent use.
@@ -103,9 +105,9 @@ type RateUsage struct {
 func (l *Limiter) Peek(ctx context.Context, key Key) (State, error) {
 	var body struct {
 		State
-		RetryAfter Duration `json:"retry_after_ms"`
-		ResetAfter Duration `json:"reset_after_ms"`
-		Age        Duration `json:"age_ms"`
+		RetryAfter millis.Duration `json:"retry_after_ms"`
+		ResetAfter millis.Duration `json:"reset_after_ms"`
+		Age        millis.Duration `json:"age_ms"`
 	}
 	k := &call{method: http.MethodGet, path: "/v1/peek?" + l.query(key), safe: true}
 	resp, err := l.c.do(ctx, l.c.within(l.c.timeout, k))

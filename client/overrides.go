@@ -38,13 +38,6 @@ type Override struct {
 	Unused string    `json:"unused,omitempty"` // why it has no effect at the node that responded
 }
 
-// An OverridePage is one page of [Client.Overrides].
-type OverridePage struct {
-	Overrides []Override `json:"overrides"`
-	Total     int        `json:"total"` // on all pages
-	Next      string     `json:"next"`  // the cursor of the next page; "" on the last
-}
-
 // SetOverride sets an override in the whole cluster, replacing any with the same key or prefix. These must be valid
 // UTF-8. A block neither replaces another kind of override nor is replaced by it.
 // The error may be ErrUnknownLimit or ErrInvalid.
@@ -84,12 +77,25 @@ func (c *Client) RemoveOverride(ctx context.Context, limit string, o Override) e
 	return err
 }
 
-// Overrides returns up to 1000 of the overrides that were set for a limit, or for all limits if limit is "". The cursor
-// is "" for the first page, and then the Next of the previous page.
-func (c *Client) Overrides(ctx context.Context, limit, cursor string) (page OverridePage, err error) {
-	query := url.Values{"limit": {limit}, "cursor": {cursor}}
-	err = c.get(ctx, "/v1/overrides?"+query.Encode(), "a list of overrides", &page)
-	return page, err
+// Overrides returns the overrides that were set for a limit, or for all limits if limit is "". It reads them in pages
+// of 1000, so a longer list may miss changes that are made during the call.
+func (c *Client) Overrides(ctx context.Context, limit string) ([]Override, error) {
+	var all []Override
+	query := url.Values{"limit": {limit}}
+	for {
+		var page struct {
+			Overrides []Override
+			Next      string
+		}
+		if err := c.get(ctx, "/v1/overrides?"+query.Encode(), "a list of overrides", &page); err != nil {
+			return nil, err
+		}
+		all = append(all, page.Overrides...)
+		if page.Next == "" {
+			return all, nil
+		}
+		query.Set("cursor", page.Next)
+	}
 }
 
 // partsOf returns the parts of the Key or Prefix of an Override. Other types have none.

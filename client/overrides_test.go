@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestAListedOverrideCanBeSetAgainAndRemoved(t *testing.T) {
@@ -19,11 +20,11 @@ func TestAListedOverrideCanBeSetAgainAndRemoved(t *testing.T) {
 	if d.Err != nil || !d.Blocked {
 		t.Errorf("Take = %+v, want it blocked", d)
 	}
-	page, err := c.Overrides(t.Context(), "api", "")
-	if err != nil || len(page.Overrides) != 4 {
-		t.Fatalf("Overrides = %+v, %v, want 4", page, err)
+	all, err := c.Overrides(t.Context(), "api")
+	if err != nil || len(all) != 4 {
+		t.Fatalf("Overrides = %+v, %v, want 4", all, err)
 	}
-	for _, o := range page.Overrides {
+	for _, o := range all {
 		if !o.Block || o.Until.IsZero() {
 			t.Errorf("got %+v, want a block with an end", o)
 		}
@@ -48,4 +49,12 @@ func TestAnOldETagChangesNoLimit(t *testing.T) {
 	l.Rate = "2/s"
 	wantError(t, "the current ETag", c.Publish(t.Context(), l), nil)
 	wantError(t, "an old ETag", c.Publish(t.Context(), l), client.ErrChanged)
+}
+
+func TestOverridesReadsAllPages(t *testing.T) {
+	s := scripted(says(200, `{"overrides":[{"key":"a"}],"next":"c1"}`), says(200, `{"overrides":[{"key":"b"}]}`))
+	all, err := clientOf(t, client.Config{}, s).Overrides(t.Context(), "api")
+	wantError(t, "Overrides", err, nil)
+	expect.Equal(t, "overrides", all, []client.Override{{Key: "a"}, {Key: "b"}})
+	expect.Equal(t, "second request", s.requests()[1].uri, "/v1/overrides?cursor=c1&limit=api")
 }

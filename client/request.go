@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 // A Key identifies whose usage is counted. It has one or more parts, such as Key{"tenant-7", "alice"}, and is the same
@@ -82,7 +84,7 @@ func (o object) ttl(ttl time.Duration) object {
 	if ttl == 0 {
 		return o
 	}
-	return o.number("ttl_ms", ceilMillis(ttl))
+	return o.number("ttl_ms", millis.Ceil(ttl))
 }
 
 func (o object) end() []byte { return append(o, '}') }

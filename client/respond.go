@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/jatah-io/jatah/internal/web/millis"
 	"github.com/jatah-io/jatah/internal/web/problems"
 	"github.com/jatah-io/jatah/internal/web/stacked"
 )
@@ -73,7 +74,7 @@ func (v *verdict) limitMembers() (members string) {
 func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
 	head, d := w.Header(), &v.Decision
 	status, slug, detail := http.StatusTooManyRequests, "rate-limited", problems.DetailLimited
-	wait := `,"retry_after_ms":` + string(encode(Duration{d.RetryAfter}))
+	wait := `,"retry_after_ms":` + string(encode(millis.Duration{Duration: d.RetryAfter}))
 	members := v.limitMembers() + wait
 	switch p, isProblem := errors.AsType[*Problem](d.Err); {
 	case errors.Is(d.Err, errKey), isProblem && strings.HasPrefix(p.Field, "key"):

@@ -343,7 +343,9 @@ func TestARetryThatFindsItDoneIsNoError(t *testing.T) {
 				return c.Limiter("jobs").Permit(key("u"), "x").Release(t.Context())
 			}},
 			"delete": {"unknown-limit", func(c *client.Client) error { return c.Unpublish(t.Context(), "x") }},
-			"forget": {"unknown-node", func(c *client.Client) error { return c.Forget(t.Context(), "x") }},
+			"override": {"unknown-override", func(c *client.Client) error {
+				return c.RemoveOverride(t.Context(), "api", client.Override{Key: "x"})
+			}},
 		} {
 			cl := clientOf(t, client.Config{}, scripted(cut, problem(404, c.slug), problem(404, c.slug)))
 			wantError(t, name+" after a lost answer", c.call(cl), nil)

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 // limiterAndKey reads ?limit=&key=&plan=; more than one key makes an array, as in a body.
@@ -77,8 +78,8 @@ func (h *Handler) peek(r *http.Request) (any, *problem) {
 		Limit: l.Limit().Name, Key: parts, Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
 		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding,
 		Granted:    st.Granted,
-		RetryAfter: client.Duration{Duration: st.RetryAfter}, ResetAfter: client.Duration{Duration: st.ResetAfter},
-		Age: client.Duration{Duration: st.Age},
+		RetryAfter: millis.Duration{Duration: st.RetryAfter}, ResetAfter: millis.Duration{Duration: st.ResetAfter},
+		Age: millis.Duration{Duration: st.Age},
 	}, nil
 }
 

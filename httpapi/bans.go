@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/web/millis"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -112,7 +113,7 @@ type banBody struct {
 	Rule    string          `json:"rule"`
 	Key     client.Key      `json:"key"`
 	Node    string          `json:"node"`
-	Left    client.Duration `json:"left_ms"` // of the ban; 0: it is not banned now
+	Left    millis.Duration `json:"left_ms"` // of the ban; 0: it is not banned now
 	Level   int             `json:"level"`
 	Denials int             `json:"denials"` // since the last ban
 }
@@ -131,7 +132,7 @@ func (h *Handler) listBans(r *http.Request) (any, *problem) {
 	answered, missing := h.broadcastBans(r.Context(), q, func(node string, a banResponse) {
 		for _, x := range a.Bans {
 			key := client.Key(inspect.SplitKey(string(x.Key)))
-			all = append(all, banBody{x.Rule, key, node, client.Duration{Duration: x.Left}, x.Level, x.Denials})
+			all = append(all, banBody{x.Rule, key, node, millis.Duration{Duration: x.Left}, x.Level, x.Denials})
 		}
 	})
 	slices.SortStableFunc(all, func(a, b banBody) int {

@@ -193,9 +193,9 @@ func (h *Handler) caveats(ctx context.Context, c *change, e *inspect.Effect) bod
 	return all
 }
 
-func suggestionsOf(all []inspect.Suggestion) (out []client.Suggestion) {
+func suggestionsOf(all []inspect.Suggestion) (out []bodies.Suggestion) {
 	for _, s := range all {
-		out = append(out, client.Suggestion{Limit: s.Limit, Key: inspect.SplitKey(s.Key)})
+		out = append(out, bodies.Suggestion{Limit: s.Limit, Key: inspect.SplitKey(s.Key)})
 	}
 	return out
 }

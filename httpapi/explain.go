@@ -11,6 +11,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 // maxExplainedBans is how many bans of one node an explanation names.
@@ -74,19 +76,19 @@ func addBans(all *inspect.Explanations, bans []activeBan) {
 	}
 }
 
-func explanationsOf(key string, all *inspect.Explanations) client.Explanations {
-	b := client.Explanations{
-		Key: inspect.SplitKey(key), Explanations: make([]client.Explanation, len(all.Explanations)),
+func explanationsOf(key string, all *inspect.Explanations) bodies.Explanations {
+	b := bodies.Explanations{
+		Key: inspect.SplitKey(key), Explanations: make([]bodies.Explanation, len(all.Explanations)),
 		More: all.More, Missing: append([]string{}, all.Missing...), Lost: append([]string{}, all.Lost...),
 		DenialsSince: all.DenialsSince.UTC(), Text: all.Text, Suggestions: suggestionsOf(all.Suggestions),
 	}
 	for i, e := range all.Explanations {
-		b.Explanations[i] = client.Explanation{
+		b.Explanations[i] = bodies.Explanation{
 			Limit: e.Limit, Key: inspect.SplitKey(e.Key), Verdict: e.Verdict, Algorithm: e.Algorithm,
 			Quota: e.Quota, Source: e.Source, Plan: e.Plan,
 			Blocked: e.Blocked, DryRun: e.DryRun, InUse: e.InUse, Unresponsive: e.Unresponsive,
 			Remaining: e.Remaining, Burst: e.Burst, Spent: e.Spent, Held: e.Held, Rates: rateUsagesOf(e.Rates),
-			RetryAfter: client.Duration{Duration: e.RetryAfter}, ResetAfter: client.Duration{Duration: e.ResetAfter},
+			RetryAfter: millis.Duration{Duration: e.RetryAfter}, ResetAfter: millis.Duration{Duration: e.ResetAfter},
 			LastDenied: e.LastDenied.UTC(), LastCost: e.LastCost, Denials: e.Denials, Text: e.Text,
 		}
 		if e.Block != nil {

@@ -9,11 +9,12 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-func (a *api) explain(query string) (b client.Explanations) {
+func (a *api) explain(query string) (b bodies.Explanations) {
 	a.t.Helper()
-	return bodyAs[client.Explanations](a.t, a.want(200, "GET /v1/explain"+query, "", `"explanations":[`), 200)
+	return bodyAs[bodies.Explanations](a.t, a.want(200, "GET /v1/explain"+query, "", `"explanations":[`), 200)
 }
 
 func TestExplain(t *testing.T) {

@@ -15,6 +15,8 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 // keysTime bounds the wait for the owners. It ends before an attempt of the Go client does.
@@ -62,14 +64,14 @@ func (h *Handler) listKeys(r *http.Request) (any, *problem) {
 	return keysOf(q.Limit, &page), nil
 }
 
-func keysOf(limit string, page *inspect.KeyPage) client.KeyPage {
-	b := client.KeyPage{Limit: limit, Keys: make([]client.KeyUsage, len(page.Keys)), Next: page.Next,
+func keysOf(limit string, page *inspect.KeyPage) bodies.KeyPage {
+	b := bodies.KeyPage{Limit: limit, Keys: make([]bodies.KeyUsage, len(page.Keys)), Next: page.Next,
 		Missing: append([]string{}, page.Missing...), Truncated: page.Truncated}
 	notUTF8 := func(part string) bool { return !utf8.ValidString(part) }
 	for i, k := range page.Keys {
 		parts := inspect.SplitKey(k.Key)
-		b.Keys[i] = client.KeyUsage{Key: parts, Plan: k.Plan, Used: k.Used, Remaining: k.Remaining,
-			Burst: k.Burst, ResetAfter: client.Duration{Duration: k.ResetAfter}, ResetAt: k.ResetAt,
+		b.Keys[i] = bodies.KeyUsage{Key: parts, Plan: k.Plan, Used: k.Used, Remaining: k.Remaining,
+			Burst: k.Burst, ResetAfter: millis.Duration{Duration: k.ResetAfter}, ResetAt: k.ResetAt,
 			BillingDay: k.BillingDay, Rates: rateUsagesOf(k.Rates)}
 		if slices.ContainsFunc(parts, notUTF8) {
 			b.Keys[i].KeyQuery = url.Values{"key": parts}.Encode()

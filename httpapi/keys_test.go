@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 func TestKeysComeInPagesAndCanBeNamedAgain(t *testing.T) {
@@ -18,7 +18,7 @@ func TestKeysComeInPagesAndCanBeNamedAgain(t *testing.T) {
 	for cursor := ""; len(got) == 0 || cursor != ""; {
 		w := a.want(200, "GET /v1/keys?limit=api&count=1&cursor="+cursor, "",
 			`"missing":[]`, `"used":4,`, `"remaining":6,`, `"burst":10,`)
-		page := bodyAs[client.KeyPage](t, w, 200)
+		page := bodyAs[bodies.KeyPage](t, w, 200)
 		if len(page.Keys) != 1 {
 			t.Fatalf("got %s, want one key", w.Body)
 		}

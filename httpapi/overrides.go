@@ -186,7 +186,7 @@ func (h *Handler) listOverrides(r *http.Request) (any, *problem) {
 	if limit != "" && page.Total == 0 && h.definitionOf(limit) == nil {
 		return nil, unknownAmong(limit, h.limitNames())
 	}
-	answer := client.OverridePage{Overrides: []client.Override{}, Total: page.Total}
+	answer := bodies.OverridePage{Overrides: []client.Override{}, Total: page.Total}
 	for _, o := range page.Overrides {
 		answer.Overrides = append(answer.Overrides, overrideBody(o))
 	}

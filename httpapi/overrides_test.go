@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 func apiWithPlans(t *testing.T) *api {
@@ -126,9 +126,9 @@ func TestPagesOfOverridesSkipNoneWhileOthersAreRemoved(t *testing.T) {
 			}
 		}
 	}
-	for page := (client.OverridePage{}); page.Next != "" || got == nil; {
+	for page := (bodies.OverridePage{}); page.Next != "" || got == nil; {
 		w := a.call("GET", "/v1/overrides?count=3&cursor="+page.Next, "")
-		if page = bodyAs[client.OverridePage](t, w, 200); len(page.Overrides) == 0 {
+		if page = bodyAs[bodies.OverridePage](t, w, 200); len(page.Overrides) == 0 {
 			t.Fatalf("got %s, want a page with overrides", w.Body)
 		}
 		for _, o := range page.Overrides {

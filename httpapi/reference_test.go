@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -73,7 +72,7 @@ func TestTheReferenceListsExactlyTheProblems(t *testing.T) {
 
 func TestTheReferenceNamesTheFields(t *testing.T) {
 	names := slices.Clone(fieldNames)
-	for _, body := range []any{bodies.Peek{}, client.Cluster{}, client.Member{}} {
+	for _, body := range []any{bodies.Peek{}, bodies.Cluster{}, bodies.Member{}} {
 		for field := range reflect.TypeOf(body).Fields() {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 			names = append(names, name)

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	jatah "github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // settle waits until every node has a lease, a view with all members, and no handoff.
@@ -20,7 +21,7 @@ func settle(ctx context.Context, g *servers.Group) error {
 			return err
 		}
 		err = g.Procs[i].WaitReady(ctx, func(ctx context.Context) error {
-			view, err := node.Cluster(ctx)
+			view, err := bodies.Get[bodies.Cluster](ctx, node, "/v1/cluster")
 			settled := view.K == len(g.HTTP) && view.Lease.Duration > 0 && view.Handoffs == 0
 			if err == nil && !settled {
 				return fmt.Errorf("%s has a view of %d and %d handoffs", addr, view.K, view.Handoffs)

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const clusterHelp = `Shows the members, their partitions and leases, and the leader.
@@ -37,7 +38,7 @@ func clusterCommand() *cobra.Command {
 	return cmd
 }
 
-func printCluster(w io.Writer, v client.Cluster) {
+func printCluster(w io.Writer, v bodies.Cluster) {
 	grace := "never"
 	if v.Grace.Duration != client.Never {
 		grace = v.Grace.String()
@@ -48,7 +49,7 @@ func printCluster(w io.Writer, v client.Cluster) {
 	}
 	fmt.Fprintf(w, "as %s sees it (%s): %s, grace %s\n\n", v.Node, state, describeView(v), grace)
 	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	hasZones := slices.ContainsFunc(v.Members, func(m client.Member) bool { return m.Zone != "" })
+	hasZones := slices.ContainsFunc(v.Members, func(m bodies.Member) bool { return m.Zone != "" })
 	first := "NODE"
 	if hasZones {
 		first += "\tZONE"
@@ -87,7 +88,7 @@ func printCluster(w io.Writer, v client.Cluster) {
 }
 
 // describeView describes the membership view and its leader.
-func describeView(v client.Cluster) string {
+func describeView(v bodies.Cluster) string {
 	switch {
 	case v.Lease.Duration == client.Never:
 		return "it runs alone"
@@ -98,7 +99,7 @@ func describeView(v client.Cluster) string {
 	return fmt.Sprintf("%s in epoch %d, leader %s", members, v.Epoch, cmp.Or(v.Leader, "unknown"))
 }
 
-func roleOf(m client.Member, leader string) string {
+func roleOf(m bodies.Member, leader string) string {
 	switch {
 	case m.Stateless && !m.Leased:
 		return "stateless, on its own"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const explainHelp = `Says why a key is denied: whether a request like the last denied one passes now,
@@ -53,7 +53,7 @@ func (f *explainFlags) show(ctx context.Context, w io.Writer, key []string) erro
 	return show(ctx, w, &f.node, "/v1/explain?"+query.Encode(), f.asJSON, printExplanations)
 }
 
-func printExplanations(w io.Writer, all client.Explanations) {
+func printExplanations(w io.Writer, all bodies.Explanations) {
 	for _, e := range all.Explanations {
 		fmt.Fprintf(w, "limit %s, key %s\n", e.Limit, showKey(e.Key))
 		for i, sentence := range e.Text {
@@ -70,7 +70,7 @@ func printExplanations(w io.Writer, all client.Explanations) {
 	printSuggestions(w, all.Suggestions)
 }
 
-func printGauges(w io.Writer, e *client.Explanation) {
+func printGauges(w io.Writer, e *bodies.Explanation) {
 	if len(e.Rates) <= 1 {
 		fmt.Fprintf(w, "  %s\n", gauge(e.Spent+e.Held, e.Burst))
 		return

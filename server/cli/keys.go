@@ -16,6 +16,7 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const keysHelp = `Lists the keys of a limit that are in use, with their usage of each rate in the whole cluster.
@@ -120,7 +121,7 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 }
 
 // page fetches one page. It retries while an owner is unresponsive.
-func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page client.KeyPage, err error) {
+func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page bodies.KeyPage, err error) {
 	query := url.Values{"limit": {limit}, "contains": {f.contains}, "cursor": {cursor},
 		"count": {strconv.Itoa(inspect.MaxKeys)}}
 	if f.above != "" {

@@ -13,12 +13,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // keysFormat says how a list of keys is printed. Callers choose keys, so no format prints a control character.
 type keysFormat struct {
 	head, between, tail string
-	row                 func(w *bufio.Writer, k *client.KeyUsage)
+	row                 func(w *bufio.Writer, k *bodies.KeyUsage)
 }
 
 // keysTableRow has fixed widths, so that all pages line up. The key comes last, because it may be long.
@@ -33,7 +34,7 @@ var (
 )
 
 // printKeyRow prints one line for each rate, or one for the permits.
-func printKeyRow(w *bufio.Writer, k *client.KeyUsage) {
+func printKeyRow(w *bufio.Writer, k *bodies.KeyUsage) {
 	rates := k.Rates
 	if len(rates) == 0 {
 		rates = []client.RateUsage{{Rate: "-", Limit: k.Burst, Used: k.Used}}
@@ -50,12 +51,12 @@ func printKeyRow(w *bufio.Writer, k *client.KeyUsage) {
 	}
 }
 
-func printKeyJSON(w *bufio.Writer, k *client.KeyUsage) {
+func printKeyJSON(w *bufio.Writer, k *bodies.KeyUsage) {
 	line, _ := json.Marshal(k) // k came from JSON
 	fmt.Fprintf(w, "\n%s", printableJSON(line))
 }
 
-func printKeyCSV(w *bufio.Writer, k *client.KeyUsage) {
+func printKeyCSV(w *bufio.Writer, k *bodies.KeyUsage) {
 	var reset, day string
 	if !k.ResetAt.IsZero() {
 		reset = k.ResetAt.UTC().Format(time.RFC3339Nano)

@@ -260,7 +260,7 @@ func printCaveats(w io.Writer, c *bodies.Caveats) {
 	printSuggestions(w, c.Suggestions)
 }
 
-func printSuggestions(w io.Writer, all []client.Suggestion) {
+func printSuggestions(w io.Writer, all []bodies.Suggestion) {
 	if len(all) > 0 {
 		fmt.Fprintln(w, "Did you mean:")
 	}

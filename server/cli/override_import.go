@@ -52,7 +52,7 @@ func readOverrides(path string) ([]client.Override, error) {
 		return nil, err
 	}
 	defer file.Close()
-	var list client.OverridePage
+	var list bodies.OverridePage
 	in := json.NewDecoder(file)
 	in.DisallowUnknownFields()
 	switch err := in.Decode(&list); {

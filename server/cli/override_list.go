@@ -40,7 +40,7 @@ func listCommand(node *api) *cobra.Command {
 			case err != nil:
 				return err
 			case asJSON:
-				return printJSON(cmd.OutOrStdout(), client.OverridePage{Overrides: all, Total: len(all)})
+				return printJSON(cmd.OutOrStdout(), bodies.OverridePage{Overrides: all, Total: len(all)})
 			}
 			return printOverrides(cmd.OutOrStdout(), all)
 		},
@@ -53,7 +53,7 @@ func listCommand(node *api) *cobra.Command {
 func (a *api) overrides(ctx context.Context, query url.Values) ([]client.Override, error) {
 	all := []client.Override{} // not nil: an empty list is [] in JSON
 	for {
-		page, err := fetch[client.OverridePage](ctx, a, overridesPath+"?"+query.Encode())
+		page, err := fetch[bodies.OverridePage](ctx, a, overridesPath+"?"+query.Encode())
 		if err != nil {
 			return nil, err
 		}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const secretHelp = `Generates and rotates the secrets that encrypt the traffic between nodes.
@@ -62,8 +62,8 @@ func printNewSecret(_ context.Context, w io.Writer) error {
 }
 
 // members returns the members that the node sees alive.
-func (f *secretFlags) members(ctx context.Context) (alive []client.Member, err error) {
-	v, err := fetch[client.Cluster](ctx, &f.node, "/v1/cluster")
+func (f *secretFlags) members(ctx context.Context) (alive []bodies.Member, err error) {
+	v, err := fetch[bodies.Cluster](ctx, &f.node, "/v1/cluster")
 	if err != nil {
 		return nil, err
 	}

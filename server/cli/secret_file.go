@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/server/config"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // secretsFile is a file of secrets, line by line, so that comments stay.
@@ -83,7 +83,7 @@ func (s *secretsFile) write(lines []string) error {
 }
 
 // checkMembers returns an error if a member lacks the last step. The next step would cut that member off.
-func (s *secretsFile) checkMembers(members []client.Member) error {
+func (s *secretsFile) checkMembers(members []bodies.Member) error {
 	want := s.fingerprints()
 	var late []string
 	for _, m := range members {

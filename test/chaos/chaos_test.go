@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/envelope"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 func TestASeedDrawsTheSameSchedule(t *testing.T) {
@@ -79,7 +80,7 @@ func TestPromises(t *testing.T) {
 // Of four nodes, three vote. So one of two equal halves keeps the quorum.
 func TestTheIsolatedHalfHasFewerVoters(t *testing.T) {
 	nodes := []*node{{member: "a"}, {member: "b"}, {member: "c"}, {member: "d"}}
-	members := []client.Member{{Name: "a", Voter: true}, {Name: "b", Voter: true}, {Name: "c", Voter: true}, {Name: "d"}}
+	members := []bodies.Member{{Name: "a", Voter: true}, {Name: "b", Voter: true}, {Name: "c", Voter: true}, {Name: "d"}}
 	for _, half := range [][]int{{0, 1}, {2, 3}} {
 		if got := withoutQuorum(nodes, half, members); !slices.Equal(got, []int{2, 3}) {
 			t.Errorf("partitioning %v isolates %v, want [2 3]", half, got)

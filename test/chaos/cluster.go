@@ -18,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/proc"
 	"github.com/jatah-io/jatah/internal/testkit/netlab"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -197,7 +198,7 @@ func (c *cluster) healthy(ctx context.Context) error {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		v, err := n.client.Cluster(ctx)
+		v, err := bodies.Get[bodies.Cluster](ctx, n.client, "/v1/cluster")
 		cancel()
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.name, err)
@@ -211,7 +212,7 @@ func (c *cluster) healthy(ctx context.Context) error {
 
 // withoutQuorum returns the side of a network partition that has fewer voters: either half, or the other nodes.
 // If both sides have the same size, it can be either.
-func withoutQuorum(nodes []*node, half []int, members []client.Member) []int {
+func withoutQuorum(nodes []*node, half []int, members []bodies.Member) []int {
 	var others []int
 	lead := 0 // of half, in voters
 	for i, n := range nodes {
@@ -220,7 +221,7 @@ func withoutQuorum(nodes []*node, half []int, members []client.Member) []int {
 			others = append(others, i)
 			side = -1
 		}
-		if slices.ContainsFunc(members, func(m client.Member) bool { return m.Name == n.member && m.Voter }) {
+		if slices.ContainsFunc(members, func(m bodies.Member) bool { return m.Name == n.member && m.Voter }) {
 			lead += side
 		}
 	}
@@ -231,7 +232,7 @@ func withoutQuorum(nodes []*node, half []int, members []client.Member) []int {
 }
 
 // settled returns nil if a node sees the expected number of members, and the cluster has recovered.
-func settled(v client.Cluster, members int) error {
+func settled(v bodies.Cluster, members int) error {
 	alive := 0
 	for _, m := range v.Members {
 		if m.State == "alive" {

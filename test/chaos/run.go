@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // done records a step that is over.
@@ -254,7 +256,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 		d.event.times = 2
 		d.event.nodes = []int{r.c.guest().index}
 	case Halves:
-		v, err := r.c.nodes[0].client.Cluster(ctx)
+		v, err := bodies.Get[bodies.Cluster](ctx, r.c.nodes[0].client, "/v1/cluster")
 		if err != nil {
 			return fmt.Errorf("finding the voters before step %d: %w", s.Number, err)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // The steps of "Back up and restore" in docs/how-to/sell-a-quota.md, with the loss of all three nodes in between.
@@ -31,7 +32,7 @@ func TestABackupRestoresALostCluster(t *testing.T) {
 	usageFile := writeFile(t, dir, "calls.csv", usage)
 	overridesFile := writeFile(t, dir, "overrides.json", run("override", "list", "--json"))
 	overridesAt := func(s *server) []client.Override {
-		var page client.OverridePage
+		var page bodies.OverridePage
 		_ = s.read("/v1/overrides", &page) // an error leaves the list empty
 		for i := range page.Overrides {
 			o := &page.Overrides[i]

@@ -26,6 +26,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/server/cli"
 )
 
@@ -346,7 +347,7 @@ func (s *server) read(path string, into any) error {
 
 // members are the names of the members in a state.
 func (s *server) members(state string) []string {
-	var view client.Cluster
+	var view bodies.Cluster
 	if s.read("/v1/cluster", &view) != nil {
 		return nil
 	}

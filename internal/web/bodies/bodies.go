@@ -2,14 +2,41 @@
 // applications use are declared in package client, and httpapi/openapi.yaml describes them all.
 package bodies
 
-import "github.com/jatah-io/jatah/client"
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/web/millis"
+)
 
 // UserHeader carries the name of the person who makes a change. The node records it without verifying it.
 const UserHeader = "Jatah-User"
 
+// Get calls an endpoint for which the client has no method, and decodes its response.
+func Get[T any](ctx context.Context, c *client.Client, path string) (body T, err error) {
+	resp, err := c.Do(ctx, http.MethodGet, path, nil)
+	if err != nil {
+		return body, err
+	}
+	if err := json.Unmarshal(resp.Body, &body); err != nil {
+		return body, fmt.Errorf("%w from %s: %w", client.ErrResponse, resp.Addr, err)
+	}
+	return body, nil
+}
+
 // Limits is the response of GET /v1/limits.
 type Limits struct {
 	Limits []client.Limit `json:"limits"`
+}
+
+// An OverridePage is one page of GET /v1/overrides.
+type OverridePage struct {
+	Overrides []client.Override `json:"overrides"`
+	Total     int               `json:"total"` // on all pages
+	Next      string            `json:"next"`  // the cursor of the next page; "" on the last
 }
 
 // OverrideSet is the response of PUT /v1/overrides.
@@ -40,8 +67,8 @@ type KeyImported struct {
 
 // Caveats say why a change may not do what its author meant.
 type Caveats struct {
-	Warnings    []string            `json:"warnings,omitempty"`
-	Suggestions []client.Suggestion `json:"suggestions,omitempty"`
+	Warnings    []string     `json:"warnings,omitempty"`
+	Suggestions []Suggestion `json:"suggestions,omitempty"`
 }
 
 // OverrideRemoved is the response of DELETE /v1/overrides.
@@ -65,9 +92,9 @@ type Peek struct {
 	Granted     int64           `json:"granted"`
 	Spent       *int64          `json:"spent,omitempty"` // nil for a concurrency limit
 	Held        int64           `json:"held"`
-	RetryAfter  client.Duration `json:"retry_after_ms"`
-	ResetAfter  client.Duration `json:"reset_after_ms"`
-	Age         client.Duration `json:"age_ms"`
+	RetryAfter  millis.Duration `json:"retry_after_ms"`
+	ResetAfter  millis.Duration `json:"reset_after_ms"`
+	Age         millis.Duration `json:"age_ms"`
 
 	Rates []client.RateUsage `json:"rates,omitempty"`
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const (
@@ -109,9 +109,9 @@ func (n *namespace) followNotes() {
 	}
 }
 
-func (n *namespace) members() []client.Member {
+func (n *namespace) members() []bodies.Member {
 	n.t.Helper()
-	var cluster client.Cluster
+	var cluster bodies.Cluster
 	if err := json.Unmarshal([]byte(n.run(inPod("jatah-0", "cluster --json"))), &cluster); err != nil {
 		n.t.Fatal(err)
 	}
