@@ -19,7 +19,7 @@ builds:
   - main: ./cmd/jatah
     targets: [linux_amd64, linux_arm64, darwin_arm64, windows_amd64]
     flags: [-trimpath]
-    ldflags: ["-s -w -X github.com/jatah-io/jatah/server/cli.stamped=v{{ .Version }}"]
+    ldflags: ["-s -w -X github.com/jatah-io/jatah/internal/server/cli.stamped=v{{ .Version }}"]
     mod_timestamp: "{{ .CommitTimestamp }}"
 
 archives:

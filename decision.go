@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Decision is the answer to one request. Let the request pass only if OK is true.
@@ -18,9 +19,9 @@ type Decision struct {
 	// Blocked reports that the key is blocked. RetryAfter is then the time until its last block ends.
 	// In dry run, a blocked request passes with Blocked set.
 	Blocked bool
-	// Guessed reports that this node knows no balance of the key, so Remaining and ResetAfter assume that it was full.
-	// Do not show them to a user; Limiter.Peek has the balance. Only a limit in mode Hybrid that takes more than ten
-	// minutes to refill sets it, also as a parent.
+	// Guessed reports that Remaining and ResetAfter assume a full key, because this node decided without having heard
+	// the key's balance. A user who has spent 400 of 1000 a day elsewhere would see 999 left, so show the result of
+	// Limiter.Peek instead. Only a limit or parent in mode Hybrid that takes over ten minutes to refill sets it.
 	Guessed bool
 	// Source is how the decision was made.
 	Source Source
@@ -47,10 +48,13 @@ type Decision struct {
 	Delay time.Duration
 	// Err is the reason why the request could not be decided.
 	Err error
-	// AsOf is the time of the balance that Remaining counts from, in Unix nanoseconds. It is 0 if the balance is
-	// current. It is never 0 if Remaining is an estimate from an allowance.
-	AsOf int64
+	// AsOf is the time of the balance that Remaining counts from, so time.Since(d.AsOf.Time()) is the age of an
+	// estimate. It is 0 if the balance is current, and never 0 if Remaining is an estimate from an allowance.
+	AsOf Timestamp
 }
+
+// A Timestamp is an instant, or 0 for none. [model.Timestamp.Time] converts it to a [time.Time].
+type Timestamp = model.Timestamp
 
 // String describes the decision for people, such as "allowed, 19 left" or "denied, retry after 600ms".
 // If Err is set, String returns its text.
@@ -63,16 +67,16 @@ func decisionsOf(list []hybrid.Decision) []Decision {
 	return convertAll(list, func(d hybrid.Decision) Decision { return Decision(d) })
 }
 
-// Source says how a decision was made. It prints as local, owner, share, deny or allow.
-type Source = hybrid.Source
+// Source says how a decision was made. It prints as local, owner, share, deny or allow: see [model.Source].
+type Source = model.Source
 
 // The sources of a decision.
 const (
-	SourceLocal = hybrid.SourceLocal // this node decided in its memory; in Auto and Hybrid also as the owner
-	SourceOwner = hybrid.SourceOwner // the key's owner decided this request
-	SourceShare = hybrid.SourceShare // the owner is unresponsive, and FallbackShare decided
-	SourceDeny  = hybrid.SourceDeny  // the owner is unresponsive, and FallbackDeny or FallbackWait denied
-	SourceAllow = hybrid.SourceAllow // FallbackAllow or Config.Overflow let the request pass unchecked
+	SourceLocal Source = model.SourceLocal // this node decided in its memory; in Auto and Hybrid also as the owner
+	SourceOwner Source = model.SourceOwner // the key's owner decided this request
+	SourceShare Source = model.SourceShare // the owner is unresponsive, and FallbackShare decided
+	SourceDeny  Source = model.SourceDeny  // the owner is unresponsive, and FallbackDeny or FallbackWait denied
+	SourceAllow Source = model.SourceAllow // FallbackAllow or Config.Overflow let the request pass unchecked
 )
 
 // Result is the answer of [Node.TakeAll] and [Node.ReserveAll].

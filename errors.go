@@ -4,7 +4,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
-	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Match these errors with [errors.Is]. The text of an error has the details. A denial is not an error.
@@ -13,8 +13,8 @@ var (
 	// be in use, or the secrets or settings may differ from those of the cluster.
 	ErrConfig = cluster.ErrConfig
 
-	// ErrLimit means that the definition of a limit is invalid, or conflicts with other limits.
-	ErrLimit = spec.ErrLimit
+	// ErrInvalidLimit means that the definition of a limit is invalid, or conflicts with other limits.
+	ErrInvalidLimit = model.ErrInvalidLimit
 
 	// ErrUnknownLimit means that the node has no limit of this name, or lacks the limit's Parent. A Limiter works again
 	// as soon as the name is defined.

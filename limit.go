@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Never is the largest Duration. As Decision.RetryAfter it means that no wait helps. As Config.Grace it means that
@@ -15,7 +15,8 @@ import (
 const Never = bucket.Never
 
 // Rate is a number of tokens (Count) per duration (Per). It prints and marshals as text, such as "100/min".
-type Rate = bucket.Rate
+// [model.Rate] documents its methods.
+type Rate = model.Rate
 
 // Per returns the rate of n tokens per d.
 func Per(n int64, d time.Duration) Rate { return bucket.Per(n, d) }
@@ -33,41 +34,35 @@ func PerHour(n int64) Rate { return bucket.Per(n, time.Hour) }
 func PerDay(n int64) Rate { return bucket.Per(n, 24*time.Hour) }
 
 // ParseRate parses a rate such as "7/s", "100/min", "5/10s" or "5r/m".
-func ParseRate(s string) (Rate, error) {
-	r, err := bucket.ParseRate(s)
-	if err != nil {
-		return r, errtext.In("jatah", err)
-	}
-	return r, nil
-}
+func ParseRate(s string) (Rate, error) { return model.ParseRate(s) }
 
-// Mode says which node decides a request. It prints and marshals as auto, hybrid, strict or split.
-type Mode = spec.Mode
+// Mode says which node decides a request. It prints and marshals as auto, hybrid, strict or split: see [model.Mode].
+type Mode = model.Mode
 
 // The modes of a limit.
 //
 // Hybrid gives each of K nodes an allowance of at least one token, however small the burst b. So a key may exceed its
 // limit by K-1-b/2 tokens, if that is positive: see Decision.MaxOverAdmission. The other modes are exact.
 const (
-	Auto   = spec.Auto   // a node decides locally if it can, and otherwise forwards to the owner; the default
-	Hybrid = spec.Hybrid // like Auto, but local also in a large cluster, and if a key takes over ten minutes to refill
-	Strict = spec.Strict // the key's owner decides each request, so Decision.Remaining is exact
-	Split  = spec.Split  // each of N nodes has 1/N of the limit, and never forwards; like Strict if Burst is below N
+	Auto   Mode = model.Auto   // a node decides locally if it can, and otherwise forwards to the owner; the default
+	Hybrid Mode = model.Hybrid // like Auto, but local also in a large cluster, and if a refill takes over ten minutes
+	Strict Mode = model.Strict // the key's owner decides each request, so Decision.Remaining is exact
+	Split  Mode = model.Split  // each of N nodes has 1/N of the limit, and never forwards; like Strict if Burst < N
 )
 
 // Fallback says how a node decides when it must forward a request and the owner does not respond in time. It prints and
-// marshals as share, wait, deny or allow.
+// marshals as share, wait, deny or allow: see [model.Fallback].
 //
 // FallbackShare and FallbackAllow keep serving, and may exceed the limit meanwhile: see Decision.MaxOverAdmission.
 // With any fallback, a network partition that outlasts Config.Grace gives each side the whole limit.
-type Fallback = spec.Fallback
+type Fallback = model.Fallback
 
 // The fallbacks of a limit.
 const (
-	FallbackShare = spec.FallbackShare // an acting owner or this node's share decides; the default
-	FallbackWait  = spec.FallbackWait  // fail with ErrUnavailable until an owner responds
-	FallbackDeny  = spec.FallbackDeny  // deny every request
-	FallbackAllow = spec.FallbackAllow // allow every request
+	FallbackShare Fallback = model.FallbackShare // an acting owner or this node's share decides; the default
+	FallbackWait  Fallback = model.FallbackWait  // fail with ErrUnavailable until an owner responds
+	FallbackDeny  Fallback = model.FallbackDeny  // deny every request
+	FallbackAllow Fallback = model.FallbackAllow // allow every request
 )
 
 // The values of Limit.Algorithm. Their texts are "token_bucket" and so on. If you are not sure, use TokenBucket.
@@ -219,8 +214,8 @@ type Override struct {
 	Note string `json:"note,omitzero" yaml:"note,omitempty" is:"runtime"`
 }
 
-// Validate reports whether the limit is valid by itself. The error wraps [ErrLimit]. [Start], [Node.SetLimits] and
-// [Node.Publish] also check the parents.
+// Validate reports whether the limit is valid by itself. The error wraps [ErrInvalidLimit]. [Start], [Node.SetLimits]
+// and [Node.Publish] also check the parents.
 func (l Limit) Validate() error { return l.spec().Validate() }
 
 // Capacity returns the largest cost that can ever pass, in tokens: the burst of a bucket, the count of a window, or the

@@ -24,7 +24,7 @@ func (n *Node) Limits() []Limit { return convertAll(n.internal().Limits(), limit
 // Limiter fail with [ErrUnknownLimit] until the name is defined again. Its keys and permits expire as usual, so a
 // mistake that is taken back loses no usage.
 //
-// If any limit is invalid, nothing changes, and the error joins one [ErrLimit] for each. A closed node returns
+// If any limit is invalid, nothing changes, and the error joins one [ErrInvalidLimit] for each. A closed node returns
 // ErrClosed.
 func (n *Node) SetLimits(limits ...Limit) error {
 	return n.internal().SetLimits(convertAll(limits, Limit.spec)...)
@@ -40,9 +40,9 @@ func (n *Node) SetLimits(limits ...Limit) error {
 // once the Parent exists. If two nodes publish a name concurrently, the same definition wins everywhere. Limits that
 // conflict, such as two that are each other's parent, are logged and not used.
 //
-// After an error, nothing has changed. The error is [ErrClosed], [ErrLimit], or that of writing to Config.StateDir.
-// ErrLimit also means that the name is in this node's Config.Limits, or that the published limits are too many or too
-// large.
+// After an error, nothing has changed. The error is [ErrClosed], [ErrInvalidLimit], or that of writing to
+// Config.StateDir. ErrInvalidLimit also means that the name is in this node's Config.Limits, or that the published
+// limits are too many or too large.
 func (n *Node) Publish(ctx context.Context, l Limit) (*Limiter, error) {
 	limiter, err := n.internal().Publish(ctx, l.spec())
 	return (*Limiter)(limiter), err
@@ -52,8 +52,8 @@ func (n *Node) Publish(ctx context.Context, l Limit) (*Limiter, error) {
 // waits like [Node.Publish]. The cluster remembers the last 10,000 removals, so a returning node does not bring the
 // limit back.
 //
-// The error is [ErrUnknownLimit], [ErrClosed], or that of writing to Config.StateDir. It is [ErrLimit] if the name is
-// in this node's Config.Limits, or if the limit is the Parent of a published limit.
+// The error is [ErrUnknownLimit], [ErrClosed], or that of writing to Config.StateDir. It is [ErrInvalidLimit] if the
+// name is in this node's Config.Limits, or if the limit is the Parent of a published limit.
 func (n *Node) Unpublish(ctx context.Context, name string) error {
 	return n.internal().Unpublish(ctx, name)
 }
@@ -71,7 +71,7 @@ func (n *Node) Unpublish(ctx context.Context, name string) error {
 // override wins everywhere. Pass many overrides in one call, which takes only one write to the disk.
 //
 // After an error, nothing has changed. The error is [ErrUnknownLimit], [ErrInvalid], [ErrClosed], or that of writing to
-// Config.StateDir. It is [ErrLimit] beyond 100,000 overrides in the cluster, or a quarter of Config.MaxMemory.
+// Config.StateDir. It is [ErrInvalidLimit] beyond 100,000 overrides in the cluster, or a quarter of Config.MaxMemory.
 func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...Override) error {
 	return n.internal().SetOverride(ctx, limit, convertAll(overrides, Override.spec)...)
 }

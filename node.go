@@ -21,7 +21,7 @@ func (n *Node) internal() *node.Node { return (*node.Node)(n) }
 // wait for backups. If the node meets an older cluster meanwhile, as when all stateful nodes restart after a rotation
 // of the secret, Start logs a warning and joins that cluster.
 //
-// The error is [ErrConfig], [ErrLimit], a network error, or the context's error.
+// The error is [ErrConfig], [ErrInvalidLimit], a network error, or the context's error.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n, err := node.Start(ctx, mirror.Convert[node.Config](cfg))
 	return (*Node)(n), err

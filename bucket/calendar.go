@@ -16,7 +16,7 @@ type calendar struct {
 	billingDay int // the first day of a month's window, 1 to 31, clamped to the length of the month
 }
 
-// nominal returns the Rate.Per that corresponds to a calendar unit, as ParseRate parses it.
+// nominal returns the Rate.Per that corresponds to a calendar unit, as model.ParseRate parses it.
 func nominal(unit string) (time.Duration, bool) {
 	switch unit {
 	case "hour":

@@ -31,20 +31,3 @@ func ExampleRule_Share() {
 	// 10/s,shares=3,rank=1 holds 3
 	// 10/s,shares=3,rank=2 holds 3
 }
-
-func ExampleParseRate() {
-	for _, s := range []string{"100/min", "5r/m", "5/1m30s", "0.5/s", "1/3years"} {
-		r, err := bucket.ParseRate(s)
-		if err != nil {
-			fmt.Println(err)
-			continue
-		}
-		fmt.Printf("%d per %v, or %s\n", r.Count, r.Per, r)
-	}
-	// Output:
-	// 100 per 1m0s, or 100/min
-	// 5 per 1m0s, or 5/min
-	// 5 per 1m30s, or 5/90s
-	// 1 per 2s, or 1/2s
-	// bucket: rate out of range: 1/3year is slower than 1/year
-}

@@ -79,7 +79,7 @@ func (s *Spec) periodError(rate Rate) error {
 	return specError("this limit counts %s; %s %s %s", strings.Join(names, " and "), rate, relation, equivalent)
 }
 
-// periodName is formatPer with whole words for the common periods. ParseRate reads both.
+// periodName is formatPer with whole words for the common periods. model.ParseRate reads both.
 func periodName(per time.Duration) string {
 	names := map[time.Duration]string{time.Second: "second", time.Minute: "minute", time.Hour: "hour", day: "day"}
 	return cmp.Or(names[per], formatPer(per))

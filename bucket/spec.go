@@ -76,7 +76,7 @@ func Algorithms() []string {
 	return names
 }
 
-// Compile checks a definition and prepares its arithmetic. Errors match ErrSpec, ErrRateRange or ErrBurst.
+// Compile checks a definition and prepares its arithmetic. Errors match ErrSpec, model.ErrRateRange or ErrBurst.
 func Compile(s Spec) (*Rule, error) {
 	s.Rates = slices.Clone(s.Rates)
 	s.Algorithm = cmp.Or(s.Algorithm, "token_bucket")

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/model"
 )
 
 // field is a field of a Spec, with the name that users write.
@@ -42,9 +44,9 @@ func (f field) set(text string) (err error) {
 	case *int64:
 		*v, err = strconv.ParseInt(text, 10, 64)
 	case *time.Duration:
-		*v, err = ParseDuration(text)
+		*v, err = model.ParseDuration(text)
 	case *Rate:
-		*v, err = ParseRate(text)
+		*v, err = model.ParseRate(text)
 	}
 	return err
 }
@@ -88,7 +90,7 @@ func Parse(text string) (*Rule, error) {
 	words := strings.Split(text, ",")
 	if !strings.Contains(words[0], "=") {
 		for word := range strings.SplitSeq(words[0], "+") {
-			r, err := ParseRate(word)
+			r, err := model.ParseRate(word)
 			if err != nil {
 				return nil, specError("%w", err)
 			}

@@ -22,7 +22,7 @@ ARG TARGETOS TARGETARCH
 # There is no .git here, so the version is stamped. Static: a scratch image has no C library.
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -buildvcs=false \
-    -ldflags "-s -w -X github.com/jatah-io/jatah/server/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
+    -ldflags "-s -w -X github.com/jatah-io/jatah/internal/server/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
 
 # All of the image but the binary.
 FROM scratch AS runtime

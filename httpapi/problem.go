@@ -119,7 +119,7 @@ func (h *Handler) unknownLimitForCaller(ctx context.Context, name string, err er
 		return unavailable("There is no capacity for the limit %s: %s.", quote(name), errtext.Plain(err))
 	}
 	token := scopeOf(ctx)
-	if token == nil || errors.Is(err, jatah.ErrLimit) {
+	if token == nil || errors.Is(err, jatah.ErrInvalidLimit) {
 		return h.unknownLimit(name)
 	}
 	limits := slices.DeleteFunc(slices.Clone(h.limitNames()), func(l string) bool { return !token.covers(l) })
@@ -132,7 +132,7 @@ func (h *Handler) unknownLimitForCaller(ctx context.Context, name string, err er
 
 // unknownLimit says why a name or a definition leads to no limit.
 func (h *Handler) unknownLimit(name string) *problem {
-	if _, err := h.node.Preview(name); errors.Is(err, jatah.ErrLimit) {
+	if _, err := h.node.Preview(name); errors.Is(err, jatah.ErrInvalidLimit) {
 		return badField("limit", "%s is not a valid limit: %s.", quote(name), errtext.Plain(err))
 	}
 	return unknownAmong(name, h.limitNames())

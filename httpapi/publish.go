@@ -242,7 +242,7 @@ func publishProblem(err error, name string) *problem {
 	case errors.Is(err, nodeerr.ErrFull):
 		return &problem{slug: "limits-full", status: http.StatusInsufficientStorage,
 			detail: "There is no capacity for the limit: " + text + "."}
-	case errors.Is(err, jatah.ErrLimit): // the limit alone is valid
+	case errors.Is(err, jatah.ErrInvalidLimit): // the limit alone is valid
 		return badField("parent", "The limit conflicts with other limits: %s.", text)
 	case errors.Is(err, jatah.ErrClosed):
 		return unavailable("This node is shutting down; try another one.")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // String describes the decision for people, such as "allowed, 19 left" or "denied, retry after 600ms".
@@ -76,22 +77,15 @@ var (
 )
 
 // Source tells how a decision was made.
-type Source uint8
+type Source = model.Source
 
-// The sources of a decision.
+// The values of Decision.Source.
 const (
-	SourceLocal Source = iota // from escrow, a cached denial, or this node's own key or share
-	SourceOwner               // by another node as the owner; in a cluster in mode Strict, by any owner
-	SourceShare               // fallback: by an acting owner or the local share; charged to the owner later
-	SourceDeny                // fallback: deny
-	SourceAllow               // fallback: allow, or OverflowAllow with a full table
+	SourceLocal = model.SourceLocal
+	SourceOwner = model.SourceOwner
+	SourceShare = model.SourceShare
+	SourceDeny  = model.SourceDeny
+	SourceAllow = model.SourceAllow
 
-	Sources int = iota // the number of sources, for tables indexed by Source
+	Sources = int(SourceAllow) + 1 // the number of sources, for tables indexed by Source
 )
-
-var sources = spec.Enum[Source]{Kind: "source", Names: []string{
-	SourceLocal: "local", SourceOwner: "owner", SourceShare: "share", SourceDeny: "deny", SourceAllow: "allow",
-}}
-
-// String returns the name of the source.
-func (s Source) String() string { return sources.Name(s) }

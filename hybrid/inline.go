@@ -30,7 +30,7 @@ func (e *Engine) FindInline(text string) (*Limit, bool) {
 }
 
 // DefineInline returns a limit whose name is its definition. s is the result of spec.Parse for the text.
-// The error wraps spec.ErrLimit, or is ErrTooManyInline.
+// The error wraps spec.ErrInvalidLimit, or is ErrTooManyInline.
 func (e *Engine) DefineInline(text string, s spec.Spec) (*Limit, error) {
 	written, canonical := catalog.Key{Text: text}, catalog.Key{Text: s.Name}
 	v, err := e.inline.Keep(s.Name, written, canonical, func() (*catalog.Variant, error) {

@@ -81,7 +81,7 @@ type throttle struct {
 
 // Throttle returns a token bucket that holds burst tokens and gains count in each period. Its keys come from
 // kv.ThrottleKey. With strict, or if the cache of throttles is full, the owner decides each take.
-// The error wraps spec.ErrLimit.
+// The error wraps spec.ErrInvalidLimit.
 func (e *Engine) Throttle(burst, count int64, period time.Duration, strict bool) (*Limit, error) {
 	all := &e.throttles
 	t := throttle{burst: burst, count: count, period: period, mode: spec.Auto}

@@ -153,7 +153,7 @@ func TestPlansChangeLive(t *testing.T) {
 		pro.passes(180)
 		for _, s.Plans = range []map[string]Plan{nil, {"pro": {Rate: s.Rate, Burst: -1}}} {
 			_, err := u.e.Define(s)
-			u.check(errors.Is(err, spec.ErrLimit), "the plans %v: %v", s.Plans, err)
+			u.check(errors.Is(err, spec.ErrInvalidLimit), "the plans %v: %v", s.Plans, err)
 		}
 		s.Plans = map[string]Plan{"pro": {Rate: s.Rate, Burst: 50}}
 		u.change(s)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Decision is jatah.Decision, which documents the fields.
@@ -23,7 +24,7 @@ type Decision struct {
 	MaxOverAdmission int64
 	Delay            time.Duration
 	Err              error
-	AsOf             int64
+	AsOf             model.Timestamp
 }
 
 // State is jatah.State, which documents the fields.

@@ -1,7 +1,9 @@
 package hybrid
 
 import (
+	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,15 +25,18 @@ const (
 	Overflows int = iota // the number of policies, for arrays indexed by Overflow
 )
 
-var overflows = spec.Enum[Overflow]{Kind: "overflow", Names: []string{OverflowDeny: "deny", OverflowAllow: "allow"}}
+var overflows = []string{OverflowDeny: "deny", OverflowAllow: "allow"}
 
 // String returns the name of the policy.
-func (o Overflow) String() string { return overflows.Name(o) }
+func (o Overflow) String() string { return overflows[o] }
 
 // ParseOverflow parses "deny" or "allow".
-func ParseOverflow(s string) (o Overflow, err error) {
-	err = overflows.Parse(s, &o)
-	return o, err
+func ParseOverflow(s string) (Overflow, error) {
+	i := slices.Index(overflows, s)
+	if i < 0 {
+		return 0, fmt.Errorf("overflow %q does not exist; use one of %v", s, overflows)
+	}
+	return Overflow(i), nil
 }
 
 // overflowState paces eviction and warnings while memory is full.

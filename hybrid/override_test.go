@@ -356,7 +356,7 @@ func TestCheckOverrideNamesTheBadField(t *testing.T) {
 		}
 	}
 	s.Overrides = []Override{{Key: "k", Block: true}}
-	if err := s.Validate(); !errors.Is(err, spec.ErrLimit) {
+	if err := s.Validate(); !errors.Is(err, spec.ErrInvalidLimit) {
 		t.Errorf("a block in a definition: %v", err)
 	}
 }

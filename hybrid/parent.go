@@ -8,7 +8,7 @@ import (
 )
 
 // ErrParent means that the parent of a limit was removed. The limit admits nothing until the parent is defined again.
-var ErrParent = fmt.Errorf("%w: the parent of the limit is not defined any more", spec.ErrLimit)
+var ErrParent = fmt.Errorf("%w: the parent of the limit is not defined any more", spec.ErrInvalidLimit)
 
 // Parent returns the limit's parent, or nil. Each take also charges one key of the parent, which has the parent's name.
 // The parent may have been removed.

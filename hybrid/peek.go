@@ -51,7 +51,7 @@ func (l *Limit) Peek(ctx context.Context, key string, cost int64) (State, Quota,
 		st.Granted = r.entry.Left()
 	}
 	if r.result.AsOf != 0 {
-		st.Age = time.Duration(r.limit.e.Now() - r.result.AsOf)
+		st.Age = time.Duration(r.limit.e.Now() - int64(r.result.AsOf))
 	}
 	return st, peek.Quota, r.result.Err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // MaxKey is the length of the longest key, in bytes.
@@ -280,5 +281,5 @@ func (def *definition) describe(d *Decision, b grant.Balance) {
 	}
 	d.Remaining = min(max(0, b.Remaining), def.spec.Capacity)
 	d.ResetAfter = b.ResetAfter
-	d.AsOf = b.AsOf
+	d.AsOf = model.Timestamp(b.AsOf)
 }

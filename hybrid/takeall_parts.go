@@ -96,7 +96,7 @@ func (x *All) addChain(op owner.Op, take int, t Take, index map[limitKey]int) {
 			}
 			return
 		case depth == spec.MaxParents:
-			p.reject(fmt.Errorf("%w %q: it has more than %d parents", spec.ErrLimit, t.Limit.Current().Name,
+			p.reject(fmt.Errorf("%w %q: it has more than %d parents", spec.ErrInvalidLimit, t.Limit.Current().Name,
 				spec.MaxParents))
 			return
 		}

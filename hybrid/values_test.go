@@ -270,7 +270,7 @@ func TestThrottlesShareAKeyThatDeleteResets(t *testing.T) {
 	b.e.Values().ForgetThrottle("k")
 	b.answers(false, "del k")
 	throttled(b, 7).passes(7)
-	if _, err := a.e.Throttle(0, 1, time.Hour, false); !errors.Is(err, spec.ErrLimit) {
+	if _, err := a.e.Throttle(0, 1, time.Hour, false); !errors.Is(err, spec.ErrInvalidLimit) {
 		t.Errorf("a throttle without a burst: %v", err)
 	}
 }

@@ -15,7 +15,7 @@ package main
 import (
 	"os"
 
-	"github.com/jatah-io/jatah/server/cli"
+	"github.com/jatah-io/jatah/internal/server/cli"
 )
 
 func main() { os.Exit(cli.Main()) }

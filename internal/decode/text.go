@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/userinput"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Set gives the field a value from outside a document, such as a flag. owner is the struct that has the field. A list
@@ -134,9 +134,9 @@ func (f *Field) parseDuration(text string) (time.Duration, error) {
 	return d, err
 }
 
-// ParseDuration reads a duration in the grammar of bucket.ParseDuration. It rejects one that is shorter than least.
+// ParseDuration reads a duration in the grammar of model.ParseDuration. It rejects one that is shorter than least.
 func ParseDuration(text string, least time.Duration) (time.Duration, error) {
-	d, err := bucket.ParseDuration(text)
+	d, err := model.ParseDuration(text)
 	if err != nil {
 		return 0, errors.New(errtext.Plain(err))
 	}

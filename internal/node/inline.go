@@ -13,8 +13,8 @@ import (
 // Resolve returns the Limiter for the name of a limit, or for an inline definition such as "100/min,burst=20". It is
 // cheap enough for each request. Equivalent definitions share their keys on all nodes, and others share nothing.
 //
-// The error is ErrUnknownLimit for a name, and ErrLimit for an invalid definition. It is ErrOverflow if the cache of
-// inline definitions is full.
+// The error is ErrUnknownLimit for a name, and ErrInvalidLimit for an invalid definition. It is ErrOverflow if the
+// cache of inline definitions is full.
 func (n *Node) Resolve(limit string) (*Limiter, error) {
 	if l, ok := n.Find(limit); ok {
 		return l, nil

@@ -60,8 +60,8 @@ func (n *Node) remove(name string) {
 	lazymap.Delete(&n.limiters, name)
 }
 
-// SetLimits replaces the node's own limits, or changes nothing. The error joins one [nodeerr.LimitError] for each invalid
-// limit.
+// SetLimits replaces the node's own limits, or changes nothing. The error joins one [nodeerr.LimitError] for each
+// invalid limit.
 func (n *Node) SetLimits(limits ...spec.Spec) error {
 	if err := validateAll(limits); err != nil {
 		return err
@@ -136,7 +136,7 @@ func validateAll(limits []spec.Spec) error {
 		problems[i] = l.Validate()
 		if problems[i] == nil && seen[l.Name] {
 			problems[i] = fmt.Errorf("%w %q: the name is given twice; rename or remove one of the limits",
-				spec.ErrLimit, l.Name)
+				spec.ErrInvalidLimit, l.Name)
 		}
 		seen[l.Name] = true
 	}

@@ -60,7 +60,7 @@ func (n *Node) checkPublish(l *spec.Spec) (encoded []byte, err error) {
 	encoded, err = published.Encode(*l)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%w %q: %w", spec.ErrLimit, l.Name, err)
+		return nil, fmt.Errorf("%w %q: %w", spec.ErrInvalidLimit, l.Name, err)
 	case n.core.Leaving.Load():
 		return nil, hybrid.ErrClosed
 	case n.own[l.Name]:
@@ -119,7 +119,7 @@ func (n *Node) checkChains(next *spec.Spec) error {
 		}
 		if _, err := spec.CheckParents(child, findNext); err != nil {
 			problem := errtext.Errorf("%q: the published limit %q could then not be used: %w", next.Name, name, err)
-			return errtext.With(fmt.Errorf("%w %w", spec.ErrLimit, problem), errtext.Plain(problem))
+			return errtext.With(fmt.Errorf("%w %w", spec.ErrInvalidLimit, problem), errtext.Plain(problem))
 		}
 	}
 	return nil

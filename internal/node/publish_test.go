@@ -146,8 +146,8 @@ func TestPublishChecksFirst(t *testing.T) {
 			{Name: "api", Rate: bucket.Per(20, time.Hour), Algorithm: "none"},
 			{Name: "new", Rate: bucket.Per(20, time.Hour), Parent: "none"},
 		} {
-			if _, err := n.Publish(t.Context(), bad); !errors.Is(err, spec.ErrLimit) {
-				t.Errorf("Publish(%+v) = %v, want ErrLimit", bad, err)
+			if _, err := n.Publish(t.Context(), bad); !errors.Is(err, spec.ErrInvalidLimit) {
+				t.Errorf("Publish(%+v) = %v, want ErrInvalidLimit", bad, err)
 			}
 		}
 		huge := hourly("api", 10)
@@ -187,11 +187,12 @@ func TestPublishAnotherKind(t *testing.T) {
 		if x, ok := n.Lookup("x"); !ok || x.Limit().Burst != 6 {
 			t.Error("the published one has not taken over")
 		}
-		if err := n.SetLimits(kinds[1], hourly("bad", -1)); !errors.Is(err, spec.ErrLimit) || !n.Inspect().Published("x") {
+		err := n.SetLimits(kinds[1], hourly("bad", -1))
+		if !errors.Is(err, spec.ErrInvalidLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
 		orphan := spec.Spec{Name: "child", Rate: bucket.Per(1, time.Hour), Parent: "none"}
-		if err := n.SetLimits(kinds[1], orphan); !errors.Is(err, spec.ErrLimit) || !n.Inspect().Published("x") {
+		if err := n.SetLimits(kinds[1], orphan); !errors.Is(err, spec.ErrInvalidLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
 		if err := n.SetLimits(kinds[1]); err != nil || n.Inspect().Published("x") {
@@ -214,7 +215,7 @@ func TestARejectedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 			"itself": n.SetLimits(orphan), "for another of the set": n.SetLimits(hourly("x", 5),
 				spec.Spec{Name: "y", Rate: bucket.Per(5, time.Hour), Parent: "none"}),
 		} {
-			if !errors.Is(err, spec.ErrLimit) {
+			if !errors.Is(err, spec.ErrInvalidLimit) {
 				t.Errorf("rejected for %s: %v", what, err)
 			}
 		}
@@ -333,8 +334,8 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 		n := start()
 		for name, l := range map[string]spec.Spec{"itself": under(hourly("a", 5), "c"),
 			"permits": {Name: "a", Algorithm: spec.Concurrency, Max: 1}} {
-			if _, err := n.Publish(t.Context(), l); !errors.Is(err, spec.ErrLimit) {
-				t.Errorf("%s: got %v, want ErrLimit", name, err)
+			if _, err := n.Publish(t.Context(), l); !errors.Is(err, spec.ErrInvalidLimit) {
+				t.Errorf("%s: got %v, want ErrInvalidLimit", name, err)
 			}
 		}
 		if err := n.Unpublish(t.Context(), "a"); !errors.Is(err, hybrid.ErrParent) ||
@@ -347,7 +348,7 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 			mustPublish(t, n, under(hourly(name, 5), last))
 			last = name
 		}
-		if _, err := n.Publish(t.Context(), under(hourly("a", 5), "b")); !errors.Is(err, spec.ErrLimit) ||
+		if _, err := n.Publish(t.Context(), under(hourly("a", 5), "b")); !errors.Is(err, spec.ErrInvalidLimit) ||
 			!strings.Contains(err.Error(), `"deep6"`) {
 			t.Errorf("one parent too many, for others: %v", err)
 		}

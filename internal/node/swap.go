@@ -93,7 +93,7 @@ func (n *Node) prepareSwap(name string, old, next *spec.Spec) (q swapRequest, er
 		return q, err
 	}
 	if next != nil && next.Name != name {
-		return q, fmt.Errorf("%w %q: it cannot replace %q; give both the same name", spec.ErrLimit, next.Name, name)
+		return q, fmt.Errorf("%w %q: it cannot replace %q; give both the same name", spec.ErrInvalidLimit, next.Name, name)
 	}
 	// The register may be ahead of the limits in use. Read it first, so that the sum is never of a later definition.
 	encoded, _ := n.catalog.register.Get(name)

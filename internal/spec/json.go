@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/model"
 )
 
 // duration is written as in a file, such as "30s". Package json would write nanoseconds.
@@ -18,7 +18,7 @@ type duration time.Duration
 func (d duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
 
 func (d *duration) UnmarshalText(text []byte) (err error) {
-	*(*time.Duration)(d), err = bucket.ParseDuration(string(text))
+	*(*time.Duration)(d), err = model.ParseDuration(string(text))
 	return err
 }
 

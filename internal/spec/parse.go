@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/userinput"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Any caller can send a definition with a request. These bounds keep it from pinning memory for years.
@@ -26,7 +27,7 @@ const (
 )
 
 // Parse parses a one-line definition, such as "100/min,burst=20". The Name of the result is its canonical form.
-// The error wraps ErrLimit.
+// The error wraps ErrInvalidLimit.
 func Parse(text string) (Spec, error) {
 	s, err := readOptions(text)
 	if err != nil {
@@ -105,7 +106,7 @@ func (s *Spec) setOption(option userinput.Option) (err error) {
 		err = errors.New("the value is missing")
 	case option.Name == "rates": // each rate is an option of its own
 		s.Rates = append(s.Rates, bucket.Rate{})
-		s.Rates[len(s.Rates)-1], err = bucket.ParseRate(option.Value)
+		s.Rates[len(s.Rates)-1], err = model.ParseRate(option.Value)
 	case option.Name == "algorithm":
 		s.Algorithm, err = option.Value, CheckAlgorithm(option.Value)
 	case option.Name == "costs":
@@ -124,7 +125,7 @@ func textError(text, option, problem string) error {
 	if option != "" {
 		problem = option + ": " + problem
 	}
-	return errtext.With(fmt.Errorf("%w %.80q: %s", ErrLimit, text, problem), problem)
+	return errtext.With(fmt.Errorf("%w %.80q: %s", ErrInvalidLimit, text, problem), problem)
 }
 
 func tooManyError(text, option string, most int) error {

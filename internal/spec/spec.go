@@ -14,11 +14,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/model"
 )
 
 var (
-	// ErrLimit is wrapped by every error about the definition of a limit.
-	ErrLimit = errors.New("jatah: bad limit")
+	// ErrInvalidLimit is wrapped by every error about the definition of a limit.
+	ErrInvalidLimit = model.ErrInvalidLimit
 	// ErrInvalid is wrapped by every error about an invalid argument, such as an override.
 	ErrInvalid = errors.New("jatah: invalid request")
 	// ErrUnknownPlan means that a limit has no plan with the given name.
@@ -119,7 +120,7 @@ func Clone(s Spec) Spec {
 }
 
 // Under returns the definition that applies under a plan. The result has no plans, overrides or costs. The error wraps
-// ErrLimit, and explains why the plan does not fit the limit.
+// ErrInvalidLimit, and explains why the plan does not fit the limit.
 func (s Spec) Under(plan Plan) (Spec, error) {
 	s.Plans, s.Overrides, s.Costs = nil, nil, nil
 	if plan.hasSingleRate() && len(plan.Rates) > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/userinput"
+	"github.com/jatah-io/jatah/model"
 )
 
 // MaxBurst is the largest burst. It leaves headroom, so that a float64 holds debts and sums of tokens exactly.
@@ -27,7 +28,7 @@ var (
 	planNamePattern  = regexp.MustCompile(`^[A-Za-z0-9_.\-]{1,64}$`)
 )
 
-// Validate returns an error that wraps ErrLimit (jatah.ErrLimit) if the definition is invalid. It cannot see other
+// Validate returns an error that wraps ErrInvalidLimit if the definition is invalid. It cannot see other
 // limits; jatah.CheckLimits also checks the chain of parents.
 func (s Spec) Validate() error {
 	if !limitNamePattern.MatchString(s.Name) {
@@ -42,20 +43,20 @@ func (s Spec) Validate() error {
 }
 
 func isRate(text string) bool {
-	_, err := bucket.ParseRate(text)
+	_, err := model.ParseRate(text)
 	return err == nil
 }
 
-// limitError returns an error that wraps ErrLimit without naming a limit.
+// limitError returns an error that wraps ErrInvalidLimit without naming a limit.
 func limitError(format string, args ...any) error {
 	problem := fmt.Sprintf(format, args...)
-	return errtext.With(fmt.Errorf("%w: %s", ErrLimit, problem), problem)
+	return errtext.With(fmt.Errorf("%w: %s", ErrInvalidLimit, problem), problem)
 }
 
-// Errorf returns an error that wraps ErrLimit and names the limit. Its plain text is only the reason.
+// Errorf returns an error that wraps ErrInvalidLimit and names the limit. Its plain text is only the reason.
 func Errorf(limit, format string, args ...any) error {
 	reason := errtext.Errorf(format, args...)
-	return errtext.With(fmt.Errorf("%w %q: %w", ErrLimit, limit, reason), errtext.Plain(reason))
+	return errtext.With(fmt.Errorf("%w %q: %w", ErrInvalidLimit, limit, reason), errtext.Plain(reason))
 }
 
 // validateSettings is Validate without the name. Inline limits and throttles have names that users cannot choose.
@@ -99,9 +100,9 @@ func (s Spec) validateTop() error {
 		return Errorf(s.Name, "%w", err)
 	}
 	switch {
-	case int(s.Mode) >= len(modes.Names):
+	case s.Mode > Hybrid:
 		return Errorf(s.Name, "mode %d does not exist", s.Mode)
-	case int(s.Fallback) >= len(fallbacks.Names):
+	case s.Fallback > FallbackAllow:
 		return Errorf(s.Name, "fallback %d does not exist", s.Fallback)
 	case !s.countsPermits() && s.TTL != 0:
 		return Errorf(s.Name, "ttl is %v; only the algorithm concurrency has a ttl, so leave it out", s.TTL)

@@ -180,7 +180,7 @@ func TestABadBillingDayIsAnError(t *testing.T) {
 	inPlan.Plans["pro"] = jatah.Plan{BillingDay: 32}
 	inOverride.Overrides = []jatah.Override{{Key: "u", BillingDay: 2}}
 	for _, limit := range []jatah.Limit{billedOn(32), billedOn(-1), inPlan, inOverride} {
-		expect.Is(t, fmt.Sprintf("Validate(%+v)", limit), limit.Validate(), jatah.ErrLimit)
+		expect.Is(t, fmt.Sprintf("Validate(%+v)", limit), limit.Validate(), jatah.ErrInvalidLimit)
 	}
 	node := testnode.Start(t, jatah.Config{}, billedOn(1), daily)
 	for limit, overrides := range map[string][]jatah.Override{

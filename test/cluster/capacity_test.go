@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/model"
 )
 
 // onePerAlgorithm are definitions of every kind, with the largest cost that passes.
@@ -80,7 +80,7 @@ func TestCapacityIsWhatCanPassAtOnce(t *testing.T) {
 			testnode.Remove(node, "x")
 		}
 	})
-	endless := jatah.Limit{Name: "x", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(bucket.MaxPerSecond),
+	endless := jatah.Limit{Name: "x", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(model.MaxPerSecond),
 		MaxWait: math.MaxInt64}
 	if n := endless.Capacity(); n < 1<<50 {
 		t.Errorf("capacity %d of a queue that is all but endless", n)

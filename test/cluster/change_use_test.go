@@ -122,7 +122,7 @@ func (cc *checkedCluster) changeAny(ctx context.Context, rng *rand.Rand, n *jata
 	default:
 		_, err = n.Publish(ctx, anyLimit(rng))
 	}
-	for _, known := range []error{jatah.ErrLimit, jatah.ErrUnknownLimit, hybrid.ErrParent, nodeerr.ErrDefined,
+	for _, known := range []error{jatah.ErrInvalidLimit, jatah.ErrUnknownLimit, hybrid.ErrParent, nodeerr.ErrDefined,
 		jatah.ErrClosed} {
 		if errors.Is(err, known) {
 			return

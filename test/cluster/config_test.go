@@ -61,7 +61,7 @@ func TestANodeWithABadLimitNeverBecomesAMember(t *testing.T) {
 			cc.tune = func(c *jatah.Config) { c.Limits = []jatah.Limit{good, bad} }
 			_, err := h.try()
 			var named *nodeerr.LimitError
-			expect.Is(cc.t, bad.Name, err, jatah.ErrLimit)
+			expect.Is(cc.t, bad.Name, err, jatah.ErrInvalidLimit)
 			if !errors.As(err, &named) || named.Limit != bad.Name {
 				cc.t.Errorf("got %v, want a LimitError for %s", err, bad.Name)
 			}

@@ -70,8 +70,8 @@ func TestCostsAreChecked(t *testing.T) {
 		err := limit.Validate()
 		if c.want == "" {
 			expect.Is(t, c.route, err, nil)
-		} else if !errors.Is(err, jatah.ErrLimit) || !substr.InOrder(err.Error(), c.want) {
-			t.Errorf("%.20q at a cost of %d: got %v, want ErrLimit with %q", c.route, c.cost, err, c.want)
+		} else if !errors.Is(err, jatah.ErrInvalidLimit) || !substr.InOrder(err.Error(), c.want) {
+			t.Errorf("%.20q at a cost of %d: got %v, want ErrInvalidLimit with %q", c.route, c.cost, err, c.want)
 		}
 	}
 	off := jatah.Limit{Name: "off", Rate: jatah.PerSecond(0), Costs: map[string]int64{"/a": 5}}
@@ -93,8 +93,8 @@ func TestCostsBelongToTheDefinition(t *testing.T) {
 			t.Errorf("the definition shows %d, want 5", got)
 		}
 		limit.Costs = map[string]int64{"/a": 11}
-		if _, err := testnode.Define(n, limit); !errors.Is(err, jatah.ErrLimit) {
-			t.Errorf("%v; want ErrLimit", err)
+		if _, err := testnode.Define(n, limit); !errors.Is(err, jatah.ErrInvalidLimit) {
+			t.Errorf("%v; want ErrInvalidLimit", err)
 		}
 		limit.Costs = map[string]int64{"/a": 7}
 		testnode.Limit(t, n, limit)
@@ -136,6 +136,6 @@ func TestAMissingRateIsAnError(t *testing.T) {
 		{Name: "api", Burst: 20},
 		{Name: "api", Algorithm: jatah.FixedWindow},
 	} {
-		expect.ErrorSays(t, "Validate", l.Validate(), jatah.ErrLimit, "rate ... missing")
+		expect.ErrorSays(t, "Validate", l.Validate(), jatah.ErrInvalidLimit, "rate ... missing")
 	}
 }

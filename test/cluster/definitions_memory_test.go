@@ -128,8 +128,8 @@ func TestPublishedLimitsAndTheirTopKeysKeepToTheirShares(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		if _, err := publish(120, 1000); !errors.Is(err, jatah.ErrLimit) {
-			t.Errorf("a limit beyond the share: got %v, want ErrLimit", err)
+		if _, err := publish(120, 1000); !errors.Is(err, jatah.ErrInvalidLimit) {
+			t.Errorf("a limit beyond the share: got %v, want ErrInvalidLimit", err)
 		}
 		if _, err := publish(0, 5); err != nil {
 			t.Errorf("a change that needs no more capacity: %v", err)

@@ -171,6 +171,6 @@ func TestInvalidGuarantees(t *testing.T) {
 		limits := append(fairLimits(time.Second), jatah.Limit{Name: "top", Rate: jatah.PerSecond(1)})
 		change(&limits[0], &limits[1])
 		_, err := jatah.Start(t.Context(), jatah.Config{Limits: limits})
-		expect.ErrorSays(t, "Start", err, jatah.ErrLimit, advice)
+		expect.ErrorSays(t, "Start", err, jatah.ErrInvalidLimit, advice)
 	}
 }

@@ -73,7 +73,7 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 	}
 	for text, want := range wrong {
 		_, err := spec.Parse(text)
-		expect.ErrorSays(t, text, err, jatah.ErrLimit, want)
+		expect.ErrorSays(t, text, err, jatah.ErrInvalidLimit, want)
 	}
 	for name, valid := range map[string]bool{"100/min": false, "0.5/s": false, "1/users": true, "v1/s": true} {
 		if err := (jatah.Limit{Name: name, Rate: jatah.PerSecond(1)}).Validate(); (err == nil) != valid {

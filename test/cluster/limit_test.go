@@ -54,7 +54,7 @@ func TestDefinitionsThatCannotBe(t *testing.T) {
 		"two overrides":      {Rate: jatah.PerSecond(1), Overrides: []jatah.Override{{Key: "a"}, {Key: "a"}}},
 	} {
 		l.Name = "api"
-		expect.ErrorSays(t, "Validate", l.Validate(), jatah.ErrLimit, want)
+		expect.ErrorSays(t, "Validate", l.Validate(), jatah.ErrInvalidLimit, want)
 	}
 }
 
@@ -68,6 +68,6 @@ func TestARateOfZeroHasNoBurst(t *testing.T) {
 		"override":     {Rate: some, Overrides: []jatah.Override{{Key: "k", Rate: never, Burst: 1000}}},
 	} {
 		l.Name = "api"
-		expect.ErrorSays(t, name, l.Validate(), jatah.ErrLimit, "1000/year")
+		expect.ErrorSays(t, name, l.Validate(), jatah.ErrInvalidLimit, "1000/year")
 	}
 }

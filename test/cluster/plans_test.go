@@ -83,13 +83,13 @@ func TestCostsHoldForPlans(t *testing.T) {
 			t.Errorf("a cost that changed: %d, %v", internal(pro).Cost("/export"), err)
 		}
 		more.Costs = map[string]int64{"/export": 51} // above the override's 50 too
-		if _, err := testnode.Define(n, more); !errors.Is(err, jatah.ErrLimit) {
-			t.Errorf("a cost that no plan lets pass: got %v, want ErrLimit", err)
+		if _, err := testnode.Define(n, more); !errors.Is(err, jatah.ErrInvalidLimit) {
+			t.Errorf("a cost that no plan lets pass: got %v, want ErrInvalidLimit", err)
 		}
 	})
 	several := jatah.Limit{Name: "api", Rates: []jatah.Rate{jatah.PerSecond(5), jatah.PerHour(90)},
 		Costs: map[string]int64{"/a": 6}}
-	expect.Is(t, "a cost above the least of several rates", several.Validate(), jatah.ErrLimit)
+	expect.Is(t, "a cost above the least of several rates", several.Validate(), jatah.ErrInvalidLimit)
 }
 
 // Waiters pass in order at the rate of their plan, or of the limit if they have none. Deadlines use the same rate.

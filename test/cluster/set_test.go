@@ -118,8 +118,8 @@ func TestSetLimitsChangesNothingIfOneIsRejected(t *testing.T) {
 					Costs: map[string]int64{"/x": 2}}}, map[string]string{"x": `"/x" ... 2 ... burst 1`}},
 		} {
 			err := node.SetLimits(c.set...)
-			if !errors.Is(err, jatah.ErrLimit) {
-				t.Errorf("%s: %v, want ErrLimit", c.name, err)
+			if !errors.Is(err, jatah.ErrInvalidLimit) {
+				t.Errorf("%s: %v, want ErrInvalidLimit", c.name, err)
 				continue
 			}
 			said := map[string]string{}

@@ -29,7 +29,8 @@ func TestTakeAllTellsBadInput(t *testing.T) {
 	if d := n.Batch(t.Context(), []jatah.Request{{Limiter: api, Key: "u"}})[0]; d.Remaining != 5 {
 		t.Errorf("after bad input: got %v, want 5 left", d)
 	}
-	if err := (jatah.Limit{Name: "a", Rate: jatah.PerDay(1), Parent: "a"}).Validate(); !errors.Is(err, jatah.ErrLimit) {
-		t.Errorf("its own parent: got %v, want ErrLimit", err)
+	err := (jatah.Limit{Name: "a", Rate: jatah.PerDay(1), Parent: "a"}).Validate()
+	if !errors.Is(err, jatah.ErrInvalidLimit) {
+		t.Errorf("its own parent: got %v, want ErrInvalidLimit", err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/jatah-io/jatah/server/cli"
+	"github.com/jatah-io/jatah/internal/server/cli"
 )
 
 // TestMain puts this test binary on the PATH under the name jatah, which saves building another.

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 // from its own layer and those below. "." is the root, and /... includes the packages below a name. The longest name
 // that matches a package counts.
 var layers = []string{
-	"bucket ring internal/... internal/server/uplot internal/server/yamltree",
+	"bucket model ring internal/... internal/server/uplot internal/server/yamltree",
 	"hybrid/... cluster/... internal/fanout internal/spec",
 	". inspect internal/node/...",
 	"bandwidth client contrib/... httpapi middleware/... internal/limitspec internal/web/... " +
@@ -51,7 +51,7 @@ var rules = []struct{ packages, mustNotLink, reason string }{
 }
 
 // withGRPC are the packages that may link gRPC: Envoy's service and the server. A program that embeds a node does not.
-const withGRPC = "internal/server/envoy internal/server internal/server/doctor server/cli cmd/..."
+const withGRPC = "internal/server/envoy internal/server internal/server/doctor internal/server/cli cmd/..."
 
 // goPackage has the fields that we need from go list -json.
 type goPackage struct {

@@ -29,10 +29,10 @@ var (
 	ErrAlive       = fmt.Errorf("%w: the member is alive", hybrid.ErrInvalid)
 )
 
-// These causes wrap jatah.ErrLimit.
+// These causes wrap jatah.ErrInvalidLimit.
 var (
-	ErrDefined = fmt.Errorf("%w: this node's own program or file defines the limit", spec.ErrLimit)
-	ErrFull    = fmt.Errorf("%w: capacity exceeded", spec.ErrLimit)
+	ErrDefined = fmt.Errorf("%w: this node's own program or file defines the limit", spec.ErrInvalidLimit)
+	ErrFull    = fmt.Errorf("%w: capacity exceeded", spec.ErrInvalidLimit)
 )
 
 // ErrStateLocked means that another process uses this node's state file. It wraps jatah.ErrConfig.
@@ -53,7 +53,7 @@ func Decides(ready error) bool { return ready == nil || errors.Is(ready, ErrAwai
 // LimitError says which limit of a set was rejected.
 type LimitError struct {
 	Limit string // the name as it was given, even if it is not valid
-	Err   error  // wraps jatah.ErrLimit
+	Err   error  // wraps jatah.ErrInvalidLimit
 }
 
 // Error returns the text of Err.

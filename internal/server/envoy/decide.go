@@ -47,7 +47,7 @@ func (d *descriptor) undecided() bool {
 
 // lacksLimit reports whether an error means that a limit or its parent is undefined, or cannot be used.
 func lacksLimit(err error) bool {
-	return errors.Is(err, jatah.ErrUnknownLimit) || errors.Is(err, jatah.ErrLimit)
+	return errors.Is(err, jatah.ErrUnknownLimit) || errors.Is(err, jatah.ErrInvalidLimit)
 }
 
 // denied reports whether the call is over a limit, whatever its undecided descriptors would have said.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/model"
 )
 
 // The timeline counts in slices, of which RouterOS averages 16. A download pauses for long enough that the average
@@ -31,7 +32,7 @@ func readSimpleQueue(f *form) simpleQueue {
 	q := simpleQueue{
 		maxLimit: f.speed("max-limit"), burstLimit: f.speed("burst-limit"), threshold: f.speed("burst-threshold"),
 	}
-	d, err := bucket.ParseDuration(f.values.Get("burst-time"))
+	d, err := model.ParseDuration(f.values.Get("burst-time"))
 	inRange := d >= time.Second && d <= 10*time.Minute
 	f.require(err == nil && inRange && d%time.Second == 0, "burst-time", "whole seconds from 1s to 600s")
 	q.burstTime = d

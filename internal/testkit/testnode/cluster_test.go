@@ -37,7 +37,8 @@ func TestUsageOutlivesACrashAndARestart(t *testing.T) {
 func TestAFailedStartLeavesTheHostFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.NewCluster(t, 1)
-		if _, err := c.TryOpen(1, jatah.Config{Limits: []jatah.Limit{{Name: "api"}}}); !errors.Is(err, jatah.ErrLimit) {
+		_, err := c.TryOpen(1, jatah.Config{Limits: []jatah.Limit{{Name: "api"}}})
+		if !errors.Is(err, jatah.ErrInvalidLimit) {
 			t.Fatalf("a limit without a rate: %v", err)
 		}
 		expect.Equal(t, "name", c.Start(1, jatah.Config{}).Name(), "n1")

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/model"
 )
 
 // File is a file of rules. Name appears in messages.
@@ -81,11 +81,11 @@ type Rate struct {
 	Unit  Unit
 }
 
-// Jatah returns the rate for a limit or for [jatah.Limiter.With]. It is at most [bucket.MaxPerSecond].
+// Jatah returns the rate for a limit or for [jatah.Limiter.With]. It is at most [model.MaxPerSecond].
 func (r Rate) Jatah() jatah.Rate {
 	count := int64(r.Count)
 	if r.Unit == Second {
-		count = min(count, bucket.MaxPerSecond)
+		count = min(count, model.MaxPerSecond)
 	}
 	return jatah.Per(count, r.Unit.Duration())
 }

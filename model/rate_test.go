@@ -1,4 +1,4 @@
-package bucket
+package model
 
 import (
 	"encoding/json"
@@ -18,48 +18,48 @@ func TestParseRate(t *testing.T) {
 		want Rate
 		text string
 	}{
-		{"100/min", Per(100, time.Minute), "100/min"},
-		{"100/m", Per(100, time.Minute), "100/min"},
-		{"100/minute", Per(100, time.Minute), "100/min"},
-		{"7/s", Per(7, time.Second), "7/s"},
-		{"7/sec", Per(7, time.Second), "7/s"},
-		{"7/second", Per(7, time.Second), "7/s"},
-		{"1/h", Per(1, time.Hour), "1/h"},
-		{"1/hour", Per(1, time.Hour), "1/h"},
-		{"2/d", Per(2, 24*time.Hour), "2/d"},
-		{"2/day", Per(2, 24*time.Hour), "2/d"},
-		{"3/w", Per(3, 7*24*time.Hour), "3/week"},
-		{"3/week", Per(3, 7*24*time.Hour), "3/week"},
-		{"4/month", Per(4, 30*24*time.Hour), "4/month"},
-		{"5/year", Per(5, 365*24*time.Hour), "5/year"},
-		{"5/10s", Per(5, 10*time.Second), "5/10s"},
-		{"5/90s", Per(5, 90*time.Second), "5/90s"},
-		{"5/1m30s", Per(5, 90*time.Second), "5/90s"},
-		{"5/60s", Per(5, time.Minute), "5/min"},
-		{"1/1h1s", Per(1, time.Hour+time.Second), "1/1h1s"},
-		{"1/100ms", Per(1, 100*time.Millisecond), "1/100ms"},
-		{"1/24h", Per(1, 24*time.Hour), "1/d"},
-		{"1/d12h", Per(1, 36*time.Hour), "1/36h"},
-		{"10/2weeks", Per(10, 14*24*time.Hour), "10/14d"},
-		{"5r/m", Per(5, time.Minute), "5/min"},
-		{"5r/s", Per(5, time.Second), "5/s"},
-		{" 5 / s ", Per(5, time.Second), "5/s"},
-		{"0/s", Per(0, time.Second), "0/s"},
-		{"0/h", Per(0, time.Hour), "0/h"},
-		{"3000000000/s", Per(3e9, time.Second), "3000000000/s"},
-		{"0.5/s", Per(1, 2*time.Second), "1/2s"},
-		{".25r/m", Per(1, 4*time.Minute), "1/4min"},
-		{"2.5/s", Per(5, 2*time.Second), "5/2s"},
-		{"12.5/s", Per(13, 1040*time.Millisecond), "13/1040ms"},
-		{"0.333/s", Per(1, 3003003004), "1/3s3ms3us4ns"}, // a burst of 333 would be a surprise
-		{"10.0/s", Per(10, time.Second), "10/s"},
-		{"010/s", Per(10, time.Second), "10/s"},
-		{"0.0/s", Per(0, time.Second), "0/s"},
-		{"1e6/day", Per(1e6, day), "1000000/d"},
-		{"1.5E+06/d", Per(1.5e6, day), "1500000/d"},
-		{"1e-1/s", Per(1, 10*time.Second), "1/10s"},
-		{"3/1.5h", Per(3, 90*time.Minute), "3/90min"},
-		{"3/ns", Per(3, 1), "3/ns"},
+		{"100/min", rate(100, time.Minute), "100/min"},
+		{"100/m", rate(100, time.Minute), "100/min"},
+		{"100/minute", rate(100, time.Minute), "100/min"},
+		{"7/s", rate(7, time.Second), "7/s"},
+		{"7/sec", rate(7, time.Second), "7/s"},
+		{"7/second", rate(7, time.Second), "7/s"},
+		{"1/h", rate(1, time.Hour), "1/h"},
+		{"1/hour", rate(1, time.Hour), "1/h"},
+		{"2/d", rate(2, 24*time.Hour), "2/d"},
+		{"2/day", rate(2, 24*time.Hour), "2/d"},
+		{"3/w", rate(3, 7*24*time.Hour), "3/week"},
+		{"3/week", rate(3, 7*24*time.Hour), "3/week"},
+		{"4/month", rate(4, 30*24*time.Hour), "4/month"},
+		{"5/year", rate(5, 365*24*time.Hour), "5/year"},
+		{"5/10s", rate(5, 10*time.Second), "5/10s"},
+		{"5/90s", rate(5, 90*time.Second), "5/90s"},
+		{"5/1m30s", rate(5, 90*time.Second), "5/90s"},
+		{"5/60s", rate(5, time.Minute), "5/min"},
+		{"1/1h1s", rate(1, time.Hour+time.Second), "1/1h1s"},
+		{"1/100ms", rate(1, 100*time.Millisecond), "1/100ms"},
+		{"1/24h", rate(1, 24*time.Hour), "1/d"},
+		{"1/d12h", rate(1, 36*time.Hour), "1/36h"},
+		{"10/2weeks", rate(10, 14*24*time.Hour), "10/14d"},
+		{"5r/m", rate(5, time.Minute), "5/min"},
+		{"5r/s", rate(5, time.Second), "5/s"},
+		{" 5 / s ", rate(5, time.Second), "5/s"},
+		{"0/s", rate(0, time.Second), "0/s"},
+		{"0/h", rate(0, time.Hour), "0/h"},
+		{"3000000000/s", rate(3e9, time.Second), "3000000000/s"},
+		{"0.5/s", rate(1, 2*time.Second), "1/2s"},
+		{".25r/m", rate(1, 4*time.Minute), "1/4min"},
+		{"2.5/s", rate(5, 2*time.Second), "5/2s"},
+		{"12.5/s", rate(13, 1040*time.Millisecond), "13/1040ms"},
+		{"0.333/s", rate(1, 3003003004), "1/3s3ms3us4ns"}, // a burst of 333 would be a surprise
+		{"10.0/s", rate(10, time.Second), "10/s"},
+		{"010/s", rate(10, time.Second), "10/s"},
+		{"0.0/s", rate(0, time.Second), "0/s"},
+		{"1e6/day", rate(1e6, day), "1000000/d"},
+		{"1.5E+06/d", rate(1.5e6, day), "1500000/d"},
+		{"1e-1/s", rate(1, 10*time.Second), "1/10s"},
+		{"3/1.5h", rate(3, 90*time.Minute), "3/90min"},
+		{"3/ns", rate(3, 1), "3/ns"},
 	} {
 		got, err := ParseRate(c.in)
 		expect.Equal(t, c.in+": error", err, nil)
@@ -101,7 +101,7 @@ func TestParseRateErrorsAreActionable(t *testing.T) {
 	} {
 		_, err := ParseRate(c.in)
 		expect.ErrorSays(t, c.in, err, c.is, c.says)
-		expect.Equal(t, c.in+": the error names its package", strings.HasPrefix(fmt.Sprint(err), "bucket: "), true)
+		expect.Equal(t, c.in+": the error names its package", strings.HasPrefix(fmt.Sprint(err), "jatah: "), true)
 	}
 }
 
@@ -124,9 +124,9 @@ func TestParseDuration(t *testing.T) {
 
 func TestValidateRate(t *testing.T) {
 	for want, rates := range map[error][]Rate{
-		nil: {{}, Per(0, time.Hour), Per(0, -1), Per(1, year), Per(3, 1), Per(math.MaxInt64, math.MaxInt64)},
-		ErrRateRange: {Per(-1, time.Second), Per(1, 0), Per(1, -time.Second), Per(1, year+1), Per(4, 1),
-			Per(math.MaxInt64, 1), Per(1, math.MaxInt64)},
+		nil: {{}, rate(0, time.Hour), rate(0, -1), rate(1, year), rate(3, 1), rate(math.MaxInt64, math.MaxInt64)},
+		ErrRateRange: {rate(-1, time.Second), rate(1, 0), rate(1, -time.Second), rate(1, year+1), rate(4, 1),
+			rate(math.MaxInt64, 1), rate(1, math.MaxInt64)},
 	} {
 		for _, r := range rates {
 			expect.Equal(t, fmt.Sprintf("%#v.Validate()", r), r.Validate(), want)
@@ -136,16 +136,16 @@ func TestValidateRate(t *testing.T) {
 
 func TestRateAsText(t *testing.T) {
 	var c struct{ Rate Rate }
-	if err := json.Unmarshal([]byte(`{"Rate":"5r/m"}`), &c); err != nil || c.Rate != Per(5, time.Minute) {
+	if err := json.Unmarshal([]byte(`{"Rate":"5r/m"}`), &c); err != nil || c.Rate != rate(5, time.Minute) {
 		t.Errorf("Unmarshal = %v, %v, want 5/min", c, err)
 	}
 	if b, err := json.Marshal(c); err != nil || string(b) != `{"Rate":"5/min"}` {
 		t.Errorf("Marshal = %s, %v, want 5/min", b, err)
 	}
 	expect.Equal(t, "Unmarshal of a word", json.Unmarshal([]byte(`{"Rate":"often"}`), &c), ErrRateSyntax)
-	_, err := json.Marshal(Per(-1, time.Second))
+	_, err := json.Marshal(rate(-1, time.Second))
 	expect.Equal(t, "Marshal of a negative count", err, ErrRateRange)
-	expect.Equal(t, "String of a negative period", Per(5, -time.Second).String(), "5/-1s")
+	expect.Equal(t, "String of a negative period", rate(5, -time.Second).String(), "5/-1s")
 }
 
 func FuzzParseRate(f *testing.F) {
@@ -175,7 +175,7 @@ func FuzzRateString(f *testing.F) {
 	f.Add(int64(0), int64(0))
 	f.Add(int64(0), int64(-81))
 	f.Fuzz(func(t *testing.T, n, d int64) {
-		r := Per(n, time.Duration(d))
+		r := rate(n, time.Duration(d))
 		s := r.String()
 		again, err := ParseRate(s)
 		if valid := r.Validate(); (valid == nil) != (err == nil) {
@@ -186,3 +186,5 @@ func FuzzRateString(f *testing.F) {
 		}
 	})
 }
+
+func rate(n int64, d time.Duration) Rate { return Rate{n, d} }

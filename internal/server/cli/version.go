@@ -13,7 +13,7 @@ import (
 
 // stamped sets the version for a build without Git history, as in a container:
 //
-//	go build -ldflags "-X github.com/jatah-io/jatah/server/cli.stamped=v0.1.0" ...
+//	go build -ldflags "-X github.com/jatah-io/jatah/internal/server/cli.stamped=v0.1.0" ...
 var stamped string
 
 // version returns the version of this binary.

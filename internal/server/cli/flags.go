@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/userinput"
+	"github.com/jatah-io/jatah/model"
 )
 
 // noArguments checks that a command was given only flags.
@@ -113,7 +113,7 @@ func (*rateFlag) String() string { return "" }
 
 // Set implements pflag.Value.
 func (r *rateFlag) Set(s string) error {
-	parsed, err := bucket.ParseRate(s)
+	parsed, err := model.ParseRate(s)
 	if err != nil {
 		return errors.New(errtext.Plain(err))
 	}

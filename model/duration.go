@@ -1,4 +1,4 @@
-package bucket
+package model
 
 import (
 	"fmt"
@@ -62,7 +62,7 @@ var durationPart = regexp.MustCompile(`^(` + decimal + `) *(\pL+) *`)
 func ParseDuration(s string) (time.Duration, error) {
 	d, err := parseDuration(s, strings.TrimSpace(s))
 	if err != nil {
-		return 0, errtext.In("bucket", err)
+		return 0, errtext.In("jatah", err)
 	}
 	return d, nil
 }
