@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/web/forwardauth"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -38,7 +40,7 @@ func forwardAuthPrefix(r *http.Request) string {
 // middleware.Config.Before to keep bans and counters too.
 func (h *Handler) SetRuleSet(e *middleware.RuleSet) error {
 	if e != nil {
-		if err := e.CheckForwardAuth(); err != nil {
+		if err := forwardauth.Check((*jatah.Node)(h.node), e); err != nil {
 			return err
 		}
 	}
@@ -68,7 +70,7 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 		})
 		return
 	}
-	if !e.FromProxy(r) {
+	if !e.Config().Client.TrustedPeer(r.RemoteAddr) {
 		h.untrusted(w, r)
 		return
 	}
@@ -77,7 +79,7 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, p)
 		return
 	}
-	q, err := e.Describe(r.Context(), original.method, original.host, original.target, r.RemoteAddr, r.Header)
+	q, err := e.NewRequest(r.Context(), original.method, original.host, original.target, r.RemoteAddr, r.Header)
 	if err != nil {
 		name := targetHeaders[0]
 		writeProblem(w, original.denial(name, "%s is %s, which is not a path with a query.", name, quote(original.target)))
@@ -257,7 +259,11 @@ func rulesInPath(e *middleware.RuleSet, given string) ([]string, *problem) {
 		return nil, nil
 	}
 	rules := strings.Split(given, ",")
-	known := e.Rules()
+	configured := e.Config().Rules
+	known := make([]string, len(configured))
+	for i := range configured {
+		known[i] = configured[i].Name
+	}
 	for _, name := range rules {
 		if !slices.Contains(known, name) {
 			return nil, &problem{slug: "unknown-rule", status: http.StatusNotFound,

@@ -140,7 +140,7 @@ func TestACostByAFieldOfTheBody(t *testing.T) {
 	part := func(name, value string) string {
 		return "--zz\r\nContent-Disposition: form-data; name=\"" + name + "\"\r\n\r\n" + value + "\r\n"
 	}
-	long := strings.Repeat("x", middleware.BodyBytes)
+	long := strings.Repeat("x", maxBody)
 	for _, c := range []struct {
 		name, kind, body string
 		want, unbounded  int64 // with Max 100, and without
@@ -192,7 +192,7 @@ func TestACostByAFieldOfTheBody(t *testing.T) {
 		{"parts that are none", parts, "options.rows=5000", rejected, rejected},
 		{"parts without end", parts, part("options.rows", "1"), rejected, rejected},
 		{"longer than is read", jsonType, `{"options":{"rows":1},"x":"` + long + `"}`, rejected, rejected},
-		{"just as long", jsonType, `{"options":{"rows":1},"x":"` + long[:middleware.BodyBytes-29] + `"}`, 1, 1},
+		{"just as long", jsonType, `{"options":{"rows":1},"x":"` + long[:maxBody-29] + `"}`, 1, 1},
 	} {
 		for _, chunked := range []bool{false, true} {
 			new := func() *http.Request {

@@ -90,19 +90,20 @@ func (rs *RuleSet) warnIfPlansDiffer(r *rule) {
 	}
 }
 
-// WarnForGRPC logs a warning for each rule that cannot match a gRPC call, which is POST /package.Service/Method. The
-// interceptors of contrib/grpc call it.
-func (rs *RuleSet) WarnForGRPC() {
-	post := term{kind: hasMethod, values: []string{http.MethodPost}}
-	fitsNoCall := func(pattern string) bool { // "/shop.Orders" lacks the final "/*"
-		elements := strings.Count(strings.TrimSuffix(pattern, "/*"), "/")
-		return elements > 2 || elements < 2 && !strings.HasSuffix(pattern, "/*")
+// UnreachableRules returns the names of the rules that cannot match if all requests have the given method, a path of
+// that many segments, and no query. Calls of RPC protocols have such a fixed form: for gRPC's
+// POST /package.Service/Method, pass "POST" and 2. Conditions that you wrote yourself are assumed to match.
+func (rs *RuleSet) UnreachableRules(method string, segments int) (names []string) {
+	wrongLength := func(pattern string) bool {
+		prefix, matchesDeeper := strings.CutSuffix(pattern, "/*")
+		n := strings.Count(prefix, "/")
+		return n > segments || n < segments && !matchesDeeper
 	}
-	wrongPath := func(t term) bool { return t.kind == hasPath && every(t.values, fitsNoCall) }
-	needsQuery := func(t term) bool { return t.kind == hasQuery }
+	impossible := func(t term) bool { return t.kind == hasQuery || t.kind == hasPath && every(t.values, wrongLength) }
 	for _, r := range rs.rules {
-		if r.excludes(post) || slices.ContainsFunc(r.needs, wrongPath) || slices.ContainsFunc(r.needs, needsQuery) {
-			rs.log.Warn("a rule matches no gRPC call, which is always POST /package.Service/Method", "rule", r.Name)
+		if r.excludes(term{kind: hasMethod, values: []string{method}}) || slices.ContainsFunc(r.needs, impossible) {
+			names = append(names, r.Name)
 		}
 	}
+	return names
 }

@@ -58,7 +58,7 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 			{shadowed, rules(when(m.Address("10.0.0.0/8")), when(m.Address("10.1.0.0/16", "10.2.0.1")))},
 			{shadowed, rules(when(m.Not(m.Address("10.1.0.0/16"))), when(m.Not(m.Address("10.0.0.0/8"))))},
 			{"", rules(when(m.Address("10.0.0.0/16")), when(m.Address("10.0.0.0/8"), m.Address("private")), when())},
-			{"WARN.*gRPC", rules(by(m.ByQuery("key")))},
+			{"gRPC.*rule-1", rules(by(m.ByQuery("key")))},
 			{"ERR.*not a path", rules(when(m.Path("POST /login")))},
 			{"ERR.*within an element", rules(when(m.Not(m.Path("/api*"))))},
 			{"ERR.*has a parameter", rules(when(m.Path("/users/{id}")))},
@@ -89,8 +89,8 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 			{shadowed, rules(m.Rule{When: []m.Condition{m.Path("/api/*")}}, when(m.Path("/api/login"), m.Method("POST")))},
 			{shadowed, accounts(when(m.Authenticated()), by(m.ByAccount))},
 			{shadowed, rules(by(m.ByHeader("Key")), when(m.HeaderIs("key", "x")))},
-			{"WARN.*gRPC", rules(when(m.Method("GET")))},
-			{"WARN.*gRPC", rules(when(m.Path("/shop.Orders")))},
+			{"gRPC.*rule-1", rules(when(m.Method("GET")))},
+			{"gRPC.*rule-1", rules(when(m.Path("/shop.Orders")))},
 			{"", rules(when(m.Path("/a/b")), when(m.Path("/a/*"), m.Not(m.Path("/a/c"))), when(own), when())},
 			{"", rules(when(m.HeaderIs("Key", "x")), when(m.HeaderIs("Key", "y")), by(m.ByHeader("Key")), when())},
 			{"", accounts(by(m.ByAccount), when(m.Anonymous(), m.Path("/*/b"), m.Path("/a/*")), when())},
@@ -101,8 +101,8 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 			rs, err := m.New(node, c.cfg)
 			if errors.Is(err, m.ErrConfig) {
 				fmt.Fprint(&got, "ERR ", err)
-			} else {
-				rs.WarnForGRPC()
+			} else if names := rs.UnreachableRules("POST", 2); names != nil {
+				fmt.Fprint(&got, "unreachable by gRPC: ", names)
 			}
 			if !regexp.MustCompile(cmp.Or(c.want, "^$")).MatchString(got.String()) {
 				t.Errorf("row %d: %q, want %q", i, &got, c.want)

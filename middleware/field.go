@@ -32,8 +32,8 @@ type Field struct {
 // body, as http.Request.FormValue does, use [Body] instead.
 func Query(name string) Field { return Field{name: name} }
 
-// BodyBytes is the default size limit for a body that contains a [Body] field.
-const BodyBytes = 64 << 10
+// defaultMaxBody is the default size limit for a body that contains a [Body] field.
+const defaultMaxBody = 64 << 10
 
 // Body returns the field of a JSON body at a dotted path such as "options.rows", or the form field of that name. Array
 // elements are added up, so "queries.rows" is the sum over all queries, and each query without rows costs as much as a
@@ -41,10 +41,10 @@ const BodyBytes = 64 << 10
 //
 // The middleware buffers the body before it decides, so the server should have a ReadTimeout. The handler receives the
 // body unchanged. An unreadable body would let a client evade the rule, so the request is rejected with 400 if its
-// body is larger than [BodyBytes], compressed, malformed, or neither JSON nor a form. Forward auth and gRPC do not see
-// the body, and reject every request that needs it.
+// body is larger than 64 KiB (see [Field.Within]), compressed, malformed, or neither JSON nor a form. Forward auth and
+// gRPC do not see the body, and reject every request that needs it.
 func Body(path string) Field {
-	f := Field{name: path, body: true, maxBytes: BodyBytes}
+	f := Field{name: path, body: true, maxBytes: defaultMaxBody}
 	if path != "" {
 		f.path = strings.Split(path, ".")
 	}

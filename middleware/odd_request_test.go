@@ -73,11 +73,11 @@ func TestAHandlerMayAskForCloseNotify(t *testing.T) {
 func TestADescribedTargetWithAFragmentIsNone(t *testing.T) {
 	e := emptyRuleSet(t)
 	for _, target := range []string{"/login#x", "/x?a=1#b", "/#"} {
-		if q, err := e.Describe(t.Context(), "GET", "", target, someone, nil); err == nil {
+		if q, err := e.NewRequest(t.Context(), "GET", "", target, someone, nil); err == nil {
 			t.Errorf("%s is the path %q", target, q.Path)
 		}
 	}
-	if _, err := e.Describe(t.Context(), "GET", "", "/a%23b", someone, nil); err != nil {
+	if _, err := e.NewRequest(t.Context(), "GET", "", "/a%23b", someone, nil); err != nil {
 		t.Error(err)
 	}
 }
@@ -109,7 +109,7 @@ func TestHostIsAHeader(t *testing.T) {
 			v.Takes[0].Key != "shop.example" {
 			t.Errorf("by rule %q: %+v", v.Rule, v.Takes)
 		}
-		q, err := e.Describe(t.Context(), "GET", "shop.example", "/", someone, http.Header{"Host": {"node"}})
+		q, err := e.NewRequest(t.Context(), "GET", "shop.example", "/", someone, http.Header{"Host": {"node"}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -81,7 +81,7 @@ func TestAPathThatIsReadInTwoWays(t *testing.T) {
 				expect.Equal(t, "error of "+c.target, v.Err, middleware.ErrRequest)
 			}
 			v.Settle(t.Context(), middleware.Outcome{})
-			if q, err := e.Describe(t.Context(), "GET", "h", c.target, someone, nil); err != nil {
+			if q, err := e.NewRequest(t.Context(), "GET", "h", c.target, someone, nil); err != nil {
 				t.Error(err)
 			} else if of := e.Decide(t.Context(), q); of.OK != v.OK || of.Rule != v.Rule {
 				t.Errorf("%s described: OK %v by rule %q", c.target, of.OK, of.Rule)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
+	"slices"
 
 	"github.com/jatah-io/jatah/internal/normalize"
 )
@@ -67,9 +68,9 @@ func (rs *RuleSet) describe(q *Request, r *http.Request) {
 	q.identify()
 }
 
-// Describe builds a Request for forward auth or another protocol. target is the path and query. peer is the
+// NewRequest builds a Request for forward auth or another protocol. target is the path and query. peer is the
 // connection's host:port. The error means that target is invalid.
-func (rs *RuleSet) Describe(
+func (rs *RuleSet) NewRequest(
 	ctx context.Context, method, host, target, peer string, header http.Header,
 ) (*Request, error) {
 	u, err := normalize.ParseTarget(target)
@@ -109,3 +110,9 @@ func (q *Request) Client() netip.Addr {
 
 // FromProxy reports whether the direct peer is a trusted proxy.
 func (q *Request) FromProxy() bool { return q.set.client.TrustedPeer(q.peer) }
+
+// Only restricts the request to the named rules, for a caller that has already routed it, such as a proxy. The rules
+// keep their order. Without names, all rules apply.
+func (q *Request) Only(names ...string) { q.only = names }
+
+func (q *Request) allows(r *rule) bool { return len(q.only) == 0 || slices.Contains(q.only, r.Name) }

@@ -113,6 +113,7 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 	if err := cfg.Account.check(rs.client); err != nil {
 		return nil, fmt.Errorf("%w: Account: %w", ErrConfig, err)
 	}
+	rs.cfg.Client, rs.cfg.Logger, rs.cfg.Rules = rs.client, rs.log, slices.Clone(cfg.Rules)
 	names := map[string]bool{}
 	for i, r := range cfg.Rules {
 		c, err := rs.compile(i, r)
@@ -123,6 +124,7 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 			return nil, fmt.Errorf("%w: two rules are named %q: give each its own name", ErrConfig, c.Name)
 		}
 		names[c.Name] = true
+		rs.cfg.Rules[i].Name = c.Name
 		c.counts = before[c.Name]
 		if c.counts == nil {
 			c.counts = new(counters)
@@ -140,3 +142,7 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 	}
 	return rs, nil
 }
+
+// Config returns the configuration with its defaults: Client and Logger are set, and every rule has a name. Do not
+// modify its slices, because all callers share them.
+func (rs *RuleSet) Config() Config { return rs.cfg }

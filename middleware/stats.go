@@ -43,13 +43,6 @@ func (c *counters) note(v *Verdict) {
 	}
 }
 
-// Config returns the configuration of the rules, in which Client is never nil. Do not modify its slices.
-func (rs *RuleSet) Config() Config {
-	cfg := rs.cfg
-	cfg.Client = rs.client
-	return cfg
-}
-
 // Stats returns the counters of the rules, in order.
 func (rs *RuleSet) Stats() []RuleStats {
 	all := make([]RuleStats, len(rs.rules))

@@ -11,12 +11,15 @@ import (
 )
 
 // tooLong makes a body exceed the size limit.
-var tooLong = strings.Repeat(" ", middleware.BodyBytes)
+// maxBody is the documented default of Field.Within.
+const maxBody = 64 << 10
+
+var tooLong = strings.Repeat(" ", maxBody)
 
 // decideWithoutBody decides a request as forward auth does.
 func decideWithoutBody(t *testing.T, e *middleware.RuleSet, r *http.Request) *middleware.Verdict {
 	t.Helper()
-	q, err := e.Describe(t.Context(), r.Method, r.Host, r.RequestURI, r.RemoteAddr, r.Header)
+	q, err := e.NewRequest(t.Context(), r.Method, r.Host, r.RequestURI, r.RemoteAddr, r.Header)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -265,7 +265,7 @@ func TestAllVariantsOfAValueShareItsKey(t *testing.T) {
 
 func TestADecoyDoesNotHideTheNameOfALogin(t *testing.T) {
 	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
-		padding := "&x=" + strings.Repeat("x", middleware.BodyBytes)
+		padding := "&x=" + strings.Repeat("x", maxBody)
 		charges(t, keyedBy(t, node, middleware.Body("user").Key()), keyText, map[string]string{
 			"POST /?user=ada|" + asForm + "||user=Ada":                    "ada",
 			"POST /?user=YILDIZ|" + asForm + "||user=Yıldız":              "yildiz",

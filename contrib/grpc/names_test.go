@@ -2,6 +2,8 @@ package jatahgrpc_test
 
 import (
 	"context"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah"
 	jatahgrpc "github.com/jatah-io/jatah/contrib/grpc"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // A limit of two calls is misspelt after the first call, and then corrected.
@@ -42,5 +45,25 @@ func TestInterceptorsOutliveAMisspeltLimit(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestInterceptorsWarnOfAnUnreachableRule(t *testing.T) {
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(2)})
+	var log strings.Builder
+	rules, err := middleware.New(node, middleware.Config{
+		Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Rules: []middleware.Rule{
+			{Name: "typo", When: []middleware.Condition{middleware.Path("/shop.Orders")}},
+			{Name: "orders", When: []middleware.Condition{middleware.Path("/shop.Orders/*")}},
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	jatahgrpc.UnaryServer(rules)
+	jatahgrpc.StreamServer(rules)
+	if got := log.String(); strings.Count(got, "rule=typo") != 2 || strings.Contains(got, "rule=orders") {
+		t.Errorf("log = %q, want one warning from each interceptor, about the rule typo", got)
 	}
 }

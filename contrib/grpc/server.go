@@ -23,12 +23,12 @@ import (
 )
 
 // UnaryServer limits the unary calls of a server.
-func UnaryServer(e *middleware.RuleSet) grpc.UnaryServerInterceptor {
-	e.WarnForGRPC()
+func UnaryServer(rules *middleware.RuleSet) grpc.UnaryServerInterceptor {
+	warnUnreachable(rules)
 	return func(
 		ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 	) (resp any, err error) {
-		v, fields, err := begin(ctx, e, info.FullMethod)
+		v, fields, err := decide(ctx, rules, info.FullMethod)
 		_ = grpc.SetTrailer(ctx, fields)
 		if err != nil {
 			return nil, err
@@ -51,11 +51,11 @@ func UnaryServer(e *middleware.RuleSet) grpc.UnaryServerInterceptor {
 }
 
 // StreamServer limits the streams of a server: a stream counts once, when it begins.
-func StreamServer(e *middleware.RuleSet) grpc.StreamServerInterceptor {
-	e.WarnForGRPC()
+func StreamServer(rules *middleware.RuleSet) grpc.StreamServerInterceptor {
+	warnUnreachable(rules)
 	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 		ctx := ss.Context()
-		v, fields, err := begin(ctx, e, info.FullMethod)
+		v, fields, err := decide(ctx, rules, info.FullMethod)
 		ss.SetTrailer(fields)
 		if err != nil {
 			return err
@@ -66,6 +66,16 @@ func StreamServer(e *middleware.RuleSet) grpc.StreamServerInterceptor {
 		err = handler(srv, counted)
 		done = true
 		return err
+	}
+}
+
+// warnUnreachable logs the rules that match no call, such as Path("/shop.Orders") without its final "/*". They are not
+// an error, because the same rules may also serve HTTP requests.
+func warnUnreachable(rules *middleware.RuleSet) {
+	const segments = 2 // the service and the method
+	for _, name := range rules.UnreachableRules(http.MethodPost, segments) {
+		rules.Config().Logger.Warn("a rule matches no gRPC call, which is always POST /package.Service/Method",
+			"rule", name)
 	}
 }
 
@@ -99,20 +109,20 @@ func (s *stream) SendMsg(m any) error {
 	return err
 }
 
-// begin decides a call and returns its rate limit fields. The error is the status of a denial.
-func begin(ctx context.Context, e *middleware.RuleSet, method string) (*middleware.Verdict, metadata.MD, error) {
+// decide applies the rules to a call and returns its rate limit fields. The error is the status of a denial.
+func decide(ctx context.Context, rules *middleware.RuleSet, method string) (*middleware.Verdict, metadata.MD, error) {
 	from := ""
 	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
 		from = p.Addr.String()
 	}
 	header, host := headerOf(ctx)
-	// Escape the name, because Describe unescapes it. A client can send any name to a handler for unknown methods.
+	// Escape the name, because NewRequest unescapes it. A client can send any name to a handler for unknown methods.
 	target := (&url.URL{Path: method}).EscapedPath()
-	q, err := e.Describe(ctx, http.MethodPost, host, target, from, header)
+	q, err := rules.NewRequest(ctx, http.MethodPost, host, target, from, header)
 	if err != nil {
 		return nil, nil, status.Error(codes.InvalidArgument, "the name of the method is malformed")
 	}
-	v := e.Decide(ctx, q)
+	v := rules.Decide(ctx, q)
 	if v.OK {
 		return v, fieldsOf(v), nil
 	}
@@ -180,7 +190,7 @@ func statusOf(err error) int {
 	case codes.OK:
 		return http.StatusOK
 	case codes.Canceled:
-		return 499
+		return 499 // nginx's "client closed request"
 	case codes.InvalidArgument, codes.FailedPrecondition, codes.OutOfRange:
 		return http.StatusBadRequest
 	case codes.DeadlineExceeded:

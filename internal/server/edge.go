@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/server/config"
+	"github.com/jatah-io/jatah/internal/web/forwardauth"
 )
 
 // edgePart applies new rules of forward auth in a reload. Only one goroutine uses it.
@@ -69,7 +70,7 @@ func TryEdge(cfg config.Config, log *slog.Logger) error {
 	}
 	made, err := cfg.Edge.Open(node, nil, log, false)
 	if err == nil {
-		err = made.CheckForwardAuth()
+		err = forwardauth.Check(node, made)
 	}
 	return errors.Join(err, node.Close())
 }
