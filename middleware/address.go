@@ -22,14 +22,14 @@ func Address(list ...string) Condition {
 	if err != nil {
 		err = fmt.Errorf("the address %w", err)
 	}
-	isInside := question("is in " + strings.Join(list, " "))
+	isInside := ambiguity("is in " + strings.Join(list, " "))
 	return Condition{term: term{kind: hasAddress, networks: set, err: err}, holds: func(q *Request) bool {
 		if client := q.Client(); q.clientKnown {
 			return set.Contains(networks.Untranslated(client))
 		}
-		holds := q.suppose(isInside) // both answers are tried, and an exemption yields to the other one's limits
-		if errors.Is(q.unclear, errTooManyVariants) {
-			q.unclear = errUnknownAddress
+		holds := q.assumes(isInside) // one variant is inside and one outside, and the limits of both apply
+		if errors.Is(q.readErr, errTooManyVariants) {
+			q.readErr = errUnknownAddress
 		}
 		return holds
 	}}

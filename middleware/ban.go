@@ -88,23 +88,23 @@ func (p Ban) lengths() (all []int64) {
 
 // banEntry is the state of one key.
 type banEntry struct {
-	settings *banPolicy
-	until    int64 // end of the last ban
-	opens    int64 // when the limit would admit the last denied request
-	quiet    int64 // start of the quiet time: the last denial or the end of the ban
-	level    int32 // how many steps it has climbed
-	denials  int32 // since the last ban
+	policy     *banPolicy
+	until      int64 // end of the last ban
+	admitsAt   int64 // when the limit would admit the last denied request
+	quietSince int64 // start of the quiet time: the last denial or the end of the ban
+	level      int32 // how many steps it has climbed
+	denials    int32 // since the last ban
 }
 
 // age lowers the level by the quiet time that has passed.
 func (entry *banEntry) age(now int64) {
-	steps := (now - entry.quiet) / entry.settings.forget
+	steps := (now - entry.quietSince) / entry.policy.forget
 	if steps < 1 {
-		return // also during a ban, when quiet is in the future
+		return // also during a ban, when quietSince is in the future
 	}
 	entry.denials = 0
 	entry.level -= int32(min(steps, int64(entry.level)))
-	entry.quiet += steps * entry.settings.forget
+	entry.quietSince += steps * entry.policy.forget
 }
 
 // expired reports whether the entry can be deleted.
@@ -119,16 +119,16 @@ func (entry *banEntry) deny(now int64) int64 {
 	}
 	entry.age(now)
 	entry.denials++
-	entry.quiet = now
-	if entry.denials < entry.settings.after {
+	entry.quietSince = now
+	if entry.denials < entry.policy.after {
 		return 0
 	}
-	rest := entry.settings.lengths[min(int(entry.level), len(entry.settings.lengths)-1)]
+	remaining := entry.policy.lengths[min(int(entry.level), len(entry.policy.lengths)-1)]
 	entry.denials = 0
-	entry.until = now + rest
-	entry.quiet = entry.until
-	entry.level = min(entry.level+1, int32(max(1, len(entry.settings.lengths)-1)))
-	return rest
+	entry.until = now + remaining
+	entry.quietSince = entry.until
+	entry.level = min(entry.level+1, int32(max(1, len(entry.policy.lengths)-1)))
+	return remaining
 }
 
 // less reports whether entry should be evicted before o. Keys that are not banned go first, ordered by steps, denials
@@ -143,7 +143,7 @@ func (entry *banEntry) less(o *banEntry, now int64) bool {
 	if entry.denials != o.denials {
 		return entry.denials < o.denials
 	}
-	return entry.quiet < o.quiet
+	return entry.quietSince < o.quietSince
 }
 
 // denyIfBanned denies the request if one of its keys is banned, and reports whether it has done so.
@@ -151,12 +151,12 @@ func (v *Verdict) denyIfBanned() bool {
 	rs := v.set
 	for _, ban := range v.rule.bans {
 		t := &v.Takes[ban.limit]
-		rest, opens := rs.bans.rest(rs.since(), ban.rule, t.Key)
-		if rest == 0 {
+		remaining, limitWait := rs.bans.remaining(rs.now(), ban.rule, t.Key)
+		if remaining == 0 {
 			continue
 		}
 		v.Banned = true
-		v.RetryAfter = max(v.RetryAfter, time.Duration(max(rest, opens))) // not before the limit admits the client
+		v.RetryAfter = max(v.RetryAfter, time.Duration(max(remaining, limitWait))) // both must have passed
 		if !t.denied {
 			v.Violated = append(v.Violated, t.Name)
 		}
@@ -186,12 +186,12 @@ func (v *Verdict) countDenial() {
 		if wait == jatah.Never {
 			wait = 0 // a cheaper request may pass
 		}
-		if rest := rs.bans.deny(rs.since(), ban.rule, t.Key, int64(wait), ban.policy); rest > 0 {
+		if remaining := rs.bans.deny(rs.now(), ban.rule, t.Key, int64(wait), ban.policy); remaining > 0 {
 			v.Banned = true
-			v.RetryAfter = max(v.RetryAfter, time.Duration(rest))
+			v.RetryAfter = max(v.RetryAfter, time.Duration(remaining))
 		}
 	}
 }
 
-// since returns the clock for bans, in nanoseconds.
-func (rs *RuleSet) since() int64 { return int64(time.Since(rs.start)) }
+// now returns the clock for bans, in nanoseconds.
+func (rs *RuleSet) now() int64 { return int64(time.Since(rs.start)) }

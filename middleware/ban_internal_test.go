@@ -111,8 +111,8 @@ func TestBansMatchTheReferenceModel(t *testing.T) {
 				delete(w.keys, key)
 			}
 			for k, x := range w.keys {
-				if rest, _ := all.rest(w.now, "r", k); rest != x.bannedFor {
-					t.Fatalf("seed %d at %d: the rest of %s is %d, the model says %d", seed, w.now, k, rest, x.bannedFor)
+				if remaining, _ := all.remaining(w.now, "r", k); remaining != x.bannedFor {
+					t.Fatalf("seed %d at %d: the rest of %s is %d, the model says %d", seed, w.now, k, remaining, x.bannedFor)
 				}
 			}
 			for range rng.IntN(3) {
@@ -175,7 +175,7 @@ func TestAFloodOfKeysForgetsNoneThatIsBanned(t *testing.T) {
 	}
 	for i := range 200 {
 		key := fmt.Sprint("bad", i)
-		if rest, _ := all.rest(now, "r", key); banned[key] && rest == 0 {
+		if remaining, _ := all.remaining(now, "r", key); banned[key] && remaining == 0 {
 			t.Fatalf("seed %d: %s is not banned any more", seed, key)
 		}
 	}
@@ -194,14 +194,14 @@ func TestAFloodOfKeysForgetsNoneThatIsBanned(t *testing.T) {
 func TestWhichBanIsForgottenFirst(t *testing.T) {
 	const now = 1000
 	order := []banEntry{ // from the least to the most
-		{quiet: 1, denials: 1},
-		{quiet: 2, denials: 1},
-		{quiet: 1, denials: 2},
-		{quiet: 1, level: 1},
-		{quiet: 1, level: 1, denials: 1},
-		{quiet: 1, level: 2},
-		{until: now + 1, quiet: now + 1, level: 1},
-		{until: now + 2, quiet: now + 2, level: 1},
+		{quietSince: 1, denials: 1},
+		{quietSince: 2, denials: 1},
+		{quietSince: 1, denials: 2},
+		{quietSince: 1, level: 1},
+		{quietSince: 1, level: 1, denials: 1},
+		{quietSince: 1, level: 2},
+		{until: now + 1, quietSince: now + 1, level: 1},
+		{until: now + 2, quietSince: now + 2, level: 1},
 	}
 	for i := range order {
 		for j := range order {
@@ -218,7 +218,7 @@ func TestBansOfRulesAreKeptApart(t *testing.T) {
 	if all.deny(0, "a", "k", 0, p) == 0 {
 		t.Error("no ban")
 	}
-	if rest, _ := all.rest(0, "b", "k"); rest != 0 {
+	if remaining, _ := all.remaining(0, "b", "k"); remaining != 0 {
 		t.Error("a ban by one rule holds for another")
 	}
 	at := func(ns int64) time.Time { return time.Unix(0, ns) }

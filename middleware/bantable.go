@@ -56,8 +56,8 @@ func (t *banTable) shard(k banKey) *banShard {
 	return &t.shards[maphash.Comparable(t.seed, k)%banShards]
 }
 
-// rest returns the rest of the key's ban, and the time until the limit would admit the last denied request.
-func (t *banTable) rest(now int64, rule, key string) (rest, opens int64) {
+// remaining returns the remainder of the key's ban, and the time until the limit would admit the last denied request.
+func (t *banTable) remaining(now int64, rule, key string) (remaining, limitWait int64) {
 	if t.entries.Load() == 0 {
 		return 0, 0
 	}
@@ -69,7 +69,7 @@ func (t *banTable) rest(now int64, rule, key string) (rest, opens int64) {
 	if entry == nil {
 		return 0, 0
 	}
-	return max(0, entry.until-now), max(0, entry.opens-now)
+	return max(0, entry.until-now), max(0, entry.admitsAt-now)
 }
 
 // deny records a denial by the limit. It returns the rest of the key's ban, or 0.
@@ -83,14 +83,14 @@ func (t *banTable) deny(now int64, rule, key string, wait int64, p *banPolicy) i
 		for t.full(s, key) {
 			t.evict(s, key, now)
 		}
-		entry = &banEntry{settings: p, quiet: now}
+		entry = &banEntry{policy: p, quietSince: now}
 		k.key = strings.Clone(key) // it may be part of a large header
 		s.keys[k] = entry
 		s.bytes += len(key)
 		t.entries.Add(1)
 	}
-	entry.opens = saturatingAdd(now, wait)
-	entry.settings = p // a reload may have changed the settings
+	entry.admitsAt = saturatingAdd(now, wait)
+	entry.policy = p // a reload may have changed the settings
 	return entry.deny(now)
 }
 
@@ -102,18 +102,18 @@ func (t *banTable) full(s *banShard, key string) bool {
 
 // evict deletes expired entries, or else the least important one.
 func (t *banTable) evict(s *banShard, key string, now int64) {
-	var least banKey
-	var worst *banEntry
+	var victimKey banKey
+	var victim *banEntry
 	for k, entry := range s.keys {
 		entry.age(now)
 		if entry.expired(now) {
 			t.drop(s, k)
-		} else if worst == nil || entry.less(worst, now) {
-			least, worst = k, entry
+		} else if victim == nil || entry.less(victim, now) {
+			victimKey, victim = k, entry
 		}
 	}
 	if t.full(s, key) {
-		t.drop(s, least)
+		t.drop(s, victimKey)
 	}
 }
 
@@ -170,7 +170,7 @@ func (t *banTable) list(now int64, rule string, at func(int64) time.Time) (all [
 // Bans returns up to n keys that are banned or denied, the longest bans first. The rule "" means all
 // rules. An n of 0 or less means all keys.
 func (rs *RuleSet) Bans(rule string, n int) []BanState {
-	all := rs.bans.list(rs.since(), rule, func(ns int64) time.Time {
+	all := rs.bans.list(rs.now(), rule, func(ns int64) time.Time {
 		return rs.start.Add(time.Duration(ns)).Round(0)
 	})
 	if n > 0 && len(all) > n {
@@ -181,4 +181,4 @@ func (rs *RuleSet) Bans(rule string, n int) []BanState {
 
 // Unban ends a key's ban in this rule set and forgets its denials. It reports whether there were any. It returns no
 // tokens; use jatah.Limiter.Reset for that.
-func (rs *RuleSet) Unban(rule, key string) bool { return rs.bans.remove(rs.since(), rule, key) }
+func (rs *RuleSet) Unban(rule, key string) bool { return rs.bans.remove(rs.now(), rule, key) }

@@ -16,7 +16,8 @@ type bodyPeek struct {
 }
 
 // peek reads the start of the body and puts it back for the handler. whole reports that data is the entire body, at
-// most bound bytes. Reading triggers "100 Continue". A body with a Content-Length above bound is not read.
+// most bound bytes. A body with a Content-Length above bound is not read, because reading sends "100 Continue", which
+// invites an upload that we are about to reject.
 func (q *Request) peek(bound int64) (data []byte, whole bool) {
 	r := q.HTTP
 	switch {

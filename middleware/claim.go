@@ -16,15 +16,15 @@ const claimedPrefix = "claimed:"
 func claimedPart(t term, read func(*Request) (string, bool)) KeyPart {
 	part := newPart(t, func(q *Request) (string, bool) {
 		value, ok := read(q)
-		return q.notAnAddress(value), ok
+		return q.prefixIfAddress(value), ok
 	})
 	part.claimed = true
 	return part
 }
 
-// notAnAddress marks a value that ByIP could return for another client. It does not depend on the rules, because
+// prefixIfAddress marks a value that ByIP could return for another client. It does not depend on the rules, because
 // another rule set may count the same limit by address.
-func (q *Request) notAnAddress(value string) string {
+func (q *Request) prefixIfAddress(value string) string {
 	if isAddressKey(value) && value != q.set.client.Key(q.Client()) {
 		return claimedPrefix + value
 	}
@@ -52,7 +52,7 @@ func (rs *RuleSet) separateKeys() {
 			for i, part := range key {
 				trusted := func(other []KeyPart) bool { return slices.EqualFunc(key, other, mayEqual) && !other[i].claimed }
 				if part.claimed && slices.ContainsFunc(all, trusted) {
-					key[i] = part.marked()
+					key[i] = part.prefixed()
 					rs.log.Warn("a limit has keys from several sources, so those that the client chooses get a prefix, "+
 						"which overrides and blocks must include: give each source its own limit",
 						"limit", limit, "prefix", claimedPrefix)
@@ -73,8 +73,8 @@ func mayEqual(a, b KeyPart) bool {
 	return true
 }
 
-// marked returns a part whose values all have the claimedPrefix.
-func (p KeyPart) marked() KeyPart {
+// prefixed returns a part whose values all have the claimedPrefix.
+func (p KeyPart) prefixed() KeyPart {
 	return claimedPart(p.term, func(q *Request) (string, bool) {
 		value, ok := p.read(q)
 		if !ok {

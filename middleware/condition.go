@@ -43,7 +43,7 @@ func HasHeader(name string) Condition {
 	t := newTerm(hasHeader, syntax.CheckHeader, name)
 	return Condition{term: t, holds: func(q *Request) bool {
 		q.freePreflight = q.freePreflight && name != preflightHeader
-		return q.someLine(name, func(line string) bool { return line != "" })
+		return q.anyLine(name, func(line string) bool { return line != "" })
 	}}
 }
 
@@ -51,16 +51,16 @@ func HasHeader(name string) Condition {
 // and the port and a final dot of a host.
 func HeaderIs(name, value string) Condition {
 	name = http.CanonicalHeaderKey(name)
-	plain := plainValue(name, value)
+	plain := normalizeHeader(name, value)
 	t := newTerm(hasHeader, syntax.CheckHeader, name)
 	t.equals = &value
 	return Condition{term: t, holds: func(q *Request) bool {
-		holds := q.someLine(name, func(line string) bool {
+		holds := q.anyLine(name, func(line string) bool {
 			if line == value {
 				return true
 			}
-			similar := !q.exempting && normalize.Same(plain, plainValue(name, line))
-			return similar && q.suppose(question("variant of "+name))
+			similar := !q.exempting && normalize.Same(plain, normalizeHeader(name, line))
+			return similar && q.assumes(ambiguity("variant of "+name))
 		})
 		if holds && name == preflightHeader {
 			q.freePreflight = false
@@ -107,7 +107,7 @@ func Path(patterns ...string) Condition {
 	return Condition{term: t, holds: func(q *Request) bool {
 		p := q.path()
 		for _, pattern := range patterns {
-			if q.under(pattern, p) {
+			if q.matchesPath(pattern, p) {
 				return true
 			}
 		}

@@ -44,7 +44,7 @@ func (q *Request) listedCost(l *node.Limiter) (int64, error) {
 	if len(l.Handle().Costs().Map()) == 0 { // as for most limits, so the path need not be read
 		return 1, nil
 	}
-	return q.highest(func(p string) int64 { return l.HighestCost(p) })
+	return q.highestPathCost(func(p string) int64 { return l.HighestCost(p) })
 }
 
 // Bounds limit the cost of [Field.Per]. All fields are in tokens.
@@ -84,7 +84,7 @@ func (f Field) Per(units int64, b Bounds) Cost {
 		}
 		return c
 	}
-	leaf := func(text string) (int64, error) {
+	costOf := func(text string) (int64, error) {
 		n, ok := number(text)
 		switch {
 		case !ok:
@@ -95,7 +95,7 @@ func (f Field) Per(units int64, b Bounds) Cost {
 		return (n-1)/units + 1, nil
 	}
 	return Cost{err: cmp.Or(f.check(), b.check()), tokens: func(q *Request) (int64, error) {
-		v := f.read(q, leaf)
+		v := f.read(q, costOf)
 		switch {
 		case v.err != nil:
 			return 0, f.rejection("cost", v.err)
@@ -121,14 +121,14 @@ func (f Field) Table(costs map[string]int64) Cost {
 		table[""] = 1
 	}
 	f.missing = table[""]
-	leaf := func(text string) (int64, error) {
+	costOf := func(text string) (int64, error) {
 		if cost, ok := table[folded(text)]; ok {
 			return cost, nil
 		}
 		return most, nil
 	}
 	return Cost{err: f.check(), tokens: func(q *Request) (int64, error) {
-		v := f.read(q, leaf)
+		v := f.read(q, costOf)
 		switch {
 		case v.err != nil:
 			return 0, f.rejection("cost", v.err)

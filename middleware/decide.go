@@ -222,7 +222,7 @@ func (v *Verdict) take() bool {
 	if v.skipped != nil {
 		tokens = slices.DeleteFunc(slices.Clone(tokens), func(i int) bool { return v.Takes[i].limiter == nil })
 	}
-	// Under a parent, only a take-all gives receipts.
+	// A single limit with a parent needs a take-all too: only that returns the receipt with which to settle both.
 	needsTakeAll := len(tokens) > 1 || len(tokens) == 1 && v.Takes[tokens[0]].hasParent()
 	if !needsTakeAll || v.set.node == nil {
 		return v.takeEach(ctx, tokens)

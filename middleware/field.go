@@ -77,51 +77,51 @@ var (
 	errRepeated      = errors.New("it is repeated")
 )
 
-// A finding is the result of looking for a field.
-type finding struct {
+// A fieldResult is the result of looking for a field.
+type fieldResult struct {
 	cost    int64
 	certain bool  // the field has its exact name and place, so every application finds it
 	err     error // why the field cannot be read
 }
 
-// keepLarger merges another occurrence of the field. The higher cost wins.
-func (r *finding) keepLarger(o finding) {
+// keepLarger merges another occurrence of the field. The higher cost wins, because the application may read either.
+func (r *fieldResult) keepLarger(o fieldResult) {
 	r.cost = max(r.cost, o.cost)
 	r.certain = r.certain || o.certain
 	r.err = cmp.Or(r.err, o.err)
 }
 
 // add merges another element of an array.
-func (r *finding) add(o finding) {
+func (r *fieldResult) add(o fieldResult) {
 	o.cost = saturatingAdd(r.cost, o.cost)
 	r.keepLarger(o)
 }
 
-// certainIf returns the finding, which stays certain only if exact is true.
-func (r finding) certainIf(exact bool) finding {
+// certainIf returns the result, which stays certain only if exact is true.
+func (r fieldResult) certainIf(exact bool) fieldResult {
 	r.certain = r.certain && exact
 	return r
 }
 
-// A leaf returns the cost of one value of a field.
-type leaf func(text string) (cost int64, err error)
+// A valueCost returns the cost of one value of a field.
+type valueCost func(text string) (cost int64, err error)
 
-func (l leaf) of(text string) finding {
+func (l valueCost) of(text string) fieldResult {
 	cost, err := l(text)
-	return finding{cost: cost, certain: true, err: err}
+	return fieldResult{cost: cost, certain: true, err: err}
 }
 
 // read looks for the field in the query and, for a body field, in the body.
-func (f Field) read(q *Request, l leaf) finding {
-	r := f.ofPairs(q.rawQuery, l).certainIf(!f.body)
+func (f Field) read(q *Request, l valueCost) fieldResult {
+	r := f.findInPairs(q.rawQuery, l).certainIf(!f.body)
 	if f.body {
-		r.keepLarger(f.ofBody(q, l))
+		r.keepLarger(f.findInBody(q, l))
 	}
 	return r
 }
 
-// ofPairs reads a query or a form. Like some servers, it also splits at semicolons and reads pairs that net/url skips.
-func (f Field) ofPairs(raw string, l leaf) (r finding) {
+// findInPairs reads a query or a form. Like some servers, it also splits at semicolons and reads pairs that net/url skips.
+func (f Field) findInPairs(raw string, l valueCost) (r fieldResult) {
 	for group := range strings.SplitSeq(raw, "&") {
 		for pair := range strings.SplitSeq(group, ";") {
 			name, value := cutPair(pair)
@@ -130,7 +130,7 @@ func (f Field) ofPairs(raw string, l leaf) (r finding) {
 			}
 			text, err := url.QueryUnescape(value)
 			if err != nil {
-				r.keepLarger(finding{err: errBadValue})
+				r.keepLarger(fieldResult{err: errBadValue})
 				continue
 			}
 			r.keepLarger(l.of(text).certainIf(name == f.name && pair == group))
@@ -170,10 +170,10 @@ func (f Field) isNamed(name string) bool {
 	return have == want || indexed
 }
 
-// ofBody looks for the field in the body.
-func (f Field) ofBody(q *Request, l leaf) (r finding) {
+// findInBody looks for the field in the body.
+func (f Field) findInBody(q *Request, l valueCost) (r fieldResult) {
 	if q.HTTP == nil {
-		return finding{err: errNoBody}
+		return fieldResult{err: errNoBody}
 	}
 	// An outer handler may have parsed the form, and consumed the body.
 	parsed := false
@@ -192,18 +192,18 @@ func (f Field) ofBody(q *Request, l leaf) (r finding) {
 	data, whole := q.peek(f.maxBytes)
 	switch {
 	case !whole:
-		return finding{err: fmt.Errorf("the body is incomplete or larger than %d bytes", f.maxBytes)}
+		return fieldResult{err: fmt.Errorf("the body is incomplete or larger than %d bytes", f.maxBytes)}
 	case len(data) == 0:
-		return finding{}
+		return fieldResult{}
 	case q.opaqueBody():
-		return finding{err: errEncodedBody}
+		return fieldResult{err: errEncodedBody}
 	}
 	switch mediaType := q.mediaType(); mediaType {
 	case "multipart/form-data":
 		_, params, _ := mime.ParseMediaType(q.Header.Get("Content-Type"))
-		r = f.ofParts(data, params["boundary"], l)
+		r = f.findInMultipart(data, params["boundary"], l)
 	case "application/x-www-form-urlencoded":
-		r = f.ofPairs(string(data), l)
+		r = f.findInPairs(string(data), l)
 	default:
 		return f.findInJSON(data, l).certainIf(strings.HasSuffix(mediaType, "json"))
 	}
@@ -219,8 +219,8 @@ func (f Field) ofBody(q *Request, l leaf) (r finding) {
 
 var bom = []byte("\xef\xbb\xbf")
 
-// ofParts reads a multipart form.
-func (f Field) ofParts(data []byte, boundary string, l leaf) (r finding) {
+// findInMultipart reads a multipart form.
+func (f Field) findInMultipart(data []byte, boundary string, l valueCost) (r fieldResult) {
 	parts := multipart.NewReader(bytes.NewReader(data), boundary)
 	for {
 		p, err := parts.NextPart()

@@ -29,7 +29,7 @@ func (f Field) Key() KeyPart {
 			q.fields = append(q.fields, k)
 		}
 		if k.err != nil {
-			q.unclear = k.err
+			q.readErr = k.err
 			return "?", true
 		}
 		return cmp.Or(q.oneOf("field", f.name, k.values), "?"), true
@@ -63,10 +63,10 @@ func (f Field) readKey(q *Request) *keyField {
 	k := &keyField{field: f}
 	var err error
 	if f.body {
-		err = f.ofBody(q, k.collector()).err
+		err = f.findInBody(q, k.collector()).err
 	}
 	if err == nil {
-		err = f.ofPairs(q.rawQuery, k.collector()).err
+		err = f.findInPairs(q.rawQuery, k.collector()).err
 	}
 	if err != nil {
 		return &keyField{field: f, err: f.rejection("key", err)}
@@ -74,8 +74,8 @@ func (f Field) readKey(q *Request) *keyField {
 	return k
 }
 
-// collector returns a leaf that adds one value to k, and fails on a second.
-func (k *keyField) collector() leaf {
+// collector returns a valueCost that adds one value to k, and fails on a second.
+func (k *keyField) collector() valueCost {
 	seen := false
 	return func(text string) (int64, error) {
 		if seen {
@@ -84,7 +84,7 @@ func (k *keyField) collector() leaf {
 		seen = true
 		if value := strings.ToLower(strings.TrimSpace(text)); value != "" {
 			k.first = cmp.Or(k.first, value)
-			k.values = appendNew(k.values, folded(value))
+			k.values = appendDistinct(k.values, folded(value))
 		}
 		return 0, nil
 	}

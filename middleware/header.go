@@ -15,9 +15,10 @@ func (q *Request) lines(name string) []string {
 	if name == "Host" {
 		return []string{q.Host}
 	}
-	// A proxy that sets or removes the header leaves its alias alone. So the alias must neither count nor be ignored.
+	// A proxy that overwrites X-Api-Key lets a forged X_Api_Key through, so we cannot trust the alias. PHP reads it as
+	// the same header, so we cannot ignore it either. That leaves rejecting the request.
 	if len(q.aliasLines(name)) > 0 {
-		q.unclear = fmt.Errorf("%w: it spells the header %s with other punctuation: send that name", ErrRequest, name)
+		q.readErr = fmt.Errorf("%w: it spells the header %s with other punctuation: send that name", ErrRequest, name)
 	}
 	return q.Header[name]
 }
@@ -27,8 +28,8 @@ var dashed = strings.NewReplacer("_", "-", ".", "-")
 
 // aliasLines returns the lines of X_Api_Key and X.Api.Key for the name X-Api-Key, and the reverse.
 func (q *Request) aliasLines(name string) (lines []string) {
-	if !q.hasAliases {
-		q.hasAliases = true
+	if !q.aliasesRead {
+		q.aliasesRead = true
 		for alias := range q.Header {
 			if strings.ContainsAny(alias, "_.") {
 				q.aliases = append(q.aliases, alias)
@@ -48,31 +49,31 @@ func (q *Request) aliasLines(name string) (lines []string) {
 	return lines
 }
 
-// someLine reports whether a line of a header passes a test. If another line fails, the application may read that one.
-func (q *Request) someLine(name string, passes func(line string) bool) bool {
+// anyLine reports whether a line of a header passes a test. If another line fails, the application may read that one.
+func (q *Request) anyLine(name string, passes func(line string) bool) bool {
 	lines := q.lines(name)
 	if !slices.ContainsFunc(lines, passes) {
 		return false
 	}
 	mixed := slices.ContainsFunc(lines, func(line string) bool { return !passes(line) })
-	return !mixed || !q.suppose(question("other line of "+name))
+	return !mixed || !q.assumes(ambiguity("other line of "+name))
 }
 
 // headerValue returns the value of a header in the current variant, or "".
 func (q *Request) headerValue(name string) string {
 	values := make([]string, 0, 3)
 	for _, line := range q.lines(name) {
-		values = appendNew(values, plainValue(name, line))
+		values = appendDistinct(values, normalizeHeader(name, line))
 	}
 	return q.oneOf("header", name, values)
 }
 
-// plainValue removes from a header's value what servers ignore.
-func plainValue(name, value string) string {
+// normalizeHeader removes from a header's value what servers ignore.
+func normalizeHeader(name, value string) string {
 	value = strings.TrimSpace(value)
 	switch name {
 	case "Host", "X-Forwarded-Host":
-		return plainHost(value)
+		return normalizeHost(value)
 	case "Authorization", "Proxy-Authorization":
 		if words := strings.Fields(value); len(words) > 1 {
 			words[0] = http.CanonicalHeaderKey(words[0]) // bearer becomes Bearer
@@ -82,8 +83,8 @@ func plainValue(name, value string) string {
 	return value
 }
 
-// plainHost returns a host in lower case, without its port and its final dot. Like Express, it accepts any port.
-func plainHost(host string) string {
+// normalizeHost returns a host in lower case, without its port and its final dot. Like Express, it accepts any port.
+func normalizeHost(host string) string {
 	end := ":"
 	if strings.HasPrefix(host, "[") {
 		end = "]"
@@ -101,7 +102,7 @@ func (q *Request) cookies(name string) iter.Seq[string] {
 				if !q.isCookie(name, strings.TrimSpace(have)) {
 					continue
 				}
-				if !yield(plainCookie(value)) {
+				if !yield(normalizeCookie(value)) {
 					return
 				}
 			}
@@ -113,7 +114,7 @@ func (q *Request) cookies(name string) iter.Seq[string] {
 func (q *Request) cookie(name string) string {
 	values := make([]string, 0, 3)
 	for value := range q.cookies(name) {
-		values = appendNew(values, value)
+		values = appendDistinct(values, value)
 	}
 	return q.oneOf("cookie", name, values)
 }
@@ -126,7 +127,7 @@ func (q *Request) hasCookie(name string) bool {
 		empty = empty || value == ""
 	}
 	if filled && empty {
-		return !q.suppose(question("empty cookie " + name))
+		return !q.assumes(ambiguity("empty cookie " + name))
 	}
 	return filled
 }
@@ -136,11 +137,11 @@ func (q *Request) isCookie(want, have string) bool {
 	if want == have {
 		return true
 	}
-	return !q.exempting && strings.EqualFold(want, have) && q.suppose("ignores the case of cookies")
+	return !q.exempting && strings.EqualFold(want, have) && q.assumes("ignores the case of cookies")
 }
 
-// plainCookie removes quotes and escapes. Express reads %61 as a, and Django reads "\141" as a.
-func plainCookie(value string) string {
+// normalizeCookie removes quotes and escapes. Express reads %61 as a, and Django reads "\141" as a.
+func normalizeCookie(value string) string {
 	value = strings.TrimSpace(value)
 	if strings.HasPrefix(value, `"`) {
 		value = unquoted(strings.Trim(value, `"`))

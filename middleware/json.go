@@ -14,14 +14,14 @@ const maxJSONDepth = 16
 
 // findInJSON looks for the field in a JSON document. It iterates over members instead of using gjson's paths, which
 // would see only the first of duplicate keys.
-func (f Field) findInJSON(data []byte, l leaf) finding {
+func (f Field) findInJSON(data []byte, l valueCost) fieldResult {
 	if !json.Valid(data) { // unlike gjson's validator, this one bounds the depth
-		return finding{err: errMalformedBody}
+		return fieldResult{err: errMalformedBody}
 	}
 	return f.findInValue(gjson.ParseBytes(data), f.path, l, 0)
 }
 
-func (f Field) findInValue(v gjson.Result, path []string, l leaf, depth int) (r finding) {
+func (f Field) findInValue(v gjson.Result, path []string, l valueCost, depth int) (r fieldResult) {
 	switch {
 	case depth > maxJSONDepth:
 		r.err = errDeepBody

@@ -54,7 +54,7 @@ var ByAccount KeyPart = newPart(term{kind: hasAccount}, byAccount)
 
 func byAccount(q *Request) (string, bool) {
 	q.keyHasAccount = true
-	return q.notAnAddress(q.Account), q.Account != ""
+	return q.prefixIfAddress(q.Account), q.Account != ""
 }
 
 // ByIP is the client's IP address, or its /64 network for IPv6. By default that is the address of the connection, so

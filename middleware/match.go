@@ -20,7 +20,7 @@ func (v *Verdict) match(rules []*rule) {
 	q := v.request
 	q.variants = variants{}
 	m := q.find(rules, v.inline[:0])
-	if len(q.variants.questions) > 0 {
+	if len(q.variants.ambiguities) > 0 {
 		m = q.strictest(q.findAll(rules, m))
 	}
 	if m.rule == nil {
@@ -57,22 +57,23 @@ func (q *Request) find(rules []*rule, buf []Taken) match {
 		if q.Account != "" && q.keyHasAddress && !q.keyHasAccount {
 			q.set.warnAddress(r)
 		}
-		return match{rule: r, takes: takes, err: cmp.Or(err, q.unclear)}
+		return match{rule: r, takes: takes, err: cmp.Or(err, q.readErr)}
 	}
 	return match{}
 }
 
 // conditionsHold reports whether the rule's conditions hold. An ambiguous condition holds only for an enforcing rule,
-// and err is then the reason to reject the request.
+// and err is then the reason to reject the request. An unreadable request must not earn an exemption, nor end at a rule
+// in dry run, because it would then escape the rules that follow.
 func (q *Request) conditionsHold(r *rule) (ok bool, err error) {
 	q.exempting = len(r.Limits) == 0
 	defer func() { q.exempting = false }()
 	for i := range r.When {
-		q.unclear = nil
+		q.readErr = nil
 		holds := r.When[i].holds(q)
-		if q.unclear != nil {
+		if q.readErr != nil {
 			holds = r.strictness() == enforces
-			err = q.unclear
+			err = q.readErr
 		}
 		if !holds {
 			return false, nil
@@ -85,10 +86,10 @@ func (q *Request) conditionsHold(r *rule) (ok bool, err error) {
 func (q *Request) keys(r *rule, takes []Taken) (_ []Taken, complete bool) {
 	q.keyHasAccount = false
 	q.keyHasAddress = false
-	q.unclear = nil
+	q.readErr = nil
 	for i := range r.Limits {
 		key, ok := keyOf(q, r.Limits[i].Key)
-		mustReject := q.unclear != nil && r.strictness() == enforces
+		mustReject := q.readErr != nil && r.strictness() == enforces
 		if !ok && !mustReject {
 			return nil, false
 		}
@@ -97,7 +98,7 @@ func (q *Request) keys(r *rule, takes []Taken) (_ []Taken, complete bool) {
 	return takes, true
 }
 
-var errUnclearPath = fmt.Errorf("%w: its path has an element .. or an encoded slash, "+
+var errAmbiguousPath = fmt.Errorf("%w: its path has an element .. or an encoded slash, "+
 	"so it is unclear which limit applies", ErrRequest)
 
 // findAll returns the first match, and those of the variants after the first.
@@ -110,10 +111,10 @@ func (q *Request) findAll(rules []*rule, first match) []match {
 	// No legitimate client needs a path whose rule depends on .. or %2F.
 	suspect := q.variants.bit(normalize.KeepsDots) | q.variants.bit(normalize.KeepsEncoded)
 	for i, m := range all {
-		plainVariant := i &^ suspect // the same variant, with no to both questions
+		plainVariant := i &^ suspect // the same variant, without these two assumptions
 		if m.rule != all[plainVariant].rule {
 			for k := range all {
-				all[k].err = errUnclearPath
+				all[k].err = errAmbiguousPath
 			}
 			break
 		}

@@ -17,12 +17,12 @@ var (
 func (q *Request) method() string {
 	overrides := q.methodOverrides()
 	if len(overrides) > 1 {
-		q.unclear = errOverrides
+		q.readErr = errOverrides
 	}
-	if len(overrides) == 1 && overrides[0] != q.Method && q.suppose(obeysOverride) {
+	if len(overrides) == 1 && overrides[0] != q.Method && q.assumes(obeysOverride) {
 		return overrides[0]
 	}
-	if upper := strings.ToUpper(q.Method); upper != q.Method && q.suppose(raisesMethod) {
+	if upper := strings.ToUpper(q.Method); upper != q.Method && q.assumes(uppercasesMethod) {
 		return upper
 	}
 	return q.Method
@@ -30,15 +30,15 @@ func (q *Request) method() string {
 
 // methodOverrides returns the distinct method overrides in the headers and the query, in upper case.
 func (q *Request) methodOverrides() []string {
-	if q.hasOverrides {
+	if q.overridesRead {
 		return q.overrides
 	}
-	q.hasOverrides = true
+	q.overridesRead = true
 	note := func(list string) (int64, error) {
 		for m := range strings.SplitSeq(list, ",") {
 			m = strings.TrimSpace(m)
 			if m != "" {
-				q.overrides = appendNew(q.overrides, strings.ToUpper(m))
+				q.overrides = appendDistinct(q.overrides, strings.ToUpper(m))
 			}
 		}
 		return 0, nil

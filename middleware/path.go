@@ -6,10 +6,10 @@ import (
 	"github.com/jatah-io/jatah/internal/normalize"
 )
 
-// knownPath is the path in one variant.
-type knownPath struct {
+// cachedPath is the path in one variant.
+type cachedPath struct {
 	path    string
-	unclear error
+	readErr error
 	set     bool
 }
 
@@ -20,21 +20,21 @@ func (q *Request) path() string {
 		known = &q.variants.exemptPath
 	}
 	if !known.set {
-		before := q.unclear
-		q.unclear = nil
-		known.path = normalize.Path(q.Path, q.rawPath, q.exempting, q.suppose)
-		known.unclear = q.unclear
+		before := q.readErr
+		q.readErr = nil
+		known.path = normalize.Path(q.Path, q.rawPath, q.exempting, q.assumes)
+		known.readErr = q.readErr
 		known.set = true
-		q.unclear = before
+		q.readErr = before
 	}
-	if known.unclear != nil {
-		q.unclear = known.unclear
+	if known.readErr != nil {
+		q.readErr = known.readErr
 	}
 	return known.path
 }
 
-// under reports whether the path p matches a pattern in the current variant.
-func (q *Request) under(pattern, p string) bool {
+// matchesPath reports whether the path p matches a pattern in the current variant.
+func (q *Request) matchesPath(pattern, p string) bool {
 	for {
 		if pattern == "/*" || pattern == "*" {
 			return true
@@ -51,7 +51,7 @@ func (q *Request) under(pattern, p string) bool {
 		case !moreWant:
 			return last
 		case !moreHave && restWant == "/":
-			return !q.exempting && q.suppose(addsSlash)
+			return !q.exempting && q.assumes(addsSlash)
 		case !moreHave:
 			return restWant == "/*"
 		}
@@ -69,11 +69,11 @@ func (q *Request) sameElement(want, have string, last bool) bool {
 	case want == "" || q.exempting:
 		return false
 	case normalize.Same(want, have):
-		return q.suppose(ignoresCase)
+		return q.assumes(ignoresCase)
 	case last && len(have) > len(want):
 		stem, next := have[:len(want)], have[len(want)]
 		hasSuffix := strings.IndexByte(normalize.SuffixStarts, next) >= 0
-		return hasSuffix && q.sameElement(want, stem, false) && q.suppose(ignoresSuffix)
+		return hasSuffix && q.sameElement(want, stem, false) && q.assumes(ignoresSuffix)
 	}
 	return false
 }

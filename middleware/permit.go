@@ -81,8 +81,8 @@ func (v *Verdict) acquireAll() bool {
 	return true
 }
 
-// releasePermits does not change Takes, which a handler abandoned by http.TimeoutHandler may still
-// read.
+// releasePermits returns the request's permits. It does not change Takes, because a handler that http.TimeoutHandler
+// has abandoned may still read them.
 func (v *Verdict) releasePermits() {
 	for _, i := range v.rule.permits {
 		if t := &v.Takes[i]; t.permit != nil {

@@ -50,7 +50,7 @@ func (v *Verdict) limitPreflight(skipped *rule) {
 		return
 	}
 	rs := v.set
-	if wait := rs.preflights.take(rs.client.Key(v.request.Client()), rs.since()); wait > 0 {
+	if wait := rs.preflights.take(rs.client.Key(v.request.Client()), rs.now()); wait > 0 {
 		limitless := &rule{response: new(Response), counts: skipped.counts}
 		*v = Verdict{Rule: skipped.Name, RetryAfter: wait, set: rs, rule: limitless, request: v.request}
 	}

@@ -20,7 +20,7 @@ func ByQuery(name string) KeyPart {
 	return claimedPart(newTerm(hasQuery, syntax.CheckParameter, name), func(q *Request) (string, bool) {
 		values, err := field.queryValues(q.rawQuery)
 		if err != nil {
-			q.unclear = err
+			q.readErr = err
 			return "", false
 		}
 		v := q.oneOf("parameter", name, values)
@@ -54,11 +54,11 @@ func (f Field) queryValues(rawQuery string) (values []string, err error) {
 			if name == f.name && pair == group && !mayBeIgnored {
 				certain = true
 			}
-			values = appendNew(values, strings.TrimSpace(value))
+			values = appendDistinct(values, strings.TrimSpace(value))
 		}
 	}
 	if len(values) > 0 && !certain {
-		values = appendNew(values, "")
+		values = appendDistinct(values, "")
 	}
 	return values, nil
 }

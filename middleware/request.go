@@ -39,16 +39,16 @@ type Request struct {
 	body          *bodyPeek
 
 	variants  variants
-	unclear   error // why the condition, key or cost being tried cannot be read
+	readErr   error // why the condition, key or cost being tried cannot be read
 	exempting bool  // the condition being tried would exempt the request, so it takes the request literally
 
 	// The following is read from the request once, when first needed.
-	hasOverrides bool     // overrides is set
-	hasAliases   bool     // aliases is set
-	overrides    []string // see methodOverrides
-	aliases      []string // the names of headers that have an underscore or a dot
-	fields       []*keyField
-	bytes        int // see size
+	overridesRead bool     // overrides is set
+	aliasesRead   bool     // aliases is set
+	overrides     []string // see methodOverrides
+	aliases       []string // the names of headers that have an underscore or a dot
+	fields        []*keyField
+	bytes         int // see size
 }
 
 // RequestOf describes a request of a net/http server.

@@ -77,7 +77,8 @@ func decided(d *jatah.Decision) bool {
 	return consulted && d.Err == nil
 }
 
-// render builds the values of the rate limit headers. A rule in dry run does not reveal its limits.
+// render builds the values of the rate limit headers. A rule in dry run sends none, because clients that obey the
+// headers would slow down for a limit that is not enforced.
 func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Values {
 	s.set.Begin(length, wait)
 	if v.rule.DryRun {

@@ -9,12 +9,12 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 )
 
-// settleCosts corrects the takes to the request's final cost. gone means that the client has left.
-func (v *Verdict) settleCosts(o Outcome, gone bool) {
+// settleCosts corrects the takes to the request's final cost. disconnected means that the client has left.
+func (v *Verdict) settleCosts(o Outcome, disconnected bool) {
 	if !v.admitted || !v.rule.needsResponse {
 		return
 	}
-	unsure := resultUnknown(o, gone)
+	statusUnknown := resultUnknown(o, disconnected)
 	if o.Status == 0 {
 		o.Status = http.StatusOK
 	}
@@ -27,9 +27,9 @@ func (v *Verdict) settleCosts(o Outcome, gone bool) {
 		if t.Decision.Err != nil { // it was skipped
 			continue
 		}
-		actual := v.finalCost(u, t.Cost, o, unsure)
+		actual := v.finalCost(u, t.Cost, o, statusUnknown)
 		for _, other := range u.merged {
-			actual = max(actual, v.finalCost(other, t.Cost, o, unsure))
+			actual = max(actual, v.finalCost(other, t.Cost, o, statusUnknown))
 		}
 		if actual != t.Cost {
 			t.commit(actual, time.Since(v.began)+v.waited)
@@ -37,9 +37,9 @@ func (v *Verdict) settleCosts(o Outcome, gone bool) {
 	}
 }
 
-// finalCost returns what u charges for a request that has ended. If unsure is set, the status does not matter.
-func (v *Verdict) finalCost(u *RuleLimit, cost int64, o Outcome, unsure bool) int64 {
-	if u.Counts != nil && !unsure && !u.Counts(o.Status) {
+// finalCost returns what u charges for a request that has ended. With statusUnknown, it refunds nothing.
+func (v *Verdict) finalCost(u *RuleLimit, cost int64, o Outcome, statusUnknown bool) int64 {
+	if u.Counts != nil && !statusUnknown && !u.Counts(o.Status) {
 		cost = 0
 	}
 	for _, after := range u.After {
@@ -50,12 +50,12 @@ func (v *Verdict) finalCost(u *RuleLimit, cost int64, o Outcome, unsure bool) in
 
 // resultUnknown reports whether the status hides the real result. That is so after a panic, or if the client left and
 // the status is missing, 408, 499 or 5xx. Such a request counts. Otherwise a well-timed hang-up would give a free try.
-func resultUnknown(o Outcome, gone bool) bool {
+func resultUnknown(o Outcome, disconnected bool) bool {
 	if o.Failed {
 		return true
 	}
 	aborted := o.Status == 0 || o.Status == http.StatusRequestTimeout || o.Status >= 499
-	return gone && aborted
+	return disconnected && aborted
 }
 
 // commit settles a take at the actual cost, even if the request was canceled.

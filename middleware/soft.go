@@ -38,7 +38,8 @@ func withSoft(header http.Header, limits string) http.Header {
 	return header
 }
 
-// checkSoftLimit records the limits that have reached the soft limit. A rule in dry run sets no header.
+// checkSoftLimit records the limits that have reached the soft limit. A rule in dry run sets no header, because the
+// application would act on it.
 func (v *Verdict) checkSoftLimit() {
 	if !v.set.hasSoftLimit {
 		return

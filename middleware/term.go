@@ -87,7 +87,7 @@ func (t term) implies(u term) bool {
 	literal := &Request{exempting: true}
 	return every(t.values, func(value string) bool {
 		return slices.ContainsFunc(u.values, func(wider string) bool {
-			return wider == value || t.kind == hasPath && literal.under(wider, value)
+			return wider == value || t.kind == hasPath && literal.matchesPath(wider, value)
 		})
 	})
 }

@@ -7,67 +7,70 @@ import (
 	"github.com/jatah-io/jatah/internal/normalize"
 )
 
-// A question is a point on which applications normalize requests differently, such as whether /LOGIN is /login. A
-// variant of a request answers each question with yes or no. Conditions and key parts raise a question only if the
-// answer matters, so nearly all requests have a single variant.
-type question = normalize.Question
+// An ambiguity is something in a request that web frameworks read differently. For example, Express routes /LOGIN to
+// the handler of /login, and http.ServeMux does not. If we guessed wrong, a client could evade the rule for /login by
+// changing its spelling. So the rules are matched once for each variant, which is one combination of such readings.
+// An ambiguity is recorded only if it affects a condition or a key, so nearly all requests have a single variant.
+type ambiguity = normalize.Ambiguity
 
-// Package normalize has the questions that change the path itself.
+// Package normalize has the ambiguities that change the path itself.
 const (
-	ignoresCase   question = "ignores case"  // Express, ASP.NET
-	ignoresSuffix question = "ignores .json" // Rails
-	addsSlash     question = "adds a slash"  // most routers
-	raisesMethod  question = "takes post"    // Flask
-	obeysOverride question = "obeys _method" // Rails, Laravel, and middleware for most frameworks
+	ignoresCase      ambiguity = "ignores case"       // Express, ASP.NET
+	ignoresSuffix    ambiguity = "ignores .json"      // Rails
+	addsSlash        ambiguity = "adds a slash"       // most routers
+	uppercasesMethod ambiguity = "reads post as POST" // Flask
+	obeysOverride    ambiguity = "obeys _method"      // Rails, Laravel, and middleware for most frameworks
 )
 
-// maxQuestions bounds the work for one request. Legitimate requests raise two or three.
-const maxQuestions = 5
+// maxAmbiguities bounds the work for one request to 32 variants. Legitimate requests have at most two or three.
+const maxAmbiguities = 5
 
-// maxReadBytes bounds the size of the target and the headers, times the number of variants.
+// maxReadBytes bounds the size of the target and the headers, times the number of variants. Each variant reads
+// them again, so a large ambiguous request would otherwise be a cheap way to use up CPU time.
 const maxReadBytes = 256 << 10
 
-// variants iterates over the variants of a request. The zero value is the first variant, which answers no to all.
+// variants iterates over the variants of a request. The zero value is the first variant, which assumes nothing.
 type variants struct {
-	questions []question // in the order in which they were first asked
-	current   int        // bit i is the answer to question i
+	ambiguities []ambiguity // in the order in which they were found
+	current     int         // bit i is set if the variant assumes ambiguities[i]
 
-	path, exemptPath knownPath // in the current variant; see Request.exempting
+	path, exemptPath cachedPath // in the current variant; see Request.exempting
 }
 
 // choose makes a variant the current one.
-func (r *variants) choose(variant int) { *r = variants{questions: r.questions, current: variant} }
+func (r *variants) choose(variant int) { *r = variants{ambiguities: r.ambiguities, current: variant} }
 
-// next goes to the next variant. A new question gets a higher bit than all before it, so no variant is missed.
+// next goes to the next variant. A new ambiguity gets a higher bit than all before it, so no variant is missed.
 func (r *variants) next() bool {
 	r.choose(r.current + 1)
-	return r.current < 1<<len(r.questions)
+	return r.current < 1<<len(r.ambiguities)
 }
 
-// bit returns the bit of a question, or 0 if it was not asked.
-func (r *variants) bit(about question) int {
-	if i := slices.Index(r.questions, about); i >= 0 {
+// bit returns the bit of an ambiguity, or 0 if the request does not have it.
+func (r *variants) bit(a ambiguity) int {
+	if i := slices.Index(r.ambiguities, a); i >= 0 {
 		return 1 << i
 	}
 	return 0
 }
 
-// suppose returns the current variant's answer to a question.
-func (q *Request) suppose(about question) bool {
+// assumes reports whether the current variant takes the reading a, such as ignoresCase. The first call records the
+// ambiguity, so that a later variant tries the other reading.
+func (q *Request) assumes(a ambiguity) bool {
 	r := &q.variants
-	if r.bit(about) == 0 {
-		if !q.affords(len(r.questions) + 1) {
-			q.unclear = errTooManyVariants
+	if r.bit(a) == 0 {
+		if !q.withinBudget(len(r.ambiguities) + 1) {
+			q.readErr = errTooManyVariants
 			return false
 		}
-		r.questions = append(r.questions, about)
+		r.ambiguities = append(r.ambiguities, a)
 	}
-	return r.current&r.bit(about) != 0
+	return r.current&r.bit(a) != 0
 }
 
-// affords reports whether the request is short enough for that many questions.
-func (q *Request) affords(questions int) bool {
-	return questions <= maxQuestions && normalize.Affords(q.Path, questions) && q.size() <= maxReadBytes>>questions
+// withinBudget reports whether the request is short enough to be matched with n ambiguities.
+func (q *Request) withinBudget(n int) bool {
+	return n <= maxAmbiguities && normalize.WithinBudget(q.Path, n) && q.size() <= maxReadBytes>>n
 }
 
 var errTooManyVariants = fmt.Errorf("%w: it is too ambiguous: "+
@@ -94,29 +97,29 @@ func (q *Request) oneOf(kind, name string, values []string) string {
 		return ""
 	}
 	if len(values) > 2 {
-		q.unclear = fmt.Errorf("%w: the %s %q has more than two values: send one", ErrRequest, kind, name)
+		q.readErr = fmt.Errorf("%w: the %s %q has more than two values: send one", ErrRequest, kind, name)
 	}
-	if len(values) == 2 && q.suppose(question(kind+" "+name)) {
+	if len(values) == 2 && q.assumes(ambiguity(kind+" "+name)) {
 		return values[1]
 	}
 	return values[0]
 }
 
-// appendNew collects different values for oneOf. It stops at three, because oneOf rejects that many.
-func appendNew(values []string, value string) []string {
+// appendDistinct collects different values for oneOf. It stops at three, because oneOf rejects that many.
+func appendDistinct(values []string, value string) []string {
 	if len(values) > 2 || slices.Contains(values, value) {
 		return values
 	}
 	return append(values, value)
 }
 
-// highest returns the highest cost of the path over all its variants.
-func (q *Request) highest(cost func(path string) int64) (most int64, err error) {
+// highestPathCost returns the highest cost of the path over all its variants.
+func (q *Request) highestPathCost(cost func(path string) int64) (highest int64, err error) {
 	q.variants = variants{}
-	q.unclear = nil
+	q.readErr = nil
 	for more := true; more; more = q.variants.next() {
-		most = max(most, cost(q.path()))
+		highest = max(highest, cost(q.path()))
 	}
 	q.variants = variants{}
-	return most, q.unclear
+	return highest, q.readErr
 }

@@ -8,26 +8,27 @@ import (
 	"strings"
 )
 
-// A Question is a point on which applications normalize requests differently. A variant of a request answers each
-// question with yes or no.
-type Question string
+// An Ambiguity is a normalization that some web frameworks apply and others do not. For example, Java servers serve
+// /login;x as /login, while http.ServeMux does not. We cannot know which framework is behind the limiter, so we
+// consider both. Each combination of such choices is a variant of the request, so n ambiguities make 2^n variants.
+type Ambiguity string
 
-// These questions change the path itself.
+// These ambiguities change the path itself.
 const (
-	KeepsDots       Question = "keeps .."        // chi and gin do not clean paths
-	KeepsEncoded    Question = "keeps %2F"       // to http.ServeMux it is part of an element
-	turnsBackslash  Question = "turns backslash" // IIS, and the URL parser of JavaScript
-	readsHost       Question = "reads //host"    // the same parser takes //x/login for /login
-	dropsParameters Question = "drops ;x"        // Java servers
+	KeepsDots        Ambiguity = "keeps .."        // chi and gin do not clean paths
+	KeepsEncoded     Ambiguity = "keeps %2F"       // to http.ServeMux it is part of an element
+	backslashIsSlash Ambiguity = "turns backslash" // IIS, and the URL parser of JavaScript
+	readsHost        Ambiguity = "reads //host"    // the same parser takes //x/login for /login
+	dropsParameters  Ambiguity = "drops ;x"        // Java servers
 )
 
 // maxPathBytes bounds the size of the path, times the number of variants. Each variant rebuilds the path several times.
 // A path of any size may have two variants.
 const maxPathBytes = 8 << 10
 
-// Affords reports whether a path is short enough to be read in all variants of that many questions.
-func Affords(p string, questions int) bool {
-	return questions == 1 || len(p) <= maxPathBytes>>questions
+// WithinBudget reports whether a path is short enough to be read in all variants of that many ambiguities.
+func WithinBudget(p string, ambiguities int) bool {
+	return ambiguities == 1 || len(p) <= maxPathBytes>>ambiguities
 }
 
 // ParseTarget parses the path and query of a request line.
@@ -51,28 +52,29 @@ func RawPath(u *url.URL) string {
 	return u.EscapedPath() // ignores RawPath if Path was changed
 }
 
-// twice escapes an encoded slash again, so that it survives unescaping.
-var twice = strings.NewReplacer("%2F", "%252F", "%2f", "%252F")
+// doubleEscape escapes an encoded slash again, so that it survives unescaping.
+var doubleEscape = strings.NewReplacer("%2F", "%252F", "%2f", "%252F")
 
-// Path returns one variant of the unescaped path p. raw is its [RawPath]. suppose gives the variant's answers, and is
-// asked only if the answer matters. With literal, empty and "." elements stay unless the path also has "..".
-func Path(p, raw string, literal bool, suppose func(Question) bool) string {
+// Path returns one variant of the unescaped path p. raw is its [RawPath]. assumes reports whether the variant applies
+// a normalization, and is called only for those that would change p. With literal, empty and "." elements stay unless
+// the path also has "..", so that an exemption for /health does not cover //health.
+func Path(p, raw string, literal bool, assumes func(Ambiguity) bool) string {
 	encodedSlash := strings.Contains(raw, "%2F") || strings.Contains(raw, "%2f")
-	if encodedSlash && suppose(KeepsEncoded) {
-		p, _ = url.PathUnescape(twice.Replace(raw)) // raw is valid
+	if encodedSlash && assumes(KeepsEncoded) {
+		p, _ = url.PathUnescape(doubleEscape.Replace(raw)) // raw is valid
 	}
-	if strings.Contains(p, `\`) && suppose(turnsBackslash) {
+	if strings.Contains(p, `\`) && assumes(backslashIsSlash) {
 		p = strings.ReplaceAll(p, `\`, "/")
 	}
-	if strings.HasPrefix(p, "//") && suppose(readsHost) {
+	if strings.HasPrefix(p, "//") && assumes(readsHost) {
 		p = withoutHost(p)
 	}
-	if strings.Contains(p, ";") && suppose(dropsParameters) {
+	if strings.Contains(p, ";") && assumes(dropsParameters) {
 		p = withoutParameters(p)
 	}
 	dots := strings.Contains(p, "/../") || strings.HasSuffix(p, "/..")
 	switch {
-	case dots && suppose(KeepsDots):
+	case dots && assumes(KeepsDots):
 		return withoutEmpty(p)
 	case !dots && literal:
 		return p
@@ -83,16 +85,16 @@ func Path(p, raw string, literal bool, suppose func(Question) bool) string {
 // Paths returns all variants of a URL's path, nearly always one. ok is false if there are too many for its length.
 func Paths(u *url.URL) (variants []string, ok bool) {
 	raw := RawPath(u)
-	var asked []Question
-	// Bit i of answers is the answer to asked[i]. A new question gets a higher bit, so no variant is missed.
-	for answers := 0; answers < 1<<len(asked); answers++ {
-		variants = append(variants, Path(u.Path, raw, false, func(about Question) bool {
-			if !slices.Contains(asked, about) {
-				asked = append(asked, about)
+	var seen []Ambiguity
+	// Bit i of variant says whether it assumes seen[i]. A new ambiguity gets a higher bit, so no variant is missed.
+	for variant := 0; variant < 1<<len(seen); variant++ {
+		variants = append(variants, Path(u.Path, raw, false, func(a Ambiguity) bool {
+			if !slices.Contains(seen, a) {
+				seen = append(seen, a)
 			}
-			return answers&(1<<slices.Index(asked, about)) != 0
+			return variant&(1<<slices.Index(seen, a)) != 0
 		}))
-		if len(asked) > 0 && !Affords(u.Path, len(asked)) {
+		if len(seen) > 0 && !WithinBudget(u.Path, len(seen)) {
 			return nil, false
 		}
 	}
