@@ -92,6 +92,7 @@ func (w *writer) Write(buf []byte) (written int, err error) {
 	return written, nil
 }
 
+// A pacer splits a stream into chunks and waits for their tokens.
 type pacer struct {
 	ctx     context.Context
 	limiter *jatah.Limiter
@@ -102,7 +103,8 @@ type pacer struct {
 func (p *pacer) chunk(buf []byte) []byte {
 	size := int64(min(len(buf), maxChunk))
 	own := (*node.Limiter)(p.limiter).Handle()
-	if guarantee := own.Guarantee(p.key); guarantee != nil { // a larger chunk would always have to borrow
+	if guarantee := own.Guarantee(p.key); guarantee != nil {
+		// A chunk above the guarantee's burst could pass only on the parent's spare tokens, and so could starve.
 		size = min(size, max(1, guarantee.Capacity()/chunksPerBurst))
 	}
 	for l := own.For(p.key); l != nil; l = l.Parent() {

@@ -46,8 +46,8 @@ type queuedTake struct {
 	sendBy time.Time    // when half of the caller's time has passed; zero if it has no deadline
 }
 
-// round is [Client.round] for a take. A batch goes to the client's current address, whatever its takes tried last.
-func (b *batcher) round(ctx context.Context, k *call, _ int) (a attempt) {
+// tryNodes is [Client.tryNodes] for a take. A batch goes to the current address, whatever its takes tried last.
+func (b *batcher) tryNodes(ctx context.Context, k *call, _ int) (a attempt) {
 	if len(emptyBatch)+len(k.body) > maxBatchBytes {
 		return attempt{err: errHugeTake}
 	}
@@ -138,7 +138,7 @@ func (b *batcher) dequeue() (takes []*queuedTake, bodies [][]byte) {
 func (b *batcher) send(ctx context.Context, takes [][]byte) []attempt {
 	body := append(joinTakes(takes), `,"headers":true`...).end()
 	k := &call{method: http.MethodPost, path: "/v1/batch", body: body, attemptTimeout: b.c.timeout}
-	whole := b.c.round(ctx, k, int(b.c.at.Load()))
+	whole := b.c.tryNodes(ctx, k, int(b.c.at.Load()))
 	var items []attempt
 	if whole.err == nil {
 		items, whole.err = splitBatch(whole.resp, len(takes))

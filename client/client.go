@@ -44,14 +44,14 @@ type Config struct {
 
 // A Client calls the nodes of one cluster. It is safe for concurrent use.
 type Client struct {
-	addrs   []string
-	shown   []string // the addresses without passwords, for errors
-	http    *http.Client
-	header  http.Header
-	timeout time.Duration
-	retry   Retry
-	at      atomic.Int32 // index of the address that is tried first
-	token   *credential  // nil without a token
+	addrs    []string
+	redacted []string // the addresses without passwords, for errors
+	http     *http.Client
+	header   http.Header
+	timeout  time.Duration
+	retry    Retry
+	at       atomic.Int32 // index of the address that is tried first
+	token    *credential  // nil without a token
 
 	// silentSince is when a node last answered, or could not be asked for lack of file descriptors; nil if never.
 	silentSince atomic.Pointer[time.Time]
@@ -67,12 +67,12 @@ func New(cfg Config) (*Client, error) {
 			ErrConfig)
 	}
 	for _, addr := range cfg.Addrs {
-		base, shown, err := baseOf(addr)
+		base, redacted, err := baseOf(addr)
 		if err != nil {
 			return nil, err
 		}
 		c.addrs = append(c.addrs, base)
-		c.shown = append(c.shown, shown)
+		c.redacted = append(c.redacted, redacted)
 	}
 	switch {
 	case c.timeout < 0:
@@ -95,7 +95,7 @@ func New(cfg Config) (*Client, error) {
 			"set the TLSClientConfig of its transport", ErrConfig)
 	}
 	if c.token != nil {
-		c.http = withoutLeaks(c.http)
+		c.http = restrictRedirects(c.http)
 	}
 	if c.retry, err = cfg.Retry.withDefaults(time.Minute); err != nil {
 		return nil, err
@@ -105,8 +105,8 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// baseOf adds a scheme to an address and removes a trailing slash. shown is the same without a password.
-func baseOf(addr string) (base, shown string, err error) {
+// baseOf adds a scheme to an address and removes a trailing slash. redacted is the same without a password.
+func baseOf(addr string) (base, redacted string, err error) {
 	base = addr
 	if !strings.Contains(base, "://") {
 		base = "http://" + base
@@ -138,7 +138,7 @@ func (c *Client) TakeAll(ctx context.Context, reqs []Request) Result {
 
 // Ready returns nil if any of the nodes is ready for requests. It does not wait.
 func (c *Client) Ready(ctx context.Context) error {
-	k := &call{method: http.MethodGet, path: "/readyz", safe: true}
+	k := &call{method: http.MethodGet, path: "/readyz", idempotent: true}
 	var errs []error
 	for range c.addrs {
 		at := int(c.at.Load())
@@ -166,7 +166,7 @@ func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 // chargingCall returns a call that changes a key's tokens, with the idempotency key of ctx. Without one it gets a
 // random key, unless retries are off. A take gets none, so that the node can decide it locally.
 func (c *Client) chargingCall(ctx context.Context, path string, body object) *call {
-	k := &call{method: http.MethodPost, path: path, body: body.end(), denies: true}
+	k := &call{method: http.MethodPost, path: path, body: body.end(), mayDeny: true}
 	k.idempotencyKey, _ = ctx.Value(idempotencyKeyName{}).(string)
 	k.batchable = path == "/v1/take" && k.idempotencyKey == ""
 	isTake := path == "/v1/take" || path == "/v1/take-all"
@@ -174,9 +174,9 @@ func (c *Client) chargingCall(ctx context.Context, path string, body object) *ca
 		k.idempotencyKey = fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
 	}
 	if path == "/v1/refund" || path == "/v1/charge" {
-		return c.within(settleFactor*c.timeout, k)
+		return c.withTimeout(settleFactor*c.timeout, k)
 	}
-	return c.within(c.timeout, k)
+	return c.withTimeout(c.timeout, k)
 }
 
 // A Response is the raw response of a node. It may be a denial.
@@ -204,10 +204,10 @@ func (r *Response) unexpected(what string) error {
 //
 // GET, HEAD, PUT and DELETE are always retried. Other methods are retried only if the last attempt changed nothing.
 func (c *Client) Do(ctx context.Context, method, path string, body any) (Response, error) {
-	k := &call{method: method, path: path, denies: true}
+	k := &call{method: method, path: path, mayDeny: true}
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodPut, http.MethodDelete:
-		k.safe = true
+		k.idempotent = true
 	}
 	switch b := body.(type) {
 	case nil:
@@ -224,7 +224,7 @@ func (c *Client) Do(ctx context.Context, method, path string, body any) (Respons
 
 // get makes a GET call and decodes its response.
 func (c *Client) get(ctx context.Context, path, what string, into any) error {
-	resp, err := c.do(ctx, &call{method: http.MethodGet, path: path, safe: true})
+	resp, err := c.do(ctx, &call{method: http.MethodGet, path: path, idempotent: true})
 	if err != nil {
 		return err
 	}

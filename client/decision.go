@@ -23,8 +23,9 @@ type Decision struct {
 	// Remaining is the number of whole tokens left. On an allowance it is an estimate, and may be too high until the
 	// node learns that less than half of the burst is left.
 	Remaining int64
-	// Guessed reports that the node knew no balance of a slow quota, so Remaining and ResetAfter assume a full key.
-	// Do not show them to a user.
+	// Guessed reports that Remaining and ResetAfter are placeholders: the node admitted the request without asking the
+	// key's owner, and assumed a full key. Under a slow quota, such as 1000 a day, that can be far off, so do not show
+	// them to a user.
 	Guessed bool
 	// RetryAfter is the shortest wait after which a denied request can pass, or Never.
 	RetryAfter time.Duration

@@ -89,7 +89,7 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 			if r.err == nil {
 				return r.conn, nil
 			}
-			if err == nil || lacksDescriptors(r.err) { // an address that was not tried may be alive
+			if err == nil || outOfDescriptors(r.err) { // an address that was not tried may be alive
 				err = r.err
 			}
 			failed++
@@ -99,8 +99,8 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	return nil, err
 }
 
-// lacksDescriptors reports whether a connection or a lookup failed because no file descriptor was left.
-func lacksDescriptors(err error) bool {
+// outOfDescriptors reports whether a connection or a lookup failed because no file descriptor was left.
+func outOfDescriptors(err error) bool {
 	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
 		// A DNSError keeps only the text of its cause.
 		if strings.HasSuffix(lookup.Err, syscall.EMFILE.Error()) || strings.HasSuffix(lookup.Err, syscall.ENFILE.Error()) {

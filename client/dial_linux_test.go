@@ -17,7 +17,7 @@ func TestALookupHidesTheLackOfFileDescriptors(t *testing.T) {
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max}); err != nil {
 		t.Fatal(err)
 	}
-	got := lacksDescriptors(&net.DNSError{Err: "no such host"})
+	got := outOfDescriptors(&net.DNSError{Err: "no such host"})
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		t.Fatal(err)
 	}

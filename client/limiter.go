@@ -109,8 +109,8 @@ func (l *Limiter) Peek(ctx context.Context, key Key) (State, error) {
 		ResetAfter millis.Duration `json:"reset_after_ms"`
 		Age        millis.Duration `json:"age_ms"`
 	}
-	k := &call{method: http.MethodGet, path: "/v1/peek?" + l.query(key), safe: true}
-	resp, err := l.c.do(ctx, l.c.within(l.c.timeout, k))
+	k := &call{method: http.MethodGet, path: "/v1/peek?" + l.query(key), idempotent: true}
+	resp, err := l.c.do(ctx, l.c.withTimeout(l.c.timeout, k))
 	if err == nil {
 		err = resp.decode("the state of a key", &body)
 	}
@@ -144,6 +144,6 @@ func (l *Limiter) query(key Key) string {
 // Reset makes a key full again.
 func (l *Limiter) Reset(ctx context.Context, key Key) error {
 	query := url.Values{"limit": {l.name}, "key": key}
-	_, err := l.c.do(ctx, &call{method: http.MethodDelete, path: "/v1/keys?" + query.Encode(), safe: true})
+	_, err := l.c.do(ctx, &call{method: http.MethodDelete, path: "/v1/keys?" + query.Encode(), idempotent: true})
 	return err
 }

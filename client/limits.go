@@ -17,7 +17,7 @@ func (c *Client) Limits(ctx context.Context) ([]Limit, error) {
 
 // Limit returns the current definition of the limit.
 func (l *Limiter) Limit(ctx context.Context) (Limit, error) {
-	resp, err := l.c.do(ctx, &call{method: http.MethodGet, path: limitPath(l.name), safe: true})
+	resp, err := l.c.do(ctx, &call{method: http.MethodGet, path: limitPath(l.name), idempotent: true})
 	if err != nil {
 		return Limit{}, err
 	}
@@ -36,14 +36,15 @@ func (c *Client) Publish(ctx context.Context, l Limit) error {
 	if err != nil {
 		return fmt.Errorf("%w: limit %q: %w", ErrInvalid, l.Name, err)
 	}
-	k := &call{method: http.MethodPut, path: limitPath(l.Name), body: body, ifMatch: l.ETag, safe: l.ETag == ""}
+	k := &call{method: http.MethodPut, path: limitPath(l.Name), body: body, ifMatch: l.ETag, idempotent: l.ETag == ""}
 	_, err = c.do(ctx, k)
 	return err
 }
 
 // Unpublish removes a published limit. The error is ErrConflict if a configuration file defines the limit.
 func (c *Client) Unpublish(ctx context.Context, name string) error {
-	_, err := c.do(ctx, &call{method: http.MethodDelete, path: limitPath(name), safe: true, already: ErrUnknownLimit})
+	k := &call{method: http.MethodDelete, path: limitPath(name), idempotent: true, errIfApplied: ErrUnknownLimit}
+	_, err := c.do(ctx, k)
 	return err
 }
 

@@ -19,7 +19,7 @@ import (
 const (
 	// maxKey is the length of the longest key that a node accepts, in bytes.
 	maxKey = 1024
-	// maxPath is the length of the longest path that a node reads. A longer one costs as much as the dearest route.
+	// maxPath is the length of the longest path that a node reads. A longer one gets the highest cost of any route.
 	maxPath = 2048
 )
 

@@ -55,7 +55,7 @@ func (c *Client) SetOverride(ctx context.Context, limit string, o Override) erro
 	if err != nil {
 		return errtext.Errorf("%w: %w", ErrInvalid, err)
 	}
-	_, err = c.do(ctx, &call{method: http.MethodPut, path: "/v1/overrides", body: body, safe: true})
+	_, err = c.do(ctx, &call{method: http.MethodPut, path: "/v1/overrides", body: body, idempotent: true})
 	return err
 }
 
@@ -72,7 +72,8 @@ func (c *Client) RemoveOverride(ctx context.Context, limit string, o Override) e
 		query["first"] = partsOf(o.Prefix)
 	}
 	_, err := c.do(ctx, &call{
-		method: http.MethodDelete, path: "/v1/overrides?" + query.Encode(), safe: true, already: ErrUnknownOverride,
+		method: http.MethodDelete, path: "/v1/overrides?" + query.Encode(),
+		idempotent: true, errIfApplied: ErrUnknownOverride,
 	})
 	return err
 }

@@ -27,7 +27,7 @@ type pauses struct {
 // pause is the state of a throttled key. It stays until a request passes or it is evicted, to keep the backoff.
 type pause struct {
 	begin, until time.Time
-	strikes      int // consecutive throttled requests; concurrent ones count as one
+	throttles    int // consecutive throttled requests; concurrent ones count as one
 }
 
 func newPauses(retry *Retry) *pauses {
@@ -38,7 +38,7 @@ func newPauses(retry *Retry) *pauses {
 func (p *pauses) longest() time.Duration { return saturatingAdd(p.retry.MaxRetryAfter, p.retry.Max) }
 
 // throttled pauses a key and returns the length of the pause. A request that was sent before the pause began does not
-// raise the backoff, but its Retry-After can extend the pause.
+// raise the backoff, or ten concurrent 429s would double it ten times. Its Retry-After can still extend the pause.
 func (p *pauses) throttled(key string, sent, now time.Time, after time.Duration) time.Duration {
 	after = min(after, maxPause)
 	p.mu.Lock()
@@ -49,10 +49,10 @@ func (p *pauses) throttled(key string, sent, now time.Time, after time.Duration)
 		e = &pause{}
 		p.keys[key] = e
 	}
-	if e.strikes == 0 || !sent.Before(e.begin) {
-		e.strikes++
+	if e.throttles == 0 || !sent.Before(e.begin) {
+		e.throttles++
 		e.begin = now
-		after = saturatingAdd(after, p.retry.backoff(e.strikes-1))
+		after = saturatingAdd(after, p.retry.backoff(e.throttles-1))
 	}
 	if until := now.Add(after); until.After(e.until) {
 		e.until = until
@@ -60,7 +60,8 @@ func (p *pauses) throttled(key string, sent, now time.Time, after time.Duration)
 	return e.until.Sub(now)
 }
 
-// passed records that the server accepted a request. It ignores requests sent before the pause ended.
+// passed records that the server accepted a request. It ignores requests sent before the pause ended, because they
+// do not show that the server has recovered.
 func (p *pauses) passed(key string, sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

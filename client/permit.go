@@ -32,8 +32,8 @@ type permitResponse struct {
 func (l *Limiter) Acquire(ctx context.Context, key Key, ttl time.Duration) (*Permit, Decision) {
 	sent := time.Now() // before the request, so that Expires is never too late
 	body := l.object(key).ttl(ttl).end()
-	k := &call{method: http.MethodPost, path: "/v1/acquire", body: body, denies: true}
-	resp, err := l.c.do(ctx, l.c.within(l.c.timeout, k))
+	k := &call{method: http.MethodPost, path: "/v1/acquire", body: body, mayDeny: true}
+	resp, err := l.c.do(ctx, l.c.withTimeout(l.c.timeout, k))
 	if err != nil {
 		return nil, Decision{Err: err}
 	}
@@ -64,7 +64,8 @@ func (p *Permit) Expires() time.Time { return time.Unix(0, p.expires.Load()) }
 // shorter if the key's owner is unresponsive. The error is ErrPermit if the permit is no longer held.
 func (p *Permit) Renew(ctx context.Context, ttl time.Duration) (time.Duration, error) {
 	sent := time.Now()
-	resp, err := p.limiter.c.do(ctx, &call{method: http.MethodPost, path: "/v1/acquire", body: p.body(ttl), safe: true})
+	k := &call{method: http.MethodPost, path: "/v1/acquire", body: p.body(ttl), idempotent: true}
+	resp, err := p.limiter.c.do(ctx, k)
 	if err != nil {
 		return 0, err
 	}
@@ -86,7 +87,7 @@ func (p *Permit) Release(ctx context.Context) error {
 		ctx = context.WithoutCancel(ctx)
 	}
 	_, err := p.limiter.c.do(ctx, &call{
-		method: http.MethodPost, path: "/v1/release", body: p.body(0), safe: true, already: ErrPermit,
+		method: http.MethodPost, path: "/v1/release", body: p.body(0), idempotent: true, errIfApplied: ErrPermit,
 	})
 	if err != nil && !errors.Is(err, ErrPermit) {
 		p.released.Store(false)

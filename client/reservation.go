@@ -86,8 +86,8 @@ func (r Reservation) settle(ctx context.Context, path string, body any) Settleme
 	if r.c == nil {
 		return Settlement{Err: fmt.Errorf("%w: nothing was reserved", ErrUnknownReservation)}
 	}
-	k := &call{method: http.MethodPost, path: path, body: encode(body), safe: true, untilDeadline: true}
-	resp, err := r.c.do(context.WithoutCancel(ctx), r.c.within(settleFactor*r.c.timeout, k))
+	k := &call{method: http.MethodPost, path: path, body: encode(body), idempotent: true, untilDeadline: true}
+	resp, err := r.c.do(context.WithoutCancel(ctx), r.c.withTimeout(settleFactor*r.c.timeout, k))
 	if err != nil {
 		return Settlement{Err: err}
 	}

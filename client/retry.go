@@ -65,7 +65,7 @@ func (r *Retry) pause(ctx context.Context, after time.Duration, n int, cause err
 	if end, ends := ctx.Deadline(); ends {
 		left := time.Until(end)
 		if left <= after {
-			return tooLate(after, left, cause)
+			return deadlineError(after, left, cause)
 		}
 		backoff = min(backoff, (left-after)/2) // leaves time for the next attempt
 	}
@@ -90,8 +90,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// tooLate returns an ErrDeadline that says how much time is missing.
-func tooLate(needs, left time.Duration, cause error) error {
+// deadlineError returns an ErrDeadline that says how much time is missing.
+func deadlineError(needs, left time.Duration, cause error) error {
 	return errtext.Errorf("%w: it needs at least %v, but only %v remain: %w", ErrDeadline, needs, max(0, left), cause)
 }
 

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// tokenAge is the interval at which a token file is read again.
-	tokenAge = time.Minute
+	// tokenReloadInterval is the interval at which a token file is read again.
+	tokenReloadInterval = time.Minute
 	// maxTokenFile bounds the size of a token file, in bytes.
 	maxTokenFile = 4096
 	// maxRedirects is the same bound as in net/http.
@@ -81,7 +81,7 @@ func readToken(file string) ([]string, error) {
 func (c *credential) header() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now := time.Now(); c.file != "" && now.Sub(c.read) >= tokenAge {
+	if now := time.Now(); c.file != "" && now.Sub(c.read) >= tokenReloadInterval {
 		c.reload(now)
 	}
 	return c.head
@@ -97,7 +97,7 @@ func (c *credential) renewed(rejected []string) bool {
 	return c.head[0] != rejected[0]
 }
 
-// reload reads the file again. If that fails, the old token stays.
+// reload reads the file again. If that fails, the old token stays, because a rotation may be replacing the file.
 func (c *credential) reload(now time.Time) {
 	c.read = now
 	if head, err := readToken(c.file); err == nil && head[0] != c.head[0] {
@@ -138,8 +138,8 @@ func transport(cfg *Config, dialTimeout time.Duration) (http.RoundTripper, error
 	return newPool(t, dialTimeout), nil
 }
 
-// withoutLeaks returns a client that follows no redirect to another host or out of TLS. That protects the token.
-func withoutLeaks(c *http.Client) *http.Client {
+// restrictRedirects returns a client that follows no redirect to another host or out of TLS. That protects the token.
+func restrictRedirects(c *http.Client) *http.Client {
 	own := *c
 	then := c.CheckRedirect
 	own.CheckRedirect = func(r *http.Request, via []*http.Request) error {

@@ -32,15 +32,15 @@ type call struct {
 	body           []byte // may be nil
 	ifMatch        string // may be empty
 	idempotencyKey string // may be empty
-	safe           bool   // the call may be retried at any node
-	denies         bool   // a 429 or 503 may be a decision
+	idempotent     bool   // repeating the call is harmless, so it may be retried at any node
+	mayDeny        bool   // a 429 or 503 may be a decision
 	batchable      bool   // the call is sent as an item of /v1/batch
 	untilDeadline  bool   // the context's deadline bounds the attempts, and Retry.Attempts does not
 	detached       bool   // the end of the context stops the retries, but not an attempt
-	already        error  // the error that a retry gets after a successful attempt, if any
+	errIfApplied   error  // means success after a lost response, as "unknown limit" does for a DELETE
 
 	timeout        time.Duration // bounds the whole call; 0 leaves that to the context
-	attemptTimeout time.Duration // 0 for that of administration
+	attemptTimeout time.Duration // 0 means Config.Timeout, but at least adminTimeout
 }
 
 // adminTimeout is the least time that an attempt of an administration call gets.
@@ -50,11 +50,11 @@ const adminTimeout = 5 * time.Second
 // failover.
 const settleFactor = 10
 
-// within gives a decision call its overall timeout. If the call may be repeated, a stalled node gets only half of
+// withTimeout gives a decision call its overall timeout. If the call may be repeated, a stalled node gets only half of
 // Config.Timeout, which leaves time for another.
-func (c *Client) within(timeout time.Duration, k *call) *call {
+func (c *Client) withTimeout(timeout time.Duration, k *call) *call {
 	k.timeout, k.attemptTimeout = timeout, c.timeout
-	repeatable := k.safe || k.idempotencyKey != ""
+	repeatable := k.idempotent || k.idempotencyKey != ""
 	if repeatable && c.retry.Attempts > 1 {
 		k.attemptTimeout /= 2
 	}
@@ -87,13 +87,13 @@ func (c *Client) do(ctx context.Context, k *call) (Response, error) {
 		ctx, cancel = context.WithTimeout(ctx, k.timeout)
 		defer cancel()
 	}
-	round := c.round
+	tryNodes := c.tryNodes
 	if k.batchable {
-		round = c.batcher.round
+		tryNodes = c.batcher.tryNodes
 	}
-	roundCtx := ctx
+	attemptCtx := ctx
 	if k.detached {
-		roundCtx = context.WithoutCancel(ctx)
+		attemptCtx = context.WithoutCancel(ctx)
 	}
 	at := int(c.at.Load())
 	begin := time.Now()
@@ -106,14 +106,14 @@ func (c *Client) do(ctx context.Context, k *call) (Response, error) {
 		return Response{}, err
 	}
 	for n := 0; ; n++ {
-		a := round(roundCtx, k, at)
+		a := tryNodes(attemptCtx, k, at)
 		at = a.at
-		alreadyApplied := lost && k.already != nil && errors.Is(a.err, k.already)
+		alreadyApplied := lost && k.errIfApplied != nil && errors.Is(a.err, k.errIfApplied)
 		if a.outcome == done && (a.err == nil || alreadyApplied) {
 			return a.resp, nil
 		}
 		lost = lost || a.outcome == unknown
-		uncertain = lost && !k.safe
+		uncertain = lost && !k.idempotent
 		wasLast := n+1 >= c.retry.Attempts && !k.untilDeadline
 		switch {
 		case a.outcome == done:
@@ -137,7 +137,7 @@ func (c *Client) do(ctx context.Context, k *call) (Response, error) {
 		if uncertain && time.Since(begin) > idempotencyWindow {
 			return fail(a.err)
 		}
-		if k.safe || uncertain {
+		if k.idempotent || uncertain {
 			at = int(c.at.Load())
 		}
 	}
@@ -145,14 +145,14 @@ func (c *Client) do(ctx context.Context, k *call) (Response, error) {
 
 // mayRetry reports whether another attempt after a cannot apply the call twice.
 func (k *call) mayRetry(a attempt) bool {
-	if k.safe || a.outcome != unknown {
+	if k.idempotent || a.outcome != unknown {
 		return true
 	}
 	return k.idempotencyKey != ""
 }
 
-// round tries the addresses in turn until one is reached.
-func (c *Client) round(ctx context.Context, k *call, at int) (a attempt) {
+// tryNodes tries the addresses in turn until one is reached.
+func (c *Client) tryNodes(ctx context.Context, k *call, at int) (a attempt) {
 	for range c.addrs {
 		if err := ctx.Err(); err != nil { // net/http would not say that nothing was sent
 			return attempt{outcome: unsent, at: at, err: errtext.In("client", err)}
@@ -165,7 +165,7 @@ func (c *Client) round(ctx context.Context, k *call, at int) (a attempt) {
 		next := at
 		unusable := a.outcome == unsent || !errors.Is(a.err, ErrUnavailable) // otherwise only the owner is in trouble
 		retriesElsewhere := a.outcome == unknown && k.idempotencyKey != ""
-		if unusable || k.safe || retriesElsewhere {
+		if unusable || k.idempotent || retriesElsewhere {
 			next = c.failOver(at) // later calls benefit, even if this one has no time left
 		}
 		if a.outcome == unknown || ctx.Err() != nil {
@@ -198,7 +198,7 @@ func (c *Client) attempt(ctx context.Context, k *call, at int) attempt {
 
 // send sends one request. token is the value of Authorization, nil for none.
 func (c *Client) send(ctx context.Context, k *call, at int, token []string) attempt {
-	a := attempt{at: at, resp: Response{Addr: c.shown[at]}}
+	a := attempt{at: at, resp: Response{Addr: c.redacted[at]}}
 	timeout := cmp.Or(k.attemptTimeout, max(adminTimeout, c.timeout))
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -229,7 +229,7 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) atte
 	resp, err := c.http.Do(req)
 	if err != nil {
 		a.outcome = w.outcomeOf(err)
-		if lacksDescriptors(err) { // a visitor can cause this, and it says nothing about the nodes
+		if outOfDescriptors(err) { // a visitor can cause this, and it says nothing about the nodes
 			c.silentSince.Store(new(time.Now()))
 		}
 		if limited.Err() != nil && ctx.Err() == nil { // the attempt's timeout, not the caller's deadline
@@ -292,7 +292,7 @@ func (a *attempt) classify(k *call) {
 	}
 	// The fallback deny responds with 503 while the owner is unresponsive.
 	denial := r.Status == http.StatusTooManyRequests || r.Status == http.StatusServiceUnavailable
-	if denial && k.denies && isDecision(r.Body) {
+	if denial && k.mayDeny && isDecision(r.Body) {
 		return
 	}
 	p := r.problem()

@@ -75,7 +75,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		pause, throttled := t.observe(key, sent, resp)
-		if !throttled || n >= t.cfg.Retry.Attempts || !t.worthWaiting(r.Context(), pause) {
+		if !throttled || n >= t.cfg.Retry.Attempts || !t.canWait(r.Context(), pause) {
 			return resp, nil
 		}
 		again := replay(r)
@@ -101,8 +101,8 @@ func (t *Transport) observe(key string, sent time.Time, resp *http.Response) (pa
 	return t.pauses.throttled(key, sent, now, after), true
 }
 
-// worthWaiting reports whether a request may wait for so long.
-func (t *Transport) worthWaiting(ctx context.Context, pause time.Duration) bool {
+// canWait reports whether a request may wait for so long.
+func (t *Transport) canWait(ctx context.Context, pause time.Duration) bool {
 	return endsInTime(ctx, pause) && pause <= t.pauses.longest() && ctx.Err() == nil
 }
 

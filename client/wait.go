@@ -182,7 +182,7 @@ func (w *waiter) await(ctx context.Context) (d Decision, gaveUp bool) {
 		if endsInTime(ctx, delay) {
 			d.Err = sleep(ctx, delay)
 		} else {
-			d.RetryAfter, d.Err = max(0, delay), tooLate(delay, time.Until(w.deadline), errDenied)
+			d.RetryAfter, d.Err = max(0, delay), deadlineError(delay, time.Until(w.deadline), errDenied)
 		}
 		if d.Err != nil {
 			d.OK = false
@@ -200,7 +200,7 @@ func (w *waiter) book(ctx context.Context, r Request) {
 	body := r.object().number("max_wait_ms", w.maxWait().Milliseconds())
 	k := &call{
 		method: http.MethodPost, path: "/v1/take", body: body.end(),
-		denies: true, detached: true, attemptTimeout: c.timeout,
+		mayDeny: true, detached: true, attemptTimeout: c.timeout,
 	}
 	b := &booking{cost: r.Cost, answered: make(chan struct{})}
 	q.booking = b

@@ -120,7 +120,8 @@ func (f Field) read(q *Request, l valueCost) fieldResult {
 	return r
 }
 
-// findInPairs reads a query or a form. Like some servers, it also splits at semicolons and reads pairs that net/url skips.
+// findInPairs reads a query or a form. Like some servers, it also splits at semicolons and reads pairs that net/url
+// skips.
 func (f Field) findInPairs(raw string, l valueCost) (r fieldResult) {
 	for group := range strings.SplitSeq(raw, "&") {
 		for pair := range strings.SplitSeq(group, ";") {

@@ -62,7 +62,7 @@ func (q *Request) find(rules []*rule, buf []Taken) match {
 	return match{}
 }
 
-// conditionsHold reports whether the rule's conditions hold. An ambiguous condition holds only for an enforcing rule,
+// conditionsHold reports whether the rule's conditions hold. An unreadable condition holds only for an enforcing rule,
 // and err is then the reason to reject the request. An unreadable request must not earn an exemption, nor end at a rule
 // in dry run, because it would then escape the rules that follow.
 func (q *Request) conditionsHold(r *rule) (ok bool, err error) {

@@ -86,7 +86,7 @@ func New(c Config) (*Resolver, error) {
 		}
 		r.bits = c.IPv6Prefix
 	}
-	r.forgeable = r.readsList() && proxies.HasEverybody()
+	r.forgeable = r.readsList() && proxies.CoversAll()
 	if r.forgeable {
 		r.warn.everybody(r.header)
 	}

@@ -18,17 +18,17 @@ import (
 // Interval is the default time between two lines of one limit.
 const Interval = time.Second
 
-// manyLimits is the number of limits in one interval from which further definitions share one line.
+// maxInlineLimits is the number of limits in one interval from which further definitions share one line.
 // Otherwise a caller could write a line with each request, by changing the definition.
-const manyLimits = 10
+const maxInlineLimits = 10
 
-// longestKey is how much of a key is shown, in bytes before they are escaped.
-const longestKey = 80
+// maxKeyBytes is how much of a key is shown, in bytes before they are escaped.
+const maxKeyBytes = 80
 
 // Log writes the lines. A nil Log does nothing. It is safe for concurrent use and needs no Close.
 type Log struct {
-	logger *slog.Logger
-	every  time.Duration
+	logger   *slog.Logger
+	interval time.Duration
 
 	mu     sync.Mutex
 	recent map[string]*recent // the limits that logged within the interval
@@ -41,12 +41,12 @@ type recent struct {
 	retry time.Duration
 }
 
-// New returns a Log that writes to logger. every is the interval, and 0 means Interval.
-func New(logger *slog.Logger, every time.Duration) *Log {
-	if every <= 0 {
-		every = Interval
+// New returns a Log that writes to logger. An interval of 0 means Interval.
+func New(logger *slog.Logger, interval time.Duration) *Log {
+	if interval <= 0 {
+		interval = Interval
 	}
-	return &Log{logger: logger, every: every, recent: map[string]*recent{}}
+	return &Log{logger: logger, interval: interval, recent: map[string]*recent{}}
 }
 
 // Note records a denial. Each limit name takes memory for an interval, so limit must name an existing limit. retry is
@@ -61,14 +61,14 @@ func (l *Log) note(limit, key string, retry time.Duration, inline bool) {
 		return
 	}
 	l.mu.Lock()
-	full := len(l.recent) >= manyLimits && l.recent[limit] == nil
+	full := len(l.recent) >= maxInlineLimits && l.recent[limit] == nil
 	if inline && full {
 		limit = "(inline)"
 	}
 	if r := l.recent[limit]; r != nil {
 		r.n++
 		if r.n == 1 {
-			r.key = show(key)
+			r.key = formatKey(key)
 			r.retry = retry
 		}
 		l.mu.Unlock()
@@ -76,13 +76,13 @@ func (l *Log) note(limit, key string, retry time.Duration, inline bool) {
 	}
 	l.recent[strings.Clone(limit)] = &recent{}
 	l.mu.Unlock()
-	l.later(limit)
-	l.logger.Info("denied", "limit", limit, "key", show(key), "retry_after", wait(retry))
+	l.scheduleSummary(limit)
+	l.logger.Info("denied", "limit", limit, "key", formatKey(key), "retry_after", formatWait(retry))
 }
 
-// later schedules the summary for the end of the interval.
-func (l *Log) later(limit string) {
-	time.AfterFunc(l.every, func() {
+// scheduleSummary schedules the summary for the end of the interval.
+func (l *Log) scheduleSummary(limit string) {
+	time.AfterFunc(l.interval, func() {
 		l.mu.Lock()
 		r := *l.recent[limit]
 		if r.n == 0 {
@@ -92,24 +92,24 @@ func (l *Log) later(limit string) {
 		}
 		l.mu.Unlock()
 		if r.n > 0 {
-			l.later(limit)
-			l.logger.Info("denied", "limit", limit, "key", r.key, "retry_after", wait(r.retry), "requests", r.n)
+			l.scheduleSummary(limit)
+			l.logger.Info("denied", "limit", limit, "key", r.key, "retry_after", formatWait(r.retry), "requests", r.n)
 		}
 	})
 }
 
-func wait(d time.Duration) string {
+func formatWait(d time.Duration) string {
 	if d == bucket.Never {
 		return "never"
 	}
 	return d.Round(time.Millisecond).String()
 }
 
-// show shortens a key and escapes its control characters. It puts the parts of a joined key in brackets.
-func show(key string) string {
+// formatKey shortens a key and escapes its control characters. It puts the parts of a joined key in brackets.
+func formatKey(key string) string {
 	parts := inspect.SplitKey(key)
 	if len(parts) == 1 {
-		return escape(parts[0], longestKey)
+		return escape(parts[0], maxKeyBytes)
 	}
 	var b strings.Builder
 	b.WriteByte('[')
@@ -117,21 +117,21 @@ func show(key string) string {
 		if i > 0 {
 			b.WriteString(", ")
 		}
-		if b.Len() >= longestKey {
+		if b.Len() >= maxKeyBytes {
 			b.WriteString("...")
 			break
 		}
-		b.WriteString(escape(p, longestKey-b.Len()))
+		b.WriteString(escape(p, maxKeyBytes-b.Len()))
 	}
 	b.WriteByte(']')
 	return b.String()
 }
 
 // escape quotes s without the outer quotes, which log handlers add themselves.
-func escape(s string, most int) string {
+func escape(s string, maxBytes int) string {
 	end := ""
-	if len(s) > most {
-		s = s[:most]
+	if len(s) > maxBytes {
+		s = s[:maxBytes]
 		end = "..."
 	}
 	q := strconv.Quote(s)

@@ -118,7 +118,7 @@ func TestKeysAreHarmless(t *testing.T) {
 		{strings.Repeat("x", 1000), strings.Repeat("x", 80) + "..."},
 		{keys.Join(strings.Repeat("x", 500), "y"), "[" + strings.Repeat("x", 79) + "..., ...]"},
 	} {
-		if got := show(c.key); got != c.want {
+		if got := formatKey(c.key); got != c.want {
 			t.Errorf("%q is shown as %q, want %q", c.key, got, c.want)
 		}
 	}
@@ -147,7 +147,7 @@ func TestAFloodOfDefinitionsSharesOneLine(t *testing.T) {
 		}
 		log.Note("api", "k", time.Second)
 		time.Sleep(3 * Interval)
-		expect.Equal(t, "log", p.read()[manyLimits:], []string{
+		expect.Equal(t, "log", p.read()[maxInlineLimits:], []string{
 			"0s msg=denied limit=(inline) key=k retry_after=1s",
 			"0s msg=denied limit=api key=k retry_after=1s",
 			"1s msg=denied limit=(inline) key=k retry_after=1s requests=89"})

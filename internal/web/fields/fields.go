@@ -1,7 +1,8 @@
 // Package fields writes the rate limit headers: Retry-After, RateLimit and RateLimit-Policy
 // (draft-ietf-httpapi-ratelimit-headers-10), and X-RateLimit-Limit, -Remaining and -Reset with or without the X.
 //
-// Waits are rounded up, so that a client never retries too early. A guessed balance is left out.
+// Waits are rounded up, so that a client never retries too early. If the node has only guessed a key's balance, the
+// fields that report it are left out, because a client would plan with a number that may be far too high.
 package fields
 
 import (
@@ -67,7 +68,7 @@ type Set struct {
 	policy, limit string // precomputed values; if "", the value is in b
 }
 
-func (s *Set) done(i int) { s.end[i] = len(s.b) }
+func (s *Set) endField(i int) { s.end[i] = len(s.b) }
 
 // Values cuts the values out of a single string. They belong to the caller.
 func (s *Set) Values() *Values {
@@ -104,22 +105,22 @@ func (s *Set) Begin(length int, retry time.Duration) {
 	*s = Set{b: s.b[:0]}
 	if length >= 0 {
 		s.b = strconv.AppendInt(s.b, int64(length), 10)
-		s.done(Length)
+		s.endField(Length)
 	}
 	if retry > 0 && retry != bucket.Never {
 		s.b = strconv.AppendInt(s.b, max(1, CeilSeconds(retry)), 10)
-		s.done(RetryAfter)
+		s.endField(RetryAfter)
 	}
 }
 
 // Add renders the limits. Call it once after Begin. The lists get the tightest item of each name. The other fields get
-// the tightest item of all. wall returns the time of the decision.
-func (s *Set) Add(o Options, wall func() time.Time, items ...Item) {
+// the tightest item of all. now returns the time of the decision.
+func (s *Set) Add(o Options, now func() time.Time, items ...Item) {
 	if len(items) == 0 {
 		return
 	}
 	if !o.OmitRateLimit {
-		s.lists(items)
+		s.addLists(items)
 	}
 	if o.OmitXRateLimit && !o.Legacy {
 		return
@@ -131,35 +132,35 @@ func (s *Set) Add(o Options, wall func() time.Time, items ...Item) {
 		}
 	}
 	s.b = strconv.AppendInt(s.b, one.Limit.Capacity, 10)
-	s.done(Limit)
-	s.left(o, wall, one.Decision)
+	s.endField(Limit)
+	s.addRemaining(o, now, one.Decision)
 }
 
-// left renders the Remaining and Reset fields.
-func (s *Set) left(o Options, wall func() time.Time, d *hybrid.Decision) {
+// addRemaining renders the Remaining and Reset fields.
+func (s *Set) addRemaining(o Options, now func() time.Time, d *hybrid.Decision) {
 	if d.Guessed {
 		return
 	}
 	s.b = strconv.AppendInt(s.b, d.Remaining, 10)
-	s.done(Remaining)
+	s.endField(Remaining)
 	if !resets(d) {
 		return
 	}
 	if o.ResetEpoch {
-		at := wall().Add(d.ResetAfter)
+		at := now().Add(d.ResetAfter)
 		s.b = strconv.AppendInt(s.b, at.Add(time.Second-1).Unix(), 10)
 	} else {
 		s.b = strconv.AppendInt(s.b, CeilSeconds(d.ResetAfter), 10)
 	}
-	s.done(Reset)
+	s.endField(Reset)
 }
 
-func (s *Set) lists(items []Item) {
+func (s *Set) addLists(items []Item) {
 	for _, field := range [...]int{RateLimit, Policy} {
 		first := true
 		for i := range items {
 			guessed := field == RateLimit && items[i].Decision.Guessed
-			if guessed || hidden(items, i) {
+			if guessed || superseded(items, i) {
 				continue
 			}
 			if !first {
@@ -173,12 +174,13 @@ func (s *Set) lists(items []Item) {
 				s.b = AppendPolicy(s.b, l)
 			}
 		}
-		s.done(field)
+		s.endField(field)
 	}
 }
 
-// hidden reports whether a tighter item of the same limit replaces item i. A limit used with two keys is listed once.
-func hidden(items []Item, i int) bool {
+// superseded reports whether a tighter item of the same limit replaces item i. A limit used with two keys is listed
+// once, because clients identify an item by its name.
+func superseded(items []Item, i int) bool {
 	for j := range items {
 		if j == i || items[j].Limit.Name != items[i].Limit.Name {
 			continue

@@ -26,11 +26,11 @@ func FixedOf(l *hybrid.KeyLimit) Fixed {
 }
 
 // One is Add for one item.
-func (s *Set) One(o Options, wall func() time.Time, f *Fixed, d *hybrid.Decision) {
+func (s *Set) One(o Options, now func() time.Time, f *Fixed, d *hybrid.Decision) {
 	if !o.OmitRateLimit {
 		if !d.Guessed {
 			s.b = appendRemaining(append(s.b, f.item...), d)
-			s.done(RateLimit)
+			s.endField(RateLimit)
 		}
 		s.policy = f.policy
 	}
@@ -38,7 +38,7 @@ func (s *Set) One(o Options, wall func() time.Time, f *Fixed, d *hybrid.Decision
 		return
 	}
 	s.limit = f.limit
-	s.left(o, wall, d)
+	s.addRemaining(o, now, d)
 }
 
 // maxCached bounds a Cache. It is far above a node's usual number of plans.

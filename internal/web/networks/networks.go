@@ -156,7 +156,7 @@ func (s Set) find(a netip.Addr) netip.Prefix {
 	return s[low-1]
 }
 
-// HasEverybody reports whether all addresses of IPv4 or of IPv6 are in the set.
-func (s Set) HasEverybody() bool {
+// CoversAll reports whether all addresses of IPv4 or of IPv6 are in the set.
+func (s Set) CoversAll() bool {
 	return slices.ContainsFunc(s, func(p netip.Prefix) bool { return p.Bits() == 0 })
 }

@@ -15,7 +15,7 @@ import (
 func Lists(head http.Header, rateLimit, policy string) {
 	replaced := map[string]bool{}
 	mergeList(head, "Ratelimit", rateLimit, func(name, ours, theirs string) bool {
-		replaced[name] = lessLeft(ours, theirs)
+		replaced[name] = lessRemaining(ours, theirs)
 		return replaced[name]
 	})
 	mergeList(head, "Ratelimit-Policy", policy, func(name, _, _ string) bool { return replaced[name] })
@@ -81,8 +81,8 @@ func without(lines []string, name string) []string {
 	return left
 }
 
-// lessLeft reports whether our member has fewer units left, or as many and a longer wait.
-func lessLeft(ours, theirs string) bool {
+// lessRemaining reports whether our member has fewer units left, or as many and a longer wait.
+func lessRemaining(ours, theirs string) bool {
 	r, than := param(ours, ";r="), param(theirs, ";r=")
 	if r != than {
 		return r < than
