@@ -3,6 +3,7 @@ module github.com/jatah-io/jatah/bench
 go 1.26.0
 
 require (
+	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/go-chi/httprate v0.16.1
 	github.com/go-redis/redis_rate/v10 v10.0.1
 	github.com/jatah-io/jatah v0.0.0

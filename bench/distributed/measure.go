@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/bench/report"
+	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
 // tally holds the results of one caller, or the sum of several.
@@ -62,14 +62,13 @@ func (t target) load(ctx context.Context, callers int, length time.Duration) (su
 	return sum, errors.Join(ctx.Err(), err, errBefore, errAfter)
 }
 
-// timed returns a target for a single caller, which records the latency of each call in h.
-func (t target) timed(h *report.Histogram) target {
+// timed returns a target for a single caller, which records the latency of each call in h, in nanoseconds.
+func (t target) timed(h *hdrhistogram.Histogram) target {
 	take := t.take
 	t.take = func(ctx context.Context, key string) (bool, error) {
 		start := time.Now()
 		ok, err := take(ctx, key)
-		h.Add(time.Since(start))
-		return ok, err
+		return ok, cmp.Or(err, h.RecordValue(int64(time.Since(start))))
 	}
 	return t
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/HdrHistogram/hdrhistogram-go"
+
 	"github.com/jatah-io/jatah/bench/report"
 )
 
@@ -74,9 +76,9 @@ func runSpeed(ctx context.Context, o report.Options, emit func(report.Sample)) (
 
 func (t target) measure(ctx context.Context, length time.Duration, emit func(report.Sample)) error {
 	const callers = 64
-	var latency report.Histogram
+	latency := hdrhistogram.New(1, int64(time.Hour), 3) // three significant digits
 	_, errWarm := t.load(ctx, 1, length/2)
-	one, errOne := t.timed(&latency).load(ctx, 1, 2*length)
+	one, errOne := t.timed(latency).load(ctx, 1, 2*length)
 	_, errDial := t.load(ctx, callers, length/2) // opens the connections
 	many, errMany := t.load(ctx, callers, length)
 	if err := cmp.Or(errWarm, errOne, errDial, errMany); err != nil {
@@ -85,8 +87,8 @@ func (t target) measure(ctx context.Context, length time.Duration, emit func(rep
 	figure := func(name, unit string, value float64) {
 		emit(report.Sample{Case: name, Peer: t.name, Unit: unit, Value: value, Note: t.note})
 	}
-	figure("latency p50", "µs", report.Micros(latency.Quantile(0.5)))
-	figure("latency p99", "µs", report.Micros(latency.Quantile(0.99)))
+	figure("latency p50", "µs", report.Micros(time.Duration(latency.ValueAtPercentile(50))))
+	figure("latency p99", "µs", report.Micros(time.Duration(latency.ValueAtPercentile(99))))
 	figure("processor time of a decision callers=64", "µs", report.Micros(many.cpu)/float64(many.decisions))
 	figure("decisions callers=64", "decisions/s", float64(many.decisions)/many.took.Seconds())
 	figure("not counted callers=1", "%", 100*float64(one.calls-one.decisions)/float64(one.calls))

@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
-	"github.com/jatah-io/jatah/bench/report"
 	jatah "github.com/jatah-io/jatah/client"
 )
 
@@ -42,14 +42,18 @@ type interval struct{ from, to time.Time }
 
 // waits are the times that calls took, with their repeats.
 type waits struct {
-	report.Histogram
-	errors int
+	*hdrhistogram.Histogram // in nanoseconds
+	errors                  int
 }
 
+// newWaits returns an empty histogram with three significant digits.
+func newWaits() waits { return waits{Histogram: hdrhistogram.New(1, int64(time.Hour), 3)} }
+
 func (w *waits) String() string {
-	at := func(q float64) time.Duration { return w.Quantile(q).Round(time.Microsecond) }
-	return fmt.Sprintf("%7d calls, p50 %v, p99 %v, max %v, %d errors",
-		w.Count(), at(0.5), at(0.99), w.Max().Round(time.Microsecond), w.errors)
+	at := func(percentile float64) time.Duration {
+		return time.Duration(w.ValueAtPercentile(percentile)).Round(time.Microsecond)
+	}
+	return fmt.Sprintf("%7d calls, p50 %v, p99 %v, max %v, %d errors", w.TotalCount(), at(50), at(99), at(100), w.errors)
 }
 
 // Million takes so many counters through a rolling restart and a crash of their owner, under load. It prints how long
@@ -135,9 +139,10 @@ func (t *trial) phase(ctx context.Context, name string, fault func(context.Conte
 	loading, stop := context.WithCancel(ctx)
 	var load sync.WaitGroup
 	var each [writers]waits
-	var takes waits
+	takes := newWaits()
 	var errs [writers + 2]error
 	for i := range writers {
+		each[i] = newWaits()
 		load.Go(func() { errs[i] = t.write(loading, i, &each[i]) })
 	}
 	load.Go(func() { errs[writers] = t.take(loading, &takes) })
@@ -146,9 +151,9 @@ func (t *trial) phase(ctx context.Context, name string, fault func(context.Conte
 	time.Sleep(calmTime)
 	stop()
 	load.Wait()
-	var commands waits
+	commands := newWaits()
 	for i := range each {
-		commands.Merge(&each[i].Histogram)
+		commands.Merge(each[i].Histogram)
 		commands.errors += each[i].errors
 	}
 	fmt.Fprintf(t.out, "%s, %.1f s\n  INCR:         %v\n  native takes: %v\n",
@@ -168,8 +173,7 @@ func (t *trial) repeat(w *waits, call func(node int) error) error {
 		}
 		err := call(node)
 		if err == nil || time.Since(begin) > longestWait {
-			w.Add(time.Since(begin))
-			return err
+			return errors.Join(err, w.RecordValue(int64(time.Since(begin))))
 		}
 		w.errors++
 		time.Sleep(time.Millisecond)
