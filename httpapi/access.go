@@ -14,12 +14,13 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/jatah-io/jatah/internal/node/audit"
+	"github.com/jatah-io/jatah/internal/web/auth"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-// TokenHeader carries a token without the word "Bearer". It wins over Authorization. Forward auth needs it, because
+// tokenHeader carries a token without the word "Bearer". It wins over Authorization. Forward auth needs it, because
 // there Authorization belongs to the proxy's client.
-const TokenHeader = "Jatah-Token"
+const tokenHeader = "Jatah-Token"
 
 // Access holds the access rules. With the zero value, everybody may take and read, and only local callers have
 // [RoleAdmin]. On Linux, these must run as root or as the user of this process. Do not change an Access that is in use.
@@ -31,15 +32,6 @@ type Access struct {
 	// RequireCertificate rejects calls on connections without a verified client certificate. The TLS handshake rejects
 	// such connections too, but not those that are older than the rule.
 	RequireCertificate bool
-}
-
-// AccessStats counts calls that were rejected, since the start.
-type AccessStats struct {
-	Missing   uint64 // no token, or no client certificate
-	Unknown   uint64 // an unknown token
-	Forbidden uint64 // a token without the role, or for other limits
-	NotLocal  uint64 // an admin call without tokens that was not local
-	CrossSite uint64 // sent by a page of another site in somebody's browser
 }
 
 // gatekeeper enforces the access rules. It is safe for concurrent use.
@@ -61,12 +53,18 @@ type gatekeeper struct {
 // SetAccess replaces the access rules. It ends the dashboard streams of callers that have lost their access.
 func (h *Handler) SetAccess(a Access) { h.gate.set(a) }
 
-// AccessStats returns the counts of rejected calls.
-func (h *Handler) AccessStats() AccessStats {
+// Rejections counts the calls that the access rules have rejected since the start, by reason:
+//
+//   - "missing": no token, or no client certificate
+//   - "unknown": an unknown token
+//   - "forbidden": a token without the role, or for other limits
+//   - "not_local": a remote admin call at a node without tokens
+//   - "cross_site": sent by a page of another site in somebody's browser
+func (h *Handler) Rejections() map[string]uint64 {
 	g := &h.gate
-	return AccessStats{
-		Missing: g.missing.Load(), Unknown: g.unknown.Load(), Forbidden: g.forbidden.Load(),
-		NotLocal: g.notLocal.Load(), CrossSite: g.crossSite.Load(),
+	return map[string]uint64{
+		"missing": g.missing.Load(), "unknown": g.unknown.Load(), "forbidden": g.forbidden.Load(),
+		"not_local": g.notLocal.Load(), "cross_site": g.crossSite.Load(),
 	}
 }
 
@@ -112,7 +110,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*htt
 }
 
 // actorOf names the caller of an admin call. The claim comes last, so that it can neither hide nor imitate the rest.
-func actorOf(r *http.Request, token *Token) string {
+func actorOf(r *http.Request, token *auth.Token) string {
 	who := hostOf(r.RemoteAddr)
 	if token != nil {
 		who = token.Name + " from " + who
@@ -124,7 +122,7 @@ func actorOf(r *http.Request, token *Token) string {
 }
 
 // check identifies the caller and checks the role. The token is nil at a node without tokens.
-func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
+func (g *gatekeeper) check(r *http.Request, need Role) (*auth.Token, *problem) {
 	// Another site can make a local browser send requests. Forward auth is exempt, because its headers belong to the
 	// proxy's client.
 	fromProxy := forwardAuthPrefix(r) != ""
@@ -166,20 +164,20 @@ func (g *gatekeeper) isCrossSite(r *http.Request, need Role) bool {
 }
 
 // checkToken finds the request's token, and checks its role.
-func (g *gatekeeper) checkToken(r *http.Request, tokens *Tokens, need Role, fromProxy bool) (*Token, *problem) {
+func (g *gatekeeper) checkToken(r *http.Request, tokens *Tokens, need Role, fromProxy bool) (*auth.Token, *problem) {
 	sent, p := sentToken(r, fromProxy)
 	if p != nil {
 		g.missing.Add(1)
 		return nil, p.forProxy(fromProxy)
 	}
-	token := tokens.find(sent)
+	token := tokens.set().Find(sent)
 	switch {
 	case token == nil:
 		g.unknown.Add(1)
 		p = &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
 			challenge: challenge + `, error="invalid_token"`,
 			detail:    "The token is unknown; it may have been replaced. Send one from this node's tokens_file."}
-	case !token.Roles.may(need):
+	case !token.Roles.Allows(auth.Role(need)):
 		g.forbidden.Add(1)
 		p = &problem{slug: "forbidden", status: http.StatusForbidden,
 			challenge: challenge + `, error="insufficient_scope", scope="` + need.String() + `"`,
@@ -203,7 +201,7 @@ func (h *Handler) describeAccess(w http.ResponseWriter, r *http.Request) {
 	if a.Tokens == nil {
 		admin = a.InsecureAdmin || notLocal(r) == nil
 	} else if token, p := h.gate.checkToken(r, a.Tokens, RoleRead, false); p == nil {
-		admin = token.Roles.may(RoleAdmin)
+		admin = token.Roles.Allows(auth.RoleAdmin)
 	}
 	writeJSON(w, map[string]bool{"admin": admin, "tokens": a.Tokens != nil})
 }
@@ -215,19 +213,19 @@ const challenge = `Bearer realm="jatah"`
 // sentToken returns the token of a request. It rejects a repeated header, because a proxy may have checked the other
 // value.
 func sentToken(r *http.Request, fromProxy bool) (string, *problem) {
-	own := r.Header[TokenHeader]
+	own := r.Header[tokenHeader]
 	if len(own) == 1 && own[0] != "" {
 		return own[0], nil
 	}
 	if fromProxy {
 		return "", &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
 			detail: "This node requires a token with the role take: configure the proxy to set it " +
-				"in the header " + TokenHeader +
+				"in the header " + tokenHeader +
 				"."}
 	}
 	if len(own) > 1 {
 		return "", &problem{slug: "unauthenticated", status: http.StatusUnauthorized, challenge: challenge,
-			detail: "There are several headers " + TokenHeader + ": send one, with one token."}
+			detail: "There are several headers " + tokenHeader + ": send one, with one token."}
 	}
 	if given := r.Header["Authorization"]; len(given) == 1 {
 		scheme, token, _ := strings.Cut(given[0], " ")
@@ -309,13 +307,13 @@ type tokenKey struct{}
 
 // tokenOf returns the caller's token if it is for some limits only, or if the request has an Idempotency-Key.
 // Other requests do not pay for a new context.
-func tokenOf(ctx context.Context) *Token {
-	token, _ := ctx.Value(tokenKey{}).(*Token)
+func tokenOf(ctx context.Context) *auth.Token {
+	token, _ := ctx.Value(tokenKey{}).(*auth.Token)
 	return token
 }
 
 // scopeOf returns the caller's token if it is for some limits only, and nil otherwise.
-func scopeOf(ctx context.Context) *Token {
+func scopeOf(ctx context.Context) *auth.Token {
 	if token := tokenOf(ctx); token != nil && len(token.Limits) > 0 {
 		return token
 	}
@@ -328,7 +326,7 @@ func (h *Handler) outOfScope(ctx context.Context, limit []byte) *problem {
 		return nil // the usual case, without a look at the context
 	}
 	token := scopeOf(ctx)
-	if token == nil || token.covers(string(limit)) || slices.Contains(token.Limits, canonical(string(limit))) {
+	if token == nil || token.Covers(string(limit)) || slices.Contains(token.Limits, auth.CanonicalLimit(string(limit))) {
 		return nil
 	}
 	h.gate.forbidden.Add(1)

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -29,21 +30,16 @@ const (
 	someToken  = "some-0123456789abcdef0123456789"
 )
 
+var testTokens = []Token{
+	{Name: "web", Roles: RoleTake, Secret: takeToken},
+	{Name: "dash", Roles: RoleRead, Secret: readToken},
+	{Name: "ops", Roles: RoleAdmin, Secret: adminToken},
+	{Name: "some", Roles: RoleTake, Limits: []string{"api", "login*"}, Secret: someToken},
+}
+
 func tokensFor(t testing.TB) *Tokens {
 	t.Helper()
-	digest := func(s string) [32]byte {
-		d, err := DigestToken(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return d
-	}
-	tokens, err := NewTokens(
-		Token{Name: "web", Roles: RoleTake, Digest: digest(takeToken)},
-		Token{Name: "dash", Roles: RoleRead, Digest: digest(readToken)},
-		Token{Name: "ops", Roles: RoleAdmin, Digest: digest(adminToken)},
-		Token{Name: "some", Roles: RoleTake, Limits: []string{"api", "login*"}, Digest: digest(someToken)},
-	)
+	tokens, err := NewTokens(testTokens...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,9 +58,9 @@ var needs = map[string]Role{
 	"GET /v1/rules": RoleRead, "GET /v1/bans": RoleRead, "GET /metrics": RoleRead,
 	"GET /v1/keys": RoleRead, "PUT /v1/keys": RoleTake,
 	"DELETE /v1/keys": RoleAdmin, "PUT /v1/limits/{name...}": RoleAdmin, "DELETE /v1/limits/{name...}": RoleAdmin,
-	"POST /v1/forget":      RoleAdmin,
+	"POST /v1/forget": RoleAdmin,
 	"DELETE /v1/bans": RoleAdmin,
-	"GET /healthz":         0, "GET /readyz": 0,
+	"GET /healthz":    0, "GET /readyz": 0,
 }
 
 func TestEachCallNeedsItsRoleAndNothingElse(t *testing.T) {
@@ -120,12 +116,12 @@ func TestWhatIsNoTokenIsRejected(t *testing.T) {
 		{"Authorization", "Basic " + takeToken},
 		{"Authorization", takeToken},
 		{"Authorization", "Bearer " + takeToken, "Authorization", "Bearer " + takeToken},
-		{TokenHeader, takeToken, TokenHeader, takeToken},
-		{TokenHeader, "x", TokenHeader, "y", "Authorization", "Bearer " + takeToken},
+		{tokenHeader, takeToken, tokenHeader, takeToken},
+		{tokenHeader, "x", tokenHeader, "y", "Authorization", "Bearer " + takeToken},
 		{"Authorization", "Bearer " + takeToken[1:]},
 		{"Authorization", "Bearer " + takeToken + "0"},
 		{"Authorization", "Bearer " + strings.Repeat("x", 100_000)},
-		{TokenHeader, "x", "Authorization", "Bearer " + takeToken}, // Jatah-Token wins.
+		{tokenHeader, "x", "Authorization", "Bearer " + takeToken}, // Jatah-Token wins.
 	} {
 		w := a.take(body, head...)
 		wantProblem(t, w, 401, "unauthenticated", "", "token")
@@ -133,12 +129,13 @@ func TestWhatIsNoTokenIsRejected(t *testing.T) {
 			t.Errorf("%.60q: got %s %v, want a challenge without the token", head, w.Body, w.Header())
 		}
 	}
-	for _, head := range [][]string{{"Authorization", "Bearer  " + takeToken}, {TokenHeader, takeToken}, {
-		TokenHeader, takeToken, "Authorization", "Basic x",
+	for _, head := range [][]string{{"Authorization", "Bearer  " + takeToken}, {tokenHeader, takeToken}, {
+		tokenHeader, takeToken, "Authorization", "Basic x",
 	}} {
 		testhttp.Want(t, head, a.take(body, head...), 200)
 	}
-	expect.Equal(t, "rejections", a.h.AccessStats(), AccessStats{Missing: 7, Unknown: 4})
+	expect.Equal(t, "rejections", a.h.Rejections(),
+		map[string]uint64{"missing": 7, "unknown": 4, "forbidden": 0, "not_local": 0, "cross_site": 0})
 }
 
 func TestATokenForSomeLimitsReachesNoOther(t *testing.T) {
@@ -203,7 +200,7 @@ func TestWithoutTokensAdminIsForThisMachine(t *testing.T) {
 		wantProblem(t, send("127.0.0.1:9", "localhost", name, "127.0.0.1"), 403, "admin-is-local", "",
 			"proxy ... "+name)
 	}
-	expect.Equal(t, "rejections", a.h.AccessStats().NotLocal, 7+uint64(len(proxyHeaders)))
+	expect.Equal(t, "rejections", a.h.Rejections()["not_local"], 7+uint64(len(proxyHeaders)))
 	testhttp.Want(t, "a remote take", a.take(`{"limit":"api","key":"u"}`), 200) // of 192.0.2.1, as httptest has it
 	a.h.SetAccess(Access{InsecureAdmin: true})
 	testhttp.Want(t, "with InsecureAdmin", send("192.0.2.1:9", "x"), 200)
@@ -240,22 +237,18 @@ func TestForwardAuthTakesItsTokenFromTheProxyOnly(t *testing.T) {
 			"Origin", "https://a.example"}, head...)
 		return a.call("POST", forwardAuthPath, "", head...)
 	}
-	wantProblem(t, ask(), 400, "unauthenticated", "", TokenHeader)
-	wantProblem(t, ask("Authorization", "Bearer "+takeToken), 400, "unauthenticated", "", TokenHeader)
-	wantProblem(t, ask(TokenHeader, readToken), 400, "forbidden", "", "the role take")
-	wantProblem(t, ask(TokenHeader, someToken), 400, "forbidden", "", "restricted to some limits")
-	wantProblem(t, ask(TokenHeader, takeToken[1:]), 400, "unauthenticated", "", "token is unknown")
-	testhttp.Want(t, "the proxy's token", ask(TokenHeader, takeToken, "Authorization", "Bearer of the client"), 200)
+	wantProblem(t, ask(), 400, "unauthenticated", "", tokenHeader)
+	wantProblem(t, ask("Authorization", "Bearer "+takeToken), 400, "unauthenticated", "", tokenHeader)
+	wantProblem(t, ask(tokenHeader, readToken), 400, "forbidden", "", "the role take")
+	wantProblem(t, ask(tokenHeader, someToken), 400, "forbidden", "", "restricted to some limits")
+	wantProblem(t, ask(tokenHeader, takeToken[1:]), 400, "unauthenticated", "", "token is unknown")
+	testhttp.Want(t, "the proxy's token", ask(tokenHeader, takeToken, "Authorization", "Bearer of the client"), 200)
 }
 
 func TestTokensThatAreRejected(t *testing.T) {
-	good, err := DigestToken(takeToken)
-	if err != nil {
-		t.Fatal(err)
-	}
-	one := Token{Name: "a", Roles: RoleTake, Digest: good}
+	one := Token{Name: "a", Roles: RoleTake, Secret: takeToken}
 	other := func(change func(*Token)) Token { o := one; change(&o); return o }
-	many := make([]Token, MaxTokens+1)
+	many := slices.Repeat([]Token{one}, 257)
 	for _, c := range []struct {
 		all  []Token
 		want string
@@ -267,20 +260,20 @@ func TestTokensThatAreRejected(t *testing.T) {
 		{[]Token{other(func(o *Token) { o.Roles = 64 })}, "no role"},
 		{[]Token{other(func(o *Token) { o.Roles, o.Limits = RoleTake|RoleRead, []string{"x"} })}, "only role"},
 		{[]Token{other(func(o *Token) { o.Limits = []string{""} })}, "without a name"},
-		{[]Token{one, other(func(o *Token) { o.Digest[0]++ })}, `named "a"`},
+		{[]Token{one, other(func(o *Token) { o.Secret = readToken })}, `named "a"`},
 		{[]Token{one, other(func(o *Token) { o.Name = "b" })}, `"a" and "b"`},
 	} {
-		if _, err := NewTokens(c.all...); !errors.Is(err, ErrToken) || !strings.Contains(err.Error(), c.want) {
+		if _, err := NewTokens(c.all...); !errors.Is(err, jatah.ErrConfig) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v, want %q", err, c.want)
 		}
 	}
 	for _, s := range []string{
-		"", "short", strings.Repeat("x", MinToken-1), strings.Repeat("x", MaxToken+1), takeToken + " ", takeToken + "é",
+		"", "short", strings.Repeat("x", 23), strings.Repeat("x", 257), takeToken + " ", takeToken + "é",
 		takeToken + "\n",
 	} {
-		_, err := DigestToken(s)
-		if leaks := s != "" && strings.Contains(fmt.Sprint(err), s); leaks || !errors.Is(err, ErrToken) {
-			t.Errorf("DigestToken(%q) = %v, want ErrToken without the token", s, err)
+		_, err := NewTokens(other(func(o *Token) { o.Secret = s }))
+		if leaks := s != "" && strings.Contains(fmt.Sprint(err), s); leaks || !errors.Is(err, jatah.ErrConfig) {
+			t.Errorf("secret %q: got %v, want ErrConfig without the secret", s, err)
 		}
 	}
 }
@@ -301,7 +294,7 @@ func TestRejectionsAreLoggedOncePerSecondAndProfilesByName(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		if n := a.h.AccessStats().Unknown; n != 22 {
+		if n := a.h.Rejections()["unknown"]; n != 22 {
 			t.Errorf("%d denials are counted, want 22", n)
 		}
 		log.Reset()
@@ -341,7 +334,7 @@ func (h *hooked) Read(b []byte) (int, error) {
 // A request gains no rights if the tokens are replaced while it is read. A slow sender could wait for that moment.
 func TestAScopedRequestStaysScopedWhenTokensChange(t *testing.T) {
 	all := tokensFor(t)
-	later, err := NewTokens(all.all[:3]...)
+	later, err := NewTokens(testTokens[:3]...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -395,7 +388,7 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 		if over(dash) || over(ops) {
 			t.Error("ended though the tokens are the same")
 		}
-		later, err := NewTokens(all.all[0], all.all[2])
+		later, err := NewTokens(testTokens[0], testTokens[2])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -414,7 +407,7 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 func TestAStreamThatBeginsWithoutItsTokenEndsAtOnce(t *testing.T) {
 	all := tokensFor(t)
 	a := newAPI(t, Config{Access: Access{Tokens: all}})
-	for name, tokens := range map[string][]Token{"there still": all.all, "gone": {all.all[0], all.all[2]}} {
+	for name, tokens := range map[string][]Token{"there still": testTokens, "gone": {testTokens[0], testTokens[2]}} {
 		left, err := NewTokens(tokens...)
 		if err != nil {
 			t.Fatal(err)
@@ -457,7 +450,7 @@ func TestALookLeavesNothingBehind(t *testing.T) {
 			continue
 		}
 		for _, query := range []string{"", "?limit=7/h", "?limit=7/h&key=u", "?limit=7/h,parent=none&key=u"} {
-			a.call(r.method, strings.Replace(r.path, "{name...}", "9/h", 1)+query, "", TokenHeader, readToken)
+			a.call(r.method, strings.Replace(r.path, "{name...}", "9/h", 1)+query, "", tokenHeader, readToken)
 		}
 	}
 	after := a.h.node.Engine().Stats()
@@ -465,13 +458,13 @@ func TestALookLeavesNothingBehind(t *testing.T) {
 		t.Errorf("looks have left %+v, and %d bytes", after.Limits, after.Memory.Used-before.Memory.Used)
 	}
 	for i := range scale.Pick(100, 10_001) {
-		w := a.call("GET", fmt.Sprintf("/v1/peek?limit=%d/h&key=u", i+1), "", TokenHeader, readToken)
+		w := a.call("GET", fmt.Sprintf("/v1/peek?limit=%d/h&key=u", i+1), "", tokenHeader, readToken)
 		if w.Code != 200 {
 			t.Fatalf("look %d: %d %s", i, w.Code, w.Body)
 		}
 	}
-	testhttp.Want(t, "a take after many looks", a.take(`{"limit":"5/min","key":"u"}`, TokenHeader, takeToken), 200)
-	w := a.call("GET", "/v1/peek?limit=5/60s&key=u", "", TokenHeader, readToken)
+	testhttp.Want(t, "a take after many looks", a.take(`{"limit":"5/min","key":"u"}`, tokenHeader, takeToken), 200)
+	w := a.call("GET", "/v1/peek?limit=5/60s&key=u", "", tokenHeader, readToken)
 	testhttp.Want(t, "a look after the take", w, 200, `"remaining":4`)
 }
 

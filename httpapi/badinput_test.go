@@ -73,7 +73,7 @@ func badTakes() []badTake {
 		{"plus sign", `{"limit":"api","key":"u","cost":+1}`, 400, "bad-body", "", "not valid JSON"},
 		{"lone minus", `{"limit":"api","key":"u","cost":-}`, 400, "bad-body", "", "a digit"},
 		{"unknown limit", `{"limit":"apu","key":"u"}`, 404, "unknown-limit", "limit", `"apu" ... api.`},
-		{"body above 1 MiB", `{"limit":"api","key":"u"}` + strings.Repeat(" ", MaxBody), 413, "body-too-large", "",
+		{"body above 1 MiB", `{"limit":"api","key":"u"}` + strings.Repeat(" ", maxBody), 413, "body-too-large", "",
 			"1 MiB"},
 	}
 }
@@ -107,11 +107,11 @@ func TestBadInputIsRejectedWithASentenceAndChargesNothing(t *testing.T) {
 
 func TestBadBodyOfUnknownLengthIsBounded(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 10, 10))
-	endless := strings.NewReader(`{"limit":"api","key":"u"}` + strings.Repeat(" ", 2*MaxBody))
+	endless := strings.NewReader(`{"limit":"api","key":"u"}` + strings.Repeat(" ", 2*maxBody))
 	w, r := newChunked(t, "/v1/take", endless)
 	a.h.ServeHTTP(w, r)
 	wantProblem(t, w, 413, "body-too-large", "", "1 MiB")
-	if read := endless.Size() - int64(endless.Len()); read > 2*MaxBody {
+	if read := endless.Size() - int64(endless.Len()); read > 2*maxBody {
 		t.Errorf("%d bytes were read", read)
 	}
 	if w.Header().Get("Connection") != "close" {
@@ -287,7 +287,7 @@ func TestBadBatchesAreRejectedAsAWhole(t *testing.T) {
 			"the fields are takes and headers"},
 		{"too many", `{"takes":[` + strings.Repeat(good+",", 1000) + good + `]}`, 400, "bad-field", "takes",
 			"more than 1000 items"},
-		{"too large", `{"takes":[` + strings.Repeat(" ", MaxBody) + `]}`, 413, "body-too-large", "", "1 MiB"},
+		{"too large", `{"takes":[` + strings.Repeat(" ", maxBody) + `]}`, 413, "body-too-large", "", "1 MiB"},
 		{"too deep", `{"takes":` + strings.Repeat("[", 20000) + strings.Repeat("]", 20000) + `}`, 400, "bad-body", "",
 			"not valid JSON"},
 	} {

@@ -11,44 +11,15 @@ import (
 	"github.com/jatah-io/jatah/internal/connections"
 )
 
-// DefaultConnections is the default bound of a [Listener]. A connection takes up to 32 KiB and a file descriptor.
-const DefaultConnections = connections.DefaultMax
-
-// ConnectionStats counts the connections of a [Listener].
-type ConnectionStats struct {
-	Open     int    // now
-	Accepted uint64 // since the start
-	Evicted  uint64 // closed to admit others
-}
-
-// Listener bounds the number and the memory of connections. Beyond a bound, the caller that holds most loses a
-// connection. Make it with [NewListener], and serve it with [NewServer]. It is safe for concurrent use.
-type Listener struct {
-	net.Listener
-	pool *connections.Pool
-}
-
-// NewListener bounds the connections of ln. A nil log means slog.Default.
+// NewListener bounds the number and the memory of ln's connections. Beyond a bound, the caller that holds most loses a
+// connection, so that one client cannot lock out the others. Serve it with [NewServer]. A nil log means slog.Default.
 //
-// max bounds all connections; 0 means DefaultConnections. It is lowered, with a warning, to three quarters of the
-// process's limit of open files.
+// max bounds all connections; 0 means 10,000. It is lowered, with a warning, to three quarters of the process's limit
+// of open files, because the node also needs descriptors for its peers and state files.
 //
 // All connections together, with their requests and responses, may hold 32 KiB times max, and at least 312 MiB.
-func NewListener(ln net.Listener, max int, log *slog.Logger) *Listener {
-	pool := connections.New(connections.Config{Max: max, Logger: log})
-	return &Listener{pool.Listen(ln, connections.HTTP), pool}
-}
-
-// Share bounds the Redis port together with l. Both have the same bounds and Stats, and neither can starve the other.
-// Close each of them separately.
-func (l *Listener) Share(other net.Listener) *Listener {
-	return &Listener{l.pool.Listen(other, connections.Redis), l.pool}
-}
-
-// Stats returns the current counts.
-func (l *Listener) Stats() ConnectionStats {
-	s := l.pool.Stats()
-	return ConnectionStats{Open: s.Open, Accepted: s.Accepted, Evicted: s.EvictedForCount + s.EvictedForMemory}
+func NewListener(ln net.Listener, max int, log *slog.Logger) net.Listener {
+	return connections.New(connections.Config{Max: max, Logger: log}).Listen(ln, connections.HTTP)
 }
 
 // maxErrorLines is how many lines a second net/http may log: anybody who can connect can cause them.

@@ -33,14 +33,16 @@ func TestDashboardLearnsItsAccess(t *testing.T) {
 		head   []string
 		want   string
 	}{
-		{tokens, []string{TokenHeader, adminToken}, `{"admin":true,"tokens":true}`},
-		{tokens, []string{TokenHeader, readToken}, `{"admin":false,"tokens":true}`},
+		{tokens, []string{tokenHeader, adminToken}, `{"admin":true,"tokens":true}`},
+		{tokens, []string{tokenHeader, readToken}, `{"admin":false,"tokens":true}`},
 		{Access{}, []string{"Via", "proxy"}, `{"admin":false,"tokens":false}`},
 		{Access{InsecureAdmin: true}, []string{"Via", "proxy"}, `{"admin":true,"tokens":false}`},
 	} {
 		a := newAPI(t, Config{Dashboard: http.NotFoundHandler()})
 		a.h.SetAccess(c.access)
 		wantJSON(t, c.head[1], a.call("GET", "/v1/dashboard/access", "", c.head...), 200, c.want)
-		expect.Equal(t, "rejections", a.h.AccessStats(), AccessStats{})
+		for reason, n := range a.h.Rejections() {
+			expect.Equal(t, "rejections as "+reason, n, 0)
+		}
 	}
 }

@@ -12,7 +12,7 @@
 //   - Waits are rounded up, so a client that obeys them is never early. A denial never has Retry-After: 0.
 //   - For a minute, a retry with the same token and Idempotency-Key gets the first decision and is not charged.
 //     It may go to any node, except in split mode.
-//   - [MaxBody] bounds a body, Config.MaxBatch a batch, and [Listener] the connections and their memory.
+//   - A body has at most 1 MiB. Config.MaxBatch bounds a batch, and [NewListener] the connections and their memory.
 //   - The handler does not read the body of a caller who lacks the required role. It compares tokens in constant time,
 //     and never logs them.
 //   - /debug/pprof/ serves the profiles of the whole process, but only to [RoleAdmin]. The package adds nothing to

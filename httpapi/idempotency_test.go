@@ -115,7 +115,7 @@ func TestIdempotencyKeysBelongToTheirToken(t *testing.T) {
 	a := newAPI(t, cfg, jatah.Limit{Name: "api", Rate: jatah.Per(100, 300*24*time.Hour)})
 	take := func(token, id, key string, remaining int) {
 		t.Helper()
-		w := a.take(`{"limit":"api","key":"`+key+`"}`, TokenHeader, token, "Idempotency-Key", id)
+		w := a.take(`{"limit":"api","key":"`+key+`"}`, tokenHeader, token, "Idempotency-Key", id)
 		if got := w.Header().Get("X-RateLimit-Remaining"); got != fmt.Sprint(remaining) {
 			t.Errorf("%s, %s: %d %s; want %d left", token, id, w.Code, w.Body, remaining)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
+	"github.com/jatah-io/jatah/internal/web/auth"
 )
 
 func TestADefinitionStandsForAName(t *testing.T) {
@@ -33,15 +34,14 @@ func TestADefinitionStandsForAName(t *testing.T) {
 			t.Errorf("%s %s: got %d %s, want %d with %s", step.call, step.body, w.Code, w.Body, step.status, step.has)
 		}
 	}
-	token := Token{Limits: []string{"1*", "5/s,burst=2"}}
+	token := auth.Token{Limits: []string{"1*", "5/s,burst=2"}}
 	for limit, want := range map[string]bool{"1/s,parent=other": false, "5/s,burst=2": true, "1/users": true} {
-		expect.Equal(t, "the token covers "+limit, token.covers(limit), want) // a prefix must not cover options
+		expect.Equal(t, "the token covers "+limit, token.Covers(limit), want) // a prefix must not cover options
 	}
 }
 
 func TestATokenCoversAllVariantsOfItsDefinition(t *testing.T) {
-	digest, _ := DigestToken(someToken)
-	tokens, err := NewTokens(Token{Name: "some", Roles: RoleTake, Limits: []string{"5/m"}, Digest: digest})
+	tokens, err := NewTokens(Token{Name: "some", Roles: RoleTake, Limits: []string{"5/m"}, Secret: someToken})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/web/auth"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
@@ -33,13 +34,13 @@ const (
 	itemBytes = 640
 )
 
-// meter follows the connections of a server that come from a [Listener].
+// meter follows the connections of a server that come from [NewListener].
 type meter struct {
 	conns sync.Map // from the net.Conn that net/http knows to its *exchange
 }
 
 // exchange counts the memory of a running request. With HTTP/1, all requests of a connection use the same one.
-// The methods do nothing on nil, which stands for a request that no Listener counts.
+// The methods do nothing on nil, which stands for a request that came from another listener.
 type exchange struct {
 	conn  *connections.Conn
 	hold  connections.Hold
@@ -176,7 +177,7 @@ func (e *exchange) discardBody(r *http.Request) {
 	}
 	e.reserve(0)
 	buffer := make([]byte, 4<<10)
-	for discarded := 0; discarded < MaxBody && !e.bodyEnded; {
+	for discarded := 0; discarded < maxBody && !e.bodyEnded; {
 		n, _ := e.read(r.Body, buffer)
 		discarded += n
 	}
@@ -222,7 +223,7 @@ func (e *exchange) read(body io.Reader, b []byte) (int, error) {
 }
 
 // identify says whose token the request has shown.
-func (e *exchange) identify(token *Token) {
+func (e *exchange) identify(token *auth.Token) {
 	if e != nil {
 		e.conn.Identify(token.Name)
 	}

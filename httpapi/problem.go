@@ -122,7 +122,7 @@ func (h *Handler) unknownLimitForCaller(ctx context.Context, name string, err er
 	if token == nil || errors.Is(err, jatah.ErrInvalidLimit) {
 		return h.unknownLimit(name)
 	}
-	limits := slices.DeleteFunc(slices.Clone(h.limitNames()), func(l string) bool { return !token.covers(l) })
+	limits := slices.DeleteFunc(slices.Clone(h.limitNames()), func(l string) bool { return !token.Covers(l) })
 	p := unknownAmong(name, limits)
 	if len(limits) == 0 {
 		p.detail = fmt.Sprintf("No limit is named %s, and none of this token's limits exists.", quote(name))

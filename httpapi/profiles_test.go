@@ -19,7 +19,7 @@ func TestOnlyAdminsGetProfiles(t *testing.T) {
 	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}})
 	for _, path := range []string{"/debug/pprof/", "/debug/pprof/goroutine"} {
 		for token, want := range map[string]int{"": 401, takeToken: 403, readToken: 403, adminToken: 200} {
-			testhttp.Want(t, path+" with the token "+token, a.call("GET", path, "", TokenHeader, token), want)
+			testhttp.Want(t, path+" with the token "+token, a.call("GET", path, "", tokenHeader, token), want)
 		}
 	}
 	a.h.SetAccess(Access{}) // the requests of httptest come from another machine

@@ -82,7 +82,7 @@ func TestPutRejectsBadLimits(t *testing.T) {
 	wantProblem(t, a.call("DELETE", "/v1/limits/api?x=1", ""), 400, "bad-query", "x", "takes none")
 	wantProblem(t, a.call("PUT", "/v1/limits/api", `{"rate":"1/s"}`, "Content-Type", "text/yaml"), 415, "not-json", "",
 		"application/json")
-	wantProblem(t, a.call("PUT", "/v1/limits/api", strings.Repeat(" ", MaxBody+1)), 413, "body-too-large", "", "1 MiB")
+	wantProblem(t, a.call("PUT", "/v1/limits/api", strings.Repeat(" ", maxBody+1)), 413, "body-too-large", "", "1 MiB")
 	many := make([]string, 900)
 	for i := range many {
 		many[i] = fmt.Sprintf(`"/%d%s":1`, i, strings.Repeat("x", 100))

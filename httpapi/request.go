@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// MaxBody is the largest request body that is read, in bytes.
-const MaxBody = 1 << 20
+// maxBody is the largest request body that is read, in bytes.
+const maxBody = 1 << 20
 
 // firstRead is the first buffer size for a body. The buffer grows as bytes arrive, so a large Content-Length alone
 // takes no memory.
@@ -24,14 +24,14 @@ func readBody(r *http.Request, s *scratch) *problem {
 		return p
 	}
 	s.in = s.in[:0]
-	if r.ContentLength > MaxBody {
+	if r.ContentLength > maxBody {
 		return tooLarge()
 	}
 	e := exchangeOf(r.Context())
 	for {
 		size := cap(s.in)
 		if len(s.in) == size {
-			size = min(max(firstRead, 2*size), MaxBody+1)
+			size = min(max(firstRead, 2*size), maxBody+1)
 		}
 		if p := e.reserve(s.size() + bodyWeight*(size-cap(s.in))); p != nil {
 			return p
@@ -42,7 +42,7 @@ func readBody(r *http.Request, s *scratch) *problem {
 		n, err := e.read(r.Body, s.in[len(s.in):size])
 		s.in = s.in[:len(s.in)+n]
 		switch {
-		case len(s.in) > MaxBody:
+		case len(s.in) > maxBody:
 			return tooLarge()
 		case err == io.EOF: //nolint:errorlint // only a bare io.EOF is the proper end of a body
 			return nil

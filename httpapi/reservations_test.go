@@ -222,16 +222,16 @@ func TestBadInputAboutAReservationLosesNothing(t *testing.T) {
 func TestATokenSettlesOnlyReservationsOfItsLimits(t *testing.T) {
 	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}}, budgetLimits...)
 	const both = `{"takes":[{"limit":"api","key":"k"},{"limit":"budget","key":"k"}]}`
-	w := a.call("POST", "/v1/reserve", both, TokenHeader, someToken)
+	w := a.call("POST", "/v1/reserve", both, tokenHeader, someToken)
 	wantProblem(t, w, 403, "forbidden", "takes[1].limit", "budget")
-	cancel := `{"reservation":"` + a.post(200, "/v1/reserve", both, TokenHeader, takeToken).Reservation + `"}`
-	w = a.call("POST", "/v1/cancel", cancel, TokenHeader, someToken)
+	cancel := `{"reservation":"` + a.post(200, "/v1/reserve", both, tokenHeader, takeToken).Reservation + `"}`
+	w = a.call("POST", "/v1/cancel", cancel, tokenHeader, someToken)
 	wantProblem(t, w, 403, "forbidden", "reservation", "budget")
-	if a.post(200, "/v1/cancel", cancel, TokenHeader, takeToken).Duplicate {
+	if a.post(200, "/v1/cancel", cancel, tokenHeader, takeToken).Duplicate {
 		t.Error("the forbidden call has settled the reservation")
 	}
-	own := a.post(200, "/v1/reserve", `{"limit":"api","key":["acme","al"]}`, TokenHeader, someToken)
-	r := a.post(200, "/v1/commit", commitBody(own.Reservation, 1), TokenHeader, someToken)
+	own := a.post(200, "/v1/reserve", `{"limit":"api","key":["acme","al"]}`, tokenHeader, someToken)
+	r := a.post(200, "/v1/commit", commitBody(own.Reservation, 1), tokenHeader, someToken)
 	expect.Equal(t, "key of the commit", fmt.Sprint(r.Key), "[acme al]")
 }
 

@@ -39,7 +39,7 @@ func (g *gatekeeper) watch(recheck *func()) (stop func()) {
 
 // set replaces the access rules.
 func (g *gatekeeper) set(a Access) {
-	if a.Tokens != nil && a.Tokens.scoped {
+	if a.Tokens != nil && a.Tokens.set().HasScoped() {
 		g.scoped.Store(true) // before such a token can admit a request
 	}
 	g.access.Store(&a)

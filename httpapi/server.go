@@ -14,7 +14,8 @@ import (
 )
 
 // NewServer returns a server with timeouts and size bounds. Run it with [Serve], or stop it with Shutdown. For HTTPS,
-// set its TLSConfig. The requests count against the memory of a [Listener], so leave ConnContext and ConnState alone.
+// set its TLSConfig. Leave ConnContext and ConnState alone, because they count requests against the memory bound of
+// [NewListener].
 //
 // Errors of net/http go to log as warnings, at most ten a second. A nil log means slog.Default.
 func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
@@ -87,9 +88,6 @@ func Serve(ctx context.Context, srv *http.Server, ln net.Listener, drain time.Du
 func closeListener(ctx context.Context, ln net.Listener) {
 	ctx, cancel := context.WithTimeout(ctx, crossingTime)
 	defer cancel()
-	if bounded, ok := ln.(*Listener); ok {
-		ln = bounded.Listener
-	}
 	connections.AwaitEmptyBacklog(ctx, ln)
 	_ = ln.Close()
 }

@@ -86,7 +86,7 @@ func (s *stopper) admit(w http.ResponseWriter, r *http.Request) {
 	c := r.Context().Value(trackedConnKey{}).(*trackedConn)
 	if r.ProtoMajor == 1 && !c.become(connServing, connNew, connIdle) {
 		// Closing a socket with unread data resets it, which can discard the 408 before the caller has read it.
-		_, _ = io.Copy(io.Discard, io.LimitReader(r.Body, MaxBody))
+		_, _ = io.Copy(io.Discard, io.LimitReader(r.Body, maxBody))
 		time.Sleep(crossingTime) // retire may not have written it yet
 		panic(http.ErrAbortHandler)
 	}

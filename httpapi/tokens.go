@@ -1,245 +1,58 @@
 package httpapi
 
 import (
-	"crypto/sha256"
-	"crypto/subtle"
-	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
-	"github.com/jatah-io/jatah/internal/node/nodeerr"
-	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/userinput"
+	"github.com/jatah-io/jatah/internal/web/auth"
 )
 
-const (
-	// MinToken is the least length of a token, in bytes. 24 characters of base64 hold 18 random bytes.
-	MinToken = 24
-	// MaxToken is the greatest length of a token, in bytes.
-	MaxToken = 256
-	// MaxTokens bounds the number of tokens, because each request is compared with all of them.
-	MaxTokens = 256
-)
-
-// ErrToken matches every error about an invalid token. The text never contains the token.
-var ErrToken = errors.New("httpapi: bad token")
-
-// Role is a set of permissions, as bits. The zero value allows only the calls that need no token.
+// Role is a set of permissions. Combine roles with |.
 type Role uint8
 
 const (
-	// RoleTake allows take, take-all, batch, refund, charge, acquire, release and forward auth.
-	RoleTake Role = 1 << iota
-	// RoleRead may look at everything.
-	RoleRead
+	// RoleTake allows the calls that spend or return tokens and permits, and forward auth.
+	RoleTake = Role(auth.RoleTake)
+	// RoleRead allows reading limits, keys, metrics and the state of the cluster.
+	RoleRead = Role(auth.RoleRead)
 	// RoleAdmin includes the other roles. It may also change limits, forget members, reset keys and take profiles.
-	RoleAdmin
+	RoleAdmin = Role(auth.RoleAdmin)
 )
 
-var roleNames = []struct {
-	role Role
-	name string
-}{{RoleTake, "take"}, {RoleRead, "read"}, {RoleAdmin, "admin"}}
-
-// RoleOf returns the role named take, read or admin.
-func RoleOf(name string) (Role, bool) {
-	for _, r := range roleNames {
-		if r.name == name {
-			return r.role, true
-		}
-	}
-	return 0, false
-}
-
 // String names the roles, with commas between them.
-func (r Role) String() string {
-	var names []string
-	for _, one := range roleNames {
-		if r&one.role != 0 {
-			names = append(names, one.name)
-		}
-	}
-	return strings.Join(names, ",")
-}
+func (r Role) String() string { return auth.Role(r).String() }
 
-// may reports whether r includes the needed role.
-func (r Role) may(need Role) bool { return r&(need|RoleAdmin) != 0 }
-
-// Token describes one caller. The node keeps only the digest of the caller's secret.
+// Token describes one caller, like an entry of the server's tokens_file.
 type Token struct {
-	Name  string // unique; appears in logs
-	Roles Role
+	// Name identifies the caller in logs.
+	Name string
+	// Secret is the bearer token that the caller sends. It has 24 to 256 characters and must be random, such as the
+	// output of "openssl rand -hex 32".
+	Secret string
+	Roles  Role
 	// Limits restricts the token to these limits. A name that ends in * is a prefix. Empty means all limits. Only a
-	// token with RoleTake alone may have Limits.
+	// token with RoleTake alone may have Limits, because the calls of the other roles span all limits.
 	Limits []string
-	Digest [sha256.Size]byte // see DigestToken
-}
-
-// DigestToken returns the SHA-256 of a token. It returns ErrToken for a bad length or a character that a header cannot
-// carry. A token is random, so it needs no salt.
-func DigestToken(token string) ([sha256.Size]byte, error) {
-	switch {
-	case len(token) < MinToken:
-		return [sha256.Size]byte{}, nodeerr.Explain(ErrToken,
-			"it has %d characters, but needs %d to be hard to guess (generate one with: openssl rand -hex 32)",
-			len(token), MinToken)
-	case len(token) > MaxToken:
-		return [sha256.Size]byte{},
-			nodeerr.Explain(ErrToken, "it has %d characters, but at most %d fit into a header", len(token), MaxToken)
-	case strings.ContainsFunc(token, func(r rune) bool { return !tokenRune(r) }):
-		return [sha256.Size]byte{},
-			nodeerr.Explain(ErrToken, "it has characters other than letters, digits and -._~+/= (generate one with: "+
-				"openssl rand -hex 32)")
-	}
-	return sha256.Sum256([]byte(token)), nil
-}
-
-// tokenRune reports whether RFC 6750 allows r in a bearer token.
-func tokenRune(r rune) bool {
-	switch {
-	case 'a' <= r && r <= 'z', 'A' <= r && r <= 'Z', '0' <= r && r <= '9':
-		return true
-	}
-	return strings.ContainsRune("-._~+/=", r)
 }
 
 // Tokens is an immutable set of tokens, safe for concurrent use. Make it with [NewTokens].
-type Tokens struct {
-	all     []Token
-	digests [][sha256.Size]byte // side by side, as each look-up reads all of them
-	scoped  bool                // one of them is for some limits only
-}
+type Tokens auth.Tokens
 
-// NewTokens makes a set of 1 to MaxTokens tokens. Each needs a unique name, a unique secret and a role. Errors match
-// ErrToken.
+// NewTokens makes a set of 1 to 256 tokens, and keeps only the digests of their secrets. Each needs a unique name, a
+// unique secret and a role. Errors match [jatah.ErrConfig], and never contain a secret.
 func NewTokens(all ...Token) (*Tokens, error) {
-	switch {
-	case len(all) == 0:
-		return nil, nodeerr.Explain(ErrToken, "the list is empty, so every call would be rejected")
-	case len(all) > MaxTokens:
-		return nil, nodeerr.Explain(ErrToken, "there are %d, but at most %d are allowed", len(all), MaxTokens)
-	}
-	t := &Tokens{}
-	for _, one := range all {
-		if err := t.checkNew(one); err != nil {
-			return nil, err
+	hashed := make([]auth.Token, len(all))
+	for i, t := range all {
+		digest, err := auth.DigestToken(t.Secret)
+		if err != nil {
+			return nil, fmt.Errorf("httpapi: secret of token %q: %w", t.Name, err)
 		}
-		one.Limits = slices.Clone(one.Limits)
-		for _, limit := range one.Limits {
-			// The original form stays too, so that requests with it need no parsing.
-			if name := canonical(limit); name != limit {
-				one.Limits = append(one.Limits, name)
-			}
-		}
-		t.scoped = t.scoped || len(one.Limits) > 0
-		t.all = append(t.all, one)
-		t.digests = append(t.digests, one.Digest)
+		hashed[i] = auth.Token{Name: t.Name, Roles: auth.Role(t.Roles), Limits: t.Limits, Digest: digest}
 	}
-	return t, nil
+	set, err := auth.NewTokens(hashed...)
+	if err != nil {
+		return nil, fmt.Errorf("httpapi: tokens: %w", err)
+	}
+	return (*Tokens)(set), nil
 }
 
-// checkNew returns an error if a token is invalid, or repeats the name or the secret of one in the set.
-func (t *Tokens) checkNew(one Token) error {
-	switch {
-	case one.Name == "":
-		return nodeerr.Explain(ErrToken, "a token has no name")
-	case one.Roles == 0 || one.Roles > RoleTake|RoleRead|RoleAdmin:
-		return nodeerr.Explain(ErrToken, "%q has no role; give it take, read or admin", one.Name)
-	case len(one.Limits) > 0 && one.Roles != RoleTake:
-		return nodeerr.Explain(ErrToken, "%q is restricted to some limits, so its only role must be take", one.Name)
-	case slices.Contains(one.Limits, ""):
-		return nodeerr.Explain(ErrToken, "%q has a limit without a name", one.Name)
-	}
-	for _, other := range t.all {
-		if other.Name == one.Name {
-			return nodeerr.Explain(ErrToken, "two tokens are named %q", one.Name)
-		}
-		if other.Digest == one.Digest {
-			return nodeerr.Explain(ErrToken, "%q and %q are the same secret; generate a new one", other.Name, one.Name)
-		}
-	}
-	return nil
-}
-
-// Len returns the number of tokens.
-func (t *Tokens) Len() int { return len(t.all) }
-
-// find returns the matching token, or nil. It compares all digests, so its timing reveals nothing.
-func (t *Tokens) find(presented string) *Token {
-	if len(presented) > MaxToken {
-		return nil
-	}
-	var buf [MaxToken]byte
-	n := copy(buf[:], presented) // a conversion to []byte would allocate
-	sum := sha256.Sum256(buf[:n])
-	found := 0 // the index plus 1
-	for i := range t.digests {
-		same := subtle.ConstantTimeCompare(sum[:], t.digests[i][:])
-		found = subtle.ConstantTimeSelect(same, i+1, found)
-	}
-	if found == 0 {
-		return nil
-	}
-	return &t.all[found-1]
-}
-
-// covers says whether the token is for this limit.
-func (t *Token) covers(limit string) bool {
-	if len(t.Limits) == 0 {
-		return true
-	}
-	return slices.ContainsFunc(t.Limits, func(pattern string) bool { return patternCovers(pattern, limit) })
-}
-
-func patternCovers(pattern, limit string) bool {
-	if pattern == "*" {
-		return true
-	}
-	prefix, isPrefix := strings.CutSuffix(pattern, "*")
-	if !isPrefix {
-		return limit == pattern
-	}
-	// A prefix covers no options, because a definition could name any limit as its parent.
-	return strings.HasPrefix(limit, prefix) && !strings.Contains(limit, "=")
-}
-
-// canonical returns the normalized form of a definition, as responses show it. Any other text stays as it is.
-func canonical(limit string) string {
-	if userinput.MeantAsDefinition(limit) {
-		if l, err := spec.Parse(limit); err == nil {
-			return l.Name
-		}
-	}
-	return limit
-}
-
-// MayTakeAny returns nil if a token may take from every limit. The Redis port checks passwords with it, because its
-// commands name no limit. The error says what is wrong, and does not contain the token.
-func (t *Tokens) MayTakeAny(presented string) error {
-	switch token := t.find(presented); {
-	case token == nil:
-		return errors.New("the password must be a token of this node's tokens_file")
-	case !token.Roles.may(RoleTake):
-		return fmt.Errorf("the token %q lacks the role take", token.Name)
-	case len(token.Limits) > 0:
-		return fmt.Errorf("the token %q is for some limits only; use a token without limits", token.Name)
-	}
-	return nil
-}
-
-// Taker returns the name of a token that has the role take. covers says whether the token is for a limit. It is nil
-// if the token is for all limits. The Envoy port checks tokens with Taker. The name is empty for an unknown token.
-// The error says what is wrong, and does not contain the token.
-func (t *Tokens) Taker(presented string) (name string, covers func(limit string) bool, err error) {
-	switch token := t.find(presented); {
-	case token == nil:
-		return "", nil, errors.New("unknown token: send one from this node's tokens_file")
-	case !token.Roles.may(RoleTake):
-		return token.Name, nil, fmt.Errorf("the token %q lacks the role take", token.Name)
-	case len(token.Limits) > 0:
-		return token.Name, token.covers, nil
-	default:
-		return token.Name, nil, nil
-	}
-}
+func (t *Tokens) set() *auth.Tokens { return (*auth.Tokens)(t) }

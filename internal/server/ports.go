@@ -4,10 +4,10 @@ import (
 	"context"
 	"net"
 
-	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/server/envoy"
 	"github.com/jatah-io/jatah/internal/server/redis"
+	"github.com/jatah-io/jatah/internal/web/auth"
 )
 
 // listen binds a port whose connections count against the shared pool. field and flag name its setting in an error.
@@ -60,16 +60,16 @@ func (s *server) closeConnections() {
 	_ = s.redis.Shutdown(ended)
 }
 
-func redisAuth(tokens *httpapi.Tokens) redis.Auth {
+func redisAuth(tokens *auth.Tokens) redis.Auth {
 	if tokens == nil {
 		return nil
 	}
-	return tokens.MayTakeAny
+	return tokens.AuthorizeAllLimits
 }
 
-func envoyAuth(tokens *httpapi.Tokens) envoy.Auth {
+func envoyAuth(tokens *auth.Tokens) envoy.Auth {
 	if tokens == nil {
 		return nil
 	}
-	return tokens.Taker
+	return tokens.AuthorizeTake
 }

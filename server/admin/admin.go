@@ -101,11 +101,7 @@ var rejections = prometheus.NewDesc("jatah_http_calls_rejected_total",
 	[]string{"reason"}, nil)
 
 func (h *Handler) collectRejections(ch chan<- prometheus.Metric) {
-	a := h.AccessStats()
-	for reason, n := range map[string]uint64{
-		"missing": a.Missing, "unknown": a.Unknown, "forbidden": a.Forbidden,
-		"not_local": a.NotLocal, "cross_site": a.CrossSite,
-	} {
+	for reason, n := range h.Rejections() {
 		ch <- prometheus.MustNewConstMetric(rejections, prometheus.CounterValue, float64(n), reason)
 	}
 }

@@ -64,15 +64,10 @@ func (s *servedCluster) spreads() {
 
 func (s *servedCluster) requireTokens() {
 	s.t.Helper()
-	all := []httpapi.Token{{Name: "dewi", Roles: httpapi.RoleAdmin}, {Name: "support", Roles: httpapi.RoleRead}}
-	for i, secret := range []string{adminToken, readerToken} {
-		digest, err := httpapi.DigestToken(secret)
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		all[i].Digest = digest
-	}
-	tokens, err := httpapi.NewTokens(all...)
+	tokens, err := httpapi.NewTokens(
+		httpapi.Token{Name: "dewi", Secret: adminToken, Roles: httpapi.RoleAdmin},
+		httpapi.Token{Name: "support", Secret: readerToken, Roles: httpapi.RoleRead},
+	)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -3,9 +3,9 @@ package config
 import (
 	"log/slog"
 
-	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/internal/web/auth"
 )
 
 const (
@@ -37,7 +37,7 @@ type Config struct {
 	TLS *TLS
 	// TokensFile has the tokens of callers, "" if they need none. [Read] has read it into Tokens.
 	TokensFile string
-	Tokens     *httpapi.Tokens
+	Tokens     *auth.Tokens
 	// InsecureAdmin lets everybody do everything where there are no tokens.
 	InsecureAdmin bool
 	// MaxConnections bounds the connections of clients, on all ports together.

@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
+	"github.com/jatah-io/jatah/internal/web/auth"
 )
 
 // pair returns a new certificate and its key, as PEM.
@@ -42,7 +43,7 @@ func TestCertificatesAndTokensAreReadFromFilesBesideTheConfiguration(t *testing.
 	expect.Equal(t, "has client CAs", cfg.TLS.ClientCAs != nil, true)
 	expect.Equal(t, "expiry of the client CAs", cfg.TLS.ClientCAsUntil, until.Add(-time.Hour))
 	expect.Equal(t, "tokens", cfg.Tokens.Len(), 2)
-	expect.Equal(t, "tokens of Access", cfg.Access().Tokens, cfg.Tokens)
+	expect.Equal(t, "tokens of Access", (*auth.Tokens)(cfg.Access().Tokens), cfg.Tokens)
 	expect.Equal(t, "max_connections", cfg.MaxConnections, 7)
 	expect.Equal(t, "warnings", cfg.Warnings, nil)
 }

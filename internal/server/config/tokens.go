@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/web/auth"
 )
 
 const tokenForm = `{name: web, role: take, token: "..."}`
@@ -42,7 +43,7 @@ func (*tokenEntry) Check(n decode.Node) {
 }
 
 func checkRole(name string) error {
-	if _, known := httpapi.RoleOf(name); !known {
+	if _, known := auth.ParseRole(name); !known {
 		return errors.New("must be take, read or admin, or a list of them")
 	}
 	return nil
@@ -53,7 +54,7 @@ type clearToken [sha256.Size]byte
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (t *clearToken) UnmarshalText(text []byte) error {
-	digest, err := httpapi.DigestToken(string(text))
+	digest, err := auth.DigestToken(string(text))
 	if err != nil {
 		return errors.New(errtext.Plain(err))
 	}
@@ -75,15 +76,15 @@ func (d *tokenDigest) UnmarshalText(text []byte) error {
 }
 
 // token converts a valid entry.
-func (e *tokenEntry) token() httpapi.Token {
-	token := httpapi.Token{Name: e.Name, Limits: e.Limits}
+func (e *tokenEntry) token() auth.Token {
+	token := auth.Token{Name: e.Name, Limits: e.Limits}
 	if e.Token != nil {
 		token.Digest = *e.Token
 	} else {
 		token.Digest = *e.SHA256
 	}
 	for _, name := range e.Roles {
-		role, _ := httpapi.RoleOf(name) // checkRole has checked it
+		role, _ := auth.ParseRole(name) // checkRole has checked it
 		token.Roles |= role
 	}
 	return token
@@ -106,7 +107,7 @@ func (l *loader) readTokens(file credentialFile) {
 	if len(l.problems) > before {
 		return
 	}
-	var tokens []httpapi.Token
+	var tokens []auth.Token
 	hasClearText := false
 	for _, entry := range content.Tokens {
 		tokens = append(tokens, entry.token())
@@ -117,7 +118,7 @@ func (l *loader) readTokens(file credentialFile) {
 			name)
 	}
 	var err error
-	l.cfg.Tokens, err = httpapi.NewTokens(tokens...)
+	l.cfg.Tokens, err = auth.NewTokens(tokens...)
 	list := root.Field("tokens")
 	switch {
 	case err == nil:
@@ -147,7 +148,7 @@ func (l *loader) checkHTTP() {
 // Access returns the access rules of the HTTP API.
 func (c *Config) Access() httpapi.Access {
 	return httpapi.Access{
-		Tokens:             c.Tokens,
+		Tokens:             (*httpapi.Tokens)(c.Tokens),
 		InsecureAdmin:      c.InsecureAdmin,
 		RequireCertificate: c.TLS.requiresCertificate(),
 	}

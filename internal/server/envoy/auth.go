@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/tap"
 )
 
-// Auth checks the token of a call. The method Taker of httpapi.Tokens is an Auth.
+// Auth checks the token of a call. The method AuthorizeTake of auth.Tokens is an Auth.
 //
 // name identifies the caller, and is empty for an unknown token. covers says whether the caller may use a limit; nil
 // allows all. An error rejects the call, and the client sees its text. An Auth must be safe for concurrent use, and

@@ -65,7 +65,7 @@ type port struct {
 }
 
 // Serve serves the rate limit service and gRPC health on ln, and closes ln at the end. It returns nil after Shutdown.
-// The connections count against the bounds of an httpapi.Listener. Any other listener gets its default bounds.
+// A listener of a connections.Pool keeps the bounds of that pool. Any other listener gets the default bounds.
 func (s *Server) Serve(ln net.Listener) error {
 	server := s.grpcServer()
 	if server == nil {

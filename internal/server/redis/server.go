@@ -122,7 +122,7 @@ func (s *Server) SetAuth(auth Auth) { s.auth.Store(&auth) }
 const acceptPause = 50 * time.Millisecond
 
 // Serve answers the connections of ln, and closes ln at the end. It returns nil after Shutdown.
-// The connections count against the bounds of an httpapi.Listener. Any other listener gets its default bounds.
+// A listener of a connections.Pool keeps the bounds of that pool. Any other listener gets the default bounds.
 func (s *Server) Serve(ln net.Listener) error {
 	defer ln.Close()
 	stopWatching := context.AfterFunc(s.stopping, func() { ln.Close() })
