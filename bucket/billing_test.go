@@ -158,8 +158,8 @@ func TestBillingDayInTheTextOfARule(t *testing.T) {
 		{months, 32}, {months, -1}, {"1000/month", 15}, {"1000/month" + fixed, 15},
 		{"1000/d" + fixed + ",calendar=day", 1},
 	} {
-		if _, err := Parse(fmt.Sprint(c.limit, ",billing_day=", c.day)); !errors.Is(err, ErrSpec) {
-			t.Errorf("%s with day %d: got %v, want ErrSpec", c.limit, c.day, err)
+		if _, err := Parse(fmt.Sprint(c.limit, ",billing_day=", c.day)); !errors.Is(err, errSpec) {
+			t.Errorf("%s with day %d: got %v, want errSpec", c.limit, c.day, err)
 		}
 	}
 }

@@ -21,7 +21,7 @@ func (s *Spec) singleBucket() bool {
 // and the others stay. A single bucket accepts any one rate, and any limit accepts a rate of 0, which denies all.
 // A burst belongs to the first rate, so it returns to its default if that rate is replaced.
 //
-// The error wraps ErrSpec. For a period that the limit lacks, it suggests the equivalent rate.
+// For a period that the limit lacks, the error suggests the equivalent rate.
 func (s Spec) WithRates(rates []Rate) (Spec, error) {
 	if len(s.Rates) == 0 || s.singleBucket() && len(rates) == 1 { // Compile rejects rates for concurrency
 		s.Rates, s.Burst = rates, 0

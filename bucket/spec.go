@@ -11,10 +11,10 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
-// Errors of a definition; match them with errors.Is. Their texts name the field.
+// Errors of a definition. Their texts name the field.
 var (
-	ErrSpec  = errors.New("bucket: bad definition")
-	ErrBurst = errtext.New("bucket", "burst out of range")
+	errSpec  = errors.New("bucket: bad definition")
+	errBurst = errtext.New("bucket", "burst out of range")
 )
 
 // DefaultMaxLog is how many events a sliding_log keeps per key if MaxLog is 0.
@@ -76,7 +76,7 @@ func Algorithms() []string {
 	return names
 }
 
-// Compile checks a definition and prepares its arithmetic. Errors match ErrSpec, model.ErrRateRange or ErrBurst.
+// Compile checks a definition and prepares its arithmetic. An error names the field that is wrong.
 func Compile(s Spec) (*Rule, error) {
 	s.Rates = slices.Clone(s.Rates)
 	s.Algorithm = cmp.Or(s.Algorithm, "token_bucket")
@@ -127,8 +127,8 @@ func compileConcurrency(s Spec, _ Rate) (algorithm, error) {
 	return newTokenBucket(Rate{}, s.Max), nil
 }
 
-// specError returns an error that wraps ErrSpec. Its plain text has only the reason.
+// specError returns an error that wraps errSpec. Its plain text has only the reason.
 func specError(format string, args ...any) error {
 	reason := errtext.Errorf(format, args...)
-	return errtext.With(fmt.Errorf("%w: %w", ErrSpec, reason), errtext.Plain(reason))
+	return errtext.With(fmt.Errorf("%w: %w", errSpec, reason), errtext.Plain(reason))
 }

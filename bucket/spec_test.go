@@ -65,7 +65,7 @@ func TestABadDefinitionNamesItsField(t *testing.T) {
 		{change(func(s *Spec) { s.BurstThreshold = Per(1200, time.Minute) }), "burst_threshold ... burst_rate"},
 	} {
 		_, err := Compile(c.spec)
-		expect.ErrorSays(t, fmt.Sprintf("Compile(%+v)", c.spec), err, ErrSpec, c.says)
+		expect.ErrorSays(t, fmt.Sprintf("Compile(%+v)", c.spec), err, errSpec, c.says)
 	}
 	for _, s := range []Spec{
 		burst, {Rates: []Rate{{}}}, {Algorithm: "leaky_bucket", Rates: r, MaxWait: time.Second},
@@ -76,7 +76,7 @@ func TestABadDefinitionNamesItsField(t *testing.T) {
 }
 
 func TestABurstMustFillWithinACentury(t *testing.T) {
-	for burst, want := range map[int64]error{-1: ErrBurst, 100: nil, 101: ErrBurst} {
+	for burst, want := range map[int64]error{-1: errBurst, 100: nil, 101: errBurst} {
 		if _, err := Compile(Spec{Rates: []Rate{Per(1, year)}, Burst: burst}); !errors.Is(err, want) {
 			t.Errorf("burst %d: %v, want %v", burst, err, want)
 		}

@@ -39,7 +39,7 @@ func compileTokenBucket(s Spec, r Rate) (algorithm, error) {
 	burst := cmp.Or(s.Burst, r.Count)
 	plain := s.Algorithm == "token_bucket" && len(s.Rates) == 1
 	if plain && burst < 0 {
-		return nil, errtext.Errorf("%w: %d is negative", ErrBurst, burst)
+		return nil, errtext.Errorf("%w: %d is negative", errBurst, burst)
 	}
 	if err := checkBurst(burst); err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func compileTokenBucket(s Spec, r Rate) (algorithm, error) {
 	b := newTokenBucket(r, burst)
 	if plain && b.retention() > 100*year {
 		return nil, errtext.Errorf("%w: %d tokens at %s take more than 100 years to fill; "+
-			"lower the burst or raise the rate", ErrBurst, burst, r)
+			"lower the burst or raise the rate", errBurst, burst, r)
 	}
 	return b, nil
 }

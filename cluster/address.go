@@ -55,7 +55,7 @@ func (thisHost) addrs() (all []netip.Addr) {
 }
 
 func (thisHost) source(to netip.Addr) netip.Addr {
-	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, DefaultPort))) // sends nothing
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, defaultPort))) // sends nothing
 	if err != nil {
 		return netip.Addr{}
 	}

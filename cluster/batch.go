@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// ErrBusy means that the queue to a member is full. The message was dropped.
-var ErrBusy = errors.New("jatah: the send queue is full")
+// errBusy means that the queue to a member is full. The message was dropped.
+var errBusy = errors.New("jatah: the send queue is full")
 
 const (
 	// maxQueued bounds the bytes queued for one member: a few milliseconds on a fast network. A longer queue would not
@@ -100,7 +100,7 @@ func (b *batcher) enqueue(f frame) error {
 		b.queue = append(b.queue, newPacket(b.from, b.to, f))
 	default:
 		b.drop()
-		return ErrBusy
+		return errBusy
 	}
 	return nil
 }

@@ -165,7 +165,7 @@ func TestBatcherQueueIsBounded(t *testing.T) {
 			switch err := b.add(kindMsg, 1, make([]byte, 900)); {
 			case err == nil:
 				taken++
-			case !errors.Is(err, ErrBusy):
+			case !errors.Is(err, errBusy):
 				t.Fatal(err)
 			}
 		}

@@ -147,7 +147,7 @@ func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*trans
 	}
 	c.bind = a.bind.Addr()
 	if c.cfg.Profile == "" && a.loopback() {
-		c.cfg.Profile = Local
+		c.cfg.Profile = profileLocal
 	}
 	pool := connections.FromContext(ctx, c.log)
 	t, err := transport.Listen(a.bind, a.advertise, pool, logger, c.receiveDatagram, countDrop)

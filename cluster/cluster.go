@@ -45,8 +45,8 @@ type Events struct {
 	// Call serves a Cluster.Call on its own goroutine. At most maxHandlers run at once; further requests are dropped and
 	// retransmitted. ctx is canceled by Close. Only the text of an error reaches the caller.
 	Call func(ctx context.Context, from string, req []byte) ([]byte, error)
-	// Down is called once if the node shuts itself down, because another process has taken its name (ErrNameTaken) or it
-	// has found an older cluster with another hash seed (*HashSeedError). The node is already closing by then.
+	// Down is called once if the node shuts itself down, because another process has taken its name or it has found an
+	// older cluster with another hash seed (*HashSeedError). The node is already closing by then.
 	Down func(error)
 }
 
@@ -120,8 +120,8 @@ type Cluster struct {
 }
 
 // Start joins the cluster and returns once this node is a member. A node that reaches no seed starts alone and keeps
-// retrying. ctx applies only to startup. It returns ErrConfig, ErrMismatch, ErrSecret, ErrNameTaken, or a network error
-// if it cannot bind.
+// retrying. ctx applies only to startup. It returns ErrConfig if a setting is invalid, if the settings or secrets of
+// the seeds differ, or if the name is taken. It returns a network error if it cannot bind.
 func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -280,15 +280,15 @@ func (c *Cluster) setMeta(change func(*meta)) {
 }
 
 // Send sends a best-effort message of up to MaxMessage bytes to a member. Concurrent messages to one member are batched
-// into packets. Send copies msg and never blocks on the network. It returns ErrUnknownMember, ErrTooLarge or ErrBusy if
-// the message was not sent.
+// into packets. Send copies msg and never blocks on the network. It fails if the member is unknown, the message is too
+// large, or the queue is full.
 func (c *Cluster) Send(to string, msg []byte) error {
 	p, err := c.peer(to)
 	if err != nil {
 		return err
 	}
 	if !p.fits(msg) {
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(msg), c.MaxMessage())
+		return fmt.Errorf("%w: %d bytes, at most %d", errTooLarge, len(msg), c.MaxMessage())
 	}
 	return p.out.add(kindMsg, 0, msg)
 }
@@ -304,7 +304,7 @@ func (c *Cluster) peer(name string) (*peer, error) {
 	if c.ctx.Err() != nil {
 		return nil, ErrClosed
 	}
-	return nil, fmt.Errorf("%w: %q", ErrUnknownMember, name)
+	return nil, fmt.Errorf("%w: %q", errUnknownMember, name)
 }
 
 // spawn runs f on a goroutine that Close waits for. After Close it does nothing and returns false.

@@ -22,13 +22,13 @@ import (
 // Never is a value for [Config].Grace that keeps a failed member until [Cluster.Forget].
 const Never = time.Duration(math.MaxInt64)
 
-// DefaultPort is used for addresses in Bind or Join that have no port.
-const DefaultPort = 7946
+// defaultPort is used for addresses in Bind or Join that have no port.
+const defaultPort = 7946
 
-// Protocol is the version of the messages between nodes. Adding fields or message kinds does not change it. This build
-// speaks only this version, but a later one may speak several, and two nodes can join if they have one in common: see
-// Member.Protocol.
-const Protocol = 17
+// protocolVersion is the version of the messages between nodes. Adding fields or message kinds does not change it. This
+// build speaks only this version, but a later one may speak several, and two nodes can join if they have one in common:
+// see Member.Protocol.
+const protocolVersion = 17
 
 const delegateProtocol = 2
 
@@ -36,20 +36,20 @@ const delegateProtocol = 2
 var (
 	// ErrConfig means that a setting is invalid. The message names the setting and explains how to fix it.
 	ErrConfig = errors.New("jatah: bad configuration")
-	// ErrNameTaken means that a live process already has this name.
-	ErrNameTaken = fmt.Errorf("%w: name is taken", ErrConfig)
-	// ErrMismatch means that nodes disagree on a setting that must be the same everywhere.
-	ErrMismatch = fmt.Errorf("%w: settings differ between nodes", ErrConfig)
-	// ErrSecret means that the seeds respond but use a different secret.
-	ErrSecret = fmt.Errorf("%w: secrets differ between nodes", ErrConfig)
+	// errNameTaken means that a live process already has this name.
+	errNameTaken = fmt.Errorf("%w: name is taken", ErrConfig)
+	// errMismatch means that nodes disagree on a setting that must be the same everywhere.
+	errMismatch = fmt.Errorf("%w: settings differ between nodes", ErrConfig)
+	// errSecret means that the seeds respond but use a different secret.
+	errSecret = fmt.Errorf("%w: secrets differ between nodes", ErrConfig)
 )
 
 // Profiles set the timeouts of the failure detector and of retransmissions. Only WAN allows for round trips of more
 // than 10 ms, because a node cannot tell a distant member from an overloaded one.
 const (
-	Local = "local" // one machine: a crash is detected in 2 to 4 s
-	LAN   = "lan"   // one data center: 4 to 8 s
-	WAN   = "wan"   // across regions: about 30 s
+	profileLocal = "local" // one machine: a crash is detected in 2 to 4 s
+	profileLAN   = "lan"   // one data center: 4 to 8 s
+	WAN          = "wan"   // across regions: about 30 s
 )
 
 // Resolver resolves host names. [net.DefaultResolver] implements it.
@@ -67,8 +67,8 @@ type Config struct {
 	// Stateless tells the other members that this node keeps no state, so that its loss does not matter.
 	Stateless bool
 
-	// Bind is "host:port" for both TCP and UDP. Port 0 picks a free port, and a missing port means DefaultPort. An empty
-	// host means all interfaces. Default "127.0.0.1:7946". Bind is ignored if Transport is set.
+	// Bind is "host:port" for both TCP and UDP. Port 0 picks a free port, and a missing port means 7946. An empty host
+	// means all interfaces. Default "127.0.0.1:7946". Bind is ignored if Transport is set.
 	Bind string
 	// Advertise is the "host" or "host:port" at which other nodes reach this one. The default is Bind. If Bind is all
 	// interfaces, the node uses, in order of preference: its own address in Join, the address that routes to the seeds, a
@@ -88,7 +88,8 @@ type Config struct {
 	// no effect.
 	SecretSeed bool
 
-	// Profile is Local, LAN or WAN. Use WAN on all nodes or on none. Default: Local when Bind is loopback, else LAN.
+	// Profile is "local", "lan" or [WAN]. Use WAN on all nodes or on none. The default is "local" when Bind is
+	// loopback, and otherwise "lan".
 	Profile string
 	// PacketSize is the largest UDP payload in bytes, all headers included: 1000 to 65000.
 	// Default 1400, which passes any ordinary network unfragmented.
@@ -130,7 +131,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.Join = slices.Clone(c.Join)
 	c.Secrets = cloneSecrets(c.Secrets)
 	c.ClusterName = cmp.Or(c.ClusterName, "jatah")
-	c.Bind = cmp.Or(c.Bind, fmt.Sprintf("127.0.0.1:%d", DefaultPort))
+	c.Bind = cmp.Or(c.Bind, fmt.Sprintf("127.0.0.1:%d", defaultPort))
 	c.SyncInterval = cmp.Or(c.SyncInterval, 100*time.Millisecond)
 	c.Settle = cmp.Or(c.Settle, 2*time.Second)
 	c.Grace = cmp.Or(c.Grace, time.Minute)
@@ -166,9 +167,9 @@ func (c Config) validate() error {
 		return fmt.Errorf("%w: a hash seed is given and also derived from the secret; choose one", ErrConfig)
 	}
 	switch c.Profile {
-	case "", Local, LAN, WAN:
+	case "", profileLocal, profileLAN, WAN:
 	default:
-		return fmt.Errorf("%w: profile %q, want %s, %s or %s", ErrConfig, c.Profile, Local, LAN, WAN)
+		return fmt.Errorf("%w: profile %q, want %s, %s or %s", ErrConfig, c.Profile, profileLocal, profileLAN, WAN)
 	}
 	if c.PacketSize < 1000 || c.PacketSize > 65000 {
 		return fmt.Errorf("%w: packet size %d, want 1000 to 65000 bytes", ErrConfig, c.PacketSize)
@@ -212,7 +213,7 @@ func checkName(name string) error {
 func (c Config) memberlistConfig() *memberlist.Config {
 	var m *memberlist.Config
 	switch c.Profile {
-	case Local:
+	case profileLocal:
 		m = memberlist.DefaultLocalConfig()
 		m.ProbeInterval = 500 * time.Millisecond
 		m.PushPullInterval = 10 * time.Second

@@ -39,7 +39,7 @@
 //   - A write to a [Register] reaches every member in one round trip. A partitioned member receives it within seconds
 //     of reconnecting.
 //   - Secrets can be rotated at run time without dropping a packet: see [Cluster.SetSecrets].
-//   - A node that does not speak [Protocol] cannot join. Fields added by a newer version are ignored.
+//   - A node with no protocol version in common cannot join. Fields added by a newer version are ignored.
 //   - Close stops all goroutines that Start created.
 //
 // # Not guaranteed
@@ -65,9 +65,8 @@
 //
 // A process's name in memberlist is the node's name plus 40 random bits. memberlist therefore never sees a conflict,
 // and this package decides which process holds a node's name. A new process joins without entering any view. If its
-// name has a holder, it pings the holder, both directly and through other members. If the holder responds, Start fails
-// with [ErrNameTaken]. Otherwise the process publishes a higher claim than the holder's, and every node prefers the
-// higher claim.
+// name has a holder, it pings the holder, both directly and through other members. If the holder responds, Start fails.
+// Otherwise the process publishes a higher claim than the holder's, and every node prefers the higher claim.
 //
 // # Lock order
 //

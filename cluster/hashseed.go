@@ -66,7 +66,7 @@ func (c *Cluster) prevailingSeed() (found *meta) {
 }
 
 // HashSeedError means that the node has shut down because it found an older cluster with a different hash seed. Restart
-// the node with Addr in Config.Join to join that cluster. The error matches ErrMismatch.
+// the node with Addr in Config.Join to join that cluster. The error matches ErrConfig.
 type HashSeedError struct {
 	Node, Addr string // a member of the older cluster
 }
@@ -75,11 +75,11 @@ type HashSeedError struct {
 func (e *HashSeedError) Error() string {
 	return fmt.Sprintf("%v: this node started separately from the older cluster of %q at %s, "+
 		"so the hash seeds differ; add that address to the seeds and restart this node",
-		ErrMismatch, e.Node, e.Addr)
+		errMismatch, e.Node, e.Addr)
 }
 
-// Unwrap returns ErrMismatch.
-func (e *HashSeedError) Unwrap() error { return ErrMismatch }
+// Unwrap returns an error that matches ErrConfig.
+func (e *HashSeedError) Unwrap() error { return errMismatch }
 
 // checkSeed returns an error if a process has a different seed. If this node must yield, it shuts down, but only after
 // the other process has responded to a ping, because the metadata may be stale or replayed. The error is logged, so it
@@ -92,7 +92,7 @@ func (c *Cluster) checkSeed(name, addr string, theirs *meta) error {
 		return nil
 	case !c.cfg.SecretSeed || !ours.yields(theirs):
 		return fmt.Errorf("%w: hash seed differs, because the two clusters started separately",
-			ErrMismatch)
+			errMismatch)
 	}
 	err := &HashSeedError{Node: name, Addr: addr}
 	// A process that is joining or leaving may be gone before this node could join it.

@@ -41,7 +41,7 @@ func TestNoNodeYieldsToADeadProcess(t *testing.T) {
 		w.awaitMembers(time.Minute, "n2 n3", n2, n3)
 		for range 3 {
 			for _, n := range []*node{n2, n3} {
-				expect.Equal(t, "NotifyAlive", (&delegate{n.Cluster}).NotifyAlive(&kept), ErrMismatch)
+				expect.Equal(t, "NotifyAlive", (&delegate{n.Cluster}).NotifyAlive(&kept), errMismatch)
 			}
 			time.Sleep(10 * time.Second)
 		}

@@ -123,7 +123,7 @@ func TestYoungerClusterYields(t *testing.T) {
 		w.net.Heal()
 		w.within(20*time.Second, "n3 gives up", func() bool { return seedError(new3) != nil })
 		e := seedError(new3)
-		expect.Equal[error](t, "error of n3", e, ErrMismatch)
+		expect.Equal[error](t, "error of n3", e, errMismatch)
 		if !slices.Contains([]string{at(1), at(2)}, e.Addr) || strings.Contains(e.Error(), fmt.Sprint(old1.meta.Seed)) {
 			t.Errorf("got %v, want an address of the older cluster, but not its seed", e)
 		}

@@ -131,7 +131,7 @@ func (h *hostileWorld) dropped() (foreign, all int64) {
 	for _, n := range h.nodes {
 		s := n.Stats()
 		foreign += s.DropForeign
-		all += s.DropForeign + s.DropMalformed + s.DropStale + s.DropUnknown + s.Duplicates
+		all += s.DropForeign + s.DropMalformed + s.DropStale + s.DropUnknown + s.duplicates
 	}
 	return foreign, all
 }

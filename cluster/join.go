@@ -112,7 +112,7 @@ func (c *Cluster) awaitSeeds(ctx context.Context) error {
 	var stragglersLate, timedOut bool
 	for {
 		s := c.seedResults()
-		if errors.Is(s.err, ErrMismatch) {
+		if errors.Is(s.err, errMismatch) {
 			return s.err
 		}
 		if timedOut || s.complete(stragglersLate) {
@@ -143,7 +143,7 @@ type seedResults struct {
 	met        bool  // another process is known
 	enough     bool  // a member is known, or most hosts have responded or refused the connection
 	missed     int   // seeds that have not responded
-	err        error // ErrMismatch or else ErrSecret, if any seed caused one
+	err        error // errMismatch or else errSecret, if any seed caused one
 }
 
 // complete reports whether Start can proceed. stragglersLate is true once the straggler timeout has expired.
@@ -179,9 +179,9 @@ func (c *Cluster) seedResults() seedResults {
 			s.missed++
 		}
 		switch {
-		case errors.Is(ep.err, ErrMismatch):
+		case errors.Is(ep.err, errMismatch):
 			s.err = ep.err
-		case errors.Is(ep.err, ErrSecret) && s.err == nil:
+		case errors.Is(ep.err, errSecret) && s.err == nil:
 			s.err = ep.err
 		}
 	}
@@ -196,7 +196,7 @@ func (c *Cluster) pushPull(a netip.AddrPort) error {
 		return nil
 	case failedToDecrypt(err):
 		return fmt.Errorf("%w: seed %s has a different secret or none; give this node the secret that the others use",
-			ErrSecret, a)
+			errSecret, a)
 	}
 	return fmt.Errorf("jatah: %s: %w", a, err)
 }
@@ -214,7 +214,7 @@ func failedToDecrypt(err error) bool {
 type joinAttempt struct {
 	addr      netip.AddrPort
 	proc      uint64 // 0 if the process did not identify itself
-	rejection error  // guarded by Cluster.mu; wraps ErrMismatch
+	rejection error  // guarded by Cluster.mu; wraps errMismatch
 }
 
 // isWith reports whether n is the process at the other end. That process may advertise another address than addr.

@@ -26,7 +26,7 @@ const (
 
 // CheckLink tests the direct link to a member with a small packet, a full packet and a stream. It requests each
 // response first by UDP and then by TCP, which distinguishes the two directions as well as the two protocols. It
-// retransmits lost packets and takes at most a second. It returns ErrUnknownMember or ErrClosed.
+// retransmits lost packets and takes at most a second. It fails if the member is unknown or the node is closed.
 func (c *Cluster) CheckLink(ctx context.Context, to string) (LinkStatus, error) {
 	p, err := c.peer(to)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// ErrAlive means that Forget was called for a live member.
-var ErrAlive = errors.New("jatah: member is alive")
+// errAlive means that Forget was called for a live member.
+var errAlive = errors.New("jatah: member is alive")
 
 const (
 	maxLost       = 256 // bounded because nodes may get a new name at each start
@@ -81,16 +81,16 @@ func (c *Cluster) trimLost(now time.Time) {
 const forgetTimeout = 5 * time.Second
 
 // Forget removes a lost member, immediately on this node and asynchronously on the others. This counts as proof of its
-// death: see Dead. It returns ErrAlive for a live member, and ErrUnknownMember for any other name that is not lost.
+// death: see Dead. It fails unless the member is lost.
 func (c *Cluster) Forget(name string) error {
 	c.mu.Lock()
 	l, ok := c.lost[name]
 	if !ok || name == c.cfg.Name {
 		c.mu.Unlock()
 		if _, ok := c.View().Member(name); ok {
-			return fmt.Errorf("%w: %q", ErrAlive, name)
+			return fmt.Errorf("%w: %q", errAlive, name)
 		}
-		return fmt.Errorf("%w: %q is not lost", ErrUnknownMember, name)
+		return fmt.Errorf("%w: %q is not lost", errUnknownMember, name)
 	}
 	c.forget(name, process(l.inc))
 	c.mu.Unlock()

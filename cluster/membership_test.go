@@ -21,7 +21,7 @@ func TestNodesFindEachOther(t *testing.T) {
 			v := n.View()
 			got, _ := v.Member("n2")
 			want := Member{Name: "n2", Addr: at(2), Incarnation: n2.inc, HTTP: "n2.example:80", Version: "v1",
-				Protocol: Protocol}
+				Protocol: protocolVersion}
 			expect.Equal(t, "n2 as seen by "+v.Self, got, want, cmpopts.IgnoreFields(want, "Settle", "Grace"))
 			n.mu.Lock()
 			for i, v := range n.views {
@@ -47,8 +47,8 @@ func TestCrashIsSeenAndForgotten(t *testing.T) {
 		w.wantLost("n2", n4)
 		expect.InRange(t, "age of the loss", time.Since(n4.View().Lost[0].Since), 20*time.Second, 35*time.Second)
 		w.awaitMembers(time.Minute, "n1 n3 n4", n1, n3, n4)
-		expect.Equal(t, "Forget of a live member", n3.Forget("n1"), ErrAlive)
-		expect.Equal(t, "Forget of an unknown name", n3.Forget("n7"), ErrUnknownMember)
+		expect.Equal(t, "Forget of a live member", n3.Forget("n1"), errAlive)
+		expect.Equal(t, "Forget of an unknown name", n3.Forget("n7"), errUnknownMember)
 		expect.Equal(t, "Forget of the lost member", n3.Forget("n2"), nil)
 		w.within(2*time.Second, "all forget", func() bool {
 			return lostNames(n1.View())+lostNames(n3.View())+lostNames(n4.View()) == ""

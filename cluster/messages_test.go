@@ -27,7 +27,7 @@ func TestCallsRunOnceUnderLoss(t *testing.T) {
 		}
 		n2.ranOnce(t, 500)
 		s := n2.Stats()
-		if n1.Stats().Resends == 0 || s.Duplicates == 0 {
+		if n1.Stats().resends == 0 || s.duplicates == 0 {
 			t.Errorf("nothing was lost: %+v", s)
 		}
 	})
@@ -41,14 +41,14 @@ func TestCallErrors(t *testing.T) {
 			return err
 		}
 		expect.ErrorSays(t, "failing handler", call(t.Context(), "n2"), ErrRemote, "refused: me")
-		expect.Equal(t, "call to an unknown name", call(t.Context(), "n7"), ErrUnknownMember)
-		expect.Equal(t, "call to itself", call(t.Context(), "n1"), ErrUnknownMember)
+		expect.Equal(t, "call to an unknown name", call(t.Context(), "n7"), errUnknownMember)
+		expect.Equal(t, "call to itself", call(t.Context(), "n1"), errUnknownMember)
 		w.net.Isolate(at(3))
 		began := time.Now()
 		expect.Equal(t, "call to an isolated member", call(w.timeout(50*time.Millisecond), "n3"), context.DeadlineExceeded)
 		expect.Equal(t, "time of that call", time.Since(began), 50*time.Millisecond)
-		expect.Equal(t, "call that lasts until the member is lost", call(t.Context(), "n3"), ErrUnknownMember)
-		expect.Equal(t, "large message", n1.Send("n2", make([]byte, n1.MaxMessage()+1)), ErrTooLarge)
+		expect.Equal(t, "call that lasts until the member is lost", call(t.Context(), "n3"), errUnknownMember)
+		expect.Equal(t, "large message", n1.Send("n2", make([]byte, n1.MaxMessage()+1)), errTooLarge)
 		_ = n1.Close()
 		expect.Equal(t, "call after Close", call(t.Context(), "n2"), ErrClosed)
 	})
@@ -71,7 +71,7 @@ func TestBigMessagesGoOverStreams(t *testing.T) {
 				t.Errorf("request of %d: %d bytes, %v", size, len(r.reply), r.err)
 			}
 		}
-		expect.Equal(t, "too large", n1.Request("n2", make([]byte, MaxTransfer+1), nil), ErrTooLarge)
+		expect.Equal(t, "too large", n1.Request("n2", make([]byte, maxTransfer+1), nil), errTooLarge)
 	})
 }
 
@@ -145,7 +145,7 @@ func TestQueuedMessagesShareAPacket(t *testing.T) {
 				t.Errorf("%s sent %d packets, want 1", name, got)
 			}
 			<-answered
-			expect.Equal(t, "retransmissions after "+name, n1.Stats().Resends, before.Resends)
+			expect.Equal(t, "retransmissions after "+name, n1.Stats().resends, before.resends)
 		}
 	})
 }

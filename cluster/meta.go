@@ -76,11 +76,11 @@ var errMeta = errors.New("jatah: the peer is not a Jatah node")
 func newMeta(c Config, inc Incarnation, now time.Time) meta {
 	m := meta{
 		Format: metaVersion, State: joining, Incarnation: inc, Started: now.UnixMilli(),
-		Protocol: cmp.Or(c.oldest, Protocol), HTTP: c.HTTP, Version: c.Version,
+		Protocol: cmp.Or(c.oldest, protocolVersion), HTTP: c.HTTP, Version: c.Version,
 		Partitions: c.Ring.Partitions, Seed: c.Ring.Seed, Load: ring.Load, Replication: ring.Replication,
 		Sync: c.SyncInterval, Settle: c.Settle, Grace: c.Grace,
 	}
-	m.Newest = cmp.Or(c.newest, Protocol)
+	m.Newest = cmp.Or(c.newest, protocolVersion)
 	m.SeedPending = c.SecretSeed && len(c.Secrets) > 0
 	m.Secrets = fingerprints(c.Secrets)
 	m.Stateless = c.Stateless
@@ -110,7 +110,7 @@ func (m *meta) checkSettings(o *meta) error {
 	if m.commonProtocol(o) == 0 {
 		return fmt.Errorf("%w: protocol is %s here and %s there, so the nodes are incompatible: upgrade the older node, "+
 			"one release at a time",
-			ErrMismatch, m.protocols(), o.protocols())
+			errMismatch, m.protocols(), o.protocols())
 	}
 	for _, f := range []struct {
 		field        string
@@ -124,7 +124,7 @@ func (m *meta) checkSettings(o *meta) error {
 	} {
 		if f.ours != f.theirs {
 			return fmt.Errorf("%w: %s is %v here and %v there, set the same value on all nodes",
-				ErrMismatch, f.field, f.ours, f.theirs)
+				errMismatch, f.field, f.ours, f.theirs)
 		}
 	}
 	return nil
@@ -149,7 +149,7 @@ func (m *meta) member(name, addr string, to *meta) Member {
 	return Member{
 		Name: name, Addr: addr, Incarnation: m.Incarnation, Stateless: m.Stateless,
 		HTTP: m.HTTP, Redis: m.Redis, Version: m.Version, Protocol: m.commonProtocol(to),
-		Settle: m.Settle, Grace: m.Grace, secrets: m.Secrets,
+		settle: m.Settle, grace: m.Grace, secrets: m.Secrets,
 	}
 }
 

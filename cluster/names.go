@@ -16,7 +16,7 @@ const (
 	indirectPings = 3 // members that ping a contender on our behalf
 )
 
-// claim makes this process the holder of its name, or fails with ErrNameTaken if another process of that name responds.
+// claim makes this process the holder of its name, or fails with errNameTaken if another process of that name responds.
 // A joining process is in no view yet, so a failure disturbs no member. claim calls free before each attempt.
 func (c *Cluster) claim(ctx context.Context, free func()) error {
 	for {
@@ -24,7 +24,7 @@ func (c *Cluster) claim(ctx context.Context, free func()) error {
 		for _, r := range contenders {
 			if c.respondsToPing(ctx, r) {
 				return fmt.Errorf("%w: %q is held by the process at %s, give this node another name",
-					ErrNameTaken, r.name, r.addr())
+					errNameTaken, r.name, r.addr())
 			}
 		}
 		if err := ctx.Err(); err != nil {

@@ -72,8 +72,8 @@ func TestDuplicateNameIsRejected(t *testing.T) {
 				n1.mu.Unlock()
 				began := time.Now()
 				_, err := w.try(9, w.config("n2"))
-				expect.ErrorSays(t, "start", err, ErrNameTaken, `"n2"`)
-				expect.ErrorSays(t, "start", err, ErrNameTaken, at(2))
+				expect.ErrorSays(t, "start", err, errNameTaken, `"n2"`)
+				expect.ErrorSays(t, "start", err, errNameTaken, at(2))
 				expect.InRange(t, "time of the start", time.Since(began), 0, 10*time.Second)
 				w.set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 				for range 60 {
@@ -99,7 +99,7 @@ func TestDuplicateNameIsDetectedByIndirectPing(t *testing.T) {
 		w.net.Cut(at(9), at(2)) // the newcomer cannot reach the holder of its name
 		w.net.Cut(at(2), at(9))
 		_, err := w.try(9, w.config("n2"))
-		expect.Equal(t, "error of the start", err, ErrNameTaken)
+		expect.Equal(t, "error of the start", err, errNameTaken)
 		time.Sleep(30 * time.Second)
 		w.wantMembers("n1 n2 n3", n1, n2, n3)
 	})
@@ -113,7 +113,7 @@ func TestDuplicateNameAcrossANetworkPartition(t *testing.T) {
 		w.wantMembers("n2", other)
 		time.Sleep(time.Minute)
 		w.net.Heal()
-		w.within(30*time.Second, "the later one goes down", func() bool { return errors.Is(other.downError(), ErrNameTaken) })
+		w.within(30*time.Second, "the later one goes down", func() bool { return errors.Is(other.downError(), errNameTaken) })
 		time.Sleep(30 * time.Second)
 		expect.Equal(t, "the first process holds the name", n2.holdsName(n1), true)
 		w.wantMembers("n1 n2 n3", n1, n2, n3)
@@ -136,7 +136,7 @@ func TestPausedProcessShutsDownIfItsNameWasTaken(t *testing.T) {
 
 // An unresponsive seed must not delay the second process in finding that its name is taken.
 func TestDuplicateNameIsRejectedPromptlyWithADeadSeed(t *testing.T) {
-	for _, profile := range []string{Local, LAN, WAN} {
+	for _, profile := range []string{profileLocal, profileLAN, WAN} {
 		t.Run(profile, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
 				w.three()
@@ -146,7 +146,7 @@ func TestDuplicateNameIsRejectedPromptlyWithADeadSeed(t *testing.T) {
 				cfg.Join = append(cfg.Join, at(7))
 				began := time.Now()
 				_, err := w.try(9, cfg)
-				expect.Equal(t, "error of the start", err, ErrNameTaken)
+				expect.Equal(t, "error of the start", err, errNameTaken)
 				expect.InRange(t, "time of the start", time.Since(began), 0, 10*time.Second)
 			})
 		})

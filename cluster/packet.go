@@ -129,12 +129,12 @@ func (c *Cluster) sendStream(p, relay *peer, w *packet) bool {
 	return c.writeStream(relay, w)
 }
 
-// spawnStream runs send in the background. It returns ErrBusy if running has reached maxStreams, or ErrClosed.
+// spawnStream runs send in the background. It returns errBusy if running has reached maxStreams, or ErrClosed.
 func (c *Cluster) spawnStream(running *atomic.Int32, send func()) error {
 	if running.Add(1) > maxStreams {
 		running.Add(-1)
 		c.counters.dropBusy.Add(1)
-		return ErrBusy
+		return errBusy
 	}
 	started := c.spawn(func() {
 		defer running.Add(-1)

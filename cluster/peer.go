@@ -62,7 +62,7 @@ func (c *Cluster) newPeer(n *memberlist.Node, name string, m meta) *peer {
 	p.createdAt = time.Now()
 	p.longestRoundTrip = roundtrip.Longest(c.cfg.Profile == WAN)
 	switch c.cfg.Profile {
-	case Local:
+	case profileLocal:
 		p.firstResend = 10 * time.Millisecond
 	case WAN:
 		p.firstResend = 300 * time.Millisecond

@@ -41,17 +41,17 @@ func TestProtocolMismatchIsReported(t *testing.T) {
 		cfg = w.config("n2")
 		cfg.oldest, cfg.newest = 2, 3
 		_, err := w.try(2, cfg)
-		expect.ErrorSays(t, "start", err, ErrMismatch, fmt.Sprintf("protocol ... 2 to 3 here ... %d there", Protocol))
+		expect.ErrorSays(t, "start", err, errMismatch, fmt.Sprintf("protocol ... 2 to 3 here ... %d there", protocolVersion))
 		time.Sleep(time.Second)
 		w.wantMembers("n1", n1)
-		want := fmt.Sprintf("protocol ... %d here ... 2 to 3 there ... upgrade", Protocol)
+		want := fmt.Sprintf("protocol ... %d here ... 2 to 3 there ... upgrade", protocolVersion)
 		if !substr.InOrder(log.String(), want) {
 			t.Errorf("got the log:\n%swant %q", &log, want)
 		}
 		// A later build that still speaks this protocol joins.
 		cfg = w.config("n3")
-		cfg.newest = Protocol + 1
-		if m, _ := w.start(3, cfg).View().Member("n1"); m.Protocol != Protocol {
+		cfg.newest = protocolVersion + 1
+		if m, _ := w.start(3, cfg).View().Member("n1"); m.Protocol != protocolVersion {
 			t.Errorf("the later build sees %+v", m)
 		}
 	})

@@ -17,8 +17,8 @@ import (
 // Limits of a [Register]. Each side of a network partition may fill its own copy, so a register accepts twice as many
 // names and bytes from other nodes.
 const (
-	MaxValue      = 64 << 10 // bytes of one value
-	MaxNames      = 10_000   // names that have a value
+	maxValue      = 64 << 10 // bytes of one value
+	maxNames      = 10_000   // names that have a value
 	maxName       = 128      // bytes
 	maxValues     = 5 << 20  // bytes of all values
 	maxTombstones = 10_000   // deletions that are remembered
@@ -28,7 +28,7 @@ const (
 // Names that start with BulkPrefix have separate limits, so they cannot crowd out other names or their tombstones.
 const (
 	BulkPrefix        = "#"
-	MaxBulkNames      = 100_000
+	maxBulkNames      = 100_000
 	maxBulkValues     = 64 << 20
 	maxBulkTombstones = 100_000
 )
@@ -108,9 +108,9 @@ func NewRegister(changed func(names []string)) *Register {
 	return &Register{
 		changed: changed,
 		origin:  rand.Uint64(),
-		plain: table{maxNames: MaxNames, maxBytes: maxValues, maxTombstones: maxTombstones,
+		plain: table{maxNames: maxNames, maxBytes: maxValues, maxTombstones: maxTombstones,
 			records: map[string]*record{}},
-		bulk: table{maxNames: MaxBulkNames, maxBytes: maxBulkValues, maxTombstones: maxBulkTombstones,
+		bulk: table{maxNames: maxBulkNames, maxBytes: maxBulkValues, maxTombstones: maxBulkTombstones,
 			records: map[string]*record{}},
 	}
 }
@@ -168,8 +168,8 @@ func (r *Register) newRecord(write Write, was *record, clock uint64) (*record, e
 	if write.Name == "" || len(write.Name) > maxName {
 		return nil, fmt.Errorf("jatah: a name in the register has 1 to %d bytes, not %d", maxName, len(write.Name))
 	}
-	if len(write.Value) > MaxValue {
-		return nil, errtext.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(write.Value), MaxValue)
+	if len(write.Value) > maxValue {
+		return nil, errtext.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(write.Value), maxValue)
 	}
 	if was != nil {
 		clock = max(clock, was.Version)

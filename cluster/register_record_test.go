@@ -71,7 +71,7 @@ func TestBulkNamesHaveBoundsOfTheirOwn(t *testing.T) {
 	r := NewRegister(nil)
 	put(t, r, "removed", "v")
 	r.delete("removed")
-	writes := make([]Write, MaxBulkNames+1)
+	writes := make([]Write, maxBulkNames+1)
 	for i := range writes {
 		writes[i].Name = fmt.Sprint(BulkPrefix, i)
 	}

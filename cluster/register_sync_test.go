@@ -42,7 +42,7 @@ func TestRegisterReachesAll(t *testing.T) {
 		w.awaitMembers(time.Minute, "n1 n2 n3", first, n2)
 
 		put(t, rs[1], "a", "1")
-		put(t, rs[1], "big", strings.Repeat("x", MaxValue))
+		put(t, rs[1], "big", strings.Repeat("x", maxValue))
 		begin := time.Now()
 		for _, name := range []string{"a", "big"} {
 			if err := n2.Announce(t.Context(), name); err != nil {
@@ -58,7 +58,7 @@ func TestRegisterReachesAll(t *testing.T) {
 		// An idle cluster sends very little.
 		before := w.net.Stats()
 		time.Sleep(time.Minute)
-		expect.InRange(t, "streams", n2.Stats().StreamsOut, 0, 4)
+		expect.InRange(t, "streams", n2.Stats().streamsOut, 0, 4)
 		if w.net.Stats() == before {
 			t.Error("the network stands still")
 		}

@@ -86,8 +86,8 @@ func TestRegisterBounds(t *testing.T) {
 	if err := r.put(strings.Repeat("n", maxName+1), nil); err == nil {
 		t.Error("a name that is too long was taken")
 	}
-	expect.Equal(t, "a value that is too large", r.put("big", make([]byte, MaxValue+1)), ErrFull)
-	for i := range MaxNames {
+	expect.Equal(t, "a value that is too large", r.put("big", make([]byte, maxValue+1)), ErrFull)
+	for i := range maxNames {
 		put(t, r, fmt.Sprint(i), "v")
 	}
 	expect.Equal(t, "one name too many", r.put("more", nil), ErrFull)
@@ -96,31 +96,31 @@ func TestRegisterBounds(t *testing.T) {
 		t.Fatal("not removed")
 	}
 	put(t, r, "more", "no longer full")
-	for i := range MaxNames {
+	for i := range maxNames {
 		r.delete(fmt.Sprint(i))
 		put(t, r, fmt.Sprint("x", i%100), fmt.Sprint(i))
 		r.delete(fmt.Sprint("x", i%100))
 	}
-	if len(r.plain.tombstones) > maxTombstones || len(r.plain.records) > MaxNames+maxTombstones {
+	if len(r.plain.tombstones) > maxTombstones || len(r.plain.records) > maxNames+maxTombstones {
 		t.Errorf("%d removals are remembered in %d records", len(r.plain.tombstones), len(r.plain.records))
 	}
-	for i := 0; r.plain.bytes+MaxValue <= maxValues; i++ {
-		put(t, r, fmt.Sprint("big", i), strings.Repeat("v", MaxValue))
+	for i := 0; r.plain.bytes+maxValue <= maxValues; i++ {
+		put(t, r, fmt.Sprint("big", i), strings.Repeat("v", maxValue))
 	}
-	expect.Equal(t, "too many bytes in all", r.put("last", make([]byte, MaxValue)), ErrFull)
+	expect.Equal(t, "too many bytes in all", r.put("last", make([]byte, maxValue)), ErrFull)
 	// Records from other nodes are bounded too. The fullest register fits into one message.
 	var ws []record
-	for i := range 4 * MaxNames {
+	for i := range 4 * maxNames {
 		w := record{Name: fmt.Sprintf("%0*d", maxName, i), Version: uint64(i) + 1<<40, Origin: 1 << 63, Deleted: i%3 == 0}
 		if !w.Deleted {
-			w.Value = make([]byte, maxValues/MaxNames)
+			w.Value = make([]byte, maxValues/maxNames)
 		}
 		ws = append(ws, w)
 	}
 	r = NewRegister(nil)
 	expect.Equal(t, "error of Restore", r.Restore(wire.Marshal(ws)), ErrFull)
-	expect.Equal(t, "records", len(r.plain.records), 2*MaxNames+maxTombstones)
-	expect.InRange(t, "encoded size", len(r.Encode()), 0, MaxTransfer)
+	expect.Equal(t, "records", len(r.plain.records), 2*maxNames+maxTombstones)
+	expect.InRange(t, "encoded size", len(r.Encode()), 0, maxTransfer)
 	if !r.delete(ws[1].Name) {
 		t.Error("nothing can be removed from a register that is too full")
 	}

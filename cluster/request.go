@@ -20,18 +20,18 @@ import (
 
 // Errors returned when sending; match them with errors.Is.
 var (
-	// ErrUnknownMember means that the view has no such member, or that the name is this node's own.
-	ErrUnknownMember = errors.New("jatah: no such member")
-	// ErrTooLarge means that the message exceeds MaxMessage (for Send) or MaxTransfer.
-	ErrTooLarge = errors.New("jatah: message is too large")
+	// errUnknownMember means that the view has no such member, or that the name is this node's own.
+	errUnknownMember = errors.New("jatah: no such member")
+	// errTooLarge means that the message exceeds MaxMessage (for Send) or maxTransfer.
+	errTooLarge = errors.New("jatah: message is too large")
 	// ErrClosed means that the node has left or was closed.
 	ErrClosed = errors.New("jatah: closed")
 	// ErrRemote wraps the text of an error from the receiver's handler.
 	ErrRemote = errors.New("jatah: remote error")
 )
 
-// MaxTransfer is the maximum size of a request or response, in bytes.
-const MaxTransfer = 16 << 20
+// maxTransfer is the maximum size of a request or response, in bytes.
+const maxTransfer = 16 << 20
 
 const (
 	// maxSlots bounds the outstanding requests to one process.
@@ -70,12 +70,12 @@ func (r *call) resent() bool { return r.sentAt.After(r.began) }
 // most once. Request never blocks and does not retain msg. Requests may be reordered. Retransmissions have a budget
 // that prompt responses refill, so a silent member gets four packets a second, however many requests are outstanding.
 //
-// If Request returns an error (ErrUnknownMember, ErrTooLarge, ErrBusy or ErrClosed), nothing was sent and done is not
-// called. Otherwise done runs exactly once, on another goroutine and with no lock held. That is usually the goroutine
-// that reads the socket, so done must not block. reply is valid only during the call.
+// Request fails if the member is unknown, msg exceeds 16 MiB, the queue is full or the node is closed. Then nothing was
+// sent and done is not called. Otherwise done runs exactly once, on another goroutine and with no lock held. That is
+// usually the goroutine that reads the socket, so done must not block. reply is valid only during the call.
 //
 // If done receives an error, the request may or may not have been executed. The error is context.DeadlineExceeded after
-// 30 s, ErrUnknownMember if the process has left or was replaced, ErrRemote or ErrClosed. A request stays pending when
+// 30 s, ErrRemote, ErrClosed, or another error if the process has left or was replaced. A request stays pending when
 // the failure detector declares the member failed.
 func (c *Cluster) Request(to string, msg []byte, done func(reply []byte, err error)) error {
 	p, err := c.peer(to)
@@ -126,8 +126,8 @@ func (c *Cluster) startRequest(p *peer, k kind, body []byte, done func([]byte, e
 
 // newCall returns a request that has a slot, but has not been sent.
 func (c *Cluster) newCall(p *peer, k kind, body []byte, done func([]byte, error)) (*call, error) {
-	if len(body) > MaxTransfer {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), MaxTransfer)
+	if len(body) > maxTransfer {
+		return nil, fmt.Errorf("%w: %d bytes, at most %d", errTooLarge, len(body), maxTransfer)
 	}
 	r := &call{done: done, began: time.Now()}
 	r.sentAt = r.began
@@ -153,7 +153,7 @@ func (c *Cluster) acquireSlot(p *peer, r *call) error {
 	if len(s.free) == 0 {
 		if len(s.slots) == maxSlots {
 			c.counters.dropBusy.Add(1)
-			return ErrBusy
+			return errBusy
 		}
 		s.free = append(s.free, len(s.slots))
 		s.slots = append(s.slots, nil)
@@ -218,9 +218,6 @@ func (c *Cluster) abort(p *peer, id uint64, err error) {
 	r := p.release(id, false)
 	if r == nil {
 		return
-	}
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		c.counters.timeouts.Add(1)
 	}
 	r.done(nil, fmt.Errorf("jatah: call to %s: %w", p.name, err))
 }
@@ -326,13 +323,13 @@ func (c *Cluster) abortReason(p *peer, r *call) error {
 		return context.DeadlineExceeded
 	case r.kind != kindRequest:
 		if s.byProc[p.proc] != p {
-			return ErrUnknownMember
+			return errUnknownMember
 		}
 	case holder != p && age >= maxResend: // the last responses of a leaving process may still be in flight
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if holder != nil || p.left {
-			return ErrUnknownMember
+			return errUnknownMember
 		}
 	}
 	return nil

@@ -93,7 +93,7 @@ func TestRequestsOfSomeKilobytesNeedNoStream(t *testing.T) {
 				t.Errorf("%d bytes: %d came back after %v, %v", size, len(r.reply), r.took, r.err)
 			}
 		}
-		expect.Equal(t, "streams", n1.Stats().StreamsOut+n2.Stats().StreamsOut, 0)
+		expect.Equal(t, "streams", n1.Stats().streamsOut+n2.Stats().streamsOut, 0)
 	})
 }
 
@@ -145,14 +145,14 @@ func TestRetransmissionsHaveABudget(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
 				n1, n2, _ := w.three()
 				expect.Equal(t, "error", w.net.SetLink(at(1), at(2), link), nil)
-				before := n1.Stats().Resends
+				before := n1.Stats().resends
 				var pending []<-chan result
 				for i := range 200 {
 					pending = append(pending, n1.request("n2", fmt.Sprint("echo ", i)))
 					time.Sleep(10 * time.Millisecond)
 				}
 				// A slow answer looks prompt if it happens to arrive just after a retransmission.
-				expect.InRange(t, "retransmissions in 2 s", n1.Stats().Resends-before, 16, 2*(16+2*4))
+				expect.InRange(t, "retransmissions in 2 s", n1.Stats().resends-before, 16, 2*(16+2*4))
 
 				expect.Equal(t, "error", w.net.SetLink(at(1), at(2), simnet.Conditions{}), nil)
 				healed := time.Now()
@@ -192,19 +192,19 @@ func TestRequestsEnd(t *testing.T) {
 		}
 		done := n1.request("n3", "never")
 		_ = n3.Leave(t.Context())
-		ends("left", done, ErrUnknownMember)
+		ends("left", done, errUnknownMember)
 
 		done = n1.request("n2", "never")
 		w.crash(n2)
 		n2 = w.start(2, w.config("n2"))
-		ends("replaced", done, ErrUnknownMember)
+		ends("replaced", done, errUnknownMember)
 		n2.ranOnce(t, 0)
 
 		done = n1.request("n2", "never")
 		for range maxSlots {
 			n1.request("n2", "never")
 		}
-		ends("no slot", n1.request("n2", "x"), ErrBusy)
+		ends("no slot", n1.request("n2", "x"), errBusy)
 		_ = n1.Close()
 		ends("closing", done, ErrClosed)
 		ends("closed", n1.request("n2", "x"), ErrClosed)
@@ -240,11 +240,11 @@ func TestRetransmissionAdaptsToTheRoundTripTime(t *testing.T) {
 			t.Fatal(err)
 		}
 		resendsOf := func(requests int) int64 {
-			before := n1.Stats().Resends
+			before := n1.Stats().resends
 			for range requests {
 				<-n1.request("n2", "echo")
 			}
-			return n1.Stats().Resends - before
+			return n1.Stats().resends - before
 		}
 		resendsOf(30) // the node learns the round-trip time
 		expect.Equal(t, "retransmissions without a loss", resendsOf(10), 0)

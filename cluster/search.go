@@ -220,7 +220,7 @@ func (c *Cluster) exchange(res probeResult, ep *endpoint) error {
 	if err != nil && attempt.rejection != nil {
 		err = attempt.rejection
 	}
-	misconfigured := errors.Is(err, ErrMismatch) || errors.Is(err, ErrSecret)
+	misconfigured := errors.Is(err, errMismatch) || errors.Is(err, errSecret)
 	switch {
 	case err == nil:
 		ep.exchanged = time.Time{}

@@ -129,13 +129,13 @@ func TestStartWaitsForAFarSeed(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		w.start(1, w.joining("n1"))
 		w.set(simnet.Conditions{DelayMin: 150 * time.Millisecond, DelayMax: 150 * time.Millisecond})
-		if _, err := w.try(3, w.joining("n1", at(1))); !errors.Is(err, ErrNameTaken) {
-			t.Errorf("the only seed is far: got %v, want ErrNameTaken", err)
+		if _, err := w.try(3, w.joining("n1", at(1))); !errors.Is(err, errNameTaken) {
+			t.Errorf("the only seed is far: got %v, want errNameTaken", err)
 		}
 		cfg := w.config("n1")
 		cfg.Profile = WAN
-		if _, err := w.try(4, cfg); !errors.Is(err, ErrNameTaken) {
-			t.Errorf("another seed refuses first: got %v, want ErrNameTaken", err)
+		if _, err := w.try(4, cfg); !errors.Is(err, errNameTaken) {
+			t.Errorf("another seed refuses first: got %v, want errNameTaken", err)
 		}
 	})
 }

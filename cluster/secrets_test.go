@@ -145,14 +145,14 @@ func TestSecretRotationDropsNothing(t *testing.T) {
 		stop()
 		traffic.Wait()
 		faults := func(s Stats) Stats {
-			return Stats{DropMalformed: s.DropMalformed, DropUnknown: s.DropUnknown, Resends: s.Resends,
-				SendErrors: s.SendErrors}
+			return Stats{DropMalformed: s.DropMalformed, DropUnknown: s.DropUnknown, resends: s.resends,
+				sendErrors: s.sendErrors}
 		}
 		for i, n := range ns {
 			s, was := n.Stats(), before[i]
 			expect.Equal(t, "faults of "+n.cfg.Name, faults(s), faults(was))
 			expect.Equal(t, "foreign packets at "+n.cfg.Name, s.DropForeign, 0)
-			expect.InRange(t, "calls of "+n.cfg.Name, s.Calls-was.Calls, 100, math.MaxInt64)
+			expect.InRange(t, "calls of "+n.cfg.Name, s.calls-was.calls, 100, math.MaxInt64)
 			for _, v := range n.views {
 				if len(v.Lost) > 0 {
 					t.Errorf("%s: lost %s", n.cfg.Name, lostNames(v))
@@ -161,6 +161,6 @@ func TestSecretRotationDropsNothing(t *testing.T) {
 		}
 		// A node that has only the old secret is now rejected.
 		_, err := w.try(6, w.secured("n6", old))
-		expect.Equal(t, "start with the old secret", err, ErrSecret)
+		expect.Equal(t, "start with the old secret", err, errSecret)
 	})
 }

@@ -67,7 +67,7 @@ func splitHostPort(setting, s string) (string, uint16, error) {
 		}
 	case strings.Count(s, ":") > 1:
 		return "", 0, fmt.Errorf("%w: %s %q is ambiguous: write an IPv6 address in brackets, as in [::1]:%d",
-			ErrConfig, setting, s, DefaultPort)
+			ErrConfig, setting, s, defaultPort)
 	default:
 		host, _, _ = strings.Cut(s, ":")
 		rest = s[len(host):]
@@ -76,7 +76,7 @@ func splitHostPort(setting, s string) (string, uint16, error) {
 		return "", 0, fmt.Errorf("%w: %s %q: %q is not a host name or address", ErrConfig, setting, s, host)
 	}
 	if rest == "" {
-		return host, DefaultPort, nil
+		return host, defaultPort, nil
 	}
 	port, err := strconv.ParseUint(rest[1:], 10, 16)
 	if err != nil {

@@ -112,8 +112,8 @@ func (c *Cluster) handle(from *peer, k kind, body []byte) ([]byte, error) {
 
 // reply sends a response, and caches it for retransmissions of the request.
 func (c *Cluster) reply(to *peer, requestKind kind, id uint64, body []byte, err error) {
-	if len(body) > MaxTransfer {
-		err = fmt.Errorf("%w: response of %d bytes", ErrTooLarge, len(body))
+	if len(body) > maxTransfer {
+		err = fmt.Errorf("%w: response of %d bytes", errTooLarge, len(body))
 	}
 	k := kindResponse
 	if err != nil {

@@ -23,8 +23,8 @@ func TestConstantsOfTheRingMustAgree(t *testing.T) {
 	otherLoad.Load++
 	otherReplication.Replication++
 	for _, theirs := range []meta{otherLoad, otherReplication} {
-		if err := ours.checkSettings(&theirs); !errors.Is(err, ErrMismatch) {
-			t.Errorf("load %v, replication %d: got %v, want ErrMismatch", theirs.Load, theirs.Replication, err)
+		if err := ours.checkSettings(&theirs); !errors.Is(err, errMismatch) {
+			t.Errorf("load %v, replication %d: got %v, want errMismatch", theirs.Load, theirs.Replication, err)
 		}
 	}
 }
@@ -42,7 +42,7 @@ func TestConstantsMustAgree(t *testing.T) {
 				cfg := w.config("n4")
 				change(&cfg)
 				_, err := w.try(4, cfg)
-				expect.ErrorSays(t, "start", err, ErrMismatch, field)
+				expect.ErrorSays(t, "start", err, errMismatch, field)
 				time.Sleep(20 * time.Second)
 				w.wantMembers("n1 n2 n3", n1, n2, n3)
 				w.wantLost("", n1)
@@ -58,7 +58,7 @@ func TestMetadataSentDirectlyMustAgree(t *testing.T) {
 		changed := n2.meta
 		n2.Cluster.mu.Unlock()
 		changed.Partitions++
-		expect.Equal(t, "applyMeta", n1.applyMeta(n1.snap.Load().byName["n2"], changed.encode()), ErrMismatch)
+		expect.Equal(t, "applyMeta", n1.applyMeta(n1.snap.Load().byName["n2"], changed.encode()), errMismatch)
 	})
 }
 
@@ -104,7 +104,7 @@ func TestRejectionReachesOnlyMatchingJoinAttempts(t *testing.T) {
 		for attempt := range concerned {
 			c.attempts[attempt] = struct{}{}
 		}
-		c.noteRejection([]*memberlist.Node{n2.ml.LocalNode()}, ErrMismatch)
+		c.noteRejection([]*memberlist.Node{n2.ml.LocalNode()}, errMismatch)
 		for attempt, want := range concerned {
 			if got := attempt.rejection != nil; got != want {
 				t.Errorf("%v, process %x: rejected %v, want %v", attempt.addr, attempt.proc, got, want)
@@ -120,7 +120,7 @@ func TestSecretsMustAgree(t *testing.T) {
 		inBubble(t, func(t *testing.T, w *world) {
 			w.start(1, w.secured("n1", c.seed...))
 			_, err := w.try(2, w.secured("n2", c.joiner...))
-			expect.Equal(t, fmt.Sprintf("start with the secrets %q", c), err, ErrSecret)
+			expect.Equal(t, fmt.Sprintf("start with the secrets %q", c), err, errSecret)
 		})
 	}
 }

@@ -31,8 +31,8 @@ func (a *restartingNode) run(stop <-chan struct{}) {
 		cfg := a.cfg
 		n, err := a.w.try(a.i, cfg)
 		if err != nil {
-			if !errors.Is(err, ErrMismatch) && !errors.Is(err, ErrNameTaken) {
-				a.w.t.Errorf("start of %s: got %v, want ErrMismatch or ErrNameTaken", a.cfg.Name, err)
+			if !errors.Is(err, errMismatch) && !errors.Is(err, errNameTaken) {
+				a.w.t.Errorf("start of %s: got %v, want errMismatch or errNameTaken", a.cfg.Name, err)
 				return
 			}
 			select {

@@ -126,7 +126,7 @@ func BenchmarkCallParallel(b *testing.B) {
 				}
 			})
 			s := x.Stats()
-			b.ReportMetric(float64(s.PacketsOut)/float64(max(s.Calls, 1)), "packets/call")
+			b.ReportMetric(float64(s.PacketsOut)/float64(max(s.calls, 1)), "packets/call")
 		})
 	}
 }

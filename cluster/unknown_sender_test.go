@@ -11,15 +11,15 @@ func TestUnknownSenderTriggersAPushPull(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
 		stray := newPacket(newIncarnation(), n1.inc, frame{kind: kindMsg}).Bytes()
-		before := n2.Stats().StreamsOut
+		before := n2.Stats().streamsOut
 		for range 1000 {
 			n1.receive(stray)
 			time.Sleep(3 * time.Millisecond)
 		}
-		if got := n1.Stats().UnknownSenders; got < 3 || got > 4 {
+		if got := n1.Stats().unknownSenders; got < 3 || got > 4 {
 			t.Errorf("%d push/pulls in three seconds of unknown packets, want one a second", got)
 		}
-		if n2.Stats().StreamsOut != before || n2.Stats().UnknownSenders != 0 {
+		if n2.Stats().streamsOut != before || n2.Stats().unknownSenders != 0 {
 			t.Error("a node that received no unknown sender ran a push/pull")
 		}
 	})

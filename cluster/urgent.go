@@ -8,15 +8,15 @@ import (
 
 // SendUrgent sends a message to a member's Events.Urgent in a packet of its own, bypassing both the send and the
 // receive queue. The message may be lost, duplicated or reordered. If it is too large for a packet, it is sent over a
-// stream in the background. SendUrgent copies msg and never blocks on the network. It returns ErrUnknownMember,
-// ErrTooLarge (above MaxTransfer), ErrBusy or ErrClosed.
+// stream in the background. SendUrgent copies msg and never blocks on the network. It fails for the same reasons as
+// [Cluster.Request].
 func (c *Cluster) SendUrgent(to string, msg []byte) error {
 	p, err := c.peer(to)
 	if err != nil {
 		return err
 	}
-	if len(msg) > MaxTransfer {
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(msg), MaxTransfer)
+	if len(msg) > maxTransfer {
+		return fmt.Errorf("%w: %d bytes, at most %d", errTooLarge, len(msg), maxTransfer)
 	}
 	w := newPacket(c.inc, p.inc, frame{kind: kindUrgent, body: msg})
 	if len(msg) < c.MaxMessage() {

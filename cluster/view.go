@@ -19,8 +19,8 @@ type Member struct {
 	Redis       string // as in its Config
 	Version     string
 	Protocol    uint8         // the newest version that it shares with this node
-	Settle      time.Duration // as in its Config
-	Grace       time.Duration
+	settle      time.Duration // as in its Config
+	grace       time.Duration
 
 	secrets string
 }
@@ -200,11 +200,11 @@ func (c *Cluster) fillView(v *View, s *snapshot) {
 		}
 	}
 	for _, m := range v.Members {
-		v.Settle = max(v.Settle, m.Settle)
-		v.Grace = max(v.Grace, m.Grace)
-		if m.Settle != c.cfg.Settle || m.Grace != c.cfg.Grace {
-			c.warn(fmt.Sprint("agree ", m.Settle, m.Grace), "cluster: settle or grace differs between nodes, using the longest",
-				"node", m.Name, "settle", m.Settle, "grace", m.Grace,
+		v.Settle = max(v.Settle, m.settle)
+		v.Grace = max(v.Grace, m.grace)
+		if m.settle != c.cfg.Settle || m.grace != c.cfg.Grace {
+			c.warn(fmt.Sprint("agree ", m.settle, m.grace), "cluster: settle or grace differs between nodes, using the longest",
+				"node", m.Name, "settle", m.settle, "grace", m.grace,
 				"settle_here", c.cfg.Settle, "grace_here", c.cfg.Grace)
 		}
 	}

@@ -35,16 +35,16 @@ var errRefundUnknown = fmt.Errorf("%w; the refund will probably count, so do not
 type Correction struct {
 	Refund      bool          // refund the tokens instead of charging them
 	N           int64         // tokens
-	Ago         time.Duration // since the take returned
+	ago         time.Duration // since the take returned
 	Idempotency *Idempotency  // nil: the correction has no idempotency key
 }
 
 // Correct returns the correction from the cost that was taken to the actual one. Neither may be negative.
 func Correct(taken, actual int64, ago time.Duration) Correction {
 	if actual <= taken {
-		return Correction{Refund: true, N: taken - actual, Ago: ago}
+		return Correction{Refund: true, N: taken - actual, ago: ago}
 	}
-	return Correction{N: actual - taken, Ago: ago}
+	return Correction{N: actual - taken, ago: ago}
 }
 
 // Apply corrects the take of one receipt. A take that passed only by dry run cost nothing, and is not corrected.
@@ -60,7 +60,7 @@ func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
 		return l.correct(ctx, op, c.N).result
 	}
 	op.Op = owner.Refund
-	if ago := c.Ago + take.Age; ago != 0 || take.Decision.ResetAfter != 0 { // otherwise the take is unknown
+	if ago := c.ago + take.age; ago != 0 || take.Decision.ResetAfter != 0 { // otherwise the take is unknown
 		op.Args = owner.RefundArgs{TakenAt: l.e.Now() - int64(ago), ResetAfter: take.Decision.ResetAfter}
 	}
 	return l.correct(ctx, op, -c.N).result
@@ -71,7 +71,7 @@ func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
 func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
 	own, all := chain[0], slices.Clip(chain)
 	if g := own.Limit.Guarantee(own.Key); g != nil && !chain[len(chain)-1].lent {
-		all = append(all, Receipt{Limit: g, Key: own.Key, Age: own.Age})
+		all = append(all, Receipt{Limit: g, Key: own.Key, age: own.age})
 	}
 	results := make([]Decision, len(all))
 	own.Limit.e.loops.concurrently(len(all), func(i int) { results[i] = c.Apply(ctx, all[i]) })

@@ -36,7 +36,8 @@ func TestAllMemoryComesBack(t *testing.T) {
 		defer s.finish()
 		kinds := slices.Sorted(maps.Keys(faults))
 		s.chosen, s.script = nil, []string{pick(s, kinds), "loss", pick(s, kinds)}
-		s.spec, s.cfg.Overflow, s.cfg.MaxMemory = specs[0], Overflow(s.rng.IntN(Overflows)), 16<<10+s.rng.Int64N(60<<10)
+		s.spec, s.cfg.Overflow = specs[0], Overflow(s.rng.IntN(overflowPolicies))
+		s.cfg.MaxMemory = 16<<10 + s.rng.Int64N(60<<10)
 		s.cfg.MaxMemory += s.cfg.MaxMemory * int64(s.stateless) / int64(s.size) // owners store the keys of all nodes
 		s.startCluster()
 		s.every(5*ms, func() {

@@ -9,17 +9,17 @@ import (
 
 // A Miss is a request for a limit that does not exist, or for a plan that its limit lacks.
 type Miss struct {
-	Limit string
-	Plan  string // quoted and shortened, because a client may have chosen it; "" if the limit does not exist
+	limit string
+	plan  string // quoted and shortened, because a client may have chosen it; "" if the limit does not exist
 	At    time.Time
 }
 
 // String describes what is missing.
 func (m Miss) String() string {
-	if m.Plan == "" {
-		return fmt.Sprintf("the limit %q was removed or never defined", m.Limit)
+	if m.plan == "" {
+		return fmt.Sprintf("the limit %q was removed or never defined", m.limit)
 	}
-	return fmt.Sprintf("the limit %q has no plan %s, so its default quota applies", m.Limit, m.Plan)
+	return fmt.Sprintf("the limit %q has no plan %s, so its default quota applies", m.limit, m.plan)
 }
 
 // Misses counts the misses of the middleware, and samples one a minute for each limit and kind. The engine holds them
@@ -38,7 +38,7 @@ func (l *Limit) Misses() *Misses { return &l.e.misses }
 
 // Note counts a miss, and returns it if it is sampled. Only the plan may come from a client.
 func (m *Misses) Note(limit, plan string) (miss Miss, sampled bool) {
-	miss = Miss{Limit: limit, At: time.Now()}
+	miss = Miss{limit: limit, At: time.Now()}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if plan == "" {
@@ -46,12 +46,12 @@ func (m *Misses) Note(limit, plan string) (miss Miss, sampled bool) {
 	} else {
 		m.plans++
 	}
-	same := func(s Miss) bool { return s.Limit == limit && (s.Plan == "") == (plan == "") }
+	same := func(s Miss) bool { return s.limit == limit && (s.plan == "") == (plan == "") }
 	if i := slices.IndexFunc(m.samples, same); i >= 0 && miss.At.Sub(m.samples[i].At) < time.Minute {
 		return Miss{}, false
 	}
 	if plan != "" {
-		miss.Plan = fmt.Sprintf("%.64q", plan)
+		miss.plan = fmt.Sprintf("%.64q", plan)
 	}
 	m.samples = append(slices.DeleteFunc(m.samples, func(s Miss) bool { return same(s) || s.expired() }), miss)
 	return miss, true

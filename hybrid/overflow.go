@@ -22,7 +22,7 @@ const (
 	OverflowDeny  Overflow = iota // denied with ErrOverflow
 	OverflowAllow                 // admitted without being counted
 
-	Overflows int = iota // the number of policies, for arrays indexed by Overflow
+	overflowPolicies int = iota // the number of policies, for arrays indexed by Overflow
 )
 
 var overflows = []string{OverflowDeny: "deny", OverflowAllow: "allow"}
@@ -47,10 +47,10 @@ type overflowState struct {
 	// separately, so that they cannot delay enforced limits.
 	retryAt, dryRunRetryAt atomic.Int64
 
-	counts        [Overflows]atomic.Uint64 // see Memory.Overflowed
-	lastAt        atomic.Int64             // when a key last overflowed; 0: not recently
-	hadDryRun     atomic.Bool              // a limit was defined in dry run
-	dryRunDropped atomic.Bool              // since the last warning
+	counts        [overflowPolicies]atomic.Uint64 // see Memory.Overflowed
+	lastAt        atomic.Int64                    // when a key last overflowed; 0: not recently
+	hadDryRun     atomic.Bool                     // a limit was defined in dry run
+	dryRunDropped atomic.Bool                     // since the last warning
 
 	// Used only by the tick.
 	logged      bool // the current overflow has been logged
@@ -212,11 +212,11 @@ func (e *Engine) logOverflow(now int64) {
 
 // Memory describes the memory that the keys of an engine use.
 type Memory struct {
-	Keys, MaxKeys int64             // keys owned here, and their bound; 0: none
-	Used, Limit   int64             // bytes, and their bound; 0: none
-	Parts         map[string]int64  // bytes by purpose
-	Overflowed    [Overflows]uint64 // requests whose key did not fit, by the policy applied
-	Full          bool              // a new key did not fit in the last few seconds
+	Keys, MaxKeys int64                    // keys owned here, and their bound; 0: none
+	Used, Limit   int64                    // bytes, and their bound; 0: none
+	Parts         map[string]int64         // bytes by purpose
+	Overflowed    [overflowPolicies]uint64 // requests whose key did not fit, by the policy applied
+	Full          bool                     // a new key did not fit in the last few seconds
 }
 
 // Memory returns the current memory usage.

@@ -29,9 +29,9 @@ func (l *Limit) For(key string) *Limit {
 	return handleOf(l.resolveAt(key, l.e.Now()).Variant)
 }
 
-// NeverFits reports whether a cost exceeds the current quota of a key, and all that follow as overrides expire.
+// neverFits reports whether a cost exceeds the current quota of a key, and all that follow as overrides expire.
 // A limit in dry run admits any cost.
-func (l *Limit) NeverFits(key string, cost int64) bool {
+func (l *Limit) neverFits(key string, cost int64) bool {
 	r := l.catalog.Resolve(&l.variant, key, l.hashOf(key), cost, l.e.Now())
 	return !r.Variant.Admits(cost) && r.Expiry == catalog.Never && !handleOf(r.Variant).Current().DryRun
 }

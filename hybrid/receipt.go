@@ -12,7 +12,7 @@ type Receipt struct {
 	Limit    *Limit
 	Key      string
 	Decision Decision      // of this limit alone; zero if the take is unknown
-	Age      time.Duration // of the Decision, when the take returned
+	age      time.Duration // of the Decision, when the take returned
 
 	lent bool // this parent is known to have decided the take, because no guarantee covered it
 }
@@ -27,7 +27,7 @@ func (x *All) Receipts(take int) (chain []Receipt) {
 		p := &x.parts[k.part]
 		r := Receipt{Limit: p.limit, Key: p.Key, Decision: p.result, lent: p.role == lender}
 		if p.taken {
-			r.Age = time.Duration(max(0, now-p.at))
+			r.age = time.Duration(max(0, now-p.at))
 		}
 		chain = append(chain, r)
 	}

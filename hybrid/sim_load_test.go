@@ -478,7 +478,7 @@ func (c *client) takeAndCorrect(k *simKey, cost int64) {
 		for i, key := range op.keys {
 			chain[i].Limit, chain[i].Key = n.handle(key), key.name
 		}
-		correction.Ago = time.Duration(c.now - take.done)
+		correction.ago = time.Duration(c.now - take.done)
 		return correction.ApplyAll(ctx, chain)
 	})
 	if kind == opCharge && c.has("peeks") { // only a charge puts a key in debt

@@ -233,7 +233,7 @@ func (s *simulation) startCluster() {
 	s.cfg.WAN = s.has("distance")
 	s.cfg.Grace, s.cfg.Saves = time.Duration(simGrace), s.has("state files")
 	if s.has("full memory") {
-		s.cfg.MaxKeys, s.cfg.Overflow = 10+s.rng.IntN(50), Overflow(s.rng.IntN(Overflows))
+		s.cfg.MaxKeys, s.cfg.Overflow = 10+s.rng.IntN(50), Overflow(s.rng.IntN(overflowPolicies))
 	}
 	if s.has("small low-balance set") {
 		s.cfg.maxLowBalance = 2 + s.rng.IntN(10)

@@ -13,8 +13,8 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// ErrSnapshot is wrapped by every error about a malformed snapshot.
-var ErrSnapshot = errors.New("jatah: not a snapshot")
+// errSnapshot is wrapped by every error about a malformed snapshot.
+var errSnapshot = errors.New("jatah: not a snapshot")
 
 // A snapshot consists of its version, a header, and the partitions of two stores. A reader ignores anything after
 // them. The version changes only if an older release must not read the snapshot.
@@ -51,7 +51,7 @@ func (e *Engine) WriteSnapshot(to io.Writer, wall time.Time) error {
 
 // Restore loads the snapshot of an earlier process. wall is the wall-clock time. Keys refill for the time since the
 // snapshot, which counts as zero if the clock has gone back. The shares of mode Split come from the first snapshot
-// only. Any error wraps ErrSnapshot, and means that nothing was loaded.
+// only. An error means that nothing was loaded.
 func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	var in wire.Reader
 	in.Reset(snapshot)
@@ -67,7 +67,7 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	owned := replica.ReadSnapshots(&in, at, partitions)
 	shares := replica.ReadSnapshots(&in, at, partitions)
 	if in.Err() != nil {
-		return fmt.Errorf("%w: %w", ErrSnapshot, in.Err())
+		return fmt.Errorf("%w: %w", errSnapshot, in.Err())
 	}
 	place := func(r *replica.Record) int {
 		_, partition := e.place(r.Table, r.Key)

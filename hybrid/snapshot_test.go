@@ -100,7 +100,7 @@ func TestATruncatedSnapshotIsRejected(t *testing.T) {
 	u, snapshot := loneUser(t, granting(), Config{}), someSnapshot(t)
 	for n := range snapshot {
 		err := u.e.Restore(time.Unix(0, worldEpoch), snapshot[:n])
-		u.check(errors.Is(err, ErrSnapshot) && u.e.Memory().Keys == 0, "%d of %d bytes: %v", n, len(snapshot), err)
+		u.check(errors.Is(err, errSnapshot) && u.e.Memory().Keys == 0, "%d of %d bytes: %v", n, len(snapshot), err)
 	}
 }
 
@@ -109,7 +109,7 @@ func FuzzRestore(f *testing.F) {
 	f.Fuzz(func(t *testing.T, snapshot []byte) {
 		u := loneUser(t, granting(), Config{})
 		if err := u.e.Restore(time.Unix(0, worldEpoch), snapshot); err != nil {
-			expect.Equal(t, "error of Restore", err, ErrSnapshot)
+			expect.Equal(t, "error of Restore", err, errSnapshot)
 			expect.Equal(t, "keys after the error", u.e.Memory().Keys, 0)
 		}
 		u.try(1)

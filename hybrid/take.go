@@ -170,10 +170,6 @@ func (l *Limit) Finish(ctx context.Context, p *Pending) (d Decision) {
 	return d
 }
 
-// Chain returns the take-all of a take that also charges parents, or nil. Such a take is pending even if nothing
-// is forwarded.
-func (p *Pending) Chain() *All { return p.chain }
-
 // decidesHere reports whether this node has the records of a partition's keys, as their owner or for its share.
 func (def *definition) decidesHere(partition int) bool {
 	m := def.limit.e.members

@@ -22,8 +22,8 @@ var (
 	ErrDeadline = errors.New("jatah: the wait would exceed the context deadline")
 	// ErrImpossible means that no wait is long enough.
 	ErrImpossible = errors.New("jatah: the request can never pass")
-	// ErrAboveShare is the ErrImpossible of a limit in mode Split.
-	ErrAboveShare = fmt.Errorf("%w: in mode split, the cost must fit this node's share of the burst", ErrImpossible)
+	// errAboveShare is the ErrImpossible of a limit in mode Split.
+	errAboveShare = fmt.Errorf("%w: in mode split, the cost must fit this node's share of the burst", ErrImpossible)
 )
 
 // The bounds of the interval between two attempts for one key. There is a maximum because the notice of a refund on
@@ -149,7 +149,7 @@ func (r *request) takeAtOnce(d *Decision, now int64) bool {
 // run takes the call through its queue and the limit's parents.
 func (c *waitCall) run(ctx context.Context) Decision {
 	l := c.limit
-	if l.waiters.Find(l, c.key) != nil && l.NeverFits(c.key, c.Cost) { // it need not become the head to find out
+	if l.waiters.Find(l, c.key) != nil && l.neverFits(c.key, c.Cost) { // it need not become the head to find out
 		return c.deny(Decision{RetryAfter: bucket.Never}, ErrImpossible)
 	}
 	var turn int64
@@ -277,7 +277,7 @@ func (c *waitCall) backOff(ctx context.Context, r *request) Decision {
 		return d
 	case !d.byBalance(): // a denial by fallback may end at any time
 	case d.RetryAfter == bucket.Never && d.Mode == spec.Split && !d.Blocked:
-		return c.deny(d, ErrAboveShare)
+		return c.deny(d, errAboveShare)
 	case d.RetryAfter == bucket.Never:
 		return c.deny(d, ErrImpossible)
 	case earliest > c.Deadline:

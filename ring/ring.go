@@ -26,10 +26,10 @@ const (
 
 // Errors of [New] and [Config.Validate], to be matched with errors.Is.
 var (
-	// ErrPartitions means that the number of partitions is out of range.
-	ErrPartitions = errors.New("ring: bad number of partitions")
-	// ErrMember means that a member's name is empty.
-	ErrMember = errors.New("ring: bad member")
+	// errPartitions means that the number of partitions is out of range.
+	errPartitions = errors.New("ring: bad number of partitions")
+	// errMember means that a member's name is empty.
+	errMember = errors.New("ring: bad member")
 )
 
 // Config configures a ring. It must be the same on all nodes of a cluster. The zero value selects the defaults and seed
@@ -54,7 +54,7 @@ func (c Config) withDefaults() Config {
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	if c.Partitions < 1 || c.Partitions > maxPartitions {
-		return fmt.Errorf("%w: %d, want 1 to %d", ErrPartitions, c.Partitions, maxPartitions)
+		return fmt.Errorf("%w: %d, want 1 to %d", errPartitions, c.Partitions, maxPartitions)
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func New(cfg Config, members []string) (*Ring, error) {
 	slices.Sort(sorted)
 	sorted = slices.Compact(sorted)
 	if len(sorted) > 0 && sorted[0] == "" {
-		return nil, fmt.Errorf("%w: empty name, give each node a unique name", ErrMember)
+		return nil, fmt.Errorf("%w: empty name, give each node a unique name", errMember)
 	}
 	r := &Ring{cfg: cfg, members: sorted}
 	if len(sorted) == 0 {

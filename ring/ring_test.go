@@ -128,8 +128,8 @@ func TestInvalidConfigIsAnError(t *testing.T) {
 		cfg  Config
 		want error
 	}{
-		{Config{Partitions: -1}, ErrPartitions},
-		{Config{Partitions: 1<<20 + 1}, ErrPartitions},
+		{Config{Partitions: -1}, errPartitions},
+		{Config{Partitions: 1<<20 + 1}, errPartitions},
 		{Config{}, nil},
 		{Config{Partitions: 1}, nil},
 	} {
@@ -144,7 +144,7 @@ func TestInvalidConfigIsAnError(t *testing.T) {
 			t.Errorf("the message %q does not name the package", err)
 		}
 	}
-	if _, err := New(Config{}, []string{"a", ""}); !errors.Is(err, ErrMember) {
+	if _, err := New(Config{}, []string{"a", ""}); !errors.Is(err, errMember) {
 		t.Errorf("a member without a name: %v, want ErrMember", err)
 	}
 }

@@ -16,7 +16,7 @@ const (
 	// HasParts is the bit of Record.Tag that marks a head.
 	HasParts = 1 << 5
 	// PartSpace is the space of all parts. It comes after the spaces of values. PartKey gives its keys.
-	PartSpace = Spaces
+	PartSpace = spaces
 
 	// PartExpires is the Record.Expires of every part.
 	PartExpires = longest / ms
@@ -59,7 +59,7 @@ func Expires(p *replica.Partition, now int64, r *replica.Record) int64 {
 }
 
 func hasHead(p *replica.Partition, now int64, partKey string) bool {
-	if len(partKey) < partPrefix || partKey[0] >= Spaces {
+	if len(partKey) < partPrefix || partKey[0] >= spaces {
 		return false
 	}
 	var stored replica.Record

@@ -32,7 +32,7 @@ func (v *Values) Receive(kind uint64, msg []byte, reply func([]byte)) {
 		v.ForgetThrottle(in.View())
 		return
 	}
-	space, first, count := int(in.Uint()%Spaces), int(in.Uint()), int(in.Uint())
+	space, first, count := int(in.Uint()%spaces), int(in.Uint()), int(in.Uint())
 	if in.Err() == nil {
 		v.forgetThrottlesIn(space, first, count)
 	}

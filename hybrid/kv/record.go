@@ -10,8 +10,8 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// Spaces is the number of spaces. The same key names another value in each of them.
-const Spaces = budget.Spaces
+// spaces is the number of spaces. The same key names another value in each of them.
+const spaces = budget.Spaces
 
 // Table is the table of space 0 in a replica.Store. No limit can have this name.
 const Table = budget.ValueTable

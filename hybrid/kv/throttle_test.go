@@ -20,7 +20,7 @@ func TestEverySlotHasATag(t *testing.T) {
 func TestThrottleKeysAreShortAndApartAndKeepTheirSlot(t *testing.T) {
 	long := strings.Repeat("k", 30_000)
 	seen := map[string]bool{}
-	for space := range Spaces {
+	for space := range spaces {
 		for _, key := range []string{"", "k", "a{b}c", long + "1", long + "2", long + "{b}", ThrottleKey(1, "k")} {
 			name := ThrottleKey(space, key)
 			what := fmt.Sprintf("ThrottleKey(%d, %.20q)", space, key)

@@ -139,7 +139,7 @@ func (v *Values) Len() int {
 	records := map[string]int{}
 	v.cfg.Owner.Store.Count(records)
 	sum := 0
-	for space := range Spaces {
+	for space := range spaces {
 		sum += records[tableOf(space)]
 	}
 	return sum

@@ -4,7 +4,7 @@
 package keyspace
 
 const (
-	// Databases is the number of databases. It is kv.Spaces.
+	// Databases is the number of databases. It is budget.Spaces.
 	Databases = 16
 	// MaxKey is the longest key, in bytes.
 	MaxKey = 32 << 10
