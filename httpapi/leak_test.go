@@ -4,7 +4,12 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/jatah-io/jatah/internal/testkit/assertions"
 )
 
 // TestMain fails if the tests leave a goroutine behind.
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	assertions.Enable()
+	goleak.VerifyTestMain(m)
+}

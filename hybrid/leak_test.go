@@ -5,10 +5,13 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/jatah-io/jatah/internal/testkit/assertions"
 )
 
 // TestMain checks that the tests leave no goroutine of this package running.
 func TestMain(m *testing.M) {
+	assertions.Enable()
 	debug.SetGCPercent(400) // simulated clusters make much garbage on a small heap
 	goleak.VerifyTestMain(m)
 }

@@ -7,10 +7,13 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/jatah-io/jatah/internal/testkit/assertions"
 )
 
 // TestMain fails if the tests leave a goroutine running.
 func TestMain(m *testing.M) {
+	assertions.Enable()
 	if addr := os.Getenv(shownAddr); addr != "" {
 		fmt.Fprintln(os.Stderr, asShown(context.Background(), addr, hello))
 		os.Exit(1)

@@ -4,6 +4,11 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/jatah-io/jatah/internal/testkit/assertions"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	assertions.Enable()
+	goleak.VerifyTestMain(m)
+}

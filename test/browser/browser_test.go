@@ -25,6 +25,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/assertions"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -55,6 +56,7 @@ var browser = sync.OnceValues(func() (context.Context, error) {
 var closeBrowser = func() {}
 
 func TestMain(m *testing.M) {
+	assertions.Enable()
 	code := m.Run()
 	closeBrowser()
 	os.Exit(code)

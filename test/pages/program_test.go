@@ -15,10 +15,12 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/jatah-io/jatah/internal/server/cli"
+	"github.com/jatah-io/jatah/internal/testkit/assertions"
 )
 
 // TestMain puts this test binary on the PATH under the name jatah, which saves building another.
 func TestMain(m *testing.M) {
+	assertions.Enable()
 	testscript.Main(m, map[string]func(){"jatah": func() { os.Exit(cli.Main()) }})
 }
 

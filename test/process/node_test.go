@@ -24,6 +24,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/proc"
 	"github.com/jatah-io/jatah/internal/server/cli"
+	"github.com/jatah-io/jatah/internal/testkit/assertions"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
@@ -54,7 +55,10 @@ const sideBySide = "4"
 // programs are on the PATH of the tests. Each is a copy of the test binary.
 var programs = map[string]func(){"jatah": func() { os.Exit(cli.Main()) }}
 
-func TestMain(m *testing.M) { testscript.Main(suite{m}, programs) }
+func TestMain(m *testing.M) {
+	assertions.Enable()
+	testscript.Main(suite{m}, programs)
+}
 
 // suite runs the tests once testscript has put jatah on the PATH.
 type suite struct{ m *testing.M }

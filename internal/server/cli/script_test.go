@@ -16,10 +16,12 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/assertions"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
 func TestMain(m *testing.M) {
+	assertions.Enable()
 	testscript.Main(m, map[string]func(){"jatah": func() { os.Exit(Main()) }})
 }
 
