@@ -40,7 +40,7 @@ type Change struct {
 }
 
 // NoteChange logs a change and adds it to the events of all members, attributed to the actor of ctx (see
-// jatah.WithActor). The broadcast is asynchronous and best effort: an unreachable member misses the event.
+// audit.WithActor). The broadcast is asynchronous and best effort: an unreachable member misses the event.
 //
 // The node records its own changes, such as those of jatah.Node.Publish. Call NoteChange for changes of your own.
 func (n *Node) NoteChange(ctx context.Context, c Change) {

@@ -44,8 +44,8 @@ type RuleLimit struct {
 	Quota func(*Request) jatah.Plan
 	// Key lists the parts of the key, at least one. If a request lacks a part, the rule does not match.
 	Key []KeyPart
-	// Cost is taken before the request is served. The default is the path's entry in Limit.Costs, or 1. A concurrency
-	// limit has no cost.
+	// Cost is taken before the request is served. The default is the path's entry in jatah.Limit.Costs, or 1. A
+	// concurrency limit has no cost.
 	Cost Cost
 	// Counts reports whether a response with this status counts. If not, the tokens are refunded. A panic always
 	// counts, and so does a client that hangs up before the result. If Counts is nil, every request counts.

@@ -188,7 +188,7 @@ func (ts *Topics) callSelf(ctx context.Context, topic string, request []byte) ([
 }
 
 // version is the first byte of a request. It is followed by the length of the topic, the topic and the body. A response
-// is a status followed by the body or an error text. Both are carried by cluster.Call.
+// is a status followed by the body or an error text. Both are carried by [cluster.Cluster.Call].
 
 const version = 1
 

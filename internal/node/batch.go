@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 )
 
-// Request is one take of [Node.AppendBatch], [Node.TakeAll] or [Node.ReserveAll].
+// Request is one take of [Node.AppendBatch], [Node.TakeAll] or [Idempotent.ReserveAll].
 type Request struct {
 	Limiter *Limiter // must belong to the same node
 	Key     string

@@ -29,7 +29,7 @@ var (
 )
 
 // Validate returns an error that wraps ErrInvalidLimit if the definition is invalid. It cannot see other
-// limits; jatah.CheckLimits also checks the chain of parents.
+// limits; [CheckParents] checks the chain of parents.
 func (s Spec) Validate() error {
 	if !limitNamePattern.MatchString(s.Name) {
 		return limitError("the name %.80q must be 1 to 64 characters from letters, "+

@@ -110,7 +110,7 @@ func (c compiler) check(source string, whole bool) error {
 			problems = append(problems, err)
 		}
 	}}
-	_, _ = config.Check("snippet", c.fset, []*ast.File{file}, nil) // config.Error has seen all errors
+	_, _ = config.Check("snippet", c.fset, []*ast.File{file}, nil) // the callback has seen all errors
 	return errors.Join(problems...)
 }
 

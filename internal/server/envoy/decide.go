@@ -40,7 +40,7 @@ func (d *descriptor) exceeded() bool { return d.takes() && !d.decision.OK && !d.
 func (d *descriptor) denies() bool { return d.exceeded() && (!d.Quota || d.spent) }
 
 // undecided reports whether the node is closing or lacks a limit. Only these errors of a take are left to Envoy's
-// failure mode. Any other is a denial, as Config.Overflow and FallbackWait specify.
+// failure mode. Any other is a denial, as jatah.Config.Overflow and FallbackWait specify.
 func (d *descriptor) undecided() bool {
 	return errors.Is(d.decision.Err, jatah.ErrClosed) || lacksLimit(d.decision.Err)
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/jatah-io/jatah/internal/proc"
 )
 
-// Start starts a process, and kills it when the test ends. A failed test shows the end of its log. Start sets spec.Dir.
+// Start starts a process, and kills it when the test ends. A failed test shows the end of its log. Start sets the Dir
+// of spec.
 func Start(tb testing.TB, spec proc.Spec) *proc.Process {
 	tb.Helper()
 	spec.Dir = tb.TempDir()
