@@ -122,7 +122,8 @@ func (b *Budget) Bytes() int64 { return b.bytes.Load() }
 // Part returns the bytes of one part.
 func (b *Budget) Part(p Part) int64 { return b.parts[p].Load() }
 
-// Tight reports whether the key bound is reached or less than 1/32 of the bytes remain.
+// Tight reports whether the key bound is reached or less than 1/32 of the bytes remain. Optional state, such as cells
+// and allowances, then stops growing, which leaves the rest to the records of keys.
 func (b *Budget) Tight() bool {
 	return b.Keys() >= b.maxKeys || b.Bytes() > b.byteBound()-b.maxBytes/32
 }

@@ -146,14 +146,14 @@ func (c *Conn) Hold() Hold { return Hold{conn: c} }
 // Set changes the size of the Hold, preferably before the allocation. Growing may evict connections and block until
 // they close. If this connection is evicted, Set returns ErrEvicted, and the bytes still count.
 func (h *Hold) Set(bytes int) error {
-	if h.SetAtOnce(bytes) {
+	if h.SetNoWait(bytes) {
 		h.conn.AwaitCapacity()
 	}
 	return h.conn.Err()
 }
 
-// SetAtOnce is a non-blocking Set for callers that hold a lock. After growing, call [Conn.AwaitCapacity] later.
-func (h *Hold) SetAtOnce(bytes int) (grew bool) {
+// SetNoWait is a non-blocking Set for callers that hold a lock. After growing, call [Conn.AwaitCapacity] later.
+func (h *Hold) SetNoWait(bytes int) (grew bool) {
 	bytes -= bytes % step
 	more := bytes - h.bytes
 	if more != 0 {

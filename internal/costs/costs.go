@@ -129,8 +129,8 @@ func (t *Table) Highest(path string) int64 {
 const maxPath = 2048
 
 // OfPath returns the cost of a path as it stands in a request line, without the query. That is the Highest of its
-// variants. A path that is too long, malformed or too ambiguous costs as much as the dearest route, so an odd path is
-// never cheaper and never an error.
+// variants. A path that is too long, malformed or too ambiguous costs as much as the most expensive route, so an odd
+// path is never cheaper and never an error.
 func (t *Table) OfPath(escaped string) int64 {
 	if len(t.costs) == 0 {
 		return 1

@@ -139,7 +139,7 @@ func (n Node) members(yield func(Node) bool) {
 	first := make(map[string]int, len(n.Members))
 	for i, m := range n.Members {
 		if m.Name.Shape != String {
-			n.reportAt(m.Name, "a field's name must be a plain word%s", n.thisIs(m.Name))
+			n.reportAt(m.Name, "a field's name must be a plain word%s", n.describeValue(m.Name))
 			continue
 		}
 		member := n.Member(i)
@@ -211,7 +211,7 @@ func (n Node) decodeElement(f *Field, target reflect.Value) bool {
 
 func (n Node) decodeScalar(f *Field, target reflect.Value) {
 	if !f.accepts(n.Value) {
-		n.Report("needs %s%s%s", f.Want, n.thisIs(n.Value), n.quotesHint(f, target.Type()))
+		n.Report("needs %s%s%s", f.Want, n.describeValue(n.Value), n.quotesHint(f, target.Type()))
 		return
 	}
 	if err := f.setScalar(target, n.Text); err != nil {
@@ -245,10 +245,10 @@ func (n Node) quotesHint(f *Field, typ reflect.Type) string {
 	return fmt.Sprintf(" (in quotes it is text: %q)", n.Text)
 }
 
-func (n Node) reportShape(want string) { n.Report("needs %s%s", want, n.thisIs(n.Value)) }
+func (n Node) reportShape(want string) { n.Report("needs %s%s", want, n.describeValue(n.Value)) }
 
-// thisIs describes a wrong value, unless it may be a secret.
-func (n Node) thisIs(v Value) string {
+// describeValue describes a wrong value, unless it may be a secret.
+func (n Node) describeValue(v Value) string {
 	if n.secret {
 		return ""
 	}

@@ -24,7 +24,7 @@ func (s *Spec) Check(n decode.Node) {
 		return
 	}
 	if err := s.Limit().Validate(); err != nil {
-		s.blame(n, err)
+		s.locateError(n, err)
 	}
 }
 
@@ -120,20 +120,20 @@ func noPlan(name string, known []string) string {
 	return text + "; choose from " + strings.Join(known, ", ")
 }
 
-// blame reports the error of an invalid limit as near to its cause as possible. Validate does not name a field. So
-// blame validates smaller limits to find the cause.
-func (s *Spec) blame(n decode.Node, err error) {
+// locateError reports the error of an invalid limit as near to its cause as possible. Validate does not name a field.
+// So it validates smaller limits to find the cause.
+func (s *Spec) locateError(n decode.Node, err error) {
 	bare := *s
 	bare.Costs = nil
 	bare.Plans = nil
 	bare.Overrides = nil
 	if bareErr := bare.Limit().Validate(); bareErr != nil {
 		err = bareErr
-		if field := bare.fieldTooMany(n); field.Given() {
+		if field := bare.conflictingField(n); field.Given() {
 			field.ReportName("%s", errtext.Plain(err))
 			return
 		}
-	} else if s.blameQuotas(n, bare.Limit()) || s.blameCosts(n) {
+	} else if s.locateQuotaErrors(n, bare.Limit()) || s.locateCostErrors(n) {
 		return
 	}
 	if list, _, inList := strings.Cut(n.Path, "["); inList { // the name says more than the index
@@ -142,8 +142,8 @@ func (s *Spec) blame(n decode.Node, err error) {
 	n.Report("%s", errtext.Plain(err))
 }
 
-// fieldTooMany returns the last written field without which the limit would be valid, or an absent node.
-func (s *Spec) fieldTooMany(n decode.Node) decode.Node {
+// conflictingField returns the last written field without which the limit would be valid, or an absent node.
+func (s *Spec) conflictingField(n decode.Node) decode.Node {
 	for i := range slices.Backward(n.Members) {
 		member := n.Member(i)
 		if member.Name() == "algorithm" { // the user has chosen it, and the other fields must suit it
@@ -158,8 +158,8 @@ func (s *Spec) fieldTooMany(n decode.Node) decode.Node {
 	return decode.Node{}
 }
 
-// blameQuotas reports each plan or override that does not suit the bare limit, which has no plans and overrides.
-func (s *Spec) blameQuotas(n decode.Node, bare spec.Spec) (found bool) {
+// locateQuotaErrors reports each plan or override that does not suit the bare limit, which has no plans and overrides.
+func (s *Spec) locateQuotaErrors(n decode.Node, bare spec.Spec) (found bool) {
 	try := func(at decode.Node, candidate spec.Spec) {
 		if err := candidate.Validate(); err != nil {
 			at.ReportName("%s", errtext.Plain(err))
@@ -185,8 +185,8 @@ func (s *Spec) blameQuotas(n decode.Node, bare spec.Spec) (found bool) {
 	return found
 }
 
-// blameCosts reports each cost that has a bad route, or that can never pass.
-func (s *Spec) blameCosts(n decode.Node) (found bool) {
+// locateCostErrors reports each cost that has a bad route, or that can never pass.
+func (s *Spec) locateCostErrors(n decode.Node) (found bool) {
 	candidate := s.Limit()
 	candidate.Costs = nil
 	if candidate.Validate() != nil {

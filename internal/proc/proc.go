@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	readyTime = 30 * time.Second // how long a server may take to answer
-	stopTime  = 15 * time.Second // how long it may take to end; a node hands off first, which takes up to 10 s
+	readyTimeout = 30 * time.Second // how long a server may take to answer
+	stopTimeout  = 15 * time.Second // how long it may take to end; a node hands off first, which takes up to 10 s
 )
 
 // Spec describes a process to start. Program and Dir are required.
@@ -78,7 +78,7 @@ func (s Spec) open() (*os.File, error) {
 // WaitReady polls ready for up to 30 s. Use it with a nil Spec.Ready for processes that need other processes to become
 // ready.
 func (p *Process) WaitReady(ctx context.Context, ready func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTime)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -144,10 +144,10 @@ func (p *Process) end() error {
 	select {
 	case <-p.ended:
 		return nil
-	case <-time.After(stopTime):
+	case <-time.After(stopTimeout):
 	}
 	err := p.Kill()
-	return errors.Join(fmt.Errorf("proc: %s did not end within %v of SIGTERM and was killed", p.name, stopTime), err)
+	return errors.Join(fmt.Errorf("proc: %s did not end within %v of SIGTERM and was killed", p.name, stopTimeout), err)
 }
 
 // Log returns the process's output so far, or the error of reading it.

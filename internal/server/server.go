@@ -34,10 +34,10 @@ const (
 	// noticeTime is how long the node keeps accepting connections after /readyz has turned to 503. Balancers need that
 	// time to move their traffic. httpapi.Serve gives the same notice on the HTTP port.
 	noticeTime = 500 * time.Millisecond
-	// drainTime is for requests that are running.
-	drainTime = 3 * time.Second
-	// leaveTime is for handing off the node's keys and leaving the cluster.
-	leaveTime = 5500 * time.Millisecond
+	// drainTimeout is for requests that are running.
+	drainTimeout = 3 * time.Second
+	// leaveTimeout is for handing off the node's keys and leaving the cluster.
+	leaveTimeout = 5500 * time.Millisecond
 )
 
 // Options are the inputs of [Run]. Every field is needed.
@@ -171,7 +171,7 @@ func (s *server) serveHTTP(ctx context.Context) error {
 	}
 	ctx, s.stopHTTP = context.WithCancel(context.WithoutCancel(ctx))
 	s.httpEnded = make(chan error, 1)
-	go func() { s.httpEnded <- httpapi.Serve(ctx, s.http, ln, noticeTime+drainTime) }()
+	go func() { s.httpEnded <- httpapi.Serve(ctx, s.http, ln, noticeTime+drainTimeout) }()
 	s.Logger.Info("answering HTTP", "http", s.httpAddr, "tls", s.Config.TLS != nil)
 	return nil
 }
@@ -276,7 +276,7 @@ func (s *server) stop() {
 	s.stopHTTP()
 	time.Sleep(noticeTime)
 
-	drain, cancel := context.WithTimeout(context.Background(), drainTime)
+	drain, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	var redisErr, envoyErr error
 	var draining sync.WaitGroup
@@ -285,10 +285,10 @@ func (s *server) stop() {
 	httpErr := <-s.httpEnded
 	draining.Wait()
 	if err := errors.Join(httpErr, redisErr, envoyErr); err != nil {
-		s.Logger.Warn("requests were aborted", "after", drainTime, "error", err)
+		s.Logger.Warn("requests were aborted", "after", drainTimeout, "error", err)
 	}
 
-	leave, cancel := context.WithTimeout(context.Background(), leaveTime)
+	leave, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	if err := s.node.Shutdown(leave); err != nil {
 		// The members will notice that the node is gone. The service manager asked for this stop, so it is no failure.

@@ -60,7 +60,7 @@ func run(sources []accesslog.Source, o Options, maxLive int) (*Report, error) {
 		return nil, fmt.Errorf("%w whose path begins with %q", ErrNoRequests, o.Path)
 	case in.requests == 0:
 		return nil, ErrNoRequests
-	case in.resolved == 0 && in.trusted.most(in.byAddress):
+	case in.resolved == 0 && in.trusted.isMajority(in.byAddress):
 		return nil, fmt.Errorf("%w: most requests come from trusted proxies, but their %s is %.80q. Log that header, "+
 			"and name it as forwarded in --format, or choose another with --client-header",
 			ErrNoClients, in.header, in.trusted.example)

@@ -32,18 +32,18 @@ var cdnNetworks = []netip.Prefix{
 	netip.MustParsePrefix("167.82.0.0/17"), netip.MustParsePrefix("140.248.64.0/18"),
 }
 
-// sign counts the requests that have some property.
-type sign struct {
+// tally counts the requests that have some property.
+type tally struct {
 	count   int64
 	example string // the first value that is not empty
 }
 
-func (s *sign) add(example string) {
+func (s *tally) add(example string) {
 	s.count++
 	s.example = cmp.Or(s.example, example)
 }
 
-func (s *sign) most(of int64) bool { return 2*s.count > of }
+func (s *tally) isMajority(of int64) bool { return 2*s.count > of }
 
 // intake turns the entries of a log into events, and counts what the warnings need.
 type intake struct {
@@ -60,14 +60,14 @@ type intake struct {
 	requests    int64
 	keyless     int64
 	coarse      int64 // requests with a time in whole seconds
-	keyed       sign  // requests with the chosen account or field
+	keyed       tally // requests with the chosen account or field
 	addressKeys int64 // those of them whose field holds addresses
 
 	// Of the requests that count by address:
 	byAddress               int64
-	trusted                 sign         // the peer is a trusted proxy. The example is its header.
+	trusted                 tally        // the peer is a trusted proxy. The example is its header.
 	resolved                int64        // a trusted proxy named the client
-	forwarded, private, cdn sign         // the client looks like a proxy. The example is its key.
+	forwarded, private, cdn tally        // the client looks like a proxy. The example is its key.
 	privateAddresses        []netip.Addr // up to fewProxies+1
 }
 

@@ -9,7 +9,7 @@ import (
 
 const (
 	mostDenied = 5   // users that a trial names
-	maxSpans   = 200 // of a timeline, and of the course of a bucket
+	maxSpans   = 200 // of a timeline, and of the levels of a bucket
 )
 
 // trial is a Trial while it is counted.
@@ -32,13 +32,13 @@ func moreDeniedFirst(a, b deniedUser) int {
 	return cmp.Or(cmp.Compare(b.Denied, a.Denied), cmp.Compare(a.key, b.key))
 }
 
-// player is one user during the replay. It has a bucket for each trial.
-type player struct {
+// replayedUser is one user during the replay. It has a bucket for each trial.
+type replayedUser struct {
 	profile
-	buckets []playerBucket
+	buckets []replayedBucket
 }
 
-type playerBucket struct {
+type replayedBucket struct {
 	state  bucket.State
 	denied int64
 }
@@ -56,9 +56,9 @@ func (a *analysis) replay(rules []*bucket.Rule) error {
 	}
 	a.trials[0].Limit = a.Proposal.Limit
 
-	play := func(p *player, e *event) {
+	play := func(p *replayedUser, e *event) {
 		if p.buckets == nil {
-			p.buckets = make([]playerBucket, len(a.trials))
+			p.buckets = make([]replayedBucket, len(a.trials))
 		}
 		p.add(e)
 		for i, t := range a.trials {
@@ -77,11 +77,11 @@ func (a *analysis) replay(rules []*bucket.Rule) error {
 
 	for _, t := range a.trials {
 		for _, u := range t.top {
-			course, err := a.course(t.rule, u)
+			levels, err := a.bucketLevels(t.rule, u)
 			if err != nil {
 				return err
 			}
-			u.Bucket = course
+			u.Bucket = levels
 			t.MostDenied = append(t.MostDenied, u.User)
 		}
 		a.Trials = append(a.Trials, t.Trial)
@@ -89,7 +89,7 @@ func (a *analysis) replay(rules []*bucket.Rule) error {
 	return nil
 }
 
-func (a *analysis) countDenials(key string, p *player) {
+func (a *analysis) countDenials(key string, p *replayedUser) {
 	for i, t := range a.trials {
 		denied := p.buckets[i].denied
 		if denied == 0 {
@@ -112,8 +112,8 @@ func (a *analysis) countDenials(key string, p *player) {
 	}
 }
 
-// course replays one user again, and returns the lowest level of the bucket in each span of time.
-func (a *analysis) course(rule *bucket.Rule, u deniedUser) ([]Point, error) {
+// bucketLevels replays one user again, and returns the lowest level of the bucket in each span of time.
+func (a *analysis) bucketLevels(rule *bucket.Rule, u deniedUser) ([]Point, error) {
 	spans := divide(u.first, u.last)
 	var points []Point
 	var state bucket.State

@@ -23,14 +23,14 @@ func (in *intake) proxyWarning() string {
 		"If %s is such a proxy, add its network to --trusted-proxies%s."
 	logHeader := ", and log the header " + in.header
 	switch {
-	case in.forwarded.most(in.byAddress):
+	case in.forwarded.isMajority(in.byAddress):
 		return fmt.Sprintf(advice, in.header+" names another client in most requests", in.forwarded.example, "")
 	case 2*(in.trusted.count-in.resolved) > in.byAddress:
 		return "Most requests come from trusted proxies without an address in " + in.header +
 			", so they count by the proxy's address. Check --client-header and the log's format."
-	case in.cdn.most(in.byAddress):
+	case in.cdn.isMajority(in.byAddress):
 		return fmt.Sprintf(advice, "most requests come from the networks of a CDN", in.cdn.example, logHeader)
-	case in.private.most(in.byAddress) && len(in.privateAddresses) <= fewProxies:
+	case in.private.isMajority(in.byAddress) && len(in.privateAddresses) <= fewProxies:
 		return fmt.Sprintf(advice, "most requests come from a few private addresses", in.private.example, logHeader)
 	case len(in.TrustedProxies) > 0 && in.byAddress > 0 && in.resolved == 0:
 		return "--trusted-proxies has no effect: no request comes from these proxies with " + in.header + "."

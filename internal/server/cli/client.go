@@ -29,10 +29,10 @@ import (
 
 const (
 	defaultAddr = "http://127.0.0.1:8080"
-	// callTime bounds one call to a node; a decision takes milliseconds.
-	callTime = 10 * time.Second
-	// completionTime bounds the wait of a user who has pressed Tab.
-	completionTime = 2 * time.Second
+	// callTimeout bounds one call to a node; a decision takes milliseconds.
+	callTimeout = 10 * time.Second
+	// completionTimeout bounds the wait of a user who has pressed Tab.
+	completionTimeout = 2 * time.Second
 )
 
 // httpClient is nil, which selects the client's own connection pool. Tests replace it to call a node without a socket.
@@ -81,7 +81,7 @@ func (a *api) newClient(attempts int) (c *client.Client, err error) {
 	if a.token != "" && a.tokenFile != "" {
 		return nil, errors.New("JATAH_TOKEN and JATAH_TOKEN_FILE are both set; keep one of them")
 	}
-	cfg := client.Config{HTTP: httpClient, Timeout: callTime, Retry: client.Retry{Attempts: attempts}}
+	cfg := client.Config{HTTP: httpClient, Timeout: callTimeout, Retry: client.Retry{Attempts: attempts}}
 	cfg.Header = http.Header{bodies.UserHeader: {whoAmI()}}
 	maps.Copy(cfg.Header, a.header)
 	for _, setting := range []struct {
@@ -118,7 +118,7 @@ func (a *api) completeLimit(cmd *cobra.Command, args []string, _ string) (names 
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	a.readVariables() // completion runs no PersistentPreRun
-	ctx, cancel := context.WithTimeout(cmd.Context(), completionTime)
+	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	list, _ := fetch[bodies.Limits](ctx, a, "/v1/limits") // a shell cannot show an error, so it gets no names
 	for _, l := range list.Limits {

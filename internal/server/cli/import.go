@@ -137,7 +137,7 @@ func (a *api) importRows(ctx context.Context, w, log io.Writer, limit string, ro
 			c.add(row, &done)
 			if done.Short {
 				fmt.Fprintf(log, "line %d: %s falls short: usage is %d instead of %d, under a quota of %d\n",
-					row.line, harmlessKey(row.key), done.Used, row.used, done.Burst)
+					row.line, escapeKey(row.key), done.Used, row.used, done.Burst)
 			}
 		}, nil
 	})

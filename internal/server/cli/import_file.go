@@ -127,14 +127,14 @@ func parseUsage(cells map[string]string, limit *client.Limit) (row usageRow, err
 	return row, nil
 }
 
-// parseKeyCells prefers the column key_query, because an export quotes the column key for display: see harmlessKey.
+// parseKeyCells prefers the column key_query, because an export quotes the column key for display: see escapeKey.
 func parseKeyCells(key, query string) (client.Key, error) {
 	if query != "" {
 		values, err := url.ParseQuery(query)
 		if err != nil || len(values) != 1 || !values.Has("key") {
 			return nil, fmt.Errorf("key_query is %q, want a URL query such as key=acme&key=bob", query)
 		}
-		if key != "" && key != harmlessKey(values["key"]) { // key_query ends an exported row
+		if key != "" && key != escapeKey(values["key"]) { // key_query ends an exported row
 			return nil, fmt.Errorf("key %q and key_query %q differ, so the row was cut off or edited "+
 				"(if key_query is right, empty the column key)", key, query)
 		}

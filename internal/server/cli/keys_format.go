@@ -47,7 +47,7 @@ func printKeyRow(w *bufio.Writer, k *bodies.KeyUsage) {
 		if !u.ResetAt.IsZero() {
 			reset = u.ResetAt.Format(time.RFC3339)
 		}
-		fmt.Fprintf(w, keysTableRow, u.Used, u.Limit, percent, u.Rate, reset, cmp.Or(k.Plan, "-"), harmlessKey(k.Key))
+		fmt.Fprintf(w, keysTableRow, u.Used, u.Limit, percent, u.Rate, reset, cmp.Or(k.Plan, "-"), escapeKey(k.Key))
 	}
 }
 
@@ -66,7 +66,7 @@ func printKeyCSV(w *bufio.Writer, k *bodies.KeyUsage) {
 	}
 	parts := k.Key
 	// The CSV writer uses w as its buffer. An error stays in w, and the next Flush returns it.
-	_ = csv.NewWriter(w).Write([]string{harmlessKey(parts), k.Plan, strconv.FormatInt(k.Used, 10),
+	_ = csv.NewWriter(w).Write([]string{escapeKey(parts), k.Plan, strconv.FormatInt(k.Used, 10),
 		strconv.FormatInt(k.Remaining, 10), strconv.FormatInt(k.Burst, 10), reset, day,
 		url.Values{"key": parts}.Encode()})
 }
@@ -74,8 +74,8 @@ func printKeyCSV(w *bufio.Writer, k *bodies.KeyUsage) {
 // plainKey matches the keys that need no quotes. A spreadsheet runs a cell that begins with =, +, - or @.
 var plainKey = regexp.MustCompile(`^[A-Za-z0-9/][A-Za-z0-9_.:/@+=-]*$`)
 
-// harmlessKey writes a whole key so that neither a terminal nor a spreadsheet obeys it. The quotes are those of Go.
-func harmlessKey(parts []string) string {
+// escapeKey writes a whole key so that neither a terminal nor a spreadsheet obeys it. The quotes are those of Go.
+func escapeKey(parts []string) string {
 	if len(parts) == 1 && plainKey.MatchString(parts[0]) {
 		return parts[0]
 	}

@@ -220,7 +220,8 @@ func (f *overrideFlags) span(cmd *cobra.Command, o *client.Override) (string, er
 	if err != nil || limit.Calendar == "" {
 		return "", err
 	}
-	// A default must not end a contract: after the raise, the key would fall back to its plan.
+	// Do not replace a permanent override with a temporary one by default: when that ends, the key would fall back to
+	// its plan.
 	all, err := f.node.overrides(cmd.Context(), url.Values{"limit": {o.Limit}})
 	for _, old := range all {
 		if !old.Block && old.Until.IsZero() && keysOf(&old) == keysOf(o) {

@@ -8,8 +8,8 @@ import (
 	"github.com/jatah-io/jatah/internal/server/config"
 )
 
-// switches has the help texts of the flags without a value.
-var switches = map[string]string{
+// boolFlagHelp has the help texts of the flags without a value.
+var boolFlagHelp = map[string]string{
 	"cluster.insecure":  "allow a cluster port beyond loopback without a secret",
 	"cluster.stateless": "decide locally, but leave the keys and the votes to the stateful nodes of --join",
 	"envoy.all_or_none": "if one descriptor of Envoy's call is denied, do not charge the others",
@@ -19,8 +19,8 @@ var switches = map[string]string{
 	"log_denials":       "log denied keys, at most one line a second for each limit",
 }
 
-// purposes has the help texts of the flags whose field describes only the form of a value.
-var purposes = map[string]string{
+// valueFlagHelp has the help texts of the flags whose field describes only the form of a value.
+var valueFlagHelp = map[string]string{
 	"http":         "the address of the HTTP API and the dashboard (default " + config.DefaultHTTP + ")",
 	"node":         "a name that is unique in the cluster (default the host name)",
 	"cluster.name": "the cluster's name; other clusters are ignored (default jatah)",
@@ -60,10 +60,10 @@ func (s *settings) register(flags *pflag.FlagSet) {
 			return nil // package config checks the values, and reports all errors together
 		}
 		if f.Bool {
-			flags.BoolFunc(f.Name, switches[f.Path], set)
+			flags.BoolFunc(f.Name, boolFlagHelp[f.Path], set)
 			continue
 		}
-		usage := cmp.Or(purposes[f.Path], f.Want)
+		usage := cmp.Or(valueFlagHelp[f.Path], f.Want)
 		if f.List {
 			usage += "; may be repeated"
 		}

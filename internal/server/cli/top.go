@@ -86,13 +86,13 @@ func printTopKeys(w io.Writer, title string, keys []bodies.TopKey) {
 	fmt.Fprintf(w, "%s\tUSED\tPER SECOND\tDENIED\tPER SECOND\n", title)
 	for _, k := range keys {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", showKey(partsOf(k.Key)),
-			counted(k.Used, k.UsedError), perSecond(k.UsedRate),
-			counted(k.Denied, k.DeniedError), perSecond(k.DeniedRate))
+			formatEstimate(k.Used, k.UsedError), perSecond(k.UsedRate),
+			formatEstimate(k.Denied, k.DeniedError), perSecond(k.DeniedRate))
 	}
 }
 
-// counted formats a count with its possible error.
-func counted(n, more int64) string {
+// formatEstimate formats a count with its possible error.
+func formatEstimate(n, more int64) string {
 	if more == 0 {
 		return strconv.FormatInt(n, 10)
 	}

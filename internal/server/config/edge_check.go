@@ -134,7 +134,7 @@ func (l *loader) edge() *Edge {
 	return nil
 }
 
-// checkEdge checks what depends on all layers: the proxies, and the limits that the rules rl.
+// checkEdge checks what depends on all layers: the proxies, and the limits that the rules use.
 func (l *loader) checkEdge() {
 	edge := l.cfg.Edge
 	if edge == nil {

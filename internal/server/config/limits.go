@@ -28,8 +28,8 @@ func (*limitsFile) Advice(string) string {
 	return "a file of limits_dir has only `limits:`; move the node's settings to the configuration file"
 }
 
-// readLimitsFile reads a file of limits_dir. The file must have a list. A half-written file may lack it, and must not
-// remove its limits.
+// readLimitsFile reads a file of limits_dir. A file without a list is an error, because it may be half written, and a
+// reload would then remove its limits.
 func (l *loader) readLimitsFile(file Document) {
 	before := len(l.problems)
 	defer l.sortProblemsFrom(before)
@@ -136,9 +136,9 @@ func (l *loader) checkParents() {
 	}
 }
 
-// Blame turns the errors of [jatah.Node.SetLimits] into [Problems] with the places of the limits. It returns other
-// errors unchanged. Call Config first.
-func (s *Sources) Blame(err error) error {
+// LocateErrors turns the errors of [jatah.Node.SetLimits] into [Problems] with the places of the limits. It returns
+// other errors unchanged. Call Config first.
+func (s *Sources) LocateErrors(err error) error {
 	var problems Problems
 	for _, one := range splitErrors(err) {
 		invalid, ok := errors.AsType[*nodeerr.LimitError](one)

@@ -54,8 +54,9 @@ func NeedRestart(started, next Config) (fields []string) {
 
 // Reloaded returns the configuration that a running node has after a reload of next, as far as access is concerned.
 //
-// The node keeps its ports until a restart. Rules that suit the ports of next may be too loose for the open ones. So if
-// the ports differ, no protection ends. held names the fields that wait for the restart.
+// The node keeps its ports until a restart. Rules that suit the ports of next may be too loose for the open ones. For
+// example, a file that moves the API to loopback and drops its tokens would leave the old, public port unprotected. So
+// if the ports differ, the reload removes no protection. held names the fields that wait for the restart.
 func Reloaded(running, next Config) (applied Config, held []string) {
 	sameTLS := (running.TLS == nil) == (next.TLS == nil)
 	samePorts := running.HTTP == next.HTTP && running.Redis.Bind == next.Redis.Bind &&

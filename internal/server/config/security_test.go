@@ -151,26 +151,26 @@ func TestChangedCertificatesAndTokensChangeTheFingerprint(t *testing.T) {
 		"c", cert, "k", key, "t", goodTokens, "jatah.yaml", "tls: {cert_file: c, key_file: k}\ntokens_file: t\n",
 	)
 	s := Read(filepath.Join(dir, "jatah.yaml"), nil, nil)
-	if again := s.Again(); again.Fingerprint() != s.Fingerprint() {
+	if again := s.Reread(); again.Fingerprint() != s.Fingerprint() {
 		t.Error("nothing has changed")
 	}
 	for _, name := range []string{"c", "k", "t"} {
 		before := s.Fingerprint()
 		path := filepath.Join(dir, name)
 		write(t, path, string(mustRead(t, path))+"\n")
-		if s = s.Again(); s.Fingerprint() == before {
+		if s = s.Reread(); s.Fingerprint() == before {
 			t.Errorf("a change of %s shows nowhere", name)
 		}
 	}
 	before := s.Fingerprint()
 	os.Remove(filepath.Join(dir, "t"))
-	if s = s.Again(); s.Fingerprint() == before {
+	if s = s.Reread(); s.Fingerprint() == before {
 		t.Error("the file that is gone shows nowhere")
 	}
 	// Other names in the configuration are other files.
 	write(t, filepath.Join(dir, "jatah.yaml"), "tokens_file: u\n")
 	write(t, filepath.Join(dir, "u"), goodTokens)
-	cfg, err := s.Again().Config()
+	cfg, err := s.Reread().Config()
 	expect.Equal(t, "error", err, nil)
 	expect.Equal(t, "TLS", cfg.TLS, nil)
 	expect.Equal(t, "tokens", cfg.Tokens.Len(), 2)

@@ -54,13 +54,13 @@ func (s *Sources) read() *Sources {
 	}
 	s.findFiles()
 	s.readNamedFiles()
-	return s.Stable()
+	return s.RereadUntilStable()
 }
 
-// Stable takes snapshots until two in a row are equal, so that the result does not mix old and new files.
-func (s *Sources) Stable() *Sources {
+// RereadUntilStable takes snapshots until two in a row are equal, so that the result does not mix old and new files.
+func (s *Sources) RereadUntilStable() *Sources {
 	for range maxSnapshots {
-		again := s.Again()
+		again := s.Reread()
 		if again.Fingerprint() == s.Fingerprint() {
 			return again
 		}
@@ -69,11 +69,11 @@ func (s *Sources) Stable() *Sources {
 	return s
 }
 
-// maxSnapshots bounds the attempts of Stable, in case the files never stop changing.
+// maxSnapshots bounds the attempts of RereadUntilStable, in case the files never stop changing.
 const maxSnapshots = 20
 
-// Again takes a new snapshot of the same configuration.
-func (s *Sources) Again() *Sources {
+// Reread takes a new snapshot of the same configuration.
+func (s *Sources) Reread() *Sources {
 	next := *s
 	next.limitAt = nil
 	next.fieldAt = nil
@@ -172,7 +172,7 @@ func (s *Sources) Config() (Config, error) {
 	if l.cfg.TokensFile != "" {
 		l.readTokens(s.credentials[l.cfg.TokensFile])
 	}
-	if s.Emptied() != nil {
+	if s.CheckNotEmpty() != nil {
 		l.warn("%s is empty, so it sets nothing: check that it is the right file, or write `limits: []`", s.path)
 	}
 	cfg, err := l.finish()
@@ -230,12 +230,12 @@ func (s *Sources) Fingerprint() [sha256.Size]byte {
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// Starved returns an error if a file could not be read for lack of file descriptors or memory. Such a snapshot says
+// ResourceErr returns an error if a file could not be read for lack of file descriptors or memory. Such a snapshot says
 // nothing about the files.
-func (s *Sources) Starved() error {
+func (s *Sources) ResourceErr() error {
 	errs := []error{s.mainErr}
 	for _, group := range s.allYAMLFiles() {
-		errs = append(errs, group.starved)
+		errs = append(errs, group.resourceErr)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.credentials)) {
 		errs = append(errs, s.credentials[name].err)
@@ -262,9 +262,9 @@ func (s *Sources) LimitFiles() (names []string) {
 	return names
 }
 
-// Emptied returns an error if the configuration file exists but sets nothing. A full disk or an interrupted save leaves
-// such a file.
-func (s *Sources) Emptied() error {
+// CheckNotEmpty returns an error if the configuration file exists but sets nothing. A full disk or an interrupted save
+// leaves such a file.
+func (s *Sources) CheckNotEmpty() error {
 	if s.main == nil {
 		return nil
 	}

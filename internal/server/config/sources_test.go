@@ -170,7 +170,7 @@ func TestFingerprintChangesWithTheContentOnly(t *testing.T) {
 		{"no directory", func() { tree(t, dir, "jatah.yaml", "limits_dir: f\n") }, true},
 	} {
 		step.do()
-		again := s.Again()
+		again := s.Reread()
 		expect.Equal(t, step.what+": fingerprint changed", again.Fingerprint() != s.Fingerprint(), step.changes)
 		fresh := Read(filepath.Join(dir, "jatah.yaml"), nil, nil)
 		if fresh.Fingerprint() != again.Fingerprint() {
@@ -184,10 +184,10 @@ func TestEmptiedFile(t *testing.T) {
 	dir := tree(t, t.TempDir(), "a.yaml", " \n", "b.yaml", "# none\nlimits: []\n", "c.yaml",
 		"# The limits\n\n  # of the shop")
 	for _, name := range []string{"a.yaml", "c.yaml"} {
-		expectError(t, name, Read(filepath.Join(dir, name), nil, nil).Emptied(), name+":1:1: the file is empty")
+		expectError(t, name, Read(filepath.Join(dir, name), nil, nil).CheckNotEmpty(), name+":1:1: the file is empty")
 	}
 	for _, path := range []string{"", filepath.Join(dir, "b.yaml"), filepath.Join(dir, "gone.yaml")} {
-		expect.Equal(t, "Emptied of "+path, Read(path, nil, nil).Emptied(), nil)
+		expect.Equal(t, "CheckNotEmpty of "+path, Read(path, nil, nil).CheckNotEmpty(), nil)
 	}
 }
 
@@ -200,9 +200,9 @@ func TestWhatANodeRejectsIsToldWithItsPlace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = s.Blame(testnode.Internal(node).SetLimits(cfg.Limits...))
+	err = s.LocateErrors(testnode.Internal(node).SetLimits(cfg.Limits...))
 	expectProblems(t, err, filepath.Join(dir, "d", "b.yaml")+":2:5: limits.api:")
-	expect.Equal(t, "Blame of another error", s.Blame(jatah.ErrClosed), jatah.ErrClosed)
+	expect.Equal(t, "LocateErrors of another error", s.LocateErrors(jatah.ErrClosed), jatah.ErrClosed)
 }
 
 func TestOnlyTurningTLSOnNeedsARestart(t *testing.T) {

@@ -33,6 +33,6 @@ func TestPipesAndDevicesAreNotWaitedFor(t *testing.T) {
 		t.Error("a pipe is read")
 	}
 	pipe(t, main)
-	_, err := s.Again().Config()
+	_, err := s.Reread().Config()
 	expectError(t, "a pipe instead of the configuration file", err, "jatah.yaml ... not a regular file")
 }

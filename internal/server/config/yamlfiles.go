@@ -15,9 +15,9 @@ type yamlFiles struct {
 	path string // "": there is no limits_dir
 	at   place  // where the path was set
 
-	files    []Document // in the order of their names
-	problems Problems   // about files that cannot be read
-	starved  error      // a lack of resources that kept a file from being read
+	files       []Document // in the order of their names
+	problems    Problems   // about files that cannot be read
+	resourceErr error      // a lack of resources that kept a file from being read
 }
 
 // readYAMLDir follows links, skips hidden names, and reads a file with two names once. A mounted config map needs
@@ -86,7 +86,7 @@ func isYAMLFile(name string) bool {
 
 func (d *yamlFiles) cannotRead(at place, field string, err error, remedy string) {
 	if isOutOfResources(err) {
-		d.starved = err
+		d.resourceErr = err
 	}
 	text := err.Error()
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {

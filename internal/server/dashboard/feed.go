@@ -87,8 +87,8 @@ func (f *feed) historyOf(limit string) historyBody {
 	return f.history.of(limit)
 }
 
-// take adds a sample: the counters of each node that responded.
-func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
+// addSample adds a sample: the counters of each node that responded.
+func (f *feed) addSample(now time.Time, nodes []inspect.NodeStats) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	before := f.state

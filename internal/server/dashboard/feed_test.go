@@ -43,7 +43,7 @@ func TestRatesAreOfEachNode(t *testing.T) {
 	} {
 		now = now.Add(time.Second)
 		next := f.wait()
-		f.take(now, step.nodes)
+		f.addSample(now, step.nodes)
 		select {
 		case <-next:
 		default:
@@ -70,7 +70,7 @@ func TestADryRunDeniesNobody(t *testing.T) {
 	for i := range uint64(2) {
 		s := nodeStats("n1", "api", 100+10*i, 50+7*i)
 		s.Stats.Limits[0].DryRun = 50 + 7*i
-		f.take(now.Add(time.Duration(i)*time.Second), []inspect.NodeStats{s, nodeStats("n2", "api", 3*i, 2*i)})
+		f.addSample(now.Add(time.Duration(i)*time.Second), []inspect.NodeStats{s, nodeStats("n2", "api", 3*i, 2*i)})
 	}
 	u := f.rates["api"]
 	expect.Equal(t, "rate of api", u.now, rate{20, 2})
@@ -101,7 +101,7 @@ func TestThePartThatWaited(t *testing.T) {
 		{"counters out of step", node("n1", 7, 0, 7), node("n2", 200, 0, 500), 1},
 	} {
 		now = now.Add(time.Second)
-		f.take(now, []inspect.NodeStats{step.n1, step.n2})
+		f.addSample(now, []inspect.NodeStats{step.n1, step.n2})
 		if got := f.rates["api"].fractionWaited(); !near(got, step.want) {
 			t.Errorf("%s: the part is %v, want %v", step.name, got, step.want)
 		}
@@ -114,7 +114,7 @@ func TestDigitsAreCalm(t *testing.T) {
 	step := func(per uint64) float64 {
 		n += per
 		now = now.Add(time.Second)
-		f.take(now, []inspect.NodeStats{nodeStats("n1", "api", n, 0)})
+		f.addSample(now, []inspect.NodeStats{nodeStats("n1", "api", n, 0)})
 		return f.rates["api"].smooth.allowed
 	}
 	step(5)
@@ -180,14 +180,14 @@ func TestQuantilesOfAsks(t *testing.T) {
 		return s
 	}
 	ms := []time.Duration{time.Millisecond, 10 * time.Millisecond}
-	f.take(now, []inspect.NodeStats{forwards("n1", ms, 50, 50, 50), forwards("n2", ms, 0, 0, 0)})
-	f.take(now.Add(time.Second), []inspect.NodeStats{forwards("n1", ms, 50, 50, 50), forwards("n2", ms, 0, 0, 0)})
+	f.addSample(now, []inspect.NodeStats{forwards("n1", ms, 50, 50, 50), forwards("n2", ms, 0, 0, 0)})
+	f.addSample(now.Add(time.Second), []inspect.NodeStats{forwards("n1", ms, 50, 50, 50), forwards("n2", ms, 0, 0, 0)})
 	if d, ok := f.quantile(0.5); ok {
 		t.Errorf("nothing was forwarded, but it took %v", d)
 	}
-	f.take(now.Add(2*time.Second),
+	f.addSample(now.Add(2*time.Second),
 		[]inspect.NodeStats{forwards("n1", ms, 90, 60, 50), forwards("n2", ms, 40, 10, 0), forwards("n3", ms[:1], 1, 1)})
-	f.take(now.Add(3*time.Second),
+	f.addSample(now.Add(3*time.Second),
 		[]inspect.NodeStats{forwards("n1", ms, 90, 60, 50), forwards("n2", ms, 40, 10, 0),
 			forwards("n3", ms[:1], 1000, 1000)})
 	for _, c := range []struct {
@@ -199,7 +199,7 @@ func TestQuantilesOfAsks(t *testing.T) {
 			t.Errorf("the part %v took at most %v, want %v", c.q, d, c.want)
 		}
 	}
-	f.take(now.Add(4*time.Second), []inspect.NodeStats{forwards("n1", ms, 90, 60, 5000)})
+	f.addSample(now.Add(4*time.Second), []inspect.NodeStats{forwards("n1", ms, 90, 60, 5000)})
 	if d, _ := f.quantile(0.9); d != 10*time.Millisecond {
 		t.Errorf("beyond all bounds: %v, want the last", d)
 	}
@@ -210,7 +210,7 @@ func TestFallbacksAreSummedAndDenialsComeFirst(t *testing.T) {
 	for i := range uint64(2) {
 		cutOff := nodeStats("n1", "login", 0, 3*i)
 		cutOff.Stats.Limits[0].Allowed[jatah.SourceShare] = 10 * i
-		f.take(now.Add(time.Duration(i)*time.Second), []inspect.NodeStats{cutOff, nodeStats("n2", "api", 500*i, 0)})
+		f.addSample(now.Add(time.Duration(i)*time.Second), []inspect.NodeStats{cutOff, nodeStats("n2", "api", 500*i, 0)})
 	}
 	expect.Equal(t, "decisions a second by fallback", f.byFallback(), 10)
 	expect.Equal(t, "order of the limits", f.busiest(), []string{"login", "api"})

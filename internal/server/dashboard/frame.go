@@ -161,12 +161,12 @@ type view struct {
 
 // frame returns a feed's newest sample for one view, without events. ok is false until the feed has rates, which
 // takes two samples.
-func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
+func (h *Handler) frame(f *feed, v view, absent absentMembers) (fr frame, ok bool) {
 	in := h.node.Inspect().Info()
 	fr = frame{
 		Scope: v.scope, Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Partitions: in.Partitions,
 		Leader: in.Leader, LeaseMS: millisOrNil(in.Lease),
-		Missing: append([]string{}, who.missing...), Unknown: append([]string{}, who.unknown...),
+		Missing: append([]string{}, absent.missing...), Unknown: append([]string{}, absent.unknown...),
 		Members: []member{}, Limits: []limit{}, Events: []event{},
 	}
 	f.mu.Lock()
@@ -187,7 +187,7 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 		if m.Self {
 			fr.Version = m.Version
 		}
-		fr.Members = append(fr.Members, h.member(f, &m, v, &who))
+		fr.Members = append(fr.Members, h.member(f, &m, v, &absent))
 	}
 	fr.Stateless.Rates = stateless.body()
 	s := &f.state
@@ -213,7 +213,7 @@ func (f *feed) quantileMS(q float64) *float64 {
 	return &ms
 }
 
-func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, who *answers) member {
+func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, absent *absentMembers) member {
 	x := member{Name: m.Name, State: m.State, Self: m.Self, Unresponsive: m.Unresponsive, Addr: m.Addr, HTTP: m.HTTP,
 		Version: m.Version, Zone: m.Zone, Partitions: m.Partitions, Stateless: m.Stateless,
 		InView: m.InView, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, SinceContactMS: millis(m.SinceContact)}
@@ -234,9 +234,9 @@ func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, who *answers) m
 		switch {
 		case i >= 0:
 			x.Answered = "yes"
-		case slices.Contains(who.unknown, m.Name):
+		case slices.Contains(absent.unknown, m.Name):
 			x.Answered = "unknown"
-		case slices.Contains(who.missing, m.Name):
+		case slices.Contains(absent.missing, m.Name):
 			x.Answered = "no"
 		}
 	}

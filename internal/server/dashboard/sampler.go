@@ -24,8 +24,8 @@ const (
 	lingerTime = time.Minute
 )
 
-// answers lists the members whose counters are missing from a sample.
-type answers struct{ missing, unknown []string }
+// absentMembers lists the members whose counters are missing from a sample.
+type absentMembers struct{ missing, unknown []string }
 
 // sampler reads the node's counters once a second. It also reads the cluster's while a page shows them.
 type sampler struct {
@@ -40,7 +40,7 @@ type sampler struct {
 	cluster  *feed // nil: nobody watches the cluster
 	watchers int   // of the cluster
 	since    time.Time
-	who      answers
+	absent   absentMembers
 }
 
 func newSampler(n *jatah.Node) *sampler {
@@ -77,7 +77,7 @@ func (s *sampler) runOwn() {
 	for {
 		begun := time.Now()
 		n := s.node.Inspect().NodeStats()
-		s.own.take(begun, []inspect.NodeStats{n})
+		s.own.addSample(begun, []inspect.NodeStats{n})
 		if !s.sleep(begun) {
 			return
 		}
@@ -93,9 +93,9 @@ func (s *sampler) runCluster(f *feed) {
 		cancel()
 		if err == nil {
 			s.mu.Lock()
-			s.who = answers{c.Missing, c.Unknown}
+			s.absent = absentMembers{c.Missing, c.Unknown}
 			s.mu.Unlock()
-			f.take(begun, c.Nodes) // the wait for an unresponsive member must not skew the others' rates
+			f.addSample(begun, c.Nodes) // the wait for an unresponsive member must not skew the others' rates
 		}
 		t := time.NewTimer(max(sampleInterval-time.Since(begun), sampleInterval/10))
 		select {
@@ -130,7 +130,7 @@ func (s *sampler) watch(scope string) (f *feed, done func()) {
 	defer s.mu.Unlock()
 	if s.cluster == nil {
 		s.cluster = newFeed()
-		s.who = answers{}
+		s.absent = absentMembers{}
 		if s.ctx.Err() == nil {
 			f := s.cluster
 			s.running.Go(func() { s.runCluster(f) })
@@ -145,12 +145,12 @@ func (s *sampler) watch(scope string) (f *feed, done func()) {
 	}
 }
 
-// answered returns the members that are missing from the last sample.
-func (s *sampler) answered(scope string) answers {
+// absentIn returns the members that are missing from the last sample.
+func (s *sampler) absentIn(scope string) absentMembers {
 	if scope == scopeNode {
-		return answers{}
+		return absentMembers{}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.who
+	return s.absent
 }

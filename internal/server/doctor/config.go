@@ -45,7 +45,7 @@ func secretFindings(sources *config.Sources, cfg *config.Config) (all []Finding)
 	if path == "" {
 		return all
 	}
-	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && othersRead(info.Mode()) {
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && worldReadable(info.Mode()) {
 		all = append(all, Problemf("secret",
 			fmt.Sprintf("Run: chmod o-rwx %s. If somebody may have read the file, replace the secret.", path),
 			"Every user of this machine can read %s, which holds the value of %s (its mode is %04o).", path, field,
@@ -65,8 +65,8 @@ func fileWithSecret(sources *config.Sources, cfg *config.Config) (path, field st
 	return "", ""
 }
 
-// othersRead says that every user of the machine may read a file of this mode. Windows has no such modes.
-func othersRead(m fs.FileMode) bool { return runtime.GOOS != "windows" && m.Perm()&0o004 != 0 }
+// worldReadable says that every user of the machine may read a file of this mode. Windows has no such modes.
+func worldReadable(m fs.FileMode) bool { return runtime.GOOS != "windows" && m.Perm()&0o004 != 0 }
 
 func stateFindings(cfg *config.Config) []Finding {
 	if cfg.Node.StateDir != "" || cfg.Node.Stateless {

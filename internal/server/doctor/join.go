@@ -12,8 +12,8 @@ import (
 	"github.com/jatah-io/jatah/internal/server/config"
 )
 
-// dialTime is how long a seed may take to answer a connection.
-const dialTime = 2 * time.Second
+// dialTimeout is how long a seed may take to answer a connection.
+const dialTimeout = 2 * time.Second
 
 // Startup checks whether a node that is not running yet could start on this host and reach its seeds.
 func Startup(ctx context.Context, cfg *config.Config) (all []Finding) {
@@ -33,7 +33,7 @@ func seedFindings(ctx context.Context, cfg *config.Config) []Finding {
 	var wg sync.WaitGroup
 	for i, seed := range cfg.Node.Join {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, dialTime)
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
 			found[i] = seedFinding(ctx, seed)
 		})

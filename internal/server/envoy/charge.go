@@ -12,24 +12,29 @@ import (
 	"github.com/jatah-io/jatah/internal/server/envoy/rules"
 )
 
-// chargeTime is the time that a charge gets to reach another node before its window ends.
-const chargeTime = 50 * time.Millisecond
+// chargeMargin is how much of a window must be left for a charge to be sent to another node. A charge that arrived
+// after the end of its window would use up the next one.
+const chargeMargin = 50 * time.Millisecond
 
-// countsDenial reports whether the hits of a descriptor are charged even though they were denied.
+// chargesDeniedHits reports whether the hits of a descriptor are charged even though they were denied.
 //
-// More than one hit may report work that is done, such as the tokens of a model. Such hits count, so that the budget
-// closes. A single hit counts only under a window of the rules, as in envoyproxy/ratelimit. Under a guarantee
-// nothing counts, because the denied hits of one tenant would keep all others from borrowing.
-func (c call) countsDenial(d *descriptor) bool {
+// Elsewhere in Jatah a denied request costs nothing. But Envoy also uses hits to report work that is already done, such
+// as the tokens of a model's response. If a key has 100 tokens left and each response costs 500, every report is
+// denied. Without a charge, the key would keep its 100 tokens, and the check before each request would always pass.
+func (c call) chargesDeniedHits(d *descriptor) bool {
 	decision := &d.decision
 	if !d.over() || d.hits == 0 || decision.Err != nil || decision.Blocked {
 		return false
 	}
 	if d.Kind == rules.Named {
+		// A single hit is an ordinary request, not a report. Under a guaranteed rate nothing is charged, because the
+		// debt of one tenant would keep all others from borrowing.
 		return d.hits > 1 && !d.limiter.Handle().Current().HasGuarantee()
 	}
+	// The windows of the rules charge even a single hit, because envoyproxy/ratelimit does. The exception is a denial by
+	// the fallback, which does not show that the key is over its limit.
 	byFallback := decision.Source == jatah.SourceShare || decision.Source == jatah.SourceDeny
-	if byFallback && d.hits == 1 { // the key may well be within its limit
+	if byFallback && d.hits == 1 {
 		return false
 	}
 	neverFits := decision.RetryAfter == jatah.Never
@@ -38,13 +43,15 @@ func (c call) countsDenial(d *descriptor) bool {
 	if ownedHere {
 		return left > 0
 	}
+	// Each remote charge is a message to the owner, so skip those that would change no decision.
 	knownToBeOver := (decision.Remaining == 0 || neverFits) && c.server.charged.has(d, c.began)
-	return left > chargeTime && !knownToBeOver
+	return left > chargeMargin && !knownToBeOver
 }
 
-// spares reports whether all_or_none keeps denied hits from a named limit, because another descriptor that was already
-// empty denies for longer. Otherwise a client that is over its own limit could keep a shared one in debt.
-func (c call) spares(d *descriptor, all []descriptor) bool {
+// exemptFromCharge reports whether all_or_none leaves the denied hits of a named limit uncharged. It does so if another
+// descriptor was already empty and denies for longer. Otherwise a client that is over its own limit could keep a limit
+// that it shares with others in debt, just by retrying.
+func (c call) exemptFromCharge(d *descriptor, all []descriptor) bool {
 	deniesLonger := func(other descriptor) bool {
 		return other.denies() && other.decision.Remaining == 0 && other.decision.RetryAfter > d.decision.RetryAfter
 	}
@@ -101,7 +108,7 @@ type chargedKeys [1 << 14]atomic.Uint64
 
 var chargedSeed = maphash.MakeSeed()
 
-func (t *chargedKeys) place(d *descriptor, now time.Time) (slot *atomic.Uint64, hash uint64) {
+func (t *chargedKeys) slotOf(d *descriptor, now time.Time) (slot *atomic.Uint64, hash uint64) {
 	type mark struct {
 		limit, key string
 		count      uint32
@@ -112,11 +119,11 @@ func (t *chargedKeys) place(d *descriptor, now time.Time) (slot *atomic.Uint64, 
 }
 
 func (t *chargedKeys) add(d *descriptor, now time.Time) {
-	slot, hash := t.place(d, now)
+	slot, hash := t.slotOf(d, now)
 	slot.Store(hash)
 }
 
 func (t *chargedKeys) has(d *descriptor, now time.Time) bool {
-	slot, hash := t.place(d, now)
+	slot, hash := t.slotOf(d, now)
 	return slot.Load() == hash
 }

@@ -13,7 +13,8 @@ import (
 const descriptorsField, entriesField, valueField = 2, 1, 2
 
 // codec differs from the protobuf codec in two ways. A value may hold any bytes, because it comes from a client's
-// header. And a list ends one element beyond its bound, because two bytes on the wire can become a whole descriptor.
+// header. And it stops decoding a list one element beyond its bound, which is enough to reject the call. Two bytes on
+// the wire can become a whole descriptor, so a small message could otherwise take a lot of memory.
 type codec struct{ encoding.CodecV2 }
 
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {

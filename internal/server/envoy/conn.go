@@ -18,8 +18,9 @@ import (
 const (
 	// connBytes is what gRPC adds to connections.Base: two more goroutines, its buffers, and the tables of HPACK.
 	connBytes = 48 << 10
-	// spareBytes is how much a connection may count beyond its need. So one call after another takes no shared lock.
-	spareBytes = 48 << 10
+	// slackBytes is how much a connection may count beyond its need, so that consecutive calls do not each take the
+	// pool's lock.
+	slackBytes = 48 << 10
 	// A TLS handshake keeps each byte of its input several times, up to maxHandshakeBytes.
 	handshakeCopies, maxHandshakeBytes = 4, 2 << 20
 )
@@ -63,17 +64,17 @@ type conn struct {
 	port     *port
 	trusted  bool // the client is on this machine, or has shown a valid certificate
 
-	mu     sync.Mutex
-	calls  calls
-	hold   connections.Hold
-	held   int
-	watch  *time.Timer
-	closed bool
+	mu        sync.Mutex
+	calls     calls
+	hold      connections.Hold
+	held      int
+	slowTimer *time.Timer
+	closed    bool
 }
 
 func (c *conn) open() {
 	c.mu.Lock()
-	c.watch = time.AfterFunc(slowCall, c.closeIfSlow)
+	c.slowTimer = time.AfterFunc(slowCallTimeout, c.closeIfSlow)
 	c.mu.Unlock()
 
 	c.port.mu.Lock()
@@ -88,7 +89,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.mu.Lock()
 	c.calls.received(b[:n])
-	grew := c.count()
+	grew := c.updateMemory()
 	c.mu.Unlock()
 	if grew {
 		c.pooled.AwaitCapacity()
@@ -101,26 +102,26 @@ func (c *conn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.calls.sent(b[:n])
-	c.count()
+	c.updateMemory()
 	return n, err
 }
 
-// count tells the pool what the open calls hold. It is called with mu held.
-func (c *conn) count() (grew bool) {
+// updateMemory tells the pool what the open calls hold. It is called with mu held.
+func (c *conn) updateMemory() (grew bool) {
 	need := c.calls.bytes
-	closeEnough := need <= c.held && c.held <= need+spareBytes
+	closeEnough := need <= c.held && c.held <= need+slackBytes
 	if closeEnough || c.closed {
 		return false
 	}
 	c.held = need
-	return c.hold.SetAtOnce(need)
+	return c.hold.SetNoWait(need)
 }
 
 func (c *conn) closeIfSlow() {
 	c.mu.Lock()
-	slow := c.calls.anyOpenSinceLastLook()
+	slow := c.calls.anyOpenSinceLastCheck()
 	if !c.closed {
-		c.watch.Reset(slowCall)
+		c.slowTimer.Reset(slowCallTimeout)
 	}
 	c.mu.Unlock()
 	if slow {
@@ -128,9 +129,9 @@ func (c *conn) closeIfSlow() {
 	}
 }
 
-func (c *conn) closeUnlessGreeted() {
+func (c *conn) closeIfHandshaking() {
 	c.mu.Lock()
-	greeted := c.calls.greeted()
+	greeted := c.calls.handshakeDone()
 	c.mu.Unlock()
 	if !greeted {
 		c.abort()
@@ -144,8 +145,8 @@ func (c *conn) abort() { _ = c.pooled.Close() }
 func (c *conn) Close() error {
 	c.mu.Lock()
 	c.closed = true
-	c.watch.Stop()
-	c.hold.SetAtOnce(0)
+	c.slowTimer.Stop()
+	c.hold.SetNoWait(0)
 	c.mu.Unlock()
 
 	c.port.mu.Lock()

@@ -37,7 +37,7 @@ func (d *descriptor) over() bool { return d.takes() && (!d.decision.OK || d.deci
 func (d *descriptor) exceeded() bool { return d.takes() && !d.decision.OK && !d.Shadow }
 
 // denies reports whether the call must not pass because of this descriptor.
-func (d *descriptor) denies() bool { return d.exceeded() && (!d.Quota || d.spent) }
+func (d *descriptor) denies() bool { return d.exceeded() && (!d.Quota || d.quotasSpent) }
 
 // undecided reports whether the node is closing or lacks a limit. Only these errors of a take are left to Envoy's
 // failure mode. Any other is a denial, as jatah.Config.Overflow and FallbackWait specify.
@@ -66,9 +66,9 @@ func denied(all []descriptor) bool {
 	return spent && !unknown
 }
 
-// markSpent reports whether the call has descriptors in quota_mode and all have exceeded their limit. It also records
-// that in each descriptor.
-func markSpent(all []descriptor) (spent bool) {
+// markQuotasSpent reports whether the call has descriptors in quota_mode and all have exceeded their limit. It also
+// records that in each descriptor.
+func markQuotasSpent(all []descriptor) (spent bool) {
 	for i := range all {
 		if d := &all[i]; d.Quota && d.limiter != nil {
 			if spent = d.exceeded(); !spent {
@@ -77,7 +77,7 @@ func markSpent(all []descriptor) (spent bool) {
 		}
 	}
 	for i := range all {
-		all[i].spent = spent
+		all[i].quotasSpent = spent
 	}
 	return spent
 }
@@ -93,12 +93,12 @@ func (c call) decide(ctx context.Context, all []descriptor) {
 		c.correct(ctx, all)
 	} else {
 		for rest := all; len(rest) > 0; {
-			n := distinct(rest)
+			n := distinctPrefix(rest)
 			c.takeEach(ctx, rest[:n], (*descriptor).takes)
 			c.correct(ctx, rest[:n])
 			rest = rest[n:]
 		}
-		markSpent(all)
+		markQuotasSpent(all)
 	}
 }
 
@@ -114,7 +114,7 @@ func (c call) decideRemoved(ctx context.Context, req *rlsv3.RateLimitRequest, al
 	if len(removed) == 0 {
 		return
 	}
-	fresh, _ := c.server.read(ctx, req)
+	fresh, _ := c.server.resolve(ctx, req)
 	again := make([]descriptor, len(removed))
 	for n, i := range removed {
 		again[n] = fresh[i]
@@ -123,12 +123,12 @@ func (c call) decideRemoved(ctx context.Context, req *rlsv3.RateLimitRequest, al
 	for n, i := range removed {
 		all[i] = again[n]
 	}
-	markSpent(all)
+	markQuotasSpent(all)
 }
 
-// distinct returns how many descriptors precede the first duplicate key. A duplicate must see the key as the earlier
-// descriptor left it, including the charge for a denial.
-func distinct(all []descriptor) int {
+// distinctPrefix returns how many descriptors precede the first duplicate key. A duplicate must see the key as the
+// earlier descriptor left it, including the charge for a denial.
+func distinctPrefix(all []descriptor) int {
 	for i := range all {
 		for j := range i {
 			if all[i].sharesKey(&all[j]) {
@@ -195,7 +195,7 @@ func (c call) takeAllOrNone(ctx context.Context, all []descriptor) {
 		}
 	}
 	c.takeEach(ctx, all, follows)
-	if spent := markSpent(all); !spent || !passed {
+	if spent := markQuotasSpent(all); !spent || !passed {
 		return
 	}
 	for i := range all {
@@ -257,7 +257,7 @@ func (c call) correct(ctx context.Context, all []descriptor) {
 		switch {
 		case d.limiter != nil && d.refund:
 			jobs = append(jobs, func() { d.decision = d.limiter.Refund(ctx, d.Key, d.hits) })
-		case c.countsDenial(d) && !c.spares(d, all):
+		case c.chargesDeniedHits(d) && !c.exemptFromCharge(d, all):
 			jobs = append(jobs, func() { c.charge(ctx, d) })
 		}
 	}

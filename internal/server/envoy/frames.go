@@ -28,7 +28,7 @@ type calls struct {
 	open    map[uint32]int // what each call counts, by its stream
 	bytes   int            // the sum of open
 	newest  uint32         // the last stream that was opened
-	looked  uint32         // newest at the last look for slow calls
+	checked uint32         // newest at the last check for slow calls
 }
 
 func newCalls() calls { return calls{in: frames{skip: prefaceSize}, open: map[uint32]int{}} }
@@ -68,16 +68,16 @@ func (c *calls) end(stream uint32) {
 	delete(c.open, stream)
 }
 
-// greeted reports whether the client's first frame has arrived. It ends the handshake of HTTP/2.
-func (c *calls) greeted() bool {
+// handshakeDone reports whether the client's first frame has arrived. It ends the handshake of HTTP/2.
+func (c *calls) handshakeDone() bool {
 	firstIsWhole := c.in.begun == 1 && c.in.skip == 0
 	return firstIsWhole || c.in.begun > 1
 }
 
-// anyOpenSinceLastLook reports whether a call was open already when this method ran last.
-func (c *calls) anyOpenSinceLastLook() bool {
-	before := c.looked
-	c.looked = c.newest
+// anyOpenSinceLastCheck reports whether a call was open already when this method ran last.
+func (c *calls) anyOpenSinceLastCheck() bool {
+	before := c.checked
+	c.checked = c.newest
 	for stream := range c.open {
 		if stream <= before {
 			return true

@@ -33,12 +33,12 @@ const (
 	handshakeTimeout = 5 * time.Second
 	// shutdownHandshakeTimeout applies during shutdown, because gRPC sends no GOAWAY until all handshakes have ended.
 	shutdownHandshakeTimeout = 250 * time.Millisecond
-	// slowCall is how long a client may take to send a call and to read the answer. It may get up to twice as long.
-	slowCall = 15 * time.Second
-	// idleTime is how long a connection without calls stays. It ends with GOAWAY, so no call fails.
-	idleTime = 10 * time.Minute
-	// A client that is idle for pingAfter gets a ping, and must respond within pingTime.
-	pingAfter, pingTime = time.Minute, 20 * time.Second
+	// slowCallTimeout is how long a client may take to send a call and to read the answer. It may get up to twice as long.
+	slowCallTimeout = 15 * time.Second
+	// idleTimeout is how long a connection without calls stays. It ends with GOAWAY, so no call fails.
+	idleTimeout = 10 * time.Minute
+	// A client that is idle for pingAfter gets a ping, and must respond within pingTimeout.
+	pingAfter, pingTimeout = time.Minute, 20 * time.Second
 	// minPingInterval is the shortest time between the pings of an idle client. The default of gRPC is five minutes,
 	// which would disconnect an Envoy with connection_keepalive.
 	minPingInterval = 100 * time.Millisecond
@@ -108,7 +108,7 @@ func (s *Server) options() []grpc.ServerOption {
 		grpc.MaxRecvMsgSize(maxMessage),
 		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
-			MaxConnectionIdle: idleTime, Time: pingAfter, Timeout: pingTime,
+			MaxConnectionIdle: idleTimeout, Time: pingAfter, Timeout: pingTimeout,
 		}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
 			MinTime: minPingInterval, PermitWithoutStream: true,
@@ -141,8 +141,8 @@ func countDecoded(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.
 	if decoded, ok := req.(*rlsv3.RateLimitRequest); ok {
 		from, _ := peer.FromContext(ctx)
 		hold := from.AuthInfo.(*conn).pooled.Hold()
-		hold.SetAtOnce(decodedSize(decoded))
-		defer hold.SetAtOnce(0)
+		hold.SetNoWait(decodedSize(decoded))
+		defer hold.SetNoWait(0)
 	}
 	return h(ctx, req)
 }
@@ -163,7 +163,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	if server == nil {
 		return nil
 	}
-	hurry := time.AfterFunc(shutdownHandshakeTimeout, func() { p.eachConn((*conn).closeUnlessGreeted) })
+	hurry := time.AfterFunc(shutdownHandshakeTimeout, func() { p.eachConn((*conn).closeIfHandshaking) })
 	defer hurry.Stop()
 	cancelAbort := context.AfterFunc(ctx, func() { p.eachConn((*conn).abort) })
 	server.GracefulStop()

@@ -167,11 +167,11 @@ func TestSlowClientsAreCountedAndCutOff(t *testing.T) {
 					sent = slices.Concat(sent, rawHeaders(2*i+1), tc.message(2*i+1))
 				}
 				r.raw(sent)
-				time.Sleep(slowCall)
+				time.Sleep(slowCallTimeout)
 				if got := r.pool.Stats().Bytes; got < 100*callBytes {
 					t.Errorf("100 calls count %d bytes", got)
 				}
-				time.Sleep(slowCall + time.Second)
+				time.Sleep(slowCallTimeout + time.Second)
 				if got := r.pool.Stats(); got.Open != 0 || got.Bytes != 0 {
 					t.Errorf("afterwards: %+v", got)
 				}

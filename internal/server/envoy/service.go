@@ -34,7 +34,7 @@ import (
 // The bounds of a call: its descriptors, and the entries of each.
 const maxDescriptors, maxEntries = 64, rules.MaxEntries
 
-// maxCallTime replaces a later deadline, or none. It is below slowCall, so a long queue cannot end a connection.
+// maxCallTime replaces a later deadline, or none. It is below slowCallTimeout, so a long queue cannot end a connection.
 const maxCallTime = 10 * time.Second
 
 // Config has the settings of a [Server].
@@ -141,7 +141,7 @@ func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitReques
 	// Envoy cancels the call when its client hangs up.
 	detached := hybrid.DecideBy(context.WithoutCancel(ctx), c.answerBy)
 
-	descriptors, used := s.read(ctx, req)
+	descriptors, used := s.resolve(ctx, req)
 	c.decide(detached, descriptors)
 	if reloaded := s.rules.Load() != used; reloaded {
 		c.decideRemoved(detached, req, descriptors)
@@ -168,24 +168,24 @@ type descriptor struct {
 	limit   *hybrid.KeyLimit // as it applies to the key; that of a parent, if only the parent denied
 	err     error            // a gRPC status that says why the limiter could not be resolved
 
-	decision hybrid.Decision
-	spent    bool          // all descriptors of the call that are in quota_mode have exceeded their limit
-	receipt  *node.Receipt // of a take that has to wait in a queue
+	decision    hybrid.Decision
+	quotasSpent bool          // all descriptors of the call that are in quota_mode have exceeded their limit
+	receipt     *node.Receipt // of a take that has to wait in a queue
 }
 
-// read resolves the limit of each descriptor, and returns the rules that it used. If a concurrent reload
-// removes a limit, read retries with the new rules.
-func (s *Server) read(ctx context.Context, req *rlsv3.RateLimitRequest) ([]descriptor, *ruleSet) {
+// resolve resolves the limit of each descriptor, and returns the rules that it used. If a concurrent reload removes a
+// limit, it retries with the new rules.
+func (s *Server) resolve(ctx context.Context, req *rlsv3.RateLimitRequest) ([]descriptor, *ruleSet) {
 	for {
 		current := s.rules.Load()
-		all := s.readUnder(ctx, current, req)
+		all := s.resolveWith(ctx, current, req)
 		if s.rules.Load() == current || !slices.ContainsFunc(all, func(d descriptor) bool { return d.err != nil }) {
 			return all, current
 		}
 	}
 }
 
-func (s *Server) readUnder(ctx context.Context, current *ruleSet, req *rlsv3.RateLimitRequest) []descriptor {
+func (s *Server) resolveWith(ctx context.Context, current *ruleSet, req *rlsv3.RateLimitRequest) []descriptor {
 	all := make([]descriptor, len(req.GetDescriptors()))
 	for i, sent := range req.GetDescriptors() {
 		d := &all[i]

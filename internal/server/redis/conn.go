@@ -82,7 +82,7 @@ func (c *conn) serve() {
 		defer secure.CloseWrite() //nolint:errcheck // the connection ends anyway
 		c.stream = secure
 	}
-	defer c.tellOfEviction()
+	defer c.reportEviction()
 	c.checkAccess()
 	c.flush()
 	for reads := 1; !c.closing; reads++ {
@@ -216,8 +216,8 @@ func (c *conn) countMemory() bool {
 	return true
 }
 
-// tellOfEviction sends the last error, if the pool has evicted the connection.
-func (c *conn) tellOfEviction() {
+// reportEviction sends the last error, if the pool has evicted the connection.
+func (c *conn) reportEviction() {
 	if c.socket.Err() != nil {
 		c.fail(errEvicted)
 		c.flush()

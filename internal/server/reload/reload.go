@@ -21,13 +21,13 @@ import (
 )
 
 const (
-	// pollTime is the interval for reading the files. Polling works on every file system, and however a file is
+	// pollInterval is the interval for reading the files. Polling works on every file system, and however a file is
 	// replaced. Notifications do not: network file systems send none.
-	pollTime = 500 * time.Millisecond
+	pollInterval = 500 * time.Millisecond
 	// maxUnstableReads bounds the wait for files that keep changing. After that many reads, they are used as they are.
 	maxUnstableReads = 20
-	// stopTime bounds the wait for a reload at the end of the process. A network file system may block for ever.
-	stopTime = time.Second
+	// stopTimeout bounds the wait for a reload at the end of the process. A network file system may block for ever.
+	stopTimeout = time.Second
 	// maxLogged bounds the names of each kind in a log line, and the logged errors of a file.
 	maxLogged = 20
 )
@@ -55,7 +55,7 @@ type Reloader struct {
 	hangupPending bool            // a SIGHUP waits until the files can be read
 
 	rejected    atomic.Bool              // the last reload failed
-	starved     atomic.Bool              // the last read failed for lack of resources
+	unreadable  atomic.Bool              // the last read failed for lack of resources
 	needRestart atomic.Pointer[[]string] // the changed settings that a reload cannot apply
 }
 
@@ -68,7 +68,7 @@ func New(n *jatah.Node, sources *config.Sources, cfg config.Config) *Reloader {
 	return r
 }
 
-// Start runs the reloader until ctx ends, the node stops or stop is called. stop waits for at most stopTime. Without
+// Start runs the reloader until ctx ends, the node stops or stop is called. stop waits for at most stopTimeout. Without
 // files, Start does nothing. hangup may be nil.
 func (r *Reloader) Start(ctx context.Context, hangup <-chan os.Signal) (stop func()) {
 	if !r.last.Reloadable() {
@@ -84,7 +84,7 @@ func (r *Reloader) Start(ctx context.Context, hangup <-chan os.Signal) (stop fun
 		cancel()
 		select {
 		case <-done:
-		case <-time.After(stopTime):
+		case <-time.After(stopTimeout):
 			r.log.Warn("the configuration is still being read; the node stops waiting for it")
 		}
 	}
@@ -92,7 +92,7 @@ func (r *Reloader) Start(ctx context.Context, hangup <-chan os.Signal) (stop fun
 
 // run reloads after each SIGHUP and after each change of the files, until ctx ends or the node stops.
 func (r *Reloader) run(ctx context.Context, hangup <-chan os.Signal) {
-	ticker := time.NewTicker(pollTime)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -114,7 +114,7 @@ func (r *Reloader) run(ctx context.Context, hangup <-chan os.Signal) {
 
 // poll reloads changed files once two polls in a row have read the same. Editors save in several steps.
 func (r *Reloader) poll() {
-	s := r.last.Again()
+	s := r.last.Reread()
 	if !r.checkReadable(s) {
 		return
 	}
@@ -138,7 +138,7 @@ func (r *Reloader) dropCandidate() {
 
 // reloadForHangup reloads at once, even if nothing has changed. If the files cannot be read, the SIGHUP stays pending.
 func (r *Reloader) reloadForHangup() {
-	s := r.last.Stable()
+	s := r.last.RereadUntilStable()
 	if !r.checkReadable(s) {
 		return
 	}
@@ -149,15 +149,15 @@ func (r *Reloader) reloadForHangup() {
 // checkReadable reports whether a snapshot is usable, and logs when that changes. A lack of resources is no reason to
 // reject the files.
 func (r *Reloader) checkReadable(s *config.Sources) bool {
-	err := s.Starved()
+	err := s.ResourceErr()
 	switch {
-	case err != nil && !r.starved.Load():
+	case err != nil && !r.unreadable.Load():
 		r.log.Warn("the configuration cannot be read now: the node keeps its settings and will try again",
-			"every", pollTime, "error", err)
-	case err == nil && r.starved.Load():
+			"every", pollInterval, "error", err)
+	case err == nil && r.unreadable.Load():
 		r.log.Info("the configuration can be read again")
 	}
-	r.starved.Store(err != nil)
+	r.unreadable.Store(err != nil)
 	return err == nil
 }
 
@@ -228,7 +228,7 @@ func (r *Reloader) logRejection(why string, err error) {
 
 // apply applies what it can of a snapshot. It returns the changed fields that need a restart.
 func (r *Reloader) apply(s *config.Sources) (needRestart []string, err error) {
-	if err := s.Emptied(); err != nil {
+	if err := s.CheckNotEmpty(); err != nil {
 		return nil, err
 	}
 	written, err := s.Config()
@@ -245,7 +245,7 @@ func (r *Reloader) apply(s *config.Sources) (needRestart []string, err error) {
 		changes = append(changes, change)
 	}
 	if err := r.setLimits(next.Limits, changes); err != nil {
-		return nil, s.Blame(err)
+		return nil, s.LocateErrors(err)
 	}
 	r.current = next
 	next.LogWarnings(r.log)
@@ -293,7 +293,7 @@ func (r *Reloader) findings() (all []inspect.Finding) {
 			Problem: fmt.Sprintf("%s rejected its changed configuration, and still runs with the previous one.", name),
 			Advice:  "Fix the files before the node restarts. Its log and `jatah check` show the errors."})
 	}
-	if r.starved.Load() {
+	if r.unreadable.Load() {
 		all = append(all, inspect.Finding{Check: "reload",
 			Problem: fmt.Sprintf("%s cannot read its configuration now, so it misses changes.", name),
 			Advice:  "The node's log says which resource it lacks."})

@@ -57,7 +57,7 @@ func TestWithoutDescriptorsNothingIsRejected(t *testing.T) {
 				synctest.Wait()
 				g.expect("a signal that cannot be obeyed yet", 0, 0, "api=5/min")
 			})
-			time.Sleep(pollTime + time.Second)
+			time.Sleep(pollInterval + time.Second)
 			g.expect("a signal that is obeyed as soon as it can be", 1, 0, "api=6/min")
 		})
 	}

@@ -122,7 +122,7 @@ func TestTheDoctorKnowsWhatAReloadLeftUndone(t *testing.T) {
 			{"limits: 5", "rejected"}, {oneLimit + "http: 127.0.0.1:1\n", "changes of http"}, {oneLimit, "[]"},
 		} {
 			g.save("jatah.yaml", step.file)
-			time.Sleep(4 * pollTime)
+			time.Sleep(4 * pollInterval)
 			d, err := g.node.Inspect().Doctor(t.Context())
 			if got := fmt.Sprint(d.Findings); err != nil || !strings.Contains(got, step.want) {
 				t.Errorf("%q: got %s, %v, want findings with %q", step.file, got, err, step.want)
@@ -159,7 +159,7 @@ func TestASaveInSeveralStepsIsOneReload(t *testing.T) {
 			"", "limits:\n  - name: api\n    rate: 50/m", "limits:\n  - name: ap", twoLimits,
 		} {
 			g.save("jatah.yaml", step)
-			time.Sleep(pollTime * 9 / 10)
+			time.Sleep(pollInterval * 9 / 10)
 		}
 		time.Sleep(time.Minute)
 		g.expect("a save in four steps", 1, 0, "api=50/min", "other=7/min")
@@ -181,7 +181,7 @@ func TestAChangeIsFoundWithinTwoPolls(t *testing.T) {
 	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		g.running()
 		g.save("jatah.yaml", twoLimits)
-		time.Sleep(2 * pollTime)
+		time.Sleep(2 * pollInterval)
 		synctest.Wait()
 		g.expect("after two polls", 1, 0, "api=50/min", "other=7/min")
 	})
@@ -199,7 +199,7 @@ func TestAFileThatIsMissing(t *testing.T) {
 			}
 		}
 		remove()
-		time.Sleep(pollTime * 9 / 10)
+		time.Sleep(pollInterval * 9 / 10)
 		g.save("jatah.yaml", oneLimit)
 		time.Sleep(time.Minute)
 		g.expect("deleted and made anew", 0, 0, "api=5/min")
@@ -228,7 +228,7 @@ func TestSIGHUPReloadsWhateverHasChanged(t *testing.T) {
 		g.expect("at once", 2, 0, "api=50/min", "other=7/min")
 		// A signal also works while the node waits for the files. The sender must know that the files are complete.
 		g.save("jatah.yaml", oneLimit)
-		time.Sleep(pollTime * 11 / 10)
+		time.Sleep(pollInterval * 11 / 10)
 		g.signals <- os.Interrupt
 		synctest.Wait()
 		g.expect("between two polls", 3, 0, "api=5/min")
@@ -275,7 +275,7 @@ func TestARejectedConfigurationChangesNothing(t *testing.T) {
 			withReloader(t, start, func(t *testing.T, g *reloadingNode) {
 				defined := g.node.Limits()
 				g.save("jatah.yaml", c.content)
-				g.reload("a test", g.last.Again())
+				g.reload("a test", g.last.Reread())
 				expect.Equal(t, "limits", g.node.Limits(), defined)
 				g.expect("a bad file", 0, 1, "jobs="+defined[0].Rate.String())
 				expect.Equal(t, "successful", g.successful(), false)
@@ -286,7 +286,7 @@ func TestARejectedConfigurationChangesNothing(t *testing.T) {
 				}
 				expect.Equal(t, "logged errors", g.logged.Count(slog.LevelError), len(c.want))
 				g.save("jatah.yaml", start+"  - {name: api, rate: 1/s}\n")
-				g.reload("a test", g.last.Again())
+				g.reload("a test", g.last.Reread())
 				var events []string
 				for _, e := range g.node.Inspect().Events(0) {
 					if strings.HasPrefix(e.Kind, "reload") {
@@ -308,14 +308,14 @@ func TestARejectedConfigurationChangesNothing(t *testing.T) {
 func TestSettingsThatNeedARestartAreNamed(t *testing.T) {
 	withReloader(t, "http: 127.0.0.1:1\n"+oneLimit, func(t *testing.T, g *reloadingNode) {
 		g.save("jatah.yaml", "http: 127.0.0.1:2\ncluster: {grace: 5s, bind: 127.0.0.1:0}\n"+twoLimits)
-		g.reload("a test", g.last.Again())
+		g.reload("a test", g.last.Reread())
 		g.expect("the limits count", 1, 0, "api=50/min", "other=7/min")
 		if g.logged.Count(slog.LevelWarn, "settings=[http cluster.bind cluster.grace]") != 1 {
 			t.Error("the log does not name them")
 		}
 		warned := g.logged.Count(slog.LevelWarn)
 		g.save("jatah.yaml", "http: 127.0.0.1:1\n"+twoLimits)
-		g.reload("a test", g.last.Again())
+		g.reload("a test", g.last.Reread())
 		if g.logged.Count(slog.LevelWarn) != warned {
 			t.Error("it is warned of settings that are again what they were")
 		}
@@ -338,13 +338,13 @@ func TestPartsChangeWithTheLimits(t *testing.T) {
 			}, verdict
 		}}
 		g.save("jatah.yaml", twoLimits)
-		g.reload("a test", g.last.Again())
+		g.reload("a test", g.last.Reread())
 		g.expect("a part rejects", 0, 1, "api=5/min", "old=1/s")
 		if present != "" || !substr.InOrder(g.rejections(), reject.Error()) {
 			t.Errorf("a part that rejected has changed: %q", present)
 		}
 		verdict = nil
-		g.reload("a test", g.last.Again())
+		g.reload("a test", g.last.Reread())
 		g.expect("a part agrees", 1, 1, "api=50/min", "other=7/min")
 		expect.Equal(t, "limits when the part changed", present, "api old other ")
 	})
@@ -360,7 +360,7 @@ func TestALimitThatGoesDoesNotStandInTheWay(t *testing.T) {
 	}
 	withReloader(t, chain(1)+"  - {name: leaf, rate: 1/s, parent: c0}\n", func(t *testing.T, g *reloadingNode) {
 		g.save("jatah.yaml", chain(8))
-		g.reload("a test", g.last.Again())
+		g.reload("a test", g.last.Reread())
 		if applied, _ := g.outcomes(); applied != 1 || len(g.node.Limits()) != 9 {
 			t.Errorf("%d applied, with the limits %+v", applied, g.node.Limits())
 		}
@@ -409,7 +409,7 @@ func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
 			g.Parts = []Part{func(next config.Config) (func(), error) { return func() { got = rulesOf(next) }, nil }}
 			g.save("jatah.yaml", c.after+twoLimits)
 			for range 2 { // the second reload must not take the first one's ports for open
-				g.reload("a test", g.last.Again())
+				g.reload("a test", g.last.Reread())
 				expect.Equal(t, "access rules", got, c.want)
 			}
 			g.expect("the limits change all the same", 2, 0, "api=50/min", "other=7/min")
@@ -445,7 +445,7 @@ func rulesOf(cfg config.Config) string {
 func TestARejectedReloadQuotesNoFileInItsEvent(t *testing.T) {
 	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		g.save("jatah.yaml", oneLimit+"hunter2: pasted into the wrong window\n")
-		g.reload("a test", g.last.Again())
+		g.reload("a test", g.last.Reread())
 		g.expect("an unknown field", 0, 1, "api=5/min")
 		for _, e := range g.node.Inspect().Events(0) {
 			if strings.Contains(e.Text, "hunter2") {

@@ -34,7 +34,7 @@ type file struct {
 
 	queue []*Entry
 	clock int64     // the earliest time in the queue. One time in the future must not hold the source back.
-	last  time.Time // of the last entry that was no stray
+	last  time.Time // of the last entry with a plausible time
 }
 
 func open(s Source, p *parser) (*file, error) {
@@ -60,7 +60,7 @@ func (f *file) done() bool { return len(f.queue) == 0 }
 func (f *file) feed(w *window) error {
 	n := min(batch, len(f.queue))
 	for i, e := range f.queue[:n] {
-		if stray(e.Time, f.last, f.queue[i+1:]) {
+		if implausibleTime(e.Time, f.last, f.queue[i+1:]) {
 			f.parser.summary.TooLate++
 			continue
 		}
@@ -73,9 +73,9 @@ func (f *file) feed(w *window) error {
 	return f.fill()
 }
 
-// stray reports whether t is implausible given the preceding time and the following entries. A gap in the log is not,
-// because the lines after it agree with each other.
-func stray(t, before time.Time, after []*Entry) bool {
+// implausibleTime reports whether t is implausible given the preceding time and the following entries. A gap in the log
+// is not, because the lines after it agree with each other.
+func implausibleTime(t, before time.Time, after []*Entry) bool {
 	const (
 		slack   = time.Hour
 		farAway = 30 * 24 * time.Hour // for the first and last lines, which have neighbors on one side only
@@ -112,7 +112,7 @@ func (f *file) fill() error {
 			return fmt.Errorf("read %s after line %d: %w", f.name, f.line, err)
 		}
 		f.take(line)
-		if f.misread() {
+		if f.formatMismatch() {
 			return fmt.Errorf("%s:%d: %w: %s. The line is %q. Specify the fields with --format; "+
 				"see jatah advise --help", f.name, f.first.Line, ErrUnknownFormat, f.first.Reason, f.first.Text)
 		}
@@ -124,9 +124,9 @@ func (f *file) fill() error {
 	return nil
 }
 
-// misread reports whether the format does not fit the source. Lines that are not requests, such as a server's own
-// messages, may be the majority.
-func (f *file) misread() bool {
+// formatMismatch reports whether the format does not fit the source. Lines that are not requests, such as a server's
+// own messages, may be the majority.
+func (f *file) formatMismatch() bool {
 	seenEnough := f.ended || f.line-f.first.Line >= patience
 	return f.first.Line > 0 && seenEnough && (f.readable == 0 || f.invalid > f.readable)
 }

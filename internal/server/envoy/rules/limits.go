@@ -17,8 +17,8 @@ const (
 	hashDigits = 12
 )
 
-// unfit matches what a limit's name cannot have, and the characters that separate the parts of our names.
-var unfit = regexp.MustCompile(`[^a-zA-Z0-9_/-]`)
+// reservedChars matches what a limit's name cannot have, and the characters that separate the parts of our names.
+var reservedChars = regexp.MustCompile(`[^a-zA-Z0-9_/-]`)
 
 // limitName returns a different name for each domain, path of keys, unit and mode. If the plain name would be too
 // long or could be misread, it has a hash.
@@ -29,7 +29,7 @@ func limitName(domain string, entries []Entry, unit Unit, shadow bool) string {
 	}
 	plain := make([]string, len(parts))
 	for i, part := range parts {
-		plain[i] = unfit.ReplaceAllString(part, "_")
+		plain[i] = reservedChars.ReplaceAllString(part, "_")
 	}
 	name := Prefix + plain[0]
 	if len(entries) > 0 {
@@ -68,7 +68,7 @@ func (s *Set) defineLimits() {
 			continue
 		}
 		r.Limit = limitName(r.Domain, r.Entries, r.Unit, r.Shadow)
-		if best := general[r.Limit]; best == nil || narrowness(r) < narrowness(best) {
+		if best := general[r.Limit]; best == nil || specificity(r) < specificity(best) {
 			general[r.Limit] = r
 		}
 		if !r.Shadow {
@@ -115,8 +115,8 @@ func window(name string, rate jatah.Rate, dryRun bool) jatah.Limit {
 	return jatah.Limit{Name: name, Rate: rate, Algorithm: jatah.FixedWindow, DryRun: dryRun}
 }
 
-// narrowness is 0 for a rule that fits all values. A wildcard adds 1, and an exact value adds 2.
-func narrowness(r *Rule) (n int) {
+// specificity is 0 for a rule that fits all values. A wildcard adds 1, and an exact value adds 2.
+func specificity(r *Rule) (n int) {
 	for _, entry := range r.Entries {
 		switch {
 		case strings.Contains(entry.Value, "*"):

@@ -43,7 +43,7 @@ func (p *parser) lintChildren(parent *descriptor) {
 	for _, id := range slices.Sorted(maps.Keys(parent.children)) {
 		d := parent.children[id]
 		isEmpty := d.rule == nil && len(d.children) == 0
-		if winner := parent.hider(d); winner != nil {
+		if winner := parent.shadowingWildcard(d); winner != nil {
 			p.warn(d.place, "the wildcard at %s takes precedence for all values of this descriptor: "+
 				"remove one, or put the narrower wildcard first", winner.place)
 		} else if isEmpty && !parent.exempts(d) {
@@ -54,9 +54,9 @@ func (p *parser) lintChildren(parent *descriptor) {
 	}
 }
 
-// hider returns the wildcard that gets all entries of a child, or nil. A wildcard that matches the text of another
-// pattern also matches all of its values, since only a * can match a *.
-func (d *descriptor) hider(child *descriptor) *descriptor {
+// shadowingWildcard returns the wildcard that gets all entries of a child, or nil. A wildcard that matches the text of
+// another pattern also matches all of its values, since only a * can match a *.
+func (d *descriptor) shadowingWildcard(child *descriptor) *descriptor {
 	pattern := child.id
 	switch {
 	case child.isWildcard():

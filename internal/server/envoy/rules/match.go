@@ -41,8 +41,8 @@ const usualEntries = 8
 // in a domain that a file has.
 //
 // For each entry an exact value wins, then the first wildcard that fits, then the key without a value. Match never
-// goes back to try another branch. Only a rule at the last entry applies. The time grows with the number of
-// wildcards, but not with the number of exact values.
+// backtracks to another branch, because envoyproxy/ratelimit does not, and its files must keep their meaning. Only a
+// rule at the last entry applies. The time grows with the number of wildcards, but not with the number of exact values.
 func (s *Set) Match(domain string, entries []Entry, own *Rate) Match {
 	if s == nil {
 		return Match{}

@@ -63,7 +63,7 @@ var all = []*Command{
 	reads("pttl", 2, ttl(millis)),
 	reads("expiretime", 2, ttl(unixSeconds)),
 	reads("pexpiretime", 2, ttl(unixMillis)),
-	{Name: "time", Arity: 1, run: tellTime},
+	{Name: "time", Arity: 1, run: timeCommand},
 	{Name: "select", Arity: 2, run: selectDatabase},
 
 	{Name: "flushdb", Arity: -1, AllKeys: true, Writes: true, run: flushdb},

@@ -222,7 +222,7 @@ func typeOf(c *call) {
 }
 
 // TIME
-func tellTime(c *call) {
+func timeCommand(c *call) {
 	micros := c.tx.Now() / 1e3
 	c.w.Array(2)
 	c.w.Bulk(c.digits(micros / 1e6))

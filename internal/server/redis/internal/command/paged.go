@@ -178,7 +178,7 @@ func (s *paged) store() {
 	case s.ranks.bytes <= max(inlineBytes, len(s.stored.Data)): // earlier versions have stored more inline
 		s.storeInline()
 	default:
-		s.storeAnew(s.ranks.slice(0, s.ranks.count))
+		s.rewrite(s.ranks.slice(0, s.ranks.count))
 	}
 }
 
@@ -197,8 +197,8 @@ func (s *paged) storeValue(kind byte, data []byte) {
 	}
 }
 
-// storeAnew replaces all entries. New pages have a new generation, so the old parts go away by themselves.
-func (s *paged) storeAnew(entries []entry) {
+// rewrite replaces all entries. New pages have a new generation, so the old parts go away by themselves.
+func (s *paged) rewrite(entries []entry) {
 	s.clear()
 	s.ranks.fill(entries)
 	switch {
@@ -262,7 +262,7 @@ func (s *paged) compact() {
 		return
 	}
 	savepoint := c.tx.Savepoint()
-	s.storeAnew(s.ranks.slice(0, s.ranks.count))
+	s.rewrite(s.ranks.slice(0, s.ranks.count))
 	if c.err == ErrMemory {
 		c.tx.Rollback(savepoint)
 		c.err = ""
@@ -366,7 +366,7 @@ func (s *paged) rename(key string) {
 	entries := s.ranks.slice(0, s.ranks.count)
 	s.c.delete()
 	s.c.key = key
-	s.storeAnew(entries)
+	s.rewrite(entries)
 }
 
 // LLEN or ZCARD key

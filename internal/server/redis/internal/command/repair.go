@@ -23,9 +23,9 @@ func (c *call) repair() {
 	v, _ := c.getAny()
 	s := c.open(kindOf(v))
 	if s.kind == sortedSet {
-		s.storeAnew(s.recoverMembers())
+		s.rewrite(s.recoverMembers())
 	} else {
-		s.storeAnew(s.recoverRanks())
+		s.rewrite(s.recoverRanks())
 	}
 }
 

@@ -83,7 +83,7 @@ func (c *Conn) isFull() bool {
 // count notes a change of the backlog. Joined writes leave spare capacity in their chunks.
 func (c *Conn) count(more int) {
 	c.backlog += more
-	c.hold.SetAtOnce(c.backlog + c.backlog/4) // an eviction ends the sending by itself
+	c.hold.SetNoWait(c.backlog + c.backlog/4) // an eviction ends the sending by itself
 }
 
 func (c *Conn) enqueue(b []byte) {
