@@ -18,12 +18,13 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-// tokenHeader carries a token without the word "Bearer". It wins over Authorization. Forward auth needs it, because
-// there Authorization belongs to the proxy's client.
+// tokenHeader carries a token without the word "Bearer". It takes precedence over Authorization. Forward auth needs it,
+// because there Authorization belongs to the proxy's client.
 const tokenHeader = "Jatah-Token"
 
 // Access holds the access rules. With the zero value, everybody may take and read, and only local callers have
-// [RoleAdmin]. On Linux, these must run as root or as the user of this process. Do not change an Access that is in use.
+// [RoleAdmin]. On Linux, these must run as root or as the user of this process, because another user may be a proxy
+// that relays remote calls.
 type Access struct {
 	// Tokens makes each call need a token with the right role. Nil means that no tokens are needed.
 	Tokens *Tokens
@@ -68,9 +69,9 @@ func (h *Handler) Rejections() map[string]uint64 {
 	}
 }
 
-// guard wraps a handler with the check for a role. The role 0 needs no check.
+// guard wraps a handler with the check for a role.
 func (h *Handler) guard(need Role, serve http.HandlerFunc) http.HandlerFunc {
-	if need == 0 {
+	if need == noRole {
 		return serve
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -93,7 +94,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*htt
 		return nil, false
 	}
 	if token != nil {
-		exchangeOf(r.Context()).identify(token)
+		memoryOf(r.Context()).identify(token)
 		neededLater := len(token.Limits) > 0 || r.Header["Idempotency-Key"] != nil
 		if neededLater {
 			r = r.WithContext(context.WithValue(r.Context(), tokenKey{}, token))

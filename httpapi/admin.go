@@ -169,7 +169,7 @@ func (h *Handler) ready(_ *http.Request) (any, *problem) {
 	return map[string]string{"status": "ready"}, nil
 }
 
-// writeJSON answers 200 and forbids caching.
+// writeJSON answers 200 and forbids caching, because the state that it shows changes with every take.
 func writeJSON(w http.ResponseWriter, v any) { writeJSONAs(w, http.StatusOK, v) }
 
 func writeJSONAs(w http.ResponseWriter, status int, v any) {

@@ -57,20 +57,20 @@ func (h *Handler) handleBans(_ context.Context, _ string, request []byte) ([]byt
 	now := time.Now()
 	normal := h.normalKey("", string(q.Key))
 	matches := inspect.ExplainQuery{Key: string(q.Key), Normalized: normal}.Matcher()
-	for _, e := range h.ruleSets() {
+	for _, set := range h.ruleSets() {
 		if q.Lift {
-			if e.Unban(q.Rule, string(q.Key)) || e.Unban(q.Rule, normal) {
+			if set.Unban(q.Rule, string(q.Key)) || set.Unban(q.Rule, normal) {
 				a.Lifted = true
 			}
 			continue
 		}
-		all := slices.DeleteFunc(e.Bans(q.Rule, 0), func(p middleware.BanState) bool {
-			return len(q.Key) > 0 && !matches(p.Key)
+		all := slices.DeleteFunc(set.Bans(q.Rule, 0), func(ban middleware.BanState) bool {
+			return len(q.Key) > 0 && !matches(ban.Key)
 		})
-		for _, p := range all[:min(len(all), n)] {
-			item := banItem{Rule: p.Rule, Key: []byte(p.Key), Level: p.Level, Denials: p.Denials}
-			if !p.Until.IsZero() {
-				item.Left = max(0, p.Until.Sub(now))
+		for _, ban := range all[:min(len(all), n)] {
+			item := banItem{Rule: ban.Rule, Key: []byte(ban.Key), Level: ban.Level, Denials: ban.Denials}
+			if !ban.Until.IsZero() {
+				item.Left = max(0, ban.Until.Sub(now))
 			}
 			a.Bans = append(a.Bans, item)
 		}

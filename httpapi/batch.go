@@ -12,8 +12,8 @@ import (
 
 // batch decides many takes, each on its own.
 func (h *Handler) batch(w http.ResponseWriter, r *http.Request) {
-	s := h.batches.borrow()
-	defer h.batches.giveBack(s)
+	s := h.batches.get()
+	defer h.batches.put(s)
 	if p := h.decideBatch(r, s); p != nil {
 		reject(w, r, p)
 		return
@@ -68,7 +68,7 @@ func (h *Handler) appendResults(s *scratch, headers bool) {
 				}
 				s.out = appendDecision(s.out, it.text, d, it.echo, it.cost)
 				if headers {
-					h.cfg.decisionHeads(&s.heads, it.text, d, -1, time.Now)
+					h.cfg.decisionHeaders(&s.heads, it.text, d, -1, time.Now)
 					h.addHeaders(s)
 				}
 				continue
@@ -112,7 +112,7 @@ func (h *Handler) readTakes(ctx context.Context, s *scratch, of *shape) (batchOp
 		return options, p
 	}
 	s.items = items
-	if p := exchangeOf(ctx).reserve(s.size()); p != nil {
+	if p := memoryOf(ctx).reserve(s.size()); p != nil {
 		s.items = nil
 		return options, p
 	}

@@ -136,8 +136,8 @@ func (h *Handler) newChange(ctx context.Context, use *limitUse, limit string, o 
 	return c
 }
 
-// networkShape matches a text that was probably meant as a network, such as "203.0.113/24" or "203.0.113.0/33".
-var networkShape = regexp.MustCompile(`^(\d+\.[\d.]+|[[:xdigit:]]*:[[:xdigit:]:.]+)/\d`)
+// looksLikeNetwork matches a text that was probably meant as a network, such as "203.0.113/24" or "203.0.113.0/33".
+var looksLikeNetwork = regexp.MustCompile(`^(\d+\.[\d.]+|[[:xdigit:]]*:[[:xdigit:]:.]+)/\d`)
 
 // prepareChange chooses the key or prefix that a change is meant for. Callers may use any text as a key, so an address
 // is normalized only if no node has seen it as written, and the limit is known to count normalized addresses.
@@ -168,7 +168,7 @@ func (h *Handler) prepareChange(ctx context.Context, limit string, o spec.Overri
 		case network.IsValid() && !isKeyOfRules:
 			c.warnf("Here %s is compared as text, and does not cover the addresses in that network. "+
 				"Only a block or an override whose whole key is the network does.", part)
-		case !network.IsValid() && networkShape.MatchString(part):
+		case !network.IsValid() && looksLikeNetwork.MatchString(part):
 			c.warnf("%s is not a valid CIDR prefix, so it is compared as text and covers no address. "+
 				"Write one network, such as 203.0.113.0/24.", part)
 		}

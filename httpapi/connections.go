@@ -25,8 +25,8 @@ func NewListener(ln net.Listener, max int, log *slog.Logger) net.Listener {
 // maxErrorLines is how many lines a second net/http may log: anybody who can connect can cause them.
 const maxErrorLines = 10
 
-// longestError bounds a line, in bytes. An error of TLS can quote a whole hello. The top of a panic's stack fits.
-const longestError = 4 << 10
+// maxErrorBytes bounds a line, in bytes. An error of TLS can quote a whole hello. The top of a panic's stack fits.
+const maxErrorBytes = 4 << 10
 
 // errorLog logs the lines of net/http as warnings.
 type errorLog struct {
@@ -47,7 +47,7 @@ func (e *errorLog) Write(line []byte) (int, error) {
 		return len(line), nil
 	}
 	skipped := e.skipped.Swap(0)
-	text := strings.TrimRight(string(line[:min(len(line), longestError)]), "\n")
+	text := strings.TrimRight(string(line[:min(len(line), maxErrorBytes)]), "\n")
 	if skipped > 0 {
 		e.log.Warn(text, "others", skipped)
 	} else {

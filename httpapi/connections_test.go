@@ -122,7 +122,7 @@ func TestWhatNetHTTPReportsIsBounded(t *testing.T) {
 		}
 		log.Reset()
 		srv.ErrorLog.Print(strings.Repeat("x", 100_000))
-		if log.Len() > longestError+100 {
+		if log.Len() > maxErrorBytes+100 {
 			t.Errorf("a line of %d bytes", log.Len())
 		}
 	})

@@ -21,39 +21,39 @@ type response struct {
 // decider decides the request in s.in, and writes the response's body to s.out. A denial has the status deny.
 type decider func(ctx context.Context, s *scratch, deny int) (response, *problem)
 
-// decision serves take, refund and charge, which differ in the operation only.
+// decision serves take, refund and charge, which differ only in the operation.
 func (h *Handler) decision(call string) http.HandlerFunc {
-	return h.charging(func(ctx context.Context, s *scratch, deny int) (response, *problem) {
+	return h.serveDecision(func(ctx context.Context, s *scratch, deny int) (response, *problem) {
 		return h.decide(ctx, call, s, deny)
 	})
 }
 
-// charging serves a call that charges, and so may be retried with an Idempotency-Key.
-func (h *Handler) charging(decide decider) http.HandlerFunc {
+// serveDecision serves a call that charges, and so may be retried with an Idempotency-Key.
+func (h *Handler) serveDecision(decide decider) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		s := h.singles.borrow()
-		defer h.singles.giveBack(s)
-		a, p := h.readAndDecide(r, decide, s)
+		s := h.singles.get()
+		defer h.singles.put(s)
+		resp, p := h.readAndDecide(r, decide, s)
 		if p != nil {
 			reject(w, r, p)
 			return
 		}
-		h.write(w, a)
+		h.write(w, resp)
 	}
 }
 
 // readAndDecide checks all of a request before it decides, so that a problem has charged nothing.
-func (h *Handler) readAndDecide(r *http.Request, decide decider, s *scratch) (a response, p *problem) {
+func (h *Handler) readAndDecide(r *http.Request, decide decider, s *scratch) (resp response, p *problem) {
 	deny, p := denyStatus(r)
 	if p != nil {
-		return a, p
+		return resp, p
 	}
 	key, p := idempotencyKey(r.Header)
 	if p != nil {
-		return a, p
+		return resp, p
 	}
 	if p = readBody(r, s); p != nil {
-		return a, p
+		return resp, p
 	}
 	ctx, scope := r.Context(), ""
 	if key != "" {
@@ -62,12 +62,12 @@ func (h *Handler) readAndDecide(r *http.Request, decide decider, s *scratch) (a 
 			scope = token.Name
 		}
 	}
-	s.once = h.node.Idempotent(scope, key)
+	s.idempotent = h.node.Idempotent(scope, key)
 	return decide(ctx, s, deny)
 }
 
 // decide makes the decision that s.in requests. The response's body is s.out.
-func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int) (a response, p *problem) {
+func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int) (resp response, p *problem) {
 	of := takeShape
 	switch call {
 	case "take":
@@ -77,38 +77,38 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 	}
 	t, p := decodeTake(s.in, of)
 	if p != nil {
-		return a, p
+		return resp, p
 	}
 	limiter, p := h.limiterOf(ctx, &t)
 	if p != nil {
-		return a, p
+		return resp, p
 	}
 	var d hybrid.Decision
 	began := h.now()
 	switch call {
 	case "take":
-		d = s.once.Take(ctx, limiter, t.key, t.cost, t.maxWait)
+		d = s.idempotent.Take(ctx, limiter, t.key, t.cost, t.maxWait)
 	case "charge":
-		d = s.once.Charge(ctx, limiter, t.key, t.cost)
+		d = s.idempotent.Charge(ctx, limiter, t.key, t.cost)
 	case "refund":
 		taken := hybrid.Decision{ResetAfter: t.resetAfter, Delay: t.delay}
-		d = s.once.Settle(ctx, limiter, node.Receipt{Key: t.key, Cost: t.cost, Decision: taken}, 0, t.ago)
+		d = s.idempotent.Settle(ctx, limiter, node.Receipt{Key: t.key, Cost: t.cost, Decision: taken}, 0, t.ago)
 	}
 	if h.cfg.Decided != nil {
 		h.reportDecided(ctx, call, began, DecidedTake{limiter.LimitFor(t.key).Name, t.key, t.cost, jatah.Decision(d)})
 	}
 	if d.Err != nil {
-		return a, h.problemOf(d.Err, string(t.limit))
+		return resp, h.problemOf(d.Err, string(t.limit))
 	}
-	f := h.textOf(limiter, t.key)
-	s.out = append(appendDecision(s.out[:0], f, &d, t.echo, t.cost), '\n')
-	h.cfg.decisionHeads(&s.heads, f, &d, len(s.out), time.Now)
-	a = response{status: http.StatusOK, head: s.heads.Values(), body: s.out}
+	text := h.textOf(limiter, t.key)
+	s.out = append(appendDecision(s.out[:0], text, &d, t.echo, t.cost), '\n')
+	h.cfg.decisionHeaders(&s.heads, text, &d, len(s.out), time.Now)
+	resp = response{status: http.StatusOK, head: s.heads.Values(), body: s.out}
 	if !d.OK {
-		a.status = denialStatus(deny, &d)
-		h.logDenial(f, t.key, &d)
+		resp.status = denialStatus(deny, &d)
+		h.logDenial(text, t.key, &d)
 	}
-	return a, nil
+	return resp, nil
 }
 
 // logDenial logs a denial if Config.LogDenials is set.
@@ -169,19 +169,19 @@ func noIdempotencyKey(r *http.Request) *problem {
 
 // write sends a response. Its header values are shared with the header map,
 // which no handler changes in place.
-func (h *Handler) write(w http.ResponseWriter, a response) {
+func (h *Handler) write(w http.ResponseWriter, resp response) {
 	head := w.Header()
 	head["Content-Type"] = h.json
-	a.head.Put(head, h.cfg.fields())
-	if a.status == http.StatusNoContent || a.status == http.StatusResetContent {
+	resp.head.Put(head, h.cfg.fields())
+	if resp.status == http.StatusNoContent || resp.status == http.StatusResetContent {
 		// These values of deny_status allow no body.
 		delete(head, "Content-Type")
 		delete(head, "Content-Length")
-		w.WriteHeader(a.status)
+		w.WriteHeader(resp.status)
 		return
 	}
-	w.WriteHeader(a.status)
-	w.Write(a.body)
+	w.WriteHeader(resp.status)
+	w.Write(resp.body)
 }
 
 // reject writes a problem. If the body is too large to hold, it closes the connection instead of reading the rest.

@@ -27,7 +27,7 @@ func (h *Handler) reportDecided(ctx context.Context, call string, began time.Tim
 	h.cfg.Decided(ctx, &Decided{Call: call, Began: began, Takes: takes})
 }
 
-// now reads the clock only if Config.Decided is set.
+// now reads the clock only if Config.Decided is set, so that untraced requests do not pay for it.
 func (h *Handler) now() (t time.Time) {
 	if h.cfg.Decided != nil {
 		t = time.Now()

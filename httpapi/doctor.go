@@ -10,22 +10,22 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-// doctorTime bounds the wait for the members. They probe each other for a second, and a stream may take another.
-const doctorTime = 4 * time.Second
+// doctorTimeout bounds the wait for the members. They probe each other for a second, and a stream may take another.
+const doctorTimeout = 4 * time.Second
 
 // doctor checks the health and the connectivity of all members.
 func (h *Handler) doctor(r *http.Request) (any, *problem) {
 	if p := noQuery(r); p != nil {
 		return nil, p
 	}
-	e := h.doctors.join(r.Context(), h.node.Inspect().Doctor)
-	if e == nil {
+	round := h.doctors.join(r.Context(), h.node.Inspect().Doctor)
+	if round == nil {
 		return nil, h.problemOf(r.Context().Err(), "")
 	}
-	if e.err != nil {
-		return nil, h.problemOf(e.err, "")
+	if round.err != nil {
+		return nil, h.problemOf(round.err, "")
 	}
-	return doctorOf(&e.found), nil
+	return doctorOf(&round.found), nil
 }
 
 // doctorRounds lets concurrent callers share one round of doctor. Members would reject many rounds at once.
@@ -42,28 +42,28 @@ type doctorRound struct {
 }
 
 // join waits for the running round, or starts one. It returns nil if ctx ends first.
-func (v *doctorRounds) join(
+func (rounds *doctorRounds) join(
 	ctx context.Context, diagnose func(context.Context) (inspect.Diagnosis, error),
 ) *doctorRound {
-	v.mu.Lock()
-	e := v.running
-	if e == nil {
-		e = &doctorRound{done: make(chan struct{})}
-		v.running = e
+	rounds.mu.Lock()
+	round := rounds.running
+	if round == nil {
+		round = &doctorRound{done: make(chan struct{})}
+		rounds.running = round
 		go func() { // the round must outlive its first caller
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), doctorTime)
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), doctorTimeout)
 			defer cancel()
-			e.found, e.err = diagnose(ctx)
-			v.mu.Lock()
-			v.running = nil
-			v.mu.Unlock()
-			close(e.done)
+			round.found, round.err = diagnose(ctx)
+			rounds.mu.Lock()
+			rounds.running = nil
+			rounds.mu.Unlock()
+			close(round.done)
 		}()
 	}
-	v.mu.Unlock()
+	rounds.mu.Unlock()
 	select {
-	case <-e.done:
-		return e
+	case <-round.done:
+		return round
 	case <-ctx.Done():
 		return nil
 	}

@@ -52,21 +52,21 @@ func (b *activeBan) sentence() string {
 
 func (h *Handler) bansOf(ctx context.Context, key string) (bans []activeBan) {
 	h.broadcastBans(ctx, banRequest{Key: []byte(key), N: maxExplainedBans}, func(node string, a banResponse) {
-		for _, p := range a.Bans {
-			if p.Left > 0 {
-				bans = append(bans, activeBan{p, node})
+		for _, ban := range a.Bans {
+			if ban.Left > 0 {
+				bans = append(bans, activeBan{ban, node})
 			}
 		}
 	})
 	return bans
 }
 
-// addBans puts the bans before all other sentences.
+// addBans puts the bans before all other sentences, because a banned key is denied whatever its limits say.
 func addBans(all *inspect.Explanations, bans []activeBan) {
 	banned := map[string]bool{}
-	for _, p := range slices.Backward(bans) {
-		banned[string(p.Key)] = true
-		all.Text = slices.Insert(all.Text, 0, p.sentence())
+	for _, ban := range slices.Backward(bans) {
+		banned[string(ban.Key)] = true
+		all.Text = slices.Insert(all.Text, 0, ban.sentence())
 	}
 	for i := range all.Explanations {
 		if e := &all.Explanations[i]; banned[e.Key] {

@@ -33,18 +33,18 @@ func forwardAuthPrefix(r *http.Request) string {
 	return ""
 }
 
-// SetRuleSet makes e decide forward auth from now on. nil turns forward auth off.
-// The error wraps middleware.ErrConfig if a rule needs to see the end of a request.
+// SetRuleSet makes set decide forward auth from now on. nil turns forward auth off.
+// The error wraps middleware.ErrConfig if a rule needs to see the end of a request, which a proxy never reports.
 //
 // SetRuleSet is safe to call while requests are served. The usage of limits belongs to the node and stays. Set
 // middleware.Config.Before to keep bans and counters too.
-func (h *Handler) SetRuleSet(e *middleware.RuleSet) error {
-	if e != nil {
-		if err := forwardauth.Check((*jatah.Node)(h.node), e); err != nil {
+func (h *Handler) SetRuleSet(set *middleware.RuleSet) error {
+	if set != nil {
+		if err := forwardauth.Check((*jatah.Node)(h.node), set); err != nil {
 			return err
 		}
 	}
-	h.ruleSet.Store(e)
+	h.ruleSet.Store(set)
 	return nil
 }
 
@@ -62,31 +62,31 @@ var (
 // forwardAuth tells a proxy whether a request may pass. It answers 200, or the denial for the client.
 func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
-	e := h.ruleSet.Load()
-	if e == nil {
+	set := h.ruleSet.Load()
+	if set == nil {
 		writeProblem(w, &problem{
 			slug: "unknown-path", status: http.StatusNotFound,
 			detail: "Forward auth is not configured on this node: add rules to the edge section.",
 		})
 		return
 	}
-	if !e.Config().Client.TrustedPeer(r.RemoteAddr) {
+	if !set.Config().Client.TrustedPeer(r.RemoteAddr) {
 		h.untrusted(w, r)
 		return
 	}
-	original, p := readProxiedRequest(e, r)
+	original, p := readProxiedRequest(set, r)
 	if p != nil {
 		writeProblem(w, p)
 		return
 	}
-	q, err := e.NewRequest(r.Context(), original.method, original.host, original.target, r.RemoteAddr, r.Header)
+	q, err := set.NewRequest(r.Context(), original.method, original.host, original.target, r.RemoteAddr, r.Header)
 	if err != nil {
 		name := targetHeaders[0]
 		writeProblem(w, original.denial(name, "%s is %s, which is not a path with a query.", name, quote(original.target)))
 		return
 	}
 	q.Only(original.rules...)
-	v := e.Decide(r.Context(), q)
+	v := set.Decide(r.Context(), q)
 	defer v.Settle(r.Context(), middleware.Outcome{})
 	if v.OK {
 		v.SetHeaders(w.Header())
@@ -128,7 +128,7 @@ type proxiedRequest struct {
 }
 
 // readProxiedRequest reads the client's request from the headers, or from the request line if the proxy is Envoy.
-func readProxiedRequest(e *middleware.RuleSet, r *http.Request) (q proxiedRequest, p *problem) {
+func readProxiedRequest(set *middleware.RuleSet, r *http.Request) (q proxiedRequest, p *problem) {
 	prefix := forwardAuthPrefix(r)
 	rest := r.URL.Path[len(prefix):]
 	pathIsAppended := rest != "" && !hasAny(r, methodHeaders) && !hasAny(r, targetHeaders)
@@ -137,7 +137,7 @@ func readProxiedRequest(e *middleware.RuleSet, r *http.Request) (q proxiedReques
 		_, target, _ := strings.Cut(cmp.Or(r.RequestURI, r.URL.RequestURI()), prefix)
 		return proxiedRequest{method: r.Method, host: r.Host, target: target, envoy: true}, nil
 	}
-	if q.rules, p = rulesInPath(e, strings.Trim(rest, "/")); p != nil {
+	if q.rules, p = rulesInPath(set, strings.Trim(rest, "/")); p != nil {
 		return q, p
 	}
 	if q.deny, p = proxyDenyStatus(r); p != nil {
@@ -254,12 +254,12 @@ func proxyDenyStatus(r *http.Request) (int, *problem) {
 }
 
 // rulesInPath parses the rule names in the path. nil means all rules. Unlike the query, this path comes from the proxy.
-func rulesInPath(e *middleware.RuleSet, given string) ([]string, *problem) {
+func rulesInPath(set *middleware.RuleSet, given string) ([]string, *problem) {
 	if given == "" {
 		return nil, nil
 	}
 	rules := strings.Split(given, ",")
-	configured := e.Config().Rules
+	configured := set.Config().Rules
 	known := make([]string, len(configured))
 	for i := range configured {
 		known[i] = configured[i].Name

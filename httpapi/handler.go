@@ -24,7 +24,7 @@ import (
 type Config struct {
 	// Metrics serves GET /metrics; see contrib/prometheus. Nil: there is no such path.
 	Metrics http.Handler
-	// Dashboard serves the page at / and its data; see dashboard. Nil means no page.
+	// Dashboard serves the page at / and its data; package server/admin sets it. Nil means no page.
 	Dashboard http.Handler
 
 	// OmitRateLimit leaves out the headers RateLimit and RateLimit-Policy.
@@ -44,7 +44,7 @@ type Config struct {
 	// [Handler.SetRuleSet] instead. The function must be safe for concurrent use. It may be nil.
 	RuleSets func() []*middleware.RuleSet
 
-	// Access holds the first access rules. [Handler.SetAccess] changes them.
+	// Access holds the initial access rules. [Handler.SetAccess] changes them.
 	Access Access
 
 	// Decided is a hook for traces. It gets each decision, including denials and errors, before the response is sent,
@@ -97,8 +97,8 @@ func New(n *jatah.Node, cfg Config) *Handler {
 	h.gate.rejectionLog.Interval = time.Second
 	h.gate.log = cfg.Logger
 	h.SetAccess(cfg.Access)
-	h.singles.most = maxPooledSingle
-	h.batches.most = maxPooledBatch
+	h.singles.maxBytes = maxPooledSingle
+	h.batches.maxBytes = maxPooledBatch
 	h.take = h.decision("take")
 	h.register()
 	(*node.Node)(n).Topics().Handle(bansTopic, h.handleBans)
@@ -136,7 +136,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 type route struct {
 	method, path string
-	needs        Role // of the caller; 0: open to everybody
+	needs        Role // of the caller, or noRole
 	serve        http.HandlerFunc
 }
 
@@ -160,8 +160,8 @@ func serveJSON(body func(*http.Request) (any, *problem)) http.HandlerFunc {
 	})
 }
 
-// open marks a route that needs no token, because it shows no data.
-const open Role = 0
+// noRole marks a route that needs no token, because it shows no data.
+const noRole Role = 0
 
 // routes are all calls but forward auth, which has any method and needs RoleTake.
 func (h *Handler) routes() []route {
@@ -169,45 +169,45 @@ func (h *Handler) routes() []route {
 		{"POST", "/v1/take", RoleTake, h.take},
 		{"POST", "/v1/refund", RoleTake, h.decision("refund")},
 		{"POST", "/v1/charge", RoleTake, h.decision("charge")},
-		{"POST", "/v1/take-all", RoleTake, h.charging(h.decideAll)},
-		{"POST", "/v1/reserve", RoleTake, h.charging(h.reserve)},
-		{"POST", "/v1/commit", RoleTake, h.settling("commit", commitShape)},
-		{"POST", "/v1/cancel", RoleTake, h.settling("cancel", cancelShape)},
+		{"POST", "/v1/take-all", RoleTake, h.serveDecision(h.decideAll)},
+		{"POST", "/v1/reserve", RoleTake, h.serveDecision(h.reserve)},
+		{"POST", "/v1/commit", RoleTake, h.serveSettlement("commit", commitShape)},
+		{"POST", "/v1/cancel", RoleTake, h.serveSettlement("cancel", cancelShape)},
 		{"POST", "/v1/acquire", RoleTake, handle(h.acquire)},
 		{"POST", "/v1/release", RoleTake, handle(h.release)},
 		{"POST", "/v1/batch", RoleTake, h.batch},
 		{"GET", "/v1/peek", RoleRead, serveJSON(h.peek)},
-		{"GET", "/v1/explain", RoleRead, fewAtOnce(serveJSON(h.explain))},
-		{"GET", "/v1/keys", RoleRead, fewAtOnce(serveJSON(h.listKeys))},
+		{"GET", "/v1/explain", RoleRead, limitConcurrency(serveJSON(h.explain))},
+		{"GET", "/v1/keys", RoleRead, limitConcurrency(serveJSON(h.listKeys))},
 		{"PUT", "/v1/keys", RoleTake, serveJSON(h.importKey)},
 		{"DELETE", "/v1/keys", RoleAdmin, handle(h.resetKey)},
-		{"GET", "/v1/limits", RoleRead, fewAtOnce(serveJSON(h.listLimits))},
-		{"GET", "/v1/limits/{name...}", RoleRead, fewAtOnce(handle(h.getLimit))}, // a name may have slashes
+		{"GET", "/v1/limits", RoleRead, limitConcurrency(serveJSON(h.listLimits))},
+		{"GET", "/v1/limits/{name...}", RoleRead, limitConcurrency(handle(h.getLimit))}, // a name may have slashes
 		{"PUT", "/v1/limits/{name...}", RoleAdmin, handle(h.putLimit)},
 		{"DELETE", "/v1/limits/{name...}", RoleAdmin, handle(h.deleteLimit)},
-		{"GET", "/v1/overrides", RoleRead, fewAtOnce(serveJSON(h.listOverrides))},
+		{"GET", "/v1/overrides", RoleRead, limitConcurrency(serveJSON(h.listOverrides))},
 		{"PUT", "/v1/overrides", RoleAdmin, handle(h.putOverride)},
 		{"DELETE", "/v1/overrides", RoleAdmin, serveJSON(h.deleteOverride)},
-		{"GET", "/v1/cluster", RoleRead, fewAtOnce(serveJSON(h.cluster))},
-		{"GET", "/v1/top", RoleRead, fewAtOnce(serveJSON(h.top))},
-		{"GET", "/v1/doctor", RoleRead, fewAtOnce(serveJSON(h.doctor))},
+		{"GET", "/v1/cluster", RoleRead, limitConcurrency(serveJSON(h.cluster))},
+		{"GET", "/v1/top", RoleRead, limitConcurrency(serveJSON(h.top))},
+		{"GET", "/v1/doctor", RoleRead, limitConcurrency(serveJSON(h.doctor))},
 		{"POST", "/v1/forget", RoleAdmin, handle(h.forget)},
-		{"GET", "/v1/rules", RoleRead, fewAtOnce(serveJSON(h.ruleStats))},
-		{"GET", "/v1/bans", RoleRead, fewAtOnce(serveJSON(h.listBans))},
+		{"GET", "/v1/rules", RoleRead, limitConcurrency(serveJSON(h.ruleStats))},
+		{"GET", "/v1/bans", RoleRead, limitConcurrency(serveJSON(h.listBans))},
 		{"DELETE", "/v1/bans", RoleAdmin, serveJSON(h.liftBan)},
-		{"GET", "/healthz", open, h.healthy},
-		{"GET", "/readyz", open, serveJSON(h.ready)},
-		{"GET", "/openapi.yaml", open, serveOpenAPI},
+		{"GET", "/healthz", noRole, h.healthy},
+		{"GET", "/readyz", noRole, serveJSON(h.ready)},
+		{"GET", "/openapi.yaml", noRole, serveOpenAPI},
 		{"GET", "/debug/pprof/{$}", RoleAdmin, handle(listProfiles)},
 		{"GET", "/debug/pprof/{profile}", RoleAdmin, h.revocable(RoleAdmin, handle(h.profile))},
 	}
 	if h.cfg.Metrics != nil {
-		all = append(all, route{"GET", "/metrics", RoleRead, fewAtOnce(h.cfg.Metrics.ServeHTTP)})
+		all = append(all, route{"GET", "/metrics", RoleRead, limitConcurrency(h.cfg.Metrics.ServeHTTP)})
 	}
 	if page := h.cfg.Dashboard; page != nil {
 		all = append(all,
-			route{"GET", "/{$}", open, page.ServeHTTP},
-			route{"GET", "/dashboard/{file...}", open, page.ServeHTTP}, // the page's files
+			route{"GET", "/{$}", noRole, page.ServeHTTP},
+			route{"GET", "/dashboard/{file...}", noRole, page.ServeHTTP}, // the page's files
 			route{"GET", "/v1/dashboard/{data...}", RoleRead, h.revocable(RoleRead, h.dashboardData(page))})
 	}
 	return all

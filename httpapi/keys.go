@@ -19,11 +19,12 @@ import (
 	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
-// keysTime bounds the wait for the owners. It ends before an attempt of the Go client does.
-const keysTime = 4 * time.Second
+// keysTimeout bounds the wait for the owners. It is shorter than an attempt of the Go client, so that the caller
+// learns what went wrong instead of timing out.
+const keysTimeout = 4 * time.Second
 
-// fullestTime replaces keysTime when the owners must rank all their keys. It ends before a call of the CLI does.
-const fullestTime = 9 * time.Second
+// rankingTimeout replaces keysTimeout when the owners must rank all their keys. It is shorter than the CLI's timeout.
+const rankingTimeout = 9 * time.Second
 
 // listKeys shows one page of the keys of a limit.
 func (h *Handler) listKeys(r *http.Request) (any, *problem) {
@@ -41,9 +42,9 @@ func (h *Handler) listKeys(r *http.Request) (any, *problem) {
 		return nil, h.unknownLimit(q.Limit)
 	}
 	q.Limit = l.Limit().Name
-	timeout := keysTime
+	timeout := keysTimeout
 	if q.Above > 0 {
-		timeout = fullestTime
+		timeout = rankingTimeout
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()

@@ -36,36 +36,36 @@ const (
 
 // meter follows the connections of a server that come from [NewListener].
 type meter struct {
-	conns sync.Map // from the net.Conn that net/http knows to its *exchange
+	conns sync.Map // from the net.Conn that net/http knows to its *requestMemory
 }
 
-// exchange counts the memory of a running request. With HTTP/1, all requests of a connection use the same one.
+// requestMemory counts the memory of a running request. With HTTP/1, all requests of a connection use the same one.
 // The methods do nothing on nil, which stands for a request that came from another listener.
-type exchange struct {
-	conn  *connections.Conn
-	hold  connections.Hold
-	head  int  // bytes for the request without its body and its response
-	http2 bool // the connection counts http2Bytes
+type requestMemory struct {
+	conn   *connections.Conn
+	hold   connections.Hold
+	header int  // bytes for the request without its body and its response
+	http2  bool // the connection counts http2Bytes
 
 	unread    int64 // bytes of the Content-Length that the handler has not read
 	bodyEnded bool  // a read of the body has returned an error, such as io.EOF
 }
 
-type exchangeKey struct{}
+type requestMemoryKey struct{}
 
-func exchangeOf(ctx context.Context) *exchange {
-	e, _ := ctx.Value(exchangeKey{}).(*exchange)
-	return e
+func memoryOf(ctx context.Context) *requestMemory {
+	m, _ := ctx.Value(requestMemoryKey{}).(*requestMemory)
+	return m
 }
 
 // open is the ConnContext of the server.
-func (m *meter) open(ctx context.Context, nc net.Conn) context.Context {
-	beneath := nc
+func (mt *meter) open(ctx context.Context, nc net.Conn) context.Context {
+	raw := nc
 	secure, isTLS := nc.(*tls.Conn)
 	if isTLS {
-		beneath = secure.NetConn()
+		raw = secure.NetConn()
 	}
-	conn, ok := beneath.(*connections.Conn)
+	conn, ok := raw.(*connections.Conn)
 	if !ok {
 		return ctx
 	}
@@ -73,46 +73,46 @@ func (m *meter) open(ctx context.Context, nc net.Conn) context.Context {
 		conn.BeginHandshake()
 	}
 	conn.MeterInput(headerWeight, maxUnparsed)
-	e := &exchange{conn: conn, hold: conn.Hold()}
-	m.conns.Store(nc, e)
-	return context.WithValue(ctx, exchangeKey{}, e)
+	m := &requestMemory{conn: conn, hold: conn.Hold()}
+	mt.conns.Store(nc, m)
+	return context.WithValue(ctx, requestMemoryKey{}, m)
 }
 
 // changed is the ConnState of the server. A connection becomes active when net/http has stopped reading a header,
 // and with HTTP/2 also at the start.
-func (m *meter) changed(nc net.Conn, state http.ConnState) {
+func (mt *meter) changed(nc net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateClosed, http.StateHijacked:
-		m.conns.Delete(nc)
+		mt.conns.Delete(nc)
 	case http.StateActive:
-		if e, ok := m.conns.Load(nc); ok {
-			e.(*exchange).activate(nc)
+		if m, ok := mt.conns.Load(nc); ok {
+			m.(*requestMemory).activate(nc)
 		}
 	case http.StateIdle:
-		if e, ok := m.conns.Load(nc); ok {
-			e.(*exchange).forgetBody()
+		if m, ok := mt.conns.Load(nc); ok {
+			m.(*requestMemory).releaseBody()
 		}
 	}
 }
 
-// forgetBody stops counting the rest of the last body. net/http has read and discarded it.
-func (e *exchange) forgetBody() {
-	if e.unread > 0 {
-		e.conn.Consume(int(min(e.unread, maxUnparsed)))
+// releaseBody stops counting the rest of the last body. net/http has read and discarded it.
+func (m *requestMemory) releaseBody() {
+	if m.unread > 0 {
+		m.conn.Consume(int(min(m.unread, maxUnparsed)))
 	}
 }
 
-func (e *exchange) activate(nc net.Conn) {
-	e.conn.EndHandshake()
-	if e.http2 {
+func (m *requestMemory) activate(nc net.Conn) {
+	m.conn.EndHandshake()
+	if m.http2 {
 		return
 	}
 	if secure, ok := nc.(*tls.Conn); ok && secure.ConnectionState().NegotiatedProtocol == "h2" {
-		e.http2 = true
-		e.conn.AddFixed(http2Bytes)
+		m.http2 = true
+		m.conn.AddFixed(http2Bytes)
 		return
 	}
-	if e.conn.Err() != nil {
+	if m.conn.Err() != nil {
 		closeOverloaded(nc)
 	}
 }
@@ -124,61 +124,61 @@ func closeOverloaded(nc net.Conn) {
 }
 
 // writeLastResponse writes a problem to an HTTP/1 connection on which no handler runs.
-func writeLastResponse(nc net.Conn, head http.Header, p *problem) {
-	head.Set("Content-Type", problems.ContentType)
+func writeLastResponse(nc net.Conn, header http.Header, p *problem) {
+	header.Set("Content-Type", problems.ContentType)
 	body := append(appendProblem(nil, p), '\n')
-	answer := http.Response{
-		StatusCode: p.status, ProtoMajor: 1, ProtoMinor: 1, Close: true, Header: head,
+	resp := http.Response{
+		StatusCode: p.status, ProtoMajor: 1, ProtoMinor: 1, Close: true, Header: header,
 		Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
 	}
 	var whole bytes.Buffer
-	_ = answer.Write(&whole)       // a buffer does not fail
+	_ = resp.Write(&whole)         // a buffer does not fail
 	_, _ = nc.Write(whole.Bytes()) // the connection ends either way
 }
 
-// metered lets each request count while next serves it.
+// metered counts each request against its connection's memory while next serves it.
 func metered(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		e := exchangeOf(r.Context())
-		if e == nil {
+		m := memoryOf(r.Context())
+		if m == nil {
 			next.ServeHTTP(w, r)
 			return
 		}
 		text, fields := headerSize(r)
-		head := 2*text + fields*fieldBytes
+		header := 2*text + fields*fieldBytes
 		if r.ProtoMajor == 2 {
-			e = &exchange{conn: e.conn, hold: e.conn.Hold()}
-			r = r.WithContext(context.WithValue(r.Context(), exchangeKey{}, e))
-			head += streamBytes
+			m = &requestMemory{conn: m.conn, hold: m.conn.Hold()}
+			r = r.WithContext(context.WithValue(r.Context(), requestMemoryKey{}, m))
+			header += streamBytes
 		}
-		e.head = head
-		e.unread = r.ContentLength
-		e.bodyEnded = false
-		e.conn.Used()
-		e.conn.Consume(text)
-		defer e.release()
-		if p := e.reserve(0); p != nil {
+		m.header = header
+		m.unread = r.ContentLength
+		m.bodyEnded = false
+		m.conn.Used()
+		m.conn.Consume(text)
+		defer m.release()
+		if p := m.reserve(0); p != nil {
 			reject(w, r, p)
 			return
 		}
 		next.ServeHTTP(w, r)
-		e.discardBody(r)
+		m.discardBody(r)
 	})
 }
 
 // discardBody reads the rest of a body, so that it stops counting. Nothing else tells how much arrives of a chunked
 // body, or of a body in HTTP/2. In HTTP/1, net/http would also wait for the rest before it answers.
-func (e *exchange) discardBody(r *http.Request) {
-	leftToLibrary := r.ProtoMajor == 1 && r.ContentLength > 0 // see forgetBody
+func (m *requestMemory) discardBody(r *http.Request) {
+	leftToLibrary := r.ProtoMajor == 1 && r.ContentLength > 0 // see releaseBody
 	awaitsContinue := len(r.Header["Expect"]) > 0             // net/http closes such a connection
-	nothingLeft := e.bodyEnded || r.ContentLength == 0
+	nothingLeft := m.bodyEnded || r.ContentLength == 0
 	if nothingLeft || leftToLibrary || awaitsContinue {
 		return
 	}
-	e.reserve(0)
+	m.reserve(0)
 	buffer := make([]byte, 4<<10)
-	for discarded := 0; discarded < maxBody && !e.bodyEnded; {
-		n, _ := e.read(r.Body, buffer)
+	for discarded := 0; discarded < maxBody && !m.bodyEnded; {
+		n, _ := m.read(r.Body, buffer)
 		discarded += n
 	}
 }
@@ -196,43 +196,43 @@ func headerSize(r *http.Request) (text, fields int) {
 }
 
 // reserve says how many bytes the request holds for its body and its response. They count until the handler returns.
-func (e *exchange) reserve(bytes int) *problem {
-	if e == nil {
+func (m *requestMemory) reserve(bytes int) *problem {
+	if m == nil {
 		return nil
 	}
-	if err := e.hold.Set(e.head + bytes); err != nil {
+	if err := m.hold.Set(m.header + bytes); err != nil {
 		return overloaded()
 	}
 	return nil
 }
 
 // release stops counting the request.
-func (e *exchange) release() {
-	_ = e.hold.Set(0) // an error means that the connection was evicted, which no longer matters
+func (m *requestMemory) release() {
+	_ = m.hold.Set(0) // an error means that the connection was evicted, which no longer matters
 }
 
 // read reads from the body of the request. Those bytes no longer count as input of the connection.
-func (e *exchange) read(body io.Reader, b []byte) (int, error) {
+func (m *requestMemory) read(body io.Reader, b []byte) (int, error) {
 	n, err := body.Read(b)
-	if e != nil {
-		e.unread -= int64(n)
-		e.bodyEnded = err != nil
-		e.conn.Consume(n)
+	if m != nil {
+		m.unread -= int64(n)
+		m.bodyEnded = err != nil
+		m.conn.Consume(n)
 	}
 	return n, err
 }
 
-// identify says whose token the request has shown.
-func (e *exchange) identify(token *auth.Token) {
-	if e != nil {
-		e.conn.Identify(token.Name)
+// identify attributes the connection to the token's caller, because eviction picks the caller that holds most.
+func (m *requestMemory) identify(token *auth.Token) {
+	if m != nil {
+		m.conn.Identify(token.Name)
 	}
 }
 
-// treeSize estimates the bytes of a parsed definition. A sign comes before each value.
+// treeSize estimates the bytes of a parsed definition. A delimiter comes before each value.
 func treeSize(text []byte) (size int) {
-	for _, sign := range []byte(",:[{") {
-		size += valueBytes * bytes.Count(text, []byte{sign})
+	for _, delimiter := range []byte(",:[{") {
+		size += valueBytes * bytes.Count(text, []byte{delimiter})
 	}
 	return size
 }
@@ -243,13 +243,14 @@ func overloaded() *problem {
 			"Send fewer or smaller requests at once, or raise max_memory or max_connections."}
 }
 
-// reportsAtOnce is how many answers of one kind a node builds at once.
-const reportsAtOnce = 2
+// maxConcurrentReports is how many answers of one kind a node builds at once.
+const maxConcurrentReports = 2
 
-// fewAtOnce wraps a call whose response grows with the node's limits or keys, not with the request. The size is known
-// only afterwards. So few such calls run at once, and a client that reads slowly holds only the finished response.
-func fewAtOnce(serve http.HandlerFunc) http.HandlerFunc {
-	building := make(chan struct{}, reportsAtOnce)
+// limitConcurrency wraps a call whose response grows with the node's limits or keys, not with the request. Its memory
+// cannot be reserved in advance, so only a few such calls run at once. The response is buffered, so that a client that
+// reads slowly does not keep one of those slots.
+func limitConcurrency(serve http.HandlerFunc) http.HandlerFunc {
+	building := make(chan struct{}, maxConcurrentReports)
 	build := func(w *bufferedWriter, r *http.Request) *problem {
 		select {
 		case building <- struct{}{}:
@@ -258,23 +259,23 @@ func fewAtOnce(serve http.HandlerFunc) http.HandlerFunc {
 			return overloaded()
 		}
 		serve(w, r)
-		return exchangeOf(r.Context()).reserve(w.body.Cap())
+		return memoryOf(r.Context()).reserve(w.body.Cap())
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
-		answer := bufferedWriter{header: w.Header(), status: http.StatusOK}
-		if p := build(&answer, r); p != nil {
+		resp := bufferedWriter{header: w.Header(), status: http.StatusOK}
+		if p := build(&resp, r); p != nil {
 			clear(w.Header())
 			reject(w, r, p)
 			return
 		}
-		w.WriteHeader(answer.status)
-		w.Write(answer.body.Bytes())
+		w.WriteHeader(resp.status)
+		w.Write(resp.body.Bytes())
 	}
 }
 
 // dashboardData serves the data of the dashboard. Its streams have their own bound.
 func (h *Handler) dashboardData(page http.Handler) http.HandlerFunc {
-	history := fewAtOnce(page.ServeHTTP)
+	history := limitConcurrency(page.ServeHTTP)
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch r.PathValue("data") {
 		case "history":

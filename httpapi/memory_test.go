@@ -142,8 +142,8 @@ func leavesNothing(t *testing.T, request string) {
 
 func TestAReportThatGetsNoTurnIsOverloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		report := fewAtOnce(func(http.ResponseWriter, *http.Request) { <-t.Context().Done() })
-		for range reportsAtOnce {
+		report := limitConcurrency(func(http.ResponseWriter, *http.Request) { <-t.Context().Done() })
+		for range maxConcurrentReports {
 			go report(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
 		}
 		synctest.Wait()

@@ -25,8 +25,8 @@ func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l 
 
 // acquire takes a permit, or renews the one that is named.
 func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) *problem {
-	s := h.singles.borrow()
-	defer h.singles.giveBack(s)
+	s := h.singles.get()
+	defer h.singles.put(s)
 	deny, p := denyStatus(r)
 	if p != nil {
 		return p
@@ -49,25 +49,25 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) *problem {
 	if d.Err != nil {
 		return h.problemOf(d.Err, string(b.limit))
 	}
-	if r.Context().Err() != nil { // the client is gone
+	if r.Context().Err() != nil { // the client is gone, so the permit would stay held until it expires
 		_ = permit.Release(r.Context())
 		return unavailable("The request was canceled or timed out before it was answered.")
 	}
 	limit := h.textOf(l, b.key)
 	s.out = appendDecision(s.out[:0], limit, &d, b.echo, 1)
-	a := response{status: denialStatus(deny, &d)}
+	resp := response{status: denialStatus(deny, &d)}
 	if d.OK {
-		a.status = http.StatusOK
+		resp.status = http.StatusOK
 		unclosed := s.out[:len(s.out)-1] // without the brace that ends the decision
 		s.out = appendPermit(unclosed, permit.ID(), cmp.Or(b.ttl, limit.TTL))
 	} else {
 		h.logDenial(limit, b.key, &d)
 	}
 	s.out = append(s.out, '\n')
-	h.cfg.decisionHeads(&s.heads, limit, &d, len(s.out), time.Now)
-	a.head = s.heads.Values()
-	a.body = s.out
-	h.write(w, a)
+	h.cfg.decisionHeaders(&s.heads, limit, &d, len(s.out), time.Now)
+	resp.head = s.heads.Values()
+	resp.body = s.out
+	h.write(w, resp)
 	return nil
 }
 
@@ -93,8 +93,8 @@ func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *node.Limiter,
 
 // release gives a permit back.
 func (h *Handler) release(w http.ResponseWriter, r *http.Request) *problem {
-	s := h.singles.borrow()
-	defer h.singles.giveBack(s)
+	s := h.singles.get()
+	defer h.singles.put(s)
 	if p := noQuery(r); p != nil {
 		return p
 	}

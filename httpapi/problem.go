@@ -123,7 +123,7 @@ func (h *Handler) unknownLimitForCaller(ctx context.Context, name string, err er
 		return h.unknownLimit(name)
 	}
 	limits := slices.DeleteFunc(slices.Clone(h.limitNames()), func(l string) bool { return !token.Covers(l) })
-	p := unknownAmong(name, limits)
+	p := unknownLimitAmong(name, limits)
 	if len(limits) == 0 {
 		p.detail = fmt.Sprintf("No limit is named %s, and none of this token's limits exists.", quote(name))
 	}
@@ -135,10 +135,10 @@ func (h *Handler) unknownLimit(name string) *problem {
 	if _, err := h.node.Preview(name); errors.Is(err, jatah.ErrInvalidLimit) {
 		return badField("limit", "%s is not a valid limit: %s.", quote(name), errtext.Plain(err))
 	}
-	return unknownAmong(name, h.limitNames())
+	return unknownLimitAmong(name, h.limitNames())
 }
 
-func unknownAmong(name string, limits []string) *problem {
+func unknownLimitAmong(name string, limits []string) *problem {
 	var known strings.Builder
 	for i, l := range limits {
 		if i == maxListedNames {

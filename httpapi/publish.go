@@ -42,7 +42,7 @@ func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) *problem {
 	old := h.definitionOf(name)
 	answer := bodyOf(limit) // not read back, so that the tag is never that of a later change
 	answer.Origin = originAPI
-	unchanged := old != nil && tagOf(h.bodyOf(*old)) == tagOf(answer)
+	unchanged := old != nil && etagOf(h.bodyOf(*old)) == etagOf(answer)
 	var err error
 	switch {
 	case isConditional(r):
@@ -92,7 +92,7 @@ func readObject(r *http.Request, what string) (*object, *problem) {
 	if p := readBody(r, &s); p != nil {
 		return nil, p
 	}
-	if p := exchangeOf(r.Context()).reserve(s.size() + treeSize(s.in)); p != nil {
+	if p := memoryOf(r.Context()).reserve(s.size() + treeSize(s.in)); p != nil {
 		return nil, p
 	}
 	v, err := decode.FromJSON(s.in)
@@ -113,15 +113,16 @@ func (b *object) report(_ decode.Value, path, text string) {
 	if b.found > maxErrors {
 		return
 	}
-	path = cut(path, longestPath)
-	text = cut(text, longestText)
+	path = truncate(path, maxPathBytes)
+	text = truncate(text, maxMessageBytes)
 	if path != "" {
 		text = path + ": " + text
 	}
 	b.errs = append(b.errs, badField(path, "%s.", text))
 }
 
-// withNameFromPath sets the name from the path, and removes the field origin that GET adds.
+// withNameFromPath sets the name from the path, and removes the field origin that GET adds, so that a caller can
+// edit the response of a GET and send it back.
 func withNameFromPath(v decode.Value, name string) (decode.Value, *problem) {
 	named := false
 	members := make([]decode.Member, 0, len(v.Members)+1)
@@ -158,12 +159,12 @@ func isString(v decode.Value, text string) bool {
 }
 
 const (
-	maxErrors   = 5   // in one problem
-	longestPath = 200 // bytes of a field's path, which the client chooses
-	longestText = 600 // bytes of a message, which may quote a value
+	maxErrors       = 5   // in one problem
+	maxPathBytes    = 200 // bytes of a field's path, which the client chooses
+	maxMessageBytes = 600 // bytes of a message, which may quote a value
 )
 
-func cut(s string, most int) string {
+func truncate(s string, most int) string {
 	if len(s) <= most {
 		return s
 	}

@@ -48,7 +48,7 @@ func TestTheReferenceListsExactlyTheCalls(t *testing.T) {
 	calls := []string{forwardAuthPath + " take", extAuthzPath + " take"}
 	for _, r := range a.h.routes() {
 		call := r.method + " " + specPath(r.path)
-		if r.needs != open {
+		if r.needs != noRole {
 			call += " " + r.needs.String()
 		}
 		calls = append(calls, call)

@@ -25,7 +25,7 @@ type limitText struct {
 }
 
 func newLimitText(l *hybrid.KeyLimit) *limitText {
-	f := &limitText{
+	text := &limitText{
 		KeyLimit:   l,
 		heads:      fields.FixedOf(l),
 		beforeKey:  `,"limit":` + string(problems.AppendString(nil, l.Name)) + `,"key":`,
@@ -33,9 +33,9 @@ func newLimitText(l *hybrid.KeyLimit) *limitText {
 		inline:     userinput.MeantAsDefinition(l.Name),
 	}
 	if l.Plan != "" {
-		f.beforeCost = `,"plan":` + string(problems.AppendString(nil, l.Plan)) + f.beforeCost
+		text.beforeCost = `,"plan":` + string(problems.AppendString(nil, l.Plan)) + text.beforeCost
 	}
-	return f
+	return text
 }
 
 // textOf returns the limitText for a key's plan.
@@ -45,7 +45,7 @@ func (h *Handler) textOf(l *node.Limiter, key string) *limitText {
 
 // appendDecision appends a decision as JSON. echo is the key as JSON. An allowed request has no wait, even after a
 // charge into debt.
-func appendDecision(b []byte, f *limitText, d *hybrid.Decision, echo []byte, cost int64) []byte {
+func appendDecision(b []byte, text *limitText, d *hybrid.Decision, echo []byte, cost int64) []byte {
 	retry := d.RetryAfter
 	if d.OK {
 		retry = 0
@@ -53,9 +53,9 @@ func appendDecision(b []byte, f *limitText, d *hybrid.Decision, echo []byte, cos
 	} else {
 		b = append(b, `{"allowed":false`...)
 	}
-	b = append(b, f.beforeKey...)
+	b = append(b, text.beforeKey...)
 	b = appendEcho(b, echo)
-	b = append(b, f.beforeCost...)
+	b = append(b, text.beforeCost...)
 	b = strconv.AppendInt(b, cost, 10)
 	b = append(b, `,"remaining":`...)
 	b = strconv.AppendInt(b, d.Remaining, 10)
@@ -87,7 +87,7 @@ func appendDecision(b []byte, f *limitText, d *hybrid.Decision, echo []byte, cos
 		b = append(b, `,"reason":"the key is blocked, and the block does not expire"`...)
 	default:
 		b = append(b, `,"reason":`...)
-		b = problems.AppendString(b, neverReason(f.KeyLimit, cost))
+		b = problems.AppendString(b, neverReason(text.KeyLimit, cost))
 	}
 	return append(b, '}')
 }
@@ -128,14 +128,16 @@ func appendEcho(b, echo []byte) []byte {
 	return buf.Bytes()
 }
 
-// decisionHeads writes the header values of a decision. wall is when it was made.
-func (c *Config) decisionHeads(v *fields.Set, f *limitText, d *hybrid.Decision, length int, wall func() time.Time) {
+// decisionHeaders writes the header values of a decision. wall is when it was made.
+func (c *Config) decisionHeaders(
+	v *fields.Set, text *limitText, d *hybrid.Decision, length int, wall func() time.Time,
+) {
 	var retry time.Duration
 	if !d.OK {
 		retry = max(1, d.RetryAfter)
 	}
 	v.Begin(length, retry)
-	v.One(c.fields(), wall, &f.heads, d)
+	v.One(c.fields(), wall, &text.heads, d)
 }
 
 // fields are the headers that decisions have.

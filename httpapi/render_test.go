@@ -131,7 +131,7 @@ func TestPreparedAnswersAreThoseOfTheReference(t *testing.T) {
 		}
 		flip := func() bool { return rng.IntN(3) == 0 }
 		c := Config{OmitRateLimit: flip(), OmitXRateLimit: flip(), Legacy: flip(), ResetEpoch: flip()}
-		c.decisionHeads(&s, f, d, len(got), wall)
+		c.decisionHeaders(&s, f, d, len(got), wall)
 		head, reference := http.Header{}, http.Header{}
 		s.Values().Put(head, c.fields())
 		referenceHeads(&c, keyLimit, d, len(got), wall).Put(reference, c.fields())

@@ -14,9 +14,9 @@ import (
 // maxBody is the largest request body that is read, in bytes.
 const maxBody = 1 << 20
 
-// firstRead is the first buffer size for a body. The buffer grows as bytes arrive, so a large Content-Length alone
-// takes no memory.
-const firstRead = 1 << 10
+// initialBodyBuffer is the first buffer size for a body. The buffer grows as bytes arrive, so a large Content-Length
+// alone takes no memory.
+const initialBodyBuffer = 1 << 10
 
 // readBody reads a JSON body into s.in. It does not rely on Content-Length.
 func readBody(r *http.Request, s *scratch) *problem {
@@ -27,19 +27,19 @@ func readBody(r *http.Request, s *scratch) *problem {
 	if r.ContentLength > maxBody {
 		return tooLarge()
 	}
-	e := exchangeOf(r.Context())
+	memory := memoryOf(r.Context())
 	for {
 		size := cap(s.in)
 		if len(s.in) == size {
-			size = min(max(firstRead, 2*size), maxBody+1)
+			size = min(max(initialBodyBuffer, 2*size), maxBody+1)
 		}
-		if p := e.reserve(s.size() + bodyWeight*(size-cap(s.in))); p != nil {
+		if p := memory.reserve(s.size() + bodyWeight*(size-cap(s.in))); p != nil {
 			return p
 		}
 		if size > cap(s.in) {
 			s.in = append(make([]byte, 0, size), s.in...)
 		}
-		n, err := e.read(r.Body, s.in[len(s.in):size])
+		n, err := memory.read(r.Body, s.in[len(s.in):size])
 		s.in = s.in[:len(s.in)+n]
 		switch {
 		case len(s.in) > maxBody:
@@ -48,7 +48,7 @@ func readBody(r *http.Request, s *scratch) *problem {
 			return nil
 		case err != nil:
 			early := badBody("The body was truncated after %d bytes; send the request again.", len(s.in))
-			return cmp.Or(e.reserve(s.size()), early)
+			return cmp.Or(memory.reserve(s.size()), early)
 		}
 	}
 }
@@ -171,15 +171,15 @@ func (q *query) required(name string) string {
 	return q.optional(name)
 }
 
-// number returns an optional parameter, which must be an integer from least to most.
-func (q *query) number(name string, least, most, fallback int) int {
+// number returns an optional parameter, which must be an integer from lowest to highest.
+func (q *query) number(name string, lowest, highest, fallback int) int {
 	given := q.optional(name)
 	if given == "" {
 		return fallback
 	}
 	n, err := strconv.Atoi(given)
-	if err != nil || n < least || n > most {
-		q.fail(name, "%s must be a whole number from %d to %d.", name, least, most)
+	if err != nil || n < lowest || n > highest {
+		q.fail(name, "%s must be a whole number from %d to %d.", name, lowest, highest)
 	}
 	return n
 }

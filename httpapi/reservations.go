@@ -18,36 +18,36 @@ import (
 )
 
 // reserve holds the costs of the take or the takes in s.in. The response's body is s.out.
-func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a response, p *problem) {
+func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (resp response, p *problem) {
 	defer s.clearItems()
 	ttl, asList, p := h.readReserve(ctx, s)
 	if p != nil {
-		return a, p
+		return resp, p
 	}
 	if ttl > hybrid.MaxReservationTTL {
-		return a, badField("ttl_ms", "ttl_ms must be at most %d, which is 24 hours.",
+		return resp, badField("ttl_ms", "ttl_ms must be at most %d, which is 24 hours.",
 			hybrid.MaxReservationTTL.Milliseconds())
 	}
 	ttl = cmp.Or(ttl, node.DefaultReservationTTL)
 	if len(s.items) > hybrid.MaxReservedTakes {
-		return a, badField("takes", "A reservation has at most %d takes; split it.", hybrid.MaxReservedTakes)
+		return resp, badField("takes", "A reservation has at most %d takes; split it.", hybrid.MaxReservedTakes)
 	}
 	reqs, p := requestsOf(s.items)
 	if p != nil {
-		return a, p
+		return resp, p
 	}
 	began := h.now()
-	reservation, r := s.once.ReserveAll(ctx, ttl, reqs)
+	reservation, r := s.idempotent.ReserveAll(ctx, ttl, reqs)
 	h.reportItems(ctx, "reserve", began, s.items, r.Decisions)
 	isFull := errors.Is(r.Err, jatah.ErrOverflow) && !errors.Is(r.Err, hybrid.ErrIdempotencyFull)
 	switch {
 	case isFull:
-		return a, unavailable("There is no capacity for the reservation: the key has too many, or the memory for keys is " +
-			"full. Settle reservations before their ttl ends, or raise max_keys or max_memory.")
+		return resp, unavailable("There is no capacity for the reservation: the key has too many, or the memory for " +
+			"keys is full. Settle reservations before their ttl ends, or raise max_keys or max_memory.")
 	case r.Err != nil && asList:
-		return a, h.problemOfAll(r, s.items)
+		return resp, h.problemOfAll(r, s.items)
 	case r.Err != nil:
-		return a, h.problemOf(r.Err, s.items[0].text.Name)
+		return resp, h.problemOf(r.Err, s.items[0].text.Name)
 	}
 	s.out = appendUnclosed(s.out[:0], &r, s.items, asList)
 	if r.OK {
@@ -84,11 +84,11 @@ func appendUnclosed(b []byte, r *node.Result, items []item, asList bool) []byte 
 	return b[:len(b)-1]
 }
 
-// settling serves commit and cancel. They need no Idempotency-Key, because a reservation is settled only once.
-func (h *Handler) settling(call string, of *shape) http.HandlerFunc {
+// serveSettlement serves commit and cancel. They need no Idempotency-Key, because a reservation is settled only once.
+func (h *Handler) serveSettlement(call string, of *shape) http.HandlerFunc {
 	return handle(func(w http.ResponseWriter, r *http.Request) *problem {
-		s := h.singles.borrow()
-		defer h.singles.giveBack(s)
+		s := h.singles.get()
+		defer h.singles.put(s)
 		defer s.clearItems()
 		if p := noQuery(r); p != nil {
 			return p
@@ -96,33 +96,33 @@ func (h *Handler) settling(call string, of *shape) http.HandlerFunc {
 		if p := readBody(r, s); p != nil {
 			return p
 		}
-		a, p := h.settle(r.Context(), call, s, of)
+		resp, p := h.settle(r.Context(), call, s, of)
 		if p == nil {
-			h.write(w, a)
+			h.write(w, resp)
 		}
 		return p
 	})
 }
 
 // settle commits the reservation in s.in. A body without costs cancels it. The response's body is s.out.
-func (h *Handler) settle(ctx context.Context, call string, s *scratch, of *shape) (a response, p *problem) {
+func (h *Handler) settle(ctx context.Context, call string, s *scratch, of *shape) (resp response, p *problem) {
 	b, p := decodeSettle(s.in, of, h.cfg.MaxBatch)
 	if p != nil {
-		return a, p
+		return resp, p
 	}
 	reservation, err := h.node.Reservation(b.reservation)
 	if err != nil {
-		return a, h.settleProblem(err, "")
+		return resp, h.settleProblem(err, "")
 	}
 	requests := reservation.Requests()
 	if p = h.readReserved(ctx, s, requests); p != nil {
-		return a, p
+		return resp, p
 	}
 	if b.costs == nil {
 		b.costs = make([]int64, len(requests))
 	}
 	if len(b.costs) != len(requests) {
-		return a, badField("costs", "The reservation needs %d costs, not %d; send one in costs for each of its takes, "+
+		return resp, badField("costs", "The reservation needs %d costs, not %d; send one in costs for each of its takes, "+
 			"in their order.", len(requests), len(b.costs))
 	}
 	began := h.now()
@@ -132,7 +132,7 @@ func (h *Handler) settle(ctx context.Context, call string, s *scratch, of *shape
 	}
 	h.reportItems(ctx, call, began, s.items, settled.Decisions)
 	if settled.Err != nil {
-		return a, h.settleProblem(settled.Err, requests[0].Limit)
+		return resp, h.settleProblem(settled.Err, requests[0].Limit)
 	}
 	r := node.Result{OK: true, Decisions: settled.Decisions}
 	s.out = appendUnclosed(s.out[:0], &r, s.items, b.asList || len(requests) > 1)

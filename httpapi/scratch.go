@@ -11,9 +11,9 @@ import (
 
 // scratch is the memory of one request, reused by others once it was answered.
 type scratch struct {
-	in, out []byte
-	heads   fields.Set
-	once    node.Idempotent // the calls under the request's Idempotency-Key, if it has one
+	in, out    []byte
+	heads      fields.Set
+	idempotent node.Idempotent // the calls under the request's Idempotency-Key, if it has one
 
 	// For a batch or take-all.
 	items     []item
@@ -35,7 +35,7 @@ func (s *scratch) clearItems() {
 func (s *scratch) size() int { return bodyWeight*cap(s.in) + cap(s.out) + itemBytes*cap(s.items) }
 
 // countResponse counts s.out until it is sent. The decision is made, so even an evicted connection tries to send it.
-func (s *scratch) countResponse(ctx context.Context) { _ = exchangeOf(ctx).reserve(s.size()) }
+func (s *scratch) countResponse(ctx context.Context) { _ = memoryOf(ctx).reserve(s.size()) }
 
 // These are the largest sizes that return to a pool. A batch of 1000 takes fits. Single calls have their own pool,
 // or the buffers of somebody's batch would count against a quiet caller.
@@ -46,20 +46,20 @@ const (
 
 // scratchPool keeps scratch memory for reuse. It is safe for concurrent use.
 type scratchPool struct {
-	most int // bytes of one scratch
-	idle sync.Pool
+	maxBytes int // bytes of one scratch
+	idle     sync.Pool
 }
 
-// borrow takes scratch memory; give it back when nothing refers to it any more.
-func (p *scratchPool) borrow() *scratch {
+// get takes scratch memory; give it back when nothing refers to it any more.
+func (p *scratchPool) get() *scratch {
 	if s, ok := p.idle.Get().(*scratch); ok {
 		return s
 	}
 	return new(scratch)
 }
 
-func (p *scratchPool) giveBack(s *scratch) {
-	if s.size() <= p.most {
+func (p *scratchPool) put(s *scratch) {
+	if s.size() <= p.maxBytes {
 		p.idle.Put(s)
 	}
 }

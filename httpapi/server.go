@@ -86,7 +86,7 @@ func Serve(ctx context.Context, srv *http.Server, ln net.Listener, drain time.Du
 
 // closeListener closes ln at a moment when no connection waits to be accepted, unless a flood leaves no such moment.
 func closeListener(ctx context.Context, ln net.Listener) {
-	ctx, cancel := context.WithTimeout(ctx, crossingTime)
+	ctx, cancel := context.WithTimeout(ctx, inFlightGrace)
 	defer cancel()
 	connections.AwaitEmptyBacklog(ctx, ln)
 	_ = ln.Close()

@@ -20,8 +20,8 @@ const stoppingHeader = "Jatah-Stopping"
 const (
 	// maxNotice is how long a stopping server keeps accepting connections, so that clients and balancers can move.
 	maxNotice = 500 * time.Millisecond
-	// crossingTime is how long a stopping server waits for a request that may be on its way.
-	crossingTime = 250 * time.Millisecond
+	// inFlightGrace is how long a stopping server waits for a request that may be on its way.
+	inFlightGrace = 250 * time.Millisecond
 	// sweepInterval is how often a stopping server looks for connections that have become idle.
 	sweepInterval = 5 * time.Millisecond
 )
@@ -87,7 +87,7 @@ func (s *stopper) admit(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 1 && !c.become(connServing, connNew, connIdle) {
 		// Closing a socket with unread data resets it, which can discard the 408 before the caller has read it.
 		_, _ = io.Copy(io.Discard, io.LimitReader(r.Body, maxBody))
-		time.Sleep(crossingTime) // retire may not have written it yet
+		time.Sleep(inFlightGrace) // retire may not have written it yet
 		panic(http.ErrAbortHandler)
 	}
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
@@ -138,7 +138,7 @@ func (s *stopper) retireWaiting(ctx context.Context) {
 			switch {
 			case c.become(connRetired, connIdle):
 				go c.retire(c.posted.Load())
-			case time.Since(began) >= crossingTime && c.become(connRetired, connNew):
+			case time.Since(began) >= inFlightGrace && c.become(connRetired, connNew):
 				go c.retire(true)
 			}
 			waiting = waiting || c.state.Load() != connServing
@@ -164,7 +164,7 @@ func (c *trackedConn) retire(explain bool) {
 		_ = c.Close()
 		return
 	}
-	time.AfterFunc(crossingTime, func() { _ = c.Close() }) // also ends a write or a TLS handshake that hangs
+	time.AfterFunc(inFlightGrace, func() { _ = c.Close() }) // also ends a write or a TLS handshake that hangs
 	if isHTTP2(c.Conn) {
 		return
 	}

@@ -14,20 +14,20 @@ import (
 )
 
 // decideAll makes the decision about all takes in s.in together. The response's body is s.out.
-func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a response, p *problem) {
+func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (resp response, p *problem) {
 	if _, p = h.readTakes(ctx, s, takeAllShape); p != nil {
-		return a, p
+		return resp, p
 	}
 	defer s.clearItems()
 	reqs, p := requestsOf(s.items)
 	if p != nil {
-		return a, p
+		return resp, p
 	}
 	began := h.now()
-	r := s.once.TakeAll(ctx, reqs)
+	r := s.idempotent.TakeAll(ctx, reqs)
 	h.reportItems(ctx, "take-all", began, s.items, r.Decisions)
 	if r.Err != nil {
-		return a, h.problemOfAll(r, s.items)
+		return resp, h.problemOfAll(r, s.items)
 	}
 	s.out = append(appendAll(s.out[:0], &r, s.items), "}\n"...)
 	return h.respondAll(ctx, s, &r, deny), nil
@@ -54,8 +54,8 @@ func (h *Handler) respondAll(ctx context.Context, s *scratch, r *node.Result, de
 	items := s.items
 	s.countResponse(ctx)
 	i := tightest(r, items)
-	h.cfg.decisionHeads(&s.heads, items[i].text, &r.Decisions[i], len(s.out), time.Now)
-	a := response{status: http.StatusOK, head: s.heads.Values(), body: s.out}
+	h.cfg.decisionHeaders(&s.heads, items[i].text, &r.Decisions[i], len(s.out), time.Now)
+	resp := response{status: http.StatusOK, head: s.heads.Values(), body: s.out}
 	if !r.OK {
 		all := make([]*hybrid.Decision, len(r.Decisions))
 		for i := range r.Decisions {
@@ -65,9 +65,9 @@ func (h *Handler) respondAll(ctx context.Context, s *scratch, r *node.Result, de
 				h.logDenial(items[i].text, items[i].key, d)
 			}
 		}
-		a.status = denialStatus(deny, all...)
+		resp.status = denialStatus(deny, all...)
 	}
-	return a
+	return resp
 }
 
 // appendAll appends the response of a take-all, and leaves the object open.
@@ -91,7 +91,8 @@ func appendAll(b []byte, r *node.Result, items []item) []byte {
 	return append(b, ']')
 }
 
-// tightest picks the decision for the headers: the longest denial, or else the fewest tokens left.
+// tightest picks the decision for the headers: the longest denial, or else the fewest tokens left. That is the
+// limit by which a client has to pace itself.
 func tightest(r *node.Result, items []item) (at int) {
 	of := func(i int) fields.Item { return fields.Item{Limit: items[i].text.KeyLimit, Decision: &r.Decisions[i]} }
 	for i := range r.Decisions {

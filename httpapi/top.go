@@ -15,19 +15,19 @@ import (
 )
 
 const (
-	topKeys = 10 // the default of n
-	// topTime bounds the wait for the members.
-	topTime = time.Second
+	defaultTopKeys = 10 // the default of n
+	// topTimeout bounds the wait for the members.
+	topTimeout = time.Second
 )
 
 // top shows which keys use most and which are denied most, in the whole cluster.
 func (h *Handler) top(r *http.Request) (any, *problem) {
 	params := readQuery(r, "limit", "n")
-	limit, n := params.optional("limit"), params.number("n", 1, inspect.MaxTop, topKeys)
+	limit, n := params.optional("limit"), params.number("n", 1, inspect.MaxTop, defaultTopKeys)
 	if params.bad != nil {
 		return nil, params.bad
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), topTime)
+	ctx, cancel := context.WithTimeout(r.Context(), topTimeout)
 	defer cancel()
 	t, err := h.node.Inspect().Top(ctx, limit, n)
 	switch {

@@ -20,7 +20,7 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// Config configures a [Handler]. It needs TokensFile or Insecure.
+// Config configures a [Handler]. It needs TokensFile or Insecure, so that the port is never open by accident.
 type Config struct {
 	// TokensFile has the callers' tokens, in the format of the server's tokens_file. It is reloaded when it changes.
 	TokensFile string

@@ -12,15 +12,15 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// tagOf returns the ETag of a definition. It depends only on the content, so all nodes give the same tag.
-func tagOf(b client.Limit) string {
+// etagOf returns the ETag of a definition. It depends only on the content, so all nodes give the same tag.
+func etagOf(b client.Limit) string {
 	text, _ := json.Marshal(b) // cannot fail for a valid limit; sorts the names of maps
 	sum := sha256.Sum256(text)
 	return fmt.Sprintf(`"%x"`, sum[:12])
 }
 
 func writeLimit(w http.ResponseWriter, status int, b client.Limit) {
-	w.Header().Set("ETag", tagOf(b))
+	w.Header().Set("ETag", etagOf(b))
 	writeJSONAs(w, status, b)
 }
 
@@ -36,19 +36,19 @@ func (h *Handler) publishIf(r *http.Request, name string, old, next *spec.Spec) 
 		if current.Origin == originLocal {
 			return nodeerr.ErrDefined
 		}
-		tag = tagOf(current)
+		tag = etagOf(current)
 	}
-	if wanted := r.Header["If-Match"]; wanted != nil && !hasTag(wanted, tag) {
+	if wanted := r.Header["If-Match"]; wanted != nil && !hasETag(wanted, tag) {
 		return nodeerr.ErrChanged
 	}
-	if hasTag(r.Header["If-None-Match"], tag) {
+	if hasETag(r.Header["If-None-Match"], tag) {
 		return nodeerr.ErrChanged
 	}
 	return h.node.CompareAndPublish(r.Context(), name, old, next)
 }
 
-// hasTag reports whether the lists of a header have the tag, or "*". An absent limit has the tag "", which none has.
-func hasTag(lists []string, tag string) bool {
+// hasETag reports whether the lists of a header have the tag, or "*". An absent limit has the tag "", which none has.
+func hasETag(lists []string, tag string) bool {
 	if tag == "" {
 		return false
 	}

@@ -11,13 +11,13 @@ import (
 func (h *Handler) ruleSets() []*middleware.RuleSet {
 	all := []*middleware.RuleSet{h.ruleSet.Load()}
 	if h.cfg.RuleSets != nil {
-		for _, e := range h.cfg.RuleSets() {
-			if !slices.Contains(all, e) {
-				all = append(all, e)
+		for _, set := range h.cfg.RuleSets() {
+			if !slices.Contains(all, set) {
+				all = append(all, set)
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(e *middleware.RuleSet) bool { return e == nil })
+	return slices.DeleteFunc(all, func(set *middleware.RuleSet) bool { return set == nil })
 }
 
 type ruleStatsBody struct {
@@ -41,8 +41,8 @@ func (h *Handler) ruleStats(r *http.Request) (any, *problem) {
 		return nil, p
 	}
 	b := ruleStatsBody{Rules: []ruleBody{}} // not nil: an empty list is [], not null
-	for _, e := range h.ruleSets() {
-		for _, s := range e.Stats() {
+	for _, set := range h.ruleSets() {
+		for _, s := range set.Stats() {
 			b.Rules = append(b.Rules, ruleBody{
 				Rule: s.Rule, Admitted: s.Admitted, Denied: s.Denied, WouldDeny: s.WouldDeny,
 				Unavailable: s.Unavailable,
