@@ -13,7 +13,7 @@ before:
   hooks:
     - go test -count=1 ./test/release -run TestAllFilesNameOneVersion -tag {{ .Tag }}
     - .ci/vulnerabilities . contrib/grpc contrib/otel
-    - go test -count=1 ./internal/server/licenses
+    - go run ./internal/generate -check
 
 builds:
   - main: ./cmd/jatah

@@ -1,12 +1,13 @@
 package jatah
 
 import (
+	"context"
 	"log/slog"
+	"net"
+	"net/netip"
 	"time"
 
 	"github.com/hashicorp/memberlist"
-
-	"github.com/jatah-io/jatah/cluster"
 )
 
 // Config configures a node. The zero value is one node without a network. For a cluster, set Bind, Join and Secret.
@@ -88,14 +89,10 @@ type Config struct {
 	// 8 MiB, or 0 for no bound. The whole process needs more memory than this.
 	// See docs/how-to/bound-memory.md.
 	MaxMemory int64
-	// Overflow says what happens to a new key when MaxKeys or MaxMemory is reached. A key of an enforced limit is
-	// never evicted while it is in use. Set the same value on all nodes:
-	//
-	//   - "deny", the default: the request fails with ErrOverflow.
-	//   - "allow": the request passes with SourceAllow, and is not counted.
-	//
-	// A Concurrency limit always denies.
-	Overflow string
+	// Overflow says what happens to a new key when MaxKeys or MaxMemory is reached. A key of an enforced limit is never
+	// evicted while it is in use, because a flood of new keys could then reset anybody's usage. Set the same value on all
+	// nodes. Default OverflowDeny. A Concurrency limit always denies.
+	Overflow Overflow
 
 	// StateDir is the directory in which the node saves its keys and the published limits. They then survive a stop of
 	// the whole cluster. Set it on every stateful node if you have quotas of hours or more. The node creates the
@@ -106,21 +103,32 @@ type Config struct {
 	// last save. Default 5 s, at least 100 ms.
 	StateInterval time.Duration
 
-	// HTTP and Redis are the addresses of this node's HTTP API and Redis port, in at most 200 bytes together. The node
-	// only advertises them to the other members. It does not listen there.
-	HTTP, Redis string
-	// RedisCluster spreads the keys of the Redis port over all nodes, by the slots of Redis Cluster. By default one node
-	// owns them all and another is their backup, so any keys may share a command. It must be the same on all nodes.
+	// HTTP is the address at which your program serves package server/admin or httpapi, in at most 200 bytes. The node
+	// does not listen there. It only advertises the address, which the dashboard and "jatah cluster" show.
+	HTTP string
+	// RedisCluster must be set to join servers that have redis.cluster set. The setting determines which member stores
+	// a key of their Redis port, so all members must agree on it, even those without such a port.
 	RedisCluster bool
-	// Version is the version of Jatah as the other members see it, in at most 64 bytes. The doctor reports nodes whose
-	// versions differ, so do not set it to your application's version. Default: the version of Jatah's module in this
-	// program, or none if go.mod replaces the module by a directory.
-	Version string
 
 	// Logger receives the log. Default: slog.Default().
 	Logger *slog.Logger
 	// Transport replaces the sockets. Package cluster/simnet has an in-memory network for tests.
 	Transport memberlist.Transport
 	// Resolver looks up the names in Join. Default net.DefaultResolver.
-	Resolver cluster.Resolver
+	Resolver Resolver
+}
+
+// Overflow says what happens to a request for a new key when the node is full.
+type Overflow string
+
+// The values of Config.Overflow.
+const (
+	OverflowDeny  Overflow = "deny"  // the request fails with ErrOverflow
+	OverflowAllow Overflow = "allow" // the request passes with SourceAllow, and is not counted
+)
+
+// A Resolver looks up host names. [net.Resolver] implements it.
+type Resolver interface {
+	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
+	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
 }

@@ -12,8 +12,6 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/hashicorp/memberlist"
 
-	"github.com/jatah-io/jatah/internal/mirror"
-	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -50,12 +48,12 @@ func fill(v reflect.Value, next *int) {
 func TestLimitConversionKeepsEveryField(t *testing.T) {
 	var limit Limit
 	fill(reflect.ValueOf(&limit).Elem(), new(int))
-	if got := limitOf(limit.spec()); !reflect.DeepEqual(got, limit) {
+	if got := limitOf(specOf(limit)); !reflect.DeepEqual(got, limit) {
 		t.Errorf("got %+v, want %+v", got, limit)
 	}
 	var s spec.Spec
 	fill(reflect.ValueOf(&s).Elem(), new(int))
-	if got := limitOf(s).spec(); !reflect.DeepEqual(got, s) {
+	if got := specOf(limitOf(s)); !reflect.DeepEqual(got, s) {
 		t.Errorf("got %+v, want %+v", got, s)
 	}
 }
@@ -63,13 +61,13 @@ func TestLimitConversionKeepsEveryField(t *testing.T) {
 func TestConfigConversionKeepsEveryField(t *testing.T) {
 	cfg := Config{Transport: new(memberlist.MockTransport), Resolver: net.DefaultResolver}
 	fill(reflect.ValueOf(&cfg).Elem(), new(int))
-	converted := mirror.Convert[node.Config](cfg)
+	converted := nodeConfigOf(cfg)
 	for field, want := range reflect.ValueOf(cfg).Fields() {
 		got := reflect.ValueOf(converted).FieldByName(field.Name)
 		if field.Name == "Limits" {
 			got = reflect.ValueOf(convertAll(converted.Limits, limitOf))
 		}
-		if !got.IsValid() || !reflect.DeepEqual(got.Interface(), want.Interface()) {
+		if !got.IsValid() || !reflect.DeepEqual(got.Convert(want.Type()).Interface(), want.Interface()) {
 			t.Errorf("%s = %v, want %v", field.Name, got, want)
 		}
 	}

@@ -24,7 +24,7 @@
 //
 // A quota that resets at midnight is a [FixedWindow] with a Calendar. The limit's own rate is the default plan:
 //
-//	{Name: "daily", Algorithm: jatah.FixedWindow, Calendar: "day", Rate: jatah.PerDay(1000),
+//	{Name: "daily", Algorithm: jatah.FixedWindow, Calendar: jatah.CalendarDay, Rate: jatah.PerDay(1000),
 //		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(50_000)}}}
 //
 // When keys need different quotas, the choice depends on where the numbers come from:

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/model"
 )
@@ -65,16 +64,31 @@ const (
 	FallbackAllow Fallback = model.FallbackAllow // allow every request
 )
 
-// The values of Limit.Algorithm. Their texts are "token_bucket" and so on. If you are not sure, use TokenBucket.
+// Algorithm says how a limit counts. Its values are the names in files, such as "token_bucket".
+type Algorithm string
+
+// The algorithms of a limit. If you are not sure, use TokenBucket.
 const (
-	TokenBucket    = spec.TokenBucket    // Burst at once, and Rate over time; the default
-	FixedWindow    = spec.FixedWindow    // Rate.Count in each window of Rate.Per, from the Unix epoch or by Calendar
-	AnchoredWindow = spec.AnchoredWindow // like FixedWindow, but a window begins with the key's first use
-	SlidingWindow  = spec.SlidingWindow  // like FixedWindow, but the previous window counts in part
-	SlidingLog     = spec.SlidingLog     // exactly Rate.Count in any Rate.Per; stores each request
-	LeakyBucket    = spec.LeakyBucket    // like TokenBucket; with Queue or MaxWait it spaces requests out
-	Concurrency    = spec.Concurrency    // Max permits held at once; no rate. See Limiter.Acquire
-	BurstAverage   = spec.BurstAverage   // BurstRate while the average is below BurstThreshold, then Rate
+	TokenBucket    Algorithm = spec.TokenBucket    // Burst at once, and Rate over time; the default
+	FixedWindow    Algorithm = spec.FixedWindow    // Rate.Count in each Rate.Per, from the Unix epoch or by Calendar
+	AnchoredWindow Algorithm = spec.AnchoredWindow // like FixedWindow, but a window begins with the key's first use
+	SlidingWindow  Algorithm = spec.SlidingWindow  // like FixedWindow, but the previous window counts in part
+	SlidingLog     Algorithm = spec.SlidingLog     // exactly Rate.Count in any Rate.Per; stores each request
+	LeakyBucket    Algorithm = spec.LeakyBucket    // like TokenBucket; with Queue or MaxWait it spaces requests out
+	Concurrency    Algorithm = spec.Concurrency    // Max permits held at once; no rate. See Limiter.Acquire
+	BurstAverage   Algorithm = spec.BurstAverage   // BurstRate while the average is below BurstThreshold, then Rate
+)
+
+// Calendar is the period to which a [FixedWindow] is aligned, in Limit.Timezone.
+type Calendar string
+
+// The periods of a calendar.
+const (
+	CalendarHour  Calendar = "hour"
+	CalendarDay   Calendar = "day"
+	CalendarWeek  Calendar = "week"  // from Monday
+	CalendarMonth Calendar = "month" // from Limit.BillingDay
+	CalendarYear  Calendar = "year"
 )
 
 // A Limit is a named rule that counts separately for each key. Most limits need only Name, Rate and Burst. Fields that
@@ -94,7 +108,7 @@ type Limit struct {
 	Burst int64 `json:"burst,omitzero" yaml:"burst,omitempty" min:"1"`
 	// Algorithm determines how tokens are replenished: TokenBucket (the default), FixedWindow, AnchoredWindow,
 	// SlidingWindow, SlidingLog, LeakyBucket, BurstAverage or Concurrency.
-	Algorithm string `json:"algorithm,omitzero" yaml:"algorithm,omitempty" format:"algorithm"`
+	Algorithm Algorithm `json:"algorithm,omitzero" yaml:"algorithm,omitempty" format:"algorithm"`
 	// Mode determines which node decides: Auto (the default), Hybrid, Strict or Split. A queue is Strict unless Split.
 	Mode Mode `json:"mode,omitzero" yaml:"mode,omitempty" enum:"auto,hybrid,strict,split"`
 	// Fallback determines how to decide while the key's owner is unresponsive: FallbackShare (the default),
@@ -105,7 +119,7 @@ type Limit struct {
 	DryRun bool `json:"dry_run,omitzero" yaml:"dry_run,omitempty"`
 
 	// Calendar aligns a FixedWindow to the "hour", "day", "week" (from Monday), "month" or "year" of its Rate.
-	Calendar string `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"calendar" enum:"hour,day,week,month,year"`
+	Calendar Calendar `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"calendar" enum:"hour,day,week,month,year"`
 	// Timezone is the zone of the Calendar, such as "Europe/Berlin". Default UTC.
 	Timezone string `json:"timezone,omitzero" yaml:"timezone,omitempty" format:"timezone"`
 	// BillingDay is the day on which each window of the Calendar "month" begins, 1 to 31. In a month that has no such
@@ -216,25 +230,23 @@ type Override struct {
 
 // Validate reports whether the limit is valid by itself. The error wraps [ErrInvalidLimit]. [Start], [Node.SetLimits]
 // and [Node.Publish] also check the parents.
-func (l Limit) Validate() error { return l.spec().Validate() }
+func (l Limit) Validate() error { return specOf(l).Validate() }
 
 // Capacity returns the largest cost that can ever pass, in tokens: the burst of a bucket, the count of a window, or the
 // length of a queue plus one. With several rates it is the smallest of them. The limit must be valid.
-func (l Limit) Capacity() int64 { return l.spec().Capacity() }
+func (l Limit) Capacity() int64 { return specOf(l).Capacity() }
 
 // MarshalJSON writes the limit as the HTTP API reads it. Rates and durations are text, and zero fields are omitted.
 // A struct that embeds a Limit inherits this method and omits its own fields, so give the Limit a field name.
-func (l Limit) MarshalJSON() ([]byte, error) { return spec.ToJSON(l.spec()) }
+func (l Limit) MarshalJSON() ([]byte, error) { return spec.ToJSON(specOf(l)) }
 
 // UnmarshalJSON reads a limit as MarshalJSON or the HTTP API writes it. It rejects unknown fields, and leaves all other
 // checks to [Limit.Validate].
 func (l *Limit) UnmarshalJSON(data []byte) error {
-	s, err := spec.FromJSON(l.spec(), data)
+	s, err := spec.FromJSON(specOf(*l), data)
 	*l = limitOf(s)
 	return err
 }
-
-func (l Limit) spec() spec.Spec { return mirror.Convert[spec.Spec](l) }
 
 func (o Override) spec() spec.Override { return spec.Override(o) }
 
@@ -243,18 +255,6 @@ func convertAll[From, To any](list []From, convert func(From) To) []To {
 	converted := slices.Grow([]To(nil), len(list))
 	for _, v := range list {
 		converted = append(converted, convert(v))
-	}
-	return converted
-}
-
-// convertValues converts the values of a map. The result is nil if there are none.
-func convertValues[From, To any](m map[string]From, convert func(From) To) map[string]To {
-	if len(m) == 0 {
-		return nil
-	}
-	converted := make(map[string]To, len(m))
-	for name, v := range m {
-		converted[name] = convert(v)
 	}
 	return converted
 }

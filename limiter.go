@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -129,7 +128,7 @@ func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
 // is [ErrUnreachable], and the State has the last numbers that this node knew, with their Age.
 func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 	state, err := l.internal().Peek(ctx, key)
-	return mirror.Convert[State](state), err
+	return stateOf(state), err
 }
 
 // Reset refills a key, but not the limit's parents. The error is [ErrUnreachable] if the owner does not respond in

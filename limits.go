@@ -27,7 +27,7 @@ func (n *Node) Limits() []Limit { return convertAll(n.internal().Limits(), limit
 // If any limit is invalid, nothing changes, and the error joins one [ErrInvalidLimit] for each. A closed node returns
 // ErrClosed.
 func (n *Node) SetLimits(limits ...Limit) error {
-	return n.internal().SetLimits(convertAll(limits, Limit.spec)...)
+	return n.internal().SetLimits(convertAll(limits, specOf)...)
 }
 
 // Publish defines or changes a limit on all nodes. Keys keep their usage as with [Node.SetLimits]. With
@@ -44,7 +44,7 @@ func (n *Node) SetLimits(limits ...Limit) error {
 // Config.StateDir. ErrInvalidLimit also means that the name is in this node's Config.Limits, or that the published
 // limits are too many or too large.
 func (n *Node) Publish(ctx context.Context, l Limit) (*Limiter, error) {
-	limiter, err := n.internal().Publish(ctx, l.spec())
+	limiter, err := n.internal().Publish(ctx, specOf(l))
 	return (*Limiter)(limiter), err
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/mirror"
 	"github.com/jatah-io/jatah/internal/node"
 )
 
@@ -23,7 +22,7 @@ func (n *Node) internal() *node.Node { return (*node.Node)(n) }
 //
 // The error is [ErrConfig], [ErrInvalidLimit], a network error, or the context's error.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
-	n, err := node.Start(ctx, mirror.Convert[node.Config](cfg))
+	n, err := node.Start(ctx, nodeConfigOf(cfg))
 	return (*Node)(n), err
 }
 

@@ -70,7 +70,7 @@ func (h *Handler) peek(r *http.Request) (any, *problem) {
 		return nil, h.problemOf(err, l.Limit().Name)
 	}
 	spent, held := &st.Spent, st.Reserved
-	if l.Limit().Algorithm == jatah.Concurrency {
+	if l.Limit().Algorithm == spec.Concurrency {
 		spent, held = nil, st.Held
 	}
 	return bodies.Peek{

@@ -3,8 +3,6 @@ package httpapi
 import (
 	"testing"
 	"testing/synctest"
-
-	"github.com/jatah-io/jatah"
 )
 
 func TestAnImportDoesNotOutlastItsRow(t *testing.T) {
@@ -20,7 +18,7 @@ func TestAnImportDoesNotOutlastItsRow(t *testing.T) {
 func TestImportOfAKey(t *testing.T) {
 	a := newAPI(t, Config{})
 	a.want(201, "PUT /v1/limits/quota", `{"rate":"100/d","plans":{"pro":{"rate":"1000/d"}}}`, "")
-	a.want(201, "PUT /v1/limits/log", `{"rate":"100/d","algorithm":"`+jatah.SlidingLog+`"}`, "")
+	a.want(201, "PUT /v1/limits/log", `{"rate":"100/d","algorithm":"sliding_log"}`, "")
 	const put = "PUT /v1/keys?limit=quota&key=a&key=b&"
 	a.want(200, put+"used=500&plan=pro", "", `"raised":true,"short":false,"plan_changed":true`)
 	a.want(200, put+"used=20", "", `"raised":false,"short":false,"plan_changed":false`)

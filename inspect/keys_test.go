@@ -13,7 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -147,8 +147,10 @@ func TestSharesAreAddedUp(t *testing.T) {
 }
 
 func TestAListingShowsWhatAPeekShows(t *testing.T) {
-	for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.AnchoredWindow, jatah.SlidingWindow,
-		jatah.SlidingLog, jatah.LeakyBucket, jatah.BurstAverage} {
+	for _, algorithm := range []jatah.Algorithm{
+		jatah.TokenBucket, jatah.FixedWindow, jatah.AnchoredWindow, jatah.SlidingWindow,
+		jatah.SlidingLog, jatah.LeakyBucket, jatah.BurstAverage,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: jatah.PerHour(10),
 				Plans:     map[string]jatah.Plan{"pro": {Rate: jatah.PerHour(20)}},
@@ -174,9 +176,11 @@ func TestAListingShowsWhatAPeekShows(t *testing.T) {
 				st, _ := l.Peek(t.Context(), k.Key)
 				want = append(want, inspect.KeyUsage{Key: k.Key, Plan: k.Plan, Used: st.Spent,
 					Remaining: st.Remaining, Burst: st.Burst, ResetAfter: st.ResetAfter,
-					ResetAt: st.Rates[len(st.Rates)-1].ResetAt, Rates: mirror.Convert[[]inspect.RateUsage](st.Rates)})
+					ResetAt: st.Rates[len(st.Rates)-1].ResetAt, Rates: convert.All(st.Rates, func(u jatah.RateUsage) inspect.RateUsage {
+						return inspect.RateUsage(u)
+					})})
 			}
-			expect.Equal(t, "keys of a "+algorithm, all, want)
+			expect.Equal(t, "keys of a "+string(algorithm), all, want)
 		})
 	}
 }

@@ -144,7 +144,7 @@ func (v *Verdict) price() bool {
 		if t.limiter == nil {
 			continue
 		}
-		permits := t.limiter.Handle().Current().Algorithm == jatah.Concurrency
+		permits := t.limiter.Handle().Current().Algorithm == spec.Concurrency
 		if permits != slices.Contains(v.rule.permits, i) {
 			v.rule = v.rule.withUnit(i, permits)
 		}

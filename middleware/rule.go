@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // A Rule selects requests and lists the limits that they are charged to.
@@ -139,7 +140,7 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 			return nil, fmt.Errorf("%w: rule %q has no key for the limit %q: set one, for "+
 				"example ByIP", ErrConfig, c.Name, u.Limit)
 		}
-		holdsPermit := l.Limit().Algorithm == jatah.Concurrency
+		holdsPermit := l.Limit().Algorithm == spec.Concurrency
 		if holdsPermit && slices.Contains(c.limiters, l) {
 			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request holds one permit; remove one of them",
 				ErrConfig, c.Name, u.Limit)
@@ -178,7 +179,7 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 
 // add appends a RuleLimit, whose limiter is l.
 func (r *rule) add(u RuleLimit, l *node.Limiter) {
-	if l.Limit().Algorithm == jatah.Concurrency {
+	if l.Limit().Algorithm == spec.Concurrency {
 		r.permits = append(r.permits, len(r.Limits))
 	} else {
 		r.tokens = append(r.tokens, len(r.Limits))

@@ -84,8 +84,8 @@ func (t topology) algorithmClasses() (all []class) {
 		if _, eligible := hybrid.Allowance(probe, algorithmNodes); !eligible {
 			continue
 		}
-		quiet := jatah.Limit{Algorithm: algorithm, Rate: jatah.PerMinute(100), Mode: t.mode}
-		busy := jatah.Limit{Algorithm: algorithm, Rate: jatah.PerSecond(1000), Mode: t.mode}
+		quiet := jatah.Limit{Algorithm: jatah.Algorithm(algorithm), Rate: jatah.PerMinute(100), Mode: t.mode}
+		busy := jatah.Limit{Algorithm: jatah.Algorithm(algorithm), Rate: jatah.PerSecond(1000), Mode: t.mode}
 		all = append(all,
 			class{name: algorithm + "-quiet", limit: quiet, warmUp: time.Second,
 				crowds: []crowd{{users: 273, gap: 15 * time.Second, requests: 10}}},

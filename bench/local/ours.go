@@ -16,7 +16,7 @@ const (
 )
 
 // ours is a node without a cluster, with one limit. The quota sets the limit's rate and burst.
-func ours(name, algorithm, note string) peer {
+func ours(name string, algorithm jatah.Algorithm, note string) peer {
 	return peer{name: name, note: note, open: func(ctx context.Context, q quota, keys int) (*subject, error) {
 		limit := jatah.Limit{Name: "bench", Rate: jatah.Per(q.tokens, q.per), Burst: q.burst()}
 		if algorithm != jatah.TokenBucket {

@@ -20,6 +20,15 @@ import (
 // MinMemory is the smallest Config.MaxMemory, in bytes. Tables grow in blocks that are too large for less.
 const MinMemory = 8 << 20
 
+// ServerConfig is the part of a Config that only the server sets. The node advertises it to the other members.
+type ServerConfig struct {
+	// Redis is the address of the Redis port. Together with Config.HTTP, it has at most 200 bytes.
+	Redis string
+	// Version is the version of Jatah, in at most 64 bytes. Default: the version of Jatah's module in this program, or
+	// none if go.mod replaces the module by a directory.
+	Version string
+}
+
 // Secrets returns Secret and ExtraSecrets as one list, or nil if there is neither.
 func (c Config) Secrets() [][]byte {
 	if len(c.Secret)+len(c.ExtraSecrets) == 0 {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
-	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/server/config"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -39,7 +39,7 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 			return err
 		}
 		for _, l := range cfg.Limits {
-			testnode.Limit(t, node, mirror.Convert[jatah.Limit](l))
+			testnode.Limit(t, node, convert.Limit(l))
 		}
 		change()
 		return nil

@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/server/config"
@@ -27,7 +27,7 @@ func Start(ctx context.Context, cfg jatah.Config, path string) (*jatah.Node, err
 	if err != nil {
 		return nil, err
 	}
-	cfg.Limits = mirror.Convert[[]jatah.Limit](file.Limits) // the node needs them before it restores or receives keys
+	cfg.Limits = convert.All(file.Limits, convert.Limit) // the node needs them before it restores or receives keys
 	n, err := jatah.Start(ctx, cfg)
 	if err != nil {
 		return nil, err

@@ -35,7 +35,7 @@ func serveCluster(t testing.TB, guard func(http.Handler) http.Handler, names ...
 	t.Helper()
 	s := &servedCluster{t: t, net: simnet.New(1)}
 	for i, name := range names {
-		cfg := jatah.Config{Node: name, Version: "v0.9.0", HTTP: fmt.Sprintf("10.0.0.%d:8080", i+1),
+		cfg := jatah.Config{Node: name, HTTP: fmt.Sprintf("10.0.0.%d:8080", i+1),
 			HandoffTimeout: time.Second, Profile: "local"}
 		if len(names) > 1 {
 			cfg.Transport = testnode.Transport(t, s.net, testnode.Addr(i+1))
@@ -44,7 +44,7 @@ func serveCluster(t testing.TB, guard func(http.Handler) http.Handler, names ...
 				cfg.Join = []string{testnode.Addr(1)}
 			}
 		}
-		n := testnode.Open(t, cfg)
+		n := testnode.OpenServer(t, cfg, testnode.ServerConfig{Version: "v0.9.0"})
 		t.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 			defer cancel()

@@ -55,8 +55,8 @@ func TestTakesAndReservationsShareAKeyAtTenNodes(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			most := 100 + int(time.Since(start)*100/time.Minute)
-			expect.InRange(c.t, algorithm+": passed", passed, 100, most)
-			expect.InRange(c.t, algorithm+": nodes with escrow", len(hadEscrow), 2, 10)
+			expect.InRange(c.t, string(algorithm)+": passed", passed, 100, most)
+			expect.InRange(c.t, string(algorithm)+": nodes with escrow", len(hadEscrow), 2, 10)
 		})
 	}
 }

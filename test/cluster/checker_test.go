@@ -243,7 +243,7 @@ func (cc *checkedCluster) calm(what string) {
 // ruleOf returns the exact rule of a limit with one rate. Package bucket tests its arithmetic.
 func ruleOf(t *testing.T, l jatah.Limit) *bucket.Rule {
 	t.Helper()
-	rule, err := bucket.Compile(bucket.Spec{Algorithm: l.Algorithm, Rates: []jatah.Rate{l.Rate}, Burst: l.Burst,
+	rule, err := bucket.Compile(bucket.Spec{Algorithm: string(l.Algorithm), Rates: []jatah.Rate{l.Rate}, Burst: l.Burst,
 		Queue: l.Queue})
 	if err != nil {
 		t.Fatal(err)

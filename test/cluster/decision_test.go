@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestADecisionPrintsItsMeaning(t *testing.T) {
@@ -84,7 +85,8 @@ func TestDoneIsClosedByClose(t *testing.T) {
 
 func TestMembersSeeEachOthersAddresses(t *testing.T) {
 	inCluster(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerHour(5)}, 1, func(cc *checkedCluster) {
-		cc.tune = func(c *jatah.Config) { c.HTTP, c.Redis = c.Node+":80", c.Node+":6379" }
+		cc.tune = func(c *jatah.Config) { c.HTTP = c.Node + ":80" }
+		cc.nodes.Server = func(name string) testnode.ServerConfig { return testnode.ServerConfig{Redis: name + ":6379"} }
 		cc.start(2)
 		for _, m := range cc.hosts[0].node().Inspect().Info().Members {
 			expect.Has(cc.t, m.Name, m, expect.Values{"HTTP": m.Name + ":80", "Redis": m.Name + ":6379"})

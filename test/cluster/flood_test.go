@@ -179,7 +179,7 @@ func TestABusyWindowWithinItsLimitIsDecidedLocally(t *testing.T) {
 	t.Parallel()
 	scale.SkipUnderRace(t)
 	for _, c := range scale.Rows(2, []struct {
-		algorithm string
+		algorithm jatah.Algorithm
 		window    time.Duration
 		percent   int // of the limit
 		instances int

@@ -93,7 +93,8 @@ func BenchmarkFlood(b *testing.B) {
 	for _, clustered := range []bool{false, true} {
 		for _, policy := range []string{"deny", "allow"} {
 			name := "alone"
-			cfg := jatah.Config{Node: "n1", MaxKeys: 1000, Overflow: policy, HandoffTimeout: 100 * time.Millisecond}
+			cfg := jatah.Config{Node: "n1", MaxKeys: 1000, Overflow: jatah.Overflow(policy),
+				HandoffTimeout: 100 * time.Millisecond}
 			if clustered {
 				name = "only-member"
 				cfg.Transport = testnode.Transport(b, simnet.New(1), testnode.Addr(1))

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
@@ -187,7 +187,9 @@ func TestPlansUnderAParent(t *testing.T) {
 // Switching to a plan with another window and back would refill the quota, so no way in accepts such a plan.
 func TestAPlanChangeDoesNotRefillAWindow(t *testing.T) {
 	const advice = "this limit counts per day; 10/h is 240/day"
-	for _, algorithm := range []string{jatah.FixedWindow, jatah.AnchoredWindow, jatah.SlidingWindow, jatah.SlidingLog} {
+	for _, algorithm := range []jatah.Algorithm{
+		jatah.FixedWindow, jatah.AnchoredWindow, jatah.SlidingWindow, jatah.SlidingLog,
+	} {
 		limit := jatah.Limit{Name: "q", Algorithm: algorithm, Rate: jatah.PerDay(1000)}
 		hourly := jatah.Plan{Rate: jatah.PerHour(10)}
 		override := jatah.Override{Key: "k", Rate: hourly.Rate}
@@ -197,8 +199,8 @@ func TestAPlanChangeDoesNotRefillAWindow(t *testing.T) {
 		alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 			_, inRequest := l.With(hourly)
 			for way, err := range map[string]error{
-				"plan":             node.CheckLimits(mirror.Convert[spec.Spec](withPlan)),
-				"defined override": node.CheckLimits(mirror.Convert[spec.Spec](withOverride)),
+				"plan":             node.CheckLimits(convert.Spec(withPlan)),
+				"defined override": node.CheckLimits(convert.Spec(withOverride)),
 				"override":         n.SetOverride(t.Context(), "q", override),
 				"request":          inRequest,
 			} {

@@ -48,7 +48,7 @@ func TestAnUpgradeKeepsTheUse(t *testing.T) {
 	bucket := jatah.Limit{Name: "tokens", Rate: jatah.PerSecond(1000)} // by its own rate, a record would expire at once
 	for name, event := range events {
 		for _, limit := range scale.Rows(1, bucket, monthlyBudget) {
-			t.Run(name+"/"+limit.Algorithm, func(t *testing.T) {
+			t.Run(name+"/"+string(limit.Algorithm), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
 					time.Sleep(time.Second)

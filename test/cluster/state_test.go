@@ -193,7 +193,7 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 		for _, algorithm := range scale.Rows(1, jatah.TokenBucket, jatah.FixedWindow) {
 			limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: daily.Rate, Mode: jatah.Strict,
 				Fallback: jatah.FallbackWait}
-			t.Run(name+", "+algorithm, func(t *testing.T) {
+			t.Run(name+", "+string(algorithm), func(t *testing.T) {
 				stateful(t, limit, 12, func(cc *checkedCluster, dir string) {
 					cc.start(3)
 					cc.use(20)

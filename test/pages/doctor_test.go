@@ -19,7 +19,7 @@ import (
 	"github.com/goccy/go-yaml"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/server/config"
 	"github.com/jatah-io/jatah/internal/server/doctor"
 	"github.com/jatah-io/jatah/internal/server/envoy/rules"
@@ -122,7 +122,7 @@ func fileSetup(t *testing.T, name, dir, text string) setup {
 		}
 	}
 	cfg.Node.Limits = cfg.Limits
-	return newSetup(name, mirror.Convert[jatah.Config](cfg.Node))
+	return newSetup(name, convert.Config(cfg.Node))
 }
 
 // pageSetups returns the configurations in the pages. They may name the files that their page has shown before.

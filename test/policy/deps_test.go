@@ -31,14 +31,14 @@ func TestMain(m *testing.M) {
 var layers = []string{
 	"bucket model ring internal/... internal/server/uplot internal/server/yamltree",
 	"hybrid/... cluster/... internal/fanout internal/spec",
-	". inspect internal/node/...",
+	". inspect internal/convert internal/node/...",
 	"bandwidth client contrib/... httpapi middleware/... internal/limitspec internal/web/... " +
 		"internal/server/dashboard internal/server/webui internal/server/envoy/... internal/server/redis/...",
 	"cmd/... server/... internal/server/...",
 }
 
-// outside are tests, their tools and examples, which may import any layer.
-const outside = "test/... internal/testkit/... examples/..."
+// outside are tests, tools and examples, which may import any layer.
+const outside = "test/... internal/testkit/... internal/generate examples/..."
 
 // rules keep the library light, and the engine testable. They also cover indirect imports.
 var rules = []struct{ packages, mustNotLink, reason string }{

@@ -14,7 +14,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
@@ -81,12 +81,12 @@ func sameLimit(a, b []byte) bool {
 
 func roundTrip(t *testing.T, seed uint64, l jatah.Limit) {
 	t.Helper()
-	b, err := published.Encode(mirror.Convert[spec.Spec](l))
+	b, err := published.Encode(convert.Spec(l))
 	if err != nil {
 		t.Fatal(err)
 	}
 	got, err := published.Decode(b)
-	if err != nil || !got.Equal(mirror.Convert[spec.Spec](l)) {
+	if err != nil || !got.Equal(convert.Spec(l)) {
 		t.Errorf("seed %d: Decode = %+v, %v, want %+v", seed, got, err, l)
 	}
 }

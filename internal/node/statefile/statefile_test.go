@@ -286,7 +286,9 @@ func TestStateName(t *testing.T) {
 
 // Each bubble's clock begins at the same time, so the second process starts an hour before the first one ended.
 func TestAClockThatWentBackCostsOneWindow(t *testing.T) {
-	for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow, jatah.SlidingLog} {
+	for _, algorithm := range []jatah.Algorithm{
+		jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow, jatah.SlidingLog,
+	} {
 		dir := t.TempDir()
 		process := func(start time.Duration, f func(*testing.T, *jatah.Limiter)) {
 			synctest.Test(t, func(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -84,7 +83,7 @@ func warnOfImport(log io.Writer, limit *client.Limit, rows []usageRow) {
 			printable(limit.Parent))
 	}
 	lacksTime := func(r usageRow) bool { return r.resetAt.IsZero() && r.used > 0 }
-	if limit.Algorithm != jatah.FixedWindow && slices.ContainsFunc(rows, lacksTime) {
+	if limit.Algorithm != spec.FixedWindow && slices.ContainsFunc(rows, lacksTime) {
 		fmt.Fprintln(log, "warning: a row without reset_at counts as used just now, so a later import of this file "+
 			"charges the bucket again for what has refilled")
 	}

@@ -27,30 +27,30 @@ var defined = []struct {
 	{"rates: [10/s, 500/h, 5000/d], burst: 30", "10/s+500/h + 5000/d,burst=30",
 		spec.Spec{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(500), jatah.PerDay(5000)}, Burst: 30}},
 	{"rate: 100/min, algorithm: fixed_window", "100/min,algorithm=fixed_window",
-		spec.Spec{Rate: jatah.PerMinute(100), Algorithm: jatah.FixedWindow}},
+		spec.Spec{Rate: jatah.PerMinute(100), Algorithm: spec.FixedWindow}},
 	{"rate: 9/d, algorithm: fixed_window, calendar: day, timezone: Europe/Berlin",
 		"9/d,algorithm=fixed_window,calendar=day,timezone=Europe/Berlin",
-		spec.Spec{Rate: jatah.PerDay(9), Algorithm: jatah.FixedWindow, Calendar: "day", Timezone: "Europe/Berlin"}},
+		spec.Spec{Rate: jatah.PerDay(9), Algorithm: spec.FixedWindow, Calendar: "day", Timezone: "Europe/Berlin"}},
 	{"calendar: hour, rate: 9/h, algorithm: fixed_window", "9/h,calendar=hour,algorithm=fixed_window",
-		spec.Spec{Rate: jatah.PerHour(9), Algorithm: jatah.FixedWindow, Calendar: "hour"}},
+		spec.Spec{Rate: jatah.PerHour(9), Algorithm: spec.FixedWindow, Calendar: "hour"}},
 	{"rate: 9/h, algorithm: anchored_window", "9/h,algorithm=anchored_window",
-		spec.Spec{Rate: jatah.PerHour(9), Algorithm: jatah.AnchoredWindow}},
+		spec.Spec{Rate: jatah.PerHour(9), Algorithm: spec.AnchoredWindow}},
 	{"rate: 100/min, algorithm: sliding_window", "100/min,algorithm=sliding_window",
-		spec.Spec{Rate: jatah.PerMinute(100), Algorithm: jatah.SlidingWindow}},
+		spec.Spec{Rate: jatah.PerMinute(100), Algorithm: spec.SlidingWindow}},
 	{"rate: 100/min, algorithm: sliding_log, max_log: 50", "100/min,algorithm=sliding_log,max_log=50",
-		spec.Spec{Rate: jatah.PerMinute(100), Algorithm: jatah.SlidingLog, MaxLog: 50}},
+		spec.Spec{Rate: jatah.PerMinute(100), Algorithm: spec.SlidingLog, MaxLog: 50}},
 	{"rate: 5/min, algorithm: leaky_bucket, burst: 7", "5/min,algorithm=leaky_bucket,burst=7",
-		spec.Spec{Rate: jatah.PerMinute(5), Algorithm: jatah.LeakyBucket, Burst: 7}},
+		spec.Spec{Rate: jatah.PerMinute(5), Algorithm: spec.LeakyBucket, Burst: 7}},
 	{"rate: 1/s, algorithm: leaky_bucket, queue: 10, max_wait: 4s", "1/s,algorithm=leaky_bucket,queue=10,max_wait=4s",
-		spec.Spec{Rate: jatah.PerSecond(1), Algorithm: jatah.LeakyBucket, Queue: 10, MaxWait: 4 * time.Second}},
+		spec.Spec{Rate: jatah.PerSecond(1), Algorithm: spec.LeakyBucket, Queue: 10, MaxWait: 4 * time.Second}},
 	{"rate: 2/s, algorithm: burst_average, burst: 3, burst_rate: 8/s, burst_threshold: 1/s, burst_time: 16s",
 		"2/s,algorithm=burst_average,burst=3,burst_rate=8/s,burst_threshold=1/s,burst_time=16s",
 		spec.Spec{
-			Rate: jatah.PerSecond(2), Algorithm: jatah.BurstAverage, Burst: 3, BurstRate: jatah.PerSecond(8),
+			Rate: jatah.PerSecond(2), Algorithm: spec.BurstAverage, Burst: 3, BurstRate: jatah.PerSecond(8),
 			BurstThreshold: jatah.PerSecond(1), BurstTime: 16 * time.Second,
 		}},
 	{"algorithm: concurrency, max: 10, ttl: 30s", "algorithm=concurrency,max=10,ttl=30s",
-		spec.Spec{Algorithm: jatah.Concurrency, Max: 10, TTL: 30 * time.Second}},
+		spec.Spec{Algorithm: spec.Concurrency, Max: 10, TTL: 30 * time.Second}},
 }
 
 func TestEveryAlgorithmCanBeDefinedInEveryPlace(t *testing.T) {
@@ -66,7 +66,7 @@ func TestEveryAlgorithmCanBeDefinedInEveryPlace(t *testing.T) {
 		expect.Equal(t, "flag with "+c.flag, got.Limits, want)
 	}
 	for _, name := range bucket.Algorithms() {
-		if !seen[name] && name != jatah.TokenBucket {
+		if !seen[name] && name != spec.TokenBucket {
 			t.Errorf("no limit of this test has the algorithm %s", name)
 		}
 	}

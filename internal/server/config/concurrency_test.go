@@ -3,7 +3,6 @@ package config
 import (
 	"testing"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
@@ -11,7 +10,7 @@ import (
 func TestThePlansOfAConcurrencyLimitHaveAMax(t *testing.T) {
 	file := func(fields string) string { return "limits: [{name: jobs, " + fields + "}]" }
 	const jobs = "algorithm: concurrency, max: 2, "
-	want := spec.Spec{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2,
+	want := spec.Spec{Name: "jobs", Algorithm: spec.Concurrency, Max: 2,
 		Plans: map[string]spec.Plan{"pro": {Max: 10}}, Overrides: []spec.Override{{Key: "acme", Max: 25}}}
 	cfg := mustMerge(t, file(jobs+"plans: {pro: {max: 10}}, overrides: [{key: acme, max: 25}]"))
 	expect.Equal(t, "limit", cfg.Limits[0], want)

@@ -15,5 +15,3 @@
 //
 // The package does not test whether this machine can bind or reach an address.
 package config
-
-//go:generate go test . -run TestSchemasAreUpToDate -update

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -161,7 +160,7 @@ func (l *loader) checkRuleLimit(rl EdgeLimit, n decode.Node) {
 	switch {
 	case !found:
 		return
-	case limit.Algorithm == jatah.Concurrency:
+	case limit.Algorithm == spec.Concurrency:
 		n.Field("limit").Report("%q counts requests in flight, but forward auth does not see when a request ends: "+
 			"use a limit that has a rate, or the middleware in Go", rl.Limit)
 		return

@@ -91,7 +91,7 @@ func (l *loader) checkNamedLimit(rule rules.Rule) {
 		return
 	}
 	limit := l.limits[i]
-	if limit.Algorithm == jatah.Concurrency {
+	if limit.Algorithm == spec.Concurrency {
 		l.problem(at, "", "the limit %q counts permits, which Envoy never releases: name a limit with a rate",
 			limit.Name)
 	}
@@ -104,7 +104,7 @@ func (l *loader) checkNamedLimit(rule rules.Rule) {
 
 func (l *loader) addEnvoyLimits(windows []jatah.Limit) {
 	for _, w := range windows {
-		limit := spec.Spec{Name: w.Name, Rate: w.Rate, Algorithm: w.Algorithm, DryRun: w.DryRun}
+		limit := spec.Spec{Name: w.Name, Rate: w.Rate, Algorithm: string(w.Algorithm), DryRun: w.DryRun}
 		if at, taken := l.limitAt[limit.Name]; taken {
 			l.problem(at, limitPath(limit.Name), "the rules of envoy.config need this name: rename the limit")
 			continue

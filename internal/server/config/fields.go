@@ -40,6 +40,9 @@ const (
 // fileFields describes the configuration file.
 var fileFields = decode.Compile[settings]("", formats())
 
+// FileFields describes the configuration file to the generator of its JSON schema.
+func FileFields() *decode.Field { return fileFields }
+
 // nodeFields are the fields that a variable can set: scalars and lists of scalars, at the top level or in a section.
 var nodeFields = listNodeFields()
 

@@ -15,6 +15,21 @@ import (
 	"github.com/jatah-io/jatah/internal/decode"
 )
 
+const (
+	repository      = "../../.."
+	schemaFile      = repository + "/jatah.schema.json"
+	chartSchemaFile = repository + "/deploy/helm/jatah/values.schema.json"
+)
+
+func mustRead(t *testing.T, path string) []byte {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
 // validator returns a function that checks YAML against a schema file.
 func validator(t *testing.T, path string) func(text string) error {
 	schema, err := jsonschema.NewCompiler().Compile(path)
@@ -46,7 +61,7 @@ func asJSON(v decode.Value) any {
 		}
 		return list
 	case decode.Group:
-		group := object{}
+		group := map[string]any{}
 		for _, m := range v.Members {
 			group[m.Name.Text] = asJSON(m.Value)
 		}

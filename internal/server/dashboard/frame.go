@@ -275,7 +275,7 @@ func (h *Handler) limit(name string, u *traffic) limit {
 		l.DryRun = d.DryRun
 		l.Burst = cmp.Or(d.Burst, d.Max)
 		l.BillingDay = d.BillingDay
-		l.Algorithm = cmp.Or(d.Algorithm, jatah.TokenBucket)
+		l.Algorithm = cmp.Or(d.Algorithm, spec.TokenBucket)
 		l.Mode = d.Mode.String()
 		l.Fallback = d.Fallback.String()
 		l.Rate = spec.Describe(spec.Plan{Rate: d.Rate, Rates: d.Rates})

@@ -22,7 +22,8 @@ import (
 
 func lone(t *testing.T, limits ...jatah.Limit) (*jatah.Node, *Handler) {
 	t.Helper()
-	n := testnode.Start(t, jatah.Config{Node: "n1", Version: "v1"}, limits...)
+	n := testnode.OpenServer(t, jatah.Config{Node: "n1", Limits: limits}, testnode.ServerConfig{Version: "v1"})
+	testnode.WaitReady(t, n)
 	h := New(n)
 	t.Cleanup(h.Close)
 	return n, h

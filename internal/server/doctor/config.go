@@ -84,7 +84,7 @@ func stateFindings(cfg *config.Config) []Finding {
 
 // longestPeriod returns the longest period among the limit's rates.
 func longestPeriod(l spec.Spec) (per time.Duration) {
-	if l.Algorithm == jatah.Concurrency {
+	if l.Algorithm == spec.Concurrency {
 		return 0
 	}
 	for _, r := range append([]jatah.Rate{l.Rate}, l.Rates...) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/server/envoy/rules"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // units are the units of an answer, the longest first.
@@ -129,7 +130,7 @@ func (d *descriptor) shownRate() jatah.Rate {
 
 // longestWait returns how long a rate can make the hits wait, unless the key is in debt.
 func (d *descriptor) longestWait(rate jatah.Rate) time.Duration {
-	refills := d.limit.Algorithm == jatah.TokenBucket || d.limit.Algorithm == jatah.LeakyBucket
+	refills := d.limit.Algorithm == spec.TokenBucket || d.limit.Algorithm == spec.LeakyBucket
 	if refills && d.hits < rate.Count {
 		return (rate.Per/time.Duration(rate.Count) + 1) * time.Duration(max(1, d.hits))
 	}

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -82,7 +82,7 @@ func (q simpleQueue) run() (*download, error) {
 	slice := q.burstTime / averagedSlices
 	step := slice / takesPerSlice
 	rule, err := bucket.Compile(bucket.Spec{
-		Algorithm: jatah.BurstAverage, Rates: []bucket.Rate{bits(q.maxLimit)},
+		Algorithm: spec.BurstAverage, Rates: []bucket.Rate{bits(q.maxLimit)},
 		BurstRate: bits(q.burstLimit), BurstThreshold: bits(q.threshold), BurstTime: q.burstTime,
 		Burst: int64(1000*float64(q.burstLimit)*step.Seconds()) + 2, // one step's refill, and the fractions
 	})

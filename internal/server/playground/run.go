@@ -3,8 +3,8 @@ package playground
 import (
 	"time"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
@@ -75,7 +75,7 @@ func (s scenario) run() (*result, error) {
 		}
 		t := replay(rule, arrivals, length, window)
 		r.Traces = append(r.Traces, t)
-		if algorithm == jatah.TokenBucket {
+		if algorithm == spec.TokenBucket {
 			r.Frames = t.frames
 			r.Figures = s.figures(t.firstWait)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // The ranges of the settings. A sliding log stays exact, because maxBurst is below bucket.DefaultMaxLog.
@@ -24,8 +25,8 @@ const burstFactor = 4
 
 // algorithms are those that have a rate, in the order of the page.
 var algorithms = []string{
-	jatah.TokenBucket, jatah.FixedWindow, jatah.LeakyBucket, jatah.SlidingLog, jatah.SlidingWindow,
-	jatah.AnchoredWindow, jatah.BurstAverage,
+	spec.TokenBucket, spec.FixedWindow, spec.LeakyBucket, spec.SlidingLog, spec.SlidingWindow,
+	spec.AnchoredWindow, spec.BurstAverage,
 }
 
 // scenario is a limit and the demand of one client. Its clock starts at 0, which is also the edge of a fixed window.
@@ -65,7 +66,7 @@ func (s scenario) window() time.Duration {
 // can be compared. For example, 10/s with a burst of 100 becomes a window of 100 per 10 s, or a queue of 100.
 func (s scenario) spec(algorithm string) bucket.Spec {
 	spec := bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{s.rate}}
-	switch algorithm {
+	switch jatah.Algorithm(algorithm) {
 	case jatah.TokenBucket:
 		spec.Burst = s.burst
 	case jatah.LeakyBucket:

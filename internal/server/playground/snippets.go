@@ -29,7 +29,7 @@ func newSnippets(spec bucket.Spec) snippets {
 		goFields = append(goFields, [2]string{goName(name), inGo})
 		s.Flag += fmt.Sprintf(",%s=%v", name, value)
 	}
-	if spec.Algorithm != jatah.TokenBucket {
+	if jatah.Algorithm(spec.Algorithm) != jatah.TokenBucket {
 		add("algorithm", spec.Algorithm, "jatah."+goName(spec.Algorithm))
 	}
 	if spec.Burst > 0 {

@@ -28,9 +28,10 @@ func keptLimits() (all []jatah.Limit) {
 			BurstThreshold: jatah.PerDay(5), BurstTime: 96 * time.Hour},
 		{Name: "leaky_bucket", Algorithm: jatah.LeakyBucket, Rate: day},
 	}
-	for _, window := range []string{jatah.FixedWindow, jatah.AnchoredWindow, jatah.SlidingWindow,
-		jatah.SlidingLog} {
-		all = append(all, jatah.Limit{Name: window, Algorithm: window, Rate: day})
+	for _, window := range []jatah.Algorithm{
+		jatah.FixedWindow, jatah.AnchoredWindow, jatah.SlidingWindow, jatah.SlidingLog,
+	} {
+		all = append(all, jatah.Limit{Name: string(window), Algorithm: window, Rate: day})
 	}
 	return all
 }

@@ -64,6 +64,7 @@ func startPorts(t *testing.T, nodes int, node jatah.Config, cfg Config) *ports {
 	cfg.Logger = silent
 	r := &ports{t: t, nodes: testnode.NewCluster(t, 1), cfg: cfg, next: node}
 	r.servers = make([]atomic.Pointer[Server], nodes)
+	r.nodes.Server = func(string) testnode.ServerConfig { return testnode.ServerConfig{Redis: "0.0.0.0:6379"} }
 	r.nodes.SetConditions(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond})
 	t.Cleanup(func() { r.atOnce(r.kill) })
 	r.startAll()
@@ -75,13 +76,12 @@ func (r *ports) server(i int) *Server { return r.servers[i].Load() }
 func (r *ports) start(i int) {
 	cfg := r.next
 	cfg.Node = fmt.Sprint("n", i+1)
-	cfg.Redis = "0.0.0.0:6379"
 	if cfg.StateDir != "" {
 		cfg.StateDir = filepath.Join(cfg.StateDir, cfg.Node)
 	}
 	var node *jatah.Node
 	if len(r.servers) == 1 {
-		node = testnode.Open(r.t, cfg)
+		node = testnode.OpenServer(r.t, cfg, r.nodes.Server(cfg.Node))
 	} else {
 		cfg.Expect = len(r.servers)
 		cfg.Join = []string{testnode.Addr(1), testnode.Addr(2)}

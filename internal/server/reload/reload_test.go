@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/server/config"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
@@ -43,7 +43,7 @@ func startReloadingNode(t *testing.T, dir string) *reloadingNode {
 		t.Fatal(err)
 	}
 	logged := &testlog.Log{}
-	node := testnode.Start(t, jatah.Config{Logger: logged.Logger(), Limits: mirror.Convert[[]jatah.Limit](cfg.Limits)})
+	node := testnode.Start(t, jatah.Config{Logger: logged.Logger(), Limits: convert.All(cfg.Limits, convert.Limit)})
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(logged)

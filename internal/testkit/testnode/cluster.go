@@ -20,7 +20,8 @@ const linger = 2 * time.Minute
 //
 // Host i has the address Addr(i), and runs one node at a time. The first host is 1. All nodes crash when the test ends.
 type Cluster struct {
-	Net *simnet.Network // for faults of the network
+	Net    *simnet.Network                // for faults of the network
+	Server func(node string) ServerConfig // optional; set it before the nodes start
 
 	tb    testing.TB
 	mu    sync.Mutex // never held while time passes
@@ -91,7 +92,11 @@ func (c *Cluster) TryOpen(i int, cfg jatah.Config) (*jatah.Node, error) {
 		cfg.Transport = transport
 	}
 	cfg.Node = cmp.Or(cfg.Node, fmt.Sprint("n", i))
-	node, err := TryOpen(c.tb.Context(), cfg)
+	var server ServerConfig
+	if c.Server != nil {
+		server = c.Server(cfg.Node)
+	}
+	node, err := open(c.tb.Context(), cfg, server)
 	if err != nil {
 		c.Net.Crash(Addr(i)) // frees the address
 		return nil, err

@@ -21,10 +21,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
-	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Start returns a node that is ready, and has the limits in addition to those of cfg.
@@ -39,7 +38,16 @@ func Start(tb testing.TB, cfg jatah.Config, limits ...jatah.Limit) *jatah.Node {
 func Open(tb testing.TB, cfg jatah.Config, limits ...jatah.Limit) *jatah.Node {
 	tb.Helper()
 	cfg.Limits = slices.Concat(cfg.Limits, limits)
-	n, err := TryOpen(tb.Context(), cfg)
+	return OpenServer(tb, cfg, ServerConfig{})
+}
+
+// ServerConfig has the settings that jatah.Config lacks.
+type ServerConfig = node.ServerConfig
+
+// OpenServer is like [Open], for the node of a server.
+func OpenServer(tb testing.TB, cfg jatah.Config, server ServerConfig) *jatah.Node {
+	tb.Helper()
+	n, err := open(tb.Context(), cfg, server)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -49,7 +57,12 @@ func Open(tb testing.TB, cfg jatah.Config, limits ...jatah.Limit) *jatah.Node {
 
 // TryOpen is like jatah.Start, but does not wait until the node can decide. The caller closes the node.
 func TryOpen(ctx context.Context, cfg jatah.Config) (*jatah.Node, error) {
-	converted := mirror.Convert[node.Config](cfg)
+	return open(ctx, cfg, ServerConfig{})
+}
+
+func open(ctx context.Context, cfg jatah.Config, server ServerConfig) (*jatah.Node, error) {
+	converted := convert.NodeConfig(cfg)
+	converted.ServerConfig = server
 	if cfg.Logger == nil {
 		converted.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -93,7 +106,7 @@ func ownLimitsExcept(n *jatah.Node, name string) []jatah.Limit {
 
 // Equal reports whether two definitions are the same.
 func Equal(a, b jatah.Limit) bool {
-	return mirror.Convert[spec.Spec](a).Equal(mirror.Convert[spec.Spec](b))
+	return convert.Spec(a).Equal(convert.Spec(b))
 }
 
 // Addr returns the address of host i on an in-memory network. The first host is 1.

@@ -8,10 +8,9 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/mirror"
+	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/server/envoy/rules"
-	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -220,7 +219,7 @@ func TestDifferentPathsHaveDifferentNames(t *testing.T) {
 		text += fmt.Sprintf("- {key: %q, value: secret, %s}\n", key, rate)
 	}
 	set := parse(t, text)
-	if err := node.CheckLimits(mirror.Convert[[]spec.Spec](set.Limits())...); err != nil {
+	if err := node.CheckLimits(convert.All(set.Limits(), convert.Spec)...); err != nil {
 		t.Error(err)
 	}
 	seen := map[string]bool{}
@@ -383,7 +382,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if err := node.CheckLimits(mirror.Convert[[]spec.Spec](set.Limits())...); err != nil {
+		if err := node.CheckLimits(convert.All(set.Limits(), convert.Spec)...); err != nil {
 			t.Error(err)
 		}
 		for _, r := range set.Rules() {

@@ -1,121 +1,75 @@
-package config
+//go:build !bootstrap
+
+package main
 
 import (
-	"bytes"
 	"encoding/json"
-	"flag"
-	"go/ast"
-	"go/parser"
-	"go/token"
-	"os"
-	"path/filepath"
-	"reflect"
+	"fmt"
+	"log"
 	"regexp"
 	"strings"
-	"testing"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/server/config"
 )
 
-// This file makes the JSON schemas from the structs. It is a test file, so that the program does not link it.
-
-var update = flag.Bool("update", false, "rewrite the JSON schemas")
-
 const (
-	repository      = "../../.."
-	schemaFile      = repository + "/jatah.schema.json"
-	chartSchemaFile = repository + "/deploy/helm/jatah/values.schema.json"
+	schemaFile      = "jatah.schema.json"
+	chartSchemaFile = "deploy/helm/jatah/values.schema.json"
 	// chartSchemaSource is written by hand. It refers to #/definitions/jatah, which the generator adds.
-	chartSchemaSource = repository + "/deploy/helm/jatah/values.schema.in.json"
+	chartSchemaSource = "deploy/helm/jatah/values.schema.in.json"
 )
 
 type object = map[string]any
 
-func TestSchemasAreUpToDate(t *testing.T) {
-	schema := generator{comments: readComments(t)}.schemaOf(fileFields)
+// writeSchemas describes the configuration file to editors and to Helm.
+func writeSchemas() {
+	schema := schemaBuilder{comments: readComments()}.schemaOf(config.FileFields())
 
 	var chart object
-	if err := json.Unmarshal(mustRead(t, chartSchemaSource), &chart); err != nil {
-		t.Fatal(err)
+	if err := json.Unmarshal([]byte(read(chartSchemaSource)), &chart); err != nil {
+		log.Fatal(err)
 	}
-	chart["$comment"] = "Made by go generate ./internal/server/config from values.schema.in.json. Do not edit."
+	chart["$comment"] = "Made by internal/generate from values.schema.in.json. Do not edit."
 	chart["definitions"].(object)["jatah"] = schema
-	compareOrUpdate(t, chartSchemaFile, chart)
+	writeJSON(chartSchemaFile, chart)
 
-	schema["$comment"] = "Made by go generate ./internal/server/config. Do not edit."
+	schema["$comment"] = "Made by internal/generate. Do not edit."
 	schema["$schema"] = "http://json-schema.org/draft-07/schema#"
 	schema["title"] = "The configuration of a Jatah node"
-	compareOrUpdate(t, schemaFile, schema)
+	writeJSON(schemaFile, schema)
 }
 
-func compareOrUpdate(t *testing.T, path string, schema object) {
-	var want bytes.Buffer
-	encoder := json.NewEncoder(&want)
+func writeJSON(path string, schema object) {
+	var text strings.Builder
+	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
 	encoder.SetIndent("", "  ")
 	if err := encoder.Encode(schema); err != nil {
-		t.Fatal(err)
+		log.Fatal(err)
 	}
-	if *update {
-		if err := os.WriteFile(path, want.Bytes(), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if !bytes.Equal(mustRead(t, path), want.Bytes()) {
-		t.Errorf("%s is stale: run go generate ./internal/server/config", path)
-	}
-}
-
-func mustRead(t *testing.T, path string) []byte {
-	t.Helper()
-	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return data
+	write(path, text.String())
 }
 
 // readComments returns the comments of struct fields, by names such as "config.Edge.Rules".
-func readComments(t *testing.T) map[string]string {
+func readComments() map[string]string {
 	comments := map[string]string{}
-	for _, dir := range []string{"internal/server/config", ".", "middleware"} {
-		paths, _ := filepath.Glob(filepath.Join(repository, dir, "*.go")) // the pattern is valid
-		for _, path := range paths {
-			file, err := parser.ParseFile(token.NewFileSet(), path, mustRead(t, path), parser.ParseComments)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for node := range ast.Preorder(file) {
-				if spec, ok := node.(*ast.TypeSpec); ok {
-					addComments(comments, file.Name.Name, spec)
-				}
+	for owner, fields := range parseStructs("internal/server/config", ".", "middleware") {
+		for _, f := range fields {
+			text := strings.Join(strings.Fields(f.doc), " ")
+			if target, ok := decodedInto[owner]; ok {
+				comments[target+"."+f.name] = inFileTerms(text)
+			} else {
+				comments[owner+"."+f.name] = text
 			}
 		}
 	}
 	return comments
 }
 
-func addComments(comments map[string]string, pkg string, spec *ast.TypeSpec) {
-	structType, ok := spec.Type.(*ast.StructType)
-	if !ok {
-		return
-	}
-	for _, field := range structType.Fields.List {
-		text := strings.Join(strings.Fields(field.Doc.Text()), " ")
-		owner := pkg + "." + spec.Name.Name
-		if mirror, ok := mirrors[owner]; ok {
-			owner, text = mirror, inFileTerms(text)
-		}
-		for _, name := range field.Names {
-			comments[owner+"."+name.Name] = text
-		}
-	}
-}
-
-// mirrors names the types into which the structs of the root package are read.
-var mirrors = map[string]string{
+// decodedInto names the types into which the structs of the root package are read.
+var decodedInto = map[string]string{
 	"jatah.Limit": "limitspec.Spec", "jatah.Plan": "spec.Plan", "jatah.Override": "spec.Override",
 }
 
@@ -139,15 +93,15 @@ const (
 	memoryPattern   = `^[0-9.]+(e\+?[0-9]+)? ?([kKMGT]i?)?B?$`
 )
 
-var patterns = map[reflect.Type]string{
-	reflect.TypeFor[jatah.Rate](): ratePattern,
-	reflect.TypeFor[memory]():     memoryPattern,
-	reflect.TypeFor[grace]():      durationPattern + "|^never$",
+var patterns = map[string]string{
+	"model.Rate":    ratePattern,
+	"config.memory": memoryPattern,
+	"config.grace":  durationPattern + "|^never$",
 }
 
-type generator struct{ comments map[string]string }
+type schemaBuilder struct{ comments map[string]string }
 
-func (g generator) schemaOf(f *decode.Field) object {
+func (g schemaBuilder) schemaOf(f *decode.Field) object {
 	switch f.Kind {
 	case decode.Struct:
 		return g.structSchema(f)
@@ -172,7 +126,7 @@ func (g generator) schemaOf(f *decode.Field) object {
 	return textSchema(f)
 }
 
-func (g generator) structSchema(f *decode.Field) object {
+func (g schemaBuilder) structSchema(f *decode.Field) object {
 	properties := object{}
 	var required []string
 	for _, name := range f.Names() {
@@ -222,7 +176,7 @@ func textSchema(f *decode.Field) object {
 		return object{"enum": f.Enum}
 	}
 	schema := object{"type": "string"}
-	if pattern, ok := patterns[f.Go.Type]; ok {
+	if pattern, ok := patterns[fmt.Sprint(f.Go.Type)]; ok {
 		schema["pattern"] = pattern
 	}
 	if f.NonEmpty {

@@ -1,8 +1,8 @@
-package licenses
+package main
 
 import (
-	"flag"
 	"fmt"
+	"log"
 	"maps"
 	"os"
 	"os/exec"
@@ -11,48 +11,35 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite licenses.txt")
-
-const (
-	repository = "../../.."
-	preface    = `Jatah is built from the works below, all unchanged. Works with the same text are listed together.
+const preface = `Jatah is built from the works below, all unchanged. Works with the same text are listed together.
 To get the source code of a module, run: go mod download MODULE@VERSION
 `
-)
 
 var licenseFile = regexp.MustCompile(`(?i)^((un)?licen[cs]e|copying|copyright|notice|patents)(-\w+)?(\.txt|\.md)?$`)
 
-func TestTextIsUpToDate(t *testing.T) {
+// writeLicenses collects the licences of all that the program links on any system, which a release must include.
+func writeLicenses() {
 	files := map[string]string{ // by title
-		"Jatah":                   repository + "/LICENSE",
-		"uPlot, in the dashboard": repository + "/internal/server/uplot/uplot-license.txt",
+		"Jatah":                   "LICENSE",
+		"uPlot, in the dashboard": "internal/server/uplot/uplot-license.txt",
 	}
 	for _, system := range []string{"linux", "darwin", "windows"} {
-		findFiles(t, system, files)
+		findLicenses(system, files)
 	}
-	want := render(t, files)
-	if *update {
-		if err := os.WriteFile("licenses.txt", []byte(want), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	} else if strings.ReplaceAll(Text, "\r", "") != want {
-		t.Error("licenses.txt does not match the modules of the program; run: go generate ./internal/server/licenses")
-	}
+	write("internal/server/licenses/licenses.txt", joinLicenses(files))
 }
 
-// findFiles adds the licence files that cover the program's packages: from each package up to the top of its module.
-func findFiles(t *testing.T, system string, files map[string]string) {
-	read(t, repository+"/go.mod") // go test must not use a cached result after this file has changed
+// findLicenses adds the licence files that cover the program's packages: from each package up to the top of its module.
+func findLicenses(system string, files map[string]string) {
 	const format = "{{with .Module}}{{if not .Main}}{{.Path}}\t{{.Version}}\t{{.Dir}}\t{{$.ImportPath}}{{end}}{{end}}"
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-buildvcs=false", "-deps", "-f", format, "./cmd/jatah")
-	cmd.Dir, cmd.Stderr = repository, t.Output()
+	cmd := exec.Command("go", "list", "-buildvcs=false", "-deps", "-f", format, "./cmd/jatah")
+	cmd.Stderr = os.Stderr
 	cmd.Env = append(os.Environ(), "GOOS="+system, "GOARCH=amd64", "CGO_ENABLED=0", "GOWORK=off")
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatal(err)
+		log.Fatal(err)
 	}
 	for line := range strings.Lines(string(out)) {
 		f := strings.Split(strings.TrimSpace(line), "\t")
@@ -69,7 +56,7 @@ func findFiles(t *testing.T, system string, files map[string]string) {
 			}
 		}
 		if !found {
-			t.Fatalf("%s has no licence file, so it must not be in the program", pkg)
+			log.Fatalf("%s has no licence file, so it must not be in the program", pkg)
 		}
 		if module == "golang.org/x/sys" { // Go has the same licence, and some installations of Go lack the file
 			files["Go, its runtime and standard library"] = filepath.Join(top, "LICENSE")
@@ -77,11 +64,12 @@ func findFiles(t *testing.T, system string, files map[string]string) {
 	}
 }
 
-func render(t *testing.T, files map[string]string) string {
+// joinLicenses lists each text once, below the titles of all works that have it.
+func joinLicenses(files map[string]string) string {
 	var texts []string
 	titles := map[string]string{} // by text
 	for _, title := range slices.Sorted(maps.Keys(files)) {
-		text := read(t, files[title])
+		text := strings.Trim(read(files[title]), "\n")
 		if titles[text] == "" {
 			texts = append(texts, text)
 		}
@@ -92,12 +80,4 @@ func render(t *testing.T, files map[string]string) string {
 		all += fmt.Sprintf("\n%s\n%s%s\n\n%s\n", rule, titles[text], rule, text)
 	}
 	return all
-}
-
-func read(t *testing.T, file string) string {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.Trim(strings.ReplaceAll(string(text), "\r", ""), "\n")
 }

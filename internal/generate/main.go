@@ -1,0 +1,63 @@
+// Generate writes the generated files of this repository. Run it with "go generate ./...", after a change to a struct
+// of package jatah, a setting of the server or a dependency. With -check, it only fails if a file is out of date.
+//
+// It writes:
+//
+//   - Copies of the structs of package jatah, and conversions between them, in files named generated.go. The packages
+//     below the root cannot import it, and an alias would hide the fields from go doc.
+//   - The fields of a limit in the OpenAPI document and in the reference.
+//   - The JSON schemas of the configuration file and the Helm chart.
+//   - The licence texts that the program embeds.
+//
+// The schemas come from the server's compiled settings, which may not compile while the copies lack a new field. So
+// go generate first runs the program with the build tag bootstrap, under which it imports nothing of this module and
+// writes only Go code.
+package main
+
+//go:generate go run -tags bootstrap . -root ../..
+//go:generate go run . -root ../..
+
+import (
+	"flag"
+	"log"
+	"os"
+	"strings"
+)
+
+var (
+	root  = flag.String("root", ".", "the top `directory` of the repository")
+	check = flag.Bool("check", false, "write nothing, and fail if a file is out of date")
+)
+
+func main() {
+	log.SetFlags(0)
+	log.SetPrefix("generate: ")
+	flag.Parse()
+	if err := os.Chdir(*root); err != nil {
+		log.Fatal(err)
+	}
+	for _, step := range steps {
+		step()
+	}
+}
+
+// read returns the text of a file without carriage returns, which a checkout on Windows may have added.
+func read(path string) string {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		log.Fatal(err)
+	}
+	return strings.ReplaceAll(string(data), "\r", "")
+}
+
+func write(path, text string) {
+	if *check {
+		if read(path) != text {
+			log.Fatalf("%s is out of date: run go generate ./...", path)
+		}
+		return
+	}
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		log.Fatal(err)
+	}
+}

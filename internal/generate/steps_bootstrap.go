@@ -1,0 +1,5 @@
+//go:build bootstrap
+
+package main
+
+var steps = []func(){writeCode}
