@@ -62,8 +62,8 @@ func (n *Node) Done() <-chan struct{} { return n.internal().Done() }
 // start a new one. The cases are:
 //
 //   - Another process holds the node's name after a network partition.
-//   - After Start has returned, the node has met an older cluster that started with another secret: see
-//     [cluster.HashSeedError].
+//   - After Start has returned, the node has met an older cluster that started with another secret. The first
+//     secret determines which node owns a key, so the two cannot merge.
 func (n *Node) Err() error { return n.internal().Err() }
 
 // Inspect gives access to the members, counters, top keys, events and health checks of the node and its cluster.

@@ -1,6 +1,8 @@
 // Package bucket implements the arithmetic of rate limiting algorithms. It stores no per-key state, takes no locks and
 // reads no clock.
 //
+// The package is part of Jatah's engine, and has no compatibility promise. Applications use package jatah.
+//
 // A [Spec] defines a limit, and [Compile] turns it into a [Rule]. A [State] holds the usage of one key. The caller
 // stores the State, and decides a request for n tokens like this:
 //

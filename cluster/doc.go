@@ -1,6 +1,8 @@
 // Package cluster tracks which nodes are alive and carries messages between them. It uses memberlist for failure
 // detection, and shares one port with it.
 //
+// The package is part of Jatah's engine, and has no compatibility promise. Applications use package jatah.
+//
 // This package has no compatibility promise and may change in any release; use package jatah. The exception is
 // cluster/simnet, which is meant for your tests and is as stable as package jatah.
 //

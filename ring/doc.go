@@ -1,5 +1,7 @@
 // Package ring maps keys to partitions, and partitions to their owners and backups, as an immutable snapshot.
 //
+// The package is part of Jatah's engine, and has no compatibility promise. Applications use package jatah.
+//
 // # Terms
 //
 //   - member: a node's name. The engine builds a ring from its membership view.

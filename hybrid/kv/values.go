@@ -1,5 +1,7 @@
 // Package kv is the key-value store behind the Redis port. Like package hybrid, it may change in any release.
 //
+// The package is part of Jatah's engine, and has no compatibility promise. Applications use package jatah.
+//
 // A value is opaque bytes with an expiry. Values are records in the same store as the keys of limits, so every node
 // replicates, hands off, saves and expires them, whether or not it serves the port. A [Call] carries an opaque
 // request to the owner of a hash slot, whose [Handler] reads and changes the values of that slot through [Records].

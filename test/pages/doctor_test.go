@@ -74,9 +74,11 @@ func TestTheDoctorFindsNothingInAnySetup(t *testing.T) {
 func (s setup) examine(t *testing.T) {
 	server := s.server
 	server.Node, server.Bind, server.Advertise, server.StateDir = "", "", "", ""
-	server.Stateless, server.Version = false, "v0.1.0" // a release of the server has its version stamped
+	server.Stateless = false
 	server.Expect, server.Join = 3, []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
 	c := testnode.NewCluster(t, 1)
+	// A release of the server has its version stamped.
+	c.Server = func(string) testnode.ServerConfig { return testnode.ServerConfig{Version: "v0.1.0"} }
 	for i := 1; i <= 3; i++ {
 		if s.server.Zone != "" { // a page shows the zone of one node
 			server.Zone = fmt.Sprint(s.server.Zone, i)
@@ -84,6 +86,7 @@ func (s setup) examine(t *testing.T) {
 		c.Open(i, server)
 	}
 	testnode.WaitReady(t, c.Nodes()...)
+	c.Server = nil
 	for i := range s.instances {
 		c.Open(4+i, jatah.Config{Stateless: true, Join: server.Join, Limits: s.embedded,
 			Cluster: server.Cluster, Secret: server.Secret, Profile: server.Profile, SyncInterval: server.SyncInterval})

@@ -3,9 +3,13 @@ package policy
 import (
 	"go/ast"
 	"go/build"
+	"go/importer"
 	"go/parser"
 	"go/token"
 	"go/types"
+	"io"
+	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
@@ -13,16 +17,57 @@ import (
 	"testing"
 )
 
-// exempt are the packages for which docs/reference/compatibility.md promises nothing.
-const exempt = "hybrid hybrid/kv ring bucket cluster"
+// These are all public packages. After a release, a package cannot be taken back, so new code goes below internal
+// unless a guide tells users to import it.
+const (
+	// stable are the packages of this module that docs/reference/compatibility.md covers.
+	stable = ". bandwidth client cluster/simnet contrib/metrics contrib/prometheus httpapi inspect middleware " +
+		"middleware/clientip model server/admin server/limitsfile"
+	// contrib are covered too, but are modules of their own.
+	contrib = "contrib/grpc contrib/otel"
+	// exempt is the engine, which may change in any release.
+	exempt = "bucket cluster hybrid hybrid/kv ring"
+)
 
 func isInternal(pkg string) bool { return slices.Contains(strings.Split(pkg, "/"), "internal") }
 
-func isStable(pkg string) bool { return !isInternal(pkg) && !matches(exempt, pkg) }
+func isStable(pkg string) bool { return matches(stable, pkg) || matches(contrib, pkg) }
+
+func TestPublicPackagesAreListed(t *testing.T) {
+	var got []string
+	mine, _ := listPackages(t)
+	for _, p := range mine {
+		if name, _ := short(p.ImportPath); !isInternal(name) && !matches("cmd/... "+outside, name) {
+			got = append(got, name)
+		}
+	}
+	slices.Sort(got)
+	if want := slices.Sorted(strings.FieldsSeq(stable + " " + exempt)); !slices.Equal(got, want) {
+		t.Errorf("the public packages are\n%v, want\n%v", got, want)
+	}
+}
+
+func TestThePromiseNamesEveryPublicPackage(t *testing.T) {
+	mustContain := func(file, want string) {
+		if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), want) {
+			t.Errorf("%s lacks %s (%v)", file, want, err)
+		}
+	}
+	for name := range strings.FieldsSeq(stable + " " + contrib + " " + exempt) {
+		mustContain("docs/reference/compatibility.md", "`"+strings.Replace(name, ".", "jatah", 1)+"`")
+	}
+	mustContain(".ci/apidiff", "exempt='"+strings.ReplaceAll(exempt, " ", "|")+"'")
+	warns := func(f *ast.File) bool { return strings.Contains(f.Doc.Text(), "no compatibility promise") }
+	for dir := range strings.FieldsSeq(exempt) {
+		if !slices.ContainsFunc(parsePackage(t, token.NewFileSet(), dir), warns) {
+			t.Errorf("the comment of package %s does not say that it has no compatibility promise", dir)
+		}
+	}
+}
 
 // These modules have their own versions, so they must build with any later version of this one.
 func TestContribModulesImportOnlyStablePackages(t *testing.T) {
-	for _, dir := range []string{"contrib/grpc", "contrib/otel"} {
+	for dir := range strings.FieldsSeq(contrib) {
 		p, err := build.ImportDir(dir, 0)
 		if err != nil {
 			t.Fatal(err)
@@ -35,53 +80,127 @@ func TestContribModulesImportOnlyStablePackages(t *testing.T) {
 	}
 }
 
-func TestUsersCanNameTheTypesOfStableFunctions(t *testing.T) {
-	dirs := []string{"contrib/grpc", "contrib/otel"}
-	mine, _ := listPackages(t)
-	for _, p := range mine {
-		if name, _ := short(p.ImportPath); isStable(name) {
-			dirs = append(dirs, name)
+// A promise for a function is worth nothing if the type of its argument may change.
+func TestStablePackagesExposeOnlyStableTypes(t *testing.T) {
+	fset := token.NewFileSet()
+	config := types.Config{Importer: compiledPackages(t, fset), IgnoreFuncBodies: true, Error: func(error) {}}
+	for dir := range strings.FieldsSeq(stable + " " + contrib) {
+		pkg, err := config.Check(path.Join(module, dir), fset, parsePackage(t, fset, dir), nil)
+		if err != nil && !matches(contrib, dir) { // this module lacks their dependencies, whose types are not ours
+			t.Fatal(err)
 		}
-	}
-	for _, dir := range dirs {
-		p, _ := build.ImportDir(dir, 0) // build tags may exclude all files
-		for _, name := range p.GoFiles {
-			file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(dir, name), nil, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, decl := range file.Decls {
-				f, ok := decl.(*ast.FuncDecl)
-				if !ok || !f.Name.IsExported() || f.Recv != nil && hiddenTypes(f.Recv, nil) != nil {
-					continue
-				}
-				if got := hiddenTypes(f.Type, p.Imports); got != nil {
-					t.Errorf("%s/%s: %s uses %v, want only types that users can name", dir, name, f.Name, got)
+		for _, name := range pkg.Scope().Names() {
+			for _, object := range exportedParts(pkg.Scope().Lookup(name)) {
+				for _, typ := range unstableTypes(definition(object)) {
+					t.Errorf("%s: %s exposes %s, which is unexported or has no compatibility promise",
+						fset.Position(object.Pos()), object.Name(), typ)
 				}
 			}
 		}
 	}
 }
 
-// hiddenTypes lists the types in a signature that are unexported, or belong to an internal package.
-func hiddenTypes(signature ast.Node, imports []string) (hidden []string) {
-	ast.Inspect(signature, func(n ast.Node) bool {
-		switch n := n.(type) {
-		case *ast.Field: // skip its names
-			hidden = append(hidden, hiddenTypes(n.Type, imports)...)
-		case *ast.SelectorExpr:
-			pkg := types.ExprString(n.X)
-			if slices.ContainsFunc(imports, func(imp string) bool { return isInternal(imp) && path.Base(imp) == pkg }) {
-				hidden = append(hidden, types.ExprString(n))
-			}
-		case *ast.Ident:
-			if !n.IsExported() && types.Universe.Lookup(n.Name) == nil {
-				hidden = append(hidden, n.Name)
-			}
-		default:
-			return true
+func parsePackage(t *testing.T, fset *token.FileSet, dir string) (files []*ast.File) {
+	p, err := build.ImportDir(dir, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range p.GoFiles {
+		file, err := parser.ParseFile(fset, filepath.Join(dir, name), nil, parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return false
-	})
-	return hidden
+		files = append(files, file)
+	}
+	return files
+}
+
+// compiledPackages imports the stable packages and their dependencies from the build cache.
+func compiledPackages(t *testing.T, fset *token.FileSet) types.Importer {
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-export", "-f", "{{.ImportPath}} {{.Export}}")
+	for dir := range strings.FieldsSeq(stable) {
+		cmd.Args = append(cmd.Args, path.Join(module, dir))
+	}
+	cmd.Stderr = t.Output()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := map[string]string{}
+	for line := range strings.Lines(string(out)) {
+		pkg, file, _ := strings.Cut(strings.TrimSpace(line), " ")
+		files[pkg] = file
+	}
+	return importer.ForCompiler(fset, "gc", func(pkg string) (io.ReadCloser, error) { return os.Open(files[pkg]) })
+}
+
+// exportedParts returns an exported object and, for a type, its exported methods, including promoted ones.
+func exportedParts(object types.Object) (parts []types.Object) {
+	if !object.Exported() {
+		return nil
+	}
+	if _, ok := object.(*types.TypeName); ok {
+		for method := range types.NewMethodSet(types.NewPointer(object.Type())).Methods() {
+			if method.Obj().Exported() {
+				parts = append(parts, method.Obj())
+			}
+		}
+	}
+	return append(parts, object)
+}
+
+// definition returns the type of an object, or the structure of the type that it defines.
+func definition(object types.Object) types.Type {
+	if name, ok := object.(*types.TypeName); ok && !name.IsAlias() {
+		return name.Type().Underlying()
+	}
+	return object.Type()
+}
+
+// unstableTypes lists the types of ours that typ shows to a caller, and that the promise does not cover.
+func unstableTypes(typ types.Type) (found []string) {
+	visit := func(part types.Type) { found = append(found, unstableTypes(part)...) }
+	checkName := func(name *types.TypeName) {
+		if name.Pkg() == nil { // predeclared
+			return
+		}
+		if pkg, ours := short(name.Pkg().Path()); ours && (!isStable(pkg) || !name.Exported()) {
+			found = append(found, pkg+"."+name.Name())
+		}
+	}
+	switch typ := typ.(type) {
+	case *types.Alias:
+		checkName(typ.Obj())
+		visit(typ.Rhs())
+	case *types.Named:
+		checkName(typ.Obj())
+		for argument := range typ.TypeArgs().Types() {
+			visit(argument)
+		}
+	case *types.Map:
+		visit(typ.Key())
+		visit(typ.Elem())
+	case interface{ Elem() types.Type }: // a pointer, slice, array or channel
+		visit(typ.Elem())
+	case *types.Signature:
+		visit(typ.Params())
+		visit(typ.Results())
+	case *types.Tuple:
+		for v := range typ.Variables() {
+			visit(v.Type())
+		}
+	case *types.Struct:
+		for field := range typ.Fields() {
+			if field.Exported() || field.Embedded() { // an embedded type promotes its fields
+				visit(field.Type())
+			}
+		}
+	case *types.Interface:
+		for method := range typ.Methods() {
+			if method.Exported() {
+				visit(method.Type())
+			}
+		}
+	}
+	return found
 }

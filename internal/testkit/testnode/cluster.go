@@ -21,7 +21,7 @@ const linger = 2 * time.Minute
 // Host i has the address Addr(i), and runs one node at a time. The first host is 1. All nodes crash when the test ends.
 type Cluster struct {
 	Net    *simnet.Network                // for faults of the network
-	Server func(node string) ServerConfig // optional; set it before the nodes start
+	Server func(node string) ServerConfig // optional; for the nodes that start from now on
 
 	tb    testing.TB
 	mu    sync.Mutex // never held while time passes
