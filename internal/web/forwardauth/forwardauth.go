@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -24,7 +25,7 @@ func Check(n *jatah.Node, rules *middleware.RuleSet) error {
 			case u.Counts != nil || len(u.After) > 0:
 				return fmt.Errorf("%w: rule %q charges for the limit %q when a request is over, "+
 					"which forward auth does not see: use the middleware", middleware.ErrConfig, r.Name, u.Limit)
-			case defined && l.Limit().Algorithm == jatah.Concurrency:
+			case defined && l.Limit().Algorithm == spec.Concurrency:
 				return fmt.Errorf("%w: rule %q uses the limit %q, which counts requests in flight, "+
 					"but forward auth does not see when a request ends: use a limit that has a rate, or the middleware",
 					middleware.ErrConfig, r.Name, u.Limit)
