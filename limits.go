@@ -1,6 +1,11 @@
 package jatah
 
-import "context"
+import (
+	"context"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/node/inspector"
+)
 
 // Lookup returns the Limiter of a name, and reports whether the name is defined now. The Limiter is never nil: its
 // calls fail with [ErrUnknownLimit] until the name is defined. Check the second result to find a typo at the start.
@@ -65,7 +70,7 @@ func (n *Node) Unpublish(ctx context.Context, name string) error {
 // Limit.Overrides if it must outlast a temporary raise. Blocks are separate: a block replaces only a block, and denies
 // its Key or Prefix whatever override that has. Each lasts until its Until or [Node.RemoveOverride], even if the limit
 // changes. With Config.StateDir, it survives a restart of the whole cluster.
-// [inspect.Node.Overrides] lists the overrides.
+// [Node.Overrides] lists the overrides.
 //
 // SetOverride waits for the other members like [Node.Publish]. If two nodes set the same key concurrently, the same
 // override wins everywhere. Pass many overrides in one call, which takes only one write to the disk.
@@ -86,4 +91,30 @@ func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...Overr
 // Config.StateDir.
 func (n *Node) RemoveOverride(ctx context.Context, limit string, o Override) error {
 	return n.internal().RemoveOverride(ctx, limit, o.spec())
+}
+
+// OverrideInfo describes an override that was set with [Node.SetOverride] or over the HTTP API.
+type OverrideInfo struct {
+	Override
+	Limit  string
+	By     string    // who set it: a caller of the HTTP API, or the program of a node
+	At     time.Time // when it was set
+	Unused string    // why it has no effect on this node, such as an unknown plan; empty if it is in effect
+}
+
+func overrideInfoOf(o inspector.Override) OverrideInfo {
+	return OverrideInfo{Override: Override(o.Override), Limit: o.Limit, By: o.By, At: o.At, Unused: o.Unused}
+}
+
+// Overrides lists the unexpired overrides and blocks of a limit, or of all limits for "". It omits those in
+// Limit.Overrides. The list is sorted by limit, and then by key or prefix. It reads local state.
+func (n *Node) Overrides(limit string) []OverrideInfo {
+	return convertAll(n.internal().Inspect().Overrides(limit), overrideInfoOf)
+}
+
+// LookupOverride finds the entry of [Node.Overrides] for exactly o.Key or o.Prefix, or the block if o.Block is set.
+// It ignores the other fields of o.
+func (n *Node) LookupOverride(limit string, o Override) (OverrideInfo, bool) {
+	found, ok := n.internal().Inspect().Override(limit, o.spec())
+	return overrideInfoOf(found), ok
 }

@@ -67,7 +67,7 @@ func (n *Node) Done() <-chan struct{} { return n.internal().Done() }
 func (n *Node) Err() error { return n.internal().Err() }
 
 // Inspect gives access to the members, counters, top keys, events and health checks of the node and its cluster.
-func (n *Node) Inspect() *inspect.Node { return n.internal().Inspect() }
+func (n *Node) Inspect() inspect.Node { return n.internal().Inspect() }
 
 // SetSecrets replaces Config.Secret with the first argument, and Config.ExtraSecrets with the others.
 //

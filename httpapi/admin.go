@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web/bodies"
@@ -109,7 +110,7 @@ func (h *Handler) resetKey(w http.ResponseWriter, r *http.Request) *problem {
 	if err != nil {
 		return h.problemOf(err, l.Limit().Name)
 	}
-	h.node.Inspect().NoteChange(r.Context(), inspect.Change{Action: inspect.KeyReset, Limit: l.Limit().Name, Key: key})
+	h.node.Inspect().NoteChange(r.Context(), audit.Change{Action: audit.KeyReset, Limit: l.Limit().Name, Key: key})
 	effect := c.baseline.AfterReset()
 	writeJSON(w, bodies.KeyReset{Key: inspect.SplitKey(key), Caveats: h.caveats(r.Context(), c, &effect)})
 	return nil

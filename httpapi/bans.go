@@ -14,6 +14,8 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/node/audit"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/web/millis"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -56,7 +58,7 @@ func (h *Handler) handleBans(_ context.Context, _ string, request []byte) ([]byt
 	n := min(max(1, q.N), maxBans)
 	now := time.Now()
 	normal := h.normalKey("", string(q.Key))
-	matches := inspect.ExplainQuery{Key: string(q.Key), Normalized: normal}.Matcher()
+	matches := inspector.KeyMatcher(inspect.ExplainQuery{Key: string(q.Key), Normalized: normal})
 	for _, set := range h.ruleSets() {
 		if q.Lift {
 			if set.Unban(q.Rule, string(q.Key)) || set.Unban(q.Rule, normal) {
@@ -159,7 +161,7 @@ func (h *Handler) liftBan(r *http.Request) (any, *problem) {
 	switch {
 	case len(lifted) > 0:
 		h.node.Inspect().NoteChange(r.Context(),
-			inspect.Change{Action: inspect.BanLifted, Key: string(key), Text: "rule " + quote(rule)})
+			audit.Change{Action: audit.BanLifted, Key: string(key), Text: "rule " + quote(rule)})
 		return map[string]any{"lifted": lifted, "missing": missing}, nil
 	case len(missing) > 0:
 		return nil, unavailable("No node that answered has banned this key by the rule %s, but %s did not answer; "+

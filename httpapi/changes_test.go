@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/audit"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
@@ -45,12 +46,12 @@ func TestEachChangeIsLoggedOnceAndIsAnEventAtAllNodes(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		const who = `192.0.2.1 (claims to be "ann\x1b[2J")`
 		for i, step := range []struct{ action, method, target, body, what string }{
-			{inspect.LimitPublished, "PUT", "/v1/limits/api", `{"rate":"5/min"}`, `"api", 5/min`},
-			{inspect.OverrideSet, "PUT", "/v1/overrides", `{"limit":"api","key":"u","block":true,"note":"a\nb"}`, `a\nb`},
-			{inspect.OverrideRemoved, "DELETE", "/v1/overrides?limit=api&key=u&block=true", "", `key "u"`},
-			{inspect.KeyReset, "DELETE", "/v1/keys?limit=api&key=a%0A&key=%1B", "", `key "a\n" "\x1b"`},
-			{inspect.LimitRemoved, "DELETE", "/v1/limits/api", "", `"api"`},
-			{inspect.MemberForgotten, "POST", "/v1/forget?node=n3", "", `"n3"`},
+			{audit.LimitPublished, "PUT", "/v1/limits/api", `{"rate":"5/min"}`, `"api", 5/min`},
+			{audit.OverrideSet, "PUT", "/v1/overrides", `{"limit":"api","key":"u","block":true,"note":"a\nb"}`, `a\nb`},
+			{audit.OverrideRemoved, "DELETE", "/v1/overrides?limit=api&key=u&block=true", "", `key "u"`},
+			{audit.KeyReset, "DELETE", "/v1/keys?limit=api&key=a%0A&key=%1B", "", `key "a\n" "\x1b"`},
+			{audit.LimitRemoved, "DELETE", "/v1/limits/api", "", `"api"`},
+			{audit.MemberForgotten, "POST", "/v1/forget?node=n3", "", `"n3"`},
 		} {
 			if w := apis[i%2].call(step.method, step.target, step.body, "Jatah-User", "ann\x1b[2J"); w.Code > 299 {
 				t.Fatalf("%s: got %s, want success", step.action, w.Body)
@@ -81,7 +82,8 @@ func TestAChangeFromGoReachesTheOthersBeforeItsNodeCloses(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.Node(1).Inspect().NoteChange(audit.WithActor(t.Context(), "ann\nbob"), inspect.Change{Action: "test", Text: "x"})
+		testnode.Internal(c.Node(1)).Inspect().NoteChange(audit.WithActor(t.Context(), "ann\nbob"),
+			audit.Change{Action: "test", Text: "x"})
 		if err := c.Node(1).Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -97,9 +99,10 @@ func TestManyChangesNeitherWaitNorPushOtherEventsOut(t *testing.T) {
 		c, apis := threeAPIs(t, jatah.Config{})
 		c.Crash(3)
 		began := time.Now()
-		long := strings.Repeat("x", inspect.MaxEventText)
+		long := strings.Repeat("x", inspector.MaxEventText)
 		for i := range 1000 {
-			apis[0].node.Inspect().NoteChange(t.Context(), inspect.Change{Action: "test", Key: fmt.Sprint(i), Text: long})
+			testnode.Internal(apis[0].node).Inspect().NoteChange(t.Context(),
+				audit.Change{Action: "test", Key: fmt.Sprint(i), Text: long})
 		}
 		if waited := time.Since(began); waited > 0 {
 			t.Errorf("the changes have waited %v", waited)
@@ -107,7 +110,7 @@ func TestManyChangesNeitherWaitNorPushOtherEventsOut(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		for _, a := range apis[:2] {
 			texts := changesAt(a.node)
-			if len(texts) != inspect.MaxChanges || !strings.Contains(texts[len(texts)-1], `key "999"`) {
+			if len(texts) != inspector.MaxChanges || !strings.Contains(texts[len(texts)-1], `key "999"`) {
 				t.Errorf("%s has %d changes, or not the last one", a.node.Name(), len(texts))
 			}
 			if first := a.node.Inspect().Events(0)[0]; first.Kind != inspect.EventStarted {

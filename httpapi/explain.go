@@ -11,6 +11,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node/inspector"
+	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/internal/web/millis"
 )
@@ -36,7 +38,7 @@ func (h *Handler) explain(r *http.Request) (any, *problem) {
 	case err != nil:
 		return nil, h.problemOf(err, q.Limit)
 	}
-	return explanationsOf(q.Key, &all), nil
+	return h.explanationsOf(q.Key, &all), nil
 }
 
 // activeBan is a ban in force at one node. Limits do not know about bans.
@@ -76,7 +78,7 @@ func addBans(all *inspect.Explanations, bans []activeBan) {
 	}
 }
 
-func explanationsOf(key string, all *inspect.Explanations) bodies.Explanations {
+func (h *Handler) explanationsOf(key string, all *inspect.Explanations) bodies.Explanations {
 	b := bodies.Explanations{
 		Key: inspect.SplitKey(key), Explanations: make([]bodies.Explanation, len(all.Explanations)),
 		More: all.More, Missing: append([]string{}, all.Missing...), Lost: append([]string{}, all.Lost...),
@@ -91,12 +93,21 @@ func explanationsOf(key string, all *inspect.Explanations) bodies.Explanations {
 			RetryAfter: millis.Duration{Duration: e.RetryAfter}, ResetAfter: millis.Duration{Duration: e.ResetAfter},
 			LastDenied: e.LastDenied.UTC(), LastCost: e.LastCost, Denials: e.Denials, Text: e.Text,
 		}
-		if e.Block != nil {
-			b.Explanations[i].Block = new(overrideBody(*e.Block))
+		if t := e.Block; t != nil {
+			b.Explanations[i].Block = h.storedOverride(e.Limit, spec.Override{Key: t.Key, Prefix: t.Prefix, Block: true})
 		}
-		if e.Override != nil {
-			b.Explanations[i].Override = new(overrideBody(*e.Override))
+		if t := e.Override; t != nil {
+			b.Explanations[i].Override = h.storedOverride(e.Limit, spec.Override{Key: t.Key, Prefix: t.Prefix})
 		}
 	}
 	return b
+}
+
+// storedOverride returns the details of an override, or only its target if it has ended since the key was explained.
+func (h *Handler) storedOverride(limit string, target spec.Override) *client.Override {
+	stored, ok := h.node.Inspect().Override(limit, target)
+	if !ok {
+		stored = inspector.Override{Limit: limit, Override: target}
+	}
+	return new(overrideBody(stored))
 }

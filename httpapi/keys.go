@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/internal/web/millis"
@@ -29,9 +30,9 @@ const rankingTimeout = 9 * time.Second
 // listKeys shows one page of the keys of a limit.
 func (h *Handler) listKeys(r *http.Request) (any, *problem) {
 	params := readQuery(r, "limit", "contains", "cursor", "count", "above")
-	q := inspect.KeysQuery{
+	q := inspector.KeysQuery{
 		Limit: params.required("limit"), Contains: params.optional("contains"), Cursor: params.optional("cursor"),
-		Count: params.number("count", 1, inspect.MaxKeys, inspect.DefaultKeys),
+		Count: params.number("count", 1, inspector.MaxKeys, inspector.DefaultKeys),
 		Above: params.number("above", 1, 1000, 0),
 	}
 	if params.bad != nil {
@@ -65,7 +66,7 @@ func (h *Handler) listKeys(r *http.Request) (any, *problem) {
 	return keysOf(q.Limit, &page), nil
 }
 
-func keysOf(limit string, page *inspect.KeyPage) bodies.KeyPage {
+func keysOf(limit string, page *inspector.KeyPage) bodies.KeyPage {
 	b := bodies.KeyPage{Limit: limit, Keys: make([]bodies.KeyUsage, len(page.Keys)), Next: page.Next,
 		Missing: append([]string{}, page.Missing...), Truncated: page.Truncated}
 	notUTF8 := func(part string) bool { return !utf8.ValidString(part) }
@@ -81,8 +82,9 @@ func keysOf(limit string, page *inspect.KeyPage) bodies.KeyPage {
 	return b
 }
 
-func rateUsagesOf(rates []inspect.RateUsage) (all []client.RateUsage) {
-	for _, u := range rates {
+func rateUsagesOf[U hybrid.RateUsage | inspect.RateUsage](rates []U) (all []client.RateUsage) {
+	for _, rate := range rates {
+		u := inspect.RateUsage(rate)
 		all = append(all, client.RateUsage{Rate: u.Rate.String(), Limit: u.Limit, Used: u.Used, ResetAt: u.ResetAt})
 	}
 	return all

@@ -171,11 +171,6 @@ type Loss struct {
 	At         int64 // of the last loss, in Unix nanoseconds; 0: none
 }
 
-// Plus combines the losses of two owners.
-func (l Loss) Plus(other Loss) Loss {
-	return Loss{l.Partitions + other.Partitions, max(l.At, other.At)}
-}
-
 // Loss returns the loss among the partitions that this node owns.
 func (e *Engine) Loss() Loss {
 	n, at := e.owner.Store.Lost(e.Now() - int64(24*time.Hour))

@@ -1,22 +1,7 @@
 package inspect
 
 import (
-	"fmt"
-	"slices"
-	"strings"
 	"time"
-
-	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/errtext"
-)
-
-// States of a member.
-const (
-	Alive  = "alive"
-	Failed = "failed"
-	Left   = "left"
 )
 
 // Info is a node's view of its cluster. The members agree on a membership view, which assigns each key to one owner.
@@ -45,18 +30,6 @@ type Info struct {
 	Loss Loss
 }
 
-// Loss counts the partitions that have lost both copies in the last 24 hours, and have not been restored.
-type Loss = hybrid.Loss
-
-// describeLoss formats the share of all keys and the time of a loss.
-func describeLoss(l Loss, partitions int) (share, at string) {
-	percent := 100 * float64(l.Partitions) / float64(partitions)
-	return fmt.Sprintf("%.1f%%", percent), time.Unix(0, l.At).UTC().Format(time.RFC3339)
-}
-
-// stateful returns the number of stateful members in the membership view.
-func (i Info) stateful() int { return i.K - i.Stateless }
-
 // MemberInfo is one member as this node sees it.
 type MemberInfo struct {
 	Name, Addr           string
@@ -78,86 +51,21 @@ type MemberInfo struct {
 	Secrets              []string      // fingerprints of its secrets; it sends with the first
 }
 
-// Info describes the cluster as this node sees it.
-func (n *Node) Info() Info {
-	h := n.core.Engine.Info()
-	i := Info{Node: n.core.Name, Partitions: h.Partitions, K: h.K, Leader: h.Leader, Epoch: h.Epoch,
-		Lease: h.Lease, HandoffTimeout: h.HandoffTimeout, Grace: neverIfNegative(h.Grace), Handoffs: h.Handoffs,
-		UnderReplicated: n.core.Engine.UnderReplicated(), Loss: n.core.Engine.Loss()}
-	if err := n.core.Ready(); err != nil {
-		i.Reason = errtext.Plain(err)
-	} else {
-		i.Ready = true
-	}
-	if n.core.Cluster == nil {
-		i.Members = []MemberInfo{{Name: n.core.Name, HTTP: n.core.HTTP, Redis: n.core.Redis, Version: n.core.Version,
-			State: Alive, Self: true,
-			Incarnation: fmt.Sprintf("%016x", h.Process), Partitions: h.Partitions, InView: true, Leased: true}}
-		i.Leader = n.core.Name
-		i.Epoch = 0
-		i.Lease = bucket.Never
-		return i
-	}
-	v := n.core.Cluster.View()
-	for _, m := range h.Members {
-		if m.Stateless && m.InView {
-			i.Stateless++
-		}
-		x := n.member(v, m)
-		if gone := x.State != Alive || x.Addr == ""; !gone || !x.Stateless {
-			i.Members = append(i.Members, x)
-		}
-	}
-	slices.SortStableFunc(i.Members, func(a, b MemberInfo) int { return strings.Compare(a.Name, b.Name) })
-	return i
+// States of a member.
+const (
+	Alive  = "alive"
+	Failed = "failed"
+	Left   = "left"
+)
+
+// Loss counts the partitions that have lost both copies in the last 24 hours, so that their keys started again without
+// usage. A partition no longer counts once a returning node or a state file has restored it.
+type Loss struct {
+	Partitions int
+	At         int64 // of the last loss, in Unix nanoseconds; 0: none
 }
 
-func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
-	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.core.Name, Partitions: m.Partitions,
-		Unresponsive: m.Unresponsive, SinceContact: m.SinceContact, InView: m.InView,
-		Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, Stateless: m.Stateless}
-	x.Zone = m.Zone
-	if c, ok := v.Member(m.Name); ok {
-		x.Addr = c.Addr
-		x.HTTP = c.HTTP
-		x.Redis = c.Redis
-		x.Version = c.Version
-		x.Incarnation = fmt.Sprintf("%016x", c.Incarnation)
-		x.Protocol = int(c.Protocol)
-		x.Secrets = c.Secrets()
-		x.Stateless = c.Stateless
-	}
-	if x.Stateless && !x.Self { // it gets no regular heartbeats
-		x.Unresponsive, x.SinceContact, x.Leased = false, 0, x.InView
-	}
-	if m.Lost {
-		x.State = Failed
-		if m.Left {
-			x.State = Left
-		}
-		if j := slices.IndexFunc(v.Lost, func(l cluster.Lost) bool { return l.Name == m.Name }); j >= 0 {
-			lost := v.Lost[j]
-			x.Addr = lost.Addr
-			x.Since = lost.Since
-			x.Incarnation = fmt.Sprintf("%016x", lost.Incarnation)
-		}
-	}
-	return x
-}
-
-func neverIfNegative(d time.Duration) time.Duration {
-	if d < 0 {
-		return bucket.Never
-	}
-	return d
-}
-
-// statefulNames returns the stateful members that gossip lists as alive, sorted.
-func statefulNames(v *cluster.View) (names []string) {
-	for _, m := range v.Members {
-		if !m.Stateless {
-			names = append(names, m.Name)
-		}
-	}
-	return names
+// Plus combines the losses of two nodes.
+func (l Loss) Plus(other Loss) Loss {
+	return Loss{l.Partitions + other.Partitions, max(l.At, other.At)}
 }

@@ -1,11 +1,9 @@
 package inspect
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Stats is a snapshot of a node's statistics. Fields marked as gauges go up and down; all others are counters.
@@ -50,12 +48,28 @@ type Stats struct {
 	DifferingLimits       int               // gauge: limits that this stateless node defines differently from the leader
 }
 
-// MemoryStats describes the memory that a node uses for keys. See [hybrid.Memory] for the fields.
-type MemoryStats = hybrid.Memory
+// LimitStats counts the decisions of one limit.
+type LimitStats struct {
+	Name            string
+	Mode            model.Mode
+	Allowed, Denied [5]uint64 // indexed by jatah.Source
+	DryRun          uint64    // requests that were allowed only because the limit is in dry run
+	NearLimit       uint64    // of Allowed, those that left less than a fifth of the burst
+	Waited          uint64    // of Allowed and Denied, those that waited for another node
+	Keys            int       // gauge: keys that this node owns
+	Merged          uint64    // times that a full sliding log merged two entries
+	Permits         int       // gauge: held permits that this node has issued
+	Borrowed        uint64    // of Allowed, those that went beyond their guaranteed rate
+}
 
-// LimitStats counts the decisions of one limit. Its arrays Allowed and Denied are indexed by jatah.Source.
-// See [hybrid.LimitStats] for the fields.
-type LimitStats = hybrid.LimitStats
+// MemoryStats describes the memory that a node uses for keys.
+type MemoryStats struct {
+	Keys, MaxKeys    int64            // keys that the node owns, and their bound; 0: unlimited
+	Used, Limit      int64            // bytes, and their bound; 0: unlimited
+	Parts            map[string]int64 // bytes by purpose
+	Full             bool             // a new key did not fit in the last few seconds
+	OverflowsAllowed uint64           // requests allowed although their key did not fit; see also Stats.Overflows
+}
 
 // ForwardStats counts the requests that a node forwarded to the owners of their keys.
 type ForwardStats struct {
@@ -74,67 +88,31 @@ type ReloadStats struct {
 	LastApplied       time.Time // the node's start, until a reload is applied
 }
 
-// Histogram is a distribution of durations. Counts[i] counts those up to Bounds[i], and the last entry counts the
-// longer ones. The counts are not cumulative. See [hybrid.Histogram] for all fields.
-type Histogram = hybrid.Histogram
-
-// Stats returns this node's statistics.
-func (n *Node) Stats() Stats {
-	h := n.core.Engine.Stats()
-	s := Stats{
-		Forward: ForwardStats{
-			Sent: h.Forwarded, Resent: h.Resent, TimedOut: h.TimedOut, Unresponsive: h.Unresponsive, Canceled: h.Canceled,
-			InFlight: h.InFlight, Latency: h.ForwardLatency, Late: h.Late,
-		},
-		Limits: h.Limits, Members: 1,
-
-		TrackedKeys: h.HotKeys + h.Backlogs, HotKeys: h.HotKeys, OwnedKeys: h.Owned, LocalKeys: h.Local,
-		Evictions: h.Evictions, Overflows: h.Memory.Overflowed[hybrid.OverflowDeny], Memory: h.Memory,
-
-		Debt: h.Charged, Pauses: h.Pauses, Panics: h.Panics, LeaseLapses: h.LeaseLapses, Unavailable: h.Unavailable,
-		HandoffsIn: h.HandoffsIn, HandoffsOut: h.HandoffsOut, HandoffsLost: h.HandoffsLost,
-		Suspensions: h.Suspensions,
-
-		Dropped: map[string]uint64{"malformed": h.Malformed, "stale": h.Stale, "unsent": h.Unsent},
-		Tick:    h.Tick, Ticks: h.Ticks,
-	}
-	s.Redis = n.redisStats()
-	s.DifferingLimits = int(n.core.DifferingLimits.Load())
-	s.UnknownNames, _ = n.core.Engine.Misses().Read()
-	r := &n.core.Reloads
-	s.Reloads = ReloadStats{Applied: r.Applied.Load(), Rejected: r.Rejected.Load(), Failing: r.Failing.Load() > 0,
-		LastApplied: *cmp.Or(r.LastApplied.Load(), &n.began)}
-	if n.core.State != nil {
-		s.StateWrites, s.StateFailures = n.core.State.Counts()
-	}
-	slices.SortFunc(s.Limits, compareNames)
-	if n.core.Cluster != nil {
-		n.addClusterStats(&s)
-	}
-	return s
+// RedisStats holds the statistics of a node's Redis port.
+type RedisStats struct {
+	Serving     bool              // the node runs Redis commands for the keys that it owns, even if its port is off
+	Connections uint64            // gauge
+	Keys        int               // gauge: the values that this node owns
+	Accepted    uint64            // connections
+	Commands    uint64            // read from this node's clients
+	Failed      uint64            // error replies
+	Errors      map[string]uint64 `msgpack:"-"` // error replies by their code, such as "ERR"
+	// Unsupported counts the commands that failed because the port lacks them, by names such as "CLIENT PAUSE".
+	// "CROSSSLOT" stands for keys of several slots, and "SCRIPT_BOUNDS" for scripts that exceeded a bound. The owner
+	// of the keys counts the commands of scripts. A name is dropped 24 hours after its last call.
+	Unsupported      map[string]uint64 `msgpack:"-"`
+	UnsupportedCalls uint64            `msgpack:"-"` // all such failures since the start
 }
 
-// addClusterStats adds the counters of members and packets.
-func (n *Node) addClusterStats(s *Stats) {
-	c := n.core.Cluster.Stats()
-	v := n.core.Cluster.View()
-	s.Members = len(statefulNames(v))
-	for _, l := range v.Lost {
-		if !l.Left {
-			s.MembersFailed++
-		}
-	}
-	s.PacketsIn = uint64(c.PacketsIn)
-	s.PacketsOut = uint64(c.PacketsOut)
-	s.BytesIn = uint64(c.BytesIn)
-	s.BytesOut = uint64(c.BytesOut)
-	s.Rejoins = uint64(c.Rejoins)
-	s.RejoinErrors = uint64(c.RejoinErrors)
-	s.LookupErrors = uint64(c.LookupErrors)
-	s.Dropped["unknown"] = uint64(c.DropUnknown)
-	s.Dropped["stale"] += uint64(c.DropStale)
-	s.Dropped["malformed"] += uint64(c.DropMalformed)
-	s.Dropped["foreign"] = uint64(c.DropForeign)
-	s.Dropped["busy"] = uint64(c.DropBusy)
-	s.Dropped["newer"] = uint64(c.DropNewer)
+// Histogram is a distribution of durations, in coarse buckets and in fine ones. Neither is cumulative.
+type Histogram struct {
+	Bounds []time.Duration
+	Counts []uint64 // Counts[i] counts the durations up to Bounds[i], and one more entry counts the longer ones
+	Sum    time.Duration
+	Count  uint64 // the sum of Counts
+
+	// Fine[i] counts the durations up to 2^((FineFirst+i)/8) seconds, and the last entry also all longer ones. These
+	// bounds are schema 3 of Prometheus's native histograms, and scale 3 of OpenTelemetry's exponential ones.
+	Fine      []uint64
+	FineFirst int
 }

@@ -203,8 +203,7 @@ func ofProcess(s *inspect.Stats) []Metric {
 		{Gauge, "memory_limit_bytes", "", "", "The setting max_memory; 0 if unlimited.", one(m.Limit)},
 		{Gauge, "memory_full", "", "", "1 if there was no capacity for a new key in the last seconds.", flag(m.Full)},
 		{Counter, "overflow_decisions_total", "", "", "Requests for a new key while memory was full.",
-			by("policy", map[string]uint64{
-				"deny": m.Overflowed[hybrid.OverflowDeny], "allow": m.Overflowed[hybrid.OverflowAllow]})},
+			by("policy", map[string]uint64{"deny": s.Overflows, "allow": m.OverflowsAllowed})},
 		{Counter, "overflows_total", "table.overflows", "{request}",
 			"Requests for a new key that were denied because memory was full.", one(s.Overflows)},
 		{Counter, "evictions_total", "table.evictions", "{key}", "Records and backups evicted after they refilled.",

@@ -21,7 +21,7 @@ func (n *Node) Close() error {
 // Shutdown hands off the node's keys until ctx ends, and leaves the cluster.
 func (n *Node) Shutdown(ctx context.Context) error {
 	n.closeOnce.Do(func() {
-		n.watcher.Stop()
+		n.inspector.Stop()
 		n.endWaits()
 		if n.core.Cluster != nil {
 			n.closeErr = n.leave(ctx)
@@ -45,7 +45,7 @@ func (n *Node) endWaits() {
 
 // leave hands off the keys, and notifies the other members.
 func (n *Node) leave(ctx context.Context) error {
-	n.watcher.HandOver(ctx)
+	n.inspector.HandOffDenials(ctx)
 	n.core.Engine.Leave()
 	poll := time.NewTicker(2 * time.Millisecond)
 	defer poll.Stop()

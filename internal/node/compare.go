@@ -121,7 +121,7 @@ func (n *Node) compareLimits() {
 	}
 	var logged map[string]string
 	for {
-		leader := n.inspect.Info().Leader
+		leader := n.inspector.Info().Leader
 		if differing, ok := n.compareWith(leader); ok {
 			n.logDifferences(leader, logged, differing)
 			n.core.DifferingLimits.Store(int64(len(differing)))

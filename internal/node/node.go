@@ -15,20 +15,20 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/core"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 )
 
 // Node implements jatah.Node, and has the methods that only the front ends use. It is safe for concurrent use.
 // It must have no exported or embedded fields, because jatah.Node would expose them.
 type Node struct {
-	cfg     Config
-	core    *core.Node
-	inspect *inspect.Node
-	watcher core.Watcher
+	cfg       Config
+	core      *core.Node
+	inspector *inspector.Inspector
 
 	done         chan struct{} // closed when the node has ended
 	closeOnce    sync.Once
@@ -90,7 +90,7 @@ func (n *Node) end(cause error) {
 }
 
 // Inspect gives access to the members, counters, top keys, events and health checks of the node and its cluster.
-func (n *Node) Inspect() *inspect.Node { return n.inspect }
+func (n *Node) Inspect() *inspector.Inspector { return n.inspector }
 
 // Engine returns the node's engine, which the node runs and closes. Define limits through the node.
 func (n *Node) Engine() *hybrid.Engine { return n.core.Engine }
@@ -145,6 +145,6 @@ func (n *Node) Forget(ctx context.Context, name string) error {
 	if err := n.core.Cluster.Forget(name); err != nil {
 		return err
 	}
-	n.inspect.NoteChange(ctx, inspect.Change{Action: inspect.MemberForgotten, Text: fmt.Sprintf("member %q", name)})
+	n.inspector.NoteChange(ctx, audit.Change{Action: audit.MemberForgotten, Text: fmt.Sprintf("member %q", name)})
 	return nil
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -29,11 +28,11 @@ func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...spec.
 	for _, warning := range networkWarnings(limit, overrides) {
 		n.cfg.Logger.Warn(warning)
 	}
-	change := inspect.Change{Action: inspect.OverrideSet, Limit: limit, Text: fmt.Sprint(len(names), " overrides")}
+	change := audit.Change{Action: audit.OverrideSet, Limit: limit, Text: fmt.Sprint(len(names), " overrides")}
 	if len(overrides) == 1 {
-		change = overrideChange(inspect.OverrideSet, limit, overrides[0])
+		change = overrideChange(audit.OverrideSet, limit, overrides[0])
 	}
-	n.inspect.NoteChange(ctx, change)
+	n.inspector.NoteChange(ctx, change)
 	n.announce(ctx, limit, names)
 	return nil
 }
@@ -107,7 +106,7 @@ func (n *Node) RemoveOverride(ctx context.Context, limit string, o spec.Override
 		return fmt.Errorf("%w: the limit %q has no %s for %s",
 			nodeerr.ErrUnknownOverride, limit, spec.Kind(o.Block), keysText(o))
 	}
-	n.inspect.NoteChange(ctx, overrideChange(inspect.OverrideRemoved, limit, removed.Override))
+	n.inspector.NoteChange(ctx, overrideChange(audit.OverrideRemoved, limit, removed.Override))
 	n.announce(ctx, limit, []string{name})
 	return nil
 }
@@ -187,12 +186,12 @@ func (n *Node) expireOverrides() {
 }
 
 // overrideChange describes an override for the log and the events.
-func overrideChange(action, limit string, o spec.Override) inspect.Change {
+func overrideChange(action, limit string, o spec.Override) audit.Change {
 	text := spec.Describe(o)
 	if o.Prefix != "" {
 		text = keysText(o) + ", " + text
 	}
-	return inspect.Change{Action: action, Limit: limit, Key: cidr.Canonical(o.Key), Text: text}
+	return audit.Change{Action: action, Limit: limit, Key: cidr.Canonical(o.Key), Text: text}
 }
 
 // keysText names the keys of an override.

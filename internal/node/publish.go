@@ -10,8 +10,8 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -194,11 +194,11 @@ func (n *Node) changeLimit(ctx context.Context, name string, encoded []byte) err
 	if err := n.changeRegister(cluster.Write{Name: name, Value: encoded, Remove: encoded == nil}); err != nil {
 		return err
 	}
-	change := inspect.Change{Action: inspect.LimitRemoved, Limit: name}
+	change := audit.Change{Action: audit.LimitRemoved, Limit: name}
 	if entry := n.catalog.entries[name]; encoded != nil && entry != nil {
-		change = inspect.Change{Action: inspect.LimitPublished, Limit: name, Text: spec.DescribeQuota(&entry.limit)}
+		change = audit.Change{Action: audit.LimitPublished, Limit: name, Text: spec.DescribeQuota(&entry.limit)}
 	}
-	n.inspect.NoteChange(ctx, change)
+	n.inspector.NoteChange(ctx, change)
 	return nil
 }
 

@@ -9,10 +9,10 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/node/core"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/node/statefile"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -81,7 +81,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Stateless {
 		go n.compareLimits()
 	}
-	go n.watcher.Run()
+	go n.inspector.Run()
 	go n.expireOverrides()
 	go n.logWait()
 	return n, nil
@@ -116,9 +116,7 @@ func newNode(cfg Config) *Node {
 	n.core.Topics.Handle(swapTopic, n.serveSwap)
 	n.core.Topics.Handle(compareTopic, n.serveCompare)
 	n.core.ServeBackups()
-	inspector, watcher := core.Inspect(n.core)
-	n.inspect, _ = inspector.(*inspect.Node)
-	n.watcher = watcher
+	n.inspector = inspector.New(n.core)
 	return n
 }
 
@@ -222,7 +220,7 @@ func (w network) QueueRequest(to string, msg []byte, done func([]byte, error)) e
 
 func (w network) Flush() { w.n.core.Cluster.Flush() }
 
-// setView tells the engine and the watcher about the members. The first view starts the engine.
+// setView tells the engine and the inspector about the members. The first view starts the engine.
 func (n *Node) setView(v *cluster.View) {
 	gossip := hybrid.Gossip{Alive: map[string]uint64{}, Stateless: map[string]bool{}, Reached: v.SeedQuorum,
 		HandoffTimeout: v.Settle, Grace: engineGrace(v.Grace)}
@@ -237,7 +235,7 @@ func (n *Node) setView(v *cluster.View) {
 		gossip.Lost = append(gossip.Lost, hybrid.Lost{Name: l.Name, Left: l.Left})
 	}
 	n.core.Engine.SetGossip(gossip)
-	n.watcher.View(v, time.Now())
+	n.inspector.SetView(v, time.Now())
 	if v.Seq == 1 {
 		n.core.Engine.Run()
 	}

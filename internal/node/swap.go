@@ -57,7 +57,7 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *sp
 	if len(request) > fanout.MaxRequest {
 		return nodeerr.Explain(nodeerr.ErrFull, "the definition has %d bytes; make it smaller", len(q.Next))
 	}
-	leader := n.inspect.Info().Leader
+	leader := n.inspector.Info().Leader
 	if leader == "" {
 		return nodeerr.Explain(hybrid.ErrUnreachable, "a conditional change needs a leader, and this node knows "+
 			"of no leader")
@@ -118,7 +118,7 @@ func (n *Node) serveSwap(ctx context.Context, _ string, request []byte) ([]byte,
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
-	if !n.core.Settled() || n.inspect.Info().Leader != n.cfg.Node {
+	if !n.core.Settled() || n.inspector.Info().Leader != n.cfg.Node {
 		return nil, errors.New("it is not the leader now")
 	}
 	err := n.swap(audit.WithActor(ctx, q.Actor), q)

@@ -50,12 +50,12 @@ func (s *servedCluster) admits(key string, want int) {
 // spreads waits until every node has as many overrides as the first.
 func (s *servedCluster) spreads() {
 	s.t.Helper()
-	want := s.nodes[0].Inspect().Overrides("")
+	want := s.nodes[0].Overrides("")
 	deadline := time.Now().Add(time.Minute)
 	for _, n := range s.nodes[1:] {
-		for fmt.Sprint(n.Inspect().Overrides("")) != fmt.Sprint(want) {
+		for fmt.Sprint(n.Overrides("")) != fmt.Sprint(want) {
 			if time.Now().After(deadline) {
-				s.t.Fatalf("a node has the overrides %v, want %v", n.Inspect().Overrides(""), want)
+				s.t.Fatalf("a node has the overrides %v, want %v", n.Overrides(""), want)
 			}
 			time.Sleep(20 * time.Millisecond)
 		}
@@ -253,7 +253,7 @@ func (h hand) remove(s *servedCluster) {
 	h.says("#overrides-status", "Removed")
 	h.until(shown("#overrides-empty"))
 	h.focused("#overrides-h")
-	if left := s.nodes[0].Inspect().Overrides(""); len(left) != 0 {
+	if left := s.nodes[0].Overrides(""); len(left) != 0 {
 		h.Errorf("the overrides are %v", left)
 	}
 }
@@ -300,7 +300,7 @@ func TestRaiseAMonthlyQuotaUntilItsWindowEnds(t *testing.T) {
 	h.fits()
 	h.fill("#change-rate", "2000/month"+kb.Enter)
 	h.says("#explain-status", "Now: 2000/month")
-	if got, want := s.nodes[0].Inspect().Overrides("")[0].Until.Format("02 15:04:05"), "15 00:00:00"; got != want {
+	if got, want := s.nodes[0].Overrides("")[0].Until.Format("02 15:04:05"), "15 00:00:00"; got != want {
 		t.Errorf("the raise ends on day %s, want %s", got, want)
 	}
 	h.clean()
@@ -376,7 +376,7 @@ func TestHostileKeysAndNotes(t *testing.T) {
 	h.fill("#change-note", markup+kb.Enter)
 	x.says("#overrides .by", markup)
 	x.says(".explanation .chip", "blocked")
-	if all := s.nodes[0].Inspect().Overrides(""); len(all) != 1 || all[0].Key != evil {
+	if all := s.nodes[0].Overrides(""); len(all) != 1 || all[0].Key != evil {
 		t.Errorf("the overrides are %v", all)
 	}
 	if js[bool](x, `Boolean(window.hurt) || document.querySelector("main img, dialog img") !== null`) {

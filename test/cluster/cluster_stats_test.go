@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // kinds returns the kind and the member of each event of a node.
@@ -33,7 +34,7 @@ func TestClusterStatsAlone(t *testing.T) {
 		t.Fatalf("events = %+v, want the start and a reload", events)
 	}
 	expect.Has(t, "the reload", events[i], expect.Values{"Text": "applied", "Seq": i + 1})
-	c, err := n.Inspect().ClusterStats(t.Context())
+	c, err := testnode.Internal(n).Inspect().ClusterStats(t.Context())
 	if err != nil || len(c.Nodes) != 1 {
 		t.Fatalf("ClusterStats = %+v, %v, want one node", c, err)
 	}
@@ -43,7 +44,7 @@ func TestClusterStatsAlone(t *testing.T) {
 	expect.Has(t, "the node", c.Nodes[0], expect.Values{"Node": n.Name(), "Ready": true, "K": 1, "Omitted": 0})
 	expect.Has(t, "its statistics", c.Nodes[0].Stats, expect.Values{"Limits": want, "Members": 1})
 	n.Close()
-	if _, err := n.Inspect().ClusterStats(t.Context()); !errors.Is(err, jatah.ErrClosed) {
+	if _, err := testnode.Internal(n).Inspect().ClusterStats(t.Context()); !errors.Is(err, jatah.ErrClosed) {
 		t.Errorf("after Close: got %v, want ErrClosed", err)
 	}
 }
@@ -58,7 +59,7 @@ func TestClusterStatsCountTheDecisionsThatWaited(t *testing.T) {
 					h.limiter().Take(cc.t.Context(), "ada", 1)
 				}
 			}
-			c, err := cc.hosts[0].node().Inspect().ClusterStats(cc.t.Context())
+			c, err := testnode.Internal(cc.hosts[0].node()).Inspect().ClusterStats(cc.t.Context())
 			var waited uint64
 			for _, n := range c.Nodes {
 				waited += n.Stats.Limits[0].Waited
@@ -88,7 +89,7 @@ func TestClusterStatsOfACluster(t *testing.T) {
 		}
 		time.Sleep(200 * time.Millisecond)
 		for _, h := range cc.hosts {
-			c, err := h.node().Inspect().ClusterStats(ctx)
+			c, err := testnode.Internal(h.node()).Inspect().ClusterStats(ctx)
 			if err != nil || len(c.Nodes) != 4 {
 				cc.t.Fatalf("ClusterStats at %s = %+v, %v, want four nodes", h.name, c, err)
 			}
@@ -110,7 +111,7 @@ func TestClusterStatsOfACluster(t *testing.T) {
 		}
 		cc.hosts[2].crash()
 		cc.hosts[3].leave()
-		c, err := cc.hosts[0].node().Inspect().ClusterStats(ctx)
+		c, err := testnode.Internal(cc.hosts[0].node()).Inspect().ClusterStats(ctx)
 		expect.Is(cc.t, "ClusterStats without two nodes", err, nil)
 		expect.Equal(cc.t, "nodes that answered", len(c.Nodes), 2)
 		expect.Equal(cc.t, "missing nodes", c.Missing, []string{"n3"})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -171,7 +172,7 @@ func TestLooksShowTheQuotaAndChangeNothing(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			expect.Has(t, "Peek", peek(t, l, "ann"), expect.Values{"Remaining": 3, "Burst": 9, "Plan": "pro"})
-			page, err := n.Inspect().Keys(t.Context(), inspect.KeysQuery{Limit: "tokens"})
+			page, err := testnode.Internal(n).Inspect().Keys(t.Context(), inspector.KeysQuery{Limit: "tokens"})
 			if err != nil || len(page.Keys) != 1 {
 				t.Fatalf("Keys = %+v, %v, want one key", page, err)
 			}

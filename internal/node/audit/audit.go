@@ -8,6 +8,25 @@ import (
 	"unicode"
 )
 
+// Change describes an administrative change, for the audit log.
+type Change struct {
+	Action string // such as OverrideSet
+	Limit  string // may be empty
+	Key    string // as given to Take; may be empty
+	Text   string // further details; may be empty
+}
+
+// The actions of a Change. They are also the kinds of its event.
+const (
+	OverrideSet     = "override set"
+	OverrideRemoved = "override removed"
+	KeyReset        = "key reset"
+	LimitPublished  = "limit published"
+	LimitRemoved    = "limit removed"
+	MemberForgotten = "member forgotten"
+	BanLifted       = "ban lifted"
+)
+
 // maxActor is the longest name of an actor in bytes.
 const maxActor = 160
 

@@ -3,7 +3,6 @@
 package core
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"sync/atomic"
@@ -44,9 +43,6 @@ type Node struct {
 	cause   atomic.Pointer[error] // the result of Err
 }
 
-// Inspect creates the *inspect.Node of a node. Package inspect sets it, which keeps the constructor out of its API.
-var Inspect func(*Node) (any, Watcher)
-
 // Reloads holds the counters of inspect.ReloadStats. A node may have several reloaders, which share them.
 type Reloads struct {
 	Applied, Rejected atomic.Uint64
@@ -58,17 +54,6 @@ type Reloads struct {
 type Catalog interface {
 	// Published reports whether the definition in use was published.
 	Published(limit string) bool
-}
-
-// Watcher turns the changes of a node into events. Package inspect implements it, and package node drives it.
-type Watcher interface {
-	// View takes in a new list of members.
-	View(v *cluster.View, now time.Time)
-	// Run watches the engine until Stop is called.
-	Run()
-	Stop()
-	// HandOver passes what the node remembers for people to another member. It takes at most half a second.
-	HandOver(ctx context.Context)
 }
 
 // End records why the node has ended. Only the first call counts, and it returns true.

@@ -36,7 +36,7 @@ func TestManyOverridesCostLittleTraffic(t *testing.T) {
 		without := traffic(c, idle)
 		set(t, c.Node(1), blocks(many)...)
 		for _, n := range c.Nodes() {
-			if got := len(n.Inspect().Overrides("api")); got != many {
+			if got := len(n.Overrides("api")); got != many {
 				t.Errorf("%s has %d overrides when the call returns", n.Name(), got)
 			}
 		}
@@ -62,7 +62,7 @@ func TestManyOverridesCostLittleTraffic(t *testing.T) {
 		cfg := withAPI("")
 		cfg.Join = []string{testnode.Addr(1)}
 		join := traffic(c, func() {
-			if got := len(c.Open(4, cfg).Inspect().Overrides("api")); got != many+singles {
+			if got := len(c.Open(4, cfg).Overrides("api")); got != many+singles {
 				t.Errorf("a new node begins with %d overrides", got)
 			}
 			time.Sleep(2 * time.Second)

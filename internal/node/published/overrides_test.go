@@ -16,7 +16,6 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
-	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -67,7 +66,7 @@ func wantBlocked(t *testing.T, want string, nodes ...*jatah.Node) {
 	t.Helper()
 	for _, n := range nodes {
 		var got []string
-		for _, o := range n.Inspect().Overrides("") {
+		for _, o := range n.Overrides("") {
 			got = append(got, o.Key)
 			if !take(t, n, o.Key, 1).Blocked {
 				t.Errorf("%s lists %q, but does not block it", n.Name(), o.Key)
@@ -98,9 +97,9 @@ func TestChangesAtTwoNodesDoNotUndoEachOther(t *testing.T) {
 		wg.Go(func() { set(t, c.Node(2), block("b"), jatah.Override{Key: "both", Block: true, Note: "two"}) })
 		wg.Wait()
 		wantBlocked(t, "a b both", c.Nodes()...)
-		winner, _ := c.Node(3).Inspect().Override("api", spec.Override(block("both")))
+		winner, _ := c.Node(3).LookupOverride("api", block("both"))
 		for _, n := range c.Nodes() {
-			if o, _ := n.Inspect().Override("api", spec.Override(block("both"))); o.Note != winner.Note || o.By != winner.By {
+			if o, _ := n.LookupOverride("api", block("both")); o.Note != winner.Note || o.By != winner.By {
 				t.Errorf("%s has %+v, n3 has %+v", n.Name(), o, winner)
 			}
 		}
@@ -148,7 +147,7 @@ func TestOverridesSurviveAStopOfAllNodes(t *testing.T) {
 			c.Crash(i)
 		}
 		for _, n := range testnode.StartCluster(t, 3, withAPI(copied)).Nodes() {
-			count := len(n.Inspect().Overrides("api"))
+			count := len(n.Overrides("api"))
 			expect.Equal(t, "overrides at "+n.Name(), count, 301)
 			expect.Equal(t, "late is blocked at "+n.Name(), take(t, n, "late", 1).Blocked, true)
 			expect.Equal(t, "removed is blocked at "+n.Name(), take(t, n, "removed", 1).Blocked, false)
@@ -193,7 +192,7 @@ func TestAnOverrideOutlivesItsLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		unused := func() string {
-			o, ok := n.Inspect().Override("api", spec.Override{Key: "a"})
+			o, ok := n.LookupOverride("api", jatah.Override{Key: "a"})
 			expect.Equal(t, "the override exists", ok, true)
 			expect.Equal(t, "its author", o.By, "ann")
 			expect.Equal(t, "its time", o.At, time.Now())
@@ -308,7 +307,7 @@ func TestATornEndOfTheFileLosesOnlyTheLastChange(t *testing.T) {
 			}
 			set(t, alone(t, withAPI(crashed)), block("b"))
 			next := alone(t, withAPI(afterCrash(t, crashed)))
-			if count := len(next.Inspect().Overrides("")); count != 302 || take(t, next, "torn", 1).Blocked {
+			if count := len(next.Overrides("")); count != 302 || take(t, next, "torn", 1).Blocked {
 				t.Errorf("%d overrides", count)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 )
 
 // sampleWeight is the weight of a new sample in a smoothed rate. Smoothing keeps the digits readable. The history is
@@ -20,7 +21,7 @@ type feed struct {
 	history  *history
 	last     map[string]*nodeCounts // by node
 	rates    map[string]*traffic    // by limit, smoothed
-	nodes    []inspect.NodeStats    // of the last sample
+	nodes    []inspector.NodeStats  // of the last sample
 	state    totals
 	forwards []float64       // a histogram of the latencies of about the last ten seconds
 	bounds   []time.Duration // the bounds of forwards
@@ -88,7 +89,7 @@ func (f *feed) historyOf(limit string) historyBody {
 }
 
 // addSample adds a sample: the counters of each node that responded.
-func (f *feed) addSample(now time.Time, nodes []inspect.NodeStats) {
+func (f *feed) addSample(now time.Time, nodes []inspector.NodeStats) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	before := f.state
@@ -143,7 +144,7 @@ func (f *feed) forgetAbsent(now time.Time) {
 }
 
 // node adds a node's counts since its last response.
-func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*traffic) {
+func (f *feed) node(now time.Time, n *inspector.NodeStats, fresh map[string]*traffic) {
 	s := &n.Stats
 	t := &f.state
 	t.keys += s.OwnedKeys + s.LocalKeys

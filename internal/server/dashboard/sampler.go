@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 )
 
 const (
@@ -76,8 +76,8 @@ func (s *sampler) sleep(begun time.Time) bool {
 func (s *sampler) runOwn() {
 	for {
 		begun := time.Now()
-		n := s.node.Inspect().NodeStats()
-		s.own.addSample(begun, []inspect.NodeStats{n})
+		n := (*node.Node)(s.node).Inspect().NodeStats()
+		s.own.addSample(begun, []inspector.NodeStats{n})
 		if !s.sleep(begun) {
 			return
 		}
@@ -89,7 +89,7 @@ func (s *sampler) runCluster(f *feed) {
 	for s.wanted(f) {
 		begun := time.Now()
 		ctx, cancel := context.WithTimeout(s.ctx, responseTimeout)
-		c, err := s.node.Inspect().ClusterStats(ctx)
+		c, err := (*node.Node)(s.node).Inspect().ClusterStats(ctx)
 		cancel()
 		if err == nil {
 			s.mu.Lock()

@@ -20,6 +20,7 @@ import (
 	jatahprom "github.com/jatah-io/jatah/contrib/prometheus"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/server/envoy"
 	"github.com/jatah-io/jatah/internal/server/envoy/rules"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
@@ -426,12 +427,12 @@ func TestDescriptorsAreKeysLikeOthers(t *testing.T) {
 		answerTo(t, s, "user=alice+7 user=vip1 shadow=alice+3 own=alice@5")
 		time.Sleep(time.Second)
 
-		look := c.Node(2).Inspect()
+		look := testnode.Internal(c.Node(2)).Inspect()
 		top, err := look.Top(ctx, limit, 1)
 		if err != nil || top.Limits[0].Used[0].Key != "alice" {
 			t.Errorf("top: %+v, %v", top, err)
 		}
-		page, err := look.Keys(ctx, inspect.KeysQuery{Limit: limit, Contains: "vip"})
+		page, err := look.Keys(ctx, inspector.KeysQuery{Limit: limit, Contains: "vip"})
 		if err != nil || len(page.Keys) != 1 {
 			t.Fatalf("Keys = %+v, %v, want one key", page, err)
 		}

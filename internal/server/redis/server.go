@@ -111,7 +111,7 @@ func New(n *jatah.Node, cfg Config) *Server {
 	s.scripts.OnPanic(func(cause any) { engine.Recovered("a script", cause) })
 	s.shareScripts()
 	s.values.Serve(s.handler())
-	n.Inspect().SetRedisStats(s.snapshot)
+	s.node.Inspect().SetRedisStats(s.snapshot)
 	return s
 }
 

@@ -1,0 +1,253 @@
+package inspector
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/fanout"
+)
+
+// doctorTimeout bounds Doctor where its context has no deadline.
+const doctorTimeout = 5 * time.Second
+
+// Doctor implements [inspect.Node].
+func (n *Inspector) Doctor(ctx context.Context) (inspect.Diagnosis, error) {
+	if n.core.Leaving.Load() {
+		return inspect.Diagnosis{}, hybrid.ErrClosed
+	}
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, doctorTimeout)
+		defer cancel()
+	}
+	replies := n.core.Topics.Members()
+	reports := make([]*healthReport, len(replies))
+	var wg sync.WaitGroup
+	for i := range replies {
+		if r := &replies[i]; r.Err == nil {
+			wg.Go(func() { reports[i], r.Err = n.fetchReport(ctx, r.Node) })
+		}
+	}
+	debts := n.peekDebts(ctx)
+	wg.Wait()
+	w := review{self: n.core.Name, info: n.Info(), expect: n.core.Expect,
+		specs: n.core.Engine.Specs(), waited: map[string]uint64{}, debts: debts,
+		reports: map[string]*healthReport{}, missing: map[string]error{}}
+	for _, l := range n.core.Engine.InlineHandles() {
+		w.specs = append(w.specs, l.Spec())
+	}
+	for _, l := range n.core.Engine.Stats().Limits {
+		w.waited[l.Name] = l.Waited
+	}
+	d := inspect.Diagnosis{Node: n.core.Name}
+	for i, r := range replies {
+		if r.Absent() {
+			continue
+		}
+		if r.Err != nil {
+			w.missing[r.Node] = r.Err
+			d.Missing = append(d.Missing, r.Node)
+			continue
+		}
+		w.reports[r.Node] = reports[i]
+		d.Answered = append(d.Answered, r.Node)
+	}
+	d.Findings = w.findings()
+	return d, nil
+}
+
+// AddChecks implements [inspect.Node].
+func (n *Inspector) AddChecks(checks func() []inspect.Finding) {
+	n.checksMu.Lock()
+	defer n.checksMu.Unlock()
+	n.checks = append(n.checks, checks)
+}
+
+func (n *Inspector) runChecks() (all []inspect.Finding) {
+	n.checksMu.Lock()
+	checks := n.checks
+	n.checksMu.Unlock()
+	for _, check := range checks {
+		all = append(all, check()...)
+	}
+	return all
+}
+
+// The request selects whether the response comes by UDP or TCP. Doctor tries both, because either may be blocked.
+const (
+	doctorTopic = "jatah.doctor"
+	byPacket    = 'p'
+	byStream    = 's'
+)
+
+// fetchReport queries one member by UDP and TCP, and returns the first response.
+func (n *Inspector) fetchReport(ctx context.Context, node string) (*healthReport, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		c   *healthReport
+		err error
+	}
+	requests := [][]byte{{byPacket}, n.padForStream([]byte{byStream})}
+	if node == n.core.Name {
+		requests = requests[:1]
+	}
+	got := make(chan result, len(requests))
+	for _, q := range requests {
+		go func() {
+			sent := time.Now()
+			b, err := n.core.Topics.Call(ctx, node, doctorTopic, q)
+			if err != nil {
+				got <- result{err: err}
+				return
+			}
+			c, err := readReport(b)
+			if err == nil {
+				c.compareClock(sent, time.Now())
+			}
+			got <- result{c, err}
+		}()
+	}
+	var first error
+	for range requests {
+		r := <-got
+		if r.err == nil {
+			return r.c, nil
+		}
+		first = cmp.Or(first, r.err)
+	}
+	return nil, first
+}
+
+// padForStream pads b with spaces so that it fits no packet and goes over a stream.
+func (n *Inspector) padForStream(b []byte) []byte {
+	if n.core.Cluster == nil {
+		return b
+	}
+	return append(b, bytes.Repeat([]byte{' '}, max(0, n.core.Cluster.MaxMessage()+1-len(b)))...)
+}
+
+// handleDoctor sends this node's health report.
+func (n *Inspector) handleDoctor(ctx context.Context, _ string, request []byte) ([]byte, error) {
+	begin := time.Now()
+	c, err := n.reports.recent(ctx, n.buildReport)
+	if err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	c.Wall = now.UnixNano()
+	c.Took = now.Sub(begin)
+	b, err := json.Marshal(c)
+	if err != nil {
+		return nil, fmt.Errorf("jatah: doctor: %w", err)
+	}
+	if len(request) > 0 && request[0] == byStream {
+		b = n.padForStream(b)
+	}
+	return b, nil
+}
+
+// readReport decodes a response of handleDoctor. It ignores the fields of later versions.
+func readReport(b []byte) (*healthReport, error) {
+	var c healthReport
+	if err := json.Unmarshal(b, &c); err != nil {
+		return nil, fmt.Errorf("%w: its health report cannot be read: %w", fanout.ErrBadResponse, err)
+	}
+	return &c, nil
+}
+
+// reportTTL is how long a node reuses its health report. Each one probes all links, so callers must not multiply them.
+const reportTTL = time.Second
+
+// reportCache lets callers at about the same time share one health report. The zero value is ready.
+type reportCache struct {
+	mu   sync.Mutex
+	last *pendingReport
+}
+
+type pendingReport struct {
+	begun  time.Time
+	done   chan struct{}
+	report healthReport // set when done is closed
+}
+
+// recent returns a report that was begun less than reportTTL ago. It starts one if needed.
+func (e *reportCache) recent(ctx context.Context, build func(context.Context) healthReport) (healthReport, error) {
+	e.mu.Lock()
+	x := e.last
+	if x == nil || time.Since(x.begun) >= reportTTL {
+		x = &pendingReport{begun: time.Now(), done: make(chan struct{})}
+		e.last = x
+		go func() { // the report is shared, so one caller's context must not end it
+			ctx, cancel := context.WithTimeout(context.Background(), doctorTimeout)
+			defer cancel()
+			x.report = build(ctx)
+			close(x.done)
+		}()
+	}
+	e.mu.Unlock()
+	select {
+	case <-x.done:
+		return x.report, nil
+	case <-ctx.Done():
+		return healthReport{}, ctx.Err()
+	}
+}
+
+// maxFindings is how many findings of one check are listed.
+const maxFindings = 10
+
+// ordered sorts problems before notes, and both by check. Findings beyond maxFindings are only counted.
+func ordered(all []inspect.Finding) []inspect.Finding {
+	slices.SortStableFunc(all, func(a, b inspect.Finding) int {
+		return cmp.Or(trueFirst(!a.Note, !b.Note), cmp.Compare(a.Check, b.Check))
+	})
+	var out []inspect.Finding
+	for len(all) > 0 {
+		first := all[0]
+		end := slices.IndexFunc(all, func(f inspect.Finding) bool { return f.Check != first.Check || f.Note != first.Note })
+		if end < 0 {
+			end = len(all)
+		}
+		out = append(out, all[:min(end, maxFindings)]...)
+		if more := end - maxFindings; more > 0 {
+			out = append(out, inspect.Finding{Check: first.Check, Note: first.Note,
+				Problem: fmt.Sprintf("There are %d more findings of this kind.", more),
+				Advice:  "Fix these first, then run the doctor again."})
+		}
+		all = all[end:]
+	}
+	return out
+}
+
+// list joins names as in "n1, n2 and n3". It shortens a long list.
+func list(names []string) string {
+	const most = 8
+	switch n := len(names); {
+	case n == 0:
+		return ""
+	case n == 1:
+		return names[0]
+	case n > most:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), n-most)
+	default:
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+}
+
+// plural returns, for example, "1 voter" or "2 voters".
+func plural[N int | int64 | uint64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

@@ -1,0 +1,254 @@
+package inspector
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/roundtrip"
+)
+
+// membershipStatus is what a node knows of the membership view, the leader and its own lease.
+type membershipStatus struct {
+	Leader   string   // "": unknown
+	Epoch    uint64   // 0 if it has no view
+	Members  []string // sorted
+	Leased   bool
+	Lapses   uint64 // of its lease, during Uptime
+	Uptime   time.Duration
+	Farthest time.Duration // the longest round trip to another member
+	Tick     time.Duration // the sync interval; 0: the default
+
+	UnderReplicated int // see Info
+	Loss            inspect.Loss
+
+	FarthestMember string // the other end of Farthest
+	WAN            bool   // it runs under the profile wan
+}
+
+func (n *Inspector) membershipStatus() *membershipStatus {
+	s, info := n.core.Engine.Health(), n.core.Engine.Info()
+	return &membershipStatus{Leader: s.Leader, Epoch: s.Epoch, Members: slices.Sorted(slices.Values(s.Members)),
+		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(n.began),
+		Farthest: info.Farthest, FarthestMember: info.FarthestMember, WAN: info.WAN, Tick: n.core.SyncInterval,
+		UnderReplicated: n.core.Engine.UnderReplicated(), Loss: inspect.Loss(n.core.Engine.Loss())}
+}
+
+// checkSize checks the size of this node's membership view.
+func (w *review) checkSize() {
+	if w.info.Epoch == 0 {
+		return
+	}
+	size := countStateful(w.info)
+	if size < w.expect {
+		w.problem("members", nil,
+			fmt.Sprintf("The membership view has %d of the %d stateful nodes that are expected.", size, w.expect),
+			"Start the others, or correct cluster.expect. If they run, their logs say why they do not join.")
+	}
+	outside := func(m inspect.MemberInfo) bool { return m.State == inspect.Alive && !m.InView && !m.Stateless }
+	if size == 2 && !slices.ContainsFunc(w.info.Members, outside) {
+		w.note("two_nodes", nil,
+			"Two nodes cannot tell a dead host from a network partition. If the leader stops responding, "+
+				"the other node has no lease. On that node, fallback wait fails requests as unavailable, "+
+				"and fallback share uses the whole limit after 3 s.",
+			"Start a third node, stateful and on a third host, if limits must hold and stay usable in that case.")
+	}
+}
+
+// manyNodes is the number of stateful nodes above which their syncs take more packets than a central store would.
+const manyNodes = 10
+
+// checkLargeCluster advises stateless nodes for a large cluster of equal peers.
+func (w *review) checkLargeCluster() {
+	if size := countStateful(w.info); size > manyNodes {
+		w.note("many_nodes", nil,
+			fmt.Sprintf("The cluster has %d stateful nodes. Each syncs with all others, so the cost of a request grows "+
+				"with their number, and keys are lost if two of them are killed at once.", size),
+			"Unless the keys need that many, keep three or five stateful nodes, and set cluster.stateless "+
+				"(Config.Stateless) on the others. See docs/how-to/topology.md.")
+	}
+}
+
+// checkAddresses looks for live members that advertise the same address.
+func (w *review) checkAddresses() {
+	at := map[string][]string{}
+	for _, m := range w.info.Members {
+		// A new instance may have got the address of one that was just killed.
+		alive := m.State == inspect.Alive && (!m.Stateless || w.reports[m.Name] != nil)
+		if alive && m.Addr != "" {
+			at[m.Addr] = append(at[m.Addr], m.Name)
+		}
+	}
+	for _, addr := range slices.Sorted(maps.Keys(at)) {
+		if names := at[addr]; len(names) > 1 {
+			w.problem("addresses", names, fmt.Sprintf("%s announce the same address, %s.", list(names), addr),
+				"Set cluster.advertise of each node to an address that leads to this process only.")
+		}
+	}
+}
+
+// checkEpochs looks for live nodes outside the membership view, and compares the views of the others.
+func (w *review) checkEpochs() {
+	const advice = "This is normal for a few seconds after a node joins or leaves. If it persists, " +
+		"open UDP and TCP between all nodes, and see their logs."
+	var newest membershipStatus // the one with the highest epoch
+	for _, name := range w.stateful() {
+		if s := w.reports[name].Membership; s != nil && s.Epoch > newest.Epoch {
+			newest = *s
+		}
+	}
+	views := map[string]string{}
+	for _, name := range w.stateful() {
+		switch s := w.reports[name].Membership; {
+		case s == nil:
+		case !s.Leased && !slices.Contains(newest.Members, name):
+			w.problem("membership", []string{name}, name+" is alive but not in the membership view, so it owns no keys.",
+				advice)
+		default:
+			views[name] = fmt.Sprintf("epoch %d (%s)", s.Epoch, list(s.Members))
+		}
+	}
+	if groups, text := grouped(views); groups > 1 {
+		w.problem("membership", slices.Sorted(maps.Keys(views)), "The membership views differ: "+text+".", advice)
+	}
+}
+
+// checkBackups looks for members with under-replicated partitions.
+func (w *review) checkBackups() {
+	for _, name := range w.names() {
+		if s := w.reports[name].Membership; s != nil && s.UnderReplicated > 0 {
+			w.problem("backups", []string{name},
+				fmt.Sprintf("%s owns %s without a complete backup. If it crashes now, keys are lost.",
+					name, plural(s.UnderReplicated, "partition")),
+				"This is normal for some seconds after a node joins or leaves; stop no other node meanwhile. "+
+					"If it persists, look for a broken link, or for a node whose memory is full.")
+		}
+	}
+}
+
+// checkLoss adds up the partitions that have lost both copies.
+func (w *review) checkLoss() {
+	var sum inspect.Loss
+	for _, name := range w.names() {
+		if s := w.reports[name].Membership; s != nil {
+			sum = sum.Plus(s.Loss)
+		}
+	}
+	if sum.Partitions == 0 {
+		return
+	}
+	share, at := describeLoss(sum, w.info.Partitions)
+	w.problem("loss", nil,
+		fmt.Sprintf("About %s of the keys have lost their usage: %d of %d partitions lost both copies, last at %s.",
+			share, sum.Partitions, w.info.Partitions, at),
+		"If the failed nodes have state files, start them. Otherwise restore long quotas from a backup, and set "+
+			"state_dir. This finding clears 24 hours after the loss.")
+}
+
+// A lease lapses often if it has lapsed manyLapses times, and more than once in lapseEvery on average.
+// Single lapses are normal: the death of a leader can cost every member one.
+const (
+	manyLapses = 5
+	lapseEvery = time.Hour
+)
+
+// checkLeases looks for members without a leader, without a lease, or with a lease that lapses often.
+func (w *review) checkLeases() {
+	var leaderless []string
+	for _, name := range w.stateful() {
+		switch s := w.reports[name].Membership; {
+		case s == nil || s.Epoch == 0:
+		case s.Leader == "":
+			leaderless = append(leaderless, name)
+		case !s.Leased:
+			w.problem("lease", []string{name},
+				fmt.Sprintf("%s has no lease from the leader %s, so it cannot decide for its keys.", name, s.Leader),
+				"Check that the leader runs, and that UDP passes both ways between it and all nodes.")
+		case s.Lapses >= manyLapses && s.Lapses > uint64(s.Uptime/lapseEvery):
+			w.note("lease", []string{name},
+				fmt.Sprintf("The lease of %s has lapsed %d times in %v.", name, s.Lapses, s.Uptime.Round(time.Second)),
+				"Fallback decides for its keys each time. Look for lost packets, and for CPU throttling "+
+					"on this node and on the leader.")
+		}
+	}
+	if len(leaderless) > 0 {
+		w.problem("leader", leaderless, fmt.Sprintf("No leader is known to %s.", list(leaderless)),
+			"A leader needs a majority of the voters. Start the missing nodes, or repair the network. "+
+				"If a node is gone for good, run: jatah forget NODE.")
+	}
+}
+
+// joinTime is how long a new stateless node may take to get its first lease.
+const joinTime = 3 * time.Second
+
+// checkStateless looks for stateless nodes that are on their own.
+func (w *review) checkStateless() {
+	alone := slices.DeleteFunc(w.names(), func(name string) bool {
+		s := w.reports[name].Membership
+		return !w.reports[name].Stateless || s == nil || s.Leased || s.Uptime < joinTime
+	})
+	if len(alone) > 0 {
+		w.problem("stateless", alone,
+			fmt.Sprintf("No leader responds to %s: %s. Such a node is on its own, and the fallback decides.",
+				plural(len(alone), "stateless node"), list(alone)),
+			"Start the stateful nodes, list them in cluster.join, and open UDP and TCP in both directions.")
+	}
+}
+
+// farApart is the round trip from which members count as being in different regions.
+const farApart = 20 * time.Millisecond
+
+// farthest returns the member that has measured the longest round trip, among those with or without the profile wan.
+func (w *review) farthest(wan bool) (name string, worst membershipStatus) {
+	for _, member := range w.names() {
+		if s := w.reports[member].Membership; s != nil && s.WAN == wan && s.Farthest > worst.Farthest {
+			name, worst = member, *s
+		}
+	}
+	return name, worst
+}
+
+// checkProfile looks for a round trip that is too long for a member without the profile wan.
+func (w *review) checkProfile() {
+	const allowed = time.Duration(roundtrip.MaxLAN)
+	name, worst := w.farthest(false)
+	trip := worst.Farthest.Round(time.Millisecond)
+	if trip <= allowed {
+		return
+	}
+	ends := []string{name, worst.FarthestMember}
+	slices.Sort(ends)
+	problem := fmt.Sprintf("The round trip from %s to %s takes %v. Without the profile wan, timeouts allow for only %v, "+
+		"so the fallback may decide.", name, worst.FarthestMember, trip, allowed)
+	for _, m := range w.info.Members {
+		if m.Stateless && slices.Contains(ends, m.Name) {
+			problem += fmt.Sprintf(" The stateless node %s may get no escrow, so more of its requests wait for an owner.",
+				m.Name)
+		}
+	}
+	w.problem("distance", ends, problem,
+		"If the nodes are close to each other, one of them or the network is overloaded, so check their CPU usage. "+
+			"Only if they are far apart, set cluster.profile (Config.Profile) to wan on all nodes.")
+}
+
+// checkDistance looks at the longest round trip under the profile wan.
+func (w *review) checkDistance() {
+	name, worst := w.farthest(true)
+	trip := worst.Farthest.Round(time.Millisecond)
+	seen := fmt.Sprintf("The round trip from %s to %s takes %v.", name, worst.FarthestMember, trip)
+	// A lease lasts five ticks. Its renewal takes two round trips and a tick, and a packet may be lost.
+	longest := max(worst.Tick, 100*time.Millisecond) * 8 / 5
+	switch {
+	case trip > longest:
+		const step = 50 * time.Millisecond
+		enough := (trip*5/8 + step).Truncate(step)
+		w.problem("distance", []string{name}, seen+" Leases expire before they are renewed, and the fallback "+
+			"decides then.",
+			fmt.Sprintf("Set cluster.sync_interval to %v on all nodes, or run one cluster in each region.", enough))
+	case trip >= farApart:
+		w.note("distance", []string{name}, seen+" A decision near a limit can wait several times as long.",
+			"Run one cluster in each region, unless the regions must share their limits.")
+	}
+}

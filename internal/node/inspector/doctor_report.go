@@ -1,0 +1,273 @@
+package inspector
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/inspect"
+)
+
+// healthReport is a node's report about itself. It travels as JSON, because it is rare and may get new fields.
+type healthReport struct {
+	Version  string
+	Addr     string
+	Protocol uint8
+	Members  []string          // the stateful members that it sees alive; sorted
+	Limits   map[string]string // by name, a digest of the definition
+	Settings map[string]string // settings that should be the same on all nodes that report them
+	Links    []link            // see probeLinks; sorted
+
+	Process    uint64 // see cluster.Member
+	Stateless  bool
+	Membership *membershipStatus // nil for a standalone node
+
+	Wall int64         // Unix time of the response, in nanoseconds
+	Took time.Duration // from the request to the response
+	Step time.Duration // how far the wall clock has jumped since the start
+
+	PacketSize                 int // bytes
+	Forwards, ForwardsTimedOut uint64
+	StateFailures              uint64
+	MemoryFull                 bool
+	Redis                      inspect.RedisStats
+
+	Panics, HandoffsLost uint64
+	UnusedOverrides      uint64            // that do not fit their limit
+	Findings             []inspect.Finding // see Inspector.AddChecks
+
+	LateOwners []string // that it has found late within lateRetention
+
+	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
+}
+
+// link is one member as another member sees it.
+type link struct {
+	To           string
+	Process      uint64
+	Addr         string
+	Stateless    bool
+	Reach        cluster.LinkStatus
+	Received     uint64        // packets that came from it during the examination
+	Unresponsive time.Duration // how long it has been unresponsive; 0 if it responds
+
+	gone bool // it was no member any more when its turn came
+}
+
+// compareClock estimates the offset of the member's clock. It assumes that both directions take equally long.
+func (c *healthReport) compareClock(sent, got time.Time) {
+	c.uncertainty = max(0, got.Sub(sent)-c.Took) / 2
+	c.ahead = time.Unix(0, c.Wall).Sub(got.Round(0)) + c.uncertainty
+}
+
+// maxLinkChecks is how many links are checked at a time.
+const maxLinkChecks = 32
+
+// statelessLinks is how many links to stateless members a stateful node checks. Instances share their firewall rules,
+// so a sample finds a closed port, and the timeouts of many killed instances would delay the report.
+const statelessLinks = maxLinkChecks / 2
+
+// instanceLinks is how many links to other stateless members a stateless node checks. Up to 25 instances, that covers
+// every pair. In a larger cluster, the work of each node stays the same.
+const instanceLinks = 24
+
+// buildReport checks this node and its links.
+func (n *Inspector) buildReport(ctx context.Context) healthReport {
+	c := healthReport{Version: n.core.Version, Members: []string{n.core.Name}, Limits: map[string]string{},
+		Step: clockStep(n.began, time.Now())}
+	for _, l := range n.core.Engine.Specs() {
+		c.Limits[l.Name] = digestLimit(l)
+	}
+	s := n.Stats()
+	c.Forwards = s.Forward.Sent
+	c.ForwardsTimedOut = s.Forward.TimedOut
+	c.StateFailures = s.StateFailures
+	c.MemoryFull = s.Memory.Full
+	c.Redis = s.Redis
+	c.Panics, c.HandoffsLost = s.Panics, s.HandoffsLost
+	for o := range n.liveOverrides("") {
+		if n.describeOverride(o).Unused != "" {
+			c.UnusedOverrides++
+		}
+	}
+	c.Findings = slices.Concat(n.unknownNames(), n.suspensions(), n.runChecks())
+	if n.core.Cluster == nil {
+		return c
+	}
+	c.Stateless = n.core.Stateless
+	c.Settings = n.sharedSettings()
+	c.LateOwners = n.watcher.recentlyLate(time.Now())
+	c.Membership = n.membershipStatus()
+	c.Addr = n.core.Cluster.Addr().String()
+	c.PacketSize = n.core.Cluster.PacketSize()
+	v := n.core.Cluster.View()
+	c.Members = statefulNames(v)
+	self, _ := v.Member(n.core.Name)
+	c.Protocol, c.Process = self.Protocol, self.Process()
+	c.Links = n.probeLinks(ctx, v)
+	return c
+}
+
+// unknownNames reports the limits and plans that the middleware has recently failed to find.
+func (n *Inspector) unknownNames() (all []inspect.Finding) {
+	_, misses := n.core.Engine.Misses().Read()
+	for _, m := range misses[:min(len(misses), maxFindings)] {
+		all = append(all, inspect.Finding{Check: "names",
+			Problem: fmt.Sprintf("A rule on %s used an unknown name at %s: %v.",
+				n.core.Name, m.At.UTC().Format(time.RFC3339), m),
+			Advice: "Correct the name, or define it. This finding clears ten minutes after the last such request."})
+	}
+	return all
+}
+
+// suspensions reports the limits whose allowances this node has suspended. They are notes, because the limits hold.
+func (n *Inspector) suspensions() (all []inspect.Finding) {
+	for _, limit := range n.core.Engine.Health().Suspended {
+		which := "all limits"
+		if limit != "" {
+			which = "the limit " + truncate(limit, maxEventWord)
+		}
+		all = append(all, inspect.Finding{Check: "allowances", Note: true,
+			Problem: fmt.Sprintf("%s has suspended the allowances of %s for a minute, because too many keys have less than "+
+				"half of their burst left. Requests wait for %[1]s meanwhile.", n.core.Name, which),
+			Advice: "If this recurs, raise the burst, or add stateful nodes: each tracks about 7,000 such keys. " +
+				"In an attack, `jatah top` shows the heaviest keys."})
+	}
+	return all
+}
+
+// membersToCheck returns the other stateful members and a sample of the stateless ones, sorted by name. A stateless
+// node takes its neighbours on both sides in the order of names, so that both ends of a link check it.
+func membersToCheck(v *cluster.View) (chosen []cluster.Member) {
+	instances := slices.DeleteFunc(slices.Clone(v.Members), func(m cluster.Member) bool { return !m.Stateless })
+	self := slices.IndexFunc(instances, func(m cluster.Member) bool { return m.Name == v.Self })
+	inSample := func(i int) bool {
+		if self < 0 {
+			return i < statelessLinks
+		}
+		apart := max(i-self, self-i)
+		return min(apart, len(instances)-apart) <= instanceLinks/2
+	}
+	position := -1 // in instances
+	for _, m := range v.Members {
+		if m.Stateless {
+			position++
+		}
+		wanted := !m.Stateless || inSample(position)
+		if wanted && m.Name != v.Self {
+			chosen = append(chosen, m)
+		}
+	}
+	return chosen
+}
+
+// probeLinks checks the links to the members of membersToCheck.
+func (n *Inspector) probeLinks(ctx context.Context, v *cluster.View) []link {
+	var links []link
+	for _, m := range membersToCheck(v) {
+		links = append(links, link{To: m.Name, Process: m.Process(), Addr: m.Addr, Stateless: m.Stateless,
+			Received: n.core.Cluster.PacketsFrom(m.Name)})
+	}
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, maxLinkChecks)
+	for i := range links {
+		wg.Go(func() {
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			l := &links[i]
+			var err error
+			l.Reach, err = n.core.Cluster.CheckLink(ctx, l.To)
+			l.gone = err != nil
+		})
+	}
+	wg.Wait()
+	links = slices.DeleteFunc(links, func(l link) bool { return l.gone })
+	unresponsive := map[string]time.Duration{}
+	for _, m := range n.Info().Members {
+		if m.Unresponsive {
+			unresponsive[m.Name] = m.SinceContact
+		}
+	}
+	for i := range links {
+		l := &links[i]
+		receivedBefore := l.Received
+		l.Received = n.core.Cluster.PacketsFrom(l.To) - receivedBefore
+		l.Unresponsive = unresponsive[l.To]
+	}
+	return links
+}
+
+// sharedSettings returns the settings that should be the same on all nodes, by their names in the configuration file.
+// Only the profile matters on a stateless node.
+func (n *Inspector) sharedSettings() map[string]string {
+	profile := "lan or local" // these two may be mixed, because they allow for the same round trips
+	if n.core.Engine.Info().WAN {
+		profile = cluster.WAN
+	}
+	if n.core.Stateless {
+		return map[string]string{"cluster.profile": profile}
+	}
+	yes := func(b bool) string {
+		if b {
+			return "set"
+		}
+		return "not set"
+	}
+	g := "never"
+	if n.core.Grace != bucket.Never {
+		g = cmp.Or(n.core.Grace, time.Minute).String()
+	}
+	return map[string]string{
+		"cluster.grace": g, "cluster.expect": strconv.Itoa(n.core.Expect), "cluster.profile": profile,
+		"settle":    cmp.Or(n.core.HandoffTimeout, 2*time.Second).String(),
+		"state_dir": yes(n.core.State != nil),
+	}
+}
+
+// digestLimit returns a hash of a jatah.Limit. Fields that are zero do not change the hash.
+func digestLimit(l any) string {
+	b, err := json.Marshal(l)
+	if err != nil { // a number that JSON has no form for
+		b = fmt.Append(nil, l)
+	}
+	var fields map[string]any
+	if json.Unmarshal(b, &fields) == nil {
+		dropZero(fields)
+		if short, err := json.Marshal(fields); err == nil {
+			b = short
+		}
+	}
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:8])
+}
+
+// dropZero removes the zero fields from decoded JSON, so that versions with different fields get the same digest.
+// It reports whether v itself is zero afterwards.
+func dropZero(v any) bool {
+	switch v := v.(type) {
+	case map[string]any:
+		maps.DeleteFunc(v, func(_ string, field any) bool { return dropZero(field) })
+		return len(v) == 0
+	case []any:
+		for _, item := range v {
+			dropZero(item)
+		}
+		return len(v) == 0
+	}
+	return v == nil || v == false || v == 0.0 || v == ""
+}
+
+// clockStep returns how much more the wall clock has moved than the monotonic clock.
+func clockStep(from, to time.Time) time.Duration {
+	return to.Round(0).Sub(from.Round(0)) - to.Sub(from)
+}

@@ -1,0 +1,107 @@
+package inspector
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/errtext"
+)
+
+// describeLoss formats the share of all keys and the time of a loss.
+func describeLoss(l inspect.Loss, partitions int) (share, at string) {
+	percent := 100 * float64(l.Partitions) / float64(partitions)
+	return fmt.Sprintf("%.1f%%", percent), time.Unix(0, l.At).UTC().Format(time.RFC3339)
+}
+
+// countStateful returns the number of stateful members in the membership view.
+func countStateful(i inspect.Info) int { return i.K - i.Stateless }
+
+// Info implements [inspect.Node].
+func (n *Inspector) Info() inspect.Info {
+	h := n.core.Engine.Info()
+	i := inspect.Info{Node: n.core.Name, Partitions: h.Partitions, K: h.K, Leader: h.Leader, Epoch: h.Epoch,
+		Lease: h.Lease, HandoffTimeout: h.HandoffTimeout, Grace: neverIfNegative(h.Grace), Handoffs: h.Handoffs,
+		UnderReplicated: n.core.Engine.UnderReplicated(), Loss: inspect.Loss(n.core.Engine.Loss())}
+	if err := n.core.Ready(); err != nil {
+		i.Reason = errtext.Plain(err)
+	} else {
+		i.Ready = true
+	}
+	if n.core.Cluster == nil {
+		i.Members = []inspect.MemberInfo{{Name: n.core.Name, HTTP: n.core.HTTP, Redis: n.core.Redis, Version: n.core.Version,
+			State: inspect.Alive, Self: true,
+			Incarnation: fmt.Sprintf("%016x", h.Process), Partitions: h.Partitions, InView: true, Leased: true}}
+		i.Leader = n.core.Name
+		i.Epoch = 0
+		i.Lease = bucket.Never
+		return i
+	}
+	v := n.core.Cluster.View()
+	for _, m := range h.Members {
+		if m.Stateless && m.InView {
+			i.Stateless++
+		}
+		x := n.member(v, m)
+		if gone := x.State != inspect.Alive || x.Addr == ""; !gone || !x.Stateless {
+			i.Members = append(i.Members, x)
+		}
+	}
+	slices.SortStableFunc(i.Members, func(a, b inspect.MemberInfo) int { return strings.Compare(a.Name, b.Name) })
+	return i
+}
+
+func (n *Inspector) member(v *cluster.View, m hybrid.MemberInfo) inspect.MemberInfo {
+	x := inspect.MemberInfo{Name: m.Name, State: inspect.Alive, Self: m.Name == n.core.Name, Partitions: m.Partitions,
+		Unresponsive: m.Unresponsive, SinceContact: m.SinceContact, InView: m.InView,
+		Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, Stateless: m.Stateless}
+	x.Zone = m.Zone
+	if c, ok := v.Member(m.Name); ok {
+		x.Addr = c.Addr
+		x.HTTP = c.HTTP
+		x.Redis = c.Redis
+		x.Version = c.Version
+		x.Incarnation = fmt.Sprintf("%016x", c.Incarnation)
+		x.Protocol = int(c.Protocol)
+		x.Secrets = c.Secrets()
+		x.Stateless = c.Stateless
+	}
+	if x.Stateless && !x.Self { // it gets no regular heartbeats
+		x.Unresponsive, x.SinceContact, x.Leased = false, 0, x.InView
+	}
+	if m.Lost {
+		x.State = inspect.Failed
+		if m.Left {
+			x.State = inspect.Left
+		}
+		if j := slices.IndexFunc(v.Lost, func(l cluster.Lost) bool { return l.Name == m.Name }); j >= 0 {
+			lost := v.Lost[j]
+			x.Addr = lost.Addr
+			x.Since = lost.Since
+			x.Incarnation = fmt.Sprintf("%016x", lost.Incarnation)
+		}
+	}
+	return x
+}
+
+func neverIfNegative(d time.Duration) time.Duration {
+	if d < 0 {
+		return bucket.Never
+	}
+	return d
+}
+
+// statefulNames returns the stateful members that gossip lists as alive, sorted.
+func statefulNames(v *cluster.View) (names []string) {
+	for _, m := range v.Members {
+		if !m.Stateless {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
