@@ -6,47 +6,17 @@ import (
 	"github.com/jatah-io/jatah/model"
 )
 
-// Stats is a snapshot of a node's statistics. Fields marked as gauges go up and down; all others are counters.
+// Stats is a snapshot of how a node decides requests. Fields marked as gauges go up and down; all others count from the
+// node's start. Package contrib/metrics has the counters for operators too, such as packets, handoffs and reloads.
 type Stats struct {
-	// Members exchange this struct, so add new fields at its end: see package wire.
-
-	Limits  []LimitStats // sorted by name
-	Forward ForwardStats
-	Redis   RedisStats
-	Reloads ReloadStats `msgpack:"-"`
-
-	Members, MembersFailed int // gauges of stateful members
-
-	TrackedKeys int // gauge: keys that are hot at this node, or for which it has a backlog
-	HotKeys     int // gauge: the hot ones among them
-	OwnedKeys   int // gauge: keys that this node owns for the cluster
-	LocalKeys   int // gauge: keys of a standalone node, and of limits in split mode
-
-	Memory       MemoryStats `msgpack:"-"`
-	Evictions    uint64      // keys evicted after they refilled
-	Overflows    uint64      // requests denied because memory was full
-	Debt         uint64      // tokens that this node, as owner, charged after they were spent
-	Pauses       uint64      // process pauses that this node detected
-	Panics       uint64      // recovered panics; the log has their stacks
-	LeaseLapses  uint64      // times that this node's lease expired
-	Unavailable  uint64      // requests that failed with jatah.ErrUnavailable
-	HandoffsIn   uint64      // partitions received
-	HandoffsOut  uint64      // partitions sent
-	HandoffsLost uint64      // partitions whose handoff is a minute overdue
-
-	PacketsIn, PacketsOut uint64
-	BytesIn, BytesOut     uint64
-	Dropped               map[string]uint64 `msgpack:"-"` // dropped packets, by reason
-	StateWrites           uint64            // successful writes of the file in Config.StateDir
-	StateFailures         uint64            // failed writes
-	Tick                  time.Duration     // gauge: the duration of the last sync
-	Ticks                 Histogram         `msgpack:"-"` // the durations of all syncs
-	Rejoins, RejoinErrors uint64            // attempts to reach seeds and failed members, and those that failed
-	LookupErrors          uint64            // failed DNS lookups of names in Config.Join
-	UnknownNames          map[string]uint64 `msgpack:"-"` // the middleware's uses of an unknown "limit" or "plan"
-	Suspensions           uint64            // times that this node, as owner, suspended allowances
-	DifferingLimits       int               // gauge: limits that this stateless node defines differently from the leader
+	Limits      []LimitStats // sorted by name
+	Forward     ForwardStats
+	Memory      MemoryStats
+	Unavailable uint64 // requests that failed with jatah.ErrUnavailable
+	Overflows   uint64 // requests denied because memory was full
 }
+
+// Members exchange LimitStats, ForwardStats and Histogram by position, so add new fields at their end.
 
 // LimitStats counts the decisions of one limit.
 type LimitStats struct {
@@ -62,13 +32,12 @@ type LimitStats struct {
 	Borrowed        uint64    // of Allowed, those that went beyond their guaranteed rate
 }
 
-// MemoryStats describes the memory that a node uses for keys.
+// MemoryStats describes the memory that a node uses for keys. All fields are gauges.
 type MemoryStats struct {
-	Keys, MaxKeys    int64            // keys that the node owns, and their bound; 0: unlimited
-	Used, Limit      int64            // bytes, and their bound; 0: unlimited
-	Parts            map[string]int64 // bytes by purpose
-	Full             bool             // a new key did not fit in the last few seconds
-	OverflowsAllowed uint64           // requests allowed although their key did not fit; see also Stats.Overflows
+	Keys, MaxKeys int64            // keys that the node owns, and their bound; 0: unlimited
+	Used, Limit   int64            // bytes, and their bound; 0: unlimited
+	Parts         map[string]int64 // bytes by purpose
+	Full          bool             // a new key did not fit in the last few seconds
 }
 
 // ForwardStats counts the requests that a node forwarded to the owners of their keys.
@@ -79,29 +48,6 @@ type ForwardStats struct {
 	InFlight               int    // gauge
 	Latency                Histogram
 	Late                   uint64 // requests that were not forwarded, because the owner was late with earlier requests
-}
-
-// ReloadStats counts the reloads of the node's files. Reading them at the start is not a reload.
-type ReloadStats struct {
-	Applied, Rejected uint64
-	Failing           bool      // a file is rejected, and its previous content stays in force
-	LastApplied       time.Time // the node's start, until a reload is applied
-}
-
-// RedisStats holds the statistics of a node's Redis port.
-type RedisStats struct {
-	Serving     bool              // the node runs Redis commands for the keys that it owns, even if its port is off
-	Connections uint64            // gauge
-	Keys        int               // gauge: the values that this node owns
-	Accepted    uint64            // connections
-	Commands    uint64            // read from this node's clients
-	Failed      uint64            // error replies
-	Errors      map[string]uint64 `msgpack:"-"` // error replies by their code, such as "ERR"
-	// Unsupported counts the commands that failed because the port lacks them, by names such as "CLIENT PAUSE".
-	// "CROSSSLOT" stands for keys of several slots, and "SCRIPT_BOUNDS" for scripts that exceeded a bound. The owner
-	// of the keys counts the commands of scripts. A name is dropped 24 hours after its last call.
-	Unsupported      map[string]uint64 `msgpack:"-"`
-	UnsupportedCalls uint64            `msgpack:"-"` // all such failures since the start
 }
 
 // Histogram is a distribution of durations, in coarse buckets and in fine ones. Neither is cumulative.

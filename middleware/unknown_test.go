@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -56,7 +57,7 @@ func TestUnknownNamesAreReported(t *testing.T) {
 					}
 					time.Sleep(time.Second)
 				}
-				if got := node.Inspect().Stats().UnknownNames; got[c.kind] != 90 || got["limit"]+got["plan"] != 90 {
+				if got := testnode.Internal(node).Inspect().FullStats().UnknownNames; got[c.kind] != 90 || got["limit"]+got["plan"] != 90 {
 					t.Errorf("got counts %v, want only 90 for %s", got, c.kind)
 				}
 				if got := log.Count(slog.LevelWarn, "limit=api"); !c.short && got != 2 { // Limit uses slog.Default

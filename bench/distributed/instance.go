@@ -14,6 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bench/internal/servers"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // instance configures one process of a fleet. Without Redis and Join, it has no limiter.
@@ -141,7 +142,7 @@ func (l limiter) counters() (c counters) {
 	if l.node == nil {
 		return c
 	}
-	stats := l.node.Inspect().Stats()
+	stats := (*node.Node)(l.node).Inspect().FullStats()
 	c.Sent = int(stats.PacketsOut)
 	for _, limit := range stats.Limits {
 		c.Waited += int(limit.Waited) // Decision.Source cannot tell, because a node may be the owner itself

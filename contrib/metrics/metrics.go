@@ -6,6 +6,9 @@
 package metrics
 
 import (
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"strconv"
 	"unicode/utf8"
 
@@ -45,8 +48,14 @@ type Sample struct {
 	Labels []string // in the order of Series.Labels
 }
 
-// Of returns all metrics except histograms. The definitions and their order do not depend on the arguments.
-func Of(s inspect.Stats, info inspect.Info) []Metric {
+// Of returns the current metrics of a node, except histograms. The definitions and their order are the same in every
+// call, so an exporter can register them once and then match them by index.
+func Of(n *jatah.Node) []Metric {
+	source := (*node.Node)(n).Inspect()
+	return ofSnapshot(source.FullStats(), source.Info())
+}
+
+func ofSnapshot(s inspector.FullStats, info inspect.Info) []Metric {
 	all := ofLimits(s.Limits)
 	all = append(all, ofRequests(&s)...)
 	all = append(all, ofMembership(&s, &info)...)
@@ -89,7 +98,7 @@ func ofLimits(limits []inspect.LimitStats) []Metric {
 	}
 }
 
-func ofRequests(s *inspect.Stats) []Metric {
+func ofRequests(s *inspector.FullStats) []Metric {
 	f := &s.Forward
 	return []Metric{
 		{Counter, "forwards_total", "forwards", "{request}", "Requests forwarded to the owner of a key.", one(f.Sent)},
@@ -117,7 +126,7 @@ func ofRequests(s *inspect.Stats) []Metric {
 	}
 }
 
-func ofMembership(s *inspect.Stats, info *inspect.Info) []Metric {
+func ofMembership(s *inspector.FullStats, info *inspect.Info) []Metric {
 	var outside, unresponsive, left, owned int
 	age := labeled("member")
 	stateless := false
@@ -176,7 +185,7 @@ func ofMembership(s *inspect.Stats, info *inspect.Info) []Metric {
 	}
 }
 
-func ofNetwork(s *inspect.Stats) []Metric {
+func ofNetwork(s *inspector.FullStats) []Metric {
 	return []Metric{
 		{Counter, "packets_total", "network.packets", "{packet}", "Packets between nodes.",
 			by("direction", map[string]uint64{"in": s.PacketsIn, "out": s.PacketsOut})},
@@ -190,7 +199,7 @@ func ofNetwork(s *inspect.Stats) []Metric {
 	}
 }
 
-func ofProcess(s *inspect.Stats) []Metric {
+func ofProcess(s *inspector.FullStats) []Metric {
 	m := &s.Memory
 	return []Metric{
 		{UpDownCounter, "keys", "", "", "Keys that this node owns, excluding backups and the Redis port.", one(m.Keys)},
@@ -203,7 +212,7 @@ func ofProcess(s *inspect.Stats) []Metric {
 		{Gauge, "memory_limit_bytes", "", "", "The setting max_memory; 0 if unlimited.", one(m.Limit)},
 		{Gauge, "memory_full", "", "", "1 if there was no capacity for a new key in the last seconds.", flag(m.Full)},
 		{Counter, "overflow_decisions_total", "", "", "Requests for a new key while memory was full.",
-			by("policy", map[string]uint64{"deny": s.Overflows, "allow": m.OverflowsAllowed})},
+			by("policy", map[string]uint64{"deny": s.Overflows, "allow": s.OverflowsAllowed})},
 		{Counter, "overflows_total", "table.overflows", "{request}",
 			"Requests for a new key that were denied because memory was full.", one(s.Overflows)},
 		{Counter, "evictions_total", "table.evictions", "{key}", "Records and backups evicted after they refilled.",
@@ -227,7 +236,7 @@ func ofProcess(s *inspect.Stats) []Metric {
 }
 
 // ofRedis returns metrics without samples unless the node runs Redis commands.
-func ofRedis(s *inspect.RedisStats) []Metric {
+func ofRedis(s *inspector.RedisStats) []Metric {
 	all := []Metric{
 		{UpDownCounter, "redis_connections", "", "", "Open connections of the Redis port.", one(s.Connections)},
 		{Counter, "redis_connections_accepted_total", "", "", "Connections accepted by the Redis port.", one(s.Accepted)},

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/contrib/metrics"
-	"github.com/jatah-io/jatah/inspect"
 )
 
 // scope names this package to providers.
@@ -23,7 +22,7 @@ func Metrics(node *jatah.Node, provider metric.MeterProvider) (metric.Registrati
 		provider = otel.GetMeterProvider()
 	}
 	meter := provider.Meter(scope)
-	all := metrics.Of(inspect.Stats{}, inspect.Info{})
+	all := metrics.Of(node)
 	instruments := make([]metric.Observable, len(all)) // nil for a metric that is only for Prometheus
 	var registered []metric.Observable
 	for i, m := range all {
@@ -38,7 +37,7 @@ func Metrics(node *jatah.Node, provider metric.MeterProvider) (metric.Registrati
 		registered = append(registered, instrument)
 	}
 	return meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
-		for i, m := range metrics.Of(node.Inspect().Stats(), node.Inspect().Info()) {
+		for i, m := range metrics.Of(node) {
 			if instruments[i] != nil {
 				observe(o, instruments[i], m.Series)
 			}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/contrib/metrics"
-	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // Handler serves the metrics of a node, the Go runtime, the process and any further collectors. version goes into
@@ -45,7 +45,7 @@ type Collector struct {
 
 // NewCollector returns a collector for your own registry. A registry can hold the collector of only one node.
 func NewCollector(node *jatah.Node) *Collector {
-	all := metrics.Of(inspect.Stats{}, inspect.Info{})
+	all := metrics.Of(node)
 	c := &Collector{
 		node:     node,
 		descs:    make([]*prometheus.Desc, len(all)),
@@ -73,10 +73,10 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *Collector) Collect(ch chan<- prometheus.Metric) {
-	s := c.node.Inspect().Stats()
+	s := (*node.Node)(c.node).Inspect().FullStats()
 	ch <- histogram(c.forwards, s.Forward.Latency)
 	ch <- histogram(c.ticks, s.Ticks)
-	for i, m := range metrics.Of(s, c.node.Inspect().Info()) {
+	for i, m := range metrics.Of(c.node) {
 		if c.descs[i] == nil {
 			continue
 		}

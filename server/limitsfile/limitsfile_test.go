@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/limitsfile"
 )
 
@@ -88,7 +89,7 @@ func TestTheLimitsFollowTheFile(t *testing.T) {
 			}
 			for where, got := range map[string]bool{
 				"log":     log.Count(slog.LevelError) > logged,
-				"metrics": node.Inspect().Stats().Reloads.Failing,
+				"metrics": testnode.Internal(node).Inspect().FullStats().Reloads.Failing,
 				"doctor":  strings.Contains(fmt.Sprint(d.Findings), "reload"),
 			} {
 				if got != step.rejected {

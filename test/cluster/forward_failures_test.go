@@ -46,7 +46,7 @@ func TestForwardsThatFailAreCountedByReason(t *testing.T) {
 			l.Take(t.Context(), key, 1)
 		}
 		wantCounts("when the owner is known to be unresponsive", before, 3, 1)
-		if n := nodes[0].Inspect().Stats().Ticks; n.Count == 0 {
+		if n := testnode.Internal(nodes[0]).Inspect().FullStats().Ticks; n.Count == 0 {
 			t.Error("no tick was timed")
 		}
 	})

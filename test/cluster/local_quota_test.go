@@ -83,7 +83,7 @@ func TestExhaustedQuotasFallBackToForwarding(t *testing.T) {
 func wantSuspensionReported(t *testing.T, n *jatah.Node, log *testlog.Log) {
 	t.Helper()
 	wantWarnings(t, log, "limit=quota", 1, "suspended ... burst ... stateful nodes")
-	expect.Equal(t, "suspensions", n.Inspect().Stats().Suspensions, 1)
+	expect.Equal(t, "suspensions", testnode.Internal(n).Inspect().FullStats().Suspensions, 1)
 	d, err := n.Inspect().Doctor(t.Context())
 	reported := slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool {
 		return f.Check == "allowances" && substr.InOrder(f.Problem, n.Name()+" ... suspended ... limit quota")

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // The longest names and keys fit into messages. They are decided, reported, backed up and handed over like all others.
@@ -43,7 +44,7 @@ func TestLongestNamesAndKeys(t *testing.T) {
 				}
 				wantUsageKept()
 				for _, h := range cc.up() {
-					if s := h.node().Inspect().Stats(); s.Dropped["unsent"]+s.Dropped["malformed"]+s.Overflows > 0 {
+					if s := testnode.Internal(h.node()).Inspect().FullStats(); s.Dropped["unsent"]+s.Dropped["malformed"]+s.Overflows > 0 {
 						t.Errorf("%s: %v, %d overflows", h.name, s.Dropped, s.Overflows)
 					}
 				}

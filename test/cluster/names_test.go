@@ -320,7 +320,7 @@ func TestAnInstanceReportsADifferentDefinition(t *testing.T) {
 				time.Sleep(ms(20))
 			}
 			expect.Equal(t, fmt.Sprintf("%s: most takes wait (%d of 100)", when, waited), waited > 50, differing > 0)
-			expect.Equal(t, when+": differing limits", n.Inspect().Stats().DifferingLimits, differing)
+			expect.Equal(t, when+": differing limits", testnode.Internal(n).Inspect().FullStats().DifferingLimits, differing)
 			expect.Equal(t, when+": warnings", log.Count(slog.LevelWarn, "limit=api"), warnings)
 		}
 
@@ -330,13 +330,15 @@ func TestAnInstanceReportsADifferentDefinition(t *testing.T) {
 		raised.DryRun = false
 		setLimits(t, n, raised)
 		check("after another change", 1, 2)
-		expect.Equal(t, "differing limits of an instance that agrees", other.Inspect().Stats().DifferingLimits, 0)
+		expect.Equal(t, "differing limits of an instance that agrees",
+			testnode.Internal(other).Inspect().FullStats().DifferingLimits, 0)
 		expect.Equal(t, "its warnings", otherLog.Count(slog.LevelWarn, "limit"), 0)
 		for _, server := range c.Nodes()[:3] {
 			setLimits(t, server, raised)
 		}
 		check("after the servers' change", 0, 2)
 		expect.Equal(t, "notices of the end", log.Count(slog.LevelInfo, "limit=api"), 1)
-		expect.Equal(t, "differing limits of the other instance", other.Inspect().Stats().DifferingLimits, 1)
+		expect.Equal(t, "differing limits of the other instance",
+			testnode.Internal(other).Inspect().FullStats().DifferingLimits, 1)
 	})
 }

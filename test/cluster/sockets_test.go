@@ -41,7 +41,7 @@ func TestThreeNodes(t *testing.T) {
 	// paused node may allow one more burst.
 	most := 30 + owed
 	for _, n := range nodes {
-		most += 30 * int(n.Inspect().Stats().Pauses)
+		most += 30 * int(testnode.Internal(n).Inspect().FullStats().Pauses)
 	}
 	if admitted == 0 || admitted > most {
 		t.Errorf("three nodes admitted %d, at most %d of 30, with %d by fallback", admitted, most, owed)

@@ -34,7 +34,7 @@ type Node struct {
 	Overrides published.Overrides // those of SetOverride
 	Reloads   Reloads
 
-	DifferingLimits atomic.Int64 // see inspect.Stats
+	DifferingLimits atomic.Int64 // see inspector.FullStats
 
 	Replicated chan struct{}         // closed when the node no longer waits for backups: see AwaitBackups
 	backupWait atomic.Pointer[error] // what it waits for until then
@@ -43,7 +43,7 @@ type Node struct {
 	cause   atomic.Pointer[error] // the result of Err
 }
 
-// Reloads holds the counters of inspect.ReloadStats. A node may have several reloaders, which share them.
+// Reloads holds the counters of inspector.ReloadStats. A node may have several reloaders, which share them.
 type Reloads struct {
 	Applied, Rejected atomic.Uint64
 	Failing           atomic.Int64 // the reloaders whose last reload was rejected

@@ -32,10 +32,10 @@ type ClusterStats struct {
 type NodeStats struct {
 	Node    string `msgpack:"-"`
 	Ready   bool
-	K       int           // the size of its membership view
-	Omitted int           // the number of little-used limits that did not fit into the response
-	Stats   inspect.Stats // in ClusterStats, without Memory, Ticks, Histogram.Fine and the maps
-	Loss    inspect.Loss  // see Info
+	K       int          // the size of its membership view
+	Omitted int          // the number of little-used limits that did not fit into the response
+	Stats   FullStats    // in ClusterStats, without Memory, Ticks, Histogram.Fine and the maps
+	Loss    inspect.Loss // see Info
 }
 
 // ClusterStats collects the statistics of all members. It waits until all have responded or ctx ends, and for at most
@@ -69,7 +69,7 @@ func (n *Inspector) ClusterStats(ctx context.Context) (ClusterStats, error) {
 // NodeStats returns this node's entry of ClusterStats, with all fields.
 func (n *Inspector) NodeStats() NodeStats {
 	h := n.core.Engine.Info()
-	return NodeStats{Node: n.core.Name, Ready: n.core.Ready() == nil, K: h.K, Stats: n.Stats(),
+	return NodeStats{Node: n.core.Name, Ready: n.core.Ready() == nil, K: h.K, Stats: n.FullStats(),
 		Loss: inspect.Loss(n.core.Engine.Loss())}
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 func someStats() NodeStats {
-	return NodeStats{Node: "n2", Ready: true, K: 3, Stats: inspect.Stats{
+	return NodeStats{Node: "n2", Ready: true, K: 3, Stats: FullStats{
 		LeaseLapses: 41, Unavailable: 42, Panics: 43,
 		Limits: []inspect.LimitStats{
 			{Name: "api", Mode: spec.Strict,
@@ -54,12 +54,12 @@ func TestStatsOfOtherVersions(t *testing.T) {
 }
 
 func TestStatsThatCannotBe(t *testing.T) {
-	for name, spoil := range map[string]func(a *inspect.Stats){
-		"twice":     func(a *inspect.Stats) { a.Limits[1].Name = "api" },
-		"no name":   func(a *inspect.Stats) { a.Limits[0].Name = "" },
-		"long name": func(a *inspect.Stats) { a.Limits[0].Name = strings.Repeat("x", maxEventWord+1) },
-		"bounds":    func(a *inspect.Stats) { a.Forward.Latency.Bounds = []time.Duration{20, 10} },
-		"no bounds": func(a *inspect.Stats) { a.Forward.Latency.Bounds = nil },
+	for name, spoil := range map[string]func(a *FullStats){
+		"twice":     func(a *FullStats) { a.Limits[1].Name = "api" },
+		"no name":   func(a *FullStats) { a.Limits[0].Name = "" },
+		"long name": func(a *FullStats) { a.Limits[0].Name = strings.Repeat("x", maxEventWord+1) },
+		"bounds":    func(a *FullStats) { a.Forward.Latency.Bounds = []time.Duration{20, 10} },
+		"no bounds": func(a *FullStats) { a.Forward.Latency.Bounds = nil },
 	} {
 		s := someStats()
 		spoil(&s.Stats)

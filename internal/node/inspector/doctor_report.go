@@ -40,7 +40,7 @@ type healthReport struct {
 	Forwards, ForwardsTimedOut uint64
 	StateFailures              uint64
 	MemoryFull                 bool
-	Redis                      inspect.RedisStats
+	Redis                      RedisStats
 
 	Panics, HandoffsLost uint64
 	UnusedOverrides      uint64            // that do not fit their limit
@@ -88,7 +88,7 @@ func (n *Inspector) buildReport(ctx context.Context) healthReport {
 	for _, l := range n.core.Engine.Specs() {
 		c.Limits[l.Name] = digestLimit(l)
 	}
-	s := n.Stats()
+	s := n.FullStats()
 	c.Forwards = s.Forward.Sent
 	c.ForwardsTimedOut = s.Forward.TimedOut
 	c.StateFailures = s.StateFailures

@@ -262,7 +262,7 @@ func TestDigestsTellDefinitionsApart(t *testing.T) {
 }
 
 func TestDoctorFindsAMemberWithoutRedisCommands(t *testing.T) {
-	w := review{reports: map[string]*healthReport{"a": {Redis: inspect.RedisStats{Serving: true}}, "embedded": {}}}
+	w := review{reports: map[string]*healthReport{"a": {Redis: RedisStats{Serving: true}}, "embedded": {}}}
 	if w.checkRedis(); len(w.out) != 0 {
 		t.Errorf("without any port: %+v", w.out)
 	}

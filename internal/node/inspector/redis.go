@@ -6,18 +6,16 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/jatah-io/jatah/inspect"
 )
 
 // SetRedisStats sets the source of Stats.Redis, and is called by redis.New. stats must be safe for concurrent use.
-func (n *Inspector) SetRedisStats(stats func() inspect.RedisStats) { n.redis.Store(&stats) }
+func (n *Inspector) SetRedisStats(stats func() RedisStats) { n.redis.Store(&stats) }
 
-func (n *Inspector) redisStats() inspect.RedisStats {
+func (n *Inspector) redisStats() RedisStats {
 	if stats := n.redis.Load(); stats != nil {
 		return (*stats)()
 	}
-	return inspect.RedisStats{}
+	return RedisStats{}
 }
 
 // redisAdvice says what to do about an error code. NOSCRIPT has no advice: clients expect it, and send the script.
@@ -89,7 +87,7 @@ func adviceOnUnsupported(name string) string {
 	return "Find the client: a limiter that hides the error may limit nobody. Keep caches and queues in another store."
 }
 
-func (w *review) describePort(name, address string, s *inspect.RedisStats) {
+func (w *review) describePort(name, address string, s *RedisStats) {
 	note := func(advice, format string, args ...any) {
 		w.note("redis", []string{name}, "The Redis port of "+name+" "+fmt.Sprintf(format, args...), advice)
 	}

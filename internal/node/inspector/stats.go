@@ -3,15 +3,91 @@ package inspector
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 )
 
+// FullStats is a snapshot of all statistics of a node, for the metrics, the doctor and the dashboard.
+// Fields marked as gauges go up and down; all others are counters.
+type FullStats struct {
+	// Members exchange this struct, so add new fields at its end: see package wire.
+
+	Limits  []inspect.LimitStats // sorted by name
+	Forward inspect.ForwardStats
+	Redis   RedisStats
+	Reloads ReloadStats `msgpack:"-"`
+
+	Members, MembersFailed int // gauges of stateful members
+
+	TrackedKeys int // gauge: keys that are hot at this node, or for which it has a backlog
+	HotKeys     int // gauge: the hot ones among them
+	OwnedKeys   int // gauge: keys that this node owns for the cluster
+	LocalKeys   int // gauge: keys of a standalone node, and of limits in split mode
+
+	Memory       inspect.MemoryStats `msgpack:"-"`
+	Evictions    uint64              // keys evicted after they refilled
+	Overflows    uint64              // requests denied because memory was full
+	Debt         uint64              // tokens that this node, as owner, charged after they were spent
+	Pauses       uint64              // process pauses that this node detected
+	Panics       uint64              // recovered panics; the log has their stacks
+	LeaseLapses  uint64              // times that this node's lease expired
+	Unavailable  uint64              // requests that failed with jatah.ErrUnavailable
+	HandoffsIn   uint64              // partitions received
+	HandoffsOut  uint64              // partitions sent
+	HandoffsLost uint64              // partitions whose handoff is a minute overdue
+
+	PacketsIn, PacketsOut uint64
+	BytesIn, BytesOut     uint64
+	Dropped               map[string]uint64 `msgpack:"-"` // dropped packets, by reason
+	StateWrites           uint64            // successful writes of the file in Config.StateDir
+	StateFailures         uint64            // failed writes
+	Tick                  time.Duration     // gauge: the duration of the last sync
+	Ticks                 inspect.Histogram `msgpack:"-"` // the durations of all syncs
+	Rejoins, RejoinErrors uint64            // attempts to reach seeds and failed members, and those that failed
+	LookupErrors          uint64            // failed DNS lookups of names in Config.Join
+	UnknownNames          map[string]uint64 `msgpack:"-"` // the middleware's uses of an unknown "limit" or "plan"
+	Suspensions           uint64            // times that this node, as owner, suspended allowances
+	DifferingLimits       int               // gauge: limits that this stateless node defines differently from the leader
+
+	OverflowsAllowed uint64 `msgpack:"-"` // requests allowed although their key did not fit
+}
+
+// ReloadStats counts the reloads of the node's files. Reading them at the start is not a reload.
+type ReloadStats struct {
+	Applied, Rejected uint64
+	Failing           bool      // a file is rejected, and its previous content stays in force
+	LastApplied       time.Time // the node's start, until a reload is applied
+}
+
+// RedisStats holds the statistics of a node's Redis port.
+type RedisStats struct {
+	Serving     bool              // the node runs Redis commands for the keys that it owns, even if its port is off
+	Connections uint64            // gauge
+	Keys        int               // gauge: the values that this node owns
+	Accepted    uint64            // connections
+	Commands    uint64            // read from this node's clients
+	Failed      uint64            // error replies
+	Errors      map[string]uint64 `msgpack:"-"` // error replies by their code, such as "ERR"
+	// Unsupported counts the commands that failed because the port lacks them, by names such as "CLIENT PAUSE".
+	// "CROSSSLOT" stands for keys of several slots, and "SCRIPT_BOUNDS" for scripts that exceeded a bound. The owner
+	// of the keys counts the commands of scripts. A name is dropped 24 hours after its last call.
+	Unsupported      map[string]uint64 `msgpack:"-"`
+	UnsupportedCalls uint64            `msgpack:"-"` // all such failures since the start
+}
+
 // Stats implements [inspect.Node].
 func (n *Inspector) Stats() inspect.Stats {
+	s := n.FullStats()
+	return inspect.Stats{Limits: s.Limits, Forward: s.Forward, Memory: s.Memory, Unavailable: s.Unavailable,
+		Overflows: s.Overflows}
+}
+
+// FullStats returns all statistics of this node.
+func (n *Inspector) FullStats() FullStats {
 	h := n.core.Engine.Stats()
-	s := inspect.Stats{
+	s := FullStats{
 		Forward: inspect.ForwardStats{
 			Sent: h.Forwarded, Resent: h.Resent, TimedOut: h.TimedOut, Unresponsive: h.Unresponsive, Canceled: h.Canceled,
 			InFlight: h.InFlight, Latency: inspect.Histogram(h.ForwardLatency), Late: h.Late,
@@ -20,9 +96,10 @@ func (n *Inspector) Stats() inspect.Stats {
 
 		TrackedKeys: h.HotKeys + h.Backlogs, HotKeys: h.HotKeys, OwnedKeys: h.Owned, LocalKeys: h.Local,
 		Evictions: h.Evictions, Overflows: h.Memory.Overflowed[hybrid.OverflowDeny],
+		OverflowsAllowed: h.Memory.Overflowed[hybrid.OverflowAllow],
 		Memory: inspect.MemoryStats{
 			Keys: h.Memory.Keys, MaxKeys: h.Memory.MaxKeys, Used: h.Memory.Used, Limit: h.Memory.Limit,
-			Parts: h.Memory.Parts, Full: h.Memory.Full, OverflowsAllowed: h.Memory.Overflowed[hybrid.OverflowAllow],
+			Parts: h.Memory.Parts, Full: h.Memory.Full,
 		},
 
 		Debt: h.Charged, Pauses: h.Pauses, Panics: h.Panics, LeaseLapses: h.LeaseLapses, Unavailable: h.Unavailable,
@@ -39,7 +116,7 @@ func (n *Inspector) Stats() inspect.Stats {
 	s.DifferingLimits = int(n.core.DifferingLimits.Load())
 	s.UnknownNames, _ = n.core.Engine.Misses().Read()
 	r := &n.core.Reloads
-	s.Reloads = inspect.ReloadStats{Applied: r.Applied.Load(), Rejected: r.Rejected.Load(), Failing: r.Failing.Load() > 0,
+	s.Reloads = ReloadStats{Applied: r.Applied.Load(), Rejected: r.Rejected.Load(), Failing: r.Failing.Load() > 0,
 		LastApplied: *cmp.Or(r.LastApplied.Load(), &n.began)}
 	if n.core.State != nil {
 		s.StateWrites, s.StateFailures = n.core.State.Counts()
@@ -52,7 +129,7 @@ func (n *Inspector) Stats() inspect.Stats {
 }
 
 // addClusterStats adds the counters of members and packets.
-func (n *Inspector) addClusterStats(s *inspect.Stats) {
+func (n *Inspector) addClusterStats(s *FullStats) {
 	c := n.core.Cluster.Stats()
 	v := n.core.Cluster.View()
 	s.Members = len(statefulNames(v))

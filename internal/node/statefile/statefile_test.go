@@ -72,7 +72,8 @@ func TestStateOfOneNode(t *testing.T) {
 		if err := n.Close(); err != nil {
 			t.Error(err)
 		}
-		expect.Has(t, "Stats", n.Inspect().Stats(), expect.Values{"StateWrites": 2, "StateFailures": 0})
+		expect.Has(t, "Stats",
+			testnode.Internal(n).Inspect().FullStats(), expect.Values{"StateWrites": 2, "StateFailures": 0})
 	}
 	for path, mode := range map[string]os.FileMode{dir: 0o700 | os.ModeDir, dir + "/n1.state": 0o600,
 		dir + "/n1.lock": 0o600} {
@@ -105,7 +106,7 @@ func TestStateIsWrittenWhileTheNodeRuns(t *testing.T) {
 		n, l, _ := begin(t, dir, "n1")
 		l.Take(t.Context(), "k", 40)
 		time.Sleep(statefile.Interval + time.Second)
-		expect.Equal(t, "writes", n.Inspect().Stats().StateWrites, 2)
+		expect.Equal(t, "writes", testnode.Internal(n).Inspect().FullStats().StateWrites, 2)
 		var err error
 		if saved, err = os.ReadFile(dir + "/n1.state"); err != nil {
 			t.Fatal(err)
@@ -256,7 +257,7 @@ func TestStateThatCannotBeWritten(t *testing.T) {
 		if d := l.Take(t.Context(), "k", 1); !d.OK {
 			t.Errorf("Take = %v, want allowed", d)
 		}
-		expect.Equal(t, "failed writes", n.Inspect().Stats().StateFailures, 24)
+		expect.Equal(t, "failed writes", testnode.Internal(n).Inspect().FullStats().StateFailures, 24)
 		if got := log.Count(slog.LevelError, "file="+filepath.Join(dir, "n1.state"), "err"); got != 2 {
 			t.Errorf("%d lines in the log:\n%s", got, log)
 		}

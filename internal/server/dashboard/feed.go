@@ -34,7 +34,7 @@ type feed struct {
 type nodeCounts struct {
 	at     time.Time
 	limits map[string]inspect.LimitStats
-	stats  inspect.Stats
+	stats  inspector.FullStats
 	rate   rate // smoothed, for the table of members
 
 	hasRate bool // the node has responded twice, so it has a rate

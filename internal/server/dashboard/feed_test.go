@@ -16,7 +16,7 @@ import (
 func nodeStats(name string, limit string, allowed, denied uint64) inspector.NodeStats {
 	l := inspect.LimitStats{Name: limit}
 	l.Allowed[jatah.SourceLocal], l.Denied[jatah.SourceOwner] = allowed, denied
-	return inspector.NodeStats{Node: name, Stats: inspect.Stats{Limits: []inspect.LimitStats{l}}}
+	return inspector.NodeStats{Node: name, Stats: inspector.FullStats{Limits: []inspect.LimitStats{l}}}
 }
 
 func near(a, b float64) bool { return math.Abs(a-b) < 1e-9 }

@@ -169,7 +169,7 @@ func TestPanicEndsOnlyItsCommand(t *testing.T) {
 	}
 	inCluster(t, 1, Config{}, func(r *ports) {
 		r.dial(0).expect("INCR k -> 1\nDECR k -> ERR internal error...\nINCR k -> 2")
-		if n := r.server(0).node.Inspect().Stats().Panics; n != 1 {
+		if n := r.server(0).node.Inspect().FullStats().Panics; n != 1 {
 			t.Errorf("%d panics are counted, want 1", n)
 		}
 	})

@@ -14,10 +14,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/kv"
-	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/server/redis/internal/command"
 	"github.com/jatah-io/jatah/internal/server/redis/internal/script"
 )
@@ -72,7 +72,7 @@ type Server struct {
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}
-	stats inspect.RedisStats // without the commands of open connections
+	stats inspector.RedisStats // without the commands of open connections
 }
 
 // semaphore has one element for each task that is under way.
@@ -100,7 +100,7 @@ func New(n *jatah.Node, cfg Config) *Server {
 		longRuns:    make(semaphore, 1),
 		unsupported: command.Unsupported{Logger: cfg.Logger},
 		conns:       map[*conn]struct{}{},
-		stats:       inspect.RedisStats{Serving: true, Errors: noErrors()},
+		stats:       inspector.RedisStats{Serving: true, Errors: noErrors()},
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.idleCalls.New = func() any { return new(slotCall) }

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 )
 
 // errorCodes are counted apart. A script can invent more codes, and those count as ERR.
@@ -51,7 +51,7 @@ func (s *Server) countUnknown(args [][]byte) {
 }
 
 // snapshot adds up the counters. Each connection counts its own commands, so that cores share no counter.
-func (s *Server) snapshot() inspect.RedisStats {
+func (s *Server) snapshot() inspector.RedisStats {
 	keys := s.values.Len()
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -368,11 +368,13 @@ func TestALimitThatGoesDoesNotStandInTheWay(t *testing.T) {
 }
 
 func (g *reloadingNode) outcomes() (applied, rejected uint64) {
-	s := g.node.Inspect().Stats().Reloads
+	s := testnode.Internal(g.node).Inspect().FullStats().Reloads
 	return s.Applied, s.Rejected
 }
 
-func (g *reloadingNode) successful() bool { return !g.node.Inspect().Stats().Reloads.Failing }
+func (g *reloadingNode) successful() bool {
+	return !testnode.Internal(g.node).Inspect().FullStats().Reloads.Failing
+}
 
 // The rules of a file suit the ports of that file. The ports that are open may need stricter ones.
 func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
