@@ -21,11 +21,12 @@ import (
 type Config struct {
 	// Provider makes the spans. Nil: the global one.
 	Provider trace.TracerProvider
-	// Key adds the attribute jatah.key to spans. A key that is not UTF-8 is quoted as in Go.
+	// Key adds the attribute jatah.key to spans. It is off by default, because keys may be personal data or secrets.
+	// A key that is not UTF-8 is quoted as in Go.
 	Key bool
 }
 
-// Tracer makes a span of each decision. Use [NewTracer]; safe for any number of goroutines.
+// Tracer makes a span of each decision. Create it with [NewTracer]. It is safe for concurrent use.
 type Tracer struct {
 	tracer trace.Tracer
 	key    bool
@@ -56,7 +57,7 @@ func (t *Tracer) Wait(ctx context.Context, l *jatah.Limiter, key string, cost in
 	d := l.Wait(ctx, key, cost)
 	if span.IsRecording() {
 		span.SetAttributes(t.attributes(nameOf(l), key, cost, &d)...)
-		fail(span, d.Err)
+		recordError(span, d.Err)
 	}
 	return d
 }
@@ -84,7 +85,7 @@ func (t *Tracer) TakeAll(ctx context.Context, n *jatah.Node, reqs []jatah.Reques
 		}
 		t.describeAll(span, takes)
 		span.SetAttributes(attribute.Bool("jatah.allowed", r.OK))
-		fail(span, r.Err)
+		recordError(span, r.Err)
 	}
 	return r
 }
@@ -116,7 +117,7 @@ func (t *Tracer) Verdict(ctx context.Context, began time.Time, v *middleware.Ver
 	t.describeAll(span, takes)
 	span.SetAttributes(attribute.String("jatah.rule", v.Rule), attribute.Bool("jatah.allowed", v.OK))
 	if v.Unavailable() {
-		fail(span, v.Err)
+		recordError(span, v.Err)
 	}
 }
 
@@ -142,8 +143,8 @@ func (t *Tracer) describeAll(span trace.Span, takes []httpapi.DecidedTake) {
 	if len(takes) == 1 {
 		k := &takes[0]
 		span.SetAttributes(t.attributes(k.Limit, k.Key, k.Cost, &k.Decision)...)
-		noteForward(span, &k.Decision)
-		fail(span, k.Decision.Err)
+		addForwardEvent(span, &k.Decision)
+		recordError(span, k.Decision.Err)
 		return
 	}
 	allowed := 0
@@ -180,8 +181,8 @@ func (t *Tracer) attributes(limit, key string, cost int64, d *jatah.Decision) []
 	return all
 }
 
-// noteForward adds the event jatah.forward if the decision needed the key's owner.
-func noteForward(span trace.Span, d *jatah.Decision) {
+// addForwardEvent adds the event jatah.forward if the decision needed the key's owner.
+func addForwardEvent(span trace.Span, d *jatah.Decision) {
 	if d.Err != nil || d.Source == jatah.SourceLocal {
 		return
 	}
@@ -192,7 +193,7 @@ func noteForward(span trace.Span, d *jatah.Decision) {
 	span.AddEvent("jatah.forward", trace.WithAttributes(attribute.String("jatah.forward.outcome", outcome)))
 }
 
-func fail(span trace.Span, err error) {
+func recordError(span trace.Span, err error) {
 	if err == nil {
 		return
 	}

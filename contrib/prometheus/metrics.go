@@ -43,7 +43,8 @@ type Collector struct {
 	forwards, ticks *prometheus.Desc
 }
 
-// NewCollector returns a collector for your own registry. A registry can hold the collector of only one node.
+// NewCollector returns a collector for your own registry. A registry can hold the collector of only one node,
+// because the metrics have no label for the node.
 func NewCollector(node *jatah.Node) *Collector {
 	all := metrics.Of(node)
 	c := &Collector{

@@ -35,14 +35,14 @@ func (c *RuleSetCollector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *RuleSetCollector) Collect(ch chan<- prometheus.Metric) {
-	e := c.current()
-	if e == nil {
+	rules := c.current()
+	if rules == nil {
 		return
 	}
 	count := func(desc *prometheus.Desc, n uint64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(n), labels...)
 	}
-	for _, r := range e.Stats() {
+	for _, r := range rules.Stats() {
 		count(c.requests, r.Admitted, r.Rule, "admitted")
 		count(c.requests, r.Denied, r.Rule, "denied")
 		for event, n := range map[string]uint64{

@@ -23,7 +23,7 @@ type catalog struct {
 	changes  chan struct{} // capacity 1; signals that the register must be saved
 	logger   *slog.Logger
 
-	mu       *sync.Mutex              // Node.defining, which guards the maps
+	mu       *sync.Mutex              // Node.limitsMu, which guards the maps
 	entries  map[string]*catalogEntry // all definitions in the register
 	children map[string]bool          // the names in entries that have a parent
 	inUse    map[string]*catalogEntry // the definitions in use on this node
@@ -44,7 +44,7 @@ func newCatalog(n *Node) *catalog {
 		register: cluster.NewRegister(n.registerChanged),
 		changes:  make(chan struct{}, 1),
 		logger:   n.cfg.Logger,
-		mu:       &n.defining,
+		mu:       &n.limitsMu,
 		entries:  map[string]*catalogEntry{},
 		children: map[string]bool{},
 		inUse:    map[string]*catalogEntry{},
@@ -69,7 +69,7 @@ func (c *catalog) load(name string) {
 	}
 	limit, err := decodePublished(name, encoded)
 	unchanged := err == nil && c.entries[name].defines(limit)
-	if !unchanged { // another pointer means another definition
+	if !unchanged { // syncPublished compares pointers, so a new entry makes it define the limit again
 		c.entries[name] = &catalogEntry{limit: limit, err: err}
 	}
 	if err == nil && limit.Parent != "" {
@@ -116,24 +116,24 @@ func (c *catalog) requestSave() {
 
 // registerChanged puts the changes of other members into use, and schedules a save of the register.
 func (n *Node) registerChanged(names []string) {
-	n.defining.Lock()
+	n.limitsMu.Lock()
 	if n.core.Engine != nil { // otherwise openState reads all names later
 		n.syncRegister(names)
 	}
-	n.defining.Unlock()
+	n.limitsMu.Unlock()
 	n.catalog.requestSave()
 }
 
 // syncAllPublished is syncRegister after a state file has changed the register.
 func (n *Node) syncAllPublished() {
-	n.defining.Lock()
-	defer n.defining.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	n.syncOverrides(append(n.catalog.register.BulkNames(), n.core.Overrides.Names()...))
 	names := slices.AppendSeq(n.catalog.register.Names(), maps.Keys(n.catalog.entries))
 	n.syncPublished(names...)
 }
 
-// syncRegister puts changed names of the register into use. The caller holds n.defining.
+// syncRegister puts changed names of the register into use. The caller holds n.limitsMu.
 func (n *Node) syncRegister(names []string) {
 	var limits, overrides []string
 	for _, name := range names {
@@ -150,7 +150,7 @@ func (n *Node) syncRegister(names []string) {
 }
 
 // syncPublished updates the limits in use after these names have changed, in the register or on this node.
-// The caller holds n.defining.
+// The caller holds n.limitsMu.
 func (n *Node) syncPublished(names ...string) {
 	affected := make(map[string]bool, len(names)+len(n.catalog.children))
 	for _, name := range names {
@@ -223,7 +223,7 @@ func (n *Node) findParent(name string) *spec.Spec {
 	return nil
 }
 
-// usePublished puts a published limit into use. The caller holds n.defining.
+// usePublished puts a published limit into use. The caller holds n.limitsMu.
 func (n *Node) usePublished(entry *catalogEntry) error {
 	name := entry.limit.Name
 	if n.changesUnit(&entry.limit) {
@@ -249,12 +249,12 @@ func (n *Node) changesUnit(l *spec.Spec) bool {
 }
 
 // mustDropPublished reports whether a published limit must be dropped before l can replace it. Drop it only when l can
-// no longer fail. The caller holds n.defining.
+// no longer fail. The caller holds n.limitsMu.
 func (n *Node) mustDropPublished(l *spec.Spec) bool {
 	return n.catalog.inUse[l.Name] != nil && n.changesUnit(l)
 }
 
-// dropPublished removes a published limit from this node. The caller holds n.defining.
+// dropPublished removes a published limit from this node. The caller holds n.limitsMu.
 func (n *Node) dropPublished(name string) {
 	n.remove(name)
 	delete(n.catalog.inUse, name)

@@ -37,8 +37,8 @@ func (n *Node) Shutdown(ctx context.Context) error {
 
 // endWaits marks the node as leaving, and ends all calls of Limiter.Wait.
 func (n *Node) endWaits() {
-	n.defining.Lock()
-	defer n.defining.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	n.core.Leaving.Store(true)
 	n.core.Engine.EndWaits()
 }

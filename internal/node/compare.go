@@ -52,8 +52,8 @@ type summary struct {
 
 // summarize returns the summary of a limit, or nil if it is undefined.
 func (n *Node) summarize(name string) *summary {
-	n.defining.Lock()
-	defer n.defining.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	limit, ok := lazymap.Load(&n.limiters, name)
 	if !ok {
 		return nil
@@ -138,9 +138,9 @@ func (n *Node) compareLimits() {
 // compareWith describes, by name, how this node's own limits differ from those of a member. ok is false if the member
 // has not responded, which other logs and metrics report.
 func (n *Node) compareWith(member string) (differing map[string]string, ok bool) {
-	n.defining.Lock()
+	n.limitsMu.Lock()
 	names := slices.Collect(maps.Keys(n.own))
-	n.defining.Unlock()
+	n.limitsMu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), compareInterval)
 	defer cancel()
 	differing = map[string]string{}

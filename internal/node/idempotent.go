@@ -43,8 +43,8 @@ func (once Idempotent) attempt(call string, takes ...hybrid.Take) *hybrid.Idempo
 	return hybrid.NewIdempotency(once.scope, call, once.key, takes)
 }
 
-// callOn names a call on one key. Several keys share a parent, and its owner must tell their calls apart.
-func (once Idempotent) callOn(call string, l *Limiter, key string) string {
+// callName names a call on one key. Several keys share a parent, and its owner must tell their calls apart.
+func (once Idempotent) callName(call string, l *Limiter, key string) string {
 	if once.key == "" {
 		return call // an ordinary call must not allocate
 	}
@@ -71,7 +71,7 @@ func (once Idempotent) Take(ctx context.Context, l *Limiter, key string, cost in
 		return rejected.Decisions[0]
 	}
 	takes[0].MaxWait = maxWait
-	once.mark(once.callOn("take", l, key), takes)
+	once.mark(once.callName("take", l, key), takes)
 	return finishAll(ctx, once.engine.BeginAll(ctx, takes), takes).Decisions[0]
 }
 
@@ -88,13 +88,13 @@ func (once Idempotent) TakeAll(ctx context.Context, reqs []Request) Result {
 
 // Charge is [Limiter.Charge].
 func (once Idempotent) Charge(ctx context.Context, l *Limiter, key string, n int64) hybrid.Decision {
-	attempt := once.attempt(once.callOn("charge", l, key), hybrid.Take{Limit: l.Handle(), Key: key, Cost: n})
+	attempt := once.attempt(once.callName("charge", l, key), hybrid.Take{Limit: l.Handle(), Key: key, Cost: n})
 	return l.correct(ctx, key, hybrid.Decision{}, l.Handle().Chain(key), hybrid.Correction{N: n, Idempotency: attempt})
 }
 
 // Refund is [Limiter.Refund].
 func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int64) hybrid.Decision {
-	attempt := once.attempt(once.callOn("refund", l, key), hybrid.Take{Limit: l.Handle(), Key: key, Cost: n})
+	attempt := once.attempt(once.callName("refund", l, key), hybrid.Take{Limit: l.Handle(), Key: key, Cost: n})
 	refund := hybrid.Correction{Refund: true, N: n, Idempotency: attempt}
 	return l.correct(ctx, key, hybrid.Decision{}, l.Handle().Chain(key), refund)
 }
@@ -102,7 +102,7 @@ func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int
 // Settle is [Limiter.Settle]. A retry may pass another age.
 func (once Idempotent) Settle(ctx context.Context, l *Limiter, r Receipt, actual int64,
 	ago time.Duration) hybrid.Decision {
-	call := once.callOn("settle", l, r.Key)
+	call := once.callName("settle", l, r.Key)
 	attempt := once.attempt(call, hybrid.Take{Limit: l.Handle(), Key: r.Key, Cost: r.Cost - actual})
 	return l.settle(ctx, r, actual, ago, attempt)
 }

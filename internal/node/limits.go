@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// define passes a valid definition to the engine. The caller holds n.defining.
+// define passes a valid definition to the engine. The caller holds n.limitsMu.
 func (n *Node) define(l spec.Spec) error {
 	handle, exists := lazymap.Load(&n.limiters, l.Name)
 	if !exists { // the application may hold the handle already, and its first take must not escape a block
@@ -52,7 +52,7 @@ func (n *Node) Limits() []spec.Spec {
 	return limits
 }
 
-// remove drops a limit, published or not. The caller holds n.defining.
+// remove drops a limit, published or not. The caller holds n.limitsMu.
 func (n *Node) remove(name string) {
 	n.core.Engine.Remove(name)
 	delete(n.own, name)
@@ -66,8 +66,8 @@ func (n *Node) SetLimits(limits ...spec.Spec) error {
 	if err := validateAll(limits); err != nil {
 		return err
 	}
-	n.defining.Lock()
-	defer n.defining.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	if n.core.Leaving.Load() {
 		return hybrid.ErrClosed
 	}

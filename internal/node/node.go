@@ -4,7 +4,7 @@
 // *jatah.Node to a *Node to use the others, such as inline limits, idempotency keys and receipts.
 //
 // The limits in use depend only on the node's own limits and on the cluster's register, never on the order of changes.
-// Node.defining serializes those changes, and is taken before any lock of the engine. Requests never take it.
+// Node.limitsMu serializes those changes, and is taken before any lock of the engine. Requests never take it.
 package node
 
 import (
@@ -35,7 +35,7 @@ type Node struct {
 	closeErr     error
 	cancelProbes context.CancelFunc // ends the engine's probes of unresponsive members
 
-	defining  sync.Mutex // allows one change of limits at a time, and guards the maps and catalog
+	limitsMu  sync.Mutex // allows one change of limits at a time, and guards the maps and catalog
 	limiters  lazymap.Map[string, *hybrid.Limit]
 	own       map[string]bool     // the limits that Config.Limits and SetLimits have defined
 	summaries map[string]*summary // of the limits that were compared

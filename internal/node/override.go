@@ -39,8 +39,8 @@ func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...spec.
 
 // setOverrides makes the change on this node, and returns the changed names of the register.
 func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) ([]string, error) {
-	n.defining.Lock()
-	defer n.defining.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	if n.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
@@ -62,7 +62,7 @@ func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) 
 		keepsDay := o.BillingDay == 0 && limiter.Current().Calendar == "month"
 		old := n.core.Overrides.Get(name)
 		replaces := old != nil && !old.Ended(now)
-		if keepsDay && replaces {
+		if keepsDay && replaces { // raising a quota must not move the start of the billing month
 			o.BillingDay = old.BillingDay
 		}
 		byName[name] = &published.Override{Limit: limit, Override: o, By: by, At: now}
@@ -113,8 +113,8 @@ func (n *Node) RemoveOverride(ctx context.Context, limit string, o spec.Override
 
 // removeOverride makes the change on this node. It returns nil if there is no such override.
 func (n *Node) removeOverride(name string) (*published.Override, error) {
-	n.defining.Lock()
-	defer n.defining.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	if n.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
@@ -125,7 +125,7 @@ func (n *Node) removeOverride(name string) (*published.Override, error) {
 	return o, n.changeRegister(cluster.Write{Name: name, Remove: true})
 }
 
-// syncOverrides puts changed overrides of the register into use. The caller holds n.defining.
+// syncOverrides puts changed overrides of the register into use. The caller holds n.limitsMu.
 func (n *Node) syncOverrides(names []string) {
 	set, removed := map[string][]spec.Override{}, map[string][]spec.Override{} // by limit
 	var unreadable error
@@ -170,7 +170,8 @@ func (n *Node) overridesOf(limit string) (list []spec.Override) {
 	return list
 }
 
-// expireOverrides frees the memory of ended overrides, until the node ends. Decisions do not wait for it.
+// expireOverrides frees the memory of ended overrides, until the node ends. Decisions compare Until
+// themselves, so an override ends on time although this runs only at intervals.
 func (n *Node) expireOverrides() {
 	for {
 		next := time.Now().Truncate(cluster.ExpireInterval).Add(cluster.ExpireInterval)
@@ -179,9 +180,9 @@ func (n *Node) expireOverrides() {
 			return
 		case <-time.After(time.Until(next)):
 		}
-		n.defining.Lock()
+		n.limitsMu.Lock()
 		n.syncOverrides(n.catalog.register.Expire())
-		n.defining.Unlock()
+		n.limitsMu.Unlock()
 	}
 }
 

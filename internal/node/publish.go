@@ -17,10 +17,11 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// A change waits announceWait for the other members, and as long again for each namesPerWait names that it has.
+// A change waits announceTimeout for the other members. A bulk change takes longer to send and apply, so it waits as
+// long again for every namesPerTimeout names.
 const (
-	announceWait = time.Second
-	namesPerWait = 5000
+	announceTimeout = time.Second
+	namesPerTimeout = 5000
 )
 
 // Publish defines or changes a limit on all nodes.
@@ -34,8 +35,8 @@ func (n *Node) Publish(ctx context.Context, l spec.Spec) (*Limiter, error) {
 }
 
 func (n *Node) publish(ctx context.Context, l spec.Spec) (*Limiter, error) {
-	n.defining.Lock()
-	defer n.defining.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	encoded, err := n.checkPublish(&l)
 	if err != nil {
 		return nil, err
@@ -52,7 +53,7 @@ func (n *Node) publish(ctx context.Context, l spec.Spec) (*Limiter, error) {
 	return limiter, nil
 }
 
-// checkPublish checks that this node may publish a limit, and encodes the limit. The caller holds n.defining.
+// checkPublish checks that this node may publish a limit, and encodes the limit. The caller holds n.limitsMu.
 func (n *Node) checkPublish(l *spec.Spec) (encoded []byte, err error) {
 	if err := l.Validate(); err != nil {
 		return nil, err
@@ -72,7 +73,8 @@ func (n *Node) checkPublish(l *spec.Spec) (encoded []byte, err error) {
 	return encoded, n.checkMemory(l)
 }
 
-// checkMemory checks that the published limits stay within their share of Config.MaxMemory, or do not grow.
+// checkMemory checks that the published limits stay within their share of Config.MaxMemory. A change that does not
+// grow them always passes, so that limits can still be edited after MaxMemory was lowered.
 func (n *Node) checkMemory(l *spec.Spec) error {
 	growth := memoryOf(l)
 	if old := n.catalog.entries[l.Name]; old != nil {
@@ -135,15 +137,15 @@ func (n *Node) Unpublish(ctx context.Context, name string) error {
 }
 
 func (n *Node) unpublish(ctx context.Context, name string) error {
-	n.defining.Lock()
-	defer n.defining.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	if err := n.checkUnpublish(name); err != nil {
 		return err
 	}
 	return n.changeLimit(ctx, name, nil)
 }
 
-// checkUnpublish checks that this node may remove a published limit. The caller holds n.defining.
+// checkUnpublish checks that this node may remove a published limit. The caller holds n.limitsMu.
 func (n *Node) checkUnpublish(name string) error {
 	switch {
 	case n.core.Leaving.Load():
@@ -162,7 +164,8 @@ func (n *Node) checkUnpublish(name string) error {
 	return nil
 }
 
-// changeRegister saves writes, and then puts them into use. The caller holds n.defining.
+// changeRegister saves writes, and then puts them into use, so that a full disk leaves the limits as they were.
+// The caller holds n.limitsMu.
 func (n *Node) changeRegister(writes ...cluster.Write) error {
 	change, err := n.catalog.register.Prepare(writes...)
 	if errors.Is(err, cluster.ErrFull) {
@@ -189,7 +192,7 @@ func namesOf(writes []cluster.Write) []string {
 }
 
 // changeLimit saves an encoded definition, and then puts it into use. Nil removes the limit. The caller holds
-// n.defining.
+// n.limitsMu.
 func (n *Node) changeLimit(ctx context.Context, name string, encoded []byte) error {
 	if err := n.changeRegister(cluster.Write{Name: name, Value: encoded, Remove: encoded == nil}); err != nil {
 		return err
@@ -207,7 +210,7 @@ func (n *Node) announce(ctx context.Context, limit string, names []string) {
 	if n.core.Cluster == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, announceWait*time.Duration(1+len(names)/namesPerWait))
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout*time.Duration(1+len(names)/namesPerTimeout))
 	defer cancel()
 	if err := n.core.Cluster.Announce(ctx, names...); err != nil {
 		n.cfg.Logger.Info("a change has not reached all nodes yet", "limit", limit, "err", err)

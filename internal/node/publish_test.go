@@ -243,8 +243,8 @@ func arrive(t *testing.T, n *Node, change func(r *cluster.Register)) {
 	if err := n.catalog.register.Restore(r.Encode()); err != nil {
 		t.Fatal(err)
 	}
-	n.defining.Lock()
-	defer n.defining.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	n.syncPublished(r.Names()...)
 }
 

@@ -23,8 +23,8 @@ type Receipt struct {
 	knowsChain bool             // false if a caller has filled the receipt in
 }
 
-// oldestTake bounds the age of a take. A larger age could overflow at the owner, and the take would seem new.
-const oldestTake = bucket.Never / 2
+// maxTakeAge bounds the age of a take. A larger age could overflow at the owner, and the take would seem new.
+const maxTakeAge = bucket.Never / 2
 
 // Settle corrects a plain take to its actual cost, in tokens. l must be the Limiter of that take.
 // ago is the time since the receipt was made. A negative time counts as 0.
@@ -52,7 +52,7 @@ func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.
 		r.chain = l.Handle().Chain(r.Key)
 		hybrid.Attribute(r.chain, r.Decision)
 	}
-	c := hybrid.Correct(r.Cost, actual, min(max(0, ago), oldestTake))
+	c := hybrid.Correct(r.Cost, actual, min(max(0, ago), maxTakeAge))
 	c.Idempotency = once
 	return l.correct(ctx, r.Key, r.Decision, r.chain, c)
 }

@@ -25,8 +25,8 @@ func Rejoin(ctx context.Context, logger *slog.Logger, run func(seeds []string) e
 	var seeds []string
 	for {
 		err := run(seeds)
-		older, apart := errors.AsType[*cluster.HashSeedError](err)
-		if !apart || ctx.Err() != nil {
+		older, metOlder := errors.AsType[*cluster.HashSeedError](err)
+		if !metOlder || ctx.Err() != nil {
 			return err
 		}
 		logger.Warn("restarting to join the older cluster", "member", older.Node, "address", older.Addr)
@@ -41,47 +41,47 @@ func Rejoin(ctx context.Context, logger *slog.Logger, run func(seeds []string) e
 	}
 }
 
-// lentTransport is Config.Transport during one attempt of Start. It defers Shutdown, because sockets can be opened
+// reusableTransport is Config.Transport during one attempt of Start. It defers Shutdown, because sockets can be opened
 // again for the next attempt, but the caller's transport cannot.
-type lentTransport struct {
+type reusableTransport struct {
 	memberlist.Transport
 
-	mu     sync.Mutex
-	given  bool // there is no further attempt
-	closed bool // Shutdown was called
+	mu       sync.Mutex
+	released bool // there is no further attempt
+	closed   bool // Shutdown was called
 }
 
-func (t *lentTransport) Shutdown() error {
+func (t *reusableTransport) Shutdown() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.closed = true
-	if !t.given {
+	if !t.released {
 		return nil
 	}
 	return t.Transport.Shutdown()
 }
 
-// give leaves the transport to the node for good, and carries out a deferred Shutdown.
-func (t *lentTransport) give() {
+// release leaves the transport to the node for good, and carries out a deferred Shutdown.
+func (t *reusableTransport) release() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.given = true
+	t.released = true
 	if t.closed {
 		_ = t.Transport.Shutdown() // the node has failed, and reports why
 	}
 }
 
 // forConfig returns t with the optional methods of the transport that it wraps.
-func (t *lentTransport) forConfig() memberlist.Transport {
+func (t *reusableTransport) forConfig() memberlist.Transport {
 	if aware, ok := t.Transport.(memberlist.NodeAwareTransport); ok {
-		return lentAwareTransport{aware, t}
+		return reusableAwareTransport{aware, t}
 	}
 	return t
 }
 
-type lentAwareTransport struct {
+type reusableAwareTransport struct {
 	memberlist.NodeAwareTransport
-	lent *lentTransport
+	reusable *reusableTransport
 }
 
-func (t lentAwareTransport) Shutdown() error { return t.lent.Shutdown() }
+func (t reusableAwareTransport) Shutdown() error { return t.reusable.Shutdown() }

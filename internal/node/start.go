@@ -22,19 +22,19 @@ const smallMessage = 600
 
 // Start opens a node, and waits until it can decide. If the node meets an older cluster meanwhile, it joins that one.
 func Start(ctx context.Context, cfg Config) (n *Node, err error) {
-	var lent *lentTransport
+	var reusable *reusableTransport
 	err = Rejoin(ctx, cmp.Or(cfg.Logger, slog.Default()), func(seeds []string) (err error) {
 		attempt := cfg
 		attempt.Join = slices.Concat(cfg.Join, seeds)
 		if cfg.Transport != nil {
-			lent = &lentTransport{Transport: cfg.Transport}
-			attempt.Transport = lent.forConfig()
+			reusable = &reusableTransport{Transport: cfg.Transport}
+			attempt.Transport = reusable.forConfig()
 		}
 		n, err = startOnce(ctx, attempt)
 		return err
 	})
-	if lent != nil {
-		lent.give()
+	if reusable != nil {
+		reusable.release()
 	}
 	return n, err
 }
@@ -162,9 +162,9 @@ func (n *Node) joinCluster(ctx context.Context) error {
 // published limits. Config.Limits come first, or a published limit of the same name would resize the restored keys.
 func (n *Node) openEngine(net hybrid.Network, r ring.Config, maxMessage int) error {
 	e := hybrid.New(n.cfg.hybrid(net, r, maxMessage))
-	n.defining.Lock()
+	n.limitsMu.Lock()
 	n.core.Engine = e
-	n.defining.Unlock()
+	n.limitsMu.Unlock()
 	if err := n.SetLimits(n.cfg.Limits...); err != nil {
 		return err
 	}

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	swapTopic = "jatah.swap"
-	swapWait  = announceWait + 2*time.Second // for the leader's response
+	swapTopic   = "jatah.swap"
+	swapTimeout = announceTimeout + 2*time.Second // for the leader's response
 )
 
 // swapRequest asks the leader to change a limit in the register.
@@ -62,7 +62,7 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *sp
 		return nodeerr.Explain(hybrid.ErrUnreachable, "a conditional change needs a leader, and this node knows "+
 			"of no leader")
 	}
-	ctx, cancel := context.WithTimeout(ctx, swapWait)
+	ctx, cancel := context.WithTimeout(ctx, swapTimeout)
 	defer cancel()
 	var a swapResponse
 	response, err := n.core.Topics.Call(ctx, leader, swapTopic, request)
@@ -82,8 +82,8 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *sp
 
 // prepareSwap checks a change as Publish and Unpublish do, and compares old with the definition in use.
 func (n *Node) prepareSwap(name string, old, next *spec.Spec) (q swapRequest, err error) {
-	n.defining.Lock()
-	defer n.defining.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	if next == nil {
 		err = n.checkUnpublish(name)
 	} else {
@@ -118,7 +118,7 @@ func (n *Node) serveSwap(ctx context.Context, _ string, request []byte) ([]byte,
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
-	if !n.core.Settled() || n.inspector.Info().Leader != n.cfg.Node {
+	if !n.core.Joined() || n.inspector.Info().Leader != n.cfg.Node {
 		return nil, errors.New("it is not the leader now")
 	}
 	err := n.swap(audit.WithActor(ctx, q.Actor), q)
@@ -134,8 +134,8 @@ func (n *Node) serveSwap(ctx context.Context, _ string, request []byte) ([]byte,
 }
 
 func (n *Node) swap(ctx context.Context, q swapRequest) error {
-	n.defining.Lock()
-	defer n.defining.Unlock()
+	n.limitsMu.Lock()
+	defer n.limitsMu.Unlock()
 	encoded, _ := n.catalog.register.Get(q.Name)
 	sum := sha256.Sum256(encoded)
 	switch {

@@ -95,7 +95,8 @@ func TestReadinessWaitsForBackupsForAMinuteAtMost(t *testing.T) {
 		defer joiner.Close()
 
 		time.Sleep(59 * time.Second)
-		expect.ErrorSays(t, "Ready after 59 s", joiner.Ready(), nodeerr.ErrNotReady, "backups ... n1 has ... under-replicated")
+		expect.ErrorSays(t, "Ready after 59 s", joiner.Ready(), nodeerr.ErrNotReady,
+			"backups ... n1 has ... under-replicated")
 		if got := takeOnce(t, joiner, 20); got != 20 {
 			t.Errorf("the node has allowed %d of 20 requests while it waits", got)
 		}

@@ -67,8 +67,8 @@ func (n *Node) Err() error {
 	return nil
 }
 
-// Settled reports whether the node has joined its cluster and got its keys. It stays true.
-func (n *Node) Settled() bool { return isClosed(n.Engine.Ready()) }
+// Joined reports whether the node has joined its cluster and got its keys. It stays true.
+func (n *Node) Joined() bool { return isClosed(n.Engine.Ready()) }
 
 // Restored returns a channel that is closed when the state files that the node starts with are in use.
 func (n *Node) Restored() <-chan struct{} {
@@ -95,16 +95,16 @@ func (n *Node) CanDecide() error {
 		return nodeerr.Explain(nodeerr.ErrNotReady, "%w", cause)
 	case n.Leaving.Load():
 		return nodeerr.Explain(nodeerr.ErrNotReady, "leaving the cluster")
-	case !n.Settled():
-		return n.whyNotSettled()
+	case !n.Joined():
+		return n.whyNotJoined()
 	case !isClosed(n.Restored()):
 		return nodeerr.Explain(nodeerr.ErrNotReady, "reading the state files of former nodes")
 	}
 	return nil
 }
 
-// whyNotSettled says what a new member is waiting for.
-func (n *Node) whyNotSettled() error {
+// whyNotJoined says what a new member is waiting for.
+func (n *Node) whyNotJoined() error {
 	v := n.Cluster.View()
 	stateful := 0
 	for _, m := range v.Members {

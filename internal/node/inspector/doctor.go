@@ -203,7 +203,8 @@ func (e *reportCache) recent(ctx context.Context, build func(context.Context) he
 	}
 }
 
-// maxFindings is how many findings of one check are listed.
+// maxFindings is how many findings of one check are listed. One fault, such as a closed port, can cause a finding
+// for every pair of members, and those would bury the others.
 const maxFindings = 10
 
 // ordered sorts problems before notes, and both by check. Findings beyond maxFindings are only counted.

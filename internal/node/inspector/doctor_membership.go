@@ -180,14 +180,14 @@ func (w *review) checkLeases() {
 	}
 }
 
-// joinTime is how long a new stateless node may take to get its first lease.
-const joinTime = 3 * time.Second
+// joinTimeout is how long a new stateless node may take to get its first lease.
+const joinTimeout = 3 * time.Second
 
 // checkStateless looks for stateless nodes that are on their own.
 func (w *review) checkStateless() {
 	alone := slices.DeleteFunc(w.names(), func(name string) bool {
 		s := w.reports[name].Membership
-		return !w.reports[name].Stateless || s == nil || s.Leased || s.Uptime < joinTime
+		return !w.reports[name].Stateless || s == nil || s.Leased || s.Uptime < joinTimeout
 	})
 	if len(alone) > 0 {
 		w.problem("stateless", alone,
@@ -197,8 +197,8 @@ func (w *review) checkStateless() {
 	}
 }
 
-// farApart is the round trip from which members count as being in different regions.
-const farApart = 20 * time.Millisecond
+// crossRegionRTT is the round trip from which members count as being in different regions.
+const crossRegionRTT = 20 * time.Millisecond
 
 // farthest returns the member that has measured the longest round trip, among those with or without the profile wan.
 func (w *review) farthest(wan bool) (name string, worst membershipStatus) {
@@ -247,7 +247,7 @@ func (w *review) checkDistance() {
 		w.problem("distance", []string{name}, seen+" Leases expire before they are renewed, and the fallback "+
 			"decides then.",
 			fmt.Sprintf("Set cluster.sync_interval to %v on all nodes, or run one cluster in each region.", enough))
-	case trip >= farApart:
+	case trip >= crossRegionRTT:
 		w.note("distance", []string{name}, seen+" A decision near a limit can wait several times as long.",
 			"Run one cluster in each region, unless the regions must share their limits.")
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// longDebt is how long a debt must last to deserve a warning.
+// longDebt is how long a debt must last to deserve a warning. A shorter one would be over before anyone acted on it.
 const longDebt = time.Hour
 
 // Effect says what an override, its removal or a reset really did.

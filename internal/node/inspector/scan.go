@@ -20,7 +20,8 @@ import (
 
 const (
 	scanTopic = "jatah.keys"
-	// maxScans is how many scans a node runs at once. Further requests wait.
+	// maxScans is how many scans a node runs at once. Further requests wait, because a scan reads all keys and
+	// competes with decisions for the CPU.
 	maxScans = 2
 	// maxPageBytes bounds the keys of one page together.
 	maxPageBytes = fanout.MaxResponse

@@ -58,7 +58,7 @@ func (w *watcher) stop() { w.end.Do(func() { close(w.done) }) }
 // run polls until stop. A standalone node is polled once, because its health never changes.
 func (w *watcher) run(n *Inspector) {
 	if n.core.Cluster == nil {
-		w.poll(n.core.Engine.Health(), n.core.Settled(), time.Now())
+		w.poll(n.core.Engine.Health(), n.core.Joined(), time.Now())
 		return
 	}
 	t := time.NewTicker(max(pollInterval, n.core.SyncInterval))
@@ -67,7 +67,7 @@ func (w *watcher) run(n *Inspector) {
 	// A node that restarts quickly gets its partitions back before another has logged their loss.
 	w.loggedUntil = n.began.Add(-incidentWindow).UnixNano()
 	for {
-		w.poll(n.core.Engine.Health(), n.core.Settled(), time.Now())
+		w.poll(n.core.Engine.Health(), n.core.Joined(), time.Now())
 		w.logLoss(inspect.Loss(n.core.Engine.Loss()), partitions, n.core.Engine.Now())
 		select {
 		case <-w.done:

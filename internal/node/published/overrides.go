@@ -64,32 +64,32 @@ func (o *Override) variant() (id string, memory int64) {
 		int64(fixed + len(o.Limit) + len(o.Plan) + perRate*len(o.Rates))
 }
 
-// planUsers counts the overrides that use each quota.
-type planUsers map[string]int
+// quotaRefs counts the overrides that use each quota.
+type quotaRefs map[string]int
 
 // add counts an override, and returns the bytes that it needs.
-func (users planUsers) add(o *Override) int64 {
-	id, planMemory := o.variant()
-	users[id]++
-	if users[id] > 1 {
+func (refs quotaRefs) add(o *Override) int64 {
+	id, quotaMemory := o.variant()
+	refs[id]++
+	if refs[id] > 1 {
 		return o.ownMemory()
 	}
-	return o.ownMemory() + planMemory
+	return o.ownMemory() + quotaMemory
 }
 
 // remove undoes add, and returns the bytes that become free.
-func (users planUsers) remove(o *Override) int64 {
-	id, planMemory := o.variant()
-	users[id]--
-	if users[id] > 0 {
+func (refs quotaRefs) remove(o *Override) int64 {
+	id, quotaMemory := o.variant()
+	refs[id]--
+	if refs[id] > 0 {
 		return o.ownMemory()
 	}
-	delete(users, id)
-	return o.ownMemory() + planMemory
+	delete(refs, id)
+	return o.ownMemory() + quotaMemory
 }
 
-// OverrideName returns the name in the register for the Key, Prefix and Block of o. A key may be longer than a name.
-// All spellings of a network have the same name.
+// OverrideName returns the name in the register for the Key, Prefix and Block of o. It is a hash, because a key may
+// be longer than a name. All spellings of a network have the same name.
 func OverrideName(limit string, o spec.Override) string {
 	parts := []string{limit, cidr.Canonical(o.Key), o.Prefix}
 	if o.Block {
@@ -127,7 +127,7 @@ type Overrides struct {
 	byName  map[string]*Override
 	byLimit map[string]map[*Override]struct{}
 	sorted  []*Override // all of them; nil after a change
-	users   planUsers
+	refs    quotaRefs
 	memory  int64
 }
 
@@ -145,7 +145,7 @@ func (s *Overrides) Put(name string, o *Override) {
 	if s.byName == nil {
 		s.byName = map[string]*Override{}
 		s.byLimit = map[string]map[*Override]struct{}{}
-		s.users = planUsers{}
+		s.refs = quotaRefs{}
 	}
 	s.remove(name)
 	if s.byLimit[o.Limit] == nil {
@@ -154,7 +154,7 @@ func (s *Overrides) Put(name string, o *Override) {
 	s.byName[name] = o
 	s.byLimit[o.Limit][o] = struct{}{}
 	s.sorted = nil
-	s.memory += s.users.add(o)
+	s.memory += s.refs.add(o)
 }
 
 // Remove drops the override of a name, and returns it or nil.
@@ -175,7 +175,7 @@ func (s *Overrides) remove(name string) *Override {
 		delete(s.byLimit, o.Limit)
 	}
 	s.sorted = nil
-	s.memory -= s.users.remove(o)
+	s.memory -= s.refs.remove(o)
 	return o
 }
 
@@ -207,17 +207,17 @@ func (s *Overrides) Names() []string {
 func (s *Overrides) Growth(byName map[string]*Override) (growth int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	users := planUsers{} // a copy of the counts that may change
+	refs := quotaRefs{} // a copy of the counts that may change
 	for name, o := range byName {
-		for _, user := range []*Override{o, cmp.Or(s.byName[name], o)} {
-			id, _ := user.variant()
-			users[id] = s.users[id]
+		for _, affected := range []*Override{o, cmp.Or(s.byName[name], o)} {
+			id, _ := affected.variant()
+			refs[id] = s.refs[id]
 		}
 	}
 	for name, o := range byName {
-		growth += users.add(o)
+		growth += refs.add(o)
 		if old := s.byName[name]; old != nil {
-			growth -= users.remove(old)
+			growth -= refs.remove(old)
 		}
 	}
 	return growth

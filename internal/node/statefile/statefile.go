@@ -143,7 +143,7 @@ func (d *Dir) load() error {
 	if err := d.loadLimits(d.limitsPath(), d.limitsHeader()); err != nil {
 		return err
 	}
-	d.cfg.Restored() // a key must find the quota of its override
+	d.cfg.Restored() // apply the overrides first, so that each key is restored under its own quota
 	return d.loadKeys(d.path, d.header())
 }
 
