@@ -22,7 +22,7 @@ func TestNodesFindEachOther(t *testing.T) {
 			got, _ := v.Member("n2")
 			want := Member{Name: "n2", Addr: at(2), Incarnation: n2.inc, HTTP: "n2.example:80", Version: "v1",
 				Protocol: protocolVersion}
-			expect.Equal(t, "n2 as seen by "+v.Self, got, want, cmpopts.IgnoreFields(want, "Settle", "Grace"))
+			expect.Equal(t, "n2 as seen by "+v.Self, got, want, cmpopts.IgnoreFields(want, "settle", "grace"))
 			n.mu.Lock()
 			for i, v := range n.views {
 				expect.Equal(t, "number of the view", v.Seq, uint64(i+1))

@@ -57,7 +57,8 @@ func forwarder(b *testing.B, apart bool, secret []byte) (l *jatah.Limiter, keys 
 	b.Helper()
 	node, l := forwardNode(b, forwardConfig("forwarder", secret))
 	if apart {
-		cmd := exec.Command(os.Args[0], "-test.run=^TestForwardOwner$", "-test.v")
+		// The flag -test.bench selects nothing, but keeps the assertions off, as they are in this process.
+		cmd := exec.Command(os.Args[0], "-test.run=^TestForwardOwner$", "-test.bench=^$", "-test.v")
 		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s %s", ownerSeed, node.Addr(), secret))
 		in, err := cmd.StdinPipe()
 		if err != nil {
