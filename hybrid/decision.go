@@ -63,8 +63,8 @@ var (
 	ErrNegativeCost = fmt.Errorf("%w: the cost must not be negative", ErrInvalid)
 	// ErrKeyEmpty means that a key is empty.
 	ErrKeyEmpty = fmt.Errorf("%w: the key is empty", ErrInvalid)
-	// ErrKeyTooLong means that a key is longer than MaxKey bytes.
-	ErrKeyTooLong = fmt.Errorf("%w: the key is longer than %d bytes", ErrInvalid, MaxKey)
+	// ErrKeyTooLong means that a key is longer than spec.MaxKey bytes.
+	ErrKeyTooLong = fmt.Errorf("%w: the key is longer than %d bytes", ErrInvalid, spec.MaxKey)
 	// ErrClosed means that the engine is closed.
 	ErrClosed = errors.New("jatah: the node is closed")
 	// ErrUnreachable means that the owner of a key did not respond in time.

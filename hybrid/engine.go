@@ -24,6 +24,7 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/misses"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -128,7 +129,7 @@ type Engine struct {
 	overflow     overflowState
 	stats        stats.Node
 	idle         idleState
-	misses       Misses
+	misses       misses.Counter
 
 	waits    context.Context // ends with EndWaits
 	endWaits context.CancelFunc

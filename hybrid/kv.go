@@ -54,13 +54,10 @@ func (e *Engine) evictForValues(fits func() bool, now int64) bool {
 	return false
 }
 
-// ThrottleLimit is the name of the limit that all throttles belong to. No other limit can have it.
-const ThrottleLimit = budget.ThrottleTable
-
 // isImplicit reports whether a limit exists without being defined. Each request carries a complete quota, from which
 // any node can build the policy, so there is no definition that could change or differ between nodes.
 // Keys may be any bytes, and denials are not kept in the history. The only such limit is that of the throttles.
-func isImplicit(limit string) bool { return limit == ThrottleLimit }
+func isImplicit(limit string) bool { return limit == budget.ThrottleTable }
 
 // throttleBytes is the approximate size of a cached throttle.
 const throttleBytes = 1536
@@ -92,7 +89,7 @@ func (e *Engine) Throttle(burst, count int64, period time.Duration, strict bool)
 	if recent, ok := lazymap.Load(&all.handles, t); ok {
 		return handleOf(recent.Use()), nil
 	}
-	s := spec.Spec{Name: ThrottleLimit, Rate: bucket.Per(count, period), Burst: burst, Mode: t.mode}
+	s := spec.Spec{Name: budget.ThrottleTable, Rate: bucket.Per(count, period), Burst: burst, Mode: t.mode}
 	if burst < 1 { // in a Spec, 0 would mean the default
 		return nil, spec.Errorf(s.Name, "burst is %d; it must be at least 1", burst)
 	}
@@ -136,7 +133,7 @@ func (all *throttles) sweep(b *budget.Budget) {
 
 // forgetThrottle is kv.Config.ForgetThrottle.
 func (e *Engine) forgetThrottle(r owner.Request) {
-	l, ok := e.Lookup(ThrottleLimit)
+	l, ok := e.Lookup(budget.ThrottleTable)
 	if !ok {
 		return
 	}
@@ -149,11 +146,11 @@ func (e *Engine) forgetThrottle(r owner.Request) {
 
 // forgetThrottles is kv.Config.ForgetThrottles.
 func (e *Engine) forgetThrottles(match func(key string) bool) {
-	l, ok := e.Lookup(ThrottleLimit)
+	l, ok := e.Lookup(budget.ThrottleTable)
 	if !ok || e.alone() {
 		return
 	}
-	e.allowances.Drop(ThrottleLimit, match)
+	e.allowances.Drop(budget.ThrottleTable, match)
 	for _, entry := range e.grants.Entries() {
 		if l.grants.Find(entry.Key) == entry && match(entry.Key) {
 			e.values.ForgetThrottle(entry.Key)

@@ -318,7 +318,7 @@ func TestCheckOverrideNamesTheBadField(t *testing.T) {
 	s := perMinute(100)
 	s.Plans = map[string]Plan{"pro": {Rate: rate}}
 	permits := Spec{Name: "jobs", Algorithm: Concurrency, Max: 2}
-	long := strings.Repeat("x", MaxKey+1)
+	long := strings.Repeat("x", spec.MaxKey+1)
 	for _, c := range []struct {
 		s     Spec
 		o     Override

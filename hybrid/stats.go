@@ -5,6 +5,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/misses"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/userinput"
@@ -247,3 +248,9 @@ func (e *Engine) AdoptDenials(list []Denials) {
 		e.addDenials(&d)
 	}
 }
+
+// Misses returns the counter of requests for unknown limits and plans.
+func (e *Engine) Misses() *misses.Counter { return &e.misses }
+
+// Misses returns the counter of the limit's node.
+func (l *Limit) Misses() *misses.Counter { return &l.e.misses }

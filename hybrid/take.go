@@ -12,15 +12,12 @@ import (
 	"github.com/jatah-io/jatah/model"
 )
 
-// MaxKey is the length of the longest key, in bytes.
-const MaxKey = spec.MaxKey
-
 // CheckKey returns ErrKeyEmpty or ErrKeyTooLong for a key that a caller must not use.
 func CheckKey(key string) error {
 	switch {
 	case key == "":
 		return ErrKeyEmpty
-	case len(key) > MaxKey:
+	case len(key) > spec.MaxKey:
 		return ErrKeyTooLong
 	}
 	return nil

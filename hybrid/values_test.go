@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/kv"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -71,7 +72,7 @@ func valueWorld(t *testing.T) *world {
 
 // around returns the owner of a value, and the two other nodes.
 func (w *world) around(key string) (home, a, b *simNode) {
-	home = w.named(w.nodes[0].ownerOf(kv.Table, key))
+	home = w.named(w.nodes[0].ownerOf(budget.ValueTable, key))
 	return home, w.nodes[(home.id+1)%3], w.nodes[(home.id+2)%3]
 }
 

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/misses"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -57,7 +57,7 @@ type RuleLimit struct {
 	limiter   *node.Limiter // set by the function Limit, to be used instead of looking up the name
 	softLimit float64       // that of its rule, or the lowest of a union
 	merged    []*RuleLimit  // in a union: those of other rules that have the same limit and key
-	misses    *hybrid.Misses
+	misses    *misses.Counter
 }
 
 // settlesLate reports whether the final cost is known only when the request has ended.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
 )
 
 // A large value is a head and some parts. Each is a record, so a small change sends little to the backup.
@@ -21,7 +22,7 @@ const (
 	// PartExpires is the Record.Expires of every part.
 	PartExpires = longest / ms
 
-	partTable  = Table + " parts"
+	partTable  = budget.ValueTable + " parts"
 	partPrefix = 1 + 8 + 4 // of a part's key: the space of the head, the generation, the number of the part
 
 	// checkPeriod is the least time between two checks of a part.

@@ -13,9 +13,6 @@ import (
 // spaces is the number of spaces. The same key names another value in each of them.
 const spaces = budget.Spaces
 
-// Table is the table of space 0 in a replica.Store. No limit can have this name.
-const Table = budget.ValueTable
-
 // tableOf returns the table of a space.
 func tableOf(space int) string {
 	if space == PartSpace {

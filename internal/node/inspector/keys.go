@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -115,7 +116,7 @@ func (n *Inspector) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 // specOf returns the definition of a named or an inline limit. The caller must not change it.
 func (n *Inspector) specOf(limit string) (def *spec.Spec, known bool) {
 	if l, defined := n.core.Engine.Lookup(limit); defined {
-		return l.Current(), limit != hybrid.InlineLimits && limit != hybrid.ThrottleLimit
+		return l.Current(), limit != hybrid.InlineLimits && limit != budget.ThrottleTable
 	}
 	inline, err := spec.Parse(limit)
 	return &inline, err == nil
@@ -164,8 +165,8 @@ func (q *KeysQuery) request() (scanRequest, error) {
 	if q.Above > 0 && q.Cursor != "" {
 		return scanRequest{}, nodeerr.Explain(hybrid.ErrInvalid, "the fullest keys come in one page; leave the cursor out")
 	}
-	if len(q.Contains) > hybrid.MaxKey {
-		return scanRequest{}, nodeerr.Explain(hybrid.ErrKeyTooLong, "no key can contain more than %d bytes", hybrid.MaxKey)
+	if len(q.Contains) > spec.MaxKey {
+		return scanRequest{}, nodeerr.Explain(hybrid.ErrKeyTooLong, "no key can contain more than %d bytes", spec.MaxKey)
 	}
 	after, ok := readCursor(q.Limit, q.Cursor)
 	if !ok {
@@ -189,7 +190,7 @@ func readCursor(limit, cursor string) (after hybrid.KeyName, ok bool) {
 		return after, true
 	}
 	b, err := base64.RawURLEncoding.DecodeString(cursor)
-	if err != nil || len(b) <= crc32.Size || len(b) > crc32.Size+hybrid.MaxKey {
+	if err != nil || len(b) <= crc32.Size || len(b) > crc32.Size+spec.MaxKey {
 		return after, false
 	}
 	after = hybrid.KeyName{Limit: limit, Key: string(b[crc32.Size:])}

@@ -10,8 +10,10 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
+	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/userinput"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -27,7 +29,7 @@ func (n *Inspector) Top(ctx context.Context, limit string, count int) (inspect.T
 		return inspect.Top{}, hybrid.ErrClosed
 	}
 	switch {
-	case limit == "" || limit == hybrid.InlineLimits || limit == hybrid.ThrottleLimit:
+	case limit == "" || limit == hybrid.InlineLimits || limit == budget.ThrottleTable:
 	case slices.Contains(n.core.Engine.Names(), limit):
 	case userinput.MeantAsDefinition(limit):
 		limit = hybrid.InlineLimits
@@ -193,7 +195,7 @@ func validSummary(s *topk.Summary) bool {
 	}
 	seen := map[string]bool{}
 	for _, x := range s.Items {
-		validKey := x.Key != "" && len(x.Key) <= hybrid.MaxKey && !seen[x.Key]
+		validKey := x.Key != "" && len(x.Key) <= spec.MaxKey && !seen[x.Key]
 		if !validKey || x.Count < 0 || x.Error < 0 {
 			return false
 		}

@@ -88,7 +88,7 @@ func TestTopAnswersThatCannotBe(t *testing.T) {
 		"count":     func(a *topResponse) { a.Limits[0].Used.Items[0].Count = -1 },
 		"error":     func(a *topResponse) { a.Limits[0].Used.Items[0].Error = -1 },
 		"empty key": func(a *topResponse) { a.Limits[0].Used.Items[0].Key = "" },
-		"long key":  func(a *topResponse) { a.Limits[0].Used.Items[0].Key = strings.Repeat("x", hybrid.MaxKey+1) },
+		"long key":  func(a *topResponse) { a.Limits[0].Used.Items[0].Key = strings.Repeat("x", spec.MaxKey+1) },
 		"key twice": func(a *topResponse) { a.Limits[0].Used.Items = slices.Repeat(a.Limits[0].Used.Items, 2) },
 		"many keys": func(a *topResponse) { a.Limits[0].Used.Items = make([]topk.Item, 2*topk.Keys+1) },
 	} {
@@ -119,8 +119,8 @@ func TestTopAnswersAreBounded(t *testing.T) {
 	fill := func(limit string) {
 		l := define(t, n, limit)
 		for i := range 300 {
-			l.Take(t.Context(), fmt.Sprintf("%0*d", hybrid.MaxKey, i), 5)
-			l.Take(t.Context(), fmt.Sprintf("%0*d", hybrid.MaxKey, i), 5)
+			l.Take(t.Context(), fmt.Sprintf("%0*d", spec.MaxKey, i), 5)
+			l.Take(t.Context(), fmt.Sprintf("%0*d", spec.MaxKey, i), 5)
 		}
 	}
 	fill("api")
