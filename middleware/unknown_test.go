@@ -57,7 +57,8 @@ func TestUnknownNamesAreReported(t *testing.T) {
 					}
 					time.Sleep(time.Second)
 				}
-				if got := testnode.Internal(node).Inspect().FullStats().UnknownNames; got[c.kind] != 90 || got["limit"]+got["plan"] != 90 {
+				got := testnode.Internal(node).Inspect().FullStats().UnknownNames
+				if got[c.kind] != 90 || got["limit"]+got["plan"] != 90 {
 					t.Errorf("got counts %v, want only 90 for %s", got, c.kind)
 				}
 				if got := log.Count(slog.LevelWarn, "limit=api"); !c.short && got != 2 { // Limit uses slog.Default

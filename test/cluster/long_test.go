@@ -44,7 +44,8 @@ func TestLongestNamesAndKeys(t *testing.T) {
 				}
 				wantUsageKept()
 				for _, h := range cc.up() {
-					if s := testnode.Internal(h.node()).Inspect().FullStats(); s.Dropped["unsent"]+s.Dropped["malformed"]+s.Overflows > 0 {
+					s := testnode.Internal(h.node()).Inspect().FullStats()
+					if s.Dropped["unsent"]+s.Dropped["malformed"]+s.Overflows > 0 {
 						t.Errorf("%s: %v, %d overflows", h.name, s.Dropped, s.Overflows)
 					}
 				}
