@@ -205,7 +205,8 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 		denialsOf(t, n, take{Limit: "api", Key: "bob"}, 1)
 		e := explainOne(t, n, "bob")
 		expect.Has(t, "bob", e, expect.Values{"Source": inspect.FromOverride, "Remaining": 8})
-		expect.Equal(t, "author of the override", e.Override.By, "ops")
+		override, _ := n.LookupOverride(e.Limit, jatah.Override{Key: e.Override.Key})
+		expect.Equal(t, "author of the override", override.By, "ops")
 		expect.Equal(t, "the text has an escape character", mentions(e.Text, "\x1b"), false)
 
 		set(jatah.Override{Prefix: jatah.KeyPrefix("idle"), Block: true})
@@ -218,7 +219,8 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 			denialsOf(t, n, take{Limit: "api", Key: ann}, 1)
 			e = explainOne(t, n, "acme")
 			expect.Has(t, "the blocked key", e, expect.Values{"Blocked": true, "RetryAfter": max(block, 30*time.Minute)})
-			if !e.Block.Block || e.Denials == 0 {
+			stored, _ := n.LookupOverride(e.Limit, jatah.Override{Prefix: e.Block.Prefix, Block: true})
+			if !stored.Block || e.Denials == 0 {
 				t.Errorf("got %+v, want the block and its denials", e)
 			}
 		}
