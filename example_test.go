@@ -40,7 +40,7 @@ func Example_perUserRate() {
 func Example_dailyQuota() {
 	ctx := context.Background()
 	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{{
-		Name: "daily", Algorithm: jatah.FixedWindow, Calendar: "day",
+		Name: "daily", Algorithm: jatah.FixedWindow, Calendar: jatah.CalendarDay,
 		Rate:  jatah.PerDay(1000), // the free plan
 		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(50_000)}},
 	}}})

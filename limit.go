@@ -119,7 +119,7 @@ type Limit struct {
 	DryRun bool `json:"dry_run,omitzero" yaml:"dry_run,omitempty"`
 
 	// Calendar aligns a FixedWindow to the "hour", "day", "week" (from Monday), "month" or "year" of its Rate.
-	Calendar Calendar `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"calendar" enum:"hour,day,week,month,year"`
+	Calendar Calendar `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"period" enum:"hour,day,week,month,year"`
 	// Timezone is the zone of the Calendar, such as "Europe/Berlin". Default UTC.
 	Timezone string `json:"timezone,omitzero" yaml:"timezone,omitempty" format:"timezone"`
 	// BillingDay is the day on which each window of the Calendar "month" begins, 1 to 31. In a month that has no such

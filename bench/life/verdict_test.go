@@ -37,7 +37,7 @@ func newVerdict(t *testing.T, limits []jatah.Limit) *verdict {
 		if rates == nil {
 			rates = []bucket.Rate{l.Rate}
 		}
-		rule, err := bucket.Compile(bucket.Spec{Algorithm: l.Algorithm, Rates: rates, Burst: l.Burst})
+		rule, err := bucket.Compile(bucket.Spec{Algorithm: string(l.Algorithm), Rates: rates, Burst: l.Burst})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,7 +13,7 @@ func Formats() map[string]decode.Format {
 	return map[string]decode.Format{
 		"name":      {Want: "the name of a limit, such as api", Check: checkName},
 		"algorithm": {Want: "the name of an algorithm, such as token_bucket", Check: spec.CheckAlgorithm},
-		"calendar":  {Check: checkCalendar},
+		"period":    {Check: checkCalendar},
 		"timezone":  {Want: "the name of a time zone, such as Europe/Berlin", Check: checkTimezone},
 		"costs":     {Want: `routes with their costs, such as {"/export": 100, "/search/*": 5}`},
 		"overrides": {Want: "a list of overrides, such as [{key: vip, plan: pro}]", Rules: overrideRules{}},

@@ -18,7 +18,7 @@ type Spec struct {
 	Mode           model.Mode       `json:"mode,omitzero" yaml:"mode,omitempty" enum:"auto,hybrid,strict,split"`
 	Fallback       model.Fallback   `json:"fallback,omitzero" yaml:"fallback,omitempty" enum:"share,wait,deny,allow"`
 	DryRun         bool             `json:"dry_run,omitzero" yaml:"dry_run,omitempty"`
-	Calendar       string           `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"calendar" enum:"hour,day,week,month,year"`
+	Calendar       string           `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"period" enum:"hour,day,week,month,year"`
 	Timezone       string           `json:"timezone,omitzero" yaml:"timezone,omitempty" format:"timezone"`
 	BillingDay     int              `json:"billing_day,omitzero" yaml:"billing_day,omitempty" min:"1" max:"31"`
 	Queue          int64            `json:"queue,omitzero" yaml:"queue,omitempty" min:"1"`
@@ -72,7 +72,7 @@ type jsonSpec struct {
 	Mode           model.Mode       `json:"mode,omitzero" yaml:"mode,omitempty" enum:"auto,hybrid,strict,split"`
 	Fallback       model.Fallback   `json:"fallback,omitzero" yaml:"fallback,omitempty" enum:"share,wait,deny,allow"`
 	DryRun         bool             `json:"dry_run,omitzero" yaml:"dry_run,omitempty"`
-	Calendar       string           `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"calendar" enum:"hour,day,week,month,year"`
+	Calendar       string           `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"period" enum:"hour,day,week,month,year"`
 	Timezone       string           `json:"timezone,omitzero" yaml:"timezone,omitempty" format:"timezone"`
 	BillingDay     int              `json:"billing_day,omitzero" yaml:"billing_day,omitempty" min:"1" max:"31"`
 	Queue          int64            `json:"queue,omitzero" yaml:"queue,omitempty" min:"1"`

@@ -45,8 +45,8 @@ const day = 24 * time.Hour
 const longestRefill = 10 * time.Minute
 
 // exact returns the exact rule for a rate.
-func exact(algorithm jatah.Algorithm, rate bucket.Rate) *bucket.Rule {
-	a, err := bucket.Compile(bucket.Spec{Algorithm: string(algorithm), Rates: []bucket.Rate{rate}})
+func exact(algorithm string, rate bucket.Rate) *bucket.Rule {
+	a, err := bucket.Compile(bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{rate}})
 	if err != nil {
 		panic(err) // the arguments are constants of this file
 	}

@@ -191,8 +191,14 @@ func unstableTypes(typ types.Type) (found []string) {
 		}
 	case *types.Struct:
 		for field := range typ.Fields() {
-			if field.Exported() || field.Embedded() { // an embedded type promotes its fields
+			if field.Exported() {
 				visit(field.Type())
+			} else if field.Embedded() { // callers cannot name it, but see its exported fields
+				embedded := field.Type()
+				if pointer, ok := embedded.(*types.Pointer); ok {
+					embedded = pointer.Elem()
+				}
+				visit(embedded.Underlying())
 			}
 		}
 	case *types.Interface:
