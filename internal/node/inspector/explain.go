@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/keyscan"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -79,7 +80,7 @@ func (n *Inspector) Explain(ctx context.Context, q inspect.ExplainQuery) (inspec
 	if n.core.Leaving.Load() {
 		return inspect.Explanations{}, hybrid.ErrClosed
 	}
-	s := &search{node: n, query: q, names: keyVariants(q), found: map[hybrid.KeyName]*probe{}}
+	s := &search{node: n, query: q, names: keyVariants(q), found: map[keyscan.Name]*probe{}}
 	if !s.chooseLimits() {
 		return inspect.Explanations{}, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, q.Limit)
 	}
@@ -112,7 +113,7 @@ type search struct {
 	names  []string // see keyVariants
 	limits []string // that it looks through, sorted
 
-	found      map[hybrid.KeyName]*probe
+	found      map[keyscan.Name]*probe
 	groups     []Override // for keys whose first parts have the key among them
 	history    denialHistory
 	missing    []string
@@ -136,7 +137,7 @@ func (s *search) chooseLimits() bool {
 
 // add returns the probe of a key, and creates it if necessary.
 func (s *search) add(limit, key string) *probe {
-	name := hybrid.KeyName{Limit: limit, Key: key}
+	name := keyscan.Name{Limit: limit, Key: key}
 	k := s.found[name]
 	if k == nil {
 		k = &probe{own: slices.Contains(s.names, key)}
@@ -225,7 +226,7 @@ func (s *search) addOwnKey() {
 		for _, key := range s.names {
 			_, origin := l.OverrideFor(key)
 			requested := s.query.Limit != "" && key == s.query.Key
-			known := s.found[hybrid.KeyName{Limit: limit, Key: key}] != nil
+			known := s.found[keyscan.Name{Limit: limit, Key: key}] != nil
 			switch {
 			case known:
 			case requested || origin != spec.NoOverride:

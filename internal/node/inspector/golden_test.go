@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/keyscan"
 	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -36,12 +37,12 @@ func TestGoldenOfQuestionsAndAnswers(t *testing.T) {
 
 	golden.Value(t, "changes-question", changesRequest{Changes: []changeEvent{{Kind: "limit", Text: "changed"}}})
 
-	name := hybrid.KeyName{Limit: "api", Key: "k"}
+	name := keyscan.Name{Limit: "api", Key: "k"}
 	golden.Value(t, "scan-question", scanRequest{Limit: "api", Text: "part", Whole: true, After: name, Count: 1})
-	golden.Value(t, "scan-answer", hybrid.Scanned{Last: name, Owned: []int{4, 5},
-		Keys: []hybrid.ScannedKey{{Name: name, Plan: "pro", Used: 1, Burst: 2, ResetAfter: 3, Share: true}}})
+	golden.Value(t, "scan-answer", keyscan.Result{Last: name, Owned: []int{4, 5},
+		Keys: []keyscan.Key{{Name: name, Plan: "pro", Used: 1, Burst: 2, ResetAfter: 3, Share: true}}})
 	golden.Value(t, "scan-question-above", scanRequest{Limit: "api", Count: 1, Prefix: "p", Above: 80})
-	golden.Value(t, "scan-answer-rates", hybrid.Scanned{Keys: []hybrid.ScannedKey{{Name: name, BillingDay: 1,
+	golden.Value(t, "scan-answer-rates", keyscan.Result{Keys: []keyscan.Key{{Name: name, BillingDay: 1,
 		Rates: []bucket.Usage{{Rate: bucket.Rate{Count: 2, Per: 3}, Limit: 4, Used: 5, ResetAt: 6}}}}})
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/keyscan"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -179,13 +180,13 @@ func (q *KeysQuery) request() (scanRequest, error) {
 
 // cursorAfter returns the cursor of the page that begins after a key: a checksum of the name, followed by the key. The
 // checksum detects corruption. It needs no secret, because a forged cursor reveals nothing that a listing would not.
-func cursorAfter(name hybrid.KeyName) string {
+func cursorAfter(name keyscan.Name) string {
 	sum := crc32.ChecksumIEEE([]byte(name.Limit + "\n" + name.Key))
 	b := binary.BigEndian.AppendUint32(nil, sum)
 	return base64.RawURLEncoding.EncodeToString(append(b, name.Key...))
 }
 
-func readCursor(limit, cursor string) (after hybrid.KeyName, ok bool) {
+func readCursor(limit, cursor string) (after keyscan.Name, ok bool) {
 	if cursor == "" {
 		return after, true
 	}
@@ -193,6 +194,6 @@ func readCursor(limit, cursor string) (after hybrid.KeyName, ok bool) {
 	if err != nil || len(b) <= crc32.Size || len(b) > crc32.Size+spec.MaxKey {
 		return after, false
 	}
-	after = hybrid.KeyName{Limit: limit, Key: string(b[crc32.Size:])}
+	after = keyscan.Name{Limit: limit, Key: string(b[crc32.Size:])}
 	return after, cursorAfter(after) == cursor
 }

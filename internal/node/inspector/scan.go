@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/cidr"
 	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/keyscan"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -31,10 +31,10 @@ type scanRequest struct {
 	Limit  string // "": all
 	Text   string // a part of the key contains it
 	Whole  bool   // the key, or a part of it, is Text
-	After  hybrid.KeyName
+	After  keyscan.Name
 	Count  int
 	Prefix string // the key begins with it
-	Above  int    // see hybrid.ScanQuery
+	Above  int    // see keyscan.Query
 
 	Address bool // the key is an address or a network
 }
@@ -55,10 +55,10 @@ func (q *scanRequest) matches(key string) bool {
 
 // clusterScan is the merged response of all members.
 type clusterScan struct {
-	keys    []hybrid.ScannedKey // sorted as in hybrid.Scanned; none is full
-	last    hybrid.KeyName      // more keys may follow this name; zero: none do
-	missing []string            // members that did not respond, sorted
-	whole   bool                // an owner has responded for each partition
+	keys    []keyscan.Key // sorted as in keyscan.Result; none is full
+	last    keyscan.Name  // more keys may follow this name; zero: none do
+	missing []string      // members that did not respond, sorted
+	whole   bool          // an owner has responded for each partition
 }
 
 // scanAll queries each owner once. It waits until all have responded or ctx ends, at most 2 s without a deadline.
@@ -71,9 +71,9 @@ func (n *Inspector) scanAll(ctx context.Context, q scanRequest) (s clusterScan) 
 	}
 	q.Count = min(count, count/members*5/4+100) // a member's part of the page, and some more for an uneven spread
 	owned := map[int]bool{}
-	lasts := map[hybrid.KeyName]bool{}
+	lasts := map[keyscan.Name]bool{}
 	for _, r := range call(ctx, scanTopic, wire.Marshal(&q)) {
-		var a hybrid.Scanned
+		var a keyscan.Result
 		if r.Err == nil {
 			r.Err = wire.Unmarshal(r.Body, &a)
 		}
@@ -92,9 +92,9 @@ func (n *Inspector) scanAll(ctx context.Context, q scanRequest) (s clusterScan) 
 	if q.Above == 0 {
 		s.merge()
 	} else {
-		s.keys = hybrid.SortFullest(s.keys)
+		s.keys = keyscan.SortFullest(s.keys)
 		// The keys that a member has dropped may rank anywhere after its last one.
-		if i := slices.IndexFunc(s.keys, func(k hybrid.ScannedKey) bool { return lasts[k.Name] }); i >= 0 {
+		if i := slices.IndexFunc(s.keys, func(k keyscan.Key) bool { return lasts[k.Name] }); i >= 0 {
 			s.keys = s.keys[:i+1]
 		}
 	}
@@ -112,7 +112,7 @@ func (n *Inspector) isSplit(limit string) bool {
 }
 
 // endAt notes that the keys after a name are not known. The zero name changes nothing.
-func (s *clusterScan) endAt(name hybrid.KeyName) {
+func (s *clusterScan) endAt(name keyscan.Name) {
 	earliest := s.last.Key == "" || name.Compare(s.last) < 0
 	if name.Key != "" && earliest {
 		s.last = name
@@ -121,8 +121,8 @@ func (s *clusterScan) endAt(name hybrid.KeyName) {
 
 // merge sorts the keys, and adds up their shares. A key that has moved may come from two owners.
 func (s *clusterScan) merge() {
-	slices.SortFunc(s.keys, func(a, b hybrid.ScannedKey) int { return a.Name.Compare(b.Name) })
-	var merged []hybrid.ScannedKey
+	slices.SortFunc(s.keys, func(a, b keyscan.Key) int { return a.Name.Compare(b.Name) })
+	var merged []keyscan.Key
 	for _, k := range s.keys {
 		if s.last.Key != "" && k.Name.Compare(s.last) > 0 {
 			break
@@ -169,7 +169,7 @@ func (n *Inspector) handleScan(ctx context.Context, _ string, request []byte) ([
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	query := hybrid.ScanQuery{Limit: q.Limit, After: q.After, Match: q.matches, Count: q.Count, Above: q.Above}
+	query := keyscan.Query{Limit: q.Limit, After: q.After, Match: q.matches, Count: q.Count, Above: q.Above}
 	a, err := n.core.Engine.Scan(ctx, query)
 	if err != nil {
 		return nil, err
