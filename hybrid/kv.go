@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
+	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/kv"
@@ -20,7 +21,7 @@ import (
 func (e *Engine) Values() *kv.Values { return &e.values }
 
 func (e *Engine) initValues() {
-	e.values.Init(kv.Config{
+	e.values.Init(kvhost.Config{
 		Network:         e.cfg.Network,
 		Members:         e.members,
 		Owner:           e.owner,
@@ -44,7 +45,7 @@ func (e *Engine) initValues() {
 	})
 }
 
-// evictForValues is kv.Config.Evict.
+// evictForValues is kvhost.Config.Evict.
 func (e *Engine) evictForValues(fits func() bool, now int64) bool {
 	if e.withEviction(fits) {
 		return true
@@ -131,7 +132,7 @@ func (all *throttles) sweep(b *budget.Budget) {
 	}
 }
 
-// forgetThrottle is kv.Config.ForgetThrottle.
+// forgetThrottle is kvhost.Config.ForgetThrottle.
 func (e *Engine) forgetThrottle(r owner.Request) {
 	l, ok := e.Lookup(budget.ThrottleTable)
 	if !ok {
@@ -144,7 +145,7 @@ func (e *Engine) forgetThrottle(r owner.Request) {
 	}
 }
 
-// forgetThrottles is kv.Config.ForgetThrottles.
+// forgetThrottles is kvhost.Config.ForgetThrottles.
 func (e *Engine) forgetThrottles(match func(key string) bool) {
 	l, ok := e.Lookup(budget.ThrottleTable)
 	if !ok || e.alone() {

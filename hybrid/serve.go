@@ -6,11 +6,11 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/allowance"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -39,7 +39,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	switch kind {
 	case forward.Kind:
 		e.serveForwarded(now, in, reply)
-	case kv.KindCalls, kv.KindReset, kv.KindClear:
+	case forward.KindCalls, kvhost.KindReset, kvhost.KindClear:
 		e.values.Receive(kind, msg, reply)
 		return
 	case allowance.KindSync:

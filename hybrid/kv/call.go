@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -70,7 +71,7 @@ func (c *Call) Done() bool { return !c.waiting || len(c.done) > 0 }
 
 // forwardedCall is a call that waits for the owner of its slot.
 type forwardedCall struct {
-	cfg     *Config
+	cfg     *kvhost.Config
 	call    *Call
 	request owner.Request
 	fwd     forward.Request

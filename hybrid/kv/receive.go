@@ -4,21 +4,15 @@ import (
 	"bytes"
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/wire"
 	"github.com/jatah-io/jatah/ring"
 )
 
-// The kinds of messages that Values.Receive handles.
-const (
-	KindCalls = forward.KindCalls
-	KindReset = 'E' // the throttle of a key was reset
-	KindClear = 'K' // the throttles of a space were cleared in a range of partitions
-)
-
-// Receive handles a message of one of this package's kinds. It calls reply once, now or later, and does not keep msg.
+// Receive handles a message of a kind that kvhost lists. It calls reply once, now or later, and does not keep msg.
 func (v *Values) Receive(kind uint64, msg []byte, reply func([]byte)) {
-	if kind == KindCalls {
+	if kind == forward.KindCalls {
 		calls := bytes.Clone(msg)
 		v.cfg.Spawn(func() { v.serveCalls(calls, reply) }) // a Handler may be slow, and must not delay other packets
 		return
@@ -28,7 +22,7 @@ func (v *Values) Receive(kind uint64, msg []byte, reply func([]byte)) {
 	defer v.release(in)
 	in.Uint() // the kind
 	in.Begin()
-	if kind == KindReset {
+	if kind == kvhost.KindReset {
 		v.ForgetThrottle(in.View())
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/internal/budget"
@@ -101,12 +102,12 @@ func (v *Values) forgetThrottlesIn(space, first, count int) {
 }
 
 func resetMessage(key string) []byte {
-	return append([]byte{KindReset}, wire.Marshal(struct{ Key string }{key})...)
+	return append([]byte{kvhost.KindReset}, wire.Marshal(struct{ Key string }{key})...)
 }
 
 func clearMessage(space, first, count int) []byte {
 	fields := struct{ Space, First, Count uint }{uint(space), uint(first), uint(count)}
-	return append([]byte{KindClear}, wire.Marshal(fields)...)
+	return append([]byte{kvhost.KindClear}, wire.Marshal(fields)...)
 }
 
 // broadcast sends a message to all other members.

@@ -1,4 +1,4 @@
-// Package kv is the key-value store behind the Redis port. Like package hybrid, it may change in any release.
+// Package kv is the key-value store behind the Redis port.
 //
 // The package is part of Jatah's engine, and has no compatibility promise. Applications use package jatah.
 //
@@ -28,47 +28,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/forward"
-	"github.com/jatah-io/jatah/hybrid/internal/membership"
+	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/stats"
-	"github.com/jatah-io/jatah/internal/budget"
 )
-
-// Config is what Values needs from the engine.
-type Config struct {
-	Network membership.Network // nil on a node alone
-	Members *membership.Members
-	Owner   *owner.Owner
-	Forward *forward.Client
-	Budget  *budget.Budget
-	Stats   *stats.Node
-	Lease   int64 // the duration of an owner's lease
-
-	Now          func() int64
-	Spawn        func(func()) // starts a goroutine
-	Wake         func()       // makes the engine send pending records at once
-	MarkActive   func()       // wakes the tick of an idle node
-	Closed       func() bool
-	ReplyTimeout func() int64               // how long a responsive member takes to answer, at most
-	Stale        func(now, sent int64) bool // the sender of a request has stopped waiting for it
-
-	// Evict evicts keys until fits returns true. If it never does, Evict counts an overflow and returns false.
-	Evict func(fits func() bool, now int64) bool
-	// ForgetThrottle drops this node's allowance, grant and cached denial for the throttle that r names.
-	ForgetThrottle func(r owner.Request)
-	// ForgetThrottles does the same for all keys that match.
-	ForgetThrottles func(match func(key string) bool)
-
-	// The engine's errors for Call.Err.
-	ErrClosed, ErrUnavailable, ErrUnreachable error
-}
 
 // Values is one node's part of the store. Get it from hybrid.Engine.Values. It is safe for concurrent use.
 type Values struct {
 	Layout // the engine sets it before Init
 
-	cfg      Config
+	cfg      kvhost.Config
 	handler  atomic.Pointer[Handler]      // nil before Serve
 	save     atomic.Pointer[func() error] // nil without a state file
 	servedAt int64                        // when Serve was called
@@ -78,7 +46,7 @@ type Values struct {
 }
 
 // Init connects v to the engine. Only the engine calls it.
-func (v *Values) Init(cfg Config) { v.cfg = cfg }
+func (v *Values) Init(cfg kvhost.Config) { v.cfg = cfg }
 
 // A Handler executes a request at the owner of a slot, and appends its answer to reply. It may run concurrently.
 //

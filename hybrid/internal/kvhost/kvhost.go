@@ -1,0 +1,46 @@
+// Package kvhost is the contract between package kv and the engine that hosts it. It is separate from kv because the
+// Redis port, which imports kv, has no use for it.
+package kvhost
+
+import (
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/stats"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// Config is what kv.Values needs from the engine.
+type Config struct {
+	Network membership.Network // nil on a node alone
+	Members *membership.Members
+	Owner   *owner.Owner
+	Forward *forward.Client
+	Budget  *budget.Budget
+	Stats   *stats.Node
+	Lease   int64 // the duration of an owner's lease
+
+	Now          func() int64
+	Spawn        func(func()) // starts a goroutine
+	Wake         func()       // makes the engine send pending records at once
+	MarkActive   func()       // wakes the tick of an idle node
+	Closed       func() bool
+	ReplyTimeout func() int64               // how long a responsive member takes to answer, at most
+	Stale        func(now, sent int64) bool // the sender of a request has stopped waiting for it
+
+	// Evict evicts keys until fits returns true. If it never does, Evict counts an overflow and returns false.
+	Evict func(fits func() bool, now int64) bool
+	// ForgetThrottle drops this node's allowance, grant and cached denial for the throttle that r names.
+	ForgetThrottle func(r owner.Request)
+	// ForgetThrottles does the same for all keys that match.
+	ForgetThrottles func(match func(key string) bool)
+
+	// The engine's errors for kv.Call.Err.
+	ErrClosed, ErrUnavailable, ErrUnreachable error
+}
+
+// The kinds of messages that kv.Values.Receive handles, besides forward.KindCalls.
+const (
+	KindReset = 'E' // the throttle of a key was reset
+	KindClear = 'K' // the throttles of a space were cleared in a range of partitions
+)
