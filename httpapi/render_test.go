@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/model"
 )
 
 // referenceDecision is appendDecision without anything prepared: each decision is written from its definition.
@@ -110,7 +111,7 @@ func anyDecision(rng *rand.Rand) *hybrid.Decision {
 		Remaining: anyOf[int64](rng, 0, 1, 9, 10, 12345, -7, 999_999_999_999_999,
 			1_000_000_000_000_000, math.MaxInt64),
 		RetryAfter: wait(), ResetAfter: wait(), Delay: wait(), DryRun: rng.IntN(3) == 0, Mode: spec.Mode(rng.IntN(3)),
-		Source: hybrid.Source(rng.IntN(6))}
+		Source: model.Source(rng.IntN(6))}
 }
 
 func TestPreparedAnswersAreThoseOfTheReference(t *testing.T) {

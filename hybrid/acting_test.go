@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 // stall is a cluster of five in which the owner of "k" has just stalled. The key has used so many tokens there.
@@ -86,7 +87,7 @@ func TestANewBackupLeavesATakeToASlowOwner(t *testing.T) {
 	w.sleep(sec)
 	_, backup, _ = w.roles("k")
 	o.forwardDelay = 70 * ms
-	expect.Equal(t, "source", backup.takeSync("k", 30).Source, SourceOwner)
+	expect.Equal(t, "source", backup.takeSync("k", 30).Source, model.SourceOwner)
 }
 
 // A node has flooded an owner that had died. The record has changed since, but only at the new owner.
@@ -283,7 +284,7 @@ func TestTheActingOwnerGetsTokensBack(t *testing.T) {
 	}
 	elsewhere.passes(10)
 	all := third.e.TakeAll(third.ctx(), []Take{u.wants(50), elsewhere.wants(1)})
-	u.check(!all.OK && all.Decisions[0].Source == SourceShare, "got %+v, want a denial after a take by share", all)
+	u.check(!all.OK && all.Decisions[0].Source == model.SourceShare, "got %+v, want a denial after a take by share", all)
 	w.sleep(roundTrip) // nobody waits until the acting owner has the tokens back
 	u.passes(50)
 	u.refund(50)

@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 // This file has one scenario for each rule of allowances. mutants_test.go shows that they fail without the rules.
@@ -314,7 +315,7 @@ func TestARefundFirstCancelsUnsentUsage(t *testing.T) {
 	expect.Equal(t, "forwarded requests", a.forwarded(), forwarded)
 	refund(2, d, time.Minute) // of another window
 	a.has(98)
-	a.check(refund(2, d, 0).Source == SourceOwner, "reported usage was cancelled locally")
+	a.check(refund(2, d, 0).Source == model.SourceOwner, "reported usage was cancelled locally")
 	a.has(100)
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/waiting"
+	"github.com/jatah-io/jatah/model"
 )
 
 // batchTime is the most refill that one booking covers. A booking for the head alone would pass one call per round
@@ -135,7 +136,7 @@ func (b *booking) release(ctx context.Context) (keep time.Duration) {
 	if b.pending != nil { // if ctx has ended, this leaves the answer to correctLate
 		b.accept(b.pending.wait(ctx))
 	}
-	if took := &b.take.result; b.tokens > 0 && took.Source != SourceAllow {
+	if took := &b.take.result; b.tokens > 0 && took.Source != model.SourceAllow {
 		back := owner.Request{Op: undoOf(&b.take.Request, took.Delay), Key: b.by.key, Tokens: min(b.tokens, b.take.Tokens),
 			Args: owner.RefundArgs{TakenAt: b.take.at, ResetAfter: took.ResetAfter}}
 		// A new rate voids the bookings of all nodes. It also cancels their debt, unless the old rate was slow.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Takes without a lock race with ticks, and with the calls that freeze the key's cell. Exactly the burst passes.
@@ -60,8 +61,8 @@ func raceOnOneCell(t *testing.T, spec Spec) {
 		}
 		wg.Wait()
 		x := l.e.Stats().Limits[0]
-		allowed := x.Allowed[SourceLocal] + x.Allowed[SourceOwner]
-		denied := x.Denied[SourceLocal] + x.Denied[SourceOwner]
+		allowed := x.Allowed[model.SourceLocal] + x.Allowed[model.SourceOwner]
+		denied := x.Denied[model.SourceLocal] + x.Denied[model.SourceOwner]
 		expect.Equal(t, "passed, allowed and denied", []int{int(passed.Load()), int(allowed), int(denied)},
 			[]int{burst, burst, 2 + takers*takes - burst})
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/model"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -95,8 +96,8 @@ func TestConcurrentCallsAddUp(t *testing.T) {
 			var allowed, denied uint64
 			for _, l := range limits {
 				x := l.e.Stats().Limits[0]
-				allowed += x.Allowed[SourceLocal] + x.Allowed[SourceOwner]
-				denied += x.Denied[SourceLocal] + x.Denied[SourceOwner]
+				allowed += x.Allowed[model.SourceLocal] + x.Allowed[model.SourceOwner]
+				denied += x.Denied[model.SourceLocal] + x.Denied[model.SourceOwner]
 			}
 			got := []uint64{uint64(passed.Load()), allowed, denied}
 			expect.Equal(t, fmt.Sprint(nodes, " nodes: passed, allowed and denied"), got, []uint64{tokens, tokens, tokens / 2})

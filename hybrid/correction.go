@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // A correction is a charge or a refund. A charge that counts twice only holds tokens until they refill, but a refund
@@ -50,7 +51,7 @@ func Correct(taken, actual int64, ago time.Duration) Correction {
 // Apply corrects the take of one receipt. A take that passed only by dry run cost nothing, and is not corrected.
 // A take that passed without a check is not refunded, nor is one that is too old: see bucket.Rule.Refund.
 func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
-	unchecked := take.Decision.Source == SourceAllow || take.Decision.Err != nil
+	unchecked := take.Decision.Source == model.SourceAllow || take.Decision.Err != nil
 	if take.Decision.DryRun || c.Refund && unchecked {
 		return take.Decision
 	}
@@ -150,7 +151,7 @@ func cancelUnreplayed(refund *request, now int64) bool {
 func (f fallback) deferToOwner() {
 	e := f.limit.e
 	f.result.OK = true
-	f.result.Source = SourceShare
+	f.result.Source = model.SourceShare
 	// An acting owner decides from its own bucket, so it must see the correction too. f.acting is set only in the
 	// rollback of a take-all, which has already told that node.
 	if f.acting == nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Requests are denied until a charge is repaid, and no longer.
@@ -30,7 +31,7 @@ func TestDebtOfAnySizeIsPaid(t *testing.T) {
 	}
 	w.restoreLinks()
 	w.sleep(sec)
-	expect.Equal(t, "take of a key in debt", n.takeSync("k", 1), Decision{Source: SourceOwner}, onlyOutcome)
+	expect.Equal(t, "take of a key in debt", n.takeSync("k", 1), Decision{Source: model.SourceOwner}, onlyOutcome)
 	expect.Equal(t, "backlogs", n.e.Stats().Backlogs, 0)
 }
 
@@ -62,7 +63,7 @@ func TestALateTakeCountsOnce(t *testing.T) {
 			w := quiet(t, 3, 0, slow(100))
 			o, _, n := w.roles("k")
 			w.lose = func(from, _ *simNode, kind byte) bool { return kind == forward.Kind && (from == o) == answer }
-			expect.Equal(t, "take", n.takeSync("k", 10), Decision{OK: true, Source: SourceShare}, onlyOutcome)
+			expect.Equal(t, "take", n.takeSync("k", 10), Decision{OK: true, Source: model.SourceShare}, onlyOutcome)
 			w.after(late, w.restoreLinks)
 			w.sleep(2 * sec)
 			w.verifyQuotas()

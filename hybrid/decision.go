@@ -19,7 +19,7 @@ func (d Decision) String() string {
 		return d.Err.Error()
 	case d.OK && d.DryRun:
 		return "allowed only by dry run"
-	case d.OK && d.Source == SourceAllow:
+	case d.OK && d.Source == model.SourceAllow:
 		return "allowed without a check"
 	case d.OK && d.Delay > 0:
 		return fmt.Sprintf("allowed after %v, %d left", roundUp(d.Delay), d.Remaining)
@@ -33,7 +33,7 @@ func (d Decision) String() string {
 		return "denied, waiting will not help: in mode split, the cost must fit this node's share of the burst"
 	case d.RetryAfter == bucket.Never:
 		return "denied, waiting will not help"
-	case d.Source == SourceDeny || d.Source == SourceShare:
+	case d.Source == model.SourceDeny || d.Source == model.SourceShare:
 		return fmt.Sprintf("denied by fallback, retry after %v", roundUp(d.RetryAfter))
 	}
 	return fmt.Sprintf("denied, retry after %v", roundUp(d.RetryAfter))
@@ -76,16 +76,5 @@ var (
 	ErrOverflow = errors.New("jatah: the key table is full")
 )
 
-// Source tells how a decision was made.
-type Source = model.Source
-
-// The values of Decision.Source.
-const (
-	SourceLocal = model.SourceLocal
-	SourceOwner = model.SourceOwner
-	SourceShare = model.SourceShare
-	SourceDeny  = model.SourceDeny
-	SourceAllow = model.SourceAllow
-
-	Sources = int(SourceAllow) + 1 // the number of sources, for tables indexed by Source
-)
+// Sources is the number of sources, for tables indexed by model.Source.
+const Sources = int(model.SourceAllow) + 1

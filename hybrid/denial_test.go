@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 const maxDenialTTL = int64(owner.MaxDenialTTL)
@@ -53,7 +54,7 @@ func TestADenialIsRepeatedForFiveSecondsAtMost(t *testing.T) {
 	a.w.sleep(maxDenialTTL - tick)
 	a.repeatsDenial()
 	a.w.sleep(tick)
-	expect.Equal(t, "source after 5 s", a.denied(1).Source, SourceOwner)
+	expect.Equal(t, "source after 5 s", a.denied(1).Source, model.SourceOwner)
 }
 
 // A take-all holds the rest of a key's daily quota for a moment, until the parent denies it.
@@ -95,7 +96,7 @@ func TestADenialEndsWithALateRefund(t *testing.T) {
 	_, a, b := threeUsers(t, inMode(slow(5), Auto, FallbackDeny))
 	a.passes(4)
 	b.forwardDelay = 3 * tick
-	expect.Equal(t, "source of the late take", b.try(1).Source, SourceDeny)
+	expect.Equal(t, "source of the late take", b.try(1).Source, model.SourceDeny)
 	b.forwardDelay = 0
 	a.cacheDenial()
 	a.awaitBalance(1)
@@ -114,8 +115,8 @@ func TestADenialEndsWithARefundFromTheBacklog(t *testing.T) {
 		return !b.e.members.Available(b.e.members.Peer(home.name), b.e.Now())
 	})
 	a.cacheDenial()
-	expect.Equal(t, "source of the refund", b.l.Refund(b.ctx(), b.key, 3).Source, SourceShare)
-	expect.Equal(t, "source of the next take at that node", b.try(1).Source, SourceShare)
+	expect.Equal(t, "source of the refund", b.l.Refund(b.ctx(), b.key, 3).Source, model.SourceShare)
+	expect.Equal(t, "source of the next take at that node", b.try(1).Source, model.SourceShare)
 	a.w.restoreLinks()
 	a.awaitBalance(1)
 	a.w.sleep(tick)
@@ -257,7 +258,7 @@ func TestAnOwnerTracksABoundedNumberOfDenials(t *testing.T) {
 	a.passes(1)
 	a.cacheDenial()
 	a.w.sleep(tick)
-	expect.Equal(t, "source a tick later", a.denied(1).Source, SourceOwner)
+	expect.Equal(t, "source a tick later", a.denied(1).Source, model.SourceOwner)
 
 	a.w.sleep(maxDenialTTL)
 	a.cacheDenial()

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // pairTimeout is how long one of two stateful members goes without a lease before it enforces the whole limit. It
@@ -46,7 +47,7 @@ func (r *request) fallBack(now int64) {
 	mustCountOnce := r.Idempotency != nil || r.Op.Has(owner.Admits) && countsOnce(&r.Request)
 	if mustCountOnce {
 		r.fail(ErrUnavailable)
-		r.result.Source = SourceDeny
+		r.result.Source = model.SourceDeny
 		return
 	}
 	f := fallback{r, r.known(r.unanswered(), now), now}
@@ -62,7 +63,7 @@ func (r *request) fallBack(now int64) {
 			r.result.RetryAfter = max(r.result.RetryAfter, r.answer.RetryAfter)
 		}
 		r.result.OK = r.result.RetryAfter == 0
-		r.result.Source = SourceShare
+		r.result.Source = model.SourceShare
 	case r.Op.Has(owner.Deferrable):
 		f.deferToOwner()
 	default:
@@ -73,7 +74,7 @@ func (r *request) fallBack(now int64) {
 // failUnreachable ends a request that only the owner can apply. For a peek, the answer holds the last known balance.
 func (f fallback) failUnreachable() {
 	f.result.Err = ErrUnreachable
-	f.result.Source = SourceShare
+	f.result.Source = model.SourceShare
 	burst := f.balance.Rule.Limit()
 	f.answer = owner.Decision{Status: owner.OK, Free: f.balance.Free, Used: burst - f.balance.Free, Next: f.balance.Next,
 		ResetAfter: f.balance.Reset(f.now)}
@@ -90,14 +91,14 @@ func (f fallback) take() {
 	switch choice := f.def.spec.Fallback; {
 	case choice == spec.FallbackAllow:
 		d.OK = true
-		d.Source = SourceAllow
+		d.Source = model.SourceAllow
 		d.MaxOverAdmission = math.MaxInt64
 	case choice == spec.FallbackWait || !started:
-		d.Source = SourceDeny
+		d.Source = model.SourceDeny
 		d.RetryAfter = e.cfg.Tick
 		d.Err = ErrUnavailable
 	case choice == spec.FallbackDeny:
-		d.Source = SourceDeny
+		d.Source = model.SourceDeny
 		d.RetryAfter = e.cfg.Tick
 	default:
 		f.takeFromShare()
@@ -124,7 +125,7 @@ func (f fallback) takeFromShare() {
 		})
 	}
 	d.OK = f.answer.Status == owner.OK
-	d.Source = SourceShare
+	d.Source = model.SourceShare
 	d.MaxOverAdmission += f.def.spec.Capacity
 	d.Remaining = max(0, f.answer.Free)
 	d.ResetAfter = f.answer.ResetAfter

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/failover"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 // longOutage is a time after which the nodes have noticed an outage, and use no acting owner any more.
@@ -30,9 +31,9 @@ func outage(t testing.TB, s Spec, used int) (*world, *simNode) {
 // The fallbacks that keep no bucket answer at once, and leave no backlog.
 func TestUnresponsiveOwner(t *testing.T) {
 	for f, want := range map[Fallback]Decision{
-		FallbackAllow: {OK: true, Source: SourceAllow},
-		FallbackDeny:  {Source: SourceDeny, RetryAfter: time.Duration(tick)},
-		FallbackWait:  {Source: SourceDeny, RetryAfter: time.Duration(tick), Err: ErrUnavailable},
+		FallbackAllow: {OK: true, Source: model.SourceAllow},
+		FallbackDeny:  {Source: model.SourceDeny, RetryAfter: time.Duration(tick)},
+		FallbackWait:  {Source: model.SourceDeny, RetryAfter: time.Duration(tick), Err: ErrUnavailable},
 	} {
 		w, n := outage(t, inMode(slow(5), Auto, f), 0)
 		for i := range int64(20) {
@@ -61,7 +62,7 @@ func TestShareIsAPartOfTheLastBalance(t *testing.T) {
 			w.sleep(3 * sec)
 			d := n.takeSync("k", 1)
 			expect.Equal(t, fmt.Sprint("passed after ", used), passed, share)
-			expect.Equal(t, "the next take", d, Decision{Source: SourceShare}, onlyOutcome)
+			expect.Equal(t, "the next take", d, Decision{Source: model.SourceShare}, onlyOutcome)
 			if d.RetryAfter <= 0 || (d.RetryAfter > time.Second) != (used == 90) {
 				t.Errorf("%d used: RetryAfter = %v, want more than 1s only for an empty key", used, d.RetryAfter)
 			}
@@ -112,7 +113,7 @@ func TestDearFirstRequest(t *testing.T) {
 				}
 			}
 		}
-		expect.Equal(t, "50 of 60", n.takeSync("k", 50), Decision{OK: true, Source: SourceShare}, onlyOutcome)
+		expect.Equal(t, "50 of 60", n.takeSync("k", 50), Decision{OK: true, Source: model.SourceShare}, onlyOutcome)
 		expect.Equal(t, "one more is allowed", n.takeSync("k", 1).OK, false)
 		w.restoreLinks()
 		w.sleep(sec)
@@ -161,7 +162,7 @@ func TestFallbackOfAQueueSpacesDepartures(t *testing.T) {
 	last := n.takeSync("k", 1).Delay
 	for range 5 {
 		d := n.takeSync("k", 1)
-		expect.Equal(t, "take", d, Decision{OK: true, Source: SourceShare}, onlyOutcome)
+		expect.Equal(t, "take", d, Decision{OK: true, Source: model.SourceShare}, onlyOutcome)
 		expect.InRange(t, "time between departures", d.Delay-last, 99*time.Millisecond, time.Second)
 		last = d.Delay
 	}
@@ -170,7 +171,7 @@ func TestFallbackOfAQueueSpacesDepartures(t *testing.T) {
 func TestTheShareFollowsRefundsAndCharges(t *testing.T) {
 	_, n := outage(t, slow(90), 0)
 	u := n.user("k")
-	expect.Equal(t, "source of a check", u.passes(0).Source, SourceShare)
+	expect.Equal(t, "source of a check", u.passes(0).Source, model.SourceShare)
 	for range 100 {
 		u.passes(1)
 		u.refund(1)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 // slowJoin lets a node join whose handoff does not end. It returns a user whose key moves there, at a third node.
@@ -43,7 +44,7 @@ func (w *world) endHandoff() {
 func TestANewOwnerDecidesBeforeTheHandoffEnds(t *testing.T) {
 	test := func(t *testing.T, s Spec) {
 		u := slowJoin(t, s)
-		expect.Equal(t, "take", u.takeSync(u.key, 30), Decision{OK: true, Source: SourceOwner}, onlyOutcome)
+		expect.Equal(t, "take", u.takeSync(u.key, 30), Decision{OK: true, Source: model.SourceOwner}, onlyOutcome)
 		u.w.sleep(longOutage)
 		expect.Equal(t, "passed", u.burst(u.key, 90), 20)
 		u.w.endHandoff()
@@ -104,7 +105,7 @@ func TestATakeWaitsForItsOwnerAfterAGracefulChange(t *testing.T) {
 	w.leave(backup, nil)
 	w.until(sec, "the new view", func() bool { return len(third.e.members.Routes().Names) == 4 })
 	o.forwardDelay = 2 * tick
-	expect.Equal(t, "source", third.takeSync("k", 1).Source, SourceOwner)
+	expect.Equal(t, "source", third.takeSync("k", 1).Source, model.SourceOwner)
 	w.sleep(sec)
 	third.spendWithin("k", tick)
 }
@@ -139,7 +140,7 @@ func TestATakeWaitsForAnOwnerThatCopiesManyKeys(t *testing.T) {
 	w := busyWorld(t, slow(90))
 	o, _, third := w.roles("k")
 	o.forwardDelay = 2 * tick
-	expect.Equal(t, "source", third.takeSync("k", 1).Source, SourceOwner)
+	expect.Equal(t, "source", third.takeSync("k", 1).Source, model.SourceOwner)
 	o.forwardDelay = sec
 	third.spendWithin("k", 4*tick-1)
 	w.sleep(3 * sec) // the copy ends

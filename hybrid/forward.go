@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // forwardedRequest is a request that waits for an owner. The owner's answer, an acting owner's answer, the timeout and
@@ -176,7 +177,7 @@ func (s *forwardedRequest) wait(ctx context.Context) *request {
 		if s.advance(ending) {
 			s.advance(denied)
 			e.stats.Canceled.Add(1)
-			d := Decision{Mode: s.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}
+			d := Decision{Mode: s.def.spec.Mode, Source: model.SourceDeny, Err: ctx.Err()}
 			return &request{limit: s.limit, def: s.def, resolved: s.resolved, result: d}
 		}
 	}

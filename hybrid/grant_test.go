@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 func TestAKeyUsedOnceIsForwardedOnce(t *testing.T) {
@@ -25,9 +26,9 @@ func TestAGrantBeginsWithTheSecondTakeInASecond(t *testing.T) {
 	for i, pause := range []int64{0, 1100 * ms, 900 * ms} {
 		a.w.sleep(pause)
 		d, left := a.passes(1), a.granted(a.key)
-		a.check(d.Source == SourceOwner && (left > 0) == (i == 2), "take %d: a grant of %d", i, left)
+		a.check(d.Source == model.SourceOwner && (left > 0) == (i == 2), "take %d: a grant of %d", i, left)
 	}
-	want := Decision{Source: SourceLocal, Remaining: 896}
+	want := Decision{Source: model.SourceLocal, Remaining: 896}
 	expect.Equal(t, "take from the grant", a.passes(1), want, onlyFields("Source", "Remaining"))
 	expect.Equal(t, "forwarded requests", a.forwarded(), 3)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/waiting"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // A guaranteed rate is a second token bucket for each key, as in Linux's hierarchical token bucket. These buckets are
@@ -106,7 +107,7 @@ func (x *All) applyGuarantees() {
 		}
 		p.precheck(x.e.Now())
 		fallsShort := func(g *part) bool {
-			covers := g.result.OK && g.result.Source != SourceAllow
+			covers := g.result.OK && g.result.Source != model.SourceAllow
 			return g.role == guarantee && g.parent == i && !covers
 		}
 		if !slices.ContainsFunc(x.order, fallsShort) {
@@ -151,7 +152,7 @@ func (c *waitCall) awaitGuaranteeOr(ctx context.Context, parent *Limit) Decision
 			if !own.takeEscrowed(now) {
 				own = *own.run(ctx)
 			}
-			if own.result.OK && own.result.Source != SourceAllow {
+			if own.result.OK && own.result.Source != model.SourceAllow {
 				chargeParent(above, c.limit.e.Now())
 				above.result = Decision{OK: true, Remaining: own.result.Remaining}
 				above.count()

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/model"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -47,7 +48,7 @@ func TestANodeSleepsBetweenTakesOfAQuota(t *testing.T) {
 			time.Sleep(time.Hour)
 		}
 		expect.InRange(t, "ticks", e.Stats().Ticks.Count, 0, 20*rounds)
-		expect.Equal(t, "counted takes", e.Stats().Limits[0].Allowed[SourceLocal], 3*rounds)
+		expect.Equal(t, "counted takes", e.Stats().Limits[0].Allowed[model.SourceLocal], 3*rounds)
 	})
 }
 
@@ -73,7 +74,7 @@ func TestANodeStaysAwakeWhileAKeyHasACell(t *testing.T) {
 			l.Take(t.Context(), "k", 1)
 			time.Sleep(time.Second)
 		}
-		if counted := l.stats.Allowed[SourceLocal].Load(); counted != 100 {
+		if counted := l.stats.Allowed[model.SourceLocal].Load(); counted != 100 {
 			t.Errorf("the ticks have counted %d takes, want 100", counted)
 		}
 		time.Sleep(day)

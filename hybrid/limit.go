@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Limit is a handle on a limit under one of its quotas. It follows every definition of its name, and is safe for
@@ -64,7 +65,7 @@ type definition struct {
 	guarantee   *Limit                         // see guarantee.go; nil: none
 	private     bool                           // see Engine.placesPrivately
 	unshared    bool                           // only this node decides: it is standalone, or splits the limit
-	ownSource   Source                         // of a decision that this node makes as the key's owner
+	ownSource   model.Source                   // of a decision that this node makes as the key's owner
 	givesGrants bool                           // owners may issue grants for hot keys
 	shares      atomic.Pointer[[]owner.Policy] // see Engine.share
 	keyLimit    atomic.Pointer[KeyLimit]       // see Limit.LimitFor
@@ -180,7 +181,7 @@ func (l *Limit) define(valid spec.Spec) *definition {
 	d.Split = l.splits(&s)
 	d.unshared = d.Split || l.e.alone()
 	if !spec.UsesEscrow(s.Mode) && !d.unshared {
-		d.ownSource = SourceOwner
+		d.ownSource = model.SourceOwner
 	}
 	if s.Parent != "" {
 		d.parent = l.e.named(s.Parent) // even while it is undefined, or a new quota would escape it

@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/invariant"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/topk"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Every decision reaches the statistics in one of two ways:
@@ -102,7 +103,7 @@ func (def *definition) Count(key string, allowed, tokens, denied, deniedCost int
 
 // countLocal adds the decisions that a grant, a cached denial or a block has made for one key.
 func (l *Limit) countLocal(policy *owner.Policy, key string, allowed, tokens, denied, blocked int64) {
-	l.stats.Add(int(SourceLocal), key, allowed, tokens, denied+blocked)
+	l.stats.Add(int(model.SourceLocal), key, allowed, tokens, denied+blocked)
 	if denied+blocked > 0 {
 		def := cmp.Or(handleOf(l.catalog.Find(policy.Quota)), l).def.Load()
 		def.recordDenials(key, denied, 0, stats.ByQuota) // the denial that was cached has recorded its cost
@@ -156,7 +157,7 @@ func causeOf(d *Decision) stats.Cause {
 	switch {
 	case d.Blocked:
 		return stats.ByBlock
-	case d.Source == SourceDeny || d.Source == SourceShare:
+	case d.Source == model.SourceDeny || d.Source == model.SourceShare:
 		return stats.ByFallback
 	case d.RetryAfter == bucket.Never:
 		return stats.ByCost

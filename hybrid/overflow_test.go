@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/model"
 )
 
 func TestOverflowPolicies(t *testing.T) {
@@ -25,7 +26,7 @@ func TestOverflowPolicies(t *testing.T) {
 					d = u.e.TakeAll(u.ctx(), []Take{u.wants(1)}).Decisions[0]
 				}
 				if policy == OverflowAllow {
-					u.check(d.OK && d.Source == SourceAllow, "got %+v, want it allowed uncounted", d)
+					u.check(d.OK && d.Source == model.SourceAllow, "got %+v, want it allowed uncounted", d)
 				} else {
 					u.check(!d.OK && errors.Is(d.Err, ErrOverflow), "got %+v, want ErrOverflow", d)
 					u.check(d.RetryAfter == u.e.cfg.Tick, "RetryAfter = %v, want a tick", d.RetryAfter)

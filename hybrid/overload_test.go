@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 // lateOwner is a cluster of three whose owner of "k" answers heartbeats at once, but forwarded requests only after a
@@ -31,12 +32,12 @@ func (n *simNode) timedTake(key string, cost int64) (Decision, time.Duration) {
 
 func TestALateOwnerIsSkipped(t *testing.T) {
 	for fallback, want := range map[Fallback]struct {
-		source Source
+		source model.Source
 		waits  bool
 	}{
-		FallbackShare: {SourceShare, false},
-		FallbackAllow: {SourceAllow, false},
-		FallbackDeny:  {SourceDeny, true}, // it would fail without the owner, so it does not give up early
+		FallbackShare: {model.SourceShare, false},
+		FallbackAllow: {model.SourceAllow, false},
+		FallbackDeny:  {model.SourceDeny, true}, // it would fail without the owner, so it does not give up early
 	} {
 		_, _, u := lateOwner(t, inMode(slow(90), Strict, fallback), 200*ms)
 		d, took := u.timedTake("k", 60) // more than a share, so the backup has decided
@@ -59,7 +60,7 @@ func TestALateOwnerIsProbed(t *testing.T) {
 	owner.forwardDelay = 0
 	w.sleep(250 * ms)
 	for range 3 {
-		expect.Equal(t, "source after the repair", u.takeSync("k", 1).Source, SourceOwner)
+		expect.Equal(t, "source after the repair", u.takeSync("k", 1).Source, model.SourceOwner)
 	}
 }
 
@@ -99,13 +100,13 @@ func TestAPauseOfThisNodeMakesNoOwnerLate(t *testing.T) {
 	n.paused = true
 	w.sleep(2 * tick)
 	n.paused = false
-	expect.Equal(t, "source", n.takeSync("k", 1).Source, SourceOwner)
+	expect.Equal(t, "source", n.takeSync("k", 1).Source, model.SourceOwner)
 }
 
 // The owner is late for the take of a login, but not for its refund.
 func TestARefundCancelsATakeInTheBacklog(t *testing.T) {
 	w, owner, u := lateOwner(t, inMode(slow(5), Strict, FallbackShare), 200*ms)
-	expect.Equal(t, "source", u.passes(1).Source, SourceShare)
+	expect.Equal(t, "source", u.passes(1).Source, model.SourceShare)
 	owner.forwardDelay = 0
 	u.on(u.neighbours(4)[3].key).peekUntilAnswered()
 	expect.Equal(t, "backlogs, which wait for the first takes", u.e.failover.Backlogs(), 3)

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 // override sets overrides on all nodes at once.
@@ -201,7 +202,7 @@ func TestABlockChangesNothingButTheDecision(t *testing.T) {
 		u.e.CountAll()
 		_, denied := u.l.Top()
 		u.check(len(denied.Items) == 1, "top lacks the denials: %+v", denied)
-		expect.Equal(t, "denied", int(u.l.stats.Denied[SourceLocal].Load()), 4)
+		expect.Equal(t, "denied", int(u.l.stats.Denied[model.SourceLocal].Load()), 4)
 	})
 }
 
@@ -240,7 +241,7 @@ func TestAFloodOfABlockedKeyIsCountedByTheTick(t *testing.T) {
 		for range 1000 {
 			u.isBlocked(1, bucket.Never)
 		}
-		u.check(u.l.stats.Denied[SourceLocal].Load() <= hotLocal, "the flood has taken locks")
+		u.check(u.l.stats.Denied[model.SourceLocal].Load() <= hotLocal, "the flood has taken locks")
 		u.check(errors.Is(u.try(-1).Err, ErrNegativeCost), "a negative cost is no error")
 		u.removeOverride(Override{Key: "k", Block: true})
 		found, _, _ := u.e.Denials(func(*Denials) bool { return true })

@@ -18,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/permit"
 	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Errors of permits.
@@ -126,7 +127,7 @@ func (p *Permit) acquired(r *request) (*Permit, Decision) {
 	if d.OK { // before count, which turns a denial in dry run into an admission
 		e.permits.Issue(p.entry.Key, p.entry.Number, math.MaxInt64)
 	}
-	withoutOwner := d.Source == SourceShare || d.Source == SourceAllow
+	withoutOwner := d.Source == model.SourceShare || d.Source == model.SourceAllow
 	if d.OK && withoutOwner {
 		e.announcePermit(&p.entry)
 	}
@@ -220,7 +221,7 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	if releaseFailed && issuedElsewhere {
 		e.releaseAtIssuer(issuer, l.Current().Name, key, number)
 	}
-	answered := r.result.Source != SourceShare            // the fallback sets this source
+	answered := r.result.Source != model.SourceShare      // the fallback sets this source
 	ownerMayLag := !answered || e.failover.Backlogs() > 0 // the permit may not have been announced yet
 	switch {
 	case answered && r.result.Err != nil:

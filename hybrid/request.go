@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // request is one operation on one key, from the call to the decision. This file prepares it and has the owner decide.
@@ -295,7 +296,7 @@ func (r *request) conclude(now int64) {
 	}
 	r.result = Decision{}
 	r.result.OK = d.Status == owner.OK
-	r.result.Source = SourceOwner
+	r.result.Source = model.SourceOwner
 	if r.def.unshared || r.here() {
 		r.result.Source = r.def.ownSource
 	}
@@ -352,7 +353,7 @@ func (r *request) overflow(now int64) {
 	r.answer.Status = owner.Retry // no longer Full, so that the overflow is handled only once
 	switch {
 	case choice == OverflowAllow:
-		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow}
+		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: model.SourceAllow}
 	case r.Op == owner.Reserve:
 		r.fail(errReservationsFull)
 	default:

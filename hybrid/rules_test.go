@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Each test of this file shows one rule of the protocol at work.
@@ -127,7 +128,7 @@ func TestAnUndecidedTakeCostsNothing(t *testing.T) {
 	w := quiet(t, 3, 0, inMode(slow(100), Auto, FallbackDeny))
 	o, _, n := w.roles("k")
 	w.linkDown[[2]int{o.id, n.id}] = true
-	if d := n.takeSync("k", 40); d.Source != SourceDeny {
+	if d := n.takeSync("k", 40); d.Source != model.SourceDeny {
 		t.Fatalf("got %+v, want it denied by the fallback", d)
 	}
 	w.isolate(n)

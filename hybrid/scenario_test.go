@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/model"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -95,7 +96,7 @@ func (n *simNode) takeEach(cost int64) {
 	for _, key := range n.w.keys {
 		fits := n.w.used[key]+cost <= capacity
 		d := n.takeSync(key, cost)
-		if deniedByLimit := !d.OK && d.Err == nil && d.Source <= SourceOwner; fits && deniedByLimit {
+		if deniedByLimit := !d.OK && d.Err == nil && d.Source <= model.SourceOwner; fits && deniedByLimit {
 			n.w.t.Fatalf("%s denies %d tokens of %s, which has used %d: %+v", n.name, cost, key, n.w.used[key], d)
 		}
 	}

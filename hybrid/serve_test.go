@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/model"
 )
 
 // spy stands between an engine and its network. It sees forwarded requests and notices about permits.
@@ -58,7 +59,7 @@ func TestForwardedRequestsShareMessagesThatFitAPacket(t *testing.T) {
 			}
 		}
 		a.w.sleep(2 * roundTrip)
-		a.check(a.w.sources[SourceOwner] == 200 && seen.forwards <= 12, "%v in %d messages", a.w.sources, seen.forwards)
+		a.check(a.w.sources[model.SourceOwner] == 200 && seen.forwards <= 12, "%v in %d messages", a.w.sources, seen.forwards)
 		for i := range 200 {
 			a.take(strings.Repeat("k", i*4), 1, func(Decision) {})
 		}
@@ -109,7 +110,7 @@ func TestOverloadAtAnOwner(t *testing.T) {
 				a.take(u.key, 1, func(d Decision) {
 					decided++
 					if c.all {
-						u.check(d.OK && d.Source == SourceOwner, "got %+v, want it allowed by the owner", d)
+						u.check(d.OK && d.Source == model.SourceOwner, "got %+v, want it allowed by the owner", d)
 					}
 					u.check(d.OK || errors.Is(d.Err, ErrUnavailable), "got %+v, want it allowed or ErrUnavailable", d)
 				})
@@ -119,7 +120,7 @@ func TestOverloadAtAnOwner(t *testing.T) {
 				home.alive, home.hostDown = false, true
 			} else if c.all {
 				d := a.takeSync(a.key, 1)
-				a.check(d.Source == SourceOwner && decided < keys/2, "a known key, after %d new ones: %+v", decided, d)
+				a.check(d.Source == model.SourceOwner && decided < keys/2, "a known key, after %d new ones: %+v", decided, d)
 			}
 			w.until(2*sec, "all decisions", func() bool { return decided == keys })
 			expect.InRange(t, "slowest decision in ns", w.slowest, c.least, c.most)

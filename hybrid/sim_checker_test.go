@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/model"
 )
 
 // The checker is docs/reference/guarantees.md. It sees only what clients saw, and the list of incidents.
@@ -130,7 +131,7 @@ func (f *incident) at(k *simKey) *incident {
 // decidedWhileIsolated says that an isolated node may have admitted a take as the owner, before its lease ended.
 func (f *incident) decidedWhileIsolated(op *operation) bool {
 	inPartition := f.from <= op.done && op.sent < f.healsAt
-	return inPartition && op.result.Source <= SourceOwner && slices.Contains(f.isolated, op.node)
+	return inPartition && op.result.Source <= model.SourceOwner && slices.Contains(f.isolated, op.node)
 }
 
 type opKind uint8
@@ -181,7 +182,7 @@ func (op *operation) part(k *simKey) Decision {
 	return op.result
 }
 
-func (op *operation) source(k *simKey) Source { return op.part(k).Source }
+func (op *operation) source(k *simKey) model.Source { return op.part(k).Source }
 
 type violation struct {
 	op      *operation
@@ -334,13 +335,13 @@ func (s *simulation) answers(k *simKey) (answers []answer) {
 	byOwner, floodUntil := map[*simNode][]ownersDenial{}, map[*simNode]int64{}
 	for _, op := range k.history {
 		d := op.result
-		if !op.asks() && op.kind != opPeek || d.Blocked || d.Err != nil || op.source(k) == SourceDeny {
+		if !op.asks() && op.kind != opPeek || d.Blocked || d.Err != nil || op.source(k) == model.SourceDeny {
 			continue
 		}
 		a := answer{operation: op, asOf: op.sent, overloaded: !d.OK && op.sent <= deniedAt+s.lag()+tick/4}
-		if f := s.during(planned, op.sent, op.done); f != nil && (f.row > oneFailure || op.source(k) == SourceShare) {
+		if f := s.during(planned, op.sent, op.done); f != nil && (f.row > oneFailure || op.source(k) == model.SourceShare) {
 			a.asOf -= f.lag()
-		} else if a.overloaded && op.source(k) == SourceLocal {
+		} else if a.overloaded && op.source(k) == model.SourceLocal {
 			a.asOf -= s.lag() + tick/4
 			if k.limit.Algorithm == FixedWindow {
 				a.asOf = max(a.asOf, k.limit.windowStart(op.sent-s.roundTrip()))
@@ -348,12 +349,12 @@ func (s *simulation) answers(k *simKey) (answers []answer) {
 		}
 		a.deniedAsOf = a.asOf
 		switch denied := !d.OK && op.asks(); {
-		case denied && op.source(k) == SourceOwner:
+		case denied && op.source(k) == model.SourceOwner:
 			inFlood := op.done < floodUntil[op.node]
 			if byOwner[op.node] = append(byOwner[op.node], ownersDenial{op, inFlood}); inFlood {
 				floodUntil[op.node] = op.done + pauseMemory
 			}
-		case denied && op.source(k) == SourceLocal:
+		case denied && op.source(k) == model.SourceLocal:
 			floodUntil[op.node] = op.done + pauseMemory
 			balanceAt, rightAt := s.originOf(k, op, byOwner[op.node])
 			a.asOf, a.deniedAsOf = min(a.asOf, balanceAt), min(a.asOf, rightAt)
@@ -409,16 +410,16 @@ func (k *simKey) longestPause() int64 {
 // refundedBetween says that a refund or a reset has begun after one time, and has succeeded well before another.
 func (s *simulation) refundedBetween(k *simKey, from, until int64) bool {
 	return slices.ContainsFunc(k.history, func(op *operation) bool {
-		byOwner := op.result.OK && op.result.Source == SourceOwner
+		byOwner := op.result.OK && op.result.Source == model.SourceOwner
 		return op.kind == opRefund && op.tokens > 0 && byOwner && op.sent > from && op.done+s.lag()+tick/4 < until
 	})
 }
 
 // isByOwner says that an answer comes from the key's record, and not from an estimate or a share.
 func (s *simulation) isByOwner(k *simKey, op *operation) bool {
-	mayBeEstimate := op.kind == opTake && op.source(k) == SourceLocal && k.escrow > 0
+	mayBeEstimate := op.kind == opTake && op.source(k) == model.SourceLocal && k.escrow > 0
 	neverFits := op.result.RetryAfter == bucket.Never || op.tokens > k.limit.capacity // no owner is asked
-	return op.source(k) <= SourceOwner && k.limit.Mode != Split && !mayBeEstimate && !neverFits
+	return op.source(k) <= model.SourceOwner && k.limit.Mode != Split && !mayBeEstimate && !neverFits
 }
 
 // escrow returns by how much an owner can be wrong about a balance: the allowances and grants of the other nodes.
@@ -435,21 +436,21 @@ func (s *simulation) mostTokens(k *simKey, a answer, best *ledger) float64 {
 }
 
 // admitsBy has the fallbacks that admit, and the source that they report.
-var admitsBy = map[Fallback]Source{FallbackShare: SourceShare, FallbackAllow: SourceAllow}
+var admitsBy = map[Fallback]model.Source{FallbackShare: model.SourceShare, FallbackAllow: model.SourceAllow}
 
 // mayEndSo says whether an error or the fallback has a cause.
 func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
 	d, grace := op.result, int64(s.cfg.Grace)
 	switch {
-	case op.kind == opCheck && d.OK && d.Source <= SourceOwner && op.mayBeGuaranteedAt(k):
+	case op.kind == opCheck && d.OK && d.Source <= model.SourceOwner && op.mayBeGuaranteedAt(k):
 		return true
-	case op.asks() && d.OK && d.Source <= SourceOwner && k.limit.Mode != Split:
+	case op.asks() && d.OK && d.Source <= model.SourceOwner && k.limit.Mode != Split:
 		return !slices.ContainsFunc(s.incidents, func(f *incident) bool { return f.cutsOff(op) })
-	case d.Err == nil && op.source(k) <= SourceOwner, errors.Is(d.Err, errGaveUp):
+	case d.Err == nil && op.source(k) <= model.SourceOwner, errors.Is(d.Err, errGaveUp):
 		return true
 	case s.has("full memory") && errors.Is(d.Err, ErrOverflow):
 		return true
-	case s.has("full memory") && op.source(k) == SourceAllow && s.cfg.Overflow == OverflowAllow:
+	case s.has("full memory") && op.source(k) == model.SourceAllow && s.cfg.Overflow == OverflowAllow:
 		return true
 	case op.asks() && !slices.ContainsFunc(op.keys, (*simKey).mayBeUnavailable) && failedClosed(d):
 		return false
@@ -459,7 +460,7 @@ func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
 		return true // the node has retried a release that the failed owner had carried out
 	case errors.Is(d.Err, ErrUnknownReservation), errors.Is(d.Err, ErrPermit):
 		return s.during(bothLost, op.began, op.done) != nil
-	case d.OK && op.asks() && op.source(k) > SourceOwner && op.source(k) != admitsBy[k.limit.Fallback]:
+	case d.OK && op.asks() && op.source(k) > model.SourceOwner && op.source(k) != admitsBy[k.limit.Fallback]:
 		return false
 	case slices.ContainsFunc(op.keys, waitsForLostRecords) && s.during(lossy, op.sent-grace, op.done) != nil:
 		return true
@@ -490,7 +491,7 @@ func (s *simulation) lacksTime(op *operation) bool {
 // failedClosed says that a node has answered with an error or a 503.
 func failedClosed(d Decision) bool {
 	stopped := errors.Is(d.Err, errNodeDied) || errors.Is(d.Err, ErrClosed)
-	return !stopped && (d.Err != nil || d.Source == SourceDeny)
+	return !stopped && (d.Err != nil || d.Source == model.SourceDeny)
 }
 
 // mayBeUnavailable says that the key's fallback does not admit, or that it has none.
@@ -527,12 +528,12 @@ func (s *simulation) bestCase(k *simKey, rule *bucket.Rule) (entries []entry, ad
 	for _, op := range k.history {
 		op = op.atDeparture()
 		e := change(op.sent, op.done+s.skew, op.tokens)
-		certain := op.result.OK && op.result.Source <= SourceOwner
+		certain := op.result.OK && op.result.Source <= model.SourceOwner
 		// Refunds cover "denied take-alls and takes whose answer came too late".
 		mayBeRefunded := op.kind == opTake && (k.mayRefundLate(op) || len(op.keys) > 1)
 		switch {
 		case op.unbooked:
-		case op.kind == opTake && op.result.OK && op.source(k) != SourceAllow:
+		case op.kind == opTake && op.result.OK && op.source(k) != model.SourceAllow:
 			entries, admitted = append(entries, e), append(admitted, op)
 		case mayBeRefunded && rule.Linear(): // a bucket refills meanwhile
 			// The next booking gets the refunded tokens, and counts here only when it departs.
@@ -604,7 +605,7 @@ func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule, entries []entry
 // tokens of a fault for good, but unless a node crashes, the owner "is charged what the fallback has admitted".
 func (s *simulation) forgotten(k *simKey, take *operation) float64 {
 	plainWindow := k.limit.Algorithm == FixedWindow && k.limit.Mode != Split && k.style == "" && k.name != k.limit.Name
-	if !plainWindow || !take.result.OK || take.source(k) > SourceOwner || s.has("full memory") {
+	if !plainWindow || !take.result.OK || take.source(k) > model.SourceOwner || s.has("full memory") {
 		return 0
 	}
 	start := k.limit.windowStart(take.done + s.skew)
@@ -617,7 +618,7 @@ func (s *simulation) forgotten(k *simKey, take *operation) float64 {
 	var used int64
 	for _, op := range k.history {
 		inWindow := op.sent > start+s.roundTrip()+s.skew && op.done <= take.done
-		if inWindow && op.result.OK && op.source(k) != SourceAllow {
+		if inWindow && op.result.OK && op.source(k) != model.SourceAllow {
 			used += op.tokens
 		}
 	}
@@ -672,7 +673,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	exact := k.confirmed() && k.style != "retries" && f.row < bothLost  // "0 when one node or zone fails"
 	if exact && k.limit.permits() && k.limit.Fallback != FallbackWait { // "an isolated owner can grant up to `max`"
 		isolated := slices.DeleteFunc(slices.Clone(admitted), func(op *operation) bool {
-			anyOwner := (f.row == lossy || f.ofLink) && f.overlaps(op.sent, op.done) && op.result.Source <= SourceOwner
+			anyOwner := (f.row == lossy || f.ofLink) && f.overlaps(op.sent, op.done) && op.result.Source <= model.SourceOwner
 			return !anyOwner && !f.decidedWhileIsolated(op)
 		})
 		shares += min(b, int64(len(isolated)))
@@ -686,7 +687,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	if faultless || exact {
 		return shares
 	}
-	usedFallback := func(op *operation) bool { return op.source(k) == SourceShare && f.overlaps(op.sent, op.done) }
+	usedFallback := func(op *operation) bool { return op.source(k) == model.SourceShare && f.overlaps(op.sent, op.done) }
 	if f.losesOnlyEscrow() && !slices.ContainsFunc(admitted, usedFallback) {
 		return int64(f.failed) * k.allowance(f.nodes)
 	}
@@ -741,7 +742,7 @@ func (k *simKey) refillOfLateTakes(rule *bucket.Rule, f *incident) (tokens int64
 func (s *simulation) shares(k *simKey, rule *bucket.Rule, f *incident, admitted []*operation) (sum int64) {
 	used, dearest := map[*simNode]int64{}, int64(0)
 	for _, op := range admitted {
-		if f.isolates(k, op) && op.source(k) == SourceShare {
+		if f.isolates(k, op) && op.source(k) == model.SourceShare {
 			used[op.node] += op.tokens
 			dearest = max(dearest, op.tokens)
 		}
@@ -764,7 +765,8 @@ func (s *simulation) effectiveBy(op *operation) int64 {
 // countedBy is effectiveBy for an allowed take. Only escrow is "reported a tick late", and even that counts in the
 // fixed window in which it was spent. An owner knows the clocks of other nodes to within a round trip.
 func (s *simulation) countedBy(k *simKey, op *operation) int64 {
-	mayBeLate := k.escrow > 0 && k.limit.Algorithm != FixedWindow && (op.source(k) == SourceLocal || len(op.keys) > 1)
+	mayBeLate := k.escrow > 0 && k.limit.Algorithm != FixedWindow &&
+		(op.source(k) == model.SourceLocal || len(op.keys) > 1)
 	if mayBeLate || op.unanswered || s.during(planned, op.sent, op.done) != nil {
 		return s.effectiveBy(op)
 	}
@@ -794,7 +796,7 @@ func (s *simulation) leastTokens(k *simKey, a answer, worst *ledger) float64 {
 	if a.overloaded && k.escrow > 0 && worst.rule.Linear() { // other nodes keep "grants of up to two ticks' refill"
 		tokens -= float64(k.largestGrant() * 2 * tick / sec)
 	}
-	if s.onlyShare(k, op) && op.source(k) == SourceShare && len(k.quotaChanges) > 0 {
+	if s.onlyShare(k, op) && op.source(k) == model.SourceShare && len(k.quotaChanges) > 0 {
 		return -1 // a share begins with a part of the balance, which says little under another quota
 	}
 	if tokens >= float64(op.tokens) && s.onlyShare(k, op) && !s.hasWholeLimit(k, op) { // "up to the share at those nodes"
@@ -813,7 +815,7 @@ func (s *simulation) tokensWhenShareBegan(k *simKey, op *operation, burst float6
 	}
 	since := op.sent - int64(rule.Retention())
 	i := slices.IndexFunc(k.history, func(o *operation) bool {
-		return o.node == op.node && o.done > since && o.source(k) == SourceShare
+		return o.node == op.node && o.done > since && o.source(k) == model.SourceShare
 	})
 	if i < 0 || k.history[i] == op {
 		return burst
@@ -835,7 +837,7 @@ func (s *simulation) nearQuotaChange(k *simKey, op *operation) bool {
 // onlyShare says that the node of a take had only its share to give.
 func (s *simulation) onlyShare(k *simKey, op *operation) bool {
 	isolated := func(f *incident) bool { return f.at(k).isolates(k, op) }
-	return k.limit.Mode == Split || op.source(k) == SourceShare && slices.ContainsFunc(s.incidents, isolated)
+	return k.limit.Mode == Split || op.source(k) == model.SourceShare && slices.ContainsFunc(s.incidents, isolated)
 }
 
 // sharers returns the most nodes among which a limit can be divided.
@@ -870,7 +872,7 @@ func (s *simulation) usedOffline(k *simKey) (takes int) {
 	for ; takes < len(k.history) && k.history[takes].sent <= f.until+f.lag(); takes++ {
 		op := k.history[takes]
 		atOnce := op.kind == opTake && len(op.keys) == 1 && op.done == op.sent && op.done < f.healsAt
-		if !atOnce || op.result.Source != SourceShare || op.node != f.isolated[0] {
+		if !atOnce || op.result.Source != model.SourceShare || op.node != f.isolated[0] {
 			return 0
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/model"
 )
 
 // drawGuarantee adds a limit with a guaranteed rate, and its parent.
@@ -53,7 +54,7 @@ func (c *client) takeGuaranteed(k *simKey, cost int64) (op *operation, chain []R
 	own, second := &x.parts[0], &x.parts[2]
 	if second.decided {
 		g.result = second.result
-		g.unanswered = g.result.Err != nil || g.result.Source > SourceOwner && g.done > g.sent
+		g.unanswered = g.result.Err != nil || g.result.Source > model.SourceOwner && g.done > g.sent
 	}
 	if second.taken && !op.result.OK {
 		undo.tokens = cost

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/model"
 )
 
 // simKey is one key of a limit, and how its user behaves.
@@ -352,7 +353,7 @@ func (c *client) attempt(op *operation, f func(context.Context, *simNode) Decisi
 		op.latency = c.now - began
 	}
 	op.keysMoved = op.node.movedKeysSince(began)
-	byFallback := op.result.Source > SourceOwner && c.now > op.sent
+	byFallback := op.result.Source > model.SourceOwner && c.now > op.sent
 	op.done, op.unanswered = c.now, op.unanswered || op.result.Err != nil || byFallback
 }
 
@@ -460,7 +461,7 @@ func merged(all AllDecision) Decision {
 // takeAndCorrect takes an estimate, and refunds or charges the difference later.
 func (c *client) takeAndCorrect(k *simKey, cost int64) {
 	take, chain := c.take(k, cost)
-	if !take.result.OK || take.result.Source == SourceAllow || c.oneIn(2) {
+	if !take.result.OK || take.result.Source == model.SourceAllow || c.oneIn(2) {
 		return
 	}
 	c.sleep(c.exponential(pick(c.simulation, []int64{10 * ms, sec})))
@@ -523,7 +524,7 @@ func (c *client) takeOnce(k *simKey, cost int64) {
 			return op.finish(ctx, n.e.BeginAll(ctx, takes))
 		})
 	}
-	if send(op); op.result.OK && op.result.Source <= SourceOwner && c.oneIn(2) {
+	if send(op); op.result.OK && op.result.Source <= model.SourceOwner && c.oneIn(2) {
 		c.sleep(c.exponential(sec))
 		again := c.begin(opCharge, "retry", 0, k)
 		send(again)

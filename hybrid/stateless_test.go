@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 // mixed is a quiet world of some stateful nodes, followed by stateless ones. One more stateless node may join.
@@ -101,7 +102,7 @@ func TestHybridExceedsAWindowOnceByTheStatedExcess(t *testing.T) {
 		w := mixed(t, 3, 7, inMode(perMinute(burst), Hybrid, FallbackShare)).giveAllowances()
 		w.owner("k").takes("k", int(burst/2))
 		for _, n := range w.others("k") {
-			if d := n.takeSync("k", 1); d.Source != SourceLocal || d.MaxOverAdmission != excess {
+			if d := n.takeSync("k", 1); d.Source != model.SourceLocal || d.MaxOverAdmission != excess {
 				t.Errorf("burst %d at %s: got %+v, want a local decision with an excess of %d", burst, n.name, d, excess)
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/userinput"
 )
 
-// This fails to compile if Source outgrows the arrays of package stats.
+// This fails to compile if model.Source outgrows the arrays of package stats.
 const _ = uint(stats.Sources - Sources)
 
 type (

@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/model"
 )
 
 // inTop checks the tokens and the denials that Top has of the key.
@@ -48,8 +49,8 @@ func TestEachDecisionOfAHotKeyIsCounted(t *testing.T) {
 				}
 			}
 			x := u.e.Stats().Limits[0]
-			expect.Equal(t, "allowed", x.Allowed[SourceLocal]+x.Allowed[SourceOwner], 300)
-			expect.Equal(t, "denied", x.Denied[SourceLocal]+x.Denied[SourceOwner], 100)
+			expect.Equal(t, "allowed", x.Allowed[model.SourceLocal]+x.Allowed[model.SourceOwner], 300)
+			expect.Equal(t, "denied", x.Denied[model.SourceLocal]+x.Denied[model.SourceOwner], 100)
 			expect.Equal(t, "near the limit", x.NearLimit, 60)
 			expect.Equal(t, "the denials count as a dry run", x.DryRun == 100, s.DryRun)
 			u.inTop(900, 100)

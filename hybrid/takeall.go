@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Take is one of several requests that are decided together. Cost is in tokens. A cost of 0 takes nothing, and is
@@ -163,7 +164,7 @@ func (p *part) remote() bool {
 // skipUnresponsiveOwners keeps the remaining parts from waiting for an owner that has already timed out.
 func (x *All) skipUnresponsiveOwners() {
 	for _, earlier := range x.order {
-		if earlier.awaited == nil || earlier.result.Source != SourceShare {
+		if earlier.awaited == nil || earlier.result.Source != model.SourceShare {
 			continue
 		}
 		for _, p := range x.order {
@@ -219,7 +220,7 @@ func (x *All) refund(p *part, next step) {
 	back.Idempotency = x.undoKey(p.Idempotency)
 	p.result.Remaining = min(p.result.Remaining+p.Tokens, p.def.spec.Capacity)
 	p.result.Delay = 0
-	if inBacklog := p.result.Source == SourceShare; inBacklog {
+	if inBacklog := p.result.Source == model.SourceShare; inBacklog {
 		now := x.e.Now()
 		back.notifyActing(p.acting, now)
 		if x.e.failover.Cancel(&back.Request, true, now) {
@@ -302,7 +303,7 @@ func (x *All) take(pick func(*part) bool, next step) {
 func (p *part) took(r *request) {
 	p.request = *r
 	p.decided = true
-	p.taken = r.result.OK && r.Op.Has(owner.TakesTokens) && r.result.Source != SourceAllow
+	p.taken = r.result.OK && r.Op.Has(owner.TakesTokens) && r.result.Source != model.SourceAllow
 }
 
 // failed reports whether the take-all can no longer pass.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"slices"
 	"sync"
+
+	"github.com/jatah-io/jatah/model"
 )
 
 // Finish waits for the result. If ctx ends first, nothing is taken.
@@ -23,7 +25,7 @@ func (x *All) Finish(ctx context.Context) AllDecision {
 	case waitCanceled:
 		if x.state.CompareAndSwap(running, canceled) {
 			x.e.stats.Canceled.Add(1)
-			failed := []Decision{{Source: SourceDeny, Err: ctx.Err()}}
+			failed := []Decision{{Source: model.SourceDeny, Err: ctx.Err()}}
 			return AllDecision{Err: ctx.Err(), Decisions: slices.Repeat(failed, x.takes)}
 		}
 		<-x.done // it has just passed, and waits for nothing more

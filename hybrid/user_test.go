@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/model"
 )
 
 // user calls one limit of one node of a world, for one key, and checks the answers.
@@ -127,7 +128,7 @@ func (u user) passesAtOnce(cost int64) Decision {
 	u.w.t.Helper()
 	before := u.w.now
 	d := u.passes(cost)
-	u.check(u.w.now == before && d.Source == SourceLocal, "a cost of %d has waited: %+v", cost, d)
+	u.check(u.w.now == before && d.Source == model.SourceLocal, "a cost of %d has waited: %+v", cost, d)
 	return d
 }
 

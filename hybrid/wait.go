@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/hybrid/internal/waiting"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Errors of [Limit.Wait].
@@ -374,7 +375,9 @@ func (c *waitCall) countDenial(d Decision) {
 func (d *Decision) isFinalError() bool { return d.Err != nil && !errors.Is(d.Err, ErrUnavailable) }
 
 // byBalance reports whether the key's balance has decided, and not a fallback.
-func (d *Decision) byBalance() bool { return d.Source == SourceLocal || d.Source == SourceOwner }
+func (d *Decision) byBalance() bool {
+	return d.Source == model.SourceLocal || d.Source == model.SourceOwner
+}
 
 // deadlineError is ErrDeadline with numbers. Its text is formatted on demand, so a flood of such errors is cheap.
 type deadlineError struct{ needs, left time.Duration }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
 )
 
 // The asker's clock is 5 s ahead.
@@ -58,7 +59,7 @@ func TestTheNextWindowIsThereForAllNodes(t *testing.T) {
 	expect.Equal(t, "passed in the first window", int(w.used[w.keys[0]]), 1000)
 	allowed := func(n *simNode) uint64 {
 		by := n.e.Stats().Limits[0].Allowed
-		return by[SourceLocal] + by[SourceOwner]
+		return by[model.SourceLocal] + by[model.SourceOwner]
 	}
 	for _, n := range w.nodes {
 		before := allowed(n)

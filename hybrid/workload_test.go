@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/model"
 )
 
 // The simulator checks bounds. These tests check efficiency: how much of a limit is used, and how many decisions are
@@ -72,7 +73,7 @@ func TestTrafficWithinTheLimitIsDecidedLocally(t *testing.T) {
 		w := quiet(t, 10, 0, c.spec)
 		w.load(c.perSecond)
 		w.run(c.lasts)
-		if got := float64(w.sources[SourceLocal]) / float64(w.offered); got < c.local {
+		if got := float64(w.sources[model.SourceLocal]) / float64(w.offered); got < c.local {
 			t.Errorf("%v: %.4f of the decisions were local, want %v", w.rule(c.spec), got, c.local)
 		}
 		expect.Equal(t, "denied", w.denied, 0)

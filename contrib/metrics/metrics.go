@@ -9,10 +9,10 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/inspector"
+	"github.com/jatah-io/jatah/model"
 	"strconv"
 	"unicode/utf8"
 
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 )
 
@@ -71,8 +71,8 @@ func ofLimits(limits []inspect.LimitStats) []Metric {
 	borrowed := perLimit
 	for _, l := range limits {
 		for source := range l.Allowed {
-			decisions.add(float64(l.Allowed[source]), l.Name, "allowed", hybrid.Source(source).String())
-			decisions.add(float64(l.Denied[source]), l.Name, "denied", hybrid.Source(source).String())
+			decisions.add(float64(l.Allowed[source]), l.Name, "allowed", model.Source(source).String())
+			decisions.add(float64(l.Denied[source]), l.Name, "denied", model.Source(source).String())
 		}
 		waited.add(float64(l.Waited), l.Name)
 		dryRun.add(float64(l.DryRun), l.Name)

@@ -17,7 +17,7 @@ import (
 	"github.com/jatah-io/jatah/internal/topk"
 )
 
-// Sources is the size of the arrays that are indexed by a hybrid.Source.
+// Sources is the size of the arrays that are indexed by a model.Source.
 const Sources = 5
 
 // Node has the statistics of an engine that belong to no single limit. hybrid.Stats documents the counters.

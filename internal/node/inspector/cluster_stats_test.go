@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/model"
 )
 
 func someStats() NodeStats {
@@ -22,8 +23,8 @@ func someStats() NodeStats {
 		LeaseLapses: 41, Unavailable: 42, Panics: 43,
 		Limits: []inspect.LimitStats{
 			{Name: "api", Mode: spec.Strict,
-				Allowed: [hybrid.Sources]uint64{hybrid.SourceLocal: 7, hybrid.SourceAllow: 9},
-				Denied:  [hybrid.Sources]uint64{hybrid.SourceLocal: 8}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4, Waited: 5},
+				Allowed: [hybrid.Sources]uint64{model.SourceLocal: 7, model.SourceAllow: 9},
+				Denied:  [hybrid.Sources]uint64{model.SourceLocal: 8}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4, Waited: 5},
 			{Name: "idle"},
 		},
 		Forward: inspect.ForwardStats{Sent: 1, Resent: 2, TimedOut: 3, Unresponsive: 27, Canceled: 28, InFlight: 4,
