@@ -91,7 +91,7 @@ func (n *Inspector) handleActivity(_ context.Context, _ string, request []byte) 
 		if q.covers(limit, key) {
 			a.Seen = true
 		} else if containsAny(strings.ToLower(key), texts) {
-			a.Similar = append(a.Similar, inspect.Suggestion{limit, key})
+			a.Similar = append(a.Similar, inspect.Suggestion{Limit: limit, Key: key})
 		}
 	}
 	engine := n.core.Engine
