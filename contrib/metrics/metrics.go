@@ -6,14 +6,14 @@
 package metrics
 
 import (
-	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/inspector"
-	"github.com/jatah-io/jatah/model"
 	"strconv"
 	"unicode/utf8"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/inspector"
+	"github.com/jatah-io/jatah/model"
 )
 
 // Kind is the type of a metric.
