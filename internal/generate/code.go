@@ -131,7 +131,7 @@ func (s structs) jsonSpec() string {
 func (s structs) declare(name, doc string, extra ...string) string {
 	text := fmt.Sprintf("\n// %s %s\ntype %[1]s struct {\n", name, doc)
 	for _, f := range s[name] {
-		text += strings.TrimSuffix(fmt.Sprintf("%s %s `%s`", f.name, f.typ, f.tag), "``") + "\n"
+		text += strings.TrimSuffix(fmt.Sprintf("%s %s %#q", f.name, f.typ, f.tag), "``") + "\n"
 	}
 	for _, line := range extra {
 		text += "\n" + line + "\n"

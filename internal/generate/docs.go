@@ -81,7 +81,7 @@ func writeReference() {
 		if text == "" {
 			log.Fatalf("Limit.%s has no comment", f.name)
 		}
-		table += fmt.Sprintf("| `%s` | %s%s |\n", f.jsonName(), strings.ToUpper(text[:1]), text[1:])
+		table += fmt.Sprintf("| %#q | %s%s |\n", f.jsonName(), strings.ToUpper(text[:1]), text[1:])
 	}
 	const name = "docs/reference/configuration.md"
 	write(name, generatedTable.ReplaceAllString(read(name), "${1}"+table+"\n"))
