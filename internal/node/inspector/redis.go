@@ -39,7 +39,7 @@ func (w *review) checkRedis() {
 		switch s := &w.reports[name].Redis; {
 		case len(ports) > 0 && !s.Serving && !w.reports[name].Stateless:
 			w.problem("redis", []string{name}, name+" owns keys of the Redis port, but runs no Redis commands.",
-				"Update the node. If it is embedded in an application, call redis.New there.")
+				"Update the node. If it is embedded in an application, make it stateless.")
 		case ports[name] != "":
 			w.describePort(name, ports[name], s)
 		}

@@ -38,7 +38,7 @@ func errEngine(err error) string {
 	case errors.Is(err, hybrid.ErrUnavailable):
 		return "TRYAGAIN No owner of the key can decide now. The command was not executed."
 	case errors.Is(err, kv.ErrNoHandler):
-		return "TRYAGAIN The owner of the key runs no Redis commands. An embedded node must call redis.New."
+		return "TRYAGAIN The owner of the key runs no Redis commands. Embedded nodes must be stateless."
 	case errors.Is(err, hybrid.ErrUnreachable), errors.Is(err, hybrid.ErrClosed):
 		return "CLUSTERDOWN The owner of the key did not answer. The command may have been executed."
 	case errors.Is(err, connections.ErrEvicted):
