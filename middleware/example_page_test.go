@@ -24,13 +24,7 @@ func signedIn(next http.Handler) http.Handler {
 	})
 }
 
-// oneLimitAsShown and asShown are what docs/how-to/middleware.md shows.
-func oneLimitAsShown(api *jatah.Limiter, addr string, mux http.Handler) error {
-	return http.ListenAndServe(addr, middleware.Limit(api, middleware.ByIP)(mux))
-}
-
-var _ = oneLimitAsShown // ExampleLimit runs the same call
-
+// asShown is what docs/how-to/middleware.md shows.
 func asShown(ctx context.Context, addr string, mux http.Handler) error {
 	node, err := jatah.Start(ctx, jatah.Config{ // one node; set Bind and Join for a cluster
 		Limits: []jatah.Limit{

@@ -130,7 +130,8 @@ func limited(node *jatah.Node) http.Handler {
 	api, _ := node.Lookup("api") // A reload may remove the limit, so the handler must expect that anyway.
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user := r.FormValue("user") // A real service takes the user from its authentication.
-		d := api.Take(r.Context(), user, 1)
+		// WithoutCancel makes the request count even if the user hangs up.
+		d := api.Take(context.WithoutCancel(r.Context()), user, 1)
 		switch {
 		case errors.Is(d.Err, jatah.ErrInvalid): // The name is empty or too long.
 			http.Error(w, d.Err.Error(), http.StatusBadRequest)

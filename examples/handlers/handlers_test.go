@@ -1,6 +1,7 @@
 package handlers
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -20,7 +21,7 @@ var exports = jatah.Limit{
 // export is the handler under test. Put your own here.
 func export(limiter *jatah.Limiter) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if d := limiter.Take(r.Context(), r.Header.Get("User"), 1); !d.OK {
+		if d := limiter.Take(context.WithoutCancel(r.Context()), r.Header.Get("User"), 1); !d.OK {
 			http.Error(w, d.String(), http.StatusTooManyRequests)
 		}
 	})
