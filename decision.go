@@ -29,18 +29,21 @@ type Decision struct {
 	Mode Mode
 	// Remaining is the number of whole tokens that the key has left, as far as this node knows. It is an estimate if
 	// the request was decided locally. On an allowance, the node subtracts its own usage from the last balance that
-	// it received, or from the burst, so the estimate may be too high. Once the node learns that less than half of the
-	// burst is left, Remaining is the owner's number. It is always exact in mode Strict and on a single node.
+	// it received, or from the burst, so the estimate may be too high. Once the node learns that the key has a low
+	// balance, Remaining is the owner's number. That is below half of the burst, or as late as a twentieth for a slow
+	// quota in mode Hybrid. It is always exact in mode Strict and on a single node.
 	Remaining int64
 	// RetryAfter is the shortest wait after which a denied request can pass. It is [Never] if the cost is
 	// above the burst, or the rate is 0. In mode Split, this node's share of the burst counts.
 	// If the quota comes from an override that expires sooner, it is the time until then.
 	// It is 0 with an Err that waiting does not cure, so check Err before you retry.
 	RetryAfter time.Duration
-	// ResetAfter is the time until the key is full again, if no more requests come.
+	// ResetAfter is the time until the key is full again, if no more requests come. If a short rate has a far
+	// longer one beside it, such as 100 a minute and 10,000 a day, a decision on an allowance describes only the short one.
 	ResetAfter time.Duration
-	// MaxOverAdmission is the number of tokens that mode Hybrid may add to the limit, at all nodes together.
-	// It adds none to a limit without allowances. If FallbackShare has decided, the number is one burst higher.
+	// MaxOverAdmission is the number of tokens that mode Hybrid may add to the limit, at all nodes together, if no
+	// request of the key costs more than this one. It adds none to a limit without allowances.
+	// If FallbackShare has decided, the number is one burst higher.
 	// That is an estimate, and docs/reference/guarantees.md has the bound. FallbackAllow makes it math.MaxInt64.
 	MaxOverAdmission int64
 	// Delay is how long an allowed request must wait for its turn. Take sets it only for a queue.

@@ -95,3 +95,35 @@ func (m multiRate) refund(s State, now, n int64, t Taken) []byte {
 func (m multiRate) add(s, other State, now, limit int64) []byte {
 	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].add(part, m.part(other, i), now, limit) })
 }
+
+// Narrowest returns the rule of only the rate with the smallest burst, which is Limit, and the next larger burst of any
+// other rate. For 100/min and 10000/day, these are 100/min and 10,000. A rule with one rate returns itself and
+// math.MaxInt64.
+func (r *Rule) Narrowest() (narrowest *Rule, nextBurst int64) {
+	if len(r.rates) == 1 {
+		return r, math.MaxInt64
+	}
+	bursts := make([]int64, len(r.rates))
+	for i, a := range r.rates {
+		bursts[i] = capacity(a)
+	}
+	i := slices.Index(bursts, slices.Min(bursts))
+	narrowest = &Rule{spec: r.spec, rates: r.rates[i : i+1], k: r.k, rank: r.rank}
+	narrowest.whole = narrowest
+	narrowest.spec.Rates = r.spec.Rates[i : i+1]
+	if i > 0 { // only the first rate has a burst of its own
+		narrowest.spec.Burst = 0
+	}
+	return narrowest.finish(), slices.Min(slices.Delete(bursts, i, i+1))
+}
+
+// WaitWider is Wait for only those rates whose burst is at least n, so n may be above Limit.
+func (r *Rule) WaitWider(s State, now, n int64) (longest time.Duration) {
+	at := s.clock(now)
+	for i, a := range r.rates {
+		if capacity(a) >= n {
+			longest = max(longest, a.wait(r.rates.part(s, i), at, n))
+		}
+	}
+	return waitFrom(now, at, longest)
+}

@@ -129,7 +129,7 @@ func TestLateChargeAdmitsNoMoreThanInOrderCharge(t *testing.T) {
 				inOrder, without = r.Charge(inOrder, now, cost), r.Charge(without, now, cost)
 			}
 			last := r.Charge(State{without.Updated, slices.Clone(without.Data)}, now, n)
-			late, used := r.ChargeLate(without, at, n, idle)
+			late, used := r.ChargeLate(without, at, n, idle, 0)
 			got, least, most := r.Tokens(late, now), r.Tokens(last, now), r.Tokens(inOrder, now)
 			expect.InRange(t, text+": tokens", got, least-1e-6, most+1e-6)
 			expect.InRange(t, text+": idle time used", used, 0, idle)

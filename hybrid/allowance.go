@@ -34,6 +34,14 @@ func (e *Engine) callMember(to replica.Member, msg []byte, done func([]byte, err
 	return e.cfg.Network.Request(to.Name, msg, done)
 }
 
+// sendSync is callMember for an urgent sync, which causes one heartbeat, like any other: see Members.CheckOnce.
+func (e *Engine) sendSync(to replica.Member, msg []byte, done func([]byte, error)) error {
+	if to.Process == e.members.Process() {
+		return e.callMember(to, msg, done)
+	}
+	return e.members.Request(to.Name, msg, done)
+}
+
 // queueForMember is like Network.QueueRequest, but can also address this node.
 func (e *Engine) queueForMember(to replica.Member, msg []byte, done func([]byte, error)) error {
 	if to.Process == e.members.Process() {
@@ -55,7 +63,7 @@ func (e *Engine) chargeUsage(now int64, r *owner.Request, d *owner.Decision) {
 
 // accepts reports whether this node reserves enough tokens for another node's allowance under that node's policy.
 func (e *Engine) accepts(theirs *owner.Policy) bool {
-	if owner.RefillsSlowly(theirs.Rule) && !e.isHybrid(theirs.Limit) { // its keys are missing from the low-balance set
+	if theirs.Slow && !e.isHybrid(theirs.Limit) { // its keys are missing from the low-balance set
 		return false
 	}
 	if isImplicit(theirs.Limit) {

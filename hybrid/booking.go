@@ -142,7 +142,7 @@ func (b *booking) release(ctx context.Context) (keep time.Duration) {
 		// A new rate voids the bookings of all nodes. It also cancels their debt, unless the old rate was slow.
 		if voided := back.Op == owner.Unbook && b.current().Text != b.take.def.Text; voided {
 			back.Op, back.Args = owner.Refund, nil
-			if !owner.RefillsSlowly(b.take.def.Rule) {
+			if !b.take.def.Slow {
 				back.Tokens = 0
 			}
 		}

@@ -47,7 +47,7 @@ func (r *request) takeGranted(now int64) bool {
 func (r *request) allowLocally(balance grant.Balance, now int64) {
 	r.result = Decision{OK: true}
 	r.at = now
-	r.def.describe(&r.result, balance)
+	r.def.describe(&r.result, r.Tokens, balance)
 }
 
 // noteMiss records that escrow did not cover a take. After hot misses, the key gets an entry for a grant and a denial.

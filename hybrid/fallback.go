@@ -223,6 +223,6 @@ func (r *request) mostFree(answered failover.Balance, unanswered owner.Unanswere
 // describeKnown resets the result to the numbers of a known balance.
 func (r *request) describeKnown(b failover.Balance, now int64) {
 	r.result = Decision{}
-	r.def.describe(&r.result, grant.Balance{Remaining: b.Remaining(now), ResetAfter: b.Reset(now), AsOf: b.At,
-		Assumed: b.Assumed})
+	r.def.describe(&r.result, r.Tokens, grant.Balance{Remaining: b.Remaining(now), ResetAfter: b.Reset(now),
+		AsOf: b.At, Assumed: b.Assumed})
 }

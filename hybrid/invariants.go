@@ -14,7 +14,7 @@ func (e *Engine) checkInvariants() error {
 		e.members.Audit(e.Now()),
 		e.owner.Audit(&recount),
 		e.split.Audit(&recount),
-		e.lowBalance.Audit(),
+		e.lowBalance.Audit(&recount),
 		e.allowances.Audit(&recount),
 		e.grants.Audit(&recount),
 	)

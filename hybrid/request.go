@@ -300,7 +300,7 @@ func (r *request) conclude(now int64) {
 	if r.def.unshared || r.here() {
 		r.result.Source = r.def.ownSource
 	}
-	r.def.describe(&r.result, grant.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
+	r.def.describe(&r.result, r.Tokens, grant.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
 	r.result.Delay = d.Delay
 	_, isBooking := r.Args.(owner.BookArgs) // its denial says nothing about a plain take
 	switch {

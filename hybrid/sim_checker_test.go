@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -198,6 +197,7 @@ func (s *simulation) check() (first *violation) {
 		}
 	}
 	for _, k := range s.keys {
+		k.excess = k.excessOn(s.mostNodes)
 		k.escrow = s.escrow(k)
 	}
 	// After a timeout, "the rows for a stall and for isolation then apply", but only to that key.
@@ -248,6 +248,7 @@ func (s *simulation) check() (first *violation) {
 				report(op, k, "got %d, want at least %d remaining", got, want)
 			}
 		}
+		s.checkShortRate(k, report)
 		for _, op := range k.history {
 			if extra := s.forgotten(k, op); extra > 0 {
 				report(op, k, "over-admission by %.2f tokens after a fault has ended", extra)
@@ -427,7 +428,7 @@ func (s *simulation) escrow(k *simKey) int64 {
 	if s.mostNodes == 1 || k.limit.Mode == Strict {
 		return 0
 	}
-	return k.allowance(2) + k.limit.policy.Excess(s.mostNodes) + int64(s.mostNodes-1)*k.largestGrant()
+	return k.allowance(2) + k.excess + int64(s.mostNodes-1)*k.largestGrant()
 }
 
 // mostTokens returns the highest balance that an answer can have seen.
@@ -480,9 +481,9 @@ func (s *simulation) lacksTime(op *operation) bool {
 		return op.keys[0].hurried && waited >= shortDeadline/2
 	}
 	defined := slices.ContainsFunc(s.definedAt, func(at int64) bool { return op.sent <= at && at <= op.done })
-	regainsAllowance := func(k *simKey) bool { return k.allowance(2) > 0 && k.limit.policy.MaxNodes() < s.mostNodes }
-	hasShrunk := s.has(deployment) && slices.ContainsFunc(op.keys, regainsAllowance)
-	revokesAll := defined || hasShrunk || s.has("small low-balance set")
+	outgrown := func(k *simKey) bool { return k.allowance(2) > 0 && k.limit.policy.Holders()+1 < s.mostNodes }
+	resized := s.has(deployment) && slices.ContainsFunc(op.keys, outgrown)
+	revokesAll := defined || resized || s.has("small low-balance set")
 	recallsAgain := recalls && revokesAll
 	notMeasured := s.during(planned, op.sent-sec, op.done) != nil
 	return waited >= forwardTimeout && (recallsAgain || notMeasured)
@@ -534,6 +535,9 @@ func (s *simulation) bestCase(k *simKey, rule *bucket.Rule) (entries []entry, ad
 		switch {
 		case op.unbooked:
 		case op.kind == opTake && op.result.OK && op.source(k) != model.SourceAllow:
+			if s.during(oneFailure, 0, s.now) == nil && !k.varies() {
+				e.maxDebt = k.excess // "A bucket repays all of its excess"
+			}
 			entries, admitted = append(entries, e), append(admitted, op)
 		case mayBeRefunded && rule.Linear(): // a bucket refills meanwhile
 			// The next booking gets the refunded tokens, and counts here only when it departs.
@@ -556,7 +560,7 @@ func (s *simulation) bestCase(k *simKey, rule *bucket.Rule) (entries []entry, ad
 	if k.style == "overrides" {
 		capped = slices.Concat(capped, k.quotaChanges)
 	}
-	if owner.RefillsSlowly(rule) && len(rule.Spec().Rates) == 1 {
+	if rule.Retention() > bucket.SlowRefill && len(rule.Spec().Rates) == 1 {
 		capped = nil
 	}
 	for _, at := range capped {
@@ -639,7 +643,7 @@ func (s *simulation) largestBurst(k *simKey, rule *bucket.Rule, op *operation) f
 	if k.varies() && !op.raised && !s.nearQuotaChange(k, op) && !owedByOneShare {
 		burst /= raise
 	}
-	burst += float64(k.limit.policy.Excess(s.mostNodes))
+	burst += float64(k.excess)
 	if s.has("full memory") { // "A full owner cannot store what nodes have spent of their allowances"
 		burst += float64(k.allowance(2))
 	}
@@ -689,7 +693,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	}
 	usedFallback := func(op *operation) bool { return op.source(k) == model.SourceShare && f.overlaps(op.sent, op.done) }
 	if f.losesOnlyEscrow() && !slices.ContainsFunc(admitted, usedFallback) {
-		return int64(f.failed) * k.allowance(f.nodes)
+		return int64(f.failed) * k.unreported(f.nodes)
 	}
 	// The bounds are for admitted tokens. A charge that the backup lacks can be larger than any of them.
 	for _, op := range k.history {
@@ -701,7 +705,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	if slices.ContainsFunc(admitted, f.decidedWhileIsolated) { // "An isolated owner ... adds the `a` of every node"
 		failed = max(failed, f.nodes)
 	}
-	extra := shares + int64(failed)*k.allowance(f.nodes)
+	extra := shares + int64(failed)*k.unreported(f.nodes)
 	if f.row == bothLost { // "the key starts full", and "each side enforces the whole limit"
 		charged += debtAt(rule, entries, from)
 		return charged + extra + int64(1+f.failovers)*new(account).drain(rule, from, until)
@@ -905,7 +909,7 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 	for i, op := range k.history {
 		e := change(op.sent, s.effectiveBy(op), op.tokens)
 		if op.kind == opTake && op.result.OK {
-			e.until = s.countedBy(k, op)
+			e.until, e.maxDebt = s.countedBy(k, op), k.limit.policy.Excess(s.mostNodes, math.MaxInt64)
 		}
 		if i < offline {
 			e.until = op.done + s.lag() + s.skew

@@ -15,6 +15,7 @@ import (
 type entry struct {
 	from, until int64
 	tokens      int64 // used, or returned if negative
+	maxDebt     int64 // up to which the tokens count in a bucket, if that is above the usual cap
 	undone      bool  // the tokens are only held in that time
 }
 
@@ -64,7 +65,11 @@ func (l *ledger) at(now, horizon int64) (a account, pending int64) {
 }
 
 func (l *ledger) apply(a *account, e entry) {
-	if !e.undone {
+	switch {
+	case e.undone:
+	case e.maxDebt > 0 && l.rule.IsBucket():
+		a.State, _ = l.rule.ChargeLate(a.State, worldEpoch+l.timeOf(e), e.tokens, 0, e.maxDebt)
+	default:
 		a.add(l.rule, l.timeOf(e), e.tokens)
 	}
 }

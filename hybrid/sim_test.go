@@ -77,6 +77,7 @@ type simulation struct {
 	redefined *simLimit   // may be nil
 	windows   *simLimit   // for fillWindows; may be nil
 	booked    *simLimit   // its users book; may be nil
+	attacked  []*simLimit // see volleys
 	keys      []*simKey
 	targets   []*simKey    // exhausted keys, which are flooded at each fault
 	retried   []*operation // failed attempts, which the histories do not show
@@ -126,6 +127,9 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 func simulate(t *testing.T, seed uint64, with ...string) (s *simulation) {
 	s = newSimulation(t, seed)
 	s.chosen = append(s.chosen, with...)
+	if s.has("volleys") {
+		s.enlargeFleet()
+	}
 	defer s.finish()
 	s.drawLimits()
 	s.startCluster()
@@ -200,6 +204,9 @@ func (s *simulation) drawLimits() {
 	}
 	if s.has("window edges") {
 		s.windows = s.drawLimit([]string{"40/2s,algorithm=fixed_window"})
+	}
+	if s.has("volleys") {
+		s.drawLimitsForVolleys()
 	}
 	if s.has("bookings") {
 		s.booked = s.drawLimit(simRulesForBookings)
@@ -374,7 +381,7 @@ func (s *simulation) expectReservedAllowances() {
 			}
 			counted[l] = true
 			sums[l] += a.Tokens
-			if want := a.Policy.Rule.Limit()/2 + a.Policy.Excess(o.e.lowBalance.Nodes()); sums[l] > want {
+			if want := mostInAllowances(a.Policy, o.e.lowBalance.Nodes()); sums[l] > want {
 				s.t.Fatalf("got allowances of %d tokens from %s at %s, want at most %d", sums[l], o.name, seconds(s.now), want)
 			}
 		}

@@ -76,24 +76,24 @@ func TestANewcomerWaitsUntilOtherAllowancesHaveShrunk(t *testing.T) {
 	expect.Equal(t, "forwarded of 31 takes", w.waited-waited, 1)
 }
 
-// A burst of 4 has an allowance for two other nodes, but not for three.
+// A burst of 2 has an allowance for one of three other nodes, but for none of four.
 func TestTheDefaultModeIsExactWhileItOutgrowsItsAllowance(t *testing.T) {
-	w := mixed(t, 1, 2, perMinute(4))
+	w := mixed(t, 1, 3, perMinute(2))
 	home := w.nodes[0]
 	w.holdSyncs()
-	expect.Equal(t, "allowances", w.spendAllowances("k"), []int{1, 1})
-	w.revive(w.nodes[3])
-	w.awaitMembers(4)
-	expect.Equal(t, "admitted by the owner after the join", home.takes("k", 9), 2)
+	expect.Equal(t, "allowances", w.spendTogether("k"), 1)
+	w.revive(w.nodes[4])
+	w.awaitMembers(5)
+	expect.Equal(t, "admitted by the owner after the join", home.takes("k", 9), 1)
 
 	w.restoreLinks()
 	w.sleep(tick)
 	home.takes("emptied", 9)
-	w.nodes[3].kill()
-	w.awaitMembers(3)
-	w.giveAllowances().giveAllowances().giveAllowances()
-	expect.Equal(t, "allowances of a full key", w.spendAllowances("full"), []int{1, 1})
-	expect.Equal(t, "allowances of an empty key", w.spendAllowances("emptied"), []int{0, 0})
+	w.nodes[4].kill()
+	w.awaitMembers(4)
+	w.keepAsking(3 * sec)
+	expect.Equal(t, "allowances of a full key", w.spendTogether("full"), 1)
+	expect.Equal(t, "allowances of an empty key", w.spendTogether("emptied"), 0)
 }
 
 // The owner spends all but its reserve, and then nine nodes spend one token each.

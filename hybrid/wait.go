@@ -132,7 +132,7 @@ func (r *request) takeAtOnce(d *Decision, now int64) bool {
 	if cell := o.Cell(r.Policy, r.Partition, r.Hash, r.Key); cell != nil && r.Op == owner.Take {
 		if out, allowed := o.Take(cell, r.Tokens, now, false); allowed {
 			d.OK, d.Source = true, r.def.ownSource
-			r.def.describe(d, grant.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
+			r.def.describe(d, r.Tokens, grant.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
 			r.def.observe(d)
 			return true
 		}

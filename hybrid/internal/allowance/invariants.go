@@ -33,10 +33,13 @@ func (t *Table) Allowances(now int64) (all []Allowance) {
 	return all
 }
 
-// Audit checks that no account can spend more than its owner reserves for it, and adds the accounts to the recount.
+// Audit checks that no account can spend more than its owner reserves for it, and adds the table to the recount.
 func (t *Table) Audit(recount *budget.Recount) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	for _, l := range t.routes.Load().links {
+		recount.Add(budget.Escrow, l.low.Bytes())
+	}
 	for a := range t.accounts {
 		recount.Add(budget.Escrow, accountSize(a.key))
 		nodes := a.link.nodes
@@ -44,7 +47,7 @@ func (t *Table) Audit(recount *budget.Recount) error {
 			return fmt.Errorf("%q may spend %d unconfirmed tokens, but the allowance of one in %d nodes is %d",
 				a.key, a.ceiling.Load()-a.confirmed, nodes, most)
 		}
-		if !a.isClosed() && a.link.low[a.hash] {
+		if !a.isClosed() && a.link.low.Has(a.hash) {
 			return fmt.Errorf("%q has an allowance, although its owner has reported a low balance", a.key)
 		}
 	}

@@ -14,6 +14,8 @@ const (
 	// maxAccepted bounds the accepted policies that a link remembers, and maxWanted those that one sync requests.
 	maxAccepted = 2048
 	maxWanted   = 8
+	// slotRetryTicks is the time after which a node asks again for a reserve that had no slot for it.
+	slotRetryTicks = 10
 	// keepSessions is how many session TTLs a table keeps renewing after its last use, so that a key that arrives only
 	// every few seconds is still decided locally.
 	keepSessions = 3
@@ -77,11 +79,10 @@ func (t *Table) sync(now int64, urgentOnly bool, send SendFunc) {
 	}
 	t.mu.Unlock()
 	for _, f := range flights {
-		// A sync that only renews the session does not make the owner a watched peer. No take depends on it, and the
-		// heartbeats would cost more packets than the sync.
+		// A sync that only renews the session takes no heartbeat along, because no take depends on it.
 		onlyRenews := len(f.policies) == 0
 		if !onlyRenews {
-			t.cfg.Watch(f.link.owner.Name)
+			t.cfg.Check(f.link.owner.Name)
 		}
 		done := func(reply []byte, _ error) { t.finish(f, reply) }
 		if err := send(f.link.owner, f.msg.Bytes(), done); err != nil {

@@ -1,13 +1,18 @@
 package lowbalance
 
-import "fmt"
+import (
+	"fmt"
 
-// Audit checks that the set still fits into the messages that carry it.
-func (s *Set) Audit() error {
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// Audit checks that the set is within its capacity, and adds it to the recount.
+func (s *Set) Audit(recount *budget.Recount) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.keys) > s.capacity() {
-		return fmt.Errorf("the low-balance set has %d keys, but a capacity of %d", len(s.keys), s.capacity())
+	recount.Add(budget.Escrow, s.keys.Bytes())
+	if s.keys.len() > s.capacity() {
+		return fmt.Errorf("the low-balance set has %d keys, but a capacity of %d", s.keys.len(), s.capacity())
 	}
 	return nil
 }

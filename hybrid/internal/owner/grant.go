@@ -109,7 +109,7 @@ func (k *key) applyReport(r *Request) *grant {
 	if used > 0 && c.WindowEnd != 0 && c.WindowEnd <= k.now {
 		// The holder spent these tokens in the last tick of a window, and its report has arrived in the next one.
 		// Charging them now would deny as many requests that are within the new window's count.
-		k.state, _ = k.policy.Rule.ChargeLate(k.state, c.WindowEnd-1, used, 0)
+		k.state, _ = k.policy.Rule.ChargeLate(k.state, c.WindowEnd-1, used, 0, 0)
 		k.spent += min(used, maxSpent)
 		k.changed = true
 	} else {

@@ -63,7 +63,8 @@ func TestGrantsAreRecalledTogetherWithAllowances(t *testing.T) {
 		o := l.owner()
 		l.decide(o, Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Want: 50}})
 
-		set := lowbalance.New(lowbalance.Config{SessionTTL: 1000 * ms, RecallWait: o.cfg.RecallWait, MaxKeys: 10})
+		set := lowbalance.New(lowbalance.Config{SessionTTL: 1000 * ms, RecallWait: o.cfg.RecallWait,
+			Budget: o.budget})
 		set.SetView(l.now, replica.ViewID{}, []replica.Member{{Process: 1}, {Process: 2}}, 2)
 		set.RecallAll(l.now)
 		for _, r := range set.Recalls() {

@@ -77,7 +77,7 @@ func (k *key) takePlain(p *replica.Partition, t *PlainTake) bucket.Outcome {
 		return bucket.Outcome{}
 	}
 	out, wasFull := k.policy.Rule.Take(&k.state, k.now, t.Tokens)
-	needsReserve := out.Remaining < k.policy.allowanceReserve() && k.hasAllowance() // only Decide can recall it
+	needsReserve := out.Remaining < k.policy.Reserve() && k.hasAllowance() // only Decide can recall it
 	if !out.OK || needsReserve {
 		return bucket.Outcome{}
 	}

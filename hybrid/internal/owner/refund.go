@@ -56,6 +56,9 @@ func (k *key) applyRefund(r *Request) {
 
 // refund returns n tokens of a take. The rule decides whether the take is too old for that.
 func (k *key) refund(n int64, take bucket.Taken) {
+	if k.policy.ShortRate != nil { // a local decision has the reset of that rate, but its tokens count longer in others
+		take.Reset = 0
+	}
 	before := k.remaining()
 	k.state = k.policy.Rule.Refund(k.state, k.now, n, take)
 	k.spent -= k.remaining() - before

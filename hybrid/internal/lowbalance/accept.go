@@ -1,0 +1,64 @@
+package lowbalance
+
+import "slices"
+
+// maxSlottedLimits bounds Set.slots, because callers can send any number of inline limits. The takes of further limits
+// are forwarded.
+const maxSlottedLimits = 1024
+
+// Reserve describes how far the reserve of a policy goes.
+type Reserve struct {
+	Limit    string
+	Holders  int // members that may have an allowance at once
+	MaxNodes int // in a larger cluster, none has
+}
+
+// Accept reports whether a process whose session has just been renewed may have an allowance from a reserve.
+//
+// The owner neither reserves tokens nor tracks keys while a policy has no allowance. So if the cluster has been too
+// large for it and has shrunk since, the set lacks keys, and restarts.
+func (s *Set) Accept(now int64, process uint64, r Reserve) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := s.byProcess[process]
+	switch {
+	case h == nil || r.MaxNodes < s.Nodes():
+		return false
+	case r.MaxNodes < s.mostNodes:
+		s.restart()
+		return false
+	case s.Nodes()-1 <= r.Holders: // there is enough for all, so nobody needs a slot
+		s.acceptedUpTo = min(s.acceptedUpTo, r.Holders+1)
+		return true
+	}
+	s.acceptedUpTo = min(s.acceptedUpTo, r.MaxNodes)
+	return s.claimSlot(now, h, r)
+}
+
+// claimSlot reports whether a holder has one of the slots of a reserve that is too small for all members, or can get
+// one now. A slot stands for one token of each key.
+//
+// Slots go to those that ask first, so a server without traffic takes none. A holder keeps its slot until its session
+// has expired, which means that it is idle, cut off or gone. The plans of a limit share one list, of which each uses as
+// many slots as its reserve has tokens.
+func (s *Set) claimSlot(now int64, h *holder, r Reserve) bool {
+	slots, known := s.slots[r.Limit]
+	slots = slots[:min(len(slots), r.Holders)]
+	switch {
+	case slices.Contains(slots, h):
+		return true
+	case !known && len(s.slots) >= maxSlottedLimits:
+		return false
+	case len(slots) < r.Holders:
+		s.slots[r.Limit] = append(slots, h)
+		return true
+	}
+	for i, former := range slots {
+		if now >= former.until {
+			former.revoked = s.advance()
+			slots[i] = h
+			return true
+		}
+	}
+	return false
+}

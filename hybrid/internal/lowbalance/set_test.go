@@ -1,0 +1,67 @@
+package lowbalance
+
+import (
+	"fmt"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+)
+
+// newSet returns the set of one of three owners.
+func newSet(b *budget.Budget) *Set {
+	s := New(Config{Budget: b, SessionTTL: int64(time.Second)})
+	s.SetView(0, replica.ViewID{}, []replica.Member{{Process: 1}, {Process: 2}, {Process: 3}}, 3)
+	return s
+}
+
+func liveHeap() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+func TestTheBudgetCoversTheHeap(t *testing.T) {
+	b := budget.New(0, 0)
+	s, c, before := newSet(b), NewCopy(b), liveHeap()
+	check := func(what string) {
+		const fixed = 256 << 10 // the shortest log
+		used := liveHeap() - before
+		t.Logf("%s: %d bytes on the heap, %d in the budget", what, used, b.Bytes())
+		expect.InRange(t, what, used, b.Bytes()/2-fixed, b.Bytes()+fixed)
+	}
+	for hash := range uint64(maxKeys) {
+		c.Apply(Change{Hash: hash, Low: true})
+	}
+	check("a full copy")
+	for hash := range uint64(maxKeys) {
+		c.Apply(Change{Hash: hash})
+		s.Add(0, "api", hash, 1)
+	}
+	check("a full set")
+	s.Expire(int64(time.Second))
+	check("after the attack")
+	expect.Equal(t, "bytes in the end", s.keys.Bytes()+c.Bytes()+b.Bytes(), 0)
+}
+
+func TestHowManyKeysFit(t *testing.T) {
+	for maxBytes, want := range map[int64]uint64{0: 65_536, 80 << 20: 65_536, 8 << 20: 10_082} {
+		s, keys := newSet(budget.New(0, maxBytes)), uint64(0)
+		for ; !s.Suspended("api"); keys++ {
+			s.Add(0, "api", keys, 1)
+		}
+		expect.Equal(t, fmt.Sprint("keys in a budget of ", maxBytes), keys-1, want)
+	}
+}
+
+func TestSlotsAreBounded(t *testing.T) {
+	s := newSet(budget.New(0, 0))
+	for i := range maxSlottedLimits + 1 {
+		got := s.Accept(0, 2, Reserve{Limit: fmt.Sprint(i), Holders: 1, MaxNodes: 4})
+		expect.Equal(t, fmt.Sprint("slot of limit ", i), got, i < maxSlottedLimits)
+	}
+}

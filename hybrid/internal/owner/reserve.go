@@ -1,0 +1,120 @@
+package owner
+
+import (
+	"math"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// This file sizes the reserve of a policy, and divides it into allowances. Owners and holders compute these numbers
+// separately and must agree, so a change here needs a new protocol version.
+
+const (
+	// MaxRefill is the longest refill time of a limit with allowances. It keeps Usage.RefilledAt far from overflow.
+	MaxRefill = 50 * 365 * 24 * time.Hour
+
+	// A large slow quota reserves one part in slowReserveParts, but at least minSlowReserve tokens, which is still one for
+	// each node of a large cluster.
+	slowReserveParts, minSlowReserve = 20, 250
+
+	// A reserve is given out only if it has a token for one node in nodesPerHolder. With fewer holders, the recalls
+	// cost more packets than the local decisions save.
+	nodesPerHolder = 3
+)
+
+// These are balances of the longer rates beside a Policy.ShortRate, in bursts of the short rate. A node that knows only
+// the short rate reports up to one burst as remaining, so it must stop deciding well before a longer rate has less.
+const (
+	longRateLow       = 2 // below this, the key has a low balance
+	longRateRecovered = 3 // with this, it leaves the low-balance set
+	longRateMinimum   = 4 // a full key must have this, or it would be low for most of its quota
+)
+
+// SupportsAllowance reports whether a rule can count tokens some time after nodes have spent them.
+func SupportsAllowance(rule *bucket.Rule) bool {
+	s := rule.Spec()
+	switch s.Algorithm {
+	case "anchored_window", "burst_average", "concurrency": // they need the exact time of each take
+		return false
+	}
+	queues := s.Queue > 0 || s.MaxWait > 0
+	return !queues && !rule.DenyAll() && rule.Retention() <= MaxRefill
+}
+
+// shortRate returns the value of Policy.ShortRate for a rule.
+func shortRate(rule *bucket.Rule) *bucket.Rule {
+	if rule.Retention() <= bucket.SlowRefill {
+		return nil
+	}
+	short, nextBurst := rule.Narrowest()
+	if short.Retention() > bucket.SlowRefill || nextBurst/longRateMinimum < short.Limit() {
+		return nil
+	}
+	return short
+}
+
+// Reserve returns the tokens of each key that the owner withholds for the allowances of other nodes. That is at least
+// one token, so that an empty key always has a low balance.
+//
+// It is half of the burst, or less for a slow quota. A customer who has used half of 5000/h is far from the limit, but
+// would otherwise wait for the owner for a long time.
+func (p *Policy) Reserve() int64 {
+	burst := p.Rule.Limit()
+	half := max(1, burst/2)
+	if p.Slow {
+		return min(half, max(minSlowReserve, burst/slowReserveParts))
+	}
+	return half
+}
+
+// Holders returns how many nodes may have an allowance at once. Each needs a token of the reserve, except in mode
+// hybrid. If more nodes ask, the first ones get it: see lowbalance.Set.Accept.
+func (p *Policy) Holders() int {
+	const unbounded = math.MaxInt32/nodesPerHolder - 1 // so that MaxNodes fits into 32 bits
+	if p.Hybrid {
+		return unbounded
+	}
+	return int(min(p.Rule.Limit()/2, unbounded))
+}
+
+// MaxNodes returns the size of the largest cluster in which any node has an allowance.
+func (p *Policy) MaxNodes() int { return nodesPerHolder*p.Holders() + 1 }
+
+// Allowance returns how many tokens of a key one holder may spend without the owner's confirmation, in a cluster of the
+// given size.
+func (p *Policy) Allowance(nodes int) int64 {
+	if !p.HasAllowance || nodes < 2 || nodes > p.MaxNodes() {
+		return 0
+	}
+	return min(max(1, p.Reserve()/int64(nodes-1)), MaxGrant)
+}
+
+// MaxUnconfirmed returns the most tokens of a key that one holder may have spent without confirmation, which is also
+// the largest cost that it decides locally: its allowance, or a single larger take.
+func (p *Policy) MaxUnconfirmed(nodes int) int64 {
+	if allowance := p.Allowance(nodes); allowance > 0 {
+		return max(allowance, p.maxSingleTake())
+	}
+	return 0
+}
+
+// maxSingleTake returns the cost up to which a holder without unconfirmed usage may admit one take, whatever its
+// allowance. No reserve covers that, so it is only for mode hybrid, and only for a bucket, which repays the excess.
+// A window forgets its debt, and could be exceeded many times over in each period.
+func (p *Policy) maxSingleTake() int64 {
+	if !p.Hybrid || !p.Rule.IsBucket() {
+		return 0
+	}
+	return min(p.Reserve()/2, MaxGrant)
+}
+
+// Excess returns how many tokens all nodes together may admit beyond the limit, if no take costs more than cost.
+func (p *Policy) Excess(nodes int, cost int64) int64 {
+	if !p.Hybrid {
+		return 0
+	}
+	perNode := max(1, min(cost, p.maxSingleTake()))
+	covered := min(p.Reserve(), p.Rule.Limit()/2) // a burst of 1 has no token to spare
+	return max(0, int64(nodes-1)*perNode-covered)
+}
