@@ -71,11 +71,11 @@ func TestASlotPassesOn(t *testing.T) {
 			w.keepAsking(sec, first)
 			expect.Equal(t, "allowances before", w.spendAllowances("before"), []int{1, 0, 0})
 			if absence == "removed" {
-				w.mute(first)
-				w.until(60*sec, "the removal", func() bool { return w.nodes[0].e.lowBalance.Nodes() == 3 })
+				w.linkDown[[2]int{first.id, 0}], w.linkDown[[2]int{0, first.id}] = true, true
+				w.awaitMembers(3)
 			}
 			w.keepAsking(20*sec, second)
-			w.restoreLinks()
+			w.heal()
 			w.awaitMembers(4)
 			w.keepAsking(3 * sec)
 			expect.Equal(t, "allowances after the return", w.spendAllowances("k"), []int{0, 1, 0})
