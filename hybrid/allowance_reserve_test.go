@@ -59,8 +59,10 @@ func TestAReserveThatBecomesTooSmallIsDividedAnew(t *testing.T) {
 	w := mixed(t, 1, 2, perMinute(4))
 	w.revive(w.nodes[3])
 	w.awaitMembers(4)
+	w.until(3*sec, "the newcomer's allowance", w.nodes[3].user("k").hasAllowance)
+	expect.InRange(t, "allowances at once", w.spendTogether("k"), 1, 2)
 	w.keepAsking(2 * sec)
-	expect.Equal(t, "allowances", w.spendTogether("k"), 2)
+	expect.Equal(t, "allowances in the end", w.spendTogether("later"), 2)
 }
 
 func TestASlotPassesOn(t *testing.T) {
