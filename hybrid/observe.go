@@ -42,6 +42,7 @@ func (r *request) count() {
 	}
 	if r.route != local {
 		s.Waited.Add(1)
+		r.recordWait()
 	}
 	tokens := r.Tokens
 	if r.Op == owner.Acquire {

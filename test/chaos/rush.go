@@ -38,7 +38,7 @@ func (u *user) excess(events []event, nodes int) (tokens float64) {
 		}
 	}
 	s := spec.Spec{Name: u.request.Limit, Mode: spec.Hybrid, Rate: smallRate}
-	return tokens + float64(hybrid.Excess(s, members))
+	return tokens + float64(hybrid.Excess(s, members, 1))
 }
 
 // rush simulates a user who goes from idle to the whole limit within one tick, at all nodes at once, which is the worst

@@ -3,7 +3,6 @@ package clustertest
 import (
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -90,27 +89,6 @@ func TestDoctorOfAWholeCluster(t *testing.T) {
 		}
 		cc.found(d)
 		expect.Has(t, "Doctor", d, expect.Values{"Node": "n3", "Answered": []string{"n1", "n2", "n3", "n4"}, "Missing": nil})
-	})
-}
-
-func TestDoctorNotesBurstsThatAreTooSmall(t *testing.T) {
-	login := jatah.Limit{Name: "login", Rate: jatah.PerMinute(5),
-		Plans: map[string]jatah.Plan{"staff": {Rate: jatah.PerMinute(6)}, "guest": {Rate: jatah.PerMinute(2)}}}
-	inCluster(t, 1, login, 1, func(cc *checkedCluster) {
-		cc.start(4)
-		inline, err := internalNode(cc.hosts[0].node()).Resolve("100/min,burst=4")
-		if err != nil {
-			cc.t.Fatal(err)
-		}
-		d := cc.hosts[0].doctor()
-		runtime.KeepAlive(inline)
-		cc.found(d,
-			[2]string{"burst", "100/min,burst=4 ... burst of 4 ... 4 nodes"},
-			[2]string{"burst", "burst to 6. ... mode hybrid: ... by 1 token"},
-			[2]string{"burst", "plan guest ... login"})
-		if slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool { return !f.Note }) {
-			cc.t.Errorf("a healthy cluster has a problem: %+v", d.Findings)
-		}
 	})
 }
 

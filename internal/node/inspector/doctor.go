@@ -37,16 +37,15 @@ func (n *Inspector) Doctor(ctx context.Context) (inspect.Diagnosis, error) {
 			wg.Go(func() { reports[i], r.Err = n.fetchReport(ctx, r.Node) })
 		}
 	}
+	var waits []waitReport
+	wg.Go(func() { waits = n.fetchWaits(ctx) })
 	debts := n.peekDebts(ctx)
 	wg.Wait()
 	w := review{self: n.core.Name, info: n.Info(), expect: n.core.Expect,
-		specs: n.core.Engine.Specs(), waited: map[string]uint64{}, debts: debts,
+		specs: n.core.Engine.Specs(), waits: waits, debts: debts,
 		reports: map[string]*healthReport{}, missing: map[string]error{}}
 	for _, l := range n.core.Engine.InlineHandles() {
 		w.specs = append(w.specs, l.Spec())
-	}
-	for _, l := range n.core.Engine.Stats().Limits {
-		w.waited[l.Name] = l.Waited
 	}
 	d := inspect.Diagnosis{Node: n.core.Name}
 	for i, r := range replies {

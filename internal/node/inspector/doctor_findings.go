@@ -19,10 +19,10 @@ import (
 type review struct {
 	self    string
 	info    inspect.Info
-	expect  int               // this node's Config.Expect
-	specs   []spec.Spec       // this node's limits
-	waited  map[string]uint64 // by limit, this node's decisions that waited
-	debts   map[string]int64  // see peekDebts
+	expect  int              // this node's Config.Expect
+	specs   []spec.Spec      // this node's limits
+	waits   []waitReport     // of all members
+	debts   map[string]int64 // see peekDebts
 	reports map[string]*healthReport
 	missing map[string]error
 
@@ -62,7 +62,8 @@ func (w *review) findings() []inspect.Finding {
 	w.checkViews()
 	w.checkLinks()
 	w.checkLimits()
-	w.checkBursts()
+	w.checkExcess()
+	w.checkWaits()
 	w.checkDebts()
 	w.checkSettings()
 	w.checkVersions()

@@ -138,9 +138,9 @@ func (n *Inspector) suspensions() (all []inspect.Finding) {
 			which = "the limit " + truncate(limit, maxEventWord)
 		}
 		all = append(all, inspect.Finding{Check: "allowances", Note: true,
-			Problem: fmt.Sprintf("%s has suspended the allowances of %s for a minute, because too many keys have less than "+
-				"half of their burst left. Requests wait for %[1]s meanwhile.", n.core.Name, which),
-			Advice: "If this recurs, raise the burst, or add stateful nodes: each tracks about 7,000 such keys. " +
+			Problem: fmt.Sprintf("%s has suspended the allowances of %s for a minute, because too many keys are near "+
+				"their limit. Requests wait for %[1]s meanwhile.", n.core.Name, which),
+			Advice: "If this recurs, raise the burst, or add stateful nodes: each tracks 65,536 such keys. " +
 				"In an attack, `jatah top` shows the heaviest keys."})
 	}
 	return all

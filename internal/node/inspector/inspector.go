@@ -40,6 +40,7 @@ func New(c *core.Node) *Inspector {
 	c.Topics.Handle(scanTopic, n.handleScan)
 	c.Topics.Handle(topTopic, n.handleTop)
 	c.Topics.Handle(doctorTopic, n.handleDoctor)
+	c.Topics.Handle(waitsTopic, n.handleWaits)
 	c.Topics.Handle(statsTopic, n.handleStats)
 	c.Topics.Handle(denialsTopic, n.handleDenials)
 	c.Topics.Handle(activityTopic, n.handleActivity)
