@@ -2,11 +2,14 @@ package middleware
 
 import (
 	"errors"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // This file finds settings that can have no effect. They are errors, or warnings if they can be legitimate.
@@ -22,7 +25,30 @@ func (rs *RuleSet) checkLimit(r *rule, u *RuleLimit, l *node.Limiter) error {
 	if u.Cost.free && len(u.After) == 0 { // it still denies keys that are blocked
 		rs.log.Warn("a rule has the cost 0, so it never uses up its limit", "rule", r.Name, "limit", u.Limit)
 	}
+	rs.warnIfSoftLimitIsInexact(r, l)
 	return u.Cost.err
+}
+
+// warnIfSoftLimitIsInexact warns if a key reaches the soft limit while nodes still decide it locally. They may not know
+// its balance then. A standalone node warns too, because rules are usually tried on one before they go to a cluster.
+func (rs *RuleSet) warnIfSoftLimitIsInexact(r *rule, l *node.Limiter) {
+	if r.SoftLimit <= 0 {
+		return
+	}
+	limit := l.Handle().Current()
+	var exactFrom float64 // the fraction of the burst that a key has used by then, under the worst quota
+	for quota := range spec.Variants(limit) {
+		burst := float64(quota.Capacity())
+		used := burst - float64(hybrid.ExactBelow(quota))
+		if math.Ceil(r.SoftLimit*burst) < used {
+			exactFrom = max(exactFrom, used/burst)
+		}
+	}
+	if exactFrom > 0 {
+		rs.log.Warn("in a cluster, a rule can miss its soft limit, because nodes only estimate the balance until a key "+
+			"has used more: raise the soft limit to exact_from, or give the limit mode strict",
+			"rule", r.Name, "limit", limit.Name, "soft_limit", r.SoftLimit, "exact_from", exactFrom)
+	}
 }
 
 // checkEffect rejects a rule that can never match, and settings of a rule that denies nothing.

@@ -15,7 +15,10 @@ import (
 )
 
 func TestMisconfigurationsAreReported(t *testing.T) {
-	limits := append(perDay(9, "api"), jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1})
+	limits := append(perDay(9, "api"), jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1},
+		jatah.Limit{Name: "fast", Rate: jatah.PerMinute(101)},
+		jatah.Limit{Name: "hybrid", Rate: jatah.PerDay(100), Mode: jatah.Hybrid,
+			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(10_000)}}})
 	ip := []m.KeyPart{m.ByIP}
 	rules := func(r ...m.Rule) m.Config { return m.Config{Rules: r} }
 	charge := func(l ...m.RuleLimit) m.Rule { return m.Rule{Limits: l} }
@@ -27,6 +30,9 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 	accounts := func(r ...m.Rule) m.Config { return m.Config{Account: byHeader, Rules: r} }
 	banning := func(b m.Ban) m.Config { return rules(m.Rule{Limits: when().Limits, Ban: &b}) }
 	responding := func(r m.Response) m.Config { return m.Config{Response: r, Rules: []m.Rule{{Name: "r"}}} }
+	soft := func(limit string, fraction float64) m.Config {
+		return rules(m.Rule{Limits: []m.RuleLimit{{Limit: limit, Key: ip}}, SoftLimit: fraction})
+	}
 	own := m.ConditionFunc(func(*m.Request) bool { panic("New called a function of the application") })
 	const shadowed = "WARN.*earlier rule"
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
@@ -80,6 +86,12 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 			{`ERR.*rule "r".*jitter of -1s`, responding(m.Response{Jitter: -time.Second})},
 			{`ERR.*rule "r".*soft limit of 80`, rules(m.Rule{Name: "r", SoftLimit: 80})},
 			{"WARN.*no rule has a limit", rules()},
+			{"WARN.*miss its soft limit.*exact_from=0.95", soft("hybrid", 0.8)},
+			{"WARN.*miss its soft limit.*exact_from=0.5", soft("fast", 0.4)},
+			{"", soft("hybrid", 0.95)},
+			{"", soft("fast", 0.5)},
+			{"", soft("api", 0.1)}, // its owner decides
+			{"", soft("flight", 0.1)},
 			{"WARN.*cost 0", costs(m.Fixed(0))},
 			{"WARN.*no plans", rules(charge(m.RuleLimit{Limit: "api", Key: ip, Plan: byHeader}))},
 			{"WARN.*different plans", rules(when(own), charge(m.RuleLimit{Limit: "api", Key: ip, Plan: byHeader}))},
