@@ -71,13 +71,13 @@
 // are many or may be killed, set Config.Stateless, and keep the state on three other nodes.
 //
 // Each key has one node as its owner and another as its backup. Most requests never wait for the owner: each node may
-// spend a few tokens of a key, its allowance, and reports the usage every 100 ms. Once less than half of the burst is
-// left, nodes forward their requests to the owner, which may issue grants for a hot key. If the owner does not respond,
-// the limit's [Fallback] decides.
+// spend a few tokens of a key, its allowance, and reports the usage every 100 ms. Once the key is near its limit,
+// usually below half of the burst, nodes forward their requests to the owner, which may issue grants for a hot key. If
+// the owner does not respond, the limit's [Fallback] decides.
 //
-// Buckets and windows in mode [Auto] get allowances if they refill completely within ten minutes. In mode
-// [Hybrid], slower ones such as daily quotas get them too. Queues, [AnchoredWindow], [BurstAverage], [Concurrency] and
-// limits with [FallbackWait] get none.
+// Buckets and windows in mode [Auto] get allowances if their burst refills within ten minutes. In mode [Hybrid], slower
+// ones such as daily quotas get them too. Queues, [AnchoredWindow], [BurstAverage], [Concurrency] and limits with
+// [FallbackWait] get none. "Keep decisions local" in docs/how-to/topology.md lists all cases, and what to set.
 //
 // Package [github.com/jatah-io/jatah/cluster/simnet] lets you test your limits under network faults.
 //
@@ -85,7 +85,7 @@
 //
 //   - In any interval t, all nodes together allow at most Burst + Rate*t tokens for a key. This also holds while
 //     packets are lost, and while nodes join, leave and restart gracefully.
-//     Mode [Hybrid] in a large cluster, crashes and the [Fallback] can add to it.
+//     Mode [Hybrid], crashes and the [Fallback] can add to it.
 //   - With an algorithm other than the token bucket, the cluster allows at most as much as one node would.
 //     For windows, that holds in each window.
 //   - Take waits for an owner no longer than Config.ForwardTimeout, except in the cases listed there.

@@ -21,7 +21,7 @@ type Decision struct {
 	Err error
 
 	// Remaining is the number of whole tokens left. On an allowance it is an estimate, and may be too high until the
-	// node learns that less than half of the burst is left.
+	// node learns that the key is near its limit. Under several rates, it and ResetAfter then describe the short one.
 	Remaining int64
 	// Guessed reports that Remaining and ResetAfter are placeholders: the node admitted the request without asking the
 	// key's owner, and assumed a full key. Under a slow quota, such as 1000 a day, that can be far off, so do not show

@@ -1201,7 +1201,9 @@ components:
           type: integer
           format: int64
           minimum: 0
-          description: The whole tokens that are left. On an allowance this is an estimate, which may be too high.
+          description: >-
+            The whole tokens that are left. On an allowance this is an estimate, which may be too high. Under several
+            rates, it and `reset_after_ms` then describe only the short rate.
         retry_after_ms: {$ref: "#/components/schemas/Wait"}
         reset_after_ms: {$ref: "#/components/schemas/Wait"}
         delay_ms:

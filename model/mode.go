@@ -16,10 +16,10 @@ type Mode uint8
 
 // The modes of a limit. Their numbers are part of messages and state files.
 const (
-	Auto   Mode = iota // like Hybrid, but a limit that refills slowly gets no allowances
+	Auto   Mode = iota // nodes decide locally where that keeps the limit exact
 	Strict             // the owner decides each request
 	Split              // each node decides on its own share, without coordination
-	Hybrid             // each node spends escrow locally, and forwards the request if it has none
+	Hybrid             // nodes decide locally while a key is far from its limit, which it may briefly exceed
 )
 
 // Fallback determines how a node decides when it has no escrow for a key and the key's owner is unresponsive. The zero

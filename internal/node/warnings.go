@@ -42,7 +42,7 @@ func (c Config) Warnings() (all []string) {
 func LimitWarnings(l spec.Spec) (all []string) {
 	if l.Mode == spec.Hybrid && !hasAllowances(&l) {
 		all = append(all, fmt.Sprintf("mode hybrid has no effect on the limit %q, which gets no allowances: "+
-			"remove the mode, or see Allowance in the configuration reference", l.Name))
+			"remove the mode, or see \"Keep decisions local\" in the topology guide", l.Name))
 	}
 	if len(l.Costs) > 0 && l.Algorithm == spec.Concurrency {
 		all = append(all, fmt.Sprintf("costs have no effect on the limit %q, "+
