@@ -79,7 +79,9 @@ type Result struct {
 	Err        error
 
 	takes []hybrid.Take
-	all   *hybrid.All
+	all   interface {
+		Receipts(take int) []hybrid.Receipt
+	}
 }
 
 func resultOf(d hybrid.AllDecision) Result {
@@ -107,7 +109,23 @@ func (n *Node) TakeAllFailOpen(ctx context.Context, reqs []Request) Result {
 	if rejected.Err != nil {
 		return rejected
 	}
+	if result := takeLocally(takes); result.OK {
+		return result
+	}
 	return finishAll(ctx, n.core.Engine.BeginAllFailOpen(ctx, takes), takes)
+}
+
+// takeLocally tries the shortcut of a take-all. Unless the result is OK, nothing is decided yet.
+func takeLocally(takes []hybrid.Take) Result {
+	var shortcut hybrid.LocalAll
+	if !shortcut.Take(takes) {
+		return Result{}
+	}
+	decisions := make([]hybrid.Decision, len(takes))
+	for i := range decisions {
+		decisions[i] = shortcut.Decision(i)
+	}
+	return Result{OK: true, Decisions: decisions, takes: takes, all: new(shortcut)}
 }
 
 func finishAll(ctx context.Context, all *hybrid.All, takes []hybrid.Take) Result {

@@ -83,6 +83,9 @@ func (once Idempotent) TakeAll(ctx context.Context, reqs []Request) Result {
 		return rejected
 	}
 	once.mark("take-all", takes)
+	if result := takeLocally(takes); result.OK {
+		return result
+	}
 	return finishAll(ctx, once.engine.BeginAll(ctx, takes), takes)
 }
 

@@ -1,0 +1,97 @@
+package hybrid
+
+import (
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/model"
+)
+
+// inUse takes two tokens for each user, which gives its key a cell at the owner.
+func inUse(users ...user) {
+	for _, u := range users {
+		u.passes(1)
+		u.passes(1)
+	}
+}
+
+// allowedAt returns the allowed decisions of an engine's only limit.
+func allowedAt(e *Engine) int {
+	allowed := e.Stats().Limits[0].Allowed
+	return int(allowed[model.SourceLocal] + allowed[model.SourceOwner])
+}
+
+func TestTheShortcutRollsBackAfterALostRace(t *testing.T) {
+	for _, place := range []string{"cell", "allowance"} {
+		t.Run(place, func(t *testing.T) {
+			home, u, _ := allowanceUsers(t, limitOf("fixed_window", 100, 90*time.Second))
+			if place == "cell" {
+				u = home
+			}
+			contended, before := u.neighbours(1)[0], allowedAt(u.e)
+			inUse(u, contended)
+			var x LocalAll
+			u.check(x.find([]Take{contended.wants(20), u.wants(5)}), "the shortcut does not apply")
+			contended.passes(20)
+			if place == "cell" {
+				contended.passes(20)
+				before++
+			}
+			u.check(!x.spend() && x.parts[1].result.OK, "want one key taken and the other lost: %+v", x)
+			u.settle()
+			u.w.sleep(3 * tick)
+			home.has(98)
+			expect.Equal(t, "allowed decisions", allowedAt(u.e)-before, 5)
+		})
+	}
+}
+
+func TestTheShortcutLeavesHardCasesAlone(t *testing.T) {
+	u := loneUser(t, slow(100), Config{})
+	other, blocked := u.on("other"), u.on("blocked")
+	inUse(u, other, blocked)
+	u.l.SetOverrides([]Override{{Key: blocked.key, Block: true}}, nil)
+	idempotent := other.wants(1)
+	idempotent.Idempotency = NewIdempotency("", "take", "id", nil)
+	for name, second := range map[string]Take{
+		"a new key": u.on("new").wants(1), "a key near its limit": other.wants(60), "a blocked key": blocked.wants(1),
+		"the same key": u.wants(1), "a check": other.wants(0), "a negative cost": other.wants(-1), "a retry": idempotent,
+	} {
+		expect.Equal(t, "shortcut with "+name, new(LocalAll).Take([]Take{u.wants(1), second}), false)
+	}
+	expect.Equal(t, "shortcut", new(LocalAll).Take([]Take{u.wants(1), other.wants(2)}), true)
+	u.has(97)
+	other.has(96)
+}
+
+// A peek freezes the cell of one key, so shortcuts lose races after they have taken from the other.
+func TestConcurrentShortcutsChargeEachKeyOnce(t *testing.T) {
+	const burst, takers, calls = 100_000, 4, 5000
+	synctest.Test(t, func(t *testing.T) {
+		l := racing(t, 1, Config{}, testSpec(1, burst))[0]
+		takes := []Take{{Limit: l, Key: "a", Cost: 1}, {Limit: l, Key: "b", Cost: 2}}
+		var passed atomic.Int64
+		var wg sync.WaitGroup
+		for range takers {
+			wg.Go(func() {
+				for i := range calls {
+					if l.e.TakeAll(t.Context(), takes).OK {
+						passed.Add(1)
+					}
+					if i%5 == 0 {
+						_, _, _ = l.Peek(t.Context(), "a", 0)
+					}
+				}
+			})
+		}
+		wg.Wait()
+		expect.Equal(t, "passed", passed.Load(), takers*calls)
+		for _, take := range takes {
+			expect.Equal(t, "tokens of "+take.Key, l.Take(t.Context(), take.Key, 0).Remaining, burst-take.Cost*takers*calls)
+		}
+	})
+}
