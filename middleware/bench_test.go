@@ -29,6 +29,7 @@ func measured(tb testing.TB) (all []struct {
 	node := testnode.Start(tb, jatah.Config{})
 	for _, l := range []jatah.Limit{
 		{Name: "coarse", Rate: jatah.PerSecond(1e9)}, {Name: "fine", Rate: jatah.PerSecond(1e9)},
+		{Name: "child", Rate: jatah.PerSecond(1e9), Parent: "coarse"},
 		{Name: "none", Rate: jatah.Per(1, 365*24*60*60e9)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 100},
 	} {
 		if _, err := testnode.Define(node, l); err != nil {
@@ -58,6 +59,7 @@ func measured(tb testing.TB) (all []struct {
 	limited("deny", 429, middleware.RuleLimit{Limit: "none"})
 	limited("two-limits", 200, middleware.RuleLimit{Limit: "coarse"}, middleware.RuleLimit{Limit: "fine"})
 	limited("two-limits-deny", 429, middleware.RuleLimit{Limit: "coarse"}, middleware.RuleLimit{Limit: "none"})
+	limited("parent", 200, middleware.RuleLimit{Limit: "child"})
 	limited("permit", 200, middleware.RuleLimit{Limit: "flight"})
 	limited("observed", 200, middleware.RuleLimit{Limit: "coarse", Counts: func(int) bool { return true }})
 	return all

@@ -41,13 +41,14 @@ func (f Field) Key() KeyPart {
 //
 // A handler that looks up this value cannot be tricked into checking another account than the rule has counted.
 func (f Field) Value(ctx context.Context) string {
-	for v := FromContext(ctx); v != nil; v = FromContext(v.request.ctx) { // from the inner middleware to the outer
-		if k := v.request.keyField(f); k != nil {
-			return k.first
-		}
+	if k, ok := ctx.Value(fieldContextKey{&f}).(*keyField); ok {
+		return k.first
 	}
 	return ""
 }
+
+// fieldContextKey asks a context for the keyField of the innermost middleware that has read the field.
+type fieldContextKey struct{ field *Field }
 
 // keyField returns what was read of a field, or nil.
 func (q *Request) keyField(f Field) *keyField {

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"net/http"
+	"strings"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/normalize"
@@ -64,7 +65,22 @@ var ByIP KeyPart = newPart(term{kind: always}, byIP)
 
 func byIP(q *Request) (string, bool) {
 	q.keyHasAddress = true
-	return q.set.client.Key(q.Client()), true
+	if q.addressKey == "" {
+		q.addressKey = q.formatClient()
+	}
+	return q.addressKey, true
+}
+
+// formatClient returns the key of the client's address. A dotted IPv4 address has only one valid spelling, so if the
+// peer is the client, its text is the key already.
+func (q *Request) formatClient() string {
+	client := q.Client()
+	if client.Is4() && !q.set.client.TrustsAny() {
+		if host, _, _ := strings.Cut(q.peer, ":"); strings.Contains(host, ".") {
+			return host
+		}
+	}
+	return q.set.client.Key(client)
 }
 
 // ByHeader is the value of a header, such as an API key. A client can invent values to get new keys, so also apply a

@@ -17,9 +17,9 @@ type match struct {
 
 // match finds the request's rule and keys.
 func (v *Verdict) match(rules []*rule) {
-	q := v.request
+	q := v.work.request
 	q.variants = variants{}
-	m := q.find(rules, v.inline[:0])
+	m := q.find(rules, v.work.inline[:0])
 	if len(q.variants.ambiguities) > 0 {
 		m = q.strictest(q.findAll(rules, m))
 	}

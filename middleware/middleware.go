@@ -12,8 +12,18 @@ import (
 type requestState struct {
 	request Request
 	verdict Verdict
+	work    workspace
 	writer  writer
 	ctx     verdictContext
+}
+
+// admission is all that the handler of an ordinary request can reach. It is a copy, so that the larger requestState can
+// be reused: most of the middleware's CPU time goes into allocating memory and collecting it.
+type admission struct {
+	request http.Request
+	ctx     verdictContext
+	verdict Verdict
+	takes   [1]Taken
 }
 
 // verdictContext is the request's context plus the verdict.
@@ -23,8 +33,15 @@ type verdictContext struct {
 }
 
 func (c *verdictContext) Value(key any) any {
-	if _, ok := key.(contextKey); ok {
+	switch key := key.(type) {
+	case contextKey:
 		return c.verdict
+	case fieldContextKey:
+		if v := c.verdict; v != nil && v.work != nil {
+			if k := v.work.request.keyField(*key.field); k != nil {
+				return k
+			}
+		}
 	}
 	return c.Context.Value(key)
 }
@@ -48,7 +65,7 @@ func (rs *RuleSet) Middleware(next http.Handler) http.Handler {
 		f := rs.statePool.Get().(*requestState)
 		rs.describe(&f.request, r)
 		v := &f.verdict
-		rs.decide(r.Context(), v, &f.request)
+		rs.decide(r.Context(), v, &f.work, &f.request)
 		if f.request.skippedRule != nil && len(v.Takes) == 0 {
 			w = &cors.Bodyless{ResponseWriter: w}
 		}
@@ -56,8 +73,12 @@ func (rs *RuleSet) Middleware(next http.Handler) http.Handler {
 		case v.rule == nil:
 			rs.statePool.Put(f)
 			next.ServeHTTP(w, r)
-		case v.OK:
+		case v.OK && (v.rule.needsResponse || len(f.request.fields) > 0): // After and Field.Value read the request
 			f.serve(next, w, r)
+		case v.OK:
+			a := newAdmission(v, r)
+			rs.statePool.Put(f)
+			a.serve(next, w, r)
 		default:
 			v.Deny(w, r)
 			if v.rule.response.Handler == nil {
@@ -67,15 +88,39 @@ func (rs *RuleSet) Middleware(next http.Handler) http.Handler {
 	})
 }
 
+func newAdmission(v *Verdict, r *http.Request) *admission {
+	a := new(admission)
+	a.verdict = *v
+	a.verdict.work = nil
+	a.verdict.Takes = append(a.takes[:0], v.Takes...)
+	a.verdict.Violated = append([]string{}, v.Violated...) // a rule in dry run may have some
+	a.ctx = verdictContext{r.Context(), &a.verdict}
+	a.request = *r.WithContext(&a.ctx)
+	return a
+}
+
+// serve passes the request to the handler, and releases its permits afterwards.
+func (a *admission) serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
+	a.verdict.announce(w, &a.request)
+	defer a.verdict.Settle(r.Context(), Outcome{})
+	defer copyBack(r, &a.request)
+	next.ServeHTTP(w, &a.request)
+}
+
+// announce sets the headers of the response, and those of the handler's copy of the request.
+func (v *Verdict) announce(w http.ResponseWriter, served *http.Request) {
+	v.SetHeaders(w.Header())
+	if v.softLimits != "" {
+		served.Header = withSoft(served.Header, v.softLimits)
+	}
+}
+
 // serve passes an admitted request to the handler, and settles it afterwards.
 func (f *requestState) serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
 	v := &f.verdict
-	v.SetHeaders(w.Header())
 	f.ctx = verdictContext{r.Context(), v}
 	served := r.WithContext(&f.ctx)
-	if v.softLimits != "" {
-		served.Header = withSoft(r.Header, v.softLimits)
-	}
+	v.announce(w, served)
 	if v.rule.needsResponse {
 		f.writer.ResponseWriter = w
 		w = &f.writer
@@ -83,7 +128,7 @@ func (f *requestState) serve(next http.Handler, w http.ResponseWriter, r *http.R
 	done := false
 	defer func() {
 		copyBack(r, served)
-		o := v.reported
+		o := v.work.reported
 		if o.Status == 0 {
 			o = Outcome{Status: f.writer.status, Bytes: f.writer.bytes}
 		}
@@ -103,7 +148,9 @@ func (f *requestState) serve(next http.Handler, w http.ResponseWriter, r *http.R
 // ReportResponse tells the middleware the status and size of the response. Frameworks such as gin need it, because
 // they bypass the given ResponseWriter. Call it before next returns.
 func (v *Verdict) ReportResponse(status int, bytes int64) {
-	v.reported = Outcome{Status: status, Bytes: max(0, bytes)}
+	if v.work != nil { // otherwise no cost depends on the response
+		v.work.reported = Outcome{Status: status, Bytes: max(0, bytes)}
+	}
 }
 
 // copyBack copies results from the handler's request to the original. Outer handlers read the pattern there, and the

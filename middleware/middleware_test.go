@@ -10,6 +10,7 @@ import (
 	"mime/multipart"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -262,27 +263,65 @@ func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 	})
 }
 
-func TestDenyingAllocatesNoMoreThanAdmitting(t *testing.T) {
+// Memory is most of the middleware's cost. A denial allocates the header values, and an admission also the
+// verdict with a copy of the request. A denial under two limits costs more than an admission, because the shortcut of
+// a take-all never denies.
+func TestAllocationBudget(t *testing.T) {
 	scale.SkipUnderRace(t)
-	allocs := map[string]float64{}
-	for _, m := range measured(t) {
+	budgets := map[string]struct{ allocations, bytes uint64 }{
+		"bare": {0, 16}, "admit": {2, 850}, "parent": {2, 850}, "two-limits": {4, 1300}, "observed": {3, 1800},
+		"deny": {2, 300}, "two-limits-deny": {15, 2900}, "permit": {18, 1800},
+	}
+	synctest.Test(t, func(t *testing.T) { // so that no tick interferes
+		for _, m := range measured(t) {
+			const runs = 500
+			w, r := newGet()
+			var before, after runtime.MemStats
+			for range 2 { // the first round warms up
+				runtime.ReadMemStats(&before)
+				for range runs {
+					clear(w.head)
+					m.h.ServeHTTP(w, r)
+				}
+				runtime.ReadMemStats(&after)
+			}
+			expect.Equal(t, "status of "+m.name, w.status, m.status)
+			count, size := (after.Mallocs-before.Mallocs)/runs, (after.TotalAlloc-before.TotalAlloc)/runs
+			if most := budgets[m.name]; count > most.allocations || size > most.bytes {
+				t.Errorf("%s: got %d allocations of %d bytes, want at most %+v", m.name, count, size, most)
+			}
+		}
+	})
+}
+
+// A handler may leave a goroutine behind, which reads the verdict while the middleware serves other requests.
+func TestAVerdictOutlivesItsHandler(t *testing.T) {
+	node := testnode.Start(t, jatah.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerDay(10)}}})
+	api, _ := node.Lookup("api")
+	var served []*http.Request
+	keep := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { served = append(served, r) })
+	h := middleware.Limit(api, middleware.ByIP)(keep)
+	for range 20 {
+		h.ServeHTTP(newGet())
+	}
+	expect.Equal(t, "served requests", len(served), 10)
+	for i, r := range served {
+		v, head := middleware.FromContext(r.Context()), http.Header{}
+		v.ReportResponse(http.StatusOK, 0)
+		v.SetHeaders(head)
+		expect.Equal(t, "OK", v.OK, true)
+		expect.Equal(t, "remaining", head.Get("X-RateLimit-Remaining"), fmt.Sprint(9-i))
+	}
+}
+
+func TestAllSpellingsOfAPeerHaveOneKey(t *testing.T) {
+	node := testnode.Start(t, jatah.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerDay(10)}}})
+	api, _ := node.Lookup("api")
+	h := middleware.Limit(api, middleware.ByIP)(hello)
+	for _, peer := range []string{"192.0.2.1", "192.0.2.1:80", "::ffff:192.0.2.1", "[::ffff:192.0.2.1]:80"} {
 		w, r := newGet()
-		m.h.ServeHTTP(w, r)
-		allocs[m.name] = testing.AllocsPerRun(500, func() {
-			clear(w.head)
-			m.h.ServeHTTP(w, r)
-		})
-		if w.status != m.status {
-			t.Fatalf("%s: status %d", m.name, w.status)
-		}
+		r.RemoteAddr = peer
+		h.ServeHTTP(w, r)
 	}
-	// A denial allocates the key and the header values. An admission also allocates the verdict and a copy of the
-	// request.
-	for name, most := range map[string]float64{
-		"deny": 3, "admit": 5, "observed": allocs["admit"], "two-limits-deny": allocs["two-limits"],
-	} {
-		if allocs[name] > most {
-			t.Errorf("%s: got %v allocations, want at most %v", name, allocs[name], most)
-		}
-	}
+	expect.Equal(t, "tokens", int(left(t, node, "api", "192.0.2.1")), 6)
 }

@@ -50,8 +50,8 @@ func (v *Verdict) limitPreflight(skipped *rule) {
 		return
 	}
 	rs := v.set
-	if wait := rs.preflights.take(rs.client.Key(v.request.Client()), rs.now()); wait > 0 {
+	if wait := rs.preflights.take(rs.client.Key(v.work.request.Client()), rs.now()); wait > 0 {
 		limitless := &rule{response: new(Response), counts: skipped.counts}
-		*v = Verdict{Rule: skipped.Name, RetryAfter: wait, set: rs, rule: limitless, request: v.request}
+		*v = Verdict{Rule: skipped.Name, RetryAfter: wait, set: rs, rule: limitless, header: v.header, work: v.work}
 	}
 }

@@ -47,6 +47,7 @@ type Request struct {
 	aliasesRead   bool     // aliases is set
 	overrides     []string // see methodOverrides
 	aliases       []string // the names of headers that have an underscore or a dot
+	addressKey    string   // see byIP
 	fields        []*keyField
 	bytes         int // see size
 }

@@ -124,7 +124,7 @@ func (v *Verdict) SetHeaders(head http.Header) {
 		wait = v.wait()
 	}
 	v.markBlocked(head)
-	problems.Expose(head, v.request.Header)
+	problems.Expose(head, v.header)
 	s := v.set.scratch.Get().(*scratch)
 	v.render(s, -1, wait).Merge(head, v.rule.response.fields())
 	v.set.scratch.Put(s)
@@ -156,8 +156,8 @@ func (v *Verdict) Deny(w http.ResponseWriter, r *http.Request) {
 		delete(head, name)
 	}
 	v.markBlocked(head)
-	problems.Expose(head, v.request.Header)
-	problems.ShareDenial(head, v.request.Header)
+	problems.Expose(head, v.header)
+	problems.ShareDenial(head, v.header)
 	if a.Handler != nil && v.Err == nil && !v.Unavailable() {
 		v.render(s, -1, wait).Merge(head, a.fields())
 		denial := &writer{ResponseWriter: w, defaultStatus: status}

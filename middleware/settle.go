@@ -18,8 +18,8 @@ func (v *Verdict) settleCosts(o Outcome, disconnected bool) {
 	if o.Status == 0 {
 		o.Status = http.StatusOK
 	}
-	if o.Took == 0 && !v.began.IsZero() {
-		o.Took = time.Since(v.began)
+	if o.Took == 0 && !v.work.began.IsZero() {
+		o.Took = time.Since(v.work.began)
 	}
 	for _, i := range v.rule.tokens {
 		u := &v.rule.Limits[i]
@@ -32,7 +32,7 @@ func (v *Verdict) settleCosts(o Outcome, disconnected bool) {
 			actual = max(actual, v.finalCost(other, t.Cost, o, statusUnknown))
 		}
 		if actual != t.Cost {
-			t.commit(actual, time.Since(v.began)+v.waited)
+			t.commit(actual, time.Since(v.work.began)+v.work.waited)
 		}
 	}
 }
@@ -43,7 +43,7 @@ func (v *Verdict) finalCost(u *RuleLimit, cost int64, o Outcome, statusUnknown b
 		cost = 0
 	}
 	for _, after := range u.After {
-		cost = saturatingAdd(cost, max(0, after(v.request, o)))
+		cost = saturatingAdd(cost, max(0, after(v.work.request, o)))
 	}
 	return cost
 }

@@ -3,6 +3,7 @@ package middleware
 import (
 	"context"
 	"errors"
+	"net/http"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -18,6 +19,14 @@ type Verdict struct {
 	WouldDeny bool
 	// Soft is true if a limit has reached Rule.SoftLimit.
 	Soft bool
+	// Banned is true if the key is in a [Ban]. RetryAfter then covers at least the rest of the ban.
+	Banned bool
+	// Blocked is true if a block has denied a key. RetryAfter then covers the block, which may be removed earlier.
+	Blocked bool
+
+	admitted bool // the limits were charged
+	settled  bool
+
 	// Rule names the rule that decided. It is "" if no rule matched.
 	Rule string
 	// Takes has one entry for each limit of the rule, also after a denial. If the request has several variants, the
@@ -27,26 +36,26 @@ type Verdict struct {
 	Violated []string
 	// RetryAfter is the longest wait of the violated limits. jatah.Never means that waiting does not help.
 	RetryAfter time.Duration
-	// Banned is true if the key is in a [Ban]. RetryAfter then covers at least the rest of the ban.
-	Banned bool
-	// Blocked is true if a block has denied a key. RetryAfter then covers the block, which may be removed earlier.
-	Blocked bool
 	// Err is the reason why the node could not decide. It wraps ErrRequest if the request is invalid.
 	// With Config.FailOpen, a verdict that is OK has the error of a limit that was skipped.
 	Err error
 
 	set        *RuleSet
 	rule       *rule
-	request    *Request
-	waited     time.Duration // time spent in a queue
-	began      time.Time     // set if the rule needs the response
-	skipped    error         // why Config.FailOpen has skipped a limit
-	admitted   bool          // the limits were charged
-	settled    bool
-	reported   Outcome   // set by ReportResponse
-	softLimits string    // the value of SoftHeader, or ""
-	inline     [2]Taken  // memory for Takes, enough for most rules
-	names      [2]string // memory for Violated
+	header     http.Header // of the request
+	softLimits string      // the value of SoftHeader, or ""
+	work       *workspace  // nil in the copy that an ordinary handler gets: see admission
+}
+
+// workspace is what a verdict needs only for the decision, and for a cost that depends on the response.
+type workspace struct {
+	request  *Request
+	waited   time.Duration // time spent in a queue
+	began    time.Time     // set if the rule needs the response
+	skipped  error         // why Config.FailOpen has skipped a limit
+	reported Outcome       // set by ReportResponse
+	inline   [2]Taken      // memory for Takes, enough for most rules
+	names    [2]string     // memory for Violated
 }
 
 // Taken describes a request's take from one limit.
@@ -130,7 +139,7 @@ type contextKey struct{}
 
 // NewContext returns a context that carries the verdict. [RuleSet.Middleware] does this for you.
 func NewContext(ctx context.Context, v *Verdict) context.Context {
-	return context.WithValue(ctx, contextKey{}, v)
+	return &verdictContext{ctx, v}
 }
 
 // FromContext returns the verdict on the current request, or nil.
