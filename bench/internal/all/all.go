@@ -29,7 +29,7 @@ func Main(gubernator driver.Gubernator) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	suites := []report.Suite{
 		local.Suite(), life.Suite(), distributed.Embedded(), distributed.Pressure(), distributed.Capacity(),
-		distributed.Speed(), distributed.Once(), redisport.Suite(), clients.Suite(),
+		distributed.Speed(), distributed.Once(), redisport.Suite(), clients.Suite(), local.Middleware(),
 	}
 	err := run(ctx, os.Args[1:], suites, report.Options{Log: log.Printf, Gubernator: gubernator}, os.Stdout)
 	stop()
