@@ -18,7 +18,7 @@ type requestState struct {
 }
 
 // admission is all that the handler of an ordinary request can reach. It is a copy, so that the larger requestState can
-// be reused: most of the middleware's CPU time goes into allocating memory and collecting it.
+// be reused: allocating and collecting memory is a large part of the middleware's CPU time.
 type admission struct {
 	request http.Request
 	ctx     verdictContext

@@ -263,7 +263,7 @@ func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 	})
 }
 
-// Memory is most of the middleware's cost. A denial allocates the header values, and an admission also the
+// Memory is much of the middleware's cost. A denial allocates the header values, and an admission also the
 // verdict with a copy of the request. A denial under two limits costs more than an admission, because the shortcut of
 // a take-all never denies.
 func TestAllocationBudget(t *testing.T) {
