@@ -21,15 +21,17 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// An owner's low-balance set holds 7,000 keys. A quota that fills it is forwarded, and other limits stay local.
+// An owner's low-balance set holds about 12,000 keys if it has 8 MiB of memory. A quota that fills it is forwarded, and
+// other limits stay local.
 func TestExhaustedQuotasFallBackToForwarding(t *testing.T) {
 	t.Parallel()
-	nodes, keys := scale.Pick(2, 3), scale.Pick(17_000, 30_000)
+	nodes, keys := scale.Pick(2, 3), scale.Pick(30_000, 36_000)
 	limit := jatah.Limit{Name: "quota", Rate: jatah.PerDay(20), Mode: jatah.Hybrid}
 	inCluster(t, 1, limit, keys, func(cc *checkedCluster) {
 		var log testlog.Log
 		cc.tune = func(c *jatah.Config) {
 			c.Limits = []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}
+			c.MaxMemory = 8 << 20
 			if c.Node == cc.hosts[0].name {
 				c.Logger = log.Logger()
 			}
