@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/internal/testkit/workload"
 )
 
 // length is how long the traffic of each class is measured.
@@ -134,23 +135,10 @@ func classes() []class {
 	}
 }
 
-// request is one call of a node.
-type request struct {
-	at    time.Duration // since the traffic began
-	node  int
-	parts []charge // all pass, or none
-}
-
-// charge is the cost of a request at one limit.
-type charge struct {
-	Limit, Key string
-	Cost       int64
-}
-
 // script returns the requests of the class during span, in the order of their times. It is deterministic.
-func (c class) script(nodes int, span time.Duration) []request {
+func (c class) script(nodes int, span time.Duration) []workload.Request {
 	rng := rand.New(rand.NewPCG(1, 2))
-	var all []request
+	var all []workload.Request
 	user := 0
 	for _, crowd := range c.crowds {
 		for range crowd.users * nodes {
@@ -160,23 +148,23 @@ func (c class) script(nodes int, span time.Duration) []request {
 			user++
 		}
 	}
-	slices.SortStableFunc(all, func(a, b request) int { return cmp.Compare(a.at, b.at) })
+	slices.SortStableFunc(all, func(a, b workload.Request) int { return cmp.Compare(a.At, b.At) })
 	return all
 }
 
-func (c class) request(rng *rand.Rand, at time.Duration, user, nodes int) request {
-	q := request{at: at, node: rng.IntN(nodes)}
+func (c class) request(rng *rand.Rand, at time.Duration, user, nodes int) workload.Request {
+	q := workload.Request{At: at, Node: rng.IntN(nodes)}
 	if c.sticky {
-		q.node = user % nodes
+		q.Node = user % nodes
 	}
 	if c.oneKey {
 		user = 0
 	}
 	cost := 1 + rng.Int64N(max(1, c.mostCost))
-	q.parts = []charge{{Limit: c.name, Key: strconv.Itoa(user), Cost: cost}}
+	q.Parts = []workload.Charge{{Limit: c.name, Key: strconv.Itoa(user), Cost: cost}}
 	if c.grouped {
 		group := user % (3 * nodes)
-		q.parts = append(q.parts, charge{Limit: groupLimit.Name, Key: strconv.Itoa(group), Cost: cost})
+		q.Parts = append(q.Parts, workload.Charge{Limit: groupLimit.Name, Key: strconv.Itoa(group), Cost: cost})
 	}
 	return q
 }

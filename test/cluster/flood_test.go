@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -35,14 +34,7 @@ func inFleets(t *testing.T, instances int, limits []jatah.Limit, f func(*fleet))
 // inFleet runs f with instances that are stateless if there are servers.
 func inFleet(t *testing.T, servers, instances int, limits []jatah.Limit, f func(*fleet)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.NewCluster(t, scale.FirstSeed())
-		c.SetConditions(simnet.Conditions{DelayMin: 500 * time.Microsecond, DelayMax: 500 * time.Microsecond})
-		for i := 1; i <= servers+instances; i++ {
-			c.Open(i, jatah.Config{Join: []string{testnode.Addr(1)}, Limits: limits, Stateless: servers > 0 && i > servers})
-			time.Sleep(ms(37)) // so that the ticks of the nodes do not coincide
-		}
-		testnode.WaitReady(t, c.Nodes()...)
-		time.Sleep(3 * time.Second)
+		c := testnode.StartFleet(t, scale.FirstSeed(), servers, instances, limits)
 		f(&fleet{c, t, c.Nodes()[servers:], rand.New(rand.NewPCG(scale.FirstSeed(), 2))})
 	})
 }

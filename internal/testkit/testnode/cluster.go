@@ -51,6 +51,21 @@ func StartCluster(tb testing.TB, size int, cfg jatah.Config) *Cluster {
 	return c
 }
 
+// StartFleet returns a settled cluster of servers, followed by instances that are stateless if there are servers.
+// A round trip takes 1 ms, so a take has waited for the network if any time has passed.
+func StartFleet(tb testing.TB, seed uint64, servers, instances int, limits []jatah.Limit) *Cluster {
+	tb.Helper()
+	c := NewCluster(tb, seed)
+	c.SetConditions(simnet.Conditions{DelayMin: 500 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+	for i := 1; i <= servers+instances; i++ {
+		c.Open(i, jatah.Config{Join: []string{Addr(1)}, Limits: limits, Stateless: servers > 0 && i > servers})
+		time.Sleep(37 * time.Millisecond) // so that the ticks of the nodes do not coincide
+	}
+	WaitReady(tb, c.Nodes()...)
+	time.Sleep(3 * time.Second)
+	return c
+}
+
 // NewCluster returns a cluster without nodes. The seed decides the fate of packets.
 func NewCluster(tb testing.TB, seed uint64) *Cluster {
 	c := &Cluster{Net: simnet.New(seed), tb: tb, hosts: map[int]*process{}}

@@ -1,4 +1,4 @@
-package life
+package workload
 
 import (
 	"sync"
@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/checker"
 )
 
-// verdict follows the decisions of one class. send and answer are safe for concurrent use.
+// verdict follows the decisions of one script. send and answer are safe for concurrent use.
 type verdict struct {
 	rules  map[string]*bucket.Rule // by limit
 	limits map[string]jatah.Limit
@@ -18,8 +18,7 @@ type verdict struct {
 	mu           sync.Mutex
 	checker      checker.Checker
 	keys         map[[2]string]*key // by limit and key
-	waited       int
-	falseDenials int // denied requests of which each key was within its limit
+	falseDenials int                // denied requests of which each key was within its limit
 }
 
 type key struct {
@@ -33,25 +32,29 @@ func newVerdict(t *testing.T, limits []jatah.Limit) *verdict {
 	v.limits = make(map[string]jatah.Limit)
 	for _, l := range limits {
 		v.limits[l.Name] = l
-		rates := l.Rates
-		if rates == nil {
-			rates = []bucket.Rate{l.Rate}
-		}
-		rule, err := bucket.Compile(bucket.Spec{Algorithm: string(l.Algorithm), Rates: rates, Burst: l.Burst})
-		if err != nil {
-			t.Fatal(err)
-		}
-		v.rules[l.Name] = rule
+		v.rules[l.Name] = compile(t, l)
 	}
 	return v
 }
 
-func (v *verdict) key(part charge) *key {
+func compile(t *testing.T, l jatah.Limit) *bucket.Rule {
+	rates := l.Rates
+	if rates == nil {
+		rates = []bucket.Rate{l.Rate}
+	}
+	rule, err := bucket.Compile(bucket.Spec{Algorithm: string(l.Algorithm), Rates: rates, Burst: l.Burst})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return rule
+}
+
+func (v *verdict) key(part Charge) *key {
 	name := [2]string{part.Limit, part.Key}
 	if v.keys[name] == nil {
 		rule := v.rules[part.Limit]
 		promised := rule
-		if l := v.limits[part.Limit]; l.Parent != "" {
+		if l := v.limits[part.Limit]; l.Guaranteed.Count > 0 {
 			promised, _ = bucket.Parse(l.Guaranteed.String())
 		}
 		v.keys[name] = &key{Key: v.checker.Key(part.Key, promised), rule: rule}
@@ -59,25 +62,24 @@ func (v *verdict) key(part charge) *key {
 	return v.keys[name]
 }
 
-// send notes that a request begins, and returns the time.
-func (v *verdict) send(parts []charge) (sent int64) {
+// send notes that a request begins. It returns the time, and whether the request leaves a key under half of its burst.
+func (v *verdict) send(parts []Charge) (sent int64, near bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	sent = time.Now().UnixNano()
 	for _, part := range parts {
-		v.key(part).Send(sent, part.Cost)
+		k := v.key(part)
+		near = near || k.Balance(sent)-float64(part.Cost) < float64(k.rule.Limit())/2
+		k.Send(sent, part.Cost)
 	}
-	return sent
+	return sent, near
 }
 
 // answer notes the decision of a request.
-func (v *verdict) answer(parts []charge, sent int64, passed bool) {
+func (v *verdict) answer(parts []Charge, sent int64, passed bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	now := time.Now().UnixNano()
-	if now > sent {
-		v.waited++
-	}
 	before := v.checker.Excused
 	for _, part := range parts {
 		k := v.key(part)
@@ -107,26 +109,4 @@ func (v *verdict) overAdmission() (worst float64) {
 		worst = max(worst, checker.OverAdmission(v.rules[total], admitted)-float64(guarantees[total]))
 	}
 	return worst
-}
-
-func TestTheVerdictFindsBrokenPromises(t *testing.T) {
-	v := newVerdict(t, []jatah.Limit{{Name: "daily", Rate: jatah.PerDay(10)}})
-	decide := func(passed bool, cost int64, keys ...string) {
-		var parts []charge
-		for _, k := range keys {
-			parts = append(parts, charge{Limit: "daily", Key: k, Cost: cost})
-		}
-		v.answer(parts, v.send(parts), passed)
-	}
-	decide(true, 10, "spent")
-	decide(false, 1, "spent", "new")
-	if v.falseDenials != 0 || v.overAdmission() != 0 {
-		t.Errorf("after right decisions: %d false denials, over-admission %v", v.falseDenials, v.overAdmission())
-	}
-	decide(false, 1, "new")
-	decide(true, 1, "spent")
-	if v.falseDenials != 1 || v.overAdmission() < 0.9 {
-		t.Errorf("after wrong decisions: %d false denials, over-admission %v; want 1 and 1",
-			v.falseDenials, v.overAdmission())
-	}
 }
