@@ -81,27 +81,35 @@ func Suite() report.Suite {
 	return report.Suite{Name: "life", Doc: doc, Summary: summary, Run: run, Check: exceeded, Chart: chart}
 }
 
-// run has one round, because the machine does not change the figures.
 func run(ctx context.Context, o report.Options, emit func(report.Sample)) error {
-	file := filepath.Join(o.Dir, "life.json")
-	test := exec.CommandContext(ctx, "go", "test", "github.com/jatah-io/jatah/bench/life", "-count=1", "-timeout=1h",
-		"-run=^TestLife$", fmt.Sprint("-short=", o.Short), "-samples="+file)
-	out, err := test.CombinedOutput()
+	samples, err := runTest(ctx, o, emit, "-run=^TestLife$")
 	if err != nil {
-		return fmt.Errorf("life: go test: %w\n%s", err, out)
+		return err
+	}
+	return missing(samples, o.Short)
+}
+
+// runTest emits and returns the samples of a test. It has one round, because the machine does not change the figures.
+func runTest(ctx context.Context, o report.Options, emit func(report.Sample), flags ...string) (report.Set, error) {
+	file := filepath.Join(o.Dir, "life.json")
+	args := slices.Concat([]string{"test", "github.com/jatah-io/jatah/bench/life", "-count=1", "-timeout=1h",
+		fmt.Sprint("-short=", o.Short)}, flags, []string{"-samples=" + file})
+	out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput()
+	if err != nil {
+		return nil, fmt.Errorf("life: go test: %w\n%s", err, out)
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return fmt.Errorf("life: %w", err)
+		return nil, fmt.Errorf("life: %w", err)
 	}
 	var samples report.Set
 	if err := json.Unmarshal(text, &samples); err != nil {
-		return fmt.Errorf("life: %s: %w", file, err)
+		return nil, fmt.Errorf("life: %s: %w", file, err)
 	}
 	for _, one := range samples {
 		emit(one)
 	}
-	return missing(samples, o.Short)
+	return samples, nil
 }
 
 // missing reports each figure that a whole run should have, so that no bound holds for lack of a measurement.

@@ -14,6 +14,7 @@ func TestPublish(t *testing.T) {
 	const begin, other = "<!-- numbers of demo -->\n", "\n<!-- numbers of other -->\nkept\n" + endOfQuote
 	root := t.TempDir()
 	err := os.CopyFS(root, fstest.MapFS{
+		"README.id.md":            {},
 		"README.md":               {Data: []byte(other)},
 		"docs/why/performance.md": {Data: []byte(begin + "old\n" + endOfQuote + other)},
 		"bench/results/demo.md":   {Data: []byte("old")},

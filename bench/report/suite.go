@@ -17,6 +17,8 @@ type Suite struct {
 	Chart func(Set) string
 	// Modules are the paths of the measured modules. The page lists their versions.
 	Modules []string
+	// NeedsTraces means that the results are only printed unless Options.Traces is set.
+	NeedsTraces bool
 	// Run measures and emits, from one goroutine at a time. It ends early, with the context's error, when ctx does.
 	Run func(ctx context.Context, o Options, emit func(Sample)) error
 	// Check reports allocations and ratios that no noise explains. It may be nil.
@@ -29,6 +31,7 @@ type Options struct {
 	Short  bool
 	Rounds int                           // at least 1: how often each peer has its turn
 	Dir    string                        // an empty directory for scratch files, removed afterwards
+	Traces string                        // the absolute path of the folder with recorded traffic, or ""
 	Log    func(format string, a ...any) // progress, without newline; never nil
 	// Gubernator adds that peer to the suites that compare with it. It is nil outside the module bench/gubernator.
 	Gubernator driver.Gubernator

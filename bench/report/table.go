@@ -13,13 +13,18 @@ type Summary struct {
 	Conditions string   // Markdown, above the table
 	Peers      []string // the rows; nil: all peers
 	Columns    []Column
+	Conclusion func(Set) string // Markdown, below the table; may be nil
 }
 
 // Column is one figure of each peer.
 type Column struct{ Label, Case, Unit string }
 
 func (s Summary) markdown(set Set) string {
-	return s.Conditions + "\n\n" + set.table("", s.Peers, s.Columns, false)
+	text := s.Conditions + "\n\n" + set.table("", s.Peers, s.Columns, false)
+	if s.Conclusion != nil {
+		text += "\n" + s.Conclusion(set) + "\n"
+	}
+	return text
 }
 
 // details has a table for each unit, with all its cases.

@@ -9,7 +9,7 @@ import (
 )
 
 // quotingPages may quote the summary of a suite, between "<!-- numbers of NAME -->" and endOfQuote.
-var quotingPages = []string{"README.md", "docs/why/performance.md"}
+var quotingPages = []string{"README.md", "README.id.md", "docs/why/performance.md"}
 
 const endOfQuote = "<!-- end of numbers -->"
 

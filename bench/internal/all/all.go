@@ -10,6 +10,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -28,7 +29,7 @@ import (
 func Main(gubernator driver.Gubernator) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	suites := []report.Suite{
-		local.Suite(), life.Suite(), distributed.Embedded(), distributed.Pressure(), distributed.Capacity(),
+		local.Suite(), life.Suite(), life.Traces(), distributed.Embedded(), distributed.Pressure(), distributed.Capacity(),
 		distributed.Speed(), distributed.Once(), redisport.Suite(), clients.Suite(),
 	}
 	err := run(ctx, os.Args[1:], suites, report.Options{Log: log.Printf, Gubernator: gubernator}, os.Stdout)
@@ -51,6 +52,10 @@ func run(ctx context.Context, args []string, suites []report.Suite, o report.Opt
 	only := f.String("only", strings.Join(names, ","), "run only these `suites`")
 	f.BoolVar(&o.Short, "short", false, "take a minute, and print the results instead of publishing them")
 	f.IntVar(&o.Rounds, "rounds", 3, "how often each peer has its turn")
+	f.Func("traces", "the `folder` with the recorded traffic for the suite traces", func(dir string) (err error) {
+		o.Traces, err = filepath.Abs(dir)
+		return err
+	})
 	_ = f.Parse(args) // exits on an error
 	wanted := strings.Split(*only, ",")
 	switch {
@@ -84,7 +89,7 @@ func runSuite(ctx context.Context, s report.Suite, o report.Options, stdout io.W
 		return err
 	}
 	meta := s.Describe(ctx, root, o.Rounds)
-	if o.Short {
+	if o.Short || s.NeedsTraces && o.Traces == "" {
 		fmt.Fprintln(stdout, s.Page(meta, set))
 	} else {
 		err = s.Publish(root, meta, set)

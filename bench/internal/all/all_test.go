@@ -38,3 +38,11 @@ func TestRun(t *testing.T) {
 		expect.Equal(t, c.arg+": pages", strings.Count(out.String(), "# Results"), c.pages)
 	}
 }
+
+func TestGeneratedTrafficIsNotPublished(t *testing.T) {
+	measure := func(context.Context, report.Options, func(report.Sample)) error { return nil }
+	suites := []report.Suite{{Name: "demo", NeedsTraces: true, Run: measure}}
+	var out strings.Builder
+	expect.Is(t, "the run", run(t.Context(), nil, suites, report.Options{Log: t.Logf}, &out), nil)
+	expect.Equal(t, "printed pages", strings.Count(out.String(), "# Results"), 1)
+}
