@@ -204,7 +204,7 @@ func TestUsageLeavesWithinATick(t *testing.T) {
 // short rate, so the owner takes over before the day's balance matters: once it is under two short bursts.
 func TestADailyRateBesideAShortOne(t *testing.T) {
 	t.Parallel()
-	for _, algorithm := range []jatah.Algorithm{jatah.TokenBucket, jatah.FixedWindow} {
+	for _, algorithm := range scale.Rows(1, jatah.TokenBucket, jatah.FixedWindow) {
 		limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rates: []jatah.Rate{jatah.PerSecond(100), jatah.PerDay(500)}}
 		t.Run(string(algorithm), func(t *testing.T) {
 			inFleet(t, 3, scale.Pick(5, 10), []jatah.Limit{limit}, func(f *fleet) {
