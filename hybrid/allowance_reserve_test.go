@@ -174,6 +174,38 @@ func TestANodeRecoversFromACopyThatFillsItsMemory(t *testing.T) {
 	small.check(small.hasAllowance(), "got no allowance in the next window")
 }
 
+// The set gains 10,000 keys at once, as in the rescan after a server has left during an attack.
+func TestALargeLowBalanceSetArrivesInPieces(t *testing.T) {
+	w := mixed(t, 1, 1, perMinute(100))
+	home, a := w.nodes[0].user("k"), w.nodes[1].user("k")
+	largest := 0
+	w.onPacket = func(msg []byte) { largest = max(largest, len(msg)) }
+	fill := func() {
+		for i := range uint64(10_000) {
+			home.e.lowBalance.Add(home.e.Now(), "api", 1<<63+i, home.e.Now()+60*sec)
+		}
+	}
+	catchUp := func() {
+		w.until(sec, "an allowance for other keys", func() bool {
+			a.check(!a.hasAllowance(), "a spent key has an allowance")
+			return a.on("other").hasAllowance()
+		})
+	}
+	w.holdSyncs()
+	a.passesAtOnce(10)
+	fill()
+	expect.Equal(t, "admitted by the owner", home.takes("k", 100), 90)
+	expect.InRange(t, "bytes of the recall", largest, 1, 1000)
+	w.restoreLinks()
+	catchUp()
+
+	home.e.lowBalance.Restart()
+	fill()
+	w.sleep(2 * tick)
+	catchUp()
+	expect.InRange(t, "bytes of the largest reply", largest, 30_000, 50_000)
+}
+
 // A cost of 300 is over half of the allowance, so its sync does not wait for the tick.
 func TestASyncCausesOneHeartbeat(t *testing.T) {
 	for _, cost := range []int64{1, 300} {

@@ -1,7 +1,6 @@
 package allowance
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
@@ -132,11 +131,10 @@ func (t *Table) finish(f *flight, reply []byte) {
 	}
 	// Apply the low-balance set first, or a confirmation could replenish the allowance of a key in it.
 	ok = ok && l.apply(&r.update)
-	// A reply that does not renew the session has no update of the low-balance set either. The copy here may be stale,
-	// so stop spending at once.
+	// A reply that does not renew the session does not bring the copy of the low-balance set up to date either, so stop
+	// spending at once.
 	if ok && !r.renewed {
-		l.until.Store(0)
-		l.revokedAt = t.cfg.Now()
+		l.endSession(t.cfg.Now())
 	}
 	for i, item := range f.items {
 		if !ok || !r.results[i].ok {
@@ -175,9 +173,9 @@ func (t *Table) Recalled(now int64, from string, in *wire.Reader) (answer []byte
 	} else if i >= 0 {
 		sender = routes.links[i]
 		concerned = routes.links[i : i+1]
-		if !sender.apply(&update) {
-			in.Fail(errors.New("allowance: recall skips changes of the low-balance set"))
-			return nil
+		if !sender.apply(&update) { // it is not known which keys are recalled, so all are
+			sender.endSession(t.cfg.Now() + 1) // a sync of this very moment may have been answered before the recall
+			sender.closeAll()
 		}
 	}
 	f := newFlight(routes, sender, now)
