@@ -10,15 +10,15 @@ import (
 const SlowRefill = 10 * time.Minute
 
 // Change is the reason why a key gets another rule. It determines what happens to usage above the new capacity.
-// The old definition determines whether a rate is slow. A slow window always keeps its usage in full.
+// The old definition determines whether a rate is slow. A slow rate always keeps its usage in full, so that a
+// wrong definition can be taken back.
 type Change uint8
 
 const (
 	// Switched keeps all usage. The key may switch back, and would otherwise gain tokens on each round trip.
 	Switched Change = iota
-	// Overridden caps the usage of a fast rate at the new capacity, so that slowing a download does not freeze it.
-	Overridden
-	// Redefined also caps the debt of a slow bucket, as Rule.Charge does.
+	// Redefined is for a new definition or override. It caps the usage of a fast rate at the new capacity, so that
+	// slowing a download does not freeze it.
 	Redefined
 )
 
@@ -43,11 +43,7 @@ func (r *Rule) Convert(s State, at int64, from *Rule, change Change) State {
 		}
 		if old >= 0 && r.sameAlgorithm(from) && from.rates[old].retention() > SlowRefill {
 			part.Data = append(part.Data[:0], from.rates.part(s, old).Data...)
-			data := carry(part, at, from.rates[old], to)
-			if b, ok := to.(*tokenBucket); ok && change == Redefined && b.speed > 0 {
-				return writeDeficit(data, readDeficit(data).min(b.maxDeficit))
-			}
-			return data
+			return carry(part, at, from.rates[old], to)
 		}
 		usage := from.usageFor(r.spec.Rates[i], s, at)
 		switch {

@@ -324,3 +324,26 @@ func exhaust(ctx context.Context, l *jatah.Limiter, key string) (passed int) {
 		passed++
 	}
 }
+
+// While the plan is missing, its keys get the default quota, which is a hundredth of it.
+func TestAMisspeltPlanCanBeTakenBack(t *testing.T) {
+	for _, algorithm := range []jatah.Algorithm{jatah.TokenBucket, jatah.SlidingWindow, jatah.FixedWindow} {
+		synctest.Test(t, func(t *testing.T) {
+			withPlan := func(name string) jatah.Limit {
+				return jatah.Limit{Name: "calls", Algorithm: algorithm, Rate: jatah.PerDay(100),
+					Plans: map[string]jatah.Plan{name: {Rate: jatah.PerDay(10_000)}}}
+			}
+			c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{withPlan("pro")}})
+			pro := plan(t, limiterAt(c.Node(1), "calls"), "pro")
+			pro.Take(t.Context(), "ada", 9000)
+			for _, name := range []string{"por", "pro"} {
+				for i := 1; i <= 3; i++ {
+					setLimits(t, c.Node(i), withPlan(name))
+				}
+				time.Sleep(time.Second)
+				expect.Equal(t, "allowed with the plan "+name, pro.Take(t.Context(), "ada", 1).OK, name == "pro")
+			}
+			expect.Equal(t, fmt.Sprint(algorithm, ": tokens left"), peek(t, pro, "ada").Remaining, 999)
+		})
+	}
+}

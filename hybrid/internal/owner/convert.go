@@ -93,6 +93,6 @@ func (k *key) capUsage(r *Request) {
 	if next.Remaining(next.Convert(copied, k.now, own, bucket.Switched), k.now) >= 0 {
 		return
 	}
-	k.state = own.Convert(next.Convert(k.state, k.now, own, bucket.Overridden), k.now, next, bucket.Switched)
+	k.state = own.Convert(next.Convert(k.state, k.now, own, bucket.Redefined), k.now, next, bucket.Switched)
 	k.changed = true
 }

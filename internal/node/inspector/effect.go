@@ -320,7 +320,7 @@ func debtAfter(first, then *spec.Spec) (debt int64, lasts time.Duration) {
 			excess = first.Capacity() - then.Capacity()
 			refill *= float64(first.Capacity()) / float64(high.Count)
 		}
-		capped := refill <= float64(bucket.SlowRefill) // see bucket.Overridden
+		capped := refill <= float64(bucket.SlowRefill) // see bucket.Redefined
 		if capped || excess <= 0 || low.Count == 0 {
 			return
 		}
