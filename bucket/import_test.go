@@ -39,7 +39,7 @@ func TestImport(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s, short := rule.Import(rule.Charge(State{}, now, c.has), now, c.row)
+		s, short := rule.Import(rule.Charge(State{}, now, c.has), now, c.row, 0)
 		if used, reset := rule.Usage(s, now)[0].Used, rule.Reset(s, now); used != c.used || reset != c.reset {
 			t.Errorf("%s: %d are used for %v, want %d for %v", c.name, used, reset, c.used, c.reset)
 		}
@@ -47,7 +47,7 @@ func TestImport(t *testing.T) {
 			t.Errorf("%s: short is %v", c.name, short)
 		}
 		if later := in(time.Minute); c.row.ResetAt != 0 {
-			s, _ = rule.Import(s, later, c.row)
+			s, _ = rule.Import(s, later, c.row, 0)
 			if got, want := rule.Reset(s, later), c.reset-time.Minute; got != want {
 				t.Errorf("%s: after a second import, the key is full in %v, want %v", c.name, got, want)
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -169,4 +170,27 @@ func TestImportedUsageIsNotAddedToARecordThatReturns(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		expect.Equal(t, "usage", peek(t, l, "acme").Spent, 600)
 	})
+}
+
+// The bucket refills a token in 8.64 s, so it has regained some of the reservations before the import.
+func TestImportAndExportLeaveOpenReservationsOut(t *testing.T) {
+	for _, algorithm := range []jatah.Algorithm{jatah.TokenBucket, jatah.FixedWindow} {
+		synctest.Test(t, func(t *testing.T) {
+			c, at := startWithInstances(t, jatah.Limit{Name: "budget", Rate: jatah.PerDay(10_000), Algorithm: algorithm})
+			first, _ := at[0].Reserve(t.Context(), "ada", 4000, time.Hour)
+			second, _ := at[1].Reserve(t.Context(), "ada", 4000, time.Hour)
+			time.Sleep(20 * time.Second)
+			row := hybrid.Row{Key: "ada", Used: 8500, ResetAt: time.Now().Add(24 * time.Hour).Truncate(24 * time.Hour)}
+			expect.Equal(t, "raised", importRow(t, at[2], row).Raised, true)
+			page, err := testnode.Internal(c.Node(1)).Inspect().Keys(t.Context(), inspector.KeysQuery{Limit: "budget"})
+			if err != nil || len(page.Keys) != 1 {
+				t.Fatalf("got the keys %+v, %v; want one", page.Keys, err)
+			}
+			expect.Equal(t, "exported usage and balance", []int64{page.Keys[0].Used, page.Keys[0].Remaining}, []int64{8500, 0})
+			expect.Equal(t, "raised again", importRow(t, at[2], row).Raised, false)
+			first.Commit(t.Context(), 100)
+			second.Commit(t.Context(), 100)
+			expect.Equal(t, fmt.Sprint(algorithm, ": usage"), peek(t, at[2], "ada").Spent, 8700)
+		})
+	}
 }
