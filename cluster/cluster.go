@@ -94,7 +94,7 @@ type Cluster struct {
 	meta          meta
 	metaBytes     []byte
 	peers         map[uint64]*peer // by process: all others that memberlist considers alive
-	formerPeers   map[uint64]*peer // dropped by memberlist, kept in case they return
+	formerPeers   map[uint64]*peer // dropped by memberlist: see retainPeer
 	lost          map[string]lostMember
 	forgotten     map[string]uint64       // name to process, as removed by Forget
 	processes     map[string]*processInfo // by wire name

@@ -196,22 +196,27 @@ func (p *peer) update(m meta) {
 	p.left = p.left || m.State == leaving
 }
 
-// retainPeer keeps a process that memberlist has dropped. It may return after a network partition, and its
-// retransmitted requests must not run twice. Called with mu held.
+// retainPeer keeps a process that memberlist has dropped, so that its requests never run twice. It may return after a
+// network partition and retransmit them. Even one that has left can seem to return, if somebody replays its packets.
+// Those are bounded separately, so that a deployment evicts none that can really return. Called with mu held.
 func (c *Cluster) retainPeer(p *peer) {
-	if p.left {
+	c.formerPeers[p.proc] = p
+	var alike []*peer
+	for _, other := range c.formerPeers {
+		if other.left == p.left && other != p {
+			alike = append(alike, other)
+		}
+	}
+	if len(alike) < maxLost && len(c.formerPeers) <= 2*maxLost {
 		return
 	}
-	c.formerPeers[p.proc] = p
-	if len(c.formerPeers) > maxLost {
-		victim := p
-		for _, other := range c.formerPeers {
-			if other.evictsBefore(victim.processInfo) {
-				victim = other
-			}
+	victim := p
+	for _, other := range alike {
+		if other.evictsBefore(victim.processInfo) {
+			victim = other
 		}
-		delete(c.formerPeers, victim.proc)
 	}
+	delete(c.formerPeers, victim.proc)
 }
 
 // alive handles memberlist's notification that a process has joined or changed.

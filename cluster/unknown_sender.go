@@ -45,7 +45,7 @@ func (c *Cluster) unknownSenderLoop() {
 	}
 }
 
-// pushPullTarget returns an address from which to learn about an unknown sender: its own if it is a former peer, and
+// pushPullTarget returns an address from which to learn about an unknown sender: its own if it may have returned, and
 // otherwise a random peer's, because some member must have told the sender about this node.
 func (c *Cluster) pushPullTarget(proc uint64) (netip.AddrPort, bool) {
 	c.mu.Lock()
@@ -53,7 +53,7 @@ func (c *Cluster) pushPullTarget(proc uint64) (netip.AddrPort, bool) {
 	if c.meta.State == leaving || c.peers[proc] != nil {
 		return netip.AddrPort{}, false
 	}
-	if p := c.formerPeers[proc]; p != nil {
+	if p := c.formerPeers[proc]; p != nil && !p.left {
 		return p.addr(), true
 	}
 	var addrs []netip.AddrPort
