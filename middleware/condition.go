@@ -105,23 +105,30 @@ func Method(methods ...string) Condition {
 func Path(patterns ...string) Condition {
 	t := newTerm(hasPath, syntax.CheckPath, patterns...)
 	return Condition{term: t, holds: func(q *Request) bool {
-		p := q.path()
-		for _, pattern := range patterns {
-			if q.matchesPath(pattern, p) {
-				return true
-			}
+		holds := q.matchesAnyPath(patterns)
+		if !q.negated || q.hasPlainSlashes() {
+			return holds
 		}
-		return false
+		// /login/ usually matches /login in every variant. Under Not, it would then escape the rule.
+		q.exempting = true
+		exactly := q.matchesAnyPath(patterns)
+		q.exempting = false
+		if exactly != holds && q.assumes(ignoresSlashes) {
+			return holds
+		}
+		return exactly
 	}}
 }
 
-// Not matches if the condition does not.
+// Not matches if the condition does not. A request that only some frameworks would match counts both ways: /LOGIN is
+// charged to a rule with Not(Path("/login")), and also to a later rule for /login.
 func Not(c Condition) Condition {
 	t := term{kind: isNot, terms: []term{c.term}}
 	return Condition{term: t, holds: func(q *Request) bool {
-		q.exempting = !q.exempting
+		exempting, negated := q.exempting, q.negated
+		q.exempting, q.negated = false, true
 		holds := c.holds(q)
-		q.exempting = !q.exempting
+		q.exempting, q.negated = exempting, negated
 		return !holds
 	}}
 }

@@ -33,6 +33,22 @@ func (q *Request) path() string {
 	return known.path
 }
 
+// hasPlainSlashes reports whether the path needs no cleaning and has no trailing slash.
+func (q *Request) hasPlainSlashes() bool {
+	return q.path() == q.Path && !strings.HasSuffix(q.Path, "/")
+}
+
+// matchesAnyPath reports whether the request's path matches one of the patterns in the current variant.
+func (q *Request) matchesAnyPath(patterns []string) bool {
+	p := q.path()
+	for _, pattern := range patterns {
+		if q.matchesPath(pattern, p) {
+			return true
+		}
+	}
+	return false
+}
+
 // matchesPath reports whether the path p matches a pattern in the current variant.
 func (q *Request) matchesPath(pattern, p string) bool {
 	for {

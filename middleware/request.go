@@ -41,6 +41,7 @@ type Request struct {
 	variants  variants
 	readErr   error // why the condition, key or cost being tried cannot be read
 	exempting bool  // the condition being tried would exempt the request, so it takes the request literally
+	negated   bool  // it is inside a Not, so each inexact match needs a variant in which it fails
 
 	// The following is read from the request once, when first needed.
 	overridesRead bool     // overrides is set

@@ -18,6 +18,7 @@ const (
 	ignoresCase      ambiguity = "ignores case"       // Express, ASP.NET
 	ignoresSuffix    ambiguity = "ignores .json"      // Rails
 	addsSlash        ambiguity = "adds a slash"       // most routers
+	ignoresSlashes   ambiguity = "drops a slash"      // Rails, in //login and /login/
 	uppercasesMethod ambiguity = "reads post as POST" // Flask
 	obeysOverride    ambiguity = "obeys _method"      // Rails, Laravel, and middleware for most frameworks
 )
