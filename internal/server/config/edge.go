@@ -46,7 +46,7 @@ type EdgeRule struct {
 	For string `yaml:"for" enum:"anonymous,authenticated,everyone"`
 	// Each list that is not empty must match.
 	When EdgeMatch `yaml:",inline"`
-	// Conditions that must not match.
+	// A condition that must not match. Only one kind is allowed, such as path.
 	Not EdgeMatch `yaml:"not,nonempty" want:"fields, as in {path: [/health]}"`
 	// The limits that a request is charged to. All are charged, or none.
 	Limits []EdgeLimit `yaml:"limits,nonempty" noun:"a limit" want:"a list, as in [{limit: api, key: [address]}]"`

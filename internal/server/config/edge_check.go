@@ -70,6 +70,9 @@ func (r *EdgeRule) Check(n decode.Node) {
 		n.Report("has no limits: add `limits: [{limit: ..., key: [address]}]`, or `exempt: true` to count nothing")
 	case r.Exempt && configuresDenials:
 		n.Report("denies nothing, because it is exempt: remove dry_run, soft_limit, ban and response")
+	case len(r.Not.conditions()) > 1:
+		n.Field("not").ReportName("has several kinds of conditions, so it is unclear whether one or all must match: " +
+			"keep one kind, or put a rule with `exempt: true` before this one")
 	default:
 		r.checkSoftLimit(n.Field("soft_limit"))
 		r.checkBan(n.Field("ban"))

@@ -30,7 +30,7 @@ edge:
       method: [GET, POST]
       header: [X-Api-Key, X-Env=test]
       cookie: sid
-      not: {path: /api/status, header: X-Internal}
+      not: {path: /api/status}
       limits:
         - {limit: api, key: [account, header:X-Api-Key, "text:a b"], plan: pro, cost: 7}
         - {limit: address, key: address, cost: {query: rows, per: 500, min: 2, max: 10, missing: 3}}
@@ -59,7 +59,7 @@ func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
 					Path: []string{"/api/*", "/v2/*/list"}, Method: []string{"GET", "POST"},
 					Header: []string{"X-Api-Key", "X-Env=test"}, Cookie: []string{"sid"},
 				},
-				Not: EdgeMatch{Path: []string{"/api/status"}, Header: []string{"X-Internal"}},
+				Not: EdgeMatch{Path: []string{"/api/status"}},
 				Limits: []EdgeLimit{
 					{Limit: "api", Key: []string{"account", "header:X-Api-Key", "text:a b"}, Plan: "pro",
 						Cost: &EdgeCost{Tokens: 7}},
@@ -141,6 +141,8 @@ var invalidEdges = []struct{ name, edge, want string }{
 		`f.yaml:5:44: edge.rules[0].limits[0].key: ... not a query parameter`},
 	{"an empty list", withRule("path: [], exempt: true"), `f.yaml:5:23: edge.rules[0].path:`},
 	{"not of nothing", withRule("not: [/x], exempt: true"), `f.yaml:5:22: edge.rules[0].not:`},
+	{"not of two kinds", withRule("not: {path: /health, method: GET}, limits: [{limit: api, key: address}]"),
+		`f.yaml:5:17: edge.rules[0].not: ... keep one kind`},
 	{"not for whom", withRule("not: {for: anonymous}, exempt: true"), `f.yaml:5:23: edge.rules[0].not.for:`},
 	{"a limit that is none", withRule("limits: [{limit: apo, key: address}]"),
 		`f.yaml:5:34: edge.rules[0].limits[0].limit: ... did you mean "api"`},
