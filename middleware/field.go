@@ -12,8 +12,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-
-	"github.com/jatah-io/jatah/internal/normalize"
 )
 
 // A Field locates a value in a request. Create one with [Query] or [Body]. [Field.Key] turns it into a key part, and
@@ -120,55 +118,17 @@ func (f Field) read(q *Request, l valueCost) fieldResult {
 	return r
 }
 
-// findInPairs reads a query or a form. Like some servers, it also splits at semicolons and reads pairs that net/url
-// skips.
+// findInPairs reads a query or a form.
 func (f Field) findInPairs(raw string, l valueCost) (r fieldResult) {
-	for group := range strings.SplitSeq(raw, "&") {
-		for pair := range strings.SplitSeq(group, ";") {
-			name, value := cutPair(pair)
-			if pair == "" || !f.isNamed(name) {
-				continue
-			}
-			text, err := url.QueryUnescape(value)
-			if err != nil {
-				r.keepLarger(fieldResult{err: errBadValue})
-				continue
-			}
-			r.keepLarger(l.of(text).certainIf(name == f.name && pair == group))
+	f.eachParameter(raw, func(p parameter) {
+		text, err := url.QueryUnescape(p.escaped)
+		if err != nil {
+			r.keepLarger(fieldResult{err: errBadValue})
+			return
 		}
-	}
+		r.keepLarger(l.of(text).certainIf(p.certain))
+	})
 	return r
-}
-
-// cutPair splits name=value. It unescapes only the name, and leaves a name with a broken escape as it is.
-func cutPair(pair string) (name, escapedValue string) {
-	name, escapedValue, _ = strings.Cut(pair, "=")
-	if plain, err := url.QueryUnescape(name); err == nil {
-		name = plain
-	}
-	return name, escapedValue
-}
-
-// These replacers normalize the name of a form field as web frameworks do.
-var (
-	dotted      = strings.NewReplacer("[", ".", "]", "")            // user[name] is user.name
-	underscored = strings.NewReplacer("[", "_", ".", "_", " ", "_") // to PHP, user.name is user_name
-)
-
-// isNamed reports whether name means the field. rows[] and rows[0] mean rows in some frameworks.
-func (f Field) isNamed(name string) bool {
-	name, _, _ = strings.Cut(name, "\x00") // PHP ends a name there
-	name = strings.TrimSpace(name)
-	if !strings.ContainsAny(name, "[]. ") && !strings.Contains(f.name, "[") {
-		return normalize.Same(f.name, name)
-	}
-	if normalize.Same(f.name, underscored.Replace(name)) {
-		return true
-	}
-	want := normalize.Fold(dotted.Replace(f.name))
-	have := normalize.Fold(dotted.Replace(strings.TrimLeft(name, "[")))
-	indexed := strings.Contains(name, "[") && strings.HasPrefix(have, want+".")
-	return have == want || indexed
 }
 
 // findInBody looks for the field in the body.
@@ -223,7 +183,7 @@ var bom = []byte("\xef\xbb\xbf")
 // findInMultipart reads a multipart form.
 func (f Field) findInMultipart(data []byte, boundary string, l valueCost) (r fieldResult) {
 	parts := multipart.NewReader(bytes.NewReader(data), boundary)
-	for {
+	for n := 1; ; n++ {
 		p, err := parts.NextPart()
 		if err == io.EOF { //nolint:errorlint // a wrapped io.EOF means that the form was cut off
 			return r
@@ -237,7 +197,7 @@ func (f Field) findInMultipart(data []byte, boundary string, l valueCost) (r fie
 			r.err = errMalformedBody
 			return r
 		case f.isNamed(p.FormName()):
-			r.keepLarger(l.of(string(text)).certainIf(p.FormName() == f.name && p.FileName() == ""))
+			r.keepLarger(l.of(string(text)).certainIf(p.FormName() == f.name && p.FileName() == "" && n <= maxParameters))
 		}
 	}
 }

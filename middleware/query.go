@@ -28,34 +28,19 @@ func ByQuery(name string) KeyPart {
 	})
 }
 
-// maxParameters is the number of parameters after which Express and PHP stop reading a query.
-const maxParameters = 1000
-
 // queryValues returns the different values that applications may read for the field. "" stands for no value.
 func (f Field) queryValues(rawQuery string) (values []string, err error) {
 	certain := false // every application finds the field
-	mayBeIgnored, groups := false, 0
-	for group := range strings.SplitSeq(rawQuery, "&") {
-		groups++
-		mayBeIgnored = mayBeIgnored || groups > maxParameters || strings.Contains(group, "#")
-		rest := group
-		for more := true; more; {
-			var pair string
-			pair, rest, more = strings.Cut(rest, ";")
-			name, escaped := cutPair(pair)
-			if !f.isNamed(name) {
-				continue
-			}
-			value, err := url.QueryUnescape(escaped)
-			if err != nil || more || strings.Contains(escaped, "#") {
-				return nil, fmt.Errorf("%w: the parameter %q has a ; or a # or a broken escape: "+
-					"percent-encode its value", ErrRequest, f.name)
-			}
-			if name == f.name && pair == group && !mayBeIgnored {
-				certain = true
-			}
-			values = appendDistinct(values, strings.TrimSpace(value))
-		}
+	unclear := false // applications disagree about a value
+	f.eachParameter(rawQuery, func(p parameter) {
+		value, err := url.QueryUnescape(p.escaped)
+		unclear = unclear || err != nil || p.semicolon || strings.Contains(p.escaped, "#")
+		certain = certain || p.certain
+		values = appendDistinct(values, strings.TrimSpace(value))
+	})
+	if unclear {
+		return nil, fmt.Errorf("%w: the parameter %q has a ; or a # or a broken escape: "+
+			"percent-encode its value", ErrRequest, f.name)
 	}
 	if len(values) > 0 && !certain {
 		values = appendDistinct(values, "")

@@ -29,6 +29,8 @@ func TestByQueryChargesEveryKeyThatTheApplicationMayRead(t *testing.T) {
 			"API_KEY=k":                     "k " + visitor,
 			"api.key=k":                     "k " + visitor,
 			"api_key[]=k":                   "k " + visitor,
+			"[api_key]x=k":                  "k " + visitor,
+			"[api_key]x=1]=k":               rejected,
 			"api_key%00x=k":                 "k " + visitor,
 			"a=1;api_key=k":                 "k " + visitor,
 			"a#&api_key=k":                  "k " + visitor,

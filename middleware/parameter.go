@@ -1,0 +1,120 @@
+package middleware
+
+import (
+	"encoding/hex"
+	"net/url"
+	"strings"
+
+	"github.com/jatah-io/jatah/internal/normalize"
+)
+
+// maxParameters is the number of parameters after which Express and PHP stop reading a query or a form.
+const maxParameters = 1000
+
+// A parameter is an occurrence of a field in a query or a form.
+type parameter struct {
+	escaped   string // the value
+	certain   bool   // every application finds it
+	semicolon bool   // the value ends at a semicolon, where some applications read on
+}
+
+// eachParameter visits everything in a query or a form that an application may read as the field. Like some servers, it
+// also splits at semicolons and reads pairs that net/url skips.
+func (f Field) eachParameter(raw string, visit func(parameter)) {
+	mayBeIgnored, groups := false, 0
+	for group := range strings.SplitSeq(raw, "&") {
+		groups++
+		// A # may end a query, but not a form. A body field in the query is never certain anyway.
+		mayBeIgnored = mayBeIgnored || groups > maxParameters || !f.body && strings.Contains(group, "#")
+		for rest := group; rest != ""; {
+			pair, after, semicolon := strings.Cut(rest, ";")
+			rest = after
+			name, value, _ := strings.Cut(pair, "=")
+			if name = unescapeName(name); pair != "" && f.isNamed(name) {
+				certain := name == f.name && pair == group && !mayBeIgnored
+				visit(parameter{escaped: value, certain: certain, semicolon: semicolon})
+			}
+		}
+		if name, value, ok := cutLongName(group); ok && f.isNamed(unescapeName(name)) {
+			visit(parameter{escaped: value})
+		}
+	}
+}
+
+// cutLongName splits name=value like qs, the parser of Express, which prefers an = that follows a bracket. ok reports
+// that the name then contains a separator, as in rows[;]=5 and rows[=]=5.
+func cutLongName(group string) (name, value string, ok bool) {
+	name, value, _ = strings.Cut(group, "=")
+	for head, rest, more := name, value, true; more; head, rest, more = strings.Cut(rest, "=") {
+		if strings.HasSuffix(head, "]") || strings.HasSuffix(head, "%5D") || strings.HasSuffix(head, "%5d") {
+			name = strings.TrimSuffix(group[:len(group)-len(rest)], "=")
+			return name, rest, strings.ContainsAny(name, ";=")
+		}
+	}
+	return name, value, strings.Contains(name, ";")
+}
+
+// unescapeName decodes the valid escapes of a name and keeps the broken ones, as PHP does. Otherwise rows%5B%]=5 would
+// hide its bracket.
+func unescapeName(name string) string {
+	if plain, err := url.QueryUnescape(name); err == nil {
+		return plain
+	}
+	name = strings.ReplaceAll(name, "+", " ")
+	var plain strings.Builder
+	for i := 0; i < len(name); i++ {
+		var decoded [1]byte
+		if name[i] == '%' && i+2 < len(name) {
+			if _, err := hex.Decode(decoded[:], []byte(name[i+1:i+3])); err == nil {
+				plain.WriteByte(decoded[0])
+				i += 2
+				continue
+			}
+		}
+		plain.WriteByte(name[i])
+	}
+	return plain.String()
+}
+
+// These replacers normalize the name of a form field as web frameworks do.
+var (
+	dotted      = strings.NewReplacer("[", ".", "]", "")            // user[name] is user.name
+	underscored = strings.NewReplacer("[", "_", ".", "_", " ", "_") // to PHP, user.name is user_name
+)
+
+// isNamed reports whether name means the field. rows[] and rows[0] mean rows in some frameworks.
+func (f Field) isNamed(name string) bool {
+	name, _, _ = strings.Cut(name, "\x00") // PHP ends a name there
+	name = strings.TrimSpace(name)
+	if !strings.ContainsAny(name, "[]. ") && !strings.Contains(f.name, "[") {
+		return normalize.Same(f.name, name)
+	}
+	if normalize.Same(f.name, underscored.Replace(name)) || f.hasPath(name) {
+		return true
+	}
+	// qs ignores text after a bracket, so [a]b is a. To Rack, it is a[b].
+	short := withoutStrayText(name)
+	return short != name && (f.hasPath(short) || f.hasPath(strings.Join(strings.FieldsFunc(name, isBracket), "[")))
+}
+
+// hasPath reports whether the dots and brackets of name lead to the field, or to an element of it.
+func (f Field) hasPath(name string) bool {
+	want := normalize.Fold(dotted.Replace(f.name))
+	have := normalize.Fold(dotted.Replace(strings.TrimLeft(name, "[")))
+	indexed := strings.Contains(name, "[") && strings.HasPrefix(have, want+".")
+	return have == want || indexed
+}
+
+// withoutStrayText removes the text between each closing bracket and the next opening one.
+func withoutStrayText(name string) string {
+	closed := false
+	return strings.Map(func(r rune) rune {
+		if closed && r != '[' {
+			return -1
+		}
+		closed = r == ']'
+		return r
+	}, name)
+}
+
+func isBracket(r rune) bool { return r == '[' || r == ']' }
