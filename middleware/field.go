@@ -39,8 +39,9 @@ const defaultMaxBody = 64 << 10
 //
 // The middleware buffers the body before it decides, so the server should have a ReadTimeout. The handler receives the
 // body unchanged. An unreadable body would let a client evade the rule, so the request is rejected with 400 if its
-// body is larger than 64 KiB (see [Field.Within]), compressed, malformed, or neither JSON nor a form. Forward auth and
-// gRPC do not see the body, and reject every request that needs it.
+// body is larger than 64 KiB (see [Field.Within]), compressed, malformed, or neither JSON nor a form. So is JSON that
+// repeats an object or an array of the path. Forward auth and gRPC do not see the body, and reject every request that
+// needs it.
 func Body(path string) Field {
 	f := Field{name: path, body: true, maxBytes: defaultMaxBody}
 	if path != "" {

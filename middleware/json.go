@@ -36,16 +36,30 @@ func (f Field) findInValue(v gjson.Result, path []string, l valueCost, depth int
 	case v.IsObject() && len(path) == 0:
 		r.err = errBadValue
 	case v.IsObject():
-		for key, member := range v.ForEach {
-			if normalize.Same(path[0], key.Str) {
-				r.keepLarger(f.findInValue(member, path[1:], l, depth+1).certainIf(key.Str == path[0]))
-			}
-		}
+		r = f.findInObject(v, path, l, depth)
 	case len(path) > 0: // a scalar has no members
 	case v.Type == gjson.Number:
 		r = l.of(v.Raw) // String would turn 5e3 into 5000
 	default:
 		r = l.of(v.String())
+	}
+	return r
+}
+
+// findInObject follows the member path[0]. It rejects a repeated object or array, because the application may get
+// something that costs more than each occurrence: encoding/json merges [{"rows":9},{}] and [{},{"rows":9}].
+func (f Field) findInObject(v gjson.Result, path []string, l valueCost, depth int) (r fieldResult) {
+	seen, nested := false, false
+	for key, member := range v.ForEach {
+		if !normalize.Same(path[0], key.Str) {
+			continue
+		}
+		nested = nested || member.Type == gjson.JSON
+		if seen && nested {
+			return fieldResult{err: errRepeated}
+		}
+		seen = true
+		r.keepLarger(f.findInValue(member, path[1:], l, depth+1).certainIf(key.Str == path[0]))
 	}
 	return r
 }
