@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/normalize"
 	"github.com/jatah-io/jatah/internal/web/syntax"
 )
 
@@ -106,18 +105,6 @@ func ByCookie(name string) KeyPart {
 		v := q.cookie(name)
 		return v, v != ""
 	})
-}
-
-// ByRoute is the matched pattern if the middleware runs inside an http.ServeMux. Otherwise it is [ByMethod] and the
-// path in lower case, without a trailing slash and without a suffix such as .json. If paths contain ids, group them
-// with conditions and [Constant] instead.
-var ByRoute KeyPart = newPart(term{kind: always}, byRoute)
-
-func byRoute(q *Request) (string, bool) {
-	if q.HTTP != nil && q.HTTP.Pattern != "" {
-		return q.HTTP.Pattern, true
-	}
-	return q.methodKey() + " " + normalize.Fold(normalize.Stem(q.path())), true
 }
 
 // ByMethod is the method in upper case. HEAD counts as GET. Methods beyond those of net/http share the part OTHER,

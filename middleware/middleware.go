@@ -57,6 +57,7 @@ func (c *verdictContext) Value(key any) any {
 //
 // Middlewares can be nested. Each adds its limits to the headers.
 func (rs *RuleSet) Middleware(next http.Handler) http.Handler {
+	mux, _ := next.(*http.ServeMux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if clean := rs.withoutSoft(r); clean != r {
 			defer copyBack(r, clean)
@@ -64,6 +65,7 @@ func (rs *RuleSet) Middleware(next http.Handler) http.Handler {
 		}
 		f := rs.statePool.Get().(*requestState)
 		rs.describe(&f.request, r)
+		f.request.mux = mux
 		v := &f.verdict
 		rs.decide(r.Context(), v, &f.work, &f.request)
 		if f.request.skippedRule != nil && len(v.Takes) == 0 {

@@ -25,8 +25,9 @@ type Request struct {
 
 	ctx           context.Context
 	set           *RuleSet
-	only          []string // names of rules; empty: all
-	rawPath       string   // the escaped path if unescaping loses information, or ""
+	mux           *http.ServeMux // the handler that the middleware wraps, or nil if that is no ServeMux
+	only          []string       // names of rules; empty: all
+	rawPath       string         // the escaped path if unescaping loses information, or ""
 	rawQuery      string
 	peer          string
 	client        netip.Addr

@@ -65,6 +65,8 @@ type RuleSet struct {
 	bans       *banTable
 	preflights *preflightBuckets
 
+	subtreeWarning sync.Once // see warnIfSubtree
+
 	hasSoftLimit bool // some rule has one
 	statePool    sync.Pool
 	scratch      sync.Pool
