@@ -2,7 +2,6 @@ package middleware
 
 import (
 	"encoding/hex"
-	"net/url"
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/normalize"
@@ -10,6 +9,9 @@ import (
 
 // maxParameters is the number of parameters after which Express and PHP stop reading a query or a form.
 const maxParameters = 1000
+
+// maxGoParameters is the number of parameters above which net/url reads none of them, not even the first.
+const maxGoParameters = 10000
 
 // A parameter is an occurrence of a field in a query or a form.
 type parameter struct {
@@ -21,7 +23,12 @@ type parameter struct {
 // eachParameter visits everything in a query or a form that an application may read as the field. Like some servers, it
 // also splits at semicolons and reads pairs that net/url skips.
 func (f Field) eachParameter(raw string, visit func(parameter)) {
-	mayBeIgnored, groups := false, 0
+	if raw == "" {
+		return
+	}
+	mayBeIgnored := strings.Count(raw, "&") >= maxGoParameters
+	mayHaveLongNames := strings.Contains(raw, ";") || strings.Contains(raw, "]") || strings.Contains(raw, "%5")
+	groups := 0
 	for group := range strings.SplitSeq(raw, "&") {
 		groups++
 		// A # may end a query, but not a form. A body field in the query is never certain anyway.
@@ -34,6 +41,9 @@ func (f Field) eachParameter(raw string, visit func(parameter)) {
 				certain := name == f.name && pair == group && !mayBeIgnored
 				visit(parameter{escaped: value, certain: certain, semicolon: semicolon})
 			}
+		}
+		if !mayHaveLongNames {
+			continue
 		}
 		if name, value, ok := cutLongName(group); ok && f.isNamed(unescapeName(name)) {
 			visit(parameter{escaped: value})
@@ -57,11 +67,12 @@ func cutLongName(group string) (name, value string, ok bool) {
 // unescapeName decodes the valid escapes of a name and keeps the broken ones, as PHP does. Otherwise rows%5B%]=5 would
 // hide its bracket.
 func unescapeName(name string) string {
-	if plain, err := url.QueryUnescape(name); err == nil {
-		return plain
+	if !strings.Contains(name, "%") && !strings.Contains(name, "+") {
+		return name
 	}
 	name = strings.ReplaceAll(name, "+", " ")
 	var plain strings.Builder
+	plain.Grow(len(name))
 	for i := 0; i < len(name); i++ {
 		var decoded [1]byte
 		if name[i] == '%' && i+2 < len(name) {

@@ -37,10 +37,11 @@ func TestAParameterThatMayBeIgnoredIsNotCheaperThanNone(t *testing.T) {
 	part := strings.TrimSuffix(onePart("a", ""), "--x--\r\n")
 	inBubble(t, perDay(10000, "api"), func(t *testing.T, node *jatah.Node) {
 		charges(t, pricedBy(t, node, m.Query("rows")), costText, map[string]string{
-			"GET /?" + padding + "rows=2&a":  "2",
-			"GET /?" + padding + "a&rows=2":  "20",
-			"GET /?" + padding + "a&rows=50": "50",
-			"GET /?a#&rows=2":                "20",
+			"GET /?" + padding + "rows=2&a":              "2",
+			"GET /?" + padding + "a&rows=2":              "20",
+			"GET /?" + padding + "a&rows=50":             "50",
+			"GET /?rows=2" + strings.Repeat("&a", 10000): "20",
+			"GET /?a#&rows=2":                            "20",
 		})
 		charges(t, pricedBy(t, node, m.Body("rows")), costText, map[string]string{
 			form + "a#&rows=2":          "2",
