@@ -58,15 +58,16 @@ func TestRecordedRequestsDoNotRunAfterTheirSenderHasLeft(t *testing.T) {
 
 		attacker := testnode.Transport(t, c.Net, testnode.Addr(9))
 		defer attacker.Shutdown()
-		for range 2 {
-			time.Sleep(2 * time.Minute) // gossip forgets the instance
-			for to, packets := range recorded {
-				for _, packet := range packets {
-					_, _ = attacker.WriteTo(packet, to)
-					time.Sleep(time.Millisecond)
-				}
+		time.Sleep(2 * time.Minute) // gossip forgets the instance
+		cfg.Node, cfg.Transport = "", nil
+		c.Start(5, cfg) // its successor
+		for to, packets := range recorded {
+			for _, packet := range packets {
+				_, _ = attacker.WriteTo(packet, to)
+				time.Sleep(time.Millisecond)
 			}
-			expect.Equal(t, "usage", []int64{peek(t, daily, "victim").Spent, peek(t, daily, "abuser").Spent}, []int64{30, 100})
 		}
+		time.Sleep(time.Second)
+		expect.Equal(t, "usage", []int64{peek(t, daily, "victim").Spent, peek(t, daily, "abuser").Spent}, []int64{30, 100})
 	})
 }
