@@ -19,7 +19,7 @@ import (
 
 const (
 	reserveTime = 10 * time.Second
-	settleTime  = 10 * reserveTime // Commit and Cancel try the nodes for this long
+	settleTime  = 10 * reserveTime // Commit tries the nodes for this long
 	writeTime   = 30 * time.Second
 	maxBody     = 64 << 10 // bytes
 	maxLine     = 1 << 20  // bytes
@@ -97,14 +97,10 @@ func (g *gateway) reserve(ctx context.Context, who customer, estimate int64) (cl
 	})
 }
 
-// settle replaces the estimate by the cost. A call without any output is free.
+// settle replaces the estimate by the cost. The request counts even if it has cost no tokens, or a customer could
+// send bad ones without limit.
 func settle(ctx context.Context, reservation client.Reservation, cost int64) {
-	var s client.Settlement
-	if cost == 0 {
-		s = reservation.Cancel(ctx)
-	} else {
-		s = reservation.Commit(ctx, 1, cost, cost)
-	}
+	s := reservation.Commit(ctx, 1, cost, cost)
 	if !s.OK { // A commit still counts until an hour after the ttl.
 		slog.Error("not settled", "reservation", reservation.ID(), "cost", cost, "error", s.Err)
 	}

@@ -75,11 +75,12 @@ async def complete(request: Request):
             wait = reservation.decision.retry_after  # None if waiting does not help
             headers = {} if wait is None else {"Retry-After": str(math.ceil(wait))}
             return reject(429, "over the limit: " + ", ".join(reservation.decision.violated), headers)
+        use(reservation, 0)  # the request counts even if it fails, or a customer could send bad ones without limit
         try:
             answer = await app.state.upstream.post(UPSTREAM_URL, json=chat)
         except UPSTREAM_ERRORS as error:
             logging.error("upstream: %s", error)
-            return reject(502, "the upstream failed")  # nothing is used, so leaving the block cancels the reservation
+            return reject(502, "the upstream failed")
         use(reservation, prompt)
         # The response is sent after this block has ended. stream() keeps the reservation until the last byte or a
         # hang-up, and then commits what was used.
@@ -97,7 +98,7 @@ async def relay(answer, reservation, prompt):
                 if event.get("usage"):
                     reported = event["usage"]["total_tokens"]
                 elif event.get("error") and output == 0:
-                    reported = 0  # a call that fails without any output is free
+                    reported = 0  # a call that fails without any output costs no tokens
                 use(reservation, prompt + output if reported is None else reported)
                 yield line
         except UPSTREAM_ERRORS as error:
@@ -106,7 +107,7 @@ async def relay(answer, reservation, prompt):
 
 def use(reservation, tokens):
     """Sets the costs so far, in the order of the takes."""
-    reservation.used = [1, tokens, tokens] if tokens else 0
+    reservation.used = [1, tokens, tokens]
 
 
 async def read_chat(request):

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/proc"
 )
 
@@ -38,7 +40,7 @@ func TestGatewayRecipes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	nodes := startCluster(t, 3, "--config", filepath.Join(source, "jatah.yaml"))
+	nodes := startCluster(t, 3, "--config", gatewayConfig(t, source))
 	t.Run("Go", func(t *testing.T) {
 		t.Parallel()
 		gateway := filepath.Join(t.TempDir(), "gateway.exe")
@@ -61,6 +63,19 @@ func TestGatewayRecipes(t *testing.T) {
 		g.run(t, "hang-up during a fast answer", g.hangUpDuringAFastAnswer)
 		g.run(t, "gateway is stopped", g.stopFinishesTheAnswer)
 	})
+}
+
+// gatewayConfig copies the example's limits. Requests refill so slowly in the copy that a test can count them.
+func gatewayConfig(t *testing.T, source string) (path string) {
+	config, err := os.ReadFile(filepath.Join(source, "jatah.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	path = filepath.Join(t.TempDir(), "jatah.yaml")
+	if err := os.WriteFile(path, []byte(strings.Replace(string(config), "60/min", "60/day", 1)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }
 
 // gatewayPython returns an interpreter that has the gateway's packages. Debian's own may not be first in the path.
@@ -99,6 +114,7 @@ func testGateway(t *testing.T, nodes []*server, unreported int64, command ...str
 				g.wantAnswer(t, http.StatusOK, c.stream)
 			}
 			g.wantSpent(t, c.cost)
+			g.wantOneRequest(t)
 		})
 	}
 	g.run(t, "upstream rejects", g.upstreamRejects)
@@ -135,12 +151,28 @@ func (g *testedGateway) upstreamRejects(t *testing.T) {
 	g.upstream(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
 	g.wantAnswer(t, http.StatusBadGateway, "the upstream failed\n")
 	g.wantSpent(t, 0)
+	g.wantOneRequest(t)
 }
 
 func (g *testedGateway) upstreamDrops(t *testing.T) {
 	g.upstream(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	g.wantAnswer(t, http.StatusBadGateway, "the upstream failed\n")
 	g.wantSpent(t, 0)
+	g.wantOneRequest(t)
+}
+
+// wantOneRequest checks that the call has counted toward the limit on requests, however it ended.
+func (g *testedGateway) wantOneRequest(t *testing.T) {
+	t.Helper()
+	var spent int64
+	wait(t, "the request being settled", func() bool {
+		state, err := g.node.Limiter("requests").Peek(t.Context(), client.Key{g.customer})
+		spent = state.Spent
+		return err == nil && state.Held == 0
+	})
+	if spent != 1 {
+		t.Errorf("%d requests have counted, want 1", spent)
+	}
 }
 
 // The denial comes from the customer's own amount, and the wait from the customer's billing day.
@@ -220,7 +252,7 @@ func (g *testedGateway) endlessAnswer(t *testing.T) {
 			sendEvents(w, wordEvent)
 		}
 	})
-	// On a busy machine the second may end before the first word. Such a call is free.
+	// On a busy machine the second may end before the first word. Such a call costs no tokens.
 	wait(t, "a first word", func() bool { return g.hangUpAfterAWord(t) })
 	g.wantSpent(t, chatEstimate)
 }
