@@ -1,8 +1,8 @@
 from collections.abc import Awaitable, Callable, MutableMapping
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, cast
-from urllib.parse import quote
 
+from ._address import UNKNOWN, address_key
 from ._headers import merge
 from ._middleware import Fallback, Flow, Limiter, Option, Request
 from ._responses import Verdict
@@ -60,12 +60,22 @@ class ASGIMiddleware:
 
 def read(scope: Message) -> Request:
     headers: dict[bytes, bytes] = {name: value for name, value in scope["headers"] if value}
-    path = scope.get("raw_path") or quote(scope["path"], errors="replace").encode()
-    client = scope.get("client")
+    client, server = scope.get("client"), scope.get("server")
     return Request(
-        scope, scope.get("method", "GET"), path.partition(b"?")[0], scope.get("query_string", b"").decode("latin-1"),
+        scope, scope.get("method", "GET"), path_of(scope), scope.get("query_string", b"").decode("latin-1"),
         client[0] if client else None, lambda name: headers.get(name.encode(), b"").decode("latin-1"),
+        # uvicorn finds no client on a connection that was reset. On a unix socket, the server has no IP address either.
+        lost_address=bool(not client and server and address_key(server[0]) != UNKNOWN),
     )
+
+
+def path_of(scope: Message) -> bytes:
+    """Return the path that the application routes. Under the root path /api, FastAPI takes /api/export for /export."""
+    path: str = scope["path"]
+    root = scope.get("root_path", "")
+    if f"{path}/".startswith(f"{root}/"):
+        path = path.removeprefix(root)
+    return path.encode(errors="replace")
 
 
 async def run(flow: Flow[Verdict]) -> Verdict:

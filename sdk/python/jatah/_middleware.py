@@ -28,7 +28,7 @@ log = logging.getLogger("jatah")
 
 LOG_INTERVAL = 10.0  # seconds
 MAX_PATH = 2049  # bytes; one more than a node reads, so that a longer path gets the highest price
-PRINTABLE = bytes(range(0x21, 0x7F))
+PATH_DELIMITERS = "/:@!$&'()*+,;="  # need no percent-encoding
 PREFLIGHT_LIMIT = LocalLimit(per_second=50, burst=100)  # for each address
 # No browser puts these into a preflight, and they could make a handler do real work.
 NEVER_IN_PREFLIGHT = (
@@ -40,10 +40,11 @@ NEVER_IN_PREFLIGHT = (
 class Request(NamedTuple):
     native: Any  # the scope or the environ, for the user's functions
     method: str
-    path: bytes  # as received, without the query
+    path: bytes  # as the application routes it: decoded, and without the prefix of its mount
     query: str
     address: str | None
     header: Callable[[str], str]  # by lower-case name; "" if it is absent
+    lost_address: bool = False  # the visitor hung up before the server read its address
 
     def is_preflight(self) -> bool:
         """Report whether this is a CORS preflight as a browser sends it: without credentials or a body."""
@@ -110,6 +111,8 @@ class Limiter:
         try:
             if skips((yield from self._option("skip", request))):
                 return Verdict({})
+            if request.lost_address:  # with any key, because a key function may read the address too
+                raise BadKey("the visitor hung up before its address was read", "key")
             if request.is_preflight():
                 return self._decide_preflight(request)
             take = yield from self._describe(request)
@@ -139,7 +142,7 @@ class Limiter:
         if cost is not None:
             return wire.take(self._limit, key, cost, plan, quota)
         take = wire.subject(self._limit, key, plan, quota)
-        take["path"] = quote_from_bytes(request.path[:MAX_PATH], PRINTABLE)[:MAX_PATH] or "/"
+        take["path"] = quote_from_bytes(request.path[:MAX_PATH], PATH_DELIMITERS)[:MAX_PATH] or "/"
         return take
 
     def _option(self, name: str, request: Request) -> Flow[object]:

@@ -3,7 +3,6 @@ from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from inspect import iscoroutine, iscoroutinefunction
 from typing import Any, cast
-from urllib.parse import quote_from_bytes
 
 from ._headers import Headers, merge
 from ._middleware import Fallback, Flow, Limiter, Option, Request
@@ -70,23 +69,12 @@ def read(environ: Environ) -> Request:
             return ""  # what wsgiref, and so Django's development server, reports if there is none
         return str(environ.get("HTTP_" + variable) or environ.get(variable) or "")
 
+    # Without SCRIPT_NAME, which a caller may have chosen: gunicorn 20 takes it from a request header.
+    path = environ.get("PATH_INFO", "").encode("latin-1", "replace")
     return Request(
-        environ, environ["REQUEST_METHOD"], path_of(environ), environ.get("QUERY_STRING", ""),
+        environ, environ["REQUEST_METHOD"], path, environ.get("QUERY_STRING", ""),
         environ.get("REMOTE_ADDR"), header,
     )
-
-
-def path_of(environ: Environ) -> bytes:
-    """Return the path as it was received if the server tells it, as gunicorn and uWSGI do, or else encode it again.
-
-    Below a mount, return only the part that the application routes on, because a caller may have chosen the rest:
-    gunicorn 20 takes SCRIPT_NAME from a request header.
-    """
-    target: str = environ.get("RAW_URI") or environ.get("REQUEST_URI") or ""
-    if target.startswith("/") and not environ.get("SCRIPT_NAME"):
-        return target.partition("?")[0].encode("latin-1", "replace")
-    decoded = environ.get("PATH_INFO", "")
-    return quote_from_bytes(decoded.encode("latin-1", "replace"), "/:@!$&'()*+,;=").encode()
 
 
 def run(flow: Flow[Verdict]) -> Verdict:

@@ -4,7 +4,7 @@ import unittest
 from unittest import mock
 
 import jatah
-from jatah import _buckets, _denials, _headers, _responses, _wire, _wsgi
+from jatah import _asgi, _buckets, _denials, _headers, _responses, _wire
 
 
 class MiddlewareTest(unittest.TestCase):
@@ -25,13 +25,20 @@ class MiddlewareTest(unittest.TestCase):
         }.items():
             self.assertEqual(jatah.address_key(address), key, address)
 
-    def test_decoded_path_is_encoded_again(self):
-        self.assertEqual(_wsgi.path_of({"PATH_INFO": "/a%?#\xe9"}), b"/a%25%3F%23%E9")
+    def test_wsgi_path_is_relative_to_the_mount_and_encoded_again(self):
+        client = mock.Mock(take=None, **{"_take.return_value": _wire.decision({"allowed": True}, {})})
+        environ = {"REQUEST_METHOD": "GET", "SCRIPT_NAME": "/x", "PATH_INFO": "/a%?#\xe9"}
+        jatah.WSGIMiddleware(mock.Mock(), client, "api")(environ, None)
+        self.assertIn(b'"/a%25%3F%23%E9"', client._take.call_args.args[0])
 
-    def test_path_is_relative_to_the_mount(self):
-        environ = {"RAW_URI": "/x/%65xport?a", "SCRIPT_NAME": "/x", "PATH_INFO": "/export"}
-        self.assertEqual(_wsgi.path_of(environ), b"/export")
-        self.assertEqual(_wsgi.path_of({**environ, "SCRIPT_NAME": "", "PATH_INFO": "/x/export"}), b"/x/%65xport")
+    def test_asgi_path_is_relative_to_the_root_path(self):
+        for path, routed in {"/api/export": b"/export", "/export": b"/export", "/apis": b"/apis", "/api": b""}.items():
+            self.assertEqual(_asgi.path_of({"root_path": "/api", "path": path}), routed)
+
+    def test_only_a_server_with_an_ip_address_can_lose_the_visitors(self):
+        for server in ("192.0.2.1", 80), ("/run/app.sock", None), ("testserver", 80), None:
+            request = _asgi.read({"path": "/", "headers": [], "client": None, "server": server})
+            self.assertEqual(request.lost_address, server == ("192.0.2.1", 80), server)
 
     def test_flood_of_keys_refills_no_empty_bucket(self):
         buckets = _buckets.Buckets(jatah.LocalLimit(per_second=0.0001, burst=3))
