@@ -1,6 +1,7 @@
 import type { Reply } from "./decision.js";
 import { InvalidError } from "./errors.js";
 import { type Body, classify, type Failure } from "./outcome.js";
+import { defer } from "./timers.js";
 import type { Call, Transport } from "./transport.js";
 
 const MAX_IN_FLIGHT = 4;
@@ -55,7 +56,7 @@ export class Batcher {
   #scheduleFlush(): void {
     if (this.#flushScheduled || this.#inFlight >= MAX_IN_FLIGHT || this.#queue.length === 0) return;
     this.#flushScheduled = true;
-    setImmediate(() => {
+    defer(() => {
       this.#flushScheduled = false;
       this.#flush();
     });

@@ -1,3 +1,5 @@
+import { clearTimeout, performance, setTimeout } from "./timers.js";
+
 /** The longest delay that setTimeout accepts, about 24 days. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 

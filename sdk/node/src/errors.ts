@@ -1,7 +1,5 @@
 /** The base class of this package's errors. A denial is a result, not an error. */
-export class JatahError extends Error {
-  override name = this.constructor.name;
-}
+export class JatahError extends Error {}
 
 /** The start of the type of each problem that a node reports. */
 export const PROBLEM = "urn:jatah:problem:";
@@ -35,3 +33,15 @@ export class UnavailableError extends JatahError {
 
 /** The tokens will not be available before the timeout of a wait. */
 export class DeadlineError extends JatahError {}
+
+// Next.js puts a minified copy of this package into each bundle, and one client may serve them all. So the errors get
+// fixed names, and instanceof also accepts the same class of another copy.
+for (const [name, type] of Object.entries({ JatahError, InvalidError, UnavailableError, DeadlineError })) {
+  const brand = Symbol.for(`jatah.${name}`);
+  Object.defineProperties(type.prototype, { name: { value: name, writable: true }, [brand]: { value: true } });
+  Object.defineProperty(type, Symbol.hasInstance, {
+    value(this: typeof JatahError, error: object) {
+      return this === type ? brand in Object(error) : this.prototype.isPrototypeOf(error);
+    },
+  });
+}

@@ -1,12 +1,15 @@
-import { closeSync, openSync } from "node:fs";
-import http from "node:http";
-import https from "node:https";
+import type { Agent, ClientRequest, RequestOptions } from "node:http";
 import type { Socket } from "node:net";
-import { devNull } from "node:os";
-import { urlToHttpOptions } from "node:url";
 import {
   type Endpoint, type Exchange, type HttpResponse, lacksDescriptors, type Network, type SystemError,
 } from "./network.js";
+
+// An import would compile to require, which does not exist once a bundler has put this code into an ES module.
+const { closeSync, openSync } = process.getBuiltinModule("node:fs");
+const http = process.getBuiltinModule("node:http");
+const https = process.getBuiltinModule("node:https");
+const { devNull } = process.getBuiltinModule("node:os");
+const { urlToHttpOptions } = process.getBuiltinModule("node:url");
 
 // Nodes close idle connections after 2 minutes, and proxies usually after 1. A request that crosses the close is lost.
 const IDLE_MS = 30_000;
@@ -21,10 +24,10 @@ export const nodeNetwork: Network = {
 
 class NodeEndpoint implements Endpoint {
   readonly #secure: boolean;
-  readonly #target: http.RequestOptions;
+  readonly #target: RequestOptions;
   readonly #prefix: string;
   // The application's global agent may use a proxy. An agent's idle sockets do not keep the process alive.
-  readonly #agent: http.Agent;
+  readonly #agent: Agent;
 
   constructor(url: URL, timeoutMs: number) {
     this.#secure = url.protocol === "https:";
@@ -76,7 +79,7 @@ function dropIdleSocket(this: Socket): void {
   this.destroy();
 }
 
-function responseTo(request: http.ClientRequest): Promise<HttpResponse> {
+function responseTo(request: ClientRequest): Promise<HttpResponse> {
   return new Promise((resolve, reject) => {
     request.on("error", (error: SystemError) => reject(trueCause(error)));
     request.on("response", (response) => {

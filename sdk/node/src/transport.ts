@@ -3,6 +3,7 @@ import type { Reply } from "./decision.js";
 import { InvalidError, UnavailableError } from "./errors.js";
 import { type Endpoint, type HttpResponse, lacksDescriptors, type Network, type SystemError } from "./network.js";
 import { type Body, classify, type Failure, isResult, isSignOfLife, parse, rateLimitHeaders } from "./outcome.js";
+import { performance } from "./timers.js";
 import { checkOptions } from "./validate.js";
 
 export interface Config {

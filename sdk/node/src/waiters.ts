@@ -1,6 +1,7 @@
 import { sleep } from "./clock.js";
 import { type Decision, toResult } from "./decision.js";
 import { DeadlineError, InvalidError, UnavailableError } from "./errors.js";
+import { performance } from "./timers.js";
 import type { Transport } from "./transport.js";
 import type { TakeBody } from "./validate.js";
 

@@ -200,9 +200,8 @@ test("a flood of keys evicts buckets, but not an empty one", () => {
 
 test("a remembered denial counts down, expires, and can be evicted", (t) => {
   let now = 0;
-  const real = Object.getOwnPropertyDescriptor(globalThis, "performance");
-  Object.defineProperty(globalThis, "performance", { value: { now: () => now }, configurable: true });
-  t.after(() => Object.defineProperty(globalThis, "performance", real));
+  performance.now = () => now;
+  t.after(() => delete performance.now);
   const denial = (retryMs, resetMs, retry, reset) => ({
     retry_after_ms: retryMs,
     reset_after_ms: resetMs,
@@ -225,4 +224,20 @@ test("a denial has the cost, and names the limit only beside its headers", () =>
   const body = (headers) => limited("api", { cost: 7, retry_after_ms: 2250, headers }, "").denial.body;
   assert.match(body({ RateLimit: '"api";r=0;t=3' }), /"cost":7,"violated":\["api"\],"retry_after_ms":2250}/);
   assert.match(body({ "Retry-After": "3" }), /"cost":7,"retry_after_ms":2250}/);
+});
+
+test("a handler of limitFetch may return nothing", async (t) => {
+  const handle = limitFetch(connect([await fakeNode(t)]), { limit: "api", address: () => "192.0.2.1" }, () => {});
+  assert.equal(await handle(new Request("http://shop/")), undefined);
+});
+
+test("a denial does not outlast the fake clock on which it was remembered", (t) => {
+  const denials = new Denials();
+  const real = performance;
+  const now = real.now();
+  globalThis.performance = { now: () => now + 7_200_000 };
+  denials.add("take", { allowed: false });
+  globalThis.performance = real;
+  t.mock.method(performance, "now", () => now + 3_600_000);
+  assert.equal(denials.get("take"), undefined);
 });

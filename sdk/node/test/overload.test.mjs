@@ -15,9 +15,8 @@ const { Transport } = require("../dist/transport.js");
  */
 async function flood(t, node) {
   let now = 0;
-  const real = Object.getOwnPropertyDescriptor(globalThis, "performance");
-  Object.defineProperty(globalThis, "performance", { value: { now: () => now }, configurable: true });
-  t.after(() => Object.defineProperty(globalThis, "performance", real));
+  performance.now = () => now;
+  t.after(() => delete performance.now);
   const alarms = new Set();
   const alarm = (time, ring) => {
     const entry = { time, ring };

@@ -1,3 +1,5 @@
+import { performance } from "../timers.js";
+
 const MAX_KEYS = 10_000;
 
 /** A token bucket for each key, in this process. A bucket is stored as the time at which it is full again (GCRA). */

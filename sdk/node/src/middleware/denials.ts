@@ -1,4 +1,5 @@
 import type { HeaderValues, Reply } from "../decision.js";
+import { performance } from "../timers.js";
 
 // A reset or a raised quota takes this long to reach a denied visitor.
 const MAX_AGE_MS = 1000;

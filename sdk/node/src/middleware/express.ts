@@ -12,6 +12,12 @@ export interface ExpressRequest {
   originalUrl: string;
   baseUrl: string;
   path: string;
+  socket?: {
+    destroyed: boolean;
+    localAddress?: string | undefined;
+    remoteAddress?: string | undefined;
+    server?: { address(): unknown };
+  };
   get(name: string): string | undefined;
 }
 
@@ -41,16 +47,20 @@ export function limitExpress<Req extends ExpressRequest>(client: BaseClient, opt
 }
 
 function visitOf(request: ExpressRequest): Visit {
-  const target = request.originalUrl;
-  const [received = ""] = target.split("?", 1);
-  // Express routes "http://host/export" and "/export#x" to /export, so those must get its price.
-  const isPlain = target.startsWith("/") && !target.includes("#");
   return {
     method: request.method,
-    path: isPlain ? received : request.baseUrl + request.path,
-    query: target.slice(received.length),
+    path: request.baseUrl + request.path, // not originalUrl, because an earlier middleware may have rewritten the URL
+    query: request.originalUrl.replace(/^[^?]*/, ""),
     header: (name) => request.get(name),
+    lostAddress: () => lostAddress(request),
   };
+}
+
+/** Node looks the address up when it is first read, which fails after a hang-up. A unix socket never has one. */
+function lostAddress({ ip, socket }: ExpressRequest): boolean {
+  if (ip || !socket || socket.remoteAddress) return false;
+  if (socket.destroyed) return typeof socket.server?.address() !== "string"; // the path of a unix socket
+  return socket.localAddress !== undefined; // a TCP connection whose reset Node has yet to notice
 }
 
 function apply(verdict: Verdict, crossOrigin: boolean, response: ExpressResponse): void {

@@ -6,13 +6,14 @@ import { setHeaders } from "./headers.js";
 /**
  * Wraps a Request/Response handler. A Request has no address, so the option address must return the visitor's, as the
  * platform reports it. It gives the default key, and bounds CORS preflights, which carry no credentials.
+ * A handler may return nothing, as Next.js middleware does to pass a request on.
  * It throws if an option is unknown or invalid.
  */
-export function limitFetch<Req extends Request, Args extends unknown[]>(
+export function limitFetch<Req extends Request, Args extends unknown[], Result extends Response | null | void>(
   client: BaseClient,
   options: MiddlewareOptions<Req> & { address: (request: Req) => string | null | undefined },
-  handler: (request: Req, ...args: Args) => Response | Promise<Response>,
-): (request: Req, ...args: Args) => Promise<Response> {
+  handler: (request: Req, ...args: Args) => Result | Promise<Result>,
+): (request: Req, ...args: Args) => Promise<Response | Result> {
   const { address, ...others } = { ...options };
   if (typeof address !== "function") {
     throw new TypeError("limitFetch needs the option address: a function that returns the visitor's IP address");
@@ -22,12 +23,14 @@ export function limitFetch<Req extends Request, Args extends unknown[]>(
   return async (request, ...args) => {
     const { pathname: path, search: query } = new URL(request.url);
     const header = (name: string) => request.headers.get(name);
-    const verdict = await gate.decide(request, { method: request.method, path, query, header });
+    const lostAddress = () => request.signal.aborted && !address(request);
+    const verdict = await gate.decide(request, { method: request.method, path, query, header, lostAddress });
     let response: Response;
     if (verdict.denial) {
       response = new Response(verdict.denial.body, { status: verdict.denial.status });
     } else {
       const original = await handler(request, ...args);
+      if (!original) return original;
       if (original.status < 200) return original; // an upgrade cannot be copied
       if (verdict.bodyless) return withoutBody(original);
       if (!verdict.headers) return original;

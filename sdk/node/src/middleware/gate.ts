@@ -1,7 +1,8 @@
-import { BaseClient } from "../client.js";
+import type { BaseClient } from "../client.js";
 import { sleep } from "../clock.js";
 import type { Reply } from "../decision.js";
 import { InvalidError, PROBLEM, UnavailableError } from "../errors.js";
+import { performance } from "../timers.js";
 import { checkKey, checkOptions, type Key, type Quota, takeBody, type TakeBody } from "../validate.js";
 import { Buckets } from "./buckets.js";
 import { Denials } from "./denials.js";
@@ -41,6 +42,7 @@ const OPTIONS = ["limit", "key", "plan", "cost", "quota", "skip", "fallback", "o
 const PREFLIGHTS_PER_SECOND = 50;
 const PREFLIGHT_BURST = 100;
 const LOG_INTERVAL_MS = 10_000;
+const KEY_PROBLEM = { field: "key" };
 
 /** Gate decides requests for the middleware of any framework. */
 export class Gate<Req> {
@@ -54,7 +56,8 @@ export class Gate<Req> {
 
   /** address returns the key of a request's address. Wrong options throw here. */
   constructor(name: string, client: BaseClient, options: MiddlewareOptions<Req>, address: (request: Req) => string) {
-    if (!(client instanceof BaseClient)) throw new TypeError(`${name} needs a Client as its first argument`);
+    // Not instanceof, because the client may come from the copy of this package in another bundle.
+    if (typeof client?.takeJSON !== "function") throw new TypeError(`${name} needs a Client as its first argument`);
     checkOptions(name, options, OPTIONS);
     const key = options.key ?? address;
     const { limit, plan, cost, quota, skip, fallback = "deny", onError = throttledLog() } = options;
@@ -68,7 +71,7 @@ export class Gate<Req> {
     this.#onError = onError;
   }
 
-  /** Never fails. It ignores whether the visitor is still there, or hanging up could select the fallback. */
+  /** Never fails. A hang-up does not cancel the take, or a visitor could select the fallback with it. */
   async decide(request: Req, visit: Visit): Promise<Verdict> {
     const { limit, key, plan, cost, quota, skip } = this.#options;
     const accept = visit.header("accept") ?? "";
@@ -77,6 +80,8 @@ export class Gate<Req> {
     let id, usage;
     try {
       if (skip !== undefined && checkSkip(await valueFor(request, skip))) return {};
+      // This holds with any key, because a key function may read the address too.
+      if (visit.lostAddress()) throw new InvalidError("the visitor hung up before its address was read", KEY_PROBLEM);
       if (isPreflight(visit)) return this.#preflight(request, accept);
       id = checkKey(await valueFor(request, key));
       usage = {

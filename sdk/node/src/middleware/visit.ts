@@ -1,11 +1,13 @@
 /** What the middleware reads from a request, in any framework. */
 export interface Visit {
   method: string;
-  /** The path as received, without the query. */
+  /** The path that the application routes, percent-encoded and without the query. */
   path: string;
   query: string;
   /** Takes a name in lower case. */
   header(name: string): string | null | undefined;
+  /** Reports whether the visitor hung up before the server read its address. */
+  lostAddress(): boolean;
 }
 
 /** No browser puts these into a preflight, and they could make a handler do real work. */
