@@ -28,6 +28,7 @@ type op struct {
 	Token   string   `json:"token,omitempty"`
 	CAFile  string   `json:"ca_file,omitempty"`
 	Timeout int      `json:"timeout_ms,omitempty"`
+	Bundle  string   `json:"bundle,omitempty"` // the file with another copy of the package
 
 	// The calls of the client have their own names. "flood" starts takes until one fails, and leaves the rest running.
 	Limit    string       `json:"limit,omitempty"`
@@ -45,9 +46,10 @@ type op struct {
 	After  int  `json:"after_ms,omitempty"`   // when this call begins
 	GiveUp int  `json:"give_up_ms,omitempty"` // when its caller cancels it, where the language can
 
-	// "serve" starts an application.
+	// "serve" starts an application. "served" counts the calls of all applications' handlers.
 	Framework string  `json:"framework,omitempty"`
 	Layers    []layer `json:"layers,omitempty"`
+	Socket    string  `json:"socket,omitempty"` // a unix socket to listen on
 }
 
 // A layer configures one middleware. Unless it says otherwise, the key is the header X-Key.

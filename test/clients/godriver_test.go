@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -23,6 +25,7 @@ type goDriver struct {
 	t      *testing.T
 	c      *client.Client
 	errors atomic.Int64
+	served atomic.Int64
 }
 
 func (g *goDriver) call(o op) (r reply, err error) {
@@ -49,14 +52,16 @@ func (g *goDriver) call(o op) (r reply, err error) {
 			Addrs: o.Addrs, Token: o.Token, CAFile: o.CAFile, Timeout: time.Duration(o.Timeout) * time.Millisecond,
 		})
 	case "serve":
-		r.URL = g.serve(o.Layers)
+		r.URL, err = g.serve(o)
+	case "served":
+		r.Count = g.served.Load()
 	case "together":
 		r.Replies = make([]reply, len(o.Calls))
 		var calls sync.WaitGroup
 		for i, call := range o.Calls {
 			calls.Go(func() {
 				time.Sleep(time.Duration(call.After) * time.Millisecond)
-				r.Replies[i], _ = g.call(call) // only "new" returns an error
+				r.Replies[i], _ = g.call(call) // only "new" and "serve" return an error
 			})
 		}
 		calls.Wait()
@@ -131,15 +136,38 @@ func flood(ctx context.Context, l *client.Limiter, key client.Key) client.Decisi
 	return <-first
 }
 
-func (g *goDriver) serve(layers []layer) (url string) {
-	var h http.Handler = app
-	for _, l := range slices.Backward(layers) {
+func (g *goDriver) serve(o op) (url string, err error) {
+	var h http.Handler = http.HandlerFunc(g.handle)
+	for _, l := range slices.Backward(o.Layers) {
 		h = g.c.Limiter(l.Limit).Middleware(g.config(l))(h)
 	}
-	return serve(g.t, func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.RemoteAddr = cmp.Or(r.Header.Get("X-Forwarded-For"), r.RemoteAddr)
+		r.URL.Path = strings.TrimPrefix(r.URL.Path, "/v1")
+		if r.URL.Path == "/after-hang-up" {
+			<-r.Context().Done()
+		}
 		h.ServeHTTP(w, r)
-	})
+	}))
+	if o.Socket != "" {
+		server.Listener.Close()
+		if server.Listener, err = net.Listen("unix", o.Socket); err != nil {
+			return "", err
+		}
+	}
+	server.Start()
+	g.t.Cleanup(server.Close)
+	return server.URL, nil
+}
+
+func (g *goDriver) handle(w http.ResponseWriter, r *http.Request) {
+	g.served.Add(1)
+	if r.Header.Get("Upgrade") == "" {
+		app(w, r)
+	} else if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+		fmt.Fprint(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+		conn.Close()
+	}
 }
 
 func (g *goDriver) config(l layer) client.MiddlewareConfig {

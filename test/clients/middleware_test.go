@@ -165,6 +165,7 @@ func paths(s *scene) {
 			{"/free/page", 0, 0},
 			{"/export", 20, 20},
 			{"/export?page=2", 20, 20},
+			{"/v1/export", 20, 20}, // each application has /v1 as an optional prefix
 			{"/EXPORT", 20, 20},
 			{"/export/", 20, 20},
 			{"/%65xport", 20, 20},

@@ -64,6 +64,13 @@ var scenarios = []scenario{
 	{name: "remembered denials", run: rememberedDenials},
 	{name: "hang-up", run: hangUp},
 
+	// hosts_test.go
+	{name: "blocked visitor hangs up", run: blockedVisitorHangsUp},
+	{name: "unix socket", run: unixSocket, only: []string{"go", "python-async", "node"}}, // Django's server has none
+	{name: "WebSockets", run: webSockets, only: []string{"go", "python-async"}},          // WSGI and Express see no upgrade
+	{name: "bundles", run: bundles, only: []string{"node"}},
+	{name: "fake timers", run: fakeTimers, only: []string{"node"}},
+
 	// outages_test.go
 	{name: "lost response", run: lostResponse},
 	{name: "no owner", run: noOwner},

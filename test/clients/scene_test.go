@@ -172,6 +172,9 @@ func send(ctx context.Context, method, url, path string, headers ...string) resp
 		return response{body: err.Error()}
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusSwitchingProtocols {
+		return response{status: resp.StatusCode}
+	}
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return response{body: err.Error()}

@@ -6,10 +6,11 @@ import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 import { setImmediate, setTimeout } from "node:timers/promises";
 import { isModuleNamespaceObject } from "node:util/types";
-import { addressKey, Client, DeadlineError, InvalidError, limitExpress, limitFetch, UnavailableError } from "jatah";
+import { addressKey, DeadlineError, InvalidError, limitExpress, limitFetch, UnavailableError } from "jatah";
 
 let client;
 let errors = 0;
+let served = 0;
 
 const mapValues = (object, f) => Object.fromEntries(Object.entries(object ?? {}).map(([k, v]) => [k, f(v, k)]));
 
@@ -38,24 +39,39 @@ function middlewareOptions(layer, header) {
   };
 }
 
+/** What an application does before its limiter: it drops an optional prefix, and may be slow. */
+async function prepare(req) {
+  req.url = req.url.replace(/^\/v1/, "");
+  if (req.url === "/after-hang-up") await once(req.socket, "close");
+}
+
+function body() {
+  served++;
+  return "ok";
+}
+
 const frameworks = {
   async express(layers) {
     const { default: express } = await import("express");
     return express()
       .set("trust proxy", 1)
+      .use((req, _, next) => prepare(req).then(next))
       .use(layers.map((layer) => limitExpress(client, middlewareOptions(layer, (req, name) => req.get(name)))))
-      .use((_, res) => res.send("ok"));
+      .use((_, res) => res.send(body()));
   },
   fetch(layers) {
     const header = (req, name) => req.headers.get(name);
-    const address = (req) => header(req, "X-Forwarded-For") ?? "127.0.0.1";
+    const address = (req) => header(req, "X-Forwarded-For") ?? req.socket.remoteAddress;
     const handle = layers.reduceRight(
       (inner, layer) => limitFetch(client, { ...middlewareOptions(layer, header), address }, inner),
-      () => new Response("ok"),
+      () => new Response(body()),
     );
     return async (req, res) => {
-      const { method, headers } = req;
-      const response = await handle(new Request(`http://localhost${req.url}`, { method, headers }));
+      await prepare(req);
+      const { method, headers, socket } = req;
+      const signal = socket.destroyed ? AbortSignal.abort() : undefined;
+      const request = new Request(`http://localhost${req.url}`, { method, headers, signal });
+      const response = await handle(Object.assign(request, { socket }));
       res.writeHead(response.status, Object.fromEntries(response.headers)).end(await response.text());
     };
   },
@@ -102,16 +118,31 @@ async function flood(call) {
   return first ?? {};
 }
 
+async function takeWithFakeTimers(call) {
+  const stalled = setTimeout(20_000, { error: "stalled" });
+  const fakes = { setImmediate() {}, setTimeout() {}, clearTimeout() {}, performance: { now: () => 0 } };
+  const real = mapValues(fakes, (_, name) => globalThis[name]);
+  Object.assign(globalThis, fakes);
+  return Promise.race([decide({ ...call, op: "take" }), stalled]).finally(() => Object.assign(globalThis, real));
+}
+
 async function run(call) {
   switch (call.op) {
-    case "new":
+    case "new": {
+      const { Client } = await import(call.bundle ? `./${call.bundle}` : "jatah");
       client = new Client({ addresses: call.addrs, token: call.token, timeoutMs: call.timeout_ms, ...call.extra });
       return {};
+    }
     case "serve": {
-      const server = createServer(await frameworks[call.framework](call.layers)).listen(0, "127.0.0.1");
+      const server = createServer(await frameworks[call.framework](call.layers));
+      server.listen(call.socket ?? { port: 0, host: "127.0.0.1" });
       await once(server, "listening");
       return { url: `http://127.0.0.1:${server.address().port}` };
     }
+    case "served":
+      return { count: served };
+    case "take_with_fake_timers":
+      return takeWithFakeTimers(call);
     case "errors":
       return { count: errors };
     case "address_key":

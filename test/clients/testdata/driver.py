@@ -14,11 +14,13 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import quote
 
 import jatah
 
 SYNC = sys.argv[1] == "sync"
 errors = []
+served = []
 background = []  # the event loop keeps only weak references to tasks
 urlpatterns = []  # for Django
 
@@ -58,7 +60,12 @@ def middleware_options(layer, header):
     return options | {name: function(name, value) for name, value in layer.get("functions", {}).items()}
 
 
-def serve_django(client, layers):
+def body():
+    served.append(None)
+    return "ok"
+
+
+def serve_django(client, layers, _):
     from django.conf import settings
     from django.core.servers.basehttp import ThreadedWSGIServer, WSGIRequestHandler
     from django.core.wsgi import get_wsgi_application
@@ -70,11 +77,13 @@ def serve_django(client, layers):
 
     def behind_proxy(environ, start_response):
         environ["REMOTE_ADDR"] = header(environ, "X-Forwarded-For") or environ["REMOTE_ADDR"]
+        environ["RAW_URI"] = quote(environ["PATH_INFO"], encoding="latin-1")  # as in gunicorn
+        environ["PATH_INFO"] = environ["PATH_INFO"].removeprefix("/v1")
         return app(environ, start_response)
 
     if not settings.configured:
         settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"], SECRET_KEY="test", LOGGING_CONFIG=None)
-        urlpatterns.append(re_path("", lambda request: HttpResponse("ok")))
+        urlpatterns.append(re_path("", lambda request: HttpResponse(body())))
     app = get_wsgi_application()
     for layer in reversed(layers):
         app = jatah.WSGIMiddleware(app, client, **middleware_options(layer, header))
@@ -85,25 +94,31 @@ def serve_django(client, layers):
     return server.server_port
 
 
-def serve_fastapi(client, layers):
+def serve_fastapi(client, layers, unix_socket):
     import fastapi
     import uvicorn
 
     def header(scope, name):
-        return fastapi.Request(scope).headers.get(name)
+        return fastapi.requests.HTTPConnection(scope).headers.get(name)
 
     async def ok():
-        return fastapi.Response("ok")
+        return fastapi.Response(body())
 
-    app = fastapi.FastAPI()
+    async def accept(websocket):
+        await websocket.accept()
+        await websocket.receive()
+
+    app = fastapi.FastAPI(root_path="/v1")
+    app.router.add_websocket_route("/", accept)
     app.add_api_route("/{path:path}", ok, methods=["GET", "OPTIONS"])
     for layer in reversed(layers):
         app.add_middleware(jatah.ASGIMiddleware, client=client, **middleware_options(layer, header))
     app.build_middleware_stack()  # raises for a wrong option now, instead of in the first request
-    listener = socket.create_server(("127.0.0.1", 0))
-    server = uvicorn.Server(uvicorn.Config(app, log_level="error", lifespan="off"))
+    family = socket.AF_UNIX if unix_socket else socket.AF_INET
+    listener = socket.create_server(unix_socket or ("127.0.0.1", 0), family=family)
+    server = uvicorn.Server(uvicorn.Config(app, log_level="error", lifespan="off", ws="wsproto"))
     background.append(asyncio.create_task(server.serve([listener])))
-    return listener.getsockname()[1]
+    return 0 if unix_socket else listener.getsockname()[1]
 
 
 async def resolve(value):
@@ -193,7 +208,9 @@ class Driver:
                 return {}
             case "serve":
                 serve = {"django": serve_django, "fastapi": serve_fastapi}[q["framework"]]
-                return {"url": f"http://127.0.0.1:{serve(self.client, q['layers'])}"}
+                return {"url": f"http://127.0.0.1:{serve(self.client, q['layers'], q.get('socket'))}"}
+            case "served":
+                return {"count": len(served)}
             case "errors":
                 return {"count": len(errors)}
             case "address_key":

@@ -20,3 +20,6 @@ echo '{"private": true}' >package.json
 npm install --offline --no-audit --no-fund ../*.tgz
 ln -s "$testdata/node_modules/express" node_modules
 cp "$testdata/driver.mjs" .
+echo 'export { Client } from "jatah";' >entry.mjs
+esbuild entry.mjs --bundle --minify --platform=node --format=cjs --outfile=bundle.cjs
+esbuild entry.mjs --bundle --minify --platform=node --format=esm --outfile=bundle.mjs
