@@ -67,7 +67,7 @@ var scenarios = []scenario{
 	// hosts_test.go
 	{name: "blocked visitor hangs up", run: blockedVisitorHangsUp},
 	{name: "unix socket", run: unixSocket, only: []string{"go", "python-async", "node"}}, // Django's server has none
-	{name: "WebSockets", run: webSockets, only: []string{"go", "python-async"}},          // WSGI and Express see no upgrade
+	{name: "WebSockets", run: webSockets, only: []string{"go", "python-async"}},          // WSGI and Express have none
 	{name: "bundles", run: bundles, only: []string{"node"}},
 	{name: "fake timers", run: fakeTimers, only: []string{"node"}},
 
