@@ -33,7 +33,8 @@ type Config struct {
 	Limits []Limit
 
 	// Bind is the "host:port" for the traffic between nodes, TCP and UDP. Without Bind and Transport, the node runs
-	// alone.
+	// alone. As in package net, ":7946" and "0.0.0.0:7946" listen on both IPv4 and IPv6. A loopback address is rejected
+	// if Advertise or Join leads beyond loopback, because other hosts could not reach the node.
 	Bind string
 	// Advertise is the address at which other nodes reach this one. It must lead to this process only, because a
 	// refused connection counts as proof that the node is dead. Default: Bind. If Bind is 0.0.0.0, the default is the

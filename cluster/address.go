@@ -72,10 +72,10 @@ func filter(addrs []netip.Addr, keep func(netip.Addr) bool) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return !keep(a) })
 }
 
-// advertisable returns the addresses at which other hosts can reach a socket bound to bind, preferring IPv4.
-func advertisable(bind netip.Addr, addrs ...netip.Addr) []netip.Addr {
+// advertisable returns the addresses at which other hosts can reach this one, preferring IPv4.
+func advertisable(addrs ...netip.Addr) []netip.Addr {
 	addrs = filter(addrs, netip.Addr.IsGlobalUnicast)
-	if ipv4 := filter(addrs, netip.Addr.Is4); len(ipv4) > 0 || bind.Is4() {
+	if ipv4 := filter(addrs, netip.Addr.Is4); len(ipv4) > 0 {
 		return ipv4
 	}
 	return addrs
@@ -84,11 +84,11 @@ func advertisable(bind netip.Addr, addrs ...netip.Addr) []netip.Addr {
 // chooseAddress picks the address to advertise: a local address that is listed as a seed, else the source address of a
 // route to a seed, else a guess. It keeps current unless there is a better choice. It may return a candidate together
 // with an error.
-func chooseAddress(h host, bind, current netip.Addr, seeds []netip.Addr) (netip.Addr, error) {
+func chooseAddress(h host, current netip.Addr, seeds []netip.Addr) (netip.Addr, error) {
 	own := h.addrs()
-	best := advertisable(bind, filter(own, func(a netip.Addr) bool { return slices.Contains(seeds, a) })...)
+	best := advertisable(filter(own, func(a netip.Addr) bool { return slices.Contains(seeds, a) })...)
 	if len(best) == 0 {
-		best = advertisable(bind, routeSources(h, seeds)...)
+		best = advertisable(routeSources(h, seeds)...)
 	}
 	switch {
 	case slices.Contains(best, current):
@@ -98,7 +98,7 @@ func chooseAddress(h host, bind, current netip.Addr, seeds []netip.Addr) (netip.
 	case slices.Contains(own, current):
 		return current, nil
 	}
-	return guessAddress(h, bind, own)
+	return guessAddress(h, own)
 }
 
 // routeSources returns the local addresses used to reach the seeds.
@@ -116,21 +116,21 @@ func routeSources(h host, seeds []netip.Addr) (sources []netip.Addr) {
 }
 
 // guessAddress picks an address for a node without seeds. It prefers private addresses, then the default route.
-func guessAddress(h host, bind netip.Addr, own []netip.Addr) (netip.Addr, error) {
+func guessAddress(h host, own []netip.Addr) (netip.Addr, error) {
 	// These addresses are reserved for documentation, so only a default route matches them.
 	routed := []netip.Addr{h.source(netip.MustParseAddr("198.51.100.1")), h.source(netip.MustParseAddr("2001:db8::1"))}
-	private := advertisable(bind, filter(slices.Concat(routed, own), netip.Addr.IsPrivate)...)
+	private := advertisable(filter(slices.Concat(routed, own), netip.Addr.IsPrivate)...)
 	switch {
 	case len(private) > 1 && !slices.Contains(routed, private[0]):
 		return private[0], fmt.Errorf("this host has several private addresses, %v", private)
 	case len(private) > 0:
 		return private[0], nil
 	}
-	if public := advertisable(bind, routed...); len(public) > 0 {
+	if public := advertisable(routed...); len(public) > 0 {
 		return public[0], nil
 	}
 	err := errors.New("this host has no private address, no route to a seed and no default route")
-	if public := advertisable(bind, own...); len(public) > 0 {
+	if public := advertisable(own...); len(public) > 0 {
 		return public[0], err
 	}
 	return netip.Addr{}, err
@@ -138,14 +138,14 @@ func guessAddress(h host, bind netip.Addr, own []netip.Addr) (netip.Addr, error)
 
 // firstAddress picks an address before the host names in Join are resolved. If there are any, an ambiguous choice is
 // not an error, because the node chooses again before it contacts them.
-func firstAddress(c Config, bind netip.Addr) (netip.Addr, error) {
+func firstAddress(c Config) (netip.Addr, error) {
 	var seeds []netip.Addr
 	for _, text := range c.Join {
 		if s, _ := parseSeed(text); s.addr.IsValid() {
 			seeds = append(seeds, s.addr.Addr())
 		}
 	}
-	ip, err := chooseAddress(c.host, bind, netip.Addr{}, seeds)
+	ip, err := chooseAddress(c.host, netip.Addr{}, seeds)
 	if ip.IsValid() && len(seeds) < len(c.Join) {
 		return ip, nil
 	}
@@ -177,7 +177,7 @@ func (c *Cluster) checkAddress(fresh []netip.AddrPort) {
 		seeds = append(seeds, a.Addr())
 	}
 	old := c.Addr()
-	ip, err := chooseAddress(c.cfg.host, c.bind, old.Addr(), seeds)
+	ip, err := chooseAddress(c.cfg.host, old.Addr(), seeds)
 	if err != nil {
 		c.mu.Lock()
 		c.warn("address", "cluster: advertised address is gone and no replacement was found", "address", old, "error", err)

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"errors"
-	"net/netip"
 	"os/exec"
 	"testing"
 
@@ -32,7 +31,7 @@ func TestAddressOfAHostWithDocker(t *testing.T) {
 			if out, err := exec.Command("sh", "-c", step.change).CombinedOutput(); err != nil {
 				t.Fatalf("%s failed: %v: %s", step.change, err, out)
 			}
-			ip, err := firstAddress(Config{Join: step.join, host: thisHost{}}, netip.IPv4Unspecified())
+			ip, err := firstAddress(Config{Join: step.join, host: thisHost{}})
 			if wrong := err == nil && ip.String() != step.want; wrong || (err != nil) != (step.want == "") {
 				t.Errorf("after %q: %v, %v; want %q", step.change, ip, err, step.want)
 			}

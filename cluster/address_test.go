@@ -55,7 +55,7 @@ func TestWhichAddressIsChosen(t *testing.T) {
 		{"192.168.0.1/24 10.0.0.1/8", "not.yet.resolved", "192.168.0.1"},
 	} {
 		cfg := Config{Join: strings.Fields(c.join), host: interfaces(strings.Fields(c.host)...)}
-		ip, err := firstAddress(cfg, netip.IPv6Unspecified())
+		ip, err := firstAddress(cfg)
 		failsAsWanted := err != nil && strings.HasPrefix(err.Error(), c.want)
 		if found := err == nil && ip.String() == c.want; !found && !failsAsWanted {
 			t.Errorf("host %s, join %s: %v, %v; want %s", c.host, c.join, ip, err, c.want)

@@ -6,6 +6,7 @@ import (
 	"log"
 	"net/netip"
 	"strings"
+	"sync"
 
 	"github.com/hashicorp/memberlist"
 
@@ -19,9 +20,19 @@ type addresses struct {
 	advertise netip.AddrPort // port 0 means the bound port
 }
 
-// loopback reports whether both addresses are unreachable from other machines.
-func (a addresses) loopback() bool {
-	return a.bind.Addr().IsLoopback() && a.advertise.Addr().IsLoopback()
+// loopback reports whether the node is unreachable from other machines.
+func (a addresses) loopback() bool { return a.bind.Addr().IsLoopback() }
+
+// mismatch says why the socket cannot serve the advertised address, or returns "". The two may differ, as behind NAT.
+func (a addresses) mismatch() string {
+	bind, advertise := a.bind.Addr(), a.advertise.Addr()
+	switch {
+	case bind.IsLoopback() != advertise.IsLoopback():
+		return "only one of them is a loopback address"
+	case !bind.IsUnspecified() && bind.Is4() != advertise.Is4():
+		return "their IP versions differ"
+	}
+	return ""
 }
 
 // CheckAddresses validates c against this host's addresses and returns the error that Start would. It does not listen
@@ -38,23 +49,24 @@ func CheckAddresses(ctx context.Context, c Config) error {
 func findAddresses(ctx context.Context, c Config) (addresses, error) {
 	var a addresses
 	var err error
-	if a.bind, err = resolveAddress(ctx, c.Resolver, "bind", c.Bind); err != nil {
+	if a.bind, err = resolveAddress(ctx, c.Resolver, "bind", c.Bind, false); err != nil {
 		return a, err
 	}
 	everywhere := a.bind.Addr().IsUnspecified()
 	switch {
 	case c.Advertise != "":
-		a.advertise, err = parseAdvertise(ctx, c.Resolver, c.Advertise)
+		onlyIPv6 := a.bind.Addr().Is6() && !everywhere
+		a.advertise, err = parseAdvertise(ctx, c.Resolver, c.Advertise, onlyIPv6)
 		if err != nil {
 			return a, err
 		}
-		if a.advertise.Addr().IsLoopback() && !a.bind.Addr().IsLoopback() {
-			return a, fmt.Errorf("%w: advertise %s is a loopback address but bind is %s: "+
-				"set advertise to an address others can reach",
-				ErrConfig, c.Advertise, c.Bind)
+		if reason := a.mismatch(); reason != "" {
+			return a, fmt.Errorf("%w: advertise %s (%s) cannot lead to bind %s (%s), because %s: "+
+				"set advertise and bind to addresses that other nodes can reach",
+				ErrConfig, c.Advertise, a.advertise.Addr(), c.Bind, a.bind.Addr(), reason)
 		}
 	case everywhere:
-		ip, err := firstAddress(c, a.bind.Addr())
+		ip, err := firstAddress(c)
 		if err != nil {
 			return a, fmt.Errorf("%w: bind is %s and %w: set advertise to an address that other nodes can reach",
 				ErrConfig, c.Bind, err)
@@ -63,7 +75,10 @@ func findAddresses(ctx context.Context, c Config) (addresses, error) {
 	default:
 		a.advertise = netip.AddrPortFrom(a.bind.Addr(), 0)
 	}
-	if !a.loopback() && len(c.Secrets) == 0 && !c.Insecure {
+	if a.loopback() {
+		return a, checkLocalSeeds(ctx, c, a.bind.Addr())
+	}
+	if len(c.Secrets) == 0 && !c.Insecure {
 		return a, fmt.Errorf("%w: bind %s can be reached from other machines: set a secret (16, 24 or 32 bytes), "+
 			"or set insecure to run without one",
 			ErrConfig, c.Bind)
@@ -71,15 +86,38 @@ func findAddresses(ctx context.Context, c Config) (addresses, error) {
 	return a, nil
 }
 
+// checkLocalSeeds rejects seeds beyond loopback for a node that listens on loopback. Hosts with such settings refuse
+// each other's connections, so each would start its own cluster and admit the whole limit.
+func checkLocalSeeds(ctx context.Context, c Config, bind netip.Addr) error {
+	resolved := make([][]netip.AddrPort, len(c.Join))
+	var wg sync.WaitGroup
+	for i, text := range c.Join {
+		if s, err := parseSeed(text); err == nil {
+			wg.Go(func() { resolved[i], _ = s.resolve(ctx, c.Resolver) }) // lookupLoop logs a failure, and retries
+		}
+	}
+	wg.Wait()
+	for i, addrs := range resolved {
+		for _, a := range addrs {
+			if ip := a.Addr(); !ip.IsLoopback() && !ip.IsUnspecified() {
+				return fmt.Errorf("%w: bind %s is the loopback address %s, which the seed %s (%s) cannot reach: "+
+					"set bind to this host's address on that network, or to 0.0.0.0:%d",
+					ErrConfig, c.Bind, bind, c.Join[i], ip, defaultPort)
+			}
+		}
+	}
+	return nil
+}
+
 // parseAdvertise parses "host" or "host:port". The port defaults to the bound one.
-func parseAdvertise(ctx context.Context, r Resolver, s string) (netip.AddrPort, error) {
+func parseAdvertise(ctx context.Context, r Resolver, s string, preferIPv6 bool) (netip.AddrPort, error) {
 	if ip, err := netip.ParseAddr(s); err == nil { // A bare address has no port, even if it has colons.
 		return checkAdvertise(netip.AddrPortFrom(ip.Unmap(), 0), s)
 	}
 	if !strings.Contains(s, ":") || strings.HasSuffix(s, "]") {
 		s += ":0"
 	}
-	a, err := resolveAddress(ctx, r, "advertise", s)
+	a, err := resolveAddress(ctx, r, "advertise", s, preferIPv6)
 	if err != nil {
 		return a, err
 	}
@@ -95,7 +133,7 @@ func checkAdvertise(a netip.AddrPort, s string) (netip.AddrPort, error) {
 }
 
 // resolveAddress resolves "host:port", where host may be a name. An empty host means all interfaces.
-func resolveAddress(ctx context.Context, r Resolver, setting, s string) (netip.AddrPort, error) {
+func resolveAddress(ctx context.Context, r Resolver, setting, s string, preferIPv6 bool) (netip.AddrPort, error) {
 	host, port, err := splitHostPort(setting, s)
 	if err != nil {
 		return netip.AddrPort{}, err
@@ -115,9 +153,9 @@ func resolveAddress(ctx context.Context, r Resolver, setting, s string) (netip.A
 	if len(addrs) == 0 {
 		return netip.AddrPort{}, fmt.Errorf("%w: %s %q has no address", ErrConfig, setting, s)
 	}
-	// A name such as "localhost" resolves to both IP families. Prefer IPv4, which all nodes can reach.
+	// A name such as "localhost" resolves to both IP families.
 	for _, a := range addrs {
-		if a.Addr().Is4() {
+		if a.Addr().Is6() == preferIPv6 {
 			return a, nil
 		}
 	}
@@ -131,7 +169,7 @@ func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*trans
 		var want netip.AddrPort
 		if c.cfg.Advertise != "" {
 			var err error
-			if want, err = parseAdvertise(ctx, c.cfg.Resolver, c.cfg.Advertise); err != nil {
+			if want, err = parseAdvertise(ctx, c.cfg.Resolver, c.cfg.Advertise, false); err != nil {
 				return nil, err
 			}
 		}

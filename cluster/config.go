@@ -67,8 +67,9 @@ type Config struct {
 	// Stateless tells the other members that this node keeps no state, so that its loss does not matter.
 	Stateless bool
 
-	// Bind is "host:port" for both TCP and UDP. Port 0 picks a free port, and a missing port means 7946. An empty host
-	// means all interfaces. Default "127.0.0.1:7946". Bind is ignored if Transport is set.
+	// Bind is "host:port" for both TCP and UDP. Port 0 picks a free port, and a missing port means 7946. An empty host,
+	// 0.0.0.0 and [::] all mean every interface, with IPv4 and IPv6. A loopback address requires that Advertise and Join
+	// are on loopback too. Default "127.0.0.1:7946". Bind is ignored if Transport is set.
 	Bind string
 	// Advertise is the "host" or "host:port" at which other nodes reach this one. The default is Bind. If Bind is all
 	// interfaces, the node uses, in order of preference: its own address in Join, the address that routes to the seeds, a

@@ -42,6 +42,25 @@ func (c *Cluster) seedAddrs() []netip.AddrPort {
 	return slices.DeleteFunc(slices.Compact(all), func(a netip.AddrPort) bool { return a == c.Addr() })
 }
 
+// MissingSeeds returns the entries of Config.Join that have no usable address, or one at which this node has found
+// neither itself nor a peer. The addresses of stateless nodes do not count, because those come and go.
+func (c *Cluster) MissingSeeds() (entries []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	missing := map[netip.AddrPort]bool{}
+	for a, last := range c.lastProcesses(c.seedAddrs()) {
+		proc := c.endpointAt(a).proc
+		found := proc == process(c.inc) || c.aliveLocked(proc)
+		missing[a] = !found && (last == nil || !last.stateless)
+	}
+	for _, l := range c.lookups {
+		if len(l.usable) == 0 || slices.ContainsFunc(l.usable, func(a netip.AddrPort) bool { return missing[a] }) {
+			entries = append(entries, l.text)
+		}
+	}
+	return entries
+}
+
 // lookupLoop keeps one entry of Join resolved.
 func (c *Cluster) lookupLoop(l *lookup) {
 	var last time.Time
@@ -123,7 +142,7 @@ func (c *Cluster) setAddrs(l *lookup, addrs, usable []netip.AddrPort) {
 func (c *Cluster) usable(addrs []netip.AddrPort) []netip.AddrPort {
 	ipv4 := c.Addr().Addr().Is4()
 	own := slices.DeleteFunc(slices.Clone(addrs), func(a netip.AddrPort) bool { return a.Addr().Is4() != ipv4 })
-	dualStack := c.bind == netip.IPv6Unspecified()
+	dualStack := c.bind.IsUnspecified()
 	if len(own) > 0 || len(addrs) == 0 || !dualStack {
 		return own
 	}

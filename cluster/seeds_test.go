@@ -97,7 +97,12 @@ func TestWhatIsAdvertised(t *testing.T) {
 		{":7", "", many, "0.0.0.0:7 10.0.0.5:0"},
 		{"[::]:7", "", many, "[::]:7 10.0.0.5:0"},
 		{"[::]:7", "", interfaces("fd00::5/64", "203.0.113.5/24"), "[::]:7 [fd00::5]:0"},
-		{"0.0.0.0:7", "", interfaces("fd00::5/64"), "set advertise"},
+		{"0.0.0.0:7", "", interfaces("fd00::5/64"), "0.0.0.0:7 [fd00::5]:0"},
+		{":7", "", interfaces("fd00::5/64"), "0.0.0.0:7 [fd00::5]:0"},
+		{"10.0.0.5:7", "fd00::5", many, "IP versions"},
+		{"[fd00::5]:7", "me.example", many, "IP versions"},
+		{"[::1]:7", "localhost", many, "[::1]:7 [::1]:0"},
+		{"localhost:7", "10.0.0.5", many, "loopback"},
 		{"0.0.0.0:7", "", public, "set advertise"},
 		{"[::]:7", "", public, "set advertise"},
 		{"0.0.0.0:7", "203.0.113.5", public, "0.0.0.0:7 203.0.113.5:0"},
@@ -127,8 +132,7 @@ func TestWhatIsAdvertised(t *testing.T) {
 }
 
 func TestSecretIsNeededBeyondLoopback(t *testing.T) {
-	for _, c := range []Config{{Bind: "10.0.0.5:7"}, {Bind: "0.0.0.0:7"},
-		{Bind: "127.0.0.1:7", Advertise: "10.0.0.5"}} {
+	for _, c := range []Config{{Bind: "10.0.0.5:7"}, {Bind: "0.0.0.0:7"}} {
 		c.host = interfaces("10.0.0.5/8")
 		_, err := findAddresses(context.Background(), c)
 		expect.ErrorSays(t, c.Bind+" without a secret", err, ErrConfig, "secret ... insecure")
@@ -137,4 +141,17 @@ func TestSecretIsNeededBeyondLoopback(t *testing.T) {
 			t.Errorf("%s with a secret: %v", c.Bind, err)
 		}
 	}
+}
+
+// Debian resolves a host's own name, here h1, to 127.0.1.1.
+func TestLoopbackBindNeedsLocalSeeds(t *testing.T) {
+	dns := &fakeDNS{hosts: map[string][]string{"h1": {"127.0.1.1"}, "h2": {"10.0.0.2"}}}
+	check := func(bind string, join ...string) error {
+		return CheckAddresses(t.Context(),
+			Config{Name: "n1", Bind: bind, Join: join, Insecure: true, Resolver: dns, host: interfaces("10.0.0.1/8")})
+	}
+	expect.ErrorSays(t, "the own name", check("h1", "h1", "h2"), ErrConfig, "h1 ... 127.0.1.1 ... h2 ... 10.0.0.2")
+	expect.ErrorSays(t, "the default", check("", "[fd00::2]"), ErrConfig, "loopback ... fd00::2")
+	expect.Is(t, "local and unknown seeds", check("h1", "h1:7947", "[::1]", "0.0.0.0:7948", "unknown"), nil)
+	expect.Is(t, "all interfaces", check("0.0.0.0", "h1", "h2"), nil)
 }

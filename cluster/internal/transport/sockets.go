@@ -41,7 +41,6 @@ const (
 type sockets struct {
 	udp     udpSocket
 	tcp     *net.TCPListener
-	ipv4    bool // the UDP socket is IPv4 only
 	in      receiveQueue
 	pool    *connections.Pool
 	packets chan *memberlist.Packet
@@ -73,27 +72,20 @@ func listen(
 func open(
 	bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, handle func([]byte), drop func(),
 ) (*sockets, error) {
-	// An unspecified IPv4 address means IPv4 only, an unspecified IPv6 one means both.
-	family := "6"
-	switch {
-	case bind.Addr().Is4():
-		family = "4"
-	case bind.Addr().IsUnspecified():
-		family = ""
-	}
-	tcp, err := net.ListenTCP("tcp"+family, net.TCPAddrFromAddrPort(bind))
+	// Package net opens both IP families for either unspecified address, if the system has both.
+	tcp, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(bind))
 	if err != nil {
 		return nil, err
 	}
 	port := tcp.Addr().(*net.TCPAddr).AddrPort().Port()
-	udp, err := net.ListenUDP("udp"+family, net.UDPAddrFromAddrPort(netip.AddrPortFrom(bind.Addr(), port)))
+	udp, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(bind.Addr(), port)))
 	if err != nil {
 		_ = tcp.Close()
 		return nil, err
 	}
 	growReceiveBuffer(udp)
 	t := &sockets{
-		udp: newUDPSocket(udp), tcp: tcp, ipv4: family == "4", pool: pool, logger: logger,
+		udp: newUDPSocket(udp), tcp: tcp, pool: pool, logger: logger,
 		packets: make(chan *memberlist.Packet, packetQueue), streams: make(chan net.Conn), closed: make(chan struct{}),
 	}
 	t.in.handle = handle
@@ -195,7 +187,7 @@ func (t *sockets) WriteTo(b []byte, addr string) (time.Time, error) {
 
 // write sends a datagram and does not retain b.
 func (t *sockets) write(b []byte, to netip.AddrPort) error {
-	if t.ipv4 && to.Addr().Is4In6() {
+	if to.Addr().Is4In6() {
 		to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
 	}
 	_, err := t.udp.WriteToUDPAddrPort(b, to)

@@ -9,6 +9,7 @@ package transport
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log"
 	"net"
 	"net/netip"
@@ -74,6 +75,10 @@ func Listen(
 	s, err := listen(bind, pool, logger, handle, drop)
 	if err != nil {
 		return nil, err
+	}
+	if onlyIPv4 := s.tcp.Addr().(*net.TCPAddr).IP.To4() != nil; onlyIPv4 && advertise.Addr().Is6() {
+		_ = s.Shutdown()
+		return nil, fmt.Errorf("cannot advertise %s, because this system has no IPv6", advertise.Addr())
 	}
 	if advertise.Port() == 0 {
 		advertise = netip.AddrPortFrom(advertise.Addr(), s.port())

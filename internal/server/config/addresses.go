@@ -108,9 +108,10 @@ func (l *loader) checkAddresses() {
 			}
 		}
 	}
-	if n := &l.cfg.Node; isLoopback(n.Advertise) && !isLoopback(n.Bind) {
+	if n := &l.cfg.Node; n.Advertise != "" && isLoopback(n.Advertise) != isLoopback(n.Bind) {
 		l.problem(l.at[advertisePath], advertisePath,
-			"%s is a loopback address, but bind is %s: write an address that other nodes reach", n.Advertise, n.Bind)
+			"%s cannot lead to bind %s, because only one of them is a loopback address: "+
+				"write addresses that other nodes reach", n.Advertise, n.Bind)
 	}
 }
 

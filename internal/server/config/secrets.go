@@ -100,14 +100,10 @@ func (l *loader) checkSecrets() {
 	if hasSecret || secretInvalid || l.cfg.Node.Insecure {
 		return
 	}
-	for _, port := range []Listener{{bindPath, l.cfg.Node.Bind}, {advertisePath, l.cfg.Node.Advertise}} {
-		if port.Address == "" || isLoopback(port.Address) {
-			continue
-		}
-		l.problem(l.at[port.Field], port.Field, "%s can be reached from the network, where anyone could join: "+
+	if bind := l.cfg.Node.Bind; bind != "" && !isLoopback(bind) {
+		l.problem(l.at[bindPath], bindPath, "%s can be reached from the network, where anyone could join: "+
 			"set cluster.secret (generate one with: jatah secret new) or cluster.secret_file, "+
-			"use 127.0.0.1, or set insecure: true under cluster", port.Address)
-		return // one message is enough
+			"use 127.0.0.1, or set insecure: true under cluster", bind)
 	}
 }
 

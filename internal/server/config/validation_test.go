@@ -110,7 +110,7 @@ var invalidSources = []struct {
 		want: []string{`f.yaml:2:9: cluster.bind:`}},
 	{name: "a port on every address", flags: []Setting{{"--bind", "cluster.bind", ":7946"}},
 		want: []string{`--bind: cluster.bind:`}},
-	{name: "an advertised address that is open", file: "cluster:\n  bind: 127.0.0.1:7946\n  advertise: 192.0.2.1\n",
+	{name: "advertise beyond a loopback bind", file: "cluster:\n  bind: 127.0.0.1:7946\n  advertise: 192.0.2.1\n",
 		want: []string{`f.yaml:3:14: cluster.advertise:`}},
 	{name: "a secret that is no base64", file: "cluster:\n  secret: topsecret!\n",
 		want: []string{`f.yaml:2:11: cluster.secret:`}},
