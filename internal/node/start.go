@@ -178,6 +178,7 @@ func (n *Node) openState() (err error) {
 			Dir: n.cfg.StateDir, Node: n.cfg.Node, Cluster: n.cfg.Cluster, Interval: n.cfg.StateInterval,
 			Engine: n.core.Engine, Register: n.catalog.register, Changes: n.catalog.changes, Restored: n.syncAllPublished,
 			SyncInterval: cmp.Or(n.cfg.SyncInterval, defaultSync), Alone: n.cfg.alone(), Logger: n.cfg.Logger,
+			HasSeeds: len(n.cfg.Join) > 0,
 		})
 	}
 	n.syncAllPublished()

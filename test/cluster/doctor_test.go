@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -104,6 +105,37 @@ func TestDoctorAlone(t *testing.T) {
 	if _, err := n.Inspect().Doctor(t.Context()); !errors.Is(err, jatah.ErrClosed) {
 		t.Errorf("closed: got %v, want ErrClosed", err)
 	}
+}
+
+func TestDoctorOfANodeThatFindsNoSeed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.NewCluster(t, 1)
+		findings := func(n *jatah.Node) (text string) {
+			time.Sleep(2 * time.Second)
+			d, err := n.Inspect().Doctor(t.Context())
+			expect.Is(t, "Doctor", err, nil)
+			for _, f := range d.Findings {
+				if !f.Note {
+					text += f.Check + ": " + f.Problem
+				}
+			}
+			return text
+		}
+		expect.Equal(t, "its own seed", findings(c.Start(9, jatah.Config{Join: []string{testnode.Addr(9)}})), "")
+
+		cfg := jatah.Config{Join: []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}, Grace: 5 * time.Second}
+		n1 := c.Start(1, cfg)
+		if got := findings(n1); !substr.InOrder(got, "join: n1 ... lists 10.0.0.2:7946 and 10.0.0.3:7946") {
+			t.Errorf("alone: %q, want the other seeds", got)
+		}
+		c.Start(2, cfg)
+		expect.Equal(t, "with a second node", findings(n1), "")
+
+		waiting := c.Open(8, jatah.Config{Join: []string{testnode.Addr(8)}, Expect: 3})
+		if got := findings(waiting); !substr.InOrder(got, "1 of the 3 ... DNS ... publishNotReadyAddresses") {
+			t.Errorf("with Expect: %q, want a hint at DNS", got)
+		}
+	})
 }
 
 // Every node can name the blocked direction, even a node at neither end.

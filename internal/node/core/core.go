@@ -119,7 +119,8 @@ func (n *Node) whyNotJoined() error {
 		return nodeerr.Explain(nodeerr.ErrNotReady, "waiting for a stateful node to admit this one")
 	case n.Expect >= 2*stateful:
 		return nodeerr.Explain(nodeerr.ErrNotReady,
-			"%d of the %d stateful nodes of Config.Expect (cluster.expect) have joined; start more than half",
+			"%d of the %d stateful nodes of Config.Expect (cluster.expect) have joined; start more than half. "+
+				"If they run, check that DNS also lists pods that are not ready (publishNotReadyAddresses)",
 			stateful, n.Expect)
 	case !v.SeedQuorum:
 		return nodeerr.Explain(nodeerr.ErrNotReady,

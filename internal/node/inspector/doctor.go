@@ -44,6 +44,9 @@ func (n *Inspector) Doctor(ctx context.Context) (inspect.Diagnosis, error) {
 	w := review{self: n.core.Name, info: n.Info(), expect: n.core.Expect,
 		specs: n.core.Engine.Specs(), waits: waits, debts: debts,
 		reports: map[string]*healthReport{}, missing: map[string]error{}}
+	if n.core.Cluster != nil && !n.core.Stateless {
+		w.missingSeeds = n.core.Cluster.MissingSeeds()
+	}
 	for _, l := range n.core.Engine.InlineHandles() {
 		w.specs = append(w.specs, l.Spec())
 	}

@@ -26,6 +26,8 @@ type review struct {
 	reports map[string]*healthReport
 	missing map[string]error
 
+	missingSeeds []string // of this node, if it is stateful
+
 	out []inspect.Finding
 }
 

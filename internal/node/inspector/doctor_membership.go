@@ -46,6 +46,12 @@ func (w *review) checkSize() {
 		w.problem("members", nil,
 			fmt.Sprintf("The membership view has %d of the %d stateful nodes that are expected.", size, w.expect),
 			"Start the others, or correct cluster.expect. If they run, their logs say why they do not join.")
+	} else if size == 1 && len(w.missingSeeds) > 0 {
+		w.problem("join", []string{w.self},
+			fmt.Sprintf("%s is the only stateful node of its cluster, although join lists %s. "+
+				"If nodes run there, they admit the whole limit again.", w.self, list(w.missingSeeds)),
+			"Start those nodes, or remove them from cluster.join. If they run, check that their names resolve, "+
+				"that no cluster.bind is a loopback address, and that UDP and TCP are open.")
 	}
 	outside := func(m inspect.MemberInfo) bool { return m.State == inspect.Alive && !m.InView && !m.Stateless }
 	if size == 2 && !slices.ContainsFunc(w.info.Members, outside) {

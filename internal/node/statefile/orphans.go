@@ -50,6 +50,13 @@ func (d *Dir) Ready() <-chan struct{} { return d.ready }
 func (d *Dir) takeFirstOrphans() {
 	needsFile := d.hasNewName
 	for _, f := range d.otherFiles() {
+		// A node with seeds gets the keys of a running predecessor over the network.
+		if d.hasNewName && !d.cfg.HasSeeds && d.inUse(f) {
+			d.cfg.Logger.Warn("another running node holds a state file, so this node starts without that usage; "+
+				"stop a node before you start its replacement, or join the two in a cluster",
+				"file", f.path, "held_by", f.header.Node)
+			continue
+		}
 		replacesCluster := d.cfg.Alone && d.hasNewName && !f.header.Alone
 		interrupted := d.cfg.Alone && d.holds(f)
 		wanted := needsFile || replacesCluster || interrupted

@@ -44,6 +44,7 @@ type Config struct {
 	Changes       <-chan struct{}   // signals that Register has changed
 	Restored      func()            // is told that a file has changed Register
 	Alone         bool              // the node has no cluster
+	HasSeeds      bool              // the node looks for other nodes
 	Logger        *slog.Logger
 }
 

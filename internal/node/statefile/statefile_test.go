@@ -94,9 +94,14 @@ func TestTheFileOfARunningNodeIsLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	begin(t, dir, "n1")
-	if _, l, _ := begin(t, dir, "n2"); remaining(t, l, "k") != 100 {
+	n2, l, log := begin(t, dir, "n2")
+	if remaining(t, l, "k") != 100 {
 		t.Error("n2 has read the file of n1")
 	}
+	expect.Equal(t, "warnings under a new name", log.Count(slog.LevelWarn, "held_by=n1"), 1)
+	expect.Is(t, "Close", n2.Close(), nil)
+	_, _, log = begin(t, dir, "n2")
+	expect.Equal(t, "warnings with a file of its own", log.Count(slog.LevelWarn, "held_by=n1"), 0)
 }
 
 func TestStateIsWrittenWhileTheNodeRuns(t *testing.T) {
