@@ -23,8 +23,9 @@ type Fallback struct {
 // FallbackAllow serves all requests during an outage.
 var FallbackAllow = Fallback{serves: true}
 
-// LocalLimit gives each key a token bucket in this process during an outage. It admits perSecond requests a second and
-// burst at once, whatever they cost, and responds to the others with 429. The nodes never learn of this usage.
+// LocalLimit gives each key a token bucket in this process during an outage. It holds burst tokens and gains
+// perSecond a second. A request spends its [MiddlewareConfig.Cost], or 1 without that function, and gets 429 if the
+// tokens are missing. It spends at most burst, or it could never pass. The nodes never learn of this usage.
 //
 // A middleware keeps at most 10,000 buckets. Beyond that it evicts those that are nearly full, so a flood of new keys
 // does not refill an empty one. LocalLimit panics unless both numbers are positive and a bucket refills in 100 years.
@@ -61,14 +62,15 @@ type localBuckets struct {
 	buckets table[struct{}] // an entry expires when its bucket is full again
 }
 
-// take spends a token of the key and returns 0, or returns the time until there is one.
-func (b *localBuckets) take(key Key) time.Duration {
+// take spends the cost, but at most the burst, and returns 0. Or it returns the time until the key has the tokens.
+func (b *localBuckets) take(key Key, cost int64) time.Duration {
+	refill := time.Duration(min(cost, b.burst)) * b.interval
 	id, now := tableKeyOf(newObject("", key)), time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	fullAt := now.Add(b.interval)
+	fullAt := now.Add(refill)
 	if e, ok := b.buckets.get(id, now); ok {
-		fullAt = e.expires.Add(b.interval)
+		fullAt = e.expires.Add(refill)
 	}
 	if wait := fullAt.Sub(now) - time.Duration(b.burst)*b.interval; wait > 0 {
 		return wait

@@ -25,6 +25,7 @@ const (
 
 var (
 	errKey   = fmt.Errorf("%w: the key is empty or too long", ErrInvalid)
+	errCost  = fmt.Errorf("%w: MiddlewareConfig.Cost returned a negative cost", ErrInvalid)
 	errPanic = errors.New("client: a function of MiddlewareConfig panicked")
 )
 
@@ -152,7 +153,7 @@ func (m *middleware) preflight(r *http.Request) verdict {
 	if err := recovered(func() { address = m.cfg.Address(r) }); err != nil {
 		return m.fail(r, err)
 	}
-	return localVerdict(m.preflights.take(AddressKey(address)))
+	return localVerdict(m.preflights.take(AddressKey(address), 1))
 }
 
 // decide gets the verdict on a request that counts.
@@ -188,11 +189,12 @@ func (m *middleware) decide(r *http.Request) verdict {
 	case m.cfg.Fallback == FallbackAllow:
 		return localVerdict(0)
 	}
-	v = localVerdict(m.local.take(t.key))
-	v.Limit, v.Cost = m.limiter.name, t.cost
+	cost := t.cost
 	if m.cfg.Cost == nil {
-		v.Cost = 1 // only a node knows the cost of a route
+		cost = 1 // only a node knows the cost of a route
 	}
+	v = localVerdict(m.local.take(t.key, cost))
+	v.Limit, v.Cost = m.limiter.name, cost
 	return v
 }
 
@@ -245,6 +247,9 @@ func (m *middleware) takeOf(r *http.Request) (requestTake, error) {
 	switch {
 	case m.cfg.Cost != nil:
 		t.limiter, t.cost = t.limiter.Route(""), m.cfg.Cost(r)
+		if t.cost < 0 { // in an outage no node rejects it, and it would refill a local bucket
+			return t, errCost
+		}
 	case t.limiter.route == "":
 		path := r.URL.EscapedPath()
 		if path == "" { // as in CONNECT

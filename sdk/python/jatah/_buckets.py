@@ -10,7 +10,8 @@ MAX_KEYS = 10_000
 class LocalLimit:
     """A fallback that gives each key a token bucket in each process. Its usage is not reported to the nodes.
 
-    A request costs its `cost`, or 1 if the nodes would have priced it by its path.
+    A request costs its `cost`, or 1 if the nodes would have priced it by its path. It costs at most `burst`, or it
+    could never pass.
     """
 
     per_second: float
@@ -29,10 +30,9 @@ class Buckets:
         self._lock = threading.Lock()
         self._full_at: dict[str, float] = {}  # by time.monotonic
 
-    def take(self, key: str, cost: int = 1) -> float | None:
-        """Spend the cost and return 0, or return the seconds until that is possible, or None if it never is."""
-        if cost > self._limit.burst:
-            return None
+    def take(self, key: str, cost: int = 1) -> float:
+        """Spend the cost, but at most the burst, and return 0. Or return the seconds until that is possible."""
+        cost = min(cost, self._limit.burst)
         with self._lock:
             now = monotonic()
             refill = max(0.0, self._full_at.get(key, now) - now)

@@ -168,7 +168,7 @@ class Limiter:
         if error.must_deny or self._fallback == "deny":
             return responses.unavailable({"retry-after": "1"}, 1.0)
         cost = take.get("cost", 1)
-        if self._local and (wait := self._local.get().take(repr(take["key"]), cost)) != 0:
+        if self._local and (wait := self._local.get().take(repr(take["key"]), cost)):
             return responses.local_denial(wait, cost, [self._limit], request.header("accept"))
         return Verdict({})
 

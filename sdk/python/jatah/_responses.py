@@ -49,8 +49,8 @@ def denial(d: Decision, limit: str, accept: str) -> Verdict:
     return too_many(d.headers, d.retry_after, d.cost, [limit] if shows_limit else None, accept, d.blocked)
 
 
-def local_denial(wait: float | None, cost: int, violated: list[str], accept: str) -> Verdict:
-    return too_many({} if wait is None else {"retry-after": str(math.ceil(wait))}, wait, cost, violated, accept, False)
+def local_denial(wait: float, cost: int, violated: list[str], accept: str) -> Verdict:
+    return too_many({"retry-after": str(math.ceil(wait))}, wait, cost, violated, accept, False)
 
 
 def too_many(
