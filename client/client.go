@@ -53,15 +53,15 @@ type Client struct {
 	at       atomic.Int32 // index of the address that is tried first
 	token    *credential  // nil without a token
 
-	// silentSince is when a node last answered, or could not be asked for lack of file descriptors; nil if never.
-	silentSince atomic.Pointer[time.Time]
-	batcher     batcher
-	waits       waitQueues
+	silence atomic.Pointer[silence] // never nil
+	batcher batcher
+	waits   waitQueues
 }
 
 // New returns a client without contacting a node. Errors wrap ErrConfig.
 func New(cfg Config) (*Client, error) {
 	c := &Client{http: cfg.HTTP, header: cfg.Header.Clone(), timeout: cfg.Timeout}
+	c.silence.Store(&silence{})
 	if len(cfg.Addrs) == 0 {
 		return nil, errtext.Errorf("%w: Addrs is empty; name at least one node, such as http://127.0.0.1:8080",
 			ErrConfig)

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"sync"
@@ -14,6 +13,9 @@ import (
 // Config.Timeout, other than with "not ready". A flood is therefore no outage while any node still answers some calls.
 // One that silences every node is, so prefer a [LocalLimit] to [FallbackAllow]. A take that finds the client's queue
 // full, or no file descriptor for a connection, always gets 503.
+//
+// A request that comes within a Config.Timeout of such a failure probes the nodes. While it waits, the others get the
+// Fallback at once. Any answer ends the outage.
 type Fallback struct {
 	serves   bool
 	interval time.Duration // between the tokens of a local limit; 0 for none
@@ -38,19 +40,6 @@ func LocalLimit(perSecond float64, burst int64) Fallback {
 			"as in LocalLimit(10, 20)", perSecond, burst))
 	}
 	return Fallback{serves: true, interval: time.Duration(interval), burst: burst}
-}
-
-// isOutage reports whether a Fallback applies to a take that started at begin and has just failed with err.
-func (c *Client) isOutage(begin time.Time, err error) bool {
-	// After an idle period nobody has answered either, but a full queue says nothing about the nodes.
-	if errors.Is(err, errQueueFull) || isNoOwner(err) || isRejection(err) {
-		return false
-	}
-	last := c.silentSince.Load()
-	if last == nil { // no node has ever answered
-		return true
-	}
-	return !last.After(begin) && time.Since(*last) >= c.timeout
 }
 
 // localBuckets holds a token bucket for each key. It is safe for concurrent use.

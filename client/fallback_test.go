@@ -57,6 +57,27 @@ func TestTheFallbackCoversOnlyAnOutage(t *testing.T) {
 	}
 }
 
+func TestOneRequestAtATimeWaitsForSilentNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := withFallback(clientOf(t, client.Config{}, scripted(unresponsive)), client.FallbackAllow)
+		visit(h, "GET /", "User", "a")
+		var waited atomic.Int64
+		var wg sync.WaitGroup
+		for range 100 { // for three timeouts
+			time.Sleep(30 * ms)
+			wg.Go(func() {
+				begin := time.Now()
+				expect.Equal(t, "status", visit(h, "GET /", "User", "a").Code, 200)
+				if time.Since(begin) > 0 {
+					waited.Add(1)
+				}
+			})
+		}
+		wg.Wait()
+		expect.Equal(t, "requests that waited", waited.Load(), 3)
+	})
+}
+
 // The node is healthy and denies everything, but the flood fills the queue, and most takes time out in it.
 func TestAFloodDoesNotSelectTheFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -168,23 +168,20 @@ func (m *middleware) decide(r *http.Request) verdict {
 		return v
 	}
 
-	// A visitor who hangs up must not be able to cause an error, which might select the fallback.
-	ctx, begin := context.WithoutCancel(r.Context()), time.Now()
-	v := t.send(ctx)
+	v, outage := t.send(r.Context())
 	if p, ok := errors.AsType[*Problem](v.Err); ok && p.slug() == "unknown-plan" {
 		m.cfg.OnError(r, v.Err)
 		t.limiter = t.limiter.Plan("")
-		v = t.send(ctx)
+		v, outage = t.send(r.Context())
 	}
 	if v.Err == nil {
 		m.denials.remember(id, v)
 		return v
 	}
 
-	fallsBack := m.cfg.Fallback.serves && m.limiter.c.isOutage(begin, v.Err)
 	m.cfg.OnError(r, v.Err)
 	switch {
-	case !fallsBack:
+	case !outage || !m.cfg.Fallback.serves:
 		return v
 	case m.cfg.Fallback == FallbackAllow:
 		return localVerdict(0)
@@ -268,11 +265,10 @@ func (t *requestTake) encode() []byte {
 }
 
 // send asks a node. It ignores an idempotency key in ctx, which is meant for the handler's own calls.
-func (t *requestTake) send(ctx context.Context) verdict {
-	c := t.limiter.c
-	resp, err := c.do(ctx, &call{body: t.encode(), batchable: true, timeout: c.timeout})
+func (t *requestTake) send(ctx context.Context) (v verdict, outage bool) {
+	resp, outage, err := t.limiter.c.takeOrProbe(ctx, t.encode())
 	if err != nil {
-		return verdict{Decision: Decision{Err: err}}
+		return verdict{Decision: Decision{Err: err}}, outage
 	}
-	return verdict{resp.decision(t.key), resp.itemHeader()}
+	return verdict{resp.decision(t.key), resp.itemHeader()}, false
 }

@@ -230,7 +230,7 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) atte
 	if err != nil {
 		a.outcome = w.outcomeOf(err)
 		if outOfDescriptors(err) { // a visitor can cause this, and it says nothing about the nodes
-			c.silentSince.Store(new(time.Now()))
+			c.endSilence()
 		}
 		if limited.Err() != nil && ctx.Err() == nil { // the attempt's timeout, not the caller's deadline
 			a.err = errorf("no response from %s within %v", a.resp.Addr, timeout)
@@ -262,7 +262,7 @@ const stoppingHeader = "Jatah-Stopping"
 // observe notes what a response says about the nodes.
 func (c *Client) observe(a *attempt) {
 	if a.answered() {
-		c.silentSince.Store(new(time.Now()))
+		c.endSilence()
 	}
 	if a.resp.Header.Get(stoppingHeader) == "true" {
 		c.failOver(a.at)

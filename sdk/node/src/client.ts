@@ -68,7 +68,7 @@ export class BaseClient {
 
   /** @internal Decides a valid take for the middleware, which needs no conversion of the reply. */
   takeJSON(json: string): Promise<Reply> {
-    return this.#batcher.take(json);
+    return this.#transport.takeOrProbe(() => this.#batcher.take(json));
   }
 
   /** Charges every key or none. */

@@ -63,6 +63,8 @@ export class Transport {
   #current: number;
   /** When a node last gave a sign of life, or this process was too busy to ask one. In real time. */
   #silentSince = -Infinity;
+  /** Is set from a failure that permits a fallback until the silence ends. In real time. */
+  #outage?: { failedAt: number; probeExpires: number };
 
   constructor(config: Config, network: Network) {
     checkOptions("Client", config, ["addresses", "token", "timeoutMs"]);
@@ -126,7 +128,37 @@ export class Transport {
     const error = new UnavailableError(message, cause === undefined ? undefined : { cause });
     error.uncertain = outcome === "unknown";
     error.mustDeny = mustDeny || performance.now() - this.#silentSince < this.timeoutMs;
+    if (!error.mustDeny) this.#noteOutage();
     return error;
+  }
+
+  /**
+   * Runs a take of the middleware. Only one at a time waits for nodes that have just been found silent, and the others
+   * fail at once. An older failure says nothing about the nodes, so then all takes try them.
+   */
+  takeOrProbe(take: () => Promise<Reply>): Promise<Reply> {
+    const outage = this.#outage;
+    if (!outage) return take();
+    const now = performance.now();
+    if (now < outage.probeExpires) {
+      const error = new UnavailableError("no node answers, and another request is probing them");
+      error.mustDeny = false;
+      return Promise.reject(error);
+    }
+    if (now - outage.failedAt >= this.timeoutMs) return take();
+    // A probe never ends if an edge runtime drops its request.
+    outage.probeExpires = now + 2 * this.timeoutMs;
+    return take().finally(() => (outage.probeExpires = -Infinity));
+  }
+
+  #noteOutage(): void {
+    this.#outage ??= { failedAt: 0, probeExpires: -Infinity };
+    this.#outage.failedAt = performance.now();
+  }
+
+  #endSilence(): void {
+    this.#silentSince = performance.now();
+    this.#outage = undefined;
   }
 
   #giveUp(call: Call, failures: Failure[]): UnavailableError {
@@ -187,7 +219,7 @@ export class Transport {
       // brought no request. Neither says anything about the nodes.
       const wasBlocked = performance.now() - sentAt > 2 * this.timeoutMs && this.clock.now() < end;
       const mustDeny = wasBlocked || lacksDescriptors(cause as SystemError);
-      if (mustDeny) this.#silentSince = performance.now();
+      if (mustDeny) this.#endSilence();
       const outcome = exchange.maybeSent ? "unknown" : "unsent";
       return { outcome, message: `no response from ${address.url}: ${message || code}`, cause, mustDeny };
     } finally {
@@ -199,7 +231,7 @@ export class Transport {
   #read(address: Address, call: Call, response: HttpResponse): Attempt {
     const { status, headers } = response;
     const body = parse(response.text);
-    if (isSignOfLife(status, body)) this.#silentSince = performance.now();
+    if (isSignOfLife(status, body)) this.#endSilence();
     const stopping = headers["jatah-stopping"] === "true";
     if (stopping) {
       // The node still decides, but will soon close its idle connections. A request that crosses that close is lost.

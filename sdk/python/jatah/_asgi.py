@@ -38,7 +38,7 @@ class ASGIMiddleware:
             raise TypeError("ASGIMiddleware needs a jatah.AsyncClient, because a Client would block the event loop")
         self.app = app
         options = {"key": key, "plan": plan, "cost": cost, "quota": quota, "skip": skip}
-        self._limiter = Limiter(client._take, limit, options, fallback, on_error)
+        self._limiter = Limiter(client._take_or_probe, limit, options, fallback, on_error)
 
     async def __call__(self, scope: Message, receive: Callable[[], Awaitable[Message]], send: Send) -> None:
         if scope["type"] not in ("http", "websocket"):

@@ -10,6 +10,7 @@ from ._async_batcher import Batcher
 from ._async_stream import Source, Stream
 from ._cluster import Cluster, Steps, T
 from ._event_loop import Scheduler
+from ._outage import Outage
 from ._reservation import BaseReservation, Cost, D, Phase
 from ._types import Decision, Key, Quota, Result, State, Take
 
@@ -160,6 +161,19 @@ class AsyncClient:
 
     def _take(self, take: bytes) -> Awaitable[Decision]:
         return self._state().batcher.take(take)
+
+    def _take_or_probe(self, take: bytes) -> Awaitable[Decision]:
+        outage = self._cluster.outage
+        if not outage or not outage.begin_probe():
+            return self._take(take)
+        # If visitors could cancel each probe by hanging up, the outage would outlast the return of the nodes.
+        return asyncio.shield(self._state().scheduler.spawn(self._probe(take, outage)))
+
+    async def _probe(self, take: bytes, outage: Outage) -> Decision:
+        try:
+            return await self._take(take)
+        finally:
+            outage.end_probe()
 
     @asynccontextmanager
     async def _reserve(

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from . import _wire as wire
 from ._clock import Clock
+from ._outage import Outage
 from ._types import UnavailableError
 
 if TYPE_CHECKING:
@@ -144,7 +145,7 @@ class Cluster:
         if token:
             self._headers["Authorization"] = f"Bearer {token}"
         self._answered_at = -math.inf
-        self._down = False  # a call has failed after a whole timeout of silence, and no node has answered since
+        self.outage: Outage | None = None  # from a failure after a whole timeout of silence until the next answer
 
     def tls(self) -> "ssl.SSLContext":
         if self._tls is None:
@@ -158,12 +159,16 @@ class Cluster:
 
     def unavailable(self, detail: str, uncertain: bool) -> UnavailableError:
         """Return the error of a call that has tried the nodes, or has waited a whole timeout for its turn."""
-        self._down = monotonic() - self._answered_at >= self.timeout
-        return UnavailableError(detail, uncertain, must_deny=not self._down)
+        if monotonic() - self._answered_at >= self.timeout:
+            self.outage = outage = self.outage or Outage(self.timeout)
+            outage.failed_at = monotonic()
+        else:
+            self.outage = None
+        return UnavailableError(detail, uncertain, must_deny=not self.outage)
 
     def overloaded(self, detail: str, uncertain: bool = False) -> UnavailableError:
         """Return the error of a call that this process was too busy to send. That is no evidence of an outage."""
-        return UnavailableError(detail, uncertain, must_deny=not self._down)
+        return UnavailableError(detail, uncertain, must_deny=not self.outage)
 
     def send(self, call: Call, clock: Clock) -> Steps[tuple[wire.JSON, Mapping[str, str]]]:
         """Try the nodes until one answers, and return the body and headers of its response."""
@@ -227,7 +232,7 @@ class Cluster:
         rejected = not decided and not refused and status < 500
         answered = decided or rejected or problem not in ("", "not-ready")
         if answered:
-            self._answered_at, self._down = monotonic(), False
+            self._answered_at, self.outage = monotonic(), None
             node.resolve_after = self._answered_at + IDLE
         if response.stopping or not answered:
             node.avoid(ip)

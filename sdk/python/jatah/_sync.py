@@ -47,7 +47,7 @@ class Client:
     def __init__(
         self, addrs: str | Iterable[str], *, token: str = "", tls: "ssl.SSLContext | None" = None, timeout: float = 1.0
     ) -> None:
-        cluster = Cluster(addrs, token, tls, timeout)
+        self._cluster = cluster = Cluster(addrs, token, tls, timeout)
         self._state = PerProcess(lambda: ProcessState(cluster))
 
     def take(
@@ -125,6 +125,15 @@ class Client:
 
     def _take(self, take: bytes) -> Decision:
         return self._state.get().batcher.take(take)
+
+    def _take_or_probe(self, take: bytes) -> Decision:
+        outage = self._cluster.outage
+        if not outage or not outage.begin_probe():
+            return self._take(take)
+        try:
+            return self._take(take)
+        finally:
+            outage.end_probe()
 
     @contextmanager
     def _reserve(

@@ -32,7 +32,7 @@ class WSGIMiddleware:
             raise TypeError(NOT_ASYNC)
         self.app = app
         options = {"key": key, "plan": plan, "cost": cost, "quota": quota, "skip": skip}
-        self._limiter = Limiter(client._take, limit, options, fallback, on_error)
+        self._limiter = Limiter(client._take_or_probe, limit, options, fallback, on_error)
 
     def __call__(self, environ: Environ, start_response: Callable[..., Any]) -> Iterable[bytes]:
         verdict = run(self._limiter.decide(read(environ)))

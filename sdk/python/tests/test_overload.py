@@ -84,6 +84,16 @@ class AsyncBacklogTest(Backlog, unittest.IsolatedAsyncioTestCase):
         return client.take, client._state().batcher._queue
 
 
+class ProbeTest(unittest.IsolatedAsyncioTestCase):
+    async def test_probe_of_a_cancelled_visitor_ends_the_outage(self):
+        async with jatah.AsyncClient(FakeNode(self).address, timeout=TIMEOUT) as client:
+            self.assertFalse(client._cluster.unavailable("", False).must_deny)
+            client._take_or_probe(b"{}").cancel()
+            self.assertRaises(jatah.UnavailableError, client._take_or_probe, b"{}")
+            await client._state().scheduler.drain()
+            self.assertIsNone(client._cluster.outage)
+
+
 class BusyTest(unittest.TestCase):
     def test_commit_that_never_gets_a_connection_is_no_outage(self):
         cluster, clock = Cluster("192.0.2.1:1", "", None, TIMEOUT), mock.Mock(now=lambda: now)
