@@ -162,10 +162,7 @@ func (h *Handler) healthy(w http.ResponseWriter, _ *http.Request) {
 // ready says whether this node may get requests.
 func (h *Handler) ready(_ *http.Request) (any, *problem) {
 	if err := h.node.Ready(); err != nil {
-		return nil, &problem{
-			slug: "not-ready", status: http.StatusServiceUnavailable, retry: time.Second,
-			detail: "This node is not ready: " + errtext.Plain(err) + ".",
-		}
+		return nil, notReady(errtext.Plain(err))
 	}
 	return map[string]string{"status": "ready"}, nil
 }

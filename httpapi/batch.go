@@ -10,8 +10,8 @@ import (
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
-// batch decides many takes, each on its own.
-func (h *Handler) batch(w http.ResponseWriter, r *http.Request) {
+// serveBatch decides many takes, each on its own.
+func (h *Handler) serveBatch(w http.ResponseWriter, r *http.Request) {
 	s := h.batches.get()
 	defer h.batches.put(s)
 	if p := h.decideBatch(r, s); p != nil {

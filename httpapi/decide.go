@@ -21,6 +21,18 @@ type response struct {
 // decider decides the request in s.in, and writes the response's body to s.out. A denial has the status deny.
 type decider func(ctx context.Context, s *scratch, deny int) (response, *problem)
 
+// onceJoined rejects a whole call until the node has joined a cluster. Clients take any other answer for a sign of
+// life and stop their fallback, so the first server that returns from an outage would be worse than none.
+func (h *Handler) onceJoined(serve http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if h.node.AwaitsCluster() {
+			reject(w, r, notReady("it has not joined a cluster yet, and /readyz says why"))
+			return
+		}
+		serve(w, r)
+	}
+}
+
 // decision serves take, refund and charge, which differ only in the operation.
 func (h *Handler) decision(call string) http.HandlerFunc {
 	return h.serveDecision(func(ctx context.Context, s *scratch, deny int) (response, *problem) {

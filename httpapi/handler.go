@@ -70,6 +70,7 @@ type Handler struct {
 	ruleSet   atomic.Pointer[middleware.RuleSet]
 	texts     fields.Cache[limitText]
 	take      http.HandlerFunc
+	batch     http.HandlerFunc
 	gate      gatekeeper
 	doctors   doctorRounds
 	names     atomic.Pointer[nameCache]
@@ -99,7 +100,8 @@ func New(n *jatah.Node, cfg Config) *Handler {
 	h.SetAccess(cfg.Access)
 	h.singles.maxBytes = maxPooledSingle
 	h.batches.maxBytes = maxPooledBatch
-	h.take = h.decision("take")
+	h.take = h.onceJoined(h.decision("take"))
+	h.batch = h.onceJoined(h.serveBatch)
 	h.register()
 	(*node.Node)(n).Topics().Handle(bansTopic, h.handleBans)
 	return h
@@ -167,14 +169,14 @@ const noRole Role = 0
 func (h *Handler) routes() []route {
 	all := []route{
 		{"POST", "/v1/take", RoleTake, h.take},
-		{"POST", "/v1/refund", RoleTake, h.decision("refund")},
-		{"POST", "/v1/charge", RoleTake, h.decision("charge")},
-		{"POST", "/v1/take-all", RoleTake, h.serveDecision(h.decideAll)},
-		{"POST", "/v1/reserve", RoleTake, h.serveDecision(h.reserve)},
-		{"POST", "/v1/commit", RoleTake, h.serveSettlement("commit", commitShape)},
-		{"POST", "/v1/cancel", RoleTake, h.serveSettlement("cancel", cancelShape)},
-		{"POST", "/v1/acquire", RoleTake, handle(h.acquire)},
-		{"POST", "/v1/release", RoleTake, handle(h.release)},
+		{"POST", "/v1/refund", RoleTake, h.onceJoined(h.decision("refund"))},
+		{"POST", "/v1/charge", RoleTake, h.onceJoined(h.decision("charge"))},
+		{"POST", "/v1/take-all", RoleTake, h.onceJoined(h.serveDecision(h.decideAll))},
+		{"POST", "/v1/reserve", RoleTake, h.onceJoined(h.serveDecision(h.reserve))},
+		{"POST", "/v1/commit", RoleTake, h.onceJoined(h.serveSettlement("commit", commitShape))},
+		{"POST", "/v1/cancel", RoleTake, h.onceJoined(h.serveSettlement("cancel", cancelShape))},
+		{"POST", "/v1/acquire", RoleTake, h.onceJoined(handle(h.acquire))},
+		{"POST", "/v1/release", RoleTake, h.onceJoined(handle(h.release))},
 		{"POST", "/v1/batch", RoleTake, h.batch},
 		{"GET", "/v1/peek", RoleRead, serveJSON(h.peek)},
 		{"GET", "/v1/explain", RoleRead, limitConcurrency(serveJSON(h.explain))},

@@ -22,7 +22,10 @@ security:
   - tokenHeader: []
   - {}
 tags:
-  - {name: decisions, description: Take and return tokens and permits.}
+  - name: decisions
+    description: >-
+      Take and return tokens and permits. A stateful node that has never joined a cluster answers each POST, also a
+      whole batch, with 503 and the problem `not-ready`. Nothing was counted, so treat the node as down.
   - {name: proxies, description: Decide the requests of a proxy by rules.}
   - {name: limits, description: Read and change limits and keys.}
   - {name: operations, description: Watch and repair a cluster.}

@@ -55,6 +55,12 @@ func unavailable(format string, args ...any) *problem {
 		retry: time.Second}
 }
 
+// notReady is the problem of a node that has done nothing, and that clients treat like one that is down.
+func notReady(why string) *problem {
+	return &problem{slug: "not-ready", status: http.StatusServiceUnavailable, retry: time.Second,
+		detail: "This node is not ready: " + why + "."}
+}
+
 // problemOf turns an error of the node into a problem.
 func (h *Handler) problemOf(err error, limit string) *problem {
 	switch {

@@ -29,12 +29,19 @@ func openMember(c *testnode.Cluster, i int, fallback jatah.Fallback) *jatah.Node
 	})
 }
 
-func TestANodeThatIsNotReadyIsUnavailable(t *testing.T) {
+func TestANodeThatHasNeverJoinedIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.NewCluster(t, 1)
-		unavailableUntil(t, openMember(c, 1, jatah.FallbackShare), func() {
-			openMember(c, 2, jatah.FallbackShare)
-		})
+		node := openMember(c, 1, jatah.FallbackShare)
+		h := failingOpen(t, node)
+		for call := range strings.FieldsSeq("take batch take-all refund charge reserve commit cancel acquire release") {
+			w := postOnce(h, "/v1/"+call, `{"limit":"trial","key":"k"}`)
+			testhttp.Want(t, call, w, 503, "problem:not-ready")
+			testhttp.WantHeaders(t, call, w, "Retry-After", "1")
+		}
+		testhttp.Want(t, "forward auth", postOnce(h, "/v1/forward-auth", ""), 503, "problem:unavailable")
+		waitsUntil(t, node, func() { openMember(c, 2, jatah.FallbackShare) })
+		testhttp.Want(t, "afterwards", postOnce(h, "/v1/take", `{"limit":"api","key":"k"}`), 200)
 	})
 }
 
@@ -89,6 +96,17 @@ func unavailableUntil(t *testing.T, node *jatah.Node, mend func()) {
 	if p := h.RuleSet().Bans("", 0); len(p) > 0 || node.Inspect().Stats().Unavailable < uint64(len(calls)) {
 		t.Errorf("bans %+v, %d counted as unavailable", p, node.Inspect().Stats().Unavailable)
 	}
+	waitsUntil(t, node, mend)
+	time.Sleep(5 * time.Second)
+	for _, c := range calls {
+		if w := postOnce(h, c.path, c.body); w.Code != 200 || strings.Contains(w.Body.String(), "unavailable") {
+			t.Errorf("afterwards, %s %s: %d %s", c.path, c.body, w.Code, w.Body)
+		}
+	}
+}
+
+// waitsUntil checks that the library fails a reservation, and keeps a waiter until after mend.
+func waitsUntil(t *testing.T, node *jatah.Node, mend func()) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	api, _ := node.Lookup("api")
@@ -105,12 +123,6 @@ func unavailableUntil(t *testing.T, node *jatah.Node, mend func()) {
 	mend()
 	if err := <-waited; err != nil {
 		t.Fatalf("Wait: %v", err)
-	}
-	time.Sleep(5 * time.Second)
-	for _, c := range calls {
-		if w := postOnce(h, c.path, c.body); w.Code != 200 || strings.Contains(w.Body.String(), "unavailable") {
-			t.Errorf("afterwards, %s %s: %d %s", c.path, c.body, w.Code, w.Body)
-		}
 	}
 }
 

@@ -99,7 +99,7 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 		r.result.Err = ErrClosed
 	case op.Has(owner.Admits) && r.resolved.BlockedFor > 0:
 		def.describeBlock(&r.result, r.resolved.BlockedFor)
-	case def.Split && l.e.members.Routes().Since == 0 && !l.e.members.Started(): // the size of a share is not known yet
+	case def.Split && !l.e.HasView(): // the size of a share is not known yet
 		r.fail(ErrUnavailable)
 	case op.Has(owner.NeedsRate) && def.Rule.DenyAll():
 		r.result.RetryAfter = bucket.Never

@@ -56,6 +56,9 @@ func (n *Node) Addr() string {
 // Ready returns nil if the node can decide, and no longer waits for backups.
 func (n *Node) Ready() error { return n.core.Ready() }
 
+// AwaitsCluster reports whether this is a stateful node that has never joined a cluster, and so knows no owners.
+func (n *Node) AwaitsCluster() bool { return !n.core.Stateless && !n.core.Engine.HasView() }
+
 // WaitReady blocks until [Node.Ready] returns nil, the node stops, or ctx ends.
 func (n *Node) WaitReady(ctx context.Context) error {
 	return n.await(ctx, n.Ready, n.core.Engine.Ready(), n.core.Restored(), n.core.Replicated)
