@@ -1,11 +1,13 @@
+import dns from "node:dns";
 import { closeSync, openSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
-import type { Socket } from "node:net";
+import type { LookupFunction, Socket } from "node:net";
 import { devNull } from "node:os";
 import { urlToHttpOptions } from "node:url";
+import { sleep } from "./clock.js";
 import {
-  type Endpoint, type Exchange, type HttpResponse, lacksDescriptors, type Network, type SystemError,
+  type Endpoint, type Exchange, type HttpResponse, lacksDescriptors, LOOKUP_PENDING, type Network, type SystemError,
 } from "./network.js";
 
 // Nodes close idle connections after 2 minutes, and proxies usually after 1. A request that crosses the close is lost.
@@ -33,6 +35,7 @@ class NodeEndpoint implements Endpoint {
     this.#agent = new (this.#secure ? https : http).Agent({
       keepAlive: true,
       timeout: IDLE_MS,
+      lookup: boundedLookup(timeoutMs / 5),
       // If a name has several addresses, try the next one in time. Node accepts no less than 10 ms.
       autoSelectFamily: true,
       autoSelectFamilyAttemptTimeout: Math.ceil(Math.min(Math.max(timeoutMs / 5, 10), 250)),
@@ -71,6 +74,32 @@ class NodeEndpoint implements Endpoint {
   }
 }
 
+/**
+ * Returns the lookup for one name. Lookups wait in libuv's thread pool, which the application may have filled, for
+ * example with password hashes. That must not look like an outage. So after waitMs, the last known addresses are used,
+ * and the lookup goes on for later connections. dns.resolve needs no thread, but ignores /etc/hosts and search domains.
+ */
+function boundedLookup(waitMs: number): LookupFunction {
+  let known: dns.LookupAddress[] = [];
+  let failure: SystemError = Object.assign(new Error("the name is not resolved yet"), { code: LOOKUP_PENDING });
+  let running: Promise<void> | undefined;
+  return (host, options, callback) => {
+    running ??= new Promise<void>((resolve) => {
+      dns.lookup(host, { ...options, all: true }, (error, addresses) => {
+        if (error) failure = trueCause(error);
+        else known = addresses;
+        resolve();
+      });
+    }).finally(() => (running = undefined));
+    const answer = () => {
+      if (!known[0]) callback(failure as Error, []);
+      else if (options.all) callback(null, known);
+      else callback(null, known[0].address, known[0].family);
+    };
+    Promise.race([running, sleep(waitMs, { background: true })]).then(answer, (error) => callback(error, []));
+  };
+}
+
 /** A stopping node writes a last response to an idle connection. The agent would discard it, and reuse the socket. */
 function dropIdleSocket(this: Socket): void {
   this.destroy();
@@ -78,7 +107,7 @@ function dropIdleSocket(this: Socket): void {
 
 function responseTo(request: http.ClientRequest): Promise<HttpResponse> {
   return new Promise((resolve, reject) => {
-    request.on("error", (error: SystemError) => reject(trueCause(error)));
+    request.on("error", reject);
     request.on("response", (response) => {
       let text = "";
       response.setEncoding("utf8");

@@ -36,6 +36,9 @@ export interface SystemError {
   errors?: SystemError[];
 }
 
+/** The code of an error that says that the first lookup of a name is still waiting, perhaps for a thread. */
+export const LOOKUP_PENDING = "JATAH_LOOKUP_PENDING";
+
 /** Reports whether the process or the system had no file descriptor left for a connection or a lookup. */
 export function lacksDescriptors(error: SystemError): boolean {
   return (error.errors ?? [error]).some(({ code }) => code === "EMFILE" || code === "ENFILE");

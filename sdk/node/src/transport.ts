@@ -1,7 +1,9 @@
 import { Clock } from "./clock.js";
 import type { Reply } from "./decision.js";
 import { InvalidError, UnavailableError } from "./errors.js";
-import { type Endpoint, type HttpResponse, lacksDescriptors, type Network, type SystemError } from "./network.js";
+import {
+  type Endpoint, type HttpResponse, lacksDescriptors, LOOKUP_PENDING, type Network, type SystemError,
+} from "./network.js";
 import { type Body, classify, type Failure, isResult, isSignOfLife, parse, rateLimitHeaders } from "./outcome.js";
 import { checkOptions } from "./validate.js";
 
@@ -215,10 +217,10 @@ export class Transport {
       response = await exchange.response;
     } catch (cause) {
       const { message, code } = cause as Error & SystemError;
-      // A visitor can use up the file descriptors, or block the loop until the node closes a connection that has
-      // brought no request. Neither says anything about the nodes.
+      // A visitor can use up the file descriptors or the threads, or block the loop until the node closes a connection
+      // that has brought no request. None of that says anything about the nodes.
       const wasBlocked = performance.now() - sentAt > 2 * this.timeoutMs && this.clock.now() < end;
-      const mustDeny = wasBlocked || lacksDescriptors(cause as SystemError);
+      const mustDeny = wasBlocked || code === LOOKUP_PENDING || lacksDescriptors(cause as SystemError);
       if (mustDeny) this.#endSilence();
       const outcome = exchange.maybeSent ? "unknown" : "unsent";
       return { outcome, message: `no response from ${address.url}: ${message || code}`, cause, mustDeny };

@@ -4,6 +4,8 @@ import asyncio
 import contextvars
 import socket
 from collections.abc import AsyncGenerator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from time import monotonic
 from typing import Any, cast
 
@@ -14,6 +16,7 @@ from yarl import URL
 from ._cluster import BATCH_PATH, IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
 from ._event_loop import Deadline, Scheduler
 from ._failures import failed_lookup, out_of_descriptors
+from ._lookup import addresses, resolve
 
 
 class Attempt(Deadline):
@@ -77,6 +80,10 @@ class Transport:
         self._scheduler = scheduler
         self._slots = asyncio.Semaphore(MAX_UNBATCHED)
         self._pools: dict[tuple[Node, str], Pool] = {}
+        # The application may fill the loop's executor, and a lookup that waited there would look like an outage.
+        # Calls share the lookup of a name, so one that hangs occupies only one thread.
+        self._lookup_threads = ThreadPoolExecutor(len(cluster.nodes), "jatah-lookup")
+        self._lookups: dict[Node, asyncio.Future[list[str] | Failure]] = {}
         self._closer: AsyncGenerator[None, None] | None = None
 
     async def run(self, steps: Steps[T]) -> T:
@@ -108,16 +115,16 @@ class Transport:
             await self.close_idle()
 
     async def _resolve(self, lookup: Lookup) -> list[str] | Failure:
-        host, port = lookup.node.host, lookup.node.port
-        try:  # an IP address must not wait for the loop's executor, which the application may have filled
-            infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
-        except (OSError, UnicodeError):
-            try:
-                with Deadline(self._scheduler, self._scheduler.clock.now() + lookup.seconds):
-                    infos = await self._scheduler.loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            except (OSError, UnicodeError) as error:
-                return failed_lookup(lookup.node, error)
-        return [str(info[4][0]) for info in infos]
+        node = lookup.node
+        with suppress(OSError, UnicodeError):  # an IP address needs no thread
+            return addresses(node, socket.AI_NUMERICHOST)
+        if node not in self._lookups or self._lookups[node].done():
+            self._lookups[node] = self._scheduler.loop.run_in_executor(self._lookup_threads, resolve, node)
+        try:
+            with Deadline(self._scheduler, self._scheduler.clock.now() + lookup.seconds):
+                return await asyncio.shield(self._lookups[node])
+        except TimeoutError as error:
+            return failed_lookup(node, error)
 
     async def _send(self, request: Request) -> Response | Failure:
         end = self._scheduler.clock.now() + request.seconds

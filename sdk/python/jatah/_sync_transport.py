@@ -11,7 +11,8 @@ from typing import Any, cast
 
 from ._clock import Clock
 from ._cluster import IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
-from ._failures import failed_lookup, out_of_descriptors
+from ._failures import out_of_descriptors
+from ._lookup import resolve
 
 
 def readable(sock: socket.socket, seconds: float) -> bool:
@@ -80,12 +81,10 @@ class Transport:
     def _resolve(self, node: Node) -> list[str] | Failure:
         """A lookup cannot be interrupted. One that succeeds late is forgiven, since gevent may have been blocked."""
         began = time.monotonic()
-        try:
-            infos = socket.getaddrinfo(node.host, node.port, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError) as error:
-            return failed_lookup(node, error)
-        self._clock.woke(began)
-        return [str(info[4][0]) for info in infos]
+        found = resolve(node)
+        if not isinstance(found, Failure):
+            self._clock.woke(began)
+        return found
 
     def _send(self, request: Request) -> Response | Failure:
         end = self._clock.now() + request.seconds
@@ -142,11 +141,17 @@ class Transport:
         self.close_idle(IDLE)
         node = request.node
         due = time.monotonic() + request.connect_seconds
+        # create_connection would look the address up again, which gevent does in the application's thread pool.
+        sock = socket.socket(socket.AF_INET6 if ":" in request.ip else socket.AF_INET)
         try:
-            sock = socket.create_connection((request.ip, node.port), request.connect_seconds)
+            sock.settimeout(request.connect_seconds)
+            sock.connect((request.ip, node.port))
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if node.secure:
                 sock = self._cluster.tls().wrap_socket(sock, server_hostname=node.host)
+        except BaseException:
+            sock.close()
+            raise
         finally:
             self._clock.woke(due)
         sock.settimeout(self._cluster.timeout)  # for a node that stalls in the middle of a message

@@ -84,6 +84,20 @@ class HostTest(unittest.TestCase):
             assert all(take.get() for take in takes)
         """)
 
+    def test_full_thread_pool_of_gevent_delays_no_lookup(self):
+        self.script(FakeNode(self), """
+            import threading
+            busy = threading.Lock()
+            import gevent.monkey
+            gevent.monkey.patch_all()
+            import jatah
+            pool = gevent.get_hub().threadpool
+            with busy, gevent.Timeout(30):
+                for _ in range(pool.maxsize):
+                    pool.spawn(lambda: busy.acquire() and busy.release())
+                assert jatah.Client(ADDRESS.replace("127.0.0.1", "localhost"), timeout=30).take("api", "ada")
+        """)
+
     def test_child_opens_its_own_connections(self):
         node = FakeNode(self)
         self.script(node, """
