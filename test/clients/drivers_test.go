@@ -45,6 +45,9 @@ type op struct {
 	After  int  `json:"after_ms,omitempty"`   // when this call begins
 	GiveUp int  `json:"give_up_ms,omitempty"` // when its caller cancels it, where the language can
 
+	// "fill_pool" occupies all threads of the event loop's pool, until the named pipe has a writer.
+	Pipe string `json:"pipe,omitempty"`
+
 	// "serve" starts an application.
 	Framework string  `json:"framework,omitempty"`
 	Layers    []layer `json:"layers,omitempty"`

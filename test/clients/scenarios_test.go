@@ -71,6 +71,15 @@ var scenarios = []scenario{
 	{name: "skipped in an outage", run: skippedInOutage},
 	{name: "one late decision", run: oneLateDecision},
 	{name: "full queue", run: fullQueue, only: cheapTasks},
+
+	// fallback_test.go
+	{name: "first server back", run: firstServerBack},
+	{name: "one probe", run: oneProbe},
+	{name: "idle after an outage", run: idleAfterOutage},
+	{name: "cost in a local limit", run: localCost},
+	{name: "busy thread pool", run: busyThreadPool, only: eventLoops},
+
+	// outages_test.go, with faults
 	{name: "rolling restart", run: rollingRestart, fault: restartEach},
 	{name: "restart while idle", run: restartWhileIdle, fault: restartEach},
 	{name: "stalled node", run: stalledNode, fault: stallFirst},

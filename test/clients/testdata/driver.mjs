@@ -1,6 +1,7 @@
 // Runs the scenarios' operations on the installed Node client. Each line of input and output is a JSON object, which
 // drivers_test.go describes.
 import { once } from "node:events";
+import { close, open } from "node:fs";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
@@ -112,6 +113,9 @@ async function run(call) {
       await once(server, "listening");
       return { url: `http://127.0.0.1:${server.address().port}` };
     }
+    case "fill_pool":
+      for (let i = 0; i < 32; i++) open(call.pipe, (error, fd) => error || close(fd));
+      return {};
     case "errors":
       return { count: errors };
     case "address_key":

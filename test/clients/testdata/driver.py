@@ -178,6 +178,11 @@ async def flood(client, q):
     return {}
 
 
+def wait_for_writer(pipe):
+    with contextlib.suppress(FileNotFoundError):  # the scenario has ended
+        open(pipe).close()
+
+
 class Driver:
     client = None
 
@@ -194,6 +199,10 @@ class Driver:
             case "serve":
                 serve = {"django": serve_django, "fastapi": serve_fastapi}[q["framework"]]
                 return {"url": f"http://127.0.0.1:{serve(self.client, q['layers'])}"}
+            case "fill_pool":
+                for _ in range(32):
+                    asyncio.get_running_loop().run_in_executor(None, wait_for_writer, q["pipe"])
+                return {}
             case "errors":
                 return {"count": len(errors)}
             case "address_key":
@@ -209,8 +218,8 @@ class Driver:
 
 
 async def main():
-    driver = Driver()
-    while line := await asyncio.to_thread(sys.stdin.readline):
+    driver, reader = Driver(), ThreadPoolExecutor(1)
+    while line := await asyncio.get_running_loop().run_in_executor(reader, sys.stdin.readline):
         print(json.dumps(await outcome(driver.run(json.loads(line)))), flush=True)
 
 
