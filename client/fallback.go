@@ -1,7 +1,6 @@
 package client
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"sync"
@@ -14,6 +13,9 @@ import (
 // Config.Timeout, other than with "not ready". A flood is therefore no outage while any node still answers some calls.
 // One that silences every node is, so prefer a [LocalLimit] to [FallbackAllow]. A take that finds the client's queue
 // full, or no file descriptor for a connection, always gets 503.
+//
+// A request that comes within a Config.Timeout of such a failure probes the nodes. While it waits, the others get the
+// Fallback at once. Any answer ends the outage.
 type Fallback struct {
 	serves   bool
 	interval time.Duration // between the tokens of a local limit; 0 for none
@@ -23,8 +25,9 @@ type Fallback struct {
 // FallbackAllow serves all requests during an outage.
 var FallbackAllow = Fallback{serves: true}
 
-// LocalLimit gives each key a token bucket in this process during an outage. It admits perSecond requests a second and
-// burst at once, whatever they cost, and responds to the others with 429. The nodes never learn of this usage.
+// LocalLimit gives each key a token bucket in this process during an outage. It holds burst tokens and gains
+// perSecond a second. A request spends its [MiddlewareConfig.Cost], or 1 without that function, and gets 429 if the
+// tokens are missing. It spends at most burst, or it could never pass. The nodes never learn of this usage.
 //
 // A middleware keeps at most 10,000 buckets. Beyond that it evicts those that are nearly full, so a flood of new keys
 // does not refill an empty one. LocalLimit panics unless both numbers are positive and a bucket refills in 100 years.
@@ -39,19 +42,6 @@ func LocalLimit(perSecond float64, burst int64) Fallback {
 	return Fallback{serves: true, interval: time.Duration(interval), burst: burst}
 }
 
-// isOutage reports whether a Fallback applies to a take that started at begin and has just failed with err.
-func (c *Client) isOutage(begin time.Time, err error) bool {
-	// After an idle period nobody has answered either, but a full queue says nothing about the nodes.
-	if errors.Is(err, errQueueFull) || isNoOwner(err) || isRejection(err) {
-		return false
-	}
-	last := c.silentSince.Load()
-	if last == nil { // no node has ever answered
-		return true
-	}
-	return !last.After(begin) && time.Since(*last) >= c.timeout
-}
-
 // localBuckets holds a token bucket for each key. It is safe for concurrent use.
 type localBuckets struct {
 	interval time.Duration // between two tokens
@@ -61,14 +51,15 @@ type localBuckets struct {
 	buckets table[struct{}] // an entry expires when its bucket is full again
 }
 
-// take spends a token of the key and returns 0, or returns the time until there is one.
-func (b *localBuckets) take(key Key) time.Duration {
+// take spends the cost, but at most the burst, and returns 0. Or it returns the time until the key has the tokens.
+func (b *localBuckets) take(key Key, cost int64) time.Duration {
+	refill := time.Duration(min(cost, b.burst)) * b.interval
 	id, now := tableKeyOf(newObject("", key)), time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	fullAt := now.Add(b.interval)
+	fullAt := now.Add(refill)
 	if e, ok := b.buckets.get(id, now); ok {
-		fullAt = e.expires.Add(b.interval)
+		fullAt = e.expires.Add(refill)
 	}
 	if wait := fullAt.Sub(now) - time.Duration(b.burst)*b.interval; wait > 0 {
 		return wait

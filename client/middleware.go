@@ -25,6 +25,7 @@ const (
 
 var (
 	errKey   = fmt.Errorf("%w: the key is empty or too long", ErrInvalid)
+	errCost  = fmt.Errorf("%w: MiddlewareConfig.Cost returned a negative cost", ErrInvalid)
 	errPanic = errors.New("client: a function of MiddlewareConfig panicked")
 )
 
@@ -152,7 +153,7 @@ func (m *middleware) preflight(r *http.Request) verdict {
 	if err := recovered(func() { address = m.cfg.Address(r) }); err != nil {
 		return m.fail(r, err)
 	}
-	return localVerdict(m.preflights.take(AddressKey(address)))
+	return localVerdict(m.preflights.take(AddressKey(address), 1))
 }
 
 // decide gets the verdict on a request that counts.
@@ -167,32 +168,30 @@ func (m *middleware) decide(r *http.Request) verdict {
 		return v
 	}
 
-	// A visitor who hangs up must not be able to cause an error, which might select the fallback.
-	ctx, begin := context.WithoutCancel(r.Context()), time.Now()
-	v := t.send(ctx)
+	v, outage := t.send(r.Context())
 	if p, ok := errors.AsType[*Problem](v.Err); ok && p.slug() == "unknown-plan" {
 		m.cfg.OnError(r, v.Err)
 		t.limiter = t.limiter.Plan("")
-		v = t.send(ctx)
+		v, outage = t.send(r.Context())
 	}
 	if v.Err == nil {
 		m.denials.remember(id, v)
 		return v
 	}
 
-	fallsBack := m.cfg.Fallback.serves && m.limiter.c.isOutage(begin, v.Err)
 	m.cfg.OnError(r, v.Err)
 	switch {
-	case !fallsBack:
+	case !outage || !m.cfg.Fallback.serves:
 		return v
 	case m.cfg.Fallback == FallbackAllow:
 		return localVerdict(0)
 	}
-	v = localVerdict(m.local.take(t.key))
-	v.Limit, v.Cost = m.limiter.name, t.cost
+	cost := t.cost
 	if m.cfg.Cost == nil {
-		v.Cost = 1 // only a node knows the cost of a route
+		cost = 1 // only a node knows the cost of a route
 	}
+	v = localVerdict(m.local.take(t.key, cost))
+	v.Limit, v.Cost = m.limiter.name, cost
 	return v
 }
 
@@ -245,6 +244,9 @@ func (m *middleware) takeOf(r *http.Request) (requestTake, error) {
 	switch {
 	case m.cfg.Cost != nil:
 		t.limiter, t.cost = t.limiter.Route(""), m.cfg.Cost(r)
+		if t.cost < 0 { // in an outage no node rejects it, and it would refill a local bucket
+			return t, errCost
+		}
 	case t.limiter.route == "":
 		path := r.URL.EscapedPath()
 		if path == "" { // as in CONNECT
@@ -263,11 +265,10 @@ func (t *requestTake) encode() []byte {
 }
 
 // send asks a node. It ignores an idempotency key in ctx, which is meant for the handler's own calls.
-func (t *requestTake) send(ctx context.Context) verdict {
-	c := t.limiter.c
-	resp, err := c.do(ctx, &call{body: t.encode(), batchable: true, timeout: c.timeout})
+func (t *requestTake) send(ctx context.Context) (v verdict, outage bool) {
+	resp, outage, err := t.limiter.c.takeOrProbe(ctx, t.encode())
 	if err != nil {
-		return verdict{Decision: Decision{Err: err}}
+		return verdict{Decision: Decision{Err: err}}, outage
 	}
-	return verdict{resp.decision(t.key), resp.itemHeader()}
+	return verdict{resp.decision(t.key), resp.itemHeader()}, false
 }
