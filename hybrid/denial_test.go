@@ -185,6 +185,46 @@ func TestAFloodGetsALongerPauseAndItsWholeRate(t *testing.T) {
 	}
 }
 
+func TestADearRequestGetsItsOwnWaitAfterCheapDenials(t *testing.T) {
+	for _, rule := range []string{"100/m,algorithm=sliding_window", "100/m,algorithm=sliding_log", "100/m+1000/h"} {
+		t.Run(rule, func(t *testing.T) {
+			_, a, _ := threeUsers(t, ruledBy(rule))
+			a.paced(a.key, 90, sec/2)
+			a.flood(30 * sec)
+			for a.try(1).OK {
+			}
+			a.denied(20)
+			first := a.denied(50).RetryAfter
+			before := a.forwarded()
+			expect.InRange(t, "wait for 1 token", a.denied(1).RetryAfter, 1, owner.MaxDenialTTL)
+			expect.InRange(t, "wait for 20 tokens", a.denied(20).RetryAfter, owner.MaxDenialTTL, first/2)
+			expect.Equal(t, "cached wait for 50 tokens", a.denied(50).RetryAfter, first)
+			expect.Equal(t, "forwarded takes", a.forwarded(), before)
+			a.w.sleep(int64(first))
+			a.passes(50)
+		})
+	}
+}
+
+func TestAFloodOfManyCostsIsDeniedLocally(t *testing.T) {
+	for _, algorithm := range []string{"sliding_window", "fixed_window"} {
+		for name, cost := range map[string]func(i int64) int64{
+			"three costs": func(i int64) int64 { return []int64{1, 5, 50}[i%3] },
+			"any cost":    func(i int64) int64 { return 1 + i*37%100 },
+		} {
+			t.Run(algorithm+"/"+name, func(t *testing.T) {
+				_, a, _ := threeUsers(t, limitOf(algorithm, 100, time.Minute))
+				const takes = 20_000
+				for i := range int64(takes) {
+					a.try(cost(i))
+					a.w.sleep(5 * ms)
+				}
+				expect.InRange(t, "forwarded takes", a.forwarded(), 1, takes/25)
+			})
+		}
+	}
+}
+
 func TestAKeyThatIsMostlyAllowedGetsShortPauses(t *testing.T) {
 	home, a, _ := threeUsers(t, inMode(ruledBy("4800/m"), Strict, FallbackShare))
 	home.passes(4800)

@@ -14,6 +14,10 @@ const maxWait = time.Duration(math.MaxInt64 / 4)
 // pauseMemory is the time without a denial after which the pause of a key starts over.
 const pauseMemory = int64(10 * time.Second)
 
+// maxDearer bounds the requests that are forwarded during one denial only to learn the wait of a higher cost. Without a
+// bound, a flood could reach the owner by varying its cost.
+const maxDearer = 3
+
 // A Pause says how long a node denies a flood without forwarding, even if the owner's wait is shorter. Without a pause,
 // all nodes would ask for each token that refills.
 type Pause uint8
@@ -38,7 +42,14 @@ type denial struct {
 	pacedUntil int64        // no request is forwarded before then, unless the denial is stale
 	renewing   atomic.Bool  // a request has been forwarded since stale
 	forwarded  atomic.Int64 // tokens of a flood that have been forwarded since at
+
+	// Without a step, the wait for a higher cost does not follow from fitsAt: see denial.dearerFitsAt.
+	asked  atomic.Int32 // requests that were forwarded to learn such a wait
+	dearer atomic.Pointer[[]costWait]
 }
+
+// costWait says when the tokens for a cost will be available.
+type costWait struct{ cost, fitsAt int64 }
 
 // CacheDenial caches the denial of a request for n tokens that was forwarded at the time sent, and returns the wait to
 // report.
@@ -50,9 +61,23 @@ func (e *Entry) CacheDenial(policy *owner.Policy, n int64, d *owner.Decision, pa
 	if outdated || max(d.RetryAfter, d.ResetAfter) > maxWait {
 		return d.RetryAfter
 	}
+	last := e.denial.Load()
+	collects := last != nil && last.collectsWaits(now)
+	// If a dearer denial replaced the last one, the next cheap request of the flood would be forwarded too.
+	if collects && n > last.cost {
+		last.addDearer(costWait{cost: n, fitsAt: now + int64(d.RetryAfter)})
+		return max(d.RetryAfter, time.Duration(last.pauseEnd(pause, e.cfg.Tick)-now))
+	}
 	_, left := window(policy, d, sent)
 	r := &denial{ends: sent + left, cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
 		at: now, fitsAt: now + int64(d.RetryAfter), fullAt: now + int64(d.ResetAfter)}
+	if collects && last.at > e.shortenedAt { // the key has not changed, so the dearer costs need not ask again
+		r.asked.Store(last.asked.Load())
+		r.dearer.Store(last.dearer.Load())
+		if n < last.cost {
+			r.addDearer(costWait{cost: last.cost, fitsAt: last.fitsAt})
+		}
+	}
 	ttl := max(e.cfg.Tick, int64(owner.MaxDenialTTL))
 	if d.Provisional || sent < e.shortenedAt {
 		ttl = e.cfg.Tick
@@ -145,7 +170,7 @@ func (e *Entry) CachedDenial(n int64, pause Pause, now int64) (time.Duration, Ba
 	if now >= stale && r.claimRenewal(now-stale, e.cfg.Tick/4+e.cfg.Farthest.Load()) {
 		return 0, Balance{}
 	}
-	if !r.knowsWaitOf(n) {
+	if !r.appliesTo(n) {
 		return 0, Balance{}
 	}
 	until := r.fitsAt
@@ -153,11 +178,14 @@ func (e *Entry) CachedDenial(n int64, pause Pause, now int64) (time.Duration, Ba
 		until += int64(min(math.Ceil(float64(more)*r.step), float64(maxWait)))
 	}
 	if until > r.at && n >= r.cost {
-		pacedUntil := min(r.pacedUntil, stale)
-		if pause != Growing {
-			pacedUntil = min(pacedUntil, r.at+e.cfg.Tick)
+		until = max(until, r.pauseEnd(pause, e.cfg.Tick))
+	}
+	if until > now && r.step == 0 && n > r.cost {
+		fitsAt, exact := r.dearerFitsAt(n)
+		if !exact && r.claimQuestion() {
+			return 0, Balance{}
 		}
-		until = max(until, pacedUntil)
+		until = max(until, fitsAt)
 	}
 	// A request that is let through makes the next one wait for a further token. But it may be cancelled, or be part of
 	// a take-all that is denied, and take nothing. So it counts only if the denial ends within a tick anyway.
@@ -174,14 +202,62 @@ func (r *denial) claimRenewal(staleFor, timeout int64) bool {
 	return staleFor >= timeout || !r.renewing.Swap(true)
 }
 
-// knowsWaitOf reports whether the wait for n tokens follows from the denial. For a window, only the owner knows the
-// wait for a different cost, but in a flood the cached wait serves as a lower bound for more expensive requests.
-func (r *denial) knowsWaitOf(n int64) bool {
+// pauseEnd returns until when a request with this kind of pause is not forwarded.
+func (r *denial) pauseEnd(pause Pause, tick int64) int64 {
+	end := min(r.pacedUntil, r.stale.Load())
+	if pause != Growing {
+		return min(end, r.at+tick)
+	}
+	return end
+}
+
+// appliesTo reports whether the denial can decide a request for n tokens. For a window, only the owner knows the wait
+// for a different cost, but in a flood a dearer request is denied for as long as the cached one.
+func (r *denial) appliesTo(n int64) bool {
 	if r.step != 0 || n == r.cost {
 		return true
 	}
 	flood := r.pacedUntil != 0
 	return flood && n > r.cost
+}
+
+// collectsWaits reports whether the denial still holds back a flood whose dearer waits only the owner knows.
+func (r *denial) collectsWaits(now int64) bool {
+	inForce := now < min(max(r.fitsAt, r.pacedUntil), r.stale.Load(), r.ends)
+	return inForce && r.step == 0 && r.pacedUntil != 0
+}
+
+// dearerFitsAt returns when n tokens will be available, for n above r.cost. In a sliding window, that may be in 0.2 s
+// for one token, and in 28 s for fifty. Unless the time is exact, it is that of the nearest lower cost, and too early.
+func (r *denial) dearerFitsAt(n int64) (fitsAt int64, exact bool) {
+	fitsAt = r.fitsAt
+	for _, w := range r.dearerWaits() {
+		if w.cost <= n {
+			fitsAt = max(fitsAt, w.fitsAt)
+			exact = exact || w.cost == n
+		}
+	}
+	return fitsAt, exact || fitsAt >= r.fullAt // a fixed window frees all tokens at once
+}
+
+func (r *denial) dearerWaits() []costWait {
+	if waits := r.dearer.Load(); waits != nil {
+		return *waits
+	}
+	return nil
+}
+
+// addDearer caches the wait for a higher cost, in place of the oldest if there is no room. Entry.mu must be held.
+func (r *denial) addDearer(w costWait) {
+	waits := append([]costWait{w}, r.dearerWaits()...)
+	waits = waits[:min(len(waits), 2*maxDearer)] // also those of replaced denials
+	r.dearer.Store(&waits)
+}
+
+// claimQuestion reports whether one more request may be forwarded to learn its wait. The load keeps a flood from
+// writing to the counter.
+func (r *denial) claimQuestion() bool {
+	return r.asked.Load() < maxDearer && r.asked.Add(1) <= maxDearer
 }
 
 // repeatsDenial reports whether the entry has a denial that is neither stale nor past its window.
