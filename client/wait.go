@@ -194,7 +194,7 @@ func (w *waiter) await(ctx context.Context) (d Decision, gaveUp bool) {
 }
 
 // book starts a booking. It runs in the background, so that its result is not lost if the waiter gives up meanwhile.
-// It has no idempotency key, or each attempt of Wait would get the first denial.
+// It has no idempotency key, or all calls of Wait with one context would share a booking.
 func (w *waiter) book(ctx context.Context, r Request) {
 	c, qs, q := r.Limiter.c, w.all, w.queue
 	body := r.object().number("max_wait_ms", w.maxWait().Milliseconds())

@@ -47,17 +47,18 @@ func TestRetryWithinAMinuteHasTheSameAnswer(t *testing.T) {
 	}
 }
 
-func TestRetryOfADenialIsTheDenial(t *testing.T) {
+func TestRetryOfADenialIsDecidedAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perSecond("api", 1, 1))
 		a.take(`{"limit":"api","key":"u"}`)
 		const target, body = "/v1/take?deny_status=403", `{"limit":"api","key":"u"}`
 		first := a.call("POST", target, body, "Idempotency-Key", "k")
-		time.Sleep(10 * time.Second)
+		testhttp.Want(t, "the first attempt", first, 403)
+		testhttp.WantHeaders(t, "the first attempt", first, "Retry-After", "1")
+		time.Sleep(time.Second)
 		again := a.call("POST", target, body, "Idempotency-Key", "k")
-		sameAnswer(t, first, again)
-		testhttp.Want(t, "the retry", again, 403)
-		testhttp.WantHeaders(t, "the retry", again, "Retry-After", "1")
+		testhttp.Want(t, "the retry", again, 200)
+		sameAnswer(t, again, a.call("POST", target, body, "Idempotency-Key", "k"))
 	})
 }
 

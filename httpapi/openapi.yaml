@@ -845,6 +845,7 @@ components:
       description: >-
         A retry within a minute, at any node, gets the first decision and changes nothing. The request waits for the
         key's owner and its backup. It gets 503 if they are unresponsive, or cannot store the key.
+        A denial is not stored, so its retry is decided anew.
       schema: {type: string, minLength: 1, maxLength: 255}
     Limit:
       name: limit

@@ -250,7 +250,7 @@ func concernsBackup(r *owner.Request, d *owner.Decision) bool {
 	changed := d.Status == owner.OK && !r.Op.Has(owner.ReadOnly)
 	releasedBefore := d.Status == owner.Denied && r.Op == owner.Release // the backup may lack the earlier attempt
 	granted := d.Granted > r.Grant.Granted
-	hasIdempotencyRecord := r.Idempotency != nil && (d.Status == owner.OK || d.Status == owner.Denied)
+	hasIdempotencyRecord := r.Idempotency != nil && d.Status == owner.OK
 	return changed || releasedBefore || granted || hasIdempotencyRecord
 }
 

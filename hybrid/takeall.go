@@ -217,7 +217,11 @@ func (x *All) refund(p *part, next step) {
 	if p.Op == owner.Reserve {
 		back = *cancellation(&p.request, &p.answer)
 	}
-	back.Idempotency = x.undoKey(p.Idempotency)
+	if p.Idempotency != nil {
+		undo := *p.Idempotency
+		undo.Undo = true
+		back.Idempotency = &undo
+	}
 	p.result.Remaining = min(p.result.Remaining+p.Tokens, p.def.spec.Capacity)
 	p.result.Delay = 0
 	if inBacklog := p.result.Source == model.SourceShare; inBacklog {
@@ -231,29 +235,12 @@ func (x *All) refund(p *part, next step) {
 }
 
 // refunded stores the result of the part's refund. With an idempotency key, a failed refund does not enter the backlog.
-// The take-all fails instead, so that its caller retries.
+// The take-all fails instead, which tells its caller that it may have counted.
 func (p *part) refunded(r *request) {
 	p.result.ResetAfter = r.result.ResetAfter
 	if r.Idempotency != nil && r.result.Err != nil {
 		p.result = r.result
 	}
-}
-
-// undoKey returns the idempotency key for the refund of a part, which tells the owner why its take is undone.
-// take is the key of that take, and may be nil.
-func (x *All) undoKey(take *Idempotency) *Idempotency {
-	if take == nil {
-		return nil
-	}
-	undo := *take
-	undo.Undo = owner.UndoFailed
-	deniedByOwner := func(p *part) bool {
-		return p.answer.Status == owner.Denied && !p.def.spec.DryRun && p.role != guarantee
-	}
-	if slices.ContainsFunc(x.order, deniedByOwner) {
-		undo.Undo = owner.UndoDenied
-	}
-	return &undo
 }
 
 // run starts a request of the current step, and calls result when it is decided. waits reports that it was forwarded.
@@ -285,7 +272,7 @@ func (x *All) arrived(next step) {
 }
 
 // take is a step that starts the takes of the parts that pick selects. It stops at the first immediate denial.
-// With an idempotency key it starts them all, because an earlier attempt may have left any of them charged.
+// With an idempotency key it starts them all, because no precheck has found their balances and waits.
 func (x *All) take(pick func(*part) bool, next step) {
 	stop := x.failed()
 	for _, p := range x.order {

@@ -11,9 +11,10 @@ import (
 // Idempotent makes calls that count once, however often and at whichever nodes they are retried. It is a value, and is
 // safe for concurrent use.
 //
-// The owner of each key keeps an idempotency record of the decision for at least a minute, even of a denial. A retry
-// within that time gets the same decision, and changes nothing. Each call waits for the owner and its backup, and uses
-// neither escrow nor the limit's Fallback. In mode Split, only the node that got the first call recognizes a retry.
+// The owner of each key keeps an idempotency record of an allowed call for at least a minute. A retry within that time
+// gets the same decision, and changes nothing. The retry of a denial is decided anew. Each call waits for the owner and
+// its backup, and uses neither escrow nor the limit's Fallback. In mode Split, only the node that got the first call
+// recognizes a retry.
 //
 // Each method has the errors of the method that it is named after, and these:
 //
@@ -75,8 +76,8 @@ func (once Idempotent) Take(ctx context.Context, l *Limiter, key string, cost in
 	return finishAll(ctx, once.engine.BeginAll(ctx, takes), takes).Decisions[0]
 }
 
-// TakeAll is [Node.TakeAll]. If a node fails in the middle of the call, some keys stay charged. A retry then
-// completes the call, or gives their tokens back.
+// TakeAll is [Node.TakeAll]. If a node fails in the middle of the call, some keys stay charged. A retry does
+// not charge them again, nor does it refund them if it is denied.
 func (once Idempotent) TakeAll(ctx context.Context, reqs []Request) Result {
 	takes, rejected := takesOf(reqs)
 	if rejected.Err != nil {

@@ -153,7 +153,7 @@ func TestAnAnsweredCommitOutlivesTheReturnOfItsOwner(t *testing.T) {
 	}
 }
 
-func TestADeniedTakeAllIsGivenBackByItsRetry(t *testing.T) {
+func TestAnInterruptedTakeAllIsCompletedByItsRetry(t *testing.T) {
 	withBudgets(t, 3, func(c budgets) {
 		ctx, holder := context.Background(), c.owner()
 		ownerOf := func(key string) string {
@@ -180,11 +180,14 @@ func TestADeniedTakeAllIsGivenBackByItsRetry(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.want("budget", "k", 30, 0)
 
-		limiterAt(c.Node(holder), "calls").Reset(ctx, key) // the first denial holds nevertheless
-		for _, n := range append(c.Nodes(), c.Nodes()...) {
-			expect.Has(t, "the retry at "+n.Name(), internalNode(n).Idempotent("", "a").TakeAll(ctx, reqs(n)),
-				expect.Values{"OK": false, "Err": nil, "Violated": []string{"calls"}})
-			c.want("budget", "k", 0, 0)
+		// A denied retry cannot know that the first attempt has ended, so it leaves that attempt's tokens.
+		for _, ok := range []bool{false, true} {
+			for _, n := range c.Nodes() {
+				expect.Has(t, "the retry at "+n.Name(), internalNode(n).Idempotent("", "a").TakeAll(ctx, reqs(n)),
+					expect.Values{"OK": ok, "Err": nil})
+				c.want("budget", "k", 30, 0)
+			}
+			limiterAt(c.Node(holder), "calls").Reset(ctx, key)
 		}
 	})
 }
@@ -243,6 +246,44 @@ func TestAFloodOfIdempotencyKeysLeavesCapacityForOthers(t *testing.T) {
 			t.Errorf("%d bytes stay", grown)
 		}
 		wantOK(t, "afterwards", take(1, "flood", passed))
+	})
+}
+
+// A gateway's customers share its scope. One of them ignores its denials, each of which rolls back a part: the parent.
+func TestDeniedCallsKeepNoIdempotencyRecords(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cfg := jatah.Config{MaxMemory: 8 << 20, SyncInterval: slowSync, Limits: []jatah.Limit{
+			{Name: "site", Rate: jatah.PerDay(1000)}, {Name: "api", Rate: jatah.PerDay(1), Parent: "site"}}}
+		c := testnode.StartCluster(t, 3, cfg)
+		time.Sleep(time.Second)
+		memory := func() (sum int64) {
+			for _, n := range c.Nodes() {
+				sum += n.Inspect().Stats().Memory.Used
+			}
+			return sum
+		}
+		call := func(id int, customer string) node.Result {
+			once := internalNode(c.Node(1)).Idempotent("gateway", fmt.Sprint(id))
+			reqs := []node.Request{requestAt(c.Node(1), "api", customer, 1)}
+			if id%2 == 0 {
+				return once.TakeAll(t.Context(), reqs)
+			}
+			_, result := once.ReserveAll(t.Context(), time.Minute, reqs)
+			return result
+		}
+		before := memory()
+		const calls = 5000 // more than the scope has records for
+		for id := range calls {
+			if r := call(id, "flood"); r.Err != nil || r.OK != (id == 0) {
+				t.Fatalf("call %d: %+v", id, r)
+			}
+		}
+		expect.Has(t, "another customer", call(calls+1, "quiet"), expect.Values{"OK": true, "Err": nil})
+		time.Sleep(20 * time.Second) // until the next sweep
+		if grown := memory() - before; grown > cfg.MaxMemory/64 {
+			t.Errorf("%d bytes stay", grown)
+		}
 	})
 }
 

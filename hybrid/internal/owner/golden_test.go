@@ -28,7 +28,7 @@ func TestGoldenOfRequests(t *testing.T) {
 		"resent":  {Op: Refund, Key: "k", Tokens: 1, Args: RefundArgs{FirstSent: 998}},
 		"reserve": {Op: Reserve, Key: "k", Tokens: 1, Args: ReserveArgs{ID: 1 << 63, TTL: 3}},
 		"settle": {Op: Settle, Key: "k", Tokens: 1, Args: SettleArgs{ID: 2, Signature: 4, Rollback: true},
-			Idempotency: &Idempotency{ID: [16]byte{5}, Scope: 6, Digest: 7, Attempt: 8, Undo: UndoDenied}},
+			Idempotency: &Idempotency{ID: [16]byte{5}, Scope: 6, Digest: 7, Attempt: 8, Undo: true}},
 		"acquire": {Op: Acquire, Key: "k", Args: PermitArgs{ID: 2, TTL: 1, Bound: true}},
 		"renew":   {Op: Renew, Key: "k", Args: PermitArgs{ID: 2, TTL: 1}},
 		"book":    {Op: Take, Key: "k", Tokens: 1, Args: BookArgs{MaxWait: 2}},

@@ -16,7 +16,9 @@ import (
 // A retry finds that record, gets the same decision, and changes nothing. Both records are written under one lock and
 // tied (see replica.Partition.Tie), so a backup has both or neither.
 //
-// A denial is recorded too, so that all attempts of a take-all, on any node, agree on whether it has passed.
+// A denied request keeps no record, or a caller who ignores its denials would fill the memory that all callers share.
+// Its retry is decided anew, so one attempt of a take-all may pass while another is denied. The denied one therefore
+// undoes only the parts that no other attempt has seen, and their records end with that.
 
 const (
 	// IdempotencyTTL is the least time for which a request is remembered.
@@ -34,19 +36,8 @@ type Idempotency struct {
 	Scope   uint64   // the records of one scope share their capacity
 	Digest  uint64   // of the arguments, to detect a different request with the same ID
 	Attempt uint64   // random, and never 0; the same in all messages of one call
-	Undo    Undo
+	Undo    bool     // the request refunds what this attempt took for a part of a take-all
 }
-
-// Undo marks a request that refunds what a part of a take-all took under the same Idempotency.
-type Undo uint8
-
-// The reasons to undo a part.
-const (
-	// UndoFailed follows an error. Another attempt may still pass, so the part stays if such an attempt has seen it.
-	UndoFailed Undo = 1 + iota
-	// UndoDenied follows a recorded denial. No attempt can pass.
-	UndoDenied
-)
 
 // idempotencyRecord is the decoded record of one request.
 type idempotencyRecord struct {
@@ -108,10 +99,9 @@ func (o *Owner) beginIdempotent(p *replica.Partition, now int64, r *Request, d *
 	}
 	call := r.Idempotency
 	switch {
-	case call.Undo != 0:
-		mayUndo := call.Undo == UndoDenied || m.attempt == call.Attempt
-		if known && mayUndo && m.holdsTokens() && m.digest == call.Digest {
-			if r.Op == Refund { // an earlier attempt may have made the take
+	case call.Undo:
+		if known && m.attempt == call.Attempt && m.holdsTokens() {
+			if r.Op == Refund { // the sender's time may be that of a repeated message
 				r.Args = RefundArgs{TakenAt: m.last.At, ResetAfter: m.last.Reset}
 			}
 			return m
@@ -145,16 +135,15 @@ func (m *idempotencyRecord) holdsTokens() bool { return m.decision.Status == OK 
 
 // finishIdempotent records the outcome of a request, whose key k has been stored.
 func (o *Owner) finishIdempotent(p *replica.Partition, m *idempotencyRecord, k *key, r *Request, d *Decision) {
-	if d.Status != OK && d.Status != Denied {
+	if r.Idempotency.Undo && (d.Status == OK || d.Status == Denied) { // an unknown reservation holds nothing either
+		o.finishUndo(p, k.now, m, r.Idempotency.Scope)
+		return
+	}
+	if d.Status != OK {
 		return
 	}
 	m.attempt = r.Idempotency.Attempt
-	m.undone = r.Idempotency.Undo != 0
-	if m.undone {
-		m.last.Spent = 0
-		m.store(p)
-		return
-	}
+	m.undone = false
 	done := execution{Writer: p.WriterID(), Spent: k.spent, At: k.now, Reset: d.ResetAfter}
 	done.Serial = k.version(done.Writer).serial
 	if m.expires != 0 && m.last.Writer != done.Writer {
@@ -173,6 +162,21 @@ func (o *Owner) finishIdempotent(p *replica.Partition, m *idempotencyRecord, k *
 	}
 }
 
+// finishUndo ends the record of a request whose tokens were refunded. The record expires instead of being deleted,
+// because it must still replace the backup's copy: see Owner.Expires.
+//
+// A record with a longer history stays for its whole time. A former owner may return with a copy that still claims the
+// tokens, and a retry would then pass without them.
+func (o *Owner) finishUndo(p *replica.Partition, now int64, m *idempotencyRecord, scope uint64) {
+	if writtenOnceHere := m.changes == 1 && m.last.Writer == p.WriterID(); writtenOnceHere {
+		o.cfg.Idempotency.add(m.last.At, scope, -idempotencySize(m.encode()))
+		m.expires = now
+	}
+	m.undone = true
+	m.last.Spent = 0
+	m.store(p)
+}
+
 // load reads the record named m.name, and reports whether it exists.
 func (m *idempotencyRecord) load(p *replica.Partition, now int64) bool {
 	var r replica.Record
@@ -185,8 +189,10 @@ func (m *idempotencyRecord) store(p *replica.Partition) int64 {
 	r := m.encode()
 	p.Put(r, true)
 	m.tie(p)
-	return keytable.Size(1, len(r.Key)+len(r.Data))
+	return idempotencySize(r)
 }
+
+func idempotencySize(r *replica.Record) int64 { return keytable.Size(1, len(r.Key)+len(r.Data)) }
 
 func (m *idempotencyRecord) tie(p *replica.Partition) {
 	p.Tie(budget.IdempotencyTable, m.name)
@@ -272,6 +278,7 @@ func (m *IdempotencyBudget) fits(now int64, scope uint64, capacity int64) bool {
 	return own < capacity-all
 }
 
+// add counts a record that was written at the time now. Negative bytes take it back.
 func (m *IdempotencyBudget) add(now int64, scope uint64, bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -89,8 +89,13 @@ func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
 // follows reports whether m is the later of two records.
 func (m *idempotencyRecord) follows(other *idempotencyRecord) bool {
 	sameEnd := max(m.expires-other.expires, other.expires-m.expires) < idempotencySlack
+	sameWriter := m.last.Writer == other.last.Writer
+	// An undo moves the end of a record, and the next attempt counts its changes from 0. Serials order them all the same.
+	numbered := sameWriter && m.last.Writer != 0 && m.op.Has(TakesTokens) && other.op.Has(TakesTokens)
 	switch {
-	case sameEnd && m.last.Writer == other.last.Writer:
+	case numbered && m.last.Serial != other.last.Serial:
+		return m.last.Serial > other.last.Serial
+	case numbered, sameWriter && sameEnd:
 		if m.changes == other.changes { // two nodes have changed it; an undo outweighs a retry
 			return m.undone
 		}

@@ -193,6 +193,9 @@ func (o *Owner) Expires(p *replica.Partition, now int64, r *replica.Record) int6
 		return o.cfg.ValueExpires(p, now, r)
 	}
 	if r.Table == budget.IdempotencyTable {
+		if p.IsTied(r) { // the backup may not know yet that the request was undone
+			return now + 1
+		}
 		return 0
 	}
 	if until := o.cellExpires(now, r); until != 0 {

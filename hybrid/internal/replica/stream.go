@@ -277,7 +277,7 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 	if p.progress == blocked { // only ask whether there is capacity now
 		return sec
 	}
-	p.Collect(func(r *Record) bool { return p.isTied(r) || written[recordName{r.Table, r.Key}] || e.record(r) })
+	p.Collect(func(r *Record) bool { return p.IsTied(r) || written[recordName{r.Table, r.Key}] || e.record(r) })
 	sec.more = p.Unsent()
 	if p.mayEnd() && p.progress != sendingChanges && !sec.more {
 		s.updateHistory(p, e.now, s.leaseEnd.Load())
@@ -299,7 +299,7 @@ func (p *Partition) writeAwaited(e *encoder, sec *section) (written map[recordNa
 	for _, w := range p.waiters {
 		if fits && !written[w.recordName] {
 			r := new(Record)
-			if fits = !p.Get(w.table, w.key, r) || p.isTied(r) || e.record(r); fits {
+			if fits = !p.Get(w.table, w.key, r) || p.IsTied(r) || e.record(r); fits {
 				written[w.recordName] = true
 			}
 		}

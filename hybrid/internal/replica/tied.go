@@ -48,8 +48,8 @@ func (p *Partition) Tie(table, key string) {
 	t.records[name] = tie{number: t.calls, bytes: size}
 }
 
-// isTied reports whether writeTied writes r.
-func (p *Partition) isTied(r *Record) bool {
+// IsTied reports whether r is tied, and so awaits the confirmation of the receiver.
+func (p *Partition) IsTied(r *Record) bool {
 	_, tied := p.ties.records[recordName{r.Table, r.Key}]
 	return tied
 }
