@@ -48,7 +48,9 @@ func TestADeniedAttemptLeavesTheTokensOfOneThatPassed(t *testing.T) {
 		a.forwardDelay = 40 * ms
 		first := a.beginAttempt(op, empty)
 		a.w.sleep(10 * ms)
-		home.on(empty).refund(2)
+		var refund request // Limit.Refund would wait for the slow node
+		refund.init(home.l, empty, owner.Refund, 2)
+		refund.decideHere(home.e.Now())
 		b.finishAttempt(b.beginAttempt(op, empty), true)
 		a.finishAttempt(first, false)
 		home.has(7)
@@ -61,12 +63,16 @@ func TestADeniedAttemptLeavesTheTokensOfOneThatPassed(t *testing.T) {
 
 // The backup has the record of the take, and must not keep it when the owner's has expired.
 func TestTheRetryOfADenialCountsAtTheNextOwner(t *testing.T) {
-	withEmptyKey(t, func(t *testing.T, op owner.Op, home, a, _ user, empty string) {
+	withEmptyKey(t, func(t *testing.T, op owner.Op, home, a, b user, empty string) {
 		a.forwardDelay = 40 * ms
 		first := a.beginAttempt(op, empty)
 		a.w.sleep(20 * ms)
 		a.w.holdRecords()
-		a.w.poll(sec, "the rollback", func() bool { return a.w.peek(a.key).Remaining == 10 })
+		other := []Take{b.wants(1)} // its replication is in flight, so that of the undo has to wait
+		other[0].Idempotency = NewIdempotency("", "call", "other", other)
+		b.e.BeginAll(b.ctx(), other)
+		b.settle()
+		a.w.poll(sec, "the rollback", func() bool { return a.w.peek(a.key).Remaining == 9 })
 		home.e.owner.Store.Evict(home.e.Now(), home.e.Now(), evictPerSearch, 1)
 		a.w.restoreLinks()
 		a.finishAttempt(first, false)
@@ -75,6 +81,6 @@ func TestTheRetryOfADenialCountsAtTheNextOwner(t *testing.T) {
 		a.w.sleep(3 * sec)
 		a.on(empty).refund(1)
 		a.finishAttempt(a.beginAttempt(op, empty), true)
-		expect.Equal(t, "counted tokens", a.w.counted(a.key), 3)
+		expect.Equal(t, "counted tokens", a.w.counted(a.key), 3+1)
 	})
 }
