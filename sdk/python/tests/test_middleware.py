@@ -26,10 +26,10 @@ class MiddlewareTest(unittest.TestCase):
             self.assertEqual(jatah.address_key(address), key, address)
 
     def test_wsgi_path_is_relative_to_the_mount_and_encoded_again(self):
-        client = mock.Mock(take=None, **{"_take.return_value": _wire.decision({"allowed": True}, {})})
+        client = mock.Mock(take=None, **{"_take_or_probe.return_value": _wire.decision({"allowed": True}, {})})
         environ = {"REQUEST_METHOD": "GET", "SCRIPT_NAME": "/x", "PATH_INFO": "/a%?#\xe9"}
         jatah.WSGIMiddleware(mock.Mock(), client, "api")(environ, None)
-        self.assertIn(b'"/a%25%3F%23%E9"', client._take.call_args.args[0])
+        self.assertIn(b'"/a%25%3F%23%E9"', client._take_or_probe.call_args.args[0])
 
     def test_asgi_path_is_relative_to_the_root_path(self):
         for path, routed in {"/api/export": b"/export", "/export": b"/export", "/apis": b"/apis", "/api": b""}.items():
