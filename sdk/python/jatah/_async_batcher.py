@@ -43,7 +43,7 @@ class Batcher:
 
     def take(self, take: bytes) -> "asyncio.Future[Decision]":
         if len(self._queue) >= _batch.MAX_QUEUED:
-            raise self._cluster.overloaded(_batch.QUEUE_FULL)
+            raise UnavailableError(_batch.QUEUE_FULL, uncertain=False, must_deny=True)
         entry = Entry(take, self._scheduler.clock.now() + self._cluster.timeout, self._scheduler.loop.create_future())
         self._queue.append(entry)
         self._start()

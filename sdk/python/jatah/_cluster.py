@@ -213,6 +213,8 @@ class Cluster:
         return None
 
     def _note_failure(self, node: Node, ip: str, call: Call, this: Round, failure: Failure) -> None:
+        if failure.busy and call.batch:  # no file descriptor: a visitor could keep every probe from reaching the nodes
+            self.outage = None
         if failure.busy and not call.persistent and not call.uncertain:
             raise self.overloaded(failure.detail)
         if not failure.busy:

@@ -39,7 +39,7 @@ class Batcher:
         entry = Entry(take, self._clock.now() + self._cluster.timeout)
         with self._lock:
             if len(self._queue) >= _batch.MAX_QUEUED:
-                raise self._cluster.overloaded(_batch.QUEUE_FULL)
+                raise UnavailableError(_batch.QUEUE_FULL, uncertain=False, must_deny=True)
             self._queue.append(entry)
             self._start()
         try:

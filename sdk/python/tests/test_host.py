@@ -143,10 +143,13 @@ class HostTest(unittest.TestCase):
                     os.open(os.devnull, os.O_RDONLY)
             for address in ADDRESS, "jatah.test:1":
                 for kind, call in (jatah.Client, take), (jatah.AsyncClient, take_in_loop):
-                    try:
-                        raise AssertionError(call(kind(address, timeout=30)))
-                    except jatah.UnavailableError as error:
-                        assert error.must_deny and not error.uncertain, (address, kind)
+                    client = kind(address, timeout=30)
+                    for when in "at first", "after an outage":
+                        try:
+                            raise AssertionError(call(client))
+                        except jatah.UnavailableError as error:
+                            assert error.must_deny and not error.uncertain, (address, kind, when)
+                        assert not client._cluster.unavailable("", False).must_deny
             os._exit(0)
         """)
 

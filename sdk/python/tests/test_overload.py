@@ -25,11 +25,11 @@ class Backlog:
         self.node.decide = lambda take: self.answer.wait() and ALLOWED
         self.node.handle_error = lambda *args: None  # the client may have hung up
         self.addCleanup(self.answer.set)
-        take, queue = self.connect()
-        self.first = asyncio.create_task(take("api", "first"))
+        self.take, queue = self.connect()
+        self.first = asyncio.create_task(self.take("api", "first"))
         await self.until(lambda: self.node.calls)
         self.now = 0.3 * TIMEOUT
-        self.second = asyncio.create_task(take("api", "second"))
+        self.second = asyncio.create_task(self.take("api", "second"))
         await self.until(lambda: queue)
 
     def start_patch(self, patch):
@@ -64,6 +64,13 @@ class Backlog:
         self.now = 1.05 * TIMEOUT
         self.assertEqual(await self.failure(self.first), {"uncertain": True, "must_deny": False})
         self.assertEqual(await self.failure(self.second), {"uncertain": False, "must_deny": False})
+
+    async def test_full_queue_is_denied_even_after_an_outage(self):
+        self.now = 1.05 * TIMEOUT
+        self.assertFalse((await self.failure(self.first))["must_deny"])
+        self.start_patch(mock.patch("jatah._batch.MAX_QUEUED", 0))
+        third = asyncio.create_task(self.take("api", "third"))
+        self.assertEqual(await self.failure(third), {"uncertain": False, "must_deny": True})
 
     async def asyncTearDown(self):
         self.answer.set()
