@@ -241,3 +241,13 @@ test("a denial does not outlast the fake clock on which it was remembered", (t) 
   t.mock.method(performance, "now", () => now + 3_600_000);
   assert.equal(denials.get("take"), undefined);
 });
+
+test("the path of a mount point gets no slash that the visitor did not send", async (t) => {
+  const node = await fakeNode(t);
+  const limit = limitExpress(connect([node]), { limit: "api", key: "ada" });
+  for (const originalUrl of ["/free", "/free?next=/", "/free/"]) {
+    const request = { method: "GET", originalUrl, baseUrl: "/free", path: "/", get() {} };
+    await new Promise((next) => limit(request, { getHeader() {}, setHeader() {} }, next));
+  }
+  assert.deepEqual(node.requests.map(({ takes }) => takes[0].path), ["/free", "/free", "/free/"]);
+});

@@ -47,10 +47,14 @@ export function limitExpress<Req extends ExpressRequest>(client: BaseClient, opt
 }
 
 function visitOf(request: ExpressRequest): Visit {
+  const { baseUrl, originalUrl, path } = request;
+  const [received = ""] = originalUrl.split("?", 1);
+  // At a mount point, Express adds a slash. With it, a path that is listed as free would cost a token.
+  const slashAdded = path === "/" && received === baseUrl;
   return {
     method: request.method,
-    path: request.baseUrl + request.path, // not originalUrl, because an earlier middleware may have rewritten the URL
-    query: request.originalUrl.replace(/^[^?]*/, ""),
+    path: slashAdded ? baseUrl : baseUrl + path, // not originalUrl, because a middleware may have rewritten the URL
+    query: originalUrl.slice(received.length),
     header: (name) => request.get(name),
     lostAddress: () => lostAddress(request),
   };
