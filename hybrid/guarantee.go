@@ -125,9 +125,6 @@ func (x *All) chargeParents() {
 			continue
 		}
 		r, now := p.request, x.e.Now()
-		if r.Idempotency != nil { // the precheck has skipped it
-			p.result.Remaining = p.known(owner.Unanswered{}, now).Remaining(now)
-		}
 		p.result.Remaining = max(0, p.result.Remaining-p.Tokens)
 		chargeParent(r, now)
 	}

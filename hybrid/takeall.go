@@ -42,7 +42,7 @@ type AllDecision struct {
 //
 //  1. precheck: if this node already knows that a key denies, nothing is taken.
 //  2. guarantees: their takes decide whether the request needs the tokens of a parent. See guarantee.go.
-//  3. takeRemote: the takes that need another node are forwarded, all at once.
+//  3. takeRemote: the takes that need another node are forwarded, all at once. For an exception, see takeLevel.
 //  4. takeLocal: the rest is taken from escrow, or from this node's own keys.
 //  5. takeQueues: bookings and places in queues come last, because an owner takes back only the last one.
 //  6. rollBack: if a key has denied, the others are refunded.
@@ -151,7 +151,18 @@ func (x *All) begin() {
 func (x *All) takeRemote() {
 	x.applyGuarantees()
 	x.skipUnresponsiveOwners()
-	x.take((*part).remote, (*All).takeLocal)
+	x.takeLevel(0)
+}
+
+// takeLevel takes the remote parts of one level, and then those above. With an idempotency key, a parent is asked only
+// after its child has passed. Overlapping attempts cannot undo a part that both have seen, so a key without tokens
+// could otherwise drain its parent.
+func (x *All) takeLevel(level int) {
+	next := (*All).takeLocal
+	if slices.ContainsFunc(x.order, func(p *part) bool { return p.level > level }) {
+		next = func(x *All) { x.takeLevel(level + 1) }
+	}
+	x.take(func(p *part) bool { return p.level == level && p.remote() }, next)
 }
 
 // remote reports whether step 3 takes the part. With an idempotency key it takes the local ones too: see All.take.

@@ -21,6 +21,7 @@ type part struct {
 	covered        bool // escrow covered the take at the start, so it probably needs no other node
 	failOpen       bool // see BeginAllFailOpen
 	role           role
+	level          int // with an idempotency key, how far it is above the key of a take: see All.takeLevel
 	child, parent  int // of a guarantee: their positions in All.parts
 }
 
@@ -84,6 +85,9 @@ func (x *All) addChain(op owner.Op, take int, t Take, index map[limitKey]int) {
 		p := x.link(take, limitKey{l.family, key}, index)
 		parent := l.Parent()
 		p.addCost(l, key, op, &t)
+		if t.Idempotency != nil {
+			p.level = max(p.level, depth)
+		}
 		if parent != nil && parent.undefined.Load() {
 			parent = l.Parent() // the limit may just have been given another parent
 		}
@@ -165,6 +169,9 @@ func (p *part) hasGrant() bool {
 func (p *part) precheck(now int64) {
 	switch {
 	case p.decided || p.covered:
+	case p.level > 0: // it is not asked if its child denies
+		p.describeKnown(p.known(owner.Unanswered{}, now), now)
+		p.result.OK = true
 	case p.Idempotency != nil, // only the owner knows whether this is a retry
 		p.Books(): // it may pass without tokens
 		p.result.OK = p.delays() // it is not asked if another part denies

@@ -249,12 +249,12 @@ func TestAFloodOfIdempotencyKeysLeavesCapacityForOthers(t *testing.T) {
 	})
 }
 
-// A gateway's customers share its scope. One of them ignores its denials, each of which rolls back a part: the parent.
+// A gateway's customers share its scope. One of them ignores its denials, each of which rolls back the site's part.
 func TestDeniedCallsKeepNoIdempotencyRecords(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cfg := jatah.Config{MaxMemory: 8 << 20, SyncInterval: slowSync, Limits: []jatah.Limit{
-			{Name: "site", Rate: jatah.PerDay(1000)}, {Name: "api", Rate: jatah.PerDay(1), Parent: "site"}}}
+			{Name: "site", Rate: jatah.PerDay(1000)}, {Name: "api", Rate: jatah.PerDay(1)}}}
 		c := testnode.StartCluster(t, 3, cfg)
 		time.Sleep(time.Second)
 		memory := func() (sum int64) {
@@ -265,7 +265,7 @@ func TestDeniedCallsKeepNoIdempotencyRecords(t *testing.T) {
 		}
 		call := func(id int, customer string) node.Result {
 			once := internalNode(c.Node(1)).Idempotent("gateway", fmt.Sprint(id))
-			reqs := []node.Request{requestAt(c.Node(1), "api", customer, 1)}
+			reqs := []node.Request{requestAt(c.Node(1), "api", customer, 1), requestAt(c.Node(1), "site", "all", 1)}
 			if id%2 == 0 {
 				return once.TakeAll(t.Context(), reqs)
 			}
@@ -312,4 +312,38 @@ func TestKeyedTakesBesideEscrowKeepTheLimit(t *testing.T) {
 			t.Errorf("%d have passed, want 200", passed)
 		}
 	})
+}
+
+// A customer without tokens sends each call to all nodes at once. No attempt may undo what another one has seen.
+func TestOverlappingDenialsTakeNothingFromParents(t *testing.T) {
+	for _, spent := range []string{"api", "team"} {
+		synctest.Test(t, func(t *testing.T) {
+			rates := map[string]jatah.Rate{"api": jatah.PerDay(1000), "team": jatah.PerDay(1000), spent: jatah.PerDay(15)}
+			c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{
+				{Name: "site", Rate: jatah.PerDay(100)},
+				{Name: "team", Rate: rates["team"], Parent: "site"},
+				{Name: "api", Rate: rates["api"], Parent: "team"}}})
+			time.Sleep(time.Second)
+			for id := range 20 {
+				var attempts sync.WaitGroup
+				for _, n := range c.Nodes() {
+					attempts.Go(func() {
+						once := internalNode(n).Idempotent("", fmt.Sprint(id))
+						reqs := []node.Request{requestAt(n, "api", "ada", 10)}
+						var r node.Result
+						if id%2 == 0 {
+							r = once.TakeAll(t.Context(), reqs)
+						} else {
+							_, r = once.ReserveAll(t.Context(), time.Hour, reqs)
+						}
+						if r.Err != nil || r.OK != (id == 0) || r.Decisions[0].Remaining != 5 {
+							t.Errorf("%s is spent, call %d: %+v", spent, id, r)
+						}
+					})
+				}
+				attempts.Wait()
+			}
+			expect.Equal(t, "tokens of the site", peek(t, limiterAt(c.Node(1), "site"), "site").Remaining, 90)
+		})
+	}
 }
