@@ -91,7 +91,7 @@ linters:
     rules:
       - path: _test\.go
         linters: [bodyclose, errcheck, gocritic]
-      - path: middleware/key\.go # only an explicit type makes go doc list ByIP and the others under KeyPart
+      - path: middleware/(key|route)\.go # only an explicit type makes go doc list ByIP and the others under KeyPart
         text: var-declaration
 
 formatters:

@@ -39,7 +39,7 @@ type Decision struct {
 	// It is 0 with an Err that waiting does not cure, so check Err before you retry.
 	RetryAfter time.Duration
 	// ResetAfter is the time until the key is full again, if no more requests come. If a short rate has a far
-	// longer one beside it, such as 100 a minute and 10,000 a day, a decision on an allowance describes only the short one.
+	// longer one beside it, such as 100/min and 10000/day, a decision on an allowance describes only the short one.
 	ResetAfter time.Duration
 	// MaxOverAdmission is the number of tokens that mode Hybrid may add to the limit, at all nodes together, if no
 	// request of the key costs more than this one. It adds none to a limit without allowances.
