@@ -56,7 +56,7 @@ func TestEachLimitHasItsOwnSlots(t *testing.T) {
 }
 
 func TestAReserveThatBecomesTooSmallIsDividedAnew(t *testing.T) {
-	w := mixed(t, 1, 2, perMinute(4))
+	w := mixed(t, 1, 2, perMinute(4)).giveAllowances() // before a second sync, any recall would revoke them
 	w.revive(w.nodes[3])
 	w.awaitMembers(4)
 	w.until(3*sec, "the newcomer's allowance", w.nodes[3].user("k").hasAllowance)
