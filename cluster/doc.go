@@ -38,7 +38,7 @@
 //   - If the link between two members fails, a third member that reaches both relays their packets within seconds.
 //   - Nodes that have lost each other keep trying to reconnect for as long as they run. Nobody searches for a stateless
 //     node, which finds the stateful ones itself.
-//   - A write to a [Register] reaches every member in one round trip. A partitioned member receives it within seconds
+//   - A write to Config.Register reaches every member in one round trip. A partitioned member receives it within seconds
 //     of reconnecting.
 //   - Secrets can be rotated at run time without dropping a packet: see [Cluster.SetSecrets].
 //   - A node with no protocol version in common cannot join. Fields added by a newer version are ignored.
@@ -73,10 +73,9 @@
 // # Lock order
 //
 //	addrMu, secretsMu or leaveMu -> announceMu -> memberlist's locks -> Cluster.mu -> closeMu
-//	fetchMu -> mergeMu -> Cluster.mu or Register.mu
-//	fetchMu or leaveMu -> calls.mu -> closeMu
+//	leaveMu -> calls.mu -> closeMu
 //	Cluster.mu -> replyCache.mu or reassembler.mu
 //
-// memberlist calls the delegate with its own locks held, so Cluster.mu is never held during a call into memberlist. The
-// register's changed callback runs with mergeMu held, and sometimes fetchMu. All other mutexes are leaves.
+// memberlist calls the delegate with its own locks held, so Cluster.mu is never held during a call into memberlist.
+// All other mutexes are leaves.
 package cluster

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/register"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -78,7 +79,7 @@ func (h *hostileWorld) boot(i int) {
 	h.t.Helper()
 	h.taps[i] = &tap{Transport: h.transport(i + 1)}
 	cfg := h.seeded(fmt.Sprint("n", i+1), secret('a', 16))
-	cfg.Register, cfg.Transport = NewRegister(func([]string) {}), h.taps[i]
+	cfg.Register, cfg.Transport = register.New(func([]string) {}), h.taps[i]
 	n := h.start(i+1, cfg)
 	h.nodes[i] = n
 	h.t.Cleanup(func() { expect.Equal(h.t, "error that stopped "+cfg.Name, n.downError(), nil) })
@@ -211,7 +212,7 @@ func TestReplayedTrafficChangesNothing(t *testing.T) {
 		h := newHostileWorld(w)
 		h.sendTraffic(1)
 		// A deletion, which a replay of the write must not undo.
-		h.nodes[0].cfg.Register.delete("n11")
+		remove(t, h.nodes[0].cfg.Register, "n11")
 		if err := h.nodes[0].Announce(t.Context(), "n11"); err != nil {
 			t.Fatal(err)
 		}
@@ -255,5 +256,25 @@ func TestReplayedTrafficChangesNothing(t *testing.T) {
 		replay("after a restart", same)
 		expect.Equal(t, "accepted messages for an earlier process", len(h.nodes[0].packets), 0)
 		h.sendTraffic(2)
+	})
+}
+
+// No control message and no state of a push/pull causes a panic.
+func FuzzControl(f *testing.F) {
+	for _, v := range []any{&control{Op: opMeta, Name: "n", Addr: "a", Proc: 1 << 60, Data: []byte("d")},
+		&sharedState{Lost: []sharedLost{{Name: "n2", Addr: "10.0.0.2:1", Incarnation: 1 << 30, Claim: 2, Age: time.Hour,
+			Left: true}}, Forgotten: []sharedName{{"n3", 7}}}} {
+		b := wire.Marshal(v)
+		f.Add(b)
+	}
+	f.Add([]byte{0xdd, 0xff, 0xff, 0xff, 0xff})
+	f.Add([]byte{0x92, 0xdd, 0xff, 0xff, 0xff, 0xff})
+	f.Add(append([]byte{0x81, 0xa1, 'x'}, bytes.Repeat([]byte{0x91}, 1<<20)...))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		inBubble(t, func(_ *testing.T, w *world) {
+			n := w.start(1, w.joining("n1"))
+			n.mergeState(b)
+			_, _ = n.handleControl(&peer{name: "other", wire: "other/0000000001", processInfo: &processInfo{}}, b)
+		})
 	})
 }

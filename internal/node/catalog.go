@@ -9,17 +9,17 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/register"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // catalog has the published limits. The limits in use depend only on the register and on this node's own limits, never
 // on the order of changes. So all nodes agree.
 type catalog struct {
-	register *cluster.Register
+	register *register.Register
 	changes  chan struct{} // capacity 1; signals that the register must be saved
 	logger   *slog.Logger
 
@@ -41,7 +41,7 @@ func (e *catalogEntry) defines(l spec.Spec) bool { return e != nil && e.err == n
 
 func newCatalog(n *Node) *catalog {
 	return &catalog{
-		register: cluster.NewRegister(n.registerChanged),
+		register: register.New(n.registerChanged),
 		changes:  make(chan struct{}, 1),
 		logger:   n.cfg.Logger,
 		mu:       &n.limitsMu,

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/cidr"
@@ -16,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/register"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -70,13 +70,13 @@ func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) 
 	if err := n.checkOverrideMemory(byName); err != nil {
 		return nil, err
 	}
-	writes := make([]cluster.Write, 0, len(byName))
+	writes := make([]register.Write, 0, len(byName))
 	for name, o := range byName {
 		value, err := published.EncodeOverride(o)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", hybrid.ErrInvalid, err)
 		}
-		writes = append(writes, cluster.Write{Name: name, Value: value, Until: o.Until})
+		writes = append(writes, register.Write{Name: name, Value: value, Until: o.Until})
 	}
 	return namesOf(writes), n.changeRegister(writes...)
 }
@@ -122,7 +122,7 @@ func (n *Node) removeOverride(name string) (*published.Override, error) {
 	if o == nil || o.Ended(time.Now()) {
 		return nil, nil
 	}
-	return o, n.changeRegister(cluster.Write{Name: name, Remove: true})
+	return o, n.changeRegister(register.Write{Name: name, Remove: true})
 }
 
 // syncOverrides puts changed overrides of the register into use. The caller holds n.limitsMu.
@@ -174,7 +174,7 @@ func (n *Node) overridesOf(limit string) (list []spec.Override) {
 // themselves, so an override ends on time although this runs only at intervals.
 func (n *Node) expireOverrides() {
 	for {
-		next := time.Now().Truncate(cluster.ExpireInterval).Add(cluster.ExpireInterval)
+		next := time.Now().Truncate(register.ExpireInterval).Add(register.ExpireInterval)
 		select {
 		case <-n.done:
 			return

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/register"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -166,9 +166,9 @@ func (n *Node) checkUnpublish(name string) error {
 
 // changeRegister saves writes, and then puts them into use, so that a full disk leaves the limits as they were.
 // The caller holds n.limitsMu.
-func (n *Node) changeRegister(writes ...cluster.Write) error {
+func (n *Node) changeRegister(writes ...register.Write) error {
 	change, err := n.catalog.register.Prepare(writes...)
-	if errors.Is(err, cluster.ErrFull) {
+	if errors.Is(err, register.ErrFull) {
 		return nodeerr.Explain(nodeerr.ErrFull, "%s", errtext.Plain(err))
 	}
 	if err != nil {
@@ -183,7 +183,7 @@ func (n *Node) changeRegister(writes ...cluster.Write) error {
 	return nil
 }
 
-func namesOf(writes []cluster.Write) []string {
+func namesOf(writes []register.Write) []string {
 	names := make([]string, len(writes))
 	for i := range writes {
 		names[i] = writes[i].Name
@@ -194,7 +194,7 @@ func namesOf(writes []cluster.Write) []string {
 // changeLimit saves an encoded definition, and then puts it into use. Nil removes the limit. The caller holds
 // n.limitsMu.
 func (n *Node) changeLimit(ctx context.Context, name string, encoded []byte) error {
-	if err := n.changeRegister(cluster.Write{Name: name, Value: encoded, Remove: encoded == nil}); err != nil {
+	if err := n.changeRegister(register.Write{Name: name, Value: encoded, Remove: encoded == nil}); err != nil {
 		return err
 	}
 	change := audit.Change{Action: audit.LimitRemoved, Limit: name}

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/cidr"
+	"github.com/jatah-io/jatah/internal/register"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -96,11 +96,11 @@ func OverrideName(limit string, o spec.Override) string {
 		parts = append(parts, "block")
 	}
 	sum := sha256.Sum256(wire.Marshal(parts))
-	return cluster.BulkPrefix + base64.RawURLEncoding.EncodeToString(sum[:16])
+	return register.BulkPrefix + base64.RawURLEncoding.EncodeToString(sum[:16])
 }
 
 // IsOverride reports whether a name of the register belongs to an override. No limit can have such a name.
-func IsOverride(name string) bool { return strings.HasPrefix(name, cluster.BulkPrefix) }
+func IsOverride(name string) bool { return strings.HasPrefix(name, register.BulkPrefix) }
 
 // EncodeOverride returns the bytes of an override.
 func EncodeOverride(o *Override) ([]byte, error) { return encode(o) }

@@ -1,4 +1,4 @@
-package cluster
+package register
 
 import (
 	"cmp"
@@ -134,4 +134,11 @@ func decodeRecords(b []byte) ([]record, error) {
 		return nil, fmt.Errorf("%w: record %d of the register", wire.ErrMalformed, i)
 	}
 	return list, nil
+}
+
+// mix is the finalizer of splitmix64 (Steele, Lea, Flood, 2014). It makes collisions between sums unlikely.
+func mix(x uint64) uint64 {
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
 }

@@ -11,22 +11,68 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/register"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
+func write(t *testing.T, r *register.Register, w register.Write) {
+	t.Helper()
+	change, err := r.Prepare(w)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Commit(change)
+}
+
+func put(t *testing.T, r *register.Register, name, value string) {
+	t.Helper()
+	write(t, r, register.Write{Name: name, Value: []byte(value)})
+}
+
+func remove(t *testing.T, r *register.Register, name string) {
+	t.Helper()
+	write(t, r, register.Write{Name: name, Remove: true})
+}
+
+// content returns a register's entries in a comparable form.
+func content(r *register.Register) string {
+	var entries []string
+	for _, name := range r.Names() {
+		v, _ := r.Get(name)
+		entries = append(entries, name+"="+string(v))
+	}
+	return strings.Join(entries, " ")
+}
+
+// checksums returns the checksums of all shards, which also cover versions and tombstones.
+func checksums(r *register.Register) string {
+	sums, err := r.ServeSums(wire.Marshal(make([]uint64, 64)))
+	if err != nil {
+		panic(err)
+	}
+	return string(sums)
+}
+
+func sameContent(rs []*register.Register) bool {
+	return !slices.ContainsFunc(rs[1:], func(r *register.Register) bool {
+		return checksums(r) != checksums(rs[0]) || content(r) != content(rs[0])
+	})
+}
+
 // startWith starts the node n<i> with a register.
-func (w *world) startWith(i int, r *Register) *node {
+func (w *world) startWith(i int, r *register.Register) *node {
 	cfg := w.config(fmt.Sprint("n", i))
 	cfg.Register = r
 	return w.start(i, cfg)
 }
 
 // registered starts n nodes with a register each.
-func (w *world) registered(n int) (nodes []*node, rs []*Register) {
+func (w *world) registered(n int) (nodes []*node, rs []*register.Register) {
 	w.t.Helper()
 	for i := range n {
-		rs = append(rs, NewRegister(nil))
+		rs = append(rs, register.New(nil))
 		nodes = append(nodes, w.startWith(i+1, rs[i]))
 	}
 	w.awaitEachOther(time.Minute, nodes)
@@ -36,13 +82,13 @@ func (w *world) registered(n int) (nodes []*node, rs []*Register) {
 func TestRegisterReachesAll(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		var told []string
-		rs := []*Register{NewRegister(func(names []string) { told = append(told, names...) }), NewRegister(nil),
-			NewRegister(nil)}
+		rs := []*register.Register{register.New(func(names []string) { told = append(told, names...) }), register.New(nil),
+			register.New(nil)}
 		first, n2, _ := w.startWith(1, rs[0]), w.startWith(2, rs[1]), w.startWith(3, rs[2])
 		w.awaitMembers(time.Minute, "n1 n2 n3", first, n2)
 
 		put(t, rs[1], "a", "1")
-		put(t, rs[1], "big", strings.Repeat("x", maxValue))
+		put(t, rs[1], "big", strings.Repeat("x", 64<<10))
 		begin := time.Now()
 		for _, name := range []string{"a", "big"} {
 			if err := n2.Announce(t.Context(), name); err != nil {
@@ -50,11 +96,11 @@ func TestRegisterReachesAll(t *testing.T) {
 			}
 		}
 		expect.InRange(t, "time of both announcements", time.Since(begin), 0, 100*time.Millisecond)
-		wantSame(t, rs...)
+		expect.Equal(t, "all registers are equal", sameContent(rs), true)
 		expect.Equal(t, "changed names", told, []string{"a", "big"})
-		rs[0].delete("a")
+		remove(t, rs[0], "a")
 		expect.Equal(t, "error of Announce", first.Announce(t.Context(), "a"), nil)
-		wantSame(t, rs...)
+		expect.Equal(t, "all registers are equal", sameContent(rs), true)
 		// An idle cluster sends very little.
 		before := w.net.Stats()
 		time.Sleep(time.Minute)
@@ -72,11 +118,11 @@ func TestLateJoinerHasTheRegister(t *testing.T) {
 		for i := range 3000 {
 			put(t, rs[i%2], fmt.Sprint("name", i), strings.Repeat("v", i%1000))
 			if i%10 == 0 {
-				rs[i%2].delete(fmt.Sprint("name", i))
+				remove(t, rs[i%2], fmt.Sprint("name", i))
 			}
 		}
 		w.within(time.Minute, "two agree", func() bool { return sameContent(rs) })
-		rs = append(rs, NewRegister(nil))
+		rs = append(rs, register.New(nil))
 		put(t, rs[2], "own", "1")
 		w.startWith(3, rs[2])
 		w.within(time.Second, "three agree", func() bool { return sameContent(rs) })
@@ -168,14 +214,14 @@ func randomSchedule(w *world, rng *rand.Rand) {
 			w.crash(nodes[n])
 		case down >= 0 && rng.IntN(3) == 0:
 			kept := rs[down].Encode()
-			rs[down] = NewRegister(nil)
-			restore(t, rs[down], kept)
+			rs[down] = register.New(nil)
+			expect.Equal(t, "error of Restore", rs[down].Restore(kept), nil)
 			nodes[down] = w.startWith(down+1, rs[down])
 			down = -1
 		case n != down:
 			name := fmt.Sprint("name", rng.IntN(6))
 			if rng.IntN(4) == 0 {
-				rs[n].delete(name)
+				remove(t, rs[n], name)
 			} else {
 				put(t, rs[n], name, fmt.Sprint("value", i))
 			}
@@ -185,7 +231,7 @@ func randomSchedule(w *world, rng *rand.Rand) {
 	}
 	w.net.Heal()
 	if down >= 0 {
-		rs[down] = NewRegister(nil)
+		rs[down] = register.New(nil)
 		nodes[down] = w.startWith(down+1, rs[down])
 	}
 	w.within(2*time.Minute, "all agree", func() bool {

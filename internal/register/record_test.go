@@ -1,4 +1,4 @@
-package cluster
+package register
 
 import (
 	"errors"
@@ -35,7 +35,7 @@ func TestExpiredEntriesLeaveATombstoneOnlyToShadowOlderOnes(t *testing.T) {
 		{[]time.Duration{never, time.Minute, time.Hour}, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			writer := NewRegister(nil)
+			writer := New(nil)
 			var files [][]byte
 			for _, end := range c.ends {
 				w := Write{Name: "a", Value: []byte("v")}
@@ -56,7 +56,7 @@ func TestExpiredEntriesLeaveATombstoneOnlyToShadowOlderOnes(t *testing.T) {
 				t.Errorf("%v: %q expired", c.ends, names)
 			}
 			restore(t, writer, files...)
-			reader := NewRegister(nil)
+			reader := New(nil)
 			restore(t, reader, files[len(files)-1], files[0])
 			for _, r := range []*Register{writer, reader} {
 				expect.Equal(t, fmt.Sprint(c.ends, ": content"), content(r), "")
@@ -68,7 +68,7 @@ func TestExpiredEntriesLeaveATombstoneOnlyToShadowOlderOnes(t *testing.T) {
 }
 
 func TestBulkNamesHaveBoundsOfTheirOwn(t *testing.T) {
-	r := NewRegister(nil)
+	r := New(nil)
 	put(t, r, "removed", "v")
 	r.delete("removed")
 	writes := make([]Write, maxBulkNames+1)
@@ -99,7 +99,7 @@ func TestRegisterKeepsTheNewestTombstonesInAnyOrder(t *testing.T) {
 	for i, age := range rand.New(rand.NewPCG(scale.FirstSeed(), 0)).Perm(len(list)) {
 		list[i] = record{Name: fmt.Sprint(BulkPrefix, age), Version: uint64(len(list) - age), Deleted: true}
 	}
-	r := NewRegister(nil)
+	r := New(nil)
 	if _, err := r.merge(list); err != nil {
 		t.Fatal(err)
 	}

@@ -1,17 +1,15 @@
-package cluster
+package register
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -62,7 +60,7 @@ func allShards() (list []int) {
 }
 
 func TestRegisterAlone(t *testing.T) {
-	r := NewRegister(nil)
+	r := New(nil)
 	put(t, r, "a", "1")
 	put(t, r, "b", "2")
 	put(t, r, "a", "3")
@@ -79,7 +77,7 @@ func TestRegisterAlone(t *testing.T) {
 
 func TestRegisterBounds(t *testing.T) {
 	scale.SkipUnderRace(t)
-	r := NewRegister(nil)
+	r := New(nil)
 	if err := r.put("", nil); err == nil {
 		t.Error("a name that is empty was taken")
 	}
@@ -117,10 +115,10 @@ func TestRegisterBounds(t *testing.T) {
 		}
 		ws = append(ws, w)
 	}
-	r = NewRegister(nil)
+	r = New(nil)
 	expect.Equal(t, "error of Restore", r.Restore(wire.Marshal(ws)), ErrFull)
 	expect.Equal(t, "records", len(r.plain.records), 2*maxNames+maxTombstones)
-	expect.InRange(t, "encoded size", len(r.Encode()), 0, maxTransfer)
+	expect.InRange(t, "encoded size", len(r.Encode()), 0, 16<<20)
 	if !r.delete(ws[1].Name) {
 		t.Error("nothing can be removed from a register that is too full")
 	}
@@ -134,7 +132,7 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 	for range scale.Pick(8, 200) {
 		writers := make([]*Register, 3)
 		for i := range writers {
-			writers[i] = NewRegister(nil)
+			writers[i] = New(nil)
 		}
 		var all []*record
 		for i := range 40 {
@@ -152,7 +150,7 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 		}
 		var first *Register
 		for range 3 {
-			r := NewRegister(nil)
+			r := New(nil)
 			rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 			for rest := all; len(rest) > 0; {
 				n := 1 + rng.IntN(len(rest))
@@ -172,7 +170,7 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 
 // The newest tombstones are kept, also on disk, and all nodes evict the same ones.
 func TestTombstonesAreRetained(t *testing.T) {
-	a, b := NewRegister(nil), NewRegister(nil)
+	a, b := New(nil), New(nil)
 	put(t, a, "first", "1")
 	put(t, a, "second", "2")
 	old := a.Encode()
@@ -190,7 +188,7 @@ func TestTombstonesAreRetained(t *testing.T) {
 }
 
 func TestPullBringsOnlyTheShardThatDiffers(t *testing.T) {
-	ahead, behind := NewRegister(nil), NewRegister(nil)
+	ahead, behind := New(nil), New(nil)
 	for i := range 5 * shards {
 		put(t, ahead, fmt.Sprint(BulkPrefix, i), "v")
 	}
@@ -205,14 +203,14 @@ func TestPullBringsOnlyTheShardThatDiffers(t *testing.T) {
 }
 
 func TestRegisterOnDisk(t *testing.T) {
-	a := NewRegister(nil)
+	a := New(nil)
 	for i := range 50 {
 		put(t, a, fmt.Sprint(i), strings.Repeat("v", i))
 		if i%3 == 0 {
 			a.delete(fmt.Sprint(i))
 		}
 	}
-	b := NewRegister(func([]string) { t.Error("changed is for others") })
+	b := New(func([]string) { t.Error("changed is for others") })
 	restore(t, b, a.Encode())
 	wantSame(t, a, b)
 	expect.Equal(t, "clock", b.clock, a.clock)
@@ -227,52 +225,61 @@ func TestRegisterOnDisk(t *testing.T) {
 
 // No message causes a panic or exceeds the bounds. A malformed message changes nothing.
 func FuzzRegisterMessages(f *testing.F) {
-	r := NewRegister(nil)
+	r := New(nil)
 	_ = r.put("a", []byte("1"))
 	_ = r.put("b", nil)
 	r.delete("b")
 	f.Add(r.Encode())
 	digest := r.digest()
 	f.Add(wire.Marshal(digest[:]))
-	for _, v := range []any{&control{Op: opMeta, Name: "n", Addr: "a", Proc: 1 << 60, Data: []byte("d")},
-		&sharedState{Lost: []sharedLost{{Name: "n2", Addr: "10.0.0.2:1", Incarnation: 1 << 30, Claim: 2, Age: time.Hour,
-			Left: true}}, Forgotten: []sharedName{{"n3", 7}}}} {
-		b := wire.Marshal(v)
-		f.Add(b)
-	}
 	f.Add([]byte{0xdd, 0xff, 0xff, 0xff, 0xff})
 	f.Add([]byte{0x92, 0xdd, 0xff, 0xff, 0xff, 0xff})
 	f.Add(append([]byte{0x81, 0xa1, 'x'}, bytes.Repeat([]byte{0x91}, 1<<20)...))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		synctest.Test(t, func(t *testing.T) {
-			w := &world{t: t, net: simnet.New(1)}
-			cfg := w.config("n1")
-			cfg.Join, cfg.Register = nil, NewRegister(nil)
-			n := w.start(1, cfg)
-			put(t, cfg.Register, "own", "v")
-			if err := cfg.Register.Restore(b); errors.Is(err, wire.ErrMalformed) && content(cfg.Register) != "own=v" {
-				t.Errorf("%v, and yet it changed to %s", err, content(cfg.Register))
+		r := New(nil)
+		put(t, r, "own", "v")
+		if err := r.Apply(b); errors.Is(err, wire.ErrMalformed) && content(r) != "own=v" {
+			t.Errorf("%v, and yet it changed to %s", err, content(r))
+		}
+		_, _ = r.ServeSums(b)
+		_, _ = r.ServePage(b)
+		for _, w := range records(r) {
+			if !w.valid() {
+				t.Errorf("%+v was taken", w)
 			}
-			_, _ = n.handlePull(b)
-			_, _ = n.handleFetch(b)
-			n.mergeState(b)
-			_, _ = n.handleControl(&peer{name: "other", wire: "other/0000000001"}, b)
-			for _, w := range records(cfg.Register) {
-				if !w.valid() {
-					t.Errorf("%+v was taken", w)
-				}
-			}
-			expect.InRange(t, "clock", cfg.Register.clock, 0, maxClock)
-			_ = n.Close()
-			time.Sleep(time.Minute)
-		})
+		}
+		expect.InRange(t, "clock", r.clock, 0, maxClock)
 	})
 }
 
-func sameContent(rs []*Register) bool {
-	return !slices.ContainsFunc(rs[1:], func(r *Register) bool {
-		return r.digest() != rs[0].digest() || content(r) != content(rs[0])
-	})
+// neighbor is a Remote without a network.
+type neighbor struct {
+	*Register
+	pages int
+}
+
+func (n *neighbor) Sums(_ context.Context, request []byte) ([]byte, error) {
+	return n.ServeSums(request)
+}
+
+func (n *neighbor) Page(_ context.Context, request []byte) ([]byte, error) {
+	n.pages++
+	return n.ServePage(request)
+}
+
+func TestPullFetchesEachPageOnce(t *testing.T) {
+	changed := 0
+	ahead, behind := &neighbor{Register: New(nil)}, New(func(names []string) { changed += len(names) })
+	for i := range 40 {
+		put(t, ahead.Register, fmt.Sprint(i), strings.Repeat("v", maxValue))
+	}
+	diff, err := behind.Compare(t.Context(), ahead)
+	expect.Equal(t, "error of Compare", err, nil)
+	for range 2 { // as two concurrent pulls do
+		expect.Equal(t, "error of Fetch", behind.Fetch(t.Context(), diff), nil)
+	}
+	wantSame(t, ahead.Register, behind)
+	expect.Equal(t, "pages and changed names", []int{ahead.pages, changed}, []int{3, 40})
 }
 
 // wantSame checks that all registers equal the first one.
@@ -286,7 +293,7 @@ func wantSame(t *testing.T, rs ...*Register) {
 
 // A member sends the highest possible version. The other members can still write all names, including that one.
 func TestMaxVersionDoesNotBlockWrites(t *testing.T) {
-	a, b := NewRegister(nil), NewRegister(nil)
+	a, b := New(nil), New(nil)
 	forged := record{Name: "forged", Version: maxClock, Origin: 1 << 63, Value: []byte("x")}
 	for _, r := range []*Register{a, b} {
 		restore(t, r, wire.Marshal([]record{forged}))

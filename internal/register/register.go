@@ -1,4 +1,8 @@
-package cluster
+// Package register is a last-writer-wins map, together with the messages that replicate it. It holds the limits,
+// overrides and blocks that are set at run time. Package cluster chooses the nodes that exchange these messages.
+//
+// The lock order is fetching, merging, mu. The callback of [New] runs with merging held, and sometimes fetching.
+package register
 
 import (
 	"container/heap"
@@ -39,8 +43,8 @@ const ExpireInterval = time.Minute
 // ErrFull means that the register has reached its limit on names or bytes, or that a value is too large.
 var ErrFull = errtext.New("jatah", "the register is full")
 
-// Register is a last-writer-wins map that is replicated to all members. Create it with NewRegister and pass it in
-// Config.Register. It is safe for concurrent use. Values passed to it or returned by it must not be modified.
+// Register is a last-writer-wins map that is replicated to all members. Create it with New and pass it in
+// cluster.Config. It is safe for concurrent use. Values passed to it or returned by it must not be modified.
 //
 // Each write has a version above all that its writer has seen (Lamport, 1978). The higher version wins, and the origin
 // breaks ties. A deletion is a write that leaves a tombstone. Writes may therefore be reordered and duplicated.
@@ -56,6 +60,10 @@ var ErrFull = errtext.New("jatah", "the register is full")
 type Register struct {
 	changed func(names []string)
 	origin  uint64 // random
+
+	// These locks are held across waits. They are channels, because a sync.Mutex would stop a synctest bubble's clock.
+	merging  chan struct{} // serializes merges and their callbacks
+	fetching chan struct{} // held while a page is fetched
 
 	mu          sync.Mutex
 	clock       uint64 // the highest version seen
@@ -101,13 +109,14 @@ func (t *table) checkCapacity(g growth, multiple int) error {
 	return nil
 }
 
-// NewRegister returns an empty register. If changed is not nil, it is called with the names that another node has
-// changed, before that node's Announce returns. It may block and may read the register. Register's own methods never
-// call it.
-func NewRegister(changed func(names []string)) *Register {
+// New returns an empty register. If changed is not nil, it is called with the names that another node has
+// changed, before that node's Announce returns. It may block and may read the register. Only Apply and Fetch call it.
+func New(changed func(names []string)) *Register {
 	return &Register{
-		changed: changed,
-		origin:  rand.Uint64(),
+		changed:  changed,
+		origin:   rand.Uint64(),
+		merging:  make(chan struct{}, 1),
+		fetching: make(chan struct{}, 1),
 		plain: table{maxNames: maxNames, maxBytes: maxValues, maxTombstones: maxTombstones,
 			records: map[string]*record{}},
 		bulk: table{maxNames: maxBulkNames, maxBytes: maxBulkValues, maxTombstones: maxBulkTombstones,
