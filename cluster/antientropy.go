@@ -33,12 +33,10 @@ func (c *Cluster) sweep() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.peers {
-		p.replies.sweep()
-		p.fragments.sweep()
+		p.rpc.Sweep()
 	}
 	for _, p := range c.formerPeers {
-		p.replies.sweep()
-		p.fragments.sweep()
+		p.rpc.Sweep()
 	}
 	c.refreshView()
 }

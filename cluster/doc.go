@@ -73,8 +73,7 @@
 // # Lock order
 //
 //	addrMu, secretsMu or leaveMu -> announceMu -> memberlist's locks -> Cluster.mu -> closeMu
-//	leaveMu -> calls.mu -> closeMu
-//	Cluster.mu -> replyCache.mu or reassembler.mu
+//	leaveMu or Cluster.mu -> the locks of package rpc -> closeMu
 //
 // memberlist calls the delegate with its own locks held, so Cluster.mu is never held during a call into memberlist.
 // All other mutexes are leaves.

@@ -29,13 +29,7 @@ func TestGoldenOfMembers(t *testing.T) {
 	golden.Value(t, "ping-answer", pingResponse{Alive: true})
 }
 
-func TestGoldenOfPackets(t *testing.T) {
-	golden.Value(t, "frame-kinds", []kind{kindMsg, kindUrgent, kindRequest, kindCall, kindControl, kindResponse, kindError,
-		kindPoll, kindAck, kindFragment, kindEcho, kindRelayPing, kindUseRelay, kindRelayPong})
-	p := newPacket(1<<40, 2<<40, frame{kindRequest, firstID, []byte("first")})
-	frame{kindAck, firstID + 1, nil}.write(&p.Writer)
-	golden.Written(t, "packet", p.Bytes())
-
+func TestGoldenOfDatagrams(t *testing.T) {
 	for name, secrets := range map[string][][]byte{"datagram": nil, "datagram-sealed": {secret('a', 32)}} {
 		codec := newCodec(t, "jatah", secrets...)
 		now := encoded(codec, []byte("a packet"))

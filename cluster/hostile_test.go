@@ -132,7 +132,7 @@ func (h *hostileWorld) dropped() (foreign, all int64) {
 	for _, n := range h.nodes {
 		s := n.Stats()
 		foreign += s.DropForeign
-		all += s.DropForeign + s.DropMalformed + s.DropStale + s.DropUnknown + s.duplicates
+		all += s.DropForeign + s.DropMalformed + s.DropStale + s.DropUnknown + n.rpc.Stats().Duplicates
 	}
 	return foreign, all
 }
@@ -142,6 +142,23 @@ func (h *hostileWorld) inject(b []byte, to string) {
 	if _, err := h.stranger.WriteTo(b, to); err != nil {
 		h.t.Fatal(err)
 	}
+}
+
+// interceptLeave returns the plain text of a packet in which n1 tells n2 that it leaves. The packet does not arrive.
+func (h *hostileWorld) interceptLeave() []byte {
+	n1, tap := h.nodes[0], h.taps[0]
+	h.net.Cut(at(1), at(2))
+	defer h.net.Heal()
+	_, _ = n1.sendControl(h.timeout(time.Nanosecond), n1.snap.Load().byName["n2"], control{Op: opLeave})
+	tap.mu.Lock()
+	defer tap.mu.Unlock()
+	for _, d := range slices.Backward(tap.sent) {
+		packet, ok := n1.codec.Decode(bytes.Clone(d.b))
+		if ok && bytes.HasSuffix(packet, wire.Marshal(&control{Op: opLeave})) {
+			return packet
+		}
+	}
+	panic("the leave was not sent")
 }
 
 // Changed and truncated datagrams are counted and have no effect. The same holds for datagrams with another secret or
@@ -185,8 +202,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 		}
-		leave := wire.Marshal(&control{Op: opLeave})
-		packet := newPacket(h.nodes[0].inc, h.nodes[1].inc, frame{kindControl, 1 << 40, leave}).Bytes()
+		packet := h.interceptLeave()
 		for _, s := range []*datagram.Codec{newCodec(t, "jatah"), newCodec(t, "jatah", secret('b', 16)),
 			newCodec(t, "other", secret('a', 16))} {
 			h.inject(encoded(s, packet), at(2))
@@ -199,7 +215,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 		}
 		h.sendTraffic(2)
 		// Only the secret was missing: with it, the stranger's packet is accepted.
-		h.inject(encoded(newCodec(t, "jatah", secret('a', 16)), packet), at(2))
+		h.inject(encoded(newCodec(t, "jatah", secret('a', 16)), h.interceptLeave()), at(2))
 		w.awaitMembers(time.Second, "n2 n3", h.nodes[1])
 	})
 }

@@ -15,15 +15,6 @@ type LinkStatus struct {
 	RoundTrip time.Duration // of the small packet; 0 unless the response came by UDP
 }
 
-// echoTimeout is how long an echo request waits for a response by UDP, and then again for one by TCP.
-const echoTimeout = 500 * time.Millisecond
-
-// The first byte of an echo request selects how to respond. The rest is padding.
-const (
-	respondInPacket = iota
-	respondOverStream
-)
-
 // CheckLink tests the direct link to a member with a small packet, a full packet and a stream. It requests each
 // response first by UDP and then by TCP, which distinguishes the two directions as well as the two protocols. It
 // retransmits lost packets and takes at most a second. It fails if the member is unknown or the node is closed.
@@ -38,9 +29,9 @@ func (c *Cluster) CheckLink(ctx context.Context, to string) (LinkStatus, error) 
 func (c *Cluster) checkLink(ctx context.Context, p *peer) (LinkStatus, error) {
 	var r LinkStatus
 	var wg sync.WaitGroup
-	wg.Go(func() { r.Packet, r.RoundTrip = c.echo(ctx, p, 1) })
-	wg.Go(func() { r.Full, _ = c.echo(ctx, p, c.MaxMessage()) })
-	wg.Go(func() { r.Stream, _ = c.echo(ctx, p, c.space) })
+	wg.Go(func() { r.Packet, r.RoundTrip = p.rpc.Echo(ctx, 1) })
+	wg.Go(func() { r.Full, _ = p.rpc.Echo(ctx, c.MaxMessage()) })
+	wg.Go(func() { r.Stream, _ = p.rpc.Echo(ctx, c.MaxMessage()+1) })
 	wg.Wait()
 	if c.ctx.Err() != nil {
 		return LinkStatus{}, ErrClosed
@@ -70,7 +61,7 @@ func (c *Cluster) watchLink(p *peer) {
 		}
 		c.mu.Lock()
 		direct := link.RoundTrip > 0 && link.Full
-		passes := direct || c.relayFor(p) != nil
+		passes := direct || p.rpc.Relay() != nil
 		switch {
 		case passes, c.peers[p.proc] != p, !p.live():
 			p.linkErr = nil
@@ -96,38 +87,11 @@ func (c *Cluster) linkError(p *peer, link LinkStatus) error {
 		"lower Config.PacketSize (cluster.packet_size) on all nodes to fit the MTU", p.name, p.addr(), c.cfg.PacketSize)
 }
 
-// echo sends a request of size bytes, asking for the response first in a packet and then over a stream.
-func (c *Cluster) echo(ctx context.Context, p *peer, size int) (arrived bool, took time.Duration) {
-	for _, resp := range []byte{respondInPacket, respondOverStream} {
-		step, cancel := context.WithTimeout(ctx, echoTimeout)
-		begin := time.Now()
-		body := make([]byte, size)
-		body[0] = resp
-		_, err := c.roundTrip(step, p, kindEcho, body)
-		cancel()
-		if err == nil {
-			if resp == respondInPacket {
-				took = max(1, time.Since(begin))
-			}
-			return true, took
-		}
-	}
-	return false, 0
-}
-
-// handleEcho returns the response to an echo request.
-func (c *Cluster) handleEcho(request []byte) []byte {
-	if len(request) > 0 && request[0] == respondOverStream {
-		return make([]byte, c.space) // too large for a packet
-	}
-	return nil
-}
-
 // PacketsFrom returns how many packets have arrived from a member's process, excluding streams and relayed packets. It
 // returns 0 for an unknown name.
 func (c *Cluster) PacketsFrom(name string) uint64 {
 	if p := c.snap.Load().byName[name]; p != nil {
-		return p.received.Load()
+		return p.rpc.Received()
 	}
 	return 0
 }

@@ -74,7 +74,7 @@ func TestCheckLinkDistinguishesFaults(t *testing.T) {
 				if there.RoundTrip, back.RoundTrip = 0, 0; there != c.there || back != c.back {
 					t.Errorf("there %+v, back %+v; want %+v and %+v", there, back, c.there, c.back)
 				}
-				expect.InRange(t, "time of both checks", time.Since(begin), 0, 2*2*echoTimeout)
+				expect.InRange(t, "time of both checks", time.Since(begin), 0, 2*time.Second)
 				if n1.PacketsFrom("n2") == received || n1.PacketsFrom("n3") != 0 {
 					t.Errorf("n1 received %d packets from n2, before %d, and %d of n3",
 						n1.PacketsFrom("n2"), received, n1.PacketsFrom("n3"))

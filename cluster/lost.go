@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/jatah-io/jatah/cluster/internal/rpc"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -90,7 +91,7 @@ func (c *Cluster) Forget(name string) error {
 		if _, ok := c.View().Member(name); ok {
 			return fmt.Errorf("%w: %q", errAlive, name)
 		}
-		return fmt.Errorf("%w: %q is not lost", errUnknownMember, name)
+		return fmt.Errorf("%w: %q is not lost", rpc.ErrUnknownMember, name)
 	}
 	c.forget(name, process(l.inc))
 	c.mu.Unlock()

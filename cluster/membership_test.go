@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/jatah-io/jatah/cluster/internal/rpc"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -48,7 +49,7 @@ func TestCrashIsSeenAndForgotten(t *testing.T) {
 		expect.InRange(t, "age of the loss", time.Since(n4.View().Lost[0].Since), 20*time.Second, 35*time.Second)
 		w.awaitMembers(time.Minute, "n1 n3 n4", n1, n3, n4)
 		expect.Equal(t, "Forget of a live member", n3.Forget("n1"), errAlive)
-		expect.Equal(t, "Forget of an unknown name", n3.Forget("n7"), errUnknownMember)
+		expect.Equal(t, "Forget of an unknown name", n3.Forget("n7"), rpc.ErrUnknownMember)
 		expect.Equal(t, "Forget of the lost member", n3.Forget("n2"), nil)
 		w.within(2*time.Second, "all forget", func() bool {
 			return lostNames(n1.View())+lostNames(n3.View())+lostNames(n4.View()) == ""

@@ -10,28 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/cluster/internal/rpc"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
-
-func TestCallsRunOnceUnderLoss(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, _ := w.three()
-		w.set(simnet.Conditions{Loss: 0.2, Duplicate: 0.1, DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond})
-		for i := range 500 {
-			req := fmt.Sprint("call ", i)
-			got, err := n1.Call(w.timeout(5*time.Second), "n2", []byte(req))
-			if err != nil || string(got) != "re "+req {
-				t.Fatalf("call %d: %q, %v", i, got, err)
-			}
-		}
-		n2.ranOnce(t, 500)
-		s := n2.Stats()
-		if n1.Stats().resends == 0 || s.duplicates == 0 {
-			t.Errorf("nothing was lost: %+v", s)
-		}
-	})
-}
 
 func TestCallErrors(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
@@ -41,14 +23,14 @@ func TestCallErrors(t *testing.T) {
 			return err
 		}
 		expect.ErrorSays(t, "failing handler", call(t.Context(), "n2"), ErrRemote, "refused: me")
-		expect.Equal(t, "call to an unknown name", call(t.Context(), "n7"), errUnknownMember)
-		expect.Equal(t, "call to itself", call(t.Context(), "n1"), errUnknownMember)
+		expect.Equal(t, "call to an unknown name", call(t.Context(), "n7"), rpc.ErrUnknownMember)
+		expect.Equal(t, "call to itself", call(t.Context(), "n1"), rpc.ErrUnknownMember)
 		w.net.Isolate(at(3))
 		began := time.Now()
 		expect.Equal(t, "call to an isolated member", call(w.timeout(50*time.Millisecond), "n3"), context.DeadlineExceeded)
 		expect.Equal(t, "time of that call", time.Since(began), 50*time.Millisecond)
-		expect.Equal(t, "call that lasts until the member is lost", call(t.Context(), "n3"), errUnknownMember)
-		expect.Equal(t, "large message", n1.Send("n2", make([]byte, n1.MaxMessage()+1)), errTooLarge)
+		expect.Equal(t, "call that lasts until the member is lost", call(t.Context(), "n3"), rpc.ErrUnknownMember)
+		expect.Equal(t, "large message", n1.Send("n2", make([]byte, n1.MaxMessage()+1)), rpc.ErrTooLarge)
 		_ = n1.Close()
 		expect.Equal(t, "call after Close", call(t.Context(), "n2"), ErrClosed)
 	})
@@ -71,7 +53,7 @@ func TestBigMessagesGoOverStreams(t *testing.T) {
 				t.Errorf("request of %d: %d bytes, %v", size, len(r.reply), r.err)
 			}
 		}
-		expect.Equal(t, "too large", n1.Request("n2", make([]byte, maxTransfer+1), nil), errTooLarge)
+		expect.Equal(t, "too large", n1.Request("n2", make([]byte, rpc.MaxTransfer+1), nil), rpc.ErrTooLarge)
 	})
 }
 
@@ -97,27 +79,19 @@ func TestCallRunsOnceAcrossANetworkPartition(t *testing.T) {
 // A request is retransmitted while its handler runs, and after memberlist has temporarily dropped its sender.
 func TestRequestRunsOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
+		w.noRelays = true
 		n1, n2, _ := w.three()
-		again := func(body string) {
-			n2.receive(newPacket(n1.inc, n2.inc, frame{kindCall, 1000, []byte(body)}).Bytes())
-		}
-		again("slow x")
-		again("slow x")
+		w.net.Cut(at(2), at(1))
+		done := n1.request("n2", "slow")
 		time.Sleep(time.Second)
-		again("slow x")
 
-		n2.ranOnce(t, 1)
-
-		n2.Cluster.mu.Lock()
-		sender := n2.peers[process(n1.inc)].node
-		n2.Cluster.mu.Unlock()
+		sender := n2.snap.Load().byName["n1"].node
 		sender.Meta = (&delegate{n1.Cluster}).NodeMeta(512)
 		(&delegate{n2.Cluster}).NotifyLeave(&sender)
 		time.Sleep(time.Millisecond)
 		(&delegate{n2.Cluster}).NotifyJoin(&sender)
-		time.Sleep(time.Millisecond)
-		again("slow x")
-		time.Sleep(time.Second)
+		w.net.Heal()
+		expect.Equal(t, "reply", (<-done).reply, "slow")
 		n2.ranOnce(t, 1)
 	})
 }
@@ -131,7 +105,7 @@ func TestQueuedMessagesShareAPacket(t *testing.T) {
 		} {
 			time.Sleep(time.Second)
 			synctest.Wait()
-			before := n1.Stats()
+			before := n1.rpc.Stats()
 			answered := make(chan struct{})
 			err := errors.Join(
 				n1.QueueSend("n2", []byte("message")),
@@ -145,7 +119,73 @@ func TestQueuedMessagesShareAPacket(t *testing.T) {
 				t.Errorf("%s sent %d packets, want 1", name, got)
 			}
 			<-answered
-			expect.Equal(t, "retransmissions after "+name, n1.Stats().resends, before.resends)
+			expect.Equal(t, "retransmissions after "+name, n1.rpc.Stats().Resends, before.Resends)
 		}
 	})
+}
+
+func TestRequestOutlastsAFalseFailure(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, n2, _ := w.three()
+		done := n1.request("n2", "slow")
+		time.Sleep(time.Millisecond)
+		w.net.Isolate(at(2))
+		w.awaitMembers(25*time.Second, "n1 n3", n1)
+		time.Sleep(time.Second)
+		w.net.Heal()
+		if r := <-done; r.reply != "slow" {
+			t.Errorf("request = %+v, want the reply slow", r)
+		}
+		n2.ranOnce(t, 1)
+	})
+}
+
+func TestRequestsEnd(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, n2, n3 := w.three()
+		ends := func(why string, done <-chan result, want error) {
+			if r := <-done; !errors.Is(r.err, want) || r.took > time.Second {
+				t.Errorf("%s: request = %+v, want %v within 1s", why, r, want)
+			}
+		}
+		done := n1.request("n3", "never")
+		_ = n3.Leave(t.Context())
+		ends("left", done, rpc.ErrUnknownMember)
+
+		done = n1.request("n2", "never")
+		w.crash(n2)
+		n2 = w.start(2, w.config("n2"))
+		ends("replaced", done, rpc.ErrUnknownMember)
+		n2.ranOnce(t, 0)
+
+		done = n1.request("n2", "never")
+		for range 4096 { // all slots
+			n1.request("n2", "never")
+		}
+		ends("no slot", n1.request("n2", "x"), rpc.ErrBusy)
+		_ = n1.Close()
+		ends("closing", done, ErrClosed)
+		ends("closed", n1.request("n2", "x"), ErrClosed)
+	})
+}
+
+// Sequential requests over loopback, with a short response.
+func BenchmarkRequest(b *testing.B) {
+	x, _ := benchPair(b, Events{Request: func(_ string, msg []byte, reply func([]byte)) { reply(msg[:16]) }}, 0)
+	ended := make(chan error, 1)
+	done := func(_ []byte, err error) { ended <- err }
+	for _, size := range []int{64, 24 << 10} {
+		b.Run(fmt.Sprint("bytes=", size), func(b *testing.B) {
+			msg := make([]byte, size)
+			b.ReportAllocs()
+			for b.Loop() {
+				if err := x.Request("y", msg, done); err != nil {
+					b.Fatal(err)
+				}
+				if err := <-ended; err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/jatah-io/jatah/cluster/internal/rpc"
 	"github.com/jatah-io/jatah/internal/wire"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -20,7 +21,7 @@ type Incarnation = uint64
 func newIncarnation() Incarnation { return max(rand.Uint64(), 1<<32) }
 
 // process returns the process ID: the top 40 bits of an incarnation.
-func process(inc Incarnation) uint64 { return inc >> 24 }
+func process(inc Incarnation) uint64 { return rpc.Process(inc) }
 
 // wireName returns the name of a process in memberlist, such as "n1/c0ffee1234".
 func wireName(name string, proc uint64) string { return fmt.Sprintf("%s/%010x", name, proc) }

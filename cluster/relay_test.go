@@ -22,7 +22,8 @@ type withoutRelays struct{ *simnet.Transport }
 func (t withoutRelays) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	if datagram.HasMagic(b) {
 		codec, _ := datagram.New(string(b[2:2+b[1]]), nil) // the label follows its length
-		if hop(b[codec.HeaderSize()]) == hopToRelay {
+		const toRelay = 1                                  // the first byte of such a packet
+		if b[codec.HeaderSize()] == toRelay {
 			return time.Now(), nil
 		}
 	}
@@ -43,8 +44,8 @@ func (w *world) logged(size int) (nodes []*node, log *testlog.Log) {
 
 // relayName returns the name of the node that relays the packets from n to a member, or "".
 func (n *node) relayName(to string) string {
-	if relay := n.relayFor(n.snap.Load().byName[to]); relay != nil {
-		return relay.name
+	if relay := n.snap.Load().byName[to].rpc.Relay(); relay != nil {
+		return relay.Name()
 	}
 	return ""
 }
@@ -52,7 +53,7 @@ func (n *node) relayName(to string) string {
 // mustEcho sends requests whose bodies and responses need a packet, fragments and a stream.
 func (n *node) mustEcho(t *testing.T, to string) {
 	t.Helper()
-	for _, size := range []int{10, n.MaxMessage(), 5000, 4 * maxFragmented} {
+	for _, size := range []int{10, n.MaxMessage(), 5000, 256 << 10} {
 		body := fmt.Sprintf("echo %d ", time.Now().UnixNano())
 		body += strings.Repeat("x", max(0, size-len(body)))
 		if r := <-n.request(to, body); r.err != nil || r.took > 20*time.Millisecond {
@@ -125,6 +126,7 @@ func TestAStalledMemberIsNotRelayed(t *testing.T) {
 			_ = nodes[0].Request("n2", []byte("echo"), func([]byte, error) { done.Add(1) })
 		}
 		time.Sleep(stall)
+		const routeCheckInterval = 250 * time.Millisecond
 		const others = 10 // digests and pulls of the register
 		expect.InRange(t, "packets at the third member", nodes[2].Stats().PacketsIn-before, 0,
 			int64(stall/routeCheckInterval)+others)

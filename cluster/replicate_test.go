@@ -104,7 +104,7 @@ func TestRegisterReachesAll(t *testing.T) {
 		// An idle cluster sends very little.
 		before := w.net.Stats()
 		time.Sleep(time.Minute)
-		expect.InRange(t, "streams", n2.Stats().streamsOut, 0, 4)
+		expect.InRange(t, "streams", n2.rpc.Stats().LargeOut, 0, 4)
 		if w.net.Stats() == before {
 			t.Error("the network stands still")
 		}
@@ -151,7 +151,7 @@ func TestAnnounceAfterResponsesWereLost(t *testing.T) {
 		w.net.Cut(at(3), at(1)) // it stays a member, since n2 can reach it
 		put(t, rs[0], "a", "1")
 		expect.Equal(t, "Announce", nodes[0].Announce(w.timeout(time.Second/2), "a"), context.DeadlineExceeded)
-		time.Sleep(3 * requestTimeout)
+		time.Sleep(90 * time.Second)
 		expect.Equal(t, "content of n3", content(rs[2]), "a=1")
 		w.wantMembers("n1 n2 n3", nodes...)
 		w.net.Heal()

@@ -107,9 +107,13 @@ func TestSecretRotationDropsNothing(t *testing.T) {
 		}
 		w.awaitMembers(time.Minute, "n1 n2 n3 n4 n5", ns...)
 		time.Sleep(5 * time.Second)
-		var before []Stats
+		faults := func(n *node) [4]int64 {
+			s := n.rpc.Stats()
+			return [4]int64{n.Stats().DropMalformed, s.DropUnknown, s.Resends, s.SendErrors}
+		}
+		faultsBefore, callsBefore := map[*node][4]int64{}, map[*node]int64{}
 		for _, n := range ns {
-			before = append(before, n.Stats())
+			faultsBefore[n], callsBefore[n] = faults(n), n.rpc.Stats().Calls
 		}
 		var traffic sync.WaitGroup
 		ctx, stop := context.WithCancel(t.Context())
@@ -144,15 +148,10 @@ func TestSecretRotationDropsNothing(t *testing.T) {
 		}
 		stop()
 		traffic.Wait()
-		faults := func(s Stats) Stats {
-			return Stats{DropMalformed: s.DropMalformed, DropUnknown: s.DropUnknown, resends: s.resends,
-				sendErrors: s.sendErrors}
-		}
-		for i, n := range ns {
-			s, was := n.Stats(), before[i]
-			expect.Equal(t, "faults of "+n.cfg.Name, faults(s), faults(was))
-			expect.Equal(t, "foreign packets at "+n.cfg.Name, s.DropForeign, 0)
-			expect.InRange(t, "calls of "+n.cfg.Name, s.calls-was.calls, 100, math.MaxInt64)
+		for _, n := range ns {
+			expect.Equal(t, "faults of "+n.cfg.Name, faults(n), faultsBefore[n])
+			expect.Equal(t, "foreign packets at "+n.cfg.Name, n.Stats().DropForeign, 0)
+			expect.InRange(t, "calls of "+n.cfg.Name, n.rpc.Stats().Calls-callsBefore[n], 100, math.MaxInt64)
 			for _, v := range n.views {
 				if len(v.Lost) > 0 {
 					t.Errorf("%s: lost %s", n.cfg.Name, lostNames(v))

@@ -125,8 +125,8 @@ func BenchmarkCallParallel(b *testing.B) {
 					}
 				}
 			})
-			s := x.Stats()
-			b.ReportMetric(float64(s.PacketsOut)/float64(max(s.calls, 1)), "packets/call")
+			s := x.rpc.Stats()
+			b.ReportMetric(float64(s.PacketsOut)/float64(max(s.Calls, 1)), "packets/call")
 		})
 	}
 }

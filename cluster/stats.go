@@ -16,44 +16,31 @@ type Stats struct {
 
 	Rejoins, RejoinErrors int64 // attempts to reach seeds and lost members after startup
 	LookupErrors          int64 // of Config.Join
-
-	// No metric reports these. They show the tests of this package which path a message took.
-	streamsOut     int64
-	sendErrors     int64 // writes or streams that failed
-	calls, resends int64 // requests of all kinds, and their retransmissions
-	duplicates     int64 // duplicate requests, which were not executed again
-	unknownSenders int64 // push/pulls triggered by a packet from an unknown or supposedly dead process
 }
 
+// counters has what package rpc does not count.
 type counters struct {
-	packetsIn, packetsOut, streamsOut, bytesIn, bytesOut, sendErrors        atomic.Int64
-	dropUnknown, dropStale, dropMalformed, dropForeign, dropBusy, dropNewer atomic.Int64
-	calls, resends, duplicates                                              atomic.Int64
-	rejoins, rejoinErrors, unknownSenders, lookupErrors                     atomic.Int64
+	dropMalformed, dropForeign, dropBusy atomic.Int64
+	rejoins, rejoinErrors, lookupErrors  atomic.Int64
+	unknownSenders                       atomic.Int64 // push/pulls triggered by a packet from an unknown or supposedly dead process
 }
 
 // Stats reads the counters.
 func (c *Cluster) Stats() Stats {
-	n := &c.counters
+	n, r := &c.counters, c.rpc.Stats()
 	return Stats{
-		PacketsIn:      n.packetsIn.Load(),
-		PacketsOut:     n.packetsOut.Load(),
-		streamsOut:     n.streamsOut.Load(),
-		BytesIn:        n.bytesIn.Load(),
-		BytesOut:       n.bytesOut.Load(),
-		sendErrors:     n.sendErrors.Load(),
-		DropUnknown:    n.dropUnknown.Load(),
-		DropStale:      n.dropStale.Load(),
-		DropMalformed:  n.dropMalformed.Load(),
-		DropForeign:    n.dropForeign.Load(),
-		DropBusy:       n.dropBusy.Load(),
-		DropNewer:      n.dropNewer.Load(),
-		calls:          n.calls.Load(),
-		resends:        n.resends.Load(),
-		duplicates:     n.duplicates.Load(),
-		Rejoins:        n.rejoins.Load(),
-		RejoinErrors:   n.rejoinErrors.Load(),
-		unknownSenders: n.unknownSenders.Load(),
-		LookupErrors:   n.lookupErrors.Load(),
+		PacketsIn:     r.PacketsIn,
+		PacketsOut:    r.PacketsOut,
+		BytesIn:       r.BytesIn,
+		BytesOut:      r.BytesOut,
+		DropUnknown:   r.DropUnknown,
+		DropStale:     r.DropStale,
+		DropMalformed: r.DropMalformed + n.dropMalformed.Load(),
+		DropForeign:   n.dropForeign.Load(),
+		DropBusy:      r.DropBusy + n.dropBusy.Load(),
+		DropNewer:     r.DropNewer,
+		Rejoins:       n.rejoins.Load(),
+		RejoinErrors:  n.rejoinErrors.Load(),
+		LookupErrors:  n.lookupErrors.Load(),
 	}
 }

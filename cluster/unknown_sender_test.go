@@ -3,6 +3,8 @@ package cluster
 import (
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/cluster/internal/rpc"
 )
 
 // A packet from an unknown process triggers a push/pull with a member. A flood of such packets triggers at most one per
@@ -10,16 +12,19 @@ import (
 func TestUnknownSenderTriggersAPushPull(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
-		stray := newPacket(newIncarnation(), n1.inc, frame{kind: kindMsg}).Bytes()
-		before := n2.Stats().streamsOut
+		stranger := w.start(4, w.joining("n4"))
+		stray := stranger.rpc.Open(rpc.PeerConfig{
+			Incarnation: n1.inc, Path: datagramPath{stranger.Cluster, n2.snap.Load().byName["n1"]},
+		})
+		before := n2.rpc.Stats().LargeOut
 		for range 1000 {
-			n1.receive(stray)
+			_ = stray.Send(nil)
 			time.Sleep(3 * time.Millisecond)
 		}
-		if got := n1.Stats().unknownSenders; got < 3 || got > 4 {
+		if got := n1.counters.unknownSenders.Load(); got < 3 || got > 4 {
 			t.Errorf("%d push/pulls in three seconds of unknown packets, want one a second", got)
 		}
-		if n2.Stats().streamsOut != before || n2.Stats().unknownSenders != 0 {
+		if n2.rpc.Stats().LargeOut != before || n2.counters.unknownSenders.Load() != 0 {
 			t.Error("a node that received no unknown sender ran a push/pull")
 		}
 	})

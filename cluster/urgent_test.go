@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"sync/atomic"
 	"testing"
 
@@ -39,19 +38,7 @@ func TestUrgentMessagesPassABlockedHandler(t *testing.T) {
 				}
 				until(t, "the urgent message has come", func() bool { return got.Load() == int64(size) })
 			}
-			until(t, "the two large ones went by stream", func() bool { return b.Stats().streamsOut == 2 })
+			until(t, "the two large ones went by stream", func() bool { return b.rpc.Stats().LargeOut == 2 })
 		})
 	}
-}
-
-func TestLargeUrgentMessagesAreBounded(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		n1, _, _ := w.three()
-		w.net.Isolate(at(2))
-		for i := range maxStreams + 1 {
-			if err := n1.SendUrgent("n2", make([]byte, 5000)); errors.Is(err, errBusy) != (i == maxStreams) {
-				t.Errorf("message %d: %v", i, err)
-			}
-		}
-	})
 }

@@ -242,3 +242,37 @@ func (w *world) crash(n *node) {
 	w.t.Helper()
 	_ = n.Close()
 }
+
+type result struct {
+	reply string
+	err   error
+	took  time.Duration
+}
+
+// request begins a request. A second call of done panics.
+func (n *node) request(to, msg string) <-chan result {
+	ch, began, b := make(chan result, 1), time.Now(), []byte(msg)
+	done := func(reply []byte, err error) {
+		ch <- result{string(reply), err, time.Since(began)}
+		close(ch)
+	}
+	if err := n.Request(to, b, done); err != nil {
+		done(nil, err)
+	}
+	clear(b)
+	return ch
+}
+
+func (n *node) ranOnce(t *testing.T, requests int) {
+	t.Helper()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for msg, times := range n.executed {
+		if times != 1 {
+			t.Errorf("%.20q ran %d times", msg, times)
+		}
+	}
+	if len(n.executed) != requests {
+		t.Errorf("%d requests ran, want %d", len(n.executed), requests)
+	}
+}

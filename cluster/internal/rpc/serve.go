@@ -1,4 +1,4 @@
-package cluster
+package rpc
 
 import (
 	"bytes"
@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"sync"
 )
+
+// maxHandlers is a soft limit on the concurrent handlers of calls and control messages.
+const maxHandlers = 1024
 
 // replyCache holds the last request ID and response for each slot of one process.
 type replyCache struct {
@@ -45,7 +48,7 @@ func (s *replyCache) sweep() {
 	for i := range s.slots {
 		slot := &s.slots[i]
 		slot.sweeps++
-		if slot.sweeps > int(requestTimeout/antiEntropyInterval) {
+		if slot.sweeps > int(requestTimeout/sweepInterval) {
 			slot.resp = nil
 		}
 	}
@@ -53,7 +56,7 @@ func (s *replyCache) sweep() {
 
 // admit reports whether a request is new and must be executed. For a duplicate or a poll, it resends the cached
 // response.
-func (c *Cluster) admit(from *peer, f frame) bool {
+func (e *Endpoint) admit(from *Peer, f frame) bool {
 	from.replies.mu.Lock()
 	slot := from.replies.slot(f.id)
 	last := *slot
@@ -64,56 +67,56 @@ func (c *Cluster) admit(from *peer, f frame) bool {
 	from.replies.mu.Unlock()
 
 	if f.id <= last.id {
-		c.counters.duplicates.Add(1)
+		e.counters.duplicates.Add(1)
 	}
 	if f.id == last.id && last.resp != nil {
-		c.transmit(from, last.resp)
+		from.transmit(last.resp)
 	}
 	return fresh
 }
 
 // serve passes a new request to its handler. It does not block.
-func (c *Cluster) serve(from *peer, f frame) {
-	if f.kind == kindRequest && c.events.Request != nil {
-		if c.admit(from, f) {
+func (e *Endpoint) serve(from *Peer, f frame) {
+	if f.kind == kindRequest && e.cfg.Handlers.Request != nil {
+		if e.admit(from, f) {
 			id := f.id // The closure keeps only the id, not the body.
-			c.events.Request(from.name, f.body, func(b []byte) { c.reply(from, kindRequest, id, b, nil) })
+			e.cfg.Handlers.Request(from.name, f.body, func(b []byte) { e.reply(from, kindRequest, id, b, nil) })
 		}
 		return
 	}
-	if c.handlers.Load() >= maxHandlers {
-		c.counters.dropBusy.Add(1) // the caller will retransmit it
+	if e.handlers.Load() >= maxHandlers {
+		e.counters.dropBusy.Add(1) // the caller will retransmit it
 		return
 	}
-	if !c.admit(from, f) {
+	if !e.admit(from, f) {
 		return
 	}
 	body := bytes.Clone(f.body)
-	c.handlers.Add(1)
-	c.spawn(func() {
-		defer c.handlers.Add(-1)
-		out, err := c.handle(from, f.kind, body)
-		c.reply(from, f.kind, f.id, out, err)
+	e.handlers.Add(1)
+	e.cfg.Spawn(func() {
+		defer e.handlers.Add(-1)
+		out, err := e.handle(from, f.kind, body)
+		e.reply(from, f.kind, f.id, out, err)
 	})
 }
 
 // handle runs a handler that may block.
-func (c *Cluster) handle(from *peer, k kind, body []byte) ([]byte, error) {
+func (e *Endpoint) handle(from *Peer, k kind, body []byte) ([]byte, error) {
 	switch {
 	case k == kindControl:
-		return c.handleControl(from, body)
+		return e.cfg.Handlers.Control(from.proc, body)
 	case k == kindEcho:
-		return c.handleEcho(body), nil
-	case k == kindCall && c.events.Call != nil:
-		return c.events.Call(c.ctx, from.name, body)
+		return e.handleEcho(body), nil
+	case k == kindCall && e.cfg.Handlers.Call != nil:
+		return e.cfg.Handlers.Call(e.ctx, from.name, body)
 	}
 	return nil, errors.New("this node has no handler for the request")
 }
 
 // reply sends a response, and caches it for retransmissions of the request.
-func (c *Cluster) reply(to *peer, requestKind kind, id uint64, body []byte, err error) {
-	if len(body) > maxTransfer {
-		err = fmt.Errorf("%w: response of %d bytes", errTooLarge, len(body))
+func (e *Endpoint) reply(to *Peer, requestKind kind, id uint64, body []byte, err error) {
+	if len(body) > MaxTransfer {
+		err = fmt.Errorf("%w: response of %d bytes", ErrTooLarge, len(body))
 	}
 	k := kindResponse
 	if err != nil {
@@ -124,6 +127,6 @@ func (c *Cluster) reply(to *peer, requestKind kind, id uint64, body []byte, err 
 	resp.fragmentable = requestKind == kindRequest
 	resp.direct = requestKind == kindEcho
 	if to.replies.store(id, resp) {
-		c.transmit(to, resp)
+		to.transmit(resp)
 	}
 }

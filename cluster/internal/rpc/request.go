@@ -1,9 +1,8 @@
-package cluster
+package rpc
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -11,27 +10,10 @@ import (
 	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
-// Requests are executed at most once by means of slots, as in NFS 4.1 sessions (RFC 8881, 2.10.6). The caller assigns
-// each request a free slot, and its ID is an increasing sequence number followed by the slot number. The receiver
-// caches the last ID and response of each slot. A higher ID is a new request and frees that response, the same ID is a
-// retransmission, and a lower ID is a delayed packet or a replay. A stuck request blocks only its own slot.
-//
-// This file implements the caller's side, and serve.go the receiver's.
+// This file is the caller's side of a request, and serve.go the receiver's. The package comment describes the slots.
 
-// Errors returned when sending; match them with errors.Is.
-var (
-	// errUnknownMember means that the view has no such member, or that the name is this node's own.
-	errUnknownMember = errors.New("jatah: no such member")
-	// errTooLarge means that the message exceeds MaxMessage (for Send) or maxTransfer.
-	errTooLarge = errors.New("jatah: message is too large")
-	// ErrClosed means that the node has left or was closed.
-	ErrClosed = errors.New("jatah: closed")
-	// ErrRemote wraps the text of an error from the receiver's handler.
-	ErrRemote = errors.New("jatah: remote error")
-)
-
-// maxTransfer is the maximum size of a request or response, in bytes.
-const maxTransfer = 16 << 20
+// MaxTransfer is the maximum size of a request or response, in bytes.
+const MaxTransfer = 16 << 20
 
 const (
 	// maxSlots bounds the outstanding requests to one process.
@@ -66,68 +48,57 @@ type call struct {
 // resent reports whether the request has been retransmitted.
 func (r *call) resent() bool { return r.sentAt.After(r.began) }
 
-// Request sends msg to a member's Events.Request and retransmits it until a response arrives. The member executes it at
-// most once. Request never blocks and does not retain msg. Requests may be reordered. Retransmissions have a budget
-// that prompt responses refill, so a silent member gets four packets a second, however many requests are outstanding.
-//
-// Request fails if the member is unknown, msg exceeds 16 MiB, the queue is full or the node is closed. Then nothing was
-// sent and done is not called. Otherwise done runs exactly once, on another goroutine and with no lock held. That is
-// usually the goroutine that reads the socket, so done must not block. reply is valid only during the call.
-//
-// If done receives an error, the request may or may not have been executed. The error is context.DeadlineExceeded after
-// 30 s, ErrRemote, ErrClosed, or another error if the process has left or was replaced. A request stays pending when
-// the failure detector declares the member failed.
-func (c *Cluster) Request(to string, msg []byte, done func(reply []byte, err error)) error {
-	p, err := c.peer(to)
-	if err == nil {
-		_, err = c.startRequest(p, kindRequest, msg, done)
-	}
+// Request sends msg to the peer's Handlers.Request, and retransmits it until a response arrives. It never blocks, and
+// copies msg. Unless it returns an error, done runs exactly once, on another goroutine and with no lock held.
+func (p *Peer) Request(msg []byte, done func(reply []byte, err error)) error {
+	_, err := p.startRequest(kindRequest, msg, done)
 	return err
 }
 
-// Call sends a request to a member's Events.Call and waits for the response. Unlike Request, it also fails when ctx is
-// done or the member is declared failed.
-func (c *Cluster) Call(ctx context.Context, to string, req []byte) ([]byte, error) {
-	p, err := c.peer(to)
-	if err != nil {
-		return nil, err
-	}
-	return c.roundTrip(ctx, p, kindCall, req)
+// Call sends a request to the peer's Handlers.Call, and waits for the response. Unlike Request, it also fails when ctx
+// is done or the directory no longer lists the peer.
+func (p *Peer) Call(ctx context.Context, req []byte) ([]byte, error) {
+	return p.roundTrip(ctx, kindCall, req)
+}
+
+// Control is like Call, for Handlers.Control. Neither process has to be a member.
+func (p *Peer) Control(ctx context.Context, req []byte) ([]byte, error) {
+	return p.roundTrip(ctx, kindControl, req)
 }
 
 // roundTrip starts a request and waits for it to finish.
-func (c *Cluster) roundTrip(ctx context.Context, p *peer, k kind, body []byte) (reply []byte, err error) {
+func (p *Peer) roundTrip(ctx context.Context, k kind, body []byte) (reply []byte, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("jatah: call to %s: %w", p.name, err)
 	}
 	ended := make(chan error, 1)
-	id, err := c.startRequest(p, k, body, func(b []byte, err error) {
+	id, err := p.startRequest(k, body, func(b []byte, err error) {
 		reply = bytes.Clone(b)
 		ended <- err
 	})
 	if err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, func() { c.abort(p, id, ctx.Err()) })
+	stop := context.AfterFunc(ctx, func() { p.abort(id, ctx.Err()) })
 	defer stop()
 	err = <-ended
 	return reply, err
 }
 
 // startRequest assigns a slot to a request and sends it.
-func (c *Cluster) startRequest(p *peer, k kind, body []byte, done func([]byte, error)) (id uint64, err error) {
-	r, err := c.newCall(p, k, body, done)
+func (p *Peer) startRequest(k kind, body []byte, done func([]byte, error)) (id uint64, err error) {
+	r, err := p.newCall(k, body, done)
 	if err != nil {
 		return 0, err
 	}
-	c.transmit(p, &r.message)
+	p.transmit(&r.message)
 	return r.id, nil
 }
 
 // newCall returns a request that has a slot, but has not been sent.
-func (c *Cluster) newCall(p *peer, k kind, body []byte, done func([]byte, error)) (*call, error) {
-	if len(body) > maxTransfer {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d", errTooLarge, len(body), maxTransfer)
+func (p *Peer) newCall(k kind, body []byte, done func([]byte, error)) (*call, error) {
+	if len(body) > MaxTransfer {
+		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), MaxTransfer)
 	}
 	r := &call{done: done, began: time.Now()}
 	r.sentAt = r.began
@@ -135,25 +106,25 @@ func (c *Cluster) newCall(p *peer, k kind, body []byte, done func([]byte, error)
 	r.body = bytes.Clone(body)
 	r.fragmentable = k == kindRequest
 	r.direct = k == kindEcho
-	if err := c.acquireSlot(p, r); err != nil {
+	if err := p.acquireSlot(r); err != nil {
 		return nil, err
 	}
-	c.counters.calls.Add(1)
+	p.e.counters.calls.Add(1)
 	return r, nil
 }
 
 // acquireSlot assigns r a slot and an ID, and schedules its retransmission.
-func (c *Cluster) acquireSlot(p *peer, r *call) error {
+func (p *Peer) acquireSlot(r *call) error {
 	s := &p.calls
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.ctx.Err() != nil {
+	if p.e.ctx.Err() != nil {
 		return ErrClosed
 	}
 	if len(s.free) == 0 {
 		if len(s.slots) == maxSlots {
-			c.counters.dropBusy.Add(1)
-			return errBusy
+			p.e.counters.dropBusy.Add(1)
+			return ErrBusy
 		}
 		s.free = append(s.free, len(s.slots))
 		s.slots = append(s.slots, nil)
@@ -162,7 +133,7 @@ func (c *Cluster) acquireSlot(p *peer, r *call) error {
 	r.due = r.began.Add(r.wait)
 	if s.timer == nil {
 		timer := time.NewTimer(r.wait)
-		if !c.spawn(func() { c.resendLoop(p, timer) }) {
+		if !p.e.cfg.Spawn(func() { p.resendLoop(timer) }) {
 			return ErrClosed
 		}
 		s.timer = timer
@@ -174,12 +145,12 @@ func (c *Cluster) acquireSlot(p *peer, r *call) error {
 	slot := s.free[len(s.free)-1]
 	s.free = s.free[:len(s.free)-1]
 	s.slots[slot] = r
-	r.id = c.lastID.Add(maxSlots) + uint64(slot)
+	r.id = p.e.lastID.Add(maxSlots) + uint64(slot)
 	return nil
 }
 
 // release frees the slot of a request. Only the first caller gets the request, and must call its done.
-func (p *peer) release(id uint64, responded bool) *call {
+func (p *Peer) release(id uint64, responded bool) *call {
 	s := &p.calls
 	slot := int(id % maxSlots)
 	s.mu.Lock()
@@ -192,16 +163,16 @@ func (p *peer) release(id uint64, responded bool) *call {
 	s.free = append(s.free, slot)
 	if responded && len(r.body) <= maxFragmented {
 		p.measure(r)
-		path := min(s.path.Load(), p.longestRoundTrip)
+		path := min(s.path.Load(), p.timing.LongestRoundTrip)
 		s.budget.Responded(p.packets(r), int64(time.Since(r.sentAt))-path, r.resent())
 	}
 	return r
 }
 
 // handleResponse completes a request with a response or a remote error.
-func (p *peer) handleResponse(f frame) {
+func (p *Peer) handleResponse(f frame) {
 	if !p.fits(f.body) {
-		_ = p.out.add(kindAck, f.id, nil) // too large to stay cached until the slot is reused
+		_ = p.out.add(frame{kind: kindAck, id: f.id}) // too large to stay cached until the slot is reused
 	}
 	r := p.release(f.id, true)
 	switch {
@@ -214,7 +185,7 @@ func (p *peer) handleResponse(f frame) {
 }
 
 // abort fails a request, unless it has already finished.
-func (c *Cluster) abort(p *peer, id uint64, err error) {
+func (p *Peer) abort(id uint64, err error) {
 	r := p.release(id, false)
 	if r == nil {
 		return
@@ -223,18 +194,18 @@ func (c *Cluster) abort(p *peer, id uint64, err error) {
 }
 
 // resendLoop retransmits and expires the requests to one process. It exits on Close or after a long idle period.
-func (c *Cluster) resendLoop(p *peer, timer *time.Timer) {
+func (p *Peer) resendLoop(timer *time.Timer) {
 	for {
 		slept := time.Now()
 		select {
 		case <-timer.C:
-		case <-c.ctx.Done():
+		case <-p.e.ctx.Done():
 		}
-		closed := c.ctx.Err() != nil
+		closed := p.e.ctx.Err() != nil
 		idle := time.Since(slept) > requestTimeout/2
 		due, last := p.overdue(closed, idle)
 		for _, r := range due {
-			c.resend(p, r)
+			p.resend(r)
 		}
 		if last {
 			return
@@ -243,23 +214,23 @@ func (c *Cluster) resendLoop(p *peer, timer *time.Timer) {
 }
 
 // resend retransmits a request if the budget allows that, or aborts it if no response can arrive.
-func (c *Cluster) resend(p *peer, r *call) {
-	if err := c.abortReason(p, r); err != nil {
-		c.abort(p, r.id, err)
+func (p *Peer) resend(r *call) {
+	if err := p.abortReason(r); err != nil {
+		p.abort(r.id, err)
 		return
 	}
 	if !p.mayResend(r) {
 		return // it becomes due again
 	}
-	c.counters.resends.Add(1)
-	c.transmit(p, &r.message)
+	p.e.counters.resends.Add(1)
+	p.transmit(&r.message)
 	if !p.fits(r.body) {
-		_ = p.out.add(kindPoll, r.id, nil) // perhaps only the response was lost
+		_ = p.out.add(frame{kind: kindPoll, id: r.id}) // perhaps only the response was lost
 	}
 }
 
 // mayResend charges the retransmission of a request to the budget. It returns false if the budget is empty.
-func (p *peer) mayResend(r *call) bool {
+func (p *Peer) mayResend(r *call) bool {
 	s := &p.calls
 	now := time.Now()
 	s.mu.Lock()
@@ -272,7 +243,7 @@ func (p *peer) mayResend(r *call) bool {
 }
 
 // packets returns about how many packets carry a request. A stream counts as one, because TCP paces it.
-func (p *peer) packets(r *call) int {
+func (p *Peer) packets(r *call) int {
 	if !r.fragmentable || len(r.body) > maxFragmented {
 		return 1
 	}
@@ -280,10 +251,10 @@ func (p *peer) packets(r *call) int {
 }
 
 // clock converts a time for package roundtrip.
-func (p *peer) clock(t time.Time) int64 { return int64(t.Sub(p.createdAt)) }
+func (p *Peer) clock(t time.Time) int64 { return int64(t.Sub(p.createdAt)) }
 
 // overdue returns the requests that are due for retransmission and resets the timer. last tells resendLoop to exit.
-func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
+func (p *Peer) overdue(closed, idle bool) (due []*call, last bool) {
 	s := &p.calls
 	now := time.Now()
 	s.mu.Lock()
@@ -294,7 +265,7 @@ func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
 			continue
 		}
 		if closed || !r.due.After(now) {
-			r.wait = min(2*r.wait, max(maxResend, p.firstResend))
+			r.wait = min(2*r.wait, max(maxResend, p.timing.FirstResend))
 			r.due = now.Add(r.wait)
 			due = append(due, r)
 		}
@@ -312,46 +283,44 @@ func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
 }
 
 // abortReason returns the error with which to abort a request, or nil if it should continue.
-func (c *Cluster) abortReason(p *peer, r *call) error {
-	s := c.snap.Load()
-	holder := s.byName[p.name]
+func (p *Peer) abortReason(r *call) error {
+	s := p.e.directory()
+	holder := s.Members[p.name]
 	age := time.Since(r.began)
 	switch {
-	case c.ctx.Err() != nil:
+	case p.e.ctx.Err() != nil:
 		return ErrClosed
 	case age >= requestTimeout:
 		return context.DeadlineExceeded
 	case r.kind != kindRequest:
-		if s.byProc[p.proc] != p {
-			return errUnknownMember
+		if s.Peers[p.proc] != p {
+			return ErrUnknownMember
 		}
 	case holder != p && age >= maxResend: // the last responses of a leaving process may still be in flight
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if holder != nil || p.left {
-			return errUnknownMember
+		if holder != nil || p.e.cfg.Membership.HasLeft(p.name, p.proc) {
+			return ErrUnknownMember
 		}
 	}
 	return nil
 }
 
 // resendAfter returns the initial retransmission timeout of a request. Called with calls.mu held.
-func (p *peer) resendAfter() time.Duration {
+func (p *Peer) resendAfter() time.Duration {
 	path := time.Duration(p.calls.path.Load())
 	return path + path/4 + p.slack()
 }
 
 // slack returns how late a response may be before the request is retransmitted. Called with calls.mu held.
-func (p *peer) slack() time.Duration {
+func (p *Peer) slack() time.Duration {
 	if p.calls.delay == 0 {
-		return p.firstResend
+		return p.timing.FirstResend
 	}
-	return min(max(4*p.calls.delay, minResend), max(maxResend, p.firstResend))
+	return min(max(4*p.calls.delay, minResend), max(maxResend, p.timing.FirstResend))
 }
 
 // measure records the latency of a response, smoothing it as TCP does the round-trip time (Jacobson, 1988). Called with
 // calls.mu held.
-func (p *peer) measure(r *call) {
+func (p *Peer) measure(r *call) {
 	s := &p.calls
 	if s.delay == 0 { // a first response may be slow for many reasons, so the estimate starts at zero
 		s.path.Add(0, p.clock(r.began))

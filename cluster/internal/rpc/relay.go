@@ -1,11 +1,10 @@
-package cluster
+package rpc
 
 import (
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
-
-	"github.com/jatah-io/jatah/cluster/internal/transport"
 )
 
 // When the link from A to B fails, both nodes send their packets through a third member, the relay, because a stream
@@ -41,30 +40,28 @@ const (
 
 // route is the state of both directions between this node and a peer. Relays are process IDs, and 0 means none.
 type route struct {
-	relay     atomic.Uint64 // carries this node's packets to the peer. Only routeLoop changes it.
+	relay     atomic.Uint64 // carries this node's packets to the peer. Only checkRoutes changes it.
 	requested atomic.Uint64 // either end has asked for this relay since the last check
 	working   atomic.Uint64 // this relay has delivered a ping or pong from the peer
 	sent      atomic.Bool   // a datagram was sent to the peer since the last check
 
-	// Only routeLoop uses the fields below.
+	// Only checkRoutes uses the fields below.
 	received  uint64 // peer.received at the last check
 	missed    int    // consecutive checks at which an expected direct packet was missing
 	remaining int    // checks until relay expires
 }
 
-// routeLoop checks the routes to all peers until Close.
-func (c *Cluster) routeLoop() {
-	for c.sleep(routeCheckInterval) {
-		s := c.snap.Load()
-		for _, p := range s.byProc {
-			c.checkInbound(s, p)
-			c.checkOutbound(s, p)
-		}
+// checkRoutes checks the routes to all peers.
+func (e *Endpoint) checkRoutes() {
+	s := e.directory()
+	for _, p := range s.Peers {
+		e.checkInbound(s, p)
+		e.checkOutbound(s, p)
 	}
 }
 
 // checkInbound looks for a relay if the packets of a peer do not arrive, and asks the peer to use it.
-func (c *Cluster) checkInbound(s *snapshot, p *peer) {
+func (e *Endpoint) checkInbound(s *Directory, p *Peer) {
 	r := &p.route
 	sent := r.sent.Swap(false)
 	if received := p.received.Load(); received != r.received {
@@ -78,26 +75,26 @@ func (c *Cluster) checkInbound(s *snapshot, p *peer) {
 	if r.missed < maxMissedChecks {
 		return
 	}
-	relay := s.byProc[r.working.Swap(0)]
-	if relay != nil && s.byName[relay.name] == relay { // replace a leaving member while it still forwards
+	relay := s.Peers[r.working.Swap(0)]
+	if relay != nil && s.Members[relay.name] == relay { // replace a leaving member while it still forwards
 		r.requested.Store(relay.proc)
-		c.sendRouteFrame(p, relay, kindUseRelay)
+		p.sendRouteFrame(relay, kindUseRelay)
 	} else if relay = s.randomRelay(r.missed%2 == 0); relay != nil {
-		c.sendRouteFrame(p, relay, kindRelayPing)
+		p.sendRouteFrame(relay, kindRelayPing)
 	}
 }
 
-// randomRelay returns a member whose packets arrive directly, or nil. Only routeLoop calls it. A stateful
+// randomRelay returns a member whose packets arrive directly, or nil. Only checkRoutes calls it. A stateful
 // relay lasts longer, but may not reach the peer, so only every other attempt prefers one.
-func (s *snapshot) randomRelay(stateful bool) *peer {
-	var candidates []*peer
-	for _, p := range s.byName {
+func (s *Directory) randomRelay(stateful bool) *Peer {
+	var candidates []*Peer
+	for _, p := range s.Members {
 		if p.route.missed < maxMissedChecks {
 			candidates = append(candidates, p)
 		}
 	}
-	if stateful {
-		candidates = preferStateful(candidates)
+	if stateful && slices.ContainsFunc(candidates, func(p *Peer) bool { return !p.stateless }) {
+		candidates = slices.DeleteFunc(candidates, func(p *Peer) bool { return p.stateless })
 	}
 	if len(candidates) == 0 {
 		return nil
@@ -106,39 +103,39 @@ func (s *snapshot) randomRelay(stateful bool) *peer {
 }
 
 // checkOutbound starts, renews or ends the use of a relay for the packets to a peer.
-func (c *Cluster) checkOutbound(s *snapshot, p *peer) {
+func (e *Endpoint) checkOutbound(s *Directory, p *Peer) {
 	r := &p.route
-	if relay := s.byProc[r.requested.Swap(0)]; relay != nil {
+	if relay := s.Peers[r.requested.Swap(0)]; relay != nil {
 		r.remaining = relayChecks
 		if r.relay.Swap(relay.proc) == 0 {
-			c.log.Warn("cluster: the link to a member has failed, so its packets are relayed; run jatah doctor",
-				"member", p.name, "address", p.addr(), "relay", relay.name)
+			e.cfg.Logger.Warn("cluster: the link to a member has failed, so its packets are relayed; run jatah doctor",
+				"member", p.name, "address", p.currentPath().String(), "relay", relay.name)
 		}
 	} else if r.remaining > 0 {
 		r.remaining--
 		if r.remaining == 0 {
 			r.relay.Store(0)
-			c.log.Info("cluster: packets to a member are no longer relayed", "member", p.name)
+			e.cfg.Logger.Info("cluster: packets to a member are no longer relayed", "member", p.name)
 		}
 	}
 }
 
-// relayFor returns the relay for the packets to a peer, or nil.
-func (c *Cluster) relayFor(p *peer) *peer {
+// Relay returns the relay for the packets to the peer, or nil.
+func (p *Peer) Relay() *Peer {
 	if proc := p.route.relay.Load(); proc != 0 {
-		return c.snap.Load().byProc[proc]
+		return p.e.directory().Peers[proc]
 	}
 	return nil
 }
 
 // sendRouteFrame sends a frame directly and through a relay. The frame's id tells the peer which relay that is.
-func (c *Cluster) sendRouteFrame(p, relay *peer, k kind) {
-	c.sendPacket(p, relay, newPacket(c.inc, p.inc, frame{kind: k, id: relay.proc}))
+func (p *Peer) sendRouteFrame(relay *Peer, k kind) {
+	p.sendPacket(relay, newPacket(p.out.header, frame{kind: k, id: relay.proc}))
 }
 
 // handleRouteFrame handles the relayed copy of a frame from sendRouteFrame. The direct copy is only counted.
-func (c *Cluster) handleRouteFrame(from *peer, f frame) {
-	relay := c.snap.Load().byProc[f.id]
+func (e *Endpoint) handleRouteFrame(from *Peer, f frame) {
+	relay := e.directory().Peers[f.id]
 	if relay == nil || relay == from {
 		return
 	}
@@ -147,29 +144,25 @@ func (c *Cluster) handleRouteFrame(from *peer, f frame) {
 		from.route.requested.Store(relay.proc)
 	}
 	if f.kind != kindRelayPong {
-		c.sendRouteFrame(from, relay, kindRelayPong)
+		from.sendRouteFrame(relay, kindRelayPong)
 	}
 }
 
 // forward passes another process's packet on to its receiver. first is the kind of its first frame. It does not block.
-func (c *Cluster) forward(from *peer, receiver Incarnation, first kind, b []byte) {
-	to := c.snap.Load().byProc[process(receiver)]
+func (e *Endpoint) forward(from *Peer, receiver uint64, first kind, b []byte) {
+	to := e.directory().Peers[Process(receiver)]
 	if to == nil || to == from {
-		c.counters.dropStale.Add(1)
+		e.counters.dropStale.Add(1)
 		return
 	}
-	w := packets.Get().(*packet)
-	w.Reset()
+	w := emptyPacket()
 	w.Raw(b)
 	w.setHop(hopFromRelay)
-	if len(b) > headerOverhead+c.space {
-		_ = c.spawnStream(&to.forwarded, func() { c.writeStream(to, w) }) // the sender repeats it
+	if len(b) > headerOverhead+e.space {
+		_ = e.spawnLarge(&to.forwarded, func() { to.writeLarge(nil, w.Bytes()) }) // the sender repeats it
 		return
 	}
 	defer packets.Put(w)
-	if first == kindUrgent {
-		c.writeDatagram(to, w, transport.UrgentPrefix)
-	} else {
-		c.writeDatagram(to, w)
-	}
+	w.urgent = first == kindUrgent
+	to.writePacket(w)
 }

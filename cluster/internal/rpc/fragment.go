@@ -1,4 +1,4 @@
-package cluster
+package rpc
 
 import (
 	"bytes"
@@ -25,50 +25,50 @@ const (
 type message struct {
 	frame
 	fragmentable bool        // may be fragmented; true only for Request
-	direct       bool        // must not be relayed; true only for CheckLink
+	direct       bool        // must not be relayed; true only for Echo
 	streaming    atomic.Bool // a stream is carrying it, or just has
 	streams      int         // completed streams; guarded by streaming
 }
 
 // transmit sends a message in a packet, in fragments, or over a stream in the background. Errors count as packet loss.
-func (c *Cluster) transmit(p *peer, m *message) {
+func (p *Peer) transmit(m *message) {
 	switch {
 	case p.fits(m.body) && m.direct:
-		c.sendPacket(p, nil, newPacket(c.inc, p.inc, m.frame))
+		p.sendPacket(nil, newPacket(p.out.header, m.frame))
 	case p.fits(m.body):
-		_ = p.out.add(m.kind, m.id, m.body)
+		_ = p.out.add(m.frame)
 	case m.fragmentable && len(m.body) <= maxFragmented:
-		c.sendFragments(p, m)
+		p.sendFragments(m)
 	default:
-		c.sendOverStream(p, m)
+		p.sendOverStream(m)
 	}
 }
 
-func (c *Cluster) sendFragments(p *peer, m *message) {
-	size := c.MaxMessage() - fragmentHeader
+func (p *Peer) sendFragments(m *message) {
+	size := p.e.MaxMessage() - fragmentHeader
 	count := (len(m.body) + size - 1) / size
 	var b []byte
 	index := 0
 	for fragment := range slices.Chunk(m.body, size) {
 		b = append(b[:0], byte(m.kind), byte(index), byte(count))
 		b = append(b, fragment...)
-		_ = p.out.add(kindFragment, m.id, b)
+		_ = p.out.add(frame{kind: kindFragment, id: m.id, body: b})
 		index++
 	}
 }
 
 // sendOverStream sends m in the background, unless an earlier stream is still carrying it.
-func (c *Cluster) sendOverStream(p *peer, m *message) {
+func (p *Peer) sendOverStream(m *message) {
 	if !m.streaming.CompareAndSwap(false, true) {
 		return
 	}
-	relay := c.relayFor(p)
+	relay := p.Relay()
 	if m.direct {
 		relay = nil
 	}
-	c.spawn(func() {
+	p.e.cfg.Spawn(func() {
 		pause := streamPause
-		if c.sendStream(p, relay, newPacket(c.inc, p.inc, m.frame)) {
+		if p.sendLarge(relay, m.frame) {
 			m.streams++
 			pause <<= min(m.streams, 4) // the bytes may still be in flight
 		}
@@ -129,5 +129,5 @@ func (a *reassembler) add(f frame) (whole frame, ok bool) {
 func (a *reassembler) sweep() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	maps.DeleteFunc(a.partial, func(_ partialKey, m *partial) bool { return time.Since(m.touched) > antiEntropyInterval })
+	maps.DeleteFunc(a.partial, func(_ partialKey, m *partial) bool { return time.Since(m.touched) > sweepInterval })
 }

@@ -1,4 +1,4 @@
-package cluster
+package rpc
 
 import (
 	"context"
@@ -26,7 +26,7 @@ func (n *node) request(to, msg string) <-chan result {
 		ch <- result{string(reply), err, time.Since(began)}
 		close(ch)
 	}
-	if err := n.Request(to, b, done); err != nil {
+	if err := n.peer(to).Request(b, done); err != nil {
 		done(nil, err)
 	}
 	clear(b)
@@ -49,7 +49,7 @@ func (n *node) ranOnce(t *testing.T, requests int) {
 
 // cachedBytes returns the size of the responses that n caches for a member.
 func (n *node) cachedBytes(member string) (size int) {
-	s := &n.snap.Load().byName[member].replies
+	s := &n.peer(member).replies
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, slot := range s.slots {
@@ -62,7 +62,7 @@ func (n *node) cachedBytes(member string) (size int) {
 
 func TestRequestsRunOnceOnABadNetwork(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, _ := w.three()
+		n1, n2 := w.pair()
 		w.set(simnet.Conditions{Loss: 0.1, Duplicate: 0.3, DelayMin: time.Millisecond, DelayMax: 30 * time.Millisecond})
 		var wg sync.WaitGroup
 		for caller, size := range []int{0, 0, 0, 1000, 3000, 3000, 9000, 70000} {
@@ -85,7 +85,7 @@ func TestRequestsRunOnceOnABadNetwork(t *testing.T) {
 
 func TestRequestsOfSomeKilobytesNeedNoStream(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, _ := w.three()
+		n1, n2 := w.pair()
 		twoFragments := 2 * (n1.MaxMessage() - fragmentHeader)
 		for _, size := range []int{n1.MaxMessage(), n1.MaxMessage() + 1, twoFragments, maxFragmented} {
 			msg := "echo " + strings.Repeat("x", size-5)
@@ -93,13 +93,13 @@ func TestRequestsOfSomeKilobytesNeedNoStream(t *testing.T) {
 				t.Errorf("%d bytes: %d came back after %v, %v", size, len(r.reply), r.took, r.err)
 			}
 		}
-		expect.Equal(t, "streams", n1.Stats().streamsOut+n2.Stats().streamsOut, 0)
+		expect.Equal(t, "streams", n1.Stats().LargeOut+n2.Stats().LargeOut, 0)
 	})
 }
 
 func TestStuckRequestDoesNotBlockOthers(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, _ := w.three()
+		n1, n2 := w.pair()
 		stuck := n1.request("n2", "never")
 		for i := range maxSlots + 1 {
 			if r := <-n1.request("n2", fmt.Sprint("echo ", i)); r.err != nil || r.took > time.Millisecond {
@@ -117,7 +117,7 @@ func TestStuckRequestDoesNotBlockOthers(t *testing.T) {
 
 func TestLostResponseToALargeRequestIsPolled(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, _ := w.three()
+		n1, n2 := w.pair()
 		// While the handler runs, the retransmissions of the five fragments use up the budget, which then has to refill.
 		for size, within := range map[int]time.Duration{5000: 1500 * time.Millisecond, 100000: maxResend} {
 			time.Sleep(5 * time.Second)
@@ -143,16 +143,16 @@ func TestRetransmissionsHaveABudget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
-				n1, n2, _ := w.three()
+				n1, n2 := w.pair()
 				expect.Equal(t, "error", w.net.SetLink(at(1), at(2), link), nil)
-				before := n1.Stats().resends
+				before := n1.Stats().Resends
 				var pending []<-chan result
 				for i := range 200 {
 					pending = append(pending, n1.request("n2", fmt.Sprint("echo ", i)))
 					time.Sleep(10 * time.Millisecond)
 				}
 				// A slow answer looks prompt if it happens to arrive just after a retransmission.
-				expect.InRange(t, "retransmissions in 2 s", n1.Stats().resends-before, 16, 2*(16+2*4))
+				expect.InRange(t, "retransmissions in 2 s", n1.Stats().Resends-before, 16, 2*(16+2*4))
 
 				expect.Equal(t, "error", w.net.SetLink(at(1), at(2), simnet.Conditions{}), nil)
 				healed := time.Now()
@@ -166,85 +166,19 @@ func TestRetransmissionsHaveABudget(t *testing.T) {
 	}
 }
 
-func TestRequestOutlastsAFalseFailure(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, _ := w.three()
-		done := n1.request("n2", "slow")
-		time.Sleep(time.Millisecond)
-		w.net.Isolate(at(2))
-		w.awaitMembers(25*time.Second, "n1 n3", n1)
-		time.Sleep(time.Second)
-		w.net.Heal()
-		if r := <-done; r.reply != "slow" {
-			t.Errorf("request = %+v, want the reply slow", r)
-		}
-		n2.ranOnce(t, 1)
-	})
-}
-
-func TestRequestsEnd(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, n3 := w.three()
-		ends := func(why string, done <-chan result, want error) {
-			if r := <-done; !errors.Is(r.err, want) || r.took > time.Second {
-				t.Errorf("%s: request = %+v, want %v within 1s", why, r, want)
-			}
-		}
-		done := n1.request("n3", "never")
-		_ = n3.Leave(t.Context())
-		ends("left", done, errUnknownMember)
-
-		done = n1.request("n2", "never")
-		w.crash(n2)
-		n2 = w.start(2, w.config("n2"))
-		ends("replaced", done, errUnknownMember)
-		n2.ranOnce(t, 0)
-
-		done = n1.request("n2", "never")
-		for range maxSlots {
-			n1.request("n2", "never")
-		}
-		ends("no slot", n1.request("n2", "x"), errBusy)
-		_ = n1.Close()
-		ends("closing", done, ErrClosed)
-		ends("closed", n1.request("n2", "x"), ErrClosed)
-	})
-}
-
-// Sequential requests over loopback, with a short response.
-func BenchmarkRequest(b *testing.B) {
-	x, _ := benchPair(b, Events{Request: func(_ string, msg []byte, reply func([]byte)) { reply(msg[:16]) }}, 0)
-	ended := make(chan error, 1)
-	done := func(_ []byte, err error) { ended <- err }
-	for _, size := range []int{64, 24 << 10} {
-		b.Run(fmt.Sprint("bytes=", size), func(b *testing.B) {
-			msg := make([]byte, size)
-			b.ReportAllocs()
-			for b.Loop() {
-				if err := x.Request("y", msg, done); err != nil {
-					b.Fatal(err)
-				}
-				if err := <-ended; err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}
-
 func TestRetransmissionAdaptsToTheRoundTripTime(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		const trip = 140 * time.Millisecond
-		n1, _, _ := w.three()
+		n1, _ := w.pair()
 		if err := w.net.SetLink(at(1), at(2), simnet.Conditions{DelayMin: trip, DelayMax: trip}); err != nil {
 			t.Fatal(err)
 		}
 		resendsOf := func(requests int) int64 {
-			before := n1.Stats().resends
+			before := n1.Stats().Resends
 			for range requests {
 				<-n1.request("n2", "echo")
 			}
-			return n1.Stats().resends - before
+			return n1.Stats().Resends - before
 		}
 		resendsOf(30) // the node learns the round-trip time
 		expect.Equal(t, "retransmissions without a loss", resendsOf(10), 0)
@@ -255,5 +189,36 @@ func TestRetransmissionAdaptsToTheRoundTripTime(t *testing.T) {
 		r := <-done
 		expect.Equal(t, "error after one loss", r.err, nil)
 		expect.InRange(t, "time with one loss", r.took, 2*trip, 3*trip)
+	})
+}
+
+func TestCallsRunOnceUnderLoss(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, n2 := w.pair()
+		w.set(simnet.Conditions{Loss: 0.2, Duplicate: 0.1, DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond})
+		for i := range 500 {
+			req := fmt.Sprint("call ", i)
+			got, err := n1.peer("n2").Call(t.Context(), []byte(req))
+			if err != nil || string(got) != "re "+req {
+				t.Fatalf("call %d: %q, %v", i, got, err)
+			}
+		}
+		n2.ranOnce(t, 500)
+		s := n2.Stats()
+		if n1.Stats().Resends == 0 || s.Duplicates == 0 {
+			t.Errorf("nothing was lost: %+v", s)
+		}
+	})
+}
+
+func TestLargeUrgentMessagesAreBounded(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, _ := w.pair()
+		w.net.Isolate(at(2))
+		for i := range maxLarge + 1 {
+			if err := n1.peer("n2").SendUrgent(make([]byte, 5000)); errors.Is(err, ErrBusy) != (i == maxLarge) {
+				t.Errorf("message %d: %v", i, err)
+			}
+		}
 	})
 }

@@ -1,4 +1,4 @@
-package cluster
+package rpc
 
 import (
 	"bytes"
@@ -52,8 +52,7 @@ func (s *sent) write(w *packet) {
 	var r wire.Reader
 	r.Reset(encoded)
 	r.Uint() // the hop
-	r.Uint()
-	r.Uint()
+	readHeader(&r)
 	for r.More() {
 		f := readFrame(&r)
 		s.ids = append(s.ids, f.id)
@@ -83,7 +82,7 @@ func TestBatcherLosesNothing(t *testing.T) {
 					if len(body) >= 8 {
 						binary.BigEndian.PutUint64(body, id)
 					}
-					if err := b.add(kindMsg, id, body); err != nil {
+					if err := b.add(frame{kind: kindMsg, id: id, body: body}); err != nil {
 						t.Errorf("add: %v", err)
 					}
 					clear(body) // The caller may reuse its buffer.
@@ -112,10 +111,10 @@ func TestBatcherBatchesOnlyWhenBusy(t *testing.T) {
 		out := &sent{t: t, space: 1000, delay: time.Millisecond}
 		b := &batcher{space: out.space, write: out.write, spawn: func(f func()) bool { go f(); return true }}
 		began := time.Now()
-		go func() { _ = b.add(kindMsg, 0, nil) }()
+		go func() { _ = b.add(frame{kind: kindMsg, id: 0}) }()
 		time.Sleep(100 * time.Microsecond) // the first one is being written
 		for i := range uint64(20) {
-			_ = b.add(kindMsg, i+1, nil)
+			_ = b.add(frame{kind: kindMsg, id: i + 1})
 		}
 		expect.Equal(t, "time after adding to a busy batcher", time.Since(began), 100*time.Microsecond)
 		time.Sleep(10 * time.Millisecond)
@@ -139,12 +138,12 @@ func TestBatcherDoesNotStarveItsCaller(t *testing.T) {
 				case <-stop:
 					return
 				case <-time.After(500 * time.Microsecond):
-					_ = b.add(kindMsg, i, nil)
+					_ = b.add(frame{kind: kindMsg, id: i})
 				}
 			}
 		}()
 		began := time.Now()
-		_ = b.add(kindMsg, 0, nil)
+		_ = b.add(frame{kind: kindMsg, id: 0})
 		expect.InRange(t, "time of add", time.Since(began), 0, 20*time.Millisecond)
 		close(stop)
 		time.Sleep(time.Second)
@@ -158,14 +157,14 @@ func TestBatcherQueueIsBounded(t *testing.T) {
 			space: 1000, write: func(*packet) { <-block },
 			spawn: func(f func()) bool { go f(); return true }, drop: func() { dropped++ },
 		}
-		go func() { _ = b.add(kindMsg, 0, nil) }()
+		go func() { _ = b.add(frame{kind: kindMsg, id: 0}) }()
 		synctest.Wait()
 		taken := 0
 		for range 2000 {
-			switch err := b.add(kindMsg, 1, make([]byte, 900)); {
+			switch err := b.add(frame{kind: kindMsg, id: 1, body: make([]byte, 900)}); {
 			case err == nil:
 				taken++
-			case !errors.Is(err, errBusy):
+			case !errors.Is(err, ErrBusy):
 				t.Fatal(err)
 			}
 		}
@@ -177,20 +176,20 @@ func TestBatcherQueueIsBounded(t *testing.T) {
 
 func TestRepliesToOnePacketShareAPacket(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, _ := w.three()
+		n1, n2 := w.pair()
 		time.Sleep(10 * time.Millisecond)
-		before := n1.PacketsFrom("n2")
+		before := n1.peer("n2").Received()
 		var replies sync.WaitGroup
 		for range 10 {
 			replies.Add(1)
-			if err := n1.QueueRequest(n2.cfg.Name, []byte("echo"), func([]byte, error) { replies.Done() }); err != nil {
+			if err := n1.peer(n2.cfg.Name).QueueRequest([]byte("echo"), func([]byte, error) { replies.Done() }); err != nil {
 				t.Fatal(err)
 			}
 		}
 		n1.Flush()
 		replies.Wait()
 		synctest.Wait()
-		if got := n1.PacketsFrom("n2") - before; got != 1 {
+		if got := n1.peer("n2").Received() - before; got != 1 {
 			t.Errorf("the replies came in %d packets, want 1", got)
 		}
 	})

@@ -1,14 +1,11 @@
-package cluster
+package rpc
 
 import (
-	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"sync"
 )
-
-// errBusy means that the queue to a member is full. The message was dropped.
-var errBusy = errors.New("jatah: the send queue is full")
 
 const (
 	// maxQueued bounds the bytes queued for one member: a few milliseconds on a fast network. A longer queue would not
@@ -19,46 +16,51 @@ const (
 	maxFlushed = 4
 )
 
-// QueueSend is like Send, but the message waits to share a packet with the next one to that member, or until Flush.
-// It never delays other messages.
-func (c *Cluster) QueueSend(to string, msg []byte) error {
-	p, err := c.peer(to)
-	if err != nil || !p.fits(msg) {
-		return c.Send(to, msg)
+// Send sends a message of up to MaxMessage bytes to the peer's Handlers.Packet, without retransmission. It copies msg.
+func (p *Peer) Send(msg []byte) error {
+	if !p.fits(msg) {
+		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(msg), p.e.MaxMessage())
 	}
-	defer c.noteQueued(p)
+	return p.out.add(frame{kind: kindMsg, body: msg})
+}
+
+// QueueSend is like Send, but the message waits to share a packet with the next one, or until [Endpoint.Flush].
+func (p *Peer) QueueSend(msg []byte) error {
+	if !p.fits(msg) {
+		return p.Send(msg)
+	}
+	defer p.e.noteQueued(p)
 	return p.out.enqueue(frame{kind: kindMsg, body: msg})
 }
 
 // QueueRequest is like Request, but a request that fits into a packet waits as in QueueSend.
-func (c *Cluster) QueueRequest(to string, msg []byte, done func(reply []byte, err error)) error {
-	p, err := c.peer(to)
-	if err != nil || !p.fits(msg) {
-		return c.Request(to, msg, done)
+func (p *Peer) QueueRequest(msg []byte, done func(reply []byte, err error)) error {
+	if !p.fits(msg) {
+		return p.Request(msg, done)
 	}
-	r, err := c.newCall(p, kindRequest, msg, done)
+	r, err := p.newCall(kindRequest, msg, done)
 	if err == nil {
 		_ = p.out.enqueue(r.frame) // a full queue counts as packet loss
-		c.noteQueued(p)
+		p.e.noteQueued(p)
 	}
 	return err
 }
 
 // noteQueued makes the next Flush visit a peer. Call it after queuing a frame.
-func (c *Cluster) noteQueued(p *peer) {
+func (e *Endpoint) noteQueued(p *Peer) {
 	if !p.queued.Swap(true) {
-		c.queuedMu.Lock()
-		c.queued = append(c.queued, p)
-		c.queuedMu.Unlock()
+		e.queuedMu.Lock()
+		e.queued = append(e.queued, p)
+		e.queuedMu.Unlock()
 	}
 }
 
 // Flush sends what QueueSend and QueueRequest have left waiting.
-func (c *Cluster) Flush() {
-	c.queuedMu.Lock()
-	queued := c.queued
-	c.queued = nil
-	c.queuedMu.Unlock()
+func (e *Endpoint) Flush() {
+	e.queuedMu.Lock()
+	queued := e.queued
+	e.queued = nil
+	e.queuedMu.Unlock()
 	for _, p := range queued {
 		p.queued.Store(false)
 		p.out.send()
@@ -69,11 +71,11 @@ func (c *Cluster) Flush() {
 // arrive during that write share the next packet. Batching therefore adds no latency when idle and saves packets under
 // load. It is safe for concurrent use.
 type batcher struct {
-	from, to Incarnation
-	space    int               // bytes of frames that fit a packet, > frameOverhead
-	write    func(*packet)     // sends one packet
-	spawn    func(func()) bool // runs a function on another goroutine, unless the cluster is closed
-	drop     func()            // counts a frame that did not fit the queue
+	header header
+	space  int               // bytes of frames that fit a packet, > frameOverhead
+	write  func(*packet)     // sends one packet
+	spawn  func(func()) bool // runs a function on another goroutine, unless the node is closed
+	drop   func()            // counts a frame that did not fit the queue
 
 	mu      sync.Mutex
 	sending bool
@@ -81,8 +83,8 @@ type batcher struct {
 }
 
 // add queues one frame and sends the queue. It copies the body.
-func (b *batcher) add(k kind, id uint64, body []byte) error {
-	err := b.enqueue(frame{kind: k, id: id, body: body})
+func (b *batcher) add(f frame) error {
+	err := b.enqueue(f)
 	b.send()
 	return err
 }
@@ -97,10 +99,10 @@ func (b *batcher) enqueue(f frame) error {
 	case fitsLastPacket:
 		f.write(&b.queue[n-1].Writer)
 	case n*b.space < maxQueued:
-		b.queue = append(b.queue, newPacket(b.from, b.to, f))
+		b.queue = append(b.queue, newPacket(b.header, f))
 	default:
 		b.drop()
-		return errBusy
+		return ErrBusy
 	}
 	return nil
 }

@@ -1,0 +1,43 @@
+package rpc
+
+import (
+	"context"
+	"time"
+)
+
+// echoTimeout is how long an echo request waits for a response by UDP, and then again for one by TCP.
+const echoTimeout = 500 * time.Millisecond
+
+// The first byte of an echo request selects how to respond. The rest is padding.
+const (
+	respondInPacket = iota
+	respondOverStream
+)
+
+// Echo tests the direct link with a request of size bytes, asking for the response first in a packet and then over a
+// stream. A size of MaxMessage fills a packet, and a larger one needs a stream. took is 0 unless a packet came back.
+func (p *Peer) Echo(ctx context.Context, size int) (arrived bool, took time.Duration) {
+	for _, resp := range []byte{respondInPacket, respondOverStream} {
+		step, cancel := context.WithTimeout(ctx, echoTimeout)
+		begin := time.Now()
+		body := make([]byte, size)
+		body[0] = resp
+		_, err := p.roundTrip(step, kindEcho, body)
+		cancel()
+		if err == nil {
+			if resp == respondInPacket {
+				took = max(1, time.Since(begin))
+			}
+			return true, took
+		}
+	}
+	return false, 0
+}
+
+// handleEcho returns the response to an echo request.
+func (e *Endpoint) handleEcho(request []byte) []byte {
+	if len(request) > 0 && request[0] == respondOverStream {
+		return make([]byte, e.space) // too large for a packet
+	}
+	return nil
+}

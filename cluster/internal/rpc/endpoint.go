@@ -1,0 +1,141 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Errors returned when sending; match them with errors.Is.
+var (
+	// ErrUnknownMember means that the receiver is not a member, or no longer is.
+	ErrUnknownMember = errors.New("jatah: no such member")
+	// ErrTooLarge means that the message exceeds MaxMessage (for Send) or MaxTransfer.
+	ErrTooLarge = errors.New("jatah: message is too large")
+	// ErrBusy means that the queue to a peer is full. The message was dropped.
+	ErrBusy = errors.New("jatah: the send queue is full")
+	// ErrClosed means that the context of the endpoint has ended.
+	ErrClosed = errors.New("jatah: closed")
+	// ErrRemote wraps the text of an error from the receiver's handler.
+	ErrRemote = errors.New("jatah: remote error")
+)
+
+// Process returns the ID of a process: the top 40 bits of its incarnation.
+func Process(incarnation uint64) uint64 { return incarnation >> 24 }
+
+// Handlers receive what peers send. The first four are those of cluster.Events, and may be nil.
+type Handlers struct {
+	Packet  func(from string, msg []byte)
+	Urgent  func(from string, msg []byte)
+	Request func(from string, msg []byte, reply func([]byte))
+	Call    func(ctx context.Context, from string, req []byte) ([]byte, error)
+	// Control serves [Peer.Control] on its own goroutine. from is a process ID.
+	Control func(from uint64, req []byte) ([]byte, error)
+}
+
+// Directory lists the processes whose packets are accepted. It is immutable.
+type Directory struct {
+	Peers   map[uint64]*Peer // by process ID, members or not
+	Members map[string]*Peer // by name
+	Serving bool             // this process is a member; until then, it serves only Control and Echo
+}
+
+// Membership tells an endpoint about the other processes. It must be safe for concurrent use.
+type Membership interface {
+	// Directory is called for each packet, so it must not take a lock.
+	Directory() *Directory
+	// HasLeft reports whether a process has left for good, so that requests need not wait for its return.
+	HasLeft(name string, process uint64) bool
+	// NoteNonMember is told of each packet from a process that is not in Directory.Members.
+	NoteNonMember(process uint64)
+}
+
+// Config configures an Endpoint. All fields are required.
+type Config struct {
+	Name        string
+	Incarnation uint64 // random, and at least 1<<32
+	PacketSize  int    // the most bytes that Path.SendPacket gets
+	Handlers    Handlers
+	Membership  Membership
+	Spawn       func(func()) bool // starts a goroutine, or returns false if the node is closed
+	Logger      *slog.Logger
+}
+
+// Endpoint sends and receives for one process. It is safe for concurrent use.
+type Endpoint struct {
+	cfg      Config
+	ctx      context.Context
+	space    int           // bytes of frames in a packet
+	lastID   atomic.Uint64 // of the last request
+	handlers atomic.Int32  // running handler goroutines
+	counters counters
+
+	queuedMu sync.Mutex
+	queued   []*Peer // those with frames that wait for Flush
+}
+
+// New starts an endpoint. When ctx ends, its requests fail and its goroutines exit.
+func New(ctx context.Context, cfg Config) *Endpoint {
+	e := &Endpoint{cfg: cfg, ctx: ctx, space: cfg.PacketSize - headerOverhead}
+	e.lastID.Store(firstID)
+	cfg.Spawn(func() { e.every(routeCheckInterval, e.checkRoutes) })
+	return e
+}
+
+// every calls f after each interval, until the context ends.
+func (e *Endpoint) every(interval time.Duration, f func()) {
+	timer := time.NewTimer(interval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+			f()
+			timer.Reset(interval)
+		case <-e.ctx.Done():
+			return
+		}
+	}
+}
+
+func (e *Endpoint) directory() *Directory { return e.cfg.Membership.Directory() }
+
+// MaxMessage returns the size of the largest message that fits into a packet, in bytes.
+func (e *Endpoint) MaxMessage() int { return e.space - frameOverhead }
+
+// Stats is a snapshot of the counters since New. It is not taken atomically.
+type Stats struct {
+	PacketsIn            int64 // of any size
+	PacketsOut, LargeOut int64
+	BytesIn, BytesOut    int64
+
+	DropUnknown   int64 // from a process that is not a member
+	DropStale     int64 // for another process
+	DropMalformed int64
+	DropNewer     int64 // frames of kinds unknown to this version
+	DropBusy      int64 // a queue was full, or all handlers were busy
+
+	SendErrors     int64 // of a Path
+	Calls, Resends int64 // requests of all kinds, and their retransmissions
+	Duplicates     int64 // requests that arrived again, and were not executed again
+}
+
+type counters struct {
+	packetsIn, packetsOut, largeOut, bytesIn, bytesOut         atomic.Int64
+	dropUnknown, dropStale, dropMalformed, dropNewer, dropBusy atomic.Int64
+	sendErrors, calls, resends, duplicates                     atomic.Int64
+}
+
+// Stats reads the counters.
+func (e *Endpoint) Stats() Stats {
+	n := &e.counters
+	return Stats{
+		PacketsIn: n.packetsIn.Load(), PacketsOut: n.packetsOut.Load(), LargeOut: n.largeOut.Load(),
+		BytesIn: n.bytesIn.Load(), BytesOut: n.bytesOut.Load(),
+		DropUnknown: n.dropUnknown.Load(), DropStale: n.dropStale.Load(), DropMalformed: n.dropMalformed.Load(),
+		DropNewer: n.dropNewer.Load(), DropBusy: n.dropBusy.Load(),
+		SendErrors: n.sendErrors.Load(), Calls: n.calls.Load(), Resends: n.resends.Load(), Duplicates: n.duplicates.Load(),
+	}
+}

@@ -1,0 +1,88 @@
+package rpc
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// Path carries packets to one process. An error counts as packet loss. A Path must be safe for concurrent use.
+type Path interface {
+	// SendPacket sends at most Config.PacketSize bytes. It neither blocks nor retains them. An urgent packet is at least
+	// one byte smaller, and should not wait behind others.
+	SendPacket(packet []byte, urgent bool) error
+	// SendLarge sends head followed by body as one packet of any size. It blocks until they are written.
+	SendLarge(head, body []byte) error
+	// String returns the address of the other end, for logs.
+	String() string
+}
+
+// Timing describes the network to a peer.
+type Timing struct {
+	FirstResend      time.Duration // the initial retransmission timeout
+	LongestRoundTrip int64         // see roundtrip.Longest
+}
+
+// PeerConfig describes another process.
+type PeerConfig struct {
+	Name        string
+	Incarnation uint64
+	Path        Path
+	Timing      Timing
+	Stateless   bool // it is the second choice as a relay
+}
+
+// Peer holds the requests to and from one other process. It is safe for concurrent use.
+type Peer struct {
+	e         *Endpoint
+	name      string
+	proc      uint64
+	timing    Timing
+	stateless bool
+	createdAt time.Time
+
+	path      atomic.Pointer[Path]
+	received  atomic.Uint64 // see Received
+	urgent    atomic.Int32  // large messages of SendUrgent that are being sent
+	forwarded atomic.Int32  // large packets of other processes that this node is relaying to it
+	queued    atomic.Bool   // it is in Endpoint.queued
+	route     route
+	out       *batcher
+	calls     calls
+	replies   replyCache
+	fragments reassembler
+}
+
+// Open returns a new Peer. Its packets are accepted once the directory lists it.
+func (e *Endpoint) Open(cfg PeerConfig) *Peer {
+	p := &Peer{
+		e: e, name: cfg.Name, proc: Process(cfg.Incarnation), timing: cfg.Timing, stateless: cfg.Stateless,
+		createdAt: time.Now(),
+	}
+	p.path.Store(&cfg.Path)
+	p.out = &batcher{
+		header: header{from: e.cfg.Incarnation, to: cfg.Incarnation}, space: e.space, spawn: e.cfg.Spawn,
+		write: func(w *packet) { p.sendPacket(p.Relay(), w) },
+		drop:  func() { e.counters.dropBusy.Add(1) },
+	}
+	return p
+}
+
+func (p *Peer) currentPath() Path { return *p.path.Load() }
+
+// Name returns the name of the peer's node.
+func (p *Peer) Name() string { return p.name }
+
+// Received returns how many packets have arrived from the peer, except for relayed ones and those of ReceiveLarge.
+func (p *Peer) Received() uint64 { return p.received.Load() }
+
+// fits reports whether a frame with this body fits in a packet.
+func (p *Peer) fits(body []byte) bool { return len(body)+frameOverhead <= p.out.space }
+
+// sweepInterval is the least time between two sweeps.
+const sweepInterval = 3 * time.Second
+
+// Sweep frees stale responses and fragments.
+func (p *Peer) Sweep() {
+	p.replies.sweep()
+	p.fragments.sweep()
+}
