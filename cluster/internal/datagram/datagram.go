@@ -9,6 +9,10 @@
 // The key is HKDF-SHA256 of the secret, the salt and the label, so only a cluster with the same name and secret can
 // read a packet, and our nonces cannot collide with memberlist's. Each process generates its own salt. A nonce is a
 // counter plus 32 random bits, which are the only protection if a running virtual machine is cloned.
+//
+// Deriving a key takes microseconds on the goroutine that also reads the messages of leases, so an outsider must not be
+// able to cause it. A salt is therefore one AES block that encrypts 12 random bytes and 4 zeros, under a key from the
+// secret. The receiver rejects an invented salt by decrypting that block.
 package datagram
 
 import (
@@ -20,6 +24,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -29,6 +34,7 @@ const (
 	encryptedMagic = 0xb6
 
 	saltSize            = 16
+	saltRandom          = 12 // the rest of a decrypted salt is zero
 	nonceSize           = 12
 	tagSize             = 16
 	encryptedHeaderSize = 1 + saltSize + nonceSize
@@ -49,14 +55,19 @@ func HasMagic(b []byte) bool {
 
 // Codec encrypts and decrypts the datagrams of one process. It is safe for concurrent use.
 type Codec struct {
-	label   string
-	plain   bool // there is no secret; never changes
-	secrets atomic.Pointer[[][]byte]
-	writer  atomic.Pointer[sendKey]
+	label  string
+	plain  bool // there is no secret; never changes
+	ring   atomic.Pointer[keyring]
+	writer atomic.Pointer[sendKey]
+}
 
-	mu          sync.Mutex // guards the fields below
-	readers     map[[saltSize]byte]cipher.AEAD
-	readersFrom *[][]byte // the secrets from which readers were derived
+// keyring holds the secrets and the keys that were derived from them, which are thus replaced together.
+type keyring struct {
+	secrets  [][]byte
+	saltKeys []cipher.Block // one for each secret
+
+	mu      sync.Mutex // guards readers; never held during a derivation or a decryption
+	readers map[[saltSize]byte]cipher.AEAD
 }
 
 // sendKey is the key for outgoing datagrams, with its salt and nonce counter.
@@ -68,7 +79,7 @@ type sendKey struct {
 
 // New returns a Codec for the cluster named label. Without secrets, it only adds a checksum.
 func New(label string, secrets [][]byte) (*Codec, error) {
-	s := &Codec{label: label, plain: len(secrets) == 0, readers: make(map[[saltSize]byte]cipher.AEAD)}
+	s := &Codec{label: label, plain: len(secrets) == 0}
 	if err := s.SetSecrets(secrets); err != nil {
 		return nil, err
 	}
@@ -77,9 +88,16 @@ func New(label string, secrets [][]byte) (*Codec, error) {
 
 // SetSecrets replaces the secrets. Calls must not overlap. A removed secret is rejected from the next datagram on.
 func (s *Codec) SetSecrets(secrets [][]byte) error {
-	before := s.secrets.Load()
-	s.secrets.Store(&secrets)
-	sameSendingSecret := before != nil && len(secrets) > 0 && bytes.Equal((*before)[0], secrets[0])
+	ring := &keyring{secrets: secrets, readers: make(map[[saltSize]byte]cipher.AEAD)}
+	for _, secret := range secrets {
+		block, err := s.derive(secret, nil, "jatah salt")
+		if err != nil {
+			return err
+		}
+		ring.saltKeys = append(ring.saltKeys, block)
+	}
+	before := s.ring.Swap(ring)
+	sameSendingSecret := before != nil && len(secrets) > 0 && bytes.Equal(before.secrets[0], secrets[0])
 	if sameSendingSecret {
 		return nil
 	}
@@ -87,7 +105,7 @@ func (s *Codec) SetSecrets(secrets [][]byte) error {
 }
 
 // Secrets returns the secrets. The caller must not change them.
-func (s *Codec) Secrets() [][]byte { return *s.secrets.Load() }
+func (s *Codec) Secrets() [][]byte { return s.ring.Load().secrets }
 
 // rotateSendKey derives a new send key with a fresh salt.
 func (s *Codec) rotateSendKey() error {
@@ -95,7 +113,8 @@ func (s *Codec) rotateSendKey() error {
 		return nil
 	}
 	w := &sendKey{}
-	_, _ = rand.Read(w.salt[:]) // never fails, see crypto/rand
+	_, _ = rand.Read(w.salt[:saltRandom]) // never fails, see crypto/rand
+	s.ring.Load().saltKeys[0].Encrypt(w.salt[:], w.salt[:])
 	var err error
 	if w.aead, err = s.key(s.Secrets()[0], w.salt[:]); err != nil {
 		return err
@@ -104,12 +123,16 @@ func (s *Codec) rotateSendKey() error {
 	return nil
 }
 
-func (s *Codec) key(secret, salt []byte) (cipher.AEAD, error) {
-	key, err := hkdf.Key(sha256.New, secret, salt, "jatah datagram\x00"+s.label, len(secret))
+func (s *Codec) derive(secret, salt []byte, purpose string) (cipher.Block, error) {
+	key, err := hkdf.Key(sha256.New, secret, salt, purpose+"\x00"+s.label, len(secret))
 	if err != nil {
 		return nil, err
 	}
-	block, err := aes.NewCipher(key)
+	return aes.NewCipher(key)
+}
+
+func (s *Codec) key(secret, salt []byte) (cipher.AEAD, error) {
+	block, err := s.derive(secret, salt, "jatah datagram")
 	if err != nil {
 		return nil, err
 	}
@@ -157,40 +180,45 @@ func (s *Codec) Decode(b []byte) ([]byte, bool) {
 	if s.plain {
 		return s.decodePlain(b)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	secrets := s.secrets.Load()
-	if secrets != s.readersFrom {
-		clear(s.readers) // Some keys may come from a removed secret.
-		s.readersFrom = secrets
-	}
 	if len(b) < encryptedHeaderSize+tagSize || b[0] != encryptedMagic {
 		return nil, false
 	}
-	salt := [saltSize]byte(b[1:])
+	aead := s.readKey(b[1 : 1+saltSize])
+	if aead == nil {
+		return nil, false
+	}
 	nonce := b[encryptedHeaderSize-nonceSize : encryptedHeaderSize]
 	ciphertext := b[encryptedHeaderSize:]
-	if aead := s.readers[salt]; aead != nil {
-		packet, err := aead.Open(ciphertext[:0], nonce, ciphertext, nil)
-		return packet, err == nil
+	packet, err := aead.Open(ciphertext[:0], nonce, ciphertext, nil)
+	return packet, err == nil
+}
+
+// readKey returns the key of a sender, or nil if none of our secrets has made its salt. The key is cached even if the
+// datagram turns out to be forged, or a recorded salt would cause a derivation each time.
+func (s *Codec) readKey(salt []byte) cipher.AEAD {
+	ring := s.ring.Load()
+	ring.mu.Lock()
+	aead := ring.readers[[saltSize]byte(salt)]
+	ring.mu.Unlock()
+	if aead != nil {
+		return aead
 	}
-	for _, secret := range *secrets {
-		aead, err := s.key(secret, b[1:1+saltSize])
-		if err != nil {
-			return nil, false
-		}
-		// A failed Open clears its output. Working in place would destroy the datagram before the next key is tried.
-		packet, err := aead.Open(nil, nonce, ciphertext, nil)
-		if err != nil {
-			continue
-		}
-		if len(s.readers) >= maxCachedKeys {
-			clear(s.readers)
-		}
-		s.readers[salt] = aead
-		return packet, true
+	plain := make([]byte, saltSize)
+	i := slices.IndexFunc(ring.saltKeys, func(key cipher.Block) bool {
+		key.Decrypt(plain, salt)
+		return binary.BigEndian.Uint32(plain[saltRandom:]) == 0
+	})
+	if i < 0 {
+		return nil
 	}
-	return nil, false
+	aead, _ = s.key(ring.secrets[i], salt) // SetSecrets has checked the size of the secret
+	ring.mu.Lock()
+	defer ring.mu.Unlock()
+	if len(ring.readers) >= maxCachedKeys {
+		clear(ring.readers)
+	}
+	ring.readers[[saltSize]byte(salt)] = aead
+	return aead
 }
 
 func (s *Codec) decodePlain(b []byte) ([]byte, bool) {

@@ -63,8 +63,8 @@ func TestDecodeRequiresMatchingLabelAndSecret(t *testing.T) {
 				}
 			}
 		}
-		if keptForStranger := !c.want && len(r.readers) > 0; len(r.readers) > 1 || keptForStranger {
-			t.Errorf("%s: %d keys are cached, want at most that of an accepted sender", c.name, len(r.readers))
+		if keptForStranger := !c.want && r.cachedKeys() > 0; r.cachedKeys() > 1 || keptForStranger {
+			t.Errorf("%s: %d keys are cached, want at most that of an accepted sender", c.name, r.cachedKeys())
 		}
 	}
 }
@@ -137,6 +137,33 @@ func TestNoNonceIsUsedTwice(t *testing.T) {
 	}
 }
 
+func (s *Codec) cachedKeys() int { return len(s.ring.Load().readers) }
+
+// A derivation allocates many times, so the allocations show whether one has happened.
+func TestOutsidersCauseNoKeyDerivations(t *testing.T) {
+	r := newCodec(t, "jatah", secret('a', 32), secret('b', 32))
+	for name, at := range map[string]int{"an invented salt": 1, "a recorded salt": encryptedHeaderSize} {
+		forged := newCodec(t, "jatah", secret('b', 32)).encoded([]byte("packet"))
+		allocations := testing.AllocsPerRun(100, func() {
+			forged[at]++
+			if _, ok := r.Decode(forged); ok {
+				t.Errorf("%s passes", name)
+			}
+		})
+		if allocations > 1 {
+			t.Errorf("%s costs %v allocations, want at most 1", name, allocations)
+		}
+	}
+}
+
+func BenchmarkInventedSalt(b *testing.B) {
+	r := newCodec(b, "jatah", secret('a', 32), secret('b', 32))
+	forged := newCodec(b, "jatah", secret('c', 32)).encoded(make([]byte, 1300))
+	for b.Loop() {
+		r.Decode(forged)
+	}
+}
+
 func TestKeyCacheIsBounded(t *testing.T) {
 	key := secret('a', 16)
 	r, w := newCodec(t, "jatah", key), newCodec(t, "jatah", key)
@@ -144,8 +171,8 @@ func TestKeyCacheIsBounded(t *testing.T) {
 		if err := w.rotateSendKey(); err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := r.Decode(w.encoded(nil)); !ok || len(r.readers) > maxCachedKeys {
-			t.Fatalf("sender %d: %v, %d keys are kept", i, ok, len(r.readers))
+		if _, ok := r.Decode(w.encoded(nil)); !ok || r.cachedKeys() > maxCachedKeys {
+			t.Fatalf("sender %d: %v, %d keys are kept", i, ok, r.cachedKeys())
 		}
 	}
 }
