@@ -24,21 +24,8 @@ func (c *Cluster) antiEntropyLoop() {
 			return
 		}
 		c.compareDigests()
-		c.sweep()
+		c.refreshView() // expires members that left long ago
 	}
-}
-
-// sweep frees stale cached responses and fragments, and expires members that left long ago.
-func (c *Cluster) sweep() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, p := range c.peers {
-		p.rpc.Sweep()
-	}
-	for _, p := range c.formerPeers {
-		p.rpc.Sweep()
-	}
-	c.refreshView()
 }
 
 // compareDigests fetches a random peer's digest of live processes, and runs a push/pull if it differs from ours. Gossip

@@ -197,7 +197,7 @@ func (c *Cluster) processInfoOf(wire string, proc uint64, addr netip.AddrPort, s
 func (c *Cluster) evictProcessInfo() {
 	var oldest string
 	for wire, t := range c.processes {
-		if inUse := c.peers[t.proc] != nil || c.formerPeers[t.proc] != nil; inUse {
+		if c.peers[t.proc] != nil {
 			continue
 		}
 		if oldest == "" || t.evictsBefore(c.processes[oldest]) {

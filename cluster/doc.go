@@ -29,7 +29,7 @@
 //     shuts down and calls Events.Down.
 //   - A name is free immediately after a leave, and after a crash as soon as the process stops responding. The next
 //     process may have any address.
-//   - A [Cluster.Request] or Call is executed at most once, even if its packets are lost or duplicated.
+//   - A [Cluster.Request] or Call is executed at most once, even if its packets are lost, duplicated or replayed.
 //   - With a secret, a node accepts messages only from processes with the same secret and cluster name.
 //   - A packet never exceeds Config.PacketSize. Handlers see only packets that members addressed to this process,
 //     except that requests are also accepted from a process that is joining or has just left.

@@ -62,8 +62,8 @@ func (c *Cluster) SendUrgent(to string, msg []byte) error {
 // usually the goroutine that reads the socket, so done must not block. reply is valid only during the call.
 //
 // If done receives an error, the request may or may not have been executed. The error is context.DeadlineExceeded after
-// 30 s, ErrRemote, ErrClosed, or another error if the process has left or was replaced. A request stays pending when
-// the failure detector declares the member failed.
+// 30 s, ErrRemote, ErrClosed, or another error if the process has left, was replaced or has forgotten this one. A
+// request stays pending when the failure detector declares the member failed.
 func (c *Cluster) Request(to string, msg []byte, done func(reply []byte, err error)) error {
 	p, err := c.peer(to)
 	if err != nil {

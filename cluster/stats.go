@@ -8,7 +8,7 @@ type Stats struct {
 	BytesIn, BytesOut     int64 // of packets and streams, without encryption overhead
 
 	DropUnknown   int64 // from a process that is not a member
-	DropStale     int64 // for another process
+	DropStale     int64 // for another process, or a session that has ended
 	DropMalformed int64
 	DropNewer     int64 // frames of kinds unknown to this version
 	DropForeign   int64 // corrupt, or with a different cluster name or secret

@@ -53,8 +53,10 @@ func (c *Cluster) pushPullTarget(proc uint64) (netip.AddrPort, bool) {
 	if c.meta.State == leaving || c.peers[proc] != nil {
 		return netip.AddrPort{}, false
 	}
-	if p := c.formerPeers[proc]; p != nil && !p.left {
-		return p.addr(), true
+	for _, t := range c.processes {
+		if t.proc == proc && !t.left {
+			return t.addr(), true
+		}
 	}
 	var addrs []netip.AddrPort
 	for _, p := range c.peers {

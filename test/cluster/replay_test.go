@@ -2,6 +2,8 @@ package clustertest
 
 import (
 	"bytes"
+	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -31,6 +33,15 @@ func (w *wiretap) WriteToAddress(b []byte, to memberlist.Address) (time.Time, er
 	return w.Transport.WriteToAddress(b, to)
 }
 
+func (w *wiretap) count() (n int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, packets := range w.recorded {
+		n += len(packets)
+	}
+	return n
+}
+
 func (w *wiretap) stop() (recorded map[string][][]byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -38,36 +49,54 @@ func (w *wiretap) stop() (recorded map[string][][]byte) {
 	return recorded
 }
 
-// The recording has the gossip that announces the instance, so it seems to return. Its take and its reset follow.
+// The recording has the gossip that announces the node, so it seems to return. Its takes and resets follow.
 func TestRecordedRequestsDoNotRunAfterTheirSenderHasLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		const keys = 20 // so that other nodes own most of them
 		cfg := jatah.Config{Secret: bytes.Repeat([]byte("s"), 32),
 			Limits: []jatah.Limit{{Name: "daily", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(100)}}}
 		c := testnode.StartCluster(t, 3, cfg)
 		tap := &wiretap{Transport: testnode.Transport(t, c.Net, testnode.Addr(4)), recorded: map[string][][]byte{}}
-		cfg.Node, cfg.Stateless, cfg.Join, cfg.Transport = "n4", true, []string{testnode.Addr(1)}, tap
-		instance := testnode.Start(t, cfg)
+		cfg.Node, cfg.Join, cfg.Transport = "n4", []string{testnode.Addr(1)}, tap
+		sender := testnode.Start(t, cfg)
 		time.Sleep(2 * time.Second)
-		limiterAt(instance, "daily").Take(t.Context(), "victim", 30)
-		expect.Equal(t, "error of the reset", limiterAt(instance, "daily").Reset(t.Context(), "abuser"), nil)
+		forwarded := 0
+		for i := range keys {
+			before := tap.count()
+			if d := limiterAt(sender, "daily").Take(t.Context(), fmt.Sprint("victim", i), 30); d.Owner != "n4" {
+				forwarded++
+				expect.InRange(t, "recorded packets of a take", tap.count()-before, 1, 100)
+			}
+			expect.Equal(t, "error of the reset", limiterAt(sender, "daily").Reset(t.Context(), fmt.Sprint("abuser", i)), nil)
+		}
+		expect.InRange(t, "takes that other nodes decided", forwarded, keys/2, keys)
 		recorded := tap.stop()
-		expect.Equal(t, "servers with recorded packets", len(recorded), 3)
-		_ = instance.Close()
+		_ = sender.Close()
 		daily := limiterAt(c.Node(1), "daily")
-		daily.Take(t.Context(), "abuser", 100)
+		for i := range keys {
+			daily.Take(t.Context(), fmt.Sprint("abuser", i), 100)
+		}
 
 		attacker := testnode.Transport(t, c.Net, testnode.Addr(9))
 		defer attacker.Shutdown()
-		time.Sleep(2 * time.Minute) // gossip forgets the instance
-		cfg.Node, cfg.Transport = "", nil
-		c.Start(5, cfg) // its successor
-		for to, packets := range recorded {
-			for _, packet := range packets {
-				_, _ = attacker.WriteTo(packet, to)
-				time.Sleep(time.Millisecond)
+		replay := func(when string) {
+			for to, packets := range recorded {
+				for _, packet := range slices.Repeat(packets, 2) { // in the second pass, the sender is known from the start
+					_, _ = attacker.WriteTo(packet, to)
+					time.Sleep(time.Millisecond)
+				}
+			}
+			time.Sleep(time.Second)
+			for i := range keys {
+				victim, abuser := peek(t, daily, fmt.Sprint("victim", i)), peek(t, daily, fmt.Sprint("abuser", i))
+				expect.Equal(t, "usage after a replay "+when, []int64{victim.Spent, abuser.Spent}, []int64{30, 100})
 			}
 		}
-		time.Sleep(time.Second)
-		expect.Equal(t, "usage", []int64{peek(t, daily, "victim").Spent, peek(t, daily, "abuser").Spent}, []int64{30, 100})
+		replay("at once")
+		time.Sleep(2 * time.Minute)
+		replay("when gossip has forgotten the sender")
+		_ = c.Node(2).Close()
+		c.Restart(2)
+		replay("to a receiver that has restarted")
 	})
 }

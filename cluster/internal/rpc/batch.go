@@ -35,12 +35,12 @@ func (p *Peer) QueueSend(msg []byte) error {
 
 // QueueRequest is like Request, but a request that fits into a packet waits as in QueueSend.
 func (p *Peer) QueueRequest(msg []byte, done func(reply []byte, err error)) error {
-	if !p.fits(msg) {
+	if !p.fits(msg) || p.theirSession.Load() == 0 {
 		return p.Request(msg, done)
 	}
 	r, err := p.newCall(kindRequest, msg, done)
 	if err == nil {
-		_ = p.out.enqueue(r.frame) // a full queue counts as packet loss
+		_ = p.out.enqueue(r.frame()) // a full queue counts as packet loss
 		p.e.noteQueued(p)
 	}
 	return err

@@ -72,6 +72,7 @@ type Endpoint struct {
 	lastID   atomic.Uint64 // of the last request
 	handlers atomic.Int32  // running handler goroutines
 	counters counters
+	sessions sessions
 
 	queuedMu sync.Mutex
 	queued   []*Peer // those with frames that wait for Flush
@@ -81,7 +82,10 @@ type Endpoint struct {
 func New(ctx context.Context, cfg Config) *Endpoint {
 	e := &Endpoint{cfg: cfg, ctx: ctx, space: cfg.PacketSize - headerOverhead}
 	e.lastID.Store(firstID)
+	e.sessions.last = anySession
+	e.sessions.peers = map[uint64]*Peer{}
 	cfg.Spawn(func() { e.every(routeCheckInterval, e.checkRoutes) })
+	cfg.Spawn(func() { e.every(sweepInterval, e.sweep) })
 	return e
 }
 
@@ -112,7 +116,7 @@ type Stats struct {
 	BytesIn, BytesOut    int64
 
 	DropUnknown   int64 // from a process that is not a member
-	DropStale     int64 // for another process
+	DropStale     int64 // for another process, or a session that has ended
 	DropMalformed int64
 	DropNewer     int64 // frames of kinds unknown to this version
 	DropBusy      int64 // a queue was full, or all handlers were busy

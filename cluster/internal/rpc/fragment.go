@@ -21,22 +21,27 @@ const (
 	streamPause = 100 * time.Millisecond
 )
 
-// message is a request or response that may have to be retransmitted. Its frame is immutable.
+// message is a request or response that may have to be retransmitted.
 type message struct {
-	frame
-	fragmentable bool        // may be fragmented; true only for Request
-	direct       bool        // must not be relayed; true only for Echo
-	streaming    atomic.Bool // a stream is carrying it, or just has
-	streams      int         // completed streams; guarded by streaming
+	kind         kind
+	id           uint64
+	body         []byte
+	session      atomic.Uint64 // of a request; set once, before its first transmission
+	fragmentable bool          // may be fragmented; true only for Request
+	direct       bool          // must not be relayed; true only for Echo
+	streaming    atomic.Bool   // a stream is carrying it, or just has
+	streams      int           // completed streams; guarded by streaming
 }
+
+func (m *message) frame() frame { return frame{m.kind, m.id, m.session.Load(), m.body} }
 
 // transmit sends a message in a packet, in fragments, or over a stream in the background. Errors count as packet loss.
 func (p *Peer) transmit(m *message) {
 	switch {
 	case p.fits(m.body) && m.direct:
-		p.sendPacket(nil, newPacket(p.out.header, m.frame))
+		p.sendPacket(nil, newPacket(p.out.header, m.frame()))
 	case p.fits(m.body):
-		_ = p.out.add(m.frame)
+		_ = p.out.add(m.frame())
 	case m.fragmentable && len(m.body) <= maxFragmented:
 		p.sendFragments(m)
 	default:
@@ -52,7 +57,7 @@ func (p *Peer) sendFragments(m *message) {
 	for fragment := range slices.Chunk(m.body, size) {
 		b = append(b[:0], byte(m.kind), byte(index), byte(count))
 		b = append(b, fragment...)
-		_ = p.out.add(frame{kind: kindFragment, id: m.id, body: b})
+		_ = p.out.add(frame{kind: kindFragment, id: m.id, session: m.session.Load(), body: b})
 		index++
 	}
 }
@@ -68,7 +73,7 @@ func (p *Peer) sendOverStream(m *message) {
 	}
 	p.e.cfg.Spawn(func() {
 		pause := streamPause
-		if p.sendLarge(relay, m.frame) {
+		if p.sendLarge(relay, m.frame()) {
 			m.streams++
 			pause <<= min(m.streams, 4) // the bytes may still be in flight
 		}
@@ -122,7 +127,7 @@ func (a *reassembler) add(f frame) (whole frame, ok bool) {
 		return whole, false
 	}
 	delete(a.partial, key)
-	return frame{key.kind, f.id, bytes.Join(m.fragments, nil)}, true
+	return frame{key.kind, f.id, f.session, bytes.Join(m.fragments, nil)}, true
 }
 
 // sweep drops incomplete messages that have stalled, such as the remains of a spurious retransmission.

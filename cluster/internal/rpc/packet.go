@@ -8,8 +8,8 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A packet is a sequence of msgpack values: the hop, the incarnations of the sender and the receiver, and then the
-// kind, ID and body of each frame. A large packet has one frame. Frames of unknown kinds are counted and dropped.
+// A packet is a sequence of msgpack values: the hop, the fields of the header, and then those of each frame. It may
+// have no frames, and a large packet has one. Frames of unknown kinds are counted and dropped.
 
 // kind is the type of a frame.
 type kind uint8
@@ -22,7 +22,7 @@ const (
 	kindControl                   // to Handlers.Control; expects a response
 	kindResponse                  // has the ID of its request
 	kindError                     // a response whose body is an error text
-	kindPoll                      // asks to retransmit the response to a request larger than a packet
+	kindPoll                      // asks for the response to a large request, or for the session number
 	kindAck                       // the caller has received the response
 	kindFragment                  // part of a request or response
 	kindEcho                      // a request of Echo; never relayed
@@ -33,10 +33,10 @@ const (
 )
 
 const (
-	// headerOverhead is the maximum encoded size of the hop and the two incarnations.
-	headerOverhead = 1 + 9 + 9
-	// frameOverhead is the maximum encoded size of a frame's kind, ID and length in a datagram.
-	frameOverhead = 1 + 9 + 3
+	// headerOverhead is the maximum encoded size of the hop and the header.
+	headerOverhead = 1 + 9 + 9 + 5
+	// frameOverhead is the maximum encoded size of a frame's kind, ID, session and length in a small packet.
+	frameOverhead = 1 + 9 + 5 + 3
 	// firstID makes every ID encode to 9 bytes, so that Echo can fill a packet exactly.
 	firstID = 1 << 32
 	// maxLarge bounds the large urgent messages in flight to one member, and separately the relayed ones.
@@ -50,10 +50,16 @@ func (k kind) isRouteFrame() bool {
 	return k == kindRelayPing || k == kindUseRelay || k == kindRelayPong
 }
 
+// needsSession reports whether frames of this kind use the receiver's reply cache.
+func (k kind) needsSession() bool {
+	return k == kindRequest || k == kindCall || k == kindControl || k == kindPoll
+}
+
 type frame struct {
-	kind kind
-	id   uint64
-	body []byte
+	kind    kind
+	id      uint64
+	session uint64 // the receiver's; 0 unless the frame is, or belongs to, a request
+	body    []byte
 }
 
 func (f frame) write(w *wire.Writer) {
@@ -64,6 +70,7 @@ func (f frame) write(w *wire.Writer) {
 func (f frame) writeHead(w *wire.Writer) {
 	w.Uint(uint64(f.kind))
 	w.Uint(f.id)
+	w.Uint(f.session)
 }
 
 // readFrame does not copy the body.
@@ -71,6 +78,7 @@ func readFrame(r *wire.Reader) frame {
 	var f frame
 	f.kind = kind(min(r.Uint(), uint64(kindEnd)))
 	f.id = r.Uint()
+	f.session = r.Uint()
 	f.body = r.Blob()
 	return f
 }
@@ -78,9 +86,12 @@ func readFrame(r *wire.Reader) frame {
 // header is the start of a packet, after its hop.
 type header struct {
 	from, to uint64 // incarnations
+	session  uint64 // the number that requests to the sender must carry
 }
 
-func readHeader(r *wire.Reader) header { return header{from: r.Uint(), to: r.Uint()} }
+func readHeader(r *wire.Reader) header {
+	return header{from: r.Uint(), to: r.Uint(), session: r.Uint()}
+}
 
 // packet is an outgoing packet.
 type packet struct {
@@ -102,6 +113,7 @@ func newPacket(h header, frames ...frame) *packet {
 	w.Uint(uint64(hopDirect))
 	w.Uint(h.from)
 	w.Uint(h.to)
+	w.Uint(h.session)
 	for _, f := range frames {
 		f.write(&w.Writer)
 	}

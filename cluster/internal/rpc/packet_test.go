@@ -28,8 +28,9 @@ func listener(h Handlers) *Endpoint {
 
 // No packet causes a panic or makes a request run twice.
 func FuzzPacket(f *testing.F) {
+	fragment := []byte{byte(kindRequest), 0, 1, 'x'}
 	for k := range kindEnd {
-		f.Add(newPacket(toListener, frame{kind: k, id: 9, body: []byte{byte(kindRequest), 0, 1, 'x'}}).Bytes())
+		f.Add(newPacket(toListener, frame{kind: k, id: 9, session: anySession + 1, body: fragment}).Bytes())
 	}
 	f.Fuzz(func(t *testing.T, in []byte) {
 		ran := map[uint64]bool{}
@@ -72,7 +73,8 @@ func TestPacketsThatAreDropped(t *testing.T) {
 }
 
 func TestFullFrameFillsAPacket(t *testing.T) {
-	w := newPacket(header{from: 1 << 32, to: 1 << 32}, frame{kind: kindControl, id: firstID, body: make([]byte, 900)})
+	w := newPacket(header{from: 1 << 32, to: 1 << 32, session: anySession},
+		frame{kind: kindEcho, id: firstID, session: anySession, body: make([]byte, 900)})
 	expect.Equal(t, "packet size", w.Len(), headerOverhead+frameOverhead+900)
 }
 
@@ -88,7 +90,8 @@ func TestReceivingDoesNotAllocate(t *testing.T) {
 func TestGoldenOfPackets(t *testing.T) {
 	golden.Value(t, "frame-kinds", []kind{kindMsg, kindUrgent, kindRequest, kindCall, kindControl, kindResponse, kindError,
 		kindPoll, kindAck, kindFragment, kindEcho, kindRelayPing, kindUseRelay, kindRelayPong})
-	p := newPacket(header{from: 1 << 40, to: 2 << 40}, frame{kind: kindRequest, id: firstID, body: []byte("first")})
+	p := newPacket(header{from: 1 << 40, to: 2 << 40, session: 3},
+		frame{kind: kindRequest, id: firstID, session: 4, body: []byte("first")})
 	frame{kind: kindAck, id: firstID + 1, body: nil}.write(&p.Writer)
 	golden.Written(t, "packet", p.Bytes())
 }

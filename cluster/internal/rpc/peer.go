@@ -31,7 +31,7 @@ type PeerConfig struct {
 	Stateless   bool // it is the second choice as a relay
 }
 
-// Peer holds the requests to and from one other process. It is safe for concurrent use.
+// Peer is the session with one other process, and holds the requests in both directions. It is safe for concurrent use.
 type Peer struct {
 	e         *Endpoint
 	name      string
@@ -40,27 +40,29 @@ type Peer struct {
 	stateless bool
 	createdAt time.Time
 
-	path      atomic.Pointer[Path]
-	received  atomic.Uint64 // see Received
-	urgent    atomic.Int32  // large messages of SendUrgent that are being sent
-	forwarded atomic.Int32  // large packets of other processes that this node is relaying to it
-	queued    atomic.Bool   // it is in Endpoint.queued
-	route     route
-	out       *batcher
-	calls     calls
-	replies   replyCache
-	fragments reassembler
+	absentSweeps int // since the directory last listed it; guarded by sessions.mu
+
+	theirSession atomic.Uint64 // the highest number that it has stated, or 0
+	path         atomic.Pointer[Path]
+	received     atomic.Uint64 // see Received
+	urgent       atomic.Int32  // large messages of SendUrgent that are being sent
+	forwarded    atomic.Int32  // large packets of other processes that this node is relaying to it
+	queued       atomic.Bool   // it is in Endpoint.queued
+	route        route
+	out          *batcher
+	calls        calls
+	replies      replyCache
+	fragments    reassembler
 }
 
-// Open returns a new Peer. Its packets are accepted once the directory lists it.
-func (e *Endpoint) Open(cfg PeerConfig) *Peer {
+func (e *Endpoint) newPeer(cfg PeerConfig, session uint64) *Peer {
 	p := &Peer{
 		e: e, name: cfg.Name, proc: Process(cfg.Incarnation), timing: cfg.Timing, stateless: cfg.Stateless,
 		createdAt: time.Now(),
 	}
-	p.path.Store(&cfg.Path)
 	p.out = &batcher{
-		header: header{from: e.cfg.Incarnation, to: cfg.Incarnation}, space: e.space, spawn: e.cfg.Spawn,
+		header: header{from: e.cfg.Incarnation, to: cfg.Incarnation, session: session},
+		space:  e.space, spawn: e.cfg.Spawn,
 		write: func(w *packet) { p.sendPacket(p.Relay(), w) },
 		drop:  func() { e.counters.dropBusy.Add(1) },
 	}
@@ -77,12 +79,3 @@ func (p *Peer) Received() uint64 { return p.received.Load() }
 
 // fits reports whether a frame with this body fits in a packet.
 func (p *Peer) fits(body []byte) bool { return len(body)+frameOverhead <= p.out.space }
-
-// sweepInterval is the least time between two sweeps.
-const sweepInterval = 3 * time.Second
-
-// Sweep frees stale responses and fragments.
-func (p *Peer) Sweep() {
-	p.replies.sweep()
-	p.fragments.sweep()
-}

@@ -43,6 +43,7 @@ func (e *Endpoint) receive(b []byte) *Peer {
 	if holder != from {
 		e.cfg.Membership.NoteNonMember(from.proc)
 	}
+	from.learnSession(h.session)
 	e.receiveFrames(r, via, from, holder)
 	if via == hopFromRelay {
 		return nil
@@ -81,6 +82,8 @@ func (e *Endpoint) dispatch(from, holder *Peer, f frame) {
 	switch {
 	case f.kind >= kindEnd:
 		e.counters.dropNewer.Add(1)
+	case f.kind.needsSession() && f.session != from.out.header.session && f.session != anySession:
+		from.rejectSession(f)
 	case f.kind == kindResponse, f.kind == kindError:
 		from.handleResponse(f)
 	case f.kind == kindPoll:

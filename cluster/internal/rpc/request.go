@@ -2,8 +2,10 @@ package rpc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -91,7 +93,7 @@ func (p *Peer) startRequest(k kind, body []byte, done func([]byte, error)) (id u
 	if err != nil {
 		return 0, err
 	}
-	p.transmit(&r.message)
+	p.sendRequest(r)
 	return r.id, nil
 }
 
@@ -105,7 +107,11 @@ func (p *Peer) newCall(k kind, body []byte, done func([]byte, error)) (*call, er
 	r.kind = k
 	r.body = bytes.Clone(body)
 	r.fragmentable = k == kindRequest
-	r.direct = k == kindEcho
+	r.session.Store(p.theirSession.Load())
+	if k == kindEcho {
+		r.direct = true
+		r.session.Store(anySession)
+	}
 	if err := p.acquireSlot(r); err != nil {
 		return nil, err
 	}
@@ -223,10 +229,34 @@ func (p *Peer) resend(r *call) {
 		return // it becomes due again
 	}
 	p.e.counters.resends.Add(1)
-	p.transmit(&r.message)
-	if !p.fits(r.body) {
-		_ = p.out.add(frame{kind: kindPoll, id: r.id}) // perhaps only the response was lost
+	if sent := p.sendRequest(r); sent && !p.fits(r.body) {
+		p.poll(r) // perhaps only the response was lost
 	}
+}
+
+// sendRequest transmits a request. If the receiver's session is unknown, it asks for that instead and returns false.
+func (p *Peer) sendRequest(r *call) bool {
+	r.session.CompareAndSwap(0, p.theirSession.Load())
+	if r.session.Load() == 0 {
+		p.poll(r)
+		return false
+	}
+	p.transmit(&r.message)
+	return true
+}
+
+func (p *Peer) poll(r *call) {
+	_ = p.out.add(frame{kind: kindPoll, id: r.id, session: r.session.Load()})
+}
+
+// pending returns the requests that wait for a response, oldest first.
+func (p *Peer) pending() []*call {
+	p.calls.mu.Lock()
+	all := slices.Clone(p.calls.slots)
+	p.calls.mu.Unlock()
+	all = slices.DeleteFunc(all, func(r *call) bool { return r == nil })
+	slices.SortFunc(all, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
+	return all
 }
 
 // mayResend charges the retransmission of a request to the budget. It returns false if the budget is empty.
@@ -292,6 +322,8 @@ func (p *Peer) abortReason(r *call) error {
 		return ErrClosed
 	case age >= requestTimeout:
 		return context.DeadlineExceeded
+	case r.session.Load() > anySession && r.session.Load() < p.theirSession.Load():
+		return errSessionEnded
 	case r.kind != kindRequest:
 		if s.Peers[p.proc] != p {
 			return ErrUnknownMember

@@ -48,7 +48,7 @@ func (s *replyCache) sweep() {
 	for i := range s.slots {
 		slot := &s.slots[i]
 		slot.sweeps++
-		if slot.sweeps > int(requestTimeout/sweepInterval) {
+		if slot.sweeps > retainSweeps {
 			slot.resp = nil
 		}
 	}
@@ -123,7 +123,7 @@ func (e *Endpoint) reply(to *Peer, requestKind kind, id uint64, body []byte, err
 		k = kindError
 		body = []byte(err.Error())
 	}
-	resp := &message{frame: frame{kind: k, id: id, body: bytes.Clone(body)}}
+	resp := &message{kind: k, id: id, body: bytes.Clone(body)}
 	resp.fragmentable = requestKind == kindRequest
 	resp.direct = requestKind == kindEcho
 	if to.replies.store(id, resp) {

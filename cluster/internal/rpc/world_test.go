@@ -48,6 +48,7 @@ type node struct {
 
 	mu       sync.Mutex
 	executed map[string]int
+	sent     [][]byte // as an eavesdropper records it
 }
 
 func (n *node) Directory() *Directory       { return n.listed.Load() }
@@ -77,6 +78,23 @@ func (n *node) count(msg []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.executed[string(msg)]++
+}
+
+func (n *node) record(packet []byte) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.sent = append(n.sent, packet)
+}
+
+// replayTo delivers all packets that n has ever sent.
+func (n *node) replayTo(other *node) {
+	n.mu.Lock()
+	recording := slices.Clone(n.sent)
+	n.mu.Unlock()
+	for _, packet := range recording {
+		other.Receive(packet)
+	}
+	synctest.Wait()
 }
 
 // handleRequest does what the first word of the request says.
@@ -147,11 +165,13 @@ type simPath struct {
 func (p simPath) String() string { return p.to }
 
 func (p simPath) SendPacket(b []byte, _ bool) error {
+	p.from.record(bytes.Clone(b))
 	_, err := p.from.socket.WriteTo(bytes.Clone(b), p.to)
 	return err
 }
 
 func (p simPath) SendLarge(head, body []byte) error {
+	p.from.record(slices.Concat(head, body))
 	conn, err := p.from.socket.DialTimeout(p.to, 5*time.Second)
 	if err != nil {
 		return err
