@@ -141,7 +141,7 @@ func guessAddress(h host, own []netip.Addr) (netip.Addr, error) {
 func firstAddress(c Config) (netip.Addr, error) {
 	var seeds []netip.Addr
 	for _, text := range c.Join {
-		if s, _ := parseSeed(text); s.addr.IsValid() {
+		if s, _ := parseSeed("join", text); s.addr.IsValid() {
 			seeds = append(seeds, s.addr.Addr())
 		}
 	}

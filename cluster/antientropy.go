@@ -36,9 +36,6 @@ func (c *Cluster) compareDigests() {
 	if len(all) == 0 {
 		return
 	}
-	if !c.cfg.Stateless && rand.IntN(4) > 0 { // among hundreds of peers, the few links that matter would go unchecked
-		all = preferStateful(all)
-	}
 	p := all[rand.IntN(len(all))]
 	ctx, cancel := context.WithTimeout(c.ctx, controlTimeout)
 	defer cancel()

@@ -92,7 +92,7 @@ func checkLocalSeeds(ctx context.Context, c Config, bind netip.Addr) error {
 	resolved := make([][]netip.AddrPort, len(c.Join))
 	var wg sync.WaitGroup
 	for i, text := range c.Join {
-		if s, err := parseSeed(text); err == nil {
+		if s, err := parseSeed("join", text); err == nil {
 			wg.Go(func() { resolved[i], _ = s.resolve(ctx, c.Resolver) }) // lookupLoop logs a failure, and retries
 		}
 	}

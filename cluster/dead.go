@@ -30,24 +30,16 @@ type processInfo struct {
 	died  time.Time                      // when its death was proven, or zero
 	left  bool                           // it announced that it was leaving
 
-	accepted  []byte // the metadata that memberlist last reported as alive
-	stateless bool   // never changes, so it may be read without the lock
+	accepted []byte // the metadata that memberlist last reported as alive
 }
 
 func (t *processInfo) addr() netip.AddrPort { return *t.at.Load() }
 func (t *processInfo) dead() bool           { return !t.died.IsZero() }
 
-// evictsBefore orders records for eviction: those of stateless processes first, then the oldest.
-func (t *processInfo) evictsBefore(other *processInfo) bool {
-	if t.stateless != other.stateless {
-		return t.stateless
-	}
-	return t.since.Before(other.since)
-}
-
 // Dead reports whether a process is provably dead: its address refuses connections, another process responds there, it
 // announced that it left, or it was removed with Forget. Neither a timeout nor a new process of the same name at
 // another address is proof. Dead takes at most 300 ms, and returns false for an unknown process.
+// A stateless node neither probes nor can be probed, so it knows only of servers that have left.
 //
 // Call it only for a process that is already unresponsive, because a firewall that refuses connections looks like a
 // crash. A dead member is lost in this node's next view. The proof holds until the process is seen again.
@@ -61,7 +53,7 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 		c.mu.Unlock()
 		return true
 	}
-	if t == nil {
+	if t == nil || c.cfg.stateless() {
 		c.mu.Unlock()
 		return false
 	}
@@ -158,9 +150,7 @@ func (c *Cluster) recordDeaths(res probeResult) {
 		case t.since.After(res.began): // The process may have started after the probe.
 		case t.proc != res.proc && !t.dead():
 			t.died = time.Now()
-			if !t.stateless {
-				c.speedUpSearch()
-			}
+			c.speedUpSearch()
 			c.refreshView()
 		case t.proc == res.proc && t.dead() && !t.died.After(res.began): // It responded after its supposed death.
 			t.died = time.Time{}
@@ -180,14 +170,14 @@ func (c *Cluster) revokeDeath(p *peer) {
 }
 
 // processInfoOf returns the record of a process, creating it with addr if needed. Called with mu held.
-func (c *Cluster) processInfoOf(wire string, proc uint64, addr netip.AddrPort, stateless bool) *processInfo {
+func (c *Cluster) processInfoOf(wire string, proc uint64, addr netip.AddrPort) *processInfo {
 	if t := c.processes[wire]; t != nil {
 		return t
 	}
 	if len(c.processes) >= len(c.peers)+maxProcessInfos {
 		c.evictProcessInfo()
 	}
-	t := &processInfo{proc: proc, since: time.Now(), stateless: stateless}
+	t := &processInfo{proc: proc, since: time.Now()}
 	t.at.Store(&addr)
 	c.processes[wire] = t
 	return t
@@ -200,18 +190,20 @@ func (c *Cluster) evictProcessInfo() {
 		if c.peers[t.proc] != nil {
 			continue
 		}
-		if oldest == "" || t.evictsBefore(c.processes[oldest]) {
+		if oldest == "" || t.since.Before(c.processes[oldest].since) {
 			oldest = wire
 		}
 	}
 	delete(c.processes, oldest)
-	c.transport.RemoveRedirect(oldest)
+	if !c.cfg.stateless() {
+		c.transport.RemoveRedirect(oldest)
+	}
 }
 
 // locate returns the record of a process named by gossip, after updating its address. Called with mu held.
 func (c *Cluster) locate(name string, n *memberlist.Node, m *meta) *processInfo {
 	ip, _ := netip.AddrFromSlice(n.Addr)
-	t := c.processInfoOf(n.Name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port), m.Stateless)
+	t := c.processInfoOf(n.Name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port))
 	c.noteMove(name, t, m)
 	return t
 }

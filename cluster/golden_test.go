@@ -40,6 +40,6 @@ func TestGoldenOfDatagrams(t *testing.T) {
 }
 
 func TestAnUnknownOperationIsNotSupported(t *testing.T) {
-	_, err := new(Cluster).handleControl(nil, wire.Marshal(control{Op: 200}))
+	_, err := new(Cluster).handleControl(new(peer), wire.Marshal(control{Op: 200}))
 	expect.Equal(t, "error", err, wire.ErrNotSupported)
 }

@@ -91,12 +91,13 @@ func TestWithoutASecretTheSeedIsZero(t *testing.T) {
 	})
 }
 
-func TestRingCallbackErrorFailsStart(t *testing.T) {
+func TestSettingsCallbackErrorFailsStart(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		cfg := w.seeded("n1", secret('a', 16))
 		cfg.Transport = w.transport(1)
 		no := errors.New("no")
-		_, err := Start(t.Context(), cfg, Events{Ring: func(r ring.Config) error {
+		_, err := Start(t.Context(), cfg, Events{Settings: func(s Settings) error {
+			r := s.Ring
 			expect.Equal(t, "ring", r, ring.Config{Seed: hashSeed(cfg.Secrets[0], "jatah"), Partitions: ring.DefaultPartitions})
 			return no
 		}})

@@ -45,10 +45,8 @@ func (c *Cluster) join(ctx context.Context) error {
 	c.refreshView()
 	c.contactAll(ctx, c.stragglerTimeout())
 	c.decideSeed()
-	if c.events.Ring != nil {
-		if err := c.events.Ring(c.cfg.Ring); err != nil {
-			return err
-		}
+	if err := c.reportSettings(); err != nil {
+		return err
 	}
 	// A member decides requests for other nodes, so it needs the register first.
 	c.refreshView()
@@ -60,9 +58,19 @@ func (c *Cluster) join(ctx context.Context) error {
 	}))
 }
 
-// contactAll runs a push/pull with every stateful process and sends an introduction to every stateless one, including
-// those that it discovers along the way. A process drops packets from unknown senders, so this is what lets a single
-// packet from broadcastMeta update every view at nearly the same time.
+// reportSettings calls Events.Settings.
+func (c *Cluster) reportSettings() error {
+	if c.events.Settings == nil {
+		return nil
+	}
+	c.mu.Lock()
+	s := c.meta.settings()
+	c.mu.Unlock()
+	return c.events.Settings(s)
+}
+
+// contactAll runs a push/pull with every process, including those that it discovers along the way. A process drops
+// packets from unknown senders, so this is what lets broadcastMeta update every view at nearly the same time.
 //
 // The seeds are contacted again, so that two nodes that joined through one seed simultaneously find each other. The
 // call returns after wait at the latest, because a member may be dead.
@@ -72,15 +80,9 @@ func (c *Cluster) contactAll(ctx context.Context, wait time.Duration) {
 	contacted := map[netip.AddrPort]bool{}
 	done := make(chan struct{}, maxPushPulls)
 	running := 0
-	introduction, err := c.introduction()
 	for {
 		for _, p := range c.livePeers() {
 			if contacted[p.addr()] || running >= maxPushPulls {
-				continue
-			}
-			if p.stateless && err == nil {
-				_ = c.transport.SendDatagram(introduction, p.addr(), p.dest) // broadcastMeta repairs a loss
-				contacted[p.addr()] = true
 				continue
 			}
 			started := c.spawn(func() {
@@ -169,7 +171,7 @@ func (c *Cluster) seedResults() seedResults {
 	for _, l := range c.lookups {
 		s.waiting = s.waiting || l.asOf.IsZero()
 	}
-	for _, a := range c.searchedSeeds() {
+	for _, a := range c.seedAddrs() {
 		ep := c.endpointAt(a)
 		if ep.outcome == transport.Untried {
 			s.waiting = true

@@ -15,8 +15,8 @@ type LinkStatus struct {
 	RoundTrip time.Duration // of the small packet; 0 unless the response came by UDP
 }
 
-// CheckLink tests the direct link to a member with a small packet, a full packet and a stream. It requests each
-// response first by UDP and then by TCP, which distinguishes the two directions as well as the two protocols. It
+// CheckLink tests the direct link to another stateful node with a small packet, a full packet and a stream. It requests
+// each response first by UDP and then by TCP, which distinguishes the two directions as well as the two protocols. It
 // retransmits lost packets and takes at most a second. It fails if the member is unknown or the node is closed.
 func (c *Cluster) CheckLink(ctx context.Context, to string) (LinkStatus, error) {
 	p, err := c.peer(to)
@@ -51,7 +51,7 @@ func (c *Cluster) retryOverTCP(p *peer) {
 const linkCheckInterval = 10 * time.Second
 
 // watchLink logs if a peer responds over TCP but not over UDP. The failure detector falls back to TCP, so it hides this
-// fault. If the peer is stateful, the fault remains in View.LinkErr until packets pass or the peer is gone.
+// fault. It remains in View.LinkErr until packets pass or the peer is gone.
 func (c *Cluster) watchLink(p *peer) {
 	defer p.watched.Store(false)
 	for {
@@ -69,7 +69,7 @@ func (c *Cluster) watchLink(p *peer) {
 			p.linkErr = c.linkError(p, link)
 			c.warn("link", "cluster: the network drops packets between nodes", "error", p.linkErr)
 		}
-		done := p.linkErr == nil || p.stateless
+		done := p.linkErr == nil
 		c.mu.Unlock()
 		c.refreshView()
 		if done || !c.sleep(linkCheckInterval) {

@@ -43,15 +43,15 @@ func (c *Cluster) seedAddrs() []netip.AddrPort {
 }
 
 // MissingSeeds returns the entries of Config.Join that have no usable address, or one at which this node has found
-// neither itself nor a peer. The addresses of stateless nodes do not count, because those come and go.
+// neither itself nor a peer.
 func (c *Cluster) MissingSeeds() (entries []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	missing := map[netip.AddrPort]bool{}
-	for a, last := range c.lastProcesses(c.seedAddrs()) {
+	for _, a := range c.seedAddrs() {
 		proc := c.endpointAt(a).proc
 		found := proc == process(c.inc) || c.aliveLocked(proc)
-		missing[a] = !found && (last == nil || !last.stateless)
+		missing[a] = !found
 	}
 	for _, l := range c.lookups {
 		if len(l.usable) == 0 || slices.ContainsFunc(l.usable, func(a netip.AddrPort) bool { return missing[a] }) {

@@ -58,7 +58,7 @@ func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
 // trimLost drops members that left long ago, and evicts entries beyond maxLost and maxForgotten. Called with mu held.
 func (c *Cluster) trimLost(now time.Time) {
 	maps.DeleteFunc(c.lost, func(_ string, l lostMember) bool {
-		return l.left && now.Sub(l.since) > leftRetention && !c.orphaned()
+		return l.left && now.Sub(l.since) > leftRetention
 	})
 	for len(c.lost) > maxLost {
 		var oldest string
@@ -190,7 +190,7 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 	if malformed || forgotten || alive {
 		return
 	}
-	t := c.processInfoOf(wireName(l.Name, proc), proc, addr, false)
+	t := c.processInfoOf(wireName(l.Name, proc), proc, addr)
 	if l.Left {
 		t.left = true
 	}

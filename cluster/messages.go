@@ -141,6 +141,9 @@ func (m membership) Directory() *rpc.Directory { return &m.c.snap.Load().directo
 func (m membership) HasLeft(name string, proc uint64) bool {
 	m.c.mu.Lock()
 	defer m.c.mu.Unlock()
+	if p := m.c.streamed[proc]; p != nil {
+		return p.left
+	}
 	t := m.c.processes[wireName(name, proc)]
 	return t != nil && t.left
 }

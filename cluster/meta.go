@@ -38,7 +38,7 @@ const (
 // metaVersion and the existing fields of meta must not change, so that builds of any protocol can report a mismatch.
 const metaVersion = 1
 
-// meta is the metadata that a process gossips. memberlist allows 512 bytes.
+// meta is the metadata that a process gossips, or sends in a greeting. memberlist allows 512 bytes.
 type meta struct {
 	Format      uint8
 	State       state
@@ -70,6 +70,7 @@ type meta struct {
 	RedisCluster bool
 
 	Stateless bool
+	WAN       bool
 }
 
 var errMeta = errors.New("jatah: the peer is not a Jatah node")
@@ -84,7 +85,8 @@ func newMeta(c Config, inc Incarnation, now time.Time) meta {
 	m.Newest = cmp.Or(c.newest, protocolVersion)
 	m.SeedPending = c.SecretSeed && len(c.Secrets) > 0
 	m.Secrets = fingerprints(c.Secrets)
-	m.Stateless = c.Stateless
+	m.Stateless = c.stateless()
+	m.WAN = c.Profile == WAN
 	m.Redis = c.Redis
 	m.RedisCluster = c.RedisCluster
 	return m
@@ -106,12 +108,32 @@ func decodeMeta(known string, b []byte) (name string, m meta, err error) {
 	return name, m, nil
 }
 
-// checkSettings returns an error that names the first shared setting on which two nodes disagree.
-func (m *meta) checkSettings(o *meta) error {
+func (m *meta) settings() Settings {
+	return Settings{
+		Ring:         ring.Config{Partitions: m.Partitions, Seed: m.Seed},
+		SyncInterval: m.Sync, RedisCluster: m.RedisCluster, WAN: m.WAN,
+	}
+}
+
+func (m *meta) adopt(s Settings) {
+	m.Partitions, m.Seed = s.Ring.Partitions, s.Ring.Seed
+	m.Sync, m.RedisCluster, m.WAN = s.SyncInterval, s.RedisCluster, s.WAN
+}
+
+// checkProtocol returns an error if two nodes have no protocol in common.
+func (m *meta) checkProtocol(o *meta) error {
 	if m.commonProtocol(o) == 0 {
 		return fmt.Errorf("%w: protocol is %s here and %s there, so the nodes are incompatible: upgrade the older node, "+
 			"one release at a time",
 			errMismatch, m.protocols(), o.protocols())
+	}
+	return nil
+}
+
+// checkSettings returns an error that names the first shared setting on which two nodes disagree.
+func (m *meta) checkSettings(o *meta) error {
+	if err := m.checkProtocol(o); err != nil {
+		return err
 	}
 	for _, f := range []struct {
 		field        string

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -12,7 +11,7 @@ import (
 )
 
 // A write to the register is pushed to every member immediately. To repair missed writes, each node also pulls from new
-// members, and from a random one every second.
+// members, and from a random stateful one every second.
 
 const (
 	// pullInterval is the time between two pulls from random members, plus up to 50% jitter.
@@ -22,21 +21,54 @@ const (
 )
 
 // Announce pushes the register's entries for names to all members. Call it after a write. It returns once every node
-// that is still a member has them. After an error, the remaining members get them with their next pull.
+// that is still a member has them. After an error, the remaining members get them with their next pull. So does
+// a stateless node that has no stream at the moment: it has usually been killed, so Announce does not wait for it.
 func (c *Cluster) Announce(ctx context.Context, names ...string) error {
 	var pushes []control
 	for _, records := range c.cfg.Register.Pushes(names) {
 		pushes = append(pushes, control{Op: opPush, Data: records})
 	}
-	if err := c.sendControlAll(ctx, c.others(), pushes...); err != nil {
+	if err := c.push(ctx, pushes); err != nil {
 		return fmt.Errorf("jatah: not all members have received the change yet: %w", err)
 	}
 	return nil
 }
 
-// others lists the other members in random order.
-func (c *Cluster) others() []*peer {
-	all := slices.Collect(maps.Values(c.snap.Load().byName))
+// push sends writes to the members, and waits for their responses.
+func (c *Cluster) push(ctx context.Context, pushes []control) error {
+	if !c.cfg.stateless() {
+		return c.sendControlAll(ctx, append(c.stateful(), c.connected()...), pushes...)
+	}
+	// The servers pull from this node only when it connects, so the push must go on even if the caller gives up.
+	done := make(chan error, 1)
+	if !c.spawn(func() { done <- c.sendControlAll(c.ctx, c.stateful(), pushes...) }) {
+		return ErrClosed
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// servePush applies a push. That of a stateless node goes on to the other stateless nodes, which it cannot reach. Every
+// server passes it on, because any of them may lack a stream to some.
+func (c *Cluster) servePush(from *peer, push control) error {
+	c.logRejected(from, c.cfg.Register.Apply(push.Data))
+	if !from.stateless {
+		return nil
+	}
+	return c.sendControlAll(c.ctx, slices.DeleteFunc(c.connected(), func(p *peer) bool { return p == from }), push)
+}
+
+// stateful lists the other stateful members in random order.
+func (c *Cluster) stateful() (all []*peer) {
+	for _, p := range c.snap.Load().byName {
+		if !p.stateless {
+			all = append(all, p)
+		}
+	}
 	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return all
 }
@@ -44,15 +76,7 @@ func (c *Cluster) others() []*peer {
 // catchUp fetches the register before a joining node serves its first request. It completes a pull from the first
 // member that responds within pullInterval.
 func (c *Cluster) catchUp(ctx context.Context) {
-	from := c.others()
-	// Prefer stateful members, which are less likely to have just been killed.
-	stateful := 0
-	for i, p := range from {
-		if !p.stateless {
-			from[i], from[stateful] = from[stateful], p
-			stateful++
-		}
-	}
+	from := c.stateful()
 	if len(from) == 0 {
 		return
 	}
@@ -79,7 +103,7 @@ func (c *Cluster) catchUp(ctx context.Context) {
 
 func (c *Cluster) pullLoop() {
 	met := c.snap.Load().byName
-	c.pull(c.others(), pullFanout) // catchUp completed a pull from only one of them
+	c.pull(c.stateful(), pullFanout) // catchUp completed a pull from only one of them
 	tick := time.NewTicker(pullInterval + rand.N(pullInterval/2))
 	defer tick.Stop()
 	for {
@@ -88,15 +112,14 @@ func (c *Cluster) pullLoop() {
 			all := c.snap.Load().byName
 			var fresh []*peer
 			for name, p := range all { // The order of a map is random enough.
-				bothStateless := c.cfg.Stateless && p.stateless // or hundreds would pull from each one that joins
-				if met[name] != p && !bothStateless {
+				if met[name] != p && !p.stateless && !c.cfg.stateless() { // see activate for the others
 					fresh = append(fresh, p)
 				}
 			}
 			c.pull(fresh, pullFanout)
 			met = all
 		case <-tick.C:
-			c.pull(c.others(), 1)
+			c.pull(c.stateful(), 1)
 		case <-c.ctx.Done():
 			return
 		}

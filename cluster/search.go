@@ -97,13 +97,12 @@ func (c *Cluster) dueAddresses(now time.Time, interval time.Duration) (due []net
 		return nil
 	}
 	waits := make(map[netip.AddrPort]time.Duration)
-	orphaned := c.orphaned()
 	for name, l := range c.lost {
-		if (!l.left || orphaned) && name != c.cfg.Name {
+		if !l.left && name != c.cfg.Name {
 			waits[l.addr] = min(max(now.Sub(l.since)/lostDivisor, interval), maxLostInterval)
 		}
 	}
-	for _, a := range c.searchedSeeds() {
+	for _, a := range c.seedAddrs() {
 		waits[a] = interval
 	}
 	delete(waits, c.Addr())
@@ -127,29 +126,6 @@ func (c *Cluster) dueAddresses(now time.Time, interval time.Duration) (due []net
 		c.endpoints[a].tried = now
 	}
 	return due
-}
-
-// searchedSeeds returns the seeds without those at which gossip lists a stateless peer. Join may lead to hundreds of
-// them, and no quorum needs their response. Called with mu held.
-func (c *Cluster) searchedSeeds() (seeds []netip.AddrPort) {
-	for a, last := range c.lastProcesses(c.seedAddrs()) {
-		listed := last != nil && c.aliveLocked(last.proc)
-		if !listed || !last.stateless {
-			seeds = append(seeds, a)
-		}
-	}
-	return seeds
-}
-
-// orphaned reports whether this node is stateless and has no stateful peer. It then searches even for members that have
-// left, because Join may not lead to them, and they do not know this node when they return. Called with mu held.
-func (c *Cluster) orphaned() bool {
-	for _, p := range c.peers {
-		if p.live() && !p.stateless {
-			return false
-		}
-	}
-	return c.cfg.Stateless
 }
 
 // endpointAt returns the endpoint of an address, creating it if needed. Called with mu held.
@@ -249,13 +225,7 @@ func (c *Cluster) seedQuorum() bool {
 	// Addresses at which the same process responded belong to one host.
 	hosts := map[uint64]bool{process(c.inc): true}
 	for a, last := range c.lastProcesses(c.seedAddrs()) {
-		if last != nil && last.stateless {
-			continue
-		}
 		ep := c.endpointAt(a)
-		if p := c.peers[ep.proc]; p != nil && p.stateless { // at an address that it does not advertise
-			continue
-		}
 		ok := ep.outcome == transport.Responded || ep.outcome == transport.Refused || c.isForgotten(last)
 		switch {
 		case ep.proc != 0:

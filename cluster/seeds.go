@@ -18,7 +18,7 @@ const (
 	lookupTimeout = 3 * time.Second
 )
 
-// seed is one parsed entry of Config.Join.
+// seed is one parsed entry of Config.Join or Config.Servers.
 type seed struct {
 	text string
 	addr netip.AddrPort // an address; or else
@@ -28,24 +28,24 @@ type seed struct {
 }
 
 // parseSeed parses "host:port", "[v6]:port", "host" or "dns+srv://name".
-func parseSeed(s string) (seed, error) {
+func parseSeed(setting, s string) (seed, error) {
 	text := strings.TrimSpace(s)
 	if name, ok := strings.CutPrefix(text, srvPrefix); ok {
 		if name == "" || strings.ContainsAny(name, "/: ") {
-			return seed{}, fmt.Errorf("%w: join %q, want %s_service._proto.name", ErrConfig, s, srvPrefix)
+			return seed{}, fmt.Errorf("%w: %s %q, want %s_service._proto.name", ErrConfig, setting, s, srvPrefix)
 		}
 		return seed{text: text, srv: name}, nil
 	}
 	if i := strings.Index(text, "://"); i >= 0 {
-		return seed{}, fmt.Errorf("%w: join %q: unknown scheme %q, want host:port or %sname",
-			ErrConfig, s, text[:i], srvPrefix)
+		return seed{}, fmt.Errorf("%w: %s %q: unknown scheme %q, want host:port or %sname",
+			ErrConfig, setting, s, text[:i], srvPrefix)
 	}
-	host, port, err := splitHostPort("join", text)
+	host, port, err := splitHostPort(setting, text)
 	if err != nil {
 		return seed{}, err
 	}
 	if host == "" || port == 0 {
-		return seed{}, fmt.Errorf("%w: join %q: want a host and a port other than 0", ErrConfig, s)
+		return seed{}, fmt.Errorf("%w: %s %q: want a host and a port other than 0", ErrConfig, setting, s)
 	}
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return seed{text: text, addr: netip.AddrPortFrom(ip.Unmap(), port)}, nil

@@ -22,7 +22,7 @@ func TestParseSeed(t *testing.T) {
 		"nodes":                      "nodes 7946",
 		"dns+srv://_jatah._tcp.zone": "srv _jatah._tcp.zone",
 	} {
-		s, err := parseSeed(in)
+		s, err := parseSeed("join", in)
 		got := s.addr.String()
 		switch {
 		case err != nil:
@@ -52,7 +52,7 @@ func TestParseSeed(t *testing.T) {
 		"dns+srv://":            "want dns+srv://",
 		"dns+srv://a.example:1": "want dns+srv://",
 	} {
-		if _, err := parseSeed(in); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
+		if _, err := parseSeed("join", in); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v, want one with %q", in, err, want)
 		}
 	}
@@ -63,7 +63,7 @@ func FuzzParseSeed(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, in string) {
-		s, err := parseSeed(in)
+		s, err := parseSeed("join", in)
 		if err != nil {
 			expect.Equal(t, "error", err, ErrConfig)
 			return

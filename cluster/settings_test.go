@@ -104,7 +104,7 @@ func TestRejectionReachesOnlyMatchingJoinAttempts(t *testing.T) {
 		for attempt := range concerned {
 			c.attempts[attempt] = struct{}{}
 		}
-		c.noteRejection([]*memberlist.Node{n2.ml.LocalNode()}, errMismatch)
+		c.noteRejection([]*memberlist.Node{n2.ml.(*memberlist.Memberlist).LocalNode()}, errMismatch)
 		for attempt, want := range concerned {
 			if got := attempt.rejection != nil; got != want {
 				t.Errorf("%v, process %x: rejected %v, want %v", attempt.addr, attempt.proc, got, want)

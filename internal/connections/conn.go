@@ -268,11 +268,17 @@ func (c *Conn) Write(b []byte) (int, error) {
 func (c *Conn) Close() error {
 	c.EndHandshake()
 	err := c.Conn.Close()
+	c.Detach()
+	return err
+}
+
+// Detach frees the connection's place but leaves it open, for a server that bounds it by other means.
+func (c *Conn) Detach() {
+	c.EndHandshake()
 	c.close.Do(func() {
 		c.release()
 		c.MeterInput(0, 0)
 	})
-	return err
 }
 
 // release frees everything but the Holds, which count as closing until they are set to 0.

@@ -1,7 +1,8 @@
 package connections
 
 // The process's limit on open files is divided so that no port can exhaust it. Clients get three quarters and incoming
-// cluster streams an eighth. The rest is reserved for outgoing streams, listeners, state files and reloads.
+// cluster streams an eighth. The lasting streams of stateless nodes get a sixteenth. The rest is reserved for outgoing
+// streams, listeners, state files and reloads.
 
 // unlimited is the limit on systems that have none, or a higher one.
 const unlimited = 1 << 30
@@ -15,3 +16,6 @@ func FilesForClients() int {
 
 // FilesForCluster returns how many incoming cluster streams may be open at once.
 func FilesForCluster() int { return max(4, fileLimit()/8) }
+
+// FilesForStateless returns how many connections may be open at once for stateless nodes.
+func FilesForStateless() int { return max(2, fileLimit()/16) }

@@ -28,7 +28,7 @@ type PeerConfig struct {
 	Incarnation uint64
 	Path        Path
 	Timing      Timing
-	Stateless   bool // it is the second choice as a relay
+	NoRelay     bool // the peer is no relay, and its packets never take one
 }
 
 // Peer is the session with one other process, and holds the requests in both directions. It is safe for concurrent use.
@@ -37,7 +37,7 @@ type Peer struct {
 	name      string
 	proc      uint64
 	timing    Timing
-	stateless bool
+	noRelay   bool
 	createdAt time.Time
 
 	absentSweeps int // since the directory last listed it; guarded by sessions.mu
@@ -57,7 +57,7 @@ type Peer struct {
 
 func (e *Endpoint) newPeer(cfg PeerConfig, session uint64) *Peer {
 	p := &Peer{
-		e: e, name: cfg.Name, proc: Process(cfg.Incarnation), timing: cfg.Timing, stateless: cfg.Stateless,
+		e: e, name: cfg.Name, proc: Process(cfg.Incarnation), timing: cfg.Timing, noRelay: cfg.NoRelay,
 		createdAt: time.Now(),
 	}
 	p.out = &batcher{
@@ -70,6 +70,15 @@ func (e *Endpoint) newPeer(cfg PeerConfig, session uint64) *Peer {
 }
 
 func (p *Peer) currentPath() Path { return *p.path.Load() }
+
+// SetPath replaces the path, and retransmits the pending requests at once. They were probably lost with the old path,
+// and may have used up their budget since.
+func (p *Peer) SetPath(path Path) {
+	p.path.Store(&path)
+	for _, r := range p.pending() {
+		p.sendRequest(r)
+	}
+}
 
 // Name returns the name of the peer's node.
 func (p *Peer) Name() string { return p.name }

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -55,8 +54,10 @@ type route struct {
 func (e *Endpoint) checkRoutes() {
 	s := e.directory()
 	for _, p := range s.Peers {
-		e.checkInbound(s, p)
-		e.checkOutbound(s, p)
+		if !p.noRelay {
+			e.checkInbound(s, p)
+			e.checkOutbound(s, p)
+		}
 	}
 }
 
@@ -79,22 +80,18 @@ func (e *Endpoint) checkInbound(s *Directory, p *Peer) {
 	if relay != nil && s.Members[relay.name] == relay { // replace a leaving member while it still forwards
 		r.requested.Store(relay.proc)
 		p.sendRouteFrame(relay, kindUseRelay)
-	} else if relay = s.randomRelay(r.missed%2 == 0); relay != nil {
+	} else if relay = s.randomRelay(); relay != nil {
 		p.sendRouteFrame(relay, kindRelayPing)
 	}
 }
 
-// randomRelay returns a member whose packets arrive directly, or nil. Only checkRoutes calls it. A stateful
-// relay lasts longer, but may not reach the peer, so only every other attempt prefers one.
-func (s *Directory) randomRelay(stateful bool) *Peer {
+// randomRelay returns a member whose packets arrive directly, or nil. Only checkRoutes calls it.
+func (s *Directory) randomRelay() *Peer {
 	var candidates []*Peer
 	for _, p := range s.Members {
-		if p.route.missed < maxMissedChecks {
+		if !p.noRelay && p.route.missed < maxMissedChecks {
 			candidates = append(candidates, p)
 		}
-	}
-	if stateful && slices.ContainsFunc(candidates, func(p *Peer) bool { return !p.stateless }) {
-		candidates = slices.DeleteFunc(candidates, func(p *Peer) bool { return p.stateless })
 	}
 	if len(candidates) == 0 {
 		return nil

@@ -1,0 +1,140 @@
+package cluster
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/jatah-io/jatah/cluster/internal/rpc"
+	"github.com/jatah-io/jatah/cluster/internal/stream"
+)
+
+const (
+	// maxStateless bounds the stateless peers of a server. It lets a thousand instances be replaced all at once.
+	maxStateless = 2048
+	// lingerTime is how long a stateless node stays a member without a stream. It may well be alive, and about to redial.
+	lingerTime = 5 * time.Second
+)
+
+// SetOffer sets what this server tells each stateless node, now and when one connects: see [Cluster.Offer]. It has at
+// most 16 MiB, and must not be modified afterwards.
+func (c *Cluster) SetOffer(b []byte) {
+	c.mu.Lock()
+	c.offer = b
+	c.mu.Unlock()
+	c.refreshView()
+}
+
+// accept serves a connection from a stateless node until it ends.
+func (c *Cluster) accept(conn net.Conn) {
+	select {
+	case <-c.firstView:
+	default: // This node has no settings to tell yet, and the caller will redial.
+		return
+	}
+	err := c.streams.Serve(conn, func(s *stream.Stream) {
+		c.logRefusal(conn, c.serveStateless(&connection{Stream: s}))
+	})
+	c.logRefusal(conn, err)
+}
+
+// logRefusal logs why a connection has ended, if an operator can do something about it.
+func (c *Cluster) logRefusal(conn net.Conn, err error) {
+	for _, reason := range []error{stream.ErrSecret, stream.ErrFull, errMismatch} {
+		if errors.Is(err, reason) {
+			c.mu.Lock()
+			c.warn("refuse "+reason.Error(), "cluster: refused a stateless node", "address", conn.RemoteAddr(), "error", err)
+			c.mu.Unlock()
+		}
+	}
+}
+
+// serveStateless reads the stream of a stateless node, which becomes a member with its first greeting.
+func (c *Cluster) serveStateless(conn *connection) error {
+	var p *peer
+	err := c.receiveStream(conn, func(g greeting) (err error) {
+		if p != nil {
+			return c.updateStateless(p, g.Self)
+		}
+		p, err = c.admit(conn, g.Self)
+		if err == nil {
+			c.activate(p, conn)
+		} else if errors.Is(err, errMismatch) { // let it find the same mismatch, and report it
+			c.introduce(conn)
+			c.sleep(drainTime)
+		}
+		return err
+	})
+	if p != nil {
+		c.detachStateless(p, conn)
+	}
+	return err
+}
+
+// admit attaches a stream to its stateless node. Only the protocol must match, because the node adopts all settings.
+func (c *Cluster) admit(conn *connection, id identity) (*peer, error) {
+	name, m, err := decodeMeta(id.Wire, id.Meta)
+	if err != nil || !m.Stateless {
+		return nil, errMeta
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.meta.checkProtocol(&m); err != nil {
+		return nil, err
+	}
+	p := c.streamed[process(m.Incarnation)]
+	if p == nil {
+		if len(c.streamed) >= maxStateless {
+			return nil, stream.ErrFull
+		}
+		p = c.addStreamed(name, m, &processInfo{proc: process(m.Incarnation)})
+	}
+	addr, _ := netip.ParseAddrPort(conn.String()) // it is only for display
+	p.at.Store(&addr)
+	p.update(m)
+	c.attach(p, conn)
+	return p, nil
+}
+
+// updateStateless applies a later greeting, such as one with other secrets.
+func (c *Cluster) updateStateless(p *peer, id identity) error {
+	_, m, err := decodeMeta(p.wire, id.Meta)
+	if err != nil || !m.Stateless {
+		return errMeta
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.update(m)
+	c.refreshView()
+	return nil
+}
+
+// detachStateless notes the end of a stream, and drops its node unless that returns in time.
+func (c *Cluster) detachStateless(p *peer, conn *connection) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p.conn != conn {
+		return
+	}
+	p.conn = nil
+	p.detachedAt = time.Now()
+	time.AfterFunc(lingerTime, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if p.conn == nil && time.Since(p.detachedAt) >= lingerTime && c.streamed[p.proc] == p {
+			delete(c.streamed, p.proc)
+			c.refreshView()
+		}
+	})
+}
+
+// dialMember connects to another server, for a splice.
+func (c *Cluster) dialMember(proc uint64) (net.Conn, error) {
+	s := c.snap.Load()
+	p := s.byProc[proc]
+	if p == nil || p.stateless || s.byName[p.name] != p {
+		return nil, rpc.ErrUnknownMember
+	}
+	return c.transport.DialTimeout(p.addr().String(), c.pingTimeout)
+}

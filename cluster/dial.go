@@ -1,0 +1,312 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/jatah-io/jatah/cluster/internal/stream"
+)
+
+const (
+	// firstServerWait is how long Start waits for a server. The limiter must not keep an application from starting.
+	firstServerWait = 2 * time.Second
+	dialTimeout     = 2 * time.Second
+	// dialStagger is how long one attempt can delay the next, because an address may lead to a host that is gone.
+	dialStagger = 50 * time.Millisecond
+	// The pause between attempts doubles from minRedial. It ends at maxRedial while a server has no stream, and otherwise
+	// at maxIdleRedial.
+	minRedial     = 25 * time.Millisecond
+	maxRedial     = time.Second
+	maxIdleRedial = 10 * time.Second
+	// quietRetries is how many retries may fail before their errors are logged. A few fail in any restart of a server.
+	quietRetries = 4
+)
+
+// dialer keeps a stateless node connected to all servers. It dials only Config.Servers, and never the addresses that
+// the servers advertise, which it may be unable to reach.
+type dialer struct {
+	c       *Cluster
+	addrs   []seed
+	changed chan struct{} // a stream has ended, or there is a new server
+
+	settingsMu lock // held while settings are adopted or reported, and guards reported
+	reported   bool // Events.Settings has had its first call
+
+	// Cluster.mu guards these fields.
+	handshakes map[uint64]bool // the servers with which one is running
+	lastErr    error           // of an attempt; one that matches ErrConfig stays
+}
+
+// startStateless is Start for a node with Config.Servers.
+func (c *Cluster) startStateless(ctx context.Context) error {
+	d := &dialer{c: c, changed: make(chan struct{}, 1), settingsMu: make(lock, 1), handshakes: map[uint64]bool{}}
+	for _, text := range c.cfg.Servers {
+		s, _ := parseSeed("servers", text) // checked by withDefaults
+		d.addrs = append(d.addrs, s)
+	}
+	c.setMeta(func(m *meta) {
+		m.State = active
+		if m.SeedPending { // until a server responds; right unless the secret has been rotated
+			m.Seed, m.SeedPending = hashSeed(c.cfg.Secrets[0], c.cfg.ClusterName), false
+		}
+	})
+	c.spawn(c.viewLoop)
+	c.spawn(d.run)
+	if err := d.awaitServers(ctx); err != nil {
+		return err
+	}
+	if err := d.reportSettings(); err != nil {
+		return err
+	}
+	c.catchUp(ctx)
+	if c.events.Joining != nil {
+		c.events.Joining(c)
+	}
+	c.ready.Store(true)
+	c.refreshView()
+	<-c.firstView
+	c.spawn(c.pullLoop)
+	return nil
+}
+
+// awaitServers waits for a first server, and then briefly for the others, which may be dead. It fails only if no server
+// has accepted this node, and the configuration is to blame.
+func (d *dialer) awaitServers(ctx context.Context) error {
+	c := d.c
+	d.await(ctx, firstServerWait, func(n census) bool { return n.servers > 0 })
+	d.await(ctx, stragglerWait, func(n census) bool { return n.missing == 0 })
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("jatah: connecting to the servers: %w", err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case len(c.streamed) > 0:
+	case errors.Is(d.lastErr, ErrConfig):
+		return d.lastErr
+	default:
+		c.log.Warn("cluster: no server could be reached, retrying", "servers", c.cfg.Servers, "error", d.lastErr)
+	}
+	return nil
+}
+
+func (d *dialer) await(ctx context.Context, timeout time.Duration, done func(census) bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for ctx.Err() == nil && !done(d.count()) {
+		select {
+		case <-d.c.progress:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// census counts the known servers.
+type census struct {
+	servers, missing int  // all, and those without a stream
+	improvable       bool // a stream is spliced, or there may be unknown servers
+}
+
+func (n census) urgent() bool { return n.missing > 0 || n.servers == 0 }
+
+func (d *dialer) count() (n census) {
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	for _, p := range d.c.streamed {
+		if p.left {
+			continue
+		}
+		n.servers++
+		if p.conn == nil {
+			n.missing++
+		} else if p.conn.spliced || p.conn.greeting.Incomplete {
+			n.improvable = true
+		}
+	}
+	return n
+}
+
+// pause returns how long to wait after so many attempts. The first ones follow each other at once: one for each server,
+// to find it by redialing, and then one for each splice.
+func (n census) pause(attempts int) time.Duration {
+	if n.missing > 0 && attempts < 2*n.servers {
+		return 0
+	}
+	longest := maxIdleRedial
+	if n.urgent() {
+		longest = maxRedial
+	}
+	doublings := min(max(0, attempts-2*n.servers), 10)
+	d := min(longest, minRedial<<doublings)
+	return d/2 + rand.N(d/2) // so that all instances do not return at the same moment
+}
+
+// run makes one attempt at a time for as long as a stream is needed, until Close.
+func (d *dialer) run() {
+	attempts := 0 // since the last change
+	turn := rand.IntN(1 << 16)
+	for d.c.ctx.Err() == nil {
+		var next <-chan time.Time
+		if n := d.count(); n.urgent() || n.improvable {
+			attempts++
+			turn++
+			d.start(&attempt{
+				d: d, turn: turn, settled: make(chan struct{}, 1),
+				maySplice: attempts > n.servers, logs: n.urgent() && attempts > 2*n.servers+quietRetries,
+			})
+			next = time.After(d.count().pause(attempts))
+		}
+		select {
+		case <-next:
+		case <-d.changed:
+			attempts = 0
+		case <-d.c.ctx.Done():
+		}
+	}
+}
+
+// start runs an attempt in the background, and waits until it has a result or is slow.
+func (d *dialer) start(a *attempt) {
+	d.c.spawn(a.run)
+	select {
+	case <-a.settled:
+	case <-time.After(dialStagger):
+	case <-d.c.ctx.Done():
+	}
+}
+
+// attempt is one connection, from its dial to its end.
+type attempt struct {
+	d         *dialer
+	turn      int           // selects the address
+	maySplice bool          // redialing has not found all servers
+	logs      bool          // an error of the network is worth a log line
+	settled   chan struct{} // it has a server, or has ended
+
+	wanted uint64 // the process with which it shakes hands, or 0
+	conn   *connection
+	server *peer // nil until a greeting has been accepted
+}
+
+func (a *attempt) run() {
+	defer wake(a.settled)
+	d, c := a.d, a.d.c
+	if c.ready.Load() {
+		c.counters.rejoins.Add(1)
+	}
+	address := d.addrs[a.turn%len(d.addrs)]
+	err := a.connect(address)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case a.server == nil:
+		delete(d.handshakes, a.wanted)
+		if err != nil && c.ctx.Err() == nil {
+			a.noteError(address, err)
+		}
+	case a.server.conn == a.conn:
+		a.server.conn = nil
+		d.listServers()
+		wake(d.changed)
+	}
+}
+
+// connect dials, and reads the stream until it ends. It returns nil if it has reached a server that it does not need.
+func (a *attempt) connect(address seed) error {
+	c := a.d.c
+	raw, err := a.dial(address)
+	if err != nil {
+		return err
+	}
+	hangUp := func() { _ = raw.Close() }
+	defer hangUp()
+	defer context.AfterFunc(c.ctx, hangUp)()
+	hello, err := stream.Hail(raw)
+	if err != nil {
+		return err
+	}
+	if !a.chooseServer(hello.Process) {
+		return nil
+	}
+	s, err := c.streams.Connect(raw, hello, a.wanted)
+	if err != nil {
+		return err
+	}
+	a.conn = &connection{Stream: s, spliced: a.wanted != hello.Process}
+	c.introduce(a.conn)
+	return c.receiveStream(a.conn, a.greeted)
+}
+
+// dial resolves an entry of Config.Servers, and connects to each of its addresses in turn.
+func (a *attempt) dial(address seed) (net.Conn, error) {
+	ctx, cfg := a.d.c.ctx, &a.d.c.cfg
+	addrs, err := address.resolve(ctx, cfg.Resolver)
+	if len(addrs) == 0 {
+		return nil, cmp.Or(err, errors.New("the name has no address"))
+	}
+	slices.SortFunc(addrs, netip.AddrPort.Compare) // DNS servers shuffle their records
+	to := addrs[a.turn/len(a.d.addrs)%len(addrs)]
+	if cfg.Transport != nil {
+		return cfg.Transport.DialTimeout(to.String(), dialTimeout)
+	}
+	if len(cfg.Secrets) == 0 && !cfg.Insecure && !to.Addr().IsLoopback() {
+		return nil, fmt.Errorf("%w: servers %s (%s) is not on loopback: set the secret of the servers, "+
+			"or set insecure to run without one", ErrConfig, address.text, to.Addr())
+	}
+	return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", to.String())
+}
+
+// chooseServer sets a.wanted: to the server that was reached if it lacks a direct stream, or else to one that a splice
+// should lead to. It returns false if there is none.
+func (a *attempt) chooseServer(reached uint64) bool {
+	d, c := a.d, a.d.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	claim := func(proc uint64) bool {
+		if d.handshakes[proc] {
+			return false
+		}
+		a.wanted, d.handshakes[proc] = proc, true
+		return true
+	}
+	p := c.streamed[reached]
+	hasDirectStream := p != nil && p.conn != nil && !p.conn.spliced
+	if !hasDirectStream && claim(reached) {
+		return true
+	}
+	for proc, p := range c.streamed { // The order of a map is random enough.
+		if a.maySplice && p.conn == nil && !p.left && claim(proc) {
+			return true
+		}
+	}
+	return false
+}
+
+// noteError counts a failed attempt, and logs each kind of error at most once a minute. Called with Cluster.mu held.
+func (a *attempt) noteError(address seed, err error) {
+	d, c := a.d, a.d.c
+	if errors.Is(err, stream.ErrSecret) {
+		err = fmt.Errorf("%w: the server at %s has a different secret or none, or another cluster name than %q; "+
+			"give this node the secret and the cluster name of the servers", errSecret, address.text, c.cfg.ClusterName)
+	}
+	if !errors.Is(d.lastErr, ErrConfig) {
+		d.lastErr = err
+	}
+	if !c.ready.Load() {
+		return // awaitServers reports it
+	}
+	c.counters.rejoinErrors.Add(1)
+	if a.logs || errors.Is(err, ErrConfig) {
+		kind := strings.Join(strings.FieldsFunc(err.Error(), unicode.IsDigit), "") // without ports and addresses
+		c.warn("dial "+kind, "cluster: cannot connect to a server, retrying", "address", address.text, "error", err)
+	}
+}

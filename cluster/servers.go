@@ -1,0 +1,166 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+)
+
+// This file has what a stateless node learns from greetings: the servers, their settings and their offers.
+
+// Offer returns what a server has passed to [Cluster.SetOffer], or nil if this node has no stream to it. An empty name
+// means any server. The caller must not modify the result.
+func (c *Cluster) Offer(server string) []byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.streamed {
+		if p.conn != nil && (server == "" || p.name == server) {
+			return p.conn.offer
+		}
+	}
+	return nil
+}
+
+// Unconnected returns the sorted names of the servers to which this stateless node has no stream.
+func (c *Cluster) Unconnected() (names []string) {
+	if !c.cfg.stateless() {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, p := range c.snap.Load().byName {
+		if p.conn == nil {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// greeted handles a greeting of a server. The first one completes the attempt.
+func (a *attempt) greeted(g greeting) error {
+	c := a.d.c
+	if a.server != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		a.conn.greeting = g
+		a.d.listServers()
+		if g.Incomplete {
+			wake(a.d.changed)
+		}
+		return nil
+	}
+	if err := a.attach(g); err != nil {
+		return err
+	}
+	c.activate(a.server, a.conn)
+	wake(a.settled)
+	wake(c.progress)
+	return nil
+}
+
+// attach begins to use a server, if this node can follow its settings.
+func (a *attempt) attach(g greeting) error {
+	d, c := a.d, a.d.c
+	name, m, err := decodeMeta(g.Self.Wire, g.Self.Meta)
+	if err != nil {
+		return err
+	}
+	d.settingsMu.lock()
+	defer d.settingsMu.unlock()
+	first := len(c.connected()) == 0
+	if err := d.followSettings(&m, first); err != nil {
+		return fmt.Errorf("%w (server %q)", err, name)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(d.handshakes, a.wanted)
+	a.conn.greeting = g
+	a.server = d.server(g.Self)
+	c.attach(a.server, a.conn)
+	d.listServers()
+	if first { // an outage has ended, so the other servers need not wait for the backoff
+		wake(d.changed)
+	}
+	return nil
+}
+
+// followSettings adopts the settings of the first server, and requires the same of the others. Called with settingsMu
+// held.
+func (d *dialer) followSettings(theirs *meta, first bool) error {
+	c := d.c
+	c.mu.Lock()
+	ours := c.meta
+	c.mu.Unlock()
+	before := ours.settings()
+	if first {
+		ours.adopt(theirs.settings())
+	}
+	if err := ours.checkSettings(theirs); err != nil {
+		return err
+	}
+	if ours.seedDiffers(theirs) {
+		return fmt.Errorf("%w: the servers belong to two clusters; list those of only one, or let them join each other",
+			errMismatch)
+	}
+	if ours.settings() == before {
+		return nil
+	}
+	if d.reported && c.events.Settings != nil {
+		if err := c.events.Settings(ours.settings()); err != nil {
+			return fmt.Errorf("%w: %w", errMismatch, err)
+		}
+	}
+	c.setMeta(func(m *meta) { m.adopt(ours.settings()) })
+	return nil
+}
+
+// reportSettings makes the first call of Events.Settings.
+func (d *dialer) reportSettings() error {
+	d.settingsMu.lock()
+	defer d.settingsMu.unlock()
+	err := d.c.reportSettings()
+	d.reported = err == nil
+	return err
+}
+
+// listServers keeps the servers that have a stream, and those that any of them lists. Without a stream, the last list
+// stays, because this node's own network may be at fault. Called with Cluster.mu held.
+func (d *dialer) listServers() {
+	c := d.c
+	var reported, selves []identity
+	for _, p := range c.streamed {
+		if p.conn != nil {
+			reported = append(reported, p.conn.greeting.Servers...)
+			selves = append(selves, p.conn.greeting.Self)
+		}
+	}
+	if len(selves) == 0 {
+		return
+	}
+	listed := map[*peer]bool{}
+	for _, id := range slices.Concat(reported, selves) { // a server's own word is the latest, so it comes last
+		listed[d.server(id)] = true
+	}
+	maps.DeleteFunc(c.streamed, func(_ uint64, p *peer) bool { return !listed[p] })
+	c.refreshView()
+}
+
+// server updates or creates the peer of a server. It returns nil if id is malformed. Called with Cluster.mu held.
+func (d *dialer) server(id identity) *peer {
+	c := d.c
+	name, m, err := decodeMeta(id.Wire, id.Meta)
+	if err != nil {
+		return nil
+	}
+	addr, _ := netip.ParseAddrPort(id.Addr) // this node never dials it
+	p := c.streamed[process(m.Incarnation)]
+	if p == nil {
+		p = c.addStreamed(name, m, c.processInfoOf(id.Wire, process(m.Incarnation), addr))
+		wake(d.changed)
+	}
+	p.at.Store(&addr)
+	p.update(m)
+	return p
+}
