@@ -40,15 +40,20 @@ func StartCluster(tb testing.TB, size int, cfg jatah.Config) *Cluster {
 	tb.Helper()
 	c := NewCluster(tb, 1)
 	cfg.Expect = size
-	cfg.Join = nil
-	for i := 1; i <= size; i++ {
-		cfg.Join = append(cfg.Join, Addr(i))
-	}
+	cfg.Join = Addrs(size)
 	for i := 1; i <= size; i++ {
 		c.Open(i, cfg)
 	}
 	WaitReady(tb, c.Nodes()...)
 	return c
+}
+
+// Addrs returns the addresses of the hosts 1 to n, for Config.Join or Config.Servers.
+func Addrs(n int) (addrs []string) {
+	for i := 1; i <= n; i++ {
+		addrs = append(addrs, Addr(i))
+	}
+	return addrs
 }
 
 // StartFleet returns a settled cluster of servers, followed by instances that are stateless if there are servers.
@@ -58,7 +63,11 @@ func StartFleet(tb testing.TB, seed uint64, servers, instances int, limits []jat
 	c := NewCluster(tb, seed)
 	c.SetConditions(simnet.Conditions{DelayMin: 500 * time.Microsecond, DelayMax: 500 * time.Microsecond})
 	for i := 1; i <= servers+instances; i++ {
-		c.Open(i, jatah.Config{Join: []string{Addr(1)}, Limits: limits, Stateless: servers > 0 && i > servers})
+		if servers > 0 && i > servers {
+			c.Open(i, jatah.Config{Servers: Addrs(servers)})
+		} else {
+			c.Open(i, jatah.Config{Join: []string{Addr(1)}, Limits: limits})
+		}
 		time.Sleep(37 * time.Millisecond) // so that the ticks of the nodes do not coincide
 	}
 	WaitReady(tb, c.Nodes()...)
