@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/internal/rpc"
 	"github.com/jatah-io/jatah/cluster/internal/stream"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 const (
@@ -50,24 +51,52 @@ func (c *Cluster) logRefusal(conn net.Conn, err error) {
 	}
 }
 
-// serveStateless reads the stream of a stateless node, which becomes a member with its first greeting.
+// caller is the stateless node at the other end of one stream. Only the goroutine that reads the stream uses it.
+type caller struct {
+	c      *Cluster
+	conn   *connection
+	peer   *peer // nil until its first greeting, which makes it a member
+	active bool  // it has sent a packet
+}
+
+// serveStateless reads the stream of a stateless node until it ends.
 func (c *Cluster) serveStateless(conn *connection) error {
-	var p *peer
-	err := c.receiveStream(conn, func(g greeting) (err error) {
-		if p != nil {
-			return c.updateStateless(p, g.Self)
+	from := &caller{c: c, conn: conn}
+	err := conn.Receive(from.handle)
+	if from.peer != nil {
+		c.detachStateless(from.peer, conn)
+	}
+	return err
+}
+
+func (from *caller) handle(t stream.Type, b []byte) error {
+	switch {
+	case t == stream.Greeting:
+		return from.greeted(b)
+	case t == stream.Packet && from.peer != nil:
+		// Its first packet shows that it has our greeting. Before that, it would respond on its old stream.
+		if !from.active {
+			from.active = true
+			from.c.activate(from.peer, from.conn)
 		}
-		p, err = c.admit(conn, g.Self)
-		if err == nil {
-			c.activate(p, conn)
-		} else if errors.Is(err, errMismatch) { // let it find the same mismatch, and report it
-			c.introduce(conn)
-			c.sleep(drainTime)
-		}
+		from.c.rpc.Receive(b)
+	}
+	return nil
+}
+
+func (from *caller) greeted(b []byte) (err error) {
+	c := from.c
+	var g greeting
+	if err := wire.Unmarshal(b, &g); err != nil {
 		return err
-	})
-	if p != nil {
-		c.detachStateless(p, conn)
+	}
+	if from.peer != nil {
+		return c.updateStateless(from.peer, g.Self)
+	}
+	from.peer, err = c.admit(from.conn, g.Self)
+	if errors.Is(err, errMismatch) { // let it find the same mismatch, and report it
+		c.introduce(from.conn)
+		c.sleep(drainTime)
 	}
 	return err
 }

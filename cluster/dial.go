@@ -243,7 +243,7 @@ func (a *attempt) connect(address seed) error {
 	}
 	a.conn = &connection{Stream: s, spliced: a.wanted != hello.Process}
 	c.introduce(a.conn)
-	return c.receiveStream(a.conn, a.greeted)
+	return a.conn.Receive(a.handle)
 }
 
 // dial resolves an entry of Config.Servers, and connects to each of its addresses in turn.

@@ -1,16 +1,15 @@
-// Package cluster tracks which nodes are alive and carries messages between them. It uses memberlist for failure
-// detection, and shares one port with it.
+// Package cluster tracks which nodes are alive and carries messages between them. Stateful nodes gossip with
+// memberlist, which detects their failures, and share one port with it. A stateless node only dials that port.
 //
-// The package is part of Jatah's engine, and has no compatibility promise. Applications use package jatah.
-//
-// This package has no compatibility promise and may change in any release; use package jatah. The exception is
-// cluster/simnet, which is meant for your tests and is as stable as package jatah.
+// The package is part of Jatah's engine, and has no compatibility promise. Applications use package jatah, and their
+// tests may use cluster/simnet, which is as stable as that.
 //
 // # Terms
 //
 //   - process: one run of a node, identified by a random [Incarnation].
-//   - peer: another process that memberlist considers alive.
+//   - peer: another process that memberlist considers alive, or that a greeting has named.
 //   - member: a live process that has finished joining and holds its name.
+//   - server: a stateful node, as a stateless one sees it.
 //   - view: an immutable list of the members, as this node sees them.
 //   - lost member: a stateful one that has failed or left gracefully, and is still remembered.
 //   - probe: a short TCP exchange that identifies the process at an address. Probes discover members and prove deaths.
@@ -21,8 +20,8 @@
 // # Guarantees
 //
 //   - Views are delivered in order, on one goroutine, with consecutive Seq numbers.
-//   - [Cluster.SendUrgent] does not wait for Events.Packet, however slow that handler is.
-//   - A timeout is never a proof of death: see [Cluster.Dead].
+//   - Between stateful nodes, [Cluster.SendUrgent] does not wait for Events.Packet, however slow that handler is.
+//   - Neither a timeout nor a closed stream is a proof of death: see [Cluster.Dead].
 //   - A node that chose its own address advertises a new one when the host's changes, and remains the same process.
 //   - A name belongs to one process. A second process is rejected while the first one responds, and never enters a
 //     view. If two processes have the same name after a network partition, all nodes pick the same winner. The loser
@@ -35,12 +34,12 @@
 //     except that requests are also accepted from a process that is joining or has just left.
 //   - A node that joins or leaves notifies each member directly. Without packet loss, all views change within a few
 //     round trips.
-//   - If the link between two members fails, a third member that reaches both relays their packets within seconds.
+//   - If the link between two members fails, a server that reaches both passes on their packets within seconds.
 //   - Nodes that have lost each other keep trying to reconnect for as long as they run. Nobody searches for a stateless
 //     node, which finds the stateful ones itself.
 //   - A write to Config.Register reaches every member in one round trip. A partitioned member receives it within seconds
 //     of reconnecting.
-//   - Secrets can be rotated at run time without dropping a packet: see [Cluster.SetSecrets].
+//   - Secrets can be rotated at run time without failing a request: see [Cluster.SetSecrets].
 //   - A node with no protocol version in common cannot join. Fields added by a newer version are ignored.
 //   - Close stops all goroutines that Start created.
 //
@@ -58,7 +57,10 @@
 // The goroutine that sends a message writes it to the UDP socket, and the goroutine that reads it runs the handler.
 // Messages sent during a write are batched into the next packet, and so are those of [Cluster.QueueSend] and
 // [Cluster.QueueRequest]. A Request or its response is fragmented if it has up to 64 KiB. Anything else that exceeds a
-// packet uses one of memberlist's TCP streams.
+// packet uses one of memberlist's TCP streams. Package internal/rpc implements all of that.
+//
+// Between a stateless node and a server, the same packets travel on one lasting stream, which has its own goroutines
+// for reading and writing: see greeting.go and package internal/stream. Stateless nodes cannot send to each other.
 //
 // Gossip carries each process's metadata: its protocol versions, the settings that must match, the hash seed and the
 // fingerprints of its secrets. SECURITY.md describes what an attacker on the network can do.
@@ -72,8 +74,8 @@
 //
 // # Lock order
 //
-//	addrMu, secretsMu or leaveMu -> announceMu -> memberlist's locks -> Cluster.mu -> closeMu
-//	leaveMu or Cluster.mu -> the locks of package rpc -> closeMu
+//	addrMu, secretsMu, leaveMu or settingsMu -> announceMu -> memberlist's locks -> Cluster.mu -> closeMu
+//	leaveMu or Cluster.mu -> the locks of the packages rpc and stream -> closeMu
 //
 // memberlist calls the delegate with its own locks held, so Cluster.mu is never held during a call into memberlist.
 // All other mutexes are leaves.

@@ -25,6 +25,9 @@ func TestGoldenOfMembers(t *testing.T) {
 	golden.Value(t, "control", control{Op: opPing, Name: "n2", Addr: "a:1", Proc: 1 << 39, Data: []byte("data")})
 	golden.Value(t, "control-operations",
 		[]op{opLeave, opForget, opMeta, opDigest, opPing, opPush, opPull, opFetch})
+	golden.Value(t, "greeting", greeting{
+		Self: identity{"n1/1", "a:1", []byte("meta")}, Servers: []identity{{Wire: "n2/2"}}, Incomplete: true,
+	})
 	golden.Value(t, "digest-answer", digestResponse{Digest: 1 << 60})
 	golden.Value(t, "ping-answer", pingResponse{Alive: true})
 }

@@ -88,29 +88,6 @@ func (c *Cluster) greetAll(v *View, s *snapshot) {
 	}
 }
 
-// receiveStream handles the messages of a stream until it ends, or greeted rejects a greeting.
-func (c *Cluster) receiveStream(conn *connection, greeted func(greeting) error) error {
-	return conn.Receive(func(t stream.Type, b []byte) error {
-		switch t {
-		case stream.Packet:
-			c.rpc.Receive(b)
-		case stream.Offer:
-			if c.cfg.stateless() {
-				c.mu.Lock()
-				conn.offer = b
-				c.mu.Unlock()
-			}
-		case stream.Greeting:
-			var g greeting
-			if err := wire.Unmarshal(b, &g); err != nil {
-				return err
-			}
-			return greeted(g)
-		}
-		return nil
-	})
-}
-
 // addStreamed creates a peer that gossip does not know. It has no stream yet. Called with mu held.
 func (c *Cluster) addStreamed(name string, m meta, info *processInfo) *peer {
 	profile := c.cfg.Profile
@@ -140,12 +117,11 @@ func (c *Cluster) attach(p *peer, conn *connection) {
 		time.AfterFunc(drainTime, p.conn.Close)
 	}
 	p.conn = conn
-	p.rpc.SetPath(conn.Stream)
 	c.refreshView()
 }
 
-// activate follows attach, on the goroutine that reads the stream. It waits until the snapshot lists the peer, whose
-// first packets would otherwise be dropped. Then it pulls the register, since either end may have missed writes.
+// activate begins to send on an attached stream, and pulls the register, since either end may have missed writes. It
+// first blocks the reader of the stream until the snapshot lists the peer, whose packets would otherwise be dropped.
 func (c *Cluster) activate(p *peer, conn *connection) {
 	for s := c.snap.Load(); s.byProc[p.proc] != p; s = c.snap.Load() {
 		select {
@@ -154,7 +130,12 @@ func (c *Cluster) activate(p *peer, conn *connection) {
 			return
 		}
 	}
-	c.pull([]*peer{p}, 1)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p.conn == conn {
+		p.rpc.SetPath(conn.Stream)
+		c.pull([]*peer{p}, 1)
+	}
 }
 
 // connected lists the peers that have a stream and have not left.

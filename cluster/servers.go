@@ -5,6 +5,9 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+
+	"github.com/jatah-io/jatah/cluster/internal/stream"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // This file has what a stateless node learns from greetings: the servers, their settings and their offers.
@@ -36,6 +39,26 @@ func (c *Cluster) Unconnected() (names []string) {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// handle handles a message from a server.
+func (a *attempt) handle(t stream.Type, b []byte) error {
+	c := a.d.c
+	switch t {
+	case stream.Packet:
+		c.rpc.Receive(b)
+	case stream.Offer:
+		c.mu.Lock()
+		a.conn.offer = b
+		c.mu.Unlock()
+	case stream.Greeting:
+		var g greeting
+		if err := wire.Unmarshal(b, &g); err != nil {
+			return err
+		}
+		return a.greeted(g)
+	}
+	return nil
 }
 
 // greeted handles a greeting of a server. The first one completes the attempt.

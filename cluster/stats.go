@@ -14,7 +14,7 @@ type Stats struct {
 	DropForeign   int64 // corrupt, or with a different cluster name or secret
 	DropBusy      int64 // a queue was full, or all handlers were busy
 
-	Rejoins, RejoinErrors int64 // attempts to reach seeds and lost members after startup
+	Rejoins, RejoinErrors int64 // attempts to reach seeds, lost members and servers after startup
 	LookupErrors          int64 // of Config.Join
 }
 
