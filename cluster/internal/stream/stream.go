@@ -41,8 +41,9 @@ const (
 	// maxQueuedInAll, so that stalled streams cannot stop the others.
 	maxQueued = 1 << 20
 	ownBuffer = 16 << 10
-	// maxTransfers bounds the large packets that wait in one stream. They refer to their senders' bytes.
-	maxTransfers = 64
+	// maxTransfers bounds the large packets that wait in one stream. They only refer to their senders' bytes, and a query
+	// of a thousand instances has many responses at once.
+	maxTransfers = 1024
 
 	// A stream sends an empty packet after idleChecks without output, and ends after silentChecks without input. Counting
 	// checks rather than time keeps a process that was frozen from closing good streams.
