@@ -24,7 +24,7 @@ func (c Config) Warnings() (all []string) {
 		all = append(all, "without Bind, this node runs alone and admits the whole limit by itself: "+
 			"set Bind and Join, or remove "+strings.Join(unused, " and "))
 	}
-	if c.Stateless && c.Expect != 0 {
+	if c.stateless() && c.Expect != 0 {
 		all = append(all, "Expect has no effect on a stateless node, which never starts a cluster: "+
 			"set it on the stateful nodes")
 	}

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -239,7 +240,7 @@ func (s *server) prepareReload(next config.Config) (change func(), err error) {
 // reloadSecrets applies changed secrets. Turning encryption on or off needs a restart.
 func (s *server) reloadSecrets(next config.Config) {
 	secrets := next.Node.Secrets()
-	encrypted := len(secrets) > 0 && next.Node.Bind != ""
+	encrypted := len(secrets) > 0 && next.Node.Clustered()
 	if !encrypted || slices.EqualFunc(s.secrets, secrets, bytes.Equal) {
 		return
 	}
@@ -253,7 +254,8 @@ func (s *server) reloadSecrets(next config.Config) {
 // wait returns when the node has ended, for whatever reason.
 func (s *server) wait(ctx context.Context) error {
 	name := s.node.Name()
-	s.Logger.Info("joined", "node", name, "cluster", cmp.Or(s.node.Addr(), "none"), "limits", len(s.Config.Limits))
+	cluster := cmp.Or(s.node.Addr(), strings.Join(s.Config.Node.Servers, ","), "none")
+	s.Logger.Info("joined", "node", name, "cluster", cluster, "limits", len(s.node.Limits()))
 	if err := s.node.WaitReady(ctx); err == nil { // otherwise the node or ctx has ended, see below
 		s.Logger.Info("ready", "node", name, "http", s.httpAddr)
 	}

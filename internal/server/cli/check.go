@@ -95,7 +95,9 @@ func describeConfig(w io.Writer, sources *config.Sources, cfg config.Config) err
 	if files := sources.LimitFiles(); cfg.LimitsDir != "" {
 		fmt.Fprintf(w, "limits also from %s: %s\n", cfg.LimitsDir, cmp.Or(strings.Join(files, ", "), "no files yet"))
 	}
-	if len(cfg.Limits) == 0 && cfg.Redis.Bind == "" {
+	if len(cfg.Node.Servers) > 0 {
+		fmt.Fprintln(w, "limits come from the servers, and replace those of the same name here")
+	} else if len(cfg.Limits) == 0 && cfg.Redis.Bind == "" {
 		fmt.Fprintln(w, "no limits: each take must bring its own definition, such as 100/min,burst=20")
 	}
 	fromRules := len(cfg.Envoy.Rules.Limits()) // these come last, and describeEnvoyRules shows them
@@ -107,12 +109,12 @@ func describeConfig(w io.Writer, sources *config.Sources, cfg config.Config) err
 }
 
 func describeCluster(cfg config.Config) string {
-	if cfg.Node.Bind == "" {
+	if !cfg.Node.Clustered() {
 		return "alone, without a cluster"
 	}
 	text := "cluster on " + cfg.Node.Bind
-	if cfg.Node.Stateless {
-		text += ", stateless"
+	if len(cfg.Node.Servers) > 0 {
+		text = "stateless, dials " + strings.Join(cfg.Node.Servers, " ")
 	}
 	if len(cfg.Node.Join) > 0 {
 		text += ", joins " + strings.Join(cfg.Node.Join, " ")

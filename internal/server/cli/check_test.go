@@ -34,7 +34,7 @@ func TestCheckReportsSettingsWithoutEffect(t *testing.T) {
 		{"edge: {client_header: Forwarded}", "error.*no proxy is trusted"},
 		{"limits: [{name: a, algorithm: concurrency, max: 5, costs: {/a: 2}}]", "warning: costs"},
 		{"limits: [{name: a, rate: 5/s, mode: hybrid, fallback: wait}]", "warning: mode hybrid"},
-		{"cluster: {stateless: true, join: [127.0.0.1:1], expect: 3}", "warning: Expect has no effect"},
+		{"cluster: {servers: [127.0.0.1:1], expect: 3}", "warning: Expect has no effect"},
 		{"redis: {flush: false}", "error.*set redis.bind, --redis or JATAH_REDIS_BIND"},
 		{"envoy: {headers: true}", "error.*set envoy.bind"},
 		{"envoy: {all_or_none: true}", "error.*set envoy.bind"},

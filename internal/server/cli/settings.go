@@ -11,7 +11,6 @@ import (
 // boolFlagHelp has the help texts of the flags without a value.
 var boolFlagHelp = map[string]string{
 	"cluster.insecure":  "allow a cluster port beyond loopback without a secret",
-	"cluster.stateless": "decide locally, but leave the keys and the votes to the stateful nodes of --join",
 	"envoy.all_or_none": "if one descriptor of Envoy's call is denied, do not charge the others",
 	"envoy.headers":     "tell Envoy to add RateLimit headers to its responses",
 	"redis.cluster":     "spread the keys of the Redis port over all nodes, as Redis Cluster does",
@@ -26,6 +25,7 @@ var valueFlagHelp = map[string]string{
 	"cluster.name": "the cluster's name; other clusters are ignored (default jatah)",
 	"cluster.bind": "the address for UDP and TCP between nodes (in a cluster, default " + config.DefaultBind +
 		")",
+	"cluster.servers":         "run a stateless node that dials these servers, such as jatah:7946",
 	"cluster.profile":         "local, lan, or wan if round trips exceed 10 ms (default lan; on loopback, local)",
 	"cluster.sync_interval":   "the time between reports to owners; equal on all nodes (default 100ms)",
 	"cluster.forward_timeout": "the minimum timeout of a forwarded request; grows with distance (default 50ms)",

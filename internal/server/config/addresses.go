@@ -108,7 +108,7 @@ func (l *loader) checkAddresses() {
 			}
 		}
 	}
-	if n := &l.cfg.Node; n.Advertise != "" && isLoopback(n.Advertise) != isLoopback(n.Bind) {
+	if n := &l.cfg.Node; n.Bind != "" && n.Advertise != "" && isLoopback(n.Advertise) != isLoopback(n.Bind) {
 		l.problem(l.at[advertisePath], advertisePath,
 			"%s cannot lead to bind %s, because only one of them is a loopback address: "+
 				"write addresses that other nodes reach", n.Advertise, n.Bind)

@@ -17,7 +17,7 @@ const (
 	clusterPath    = "cluster"
 	bindPath       = "cluster.bind"
 	advertisePath  = "cluster.advertise"
-	statelessPath  = "cluster.stateless"
+	serversPath    = "cluster.servers"
 	secretPath     = "cluster.secret"
 	secretFilePath = "cluster.secret_file"
 

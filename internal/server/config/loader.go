@@ -140,11 +140,11 @@ func (l *loader) lastInSection(section string) (last place, found bool) {
 
 // finish applies the rules that concern more than one field.
 func (l *loader) finish() (Config, error) {
-	if _, clustered := l.lastInSection(clusterPath); clustered && l.cfg.Node.Bind == "" {
+	if _, clustered := l.lastInSection(clusterPath); clustered && !l.cfg.Node.Clustered() {
 		l.cfg.Node.Bind = DefaultBind
 	}
 	l.checkAddresses()
-	l.checkStateless()
+	l.checkServers()
 	l.checkSecrets()
 	l.checkTLS()
 	l.checkHTTP()
@@ -161,15 +161,23 @@ func (l *loader) finish() (Config, error) {
 	return l.cfg, nil
 }
 
-func (l *loader) checkStateless() {
+// checkServers rejects the settings of a stateful node beside cluster.servers.
+func (l *loader) checkServers() {
 	n := &l.cfg.Node
-	if n.Stateless && len(n.Join) == 0 {
-		l.problem(l.at[statelessPath], statelessPath,
-			"needs stateful nodes that keep the keys: list them in cluster.join, --join or JATAH_CLUSTER_JOIN")
-	}
-	if n.Stateless && n.StateDir != "" {
-		l.problem(l.at["state_dir"], "state_dir",
-			"a node with cluster.stateless has nothing to save: set state_dir only on the stateful nodes")
+	for _, f := range []struct {
+		path   string
+		set    bool
+		reason string
+	}{
+		{bindPath, n.Bind != "", "has no cluster port"},
+		{advertisePath, n.Advertise != "", "has no cluster port"},
+		{"cluster.join", len(n.Join) > 0, "dials only those addresses"},
+		{"state_dir", n.StateDir != "", "has nothing to save"},
+	} {
+		if f.set && len(n.Servers) > 0 {
+			l.problem(l.at[f.path], f.path, "a node with %s (%s) is stateless, and %s: set %s only on the servers",
+				serversPath, l.at[serversPath], f.reason, f.path)
+		}
 	}
 }
 

@@ -34,7 +34,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{bindPath, a.Bind == b.Bind},
 		{advertisePath, a.Advertise == b.Advertise},
 		{"cluster.join", slices.Equal(a.Join, b.Join)},
-		{statelessPath, a.Stateless == b.Stateless},
+		{serversPath, slices.Equal(a.Servers, b.Servers)},
 		{"cluster.zone", a.Zone == b.Zone},
 		{secretPath, (len(a.Secrets()) == 0) == (len(b.Secrets()) == 0)}, // new secrets need no restart
 		{"cluster.insecure", a.Insecure == b.Insecure},

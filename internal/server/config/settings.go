@@ -86,9 +86,8 @@ type clusterSettings struct {
 	Advertise string `yaml:"advertise" flag:"advertise" format:"advertise"`
 	// Other nodes: host:port, host or dns+srv://name.
 	Join []string `yaml:"join" flag:"join" format:"join" want:"addresses of other nodes, such as 10.0.0.6:7946"`
-	// The node decides locally, but owns no keys and does not vote. It needs join, and excludes state_dir.
-	Stateless bool `yaml:"stateless" flag:"stateless"`
-	// Makes the node stateless: it only dials these addresses of servers, or of a TCP load balancer before them.
+	// Makes the node stateless: it dials these servers, or a TCP load balancer in front of them, and learns its limits
+	// from them. It excludes bind, advertise, join and state_dir.
 	Servers []string `yaml:"servers" flag:"servers" format:"join" want:"addresses of servers, such as jatah:7946"`
 	// The zone or rack of this node. The backup of a key is in another zone than its owner.
 	Zone string `yaml:"zone" flag:"zone" format:"short_name" want:"the zone or rack of this node, such as eu-west-1a"`
@@ -166,7 +165,6 @@ func (s *settings) config() Config {
 			Bind:           s.Cluster.Bind,
 			Advertise:      s.Cluster.Advertise,
 			Join:           s.Cluster.Join,
-			Stateless:      s.Cluster.Stateless,
 			Servers:        s.Cluster.Servers,
 			Zone:           s.Cluster.Zone,
 			Insecure:       s.Cluster.Insecure,

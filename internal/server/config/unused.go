@@ -19,7 +19,7 @@ func (l *loader) checkUnused() {
 		port, _, _ := strings.Cut(f.path, ".")
 		switch {
 		case !given || !f.unused:
-		case c.Node.Stateless: // A sidecar shares the file of the stateful nodes, but not their ports.
+		case len(c.Node.Servers) > 0: // A sidecar may share the file of the servers, but not their ports.
 			l.warn("%s has no effect on this stateless node, which has no %s.bind", f.path, port)
 		default:
 			l.problem(at, f.path, "needs the address of the port: set %s.bind, --%[1]s or JATAH_%s_BIND",
