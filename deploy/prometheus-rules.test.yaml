@@ -301,30 +301,6 @@ tests:
       - alertname: JatahConfigReloadRejected
         eval_time: 15m
         exp_alerts: []
-  # The servers get a new limit at 2m, and a slow deployment replaces the instances of shop until 22m. In blog, new
-  # instances keep the old limit until it is corrected at 50m.
-  - interval: 1m
-    input_series:
-      - {series: 'jatah_limits_differing{job="shop", instance="a"}', values: '0x1 1x9 stale'}
-      - {series: 'jatah_limits_differing{job="shop", instance="b"}', values: '0x1 1x19 stale'}
-      - {series: 'jatah_limits_differing{job="shop", instance="c"}', values: '_x12 0x50'}
-      - {series: 'jatah_limits_differing{job="blog", instance="d"}', values: '0x1 2x19 stale'}
-      - {series: 'jatah_limits_differing{job="blog", instance="e"}', values: '_x20 2x29 0x12'}
-    alert_rule_test:
-      - alertname: JatahLimitsDiffer
-        eval_time: 21m
-        exp_alerts: []
-      - alertname: JatahLimitsDiffer
-        eval_time: 35m
-        exp_alerts:
-          - exp_labels: {job: blog, severity: warning}
-            exp_annotations:
-              summary: '1 stateless nodes of blog define limits differently from the stateful ones.'
-              description: 'The stateful nodes decide by their own definition, and most requests may wait for them. The
-                log of each instance says what differs. Give all nodes the same limits file.'
-      - alertname: JatahLimitsDiffer
-        eval_time: 52m
-        exp_alerts: []
   # A client sends an unsupported command at 3m.
   - interval: 1m
     input_series:

@@ -116,8 +116,6 @@ func ofRequests(s *inspector.FullStats) []Metric {
 			one(s.Unavailable)},
 		{Counter, "unknown_names_total", "unknown_names", "{lookup}",
 			"Times that a rule used a limit or a plan that does not exist.", by("kind", s.UnknownNames)},
-		{Gauge, "limits_differing", "limits.differing", "{limit}",
-			"Limits that this stateless node defines differently from the leader.", one(s.DifferingLimits)},
 		{Counter, "debt_tokens_total", "debt", "{token}",
 			"Tokens that this node, as owner, charged after they were spent.", one(s.Debt)},
 		{Counter, "allowance_suspensions_total", "allowance.suspensions", "{suspension}",

@@ -13,7 +13,7 @@
 // each histogram:
 //
 //	jatah.decisions  jatah.decisions.waited  jatah.decisions.near_limit  jatah.decisions.dry_run_denied
-//	jatah.decisions.borrowed  jatah.unknown_names  jatah.allowance.suspensions  jatah.limits.differing
+//	jatah.decisions.borrowed  jatah.unknown_names  jatah.allowance.suspensions
 //	jatah.limit.keys  jatah.limit.permits  jatah.forwards  jatah.forwards.resent  jatah.forward.failures
 //	jatah.forward.answers  jatah.forward.duration  jatah.members  jatah.members.counted
 //	jatah.members.unresponsive  jatah.members.outside_view  jatah.stateless

@@ -3,7 +3,6 @@ package clustertest
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"runtime"
 	"strings"
 	"sync"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -296,49 +294,4 @@ func TestUndefinedNamesTakeNoMemory(t *testing.T) {
 		}
 	}
 	expect.Equal(t, "limits in the statistics", len(n.Inspect().Stats().Limits), 1)
-}
-
-func TestAnInstanceReportsADifferentDefinition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		api := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Burst: 100}
-		raised, priced := api, api
-		raised.Rate, raised.DryRun = jatah.PerMinute(200), true
-		priced.Costs, priced.Algorithm = map[string]int64{"/search": 5}, jatah.TokenBucket
-		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{api, {Name: "theirs", Rate: api.Rate}}})
-		var log, otherLog testlog.Log
-		n := startInstances(c, 1, jatah.Config{Limits: []jatah.Limit{raised}, Logger: log.Logger()})[0]
-		other := startInstances(c, 1, jatah.Config{Limits: []jatah.Limit{priced, {Name: "ours", Rate: api.Rate}},
-			Logger: otherLog.Logger()})[0]
-		check := func(when string, differing, warnings int) {
-			t.Helper()
-			time.Sleep(25 * time.Second) // two comparisons
-			var waited int
-			for i := range 100 {
-				if limiterAt(n, "api").Take(t.Context(), fmt.Sprint(when, i), 1).Source != jatah.SourceLocal {
-					waited++
-				}
-				time.Sleep(ms(20))
-			}
-			expect.Equal(t, fmt.Sprintf("%s: most takes wait (%d of 100)", when, waited), waited > 50, differing > 0)
-			expect.Equal(t, when+": differing limits", testnode.Internal(n).Inspect().FullStats().DifferingLimits, differing)
-			expect.Equal(t, when+": warnings", log.Count(slog.LevelWarn, "limit=api"), warnings)
-		}
-
-		check("at first", 1, 1)
-		const difference = "difference=dry_run is true here, and not set there; rate is 200/min here, and 100/min there"
-		expect.Equal(t, "warnings with the difference in "+log.String(), log.Count(slog.LevelWarn, difference), 1)
-		raised.DryRun = false
-		setLimits(t, n, raised)
-		check("after another change", 1, 2)
-		expect.Equal(t, "differing limits of an instance that agrees",
-			testnode.Internal(other).Inspect().FullStats().DifferingLimits, 0)
-		expect.Equal(t, "its warnings", otherLog.Count(slog.LevelWarn, "limit"), 0)
-		for _, server := range c.Nodes()[:3] {
-			setLimits(t, server, raised)
-		}
-		check("after the servers' change", 0, 2)
-		expect.Equal(t, "notices of the end", log.Count(slog.LevelInfo, "limit=api"), 1)
-		expect.Equal(t, "differing limits of the other instance",
-			testnode.Internal(other).Inspect().FullStats().DifferingLimits, 1)
-	})
 }

@@ -158,14 +158,6 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} rejected its configuration and keeps the previous one.'
           description: 'Its log shows the line and column; jatah check FILE does too. A restart would fail.'
-      - alert: JatahLimitsDiffer
-        expr: count by (job) (jatah_limits_differing > 0) # by job, because instances may live for only minutes
-        for: 30m # Definitions also differ while a change is rolled out.
-        labels: {severity: warning}
-        annotations:
-          summary: '{{ $value }} stateless nodes of {{ $labels.job }} define limits differently from the stateful ones.'
-          description: 'The stateful nodes decide by their own definition, and most requests may wait for them. The log
-            of each instance says what differs. Give all nodes the same limits file.'
       - alert: JatahTickSlow
         expr: job_instance:jatah_tick_duration_seconds:p99_5m > 0.05
         for: 5m

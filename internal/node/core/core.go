@@ -34,8 +34,6 @@ type Node struct {
 	Overrides published.Overrides // those of SetOverride
 	Reloads   Reloads
 
-	DifferingLimits atomic.Int64 // see inspector.FullStats
-
 	Replicated chan struct{}         // closed when the node no longer waits for backups: see AwaitBackups
 	backupWait atomic.Pointer[error] // what it waits for until then
 

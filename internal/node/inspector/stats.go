@@ -49,7 +49,6 @@ type FullStats struct {
 	LookupErrors          uint64            // failed DNS lookups of names in Config.Join
 	UnknownNames          map[string]uint64 `msgpack:"-"` // the middleware's uses of an unknown "limit" or "plan"
 	Suspensions           uint64            // times that this node, as owner, suspended allowances
-	DifferingLimits       int               // gauge: limits that this stateless node defines differently from the leader
 
 	OverflowsAllowed uint64 `msgpack:"-"` // requests allowed although their key did not fit
 }
@@ -113,7 +112,6 @@ func (n *Inspector) FullStats() FullStats {
 		s.Limits[i] = inspect.LimitStats(l)
 	}
 	s.Redis = n.redisStats()
-	s.DifferingLimits = int(n.core.DifferingLimits.Load())
 	s.UnknownNames, _ = n.core.Engine.Misses().Read()
 	r := &n.core.Reloads
 	s.Reloads = ReloadStats{Applied: r.Applied.Load(), Rejected: r.Rejected.Load(), Failing: r.Failing.Load() > 0,
