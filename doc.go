@@ -68,7 +68,8 @@
 // server/limitsfile loads limits from a YAML file, and server/admin serves the dashboard, metrics and API.
 //
 // Handle SIGTERM and call [Node.Close], which hands off the node's keys; a signal runs no deferred calls. If instances
-// are many or may be killed, set Config.Stateless, and keep the state on three other nodes.
+// are many or may be killed, keep the state on three servers, and give the instances only Config.Servers and the
+// Secret. They then listen on nothing, and learn their limits from the servers.
 //
 // Each key has one node as its owner and another as its backup. Most requests never wait for the owner: each node may
 // spend a few tokens of a key, its allowance, and reports the usage every 100 ms. Once the key is near its limit,

@@ -15,6 +15,7 @@ const rescanStep = 4000
 
 // onView revokes all allowances that this node holds or has given, because the membership view has changed.
 func (e *Engine) onView(now int64, c *replica.Change, members []replica.Member, owners int) {
+	e.seed.advance()
 	e.lowBalance.SetView(now, c.View, members, owners)
 	e.allowances.SetView(now, c, len(members))
 	e.values.SetView(c)

@@ -12,8 +12,9 @@ import (
 
 // hashOf returns the hash by which the catalog finds the overrides of a key. It is the same under all quotas.
 func (f *family) hashOf(key string) uint64 {
-	hash, _ := f.root.def.Load().place(key)
-	return hash
+	def := f.root.def.Load()
+	hash, _ := def.place(key)
+	return def.localHash(key, hash)
 }
 
 // resolveAt applies the overrides of a key to l.

@@ -1,6 +1,10 @@
 package kv
 
-import "github.com/jatah-io/jatah/ring"
+import (
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/ring"
+)
 
 // Partitions is the number of extra partitions that hold the values unless they are spread. No operation covers more.
 // With a million values, a rebuild or a save of one partition holds its lock for about 16,000 records.
@@ -8,7 +12,8 @@ const Partitions = 64
 
 // Layout maps the keys of values and throttles to partitions. It is the same on every node.
 type Layout struct {
-	Ring ring.Config
+	RingPartitions int
+	Seed           *atomic.Uint64 // the hash seed, which may change on a stateless node
 	// Spread places each key in the ring's partition for its hash slot. Otherwise all keys count as keys of slot 0,
 	// and are hashed to the extra partitions that follow those of the ring. One member owns all of these.
 	Spread bool
@@ -22,23 +27,23 @@ func (l *Layout) Partition(table, key string) int {
 	if l.Spread {
 		return l.firstOfSlot(ring.Slot(key))
 	}
-	return l.Ring.Partitions + int(ring.Hash(l.Ring.Seed, "", key)%Partitions)
+	return l.RingPartitions + int(ring.Hash(l.Seed.Load(), "", key)%Partitions)
 }
 
 // firstOfSlot returns the first partition with keys of a slot. Its owner has all keys of that slot.
 func (l *Layout) firstOfSlot(slot int) int {
 	if l.Spread {
-		return ring.SlotPartition(slot, l.Ring.Partitions)
+		return ring.SlotPartition(slot, l.RingPartitions)
 	}
-	return l.Ring.Partitions
+	return l.RingPartitions
 }
 
 // partitions returns the range of the partitions that hold values and throttles.
 func (l *Layout) partitions() (first, count int) {
 	if l.Spread {
-		return 0, l.Ring.Partitions
+		return 0, l.RingPartitions
 	}
-	return l.Ring.Partitions, Partitions
+	return l.RingPartitions, Partitions
 }
 
 // Groups returns one slot of each group of keys that Records.Scan, Count and Clear cover at once.

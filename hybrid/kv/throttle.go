@@ -61,7 +61,7 @@ var anyPolicy = func() *owner.Policy {
 // throttleRequest returns a request for the throttle of a key.
 func (v *Values) throttleRequest(op owner.Op, key string) owner.Request {
 	return owner.Request{Policy: anyPolicy, Key: key, Op: op,
-		Hash: ring.Hash(v.Ring.Seed, budget.ThrottleTable, key), Partition: v.Partition(budget.ThrottleTable, key)}
+		Hash: ring.Hash(v.Seed.Load(), budget.ThrottleTable, key), Partition: v.Partition(budget.ThrottleTable, key)}
 }
 
 // ThrottleInUse reports whether the throttle of a key has any usage.

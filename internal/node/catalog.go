@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// catalog has the published limits. The limits in use depend only on the register and on this node's own limits, never
+// catalog has the published limits. The limits in use depend only on the register and on the configured limits, never
 // on the order of changes. So all nodes agree.
 type catalog struct {
 	register *register.Register
@@ -95,7 +95,7 @@ func decodePublished(name string, encoded []byte) (spec.Spec, error) {
 // The warnings about a published limit.
 const (
 	notInUse = "a published limit is not in use on this node"
-	shadowed = "this node defines a limit that is also published; the node uses its own definition"
+	shadowed = "a limit is both configured and published; the node uses the configured definition"
 )
 
 // warn logs a warning about a limit, unless the last warning was the same.
@@ -184,8 +184,8 @@ func (n *Node) syncPublished(names ...string) {
 func (n *Node) reviewPublished(name string) (depth int, usable bool) {
 	c := n.catalog
 	entry := c.entries[name]
-	if n.own[name] {
-		delete(c.inUse, name) // the node's own definition has taken over the keys
+	if n.configured[name] {
+		delete(c.inUse, name) // the configured definition has taken over the keys
 	}
 	switch {
 	case entry == nil:
@@ -195,7 +195,7 @@ func (n *Node) reviewPublished(name string) (depth int, usable bool) {
 			n.core.Engine.DeleteKeys(name)
 		}
 		return 0, false
-	case n.own[name]:
+	case n.configured[name]:
 		c.warn(name, shadowed, nodeerr.ErrDefined)
 		return 0, false
 	case entry.err != nil:
@@ -212,12 +212,17 @@ func (n *Node) reviewPublished(name string) (depth int, usable bool) {
 	return depth, true
 }
 
-// findParent returns the definition that a published limit gets as its parent, or nil. The node's own one wins.
+// findParent returns the definition that a published limit gets as its parent, or nil. A configured one wins.
 func (n *Node) findParent(name string) *spec.Spec {
-	if limiter, ok := lazymap.Load(&n.limiters, name); ok && n.own[name] {
+	if limiter, ok := lazymap.Load(&n.limiters, name); ok && n.configured[name] {
 		return limiter.Current()
 	}
-	if entry := n.catalog.entries[name]; entry != nil && entry.err == nil {
+	return n.catalog.find(name)
+}
+
+// find returns the published definition of a name, or nil if there is none that this version can read.
+func (c *catalog) find(name string) *spec.Spec {
+	if entry := c.entries[name]; entry != nil && entry.err == nil {
 		return &entry.limit
 	}
 	return nil
@@ -234,6 +239,7 @@ func (n *Node) usePublished(entry *catalogEntry) error {
 		return err
 	}
 	n.catalog.inUse[name] = entry
+	n.layers.notePublished()
 	return nil
 }
 
@@ -246,12 +252,6 @@ func (n *Node) changesUnit(l *spec.Spec) bool {
 	hasPermits := limiter.Current().Algorithm == spec.Concurrency
 	wantsPermits := l.Algorithm == spec.Concurrency
 	return hasPermits != wantsPermits
-}
-
-// mustDropPublished reports whether a published limit must be dropped before l can replace it. Drop it only when l can
-// no longer fail. The caller holds n.limitsMu.
-func (n *Node) mustDropPublished(l *spec.Spec) bool {
-	return n.catalog.inUse[l.Name] != nil && n.changesUnit(l)
 }
 
 // dropPublished removes a published limit from this node. The caller holds n.limitsMu.

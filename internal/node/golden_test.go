@@ -18,3 +18,10 @@ func TestGoldenOfSwaps(t *testing.T) {
 	}
 	golden.Value(t, "swap-classes", classes)
 }
+
+func TestGoldenOfStatelessNodes(t *testing.T) {
+	golden.Value(t, "offer", offer{Limits: []offeredLimit{{Name: "api", Definition: []byte("definition")}}})
+	golden.Value(t, "forget-topic", forgetTopic)
+	golden.Value(t, "forget-request", forgetRequest{Name: "n2", Actor: "ann"})
+	golden.Value(t, "forget-response", forgetResponse{Alive: true})
+}

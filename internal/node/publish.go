@@ -64,7 +64,7 @@ func (n *Node) checkPublish(l *spec.Spec) (encoded []byte, err error) {
 		return nil, fmt.Errorf("%w %q: %w", spec.ErrInvalidLimit, l.Name, err)
 	case n.core.Leaving.Load():
 		return nil, hybrid.ErrClosed
-	case n.own[l.Name]:
+	case n.configured[l.Name]:
 		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", nodeerr.ErrDefined, l.Name)
 	}
 	if err := n.checkChains(l); err != nil {
@@ -112,7 +112,7 @@ func (n *Node) checkChains(next *spec.Spec) error {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.catalog.children)) {
-		if name == next.Name || n.own[name] {
+		if name == next.Name || n.configured[name] {
 			continue
 		}
 		child := &n.catalog.entries[name].limit
@@ -150,7 +150,7 @@ func (n *Node) checkUnpublish(name string) error {
 	switch {
 	case n.core.Leaving.Load():
 		return hybrid.ErrClosed
-	case n.own[name]:
+	case n.configured[name]:
 		return fmt.Errorf("%w: %q; remove it there", nodeerr.ErrDefined, name)
 	}
 	for _, child := range slices.Sorted(maps.Keys(n.catalog.children)) {

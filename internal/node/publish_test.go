@@ -57,7 +57,7 @@ func define(n *Node, l spec.Spec) (*Limiter, error) {
 }
 
 func ownLimitsExcept(n *Node, name string) []spec.Spec {
-	return slices.DeleteFunc(n.Limits(), func(l spec.Spec) bool { return l.Name == name || !n.own[l.Name] })
+	return slices.DeleteFunc(n.Limits(), func(l spec.Spec) bool { return l.Name == name || !n.configured[l.Name] })
 }
 
 func mustPublish(t *testing.T, n *Node, l spec.Spec) *Limiter {

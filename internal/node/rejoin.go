@@ -19,8 +19,8 @@ const restartDelay = 200 * time.Millisecond
 // Rejoin calls run, and again whenever that fails because its node has met an older cluster with another hash seed. run
 // must close its node before it fails, and add seeds, which are members of those clusters, to Config.Join.
 //
-// That is the ordinary way back after a rotation of the secret. If all stateful nodes restart together, they derive a
-// seed from the new secret, and learn of the old one only when a stateless node finds them.
+// That can happen after a rotation of the secret. A node that restarts and reaches no member, such as the only seed,
+// derives a hash seed from the new secret, and learns of the old one only when the members find it.
 func Rejoin(ctx context.Context, logger *slog.Logger, run func(seeds []string) error) error {
 	var seeds []string
 	for {

@@ -21,12 +21,15 @@ func (c Config) Warnings() (all []string) {
 		}
 	}
 	if unused != nil {
-		all = append(all, "without Bind, this node runs alone and admits the whole limit by itself: "+
-			"set Bind and Join, or remove "+strings.Join(unused, " and "))
+		all = append(all, "without Bind or Servers, this node runs alone and admits the whole limit by itself: "+
+			"set Servers, or Bind and Join, or remove "+strings.Join(unused, " and "))
 	}
+	const onServers = " has no effect on a stateless node, which never starts a cluster: set it on the servers"
 	if c.stateless() && c.Expect != 0 {
-		all = append(all, "Expect has no effect on a stateless node, which never starts a cluster: "+
-			"set it on the stateful nodes")
+		all = append(all, "Expect"+onServers)
+	}
+	if c.stateless() && c.Grace != 0 {
+		all = append(all, "Grace"+onServers)
 	}
 	if c.StateInterval != 0 && c.StateDir == "" {
 		all = append(all, "StateInterval has no effect, because nothing is saved: set StateDir")

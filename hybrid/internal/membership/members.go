@@ -109,6 +109,7 @@ type Members struct {
 	distanceLoggedAt                    int64        // only FindFarthest uses it
 
 	slowest atomic.Pointer[Peer] // the member with longestRoundTrip; nil: none is measured
+	wan     atomic.Bool          // Config.WAN, until Follow replaces it
 
 	bulkAt  atomic.Int64 // when a heartbeat last said that its sender moves large partitions
 	crashAt atomic.Int64 // when a view last removed a member that had crashed, or 0
@@ -170,6 +171,7 @@ func New(cfg Config) *Members {
 		close(m.ready)
 	}
 	m.routes.Store(r)
+	m.wan.Store(cfg.WAN)
 	return m
 }
 

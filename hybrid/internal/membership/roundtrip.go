@@ -24,7 +24,7 @@ func (p *Peer) RoundTrip() int64 {
 // A heartbeat that waits in the queue of an overloaded node takes as long as one to another continent. If timeouts
 // followed it, they would keep callers waiting just when the fallback should take over. So a long round trip counts
 // only with Config.WAN.
-func (m *Members) Distance(p *Peer) int64 { return min(p.RoundTrip(), roundtrip.Longest(m.cfg.WAN)) }
+func (m *Members) Distance(p *Peer) int64 { return min(p.RoundTrip(), roundtrip.Longest(m.wan.Load())) }
 
 // LongestRoundTrip returns the longest Peer.RoundTrip among the responsive members, as of the last tick.
 func (m *Members) LongestRoundTrip() int64 { return m.longestRoundTrip.Load() }
@@ -50,7 +50,7 @@ func (m *Members) FindFarthest(now int64) {
 			farthest = max(farthest, trip, p.farthest.Load())
 		}
 	}
-	m.Farthest.Store(min(farthest, roundtrip.Longest(m.cfg.WAN)))
+	m.Farthest.Store(min(farthest, roundtrip.Longest(m.wan.Load())))
 	m.longestRoundTrip.Store(slowest.RoundTrip())
 	m.shortestRoundTrip.Store(shortest)
 	m.slowest.Store(slowest)
@@ -81,7 +81,7 @@ func (m *Members) TooSlow(process uint64) bool {
 // tooSlow compares the round trip with the shortest one to a stateful member. If all of them are long, then this node
 // is the slow one, and taking escrow away would only send it more requests.
 func (m *Members) tooSlow(p *Peer) bool {
-	longestRecall := max(m.cfg.RecallTimeout, 3*roundtrip.Longest(m.cfg.WAN)) // see Farthest.Wait
+	longestRecall := max(m.cfg.RecallTimeout, 3*roundtrip.Longest(m.wan.Load())) // see Farthest.Wait
 	return p.stateless && p.RoundTrip()-m.shortestRoundTrip.Load() > longestRecall
 }
 

@@ -114,7 +114,7 @@ func (n *Node) whyNotJoined() error {
 	case v.LinkErr != nil:
 		return nodeerr.Explain(nodeerr.ErrNotReady, "%w", v.LinkErr)
 	case n.Stateless:
-		return nodeerr.Explain(nodeerr.ErrNotReady, "waiting for a stateful node to admit this one")
+		return nodeerr.Explain(nodeerr.ErrNotReady, "waiting for the servers to admit this node")
 	case n.Expect >= 2*stateful:
 		return nodeerr.Explain(nodeerr.ErrNotReady,
 			"%d of the %d stateful nodes of Config.Expect (cluster.expect) have joined; start more than half. "+

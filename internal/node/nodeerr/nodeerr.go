@@ -31,7 +31,7 @@ var (
 
 // These causes wrap jatah.ErrInvalidLimit.
 var (
-	ErrDefined = fmt.Errorf("%w: this node's own program or file defines the limit", spec.ErrInvalidLimit)
+	ErrDefined = fmt.Errorf("%w: the program or file of this node or its servers defines the limit", spec.ErrInvalidLimit)
 	ErrFull    = fmt.Errorf("%w: capacity exceeded", spec.ErrInvalidLimit)
 )
 
