@@ -26,6 +26,7 @@ tags:
     description: >-
       Take and return tokens and permits. A stateful node that has never joined a cluster answers each POST, also a
       whole batch, with 503 and the problem `not-ready`. Nothing was counted, so treat the node as down.
+      A stateless node does so for a limit that it does not know, until a server first answers it.
   - {name: proxies, description: Decide the requests of a proxy by rules.}
   - {name: limits, description: Read and change limits and keys.}
   - {name: operations, description: Watch and repair a cluster.}

@@ -19,7 +19,7 @@ import (
 
 // The values of the field origin.
 const (
-	originLocal = "local" // this node's file or program
+	originLocal = "local" // the file or program of this node, or of its servers
 	originAPI   = "api"   // PUT, here or at another node
 )
 
@@ -219,7 +219,7 @@ func publishProblem(err error, name string) *problem {
 	switch {
 	case errors.Is(err, nodeerr.ErrDefined):
 		return conflict("defined-here",
-			"The limit %s is defined by the file or the program of this node; change it there. "+
+			"The limit %s is defined by the file or the program of this node or its servers; change it there. "+
 				"To block one key or to give it another quota, set an override: PUT /v1/overrides, jatah block or "+
 				"jatah override.", quote(name))
 	case errors.Is(err, nodeerr.ErrChanged):

@@ -45,6 +45,23 @@ func TestANodeThatHasNeverJoinedIsNotReady(t *testing.T) {
 	})
 }
 
+func TestASidecarCallsNoNameUnknownBeforeAServerAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.NewCluster(t, 1)
+		own := []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100)}}
+		a := apiOf(t, c.Start(3, jatah.Config{Servers: testnode.Addrs(2), Limits: own}), Config{})
+		take := func(limit string) *httptest.ResponseRecorder {
+			return a.take(`{"limit":"` + limit + `","key":"k"}`)
+		}
+		testhttp.Want(t, "its own limit", take("api"), 200)
+		testhttp.Want(t, "a limit of the servers", take("child"), 503, "problem:not-ready")
+		testnode.WaitReady(t, openMember(c, 1, jatah.FallbackShare), openMember(c, 2, jatah.FallbackShare))
+		time.Sleep(3 * time.Second)
+		testhttp.Want(t, "that limit afterwards", take("child"), 200)
+		testhttp.Want(t, "a typo", take("missing"), 404, "problem:unknown-limit")
+	})
+}
+
 // cutOff starts three nodes, and returns one of them a second after it was cut off from the others.
 func cutOff(t *testing.T, c *testnode.Cluster, fallback jatah.Fallback) (node *jatah.Node) {
 	t.Helper()

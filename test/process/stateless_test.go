@@ -23,6 +23,8 @@ const (
 	dailyQuota    = 260 // a day, so that no token refills within five minutes
 )
 
+var dailyLimit = fmt.Sprintf("daily=%d/d", dailyQuota)
+
 // twoTiers is three servers with state_dir, and stateless instances.
 type twoTiers struct {
 	t                  *testing.T
@@ -34,7 +36,7 @@ type twoTiers struct {
 func startTwoTiers(t *testing.T, args ...string) *twoTiers {
 	needProcesses(t) // not beside others, whose nodes thirteen more processes would delay
 	f := &twoTiers{t: t, dir: t.TempDir(), binds: proctest.Addresses(t, 3)}
-	f.args = append(args, "--join", strings.Join(f.binds, ","), "--limit", fmt.Sprintf("daily=%d/d", dailyQuota))
+	f.args = append(args, "--join", strings.Join(f.binds, ","), "--limit", dailyLimit)
 	f.startServers()
 	f.startInstances("a", instanceCount)
 	f.waitJoined()
@@ -52,8 +54,8 @@ func (f *twoTiers) startServers() {
 
 func (f *twoTiers) startInstances(prefix string, n int, args ...string) {
 	for i := range n {
-		own := []string{"--node", fmt.Sprint(prefix, i), "--bind", "127.0.0.1:0", "--stateless"}
-		f.instances = append(f.instances, startServer(f.t, slices.Concat(own, f.args, args)...))
+		own := []string{"--node", fmt.Sprint(prefix, i), "--servers", strings.Join(f.binds, ",")}
+		f.instances = append(f.instances, startServer(f.t, slices.Concat(own, args)...))
 	}
 }
 
@@ -139,7 +141,8 @@ func TestStatelessInstancesOutliveAllServers(t *testing.T) {
 	})
 }
 
-// serveAlone checks that each instance admits new users but only its share of a quota, also one that starts last.
+// serveAlone checks that each instance admits new users but only its share of a quota. One that starts during the
+// outage cannot count the others, so its share is the whole quota.
 func (f *twoTiers) serveAlone(outage time.Duration) {
 	const share = dailyQuota / instanceCount // at most, because servers that have left no longer count
 	greedy := make([]int, instanceCount+1)
@@ -156,14 +159,18 @@ func (f *twoTiers) serveAlone(outage time.Duration) {
 		round()
 	}
 	began := time.Now()
-	f.startInstances("late", 1, "--join", f.instances[0].bind)
+	f.startInstances("late", 1, "--limit", dailyLimit)
 	f.instances[instanceCount].waitReady()
 	f.t.Logf("a new instance was ready after %v", time.Since(began))
 	round()
+	rest, _ := f.take("greedy", dailyQuota, f.instances[instanceCount])
+	if got := greedy[instanceCount] + rest; got != dailyQuota {
+		f.t.Errorf("the new instance: got %d admitted, want %d", got, dailyQuota)
+	}
 	f.t.Logf("the instances admitted %v of one key", greedy)
 	for i, s := range f.instances {
 		s.waitLog("this stateless node is on its own")
-		if greedy[i] < 1 || greedy[i] > share {
+		if i < instanceCount && (greedy[i] < 1 || greedy[i] > share) {
 			f.t.Errorf("instance %d: got %d admitted, want 1 to %d", i, greedy[i], share)
 		}
 	}

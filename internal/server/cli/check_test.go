@@ -20,6 +20,7 @@ func TestCheckReportsSettingsWithoutEffect(t *testing.T) {
 		}
 		return path
 	}
+	write("envoy.yaml", "{domain: shop, descriptors: [{key: user, rate_limit: {limit: api}}]}")
 	write("tokens.yaml", "tokens: [{name: a, role: admin, sha256: "+strings.Repeat("ab", 32)+"}]")
 	for _, c := range []struct{ file, want string }{
 		{edge("{name: a, limits: [{limit: 5/s, key: account}]}"), "error.*account_header"},
@@ -35,6 +36,8 @@ func TestCheckReportsSettingsWithoutEffect(t *testing.T) {
 		{"limits: [{name: a, algorithm: concurrency, max: 5, costs: {/a: 2}}]", "warning: costs"},
 		{"limits: [{name: a, rate: 5/s, mode: hybrid, fallback: wait}]", "warning: mode hybrid"},
 		{"cluster: {servers: [127.0.0.1:1], expect: 3}", "warning: Expect has no effect"},
+		{"cluster: {servers: [127.0.0.1:1], grace: 5s}", "(?s)stateless, dials 127.0.0.1:1.*Grace has no effect"},
+		{"cluster: {servers: [127.0.0.1:1]}\nenvoy: {bind: 127.0.0.1:0, config: [envoy.yaml]}", "warning.*until a server"},
 		{"redis: {flush: false}", "error.*set redis.bind, --redis or JATAH_REDIS_BIND"},
 		{"envoy: {headers: true}", "error.*set envoy.bind"},
 		{"envoy: {all_or_none: true}", "error.*set envoy.bind"},

@@ -204,7 +204,11 @@ func (l *loader) findLimit(name string, n decode.Node) (spec.Spec, bool) {
 	for _, limit := range l.limits {
 		names = append(names, limit.Name)
 	}
-	n.Report("no limit is named %q: %s", userinput.Shorten(missing), suggest(missing, names, "define it under limits"))
+	advice := suggest(missing, names, "define it under limits")
+	if len(l.cfg.Node.Servers) > 0 {
+		advice += "; a rule needs a default here even if the servers define the limit, because they may be down"
+	}
+	n.Report("no limit is named %q: %s", userinput.Shorten(missing), advice)
 	return spec.Spec{}, false
 }
 

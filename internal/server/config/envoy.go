@@ -84,6 +84,11 @@ func (l *loader) readEnvoyRules(paths []yamlFiles) {
 func (l *loader) checkNamedLimit(rule rules.Rule) {
 	at := filePlace(rule.Place)
 	i := l.limitIndex(rule.Limit)
+	if i < 0 && len(l.cfg.Node.Servers) > 0 {
+		l.warn("%s: the rule fails until a server sends the limit %q: give it a default under limits",
+			rule.Place, userinput.Shorten(rule.Limit))
+		return
+	}
 	if i < 0 {
 		names := slices.Sorted(maps.Keys(l.limitAt))
 		l.problem(at, "", "no limit is named %q: %s", userinput.Shorten(rule.Limit),

@@ -48,7 +48,7 @@ var invalidSources = []struct {
 	{name: "a number too large", file: "cluster: {expect: 99999999999999999999}\n",
 		want: []string{`f.yaml:1:19: cluster.expect: `}},
 	{name: "servers beside a cluster port", file: "cluster:\n servers: [a]\n bind: localhost:1\n join: [b]\n",
-		want: []string{`f.yaml:3:8: cluster.bind: ... only on the servers`, `f.yaml:4:8: cluster.join: ... f.yaml:2`}},
+		want: []string{`f.yaml:3:8: cluster.bind: ... only on the servers`, `f.yaml:4:8: cluster.join: ... line 2`}},
 	{name: "servers with state", file: "cluster: {servers: [a]}\nstate_dir: d\n",
 		want: []string{`f.yaml:2:12: state_dir: ... stateless`}},
 	{name: "a number below its minimum", file: "cluster: {packet_size: 999}\n",

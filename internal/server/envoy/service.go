@@ -121,7 +121,8 @@ func (s *Server) Register(server grpc.ServiceRegistrar) {
 //
 // The error is a gRPC status: InvalidArgument for an invalid call, FailedPrecondition if the node lacks a limit that
 // the rules need, ResourceExhausted if there is no capacity for an inline limit, and Unavailable if the node is
-// closed. A denial by one descriptor takes precedence over the error of another.
+// closed, or still waits for the limits of its servers.
+// A denial by one descriptor takes precedence over the error of another.
 func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitRequest) (*rlsv3.RateLimitResponse, error) {
 	switch {
 	case req.GetDomain() == "":
@@ -252,6 +253,9 @@ func (s *Server) limiterOf(ctx context.Context, current *ruleSet, d *descriptor)
 		return nil, err
 	}
 	limiter, err := s.node.Resolve(d.Limit)
+	if err != nil && s.node.AwaitsLimits() {
+		return nil, status.Errorf(codes.Unavailable, "not ready: no server has sent the limit %q yet", d.Limit)
+	}
 	if err != nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "the rules need the limit %q: define it on this node", d.Limit)
 	}

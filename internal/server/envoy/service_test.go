@@ -485,3 +485,20 @@ func BenchmarkShouldRateLimit(b *testing.B) {
 		})
 	}
 }
+
+func TestASidecarIsUnavailableUntilAServerSendsTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		set, cfg := shop(t)
+		c := testnode.NewCluster(t, 1)
+		s := envoy.New(c.Start(2, jatah.Config{Servers: testnode.Addrs(1)}), envoy.Config{Rules: set})
+		codeOf := func(call string) codes.Code {
+			_, err := s.ShouldRateLimit(t.Context(), callOf(call))
+			return status.Code(err)
+		}
+		expect.Equal(t, "without a server", codeOf("bucket=a"), codes.Unavailable)
+		c.Start(1, cfg)
+		time.Sleep(3 * time.Second)
+		expect.Equal(t, "with one", codeOf("bucket=a"), codes.OK)
+		expect.Equal(t, "a limit that it lacks too", codeOf("lost=a"), codes.FailedPrecondition)
+	})
+}

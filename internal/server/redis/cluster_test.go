@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -72,15 +74,37 @@ func TestAddressesThatClientsCanReach(t *testing.T) {
 func TestAStatelessNodeServesAllKeysButIsNoShard(t *testing.T) {
 	inSpreadCluster(t, 4, Config{}, func(r *ports) {
 		r.stop(3)
-		r.next.Stateless = true
+		r.next = jatah.Config{Servers: testnode.Addrs(3)} // it learns RedisCluster
 		r.start(3)
 		time.Sleep(5 * time.Second)
 		r.dial(0).expect(withScripts("SCRIPT LOAD $incr -> $sha"))
 		r.dial(3).expect(withScripts("EVALSHA $sha 1 k -> 1\nINCR k -> 2\nCL.THROTTLE t 5 1 60 -> [0 6 5 ..."))
-		if got := r.dial(0).do("CLUSTER NODES"); strings.Contains(got, nodeID("n4")) {
+		if got := r.dial(0).do("CLUSTER NODES"); strings.Contains(got, nodeID(r.server(3).node.Name())) {
 			r.t.Errorf("got the nodes %s, want only stateful ones", got)
 		}
 		r.dial(0).expect("SCRIPT FLUSH -> OK")
 		r.dial(3).expect(withScripts("EVALSHA $sha 1 k -> NOSCRIPT ..."))
 	})
+}
+
+func TestASidecarFollowsTheHashSeed(t *testing.T) {
+	old, next := []byte("the first secret"), []byte("the other secret")
+	for name, spread := range modes {
+		t.Run(name, func(t *testing.T) {
+			cfg := jatah.Config{Secret: old, ExtraSecrets: [][]byte{next}, RedisCluster: spread}
+			inClusterOf(t, 4, cfg, Config{}, func(r *ports) {
+				r.stop(3)
+				r.next.Servers, r.next.Secret, r.next.ExtraSecrets = testnode.Addrs(3), next, [][]byte{old}
+				r.nodes.Net.Partition(testnode.Addrs(3), []string{testnode.Addr(4)})
+				r.start(3) // it derives a seed from its first secret
+				r.nodes.Net.Heal()
+				time.Sleep(6 * time.Second)
+				for _, key := range strings.Fields("a b c d e f") {
+					r.dial(3).expect("INCR " + key + " -> 1\nCL.THROTTLE t" + key + " 5 1 60 -> [0 6 5 ...")
+					time.Sleep(time.Second) // for the report, if the sidecar has decided locally
+					r.dial(0).expect("INCR " + key + " -> 2\nCL.THROTTLE t" + key + " 5 1 60 6 -> [1 6 5 ...")
+				}
+			})
+		})
+	}
 }

@@ -83,8 +83,9 @@ func (r *ports) start(i int) {
 	if len(r.servers) == 1 {
 		node = testnode.OpenServer(r.t, cfg, r.nodes.Server(cfg.Node))
 	} else {
-		cfg.Expect = len(r.servers)
-		cfg.Join = []string{testnode.Addr(1), testnode.Addr(2)}
+		if cfg.Servers == nil {
+			cfg.Expect, cfg.Join = len(r.servers), testnode.Addrs(2)
+		}
 		node = r.nodes.Open(i+1, cfg)
 	}
 	r.servers[i].Store(New(node, r.cfg))
