@@ -92,7 +92,7 @@ func (l *loader) chooseSecrets() {
 	}
 }
 
-// checkSecrets rejects a cluster port beyond loopback without a secret.
+// checkSecrets rejects a cluster port or a server beyond loopback without a secret.
 func (l *loader) checkSecrets() {
 	hasSecret := len(l.cfg.Node.Secrets()) > 0 || l.cfg.SecretFile != ""
 	aboutSecret := func(p Problem) bool { return strings.HasPrefix(p.Field, secretPath) }
@@ -104,6 +104,10 @@ func (l *loader) checkSecrets() {
 		l.problem(l.at[bindPath], bindPath, "%s can be reached from the network, where anyone could join: "+
 			"set cluster.secret (generate one with: jatah secret new) or cluster.secret_file, "+
 			"use 127.0.0.1, or set insecure: true under cluster", bind)
+	}
+	if slices.ContainsFunc(l.cfg.Node.Servers, func(server string) bool { return !isLoopback(server) }) {
+		l.problem(l.at[serversPath], serversPath, "leads beyond loopback, where anyone could pose as a server: "+
+			"set cluster.secret or cluster.secret_file as on the servers, or set insecure: true under cluster")
 	}
 }
 
