@@ -14,7 +14,7 @@ func (h *Handler) cluster(r *http.Request) (any, *problem) {
 	if p := noQuery(r); p != nil {
 		return nil, p
 	}
-	return clusterOf(h.node.Inspect().Info()), nil
+	return clusterOf(h.node.Inspect().ClusterInfo(r.Context())), nil
 }
 
 func clusterOf(in inspect.Info) bodies.Cluster {

@@ -7,6 +7,9 @@ import (
 // Info is a node's view of its cluster. The members agree on a membership view, which assigns each key to one owner.
 // The leader grants short leases to the other members, and an owner decides only while it holds a lease. A standalone
 // node is its own leader, has no membership view, and its lease never expires.
+//
+// A stateless node knows only its servers, so its Members are the live servers and itself. K and Stateless still count
+// all members.
 type Info struct {
 	Node           string
 	Ready          bool
@@ -30,7 +33,8 @@ type Info struct {
 	Loss Loss
 }
 
-// MemberInfo is one member as this node sees it.
+// MemberInfo is one member as this node sees it. A stateless member listens on no address. Its Addr is where its
+// connection comes from, which may be a proxy, and is empty on the member itself.
 type MemberInfo struct {
 	Name, Addr           string
 	HTTP, Redis, Version string // as in the member's jatah.Config

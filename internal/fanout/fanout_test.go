@@ -2,9 +2,12 @@ package fanout
 
 import (
 	"bytes"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // Arbitrary bytes are either rejected or decode to a request with the same encoding.
@@ -21,4 +24,14 @@ func FuzzRequest(f *testing.F) {
 			expect.Equal(t, "body", body, b[1:])
 		}
 	})
+}
+
+func TestTheLargestBatchFitsIntoACall(t *testing.T) {
+	long := strings.Repeat("x", 255)
+	request := relayRequest{slices.Repeat([]string{long}, relayBatch), encodeRequest(long, make([]byte, MaxRequest)),
+		handlerTimeout}
+	expect.InRange(t, "request", len(wire.Marshal(&request)), 0, maxRequest(relayTopic))
+	response := wire.Marshal(relayResponse{slices.Repeat([][]byte{make([]byte, 1+MaxResponse)}, relayBatch)})
+	expect.InRange(t, "bound of the response", maxResponse(relayTopic), len(response), 16<<20-1)
+	expect.Is(t, "Unmarshal", wire.Unmarshal(response, new(relayResponse)), nil)
 }

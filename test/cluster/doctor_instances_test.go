@@ -1,11 +1,12 @@
 package clustertest
 
 import (
-	"fmt"
+	"errors"
 	"net"
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,131 +15,139 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// closedPorts says what a firewall drops, between which hosts.
-type closedPorts struct {
-	udp, tcp bool
-	between  func(from, to int) bool
-}
-
-// streamSieve is a packetSieve that also lets the dials to some addresses time out.
-type streamSieve struct {
-	*packetSieve
-	closed []string
-}
-
-func (s streamSieve) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
-	if slices.Contains(s.closed, to) {
-		time.Sleep(timeout)
-		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.ErrDeadlineExceeded}
+// startInspected starts three servers, and instances from host 4 on that set nothing but the servers and the secret.
+func startInspected(t *testing.T, instances int) *testnode.Cluster {
+	c := testnode.StartCluster(t, 3, jatah.Config{Secret: inspectedSecret, Grace: 2 * time.Minute,
+		Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}})
+	for i := range instances {
+		c.Start(4+i, jatah.Config{Servers: testnode.Addrs(3), Secret: inspectedSecret})
 	}
-	return s.packetSieve.DialTimeout(to, timeout)
+	time.Sleep(3 * time.Second)
+	return c
 }
 
-func (s streamSieve) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	return s.DialTimeout(to.Addr, timeout)
+var inspectedSecret = []byte("0123456789abcdef")
+
+func diagnosisAt(t *testing.T, n *jatah.Node) inspect.Diagnosis {
+	d, err := n.Inspect().Doctor(t.Context())
+	expect.Is(t, "Doctor", err, nil)
+	return d
 }
 
-// firewalled is three servers, n1 to n3, and stateless instances from n4 on.
-type firewalled struct {
-	*testnode.Cluster
-	t      *testing.T
-	hosts  int
-	closed closedPorts
-}
-
-var firewalledLimits = []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Hybrid}}
-
-func startFirewalled(t *testing.T, instances int, closed closedPorts) *firewalled {
-	f := &firewalled{testnode.StartCluster(t, 3, jatah.Config{Limits: firewalledLimits}), t, 3 + instances, closed}
-	for i := 4; i <= f.hosts; i++ {
-		f.Open(i, f.instance(i, fmt.Sprint("n", i)))
-	}
-	testnode.WaitReady(t, f.Nodes()...)
-	return f
-}
-
-// instance returns the configuration of an instance on host i, behind the firewall.
-func (f *firewalled) instance(i int, name string) jatah.Config {
-	var others []string
-	for to := 4; to <= f.hosts; to++ {
-		if f.closed.between != nil && f.closed.between(i, to) {
-			others = append(others, testnode.Addr(to))
+func TestQueriesAtAnInstanceIncludeTheOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startInspected(t, 17) // the others are more than a server relays for in one call
+		n := testnode.Internal(c.Node(4)).Inspect()
+		check := func(when string, answered int, missing ...string) (checks []string) {
+			top, errTop := n.Top(t.Context(), "api", 1)
+			stats, errStats := n.ClusterStats(t.Context())
+			expect.Is(t, when+": Top and ClusterStats", errors.Join(errTop, errStats), nil)
+			d := diagnosisAt(t, c.Node(4))
+			expect.Equal(t, when+": answers", []int{len(top.Answered), len(stats.Nodes), len(d.Answered)},
+				[]int{answered, answered, answered})
+			expect.Equal(t, when+": missing", [][]string{top.Missing, stats.Missing, d.Missing},
+				[][]string{missing, missing, missing})
+			for _, f := range d.Findings {
+				checks = append(checks, f.Check)
+			}
+			return checks
 		}
-	}
-	s := streamSieve{packetSieve: &packetSieve{Transport: testnode.Transport(f.t, f.Net, testnode.Addr(i))}}
-	if f.closed.udp {
-		s.drop.Store(new(func(to string, _ []byte) bool { return slices.Contains(others, to) }))
-	}
-	if f.closed.tcp {
-		s.closed = others
-	}
-	return jatah.Config{Node: name, Stateless: true, Transport: s, Limits: firewalledLimits,
-		Join: []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}}
+		expect.Equal(t, "findings", check("at first", 20), nil)
+		info := n.ClusterInfo(t.Context())
+		expect.Equal(t, "members, K and instances", []int{len(info.Members), info.K, info.Stateless}, []int{20, 20, 17})
+		expect.Equal(t, "grace", info.Grace, 2*time.Minute)
+		for _, m := range info.Members {
+			expect.Equal(t, "secrets of "+m.Name, len(m.Secrets), 1)
+			expect.Equal(t, m.Name+" is this node", m.Self, m.Name == info.Node)
+		}
+
+		c.Crash(1)
+		c.Crash(5)
+		expect.Equal(t, "a dead server causes a finding on connections",
+			slices.Contains(check("after the crashes", 18, "n1"), "connections"), false)
+		time.Sleep(15 * time.Second)
+		expect.Equal(t, "later findings", check("later", 18, "n1"), []string{"members", "members", "two_nodes"})
+		failed := n.ClusterInfo(t.Context()).Members[0]
+		expect.Equal(t, "the first member", failed.Name+" "+failed.State, "n1 failed")
+		expect.InRange(t, "time since it failed", time.Since(failed.Since), 0, time.Minute)
+	})
 }
 
-func (f *firewalled) findings(host int) []inspect.Finding {
-	d, err := f.Node(host).Inspect().Doctor(f.t.Context())
-	expect.Is(f.t, "Doctor", err, nil)
-	return d.Findings
-}
-
-func TestDoctorNamesClosedPortsBetweenInstances(t *testing.T) {
-	all := func(_, _ int) bool { return true }
-	oneWay := func(from, to int) bool { return from == 6 && to == 4 }
-	for _, c := range []struct {
-		name        string
-		instances   int
-		closed      closedPorts
-		check, want string
-	}{
-		{"both of 12", 12, closedPorts{true, true, all}, "packets", "Nothing passes ... <-> ... 7946 for UDP and TCP"},
-		{"both of 25", 25, closedPorts{true, true, all}, "packets", "Nothing passes ... <-> ... 7946 for UDP and TCP"},
-		{"UDP", 4, closedPorts{true, false, all}, "packets", "UDP is closed ... <-> ... 7946 for UDP between"},
-		{"TCP", 4, closedPorts{false, true, all}, "streams", "TCP is closed ... <-> ... 7946 for TCP between"},
-		{"UDP one way", 3, closedPorts{true, false, oneWay}, "packets", "UDP is closed ... for 1 of ... n4 <-> n6."},
-		{"TCP one way", 3, closedPorts{false, true, oneWay}, "streams", "TCP is closed ... for 1 of ... n4 <-> n6."},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				f := startFirewalled(t, c.instances, c.closed)
-				time.Sleep(3 * time.Second)
-				for _, host := range []int{1, 5} { // a server, and an instance
-					found := f.findings(host)
-					i := slices.IndexFunc(found, func(f inspect.Finding) bool {
-						return f.Check == c.check && !f.Note && substr.InOrder(f.Problem+" "+f.Advice, c.want)
-					})
-					if i < 0 {
-						t.Fatalf("n%d finds %+v, want the problem %s with %q", host, found, c.check, c.want)
-					}
-					expect.InRange(t, "length of the problem", len(found[i].Problem), 0, 160)
+func TestAChangeAtAnInstanceIsNotedOnceEverywhere(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startInspected(t, 2)
+		testnode.Internal(c.Node(4)).Inspect().NoteChange(t.Context(), audit.Change{Action: audit.MemberForgotten})
+		time.Sleep(time.Second)
+		for _, n := range c.Nodes() {
+			var origins []string
+			for _, e := range n.Inspect().Events(0) {
+				if e.Kind == audit.MemberForgotten {
+					origins = append(origins, e.Node)
 				}
-			})
-		})
-	}
+			}
+			expect.Equal(t, "origins at "+n.Name(), origins, []string{c.Node(4).Name()})
+		}
+	})
 }
 
-// New instances take the addresses of old ones, and some also their names, while the doctor runs again and again.
+// dialGate is a transport that opens no more streams once it is shut.
+type dialGate struct {
+	memberlist.Transport
+	shut atomic.Bool
+}
+
+func (g *dialGate) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
+	if g.shut.Load() {
+		return nil, os.ErrDeadlineExceeded
+	}
+	return g.Transport.DialTimeout(to, timeout)
+}
+
+func TestDoctorNamesAnInstanceWithoutAStreamToAServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startInspected(t, 1)
+		gate := &dialGate{Transport: testnode.Transport(t, c.Net, testnode.Addr(5))}
+		name := c.Start(5, jatah.Config{Servers: testnode.Addrs(3), Secret: inspectedSecret, Transport: gate}).Name()
+		time.Sleep(time.Second)
+		gate.shut.Store(true) // or another server would splice a stream
+		c.Net.Cut(testnode.Addr(5), testnode.Addr(3))
+		c.Net.Cut(testnode.Addr(3), testnode.Addr(5))
+		time.Sleep(12 * time.Second) // until n3 no longer lists it
+		for _, n := range c.Nodes()[1:] {
+			found := diagnosisAt(t, n).Findings
+			if !slices.ContainsFunc(found, func(f inspect.Finding) bool {
+				return f.Check == "connections" && substr.InOrder(f.Problem, "n3 ... 1 stateless node: "+name)
+			}) {
+				t.Errorf("%s finds %+v, want that %s has no connection to n3", n.Name(), found, name)
+			}
+			all, err := n.Inspect().Explain(t.Context(), inspect.ExplainQuery{Key: "k"})
+			expect.Is(t, "Explain", err, nil)
+			expect.Equal(t, "lost histories at "+n.Name(), all.Lost, nil)
+		}
+	})
+}
+
+// New instances take the addresses of old ones, while the doctor runs again and again.
 func TestDoctorFindsNothingDuringADeployment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := startFirewalled(t, 4, closedPorts{})
-		time.Sleep(3 * time.Second)
+		c := startInspected(t, 5)
 		var doctors sync.WaitGroup
-		for i := 4; i <= f.hosts; i++ {
+		for i := 5; i <= 8; i++ {
 			if killed := i%2 == 0; !killed {
-				expect.Is(t, "Close", f.Node(i).Close(), nil)
+				expect.Is(t, "Close", c.Node(i).Close(), nil)
 			}
-			<-f.Crash(i)
-			name := fmt.Sprint("n", i)
-			if i%4 < 2 {
-				name += "-new"
+			name := c.Restart(i).Name()
+			for _, n := range []*jatah.Node{c.Node(1), c.Node(4)} {
+				doctors.Go(func() {
+					expect.Equal(t, "findings at "+n.Name()+" after the start of "+name, diagnosisAt(t, n).Findings, nil)
+				})
 			}
-			f.Start(i, f.instance(i, name))
-			doctors.Go(func() { expect.Equal(t, "findings after the start of "+name, f.findings(1), nil) })
 			time.Sleep(400 * time.Millisecond)
 		}
 		doctors.Wait()

@@ -138,7 +138,7 @@ func TestCallAllMembers(t *testing.T) {
 		if took := cc.now() - begin; took > time.Second {
 			cc.t.Errorf("%v were waited for a member known to have failed", took)
 		}
-		cc.within(gossipTime, "its grace is over", func() bool { return len(internalNode(caller).Topics().Members()) == 3 })
+		cc.within(gossipTime, "its grace is over", func() bool { return len(internalNode(caller).Topics().Stateful()) == 3 })
 		cc.hosts[2].leave()
 		expectReplies(cc.t, internalNode(caller).Topics().CallAll(cc.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
 	})

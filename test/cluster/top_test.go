@@ -145,7 +145,7 @@ func TestTopOfACluster(t *testing.T) {
 		}
 		time.Sleep(70 * time.Second)
 		caller := internalNode(cc.hosts[0].node()).Topics()
-		cc.within(gossipTime, "the grace of n3 is over", func() bool { return len(caller.Members()) == 2 })
+		cc.within(gossipTime, "the grace of n3 is over", func() bool { return len(caller.Stateful()) == 2 })
 		top = topOf(cc.t, cc.hosts[0].node(), "api", 10)
 		expect.Equal(cc.t, "missing nodes a minute later", top.Missing, nil)
 		for _, x := range top.Limits[0].Used {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/node/audit"
+	"github.com/jatah-io/jatah/internal/node/core"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -46,7 +46,7 @@ func (n *Inspector) NoteChange(ctx context.Context, c audit.Change) {
 	e := changeEvent{Kind: truncate(c.Action, maxEventWord), Text: truncate(audit.Printable(text), MaxEventText)}
 	n.events.noteChange(n.core.Name, e)
 	if n.core.Cluster != nil {
-		n.changes.send(n.core.Topics, e)
+		n.changes.send(n.core, e)
 	}
 }
 
@@ -62,19 +62,22 @@ func quoteKey(key string) string {
 // changeEvent is the event of a change, as it travels to the other members.
 type changeEvent struct{ Kind, Text string }
 
-type changesRequest struct{ Changes []changeEvent }
+type changesRequest struct {
+	Changes []changeEvent
+	Node    string // where they were made, which is not the sender if a server relays them
+}
 
 // handleChanges adds the changes of another member to the event log.
-func (n *Inspector) handleChanges(_ context.Context, from string, request []byte) ([]byte, error) {
-	if from == n.core.Name {
-		return nil, nil // NoteChange has noted them
-	}
+func (n *Inspector) handleChanges(_ context.Context, _ string, request []byte) ([]byte, error) {
 	var q changesRequest
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
+	if q.Node == n.core.Name {
+		return nil, nil // NoteChange has noted them
+	}
 	for _, e := range q.Changes {
-		n.events.noteChange(from, e)
+		n.events.noteChange(q.Node, e)
 	}
 	return nil, nil
 }
@@ -86,20 +89,20 @@ type changeSender struct {
 	sending chan struct{} // closed when all is sent; nil while idle
 }
 
-func (s *changeSender) send(topics *fanout.Topics, e changeEvent) {
+func (s *changeSender) send(node *core.Node, e changeEvent) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending = appendNewest(s.pending, e, MaxChanges)
 	if s.sending == nil {
 		s.sending = make(chan struct{})
-		go s.run(topics)
+		go s.run(node)
 	}
 }
 
-func (s *changeSender) run(topics *fanout.Topics) {
+func (s *changeSender) run(node *core.Node) {
 	for changes := s.next(); changes != nil; changes = s.next() {
 		ctx, cancel := context.WithTimeout(context.Background(), changesTimeout)
-		topics.CallAll(ctx, changesTopic, wire.Marshal(changesRequest{changes}))
+		node.Topics.CallAll(ctx, changesTopic, wire.Marshal(changesRequest{changes, node.Name}))
 		cancel()
 	}
 }

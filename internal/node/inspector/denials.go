@@ -47,13 +47,17 @@ type denialHistory struct {
 }
 
 func (n *Inspector) collectDenials(ctx context.Context, q inspect.ExplainQuery) (m denialHistory) {
-	members := n.departures.members()
-	replies := n.core.Topics.CallAll(ctx, denialsTopic, wire.Marshal(&q))
+	replies := n.core.Topics.CallAllWithAbsent(ctx, denialsTopic, wire.Marshal(&q))
 	now := n.core.Engine.Now()
 	m.since = now
+	instances := map[string]bool{}
+	var absent []lostHistory
 	for _, r := range replies {
-		stateless := members[r.Node].Stateless
-		delete(members, r.Node)
+		instances[r.Node] = r.Stateless
+		if r.Absent { // it was probably killed so recently that the servers still list it
+			absent = append(absent, lostHistory{Node: r.Node, At: now})
+			continue
+		}
 		var a denialsResponse
 		if r.Err == nil {
 			r.Err = wire.Unmarshal(r.Body, &a)
@@ -66,15 +70,13 @@ func (n *Inspector) collectDenials(ctx context.Context, q inspect.ExplainQuery) 
 		m.more = m.more || a.More
 		m.gaps = append(m.gaps, a.Gaps...)
 		m.lost = append(m.lost, a.Lost...)
-		if !stateless { // it has seen every departure since then, so one such member is enough
+		if !r.Stateless { // it has seen every departure since then, so one such member is enough
 			m.since = min(m.since, a.Since)
 		}
 	}
-	// CallAll leaves out stateless members that do not respond. Most were killed so recently that gossip still lists them.
-	for name, member := range members {
-		m.lost = append(m.lost, lostHistory{Node: name, Process: member.Process(), At: now})
-	}
-	m.lost = latestLosses(m.lost, m.since)
+	// One server may have lost its connection to an instance that another still lists. The reply then says more.
+	m.lost = slices.DeleteFunc(m.lost, func(l lostHistory) bool { return instances[l.Node] })
+	m.lost = latestLosses(append(m.lost, absent...), m.since)
 	return m
 }
 
@@ -208,7 +210,8 @@ func (n *Inspector) HandOffDenials(ctx context.Context) {
 	}
 	n.handedOff.Store(true)
 
-	notice := adoptRequest{Done: n.departures.members()[n.core.Name].Process(), Gap: n.departures.adoptedGap()}
+	self, _ := n.core.Cluster.View().Member(n.core.Name)
+	notice := adoptRequest{Done: self.Process(), Gap: n.departures.adoptedGap()}
 	if !n.core.Stateless {
 		notice.Since, notice.Lost = n.departures.report(since, n.core.Engine.Now())
 	}

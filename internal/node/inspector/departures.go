@@ -2,7 +2,6 @@ package inspector
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"sync"
 
@@ -96,13 +95,6 @@ func (d *departures) adoptedGap() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.gap
-}
-
-// members returns a copy of the members by name. It is empty for a standalone node.
-func (d *departures) members() map[string]cluster.Member {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return maps.Clone(d.alive)
 }
 
 // latestLosses returns up to maxLost losses from a time on, the latest first, and each process once. It reuses all.

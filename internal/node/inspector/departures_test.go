@@ -51,25 +51,25 @@ func TestTheOwnerKeepsTheDenialsOfAKilledInstance(t *testing.T) {
 		denyAtOwner(t, c.Node(6), 4)
 		wantHistory(t, c, "while all live", 9)
 
-		killed := time.Now()
+		killed, n5, n6 := time.Now(), c.Node(5).Name(), c.Node(6).Name()
 		c.Crash(5)
-		wantHistory(t, c, "while gossip lists n5", 9, "n5")
+		wantHistory(t, c, "while the servers list n5", 9, n5)
 		time.Sleep(30 * time.Second)
-		wantHistory(t, c, "after the kill", 9, "n5")
+		wantHistory(t, c, "after the kill", 9, n5)
 		all := explain(t, c.Node(1), "ada")
 		wantMention(t, all.Explanations[0].Text, "at least 9 times")
 		expect.Equal(t, "DenialsSince is after the kill", all.DenialsSince.After(killed), true)
 
-		c.Restart(6) // under the same name and address
+		c.Restart(6) // at the same address
 		time.Sleep(2 * time.Second)
-		wantHistory(t, c, "after the restart", 9, "n6", "n5")
+		wantHistory(t, c, "after the restart", 9, n6, n5)
 
 		for i := 1; i <= 3; i++ {
 			closeNode(t, c.Node(i))
 			c.Restart(i)
 			time.Sleep(2 * time.Second)
 		}
-		wantHistory(t, c, "after a rolling restart of the servers", 9, "n6", "n5")
+		wantHistory(t, c, "after a rolling restart of the servers", 9, n6, n5)
 	})
 }
 
@@ -95,7 +95,7 @@ func TestADeploymentLosesNoDenialOfAFlood(t *testing.T) {
 
 		c.Crash(6)
 		all := explain(t, c.Node(1), "ada")
-		expect.Equal(t, "lost", all.Lost, []string{"n6"})
+		expect.Equal(t, "lost", all.Lost, []string{c.Node(6).Name()})
 		expect.InRange(t, "denials without those that n6 repeated", all.Explanations[0].Denials, want-denied[2]+1, want-1)
 	})
 }
@@ -124,7 +124,7 @@ func TestAnInstanceThatWasOnlyUnreachableLosesNothing(t *testing.T) {
 		denyAtOwner(t, c.Node(5), 3)
 		c.Net.Isolate(testnode.Addr(5))
 		time.Sleep(20 * time.Second)
-		wantHistory(t, c, "during the partition", 3, "n5")
+		wantHistory(t, c, "during the partition", 3, c.Node(5).Name())
 		c.Net.Heal()
 		time.Sleep(40 * time.Second)
 		wantHistory(t, c, "after the partition", 3)
@@ -153,7 +153,7 @@ func TestOnlyTheLatestLostInstancesAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := threeNodes(t, api)
 		for i := range 18 {
-			c.Start(4, jatah.Config{Node: fmt.Sprint("app", i), Stateless: true, Join: []string{testnode.Addr(1)}})
+			c.Start(4, jatah.Config{Node: fmt.Sprint("app", i), Servers: testnode.Addrs(3)})
 			<-c.Crash(4)
 		}
 		time.Sleep(5 * time.Second)

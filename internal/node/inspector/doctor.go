@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -29,42 +30,62 @@ func (n *Inspector) Doctor(ctx context.Context) (inspect.Diagnosis, error) {
 		ctx, cancel = context.WithTimeout(ctx, doctorTimeout)
 		defer cancel()
 	}
-	replies := n.core.Topics.Members()
-	reports := make([]*healthReport, len(replies))
+	w := review{self: n.core.Name, expect: n.core.Expect, specs: n.core.Engine.Specs()}
 	var wg sync.WaitGroup
-	for i := range replies {
-		if r := &replies[i]; r.Err == nil {
-			wg.Go(func() { reports[i], r.Err = n.fetchReport(ctx, r.Node) })
-		}
+	wg.Go(func() { w.reports, w.missing = n.fetchReports(ctx) })
+	wg.Go(func() { w.waits = n.fetchWaits(ctx) })
+	if n.core.Stateless { // ask now, because a silent member may use up the time
+		wg.Go(func() { w.info = n.ClusterInfo(ctx) })
 	}
-	var waits []waitReport
-	wg.Go(func() { waits = n.fetchWaits(ctx) })
-	debts := n.peekDebts(ctx)
+	w.debts = n.peekDebts(ctx)
 	wg.Wait()
-	w := review{self: n.core.Name, info: n.Info(), expect: n.core.Expect,
-		specs: n.core.Engine.Specs(), waits: waits, debts: debts,
-		reports: map[string]*healthReport{}, missing: map[string]error{}}
+	if !n.core.Stateless {
+		w.info = n.Info()
+	}
 	if n.core.Cluster != nil && !n.core.Stateless {
 		w.missingSeeds = n.core.Cluster.MissingSeeds()
 	}
 	for _, l := range n.core.Engine.InlineHandles() {
 		w.specs = append(w.specs, l.Spec())
 	}
-	d := inspect.Diagnosis{Node: n.core.Name}
-	for i, r := range replies {
-		if r.Absent() {
-			continue
+	return inspect.Diagnosis{Node: n.core.Name, Answered: w.names(), Missing: slices.Sorted(maps.Keys(w.missing)),
+		Findings: w.findings()}, nil
+}
+
+// fetchReports returns the report of each member, or why it is missing. Absent members are in neither map.
+func (n *Inspector) fetchReports(ctx context.Context) (reports map[string]*healthReport, missing map[string]error) {
+	reports, missing = map[string]*healthReport{}, map[string]error{}
+	var mu sync.Mutex
+	sent := time.Now()
+	add := func(r fanout.Reply) {
+		var c *healthReport
+		if r.Err == nil {
+			c, r.Err = readReport(r.Body)
 		}
-		if r.Err != nil {
-			w.missing[r.Node] = r.Err
-			d.Missing = append(d.Missing, r.Node)
-			continue
+		mu.Lock()
+		defer mu.Unlock()
+		if r.Err == nil {
+			c.compareClock(sent, r.At)
+			reports[r.Node] = c
+		} else if !r.Absent {
+			missing[r.Node] = r.Err
 		}
-		w.reports[r.Node] = reports[i]
-		d.Answered = append(d.Answered, r.Node)
 	}
-	d.Findings = w.findings()
-	return d, nil
+	stateful := n.core.Topics.Stateful()
+	var wg sync.WaitGroup
+	for _, r := range stateful {
+		wg.Go(func() {
+			if r.Err == nil {
+				r = n.fetchReport(ctx, r.Node)
+			}
+			add(r)
+		})
+	}
+	for _, r := range n.core.Topics.CallRest(ctx, stateful, doctorTopic, nil) {
+		add(r)
+	}
+	wg.Wait()
+	return reports, missing
 }
 
 // AddChecks implements [inspect.Node].
@@ -92,42 +113,29 @@ const (
 )
 
 // fetchReport queries one member by UDP and TCP, and returns the first response.
-func (n *Inspector) fetchReport(ctx context.Context, node string) (*healthReport, error) {
+func (n *Inspector) fetchReport(ctx context.Context, node string) fanout.Reply {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	type result struct {
-		c   *healthReport
-		err error
-	}
 	requests := [][]byte{{byPacket}, n.padForStream([]byte{byStream})}
-	if node == n.core.Name {
+	if node == n.core.Name || n.core.Stateless { // there is only one path
 		requests = requests[:1]
 	}
-	got := make(chan result, len(requests))
+	got := make(chan fanout.Reply, len(requests))
 	for _, q := range requests {
 		go func() {
-			sent := time.Now()
 			b, err := n.core.Topics.Call(ctx, node, doctorTopic, q)
-			if err != nil {
-				got <- result{err: err}
-				return
-			}
-			c, err := readReport(b)
-			if err == nil {
-				c.compareClock(sent, time.Now())
-			}
-			got <- result{c, err}
+			got <- fanout.Reply{Node: node, Body: b, Err: err, At: time.Now()}
 		}()
 	}
 	var first error
 	for range requests {
 		r := <-got
-		if r.err == nil {
-			return r.c, nil
+		if r.Err == nil {
+			return r
 		}
-		first = cmp.Or(first, r.err)
+		first = cmp.Or(first, r.Err)
 	}
-	return nil, first
+	return fanout.Reply{Node: node, Err: first}
 }
 
 // padForStream pads b with spaces so that it fits no packet and goes over a stream.

@@ -48,6 +48,7 @@ func (w *review) stateful() []string {
 }
 
 func (w *review) findings() []inspect.Finding {
+	w.useServerSettings()
 	w.checkMembers()
 	w.checkSize()
 	w.checkLargeCluster()
@@ -58,6 +59,7 @@ func (w *review) findings() []inspect.Finding {
 	w.checkLoss()
 	w.checkLeases()
 	w.checkStateless()
+	w.checkConnections()
 	w.checkProfile()
 	w.checkDistance()
 	w.checkLateOwners()
@@ -113,8 +115,7 @@ func (w *review) checkMembers() {
 				"Update it.")
 		default:
 			w.problem("members", []string{name},
-				fmt.Sprintf("%s is a member but has not responded to %s over UDP or TCP.",
-					name, w.self),
+				fmt.Sprintf("%s is a member but has not responded to %s.", name, w.self),
 				fmt.Sprintf("If the node is down, it will be marked as failed in a few seconds. If it runs, "+
 					"read the findings about UDP and TCP, and run jatah doctor --addr with the address of %s.", name))
 		}
@@ -158,11 +159,22 @@ func grouped(values map[string]string) (groups int, text string) {
 	return len(order), strings.Join(parts, "; ")
 }
 
-// checkLimits looks for limits that are defined differently, or not everywhere.
+// checkLimits looks for limits that are defined differently, or only on some stateful nodes. A stateless node uses the
+// servers' limits, so only its other limits can differ, and no other node needs those.
 func (w *review) checkLimits() {
+	stateful := w.stateful()
+	onServers := map[string]bool{}
+	for _, node := range stateful {
+		for limit := range w.reports[node].Limits {
+			onServers[limit] = true
+		}
+	}
 	digests := map[string]map[string][]string{} // the nodes, by limit and digest
 	for _, node := range w.names() {
 		for limit, d := range w.reports[node].Limits {
+			if w.reports[node].Stateless && onServers[limit] {
+				continue
+			}
 			if digests[limit] == nil {
 				digests[limit] = map[string][]string{}
 			}
@@ -181,33 +193,18 @@ func (w *review) checkLimits() {
 		if len(groups) > 1 {
 			w.problem("limits", who, fmt.Sprintf("The limit %s is not defined the same on all nodes: one way on %s.",
 				limit, strings.Join(groups, ", another on ")),
-				"The owner of a key decides by its own definition, so decisions depend on the key. "+
+				"Decisions then depend on which node owns the key, or gets the request. "+
 					"Give all nodes the same file, or define it over the API; "+
 					"`jatah limits --addr` of each node shows what it has.")
 		}
-		without := slices.DeleteFunc(w.names(), func(node string) bool {
-			return slices.Contains(who, node) || !w.reports[node].needs(limit)
-		})
-		if len(without) > 0 {
+		without := slices.DeleteFunc(slices.Clone(stateful), func(node string) bool { return slices.Contains(who, node) })
+		if onServers[limit] && len(without) > 0 {
 			w.problem("limits", without,
 				fmt.Sprintf("The limit %s is defined on %s and not on %s.", limit, list(who), list(without)),
 				"Requests for the limit fail at nodes that lack it. Give all nodes the same file, "+
 					"or define the limit over the API.")
 		}
 	}
-}
-
-// envoyPrefix begins the names of the limits that a server derives from the rules of its Envoy port.
-const envoyPrefix = "envoy:"
-
-// needs reports whether a node should have a limit that another node has. A stateless node without Envoy's rules, such
-// as an embedded one, never gets a request for their limits, and owns none of their keys.
-func (c *healthReport) needs(limit string) bool {
-	isEnvoys := func(name string) bool { return strings.HasPrefix(name, envoyPrefix) }
-	if !c.Stateless || !isEnvoys(limit) {
-		return true
-	}
-	return slices.ContainsFunc(slices.Collect(maps.Keys(c.Limits)), isEnvoys)
 }
 
 // checkSettings looks for settings that differ between nodes.

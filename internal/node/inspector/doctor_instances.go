@@ -3,75 +3,81 @@ package inspector
 import (
 	"fmt"
 	"maps"
-	"net"
 	"slices"
+	"strconv"
+	"time"
 )
 
-// instanceFaults collects the faulty links between stateless nodes. Those nodes share their firewall rules, so a closed
-// port usually affects all pairs, and one finding for each kind of fault says enough. The zero value is ready.
-type instanceFaults struct {
-	checked int // pairs
-	byKind  [len(linkFaults)]faultyPairs
+// joinTimeout is how long a stateless node may take to get its first lease, or to connect to a new server.
+const joinTimeout = 3 * time.Second
+
+// settled reports whether a member has run for at least joinTimeout.
+func (c *healthReport) settled() bool {
+	return c.Membership != nil && c.Membership.Uptime >= joinTimeout
 }
 
-type faultyPairs struct {
-	pairs        []string
-	nodes, ports map[string]bool
-}
-
-// linkFaults are the kinds of faults. A pair has the first one that applies to either direction.
-var linkFaults = [...]struct {
-	applies      func(*link) bool
-	check, fault string
-	open         string // the protocols to open; "" for a small MTU
-}{
-	{func(l *link) bool { return !l.Reach.Packet && !l.Reach.Stream }, "packets", "Nothing passes", "UDP and TCP"},
-	{func(l *link) bool { return !l.Reach.Packet }, "packets", "UDP is closed", "UDP"},
-	{func(l *link) bool { return !l.Reach.Stream }, "streams", "TCP is closed", "TCP"},
-	{func(l *link) bool { return !l.Reach.Full }, "full_packets", "Only small UDP packets pass", ""},
-}
-
-// add takes in the directions that were checked between two members.
-func (f *instanceFaults) add(a, b string, directions ...*link) {
-	f.checked++
-	for i, kind := range linkFaults {
-		if !slices.ContainsFunc(directions, kind.applies) {
-			continue
-		}
-		p := &f.byKind[i]
-		if p.pairs == nil {
-			p.nodes, p.ports = map[string]bool{}, map[string]bool{}
-		}
-		p.pairs = append(p.pairs, a+" <-> "+b)
-		p.nodes[a], p.nodes[b] = true, true
-		for _, l := range directions {
-			_, port, _ := net.SplitHostPort(l.Addr)
-			p.ports[port] = true
-		}
+// useServerSettings makes the checks judge stateless nodes by the settings of a server, because they need not set any.
+func (w *review) useServerSettings() {
+	servers := w.stateful()
+	if len(servers) == 0 {
 		return
 	}
-}
-
-func (f *instanceFaults) report(w *review) {
-	const namedPairs = 3
-	for i, p := range f.byKind {
-		if len(p.pairs) == 0 {
+	server := w.reports[servers[0]]
+	for name, r := range w.reports {
+		if !r.Stateless || r.Membership == nil || server.Membership == nil {
 			continue
 		}
-		kind := linkFaults[i]
-		named := p.pairs
-		if more := len(named) - namedPairs; more > 0 {
-			named = append(named[:namedPairs], fmt.Sprintf("%d more", more))
+		r.Membership.WAN, r.Membership.Tick = server.Membership.WAN, server.Membership.Tick
+		if name == w.self {
+			w.expect, _ = strconv.Atoi(server.Settings["cluster.expect"]) // 0 turns the check off
 		}
-		advice := fmt.Sprintf("Open port %s for %s between all instances, in both directions, in firewalls, network "+
-			"policies and security groups. Instances probe each other. If they cannot, they may declare healthy ones "+
-			"failed, and the fallback then decides.", list(slices.Sorted(maps.Keys(p.ports))), kind.open)
-		if kind.open == "" {
-			advice = "The network path silently drops packets above its MTU. Raise the MTU between the instances, or " +
-				"lower cluster.packet_size (Config.PacketSize)."
-		}
-		w.problem(kind.check, slices.Sorted(maps.Keys(p.nodes)),
-			fmt.Sprintf("%s between stateless nodes, for %d of the %s checked: %s.",
-				kind.fault, len(p.pairs), plural(f.checked, "pair"), list(named)), advice)
 	}
+}
+
+// checkStateless looks for stateless nodes that are on their own.
+func (w *review) checkStateless() {
+	alone := slices.DeleteFunc(w.names(), func(name string) bool {
+		r := w.reports[name]
+		return !r.Stateless || !r.settled() || r.Membership.Leased
+	})
+	if len(alone) > 0 {
+		w.problem("stateless", alone,
+			fmt.Sprintf("No leader responds to %s: %s. Such a node is on its own, and the fallback decides.",
+				plural(len(alone), "stateless node"), list(alone)),
+			"Start the stateful nodes, list them in cluster.servers (Config.Servers), and open TCP to their cluster port.")
+	}
+}
+
+// checkConnections looks for stateless nodes without a stream to a server. They usually share the cause, so there is
+// one finding for each server.
+func (w *review) checkConnections() {
+	unconnected := map[string][]string{} // by server
+	for _, name := range w.names() {
+		if r := w.reports[name]; r.settled() {
+			for _, server := range r.Unconnected {
+				unconnected[server] = append(unconnected[server], name)
+			}
+		}
+	}
+	for _, server := range slices.Sorted(maps.Keys(unconnected)) {
+		if names := unconnected[server]; w.isUp(server) {
+			w.problem("connections", names,
+				fmt.Sprintf("%s has no connection from %s: %s. There, the fallback may decide for its keys.",
+					server, plural(len(names), "stateless node"), list(names)),
+				fmt.Sprintf("Their logs say why they cannot connect. Check that cluster.servers (Config.Servers) leads to "+
+					"%s, that TCP is open to its cluster port, and that it accepts their secret.", server))
+		}
+	}
+}
+
+// isUp reports whether a server runs and has not just started. If it has not responded, this node may be the one that
+// cannot reach it, so the probes of the other servers decide.
+func (w *review) isUp(server string) bool {
+	if r := w.reports[server]; r != nil {
+		return r.settled()
+	}
+	return slices.ContainsFunc(w.stateful(), func(from string) bool {
+		l := w.link(from, server)
+		return l != nil && l.Reach.Packet
+	})
 }

@@ -19,40 +19,21 @@ func (w *review) link(from, to string) *link {
 
 // checkLinks checks the links that the members have examined.
 func (w *review) checkLinks() {
-	var between instanceFaults
-	for _, from := range w.names() {
+	for _, from := range w.stateful() {
 		for _, l := range w.reports[from].Links {
-			if !w.concernsLiveMember(&l) {
-				continue
-			}
-			if !l.Stateless || !w.reports[from].Stateless {
+			if w.concernsLiveMember(&l) {
 				w.checkLink(from, &l)
-				continue
-			}
-			// A new instance does not answer a member that it has not heard of yet, so both must know each other.
-			back := w.link(l.To, from)
-			mutual := back != nil && back.Process == w.reports[from].Process
-			switch {
-			case w.reports[l.To] == nil:
-				between.add(from, l.To, &l)
-			case mutual && from < l.To:
-				between.add(from, l.To, &l, back)
 			}
 		}
 	}
-	between.report(w)
 }
 
 // concernsLiveMember reports whether the failure of a link would be the network's. Gossip may list a dead member for
 // some seconds more, and another process may have its name by now.
 func (w *review) concernsLiveMember(l *link) bool {
-	there := w.reports[l.To]
-	switch {
-	case there != nil:
+	if there := w.reports[l.To]; there != nil {
 		known := l.Process != 0 && there.Process != 0 // an older version sends none
 		return !known || l.Process == there.Process
-	case l.Stateless:
-		return l.Reach.Packet && !l.Reach.Stream // it lives, but its report is too long to arrive without TCP
 	}
 	return !w.gone(l.To)
 }

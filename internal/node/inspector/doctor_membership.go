@@ -72,18 +72,16 @@ func (w *review) checkLargeCluster() {
 		w.note("many_nodes", nil,
 			fmt.Sprintf("The cluster has %d stateful nodes. Each syncs with all others, so the cost of a request grows "+
 				"with their number, and keys are lost if two of them are killed at once.", size),
-			"Unless the keys need that many, keep three or five stateful nodes, and set cluster.stateless "+
-				"(Config.Stateless) on the others. See docs/how-to/topology.md.")
+			"Unless the keys need that many, keep three or five stateful nodes, and set cluster.servers "+
+				"(Config.Servers) on the others. See docs/how-to/topology.md.")
 	}
 }
 
-// checkAddresses looks for live members that advertise the same address.
+// checkAddresses looks for live stateful members that advertise the same address.
 func (w *review) checkAddresses() {
 	at := map[string][]string{}
 	for _, m := range w.info.Members {
-		// A new instance may have got the address of one that was just killed.
-		alive := m.State == inspect.Alive && (!m.Stateless || w.reports[m.Name] != nil)
-		if alive && m.Addr != "" {
+		if m.State == inspect.Alive && !m.Stateless && m.Addr != "" {
 			at[m.Addr] = append(at[m.Addr], m.Name)
 		}
 	}
@@ -186,23 +184,6 @@ func (w *review) checkLeases() {
 	}
 }
 
-// joinTimeout is how long a new stateless node may take to get its first lease.
-const joinTimeout = 3 * time.Second
-
-// checkStateless looks for stateless nodes that are on their own.
-func (w *review) checkStateless() {
-	alone := slices.DeleteFunc(w.names(), func(name string) bool {
-		s := w.reports[name].Membership
-		return !w.reports[name].Stateless || s == nil || s.Leased || s.Uptime < joinTimeout
-	})
-	if len(alone) > 0 {
-		w.problem("stateless", alone,
-			fmt.Sprintf("No leader responds to %s: %s. Such a node is on its own, and the fallback decides.",
-				plural(len(alone), "stateless node"), list(alone)),
-			"Start the stateful nodes, list them in cluster.join, and open UDP and TCP in both directions.")
-	}
-}
-
 // crossRegionRTT is the round trip from which members count as being in different regions.
 const crossRegionRTT = 20 * time.Millisecond
 
@@ -236,7 +217,7 @@ func (w *review) checkProfile() {
 	}
 	w.problem("distance", ends, problem,
 		"If the nodes are close to each other, one of them or the network is overloaded, so check their CPU usage. "+
-			"Only if they are far apart, set cluster.profile (Config.Profile) to wan on all nodes.")
+			"Only if they are far apart, set cluster.profile (Config.Profile) to wan on all stateful nodes.")
 }
 
 // checkDistance looks at the longest round trip under the profile wan.
@@ -252,7 +233,8 @@ func (w *review) checkDistance() {
 		enough := (trip*5/8 + step).Truncate(step)
 		w.problem("distance", []string{name}, seen+" Leases expire before they are renewed, and the fallback "+
 			"decides then.",
-			fmt.Sprintf("Set cluster.sync_interval to %v on all nodes, or run one cluster in each region.", enough))
+			fmt.Sprintf("Set cluster.sync_interval to %v on all stateful nodes, or run one cluster in each region.",
+				enough))
 	case trip >= crossRegionRTT:
 		w.note("distance", []string{name}, seen+" A decision near a limit can wait several times as long.",
 			"Run one cluster in each region, unless the regions must share their limits.")

@@ -46,17 +46,17 @@ type healthReport struct {
 	UnusedOverrides      uint64            // that do not fit their limit
 	Findings             []inspect.Finding // see Inspector.AddChecks
 
-	LateOwners []string // that it has found late within lateRetention
+	LateOwners  []string // that it has found late within lateRetention
+	Unconnected []string // the servers to which a stateless node has no stream
 
 	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
 }
 
-// link is one member as another member sees it.
+// link is one stateful member as another sees it.
 type link struct {
 	To           string
 	Process      uint64
 	Addr         string
-	Stateless    bool
 	Reach        cluster.LinkStatus
 	Received     uint64        // packets that came from it during the examination
 	Unresponsive time.Duration // how long it has been unresponsive; 0 if it responds
@@ -72,14 +72,6 @@ func (c *healthReport) compareClock(sent, got time.Time) {
 
 // maxLinkChecks is how many links are checked at a time.
 const maxLinkChecks = 32
-
-// statelessLinks is how many links to stateless members a stateful node checks. Instances share their firewall rules,
-// so a sample finds a closed port, and the timeouts of many killed instances would delay the report.
-const statelessLinks = maxLinkChecks / 2
-
-// instanceLinks is how many links to other stateless members a stateless node checks. Up to 25 instances, that covers
-// every pair. In a larger cluster, the work of each node stays the same.
-const instanceLinks = 24
 
 // buildReport checks this node and its links.
 func (n *Inspector) buildReport(ctx context.Context) healthReport {
@@ -105,15 +97,19 @@ func (n *Inspector) buildReport(ctx context.Context) healthReport {
 		return c
 	}
 	c.Stateless = n.core.Stateless
-	c.Settings = n.sharedSettings()
 	c.LateOwners = n.watcher.recentlyLate(time.Now())
 	c.Membership = n.membershipStatus()
-	c.Addr = n.core.Cluster.Addr().String()
-	c.PacketSize = n.core.Cluster.PacketSize()
 	v := n.core.Cluster.View()
 	c.Members = statefulNames(v)
 	self, _ := v.Member(n.core.Name)
 	c.Protocol, c.Process = self.Protocol, self.Process()
+	if c.Stateless {
+		c.Unconnected = n.core.Cluster.Unconnected()
+		return c
+	}
+	c.Settings = n.sharedSettings()
+	c.Addr = n.core.Cluster.Addr().String()
+	c.PacketSize = n.core.Cluster.PacketSize()
 	c.Links = n.probeLinks(ctx, v)
 	return c
 }
@@ -146,37 +142,14 @@ func (n *Inspector) suspensions() (all []inspect.Finding) {
 	return all
 }
 
-// membersToCheck returns the other stateful members and a sample of the stateless ones, sorted by name. A stateless
-// node takes its neighbours on both sides in the order of names, so that both ends of a link check it.
-func membersToCheck(v *cluster.View) (chosen []cluster.Member) {
-	instances := slices.DeleteFunc(slices.Clone(v.Members), func(m cluster.Member) bool { return !m.Stateless })
-	self := slices.IndexFunc(instances, func(m cluster.Member) bool { return m.Name == v.Self })
-	inSample := func(i int) bool {
-		if self < 0 {
-			return i < statelessLinks
-		}
-		apart := max(i-self, self-i)
-		return min(apart, len(instances)-apart) <= instanceLinks/2
-	}
-	position := -1 // in instances
-	for _, m := range v.Members {
-		if m.Stateless {
-			position++
-		}
-		wanted := !m.Stateless || inSample(position)
-		if wanted && m.Name != v.Self {
-			chosen = append(chosen, m)
-		}
-	}
-	return chosen
-}
-
-// probeLinks checks the links to the members of membersToCheck.
+// probeLinks checks the links from this stateful node to the others.
 func (n *Inspector) probeLinks(ctx context.Context, v *cluster.View) []link {
 	var links []link
-	for _, m := range membersToCheck(v) {
-		links = append(links, link{To: m.Name, Process: m.Process(), Addr: m.Addr, Stateless: m.Stateless,
-			Received: n.core.Cluster.PacketsFrom(m.Name)})
+	for _, m := range v.Members {
+		if !m.Stateless && m.Name != v.Self {
+			links = append(links, link{To: m.Name, Process: m.Process(), Addr: m.Addr,
+				Received: n.core.Cluster.PacketsFrom(m.Name)})
+		}
 	}
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxLinkChecks)
@@ -207,15 +180,12 @@ func (n *Inspector) probeLinks(ctx context.Context, v *cluster.View) []link {
 	return links
 }
 
-// sharedSettings returns the settings that should be the same on all nodes, by their names in the configuration file.
-// Only the profile matters on a stateless node.
+// sharedSettings returns the settings that should be the same on all stateful nodes, by their names in the
+// configuration file.
 func (n *Inspector) sharedSettings() map[string]string {
 	profile := "lan or local" // these two may be mixed, because they allow for the same round trips
 	if n.core.Engine.Info().WAN {
 		profile = cluster.WAN
-	}
-	if n.core.Stateless {
-		return map[string]string{"cluster.profile": profile}
 	}
 	yes := func(b bool) string {
 		if b {

@@ -77,16 +77,29 @@ func TestFindingsOfANode(t *testing.T) {
 		{"a server built without a version", func(_ *review, c *healthReport) { c.Version = "devel" }, "", false, ""},
 		{"unknown version of another protocol", func(_ *review, c *healthReport) { c.Version, c.Protocol = "", 3 },
 			"versions", true, "n1: v1, protocol 2; n2: an unknown version, protocol 3"},
-		{"a server without Envoy's limits", func(w *review, _ *healthReport) {
-			w.reports["n1"].Limits = map[string]string{"envoy:shop:day": "a"}
-		}, "limits", false, "envoy:shop:day ... not on n2"},
-		{"an instance without Envoy's limits", func(w *review, c *healthReport) {
-			w.reports["n1"].Limits, c.Stateless = map[string]string{"envoy:shop:day": "a"}, true
+		{"a server without a limit", func(w *review, _ *healthReport) {
+			w.reports["n1"].Limits = map[string]string{"api": "a"}
+		}, "limits", false, "api ... not on n2"},
+		{"an instance that is about to learn the limits, and has one of its own", func(w *review, c *healthReport) {
+			w.reports["n1"].Limits = map[string]string{"api": "a", "new": "a"}
+			c.Limits, c.Stateless = map[string]string{"api": "b", "own": "a"}, true
 		}, "", false, ""},
-		{"a sidecar with other rules for Envoy", func(w *review, c *healthReport) {
-			w.reports["n1"].Limits = map[string]string{"envoy:shop:day": "a", "envoy:blog:day": "a"}
-			c.Limits, c.Stateless = map[string]string{"envoy:shop:day": "a"}, true
-		}, "limits", false, "envoy:blog:day ... not on n2"},
+		{"instances whose own limits differ", func(w *review, c *healthReport) {
+			c.Limits, c.Stateless = map[string]string{"own": "a"}, true
+			w.reports["n3"] = &healthReport{Protocol: 2, Limits: map[string]string{"own": "b"}, Stateless: true}
+		}, "limits", false, "own ... n2, another on n3"},
+		{"a far instance without settings", func(w *review, c *healthReport) {
+			w.reports["n1"].Membership.Tick, w.reports["n1"].Membership.WAN = 200*time.Millisecond, true
+			c.Membership.Farthest, c.Stateless = 300*time.Millisecond, true
+		}, "distance", true, "n2 ... 300ms"},
+		{"an instance that has yet to dial a new server", func(w *review, c *healthReport) {
+			c.Stateless, c.Unconnected, w.reports["n1"].Membership.Uptime = true, []string{"n1"}, time.Second
+		}, "", false, ""},
+		{"instances behind one proxy", func(w *review, _ *healthReport) {
+			for i := range w.info.Members {
+				w.info.Members[i].Addr, w.info.Members[i].Stateless = "a:1", true
+			}
+		}, "", false, ""},
 		{"view", func(_ *review, c *healthReport) {
 			c.Members = []string{"n2"}
 		}, "views", false, "n1 ... not seen ... n2"},
@@ -121,7 +134,7 @@ func TestFindingsOfANode(t *testing.T) {
 			w.info.Epoch, w.info.K, w.info.Stateless, w.expect = 4, 300, 297, 5
 		}, "members", false, "3 of the 5"},
 		{"ten nodes", func(w *review, _ *healthReport) { w.info.K = 10 }, "", false, ""},
-		{"many nodes", func(w *review, _ *healthReport) { w.info.K = 11 }, "many_nodes", true, "11 ... cluster.stateless"},
+		{"many nodes", func(w *review, _ *healthReport) { w.info.K = 11 }, "many_nodes", true, "11 ... cluster.servers"},
 		{"on its own", func(_ *review, c *healthReport) { c.Stateless, c.Membership.Leased = true, false },
 			"stateless", false, "n2 ... on its own"},
 		{"a new instance", func(_ *review, c *healthReport) { c.Stateless, c.Membership = true, &membershipStatus{} },

@@ -172,7 +172,7 @@ func (n *Inspector) warnUnreachable(t *text) {
 		t.addf("This stateless node is on its own. The change may be lost if it stops before it has rejoined.")
 	}
 	var names []string
-	for _, r := range n.core.Topics.Members() {
+	for _, r := range n.core.Topics.Stateful() {
 		if r.Err != nil {
 			names = append(names, r.Node)
 		}

@@ -1,6 +1,7 @@
 package inspector
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // describeLoss formats the share of all keys and the time of a loss.
@@ -43,17 +45,79 @@ func (n *Inspector) Info() inspect.Info {
 		return i
 	}
 	v := n.core.Cluster.View()
+	stateful := 0
 	for _, m := range h.Members {
-		if m.Stateless && m.InView {
-			i.Stateless++
+		if m.InView && !m.Stateless {
+			stateful++
 		}
 		x := n.member(v, m)
-		if gone := x.State != inspect.Alive || x.Addr == ""; !gone || !x.Stateless {
+		_, connected := v.Member(m.Name)
+		if alive := x.State == inspect.Alive && connected; alive || !x.Stateless {
 			i.Members = append(i.Members, x)
 		}
 	}
-	slices.SortStableFunc(i.Members, func(a, b inspect.MemberInfo) int { return strings.Compare(a.Name, b.Name) })
+	if stateful > 0 { // a stateless node knows how many others there are, but not their names
+		i.Stateless = i.K - stateful
+	}
+	slices.SortFunc(i.Members, compareMembers)
 	return i
+}
+
+func compareMembers(a, b inspect.MemberInfo) int { return strings.Compare(a.Name, b.Name) }
+
+const (
+	infoTopic = "jatah.info"
+	// infoTimeout bounds how long a dead server delays ClusterInfo.
+	infoTimeout = time.Second
+)
+
+// infoResponse is the part of a server's Info that a stateless node lacks.
+type infoResponse struct {
+	Members               []memberResponse
+	HandoffTimeout, Grace time.Duration
+}
+
+type memberResponse struct {
+	Info  inspect.MemberInfo
+	Since int64 // Info.Since in Unix milliseconds, because package wire omits a time.Time
+}
+
+// ClusterInfo is like Info, but a stateless node adds what only its servers know: the other stateless members, the
+// servers that have failed or left, and the timeouts. If no server responds, the result is that of Info.
+func (n *Inspector) ClusterInfo(ctx context.Context) inspect.Info {
+	if !n.core.Stateless {
+		return n.Info()
+	}
+	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
+	defer cancel()
+	replies := n.core.Topics.CallStateful(ctx, infoTopic, nil)
+	i := n.Info()
+	for _, r := range replies {
+		var a infoResponse
+		if r.Stateless || r.Err != nil || wire.Unmarshal(r.Body, &a) != nil {
+			continue
+		}
+		i.HandoffTimeout, i.Grace = a.HandoffTimeout, a.Grace
+		for _, theirs := range a.Members {
+			m := theirs.Info
+			m.Self, m.Since = false, time.UnixMilli(theirs.Since)
+			if at, listed := slices.BinarySearchFunc(i.Members, m, compareMembers); !listed {
+				i.Members = slices.Insert(i.Members, at, m)
+			} else if i.Members[at].Incarnation == "" { // this node knows only its name, from the membership view
+				i.Members[at] = m
+			}
+		}
+	}
+	return i
+}
+
+func (n *Inspector) handleInfo(context.Context, string, []byte) ([]byte, error) {
+	i := n.Info()
+	a := infoResponse{HandoffTimeout: i.HandoffTimeout, Grace: i.Grace}
+	for _, m := range i.Members {
+		a.Members = append(a.Members, memberResponse{m, m.Since.UnixMilli()})
+	}
+	return wire.Marshal(&a), nil
 }
 
 func (n *Inspector) member(v *cluster.View, m hybrid.MemberInfo) inspect.MemberInfo {
@@ -70,6 +134,9 @@ func (n *Inspector) member(v *cluster.View, m hybrid.MemberInfo) inspect.MemberI
 		x.Protocol = int(c.Protocol)
 		x.Secrets = c.Secrets()
 		x.Stateless = c.Stateless
+	}
+	if x.Stateless && x.Self { // it listens on nothing
+		x.Addr = ""
 	}
 	if x.Stateless && !x.Self { // it gets no regular heartbeats
 		x.Unresponsive, x.SinceContact, x.Leased = false, 0, x.InView

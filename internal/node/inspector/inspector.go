@@ -38,6 +38,7 @@ func New(c *core.Node) *Inspector {
 	n := &Inspector{core: c, began: time.Now(), scans: make(chan struct{}, maxScans)}
 	n.watcher = newWatcher(&n.events, c.Logger)
 	c.Topics.Handle(scanTopic, n.handleScan)
+	c.Topics.Handle(infoTopic, n.handleInfo)
 	c.Topics.Handle(topTopic, n.handleTop)
 	c.Topics.Handle(doctorTopic, n.handleDoctor)
 	c.Topics.Handle(waitsTopic, n.handleWaits)

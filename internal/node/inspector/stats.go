@@ -45,7 +45,7 @@ type FullStats struct {
 	StateFailures         uint64            // failed writes
 	Tick                  time.Duration     // gauge: the duration of the last sync
 	Ticks                 inspect.Histogram `msgpack:"-"` // the durations of all syncs
-	Rejoins, RejoinErrors uint64            // attempts to reach seeds and failed members, and those that failed
+	Rejoins, RejoinErrors uint64            // attempts to reach seeds, servers and failed members, and those that failed
 	LookupErrors          uint64            // failed DNS lookups of names in Config.Join
 	UnknownNames          map[string]uint64 `msgpack:"-"` // the middleware's uses of an unknown "limit" or "plan"
 	Suspensions           uint64            // times that this node, as owner, suspended allowances

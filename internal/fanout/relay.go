@@ -1,0 +1,204 @@
+package fanout
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+const (
+	membersTopic = "jatah.fanout.members"
+	relayTopic   = "jatah.fanout.relay"
+
+	// relayBatch is for how many members one request is relayed. Their largest responses together still fit into the
+	// 16 MiB of a call.
+	relayBatch = 15
+	// relayOverhead bounds the bytes that a relay adds to a request or to its responses, mostly for names.
+	relayOverhead = 8 << 10
+	// maxRelays is how many batches a server relays at once. A query of 1,000 instances has 67, and the cluster runs at
+	// most 1,024 calls of all topics.
+	maxRelays = 512
+)
+
+func maxRequest(topic string) int {
+	if topic == relayTopic {
+		return MaxRequest + relayOverhead
+	}
+	return MaxRequest
+}
+
+func maxResponse(topic string) int {
+	if topic == relayTopic {
+		return relayBatch*MaxResponse + relayOverhead
+	}
+	return MaxResponse
+}
+
+// membersResponse names the members that only a server knows.
+type membersResponse struct {
+	Stateless []string // those that are connected to it
+	Failed    []string // the stateful ones that failed within the grace period
+}
+
+type relayRequest struct {
+	To      []string
+	Request []byte // see encodeRequest
+	Timeout time.Duration
+}
+
+type relayResponse struct {
+	Responses [][]byte // in the order of To; empty for a member that did not respond
+}
+
+// CallRest is like CallAllWithAbsent for the members that are not in stateful, a result of [Topics.Stateful]. These
+// are the other stateless members and, on a stateless node, the servers that have failed. The replies are not sorted.
+//
+// A stateless member that is not connected to this node is called through the first server that lists it. So a dead
+// server hides no member, and a member needs only one working connection.
+func (ts *Topics) CallRest(ctx context.Context, stateful []Reply, topic string, request []byte) []Reply {
+	if ts.cluster == nil {
+		return nil
+	}
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	q := &query{topics: ts, topic: topic, request: request, claimed: map[string]bool{}}
+	for _, r := range stateful {
+		q.claimed[r.Node] = true
+	}
+	connected := statelessReplies(q.claim(ts.connected()))
+	q.calls.Go(func() { q.add(ts.callEach(ctx, connected, topic, request)...) })
+	for _, r := range stateful {
+		if r.Err == nil && r.Node != ts.self {
+			q.calls.Go(func() { q.callThrough(ctx, r.Node) })
+		}
+	}
+	q.calls.Wait()
+	return q.replies
+}
+
+// query is the state of one CallRest.
+type query struct {
+	topics  *Topics
+	topic   string
+	request []byte
+	calls   sync.WaitGroup
+
+	mu      sync.Mutex
+	claimed map[string]bool
+	replies []Reply
+}
+
+// claim returns the names that were not claimed before, so that no member is called twice.
+func (q *query) claim(names []string) (fresh []string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, name := range names {
+		if !q.claimed[name] {
+			q.claimed[name] = true
+			fresh = append(fresh, name)
+		}
+	}
+	return fresh
+}
+
+func (q *query) add(replies ...Reply) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.replies = append(q.replies, replies...)
+}
+
+// callThrough calls the unclaimed members that a server lists.
+func (q *query) callThrough(ctx context.Context, server string) {
+	var listed membersResponse
+	b, err := q.topics.Call(ctx, server, membersTopic, nil)
+	if err != nil || wire.Unmarshal(b, &listed) != nil {
+		return // the other servers list them too
+	}
+	for batch := range slices.Chunk(q.claim(listed.Stateless), relayBatch) {
+		q.calls.Go(func() { q.add(q.relay(ctx, server, batch)...) })
+	}
+	if self, _ := q.topics.cluster.View().Member(q.topics.self); self.Stateless {
+		for _, name := range q.claim(listed.Failed) {
+			q.add(Reply{Node: name, Err: fmt.Errorf("%w: it has failed", ErrNoResponse)})
+		}
+	}
+}
+
+// relay calls some members through a server. If the server fails, they are not Absent, because they probably run, and
+// the caller must learn that its result is incomplete. There is no retry, since they may have handled the request.
+func (q *query) relay(ctx context.Context, server string, names []string) []Reply {
+	// The server gives up first, so that one silent member does not cost the responses of the others.
+	deadline, _ := ctx.Deadline()
+	request := relayRequest{To: names, Request: encodeRequest(q.topic, q.request), Timeout: time.Until(deadline) * 3 / 4}
+	var a relayResponse
+	b, err := q.topics.Call(ctx, server, relayTopic, wire.Marshal(&request))
+	if err == nil && (wire.Unmarshal(b, &a) != nil || len(a.Responses) != len(names)) {
+		err = fmt.Errorf("%w: %s has relayed malformed responses", ErrBadResponse, server)
+	}
+	replies := statelessReplies(names)
+	for i := range replies {
+		switch r := &replies[i]; {
+		case err != nil:
+			r.Err = err
+		case len(a.Responses[i]) == 0:
+			r.Err, r.Absent = ErrNoResponse, true
+		default:
+			r.Body, r.Err = decodeResponse(q.topic, a.Responses[i])
+			r.At = time.Now()
+		}
+	}
+	return replies
+}
+
+func statelessReplies(names []string) []Reply {
+	replies := make([]Reply, len(names))
+	for i, name := range names {
+		replies[i] = Reply{Node: name, Stateless: true}
+	}
+	return replies
+}
+
+// connected returns the stateless members that this node can call itself.
+func (ts *Topics) connected() (names []string) {
+	for _, m := range ts.cluster.View().Members {
+		if m.Stateless {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
+func (ts *Topics) serveMembers(context.Context, string, []byte) ([]byte, error) {
+	a := membersResponse{Stateless: ts.connected()}
+	for _, r := range ts.Stateful() {
+		if r.Err != nil {
+			a.Failed = append(a.Failed, r.Node)
+		}
+	}
+	return wire.Marshal(&a), nil
+}
+
+func (ts *Topics) serveRelay(ctx context.Context, _ string, request []byte) ([]byte, error) {
+	var q relayRequest
+	if err := wire.Unmarshal(request, &q); err != nil {
+		return nil, fmt.Errorf("malformed request: %w", err)
+	}
+	topic, _, ok := decodeRequest(q.Request)
+	if !ok || topic == relayTopic || len(q.To) > relayBatch {
+		return nil, errors.New("the request is too large, or is a relay itself")
+	}
+	ctx, cancel := context.WithTimeout(ctx, q.Timeout)
+	defer cancel()
+	a := relayResponse{Responses: make([][]byte, len(q.To))}
+	var wg sync.WaitGroup
+	for i, name := range q.To {
+		wg.Go(func() { a.Responses[i], _ = ts.cluster.Call(ctx, name, q.Request) }) // an error leaves it empty
+	}
+	wg.Wait()
+	return wire.Marshal(&a), nil
+}
