@@ -176,21 +176,7 @@ func (h *Handler) frame(f *feed, v view, absent absentMembers) (fr frame, ok boo
 		return fr, false
 	}
 	fr.Time = f.at.UnixMilli()
-	var stateless rate
-	for _, m := range in.Members {
-		if m.Stateless && !m.Self {
-			fr.Stateless.Count++
-			if last := f.last[m.Name]; last != nil && last.at.Equal(f.at) {
-				stateless = stateless.plus(last.rate)
-			}
-			continue
-		}
-		if m.Self {
-			fr.Version = m.Version
-		}
-		fr.Members = append(fr.Members, h.member(f, &m, v, &absent))
-	}
-	fr.Stateless.Rates = stateless.body()
+	h.addMembers(&fr, f, &in, v, &absent)
 	s := &f.state
 	fr.Now = s.now.body()
 	fr.Fallback = roundRate(f.byFallback())
@@ -198,11 +184,39 @@ func (h *Handler) frame(f *feed, v view, absent absentMembers) (fr frame, ok boo
 	fr.Keys = s.keys
 	fr.Overflows = s.overflow
 	fr.LostPartitions, fr.LostAt = s.loss.Partitions, time.Unix(0, s.loss.At).UnixMilli()
-	if slices.ContainsFunc(in.Members, func(m inspect.MemberInfo) bool { return m.Redis != "" }) {
+	hasPort := func(m inspect.MemberInfo) bool { return m.Redis != "" }
+	if s.redis.Connections > 0 || slices.ContainsFunc(in.Members, hasPort) {
 		fr.Redis = &redisBody{s.redis.Connections, roundRate(s.redis.Commands), roundRate(s.redis.Errors)}
 	}
 	h.addLimits(&fr, f, v)
 	return fr, true
+}
+
+// addMembers lists the stateful members and this node, and sums up the others. Their rates come from the feed, because
+// the Info of a stateless node only counts them.
+func (h *Handler) addMembers(fr *frame, f *feed, in *inspect.Info, v view, absent *absentMembers) {
+	fr.Stateless.Count = in.Stateless
+	listed := map[string]bool{}
+	for _, m := range in.Members {
+		if m.Stateless && !m.Self {
+			continue
+		}
+		if m.Self {
+			fr.Version = m.Version
+		}
+		if m.Stateless && m.InView {
+			fr.Stateless.Count--
+		}
+		listed[m.Name] = true
+		fr.Members = append(fr.Members, h.member(f, &m, v, absent))
+	}
+	var others rate
+	for name, last := range f.last {
+		if !listed[name] && last.at.Equal(f.at) {
+			others = others.plus(last.rate)
+		}
+	}
+	fr.Stateless.Rates = others.body()
 }
 
 func (f *feed) quantileMS(q float64) *float64 {

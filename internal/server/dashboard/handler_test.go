@@ -245,12 +245,30 @@ func TestStreamsAreBounded(t *testing.T) {
 	})
 }
 
+func TestAnInstanceShowsTheOtherInstances(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartFleet(t, 1, 1, 3, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1000)}})
+		h := New(c.Node(2))
+		defer h.Close()
+		r, end := watch(t, h, "?scope=cluster")
+		defer end()
+		r.next("history", &historyBody{})
+		time.Sleep(sampleInterval / 2)
+		api, _ := c.Node(3).Lookup("api")
+		api.Take(t.Context(), "u", 1)
+		var f frame
+		r.next("frame", &f)
+		expect.Equal(t, "members", len(f.Members), 2)
+		expect.Equal(t, "other instances", f.Stateless, statelessBody{2, rateBody{Allowed: 1}})
+	})
+}
+
 // The stream sums all members and names the missing ones. The node stops asking after the last page is closed.
 func TestStreamOfACluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Split}
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
-		c.Start(4, jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}, Limits: []jatah.Limit{limit}})
+		c.Start(4, jatah.Config{Servers: testnode.Addrs(3)})
 		time.Sleep(time.Second)
 		nodes := c.Nodes()
 		h := New(nodes[0])
