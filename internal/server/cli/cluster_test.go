@@ -16,3 +16,15 @@ func TestClusterCountsStatelessNodes(t *testing.T) {
 		t.Errorf("got %q, want only the number of the instances", got)
 	}
 }
+
+func TestARotationNeedsTheSecretsOfAllMembers(t *testing.T) {
+	sidecar := bodies.Member{Name: "app", State: "alive", Self: true, Stateless: true}
+	for want, v := range map[string]bodies.Cluster{
+		"on its own": {K: 1, Members: []bodies.Member{sidecar}},
+		"1 of the 2": {K: 2, Members: []bodies.Member{{Name: "n1", State: "alive"}}},
+	} {
+		if _, err := allAlive(v); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
+	}
+}

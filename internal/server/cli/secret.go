@@ -62,12 +62,20 @@ func printNewSecret(_ context.Context, w io.Writer) error {
 }
 
 // members returns the members that the node sees alive.
-func (f *secretFlags) members(ctx context.Context) (alive []bodies.Member, err error) {
+func (f *secretFlags) members(ctx context.Context) ([]bodies.Member, error) {
 	v, err := fetch[bodies.Cluster](ctx, &f.node, "/v1/cluster")
 	if err != nil {
 		return nil, err
 	}
+	return allAlive(v)
+}
+
+// allAlive returns the live members. It fails if there may be others, because a rotation could cut those off.
+func allAlive(v bodies.Cluster) (alive []bodies.Member, err error) {
 	for _, m := range v.Members {
+		if m.Self && m.Stateless && !m.Leased {
+			return nil, fmt.Errorf("%s is on its own, and cannot list the members: use the address of a server", m.Name)
+		}
 		switch m.State {
 		case inspect.Alive:
 			alive = append(alive, m)
@@ -76,6 +84,10 @@ func (f *secretFlags) members(ctx context.Context) (alive []bodies.Member, err e
 			return nil, fmt.Errorf("%s has failed: bring it back, or run `jatah forget %s` if it is gone for good",
 				m.Name, m.Name)
 		}
+	}
+	if len(alive) < v.K {
+		return nil, fmt.Errorf("%s sees only %d of the %d members: retry in a few seconds, or run `jatah doctor`",
+			v.Node, len(alive), v.K)
 	}
 	return alive, nil
 }
