@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -15,7 +16,7 @@ import (
 // dialTimeout is how long a seed may take to answer a connection.
 const dialTimeout = 2 * time.Second
 
-// Startup checks whether a node that is not running yet could start on this host and reach its seeds.
+// Startup checks whether a node that is not running yet could start on this host and reach its seeds or servers.
 func Startup(ctx context.Context, cfg *config.Config) (all []Finding) {
 	warnings, err := Preflight(ctx, *cfg)
 	if err != nil {
@@ -24,24 +25,39 @@ func Startup(ctx context.Context, cfg *config.Config) (all []Finding) {
 	for _, warning := range warnings {
 		all = append(all, Notef("config", "Run jatah check as the user and on the host of the node.", "%s", warning))
 	}
-	return append(all, seedFindings(ctx, cfg)...)
+	return slices.Concat(all, tryEach(ctx, cfg.Node.Join, seedFinding), tryEach(ctx, cfg.Node.Servers, serverFinding))
 }
 
-// seedFindings resolves and dials the addresses in cluster.join, concurrently.
-func seedFindings(ctx context.Context, cfg *config.Config) []Finding {
-	found := make([][]Finding, len(cfg.Node.Join))
+// tryEach checks some addresses concurrently.
+func tryEach(ctx context.Context, addresses []string, try func(context.Context, string) []Finding) []Finding {
+	found := make([][]Finding, len(addresses))
 	var wg sync.WaitGroup
-	for i, seed := range cfg.Node.Join {
+	for i, address := range addresses {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
-			found[i] = seedFinding(ctx, seed)
+			found[i] = try(ctx, address)
 		})
 	}
 	wg.Wait()
 	return slices.Concat(found...)
 }
 
+// serverFinding dials an address in cluster.servers. Unlike a seed, a server should run already.
+func serverFinding(ctx context.Context, server string) []Finding {
+	if _, _, err := net.SplitHostPort(server); err != nil || strings.Contains(server, "://") {
+		return nil // another form than host:port
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", server)
+	if err != nil {
+		return []Finding{Problemf("connections", "Start the servers, correct the address, or open TCP to it.",
+			"%s in servers does not answer: %v.", server, err)}
+	}
+	_ = conn.Close() // nothing was written
+	return nil
+}
+
+// seedFinding resolves and dials an address in cluster.join.
 func seedFinding(ctx context.Context, seed string) []Finding {
 	if host := hostName(seed); host != "" {
 		if _, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host); err != nil {
