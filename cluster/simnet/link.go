@@ -10,28 +10,39 @@ import (
 // Link names one direction between two addresses.
 type Link struct{ From, To string }
 
-// Stats counts the packets and streams of one link or of all links. Each packet and each duplicate is counted in
-// exactly one of Delivered, Lost, Cut, Overflow, Nobody, Muted and InFlight:
+// Stats counts the traffic of one link or of all links. A write to a stream counts as a packet, because it costs a
+// host about as much as a datagram does. TCP's own segments, such as acknowledgements, are not counted.
 //
-//	Packets + Duplicated = Delivered + Lost + Cut + Overflow + Nobody + Muted + InFlight
+// Each datagram and each duplicate is counted in exactly one of Delivered, Lost, Cut, Overflow, Nobody, Muted and
+// InFlight:
+//
+//	Packets - StreamWrites + Duplicated = Delivered + Lost + Cut + Overflow + Nobody + Muted + InFlight
 type Stats struct {
-	Packets     uint64 // sent
-	Bytes       uint64 // of these packets
-	Duplicated  uint64 // extra copies created
-	Delivered   uint64 // put into a socket buffer
-	Lost        uint64 // dropped by Conditions.Loss
-	Cut         uint64 // dropped by Cut, Partition or Isolate
-	Overflow    uint64 // dropped by a full socket buffer
-	Nobody      uint64 // dropped because the address has no host
-	Muted       uint64 // sent by a paused host
-	InFlight    uint64 // not yet arrived
-	Dials       uint64 // connection attempts
-	Connected   uint64 // of these, established
-	StreamBytes uint64 // written to streams in this direction
+	Packets      uint64 // datagrams sent, and writes to streams
+	Bytes        uint64 // of these packets
+	StreamWrites uint64 // the streams' part of Packets; a write that waits for the window counts once for each piece
+	StreamBytes  uint64 // the streams' part of Bytes
+	Duplicated   uint64 // extra copies created
+	Delivered    uint64 // put into a socket buffer
+	Lost         uint64 // dropped by Conditions.Loss
+	Cut          uint64 // dropped by Cut, Partition or Isolate
+	Overflow     uint64 // dropped by a full socket buffer
+	Nobody       uint64 // dropped because the address has no host
+	Muted        uint64 // sent by a paused host
+	InFlight     uint64 // not yet arrived
+	Dials        uint64 // connection attempts
+	Connected    uint64 // of these, established
 }
 
-// Dropped is the number of packets and copies that were not delivered and never will be.
+// Dropped is the number of datagrams and copies that were not delivered and never will be.
 func (s Stats) Dropped() uint64 { return s.Lost + s.Cut + s.Overflow + s.Nobody + s.Muted }
+
+func (s *Stats) countWrite(size int) {
+	s.Packets++
+	s.Bytes += uint64(size)
+	s.StreamWrites++
+	s.StreamBytes += uint64(size)
+}
 
 func (s *Stats) add(o Stats) {
 	s.Packets += o.Packets
@@ -46,6 +57,7 @@ func (s *Stats) add(o Stats) {
 	s.InFlight += o.InFlight
 	s.Dials += o.Dials
 	s.Connected += o.Connected
+	s.StreamWrites += o.StreamWrites
 	s.StreamBytes += o.StreamBytes
 }
 

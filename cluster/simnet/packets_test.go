@@ -91,7 +91,7 @@ func exchange(t testing.TB, n *simnet.Network, from, to *simnet.Transport, count
 // balanced checks that every packet is accounted for.
 func balanced(t testing.TB, s simnet.Stats) {
 	t.Helper()
-	if in, out := s.Packets+s.Duplicated, s.Delivered+s.Dropped()+s.InFlight; in != out {
+	if in, out := s.Packets-s.StreamWrites+s.Duplicated, s.Delivered+s.Dropped()+s.InFlight; in != out {
 		t.Errorf("%d packets went in and %d came out: %+v", in, out, s)
 	}
 }

@@ -73,7 +73,9 @@ func (p *pipe) put(s segment) {
 	s.at = n.now()
 	if p.from != p.to {
 		l := n.link(p.from, p.to)
-		l.stats.StreamBytes += uint64(len(s.data))
+		if !s.fin {
+			l.stats.countWrite(len(s.data))
+		}
 		s.at += l.streamDelay(n.conditions(l))
 	}
 	p.size += len(s.data)

@@ -121,8 +121,25 @@ func TestStreamIsReliableOnALossyNetwork(t *testing.T) {
 		if err != nil || !bytes.Equal(sent.Sum(nil), got.Sum(nil)) {
 			t.Errorf("%d bytes arrived, %v, and are not those sent", total, err)
 		}
-		want := simnet.Stats{StreamBytes: uint64(total), Dials: 1, Connected: 1}
-		expect.Equal(t, "Stats", n.LinkStats(addr(1), addr(2)), want)
+		expect.Equal(t, "Stats.StreamBytes", n.LinkStats(addr(1), addr(2)).StreamBytes, uint64(total))
+	})
+}
+
+func TestWritesToAStreamCountAsPackets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := simnet.New(1)
+		defer n.Close()
+		a, _ := n.Transport(addr(1))
+		b, _ := n.Transport(addr(2))
+		conn, err := a.DialTimeout(b.Addr(), time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = conn.Write([]byte("one"))
+		_, _ = conn.Write([]byte("two"))
+		_ = conn.Close()
+		want := simnet.Stats{Packets: 2, Bytes: 6, StreamWrites: 2, StreamBytes: 6, Dials: 1, Connected: 1}
+		expect.Equal(t, "Stats", n.Stats(), want)
 	})
 }
 
