@@ -238,6 +238,10 @@ func (e *Engine) serveAsActingOwner(now int64, r *owner.Request, d *owner.Decisi
 	if !r.Op.Has(owner.Acting) || r.Policy.Permits {
 		return
 	}
+	// Each request replaces the escrow. If two ran at once, the earlier one could finish last and erase the other's part.
+	mu := &e.acting[r.Hash%uint64(len(e.acting))]
+	mu.Lock()
+	defer mu.Unlock()
 	record, escrowed, complete := e.owner.State(now, *r)
 	if !complete {
 		d.Status = declined

@@ -3,6 +3,7 @@ package hybrid
 import (
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
@@ -14,17 +15,17 @@ import (
 const rescanStep = 4000
 
 // onView revokes all allowances that this node holds or has given, because the membership view has changed.
-func (e *Engine) onView(now int64, c *replica.Change, members []replica.Member, owners int) {
+func (e *Engine) onView(now int64, c *replica.Change, members membership.Roster) {
 	e.seed.advance()
-	e.lowBalance.SetView(now, c.View, members, owners)
-	e.allowances.SetView(now, c, len(members))
+	e.lowBalance.SetView(now, c.View, members)
+	e.allowances.SetView(now, c, members.Nodes)
 	e.values.SetView(c)
 }
 
 // onMembers resizes the allowances, because stateless members have come or gone.
-func (e *Engine) onMembers(now int64, members []replica.Member) {
+func (e *Engine) onMembers(now int64, members membership.Roster) {
 	e.lowBalance.SetMembers(now, members)
-	e.allowances.SetNodes(len(members))
+	e.allowances.SetNodes(members.Nodes)
 }
 
 // callMember is like Network.Request, but can also address this node.

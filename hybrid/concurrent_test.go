@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
@@ -193,6 +194,36 @@ func TestConcurrentFloodKeepsToMaxMemory(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		if m := l.e.Memory(); usedForKeys(m) != 0 || m.Full {
 			t.Errorf("when all keys are full again: %+v", m)
+		}
+	})
+}
+
+func TestAnActingOwnerEscrowsAllConcurrentTakes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const streams = 4
+		l := racing(t, 2, Config{}, slow(100))[0]
+		requests := make([]owner.Request, 5000)
+		for i := range requests {
+			r := &requests[i]
+			*r = owner.Request{Policy: &l.def.Load().Policy, Key: fmt.Sprint(i), Tokens: 1, Acting: new(owner.Unanswered)}
+			r.Hash, r.Partition = l.e.place(r.Policy.Limit, r.Key)
+		}
+		var next atomic.Int64
+		var wg sync.WaitGroup
+		for range streams {
+			wg.Go(func() {
+				for range requests {
+					r := requests[(next.Add(1)-1)/streams]
+					l.e.serveRequest(l.e.Now(), &r, new(owner.Decision))
+				}
+			})
+		}
+		wg.Wait()
+		for _, r := range requests {
+			isBackup := l.e.members.Routes().Owners[r.Partition] != l.e.members.Self
+			if _, escrowed, _ := l.e.owner.State(l.e.Now(), r); isBackup && escrowed != streams {
+				t.Fatalf("key %s: got %d tokens in escrow, want %d", r.Key, escrowed, streams)
+			}
 		}
 	})
 }

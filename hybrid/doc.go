@@ -27,15 +27,16 @@
 //   - In a cluster, the lease loop renews the lease, so that a slow tick cannot cost the node its partitions.
 //
 // Short-lived goroutines probe a suspected member, run a batch of Redis commands, scan the keys under a changed prefix
-// override, and correct several keys in parallel. Everything else runs on a caller's goroutine or on the network's.
+// override, and correct several keys in parallel. Everything else runs on a caller's goroutine or on the network's,
+// which has one for each stream.
 //
 // # Lock order
 //
 // A goroutine that holds a lock acquires only locks of later levels:
 //
 //  1. Engine.takingAll (its stripes in ascending order), Engine.replaying, catalog.Inline.mu
-//  2. Engine.defining, overflowState.evicting, forwardedRequest.mu
-//  3. membership.Members.mu
+//  2. Engine.defining, overflowState.evicting, forwardedRequest.mu, Engine.acting
+//  3. membership.Members.mu, membership.Peer.receiving
 //  4. replica.Store.mu
 //  5. replica.Partition.mu (one at a time, except in a commit of package kv, which locks in ascending order)
 //  6. allowance.Table.mu, grant.Entry.mu

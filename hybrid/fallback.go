@@ -136,7 +136,7 @@ func (f fallback) takeFromShare() {
 
 // sharers returns among how many nodes the fallback divides a limit.
 func (e *Engine) sharers(now int64) int {
-	nodes := len(e.members.Routes().Names)
+	nodes := e.members.Routes().Nodes
 	if nodes == 2 && !e.cfg.Stateless && e.members.WithoutLease(now) >= pairTimeout {
 		return 1
 	}

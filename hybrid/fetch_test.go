@@ -103,7 +103,7 @@ func TestATakeWaitsForItsOwnerAfterAGracefulChange(t *testing.T) {
 	w := quiet(t, 5, 0, slow(90))
 	o, backup, third := w.roles("k")
 	w.leave(backup, nil)
-	w.until(sec, "the new view", func() bool { return len(third.e.members.Routes().Names) == 4 })
+	w.until(sec, "the new view", func() bool { return third.e.members.Routes().Nodes == 4 })
 	o.forwardDelay = 2 * tick
 	expect.Equal(t, "source", third.takeSync("k", 1).Source, model.SourceOwner)
 	w.sleep(sec)

@@ -124,7 +124,7 @@ func (r *request) copyToSend(then func(*request)) *forwardedRequest {
 		s.fwd.Patience = forward.Long
 	}
 	if r.def.unshared {
-		s.fwd.To = r.to
+		s.fwd.To, s.fwd.Onward = r.to, r.onward
 	}
 	return s
 }
@@ -158,7 +158,7 @@ func (r *request) mayUseActing() bool {
 // class selects the lane, and so the requests with which this one may share a message.
 func (r *request) class() forward.Class {
 	switch {
-	case awaitsBackup(&r.Request):
+	case awaitsBackup(&r.Request), r.onward != "":
 		return forward.Confirmed
 	case r.purpose == background:
 		return forward.Background

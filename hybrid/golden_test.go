@@ -29,10 +29,12 @@ func TestGoldenOfNotices(t *testing.T) {
 	golden.Written(t, "recall", last)
 	e.announceRegained(r, math.MaxUint64)
 	golden.Written(t, "regained", last)
-	e.notifyIssuer(peer, 1, e.Now(), 2)
+	e.notifyIssuer(issuerPath{to: peer}, 1, e.Now(), 2)
 	golden.Written(t, "permit", last)
-	e.releaseAtIssuer(peer, "api", "k", 1)
+	e.releaseAtIssuer(issuerPath{to: peer}, "api", "k", 1)
 	golden.Written(t, "release", last)
+	e.notifyIssuer(issuerPath{to: peer, onward: "app"}, 1, e.Now(), 2)
+	golden.Written(t, "relay", last)
 }
 
 // forwardMessage encodes requests as the forward.Client of process 77 does.

@@ -3,6 +3,8 @@ package hybrid
 import (
 	"context"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -60,11 +62,8 @@ func (e *Engine) announceRegained(r *owner.Request, to owner.ProcessSet) {
 	msg := notice(kindRegained, r.Policy.Limit, r.Key)
 	for _, process := range e.members.Processes(to.Has) {
 		peer := e.members.Running(process)
-		if peer == nil || peer == e.members.Self {
-			continue
-		}
-		if err := e.cfg.Network.Request(peer.Name, msg, func([]byte, error) {}); err != nil {
-			e.stats.Unsent.Add(1)
+		if peer != nil && peer != e.members.Self {
+			e.sendNotice(peer, "", msg)
 		}
 	}
 }
@@ -111,32 +110,46 @@ func invalidateDenials(ctx context.Context, r *request) {
 	if !r.def.Split { // the request itself has reset this node's share
 		e.serveForget(notice)
 	}
-	e.broadcast(ctx, notice, now)
+	if e.cfg.Stateless {
+		e.broadcastByRelay(ctx, notice)
+		return
+	}
+	done := make(chan struct{})
+	e.broadcast(notice, now, 0, func() { close(done) })
+	e.loops.await(ctx, done)
 }
 
-// broadcast sends a notice to all other responsive members, and waits until each has answered or timed out.
-func (e *Engine) broadcast(ctx context.Context, notice *owner.Request, now int64) {
-	var acks []acknowledgement
-	for _, name := range e.members.Routes().Names {
-		peer := e.members.Peer(name)
-		if peer == e.members.Self || !e.members.Available(peer, now) {
-			continue
-		}
-		ack := make(acknowledgement, 2)
-		if e.forwarder.Start(&forward.Request{Body: notice, Handler: ack, To: peer, Patience: forward.Short}, now) {
-			acks = append(acks, ack)
+// broadcast sends a notice to all other available members, except the one that it is from. It calls then when each has
+// answered or timed out. deadline may be 0.
+func (e *Engine) broadcast(notice *owner.Request, now, deadline int64, then func()) {
+	members, origin := e.members.Routes().Members, e.members.Running(notice.From)
+	var ended atomic.Int64
+	end := func() {
+		if ended.Add(1) > int64(len(members)) { // one call for each member, and the one below
+			then()
 		}
 	}
-	for _, ack := range acks {
-		if e.loops.await(ctx, ack) != waitDone {
-			return
+	for _, peer := range members {
+		r := &forward.Request{Body: notice, Handler: &acknowledgement{then: end}, To: peer, Patience: forward.Short,
+			Deadline: deadline}
+		if peer == origin || !e.members.Available(peer, now) || !e.forwarder.Start(r, now) {
+			end()
 		}
 	}
+	end()
 }
 
-// acknowledgement receives a value when a forwarded request ends. Its capacity must be 2, because an answer may follow
-// a timeout.
-type acknowledgement chan struct{}
+// acknowledgement calls a function when a forwarded request ends. It does so once, although an answer may follow a
+// timeout.
+type acknowledgement struct {
+	then func()
+	once sync.Once
+	ok   atomic.Bool
+}
 
-func (a acknowledgement) Answered(*owner.Decision, int64) { a <- struct{}{} }
-func (a acknowledgement) TimedOut(int64)                  { a <- struct{}{} }
+func (a *acknowledgement) Answered(d *owner.Decision, _ int64) {
+	a.ok.Store(d.Status == owner.OK)
+	a.once.Do(a.then)
+}
+
+func (a *acknowledgement) TimedOut(int64) { a.once.Do(a.then) }

@@ -148,7 +148,7 @@ func TestADeadHostDoesNotDelayARestore(t *testing.T) {
 	dead.kill()
 	dead.hostDown = true
 	w.revive(restarted)
-	if w.sleep(tick); len(restarted.e.members.Routes().Names) != 5 {
+	if w.sleep(tick); restarted.e.members.Routes().Nodes != 5 {
 		t.Fatal("the dead host was removed before the restart")
 	}
 	w.until(5*sec, "the restarted node to be ready", restarted.ready)

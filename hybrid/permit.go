@@ -14,7 +14,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/permit"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -189,13 +188,12 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	args := owner.PermitArgs{ID: number, TTL: ttl}
 	r := new(request)
 	ok := r.initPermit(l, key, op, &args)
-	_, node, _ := strings.Cut(id, "@")
-	issuer := e.members.Peer(node) // nil if it is no longer a member
+	issuer := e.findIssuer(id, r.Partition, now)
 	if r.def.Split {
-		r.to = issuer
+		r.to, r.onward = issuer.to, issuer.onward
 	}
-	endedWithThisNode := issuer == e.members.Self && errors.Is(r.result.Err, ErrClosed)
-	endedWithIssuer := ok && r.def.Split && issuer == nil
+	endedWithThisNode := issuer.to == e.members.Self && errors.Is(r.result.Err, ErrClosed)
+	endedWithIssuer := ok && r.def.Split && issuer.to == nil
 	if endedWithThisNode || endedWithIssuer {
 		return 0, ErrPermit
 	}
@@ -216,7 +214,7 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	}
 
 	r = r.run(ctx)
-	issuedElsewhere := issuer != nil && issuer != e.members.Self
+	issuedElsewhere := issuer.to != nil && issuer.to != e.members.Self
 	releaseFailed := op == owner.Release && r.answer.Status != owner.OK
 	if releaseFailed && issuedElsewhere {
 		e.releaseAtIssuer(issuer, l.Current().Name, key, number)
@@ -346,12 +344,12 @@ func (e *Engine) releaseAgain(r owner.Request, now int64) {
 }
 
 // notifyIssuer tells the issuer of a permit its remaining lifetime, which is 0 after a release.
-func (e *Engine) notifyIssuer(issuer *membership.Peer, number uint64, now int64, left time.Duration) {
-	if issuer == nil || issuer == e.members.Self {
+func (e *Engine) notifyIssuer(issuer issuerPath, number uint64, now int64, left time.Duration) {
+	if issuer.to == nil || issuer.to == e.members.Self {
 		e.updatePermit(number, now, int64(left))
 		return
 	}
-	_ = e.cfg.Network.Request(issuer.Name, notice(kindPermit, number, left), func([]byte, error) {})
+	e.sendNotice(issuer.to, issuer.onward, notice(kindPermit, number, left))
 }
 
 // updatePermit is the issuer's side of notifyIssuer.
@@ -365,8 +363,12 @@ func (e *Engine) updatePermit(number uint64, now, left int64) {
 
 // releaseAtIssuer passes on a release that no owner has accepted. The issuer's fallback may have issued the permit,
 // and would otherwise announce it to the owner after its release.
-func (e *Engine) releaseAtIssuer(issuer *membership.Peer, limit, key string, number uint64) {
-	_ = e.cfg.Network.Request(issuer.Name, notice(kindRelease, limit, key, number), func([]byte, error) {})
+func (e *Engine) releaseAtIssuer(issuer issuerPath, limit, key string, number uint64) {
+	msg := notice(kindRelease, limit, key, number)
+	e.sendNotice(issuer.to, issuer.onward, msg)
+	if issuer.spare != nil { // the first relay may be the owner that has just failed
+		e.sendNotice(issuer.spare, issuer.onward, msg)
+	}
 }
 
 // receiveRelease is the issuer's side of releaseAtIssuer.

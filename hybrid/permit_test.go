@@ -9,9 +9,8 @@ import (
 func atOnce(permits int64) Spec { return permitSpec(permits, time.Minute) }
 
 func TestAPermitIsRenewedAndReleasedAtAnyNode(t *testing.T) {
-	s := atOnce(3)
-	for _, s.Mode = range []Mode{Auto, Split} {
-		w := quiet(t, 3, 0, s)
+	auto, split := atOnce(3), inMode(atOnce(3), Split, FallbackShare)
+	for _, w := range []*world{quiet(t, 3, 0, auto), quiet(t, 3, 0, split), mixed(t, 1, 2, auto), mixed(t, 1, 2, split)} {
 		for i := range 9 {
 			issuer, u := w.nodes[i/3].user("k"), w.nodes[i%3].user("k")
 			held := func(want int) {

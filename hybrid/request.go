@@ -23,6 +23,7 @@ type request struct {
 	limit     *Limit
 	def       *definition
 	to        *membership.Peer // the owner; nil: none yet
+	onward    string           // see forward.Request.Onward
 	awaited   *membership.Peer // the node that has timed out or is late; it differs from to if the key has moved
 	acting    *membership.Peer // the acting owner that has decided; nil: none
 	entry     *grant.Entry     // nil: the key is not hot
@@ -319,7 +320,7 @@ func (r *request) cacheDenial(now int64) time.Duration {
 	}
 	pause := grant.OneTick
 	switch {
-	case r.def.unshared || len(m.Routes().Names) == 1:
+	case r.def.unshared || m.Routes().Nodes == 1:
 		pause = grant.NoPause
 	case r.plainTake:
 		pause = grant.Growing

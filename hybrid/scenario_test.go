@@ -135,7 +135,7 @@ func (w *world) pause(d int64, nodes ...*simNode) {
 // roles returns the owner of a key, its backup, and a member that is neither.
 func (w *world) roles(key string) (o, backup, third *simNode) {
 	o = w.owner(key)
-	r, err := ring.New(w.cfg.Ring, o.e.members.Routes().Names)
+	r, err := ring.New(w.cfg.Ring, o.e.Health().Members)
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -30,6 +30,7 @@ func (e *Engine) ReceiveUrgent(from string, msg []byte) { e.members.ReceiveUrgen
 func (e *Engine) Receive(from string, msg []byte) { e.Serve(from, msg, func([]byte) {}) }
 
 // Serve handles a message sent with Network.Request. It calls reply once, now or later. It does not retain msg.
+// Any number of messages and replies may be handled at once, even from one sender.
 func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	now := e.Now()
 	in := wire.GetReader(msg)
@@ -42,6 +43,8 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	case forward.KindCalls, kvhost.KindReset, kvhost.KindClear:
 		e.values.Receive(kind, msg, reply)
 		return
+	case forward.KindRelay:
+		e.serveRelay(from, in, reply)
 	case allowance.KindSync:
 		answer = e.syncs.ServeSync(now, in)
 	case allowance.KindRecall:
@@ -64,7 +67,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		e.stats.Malformed.Add(1)
 		e.cfg.Logger.Debug("message dropped", "from", from, "err", in.Err())
 	}
-	if repliesItself := kind == forward.Kind; !repliesItself {
+	if repliesItself := kind == forward.Kind || kind == forward.KindRelay; !repliesItself {
 		reply(answer)
 	}
 }
@@ -115,7 +118,7 @@ func (e *Engine) queueCall(to *membership.Peer, msg []byte, done func([]byte, er
 	return e.cfg.Network.QueueRequest(to.Name, msg, done)
 }
 
-// serveForwarded decides the requests of one message. The reply waits for any confirmations from backups.
+// serveForwarded decides the requests of one message. The reply waits for any backups and broadcasts.
 func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) {
 	store := e.owner.Store
 	w := wire.GetWriter()
@@ -140,6 +143,12 @@ func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) 
 		// never drain while the owner's queue is long.
 		if r.Op != owner.Replay && e.stale(now, sent) {
 			e.stats.Stale.Add(1)
+			return
+		}
+		if r.Op == owner.ForgetAll {
+			d.Status = owner.OK
+			unconfirmed.Add(1)
+			e.serveForgetAll(*r, now, replyIfLast)
 			return
 		}
 		mayBeDropped := e.watchOwnership(r)

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -153,8 +154,8 @@ func (s *simulation) unhealthy() string {
 		switch {
 		case !n.ready() && !waitsForRoom:
 			return n.name + " is not ready"
-		case len(e.members.Routes().Names) != len(running) || e.Info().Epoch != running[0].e.Info().Epoch:
-			return n.name + " has the view " + strings.Join(e.members.Routes().Names, " ")
+		case e.members.Routes().Nodes != len(running) || e.Info().Epoch != running[0].e.Info().Epoch:
+			return n.name + " has the view " + n.describeMembers()
 		case e.Info().Lease == 0:
 			return n.name + " has no lease"
 		case e.Info().Handoffs > 0 || e.UnderReplicated() > 0:
@@ -162,12 +163,22 @@ func (s *simulation) unhealthy() string {
 		case e.failover.Backlogs() > 0 && !slices.ContainsFunc(running, (*simNode).isFull):
 			return n.name + " has backlogs"
 		case slices.ContainsFunc(running, func(o *simNode) bool {
-			return !e.members.Available(e.members.Peer(o.name), e.Now())
+			return n.mayKnow(o) && !e.members.Available(e.members.Peer(o.name), e.Now())
 		}):
 			return n.name + " finds a member unresponsive"
 		}
 	}
 	return ""
+}
+
+// describeMembers returns all that a node knows of who shares the limits.
+func (n *simNode) describeMembers() string {
+	routes := n.e.members.Routes()
+	words := []string{strconv.Itoa(routes.Rank(0)), "of", strconv.Itoa(routes.Nodes)}
+	for _, p := range routes.Members {
+		words = append(words, p.Name)
+	}
+	return strings.Join(words, " ")
 }
 
 // isFull says that a node has just had no memory for a key.
@@ -188,15 +199,15 @@ func (s *simulation) watch() {
 		if routes.Since == 0 && !n.e.members.Started() {
 			continue
 		}
-		view := strings.Join(routes.Names, " ")
-		s.mostNodes = max(s.mostNodes, len(routes.Names))
+		view := n.describeMembers()
+		s.mostNodes = max(s.mostNodes, routes.Nodes)
 		changed := s.views[n] != view
 		if s.views[n] = view; changed {
 			s.changedAt = s.now
 		}
 		for _, f := range s.incidents {
 			if f.until > s.now {
-				f.nodes = min(f.nodes, len(routes.Names))
+				f.nodes = min(f.nodes, routes.Nodes)
 				if changed {
 					f.changes[n]++
 					f.failovers = max(f.failovers, f.changes[n])

@@ -2,13 +2,13 @@ package hybrid
 
 import (
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/ring"
 )
 
 // In mode Split, each node owns a share of every key, and keeps its records in Engine.split. A request follows the
@@ -23,7 +23,7 @@ func (l *Limit) splits(s *spec.Compiled) bool {
 	if s.Mode != spec.Split || l.e.alone() {
 		return false
 	}
-	nodes := int64(len(l.e.members.Routes().Names))
+	nodes := int64(l.e.members.Routes().Nodes)
 	switch {
 	case s.Algorithm != spec.Concurrency:
 		return s.Rule.DenyAll() || s.Capacity >= nodes
@@ -40,7 +40,7 @@ func (l *Limit) splits(s *spec.Compiled) bool {
 // followMembers redefines the limits for which a change of members has changed the result of splits. It returns when
 // to call it again, or 0.
 func (e *Engine) followMembers(now int64) (next int64) {
-	since := e.members.Routes().NamesSince
+	since := e.members.Routes().NodesSince
 	if e.followed == since {
 		return 0
 	}
@@ -83,19 +83,24 @@ func (e *Engine) shareFor(limit string, q Quota, key string) *owner.Policy {
 // share returns the policy for this node's share of a key. The key's hash selects the nodes that get the remainder.
 func (e *Engine) share(def *definition, hash uint64) *owner.Policy {
 	routes := e.members.Routes()
-	nodes := len(routes.Names)
-	shares := def.shares.Load()
-	if shares == nil || len(*shares) != nodes {
-		shares = new(make([]owner.Policy, nodes))
-		for rank := range nodes {
-			(*shares)[rank] = def.Share(nodes, rank, routes.NamesSince)
-		}
-		def.shares.Store(shares)
+	s := def.shares.Load()
+	if s == nil || len(s.byRank) != routes.Nodes {
+		s = &shares{since: routes.NodesSince, byRank: make([]atomic.Pointer[owner.Policy], routes.Nodes)}
+		def.shares.Store(s)
 	}
-	if nodes == 1 {
-		return &(*shares)[0]
+	rank := routes.Rank(hash)
+	policy := &s.byRank[rank]
+	if policy.Load() == nil {
+		policy.CompareAndSwap(nil, new(def.Share(routes.Nodes, rank, s.since)))
 	}
-	return &(*shares)[ring.Rank(routes.Names, e.cfg.Node, hash)]
+	return policy.Load()
+}
+
+// shares caches the policies of a limit for one number of nodes. Each is made at its first use, because in a large
+// fleet the first take after a join would otherwise make a thousand.
+type shares struct {
+	since  int64
+	byRank []atomic.Pointer[owner.Policy]
 }
 
 // resetShare refills this node's share of a key after a reset on another node.

@@ -150,23 +150,18 @@ func TestAStatelessNodeNeverContinuesAlone(t *testing.T) {
 	expect.Equal(t, "admitted tokens and owned partitions", []int{n.takes("k", 200), n.e.Info().Owned}, []int{50, 0})
 }
 
-func TestAnIdleStatelessNodeSendsLittleAndOnlyToStatefulOnes(t *testing.T) {
+func TestAnIdleStatelessNodeSendsLittle(t *testing.T) {
 	w := mixed(t, 3, 20, slow(100))
 	w.sleep(2 * sec)
-	heartbeats, toStateless := 0, 0
+	heartbeats := 0
 	w.lose = func(from, to *simNode, kind byte) bool {
-		if from.stateless && to.stateless {
-			toStateless++
-		} else if kind == membership.Kind && slices.Contains([]*simNode{from, to}, w.nodes[3]) {
+		if kind == membership.Kind && slices.Contains([]*simNode{from, to}, w.nodes[3]) {
 			heartbeats++
 		}
 		return false
 	}
 	w.sleep(10 * sec)
-	if heartbeats > 66 || toStateless > 0 {
-		t.Errorf("got %d heartbeats in 10 s and %d packets between stateless nodes, want about 60 and none",
-			heartbeats, toStateless)
-	}
+	expect.InRange(t, "heartbeats in 10 s", heartbeats, 0, 66)
 }
 
 // The owner waits longer for a member whose round trip it has yet to measure, but not for the others on its account.
@@ -178,4 +173,102 @@ func TestAJoinDoesNotProlongTheWaitForADeadHolder(t *testing.T) {
 	w.awaitMembers(6)
 	w.sleep(5 * ms)
 	w.nodes[3].user("k").passes(100)
+}
+
+// takesAtAll returns how many tokens of a key all nodes admit together.
+func (w *world) takesAtAll(key string) (admitted int) {
+	for _, n := range w.alive() {
+		admitted += n.takes(key, 1000)
+	}
+	return admitted
+}
+
+func TestStatelessNodesSplitALimitExactly(t *testing.T) {
+	w := mixed(t, 2, 8, inMode(slow(15), Split, FallbackShare))
+	for i := range 20 {
+		expect.Equal(t, "admitted by 10 nodes", w.takesAtAll(fmt.Sprint("old", i)), 15)
+	}
+	w.revive(w.nodes[10])
+	w.awaitMembers(11)
+	w.sleep(5 * ms)
+	for i := range 20 {
+		expect.Equal(t, "admitted by 11 nodes", w.takesAtAll(fmt.Sprint("new", i)), 15)
+		// The newcomer has a token, and one token of the remainder may have moved.
+		expect.InRange(t, "admitted of an empty key", w.takesAtAll(fmt.Sprint("old", i)), 1, 2)
+	}
+	info := w.nodes[5].e.Info()
+	expect.Equal(t, "K and the listed members", []int{info.K, len(info.Members)}, []int{11, 3})
+}
+
+func TestAStatelessNodeOutsideTheClusterCountsTheConnectedOnes(t *testing.T) {
+	w := newWorld(t, scenarioSeed, 5, slow(100), 1)
+	w.cfg.Expect = 3 // so that the only stateful node does not bootstrap
+	for i, n := range w.nodes {
+		n.stateless = i > 0
+		w.revive(n)
+	}
+	w.sleep(4 * sec)
+	expect.Equal(t, "admitted", w.nodes[1].takes("k", 100), 20)
+}
+
+func TestAStatelessNodeKeepsItsShareUntilANewClusterAdmitsIt(t *testing.T) {
+	w := mixed(t, 1, 4, slow(100))
+	server, n := w.nodes[0], w.nodes[1]
+	server.kill()
+	for _, other := range w.nodes[2:] {
+		w.isolate(other)
+		delete(n.view, other.id)
+	}
+	w.revive(server)
+	w.until(5*sec, "a larger share", func() bool { return n.e.members.Routes().Nodes < 5 })
+	expect.Equal(t, "its place in the new cluster", n.e.members.Status().Census.Place, 1)
+}
+
+func TestAResetAtAStatelessNodeReachesTheOthersBeforeItReturns(t *testing.T) {
+	w := mixed(t, 3, 2, slow(10))
+	a, b := w.nodes[3].user("k"), w.nodes[4].user("k")
+	b.passes(10)
+	for range 50 {
+		b.denied(1)
+	}
+	b.forwardDelay = 10 * ms
+	a.reset()
+	b.passes(1)
+}
+
+func TestAResetOfASplitLimitOutlastsADeadRelay(t *testing.T) {
+	w := mixed(t, 3, 2, inMode(slow(10), Split, FallbackShare))
+	w.takesAtAll("k")
+	w.mute(w.owner("k"))
+	w.nodes[3].user("k").reset()
+	expect.Equal(t, "admitted by the four nodes that it has reached", w.takesAtAll("k"), 8)
+}
+
+func TestAReleaseReachesAStatelessIssuerWithoutTheOwner(t *testing.T) {
+	w := mixed(t, 3, 2, atOnce(5))
+	issuer, other := w.nodes[3], w.nodes[4]
+	p, _ := issuer.limit.AcquireFor(issuer.ctx(), "k", 0)
+	w.mute(w.owner("k"))
+	_ = other.limit.Release(other.ctx(), "k", p.ID())
+	w.sleep(2 * roundTrip)
+	expect.Equal(t, "permits at the issuer", issuer.e.Stats().Limits[0].Permits, 0)
+}
+
+// bytesOfAJoin returns what all nodes send in the two seconds of a join, beyond what they sent in the two before.
+func bytesOfAJoin(t *testing.T, stateless int) (sum int) {
+	w := mixed(t, 3, stateless, inMode(perMinute(10), Hybrid, FallbackShare))
+	w.steady = true
+	w.sleep(sec)
+	w.onPacket = func(msg []byte) { sum += len(msg) }
+	w.sleep(2 * sec)
+	sum = -sum
+	w.revive(w.nodes[3+stateless])
+	w.sleep(2 * sec)
+	expect.Equal(t, "members", w.nodes[3].e.Info().K, 4+stateless)
+	return sum
+}
+
+func TestAJoinCostsEachOtherStatelessNodeOneSmallMessage(t *testing.T) {
+	few, many := bytesOfAJoin(t, 10), bytesOfAJoin(t, 60)
+	expect.InRange(t, "bytes for each of 50 more nodes", (many-few)/50, 1, 120)
 }

@@ -43,7 +43,7 @@ func (e *Engine) noticePause(now int64) {
 	gap := now - cmp.Or(e.lastTick, now)
 	e.lastTick = now
 	late := gap - int64(e.cfg.Tick)
-	if late > e.cfg.ttl()/2 && len(e.members.Routes().Names) > 1 {
+	if late > e.cfg.ttl()/2 && e.members.Routes().Nodes > 1 {
 		e.cfg.Logger.Warn("this node was paused", "for", time.Duration(gap))
 		e.stats.Pauses.Add(1)
 	}

@@ -23,12 +23,18 @@ var errNoMember = errors.New("no such member")
 func (n *simNode) push() {
 	v := Gossip{Alive: map[string]uint64{}, Stateless: map[string]bool{}, Reached: n.reachesMost()}
 	for i, process := range n.view {
+		if !n.mayKnow(n.w.nodes[i]) {
+			continue
+		}
 		v.Alive[n.w.nodes[i].name] = process
 		v.Stateless[n.w.nodes[i].name] = n.w.nodes[i].stateless
 	}
 	n.e.SetGossip(v)
 	n.settle()
 }
+
+// mayKnow is false for two stateless nodes, which neither see each other in gossip nor can exchange packets.
+func (n *simNode) mayKnow(o *simNode) bool { return n == o || !n.stateless || !o.stateless }
 
 // reachesMost is Gossip.Reached.
 func (n *simNode) reachesMost() bool {
@@ -48,7 +54,8 @@ func (n *simNode) reaches(o *simNode) bool {
 
 func (n *simNode) Dead(name string, process uint64) bool {
 	o := n.w.named(name)
-	return o != nil && n.reaches(o) && (!o.alive || o.process != process)
+	canProbe := o != nil && !n.stateless && !o.stateless // a closed stream proves nothing
+	return canProbe && n.reaches(o) && (!o.alive || o.process != process)
 }
 
 func (n *simNode) QueueSend(to string, msg []byte) error { return n.Send(to, msg) }
@@ -177,6 +184,10 @@ const jitter = ms
 // deliver sends one packet to a process. A reply has the kind of its request.
 func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, receive func([]byte)) {
 	w, copies := n.w, 1
+	if !n.mayKnow(to) {
+		w.t.Errorf("%s sends %+q to %s, but both are stateless", n.name, msg, to.name)
+		return
+	}
 	if w.onPacket != nil {
 		w.onPacket(msg)
 	}

@@ -43,14 +43,3 @@ func BenchmarkHash(b *testing.B) {
 		})
 	}
 }
-
-func BenchmarkRank(b *testing.B) {
-	for _, n := range []int{3, 20, 100} {
-		members := names("node", n)
-		b.Run(fmt.Sprintf("members=%d", n), func(b *testing.B) {
-			for b.Loop() {
-				Rank(members, "node1", 12345)
-			}
-		})
-	}
-}

@@ -8,7 +8,6 @@
 //   - partition: one of a fixed number of groups (271 by default) that keys are hashed into.
 //   - owner: the member that a partition is assigned to.
 //   - backup: the member that would own the partition if its owner left.
-//   - rank: a member's position in the preference order of one key.
 //
 // A lookup is [Ring.Hash] of (limit, key), then [Ring.Partition] of the hash, then [Ring.Owner] of the partition.
 //
@@ -41,7 +40,4 @@
 // github.com/buraksezer/consistent. Each member has Replication points on a circle of 64-bit hashes, and a partition
 // goes to the first point at or after its own hash whose member is below the load bound. Partitions are placed in
 // numerical order, so the result depends only on the set of members. The hash is seeded xxhash64.
-//
-// Ranks use rendezvous hashing (Thaler, Ravishankar, 1998): a member's score for a key is a hash of both, and the
-// highest score ranks first.
 package ring

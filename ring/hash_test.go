@@ -3,15 +3,12 @@ package ring
 import (
 	"encoding/binary"
 	"fmt"
-	"math"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // encode returns the input of Hash, as its documentation describes it.
@@ -55,95 +52,16 @@ func TestTheHashIsFixed(t *testing.T) {
 
 func TestLookingUpDoesNotAllocate(t *testing.T) {
 	r := mustNew(t, Config{}, names("n", 10)...)
-	members := r.Members()
 	r.Backup(r.Partition(r.Hash("api", "user:42"))) // builds the table of backups
 	if n := testing.AllocsPerRun(100, func() {
 		h := r.Hash("api", "user:42")
 		p := r.Partition(h)
 		owner, _ := r.Owner(p)
 		backup, _ := r.Backup(p)
-		if owner == backup || Rank(members, owner, h) < 0 {
+		if owner == backup {
 			t.Error("wrong look-up")
 		}
 	}); n != 0 {
 		t.Errorf("a look-up allocates %v times, want none: it is on the path of every request", n)
-	}
-}
-
-func TestRanksAreAPermutationThatAllAgreeOn(t *testing.T) {
-	rnd := random(t)
-	for range 300 {
-		_, list := randomRing(rnd)
-		slices.Sort(list)
-		members := slices.Compact(list)
-		hash := rnd.Uint64()
-		rank := make(map[string]int)
-		seen := make([]bool, len(members))
-		for _, m := range members {
-			rank[m] = Rank(members, m, hash)
-			if inRange := 0 <= rank[m] && rank[m] < len(members); !inRange || seen[rank[m]] {
-				t.Fatalf("%q: rank %d of %q is out of range or taken", members, rank[m], m)
-			}
-			seen[rank[m]] = true
-		}
-		rnd.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
-		for _, m := range members {
-			if got := Rank(members, m, hash); got != rank[m] {
-				t.Fatalf("%q: rank of %q is %d, and %d in another order", members, m, got, rank[m])
-			}
-		}
-		if len(members) == 0 {
-			continue
-		}
-		// Removing a member preserves the order of the others.
-		gone, rest := members[0], members[1:]
-		for _, m := range rest {
-			want := rank[m]
-			if want > rank[gone] {
-				want--
-			}
-			if got := Rank(rest, m, hash); got != want {
-				t.Fatalf("%q without %q: rank of %q is %d, want %d", members, gone, m, got, want)
-			}
-		}
-		if got := Rank(rest, gone, hash); got != -1 {
-			t.Fatalf("rank of %q, which is no member, is %d, want -1", gone, got)
-		}
-	}
-	if got := Rank(nil, "a", 1); got != -1 {
-		t.Errorf("rank among no members is %d, want -1", got)
-	}
-}
-
-func TestEveryMemberHasEveryRankEquallyOften(t *testing.T) {
-	scale.SkipUnderRace(t)
-	members := []string{"node1", "node11", "node2", "node12", "node111"}
-	const keys = 50_000
-	for _, c := range []struct {
-		what string
-		hash func(i int) uint64
-	}{
-		{"hashes of keys", func(i int) uint64 { return Hash(7, "api", fmt.Sprint("user:", i)) }},
-		{"small numbers", func(i int) uint64 { return uint64(i) }},
-		{"keys of one partition", func(i int) uint64 { return uint64(i)*271 + 3 }},
-	} {
-		counts := make(map[string][]int)
-		for _, m := range members {
-			counts[m] = make([]int, len(members))
-		}
-		for i := range keys {
-			h := c.hash(i)
-			for _, m := range members {
-				counts[m][Rank(members, m, h)]++
-			}
-		}
-		for _, m := range members {
-			for rank, n := range counts[m] {
-				// Standard deviation: sqrt(50000 * 0.2 * 0.8) = 89.
-				if math.Abs(float64(n)-keys/5) > 450 {
-					t.Errorf("%s: %s has rank %d for %d of %d, want about a fifth", c.what, m, rank, n, keys)
-				}
-			}
-		}
 	}
 }

@@ -112,11 +112,8 @@ func clearMessage(space, first, count int) []byte {
 
 // broadcast sends a message to all other members.
 func (v *Values) broadcast(msg []byte) {
-	for _, name := range v.cfg.Members.Routes().Names {
-		if name == v.cfg.Members.Self.Name {
-			continue
-		}
-		if err := v.cfg.Network.Send(name, msg); err != nil {
+	for _, peer := range v.cfg.Members.Routes().Members {
+		if err := v.cfg.Network.Send(peer.Name, msg); err != nil {
 			v.cfg.Stats.Unsent.Add(1)
 		}
 	}

@@ -222,7 +222,9 @@ func (c *Client) pollLanes(now int64) (batches, dead []*batch) {
 				dead = append(dead, b)
 			}
 		}
-		unused := len(l.batches) == 0 && len(l.queue) == 0 && now > l.sentAt+int64(time.Minute)
+		// Each Poll visits all lanes, and one broadcast may open a thousand to stateless nodes.
+		worthKeeping := l.onward == "" && !l.to.Stateless && now <= l.sentAt+int64(time.Minute)
+		unused := len(l.batches) == 0 && len(l.queue) == 0 && !worthKeeping
 		if unused {
 			c.forget(l)
 		}

@@ -14,7 +14,15 @@ import (
 const (
 	Kind      = 'A'
 	KindCalls = 'V' // of the classes Calls and SlowCalls
+	KindRelay = 'Y' // see WriteRelay
 )
+
+// WriteRelay begins a message whose remainder the receiver passes on to another node.
+func WriteRelay(w *wire.Writer, to string) {
+	w.Uint(KindRelay)
+	defer w.End(w.Begin())
+	w.String(to)
+}
 
 // Class sorts the requests for one owner. Each class has its own lane, so no class waits behind another.
 type Class uint8
@@ -22,7 +30,7 @@ type Class uint8
 // The classes.
 const (
 	Plain      Class = iota // the owner answers at once
-	Confirmed               // the answer waits for the backup
+	Confirmed               // the answer waits for a third node, usually the backup
 	Background              // reports and replays of the backlog, for which nobody waits
 	Calls                   // opaque requests, for a handler at the owner
 	SlowCalls               // those that are known to run long
@@ -46,6 +54,7 @@ const (
 
 type laneID struct {
 	to       *membership.Peer
+	onward   string
 	class    Class
 	ordered  bool
 	knownKey bool // new keys come in floods, and hot keys must not wait behind them
@@ -78,7 +87,7 @@ type batch struct {
 }
 
 func (c *Client) laneFor(r *Request, to *membership.Peer) *lane {
-	id := laneID{to: to, class: r.Class, ordered: r.Ordered, knownKey: r.KnownKey && !r.Ordered,
+	id := laneID{to: to, onward: r.Onward, class: r.Class, ordered: r.Ordered, knownKey: r.KnownKey && !r.Ordered,
 		voidable: r.Body.DroppedByMerge(), countsOnce: r.Patience == Persistent && !r.Class.opaque()}
 	l := c.byID[id]
 	if l == nil {
@@ -142,6 +151,9 @@ func (l *lane) pop() {
 // Only an ordered lane writes larger messages. A policy is written at its first use.
 func (c *Client) write(l *lane, now int64) *batch {
 	w := wire.GetWriter()
+	if l.onward != "" {
+		WriteRelay(w, l.onward)
+	}
 	if l.class.opaque() {
 		w.Uint(KindCalls)
 	} else {

@@ -53,6 +53,7 @@ func (m *Member) changeView(r review) bool {
 		return false
 	}
 	next := *st
+	next.stateless = nil // no changes
 	next.View = &View{Cluster: st.Cluster, Epoch: st.Epoch + 1, Members: members, Previous: st.Members,
 		Lapsed: r.lapsed, seniority: st.seniorityAfter(members)}
 	m.drive(func() {

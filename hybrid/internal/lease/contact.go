@@ -141,21 +141,25 @@ func (m *Member) respond(c *contact) {
 	if !sameCluster || c.last.term < msg.term {
 		msg.leader = m.leader
 	}
-	behind := sameCluster && c.last.index < msg.index
+	st := m.known
+	if c.last.stateless {
+		st, msg.census = m.abridged, m.censusFor(c.Entry)
+	}
+	behind := sameCluster && st != nil && c.last.index < st.index
 	mayJoin := !sameCluster && msg.givesLeases
 	if behind || mayJoin {
-		msg.body = m.known.encoded
+		msg.body = st.encoded
 	}
 	if len(msg.body) > smallState {
 		// A large state goes over a stream, which may be slow. Send the lease ahead in a packet of its own.
 		short := msg
 		short.body = nil
 		m.send(c.Peer, &short)
-		justSent := c.sentIndex == msg.index && m.since(c.sentAt) < 2*m.tick
+		justSent := c.sentIndex == st.index && m.since(c.sentAt) < 2*m.tick
 		if justSent {
 			return
 		}
-		c.sentIndex, c.sentAt = msg.index, m.now
+		c.sentIndex, c.sentAt = st.index, m.now
 	}
 	m.send(c.Peer, &msg)
 }
@@ -205,6 +209,7 @@ func (m *Member) receiveStatus(c *contact, msg *message) (news bool) {
 	if clusterLives := msg.givesLeases && fresh && c.diedAt == 0; clusterLives {
 		m.noteCluster(msg) // this process may join that cluster here
 	}
+	m.noteCensus(msg)
 	if m.inSameCluster(msg) {
 		m.follow(c, msg)
 	}
@@ -277,7 +282,7 @@ func (m *Member) follow(c *contact, msg *message) {
 		m.respondedAt = max(m.respondedAt, msg.echo)
 		// A lease proves that the member is in the leader's view. The member's own view may be one epoch behind, but no more,
 		// because a view in between could have removed it.
-		neverRemoved := m.known.lists(m.self) && m.known.Epoch+1 >= msg.epoch
+		neverRemoved := m.isMember() && m.known.Epoch+1 >= msg.epoch
 		if msg.lease > 0 && neverRemoved {
 			m.extend(msg.echo + min(msg.lease, m.ttl))
 		}

@@ -218,7 +218,12 @@ func (m *Member) publish(r review) {
 	if !newStatus && !newState {
 		return
 	}
-	receivers, former := slices.Concat(st.Members, l.joiners, st.stateless), st.Previous
+	receivers, former := slices.Concat(st.Members, l.joiners), st.Previous
+	if onlyStateless := !newStatus && l.published != nil && l.published.index >= m.abridged.index; onlyStateless {
+		// The voters have the change from the log, and a response would carry the whole list.
+		receivers, former = slices.DeleteFunc(receivers, st.votes), nil
+	}
+	receivers = append(receivers, st.stateless...)
 	if l.published != nil {
 		former = slices.Concat(former, l.published.stateless)
 	}
@@ -226,6 +231,9 @@ func (m *Member) publish(r review) {
 		if newState && !st.lists(e) { // a removed member must be told too
 			receivers = append(receivers, e)
 		}
+	}
+	for _, e := range st.stateless {
+		m.contact(e.Peer).last.stateless = true // a new leader may have had no request from it
 	}
 	l.published = st
 	for _, e := range receivers {

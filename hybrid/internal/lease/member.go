@@ -28,6 +28,8 @@ type Gossip struct {
 	Peers   []Peer        // the stateful processes that seem alive, one for each name, in any order
 	Reached bool          // most seed hosts have responded or refused the connection
 	Grace   time.Duration // how long to wait for a quorum; negative means forever
+
+	Stateless int // the number of stateless processes that seem alive
 }
 
 // Status is a snapshot of what a Member knows. What it refers to is immutable.
@@ -36,8 +38,9 @@ type Status struct {
 	Until     int64  // when the lease for View expires; zero or past if there is none
 	Leader    string // empty if unknown
 	Voters    []string
-	Stateless []Entry // the other members, sorted by name
+	Stateless []Entry // the other members, sorted by name; a stateless process has only the Census
 	Revision  uint64  // changes whenever Stateless does
+	Census    Census  // zero at a stateful process
 	Adopted   bool    // all members have acknowledged View
 	HandedOff bool    // and none of them has handoffs pending
 	Left      bool    // after Leave: the process may stop
@@ -97,6 +100,10 @@ type incarnationState struct {
 	respondedAt int64  // when the last such request that got a response was sent
 	polledAt    int64  // the last request to any other process
 	aloneSince  int64  // when it learned that all other members are dead
+
+	abridged    *state // known without the stateless members, as of the last change of the view or the voters
+	census      Census
+	censusIndex uint64 // of the state that census describes
 
 	voter      *voter      // nil until it first takes part in Raft
 	leadership *leadership // nil unless it is the Raft leader
@@ -252,7 +259,7 @@ func (m *Member) mayStop() bool {
 	case st == nil, triedEnough && isolated:
 		return true
 	case m.cfg.Stateless:
-		return !st.lists(m.self)
+		return !m.isMember()
 	case st.has(m.self):
 		return len(st.Members) == 1
 	default:
@@ -266,22 +273,29 @@ func (m *Member) learn(st *state) {
 		return
 	}
 	m.known = st
-	if st.lists(m.self) {
-		m.admitted = true
-	} else {
-		m.leaseEnd = 0
-	}
+	m.abridge()
 	m.status.Voters = st.voterNames()
 	if !slices.Equal(m.status.Stateless, st.stateless) {
 		m.status.Stateless = st.stateless
 		m.status.Revision++
 	}
-	if m.replacesView(st.View) {
-		m.status.View = st.View
+	m.updateStatus()
+	m.findNonMembers()
+}
+
+// updateStatus follows a new state or census.
+func (m *Member) updateStatus() {
+	if m.isMember() {
+		m.admitted = true
+	} else {
+		m.leaseEnd = 0
+	}
+	m.status.Census = m.census
+	if m.replacesView(m.known.View) {
+		m.status.View = m.known.View
 		m.status.Adopted = false
 		m.status.HandedOff = false
 	}
-	m.findNonMembers()
 }
 
 // replacesView reports whether Status should show v. The first view that it shows must contain this process.
@@ -312,7 +326,7 @@ func (m *Member) findNonMembers() {
 func (m *Member) renew() {
 	unansweredFor := m.since(m.respondedAt)
 	// For a while, retry at each beat if a request brought no response or no lease.
-	lacksLease := m.known.lists(m.self) && m.now >= m.leaseEnd
+	lacksLease := m.isMember() && m.now >= m.leaseEnd
 	unanswered := m.respondedAt < m.requestedAt || lacksLease
 	retry := unanswered && unansweredFor < 2*m.ttl
 	if retry || m.due(m.requestedAt, m.tick) {

@@ -156,7 +156,7 @@ func (m *Member) apply(e *raftpb.Entry) {
 		v.agreed = m.wire.encodeState(next)
 	} else if len(e.GetData()) > 0 {
 		proposed := m.mustDecode(e.GetData())
-		next.View, next.stateless = proposed.View, proposed.stateless
+		next.View, next.stateless = proposed.View, withChanges(next.stateless, proposed.stateless)
 		v.agreed = m.wire.encodeState(next)
 	}
 	// Make a snapshot after each entry. A new voter would reject a snapshot that does not list it as a voter.

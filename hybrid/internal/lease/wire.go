@@ -17,6 +17,9 @@ const (
 // smallState is the largest state that fits into a packet. A larger one needs a stream.
 const smallState = 1000
 
+// maxCensus bounds the numbers of a Census, because its receiver allocates by them.
+const maxCensus = 1 << 20
+
 // message is the only message type. Requests and responses both carry the full status of their sender.
 type message struct {
 	kind                 uint64
@@ -49,6 +52,8 @@ type message struct {
 	term   uint64
 	leader Peer  // set only for a receiver in an older term or outside this cluster
 	lease  int64 // the duration of the lease, counted from echo
+
+	census Census // only in a response to a stateless process
 }
 
 // codec reads or writes fields, so that one function describes a format in both directions.
@@ -162,6 +167,11 @@ func (w *codec) message(msg *message) {
 	numbers(w, &msg.clock, &msg.echo, &msg.started, &msg.lease)
 	w.name(&msg.leader.Name)
 	w.name(&msg.zone)
+	c := &msg.census
+	numbers(w, &c.Members, &c.Place, &c.Connected)
+	if w.reading {
+		w.require(min(c.Place, c.Connected) >= 0 && c.Place <= c.Members && max(c.Members, c.Connected) <= maxCensus)
+	}
 }
 
 func (w *codec) entry(e *Entry) {
@@ -242,7 +252,7 @@ func (w *codec) decodeState(b []byte, cluster uint64) *state {
 	w.require(validMembers(st.Members))
 	w.require(isPermutation(st.seniority, len(st.Members)))
 	w.require(len(st.Previous) == 0 || validMembers(st.Previous))
-	w.require(len(st.stateless) == 0 || validMembers(st.stateless))
+	w.require(validEntries(st.stateless))
 	if w.in.Err() != nil {
 		return nil
 	}
@@ -259,14 +269,19 @@ func isPermutation(places []int, n int) bool {
 	return len(places) == n
 }
 
-// validMembers reports whether the names are sorted and unique, and some member is not leaving.
+// validMembers reports whether the entries are valid, and some member is not leaving.
 func validMembers(members []Entry) bool {
+	return validEntries(members) && slices.ContainsFunc(members, stays)
+}
+
+// validEntries reports whether the names are sorted and unique, and each has a process.
+func validEntries(entries []Entry) bool {
 	last := ""
-	for _, e := range members {
+	for _, e := range entries {
 		if e.Name <= last || e.Process == 0 {
 			return false
 		}
 		last = e.Name
 	}
-	return slices.ContainsFunc(members, stays)
+	return true
 }

@@ -6,9 +6,13 @@ import "slices"
 // are forwarded.
 const maxSlottedLimits = 1024
 
+// maxReserves bounds Set.reserves likewise. With more sizes, every join is assumed to shrink an allowance.
+const maxReserves = 1024
+
 // Reserve describes how far the reserve of a policy goes.
 type Reserve struct {
 	Limit    string
+	Tokens   int64
 	Holders  int // members that may have an allowance at once
 	MaxNodes int // in a larger cluster, none has
 }
@@ -20,6 +24,9 @@ type Reserve struct {
 func (s *Set) Accept(now int64, process uint64, r Reserve) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(s.reserves) < maxReserves {
+		s.reserves[r.Tokens] = true
+	}
 	h := s.byProcess[process]
 	switch {
 	case h == nil || r.MaxNodes < s.Nodes():

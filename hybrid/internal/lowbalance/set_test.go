@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
@@ -14,7 +15,8 @@ import (
 // newSet returns the set of one of three owners.
 func newSet(b *budget.Budget) *Set {
 	s := New(Config{Budget: b, SessionTTL: int64(time.Second)})
-	s.SetView(0, replica.ViewID{}, []replica.Member{{Process: 1}, {Process: 2}, {Process: 3}}, 3)
+	s.SetView(0, replica.ViewID{}, membership.Roster{Nodes: 3, Owners: 3,
+		Holders: []replica.Member{{Process: 1}, {Process: 2}, {Process: 3}}})
 	return s
 }
 

@@ -53,7 +53,11 @@ func (m *Members) KnowsClockOf(process uint64) bool {
 // refill of the time for which it was delayed.
 func (m *Members) LocalTime(name string, sent, now int64) int64 {
 	r := m.Routes()
-	return cmp.Or(r.peers[name], r.lastGone(name)).LocalTime(sent, now)
+	p := r.peers[name]
+	if p == nil {
+		p = r.lastGone(name)
+	}
+	return p.LocalTime(sent, now)
 }
 
 // lastGone returns the process of a node that was dropped last, or nil.

@@ -12,7 +12,7 @@ import (
 
 // assertStatus checks what package lease promises of the status that follows m.status.
 func (m *Members) assertStatus(s lease.Status, now int64) {
-	if now < s.Until && !has(s.View, m.self()) && !contains(s.Stateless, m.self()) {
+	if now < s.Until && !has(s.View, m.self()) && s.Census.Place == 0 {
 		invariant.Violated("%q has a lease, but is not in its membership view", m.cfg.Node)
 	}
 	old, v := m.status.View, s.View

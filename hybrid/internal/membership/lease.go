@@ -27,7 +27,9 @@ func (m *Members) SetGossip(g Gossip) {
 	m.mu.Unlock()
 	known := lease.Gossip{Reached: g.Reached, Grace: m.Grace()}
 	for name, process := range g.Alive {
-		if !g.Stateless[name] {
+		if g.Stateless[name] {
+			known.Stateless++
+		} else {
 			known.Peers = append(known.Peers, lease.Peer{Name: name, Process: process})
 		}
 	}
@@ -84,7 +86,7 @@ func (m *Members) applyStatus(now int64) (ack bool) {
 	if newView {
 		m.Store.SetLease(min(s.Until, old.Until))
 		m.adopt(old.View, now)
-	} else if s.View != nil && s.Revision != old.Revision {
+	} else if s.Revision != old.Revision || s.Census != old.Census {
 		m.adoptStateless(now)
 	}
 	m.Store.SetLease(s.Until)

@@ -18,6 +18,7 @@ package membership
 
 import (
 	"log/slog"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -82,9 +83,15 @@ type Config struct {
 
 	// OnView is called with each new view and its members, before this node decides anything under that view. It runs
 	// under Members.mu.
-	OnView func(now int64, c *replica.Change, members []replica.Member, owners int)
+	OnView func(now int64, c *replica.Change, members Roster)
 	// OnMembers is called instead if only stateless members have come or gone, so that no key moves.
-	OnMembers func(now int64, members []replica.Member)
+	OnMembers func(now int64, members Roster)
+}
+
+// Roster describes the members for the allowances.
+type Roster struct {
+	Nodes, Owners int              // the number of all members, and of the stateful ones
+	Holders       []replica.Member // those that may hold this node's allowances: all, or none if it is stateless
 }
 
 // afterCrash is how long after a crash the moves of partitions are attributed to it. See Members.Busy.
@@ -134,10 +141,12 @@ type Routes struct {
 	Since    int64   // when the view was adopted
 	Stateful int     // the members in that view
 
-	// Names lists the nodes that share a limit: all members, and this node. A stateless node that is not a member adds
-	// those that gossip knows, because many others may be missing too.
-	Names      []string
-	NamesSince int64 // when Names or the view last changed
+	// Members are the other members. A stateless node knows only the stateful ones.
+	Members []*Peer
+
+	Nodes      int   // how many nodes share a limit: all members, and this node; see Members.sharers
+	NodesSince int64 // when Nodes or the view last changed
+	place      int   // of this node among them, from 0
 
 	placement *placement // nil before the first view
 
@@ -158,11 +167,21 @@ func (r *Routes) Backup(partition int) *Peer {
 	return r.peers[r.placement.backup(partition)]
 }
 
+// Rank returns this node's position among the Nodes for a key. Each member has another one.
+//
+// The members form a circle, and the hash selects the one with rank 0. The hash is scaled rather than taken modulo
+// Nodes, so that a join moves that start by at most one member. Low ranks get the remainder of a split limit, and each
+// node that newly gets a part of it could admit one more token.
+func (r *Routes) Rank(hash uint64) int {
+	first, _ := bits.Mul64(hash, uint64(r.Nodes))
+	return (r.place + r.Nodes - int(first)) % r.Nodes
+}
+
 // New returns the Members of a node that has no peers yet. Without a network, the node owns all partitions.
 func New(cfg Config) *Members {
-	m := &Members{cfg: cfg, Self: &Peer{Name: cfg.Node, stateless: cfg.Stateless},
+	m := &Members{cfg: cfg, Self: &Peer{Name: cfg.Node, Stateless: cfg.Stateless},
 		ready: make(chan struct{}), createdAt: cfg.Now()}
-	r := &Routes{Owners: make([]*Peer, cfg.Partitions), Names: []string{cfg.Node}, process: cfg.Process,
+	r := &Routes{Owners: make([]*Peer, cfg.Partitions), Nodes: 1, process: cfg.Process,
 		grace: cfg.Grace, peers: map[string]*Peer{cfg.Node: m.Self}, alive: map[uint64]*Peer{cfg.Process: m.Self},
 		gone: map[uint64]*Peer{}}
 	if cfg.Network == nil {
@@ -201,11 +220,27 @@ func (m *Members) Alive(process uint64) bool { return m.Running(process) != nil 
 // HasNonMembers reports whether gossip knows of live nodes that are not in the view.
 func (m *Members) HasNonMembers() bool {
 	r := m.Routes()
-	return len(r.peers) > len(r.Names)
+	return len(r.peers) > r.Nodes
 }
 
 // Responsive reports whether p responds to heartbeats, whether or not it has a lease. p may be nil.
 func (m *Members) Responsive(p *Peer, now int64) bool { return p != nil && !m.unresponsive(p, now) }
+
+// Relays returns up to two stateful members through which this stateless node can reach the other stateless ones.
+// It prefers those that are responsive, and among them the owner of a partition, which spreads the work.
+func (m *Members) Relays(partition int, now int64) []*Peer {
+	r := m.Routes()
+	first := max(0, slices.Index(r.Members, r.Owners[partition]))
+	var responsive, others []*Peer
+	for _, p := range slices.Concat(r.Members[first:], r.Members[:first]) {
+		if m.Responsive(p, now) {
+			responsive = append(responsive, p)
+		} else {
+			others = append(others, p)
+		}
+	}
+	return append(responsive, others...)[:min(2, len(r.Members))]
+}
 
 // InContact reports whether any other stateful node has responded recently.
 func (m *Members) InContact(now int64) bool {
@@ -216,7 +251,7 @@ func (m *Members) InContact(now int64) bool {
 // Last reports whether all other stateful members are leaving and no such node is about to join.
 func (m *Members) Last() bool {
 	for _, p := range m.Routes().peers {
-		if !p.stateless && !p.admitted.Load() {
+		if !p.Stateless && !p.admitted.Load() {
 			return false
 		}
 	}

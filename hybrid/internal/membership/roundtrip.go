@@ -43,7 +43,7 @@ func (m *Members) FindFarthest(now int64) {
 		if trip > slowest.RoundTrip() {
 			slowest = p
 		}
-		if trip > 0 && !p.stateless {
+		if trip > 0 && !p.Stateless {
 			shortest = min(cmp.Or(shortest, trip), trip)
 		}
 		if !m.tooSlow(p) {
@@ -82,7 +82,7 @@ func (m *Members) TooSlow(process uint64) bool {
 // is the slow one, and taking escrow away would only send it more requests.
 func (m *Members) tooSlow(p *Peer) bool {
 	longestRecall := max(m.cfg.RecallTimeout, 3*roundtrip.Longest(m.wan.Load())) // see Farthest.Wait
-	return p.stateless && p.RoundTrip()-m.shortestRoundTrip.Load() > longestRecall
+	return p.Stateless && p.RoundTrip()-m.shortestRoundTrip.Load() > longestRecall
 }
 
 func (m *Members) mayBeWaitedFor(p *Peer, now int64) bool {

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/jatah-io/jatah/hybrid/internal/lease"
@@ -25,7 +24,7 @@ func contains(sorted []lease.Entry, p lease.Peer) bool {
 	return found && sorted[i].Peer == p
 }
 
-// stateless returns the stateless members, or nil before the first view.
+// stateless returns the stateless members, or nil before the first view and on a stateless node.
 func (m *Members) stateless() []lease.Entry {
 	if m.status.View == nil {
 		return nil
@@ -33,17 +32,30 @@ func (m *Members) stateless() []lease.Entry {
 	return m.status.Stateless
 }
 
-// all returns the members of both kinds.
-func (m *Members) all() (all []replica.Member) {
-	for _, e := range slices.Concat(entries(m.status.View), m.stateless()) {
-		all = append(all, replica.Member(e.Peer))
+// count returns the number of members of both kinds, or 0 before the first view.
+func (m *Members) count() int {
+	s := &m.status
+	if s.View == nil {
+		return 0
 	}
-	return all
+	return len(s.View.Members) + max(len(s.Stateless), s.Census.Members)
+}
+
+func (m *Members) roster() Roster {
+	r := Roster{Nodes: m.count(), Owners: len(m.status.View.Members)}
+	if !m.cfg.Stateless {
+		for _, e := range slices.Concat(m.status.View.Members, m.stateless()) {
+			r.Holders = append(r.Holders, replica.Member(e.Peer))
+		}
+	}
+	return r
 }
 
 // adoptStateless follows a change of only the stateless members.
 func (m *Members) adoptStateless(now int64) {
-	m.cfg.OnMembers(now, m.all())
+	if m.status.View != nil {
+		m.cfg.OnMembers(now, m.roster())
+	}
 	m.publish(*m.Routes())
 	m.admitStateless(now)
 	m.cfg.Wake()
@@ -52,7 +64,7 @@ func (m *Members) adoptStateless(now int64) {
 // admitStateless updates which stateless peers are members. Nobody waits for the others.
 func (m *Members) admitStateless(now int64) {
 	for process, p := range m.Routes().alive {
-		if !p.stateless {
+		if !p.Stateless || p == m.Self {
 			continue
 		}
 		isMember := contains(m.stateless(), lease.Peer{Name: p.Name, Process: process})
@@ -72,10 +84,10 @@ func (m *Members) adopt(old *lease.View, now int64) {
 		m.crashAt.Store(now)
 	}
 	m.soleOwner.Store(slices.Equal(placed.seniors, []string{m.cfg.Node}))
-	m.cfg.OnView(now, &c, m.all(), len(v.Members))
+	m.cfg.OnView(now, &c, m.roster())
 	m.Store.Adopt(now, c)
 
-	r.Since, r.NamesSince = now, now
+	r.Since, r.NodesSince = now, now
 	r.placement, r.Stateful = placed, len(v.Members)
 	m.publish(r)
 	m.admitStateless(now)
@@ -186,7 +198,7 @@ func (m *Members) publish(r Routes) {
 		}
 		p := cmp.Or(r.alive[process], known[process])
 		if p == nil {
-			p = &Peer{Name: name, stateless: stateless}
+			p = &Peer{Name: name, Stateless: stateless}
 			p.resetContact(m.cfg.Now())
 			p.inheritClock(r.gone[process])
 		}
@@ -200,16 +212,19 @@ func (m *Members) publish(r Routes) {
 			add(name, process, m.gossip.Stateless[name])
 		}
 	}
-	for _, e := range entries(m.status.View) {
-		add(e.Name, e.Process, false)
-	}
-	for _, e := range m.stateless() {
-		add(e.Name, e.Process, true)
-	}
-	if names := m.sharers(&r); !slices.Equal(names, r.Names) {
-		r.Names, r.NamesSince = names, m.cfg.Now()
+	r.Members = nil
+	stateful := entries(m.status.View)
+	for i, e := range slices.Concat(stateful, m.stateless()) {
+		if e.Name != m.cfg.Node {
+			add(e.Name, e.Process, i >= len(stateful))
+			r.Members = append(r.Members, r.peers[e.Name])
+		}
 	}
 	r.others = r.peersAfter(m.cfg.Node, false)
+	before := r.Nodes
+	if r.Nodes, r.place = m.sharers(&r); r.Nodes != before {
+		r.NodesSince = m.cfg.Now()
+	}
 	r.watchable = r.others
 	if !m.cfg.Stateless {
 		r.watchable = slices.Concat(r.others, r.peersAfter(m.cfg.Node, true))
@@ -224,25 +239,30 @@ func (m *Members) publish(r Routes) {
 	m.routes.Store(&r)
 }
 
-// sharers returns the Names of r.
-func (m *Members) sharers(r *Routes) (names []string) {
-	if m.cfg.Stateless && !contains(m.stateless(), m.self()) {
-		return slices.Sorted(maps.Keys(r.peers))
+// sharers returns how many nodes share a limit, and this node's place among them. r has the previous number.
+//
+// If a stateless node is not a member, many others may be missing too, as after a restart of all stateful nodes. So it
+// also counts those that are only connected, and does not enlarge its share until it is admitted.
+func (m *Members) sharers(r *Routes) (nodes, place int) {
+	stateful, census := entries(m.status.View), m.status.Census
+	place = slices.IndexFunc(stateful, func(e lease.Entry) bool { return e.Name == m.cfg.Node })
+	switch {
+	case census.Place > 0:
+		return m.count(), len(stateful) + census.Place - 1
+	case m.cfg.Stateless:
+		nodes = max(r.Nodes, len(r.others)+max(census.Members+1, census.Connected))
+		return nodes, int(r.process % uint64(nodes)) // with the same place, all would get the remainder of the same keys
+	case place < 0:
+		return m.count() + 1, m.count()
 	}
-	for _, e := range m.all() {
-		names = append(names, e.Name)
-	}
-	if !slices.Contains(names, m.cfg.Node) {
-		names = append(names, m.cfg.Node)
-	}
-	return names
+	return m.count(), place
 }
 
 // peersAfter returns the peers of one kind that follow a name in sorted order, and then those that precede it.
 func (r *Routes) peersAfter(name string, stateless bool) []*Peer {
 	var peers []*Peer
 	for _, p := range r.peers {
-		if p.stateless == stateless && p.Name != name {
+		if p.Stateless == stateless && p.Name != name {
 			peers = append(peers, p)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
@@ -65,7 +66,8 @@ func TestGrantsAreRecalledTogetherWithAllowances(t *testing.T) {
 
 		set := lowbalance.New(lowbalance.Config{SessionTTL: 1000 * ms, RecallWait: o.cfg.RecallWait,
 			Budget: o.budget})
-		set.SetView(l.now, replica.ViewID{}, []replica.Member{{Process: 1}, {Process: 2}}, 2)
+		set.SetView(l.now, replica.ViewID{}, membership.Roster{Nodes: 2, Owners: 2,
+			Holders: []replica.Member{{Process: 1}, {Process: 2}}})
 		set.RecallAll(l.now)
 		for _, r := range set.Recalls() {
 			set.Answered(&r, r.Update.End, nil)

@@ -29,6 +29,7 @@ const (
 	Unbook              // return the tokens of a booking if it is the last: see RefundArgs
 	Cap                 // never sent: cap the usage after an override has changed
 	Import              // raise the usage to that of a backup: see ImportArgs
+	ForgetAll           // like Forget, and the receiver sends a Forget to all other members
 	numOps
 )
 

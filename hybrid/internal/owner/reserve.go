@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 )
 
 // This file sizes the reserve of a policy, and divides it into allowances. Owners and holders compute these numbers
@@ -87,7 +88,7 @@ func (p *Policy) Allowance(nodes int) int64 {
 	if !p.HasAllowance || nodes < 2 || nodes > p.MaxNodes() {
 		return 0
 	}
-	return min(max(1, p.Reserve()/int64(nodes-1)), MaxGrant)
+	return min(lowbalance.Divide(p.Reserve(), nodes), MaxGrant)
 }
 
 // MaxUnconfirmed returns the most tokens of a key that one holder may have spent without confirmation, which is also

@@ -1,0 +1,94 @@
+package hybrid
+
+import (
+	"context"
+	"strings"
+
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// A stateless node neither knows the other stateless nodes nor can send to them. So a stateful member relays what it
+// has to tell them: an invalidation to all, and the release or renewal of a permit to its issuer.
+
+// longestName bounds the name of a node in the ID of a permit, which any caller can make up. Package cluster
+// allows no longer one.
+const longestName = 128
+
+// broadcastByRelay has a stateful member broadcast a Forget, and waits for it. If that member fails, it asks another.
+func (e *Engine) broadcastByRelay(ctx context.Context, notice *owner.Request) {
+	notice.Op = owner.ForgetAll
+	for _, relay := range e.members.Relays(notice.Partition, e.Now()) {
+		done := make(chan struct{})
+		ack := &acknowledgement{then: func() { close(done) }}
+		r := &forward.Request{Body: notice, Handler: ack, To: relay, Class: forward.Confirmed}
+		if now := e.Now(); !e.members.Responsive(relay, now) || !e.forwarder.Start(r, now) {
+			continue
+		}
+		if e.loops.await(ctx, done) != waitDone || ack.ok.Load() {
+			return
+		}
+	}
+}
+
+// serveForgetAll is the relay's side of broadcastByRelay. It waits half as long as the sender, which would otherwise
+// mistake any dead member for a failure of the relay.
+func (e *Engine) serveForgetAll(notice owner.Request, now int64, then func()) {
+	notice.Op, notice.Key = owner.Forget, strings.Clone(notice.Key)
+	notice.Hash, notice.Partition = e.place(notice.Policy.Limit, notice.Key)
+	e.serveForget(&notice)
+	e.broadcast(&notice, now, now+e.forwarder.Timeout(nil), then)
+}
+
+// issuerPath is the way to the node that has issued a permit.
+type issuerPath struct {
+	to     *membership.Peer // the issuer or a relay; nil: the issuer is gone
+	spare  *membership.Peer // another relay, or nil
+	onward string           // the name of the issuer, if it needs a relay
+}
+
+// findIssuer returns the way to the issuer of a permit. Only a relay can tell whether a stateless issuer is gone.
+func (e *Engine) findIssuer(id string, partition int, now int64) issuerPath {
+	_, name, _ := strings.Cut(id, "@")
+	path := issuerPath{to: e.members.Peer(name)}
+	if path.to != nil || !e.cfg.Stateless || name == "" || len(name) > longestName {
+		return path
+	}
+	var relays [2]*membership.Peer
+	copy(relays[:], e.members.Relays(partition, now))
+	return issuerPath{to: relays[0], spare: relays[1], onward: strings.Clone(name)}
+}
+
+// sendNotice sends a notice to a peer, or through it if onward names another node.
+func (e *Engine) sendNotice(to *membership.Peer, onward string, msg []byte) {
+	var w wire.Writer
+	if onward != "" {
+		forward.WriteRelay(&w, onward)
+	}
+	w.Raw(msg)
+	if err := e.cfg.Network.Request(to.Name, w.Bytes(), func([]byte, error) {}); err != nil {
+		e.stats.Unsent.Add(1)
+	}
+}
+
+// serveRelay passes a message on to the issuer of a permit, and its reply back. If the issuer is gone, this node
+// answers instead. It does not have the permit, so the sender learns that the permit has ended.
+func (e *Engine) serveRelay(from string, in *wire.Reader, reply func([]byte)) {
+	head := in.Begin()
+	issuer := e.members.Peer(in.View())
+	in.End(head)
+	msg := []byte(in.Unknown())
+	aboutPermits := len(msg) > 0 && (msg[0] == forward.Kind || msg[0] == kindPermit || msg[0] == kindRelease)
+	switch {
+	case in.Err() != nil || !aboutPermits:
+		reply(nil)
+	case issuer == nil:
+		e.Serve(from, msg, reply)
+	default:
+		if err := e.call(issuer, msg, func(answer []byte, _ error) { reply(answer) }); err != nil {
+			reply(nil)
+		}
+	}
+}
