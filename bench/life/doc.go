@@ -4,5 +4,6 @@
 // network and the packets that they cost. It also checks both promises against one exact bucket for each key.
 //
 // Virtual time exists only in a test. So TestLife plays the traffic, and [Suite] runs that test and reads its samples.
-// [Traces] does the same for recorded traffic. The figures do not depend on the speed of the machine.
+// [Traces] does the same for recorded traffic, and [Fleet] for up to a thousand instances.
+// The figures do not depend on the speed of the machine.
 package life

@@ -29,7 +29,8 @@ import (
 func Main(gubernator driver.Gubernator) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	suites := []report.Suite{
-		local.Suite(), life.Suite(), life.Traces(), distributed.Embedded(), distributed.Pressure(), distributed.Capacity(),
+		local.Suite(), life.Suite(), life.Traces(), life.Fleet(),
+		distributed.Embedded(), distributed.Pressure(), distributed.Capacity(),
 		distributed.Speed(), distributed.Once(), redisport.Suite(), clients.Suite(), local.Middleware(),
 	}
 	err := run(ctx, os.Args[1:], suites, report.Options{Log: log.Printf, Gubernator: gubernator}, os.Stdout)
