@@ -135,9 +135,6 @@ func (n *Inspector) member(v *cluster.View, m hybrid.MemberInfo) inspect.MemberI
 		x.Secrets = c.Secrets()
 		x.Stateless = c.Stateless
 	}
-	if x.Stateless && x.Self { // it listens on nothing
-		x.Addr = ""
-	}
 	if x.Stateless && !x.Self { // it gets no regular heartbeats
 		x.Unresponsive, x.SinceContact, x.Leased = false, 0, x.InView
 	}
