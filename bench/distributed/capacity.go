@@ -39,7 +39,7 @@ const (
 	requestsPerSec   = "requests/s"
 )
 
-// The servers and the instances must define the same limits, or the instances get no allowances.
+// The limits of the servers, and the same ones as the instances' defaults.
 var (
 	capacityFlags  = []string{"api=100/min,mode=hybrid", "daily=100/d,mode=hybrid"}
 	capacityLimits = []jatah.Limit{
@@ -144,8 +144,8 @@ func (c *capacity) measureServers(ctx context.Context, size int) (err error) {
 	for _, p := range g.Procs {
 		all.add(p.Kill) // a clean shutdown would hand off all keys
 	}
-	template := instance{Limits: capacityLimits, Join: g.Bind[0], Stateless: true, Members: size}
-	d, err := fleet{joinsServers, capacityInstances}.start(ctx, c.program, c.Dir, template, &all)
+	template := instance{Limits: capacityLimits, Servers: g.Bind, Members: size}
+	d, err := fleet{dialsServers, capacityInstances}.start(ctx, c.program, c.Dir, template, &all)
 	if err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ const (
 	equalPeers   = "jatah, equal peers"
 	fewStateful  = "jatah, 3 stateful" // the stateful nodes are among the instances
 	withServers  = "jatah"             // the stateful nodes are further processes, which get no requests
-	joinsServers = "jatah, stateless"  // the caller starts the servers, and names them in the template
+	dialsServers = "jatah, stateless"  // the caller starts the servers, and names them in the template
 )
 
 const statefulNodes = 3
@@ -85,7 +85,10 @@ func (f fleet) start(ctx context.Context, program, dir string, in instance, all 
 		case equalPeers:
 			in.Join = binds[0]
 		case fewStateful, withServers:
-			in.Join, in.Stateless = binds[0], i >= statefulNodes
+			in.Join = binds[0]
+			if i >= statefulNodes {
+				in.Servers = binds[:statefulNodes]
+			}
 		}
 		text, _ := json.Marshal(in) // strings and numbers cannot fail
 		procs[i], err = proc.Start(ctx, proc.Spec{Program: program, Args: []string{string(text)}, Dir: dir})

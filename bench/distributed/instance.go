@@ -17,15 +17,15 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 )
 
-// instance configures one process of a fleet. Without Redis and Join, it has no limiter.
+// instance configures one process of a fleet. Without Redis, Join and Servers, it has no limiter.
 type instance struct {
 	Index      int
 	Addr       string // for the calls of the suite
 	Limits     []jatah.Limit
 	Redis      string
 	Bind, Join string
-	Members    int // of the cluster
-	Stateless  bool
+	Servers    []string // if set, the node is stateless, and ignores Bind and Join
+	Members    int      // of the cluster
 }
 
 // stream is the requests under one limit, of all instances together. Each request is from a random user.
@@ -97,7 +97,7 @@ func (in instance) open(ctx context.Context) (limiter, error) {
 	switch {
 	case in.Redis != "":
 		return in.openRedis(ctx), nil
-	case in.Join != "":
+	case in.Join != "", len(in.Servers) > 0:
 		return in.openNode(ctx)
 	default:
 		return limiter{take: func(_, _ string) (bool, bool) { return true, false }}, nil
@@ -118,11 +118,12 @@ func (in instance) openRedis(ctx context.Context) limiter {
 }
 
 func (in instance) openNode(ctx context.Context) (limiter, error) {
-	node, err := jatah.Start(ctx, jatah.Config{
-		Limits: in.Limits,
-		Node:   fmt.Sprint("e", in.Index), Bind: in.Bind, Join: []string{in.Join}, Stateless: in.Stateless,
-		Profile: "lan", // as between machines; the default on loopback gossips twice as often
-	})
+	cfg := jatah.Config{Node: fmt.Sprint("e", in.Index), Limits: in.Limits, Servers: in.Servers}
+	if len(in.Servers) == 0 {
+		cfg.Bind, cfg.Join = in.Bind, []string{in.Join}
+		cfg.Profile = "lan" // as between machines; the default on loopback gossips twice as often
+	}
+	node, err := jatah.Start(ctx, cfg)
 	if err != nil {
 		return limiter{}, err
 	}

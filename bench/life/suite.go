@@ -38,6 +38,7 @@ The other classes are browsers too. For each node they have one more user, who s
 - two-limits also takes from a group of users with 1000/s, in one TakeAll.
 
 A decision waits if virtual time passes during the call. All packets count, including gossip and heartbeats.
+A packet is a datagram or a write to a stream. The acknowledgments of TCP do not count, here or for Redis.
 The over-admission is the deepest debt of one exact bucket that is charged with what the cluster admitted.
 A user is within the limit while that bucket had enough tokens for each request.`
 

@@ -12,6 +12,7 @@ import (
 
 const tracesDoc = `Embedded nodes run in virtual time, and a packet takes 0.5 ms.
 A decision waits if time passes during the call. All packets count, including gossip, heartbeats and backups.
+A packet is a datagram or a write to a stream. The acknowledgments of TCP do not count, here or for Redis.
 
 The [traces](../README.md#traces) come from quiet services. To make a busy one without speeding up any client, a trace
 is cut into slices of 15 s that all play at once, with separate keys. Each key begins with the usage that its client
