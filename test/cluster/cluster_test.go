@@ -66,8 +66,9 @@ type host struct {
 
 // life is one process.
 type life struct {
-	node *jatah.Node
-	lim  *jatah.Limiter
+	node      *jatah.Node
+	lim       *jatah.Limiter
+	stateless bool
 }
 
 // inCluster runs f in virtual time with a network of the given seed, and ends all that it began.
@@ -172,7 +173,7 @@ func (h *host) try() (*life, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &life{node: node}
+	l := &life{node: node, stateless: len(cfg.Servers) > 0}
 	if l.lim, err = testnode.Define(l.node, cc.limit); err != nil {
 		return nil, err
 	}
@@ -281,7 +282,10 @@ func (cc *checkedCluster) together(limit time.Duration, n int) time.Duration {
 	cc.t.Helper()
 	return cc.within(limit, fmt.Sprintf("%d members that see each other and have leases", n), func() bool {
 		for _, h := range cc.up() {
-			if i := h.node().Inspect().Info(); i.K != n || !i.Ready || i.Lease == 0 || h.alive() != n {
+			if i := h.node().Inspect().Info(); i.K != n || !i.Ready || i.Lease == 0 {
+				return false
+			}
+			if !h.life.Load().stateless && h.alive() != n { // an instance sees only the servers
 				return false
 			}
 		}

@@ -20,7 +20,7 @@ func startWithInstances(t *testing.T, limit jatah.Limit) (c *testnode.Cluster, i
 	limits := []jatah.Limit{limit}
 	c = testnode.StartCluster(t, 3, jatah.Config{Limits: limits})
 	for i := 4; i <= 6; i++ {
-		n := c.Start(i, jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}, Limits: limits})
+		n := c.Start(i, jatah.Config{Servers: testnode.Addrs(3)})
 		instances = append(instances, limiterAt(n, limit.Name))
 	}
 	time.Sleep(3 * time.Second) // the instances get escrow once their round trips are measured

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -70,7 +71,10 @@ func TestALossIsReported(t *testing.T) {
 			inCluster(t, 1, daily, 0, func(cc *checkedCluster) {
 				var log testlog.Log
 				cc.tune = func(c *jatah.Config) {
-					c.Logger, c.Stateless = log.Logger(), c.Node > "n6"
+					c.Logger = log.Logger()
+					if c.Node > "n6" {
+						c.Join, c.Servers = nil, testnode.Addrs(6)
+					}
 					if tt.disks {
 						c.StateDir = filepath.Join(dir, c.Node)
 					}

@@ -160,7 +160,7 @@ func TestWorkInProgressOutlivesASlip(t *testing.T) {
 
 // startInstances adds stateless nodes to a cluster of three, and returns them.
 func startInstances(c *testnode.Cluster, count int, cfg jatah.Config) (instances []*jatah.Node) {
-	cfg.Stateless, cfg.Join = true, []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
+	cfg.Servers = testnode.Addrs(3)
 	for range count {
 		instances = append(instances, c.Start(len(c.Nodes())+1, cfg))
 	}

@@ -17,7 +17,7 @@ func TestAChangeOfANetworkAppliesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{})
 		for i := 4; i <= 5; i++ {
-			testnode.WaitReady(t, c.Open(i, jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}}))
+			testnode.WaitReady(t, c.Open(i, jatah.Config{Servers: testnode.Addrs(3)}))
 		}
 		var limiters []*jatah.Limiter
 		for _, n := range c.Nodes() {

@@ -205,20 +205,20 @@ func TestASlowStatelessNodeIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log testlog.Log
 		c := testnode.StartCluster(t, 2, jatah.Config{Logger: log.Logger()})
-		c.Start(3, jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}})
+		name := c.Start(3, jatah.Config{Servers: testnode.Addrs(2)}).Name()
 		delayPacketsTo(t, c, 3, ms(60))
 		time.Sleep(3 * time.Second)
-		wantWarnings(t, &log, "member=n3", 2, "stateless ... no escrow")
-		wantFinding(t, c.Node(1), "distance", false, "stateless node n3 ... no escrow")
+		wantWarnings(t, &log, "member="+name, 2, "stateless ... no escrow")
+		wantFinding(t, c.Node(1), "distance", false, "stateless node "+name+" ... no escrow")
 	})
 }
 
 // delayPacketsTo delays all that a host receives, as the queue of an overloaded node does.
 func delayPacketsTo(t *testing.T, c *testnode.Cluster, host int, delay time.Duration) {
 	t.Helper()
-	for _, n := range c.Nodes() {
-		if to := testnode.Addr(host); n.Addr() != to {
-			if err := c.Net.SetLink(n.Addr(), to, simnet.Conditions{DelayMin: delay, DelayMax: delay}); err != nil {
+	for _, from := range testnode.Addrs(len(c.Nodes())) {
+		if to := testnode.Addr(host); from != to {
+			if err := c.Net.SetLink(from, to, simnet.Conditions{DelayMin: delay, DelayMax: delay}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -228,7 +228,7 @@ func delayPacketsTo(t *testing.T, c *testnode.Cluster, host int, delay time.Dura
 func TestTheDoctorFindsANodeWithAnotherProfile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startRegions(t, 0)
-		r.Start(4, jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}})
+		r.Start(4, jatah.Config{Join: testnode.Addrs(1), Expect: regionCount})
 		wantFinding(t, r.Node(1), "settings", false, "cluster.profile ... n3: wan ... n4: lan")
 	})
 }

@@ -95,7 +95,7 @@ func TestStateIsReadUnderAnotherSeed(t *testing.T) {
 	})
 }
 
-// The restarted nodes derive a hash seed from the new secret, while the instances still have that of the old one.
+// The restarted nodes derive a hash seed from the new secret, and the instances give up that of the old one.
 func TestStatefulNodesRestartTogetherAfterARotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := secretOf('o'), secretOf('n')
@@ -117,11 +117,6 @@ func TestStatefulNodesRestartTogetherAfterARotation(t *testing.T) {
 		together.Wait()
 		time.Sleep(10 * time.Second)
 
-		// An instance that found the nodes in their first moments would pass on its seed before they derive one.
-		for i := range instances {
-			c.Net.Isolate(testnode.Addr(4 + i))
-		}
-		time.AfterFunc(ms(300), c.Net.Heal)
 		var log testlog.Log
 		cfg.Secret, cfg.Expect, cfg.Logger = next, 3, log.Logger()
 		cfg.Join = []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
@@ -143,7 +138,7 @@ func TestStatefulNodesRestartTogetherAfterARotation(t *testing.T) {
 			wantAllowed(t, "a take at "+n.Name(), d, int64(89-i))
 			expect.Equal(t, "decided by the fallback", isFallback(d.Source), false)
 		}
-		expect.InRange(t, "restarts", log.Count(slog.LevelWarn, "member", "address"), 1, 6)
+		expect.Equal(t, "restarts", log.Count(slog.LevelWarn, "member", "address"), 0)
 		for i, n := range servers {
 			_ = n.Close()
 			testnode.Transport(t, c.Net, cfg.Join[i]) // Close has freed the address

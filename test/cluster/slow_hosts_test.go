@@ -1,9 +1,11 @@
 package clustertest
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -59,49 +61,85 @@ func (t topology) String() string { return fmt.Sprintf("%d of %d stateful", t.st
 // capacity is what one stateful node can receive.
 type capacity struct {
 	perSecond int           // packets with one request each
-	queue     time.Duration // a packet that would wait for longer is dropped
+	queue     time.Duration // a datagram that would wait for longer is dropped
 }
 
-// cost returns the time that a packet needs. A packet with one request has about 150 bytes, and half of its cost does
-// not depend on its size. So batching helps, but it does not make requests free.
-func (c *capacity) cost(bytes int) time.Duration {
-	return time.Second * time.Duration(150+bytes) / time.Duration(300*c.perSecond)
+// cost returns the time that some packets need. A packet with one request has about 150 bytes, and half of its cost
+// does not depend on its size. So batching helps, but it does not make requests free.
+func (c *capacity) cost(packets, size int) time.Duration {
+	return time.Second * time.Duration(150*packets+size) / time.Duration(300*c.perSecond)
 }
 
-// queuedTransport holds each packet back until the node would have had time for it.
+// queuedTransport holds back datagrams and the input of accepted streams, until the node would have had time for them.
 type queuedTransport struct {
 	*simnet.Transport
-	packets chan *memberlist.Packet
+	capacity *atomic.Pointer[capacity]
+	packets  chan *memberlist.Packet
+	streams  chan net.Conn
+
+	mu     sync.Mutex
+	idleAt time.Time
 }
 
-func (q queuedTransport) PacketCh() <-chan *memberlist.Packet { return q.packets }
+func (q *queuedTransport) PacketCh() <-chan *memberlist.Packet { return q.packets }
+func (q *queuedTransport) StreamCh() <-chan net.Conn           { return q.streams }
 
-// urgentPrefix begins the packets of leases. A real node handles them ahead of its queue.
-const urgentPrefix = 0xb7
+// work gives the node more to do, and returns the time until it has done everything.
+func (q *queuedTransport) work(cost time.Duration) time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	wait := max(0, time.Until(q.idleAt)) + cost
+	q.idleAt = time.Now().Add(wait)
+	return wait
+}
 
-func (q queuedTransport) run(ctx context.Context, limit *atomic.Pointer[capacity]) {
-	var idleAt time.Time
+func (q *queuedTransport) run(ctx context.Context) {
 	for {
-		var packet *memberlist.Packet
 		select {
-		case packet = <-q.Transport.PacketCh():
+		case packet := <-q.Transport.PacketCh():
+			q.receive(packet)
+		case conn := <-q.Transport.StreamCh():
+			q.streams <- queuedStream{conn, q}
 		case <-ctx.Done():
 			return
 		}
-		deliver := func() {
-			select {
-			case q.packets <- packet:
-			default: // the node has stopped
-			}
-		}
-		c, wait := limit.Load(), max(0, time.Until(idleAt))
-		if c == nil || packet.Buf[0] == urgentPrefix {
-			deliver()
-		} else if wait < c.queue {
-			idleAt = time.Now().Add(wait + c.cost(len(packet.Buf)))
-			time.AfterFunc(time.Until(idleAt), deliver)
+	}
+}
+
+// urgentPrefix begins the datagrams of leases. A real node handles them ahead of its queue.
+const urgentPrefix = 0xb7
+
+func (q *queuedTransport) receive(packet *memberlist.Packet) {
+	deliver := func() {
+		select {
+		case q.packets <- packet:
+		default: // the node has stopped
 		}
 	}
+	if c := q.capacity.Load(); c == nil || packet.Buf[0] == urgentPrefix {
+		deliver()
+	} else if q.work(0) < c.queue {
+		time.AfterFunc(q.work(c.cost(1, len(packet.Buf))), deliver)
+	}
+}
+
+// A queuedStream takes turns with the node's other input. Unlike a socket for datagrams, it drops nothing and lets
+// nothing overtake, so its backlog grows until the sender slows down.
+type queuedStream struct {
+	net.Conn
+	node *queuedTransport
+}
+
+// tlsRecord begins each write of an instance, which costs as much as a datagram.
+var tlsRecord = []byte{23, 3, 3}
+
+func (s queuedStream) Read(b []byte) (int, error) {
+	const turn = 256 // bytes
+	n, err := s.Conn.Read(b[:min(len(b), turn)])
+	if c := s.node.capacity.Load(); c != nil && n > 0 {
+		time.Sleep(s.node.work(c.cost(bytes.Count(b[:n], tlsRecord), n)))
+	}
+	return n, err
 }
 
 // inTestbed runs a story in virtual time. prepare may change the network before any node starts.
@@ -125,18 +163,14 @@ func inTestbed(t *testing.T, shape topology, story func(*testbed), prepare ...fu
 }
 
 func (b *testbed) open(host int) {
-	cfg := jatah.Config{Limits: testbedLimits, Stateless: host > b.stateful, Profile: "lan",
-		Join: []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}}
-	if !cfg.Stateless {
-		transport, err := b.Net.Transport(testnode.Addr(host))
-		if err != nil {
-			b.t.Fatal(err)
-		}
-		queued := queuedTransport{transport, make(chan *memberlist.Packet, 4096)}
-		go queued.run(b.t.Context(), &b.capacity)
-		cfg.Transport = queued
+	if host > b.stateful {
+		b.Open(host, jatah.Config{Servers: testnode.Addrs(3)})
+		return
 	}
-	b.Open(host, cfg)
+	queued := &queuedTransport{Transport: testnode.Transport(b.t, b.Net, testnode.Addr(host)), capacity: &b.capacity,
+		packets: make(chan *memberlist.Packet, 4096), streams: make(chan net.Conn, 4096)}
+	go queued.run(b.t.Context())
+	b.Open(host, jatah.Config{Limits: testbedLimits, Profile: "lan", Join: testnode.Addrs(3), Transport: queued})
 }
 
 // instance returns the host of the i-th instance, from 0.

@@ -121,7 +121,7 @@ func TestDroppedPacketsAreReported(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, logs := testnode.NewCluster(t, 1), make([]testlog.Log, tc.stateful+1)
+				c, logs := testnode.NewCluster(t, 1), make([]testlog.Log, tc.stateful)
 				var size atomic.Int64
 				size.Store(tc.size)
 				var starts sync.WaitGroup
@@ -130,7 +130,7 @@ func TestDroppedPacketsAreReported(t *testing.T) {
 					sieve := &packetSieve{Transport: testnode.Transport(t, c.Net, testnode.Addr(i+1))}
 					sieve.drop.Store(&tooLarge)
 					cfg := jatah.Config{Join: []string{testnode.Addr(1), testnode.Addr(2)}, Grace: 5 * time.Second,
-						Stateless: i == tc.stateful, Logger: logs[i].Logger(), Transport: sieve}
+						Logger: logs[i].Logger(), Transport: sieve}
 					starts.Go(func() {
 						if _, err := c.TryOpen(i+1, cfg); err != nil {
 							t.Error(err)
@@ -145,7 +145,7 @@ func TestDroppedPacketsAreReported(t *testing.T) {
 						t.Errorf("%s logged:\n%swant %q", node.Name(), got, tc.cause)
 					}
 					err, waits := node.Ready(), logs[i].Count(slog.LevelInfo, "waited", "reason")
-					if i < tc.ready || i == tc.stateful {
+					if i < tc.ready {
 						if !nodeerr.Decides(err) {
 							t.Errorf("%s: Ready() = %v, want a node that decides", node.Name(), err)
 						}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -22,8 +21,10 @@ import (
 func (cc *checkedCluster) startMixed(stateless int) {
 	cc.t.Helper()
 	cc.tune = func(c *jatah.Config) {
-		c.Join = []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
-		c.Stateless = !slices.Contains([]string{"n1", "n2", "n3"}, c.Node)
+		c.Join = testnode.Addrs(3)
+		if cc.host(c.Node).number > 3 {
+			c.Join, c.Servers = nil, c.Join
+		}
 	}
 	cc.start(3 + stateless)
 }
@@ -132,27 +133,27 @@ func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 		var log testlog.Log
 		tune := cc.tune
 		cc.tune = func(c *jatah.Config) {
-			if tune(c); c.Node == "n7" { // n8 knows of no other instance
-				c.Join, c.Logger = append(c.Join, testnode.Addr(4)), log.Logger()
+			tune(c)
+			if c.Node == "n7" {
+				c.Logger = log.Logger()
 			}
 		}
-		cc.add(2)
-		for _, h := range cc.hosts[6:] {
-			h.open()
-			cc.within(4*time.Second, "a new instance is ready", func() bool { return h.node().Ready() == nil })
-		}
-		expect(cc.hosts[6], "ada", 60/4)
-		expect(cc.hosts[7], "bob", 60)
-		if got := log.Count(slog.LevelWarn, "share=1/4"); got != 1 {
+		cc.add(1)
+		late := cc.hosts[6]
+		late.open()
+		cc.within(4*time.Second, "a new instance is ready", func() bool { return late.node().Ready() == nil })
+		expect(late, "bob", 60) // it cannot count the others
+		if got := log.Count(slog.LevelWarn, "share=1/1"); got != 1 {
 			cc.t.Errorf("got %d warnings that name the share, want 1:\n%s", got, &log)
 		}
 
 		for _, h := range cc.hosts[:3] {
 			h.open()
 		}
-		cc.together(5*time.Second, 8)
+		cc.together(5*time.Second, 7)
 		time.Sleep(time.Second)
-		expect(cc.hosts[4], "ada", 60-10-15)
+		expect(cc.hosts[4], "ada", 60-10)
+		expect(cc.hosts[4], "bob", 0)
 	})
 }
 
@@ -161,7 +162,7 @@ func TestTheAPIOnStatelessNodes(t *testing.T) {
 	for _, stateful := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {
 			c, ctx := testnode.StartCluster(t, stateful, jatah.Config{}), t.Context()
-			cfg := jatah.Config{Stateless: true, Join: []string{testnode.Addr(1)}, Limits: []jatah.Limit{
+			cfg := jatah.Config{Servers: testnode.Addrs(stateful), Limits: []jatah.Limit{
 				{Name: "daily", Rate: jatah.PerDay(100), Fallback: jatah.FallbackWait},
 				{Name: "child", Rate: jatah.PerMinute(100), Parent: "daily"},
 				{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1},
@@ -204,15 +205,5 @@ func TestTheAPIOnStatelessNodes(t *testing.T) {
 				t.Errorf("Publish: got %v, want the limit on the other node", err)
 			}
 		})
-	}
-}
-
-func TestAStatelessNodeNeedsSeedsAndNoStateDir(t *testing.T) {
-	for setting, cfg := range map[string]jatah.Config{
-		"Join":     {Stateless: true},
-		"StateDir": {Stateless: true, Bind: "127.0.0.1:0", Join: []string{"127.0.0.1:1"}, StateDir: t.TempDir()},
-	} {
-		_, err := jatah.Start(t.Context(), cfg)
-		expect.ErrorSays(t, "Start", err, jatah.ErrConfig, setting)
 	}
 }

@@ -56,8 +56,8 @@ func (f *fleet) idle(limit string, span time.Duration) {
 }
 
 // addInstance starts a stateless node on a new host.
-func (f *fleet) addInstance(limits []jatah.Limit) {
-	cfg := jatah.Config{Join: []string{testnode.Addr(1)}, Limits: limits, Stateless: true}
+func (f *fleet) addInstance(servers int) {
+	cfg := jatah.Config{Servers: testnode.Addrs(servers)}
 	f.instances = append(f.instances, f.Start(len(f.Nodes())+1, cfg))
 }
 
@@ -71,7 +71,7 @@ func TestASmallBurstStaysExactWhileTheFleetChanges(t *testing.T) {
 				f.instances[0].Close()
 				f.instances = f.instances[1:]
 			} else {
-				f.addInstance(limits)
+				f.addInstance(3)
 			}
 			for i := range scale.Pick(5, 10) {
 				key := fmt.Sprint(round, "/", i)
@@ -91,8 +91,8 @@ func TestASmallBurstStaysExactAfterInstancesReturn(t *testing.T) {
 		first.instances = f.instances[:4]
 		first.touch("api", 20)
 		f.touch("api", 20)
-		for _, node := range first.instances {
-			f.Net.Isolate(node.Addr())
+		for i := range first.instances {
+			f.Net.Isolate(testnode.Addr(4 + i))
 		}
 		f.idle("api", 15*time.Second)
 		f.Net.Heal()
@@ -120,7 +120,7 @@ func TestAnInstanceJoinsDuringABotnet(t *testing.T) {
 			f.instances[0].Batch(f.t.Context(), batch)
 			time.Sleep(ms(10))
 		}
-		f.addInstance(limits)
+		f.addInstance(servers)
 		api, waited := f.at(2, "api"), 0
 		for i := range 500 {
 			began := time.Now()

@@ -107,7 +107,7 @@ func TestStatelessNodesShareARateThroughADeployment(t *testing.T) {
 		const interval = 600 * time.Millisecond
 		cfg := jatah.Config{Limits: []jatah.Limit{{Name: "out", Rate: jatah.PerMinute(100), Burst: 1}}}
 		c := testnode.StartCluster(t, 3, cfg)
-		cfg.Stateless, cfg.Join = true, []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
+		cfg.Servers = testnode.Addrs(3)
 		for i := 4; i <= 10; i++ {
 			c.Start(i, cfg)
 		}
