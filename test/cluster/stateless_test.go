@@ -143,6 +143,7 @@ func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 		late.open()
 		cc.within(4*time.Second, "a new instance is ready", func() bool { return late.node().Ready() == nil })
 		expect(late, "bob", 60) // it cannot count the others
+		time.Sleep(ms(300))     // it warns after two ticks without a lease
 		if got := log.Count(slog.LevelWarn, "share=1/1"); got != 1 {
 			cc.t.Errorf("got %d warnings that name the share, want 1:\n%s", got, &log)
 		}
