@@ -53,6 +53,13 @@ var shopEvents = []shopEvent{
 			s.kill(4 + i)
 		}
 	}},
+	{"1% of the packets are lost", 2, 2, 2, false, func(s *shop) {
+		lossy := shopNetwork
+		lossy.Loss = 0.01
+		s.SetConditions(lossy)
+		time.Sleep(5 * time.Second)
+		s.SetConditions(shopNetwork)
+	}},
 	{"nothing", 0.5, 0, 0, false, func(*shop) {}},
 }
 

@@ -186,6 +186,11 @@ func TestASlipAdmitsNothingExtra(t *testing.T) {
 				api.Name, typo.Name = "api", "apii"
 				cfg := jatah.Config{Limits: []jatah.Limit{api}}
 				cluster := testnode.StartCluster(t, 3, cfg)
+				if c.from == 3 { // a limit of the servers would hide the slip
+					for _, server := range cluster.Nodes() {
+						setLimits(t, server)
+					}
+				}
 				instances := startInstances(cluster, 3, cfg)
 				const lasts = 12 * time.Second
 				var allowed [3]atomic.Int64
@@ -233,8 +238,9 @@ func TestHotKeysAfterASlip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Mode: jatah.Strict}
 		cfg := jatah.Config{Limits: []jatah.Limit{api}}
-		c := testnode.StartCluster(t, 3, cfg)
-		l := limiterAt(startInstances(c, 1, cfg)[0], "api")
+		c := testnode.StartCluster(t, 3, jatah.Config{}) // a limit of the servers would hide the slip
+		n := startInstances(c, 1, cfg)[0]
+		l := limiterAt(n, "api")
 		for range 3 {
 			var allowed, local int
 			for range 100 {
@@ -249,10 +255,8 @@ func TestHotKeysAfterASlip(t *testing.T) {
 			expect.InRange(t, "local denials", local, 80, 90)
 
 			api.Rate.Count += 10
-			for _, n := range c.Nodes() {
-				setLimits(t, n)
-				setLimits(t, n, api)
-			}
+			setLimits(t, n)
+			setLimits(t, n, api)
 		}
 	})
 }
@@ -261,7 +265,7 @@ func TestHotKeysAfterASlip(t *testing.T) {
 func TestASlipKeepsTheBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := jatah.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100)}}}
-		c := testnode.StartCluster(t, 3, cfg)
+		c := testnode.StartCluster(t, 3, jatah.Config{}) // a limit of the servers would hide the slip
 		n := startInstances(c, 1, cfg)[0]
 		c.Net.Isolate(testnode.Addr(4))
 		wantOK(t, "a take by the fallback", limiterAt(n, "api").Take(t.Context(), "k", 10))

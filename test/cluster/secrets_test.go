@@ -145,3 +145,33 @@ func TestStatefulNodesRestartTogetherAfterARotation(t *testing.T) {
 		}
 	})
 }
+
+// The only seed finds nobody after its restart, so it derives a hash seed from the new secret. When the others find it,
+// Start begins again with theirs, on the same transport.
+func TestTheOnlySeedRestartsAfterARotation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old, next := secretOf('o'), secretOf('n')
+		c := testnode.StartCluster(t, 3, jatah.Config{Secret: old})
+		for _, secrets := range [][][]byte{{old, next}, {next, old}, {next}} {
+			for _, n := range c.Nodes() {
+				expect.Is(t, "SetSecrets", n.SetSecrets(secrets...), nil)
+			}
+		}
+		expect.Is(t, "Close", c.Node(1).Close(), nil)
+		c.Net.Isolate(testnode.Addr(1))
+		time.AfterFunc(3*time.Second, c.Net.Heal)
+
+		var log testlog.Log
+		ctx, cancel := cancelAfter(t.Context(), gossipTime)
+		defer cancel()
+		n, err := jatah.Start(ctx, jatah.Config{Node: "n1", Join: testnode.Addrs(1), Expect: 3, Secret: next,
+			Logger: log.Logger(), Transport: testnode.Transport(t, c.Net, testnode.Addr(1))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		expect.Equal(t, "members", n.Inspect().Info().K, 3)
+		expect.Equal(t, "restarts", log.Count(slog.LevelWarn, "member", "address"), 1)
+		expect.Is(t, "Close", n.Close(), nil)
+		testnode.Transport(t, c.Net, testnode.Addr(1)) // Close has freed the address
+	})
+}

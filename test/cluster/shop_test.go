@@ -28,6 +28,8 @@ var shopLimits = []jatah.Limit{
 	{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1},
 }
 
+var shopNetwork = simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond}
+
 // probeInterval is how late the balancer notices that a server has become ready or has crashed.
 const probeInterval = 2 * time.Second
 
@@ -50,7 +52,7 @@ type quotaKey struct{ limit, key string }
 func newShop(t *testing.T, affinity bool) *shop {
 	seed := scale.FirstSeed()
 	c := testnode.NewCluster(t, seed)
-	c.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+	c.SetConditions(shopNetwork)
 	return &shop{Cluster: c, t: t, balancer: c.NewBalancer(seed, affinity), secret: secretOf('o'),
 		quotas: []string{"daily"}, random: rand.New(rand.NewPCG(seed, 3)), admitted: map[quotaKey]int64{}}
 }
