@@ -41,7 +41,7 @@ var shopEvents = []shopEvent{
 		}
 	}},
 	{"one path fails", 15, 15, 15, false, func(s *shop) {
-		s.Net.Cut(testnode.Addr(4), testnode.Addr(2))
+		s.Net.Cut(testnode.Addr(4), testnode.Addr(1)) // with affinity, it uses only the path to host 2
 		time.Sleep(2 * time.Second)
 	}},
 	{"a server loses power", 20, 15, 15, true, func(s *shop) {
