@@ -21,10 +21,12 @@ spec:
             matchLabels:
               app.kubernetes.io/name: "jatah"
               app.kubernetes.io/instance: "jatah"
+      ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
+    - from:
         - podSelector:
             matchLabels:
               jatah-stateless: "true"
-      ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
+      ports: [{port: 7946, protocol: TCP}]
     - from:
         - podSelector: {}
       ports:
@@ -35,9 +37,6 @@ spec:
             matchLabels:
               app.kubernetes.io/name: "jatah"
               app.kubernetes.io/instance: "jatah"
-        - podSelector:
-            matchLabels:
-              jatah-stateless: "true"
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
     # This rule allows DNS. For a DNS cache on the host, add a policy with an ipBlock.
     - to: [{namespaceSelector: {}}]
@@ -92,7 +91,7 @@ data:
       rate: 100/min
 ---
 # Source: jatah/templates/services.yaml
-# The nodes find each other by this service, so it also lists pods that are not ready.
+# The servers find each other by this service, so it also lists pods that are not ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -128,6 +127,7 @@ spec:
     app.kubernetes.io/instance: "jatah"
   ports:
     - {name: http, port: 8080, targetPort: http, protocol: TCP}
+    - {name: tcp-cluster, port: 7946, targetPort: cluster-tcp, protocol: TCP} # for stateless nodes
 ---
 # Source: jatah/templates/statefulset.yaml
 apiVersion: apps/v1

@@ -11,9 +11,10 @@
 //	go run ./examples/embed -node a -http 127.0.0.1:8091 -bind 127.0.0.1:7951 -join 127.0.0.1:7951,127.0.0.1:7952
 //	go run ./examples/embed -node b -http 127.0.0.1:8092 -bind 127.0.0.1:7952 -join 127.0.0.1:7951,127.0.0.1:7952
 //
-// Further instances can be stateless. They keep no counts, so you can kill them at any time:
+// Further instances can be stateless. They dial the others and learn the limits from them. They keep no counts, so
+// you can kill them at any time:
 //
-//	go run ./examples/embed -node c -http 127.0.0.1:8093 -bind 127.0.0.1:7953 -join 127.0.0.1:7951 -stateless
+//	go run ./examples/embed -http 127.0.0.1:8093 -servers 127.0.0.1:7951,127.0.0.1:7952
 //
 // Instances on different machines also need the same -secret-file, which `jatah secret new` generates.
 // deploy/kubernetes/embed.yaml runs this program in Kubernetes.
@@ -62,10 +63,13 @@ func main() {
 	flag.StringVar(&cfg.Bind, "bind", "", "`address` for traffic between instances (default: run alone)")
 	join := flag.String("join", "", "the -bind `addresses` of all instances, separated by commas")
 	flag.StringVar(&o.secretFile, "secret-file", "", "`file` with the secret for traffic between instances")
-	flag.BoolVar(&cfg.Stateless, "stateless", false, "leave the counts to the stateful instances of -join")
+	servers := flag.String("servers", "", "`addresses` of servers to dial, in place of -bind, -join and -limits")
 	flag.Parse()
 	if *join != "" {
 		cfg.Join = strings.Split(*join, ",")
+	}
+	if *servers != "" {
+		cfg.Servers = strings.Split(*servers, ",")
 	}
 	if err := run(cfg, o); err != nil {
 		log.Fatal(err) // log.Fatal skips deferred calls, so they are all in run.
@@ -85,7 +89,7 @@ func run(cfg jatah.Config, o options) (err error) {
 		}
 		cfg.Secret, cfg.ExtraSecrets = secrets[0], secrets[1:]
 	}
-	node, err := limitsfile.Start(ctx, cfg, o.limits)
+	node, err := start(ctx, cfg, o.limits)
 	if errors.Is(err, context.Canceled) {
 		return nil // The signal came while the node was joining.
 	}
@@ -124,6 +128,16 @@ func run(cfg jatah.Config, o options) (err error) {
 	}
 	servers.Wait()
 	return errors.Join(adminErr, serviceErr, node.Err())
+}
+
+// start starts a node with the limits of its servers or, if it has none, with those of the file.
+func start(ctx context.Context, cfg jatah.Config, file string) (*jatah.Node, error) {
+	if len(cfg.Servers) == 0 {
+		return limitsfile.Start(ctx, cfg, file)
+	}
+	// This default applies until a server answers, so that the service can start while the servers are down.
+	cfg.Limits = []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}
+	return jatah.Start(ctx, cfg)
 }
 
 func limited(node *jatah.Node) http.Handler {

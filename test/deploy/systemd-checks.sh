@@ -145,18 +145,18 @@ rotate_the_secret() {
 	local before step new rotate=(guide 'Rotate the secret') secrets=(jatah secret list --token-file read.token)
 	before=$(pid)
 	cp /etc/jatah/secret /srv/secret
-	systemd-run --unit peer jatah serve --node peer --stateless --http 127.0.0.1:8081 --limit quota=10/year \
-		--bind $address:7947 --join $address:7946 --secret-file /srv/secret
+	systemd-run --unit peer jatah serve --node peer --http 127.0.0.1:8081 --servers $address:7946 \
+		--secret-file /srv/secret
 	eventually jatah health --addr 127.0.0.1:8081
-	eventually prints '^peer ' "${secrets[@]}"
+	eventually prints '^peer-' "${secrets[@]}"
 	for step in 1 2 3; do
 		eventually prints "^step $step of 3" "${rotate[@]}"
-		fails 'peer .*nothing was changed' "${rotate[@]}"
+		fails 'peer-.*nothing was changed' "${rotate[@]}"
 		cp /etc/jatah/secret /srv/secret
 	done
 	new=$(jatah secret list --file /etc/jatah/secret --token-file read.token | awk '/ used$/ { print $2 }')
 	eventually prints "^$(hostname) +$new +-$" "${secrets[@]}"
-	eventually prints "^peer +$new +-$" "${secrets[@]}"
+	eventually prints "^peer-[^ ]+ +$new +-$" "${secrets[@]}"
 	[[ $(pid) == "$before" ]]
 	spent alice
 	systemctl stop peer

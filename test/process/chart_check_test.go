@@ -82,6 +82,7 @@ func TestTheChartRejectsMisconfigurations(t *testing.T) {
 		{"enabled: false", "condition"},
 		{"secret: AAAAAAAAAAAAAAAAAAAAAA==", "keep one"},
 		{"config: {cluster: {insecure: true}}", "always sets a secret"},
+		{"config: {cluster: {servers: [jatah:7946]}}", "remove config.cluster.servers"},
 		{"expect: 6", "lower expect"},
 		{"tls: {clientCA: true}", "set tls.secretName"},
 		{"tls: {secretName: t, clientAuth: require}", "set tls.clientCA"},

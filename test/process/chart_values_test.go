@@ -68,8 +68,16 @@ var chartCases = []struct {
 		"NetworkPolicy.spec.egress.1.ports.0.port": "53",
 		nodeSpec + "resources.limits.cpu":          "",
 
-		"NetworkPolicy.spec.ingress.0.from.1.podSelector.matchLabels.jatah-stateless": "true",
-		"NetworkPolicy.spec.egress.0.to.1.podSelector.matchLabels.jatah-stateless":    "true",
+		// Stateless nodes dial the Service over TCP, and no server dials them.
+		"Service.spec.ports.tcp-cluster.port":                                         "7946",
+		"NetworkPolicy.spec.ingress.1.from.0.podSelector.matchLabels.jatah-stateless": "true",
+		"NetworkPolicy.spec.ingress.1.ports.0.protocol":                               "TCP",
+		"NetworkPolicy.spec.ingress.1.ports.1.protocol":                               "",
+		"NetworkPolicy.spec.egress.0.to.1.podSelector.matchLabels.jatah-stateless":    "",
+	}},
+	{"exposed API", "--set existingSecret=s,tokens.secretName=t,service.type=LoadBalancer", map[string]string{
+		"Service.spec.ports.http.port":        "8080",
+		"Service.spec.ports.tcp-cluster.port": "",
 	}},
 	{"OpenShift", "--set existingSecret=s --api-versions security.openshift.io/v1", map[string]string{
 		podSpec + "securityContext.runAsNonRoot":   "true",
@@ -92,8 +100,8 @@ var chartCases = []struct {
 		// The alerts look for "jatah" in the job.
 		"ServiceMonitor.spec.endpoints.0.relabelings.0.replacement": "prod/limits/jatah",
 
-		"NetworkPolicy.spec.ingress.2.from.0.podSelector.matchExpressions.0.values.0": "prometheus",
-		"NetworkPolicy.spec.ingress.2.ports.0.port":                                   "8080",
+		"NetworkPolicy.spec.ingress.3.from.0.podSelector.matchExpressions.0.values.0": "prometheus",
+		"NetworkPolicy.spec.ingress.3.ports.0.port":                                   "8080",
 		"PrometheusRule.spec.groups.jatah-records.rules.0.record":                     "job_limit:jatah_decisions:rate5m",
 		"Job.spec.template.spec.volumes.limits.configMap.optional":                    "true",
 		podSpec + "volumes.limits.configMap.optional":                                 "",

@@ -17,6 +17,7 @@ const (
 	chartDir          = "../../deploy/helm/jatah"
 	renderedManifests = "../../deploy/kubernetes/jatah.yaml"
 	sidecarManifests  = "../../deploy/kubernetes/sidecar.yaml"
+	embedManifests    = "../../deploy/kubernetes/embed.yaml"
 )
 
 // object is as much of a manifest as the tests look at.
@@ -73,8 +74,8 @@ func accepted(t *testing.T, path, text string, environ []string) {
 // The manifests must hold valid configurations, without settings that silently break a cluster.
 func TestNodesStartInKubernetes(t *testing.T) {
 	var configs, headless, pods int
-	var file string // the ConfigMap comes before the pods, and the sidecars share it
-	for _, path := range []string{renderedManifests, sidecarManifests, "../../deploy/kubernetes/embed.yaml"} {
+	for _, path := range []string{renderedManifests, sidecarManifests, embedManifests} {
+		file := "{}" // A ConfigMap comes before its pods, and a sidecar has none.
 		for _, o := range documents[object](t, textOf(t, path)) {
 			switch o.Kind {
 			case "ConfigMap":
@@ -110,24 +111,14 @@ func TestNodesStartInKubernetes(t *testing.T) {
 		}
 	}
 	expect.Equal(t, "configurations", configs, 1)
-	expect.Equal(t, "headless services", headless, 3)
+	expect.Equal(t, "headless services", headless, 1)
 	expect.Equal(t, "sets of pods", pods, 3)
 }
 
-// A sidecar mounts the ConfigMap of the stateful nodes, which may have settings of ports that only they open.
-func TestASidecarStartsWithSettingsOfOtherPorts(t *testing.T) {
-	const file = `{envoy: {all_or_none: true, headers: true}, redis: {mode: strict, flush: false, cluster: true},
-  limits: [{name: api, rate: 100/min}]}`
-	var environ []string
-	for _, e := range documents[object](t, textOf(t, sidecarManifests))[1].Spec.Template.Spec.InitContainers[0].Env {
-		environ = append(environ, e.Name+"="+cmp.Or(e.Value, "10.0.0.7"))
-	}
-	cfg, err := config.Merge(&config.Document{Name: "jatah.yaml", Data: []byte(file)}, environ, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if warnings := strings.Join(cfg.Warnings, "\n"); strings.Count(warnings, "has no effect") != 4 {
-		t.Errorf("got the warnings %q, want one for each of the four settings of a port", warnings)
+func TestApplicationPodsOnlyDialTheService(t *testing.T) {
+	for _, path := range []string{sidecarManifests, embedManifests} {
+		mentions := regexp.MustCompile(`[\w.:-]*7946|configMap`).FindAllString(textOf(t, path), -1)
+		expect.Equal(t, path+": cluster ports and ConfigMaps", mentions, []string{"jatah:7946"})
 	}
 }
 

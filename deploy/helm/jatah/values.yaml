@@ -73,7 +73,7 @@ persistence:
   storageClass: "" # default: that of the cluster
 
 service:
-  type: ClusterIP # LoadBalancer needs tokens
+  type: ClusterIP # LoadBalancer needs tokens. Only ClusterIP has port 7946, for stateless nodes.
   port: 8080
   annotations: {}
 
@@ -90,7 +90,7 @@ podDisruptionBudget:
 networkPolicy:
   enabled: true
   from: [{podSelector: {}}] # All pods of the namespace may call the API.
-  # These pods may join as stateless nodes, if they have the secret. Port 7946 is open to and from them.
+  # These pods may dial TCP port 7946 as stateless nodes. They also need the secret.
   stateless: [{podSelector: {matchLabels: {jatah-stateless: "true"}}}]
   # With serviceMonitor.enabled, these pods may call port 8080 too, which has the metrics and the API. The default is
   # the operator's Prometheus in any namespace. Name its namespace if you do not trust all of them.

@@ -63,7 +63,6 @@ func TestOperations(t *testing.T) {
 			n.run(upgrade + ` --set image.tag=next` + withRate("150/min"))
 			n.awaitMembers(3, 5, everything...)
 			n.awaitRelease("jatah:next", "150/min")
-			n.await(`kubectl logs deployment/hello`, "configuration reloaded")
 		}},
 		{"roll back", func() {
 			n.run(rollback)
@@ -145,13 +144,24 @@ func (n *namespace) awaitMembers(stateful, stateless int, workloads ...string) {
 	}
 }
 
-// awaitRelease waits until all three nodes run an image, and have a rate for the limit "web".
+// awaitRelease waits until all three servers run an image, and have a rate for the limit "web". An embedded node and a
+// sidecar, which have no file with that limit, must learn the rate from them.
 func (n *namespace) awaitRelease(image, rate string) {
 	n.t.Helper()
 	for _, pod := range nodes {
 		n.await(`kubectl get pod `+pod+` --output 'jsonpath={.spec.containers[0].image}'`, "^"+image+"$")
 		n.await(inPod(pod, "limits"), "web .*"+rate)
 	}
+	for _, addr := range []string{n.forward("deployment/hello", "9090"), n.forward("deployment/shop", "8080")} {
+		n.await(`jatah limits --addr `+addr, "web .*"+rate)
+	}
+}
+
+// forward returns a local URL that leads to a port of a pod.
+func (n *namespace) forward(pod, port string) string {
+	n.t.Helper()
+	forwarding, _ := n.start(`kubectl port-forward --address 127.0.0.1 ` + pod + ` :` + port)
+	return "http://" + regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(forwarding)
 }
 
 // rotateSecret follows the chart's README. Afterwards, all members must have the same new secret, and only that.
@@ -162,8 +172,7 @@ func (n *namespace) rotateSecret() {
 	old := n.members()[0].Secrets[0]
 	var addrs []string
 	for _, pod := range nodes {
-		forwarding, _ := n.start(`kubectl port-forward --address 127.0.0.1 ` + pod + ` :8080`)
-		addrs = append(addrs, "http://"+regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(forwarding))
+		addrs = append(addrs, n.forward(pod, "8080"))
 	}
 	foreignPackets := `for addr in ` + strings.Join(addrs, " ") + `; do
 		curl -fsS --noproxy '*' -H "Authorization: Bearer $JATAH_TOKEN" $addr/metrics |

@@ -5,7 +5,6 @@ envoy: {enabled: true, files: {shop.yaml: "domain: shop"}}
 resources:
   requests: {cpu: 100m} # so that all pods fit on two cores
 config:
-  envoy: {all_or_none: true} # The sidecars mount this too, but have no such port.
   limits:
     - {name: web, rate: 100/min, burst: 20} # The test changes this one.
     - {name: api, rate: 10/day, fallback: wait} # The load counts this one: see probe/load.go.

@@ -30,10 +30,12 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "jatah.selector" . | nindent 14 }}
-        {{- with .Values.networkPolicy.stateless }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
+    {{- with .Values.networkPolicy.stateless }}
+    - from:
+        {{- toYaml . | nindent 8 }}
+      ports: [{port: 7946, protocol: TCP}]
+    {{- end }}
     {{- with .Values.networkPolicy.from }}
     - from:
         {{- toYaml . | nindent 8 }}
@@ -59,9 +61,6 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "jatah.selector" . | nindent 14 }}
-        {{- with .Values.networkPolicy.stateless }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
     # This rule allows DNS. For a DNS cache on the host, add a policy with an ipBlock.
     {{- $dns := ternary 53 5353 (empty (include "jatah.openShift" .)) }}

@@ -1,4 +1,4 @@
-# The nodes find each other by this service, so it also lists pods that are not ready.
+# The servers find each other by this service, so it also lists pods that are not ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -31,6 +31,9 @@ spec:
     {{- include "jatah.selector" . | nindent 4 }}
   ports:
     - {name: http, port: {{ .Values.service.port }}, targetPort: http, protocol: TCP}
+    {{- if eq .Values.service.type "ClusterIP" }}{{/* Other types would expose the port outside Kubernetes. */}}
+    - {name: tcp-cluster, port: 7946, targetPort: cluster-tcp, protocol: TCP} # for stateless nodes
+    {{- end }}
     {{- if .Values.redis.enabled }}
     - {name: redis, port: 6379, targetPort: redis, protocol: TCP}
     {{- end }}

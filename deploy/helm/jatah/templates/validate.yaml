@@ -9,8 +9,8 @@
 {{- if dig "cluster" "insecure" false $v.config }}
 {{- fail "config.cluster.insecure has no effect, because the chart always sets a secret: remove it" }}
 {{- end }}
-{{- if dig "cluster" "stateless" false $v.config }}
-{{- fail "the chart runs the stateful nodes: remove config.cluster.stateless, and set it in your application's pods" }}
+{{- if dig "cluster" "servers" false $v.config }}
+{{- fail "the chart runs the stateful nodes: remove config.cluster.servers, and set it in your application's pods" }}
 {{- end }}
 {{- if ge (int $v.expect) (mul 2 $v.replicas) }}
 {{- fail "a new cluster needs more than half of expect, so these replicas would never be ready: lower expect" }}
