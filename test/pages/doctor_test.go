@@ -22,7 +22,6 @@ import (
 	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/server/config"
 	"github.com/jatah-io/jatah/internal/server/doctor"
-	"github.com/jatah-io/jatah/internal/server/envoy/rules"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -31,13 +30,12 @@ type setup struct {
 	name      string
 	server    jatah.Config
 	instances int
-	embedded  []jatah.Limit // the limits of the instances
+	embedded  []jatah.Limit // the defaults in the instances' code
 }
 
-// newSetup gives three instances the limits of the servers, except for those that only a server's Envoy port derives.
+// newSetup adds three instances, which learn all limits from the servers.
 func newSetup(name string, server jatah.Config) setup {
-	isEnvoys := func(l jatah.Limit) bool { return strings.HasPrefix(l.Name, rules.Prefix) }
-	return setup{name, server, 3, slices.DeleteFunc(slices.Clone(server.Limits), isEnvoys)}
+	return setup{name: name, server: server, instances: 3}
 }
 
 // Each set-up runs in the recommended topology, on an in-memory network: three servers, and embedded instances.
@@ -74,7 +72,7 @@ func TestTheDoctorFindsNothingInAnySetup(t *testing.T) {
 func (s setup) examine(t *testing.T) {
 	server := s.server
 	server.Node, server.Bind, server.Advertise, server.StateDir = "", "", "", ""
-	server.Stateless = false
+	server.Servers = nil
 	server.Expect, server.Join = 3, []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
 	c := testnode.NewCluster(t, 1)
 	// A release of the server has its version stamped.
@@ -88,12 +86,12 @@ func (s setup) examine(t *testing.T) {
 	testnode.WaitReady(t, c.Nodes()...)
 	c.Server = nil
 	for i := range s.instances {
-		c.Open(4+i, jatah.Config{Stateless: true, Join: server.Join, Limits: s.embedded,
-			Cluster: server.Cluster, Secret: server.Secret, Profile: server.Profile, SyncInterval: server.SyncInterval})
+		c.Open(4+i, jatah.Config{Servers: server.Join, Limits: s.embedded, Cluster: server.Cluster,
+			Secret: server.Secret})
 	}
 	testnode.WaitReady(t, c.Nodes()...)
 	for _, n := range c.Nodes() {
-		for _, limit := range s.embedded {
+		for _, limit := range slices.Concat(server.Limits, s.embedded) {
 			if l, ok := n.Lookup(limit.Name); ok {
 				l.Take(t.Context(), "ada", 1)
 			}
@@ -188,7 +186,7 @@ type goSnippet struct {
 
 var (
 	limitLiteral = regexp.MustCompile(`(\[\])?jatah\.Limit\{(\s*(//.*\s*)*)(\{|\w+:)`)
-	setStateless = regexp.MustCompile(`Stateless: +true`)
+	setServers   = regexp.MustCompile(`Servers: `)
 )
 
 // goSnippets returns the literals of limits in the pages and the examples. One generated program evaluates them all.
@@ -201,7 +199,7 @@ func goSnippets(t *testing.T) (all []goSnippet) {
 				literal = "{" + literal + "}"
 			}
 			literals += literal + ",\n"
-			all = append(all, goSnippet{name: name, stateless: setStateless.MatchString(code)})
+			all = append(all, goSnippet{name: name, stateless: setServers.MatchString(code)})
 		}
 	}
 	for _, path := range files(t, ".md") {
