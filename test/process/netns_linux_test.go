@@ -110,7 +110,13 @@ func startNetnsCluster(t *testing.T, n int, rules []rule, args ...string) *netns
 // startNetnsNodes starts n nodes, which are all seeds, and waits until they are one cluster.
 func startNetnsNodes(t *testing.T, n int, rules []rule, args ...string) *netnsCluster {
 	t.Helper()
-	r := &netnsCluster{t: t, lab: newLab(t, n), rules: rules, begin: time.Now()}
+	return startInLab(t, newLab(t, n), n, rules, args...)
+}
+
+// startInLab is like startNetnsNodes, and uses the first n namespaces of a lab.
+func startInLab(t *testing.T, lab *netlab.Lab, n int, rules []rule, args ...string) *netnsCluster {
+	t.Helper()
+	r := &netnsCluster{t: t, lab: lab, rules: rules, begin: time.Now()}
 	// The seed chooses keys and victims. Real processes do not replay, but the keys get the same owners.
 	r.rng = mathrand.New(mathrand.NewPCG(scale.FirstSeed(), 0))
 	transport := &http.Transport{DialContext: r.lab.Dial, MaxIdleConnsPerHost: 128, IdleConnTimeout: spareTime}
