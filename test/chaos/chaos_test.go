@@ -222,3 +222,13 @@ func TestMetricsAreCutAtTheirValue(t *testing.T) {
 	_, _, ok = cutLast("# HELP x y")
 	expect.Equal(t, "a comment is a metric", ok, false)
 }
+
+func TestAFailedLinkHasAServerAtOneEnd(t *testing.T) {
+	o := Options{Nodes: 8, Stateless: 5}
+	draw := newSchedule(1, []Kind{OneWay, Corner}, o.Nodes, time.Second)
+	for range 100 {
+		if s := draw.next().inTopology(o); min(s.Nodes[0], s.Nodes[1]) >= o.stateful() || s.Nodes[0] == s.Nodes[1] {
+			t.Errorf("step %v cuts no link", s)
+		}
+	}
+}

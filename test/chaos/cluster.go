@@ -121,11 +121,20 @@ func (c *cluster) prepare(n *node) error {
 
 // write writes the file of a node as it is meant to be now.
 func (c *cluster) write(n *node) error {
-	var join []string
-	for _, seed := range c.regular() {
-		join = append(join, seed.bind)
+	var binds, spares []string
+	for _, server := range c.nodes[:c.stateful] {
+		binds = append(binds, server.bind)
+		spares = append(spares, server.spare)
 	}
-	return n.writeConfig(join, c.secret, c.limits, c.churn, c.stateful)
+	if !n.stateless {
+		return n.writeConfig(binds, c.secret, c.limits, c.churn)
+	}
+	// A stateless node dials only what it was given, so it also needs the addresses of replacements. There is no proxy
+	// in between, and a fault of a link therefore hits the stream on that link.
+	servers := slices.Concat(binds, spares)
+	slices.Sort(servers) // A reload must not see a changed setting.
+	// It learns the limits from the servers. Its own rate for churnLimit is invalid when theirs is, and otherwise 1/s.
+	return n.writeConfig(servers, c.secret, nil, min(c.churn, 1))
 }
 
 // launch starts a node with the addresses that the members have now.
@@ -203,7 +212,11 @@ func (c *cluster) healthy(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.name, err)
 		}
-		if err := settled(v, running); err != nil {
+		visible := running
+		if n.stateless { // It lists only the servers and itself.
+			visible = c.stateful + 1
+		}
+		if err := settled(v, visible, running); err != nil {
 			return fmt.Errorf("%s: %w", n.name, err)
 		}
 	}
@@ -231,8 +244,8 @@ func withoutQuorum(nodes []*node, half []int, members []bodies.Member) []int {
 	return half
 }
 
-// settled returns nil if a node sees the expected number of members, and the cluster has recovered.
-func settled(v bodies.Cluster, members int) error {
+// settled returns nil if a node lists the visible members and counts all members, and the cluster has recovered.
+func settled(v bodies.Cluster, visible, members int) error {
 	alive := 0
 	for _, m := range v.Members {
 		if m.State == "alive" {
@@ -245,8 +258,8 @@ func settled(v bodies.Cluster, members int) error {
 	switch {
 	case !v.Ready:
 		return fmt.Errorf("not ready: %s", v.Reason)
-	case alive != members:
-		return fmt.Errorf("sees %d of %d members", alive, members)
+	case alive != visible:
+		return fmt.Errorf("sees %d of %d members", alive, visible)
 	case v.K != members:
 		return fmt.Errorf("has a view of %d, not of %d", v.K, members)
 	case v.Lease.Duration == 0:

@@ -189,6 +189,9 @@ func (b *injector) cut(ctx context.Context, length time.Duration, drops []netlab
 	pause(ctx, length)
 	dropped, err := b.c.lab.Apply()
 	b.note("%d packets dropped", dropped)
+	if err == nil && dropped == 0 && length > failOver {
+		return errors.New("chaos: the fault dropped no packet, so it has tested nothing")
+	}
 	return err
 }
 

@@ -141,6 +141,22 @@ func (s Step) String() string {
 	return b.String()
 }
 
+// inTopology adapts the victims of a step to the stateless nodes, which are the last ones.
+func (s Step) inTopology(o Options) Step {
+	switch s.Kind {
+	case Preempt:
+		for i := o.stateful(); i < o.Nodes; i++ {
+			s.Nodes = append(s.Nodes, i)
+		}
+	case OneWay, Corner:
+		// Two stateless nodes have no link that could fail, so a server takes the place of one.
+		if slices.Min(s.Nodes) >= o.stateful() {
+			s.Nodes[s.Number%2] %= o.stateful()
+		}
+	}
+	return s
+}
+
 // schedule draws steps without end. The same arguments of newSchedule give the same ones.
 type schedule struct {
 	rng     *rand.Rand

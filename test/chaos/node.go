@@ -126,16 +126,19 @@ func (n *node) died() error {
 	}
 }
 
-// writeConfig writes the file of a node. churn is the rate of the limit that reloads change.
-func (n *node) writeConfig(join []string, secret string, limits []string, churn int, expect int) error {
+// writeConfig writes the file of a node. addrs are its seeds, or the servers of a stateless node. churn is the rate of
+// the limit that reloads change.
+func (n *node) writeConfig(addrs []string, secret string, limits []string, churn int) error {
 	var b strings.Builder
 	// The checker connects from another namespace, and has no token: limits are defined.
 	fmt.Fprintf(&b, "http: %s\nnode: %s\ninsecure_admin: true\n", n.http, n.member)
-	if !n.stateless {
+	fmt.Fprintf(&b, "cluster:\n  secret_file: %s\n", secret)
+	if n.stateless {
+		fmt.Fprintf(&b, "  servers: [%s]\n", strings.Join(addrs, ", "))
+	} else {
+		fmt.Fprintf(&b, "  bind: %s\n  join: [%s]\n  expect: %d\n", n.bind, strings.Join(addrs, ", "), len(addrs))
 		fmt.Fprintf(&b, "state_dir: %s\n", n.state())
 	}
-	fmt.Fprintf(&b, "cluster:\n  bind: %s\n  join: [%s]\n  secret_file: %s\n  expect: %d\n  stateless: %t\n", n.bind,
-		strings.Join(join, ", "), secret, expect, n.stateless)
 	fmt.Fprintf(&b, "redis:\n  bind: %s\n", n.redis)
 	b.WriteString("limits:\n")
 	for _, l := range limits {

@@ -228,10 +228,7 @@ func (r *run) faults(ctx context.Context) error {
 		if last := len(r.steps) - 1; last >= 0 {
 			r.steps[last].until = r.load.now()
 		}
-		step := draw.next()
-		for i := r.o.stateful(); i < r.o.Nodes && step.Kind == Preempt; i++ {
-			step.Nodes = append(step.Nodes, i)
-		}
+		step := draw.next().inTopology(r.o)
 		if r.load.now()+step.For > end && len(r.steps) > 0 {
 			break
 		}
