@@ -221,7 +221,8 @@ func TestAStatelessNodeKeepsItsShareUntilANewClusterAdmitsIt(t *testing.T) {
 	}
 	w.revive(server)
 	w.until(5*sec, "a larger share", func() bool { return n.e.members.Routes().Nodes < 5 })
-	expect.Equal(t, "its place in the new cluster", n.e.members.Status().Census.Place, 1)
+	admitted := slices.ContainsFunc(n.e.Info().Members, func(m MemberInfo) bool { return m.Stateless && m.InView })
+	expect.Equal(t, "the new cluster has admitted it", admitted, true)
 }
 
 func TestAResetAtAStatelessNodeReachesTheOthersBeforeItReturns(t *testing.T) {

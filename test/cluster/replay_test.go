@@ -62,8 +62,9 @@ func TestRecordedRequestsDoNotRunAfterTheirSenderHasLeft(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		forwarded := 0
 		for i := range keys {
-			before := tap.count()
-			if d := limiterAt(sender, "daily").Take(t.Context(), fmt.Sprint("victim", i), 30); d.Owner != "n4" {
+			before, victim := tap.count(), fmt.Sprint("victim", i)
+			limiterAt(sender, "daily").Take(t.Context(), victim, 30)
+			if ownerOf(sender, "daily", victim) != "n4" {
 				forwarded++
 				expect.InRange(t, "recorded packets of a take", tap.count()-before, 1, 100)
 			}
