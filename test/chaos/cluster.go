@@ -212,11 +212,7 @@ func (c *cluster) healthy(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.name, err)
 		}
-		visible := running
-		if n.stateless { // It lists only the servers and itself.
-			visible = c.stateful + 1
-		}
-		if err := settled(v, visible, running); err != nil {
+		if err := settled(v, running); err != nil {
 			return fmt.Errorf("%s: %w", n.name, err)
 		}
 	}
@@ -244,8 +240,8 @@ func withoutQuorum(nodes []*node, half []int, members []bodies.Member) []int {
 	return half
 }
 
-// settled returns nil if a node lists the visible members and counts all members, and the cluster has recovered.
-func settled(v bodies.Cluster, visible, members int) error {
+// settled returns nil if a node sees the expected number of members, and the cluster has recovered.
+func settled(v bodies.Cluster, members int) error {
 	alive := 0
 	for _, m := range v.Members {
 		if m.State == "alive" {
@@ -258,8 +254,8 @@ func settled(v bodies.Cluster, visible, members int) error {
 	switch {
 	case !v.Ready:
 		return fmt.Errorf("not ready: %s", v.Reason)
-	case alive != visible:
-		return fmt.Errorf("sees %d of %d members", alive, visible)
+	case alive != members:
+		return fmt.Errorf("sees %d of %d members", alive, members)
 	case v.K != members:
 		return fmt.Errorf("has a view of %d, not of %d", v.K, members)
 	case v.Lease.Duration == 0:
