@@ -31,6 +31,9 @@ const (
 	quietRetries = 4
 )
 
+// errNoResponse stands for attempts that are still waiting when Start stops waiting for them.
+var errNoResponse = errors.New("no response; check that the address is a cluster port, and that no firewall blocks it")
+
 // dialer keeps a stateless node connected to all servers. It dials only Config.Servers, and never the addresses that
 // the servers advertise, which it may be unable to reach.
 type dialer struct {
@@ -94,7 +97,8 @@ func (d *dialer) awaitServers(ctx context.Context) error {
 	case errors.Is(d.lastErr, ErrConfig):
 		return d.lastErr
 	default:
-		c.log.Warn("cluster: no server could be reached, retrying", "servers", c.cfg.Servers, "error", d.lastErr)
+		err := cmp.Or(d.lastErr, errNoResponse)
+		c.log.Warn("cluster: no server could be reached, retrying", "servers", c.cfg.Servers, "error", err)
 	}
 	return nil
 }
@@ -246,7 +250,7 @@ func (a *attempt) connect(address seed) error {
 	return a.conn.Receive(a.handle)
 }
 
-// dial resolves an entry of Config.Servers, and connects to each of its addresses in turn.
+// dial resolves an entry of Config.Servers, and connects to one of its addresses. Later attempts take the others.
 func (a *attempt) dial(address seed) (net.Conn, error) {
 	ctx, cfg := a.d.c.ctx, &a.d.c.cfg
 	addrs, err := address.resolve(ctx, cfg.Resolver)
@@ -295,8 +299,13 @@ func (a *attempt) chooseServer(reached uint64) bool {
 func (a *attempt) noteError(address seed, err error) {
 	d, c := a.d, a.d.c
 	if errors.Is(err, stream.ErrSecret) {
-		err = fmt.Errorf("%w: the server at %s has a different secret or none, or another cluster name than %q; "+
-			"give this node the secret and the cluster name of the servers", errSecret, address.text, c.cfg.ClusterName)
+		theirs := "a different secret or none"
+		if len(c.cfg.Secrets) == 0 {
+			theirs = "a secret while this node has none"
+		}
+		err = fmt.Errorf("%w: the server at %s has %s, or another cluster name than %q; "+
+			"give this node the secret and the cluster name of the servers",
+			errSecret, address.text, theirs, c.cfg.ClusterName)
 	}
 	if !errors.Is(d.lastErr, ErrConfig) {
 		d.lastErr = err
