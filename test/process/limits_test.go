@@ -27,7 +27,7 @@ func TestLimitsAndUsageOutliveAFullStop(t *testing.T) {
 	nodes[0].expect("PUT", "/v1/limits/own", `{"rate":"1/s"}`, 409, "")
 	file := writeFile(t, t.TempDir(), "api.yaml", "name: api # of all\nrate: 60/h\nburst: 25\n")
 	expectCommand(t, 0, "changed api on all reachable nodes", "limits", "--addr", nodes[2].http, "--put", file)
-	expectCommand(t, 0, "api 60/h 25 token_bucket - the API, on all nodes ... this node's file or flags",
+	expectCommand(t, 0, "api 60/h 25 token_bucket - the API, on all nodes ... a file, flags or code",
 		"limits", "--addr", nodes[0].http)
 	left := nodes[2].decided("own", "u").Remaining
 	terminate(t, nodes...)

@@ -128,7 +128,7 @@ func printLimits(w io.Writer, list bodies.Limits) {
 		if l.Burst != nil && *l.Burst > 0 {
 			burst = fmt.Sprint(*l.Burst)
 		}
-		by := "this node's file or flags"
+		by := "a file, flags or code"
 		if l.Origin == "api" {
 			by = "the API, on all nodes"
 		}
