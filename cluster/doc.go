@@ -32,13 +32,13 @@
 //   - With a secret, a node accepts messages only from processes with the same secret and cluster name.
 //   - A packet never exceeds Config.PacketSize. Handlers see only packets that members addressed to this process,
 //     except that requests are also accepted from a process that is joining or has just left.
-//   - A node that joins or leaves notifies each member directly. Without packet loss, all views change within a few
-//     round trips.
-//   - If the link between two members fails, a server that reaches both passes on their packets within seconds.
+//   - A node that joins or leaves directly notifies each member that it sees. Without packet loss, all views change
+//     within a few round trips.
+//   - If the link between two stateful members fails, a third that reaches both relays their packets within seconds.
 //   - Nodes that have lost each other keep trying to reconnect for as long as they run. Nobody searches for a stateless
 //     node, which finds the stateful ones itself.
-//   - A write to Config.Register reaches every member in one round trip. A partitioned member receives it within seconds
-//     of reconnecting.
+//   - A write to Config.Register reaches every member in one round trip, or two between stateless nodes. A partitioned
+//     member receives it within seconds of reconnecting.
 //   - Secrets can be rotated at run time without failing a request: see [Cluster.SetSecrets].
 //   - A node with no protocol version in common cannot join. Fields added by a newer version are ignored.
 //   - Close stops all goroutines that Start created.

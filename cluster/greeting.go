@@ -13,7 +13,8 @@ import (
 )
 
 // A stateless node keeps one stream to each server, and gossip never sees it. What gossip would tell, the two ends tell
-// each other in greetings. This file has what both ends do; accept.go is the server's side, and dial.go the other.
+// each other in greetings. This file has what both ends do. accept.go is the server's side, and dial.go and servers.go
+// are the stateless node's.
 
 // drainTime is how long a stream that is no longer needed stays open, to deliver what is in flight.
 const drainTime = 500 * time.Millisecond

@@ -11,13 +11,13 @@ const echoTimeout = 500 * time.Millisecond
 // The first byte of an echo request selects how to respond. The rest is padding.
 const (
 	respondInPacket = iota
-	respondOverStream
+	respondInLargePacket
 )
 
-// Echo tests the direct link with a request of size bytes, asking for the response first in a packet and then over a
-// stream. A size of MaxMessage fills a packet, and a larger one needs a stream. took is 0 unless a packet came back.
+// Echo tests the direct link with a request of size bytes, asking for the response first in a packet and then in a
+// large one. A size of MaxMessage fills a packet, and more needs Path.SendLarge. took is 0 unless the first came back.
 func (p *Peer) Echo(ctx context.Context, size int) (arrived bool, took time.Duration) {
-	for _, resp := range []byte{respondInPacket, respondOverStream} {
+	for _, resp := range []byte{respondInPacket, respondInLargePacket} {
 		step, cancel := context.WithTimeout(ctx, echoTimeout)
 		begin := time.Now()
 		body := make([]byte, size)
@@ -36,7 +36,7 @@ func (p *Peer) Echo(ctx context.Context, size int) (arrived bool, took time.Dura
 
 // handleEcho returns the response to an echo request.
 func (e *Endpoint) handleEcho(request []byte) []byte {
-	if len(request) > 0 && request[0] == respondOverStream {
+	if len(request) > 0 && request[0] == respondInLargePacket {
 		return make([]byte, e.space) // too large for a packet
 	}
 	return nil

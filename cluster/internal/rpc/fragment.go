@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	// maxFragmented is the largest body that is split into packets. Opening a stream for each such message would exhaust
+	// maxFragmented is the largest body that is split into packets. A TCP connection for each such message would exhaust
 	// the ephemeral ports, and a larger burst would overflow the kernel's default receive buffer.
 	maxFragmented = 64 << 10
 	// fragmentHeader is the size of a fragment's header: one byte each for the message's kind, the index and the count.
 	fragmentHeader = 3
 	// maxPartial bounds the incomplete messages that are kept for one process.
 	maxPartial = 256
-	// streamPause is the minimum time between two streams that carry the same message.
-	streamPause = 100 * time.Millisecond
+	// largePause is the minimum time between two large packets that carry the same message.
+	largePause = 100 * time.Millisecond
 )
 
 // message is a request or response that may have to be retransmitted.
@@ -29,13 +29,13 @@ type message struct {
 	session      atomic.Uint64 // of a request; set once, before its first transmission
 	fragmentable bool          // may be fragmented; true only for Request
 	direct       bool          // must not be relayed; true only for Echo
-	streaming    atomic.Bool   // a stream is carrying it, or just has
-	streams      int           // completed streams; guarded by streaming
+	sendingLarge atomic.Bool   // a large packet is carrying it, or just has
+	largeSent    int           // completed large packets; guarded by sendingLarge
 }
 
 func (m *message) frame() frame { return frame{m.kind, m.id, m.session.Load(), m.body} }
 
-// transmit sends a message in a packet, in fragments, or over a stream in the background. Errors count as packet loss.
+// transmit sends a message in a packet, in fragments, or in a large packet. Errors count as packet loss.
 func (p *Peer) transmit(m *message) {
 	switch {
 	case p.fits(m.body) && m.direct:
@@ -45,7 +45,7 @@ func (p *Peer) transmit(m *message) {
 	case m.fragmentable && len(m.body) <= maxFragmented:
 		p.sendFragments(m)
 	default:
-		p.sendOverStream(m)
+		p.transmitLarge(m)
 	}
 }
 
@@ -62,9 +62,9 @@ func (p *Peer) sendFragments(m *message) {
 	}
 }
 
-// sendOverStream sends m in the background, unless an earlier stream is still carrying it.
-func (p *Peer) sendOverStream(m *message) {
-	if !m.streaming.CompareAndSwap(false, true) {
+// transmitLarge sends m with Path.SendLarge in the background, unless an earlier call is still carrying it.
+func (p *Peer) transmitLarge(m *message) {
+	if !m.sendingLarge.CompareAndSwap(false, true) {
 		return
 	}
 	relay := p.Relay()
@@ -72,12 +72,12 @@ func (p *Peer) sendOverStream(m *message) {
 		relay = nil
 	}
 	p.e.cfg.Spawn(func() {
-		pause := streamPause
+		pause := largePause
 		if p.sendLarge(relay, m.frame()) {
-			m.streams++
-			pause <<= min(m.streams, 4) // the bytes may still be in flight
+			m.largeSent++
+			pause <<= min(m.largeSent, 4) // the bytes may still be in flight
 		}
-		time.AfterFunc(pause, func() { m.streaming.Store(false) })
+		time.AfterFunc(pause, func() { m.sendingLarge.Store(false) })
 	})
 }
 

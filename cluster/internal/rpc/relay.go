@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// When the link from A to B fails, both nodes send their packets through a third member, the relay, because a stream
+// When the link from A to B fails, both nodes send their packets through a third member, the relay, because TCP
 // needs both directions. B drives the repair, since only B knows what arrives:
 //
 //  1. B has been sending to A for a second without receiving a direct packet. It pings A through a random member.
@@ -17,7 +17,7 @@ import (
 //  4. Both stop using the relay once the requests stop.
 //
 // Datagrams are always sent over the direct link as well, so an unnecessary or failed relay loses none of them, and B
-// notices when the link recovers. A relay is stateless and forwards only over its direct link, so packets cannot loop.
+// notices when the link recovers. A relay has no state and forwards only over its direct link, so packets cannot loop.
 
 const (
 	// routeCheckInterval is the time between route checks. An unresponsive peer costs one ping per check.
@@ -45,7 +45,7 @@ type route struct {
 	sent      atomic.Bool   // a datagram was sent to the peer since the last check
 
 	// Only checkRoutes uses the fields below.
-	received  uint64 // peer.received at the last check
+	received  uint64 // Peer.received at the last check
 	missed    int    // consecutive checks at which an expected direct packet was missing
 	remaining int    // checks until relay expires
 }

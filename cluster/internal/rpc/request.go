@@ -199,7 +199,7 @@ func (p *Peer) abort(id uint64, err error) {
 	r.done(nil, fmt.Errorf("jatah: call to %s: %w", p.name, err))
 }
 
-// resendLoop retransmits and expires the requests to one process. It exits on Close or after a long idle period.
+// resendLoop retransmits and expires the requests to one process. It exits with the endpoint, or when long idle.
 func (p *Peer) resendLoop(timer *time.Timer) {
 	for {
 		slept := time.Now()
@@ -272,7 +272,7 @@ func (p *Peer) mayResend(r *call) bool {
 	return true
 }
 
-// packets returns about how many packets carry a request. A stream counts as one, because TCP paces it.
+// packets returns about how many packets carry a request. A large one counts once, because TCP paces it.
 func (p *Peer) packets(r *call) int {
 	if !r.fragmentable || len(r.body) > maxFragmented {
 		return 1

@@ -29,7 +29,7 @@ type sessions struct {
 }
 
 // Open returns the session with a process, and begins one if there is none. From now on, it uses cfg.Path. The packets
-// of the process are accepted while the directory lists it, and the session ends 30 s after that.
+// of the process are accepted while the directory lists it, and the session ends 30 s after it stops.
 func (e *Endpoint) Open(cfg PeerConfig) *Peer {
 	s := &e.sessions
 	s.mu.Lock()
