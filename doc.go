@@ -67,6 +67,9 @@
 // them. Limits that are created at run time go through [Node.Publish], which sends them to all nodes. Package
 // server/limitsfile loads limits from a YAML file, and server/admin serves the dashboard, metrics and API.
 //
+// Instances that are many or short-lived, or that accept no inbound traffic, set Servers in place of Bind and Join.
+// They dial those servers, which store the counters, and learn the limits from them.
+//
 // Handle SIGTERM and call [Node.Close], which hands off the node's keys; a signal runs no deferred calls. If instances
 // are many or may be killed, keep the state on three servers, and give the instances only Config.Servers and the
 // Secret. They then listen on nothing, and learn their limits from the servers.

@@ -1329,7 +1329,7 @@ components:
         origin:
           type: string
           enum: [local, api]
-          description: "`local` means the node's file, flags or program. PUT ignores the field."
+          description: "`local` means the file, flags or program of the node or its servers. PUT ignores the field."
     Algorithm:
       type: string
       enum:

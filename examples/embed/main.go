@@ -2,7 +2,7 @@
 //
 //	go run ./examples/embed -admin 127.0.0.1:9090 -insecure
 //	curl 'http://127.0.0.1:8090/?user=ada'
-//	JATAH_ADDR=127.0.0.1:9090 jatah explain api ada
+//	JATAH_ADDR=127.0.0.1:9090 jatah explain ada
 //
 // The address of -admin has the dashboard, the metrics and the probes. In production, replace -insecure with -tokens.
 //
