@@ -85,8 +85,8 @@ func (c *Cluster) startStateless(ctx context.Context) error {
 // has accepted this node, and the configuration is to blame.
 func (d *dialer) awaitServers(ctx context.Context) error {
 	c := d.c
-	d.await(ctx, firstServerWait, func(n census) bool { return n.servers > 0 })
-	d.await(ctx, stragglerWait, func(n census) bool { return n.missing == 0 })
+	d.await(ctx, firstServerWait, func(n coverage) bool { return n.servers > 0 })
+	d.await(ctx, stragglerWait, func(n coverage) bool { return n.missing == 0 })
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("jatah: connecting to the servers: %w", err)
 	}
@@ -103,7 +103,7 @@ func (d *dialer) awaitServers(ctx context.Context) error {
 	return nil
 }
 
-func (d *dialer) await(ctx context.Context, timeout time.Duration, done func(census) bool) {
+func (d *dialer) await(ctx context.Context, timeout time.Duration, done func(coverage) bool) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for ctx.Err() == nil && !done(d.count()) {
@@ -114,15 +114,15 @@ func (d *dialer) await(ctx context.Context, timeout time.Duration, done func(cen
 	}
 }
 
-// census counts the known servers.
-type census struct {
+// coverage counts the known servers.
+type coverage struct {
 	servers, missing int  // all, and those without a stream
 	improvable       bool // a stream is spliced, or there may be unknown servers
 }
 
-func (n census) urgent() bool { return n.missing > 0 || n.servers == 0 }
+func (n coverage) urgent() bool { return n.missing > 0 || n.servers == 0 }
 
-func (d *dialer) count() (n census) {
+func (d *dialer) count() (n coverage) {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
 	for _, p := range d.c.streamed {
@@ -141,7 +141,7 @@ func (d *dialer) count() (n census) {
 
 // pause returns how long to wait after so many attempts. The first ones follow each other at once: one for each server,
 // to find it by redialing, and then one for each splice.
-func (n census) pause(attempts int) time.Duration {
+func (n coverage) pause(attempts int) time.Duration {
 	if n.missing > 0 && attempts < 2*n.servers {
 		return 0
 	}

@@ -16,7 +16,7 @@ const (
 	MaxRefill = 50 * 365 * 24 * time.Hour
 
 	// A large slow quota reserves one part in slowReserveParts, but at least minSlowReserve tokens, which is still one for
-	// each node of a large cluster.
+	// each node of most clusters.
 	slowReserveParts, minSlowReserve = 20, 250
 
 	// A reserve is given out only if it has a token for one node in nodesPerHolder. With fewer holders, the recalls
