@@ -22,7 +22,7 @@ type Stats struct {
 type counters struct {
 	dropMalformed, dropForeign, dropBusy atomic.Int64
 	rejoins, rejoinErrors, lookupErrors  atomic.Int64
-	unknownSenders                       atomic.Int64 // push/pulls triggered by a packet from an unknown or supposedly dead process
+	unknownSenders                       atomic.Int64 // the push/pulls of unknownSenderLoop
 }
 
 // Stats reads the counters.
