@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/jatah-io/jatah/cluster/internal/stream"
+	"github.com/jatah-io/jatah/cluster/internal/transport"
 )
 
 const (
@@ -266,7 +267,11 @@ func (a *attempt) dial(address seed) (net.Conn, error) {
 		return nil, fmt.Errorf("%w: servers %s (%s) is not on loopback: set the secret of the servers, "+
 			"or set insecure to run without one", ErrConfig, address.text, to.Addr())
 	}
-	return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", to.String())
+	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", to.String())
+	if err != nil {
+		return nil, err
+	}
+	return transport.WrapTCP(conn.(*net.TCPConn)), nil
 }
 
 // chooseServer sets a.wanted: to the server that was reached if it lacks a direct stream, or else to one that a splice

@@ -1,0 +1,81 @@
+//go:build !386
+
+package transport
+
+import (
+	"io"
+	"net"
+	"sync"
+	"syscall"
+	"unsafe"
+)
+
+// maxRawTransfer bounds one raw system call, because the garbage collector has to wait for it.
+const maxRawTransfer = 64 << 10
+
+// tcpSocket reads and writes with raw system calls, for the same reason as udpSocket.
+type tcpSocket struct {
+	net.Conn
+	raw syscall.RawConn
+}
+
+// WrapTCP returns conn with cheaper reads and writes. Writes must not overlap.
+func WrapTCP(conn *net.TCPConn) net.Conn {
+	raw, _ := conn.SyscallConn() // fails only for a nil conn
+	return tcpSocket{conn, raw}
+}
+
+// tcpCall holds the arguments and results of one system call. It is pooled so that I/O does not allocate.
+type tcpCall struct {
+	trap  uintptr
+	data  []byte
+	n     uintptr
+	errno syscall.Errno
+	run   func(fd uintptr) (done bool)
+}
+
+var tcpCalls = sync.Pool{New: func() any {
+	c := new(tcpCall)
+	c.run = func(fd uintptr) bool {
+		c.n, _, c.errno = syscall.RawSyscall6(c.trap, fd, uintptr(unsafe.Pointer(&c.data[0])), uintptr(len(c.data)),
+			syscall.MSG_NOSIGNAL, 0, 0)
+		return c.errno != syscall.EAGAIN
+	}
+	return c
+}}
+
+// transfer makes one system call once the socket is ready. b must not be empty.
+func transfer(whenReady func(func(uintptr) bool) error, trap uintptr, b []byte) (int, error) {
+	c := tcpCalls.Get().(*tcpCall)
+	defer tcpCalls.Put(c)
+	c.trap, c.data = trap, b[:min(len(b), maxRawTransfer)]
+	err := whenReady(c.run)
+	c.data = nil
+	switch {
+	case err != nil:
+		return 0, err
+	case c.errno != 0:
+		return 0, c.errno
+	}
+	return int(c.n), nil
+}
+
+func (s tcpSocket) Read(b []byte) (int, error) {
+	if len(b) == 0 {
+		return 0, nil
+	}
+	n, err := transfer(s.raw.Read, syscall.SYS_RECVFROM, b)
+	if n == 0 && err == nil {
+		return 0, io.EOF
+	}
+	return n, err
+}
+
+func (s tcpSocket) Write(b []byte) (written int, err error) {
+	for written < len(b) && err == nil {
+		var n int
+		n, err = transfer(s.raw.Write, syscall.SYS_SENDTO, b[written:])
+		written += n
+	}
+	return written, err
+}

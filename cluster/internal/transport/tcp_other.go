@@ -1,0 +1,8 @@
+//go:build !linux || 386
+
+package transport
+
+import "net"
+
+// WrapTCP returns conn. On Linux, it makes reads and writes cheaper.
+func WrapTCP(conn *net.TCPConn) net.Conn { return conn }
