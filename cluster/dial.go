@@ -293,7 +293,9 @@ func (a *attempt) chooseServer(reached uint64) bool {
 		return true
 	}
 	for proc, p := range c.streamed { // The order of a map is random enough.
-		if a.maySplice && p.conn == nil && !p.left && claim(proc) {
+		// A server that has just joined is about to own keys, and no balancer lists it yet, so redialing would lose time.
+		needsSplice := a.maySplice || p.justJoined
+		if needsSplice && p.conn == nil && !p.left && claim(proc) {
 			return true
 		}
 	}

@@ -65,13 +65,7 @@ func (a *attempt) handle(t stream.Type, b []byte) error {
 func (a *attempt) greeted(g greeting) error {
 	c := a.d.c
 	if a.server != nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		a.conn.greeting = g
-		a.d.listServers()
-		if g.Incomplete {
-			wake(a.d.changed)
-		}
+		a.update(g)
 		return nil
 	}
 	if err := a.attach(g); err != nil {
@@ -81,6 +75,24 @@ func (a *attempt) greeted(g greeting) error {
 	wake(a.settled)
 	wake(c.progress)
 	return nil
+}
+
+// update applies a later greeting.
+func (a *attempt) update(g greeting) {
+	c := a.d.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	known := maps.Clone(c.streamed)
+	a.conn.greeting = g
+	a.d.listServers()
+	for proc, p := range c.streamed {
+		if known[proc] == nil {
+			p.justJoined = true
+		}
+	}
+	if g.Incomplete {
+		wake(a.d.changed)
+	}
 }
 
 // attach begins to use a server, if this node can follow its settings.
@@ -101,6 +113,7 @@ func (a *attempt) attach(g greeting) error {
 	delete(d.handshakes, a.wanted)
 	a.conn.greeting = g
 	a.server = d.server(g.Self)
+	a.server.justJoined = false
 	c.attach(a.server, a.conn)
 	d.listServers()
 	if first { // an outage has ended, so the other servers need not wait for the backoff

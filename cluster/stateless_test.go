@@ -111,7 +111,8 @@ func TestAStatelessNodeReachesAllServersThroughOne(t *testing.T) {
 		expect.Equal(t, "dials once all are direct", s4.Stats().Rejoins, dials)
 
 		w.start(6, w.config("n6")) // the balancer does not list it
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(10 * time.Millisecond)
+		expect.Equal(t, "dials for a new server", s4.Stats().Rejoins-dials, 1)
 		s4.mustEcho(t, "n6")
 	})
 }
