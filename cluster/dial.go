@@ -23,8 +23,8 @@ const (
 	dialTimeout     = 2 * time.Second
 	// dialStagger is how long one attempt can delay the next, because an address may lead to a host that is gone.
 	dialStagger = 50 * time.Millisecond
-	// The pause between attempts doubles from minRedial. It ends at maxRedial while a server has no stream, and otherwise
-	// at maxIdleRedial.
+	// The pause between attempts doubles from minRedial. While a server has no stream, each entry of Config.Servers is
+	// still dialed once in maxRedial. Otherwise, the pause grows to maxIdleRedial.
 	minRedial     = 25 * time.Millisecond
 	maxRedial     = time.Second
 	maxIdleRedial = 10 * time.Second
@@ -57,6 +57,7 @@ func (c *Cluster) startStateless(ctx context.Context) error {
 		s, _ := parseSeed("servers", text) // checked by withDefaults
 		d.addrs = append(d.addrs, s)
 	}
+	c.dialer = d
 	c.setMeta(func(m *meta) {
 		m.State = active
 		if m.SeedPending { // until a server responds; right unless the secret has been rotated
@@ -131,7 +132,7 @@ func (d *dialer) count() (n coverage) {
 			continue
 		}
 		n.servers++
-		if p.conn == nil {
+		if p.needsStream() {
 			n.missing++
 		} else if p.conn.spliced || p.conn.greeting.Incomplete {
 			n.improvable = true
@@ -142,13 +143,13 @@ func (d *dialer) count() (n coverage) {
 
 // pause returns how long to wait after so many attempts. The first ones follow each other at once: one for each server,
 // to find it by redialing, and then one for each splice.
-func (n coverage) pause(attempts int) time.Duration {
+func (n coverage) pause(attempts, addresses int) time.Duration {
 	if n.missing > 0 && attempts < 2*n.servers {
 		return 0
 	}
 	longest := maxIdleRedial
 	if n.urgent() {
-		longest = maxRedial
+		longest = maxRedial / time.Duration(addresses) // any of them may be the only one that returns
 	}
 	doublings := min(max(0, attempts-2*n.servers), 10)
 	d := min(longest, minRedial<<doublings)
@@ -166,9 +167,10 @@ func (d *dialer) run() {
 			turn++
 			d.start(&attempt{
 				d: d, turn: turn, settled: make(chan struct{}, 1),
-				maySplice: attempts > n.servers, logs: n.urgent() && attempts > 2*n.servers+quietRetries,
+				maySplice: attempts > n.servers, backedOff: attempts > 2*n.servers,
+				logs: n.urgent() && attempts > 2*n.servers+quietRetries,
 			})
-			next = time.After(d.count().pause(attempts))
+			next = time.After(d.count().pause(attempts, len(d.addrs)))
 		}
 		select {
 		case <-next:
@@ -194,6 +196,7 @@ type attempt struct {
 	d         *dialer
 	turn      int           // selects the address
 	maySplice bool          // redialing has not found all servers
+	backedOff bool          // a pause came before it
 	logs      bool          // an error of the network is worth a log line
 	settled   chan struct{} // it has a server, or has ended
 
@@ -288,14 +291,14 @@ func (a *attempt) chooseServer(reached uint64) bool {
 		return true
 	}
 	p := c.streamed[reached]
-	hasDirectStream := p != nil && p.conn != nil && !p.conn.spliced
+	hasDirectStream := p != nil && !p.needsStream() && !p.conn.spliced
 	if !hasDirectStream && claim(reached) {
 		return true
 	}
 	for proc, p := range c.streamed { // The order of a map is random enough.
-		// A server that has just joined is about to own keys, and no balancer lists it yet, so redialing would lose time.
-		needsSplice := a.maySplice || p.justJoined
-		if needsSplice && p.conn == nil && !p.left && claim(proc) {
+		// Takes wait for a server that is getting keys, and no balancer lists it yet, so redialing would lose time.
+		needsSplice := a.maySplice || p.awaited
+		if needsSplice && p.needsStream() && !p.left && claim(proc) {
 			return true
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/jatah-io/jatah/cluster/internal/stream"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -40,6 +41,30 @@ func (c *Cluster) Unconnected() (names []string) {
 	slices.Sort(names)
 	return names
 }
+
+// recentInput is how old the last input of a stream may be for Reconnect to keep that stream.
+const recentInput = 300 * time.Millisecond
+
+// Reconnect tells a stateless node that a server is getting keys. The node dials at once, unless that server's stream
+// shows signs of life. A server that returns from a network partition needs this: the dialer, or else TCP, has backed
+// off meanwhile, and would leave its keys to the fallback for another second. Reconnect does not block.
+func (c *Cluster) Reconnect(server string) {
+	p := c.snap.Load().byName[server]
+	if p == nil || !c.cfg.stateless() {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if works := p.conn != nil && p.conn.SinceInput() < recentInput; works || p.awaited {
+		return
+	}
+	p.awaited = true
+	delete(c.dialer.handshakes, p.proc) // one that began during the partition is stuck too
+	wake(c.dialer.changed)
+}
+
+// needsStream reports whether a server lacks a usable stream. Called with Cluster.mu held.
+func (p *peer) needsStream() bool { return p.conn == nil || p.awaited }
 
 // handle handles a message from a server.
 func (a *attempt) handle(t stream.Type, b []byte) error {
@@ -87,7 +112,7 @@ func (a *attempt) update(g greeting) {
 	a.d.listServers()
 	for proc, p := range c.streamed {
 		if known[proc] == nil {
-			p.justJoined = true
+			p.awaited = true // it has just joined
 		}
 	}
 	if g.Incomplete {
@@ -113,10 +138,11 @@ func (a *attempt) attach(g greeting) error {
 	delete(d.handshakes, a.wanted)
 	a.conn.greeting = g
 	a.server = d.server(g.Self)
-	a.server.justJoined = false
+	wasMissing := a.server.needsStream()
+	a.server.awaited = false
 	c.attach(a.server, a.conn)
 	d.listServers()
-	if first { // an outage has ended, so the other servers need not wait for the backoff
+	if wasMissing && a.backedOff { // an outage has ended, so the other servers need not wait for the backoff
 		wake(d.changed)
 	}
 	return nil

@@ -117,6 +117,21 @@ func TestAStatelessNodeReachesAllServersThroughOne(t *testing.T) {
 	})
 }
 
+func TestReconnectReplacesOnlyAStalledStream(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		w.three()
+		s4 := w.start(4, w.dialing(4, 1, 2, 3))
+		s4.mustEcho(t, "n3")
+		s4.Reconnect("n3")
+		s4.balancer().route(1)
+		w.net.Cut(at(3), at(4))
+		time.Sleep(time.Second)
+		expect.Equal(t, "dials for a stream that worked", s4.Stats().Rejoins, 0)
+		s4.Reconnect("n3")
+		s4.mustEcho(t, "n3")
+	})
+}
+
 func TestRequestsRunOnceAcrossStreams(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, _, _ := w.three()

@@ -97,6 +97,21 @@ func TestEventsBehindABalancerWithAffinity(t *testing.T) {
 	}
 }
 
+// The server gets its keys back within a moment. By then, the instances have closed its streams and dial only rarely.
+func TestAServerThatWasCutOffReturnsWithoutFallback(t *testing.T) {
+	t.Parallel()
+	inShop(t, false, func(s *shop) {
+		s.Net.Isolate(testnode.Addr(3))
+		time.Sleep(5 * time.Second)
+		_, byFallback := s.during("return", func() {
+			s.Net.Heal()
+			time.Sleep(2 * time.Second)
+		})
+		expect.InRange(s.t, "partitions of the server", s.Node(3).Inspect().Info().Members[2].Partitions, 1, 271)
+		expect.Equal(s.t, "percent by fallback", byFallback, 0)
+	})
+}
+
 // A proxy may close a stream while its instance lives, so the servers must not give away what the instance holds.
 func TestAClosedStreamFreesNoEscrowAndNoPermit(t *testing.T) {
 	inShop(t, false, func(s *shop) {

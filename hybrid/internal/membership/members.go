@@ -85,7 +85,8 @@ type Config struct {
 	// under Members.mu.
 	OnView func(now int64, c *replica.Change, members Roster)
 	// OnMembers is called instead if only stateless members have come or gone, so that no key moves.
-	OnMembers func(now int64, members Roster)
+	OnMembers  func(now int64, members Roster)
+	OnNewOwner func(name string) // see hybrid.Config
 }
 
 // Roster describes the members for the allowances.

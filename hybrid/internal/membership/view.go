@@ -96,6 +96,9 @@ func (m *Members) adopt(old *lease.View, now int64) {
 		if !c.Stayed || !has(old, e.Peer) {
 			m.Peer(e.Name).resetContact(now)
 		}
+		if isNew := old != nil && !has(old, e.Peer); isNew && m.cfg.OnNewOwner != nil {
+			m.cfg.OnNewOwner(e.Name)
+		}
 	}
 	for _, name := range v.Lapsed {
 		// The leader has removed this member as unresponsive, but gossip will list it for seconds more. Send it
