@@ -99,7 +99,6 @@ func TestEventsBehindABalancerWithAffinity(t *testing.T) {
 
 // The server gets its keys back within a moment. By then, the instances have closed its streams and dial only rarely.
 func TestAServerThatWasCutOffReturnsWithoutFallback(t *testing.T) {
-	t.Parallel()
 	inShop(t, false, func(s *shop) {
 		s.Net.Isolate(testnode.Addr(3))
 		time.Sleep(5 * time.Second)
