@@ -91,18 +91,22 @@ func (c *Cluster) greetAll(v *View, s *snapshot) {
 
 // addStreamed creates a peer that gossip does not know. It has no stream yet. Called with mu held.
 func (c *Cluster) addStreamed(name string, m meta, info *processInfo) *peer {
-	profile := c.cfg.Profile
-	if m.WAN && !m.Stateless {
-		profile = WAN
-	}
 	p := &peer{
 		name: name, wire: wireName(name, info.proc), meta: m, processInfo: info, inc: m.Incarnation, stateless: m.Stateless,
 	}
 	p.rpc = c.rpc.Open(rpc.PeerConfig{
-		Name: name, Incarnation: p.inc, Path: noPath{}, Timing: timingOf(profile), NoRelay: true,
+		Name: name, Incarnation: p.inc, Path: noPath{}, Timing: c.timingFor(&m), NoRelay: true,
 	})
 	c.streamed[p.proc] = p
 	return p
+}
+
+// timingFor returns the timing for the other end of a stream. A stateless node need not know that it is on a WAN.
+func (c *Cluster) timingFor(other *meta) rpc.Timing {
+	if other.WAN && !other.Stateless {
+		return timingOf(WAN)
+	}
+	return timingOf(c.cfg.Profile)
 }
 
 // noPath is the rpc.Path of a peer before its first stream.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -42,12 +43,9 @@ func (c *Cluster) Unconnected() (names []string) {
 	return names
 }
 
-// recentInput is how old the last input of a stream may be for Reconnect to keep that stream.
-const recentInput = 300 * time.Millisecond
-
-// Reconnect tells a stateless node that a server is getting keys. The node dials at once, unless that server's stream
-// shows signs of life. A server that returns from a network partition needs this: the dialer, or else TCP, has backed
-// off meanwhile, and would leave its keys to the fallback for another second. Reconnect does not block.
+// Reconnect tells a stateless node that a server is getting keys. The node dials a new stream, unless that server
+// responds promptly. A server that returns from a network partition needs this: the dialer, or TCP in either direction,
+// has backed off meanwhile, and would leave its keys to the fallback for another second. Reconnect does not block.
 func (c *Cluster) Reconnect(server string) {
 	p := c.snap.Load().byName[server]
 	if p == nil || !c.cfg.stateless() {
@@ -55,12 +53,26 @@ func (c *Cluster) Reconnect(server string) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if works := p.conn != nil && p.conn.SinceInput() < recentInput; works || p.awaited {
-		return
-	}
-	p.awaited = true
-	delete(c.dialer.handshakes, p.proc) // one that began during the partition is stuck too
-	wake(c.dialer.changed)
+	conn, patience := p.conn, c.timingFor(&p.meta).FirstResend
+	c.spawn(func() {
+		if conn != nil && c.echoes(p, patience) {
+			return
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if replaced := p.conn != nil && p.conn != conn; !replaced && !p.awaited {
+			p.awaited = true
+			delete(c.dialer.handshakes, p.proc) // one that began during the partition is stuck too
+			wake(c.dialer.changed)
+		}
+	})
+}
+
+func (c *Cluster) echoes(p *peer, within time.Duration) bool {
+	ctx, cancel := context.WithTimeout(c.ctx, within)
+	defer cancel()
+	arrived, _ := p.rpc.Echo(ctx, 1)
+	return arrived
 }
 
 // needsStream reports whether a server lacks a usable stream. Called with Cluster.mu held.

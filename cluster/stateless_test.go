@@ -121,13 +121,13 @@ func TestReconnectReplacesOnlyAStalledStream(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		w.three()
 		s4 := w.start(4, w.dialing(4, 1, 2, 3))
-		s4.mustEcho(t, "n3")
 		s4.Reconnect("n3")
-		s4.balancer().route(1)
-		w.net.Cut(at(3), at(4))
 		time.Sleep(time.Second)
+		s4.balancer().route(1)
+		w.net.Cut(at(4), at(3)) // its packets still arrive
 		expect.Equal(t, "dials for a stream that worked", s4.Stats().Rejoins, 0)
 		s4.Reconnect("n3")
+		time.Sleep(20 * time.Millisecond)
 		s4.mustEcho(t, "n3")
 	})
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"io"
 	"slices"
-	"time"
 )
 
 // Receive passes each message to handle, which must not retain the bytes of a Packet. When the stream ends or handle
@@ -19,7 +18,6 @@ func (s *Stream) Receive(handle func(Type, []byte) error) error {
 			return err
 		}
 		s.silent.Store(0)
-		s.lastInput.Store(int64(time.Since(s.opened)))
 	}
 }
 

@@ -67,8 +67,6 @@ type Stream struct {
 	wake    chan struct{} // there is something to write
 
 	idle, silent atomic.Int32 // checks since the last output and input
-	opened       time.Time
-	lastInput    atomic.Int64 // nanoseconds after opened
 
 	mu        sync.Mutex
 	queue     []byte // records of small packets
@@ -87,7 +85,6 @@ type transfer struct {
 func (e *Endpoint) newStream(conn *tls.Conn) *Stream {
 	keepOpen(conn.NetConn())
 	s := &Stream{e: e, conn: conn, peerKey: peerKey(conn.ConnectionState()), wake: make(chan struct{}, 1)}
-	s.opened = time.Now()
 	s.ctx, s.cancel = context.WithCancel(e.ctx)
 	// Closing TLS would write an alert, which can block.
 	context.AfterFunc(s.ctx, func() { _ = conn.NetConn().Close() })
@@ -101,11 +98,6 @@ func (s *Stream) Close() { s.cancel() }
 
 // Done returns a channel that is closed when the stream has ended.
 func (s *Stream) Done() <-chan struct{} { return s.ctx.Done() }
-
-// SinceInput returns the time since the last record arrived, or else since the handshake.
-func (s *Stream) SinceInput() time.Duration {
-	return time.Since(s.opened) - time.Duration(s.lastInput.Load())
-}
 
 // String returns the remote address, which may be that of a proxy.
 func (s *Stream) String() string { return s.conn.RemoteAddr().String() }
