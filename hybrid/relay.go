@@ -86,6 +86,11 @@ func (e *Engine) serveRelay(from string, in *wire.Reader, reply func([]byte)) {
 		reply(nil)
 	case issuer == nil:
 		e.Serve(from, msg, reply)
+	case msg[0] != forward.Kind:
+		// Nobody needs the reply to a notice. If it waited for an issuer that has just died, the sender would spend its
+		// retransmissions to this healthy node on that notice, for half a minute.
+		_ = e.call(issuer, msg, func([]byte, error) {})
+		reply(nil)
 	default:
 		if err := e.call(issuer, msg, func(answer []byte, _ error) { reply(answer) }); err != nil {
 			reply(nil)
