@@ -106,7 +106,11 @@ func TestAServerThatWasCutOffReturnsWithoutFallback(t *testing.T) {
 			s.Net.Heal()
 			time.Sleep(2 * time.Second)
 		})
-		expect.InRange(s.t, "partitions of the server", s.Node(3).Inspect().Info().Members[2].Partitions, 1, 271)
+		owned := map[string]int{}
+		for _, m := range s.Node(1).Inspect().Info().Members {
+			owned[m.Name] = m.Partitions
+		}
+		expect.InRange(s.t, "partitions of the server", owned["n3"], 1, 271)
 		expect.Equal(s.t, "percent by fallback", byFallback, 0)
 	})
 }
