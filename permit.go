@@ -8,8 +8,8 @@ import (
 )
 
 // A Permit is the right to run one request under a [Concurrency] limit. It ends when it is released, when it expires,
-// when its limit is unpublished, or when its node stops. If the limit only leaves the node's own limits, which may be a
-// mistake, the permit can still be renewed and released. It is safe for concurrent use.
+// or when its node stops. If its limit is removed, which may be a mistake, the permit can still be renewed and
+// released. It is safe for concurrent use.
 type Permit hybrid.Permit
 
 // Acquire takes a permit of a [Concurrency] limit, if the key has one free. It waits for the key's owner and its

@@ -526,7 +526,7 @@ paths:
         default: {$ref: "#/components/responses/Problem"}
     delete:
       operationId: deleteLimit
-      summary: Remove a limit and its keys on all nodes
+      summary: Remove a published limit on all nodes
       tags: [limits]
       x-role: admin
       parameters:
@@ -1328,8 +1328,10 @@ components:
         # End of the generated part.
         origin:
           type: string
-          enum: [local, api]
-          description: "`local` means the file, flags or program of the node or its servers. PUT ignores the field."
+          enum: [local, api, default]
+          description: >-
+            `local` means the configuration of the node or its servers, which PUT cannot replace. `default` means
+            `Node.Define` in the node's program, which PUT can replace. PUT ignores the field.
     Algorithm:
       type: string
       enum:

@@ -19,8 +19,9 @@ import (
 
 // The values of the field origin.
 const (
-	originLocal = "local" // the file or program of this node, or of its servers
-	originAPI   = "api"   // PUT, here or at another node
+	originLocal   = "local"   // the configuration of this node, or of its servers
+	originAPI     = "api"     // PUT, here or at another node
+	originDefault = "default" // Node.Define in the program of this node; PUT replaces it
 )
 
 func (h *Handler) bodyOf(l spec.Spec) client.Limit {
@@ -28,6 +29,8 @@ func (h *Handler) bodyOf(l spec.Spec) client.Limit {
 	b.Origin = originLocal
 	if h.node.Inspect().Published(l.Name) {
 		b.Origin = originAPI
+	} else if h.node.UsesDefault(l.Name) {
+		b.Origin = originDefault
 	}
 	return b
 }
@@ -136,7 +139,7 @@ func withNameFromPath(v decode.Value, name string) (decode.Value, *problem) {
 					quote(name))
 			}
 		case "origin":
-			if !isString(m.Value, originAPI) && !isString(m.Value, originLocal) {
+			if !isString(m.Value, originAPI) && !isString(m.Value, originLocal) && !isString(m.Value, originDefault) {
 				return v, badField("origin", "origin is read-only; leave it out.")
 			}
 			continue
@@ -201,6 +204,11 @@ func (h *Handler) deleteLimit(w http.ResponseWriter, r *http.Request) *problem {
 		err = h.node.Unpublish(r.Context(), name)
 	}
 	switch {
+	case errors.Is(err, jatah.ErrUnknownLimit) && h.node.UsesDefault(name):
+		p := h.unknownLimit(name)
+		p.detail = "The limit " + quote(name) + " is not published. The default of this node's program applies, " +
+			"which cannot be removed; publish another definition to replace it."
+		return p
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return h.unknownLimit(name)
 	case err != nil:

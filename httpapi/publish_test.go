@@ -186,3 +186,18 @@ func FuzzPutLimit(f *testing.F) {
 		}
 	})
 }
+
+func TestPutReplacesADefaultUntilDelete(t *testing.T) {
+	a := newAPI(t, Config{})
+	_, err := a.node.Define(jatah.Limit{Name: "api", Rate: jatah.PerDay(10)})
+	expect.Is(t, "Define", err, nil)
+	a.take(`{"limit":"api","key":"u","cost":4}`)
+	original := a.want(200, "GET /v1/limits/api", "", `"origin":"default"`)
+	wantProblem(t, a.call("DELETE", "/v1/limits/api", ""), 404, "unknown-limit", "limit", "is not published")
+
+	raised := strings.ReplaceAll(original.Body.String(), "10", "50")
+	expect.Equal(t, "status", a.call("PUT", "/v1/limits/api", raised, "If-Match", original.Header().Get("ETag")).Code, 200)
+	expect.Equal(t, "remaining during the raise", a.remaining("api", "u"), 46)
+	a.want(204, "DELETE /v1/limits/api", "")
+	expect.Equal(t, "remaining afterwards", a.remaining("api", "u"), 6)
+}

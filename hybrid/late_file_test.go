@@ -111,7 +111,7 @@ func TestALimitRemovedAtABackupKeepsItsUsage(t *testing.T) {
 			w.nodes[0].takeEach(40)
 			w.sleep(sec)
 			w.nodes[2].e.Remove("api")
-			w.nodes[2].e.DeleteKeys("api")
+			w.nodes[2].e.owner.Store.Drop("api") // as a node that is short of memory does with a dry run
 			w.sleep(10 * sec)
 			fail(w, saved)
 			w.nodes[0].allHave(60)

@@ -179,7 +179,7 @@ func TestAnOwnerDecidesForALimitThatItLacks(t *testing.T) {
 	home, a, _ := threeUsers(t, slow(90))
 	home.e.Remove("api")
 	a.passes(20)
-	a.w.sleep(2 * removalDelay)
+	a.w.sleep(10 * sec)
 	a.has(70)
 	a.define(slow(50))
 	a.has(30)
@@ -201,16 +201,15 @@ func TestADeploymentAddsAPlan(t *testing.T) {
 }
 
 // The backup receives the removal first, and gets a record after that.
-func TestDeleteKeysLeavesNothing(t *testing.T) {
+func TestARemovedLimitLeavesNothingOnceItsKeysExpire(t *testing.T) {
 	everywhere(t, granting(), func(t *testing.T, u user) {
 		u.takes(u.key, 100)
 		for _, n := range append(u.w.others(u.key), u.w.owner(u.key)) {
 			u.check(n.e.Remove("api") && !n.e.Remove("api"), "Remove does not say whether there was a limit")
-			n.e.DeleteKeys("api")
 			u.check(errors.Is(n.user(u.key).try(1).Err, ErrUnknownLimit), "an old handle still decides")
 			u.w.sleep(2 * tick)
 		}
-		u.w.sleep(removalDelay + sec)
+		u.w.sleep(110 * sec)
 		for _, n := range u.w.nodes {
 			u.check(usedForKeys(n.e.Memory()) == 0, "%s keeps %+v", n.name, n.e.Memory())
 		}

@@ -63,7 +63,7 @@ func (n *simNode) doAnything(s Spec) {
 	switch op := w.rng.IntN(1000); {
 	case op == 0:
 		n.e.Remove(s.Name)
-		n.e.DeleteKeys(s.Name)
+		n.e.owner.Store.Drop(s.Name)
 	case op < 100:
 		r := new(request)
 		r.init(l, key, []owner.Op{owner.Refund, owner.Charge}[op%2], cost)

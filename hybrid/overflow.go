@@ -141,7 +141,7 @@ func (e *Engine) dropDryRuns() (dropped bool) {
 		o.Store.Count(keys)
 		for limit := range keys {
 			if s := e.specOf(limit); s != nil && s.DryRun && s.Algorithm != spec.Concurrency {
-				o.Store.Drop(limit, 0)
+				o.Store.Drop(limit)
 				dropped = true
 				e.overflow.dryRunDropped.Store(true)
 				e.markActive()

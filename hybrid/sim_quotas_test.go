@@ -121,12 +121,7 @@ func (c *client) defineAndRemove() {
 			c.after(c.uniform(lasts+2*tick), func() { c.spawn(func(c *client) { c.takeIfDefined(k) }) })
 		}
 		c.sleep(lasts)
-		c.tellAll(func(n *simNode) {
-			n.e.Remove(l.Name)
-			if unpublished := lasts%2 == 0; unpublished {
-				n.e.DeleteKeys(l.Name)
-			}
-		})
+		c.tellAll(func(n *simNode) { n.e.Remove(l.Name) })
 		c.sleep(3*tick + c.uniform(6*sec))
 	}
 }

@@ -65,10 +65,10 @@ var laterChanges = map[string]struct {
 }{
 	"reset":  {user.reset, 100},
 	"refund": {func(u user) { u.refund(30) }, 90},
-	"removed limit": {func(u user) {
+	"dropped table": {func(u user) {
 		for _, n := range u.w.alive() {
 			n.e.Remove("api")
-			n.e.DeleteKeys("api")
+			n.e.owner.Store.Drop("api")
 			n.limit = n.define(u.w.spec)
 		}
 	}, 100},
@@ -154,7 +154,7 @@ func TestTombstonesOvertakeTheEndOfAHandoff(t *testing.T) {
 		w.sleep(3 * sec)
 		saved.write(w.nodes[2])
 		oldFileScenarios["its disk was full, and it starts first"](w, saved, func() {
-			laterChanges["removed limit"].change(n.user(""))
+			laterChanges["dropped table"].change(n.user(""))
 			w.sleep(3 * sec)
 		})
 		w.nodes[1].kill()

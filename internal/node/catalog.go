@@ -16,24 +16,35 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// catalog has the published limits. The limits in use depend only on the register and on the configured limits, never
-// on the order of changes. So all nodes agree.
+// catalog has the definitions that apply to a name unless it is configured: the published one, and below that the
+// default from Node.Define. The limits in use never depend on the order of changes, so all nodes agree.
 type catalog struct {
 	register *register.Register
 	changes  chan struct{} // capacity 1; signals that the register must be saved
 	logger   *slog.Logger
+	defaults lazymap.Map[string, *catalogEntry] // only grows; written under mu
 
-	mu       *sync.Mutex              // Node.limitsMu, which guards the maps
-	entries  map[string]*catalogEntry // all definitions in the register
-	children map[string]bool          // the names in entries that have a parent
-	inUse    map[string]*catalogEntry // the definitions in use on this node
-	warnings map[string]string        // the last warning about each limit
+	mu         *sync.Mutex              // Node.limitsMu, which guards the maps
+	entries    map[string]*catalogEntry // all definitions in the register
+	children   map[string]bool          // the names that have a parent in entries or defaults
+	inUse      map[string]*catalogEntry // the definitions in use on this node
+	warnings   map[string]string        // the last warning about each limit
+	replacedBy map[string]string        // the last logged source that replaces each default
 }
 
-// catalogEntry is a decoded published limit. It never changes.
+// catalogEntry is a decoded published limit, or a default. It never changes.
 type catalogEntry struct {
-	limit spec.Spec
-	err   error // why this version cannot use the limit
+	limit     spec.Spec
+	err       error // why this version cannot use the limit
+	isDefault bool
+}
+
+// spec returns the definition, or nil if the entry is nil or unreadable.
+func (e *catalogEntry) spec() *spec.Spec {
+	if e == nil || e.err != nil {
+		return nil
+	}
+	return &e.limit
 }
 
 // defines reports whether the entry is valid, and equal to l. The entry may be nil.
@@ -41,14 +52,15 @@ func (e *catalogEntry) defines(l spec.Spec) bool { return e != nil && e.err == n
 
 func newCatalog(n *Node) *catalog {
 	return &catalog{
-		register: register.New(n.registerChanged),
-		changes:  make(chan struct{}, 1),
-		logger:   n.cfg.Logger,
-		mu:       &n.limitsMu,
-		entries:  map[string]*catalogEntry{},
-		children: map[string]bool{},
-		inUse:    map[string]*catalogEntry{},
-		warnings: map[string]string{},
+		register:   register.New(n.registerChanged),
+		changes:    make(chan struct{}, 1),
+		logger:     n.cfg.Logger,
+		mu:         &n.limitsMu,
+		entries:    map[string]*catalogEntry{},
+		children:   map[string]bool{},
+		inUse:      map[string]*catalogEntry{},
+		warnings:   map[string]string{},
+		replacedBy: map[string]string{},
 	}
 }
 
@@ -56,12 +68,28 @@ func newCatalog(n *Node) *catalog {
 func (c *catalog) Published(name string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.inUse[name] != nil
+	return c.inUse[name] != nil && !c.inUse[name].isDefault
+}
+
+// UsesDefault reports whether this node uses the default definition of the name.
+func (c *catalog) UsesDefault(name string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.inUse[name] != nil && c.inUse[name].isDefault
+}
+
+// defaultOf returns the default of a name, or nil. It needs no lock.
+func (c *catalog) defaultOf(name string) *catalogEntry {
+	entry, _ := lazymap.Load(&c.defaults, name)
+	return entry
 }
 
 // load updates one entry from the register.
 func (c *catalog) load(name string) {
 	delete(c.children, name)
+	if entry := c.defaultOf(name); entry != nil && entry.limit.Parent != "" {
+		c.children[name] = true
+	}
 	encoded, ok := c.register.Get(name)
 	if !ok {
 		delete(c.entries, name)
@@ -69,7 +97,7 @@ func (c *catalog) load(name string) {
 	}
 	limit, err := decodePublished(name, encoded)
 	unchanged := err == nil && c.entries[name].defines(limit)
-	if !unchanged { // syncPublished compares pointers, so a new entry makes it define the limit again
+	if !unchanged { // syncCatalog compares pointers, so a new entry makes it define the limit again
 		c.entries[name] = &catalogEntry{limit: limit, err: err}
 	}
 	if err == nil && limit.Parent != "" {
@@ -92,9 +120,10 @@ func decodePublished(name string, encoded []byte) (spec.Spec, error) {
 	return limit, nil
 }
 
-// The warnings about a published limit.
+// The warnings about an entry.
 const (
 	notInUse = "a published limit is not in use on this node"
+	orphaned = "a limit is not in use until it fits its parents"
 	shadowed = "a limit is both configured and published; the node uses the configured definition"
 )
 
@@ -130,7 +159,7 @@ func (n *Node) syncAllPublished() {
 	defer n.limitsMu.Unlock()
 	n.syncOverrides(append(n.catalog.register.BulkNames(), n.core.Overrides.Names()...))
 	names := slices.AppendSeq(n.catalog.register.Names(), maps.Keys(n.catalog.entries))
-	n.syncPublished(names...)
+	n.syncCatalog(names...)
 }
 
 // syncRegister puts changed names of the register into use. The caller holds n.limitsMu.
@@ -145,13 +174,13 @@ func (n *Node) syncRegister(names []string) {
 	}
 	n.syncOverrides(overrides) // first, so that a new limit begins with its overrides
 	if len(limits) > 0 {
-		n.syncPublished(limits...)
+		n.syncCatalog(limits...)
 	}
 }
 
-// syncPublished updates the limits in use after these names have changed, in the register or on this node.
+// syncCatalog updates the limits in use after these names have changed, in the register or on this node.
 // The caller holds n.limitsMu.
-func (n *Node) syncPublished(names ...string) {
+func (n *Node) syncCatalog(names ...string) {
 	affected := make(map[string]bool, len(names)+len(n.catalog.children))
 	for _, name := range names {
 		n.catalog.load(name)
@@ -159,57 +188,67 @@ func (n *Node) syncPublished(names ...string) {
 	}
 	maps.Copy(affected, n.catalog.children) // any change may break or mend a chain of parents
 
-	var outdated []string
-	depths := map[string]int{}
+	var outdated []*catalogEntry
+	depths := map[*catalogEntry]int{}
 	for name := range affected {
-		depth, usable := n.reviewPublished(name)
-		if usable && n.catalog.inUse[name] != n.catalog.entries[name] {
-			outdated = append(outdated, name)
-			depths[name] = depth
+		entry, depth := n.choose(name)
+		switch {
+		case entry == n.catalog.inUse[name]:
+		case entry != nil:
+			outdated = append(outdated, entry)
+			depths[entry] = depth
+		case n.configured[name]:
+			delete(n.catalog.inUse, name) // the configured definition has taken over the keys
+		default:
+			n.dropEntry(name)
 		}
 	}
 	// Define parents before their children.
-	slices.SortFunc(outdated, func(a, b string) int {
-		return cmp.Or(cmp.Compare(depths[a], depths[b]), strings.Compare(a, b))
+	slices.SortFunc(outdated, func(a, b *catalogEntry) int {
+		return cmp.Or(cmp.Compare(depths[a], depths[b]), strings.Compare(a.limit.Name, b.limit.Name))
 	})
-	for _, name := range outdated {
-		if err := n.usePublished(n.catalog.entries[name]); err != nil {
-			n.catalog.warn(name, notInUse, err)
+	for _, entry := range outdated {
+		if err := n.useEntry(entry); err != nil {
+			n.catalog.warn(entry.limit.Name, notInUse, err)
 		}
+	}
+	for name := range affected {
+		n.logSource(name)
 	}
 }
 
-// reviewPublished reports whether this node can use the published definition of a name, and how many parents that has.
-// It drops a published limit that must no longer be used, and logs why.
-func (n *Node) reviewPublished(name string) (depth int, usable bool) {
+// choose returns the entry that this node should use for a name, or nil, and how many parents that has. It logs why it
+// passes over an entry.
+func (n *Node) choose(name string) (chosen *catalogEntry, depth int) {
 	c := n.catalog
-	entry := c.entries[name]
-	if n.configured[name] {
-		delete(c.inUse, name) // the configured definition has taken over the keys
-	}
-	switch {
+	var warning string
+	var err error
+	switch entry := c.entries[name]; {
 	case entry == nil:
-		delete(c.warnings, name)
-		if c.inUse[name] != nil { // it was unpublished, which is the only change that deletes usage
-			n.dropPublished(name)
-			n.core.Engine.DeleteKeys(name)
-		}
-		return 0, false
 	case n.configured[name]:
-		c.warn(name, shadowed, nodeerr.ErrDefined)
-		return 0, false
+		warning, err = shadowed, nodeerr.ErrDefined
 	case entry.err != nil:
-		c.warn(name, notInUse, entry.err) // the old definition stays in use
-		return 0, false
+		warning, err = notInUse, entry.err
+		chosen = c.inUse[name] // the old definition stays in use
+	default:
+		warning = notInUse
+		if depth, err = spec.CheckParents(&entry.limit, n.findParent); err == nil {
+			chosen = entry
+		}
 	}
-	depth, err := spec.CheckParents(&entry.limit, n.findParent)
+	if entry := c.defaultOf(name); entry != nil && chosen == nil && !n.configured[name] {
+		if parents, misfit := spec.CheckParents(&entry.limit, n.findUsableParent); misfit == nil {
+			chosen, depth = entry, parents
+		} else {
+			warning, err = orphaned, misfit
+		}
+	}
 	if err != nil {
-		c.warn(name, notInUse, err)
-		n.dropPublished(name)
-		return 0, false
+		c.warn(name, warning, err)
+	} else {
+		delete(c.warnings, name)
 	}
-	delete(c.warnings, name)
-	return depth, true
+	return chosen, depth
 }
 
 // findParent returns the definition that a published limit gets as its parent, or nil. A configured one wins.
@@ -220,26 +259,36 @@ func (n *Node) findParent(name string) *spec.Spec {
 	return n.catalog.find(name)
 }
 
-// find returns the published definition of a name, or nil if there is none that this version can read.
-func (c *catalog) find(name string) *spec.Spec {
-	if entry := c.entries[name]; entry != nil && entry.err == nil {
-		return &entry.limit
+// findUsableParent is findParent for a default. It passes over a published parent that is not in use, which would
+// otherwise take the program's own chain of limits down with it.
+func (n *Node) findUsableParent(name string) *spec.Spec {
+	parent := n.findParent(name)
+	if parent == nil || n.configured[name] {
+		return parent
 	}
-	return nil
+	if _, err := spec.CheckParents(parent, n.findParent); err != nil {
+		return n.catalog.defaultOf(name).spec()
+	}
+	return parent
 }
 
-// usePublished puts a published limit into use. The caller holds n.limitsMu.
-func (n *Node) usePublished(entry *catalogEntry) error {
+// find returns the published definition of a name if this version can read it, or else the default, or nil.
+func (c *catalog) find(name string) *spec.Spec {
+	return cmp.Or(c.entries[name].spec(), c.defaultOf(name).spec())
+}
+
+// useEntry puts a definition of the catalog into use. The caller holds n.limitsMu.
+func (n *Node) useEntry(entry *catalogEntry) error {
 	name := entry.limit.Name
 	if n.changesUnit(&entry.limit) {
 		n.remove(name)
 	}
-	if err := n.define(entry.limit); err != nil {
-		n.dropPublished(name)
+	if err := n.install(entry.limit); err != nil {
+		n.dropEntry(name)
 		return err
 	}
 	n.catalog.inUse[name] = entry
-	n.layers.notePublished()
+	n.layers.noteEntry()
 	return nil
 }
 
@@ -254,8 +303,8 @@ func (n *Node) changesUnit(l *spec.Spec) bool {
 	return hasPermits != wantsPermits
 }
 
-// dropPublished removes a published limit from this node. The caller holds n.limitsMu.
-func (n *Node) dropPublished(name string) {
+// dropEntry removes a limit that is not configured. The caller holds n.limitsMu.
+func (n *Node) dropEntry(name string) {
 	n.remove(name)
 	delete(n.catalog.inUse, name)
 }

@@ -22,8 +22,8 @@ type layers struct {
 	outdated bool            // learnLimits must call applyLayers
 }
 
-// notePublished records that a published limit has come into use. It may be the parent that a skipped limit lacks.
-func (l *layers) notePublished() { l.outdated = l.outdated || l.skipped }
+// noteEntry records that a limit of the catalog has come into use. It may be the parent that a skipped limit lacks.
+func (l *layers) noteEntry() { l.outdated = l.outdated || l.skipped }
 
 // setOwnLayer is SetLimits on a stateless node. It checks the limits without those of the servers, so that the result
 // does not depend on whether a server has answered. The caller holds n.limitsMu.
@@ -65,7 +65,7 @@ func (n *Node) applyLayers() error {
 		for i, err := range problems {
 			if err != nil {
 				unusable[limits[i].Name] = true
-				n.cfg.Logger.Warn("a limit is not in use until it fits its parents", "limit", limits[i].Name, "err", err)
+				n.cfg.Logger.Warn(orphaned, "limit", limits[i].Name, "err", err)
 			}
 		}
 		own = slices.DeleteFunc(own, func(s spec.Spec) bool { return unusable[s.Name] && !isCovered(s) })

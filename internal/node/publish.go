@@ -100,7 +100,7 @@ func memoryOf(l *spec.Spec) int64 {
 	return int64(perLimit + perPlan*(len(l.Plans)+len(l.Overrides)) + perRoute*len(l.Costs))
 }
 
-// checkChains checks that a new definition fits its parents, and that it breaks the chain of no other published limit.
+// checkChains checks that a new definition fits its parents, and that it breaks the chain of no other in the catalog.
 func (n *Node) checkChains(next *spec.Spec) error {
 	findNext := func(name string) *spec.Spec {
 		if name == next.Name {
@@ -115,19 +115,19 @@ func (n *Node) checkChains(next *spec.Spec) error {
 		if name == next.Name || n.configured[name] {
 			continue
 		}
-		child := &n.catalog.entries[name].limit
+		child := n.catalog.find(name)
 		if _, err := spec.CheckParents(child, n.findParent); err != nil {
 			continue // the chain is broken already
 		}
 		if _, err := spec.CheckParents(child, findNext); err != nil {
-			problem := errtext.Errorf("%q: the published limit %q could then not be used: %w", next.Name, name, err)
+			problem := errtext.Errorf("%q: the limit %q could then not be used: %w", next.Name, name, err)
 			return errtext.With(fmt.Errorf("%w %w", spec.ErrInvalidLimit, problem), errtext.Plain(problem))
 		}
 	}
 	return nil
 }
 
-// Unpublish removes a published limit and its keys on all nodes.
+// Unpublish removes a published limit on all nodes.
 func (n *Node) Unpublish(ctx context.Context, name string) error {
 	if err := n.unpublish(ctx, name); err != nil {
 		return err
@@ -153,13 +153,14 @@ func (n *Node) checkUnpublish(name string) error {
 	case n.configured[name]:
 		return fmt.Errorf("%w: %q; remove it there", nodeerr.ErrDefined, name)
 	}
+	hasDefault := n.catalog.defaultOf(name) != nil // which then becomes the parent
 	for _, child := range slices.Sorted(maps.Keys(n.catalog.children)) {
-		if n.catalog.inUse[child] != nil && n.catalog.entries[child].limit.Parent == name {
+		if entry := n.catalog.inUse[child]; entry != nil && entry.limit.Parent == name && !hasDefault {
 			return nodeerr.Explain(hybrid.ErrParent, "%q is the parent of %q; remove or change the child first", name, child)
 		}
 	}
 	if _, ok := n.catalog.register.Get(name); !ok || published.IsOverride(name) {
-		return fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, name)
+		return fmt.Errorf("%w: %q is not published", nodeerr.ErrUnknownLimit, name)
 	}
 	return nil
 }

@@ -245,7 +245,7 @@ func arrive(t *testing.T, n *Node, change func(r *register.Register)) {
 	}
 	n.limitsMu.Lock()
 	defer n.limitsMu.Unlock()
-	n.syncPublished(r.Names()...)
+	n.syncCatalog(r.Names()...)
 }
 
 func put(t *testing.T, r *register.Register, ls ...spec.Spec) {

@@ -39,7 +39,7 @@ type swapResponse struct {
 // swapErrors are the errors that keep their class on the way from the leader. The order is part of the protocol.
 var swapErrors = []error{nodeerr.ErrChanged, nodeerr.ErrFull, nodeerr.ErrNotSaved}
 
-// CompareAndPublish is [Node.Publish] of next, but only if the published definition of the name still equals old.
+// CompareAndPublish is [Node.Publish] of next, but only if the published or default definition still equals old.
 // A nil old means that this node has no such limit. A nil next removes the limit, as [Node.Unpublish] does.
 //
 // The leader compares and writes atomically, so only one of two concurrent changes succeeds. A newly elected leader may
@@ -97,7 +97,7 @@ func (n *Node) prepareSwap(name string, old, next *spec.Spec) (q swapRequest, er
 	}
 	// The register may be ahead of the limits in use. Read it first, so that the sum is never of a later definition.
 	encoded, _ := n.catalog.register.Get(name)
-	n.syncPublished(name)
+	n.syncCatalog(name)
 	current := n.catalog.inUse[name]
 	unchanged := current == nil
 	if old != nil {

@@ -85,9 +85,6 @@ func TestALimiterStandsForItsName(t *testing.T) {
 				permit, d := pro.Acquire(ctx, "k", 0)
 				wantAllowed(t, "Acquire", d, 1)
 				set(t, n)
-				if way == "Publish" {
-					expect.Is(t, "Release after Unpublish", permit.Release(ctx), jatah.ErrPermit)
-				}
 				set(t, n, total, api)
 				expect.Is(t, "Release under a rate", permit.Release(ctx), jatah.ErrPermit)
 				wantCalls(t, "after permits", n, nil, l, pro, own)

@@ -175,21 +175,3 @@ func (s *share) convert(whole *bucket.Rule, k int, change bucket.Change, now int
 	}
 	s.rule, s.k = to, k
 }
-
-// Drop discards all state of a limit.
-func (t *Table) Drop(limit string) {
-	for i := range t.parts {
-		p := t.lock(i)
-		p.balances.Drop(limit)
-		p.acting.Drop(limit)
-		for _, pending := range p.due {
-			if pending.policy.Limit == limit {
-				pending.tokens = 0
-				pending.state = bucket.State{}
-				pending.share = share{}
-				pending.deferred = nil
-			}
-		}
-		p.mu.Unlock()
-	}
-}

@@ -314,13 +314,12 @@ func (s *Store) Evict(now, before int64, maxRecords, calls int) (evicted int, du
 	return evicted, due
 }
 
-// Drop deletes the records of a table without examining them. It skips the partitions that this node has owned since
-// before the time since, and those that it backs up, because their owner may still use the table.
-func (s *Store) Drop(table string, since int64) {
+// Drop deletes the records of a table without examining them. It skips the partitions that this node backs up, because
+// their owner may still use the table.
+func (s *Store) Drop(table string) {
 	s.each(func(p *Partition) {
-		ownedBefore := p.state.owns() && p.since < since
 		waitsForOwner := p.state == inSync
-		if ownedBefore || waitsForOwner || !p.Has(table) {
+		if waitsForOwner || !p.Has(table) {
 			return
 		}
 		s.cfg.Contents.Flush(p)

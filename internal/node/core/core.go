@@ -48,10 +48,12 @@ type Reloads struct {
 	LastApplied       atomic.Pointer[time.Time]
 }
 
-// Catalog knows the published limits of a node.
+// Catalog knows where the limits of a node come from.
 type Catalog interface {
 	// Published reports whether the definition in use was published.
 	Published(limit string) bool
+	// UsesDefault reports whether the definition in use is that of Define.
+	UsesDefault(limit string) bool
 }
 
 // End records why the node has ended. Only the first call counts, and it returns true.

@@ -25,6 +25,7 @@ type healthReport struct {
 	Protocol uint8
 	Members  []string          // the stateful members that it sees alive; sorted
 	Limits   map[string]string // by name, a digest of the definition
+	Defaults map[string]bool   `json:",omitempty"` // the Limits that come from Define
 	Settings map[string]string // settings that should be the same on all nodes that report them
 	Links    []link            // see probeLinks; sorted
 
@@ -76,9 +77,12 @@ const maxLinkChecks = 32
 // buildReport checks this node and its links.
 func (n *Inspector) buildReport(ctx context.Context) healthReport {
 	c := healthReport{Version: n.core.Version, Members: []string{n.core.Name}, Limits: map[string]string{},
-		Step: clockStep(n.began, time.Now())}
+		Defaults: map[string]bool{}, Step: clockStep(n.began, time.Now())}
 	for _, l := range n.core.Engine.Specs() {
 		c.Limits[l.Name] = digestLimit(l)
+		if n.core.UsesDefault(l.Name) {
+			c.Defaults[l.Name] = true
+		}
 	}
 	s := n.FullStats()
 	c.Forwards = s.Forward.Sent

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/goccy/go-yaml"
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/internal/web/bodies"
@@ -129,8 +128,11 @@ func printLimits(w io.Writer, list bodies.Limits) {
 			burst = fmt.Sprint(*l.Burst)
 		}
 		by := "a file, flags or code"
-		if l.Origin == "api" {
+		switch l.Origin {
+		case "api":
 			by = "the API, on all nodes"
+		case "default":
+			by = "a default in the code"
 		}
 		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%s\t%s\n", l.Name, rate, burst, l.Algorithm, cmp.Or(l.Parent, "-"), by)
 	}
