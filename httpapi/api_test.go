@@ -53,7 +53,7 @@ func apiOf(t testing.TB, node *jatah.Node, cfg Config) *api {
 // in returns the same API for a subtest.
 func (a *api) in(t testing.TB) *api { return &api{t: t, node: a.node, h: a.h} }
 
-// call sends one request, and checks the exchange against openapi.yaml. head is names and values in turn.
+// call sends one request, and records the exchange for test/schemas. head is names and values in turn.
 func (a *api) call(method, target, body string, head ...string) *httptest.ResponseRecorder {
 	a.t.Helper()
 	r := httptest.NewRequestWithContext(a.t.Context(), method, target, strings.NewReader(body))
@@ -62,7 +62,7 @@ func (a *api) call(method, target, body string, head ...string) *httptest.Respon
 	}
 	w := httptest.NewRecorder()
 	a.h.ServeHTTP(w, r)
-	checkAgainstSpec(a.t, r, body, w)
+	recordExchange(a.t, r, body, w)
 	return w
 }
 

@@ -26,6 +26,8 @@ jobs:
       - run: JATAH_TEST_SCALE=500 go test ./hybrid -run '^TestSimulation$' -timeout 5h
       - if: ${{ !cancelled() }}
         run: JATAH_TEST_SCALE=10 go test ./... -timeout 40m
+      - if: ${{ !cancelled() }}
+        run: JATAH_TEST_SCALE=10 go -C test/schemas test -count=1
 
   race:
     runs-on: ubuntu-latest

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -194,6 +195,29 @@ func modules(t *testing.T) map[string]string {
 		}
 	}
 	return direct
+}
+
+// testLibraries are the modules that may be in go.mod although only tests and tools need them. Go raises a user's
+// version of every module in our go.mod to ours. That is tolerable for these, which a service uses only in its tests.
+var testLibraries = []string{"github.com/google/go-cmp", "github.com/rogpeppe/go-internal", "go.uber.org/goleak"}
+
+func TestOnlyListedTestLibrariesAreRequired(t *testing.T) {
+	mine, all := listPackages(t)
+	unshipped := modules(t)
+	for _, p := range mine {
+		if name, _ := short(p.ImportPath); matches(outside, name) {
+			continue
+		}
+		for _, path := range p.Deps {
+			if m := all[path].Module; m != nil {
+				delete(unshipped, m.Path)
+			}
+		}
+	}
+	if got := slices.Sorted(maps.Keys(unshipped)); !slices.Equal(got, testLibraries) {
+		t.Errorf("only tests, tools and examples need %q, but testLibraries lists %q: "+
+			"code that needs another library belongs in a nested module, such as test/schemas", got, testLibraries)
+	}
 }
 
 // dependencyLine is a row of the table in docs/dependencies.md: module, version, why.

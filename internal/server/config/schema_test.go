@@ -10,15 +10,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/santhosh-tekuri/jsonschema/v6"
-
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/testkit/recording"
 )
 
 const (
 	repository      = "../../.."
-	schemaFile      = repository + "/jatah.schema.json"
-	chartSchemaFile = repository + "/deploy/helm/jatah/values.schema.json"
+	schemaFile      = "jatah.schema.json"
+	chartSchemaFile = "deploy/helm/jatah/values.schema.json"
 )
 
 func mustRead(t *testing.T, path string) []byte {
@@ -30,20 +29,19 @@ func mustRead(t *testing.T, path string) []byte {
 	return data
 }
 
-// validator returns a function that checks YAML against a schema file.
-func validator(t *testing.T, path string) func(text string) error {
-	schema, err := jsonschema.NewCompiler().Compile(path)
-	if err != nil {
+// recordDocument records YAML as a node parses it. The module test/schemas checks it against the schema.
+func recordDocument(t *testing.T, text string, d recording.Document) {
+	t.Helper()
+	var l loader
+	root := l.parseYAML(Document{"f.yaml", []byte(text)})
+	if l.problems != nil {
+		t.Fatalf("parsing %q: %v", text, l.problems)
+	}
+	var err error
+	if d.JSON, err = json.Marshal(asJSON(root.Value)); err != nil {
 		t.Fatal(err)
 	}
-	return func(text string) error {
-		var l loader
-		root := l.parseYAML(Document{"f.yaml", []byte(text)})
-		if l.problems != nil {
-			t.Fatalf("parsing %q: %v", text, l.problems)
-		}
-		return schema.Validate(asJSON(root.Value))
-	}
+	recording.Append(t, d)
 }
 
 func asJSON(v decode.Value) any {
@@ -94,8 +92,7 @@ func configurationsInDocs(t *testing.T) map[string]string {
 	return found
 }
 
-func TestTheSchemaAcceptsValidConfigurations(t *testing.T) {
-	validate := validator(t, schemaFile)
+func TestRecordValidConfigurations(t *testing.T) {
 	valid := configurationsInDocs(t)
 	for _, path := range []string{"deploy/jatah.yaml", "deploy/compose/jatah.yaml"} {
 		valid[string(mustRead(t, filepath.Join(repository, path)))] = path
@@ -112,14 +109,11 @@ func TestTheSchemaAcceptsValidConfigurations(t *testing.T) {
 		valid["limits: [{name: api, "+c.yaml+"}]"] = c.yaml
 	}
 	for text, source := range valid {
-		if err := validate(text); err != nil {
-			t.Errorf("the schema rejects %s: %v", source, err)
-		}
+		recordDocument(t, text, recording.Document{Schema: schemaFile, Source: source, Valid: true})
 	}
 }
 
 func TestTheSchemaAndANodeRejectTypicalErrors(t *testing.T) {
-	validate := validator(t, schemaFile)
 	for _, text := range []string{
 		"htp: localhost:8080",
 		"bind: localhost:7946",
@@ -143,9 +137,7 @@ func TestTheSchemaAndANodeRejectTypicalErrors(t *testing.T) {
 		"edge: {rules: [{name: a, limits: [{limit: 5/s, key: address}], ban: {after: 0}}]}",
 		"edge: {response: {status: 200}}",
 	} {
-		if validate(text) == nil {
-			t.Errorf("the schema accepts %s", text)
-		}
+		recordDocument(t, text, recording.Document{Schema: schemaFile, Source: text, Valid: false})
 		if _, err := mergeFile(text); err == nil {
 			t.Errorf("a node accepts %s", text)
 		}
@@ -153,22 +145,18 @@ func TestTheSchemaAndANodeRejectTypicalErrors(t *testing.T) {
 }
 
 func TestEveryFieldOfTheSchemaHasADescription(t *testing.T) {
-	if bytes.Contains(mustRead(t, schemaFile), []byte(`"description": ""`)) {
+	if bytes.Contains(mustRead(t, filepath.Join(repository, schemaFile)), []byte(`"description": ""`)) {
 		t.Errorf("%s has an empty description: write a comment above the field in Go", schemaFile)
 	}
 }
 
-func TestTheChartChecksItsConfig(t *testing.T) {
-	validate := validator(t, chartSchemaFile)
-	if err := validate(string(mustRead(t, repository+"/deploy/helm/jatah/values.yaml"))); err != nil {
-		t.Error(err)
-	}
+func TestRecordValuesOfTheChart(t *testing.T) {
+	defaults := string(mustRead(t, repository+"/deploy/helm/jatah/values.yaml"))
+	recordDocument(t, defaults, recording.Document{Schema: chartSchemaFile, Source: "values.yaml", Valid: true})
 	for _, values := range []string{
 		"config: {limits: [{name: a, rate: 5/s, brust: 3}]}",
 		"config: {http: localhost:1}", // the chart sets it
 	} {
-		if validate(values) == nil {
-			t.Errorf("the chart accepts %s", values)
-		}
+		recordDocument(t, values, recording.Document{Schema: chartSchemaFile, Source: values, Valid: false})
 	}
 }
