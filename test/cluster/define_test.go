@@ -3,6 +3,7 @@ package clustertest
 import (
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -97,6 +98,10 @@ func TestEveryOtherDefinitionReplacesADefault(t *testing.T) {
 			step.change()
 			time.Sleep(6 * time.Second)
 			expect.Equal(t, "the same Limiter", mustDefine(t, n, api(100)) == l, true)
+			expect.Equal(t, step.uses, l.Limit().Rate.Count, step.quota)
+			if step.uses == "own" {
+				step.quota = 200 // the key's owner decides, and it has the published definition
+			}
 			wantAllowed(t, step.uses, l.Take(ctx, "k", 1), step.quota-11-int64(i))
 			expect.InRange(t, "new log lines", log.Count(slog.LevelInfo, "limit=api", "uses="+step.uses)-logged, 1, 2)
 		}
@@ -147,12 +152,16 @@ func TestLimitsThatAreDefinedLateKeepTheirUsage(t *testing.T) {
 		t.Run(restart, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := testnode.NewCluster(t, 1)
-				for i := 1; i <= 3; i++ {
-					cfg := jatah.Config{Join: testnode.Addrs(3), Expect: 3}
+				cfg := jatah.Config{Join: testnode.Addrs(3), Expect: 3}
+				dir := t.TempDir()
+				open := func(host int) {
 					if restart != "rolling" {
-						cfg.StateDir = t.TempDir()
+						cfg.StateDir = filepath.Join(dir, fmt.Sprint(host))
 					}
-					c.Open(i, cfg)
+					c.Open(host, cfg)
+				}
+				for host := 1; host <= 3; host++ {
+					open(host)
 				}
 				admitted := map[string]int{}
 				use := func(host, takes int) {
@@ -186,7 +195,8 @@ func TestLimitsThatAreDefinedLateKeepTheirUsage(t *testing.T) {
 							expect.Is(t, "Close", n.Close(), nil)
 						}
 						for host := 1; host <= 3; host++ {
-							c.Restart(host)
+							<-c.Crash(host) // frees the address
+							open(host)
 						}
 						testnode.WaitReady(t, c.Nodes()...)
 						time.Sleep(15 * time.Second)
