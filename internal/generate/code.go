@@ -57,6 +57,7 @@ func writeCode() {
 	writeGo(".", s.conversions(
 		conversion{"limitOf", "spec.Spec", "jatah.Limit"},
 		conversion{"specOf", "jatah.Limit", "spec.Spec"},
+		conversion{"configOf", "node.Config", "jatah.Config"},
 		conversion{"nodeConfigOf", "jatah.Config", "node.Config"},
 		conversion{"stateOf", "hybrid.State", "jatah.State"},
 	))

@@ -55,7 +55,7 @@ func writeJSON(path string, schema object) {
 // readComments returns the comments of struct fields, by names such as "config.Edge.Rules".
 func readComments() map[string]string {
 	comments := map[string]string{}
-	for owner, fields := range parseStructs("internal/server/config", ".", "middleware") {
+	for owner, fields := range parseStructs("internal/server/config", "internal/nodeconfig", ".", "middleware") {
 		for _, f := range fields {
 			text := strings.Join(strings.Fields(f.doc), " ")
 			if target, ok := decodedInto[owner]; ok {
@@ -94,9 +94,9 @@ const (
 )
 
 var patterns = map[string]string{
-	"model.Rate":    ratePattern,
-	"config.memory": memoryPattern,
-	"config.grace":  durationPattern + "|^never$",
+	"model.Rate":        ratePattern,
+	"nodeconfig.memory": memoryPattern,
+	"nodeconfig.grace":  durationPattern + "|^never$",
 }
 
 type schemaBuilder struct{ comments map[string]string }

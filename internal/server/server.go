@@ -23,6 +23,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 	"github.com/jatah-io/jatah/internal/server/config"
 	"github.com/jatah-io/jatah/internal/server/envoy"
 	"github.com/jatah-io/jatah/internal/server/redis"
@@ -204,7 +205,7 @@ func startNode(ctx context.Context, cfg config.Config) (*jatah.Node, error) {
 func explainListen(err error, field, flag string) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "listen" {
 		return fmt.Errorf("%w; choose another address with %s, %s or %s in the file",
-			op, flag, config.Variable(field), field)
+			op, flag, nodeconfig.Variable(field), field)
 	}
 	return err
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/internal/server/config"
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
@@ -62,7 +62,7 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 			s.signal(syscall.SIGHUP) // or the test starts commands until the next poll
 		}
 	}
-	last, err := config.ParseSecrets([]byte(textOf(t, file)))
+	last, err := nodeconfig.ParseSecrets([]byte(textOf(t, file)))
 	if err != nil {
 		t.Fatal(err)
 	}

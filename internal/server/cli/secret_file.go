@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/internal/server/config"
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -29,7 +29,7 @@ func readSecrets(path string) (*secretsFile, error) {
 		return nil, err
 	}
 	s := &secretsFile{path: path}
-	if s.secrets, err = config.ParseSecrets(data); err != nil {
+	if s.secrets, err = nodeconfig.ParseSecrets(data); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	for line := range strings.Lines(string(data)) {

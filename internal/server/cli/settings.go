@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 	"github.com/jatah-io/jatah/internal/server/config"
 )
 
@@ -23,7 +24,7 @@ var valueFlagHelp = map[string]string{
 	"http":         "the address of the HTTP API and the dashboard (default " + config.DefaultHTTP + ")",
 	"node":         "a name that is unique in the cluster (default the host name)",
 	"cluster.name": "the cluster's name; other clusters are ignored (default jatah)",
-	"cluster.bind": "the address for UDP and TCP between nodes (in a cluster, default " + config.DefaultBind +
+	"cluster.bind": "the address for UDP and TCP between nodes (in a cluster, default " + nodeconfig.DefaultBind +
 		")",
 	"cluster.servers":         "run a stateless node that dials these servers, such as jatah:7946",
 	"cluster.profile":         "local, lan, or wan if round trips exceed 10 ms (default lan; on loopback, local)",

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
@@ -96,7 +97,7 @@ func TestAddressesNeedNoQuotesWhereverTheyStand(t *testing.T) {
 }
 
 func TestAnyClusterFieldOpensTheClusterPortOnLoopback(t *testing.T) {
-	expect.Equal(t, "bind", mustMerge(t, "", "JATAH_CLUSTER_EXPECT=3").Node.Bind, DefaultBind)
+	expect.Equal(t, "bind", mustMerge(t, "", "JATAH_CLUSTER_EXPECT=3").Node.Bind, nodeconfig.DefaultBind)
 }
 
 func TestFlagsBeatEnvironmentBeatFile(t *testing.T) {
@@ -111,7 +112,7 @@ func TestFlagsBeatEnvironmentBeatFile(t *testing.T) {
 	}
 	want := Config{
 		HTTP: "127.0.0.1:1",
-		Node: node.Config{Node: "environment", Cluster: "flag", Join: []string{"a", "b"}, Bind: DefaultBind},
+		Node: node.Config{Node: "environment", Cluster: "flag", Join: []string{"a", "b"}, Bind: nodeconfig.DefaultBind},
 		Limits: []spec.Spec{
 			{Name: "api", Rate: jatah.PerSecond(5), Fallback: jatah.FallbackDeny},
 			{Name: "login", Rate: jatah.PerSecond(3), Burst: 7},
@@ -148,12 +149,12 @@ func TestEveryFieldHasAVariableAndSaysIfItNeedsARestart(t *testing.T) {
 			t.Errorf("no value for %s in this test", f.path)
 			continue
 		}
-		l := merge(nil, []string{Variable(f.path) + "=" + value}, nil)
+		l := merge(nil, []string{nodeconfig.Variable(f.path) + "=" + value}, nil)
 		if len(l.problems) > 0 {
 			t.Errorf("%s: got %v, want no problem", f.path, l.problems)
 		}
 		if reflect.DeepEqual(l.cfg, Config{HTTP: DefaultHTTP}) {
-			t.Errorf("%s changes nothing", Variable(f.path))
+			t.Errorf("%s changes nothing", nodeconfig.Variable(f.path))
 		}
 		if !reloads.MatchString(f.path) {
 			expect.Equal(t, "fields that need a restart", NeedRestart(Config{HTTP: DefaultHTTP}, l.cfg), []string{f.path})
@@ -203,7 +204,7 @@ func TestUnreadableSourcesAreNamed(t *testing.T) {
 	if _, err = Read(filepath.Join(dir, "absent.yaml"), nil, nil).Config(); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v, want that the file does not exist", err)
 	}
-	large := write(t, filepath.Join(dir, "large.yaml"), strings.Repeat("#\n", maxFile))
+	large := write(t, filepath.Join(dir, "large.yaml"), strings.Repeat("#\n", nodeconfig.MaxFile))
 	if _, err = Read(large, nil, nil).Config(); err == nil || !strings.Contains(err.Error(), "larger than 4 MiB") {
 		t.Errorf("got %v, want that the file is too large", err)
 	}

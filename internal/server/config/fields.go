@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 )
 
 // These are the paths of the fields that the code refers to.
@@ -82,13 +83,13 @@ func fieldByPath(path string) (field, bool) {
 	return field{}, false
 }
 
-// set gives the field its value. Only a list takes several texts.
-func (f field) set(s *settings, texts []string) error {
+// set gives the field the value of a variable or flag.
+func (f field) set(s *settings, text string) error {
 	owner := reflect.ValueOf(s).Elem()
 	if f.section != nil {
 		owner = owner.FieldByIndex(f.section.Go.Index)
 	}
-	return f.Set(owner, texts...)
+	return nodeconfig.Set(f.Field, owner, text)
 }
 
 // find returns the field's value in a file, or an absent node.

@@ -3,59 +3,15 @@ package config
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"os/user"
 	"runtime"
 	"strconv"
 	"syscall"
+
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 )
-
-// maxFile bounds the size of a configuration file. Ten thousand limits fit.
-const maxFile = 4 << 20
-
-// readFile reads a regular file. It rejects other files, because a pipe may block for ever.
-func readFile(path string) ([]byte, error) {
-	// Without O_NONBLOCK, opening a pipe blocks until it has a writer. A pipe may replace the file at any time, so
-	// check the type after opening.
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return nil, err
-	}
-	if !info.Mode().IsRegular() {
-		return nil, &fs.PathError{Op: "read", Path: path, Err: errIrregular}
-	}
-	return readBounded(f, path)
-}
-
-var errIrregular = errors.New("it is not a regular file; only the configuration may be a pipe, and only at startup")
-
-// readStream reads a file of any kind, once.
-func readStream(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return readBounded(f, path)
-}
-
-func readBounded(f *os.File, path string) ([]byte, error) {
-	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(data) > maxFile {
-		return nil, fmt.Errorf("%s is larger than %d MiB: is it the right file?", path, maxFile>>20)
-	}
-	return data, nil
-}
 
 // isStream reports whether a file exists and can be read only once, as a pipe can.
 func isStream(path string) bool {
@@ -71,7 +27,7 @@ type credentialFile struct {
 }
 
 func readCredentialFile(path string) (file credentialFile) {
-	file.data, file.err = readFile(path)
+	file.data, file.err = nodeconfig.ReadFile(path)
 	if info, err := os.Stat(path); err == nil && runtime.GOOS != "windows" {
 		file.worldReadable = info.Mode().Perm()&0o004 != 0
 	}

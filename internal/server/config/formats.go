@@ -6,10 +6,10 @@ import (
 	"mime"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 	"github.com/jatah-io/jatah/internal/userinput"
 	"github.com/jatah-io/jatah/internal/web/networks"
 	"github.com/jatah-io/jatah/internal/web/syntax"
@@ -18,31 +18,17 @@ import (
 // formats returns what the tags format refer to: checks, and descriptions that are too long for a tag.
 func formats() map[string]decode.Format {
 	all := map[string]decode.Format{
-		"listen":     {Check: checkListen},
-		"short_name": {Check: checkName(64)},
-		"node":       {Check: checkName(128), Want: "a name that no other node of the cluster has, such as n1"},
-		"state_dir":  {Want: "a directory that keeps usage over restarts, such as /var/lib/jatah"},
+		"cluster":    {Rules: clusterRules{}},
 		"limits_dir": {Want: "a directory with files of limits, such as /etc/jatah/limits.d"},
 		"limits":     {Want: "a list, each limit beginning with `- name: `"},
-		"max_keys":   {Want: "the maximum number of keys that this node owns, such as 1000000"},
-		"overflow":   {Want: "the decision for a new key when memory is full: deny or allow"},
 
-		"redis":      {Check: checkListen, Want: "an address for clients of Redis, such as 127.0.0.1:6379"},
+		"redis":      {Check: nodeconfig.CheckListen, Want: "an address for clients of Redis, such as 127.0.0.1:6379"},
 		"redis_mode": {Want: "auto, or strict for exact numbers from CL.THROTTLE"},
 		"redis_advertise": {Check: checkRedisAdvertise,
 			Want: "the address that Redis cluster clients dial, such as n1.example:6379"},
 
-		"envoy":        {Check: checkListen, Want: "an address for Envoy's rate limit calls, such as 127.0.0.1:8081"},
+		"envoy":        {Check: nodeconfig.CheckListen, Want: "an address for Envoy's rate limit calls, such as 127.0.0.1:8081"},
 		"envoy_config": {Check: checkEnvoyPath, Want: "files of envoyproxy/ratelimit, or directories with such files"},
-
-		"forward_timeout": {Want: "a duration such as 50ms"},
-
-		"join":   {Check: checkJoin},
-		"expect": {Want: "the number of stateful nodes the cluster is meant to have, such as 3"},
-		"advertise": {Check: checkAdvertise,
-			Want: "the address at which the others reach this node, such as 10.0.0.5:7946"},
-		"secret_file": {
-			Want: "the name of a file with a secret in base64 on each line: the first is used, all are accepted"},
 
 		"connections":    {Want: "the maximum number of client connections, such as 10000"},
 		"cert_file":      {Want: "the name of a file with the certificate of the HTTP API, in PEM"},
@@ -62,19 +48,9 @@ func formats() map[string]decode.Format {
 		"plan":         {Check: checkPlan, Want: "the name of a plan, or header:X-Plan"},
 		"content_type": {Check: checkContentType, Want: "the type of the page, such as text/plain; charset=utf-8"},
 	}
+	maps.Copy(all, nodeconfig.Formats())
 	maps.Copy(all, limitspec.Formats())
 	return all
-}
-
-// checkName accepts only the names of nodes and clusters that the protocol allows.
-func checkName(maxBytes int) func(string) error {
-	invisible := func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
-	return func(name string) error {
-		if name == "" || len(name) > maxBytes || strings.ContainsFunc(name, invisible) {
-			return fmt.Errorf("%.40q is not a valid name: write 1 to %d bytes without spaces", name, maxBytes)
-		}
-		return nil
-	}
 }
 
 // checkHeaderMatch accepts NAME and NAME=VALUE.

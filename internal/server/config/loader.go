@@ -9,8 +9,8 @@ import (
 
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // loader gathers values and errors from all layers.
@@ -116,11 +116,7 @@ func (l *loader) setText(at place, path, value string) {
 		l.problem(at, path, "is not a setting")
 		return
 	}
-	texts := []string{value}
-	if f.Kind == decode.List {
-		texts = userinput.List(value, ",")
-	}
-	if err := f.set(&l.settings, texts); err != nil {
+	if err := f.set(&l.settings, value); err != nil {
 		l.problem(at, path, "%s", errtext.Plain(err))
 		return
 	}
@@ -141,7 +137,7 @@ func (l *loader) lastInSection(section string) (last place, found bool) {
 // finish applies the rules that concern more than one field.
 func (l *loader) finish() (Config, error) {
 	if _, clustered := l.lastInSection(clusterPath); clustered && !l.cfg.Node.Clustered() {
-		l.cfg.Node.Bind = DefaultBind
+		l.cfg.Node.Bind = nodeconfig.DefaultBind
 	}
 	l.checkAddresses()
 	l.checkServers()

@@ -1,6 +1,10 @@
 package config
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/jatah-io/jatah/internal/nodeconfig"
+)
 
 // Redis describes the Redis port.
 type Redis struct {
@@ -11,8 +15,8 @@ type Redis struct {
 }
 
 func checkRedisAdvertise(s string) error {
-	host, port, err := splitAddress(s)
-	if err != nil || isWildcard(host) || port == 0 {
+	host, port, err := nodeconfig.SplitAddress(s)
+	if err != nil || nodeconfig.IsWildcard(host) || port == 0 {
 		return fmt.Errorf("clients cannot dial %q: write a host and a port, such as n1.example:6379", s)
 	}
 	return nil

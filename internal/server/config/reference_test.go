@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 )
 
 func TestTheReferenceListsExactlyTheSettings(t *testing.T) {
 	page := mustRead(t, "../../../docs/reference/configuration.md")
 	want := []string{"limits JATAH_LIMITS --limit"}
 	for _, f := range nodeFields {
-		want = append(want, strings.TrimSuffix(f.path+" "+Variable(f.path)+" --"+f.flag, " --"))
+		want = append(want, strings.TrimSuffix(f.path+" "+nodeconfig.Variable(f.path)+" --"+f.flag, " --"))
 	}
 	tokenFields := tokensFileFields.Field("tokens").Elem.Names()
 	limitFields := fileFields.Field("limits").Elem.Names()
@@ -31,7 +32,7 @@ func TestTheReferenceListsExactlyTheSettings(t *testing.T) {
 		}
 		cells := strings.Split(strings.NewReplacer("`", "", " ", "").Replace(line), "|")
 		row := section + ": " + cells[1]
-		if strings.HasPrefix(cells[2], variablePrefix) {
+		if strings.HasPrefix(cells[2], nodeconfig.VariablePrefix) {
 			row = strings.TrimSpace(strings.Join(cells[1:4], " "))
 		}
 		if i := slices.Index(want, row); i >= 0 {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 	"github.com/jatah-io/jatah/internal/server/yamltree"
 )
 
@@ -95,9 +96,9 @@ func (s *Sources) content() []byte {
 }
 
 func (s *Sources) readMain() {
-	read := readFile
+	read := nodeconfig.ReadFile
 	if s.mainOnce {
-		read = readStream
+		read = nodeconfig.ReadStream
 	}
 	data, err := read(s.path)
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 )
 
 // pipe makes a named pipe. It has no writer, so opening it blocks.
@@ -29,7 +31,7 @@ func TestPipesAndDevicesAreNotWaitedFor(t *testing.T) {
 	if cfg, err := s.Config(); err != nil || !slices.Equal(limitNames(cfg), []string{"api"}) {
 		t.Fatalf("got the limits %v, %v, want only api", limitNames(cfg), err)
 	}
-	if _, err := readFile(filepath.Join(limits, "pipe.yaml")); err == nil { // A pipe may replace a file at any moment.
+	if _, err := nodeconfig.ReadFile(filepath.Join(limits, "pipe.yaml")); err == nil { // A pipe may replace a file at any moment.
 		t.Error("a pipe is read")
 	}
 	pipe(t, main)

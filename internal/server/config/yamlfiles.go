@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/nodeconfig"
 )
 
 // yamlFiles is a snapshot of limits_dir, or of one path of envoy.config.
@@ -52,7 +54,7 @@ func readYAMLDir(field, path string, at place, configFile string) yamlFiles {
 			continue
 		}
 		seen = append(seen, info)
-		data, err := readFile(file)
+		data, err := nodeconfig.ReadFile(file)
 		if err != nil {
 			dir.cannotRead(place{source: file}, "", err, "fix or remove it")
 			continue
@@ -68,7 +70,7 @@ func readYAMLPath(field, path string, at place, configFile string) yamlFiles {
 		return readYAMLDir(field, path, at, configFile)
 	}
 	one := yamlFiles{path: path, at: at}
-	data, err := readFile(path)
+	data, err := nodeconfig.ReadFile(path)
 	if err != nil {
 		one.cannotRead(at, field, err, "name a file or a directory that exists")
 		return one
