@@ -1,14 +1,19 @@
 // Package jatah limits rates in one process, or across many processes without a database between them.
 //
-// Start a [Node] with your limits, look up a [Limiter], and take tokens for each request:
+// Start a [Node], define a [Limit], and take tokens from its [Limiter] for each request:
 //
-//	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
-//		{Name: "api", Rate: jatah.PerMinute(100), Burst: 20},
-//	}})
+//	cfg, err := jatah.ConfigFromEnv()
 //	if err != nil {
 //		return err
 //	}
-//	api, _ := node.Lookup("api") // While the name is undefined, Take fails with ErrUnknownLimit.
+//	node, err := jatah.Start(ctx, cfg)
+//	if err != nil {
+//		return err
+//	}
+//	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Burst: 20})
+//	if err != nil {
+//		return err
+//	}
 //
 //	if d := api.Take(ctx, "user:42", 1); !d.OK {
 //		fmt.Println(d) // denied, retry after 600ms
@@ -62,9 +67,9 @@
 //
 // # Clusters
 //
-// To share limits between processes, set Bind, Join and Secret in the [Config]. The rest of the code stays the same.
-// Limits that ship with your program belong in Config.Limits, the same on every node, and [Node.SetLimits] reloads
-// them. Limits that are created at run time go through [Node.Publish], which sends them to all nodes. Package
+// To share limits between processes, set Bind, Join and Secret in the [Config], or their variables for [ConfigFromEnv].
+// The rest of the code stays the same. Limits that ship with your program come from [Node.Define], the same on every
+// node. Limits that are created at run time go through [Node.Publish], which sends them to all nodes. Package
 // server/limitsfile loads limits from a YAML file, and server/admin serves the dashboard, metrics and API.
 //
 // Instances that are many or short-lived, or that accept no inbound traffic, set Servers in place of Bind and Join.

@@ -2,7 +2,6 @@ package jatah_test
 
 import (
 	"context"
-	"encoding/base64"
 	"fmt"
 	"log"
 	"os"
@@ -16,14 +15,15 @@ import (
 // Each user may send two requests at once, and one per minute after that.
 func Example_perUserRate() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
-		{Name: "api", Rate: jatah.PerMinute(1), Burst: 2},
-	}})
+	node, err := jatah.Start(ctx, jatah.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	api, _ := node.Lookup("api")
+	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerMinute(1), Burst: 2})
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	for _, user := range []string{"ada", "ada", "ada", "bob"} {
 		d := api.Take(ctx, user, 1)
@@ -39,16 +39,19 @@ func Example_perUserRate() {
 // The quota resets at midnight UTC. A user who upgrades keeps the day's usage.
 func Example_dailyQuota() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{{
-		Name: "daily", Algorithm: jatah.FixedWindow, Calendar: jatah.CalendarDay,
-		Rate:  jatah.PerDay(1000), // the free plan
-		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(50_000)}},
-	}}})
+	node, err := jatah.Start(ctx, jatah.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	free, _ := node.Lookup("daily")
+	free, err := node.Define(jatah.Limit{
+		Name: "daily", Algorithm: jatah.FixedWindow, Calendar: jatah.CalendarDay,
+		Rate:  jatah.PerDay(1000), // the free plan
+		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(50_000)}},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
 	pro, err := free.Plan("pro")
 	if err != nil {
 		log.Fatal(err)
@@ -67,16 +70,19 @@ func Example_dailyQuota() {
 // parallel guesses cannot exceed the limits.
 func Example_loginProtection() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
-		{Name: "account", Rate: jatah.PerHour(2)},
-		{Name: "address", Rate: jatah.PerHour(100)},
-	}})
+	node, err := jatah.Start(ctx, jatah.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	accounts, _ := node.Lookup("account")
-	addresses, _ := node.Lookup("address")
+	accounts, err := node.Define(jatah.Limit{Name: "account", Rate: jatah.PerHour(2)})
+	if err != nil {
+		log.Fatal(err)
+	}
+	addresses, err := node.Define(jatah.Limit{Name: "address", Rate: jatah.PerHour(100)})
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	login := func(user, password, ip string) string {
 		r := node.TakeAll(ctx, []jatah.Request{
@@ -105,21 +111,20 @@ func Example_loginProtection() {
 	// too many attempts
 }
 
-// Each process of a cluster runs this code, on its own host.
-func ExampleStart_cluster() {
-	secret, err := base64.StdEncoding.DecodeString(os.Getenv("JATAH_SECRET")) // openssl rand -base64 32
+// The program runs alone by default. As one of three peers, it gets these variables:
+//
+//	JATAH_CLUSTER_BIND=:7946
+//	JATAH_CLUSTER_JOIN=app1:7946,app2:7946,app3:7946
+//	JATAH_CLUSTER_SECRET_FILE=/etc/jatah/secret
+func ExampleConfigFromEnv() {
+	cfg, err := jatah.ConfigFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
 	// Unless it is caught, SIGTERM ends the process without running deferred calls.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	node, err := jatah.Start(ctx, jatah.Config{
-		Bind:   "0.0.0.0:7946",
-		Join:   []string{"app1:7946", "app2:7946", "app3:7946"},
-		Secret: secret,
-		Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}},
-	})
+	node, err := jatah.Start(ctx, cfg)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -129,14 +134,15 @@ func ExampleStart_cluster() {
 
 func ExampleLimiter_Take() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
-		{Name: "api", Rate: jatah.PerHour(1), Burst: 20},
-	}})
+	node, err := jatah.Start(ctx, jatah.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	api, _ := node.Lookup("api")
+	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerHour(1), Burst: 20})
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	fmt.Println(api.Take(ctx, "user:42", 1))
 	fmt.Println(api.Take(ctx, "user:42", 21))
@@ -150,14 +156,15 @@ func ExampleLimiter_Take() {
 // This loop sends one mail every 10 ms.
 func ExampleLimiter_Wait() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
-		{Name: "mail", Rate: jatah.PerSecond(100), Burst: 1},
-	}})
+	node, err := jatah.Start(ctx, jatah.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	mail, _ := node.Lookup("mail")
+	mail, err := node.Define(jatah.Limit{Name: "mail", Rate: jatah.PerSecond(100), Burst: 1})
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	for i := range 3 {
 		if d := mail.Wait(ctx, "smtp", 1); !d.OK {
@@ -174,14 +181,15 @@ func ExampleLimiter_Wait() {
 // A language model reports only at the end how many tokens an answer took.
 func ExampleLimiter_Reserve() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
-		{Name: "tokens", Rate: jatah.PerDay(100), Burst: 10_000},
-	}})
+	node, err := jatah.Start(ctx, jatah.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	tokens, _ := node.Lookup("tokens")
+	tokens, err := node.Define(jatah.Limit{Name: "tokens", Rate: jatah.PerDay(100), Burst: 10_000})
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	r, d := tokens.Reserve(ctx, "tenant:7", 4_000, time.Minute) // the most that this prompt can cost
 	if !d.OK {
@@ -198,14 +206,15 @@ func ExampleLimiter_Reserve() {
 // Each user may run one upload at a time.
 func ExampleLimiter_Acquire() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
-		{Name: "uploads", Algorithm: jatah.Concurrency, Max: 1},
-	}})
+	node, err := jatah.Start(ctx, jatah.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	uploads, _ := node.Lookup("uploads")
+	uploads, err := node.Define(jatah.Limit{Name: "uploads", Algorithm: jatah.Concurrency, Max: 1})
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	permit, first := uploads.Acquire(ctx, "ada", 0)
 	defer permit.Release(ctx)
@@ -217,12 +226,15 @@ func ExampleLimiter_Acquire() {
 
 func ExampleNode_SetOverride() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100)}}})
+	node, err := jatah.Start(ctx, jatah.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	api, _ := node.Lookup("api")
+	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerHour(100)})
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	err = node.SetOverride(ctx, "api",
 		jatah.Override{Key: "ada", Rate: jatah.PerHour(500), Until: time.Now().Add(24 * time.Hour)},
@@ -239,14 +251,15 @@ func ExampleNode_SetOverride() {
 
 func ExampleNode_Inspect() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
-		{Name: "api", Rate: jatah.PerHour(100)},
-	}})
+	node, err := jatah.Start(ctx, jatah.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	api, _ := node.Lookup("api")
+	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerHour(100)})
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	api.Take(ctx, "ada", 30)
 	api.Take(ctx, "bob", 5)

@@ -35,10 +35,10 @@ func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
 		name := signal.String()
 		t.Run(name, func(t *testing.T) {
 			addrs := proctest.Addresses(t, 2)
-			args := []string{"-node", name, "-http", addrs[0], "-admin", addrs[1],
-				"-bind", "127.0.0.1:0", "-join", peer.Addr(), "-limits", "embed/limits.yaml", "-insecure"}
+			args := []string{"-http", addrs[0], "-admin", addrs[1], "-limits", "embed/limits.yaml", "-insecure"}
+			env := []string{"JATAH_NODE=" + name, "JATAH_CLUSTER_BIND=127.0.0.1:0", "JATAH_CLUSTER_JOIN=" + peer.Addr()}
 			p := proctest.Start(t, proc.Spec{
-				Program: filepath.Join(bin, "embed"), Args: args, Env: []string{},
+				Program: filepath.Join(bin, "embed"), Args: args, Env: env,
 				Ready: proc.HTTPReady("http://" + addrs[1] + "/readyz"),
 			})
 			awaitState(t, peer, name, inspect.Alive)

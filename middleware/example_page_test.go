@@ -26,12 +26,15 @@ func signedIn(next http.Handler) http.Handler {
 
 // asShown is what docs/how-to/middleware.md shows.
 func asShown(ctx context.Context, addr string, mux http.Handler) error {
-	node, err := jatah.Start(ctx, jatah.Config{ // one node; set Bind and Join for a cluster
-		Limits: []jatah.Limit{
-			{Name: "account", Rate: jatah.PerHour(500)},
-			{Name: "address", Rate: jatah.PerHour(60)},
-		},
-	})
+	cfg, err := jatah.ConfigFromEnv()
+	if err != nil {
+		return err
+	}
+	cfg.Limits = []jatah.Limit{
+		{Name: "account", Rate: jatah.PerHour(500)},
+		{Name: "address", Rate: jatah.PerHour(60)},
+	}
+	node, err := jatah.Start(ctx, cfg)
 	if err != nil {
 		return err
 	}

@@ -14,14 +14,15 @@ import (
 
 // Each client gets three requests a day.
 func ExampleLimit() {
-	node, err := jatah.Start(context.Background(), jatah.Config{
-		Limits: []jatah.Limit{{Name: "visitors", Rate: jatah.PerDay(3)}},
-	})
+	node, err := jatah.Start(context.Background(), jatah.Config{})
 	if err != nil {
 		panic(err)
 	}
 	defer node.Close()
-	visitors, _ := node.Lookup("visitors")
+	visitors, err := node.Define(jatah.Limit{Name: "visitors", Rate: jatah.PerDay(3)})
+	if err != nil {
+		panic(err)
+	}
 	site := middleware.Limit(visitors, middleware.ByIP)(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "hello\n")
 	}))

@@ -39,11 +39,12 @@ spec:
           image: hello:1 # your application
           args:
             - -http=:8090
-            - -servers=jatah:7946
-            - -secret-file=/etc/jatah-secret/secret
             - -admin=:9090
             - -tokens=/etc/jatah-tokens/tokens.yaml
           env:
+            - {name: JATAH_CLUSTER_SERVERS, value: "jatah:7946"}
+            - {name: JATAH_CLUSTER_SECRET_FILE, value: /etc/jatah-secret/secret}
+            - {name: JATAH_MAX_MEMORY, value: 32MiB}
             - {name: GOMEMLIMIT, value: 152MiB} # See docs/how-to/bound-memory.md.
           ports:
             - {name: http, containerPort: 8090}

@@ -8,15 +8,16 @@
 //
 // Several instances share the limit. Give each its own name and ports:
 //
-//	go run ./examples/embed -node a -http 127.0.0.1:8091 -bind 127.0.0.1:7951 -join 127.0.0.1:7951,127.0.0.1:7952
-//	go run ./examples/embed -node b -http 127.0.0.1:8092 -bind 127.0.0.1:7952 -join 127.0.0.1:7951,127.0.0.1:7952
+//	peers=127.0.0.1:7951,127.0.0.1:7952
+//	JATAH_NODE=a JATAH_CLUSTER_BIND=127.0.0.1:7951 JATAH_CLUSTER_JOIN=$peers go run ./examples/embed -http :8091
+//	JATAH_NODE=b JATAH_CLUSTER_BIND=127.0.0.1:7952 JATAH_CLUSTER_JOIN=$peers go run ./examples/embed -http :8092
 //
 // Further instances can be stateless. They dial the others and learn the limits from them. They keep no counts, so
 // you can kill them at any time:
 //
-//	go run ./examples/embed -http 127.0.0.1:8093 -servers 127.0.0.1:7951,127.0.0.1:7952
+//	JATAH_CLUSTER_SERVERS=$peers go run ./examples/embed -http :8093
 //
-// Instances on different machines also need the same -secret-file, which `jatah secret new` generates.
+// Instances on different machines also need the same JATAH_CLUSTER_SECRET_FILE, which `jatah secret new` generates.
 // deploy/kubernetes/embed.yaml runs this program in Kubernetes.
 package main
 
@@ -26,13 +27,11 @@ import (
 	"flag"
 	"fmt"
 	"log"
-	"log/slog"
 	"math"
 	"net/http"
 	"os"
 	"os/signal"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -47,49 +46,30 @@ import (
 const drainTime = 20 * time.Second
 
 type options struct {
-	addr, adminAddr, limits, secretFile string
-	admin                               admin.Config
+	addr, adminAddr, limits string
+	admin                   admin.Config
 }
 
 func main() {
-	cfg := jatah.Config{MaxMemory: 32 << 20} // See docs/how-to/bound-memory.md.
 	var o options
 	flag.StringVar(&o.addr, "http", "127.0.0.1:8090", "`address` of the service")
 	flag.StringVar(&o.limits, "limits", "examples/embed/limits.yaml", "`file` with the limits")
 	flag.StringVar(&o.adminAddr, "admin", "", "private `address` for operators and probes (default: none)")
 	flag.StringVar(&o.admin.TokensFile, "tokens", "", "`file` with the tokens for -admin")
 	flag.BoolVar(&o.admin.Insecure, "insecure", false, "serve -admin without tokens")
-	flag.StringVar(&cfg.Node, "node", "", "`name` of this instance, unique in the cluster (default: the host name)")
-	flag.StringVar(&cfg.Bind, "bind", "", "`address` for traffic between instances (default: run alone)")
-	join := flag.String("join", "", "the -bind `addresses` of all instances, separated by commas")
-	flag.StringVar(&o.secretFile, "secret-file", "", "`file` with the secret for traffic between instances")
-	servers := flag.String("servers", "", "`addresses` of servers to dial, in place of -bind, -join and -limits")
 	flag.Parse()
-	if *join != "" {
-		cfg.Join = strings.Split(*join, ",")
-	}
-	if *servers != "" {
-		cfg.Servers = strings.Split(*servers, ",")
-	}
-	if err := run(cfg, o); err != nil {
+	if err := run(o); err != nil {
 		log.Fatal(err) // log.Fatal skips deferred calls, so they are all in run.
 	}
 }
 
-func run(cfg jatah.Config, o options) (err error) {
+func run(o options) (err error) {
 	// Docker, Kubernetes and systemd send SIGTERM. Ctrl-C sends an interrupt.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
 
-	if o.secretFile != "" {
-		secrets, err := readSecrets(o.secretFile)
-		if err != nil {
-			return err
-		}
-		cfg.Secret, cfg.ExtraSecrets = secrets[0], secrets[1:]
-	}
-	node, err := start(ctx, cfg, o.limits)
+	node, err := start(ctx, o.limits)
 	if errors.Is(err, context.Canceled) {
 		return nil // The signal came while the node was joining.
 	}
@@ -98,8 +78,10 @@ func run(cfg jatah.Config, o options) (err error) {
 	}
 	// Close hands this node's counts to the other instances. It runs on SIGTERM only because that is caught above.
 	defer func() { err = errors.Join(err, node.Close()) }()
-	if o.secretFile != "" {
-		go followSecrets(ctx, node, o.secretFile)
+	go followSecrets(ctx, node)
+	service, err := limited(node)
+	if err != nil {
+		return err
 	}
 
 	// ListenAndServe drains its server when ctx ends. If one server fails or the node stops, both servers end.
@@ -118,7 +100,7 @@ func run(cfg jatah.Config, o options) (err error) {
 	}
 	servers.Go(func() {
 		defer stop()
-		serviceErr = httpapi.ListenAndServe(ctx, o.addr, limited(node), nil, drainTime)
+		serviceErr = httpapi.ListenAndServe(ctx, o.addr, service, nil, drainTime)
 	})
 	log.Printf("try: curl 'http://%s/?user=ada'", o.addr)
 	select {
@@ -131,17 +113,23 @@ func run(cfg jatah.Config, o options) (err error) {
 }
 
 // start starts a node with the limits of its servers or, if it has none, with those of the file.
-func start(ctx context.Context, cfg jatah.Config, file string) (*jatah.Node, error) {
+func start(ctx context.Context, file string) (*jatah.Node, error) {
+	cfg, err := jatah.ConfigFromEnv()
+	if err != nil {
+		return nil, err
+	}
 	if len(cfg.Servers) == 0 {
 		return limitsfile.Start(ctx, cfg, file)
 	}
-	// This default applies until a server answers, so that the service can start while the servers are down.
-	cfg.Limits = []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}
 	return jatah.Start(ctx, cfg)
 }
 
-func limited(node *jatah.Node) http.Handler {
-	api, _ := node.Lookup("api") // A reload may remove the limit, so the handler must expect that anyway.
+func limited(node *jatah.Node) (http.Handler, error) {
+	// The file or the servers replace this default. It lets the service start while the servers are down.
+	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerMinute(100)})
+	if err != nil {
+		return nil, err
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user := r.FormValue("user") // A real service takes the user from its authentication.
 		// WithoutCancel makes the request count even if the user hangs up.
@@ -149,9 +137,6 @@ func limited(node *jatah.Node) http.Handler {
 		switch {
 		case errors.Is(d.Err, jatah.ErrInvalid): // The name is empty or too long.
 			http.Error(w, d.Err.Error(), http.StatusBadRequest)
-		case errors.Is(d.Err, jatah.ErrUnknownLimit): // It works again once the limits file has the name.
-			slog.Error("the limits file lacks a limit", "limit", "api")
-			http.Error(w, `the limit "api" is not defined`, http.StatusServiceUnavailable)
 		case d.Err != nil: // The caller has done nothing wrong.
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "cannot decide now; try again", http.StatusServiceUnavailable)
@@ -163,5 +148,5 @@ func limited(node *jatah.Node) http.Handler {
 		default:
 			fmt.Fprintf(w, "hello %s, %d left\n", user, d.Remaining)
 		}
-	})
+	}), nil
 }

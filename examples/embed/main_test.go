@@ -17,7 +17,10 @@ func sixthRequestIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	h := limited(node)
+	h, err := limited(node)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for i, want := range []int{200, 200, 200, 200, 200, 429} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("GET", "/?user=ada", nil))

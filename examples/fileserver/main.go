@@ -3,7 +3,7 @@
 //	go run ./examples/fileserver -dir docs
 //	curl 'http://127.0.0.1:8090/README.md?customer=ada'
 //
-// docs/how-to/limit-bandwidth.md runs two instances. examples/embed adds a secret, readiness and draining.
+// docs/how-to/limit-bandwidth.md runs two instances. examples/embed adds readiness and draining.
 package main
 
 import (
@@ -15,7 +15,6 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
@@ -24,30 +23,29 @@ import (
 )
 
 func main() {
-	limit := jatah.Limit{Name: "downloads", Rate: jatah.PerSecond(1_000_000), Burst: 100_000}
-	cfg := jatah.Config{Limits: []jatah.Limit{limit}}
 	dir := flag.String("dir", "docs", "`directory` to serve")
 	addr := flag.String("http", "127.0.0.1:8090", "`address` of the service")
-	flag.StringVar(&cfg.Node, "node", "", "`name` of this instance, unique in the cluster (default: the host name)")
-	flag.StringVar(&cfg.Bind, "bind", "", "`address` for traffic between instances (default: run alone)")
-	join := flag.String("join", "", "the -bind `addresses` of all instances, separated by commas")
 	flag.Parse()
-	if *join != "" {
-		cfg.Join = strings.Split(*join, ",")
-	}
-	if err := run(cfg, *addr, *dir); err != nil {
+	if err := run(*addr, *dir); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(cfg jatah.Config, addr, dir string) error {
+func run(addr, dir string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	cfg, err := jatah.ConfigFromEnv()
+	if err != nil {
+		return err
+	}
 	node, err := jatah.Start(ctx, cfg)
 	if err != nil {
 		return err
 	}
-	downloads, _ := node.Lookup("downloads") // cfg defines it
+	downloads, err := node.Define(jatah.Limit{Name: "downloads", Rate: jatah.PerSecond(1_000_000), Burst: 100_000})
+	if err != nil {
+		return errors.Join(err, node.Close())
+	}
 	srv := &http.Server{Addr: addr, Handler: paced(downloads, http.FileServer(http.Dir(dir))),
 		ReadHeaderTimeout: 15 * time.Second, IdleTimeout: 2 * time.Minute}
 	failed := make(chan error, 1)

@@ -29,12 +29,15 @@ func export(limiter *jatah.Limiter) http.Handler {
 
 func TestTheQuotaComesBackEachMonth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // The clock starts on 1 January 2000, at midnight UTC.
-		node, err := jatah.Start(t.Context(), jatah.Config{Limits: []jatah.Limit{exports}})
+		node, err := jatah.Start(t.Context(), jatah.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer node.Close()
-		limiter, _ := node.Lookup(exports.Name)
+		limiter, err := node.Define(exports)
+		if err != nil {
+			t.Fatal(err)
+		}
 		handler := export(limiter)
 
 		served := 0

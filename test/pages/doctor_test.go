@@ -41,13 +41,14 @@ func newSetup(name string, server jatah.Config) setup {
 // Each set-up runs in the recommended topology, on an in-memory network: three servers, and embedded instances.
 func TestTheDoctorFindsNothingInAnySetup(t *testing.T) {
 	needProgram(t, "go")
-	setups := slices.Concat(pageSetups(t), fileSetups(t))
+	inYAML := pageSetups(t)
+	setups := slices.Concat(inYAML, fileSetups(t))
 	for _, snippet := range goSnippets(t) {
 		// A page that configures the servers in YAML and the instances in Go runs as it is written, and at a larger size.
 		page, _, _ := strings.Cut(snippet.name, ":")
-		i := slices.IndexFunc(setups, func(s setup) bool { return strings.HasPrefix(s.name, page+":") })
+		i := slices.IndexFunc(inYAML, func(s setup) bool { return strings.HasPrefix(s.name, page+":") })
 		if snippet.stateless && i >= 0 {
-			setups = append(setups, setup{snippet.name, setups[i].server, 12, snippet.limits})
+			setups = append(setups, setup{snippet.name, inYAML[i].server, 12, snippet.limits})
 		} else {
 			setups = append(setups, newSetup(snippet.name, jatah.Config{Limits: snippet.limits}))
 		}
@@ -181,37 +182,35 @@ func fileSetups(t *testing.T) (all []setup) {
 type goSnippet struct {
 	name      string
 	limits    []jatah.Limit
-	stateless bool // the code around it configures a stateless node
+	stateless bool // its page configures a stateless node
 }
 
-var (
-	limitLiteral = regexp.MustCompile(`(\[\])?jatah\.Limit\{(\s*(//.*\s*)*)(\{|\w+:)`)
-	setServers   = regexp.MustCompile(`Servers: `)
-)
+var limitLiteral = regexp.MustCompile(`(\[\])?jatah\.Limit\{(\s*(//.*\s*)*)(\{|\w+:)`)
 
 // goSnippets returns the literals of limits in the pages and the examples. One generated program evaluates them all.
 func goSnippets(t *testing.T) (all []goSnippet) {
 	var literals string
-	collect := func(name, code string) {
+	collect := func(name, code string, stateless bool) {
 		for _, at := range limitLiteral.FindAllStringIndex(code, -1) {
 			literal := code[at[0]:][:literalLength(code[at[0]:])]
 			if !strings.HasPrefix(literal, "[]") {
 				literal = "{" + literal + "}"
 			}
 			literals += literal + ",\n"
-			all = append(all, goSnippet{name: name, stateless: setServers.MatchString(code)})
+			all = append(all, goSnippet{name: name, stateless: stateless})
 		}
 	}
 	for _, path := range files(t, ".md") {
+		stateless := strings.Contains(read(t, path), "JATAH_CLUSTER_SERVERS=")
 		for _, b := range readPage(t, path).blocks {
 			if b.language == "go" && !b.has("from") {
-				collect(fmt.Sprintf("%s:%d", path, b.line), b.text)
+				collect(fmt.Sprintf("%s:%d", path, b.line), b.text, stateless)
 			}
 		}
 	}
 	for _, path := range files(t, ".go") {
 		if strings.HasPrefix(path, "examples/") && !strings.HasSuffix(path, "_test.go") {
-			collect(path, read(t, path))
+			collect(path, read(t, path), false)
 		}
 	}
 	program := filepath.Join(t.TempDir(), "main.go")
