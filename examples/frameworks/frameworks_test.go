@@ -13,6 +13,8 @@ import (
 	"github.com/gin-gonic/gin"
 	"github.com/go-chi/chi/v5"
 	chimiddleware "github.com/go-chi/chi/v5/middleware"
+	"github.com/gofiber/fiber/v3"
+	recoverer "github.com/gofiber/fiber/v3/middleware/recover"
 	"github.com/labstack/echo/v5"
 	echomiddleware "github.com/labstack/echo/v5/middleware"
 
@@ -24,6 +26,8 @@ import (
 // site has the same routes in all frameworks. POST /login answers 401, or 200 with ?ok=1. GET /panic panics. /open has
 // no limit.
 type site func(e *middleware.RuleSet, called func(r *http.Request)) http.Handler
+
+var sites = map[string]site{"gin": ginSite, "echo": echoSite, "chi": chiSite, "fiber": fiberSite}
 
 func ginSite(e *middleware.RuleSet, called func(*http.Request)) http.Handler {
 	gin.SetMode(gin.ReleaseMode)
@@ -81,10 +85,26 @@ func chiSite(e *middleware.RuleSet, called func(*http.Request)) http.Handler {
 	return r
 }
 
+func fiberSite(e *middleware.RuleSet, called func(*http.Request)) http.Handler {
+	app := fiber.New()
+	app.Use(recoverer.New())
+	app.Get("/open", func(c fiber.Ctx) error { return c.SendString("open") })
+	app.Use(frameworks.Fiber(e.Middleware))
+	app.Post("/login", func(c fiber.Ctx) error {
+		called(new(http.Request).WithContext(c.Context()))
+		if c.Query("ok") == "" {
+			return fiber.ErrUnauthorized
+		}
+		return c.SendString("welcome")
+	})
+	app.Get("/panic", func(fiber.Ctx) error { panic("broken") })
+	return fiberHandler(app)
+}
+
 // A failed login costs one of three tries, and a successful one costs none. Without tries, a request never reaches the
 // handler.
 func TestLoginsThatFailAreCounted(t *testing.T) {
-	for name, build := range map[string]site{"gin": ginSite, "echo": echoSite, "chi": chiSite} {
+	for name, build := range sites {
 		t.Run(name, func(t *testing.T) {
 			node, err := jatah.Start(t.Context(), jatah.Config{
 				Logger: slog.New(slog.DiscardHandler),
@@ -145,7 +165,7 @@ func TestLoginsThatFailAreCounted(t *testing.T) {
 }
 
 func TestRequestsWaitForATurnInAQueue(t *testing.T) {
-	for name, build := range map[string]site{"gin": ginSite, "echo": echoSite, "chi": chiSite} {
+	for name, build := range sites {
 		synctest.Test(t, func(t *testing.T) {
 			node, err := jatah.Start(t.Context(), jatah.Config{Limits: []jatah.Limit{
 				{Name: "total", Rate: jatah.PerDay(100)},
