@@ -70,6 +70,12 @@ func (c *capacity) cost(packets, size int) time.Duration {
 	return time.Second * time.Duration(150*packets+size) / time.Duration(300*c.perSecond)
 }
 
+// burst returns how much work a node that has been idle does at once, as under a CPU quota.
+//
+// Capacities are tiny to keep the tests cheap, so two packets can cost as much as the shortest retransmission timeout.
+// Without a burst, a few that arrive together would all be retransmitted, and could overload a mostly idle node.
+func (c *capacity) burst() time.Duration { return 20 * time.Second / time.Duration(c.perSecond) }
+
 // queuedTransport holds back datagrams and the input of accepted streams, until the node would have had time for them.
 type queuedTransport struct {
 	*simnet.Transport
@@ -85,12 +91,12 @@ func (q *queuedTransport) PacketCh() <-chan *memberlist.Packet { return q.packet
 func (q *queuedTransport) StreamCh() <-chan net.Conn           { return q.streams }
 
 // work gives the node more to do, and returns the time until it has done everything.
-func (q *queuedTransport) work(cost time.Duration) time.Duration {
+func (q *queuedTransport) work(c *capacity, packets, size int) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	wait := max(0, time.Until(q.idleAt)) + cost
+	wait := max(-c.burst(), time.Until(q.idleAt)) + c.cost(packets, size)
 	q.idleAt = time.Now().Add(wait)
-	return wait
+	return max(0, wait)
 }
 
 func (q *queuedTransport) run(ctx context.Context) {
@@ -118,8 +124,8 @@ func (q *queuedTransport) receive(packet *memberlist.Packet) {
 	}
 	if c := q.capacity.Load(); c == nil || packet.Buf[0] == urgentPrefix {
 		deliver()
-	} else if q.work(0) < c.queue {
-		time.AfterFunc(q.work(c.cost(1, len(packet.Buf))), deliver)
+	} else if q.work(c, 0, 0) < c.queue {
+		time.AfterFunc(q.work(c, 1, len(packet.Buf)), deliver)
 	}
 }
 
@@ -137,7 +143,7 @@ func (s queuedStream) Read(b []byte) (int, error) {
 	const turn = 256 // bytes
 	n, err := s.Conn.Read(b[:min(len(b), turn)])
 	if c := s.node.capacity.Load(); c != nil && n > 0 {
-		time.Sleep(s.node.work(c.cost(bytes.Count(b[:n], tlsRecord), n)))
+		time.Sleep(s.node.work(c, bytes.Count(b[:n], tlsRecord), n))
 	}
 	return n, err
 }
