@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/limitdecode"
 	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
@@ -44,7 +44,7 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	if p != nil {
 		return p
 	}
-	limit, o, forWindow := limitspec.ReadOverride(b.Root(b.value, ""), time.Now())
+	limit, o, forWindow := limitdecode.ReadOverride(b.Root(b.value, ""), time.Now())
 	if p := b.problem(); p != nil {
 		return p
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/limitdecode"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -74,7 +74,7 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit spec.Spec, p *p
 	if p != nil {
 		return limit, p
 	}
-	limit, _ = limitspec.ReadLimit(b.Root(v, ""))
+	limit, _ = limitdecode.ReadLimit(b.Root(v, ""))
 	return limit, b.problem()
 }
 

@@ -3,9 +3,9 @@ package hybrid
 import (
 	"sync/atomic"
 
+	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/ring"
 )
 

@@ -3,9 +3,9 @@ package kv
 import (
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/keytable"
 )
 
 // A backup stores everything that it receives, and clients can choose keys that have the same backup. So each owner

@@ -70,7 +70,7 @@ func readComments() map[string]string {
 
 // decodedInto names the types into which the structs of the root package are read.
 var decodedInto = map[string]string{
-	"jatah.Limit": "limitspec.Spec", "jatah.Plan": "spec.Plan", "jatah.Override": "spec.Override",
+	"jatah.Limit": "limitdecode.Spec", "jatah.Plan": "spec.Plan", "jatah.Override": "spec.Override",
 }
 
 var (

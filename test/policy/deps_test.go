@@ -33,7 +33,7 @@ var layers = []string{
 	"bucket model ring internal/... internal/server/uplot internal/server/yamltree",
 	"hybrid/... cluster/... internal/fanout internal/spec",
 	". inspect internal/convert internal/node/... internal/nodeconfig",
-	"bandwidth client contrib/... httpapi middleware/... internal/limitspec internal/web/... " +
+	"bandwidth client contrib/... httpapi middleware/... internal/limitdecode internal/web/... " +
 		"internal/server/dashboard internal/server/webui internal/server/envoy/... internal/server/redis/...",
 	"cmd/... server/... internal/server/...",
 }

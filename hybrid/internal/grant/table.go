@@ -26,9 +26,9 @@ import (
 	"unsafe"
 
 	"github.com/jatah-io/jatah/hybrid/internal/index"
+	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 

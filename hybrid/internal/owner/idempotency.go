@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 

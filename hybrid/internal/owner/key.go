@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/internal/keytable"
 )
 
 // A key is the record of one key, decoded for the duration of one request. Keys are pooled.

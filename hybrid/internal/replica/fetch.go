@@ -3,7 +3,7 @@ package replica
 import (
 	"slices"
 
-	"github.com/jatah-io/jatah/internal/keytable"
+	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 

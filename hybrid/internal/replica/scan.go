@@ -3,8 +3,8 @@ package replica
 import (
 	"context"
 
+	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/keytable"
 )
 
 // scanStep is the number of records that a scan visits before it unlocks the partition. It does not yield the processor

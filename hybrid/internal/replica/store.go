@@ -47,9 +47,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/invariant"
-	"github.com/jatah-io/jatah/internal/keytable"
 )
 
 // Record is the state of one key.

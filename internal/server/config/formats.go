@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/decode"
-	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/limitdecode"
 	"github.com/jatah-io/jatah/internal/nodeconfig"
 	"github.com/jatah-io/jatah/internal/userinput"
 	"github.com/jatah-io/jatah/internal/web/networks"
@@ -49,7 +49,7 @@ func formats() map[string]decode.Format {
 		"content_type": {Check: checkContentType, Want: "the type of the page, such as text/plain; charset=utf-8"},
 	}
 	maps.Copy(all, nodeconfig.Formats())
-	maps.Copy(all, limitspec.Formats())
+	maps.Copy(all, limitdecode.Formats())
 	return all
 }
 

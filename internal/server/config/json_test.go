@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/decode"
-	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/limitdecode"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
@@ -59,7 +59,7 @@ func TestJSONMeansWhatTheFileMeans(t *testing.T) {
 			Problem: func(_ decode.Value, path, text string) {
 				texts = append(texts, path+": "+text)
 			}}
-		fromJSON, ok := limitspec.ReadLimit(r.Root(v, ""))
+		fromJSON, ok := limitdecode.ReadLimit(r.Root(v, ""))
 
 		cfg, fileErr := Merge(&Document{Name: "f.yaml",
 			Data: []byte("limits:\n- " + body + "\n- {name: total, rate: 1/s}\n")}, nil, nil)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/limitdecode"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -18,7 +18,7 @@ import (
 
 // limitsFile is a file of limits_dir.
 type limitsFile struct {
-	Limits []limitspec.Spec `yaml:"limits" noun:"a limit" format:"limits"`
+	Limits []limitdecode.Spec `yaml:"limits" noun:"a limit" format:"limits"`
 }
 
 var limitsFileFields = decode.Compile[limitsFile]("this file", formats())
@@ -50,7 +50,7 @@ func (l *loader) readLimitsFile(file Document) {
 }
 
 // addLimits adds the specs that have been read from list without an error.
-func (l *loader) addLimits(specs []limitspec.Spec, list decode.Node) {
+func (l *loader) addLimits(specs []limitdecode.Spec, list decode.Node) {
 	for i := range specs {
 		if item := list.Item(i); item.Valid() {
 			l.addLimit(placeOf(item.Value), specs[i].Limit())

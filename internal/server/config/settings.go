@@ -3,7 +3,7 @@ package config
 import (
 	"crypto/tls"
 
-	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/limitdecode"
 	"github.com/jatah-io/jatah/internal/nodeconfig"
 )
 
@@ -35,7 +35,7 @@ type settings struct {
 	// TLS for the HTTP API, the Redis port and the port for Envoy.
 	TLS tlsSettings `yaml:"tls"`
 	// The limits that this node knows by name.
-	Limits []limitspec.Spec `yaml:"limits" noun:"a limit" format:"limits"`
+	Limits []limitdecode.Spec `yaml:"limits" noun:"a limit" format:"limits"`
 	// Trusted proxies, and the rules of forward auth.
 	Edge Edge `yaml:"edge"`
 }

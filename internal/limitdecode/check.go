@@ -1,4 +1,4 @@
-package limitspec
+package limitdecode
 
 import (
 	"fmt"
