@@ -19,7 +19,7 @@ builds:
   - main: ./cmd/jatah
     targets: [linux_amd64, linux_arm64, darwin_arm64, windows_amd64]
     flags: [-trimpath]
-    ldflags: ["-s -w -X github.com/jatah-io/jatah/internal/server/cli.stamped=v{{ .Version }}"]
+    ldflags: ["-s -w -X github.com/jatah-io/jatah/server/internal/cli.stamped=v{{ .Version }}"]
     mod_timestamp: "{{ .CommitTimestamp }}"
 
 archives:
@@ -27,7 +27,7 @@ archives:
       - {goos: windows, formats: [zip]}
     files:
       - LICENSE
-      - {src: internal/server/licenses/licenses.txt, strip_parent: true}
+      - {src: server/internal/licenses/licenses.txt, strip_parent: true}
 
 nfpms:
   - formats: [deb, rpm, apk]
@@ -43,7 +43,7 @@ nfpms:
       - {src: deploy/jatah.yaml, dst: /usr/share/jatah/example.yaml}
       # Not in /usr/share/doc, which small systems leave out.
       - {src: LICENSE, dst: /usr/share/licenses/jatah/LICENSE}
-      - {src: internal/server/licenses/licenses.txt, dst: /usr/share/licenses/jatah/licenses.txt}
+      - {src: server/internal/licenses/licenses.txt, dst: /usr/share/licenses/jatah/licenses.txt}
     scripts:
       postinstall: deploy/package/postinstall
       preremove: deploy/package/preremove
@@ -70,14 +70,14 @@ dockers:
     image_templates: ["{{ .Env.IMAGE }}:{{ .Version }}-amd64"]
     use: buildx
     dockerfile: deploy/Dockerfile
-    extra_files: [LICENSE, internal/server/licenses/licenses.txt]
+    extra_files: [LICENSE, server/internal/licenses/licenses.txt]
     # With provenance, buildx would push a list of images, which cannot be part of the list below.
     build_flag_templates: [--platform=linux/amd64, --target=released, --provenance=false]
   - goarch: arm64
     image_templates: ["{{ .Env.IMAGE }}:{{ .Version }}-arm64"]
     use: buildx
     dockerfile: deploy/Dockerfile
-    extra_files: [LICENSE, internal/server/licenses/licenses.txt]
+    extra_files: [LICENSE, server/internal/licenses/licenses.txt]
     build_flag_templates: [--platform=linux/arm64, --target=released, --provenance=false]
 
 docker_manifests:

@@ -22,13 +22,13 @@ ARG TARGETOS TARGETARCH
 # There is no .git here, so the version is stamped. Static: a scratch image has no C library.
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -buildvcs=false \
-    -ldflags "-s -w -X github.com/jatah-io/jatah/internal/server/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
+    -ldflags "-s -w -X github.com/jatah-io/jatah/server/internal/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
 
 # All of the image but the binary.
 FROM scratch AS runtime
 # Only commands such as `jatah take --addr https://...` use these certificates. Time zones are in the binary.
 COPY --from=base /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY LICENSE internal/server/licenses/licenses.txt /licenses/
+COPY LICENSE server/internal/licenses/licenses.txt /licenses/
 COPY --from=base /usr/share/doc/ca-certificates/copyright /licenses/ca-certificates.txt
 # A volume that is made new takes over owner and mode of this directory.
 COPY --from=base --chown=65532:65532 /out/state /var/lib/jatah

@@ -59,7 +59,7 @@ func TestTheReferenceListsExactlyTheCalls(t *testing.T) {
 func TestTheReferenceListsExactlyTheProblems(t *testing.T) {
 	slug := regexp.MustCompile(`(?:slug:|slug\w* +=|conflict\(|writeProblem\(w,) ?"([a-z-]+)"`)
 	var types []string
-	for _, dir := range []string{".", "../internal/server/dashboard", "../middleware"} {
+	for _, dir := range []string{".", "../server/internal/dashboard", "../middleware"} {
 		files, _ := filepath.Glob(dir + "/*.go")
 		for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
 			for _, m := range slug.FindAllStringSubmatch(readText(t, file), -1) {

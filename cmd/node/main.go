@@ -5,7 +5,7 @@ package main
 import (
 	"os"
 
-	"github.com/jatah-io/jatah/internal/server/cli"
+	"github.com/jatah-io/jatah/server"
 )
 
-func main() { os.Exit(cli.Main()) }
+func main() { os.Exit(server.Main()) }

@@ -14,10 +14,10 @@ import (
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
-	"github.com/jatah-io/jatah/internal/server/config"
-	"github.com/jatah-io/jatah/internal/server/dashboard"
-	"github.com/jatah-io/jatah/internal/server/reload"
 	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/server/internal/config"
+	"github.com/jatah-io/jatah/server/internal/dashboard"
+	"github.com/jatah-io/jatah/server/internal/reload"
 )
 
 // Config configures a [Handler]. It needs TokensFile or Insecure, so that the port is never open by accident.

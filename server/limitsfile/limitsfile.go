@@ -8,8 +8,8 @@ import (
 	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
-	"github.com/jatah-io/jatah/internal/server/config"
-	"github.com/jatah-io/jatah/internal/server/reload"
+	"github.com/jatah-io/jatah/server/internal/config"
+	"github.com/jatah-io/jatah/server/internal/reload"
 )
 
 // Start is like [jatah.Start], but takes the limits from the file at path, so cfg.Limits must be empty. The file has

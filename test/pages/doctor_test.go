@@ -20,9 +20,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/convert"
-	"github.com/jatah-io/jatah/internal/server/config"
-	"github.com/jatah-io/jatah/internal/server/doctor"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/server/internal/config"
+	"github.com/jatah-io/jatah/server/internal/doctor"
 )
 
 // A setup is a cluster as a page, a deployment file or an example describes it.

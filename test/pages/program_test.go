@@ -14,14 +14,14 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/jatah-io/jatah/internal/server/cli"
 	"github.com/jatah-io/jatah/internal/testkit/assertions"
+	"github.com/jatah-io/jatah/server"
 )
 
 // TestMain puts this test binary on the PATH under the name jatah, which saves building another.
 func TestMain(m *testing.M) {
 	assertions.Enable()
-	testscript.Main(m, map[string]func(){"jatah": func() { os.Exit(cli.Main()) }})
+	testscript.Main(m, map[string]func(){"jatah": func() { os.Exit(server.Main()) }})
 }
 
 func needProgram(t *testing.T, name string) {

@@ -30,12 +30,12 @@ func TestMain(m *testing.M) {
 // from its own layer and those below. "." is the root, and /... includes the packages below a name. The longest name
 // that matches a package counts.
 var layers = []string{
-	"bucket model ring internal/... internal/server/uplot internal/server/yamltree",
+	"bucket model ring internal/... server/internal/uplot server/internal/yamltree",
 	"hybrid/... cluster/... internal/fanout internal/spec",
 	". inspect internal/convert internal/node/... internal/nodeconfig",
 	"bandwidth client contrib/... httpapi middleware/... internal/limitdecode internal/web/... " +
-		"internal/server/dashboard internal/server/webui internal/server/envoy/... internal/server/redis/...",
-	"cmd/... server/... internal/server/...",
+		"server/internal/dashboard server/internal/webui server/internal/envoy/... server/internal/redis/...",
+	"cmd/... server/... server/internal/...",
 }
 
 // outside are tests, tools and examples, which may import any layer.
@@ -52,7 +52,7 @@ var rules = []struct{ packages, mustNotLink, reason string }{
 }
 
 // withGRPC are the packages that may link gRPC: Envoy's service and the server. A program that embeds a node does not.
-const withGRPC = "internal/server/envoy internal/server internal/server/doctor internal/server/cli cmd/..."
+const withGRPC = "server/internal/envoy internal/server server/internal/doctor server/internal/cli cmd/..."
 
 // goPackage has the fields that we need from go list -json.
 type goPackage struct {

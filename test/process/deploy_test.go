@@ -9,8 +9,8 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"github.com/jatah-io/jatah/internal/server/config"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/server/internal/config"
 )
 
 const (
@@ -197,7 +197,7 @@ func TestTheImageIsPinnedAndHasLicences(t *testing.T) {
 			t.Errorf("no digest: %s", line)
 		}
 	}
-	if !strings.Contains(text, " internal/server/licenses/licenses.txt /licenses/") {
+	if !strings.Contains(text, " server/internal/licenses/licenses.txt /licenses/") {
 		t.Error("the licences are not copied")
 	}
 }

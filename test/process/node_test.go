@@ -23,12 +23,12 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/proc"
-	"github.com/jatah-io/jatah/internal/server/cli"
 	"github.com/jatah-io/jatah/internal/testkit/assertions"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/server"
 )
 
 type decision = client.Decision
@@ -53,7 +53,7 @@ var binary string
 const sideBySide = "4"
 
 // programs are on the PATH of the tests. Each is a copy of the test binary.
-var programs = map[string]func(){"jatah": func() { os.Exit(cli.Main()) }}
+var programs = map[string]func(){"jatah": func() { os.Exit(server.Main()) }}
 
 func TestMain(m *testing.M) {
 	assertions.Enable()

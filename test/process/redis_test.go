@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/server/dashboard"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
+	"github.com/jatah-io/jatah/server/internal/dashboard"
 )
 
 // dialRedis returns a function that sends a command, and looks for a text in its reply of one line.

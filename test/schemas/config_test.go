@@ -10,7 +10,7 @@ import (
 )
 
 func TestTheSchemasAcceptOnlyValidConfigurations(t *testing.T) {
-	record(t, "./internal/server/config")
+	record(t, "./server/internal/config")
 	compiler := jsonschema.NewCompiler()
 	documents := recording.Read[recording.Document](t)
 	for _, d := range documents {

@@ -1,0 +1,239 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/server/internal/config"
+	"github.com/jatah-io/jatah/server/internal/doctor"
+)
+
+const doctorHelp = `Finds problems in a cluster, and says how to fix them.
+With --config it also checks a file and this machine.
+The exit code is 0 without problems, 1 with problems, and 2 if nothing could be checked.`
+
+type doctorFlags struct {
+	node   api
+	config string
+	asJSON bool
+}
+
+func doctorCommand() *cobra.Command {
+	var f doctorFlags
+	cmd := &cobra.Command{
+		Use:               "doctor",
+		Short:             "find problems in a cluster, a configuration or this machine",
+		Long:              doctorHelp,
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.run(cmd.Context(), cmd.OutOrStdout())
+		},
+	}
+	f.node.register(cmd)
+	cmd.Flags().StringVar(&f.config, "config", "",
+		"also check this configuration `file`, the variables and this machine")
+	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the findings as JSON")
+	return cmd
+}
+
+func (f *doctorFlags) run(ctx context.Context, w io.Writer) error {
+	d, err := f.examine(ctx)
+	if err != nil {
+		return exitError{code: exitUnchecked, err: err}
+	}
+	if f.asJSON {
+		if err := printJSON(w, d); err != nil {
+			return exitError{code: exitUnchecked, err: err}
+		}
+	} else {
+		d.print(w)
+	}
+	if problems, _ := d.byLevel(); len(problems) > 0 {
+		return exitError{code: exitFailed}
+	}
+	return nil
+}
+
+// examine checks the file, and queries the node. If no node runs there, it checks the machine instead. An error means
+// that it could not check what it was asked to.
+func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
+	d := &diagnosis{Config: f.config, Answered: []string{}, Missing: []string{}, Findings: []doctor.Finding{}}
+	var cfg *config.Config
+	if f.config != "" {
+		var err error
+		if cfg, err = d.readConfig(f.config); err != nil {
+			return nil, err
+		}
+	}
+	if cfg != nil && !f.node.given {
+		f.node.base = cmp.Or(localURL(cfg), f.node.base)
+	}
+	d.Addr = f.node.base
+	err := d.query(ctx, &f.node)
+	var running runningError
+	switch {
+	case err == nil:
+	case f.config == "" || f.node.given:
+		return nil, err
+	case errors.As(err, &running):
+		d.add(doctor.Problemf("members", "Check --token-file, --ca, --cert, --key and --addr, and try again.",
+			"The node at %s is running but did not report its health: %v.", d.Addr, err))
+	default:
+		d.add(doctor.Notef("members", "Start it, and try again.",
+			"No node answers at %s, so only the file and this machine were checked.", d.Addr))
+		if cfg != nil {
+			d.add(doctor.Startup(ctx, cfg)...)
+		}
+	}
+	return d, nil
+}
+
+// localURL returns where this machine reaches the node of a configuration. It returns "" for an unknown port.
+func localURL(cfg *config.Config) string {
+	host, port, err := net.SplitHostPort(cfg.HTTP)
+	if err != nil || port == "0" || port == "" {
+		return ""
+	}
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	if cfg.TLS != nil {
+		return "https://" + net.JoinHostPort(host, port)
+	}
+	return "http://" + net.JoinHostPort(host, port)
+}
+
+// diagnosis is the result of one run of doctor, as --json prints it.
+type diagnosis struct {
+	Config   string           `json:"config,omitempty"` // the file that was checked
+	Addr     string           `json:"addr"`             // the address that was queried
+	Node     string           `json:"node,omitempty"`   // the node that answered there, or ""
+	Answered []string         `json:"answered"`
+	Missing  []string         `json:"missing"`
+	Findings []doctor.Finding `json:"findings"`
+}
+
+func (d *diagnosis) add(findings ...doctor.Finding) { d.Findings = append(d.Findings, findings...) }
+
+// byLevel sorts the findings. A level that only a newer node knows counts as a problem.
+func (d *diagnosis) byLevel() (problems, notes []doctor.Finding) {
+	for _, f := range d.Findings {
+		if f.Level == doctor.Note {
+			notes = append(notes, f)
+		} else {
+			problems = append(problems, f)
+		}
+	}
+	return problems, notes
+}
+
+// readConfig checks the file. If it has errors, readConfig adds them as findings and returns nil.
+func (d *diagnosis) readConfig(path string) (*config.Config, error) {
+	sources := config.Read(path, os.Environ(), nil)
+	cfg, err := sources.Config()
+	var unreadable *fs.PathError
+	switch {
+	case errors.As(err, &unreadable) && unreadable.Path == path:
+		return nil, err
+	case err != nil:
+		d.add(doctor.Invalid(err)...)
+		return nil, nil
+	}
+	d.add(doctor.Config(sources, &cfg)...)
+	return &cfg, nil
+}
+
+// query adds the findings of the cluster.
+func (d *diagnosis) query(ctx context.Context, node *api) error {
+	status, answer, err := node.call(ctx, http.MethodGet, "/v1/doctor", nil, http.StatusOK)
+	switch {
+	case status == http.StatusServiceUnavailable:
+		d.add(doctor.Problemf("members", "Wait until /readyz says 200, and try again.",
+			"The node at %s is starting or stopping: %v.", node.base, err))
+		return nil
+	case status == http.StatusNotFound:
+		return runningError{
+			fmt.Errorf("the server at %s does not support doctor: check the address, or update the node", node.base),
+		}
+	case err != nil && status != 0:
+		return runningError{err}
+	case err != nil:
+		return err
+	}
+	var said bodies.Diagnosis
+	if err := json.Unmarshal(answer, &said); err != nil || said.Node == "" {
+		return runningError{fmt.Errorf("the answer of %s is not a diagnosis", node.base)}
+	}
+	d.Node = said.Node
+	d.Answered = append(d.Answered, said.Answered...)
+	d.Missing = append(d.Missing, said.Missing...)
+	d.add(said.Findings...)
+	return nil
+}
+
+func (d *diagnosis) print(w io.Writer) {
+	if d.Config != "" {
+		fmt.Fprintf(w, "looked at %s and this machine\n", d.Config)
+	}
+	if d.Node != "" {
+		fmt.Fprintf(w, "queried %s at %s; %d of %d nodes answered", printable(d.Node), d.Addr, len(d.Answered),
+			len(d.Answered)+len(d.Missing))
+		if len(d.Missing) > 0 {
+			fmt.Fprintf(w, ", not %s", printable(strings.Join(d.Missing, ", ")))
+		}
+		fmt.Fprintln(w)
+	}
+	problems, notes := d.byLevel()
+	printFindings(w, doctor.Problem, problems)
+	printFindings(w, doctor.Note, notes)
+	if len(d.Findings) > 0 {
+		fmt.Fprintln(w)
+	}
+	switch {
+	case len(problems) > 0:
+		fmt.Fprintf(w, "%s, %s\n", count(len(problems), "problem"), count(len(notes), "note"))
+	case len(notes) > 0:
+		fmt.Fprintf(w, "no problems, %s\n", count(len(notes), "note"))
+	default:
+		fmt.Fprintln(w, "no problems found")
+	}
+}
+
+func printFindings(w io.Writer, level string, findings []doctor.Finding) {
+	for _, f := range findings {
+		fmt.Fprintf(w, "\n%s (%s): %s\n  %s\n", level, printable(f.Check), printable(f.Problem), printable(f.Advice))
+	}
+}
+
+// count formats a number with a noun in singular or plural.
+func count(n int, what string) string {
+	if n == 1 {
+		return "1 " + what
+	}
+	return fmt.Sprintf("%d %ss", n, what)
+}
+
+// printable makes text from other nodes safe for a terminal. Unicode also has control characters above ASCII, and some
+// reverse the direction of a line.
+func printable(s string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) || unicode.Is(unicode.Cf, r) {
+			return '?'
+		}
+		return r
+	}, s)
+}

@@ -1,0 +1,134 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	_ "time/tzdata" // calendars need zones, also in a container without any files
+
+	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/server/internal/config"
+)
+
+// The exit codes.
+const (
+	exitFailed    = 1
+	exitUsage     = 2
+	exitUnchecked = 2 // doctor could not check anything
+	exitDenied    = 3
+)
+
+// usageError is a command line that cannot be understood.
+type usageError struct{ error }
+
+func (e usageError) Unwrap() error { return e.error }
+
+func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
+
+// exitError ends the process with its own exit code. Without an error, the command has printed its result already.
+type exitError struct {
+	code int
+	err  error
+}
+
+func (e exitError) Error() string { return fmt.Sprintf("exit code %d: %v", e.code, e.err) }
+
+// Main runs the command that the arguments of the process name, and returns its exit code.
+func Main() int {
+	cmd, err := newRoot().ExecuteContextC(signals())
+	return report(cmd, err)
+}
+
+// signals returns a context that ends with the first SIGINT or SIGTERM. A second signal ends the process at once.
+func signals() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	received := make(chan os.Signal, 2)
+	signal.Notify(received, syscall.SIGINT, syscall.SIGTERM)
+	go func() {
+		<-received
+		cancel()
+		<-received
+		os.Exit(exitFailed)
+	}()
+	return ctx
+}
+
+// report prints the error of a command, and returns the exit code for it.
+func report(cmd *cobra.Command, err error) int {
+	w := cmd.ErrOrStderr()
+	var (
+		exit     exitError
+		usage    usageError
+		problems config.Problems
+	)
+	switch {
+	case err == nil:
+		return 0
+	case errors.As(err, &exit):
+		if exit.err != nil {
+			fmt.Fprintf(w, "jatah: %v\n", exit.err)
+		}
+		return exit.code
+	case errors.As(err, &usage):
+		fmt.Fprintf(w, "%s: %v\nsee: %[1]s -h\n", cmd.CommandPath(), err)
+		return exitUsage
+	case errors.As(err, &problems) && len(problems) > 1:
+		fmt.Fprintln(w, err) // one line for each error; without a prefix, editors can jump to the places
+	default:
+		fmt.Fprintf(w, "jatah: %s\n", strings.TrimPrefix(err.Error(), "jatah: ")) // the library has the same prefix
+	}
+	return exitFailed
+}
+
+const rootHelp = `Jatah enforces rate limits across many nodes.
+
+New here? See it work:  jatah demo
+Then run one node:      jatah serve --limit api=100/min,burst=20`
+
+// newRoot returns the root command with all its subcommands.
+func newRoot() *cobra.Command {
+	cobra.EnableCommandSorting = false
+	root := &cobra.Command{
+		Use:           "jatah",
+		Long:          rootHelp,
+		Args:          cobra.ArbitraryArgs,
+		SilenceErrors: true, // report prints them
+		SilenceUsage:  true,
+		// After a misspelt command, the command is the error to report. Parsed flags would hide it, even -h.
+		DisableFlagParsing: true,
+		RunE:               runRoot,
+	}
+	root.SetFlagErrorFunc(explainFlagError)
+	root.SetHelpCommand(helpCommand())
+	root.AddCommand(
+		serveCommand(), checkCommand(),
+		explainCommand(),
+		takeCommand(), clusterCommand(), topCommand(), keysCommand(), importCommand(),
+		limitsCommand(), doctorCommand(), healthCommand(),
+		blockCommand(), unblockCommand(), overrideCommand(), resetCommand(),
+		forgetCommand(), secretCommand(),
+		adviseCommand(), playgroundCommand(), demoCommand(), versionCommand(),
+	)
+	root.InitDefaultCompletionCmd()
+	completion, _, _ := root.Find([]string{"completion"})
+	completion.Args = cobra.ArbitraryArgs
+	completion.RunE = needsSubcommand // cobra would print its help for an unknown shell, and exit with 0
+	return root
+}
+
+// runRoot handles a command line that names no known command.
+func runRoot(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s\n\n%s", rootHelp, cmd.UsageString())
+		return exitError{code: exitUsage}
+	}
+	if args[0] == "-h" || args[0] == "--help" {
+		return showHelp(cmd, args[1:])
+	}
+	return unknownCommand(cmd, args[0])
+}

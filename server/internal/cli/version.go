@@ -1,0 +1,39 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"runtime"
+
+	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/internal/buildinfo"
+	"github.com/jatah-io/jatah/server/internal/licenses"
+)
+
+// stamped sets the version for a build without Git history, as in a container:
+//
+//	go build -ldflags "-X github.com/jatah-io/jatah/server/internal/cli.stamped=v0.1.0" ...
+var stamped string
+
+// version returns the version of this binary.
+func version() string { return cmp.Or(stamped, buildinfo.Version(), buildinfo.Unknown) }
+
+func versionCommand() *cobra.Command {
+	var withLicenses bool
+	cmd := &cobra.Command{
+		Use:               "version",
+		Short:             "print the version",
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			fmt.Fprintf(cmd.OutOrStdout(), "jatah %s, %s\n", version(), runtime.Version())
+			if withLicenses {
+				fmt.Fprint(cmd.OutOrStdout(), "\n", licenses.Text)
+			}
+			return nil
+		},
+	}
+	cmd.Flags().BoolVar(&withLicenses, "licenses", false, "also print the licences of everything in this binary")
+	return cmd
+}

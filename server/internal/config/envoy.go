@@ -1,0 +1,121 @@
+package config
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/internal/userinput"
+	"github.com/jatah-io/jatah/server/internal/envoy/rules"
+)
+
+// Envoy describes the port for Envoy's rate limit calls.
+type Envoy struct {
+	Bind      string     // host:port to listen on; "": the port is off
+	Config    []string   // the files and directories of the rules
+	AllOrNone bool       // if one descriptor of a call is denied, the others are not charged
+	Headers   bool       // answers have headers for Envoy's response
+	Rules     *rules.Set // what [Read] has found in Config; nil without Config. Its limits are in Config.Limits
+}
+
+func checkEnvoyPath(path string) error {
+	if path == "" {
+		return errors.New("a path is empty: write the name of a file or a directory, such as ratelimit.yaml")
+	}
+	return nil
+}
+
+// checkEnvoy allows rules without a port. Such a node still owns keys of their limits.
+func (l *loader) checkEnvoy() {
+	address := l.cfg.Envoy.Bind
+	if address == "" {
+		return
+	}
+	if len(l.cfg.Envoy.Config) == 0 {
+		l.warn("envoy has no rules, so it limits nothing: name their files in envoy.config")
+	}
+	certified := l.cfg.TLS != nil && l.cfg.TLS.ClientCAFile != ""
+	switch {
+	case isLoopback(address):
+	case l.cfg.TokensFile == "" && !certified:
+		l.problem(l.at[envoyBindPath], envoyBindPath, "other machines can reach %s, so Envoy must authenticate: "+
+			"set tokens_file with a token of the role take, or tls.client_ca_file, or listen on 127.0.0.1", address)
+	case l.cfg.TLS == nil:
+		l.warn("envoy without tls: Envoy sends its token to %s in the clear", address)
+	}
+}
+
+// readEnvoyRules adds the limits of the rules, after all others. Call it when all other limits are known.
+func (l *loader) readEnvoyRules(paths []yamlFiles) {
+	if len(paths) == 0 {
+		return
+	}
+	var files []rules.File
+	for _, path := range paths {
+		l.problems = append(l.problems, path.problems...)
+		if len(path.files) == 0 {
+			l.warn("%s has no *.yaml or *.yml file yet, so it has no rules for Envoy", path.path)
+		}
+		for _, file := range path.files {
+			files = append(files, rules.File(file))
+		}
+	}
+	set, err := rules.Parse(files...)
+	if problems, ok := errors.AsType[rules.Problems](err); ok {
+		for _, m := range problems {
+			l.problem(filePlace(m.Place), "", "%s", m.Text)
+		}
+		return
+	}
+	for _, w := range set.Warnings() {
+		l.warn("%s: %s", w.Place, w.Text)
+	}
+	for _, rule := range set.Rules() {
+		if rule.Kind == rules.Named {
+			l.checkNamedLimit(rule)
+		}
+	}
+	l.addEnvoyLimits(set.Limits())
+	l.cfg.Envoy.Rules = set
+}
+
+func (l *loader) checkNamedLimit(rule rules.Rule) {
+	at := filePlace(rule.Place)
+	i := l.limitIndex(rule.Limit)
+	if i < 0 && len(l.cfg.Node.Servers) > 0 {
+		l.warn("%s: the rule fails until a server sends the limit %q: give it a default under limits",
+			rule.Place, userinput.Shorten(rule.Limit))
+		return
+	}
+	if i < 0 {
+		names := slices.Sorted(maps.Keys(l.limitAt))
+		l.problem(at, "", "no limit is named %q: %s", userinput.Shorten(rule.Limit),
+			suggest(rule.Limit, names, "define it under limits"))
+		return
+	}
+	limit := l.limits[i]
+	if limit.Algorithm == spec.Concurrency {
+		l.problem(at, "", "the limit %q counts permits, which Envoy never releases: name a limit with a rate",
+			limit.Name)
+	}
+	if _, known := limit.Plans[rule.Plan]; rule.Plan != "" && !known {
+		plans := slices.Sorted(maps.Keys(limit.Plans))
+		l.problem(at, "", "the limit %q has no plan %q: %s", limit.Name, userinput.Shorten(rule.Plan),
+			suggest(rule.Plan, plans, "it has no plans"))
+	}
+}
+
+func (l *loader) addEnvoyLimits(windows []jatah.Limit) {
+	for _, w := range windows {
+		limit := spec.Spec{Name: w.Name, Rate: w.Rate, Algorithm: string(w.Algorithm), DryRun: w.DryRun}
+		if at, taken := l.limitAt[limit.Name]; taken {
+			l.problem(at, limitPath(limit.Name), "the rules of envoy.config need this name: rename the limit")
+			continue
+		}
+		l.limitAt[limit.Name] = l.at[envoyConfigPath]
+		l.limits = append(l.limits, limit)
+	}
+	l.cfg.Limits = l.limits
+}

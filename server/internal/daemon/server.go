@@ -1,0 +1,301 @@
+package daemon
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/nodeconfig"
+	"github.com/jatah-io/jatah/server/admin"
+	"github.com/jatah-io/jatah/server/internal/config"
+	"github.com/jatah-io/jatah/server/internal/envoy"
+	"github.com/jatah-io/jatah/server/internal/redis"
+	"github.com/jatah-io/jatah/server/internal/reload"
+)
+
+// A stop may take 10 seconds. These steps leave one second to spare.
+const (
+	// noticeTime is how long the node keeps accepting connections after /readyz has turned to 503. Balancers need that
+	// time to move their traffic. httpapi.Serve gives the same notice on the HTTP port.
+	noticeTime = 500 * time.Millisecond
+	// drainTimeout is for requests that are running.
+	drainTimeout = 3 * time.Second
+	// leaveTimeout is for handing off the node's keys and leaving the cluster.
+	leaveTimeout = 5500 * time.Millisecond
+)
+
+// Options are the inputs of [Run]. Every field is needed.
+type Options struct {
+	Sources *config.Sources  // the files, variables and flags, for reloads
+	Config  config.Config    // the result of Sources.Config
+	Version string           // is shown to the other members and in the metrics
+	Hangup  <-chan os.Signal // each value triggers a reload
+	Logger  *slog.Logger
+}
+
+// Run serves until ctx ends or serving fails. After a graceful stop, it returns nil.
+//
+// If the node meets an older cluster that it must join, Run starts the node again. The new node uses the last applied
+// configuration, because tokens, secrets and certificates may have changed.
+func Run(ctx context.Context, o Options) error {
+	err := node.Rejoin(ctx, o.Logger, func(seeds []string) error {
+		s := &server{Options: o, extraSeeds: seeds}
+		err := s.run(ctx)
+		if reloaded := s.reloaded.Load(); reloaded != nil {
+			o.Config = *reloaded
+		}
+		return err
+	})
+	if errors.Is(err, ctx.Err()) { // stopped between two nodes
+		return nil
+	}
+	return err
+}
+
+// server is one node with its ports, from its start to its end.
+type server struct {
+	Options
+	// extraSeeds are members that earlier nodes of this process have met. They stay out of Config, or a reload would
+	// see a change of cluster.join.
+	extraSeeds []string
+	reloaded   atomic.Pointer[config.Config] // the last reloaded configuration, or nil
+	secrets    [][]byte                      // the last reloaded secrets, or nil
+
+	pool      *connections.Pool
+	certs     *certificates // nil without TLS
+	gate      gate
+	http      *http.Server
+	httpAddr  string
+	httpEnded chan error         // gets the result of httpapi.Serve
+	stopHTTP  context.CancelFunc // begins the notice
+	redis     *redis.Server
+	envoy     *envoy.Server
+	node      *jatah.Node
+	api       *admin.Handler
+}
+
+// run serves until ctx ends or serving fails. The ports open first, so that /healthz answers while the node joins.
+func (s *server) run(ctx context.Context) error {
+	s.pool = connections.New(connections.Config{
+		Max: s.Config.MaxConnections, MaxMemory: s.Config.Node.MaxMemory, Logger: s.Logger,
+	})
+	if err := s.serveHTTP(ctx); err != nil {
+		return err
+	}
+	defer s.stopHTTP()
+	defer s.http.Close()
+	s.Config.LogWarnings(s.Logger)
+
+	var err error
+	var redisPort, envoyPort net.Listener // nil if the port is off
+	if address := s.Config.Redis.Bind; address != "" {
+		if redisPort, err = s.listen(address, connections.Redis, "redis.bind", "--redis"); err != nil {
+			return err
+		}
+		defer redisPort.Close()
+	}
+	if address := s.Config.Envoy.Bind; address != "" {
+		if envoyPort, err = s.listen(address, connections.Envoy, "envoy.bind", "--envoy"); err != nil {
+			return err
+		}
+		defer envoyPort.Close()
+	}
+
+	s.node, err = startNode(connections.NewContext(ctx, s.pool), s.nodeConfig(redisPort))
+	switch {
+	case err != nil && ctx.Err() != nil:
+		s.Logger.Info("stopped before the node had joined")
+		return nil
+	case err != nil:
+		return err
+	}
+	s.serveRedis(redisPort)
+	s.serveEnvoy(envoyPort)
+	defer s.closeConnections()
+	limitMemory(s.Config.Node.MaxMemory, s.Logger)
+
+	background, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go paceCollector(background)
+	if s.certs != nil {
+		go s.certs.run(background)
+	}
+
+	if err := s.openAPI(); err != nil {
+		return errors.Join(err, s.node.Close())
+	}
+	defer s.api.Close()
+	s.http.RegisterOnShutdown(s.api.Close) // open streams would delay the shutdown
+	reloader := reload.New(s.node, s.Sources, s.Config)
+	reloader.OnApplied = func(next config.Config) { s.reloaded.Store(&next) }
+	s.node.Inspect().AddChecks(func() []inspect.Finding { return s.certs.findings(s.node.Name(), time.Now()) })
+	edge := &edgePart{api: s.api.Handler, node: s.node, log: s.Logger, logDenials: s.Config.LogDenials}
+	if err := edge.set(s.Config.Edge); err != nil {
+		return errors.Join(err, s.node.Close())
+	}
+	reloader.Parts = []reload.Part{edge.prepare, s.prepareReload}
+	stopReloads := reloader.Start(ctx, s.Hangup)
+	defer stopReloads()
+
+	s.gate.open(s.api)
+	return s.wait(ctx)
+}
+
+// serveHTTP opens the HTTP port. The gate answers there until the API exists.
+func (s *server) serveHTTP(ctx context.Context) error {
+	ln, err := s.listen(s.Config.HTTP, connections.HTTP, "http", "--http")
+	if err != nil {
+		return err
+	}
+	s.httpAddr = ln.Addr().String()
+	s.http = httpapi.NewServer(&s.gate, s.Logger)
+	if s.Config.TLS != nil {
+		s.certs = newCertificates(s.Config.TLS, s.Logger)
+		s.http.TLSConfig = s.certs.config()
+	}
+	ctx, s.stopHTTP = context.WithCancel(context.WithoutCancel(ctx))
+	s.httpEnded = make(chan error, 1)
+	go func() { s.httpEnded <- httpapi.Serve(ctx, s.http, ln, noticeTime+drainTimeout) }()
+	s.Logger.Info("answering HTTP", "http", s.httpAddr, "tls", s.Config.TLS != nil)
+	return nil
+}
+
+// nodeConfig adds to the configuration what is known only once the ports are open.
+func (s *server) nodeConfig(redisPort net.Listener) config.Config {
+	cfg := s.Config
+	cfg.Node.Join = slices.Concat(cfg.Node.Join, s.extraSeeds)
+	cfg.Node.HTTP = s.httpAddr
+	if redisPort != nil {
+		cfg.Node.Redis = cmp.Or(cfg.Redis.Advertise, redisPort.Addr().String())
+	}
+	cfg.Node.Version = s.Version
+	cfg.Node.Logger = s.Logger
+	return cfg
+}
+
+// startNode joins the cluster with the limits defined. It does not wait until the node is ready.
+func startNode(ctx context.Context, cfg config.Config) (*jatah.Node, error) {
+	cfg.Node.Limits = cfg.Limits
+	n, err := node.Open(ctx, cfg.Node)
+	if err != nil {
+		return nil, explainListen(err, "cluster.bind", "--bind")
+	}
+	return (*jatah.Node)(n), nil
+}
+
+// explainListen adds the setting to change if err comes from a failed listen. It returns other errors unchanged.
+func explainListen(err error, field, flag string) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "listen" {
+		return fmt.Errorf("%w; choose another address with %s, %s or %s in the file",
+			op, flag, nodeconfig.Variable(field), field)
+	}
+	return err
+}
+
+// openAPI sets s.api. The server reloads the access rules together with its other settings, so it sets them itself
+// before the gate opens.
+func (s *server) openAPI() (err error) {
+	collectors := []prometheus.Collector{connectionMetrics(s.pool)}
+	if s.certs != nil {
+		collectors = append(collectors, s.certs.expiry)
+	}
+	s.api, err = admin.New(s.node, admin.Config{Insecure: true, LogDenials: s.Config.LogDenials, Collectors: collectors})
+	if err == nil {
+		s.api.SetAccess(s.Config.Access())
+	}
+	return err
+}
+
+// prepareReload is the [reload.Part] for certificates, tokens, secrets and Envoy's rules. They are validated already.
+func (s *server) prepareReload(next config.Config) (change func(), err error) {
+	return func() {
+		if s.certs != nil {
+			s.certs.reload(next.TLS)
+		}
+		s.api.SetAccess(next.Access())
+		s.redis.SetAuth(redisAuth(next.Tokens))
+		s.envoy.SetAuth(envoyAuth(next.Tokens))
+		s.envoy.SetRules(next.Envoy.Rules)
+		s.reloadSecrets(next)
+	}, nil
+}
+
+// reloadSecrets applies changed secrets. Turning encryption on or off needs a restart.
+func (s *server) reloadSecrets(next config.Config) {
+	secrets := next.Node.Secrets()
+	encrypted := len(secrets) > 0 && next.Node.Clustered()
+	if !encrypted || slices.EqualFunc(s.secrets, secrets, bytes.Equal) {
+		return
+	}
+	if err := s.node.SetSecrets(secrets...); err != nil {
+		s.Logger.Error("the secrets were not changed", "error", err)
+		return
+	}
+	s.secrets = secrets
+}
+
+// wait returns when the node has ended, for whatever reason.
+func (s *server) wait(ctx context.Context) error {
+	name := s.node.Name()
+	cluster := cmp.Or(s.node.Addr(), strings.Join(s.Config.Node.Servers, ","), "none")
+	s.Logger.Info("joined", "node", name, "cluster", cluster, "limits", len(s.node.Limits()))
+	if err := s.node.WaitReady(ctx); err == nil { // otherwise the node or ctx has ended, see below
+		s.Logger.Info("ready", "node", name, "http", s.httpAddr)
+	}
+	select {
+	case <-s.node.Done():
+		return errors.Join(s.node.Err(), s.node.Close())
+	case err := <-s.httpEnded:
+		return errors.Join(err, s.node.Close())
+	case <-ctx.Done():
+		s.stop()
+		return nil
+	}
+}
+
+// stop tells the balancers, lets running requests finish, and leaves.
+func (s *server) stop() {
+	s.Logger.Info("stopping: /readyz returns 503")
+	s.envoy.Leave()
+	s.gate.leave()
+	s.stopHTTP()
+	time.Sleep(noticeTime)
+
+	drain, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	defer cancel()
+	var redisErr, envoyErr error
+	var draining sync.WaitGroup
+	draining.Go(func() { redisErr = s.redis.Shutdown(drain) })
+	draining.Go(func() { envoyErr = s.envoy.Shutdown(drain) })
+	httpErr := <-s.httpEnded
+	draining.Wait()
+	if err := errors.Join(httpErr, redisErr, envoyErr); err != nil {
+		s.Logger.Warn("requests were aborted", "after", drainTimeout, "error", err)
+	}
+
+	leave, cancel := context.WithTimeout(context.Background(), leaveTimeout)
+	defer cancel()
+	if err := s.node.Shutdown(leave); err != nil {
+		// The members will notice that the node is gone. The service manager asked for this stop, so it is no failure.
+		s.Logger.Warn("stopped before all usage was handed off or saved", "error", err)
+	}
+	s.Logger.Info("stopped")
+}

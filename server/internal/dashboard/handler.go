@@ -1,0 +1,81 @@
+package dashboard
+
+import (
+	"embed"
+	"net/http"
+	"sync"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/server/internal/webui"
+)
+
+//go:embed assets
+var embedded embed.FS
+
+// The paths that a Handler answers, as patterns of http.ServeMux.
+const (
+	Page    = "/{$}"                  // the page: no data
+	Assets  = "/dashboard/{file}"     // scripts and styles: no data
+	Stream  = "/v1/dashboard/stream"  // frames as server-sent events: ?scope=node|cluster &find= &limit=
+	History = "/v1/dashboard/history" // of one limit, or of all: ?scope= &limit=
+)
+
+// Handler serves the page and its data. Use [New]; it is safe for concurrent use.
+type Handler struct {
+	node    *jatah.Node
+	sampler *sampler
+	mux     *http.ServeMux
+	assets  map[string]webui.File
+	slots   chan struct{}
+	closed  chan struct{}
+	close   sync.Once
+}
+
+// New makes the handler for a node and begins to sample its counters. Close it before the node.
+//
+// The handler answers GET and HEAD for [Page], [Assets], [Stream] and [History]. To show and change keys, the page also
+// needs package httpapi at the same address.
+func New(node *jatah.Node) *Handler {
+	h := &Handler{node: node, sampler: newSampler(node), mux: http.NewServeMux(), assets: webui.Files(embedded),
+		slots: make(chan struct{}, maxStreams), closed: make(chan struct{})}
+	h.mux.HandleFunc("GET "+Page, func(w http.ResponseWriter, r *http.Request) { h.asset(w, r, "index.html") })
+	h.mux.HandleFunc("GET "+Assets, func(w http.ResponseWriter, r *http.Request) { h.asset(w, r, r.PathValue("file")) })
+	h.mux.HandleFunc("GET "+Stream, webui.Uncached(h.stream))
+	h.mux.HandleFunc("GET "+History, webui.Uncached(h.history))
+	h.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { notFound(w) })
+	return h
+}
+
+// Close ends all streams and the sampling. Open streams would delay a server's shutdown, so register it with
+// srv.RegisterOnShutdown(h.Close). It is safe to call twice.
+func (h *Handler) Close() {
+	h.close.Do(func() { close(h.closed) })
+	h.sampler.stop()
+}
+
+// ServeHTTP answers one request.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
+
+// asset serves one file.
+func (h *Handler) asset(w http.ResponseWriter, r *http.Request, name string) {
+	a, ok := h.assets[name]
+	misplacedPage := name == "index.html" && r.URL.Path != "/" // the page has one address
+	if !ok || misplacedPage {
+		notFound(w)
+		return
+	}
+	a.ServeHTTP(w, r)
+}
+
+func notFound(w http.ResponseWriter) {
+	writeProblem(w, "unknown-path", http.StatusNotFound, "Page not found; the dashboard is at /.")
+}
+
+func writeProblem(w http.ResponseWriter, slug string, status int, detail string) {
+	w.Header().Set("Content-Type", problems.ContentType)
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(status)
+	// An error means that the client is gone.
+	_, _ = w.Write(append(problems.Append(nil, slug, status, detail), "}\n"...))
+}

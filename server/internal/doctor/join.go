@@ -1,0 +1,83 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/jatah-io/jatah/server/internal/config"
+)
+
+// dialTimeout is how long a seed may take to answer a connection.
+const dialTimeout = 2 * time.Second
+
+// Startup checks whether a node that is not running yet could start on this host and reach its seeds or servers.
+func Startup(ctx context.Context, cfg *config.Config) (all []Finding) {
+	warnings, err := Preflight(ctx, *cfg)
+	if err != nil {
+		return Invalid(err)
+	}
+	for _, warning := range warnings {
+		all = append(all, Notef("config", "Run jatah check as the user and on the host of the node.", "%s", warning))
+	}
+	return slices.Concat(all, tryEach(ctx, cfg.Node.Join, seedFinding), tryEach(ctx, cfg.Node.Servers, serverFinding))
+}
+
+// tryEach checks some addresses concurrently.
+func tryEach(ctx context.Context, addresses []string, try func(context.Context, string) []Finding) []Finding {
+	found := make([][]Finding, len(addresses))
+	var wg sync.WaitGroup
+	for i, address := range addresses {
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+			defer cancel()
+			found[i] = try(ctx, address)
+		})
+	}
+	wg.Wait()
+	return slices.Concat(found...)
+}
+
+// serverFinding dials an address in cluster.servers. Unlike a seed, a server should run already.
+func serverFinding(ctx context.Context, server string) []Finding {
+	if _, _, err := net.SplitHostPort(server); err != nil || strings.Contains(server, "://") {
+		return nil // another form than host:port
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", server)
+	if err != nil {
+		return []Finding{Problemf("connections", "Start the servers, correct the address, or open TCP to it.",
+			"%s in servers does not answer: %v.", server, err)}
+	}
+	_ = conn.Close() // nothing was written
+	return nil
+}
+
+// seedFinding resolves and dials an address in cluster.join.
+func seedFinding(ctx context.Context, seed string) []Finding {
+	if host := hostName(seed); host != "" {
+		if _, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host); err != nil {
+			return []Finding{Problemf("join",
+				"Correct the name, or the DNS; a headless service of Kubernetes needs publishNotReadyAddresses.",
+				"%s in join cannot be looked up: %v.", host, err)}
+		}
+	}
+	if _, _, err := net.SplitHostPort(seed); err != nil {
+		return nil // another form than host:port
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", seed)
+	switch {
+	case err == nil:
+		_ = conn.Close() // nothing was written
+		return nil
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return nil // it does not run yet, or is this node itself
+	}
+	return []Finding{Problemf("join",
+		"Open TCP and UDP to it in firewalls and network policies, or remove it from join if it is gone for good.",
+		"%s in join does not answer: %v.", seed, err)}
+}

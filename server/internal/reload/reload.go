@@ -1,0 +1,307 @@
+// Package reload applies changed files to a running node, in the server and in programs that embed a node.
+package reload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/core"
+	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/server/internal/config"
+)
+
+const (
+	// pollInterval is the interval for reading the files. Polling works on every file system, and however a file is
+	// replaced. Notifications do not: network file systems send none.
+	pollInterval = 500 * time.Millisecond
+	// maxUnstableReads bounds the wait for files that keep changing. After that many reads, they are used as they are.
+	maxUnstableReads = 20
+	// stopTimeout bounds the wait for a reload at the end of the process. A network file system may block for ever.
+	stopTimeout = time.Second
+	// maxLogged bounds the names of each kind in a log line, and the logged errors of a file.
+	maxLogged = 20
+)
+
+// Part prepares the reload of something other than limits. It changes nothing itself, but returns an error or a
+// function that cannot fail. The reloader calls that function while both the old and the new limits exist.
+type Part func(next config.Config) (change func(), err error)
+
+// Reloader applies changed files to a running node. It checks everything first, so an error changes nothing. Set the
+// exported fields before Start. Apart from the atomic fields, only the goroutine of run uses it after that.
+type Reloader struct {
+	Parts     []Part
+	OnApplied func(config.Config) // is called with each applied configuration; may be nil
+
+	node   *jatah.Node
+	log    *slog.Logger
+	counts *core.Reloads
+
+	started config.Config   // the first configuration; some fields need a restart
+	current config.Config   // the last applied configuration, with the ports that are open
+	last    *config.Sources // the last snapshot that was applied or rejected
+
+	candidate     *config.Sources // a changed snapshot that the next poll must confirm, or nil
+	unstableReads int             // polls in a row that have found a new change
+	hangupPending bool            // a SIGHUP waits until the files can be read
+
+	rejected    atomic.Bool              // the last reload failed
+	unreadable  atomic.Bool              // the last read failed for lack of resources
+	needRestart atomic.Pointer[[]string] // the changed settings that a reload cannot apply
+}
+
+// New returns a reloader for a node that runs with cfg, the result of sources.Config. It logs the warnings of each
+// reload, and reports to the node's metrics and doctor.
+func New(n *jatah.Node, sources *config.Sources, cfg config.Config) *Reloader {
+	p := (*node.Node)(n).Core()
+	r := &Reloader{node: n, log: p.Logger, counts: &p.Reloads, started: cfg, current: cfg, last: sources}
+	n.Inspect().AddChecks(r.findings)
+	return r
+}
+
+// Start runs the reloader until ctx ends, the node stops or stop is called. stop waits for at most stopTimeout. Without
+// files, Start does nothing. hangup may be nil.
+func (r *Reloader) Start(ctx context.Context, hangup <-chan os.Signal) (stop func()) {
+	if !r.last.Reloadable() {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		r.run(ctx, hangup)
+	}()
+	return func() {
+		cancel()
+		select {
+		case <-done:
+		case <-time.After(stopTimeout):
+			r.log.Warn("the configuration is still being read; the node stops waiting for it")
+		}
+	}
+}
+
+// run reloads after each SIGHUP and after each change of the files, until ctx ends or the node stops.
+func (r *Reloader) run(ctx context.Context, hangup <-chan os.Signal) {
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.node.Done():
+			return
+		case <-hangup:
+			r.hangupPending = true
+		case <-ticker.C:
+		}
+		if r.hangupPending {
+			r.reloadForHangup()
+		} else {
+			r.poll()
+		}
+	}
+}
+
+// poll reloads changed files once two polls in a row have read the same. Editors save in several steps.
+func (r *Reloader) poll() {
+	s := r.last.Reread()
+	if !r.checkReadable(s) {
+		return
+	}
+	if same(s, r.last) {
+		r.dropCandidate()
+		return
+	}
+	stable := r.candidate != nil && same(s, r.candidate)
+	if stable || r.unstableReads >= maxUnstableReads {
+		r.reload("the files changed", s)
+		return
+	}
+	r.candidate = s
+	r.unstableReads++
+}
+
+func (r *Reloader) dropCandidate() {
+	r.candidate = nil
+	r.unstableReads = 0
+}
+
+// reloadForHangup reloads at once, even if nothing has changed. If the files cannot be read, the SIGHUP stays pending.
+func (r *Reloader) reloadForHangup() {
+	s := r.last.RereadUntilStable()
+	if !r.checkReadable(s) {
+		return
+	}
+	r.hangupPending = false
+	r.reload("SIGHUP", s)
+}
+
+// checkReadable reports whether a snapshot is usable, and logs when that changes. A lack of resources is no reason to
+// reject the files.
+func (r *Reloader) checkReadable(s *config.Sources) bool {
+	err := s.ResourceErr()
+	switch {
+	case err != nil && !r.unreadable.Load():
+		r.log.Warn("the configuration cannot be read now: the node keeps its settings and will try again",
+			"every", pollInterval, "error", err)
+	case err == nil && r.unreadable.Load():
+		r.log.Info("the configuration can be read again")
+	}
+	r.unreadable.Store(err != nil)
+	return err == nil
+}
+
+func same(a, b *config.Sources) bool { return a.Fingerprint() == b.Fingerprint() }
+
+// reload applies a snapshot, or logs why it cannot.
+func (r *Reloader) reload(why string, s *config.Sources) {
+	r.last = s
+	r.dropCandidate()
+	before := r.current
+	needRestart, err := r.apply(s)
+	r.record(err)
+	if err != nil {
+		r.logRejection(why, err)
+		// The role read sees events, and the error may quote a file that has secrets.
+		r.node.Inspect().Note(inspect.Event{Kind: "reload rejected", Warn: true,
+			Text: "the configuration was rejected and nothing changed; the node's log says why"})
+		return
+	}
+	r.needRestart.Store(&needRestart)
+	diff := diffLimits(before.Limits, r.current.Limits)
+	attrs := append([]any{"why", why}, diff.logAttrs()...)
+	if len(before.Limits)+len(r.current.Limits) > 0 {
+		attrs = append(attrs, "limits", len(r.current.Limits))
+	}
+	r.log.Info("configuration reloaded", attrs...)
+	r.node.Inspect().Note(inspect.Event{Kind: "reload",
+		Text: "the configuration was reloaded (" + why + "); " + diff.String()})
+	if len(needRestart) > 0 {
+		r.log.Warn("restart the node to apply some changed settings", "settings", needRestart)
+	}
+}
+
+// record counts the outcome of a reload.
+func (r *Reloader) record(err error) {
+	wasRejected := r.rejected.Swap(err != nil)
+	if err != nil {
+		if !wasRejected {
+			r.counts.Failing.Add(1)
+		}
+		r.counts.Rejected.Add(1)
+		return
+	}
+	if wasRejected {
+		r.counts.Failing.Add(-1)
+	}
+	r.counts.LastApplied.Store(new(time.Now()))
+	r.counts.Applied.Add(1)
+}
+
+// logRejection logs one line for each error.
+func (r *Reloader) logRejection(why string, err error) {
+	lines := []string{err.Error()}
+	var all config.Problems
+	if errors.As(err, &all) {
+		lines = nil
+		for _, p := range all[:min(len(all), maxLogged)] {
+			lines = append(lines, p.Error())
+		}
+		if more := len(all) - len(lines); more > 0 {
+			lines = append(lines, fmt.Sprintf("%d more errors; `jatah check` shows all", more))
+		}
+	}
+	for _, line := range lines {
+		r.log.Error("configuration rejected, nothing was changed", "why", why, "error", line)
+	}
+}
+
+// apply applies what it can of a snapshot. It returns the changed fields that need a restart.
+func (r *Reloader) apply(s *config.Sources) (needRestart []string, err error) {
+	if err := s.CheckNotEmpty(); err != nil {
+		return nil, err
+	}
+	written, err := s.Config()
+	if err != nil {
+		return nil, err
+	}
+	next, held := config.Reloaded(r.current, written)
+	var changes []func()
+	for _, prepare := range r.Parts {
+		change, err := prepare(next)
+		if err != nil {
+			return nil, err
+		}
+		changes = append(changes, change)
+	}
+	if err := r.setLimits(next.Limits, changes); err != nil {
+		return nil, s.LocateErrors(err)
+	}
+	r.current = next
+	next.LogWarnings(r.log)
+	if r.OnApplied != nil {
+		r.OnApplied(written)
+	}
+	return append(config.NeedRestart(r.started, written), held...), nil
+}
+
+// setLimits adds the new limits, changes the parts, and then removes the old limits. So a part always finds the limits
+// that it uses. After an error, nothing has changed.
+func (r *Reloader) setLimits(next []spec.Spec, changes []func()) error {
+	gone := diffLimits(r.current.Limits, next).removed
+	both := slices.Clone(next)
+	for _, l := range r.current.Limits {
+		if slices.Contains(gone, l.Name) {
+			both = append(both, l)
+		}
+	}
+	var err error
+	if len(both) > 0 { // a reloader of tokens alone must not remove the program's limits
+		err = (*node.Node)(r.node).SetLimits(both...)
+	}
+	if err != nil && len(gone) > 0 {
+		// A removed limit may not fit under its changed parent. That is no reason to reject the new limits.
+		err = (*node.Node)(r.node).SetLimits(next...)
+	}
+	if err != nil {
+		return err
+	}
+	for _, change := range changes {
+		change()
+	}
+	if len(gone) == 0 {
+		return nil
+	}
+	return (*node.Node)(r.node).SetLimits(next...)
+}
+
+// findings tells the doctor why the node does not run with what its files say.
+func (r *Reloader) findings() (all []inspect.Finding) {
+	name := r.node.Name()
+	if r.rejected.Load() { // the role read sees findings, and the error may quote a file that has secrets
+		all = append(all, inspect.Finding{Check: "reload",
+			Problem: fmt.Sprintf("%s rejected its changed configuration, and still runs with the previous one.", name),
+			Advice:  "Fix the files before the node restarts. Its log and `jatah check` show the errors."})
+	}
+	if r.unreadable.Load() {
+		all = append(all, inspect.Finding{Check: "reload",
+			Problem: fmt.Sprintf("%s cannot read its configuration now, so it misses changes.", name),
+			Advice:  "The node's log says which resource it lacks."})
+	}
+	if settings := r.needRestart.Load(); settings != nil && len(*settings) > 0 {
+		all = append(all, inspect.Finding{Check: "reload",
+			Problem: fmt.Sprintf("%s has not applied the changes of %s.", name, strings.Join(*settings, ", ")),
+			Advice:  "Restart the node."})
+	}
+	return all
+}

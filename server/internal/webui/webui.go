@@ -1,0 +1,86 @@
+// Package webui serves the files of the dashboard and the playground, and holds those that they share: the style sheet,
+// the theme switch and the icon.
+package webui
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"embed"
+	"encoding/base64"
+	"io/fs"
+	"net/http"
+	"path"
+	"time"
+
+	"github.com/jatah-io/jatah/server/internal/uplot"
+)
+
+//go:embed assets
+var shared embed.FS
+
+// policy is the Content-Security-Policy. It lets a page load only from its own server.
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
+	"require-trusted-types-for 'script'; trusted-types 'none'"
+
+// File is one file of a page.
+type File struct {
+	Body []byte
+	Type string // the Content-Type
+	Tag  string // the ETag
+}
+
+// Files returns the files in a page's directory "assets", the shared files and uPlot, by name.
+func Files(page embed.FS) map[string]File {
+	kinds := map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8",
+		".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml", ".txt": "text/plain; charset=utf-8"}
+	bodies := map[string][]byte{"uplot.js": []byte(uplot.Script), "uplot.css": []byte(uplot.Style),
+		"uplot-license.txt": []byte(uplot.License)}
+	for _, embedded := range []embed.FS{shared, page} {
+		files, err := fs.ReadDir(embedded, "assets")
+		if err != nil {
+			panic(err) // Embedded files are always readable.
+		}
+		for _, f := range files {
+			body, err := embedded.ReadFile("assets/" + f.Name())
+			if err != nil {
+				panic(err)
+			}
+			bodies[f.Name()] = body
+		}
+	}
+	all := map[string]File{}
+	for name, body := range bodies {
+		sum := sha256.Sum256(body)
+		tag := `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
+		all[name] = File{Body: body, Type: kinds[path.Ext(name)], Tag: tag}
+	}
+	return all
+}
+
+// ServeHTTP serves the file. Browsers must revalidate it, so they get the new page after an upgrade.
+func (f File) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	head := w.Header()
+	setSecurityHeaders(head)
+	head.Set("Content-Type", f.Type)
+	head.Set("Content-Security-Policy", policy)
+	head.Set("Cross-Origin-Opener-Policy", "same-origin")
+	head.Set("Cache-Control", "no-cache")
+	head.Set("ETag", f.Tag)
+	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(f.Body))
+}
+
+// Uncached wraps a handler of data, whose responses must not be cached.
+func Uncached(serve http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		setSecurityHeaders(w.Header())
+		w.Header().Set("Cache-Control", "no-store")
+		serve(w, r)
+	}
+}
+
+func setSecurityHeaders(head http.Header) {
+	head.Set("X-Content-Type-Options", "nosniff")
+	head.Set("Referrer-Policy", "no-referrer")
+	head.Set("Cross-Origin-Resource-Policy", "same-origin")
+}

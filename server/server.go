@@ -1,0 +1,11 @@
+// Package server is the program jatah: the standalone server and the commands that operate it. The packages in cmd
+// only call [Main], and the program's parts are in server/internal.
+//
+// An application that embeds a node does not import this package, which links gRPC and a Lua interpreter. It can get
+// the server's HTTP port from server/admin, and its reloading of limits from server/limitsfile.
+package server
+
+import "github.com/jatah-io/jatah/server/internal/cli"
+
+// Main runs the command in os.Args, and returns its exit code. It handles the signals of the process, so call it once.
+func Main() int { return cli.Main() }
