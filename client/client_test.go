@@ -18,8 +18,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 func key(parts ...string) client.Key { return parts }
@@ -280,7 +280,7 @@ func TestDefinitionsAndMembers(t *testing.T) {
 	}
 	expect.Equal(t, "Cluster", v, bodies.Cluster{
 		Node: "n1", Ready: true, K: 1,
-		HandoffTimeout: millis.Duration{Duration: 2 * time.Second}, Grace: millis.Duration{Duration: time.Minute},
+		HandoffTimeout: web.Millis{Duration: 2 * time.Second}, Grace: web.Millis{Duration: time.Minute},
 	}, cmpopts.IgnoreFields(v, "Leader", "Epoch", "Lease", "Partitions", "Members"))
 	m := v.Members[0]
 	expect.Equal(t, "member", m, bodies.Member{Name: "n1", Self: true, State: "alive", InView: true, Leased: true},

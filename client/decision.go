@@ -7,7 +7,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/millis"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // Never is the duration of a wait that does not end.
@@ -58,10 +58,10 @@ func (d *Decision) UnmarshalJSON(data []byte) error {
 	body := struct {
 		fields
 		Allowed    *bool
-		DryRun     bool            `json:"dry_run"`
-		RetryAfter millis.Duration `json:"retry_after_ms"`
-		ResetAfter millis.Duration `json:"reset_after_ms"`
-		Delay      millis.Duration `json:"delay_ms"`
+		DryRun     bool       `json:"dry_run"`
+		RetryAfter web.Millis `json:"retry_after_ms"`
+		ResetAfter web.Millis `json:"reset_after_ms"`
+		Delay      web.Millis `json:"delay_ms"`
 	}{}
 	if err := json.Unmarshal(data, &body); err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/millis"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // maxDenialAge bounds how long a denial is repeated, and so how long a reset or a refund can go unnoticed.
@@ -71,4 +71,4 @@ func (v *verdict) shortenReset(age time.Duration) {
 }
 
 // ceilSeconds formats a wait for a header. It rounds up, so that nobody retries too early.
-func ceilSeconds(d time.Duration) string { return strconv.FormatInt((millis.Ceil(d)+999)/1000, 10) }
+func ceilSeconds(d time.Duration) string { return strconv.FormatInt((web.CeilMillis(d)+999)/1000, 10) }

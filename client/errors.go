@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // These errors mean the same as those of package jatah. Match them with [errors.Is].
@@ -127,7 +127,7 @@ func (p *Problem) Is(target error) bool {
 
 // slug returns the last part of Type, or "" if the problem is not Jatah's.
 func (p *Problem) slug() string {
-	if slug, ours := strings.CutPrefix(p.Type, problems.Type); ours {
+	if slug, ours := strings.CutPrefix(p.Type, web.ProblemType); ours {
 		return slug
 	}
 	return ""

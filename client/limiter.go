@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/millis"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // A Limiter makes the calls for one limit. It is immutable, and safe for concurrent use.
@@ -105,9 +105,9 @@ type RateUsage struct {
 func (l *Limiter) Peek(ctx context.Context, key Key) (State, error) {
 	var body struct {
 		State
-		RetryAfter millis.Duration `json:"retry_after_ms"`
-		ResetAfter millis.Duration `json:"reset_after_ms"`
-		Age        millis.Duration `json:"age_ms"`
+		RetryAfter web.Millis `json:"retry_after_ms"`
+		ResetAfter web.Millis `json:"reset_after_ms"`
+		Age        web.Millis `json:"age_ms"`
 	}
 	k := &call{method: http.MethodGet, path: "/v1/peek?" + l.query(key), idempotent: true}
 	resp, err := l.c.do(ctx, l.c.withTimeout(l.c.timeout, k))

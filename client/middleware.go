@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/cors"
+	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
@@ -130,7 +130,7 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 	case isPreflight(r):
 		v = m.preflight(r)
 		if v.OK {
-			w = &cors.Bodyless{ResponseWriter: w}
+			w = &web.Bodyless{ResponseWriter: w}
 		}
 	default:
 		v = m.decide(r)

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/millis"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // A Permit is one slot of a concurrency limit, held until it is released or expires. It is safe for concurrent use.
@@ -22,7 +22,7 @@ type Permit struct {
 // permitResponse has the fields that a permit adds to a decision.
 type permitResponse struct {
 	Permit    string
-	ExpiresIn millis.Duration `json:"expires_in_ms"`
+	ExpiresIn web.Millis `json:"expires_in_ms"`
 }
 
 // Acquire takes a permit of a concurrency limit if the key has a free one. It does not wait. The permit expires after

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/cors"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // The limit for the preflights of one address, as in the embedded middleware.
@@ -21,7 +21,7 @@ func isPreflight(r *http.Request) bool {
 	if !asks || r.Header.Get("Origin") == "" {
 		return false
 	}
-	if r.ContentLength != 0 || cors.Forged(r.Header) || r.URL.Query().Has("_method") {
+	if r.ContentLength != 0 || web.ForgedPreflight(r.Header) || r.URL.Query().Has("_method") {
 		return false
 	}
 	for name := range r.Header {

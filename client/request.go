@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/millis"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // A Key identifies whose usage is counted. It has one or more parts, such as Key{"tenant-7", "alice"}, and is the same
@@ -84,7 +84,7 @@ func (o object) ttl(ttl time.Duration) object {
 	if ttl == 0 {
 		return o
 	}
-	return o.number("ttl_ms", millis.Ceil(ttl))
+	return o.number("ttl_ms", web.CeilMillis(ttl))
 }
 
 func (o object) end() []byte { return append(o, '}') }

@@ -5,9 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/web/millis"
-	"github.com/jatah-io/jatah/internal/web/problems"
-	"github.com/jatah-io/jatah/internal/web/stacked"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // isRejection reports whether a call is wrong, so that no node would decide it: it is invalid, or its response was a
@@ -33,10 +31,10 @@ func (v *verdict) setHeaders(head http.Header, r *http.Request) {
 	if wait := v.header.Get("Retry-After"); wait != "" {
 		head.Set("Retry-After", wait)
 	}
-	stacked.Lists(head, v.header.Get("Ratelimit"), v.header.Get("Ratelimit-Policy"))
+	web.MergeLists(head, v.header.Get("Ratelimit"), v.header.Get("Ratelimit-Policy"))
 	for _, names := range singleHeaders {
 		limit, remaining := v.header.Get(names[0]), v.header.Get(names[1])
-		if limit == "" || !stacked.Tighter(remaining, !v.OK, head[names[1]]) {
+		if limit == "" || !web.Tighter(remaining, !v.OK, head[names[1]]) {
 			continue
 		}
 		for _, name := range names {
@@ -46,7 +44,7 @@ func (v *verdict) setHeaders(head http.Header, r *http.Request) {
 			}
 		}
 	}
-	problems.Expose(head, r.Header)
+	web.Expose(head, r.Header)
 }
 
 // hidesLimit reports whether a node has decided and has omitted all rate limit headers.
@@ -73,8 +71,8 @@ func (v *verdict) limitMembers() (members string) {
 // deny responds to a request that may not pass.
 func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
 	head, d := w.Header(), &v.Decision
-	status, slug, detail := http.StatusTooManyRequests, "rate-limited", problems.DetailLimited
-	wait := `,"retry_after_ms":` + string(encode(millis.Duration{Duration: d.RetryAfter}))
+	status, slug, detail := http.StatusTooManyRequests, "rate-limited", web.DetailLimited
+	wait := `,"retry_after_ms":` + string(encode(web.Millis{Duration: d.RetryAfter}))
 	members := v.limitMembers() + wait
 	switch p, isProblem := errors.AsType[*Problem](d.Err); {
 	case errors.Is(d.Err, errKey), isProblem && strings.HasPrefix(p.Field, "key"):
@@ -87,22 +85,22 @@ func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
 		wait = `,"retry_after_ms":1000`
 		fallthrough
 	case d.Source == "deny":
-		status, slug, detail, members = http.StatusServiceUnavailable, "unavailable", problems.DetailUnavailable, wait
+		status, slug, detail, members = http.StatusServiceUnavailable, "unavailable", web.DetailUnavailable, wait
 	case d.Blocked:
-		head.Set(problems.BlockedHeader, "true")
-		detail, members = problems.DetailBlocked, `,"blocked":true`+members
+		head.Set(web.BlockedHeader, "true")
+		detail, members = web.DetailBlocked, `,"blocked":true`+members
 	case d.RetryAfter == Never:
-		detail = problems.DetailNever
+		detail = web.DetailNever
 	}
 	head.Set("Cache-Control", "no-store")
 	for _, name := range []string{"Content-Encoding", "Content-Length", "Etag", "Last-Modified"} {
 		head.Del(name) // an outer handler may have set it for the normal response
 	}
-	problems.ShareDenial(head, r.Header)
-	if problems.WritePage(w, r, status) {
+	web.ShareDenial(head, r.Header)
+	if web.WriteDenialPage(w, r, status) {
 		return
 	}
-	head.Set("Content-Type", problems.ContentType)
+	head.Set("Content-Type", web.ProblemContentType)
 	w.WriteHeader(status)
-	_, _ = w.Write(append(problems.Append(nil, slug, status, detail), members+"}\n"...)) // fails if the client has left
+	_, _ = w.Write(append(web.AppendProblem(nil, slug, status, detail), members+"}\n"...)) // fails if the client has left
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // TransportConfig configures a [Transport]. With the zero value, requests are slowed down only by the server.
@@ -95,7 +95,7 @@ func (t *Transport) observe(key string, sent time.Time, resp *http.Response) (pa
 		t.pauses.passed(key, sent)
 		return 0, false
 	}
-	if resp.Header.Get(problems.BlockedHeader) != "" {
+	if resp.Header.Get(web.BlockedHeader) != "" {
 		after = min(after, blockedPause)
 	}
 	return t.pauses.throttled(key, sent, now, after), true

@@ -17,8 +17,8 @@ import (
 	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 // limiterAndKey reads ?limit=&key=&plan=; more than one key makes an array, as in a body.
@@ -79,8 +79,8 @@ func (h *Handler) peek(r *http.Request) (any, *problem) {
 		Limit: l.Limit().Name, Key: parts, Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
 		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding,
 		Granted:    st.Granted,
-		RetryAfter: millis.Duration{Duration: st.RetryAfter}, ResetAfter: millis.Duration{Duration: st.ResetAfter},
-		Age: millis.Duration{Duration: st.Age},
+		RetryAfter: web.Millis{Duration: st.RetryAfter}, ResetAfter: web.Millis{Duration: st.ResetAfter},
+		Age: web.Millis{Duration: st.Age},
 	}, nil
 }
 

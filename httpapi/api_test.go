@@ -17,7 +17,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // api is a handler over a node of its own, called without a network.
@@ -125,7 +125,7 @@ func checkProblem(t testing.TB, body []byte, status int, slug, field, states str
 	if err := dec.Decode(&p); err != nil {
 		t.Fatalf("%v in %s", err, body)
 	}
-	expect.Equal(t, "problem", p, document{problems.Type + slug, http.StatusText(status), p.Detail, field, status})
+	expect.Equal(t, "problem", p, document{web.ProblemType + slug, http.StatusText(status), p.Detail, field, status})
 	if !substr.InOrder(p.Detail, states) {
 		t.Errorf("detail %q, want it to state %q", p.Detail, states)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/inspector"
-	"github.com/jatah-io/jatah/internal/web/millis"
+	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -112,12 +112,12 @@ func (h *Handler) broadcastBans(
 
 // banBody is a key that one node has banned or denied.
 type banBody struct {
-	Rule    string          `json:"rule"`
-	Key     client.Key      `json:"key"`
-	Node    string          `json:"node"`
-	Left    millis.Duration `json:"left_ms"` // of the ban; 0: it is not banned now
-	Level   int             `json:"level"`
-	Denials int             `json:"denials"` // since the last ban
+	Rule    string     `json:"rule"`
+	Key     client.Key `json:"key"`
+	Node    string     `json:"node"`
+	Left    web.Millis `json:"left_ms"` // of the ban; 0: it is not banned now
+	Level   int        `json:"level"`
+	Denials int        `json:"denials"` // since the last ban
 }
 
 // listBans lists the keys with a ban or with counted denials on all nodes, the longest ban first.
@@ -134,7 +134,7 @@ func (h *Handler) listBans(r *http.Request) (any, *problem) {
 	answered, missing := h.broadcastBans(r.Context(), q, func(node string, a banResponse) {
 		for _, x := range a.Bans {
 			key := client.Key(inspect.SplitKey(string(x.Key)))
-			all = append(all, banBody{x.Rule, key, node, millis.Duration{Duration: x.Left}, x.Level, x.Denials})
+			all = append(all, banBody{x.Rule, key, node, web.Millis{Duration: x.Left}, x.Level, x.Denials})
 		}
 	})
 	slices.SortStableFunc(all, func(a, b banBody) int {

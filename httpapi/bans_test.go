@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/internal/web/millis"
+	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -54,7 +54,7 @@ func (a *api) bans(query string) listed {
 
 // firstBan is how the API lists the first ban of a key.
 func (a *api) firstBan(rule string, left time.Duration, key ...string) banBody {
-	return banBody{Rule: rule, Key: key, Node: a.node.Name(), Left: millis.Duration{Duration: left}, Level: 1}
+	return banBody{Rule: rule, Key: key, Node: a.node.Name(), Left: web.Millis{Duration: left}, Level: 1}
 }
 
 func TestBansAreListedAndLifted(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/render"
 )
 
 // serveBatch decides many takes, each on its own.
@@ -88,7 +88,7 @@ func (h *Handler) appendResults(s *scratch, headers bool) {
 // addHeaders adds s.heads to the JSON object that s.out ends with, unless there are none.
 func (h *Handler) addHeaders(s *scratch) {
 	values := s.heads.Values()
-	if *values == (fields.Values{}) {
+	if *values == (render.Values{}) {
 		return
 	}
 	s.out = append(s.out[:len(s.out)-1], `,"headers":`...)

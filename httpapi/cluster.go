@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 // cluster shows the leader, the membership view and the leases as this node sees them.
@@ -20,9 +20,9 @@ func (h *Handler) cluster(r *http.Request) (any, *problem) {
 func clusterOf(in inspect.Info) bodies.Cluster {
 	c := bodies.Cluster{
 		Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Partitions: in.Partitions,
-		Leader: in.Leader, Epoch: in.Epoch, Lease: millis.Duration{Duration: in.Lease},
-		HandoffTimeout: millis.Duration{Duration: in.HandoffTimeout},
-		Grace:          millis.Duration{Duration: in.Grace}, Handoffs: in.Handoffs,
+		Leader: in.Leader, Epoch: in.Epoch, Lease: web.Millis{Duration: in.Lease},
+		HandoffTimeout: web.Millis{Duration: in.HandoffTimeout},
+		Grace:          web.Millis{Duration: in.Grace}, Handoffs: in.Handoffs,
 		Members: make([]bodies.Member, len(in.Members)),
 	}
 	for i, m := range in.Members {
@@ -30,7 +30,7 @@ func clusterOf(in inspect.Info) bodies.Cluster {
 			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Redis: m.Redis, Version: m.Version,
 			Zone: m.Zone, State: m.State, Incarnation: m.Incarnation, Self: m.Self, Stateless: m.Stateless,
 			Partitions: m.Partitions, InView: m.InView, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
-			Unresponsive: m.Unresponsive, SinceContact: millis.Duration{Duration: m.SinceContact},
+			Unresponsive: m.Unresponsive, SinceContact: web.Millis{Duration: m.SinceContact},
 			Protocol: m.Protocol, Secrets: m.Secrets, Since: m.Since.UTC().Truncate(time.Second),
 		}
 	}

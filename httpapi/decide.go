@@ -8,13 +8,13 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/render"
 )
 
 // response is a whole response to a decision. body may belong to a pool.
 type response struct {
 	status int
-	head   *fields.Values
+	head   *render.Values
 	body   []byte
 }
 

@@ -18,8 +18,8 @@ import (
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
-	"github.com/jatah-io/jatah/internal/web/fields"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/web/render"
 )
 
 func TestDecisionsByteForByte(t *testing.T) {
@@ -148,7 +148,7 @@ func TestWaitsAreRoundedUp(t *testing.T) {
 		{time.Second, 1, "1000"}, {time.Second + 1, 2, "1001"}, {math.MaxInt64 - 1, 9223372037, "9223372036855"},
 		{jatah.Never, 9223372037, "null"},
 	} {
-		if s, ms := fields.CeilSeconds(row.d), string(fields.AppendMillis(nil, row.d)); s != row.seconds || ms != row.millis {
+		if s, ms := render.CeilSeconds(row.d), string(render.AppendMillis(nil, row.d)); s != row.seconds || ms != row.millis {
 			t.Errorf("%d ns: %d s, %s ms, want %d, %s", row.d, s, ms, row.seconds, row.millis)
 		}
 	}
@@ -172,7 +172,7 @@ func TestDifferentKeysAreCountedApart(t *testing.T) {
 	}
 	// A string that imitates a joined array is not that array.
 	for i, parts := range [][]string{{"aa", "b"}, {"r", ""}, {"", ""}} {
-		w := a.take(fmt.Sprintf(`{"limit":"x","key":%s}`, problems.AppendString(nil, jatah.Key(parts...))))
+		w := a.take(fmt.Sprintf(`{"limit":"x","key":%s}`, web.AppendJSONString(nil, jatah.Key(parts...))))
 		if w.Code != 200 {
 			t.Errorf("imitation %d of %q was counted with it", i, parts)
 		}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // newChunked makes a request whose length is not known beforehand.
@@ -237,7 +237,7 @@ func FuzzJSONStringsAreReadBack(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		b := problems.AppendString(nil, s)
+		b := web.AppendJSONString(nil, s)
 		var got string
 		if err := json.Unmarshal(b, &got); err != nil || !utf8.Valid(b) {
 			t.Fatalf("AppendString(%q) = %s (%v), want JSON in UTF-8", s, b, err)

@@ -13,8 +13,8 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 // maxExplainedBans is how many bans of one node an explanation names.
@@ -90,7 +90,7 @@ func (h *Handler) explanationsOf(key string, all *inspect.Explanations) bodies.E
 			Quota: e.Quota, Source: e.Source, Plan: e.Plan,
 			Blocked: e.Blocked, DryRun: e.DryRun, InUse: e.InUse, Unresponsive: e.Unresponsive,
 			Remaining: e.Remaining, Burst: e.Burst, Spent: e.Spent, Held: e.Held, Rates: rateUsagesOf(e.Rates),
-			RetryAfter: millis.Duration{Duration: e.RetryAfter}, ResetAfter: millis.Duration{Duration: e.ResetAfter},
+			RetryAfter: web.Millis{Duration: e.RetryAfter}, ResetAfter: web.Millis{Duration: e.ResetAfter},
 			LastDenied: e.LastDenied.UTC(), LastCost: e.LastCost, Denials: e.Denials, Text: e.Text,
 		}
 		if t := e.Block; t != nil {

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/web/forwardauth"
+	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -40,11 +40,35 @@ func forwardAuthPrefix(r *http.Request) string {
 // middleware.Config.Before to keep bans and counters too.
 func (h *Handler) SetRuleSet(set *middleware.RuleSet) error {
 	if set != nil {
-		if err := forwardauth.Check((*jatah.Node)(h.node), set); err != nil {
+		if err := h.checkRules(set); err != nil {
 			return err
 		}
 	}
 	h.ruleSet.Store(set)
+	return nil
+}
+
+// checkRules rejects a rule that holds permits, has a queue, or charges or refunds afterwards. A proxy asks once,
+// before it passes a request on, so the node can neither delay the request nor see how it ends.
+func (h *Handler) checkRules(rules *middleware.RuleSet) error {
+	for _, r := range rules.Config().Rules {
+		for _, u := range r.Limits {
+			l, err := h.node.Resolve(u.Limit)
+			defined := err == nil // the limit may have been removed since the rules were built
+			switch {
+			case defined && l.Limit().Queued():
+				return fmt.Errorf("%w: rule %q uses the limit %q, which has a queue, and a proxy does not wait: "+
+					"use a limit without a queue", middleware.ErrConfig, r.Name, u.Limit)
+			case u.Counts != nil || len(u.After) > 0:
+				return fmt.Errorf("%w: rule %q charges for the limit %q when a request is over, "+
+					"which forward auth does not see: use the middleware", middleware.ErrConfig, r.Name, u.Limit)
+			case defined && l.Limit().Algorithm == spec.Concurrency:
+				return fmt.Errorf("%w: rule %q uses the limit %q, which counts requests in flight, "+
+					"but forward auth does not see when a request ends: use a limit that has a rate, or the middleware",
+					middleware.ErrConfig, r.Name, u.Limit)
+			}
+		}
+	}
 	return nil
 }
 

@@ -14,8 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/web/denials"
-	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/render"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -65,10 +64,10 @@ type Handler struct {
 	mux       *http.ServeMux
 	singles   scratchPool
 	batches   scratchPool
-	denialLog *denials.Log // nil: denials are not logged
-	json      []string     // Content-Type, shared by all responses
+	denialLog *render.DenialLog // nil: denials are not logged
+	json      []string          // Content-Type, shared by all responses
 	ruleSet   atomic.Pointer[middleware.RuleSet]
-	texts     fields.Cache[limitText]
+	texts     render.Cache[limitText]
 	take      http.HandlerFunc
 	batch     http.HandlerFunc
 	gate      gatekeeper
@@ -92,7 +91,7 @@ func New(n *jatah.Node, cfg Config) *Handler {
 		json: []string{"application/json"},
 	}
 	if cfg.LogDenials {
-		h.denialLog = denials.New(cfg.Logger, 0)
+		h.denialLog = render.NewDenialLog(cfg.Logger, 0)
 	}
 	h.untrustedLog.Interval = time.Minute
 	h.gate.rejectionLog.Interval = time.Second

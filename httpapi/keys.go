@@ -16,8 +16,8 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
+	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/internal/web/millis"
 )
 
 // keysTimeout bounds the wait for the owners. It is shorter than an attempt of the Go client, so that the caller
@@ -73,7 +73,7 @@ func keysOf(limit string, page *inspector.KeyPage) bodies.KeyPage {
 	for i, k := range page.Keys {
 		parts := inspect.SplitKey(k.Key)
 		b.Keys[i] = bodies.KeyUsage{Key: parts, Plan: k.Plan, Used: k.Used, Remaining: k.Remaining,
-			Burst: k.Burst, ResetAfter: millis.Duration{Duration: k.ResetAfter}, ResetAt: k.ResetAt,
+			Burst: k.Burst, ResetAfter: web.Millis{Duration: k.ResetAfter}, ResetAt: k.ResetAt,
 			BillingDay: k.BillingDay, Rates: rateUsagesOf(k.Rates)}
 		if slices.ContainsFunc(parts, notUTF8) {
 			b.Keys[i].KeyQuery = url.Values{"key": parts}.Encode()

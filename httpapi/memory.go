@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/auth"
-	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
 // These numbers estimate what a connection holds, in bytes.
@@ -125,7 +125,7 @@ func closeOverloaded(nc net.Conn) {
 
 // writeLastResponse writes a problem to an HTTP/1 connection on which no handler runs.
 func writeLastResponse(nc net.Conn, header http.Header, p *problem) {
-	header.Set("Content-Type", problems.ContentType)
+	header.Set("Content-Type", web.ProblemContentType)
 	body := append(appendProblem(nil, p), '\n')
 	resp := http.Response{
 		StatusCode: p.status, ProtoMajor: 1, ProtoMinor: 1, Close: true, Header: header,

@@ -13,7 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/recording"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // specOutline has the parts of openapi.yaml that repeat tables of this package.
@@ -62,7 +62,7 @@ func recordExchange(t testing.TB, served *http.Request, body string, w *httptest
 		Request:    recording.Message{Header: served.Header, Body: []byte(body)},
 		Status:     w.Code,
 		Response:   recording.Message{Header: w.Header(), Body: w.Body.Bytes()},
-		Accepted:   !bytes.Contains(w.Body.Bytes(), []byte(problems.Type)),
+		Accepted:   !bytes.Contains(w.Body.Bytes(), []byte(web.ProblemType)),
 	})
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // readPermit reads a request about permits, and finds its limit under its plan.
@@ -74,7 +74,7 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) *problem {
 // appendPermit appends a permit and closes the object. It rounds the time down, so the permit lives at least that long.
 func appendPermit(b []byte, id string, left time.Duration) []byte {
 	b = append(b, `,"permit":`...)
-	b = problems.AppendString(b, id)
+	b = web.AppendJSONString(b, id)
 	b = append(b, `,"expires_in_ms":`...)
 	b = strconv.AppendInt(b, left.Milliseconds(), 10)
 	return append(b, '}')
@@ -85,7 +85,7 @@ func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *node.Limiter,
 	if err != nil {
 		return h.permitProblem(err, string(b.limit))
 	}
-	body := append([]byte(`{"limit":`), problems.AppendString(nil, string(b.limit))...)
+	body := append([]byte(`{"limit":`), web.AppendJSONString(nil, string(b.limit))...)
 	body = appendEcho(append(body, `,"key":`...), b.echo)
 	h.writeBody(w, append(appendPermit(body, b.permit, left), '\n'))
 	return nil

@@ -14,8 +14,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/web/fields"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/web/render"
 )
 
 // maxListedNames bounds how many limits the detail of an unknown-limit problem lists.
@@ -200,13 +200,13 @@ func quote(s string) string {
 }
 
 func appendProblem(b []byte, p *problem) []byte {
-	b = problems.Append(b, p.slug, p.status, p.detail)
+	b = web.AppendProblem(b, p.slug, p.status, p.detail)
 	if p.field != "" {
 		b = append(b, `,"field":`...)
-		b = problems.AppendString(b, p.field)
+		b = web.AppendJSONString(b, p.field)
 	}
 	if p.reason != "" {
-		b = problems.AppendString(append(b, `,"reason":`...), p.reason)
+		b = web.AppendJSONString(append(b, `,"reason":`...), p.reason)
 	}
 	return append(b, '}')
 }
@@ -214,7 +214,7 @@ func appendProblem(b []byte, p *problem) []byte {
 func writeProblem(w http.ResponseWriter, p *problem) {
 	body := append(appendProblem(nil, p), '\n')
 	head := w.Header()
-	head.Set("Content-Type", problems.ContentType)
+	head.Set("Content-Type", web.ProblemContentType)
 	head.Set("Content-Length", strconv.Itoa(len(body)))
 	if p.allow != "" {
 		head.Set("Allow", p.allow)
@@ -223,7 +223,7 @@ func writeProblem(w http.ResponseWriter, p *problem) {
 		head.Set("WWW-Authenticate", p.challenge)
 	}
 	if p.retry > 0 {
-		head.Set("Retry-After", strconv.FormatInt(fields.CeilSeconds(p.retry), 10))
+		head.Set("Retry-After", strconv.FormatInt(render.CeilSeconds(p.retry), 10))
 	}
 	w.WriteHeader(p.status)
 	w.Write(body)

@@ -11,14 +11,14 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/userinput"
-	"github.com/jatah-io/jatah/internal/web/fields"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/web/render"
 )
 
 // limitText holds the parts of a response that depend only on the limit. It never changes.
 type limitText struct {
 	*hybrid.KeyLimit
-	heads      fields.Fixed
+	heads      render.Fixed
 	beforeKey  string // the JSON between "allowed" and the key
 	beforeCost string // the JSON between the key and the cost
 	inline     bool   // a request has defined the limit
@@ -27,13 +27,13 @@ type limitText struct {
 func newLimitText(l *hybrid.KeyLimit) *limitText {
 	text := &limitText{
 		KeyLimit:   l,
-		heads:      fields.FixedOf(l),
-		beforeKey:  `,"limit":` + string(problems.AppendString(nil, l.Name)) + `,"key":`,
+		heads:      render.FixedOf(l),
+		beforeKey:  `,"limit":` + string(web.AppendJSONString(nil, l.Name)) + `,"key":`,
 		beforeCost: `,"cost":`,
 		inline:     userinput.MeantAsDefinition(l.Name),
 	}
 	if l.Plan != "" {
-		text.beforeCost = `,"plan":` + string(problems.AppendString(nil, l.Plan)) + text.beforeCost
+		text.beforeCost = `,"plan":` + string(web.AppendJSONString(nil, l.Plan)) + text.beforeCost
 	}
 	return text
 }
@@ -60,12 +60,12 @@ func appendDecision(b []byte, text *limitText, d *hybrid.Decision, echo []byte, 
 	b = append(b, `,"remaining":`...)
 	b = strconv.AppendInt(b, d.Remaining, 10)
 	b = append(b, `,"retry_after_ms":`...)
-	b = fields.AppendMillis(b, retry)
+	b = render.AppendMillis(b, retry)
 	b = append(b, `,"reset_after_ms":`...)
-	b = fields.AppendMillis(b, d.ResetAfter)
+	b = render.AppendMillis(b, d.ResetAfter)
 	if d.Delay > 0 {
 		b = append(b, `,"delay_ms":`...)
-		b = fields.AppendMillis(b, d.Delay)
+		b = render.AppendMillis(b, d.Delay)
 	}
 	b = append(b, `,"mode":"`...)
 	b = append(b, d.Mode.String()...)
@@ -87,7 +87,7 @@ func appendDecision(b []byte, text *limitText, d *hybrid.Decision, echo []byte, 
 		b = append(b, `,"reason":"the key is blocked, and the block does not expire"`...)
 	default:
 		b = append(b, `,"reason":`...)
-		b = problems.AppendString(b, neverReason(text.KeyLimit, cost))
+		b = web.AppendJSONString(b, neverReason(text.KeyLimit, cost))
 	}
 	return append(b, '}')
 }
@@ -130,7 +130,7 @@ func appendEcho(b, echo []byte) []byte {
 
 // decisionHeaders writes the header values of a decision. wall is when it was made.
 func (c *Config) decisionHeaders(
-	v *fields.Set, text *limitText, d *hybrid.Decision, length int, wall func() time.Time,
+	v *render.HeaderSet, text *limitText, d *hybrid.Decision, length int, wall func() time.Time,
 ) {
 	var retry time.Duration
 	if !d.OK {
@@ -141,7 +141,7 @@ func (c *Config) decisionHeaders(
 }
 
 // fields are the headers that decisions have.
-func (c *Config) fields() fields.Options {
-	return fields.Options{OmitRateLimit: c.OmitRateLimit, OmitXRateLimit: c.OmitXRateLimit, Legacy: c.Legacy,
+func (c *Config) fields() render.HeaderOptions {
+	return render.HeaderOptions{OmitRateLimit: c.OmitRateLimit, OmitXRateLimit: c.OmitXRateLimit, Legacy: c.Legacy,
 		ResetEpoch: c.ResetEpoch}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
-	"github.com/jatah-io/jatah/internal/web/fields"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/web/render"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -27,24 +27,24 @@ func referenceDecision(b []byte, t *hybrid.KeyLimit, d *hybrid.Decision, echo []
 	b = append(b, `{"allowed":`...)
 	b = strconv.AppendBool(b, d.OK)
 	b = append(b, `,"limit":`...)
-	b = problems.AppendString(b, t.Name)
+	b = web.AppendJSONString(b, t.Name)
 	b = append(b, `,"key":`...)
 	b = appendEcho(b, echo)
 	if t.Plan != "" {
 		b = append(b, `,"plan":`...)
-		b = problems.AppendString(b, t.Plan)
+		b = web.AppendJSONString(b, t.Plan)
 	}
 	b = append(b, `,"cost":`...)
 	b = strconv.AppendInt(b, cost, 10)
 	b = append(b, `,"remaining":`...)
 	b = strconv.AppendInt(b, d.Remaining, 10)
 	b = append(b, `,"retry_after_ms":`...)
-	b = fields.AppendMillis(b, retry)
+	b = render.AppendMillis(b, retry)
 	b = append(b, `,"reset_after_ms":`...)
-	b = fields.AppendMillis(b, d.ResetAfter)
+	b = render.AppendMillis(b, d.ResetAfter)
 	if d.Delay > 0 {
 		b = append(b, `,"delay_ms":`...)
-		b = fields.AppendMillis(b, d.Delay)
+		b = render.AppendMillis(b, d.Delay)
 	}
 	b = append(b, `,"mode":"`...)
 	b = append(b, d.Mode.String()...)
@@ -56,7 +56,7 @@ func referenceDecision(b []byte, t *hybrid.KeyLimit, d *hybrid.Decision, echo []
 	}
 	if retry == jatah.Never {
 		b = append(b, `,"reason":`...)
-		b = problems.AppendString(b, neverReason(t, cost))
+		b = web.AppendJSONString(b, neverReason(t, cost))
 	}
 	return append(b, '}')
 }
@@ -64,14 +64,14 @@ func referenceDecision(b []byte, t *hybrid.KeyLimit, d *hybrid.Decision, echo []
 // referenceHeads are the headers of a decision, each rendered from the definition.
 func referenceHeads(
 	c *Config, t *hybrid.KeyLimit, d *hybrid.Decision, length int, wall func() time.Time,
-) *fields.Values {
+) *render.Values {
 	retry := max(1, d.RetryAfter)
 	if d.OK {
 		retry = 0
 	}
-	var s fields.Set
+	var s render.HeaderSet
 	s.Begin(length, retry)
-	s.Add(c.fields(), wall, fields.Item{Limit: t, Decision: d})
+	s.Add(c.fields(), wall, render.Item{Limit: t, Decision: d})
 	return s.Values()
 }
 
@@ -120,7 +120,7 @@ func TestPreparedAnswersAreThoseOfTheReference(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	echoes := []string{`"u1"`, `""`, `"\u0000é"`, "\"\xff\xe9\"", `["a", "b"]`, "[\n\"a\\\"\",\t\"\xc3\"]"}
 	wall := func() time.Time { return time.Unix(1_000_000, 1) }
-	var s fields.Set // used again, as in a handler
+	var s render.HeaderSet // used again, as in a handler
 	for range scale.Times(3000) {
 		keyLimit, d := anyKeyLimit(rng), anyDecision(rng)
 		f, echo, cost := newLimitText(keyLimit), []byte(echoes[rng.IntN(len(echoes))]),

@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // reserve holds the costs of the take or the takes in s.in. The response's body is s.out.
@@ -52,7 +52,7 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (resp respo
 	s.out = appendUnclosed(s.out[:0], &r, s.items, asList)
 	if r.OK {
 		left := min(max(0, time.Until(reservation.Expires())), ttl)
-		s.out = problems.AppendString(append(s.out, `,"reservation":`...), reservation.ID())
+		s.out = web.AppendJSONString(append(s.out, `,"reservation":`...), reservation.ID())
 		s.out = strconv.AppendInt(append(s.out, `,"expires_in_ms":`...), left.Milliseconds(), 10)
 	}
 	s.out = append(s.out, "}\n"...)

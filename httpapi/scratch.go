@@ -6,13 +6,13 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/render"
 )
 
 // scratch is the memory of one request, reused by others once it was answered.
 type scratch struct {
 	in, out    []byte
-	heads      fields.Set
+	heads      render.HeaderSet
 	idempotent node.Idempotent // the calls under the request's Idempotency-Key, if it has one
 
 	// For a batch or take-all.

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/render"
 )
 
 // policyItem is a structured-field item after RFC 9651: a string with the integer parameters q and w.
@@ -23,7 +23,7 @@ func FuzzNamesSurviveAsStructuredFieldStrings(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, name string, count, burst int64) {
 		l := &hybrid.KeyLimit{Capacity: max(0, burst), Spec: spec.Spec{Name: name, Rate: jatah.PerHour(max(0, count))}}
-		policy := string(fields.AppendPolicy(nil, l))
+		policy := string(render.AppendPolicy(nil, l))
 		item := policyItem.FindStringSubmatch(policy)
 		if item == nil {
 			t.Fatalf("policy = %q, want one structured-field item", policy)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/web/fields"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/web/render"
 )
 
 // decideAll makes the decision about all takes in s.in together. The response's body is s.out.
@@ -79,7 +79,7 @@ func appendAll(b []byte, r *node.Result, items []item) []byte {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = problems.AppendString(b, name)
+		b = web.AppendJSONString(b, name)
 	}
 	b = append(b, `],"results":[`...)
 	for i := range items {
@@ -94,7 +94,7 @@ func appendAll(b []byte, r *node.Result, items []item) []byte {
 // tightest picks the decision for the headers: the longest denial, or else the fewest tokens left. That is the
 // limit by which a client has to pace itself.
 func tightest(r *node.Result, items []item) (at int) {
-	of := func(i int) fields.Item { return fields.Item{Limit: items[i].text.KeyLimit, Decision: &r.Decisions[i]} }
+	of := func(i int) render.Item { return render.Item{Limit: items[i].text.KeyLimit, Decision: &r.Decisions[i]} }
 	for i := range r.Decisions {
 		if of(i).Tighter(of(at)) {
 			at = i

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/render"
 )
 
 const (
@@ -43,7 +43,7 @@ func topOf(t *inspect.Top) bodies.Top {
 	b := bodies.Top{Limits: make([]bodies.TopLimit, len(t.Limits)), Answered: append([]string{}, t.Answered...),
 		Missing: append([]string{}, t.Missing...)}
 	for i, l := range t.Limits {
-		b.Limits[i] = bodies.TopLimit{Limit: l.Limit, SpanMS: fields.CeilDiv(l.Span, time.Millisecond), Sample: l.Sample,
+		b.Limits[i] = bodies.TopLimit{Limit: l.Limit, SpanMS: render.CeilDiv(l.Span, time.Millisecond), Sample: l.Sample,
 			Used: topKeysOf(l.Used), Denied: topKeysOf(l.Denied)}
 	}
 	return b

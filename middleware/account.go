@@ -3,7 +3,7 @@ package middleware
 import (
 	"errors"
 
-	"github.com/jatah-io/jatah/internal/web/syntax"
+	"github.com/jatah-io/jatah/internal/userinput"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
@@ -50,5 +50,5 @@ func (s Source) check(client *clientip.Resolver) error {
 		return errors.New("the header " + *s.header + " is read only from a trusted proxy, and none is trusted: " +
 			"name your proxies in Config.Client (trusted_proxies)")
 	}
-	return syntax.CheckHeader(*s.header)
+	return userinput.CheckHeader(*s.header)
 }

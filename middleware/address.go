@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/web/networks"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // Address matches clients in the given networks. Each is an address, a CIDR prefix such as "2001:db8:a::/48", or one of
@@ -18,14 +18,14 @@ import (
 // from anywhere. It is therefore never exempt, and it is charged both to a rule that limits a network and to the rule
 // that would apply otherwise. If that leaves more than five conditions open, the request gets 400.
 func Address(list ...string) Condition {
-	set, err := networks.ParseClients(list...)
+	set, err := web.ParseClientNetworks(list...)
 	if err != nil {
 		err = fmt.Errorf("the address %w", err)
 	}
 	isInside := ambiguity("is in " + strings.Join(list, " "))
 	return Condition{term: term{kind: hasAddress, networks: set, err: err}, holds: func(q *Request) bool {
 		if client := q.Client(); q.clientKnown {
-			return set.Contains(networks.Untranslated(client))
+			return set.Contains(web.Untranslated(client))
 		}
 		holds := q.assumes(isInside) // one variant is inside and one outside, and the limits of both apply
 		if errors.Is(q.readErr, errTooManyVariants) {

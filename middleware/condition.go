@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/normalize"
-	"github.com/jatah-io/jatah/internal/web/syntax"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // A Condition selects the requests that a rule matches. To write your own, use [ConditionFunc].
@@ -40,7 +40,7 @@ func Authenticated() Condition {
 // HasHeader matches if the header is present and not empty.
 func HasHeader(name string) Condition {
 	name = http.CanonicalHeaderKey(name)
-	t := newTerm(hasHeader, syntax.CheckHeader, name)
+	t := newTerm(hasHeader, userinput.CheckHeader, name)
 	return Condition{term: t, holds: func(q *Request) bool {
 		q.freePreflight = q.freePreflight && name != preflightHeader
 		return q.anyLine(name, func(line string) bool { return line != "" })
@@ -52,7 +52,7 @@ func HasHeader(name string) Condition {
 func HeaderIs(name, value string) Condition {
 	name = http.CanonicalHeaderKey(name)
 	plain := normalizeHeader(name, value)
-	t := newTerm(hasHeader, syntax.CheckHeader, name)
+	t := newTerm(hasHeader, userinput.CheckHeader, name)
 	t.equals = &value
 	return Condition{term: t, holds: func(q *Request) bool {
 		holds := q.anyLine(name, func(line string) bool {
@@ -71,7 +71,7 @@ func HeaderIs(name, value string) Condition {
 
 // HasCookie matches if the cookie is present and not empty.
 func HasCookie(name string) Condition {
-	t := newTerm(hasCookie, syntax.CheckCookie, name)
+	t := newTerm(hasCookie, userinput.CheckCookie, name)
 	return Condition{term: t, holds: func(q *Request) bool { return q.hasCookie(name) }}
 }
 
@@ -88,7 +88,7 @@ func Method(methods ...string) Condition {
 	if slices.Contains(methods, http.MethodGet) {
 		methods = append(methods, http.MethodHead)
 	}
-	t := newTerm(hasMethod, syntax.CheckMethod, methods...)
+	t := newTerm(hasMethod, userinput.CheckMethod, methods...)
 	return Condition{term: t, holds: func(q *Request) bool {
 		q.freePreflight = q.freePreflight && !slices.Contains(methods, http.MethodOptions)
 		return slices.Contains(methods, q.method())
@@ -103,7 +103,7 @@ func Method(methods ...string) Condition {
 // Servers disagree about ".." and the encoded slash %2F. If the choice of rule depends on how these are read, the
 // request gets 400. To allow encoded slashes, list both forms: Path("/projects/*/export", "/projects/*/*/export").
 func Path(patterns ...string) Condition {
-	t := newTerm(hasPath, syntax.CheckPath, patterns...)
+	t := newTerm(hasPath, userinput.CheckPath, patterns...)
 	return Condition{term: t, holds: func(q *Request) bool {
 		holds := q.matchesAnyPath(patterns)
 		if !q.negated || q.hasPlainSlashes() {

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"github.com/jatah-io/jatah/internal/web/cors"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 const preflightHeader = "Access-Control-Request-Method"
@@ -23,7 +23,7 @@ func (q *Request) preflight() bool {
 	if len(q.methodOverrides()) > 0 {
 		return false
 	}
-	return !cors.Forged(q.Header)
+	return !web.ForgedPreflight(q.Header)
 }
 
 // mayBeCredential reports whether a header in a key may be something like an API key. The headers that a browser adds

@@ -309,7 +309,7 @@ func TestCountingTheKnownByTheirAddressIsWarnedOfOnce(t *testing.T) {
 	})
 }
 
-// Package denials tests the format and the rate of the lines.
+// Package render tests the format and the rate of the lines.
 func TestDenialsAreLogged(t *testing.T) {
 	inBubble(t, threeAnHour, func(t *testing.T, node *jatah.Node) {
 		var log bytes.Buffer

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/web/syntax"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // A KeyPart is one part of a key. A rule does not match a request that lacks one of its parts. To write your own, use
@@ -89,7 +89,7 @@ func (q *Request) formatClient() string {
 // with two different values counts for both. With more it gets 400.
 func ByHeader(name string) KeyPart {
 	name = http.CanonicalHeaderKey(name)
-	t := newTerm(hasHeader, syntax.CheckHeader, name)
+	t := newTerm(hasHeader, userinput.CheckHeader, name)
 	return claimedPart(t, func(q *Request) (string, bool) {
 		v := q.headerValue(name)
 		q.freePreflight = q.freePreflight && !mayBeCredential(name, v)
@@ -100,7 +100,7 @@ func ByHeader(name string) KeyPart {
 // ByCookie is the value of a cookie, such as a session ID, without quotes and escapes. The notes on invented and
 // repeated values in [ByHeader] apply here too.
 func ByCookie(name string) KeyPart {
-	t := newTerm(hasCookie, syntax.CheckCookie, name)
+	t := newTerm(hasCookie, userinput.CheckCookie, name)
 	return claimedPart(t, func(q *Request) (string, bool) {
 		v := q.cookie(name)
 		return v, v != ""

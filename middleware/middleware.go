@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/jatah-io/jatah/internal/web/cors"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // requestState is the middleware's memory for one request. It is reused only if no handler has seen it, because a
@@ -69,7 +69,7 @@ func (rs *RuleSet) Middleware(next http.Handler) http.Handler {
 		v := &f.verdict
 		rs.decide(r.Context(), v, &f.work, &f.request)
 		if f.request.skippedRule != nil && len(v.Takes) == 0 {
-			w = &cors.Bodyless{ResponseWriter: w}
+			w = &web.Bodyless{ResponseWriter: w}
 		}
 		switch {
 		case v.rule == nil:

@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/web/syntax"
+	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // ByQuery is the value of a query parameter, such as an API key, without its escapes. As with [ByHeader], case matters,
@@ -17,7 +17,7 @@ import (
 // Frameworks also disagree about a value with a broken escape or with an unescaped ; or #, so that request gets 400.
 func ByQuery(name string) KeyPart {
 	field := Query(name)
-	return claimedPart(newTerm(hasQuery, syntax.CheckParameter, name), func(q *Request) (string, bool) {
+	return claimedPart(newTerm(hasQuery, userinput.CheckParameter, name), func(q *Request) (string, bool) {
 		values, err := field.queryValues(q.rawQuery)
 		if err != nil {
 			q.readErr = err

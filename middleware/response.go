@@ -11,8 +11,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/web/fields"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/web/render"
 )
 
 // Response configures a rule's denials and rate limit headers.
@@ -58,16 +58,16 @@ func (a *Response) check(rule string) error {
 // hidesLimits reports whether the response has no rate limit headers, and so must not name a limit elsewhere.
 func (a *Response) hidesLimits() bool { return a.OmitRateLimit && a.OmitXRateLimit && !a.Legacy }
 
-func (a *Response) fields() fields.Options {
-	return fields.Options{
+func (a *Response) fields() render.HeaderOptions {
+	return render.HeaderOptions{
 		OmitRateLimit: a.OmitRateLimit, OmitXRateLimit: a.OmitXRateLimit, Legacy: a.Legacy, ResetEpoch: a.ResetEpoch,
 	}
 }
 
 // scratch is pooled memory for rendering a response.
 type scratch struct {
-	set   fields.Set
-	items [4]fields.Item
+	set   render.HeaderSet
+	items [4]render.Item
 	body  []byte
 }
 
@@ -79,7 +79,7 @@ func decided(d *jatah.Decision) bool {
 
 // render builds the values of the rate limit headers. A rule in dry run sends none, because clients that obey the
 // headers would slow down for a limit that is not enforced.
-func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Values {
+func (v *Verdict) render(s *scratch, length int, wait time.Duration) *render.Values {
 	s.set.Begin(length, wait)
 	if v.rule.DryRun {
 		return s.set.Values()
@@ -90,7 +90,7 @@ func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Val
 	for i := range v.Takes {
 		if t := &v.Takes[i]; decided(&t.Decision) {
 			one = t
-			items = append(items, fields.Item{Limit: t.keyLimit(), Decision: (*hybrid.Decision)(&t.Decision)})
+			items = append(items, render.Item{Limit: t.keyLimit(), Decision: (*hybrid.Decision)(&t.Decision)})
 		}
 	}
 	if len(items) == 1 && one.limiter != nil {
@@ -101,8 +101,8 @@ func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Val
 	return s.set.Values()
 }
 
-func fixedOf(t *hybrid.KeyLimit) *fields.Fixed {
-	f := fields.FixedOf(t)
+func fixedOf(t *hybrid.KeyLimit) *render.Fixed {
+	f := render.FixedOf(t)
 	return &f
 }
 
@@ -124,7 +124,7 @@ func (v *Verdict) SetHeaders(head http.Header) {
 		wait = v.wait()
 	}
 	v.markBlocked(head)
-	problems.Expose(head, v.header)
+	web.Expose(head, v.header)
 	s := v.set.scratch.Get().(*scratch)
 	v.render(s, -1, wait).Merge(head, v.rule.response.fields())
 	v.set.scratch.Put(s)
@@ -133,7 +133,7 @@ func (v *Verdict) SetHeaders(head http.Header) {
 // markBlocked tells the client that the denial may end long before its Retry-After.
 func (v *Verdict) markBlocked(head http.Header) {
 	if v.Blocked {
-		head.Set(problems.BlockedHeader, "true")
+		head.Set(web.BlockedHeader, "true")
 	}
 }
 
@@ -156,8 +156,8 @@ func (v *Verdict) Deny(w http.ResponseWriter, r *http.Request) {
 		delete(head, name)
 	}
 	v.markBlocked(head)
-	problems.Expose(head, v.header)
-	problems.ShareDenial(head, v.header)
+	web.Expose(head, v.header)
+	web.ShareDenial(head, v.header)
 	if a.Handler != nil && v.Err == nil && !v.Unavailable() {
 		v.render(s, -1, wait).Merge(head, a.fields())
 		denial := &writer{ResponseWriter: w, defaultStatus: status}
@@ -168,7 +168,7 @@ func (v *Verdict) Deny(w http.ResponseWriter, r *http.Request) {
 	head["Content-Type"] = v.set.problem
 	s.body = v.appendProblem(s.body[:0], status, wait)
 	v.render(s, len(s.body), wait).Merge(head, a.fields())
-	if problems.WritePage(w, r, status) {
+	if web.WriteDenialPage(w, r, status) {
 		return
 	}
 	w.WriteHeader(status)
@@ -223,19 +223,19 @@ func (v *Verdict) wait() time.Duration {
 func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte {
 	switch {
 	case errors.Is(v.Err, ErrRequest):
-		return append(problems.Append(b, slugBad, status, badDetail(v.Err)), "}\n"...)
+		return append(web.AppendProblem(b, slugBad, status, badDetail(v.Err)), "}\n"...)
 	case v.Unavailable():
-		b = problems.Append(b, slugUnavailable, status, problems.DetailUnavailable)
-		return append(fields.AppendMillis(append(b, `,"retry_after_ms":`...), wait), "}\n"...)
+		b = web.AppendProblem(b, slugUnavailable, status, web.DetailUnavailable)
+		return append(render.AppendMillis(append(b, `,"retry_after_ms":`...), wait), "}\n"...)
 	case v.Blocked:
-		b = problems.Append(b, slugLimited, status, problems.DetailBlocked)
+		b = web.AppendProblem(b, slugLimited, status, web.DetailBlocked)
 		b = append(b, `,"blocked":true`...)
 	case v.inFlight():
-		b = problems.Append(b, slugInFlight, status, "Too many concurrent requests; try again when one has finished.")
+		b = web.AppendProblem(b, slugInFlight, status, "Too many concurrent requests; try again when one has finished.")
 	case wait == jatah.Never:
-		b = problems.Append(b, slugLimited, status, problems.DetailNever)
+		b = web.AppendProblem(b, slugLimited, status, web.DetailNever)
 	default:
-		b = problems.Append(b, slugLimited, status, problems.DetailLimited)
+		b = web.AppendProblem(b, slugLimited, status, web.DetailLimited)
 	}
 	if cost := v.cost(); cost > 0 {
 		b = strconv.AppendInt(append(b, `,"cost":`...), cost, 10)
@@ -246,12 +246,12 @@ func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte
 			if i > 0 {
 				b = append(b, ',')
 			}
-			b = problems.AppendString(b, name)
+			b = web.AppendJSONString(b, name)
 		}
 		b = append(b, ']')
 	}
 	b = append(b, `,"retry_after_ms":`...)
-	b = fields.AppendMillis(b, wait)
+	b = render.AppendMillis(b, wait)
 	return append(b, "}\n"...)
 }
 

@@ -12,9 +12,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/web/denials"
-	"github.com/jatah-io/jatah/internal/web/fields"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/web/render"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
@@ -59,8 +58,8 @@ type RuleSet struct {
 	client  *clientip.Resolver
 	rules   []*rule
 	log     *slog.Logger
-	denials *denials.Log // nil: denials are not logged
-	start   time.Time    // the epoch for times of bans and preflights
+	denials *render.DenialLog // nil: denials are not logged
+	start   time.Time         // the epoch for times of bans and preflights
 
 	bans       *banTable
 	preflights *preflightBuckets
@@ -70,7 +69,7 @@ type RuleSet struct {
 	hasSoftLimit bool // some rule has one
 	statePool    sync.Pool
 	scratch      sync.Pool
-	headerCache  fields.Cache[fields.Fixed] // cached header values of limits
+	headerCache  render.Cache[render.Fixed] // cached header values of limits
 	noStore      []string                   // values of headers that all denials share
 	problem      []string
 }
@@ -89,7 +88,7 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 		bans:       newBanTable(maxBans),
 		preflights: new(preflightBuckets),
 		noStore:    []string{"no-store"},
-		problem:    []string{problems.ContentType},
+		problem:    []string{web.ProblemContentType},
 	}
 	before := map[string]*counters{}
 	if b := cfg.Before; b != nil {
@@ -102,7 +101,7 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 		rs.cfg.Before = nil // or a chain of reloads would never be freed
 	}
 	if cfg.LogDenials {
-		rs.denials = denials.New(rs.log, 0)
+		rs.denials = render.NewDenialLog(rs.log, 0)
 	}
 	rs.statePool.New = func() any { return new(requestState) }
 	rs.scratch.New = func() any { return new(scratch) }

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/internal/normalize"
-	"github.com/jatah-io/jatah/internal/web/networks"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // A term describes what a condition or a key part requires of a request, so that New can check a rule.
@@ -14,7 +14,7 @@ type term struct {
 	kind     termKind
 	values   []string     // paths, methods, or the name of a header, cookie or parameter; one of them must match
 	equals   *string      // the value that a header must have; nil: any
-	networks networks.Set // of hasAddress
+	networks web.Networks // of hasAddress
 	terms    []term       // the operands of isNot and isAny
 	err      error        // why the constructor's arguments are invalid
 }

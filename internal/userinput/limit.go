@@ -1,5 +1,6 @@
 // Package userinput parses numbers and one-line limit definitions, such as "100/min,burst=20", and suggests
 // corrections. Files, flags and requests all use it, so they share one grammar.
+// It also checks the paths and header names in rules.
 package userinput
 
 import (

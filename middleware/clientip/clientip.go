@@ -8,7 +8,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/web/networks"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // ErrConfig is wrapped by the errors for an invalid configuration.
@@ -52,7 +52,7 @@ type Config struct {
 
 // Resolver finds the clients of requests. It is safe for concurrent use. Use New; the zero value is not valid.
 type Resolver struct {
-	proxies   networks.Set
+	proxies   web.Networks
 	unix      bool
 	header    string
 	bits      int
@@ -62,7 +62,7 @@ type Resolver struct {
 
 // New returns a Resolver. Errors wrap ErrConfig.
 func New(c Config) (*Resolver, error) {
-	proxies, err := networks.NewSet(c.TrustedProxies)
+	proxies, err := web.NewNetworks(c.TrustedProxies)
 	if err != nil {
 		return nil, &proxyError{err}
 	}
@@ -153,7 +153,7 @@ func (r *Resolver) Key(a netip.Addr) string {
 	if !a.IsValid() {
 		return Unknown
 	}
-	a = networks.Untranslated(a) // by their /64, all clients behind a translator would share one key
+	a = web.Untranslated(a) // by their /64, all clients behind a translator would share one key
 	var buf [64]byte
 	if a.Is4() || r.bits == 128 {
 		return string(a.AppendTo(buf[:0]))

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 
-	"github.com/jatah-io/jatah/internal/web/networks"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 func TestParseProxies(t *testing.T) {
@@ -79,7 +79,7 @@ func TestProxySetHoldsWhatItsNetworksHold(t *testing.T) {
 			a := addr()
 			list[i] = netip.PrefixFrom(a, a.BitLen()-rnd.IntN(min(a.BitLen(), 112)/4)).Masked()
 		}
-		set, err := networks.NewSet(list)
+		set, err := web.NewNetworks(list)
 		if err != nil {
 			t.Fatal(err)
 		}

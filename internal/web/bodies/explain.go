@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/web/millis"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // Explanations is the response of GET /v1/explain.
@@ -44,8 +44,8 @@ type Explanation struct {
 	Burst        int64            `json:"burst"`
 	Spent        int64            `json:"spent"`
 	Held         int64            `json:"held"`           // tokens of open reservations, or permits
-	RetryAfter   millis.Duration  `json:"retry_after_ms"` // for that request, with blocks and parents
-	ResetAfter   millis.Duration  `json:"reset_after_ms"`
+	RetryAfter   web.Millis       `json:"retry_after_ms"` // for that request, with blocks and parents
+	ResetAfter   web.Millis       `json:"reset_after_ms"`
 	LastDenied   time.Time        `json:"last_denied,omitzero"`
 	LastCost     int64            `json:"last_cost"` // of the last denied request; 0 if unknown
 	Denials      int64            `json:"denials"`

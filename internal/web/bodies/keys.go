@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/web/millis"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // A KeyPage is one page of GET /v1/keys. Any page may be short or empty.
@@ -21,13 +21,13 @@ type KeyPage struct {
 
 // KeyUsage describes a key that is not full, in tokens or permits.
 type KeyUsage struct {
-	Key        client.Key      `json:"key"`
-	KeyQuery   string          `json:"key_query,omitempty"` // the key as a URL query, if it is not valid UTF-8
-	Plan       string          `json:"plan,omitempty"`
-	Used       int64           `json:"used"`
-	Remaining  int64           `json:"remaining"`
-	Burst      int64           `json:"burst"`
-	ResetAfter millis.Duration `json:"reset_after_ms"` // the time until the key is full; Never while it holds permits
+	Key        client.Key `json:"key"`
+	KeyQuery   string     `json:"key_query,omitempty"` // the key as a URL query, if it is not valid UTF-8
+	Plan       string     `json:"plan,omitempty"`
+	Used       int64      `json:"used"`
+	Remaining  int64      `json:"remaining"`
+	Burst      int64      `json:"burst"`
+	ResetAfter web.Millis `json:"reset_after_ms"` // the time until the key is full; Never while it holds permits
 
 	ResetAt    time.Time          `json:"reset_at,omitzero"`     // when Used is back at 0; zero for permits
 	BillingDay int                `json:"billing_day,omitempty"` // 0 unless the key has its own

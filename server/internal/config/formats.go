@@ -11,8 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/limitdecode"
 	"github.com/jatah-io/jatah/internal/nodeconfig"
 	"github.com/jatah-io/jatah/internal/userinput"
-	"github.com/jatah-io/jatah/internal/web/networks"
-	"github.com/jatah-io/jatah/internal/web/syntax"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // formats returns what the tags format refer to: checks, and descriptions that are too long for a tag.
@@ -38,11 +37,11 @@ func formats() map[string]decode.Format {
 
 		"proxies":      {Want: "addresses of your proxies, such as 10.0.0.0/8, 192.0.2.1, loopback or private"},
 		"rules":        {Want: "a list, each rule beginning with `- name: `"},
-		"header":       {Check: syntax.CheckHeader, Want: "the name of a header, such as X-Api-Key"},
-		"path":         {Check: syntax.CheckPath, Want: "paths such as /api/*"},
-		"method":       {Check: syntax.CheckMethod, Want: "methods such as POST"},
+		"header":       {Check: userinput.CheckHeader, Want: "the name of a header, such as X-Api-Key"},
+		"path":         {Check: userinput.CheckPath, Want: "paths such as /api/*"},
+		"method":       {Check: userinput.CheckMethod, Want: "methods such as POST"},
 		"header_match": {Check: checkHeaderMatch, Want: "headers such as X-Api-Key, or X-Env=test for one value"},
-		"cookie":       {Check: syntax.CheckCookie, Want: "names of cookies such as sid"},
+		"cookie":       {Check: userinput.CheckCookie, Want: "names of cookies such as sid"},
 		"network":      {Check: checkNetwork, Want: "addresses or networks such as 192.0.2.1 or 2001:db8::/32"},
 		"key":          {Check: checkKeyPart, Want: "parts of a key such as account, address or header:X-Api-Key"},
 		"plan":         {Check: checkPlan, Want: "the name of a plan, or header:X-Plan"},
@@ -56,11 +55,11 @@ func formats() map[string]decode.Format {
 // checkHeaderMatch accepts NAME and NAME=VALUE.
 func checkHeaderMatch(s string) error {
 	name, _, _ := strings.Cut(s, "=")
-	return syntax.CheckHeader(name)
+	return userinput.CheckHeader(name)
 }
 
 func checkNetwork(s string) error {
-	_, err := networks.Parse(s)
+	_, err := web.ParseNetworks(s)
 	return err
 }
 
@@ -75,11 +74,11 @@ func checkKeyPart(s string) error {
 	case slices.Contains(plainKeyParts, s):
 		return nil
 	case named && kind == "header":
-		return syntax.CheckHeader(name)
+		return userinput.CheckHeader(name)
 	case named && kind == "cookie":
-		return syntax.CheckCookie(name)
+		return userinput.CheckCookie(name)
 	case named && kind == "query":
-		return syntax.CheckParameter(name)
+		return userinput.CheckParameter(name)
 	case kind == "text" && name != "":
 		return nil
 	}
@@ -90,7 +89,7 @@ func checkKeyPart(s string) error {
 // checkPlan checks the form header:NAME. A plan's name is checked once the limits are known.
 func checkPlan(s string) error {
 	if header, ok := strings.CutPrefix(s, planHeaderPrefix); ok {
-		return syntax.CheckHeader(header)
+		return userinput.CheckHeader(header)
 	}
 	return nil
 }

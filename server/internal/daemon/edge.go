@@ -8,7 +8,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
-	"github.com/jatah-io/jatah/internal/web/forwardauth"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
 
@@ -70,7 +69,7 @@ func TryEdge(cfg config.Config, log *slog.Logger) error {
 	}
 	made, err := cfg.Edge.Open(node, nil, log, false)
 	if err == nil {
-		err = forwardauth.Check(node, made)
+		err = httpapi.New(node, httpapi.Config{}).SetRuleSet(made)
 	}
 	return errors.Join(err, node.Close())
 }

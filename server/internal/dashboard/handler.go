@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/server/internal/webui"
 )
 
@@ -73,9 +73,9 @@ func notFound(w http.ResponseWriter) {
 }
 
 func writeProblem(w http.ResponseWriter, slug string, status int, detail string) {
-	w.Header().Set("Content-Type", problems.ContentType)
+	w.Header().Set("Content-Type", web.ProblemContentType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
 	// An error means that the client is gone.
-	_, _ = w.Write(append(problems.Append(nil, slug, status, detail), "}\n"...))
+	_, _ = w.Write(append(web.AppendProblem(nil, slug, status, detail), "}\n"...))
 }

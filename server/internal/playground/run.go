@@ -5,7 +5,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/render"
 )
 
 // The timeline is divided into bars for the charts of requests, and into frames for the animation.
@@ -85,7 +85,7 @@ func (s scenario) run() (*result, error) {
 
 func (s scenario) figures(wait time.Duration) figures {
 	f := figures{
-		Recovery: bucket.Recovery(s.burst, s.rate).Seconds(), Wait: wait.Seconds(), RetryAfter: fields.CeilSeconds(wait),
+		Recovery: bucket.Recovery(s.burst, s.rate).Seconds(), Wait: wait.Seconds(), RetryAfter: render.CeilSeconds(wait),
 	}
 	if lasts := bucket.BurstDuration(s.burst, s.rate, s.demand); lasts != bucket.Never {
 		f.Lasts = lasts.Seconds()

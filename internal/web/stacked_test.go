@@ -1,4 +1,4 @@
-package stacked
+package web
 
 import (
 	"strings"

@@ -1,4 +1,4 @@
-package denials
+package render
 
 import (
 	"bytes"
@@ -53,7 +53,7 @@ func (p *page) read() []string {
 func TestOneLineASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, logger := newPage()
-		l := New(logger, 0)
+		l := NewDenialLog(logger, 0)
 		for i := range 100 {
 			l.Note("api", fmt.Sprint("user ", i), 1500*time.Microsecond)
 			l.Note("sms", "b", bucket.Never)
@@ -87,7 +87,7 @@ func TestOneLineASecond(t *testing.T) {
 func TestFloodsOfDenials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, logger := newPage()
-		l := New(logger, 10*time.Second)
+		l := NewDenialLog(logger, 10*time.Second)
 		var wg sync.WaitGroup
 		for range 8 {
 			wg.Go(func() {
@@ -125,13 +125,13 @@ func TestKeysAreHarmless(t *testing.T) {
 }
 
 func TestNilLogsNothing(t *testing.T) {
-	var l *Log
+	var l *DenialLog
 	l.Note("api", "a", time.Second)
 }
 
 func BenchmarkNote(b *testing.B) {
 	_, logger := newPage()
-	l := New(logger, time.Hour)
+	l := NewDenialLog(logger, time.Hour)
 	b.ReportAllocs()
 	for b.Loop() {
 		l.Note("api", "user:42", time.Second)
@@ -141,12 +141,12 @@ func BenchmarkNote(b *testing.B) {
 func TestAFloodOfDefinitionsSharesOneLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, logger := newPage()
-		log := New(logger, 0)
+		log := NewDenialLog(logger, 0)
 		for i := range 100 {
 			log.NoteInline(fmt.Sprint(i, "/h"), "k", time.Second)
 		}
 		log.Note("api", "k", time.Second)
-		time.Sleep(3 * Interval)
+		time.Sleep(3 * defaultLogInterval)
 		expect.Equal(t, "log", p.read()[maxInlineLimits:], []string{
 			"0s msg=denied limit=(inline) key=k retry_after=1s",
 			"0s msg=denied limit=api key=k retry_after=1s",

@@ -1,6 +1,4 @@
-// Package stacked merges the rate limit headers of limiters that are stacked on one response. It works on the text of
-// the headers, so that the middleware of the client can use it without linking the engine.
-package stacked
+package web
 
 import (
 	"iter"
@@ -10,9 +8,9 @@ import (
 	"strings"
 )
 
-// Lists appends to the lists RateLimit and RateLimit-Policy. Of two members with the same name, the one with less left
+// MergeLists appends to the lists RateLimit and RateLimit-Policy. Of two members with the same name, the one with less left
 // stays, together with its policy. Either value may be empty.
-func Lists(head http.Header, rateLimit, policy string) {
+func MergeLists(head http.Header, rateLimit, policy string) {
 	replaced := map[string]bool{}
 	mergeList(head, "Ratelimit", rateLimit, func(name, ours, theirs string) bool {
 		replaced[name] = lessRemaining(ours, theirs)

@@ -1,26 +1,23 @@
-// Package syntax checks the paths and names in rules, for the middleware and the configuration file alike.
-package syntax
+package userinput
 
 import (
 	"fmt"
 	"net/url"
 	"path"
 	"strings"
-
-	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // CheckPath rejects a pattern that middleware.Path would misread.
 func CheckPath(s string) error {
-	shown := userinput.Shorten(s)
+	shown := Shorten(s)
 	if !strings.HasPrefix(s, "/") || strings.ContainsAny(s, "?#") {
 		return fmt.Errorf("%q is not a path: it must begin with / and have no query", shown)
 	}
 	if unescaped, err := url.PathUnescape(s); err == nil && unescaped != s {
-		return fmt.Errorf("%q has an escape, but rules see unescaped paths: write %q", shown, userinput.Shorten(unescaped))
+		return fmt.Errorf("%q has an escape, but rules see unescaped paths: write %q", shown, Shorten(unescaped))
 	}
 	if clean := path.Clean(s); s != clean && s != clean+"/" {
-		return fmt.Errorf("%q is not clean, but rules see cleaned paths: write %q", shown, userinput.Shorten(clean))
+		return fmt.Errorf("%q is not clean, but rules see cleaned paths: write %q", shown, Shorten(clean))
 	}
 	for element := range strings.SplitSeq(s[1:], "/") {
 		if element != "*" && strings.Contains(element, "*") {
@@ -38,7 +35,7 @@ func CheckPath(s string) error {
 func CheckParameter(s string) error {
 	if s == "" || strings.ContainsAny(s, "?&=;#% ") {
 		return fmt.Errorf("%q is not a query parameter: write only its name, without escapes, such as api_key",
-			userinput.Shorten(s))
+			Shorten(s))
 	}
 	return nil
 }
@@ -46,7 +43,7 @@ func CheckParameter(s string) error {
 // CheckMethod rejects a method that is invalid or not in upper case.
 func CheckMethod(s string) error {
 	if !isHTTPToken(s) || s != strings.ToUpper(s) {
-		return fmt.Errorf("%q is not a method: write it in capitals, such as POST", userinput.Shorten(s))
+		return fmt.Errorf("%q is not a method: write it in capitals, such as POST", Shorten(s))
 	}
 	return nil
 }
@@ -54,7 +51,7 @@ func CheckMethod(s string) error {
 // CheckHeader rejects a name that no header can have.
 func CheckHeader(s string) error {
 	if !isHTTPToken(s) {
-		return fmt.Errorf("%q is not a header name: write one such as X-Api-Key", userinput.Shorten(s))
+		return fmt.Errorf("%q is not a header name: write one such as X-Api-Key", Shorten(s))
 	}
 	return nil
 }
@@ -62,7 +59,7 @@ func CheckHeader(s string) error {
 // CheckCookie rejects a name that no cookie can have.
 func CheckCookie(s string) error {
 	if !isHTTPToken(s) {
-		return fmt.Errorf("%q is not a cookie name: write one such as sid", userinput.Shorten(s))
+		return fmt.Errorf("%q is not a cookie name: write one such as sid", Shorten(s))
 	}
 	return nil
 }

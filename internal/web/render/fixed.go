@@ -1,4 +1,4 @@
-package fields
+package render
 
 import (
 	"strconv"
@@ -26,7 +26,7 @@ func FixedOf(l *hybrid.KeyLimit) Fixed {
 }
 
 // One is Add for one item.
-func (s *Set) One(o Options, now func() time.Time, f *Fixed, d *hybrid.Decision) {
+func (s *HeaderSet) One(o HeaderOptions, now func() time.Time, f *Fixed, d *hybrid.Decision) {
 	if !o.OmitRateLimit {
 		if !d.Guessed {
 			s.b = appendRemaining(append(s.b, f.item...), d)

@@ -1,4 +1,4 @@
-package problems
+package web
 
 import (
 	"fmt"
@@ -17,9 +17,9 @@ const (
 	DetailUnavailable = "The request could not be decided; try again."
 )
 
-// WritePage writes a 429 as a short HTML page if the request comes from a browser, and reports whether it did.
+// WriteDenialPage writes a 429 as a short HTML page if the request comes from a browser, and reports whether it did.
 // The response must already have its Retry-After, if any.
-func WritePage(w http.ResponseWriter, r *http.Request, status int) bool {
+func WriteDenialPage(w http.ResponseWriter, r *http.Request, status int) bool {
 	if status != http.StatusTooManyRequests || !strings.Contains(r.Header.Get("Accept"), "text/html") {
 		return false
 	}

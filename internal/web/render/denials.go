@@ -1,8 +1,4 @@
-// Package denials logs denied keys, with at most one line for each limit and interval.
-//
-// The first denial is logged at once. Further denials are summed up in one line at the end of the interval, with one
-// key as an example. Keys are escaped and shortened, because clients choose them.
-package denials
+package render
 
 import (
 	"log/slog"
@@ -15,8 +11,8 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// Interval is the default time between two lines of one limit.
-const Interval = time.Second
+// defaultLogInterval is the default time between two lines of one limit.
+const defaultLogInterval = time.Second
 
 // maxInlineLimits is the number of limits in one interval from which further definitions share one line.
 // Otherwise a caller could write a line with each request, by changing the definition.
@@ -25,8 +21,12 @@ const maxInlineLimits = 10
 // maxKeyBytes is how much of a key is shown, in bytes before they are escaped.
 const maxKeyBytes = 80
 
-// Log writes the lines. A nil Log does nothing. It is safe for concurrent use and needs no Close.
-type Log struct {
+// DenialLog logs denied keys, with at most one line for each limit and interval. The first denial is logged at once.
+// Further denials are summed up in one line at the end of the interval, with one key as an example. Keys are escaped
+// and shortened, because clients choose them.
+//
+// A nil DenialLog does nothing. It is safe for concurrent use and needs no Close.
+type DenialLog struct {
 	logger   *slog.Logger
 	interval time.Duration
 
@@ -41,22 +41,24 @@ type recent struct {
 	retry time.Duration
 }
 
-// New returns a Log that writes to logger. An interval of 0 means Interval.
-func New(logger *slog.Logger, interval time.Duration) *Log {
+// NewDenialLog returns a DenialLog that writes to logger. An interval of 0 means defaultLogInterval.
+func NewDenialLog(logger *slog.Logger, interval time.Duration) *DenialLog {
 	if interval <= 0 {
-		interval = Interval
+		interval = defaultLogInterval
 	}
-	return &Log{logger: logger, interval: interval, recent: map[string]*recent{}}
+	return &DenialLog{logger: logger, interval: interval, recent: map[string]*recent{}}
 }
 
 // Note records a denial. Each limit name takes memory for an interval, so limit must name an existing limit. retry is
 // Decision.RetryAfter.
-func (l *Log) Note(limit, key string, retry time.Duration) { l.note(limit, key, retry, false) }
+func (l *DenialLog) Note(limit, key string, retry time.Duration) { l.note(limit, key, retry, false) }
 
 // NoteInline is Note for a limit that the request has defined. Such limits share one line when there are many.
-func (l *Log) NoteInline(limit, key string, retry time.Duration) { l.note(limit, key, retry, true) }
+func (l *DenialLog) NoteInline(limit, key string, retry time.Duration) {
+	l.note(limit, key, retry, true)
+}
 
-func (l *Log) note(limit, key string, retry time.Duration, inline bool) {
+func (l *DenialLog) note(limit, key string, retry time.Duration, inline bool) {
 	if l == nil {
 		return
 	}
@@ -81,7 +83,7 @@ func (l *Log) note(limit, key string, retry time.Duration, inline bool) {
 }
 
 // scheduleSummary schedules the summary for the end of the interval.
-func (l *Log) scheduleSummary(limit string) {
+func (l *DenialLog) scheduleSummary(limit string) {
 	time.AfterFunc(l.interval, func() {
 		l.mu.Lock()
 		r := *l.recent[limit]

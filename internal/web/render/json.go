@@ -1,4 +1,4 @@
-package fields
+package render
 
 // These are the names as their specifications spell them. JSON, unlike HTTP, compares names by case.
 var (
@@ -8,7 +8,7 @@ var (
 )
 
 // AppendJSON appends the fields that Put would set as a JSON object, without Content-Length.
-func (v *Values) AppendJSON(b []byte, o Options) []byte {
+func (v *Values) AppendJSON(b []byte, o HeaderOptions) []byte {
 	b = appendMembers(append(b, '{'), jsonNames[:], v[RetryAfter:])
 	if !o.OmitXRateLimit {
 		b = appendMembers(b, jsonXNames[:], v[Limit:])

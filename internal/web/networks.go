@@ -1,5 +1,4 @@
-// Package networks parses and searches lists of IP networks, for trusted proxies and the conditions of rules alike.
-package networks
+package web
 
 import (
 	"fmt"
@@ -17,8 +16,8 @@ var (
 	}
 )
 
-// Parse parses addresses, CIDR prefixes, and the words "loopback" and "private". An error begins with the entry.
-func Parse(list ...string) ([]netip.Prefix, error) {
+// ParseNetworks parses addresses, CIDR prefixes, and the words "loopback" and "private". An error begins with the entry.
+func ParseNetworks(list ...string) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, s := range list {
 		switch s = strings.TrimSpace(s); s {
@@ -82,9 +81,9 @@ func Untranslated(a netip.Addr) netip.Addr {
 	return netip.AddrFrom4([4]byte(raw[12:]))
 }
 
-// ParseClients is like [Parse], but returns a set for addresses that are [Untranslated].
-func ParseClients(list ...string) (Set, error) {
-	all, err := Parse(list...)
+// ParseClientNetworks is like [ParseNetworks], but returns a set for addresses that are [Untranslated].
+func ParseClientNetworks(list ...string) (Networks, error) {
+	all, err := ParseNetworks(list...)
 	if err != nil {
 		return nil, err
 	}
@@ -93,14 +92,14 @@ func ParseClients(list ...string) (Set, error) {
 			all[i] = netip.PrefixFrom(Untranslated(p.Addr()), p.Bits()-nat64.Bits())
 		}
 	}
-	return NewSet(all)
+	return NewNetworks(all)
 }
 
-// A Set holds disjoint networks in ascending order, IPv4 first.
-type Set []netip.Prefix
+// Networks holds disjoint networks in ascending order, IPv4 first.
+type Networks []netip.Prefix
 
-// NewSet returns the union of the networks. An error begins with the network that is invalid.
-func NewSet(list []netip.Prefix) (Set, error) {
+// NewNetworks returns the union of the networks. An error begins with the network that is invalid.
+func NewNetworks(list []netip.Prefix) (Networks, error) {
 	all := make([]netip.Prefix, 0, len(list))
 	for _, p := range list {
 		p, err := canonical(p)
@@ -116,7 +115,7 @@ func NewSet(list []netip.Prefix) (Set, error) {
 		}
 		return a.Bits() - b.Bits()
 	})
-	var set Set
+	var set Networks
 	for _, p := range all {
 		if n := len(set); n == 0 || !set[n-1].Overlaps(p) {
 			set = append(set, p)
@@ -126,21 +125,21 @@ func NewSet(list []netip.Prefix) (Set, error) {
 }
 
 // Contains reports whether a is in one of the networks.
-func (s Set) Contains(a netip.Addr) bool { return s.find(a).IsValid() }
+func (s Networks) Contains(a netip.Addr) bool { return s.find(a).IsValid() }
 
 // Covers reports whether p lies inside one of the networks.
-func (s Set) Covers(p netip.Prefix) bool {
+func (s Networks) Covers(p netip.Prefix) bool {
 	outer := s.find(p.Addr())
 	return outer.IsValid() && outer.Bits() <= p.Bits()
 }
 
 // Overlaps reports whether some address is in both sets.
-func (s Set) Overlaps(other Set) bool {
+func (s Networks) Overlaps(other Networks) bool {
 	return slices.ContainsFunc(s, other.Covers) || slices.ContainsFunc(other, s.Covers)
 }
 
 // find returns the network of a, or the zero value. It uses a binary search, because a CDN has hundreds of networks.
-func (s Set) find(a netip.Addr) netip.Prefix {
+func (s Networks) find(a netip.Addr) netip.Prefix {
 	low, high := 0, len(s)
 	for low < high {
 		mid := int(uint(low+high) >> 1)
@@ -157,6 +156,6 @@ func (s Set) find(a netip.Addr) netip.Prefix {
 }
 
 // CoversAll reports whether all addresses of IPv4 or of IPv6 are in the set.
-func (s Set) CoversAll() bool {
+func (s Networks) CoversAll() bool {
 	return slices.ContainsFunc(s, func(p netip.Prefix) bool { return p.Bits() == 0 })
 }

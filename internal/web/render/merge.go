@@ -1,15 +1,15 @@
-package fields
+package render
 
 import (
 	"net/http"
 
-	"github.com/jatah-io/jatah/internal/web/stacked"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 // Merge adds the fields to a response that an outer limiter may have filled. It appends to the lists RateLimit and
 // RateLimit-Policy. For equal names, and in the single-value fields, the limit with less left wins. It replaces
 // Retry-After, because only the last limiter denies.
-func (v *Values) Merge(head http.Header, o Options) {
+func (v *Values) Merge(head http.Header, o HeaderOptions) {
 	hasLists := head[Names[RateLimit]] != nil || head[Names[Policy]] != nil
 	hasRemaining := head[XNames[Remaining-Limit]] != nil || head[LegacyNames[Remaining-Limit]] != nil
 	if !hasLists && !hasRemaining {
@@ -26,13 +26,13 @@ func (v *Values) Merge(head http.Header, o Options) {
 		other.Legacy = rest.clearIfTighter(head, &LegacyNames)
 	}
 	rest.Put(head, other)
-	stacked.Lists(head, v[RateLimit], v[Policy])
+	web.MergeLists(head, v[RateLimit], v[Policy])
 }
 
 // clearIfTighter deletes the named fields if v has less left than they say, or the same and denies. It reports
 // whether it has done so.
 func (v *Values) clearIfTighter(head http.Header, names *[Num - Limit]string) bool {
-	if !stacked.Tighter(v[Remaining], v[RetryAfter] != "", head[names[Remaining-Limit]]) {
+	if !web.Tighter(v[Remaining], v[RetryAfter] != "", head[names[Remaining-Limit]]) {
 		return false
 	}
 	for _, name := range names {

@@ -1,5 +1,4 @@
-// Package problems writes errors as application/problem+json (RFC 9457).
-package problems
+package web
 
 import (
 	"net/http"
@@ -7,31 +6,31 @@ import (
 	"unicode/utf8"
 )
 
-// Type is the prefix of a problem's type. The slug after it is stable, but titles and details may change.
-const Type = "urn:jatah:problem:"
+// ProblemType is the prefix of a problem's type. The slug after it is stable, but titles and details may change.
+const ProblemType = "urn:jatah:problem:"
 
-// ContentType is the media type of a problem.
-const ContentType = "application/problem+json"
+// ProblemContentType is the media type of a problem.
+const ProblemContentType = "application/problem+json"
 
 // BlockedHeader marks the middleware's denial of a blocked key. Its value is "true".
 const BlockedHeader = "Jatah-Blocked"
 
-// Append writes the common members of a problem. It omits the closing brace, so that the caller can add members. detail
+// AppendProblem writes the common members of a problem. It omits the closing brace, so that the caller can add members. detail
 // is a sentence that says what to do.
-func Append(b []byte, slug string, status int, detail string) []byte {
+func AppendProblem(b []byte, slug string, status int, detail string) []byte {
 	b = append(b, `{"type":"`...)
-	b = append(b, Type...)
+	b = append(b, ProblemType...)
 	b = append(b, slug...)
 	b = append(b, `","title":`...)
-	b = AppendString(b, http.StatusText(status))
+	b = AppendJSONString(b, http.StatusText(status))
 	b = append(b, `,"status":`...)
 	b = strconv.AppendInt(b, int64(status), 10)
 	b = append(b, `,"detail":`...)
-	return AppendString(b, detail)
+	return AppendJSONString(b, detail)
 }
 
-// AppendString writes a JSON string. Invalid UTF-8 becomes U+FFFD.
-func AppendString(b []byte, s string) []byte {
+// AppendJSONString writes a JSON string. Invalid UTF-8 becomes U+FFFD.
+func AppendJSONString(b []byte, s string) []byte {
 	const hex = "0123456789abcdef"
 	b = append(b, '"')
 	from := 0

@@ -1,5 +1,4 @@
-// Package cors has what the embedded middleware and that of the client need to let CORS preflights pass uncounted.
-package cors
+package web
 
 import (
 	"net/http"
@@ -9,8 +8,8 @@ import (
 // neverInPreflight lists headers that no browser puts into a preflight. They could make a handler do real work.
 var neverInPreflight = []string{"Authorization", "Cookie", "X-Api-Key", "Content-Type", "Upgrade"}
 
-// Forged reports whether a request that claims to be a preflight has a header that no browser would send with one.
-func Forged(head http.Header) bool {
+// ForgedPreflight reports whether a request that claims to be a preflight has a header that no browser would send with one.
+func ForgedPreflight(head http.Header) bool {
 	return slices.ContainsFunc(neverInPreflight, func(name string) bool { return len(head[name]) > 0 })
 }
 

@@ -1,9 +1,4 @@
-// Package fields writes the rate limit headers: Retry-After, RateLimit and RateLimit-Policy
-// (draft-ietf-httpapi-ratelimit-headers-10), and X-RateLimit-Limit, -Remaining and -Reset with or without the X.
-//
-// Waits are rounded up, so that a client never retries too early. If the node has only guessed a key's balance, the
-// fields that report it are left out, because a client would plan with a number that may be far too high.
-package fields
+package render
 
 import (
 	"net/http"
@@ -15,8 +10,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 )
 
-// Options selects the fields. The zero value selects all but the legacy fields.
-type Options struct {
+// HeaderOptions selects the fields. The zero value selects all but the legacy fields.
+type HeaderOptions struct {
 	OmitRateLimit  bool // RateLimit and RateLimit-Policy
 	OmitXRateLimit bool // X-RateLimit-Limit, -Remaining, -Reset
 	Legacy         bool // with RateLimit-Limit, -Remaining, -Reset
@@ -61,17 +56,17 @@ type block struct {
 	text [64]byte
 }
 
-// Set collects header values in a reusable buffer. The zero value is ready. It is not safe for concurrent use.
-type Set struct {
+// HeaderSet collects header values in a reusable buffer. The zero value is ready. It is not safe for concurrent use.
+type HeaderSet struct {
 	b             []byte
 	end           [Num]int
 	policy, limit string // precomputed values; if "", the value is in b
 }
 
-func (s *Set) endField(i int) { s.end[i] = len(s.b) }
+func (s *HeaderSet) endField(i int) { s.end[i] = len(s.b) }
 
 // Values cuts the values out of a single string. They belong to the caller.
-func (s *Set) Values() *Values {
+func (s *HeaderSet) Values() *Values {
 	all, vals := s.cut()
 	from := 0
 	for i, end := range s.end {
@@ -90,7 +85,7 @@ func (s *Set) Values() *Values {
 }
 
 // cut copies the buffer into a string.
-func (s *Set) cut() (all string, vals *Values) {
+func (s *HeaderSet) cut() (all string, vals *Values) {
 	if len(s.b) == 0 || len(s.b) > len(block{}.text) {
 		return string(s.b), new(Values)
 	}
@@ -99,10 +94,10 @@ func (s *Set) cut() (all string, vals *Values) {
 	return unsafe.String(&to.text[0], len(s.b)), &to.vals // nobody writes into the text any more
 }
 
-// Begin resets the Set. length is the Content-Length, or -1 for none. retry is the Retry-After, or 0 or jatah.Never for
+// Begin resets the HeaderSet. length is the Content-Length, or -1 for none. retry is the Retry-After, or 0 or jatah.Never for
 // none.
-func (s *Set) Begin(length int, retry time.Duration) {
-	*s = Set{b: s.b[:0]}
+func (s *HeaderSet) Begin(length int, retry time.Duration) {
+	*s = HeaderSet{b: s.b[:0]}
 	if length >= 0 {
 		s.b = strconv.AppendInt(s.b, int64(length), 10)
 		s.endField(Length)
@@ -115,7 +110,7 @@ func (s *Set) Begin(length int, retry time.Duration) {
 
 // Add renders the limits. Call it once after Begin. The lists get the tightest item of each name. The other fields get
 // the tightest item of all. now returns the time of the decision.
-func (s *Set) Add(o Options, now func() time.Time, items ...Item) {
+func (s *HeaderSet) Add(o HeaderOptions, now func() time.Time, items ...Item) {
 	if len(items) == 0 {
 		return
 	}
@@ -137,7 +132,7 @@ func (s *Set) Add(o Options, now func() time.Time, items ...Item) {
 }
 
 // addRemaining renders the Remaining and Reset fields.
-func (s *Set) addRemaining(o Options, now func() time.Time, d *hybrid.Decision) {
+func (s *HeaderSet) addRemaining(o HeaderOptions, now func() time.Time, d *hybrid.Decision) {
 	if d.Guessed {
 		return
 	}
@@ -155,7 +150,7 @@ func (s *Set) addRemaining(o Options, now func() time.Time, d *hybrid.Decision) 
 	s.endField(Reset)
 }
 
-func (s *Set) addLists(items []Item) {
+func (s *HeaderSet) addLists(items []Item) {
 	for _, field := range [...]int{RateLimit, Policy} {
 		first := true
 		for i := range items {
@@ -217,7 +212,7 @@ func tighter(d, than *hybrid.Decision) bool {
 }
 
 // Put sets the fields and replaces existing ones. The header map shares the values, so do not change them in place.
-func (v *Values) Put(head http.Header, o Options) {
+func (v *Values) Put(head http.Header, o HeaderOptions) {
 	for i, name := range Names {
 		if v[i] != "" {
 			head[name] = v[i : i+1 : i+1]
