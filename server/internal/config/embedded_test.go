@@ -69,7 +69,8 @@ func TestConfigFromEnv(t *testing.T) {
 		"": {},
 		"JATAH_CLUSTER_JOIN= JATAH_CLUSTER_PORT=tcp://10.0.0.1:7946 JATAH_CLUSTER_SERVICE_HOST=10.0.0.1": {},
 		"JATAH_HTTP=:8080 JATAH_LIMITS=api=1/s JATAH_TOKEN_FILE=token":                                   {},
-		"JATAH_NODE=a JATAH_CLUSTER_JOIN=b,c":                                                            {Node: "a", Bind: "127.0.0.1:7946", Join: []string{"b", "c"}},
+
+		"JATAH_NODE=a JATAH_CLUSTER_JOIN=b,c": {Node: "a", Bind: "127.0.0.1:7946", Join: []string{"b", "c"}},
 		"JATAH_CLUSTER_SERVERS=jatah JATAH_CLUSTER_SECRET=" + firstSecret: {
 			Servers: []string{"jatah"}, Secret: []byte("0123456789abcdef")},
 	} {

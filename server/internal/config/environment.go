@@ -46,6 +46,7 @@ func (l *loader) readEnvironment(environ []string) {
 func (l *loader) checkTokenVariables() {
 	if l.hasClientTokenFile && l.cfg.TokensFile == "" {
 		l.problem(place{layer: inEnvironment, source: ClientTokenFile}, "", "is the token that commands such as "+
-			"`jatah take` send: unset it here, and use %s for the tokens that a node accepts", nodeconfig.Variable(tokensFilePath))
+			"`jatah take` send: unset it here, and use %s for the tokens that a node accepts",
+			nodeconfig.Variable(tokensFilePath))
 	}
 }

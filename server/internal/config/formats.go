@@ -26,7 +26,8 @@ func formats() map[string]decode.Format {
 		"redis_advertise": {Check: checkRedisAdvertise,
 			Want: "the address that Redis cluster clients dial, such as n1.example:6379"},
 
-		"envoy":        {Check: nodeconfig.CheckListen, Want: "an address for Envoy's rate limit calls, such as 127.0.0.1:8081"},
+		"envoy": {Check: nodeconfig.CheckListen,
+			Want: "an address for Envoy's rate limit calls, such as 127.0.0.1:8081"},
 		"envoy_config": {Check: checkEnvoyPath, Want: "files of envoyproxy/ratelimit, or directories with such files"},
 
 		"connections":    {Want: "the maximum number of client connections, such as 10000"},

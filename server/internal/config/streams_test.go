@@ -31,7 +31,8 @@ func TestPipesAndDevicesAreNotWaitedFor(t *testing.T) {
 	if cfg, err := s.Config(); err != nil || !slices.Equal(limitNames(cfg), []string{"api"}) {
 		t.Fatalf("got the limits %v, %v, want only api", limitNames(cfg), err)
 	}
-	if _, err := nodeconfig.ReadFile(filepath.Join(limits, "pipe.yaml")); err == nil { // A pipe may replace a file at any moment.
+	// A pipe may replace a file at any moment.
+	if _, err := nodeconfig.ReadFile(filepath.Join(limits, "pipe.yaml")); err == nil {
 		t.Error("a pipe is read")
 	}
 	pipe(t, main)
