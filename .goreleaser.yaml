@@ -13,7 +13,7 @@ before:
   hooks:
     - go test -count=1 ./test/release -run TestAllFilesNameOneVersion -tag {{ .Tag }}
     - .ci/vulnerabilities . contrib/grpc contrib/otel
-    - go run ./internal/generate -check
+    - go run ./server/internal/generate -check
 
 builds:
   - main: ./cmd/jatah

@@ -1,5 +1,5 @@
 # Rendered from deploy/helm/jatah. After a change of the chart, run:
-#   go test -tags system ./test/process -run TestManifestsFollowTheChart -update-manifests
+#   go test -tags system ./server/test/process -run TestManifestsFollowTheChart -update-manifests
 # Source: jatah/templates/policies.yaml
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

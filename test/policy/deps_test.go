@@ -30,16 +30,15 @@ func TestMain(m *testing.M) {
 // from its own layer and those below. "." is the root, and /... includes the packages below a name. The longest name
 // that matches a package counts.
 var layers = []string{
-	"bucket model ring internal/... server/internal/uplot server/internal/yamltree",
+	"bucket model ring internal/...",
 	"hybrid/... cluster/... internal/fanout internal/spec",
 	". inspect internal/convert internal/node/... internal/nodeconfig",
-	"bandwidth client contrib/... httpapi middleware/... internal/limitdecode internal/web/... " +
-		"server/internal/dashboard server/internal/webui server/internal/envoy/... server/internal/redis/...",
-	"cmd/... server/... server/internal/...",
+	"bandwidth client contrib/... httpapi middleware/... internal/limitdecode internal/web/...",
+	"cmd/... server/...",
 }
 
 // outside are tests, tools and examples, which may import any layer.
-const outside = "test/... internal/testkit/... internal/generate examples/..."
+const outside = "test/... server/test/... internal/testkit/... server/internal/generate examples/..."
 
 // rules keep the library light, and the engine testable. They also cover indirect imports.
 var rules = []struct{ packages, mustNotLink, reason string }{
@@ -52,7 +51,8 @@ var rules = []struct{ packages, mustNotLink, reason string }{
 }
 
 // withGRPC are the packages that may link gRPC: Envoy's service and the server. A program that embeds a node does not.
-const withGRPC = "server/internal/envoy internal/server server/internal/doctor server/internal/cli cmd/..."
+const withGRPC = "server server/internal/cli server/internal/daemon server/internal/doctor server/internal/envoy " +
+	"cmd/..."
 
 // goPackage has the fields that we need from go list -json.
 type goPackage struct {
@@ -159,9 +159,37 @@ func TestImportsGoOneWay(t *testing.T) {
 				t.Errorf("%q imports %q, which is only for tests and examples", name, imported)
 			case layered && layerOf(imported) > layerOf(name):
 				t.Errorf("%q of layer %d imports %q of layer %d", name, layerOf(name), imported, layerOf(imported))
+			case layered && matches("internal/...", name) && imported == "." && name != "internal/convert":
+				t.Errorf("%q imports the root package, which is the facade over internal", name)
 			case matches("examples/...", name) && matches("internal/...", imported):
 				t.Errorf("%q imports %q, which an application cannot", name, imported)
 			}
+		}
+	}
+}
+
+// A package in internal is shared. If only one folder uses it, a reader should find it there.
+func TestAPackageWithOneUserLivesBelowIt(t *testing.T) {
+	mine, _ := listPackages(t)
+	folder := regexp.MustCompile(`^(internal/)?[^/]*`).FindString
+	users := map[string]map[string]bool{}
+	for _, p := range mine {
+		name, _ := short(p.ImportPath)
+		for _, path := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
+			imported, ours := short(path)
+			used := folder(imported)
+			if !ours || !matches("internal/...", used) || used == folder(name) {
+				continue
+			}
+			if users[used] == nil {
+				users[used] = map[string]bool{}
+			}
+			users[used][folder(name)] = true
+		}
+	}
+	for used, by := range users {
+		if len(by) == 1 {
+			t.Errorf("only %q uses %q: move it there", slices.Collect(maps.Keys(by))[0], used)
 		}
 	}
 }

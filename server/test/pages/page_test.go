@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-const root = "../.."
+const root = "../../.."
 
 // page is a Markdown file, split into prose and fenced blocks.
 type page struct {

@@ -14,8 +14,8 @@
 // writes only Go code.
 package main
 
-//go:generate go run -tags bootstrap . -root ../..
-//go:generate go run . -root ../..
+//go:generate go run -tags bootstrap . -root ../../..
+//go:generate go run . -root ../../..
 
 import (
 	"flag"

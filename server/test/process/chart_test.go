@@ -22,7 +22,7 @@ import (
 var updateManifests = flag.Bool("update-manifests", false, "render deploy/kubernetes/jatah.yaml from the chart")
 
 const renderedHeader = `# Rendered from deploy/helm/jatah. After a change of the chart, run:
-#   go test -tags system ./test/process -run TestManifestsFollowTheChart -update-manifests
+#   go test -tags system ./server/test/process -run TestManifestsFollowTheChart -update-manifests
 `
 
 // helmTemplate returns the output of "helm template". It skips the test if helm is missing.
@@ -68,7 +68,7 @@ func TestManifestsFollowTheChart(t *testing.T) {
 func renderShop(t *testing.T, release, dependencies, values string) []map[string]any {
 	t.Helper()
 	dir := t.TempDir()
-	if err := os.CopyFS(filepath.Join(dir, "charts"), os.DirFS("../../deploy/helm")); err != nil {
+	if err := os.CopyFS(filepath.Join(dir, "charts"), os.DirFS("../../../deploy/helm")); err != nil {
 		t.Fatal(err)
 	}
 	chart := "{apiVersion: v2, name: shop, version: 1.0.0, dependencies: [" + dependencies + "]}"
@@ -141,7 +141,7 @@ func TestTheChartOpensTheEnvoyPort(t *testing.T) {
 	besideOthers(t)
 	render := func(setting string) string {
 		return helmTemplate(t, "jatah", chartDir, "--no-hooks",
-			"--values", "../../deploy/envoy/istio-jatah-values.yaml",
+			"--values", "../../../deploy/envoy/istio-jatah-values.yaml",
 			"--set-file", `envoy.files.shop\.yaml=../../deploy/envoy/ratelimit.yaml`, "--set", setting)
 	}
 	rendered := render("envoy.enabled=true")

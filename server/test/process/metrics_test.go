@@ -33,7 +33,7 @@ edge:
     - {name: known, limits: [{limit: api, key: address}]}
 `
 
-const metricsPage = "../../docs/reference/metrics.md"
+const metricsPage = "../../../docs/reference/metrics.md"
 
 // exported is a metric of a node's /metrics.
 type exported struct {

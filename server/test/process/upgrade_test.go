@@ -38,7 +38,7 @@ func buildPrevious(t *testing.T) (program string) {
 			t.Fatalf("building the commit of testdata/previous-commit: %v: %v\n%s", cmd, err, out)
 		}
 	}
-	run("../..", "git", "archive", "-o", filepath.Join(dir, "source.tar"), commit)
+	run("../../..", "git", "archive", "-o", filepath.Join(dir, "source.tar"), commit)
 	run(dir, "tar", "-xf", "source.tar")
 	run(dir, "go", "build", "-buildvcs=false", "-o", "previous", "./cmd/jatah")
 	return filepath.Join(dir, "previous")

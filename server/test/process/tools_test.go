@@ -47,7 +47,7 @@ func TestPrometheusAcceptsTheMetricsAndRules(t *testing.T) {
 	promtool := func(in []byte, args ...string) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), "promtool", args...)
-		cmd.Dir, cmd.Stdin = "../../deploy", bytes.NewReader(in)
+		cmd.Dir, cmd.Stdin = "../../../deploy", bytes.NewReader(in)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)

@@ -381,7 +381,7 @@ func TestIngressNginxRecipe(t *testing.T) {
 	}
 	fill = append(fill, "#auth-response-headers", copied.String())
 	nginx := proxies[0]
-	nginx.files = []string{"../test/process/testdata/ingress-nginx.conf"}
+	nginx.files = []string{"../server/test/process/testdata/ingress-nginx.conf"}
 	nodes := startRecipeNode(t, behindProxies)
 	for i, method := range []string{"", "proxy_method POST; proxy_set_header X-Original-URI $request_uri;"} {
 		f := nginx.start(t, nodes, startApp(t), append(fill, "#auth-method", method,

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	chartDir          = "../../deploy/helm/jatah"
-	renderedManifests = "../../deploy/kubernetes/jatah.yaml"
-	sidecarManifests  = "../../deploy/kubernetes/sidecar.yaml"
-	embedManifests    = "../../deploy/kubernetes/embed.yaml"
+	chartDir          = "../../../deploy/helm/jatah"
+	renderedManifests = "../../../deploy/kubernetes/jatah.yaml"
+	sidecarManifests  = "../../../deploy/kubernetes/sidecar.yaml"
+	embedManifests    = "../../../deploy/kubernetes/embed.yaml"
 )
 
 // object is as much of a manifest as the tests look at.
@@ -244,7 +244,7 @@ func TestAllNameTheSameTagOfTheImage(t *testing.T) {
 		"deploy/kubernetes/sidecar.yaml",
 		"docs/how-to/deploy.md",
 	} {
-		mentions := tag.FindAllStringSubmatch(textOf(t, "../../"+file), -1)
+		mentions := tag.FindAllStringSubmatch(textOf(t, "../../../"+file), -1)
 		if len(mentions) == 0 {
 			t.Errorf("%s names no tag", file)
 		}
@@ -258,7 +258,7 @@ func TestAllNameTheSameTagOfTheImage(t *testing.T) {
 
 // The pods set runAsNonRoot and no user id. The kubelet then starts only an image whose user is a number above 0.
 func TestTheUserOfTheImageIsANumber(t *testing.T) {
-	if !regexp.MustCompile(`(?m)^USER [1-9]\d*(:\d+)?$`).MatchString(textOf(t, "../../deploy/Dockerfile")) {
+	if !regexp.MustCompile(`(?m)^USER [1-9]\d*(:\d+)?$`).MatchString(textOf(t, "../../../deploy/Dockerfile")) {
 		t.Error("deploy/Dockerfile needs a line such as USER 65532")
 	}
 }

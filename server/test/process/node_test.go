@@ -28,7 +28,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/proctest"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/server"
+	"github.com/jatah-io/jatah/server/internal/cli"
 )
 
 type decision = client.Decision
@@ -53,7 +53,7 @@ var binary string
 const sideBySide = "4"
 
 // programs are on the PATH of the tests. Each is a copy of the test binary.
-var programs = map[string]func(){"jatah": func() { os.Exit(server.Main()) }}
+var programs = map[string]func(){"jatah": func() { os.Exit(cli.Main()) }}
 
 func TestMain(m *testing.M) {
 	assertions.Enable()
@@ -121,7 +121,7 @@ func textOf(t *testing.T, path string) string {
 }
 
 // repoText reads a file, named from the top of the repository.
-func repoText(t *testing.T, name string) string { return textOf(t, "../../"+name) }
+func repoText(t *testing.T, name string) string { return textOf(t, "../../../"+name) }
 
 // server is a process of `serve`.
 type server struct {

@@ -1,8 +1,8 @@
 // Package pages has only tests. They check the links, snippets and commands of the documentation.
 //
-//	go test ./test/pages                    # all checks that start no server
-//	go test ./test/pages -run /metrics.md   # one page
-//	go test ./test/pages -shell             # also run the commands; needs Linux, root, curl and openssl
+//	go test ./server/test/pages                    # all checks that start no server
+//	go test ./server/test/pages -run /metrics.md   # one page
+//	go test ./server/test/pages -shell             # also run the commands; needs Linux, root, curl and openssl
 //
 // The links of a page must lead somewhere. Each fenced block names its language:
 //

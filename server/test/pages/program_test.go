@@ -15,13 +15,13 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/jatah-io/jatah/internal/testkit/assertions"
-	"github.com/jatah-io/jatah/server"
+	"github.com/jatah-io/jatah/server/internal/cli"
 )
 
 // TestMain puts this test binary on the PATH under the name jatah, which saves building another.
 func TestMain(m *testing.M) {
 	assertions.Enable()
-	testscript.Main(m, map[string]func(){"jatah": func() { os.Exit(server.Main()) }})
+	testscript.Main(m, map[string]func(){"jatah": func() { os.Exit(cli.Main()) }})
 }
 
 func needProgram(t *testing.T, name string) {

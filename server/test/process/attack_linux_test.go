@@ -76,7 +76,7 @@ type siege struct {
 
 // chartValue returns the number of MiB that a pattern finds in the values of the Helm chart.
 func chartValue(t *testing.T, pattern string) int {
-	return numberIn(t, "../../deploy/helm/jatah/values.yaml", pattern)
+	return numberIn(t, "../../../deploy/helm/jatah/values.yaml", pattern)
 }
 
 func numberIn(t *testing.T, path, pattern string) int {

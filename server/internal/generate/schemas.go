@@ -31,11 +31,11 @@ func writeSchemas() {
 	if err := json.Unmarshal([]byte(read(chartSchemaSource)), &chart); err != nil {
 		log.Fatal(err)
 	}
-	chart["$comment"] = "Made by internal/generate from values.schema.in.json. Do not edit."
+	chart["$comment"] = "Made by server/internal/generate from values.schema.in.json. Do not edit."
 	chart["definitions"].(object)["jatah"] = schema
 	writeJSON(chartSchemaFile, chart)
 
-	schema["$comment"] = "Made by internal/generate. Do not edit."
+	schema["$comment"] = "Made by server/internal/generate. Do not edit."
 	schema["$schema"] = "http://json-schema.org/draft-07/schema#"
 	schema["title"] = "The configuration of a Jatah node"
 	writeJSON(schemaFile, schema)

@@ -36,7 +36,7 @@ func usageEvent(tokens int) string {
 
 func TestGatewayRecipes(t *testing.T) {
 	besideOthers(t)
-	source, err := filepath.Abs("../../examples/gateway")
+	source, err := filepath.Abs("../../../examples/gateway")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestGatewayRecipes(t *testing.T) {
 	})
 	t.Run("Python", func(t *testing.T) {
 		t.Parallel()
-		path := "PYTHONPATH=" + filepath.Join(source, "../../sdk/python")
+		path := "PYTHONPATH=" + filepath.Join(source, "../../../sdk/python")
 		program := filepath.Join(source, "gateway.py")
 		g := testGateway(t, nodes, chatPrompt+1, "env", path, gatewayPython(t), "-B", program)
 		g.run(t, "hang-up costs what was sent", g.hangUpEndsTheAnswer)
