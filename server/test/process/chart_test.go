@@ -142,7 +142,7 @@ func TestTheChartOpensTheEnvoyPort(t *testing.T) {
 	render := func(setting string) string {
 		return helmTemplate(t, "jatah", chartDir, "--no-hooks",
 			"--values", "../../../deploy/envoy/istio-jatah-values.yaml",
-			"--set-file", `envoy.files.shop\.yaml=../../deploy/envoy/ratelimit.yaml`, "--set", setting)
+			"--set-file", `envoy.files.shop\.yaml=../../../deploy/envoy/ratelimit.yaml`, "--set", setting)
 	}
 	rendered := render("envoy.enabled=true")
 	for _, want := range []string{

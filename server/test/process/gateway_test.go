@@ -56,7 +56,7 @@ func TestGatewayRecipes(t *testing.T) {
 	})
 	t.Run("Python", func(t *testing.T) {
 		t.Parallel()
-		path := "PYTHONPATH=" + filepath.Join(source, "../../../sdk/python")
+		path := "PYTHONPATH=" + filepath.Join(source, "../../sdk/python")
 		program := filepath.Join(source, "gateway.py")
 		g := testGateway(t, nodes, chatPrompt+1, "env", path, gatewayPython(t), "-B", program)
 		g.run(t, "hang-up costs what was sent", g.hangUpEndsTheAnswer)

@@ -20,7 +20,7 @@ kubectl() {
 	cp "$POD/stored" "$POD/next" && mv "$POD/next" "$POD/mounted" && kill -HUP "$NODE"
 }
 sleep() { if cmp -s "$POD/stored" "$POD/mounted"; then command sleep 0.05; else SECONDS=$((SECONDS + 300)); fi; }
-source ../../deploy/kubernetes/rotate-secret.sh jatah`
+source ../../../deploy/kubernetes/rotate-secret.sh jatah`
 
 // A pod that does not reload the Secret stops the script. Following its advice must lead to the end of the rotation.
 func TestTheRotationScriptStopsForALatePodAndResumes(t *testing.T) {
