@@ -295,13 +295,10 @@ func (n *Node) useEntry(entry *catalogEntry) error {
 // changesUnit reports whether l would change a limit between tokens and permits. The engine cannot do that.
 func (n *Node) changesUnit(l *spec.Spec) bool {
 	limiter, ok := lazymap.Load(&n.limiters, l.Name)
-	if !ok {
-		return false
-	}
-	hasPermits := limiter.Current().Algorithm == spec.Concurrency
-	wantsPermits := l.Algorithm == spec.Concurrency
-	return hasPermits != wantsPermits
+	return ok && countsPermits(limiter.Current()) != countsPermits(l)
 }
+
+func countsPermits(l *spec.Spec) bool { return l.Algorithm == spec.Concurrency }
 
 // dropEntry removes a limit that is not configured. The caller holds n.limitsMu.
 func (n *Node) dropEntry(name string) {

@@ -53,7 +53,8 @@ func (n *Node) addDefault(l spec.Spec) error {
 	}
 	// The program's own parents come first, so that no change by an operator can keep it from starting.
 	findParent := func(name string) *spec.Spec { return cmp.Or(c.defaultOf(name).spec(), n.findParent(name)) }
-	if _, err := spec.CheckParents(&l, findParent); err != nil {
+	// Nor must an outage of the servers, which may have the parent. The limit then works once they answer.
+	if _, err := spec.CheckParents(&l, findParent); err != nil && !n.AwaitsLimits() {
 		return err
 	}
 	lazymap.Store(&c.defaults, l.Name, &catalogEntry{limit: l, isDefault: true})

@@ -99,10 +99,8 @@ func FromEnv(environ []string) (node.Config, error) {
 	addSetters(known, "redis.", &redis)
 
 	var problems []error
-	clustered := false
 	for name, value := range Variables(environ) {
 		inCluster := strings.HasPrefix(name, Variable("cluster."))
-		clustered = clustered || inCluster
 		if set, ok := known[name]; ok {
 			if err := set(value); err != nil {
 				problems = append(problems, fmt.Errorf("%s: %s", name, errtext.Plain(err)))
@@ -111,7 +109,8 @@ func FromEnv(environ []string) (node.Config, error) {
 		}
 		// Other names may be meant for a server or a client. But to ignore JATAH_JOIN would leave each instance alone.
 		_, lacksSection := known[Variable("cluster."+strings.TrimPrefix(name, VariablePrefix))]
-		if inCluster || lacksSection {
+		isDockerLink := name == VariablePrefix+"NAME"
+		if inCluster || lacksSection && !isDockerLink {
 			advice := SuggestVariable(name, slices.Sorted(maps.Keys(known)))
 			problems = append(problems, fmt.Errorf("%s is not a setting: %s", name, advice))
 		}
@@ -125,7 +124,9 @@ func FromEnv(environ []string) (node.Config, error) {
 	if len(secrets) > 0 {
 		cfg.Secret, cfg.ExtraSecrets = secrets[0], slices.Concat(secrets[1:])
 	}
-	if clustered && !cfg.Clustered() {
+	// A server binds for any setting of the cluster. Here a secret by itself probably lacks its Servers or Join, and
+	// without Bind, the node warns that it runs alone.
+	if len(cfg.Join) > 0 && !cfg.Clustered() {
 		cfg.Bind = DefaultBind
 	}
 	return cfg, nil

@@ -50,6 +50,9 @@ func TestAnEmbeddedNodeReadsEachVariableLikeTheServer(t *testing.T) {
 				continue
 			}
 			_, _ = server.finish() // for its defaults; an embedded node checks combinations when it starts
+			if f.path != "cluster.bind" && f.path != "cluster.join" {
+				server.cfg.Node.Bind = "" // an embedded node opens no port for the other settings
+			}
 			if err != nil || !reflect.DeepEqual(got, server.cfg.Node) {
 				t.Errorf("%q: got %+v, %v; the server has %+v", environ, got, err, server.cfg.Node)
 			}
@@ -66,7 +69,8 @@ func TestAnEmbeddedNodeReadsEachVariableLikeTheServer(t *testing.T) {
 
 func TestConfigFromEnv(t *testing.T) {
 	for environ, want := range map[string]jatah.Config{
-		"": {},
+		"":                      {},
+		"JATAH_NAME=/web/jatah": {},
 		"JATAH_CLUSTER_JOIN= JATAH_CLUSTER_PORT=tcp://10.0.0.1:7946 JATAH_CLUSTER_SERVICE_HOST=10.0.0.1": {},
 		"JATAH_HTTP=:8080 JATAH_LIMITS=api=1/s JATAH_TOKEN_FILE=token":                                   {},
 
