@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/middleware"
 )
