@@ -10,7 +10,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node"
@@ -59,11 +58,7 @@ func (h *Handler) peek(r *http.Request) (any, *problem) {
 	if p != nil {
 		return nil, p
 	}
-	key := jatah.Key(parts...)
-	if err := hybrid.CheckKey(key); err != nil {
-		return nil, h.problemOf(err, l.Limit().Name)
-	}
-	st, quota, err := l.Handle().Peek(r.Context(), key, 0)
+	st, quota, err := l.PeekQuota(r.Context(), jatah.Key(parts...))
 	if errors.Is(err, jatah.ErrUnreachable) {
 		return nil, ownerUnresponsive(st)
 	}
@@ -71,7 +66,7 @@ func (h *Handler) peek(r *http.Request) (any, *problem) {
 		return nil, h.problemOf(err, l.Limit().Name)
 	}
 	spent, held := &st.Spent, st.Reserved
-	if l.Limit().Algorithm == spec.Concurrency {
+	if l.CountsPermits() {
 		spent, held = nil, st.Held
 	}
 	return bodies.Peek{
@@ -85,7 +80,7 @@ func (h *Handler) peek(r *http.Request) (any, *problem) {
 }
 
 // ownerUnresponsive is the problem for a peek that the key's owner did not answer.
-func ownerUnresponsive(st hybrid.State) *problem {
+func ownerUnresponsive(st node.State) *problem {
 	p := unavailable("The owner of the key did not answer; try again.")
 	if st.Age > 0 {
 		p.detail += fmt.Sprintf(" Last known state, %v ago: %d tokens left.", st.Age.Round(time.Millisecond),
@@ -103,7 +98,7 @@ func (h *Handler) resetKey(w http.ResponseWriter, r *http.Request) *problem {
 	c := h.prepareChange(r.Context(), l.Limit().Name, spec.Override{Key: jatah.Key(parts...)})
 	key := c.target.Key
 	err := l.Reset(r.Context(), key)
-	if errors.Is(err, hybrid.ErrConcurrency) {
+	if errors.Is(err, nodeerr.ErrConcurrency) {
 		return badField("limit", "The limit %s counts permits, which cannot be reset. A permit is freed when "+
 			"its holder releases it or stops renewing it. An override can give the key more.", quote(l.Limit().Name))
 	}

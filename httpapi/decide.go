@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/render"
 )
@@ -95,7 +94,7 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 	if p != nil {
 		return resp, p
 	}
-	var d hybrid.Decision
+	var d node.Decision
 	began := h.now()
 	switch call {
 	case "take":
@@ -103,7 +102,7 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 	case "charge":
 		d = s.idempotent.Charge(ctx, limiter, t.key, t.cost)
 	case "refund":
-		taken := hybrid.Decision{ResetAfter: t.resetAfter, Delay: t.delay}
+		taken := node.Decision{ResetAfter: t.resetAfter, Delay: t.delay}
 		d = s.idempotent.Settle(ctx, limiter, node.Receipt{Key: t.key, Cost: t.cost, Decision: taken}, 0, t.ago)
 	}
 	if h.cfg.Decided != nil {
@@ -124,7 +123,7 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 }
 
 // logDenial logs a denial if Config.LogDenials is set.
-func (h *Handler) logDenial(limit *limitText, key string, d *hybrid.Decision) {
+func (h *Handler) logDenial(limit *limitText, key string, d *node.Decision) {
 	if limit.inline {
 		h.denialLog.NoteInline(limit.Name, key, d.RetryAfter)
 		return
@@ -134,7 +133,7 @@ func (h *Handler) logDenial(limit *limitText, key string, d *hybrid.Decision) {
 
 // denialStatus returns the status of a denial. If all denials come from fallback deny, 429 becomes 503, because nobody
 // has used too much. Another deny_status stays as it is.
-func denialStatus(deny int, ds ...*hybrid.Decision) int {
+func denialStatus(deny int, ds ...*node.Decision) int {
 	byFallback := false
 	for _, d := range ds {
 		if d.OK {
@@ -218,7 +217,7 @@ func (h *Handler) limiterOf(ctx context.Context, t *take) (*node.Limiter, *probl
 		t.cost = l.Cost(string(t.route))
 	}
 	if t.path != nil {
-		t.cost = l.Handle().Costs().OfPath(string(t.path))
+		t.cost = l.EscapedPathCost(string(t.path))
 	}
 	if len(t.plan) > 0 {
 		plan, p := underPlan(l, string(t.plan))

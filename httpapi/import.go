@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
@@ -26,20 +27,19 @@ func (h *Handler) importKey(r *http.Request) (any, *problem) {
 	if err != nil {
 		return nil, h.unknownLimitForCaller(r.Context(), limit, err)
 	}
-	if err := hybrid.CheckKey(row.Key); err != nil {
-		return nil, h.problemOf(err, limit)
-	}
 	if _, p := underPlan(l, row.Plan); p != nil {
 		return nil, p
 	}
 	if _, err := l.PreviewWith(spec.Plan{BillingDay: row.BillingDay}); err != nil {
 		return nil, badQuery("billing_day", "billing_day does not apply: %s.", errtext.Plain(err))
 	}
-	done, err := l.Handle().Import(r.Context(), row)
+	done, err := l.Import(r.Context(), row)
 	switch {
-	case errors.Is(err, hybrid.ErrOutlasts):
+	case errors.Is(err, nodeerr.ErrOutlasts):
 		return nil, badQuery("reset_at", "reset_at is before the end of the limit's window, so the usage would count "+
 			"for too long. Give the limit a calendar, or leave reset_at out to accept that.")
+	case errors.Is(err, nodeerr.ErrKeyEmpty), errors.Is(err, nodeerr.ErrKeyTooLong):
+		return nil, h.problemOf(err, limit)
 	case errors.Is(err, jatah.ErrInvalid):
 		return nil, badQuery("limit", "limit: %s.", errtext.Plain(err))
 	case err != nil:
@@ -48,10 +48,10 @@ func (h *Handler) importKey(r *http.Request) (any, *problem) {
 	return bodies.KeyImported(done), nil
 }
 
-func readRow(r *http.Request) (limit string, row hybrid.Row, p *problem) {
+func readRow(r *http.Request) (limit string, row node.Row, p *problem) {
 	q := readQuery(r, "limit", "key", "used", "reset_at", "plan", "billing_day")
 	limit = q.required("limit")
-	row = hybrid.Row{Key: jatah.Key(q.key()...), Plan: q.optional("plan"), BillingDay: q.number("billing_day", 1, 31, 0)}
+	row = node.Row{Key: jatah.Key(q.key()...), Plan: q.optional("plan"), BillingDay: q.number("billing_day", 1, 31, 0)}
 	var err error
 	if row.Used, err = strconv.ParseInt(q.required("used"), 10, 64); err != nil || row.Used < 0 {
 		q.fail("used", "used must be a whole number, at least 0.")

@@ -11,9 +11,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/web"
@@ -54,7 +54,7 @@ func (h *Handler) listKeys(r *http.Request) (any, *problem) {
 	case errors.Is(err, nodeerr.ErrCursor):
 		return nil, badQuery("cursor", "cursor is not from a page of this limit; "+
 			"send the previous page's next field, or omit it to start over.")
-	case errors.Is(err, hybrid.ErrKeyTooLong):
+	case errors.Is(err, nodeerr.ErrKeyTooLong):
 		return nil, badQuery("contains", "contains is longer than %d bytes, so no key has it.", jatah.MaxKey)
 	case errors.Is(err, jatah.ErrInvalid):
 		return nil, badQuery("above", "above does not apply: %s.", errtext.Plain(err))
@@ -82,7 +82,7 @@ func keysOf(limit string, page *inspector.KeyPage) bodies.KeyPage {
 	return b
 }
 
-func rateUsagesOf[U hybrid.RateUsage | inspect.RateUsage](rates []U) (all []client.RateUsage) {
+func rateUsagesOf[U node.RateUsage | inspect.RateUsage](rates []U) (all []client.RateUsage) {
 	for _, rate := range rates {
 		u := inspect.RateUsage(rate)
 		all = append(all, client.RateUsage{Rate: u.Rate.String(), Limit: u.Limit, Used: u.Used, ResetAt: u.ResetAt})

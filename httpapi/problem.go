@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/render"
@@ -64,25 +64,25 @@ func notReady(why string) *problem {
 // problemOf turns an error of the node into a problem.
 func (h *Handler) problemOf(err error, limit string) *problem {
 	switch {
-	case errors.Is(err, jatah.ErrUnknownLimit) && !errors.Is(err, hybrid.ErrParent):
+	case errors.Is(err, jatah.ErrUnknownLimit) && !errors.Is(err, nodeerr.ErrParent):
 		return h.unknownLimit(limit)
 	case errors.Is(err, spec.ErrUnknownPlan): // removed since it was looked up
 		return unknownPlan("The limit %s has no such plan any more.", quote(limit))
-	case errors.Is(err, hybrid.ErrNegativeCost):
+	case errors.Is(err, nodeerr.ErrNegativeCost):
 		return badField("cost", "cost must not be negative; use /v1/refund to give tokens back.")
-	case errors.Is(err, hybrid.ErrKeyEmpty):
+	case errors.Is(err, nodeerr.ErrKeyEmpty):
 		return badField("key", "key must not be empty; send an identifier such as a user ID or an IP address.")
-	case errors.Is(err, hybrid.ErrKeyTooLong):
+	case errors.Is(err, nodeerr.ErrKeyTooLong):
 		return badField("key", "key is longer than %d bytes; send a hash of it instead.", jatah.MaxKey)
-	case errors.Is(err, hybrid.ErrConcurrency):
+	case errors.Is(err, nodeerr.ErrConcurrency):
 		return badField("limit", "The limit %s counts permits; use /v1/acquire and /v1/release.", quote(limit))
-	case errors.Is(err, hybrid.ErrNotConcurrency):
+	case errors.Is(err, nodeerr.ErrNotConcurrency):
 		return badField("limit", "The limit %s is not a concurrency limit; use /v1/take.",
 			quote(limit))
-	case errors.Is(err, hybrid.ErrSplit):
+	case errors.Is(err, nodeerr.ErrSplit):
 		return badField("limit", "The limit %s or its parent has the mode split, which has no reservations; "+
 			"use the mode auto or strict.", quote(limit))
-	case errors.Is(err, hybrid.ErrTTL):
+	case errors.Is(err, nodeerr.ErrTTL):
 		return badField("ttl_ms",
 			"ttl_ms must be more than 0 and at most the ttl of the limit. Leave it out to use that ttl, "+
 				"and renew the permit to hold it longer.")
@@ -96,7 +96,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 		p := unavailable("This node cannot reach the key's owner. Deny the request, or try again.")
 		p.reason = "no-owner"
 		return p
-	case errors.Is(err, hybrid.ErrKeyReused):
+	case errors.Is(err, nodeerr.ErrKeyReused):
 		return &problem{slug: "idempotency-key-reused", status: http.StatusUnprocessableEntity,
 			field: "Idempotency-Key",
 			detail: "This Idempotency-Key was used within the last minute for another request " +
@@ -104,7 +104,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	case errors.Is(err, jatah.ErrUnreachable):
 		return unavailable("The owner of the key did not answer, so the call may or may not have been applied. " +
 			"Only a call with an Idempotency-Key is safe to retry.")
-	case errors.Is(err, hybrid.ErrIdempotencyFull):
+	case errors.Is(err, nodeerr.ErrIdempotencyFull):
 		p := unavailable("The store of idempotency keys is full, so nothing was counted. " +
 			"Only a charge or a refund under a parent may have counted in part. " +
 			"Try again later with the same key, or raise max_memory.")
@@ -121,7 +121,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 
 // unknownLimitForCaller is unknownLimit for a call that takes. It lists only the limits of the caller's token.
 func (h *Handler) unknownLimitForCaller(ctx context.Context, name string, err error) *problem {
-	if errors.Is(err, hybrid.ErrTooManyInline) {
+	if errors.Is(err, nodeerr.ErrTooManyInline) {
 		return unavailable("There is no capacity for the limit %s: %s.", quote(name), errtext.Plain(err))
 	}
 	token := scopeOf(ctx)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitdecode"
@@ -237,7 +236,7 @@ func publishProblem(err error, name string) *problem {
 	case errors.Is(err, jatah.ErrUnreachable):
 		return unavailable("The conditional change is not confirmed: %s. Read the limit, and try again. "+
 			"A change without If-Match and If-None-Match needs no leader.", text)
-	case errors.Is(err, hybrid.ErrParent):
+	case errors.Is(err, nodeerr.ErrParent):
 		return conflict("has-children", "Other limits have %s as their parent; remove or change those first: %s.",
 			quote(name), text)
 	case errors.Is(err, jatah.ErrUnknownLimit):

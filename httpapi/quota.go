@@ -7,7 +7,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -90,11 +89,9 @@ func quotaOfQuery(query url.Values) (quota spec.Plan, p *problem) {
 	return quota, nil
 }
 
-// requestedOf returns the fields with which a request keeps a key under q. Under an override, that is only the billing
-// day.
-func requestedOf(q hybrid.Quota) client.Plan {
-	fields := hybrid.RequestedQuota(q)
-	p := client.Plan{Max: fields.Max, BillingDay: q.BillingDay}
+// requestedOf converts the quota that a peek has returned.
+func requestedOf(fields spec.Plan) client.Plan {
+	p := client.Plan{Max: fields.Max, BillingDay: fields.BillingDay}
 	for _, rate := range fields.Rates {
 		p.Rates = append(p.Rates, rate.String())
 	}

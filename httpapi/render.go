@@ -8,7 +8,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/userinput"
 	"github.com/jatah-io/jatah/internal/web"
@@ -17,14 +16,14 @@ import (
 
 // limitText holds the parts of a response that depend only on the limit. It never changes.
 type limitText struct {
-	*hybrid.KeyLimit
+	*node.KeyLimit
 	heads      render.Fixed
 	beforeKey  string // the JSON between "allowed" and the key
 	beforeCost string // the JSON between the key and the cost
 	inline     bool   // a request has defined the limit
 }
 
-func newLimitText(l *hybrid.KeyLimit) *limitText {
+func newLimitText(l *node.KeyLimit) *limitText {
 	text := &limitText{
 		KeyLimit:   l,
 		heads:      render.FixedOf(l),
@@ -45,7 +44,7 @@ func (h *Handler) textOf(l *node.Limiter, key string) *limitText {
 
 // appendDecision appends a decision as JSON. echo is the key as JSON. An allowed request has no wait, even after a
 // charge into debt.
-func appendDecision(b []byte, text *limitText, d *hybrid.Decision, echo []byte, cost int64) []byte {
+func appendDecision(b []byte, text *limitText, d *node.Decision, echo []byte, cost int64) []byte {
 	retry := d.RetryAfter
 	if d.OK {
 		retry = 0
@@ -93,7 +92,7 @@ func appendDecision(b []byte, text *limitText, d *hybrid.Decision, echo []byte, 
 }
 
 // neverReason says why no wait helps.
-func neverReason(l *hybrid.KeyLimit, cost int64) string {
+func neverReason(l *node.KeyLimit, cost int64) string {
 	switch most := l.Capacity; {
 	case most == 0:
 		return "the rate of the limit is 0, which denies everything"
@@ -130,7 +129,7 @@ func appendEcho(b, echo []byte) []byte {
 
 // decisionHeaders writes the header values of a decision. wall is when it was made.
 func (c *Config) decisionHeaders(
-	v *render.HeaderSet, text *limitText, d *hybrid.Decision, length int, wall func() time.Time,
+	v *render.HeaderSet, text *limitText, d *node.Decision, length int, wall func() time.Time,
 ) {
 	var retry time.Duration
 	if !d.OK {

@@ -11,9 +11,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/web"
 )
 
@@ -24,13 +24,13 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (resp respo
 	if p != nil {
 		return resp, p
 	}
-	if ttl > hybrid.MaxReservationTTL {
+	if ttl > node.MaxReservationTTL {
 		return resp, badField("ttl_ms", "ttl_ms must be at most %d, which is 24 hours.",
-			hybrid.MaxReservationTTL.Milliseconds())
+			node.MaxReservationTTL.Milliseconds())
 	}
 	ttl = cmp.Or(ttl, node.DefaultReservationTTL)
-	if len(s.items) > hybrid.MaxReservedTakes {
-		return resp, badField("takes", "A reservation has at most %d takes; split it.", hybrid.MaxReservedTakes)
+	if len(s.items) > node.MaxReservedTakes {
+		return resp, badField("takes", "A reservation has at most %d takes; split it.", node.MaxReservedTakes)
 	}
 	reqs, p := requestsOf(s.items)
 	if p != nil {
@@ -39,7 +39,7 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (resp respo
 	began := h.now()
 	reservation, r := s.idempotent.ReserveAll(ctx, ttl, reqs)
 	h.reportItems(ctx, "reserve", began, s.items, r.Decisions)
-	isFull := errors.Is(r.Err, jatah.ErrOverflow) && !errors.Is(r.Err, hybrid.ErrIdempotencyFull)
+	isFull := errors.Is(r.Err, jatah.ErrOverflow) && !errors.Is(r.Err, nodeerr.ErrIdempotencyFull)
 	switch {
 	case isFull:
 		return resp, unavailable("There is no capacity for the reservation: the key has too many, or the memory for " +

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/render"
 )
@@ -18,7 +17,7 @@ type scratch struct {
 	// For a batch or take-all.
 	items     []item
 	reqs      []node.Request
-	decisions []hybrid.Decision
+	decisions []node.Decision
 }
 
 // clearItems clears the entries of the last request. The rest of each slice is already clear.

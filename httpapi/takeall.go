@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/render"
@@ -57,7 +56,7 @@ func (h *Handler) respondAll(ctx context.Context, s *scratch, r *node.Result, de
 	h.cfg.decisionHeaders(&s.heads, items[i].text, &r.Decisions[i], len(s.out), time.Now)
 	resp := response{status: http.StatusOK, head: s.heads.Values(), body: s.out}
 	if !r.OK {
-		all := make([]*hybrid.Decision, len(r.Decisions))
+		all := make([]*node.Decision, len(r.Decisions))
 		for i := range r.Decisions {
 			d := &r.Decisions[i]
 			all[i] = d

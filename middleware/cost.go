@@ -41,7 +41,7 @@ func saturatingAdd(a, b int64) int64 {
 
 // listedCost returns the highest cost that the limit's Costs have for any variant of the path.
 func (q *Request) listedCost(l *node.Limiter) (int64, error) {
-	if len(l.Handle().Costs().Map()) == 0 { // as for most limits, so the path need not be read
+	if !l.HasCosts() { // as for most limits, so the path need not be read
 		return 1, nil
 	}
 	return q.highestPathCost(func(p string) int64 { return l.HighestCost(p) })

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -35,11 +34,11 @@ func (rs *RuleSet) warnIfSoftLimitIsInexact(r *rule, l *node.Limiter) {
 	if r.SoftLimit <= 0 {
 		return
 	}
-	limit := l.Handle().Current()
+	limit := l.Limit()
 	var exactFrom float64 // the fraction of the burst that a key has used by then, under the worst quota
-	for quota := range spec.Variants(limit) {
+	for quota := range spec.Variants(&limit) {
 		burst := float64(quota.Capacity())
-		used := burst - float64(hybrid.ExactBelow(quota))
+		used := burst - float64(node.ExactBelow(quota))
 		if math.Ceil(r.SoftLimit*burst) < used {
 			exactFrom = max(exactFrom, used/burst)
 		}

@@ -34,8 +34,28 @@ func TestLimit(t *testing.T) {
 		if got := serve(h, request("GET", "/", "192.0.2.9:1")); got != 200 {
 			t.Errorf("another client without a key: status %d", got)
 		}
-		if n := left(t, node, "site", "site"); n != 93 {
-			t.Errorf("the parent has %v tokens, want 93", n)
+		if n := left(t, node, "site", "site"); n != 94 {
+			t.Errorf("the parent has %v tokens, want 94", n)
+		}
+	})
+}
+
+func TestLimitChargesAllKeysOfAnAmbiguousRequestOrNone(t *testing.T) {
+	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(1)}}, func(t *testing.T, node *jatah.Node) {
+		api, _ := node.Lookup("api")
+		h := middleware.Limit(api, middleware.ByHeader("Key"))(hello)
+		for _, step := range []struct {
+			request string
+			status  int
+		}{
+			{"GET /|Key: a", 200},
+			{"GET /|Key: b|Key: a", 429}, {"GET /|Key: a|Key: c", 429},
+			{"GET /|Key: b|Key: c", 200}, // the denials have charged neither
+			{"GET /|Key: b", 429}, {"GET /|Key: c", 429},
+		} {
+			if got := serve(h, parseRequest(step.request)); got != step.status {
+				t.Errorf("%q: status %d, want %d", step.request, got, step.status)
+			}
 		}
 	})
 }

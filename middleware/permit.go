@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 )
 
@@ -16,12 +15,12 @@ type heldPermit struct {
 	limiter *node.Limiter
 
 	mu     sync.Mutex
-	permit *hybrid.Permit // nil: given back
+	permit *node.Permit // nil: given back
 	timer  *time.Timer
 }
 
 // hold keeps a permit of a limit.
-func hold(p *hybrid.Permit, l *node.Limiter) *heldPermit {
+func hold(p *node.Permit, l *node.Limiter) *heldPermit {
 	h := &heldPermit{limiter: l, permit: p}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/render"
 )
@@ -90,18 +90,18 @@ func (v *Verdict) render(s *scratch, length int, wait time.Duration) *render.Val
 	for i := range v.Takes {
 		if t := &v.Takes[i]; decided(&t.Decision) {
 			one = t
-			items = append(items, render.Item{Limit: t.keyLimit(), Decision: (*hybrid.Decision)(&t.Decision)})
+			items = append(items, render.Item{Limit: t.keyLimit(), Decision: (*node.Decision)(&t.Decision)})
 		}
 	}
 	if len(items) == 1 && one.limiter != nil {
-		s.set.One(o, time.Now, v.set.headerCache.Of(one.keyLimit(), fixedOf), (*hybrid.Decision)(&one.Decision))
+		s.set.One(o, time.Now, v.set.headerCache.Of(one.keyLimit(), fixedOf), (*node.Decision)(&one.Decision))
 	} else {
 		s.set.Add(o, time.Now, items...)
 	}
 	return s.set.Values()
 }
 
-func fixedOf(t *hybrid.KeyLimit) *render.Fixed {
+func fixedOf(t *node.KeyLimit) *render.Fixed {
 	f := render.FixedOf(t)
 	return &f
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/misses"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // A Rule selects requests and lists the limits that they are charged to.
@@ -67,7 +66,7 @@ func (rl *RuleLimit) settlesLate() bool { return rl.Counts != nil || len(rl.Afte
 // lookup returns the current limiter of rl, or false while its limit is undefined.
 func (rs *RuleSet) lookup(rl *RuleLimit) (*node.Limiter, bool) {
 	if rl.limiter != nil {
-		return rl.limiter, rl.limiter.Handle().Err() == nil
+		return rl.limiter, rl.limiter.Defined()
 	}
 	l, err := rs.node.Resolve(rl.Limit)
 	return l, err == nil
@@ -141,7 +140,7 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 			return nil, fmt.Errorf("%w: rule %q has no key for the limit %q: set one, for "+
 				"example ByIP", ErrConfig, c.Name, u.Limit)
 		}
-		holdsPermit := l.Limit().Algorithm == spec.Concurrency
+		holdsPermit := l.CountsPermits()
 		if holdsPermit && slices.Contains(c.limiters, l) {
 			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request holds one permit; remove one of them",
 				ErrConfig, c.Name, u.Limit)
@@ -156,7 +155,7 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 		}
 		u.Key = slices.Clone(u.Key)
 		u.softLimit = r.SoftLimit
-		u.misses = l.Handle().Misses()
+		u.misses = l.Misses()
 		for _, part := range u.Key {
 			c.needs = append(c.needs, part.needs())
 		}
@@ -180,7 +179,7 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 
 // add appends a RuleLimit, whose limiter is l.
 func (r *rule) add(u RuleLimit, l *node.Limiter) {
-	if l.Limit().Algorithm == spec.Concurrency {
+	if l.CountsPermits() {
 		r.permits = append(r.permits, len(r.Limits))
 	} else {
 		r.tokens = append(r.tokens, len(r.Limits))

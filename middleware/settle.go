@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 )
 
@@ -60,7 +59,7 @@ func resultUnknown(o Outcome, disconnected bool) bool {
 
 // commit settles a take at the actual cost, even if the request was canceled.
 func (t *Taken) commit(actual int64, ago time.Duration) {
-	receipt := node.Receipt{Key: t.Key, Cost: t.Cost, Decision: hybrid.Decision(t.Decision)}
+	receipt := node.Receipt{Key: t.Key, Cost: t.Cost, Decision: node.Decision(t.Decision)}
 	if t.receipt != nil {
 		receipt = *t.receipt
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -119,12 +118,12 @@ func (q *Request) smallestPlan(u *RuleLimit, key string) (*node.Limiter, string,
 
 // compareQuotas orders two quotas of a limit by their sustained rate, and then by their capacity. The rate comes
 // first, because a larger capacity gains a client one burst, while a higher rate gains it tokens forever.
-func compareQuotas(a, b *hybrid.KeyLimit) int {
+func compareQuotas(a, b *node.KeyLimit) int {
 	return cmp.Or(cmp.Compare(sustainedRate(a), sustainedRate(b)), cmp.Compare(a.Capacity, b.Capacity))
 }
 
 // sustainedRate returns the lowest rate of a quota, in tokens per nanosecond.
-func sustainedRate(s *hybrid.KeyLimit) float64 {
+func sustainedRate(s *node.KeyLimit) float64 {
 	lowest := math.Inf(1)
 	for _, rate := range spec.RatesOf(spec.DefaultPlan(s.Spec)) {
 		lowest = min(lowest, float64(rate.Count)/float64(max(1, rate.Per)))

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 )
 
@@ -76,15 +75,15 @@ func (t *Taken) Limit() jatah.Limit {
 	if t.limiter == nil {
 		return jatah.Limit{}
 	}
-	l := (*jatah.Limiter)(t.limiter.Handle().For(t.Key)).Limit()
+	l := (*jatah.Limiter)(t.limiter.For(t.Key)).Limit()
 	l.Plans, l.Overrides = nil, nil
 	return l
 }
 
 // keyLimit is Limit without a copy. The caller must not change the result.
-func (t *Taken) keyLimit() *hybrid.KeyLimit {
+func (t *Taken) keyLimit() *node.KeyLimit {
 	if t.limiter == nil {
-		return new(hybrid.KeyLimit)
+		return new(node.KeyLimit)
 	}
 	return t.limiter.LimitFor(t.Key)
 }

@@ -18,9 +18,9 @@ type Request struct {
 var errNoLimiter = fmt.Errorf("%w: the request has no Limiter", hybrid.ErrInvalid)
 
 // check returns a Decision with an error if the request is invalid.
-func (r *Request) check() hybrid.Decision {
+func (r *Request) check() Decision {
 	if r.Limiter == nil {
-		return hybrid.Decision{Err: errNoLimiter}
+		return Decision{Err: errNoLimiter}
 	}
 	if err := hybrid.CheckKey(r.Key); err != nil {
 		return r.Limiter.reject(err)
@@ -28,18 +28,18 @@ func (r *Request) check() hybrid.Decision {
 	if r.Cost < 0 {
 		return r.Limiter.reject(fmt.Errorf("%w: %d", hybrid.ErrNegativeCost, r.Cost))
 	}
-	return hybrid.Decision{}
+	return Decision{}
 }
 
 // AppendBatch decides independent requests in order, and appends one Decision for each to ds. It allocates nothing if
 // ds has the capacity, the keys are in use, no request is forwarded, and no limit has a parent.
-func (n *Node) AppendBatch(ctx context.Context, ds []hybrid.Decision, reqs []Request) []hybrid.Decision {
+func (n *Node) AppendBatch(ctx context.Context, ds []Decision, reqs []Request) []Decision {
 	var batch Batch
 	for _, r := range reqs {
-		ds = append(ds, hybrid.Decision{})
+		ds = append(ds, Decision{})
 		batch.Begin(ctx, r, len(ds)-1, &ds[len(ds)-1])
 	}
-	batch.Finish(ctx, func(index int, d hybrid.Decision) { ds[index] = d })
+	batch.Finish(ctx, func(index int, d Decision) { ds[index] = d })
 	return ds
 }
 
@@ -47,7 +47,7 @@ func (n *Node) AppendBatch(ctx context.Context, ds []hybrid.Decision, reqs []Req
 type Batch struct{ forwarded []pendingTake }
 
 // Begin writes the decision of a request to d, unless the request is forwarded. Finish then reports it with the index.
-func (b *Batch) Begin(ctx context.Context, r Request, index int, d *hybrid.Decision) {
+func (b *Batch) Begin(ctx context.Context, r Request, index int, d *Decision) {
 	l := r.Limiter.Handle()
 	if l == nil {
 		d.Err = errNoLimiter
@@ -57,7 +57,7 @@ func (b *Batch) Begin(ctx context.Context, r Request, index int, d *hybrid.Decis
 }
 
 // Finish waits for the forwarded requests.
-func (b *Batch) Finish(ctx context.Context, decided func(index int, d hybrid.Decision)) {
+func (b *Batch) Finish(ctx context.Context, decided func(index int, d Decision)) {
 	for _, take := range b.forwarded {
 		decided(take.index, take.limit.Finish(ctx, take.pending))
 	}
@@ -75,7 +75,7 @@ type Result struct {
 	OK         bool
 	Violated   []string
 	RetryAfter time.Duration
-	Decisions  []hybrid.Decision
+	Decisions  []Decision
 	Err        error
 
 	takes []hybrid.Take
@@ -103,8 +103,9 @@ func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
 	return n.Idempotent("", "").TakeAll(ctx, reqs)
 }
 
-// TakeAllFailOpen is like [Node.TakeAll], but skips keys as [hybrid.Engine.BeginAllFailOpen] does.
-func (n *Node) TakeAllFailOpen(ctx context.Context, reqs []Request) Result {
+// TakeAll is [Node.TakeAll] on the node of the requests' limiters, so reqs must not be empty. With failOpen, it skips
+// the keys whose error satisfies [MayFailOpen]. If the others pass, the result is OK and has a skipped key's error.
+func TakeAll(ctx context.Context, reqs []Request, failOpen bool) Result {
 	takes, rejected := takesOf(reqs)
 	if rejected.Err != nil {
 		return rejected
@@ -112,7 +113,34 @@ func (n *Node) TakeAllFailOpen(ctx context.Context, reqs []Request) Result {
 	if result := takeLocally(takes); result.OK {
 		return result
 	}
-	return finishAll(ctx, n.core.Engine.BeginAllFailOpen(ctx, takes), takes)
+	engine := takes[0].Limit.Engine()
+	if failOpen {
+		return finishAll(ctx, engine.BeginAllFailOpen(ctx, takes), takes)
+	}
+	return finishAll(ctx, engine.BeginAll(ctx, takes), takes)
+}
+
+// MayFailOpen reports whether err is one of the node's own failures: it is closing or full, or the limit is undefined.
+func MayFailOpen(err error) bool { return hybrid.MayFailOpen(err) }
+
+// TryTakeAll charges all requests if their keys are far from their limits, and passes each decision to allowed.
+// It makes no receipts, so it need not allocate. If it returns false, it has charged none, and [TakeAll] must decide.
+func TryTakeAll(reqs []Request, allowed func(index int, d Decision)) bool {
+	var takes [hybrid.MaxLocalParts]hybrid.Take
+	if len(reqs) > len(takes) {
+		return false
+	}
+	for i, r := range reqs {
+		takes[i] = hybrid.Take{Limit: r.Limiter.Handle(), Key: r.Key, Cost: r.Cost}
+	}
+	var shortcut hybrid.LocalAll
+	if !shortcut.Take(takes[:len(reqs)]) {
+		return false
+	}
+	for i := range reqs {
+		allowed(i, shortcut.Decision(i))
+	}
+	return true
 }
 
 // takeLocally tries the shortcut of a take-all. Unless the result is OK, nothing is decided yet.
@@ -121,7 +149,7 @@ func takeLocally(takes []hybrid.Take) Result {
 	if !shortcut.Take(takes) {
 		return Result{}
 	}
-	decisions := make([]hybrid.Decision, len(takes))
+	decisions := make([]Decision, len(takes))
 	for i := range decisions {
 		decisions[i] = shortcut.Decision(i)
 	}
@@ -141,7 +169,7 @@ func takesOf(reqs []Request) (takes []hybrid.Take, rejected Result) {
 		takes[i] = hybrid.Take{Limit: r.Limiter.Handle(), Key: r.Key, Cost: r.Cost}
 		if d := r.check(); d.Err != nil {
 			if rejected.Err == nil {
-				rejected = Result{Err: d.Err, Decisions: make([]hybrid.Decision, len(reqs))}
+				rejected = Result{Err: d.Err, Decisions: make([]Decision, len(reqs))}
 			}
 			rejected.Decisions[i] = d
 		}

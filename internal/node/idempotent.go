@@ -63,7 +63,7 @@ func (once Idempotent) mark(call string, takes []hybrid.Take) {
 // Take is [Limiter.Take], but may book tokens that are due within maxWait: see [hybrid.Take]. l must belong to the same
 // node, here and in the other methods.
 func (once Idempotent) Take(ctx context.Context, l *Limiter, key string, cost int64,
-	maxWait time.Duration) hybrid.Decision {
+	maxWait time.Duration) Decision {
 	if once.key == "" && maxWait == 0 {
 		return l.Take(ctx, key, cost)
 	}
@@ -91,21 +91,21 @@ func (once Idempotent) TakeAll(ctx context.Context, reqs []Request) Result {
 }
 
 // Charge is [Limiter.Charge].
-func (once Idempotent) Charge(ctx context.Context, l *Limiter, key string, n int64) hybrid.Decision {
+func (once Idempotent) Charge(ctx context.Context, l *Limiter, key string, n int64) Decision {
 	attempt := once.attempt(once.callName("charge", l, key), hybrid.Take{Limit: l.Handle(), Key: key, Cost: n})
-	return l.correct(ctx, key, hybrid.Decision{}, l.Handle().Chain(key), hybrid.Correction{N: n, Idempotency: attempt})
+	return l.correct(ctx, key, Decision{}, l.Handle().Chain(key), hybrid.Correction{N: n, Idempotency: attempt})
 }
 
 // Refund is [Limiter.Refund].
-func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int64) hybrid.Decision {
+func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int64) Decision {
 	attempt := once.attempt(once.callName("refund", l, key), hybrid.Take{Limit: l.Handle(), Key: key, Cost: n})
 	refund := hybrid.Correction{Refund: true, N: n, Idempotency: attempt}
-	return l.correct(ctx, key, hybrid.Decision{}, l.Handle().Chain(key), refund)
+	return l.correct(ctx, key, Decision{}, l.Handle().Chain(key), refund)
 }
 
 // Settle is [Limiter.Settle]. A retry may pass another age.
 func (once Idempotent) Settle(ctx context.Context, l *Limiter, r Receipt, actual int64,
-	ago time.Duration) hybrid.Decision {
+	ago time.Duration) Decision {
 	call := once.callName("settle", l, r.Key)
 	attempt := once.attempt(call, hybrid.Take{Limit: l.Handle(), Key: r.Key, Cost: r.Cost - actual})
 	return l.settle(ctx, r, actual, ago, attempt)

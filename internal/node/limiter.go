@@ -5,7 +5,18 @@ import (
 	"fmt"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/misses"
 	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// The engine's types that the node's methods take and return. With these names, a front end need not import the engine.
+type (
+	Decision  = hybrid.Decision  // converts to jatah.Decision
+	State     = hybrid.State     // of a key at its owner
+	RateUsage = hybrid.RateUsage // an element of State.Rates
+	KeyLimit  = hybrid.KeyLimit  // a limit as it applies to one key
+	Permit    = hybrid.Permit    // of a concurrency limit
+	Row       = hybrid.Row       // the usage of a key, for Limiter.Import
 )
 
 // Limiter decides the requests of one limit under one quota. It is the engine's handle with the checks of arguments
@@ -22,15 +33,49 @@ func limiterOf(handle *hybrid.Limit, err error) (*Limiter, error) { return (*Lim
 func (l *Limiter) Limit() spec.Spec { return l.Handle().Spec() }
 
 // LimitFor returns the definition that applies to a key. It is cheap enough for each request.
-func (l *Limiter) LimitFor(key string) *hybrid.KeyLimit { return l.Handle().LimitFor(key) }
+func (l *Limiter) LimitFor(key string) *KeyLimit { return l.Handle().LimitFor(key) }
+
+// For returns the Limiter that applies to a key: that of its override, or else l.
+func (l *Limiter) For(key string) *Limiter { return (*Limiter)(l.Handle().For(key)) }
+
+// Defined reports whether the limit's name has a definition at the moment.
+func (l *Limiter) Defined() bool { return l.Handle().Err() == nil }
+
+// CountsPermits reports whether this is a concurrency limit.
+func (l *Limiter) CountsPermits() bool { return l.Handle().Current().Algorithm == spec.Concurrency }
+
+// MayQueue reports whether a take of the key can get a place in a queue, of this limit or of a parent.
+func (l *Limiter) MayQueue(key string) bool {
+	for limit := l.Handle(); limit != nil; limit = limit.Parent() {
+		if limit.LimitFor(key).Queued() {
+			return true
+		}
+	}
+	return false
+}
+
+// ExactBelow returns the balance of a quota above which Decision.Remaining may be too high in a cluster.
+func ExactBelow(quota spec.Spec) int64 { return hybrid.ExactBelow(quota) }
+
+// Misses returns the node's counter of requests for unknown limits and plans.
+func (l *Limiter) Misses() *misses.Counter { return l.Handle().Misses() }
+
+// PlanName returns the name of the Limiter's plan, or "" if it has none.
+func (l *Limiter) PlanName() string { return l.Handle().Quota().Plan }
+
+// LookupPlan is like [Limiter.Plan], but allocates no error, because any request may name an unknown plan.
+func (l *Limiter) LookupPlan(name string) (*Limiter, bool) {
+	plan, ok := l.Handle().Plan(name)
+	return (*Limiter)(plan), ok
+}
 
 // Plan returns the Limiter for one of the limit's plans, or for its default quota if the name is "".
 func (l *Limiter) Plan(name string) (*Limiter, error) {
 	if err := l.Handle().Err(); err != nil {
 		return nil, err
 	}
-	if plan, ok := l.Handle().Plan(name); ok {
-		return (*Limiter)(plan), nil
+	if plan, ok := l.LookupPlan(name); ok {
+		return plan, nil
 	}
 	return nil, fmt.Errorf("%w: limit %q has no plan %.80q", spec.ErrUnknownPlan, l.Handle().Current().Name, name)
 }
@@ -53,7 +98,7 @@ func (l *Limiter) PreviewWith(quota spec.Plan) (*Limiter, error) {
 }
 
 // Take takes cost tokens from a key and its parents, or denies the request.
-func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d hybrid.Decision) {
+func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
 	// Begin writes to d, because returning a Decision would cost a tenth of the time of a local take.
 	if pending := l.Handle().Begin(ctx, &d, key, cost, hybrid.Plain); pending != nil {
 		return l.Handle().Finish(ctx, pending)
@@ -62,37 +107,51 @@ func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d hybrid.De
 }
 
 // Wait blocks until the request is allowed, or fails.
-func (l *Limiter) Wait(ctx context.Context, key string, cost int64) hybrid.Decision {
+func (l *Limiter) Wait(ctx context.Context, key string, cost int64) Decision {
 	return l.Handle().Wait(ctx, key, cost)
 }
 
 // reject returns the Decision for an invalid call.
-func (l *Limiter) reject(err error) hybrid.Decision {
-	return hybrid.Decision{Mode: l.Handle().Current().Mode, Err: err}
+func (l *Limiter) reject(err error) Decision {
+	return Decision{Mode: l.Handle().Current().Mode, Err: err}
 }
 
 // Peek returns the state of a key at its owner.
-func (l *Limiter) Peek(ctx context.Context, key string) (hybrid.State, error) {
-	if err := hybrid.CheckKey(key); err != nil {
-		return hybrid.State{Limit: l.Handle().Current().Name, Key: key}, err
-	}
-	state, _, err := l.Handle().Peek(ctx, key, 0)
+func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
+	state, _, err := l.PeekQuota(ctx, key)
 	return state, err
 }
 
+// PeekQuota is like [Limiter.Peek], but also returns the quota that a request sends to keep the key's own. That is the
+// key's billing day, and the per-request quota of its last take unless an override applies.
+func (l *Limiter) PeekQuota(ctx context.Context, key string) (State, spec.Plan, error) {
+	if err := hybrid.CheckKey(key); err != nil {
+		return State{Limit: l.Handle().Current().Name, Key: key}, spec.Plan{}, err
+	}
+	state, quota, err := l.Handle().Peek(ctx, key, 0)
+	requested := hybrid.RequestedQuota(quota)
+	requested.BillingDay = quota.BillingDay
+	return state, requested, err
+}
+
+// Import raises the usage of a key to at least that of a row. l must have the limit's default quota.
+func (l *Limiter) Import(ctx context.Context, row Row) (hybrid.Imported, error) {
+	return l.Handle().Import(ctx, row)
+}
+
 // Refund returns n tokens to a key and its parents.
-func (l *Limiter) Refund(ctx context.Context, key string, n int64) hybrid.Decision {
-	return l.correct(ctx, key, hybrid.Decision{}, l.Handle().Chain(key), hybrid.Correction{Refund: true, N: n})
+func (l *Limiter) Refund(ctx context.Context, key string, n int64) Decision {
+	return l.correct(ctx, key, Decision{}, l.Handle().Chain(key), hybrid.Correction{Refund: true, N: n})
 }
 
 // Charge takes n tokens from a key and its parents, even if that leaves a debt.
-func (l *Limiter) Charge(ctx context.Context, key string, n int64) hybrid.Decision {
-	return l.correct(ctx, key, hybrid.Decision{}, l.Handle().Chain(key), hybrid.Correction{N: n})
+func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
+	return l.correct(ctx, key, Decision{}, l.Handle().Chain(key), hybrid.Correction{N: n})
 }
 
 // ChargeNow is like [Limiter.Charge], but the owner drops the tokens if they no longer count when they arrive, so a
 // charge at the end of a fixed window does not exhaust the next window. It does not charge the parents.
-func (l *Limiter) ChargeNow(ctx context.Context, key string, n int64) hybrid.Decision {
+func (l *Limiter) ChargeNow(ctx context.Context, key string, n int64) Decision {
 	if err := hybrid.CheckKey(key); err != nil {
 		return l.reject(err)
 	}
@@ -114,3 +173,9 @@ func (l *Limiter) Cost(route string) int64 { return l.Handle().Costs().Of(route)
 // HighestCost is [Limiter.Cost] for a URL path from a client. Unless the path itself is listed, it costs at least as
 // much as its variants that differ in case, in a trailing slash or in a suffix such as ".json".
 func (l *Limiter) HighestCost(path string) int64 { return l.Handle().Costs().Highest(path) }
+
+// EscapedPathCost is [Limiter.HighestCost] for a path that is not normalized yet. The most expensive variant counts.
+func (l *Limiter) EscapedPathCost(path string) int64 { return l.Handle().Costs().OfPath(path) }
+
+// HasCosts reports whether the limit lists the cost of any route.
+func (l *Limiter) HasCosts() bool { return len(l.Handle().Costs().Map()) > 0 }

@@ -8,7 +8,7 @@ import (
 )
 
 // Acquire takes a permit of a concurrency limit, which ends with this node. It is nil unless the Decision is OK.
-func (l *Limiter) Acquire(ctx context.Context, key string, ttl time.Duration) (*hybrid.Permit, hybrid.Decision) {
+func (l *Limiter) Acquire(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
 	if err := hybrid.CheckKey(key); err != nil {
 		return nil, l.reject(err)
 	}
@@ -18,7 +18,7 @@ func (l *Limiter) Acquire(ctx context.Context, key string, ttl time.Duration) (*
 // AcquireDetached is [Limiter.Acquire] for work that runs in another process. The permit outlives this node, except in
 // mode Split. Its holder passes the ID to [Limiter.Release] and [Limiter.Renew], at any node.
 func (l *Limiter) AcquireDetached(ctx context.Context, key string,
-	ttl time.Duration) (*hybrid.Permit, hybrid.Decision) {
+	ttl time.Duration) (*Permit, Decision) {
 	if err := hybrid.CheckKey(key); err != nil {
 		return nil, l.reject(err)
 	}

@@ -15,9 +15,9 @@ import (
 // A caller may also fill one in from the Decision of a take. Such a receipt stands for the limit and all its present
 // parents. It may give fewer tokens back to them, because it lacks the state of each limit.
 type Receipt struct {
-	Key      string          // the key that was charged
-	Cost     int64           // the tokens that were taken
-	Decision hybrid.Decision // of the take
+	Key      string   // the key that was charged
+	Cost     int64    // the tokens that were taken
+	Decision Decision // of the take
 
 	chain      []hybrid.Receipt // nil if the take has charged no parent
 	knowsChain bool             // false if a caller has filled the receipt in
@@ -39,12 +39,12 @@ const maxTakeAge = bucket.Never / 2
 // ended, so a handler passes [context.WithoutCancel] of the request's context.
 //
 // The Decision describes the key afterwards. Decision.Err is ErrInvalid for a bad key or a negative cost.
-func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.Duration) hybrid.Decision {
+func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.Duration) Decision {
 	return l.settle(ctx, r, actual, ago, nil)
 }
 
 func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.Duration,
-	once *hybrid.Idempotency) hybrid.Decision {
+	once *hybrid.Idempotency) Decision {
 	if least := min(r.Cost, actual); least < 0 {
 		return l.reject(fmt.Errorf("%w: %d", hybrid.ErrNegativeCost, least))
 	}
@@ -58,8 +58,8 @@ func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.
 }
 
 // correct changes the cost of a take. chain describes a take under a parent. Without a chain, take describes it.
-func (l *Limiter) correct(ctx context.Context, key string, take hybrid.Decision, chain []hybrid.Receipt,
-	c hybrid.Correction) hybrid.Decision {
+func (l *Limiter) correct(ctx context.Context, key string, take Decision, chain []hybrid.Receipt,
+	c hybrid.Correction) Decision {
 	// A call that fails must not change the parents, because its caller may repeat it.
 	if err := cmp.Or(l.Handle().Err(), hybrid.CheckKey(key)); err != nil {
 		return l.reject(err)

@@ -11,8 +11,12 @@ import (
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 )
 
-// DefaultReservationTTL is the lifetime of a reservation whose ttl is 0.
-const DefaultReservationTTL = 5 * time.Minute
+// The lifetime and the size of a reservation.
+const (
+	DefaultReservationTTL = 5 * time.Minute // for a ttl of 0
+	MaxReservationTTL     = hybrid.MaxReservationTTL
+	MaxReservedTakes      = hybrid.MaxReservedTakes
+)
 
 // Reservation implements jatah.Reservation, where its methods are documented. The zero value holds nothing.
 type Reservation struct {
@@ -22,7 +26,7 @@ type Reservation struct {
 
 // Reserve holds an estimated cost at a key and its parents.
 func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64,
-	ttl time.Duration) (Reservation, hybrid.Decision) {
+	ttl time.Duration) (Reservation, Decision) {
 	once := Idempotent{engine: l.Handle().Engine()}
 	r, result := once.ReserveAll(ctx, ttl, []Request{{Limiter: l, Key: key, Cost: estimate}})
 	return r, result.Decisions[0]
@@ -33,7 +37,7 @@ func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64,
 // ErrKeyReused.
 func (once Idempotent) ReserveAll(ctx context.Context, ttl time.Duration, reqs []Request) (Reservation, Result) {
 	if err := checkReservation(ttl, len(reqs)); err != nil {
-		return Reservation{}, Result{Err: err, Decisions: slices.Repeat([]hybrid.Decision{{Err: err}}, len(reqs))}
+		return Reservation{}, Result{Err: err, Decisions: slices.Repeat([]Decision{{Err: err}}, len(reqs))}
 	}
 	takes, rejected := takesOf(reqs)
 	if rejected.Err != nil {
@@ -45,12 +49,12 @@ func (once Idempotent) ReserveAll(ctx context.Context, ttl time.Duration, reqs [
 }
 
 func checkReservation(ttl time.Duration, requests int) error {
-	if ttl < 0 || ttl > hybrid.MaxReservationTTL {
-		return fmt.Errorf("%w: %v; a reservation lives for at most %v", hybrid.ErrTTL, ttl, hybrid.MaxReservationTTL)
+	if ttl < 0 || ttl > MaxReservationTTL {
+		return fmt.Errorf("%w: %v; a reservation lives for at most %v", hybrid.ErrTTL, ttl, MaxReservationTTL)
 	}
-	if requests == 0 || requests > hybrid.MaxReservedTakes {
+	if requests == 0 || requests > MaxReservedTakes {
 		return fmt.Errorf("%w: a reservation has 1 to %d requests, not %d",
-			hybrid.ErrInvalid, hybrid.MaxReservedTakes, requests)
+			hybrid.ErrInvalid, MaxReservedTakes, requests)
 	}
 	return nil
 }

@@ -35,6 +35,22 @@ var (
 	ErrFull    = fmt.Errorf("%w: capacity exceeded", spec.ErrInvalidLimit)
 )
 
+// These causes come from the engine, which documents them.
+var (
+	ErrConcurrency     = hybrid.ErrConcurrency
+	ErrIdempotencyFull = hybrid.ErrIdempotencyFull
+	ErrKeyEmpty        = hybrid.ErrKeyEmpty
+	ErrKeyReused       = hybrid.ErrKeyReused
+	ErrKeyTooLong      = hybrid.ErrKeyTooLong
+	ErrNegativeCost    = hybrid.ErrNegativeCost
+	ErrNotConcurrency  = hybrid.ErrNotConcurrency
+	ErrOutlasts        = hybrid.ErrOutlasts
+	ErrParent          = hybrid.ErrParent
+	ErrSplit           = hybrid.ErrSplit
+	ErrTooManyInline   = hybrid.ErrTooManyInline
+	ErrTTL             = hybrid.ErrTTL
+)
+
 // ErrStateLocked means that another process uses this node's state file. It wraps jatah.ErrConfig.
 var ErrStateLocked = fmt.Errorf("%w: the state is in use", cluster.ErrConfig)
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -31,13 +31,13 @@ func AppendMillis(b []byte, d time.Duration) []byte {
 }
 
 // appendLimitItem writes the member of the RateLimit list for one policy.
-func appendLimitItem(b []byte, name string, d *hybrid.Decision) []byte {
+func appendLimitItem(b []byte, name string, d *node.Decision) []byte {
 	return appendRemaining(appendItemName(b, name), d)
 }
 
 func appendItemName(b []byte, name string) []byte { return append(appendSFString(b, name), ";r="...) }
 
-func appendRemaining(b []byte, d *hybrid.Decision) []byte {
+func appendRemaining(b []byte, d *node.Decision) []byte {
 	b = appendSFInt(b, d.Remaining)
 	if resets(d) {
 		b = append(b, ";t="...)
@@ -48,7 +48,7 @@ func appendRemaining(b []byte, d *hybrid.Decision) []byte {
 
 // resets reports whether the client is told a reset time. A reset of 0 means "try again now", so it is left out
 // if the request can never pass or the limit has nothing to give.
-func resets(d *hybrid.Decision) bool {
+func resets(d *node.Decision) bool {
 	if d.ResetAfter == bucket.Never {
 		return false
 	}
@@ -58,7 +58,7 @@ func resets(d *hybrid.Decision) bool {
 
 // AppendPolicy writes a limit's RateLimit-Policy list, with one member for each rate. The first member has the limit's
 // name. The others add -2, -3 and so on.
-func AppendPolicy(b []byte, l *hybrid.KeyLimit) []byte {
+func AppendPolicy(b []byte, l *node.KeyLimit) []byte {
 	if l.Algorithm == spec.Concurrency {
 		return append(appendPolicyItem(b, l.Name, bucket.Rate{}, l.Max), `;qu="concurrent-requests"`...)
 	}

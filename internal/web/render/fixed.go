@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // Fixed holds the header values that depend only on a limit's definition. Use FixedOf. It is immutable.
@@ -17,7 +17,7 @@ type Fixed struct {
 }
 
 // FixedOf renders a definition as it holds for a key.
-func FixedOf(l *hybrid.KeyLimit) Fixed {
+func FixedOf(l *node.KeyLimit) Fixed {
 	return Fixed{
 		item:   string(appendItemName(nil, l.Name)),
 		policy: string(AppendPolicy(nil, l)),
@@ -26,7 +26,7 @@ func FixedOf(l *hybrid.KeyLimit) Fixed {
 }
 
 // One is Add for one item.
-func (s *HeaderSet) One(o HeaderOptions, now func() time.Time, f *Fixed, d *hybrid.Decision) {
+func (s *HeaderSet) One(o HeaderOptions, now func() time.Time, f *Fixed, d *node.Decision) {
 	if !o.OmitRateLimit {
 		if !d.Guessed {
 			s.b = appendRemaining(append(s.b, f.item...), d)
@@ -46,12 +46,12 @@ const maxCached = 1024
 
 // Cache holds a value for each definition. The zero value is ready and safe for concurrent use.
 type Cache[T any] struct {
-	all sync.Map // of *hybrid.KeyLimit to *T
+	all sync.Map // of *node.KeyLimit to *T
 	n   atomic.Int64
 }
 
 // Of returns the cached value for a definition. It calls build on a miss.
-func (c *Cache[T]) Of(l *hybrid.KeyLimit, build func(*hybrid.KeyLimit) *T) *T {
+func (c *Cache[T]) Of(l *node.KeyLimit, build func(*node.KeyLimit) *T) *T {
 	if x, ok := c.all.Load(l); ok {
 		return x.(*T)
 	}

@@ -7,7 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // HeaderOptions selects the fields. The zero value selects all but the legacy fields.
@@ -20,8 +20,8 @@ type HeaderOptions struct {
 
 // Item is one limit's definition for a key, with its decision.
 type Item struct {
-	Limit    *hybrid.KeyLimit
-	Decision *hybrid.Decision
+	Limit    *node.KeyLimit
+	Decision *node.Decision
 }
 
 // These are the indexes of Values.
@@ -132,7 +132,7 @@ func (s *HeaderSet) Add(o HeaderOptions, now func() time.Time, items ...Item) {
 }
 
 // addRemaining renders the Remaining and Reset fields.
-func (s *HeaderSet) addRemaining(o HeaderOptions, now func() time.Time, d *hybrid.Decision) {
+func (s *HeaderSet) addRemaining(o HeaderOptions, now func() time.Time, d *node.Decision) {
 	if d.Guessed {
 		return
 	}
@@ -201,7 +201,7 @@ func (i Item) advisory() bool { return i.Limit.DryRun && i.Decision.OK }
 
 // tighter reports whether d restricts the client more than the other decision. A denial beats an admission. Among
 // denials the longer wait wins. Among admissions the smaller Remaining wins.
-func tighter(d, than *hybrid.Decision) bool {
+func tighter(d, than *node.Decision) bool {
 	switch {
 	case d.OK != than.OK:
 		return than.OK
