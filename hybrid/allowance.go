@@ -29,7 +29,7 @@ func (e *Engine) onMembers(now int64, members membership.Roster) {
 }
 
 // callMember is like Network.Request, but can also address this node.
-func (e *Engine) callMember(to replica.Member, msg []byte, done func([]byte, error)) error {
+func (e *Engine) callMember(to replica.MemberID, msg []byte, done func([]byte, error)) error {
 	if to.Process == e.members.Process() { // this node has become the owner of keys on which it has unconfirmed usage
 		return e.call(e.members.Self, msg, done)
 	}
@@ -37,7 +37,7 @@ func (e *Engine) callMember(to replica.Member, msg []byte, done func([]byte, err
 }
 
 // sendSync is callMember for an urgent sync, which causes one heartbeat, like any other: see Members.CheckOnce.
-func (e *Engine) sendSync(to replica.Member, msg []byte, done func([]byte, error)) error {
+func (e *Engine) sendSync(to replica.MemberID, msg []byte, done func([]byte, error)) error {
 	if to.Process == e.members.Process() {
 		return e.callMember(to, msg, done)
 	}
@@ -45,7 +45,7 @@ func (e *Engine) sendSync(to replica.Member, msg []byte, done func([]byte, error
 }
 
 // queueForMember is like Network.QueueRequest, but can also address this node.
-func (e *Engine) queueForMember(to replica.Member, msg []byte, done func([]byte, error)) error {
+func (e *Engine) queueForMember(to replica.MemberID, msg []byte, done func([]byte, error)) error {
 	if to.Process == e.members.Process() {
 		return e.callMember(to, msg, done)
 	}

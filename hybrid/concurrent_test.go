@@ -49,7 +49,7 @@ func (n threads) Request(to string, msg []byte, done func([]byte, error)) error 
 }
 
 // racing runs engines in a synctest bubble, and returns their handles on a limit. One engine is a node alone.
-func racing(t *testing.T, nodes int, cfg Config, s Spec) (limits []*Limit) {
+func racing(t *testing.T, nodes int, cfg Config, s Spec) (limits []*Limiter) {
 	if !scale.Race { // with the race detector, timers of a bubble must not fire on two processors at once
 		before := runtime.GOMAXPROCS(4) // more threads than cores, so the system preempts them anywhere
 		t.Cleanup(func() { runtime.GOMAXPROCS(before) })
@@ -107,7 +107,7 @@ func TestConcurrentCallsAddUp(t *testing.T) {
 }
 
 // mixedTake takes one token. Now and then it does something else too, which leaves the balance as it is.
-func mixedTake(t *testing.T, l *Limit, i int) bool {
+func mixedTake(t *testing.T, l *Limiter, i int) bool {
 	switch ctx := t.Context(); i % 100 {
 	case 0:
 		time.Sleep(time.Duration(tick - l.e.Now()%tick)) // wakes up together with the tick
@@ -139,7 +139,7 @@ func TestConcurrentTakeAllsAreRefusedOnlyByTheEmptyKey(t *testing.T) {
 		runtime.Gosched() // other goroutines run between any two steps
 		return 1e18
 	}})
-	define := func(name string, burst int64) *Limit {
+	define := func(name string, burst int64) *Limiter {
 		s := slow(burst)
 		s.Name = name
 		l, err := e.Define(s)

@@ -89,14 +89,14 @@ func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
 }
 
 // ChargeNow charges like a [Correction], but the owner drops the charge if its tokens no longer count when it arrives.
-func (l *Limit) ChargeNow(ctx context.Context, key string, n int64) Decision {
+func (l *Limiter) ChargeNow(ctx context.Context, key string, n int64) Decision {
 	op := owner.Request{Op: owner.ChargeNow, Key: key, Tokens: n, Args: owner.ChargeNowArgs{At: l.e.Now()}}
 	return l.correct(ctx, op, n).result
 }
 
 // correct is like do, for an operation that adds delta tokens to the usage of a key, or returns them if delta is
 // negative. A limit in dry run denies no correction.
-func (l *Limit) correct(ctx context.Context, op owner.Request, delta int64) request {
+func (l *Limiter) correct(ctx context.Context, op owner.Request, delta int64) request {
 	r := l.do(ctx, op)
 	ranking := l.stats.TopUsed
 	if delta < 0 {

@@ -174,7 +174,7 @@ func TestCommitWaitsOutTheLossOfAHost(t *testing.T) {
 	id, _ := a.e.Reserve(a.ctx(), []Take{{Limit: a.l, Key: a.key, Cost: 400}}, time.Minute)
 	home.kill()
 	home.hostDown = true
-	s := a.e.Settle(a.ctx(), id, []*Limit{a.l}, []int64{300})
+	s := a.e.Settle(a.ctx(), id, []*Limiter{a.l}, []int64{300})
 	a.check(s.OK, "commit: got %v, want no error", s.Err)
 	a.has(700)
 }

@@ -35,7 +35,7 @@ func guaranteeOf(s *spec.Spec) spec.Spec {
 }
 
 // findGuarantee returns the hidden limit under the guaranteed rate of s, or nil if s guarantees nothing.
-func (e *Engine) findGuarantee(s *spec.Spec) *Limit {
+func (e *Engine) findGuarantee(s *spec.Spec) *Limiter {
 	if s.Guaranteed.Count == 0 {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (e *Engine) findGuarantee(s *spec.Spec) *Limit {
 }
 
 // Guarantee returns the limit that counts the guaranteed tokens of a key, or nil if the key has no guarantee.
-func (l *Limit) Guarantee(key string) *Limit { return l.For(key).def.Load().guarantee }
+func (l *Limiter) Guarantee(key string) *Limiter { return l.For(key).def.Load().guarantee }
 
 // role is the function of a part in its take-all.
 type role uint8
@@ -140,7 +140,7 @@ func chargeParent(r request, now int64) {
 
 // awaitGuaranteeOr waits for the tokens of the key's guarantee, if it has one, or for those of the parent.
 // The parent's queue may be long, so the call stays in it only until the guarantee has refilled.
-func (c *waitCall) awaitGuaranteeOr(ctx context.Context, parent *Limit) Decision {
+func (c *waitCall) awaitGuaranteeOr(ctx context.Context, parent *Limiter) Decision {
 	for {
 		var own, above request
 		g, now, refilled := c.limit.Guarantee(c.key), c.limit.e.Now(), bucket.Never

@@ -48,7 +48,7 @@ func TestADeniedAttemptLeavesTheTokensOfOneThatPassed(t *testing.T) {
 		a.forwardDelay = 40 * ms
 		first := a.beginAttempt(op, empty)
 		a.w.sleep(10 * ms)
-		var refund request // Limit.Refund would wait for the slow node
+		var refund request // Limiter.Refund would wait for the slow node
 		refund.init(home.l, empty, owner.Refund, 2)
 		refund.decideHere(home.e.Now())
 		b.finishAttempt(b.beginAttempt(op, empty), true)

@@ -98,7 +98,7 @@ func (e *Engine) samplesTopKeys() bool {
 
 // catchUp advances the top-keys counters to the current minute if the tick has slept. Call it before adding to them, or
 // the next tick would discard the new counts along with the old minute.
-func (l *Limit) catchUp() {
+func (l *Limiter) catchUp() {
 	if l.e.idle.asleep.Load() {
 		l.stats.Tick(l.e.Now())
 	}

@@ -17,7 +17,7 @@ import (
 const day = 24 * time.Hour
 
 // runAlone runs a standalone node with default settings in a synctest bubble.
-func runAlone(t *testing.T, s Spec, test func(*testing.T, *Engine, *Limit)) {
+func runAlone(t *testing.T, s Spec, test func(*testing.T, *Engine, *Limiter)) {
 	synctest.Test(t, func(t *testing.T) {
 		e := New(Config{})
 		l, err := e.Define(s)
@@ -31,7 +31,7 @@ func runAlone(t *testing.T, s Spec, test func(*testing.T, *Engine, *Limit)) {
 }
 
 func TestAnIdleNodeTicksOnceAnHour(t *testing.T) {
-	runAlone(t, testSpec(10, 10), func(t *testing.T, e *Engine, _ *Limit) {
+	runAlone(t, testSpec(10, 10), func(t *testing.T, e *Engine, _ *Limiter) {
 		time.Sleep(30 * day)
 		expect.InRange(t, "ticks", e.Stats().Ticks.Count, 0, 30*24+20)
 	})
@@ -39,7 +39,7 @@ func TestAnIdleNodeTicksOnceAnHour(t *testing.T) {
 
 func TestANodeSleepsBetweenTakesOfAQuota(t *testing.T) {
 	quota := Spec{Name: "api", Rate: bucket.Per(1000, 30*day), Burst: 1000}
-	runAlone(t, quota, func(t *testing.T, e *Engine, l *Limit) {
+	runAlone(t, quota, func(t *testing.T, e *Engine, l *Limiter) {
 		rounds := scale.Pick[uint64](3*24, 30*24)
 		for range rounds {
 			for _, key := range []string{"ada", "bob", "eve"} {
@@ -55,7 +55,7 @@ func TestANodeSleepsBetweenTakesOfAQuota(t *testing.T) {
 // The key is full again after ten minutes. It must go within a second after keepFull, as if the node had ticked.
 func TestASleepingNodeEvictsOnTime(t *testing.T) {
 	s := Spec{Name: "api", Rate: bucket.Per(1, 10*time.Minute), Burst: 5}
-	runAlone(t, s, func(t *testing.T, e *Engine, l *Limit) {
+	runAlone(t, s, func(t *testing.T, e *Engine, l *Limiter) {
 		time.Sleep(90 * time.Minute)
 		l.Take(t.Context(), "k", 1)
 		time.Sleep(10*time.Minute + time.Duration(keepFull) - time.Millisecond)
@@ -68,7 +68,7 @@ func TestASleepingNodeEvictsOnTime(t *testing.T) {
 
 // Lock-free takes do not wake the tick, so it must not sleep while they are possible.
 func TestANodeStaysAwakeWhileAKeyHasACell(t *testing.T) {
-	runAlone(t, slow(1000), func(t *testing.T, e *Engine, l *Limit) {
+	runAlone(t, slow(1000), func(t *testing.T, e *Engine, l *Limiter) {
 		time.Sleep(90 * time.Minute)
 		for range 100 {
 			l.Take(t.Context(), "k", 1)
@@ -83,7 +83,7 @@ func TestANodeStaysAwakeWhileAKeyHasACell(t *testing.T) {
 }
 
 func TestTheTakeThatWakesANodeIsATopKey(t *testing.T) {
-	runAlone(t, slow(10), func(t *testing.T, _ *Engine, l *Limit) {
+	runAlone(t, slow(10), func(t *testing.T, _ *Engine, l *Limiter) {
 		time.Sleep(90 * time.Minute)
 		l.Take(t.Context(), "k", 3)
 		time.Sleep(time.Second)
@@ -94,7 +94,7 @@ func TestTheTakeThatWakesANodeIsATopKey(t *testing.T) {
 }
 
 func TestASleepingNodeForgetsPermitsOnTime(t *testing.T) {
-	runAlone(t, atOnce(2), func(t *testing.T, _ *Engine, l *Limit) {
+	runAlone(t, atOnce(2), func(t *testing.T, _ *Engine, l *Limiter) {
 		time.Sleep(90 * time.Minute)
 		if _, d := l.Acquire(t.Context(), "k", 20*time.Second); !d.OK {
 			t.Fatalf("Acquire = %+v, want a permit", d)
@@ -107,7 +107,7 @@ func TestASleepingNodeForgetsPermitsOnTime(t *testing.T) {
 }
 
 func TestASleepingNodeForgetsInlineLimitsOnTime(t *testing.T) {
-	runAlone(t, slow(1), func(t *testing.T, e *Engine, _ *Limit) {
+	runAlone(t, slow(1), func(t *testing.T, e *Engine, _ *Limiter) {
 		time.Sleep(90 * time.Minute)
 		s := testSpec(7, 7)
 		s.Name = "7/s"
@@ -122,7 +122,7 @@ func TestASleepingNodeForgetsInlineLimitsOnTime(t *testing.T) {
 }
 
 func TestASleepingNodeEvictsValuesOnTime(t *testing.T) {
-	runAlone(t, testSpec(10, 10), func(t *testing.T, e *Engine, _ *Limit) {
+	runAlone(t, testSpec(10, 10), func(t *testing.T, e *Engine, _ *Limiter) {
 		time.Sleep(90 * time.Minute)
 		var r kv.Records
 		e.Values().Begin(&r, ring.Slot("k"))

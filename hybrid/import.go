@@ -27,7 +27,7 @@ type Row struct {
 	BillingDay int       // 0: the key keeps its billing day
 }
 
-// Imported says what [Limit.Import] has done.
+// Imported says what [Limiter.Import] has done.
 type Imported struct {
 	Expired     bool  // ResetAt has passed, so the row was skipped
 	Raised      bool  // the key had less usage
@@ -41,9 +41,9 @@ type Imported struct {
 // an override takes precedence. It charges neither a parent nor a guarantee, and works on a blocked key too.
 //
 // It returns once the key's backup has the result, and has no fallback. A repeated import adds nothing, so the caller
-// can retry after ErrUnreachable. The other errors are ErrInvalid, spec.ErrUnknownPlan and those of [Limit.With].
+// can retry after ErrUnreachable. The other errors are ErrInvalid, spec.ErrUnknownPlan and those of [Limiter.With].
 // l must be the handle of the limit's default quota.
-func (l *Limit) Import(ctx context.Context, row Row) (Imported, error) {
+func (l *Limiter) Import(ctx context.Context, row Row) (Imported, error) {
 	s := l.Current()
 	if err := spec.CheckImport(s.Algorithm, len(s.Rates), s.Mode.String()); err != nil {
 		return Imported{}, errtext.Errorf("%w: cannot import into %s: %w", ErrInvalid, s.Name, err)
@@ -91,7 +91,7 @@ func (l *Limit) Import(ctx context.Context, row Row) (Imported, error) {
 
 // forRow returns the handle for the plan and the billing day of a row. What the row leaves out comes from the quota
 // that the key has, so that a file without plans does not undo an upgrade.
-func (l *Limit) forRow(row *Row, has Quota) (*Limit, error) {
+func (l *Limiter) forRow(row *Row, has Quota) (*Limiter, error) {
 	name, fields := row.Plan, RequestedQuota(has)
 	switch {
 	case name == "" && has.Source != quota.Overridden:

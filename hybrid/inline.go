@@ -22,7 +22,7 @@ var ErrTooManyInline = errtext.In("jatah", fmt.Errorf(
 	catalog.MaxInline, ErrOverflow)) // the precision 0 leaves the text of ErrOverflow out
 
 // FindInline returns the limit that DefineInline has recently returned for a text.
-func (e *Engine) FindInline(text string) (*Limit, bool) {
+func (e *Engine) FindInline(text string) (*Limiter, bool) {
 	if recent := e.inline.Recent(catalog.Key{Text: text}); recent != nil {
 		return handleOf(recent.Use()), true
 	}
@@ -31,7 +31,7 @@ func (e *Engine) FindInline(text string) (*Limit, bool) {
 
 // DefineInline returns a limit whose name is its definition. s is the result of spec.Parse for the text.
 // The error wraps spec.ErrInvalidLimit, or is ErrTooManyInline.
-func (e *Engine) DefineInline(text string, s spec.Spec) (*Limit, error) {
+func (e *Engine) DefineInline(text string, s spec.Spec) (*Limiter, error) {
 	written, canonical := catalog.Key{Text: text}, catalog.Key{Text: s.Name}
 	v, err := e.inline.Keep(s.Name, written, canonical, func() (*catalog.Variant, error) {
 		// All inline limits share their counters. Otherwise each would add time series to the metrics.
@@ -42,7 +42,7 @@ func (e *Engine) DefineInline(text string, s spec.Spec) (*Limit, error) {
 }
 
 // PreviewInline is like DefineInline, but the engine does not keep a new limit.
-func (e *Engine) PreviewInline(s spec.Spec) (*Limit, error) {
+func (e *Engine) PreviewInline(s spec.Spec) (*Limiter, error) {
 	if v := e.inline.Find(catalog.Key{Text: s.Name}); v != nil {
 		return handleOf(v), nil
 	}
@@ -56,7 +56,7 @@ func (e *Engine) newInline(s spec.Spec, counts *stats.Limit) (*catalog.Variant, 
 	if err := spec.Check(&s, nil, e.specOf); err != nil {
 		return nil, err
 	}
-	l := e.newLimit(counts)
+	l := e.newLimiter(counts)
 	l.costs.Store(costs.New(s.Costs))
 	s.Costs = nil
 	l.catalog.Define(s)
@@ -65,7 +65,7 @@ func (e *Engine) newInline(s spec.Spec, counts *stats.Limit) (*catalog.Variant, 
 }
 
 // InlineHandles returns all inline limits that may still be in use, in no particular order.
-func (e *Engine) InlineHandles() (limits []*Limit) {
+func (e *Engine) InlineHandles() (limits []*Limiter) {
 	for v := range e.inline.Limits {
 		limits = append(limits, handleOf(v))
 	}

@@ -23,7 +23,7 @@ import (
 
 // Reset makes a key and its guarantee full again.
 // The owner first recalls all escrow. The error may be ErrUnreachable.
-func (l *Limit) Reset(ctx context.Context, key string) error {
+func (l *Limiter) Reset(ctx context.Context, key string) error {
 	r := l.do(ctx, owner.Request{Op: owner.Reset, Key: key})
 	invalidateDenials(ctx, &r)
 	if g, ok := l.e.Lookup(r.def.Limit + guaranteeSuffix); ok && r.result.Err == nil {
@@ -33,7 +33,7 @@ func (l *Limit) Reset(ctx context.Context, key string) error {
 }
 
 // invalidate drops this node's cached denial of a key, and notifies the requests that wait for it.
-func (l *Limit) invalidate(key string, now int64) {
+func (l *Limiter) invalidate(key string, now int64) {
 	if entry := l.grants.Find(key); entry != nil {
 		entry.Invalidate(now)
 	}

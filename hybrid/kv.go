@@ -67,7 +67,7 @@ const throttleBytes = 1536
 // when a client changes the quota, and a reset applies under every quota.
 type throttles struct {
 	once    sync.Once // defines root
-	root    *Limit
+	root    *Limiter
 	handles lazymap.Map[throttle, *catalog.Recent]
 }
 
@@ -80,7 +80,7 @@ type throttle struct {
 // Throttle returns a token bucket that holds burst tokens and gains count in each period. Its keys come from
 // kv.ThrottleKey. With strict, or if the cache of throttles is full, the owner decides each take.
 // The error wraps spec.ErrInvalidLimit.
-func (e *Engine) Throttle(burst, count int64, period time.Duration, strict bool) (*Limit, error) {
+func (e *Engine) Throttle(burst, count int64, period time.Duration, strict bool) (*Limiter, error) {
 	all := &e.throttles
 	t := throttle{burst: burst, count: count, period: period, mode: spec.Auto}
 	plan := "hybrid" // records and state files have this name, so it does not follow that of the mode
@@ -113,7 +113,7 @@ func (e *Engine) Throttle(burst, count int64, period time.Duration, strict bool)
 }
 
 // findImplicit returns the handle of the implicit limit for a quota, or nil. The plan of the quota names the mode.
-func (e *Engine) findImplicit(q Quota) *Limit {
+func (e *Engine) findImplicit(q Quota) *Limiter {
 	rates := q.Rates.List()
 	if len(rates) != 1 {
 		return nil

@@ -134,7 +134,7 @@ func (e *Engine) tickLocality(now int64) {
 	}
 }
 
-func (l *Limit) decisions() (n uint64) {
+func (l *Limiter) decisions() (n uint64) {
 	for source := range Sources {
 		n += l.stats.Allowed[source].Load() + l.stats.Denied[source].Load()
 	}
@@ -155,7 +155,7 @@ func (e *Engine) Locality() (all []Locality) {
 	return all
 }
 
-func (l *Limit) locality() Locality {
+func (l *Limiter) locality() Locality {
 	h := &l.waitHistory
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -32,11 +32,11 @@ type handleSet struct {
 }
 
 type weakHandle struct {
-	weak.Pointer[Limit]
+	weak.Pointer[Limiter]
 	cleanup runtime.Cleanup
 }
 
-func (s *handleSet) find(name string) *Limit {
+func (s *handleSet) find(name string) *Limiter {
 	if h, ok := lazymap.Load(&s.byName, name); ok {
 		return h.Value()
 	}
@@ -44,7 +44,7 @@ func (s *handleSet) find(name string) *Limit {
 }
 
 // add lists a handle. The caller holds s.mu.
-func (s *handleSet) add(name string, l *Limit) {
+func (s *handleSet) add(name string, l *Limiter) {
 	lazymap.Store(&s.byName, name, &weakHandle{weak.Make(l), runtime.AddCleanup(l, s.forget, name)})
 }
 
@@ -58,7 +58,7 @@ func (s *handleSet) forget(name string) {
 }
 
 // setDefined moves a root handle to Engine.limits, or back to Engine.handles. The caller holds e.defining.
-func (e *Engine) setDefined(name string, l *Limit, defined bool) {
+func (e *Engine) setDefined(name string, l *Limiter, defined bool) {
 	e.handles.mu.Lock()
 	defer e.handles.mu.Unlock()
 	l.undefined.Store(!defined)
@@ -74,15 +74,15 @@ func (e *Engine) setDefined(name string, l *Limit, defined bool) {
 }
 
 // Named returns the handle of a name, whether or not that is defined. It never gives out a limit of the engine's own.
-func (e *Engine) Named(name string) *Limit {
+func (e *Engine) Named(name string) *Limiter {
 	if IsReserved(name) {
 		return e.newUndefined(name)
 	}
 	return e.named(name)
 }
 
-func (e *Engine) named(name string) *Limit {
-	find := func() *Limit {
+func (e *Engine) named(name string) *Limiter {
+	find := func() *Limiter {
 		defined, _ := lazymap.Load(&e.limits, name)
 		return cmp.Or(defined, e.handles.find(name))
 	}
@@ -101,19 +101,21 @@ func (e *Engine) named(name string) *Limit {
 
 // newUndefined returns a handle for a name that has no definition yet. It gets one that admits nothing, so that no
 // method needs a case for a missing definition.
-func (e *Engine) newUndefined(name string) *Limit {
-	l := e.newLimit(stats.NewLimit(name, e.Now()))
+func (e *Engine) newUndefined(name string) *Limiter {
+	l := e.newLimiter(stats.NewLimit(name, e.Now()))
 	l.undefined.Store(true)
 	l.catalog.Define(spec.Spec{Name: name, Rate: bucket.Per(0, time.Second)}.WithDefaults())
 	return l
 }
 
 // Err returns an error that wraps ErrUnknownLimit while the name of the limit is undefined, and otherwise nil.
-func (l *Limit) Err() error {
+func (l *Limiter) Err() error {
 	if l.undefined.Load() {
 		return l.errUnknown()
 	}
 	return nil
 }
 
-func (l *Limit) errUnknown() error { return fmt.Errorf("%w: %.80q", ErrUnknownLimit, l.Current().Name) }
+func (l *Limiter) errUnknown() error {
+	return fmt.Errorf("%w: %.80q", ErrUnknownLimit, l.Current().Name)
+}

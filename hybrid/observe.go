@@ -20,7 +20,7 @@ import (
 //
 //   - request.count counts a decision of the slow path at once, and so does definition.takePlain.
 //   - A lock-free decision is counted in its cell, allowance or grant, which the tick flushes to definition.Count
-//     or Limit.countLocal.
+//     or Limiter.countLocal.
 //
 // Dry run is applied here too, because a denial must be counted before it is turned into an admission.
 
@@ -103,7 +103,7 @@ func (def *definition) Count(key string, allowed, tokens, denied, deniedCost int
 }
 
 // countLocal adds the decisions that a grant, a cached denial or a block has made for one key.
-func (l *Limit) countLocal(policy *owner.Policy, key string, allowed, tokens, denied, blocked int64) {
+func (l *Limiter) countLocal(policy *owner.Policy, key string, allowed, tokens, denied, blocked int64) {
 	l.stats.Add(int(model.SourceLocal), key, allowed, tokens, denied+blocked)
 	if denied+blocked > 0 {
 		def := cmp.Or(handleOf(l.catalog.Find(policy.Quota)), l).def.Load()

@@ -18,12 +18,12 @@ func (f *family) hashOf(key string) uint64 {
 }
 
 // resolveAt applies the overrides of a key to l.
-func (l *Limit) resolveAt(key string, at int64) catalog.Resolution {
+func (l *Limiter) resolveAt(key string, at int64) catalog.Resolution {
 	return l.catalog.ResolveAt(&l.variant, key, l.hashOf(key), at)
 }
 
 // For returns the handle that applies to a key: that of its override, or else l. Blocks are ignored.
-func (l *Limit) For(key string) *Limit {
+func (l *Limiter) For(key string) *Limiter {
 	if !l.catalog.HasOverrides() {
 		return l
 	}
@@ -32,35 +32,35 @@ func (l *Limit) For(key string) *Limit {
 
 // neverFits reports whether a cost exceeds the current quota of a key, and all that follow as overrides expire.
 // A limit in dry run admits any cost.
-func (l *Limit) neverFits(key string, cost int64) bool {
+func (l *Limiter) neverFits(key string, cost int64) bool {
 	r := l.catalog.Resolve(&l.variant, key, l.hashOf(key), cost, l.e.Now())
 	return !r.Variant.Admits(cost) && r.Expiry == catalog.Never && !handleOf(r.Variant).Current().DryRun
 }
 
 // BlockedFor returns the time until no block applies to a key. It is 0 if the key is not blocked, and may be
 // bucket.Never. Blocks of parents are ignored.
-func (l *Limit) BlockedFor(key string) time.Duration { return l.resolveAt(key, l.e.Now()).BlockedFor }
+func (l *Limiter) BlockedFor(key string) time.Duration { return l.resolveAt(key, l.e.Now()).BlockedFor }
 
 // OverrideFor returns the override that now applies to a key, which may be a block. Do not modify its Rates.
-func (l *Limit) OverrideFor(key string) (spec.Override, spec.Origin) {
+func (l *Limiter) OverrideFor(key string) (spec.Override, spec.Origin) {
 	return l.catalog.Override(key, l.hashOf(key), l.e.Now(), false)
 }
 
 // QuotaOverrideFor is like OverrideFor, but ignores blocks.
-func (l *Limit) QuotaOverrideFor(key string) (spec.Override, spec.Origin) {
+func (l *Limiter) QuotaOverrideFor(key string) (spec.Override, spec.Origin) {
 	return l.catalog.Override(key, l.hashOf(key), l.e.Now(), true)
 }
 
 // CheckEffect returns a [*spec.OverrideError] if an override has no effect under the current definition, because its
 // plan is gone or its quota does not fit.
-func (l *Limit) CheckEffect(o spec.Override) error { return spec.CheckEffect(l.root.Current(), &o) }
+func (l *Limiter) CheckEffect(o spec.Override) error { return spec.CheckEffect(l.root.Current(), &o) }
 
 // SetOverrides changes this node's run-time overrides, which take precedence over those of the definition. It removes
 // those with the Key, Prefix and Block of an entry in remove, and then adds or replaces those in set.
 //
 // The overrides stay with the handle, whatever happens to its definition. One that does not fit the definition has no
 // effect until it fits: see CheckEffect.
-func (l *Limit) SetOverrides(set, remove []spec.Override) {
+func (l *Limiter) SetOverrides(set, remove []spec.Override) {
 	if len(set) == 0 && len(remove) == 0 {
 		return
 	}
@@ -76,14 +76,14 @@ func (l *Limit) SetOverrides(set, remove []spec.Override) {
 
 // ReplaceOverrides replaces all run-time overrides. Call it before the name is defined, because the handle may still
 // have those of an earlier definition.
-func (l *Limit) ReplaceOverrides(set []spec.Override) {
+func (l *Limiter) ReplaceOverrides(set []spec.Override) {
 	l.e.defining.Lock()
 	old := l.catalog.Overrides()
 	l.e.defining.Unlock()
 	l.SetOverrides(set, old)
 }
 
-func (l *Limit) expireOverrides(now int64) {
+func (l *Limiter) expireOverrides(now int64) {
 	if now < l.catalog.NextExpiry() || !l.e.defining.TryLock() { // if the lock is held, the next tick tries again
 		return
 	}
@@ -95,7 +95,7 @@ func (l *Limit) expireOverrides(now int64) {
 
 // overridesChanged rechecks the affected keys, because a key may have a low balance under its new quota while other
 // nodes hold an allowance for it. All other keys keep their allowances.
-func (l *Limit) overridesChanged(keys []string, startScan bool) {
+func (l *Limiter) overridesChanged(keys []string, startScan bool) {
 	e := l.e
 	l.recheck(keys)
 	if startScan {
@@ -107,7 +107,7 @@ func (l *Limit) overridesChanged(keys []string, startScan bool) {
 
 // recheck caps and peeks at those of the keys that this node owns, which moves them to their new quota and refill rate.
 // If any of them has a low balance, it recalls the allowances.
-func (l *Limit) recheck(keys []string) {
+func (l *Limiter) recheck(keys []string) {
 	anyLow := false
 	for _, key := range keys {
 		for _, op := range []owner.Op{owner.Cap, owner.Peek} {
@@ -141,7 +141,7 @@ func (s *prefixScan) add(prefixes []*spec.Override) (start bool) {
 }
 
 // scanPrefixes rechecks this node's keys of a pending prefix or network. It reads the names of all records.
-func (l *Limit) scanPrefixes() {
+func (l *Limiter) scanPrefixes() {
 	e, name := l.e, l.Current().Name
 	for {
 		e.defining.Lock()

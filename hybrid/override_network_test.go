@@ -99,7 +99,7 @@ func drawNetworks(n int) []Override {
 }
 
 // manyNetworks returns a running engine whose limit has n overrides of networks. They cover the networkKeys "inside".
-func manyNetworks(tb testing.TB, n int) *Limit {
+func manyNetworks(tb testing.TB, n int) *Limiter {
 	l, set := manyOverrides(tb, 0, false), drawNetworks(n)
 	if n > 0 {
 		set[0].Key, set[2].Key, set[3].Key = "192.0.2.0/24", "203.0.113.0/24", "2001:db8:b000::/36"
@@ -148,7 +148,7 @@ func BenchmarkTakeWithNetworks(b *testing.B) {
 	const batch = 500
 	for _, key := range networkKeys {
 		b.Run(key.name, func(b *testing.B) {
-			limits, ctx := []*Limit{manyNetworks(b, 0), manyNetworks(b, 10_000)}, b.Context()
+			limits, ctx := []*Limiter{manyNetworks(b, 0), manyNetworks(b, 10_000)}, b.Context()
 			if key.name == "ipv4_blocked" { // a denial is other work, so compare it with that of the key's own block
 				limits[0].SetOverrides([]Override{{Key: key.text, Block: true}}, nil)
 			}

@@ -133,7 +133,7 @@ func (u user) agreesWith(atRunTime, defined plainOverrides) {
 
 // manyOverrides returns a running engine whose limit has n overrides, of keys or of prefixes. They are for
 // customer-10000 and the following ones.
-func manyOverrides(tb testing.TB, n int, prefixes bool) *Limit {
+func manyOverrides(tb testing.TB, n int, prefixes bool) *Limiter {
 	e := New(Config{})
 	l, err := e.Define(testSpec(1e9, 1e9))
 	if err != nil {

@@ -299,7 +299,7 @@ func TestABlockDeniesOnlyNewPermits(t *testing.T) {
 }
 
 func TestASleepingNodeDropsAnOverrideAtItsEnd(t *testing.T) {
-	runAlone(t, testSpec(10, 10), func(t *testing.T, _ *Engine, l *Limit) {
+	runAlone(t, testSpec(10, 10), func(t *testing.T, _ *Engine, l *Limiter) {
 		time.Sleep(time.Minute)
 		const life = 10*time.Minute + time.Millisecond
 		l.SetOverrides([]Override{{Key: "k", Rate: bucket.Per(1, time.Second), Until: time.Now().Add(life)}}, nil)

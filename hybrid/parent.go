@@ -12,16 +12,16 @@ var ErrParent = fmt.Errorf("%w: the parent of the limit is not defined any more"
 
 // Parent returns the limit's parent, or nil. Each take also charges one key of the parent, which has the parent's name.
 // The parent may have been removed.
-func (l *Limit) Parent() *Limit { return l.def.Load().parent }
+func (l *Limiter) Parent() *Limiter { return l.def.Load().parent }
 
 // errUnder returns the error of a request whose parent is undefined. It matches ErrParent and ErrUnknownLimit.
-func (l *Limit) errUnder(parent *Limit) error {
+func (l *Limiter) errUnder(parent *Limiter) error {
 	const format = "%w: %q under %q%.0w" // the precision 0 leaves the text of ErrUnknownLimit out
 	return fmt.Errorf(format, ErrParent, l.Current().Name, parent.Current().Name, ErrUnknownLimit)
 }
 
 // hasParent reports whether Parent is non-nil. It is cheap enough for every take.
-func (l *Limit) hasParent() bool { return l.def.Load().parent != nil }
+func (l *Limiter) hasParent() bool { return l.def.Load().parent != nil }
 
 // under merges the decision of a parent into d. The parent is not in dry run.
 func (d *Decision) under(parent Decision) {

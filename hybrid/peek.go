@@ -11,7 +11,7 @@ import (
 
 // Peek returns the state of a key at its owner, and the quota of the key's last take. With ErrUnreachable, it returns
 // the last state that this node knows. State.RetryAfter is the wait for a take of max(cost, 1) tokens.
-func (l *Limit) Peek(ctx context.Context, key string, cost int64) (State, Quota, error) {
+func (l *Limiter) Peek(ctx context.Context, key string, cost int64) (State, Quota, error) {
 	r := l.do(ctx, owner.Request{Op: owner.Peek, Key: key, Tokens: cost})
 	d, peek := &r.answer, owner.As[owner.PeekResult](r.answer.Result)
 	st := State{Limit: r.def.Limit, Key: key, Mode: r.def.spec.Mode, Plan: r.def.Quota.Plan,

@@ -75,16 +75,16 @@ func (p *Permit) outlived() bool { return !p.entry.Plan.def.Load().Permits }
 
 // Acquire takes a permit for a key, if one is free. It waits for the key's owner as Take does. The permit expires after
 // ttl, whose default and maximum is the limit's TTL, or when this process ends. It is nil unless the Decision is OK.
-func (l *Limit) Acquire(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
+func (l *Limiter) Acquire(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
 	return l.acquire(ctx, key, ttl, true)
 }
 
 // AcquireFor is Acquire for a client in another process. The permit outlives this node, except in mode Split.
-func (l *Limit) AcquireFor(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
+func (l *Limiter) AcquireFor(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
 	return l.acquire(ctx, key, ttl, false)
 }
 
-func (l *Limit) acquire(ctx context.Context, key string, ttl time.Duration, bound bool) (*Permit, Decision) {
+func (l *Limiter) acquire(ctx context.Context, key string, ttl time.Duration, bound bool) (*Permit, Decision) {
 	r := new(request)
 	p, ok := l.newPermit(r, key, ttl, bound)
 	if ok {
@@ -94,7 +94,7 @@ func (l *Limit) acquire(ctx context.Context, key string, ttl time.Duration, boun
 }
 
 // newPermit returns a pending permit, and makes r the request for it. If ok is false, r already has its result.
-func (l *Limit) newPermit(r *request, key string, ttl time.Duration, bound bool) (p *Permit, ok bool) {
+func (l *Limiter) newPermit(r *request, key string, ttl time.Duration, bound bool) (p *Permit, ok bool) {
 	e := l.e
 	var random [16]byte
 	_, _ = rand.Read(random[:]) // never fails, see crypto/rand
@@ -146,7 +146,7 @@ func (p *Permit) acquired(r *request) (*Permit, Decision) {
 
 // initPermit is init for permits. It replaces a TTL of 0 in args by the limit's.
 // It returns false if the request already has its result.
-func (r *request) initPermit(l *Limit, key string, op owner.Op, args *owner.PermitArgs) bool {
+func (r *request) initPermit(l *Limiter, key string, op owner.Op, args *owner.PermitArgs) bool {
 	ok := r.init(l, key, op, 0)
 	s, ttl := &r.def.spec, args.TTL
 	var err error
@@ -170,18 +170,18 @@ func (r *request) initPermit(l *Limit, key string, op owner.Op, args *owner.Perm
 
 // Release returns a permit by its ID, at any node. The error is ErrPermit if the permit is not held.
 // ErrUnreachable means that the owner of the key has not answered; it receives the release later.
-func (l *Limit) Release(ctx context.Context, key, id string) error {
+func (l *Limiter) Release(ctx context.Context, key, id string) error {
 	_, err := l.changePermit(ctx, key, id, owner.Release, 0)
 	return err
 }
 
 // Renew is Permit.Renew by the permit's ID, at any node. The error may also be ErrUnreachable.
-func (l *Limit) Renew(ctx context.Context, key, id string, ttl time.Duration) (time.Duration, error) {
+func (l *Limiter) Renew(ctx context.Context, key, id string, ttl time.Duration) (time.Duration, error) {
 	return l.changePermit(ctx, key, id, owner.Renew, ttl)
 }
 
 // changePermit releases or renews a permit, and returns its remaining lifetime.
-func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
+func (l *Limiter) changePermit(ctx context.Context, key, id string, op owner.Op,
 	ttl time.Duration) (time.Duration, error) {
 	e, now := l.e, l.e.Now()
 	number := permitNumber(id)
@@ -236,16 +236,16 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	return 0, ErrUnreachable
 }
 
-type permitEntry = permit.Entry[*Limit]
+type permitEntry = permit.Entry[*Limiter]
 
 // dropPermits forgets the permits of the limit that this node has issued.
-func (l *Limit) dropPermits() {
+func (l *Limiter) dropPermits() {
 	l.e.permits.RemoveFunc(func(p *permitEntry) bool { return p.Key.Limit == l })
 }
 
 // permitKey returns the key under which permits are counted. All plans of a limit share it.
-func (l *Limit) permitKey(key string) permit.Key[*Limit] {
-	return permit.Key[*Limit]{Limit: l.root, Name: key}
+func (l *Limiter) permitKey(key string) permit.Key[*Limiter] {
+	return permit.Key[*Limiter]{Limit: l.root, Name: key}
 }
 
 // A permit is listed twice: by the owner of its key, and by the node that issued it (package permit). This file keeps

@@ -27,16 +27,16 @@ func RequestedQuota(q Quota) spec.Plan {
 }
 
 // Quota returns the quota of this handle.
-func (l *Limit) Quota() Quota { return l.variant.Quota() }
+func (l *Limiter) Quota() Quota { return l.variant.Quota() }
 
 // Plan returns the handle for a plan of the current definition. The plan "" is the default quota.
-func (l *Limit) Plan(name string) (*Limit, bool) {
+func (l *Limiter) Plan(name string) (*Limiter, bool) {
 	plan := handleOf(l.catalog.Plan(name))
 	return plan, plan != nil
 }
 
 // ForQuota returns the handle that now applies to a key which was under q, or nil if this node does not know q.
-func (l *Limit) ForQuota(q Quota, key string) *Limit {
+func (l *Limiter) ForQuota(q Quota, key string) *Limiter {
 	if chosen := l.catalog.Chosen(q); chosen != nil {
 		return handleOf(chosen).For(key)
 	}
@@ -49,7 +49,7 @@ func (l *Limit) ForQuota(q Quota, key string) *Limit {
 // With returns the handle for a per-request quota. Fields that are zero come from l. The handle is cached with the
 // inline limits, and counts toward their bound. The error wraps ErrInvalid or ErrUnknownLimit, or is
 // ErrTooManyInline.
-func (l *Limit) With(fields spec.Plan) (*Limit, error) {
+func (l *Limiter) With(fields spec.Plan) (*Limiter, error) {
 	q, err := l.requested(fields)
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (l *Limit) With(fields spec.Plan) (*Limit, error) {
 }
 
 // PreviewWith is like With, but the engine keeps nothing, and the result does not follow later definitions.
-func (l *Limit) PreviewWith(fields spec.Plan) (*Limit, error) {
+func (l *Limiter) PreviewWith(fields spec.Plan) (*Limiter, error) {
 	q, err := l.requested(fields)
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (l *Limit) PreviewWith(fields spec.Plan) (*Limit, error) {
 }
 
 // requested returns the quota that results from applying the fields of a request to the quota of l.
-func (l *Limit) requested(fields spec.Plan) (Quota, error) {
+func (l *Limiter) requested(fields spec.Plan) (Quota, error) {
 	own := l.Quota()
 	switch {
 	case l.undefined.Load():
@@ -107,7 +107,7 @@ func (l *Limit) requested(fields spec.Plan) (Quota, error) {
 	return quota.New(quota.Requested, own.Plan, fields), nil
 }
 
-func (l *Limit) doesNotFit(err error) error {
+func (l *Limiter) doesNotFit(err error) error {
 	return quotaError("the quota does not fit limit %q: %s", l.Current().Name, errtext.Plain(err))
 }
 

@@ -9,7 +9,7 @@ import (
 // Receipt describes what a take did at one limit. A take under parents has one receipt for each limit of the chain,
 // its own limit first. The merged Decision of such a take cannot replace them: each limit refills at its own pace.
 type Receipt struct {
-	Limit    *Limit
+	Limit    *Limiter
 	Key      string
 	Decision Decision      // of this limit alone; zero if the take is unknown
 	age      time.Duration // of the Decision, when the take returned
@@ -38,7 +38,7 @@ func (x *All) Receipts(take int) (chain []Receipt) {
 }
 
 // Chain returns blank receipts for a key and its current parents. It returns nil for a limit without a parent.
-func (l *Limit) Chain(key string) (chain []Receipt) {
+func (l *Limiter) Chain(key string) (chain []Receipt) {
 	if !l.hasParent() {
 		return nil
 	}

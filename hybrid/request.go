@@ -20,7 +20,7 @@ import (
 // owner fails, it continues in acting.go and fallback.go.
 type request struct {
 	owner.Request
-	limit     *Limit
+	limit     *Limiter
 	def       *definition
 	to        *membership.Peer // the owner; nil: none yet
 	onward    string           // see forward.Request.Onward
@@ -29,7 +29,7 @@ type request struct {
 	entry     *grant.Entry     // nil: the key is not hot
 	purpose   Purpose
 	route     route
-	plainTake bool               // a take from Limit.Begin, and not a part of a take-all or the attempt of a waiter
+	plainTake bool               // a take from Limiter.Begin, and not a part of a take-all or the attempt of a waiter
 	resolved  catalog.Resolution // of the key's overrides, when the request began
 	answer    owner.Decision
 	deadline  int64 // when the caller of a take stops waiting; 0: never
@@ -52,7 +52,7 @@ const (
 func (r *request) inBackground() bool { return r.purpose >= background }
 
 // init prepares a request. It returns false if it has set the result, because that does not depend on the key's record.
-func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
+func (r *request) init(l *Limiter, key string, op owner.Op, n int64) bool {
 	if l.rejects(op) {
 		r.limit, r.def, r.Key, r.Op, r.Tokens = l, l.def.Load(), key, op, n
 		r.Policy, r.resolved = &r.def.Policy, catalog.Resolution{Variant: &l.variant, Expiry: catalog.Never}
@@ -76,7 +76,7 @@ func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 
 // rejects reports whether an operation fails because the limit is undefined. The permits that were issued before can
 // still be renewed and released. Otherwise they would expire during their work, or block their keys after it.
-func (l *Limit) rejects(op owner.Op) bool {
+func (l *Limiter) rejects(op owner.Op) bool {
 	if !l.undefined.Load() {
 		return false
 	}
@@ -175,7 +175,7 @@ func (r *request) here() bool {
 
 // do runs one operation on a key to completion, and returns the request with its result.
 // op needs only its Op, Key and arguments.
-func (l *Limit) do(ctx context.Context, op owner.Request) request {
+func (l *Limiter) do(ctx context.Context, op owner.Request) request {
 	r := request{Request: op}
 	if !r.init(l, op.Key, op.Op, op.Tokens) {
 		return r

@@ -129,7 +129,7 @@ type Settlement struct {
 
 // reservedKey is one key of a reservation, with the sums of the takes that share it.
 type reservedKey struct {
-	limit            *Limit // nil: a parent that was removed
+	limit            *Limiter // nil: a parent that was removed
 	key              string
 	signature        uint64
 	estimate, actual int64
@@ -140,7 +140,7 @@ type reservedKey struct {
 
 // Settle ends a reservation. limits and costs have one entry for each take of the ID, and no cost is negative.
 // Settle waits for all owners concurrently, for as long as Reserve does.
-func (e *Engine) Settle(ctx context.Context, id *ReservationID, limits []*Limit, costs []int64) Settlement {
+func (e *Engine) Settle(ctx context.Context, id *ReservationID, limits []*Limiter, costs []int64) Settlement {
 	if e.Now()-int64(owner.LateCommit) >= id.Ends {
 		return Settlement{Err: ErrReservationExpired}
 	}
@@ -171,13 +171,13 @@ func (e *Engine) Settle(ctx context.Context, id *ReservationID, limits []*Limit,
 }
 
 // reservedKeys returns each key of a reservation once. chains has the keys of each take, its own key first.
-func (e *Engine) reservedKeys(id *ReservationID, limits []*Limit,
+func (e *Engine) reservedKeys(id *ReservationID, limits []*Limiter,
 	costs []int64) (keys []*reservedKey, chains [][]*reservedKey) {
 	byName := map[[2]string]*reservedKey{}
 	signatures := id.Signatures
 	chains = make([][]*reservedKey, len(id.Takes))
 	for i, take := range id.Takes {
-		add := func(name, key string, l *Limit) {
+		add := func(name, key string, l *Limiter) {
 			k := byName[[2]string{name, key}]
 			if k == nil {
 				k = &reservedKey{limit: l, key: key, signature: signatures[0]}

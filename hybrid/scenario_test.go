@@ -68,7 +68,7 @@ func usedWorld(t testing.TB, nodes int, s Spec) *world {
 	return w
 }
 
-// charge is Limit.Charge, counted in world.used.
+// charge is Limiter.Charge, counted in world.used.
 func (n *simNode) charge(key string, tokens int64) Decision {
 	n.w.used[key] += tokens
 	return n.limit.Charge(n.ctx(), key, tokens)
@@ -192,11 +192,11 @@ func onlyFields(names ...string) cmp.Option {
 var onlyOutcome = onlyFields("OK", "Source", "Err")
 
 // Refund returns n tokens of an unknown take to a key, and none to its parents.
-func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
+func (l *Limiter) Refund(ctx context.Context, key string, n int64) Decision {
 	return Correction{Refund: true, N: n}.Apply(ctx, Receipt{Limit: l, Key: key})
 }
 
 // Charge takes n tokens from a key after the fact, and none from its parents.
-func (l *Limit) Charge(ctx context.Context, key string, n int64) Decision {
+func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
 	return Correction{N: n}.Apply(ctx, Receipt{Limit: l, Key: key})
 }

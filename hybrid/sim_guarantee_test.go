@@ -15,7 +15,7 @@ func (s *simulation) drawGuarantee() *simLimit {
 	l.Parent, l.parent = parent.Name, s.addKey(parent, parent.Name, "")
 	rate := ratesOf(l.Spec)[0]
 	l.Guaranteed = bucket.Per(rate.Count/pick(s, []int64{1, 4, 20}), rate.Per)
-	l.guarantee = s.newLimit(guaranteeOf(&l.Spec))
+	l.guarantee = s.newLimiter(guaranteeOf(&l.Spec))
 	s.drawn = append(s.drawn, "limit with a guarantee")
 	return l
 }

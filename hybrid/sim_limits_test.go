@@ -55,11 +55,11 @@ func (s *simulation) drawLimit(rules []string) *simLimit {
 
 func (s *simulation) addLimit(spec Spec) *simLimit {
 	spec.Name = fmt.Sprint("limit-", len(s.limits))
-	s.limits = append(s.limits, s.newLimit(spec))
+	s.limits = append(s.limits, s.newLimiter(spec))
 	return lastOf(s.limits)
 }
 
-func (s *simulation) newLimit(spec Spec) *simLimit {
+func (s *simulation) newLimiter(spec Spec) *simLimit {
 	l := &simLimit{Spec: spec, capacity: spec.Capacity(), policy: policyOf(spec)}
 	l.upper, l.lower = s.bounds(spec)
 	return l

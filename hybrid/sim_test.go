@@ -361,9 +361,9 @@ func (s *simulation) expectOneDecider() {
 // definitions differ. An owner that changes its definition revokes all allowances, and waits until that has arrived.
 // Without a fault, the reserve also covers all allowances together while stateless nodes come and go.
 func (s *simulation) expectReservedAllowances() {
-	sums := map[*Limit]int64{}
+	sums := map[*Limiter]int64{}
 	for _, n := range s.alive() {
-		counted := map[*Limit]bool{} // a node may list an equal definition twice
+		counted := map[*Limiter]bool{} // a node may list an equal definition twice
 		for _, a := range n.e.allowances.Allowances(n.e.Now()) {
 			o := s.named(a.Owner.Name)
 			l, defined := o.e.Lookup(a.Policy.Limit)

@@ -19,7 +19,7 @@ import (
 //
 // All plans of a concurrency limit get the same answer. Shares and owners track permits separately, so a key would
 // otherwise lose its permits when its plan changes.
-func (l *Limit) splits(s *spec.Compiled) bool {
+func (l *Limiter) splits(s *spec.Compiled) bool {
 	if s.Mode != spec.Split || l.e.alone() {
 		return false
 	}

@@ -138,7 +138,7 @@ func (e *Engine) Stats() Stats {
 	return s
 }
 
-func (l *Limit) limitStats(name string, keys int) LimitStats {
+func (l *Limiter) limitStats(name string, keys int) LimitStats {
 	def, c := l.def.Load(), l.stats
 	s := LimitStats{Name: name, Mode: def.spec.Mode, DryRun: c.DryRun.Load(), Keys: keys,
 		Merged: def.Rule.Coalesced(), Permits: int(c.Permits.Load()), Borrowed: c.Borrowed.Load()}
@@ -216,13 +216,13 @@ func (e *Engine) Health() Health {
 
 // Top returns the keys that used the most tokens or permits on this node in the last minute, and those that were
 // denied most often. It includes lock-free decisions after Engine.CountAll. See also TopReturned.
-func (l *Limit) Top() (used, denied topk.Summary) {
+func (l *Limiter) Top() (used, denied topk.Summary) {
 	now := l.e.Now()
 	return l.stats.TopUsed.Summary(now), l.stats.TopDenied.Summary(now)
 }
 
 // TopReturned returns the tokens that refunds and settled reservations gave back on this node in the last minute.
-func (l *Limit) TopReturned() topk.Summary { return l.stats.TopReturned.Summary(l.e.Now()) }
+func (l *Limiter) TopReturned() topk.Summary { return l.stats.TopReturned.Summary(l.e.Now()) }
 
 // Denials returns the matching entries of this node's history of denials. match runs under a lock.
 // Except for the gaps, the history is complete from since on, in Unix nanoseconds.
@@ -253,4 +253,4 @@ func (e *Engine) AdoptDenials(list []Denials) {
 func (e *Engine) Misses() *misses.Counter { return &e.misses }
 
 // Misses returns the counter of the limit's node.
-func (l *Limit) Misses() *misses.Counter { return &l.e.misses }
+func (l *Limiter) Misses() *misses.Counter { return &l.e.misses }

@@ -16,7 +16,7 @@ import (
 // Take is one of several requests that are decided together. Cost is in tokens. A cost of 0 takes nothing, and is
 // denied if the key is in debt.
 type Take struct {
-	Limit       *Limit
+	Limit       *Limiter
 	Key         string
 	Cost        int64
 	Idempotency *Idempotency // nil, or the same for all takes of a call
@@ -74,7 +74,7 @@ const (
 
 // BeginAll starts to decide several requests together: either all are charged or none, even if their keys have
 // different owners. The parents of each limit are included, and the costs of takes with the same limit and key are
-// added up. [All.Finish] waits like [Limit.Take], for all owners concurrently.
+// added up. [All.Finish] waits like [Limiter.Take], for all owners concurrently.
 func (e *Engine) BeginAll(ctx context.Context, takes []Take) *All {
 	return e.beginAll(ctx, takes, false)
 }

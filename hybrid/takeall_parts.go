@@ -121,7 +121,7 @@ func (x *All) link(take int, k limitKey, index map[limitKey]int) *part {
 }
 
 // addCost adds the cost of a take to the part. A negative cost replaces the sum, so that the part fails.
-func (p *part) addCost(l *Limit, key string, op owner.Op, t *Take) {
+func (p *part) addCost(l *Limiter, key string, op owner.Op, t *Take) {
 	cost := t.Cost
 	if cost >= 0 {
 		if p.result.Err != nil {

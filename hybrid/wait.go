@@ -17,7 +17,7 @@ import (
 	"github.com/jatah-io/jatah/model"
 )
 
-// Errors of [Limit.Wait].
+// Errors of [Limiter.Wait].
 var (
 	// ErrDeadline means that the context ends before the request can pass.
 	ErrDeadline = errors.New("jatah: the wait would exceed the context deadline")
@@ -41,7 +41,7 @@ const (
 //     behind it, and each of them departs when its own are due: see booking.go. A node has one booking at a time, so
 //     the nodes take turns. Where the owner cannot book, as in a window, the head retries.
 //  3. Under a parent, the head then waits for the parent in the same way. The parent comes last, so it is exact.
-func (l *Limit) Wait(ctx context.Context, key string, cost int64) Decision {
+func (l *Limiter) Wait(ctx context.Context, key string, cost int64) Decision {
 	d := l.wait(ctx, key, cost, nil)
 	d.Delay = 0 // it is over
 	if d.Err != nil {
@@ -50,7 +50,7 @@ func (l *Limit) Wait(ctx context.Context, key string, cost int64) Decision {
 	return d
 }
 
-// EndWaits makes all present and future calls of [Limit.Wait] that block fail with ErrClosed.
+// EndWaits makes all present and future calls of [Limiter.Wait] that block fail with ErrClosed.
 func (e *Engine) EndWaits() { e.endWaits() }
 
 // waitEnd ends the blocked calls of Wait when their limit is removed.
@@ -60,7 +60,7 @@ type waitEnd struct {
 }
 
 // waitContext returns a context that ends with the next removal of the limit, or with [Engine.EndWaits].
-func (l *Limit) waitContext() context.Context {
+func (l *Limiter) waitContext() context.Context {
 	if l.inline { // it is never removed, and the engine's context would keep a child forever
 		return l.e.waits
 	}
@@ -77,12 +77,12 @@ func (l *Limit) waitContext() context.Context {
 }
 
 // WaitedKeys returns the number of keys with a queue of waiters, under all quotas of the limit.
-func (l *Limit) WaitedKeys() int { return l.waiters.Len() }
+func (l *Limiter) WaitedKeys() int { return l.waiters.Len() }
 
 // waitCall is a call of Wait that has to queue, at one limit of its chain.
 type waitCall struct {
 	waiting.Waiter
-	limit   *Limit
+	limit   *Limiter
 	key     string
 	arrived int64
 	origin  *waitCall // the same call at the limit that the caller has named
@@ -93,7 +93,7 @@ type waitCall struct {
 }
 
 // wait is Wait at one limit of a chain. origin is nil at the first.
-func (l *Limit) wait(ctx context.Context, key string, cost int64, origin *waitCall) (d Decision) {
+func (l *Limiter) wait(ctx context.Context, key string, cost int64, origin *waitCall) (d Decision) {
 	if err := cmp.Or(ctx.Err(), CheckKey(key)); err != nil {
 		return Decision{Mode: l.Current().Mode, Err: err}
 	}
@@ -123,7 +123,7 @@ func (l *Limit) wait(ctx context.Context, key string, cost int64, origin *waitCa
 }
 
 // takeAtOnce allows and counts a take if this node can do so by itself, without a delay. It follows steps 4 to 6 of
-// Limit.Begin, but counts no denial, because the call will wait instead.
+// Limiter.Begin, but counts no denial, because the call will wait instead.
 func (r *request) takeAtOnce(d *Decision, now int64) bool {
 	o := r.limit.e.owner
 	if r.def.Split {

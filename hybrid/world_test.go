@@ -304,7 +304,7 @@ type simNode struct {
 	name, zone                string
 	e                         *Engine
 	driver                    *simDriver
-	limit                     *Limit
+	limit                     *Limiter
 	stateless                 bool
 	alive, paused             bool
 	hostDown                  bool // of a dead node: its host does not answer, so nothing proves the crash
@@ -414,7 +414,7 @@ func (n *simNode) pollBy(at int64) {
 	})
 }
 
-func (n *simNode) define(s Spec) *Limit {
+func (n *simNode) define(s Spec) *Limiter {
 	l, err := n.e.Define(s)
 	if err != nil {
 		n.w.t.Fatal(err)
@@ -434,8 +434,8 @@ func (n *simNode) ownerOf(limit, key string) string {
 	return ""
 }
 
-// begin is Limit.Take with a callback.
-func (n *simNode) begin(l *Limit, key string, cost int64, then func(Decision)) {
+// begin is Limiter.Take with a callback.
+func (n *simNode) begin(l *Limiter, key string, cost int64, then func(Decision)) {
 	var d Decision
 	p := l.Begin(context.Background(), &d, key, cost, Plain)
 	if p == nil {
@@ -491,7 +491,7 @@ func (n *simNode) takes(key string, most int) (ok int) {
 	return ok
 }
 
-// ctx is for the methods of an engine that wait, such as Limit.Refund. world.used leaves such calls out.
+// ctx is for the methods of an engine that wait, such as Limiter.Refund. world.used leaves such calls out.
 func (n *simNode) ctx() context.Context { return worldContext{context.Background(), n} }
 
 type worldContext struct {

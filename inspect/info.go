@@ -16,7 +16,7 @@ type Info struct {
 	Reason         string // why it is not ready
 	Members        []MemberInfo
 	Partitions     int
-	K              int           // the number of admitted members, stateful and stateless
+	K              int           // the number of admitted members, stateful and stateless: K in the guarantees
 	Stateless      int           // how many of K are stateless
 	Leader         string        // empty if unknown
 	Epoch          uint64        // of the membership view; 0 if this node has none

@@ -21,7 +21,7 @@ type backupGroup struct {
 func (v *Values) SetView(c *replica.Change) {
 	first, count := v.partitions()
 	byPartition := make([]*backupGroup, first+count)
-	byBackup := map[replica.Member]*backupGroup{}
+	byBackup := map[replica.MemberID]*backupGroup{}
 	for p := first; p < first+count; p++ {
 		backup := c.Backup(p)
 		if byBackup[backup] == nil {

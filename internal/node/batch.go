@@ -66,7 +66,7 @@ func (b *Batch) Finish(ctx context.Context, decided func(index int, d Decision))
 // pendingTake is a take of a batch that waits for an owner.
 type pendingTake struct {
 	index   int // of its decision
-	limit   *hybrid.Limit
+	limit   *hybrid.Limiter
 	pending *hybrid.Pending
 }
 

@@ -22,12 +22,12 @@ type (
 // Limiter decides the requests of one limit under one quota. It is the engine's handle with the checks of arguments
 // that callers need, and has no state of its own, so the conversions between the two and to jatah.Limiter are free.
 // Methods that jatah.Limiter also has are documented there.
-type Limiter hybrid.Limit
+type Limiter hybrid.Limiter
 
 // Handle returns the engine's handle of the limit.
-func (l *Limiter) Handle() *hybrid.Limit { return (*hybrid.Limit)(l) }
+func (l *Limiter) Handle() *hybrid.Limiter { return (*hybrid.Limiter)(l) }
 
-func limiterOf(handle *hybrid.Limit, err error) (*Limiter, error) { return (*Limiter)(handle), err }
+func limiterOf(handle *hybrid.Limiter, err error) (*Limiter, error) { return (*Limiter)(handle), err }
 
 // Limit returns a copy of the current definition, with its defaults.
 func (l *Limiter) Limit() spec.Spec { return l.Handle().Spec() }

@@ -130,7 +130,7 @@ func (r Reservation) Commit(ctx context.Context, costs ...int64) hybrid.Settleme
 	if least := slices.Min(costs); least < 0 {
 		return hybrid.Settlement{Err: fmt.Errorf("%w: %d", hybrid.ErrNegativeCost, least)}
 	}
-	limits := make([]*hybrid.Limit, len(costs))
+	limits := make([]*hybrid.Limiter, len(costs))
 	for i, req := range r.Requests() {
 		if req.Limiter == nil {
 			err := fmt.Errorf("%w: %.80q", nodeerr.ErrUnknownLimit, req.Limit)

@@ -12,7 +12,7 @@ import (
 // Allowance says that this node may spend the allowance of a policy on the keys of an owner.
 type Allowance struct {
 	Policy   *owner.Policy
-	Owner    replica.Member
+	Owner    replica.MemberID
 	View     replica.ViewID
 	Received lowbalance.Position // of the owner's low-balance set
 	Tokens   int64

@@ -7,20 +7,20 @@ import (
 
 // reached reports whether most seed hosts have responded or refused the connection, and gossip has had time to report
 // those that responded.
-func (m *Member) reached() bool {
+func (m *Machine) reached() bool {
 	return m.gossip.Reached && m.since(m.reachedAt) >= m.bootstrapAfter*2/3
 }
 
 // graceOver reports whether the grace period has passed with no sign of a cluster that grants leases.
-func (m *Member) graceOver() bool {
+func (m *Machine) graceOver() bool {
 	return m.gossip.Grace >= 0 && m.since(m.clusterSeenAt) > max(int64(m.gossip.Grace), 2*m.ttl)
 }
 
 // reachable reports whether messages have recently passed to c and back.
-func (m *Member) reachable(c *contact) bool { return c.diedAt == 0 && m.since(c.lastContact) < m.ttl }
+func (m *Machine) reachable(c *contact) bool { return c.diedAt == 0 && m.since(c.lastContact) < m.ttl }
 
 // seekCluster looks for a cluster to join, and bootstraps one if there is none and this process is stateful.
-func (m *Member) seekCluster() {
+func (m *Machine) seekCluster() {
 	if m.cfg.Stateless {
 		for _, p := range m.gossip.Peers {
 			m.request(p)
@@ -53,7 +53,7 @@ func (m *Member) seekCluster() {
 
 // chooseFounder returns the ID of the process that should bootstrap, which is the oldest reachable one. It returns zero
 // if a member of a cluster is reachable, even one without a lease: that may be the last survivor, which will continue.
-func (m *Member) chooseFounder() uint64 {
+func (m *Machine) chooseFounder() uint64 {
 	oldest, started := m.self, m.cfg.Started
 	for _, p := range m.gossip.Peers {
 		c := m.contact(p)
@@ -74,7 +74,7 @@ func (m *Member) chooseFounder() uint64 {
 // The danger is a second cluster, which would admit every limit once more. So each reachable process must have chosen
 // this one as the founder, and the other known processes, including the members of an abandoned cluster, should be
 // proven dead. A vanished host gives no such proof, so timeouts end the wait for it.
-func (m *Member) firstMembers() (members []Entry, ok bool) {
+func (m *Machine) firstMembers() (members []Entry, ok bool) {
 	members = []Entry{m.self}
 	reached, unresponsive := m.reached(), 0
 	for _, p := range m.gossip.Peers {
@@ -106,7 +106,7 @@ func (m *Member) firstMembers() (members []Entry, ok bool) {
 }
 
 // bootstrap creates a cluster with this process as its only voter.
-func (m *Member) bootstrap(members []Entry) {
+func (m *Machine) bootstrap(members []Entry) {
 	slices.SortFunc(members, byName)
 	m.learn(m.wire.encodeState(state{
 		View:      &View{Cluster: m.self.id, Epoch: 1, Members: members, seniority: new(View).seniorityAfter(members)},
@@ -120,7 +120,7 @@ func (m *Member) bootstrap(members []Entry) {
 
 // reincarnate abandons the cluster, the lease and the Raft log. The new incarnation has a new Raft ID, because a voter
 // must never forget its votes. Status keeps the old view until there is a new one.
-func (m *Member) reincarnate() {
+func (m *Machine) reincarnate() {
 	former := m.former
 	if m.admitted {
 		former = m.known.Members
@@ -136,7 +136,7 @@ func (m *Member) reincarnate() {
 // When a network partition heals, the members of two clusters may hear of each other at the same time. If both sides
 // joined the other, neither cluster would survive. All compare the same creation times, so only the younger cluster
 // dissolves.
-func (m *Member) noteCluster(msg *message) {
+func (m *Machine) noteCluster(msg *message) {
 	own := m.known
 	sameCluster := own != nil && own.Cluster == msg.cluster
 	if own == nil || sameCluster {

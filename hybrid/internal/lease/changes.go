@@ -9,7 +9,7 @@ import (
 
 // propose proposes at most one change. Removals come first because they are urgent. Changes of voters come next, so
 // that a series of joins cannot starve them.
-func (m *Member) propose(r review) {
+func (m *Machine) propose(r review) {
 	if m.removalsDue() && m.changeView(r) {
 		return
 	}
@@ -19,7 +19,7 @@ func (m *Member) propose(r review) {
 }
 
 // changeView proposes the next view if one is due, and reports whether it did.
-func (m *Member) changeView(r review) bool {
+func (m *Machine) changeView(r review) bool {
 	l, st := m.leadership, m.known
 	// Suppose that a partition has moved from A to B, and A has not adopted that view. If the next view moved it on to
 	// C, C would wait only for B, while A still decides.
@@ -66,7 +66,7 @@ func (m *Member) changeView(r review) bool {
 
 // chooseKeeper returns the index of the member that must stay when all want to leave. own is this member's index. It
 // prefers a member that already has keys: this one, unless the current view marks it as leaving.
-func (m *Member) chooseKeeper(members []Entry, own int) int {
+func (m *Machine) chooseKeeper(members []Entry, own int) int {
 	staying := m.leadership.staying
 	withKeys := slices.IndexFunc(staying, stays)
 	if withKeys < 0 || !m.isLeaving() {
@@ -77,7 +77,7 @@ func (m *Member) chooseKeeper(members []Entry, own int) int {
 }
 
 // admit marks the members that want to leave and adds the joiners. A name can be reused only after a view without it.
-func (m *Member) admit(members []Entry) []Entry {
+func (m *Machine) admit(members []Entry) []Entry {
 	for i, e := range members {
 		members[i].Leaving = e.Leaving || m.contact(e.Peer).last.leaving
 	}
@@ -97,7 +97,7 @@ func (m *Member) admit(members []Entry) []Entry {
 }
 
 // isLeaving reports whether the view marks this member as leaving, or gives its name to another process.
-func (m *Member) isLeaving() bool {
+func (m *Machine) isLeaving() bool {
 	i, ok := search(m.known.Members, m.self.Name)
 	if !ok {
 		return false
@@ -108,7 +108,7 @@ func (m *Member) isLeaving() bool {
 
 // candidates returns the other members that may vote, best first: voters that renew on time, then other members that
 // renew on time, then late voters.
-func (m *Member) candidates() []Entry {
+func (m *Machine) candidates() []Entry {
 	var voters, others, late []Entry
 	for _, e := range m.leadership.staying {
 		votes := m.known.votes(e)
@@ -134,7 +134,7 @@ func (m *Member) candidates() []Entry {
 
 // changeVoters spreads the voters over the zones, and transfers leadership if the leader is leaving. It reports whether
 // it called Raft.
-func (m *Member) changeVoters(r review) bool {
+func (m *Machine) changeVoters(r review) bool {
 	l, st := m.leadership, m.known
 	unchanged := l.balanced == st && !m.removalsDue()
 	if !r.ready || unchanged {

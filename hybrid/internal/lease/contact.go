@@ -32,7 +32,7 @@ func (c *contact) isLatest(msg *message) bool { return msg.seq == c.last.seq }
 const keepContactTicks = 300
 
 // contact returns the contact for a process, creating it if necessary.
-func (m *Member) contact(p Peer) *contact {
+func (m *Machine) contact(p Peer) *contact {
 	c := m.contacts[p]
 	if c == nil {
 		c = &contact{Entry: newEntry(p, 0)}
@@ -43,7 +43,7 @@ func (m *Member) contact(p Peer) *contact {
 }
 
 // sweep deletes the contacts that have not been used since the last sweep.
-func (m *Member) sweep() {
+func (m *Machine) sweep() {
 	if m.since(m.sweptAt) < keepContactTicks*m.tick {
 		return
 	}
@@ -59,7 +59,7 @@ func (m *Member) sweep() {
 }
 
 // ended reports whether e will never decide or vote again, because its process has died or reincarnated.
-func (m *Member) ended(e Entry) bool {
+func (m *Machine) ended(e Entry) bool {
 	if e.Peer == m.self.Peer {
 		return e.incarnation < m.self.incarnation
 	}
@@ -68,7 +68,7 @@ func (m *Member) ended(e Entry) bool {
 }
 
 // probe looks for proof that p is dead: every tick at first, then with backoff.
-func (m *Member) probe(p Peer) {
+func (m *Machine) probe(p Peer) {
 	if p == m.self.Peer || p.Process == 0 {
 		return
 	}
@@ -82,7 +82,7 @@ func (m *Member) probe(p Peer) {
 }
 
 // describe returns a message with the status of this process.
-func (m *Member) describe(kind uint64) message {
+func (m *Machine) describe(kind uint64) message {
 	m.seq++
 	msg := message{kind: kind, seq: m.seq, clock: m.now, zone: m.self.Zone, leaving: m.leaveAt != 0, moving: m.moving,
 		stateless: m.cfg.Stateless}
@@ -106,7 +106,7 @@ func (m *Member) describe(kind uint64) message {
 	return msg
 }
 
-func (m *Member) send(to Peer, msg *message) {
+func (m *Machine) send(to Peer, msg *message) {
 	if to.Name == m.self.Name {
 		return
 	}
@@ -117,7 +117,7 @@ func (m *Member) send(to Peer, msg *message) {
 }
 
 // request sends a request to p. If p is the leader, the request renews the lease.
-func (m *Member) request(p Peer) {
+func (m *Machine) request(p Peer) {
 	if p.Process == 0 || p == m.self.Peer {
 		return
 	}
@@ -130,7 +130,7 @@ func (m *Member) request(p Peer) {
 }
 
 // respond sends c whatever it lacks: a lease, the leader's name, the state.
-func (m *Member) respond(c *contact) {
+func (m *Machine) respond(c *contact) {
 	msg := m.describe(kindResponse)
 	msg.echo = c.last.clock
 	// The lease starts at the echoed time, so that must be the time of a request that register has recorded.
@@ -164,8 +164,8 @@ func (m *Member) respond(c *contact) {
 	m.send(c.Peer, &msg)
 }
 
-// Receive handles a message from another Member. It does not retain data, and ignores malformed messages.
-func (m *Member) Receive(now int64, from string, data []byte) {
+// Receive handles a message from another Machine. It does not retain data, and ignores malformed messages.
+func (m *Machine) Receive(now int64, from string, data []byte) {
 	m.advance(now)
 	var msg message
 	readable := m.wire.decodeMessage(data, &msg)
@@ -192,7 +192,7 @@ func (m *Member) Receive(now int64, from string, data []byte) {
 }
 
 // receiveStatus handles a request or a response. It reports whether the leader should review its members.
-func (m *Member) receiveStatus(c *contact, msg *message) (news bool) {
+func (m *Machine) receiveStatus(c *contact, msg *message) (news bool) {
 	// Compare the message with the contact before note updates it. A fresh message echoes a recent clock of this
 	// incarnation, which proves that both directions work.
 	fresh := msg.echo >= m.incarnatedAt && m.since(msg.echo) < m.ttl
@@ -251,7 +251,7 @@ func (c *contact) note(msg *message, fresh bool, now int64) {
 	}
 }
 
-func (m *Member) inSameCluster(msg *message) bool {
+func (m *Machine) inSameCluster(msg *message) bool {
 	return m.known != nil && msg.cluster == m.known.Cluster
 }
 
@@ -266,7 +266,7 @@ func (msg *message) changedSince(old *message) bool {
 // A response may have been delayed for any time, so the lease does not count from its arrival. It counts from the
 // echoed time at which this member sent its request. The leader counts from when it received that request, which is
 // later, so the member stops deciding before the leader considers the lease expired.
-func (m *Member) follow(c *contact, msg *message) {
+func (m *Machine) follow(c *contact, msg *message) {
 	if msg.body != nil && msg.index > m.known.index {
 		m.learn(m.wire.decodeState(msg.body, msg.cluster))
 	}

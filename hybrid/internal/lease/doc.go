@@ -38,7 +38,7 @@
 //
 // A new process learns the state and the leader from any member (noteCluster), and requests a lease (register). The
 // leader proposes a view with it (changeView), and sends out that view once it is committed (publish). Each caller
-// finds it in [Member.Status], and calls [Member.Ack]. Joins and leaves wait up to a second for the handoffs of the
+// finds it in [Machine.Status], and calls [Machine.Ack]. Joins and leaves wait up to a second for the handoffs of the
 // current view. A leaving member stays in the view, marked as Leaving, until it has handed over its keys and its vote.
 //
 // # Bootstrapping and loss of quorum

@@ -61,7 +61,7 @@ func TestGoldenOfAState(t *testing.T) {
 }
 
 func TestAFieldOfALaterVersionDoesNotMakeAMemberLeave(t *testing.T) {
-	var m Member
+	var m Machine
 	m.self = newEntry(Peer{"n1", 11}, 0)
 	listed := m.self
 	listed.unknownFields = "\x00"

@@ -32,7 +32,7 @@ type leadership struct {
 }
 
 // becomeLeader begins a term. The member acts as the leader only after its first confirmation.
-func (m *Member) becomeLeader(term uint64) {
+func (m *Machine) becomeLeader(term uint64) {
 	m.leadership = &leadership{electedAt: m.now, inheritedAt: m.voter.confirmedLeaderAt,
 		statelessJoiners: map[string]Entry{}}
 	if term >= m.term {
@@ -43,13 +43,13 @@ func (m *Member) becomeLeader(term uint64) {
 
 // confirm asks a quorum whether this member is still the leader. Raft answers a ReadIndex only after the leader has
 // committed an entry in its own term, so a confirmed leader also knows the latest state.
-func (m *Member) confirm() {
+func (m *Machine) confirm() {
 	m.leadership.readIndexAt, m.voter.confirmedLeaderAt = m.now, m.now
 	m.voter.ReadIndex(encodeTime(m.now))
 }
 
 // isLeader reports whether this member has been confirmed as the leader and knows of no successor.
-func (m *Member) isLeader() bool {
+func (m *Machine) isLeader() bool {
 	if m.leadership == nil || m.leadership.confirmedAt == 0 {
 		return false
 	}
@@ -58,7 +58,7 @@ func (m *Member) isLeader() bool {
 
 // register records a lease request from c. It reports whether a review is needed, because c was late or is a new
 // joiner.
-func (m *Member) register(c *contact) bool {
+func (m *Machine) register(c *contact) bool {
 	l := m.leadership
 	wasLate := !m.onTime(c)
 	c.renewedAt, c.renewalClock = m.now, c.last.clock
@@ -70,14 +70,14 @@ func (m *Member) register(c *contact) bool {
 }
 
 // onTime reports whether c has been renewing its lease with this leader every tick.
-func (m *Member) onTime(c *contact) bool { return m.since(c.renewedAt) <= m.tick*3/2 }
+func (m *Machine) onTime(c *contact) bool { return m.since(c.renewedAt) <= m.tick*3/2 }
 
 // leaseFor returns the duration of the lease that e may get now, or zero.
 //
 // A leader that is cut off from the quorum may still reach some members, while the others elect a successor. If it kept
 // granting full leases, those members would decide for partitions that the successor has reassigned. So no lease lasts
 // beyond one ttl after the last confirmation, and the successor waits that long (see expired).
-func (m *Member) leaseFor(e Entry) int64 {
+func (m *Machine) leaseFor(e Entry) int64 {
 	l := m.leadership
 	if m.known.onlyVoter(m.self) { // it is a quorum by itself
 		l.confirmedAt, m.voter.confirmedLeaderAt = m.now, m.now
@@ -96,7 +96,7 @@ func (m *Member) leaseFor(e Entry) int64 {
 
 // lead reviews the members, publishes any news and proposes one change. It reports whether that change has already been
 // committed.
-func (m *Member) lead() bool {
+func (m *Machine) lead() bool {
 	l, st := m.leadership, m.known
 	m.renewOwnLease()
 	if l.published == nil || l.published.Epoch != st.Epoch {
@@ -119,7 +119,7 @@ func (m *Member) lead() bool {
 }
 
 // renewOwnLease takes the leader through the same renewal as any other member.
-func (m *Member) renewOwnLease() {
+func (m *Machine) renewOwnLease() {
 	own := m.contact(m.self.Peer)
 	own.Entry = m.self
 	own.last = m.describe(kindRequest)
@@ -132,7 +132,7 @@ func (m *Member) renewOwnLease() {
 }
 
 // removalsDue reports whether the last review found members to remove.
-func (m *Member) removalsDue() bool { return len(m.leadership.staying) < len(m.known.Members) }
+func (m *Machine) removalsDue() bool { return len(m.leadership.staying) < len(m.known.Members) }
 
 // review is the result of the leader's pass over all members.
 type review struct {
@@ -148,7 +148,7 @@ type review struct {
 // This is where a failover begins. A member that renews late is probed. If that proves it dead, it can be removed at
 // once. Otherwise it may be isolated and still deciding, so it stays until its lease has expired. Members that are
 // being removed do not count for ready, because they may never acknowledge the view.
-func (m *Member) review() review {
+func (m *Machine) review() review {
 	l, st := m.leadership, m.known
 	r := review{adopted: true, handedOff: true, ready: true}
 	l.staying = l.staying[:0]
@@ -181,7 +181,7 @@ func (m *Member) review() review {
 
 // gatherLeaves reports whether it is time to mark the members that want to leave. It waits for leaveWait, so that
 // members that are stopped together leave in one view. Otherwise each would first take over the others' keys.
-func (m *Member) gatherLeaves(wanted bool) (due bool) {
+func (m *Machine) gatherLeaves(wanted bool) (due bool) {
 	l := m.leadership
 	if !wanted {
 		l.leaveSeen = 0
@@ -199,7 +199,7 @@ func (m *Member) gatherLeaves(wanted bool) (due bool) {
 // that last confirmed the predecessor, so the votes give a time after which none began: inheritedAt. A leader that was
 // just elected or has stalled also has seen no recent requests, through no fault of the members. It gives them two
 // ticks, or it would remove healthy ones.
-func (m *Member) expired(c *contact) bool {
+func (m *Machine) expired(c *contact) bool {
 	l := m.leadership
 	leaseOver := m.since(max(c.renewedAt, l.inheritedAt)) > m.expiry
 	couldRenew := m.since(max(l.electedAt, m.resumedAt)) > 2*m.tick
@@ -207,7 +207,7 @@ func (m *Member) expired(c *contact) bool {
 }
 
 // publish notifies all members of a new state, a new leader, or a change of Adopted or HandedOff.
-func (m *Member) publish(r review) {
+func (m *Machine) publish(r review) {
 	l, st := m.leadership, m.known
 	statusIsCurrent := m.status.Adopted && m.status.HandedOff == r.handedOff
 	newStatus := r.adopted && !statusIsCurrent

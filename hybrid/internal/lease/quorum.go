@@ -9,7 +9,7 @@ import "slices"
 // lease that all others are dead continues alone. One that knows only that the quorum is gone reincarnates, and looks
 // for the other survivors. Without such proof it may be on the minority side of a network partition, so it waits for
 // the grace period.
-func (m *Member) watchQuorum() {
+func (m *Machine) watchQuorum() {
 	if m.cfg.Stateless { // it keeps its last view until it meets another cluster
 		return
 	}
@@ -58,7 +58,7 @@ func (m *Member) watchQuorum() {
 }
 
 // probeSome probes the unresponsive ones in a batch of entries. Each tick takes the next batch.
-func (m *Member) probeSome(entries []Entry) {
+func (m *Machine) probeSome(entries []Entry) {
 	const batch = 8
 	n := int64(len(entries))
 	first := m.now / m.tick * batch
@@ -71,7 +71,7 @@ func (m *Member) probeSome(entries []Entry) {
 }
 
 // majorityLost reports whether the voters can never form a quorum again.
-func (m *Member) majorityLost() bool {
+func (m *Machine) majorityLost() bool {
 	lost := func(voters []Entry) bool {
 		n := 0
 		for _, e := range voters {
@@ -94,7 +94,7 @@ func (m *Member) majorityLost() bool {
 }
 
 // othersDead reports whether every other member and voter has been proven dead.
-func (m *Member) othersDead() bool {
+func (m *Machine) othersDead() bool {
 	lives := func(e Entry) bool { return e.Peer != m.self.Peer && m.contact(e.Peer).diedAt == 0 }
 	return !slices.ContainsFunc(slices.Concat(m.known.Members, m.known.voters, m.known.outgoing), lives)
 }

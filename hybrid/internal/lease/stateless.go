@@ -25,10 +25,10 @@ type Census struct {
 }
 
 // isMember reports whether this process is a member of either kind. It must have a cluster.
-func (m *Member) isMember() bool { return m.known.has(m.self) || m.census.Place > 0 }
+func (m *Machine) isMember() bool { return m.known.has(m.self) || m.census.Place > 0 }
 
 // censusFor returns the Census of a stateless process.
-func (m *Member) censusFor(e Entry) Census {
+func (m *Machine) censusFor(e Entry) Census {
 	var members []Entry
 	if m.known != nil {
 		members = m.known.stateless
@@ -41,7 +41,7 @@ func (m *Member) censusFor(e Entry) Census {
 
 // noteCensus applies the Census in a message, unless it is about another cluster, an older state or an earlier
 // incarnation.
-func (m *Member) noteCensus(msg *message) {
+func (m *Machine) noteCensus(msg *message) {
 	isForThis := m.cfg.Stateless && msg.kind == kindResponse && msg.echo >= m.incarnatedAt
 	switch {
 	case !isForThis:
@@ -54,7 +54,7 @@ func (m *Member) noteCensus(msg *message) {
 }
 
 // abridge updates m.abridged, unless only the stateless members have changed.
-func (m *Member) abridge() {
+func (m *Machine) abridge() {
 	st, old := *m.known, m.abridged
 	if old != nil && old.Epoch == st.Epoch && slices.Equal(old.voters, st.voters) &&
 		slices.Equal(old.outgoing, st.outgoing) {
@@ -69,7 +69,7 @@ func (st *state) lists(e Entry) bool { return st.has(e) || contains(st.stateless
 
 // serveStateless responds to a stateless process. What that process believes of a cluster is no evidence, so it cannot
 // keep stateful processes from bootstrapping a new one.
-func (m *Member) serveStateless(c *contact, msg *message) {
+func (m *Machine) serveStateless(c *contact, msg *message) {
 	if msg.kind != kindRequest {
 		return
 	}
@@ -86,7 +86,7 @@ func (m *Member) serveStateless(c *contact, msg *message) {
 
 // changeStateless proposes the joins and removals of stateless members. Every member is told of each new state, so the
 // changes of a deployment are gathered, for one renewal period at a time.
-func (m *Member) changeStateless() {
+func (m *Machine) changeStateless() {
 	l, st := m.leadership, m.known
 	if !m.due(l.statelessChangedAt, statelessPace*m.tick) {
 		return

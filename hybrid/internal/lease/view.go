@@ -19,7 +19,7 @@ type Entry struct {
 	Zone    string // the failure domain; if empty, the member is a zone of its own
 	Leaving bool   // the member no longer owns partitions
 
-	incarnation   uint64 // see Member.reincarnate
+	incarnation   uint64 // see Machine.reincarnate
 	id            uint64 // the Raft ID, derived from Peer and incarnation
 	unknownFields string // written by a newer release, and carried from view to view
 }

@@ -55,7 +55,7 @@ func decodeTime(b []byte) int64 {
 }
 
 // startVoter starts the Raft node. A founder passes the first state; all others get a snapshot from the leader.
-func (m *Member) startVoter(first *state) {
+func (m *Machine) startVoter(first *state) {
 	v := &voter{log: raft.NewMemoryStorage(), agreed: first, confirmedLeaderAt: m.now, countdown: 2 * electionBeats}
 	if first != nil {
 		conf := &raftpb.ConfState{Voters: []uint64{m.self.id}}
@@ -77,7 +77,7 @@ func (m *Member) startVoter(first *state) {
 
 // drive calls Raft and then processes its output. Raft panics when a message contradicts its log. The log is worthless
 // then, so the process reincarnates: callers must expect m.voter and m.leadership to be nil afterwards.
-func (m *Member) drive(call func()) {
+func (m *Machine) drive(call func()) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			m.cfg.Recovered(cause)
@@ -91,7 +91,7 @@ func (m *Member) drive(call func()) {
 }
 
 // handle processes one Ready: it stores entries, sends messages and applies what is committed.
-func (m *Member) handle(rd raft.Ready) {
+func (m *Machine) handle(rd raft.Ready) {
 	v := m.voter
 	v.term = max(v.term, rd.HardState.GetTerm())
 	if rd.SoftState != nil { // the leader or this voter's role has changed
@@ -132,7 +132,7 @@ func (m *Member) handle(rd raft.Ready) {
 	}
 }
 
-func (m *Member) mustDecode(b []byte) *state {
+func (m *Machine) mustDecode(b []byte) *state {
 	st := m.wire.decodeState(b, m.known.Cluster)
 	if st == nil {
 		panic("lease: the log holds an invalid state")
@@ -141,7 +141,7 @@ func (m *Member) mustDecode(b []byte) *state {
 }
 
 // apply applies a committed entry, which is a change of voters or of members.
-func (m *Member) apply(e *raftpb.Entry) {
+func (m *Machine) apply(e *raftpb.Entry) {
 	v := m.voter
 	v.applied = e.GetIndex()
 	next := *v.agreed
@@ -182,7 +182,7 @@ func (v *voter) busy() bool {
 }
 
 // post sends a Raft message, and records what this voter promises by sending it.
-func (m *Member) post(msg *raftpb.Message) {
+func (m *Machine) post(msg *raftpb.Message) {
 	v := m.voter
 	switch msg.GetType() {
 	case raftpb.MsgHeartbeatResp, raftpb.MsgAppResp:
@@ -219,7 +219,7 @@ func (v *voter) recipient(id uint64) (Entry, bool) {
 
 // step passes a message from another voter to Raft, and reports whether a review is needed. A recently confirmed leader
 // needs one only if the state has changed; any other member needs one after each valid message.
-func (m *Member) step(from Entry, body []byte) (news bool) {
+func (m *Machine) step(from Entry, body []byte) (news bool) {
 	msg := new(raftpb.Message)
 	if err := proto.Unmarshal(body, msg); err != nil {
 		return false
@@ -241,7 +241,7 @@ func (m *Member) step(from Entry, body []byte) (news bool) {
 }
 
 // stepVoter updates the lease bookkeeping and the election timer, and steps Raft. Call it inside drive.
-func (m *Member) stepVoter(from Entry, msg *raftpb.Message) {
+func (m *Machine) stepVoter(from Entry, msg *raftpb.Message) {
 	v := m.voter
 	switch msg.GetType() {
 	case raftpb.MsgPreVoteResp:
@@ -266,20 +266,20 @@ func (m *Member) stepVoter(from Entry, msg *raftpb.Message) {
 
 // resetElection restarts the election timer. It backs off after failed elections, so that a slow network can finish
 // one.
-func (m *Member) resetElection() {
+func (m *Machine) resetElection() {
 	backoff := min(max(m.voter.campaigns-1, 1), 5)
 	m.voter.countdown = electionBeats + 1 + m.rng.IntN(4*backoff)
 }
 
 // hurryElection shortens the election timeout after the leader has been proven dead.
-func (m *Member) hurryElection() {
+func (m *Machine) hurryElection() {
 	v := m.voter
 	v.countdown = min(v.countdown, 1+m.rng.IntN(electionBeats))
 	m.drive(func() { _ = v.ForgetLeader() })
 }
 
 // tickVoter runs at each beat. The leader requests a confirmation, and other voters count down to a campaign.
-func (m *Member) tickVoter() {
+func (m *Machine) tickVoter() {
 	v, l := m.voter, m.leadership
 	if l == nil {
 		m.countDownToCampaign()
@@ -295,7 +295,7 @@ func (m *Member) tickVoter() {
 }
 
 // countDownToCampaign advances the election timer of a voter that is not the leader.
-func (m *Member) countDownToCampaign() {
+func (m *Machine) countDownToCampaign() {
 	v := m.voter
 	v.idle++
 	// Raft ignores campaigns while it believes in a leader, and followers do not tick it. Tell it that the leader has

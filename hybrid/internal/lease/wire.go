@@ -32,18 +32,18 @@ type message struct {
 	clock, echo int64  // the sender's clock, and the last clock that it got from the receiver
 	zone        string // of the sender
 
-	isLeader    bool // see Member.isLeader
+	isLeader    bool // see Machine.isLeader
 	givesLeases bool // the sender's cluster is granting leases
-	leaving     bool // see Member.Leave
+	leaving     bool // see Machine.Leave
 	moving      bool // the sender has handoffs pending
 	adopted     bool // see Status
 	handedOff   bool // see Status
-	reached     bool // see Member.reached
+	reached     bool // see Machine.reached
 	stateless   bool // see Config.Stateless
 
 	// From a sender without a cluster:
 	started int64  // see Config.Started
-	founder uint64 // see Member.chooseFounder
+	founder uint64 // see Machine.chooseFounder
 
 	// From a sender with a cluster:
 	index  uint64 // of its state

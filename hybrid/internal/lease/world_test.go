@@ -65,9 +65,9 @@ type world struct {
 	twice, apart int                  // moments with two deciders: in one cluster, in two
 }
 
-// process is a Member with the least engine around it.
+// process is a Machine with the least engine around it.
 type process struct {
-	*Member
+	*Machine
 	Peer
 	born, pausedUntil time.Duration
 	skew              int64
@@ -151,7 +151,7 @@ func (w *world) startIn(name, zone string) *process {
 		Peer: Peer{name, uint64(len(w.all) + 1)}, born: w.now, handoff: w.upTo(20 * ms),
 		skew: int64(w.upTo(time.Hour)), rate: 1 + 0.009*w.rng.Float64(), seen: make(map[*process]time.Duration),
 	}
-	p.Member = New(Config{
+	p.Machine = New(Config{
 		Self: p.Peer, Zone: zone, Started: int64(w.now), Tick: w.tick, Expect: w.expect,
 		Send:      func(to string, msg []byte) { w.send(p, p.routes[to], msg) },
 		Probe:     func(q Peer) { w.probe(p, q) },

@@ -16,7 +16,7 @@ import (
 func newSet(b *budget.Budget) *Set {
 	s := New(Config{Budget: b, SessionTTL: int64(time.Second)})
 	s.SetView(0, replica.ViewID{}, membership.Roster{Nodes: 3, Owners: 3,
-		Holders: []replica.Member{{Process: 1}, {Process: 2}, {Process: 3}}})
+		Holders: []replica.MemberID{{Process: 1}, {Process: 2}, {Process: 3}}})
 	return s
 }
 

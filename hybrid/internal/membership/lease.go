@@ -33,7 +33,7 @@ func (m *Members) SetGossip(g Gossip) {
 			known.Peers = append(known.Peers, lease.Peer{Name: name, Process: process})
 		}
 	}
-	m.withMember(func(l *lease.Member, now int64) { l.SetGossip(now, known) })
+	m.withMember(func(l *lease.Machine, now int64) { l.SetGossip(now, known) })
 }
 
 func (m *Members) self() lease.Peer { return lease.Peer{Name: m.cfg.Node, Process: m.Process()} }
@@ -43,7 +43,7 @@ func (m *Members) self() lease.Peer { return lease.Peer{Name: m.cfg.Node, Proces
 // Every event of the lease protocol goes through here. A new view is acknowledged only after the store has adopted it,
 // because other members take the acknowledgment as proof that this node has stopped deciding for the partitions that it
 // lost. At the leader, an acknowledgment may commit the next view at once, hence the loop.
-func (m *Members) withMember(f func(l *lease.Member, now int64)) {
+func (m *Members) withMember(f func(l *lease.Machine, now int64)) {
 	m.mu.Lock()
 	if m.member != nil {
 		now := m.cfg.Now()
@@ -58,7 +58,7 @@ func (m *Members) withMember(f func(l *lease.Member, now int64)) {
 	for _, p := range suspects {
 		m.cfg.Spawn(func() {
 			if m.cfg.Network.Dead(p.Name, p.Process) {
-				m.withMember(func(l *lease.Member, now int64) { l.Died(now, p) })
+				m.withMember(func(l *lease.Machine, now int64) { l.Died(now, p) })
 			}
 		})
 	}
@@ -152,7 +152,7 @@ func (m *Members) Poll() {
 		return
 	}
 	progress := m.open(m.cfg.Now(), s, handoffTimeout)
-	m.withMember(func(l *lease.Member, now int64) {
+	m.withMember(func(l *lease.Machine, now int64) {
 		if m.status.View != s.View {
 			return
 		}
@@ -167,13 +167,13 @@ func (m *Members) Poll() {
 
 // ReceiveUrgent handles a message that a member sent with Network.SendUrgent.
 func (m *Members) ReceiveUrgent(from string, msg []byte) {
-	m.withMember(func(l *lease.Member, now int64) { l.Receive(now, from, msg) })
+	m.withMember(func(l *lease.Machine, now int64) { l.Receive(now, from, msg) })
 }
 
 // TickLease renews the lease, and returns the delay until the next call.
 func (m *Members) TickLease() (next time.Duration) {
 	next = m.cfg.Tick
-	m.withMember(func(l *lease.Member, now int64) {
+	m.withMember(func(l *lease.Machine, now int64) {
 		l.Tick(now)
 		next = l.Beat()
 		if m.progress != (replica.Progress{}) {
@@ -184,7 +184,7 @@ func (m *Members) TickLease() (next time.Duration) {
 }
 
 // Leave asks the leader to reassign this node's partitions.
-func (m *Members) Leave() { m.withMember((*lease.Member).Leave) }
+func (m *Members) Leave() { m.withMember((*lease.Machine).Leave) }
 
 // Left reports whether the node has handed over its keys and its vote after Leave, or nobody can take them.
 func (m *Members) Left() bool {

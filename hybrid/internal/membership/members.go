@@ -91,8 +91,8 @@ type Config struct {
 
 // Roster describes the members for the allowances.
 type Roster struct {
-	Nodes, Owners int              // the number of all members, and of the stateful ones
-	Holders       []replica.Member // those that may hold this node's allowances: all, or none if it is stateless
+	Nodes, Owners int                // the number of all members, and of the stateful ones
+	Holders       []replica.MemberID // those that may hold this node's allowances: all, or none if it is stateless
 }
 
 // afterCrash is how long after a crash the moves of partitions are attributed to it. See Members.Busy.
@@ -125,7 +125,7 @@ type Members struct {
 	soleOwner atomic.Bool // see Last; unlike the routes, it is set before the store gets the view
 
 	mu          sync.Mutex
-	member      *lease.Member // nil before the first SetGossip and after Close
+	member      *lease.Machine // nil before the first SetGossip and after Close
 	closed      bool
 	suspects    []lease.Peer // to be probed when the lock is released
 	gossip      Gossip

@@ -45,7 +45,7 @@ func (m *Members) roster() Roster {
 	r := Roster{Nodes: m.count(), Owners: len(m.status.View.Members)}
 	if !m.cfg.Stateless {
 		for _, e := range slices.Concat(m.status.View.Members, m.stateless()) {
-			r.Holders = append(r.Holders, replica.Member(e.Peer))
+			r.Holders = append(r.Holders, replica.MemberID(e.Peer))
 		}
 	}
 	return r
@@ -123,7 +123,7 @@ func (m *Members) describeChange(old *lease.View, oldPlacement, placed *placemen
 	isNext := old != nil && old.Cluster == v.Cluster && old.Epoch == v.Epoch-1
 	c := replica.Change{
 		View:         replica.ViewID{Cluster: v.Cluster, Epoch: v.Epoch},
-		Self:         replica.Member(self),
+		Self:         replica.MemberID(self),
 		Stayed:       isNext && (m.cfg.Stateless || has(old, self) && has(v, self)),
 		Bootstrapped: len(v.Previous) == 0,
 		Leaving:      slices.ContainsFunc(v.Members, func(e lease.Entry) bool { return e.Peer == self && e.Leaving }),
@@ -135,9 +135,9 @@ func (m *Members) describeChange(old *lease.View, oldPlacement, placed *placemen
 		// for, which is harmless.
 		previous = m.placementOf(v.Previous, v.Seniority())
 	}
-	members := map[string]replica.Member{}
+	members := map[string]replica.MemberID{}
 	for _, e := range v.Members {
-		members[e.Name] = replica.Member(e.Peer)
+		members[e.Name] = replica.MemberID(e.Peer)
 	}
 	staying := map[string]string{} // the other members of both views; any other name yields ""
 	for _, e := range v.Previous {
@@ -150,8 +150,8 @@ func (m *Members) describeChange(old *lease.View, oldPlacement, placed *placemen
 			c.Crashes = append(c.Crashes, e.Name)
 		}
 	}
-	c.Owner = func(p int) replica.Member { return members[placed.owner(p)] }
-	c.Backup = func(p int) replica.Member { return members[placed.backup(p)] }
+	c.Owner = func(p int) replica.MemberID { return members[placed.owner(p)] }
+	c.Backup = func(p int) replica.MemberID { return members[placed.backup(p)] }
 	c.Former = func(p int) string { return staying[previous.owner(p)] }
 	c.Crashed = func(p int) bool { return old != nil && slices.Contains(c.Crashes, oldPlacement.owner(p)) }
 	c.BackupCrashed = func(p int) bool { return old != nil && slices.Contains(c.Crashes, oldPlacement.backup(p)) }

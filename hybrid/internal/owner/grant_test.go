@@ -67,7 +67,7 @@ func TestGrantsAreRecalledTogetherWithAllowances(t *testing.T) {
 		set := lowbalance.New(lowbalance.Config{SessionTTL: 1000 * ms, RecallWait: o.cfg.RecallWait,
 			Budget: o.budget})
 		set.SetView(l.now, replica.ViewID{}, membership.Roster{Nodes: 2, Owners: 2,
-			Holders: []replica.Member{{Process: 1}, {Process: 2}}})
+			Holders: []replica.MemberID{{Process: 1}, {Process: 2}}})
 		set.RecallAll(l.now)
 		for _, r := range set.Recalls() {
 			set.Answered(&r, r.Update.End, nil)

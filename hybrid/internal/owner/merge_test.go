@@ -52,10 +52,10 @@ func (l *fixture) owner(records ...*replica.Record) *Owner {
 		Tick:  100 * ms, GrantTTL: 500 * ms, RecallWait: func(uint64, int64) int64 { return 25 * ms }},
 		replica.Config{Partitions: 1, Budget: budget.New(0, 0)})
 	l.epoch++
-	self := replica.Member{Name: "self"}
+	self := replica.MemberID{Name: "self"}
 	o.Store.Adopt(l.now, replica.Change{View: replica.ViewID{Epoch: l.epoch}, Self: self,
-		Owner:   func(int) replica.Member { return self },
-		Backup:  func(int) replica.Member { return replica.Member{} },
+		Owner:   func(int) replica.MemberID { return self },
+		Backup:  func(int) replica.MemberID { return replica.MemberID{} },
 		Former:  func(int) string { return "" },
 		Crashed: func(int) bool { return false }})
 	o.Store.Open(l.now, replica.ViewID{Epoch: l.epoch}, true, true, 0)

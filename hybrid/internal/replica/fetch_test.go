@@ -51,8 +51,8 @@ func TestWhenANewOwnerDecidesEarly(t *testing.T) {
 		"former has handed off": {func(a, _ *Store) { a.parts[0].handoffDone() }, false, false},
 		"no lease":              {func(_, c *Store) { c.SetLease(0) }, false, false},
 		"file with news":        {func(_, c *Store) { c.parts[0].restored = []*restored{unknownFile} }, false, false},
-		"other backup":          {func(_, c *Store) { c.sendAllTo(&c.parts[0], Member{Name: "b"}) }, false, true},
-		"other backup confirms": {func(_, c *Store) { c.sendAllTo(&c.parts[0], Member{Name: "b"}) }, true, false},
+		"other backup":          {func(_, c *Store) { c.sendAllTo(&c.parts[0], MemberID{Name: "b"}) }, false, true},
+		"other backup confirms": {func(_, c *Store) { c.sendAllTo(&c.parts[0], MemberID{Name: "b"}) }, true, false},
 	} {
 		for _, key := range []string{"0", "without a record"} {
 			c := midHandoff(t)

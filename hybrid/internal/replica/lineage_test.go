@@ -18,9 +18,9 @@ func (c *trio) follow(steps ...step) {
 	for _, next := range steps {
 		c.epoch++
 		for _, name := range next.alive {
-			c.stores[name].Adopt(c.now, Change{View: ViewID{1, c.epoch}, Self: Member{Name: name}, Stayed: true,
-				Owner:         func(int) Member { return Member{Name: next.owner} },
-				Backup:        func(int) Member { return Member{Name: next.backup} },
+			c.stores[name].Adopt(c.now, Change{View: ViewID{1, c.epoch}, Self: MemberID{Name: name}, Stayed: true,
+				Owner:         func(int) MemberID { return MemberID{Name: next.owner} },
+				Backup:        func(int) MemberID { return MemberID{Name: next.backup} },
 				Former:        func(int) string { return "" },
 				Crashed:       func(int) bool { return slices.Contains(next.crashes, last.owner) },
 				BackupCrashed: func(int) bool { return slices.Contains(next.crashes, last.backup) },

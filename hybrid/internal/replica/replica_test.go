@@ -98,10 +98,10 @@ func (c *trio) change(owner, backup, crashed string) {
 	}
 	for name, s := range c.stores {
 		if name != crashed {
-			s.Adopt(c.now, Change{View: ViewID{1, c.epoch}, Self: Member{Name: name},
+			s.Adopt(c.now, Change{View: ViewID{1, c.epoch}, Self: MemberID{Name: name},
 				Bootstrapped: c.epoch == 1, Stayed: c.epoch > 1 && s.view.Epoch == c.epoch-1,
-				Owner:   func(int) Member { return Member{Name: owner} },
-				Backup:  func(int) Member { return Member{Name: backup} },
+				Owner:   func(int) MemberID { return MemberID{Name: owner} },
+				Backup:  func(int) MemberID { return MemberID{Name: backup} },
 				Former:  func(int) string { return former },
 				Crashed: func(int) bool { return crashed != "" }, BackupCrashed: func(int) bool { return false }})
 		}
@@ -371,8 +371,8 @@ func TestNoConfirmationWaitsForDedicatedPartitions(t *testing.T) {
 		s.Flush(hour)
 	}
 	never := func(int) bool { return false }
-	s.Adopt(hour, Change{View: ViewID{1, 1}, Self: Member{Name: "a"}, Bootstrapped: true,
-		Owner: func(int) Member { return Member{Name: "a"} }, Backup: func(int) Member { return Member{Name: "b"} },
+	s.Adopt(hour, Change{View: ViewID{1, 1}, Self: MemberID{Name: "a"}, Bootstrapped: true,
+		Owner: func(int) MemberID { return MemberID{Name: "a"} }, Backup: func(int) MemberID { return MemberID{Name: "b"} },
 		Former: func(int) string { return "" }, Crashed: never, BackupCrashed: never})
 	for partition := all - dedicated; partition < all; partition++ {
 		put(partition)

@@ -74,7 +74,7 @@ func (s *Store) dropSnapshots(p *Partition, drop func(*restored) bool) {
 }
 
 // redirectSnapshots restarts the delivery of snapshots in a new view, except those that the same owner already has.
-func (p *Partition) redirectSnapshots(owner Member) {
+func (p *Partition) redirectSnapshots(owner MemberID) {
 	for i, r := range p.restored {
 		ownerHasIt := r.delivery == delivered && owner == p.owner
 		if !ownerHasIt {
@@ -129,7 +129,7 @@ func (s *Store) MoveSnapshots(now int64) (next int64) {
 	for i := range s.parts {
 		p := &s.parts[i]
 		j := slices.IndexFunc(p.restored, func(r *restored) bool { return r.delivery != delivered })
-		if j < 0 || p.owner == (Member{}) {
+		if j < 0 || p.owner == (MemberID{}) {
 			continue
 		}
 		r := p.restored[j]

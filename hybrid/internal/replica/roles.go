@@ -20,8 +20,8 @@ const (
 // ViewID identifies a membership view.
 type ViewID struct{ Cluster, Epoch uint64 }
 
-// Member is one process of a node.
-type Member struct {
+// MemberID identifies one process of a node.
+type MemberID struct {
 	Name    string
 	Process uint64
 }
@@ -29,17 +29,17 @@ type Member struct {
 // Change describes the step from this node's last membership view to a new one.
 type Change struct {
 	View         ViewID
-	Self         Member
+	Self         MemberID
 	Stayed       bool  // this node was a member throughout, so its records are up to date
 	Bootstrapped bool  // the view is the first of its cluster
 	Leaving      bool  // the view marks this node as leaving
 	LeaseEnd     int64 // of this node's last lease; 0 if it never had one
 
-	Owner, Backup func(partition int) Member // in the new view; zero if there is none
-	Former        func(partition int) string // the owner in the preceding epoch, if it is still a member
-	Crashed       func(partition int) bool   // the owner in this node's last view is in Crashes
-	BackupCrashed func(partition int) bool   // likewise for the backup
-	Crashes       []string                   // the members of that view that were removed without a handoff
+	Owner, Backup func(partition int) MemberID // in the new view; zero if there is none
+	Former        func(partition int) string   // the owner in the preceding epoch, if it is still a member
+	Crashed       func(partition int) bool     // the owner in this node's last view is in Crashes
+	BackupCrashed func(partition int) bool     // likewise for the backup
+	Crashes       []string                     // the members of that view that were removed without a handoff
 }
 
 // Adopt gives each partition its role in a new view. Call Flush afterwards.
@@ -84,7 +84,7 @@ func (s *Store) changeRole(p *Partition, now int64, c *Change) {
 	p.fetches.arrived = nil
 
 	ownedUntilNow := was.state.owns() && c.Stayed
-	var to Member
+	var to MemberID
 	switch {
 	case p.state.owns():
 		start := position{epoch: c.View.Epoch}

@@ -56,7 +56,7 @@ func (h handoff) newest() bool { return h >= handoffNewest }
 type role struct {
 	id      int
 	view    ViewID // the view that gave the role
-	owner   Member
+	owner   MemberID
 	state   state
 	handoff handoff
 	former  string // the former owner, while it may still decide

@@ -22,7 +22,7 @@ const (
 
 // stream sends the records of some partitions to one member.
 type stream struct {
-	member    Member
+	member    MemberID
 	dedicated bool         // see Config.Dedicated
 	users     int          // partitions
 	queue     []*Partition // those that have something to send
@@ -60,12 +60,12 @@ type waiter struct {
 	done func()
 }
 
-// sendAllTo restarts replication with a member that has none of the records. The zero Member means nobody.
-func (s *Store) sendAllTo(p *Partition, m Member) {
+// sendAllTo restarts replication with a member that has none of the records. The zero MemberID means nobody.
+func (s *Store) sendAllTo(p *Partition, m MemberID) {
 	s.leaveStream(p)
 	p.sender = sender{}
 	p.ties = ties{}
-	hasReceiver := m != Member{}
+	hasReceiver := m != MemberID{}
 	p.Track(hasReceiver)
 	if !hasReceiver {
 		s.confirm(p, len(p.waiters))
@@ -376,7 +376,7 @@ func (s *Store) finishSection(sec section, ok bool, now int64) {
 		s.cfg.Wake()
 	case p.handsOff() && p.progress == sendingChanges && len(p.drops) == 0:
 		p.handoffDone()
-		s.sendAllTo(p, Member{})
+		s.sendAllTo(p, MemberID{})
 		s.HandoffsOut.Add(1)
 		s.cfg.Wake()
 	case !ok, sec.more, p.progress != sendingChanges, len(p.waiters) > 0:

@@ -30,8 +30,8 @@ type Effect struct {
 // then call the method for that change.
 type Baseline struct {
 	node   *Inspector
-	limit  *hybrid.Limit // nil: the limit has no name or the key is invalid, so there is nothing to say
-	key    *probe        // nil for a prefix
+	limit  *hybrid.Limiter // nil: the limit has no name or the key is invalid, so there is nothing to say
+	key    *probe          // nil for a prefix
 	recent keyActivity
 }
 

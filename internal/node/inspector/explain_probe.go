@@ -86,7 +86,7 @@ func (k *probe) run(ctx context.Context, n *Inspector) {
 }
 
 // findOverrides finds the block of the key, and the override that sets its quota.
-func (k *probe) findOverrides(n *Inspector, l *hybrid.Limit) {
+func (k *probe) findOverrides(n *Inspector, l *hybrid.Limiter) {
 	withAuthor := func(o spec.Override) *Override {
 		if stored, ok := n.Override(k.Limit, o); ok {
 			return &stored
@@ -113,7 +113,7 @@ func (k *probe) findOverrides(n *Inspector, l *hybrid.Limit) {
 
 // peek queries the owner of the key. A key in use has its plan in its record. A full key has no record, so the plan of
 // its last denial is the best guess.
-func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
+func (k *probe) peek(ctx context.Context, l *hybrid.Limiter) {
 	state, quota, err := l.Peek(ctx, k.Key, k.LastCost)
 	k.Unresponsive = err != nil
 	hasRecord := !k.Unresponsive && state.ResetAfter > 0
@@ -182,7 +182,7 @@ func (k *probe) lastDenials() *hybrid.Denials {
 
 // choosePlan returns the handle for the plan of a record or a denial, if a caller could still choose that plan. It sets
 // Plan and Source.
-func (k *probe) choosePlan(l *hybrid.Limit, q hybrid.Quota) *hybrid.Limit {
+func (k *probe) choosePlan(l *hybrid.Limiter, q hybrid.Quota) *hybrid.Limiter {
 	requested := hybrid.RequestedQuota(q)
 	if plan, ok := l.Plan(q.Plan); ok && q.Plan != "" {
 		l = plan
@@ -201,7 +201,7 @@ func (k *probe) choosePlan(l *hybrid.Limit, q hybrid.Quota) *hybrid.Limit {
 }
 
 // peekAtParents finds the parent that holds the key back longest.
-func (k *probe) peekAtParents(ctx context.Context, l *hybrid.Limit) {
+func (k *probe) peekAtParents(ctx context.Context, l *hybrid.Limiter) {
 	for range spec.MaxParents {
 		l = l.Parent()
 		if l == nil {

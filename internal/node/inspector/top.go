@@ -68,7 +68,7 @@ func (n *Inspector) Top(ctx context.Context, limit string, count int) (inspect.T
 	return t, nil
 }
 
-func markBlocked(l *hybrid.Limit, ks []inspect.TopKey) {
+func markBlocked(l *hybrid.Limiter, ks []inspect.TopKey) {
 	for i := range ks {
 		ks[i].Blocked = l.BlockedFor(ks[i].Key) > 0
 	}

@@ -33,7 +33,7 @@ func alone(t *testing.T) *Inspector {
 }
 
 // define adds a limit of 5 an hour.
-func define(t *testing.T, n *Inspector, name string) *hybrid.Limit {
+func define(t *testing.T, n *Inspector, name string) *hybrid.Limiter {
 	l, err := n.core.Engine.Define(spec.Spec{Name: name, Rate: bucket.Per(5, time.Hour), Burst: 5})
 	if err != nil {
 		t.Fatal(err)

@@ -55,7 +55,7 @@ type gap struct {
 	script string    // the source, if the command is an EVAL
 
 	keyHash uint64 // of the key; its bytes may be gone before the gap is filled
-	limit   *hybrid.Limit
+	limit   *hybrid.Limiter
 	pending *hybrid.Pending
 	burst   int64
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Config configures a Member. Its functions must not call the Member.
+// Config configures a Machine. Its functions must not call the Machine.
 type Config struct {
 	Self    Peer
 	Zone    string        // see Entry
@@ -32,7 +32,7 @@ type Gossip struct {
 	Stateless int // the number of stateless processes that seem alive
 }
 
-// Status is a snapshot of what a Member knows. What it refers to is immutable.
+// Status is a snapshot of what a Machine knows. What it refers to is immutable.
 type Status struct {
 	View      *View  // nil until the process is first admitted; later views may lack it
 	Until     int64  // when the lease for View expires; zero or past if there is none
@@ -49,9 +49,9 @@ type Status struct {
 // origin is the value of the internal clock at New. It is large, so that a zero time means long ago.
 const origin = int64(1) << 56
 
-// Member runs the protocol for one process. It is not safe for concurrent use. Times are nanoseconds of the caller's
+// Machine runs the protocol for one process. It is not safe for concurrent use. Times are nanoseconds of the caller's
 // monotonic clock.
-type Member struct {
+type Machine struct {
 	cfg  Config
 	rng  *rand.Rand
 	wire codec
@@ -109,14 +109,14 @@ type incarnationState struct {
 	leadership *leadership // nil unless it is the Raft leader
 }
 
-// New returns a Member without a cluster.
-func New(cfg Config, now int64) *Member {
+// New returns a Machine without a cluster.
+func New(cfg Config, now int64) *Machine {
 	tick := int64(max(cfg.Tick, 100*time.Millisecond))
 	if cfg.Stateless {
 		tick *= statelessPace
 	}
 	ttl := 5 * tick
-	m := &Member{
+	m := &Machine{
 		cfg:              cfg,
 		tick:             tick,
 		beat:             tick / 4,
@@ -136,10 +136,10 @@ func New(cfg Config, now int64) *Member {
 }
 
 // Beat returns the interval at which the caller must call Tick.
-func (m *Member) Beat() time.Duration { return time.Duration(m.beat) }
+func (m *Machine) Beat() time.Duration { return time.Duration(m.beat) }
 
-// Status returns what the Member knew at the end of the last call. It does not allocate.
-func (m *Member) Status() Status {
+// Status returns what the Machine knew at the end of the last call. It does not allocate.
+func (m *Machine) Status() Status {
 	s := m.status
 	if m.leaseEnd != 0 {
 		s.Until = m.leaseEnd - m.offset
@@ -151,7 +151,7 @@ func (m *Member) Status() Status {
 }
 
 // Tick advances the timers of elections, lease renewal and bootstrapping.
-func (m *Member) Tick(now int64) {
+func (m *Machine) Tick(now int64) {
 	m.advance(now)
 	if m.voter != nil {
 		m.tickVoter()
@@ -168,7 +168,7 @@ func (m *Member) Tick(now int64) {
 }
 
 // SetGossip updates what gossip knows. It does not retain g.
-func (m *Member) SetGossip(now int64, g Gossip) {
+func (m *Machine) SetGossip(now int64, g Gossip) {
 	m.advance(now)
 	if g.Reached && !m.gossip.Reached {
 		m.reachedAt = m.now
@@ -189,7 +189,7 @@ func (m *Member) SetGossip(now int64, g Gossip) {
 }
 
 // Died reports proof that a process is dead. A later response from that process revokes the proof.
-func (m *Member) Died(now int64, p Peer) {
+func (m *Machine) Died(now int64, p Peer) {
 	m.advance(now)
 	c := m.contact(p)
 	if p == m.self.Peer || c.diedAt != 0 {
@@ -206,7 +206,7 @@ func (m *Member) Died(now int64, p Peer) {
 }
 
 // Ack reports that the caller has adopted v, and whether it still has handoffs pending.
-func (m *Member) Ack(now int64, v *View, moving bool) {
+func (m *Machine) Ack(now int64, v *View, moving bool) {
 	m.advance(now)
 	if v != m.acked || moving != m.moving {
 		m.acked, m.moving = v, moving
@@ -216,7 +216,7 @@ func (m *Member) Ack(now int64, v *View, moving bool) {
 }
 
 // Leave starts a graceful departure. Status.Left reports when it is complete.
-func (m *Member) Leave(now int64) {
+func (m *Machine) Leave(now int64) {
 	m.advance(now)
 	if m.leaveAt == 0 {
 		m.leaveAt = m.now
@@ -226,7 +226,7 @@ func (m *Member) Leave(now int64) {
 }
 
 // advance moves the internal clock forward, and detects stalls of this process.
-func (m *Member) advance(now int64) {
+func (m *Machine) advance(now int64) {
 	now += m.offset
 	if now-m.now > 2*m.tick {
 		m.resumedAt = now
@@ -234,14 +234,14 @@ func (m *Member) advance(now int64) {
 	m.now = max(m.now, now)
 }
 
-func (m *Member) since(t int64) int64 { return m.now - t }
+func (m *Machine) since(t int64) int64 { return m.now - t }
 
 // due reports whether a period has elapsed. It allows half a beat of slack, or jitter would add a whole beat.
-func (m *Member) due(last, period int64) bool { return m.since(last) >= period-m.beat/2 }
+func (m *Machine) due(last, period int64) bool { return m.since(last) >= period-m.beat/2 }
 
 // react runs after each event. If there is news, the leader reviews its members, and repeats that for as long as its
 // proposals commit immediately. A leaving process checks whether it may stop.
-func (m *Member) react(news bool) {
+func (m *Machine) react(news bool) {
 	for news && m.isLeader() {
 		news = m.lead()
 	}
@@ -251,7 +251,7 @@ func (m *Member) react(news bool) {
 }
 
 // mayStop reports whether a leaving process has handed over all that it can.
-func (m *Member) mayStop() bool {
+func (m *Machine) mayStop() bool {
 	st := m.known
 	triedEnough := m.since(m.leaveAt) >= int64(time.Second)
 	isolated := m.since(m.leaseEnd) >= int64(time.Second/2)
@@ -268,7 +268,7 @@ func (m *Member) mayStop() bool {
 }
 
 // learn installs a committed state of this cluster, unless it is stale. st may be nil.
-func (m *Member) learn(st *state) {
+func (m *Machine) learn(st *state) {
 	if st == nil || m.known != nil && st.index <= m.known.index {
 		return
 	}
@@ -284,7 +284,7 @@ func (m *Member) learn(st *state) {
 }
 
 // updateStatus follows a new state or census.
-func (m *Member) updateStatus() {
+func (m *Machine) updateStatus() {
 	if m.isMember() {
 		m.admitted = true
 	} else {
@@ -299,7 +299,7 @@ func (m *Member) updateStatus() {
 }
 
 // replacesView reports whether Status should show v. The first view that it shows must contain this process.
-func (m *Member) replacesView(v *View) bool {
+func (m *Machine) replacesView(v *View) bool {
 	old := m.status.View
 	if old == nil {
 		return m.admitted
@@ -307,7 +307,7 @@ func (m *Member) replacesView(v *View) bool {
 	return old.Cluster != v.Cluster || old.Epoch < v.Epoch
 }
 
-func (m *Member) findNonMembers() {
+func (m *Machine) findNonMembers() {
 	m.nonMembers = m.nonMembers[:0]
 	if m.known == nil {
 		return
@@ -323,7 +323,7 @@ func (m *Member) findNonMembers() {
 
 // renew requests a lease from the leader. It also polls other processes, which may know of a newer leader or of another
 // cluster.
-func (m *Member) renew() {
+func (m *Machine) renew() {
 	unansweredFor := m.since(m.respondedAt)
 	// For a while, retry at each beat if a request brought no response or no lease.
 	lacksLease := m.isMember() && m.now >= m.leaseEnd
@@ -344,7 +344,7 @@ func (m *Member) renew() {
 }
 
 // extend extends the lease. It never shortens it.
-func (m *Member) extend(leaseEnd int64) {
+func (m *Machine) extend(leaseEnd int64) {
 	if leaseEnd > m.leaseEnd {
 		m.leaseEnd, m.clusterSeenAt = leaseEnd, m.now
 	}

@@ -16,27 +16,27 @@ import (
 	"github.com/jatah-io/jatah/model"
 )
 
-// Limit is a handle on a limit under one of its quotas. It follows every definition of its name, and is safe for
+// Limiter is a handle on a limit under one of its quotas. It follows every definition of its name, and is safe for
 // concurrent use. Get one from Engine.Define or Engine.Named.
-type Limit struct {
+type Limiter struct {
 	*family
 	def     atomic.Pointer[definition]
 	variant catalog.Variant
 }
 
 // handleOf returns the handle that contains v, or nil if v is nil.
-func handleOf(v *catalog.Variant) *Limit {
+func handleOf(v *catalog.Variant) *Limiter {
 	if v == nil {
 		return nil
 	}
-	l, _ := v.Handle.(*Limit)
+	l, _ := v.Handle.(*Limiter)
 	return l
 }
 
 // family is the state that all handles of a limit share.
 type family struct {
 	e       *Engine
-	root    *Limit // the handle for the default quota
+	root    *Limiter // the handle for the default quota
 	catalog catalog.Catalog
 	grants  grant.Table
 	stats   *stats.Limit
@@ -60,22 +60,22 @@ type family struct {
 type definition struct {
 	owner.Policy
 	spec        spec.Compiled
-	limit       *Limit // keeps an inline limit alive while the backlog refers to this policy
-	parent      *Limit
-	guarantee   *Limit                   // see guarantee.go; nil: none
+	limit       *Limiter // keeps an inline limit alive while the backlog refers to this policy
+	parent      *Limiter
+	guarantee   *Limiter                 // see guarantee.go; nil: none
 	private     bool                     // see Engine.placesPrivately
 	unshared    bool                     // only this node decides: it is standalone, or splits the limit
 	ownSource   model.Source             // of a decision that this node makes as the key's owner
 	givesGrants bool                     // owners may issue grants for hot keys
 	shares      atomic.Pointer[shares]   // see Engine.share
-	keyLimit    atomic.Pointer[KeyLimit] // see Limit.LimitFor
+	keyLimit    atomic.Pointer[KeyLimit] // see Limiter.LimitFor
 }
 
-// catalogHost implements [catalog.Host] without adding methods to Limit.
+// catalogHost implements [catalog.Host] without adding methods to Limiter.
 type catalogHost struct{ *family }
 
 func (h catalogHost) NewVariant() *catalog.Variant {
-	l := &Limit{family: h.family}
+	l := &Limiter{family: h.family}
 	l.variant.Handle = l
 	return &l.variant
 }
@@ -88,7 +88,7 @@ func (h catalogHost) Hash(key string) uint64 { return h.hashOf(key) }
 
 // Define creates a limit, or redefines it while it is in use. Usage carries over: see bucket.Redefined.
 // The error wraps spec.ErrInvalidLimit.
-func (e *Engine) Define(s spec.Spec) (*Limit, error) {
+func (e *Engine) Define(s spec.Spec) (*Limiter, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
 	if err := spec.Check(&s, e.specOf(s.Name), e.specOf); err != nil {
@@ -103,7 +103,7 @@ func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 }
 
 // install defines one valid limit. The caller holds e.defining.
-func (e *Engine) install(s spec.Spec) *Limit {
+func (e *Engine) install(s spec.Spec) *Limiter {
 	s = s.WithDefaults()
 	l, exists := e.Lookup(s.Name)
 	if !exists {
@@ -148,11 +148,11 @@ func (e *Engine) affectsAllowances(s *spec.Spec) bool {
 }
 
 // mayHaveAllowances reports whether nodes may hold allowances under any quota of the limit.
-func (l *Limit) mayHaveAllowances() bool {
+func (l *Limiter) mayHaveAllowances() bool {
 	return l.hadVariants.Load() || supportsAllowances(l.Current())
 }
 
-func (e *Engine) newLimit(counts *stats.Limit) *Limit {
+func (e *Engine) newLimiter(counts *stats.Limit) *Limiter {
 	f := &family{e: e, serial: e.serials.Add(1), stats: counts}
 	f.costs.Store(costs.New(nil))
 	l := handleOf(f.catalog.Init(catalogHost{f}))
@@ -162,7 +162,7 @@ func (e *Engine) newLimit(counts *stats.Limit) *Limit {
 }
 
 // define installs a new definition for this handle.
-func (l *Limit) define(valid spec.Spec) *definition {
+func (l *Limiter) define(valid spec.Spec) *definition {
 	s, _ := spec.Compile(valid)
 	if s.DryRun {
 		l.e.overflow.hadDryRun.Store(true)
@@ -197,7 +197,7 @@ func (l *Limit) define(valid spec.Spec) *definition {
 }
 
 // Lookup returns a named or inline limit that is defined on this node.
-func (e *Engine) Lookup(name string) (*Limit, bool) {
+func (e *Engine) Lookup(name string) (*Limiter, bool) {
 	if l, ok := lazymap.Load(&e.limits, name); ok {
 		return l, true
 	}
@@ -231,14 +231,14 @@ func (e *Engine) Specs() (specs []spec.Spec) {
 }
 
 // Spec returns a copy of the current definition, with its defaults.
-func (l *Limit) Spec() spec.Spec {
+func (l *Limiter) Spec() spec.Spec {
 	s := spec.Clone(*l.Current())
 	s.Costs = l.Costs().Map()
 	return s
 }
 
 // Current is like Spec, but shares its result and omits Costs. The pointer changes whenever the definition does.
-func (l *Limit) Current() *spec.Spec { return &l.def.Load().spec.Spec }
+func (l *Limiter) Current() *spec.Spec { return &l.def.Load().spec.Spec }
 
 // KeyLimit is a limit as it applies to one key. Callers share it, and must not modify it.
 type KeyLimit struct {
@@ -249,7 +249,7 @@ type KeyLimit struct {
 
 // LimitFor returns the definition that applies to a key: that of its override, or else that of l. Blocks are ignored.
 // All keys under one quota get the same pointer until the definition changes, so it can be the key of a cache.
-func (l *Limit) LimitFor(key string) *KeyLimit {
+func (l *Limiter) LimitFor(key string) *KeyLimit {
 	l = l.For(key)
 	d := l.def.Load()
 	if d.keyLimit.Load() == nil {
@@ -261,16 +261,16 @@ func (l *Limit) LimitFor(key string) *KeyLimit {
 }
 
 // Engine returns the engine that the limit belongs to.
-func (l *Limit) Engine() *Engine { return l.e }
+func (l *Limiter) Engine() *Engine { return l.e }
 
 // Costs returns the current costs of routes. The pointer changes whenever they do.
-func (l *Limit) Costs() *costs.Table { return l.costs.Load() }
+func (l *Limiter) Costs() *costs.Table { return l.costs.Load() }
 
 // Capacity returns Spec.Capacity of the current definition.
-func (l *Limit) Capacity() int64 { return l.def.Load().spec.Capacity }
+func (l *Limiter) Capacity() int64 { return l.def.Load().spec.Capacity }
 
 // find returns the handle that applies to a key under a quota, or nil if this node lacks the limit or the quota.
-func (e *Engine) find(limit string, q Quota, key string) *Limit {
+func (e *Engine) find(limit string, q Quota, key string) *Limiter {
 	if isImplicit(limit) {
 		return e.findImplicit(q)
 	}
@@ -281,7 +281,7 @@ func (e *Engine) find(limit string, q Quota, key string) *Limit {
 }
 
 // findOrDefault is like find, but uses the default quota in place of an unknown one.
-func (e *Engine) findOrDefault(limit string, q Quota, key string) *Limit {
+func (e *Engine) findOrDefault(limit string, q Quota, key string) *Limiter {
 	if l := e.find(limit, q, key); l != nil {
 		return l
 	}
@@ -300,7 +300,7 @@ func (e *Engine) policyFor(limit string, q Quota, key string) *owner.Policy {
 }
 
 // findRemoved is findOrDefault for a limit that was removed. It returns nil if nothing refers to the limit any more.
-func (e *Engine) findRemoved(limit string, q Quota, key string) *Limit {
+func (e *Engine) findRemoved(limit string, q Quota, key string) *Limiter {
 	l := e.handles.find(limit)
 	if l == nil {
 		l, _ = e.Lookup(limit) // it may just have come back
