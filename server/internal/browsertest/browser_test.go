@@ -241,7 +241,7 @@ func (x *tab) pictureOfSize(name string, width, height int64) {
 		x.Fatal(err)
 	}
 	b = fewer(x, b)
-	file := filepath.Join("..", "..", "docs", "how-to", "dashboard", name+".png")
+	file := filepath.Join("..", "..", "..", "docs", "how-to", "dashboard", name+".png")
 	if err := os.WriteFile(file, b, 0o644); err != nil {
 		x.Fatal(err)
 	}

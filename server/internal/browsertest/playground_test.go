@@ -37,7 +37,7 @@ func startPlayground(t *testing.T) string {
 	}
 	binary := filepath.Join(t.TempDir(), "jatah")
 	build := exec.Command("go", "build", "-o", binary, "./cmd/jatah")
-	build.Dir = filepath.Join("..", "..")
+	build.Dir = filepath.Join("..", "..", "..")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
