@@ -44,7 +44,7 @@ func serveCluster(t testing.TB, guard func(http.Handler) http.Handler, names ...
 				cfg.Join = []string{testnode.Addr(1)}
 			}
 		}
-		n := testnode.OpenServer(t, cfg, testnode.ServerConfig{Version: "v0.9.0"})
+		n := testnode.OpenServer(t, cfg, testnode.ServerConfig{Version: "v0.1.0"})
 		t.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 			defer cancel()

@@ -29,7 +29,8 @@ func denyingCluster(t *testing.T) *servedCluster {
 }
 
 func TestTheFirstScreenShowsWhoIsDeniedInTheCluster(t *testing.T) {
-	x := open(t, denyingCluster(t), 1280, "light")
+	s := denyingCluster(t)
+	x := open(t, s, 1280, "light")
 	x.says(".tile.allowed", "whole cluster")
 	x.says(".tile.denied", "of all decisions")
 	x.says("#denials tr:first-child", "mallorylogin")
@@ -39,6 +40,14 @@ func TestTheFirstScreenShowsWhoIsDeniedInTheCluster(t *testing.T) {
 	x.click("#denials .pick")
 	x.says("#keys", "mallory")
 	x.says("#keys-count", "Denials")
+
+	// All panels agree even while the rate jumps. Only login denies, and only at n2.
+	s.use(1, "login", "mallory", 200)
+	x.until(`(window.rates = [".tile.denied .value", '[data-key="login"] td.denied', '[data-key="n2"] td.denied']
+		.map(s => parseFloat(document.querySelector(s).textContent))).every(r => r > 20)`)
+	if !js[bool](x, "new Set(rates).size === 1") {
+		t.Errorf("the same denials have the rates %v", js[[]float64](x, "rates"))
+	}
 	x.clean()
 }
 

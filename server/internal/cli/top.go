@@ -16,7 +16,7 @@ import (
 )
 
 const topHelp = `Shows the hottest and the most denied keys of the last minute, in the whole cluster.
-A count of 7+3 means at least 7 and at most 10.`
+A count that is not known exactly is shown as a range, such as "7 to 10".`
 
 type topFlags struct {
 	node   api
@@ -91,12 +91,12 @@ func printTopKeys(w io.Writer, title string, keys []bodies.TopKey) {
 	}
 }
 
-// formatEstimate formats a count with its possible error.
+// formatEstimate formats a count that may be too low by up to more.
 func formatEstimate(n, more int64) string {
 	if more == 0 {
 		return strconv.FormatInt(n, 10)
 	}
-	return fmt.Sprintf("%d+%d", n, more)
+	return fmt.Sprintf("%d to %d", n, uint64(n)+uint64(more))
 }
 
 func perSecond(rate float64) string { return strconv.FormatFloat(rate, 'f', 1, 64) }

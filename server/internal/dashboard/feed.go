@@ -11,8 +11,8 @@ import (
 	"github.com/jatah-io/jatah/internal/node/inspector"
 )
 
-// sampleWeight is the weight of a new sample in a smoothed rate. Smoothing keeps the digits readable. The history is
-// not smoothed.
+// sampleWeight is the weight of a new sample in a smoothed rate. Smoothing steadies the order of the limits, the
+// warnings and the shares of the sources. The allowed and denied rates on the page are not smoothed, so they add up.
 const sampleWeight = 0.4
 
 // feed turns counters into rates, for one scope. Its lock is held for moments only.
@@ -20,7 +20,7 @@ type feed struct {
 	mu       sync.Mutex
 	history  *history
 	last     map[string]*nodeCounts // by node
-	rates    map[string]*traffic    // by limit, smoothed
+	rates    map[string]*traffic    // by limit
 	nodes    []inspector.NodeStats  // of the last sample
 	state    totals
 	forwards []float64       // a histogram of the latencies of about the last ten seconds
@@ -35,7 +35,7 @@ type nodeCounts struct {
 	at     time.Time
 	limits map[string]inspect.LimitStats
 	stats  inspector.FullStats
-	rate   rate // smoothed, for the table of members
+	rate   rate // since the response before
 
 	hasRate bool // the node has responded twice, so it has a rate
 	partial bool // the response omitted some limits
@@ -173,7 +173,6 @@ func (f *feed) node(now time.Time, n *inspector.NodeStats, fresh map[string]*tra
 		t.redis.Errors += perSecond(s.Redis.Failed, was.stats.Redis.Failed)
 		f.latencies(&s.Forward.Latency, &was.stats.Forward.Latency)
 	}
-	var sum rate
 	for _, l := range s.Limits {
 		is.limits[l.Name] = l
 		u := fresh[l.Name]
@@ -188,11 +187,7 @@ func (f *feed) node(now time.Time, n *inspector.NodeStats, fresh map[string]*tra
 		}
 		// A new limit began at 0, unless the node's last response may have left it out.
 		wasComplete := was != nil && !was.partial
-		u.add(&l, &before, known || wasComplete, perSecond, &sum)
-	}
-	is.rate = sum
-	if was != nil && was.hasRate {
-		is.rate = was.rate.toward(sum)
+		u.add(&l, &before, known || wasComplete, perSecond, &is.rate)
 	}
 	is.stats.Limits = nil // they are in is.limits
 	f.last[n.Node] = is
@@ -257,7 +252,6 @@ func (u *traffic) blend(before *traffic) {
 		return
 	}
 	u.smooth = before.smooth.toward(u.now)
-	u.dry = smooth(before.dry, u.dry)
 	u.waited = smooth(before.waited, u.waited)
 	for src, r := range u.sources {
 		if b, ok := before.sources[src]; ok {

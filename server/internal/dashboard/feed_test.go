@@ -110,7 +110,7 @@ func TestThePartThatWaited(t *testing.T) {
 }
 
 // A smoothed rate follows a jump within a few seconds, and falls to 0 when traffic ends.
-func TestDigitsAreCalm(t *testing.T) {
+func TestSmoothing(t *testing.T) {
 	f, now, n := newFeed(), time.Unix(1e9, 0), uint64(0)
 	step := func(per uint64) float64 {
 		n += per
@@ -123,6 +123,7 @@ func TestDigitsAreCalm(t *testing.T) {
 	if got := step(200); !near(got, 140) || f.rates["api"].now.allowed != 200 {
 		t.Errorf("a jump from 100 to 200 is told as %v", got)
 	}
+	expect.Equal(t, "rate of the only member", f.last["n1"].rate, f.state.now)
 	for range 40 {
 		step(0)
 	}

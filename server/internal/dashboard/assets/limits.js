@@ -68,11 +68,12 @@ export function sources(l) {
 		(li, s) => {
 			li.querySelector("i.a").style.width = (total ? (100 * s.allowed) / total : 0) + "%";
 			li.querySelector("i.r").style.width = (total ? (100 * s.denied) / total : 0) + "%";
-			put(li.querySelector(".val"), total ? percent(s.sum / total) + " · " + rate(s.sum) + "/s" : "idle");
+			put(li.querySelector(".val"), total ? percent(s.sum / total) : "idle");
 		},
 	);
 }
 
+// Rows are sorted by smoothed rates, so that they do not swap places every second.
 const columns = [
 	{ id: "name", name: "Limit", of: (l) => l.name },
 	{ id: "allowed", name: "Allowed/s", n: true, of: (l) => l.smooth.allowed },
@@ -174,18 +175,18 @@ export class Limits {
 				return tr;
 			},
 			(tr, l) => {
-				const all = l.smooth.allowed + l.smooth.denied;
+				const all = l.now.allowed + l.now.denied;
 				put(
 					tr.querySelector(".tag"),
 					l.dry_run ? "dry run" + (l.dry > 0 ? ", would deny " + rate(l.dry) + "/s" : "") : "",
 				);
 				put(tr.querySelector(".sub"), definition(l, true));
-				put(tr.querySelector(".allowed"), rate(l.smooth.allowed));
-				put(tr.querySelector(".denied"), rate(l.smooth.denied));
-				put(tr.querySelector(".part .val"), all ? percent(l.smooth.denied / all) : "idle");
-				tr.querySelector("i.a").style.width = (all ? (100 * l.smooth.allowed) / all : 0) + "%";
-				tr.querySelector("i.r").style.width = (all ? (100 * l.smooth.denied) / all : 0) + "%";
-				put(tr.querySelector(".waited"), all ? percent(l.waited) : "–");
+				put(tr.querySelector(".allowed"), rate(l.now.allowed));
+				put(tr.querySelector(".denied"), rate(l.now.denied));
+				put(tr.querySelector(".part .val"), all ? percent(l.now.denied / all) : "idle");
+				tr.querySelector("i.a").style.width = (all ? (100 * l.now.allowed) / all : 0) + "%";
+				tr.querySelector("i.r").style.width = (all ? (100 * l.now.denied) / all : 0) + "%";
+				put(tr.querySelector(".waited"), l.smooth.allowed + l.smooth.denied ? percent(l.waited) : "–");
 				put(tr.querySelector(".keys"), count(l.keys) + (l.permits ? " · " + count(l.permits) + " held" : ""));
 				toggle(tr, "chosen", l.name === this.chosen);
 				tr.querySelector(".pick").setAttribute("aria-pressed", l.name === this.chosen ? "true" : "false");
@@ -206,6 +207,9 @@ function keyCell(key, limit) {
 	th.append(line, track);
 	return th;
 }
+
+// estimate formats a count that may be too low by up to error, such as "43 to 45".
+const estimate = (n, error) => (count(n) === count(n + error) ? count(n) : `${count(n)} to ${count(n + error)}`);
 
 // denials draws the keys that were denied most, over all the given limits of /v1/top.
 export function denials(limits, go) {
@@ -229,7 +233,7 @@ export function denials(limits, go) {
 		(tr, k) => {
 			tr.querySelector("i").style.width = (100 * k.denied) / list[0].denied + "%";
 			put(tr.querySelector(".blocked"), k.blocked ? "blocked" : "");
-			put(tr.cells[2], count(k.denied));
+			put(tr.cells[2], estimate(k.denied, k.denied_error));
 		},
 	);
 }
@@ -248,16 +252,14 @@ export function keys(l, which) {
 		(k) => JSON.stringify([l.limit, k.key]),
 		(k) => {
 			const tr = el("tr");
-			tr.append(keyCell(k.key, l.limit), el("td", "n sum"), el("td", "n per"));
+			tr.append(keyCell(k.key, l.limit), el("td", "n sum"));
 			return tr;
 		},
 		(tr, k) => {
 			tr.querySelector(".track").className = "track " + which;
 			tr.querySelector("i").style.width = (100 * k[which]) / most + "%";
 			put(tr.querySelector(".blocked"), k.blocked ? "blocked" : "");
-			const error = k[which + "_error"];
-			put(tr.querySelector(".sum"), count(k[which]) + (error ? " +" + count(error) + " at most" : ""));
-			put(tr.querySelector(".per"), rate(k[which + "_per_second"]));
+			put(tr.querySelector(".sum"), estimate(k[which], k[which + "_error"]));
 		},
 	);
 }
