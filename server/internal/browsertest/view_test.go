@@ -48,6 +48,7 @@ func TestTheFirstScreenShowsWhoIsDeniedInTheCluster(t *testing.T) {
 	if !js[bool](x, "new Set(rates).size === 1") {
 		t.Errorf("the same denials have the rates %v", js[[]float64](x, "rates"))
 	}
+	x.until(`document.querySelector("#denials .n").textContent === document.querySelector("#keys .n").textContent`)
 	x.clean()
 }
 

@@ -232,6 +232,7 @@ async function top() {
 		page.top = t.limits[0] || null;
 		keys(page.top, view.keys);
 		put($("keys-note"), coverage(t));
+		showDenials();
 	} catch (err) {
 		if (err instanceof ApiError && page.limit === name) put($("keys-note"), "Keys cannot be shown: " + err.message);
 	}
@@ -255,17 +256,26 @@ function coverage(t) {
 
 // fetchDenials fills "Who is denied". The answer covers all limits, so the polling interval grows with their number.
 let denialsDue = 0;
+let topOfAll = null;
 async function fetchDenials() {
 	if (document.hidden || performance.now() < denialsDue) return;
 	denialsDue = performance.now() + 2500 + 10 * page.frame.limits_total + memberDelay();
 	try {
-		const t = await get("/v1/top?n=6");
-		const enforced = t.limits.filter((l) => !page.dryRuns.has(l.limit));
-		denials(enforced, go);
-		put($("denials-note"), coverage(t));
+		topOfAll = await get("/v1/top?n=6");
+		showDenials();
 	} catch (err) {
+		topOfAll = null;
 		put($("denials-note"), "cannot be updated: " + err.message);
 	}
+}
+
+// showDenials takes the chosen limit from its own panel, so that a key has the same count in both.
+function showDenials() {
+	if (!topOfAll) return;
+	const limits = topOfAll.limits.map((l) => (l.limit === page.top?.limit ? page.top : l));
+	const enforced = limits.filter((l) => !page.dryRuns.has(l.limit));
+	denials(enforced, go);
+	put($("denials-note"), coverage({ ...topOfAll, limits }));
 }
 
 // A hidden page closes its stream after a minute.
