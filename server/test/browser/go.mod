@@ -1,4 +1,4 @@
-module github.com/jatah-io/jatah/server/internal/browsertest
+module github.com/jatah-io/jatah/server/test/browser
 
 go 1.26.0
 
