@@ -8,7 +8,8 @@ import (
 // neverInPreflight lists headers that no browser puts into a preflight. They could make a handler do real work.
 var neverInPreflight = []string{"Authorization", "Cookie", "X-Api-Key", "Content-Type", "Upgrade"}
 
-// ForgedPreflight reports whether a request that claims to be a preflight has a header that no browser would send with one.
+// ForgedPreflight reports whether a request that claims to be a preflight has a header that no browser would send with
+// one.
 func ForgedPreflight(head http.Header) bool {
 	return slices.ContainsFunc(neverInPreflight, func(name string) bool { return len(head[name]) > 0 })
 }

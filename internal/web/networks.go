@@ -16,7 +16,8 @@ var (
 	}
 )
 
-// ParseNetworks parses addresses, CIDR prefixes, and the words "loopback" and "private". An error begins with the entry.
+// ParseNetworks parses addresses, CIDR prefixes, and the words "loopback" and "private". An error begins with the
+// entry.
 func ParseNetworks(list ...string) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, s := range list {

@@ -15,8 +15,8 @@ const ProblemContentType = "application/problem+json"
 // BlockedHeader marks the middleware's denial of a blocked key. Its value is "true".
 const BlockedHeader = "Jatah-Blocked"
 
-// AppendProblem writes the common members of a problem. It omits the closing brace, so that the caller can add members. detail
-// is a sentence that says what to do.
+// AppendProblem writes the common members of a problem. It omits the closing brace, so that the caller can add members.
+// detail is a sentence that says what to do.
 func AppendProblem(b []byte, slug string, status int, detail string) []byte {
 	b = append(b, `{"type":"`...)
 	b = append(b, ProblemType...)

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// MergeLists appends to the lists RateLimit and RateLimit-Policy. Of two members with the same name, the one with less left
-// stays, together with its policy. Either value may be empty.
+// MergeLists appends to the lists RateLimit and RateLimit-Policy. Of two members with the same name, the one with less
+// left stays, together with its policy. Either value may be empty.
 func MergeLists(head http.Header, rateLimit, policy string) {
 	replaced := map[string]bool{}
 	mergeList(head, "Ratelimit", rateLimit, func(name, ours, theirs string) bool {

@@ -160,8 +160,8 @@ func grouped(values map[string]string) (groups int, text string) {
 }
 
 // checkLimits looks for limits that are defined differently, or only on some stateful nodes. A stateless node uses the
-// servers' limits, so only its other limits can differ, and no other node needs those. Nor does any need the defaults of
-// another, because each program defines the limits that it uses.
+// servers' limits, so only its other limits can differ, and no other node needs those. Nor does any need the defaults
+// of another, because each program defines the limits that it uses.
 func (w *review) checkLimits() {
 	stateful := w.stateful()
 	onServers := map[string]bool{}

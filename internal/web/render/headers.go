@@ -94,8 +94,8 @@ func (s *HeaderSet) cut() (all string, vals *Values) {
 	return unsafe.String(&to.text[0], len(s.b)), &to.vals // nobody writes into the text any more
 }
 
-// Begin resets the HeaderSet. length is the Content-Length, or -1 for none. retry is the Retry-After, or 0 or jatah.Never for
-// none.
+// Begin resets the HeaderSet. length is the Content-Length, or -1 for none. retry is the Retry-After, or 0 or
+// jatah.Never for none.
 func (s *HeaderSet) Begin(length int, retry time.Duration) {
 	*s = HeaderSet{b: s.b[:0]}
 	if length >= 0 {
