@@ -140,3 +140,24 @@ func TestPublishedLimitsAndTheirTopKeysKeepToTheirShares(t *testing.T) {
 		}
 	})
 }
+
+// A service may define a limit for each of its tenants.
+func TestADefinitionIsSmall(t *testing.T) {
+	const limits = 1000
+	withLoneNode(t, jatah.Config{}, func(t *testing.T, node *jatah.Node, grown func() int64) {
+		tenants := make([]jatah.Limit, limits)
+		for i := range tenants {
+			tenants[i] = jatah.Limit{Name: fmt.Sprint("tenant/", i), Rate: jatah.PerDay(100)}
+		}
+		setLimits(t, node, tenants...)
+		for _, tenant := range tenants {
+			l, _ := node.Lookup(tenant.Name)
+			l.Take(t.Context(), "user", 1)
+		}
+		runtime.GC() // pools take two collections to empty
+		each := grown() / limits
+		if t.Logf("a limit with one key takes %d bytes", each); each > 3<<10 {
+			t.Error("that is more than 3 KiB")
+		}
+	})
+}

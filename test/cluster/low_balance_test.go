@@ -85,18 +85,3 @@ func TestNearIsNeverMoreThanAdmitted(t *testing.T) {
 	stop()
 	takers.Wait()
 }
-
-// BenchmarkTakeNear is BenchmarkTake for a key that is near its limit, so that each decision is counted twice.
-func BenchmarkTakeNear(b *testing.B) {
-	l := withGrants(b, []string{"u"})
-	ctx := context.Background()
-	if d := l.Take(ctx, "u", 9<<40/10); !d.OK || d.Remaining*5 >= 1<<40 {
-		b.Fatalf("got %v, want allowed with less than a fifth left", d)
-	}
-	b.Run("seq", func(b *testing.B) {
-		b.ReportAllocs()
-		for range b.N {
-			l.Take(ctx, "u", 1)
-		}
-	})
-}

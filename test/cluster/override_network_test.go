@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -60,20 +59,4 @@ func TestAChangeOfANetworkAppliesAtOnce(t *testing.T) {
 			t.Errorf("%d requests passed after the raise, want only the refill", passed)
 		}
 	})
-}
-
-func BenchmarkSetNetworksOneByOne(b *testing.B) {
-	for _, count := range []int{1000, 10_000} {
-		b.Run(fmt.Sprint(count), func(b *testing.B) {
-			for b.Loop() {
-				n := testnode.Start(b, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100)})
-				for i := range count {
-					o := jatah.Override{Key: fmt.Sprintf("10.%d.%d.0/24", i/256, i%256), Rate: jatah.PerMinute(1000)}
-					if err := n.SetOverride(b.Context(), "api", o); err != nil {
-						b.Fatal(err)
-					}
-				}
-			}
-		})
-	}
 }

@@ -320,11 +320,3 @@ func TestTakesUnderQuotasAreAsLocalAsUnderAPlan(t *testing.T) {
 		}
 	})
 }
-
-func BenchmarkWith(b *testing.B) {
-	l, _ := testnode.Start(b, jatah.Config{}, monthlyBudget).Lookup("tokens")
-	quota := aMonth(20_000)
-	for b.Loop() {
-		l.With(quota)
-	}
-}
