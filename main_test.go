@@ -1,12 +1,13 @@
-package jatah
+package jatah_test
 
 import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/assertions"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
 )
 
 func TestMain(m *testing.M) {
 	assertions.Enable()
-	m.Run()
+	limittest.Main(m)
 }

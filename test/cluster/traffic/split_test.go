@@ -1,0 +1,87 @@
+package traffic
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/checked"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+func TestSplitServesItsRateWithFewerTokensThanNodes(t *testing.T) {
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(300), Mode: jatah.Split,
+		Overrides: []jatah.Override{{Key: "small", Rate: jatah.PerSecond(30), Burst: 1}}}
+	checked.Run(t, 1, limit, 0, func(cc *checked.Cluster) {
+		cc.Start(3)
+		for _, name := range []string{"api", "30/s,burst=1,mode=split"} {
+			take := func(turn int) jatah.Decision {
+				return limittest.Resolve(cc.Hosts[turn%3].Node(), name).Take(context.Background(), "small", 1)
+			}
+			for turn := range 60 {
+				if d := take(turn); !d.OK {
+					t.Fatalf("%s, request %d within the limit: got %v, want allowed", name, turn, d)
+				}
+				if take(turn + 1).OK {
+					t.Fatalf("%s, request %d: two have passed at once, with a burst of 1", name, turn)
+				}
+				time.Sleep(time.Second / 30)
+			}
+		}
+	})
+}
+
+func TestSplitHasSharesAgainWhenNodesLeave(t *testing.T) {
+	checked.Run(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerHour(2), Mode: jatah.Split}, 0, func(cc *checked.Cluster) {
+		cc.Start(3)
+		for nodes, want := range []jatah.Source{jatah.SourceOwner, jatah.SourceLocal} {
+			for _, h := range cc.Up() {
+				if d := h.Limiter().Take(context.Background(), fmt.Sprint(nodes, h.Name), 1); !d.OK || d.Source != want {
+					t.Errorf("%s of %d nodes: %v by %v, want %v", h.Name, len(cc.Up()), d, d.Source, want)
+				}
+			}
+			cc.Hosts[2].Leave()
+			cc.WaitTogether(time.Minute, 2)
+		}
+	})
+}
+
+func TestSplitSaysWhyACostWithinTheBurstNeverPasses(t *testing.T) {
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Mode: jatah.Split}
+	checked.Run(t, 1, limit, 0, func(cc *checked.Cluster) {
+		cc.Start(3)
+		l := cc.Hosts[0].Limiter()
+		if d := l.Take(context.Background(), "k", 5); d.RetryAfter != jatah.Never || !strings.Contains(d.String(), "share") {
+			t.Errorf("got %v, want a permanent denial that names the share", d)
+		}
+		err := l.Wait(context.Background(), "k", 5).Err
+		expect.ErrorSays(t, "Wait", err, jatah.ErrImpossible, "share")
+	})
+}
+
+// A limit leaves mode split and changes its algorithm at once, while keys are in use: the node goes on.
+func TestLimitLeavesSplitWithAnotherAlgorithm(t *testing.T) {
+	first := limittest.Slow(30, jatah.Split, jatah.FallbackShare)
+	first.Algorithm = jatah.FixedWindow
+	first.Rate, first.Burst = jatah.PerDay(30), 0
+	checked.Run(t, scale.FirstSeed(), first, 1, func(cc *checked.Cluster) {
+		cc.Start(2)
+		h := cc.Hosts[0]
+		if n := h.Takes(cc.Keys[0], 5); n != 5 {
+			cc.T.Fatalf("%d of 5 pass", n)
+		}
+		for _, next := range []jatah.Limit{limittest.Slow(30, jatah.Auto, jatah.FallbackShare), first,
+			limittest.Slow(30, jatah.Strict, jatah.FallbackShare)} {
+			testnode.Limit(cc.T, h.Node(), next)
+			if d := h.Limiter().Take(cc.T.Context(), cc.Keys[0], 1); !d.OK {
+				cc.T.Errorf("in mode %v: got %v, want allowed", next.Mode, d)
+			}
+		}
+	})
+}
