@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -106,7 +107,7 @@ func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
 // The owner carries a call out, and is partitioned before anybody hears of it. It comes back with its records.
 func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
 	t.Parallel()
-	for _, repeated := range []string{"before its return", "after its return"} {
+	for _, repeated := range scale.Rows(1, "before its return", "after its return") {
 		t.Run(repeated, func(t *testing.T) {
 			t.Parallel()
 			forKeyedCalls(t, func(c budgets, call keyedCall) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -18,7 +19,7 @@ func calendarMonth(name string, rate jatah.Rate, mode jatah.Mode) jatah.Limit {
 // A typo is deployed node by node under traffic, and is reverted in the same way.
 func TestARevertedTypoErasesNoUsage(t *testing.T) {
 	t.Parallel()
-	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Hybrid} {
+	for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Auto) {
 		right := calendarMonth("plan", limittest.Monthly(100_000), mode)
 		for name, typo := range map[string]jatah.Limit{
 			"count": calendarMonth("plan", limittest.Monthly(100), mode),

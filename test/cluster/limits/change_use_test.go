@@ -28,7 +28,7 @@ func TestChangesInUseOnAllNodesAtOnce(t *testing.T) {
 		seed := scale.FirstSeed() + uint64(i)
 		publishing(t, seed, 3, func(cc *checked.Cluster) {
 			rng := rand.New(rand.NewPCG(seed, 4))
-			for range scale.Pick(4, 8) {
+			for range scale.Pick(2, 8) {
 				ctx, cancel := context.WithCancel(cc.T.Context())
 				var all sync.WaitGroup
 				for _, h := range cc.Up() {

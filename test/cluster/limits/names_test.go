@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -60,17 +61,18 @@ func TestWorkInProgressOutlivesASlip(t *testing.T) {
 // All instances flood some keys, while the limit is misspelt three times for two seconds.
 func TestASlipAdmitsNothingExtra(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
+	for _, c := range scale.Rows(1, []struct {
+		name     string
 		limit    jatah.Limit
 		from, to int // the nodes that get the mistake
 	}{
-		"everywhere":  {jatah.Limit{Rate: jatah.PerMinute(100)}, 0, 6},
-		"servers":     {jatah.Limit{Rate: jatah.PerMinute(100)}, 0, 3},
-		"instances":   {jatah.Limit{Rate: jatah.PerMinute(100)}, 3, 6},
-		"with grants": {jatah.Limit{Rate: jatah.PerSecond(20), Burst: 8}, 2, 5},
-		"a quota":     {jatah.Limit{Rate: jatah.PerDay(100), Mode: jatah.Hybrid}, 0, 6},
-	} {
-		t.Run(name, func(t *testing.T) {
+		{"everywhere", jatah.Limit{Rate: jatah.PerMinute(100)}, 0, 6},
+		{"servers", jatah.Limit{Rate: jatah.PerMinute(100)}, 0, 3},
+		{"instances", jatah.Limit{Rate: jatah.PerMinute(100)}, 3, 6},
+		{"with grants", jatah.Limit{Rate: jatah.PerSecond(20), Burst: 8}, 2, 5},
+		{"a quota", jatah.Limit{Rate: jatah.PerDay(100), Mode: jatah.Hybrid}, 0, 6},
+	}...) {
+		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				api, typo := c.limit, c.limit
 				api.Name, typo.Name = "api", "apii"

@@ -94,7 +94,7 @@ func TestPermitsUnderChangingPlansMatchAReferenceModel(t *testing.T) {
 			maxOf := map[string]int64{"": 3, "free": 2, "pro": 10, "own": 5}
 			fixed := map[string]string{"own": "own", "staff:1": "pro"}
 			held, planOf := map[string][]string{}, map[string]string{}
-			for step := range 600 {
+			for step := range scale.Pick(150, 600) {
 				key := []string{"a", "b", "own", "staff:1"}[random.IntN(4)]
 				plan := []string{"", "free", "pro"}[random.IntN(3)]
 				limiter, ids := c.at(random.IntN(3), plan), held[key]

@@ -150,7 +150,7 @@ func TestPublishAtTheSameMoment(t *testing.T) {
 	publishing(t, 1, 3, func(cc *checked.Cluster) {
 		t := cc.T
 		cc.Nodes.SetConditions(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 5 * time.Millisecond})
-		for i := range 100 {
+		for i := range scale.Pick(20, 100) {
 			checked.AtOnce(cc.Hosts[:2], func(h *checked.Host) {
 				_, err := h.Node().Publish(t.Context(), limittest.Hourly("api", int64(10+2*i+h.Number)))
 				expect.Is(t, "Publish at "+h.Name, err, nil)

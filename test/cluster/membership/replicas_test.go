@@ -180,7 +180,7 @@ func TestOneReplicaGrowsToThreeAndBack(t *testing.T) {
 		"the oldest two leave":     {{+1}, {+2}, {+3}, {-1, -2}},
 		"two deployments, surging": {{+1}, {+2}, {-1}, {+3}, {-2}},
 	} {
-		for run := range scale.Times(2) {
+		for run := range scale.Pick(1, scale.Times(2)) {
 			t.Run(fmt.Sprint(name, " ", run), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					r := newReplicaSet(t, scale.FirstSeed()+uint64(run), run%2 == 0)

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/checked"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -55,7 +56,7 @@ func TestANewClusterIsReadyAndFull(t *testing.T) {
 		{name: "one unresponsive host", unresponsive: 1},
 		{name: "late name server", resolves: 7 * time.Second},
 	} {
-		for _, fb := range fallbacks {
+		for _, fb := range scale.Rows(1, fallbacks...) {
 			t.Run(fmt.Sprint(c.name, ", ", fb), func(t *testing.T) {
 				checked.Run(t, 1, limittest.Slow(10, jatah.Auto, fb), 12, func(cc *checked.Cluster) {
 					cc.Tune = func(cfg *jatah.Config) {

@@ -75,7 +75,7 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 // Their records are charged when they come, once, on top of what was used meanwhile.
 func TestLateStateFilesAreChargedOnce(t *testing.T) {
 	t.Parallel()
-	for name, stop := range map[string]func(*checked.Cluster, string){
+	stops := map[string]func(*checked.Cluster, string){
 		"one after the other": func(cc *checked.Cluster, _ string) { cc.StopAll(false) },
 		"all together":        func(cc *checked.Cluster, _ string) { cc.StopAll(true) },
 		"power failure": func(cc *checked.Cluster, dir string) {
@@ -87,7 +87,8 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 			time.Sleep(time.Second)
 			cc.StopAll(true)
 		},
-	} {
+	}
+	for _, name := range scale.Rows(2, "one after the other", "power failure", "all together", "one is killed first") {
 		for _, algorithm := range scale.Rows(1, jatah.TokenBucket, jatah.FixedWindow) {
 			limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: limittest.Daily.Rate, Mode: jatah.Strict,
 				Fallback: jatah.FallbackWait}
@@ -97,7 +98,7 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 					cc.Use(20)
 					for range 2 {
 						time.Sleep(time.Second)
-						stop(cc, dir)
+						stops[name](cc, dir)
 						for i, h := range cc.Hosts {
 							h.Open()
 							cc.WaitTogether(2*time.Second, i+1)

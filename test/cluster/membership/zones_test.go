@@ -197,7 +197,7 @@ var zoneFaults = []struct {
 func TestNoKeyIsLostWithAZone(t *testing.T) {
 	t.Parallel()
 	for _, layout := range scale.Rows(1, "aaabbc", "bacaa", "cbacbacba", "aaabcdefg") {
-		for _, fault := range scale.Rows(4, zoneFaults...) {
+		for _, fault := range scale.Rows(2, zoneFaults...) {
 			t.Run(layout+"/"+fault.name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					z := startZoned(t, scale.FirstSeed(), layout, jatah.Config{})

@@ -83,7 +83,7 @@ func (e shopEvent) play(s *shop) {
 
 func TestEventsBehindABalancer(t *testing.T) {
 	t.Parallel()
-	for _, e := range scale.Rows(4, shopEvents...) {
+	for _, e := range scale.Rows(2, shopEvents...) {
 		t.Run(e.name, func(t *testing.T) { inShop(t, false, e.play) })
 	}
 }
@@ -92,7 +92,7 @@ func TestEventsBehindABalancer(t *testing.T) {
 // server crashes, the instance is isolated until the balancer notices, which is why the guides advise against affinity.
 func TestEventsBehindABalancerWithAffinity(t *testing.T) {
 	t.Parallel()
-	for _, e := range scale.Rows(2, shopEvents...) {
+	for _, e := range scale.Rows(1, shopEvents...) {
 		e.byFallback = e.withAffinity
 		t.Run(e.name, func(t *testing.T) { inShop(t, true, e.play) })
 	}

@@ -136,7 +136,7 @@ func TestAFloodIsDeniedLocally(t *testing.T) {
 		{child, 20, 0, 5},
 		{jatah.Limit{Name: "anchored", Rate: jatah.PerMinute(100), Algorithm: jatah.AnchoredWindow}, 20, 0, 5},
 	}
-	floods = scale.Rows(4, floods...)
+	floods = scale.Rows(2, floods...)
 	limits := []jatah.Limit{{Name: child.Parent, Rate: jatah.PerSecond(100_000)}}
 	for _, flood := range floods {
 		limits = append(limits, flood.limit)

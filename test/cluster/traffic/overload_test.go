@@ -38,14 +38,14 @@ func TestSilentOwnersGetFewPackets(t *testing.T) {
 	}
 	const peers = 3 + testbedInstances // the silent ones get no users, whose own process would be stalled
 	for _, shape := range scale.Rows(1, withServers, topology{peers, peers}) {
-		for name, oneSecond := range faults {
+		for _, name := range scale.Rows(1, "stalling", "unreachable") {
 			t.Run(fmt.Sprint(shape, ", ", name), func(t *testing.T) {
 				inTestbed(t, shape, func(b *testbed) {
 					api, daily := b.offer("api", 80*testbedInstances, 50000), b.offer("daily", 20*testbedInstances, 500)
 					healthy := b.measureFor("healthy", 3*time.Second)
 					got := b.measure(name, func() {
 						for range 8 {
-							oneSecond(b)
+							faults[name](b)
 						}
 					})
 					expect.InRange(b.t, "packets/s", got.packets, 0, 5*healthy.packets)
@@ -91,7 +91,7 @@ func TestAnOverloadIsShedToTheFallback(t *testing.T) {
 		{equalPeers, 150, 10 * s, s, 15 * s},
 		{withServers, 150, 35 * s, s, 15 * s}, // longer than a request is retransmitted
 	}
-	for _, c := range scale.Rows(2, cases...) {
+	for _, c := range scale.Rows(1, cases...) {
 		t.Run(fmt.Sprintf("%v, %d%% for %v", c.shape, c.percent, c.lasts), func(t *testing.T) {
 			inTestbed(t, c.shape, func(b *testbed) {
 				b.capacity.Store(&capacity{b.nodeCapacity(), c.queue})

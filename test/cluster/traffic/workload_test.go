@@ -26,7 +26,7 @@ type workloadRow struct {
 // The default mode is exact, so requests wait where the reserve is too small for the fleet or for their cost.
 func TestWorkloadsInTheDefaultMode(t *testing.T) {
 	t.Parallel()
-	playWorkloads(t, jatah.Auto, scale.Rows(3, []workloadRow{
+	playWorkloads(t, jatah.Auto, scale.Rows(1, []workloadRow{
 		{workload.SmallBurst, 3, 10, 1, 12, 1.9, 0},
 		{workload.PerSecond, 3, 10, 55, 55, 2.9, 0},
 		{workload.TwoRates, 0, 5, 1, 2, 1.2, 0},
@@ -45,7 +45,7 @@ func TestWorkloadsInTheDefaultMode(t *testing.T) {
 // traffic stays far below the mode's bound on the excess, so a row allows only the cost of one request.
 func TestWorkloadsInModeHybrid(t *testing.T) {
 	t.Parallel()
-	playWorkloads(t, jatah.Hybrid, scale.Rows(2, []workloadRow{
+	playWorkloads(t, jatah.Hybrid, scale.Rows(1, []workloadRow{
 		{workload.Customers, 0, 5, 1, 1, 1.3, 0},
 		{workload.LLM, 0, 5, 2, 5, 2.1, 7500},
 		{workload.LLM, 3, 10, 2, 6, 3.5, 7500},

@@ -27,7 +27,7 @@ func TestPacing(t *testing.T) {
 	tokens := func(rate, burst int64) jatah.Limit { return jatah.Limit{Rate: jatah.PerSecond(rate), Burst: burst} }
 	in := func(mode jatah.Mode, l jatah.Limit) jatah.Limit { l.Mode = mode; return l }
 	queue := jatah.Limit{Rate: jatah.PerSecond(10), Algorithm: jatah.LeakyBucket, MaxWait: 30 * time.Second}
-	even := limits{tokens(10, 1), queue}
+	even := scale.Rows(1, tokens(10, 1), queue)
 	byteQueue := queue
 	byteQueue.Rate = jatah.PerSecond(1e6)
 
@@ -40,7 +40,7 @@ func TestPacing(t *testing.T) {
 		{name: "busy nodes", play: func(p *pacing) {
 			p.work(300, 1, 1, 1)
 			p.wantRate(p.rate, 3, 0.25)
-		}, limits: scale.Rows(3, tokens(10, 1), queue, tokens(5000, 1), tokens(10, 10), tokens(5000, 500))},
+		}, limits: scale.Rows(2, tokens(10, 1), queue, tokens(5000, 1), tokens(10, 10), tokens(5000, 500))},
 		{name: "one busy node", play: func(p *pacing) {
 			p.work(500, 1)
 			p.wantRate(p.rate, 1, 0)
@@ -125,7 +125,7 @@ func TestPacing(t *testing.T) {
 			p.work(100, 1, 1, 1)
 			p.every(7300*time.Microsecond, func(i int) {
 				if d := p.limiter(i).Take(p.ctx, p.key, 1); d.OK {
-					p.want("the delay of a take", d.Delay, 0*time.Millisecond)
+					p.want("the delay of a take", d.Delay, time.Duration(0))
 					p.depart(i%3, 1)
 				}
 			})
@@ -146,7 +146,7 @@ func TestPacing(t *testing.T) {
 		{name: "denied takes do not queue", limits: limits{{Rate: jatah.PerHour(5)}}, parent: queue, play: func(p *pacing) {
 			p.limiter(0).Take(p.ctx, p.key, 5)
 			for i := range 10 * 150 {
-				time.AfterFunc(time.Duration(1000+i/150*1000)*time.Millisecond, func() {
+				time.AfterFunc(time.Duration(1+i/150)*time.Second, func() {
 					p.want("a take", p.limiter(i).Take(p.ctx, p.key, 1).OK, false)
 				})
 			}
