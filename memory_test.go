@@ -15,11 +15,13 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // withLoneNode runs a test in virtual time. grown returns the bytes by which the heap has grown since the start.
 func withLoneNode(t *testing.T, cfg jatah.Config, test func(t *testing.T, node *jatah.Node, grown func() int64)) {
+	scale.SkipUnderRace(t)
 	heap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()

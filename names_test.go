@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -118,6 +119,7 @@ func TestAChildFailsWhileItsParentIsUndefined(t *testing.T) {
 }
 
 func TestUndefinedNamesTakeNoMemory(t *testing.T) {
+	scale.SkipUnderRace(t)
 	n, _ := limittest.StartAlone(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100)})
 	heap := func() int64 {
 		var m runtime.MemStats

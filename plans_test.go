@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -290,6 +291,7 @@ func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 }
 
 func TestAppendBatchAllocatesNothing(t *testing.T) {
+	scale.SkipUnderRace(t)
 	n := testnode.Start(t, jatah.Config{})
 	l := testnode.Limit(t, n, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1_000_000_000)})
 	requests := []node.Request{{Limiter: testnode.InternalLimiter(l), Key: "a", Cost: 1},

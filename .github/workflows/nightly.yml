@@ -41,7 +41,7 @@ jobs:
           go-version: "1.26"
           check-latest: true
       # The step race of .ci/run says why this takes one processor.
-      - run: go test -race -short -cpu 1 ./test/cluster/... -timeout 80m
+      - run: go test -race -cpu 1 ./test/cluster/... -timeout 80m
 
   systemd:
     runs-on: ubuntu-latest

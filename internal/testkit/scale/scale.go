@@ -1,4 +1,4 @@
-// Package scale sizes the tests. "go test ./..." runs every test at a small size, and CI runs them at a larger one.
+// Package scale sizes the tests. "go test ./..." runs the tests at a small size, and CI runs them at a larger one.
 //
 // Two environment variables apply to all packages:
 //
@@ -37,6 +37,23 @@ func Seeds(t *testing.T, n int, test func(t *testing.T, seed uint64)) {
 	first := FirstSeed()
 	for seed := first; seed < first+uint64(Times(n)); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { test(t, seed) })
+	}
+}
+
+// SkipIfShort skips a test under -short. Call it in a simulation that needs more than about 0.3 s of CPU.
+func SkipIfShort(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("too long for -short")
+	}
+}
+
+// SkipIfSmall skips a test at the default scale. It is for a test that has no small size, because it must exceed a
+// fixed bound with thousands of keys or dozens of nodes.
+func SkipIfSmall(t testing.TB) {
+	t.Helper()
+	if Times(1) == 1 {
+		t.Skip("needs JATAH_TEST_SCALE above 1")
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/checked"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // These tests hold the table "What a failure can lose" of docs/how-to/sell-a-quota.md.
@@ -151,6 +152,7 @@ func (l *ledger) wantNewerPartLost() {
 }
 
 func TestABudgetLosesNothingWithOneNode(t *testing.T) {
+	scale.SkipIfShort(t)
 	for i := range 3 {
 		withLedger(t, 3, false, func(l *ledger) {
 			l.kill(l.cc.Hosts[i])
@@ -160,6 +162,7 @@ func TestABudgetLosesNothingWithOneNode(t *testing.T) {
 }
 
 func TestABudgetWithoutOwnerAndBackup(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	t.Run("no state files", func(t *testing.T) {
 		withLedger(t, 5, false, func(l *ledger) {
@@ -192,6 +195,7 @@ func TestABudgetWhenANodeAloneIsKilled(t *testing.T) {
 }
 
 func TestABudgetWhenAllNodesEnd(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	together := func(l *ledger) { l.cc.StopAll(true) }
 	inTurn := func(l *ledger) { l.cc.StopAll(false) }

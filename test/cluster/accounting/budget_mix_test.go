@@ -36,6 +36,7 @@ func (c budgets) spendOne(rng *rand.Rand, node int) jatah.Decision {
 }
 
 func TestTakesAndReservationsShareAKeyAtTenNodes(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	for _, algorithm := range scale.Rows(1, jatah.TokenBucket, jatah.SlidingWindow) {
 		limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: jatah.PerMinute(100)}

@@ -100,6 +100,7 @@ func TestACommitAtAnotherNodeCountsTheTrueCost(t *testing.T) {
 
 // The owner dies in the instant of each answer, so the backup must have had the record before.
 func TestACommitCountsOnceAcrossCrashes(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	for _, atOwner := range []bool{false, true} {
 		withBudgets(t, 4, func(c budgets) {
@@ -226,6 +227,7 @@ func TestReservationsOfAPairOutliveOneNode(t *testing.T) {
 }
 
 func TestANodeThatIsCutOffNeitherReservesNorSettles(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	for node := 1; node <= 3; node++ {
 		withBudgets(t, 3, func(c budgets) {

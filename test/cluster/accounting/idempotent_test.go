@@ -69,7 +69,7 @@ func (c budgets) use(node int, tokens int64) {
 }
 
 func forKeyedCalls(t *testing.T, f func(c budgets, call keyedCall)) {
-	for _, call := range keyedCalls {
+	for _, call := range scale.Rows(2, keyedCalls...) {
 		t.Run(call.name, func(t *testing.T) {
 			withBudgets(t, 3, func(c budgets) {
 				c.use(1, 100)
@@ -80,6 +80,7 @@ func forKeyedCalls(t *testing.T, f func(c budgets, call keyedCall)) {
 }
 
 func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
+	scale.SkipIfShort(t)
 	forKeyedCalls(t, func(c budgets, call keyedCall) {
 		var answers sync.Map
 		repeat := func(n *jatah.Node) {
@@ -106,6 +107,7 @@ func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
 
 // The owner carries a call out, and is partitioned before anybody hears of it. It comes back with its records.
 func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	for _, repeated := range scale.Rows(1, "before its return", "after its return") {
 		t.Run(repeated, func(t *testing.T) {
@@ -137,6 +139,7 @@ func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
 // The owner is partitioned while a commit waits for the backup. The partition ends around the time when another node
 // takes over.
 func TestAnAnsweredCommitOutlivesTheReturnOfItsOwner(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	for outage := 400 * time.Millisecond; outage <= 1600*time.Millisecond; outage += 400 * time.Millisecond {
 		withBudgets(t, 3, func(c budgets) {
@@ -212,6 +215,7 @@ func TestAnIdempotencyKeyOfOtherArgumentsCountsNothing(t *testing.T) {
 }
 
 func TestAFloodOfIdempotencyKeysLeavesCapacityForOthers(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1e6)}
@@ -257,6 +261,7 @@ func TestAFloodOfIdempotencyKeysLeavesCapacityForOthers(t *testing.T) {
 
 // A gateway's customers share its scope. One of them ignores its denials, each of which rolls back the site's part.
 func TestDeniedCallsKeepNoIdempotencyRecords(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cfg := jatah.Config{MaxMemory: 8 << 20, SyncInterval: limittest.SlowSync, Limits: []jatah.Limit{

@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -38,6 +39,7 @@ func importRow(t *testing.T, l *jatah.Limiter, row hybrid.Row) hybrid.Imported {
 }
 
 func TestARepeatedImportRepairsPlanAndMonthAndOutlivesTheOwner(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, at := startWithInstances(t, billedOn(10))
 		limittest.SetOverride(t, c.Node(1), "tokens", jatah.Override{Key: "acme", Block: true})
@@ -61,6 +63,7 @@ func TestARepeatedImportRepairsPlanAndMonthAndOutlivesTheOwner(t *testing.T) {
 
 // Each node takes its turn, because the owner decides its own import without a message.
 func TestAnImportOfOnlyAPlanOutlivesTheOwner(t *testing.T) {
+	scale.SkipIfShort(t)
 	for i := 1; i <= 4; i++ {
 		synctest.Test(t, func(t *testing.T) {
 			c, at := startWithInstances(t, billedOn(10))
@@ -77,6 +80,7 @@ func TestAnImportOfOnlyAPlanOutlivesTheOwner(t *testing.T) {
 }
 
 func TestOverlappingImportsUnderTrafficCountEachTokenOnce(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Hybrid} {
 		synctest.Test(t, func(t *testing.T) {
 			limit := billedOn(10)
@@ -113,6 +117,7 @@ func TestOverlappingImportsUnderTrafficCountEachTokenOnce(t *testing.T) {
 }
 
 func TestAnImportEndsEscrowAndCachedDenials(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		_, at := startWithInstances(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100)})
 		for _, l := range at {
@@ -146,6 +151,7 @@ func TestAnImportEndsEscrowAndCachedDenials(t *testing.T) {
 
 // The operator imports a backup because owner and backup are gone, and then both return with their state files.
 func TestImportedUsageIsNotAddedToARecordThatReturns(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, cfg := testnode.NewCluster(t, 1), jatah.Config{Limits: []jatah.Limit{billedOn(10)}, Expect: 5}
 		for i := 1; i <= 5; i++ {
@@ -175,6 +181,7 @@ func TestImportedUsageIsNotAddedToARecordThatReturns(t *testing.T) {
 
 // The bucket refills a token in 8.64 s, so it has regained some of the reservations before the import.
 func TestImportAndExportLeaveOpenReservationsOut(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, algorithm := range []jatah.Algorithm{jatah.TokenBucket, jatah.FixedWindow} {
 		synctest.Test(t, func(t *testing.T) {
 			c, at := startWithInstances(t, jatah.Limit{Name: "budget", Rate: jatah.PerDay(10_000), Algorithm: algorithm})

@@ -33,6 +33,7 @@ func withQuota(t *testing.T, n *jatah.Node, quota jatah.Plan) *jatah.Limiter {
 
 // Only the first node ever sees the old quota. So owners, backups and new processes know it from records alone.
 func TestAnUpgradeKeepsTheUse(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	events := map[string]func(*testing.T, *testnode.Cluster){
 		"after a crash": func(_ *testing.T, c *testnode.Cluster) {
@@ -110,6 +111,7 @@ func TestQuotasOutliveAStateFile(t *testing.T) {
 
 // The fallback lets some pass while the node is partitioned. The owner has never seen their quota, and must count them.
 func TestTakesUnderQuotasCountAfterAPartition(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{monthlyBudget}, SyncInterval: limittest.SlowSync})
@@ -261,6 +263,7 @@ func TestWrongQuotasSayWhatToDo(t *testing.T) {
 }
 
 func TestQuotasAreBoundedAndIdleOnesFreeCapacity(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		node := testnode.Start(t, jatah.Config{}, monthlyBudget)
@@ -292,6 +295,7 @@ func TestQuotasAreBoundedAndIdleOnesFreeCapacity(t *testing.T) {
 
 // Each of 40 users makes a request every 2 s, at one node after the other.
 func TestTakesUnderQuotasAreAsLocalAsUnderAPlan(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		quota := jatah.Plan{Rate: jatah.PerMinute(100)}

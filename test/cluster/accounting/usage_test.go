@@ -18,6 +18,7 @@ func calendarMonth(name string, rate jatah.Rate, mode jatah.Mode) jatah.Limit {
 
 // A typo is deployed node by node under traffic, and is reverted in the same way.
 func TestARevertedTypoErasesNoUsage(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Auto) {
 		right := calendarMonth("plan", limittest.Monthly(100_000), mode)
@@ -89,6 +90,7 @@ func TestAnIdleKeyWithABillingDayFollowsItsPlan(t *testing.T) {
 }
 
 func TestANewBillingDayLeavesTheOpenMonthAlone(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(midnightOf(2, 1)) - 20*time.Second)
 		limit := calendarMonth("api", limittest.Monthly(100), jatah.Hybrid)

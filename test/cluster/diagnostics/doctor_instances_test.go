@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -41,6 +42,7 @@ func diagnosisAt(t *testing.T, n *jatah.Node) inspect.Diagnosis {
 }
 
 func TestQueriesAtAnInstanceIncludeTheOthers(t *testing.T) {
+	scale.SkipIfSmall(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startInspected(t, 17) // the others are more than a server relays for in one call
 		n := testnode.Internal(c.Node(4)).Inspect()
@@ -110,6 +112,7 @@ func (g *dialGate) DialTimeout(to string, timeout time.Duration) (net.Conn, erro
 }
 
 func TestDoctorNamesAnInstanceWithoutAStreamToAServer(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startInspected(t, 1)
 		gate := &dialGate{Transport: testnode.Transport(t, c.Net, testnode.Addr(5))}
@@ -135,6 +138,7 @@ func TestDoctorNamesAnInstanceWithoutAStreamToAServer(t *testing.T) {
 
 // New instances take the addresses of old ones, while the doctor runs again and again.
 func TestDoctorFindsNothingDuringADeployment(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startInspected(t, 5)
 		var doctors sync.WaitGroup

@@ -21,6 +21,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/checked"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -147,6 +148,7 @@ func TestDoctorOfANodeThatFindsNoSeed(t *testing.T) {
 
 // Every node can name the blocked direction, even a node at neither end.
 func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, c := range []struct {
 		name  string
 		fault func(cc *checked.Cluster, sieves map[string]*packetSieve)
@@ -215,6 +217,7 @@ func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
 
 // The doctor finds a crashed member, a limit with two definitions, a missing limit, and settings that differ.
 func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
+	scale.SkipIfShort(t)
 	checked.Run(t, 3, doctorLimit, 1, func(cc *checked.Cluster) {
 		cc.Tune = func(c *jatah.Config) {
 			c.Expect, c.Grace = 4, 10*time.Second
@@ -253,6 +256,7 @@ func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
 
 // Nodes that meet over TCP say why their packets are lost, and bootstrap no separate clusters, even after Grace.
 func TestDroppedPacketsAreReported(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		stateful, ready int

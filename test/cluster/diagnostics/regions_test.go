@@ -108,6 +108,7 @@ func (r regions) wantDistanceNoted(want bool) {
 }
 
 func TestRegionsKeepThePromises(t *testing.T) {
+	scale.SkipIfShort(t)
 	const ms = time.Millisecond
 	cases := []struct{ oneWay, interval time.Duration }{{70 * ms, 0}, {5 * ms, 0}, {20 * ms, 0}, {150 * ms, 250 * ms}}
 	for _, c := range scale.Rows(1, cases...) {
@@ -144,6 +145,7 @@ func (r regions) waitForStalledOwner() time.Duration {
 }
 
 func TestTheWaitFollowsTheDistanceButNoStall(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		const ms = time.Millisecond
 		r := startRegions(t, 0)
@@ -238,6 +240,7 @@ func TestAnOwnerAtWhichTakesTimeOutIsReported(t *testing.T) {
 }
 
 func TestALateOwnerIsReported(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		var log testlog.Log
 		c := testnode.StartCluster(t, 3, jatah.Config{Logger: log.Logger(),

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/checked"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -72,6 +73,7 @@ func TestDefineAcceptsOneDefinitionOfEachName(t *testing.T) {
 }
 
 func TestEveryOtherDefinitionReplacesADefault(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		var log testlog.Log
 		c, ctx := testnode.StartCluster(t, 3, jatah.Config{}), t.Context()
@@ -142,6 +144,7 @@ func TestADefaultFollowsItsParent(t *testing.T) {
 
 // Each peer owns keys for some seconds before its program defines their limits, and the others go on using those keys.
 func TestLimitsThatAreDefinedLateKeepTheirUsage(t *testing.T) {
+	scale.SkipIfShort(t)
 	const quota, keys = 60, 12
 	limits := []jatah.Limit{
 		{Name: "daily", Rate: jatah.PerDay(quota)},
@@ -151,7 +154,7 @@ func TestLimitsThatAreDefinedLateKeepTheirUsage(t *testing.T) {
 		{Name: "total", Rate: jatah.PerDay(10 * quota * keys)},
 		{Name: "child", Rate: jatah.PerDay(quota), Parent: "total"},
 	}
-	for _, restart := range []string{"rolling", "from StateDir"} {
+	for _, restart := range scale.Rows(1, "rolling", "from StateDir") {
 		t.Run(restart, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := testnode.NewCluster(t, 1)
@@ -218,6 +221,7 @@ func TestLimitsThatAreDefinedLateKeepTheirUsage(t *testing.T) {
 }
 
 func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	checked.Run(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}, 1, func(cc *checked.Cluster) {
 		cc.Tune = func(c *jatah.Config) { c.SyncInterval = limittest.SlowSync }

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -98,6 +99,7 @@ func TestAnInstanceChangesLimitsForAll(t *testing.T) {
 }
 
 func TestAnInstanceForgetsServersAndCloses(t *testing.T) {
+	scale.SkipIfShort(t)
 	withTwoInstances(t, func(t *testing.T, c *testnode.Cluster, a, b *jatah.Node) {
 		ctx := t.Context()
 		expect.Equal(t, "Addr", a.Addr(), "")
@@ -148,6 +150,7 @@ func dailyOf(name string, tokens int64) jatah.Limit {
 }
 
 func TestLimitsFollowTheServers(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		api := jatah.Limit{Name: "api", Rate: jatah.PerMinute(1000)}
@@ -283,6 +286,7 @@ func TestAnInstanceAdoptsTheSettingsOfTheServers(t *testing.T) {
 
 // Servers that all restart after a rotation derive another hash seed, which moves every key.
 func TestAnInstanceFollowsANewHashSeed(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, keys := t.Context(), strings.Fields("a b c d e f g h")

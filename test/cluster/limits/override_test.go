@@ -206,6 +206,7 @@ func (c *onCall) restart(host int, crash bool) {
 }
 
 func TestOverridesKeepThePromisesUnderLoad(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startOnCall(t)

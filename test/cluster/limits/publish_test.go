@@ -90,6 +90,7 @@ func TestPublishReachesAllNodes(t *testing.T) {
 // A node that joins later gets the published limits. Its old state brings no removed limit back. A stop of all nodes
 // loses nothing.
 func TestPublishedLimitsAndLateJoiners(t *testing.T) {
+	scale.SkipIfShort(t)
 	dir := t.TempDir()
 	checked.Run(t, 1, limittest.Hourly("node", 10), 0, func(cc *checked.Cluster) {
 		t := cc.T

@@ -53,6 +53,7 @@ func keysOwnedBy(t *testing.T, node *jatah.Node, count int) (keys []string) {
 // Each key begins to flood within the last tick of its owner, so the backup lacks its first burst. The acting owner
 // and the new owner together may then admit one more. With zones, the new owner is often not the backup.
 func TestOneKillCostsAtMostOneBurst(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	const size, burst, allowance = 10, 100, 5
 	bucket := jatah.Limit{Name: "api", Rate: jatah.PerMinute(burst)}
@@ -107,6 +108,7 @@ func TestOneKillCostsAtMostOneBurst(t *testing.T) {
 
 // The acting owner admits a burst through nine nodes. Their debts must not each be paid by the same refill.
 func TestTheDebtsOfAFailoverShareTheRefill(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := lanCluster(t, 10, 0, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Mode: jatah.Strict})
 		key := keysOwnedBy(t, c.Node(10), 1)[0]
@@ -156,6 +158,7 @@ func TestAnIdleKeyRefillsAtTheRateOfItsNewOwner(t *testing.T) {
 // The owner has just died, and the caller has less time than the forward timeout. The backup must still decide: it
 // admits more than a share of a fresh key, and nothing of an exhausted one.
 func TestTheBackupDecidesWithinAShortDeadline(t *testing.T) {
+	scale.SkipIfShort(t)
 	const keys, quota, patience = 10, 1000, 15 * time.Millisecond
 	decideBy := func(ctx context.Context) context.Context { return hybrid.DecideBy(ctx, time.Now().Add(patience)) }
 	for name, allowed := range map[string]func(context.Context, *jatah.Node, []jatah.Request) int{
@@ -212,6 +215,7 @@ func TestADistantOwnerKeepsItsTurnUnderAShortDeadline(t *testing.T) {
 }
 
 func TestTheActingOwnerAnswersChecksAndKeepsAnUpgrade(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := lanCluster(t, 5, 0, jatah.Limit{Name: "api", Rate: jatah.Per(100, 10*time.Second),

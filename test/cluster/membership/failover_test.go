@@ -20,6 +20,7 @@ import (
 // with fallback share and wait. Three greedy users ask for three times the limit. A quota starts half used. lost is
 // how often an owner loses its keys without a handoff.
 func underLoad(t *testing.T, n, lost int, story func(cc *checked.Cluster)) {
+	scale.SkipIfShort(t)
 	t.Helper()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(20)}
 	waits := jatah.Limit{Name: "waits", Rate: limit.Rate, Fallback: jatah.FallbackWait}
@@ -68,14 +69,19 @@ func leased(cc *checked.Cluster, limit time.Duration, hosts ...*checked.Host) {
 	})
 }
 
-// eitherRole runs a story with the leader as its victim, and with another member.
+// eitherRole runs a story with the leader as its victim, and at a larger scale also with another member.
 func eitherRole(t *testing.T, n int, story func(cc *checked.Cluster, victim *checked.Host)) {
-	t.Run("leader", func(t *testing.T) {
-		underLoad(t, n, 1, func(cc *checked.Cluster) { story(cc, cc.Leader()) })
-	})
-	t.Run("member", func(t *testing.T) {
-		underLoad(t, n, 1, func(cc *checked.Cluster) { story(cc, cc.Others(cc.Leader())[0]) })
-	})
+	for _, role := range scale.Rows(1, "leader", "member") {
+		t.Run(role, func(t *testing.T) {
+			underLoad(t, n, 1, func(cc *checked.Cluster) {
+				victim := cc.Leader()
+				if role == "member" {
+					victim = cc.Others(victim)[0]
+				}
+				story(cc, victim)
+			})
+		})
+	}
 }
 
 func TestEachOfThreeIsReplacedUnderANewName(t *testing.T) {
@@ -201,6 +207,7 @@ func TestSecondProcessOfANameIsRejected(t *testing.T) {
 // An owner hangs for less than its lease, while the other two nodes get 200 requests each. Their pooled shares are
 // the 98 tokens that the key has left, and they report that source. The owner charges these tokens when it is back.
 func TestSilentOwnerIsReplacedByShares(t *testing.T) {
+	scale.SkipIfShort(t)
 	for fb, want := range map[jatah.Fallback][2]int64{jatah.FallbackShare: {98, 0}, jatah.FallbackWait: {},
 		jatah.FallbackDeny: {}, jatah.FallbackAllow: {200, 200}} {
 		modes(t, func(t *testing.T, mode jatah.Mode) {
@@ -249,6 +256,7 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 // A partition outlasts grace and reaches into a one-minute window. Neither side exceeds the limit. After the heal, the
 // use of both sides counts until the window ends.
 func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	limit := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.Per(10, time.Minute)}
 	checked.Run(t, 1, limit, 1, func(cc *checked.Cluster) {

@@ -25,6 +25,7 @@ const goodbye = 1500 * time.Millisecond
 
 // No owner answers a node that is saying goodbye. That node must not decide by fallback.
 func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
+	scale.SkipIfShort(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(200), Burst: 10, Mode: mode}
 		checked.Run(t, 1, limit, 2, func(cc *checked.Cluster) {
@@ -45,6 +46,7 @@ func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
 
 // Several nodes close at once while they hold escrow. The remaining nodes, or the state files, have every token.
 func TestCloseIsQuickAndLosesNothing(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	// The leader can end before the others have its last change. Those that leave too then wait for a new one.
 	const election = time.Second
@@ -70,6 +72,7 @@ func TestCloseIsQuickAndLosesNothing(t *testing.T) {
 
 // Requests are on their way to owners when a node closes. Each is charged if and only if it passed.
 func TestCloseUnderLoadChargesWhatPassed(t *testing.T) {
+	scale.SkipIfShort(t)
 	limit := limittest.Slow(10000, jatah.Auto, jatah.FallbackShare)
 	checked.Run(t, scale.FirstSeed(), limit, 20, func(cc *checked.Cluster) {
 		cc.Start(4)
@@ -112,6 +115,7 @@ func TestCloseWithoutATable(t *testing.T) {
 // Nodes without state files are added and removed under load, until none of the first ones is left. A node that is
 // ready allows every request, and each is charged exactly once.
 func TestResizingKeepsUsageExact(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	const quota = 10000
 	cases := []struct {

@@ -48,6 +48,7 @@ func underReplicated(n *jatah.Node) int { return n.Inspect().Info().UnderReplica
 
 // The copy that matters runs between the two other nodes: from n2, the new owner of the values, to n3.
 func TestTheNextNodeMayCrashOnceARestartedNodeIsReady(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startValueCluster(t, 3, 4000)
@@ -76,6 +77,7 @@ func TestTheNextNodeMayCrashOnceARestartedNodeIsReady(t *testing.T) {
 
 // n2 has too little memory to be the backup of n1's keys.
 func TestReadinessWaitsForBackupsForAMinuteAtMost(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const warning = "ready without complete backups"

@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -52,6 +53,7 @@ func (w *wiretap) stop() (recorded map[string][][]byte) {
 
 // The recording has the gossip that announces the node, so it seems to return. Its takes and resets follow.
 func TestRecordedRequestsDoNotRunAfterTheirSenderHasLeft(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		const keys = 20 // so that other nodes own most of them
 		cfg := jatah.Config{Secret: bytes.Repeat([]byte("s"), 32),

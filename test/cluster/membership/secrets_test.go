@@ -18,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/checked"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -80,6 +81,7 @@ func TestPlacementDependsOnTheSecret(t *testing.T) {
 
 // A state file stays valid under another hash seed, because keys are placed when the file is read.
 func TestStateIsReadUnderAnotherSeed(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	checked.RunWithState(t, limittest.Daily, 12, func(cc *checked.Cluster, dir string) {
 		cc.Add(3)
@@ -97,6 +99,7 @@ func TestStateIsReadUnderAnotherSeed(t *testing.T) {
 
 // The restarted nodes derive a hash seed from the new secret, and the instances give up that of the old one.
 func TestStatefulNodesRestartTogetherAfterARotation(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		old, next := limittest.Secret('o'), limittest.Secret('n')
 		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100)}}

@@ -23,6 +23,7 @@ func allModes(t *testing.T, f func(t *testing.T, limit jatah.Limit)) {
 
 // A half-used daily quota survives every way of stopping and starting the whole cluster.
 func TestQuotaOutlivesTheCluster(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	ways := []struct {
 		name     string
@@ -74,6 +75,7 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 // The first node that starts founds a cluster and serves, although the others have most of the records.
 // Their records are charged when they come, once, on top of what was used meanwhile.
 func TestLateStateFilesAreChargedOnce(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	stops := map[string]func(*checked.Cluster, string){
 		"one after the other": func(cc *checked.Cluster, _ string) { cc.StopAll(false) },
@@ -114,6 +116,7 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 
 // A state file counts only once. A rolling restart or a late node neither restores an old balance nor charges twice.
 func TestOldStateStaysInThePast(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := limittest.Daily

@@ -159,6 +159,7 @@ func (c *valueCluster) wantOwner(want string) {
 }
 
 func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startValueCluster(t, 3, 0)
@@ -188,6 +189,7 @@ func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
 
 // Owner and backup leave together, so all values must travel while nobody may change them.
 func TestCallsWaitForALongHandOff(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startValueCluster(t, 4, 2000)
@@ -207,6 +209,7 @@ func TestCallsWaitForALongHandOff(t *testing.T) {
 }
 
 func TestValuesOutliveAStopOfAllAndAChangeOfTheirPlacement(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := jatah.Config{StateDir: t.TempDir(), Expect: 3}
 		cfg.Join = []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}

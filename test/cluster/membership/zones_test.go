@@ -195,6 +195,7 @@ var zoneFaults = []struct {
 }
 
 func TestNoKeyIsLostWithAZone(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	for _, layout := range scale.Rows(1, "aaabbc", "bacaa", "cbacbacba", "aaabcdefg") {
 		for _, fault := range scale.Rows(2, zoneFaults...) {
@@ -211,6 +212,7 @@ func TestNoKeyIsLostWithAZone(t *testing.T) {
 }
 
 func TestARollingRestartAddsZones(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		z := startZoned(t, scale.FirstSeed(), "------", jatah.Config{})
@@ -227,6 +229,7 @@ func TestARollingRestartAddsZones(t *testing.T) {
 
 // One of the two zones has the majority of the voters. The other one goes on after grace.
 func TestEitherOfTwoZonesHasAllKeys(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	const grace = 5 * time.Second // an idempotency key is remembered for longer
 	for _, lost := range []string{"a", "b"} {
@@ -240,6 +243,7 @@ func TestEitherOfTwoZonesHasAllKeys(t *testing.T) {
 }
 
 func TestTheFilesOfTwoZonesHaveAllKeys(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		z := startZoned(t, scale.FirstSeed(), "aabbcc", jatah.Config{StateDir: t.TempDir(), Expect: 6})

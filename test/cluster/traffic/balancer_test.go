@@ -213,6 +213,7 @@ func TestInstancesFollowANewHashSeed(t *testing.T) {
 // A lost segment can stall a stream for TCP's retransmission timeout of 200 ms, which is longer than a take waits.
 // That costs no more than an isolation of the same length: the instance admits its share, and reports it afterwards.
 func TestAStalledStreamIsAShortIsolation(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	const quota, instances, share = 100, 7, 10
 	inFleet(t, 3, instances, []jatah.Limit{calendarDay("daily", quota)}, func(f *fleet) {

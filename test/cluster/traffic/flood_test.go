@@ -28,6 +28,7 @@ type fleet struct {
 
 // inFleets runs f with stateless instances beside three servers, and again with equal peers.
 func inFleets(t *testing.T, instances int, limits []jatah.Limit, f func(*fleet)) {
+	scale.SkipIfShort(t)
 	t.Run("stateless", func(t *testing.T) { inFleet(t, 3, instances, limits, f) })
 	t.Run("peers", func(t *testing.T) { inFleet(t, 0, instances, limits, f) })
 }

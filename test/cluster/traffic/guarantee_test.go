@@ -42,6 +42,7 @@ func reportsDebt(t *testing.T, n *jatah.Node) bool {
 
 // One tenant sends 5000 requests a second, alone or beside nine that send 50.
 func TestAGreedyTenantStarvesNobody(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	seconds := scale.Pick[int64](3, 20)
 	for _, tenants := range scale.Rows[int64](1, 10, 1) {
@@ -77,6 +78,7 @@ func TestAGreedyTenantStarvesNobody(t *testing.T) {
 }
 
 func TestGuaranteesUnderAnEmptyTotal(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		const day = 24 * time.Hour
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: fairLimits(day)})

@@ -26,8 +26,9 @@ import (
 // An owner's low-balance set holds about 12,000 keys if it has 8 MiB of memory. A quota that fills it is forwarded, and
 // other limits stay local.
 func TestExhaustedQuotasFallBackToForwarding(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
-	nodes, keys := scale.Pick(2, 3), scale.Pick(30_000, 36_000)
+	const nodes, keys = 3, 36_000
 	limit := jatah.Limit{Name: "quota", Rate: jatah.PerDay(20), Mode: jatah.Hybrid}
 	checked.Run(t, 1, limit, keys, func(cc *checked.Cluster) {
 		var log testlog.Log

@@ -226,7 +226,7 @@ func TestASlowInstanceDelaysNoOther(t *testing.T) {
 
 // Owners that are busy with large batches of new keys deny none of them, whatever the fallback.
 func TestBusyOwnersDenyNobody(t *testing.T) {
-	for _, limit := range []string{"daily", "exact"} {
+	for _, limit := range scale.Rows(1, "exact", "daily") {
 		t.Run(limit, func(t *testing.T) {
 			inTestbed(t, withServers, func(b *testbed) {
 				b.capacity.Store(&capacity{15000, time.Second})

@@ -62,6 +62,7 @@ func shopInstances() int { return scale.Pick(6, 10) }
 
 // inShop runs a story in virtual time, with three servers and with instances from host 4 on.
 func inShop(t *testing.T, affinity bool, story func(*shop)) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newShop(t, affinity)

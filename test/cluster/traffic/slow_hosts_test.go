@@ -151,6 +151,7 @@ func (s queuedStream) Read(b []byte) (int, error) {
 
 // inTestbed runs a story in virtual time. prepare may change the network before any node starts.
 func inTestbed(t *testing.T, shape topology, story func(*testbed), prepare ...func(*testbed)) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := &testbed{Cluster: testnode.NewCluster(t, scale.FirstSeed()), t: t, size: shape.size, stateful: shape.stateful,

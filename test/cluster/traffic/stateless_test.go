@@ -48,6 +48,7 @@ func replaceInstances(cc *checked.Cluster, stop func(*checked.Host)) {
 }
 
 func TestLosingStatelessNodesLosesNoQuota(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	checked.Run(t, 1, jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000)}, 300, func(cc *checked.Cluster) {
 		startMixed(cc, scale.Pick(7, 20))
@@ -75,6 +76,7 @@ func TestLosingStatelessNodesLosesNoQuota(t *testing.T) {
 // Each instance gets 100 requests a second, from users who send two a second. The burst is too small for the
 // default mode.
 func TestHybridStaysLocalDuringADeployment(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	scale.SkipUnderRace(t)
 	instances := scale.Pick(10, 20)
@@ -118,6 +120,7 @@ func TestHybridStaysLocalDuringADeployment(t *testing.T) {
 }
 
 func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
+	scale.SkipIfShort(t)
 	checked.Run(t, 1, jatah.Limit{Name: "daily", Rate: jatah.PerDay(60)}, 0, func(cc *checked.Cluster) {
 		startMixed(cc, 3)
 		expect := func(h *checked.Host, key string, want int) {

@@ -64,6 +64,7 @@ func (f *fleet) addInstance(servers int) {
 
 // The fleet grows from fewer instances than the reserve has tokens to more.
 func TestASmallBurstStaysExactWhileTheFleetChanges(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(10), Burst: 20}}
 	inFleet(t, 3, 7, limits, func(f *fleet) {
@@ -86,6 +87,7 @@ func TestASmallBurstStaysExactWhileTheFleetChanges(t *testing.T) {
 
 // While instances are cut off, others get their part of a small reserve. They must not spend it when they return.
 func TestASmallBurstStaysExactAfterInstancesReturn(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	inFleet(t, 3, 10, []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(10)}}, func(f *fleet) {
 		first := *f
@@ -108,6 +110,7 @@ func TestASmallBurstStaysExactAfterInstancesReturn(t *testing.T) {
 
 // An instance that starts during an attack must learn of all the spent keys before it decides the others locally.
 func TestAnInstanceJoinsDuringABotnet(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	scale.SkipUnderRace(t)
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.Per(20, 10*time.Minute)}}
@@ -139,12 +142,13 @@ func TestAnInstanceJoinsDuringABotnet(t *testing.T) {
 // On K nodes, takes of cost c exceed a burst b by at most (K-1)·c - b/2. A cost above b/4 exceeds nothing, and in a
 // window neither does a cost above 1. A bucket repays all of the excess, so an attacker cannot beat the rate.
 func TestModeHybridRepaysItsExcess(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	scale.SkipUnderRace(t)
 	bucket := jatah.Limit{Name: "bucket", Mode: jatah.Hybrid, Rate: jatah.PerSecond(40)}
 	tiny := jatah.Limit{Name: "tiny", Mode: jatah.Hybrid, Rate: jatah.Per(2, 500*time.Millisecond)}
 	window := jatah.Limit{Name: "window", Mode: jatah.Hybrid, Rate: jatah.PerSecond(200), Algorithm: jatah.FixedWindow}
-	inFleet(t, 3, scale.Pick(24, 50), []jatah.Limit{bucket, tiny, window}, func(f *fleet) {
+	inFleet(t, 3, 50, []jatah.Limit{bucket, tiny, window}, func(f *fleet) {
 		others := int64(len(f.Nodes()) - 1)
 		for _, c := range []struct {
 			limit        jatah.Limit
@@ -174,6 +178,7 @@ func TestModeHybridRepaysItsExcess(t *testing.T) {
 
 // A slow quota of 10,000 has a reserve of 500, and a take of more than half of that goes to the owner.
 func TestTheEndOfASlowQuotaInModeHybrid(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	limits := []jatah.Limit{{Name: "api", Mode: jatah.Hybrid, Rate: jatah.Per(10_000, 30*24*time.Hour)}}
 	inFleet(t, 3, 10, limits, func(f *fleet) {
@@ -204,6 +209,7 @@ func TestUsageLeavesWithinATick(t *testing.T) {
 // The daily count is exact, although the short rate determines the allowance. A local decision describes only the
 // short rate, so the owner takes over before the day's balance matters: once it is under two short bursts.
 func TestADailyRateBesideAShortOne(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	for _, algorithm := range scale.Rows(1, jatah.TokenBucket, jatah.FixedWindow) {
 		limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rates: []jatah.Rate{jatah.PerSecond(100), jatah.PerDay(500)}}

@@ -61,6 +61,7 @@ func TestWorkloadsInModeHybrid(t *testing.T) {
 }
 
 func playWorkloads(t *testing.T, mode jatah.Mode, rows []workloadRow) {
+	scale.SkipIfShort(t)
 	scale.SkipUnderRace(t)
 	traces := workload.Generate()
 	for _, row := range rows {
@@ -91,6 +92,7 @@ func packetsByNode(c *testnode.Cluster, size int) []uint64 {
 
 // This counts all packets: heartbeats, leases, Raft and gossip.
 func TestAnIdleClusterIsQuiet(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const seconds = 4

@@ -21,6 +21,7 @@ import (
 
 // Callers offer twice the rate for 20 s, and hang up after 1 s. Their bookings often go to a call that costs more.
 func TestCanceledWaitsOfMixedCostsKeepTheRate(t *testing.T) {
+	scale.SkipIfShort(t)
 	checked.Run(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(cc *checked.Cluster) {
 		cc.Start(3)
 		var all sync.WaitGroup
@@ -106,6 +107,7 @@ func TestAWaitAtTheParentFollowsChangesOfTheChild(t *testing.T) {
 
 // Seven stateless nodes share 100/min while the three stateful ones are replaced. Some of the callers hang up.
 func TestStatelessNodesShareARateThroughADeployment(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const interval = 600 * time.Millisecond
