@@ -10,7 +10,6 @@ import (
 	"mime/multipart"
 	"net/http"
 	"net/http/httptest"
-	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -18,7 +17,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -259,37 +257,6 @@ func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 		l, _ := node.Lookup("api")
 		if st, err := l.Peek(t.Context(), "all"); err != nil || st.Remaining != 1000-6-14-7 {
 			t.Errorf("%d left (%v)", st.Remaining, err)
-		}
-	})
-}
-
-// Memory is much of the middleware's cost. A denial allocates the header values, and an admission also the
-// verdict with a copy of the request. A denial under two limits costs more than an admission, because the shortcut of
-// a take-all never denies.
-func TestAllocationBudget(t *testing.T) {
-	scale.SkipUnderRace(t)
-	budgets := map[string]struct{ allocations, bytes uint64 }{
-		"bare": {0, 16}, "admit": {2, 850}, "parent": {2, 850}, "two-limits": {4, 1300}, "observed": {3, 1800},
-		"deny": {2, 300}, "two-limits-deny": {15, 2900}, "permit": {18, 1800},
-	}
-	synctest.Test(t, func(t *testing.T) { // so that no tick interferes
-		for _, m := range measured(t) {
-			const runs = 500
-			w, r := newGet()
-			var before, after runtime.MemStats
-			for range 2 { // the first round warms up
-				runtime.ReadMemStats(&before)
-				for range runs {
-					clear(w.head)
-					m.h.ServeHTTP(w, r)
-				}
-				runtime.ReadMemStats(&after)
-			}
-			expect.Equal(t, "status of "+m.name, w.status, m.status)
-			count, size := (after.Mallocs-before.Mallocs)/runs, (after.TotalAlloc-before.TotalAlloc)/runs
-			if most := budgets[m.name]; count > most.allocations || size > most.bytes {
-				t.Errorf("%s: got %d allocations of %d bytes, want at most %+v", m.name, count, size, most)
-			}
 		}
 	})
 }

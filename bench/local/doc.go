@@ -1,12 +1,6 @@
-// Package local measures Jatah and other limiters as libraries in one process.
+// Package local has what the Go benchmarks of the modules bench and bench/gubernator share, and the suites that
+// publish their results.
 //
-// # Guarantees
-//
-// All peers get the same keys in the same order. The keys are drawn before the clock starts, and lie next to each other
-// in memory. Only one peer is open at a time, so no peer pays for another's goroutines or garbage. A limit allows
-// either everything or nothing, and any other answer fails the run.
-//
-// # Not guaranteed
-//
-// The peers do not all do the same work. The notes in the report list the differences.
+// All peers get the same sequence of keys. Only one peer is open at a time, so none pays for another's goroutines or
+// garbage. The peers do not all do the same work, and their notes list the differences.
 package local

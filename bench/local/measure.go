@@ -1,140 +1,130 @@
 package local
 
 import (
-	"context"
-	"errors"
 	"fmt"
+	"math/bits"
+	"math/rand/v2"
 	"runtime"
+	"strconv"
 	"sync"
+	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 )
 
-// ErrWrongAnswers means that a peer did not follow its limit, so the measurement is void.
-var ErrWrongAnswers = errors.New("local: a peer answered other than its limit says")
-
-// known opens the peer and shows it the first n keys, each as a new string. Under the limit spent, this uses them up.
-func (p peer) known(ctx context.Context, q quota, n int) (*subject, error) {
-	s, err := p.open(ctx, q, n)
-	if err != nil {
-		return nil, fmt.Errorf("opening %s: %w", p.name, err)
-	}
-	for i := range n {
-		if i%4096 == 0 && ctx.Err() != nil {
-			s.close()
-			return nil, ctx.Err()
-		}
-		if !s.take(keyOf(i)) {
-			s.close()
-			return nil, fmt.Errorf("%w: the first request of %q was denied", ErrWrongAnswers, keyOf(i))
-		}
-		if q == spent {
-			s.take(keyOf(i))
-		}
-	}
-	return s, nil
-}
-
-// cost is the measurement of one turn of a peer.
-type cost struct {
-	ops     int64
-	allowed int64
-	clock   time.Duration
-	cpu     time.Duration // of the whole process, with what the peer does in the background
-	mallocs uint64
-}
-
-// chunk is the number of takes between two looks at the clock.
-const chunk = 1024
-
-// turn takes from the drawn keys for the given time, on the given number of goroutines.
-func (s *subject) turn(d *draws, goroutines int, length time.Duration) (cost, error) {
-	var c cost
+// Measure spreads b.N calls of op over some goroutines, and fails the benchmark if any returns false. The argument of
+// op counts from 0. CPU time and allocations are those of the process, so they include work in the background.
+func Measure(b *testing.B, goroutines int, op func(i int) bool) {
 	var before, after runtime.MemStats
-	results := make([]cost, goroutines)
-	var ready, done sync.WaitGroup
-	begin := make(chan time.Time)
-	for g := range goroutines {
-		ready.Add(1)
-		done.Go(func() {
-			// Each starts elsewhere, or all would touch the same keys at the same time.
-			at := g * (d.mask + 1) / goroutines
-			ready.Done()
-			end := (<-begin).Add(length)
-			for results[g].ops == 0 || time.Now().Before(end) {
-				results[g].allowed += s.some(d, at)
-				results[g].ops += chunk
-				at += chunk
+	var claimed, wrong atomic.Int64
+	var running sync.WaitGroup
+	chunk := b.N/(1000*goroutines) + 1 // large enough to avoid contention, and small enough for all to end together
+	claim := func() int { return int(claimed.Add(int64(chunk))) - chunk }
+	b.ReportAllocs()
+	runtime.ReadMemStats(&before)
+	b.ResetTimer()
+	cpuBefore, _ := servers.OwnCPU() // getrusage fails only for invalid arguments
+	for range goroutines {
+		running.Go(func() {
+			for first := claim(); first < b.N; first = claim() {
+				for i := range min(chunk, b.N-first) {
+					if !op(first + i) {
+						wrong.Add(1)
+					}
+				}
 			}
 		})
 	}
-	ready.Wait()
-	runtime.ReadMemStats(&before)
-	cpu, err := servers.OwnCPU()
-	if err != nil {
-		return c, err
-	}
-	start := time.Now()
-	for range goroutines {
-		begin <- start
-	}
-	done.Wait()
-	c.clock = time.Since(start)
-	used, err := servers.OwnCPU()
-	if err != nil {
-		return c, err
-	}
+	running.Wait()
+	cpuAfter, _ := servers.OwnCPU()
+	b.StopTimer()
 	runtime.ReadMemStats(&after)
-	c.cpu = used - cpu
-	c.mallocs = after.Mallocs - before.Mallocs
-	for _, r := range results {
-		c.ops += r.ops
-		c.allowed += r.allowed
+	if n := wrong.Load(); n > 0 {
+		b.Fatalf("%d of %d results are not what the benchmark is meant to measure", n, b.N)
 	}
-	return c, nil
+	b.ReportMetric(float64(cpuAfter-cpuBefore)/float64(b.N), cpuTime)
+	b.ReportMetric(float64(after.Mallocs-before.Mallocs)/float64(b.N), meanAllocs)
 }
 
-// mostWarm bounds the time for going through the draws before a turn.
-const mostWarm = time.Second
-
-// warm goes through the draws before a turn, so that the processor's caches are filled.
-func (s *subject) warm(ctx context.Context, d *draws) error {
-	end := time.Now().Add(mostWarm)
-	for done := 0; done < d.mask+1 && time.Now().Before(end); done += chunk {
-		s.some(d, done)
-	}
-	return ctx.Err()
-}
-
-// some takes a chunk of drawn keys and counts those allowed. It is the loop that is measured.
-//
-//go:noinline
-func (s *subject) some(d *draws, at int) (allowed int64) {
-	take := s.take
-	for i := at; i < at+chunk; i++ {
-		if take(d.at(i)) {
-			allowed++
+// Takes runs the sub-benchmarks of a take. With -short, it stops at 10,000 keys.
+func Takes(b *testing.B, peers ...Peer) {
+	const million = 1_000_000
+	each := func(name string, q Quota, keys int, run func(Peer, *testing.B, Quota, int)) {
+		for _, p := range peers {
+			if skip := q == spent && p.blocks || testing.Short() && keys > 10_000; !skip {
+				b.Run(p.label()+"/"+name, func(b *testing.B) { run(p, b, q, keys) })
+			}
 		}
 	}
-	return allowed
-}
-
-// expect checks that the peer allowed all requests or none, depending on the limit.
-func (c cost) expect(q quota) error {
-	deniedWrongly := q == ample && c.allowed != c.ops
-	allowedWrongly := q == spent && c.allowed != 0
-	if deniedWrongly || allowedWrongly {
-		return fmt.Errorf("%w: %d of %d allowed, limit %d per %v", ErrWrongAnswers, c.allowed, c.ops, q.tokens, q.per)
+	for _, keys := range []int{1, 10_000, 20_000, 40_000, 100_000, million} {
+		each(fmt.Sprintf("keys=%d/result=allowed", keys), ample, keys, Peer.knownKeys)
 	}
-	return nil
+	each(deniedKey, spent, 1, Peer.knownKeys)
+	each(newKeys, ample, million, Peer.newKeys)
 }
 
-// per is the time for each operation, in nanoseconds.
-func (c cost) per(d time.Duration) float64 { return float64(d) / float64(c.ops) }
+func (p Peer) knownKeys(b *testing.B, q Quota, keys int) {
+	take, stop := p.Open(b, q, keys)
+	defer stop()
+	takeEach(b, take, keys)
+	drawn, want, done := draw(keys), q == ample, 0
+	for start := time.Now(); done <= drawn.mask && time.Since(start) < time.Second; done++ {
+		take(drawn.at(done)) // fills the processor's caches
+	}
+	for _, goroutines := range []int{1, 2} {
+		b.Run(fmt.Sprint("goroutines=", goroutines), func(b *testing.B) {
+			Measure(b, goroutines, func(i int) bool { return take(drawn.at(done+i)) == want })
+			done += b.N // or each run would begin with the keys that the previous one has just used
+		})
+	}
+}
 
-// quietHeap collects until no garbage is left. Objects with finalizers and objects in pools need a second round.
-func quietHeap() {
-	runtime.GC()
-	runtime.GC()
+// newKeys fills a whole limiter in each iteration, because the cost of a new key depends on how many there are.
+func (p Peer) newKeys(b *testing.B, q Quota, keys int) {
+	b.ReportAllocs()
+	for b.Loop() {
+		take, stop := p.Open(b, q, keys)
+		takeEach(b, take, keys)
+		b.StopTimer()
+		stop()
+		b.StartTimer()
+	}
+	b.ReportMetric(float64(b.Elapsed())/float64(b.N*keys), "ns/key")
+}
+
+func takeEach(b *testing.B, take Take, keys int) {
+	for i := range keys {
+		if !take("user:" + strconv.Itoa(i)) {
+			b.Fatalf("the first request of key %d was denied", i)
+		}
+	}
+}
+
+// draws is a repeating sequence of keys. It has no pointers, so it costs the garbage collector nothing.
+type draws struct {
+	text string
+	ends []uint32 // of each key in text; the first is 0
+	mask int      // the number of draws, less one
+}
+
+// draw makes a fixed sequence from the first n keys. The sequence has at least 2n entries.
+func draw(n int) *draws {
+	count := max(1<<bits.Len(uint(2*n-1)), 1<<14)
+	r := rand.New(rand.NewPCG(1, 2))
+	text := make([]byte, 0, count*(len("user:")+len(strconv.Itoa(n))))
+	d := &draws{ends: make([]uint32, 1, count+1), mask: count - 1}
+	for range count {
+		text = strconv.AppendInt(append(text, "user:"...), int64(r.IntN(n)), 10)
+		d.ends = append(d.ends, uint32(len(text)))
+	}
+	d.text = string(text)
+	return d
+}
+
+// at is the i-th key of the sequence.
+func (d *draws) at(i int) string {
+	i &= d.mask
+	return d.text[d.ends[i]:d.ends[i+1]]
 }

@@ -1,7 +1,6 @@
 package local
 
 import (
-	"strings"
 	"testing"
 	"time"
 )
@@ -9,64 +8,19 @@ import (
 // Each peer is set up correctly: a burst of 100 lets exactly 100 requests pass for each key.
 func TestEachPeerAdmitsItsLimit(t *testing.T) {
 	const tokens = 100
-	for _, p := range peers() {
-		t.Run(strings.ReplaceAll(p.name, "/", "_"), func(t *testing.T) {
-			s, err := p.open(t.Context(), quota{tokens, 1000 * time.Hour}, 2)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer s.close()
-			if p.blocks {
-				if !s.take("a") {
-					t.Error("it is said to delay, but denies")
+	for _, p := range Peers() {
+		take, stop := p.Open(t, Quota{tokens, 1000 * time.Hour}, 2)
+		for _, key := range []string{"a", "b"} {
+			for i := range 3 * tokens {
+				if got, want := take(key), i < tokens; got != want {
+					t.Fatalf("%s: take %d of key %s: allowed = %t, want %t", p.Name, i, key, got, want)
 				}
-				return
-			}
-			for _, key := range []string{"a", "b"} {
-				got, spentOn := 0, 0
-				for range 3 * tokens {
-					if s.take(key) {
-						got++
-					} else {
-						spentOn++
-					}
-				}
-				if got != tokens || spentOn != 2*tokens {
-					t.Errorf("key %s: %d of %d admitted, want %d", key, got, 3*tokens, tokens)
+				if p.blocks {
+					break // the next take would wait for hours
 				}
 			}
-		})
-	}
-}
-
-// No peer denies under the ample limit. No peer admits a second request under the spent limit.
-func TestAmpleAndSpent(t *testing.T) {
-	for _, p := range peers() {
-		t.Run(strings.ReplaceAll(p.name, "/", "_"), func(t *testing.T) {
-			s, err := p.known(t.Context(), ample, 3)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer s.close()
-			for i := range 20_000 {
-				if !s.take(keyOf(i % 3)) {
-					t.Fatalf("take %d is denied", i)
-				}
-			}
-			if p.blocks {
-				return
-			}
-			d, err := p.known(t.Context(), spent, 3)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer d.close()
-			for i := range 300 {
-				if i >= 3 && d.take(keyOf(i%3)) {
-					t.Fatalf("take %d is allowed", i)
-				}
-			}
-		})
+		}
+		stop()
 	}
 }
 

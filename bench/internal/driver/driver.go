@@ -7,10 +7,8 @@ import (
 	"time"
 )
 
-// Gubernator opens gubernator as a library, and connects to its servers.
+// Gubernator connects to gubernator's servers.
 type Gubernator interface {
-	// Open starts an instance in this process, with a cache for the given number of keys.
-	Open(ctx context.Context, limit Limit, keys int) (take func(key string) bool, stop func(), err error)
 	// Dial connects to the gRPC address of a server.
 	Dial(addr string) (Client, error)
 }

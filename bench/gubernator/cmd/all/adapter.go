@@ -4,37 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/gubernator-io/gubernator/v2"
-	"github.com/sirupsen/logrus"
-	"google.golang.org/grpc"
 
 	"github.com/jatah-io/jatah/bench/internal/driver"
 )
 
 // adapter implements [driver.Gubernator].
 type adapter struct{}
-
-func (adapter) Open(ctx context.Context, limit driver.Limit, keys int) (func(string) bool, func(), error) {
-	quiet := logrus.New()
-	quiet.SetOutput(io.Discard)
-	// The server never listens, but an instance needs one to register with.
-	g, err := gubernator.NewV1Instance(gubernator.Config{
-		GRPCServers: []*grpc.Server{grpc.NewServer()}, CacheSize: max(2*keys, 50_000), Logger: quiet,
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	g.SetPeers([]gubernator.PeerInfo{{GRPCAddress: "127.0.0.1:1051", IsOwner: true}})
-	take := func(key string) bool {
-		res, err := g.GetRateLimits(ctx, &gubernator.GetRateLimitsReq{Requests: []*gubernator.RateLimitReq{
-			{Name: limit.Name, UniqueKey: key, Hits: 1, Limit: limit.Tokens, Duration: limit.Per.Milliseconds()},
-		}})
-		return err == nil && res.Responses[0].Error == "" && res.Responses[0].Status == gubernator.Status_UNDER_LIMIT
-	}
-	return take, func() { _ = g.Close() }, nil
-}
 
 func (adapter) Dial(addr string) (driver.Client, error) {
 	c, err := gubernator.DialV1Server(addr, nil)

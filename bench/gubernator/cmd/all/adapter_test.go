@@ -2,29 +2,11 @@ package main
 
 import (
 	"testing"
-	"time"
 
 	"github.com/jatah-io/jatah/bench/distributed"
-	"github.com/jatah-io/jatah/bench/internal/driver"
 	"github.com/jatah-io/jatah/bench/local"
 	"github.com/jatah-io/jatah/bench/report"
 )
-
-func TestLibraryAdmitsItsLimit(t *testing.T) {
-	const tokens = 100
-	take, stop, err := adapter{}.Open(t.Context(), driver.Limit{Name: "test", Tokens: tokens, Per: time.Hour}, 2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stop()
-	for _, key := range []string{"a", "b"} {
-		for i := range 3 * tokens {
-			if got, want := take(key), i < tokens; got != want {
-				t.Fatalf("take %d of key %s: allowed = %t, want %t", i, key, got, want)
-			}
-		}
-	}
-}
 
 func TestSuitesMeasureGubernator(t *testing.T) {
 	if testing.Short() {
@@ -36,7 +18,7 @@ func TestSuitesMeasureGubernator(t *testing.T) {
 		name, unit string
 		peers      []string
 	}{
-		{local.Suite(), "hot1/seq", "ns/op", []string{"gubernator"}},
+		{local.Suite(), "keys=1/result=allowed/goroutines=1", "ns/op", []string{"gubernator"}},
 		{distributed.Speed(), "decisions callers=64", "decisions/s", behaviors},
 	} {
 		t.Run(c.suite.Name, func(t *testing.T) {

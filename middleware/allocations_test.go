@@ -3,9 +3,13 @@ package middleware_test
 import (
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"testing"
+	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -20,7 +24,7 @@ func (r *reply) Header() http.Header         { return r.head }
 func (r *reply) WriteHeader(status int)      { r.status = status }
 func (r *reply) Write(b []byte) (int, error) { return len(b), nil }
 
-// measured are the handlers of BenchmarkMiddleware, each with the status that it answers.
+// measured are the handlers of TestAllocationBudget, each with the status that it answers.
 func measured(tb testing.TB) (all []struct {
 	name   string
 	status int
@@ -71,20 +75,33 @@ func newGet() (*reply, *http.Request) {
 	return &reply{head: http.Header{}}, r
 }
 
-// BenchmarkMiddleware compares the middleware with an empty handler.
-func BenchmarkMiddleware(b *testing.B) {
-	for _, m := range measured(b) {
-		b.Run(m.name, func(b *testing.B) {
-			w, r := newGet()
-			m.h.ServeHTTP(w, r) // uses up the limit of those that are to be denied
-			b.ReportAllocs()
-			for b.Loop() {
-				clear(w.head)
-				m.h.ServeHTTP(w, r)
-			}
-			if w.status != m.status {
-				b.Fatalf("status %d, want %d", w.status, m.status)
-			}
-		})
+// Memory is much of the middleware's cost. A denial allocates the header values, and an admission also the
+// verdict with a copy of the request. A denial under two limits costs more than an admission, because the shortcut of
+// a take-all never denies.
+func TestAllocationBudget(t *testing.T) {
+	scale.SkipUnderRace(t)
+	budgets := map[string]struct{ allocations, bytes uint64 }{
+		"bare": {0, 16}, "admit": {2, 850}, "parent": {2, 850}, "two-limits": {4, 1300}, "observed": {3, 1800},
+		"deny": {2, 300}, "two-limits-deny": {15, 2900}, "permit": {18, 1800},
 	}
+	synctest.Test(t, func(t *testing.T) { // so that no tick interferes
+		for _, m := range measured(t) {
+			const runs = 500
+			w, r := newGet()
+			var before, after runtime.MemStats
+			for range 2 { // the first round warms up
+				runtime.ReadMemStats(&before)
+				for range runs {
+					clear(w.head)
+					m.h.ServeHTTP(w, r)
+				}
+				runtime.ReadMemStats(&after)
+			}
+			expect.Equal(t, "status of "+m.name, w.status, m.status)
+			count, size := (after.Mallocs-before.Mallocs)/runs, (after.TotalAlloc-before.TotalAlloc)/runs
+			if most := budgets[m.name]; count > most.allocations || size > most.bytes {
+				t.Errorf("%s: got %d allocations of %d bytes, want at most %+v", m.name, count, size, most)
+			}
+		}
+	})
 }

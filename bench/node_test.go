@@ -1,0 +1,96 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bench/local"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// BenchmarkCall has the less common calls and results, on a node alone.
+func BenchmarkCall(b *testing.B) {
+	ctx, cancel := context.WithTimeout(b.Context(), time.Hour)
+	defer cancel()
+	run := func(name string, rate jatah.Rate, spent int64, call func(*jatah.Limiter) bool) {
+		b.Run(name, func(b *testing.B) {
+			_, l := start(b, 1, jatah.Config{}, jatah.Limit{Name: "api", Rate: rate})
+			l.Take(ctx, "user", spent)
+			local.Measure(b, 1, func(int) bool { return call(l) })
+		})
+	}
+	ample, once := jatah.PerDay(1e12), jatah.PerDay(1)
+	run("call=Wait/result=allowed", ample, 1, func(l *jatah.Limiter) bool {
+		return l.Wait(ctx, "user", 1).OK
+	})
+	run("call=Wait/result=deadline", once, 1, func(l *jatah.Limiter) bool {
+		return errors.Is(l.Wait(ctx, "user", 1).Err, jatah.ErrDeadline)
+	})
+	run("call=With/result=ok", once, 1, func(l *jatah.Limiter) bool {
+		_, err := l.With(jatah.Plan{Rate: jatah.PerDay(20_000)})
+		return err == nil
+	})
+	run("call=Take/result=near_limit", ample, ample.Count/10*9, func(l *jatah.Limiter) bool {
+		d := l.Take(ctx, "user", 1)
+		return d.OK && d.Remaining < ample.Count/5
+	})
+}
+
+// BenchmarkFlood is a request for a new key while the table of keys is full.
+func BenchmarkFlood(b *testing.B) {
+	keys := make([]string, 1<<20)
+	for i := range keys {
+		keys[i] = fmt.Sprint("user:", i)
+	}
+	known, flood := keys[:1000], keys[1000:]
+	for _, overflow := range []jatah.Overflow{jatah.OverflowDeny, jatah.OverflowAllow} {
+		b.Run("overflow="+string(overflow), func(b *testing.B) {
+			ctx, cfg := b.Context(), jatah.Config{MaxKeys: len(known), Overflow: overflow}
+			_, l := start(b, 1, cfg, jatah.Limit{Name: "api", Rate: jatah.PerDay(10)})
+			for _, key := range known {
+				l.Take(ctx, key, 5)
+			}
+			local.Measure(b, 1, func(i int) bool {
+				d := l.Take(ctx, flood[i%len(flood)], 1)
+				if overflow == jatah.OverflowAllow {
+					return d.Source == jatah.SourceAllow
+				}
+				return errors.Is(d.Err, jatah.ErrOverflow)
+			})
+		})
+	}
+}
+
+// BenchmarkMemory fills a node alone with a million keys, and reports what a key needs beyond its own 13 bytes: on
+// the heap, and by the count that Config.MaxMemory bounds. The suite capacity measures a cluster.
+func BenchmarkMemory(b *testing.B) {
+	const keys = 1_000_000
+	heap := func() float64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC() // pools take two collections to empty
+		runtime.ReadMemStats(&m)
+		return float64(m.HeapAlloc)
+	}
+	for _, algorithm := range []jatah.Algorithm{jatah.TokenBucket, jatah.SlidingWindow} {
+		b.Run(fmt.Sprint("algorithm=", algorithm), func(b *testing.B) {
+			for b.Loop() {
+				before, node := heap(), testnode.Start(b, jatah.Config{MaxKeys: 2 * keys})
+				l := testnode.Limit(b, node, jatah.Limit{Name: "api", Rate: jatah.PerDay(100), Algorithm: algorithm})
+				for i := range keys {
+					if d := l.Take(b.Context(), fmt.Sprintf("user:%08d", i), 50); !d.OK {
+						b.Fatal(d)
+					}
+				}
+				b.ReportMetric((heap()-before)/keys-13, "heap-B/key")
+				b.ReportMetric(float64(node.Inspect().Stats().Memory.Used)/keys-13, "counted-B/key")
+				_ = node.Close()
+			}
+		})
+	}
+}
