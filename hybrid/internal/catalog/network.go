@@ -13,8 +13,14 @@ import (
 //
 // A table is immutable: an update copies the nodes on one path, and shares all others.
 type networkTable struct {
-	tree    *bart.Table[*networkEntries]
+	tree    any    // see treeOf
 	version uint64 // one more than that of the table from which it was made
+}
+
+// treeOf returns the tree of a table. If a field or a method named its type, Go would compile bart again in every
+// package that uses a node, as package lazymap explains.
+func treeOf(t *networkTable) *bart.Table[*networkEntries] {
+	return t.tree.(*bart.Table[*networkEntries])
 }
 
 // networkEntries has the entries of one network. At least one of them is not nil.
@@ -34,7 +40,7 @@ func (t *networkTable) with(network netip.Prefix, o *spec.Override, e *entry) (n
 		t = &networkTable{tree: new(bart.Table[*networkEntries])}
 	}
 	entries := &networkEntries{bits: network.Bits()}
-	if before, ok := t.tree.Get(network); ok {
+	if before, ok := treeOf(t).Get(network); ok {
 		entries.block, entries.other = before.block, before.other
 	}
 	if o.Block {
@@ -44,8 +50,8 @@ func (t *networkTable) with(network netip.Prefix, o *spec.Override, e *entry) (n
 	}
 	next = &networkTable{version: t.version + 1}
 	if entries.block != nil || entries.other != nil {
-		next.tree = t.tree.InsertPersist(network, entries)
-	} else if next.tree = t.tree.DeletePersist(network); next.tree.Size() == 0 {
+		next.tree = treeOf(t).InsertPersist(network, entries)
+	} else if next.tree = treeOf(t).DeletePersist(network); treeOf(next).Size() == 0 {
 		return nil, old
 	}
 	return next, old
@@ -58,7 +64,7 @@ func (t *networkTable) find(inner netip.Prefix, now int64, accept filter) *entry
 		return nil
 	}
 	// The longest prefix nearly always decides, and a lookup is several times as fast as a search.
-	longest, _ := t.tree.Lookup(inner.Addr())
+	longest, _ := treeOf(t).Lookup(inner.Addr())
 	switch {
 	case longest == nil:
 		return nil
@@ -77,7 +83,7 @@ func (t *networkTable) find(inner netip.Prefix, now int64, accept filter) *entry
 func (t *networkTable) search(inner netip.Prefix, now int64, accept filter) (winner *entry) {
 	var longest *networkEntries
 	hasBlock, found := false, 0
-	for _, entries := range t.tree.Supernets(inner) {
+	for _, entries := range treeOf(t).Supernets(inner) {
 		if found++; found == 1 {
 			longest = entries
 		}
@@ -109,7 +115,7 @@ func (t *networkTable) appendLists(lists []entryList) []entryList {
 	if t == nil {
 		return lists
 	}
-	for _, entries := range t.tree.All() {
+	for _, entries := range treeOf(t).All() {
 		for _, e := range []*entry{entries.block, entries.other} {
 			if e != nil {
 				lists = append(lists, entryList{e})
