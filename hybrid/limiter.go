@@ -52,7 +52,7 @@ type family struct {
 	scan        prefixScan
 	waitHistory waitHistory
 
-	waiters waiting.Set[booking]
+	waiters waiting.Set
 	waits   atomic.Pointer[waitEnd] // nil until a call of Wait blocks under this definition of the name
 }
 

@@ -86,7 +86,7 @@ type waitCall struct {
 	key     string
 	arrived int64
 	origin  *waitCall // the same call at the limit that the caller has named
-	queue   *waiting.Queue[booking]
+	queue   *waiting.Queue
 	waits   context.Context // as of the arrival, so that a short removal ends the call too
 
 	deniedAt *waitCall // of the origin: where the call has been found unable to pass
@@ -154,10 +154,10 @@ func (c *waitCall) run(ctx context.Context) Decision {
 		return c.deny(Decision{RetryAfter: bucket.Never}, ErrImpossible)
 	}
 	var turn int64
-	if c.queue, turn = l.waiters.Join(l, c.key, &c.Waiter); c.queue == nil {
+	if c.queue, turn = l.waiters.Join(l, c.key, &c.Waiter, func() any { return new(booking) }); c.queue == nil {
 		return c.tooLate(Decision{}, turn)
 	}
-	b := &c.queue.Booking
+	b := c.booking()
 	defer c.queue.Leave(&c.Waiter, func() time.Duration { return b.release(ctx) })
 	c.sleep(ctx, bucket.Never, c.Wake)
 	for {
@@ -185,11 +185,13 @@ func (c *waitCall) run(ctx context.Context) Decision {
 	}
 }
 
+func (c *waitCall) booking() *booking { return c.queue.Booking.(*booking) }
+
 func (c *waitCall) blocked() bool { return !c.limit.Current().DryRun && c.limit.BlockedFor(c.key) > 0 }
 
 // awaitTokens blocks the head until the booking has its tokens and they are due. The result matters only with an error.
 func (c *waitCall) awaitTokens(ctx context.Context) Decision {
-	b, e := &c.queue.Booking, c.limit.e
+	b, e := c.booking(), c.limit.e
 	last := Decision{Mode: c.limit.Current().Mode}
 	horizon := batchTime
 	for slept := false; ; {
@@ -235,7 +237,7 @@ func (c *waitCall) awaitTokens(ctx context.Context) Decision {
 // book replaces the booking by the next take of the queue. It includes the waiters behind the head whose tokens the key
 // has, or refills within horizon.
 func (c *waitCall) book(ctx context.Context, horizon time.Duration) {
-	b := &c.queue.Booking
+	b := c.booking()
 	remaining := b.take.result.Remaining
 	b.release(ctx)
 	rest, now := *b, c.limit.e.Now()

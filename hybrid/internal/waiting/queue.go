@@ -21,16 +21,18 @@ const NoDeadline = math.MaxInt64
 func Add(t int64, d time.Duration) int64 { return t + min(int64(d), NoDeadline-t) }
 
 // Set holds the queues of one limit, under all its quotas. The zero value is empty, and is safe for concurrent use.
-type Set[B any] struct {
-	mu    sync.Mutex                       // serializes writes to byKey
-	byKey lazymap.Map[string, []*Queue[B]] // one queue per quota; the slices are immutable
+type Set struct {
+	mu    sync.Mutex                    // serializes writes to byKey
+	byKey lazymap.Map[string, []*Queue] // one queue per quota; the slices are immutable
 }
 
 // Queue holds the waiters of one key. It exists while it has any, or a booking that the next one may inherit.
-type Queue[B any] struct {
-	Booking B // only the head may use it
+type Queue struct {
+	// Only the head may use the booking. With a type parameter for it, Go would compile the queue and its map again in
+	// every package that uses a node, as package lazymap explains.
+	Booking any
 
-	set   *Set[B]
+	set   *Set
 	quota any
 	key   string
 
@@ -58,10 +60,10 @@ func (w *Waiter) weight() int64 { return min(w.Cost, 1<<40) }
 func waiterOf(e *list.Element) *Waiter { return e.Value.(*Waiter) }
 
 // Len returns the number of keys that have a queue.
-func (s *Set[B]) Len() int { return lazymap.Len(&s.byKey) }
+func (s *Set) Len() int { return lazymap.Len(&s.byKey) }
 
 // Find returns the queue of a key, or nil. The quota may be any comparable value.
-func (s *Set[B]) Find(quota any, key string) *Queue[B] {
+func (s *Set) Find(quota any, key string) *Queue {
 	queues, _ := lazymap.Load(&s.byKey, key)
 	for _, q := range queues {
 		if q.quota == quota {
@@ -72,7 +74,7 @@ func (s *Set[B]) Find(quota any, key string) *Queue[B] {
 }
 
 // Wake signals the heads of a key's queues. Call it when the key has regained tokens.
-func (s *Set[B]) Wake(key string) {
+func (s *Set) Wake(key string) {
 	queues, _ := lazymap.Load(&s.byKey, key)
 	for _, q := range queues {
 		q.mu.Lock()
@@ -82,17 +84,20 @@ func (s *Set[B]) Wake(key string) {
 }
 
 // Redefined signals the head of each queue. Call it when the limit or its overrides have changed.
-func (s *Set[B]) Redefined() {
+func (s *Set) Redefined() {
 	for key := range lazymap.All(&s.byKey) {
 		s.Wake(key)
 	}
 }
 
 // Join appends a waiter to the queue of a key. If the waiter cannot meet its deadline, Join instead returns nil and the
-// earliest time of its turn.
-func (s *Set[B]) Join(quota any, key string, w *Waiter) (q *Queue[B], turn int64) {
+// earliest time of its turn. A new queue gets its Booking from newBooking.
+func (s *Set) Join(quota any, key string, w *Waiter, newBooking func() any) (q *Queue, turn int64) {
 	q = s.lockQueue(quota, key)
 	defer q.mu.Unlock()
+	if q.Booking == nil {
+		q.Booking = newBooking()
+	}
 	if q.headAt != 0 {
 		behindHead := q.tokens - waiterOf(q.waiters.Front()).weight() + w.weight()
 		turn = Add(q.headAt, time.Duration(min(float64(behindHead)*q.interval, NoDeadline/2)))
@@ -110,7 +115,7 @@ func (s *Set[B]) Join(quota any, key string, w *Waiter) (q *Queue[B], turn int64
 }
 
 // lockQueue returns the queue of a key with its mutex locked.
-func (s *Set[B]) lockQueue(quota any, key string) *Queue[B] {
+func (s *Set) lockQueue(quota any, key string) *Queue {
 	for {
 		q := s.Find(quota, key)
 		if q == nil {
@@ -124,20 +129,20 @@ func (s *Set[B]) lockQueue(quota any, key string) *Queue[B] {
 	}
 }
 
-func (s *Set[B]) create(quota any, key string) *Queue[B] {
+func (s *Set) create(quota any, key string) *Queue {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if q := s.Find(quota, key); q != nil {
 		return q
 	}
-	q := &Queue[B]{set: s, quota: quota, key: key}
+	q := &Queue{set: s, quota: quota, key: key}
 	queues, _ := lazymap.Load(&s.byKey, key)
 	lazymap.Store(&s.byKey, key, append(slices.Clip(queues), q))
 	return q
 }
 
 // deleteIfEmpty removes the queue from its set, unless it has waiters.
-func (q *Queue[B]) deleteIfEmpty() {
+func (q *Queue) deleteIfEmpty() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.deleted || q.waiters.Len() > 0 {
@@ -156,7 +161,7 @@ func (q *Queue[B]) deleteIfEmpty() {
 	lazymap.Store(&s.byKey, q.key, slices.Concat(queues[:i], queues[i+1:]))
 }
 
-func (q *Queue[B]) wakeHead() {
+func (q *Queue) wakeHead() {
 	q.headAt = 0
 	if head := q.waiters.Front(); head != nil {
 		select {
@@ -168,7 +173,7 @@ func (q *Queue[B]) wakeHead() {
 
 // Batch returns the cost of the head, and of as many waiters behind it as fit into most tokens. The booking is of use
 // until the deadline, if not to them, then to the last waiter.
-func (q *Queue[B]) Batch(most int64) (tokens, deadline int64) {
+func (q *Queue) Batch(most int64) (tokens, deadline int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	deadline = waiterOf(q.waiters.Back()).Deadline
@@ -184,7 +189,7 @@ func (q *Queue[B]) Batch(most int64) (tokens, deadline int64) {
 }
 
 // Expect tells Join when the head departs, and how many nanoseconds each token behind it needs at least.
-func (q *Queue[B]) Expect(headAt int64, interval float64) {
+func (q *Queue) Expect(headAt int64, interval float64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.headAt, q.interval = headAt, interval
@@ -192,7 +197,7 @@ func (q *Queue[B]) Expect(headAt int64, interval float64) {
 
 // Leave takes a waiter out of the queue. If it was the head, the next waiter inherits the booking. If there is none,
 // Leave first calls release, which may block, and keeps the empty queue for the time that it returns.
-func (q *Queue[B]) Leave(w *Waiter, release func() (keep time.Duration)) {
+func (q *Queue) Leave(w *Waiter, release func() (keep time.Duration)) {
 	q.mu.Lock()
 	if q.waiters.Len() == 1 {
 		q.headAt = 0
