@@ -18,6 +18,7 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func withFallback(c *client.Client, f client.Fallback) http.Handler {
@@ -80,6 +81,7 @@ func TestOneRequestAtATimeWaitsForSilentNodes(t *testing.T) {
 
 // The node is healthy and denies everything, but the flood fills the queue, and most takes time out in it.
 func TestAFloodDoesNotSelectTheFallback(t *testing.T) {
+	scale.SkipIfSmall(t)
 	synctest.Test(t, func(t *testing.T) {
 		denial := strings.Replace(allowed, "true", "false", 1)
 		c := clientOver(t, direct(func(w http.ResponseWriter, r *http.Request) {
@@ -120,6 +122,7 @@ func TestAFloodDoesNotSelectTheFallback(t *testing.T) {
 
 // Takes arrive faster than the requests can carry them. Those that are sent, and so charged, must get their answer.
 func TestASteadyBacklog(t *testing.T) {
+	scale.SkipIfSmall(t)
 	var sent atomic.Int64
 	denial := strings.Replace(allowed, "true", "false", 1)
 	healthy := func(_ *http.Request, takes int) (string, error) {
@@ -193,6 +196,7 @@ func TestALackOfFileDescriptorsIsNoOutage(t *testing.T) {
 }
 
 func TestLocalLimit(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		h := withFallback(clientOver(t, direct(says(502, ""))), client.LocalLimit(0.5, 3))
 		expect.Equal(t, "at once", statuses(h, 5, "GET /", "User", "a"), map[int]int{200: 3, 429: 2})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // net/http reads the environment once and exempts loopback, so a request could not show this.
@@ -66,6 +67,7 @@ func TestATableIsBounded(t *testing.T) {
 }
 
 func TestAWaitQueueEndsWithItsBooking(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, err := New(Config{Addrs: []string{"n1"}, HTTP: &http.Client{Transport: delaysAMinute{}}})
 		if err != nil {

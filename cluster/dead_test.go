@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/internal/transport"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestWhatProvesADeath(t *testing.T) {
@@ -80,6 +81,7 @@ func TestFalseProofOfDeathIsRevoked(t *testing.T) {
 }
 
 func TestRestartedSeedWithoutJoinIsFound(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, away := range []time.Duration{0, time.Second, 10 * time.Second, 5 * time.Minute} {
 		inBubble(t, func(t *testing.T, w *world) {
 			n1, n2, n3 := w.three()

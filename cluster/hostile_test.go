@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/register"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -164,6 +165,7 @@ func (h *hostileWorld) interceptLeave() []byte {
 // Changed and truncated datagrams are counted and have no effect. The same holds for datagrams with another secret or
 // cluster name.
 func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
+	scale.SkipIfShort(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)
 		h.sendTraffic(1)

@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
@@ -63,6 +64,7 @@ func (n *node) mustEcho(t *testing.T, to string) {
 }
 
 func TestAFailedLinkIsRelayedUntilItHeals(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	for name, cuts := range map[string][][2]int{
 		"requests":  {{1, 2}},

@@ -3,11 +3,14 @@ package cluster
 import (
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // An attacker replays the packets of a dead process after memberlist has forgotten it. The process may count as a
 // member only until the nodes detect that it is unresponsive.
 func TestReplaysOfAProcessThatIsGone(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)

@@ -177,6 +177,7 @@ func TestRegisterReplicatesThroughAThirdNode(t *testing.T) {
 // All nodes write at random while messages are lost, duplicated and delayed. Nodes are partitioned, crash, and restart
 // from disk. After a quiet period, all registers are equal and hold the last write that had time to replicate.
 func TestRegistersAgreeAfterRandomSchedules(t *testing.T) {
+	scale.SkipIfShort(t)
 	scale.SkipUnderRace(t)
 	scale.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {

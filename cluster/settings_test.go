@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // Another build may have other constants in package ring.
@@ -155,6 +156,7 @@ func (d *fakeDNS) LookupSRV(_ context.Context, service, proto, name string) (str
 }
 
 func TestSeedsFromDNS(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, join := range []string{"nodes.example:7946", "dns+srv://_jatah._tcp.example"} {
 		t.Run(join, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {

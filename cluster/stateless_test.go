@@ -18,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
@@ -304,6 +305,7 @@ func TestWritesOfAStatelessNodeReachAll(t *testing.T) {
 
 // A stream on real sockets leaves the connection pool, which would count all its input as memory and evict it.
 func TestStreamsOnLoopbackAreExemptFromTheBoundsOnOutsiders(t *testing.T) {
+	scale.SkipIfShort(t)
 	pool := connections.New(connections.Config{MaxMemory: 1, Logger: quiet()})
 	server, err := Start(connections.NewContext(t.Context(), pool),
 		Config{Name: "n1", Bind: "127.0.0.1:0", Logger: quiet()}, echo())

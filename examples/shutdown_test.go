@@ -24,6 +24,9 @@ import (
 )
 
 func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds and starts a program")
+	}
 	bin := t.TempDir()
 	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", bin, "./embed")
 	if out, err := build.CombinedOutput(); err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
@@ -49,6 +50,7 @@ func exchangeOn(c net.Conn, request string) string {
 }
 
 func TestUnfinishedRequestsShareOneBound(t *testing.T) {
+	scale.SkipIfShort(t)
 	const start = "POST /v1/batch HTTP/1.1\r\nHost: x\r\n"
 	fields := strings.Repeat("abc:\r\n", 9000)
 	for what, request := range map[string]string{

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -66,6 +67,7 @@ func TestHugeChargesDoNotFillTheMemoryForEver(t *testing.T) {
 }
 
 func TestManyLimitsStayCheap(t *testing.T) {
+	scale.SkipIfShort(t)
 	heap := func() int64 {
 		var m runtime.MemStats
 		for range 3 {

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -179,6 +180,7 @@ func TestRepeatedStallsCountNoTokenTwice(t *testing.T) {
 // The owner has admitted two takes, but its answers are slow. Later it is the acting owner for a third, as in a join.
 // Its bucket begins with the record, so the first two takes must not count there a second time.
 func TestSlowAnswersCountNoTokenTwice(t *testing.T) {
+	scale.SkipIfShort(t)
 	for offset := int64(0); offset < tick; offset += 5 * ms { // the owner's heartbeat comes at any time of the wait
 		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
 		w.sleep(offset)
@@ -198,7 +200,7 @@ func TestSlowAnswersCountNoTokenTwice(t *testing.T) {
 // An owner wakes from a pause, and begins a take before it learns that the key has moved. The new owner counts the
 // take, but its answer is slow.
 func TestATakeThatFollowsItsKeyCountsOnce(t *testing.T) {
-	for pause := 400 * ms; pause < 1500*ms; pause += 50 * ms {
+	for pause := 400 * ms; pause < 1500*ms; pause += scale.Pick(250*ms, 50*ms) {
 		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
 		o := w.owner("k")
 		w.pause(pause, o)
@@ -211,6 +213,7 @@ func TestATakeThatFollowsItsKeyCountsOnce(t *testing.T) {
 
 // A take follows its key to the successor of a crashed owner, and times out on its way there.
 func TestATakeThatTimesOutAtANewOwnerHoldsNoTokens(t *testing.T) {
+	scale.SkipIfShort(t)
 	for offset := int64(0); offset < 4*tick; offset += 20 * ms { // the successor takes over at any time of the wait
 		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
 		o, successor, third := w.roles("k")
@@ -356,6 +359,7 @@ func TestAnOutageThatIsNoticedLateBringsNoSecondBucket(t *testing.T) {
 
 // The minority of a network partition has the backup. Its nodes lose their leases, even if they do not miss the owner.
 func TestANodeLongWithoutLeaseUsesNoActingOwner(t *testing.T) {
+	scale.SkipIfSmall(t)
 	w, _, home, key := idleWorld(t)
 	_, backup, _ := w.roles(key)
 	leader := w.named(home.e.Info().Leader)

@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // A network partition holds up syncs and forwarded requests until the owners have dropped the sender. In about one
 // world in three, such a message then overtakes the sender's first heartbeat.
 func TestUsageDelayedByANetworkPartitionKeepsItsTime(t *testing.T) {
-	for i := range uint64(10) {
+	for i := range scale.Pick[uint64](2, 10) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) { delayUsage(t, i) })
 	}
 }

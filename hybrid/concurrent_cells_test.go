@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -97,6 +98,7 @@ func TestACrowdOfQuietKeysLeavesTheCellsToHotOnes(t *testing.T) {
 
 // Cells pay off for busy keys, so those keep theirs even in a crowd.
 func TestACrowdOfBusyKeysKeepsItsCells(t *testing.T) {
+	scale.SkipIfSmall(t)
 	const keys = 20_000
 	synctest.Test(t, func(t *testing.T) {
 		l := racing(t, 1, Config{}, Spec{Name: "api", Rate: bucket.Per(100, time.Hour), Burst: 1000})[0]

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -165,6 +166,7 @@ func TestADenialEndsWithItsOwner(t *testing.T) {
 }
 
 func TestAFloodGetsALongerPauseAndItsWholeRate(t *testing.T) {
+	scale.SkipIfShort(t)
 	for rule, c := range map[string]struct {
 		perMinute int
 		longest   time.Duration
@@ -186,6 +188,7 @@ func TestAFloodGetsALongerPauseAndItsWholeRate(t *testing.T) {
 }
 
 func TestADearRequestGetsItsOwnWaitAfterCheapDenials(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, rule := range []string{"100/m,algorithm=sliding_window", "100/m,algorithm=sliding_log", "100/m+1000/h"} {
 		t.Run(rule, func(t *testing.T) {
 			_, a, _ := threeUsers(t, ruledBy(rule))
@@ -207,6 +210,7 @@ func TestADearRequestGetsItsOwnWaitAfterCheapDenials(t *testing.T) {
 }
 
 func TestAFloodOfManyCostsIsDeniedLocally(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, algorithm := range []string{"sliding_window", "fixed_window"} {
 		for name, cost := range map[string]func(i int64) int64{
 			"three costs": func(i int64) int64 { return []int64{1, 5, 50}[i%3] },
@@ -234,6 +238,7 @@ func TestAKeyThatIsMostlyAllowedGetsShortPauses(t *testing.T) {
 }
 
 func TestAPauseEndsWithAnAnchoredWindow(t *testing.T) {
+	scale.SkipIfShort(t)
 	_, a, _ := threeUsers(t, limitOf("anchored_window", 10, 181*time.Second))
 	a.passes(10)
 	allowed, _ := a.flood(181*sec + 2*tick)

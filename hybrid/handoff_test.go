@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // changes are applied to a usedWorld of three nodes. x owns the first key.
@@ -98,6 +99,7 @@ func keepsBalances(t testing.TB, s Spec, change func(*world, *simNode)) {
 }
 
 func TestChangesOfOwnerKeepEveryBalance(t *testing.T) {
+	scale.SkipIfShort(t)
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
 			eachQuota(t, func(t *testing.T, s Spec) { keepsBalances(t, s, change) })
@@ -108,6 +110,7 @@ func TestChangesOfOwnerKeepEveryBalance(t *testing.T) {
 
 // A grant is neither lost nor counted twice while its holder lives.
 func TestChangesOfOwnerKeepGrants(t *testing.T) {
+	scale.SkipIfShort(t)
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
 			keepsBalances(t, grantQuota(), func(w *world, x *simNode) {

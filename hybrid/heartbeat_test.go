@@ -13,6 +13,7 @@ import (
 // idleWorld is a cluster in which a turn of heartbeats takes 3 s. Neither the forwarding node nor the owner leads,
 // so a network partition between them costs no lease.
 func idleWorld(t *testing.T) (w *world, asker, home *simNode, key string) {
+	scale.SkipIfShort(t)
 	w = newWorld(t, scenarioSeed, 31, inMode(slow(100), Strict, FallbackShare), 20).start(31)
 	w.sleep(2 * sec)
 	leader := w.named(w.nodes[0].e.Info().Leader)
@@ -46,6 +47,7 @@ func (w *world) heartbeatsIn(ticks int64, a, b *simNode) (count int64) {
 
 // Up to five nodes send each other a heartbeat in each tick. In a larger cluster, each sends one and responds to one.
 func TestMessagesAtRest(t *testing.T) {
+	scale.SkipIfShort(t)
 	for nodes, perTick := range map[int]int{3: 2, 5: 4, 6: 2, 10: 2, scale.Pick(15, 40): 2} {
 		w := quiet(t, nodes, 0, slow(1))
 		w.sleep(3 * sec)
@@ -59,6 +61,7 @@ func TestMessagesAtRest(t *testing.T) {
 
 // A network partition between idle peers shows within a turn.
 func TestAnIdlePeerIsResponsiveUntilItsLinkFails(t *testing.T) {
+	scale.SkipIfSmall(t)
 	w, asker, home, _ := idleWorld(t)
 	var longest time.Duration
 	for range 200 {
@@ -89,6 +92,7 @@ func TestAPeerInUseGetsAHeartbeatInEachTick(t *testing.T) {
 
 // The backup's state file covers the time up to a second before its last contact with the owner.
 func TestABackupKeepsContactAfterTheLastChange(t *testing.T) {
+	scale.SkipIfShort(t)
 	w, _, home, key := idleWorld(t)
 	_, backup, _ := w.roles(key)
 	home.user(key).passes(1)
@@ -100,6 +104,7 @@ func TestABackupKeepsContactAfterTheLastChange(t *testing.T) {
 
 // The owner keeps its lease, so only heartbeats can reveal the network partition.
 func TestRequestsStopWaitingForAnUnreachableIdlePeer(t *testing.T) {
+	scale.SkipIfSmall(t)
 	w, asker, home, key := idleWorld(t)
 	w.poll(4*sec, "a long pause of heartbeats", func() bool { return asker.sees(home).SinceContact > time.Second })
 	w.sever(asker, home)
@@ -120,6 +125,7 @@ func TestRequestsStopWaitingForAnUnreachableIdlePeer(t *testing.T) {
 
 // Gossip says nothing here. The membership view tells each node whom to check.
 func TestAllNodesSeeADeadIdlePeerWithinASecondAndAHalf(t *testing.T) {
+	scale.SkipIfSmall(t)
 	w, _, home, _ := idleWorld(t)
 	w.isolate(home)
 	w.sleep(15 * tick)
@@ -132,6 +138,7 @@ func TestAllNodesSeeADeadIdlePeerWithinASecondAndAHalf(t *testing.T) {
 
 // Nobody forwards to a peer without a lease. So it must stay watched, or requests would avoid it until its next turn.
 func TestAnIdlePeerIsUsedAsSoonAsItsLeaseIsBack(t *testing.T) {
+	scale.SkipIfSmall(t)
 	w, asker, home, _ := idleWorld(t)
 	for _, n := range w.nodes {
 		n.leaseDelay = 600 * ms // no response from the leader arrives in time
@@ -154,6 +161,7 @@ func TestAnIdlePeerIsUsedAsSoonAsItsLeaseIsBack(t *testing.T) {
 }
 
 func TestANewPeerIsMeasuredAtOnce(t *testing.T) {
+	scale.SkipIfShort(t)
 	w := quiet(t, 30, 1, slow(1))
 	newcomer := w.nodes[30]
 	w.revive(newcomer)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // useAll takes 40 tokens of each key, and gives it a value.
@@ -40,6 +41,7 @@ func (n *simNode) allHave(tokens float64) {
 
 // A standalone node writes neither a history nor version vectors. n2 reads its file at each start.
 func TestTheFileOfANodeAloneUndoesNoLaterChange(t *testing.T) {
+	scale.SkipIfShort(t)
 	for name, c := range laterChanges {
 		t.Run(name, func(t *testing.T) {
 			w, saved := savingWorld(t)
@@ -63,6 +65,7 @@ func TestTheFileOfANodeAloneUndoesNoLaterChange(t *testing.T) {
 
 // A standalone node reads the files of a cluster. One of them is old.
 func TestAnOldFileUndoesNothingAtANodeAlone(t *testing.T) {
+	scale.SkipIfShort(t)
 	for name, c := range laterChanges {
 		for _, order := range [][]string{{"n0", "n1", "n2"}, {"n2", "n1", "n0"}} {
 			t.Run(fmt.Sprint(name, order), func(t *testing.T) {

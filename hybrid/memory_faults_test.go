@@ -28,7 +28,8 @@ func (w *world) verifyEmpty() {
 // Limits of several kinds are changed, removed and recreated, under the simulator's faults and a memory bound.
 // TestSimulation cannot check this, because its daily quotas never refill.
 func TestAllMemoryComesBack(t *testing.T) {
-	scale.Seeds(t, 3, func(t *testing.T, seed uint64) {
+	scale.SkipIfShort(t)
+	scale.Seeds(t, scale.Pick(1, 3), func(t *testing.T, seed uint64) {
 		specs := []Spec{testSpec(1, 8), inMode(testSpec(1, 5), Auto, FallbackWait),
 			inMode(testSpec(1, 9), Split, FallbackShare), ruledBy("20/5s,algorithm=sliding_log"),
 			inMode(ruledBy("6/5s,algorithm=sliding_window"), Split, FallbackShare)}
@@ -145,6 +146,7 @@ func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 
 // A node keeps the balances of exhausted keys for failover. They must not crowd out the records.
 func TestBalancesLeaveMemoryForRecords(t *testing.T) {
+	scale.SkipIfShort(t)
 	w := newWorld(t, scenarioSeed, 3, slow(1), 20_000)
 	w.cfg.MaxMemory = 1 << 20
 	n := w.start(3).nodes[0]

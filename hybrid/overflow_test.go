@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/model"
 )
@@ -78,6 +79,7 @@ func TestOverflowIsLoggedOnceAMinute(t *testing.T) {
 }
 
 func TestLogsDoNotOutgrowMaxMemory(t *testing.T) {
+	scale.SkipIfSmall(t)
 	const most = 1 << 20
 	first := loneUser(t, yearly("sliding_log", 100), Config{MaxMemory: most})
 	users := first.neighbours(2000)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestALargePartitionIsRescannedInSteps(t *testing.T) {
@@ -76,6 +77,7 @@ func withManyRules(t *testing.T) *simNode {
 }
 
 func TestRulesThatMustBeParsedAreSweptInSteps(t *testing.T) {
+	scale.SkipIfSmall(t)
 	e := withManyRules(t).e
 	later := e.Now() + int64(2*time.Hour)
 	gone, _ := e.owner.Store.Evict(later, later, 10*manyRules, 1)
@@ -91,6 +93,7 @@ func TestRulesThatMustBeParsedAreSweptInSteps(t *testing.T) {
 }
 
 func TestRulesThatMustBeParsedMakeTheStepsOfARescanSmaller(t *testing.T) {
+	scale.SkipIfSmall(t)
 	home := withManyRules(t)
 	home.w.sleep(15 * sec) // the sessions end, so the rescan waits for nobody
 	home.e.lowBalance.Restart()

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
 	"github.com/jatah-io/jatah/model"
 )
@@ -84,6 +85,7 @@ func TestRequestsBehindLostOnesLeaveSoon(t *testing.T) {
 
 // A node forwards thousands of new keys to a slow owner at once.
 func TestOverloadAtAnOwner(t *testing.T) {
+	scale.SkipIfShort(t)
 	const keys = 4000
 	for name, c := range map[string]struct {
 		fallback    Fallback

@@ -14,7 +14,8 @@ import (
 // TestBookingSimulation is TestSimulation with one more limit, whose users mix bookings with plain takes.
 // Wait itself cannot run here, because it uses real timers.
 func TestBookingSimulation(t *testing.T) {
-	scale.Seeds(t, 10, func(t *testing.T, seed uint64) {
+	scale.SkipIfShort(t)
+	scale.Seeds(t, scale.Pick(2, 10), func(t *testing.T, seed uint64) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) { simulate(t, seed, "bookings") })
 	})

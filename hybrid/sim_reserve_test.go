@@ -15,7 +15,8 @@ import (
 // TestVolleySimulation is TestSimulation on a fleet that is too large for some reserves, with users who reach all nodes
 // at once. That is the worst case for allowances, and random requests rarely produce it.
 func TestVolleySimulation(t *testing.T) {
-	scale.Seeds(t, 4, func(t *testing.T, seed uint64) {
+	scale.SkipIfShort(t)
+	scale.Seeds(t, scale.Pick(1, 4), func(t *testing.T, seed uint64) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) { simulate(t, seed, "volleys") })
 	})

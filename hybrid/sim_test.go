@@ -19,7 +19,8 @@ import (
 // TestSimulation runs whole clusters with a random subset of all features, faults and kinds of load, and checks each
 // decision against the guarantees. docs/testing.md explains it.
 func TestSimulation(t *testing.T) {
-	scale.Seeds(t, 40, func(t *testing.T, seed uint64) {
+	scale.SkipIfShort(t)
+	scale.Seeds(t, scale.Pick(8, 40), func(t *testing.T, seed uint64) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) { simulate(t, seed) })
 	})
@@ -27,7 +28,8 @@ func TestSimulation(t *testing.T) {
 
 // A failure can only be investigated if its seed replays it.
 func TestASeedReplaysExactly(t *testing.T) {
-	scale.Seeds(t, 3, func(t *testing.T, seed uint64) {
+	scale.SkipIfShort(t)
+	scale.Seeds(t, scale.Pick(1, 3), func(t *testing.T, seed uint64) {
 		var traces [2][]string
 		for i := range traces {
 			synctest.Test(t, func(t *testing.T) {

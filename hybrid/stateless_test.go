@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -98,6 +99,7 @@ func TestTheDefaultModeIsExactWhileItOutgrowsItsAllowance(t *testing.T) {
 
 // The owner spends all but its reserve, and then nine nodes spend one token each.
 func TestHybridExceedsAWindowOnceByTheStatedExcess(t *testing.T) {
+	scale.SkipIfShort(t)
 	for burst, excess := range map[int64]int64{1: 9, 6: 6, 18: 0} {
 		w := mixed(t, 3, 7, inMode(perMinute(burst), Hybrid, FallbackShare)).giveAllowances()
 		w.owner("k").takes("k", int(burst/2))
@@ -270,6 +272,7 @@ func bytesOfAJoin(t *testing.T, stateless int) (sum int) {
 }
 
 func TestAJoinCostsEachOtherStatelessNodeOneSmallMessage(t *testing.T) {
+	scale.SkipIfShort(t)
 	few, many := bytesOfAJoin(t, 10), bytesOfAJoin(t, 60)
 	expect.InRange(t, "bytes for each of 50 more nodes", (many-few)/50, 1, 120)
 }

@@ -15,6 +15,7 @@ import (
 )
 
 func TestANodeAloneAgreesWithItsTwin(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, algorithm := range plainAlgorithms {
 		for _, count := range []int64{1, 7, 200, 2000} {
 			s := limitOf(algorithm, count, time.Second)
@@ -188,6 +189,7 @@ func TestARaisedLimitLiftsADenial(t *testing.T) {
 }
 
 func TestSmallBurstsUseTheirRate(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, c := range []struct {
 		rate, burst int64
 		least       float64

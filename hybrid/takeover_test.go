@@ -19,6 +19,7 @@ func TestTheBackupDecidesASecondAfterACrash(t *testing.T) {
 
 // The second crash comes three ticks after the new view. Each new backup needs hundreds of packets.
 func TestANewBackupGetsAllRecordsSoon(t *testing.T) {
+	scale.SkipIfShort(t)
 	w := newWorld(t, scenarioSeed, 4, slow(5), 3000)
 	w.cfg.MaxMessage = 400
 	w.start(4).nodes[0].takeEach(2)
@@ -146,6 +147,7 @@ func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 // All nodes flood new keys, while two of five are isolated for about a lease. With fallback wait, they respond
 // only afterwards. By then another owner has given the same tokens away, so nobody may spend their grants.
 func TestLateResponsesOfAFormerOwnerBringNoGrant(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, seed := range scale.Rows[uint64](1, 21, 150, 382) { // few seeds have such responses
 		w := newWorld(t, seed, 5, inMode(testSpec(40, 80), Auto, FallbackWait), 4).start(5)
 		for _, key := range w.keys {

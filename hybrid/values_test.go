@@ -146,6 +146,7 @@ func TestANodeWithoutAHandlerKeepsValues(t *testing.T) {
 
 // Counters get 100 increments a second each, far below their bound.
 func TestCountersOutliveAFault(t *testing.T) {
+	scale.SkipIfShort(t)
 	counters := scale.Pick(3, 6)
 	for i, row := range []struct {
 		name   string

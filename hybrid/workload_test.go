@@ -37,6 +37,7 @@ func (w *world) saturate(perSecond float64, d int64, next func(*world) *simNode,
 }
 
 func TestASaturatedLimitIsUsedUp(t *testing.T) {
+	scale.SkipIfShort(t)
 	const nodes = 10
 	for name, c := range map[string]struct {
 		burst int64
@@ -62,6 +63,7 @@ func TestASaturatedLimitIsUsedUp(t *testing.T) {
 }
 
 func TestTrafficWithinTheLimitIsDecidedLocally(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, c := range []struct {
 		spec             Spec
 		perSecond, local float64
@@ -82,6 +84,7 @@ func TestTrafficWithinTheLimitIsDecidedLocally(t *testing.T) {
 
 // An overload is refused in memory for some milliseconds at a time. Averages and weighted windows lose by that.
 func TestRulesAreUsedUp(t *testing.T) {
+	scale.SkipIfShort(t)
 	least := map[string]float64{"sliding_window": 0.95, "burst_average": 0.9}
 	for _, mode := range scale.Rows(1, Auto, Strict) {
 		for _, rule := range []string{

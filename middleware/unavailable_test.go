@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
@@ -18,6 +19,7 @@ import (
 // 200 requests each. Fallback share admits a third on each and answers 429. Deny and wait answer 503, which bans or
 // drops no client. Nobody is kept waiting.
 func TestAnUnresponsiveOwnerIsNoReachedLimit(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, c := range []struct {
 		fallback         jatah.Fallback
 		least, most      int // that pass at each node

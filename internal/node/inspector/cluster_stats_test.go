@@ -101,6 +101,7 @@ func FuzzStatsResponse(f *testing.F) {
 
 // An answer fits even with thousands of limits, and includes the limits in use.
 func TestStatsAreBounded(t *testing.T) {
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	n := alone(t)
 	for i := range 6000 {

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -44,6 +45,7 @@ func closeNode(t *testing.T, n *jatah.Node) {
 }
 
 func TestTheOwnerKeepsTheDenialsOfAKilledInstance(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startWithStateless(t, api)
 		denyAtOwner(t, c.Node(4), 2)
@@ -74,6 +76,7 @@ func TestTheOwnerKeepsTheDenialsOfAKilledInstance(t *testing.T) {
 }
 
 func TestADeploymentLosesNoDenialOfAFlood(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startWithStateless(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100)})
 		began := time.Now()
@@ -119,6 +122,7 @@ func TestMembersThatLeaveTogetherLoseNoDenial(t *testing.T) {
 }
 
 func TestAnInstanceThatWasOnlyUnreachableLosesNothing(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startWithStateless(t, api)
 		denyAtOwner(t, c.Node(5), 3)
@@ -150,6 +154,7 @@ func TestTheOwnerKeepsNoDenialThatNobodySaw(t *testing.T) {
 }
 
 func TestOnlyTheLatestLostInstancesAreNamed(t *testing.T) {
+	scale.SkipIfSmall(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := threeNodes(t, api)
 		for i := range 18 {

@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -138,6 +139,7 @@ func TestEachCauseOfWaitsHasARowInTheGuideAndACase(t *testing.T) {
 }
 
 func TestTheDoctorGivesTheGuidesAdviceAndItWorks(t *testing.T) {
+	scale.SkipIfSmall(t)
 	for cases := range slices.Chunk(waitCases(), 10) { // the doctor lists ten findings of a kind
 		synctest.Test(t, func(t *testing.T) { followAdvice(t, cases) })
 	}
@@ -183,6 +185,7 @@ func followAdvice(t *testing.T, cases []waitCase) {
 }
 
 func TestTheDoctorNamesAParentOrAnInlineLimitThatWaits(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startWithStateless(t, jatah.Limit{Name: "total", Rate: jatah.PerDay(5000)},
 			jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Parent: "total"})

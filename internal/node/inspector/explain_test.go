@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/internal/topk"
 )
@@ -304,6 +305,7 @@ func TestExplainSaysHowFarAFloodHasCutTheMemory(t *testing.T) {
 }
 
 func TestDenialsOutliveARollingRestart(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := threeNodes(t, api)
 		var want int64

@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -251,6 +252,7 @@ func TestARareKeyIsOnTheFirstPage(t *testing.T) {
 }
 
 func TestLongKeysMakeShortPages(t *testing.T) {
+	scale.SkipIfSmall(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := threeNodes(t, slowLimit)
 		const keys = 3300 // more than fit into the answers

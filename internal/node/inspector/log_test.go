@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -115,6 +116,7 @@ func TestEachChangeOfAMemberIsOneLogLine(t *testing.T) {
 }
 
 func TestAFlappingNetworkDoesNotFloodTheLog(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newLoggedCluster(t)
 		// With the profile wan, gossip needs longer than this test to declare a member failed.

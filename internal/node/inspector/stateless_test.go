@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -26,6 +27,7 @@ func startWithStateless(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
 }
 
 func TestKilledStatelessNodesRaiseNoAlarm(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startWithStateless(t, slowLimit)
 		spend(t, c.Node(5), "k", 7)

@@ -101,6 +101,7 @@ func TestTopAnswersThatCannotBe(t *testing.T) {
 
 // An answer fits even with thousands of limits and long keys.
 func TestTopAnswersAreBounded(t *testing.T) {
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	n := alone(t)
 	ask := func(limit string) topResponse {

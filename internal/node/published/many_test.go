@@ -27,6 +27,7 @@ func traffic(c *testnode.Cluster, f func()) uint64 {
 }
 
 func TestManyOverridesCostLittleTraffic(t *testing.T) {
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		const seconds = 10
@@ -101,6 +102,7 @@ func TestSingleChangesRarelyReplaceTheFile(t *testing.T) {
 }
 
 func TestTheEstimateOfMemoryHolds(t *testing.T) {
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	heap := func() int {
 		var m runtime.MemStats
@@ -114,7 +116,7 @@ func TestTheEstimateOfMemoryHolds(t *testing.T) {
 		"equal quota": func(o *jatah.Override, _ int64) { o.Rate = jatah.PerMinute(500) },
 		"own quota":   func(o *jatah.Override, i int64) { o.Rate = jatah.PerMinute(1 + i) },
 	}
-	for _, kind := range scale.Rows(2, "block", "own quota", "plan", "equal quota") {
+	for _, kind := range []string{"block", "own quota", "plan", "equal quota"} {
 		n := alone(t, withAPI(""))
 		before := heap()
 		list := make([]jatah.Override, many)

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -90,6 +91,7 @@ func afterCrash(t *testing.T, dir string) string {
 }
 
 func TestChangesAtTwoNodesDoNotUndoEachOther(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, withAPI(""))
 		var wg sync.WaitGroup
@@ -168,6 +170,7 @@ func TestARaisedKeyKeepsItsUseThroughARestart(t *testing.T) {
 
 // A node that was away still has a block without an end. Its replacement has ended and expired meanwhile.
 func TestAnEndedOverrideDoesNotUncoverAnOlderOne(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := withAPI("")
 		cfg.SyncInterval = time.Second // makes the idle minutes cheap

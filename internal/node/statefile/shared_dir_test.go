@@ -163,6 +163,7 @@ func (s *sharedDir) size(name string) int64 {
 var six = []string{"a", "b", "c", "d", "e", "f"}
 
 func TestNodesThatStopTogetherKeepTheirOwnKeys(t *testing.T) {
+	scale.SkipIfShort(t)
 	inSharedDir(t, 1000, func(s *sharedDir) {
 		s.start(six...)
 		s.use("a", 40)
@@ -179,6 +180,7 @@ func TestNodesThatStopTogetherKeepTheirOwnKeys(t *testing.T) {
 }
 
 func TestFewerNodesWithNewNamesFindAllFiles(t *testing.T) {
+	scale.SkipIfShort(t)
 	inSharedDir(t, 300, func(s *sharedDir) {
 		s.start(six...)
 		s.use("a", 40)
@@ -199,6 +201,7 @@ func TestFewerNodesWithNewNamesFindAllFiles(t *testing.T) {
 }
 
 func TestFewerNodesWithTheirOldNamesFindAllFiles(t *testing.T) {
+	scale.SkipIfShort(t)
 	inSharedDir(t, 300, func(s *sharedDir) {
 		s.start(six[:4]...)
 		s.use("a", 40)
@@ -214,6 +217,7 @@ func TestFewerNodesWithTheirOldNamesFindAllFiles(t *testing.T) {
 
 // The former owner writes a file without the keys that it has handed off. Then the power fails.
 func TestNewNodesSaveTheirKeysBeforeTheFormerOwnerForgetsThem(t *testing.T) {
+	scale.SkipIfShort(t)
 	inSharedDir(t, 300, func(s *sharedDir) {
 		secondWrite := time.Now().Add(2 * statefile.Interval)
 		s.start("a")
@@ -255,6 +259,7 @@ func TestNodesSaveTheKeysThatTheyTakeOver(t *testing.T) {
 
 // The files of a large cluster wait in the directory of one node. Most keys go to the other nodes.
 func TestANodeHoldsFewOrphansAtATime(t *testing.T) {
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	inSharedDir(t, 5000, func(s *sharedDir) {
 		s.keyBytes = 1000

@@ -1,4 +1,4 @@
-// Package scale sizes the tests. "go test ./..." runs the tests at a small size, and CI runs them at a larger one.
+// Package scale sizes the tests. "go test ./..." runs them at a small size, and CI runs them at a larger one.
 //
 // Two environment variables apply to all packages:
 //
@@ -40,20 +40,25 @@ func Seeds(t *testing.T, n int, test func(t *testing.T, seed uint64)) {
 	}
 }
 
-// SkipIfShort skips a test under -short. Call it in a simulation that needs more than about 0.3 s of CPU.
+// specialBuild reports a build that CI tests only with -short and at the default scale. SkipIfShort and SkipIfSmall
+// skip nothing in it, because no other run would make up for that.
+const specialBuild = Race || strconv.IntSize == 32
+
+// SkipIfShort skips a test under -short. It is for tests that compute for about 0.3 s or more.
+// Call it outside a synctest bubble, because a skip ends only the bubble.
 func SkipIfShort(t testing.TB) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("too long for -short")
+	if testing.Short() && !specialBuild {
+		t.Skip("slow; left out with -short")
 	}
 }
 
-// SkipIfSmall skips a test at the default scale. It is for a test that has no small size, because it must exceed a
-// fixed bound with thousands of keys or dozens of nodes.
+// SkipIfSmall skips a test at the default scale. It is for tests without a small size, such as filling a bound.
+// A test that must kill a mutant cannot use it, because mutants run at the default scale.
 func SkipIfSmall(t testing.TB) {
 	t.Helper()
-	if Times(1) == 1 {
-		t.Skip("needs JATAH_TEST_SCALE above 1")
+	if Times(1) == 1 && !specialBuild {
+		t.Skip("large; runs with JATAH_TEST_SCALE=2 or more")
 	}
 }
 

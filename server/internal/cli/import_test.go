@@ -85,11 +85,12 @@ func tempFile(t *testing.T, text string) string {
 }
 
 func TestUsageSurvivesExportAndImport(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		keys := []client.Key{
 			{"acme", "bob"}, {"a", ""}, {"=1+1"}, {"\xff\x00\r\n"}, {`"a",b;`}, {`["a" "b"]`}, {" ü&+"},
 		}
-		for i := range scale.Pick(50, 2000) {
+		for i := range scale.Pick(15, 2000) {
 			keys = append(keys, client.Key{fmt.Sprint("customer-", i)})
 		}
 		from := startQuotaCluster(t, 1, jatah.Auto)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/proc"
 	"github.com/jatah-io/jatah/internal/testkit/assertions"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
@@ -27,6 +28,7 @@ func TestMain(m *testing.M) {
 
 // TestScripts runs the scripts in testdata. Besides the commands of package testscript, they have those below.
 func TestScripts(t *testing.T) {
+	scale.SkipIfShort(t)
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata",
 		RequireExplicitExec: true,

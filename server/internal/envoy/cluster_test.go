@@ -61,6 +61,7 @@ func startShopLate(t *testing.T) (*testnode.Cluster, *envoy.Server) {
 }
 
 func TestAFloodOfDenialsHardlyForwards(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	for _, hits := range scale.Rows(1, "+3", "+1", "+50") {
 		for _, allOrNone := range []bool{false, true} {
@@ -222,6 +223,7 @@ func (f *balancedCluster) traffic(t *testing.T, end time.Time) {
 }
 
 func TestAFleetKeepsThePromisesThroughACrashAndARollingRestart(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		set, cfg := shop(t)

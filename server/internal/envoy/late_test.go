@@ -91,6 +91,7 @@ func TestACallWithoutADeadlineDoesNotWaitLongInAQueue(t *testing.T) {
 // The key was exhausted seconds ago, and its backup knows that. Envoy's default timeout must leave time to ask the
 // backup. Otherwise each node would admit its share, which is at least one request of any cost.
 func TestACrashGivesAnExhaustedKeyNothing(t *testing.T) {
+	scale.SkipIfShort(t)
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	cases := []struct {

@@ -142,6 +142,9 @@ func TestMikroTik(t *testing.T) {
 
 // The server accepts the YAML and the flag, the compiler accepts the Go, and each is the limit that the page has run.
 func TestSnippetsDefineTheLimitThatWasRun(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds a program")
+	}
 	var literals strings.Builder
 	var limits []string
 	for _, numbers := range []string{"", "rate=7&burst=13&per=min", "rate=700&burst=1", "rate=3&burst=1000&per=h"} {

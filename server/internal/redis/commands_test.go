@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // In a transcript, # becomes a number that is new for each run.
@@ -190,6 +192,7 @@ func TestCommandsOfAPipelineTravelTogether(t *testing.T) {
 }
 
 func TestLargeRequestsAndReplies(t *testing.T) {
+	scale.SkipIfShort(t)
 	inBothModes(t, 1, Config{}, func(r *ports) {
 		c, large := r.dial(0), strings.Repeat("x", 500<<10)
 		c.expect("SET a " + large + " -> OK")
@@ -225,6 +228,7 @@ func TestTransactionsOnALargeValueRunWholeOrNotAtAll(t *testing.T) {
 }
 
 func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
+	scale.SkipIfSmall(t)
 	inCluster(t, 2, Config{}, func(r *ports) {
 		r.dial(0).expect("SET a " + strings.Repeat("x", 500<<10) + " -> OK")
 		var clients sync.WaitGroup

@@ -15,6 +15,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/resp"
 )
@@ -112,6 +113,7 @@ func TestInputThatEndsTheConnection(t *testing.T) {
 }
 
 func TestClientThatDoesNotReadIsDropped(t *testing.T) {
+	scale.SkipIfShort(t)
 	inCluster(t, 1, Config{}, func(r *ports) {
 		slow, other := r.dial(0), r.dial(0)
 		slow.expect("SET large " + strings.Repeat("x", 500<<10) + " -> OK")
@@ -126,6 +128,7 @@ func TestClientThatDoesNotReadIsDropped(t *testing.T) {
 }
 
 func TestTheClientThatHoldsMostIsEvicted(t *testing.T) {
+	scale.SkipIfSmall(t)
 	for what, input := range map[string]string{
 		"an unfinished command": "*2\r\n$4\r\nECHO\r\n$2000000\r\n" + strings.Repeat("x", 1500_000),
 		"an open transaction":   "MULTI\r\n" + strings.Repeat("ECHO "+strings.Repeat("x", 60_000)+"\r\n", 30),
@@ -156,6 +159,7 @@ func TestTheClientThatHoldsMostIsEvicted(t *testing.T) {
 }
 
 func TestUnreadRepliesCount(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	inCluster(t, 3, Config{}, func(r *ports) {
 		pool := r.smallPool(0)

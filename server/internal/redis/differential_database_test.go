@@ -72,6 +72,7 @@ func sortKeys(r resp.Reply) {
 }
 
 func TestWholeDatabasesAgreeWithRedis(t *testing.T) {
+	scale.SkipIfShort(t)
 	scale.SkipUnderRace(t)
 	for name, spread := range modes {
 		t.Run(name, func(t *testing.T) { compareDatabases(t, spread) })

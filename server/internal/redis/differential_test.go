@@ -36,6 +36,7 @@ func (r recording) hello() [][]string { return [][]string{{"HELLO", fmt.Sprint(2
 // TestAgreesWithRedis sends random commands, transactions and scripts to a real Redis. Three nodes, asked in turn,
 // must then give the same replies.
 func TestAgreesWithRedis(t *testing.T) {
+	scale.SkipIfShort(t)
 	scale.SkipUnderRace(t)
 	for name, spread := range modes {
 		t.Run(name, func(t *testing.T) { compareWithRedis(t, spread) })

@@ -50,9 +50,10 @@ func fillLog(c *client, n int) {
 }
 
 func TestALongLogDeniesExactlyAtItsLimit(t *testing.T) {
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	t.Parallel()
-	for _, limit := range scale.Rows(1, 30_000, 100_000) {
+	for _, limit := range []int{30_000, 100_000} {
 		inCluster(t, 1, Config{}, func(r *ports) {
 			c := r.dial(0)
 			fillLog(c, limit-20)
@@ -94,6 +95,7 @@ func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
 }
 
 func TestALongLogOutlivesACrashAndRestarts(t *testing.T) {
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	inCluster(t, 3, Config{}, func(r *ports) {

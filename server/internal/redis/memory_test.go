@@ -51,6 +51,7 @@ func (r *ports) newUsers(node int, prefix string, n int) (passed int) {
 }
 
 func TestAFullPortLeavesRoomForLimits(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	longKey := strings.Repeat("k", 1000)
 	cases := map[string]struct {
@@ -109,6 +110,7 @@ func TestOnlyMemoryBoundsTheKeysOfThePort(t *testing.T) {
 }
 
 func TestOwnersCannotOverfillOneBackup(t *testing.T) {
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	inClusterOf(t, 5, jatah.Config{RedisCluster: true, MaxMemory: smallMemory}, Config{}, func(r *ports) {

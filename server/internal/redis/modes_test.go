@@ -257,6 +257,7 @@ func TestLimitsDoNotWaitForARunningCommand(t *testing.T) {
 }
 
 func TestLongKeysOutliveRestartsAndACrash(t *testing.T) {
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	long := strings.Repeat("k", keyspace.MaxKey-1)

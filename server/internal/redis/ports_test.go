@@ -57,6 +57,9 @@ func inModesByScale(t *testing.T, nodes int, cfg Config, test func(*ports)) {
 }
 
 func inClusterOf(t *testing.T, nodes int, node jatah.Config, cfg Config, test func(*ports)) {
+	if nodes > 1 {
+		scale.SkipIfShort(t)
+	}
 	synctest.Test(t, func(t *testing.T) { test(startPorts(t, nodes, node, cfg)) })
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	memory "github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/resp"
 )
 
@@ -28,6 +29,7 @@ func numbered(format string, n int) string {
 }
 
 func TestTheCacheCountsWhatScriptsReallyTake(t *testing.T) {
+	scale.SkipIfSmall(t)
 	for name, body := range map[string]string{
 		"functions": "local t={" + strings.Repeat("function()end,", maxFunctions-1) + "}",
 		"calls":     "local f " + strings.Repeat("f()", 4000),

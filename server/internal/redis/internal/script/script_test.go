@@ -12,6 +12,7 @@ import (
 
 	memory "github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/keyspace"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/keyspace/keyspacetest"
@@ -121,6 +122,7 @@ var hostile = []struct{ body, want string }{
 }
 
 func TestAHostileScriptFailsAndChangesNothing(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) { // the clock stands still, so the other bounds must do
 		for _, c := range hostile {
 			var before, after runtime.MemStats
