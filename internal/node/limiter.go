@@ -9,14 +9,21 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// The engine's types that the node's methods take and return. With these names, a front end need not import the engine.
+// The node's methods take and return these types of the engine. With the aliases, a front end need not import it.
+
 type (
-	Decision  = hybrid.Decision  // converts to jatah.Decision
-	State     = hybrid.State     // of a key at its owner
-	RateUsage = hybrid.RateUsage // an element of State.Rates
-	KeyLimit  = hybrid.KeyLimit  // a limit as it applies to one key
-	Permit    = hybrid.Permit    // of a concurrency limit
-	Row       = hybrid.Row       // the usage of a key, for Limiter.Import
+	// Decision converts to jatah.Decision.
+	Decision = hybrid.Decision
+	// State is the state of a key at its owner.
+	State = hybrid.State
+	// RateUsage is an element of State.Rates.
+	RateUsage = hybrid.RateUsage
+	// KeyLimit is a limit as it applies to one key.
+	KeyLimit = hybrid.KeyLimit
+	// Permit is a permit of a concurrency limit.
+	Permit = hybrid.Permit
+	// Row is the usage of a key, for [Limiter.Import].
+	Row = hybrid.Row
 )
 
 // Limiter decides the requests of one limit under one quota. It is the engine's handle with the checks of arguments
