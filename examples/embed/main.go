@@ -9,13 +9,15 @@
 // Several instances share the limit. Give each its own name and ports:
 //
 //	peers=127.0.0.1:7951,127.0.0.1:7952
-//	JATAH_NODE=a JATAH_CLUSTER_BIND=127.0.0.1:7951 JATAH_CLUSTER_JOIN=$peers go run ./examples/embed -http :8091
-//	JATAH_NODE=b JATAH_CLUSTER_BIND=127.0.0.1:7952 JATAH_CLUSTER_JOIN=$peers go run ./examples/embed -http :8092
+//	JATAH_NODE=a JATAH_CLUSTER_BIND=127.0.0.1:7951 JATAH_CLUSTER_JOIN=$peers \
+//	  go run ./examples/embed -http 127.0.0.1:8091
+//	JATAH_NODE=b JATAH_CLUSTER_BIND=127.0.0.1:7952 JATAH_CLUSTER_JOIN=$peers \
+//	  go run ./examples/embed -http 127.0.0.1:8092
 //
 // Further instances can be stateless. They dial the others and learn the limits from them. They keep no counts, so
 // you can kill them at any time:
 //
-//	JATAH_CLUSTER_SERVERS=$peers go run ./examples/embed -http :8093
+//	JATAH_CLUSTER_SERVERS=$peers go run ./examples/embed -http 127.0.0.1:8093
 //
 // Instances on different machines also need the same JATAH_CLUSTER_SECRET_FILE, which `jatah secret new` generates.
 // deploy/kubernetes/embed.yaml runs this program in Kubernetes.

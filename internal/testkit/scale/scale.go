@@ -40,8 +40,8 @@ func Seeds(t *testing.T, n int, test func(t *testing.T, seed uint64)) {
 	}
 }
 
-// specialBuild reports a build that CI tests only with -short and at the default scale. SkipIfShort and SkipIfSmall
-// skip nothing in it, because no other run would make up for that.
+// specialBuild reports a build that .ci/run tests only with -short and at the default scale. SkipIfShort and
+// SkipIfSmall skip nothing in it, because no other run would make up for that.
 const specialBuild = Race || strconv.IntSize == 32
 
 // SkipIfShort skips a test under -short. It is for tests that compute for about 0.3 s or more.
