@@ -53,7 +53,8 @@ func Takes(b *testing.B, peers ...Peer) {
 	const million = 1_000_000
 	each := func(name string, q Quota, keys int, run func(Peer, *testing.B, Quota, int)) {
 		for _, p := range peers {
-			if skip := q == spent && p.blocks || testing.Short() && keys > 10_000; !skip {
+			wouldBlock, tooLarge := q == spent && p.blocks, testing.Short() && keys > 10_000
+			if !wouldBlock && !tooLarge {
 				b.Run(p.label()+"/"+name, func(b *testing.B) { run(p, b, q, keys) })
 			}
 		}

@@ -109,8 +109,8 @@ func FromEnv(environ []string) (node.Config, error) {
 		}
 		// Other names may be meant for a server or a client. But to ignore JATAH_JOIN would leave each instance alone.
 		_, lacksSection := known[Variable("cluster."+strings.TrimPrefix(name, VariablePrefix))]
-		isDockerLink := name == VariablePrefix+"NAME"
-		if inCluster || lacksSection && !isDockerLink {
+		lacksSection = lacksSection && name != VariablePrefix+"NAME" // Docker sets that one for a linked container
+		if inCluster || lacksSection {
 			advice := SuggestVariable(name, slices.Sorted(maps.Keys(known)))
 			problems = append(problems, fmt.Errorf("%s is not a setting: %s", name, advice))
 		}
