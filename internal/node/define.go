@@ -51,15 +51,22 @@ func (n *Node) addDefault(l spec.Spec) error {
 		return nodeerr.Explain(nodeerr.ErrFull, "Define accepts %d names, and %q is one more; "+
 			"define one limit for all users, and give each a key, and its own rate with Limiter.With", maxDefaults, l.Name)
 	}
-	// The program's own parents come first, so that no change by an operator can keep it from starting.
-	findParent := func(name string) *spec.Spec { return cmp.Or(c.defaultOf(name).spec(), n.findParent(name)) }
-	// Nor must an outage of the servers, which may have the parent. The limit then works once they answer.
-	if _, err := spec.CheckParents(&l, findParent); err != nil && !n.AwaitsLimits() {
+	if _, err := spec.CheckParents(&l, n.findParentOfDefault); err != nil {
 		return err
 	}
 	lazymap.Store(&c.defaults, l.Name, &catalogEntry{limit: l, isDefault: true})
 	n.syncCatalog(l.Name)
 	return nil
+}
+
+// findParentOfDefault prefers the program's own parents, so that no change by an operator can keep it from starting.
+// Nor must an outage of the servers, so until they answer, it assumes that they have a suitable parent.
+func (n *Node) findParentOfDefault(name string) *spec.Spec {
+	parent := cmp.Or(n.catalog.defaultOf(name).spec(), n.findParent(name))
+	if parent == nil && n.AwaitsLimits() {
+		return &spec.Spec{Name: name, Algorithm: spec.TokenBucket}
+	}
+	return parent
 }
 
 // UsesDefault reports whether the definition in use is that of [Node.Define].

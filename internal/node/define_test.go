@@ -19,6 +19,8 @@ func TestDefineSucceedsWhileTheServersWithItsParentAreDown(t *testing.T) {
 			t.Fatal(err)
 		}
 		expect.Is(t, "Take in the outage", api.Take(ctx, "k", 1).Err, jatah.ErrUnknownLimit)
+		_, err = n.Define(jatah.Limit{Name: "total", Rate: jatah.PerDay(5), Parent: "api"})
+		expect.Is(t, "a cycle, which no server can mend", err, jatah.ErrInvalidLimit)
 		c.Start(1, jatah.Config{Limits: []jatah.Limit{{Name: "total", Rate: jatah.PerDay(10)}}})
 		time.Sleep(10 * time.Second)
 		expect.Equal(t, "admitted afterwards", api.Take(ctx, "k", 1).OK, true)
