@@ -20,6 +20,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/convert"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/doctor"
@@ -61,7 +62,7 @@ func TestTheDoctorFindsNothingInAnySetup(t *testing.T) {
 			t.Errorf("found no limits in %s", want)
 		}
 	}
-	for _, s := range setups {
+	for _, s := range scale.Rows(5, setups...) {
 		t.Run(strings.ReplaceAll(s.name, "/", ":"), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, s.examine)

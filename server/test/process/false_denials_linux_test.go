@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -223,4 +224,33 @@ func TestNoFalseDenialsInAFloodOfNewKeys(t *testing.T) {
 	known.wantAllAllowed(t, "known users")
 	// The flood itself is a stall: an overloaded node may answer a recall too late, long before it would log a pause.
 	greedy.verifyBounds(t, "flood of new keys", perUser, 3, 1+paused(servers), nil)
+}
+
+func TestNoFalseDenialsWhenANodeStallsRepeatedly(t *testing.T) {
+	besideOthers(t)
+	servers := startCluster(t, 3, slowLimits...)
+	logins(t, servers, 5, true)
+	newcomers(t, servers, func() {
+		for range 10 {
+			sleep(500 * time.Millisecond)
+			servers[0].signal(syscall.SIGSTOP)
+			sleep(500 * time.Millisecond)
+			servers[0].signal(syscall.SIGCONT)
+		}
+	}).wantAllAllowed(t, "new users with the default fallback")
+	logins(t, servers, 1, false)
+
+	// The death of a node leaves no partition unavailable, and gives nobody new logins.
+	for _, s := range servers {
+		s.waitTable(3)
+	}
+	sleep(time.Second)
+	servers[1].kill()
+	servers = []*server{servers[0], servers[2]}
+	for i := range 60 {
+		if d := servers[i%2].decided("login", fmt.Sprint("after-", i)); !d.OK {
+			t.Errorf("a new user after a kill: %+v", d)
+		}
+	}
+	logins(t, servers, 1, false)
 }

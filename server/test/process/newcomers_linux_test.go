@@ -3,7 +3,6 @@ package process
 import (
 	"fmt"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -87,35 +86,6 @@ func TestNoFalseDenialsAtAColdStart(t *testing.T) {
 		t.Error("users within their limit were denied")
 	}
 	logins(t, servers, 5, true)
-	logins(t, servers, 1, false)
-}
-
-func TestNoFalseDenialsWhenANodeStallsRepeatedly(t *testing.T) {
-	besideOthers(t)
-	servers := startCluster(t, 3, slowLimits...)
-	logins(t, servers, 5, true)
-	newcomers(t, servers, func() {
-		for range 10 {
-			sleep(500 * time.Millisecond)
-			servers[0].signal(syscall.SIGSTOP)
-			sleep(500 * time.Millisecond)
-			servers[0].signal(syscall.SIGCONT)
-		}
-	}).wantAllAllowed(t, "new users with the default fallback")
-	logins(t, servers, 1, false)
-
-	// The death of a node leaves no partition unavailable, and gives nobody new logins.
-	for _, s := range servers {
-		s.waitTable(3)
-	}
-	sleep(time.Second)
-	servers[1].kill()
-	servers = []*server{servers[0], servers[2]}
-	for i := range 60 {
-		if d := servers[i%2].decided("login", fmt.Sprint("after-", i)); !d.OK {
-			t.Errorf("a new user after a kill: %+v", d)
-		}
-	}
 	logins(t, servers, 1, false)
 }
 

@@ -206,7 +206,7 @@ func (c *onCall) restart(host int, crash bool) {
 }
 
 func TestOverridesKeepThePromisesUnderLoad(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startOnCall(t)

@@ -91,6 +91,7 @@ func TestEventsBehindABalancer(t *testing.T) {
 // With source affinity, an instance reaches one server, which splices its streams to the other two. If that
 // server crashes, the instance is isolated until the balancer notices, which is why the guides advise against affinity.
 func TestEventsBehindABalancerWithAffinity(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	for _, e := range scale.Rows(1, shopEvents...) {
 		e.byFallback = e.withAffinity
@@ -181,6 +182,7 @@ func TestAnInstanceWithAWrongSecretFailsToStart(t *testing.T) {
 // Servers that all restart after a rotation place keys by another hash seed. They must still learn what the instances
 // have admitted meanwhile, also from one that has started during the outage.
 func TestInstancesFollowANewHashSeed(t *testing.T) {
+	scale.SkipIfSmall(t)
 	inShop(t, false, func(s *shop) {
 		old, next := s.secret, limittest.Secret('n')
 		_, byFallback := s.during("rotation", func() {

@@ -15,7 +15,7 @@ import (
 // This follows "Moving from equal peers" in docs/how-to/topology.md, and then goes the same way back. The balancer
 // never lists a peer, so an instance reaches the keys of the remaining peers only through a server.
 func TestMovingFromEqualPeersLosesNoUsage(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, size := newShop(t, false), scale.Pick(3, 8)

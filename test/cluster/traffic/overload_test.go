@@ -113,6 +113,7 @@ func TestAnOverloadIsShedToTheFallback(t *testing.T) {
 
 // Beside an overload, some users make calls that need several requests. The guarantees state a bound for each kind.
 func TestLongerCallsHaveABoundInAnOverload(t *testing.T) {
+	scale.SkipIfSmall(t)
 	ctx := context.Background()
 	request := func(b *testbed, host int, limit, key string) jatah.Request {
 		return jatah.Request{Limiter: limittest.Resolve(b.Node(host), limit), Key: key, Cost: 1}
@@ -177,6 +178,7 @@ func TestLongerCallsHaveABoundInAnOverload(t *testing.T) {
 
 // A server is added, which is what an operator does about an overload. Takes wait longer while the keys move.
 func TestAJoinInAnOverloadHasABound(t *testing.T) {
+	scale.SkipIfSmall(t)
 	inTestbed(t, withServers, func(b *testbed) {
 		b.capacity.Store(&capacity{b.nodeCapacity(), 150 * time.Millisecond})
 		defer b.overload(150)()
@@ -193,6 +195,7 @@ func TestAJoinInAnOverloadHasABound(t *testing.T) {
 // One instance gets its packets 280 ms late. A take at another one must wait neither for its allowance, nor for a
 // timeout that has adapted to it.
 func TestASlowInstanceDelaysNoOther(t *testing.T) {
+	scale.SkipIfSmall(t)
 	slowDown := func(b *testbed) {
 		for from := 1; from <= b.size; from++ {
 			late := simnet.Conditions{DelayMin: 280 * time.Millisecond, DelayMax: 300 * time.Millisecond}

@@ -87,7 +87,7 @@ func TestASmallBurstStaysExactWhileTheFleetChanges(t *testing.T) {
 
 // While instances are cut off, others get their part of a small reserve. They must not spend it when they return.
 func TestASmallBurstStaysExactAfterInstancesReturn(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	inFleet(t, 3, 10, []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(10)}}, func(f *fleet) {
 		first := *f
