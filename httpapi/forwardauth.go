@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -61,7 +60,7 @@ func (h *Handler) checkRules(rules *middleware.RuleSet) error {
 			case u.Counts != nil || len(u.After) > 0:
 				return fmt.Errorf("%w: rule %q charges for the limit %q when a request is over, "+
 					"which forward auth does not see: use the middleware", middleware.ErrConfig, r.Name, u.Limit)
-			case defined && l.Limit().Algorithm == spec.Concurrency:
+			case defined && l.CountsPermits():
 				return fmt.Errorf("%w: rule %q uses the limit %q, which counts requests in flight, "+
 					"but forward auth does not see when a request ends: use a limit that has a rate, or the middleware",
 					middleware.ErrConfig, r.Name, u.Limit)

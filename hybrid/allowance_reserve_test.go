@@ -118,7 +118,7 @@ func TestARefundReachesTheLongRateAfterTheShortWindow(t *testing.T) {
 	home, a, _ := allowanceUsers(t, ruledBy("20/s+100/d,algorithm=fixed_window"))
 	d := a.passesAtOnce(5)
 	a.w.sleep(2 * sec)
-	Correct(5, 0, 2*time.Second).Apply(a.ctx(), Receipt{Limit: a.l, Key: a.key, Decision: d})
+	Correct(5, 0, 2*time.Second).Apply(a.ctx(), Receipt{Limiter: a.l, Key: a.key, Decision: d})
 	expect.Equal(t, "usage of the day", home.has(20).Spent, 0)
 }
 

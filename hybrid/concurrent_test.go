@@ -127,7 +127,7 @@ func mixedTake(t *testing.T, l *Limiter, i int) bool {
 		l.e.Snapshot(time.Now())
 		l.e.Stats()
 	case 10, 30, 50:
-		return l.e.TakeAll(ctx, []Take{{Limit: l, Key: "k", Cost: 1}}).OK
+		return l.e.TakeAll(ctx, []Take{{Limiter: l, Key: "k", Cost: 1}}).OK
 	}
 	return l.Take(t.Context(), "k", 1).OK
 }
@@ -150,7 +150,7 @@ func TestConcurrentTakeAllsAreRefusedOnlyByTheEmptyKey(t *testing.T) {
 	}
 	small, large := define("small", 10), define("large", 11)
 	for i := range 20 { // the hash of a key decides which limit is taken first
-		takes := []Take{{Limit: small, Key: fmt.Sprint(i), Cost: 1}, {Limit: large, Key: fmt.Sprint(i), Cost: 1}}
+		takes := []Take{{Limiter: small, Key: fmt.Sprint(i), Cost: 1}, {Limiter: large, Key: fmt.Sprint(i), Cost: 1}}
 		var passed, blamed atomic.Int64
 		var wg sync.WaitGroup
 		for range 64 {

@@ -55,7 +55,7 @@ func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
 	if take.Decision.DryRun || c.Refund && unchecked {
 		return take.Decision
 	}
-	l := take.Limit
+	l := take.Limiter
 	op := owner.Request{Op: owner.Charge, Key: take.Key, Tokens: c.N, Idempotency: c.Idempotency}
 	if !c.Refund {
 		return l.correct(ctx, op, c.N).result
@@ -71,17 +71,17 @@ func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
 // The result ignores parents that were removed or are in dry run.
 func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
 	own, all := chain[0], slices.Clip(chain)
-	if g := own.Limit.Guarantee(own.Key); g != nil && !chain[len(chain)-1].lent {
-		all = append(all, Receipt{Limit: g, Key: own.Key, age: own.age})
+	if g := own.Limiter.Guarantee(own.Key); g != nil && !chain[len(chain)-1].lent {
+		all = append(all, Receipt{Limiter: g, Key: own.Key, age: own.age})
 	}
 	results := make([]Decision, len(all))
-	own.Limit.e.loops.concurrently(len(all), func(i int) { results[i] = c.Apply(ctx, all[i]) })
+	own.Limiter.e.loops.concurrently(len(all), func(i int) { results[i] = c.Apply(ctx, all[i]) })
 	d, above := results[0], results[1:]
 	if hasGuarantee := len(all) > len(chain); hasGuarantee {
 		above[0].Remaining = max(above[0].Remaining, results[len(chain)].Remaining)
 	}
 	for i, r := range chain[1:] {
-		if !r.Limit.undefined.Load() && !r.Limit.Current().DryRun && !r.Decision.DryRun {
+		if !r.Limiter.undefined.Load() && !r.Limiter.Current().DryRun && !r.Decision.DryRun {
 			d.under(above[i])
 		}
 	}

@@ -174,7 +174,7 @@ func TestARefundThatComesBackWithItsOwnerCountsOnce(t *testing.T) {
 // Nothing answers at the owner's address, so no node can prove its crash.
 func TestCommitWaitsOutTheLossOfAHost(t *testing.T) {
 	home, a, _ := threeUsers(t, slow(1000))
-	id, _ := a.e.Reserve(a.ctx(), []Take{{Limit: a.l, Key: a.key, Cost: 400}}, time.Minute)
+	id, _ := a.e.Reserve(a.ctx(), []Take{{Limiter: a.l, Key: a.key, Cost: 400}}, time.Minute)
 	home.kill()
 	home.hostDown = true
 	s := a.e.Settle(a.ctx(), id, []*Limiter{a.l}, []int64{300})

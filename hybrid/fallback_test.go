@@ -105,10 +105,10 @@ func TestDearFirstRequest(t *testing.T) {
 		expect.Equal(t, "61 of 60 are allowed", n.takeSync("k", 61).OK, false)
 		w.mute(n)
 		s.Name, s.Fallback = "denied", FallbackDeny
-		takes := []Take{{Limit: n.limit, Key: "k", Cost: 50}}
+		takes := []Take{{Limiter: n.limit, Key: "k", Cost: 50}}
 		for i := range 10 {
 			if key := fmt.Sprint(i); n.ownerOf(s.Name, key) != n.name {
-				if all := n.e.TakeAll(n.ctx(), append(takes, Take{Limit: n.define(s), Key: key, Cost: 1})); all.OK {
+				if all := n.e.TakeAll(n.ctx(), append(takes, Take{Limiter: n.define(s), Key: key, Cost: 1})); all.OK {
 					t.Errorf("a take-all with a key that is denied: %+v", all)
 				}
 			}
@@ -136,7 +136,7 @@ func TestDryRunPassesWithoutAnOwner(t *testing.T) {
 		s.Fallback, s.DryRun = f, true
 		_, n := outage(t, s, 5)
 		expect.Equal(t, f.String(), n.takeSync("k", 1), Decision{OK: true, DryRun: true}, onlyFields("OK", "DryRun", "Err"))
-		all := n.e.TakeAll(n.ctx(), []Take{{Limit: n.limit, Key: "k", Cost: 1}})
+		all := n.e.TakeAll(n.ctx(), []Take{{Limiter: n.limit, Key: "k", Cost: 1}})
 		if !all.OK || !all.Decisions[0].DryRun {
 			t.Errorf("%v, a take-all: %+v", f, all)
 		}

@@ -35,8 +35,8 @@ func NewIdempotency(scope, call, key string, takes []Take) *Idempotency {
 	sum := sha256.Sum256(id.Bytes())
 	copy(o.ID[:], sum[:])
 	for _, t := range takes {
-		arguments.String(t.Limit.Current().Name)
-		arguments.String(t.Limit.Quota().Encode())
+		arguments.String(t.Limiter.Current().Name)
+		arguments.String(t.Limiter.Quota().Encode())
 		arguments.String(t.Key)
 		arguments.Int(t.Cost)
 		if t.MaxWait > 0 { // state files hold digests, so that of a plain take must not change

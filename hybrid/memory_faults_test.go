@@ -70,7 +70,7 @@ func (n *simNode) doAnything(s Spec) {
 		r.init(l, key, []owner.Op{owner.Refund, owner.Charge}[op%2], cost)
 		r.startThen(n.e.Now(), func(*request) {})
 	case op < 150:
-		n.e.TakeAll(impatient(), []Take{{Limit: l, Key: key, Cost: cost}, {Limit: n.limit, Key: key, Cost: 1}})
+		n.e.TakeAll(impatient(), []Take{{Limiter: l, Key: key, Cost: cost}, {Limiter: n.limit, Key: key, Cost: 1}})
 	default:
 		const longest = sec + tick // with fallback wait, a request waits up to a second for a handoff
 		decided, due := false, w.now+longest

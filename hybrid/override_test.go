@@ -217,7 +217,7 @@ func TestAWaitEndsWithTheOverride(t *testing.T) {
 				d := u.denied(1)
 				u.check(isTrue(d.RetryAfter), "a take: %v", d)
 			}
-			all := u.e.TakeAll(u.ctx(), []Take{{Limit: u.l, Key: "k", Cost: 1}})
+			all := u.e.TakeAll(u.ctx(), []Take{{Limiter: u.l, Key: "k", Cost: 1}})
 			u.check(isTrue(all.RetryAfter) && isTrue(all.Decisions[0].RetryAfter), "a take-all: %+v", all)
 			u.check(isTrue(u.has(0).RetryAfter), "a peek: %+v", u.has(0))
 			u.check(isTrue(u.denied(50).RetryAfter) && !u.l.neverFits("k", 50), "a cost that fits later")
@@ -275,7 +275,7 @@ func TestABlockStopsATakeAll(t *testing.T) {
 	parent.override(Override{Key: "api", Block: true, Until: u.in(sec)})
 	child.isBlocked(1, time.Second)
 
-	all := u.e.TakeAll(u.ctx(), []Take{{Limit: u.l, Key: "k", Cost: 1}, {Limit: child.l, Key: "k", Cost: 1}})
+	all := u.e.TakeAll(u.ctx(), []Take{{Limiter: u.l, Key: "k", Cost: 1}, {Limiter: child.l, Key: "k", Cost: 1}})
 	want := AllDecision{Violated: []string{"api"}, RetryAfter: time.Second}
 	expect.Equal(t, "take-all", all, want, onlyFields("OK", "Violated", "RetryAfter"))
 	expect.Equal(t, "its decisions", all.Decisions, []Decision{{}, {Blocked: true}}, onlyFields("Blocked"))

@@ -9,7 +9,7 @@ import (
 // Receipt describes what a take did at one limit. A take under parents has one receipt for each limit of the chain,
 // its own limit first. The merged Decision of such a take cannot replace them: each limit refills at its own pace.
 type Receipt struct {
-	Limit    *Limiter
+	Limiter  *Limiter
 	Key      string
 	Decision Decision      // of this limit alone; zero if the take is unknown
 	age      time.Duration // of the Decision, when the take returned
@@ -25,7 +25,7 @@ func (x *All) Receipts(take int) (chain []Receipt) {
 			continue
 		}
 		p := &x.parts[k.part]
-		r := Receipt{Limit: p.limit, Key: p.Key, Decision: p.result, lent: p.role == lender}
+		r := Receipt{Limiter: p.limit, Key: p.Key, Decision: p.result, lent: p.role == lender}
 		if p.taken {
 			r.age = time.Duration(max(0, now-p.at))
 		}
@@ -42,9 +42,9 @@ func (l *Limiter) Chain(key string) (chain []Receipt) {
 	if !l.hasParent() {
 		return nil
 	}
-	chain = append(chain, Receipt{Limit: l, Key: key})
+	chain = append(chain, Receipt{Limiter: l, Key: key})
 	for p := l.Parent(); p != nil && len(chain) <= spec.MaxParents; p = p.Parent() {
-		chain = append(chain, Receipt{Limit: p, Key: p.Current().Name})
+		chain = append(chain, Receipt{Limiter: p, Key: p.Current().Name})
 	}
 	return chain
 }
@@ -80,4 +80,4 @@ func Attribute(chain []Receipt, merged Decision) {
 	}
 }
 
-func (r *Receipt) definition() *definition { return r.Limit.For(r.Key).def.Load() }
+func (r *Receipt) definition() *definition { return r.Limiter.For(r.Key).def.Load() }

@@ -98,7 +98,8 @@ func (x *All) reservedTakes(takes []Take) []reservation.Take {
 			continue
 		}
 		t := &takes[k.take]
-		list = append(list, reservation.Take{Limit: t.Limit.Current().Name, Quota: t.Limit.Quota(), Key: key, Cost: t.Cost})
+		name := t.Limiter.Current().Name
+		list = append(list, reservation.Take{Limit: name, Quota: t.Limiter.Quota(), Key: key, Cost: t.Cost})
 	}
 	return list
 }

@@ -199,7 +199,7 @@ func TestStatelessNodesSplitALimitExactly(t *testing.T) {
 		expect.InRange(t, "admitted of an empty key", w.takesAtAll(fmt.Sprint("old", i)), 1, 2)
 	}
 	info := w.nodes[5].e.Info()
-	expect.Equal(t, "K and the listed members", []int{info.K, len(info.Members)}, []int{11, 3})
+	expect.Equal(t, "K and the listed members", []int{info.MemberCount, len(info.Members)}, []int{11, 3})
 }
 
 func TestAStatelessNodeOutsideTheClusterCountsTheConnectedOnes(t *testing.T) {
@@ -267,7 +267,7 @@ func bytesOfAJoin(t *testing.T, stateless int) (sum int) {
 	sum = -sum
 	w.revive(w.nodes[3+stateless])
 	w.sleep(2 * sec)
-	expect.Equal(t, "members", w.nodes[3].e.Info().K, 4+stateless)
+	expect.Equal(t, "members", w.nodes[3].e.Info().MemberCount, 4+stateless)
 	return sum
 }
 

@@ -16,7 +16,7 @@ import (
 // Take is one of several requests that are decided together. Cost is in tokens. A cost of 0 takes nothing, and is
 // denied if the key is in debt.
 type Take struct {
-	Limit       *Limiter
+	Limiter     *Limiter
 	Key         string
 	Cost        int64
 	Idempotency *Idempotency // nil, or the same for all takes of a call

@@ -73,7 +73,7 @@ func TestConcurrentShortcutsChargeEachKeyOnce(t *testing.T) {
 	const burst, takers, calls = 100_000, 4, 5000
 	synctest.Test(t, func(t *testing.T) {
 		l := racing(t, 1, Config{}, testSpec(1, burst))[0]
-		takes := []Take{{Limit: l, Key: "a", Cost: 1}, {Limit: l, Key: "b", Cost: 2}}
+		takes := []Take{{Limiter: l, Key: "a", Cost: 1}, {Limiter: l, Key: "b", Cost: 2}}
 		var passed atomic.Int64
 		var wg sync.WaitGroup
 		for range takers {

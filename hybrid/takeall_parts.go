@@ -74,13 +74,13 @@ func (x *All) lostParent(takes []Take) bool {
 	return slices.ContainsFunc(x.links, func(k link) bool {
 		err := x.parts[k.part].result.Err
 		partGone := errors.Is(err, ErrUnknownLimit) && !errors.Is(err, ErrParent)
-		return partGone && !takes[k.take].Limit.undefined.Load()
+		return partGone && !takes[k.take].Limiter.undefined.Load()
 	})
 }
 
 // addChain adds a take on its limit and on the parents of that limit.
 func (x *All) addChain(op owner.Op, take int, t Take, index map[limitKey]int) {
-	l, key := t.Limit, strings.Clone(t.Key)
+	l, key := t.Limiter, strings.Clone(t.Key)
 	for depth := 0; ; depth++ {
 		p := x.link(take, limitKey{l.family, key}, index)
 		parent := l.Parent()
@@ -100,7 +100,7 @@ func (x *All) addChain(op owner.Op, take int, t Take, index map[limitKey]int) {
 			}
 			return
 		case depth == spec.MaxParents:
-			p.reject(fmt.Errorf("%w %q: it has more than %d parents", spec.ErrInvalidLimit, t.Limit.Current().Name,
+			p.reject(fmt.Errorf("%w %q: it has more than %d parents", spec.ErrInvalidLimit, t.Limiter.Current().Name,
 				spec.MaxParents))
 			return
 		}

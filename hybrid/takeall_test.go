@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-func (u user) wants(cost int64) Take { return Take{Limit: u.l, Key: u.key, Cost: cost} }
+func (u user) wants(cost int64) Take { return Take{Limiter: u.l, Key: u.key, Cost: cost} }
 
 // together checks which limit denies a take-all. "" means that it passes.
 func (u user) together(violated string, takes ...Take) AllDecision {
@@ -107,7 +107,7 @@ func TestTakeAllThatIsGivenUpCostsNothing(t *testing.T) {
 	n := w.nodes[0]
 	var takes []Take
 	for _, key := range w.keys {
-		takes = append(takes, Take{Limit: n.limit, Key: key, Cost: 4})
+		takes = append(takes, Take{Limiter: n.limit, Key: key, Cost: 4})
 	}
 	w.mute(w.nodes[1]) // so that some parts are decided by fallback
 	if all := n.e.TakeAll(impatient(), takes); all.OK || !errors.Is(all.Err, context.Canceled) {

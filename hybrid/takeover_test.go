@@ -26,7 +26,7 @@ func TestANewBackupGetsAllRecordsSoon(t *testing.T) {
 	w.sleep(2 * tick)
 	o, backup, n := w.roles(w.keys[0])
 	backup.kill()
-	w.until(sec, "the new view", func() bool { return n.e.Info().K == 3 })
+	w.until(sec, "the new view", func() bool { return n.e.Info().MemberCount == 3 })
 	w.sleep(3 * tick)
 	o.kill()
 	w.sleep(3 * sec)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -103,16 +102,6 @@ func (s *service) connect(address string) error {
 	return nil
 }
 
-func listens(address string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	}
-}
-
 func portOf(address string) string { return strings.TrimPrefix(address, "127.0.0.1:") }
 
 // startWithRedis starts Redis, and envoyproxy/ratelimit before it. Each of env is a further setting "NAME=value".
@@ -123,7 +112,7 @@ func (s *service) startWithRedis(ctx context.Context, env ...string) error {
 	}
 	s.redis = free[0]
 	args := []string{"--bind", "127.0.0.1", "--port", portOf(s.redis), "--save", "", "--dir", s.dir}
-	if err := s.run(ctx, proc.Spec{Program: "redis-server", Args: args, Ready: listens(s.redis)}); err != nil {
+	if err := s.run(ctx, proc.Spec{Program: "redis-server", Args: args, Ready: proc.TCPReady(s.redis)}); err != nil {
 		return err
 	}
 	return s.startRatelimit(ctx, s.redis, env...)
@@ -143,7 +132,7 @@ func (s *service) startRatelimit(ctx context.Context, redis string, env ...strin
 		"RUNTIME_ROOT="+s.dir, "RUNTIME_WATCH_ROOT=false", "DISABLE_STATS=true", "LOG_LEVEL=WARN",
 		fmt.Sprint("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT=", s.allOrNone),
 		fmt.Sprint("LIMIT_RESPONSE_HEADERS_ENABLED=", s.headers))
-	spec := proc.Spec{Program: filepath.Join(s.programs, "ratelimit"), Env: env, Ready: listens(free[0])}
+	spec := proc.Spec{Program: filepath.Join(s.programs, "ratelimit"), Env: env, Ready: proc.TCPReady(free[0])}
 	if err := s.run(ctx, spec); err != nil {
 		return err
 	}

@@ -113,7 +113,7 @@ func TakeAll(ctx context.Context, reqs []Request, failOpen bool) Result {
 	if result := takeLocally(takes); result.OK {
 		return result
 	}
-	engine := takes[0].Limit.Engine()
+	engine := takes[0].Limiter.Engine()
 	if failOpen {
 		return finishAll(ctx, engine.BeginAllFailOpen(ctx, takes), takes)
 	}
@@ -131,7 +131,7 @@ func TryTakeAll(reqs []Request, allowed func(index int, d Decision)) bool {
 		return false
 	}
 	for i, r := range reqs {
-		takes[i] = hybrid.Take{Limit: r.Limiter.Handle(), Key: r.Key, Cost: r.Cost}
+		takes[i] = hybrid.Take{Limiter: r.Limiter.Handle(), Key: r.Key, Cost: r.Cost}
 	}
 	var shortcut hybrid.LocalAll
 	if !shortcut.Take(takes[:len(reqs)]) {
@@ -166,7 +166,7 @@ func finishAll(ctx context.Context, all *hybrid.All, takes []hybrid.Take) Result
 func takesOf(reqs []Request) (takes []hybrid.Take, rejected Result) {
 	takes = make([]hybrid.Take, len(reqs))
 	for i, r := range reqs {
-		takes[i] = hybrid.Take{Limit: r.Limiter.Handle(), Key: r.Key, Cost: r.Cost}
+		takes[i] = hybrid.Take{Limiter: r.Limiter.Handle(), Key: r.Key, Cost: r.Cost}
 		if d := r.check(); d.Err != nil {
 			if rejected.Err == nil {
 				rejected = Result{Err: d.Err, Decisions: make([]Decision, len(reqs))}

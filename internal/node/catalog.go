@@ -295,10 +295,8 @@ func (n *Node) useEntry(entry *catalogEntry) error {
 // changesUnit reports whether l would change a limit between tokens and permits. The engine cannot do that.
 func (n *Node) changesUnit(l *spec.Spec) bool {
 	limiter, ok := lazymap.Load(&n.limiters, l.Name)
-	return ok && countsPermits(limiter.Current()) != countsPermits(l)
+	return ok && limiter.Current().CountsPermits() != l.CountsPermits()
 }
-
-func countsPermits(l *spec.Spec) bool { return l.Algorithm == spec.Concurrency }
 
 // dropEntry removes a limit that is not configured. The caller holds n.limitsMu.
 func (n *Node) dropEntry(name string) {

@@ -92,13 +92,13 @@ func (once Idempotent) TakeAll(ctx context.Context, reqs []Request) Result {
 
 // Charge is [Limiter.Charge].
 func (once Idempotent) Charge(ctx context.Context, l *Limiter, key string, n int64) Decision {
-	attempt := once.attempt(once.callName("charge", l, key), hybrid.Take{Limit: l.Handle(), Key: key, Cost: n})
+	attempt := once.attempt(once.callName("charge", l, key), hybrid.Take{Limiter: l.Handle(), Key: key, Cost: n})
 	return l.correct(ctx, key, Decision{}, l.Handle().Chain(key), hybrid.Correction{N: n, Idempotency: attempt})
 }
 
 // Refund is [Limiter.Refund].
 func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int64) Decision {
-	attempt := once.attempt(once.callName("refund", l, key), hybrid.Take{Limit: l.Handle(), Key: key, Cost: n})
+	attempt := once.attempt(once.callName("refund", l, key), hybrid.Take{Limiter: l.Handle(), Key: key, Cost: n})
 	refund := hybrid.Correction{Refund: true, N: n, Idempotency: attempt}
 	return l.correct(ctx, key, Decision{}, l.Handle().Chain(key), refund)
 }
@@ -107,6 +107,6 @@ func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int
 func (once Idempotent) Settle(ctx context.Context, l *Limiter, r Receipt, actual int64,
 	ago time.Duration) Decision {
 	call := once.callName("settle", l, r.Key)
-	attempt := once.attempt(call, hybrid.Take{Limit: l.Handle(), Key: r.Key, Cost: r.Cost - actual})
+	attempt := once.attempt(call, hybrid.Take{Limiter: l.Handle(), Key: r.Key, Cost: r.Cost - actual})
 	return l.settle(ctx, r, actual, ago, attempt)
 }

@@ -49,7 +49,7 @@ func (l *Limiter) For(key string) *Limiter { return (*Limiter)(l.Handle().For(ke
 func (l *Limiter) Defined() bool { return l.Handle().Err() == nil }
 
 // CountsPermits reports whether this is a concurrency limit.
-func (l *Limiter) CountsPermits() bool { return l.Handle().Current().Algorithm == spec.Concurrency }
+func (l *Limiter) CountsPermits() bool { return l.Handle().Current().CountsPermits() }
 
 // MayQueue reports whether a take of the key can get a place in a queue, of this limit or of a parent.
 func (l *Limiter) MayQueue(key string) bool {

@@ -67,7 +67,7 @@ func (n *Node) checkPublish(l *spec.Spec) (encoded []byte, err error) {
 	case n.configured[l.Name]:
 		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", nodeerr.ErrDefined, l.Name)
 	}
-	if own := n.catalog.defaultOf(l.Name).spec(); own != nil && countsPermits(own) != countsPermits(l) {
+	if own := n.catalog.defaultOf(l.Name).spec(); own != nil && own.CountsPermits() != l.CountsPermits() {
 		return nil, spec.Errorf(l.Name, "the program defines it as %s, and its calls would fail after a change to or "+
 			"from concurrency; choose another name", own.Algorithm)
 	}

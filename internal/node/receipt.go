@@ -65,7 +65,7 @@ func (l *Limiter) correct(ctx context.Context, key string, take Decision, chain 
 		return l.reject(err)
 	}
 	if chain == nil {
-		return c.Apply(ctx, hybrid.Receipt{Limit: l.Handle(), Key: key, Decision: take})
+		return c.Apply(ctx, hybrid.Receipt{Limiter: l.Handle(), Key: key, Decision: take})
 	}
 	return c.ApplyAll(ctx, chain)
 }

@@ -82,7 +82,7 @@ func (s Spec) withTopDefaults() Spec {
 	if s.isPlainBucket() {
 		s.Burst = cmp.Or(s.Burst, s.Rate.Count)
 	}
-	if s.countsPermits() {
+	if s.CountsPermits() {
 		s.TTL = cmp.Or(s.TTL, DefaultTTL)
 	}
 	if s.Queued() && UsesEscrow(s.Mode) {

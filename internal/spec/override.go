@@ -155,7 +155,7 @@ func (s *Spec) quotaField(o *Override) string {
 	switch {
 	case errOfGuarantee != nil:
 		return "guaranteed"
-	case !hasTokens, o.Max != 0 && !s.countsPermits():
+	case !hasTokens, o.Max != 0 && !s.CountsPermits():
 		return "max"
 	case errWithoutBurst == nil:
 		return "burst"

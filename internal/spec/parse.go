@@ -55,7 +55,7 @@ func Parse(text string) (Spec, error) {
 // retention returns the longest time for which a take counts against its key.
 func (c *Compiled) retention() time.Duration {
 	switch {
-	case c.countsPermits():
+	case c.CountsPermits():
 		return c.TTL
 	case c.Rule.DenyAll():
 		return 0
@@ -77,7 +77,7 @@ func readOptions(text string) (s Spec, err error) {
 	switch {
 	case err != nil: // report has set it
 		return s, err
-	case len(s.rates()) == 0 && !s.countsPermits():
+	case len(s.rates()) == 0 && !s.CountsPermits():
 		return s, textError(text, "", "the rate is missing: begin with it, as in 100/min,burst=20")
 	case s.HasGuarantee():
 		return s, textError(text, "guaranteed", "a request cannot set its own guarantee: define the limit under a name")

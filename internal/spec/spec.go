@@ -5,7 +5,6 @@ package spec
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"iter"
 	"maps"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -21,7 +21,7 @@ var (
 	// ErrInvalidLimit is wrapped by every error about the definition of a limit.
 	ErrInvalidLimit = model.ErrInvalidLimit
 	// ErrInvalid is wrapped by every error about an invalid argument, such as an override.
-	ErrInvalid = errors.New("jatah: invalid request")
+	ErrInvalid = errtext.New("jatah", "invalid request")
 	// ErrUnknownPlan means that a limit has no plan with the given name.
 	ErrUnknownPlan = fmt.Errorf("%w: unknown plan", ErrInvalid)
 )
@@ -92,8 +92,8 @@ func (s *Spec) BurstSize() int64 {
 // HasGuarantee reports whether Guaranteed is set, even to a rate of 0.
 func (s *Spec) HasGuarantee() bool { return s.Guaranteed != bucket.Rate{} }
 
-// countsPermits reports whether the limit counts permits rather than tokens.
-func (s *Spec) countsPermits() bool { return s.Algorithm == Concurrency }
+// CountsPermits reports whether the limit counts permits rather than tokens.
+func (s *Spec) CountsPermits() bool { return s.Algorithm == Concurrency }
 
 // Equal compares two definitions field by field. Nil costs equal empty costs.
 func (s Spec) Equal(other Spec) bool {

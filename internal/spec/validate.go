@@ -104,9 +104,9 @@ func (s Spec) validateTop() error {
 		return Errorf(s.Name, "mode %d does not exist", s.Mode)
 	case s.Fallback > FallbackAllow:
 		return Errorf(s.Name, "fallback %d does not exist", s.Fallback)
-	case !s.countsPermits() && s.TTL != 0:
+	case !s.CountsPermits() && s.TTL != 0:
 		return Errorf(s.Name, "ttl is %v; only the algorithm concurrency has a ttl, so leave it out", s.TTL)
-	case s.countsPermits() && s.TTL < time.Millisecond:
+	case s.CountsPermits() && s.TTL < time.Millisecond:
 		return Errorf(s.Name, "ttl is %v; a permit lives for at least 1ms", s.TTL)
 	}
 	return nil
@@ -117,9 +117,9 @@ func (s *Spec) validateQuota() error {
 	rates := s.rates()
 	deniesAll := slices.ContainsFunc(rates, func(rate bucket.Rate) bool { return rate.Count == 0 })
 	switch {
-	case len(rates) == 0 && !s.countsPermits() && s.Max != 0:
+	case len(rates) == 0 && !s.CountsPermits() && s.Max != 0:
 		return Errorf(s.Name, "the rate is missing; max applies only to the algorithm concurrency")
-	case len(rates) == 0 && !s.countsPermits():
+	case len(rates) == 0 && !s.CountsPermits():
 		return Errorf(s.Name, "the rate is missing; set one, or a rate of 0 per second to deny all")
 	case deniesAll && s.Burst > 0:
 		return Errorf(s.Name, "a rate of 0 denies everything, so the burst of %d is never used; "+
@@ -145,7 +145,7 @@ func (s *Spec) validateParent() error {
 	if s.Parent == "" {
 		return nil
 	}
-	if s.countsPermits() {
+	if s.CountsPermits() {
 		return Errorf(s.Name, "a limit of algorithm concurrency has no parent: permits are not tokens")
 	}
 	isName := limitNamePattern.MatchString(s.Parent) && !isRate(s.Parent)
@@ -215,7 +215,7 @@ func Check(s, old *Spec, find func(name string) *Spec) error {
 	if err := s.validateSettings(); err != nil {
 		return err
 	}
-	if old != nil && old.countsPermits() != s.countsPermits() {
+	if old != nil && old.CountsPermits() != s.CountsPermits() {
 		return Errorf(s.Name, "the algorithm cannot change to or from concurrency while the limit is in use; "+
 			"remove it first, or give the new one another name")
 	}
@@ -246,7 +246,7 @@ func CheckParents(s *Spec, find func(name string) *Spec) (depth int, err error) 
 			return 0, Errorf(s.Name, "it has more than %d parents: %s", MaxParents, path())
 		case parent == nil:
 			return 0, Errorf(s.Name, "the parent %q of %q is not defined on this node; define it first", name, child.Name)
-		case parent.countsPermits():
+		case parent.CountsPermits():
 			return 0, Errorf(s.Name, "the parent %q counts permits, not tokens", name)
 		case queued && parent.Queued():
 			return 0, Errorf(s.Name, "a queue under a queue cannot keep both rates: %s; "+

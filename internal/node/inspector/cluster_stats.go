@@ -69,7 +69,7 @@ func (n *Inspector) ClusterStats(ctx context.Context) (ClusterStats, error) {
 // NodeStats returns this node's entry of ClusterStats, with all fields.
 func (n *Inspector) NodeStats() NodeStats {
 	h := n.core.Engine.Info()
-	return NodeStats{Node: n.core.Name, Ready: n.core.Ready() == nil, K: h.K, Stats: n.FullStats(),
+	return NodeStats{Node: n.core.Name, Ready: n.core.Ready() == nil, K: h.MemberCount, Stats: n.FullStats(),
 		Loss: inspect.Loss(n.core.Engine.Loss())}
 }
 

@@ -34,7 +34,7 @@ type waitReport struct {
 
 // handleWaits sends the reports of this node's busiest limits.
 func (n *Inspector) handleWaits(context.Context, string, []byte) ([]byte, error) {
-	limits, nodes := n.core.Engine.Locality(), n.core.Engine.Info().K
+	limits, nodes := n.core.Engine.Locality(), n.core.Engine.Info().MemberCount
 	slices.SortFunc(limits, func(a, b hybrid.Locality) int { return cmp.Compare(b.Decisions, a.Decisions) })
 	reports := make([]waitReport, min(len(limits), maxWaitReports))
 	for i := range reports {

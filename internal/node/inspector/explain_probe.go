@@ -63,7 +63,7 @@ func (k *probe) run(ctx context.Context, n *Inspector) {
 	k.limit = l.Current()
 	k.Algorithm = k.limit.Algorithm
 	k.DryRun = k.limit.DryRun
-	k.forwarded = n.core.Engine.Info().K > 1 && k.limit.Mode != spec.Split && k.Algorithm != spec.Concurrency
+	k.forwarded = n.core.Engine.Info().MemberCount > 1 && k.limit.Mode != spec.Split && k.Algorithm != spec.Concurrency
 	k.findOverrides(n, l)
 	k.peek(ctx, l)
 	if k.foundNothing() {

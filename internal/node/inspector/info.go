@@ -27,7 +27,7 @@ func countStateful(i inspect.Info) int { return i.K - i.Stateless }
 // Info implements [inspect.Node].
 func (n *Inspector) Info() inspect.Info {
 	h := n.core.Engine.Info()
-	i := inspect.Info{Node: n.core.Name, Partitions: h.Partitions, K: h.K, Leader: h.Leader, Epoch: h.Epoch,
+	i := inspect.Info{Node: n.core.Name, Partitions: h.Partitions, K: h.MemberCount, Leader: h.Leader, Epoch: h.Epoch,
 		Lease: h.Lease, HandoffTimeout: h.HandoffTimeout, Grace: neverIfNegative(h.Grace), Handoffs: h.Handoffs,
 		UnderReplicated: n.core.Engine.UnderReplicated(), Loss: inspect.Loss(n.core.Engine.Loss())}
 	if err := n.core.Ready(); err != nil {

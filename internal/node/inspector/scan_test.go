@@ -15,7 +15,7 @@ func TestASearchFindsWholePartsInAllLimits(t *testing.T) {
 	for _, limit := range []string{"a", "b"} {
 		l := define(t, n, limit)
 		for _, key := range []string{"bob", "bobby", keys.Join("org", "bob"), keys.Join("org", "bobby")} {
-			hybrid.Correction{N: 1}.Apply(t.Context(), hybrid.Receipt{Limit: l, Key: key})
+			hybrid.Correction{N: 1}.Apply(t.Context(), hybrid.Receipt{Limiter: l, Key: key})
 		}
 		want = append(want, keyscan.Name{Limit: limit, Key: keys.Join("org", "bob")},
 			keyscan.Name{Limit: limit, Key: "bob"})

@@ -80,7 +80,7 @@ func chargeNamed(ctx context.Context, d *descriptor) {
 			before, _, _ := l.Peek(ctx, key, 0) // after an error, this is the last known state
 			hits = min(hits, before.Remaining)
 		}
-		charge.Apply(ctx, hybrid.Receipt{Limit: l, Key: key})
+		charge.Apply(ctx, hybrid.Receipt{Limiter: l, Key: key})
 		if parent == nil {
 			return
 		}

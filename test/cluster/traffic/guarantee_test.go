@@ -146,13 +146,13 @@ func TestATotalCountsEveryGuaranteedTake(t *testing.T) {
 	limittest.RunAlone(t, jatah.Config{Limits: fairLimits(time.Hour)}, func(n *jatah.Node) {
 		l := testnode.InternalLimiter(limittest.Resolve(n, "tenant")).Handle()
 		for i, key := range []string{"a", "b"} {
-			takes := []hybrid.Take{{Limit: l, Key: key, Cost: 10}}
+			takes := []hybrid.Take{{Limiter: l, Key: key, Cost: 10}}
 			takes[0].Idempotency = hybrid.NewIdempotency("", "take", "1", takes)
 			if d := l.Engine().BeginAll(t.Context(), takes).Finish(t.Context()); d.Decisions[0].Remaining != int64(990-10*i) {
 				t.Errorf("take of %s = %v, want %d left", key, d, 990-10*i)
 			}
 		}
-		borrowed := l.Engine().BeginAll(t.Context(), []hybrid.Take{{Limit: l, Key: "c", Cost: 200}})
+		borrowed := l.Engine().BeginAll(t.Context(), []hybrid.Take{{Limiter: l, Key: "c", Cost: 200}})
 		borrowed.Finish(t.Context())
 		hybrid.Correct(200, 300, 0).ApplyAll(t.Context(), borrowed.Receipts(0))
 		limittest.WantLeft(t, limittest.Resolve(n, "total"), "total", 680)
