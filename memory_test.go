@@ -37,6 +37,7 @@ func withLoneNode(t *testing.T, cfg jatah.Config, test func(t *testing.T, node *
 }
 
 func TestRemovedPlansAndOverridesLeaveNothingBehind(t *testing.T) {
+	scale.SkipIfShort(t)
 	withLoneNode(t, jatah.Config{}, func(t *testing.T, node *jatah.Node, grown func() int64) {
 		define := func(name string, rate int64) (limit, plan *jatah.Limiter) {
 			limit, err := testnode.Define(node, jatah.Limit{Name: "api", Rate: jatah.PerHour(rate),

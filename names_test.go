@@ -206,6 +206,7 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 }
 
 func TestDefinitionsAreBoundedAndIdleOnesFreeCapacity(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var log testlog.Log

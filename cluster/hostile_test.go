@@ -225,6 +225,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 // Recorded datagrams are replayed at once, later, to another node, and after a restart of their sender. No call runs
 // again, and members and register stay the same. Only one-way messages may arrive twice, as Send allows.
 func TestReplayedTrafficChangesNothing(t *testing.T) {
+	scale.SkipIfShort(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)

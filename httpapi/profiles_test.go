@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
@@ -37,6 +38,7 @@ func TestAnotherSiteCannotStartAProfile(t *testing.T) {
 }
 
 func TestProfilesHaveTheFormatOfPprof(t *testing.T) {
+	scale.SkipIfShort(t)
 	a := newAPI(t, Config{})
 	for target, prefix := range map[string]string{
 		"":                  "profile\nallocs\n",

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // stoppable is a server that counts the requests that it serves.
@@ -133,6 +134,7 @@ func TestARequestThatCrossesTheCloseIsToldThatItWasNotServed(t *testing.T) {
 }
 
 func TestAnIdleHTTP2ConnectionIsLeftToItsProtocol(t *testing.T) {
+	scale.SkipIfShort(t)
 	s := newStoppable(t, true)
 	transport := &http.Transport{TLSClientConfig: s.tls, ForceAttemptHTTP2: true}
 	defer transport.CloseIdleConnections()

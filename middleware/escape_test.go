@@ -20,6 +20,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -93,6 +94,7 @@ func TestTheClientsContextDoesNotSteerADecision(t *testing.T) {
 
 // After a half-close, net/http cancels the request's context, but the client can still read the response.
 func TestAHalfCloseDoesNotFailOpen(t *testing.T) {
+	scale.SkipIfShort(t)
 	cfg := jatah.Config{Bind: "127.0.0.1:0", Limits: []jatah.Limit{
 		{Name: "address", Rate: jatah.PerDay(5), Fallback: jatah.FallbackWait}, // exact even if this machine stalls
 	}}

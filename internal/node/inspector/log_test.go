@@ -79,6 +79,7 @@ func (c *loggedCluster) expect(lines []logLine, want ...string) {
 }
 
 func TestEachChangeOfAMemberIsOneLogLine(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newLoggedCluster(t)
 		logs := func(want ...string) {
