@@ -1,6 +1,6 @@
 //go:build unix
 
-package examples
+package main
 
 import (
 	"bufio"
@@ -9,8 +9,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
@@ -23,25 +21,31 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
+// TestMain lets the test binary act as the program, which saves building it.
+func TestMain(m *testing.M) {
+	if os.Getenv("RUN_MAIN") != "" {
+		main()
+		return
+	}
+	m.Run()
+}
+
 func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds and starts a program")
+		t.Skip("starts a program")
 	}
-	bin := t.TempDir()
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", bin, "./embed")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
+	program, err := os.Executable()
+	check(t, err)
 	peer := testnode.Start(t, jatah.Config{Node: "peer", Bind: "127.0.0.1:0", Profile: "lan"})
 
 	for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt} {
 		name := signal.String()
 		t.Run(name, func(t *testing.T) {
 			addrs := proctest.Addresses(t, 2)
-			args := []string{"-http", addrs[0], "-admin", addrs[1], "-limits", "embed/limits.yaml", "-insecure"}
+			args := []string{"-http", addrs[0], "-admin", addrs[1], "-limits", "limits.yaml", "-insecure"}
 			env := []string{"JATAH_NODE=" + name, "JATAH_CLUSTER_BIND=127.0.0.1:0", "JATAH_CLUSTER_JOIN=" + peer.Addr()}
 			p := proctest.Start(t, proc.Spec{
-				Program: filepath.Join(bin, "embed"), Args: args, Env: env,
+				Program: program, Args: args, Env: append(env, "RUN_MAIN=1"),
 				Ready: proc.HTTPReady("http://" + addrs[1] + "/readyz"),
 			})
 			awaitState(t, peer, name, inspect.Alive)
