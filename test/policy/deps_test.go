@@ -1,9 +1,8 @@
 package policy
 
 import (
+	"bytes"
 	"encoding/json"
-	"errors"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -68,10 +67,10 @@ type goPackage struct {
 }
 
 // goList lists the packages for Linux wherever the test runs: boot_linux.go is the only user of its dependency.
-var goList = sync.OnceValues(func() ([]byte, error) {
+var goList = sync.OnceValues(func() (list []goPackage, err error) {
 	// The cache of go test does not see the files that go list reads. Reading every directory makes a changed import
 	// invalidate a cached result.
-	err := filepath.WalkDir(".", func(_ string, d fs.DirEntry, err error) error {
+	err = filepath.WalkDir(".", func(_ string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && (d.Name() == ".git" || d.Name() == "node_modules") {
 			return fs.SkipDir
 		}
@@ -84,24 +83,24 @@ var goList = sync.OnceValues(func() ([]byte, error) {
 		"-json=ImportPath,Dir,ForTest,DepOnly,Imports,Deps,TestImports,XTestImports,Module", "./...")
 	cmd.Env = append(os.Environ(), "GOOS=linux", "CGO_ENABLED=0", "GOWORK=off")
 	cmd.Stderr = os.Stderr
-	return cmd.Output()
+	out, err := cmd.Output()
+	for dec := json.NewDecoder(bytes.NewReader(out)); err == nil && dec.More(); {
+		var p goPackage
+		err = dec.Decode(&p)
+		list = append(list, p)
+	}
+	return list, err
 })
 
 // listPackages returns our packages and the module of everything that they and their tests need.
 func listPackages(t *testing.T) (mine []goPackage, all map[string]goPackage) {
 	t.Helper()
-	out, err := goList()
+	list, err := goList()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}
 	all = make(map[string]goPackage)
-	for dec := json.NewDecoder(strings.NewReader(string(out))); ; {
-		var p goPackage
-		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			t.Fatalf("go list: %v", err)
-		}
+	for _, p := range list {
 		all[p.ImportPath] = p
 		// Test binaries and packages recompiled for a test say nothing new.
 		if !p.DepOnly && p.ForTest == "" && !strings.HasSuffix(p.ImportPath, ".test") {
