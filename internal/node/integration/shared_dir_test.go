@@ -1,4 +1,4 @@
-package statefile_test
+package integration
 
 import (
 	"cmp"
@@ -17,7 +17,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/node/statefile"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -208,7 +207,7 @@ func TestFewerNodesWithTheirOldNamesFindAllFiles(t *testing.T) {
 		s.stop(0, six[:4]...)
 		s.start("a")
 		s.wantUsed("a", 40)
-		time.Sleep(time.Minute + statefile.Interval + time.Second)
+		time.Sleep(time.Minute + stateInterval + time.Second)
 		if left := s.files("*.state"); len(left) != 1 {
 			s.Errorf("want one file, got %v", left)
 		}
@@ -219,10 +218,10 @@ func TestFewerNodesWithTheirOldNamesFindAllFiles(t *testing.T) {
 func TestNewNodesSaveTheirKeysBeforeTheFormerOwnerForgetsThem(t *testing.T) {
 	scale.SkipIfShort(t)
 	inSharedDir(t, 300, func(s *sharedDir) {
-		secondWrite := time.Now().Add(2 * statefile.Interval)
+		secondWrite := time.Now().Add(2 * stateInterval)
 		s.start("a")
 		s.use("a", 40)
-		time.Sleep(time.Until(secondWrite) - statefile.Interval + time.Second)
+		time.Sleep(time.Until(secondWrite) - stateInterval + time.Second)
 		s.start("b", "c", "d")
 		time.Sleep(time.Until(secondWrite) + 500*time.Millisecond)
 		afterCut := s.TempDir()
