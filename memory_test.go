@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -22,17 +23,10 @@ import (
 // withLoneNode runs a test in virtual time. grown returns the bytes by which the heap has grown since the start.
 func withLoneNode(t *testing.T, cfg jatah.Config, test func(t *testing.T, node *jatah.Node, grown func() int64)) {
 	scale.SkipUnderRace(t)
-	heap := func() int64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
-	}
 	synctest.Test(t, func(t *testing.T) {
 		node := testnode.Start(t, cfg)
-		heap()
-		before := heap()
-		test(t, node, func() int64 { return heap() - before })
+		before := liveheap.Bytes()
+		test(t, node, func() int64 { return liveheap.Bytes() - before })
 	})
 }
 

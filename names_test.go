@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -121,21 +122,15 @@ func TestAChildFailsWhileItsParentIsUndefined(t *testing.T) {
 func TestUndefinedNamesTakeNoMemory(t *testing.T) {
 	scale.SkipUnderRace(t)
 	n, _ := limittest.StartAlone(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100)})
-	heap := func() int64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
-	}
 	const names, size = 5000, 2000
-	before := heap()
+	before := liveheap.Bytes()
 	for i := range names {
 		l, _ := n.Lookup(fmt.Sprint(i, strings.Repeat("x", size)))
 		l.Take(t.Context(), "k", 1)
 	}
-	for deadline := time.Now().Add(time.Minute); heap()-before > names*size/10; { // cleanups run in the background
+	for deadline := time.Now().Add(time.Minute); liveheap.Bytes()-before > names*size/10; { // cleanups take a while
 		if time.Now().After(deadline) {
-			t.Fatalf("%d names that nobody keeps take %d bytes", names, heap()-before)
+			t.Fatalf("%d names that nobody keeps take %d bytes", names, liveheap.Bytes()-before)
 		}
 	}
 	expect.Equal(t, "limits in the statistics", len(n.Inspect().Stats().Limits), 1)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -68,23 +69,15 @@ func TestHugeChargesDoNotFillTheMemoryForEver(t *testing.T) {
 
 func TestManyLimitsStayCheap(t *testing.T) {
 	scale.SkipIfShort(t)
-	heap := func() int64 {
-		var m runtime.MemStats
-		for range 3 {
-			runtime.GC()
-		}
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
-	}
 	synctest.Test(t, func(t *testing.T) {
 		const limits = 1000
 		a := apiOfNode(t, jatah.Config{})
-		before := heap()
+		before := liveheap.Bytes()
 		for i := range limits {
 			a.want(201, fmt.Sprint("PUT /v1/limits/l", i), `{"rate":"1/h"}`)
 			a.want(200, "POST /v1/take", fmt.Sprintf(`{"limit":"l%d","key":"u"}`, i))
 		}
-		if each := (heap() - before) / limits; each > 8<<10 {
+		if each := (liveheap.Bytes() - before) / limits; each > 8<<10 {
 			t.Errorf("a limit takes %d bytes; see docs/how-to/bound-memory.md", each)
 		}
 		const unknown = `{"limit":"none","key":"u"}`

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 )
 
 const keyLen = len("user:00000000")
@@ -26,20 +27,13 @@ func fill(t *Table, n int) *Table {
 	return t
 }
 
-func heap() int64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
-
 func TestRecordsAreSmallAndCounted(t *testing.T) {
-	b, before := budget.New(0, 0), heap()
+	b, before := budget.New(0, 0), liveheap.Bytes()
 	var tables []*Table
 	for n := 4000; n < 40_000; n += n / 3 {
 		tables = append(tables, fill(New(b, budget.Records), n))
 	}
-	grown := heap() - before
+	grown := liveheap.Bytes() - before
 	runtime.KeepAlive(tables)
 	if each := int(grown/b.Keys()) - keyLen; each > 55 || b.Bytes() < grown*95/100 {
 		t.Errorf("%d bytes beside a key; the heap grew by %d, and %d are counted", each, grown, b.Bytes())
@@ -142,14 +136,14 @@ func TestARuleForEachKeyCostsOnlyItsBytes(t *testing.T) {
 func definition(i int) string { return fmt.Sprintf("%0100d/h", i) }
 
 func TestALimitForEachKeyIsCounted(t *testing.T) {
-	b, before := budget.New(0, 0), heap()
+	b, before := budget.New(0, 0), liveheap.Bytes()
 	table := New(b, budget.Records)
 	for i := range 20_000 {
 		r := user(i)
 		r.Table, r.Rule = definition(i), definition(i)
 		table.Put(r, false)
 	}
-	if grown := heap() - before; table.Bytes() < grown*8/10 {
+	if grown := liveheap.Bytes() - before; table.Bytes() < grown*8/10 {
 		t.Errorf("the heap grew by %d bytes, and %d are counted", grown, b.Bytes())
 	}
 	runtime.KeepAlive(table)

@@ -2,7 +2,6 @@ package lowbalance
 
 import (
 	"fmt"
-	"runtime"
 	"testing"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 )
 
 // newSet returns the set of one of three owners.
@@ -20,19 +20,12 @@ func newSet(b *budget.Budget) *Set {
 	return s
 }
 
-func liveHeap() int64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
-
 func TestTheBudgetCoversTheHeap(t *testing.T) {
 	b := budget.New(0, 0)
-	s, c, before := newSet(b), NewCopy(b), liveHeap()
+	s, c, before := newSet(b), NewCopy(b), liveheap.Bytes()
 	check := func(what string) {
 		const fixed = 256 << 10 // the shortest log
-		used := liveHeap() - before
+		used := liveheap.Bytes() - before
 		t.Logf("%s: %d bytes on the heap, %d in the budget", what, used, b.Bytes())
 		expect.InRange(t, what, used, b.Bytes()/2-fixed, b.Bytes()+fixed)
 	}

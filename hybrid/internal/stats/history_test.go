@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 )
 
 const start = int64(1000 * time.Hour)
@@ -113,19 +114,13 @@ func TestAKeyStaysForADayAfterItsLastDenial(t *testing.T) {
 }
 
 func TestTheBudgetCoversTheHeap(t *testing.T) {
-	heap := func() int64 {
-		var s runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&s)
-		return int64(s.HeapAlloc)
-	}
 	b := budget.New(0, 256<<20)
-	before := heap()
+	before := liveheap.Bytes()
 	h := newHistory(b)
 	for i := range 200_000 {
 		deny(h, "api", "user-"+strconv.Itoa(i), 0)
 	}
-	if used := heap() - before; used > b.Bytes() {
+	if used := liveheap.Bytes() - before; used > b.Bytes() {
 		t.Errorf("the heap has grown by %d bytes, but only %d are counted", used, b.Bytes())
 	}
 	runtime.KeepAlive(h)

@@ -3,7 +3,6 @@ package published_test
 import (
 	"fmt"
 	"os"
-	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -104,12 +104,6 @@ func TestSingleChangesRarelyReplaceTheFile(t *testing.T) {
 func TestTheEstimateOfMemoryHolds(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
-	heap := func() int {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return int(m.HeapAlloc)
-	}
 	changes := map[string]func(o *jatah.Override, i int64){
 		"block":       func(o *jatah.Override, _ int64) { o.Block = true },
 		"plan":        func(o *jatah.Override, _ int64) { o.Plan = "pro" },
@@ -118,15 +112,15 @@ func TestTheEstimateOfMemoryHolds(t *testing.T) {
 	}
 	for _, kind := range []string{"block", "own quota", "plan", "equal quota"} {
 		n := alone(t, withAPI(""))
-		before := heap()
+		before := liveheap.Bytes()
 		list := make([]jatah.Override, many)
 		for i := range list {
 			list[i] = jatah.Override{Key: fmt.Sprint("customer-", i), Until: time.Now().Add(time.Hour)}
 			changes[kind](&list[i], int64(i))
 		}
 		set(t, n, list...)
-		each := (heap() - before) / many
-		estimate := int(testnode.Internal(n).Engine().Budget().Part(budget.Overrides)) / many
+		each := (liveheap.Bytes() - before) / many
+		estimate := testnode.Internal(n).Engine().Budget().Part(budget.Overrides) / many
 		t.Logf("%s: an override takes %d bytes; the estimate is %d", kind, each, estimate)
 		if estimate < each || estimate > each*3/2 {
 			t.Error("the estimate is too far off")

@@ -2,22 +2,14 @@ package script
 
 import (
 	"fmt"
-	"runtime"
 	"strings"
 	"testing"
 
 	memory "github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/resp"
 )
-
-func heap() int64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.GC() // a sync.Pool lets go at the second collection
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
 
 // numbered repeats a format with the numbers from 1 to n.
 func numbered(format string, n int) string {
@@ -41,13 +33,13 @@ func TestTheCacheCountsWhatScriptsReallyTake(t *testing.T) {
 		"a text": "return '" + strings.Repeat("x", 33000) + "'",
 	} {
 		b := memory.New(0, 32<<20)
-		cache, before := New(quiet, b), heap()
+		cache, before := New(quiet, b), liveheap.Bytes()
 		for i := range 6 {
 			if _, _, err := cache.Load(fmt.Appendf(nil, "%s --%d", body, i)); err != nil {
 				t.Fatalf("loading %s: %v", name, err)
 			}
 		}
-		if grown := heap() - before; b.Bytes() < grown*9/10 || b.Bytes() > b.ForScripts() {
+		if grown := liveheap.Bytes() - before; b.Bytes() < grown*9/10 || b.Bytes() > b.ForScripts() {
 			t.Errorf("%s: the heap grew by %d bytes, and %d are counted", name, grown, b.Bytes())
 		}
 		if cache.Flush(); b.Bytes() != 0 {
