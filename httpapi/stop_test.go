@@ -106,6 +106,7 @@ func TestABusyCallerIsWarnedBeforeItsConnectionCloses(t *testing.T) {
 }
 
 func TestARequestThatCrossesTheCloseIsToldThatItWasNotServed(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, secure := range []bool{false, true} {
 		t.Run(fmt.Sprint("tls=", secure), func(t *testing.T) {
 			t.Parallel()

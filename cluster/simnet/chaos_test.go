@@ -147,6 +147,7 @@ func (c *chaos) disturb(r *rand.Rand) {
 }
 
 func TestChaos(t *testing.T) {
+	scale.SkipIfShort(t)
 	scale.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {
 			c := &chaos{t: t, n: simnet.New(seed), over: make(chan struct{})}

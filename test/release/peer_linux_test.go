@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // servePeer is a module proxy with one module. The first element of the path says how it behaves.
@@ -50,6 +52,7 @@ trap 'go clean -modcache' EXIT
 `
 
 func TestOnlyAFailedDownloadSkipsAPeer(t *testing.T) {
+	scale.SkipIfShort(t)
 	scripts, err := filepath.Abs(root + "/.ci")
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // fakeTools puts one fake in the place of go and of the tools that go installs, because the real ones need a network
@@ -25,6 +27,7 @@ export PATH=$PWD/bin:$PATH GOVULNDB=file://$PWD/db
 `
 
 func TestTheScriptsFailIfTheirToolsDo(t *testing.T) {
+	scale.SkipIfShort(t)
 	for _, program := range []string{"bash", "jq"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip("needs " + program)

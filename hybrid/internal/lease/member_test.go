@@ -211,6 +211,7 @@ func TestElectionEndsWhenAllBeatTogether(t *testing.T) {
 }
 
 func TestMoreMembersThanVoters(t *testing.T) {
+	scale.SkipIfShort(t)
 	scale.SkipUnderRace(t)
 	w := newWorld(t, 1, setup{loss: 0.02})
 	for i := range maxVoters + 3 {

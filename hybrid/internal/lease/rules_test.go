@@ -109,6 +109,7 @@ func (w *world) storm(kinds faultKinds) {
 
 // A second cluster may come for a while if grace ends during a network partition, or if new processes start beyond one.
 func TestStormsEndInOneCluster(t *testing.T) {
+	scale.SkipIfShort(t)
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		for i, s := range []setup{
 			{nodes: 2, loss: 0.02}, {nodes: 3, loss: 0.02}, {nodes: 4, loss: 0.1}, {nodes: 7, loss: 0.02},

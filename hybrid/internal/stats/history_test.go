@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/liveheap"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 const start = int64(1000 * time.Hour)
@@ -114,6 +115,7 @@ func TestAKeyStaysForADayAfterItsLastDenial(t *testing.T) {
 }
 
 func TestTheBudgetCoversTheHeap(t *testing.T) {
+	scale.SkipIfShort(t)
 	b := budget.New(0, 256<<20)
 	before := liveheap.Bytes()
 	h := newHistory(b)

@@ -9,9 +9,11 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestKeysFollowsTheCursorAndAsksAgain(t *testing.T) {
+	scale.SkipIfShort(t)
 	cursors := make(chan string, 10)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		cursors <- r.URL.Query().Get("cursor")

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -265,6 +266,7 @@ func TestAnInstanceShowsTheOtherInstances(t *testing.T) {
 
 // The stream sums all members and names the missing ones. The node stops asking after the last page is closed.
 func TestStreamOfACluster(t *testing.T) {
+	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Split}
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
@@ -364,6 +366,7 @@ func TestTheFirstPageOfAClusterIsComplete(t *testing.T) {
 
 // The server's request timeouts do not end a stream, and a stream does not delay the server's shutdown.
 func TestStreamOutlivesTheServersBounds(t *testing.T) {
+	scale.SkipIfShort(t)
 	_, h := lone(t)
 	srv := &http.Server{Handler: h, ReadTimeout: time.Second, WriteTimeout: time.Second}
 	srv.RegisterOnShutdown(h.Close)

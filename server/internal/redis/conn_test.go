@@ -208,6 +208,7 @@ func alone(t testing.TB, cfg jatah.Config) *Server {
 }
 
 func TestOverTCP(t *testing.T) {
+	scale.SkipIfShort(t)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

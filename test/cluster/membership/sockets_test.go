@@ -7,11 +7,13 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/checked"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // Three nodes on real sockets keep one limit together.
 func TestThreeNodes(t *testing.T) {
+	scale.SkipIfShort(t)
 	ctx := t.Context()
 	var nodes []*jatah.Node
 	var join []string

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -35,6 +36,7 @@ func nodesForKeys(t *testing.T) map[string]*jatah.Limiter {
 
 // httpapi passes keys that point into a reused buffer. So Take must copy each key that it keeps.
 func TestTakeDoesNotKeepTheKey(t *testing.T) {
+	scale.SkipIfShort(t)
 	ctx := context.Background()
 	for name, l := range nodesForKeys(t) {
 		buf := make([]byte, 0, 64)

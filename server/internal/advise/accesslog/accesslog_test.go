@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/sitelog"
 )
 
@@ -64,6 +65,7 @@ func zipped(t *testing.T, log string) string {
 }
 
 func TestOrderOfTime(t *testing.T) {
+	scale.SkipIfShort(t)
 	const day, year = 24 * time.Hour, 365 * 24 * time.Hour
 	const half = 12 * time.Minute // two halves are more than the window holds
 	early, late := steady(0, half), steady(half, 2*half)
@@ -152,6 +154,7 @@ func site(tb testing.TB, o sitelog.Options) (string, sitelog.Truth) {
 var siteFormats = []sitelog.Format{sitelog.Combined, sitelog.Caddy, sitelog.Traefik}
 
 func TestEachFormatTellsTheSameDay(t *testing.T) {
+	scale.SkipIfShort(t)
 	var first map[Entry]int
 	for _, format := range siteFormats {
 		log, truth := site(t, sitelog.Options{People: 20, Format: format})

@@ -300,6 +300,7 @@ func (s *sliding) request(commands string) (bytes int) {
 }
 
 func TestALongLogIsChangedInPart(t *testing.T) {
+	scale.SkipIfShort(t)
 	s := newSliding(t, scale.Pick(40_000, 100_000)) // up to 3 MB in each sequence
 	for name, commands := range logRequests {
 		s.now = s.size // time that passed with the other log would expire many entries in one request

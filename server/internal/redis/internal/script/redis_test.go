@@ -69,6 +69,7 @@ func recordReplies(t *testing.T) {
 }
 
 func TestRandomScriptsAgreeWithRedis(t *testing.T) {
+	scale.SkipIfShort(t)
 	redis, r := startRedis(t), rand.New(rand.NewPCG(scale.FirstSeed(), 0))
 	scripts, failed := scale.Times(300), 0
 	for range scripts {
