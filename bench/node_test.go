@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bench/local"
+	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -70,24 +70,17 @@ func BenchmarkFlood(b *testing.B) {
 // the heap, and by the count that Config.MaxMemory bounds. The suite capacity measures a cluster.
 func BenchmarkMemory(b *testing.B) {
 	const keys = 1_000_000
-	heap := func() float64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.GC() // pools take two collections to empty
-		runtime.ReadMemStats(&m)
-		return float64(m.HeapAlloc)
-	}
 	for _, algorithm := range []jatah.Algorithm{jatah.TokenBucket, jatah.SlidingWindow} {
 		b.Run(fmt.Sprint("algorithm=", algorithm), func(b *testing.B) {
 			for b.Loop() {
-				before, node := heap(), testnode.Start(b, jatah.Config{MaxKeys: 2 * keys})
+				before, node := liveheap.Bytes(), testnode.Start(b, jatah.Config{MaxKeys: 2 * keys})
 				l := testnode.Limit(b, node, jatah.Limit{Name: "api", Rate: jatah.PerDay(100), Algorithm: algorithm})
 				for i := range keys {
 					if d := l.Take(b.Context(), fmt.Sprintf("user:%08d", i), 50); !d.OK {
 						b.Fatal(d)
 					}
 				}
-				b.ReportMetric((heap()-before)/keys-13, "heap-B/key")
+				b.ReportMetric(float64(liveheap.Bytes()-before)/keys-13, "heap-B/key")
 				b.ReportMetric(float64(node.Inspect().Stats().Memory.Used)/keys-13, "counted-B/key")
 				_ = node.Close()
 			}
