@@ -1,5 +1,7 @@
 //go:build unix
 
+// This file uses Jatah's internal test kit, so leave it out when you copy the example.
+
 package main
 
 import (

@@ -1,6 +1,7 @@
 // Package integration tests the parts of a node, such as its inspector and its state files, on running nodes.
 //
-// Beside a part that also has internal tests, these would make Go compile the whole node once more for that part.
+// Keep such tests out of a part that has internal tests. Go compiles a copy of the part for those, and would then have
+// to compile the rest of the node again, against that copy.
 package integration
 
 import (

@@ -44,7 +44,7 @@ func Seeds(t *testing.T, n int, test func(t *testing.T, seed uint64)) {
 // SkipIfSmall skip nothing in it, because no other run would make up for that.
 const specialBuild = Race || strconv.IntSize == 32
 
-// SkipIfShort skips a test under -short. It is for tests that compute for about 0.3 s or more.
+// SkipIfShort skips a test under -short. It is for tests that take about 0.3 s or more.
 // Call it outside a synctest bubble, because a skip ends only the bubble.
 func SkipIfShort(t testing.TB) {
 	t.Helper()
