@@ -41,6 +41,9 @@ func play(t *testing.T, l *jatah.Limiter, key string, visits []visit) {
 	for i := range visits {
 		v := &visits[i]
 		time.Sleep(v.arrive - time.Since(begin))
+		// A waiter that is due at this very instant departs first. Until the next one has booked, the queue cannot
+		// tell an arrival that its deadline is too early, so the scheduler would choose the error.
+		synctest.Wait()
 		ctx, cancel := context.WithCancel(t.Context())
 		if v.end > 0 {
 			ctx, cancel = context.WithDeadline(t.Context(), begin.Add(v.end))
