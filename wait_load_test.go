@@ -128,6 +128,9 @@ func TestWaitersInAStorm(t *testing.T) {
 			})
 		}
 		all.Wait()
+		// After a charge or a reset, the owner may refuse to take back the booking of a cancelled call. The empty queue
+		// then stays until that booking is due, which is about a second later at most.
+		time.Sleep(2 * time.Second)
 		if passed.Load() < 100 || denied.Load() < 100 {
 			t.Errorf("seed %d: %d passed, %d were denied: the test shows nothing", seed, passed.Load(), denied.Load())
 		}
