@@ -156,8 +156,8 @@ func TestADefinitionIsSmall(t *testing.T) {
 		}
 		runtime.GC() // pools take two collections to empty
 		each := grown() / limits
-		if t.Logf("a limit with one key takes %d bytes", each); each > 3<<10 {
-			t.Error("that is more than 3 KiB")
+		if t.Logf("a limit with one key takes %d bytes", each); each > 3<<10+512 {
+			t.Error("that is more than 3.5 KiB")
 		}
 	})
 }

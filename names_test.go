@@ -107,8 +107,8 @@ func TestAChildFailsWhileItsParentIsUndefined(t *testing.T) {
 		_, err := n.Publish(ctx, total)
 		expect.Is(t, "Publish", err, nil)
 		api := limittest.Add(t, n, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Parent: "total"})
-		expect.Is(t, "Unpublish", n.Unpublish(ctx, "total"), nil)
 		own := limittest.With(t, api, jatah.Plan{Rate: jatah.PerMinute(200)})
+		expect.Is(t, "Unpublish", n.Unpublish(ctx, "total"), nil)
 		for _, l := range []*jatah.Limiter{api, own} {
 			expect.Is(t, "Take", l.Take(ctx, "k", 1).Err, jatah.ErrUnknownLimit)
 			expect.Is(t, "Wait", l.Wait(ctx, "k", 1).Err, jatah.ErrUnknownLimit)

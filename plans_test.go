@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/convert"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/registry"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
@@ -205,8 +206,8 @@ func TestAPlanChangeDoesNotRefillAWindow(t *testing.T) {
 		alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 			_, inRequest := l.With(hourly)
 			for way, err := range map[string]error{
-				"plan":             node.CheckLimits(convert.Spec(withPlan)),
-				"defined override": node.CheckLimits(convert.Spec(withOverride)),
+				"plan":             registry.CheckLimits(convert.Spec(withPlan)),
+				"defined override": registry.CheckLimits(convert.Spec(withOverride)),
 				"override":         n.SetOverride(t.Context(), "q", override),
 				"request":          inRequest,
 			} {

@@ -115,7 +115,7 @@ func (h *Handler) listLimits(r *http.Request) (any, *problem) {
 	if p := noQuery(r); p != nil {
 		return nil, p
 	}
-	limits := h.node.Limits()
+	limits := h.node.Registry().Limits()
 	all := make([]client.Limit, len(limits)) // not nil: an empty list is [], not null
 	for i, l := range limits {
 		all[i] = h.bodyOf(l)

@@ -44,7 +44,7 @@ func (h *Handler) publishIf(r *http.Request, name string, old, next *spec.Spec) 
 	if hasETag(r.Header["If-None-Match"], tag) {
 		return nodeerr.ErrChanged
 	}
-	return h.node.CompareAndPublish(r.Context(), name, old, next)
+	return h.node.Registry().CompareAndPublish(r.Context(), name, old, next)
 }
 
 // hasETag reports whether the lists of a header have the tag, or "*". An absent limit has the tag "", which none has.

@@ -60,7 +60,7 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 		}
 	}
 	old, replaces := h.node.Inspect().Override(limit, o)
-	if err := h.node.SetOverride(r.Context(), limit, o); err != nil {
+	if err := h.node.Registry().SetOverride(r.Context(), limit, o); err != nil {
 		return h.overrideProblem(err, limit, o)
 	}
 	stored, ok := h.node.Inspect().Override(limit, o)
@@ -105,7 +105,7 @@ func (h *Handler) deleteOverride(r *http.Request) (any, *problem) {
 		o = use.normalize(o)
 		old, ok = h.node.Inspect().Override(limit, o)
 	}
-	if err := h.node.RemoveOverride(r.Context(), limit, o); err != nil {
+	if err := h.node.Registry().RemoveOverride(r.Context(), limit, o); err != nil {
 		return nil, h.overrideProblem(err, limit, o)
 	}
 	if !ok { // it was set at this moment

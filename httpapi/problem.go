@@ -125,7 +125,7 @@ func (h *Handler) unknownLimitForCaller(ctx context.Context, name string, err er
 		return unavailable("There is no capacity for the limit %s: %s.", quote(name), errtext.Plain(err))
 	}
 	token := scopeOf(ctx)
-	if token == nil || errors.Is(err, jatah.ErrInvalidLimit) || h.node.AwaitsLimits() {
+	if token == nil || errors.Is(err, jatah.ErrInvalidLimit) || h.node.Registry().AwaitsLimits() {
 		return h.unknownLimit(name)
 	}
 	limits := slices.DeleteFunc(slices.Clone(h.limitNames()), func(l string) bool { return !token.Covers(l) })
@@ -141,7 +141,7 @@ func (h *Handler) unknownLimit(name string) *problem {
 	if _, err := h.node.Preview(name); errors.Is(err, jatah.ErrInvalidLimit) {
 		return badField("limit", "%s is not a valid limit: %s.", quote(name), errtext.Plain(err))
 	}
-	if h.node.AwaitsLimits() { // the name may be valid, so a client must use its fallback
+	if h.node.Registry().AwaitsLimits() { // the name may be valid, so a client must use its fallback
 		return notReady("no server has answered it yet, so it does not know the limit " + quote(name))
 	}
 	return unknownLimitAmong(name, h.limitNames())
@@ -181,7 +181,7 @@ func (h *Handler) limitNames() (names []string) {
 	if c := h.names.Load(); c != nil && time.Now().Before(c.until) {
 		return c.names
 	}
-	for _, l := range h.node.Limits() {
+	for _, l := range h.node.Registry().Limits() {
 		names = append(names, l.Name)
 	}
 	if len(names) > maxListedNames {

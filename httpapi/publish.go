@@ -28,7 +28,7 @@ func (h *Handler) bodyOf(l spec.Spec) client.Limit {
 	b.Origin = originLocal
 	if h.node.Inspect().Published(l.Name) {
 		b.Origin = originAPI
-	} else if h.node.UsesDefault(l.Name) {
+	} else if h.node.Registry().UsesDefault(l.Name) {
 		b.Origin = originDefault
 	}
 	return b
@@ -50,7 +50,7 @@ func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) *problem {
 	case isConditional(r):
 		err = h.publishIf(r, name, old, &limit)
 	case !unchanged:
-		_, err = h.node.Publish(r.Context(), limit)
+		_, err = h.node.Registry().Publish(r.Context(), limit)
 	}
 	switch {
 	case err != nil:
@@ -200,10 +200,10 @@ func (h *Handler) deleteLimit(w http.ResponseWriter, r *http.Request) *problem {
 	if old := h.definitionOf(name); old != nil && isConditional(r) {
 		err = h.publishIf(r, name, old, nil)
 	} else {
-		err = h.node.Unpublish(r.Context(), name)
+		err = h.node.Registry().Unpublish(r.Context(), name)
 	}
 	switch {
-	case errors.Is(err, jatah.ErrUnknownLimit) && h.node.UsesDefault(name):
+	case errors.Is(err, jatah.ErrUnknownLimit) && h.node.Registry().UsesDefault(name):
 		p := h.unknownLimit(name)
 		p.detail = "The limit " + quote(name) + " is not published. The default of this node's program applies, " +
 			"which cannot be removed; publish another definition to replace it."

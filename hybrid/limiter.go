@@ -2,7 +2,6 @@ package hybrid
 
 import (
 	"cmp"
-	"slices"
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
@@ -350,39 +349,6 @@ func (e *Engine) tickLimits(now int64) {
 	}
 	e.tickStats(now)
 	e.tickLocality(now)
-}
-
-// CheckAll returns the errors that Define would return if the limits in gone were removed and then all specs defined:
-// one entry per spec, or nil if all are valid. It changes nothing. The caller must prevent concurrent definitions until
-// it has applied its own.
-func (e *Engine) CheckAll(specs []spec.Spec, gone []string) []error {
-	next := make(map[string]*spec.Spec, len(specs)+len(gone))
-	for _, name := range gone {
-		next[name] = nil
-	}
-	for i := range specs {
-		next[specs[i].Name] = &specs[i]
-	}
-	find := func(name string) *spec.Spec {
-		if s, ok := next[name]; ok {
-			return s
-		}
-		return e.specOf(name)
-	}
-	var errs []error
-	for i := range specs {
-		old := e.specOf(specs[i].Name)
-		if slices.Contains(gone, specs[i].Name) {
-			old = nil
-		}
-		if err := spec.Check(&specs[i], old, find); err != nil {
-			if errs == nil {
-				errs = make([]error, len(specs))
-			}
-			errs[i] = err
-		}
-	}
-	return errs
 }
 
 // Allowance returns how many tokens of a key each of the given number of nodes may spend without contacting the owner,

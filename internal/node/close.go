@@ -37,10 +37,10 @@ func (n *Node) Shutdown(ctx context.Context) error {
 
 // endWaits marks the node as leaving, and ends all calls of Limiter.Wait.
 func (n *Node) endWaits() {
-	n.limitsMu.Lock()
-	defer n.limitsMu.Unlock()
-	n.core.Leaving.Store(true)
-	n.core.Engine.EndWaits()
+	n.registry.Exclusively(func() {
+		n.core.Leaving.Store(true)
+		n.core.Engine.EndWaits()
+	})
 }
 
 // leave hands off the keys, and notifies the other members.

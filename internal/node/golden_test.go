@@ -1,26 +1,12 @@
 package node
 
 import (
-	"slices"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
-func TestGoldenOfSwaps(t *testing.T) {
-	golden.Value(t, "swap-topic", swapTopic)
-	golden.Value(t, "swap-request", swapRequest{Name: "api", Actor: "ann", Old: []byte("sum"), Next: []byte("next")})
-	golden.Value(t, "swap-response", swapResponse{Class: 1, Text: "why"})
-	var classes []int
-	for _, class := range []error{nodeerr.ErrChanged, nodeerr.ErrFull, nodeerr.ErrNotSaved} {
-		classes = append(classes, slices.Index(swapErrors, class))
-	}
-	golden.Value(t, "swap-classes", classes)
-}
-
 func TestGoldenOfStatelessNodes(t *testing.T) {
-	golden.Value(t, "offer", offer{Limits: []offeredLimit{{Name: "api", Definition: []byte("definition")}}})
 	golden.Value(t, "forget-topic", forgetTopic)
 	golden.Value(t, "forget-request", forgetRequest{Name: "n2", Actor: "ann"})
 	golden.Value(t, "forget-response", forgetResponse{Alive: true})

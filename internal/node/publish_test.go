@@ -51,22 +51,24 @@ func remaining(t *testing.T, l *Limiter, key string) int64 {
 
 // define adds a limit to the node's own limits.
 func define(n *Node, l spec.Spec) (*Limiter, error) {
-	err := n.SetLimits(append(ownLimitsExcept(n, l.Name), l)...)
+	err := n.Registry().SetLimits(append(ownLimitsExcept(n, l.Name), l)...)
 	limiter, _ := n.Lookup(l.Name)
 	return limiter, err
 }
 
 func ownLimitsExcept(n *Node, name string) []spec.Spec {
-	return slices.DeleteFunc(n.Limits(), func(l spec.Spec) bool { return l.Name == name || !n.configured[l.Name] })
+	return slices.DeleteFunc(n.Registry().Limits(), func(l spec.Spec) bool {
+		return l.Name == name || n.registry.Published(l.Name)
+	})
 }
 
 func mustPublish(t *testing.T, n *Node, l spec.Spec) *Limiter {
 	t.Helper()
-	x, err := n.Publish(t.Context(), l)
+	x, err := n.Registry().Publish(t.Context(), l)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return x
+	return (*Limiter)(x)
 }
 
 func lookupPublished(t *testing.T, n *Node, name string) *Limiter {
@@ -111,25 +113,25 @@ func TestPublishOnAStandaloneNode(t *testing.T) {
 		if log.CountErrors(slog.LevelWarn, nodeerr.ErrDefined) != 1 {
 			t.Errorf("nothing is said: %s", log)
 		}
-		_, err := n.Publish(t.Context(), hourly("api", 9))
+		_, err := n.Registry().Publish(t.Context(), hourly("api", 9))
 		expect.Is(t, "Publish of a shadowed limit", err, nodeerr.ErrDefined)
-		expect.Is(t, "Unpublish of a shadowed limit", n.Unpublish(t.Context(), "api"), nodeerr.ErrDefined)
+		expect.Is(t, "Unpublish of a shadowed limit", n.Registry().Unpublish(t.Context(), "api"), nodeerr.ErrDefined)
 		used(3, false)
-		expect.Is(t, "SetLimits", n.SetLimits(ownLimitsExcept(n, "api")...), nil)
+		expect.Is(t, "SetLimits", n.Registry().SetLimits(ownLimitsExcept(n, "api")...), nil)
 		used(4, true)
 		expect.Equal(t, "burst", x.Limit().Burst, 8)
-		if err := n.Unpublish(t.Context(), "api"); err != nil {
+		if err := n.Registry().Unpublish(t.Context(), "api"); err != nil {
 			t.Fatal(err)
 		}
 		if _, ok := n.Lookup("api"); ok || n.Inspect().Published("api") {
 			t.Error("still there")
 		}
-		expect.Is(t, "a second Unpublish", n.Unpublish(t.Context(), "api"), nodeerr.ErrUnknownLimit)
-		expect.Is(t, "Unpublish of the program's limit", n.Unpublish(t.Context(), "day"), nodeerr.ErrDefined)
+		expect.Is(t, "a second Unpublish", n.Registry().Unpublish(t.Context(), "api"), nodeerr.ErrUnknownLimit)
+		expect.Is(t, "Unpublish of the program's limit", n.Registry().Unpublish(t.Context(), "day"), nodeerr.ErrDefined)
 		n.Close()
-		_, err = n.Publish(t.Context(), hourly("late", 1))
+		_, err = n.Registry().Publish(t.Context(), hourly("late", 1))
 		expect.Is(t, "Publish after Close", err, hybrid.ErrClosed)
-		expect.Is(t, "Unpublish after Close", n.Unpublish(t.Context(), "late"), hybrid.ErrClosed)
+		expect.Is(t, "Unpublish after Close", n.Registry().Unpublish(t.Context(), "late"), hybrid.ErrClosed)
 	})
 }
 
@@ -146,7 +148,7 @@ func TestPublishChecksFirst(t *testing.T) {
 			{Name: "api", Rate: bucket.Per(20, time.Hour), Algorithm: "none"},
 			{Name: "new", Rate: bucket.Per(20, time.Hour), Parent: "none"},
 		} {
-			if _, err := n.Publish(t.Context(), bad); !errors.Is(err, spec.ErrInvalidLimit) {
+			if _, err := n.Registry().Publish(t.Context(), bad); !errors.Is(err, spec.ErrInvalidLimit) {
 				t.Errorf("Publish(%+v) = %v, want ErrInvalidLimit", bad, err)
 			}
 		}
@@ -155,7 +157,7 @@ func TestPublishChecksFirst(t *testing.T) {
 		for i := range 100 {
 			huge.Costs[fmt.Sprint(i, strings.Repeat("x", 900))] = 1
 		}
-		if _, err := n.Publish(t.Context(), huge); !errors.Is(err, nodeerr.ErrFull) {
+		if _, err := n.Registry().Publish(t.Context(), huge); !errors.Is(err, nodeerr.ErrFull) {
 			t.Errorf("a huge definition: got %v, want ErrFull", err)
 		}
 		expect.Equal(t, "the Limiter is the same", lookupPublished(t, n, "api") == x, true)
@@ -181,21 +183,22 @@ func TestPublishAnotherKind(t *testing.T) {
 		if _, err := define(n, kinds[1]); err != nil || n.Inspect().Published("x") {
 			t.Fatalf("the program's limit has not replaced the published one: %v", err)
 		}
-		if err := n.SetLimits(); err != nil || !n.Inspect().Published("x") {
+		if err := n.Registry().SetLimits(); err != nil || !n.Inspect().Published("x") {
 			t.Errorf("the published limit has not returned: %v", err)
 		}
 		if x, ok := n.Lookup("x"); !ok || x.Limit().Burst != 6 {
 			t.Error("the published one has not taken over")
 		}
-		err := n.SetLimits(kinds[1], hourly("bad", -1))
+		err := n.Registry().SetLimits(kinds[1], hourly("bad", -1))
 		if !errors.Is(err, spec.ErrInvalidLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
 		orphan := spec.Spec{Name: "child", Rate: bucket.Per(1, time.Hour), Parent: "none"}
-		if err := n.SetLimits(kinds[1], orphan); !errors.Is(err, spec.ErrInvalidLimit) || !n.Inspect().Published("x") {
+		err = n.Registry().SetLimits(kinds[1], orphan)
+		if !errors.Is(err, spec.ErrInvalidLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
-		if err := n.SetLimits(kinds[1]); err != nil || n.Inspect().Published("x") {
+		if err := n.Registry().SetLimits(kinds[1]); err != nil || n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
 	})
@@ -212,7 +215,7 @@ func TestARejectedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 		}
 		orphan := spec.Spec{Name: "x", Rate: bucket.Per(5, time.Hour), Parent: "none"}
 		for what, err := range map[string]error{
-			"itself": n.SetLimits(orphan), "for another of the set": n.SetLimits(hourly("x", 5),
+			"itself": n.Registry().SetLimits(orphan), "for another of the set": n.Registry().SetLimits(hourly("x", 5),
 				spec.Spec{Name: "y", Rate: bucket.Per(5, time.Hour), Parent: "none"}),
 		} {
 			if !errors.Is(err, spec.ErrInvalidLimit) {
@@ -236,16 +239,14 @@ func TestARejectedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 func arrive(t *testing.T, n *Node, change func(r *register.Register)) {
 	t.Helper()
 	r := register.New(nil)
-	if err := r.Restore(n.catalog.register.Encode()); err != nil {
+	if err := r.Restore(n.registry.Register().Encode()); err != nil {
 		t.Fatal(err)
 	}
 	change(r)
-	if err := n.catalog.register.Restore(r.Encode()); err != nil {
+	if err := n.registry.Register().Restore(r.Encode()); err != nil {
 		t.Fatal(err)
 	}
-	n.limitsMu.Lock()
-	defer n.limitsMu.Unlock()
-	n.syncCatalog(r.Names()...)
+	n.registry.Reload()
 }
 
 func put(t *testing.T, r *register.Register, ls ...spec.Spec) {
@@ -334,11 +335,11 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 		n := start()
 		for name, l := range map[string]spec.Spec{"itself": under(hourly("a", 5), "c"),
 			"permits": {Name: "a", Algorithm: spec.Concurrency, Max: 1}} {
-			if _, err := n.Publish(t.Context(), l); !errors.Is(err, spec.ErrInvalidLimit) {
+			if _, err := n.Registry().Publish(t.Context(), l); !errors.Is(err, spec.ErrInvalidLimit) {
 				t.Errorf("%s: got %v, want ErrInvalidLimit", name, err)
 			}
 		}
-		if err := n.Unpublish(t.Context(), "a"); !errors.Is(err, hybrid.ErrParent) ||
+		if err := n.Registry().Unpublish(t.Context(), "a"); !errors.Is(err, hybrid.ErrParent) ||
 			!strings.Contains(err.Error(), `"c"`) {
 			t.Errorf("a parent: %v", err)
 		}
@@ -348,7 +349,7 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 			mustPublish(t, n, under(hourly(name, 5), last))
 			last = name
 		}
-		if _, err := n.Publish(t.Context(), under(hourly("a", 5), "b")); !errors.Is(err, spec.ErrInvalidLimit) ||
+		if _, err := n.Registry().Publish(t.Context(), under(hourly("a", 5), "b")); !errors.Is(err, spec.ErrInvalidLimit) ||
 			!strings.Contains(err.Error(), `"deep6"`) {
 			t.Errorf("one parent too many, for others: %v", err)
 		}
@@ -377,17 +378,17 @@ func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 	if _, ok := n.Lookup("new"); ok || log.CountErrors(slog.LevelWarn, published.ErrUnreadable) != 2 {
 		t.Errorf("new is in use: %t, want false and two warnings:\n%s", ok, log)
 	}
-	n.catalog.requestSave()
+	n.registry.Changes() <- struct{}{}
 	n.Close()
 	n, log = begin(t, dir, "n1")
-	if b, _ := n.catalog.register.Get("new"); string(b) != string(odd) {
+	if b, _ := n.registry.Register().Get("new"); string(b) != string(odd) {
 		t.Errorf("kept as %q", b)
 	}
 	if log.CountErrors(slog.LevelWarn, published.ErrUnreadable) != 2 {
 		t.Errorf("want two warnings after the restart, got:\n%s", log)
 	}
 	mustPublish(t, n, hourly("api", 11)) // anew
-	if err := n.Unpublish(t.Context(), "new"); err != nil {
+	if err := n.Registry().Unpublish(t.Context(), "new"); err != nil {
 		t.Error(err)
 	}
 }
@@ -398,8 +399,8 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 	n, _ := begin(t, dir, "n1")
 	x := mustPublish(t, n, hourly("api", 10))
 	mustPublish(t, n, hourly("gone", 10))
-	old := n.catalog.register.Encode()
-	if err := n.Unpublish(t.Context(), "gone"); err != nil {
+	old := n.registry.Register().Encode()
+	if err := n.Registry().Unpublish(t.Context(), "gone"); err != nil {
 		t.Fatal(err)
 	}
 	x.Take(t.Context(), "k", 3)
@@ -414,10 +415,10 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 	}
 	n, _ = begin(t, dir, "n1")
 	expect.Equal(t, "remaining after a restart", remaining(t, lookupPublished(t, n, "api"), "k"), 7)
-	if err := n.catalog.register.Restore(old); err != nil {
+	if err := n.registry.Register().Restore(old); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := n.catalog.register.Get("gone"); ok {
+	if _, ok := n.registry.Register().Get("gone"); ok {
 		t.Error("a removed limit is back")
 	}
 	n.Close()
@@ -448,7 +449,7 @@ func TestPublishedLimitsAreWrittenOnceTheDiskHasSpace(t *testing.T) {
 				t.Fatal(err)
 			}
 			arrive(t, n, func(r *register.Register) { put(t, r, hourly("other", 10)) })
-			n.catalog.requestSave()
+			n.registry.Changes() <- struct{}{}
 			time.Sleep(2*stateInterval + time.Second)
 			synctest.Wait()
 			if log.Count(slog.LevelError, "file="+filepath.Join(dir, "n1.limits"), "err") == 0 {
@@ -468,7 +469,7 @@ func TestPublishedLimitsAreWrittenOnceTheDiskHasSpace(t *testing.T) {
 				t.Fatal(err)
 			}
 			next, _ := begin(t, copied, "n1")
-			if names := next.catalog.register.Names(); strings.Join(names, " ") != "api other" {
+			if names := next.registry.Register().Names(); strings.Join(names, " ") != "api other" {
 				t.Errorf("ended %v: %q", ended, names)
 			}
 		})

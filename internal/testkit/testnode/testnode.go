@@ -100,7 +100,7 @@ func Remove(n *jatah.Node, name string) bool { return n.SetLimits(ownLimitsExcep
 
 func ownLimitsExcept(n *jatah.Node, name string) []jatah.Limit {
 	return slices.DeleteFunc(n.Limits(), func(l jatah.Limit) bool {
-		return l.Name == name || n.Inspect().Published(l.Name) || Internal(n).UsesDefault(l.Name)
+		return l.Name == name || n.Inspect().Published(l.Name) || Internal(n).Registry().UsesDefault(l.Name)
 	})
 }
 

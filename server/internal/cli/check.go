@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/registry"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/doctor"
 )
@@ -74,7 +74,7 @@ func check(ctx context.Context, w io.Writer, path string, flags settings) error 
 	}
 	cfg.Warnings = slices.Concat(cfg.Warnings, cfg.Node.Warnings(), warnings)
 	for _, l := range cfg.Limits {
-		cfg.Warnings = append(cfg.Warnings, node.LimitWarnings(l)...)
+		cfg.Warnings = append(cfg.Warnings, registry.LimitWarnings(l)...)
 	}
 	var description strings.Builder
 	if err := describeConfig(&description, sources, cfg); err != nil {

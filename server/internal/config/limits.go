@@ -10,8 +10,8 @@ import (
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitdecode"
-	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
+	"github.com/jatah-io/jatah/internal/node/registry"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/userinput"
 )
@@ -119,7 +119,7 @@ func (l *loader) addCompactLimit(at place, text string) {
 
 // checkParents reports each parent that a node would reject, at the place of its child.
 func (l *loader) checkParents() {
-	for _, err := range splitErrors(node.CheckLimits(l.limits...)) {
+	for _, err := range splitErrors(registry.CheckLimits(l.limits...)) {
 		invalid, ok := errors.AsType[*nodeerr.LimitError](err)
 		if !ok {
 			continue

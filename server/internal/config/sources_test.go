@@ -200,7 +200,7 @@ func TestWhatANodeRejectsIsToldWithItsPlace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = s.LocateErrors(testnode.Internal(node).SetLimits(cfg.Limits...))
+	err = s.LocateErrors(testnode.Internal(node).Registry().SetLimits(cfg.Limits...))
 	expectProblems(t, err, filepath.Join(dir, "d", "b.yaml")+":2:5: limits.api:")
 	expect.Equal(t, "LocateErrors of another error", s.LocateErrors(jatah.ErrClosed), jatah.ErrClosed)
 }

@@ -253,7 +253,7 @@ func (s *Server) limiterOf(ctx context.Context, current *ruleSet, d *descriptor)
 		return nil, err
 	}
 	limiter, err := s.node.Resolve(d.Limit)
-	if err != nil && s.node.AwaitsLimits() {
+	if err != nil && s.node.Registry().AwaitsLimits() {
 		return nil, status.Errorf(codes.Unavailable, "not ready: no server has sent the limit %q yet", d.Limit)
 	}
 	if err != nil {

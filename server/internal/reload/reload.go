@@ -267,11 +267,11 @@ func (r *Reloader) setLimits(next []spec.Spec, changes []func()) error {
 	}
 	var err error
 	if len(both) > 0 { // a reloader of tokens alone must not remove the program's limits
-		err = (*node.Node)(r.node).SetLimits(both...)
+		err = (*node.Node)(r.node).Registry().SetLimits(both...)
 	}
 	if err != nil && len(gone) > 0 {
 		// A removed limit may not fit under its changed parent. That is no reason to reject the new limits.
-		err = (*node.Node)(r.node).SetLimits(next...)
+		err = (*node.Node)(r.node).Registry().SetLimits(next...)
 	}
 	if err != nil {
 		return err
@@ -282,7 +282,7 @@ func (r *Reloader) setLimits(next []spec.Spec, changes []func()) error {
 	if len(gone) == 0 {
 		return nil
 	}
-	return (*node.Node)(r.node).SetLimits(next...)
+	return (*node.Node)(r.node).Registry().SetLimits(next...)
 }
 
 // findings tells the doctor why the node does not run with what its files say.

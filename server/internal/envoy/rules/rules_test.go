@@ -9,7 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/convert"
-	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/registry"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -219,7 +219,7 @@ func TestDifferentPathsHaveDifferentNames(t *testing.T) {
 		text += fmt.Sprintf("- {key: %q, value: secret, %s}\n", key, rate)
 	}
 	set := parse(t, text)
-	if err := node.CheckLimits(convert.All(set.Limits(), convert.Spec)...); err != nil {
+	if err := registry.CheckLimits(convert.All(set.Limits(), convert.Spec)...); err != nil {
 		t.Error(err)
 	}
 	seen := map[string]bool{}
@@ -382,7 +382,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if err := node.CheckLimits(convert.All(set.Limits(), convert.Spec)...); err != nil {
+		if err := registry.CheckLimits(convert.All(set.Limits(), convert.Spec)...); err != nil {
 			t.Error(err)
 		}
 		for _, r := range set.Rules() {

@@ -1,4 +1,4 @@
-package node
+package registry
 
 import (
 	"context"
@@ -20,31 +20,31 @@ import (
 )
 
 // SetOverride sets overrides on all nodes.
-func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...spec.Override) error {
-	names, err := n.setOverrides(limit, overrides, audit.Actor(ctx, n.core.Name))
+func (r *Registry) SetOverride(ctx context.Context, limit string, overrides ...spec.Override) error {
+	names, err := r.setOverrides(limit, overrides, audit.Actor(ctx, r.core.Name))
 	if err != nil || len(names) == 0 {
 		return err
 	}
 	for _, warning := range networkWarnings(limit, overrides) {
-		n.cfg.Logger.Warn(warning)
+		r.core.Logger.Warn(warning)
 	}
 	change := audit.Change{Action: audit.OverrideSet, Limit: limit, Text: fmt.Sprint(len(names), " overrides")}
 	if len(overrides) == 1 {
 		change = overrideChange(audit.OverrideSet, limit, overrides[0])
 	}
-	n.inspector.NoteChange(ctx, change)
-	n.announce(ctx, limit, names)
+	r.inspector.NoteChange(ctx, change)
+	r.announce(ctx, limit, names)
 	return nil
 }
 
 // setOverrides makes the change on this node, and returns the changed names of the register.
-func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) ([]string, error) {
-	n.limitsMu.Lock()
-	defer n.limitsMu.Unlock()
-	if n.core.Leaving.Load() {
+func (r *Registry) setOverrides(limit string, overrides []spec.Override, by string) ([]string, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
-	limiter, ok := lazymap.Load(&n.limiters, limit)
+	limiter, ok := lazymap.Load(&r.limiters, limit)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, limit)
 	}
@@ -60,14 +60,14 @@ func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) 
 		o.Key = cidr.Canonical(o.Key)
 		name := published.OverrideName(limit, o)
 		keepsDay := o.BillingDay == 0 && limiter.Current().Calendar == "month"
-		old := n.core.Overrides.Get(name)
+		old := r.core.Overrides.Get(name)
 		replaces := old != nil && !old.Ended(now)
 		if keepsDay && replaces { // raising a quota must not move the start of the billing month
 			o.BillingDay = old.BillingDay
 		}
 		byName[name] = &published.Override{Limit: limit, Override: o, By: by, At: now}
 	}
-	if err := n.checkOverrideMemory(byName); err != nil {
+	if err := r.checkOverrideMemory(byName); err != nil {
 		return nil, err
 	}
 	writes := make([]register.Write, 0, len(byName))
@@ -78,16 +78,16 @@ func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) 
 		}
 		writes = append(writes, register.Write{Name: name, Value: value, Until: o.Until})
 	}
-	return namesOf(writes), n.changeRegister(writes...)
+	return namesOf(writes), r.changeRegister(writes...)
 }
 
 // checkOverrideMemory checks that the overrides stay within their share of Config.MaxMemory, or do not grow.
-func (n *Node) checkOverrideMemory(byName map[string]*published.Override) error {
-	growth := n.core.Overrides.Growth(byName)
-	if n.cfg.MaxMemory == 0 || growth <= 0 {
+func (r *Registry) checkOverrideMemory(byName map[string]*published.Override) error {
+	growth := r.core.Overrides.Growth(byName)
+	if r.maxMemory == 0 || growth <= 0 {
 		return nil
 	}
-	needed, share := n.core.Overrides.Memory()+growth, n.core.Engine.Budget().ForOverrides()
+	needed, share := r.core.Overrides.Memory()+growth, r.core.Engine.Budget().ForOverrides()
 	if needed > share {
 		return nodeerr.Explain(nodeerr.ErrFull, "the overrides would take %d KiB, and may take a quarter of max_memory, "+
 			"which is %d KiB; remove some, or raise max_memory", needed>>10, share>>10)
@@ -96,9 +96,9 @@ func (n *Node) checkOverrideMemory(byName map[string]*published.Override) error 
 }
 
 // RemoveOverride removes the override, or with o.Block the block, for exactly o.Key or o.Prefix on all nodes.
-func (n *Node) RemoveOverride(ctx context.Context, limit string, o spec.Override) error {
+func (r *Registry) RemoveOverride(ctx context.Context, limit string, o spec.Override) error {
 	name := published.OverrideName(limit, o)
-	removed, err := n.removeOverride(name)
+	removed, err := r.removeOverride(name)
 	if err != nil {
 		return err
 	}
@@ -106,39 +106,39 @@ func (n *Node) RemoveOverride(ctx context.Context, limit string, o spec.Override
 		return fmt.Errorf("%w: the limit %q has no %s for %s",
 			nodeerr.ErrUnknownOverride, limit, spec.Kind(o.Block), keysText(o))
 	}
-	n.inspector.NoteChange(ctx, overrideChange(audit.OverrideRemoved, limit, removed.Override))
-	n.announce(ctx, limit, []string{name})
+	r.inspector.NoteChange(ctx, overrideChange(audit.OverrideRemoved, limit, removed.Override))
+	r.announce(ctx, limit, []string{name})
 	return nil
 }
 
 // removeOverride makes the change on this node. It returns nil if there is no such override.
-func (n *Node) removeOverride(name string) (*published.Override, error) {
-	n.limitsMu.Lock()
-	defer n.limitsMu.Unlock()
-	if n.core.Leaving.Load() {
+func (r *Registry) removeOverride(name string) (*published.Override, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
-	o := n.core.Overrides.Get(name)
+	o := r.core.Overrides.Get(name)
 	if o == nil || o.Ended(time.Now()) {
 		return nil, nil
 	}
-	return o, n.changeRegister(register.Write{Name: name, Remove: true})
+	return o, r.changeRegister(register.Write{Name: name, Remove: true})
 }
 
-// syncOverrides puts changed overrides of the register into use. The caller holds n.limitsMu.
-func (n *Node) syncOverrides(names []string) {
+// syncOverrides puts changed overrides of the register into use. The caller holds r.mu.
+func (r *Registry) syncOverrides(names []string) {
 	set, removed := map[string][]spec.Override{}, map[string][]spec.Override{} // by limit
 	var unreadable error
-	before := n.core.Overrides.Memory()
+	before := r.core.Overrides.Memory()
 	for _, name := range names {
-		value, ok := n.catalog.register.Get(name)
+		value, ok := r.register.Get(name)
 		if !ok {
-			if old := n.core.Overrides.Remove(name); old != nil {
+			if old := r.core.Overrides.Remove(name); old != nil {
 				removed[old.Limit] = append(removed[old.Limit], old.Override)
 			}
 			continue
 		}
-		if n.core.Overrides.Get(name).DecodedFrom(value) {
+		if r.core.Overrides.Get(name).DecodedFrom(value) {
 			continue
 		}
 		o, err := published.DecodeOverride(name, value)
@@ -146,44 +146,28 @@ func (n *Node) syncOverrides(names []string) {
 			unreadable = err // the old override stays in use
 			continue
 		}
-		n.core.Overrides.Put(name, o)
+		r.core.Overrides.Put(name, o)
 		set[o.Limit] = append(set[o.Limit], o.Override)
 	}
-	n.core.Engine.Budget().Add(budget.Overrides, n.core.Overrides.Memory()-before) // a block must fit a full node too
+	r.core.Engine.Budget().Add(budget.Overrides, r.core.Overrides.Memory()-before) // a block must fit a full node too
 	if unreadable != nil {
-		n.cfg.Logger.Warn("this version cannot read an override, and passes it on unchanged", "err", unreadable)
+		r.core.Logger.Warn("this version cannot read an override, and passes it on unchanged", "err", unreadable)
 	}
 	limits := slices.AppendSeq(slices.Collect(maps.Keys(set)), maps.Keys(removed))
 	slices.Sort(limits)
 	for _, limit := range slices.Compact(limits) {
-		if limiter, ok := lazymap.Load(&n.limiters, limit); ok {
+		if limiter, ok := lazymap.Load(&r.limiters, limit); ok {
 			limiter.SetOverrides(set[limit], removed[limit])
 		}
 	}
 }
 
 // overridesOf returns the overrides that a new limit begins with.
-func (n *Node) overridesOf(limit string) (list []spec.Override) {
-	for _, o := range n.core.Overrides.Of(limit) {
+func (r *Registry) overridesOf(limit string) (list []spec.Override) {
+	for _, o := range r.core.Overrides.Of(limit) {
 		list = append(list, o.Override)
 	}
 	return list
-}
-
-// expireOverrides frees the memory of ended overrides, until the node ends. Decisions compare Until
-// themselves, so an override ends on time although this runs only at intervals.
-func (n *Node) expireOverrides() {
-	for {
-		next := time.Now().Truncate(register.ExpireInterval).Add(register.ExpireInterval)
-		select {
-		case <-n.done:
-			return
-		case <-time.After(time.Until(next)):
-		}
-		n.limitsMu.Lock()
-		n.syncOverrides(n.catalog.register.Expire())
-		n.limitsMu.Unlock()
-	}
 }
 
 // overrideChange describes an override for the log and the events.

@@ -1,4 +1,4 @@
-package node
+package registry
 
 import (
 	"bytes"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/node/registry/sources"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -28,6 +29,11 @@ type offer struct{ Limits []offeredLimit }
 type offeredLimit struct {
 	Name       string
 	Definition []byte // see published.Encode
+}
+
+// Offer tells the stateless nodes the own limits of this server.
+func (r *Registry) Offer(limits []spec.Spec) {
+	r.core.Cluster.SetOffer(encodeOffer(limits, r.core.Logger))
 }
 
 // encodeOffer encodes valid limits. It logs and omits those that do not fit, because a cluster of equal peers needs no
@@ -61,7 +67,7 @@ func decodeOffer(encoded []byte, before []spec.Spec, logger *slog.Logger) (limit
 	}
 	findOld := finderOf(before)
 	for _, offered := range o.Limits {
-		l, err := decodePublished(offered.Name, offered.Definition)
+		l, err := decodeLimit(offered.Name, offered.Definition)
 		if err == nil {
 			limits = append(limits, l)
 			continue
@@ -76,53 +82,50 @@ func decodeOffer(encoded []byte, before []spec.Spec, logger *slog.Logger) (limit
 
 // AwaitsLimits reports whether this is a stateless node that no server has answered yet. A name that it does not know
 // may then be valid.
-func (n *Node) AwaitsLimits() bool { return n.cfg.stateless() && !n.layers.answered.Load() }
+func (r *Registry) AwaitsLimits() bool { return r.core.Stateless && !r.answered.Load() }
 
-// followLimits calls learnLimits until the node ends.
-func (n *Node) followLimits() {
+// followServers calls Learn until the node ends.
+func (r *Registry) followServers() {
 	ticker := time.NewTicker(learnInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
-			n.learnLimits()
-		case <-n.done:
+			r.Learn()
+		case <-r.done:
 			return
 		}
 	}
 }
 
-// learnLimits puts the limits of the servers into use on a stateless node.
-func (n *Node) learnLimits() {
-	leader := n.core.Engine.Leader()
-	n.limitsMu.Lock()
-	defer n.limitsMu.Unlock()
-	if n.core.Leaving.Load() {
+// Learn puts the limits of the servers into use on a stateless node.
+func (r *Registry) Learn() {
+	leader := r.core.Engine.Leader()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core.Leaving.Load() {
 		return
 	}
-	l := &n.layers
-	if encoded := n.chooseOffer(leader); len(encoded) > 0 && !bytes.Equal(encoded, l.offer) {
-		l.offer = encoded
-		l.learned = decodeOffer(encoded, l.learned, n.cfg.Logger)
-		l.outdated = true
-		n.cfg.Logger.Info("learned the limits of the servers", "limits", len(l.learned))
-	}
-	if l.outdated {
-		if err := n.applyLayers(); err != nil {
-			n.cfg.Logger.Warn("not all limits of the servers are in use", "err", err)
+	if encoded := r.chooseOffer(leader); len(encoded) > 0 && !bytes.Equal(encoded, r.serverOffer) {
+		r.serverOffer = encoded
+		var before []spec.Spec
+		for _, old := range r.sources.All(sources.Servers) {
+			before = append(before, *old)
 		}
+		r.replace(sources.Servers, decodeOffer(encoded, before, r.core.Logger))
+		r.core.Logger.Info("learned the limits of the servers", "limits", r.sources.Len(sources.Servers))
 	}
-	l.answered.Store(l.offer != nil)
+	r.answered.Store(r.serverOffer != nil)
 }
 
 // chooseOffer returns the offer to follow, or nil to keep the limits. Servers differ while a change is rolled out.
 // Following the leader makes all stateless nodes agree meanwhile, so any other server counts only for the first offer.
-func (n *Node) chooseOffer(leader string) (encoded []byte) {
+func (r *Registry) chooseOffer(leader string) (encoded []byte) {
 	if leader != "" {
-		encoded = n.core.Cluster.Offer(leader)
+		encoded = r.core.Cluster.Offer(leader)
 	}
-	if len(encoded) == 0 && n.AwaitsLimits() {
-		return n.core.Cluster.Offer("")
+	if len(encoded) == 0 && r.AwaitsLimits() {
+		return r.core.Cluster.Offer("")
 	}
 	return encoded
 }

@@ -1,4 +1,4 @@
-package node
+package registry
 
 import (
 	"bytes"
@@ -39,25 +39,25 @@ type swapResponse struct {
 // swapErrors are the errors that keep their class on the way from the leader. The order is part of the protocol.
 var swapErrors = []error{nodeerr.ErrChanged, nodeerr.ErrFull, nodeerr.ErrNotSaved}
 
-// CompareAndPublish is [Node.Publish] of next, but only if the published or default definition still equals old.
-// A nil old means that this node has no such limit. A nil next removes the limit, as [Node.Unpublish] does.
+// CompareAndPublish is [Registry.Publish] of next, but only if the published or default definition still equals old.
+// A nil old means that this node has no such limit. A nil next removes the limit, as [Registry.Unpublish] does.
 //
 // The leader compares and writes atomically, so only one of two concurrent changes succeeds. A newly elected leader may
 // lack the earlier change for a second or two. Publish and Unpublish bypass the leader, and may overwrite any change.
 //
 // The errors are those of Publish and Unpublish, and ErrChanged. ErrUnreachable means that there is no leader, or that
 // it has not responded. Only after that error may the change have been made.
-func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *spec.Spec) error {
-	q, err := n.prepareSwap(name, old, next)
+func (r *Registry) CompareAndPublish(ctx context.Context, name string, old, next *spec.Spec) error {
+	q, err := r.prepareSwap(name, old, next)
 	if err != nil {
 		return err
 	}
-	q.Actor = audit.Actor(ctx, n.core.Name)
+	q.Actor = audit.Actor(ctx, r.core.Name)
 	request := wire.Marshal(&q)
 	if len(request) > fanout.MaxRequest {
 		return nodeerr.Explain(nodeerr.ErrFull, "the definition has %d bytes; make it smaller", len(q.Next))
 	}
-	leader := n.inspector.Info().Leader
+	leader := r.inspector.Info().Leader
 	if leader == "" {
 		return nodeerr.Explain(hybrid.ErrUnreachable, "a conditional change needs a leader, and this node knows "+
 			"of no leader")
@@ -65,7 +65,7 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *sp
 	ctx, cancel := context.WithTimeout(ctx, swapTimeout)
 	defer cancel()
 	var a swapResponse
-	response, err := n.core.Topics.Call(ctx, leader, swapTopic, request)
+	response, err := r.core.Topics.Call(ctx, leader, swapTopic, request)
 	if err == nil {
 		err = wire.Unmarshal(response, &a)
 	}
@@ -81,13 +81,13 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *sp
 }
 
 // prepareSwap checks a change as Publish and Unpublish do, and compares old with the definition in use.
-func (n *Node) prepareSwap(name string, old, next *spec.Spec) (q swapRequest, err error) {
-	n.limitsMu.Lock()
-	defer n.limitsMu.Unlock()
+func (r *Registry) prepareSwap(name string, old, next *spec.Spec) (q swapRequest, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if next == nil {
-		err = n.checkUnpublish(name)
+		err = r.checkUnpublish(name)
 	} else {
-		q.Next, err = n.checkPublish(next)
+		q.Next, err = r.checkPublish(next)
 	}
 	if err != nil {
 		return q, err
@@ -96,12 +96,12 @@ func (n *Node) prepareSwap(name string, old, next *spec.Spec) (q swapRequest, er
 		return q, fmt.Errorf("%w %q: it cannot replace %q; give both the same name", spec.ErrInvalidLimit, next.Name, name)
 	}
 	// The register may be ahead of the limits in use. Read it first, so that the sum is never of a later definition.
-	encoded, _ := n.catalog.register.Get(name)
-	n.syncCatalog(name)
-	current := n.catalog.inUse[name]
+	encoded, _ := r.register.Get(name)
+	r.syncLimits(name)
+	current := r.inUse[name].Limit
 	unchanged := current == nil
 	if old != nil {
-		unchanged = current != nil && current.limit.WithDefaults().Equal(old.WithDefaults())
+		unchanged = current != nil && current.WithDefaults().Equal(old.WithDefaults())
 	}
 	if !unchanged {
 		return q, fmt.Errorf("%w: %q", nodeerr.ErrChanged, name)
@@ -113,17 +113,17 @@ func (n *Node) prepareSwap(name string, old, next *spec.Spec) (q swapRequest, er
 }
 
 // serveSwap makes a change for CompareAndPublish, and tells the members before it responds.
-func (n *Node) serveSwap(ctx context.Context, _ string, request []byte) ([]byte, error) {
+func (r *Registry) serveSwap(ctx context.Context, _ string, request []byte) ([]byte, error) {
 	var q swapRequest
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
-	if !n.core.Joined() || n.inspector.Info().Leader != n.cfg.Node {
+	if !r.core.Joined() || r.inspector.Info().Leader != r.core.Name {
 		return nil, errors.New("it is not the leader now")
 	}
-	err := n.swap(audit.WithActor(ctx, q.Actor), q)
+	err := r.swap(audit.WithActor(ctx, q.Actor), q)
 	if err == nil {
-		n.announce(ctx, q.Name, []string{q.Name})
+		r.announce(ctx, q.Name, []string{q.Name})
 		return wire.Marshal(&swapResponse{}), nil
 	}
 	class := slices.IndexFunc(swapErrors, func(class error) bool { return errors.Is(err, class) })
@@ -133,22 +133,22 @@ func (n *Node) serveSwap(ctx context.Context, _ string, request []byte) ([]byte,
 	return wire.Marshal(&swapResponse{Class: class + 1, Text: errtext.Plain(err)}), nil
 }
 
-func (n *Node) swap(ctx context.Context, q swapRequest) error {
-	n.limitsMu.Lock()
-	defer n.limitsMu.Unlock()
-	encoded, _ := n.catalog.register.Get(q.Name)
+func (r *Registry) swap(ctx context.Context, q swapRequest) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	encoded, _ := r.register.Get(q.Name)
 	sum := sha256.Sum256(encoded)
 	switch {
-	case n.core.Leaving.Load():
+	case r.core.Leaving.Load():
 		return hybrid.ErrClosed
 	case !bytes.Equal(sum[:], q.Old):
 		return nodeerr.Explain(nodeerr.ErrChanged, "%q has a different definition", q.Name)
 	case len(q.Next) == 0:
-		return n.changeLimit(ctx, q.Name, nil)
+		return r.changeLimit(ctx, q.Name, nil)
 	}
-	next, err := decodePublished(q.Name, q.Next)
-	if err != nil || n.catalog.entries[q.Name].defines(next) {
+	next, err := decodeLimit(q.Name, q.Next)
+	if err != nil || r.isPublished(next) {
 		return err
 	}
-	return n.changeLimit(ctx, q.Name, q.Next)
+	return r.changeLimit(ctx, q.Name, q.Next)
 }

@@ -1,0 +1,178 @@
+package registry
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/node/audit"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
+	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/node/registry/sources"
+	"github.com/jatah-io/jatah/internal/register"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// Publish defines or changes a limit on all nodes.
+func (r *Registry) Publish(ctx context.Context, l spec.Spec) (*hybrid.Limiter, error) {
+	limiter, err := r.publish(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+	r.announce(ctx, l.Name, []string{l.Name})
+	return limiter, nil
+}
+
+func (r *Registry) publish(ctx context.Context, l spec.Spec) (*hybrid.Limiter, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	encoded, err := r.checkPublish(&l)
+	if err != nil {
+		return nil, err
+	}
+	if !r.isPublished(l) {
+		if err := r.changeLimit(ctx, l.Name, encoded); err != nil {
+			return nil, err
+		}
+	}
+	limiter, ok := r.Find(l.Name)
+	if !ok { // another node has removed it, or its parent, at this moment
+		return nil, fmt.Errorf("%w: %q was removed concurrently", nodeerr.ErrUnknownLimit, l.Name)
+	}
+	return limiter, nil
+}
+
+// isPublished reports whether l is the latest published definition of its name. The caller holds r.mu.
+func (r *Registry) isPublished(l spec.Spec) bool {
+	return r.sources.Has(sources.Published, l) && r.unreadable[l.Name] == nil
+}
+
+// checkPublish checks that this node may publish a limit, and encodes the limit. The caller holds r.mu.
+func (r *Registry) checkPublish(l *spec.Spec) (encoded []byte, err error) {
+	if err := l.Validate(); err != nil {
+		return nil, err
+	}
+	encoded, err = published.Encode(*l)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w %q: %w", spec.ErrInvalidLimit, l.Name, err)
+	case r.core.Leaving.Load():
+		return nil, hybrid.ErrClosed
+	case r.configured(l.Name):
+		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", nodeerr.ErrDefined, l.Name)
+	}
+	if own := r.sources.Get(sources.Default, l.Name); own != nil && own.CountsPermits() != l.CountsPermits() {
+		return nil, spec.Errorf(l.Name, "the program defines it as %s, and its calls would fail after a change to or "+
+			"from concurrency; choose another name", own.Algorithm)
+	}
+	if err := r.checkChains(l); err != nil {
+		return nil, err
+	}
+	return encoded, r.checkMemory(l)
+}
+
+// checkMemory checks that the published limits stay within their share of Config.MaxMemory. A change that does not
+// grow them always passes, so that limits can still be edited after MaxMemory was lowered.
+func (r *Registry) checkMemory(l *spec.Spec) error {
+	growth := memoryOf(l)
+	if old := r.sources.Get(sources.Published, l.Name); old != nil {
+		growth -= memoryOf(old)
+	}
+	if r.maxMemory == 0 || growth <= 0 {
+		return nil
+	}
+	free := r.core.Engine.Budget().ForPublished()
+	for _, entry := range r.sources.All(sources.Published) {
+		free -= memoryOf(entry)
+	}
+	if growth > free {
+		return nodeerr.Explain(nodeerr.ErrFull,
+			"published limits may take a quarter of max_memory; remove some, or raise max_memory")
+	}
+	return nil
+}
+
+// memoryOf estimates the bytes that a limit takes on each node, with its metrics.
+func memoryOf(l *spec.Spec) int64 {
+	const perLimit, perPlan, perRoute = 17 << 10, 2 << 10, 256
+	return int64(perLimit + perPlan*(len(l.Plans)+len(l.Overrides)) + perRoute*len(l.Costs))
+}
+
+// checkChains checks that a new definition fits its parents, and that it breaks the chain of no other limit.
+func (r *Registry) checkChains(next *spec.Spec) error {
+	findNext := func(name string) *spec.Spec {
+		if name == next.Name {
+			return next
+		}
+		return r.inUse[name].Limit
+	}
+	if _, err := spec.CheckParents(next, findNext); err != nil {
+		return err
+	}
+	for _, c := range r.sources.Resolve() { // the limits with a parent
+		name, child := c.Name, c.Limit
+		if name == next.Name || child == nil {
+			continue
+		}
+		if _, err := spec.CheckParents(child, findNext); err != nil {
+			problem := errtext.Errorf("%q: the limit %q could then not be used: %w", next.Name, name, err)
+			return errtext.With(fmt.Errorf("%w %w", spec.ErrInvalidLimit, problem), errtext.Plain(problem))
+		}
+	}
+	return nil
+}
+
+// Unpublish removes a published limit on all nodes.
+func (r *Registry) Unpublish(ctx context.Context, name string) error {
+	if err := r.unpublish(ctx, name); err != nil {
+		return err
+	}
+	r.announce(ctx, name, []string{name})
+	return nil
+}
+
+func (r *Registry) unpublish(ctx context.Context, name string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := r.checkUnpublish(name); err != nil {
+		return err
+	}
+	return r.changeLimit(ctx, name, nil)
+}
+
+// checkUnpublish checks that this node may remove a published limit. The caller holds r.mu.
+func (r *Registry) checkUnpublish(name string) error {
+	switch {
+	case r.core.Leaving.Load():
+		return hybrid.ErrClosed
+	case r.configured(name):
+		return fmt.Errorf("%w: %q; remove it there", nodeerr.ErrDefined, name)
+	}
+	successor, _ := r.sources.First(sources.Default, name)
+	for _, child := range r.sources.Resolve() { // the limits with a parent
+		losesParent := child.Limit != nil && child.Limit.Parent == name && successor == nil
+		if losesParent && !r.configured(child.Name) {
+			return nodeerr.Explain(hybrid.ErrParent, "%q is the parent of %q; remove or change the child first",
+				name, child.Name)
+		}
+	}
+	if _, ok := r.register.Get(name); !ok || published.IsOverride(name) {
+		return fmt.Errorf("%w: %q is not published", nodeerr.ErrUnknownLimit, name)
+	}
+	return nil
+}
+
+// changeLimit saves an encoded definition, and then puts it into use. Nil removes the limit. The caller holds
+// r.mu.
+func (r *Registry) changeLimit(ctx context.Context, name string, encoded []byte) error {
+	if err := r.changeRegister(register.Write{Name: name, Value: encoded, Remove: encoded == nil}); err != nil {
+		return err
+	}
+	change := audit.Change{Action: audit.LimitRemoved, Limit: name}
+	if entry := r.sources.Get(sources.Published, name); encoded != nil && entry != nil {
+		change = audit.Change{Action: audit.LimitPublished, Limit: name, Text: spec.DescribeQuota(entry)}
+	}
+	r.inspector.NoteChange(ctx, change)
+	return nil
+}

@@ -1,0 +1,160 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
+	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/node/registry/sources"
+	"github.com/jatah-io/jatah/internal/register"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// A change waits announceTimeout for the other members. A bulk change takes longer to send and apply, so it waits as
+// long again for every namesPerTimeout names.
+const (
+	announceTimeout = time.Second
+	namesPerTimeout = 5000
+)
+
+// Register returns what the cluster replicates and the state file saves.
+func (r *Registry) Register() *register.Register { return r.register }
+
+// Changes signals that the register must be saved.
+func (r *Registry) Changes() chan struct{} { return r.changes }
+
+// registerChanged puts the changes of other members into use, and schedules a save of the register.
+func (r *Registry) registerChanged(names []string) {
+	r.mu.Lock()
+	if r.core.Engine != nil { // otherwise the node is starting, and will call Reload
+		r.syncRegister(names)
+	}
+	r.mu.Unlock()
+	signal(r.changes)
+}
+
+// Reload puts the whole register into use. Call it after a state file has changed the register.
+func (r *Registry) Reload() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.syncOverrides(append(r.register.BulkNames(), r.core.Overrides.Names()...))
+	names := r.register.Names()
+	for name := range r.sources.All(sources.Published) { // the file may have removed some
+		names = append(names, name)
+	}
+	r.syncLimits(names...)
+}
+
+// syncRegister puts changed names of the register into use. The caller holds r.mu.
+func (r *Registry) syncRegister(names []string) {
+	var limits, overrides []string
+	for _, name := range names {
+		if published.IsOverride(name) {
+			overrides = append(overrides, name)
+		} else {
+			limits = append(limits, name)
+		}
+	}
+	r.syncOverrides(overrides) // first, so that a new limit begins with its overrides
+	if len(limits) > 0 {
+		r.syncLimits(limits...)
+	}
+}
+
+// syncLimits is syncRegister for names that are not those of overrides.
+func (r *Registry) syncLimits(names ...string) {
+	for _, name := range names {
+		r.loadPublished(name)
+	}
+	r.apply(names...)
+}
+
+// loadPublished copies one published limit from the register to its source. The caller holds r.mu.
+func (r *Registry) loadPublished(name string) {
+	delete(r.unreadable, name)
+	encoded, ok := r.register.Get(name)
+	if !ok {
+		r.sources.Put(sources.Published, name, nil)
+		return
+	}
+	l, err := decodeLimit(name, encoded)
+	if err != nil {
+		r.unreadable[name] = err // the old definition stays in use
+		return
+	}
+	r.sources.Put(sources.Published, name, &l)
+}
+
+// decodeLimit reads and checks a definition from the register or from an offer.
+func decodeLimit(name string, encoded []byte) (spec.Spec, error) {
+	limit, err := published.Decode(encoded)
+	if err != nil {
+		return limit, err
+	}
+	if err := limit.Validate(); err != nil {
+		return limit, err
+	}
+	if limit.Name != name {
+		return limit, fmt.Errorf("%w: it is the definition of %q", published.ErrUnreadable, limit.Name)
+	}
+	return limit, nil
+}
+
+// changeRegister saves writes, and then puts them into use, so that a full disk leaves the limits as they were.
+// The caller holds r.mu.
+func (r *Registry) changeRegister(writes ...register.Write) error {
+	change, err := r.register.Prepare(writes...)
+	if errors.Is(err, register.ErrFull) {
+		return nodeerr.Explain(nodeerr.ErrFull, "%s", errtext.Plain(err))
+	}
+	if err != nil {
+		return err
+	}
+	if r.core.State == nil {
+		r.register.Commit(change)
+	} else if err := r.core.State.Commit(change); err != nil {
+		return err
+	}
+	r.syncRegister(namesOf(writes))
+	return nil
+}
+
+func namesOf(writes []register.Write) []string {
+	names := make([]string, len(writes))
+	for i := range writes {
+		names[i] = writes[i].Name
+	}
+	return names
+}
+
+// announce tells the other members of a change to some names of the register.
+func (r *Registry) announce(ctx context.Context, limit string, names []string) {
+	if r.core.Cluster == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout*time.Duration(1+len(names)/namesPerTimeout))
+	defer cancel()
+	if err := r.core.Cluster.Announce(ctx, names...); err != nil {
+		r.core.Logger.Info("a change has not reached all nodes yet", "limit", limit, "err", err)
+	}
+}
+
+// expireEntries drops the expired entries of the register, until the node ends. An override ends on time although this
+// runs only at intervals, because decisions compare Until themselves.
+func (r *Registry) expireEntries() {
+	for {
+		next := time.Now().Truncate(register.ExpireInterval).Add(register.ExpireInterval)
+		select {
+		case <-r.done:
+			return
+		case <-time.After(time.Until(next)):
+		}
+		r.mu.Lock()
+		r.syncOverrides(r.register.Expire())
+		r.mu.Unlock()
+	}
+}

@@ -1,0 +1,126 @@
+// Package registry manages the limits and overrides of a node.
+//
+// A definition can come from several sources: the node's servers, its own configuration, the cluster's register, or the
+// program's call of Define. Every change takes the same three steps:
+//
+//  1. It puts the definition into its source.
+//  2. Package sources resolves which definitions apply now.
+//  3. [Registry.apply] passes those to the engine.
+//
+// Registry.mu serializes all changes, and is taken before any lock of the engine. Requests never take it.
+package registry
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/node/core"
+	"github.com/jatah-io/jatah/internal/node/inspector"
+	"github.com/jatah-io/jatah/internal/node/registry/sources"
+	"github.com/jatah-io/jatah/internal/register"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// Registry has the limits of one node. It is safe for concurrent use.
+type Registry struct {
+	core      *core.Node
+	inspector *inspector.Inspector
+	maxMemory int64
+	done      <-chan struct{} // closed when the node has ended
+
+	register *register.Register
+	changes  chan struct{} // capacity 1; signals that the register must be saved
+
+	// These fields are written under mu, but may be read without it.
+	sources  sources.Set
+	limiters lazymap.Map[string, *hybrid.Limiter] // the handles of the limits in use
+	answered atomic.Bool                          // the first offer of a server is in use
+
+	mu          sync.Mutex
+	inUse       map[string]sources.Definition
+	unreadable  map[string]error  // why this version cannot use the latest published definition of a name
+	warnings    map[string]string // the last warning about each limit
+	serverOffer []byte            // from which the servers' limits were decoded
+}
+
+// New returns an empty registry. maxMemory is Config.MaxMemory, and done is closed when the node has ended.
+func New(n *core.Node, i *inspector.Inspector, maxMemory int64, done <-chan struct{}) *Registry {
+	r := &Registry{
+		core: n, inspector: i, maxMemory: maxMemory, done: done,
+		changes:    make(chan struct{}, 1),
+		inUse:      map[string]sources.Definition{},
+		unreadable: map[string]error{},
+		warnings:   map[string]string{},
+	}
+	r.register = register.New(r.registerChanged)
+	n.Topics.Handle(swapTopic, r.serveSwap)
+	return r
+}
+
+// Start begins the background work, which lasts until the node ends. The node must have its engine and its cluster.
+func (r *Registry) Start() {
+	if r.core.Stateless {
+		r.Learn()
+		go r.followServers()
+	}
+	go r.expireEntries()
+}
+
+// Exclusively runs f while no limit changes.
+func (r *Registry) Exclusively(f func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f()
+}
+
+// Lookup returns the Limiter of a name, and whether the name is defined.
+func (r *Registry) Lookup(name string) (*hybrid.Limiter, bool) {
+	if l, ok := r.Find(name); ok {
+		return l, true
+	}
+	return r.core.Engine.Named(strings.Clone(name)), false // the name may be part of a large request
+}
+
+// Find is like [Registry.Lookup], but returns nil for an undefined name, so it never allocates.
+// It must not be inlined, because in another package the generic call would make name escape to the heap.
+//
+//go:noinline
+func (r *Registry) Find(name string) (*hybrid.Limiter, bool) { return lazymap.Load(&r.limiters, name) }
+
+// Limits returns the definitions of all limits with their defaults, sorted by name.
+func (r *Registry) Limits() []spec.Spec {
+	limits := r.core.Engine.Specs()
+	slices.SortFunc(limits, func(a, b spec.Spec) int { return strings.Compare(a.Name, b.Name) })
+	return limits
+}
+
+// Published reports whether the definition in use was published.
+func (r *Registry) Published(name string) bool { return r.uses(sources.Published, name) }
+
+// UsesDefault reports whether the definition in use is that of [Registry.Define].
+func (r *Registry) UsesDefault(name string) bool { return r.uses(sources.Default, name) }
+
+func (r *Registry) uses(source sources.Source, name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	current, ok := r.inUse[name]
+	return ok && current.Source == source
+}
+
+// configured reports whether the definition in use takes precedence over a published one. The caller holds r.mu.
+func (r *Registry) configured(name string) bool {
+	current, ok := r.inUse[name]
+	return ok && current.Source < sources.Published
+}
+
+// signal signals a channel of capacity 1 without blocking.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default: // a signal is already pending
+	}
+}
