@@ -146,10 +146,11 @@ func (r *Reader) skip(n int) {
 }
 
 // Named writes a struct as a map from the names of its fields to their values, without those that are zero.
-// The error comes from the MarshalText of a field.
+// It sorts the keys of each map[string]any. The error comes from the MarshalText of a field.
 func (w *Writer) Named(v any) error {
 	e := msgpack.NewEncoder(&w.buf)
 	e.SetOmitEmpty(true)
+	e.SetSortMapKeys(true)
 	e.UseCompactInts(true)
 	return e.Encode(v)
 }

@@ -20,8 +20,21 @@ const version = 1
 var ErrUnreadable = errors.New("jatah: this version cannot read a published limit, and passes it on unchanged. " +
 	"Use the version that published it, or publish it again")
 
-// Encode returns the bytes of a limit.
-func Encode(l spec.Spec) ([]byte, error) { return encode(&l) }
+// Encode returns the bytes of a limit. Equal limits have equal bytes, so that servers can tell which instances agree.
+func Encode(l spec.Spec) ([]byte, error) {
+	return encode(&struct {
+		Plans, Costs map[string]any // these hide the fields of Spec, because msgpack sorts only untyped maps
+		spec.Spec    `msgpack:",inline"`
+	}{untyped(l.Plans), untyped(l.Costs), l})
+}
+
+func untyped[V any](typed map[string]V) map[string]any {
+	m := make(map[string]any, len(typed))
+	for key, value := range typed {
+		m[key] = &value
+	}
+	return m
+}
 
 // Decode reads the result of Encode. The error wraps ErrUnreadable.
 func Decode(value []byte) (spec.Spec, error) {

@@ -89,6 +89,9 @@ func roundTrip(t *testing.T, seed uint64, l jatah.Limit) {
 	if err != nil || !got.Equal(convert.Spec(l)) {
 		t.Errorf("seed %d: Decode = %+v, %v, want %+v", seed, got, err, l)
 	}
+	if again, _ := published.Encode(got); !bytes.Equal(again, b) {
+		t.Errorf("seed %d: equal limits are encoded as %q and as %q", seed, b, again)
+	}
 }
 
 // Every field of a definition reaches the others, by itself and with all others.
