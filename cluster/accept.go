@@ -18,15 +18,6 @@ const (
 	lingerTime = 5 * time.Second
 )
 
-// SetOffer sets what this server tells each stateless node, now and when one connects: see [Cluster.Offer]. It has at
-// most 16 MiB, and must not be modified afterwards.
-func (c *Cluster) SetOffer(b []byte) {
-	c.mu.Lock()
-	c.offer = b
-	c.mu.Unlock()
-	c.refreshView()
-}
-
 // accept serves a connection from a stateless node until it ends.
 func (c *Cluster) accept(conn net.Conn) {
 	select {
@@ -73,6 +64,8 @@ func (from *caller) handle(t stream.Type, b []byte) error {
 	switch {
 	case t == stream.Greeting:
 		return from.greeted(b)
+	case t == stream.Offer && from.peer != nil:
+		from.c.noteOffer(from.peer, from.conn, b)
 	case t == stream.Packet && from.peer != nil:
 		// Its first packet shows that it has our greeting. Before that, it would respond on its old stream.
 		if !from.active {

@@ -33,12 +33,13 @@ type identity struct {
 	Meta       []byte
 }
 
-// connection is a stream, and what has arrived on it. Cluster.mu guards greeting and offer.
+// connection is a stream, and what has arrived on it. Cluster.mu guards greeting, offer and answer.
 type connection struct {
 	*stream.Stream
 	spliced  bool // it passes through another server
 	greeting greeting
-	offer    []byte
+	offer    []byte // of a server
+	answer   []byte // of a server
 }
 
 // startStreams creates the endpoint for this node's streams.

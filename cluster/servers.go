@@ -12,20 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// This file has what a stateless node learns from greetings: the servers, their settings and their offers.
-
-// Offer returns what a server has passed to [Cluster.SetOffer], or nil if this node has no stream to it. An empty name
-// means any server. The caller must not modify the result.
-func (c *Cluster) Offer(server string) []byte {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, p := range c.streamed {
-		if p.conn != nil && (server == "" || p.name == server) {
-			return p.conn.offer
-		}
-	}
-	return nil
-}
+// This file has what a stateless node learns from greetings: the servers and their settings.
 
 // Unconnected returns the sorted names of the servers to which this stateless node has no stream.
 func (c *Cluster) Unconnected() (names []string) {
@@ -88,6 +75,11 @@ func (a *attempt) handle(t stream.Type, b []byte) error {
 		c.mu.Lock()
 		a.conn.offer = b
 		c.mu.Unlock()
+	case stream.Answer:
+		c.mu.Lock()
+		a.conn.answer = b
+		c.mu.Unlock()
+		wake(c.updates)
 	case stream.Greeting:
 		var g greeting
 		if err := wire.Unmarshal(b, &g); err != nil {

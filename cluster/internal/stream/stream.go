@@ -21,6 +21,7 @@ const (
 	Packet   Type = iota // may be lost
 	Greeting             // see Update
 	Offer                // see Update
+	Answer               // see Update
 	types
 )
 
@@ -156,8 +157,8 @@ func (s *Stream) SendLarge(head, body []byte) error {
 	}
 }
 
-// Update sends the current Greeting or Offer, if it has changed. The other end may miss values, but gets the last one
-// unless the stream ends. Update does not block, and value must not be modified afterwards.
+// Update sends the current Greeting, Offer or Answer, if it has changed. The other end may miss values, but gets the
+// last one unless the stream ends. Update does not block, and value must not be modified afterwards.
 func (s *Stream) Update(typ Type, value []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
