@@ -98,15 +98,15 @@ func (l *Limiter) ChargeNow(ctx context.Context, key string, n int64) Decision {
 // negative. A limit in dry run denies no correction.
 func (l *Limiter) correct(ctx context.Context, op owner.Request, delta int64) request {
 	r := l.do(ctx, op)
-	ranking := l.stats.TopUsed
+	note := l.stats.NoteUse
 	if delta < 0 {
-		ranking, delta = l.stats.TopReturned, -delta
+		note, delta = l.stats.TopReturned.Note, -delta
 		invalidateDenials(ctx, &r)
 	}
 	switch d := &r.result; {
 	case d.OK && !r.answer.Duplicate && delta > 0:
 		l.catchUp()
-		ranking.Note(r.Key, min(delta, spec.MaxBurst))
+		note(r.Key, min(delta, spec.MaxBurst))
 	case !d.OK && r.def.dryRunAdmits(d.Err):
 		d.OK, d.DryRun, d.Err = true, true, nil
 	}

@@ -109,7 +109,7 @@ func (f fallback) take() {
 // owner is known to have counted the tokens that it allows, so they enter this node's backlog.
 func (f fallback) takeFromShare() {
 	e, d := f.limit.e, &f.result
-	nodes := e.sharers(f.now)
+	nodes := f.nodes()
 	switch {
 	case f.Op == owner.Acquire:
 		f.answer = acquireFromShare(f.request, f.balance.Free, nodes)
@@ -134,13 +134,14 @@ func (f fallback) takeFromShare() {
 	f.at = f.now
 }
 
-// sharers returns among how many nodes the fallback divides a limit.
-func (e *Engine) sharers(now int64) int {
-	nodes := e.members.Routes().Nodes
-	if nodes == 2 && !e.cfg.Stateless && e.members.WithoutLease(now) >= pairTimeout {
+// nodes returns among how many nodes the fallback divides the limit.
+func (f fallback) nodes() int {
+	e := f.limit.e
+	sharers, _ := f.limit.sharers()
+	if sharers.Nodes == 2 && !e.cfg.Stateless && e.members.WithoutLease(f.now) >= pairTimeout {
 		return 1
 	}
-	return nodes
+	return sharers.Nodes
 }
 
 // unanswered returns the tokens of the key that its owner may have counted without this node's knowledge.

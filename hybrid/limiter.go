@@ -43,6 +43,8 @@ type family struct {
 	serial  uint64 // from 1
 	inline  bool   // the name of the limit is its definition
 
+	declared atomic.Pointer[declaredSharers] // nil until SetSharers changes anything
+
 	// undefined is set before the name's first definition, and after its removal. A request reads it first: if it is
 	// clear, the definition and the overrides are in place.
 	undefined   atomic.Bool

@@ -174,7 +174,7 @@ func (s *simulation) unhealthy() string {
 // describeMembers returns all that a node knows of who shares the limits.
 func (n *simNode) describeMembers() string {
 	routes := n.e.members.Routes()
-	words := []string{strconv.Itoa(routes.Rank(0)), "of", strconv.Itoa(routes.Nodes)}
+	words := []string{strconv.Itoa(routes.Place), "of", strconv.Itoa(routes.Nodes)}
 	for _, p := range routes.Members {
 		words = append(words, p.Name)
 	}

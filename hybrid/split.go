@@ -82,16 +82,16 @@ func (e *Engine) shareFor(limit string, q Quota, key string) *owner.Policy {
 
 // share returns the policy for this node's share of a key. The key's hash selects the nodes that get the remainder.
 func (e *Engine) share(def *definition, hash uint64) *owner.Policy {
-	routes := e.members.Routes()
+	sharers, since := def.limit.sharers()
 	s := def.shares.Load()
-	if s == nil || len(s.byRank) != routes.Nodes {
-		s = &shares{since: routes.NodesSince, byRank: make([]atomic.Pointer[owner.Policy], routes.Nodes)}
+	if s == nil || len(s.byRank) != sharers.Nodes {
+		s = &shares{since: since, byRank: make([]atomic.Pointer[owner.Policy], sharers.Nodes)}
 		def.shares.Store(s)
 	}
-	rank := routes.Rank(hash)
+	rank := sharers.rank(hash)
 	policy := &s.byRank[rank]
 	if policy.Load() == nil {
-		policy.CompareAndSwap(nil, new(def.Share(routes.Nodes, rank, s.since)))
+		policy.CompareAndSwap(nil, new(def.Share(sharers.Nodes, rank, s.since)))
 	}
 	return policy.Load()
 }

@@ -18,7 +18,6 @@ package membership
 
 import (
 	"log/slog"
-	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -147,7 +146,7 @@ type Routes struct {
 
 	Nodes      int   // how many nodes share a limit: all members, and this node; see Members.sharers
 	NodesSince int64 // when Nodes or the view last changed
-	place      int   // of this node among them, from 0
+	Place      int   // of this node among them, from 0
 
 	placement *placement // nil before the first view
 
@@ -166,16 +165,6 @@ func (r *Routes) Backup(partition int) *Peer {
 		return nil
 	}
 	return r.peers[r.placement.backup(partition)]
-}
-
-// Rank returns this node's position among the Nodes for a key. Each member has another one.
-//
-// The members form a circle, and the hash selects the one with rank 0. The hash is scaled rather than taken modulo
-// Nodes, so that a join moves that start by at most one member. Low ranks get the remainder of a split limit, and each
-// node that newly gets a part of it could admit one more token.
-func (r *Routes) Rank(hash uint64) int {
-	first, _ := bits.Mul64(hash, uint64(r.Nodes))
-	return (r.place + r.Nodes - int(first)) % r.Nodes
 }
 
 // New returns the Members of a node that has no peers yet. Without a network, the node owns all partitions.

@@ -225,7 +225,7 @@ func (m *Members) publish(r Routes) {
 	}
 	r.others = r.peersAfter(m.cfg.Node, false)
 	before := r.Nodes
-	if r.Nodes, r.place = m.sharers(&r); r.Nodes != before {
+	if r.Nodes, r.Place = m.sharers(&r); r.Nodes != before {
 		r.NodesSince = m.cfg.Now()
 	}
 	r.watchable = r.others

@@ -1,0 +1,59 @@
+package hybrid
+
+import (
+	"math/bits"
+	"time"
+)
+
+// Sharers are the nodes among which mode Split and the fallback divide a limit. The zero value stands for all members.
+type Sharers struct {
+	Nodes int
+	Place int // of this node among them, from 0
+}
+
+// rank returns this node's position among the sharers for a key. Each of them has another one.
+//
+// The nodes form a circle, and the hash selects the one with rank 0. The hash is scaled rather than taken modulo Nodes,
+// so that a join moves that start by at most one node. Low ranks get the remainder of a split limit, and each node that
+// newly gets a part of it could admit one more token.
+func (s Sharers) rank(hash uint64) int {
+	first, _ := bits.Mul64(hash, uint64(s.Nodes))
+	return (s.Place + s.Nodes - int(first)) % s.Nodes
+}
+
+// declaredSharers is the argument of the last SetSharers that has changed anything, and its time.
+type declaredSharers struct {
+	Sharers
+	since int64
+}
+
+// SetSharers declares that only these nodes use the limit, so that idle members get no share. Calls must not overlap.
+func (l *Limiter) SetSharers(s Sharers) {
+	if l.declaredSharers().Sharers != s {
+		l.declared.Store(&declaredSharers{s, l.e.Now()})
+	}
+}
+
+func (l *Limiter) declaredSharers() declaredSharers {
+	if declared := l.declared.Load(); declared != nil {
+		return *declared
+	}
+	return declaredSharers{}
+}
+
+// sharers returns the nodes that share the limit, and since when they do. The result is never zero.
+func (l *Limiter) sharers() (s Sharers, since int64) {
+	declared := l.declaredSharers()
+	if declared.Nodes > 0 {
+		return declared.Sharers, declared.since
+	}
+	routes := l.e.members.Routes()
+	return Sharers{routes.Nodes, routes.Place}, max(declared.since, routes.NodesSince)
+}
+
+// PollUse reports whether this node's own callers have spent tokens of the limit since the last call, or hold permits.
+// Peeks, resets and takes of cost 0 spend nothing, and the requests of other nodes do not count.
+func (l *Limiter) PollUse() bool { return l.stats.Used.Swap(false) || l.stats.Permits.Load() > 0 }
+
+// RefillTime returns how long the default quota takes to refill completely. It is 0 for a limit that counts permits.
+func (l *Limiter) RefillTime() time.Duration { return l.def.Load().Rule.Retention() }
