@@ -33,7 +33,7 @@ func (w *record) live() bool { return w != nil && !w.Deleted }
 const maxLater = 64
 
 func (w *record) valid() bool {
-	fits := len(w.Name) <= maxName && len(w.Value) <= maxValue && len(w.Later) <= maxLater
+	fits := len(w.Name) <= maxName && len(w.Value) <= MaxValue && len(w.Later) <= maxLater
 	return w.Name != "" && w.Version > 0 && fits
 }
 

@@ -18,15 +18,17 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
+// MaxValue is the maximum size of one value, in bytes.
+const MaxValue = 64 << 10
+
 // Limits of a [Register]. Each side of a network partition may fill its own copy, so a register accepts twice as many
 // names and bytes from other nodes.
 const (
-	maxValue      = 64 << 10 // bytes of one value
-	maxNames      = 10_000   // names that have a value
-	maxName       = 128      // bytes
-	maxValues     = 5 << 20  // bytes of all values
-	maxTombstones = 10_000   // deletions that are remembered
-	maxClock      = 1 << 56  // keeps one absurd version from exhausting the versions of all names
+	maxNames      = 10_000  // names that have a value
+	maxName       = 128     // bytes
+	maxValues     = 5 << 20 // bytes of all values
+	maxTombstones = 10_000  // deletions that are remembered
+	maxClock      = 1 << 56 // keeps one absurd version from exhausting the versions of all names
 )
 
 // Names that start with BulkPrefix have separate limits, so they cannot crowd out other names or their tombstones.
@@ -177,8 +179,8 @@ func (r *Register) newRecord(write Write, was *record, clock uint64) (*record, e
 	if write.Name == "" || len(write.Name) > maxName {
 		return nil, fmt.Errorf("jatah: a name in the register has 1 to %d bytes, not %d", maxName, len(write.Name))
 	}
-	if len(write.Value) > maxValue {
-		return nil, errtext.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(write.Value), maxValue)
+	if len(write.Value) > MaxValue {
+		return nil, errtext.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(write.Value), MaxValue)
 	}
 	if was != nil {
 		clock = max(clock, was.Version)

@@ -85,7 +85,7 @@ func TestRegisterBounds(t *testing.T) {
 	if err := r.put(strings.Repeat("n", maxName+1), nil); err == nil {
 		t.Error("a name that is too long was taken")
 	}
-	expect.Equal(t, "a value that is too large", r.put("big", make([]byte, maxValue+1)), ErrFull)
+	expect.Equal(t, "a value that is too large", r.put("big", make([]byte, MaxValue+1)), ErrFull)
 	for i := range maxNames {
 		put(t, r, fmt.Sprint(i), "v")
 	}
@@ -103,10 +103,10 @@ func TestRegisterBounds(t *testing.T) {
 	if len(r.plain.tombstones) > maxTombstones || len(r.plain.records) > maxNames+maxTombstones {
 		t.Errorf("%d removals are remembered in %d records", len(r.plain.tombstones), len(r.plain.records))
 	}
-	for i := 0; r.plain.bytes+maxValue <= maxValues; i++ {
-		put(t, r, fmt.Sprint("big", i), strings.Repeat("v", maxValue))
+	for i := 0; r.plain.bytes+MaxValue <= maxValues; i++ {
+		put(t, r, fmt.Sprint("big", i), strings.Repeat("v", MaxValue))
 	}
-	expect.Equal(t, "too many bytes in all", r.put("last", make([]byte, maxValue)), ErrFull)
+	expect.Equal(t, "too many bytes in all", r.put("last", make([]byte, MaxValue)), ErrFull)
 	// Records from other nodes are bounded too. The fullest register fits into one message.
 	var ws []record
 	for i := range 4 * maxNames {
@@ -272,7 +272,7 @@ func TestPullFetchesEachPageOnce(t *testing.T) {
 	changed := 0
 	ahead, behind := &neighbor{Register: New(nil)}, New(func(names []string) { changed += len(names) })
 	for i := range 40 {
-		put(t, ahead.Register, fmt.Sprint(i), strings.Repeat("v", maxValue))
+		put(t, ahead.Register, fmt.Sprint(i), strings.Repeat("v", MaxValue))
 	}
 	diff, err := behind.Compare(t.Context(), ahead)
 	expect.Equal(t, "error of Compare", err, nil)

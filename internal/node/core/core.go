@@ -54,6 +54,8 @@ type Catalog interface {
 	Published(limit string) bool
 	// UsesDefault reports whether the definition in use is that of Define.
 	UsesDefault(limit string) bool
+	// Adopted reports whether the definition in use is that of the instances.
+	Adopted(limit string) bool
 }
 
 // End records why the node has ended. Only the first call counts, and it returns true.

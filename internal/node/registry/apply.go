@@ -1,8 +1,10 @@
 package registry
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
@@ -86,13 +88,6 @@ func (r *Registry) logSource(name string) {
 		"quota", spec.DescribeQuota(current.Limit))
 }
 
-// logIfCovered logs that a source has just got a definition of the name, if an earlier source keeps that from applying.
-func (r *Registry) logIfCovered(source sources.Source, name string) {
-	if current, ok := r.inUse[name]; ok && current.Source < source {
-		r.logSource(name)
-	}
-}
-
 // warnOnce logs what is wrong with the definitions of a name, unless the last warning has said the same.
 func (r *Registry) warnOnce(c *sources.Choice) {
 	text, err := r.problemOf(c)
@@ -113,5 +108,25 @@ func (r *Registry) problemOf(c *sources.Choice) (text string, err error) {
 	case r.configured(c.Name) && r.sources.Get(sources.Published, c.Name) != nil:
 		return "a limit is both configured and published; the node uses the configured definition", nodeerr.ErrDefined
 	}
-	return "", nil
+	return "the definition in use lacks plans that the program defines, so requests under those fail", r.checkPlans(c)
+}
+
+// checkPlans returns an error if a choice replaces a program's definition, and lacks some of its plans.
+func (r *Registry) checkPlans(c *sources.Choice) error {
+	missing := map[string]bool{}
+	for _, source := range []sources.Source{sources.Own, sources.Default, sources.Adopted} {
+		replaced := r.sources.Get(source, c.Name)
+		if replaced == nil || source <= c.Source {
+			continue
+		}
+		for plan := range replaced.Plans {
+			if _, ok := c.Limit.Plans[plan]; !ok {
+				missing[plan] = true
+			}
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	return fmt.Errorf("add the plans %s to it", strings.Join(slices.Sorted(maps.Keys(missing)), ", "))
 }

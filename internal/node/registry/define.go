@@ -54,7 +54,10 @@ func (r *Registry) addDefault(l spec.Spec) error {
 	}
 	r.sources.Put(sources.Default, l.Name, &l)
 	r.apply(l.Name)
-	r.logIfCovered(sources.Default, l.Name)
+	if r.covered(sources.Default, l.Name) {
+		r.logSource(l.Name)
+	}
+	signal(r.ownChanged)
 	return nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"log/slog"
-	"time"
 
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/node/registry/sources"
@@ -12,13 +11,8 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-const (
-	// learnInterval is how often a stateless node looks at the leader's offer. That sends nothing, because the servers
-	// push their offers.
-	learnInterval = time.Second
-	// maxOffered bounds the names and definitions in an offer, in bytes. The cluster carries 16 MiB, with the framing.
-	maxOffered = 15 << 20
-)
+// maxOffered bounds the names and definitions in an offer, in bytes. The cluster carries 16 MiB, with the framing.
+const maxOffered = 15 << 20
 
 var errOfferFull = errors.New("the limits of this node exceed 15 MiB; set large numbers of overrides at run time")
 
@@ -83,20 +77,6 @@ func decodeOffer(encoded []byte, before []spec.Spec, logger *slog.Logger) (limit
 // AwaitsLimits reports whether this is a stateless node that no server has answered yet. A name that it does not know
 // may then be valid.
 func (r *Registry) AwaitsLimits() bool { return r.core.Stateless && !r.answered.Load() }
-
-// followServers calls Learn until the node ends.
-func (r *Registry) followServers() {
-	ticker := time.NewTicker(learnInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			r.Learn()
-		case <-r.done:
-			return
-		}
-	}
-}
 
 // Learn puts the limits of the servers into use on a stateless node.
 func (r *Registry) Learn() {

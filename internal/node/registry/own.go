@@ -39,10 +39,11 @@ func (r *Registry) SetLimits(limits ...spec.Spec) error {
 	before := maps.Collect(r.sources.All(sources.Own))
 	r.replace(sources.Own, limits)
 	for _, l := range limits {
-		if r.sources.Get(sources.Own, l.Name) != before[l.Name] {
-			r.logIfCovered(sources.Own, l.Name)
+		if before[l.Name] == nil && r.covered(sources.Own, l.Name) {
+			r.logSource(l.Name)
 		}
 	}
+	signal(r.ownChanged)
 	if r.core.Cluster != nil && !r.core.Stateless { // a node that is still joining makes its first offer later
 		r.Offer(limits)
 	}

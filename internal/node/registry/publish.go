@@ -62,7 +62,7 @@ func (r *Registry) checkPublish(l *spec.Spec) (encoded []byte, err error) {
 	case r.configured(l.Name):
 		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", nodeerr.ErrDefined, l.Name)
 	}
-	if own := r.sources.Get(sources.Default, l.Name); own != nil && own.CountsPermits() != l.CountsPermits() {
+	if own, _ := r.sources.First(sources.Default, l.Name); own != nil && own.CountsPermits() != l.CountsPermits() {
 		return nil, spec.Errorf(l.Name, "the program defines it as %s, and its calls would fail after a change to or "+
 			"from concurrency; choose another name", own.Algorithm)
 	}
@@ -157,7 +157,7 @@ func (r *Registry) checkUnpublish(name string) error {
 				name, child.Name)
 		}
 	}
-	if _, ok := r.register.Get(name); !ok || published.IsOverride(name) {
+	if r.sources.Get(sources.Published, name) == nil && r.unreadable[name] == nil {
 		return fmt.Errorf("%w: %q is not published", nodeerr.ErrUnknownLimit, name)
 	}
 	return nil

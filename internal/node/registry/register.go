@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/errtext"
@@ -46,6 +47,9 @@ func (r *Registry) Reload() {
 	for name := range r.sources.All(sources.Published) { // the file may have removed some
 		names = append(names, name)
 	}
+	for name := range r.sources.All(sources.Adopted) {
+		names = append(names, adoptedPrefix+name)
+	}
 	r.syncLimits(names...)
 }
 
@@ -66,9 +70,16 @@ func (r *Registry) syncRegister(names []string) {
 }
 
 // syncLimits is syncRegister for names that are not those of overrides.
-func (r *Registry) syncLimits(names ...string) {
-	for _, name := range names {
-		r.loadPublished(name)
+func (r *Registry) syncLimits(entries ...string) {
+	var names []string
+	for _, entry := range entries {
+		name, adopted := strings.CutPrefix(entry, adoptedPrefix)
+		if adopted {
+			r.loadAdopted(name)
+		} else {
+			r.loadPublished(name)
+		}
+		names = append(names, name)
 	}
 	r.apply(names...)
 }
@@ -154,7 +165,7 @@ func (r *Registry) expireEntries() {
 		case <-time.After(time.Until(next)):
 		}
 		r.mu.Lock()
-		r.syncOverrides(r.register.Expire())
+		r.syncRegister(r.register.Expire())
 		r.mu.Unlock()
 	}
 }

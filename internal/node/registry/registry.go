@@ -7,6 +7,10 @@
 //  2. Package sources resolves which definitions apply now.
 //  3. [Registry.apply] passes those to the engine.
 //
+// Servers and instances also tell each other their limits. An instance learns those of the servers. In turn, it offers
+// those of its program, the leader elects one definition of each name, and the servers adopt that as their last source.
+// Without a definition, an owner would convert a key back and forth while two versions of a program run.
+//
 // Registry.mu serializes all changes, and is taken before any lock of the engine. Requests never take it.
 package registry
 
@@ -15,6 +19,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -25,6 +30,10 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
+// pollInterval is how often a node looks at the offers and answers that it has. That sends nothing unless something has
+// changed, because both are pushed.
+const pollInterval = time.Second
+
 // Registry has the limits of one node. It is safe for concurrent use.
 type Registry struct {
 	core      *core.Node
@@ -32,8 +41,9 @@ type Registry struct {
 	maxMemory int64
 	done      <-chan struct{} // closed when the node has ended
 
-	register *register.Register
-	changes  chan struct{} // capacity 1; signals that the register must be saved
+	register   *register.Register
+	changes    chan struct{} // capacity 1; signals that the register must be saved
+	ownChanged chan struct{} // capacity 1; signals that an instance must renew its offer
 
 	// These fields are written under mu, but may be read without it.
 	sources  sources.Set
@@ -52,6 +62,7 @@ func New(n *core.Node, i *inspector.Inspector, maxMemory int64, done <-chan stru
 	r := &Registry{
 		core: n, inspector: i, maxMemory: maxMemory, done: done,
 		changes:    make(chan struct{}, 1),
+		ownChanged: make(chan struct{}, 1),
 		inUse:      map[string]sources.Definition{},
 		unreadable: map[string]error{},
 		warnings:   map[string]string{},
@@ -66,6 +77,8 @@ func (r *Registry) Start() {
 	if r.core.Stateless {
 		r.Learn()
 		go r.followServers()
+	} else if r.core.Cluster != nil {
+		go r.followInstances()
 	}
 	go r.expireEntries()
 }
@@ -104,6 +117,9 @@ func (r *Registry) Published(name string) bool { return r.uses(sources.Published
 // UsesDefault reports whether the definition in use is that of [Registry.Define].
 func (r *Registry) UsesDefault(name string) bool { return r.uses(sources.Default, name) }
 
+// Adopted reports whether the definition in use is that of the instances.
+func (r *Registry) Adopted(name string) bool { return r.uses(sources.Adopted, name) }
+
 func (r *Registry) uses(source sources.Source, name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -111,11 +127,14 @@ func (r *Registry) uses(source sources.Source, name string) bool {
 	return ok && current.Source == source
 }
 
-// configured reports whether the definition in use takes precedence over a published one. The caller holds r.mu.
-func (r *Registry) configured(name string) bool {
+// covered reports whether the definition in use takes precedence over those of a source. The caller holds r.mu.
+func (r *Registry) covered(source sources.Source, name string) bool {
 	current, ok := r.inUse[name]
-	return ok && current.Source < sources.Published
+	return ok && current.Source < source
 }
+
+// configured reports whether the definition in use takes precedence over a published one. The caller holds r.mu.
+func (r *Registry) configured(name string) bool { return r.covered(sources.Published, name) }
 
 // signal signals a channel of capacity 1 without blocking.
 func signal(c chan<- struct{}) {

@@ -100,7 +100,8 @@ func Remove(n *jatah.Node, name string) bool { return n.SetLimits(ownLimitsExcep
 
 func ownLimitsExcept(n *jatah.Node, name string) []jatah.Limit {
 	return slices.DeleteFunc(n.Limits(), func(l jatah.Limit) bool {
-		return l.Name == name || n.Inspect().Published(l.Name) || Internal(n).Registry().UsesDefault(l.Name)
+		r := Internal(n).Registry()
+		return l.Name == name || r.Published(l.Name) || r.UsesDefault(l.Name) || r.Adopted(l.Name)
 	})
 }
 

@@ -86,7 +86,8 @@ func TestEveryOtherDefinitionReplacesADefault(t *testing.T) {
 		}
 		l := mustDefine(t, n, api(100))
 		limittest.WantAllowed(t, "at first", l.Take(ctx, "k", 10), 90)
-		expect.Equal(t, "limits of a server", len(c.Node(1).Limits()), 0)
+		time.Sleep(time.Second)
+		expect.Equal(t, "limits of a server", len(c.Node(1).Limits()), 1)
 		for i, step := range []struct {
 			uses   string
 			quota  int64
@@ -108,8 +109,13 @@ func TestEveryOtherDefinitionReplacesADefault(t *testing.T) {
 				step.quota = 200 // the key's owner decides, and it has the published definition
 			}
 			limittest.WantAllowed(t, step.uses, l.Take(ctx, "k", 1), step.quota-11-int64(i))
-			expect.InRange(t, "new log lines", log.Count(slog.LevelInfo, "limit=api", "uses="+step.uses)-logged, 1, 2)
+			expect.Equal(t, "new log lines", log.Count(slog.LevelInfo, "limit=api", "uses="+step.uses)-logged, 1)
 		}
+
+		_, err := c.Node(1).Publish(ctx, dailyOf("covered", 5))
+		expect.Is(t, "Publish", err, nil)
+		mustDefine(t, n, dailyOf("covered", 9))
+		expect.Equal(t, "lines about a covered default", log.Count(slog.LevelInfo, "limit=covered", "uses=published"), 1)
 	})
 }
 

@@ -150,6 +150,7 @@ func TestHotKeysAfterASlip(t *testing.T) {
 			api.Rate.Count += 10
 			limittest.SetLimits(t, n)
 			limittest.SetLimits(t, n, api)
+			time.Sleep(10 * time.Millisecond) // until the servers have adopted it
 		}
 	})
 }

@@ -133,7 +133,7 @@ func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 			h.Crash()
 		}
 		time.Sleep(25 * time.Second) // beyond grace
-		expect(cc.Hosts[3], "ada", 60/6)
+		expect(cc.Hosts[3], "ada", 60/3)
 
 		var log testlog.Log
 		tune := cc.Tune
@@ -158,7 +158,7 @@ func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 		}
 		cc.WaitTogether(5*time.Second, 7)
 		time.Sleep(time.Second)
-		expect(cc.Hosts[4], "ada", 60-10)
+		expect(cc.Hosts[4], "ada", 60-20)
 		expect(cc.Hosts[4], "bob", 0)
 	})
 }
@@ -204,7 +204,7 @@ func TestTheAPIOnStatelessNodes(t *testing.T) {
 			if got, want := fmt.Sprint(first.OK, second.OK, released, third.OK), "true false <nil> true"; got != want {
 				t.Errorf("acquire, acquire, release, acquire: got %s, want %s", got, want)
 			}
-			if got, want := at(a, "split").Take(ctx, "ada", 1).Remaining, int64(30/(stateful+2)-1); got != want {
+			if got, want := at(a, "split").Take(ctx, "ada", 1).Remaining, int64(30/2-1); got != want {
 				t.Errorf("mode split leaves %d tokens, want %d", got, want)
 			}
 			if _, err := a.Publish(ctx, jatah.Limit{Name: "new", Rate: jatah.PerDay(1)}); err != nil || at(b, "new") == nil {

@@ -24,17 +24,18 @@ const (
 	Own                     // Config.Limits or SetLimits
 	Published               // Publish, on any node
 	Default                 // Define
+	Adopted                 // on a stateful node: what most of the stateless nodes define
 	none
 )
 
 // String returns the name that the log uses.
 func (s Source) String() string {
-	return [...]string{"servers", "own", "published", "default", "none"}[s]
+	return [...]string{"servers", "own", "published", "default", "adopted", "none"}[s]
 }
 
 // blameOrder is the order in which sources give way if a chain of parents is invalid. Published limits are first,
 // because two nodes can publish what conflicts, and that must not take a node's own chains down too.
-var blameOrder = []Source{Published, Servers, Own, Default}
+var blameOrder = []Source{Published, Servers, Own, Default, Adopted}
 
 // Set holds the definitions of all sources. Each must be valid by itself, and must not be modified. The zero value is
 // empty. The caller serializes Put and Resolve, and the other methods may run at any time.

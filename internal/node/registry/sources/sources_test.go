@@ -18,8 +18,8 @@ func TestResolve(t *testing.T) {
 		has  limits
 		want string // in order; "!" marks a choice that has skipped a definition
 	}{
-		{"precedence", limits{Servers: "a", Own: "a b", Published: "a b c", Default: "a b c d"},
-			"a:servers b:own c:published d:default"},
+		{"precedence", limits{Servers: "a", Own: "a b", Published: "a b c", Default: "a b c d", Adopted: "d e"},
+			"a:servers b:own c:published d:default e:adopted"},
 		{"parents first", limits{Own: "a<b", Published: "b<c", Default: "c"}, "c:default b:published a:own"},
 		{"a missing parent", limits{Own: "a<x b<x", Default: "b"}, "b:default! a:none!"},
 		{"a published cycle", limits{Published: "a<b b<a", Default: "b"}, "b:default! a:none!"},
