@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/logging"
 	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
@@ -89,7 +90,7 @@ func (l *Limiter) Middleware(cfg MiddlewareConfig) func(http.Handler) http.Handl
 		var logged atomic.Int64
 		cfg.OnError = func(r *http.Request, err error) {
 			if now := time.Now().Unix(); logged.Swap(now) != now {
-				slog.WarnContext(r.Context(), "rate limit error", "limit", l.name, "error", err)
+				logging.Labeled(nil).WarnContext(r.Context(), "rate limit error", "limit", l.name, "error", err)
 			}
 		}
 	}

@@ -117,7 +117,7 @@ func TestWhatNetHTTPReportsIsBounded(t *testing.T) {
 		log.Reset()
 		time.Sleep(time.Second)
 		srv.ErrorLog.Print("http: later")
-		if !strings.Contains(log.String(), `level=WARN msg="http: later" others=990`) {
+		if !strings.Contains(log.String(), `level=WARN msg="http: later" library=jatah others=990`) {
 			t.Errorf("log = %s, want a warning with others=990", &log)
 		}
 		log.Reset()

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/logging"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/render"
 	"github.com/jatah-io/jatah/middleware"
@@ -83,9 +84,7 @@ func New(n *jatah.Node, cfg Config) *Handler {
 	if cfg.MaxBatch <= 0 {
 		cfg.MaxBatch = 1000
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.Default()
-	}
+	cfg.Logger = logging.Labeled(cfg.Logger)
 	h := &Handler{
 		node: (*node.Node)(n), cfg: cfg, mux: http.NewServeMux(),
 		json: []string{"application/json"},

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/logging"
 )
 
 // NewServer returns a server with timeouts and size bounds. Run it with [Serve], or stop it with Shutdown. For HTTPS,
@@ -19,9 +20,7 @@ import (
 //
 // Errors of net/http go to log as warnings, at most ten a second. A nil log means slog.Default.
 func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
-	if log == nil {
-		log = slog.Default()
-	}
+	log = logging.Labeled(log)
 	meter := new(meter)
 	return &http.Server{
 		Handler:           metered(handler),

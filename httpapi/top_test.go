@@ -81,7 +81,7 @@ func TestDenialsAreLogged(t *testing.T) {
 					want = 1
 				}
 				log := out.String()
-				line := "msg=denied limit=" + call.limit + " key=" + call.key + " retry_after="
+				line := "msg=denied library=jatah limit=" + call.limit + " key=" + call.key + " retry_after="
 				if strings.Count(log, "msg=denied") != want || strings.Count(log, line) != want {
 					t.Errorf("log = %q, want %d denials with %q", log, want, line)
 				}

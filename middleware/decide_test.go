@@ -316,7 +316,7 @@ func TestDenialsAreLogged(t *testing.T) {
 		e := mustNew(t, node, middleware.Config{LogDenials: true, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 			Rules: []middleware.Rule{ruleFor("api")}})
 		served(e.Middleware(hello), 10, repeated("GET /"))
-		expect.Equal(t, "lines about denials", strings.Count(log.String(), "msg=denied limit=api"), 1)
+		expect.Equal(t, "lines about denials", strings.Count(log.String(), "msg=denied library=jatah limit=api"), 1)
 	})
 }
 

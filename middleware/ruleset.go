@@ -1,7 +1,6 @@
 package middleware
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/logging"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/render"
@@ -83,7 +83,7 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 		node:       (*node.Node)(n),
 		cfg:        cfg,
 		client:     cfg.Client,
-		log:        cmp.Or(cfg.Logger, slog.Default()),
+		log:        logging.Labeled(cfg.Logger),
 		start:      time.Now(),
 		bans:       newBanTable(maxBans),
 		preflights: new(preflightBuckets),

@@ -19,6 +19,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/logging"
 )
 
 const (
@@ -114,7 +116,7 @@ type Pool struct {
 
 // New returns an empty pool.
 func New(cfg Config) *Pool {
-	p := &Pool{maxBytes: cfg.MaxBytes(), log: cmp.Or(cfg.Logger, slog.Default())}
+	p := &Pool{maxBytes: cfg.MaxBytes(), log: logging.Labeled(cfg.Logger)}
 	p.maxConns = int64(cmp.Or(cfg.Max, DefaultMax))
 	if files := int64(FilesForClients()); p.maxConns > files {
 		p.log.Warn("max_connections is lowered to fit the limit of open files; raise ulimit -n or LimitNOFILE for more",

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/netip"
 	"sync/atomic"
+
+	"github.com/jatah-io/jatah/internal/logging"
 )
 
 // warnings logs each kind of warning once, because a wrong setup affects every request.
@@ -16,11 +18,7 @@ type warnings struct {
 }
 
 func (w *warnings) log(text string, args ...any) {
-	to := w.to
-	if to == nil {
-		to = slog.Default()
-	}
-	to.Warn(text, args...)
+	logging.Labeled(w.to).Warn(text, args...)
 }
 
 // carrier is the shared address space of RFC 6598. Clouds and overlay networks use it internally.

@@ -32,6 +32,7 @@ func TestWarnings(t *testing.T) {
 			[]*http.Request{request("127.0.0.1:1", "CF-Connecting-IP", "203.0.113.9")},
 			[]string{
 				"level=WARN", "trusted_proxies", "peer=127.0.0.1", "header=Cf-Connecting-Ip", "no proxy is trusted",
+				"library=jatah",
 			}},
 		{"a proxy that sends nothing", none, "", []*http.Request{request("[::1]:1", "")},
 			[]string{"trusted_proxies", "peer=::1"}},

@@ -22,6 +22,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/logging"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/nodeconfig"
 	"github.com/jatah-io/jatah/server/admin"
@@ -56,6 +57,7 @@ type Options struct {
 // If the node meets an older cluster that it must join, Run starts the node again. The new node uses the last applied
 // configuration, because tokens, secrets and certificates may have changed.
 func Run(ctx context.Context, o Options) error {
+	o.Logger = logging.Unlabeled(o.Logger)
 	err := node.Rejoin(ctx, o.Logger, func(seeds []string) error {
 		s := &server{Options: o, extraSeeds: seeds}
 		err := s.run(ctx)

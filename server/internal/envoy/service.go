@@ -9,7 +9,6 @@
 package envoy
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"log/slog"
@@ -26,6 +25,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/logging"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/server/internal/envoy/rules"
@@ -80,7 +80,7 @@ type quotaKey struct {
 
 // New returns a server that decides with the node. It does not listen yet.
 func New(n *jatah.Node, cfg Config) *Server {
-	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
+	cfg.Logger = logging.Labeled(cfg.Logger)
 	s := &Server{node: (*node.Node)(n), cfg: cfg}
 	s.SetRules(cfg.Rules)
 	s.SetAuth(cfg.Auth)

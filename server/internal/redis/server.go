@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -16,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/logging"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/command"
@@ -82,7 +82,7 @@ type semaphore chan struct{}
 // So call New once on every node of a cluster, also on nodes that do not call Serve.
 // The port acts as one Redis, or with jatah.Config.RedisCluster as a Redis Cluster.
 func New(n *jatah.Node, cfg Config) *Server {
-	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
+	cfg.Logger = logging.Labeled(cfg.Logger)
 	engine := (*node.Node)(n).Engine()
 	s := &Server{
 		node:        (*node.Node)(n),
