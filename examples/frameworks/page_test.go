@@ -2,11 +2,14 @@ package frameworks_test
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/signal"
 	"sync"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/go-chi/chi/v5"
@@ -25,7 +28,7 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// This file has the code of docs/how-to/replace-your-limiter.md, and replace_test.go runs it.
+// This file has the code of docs/how-to/replace-your-limiter.md, and the other tests run it.
 
 func run(ctx context.Context, server *http.Server, build converted) error {
 	cfg, err := jatah.ConfigFromEnv()
@@ -52,6 +55,15 @@ func run(ctx context.Context, server *http.Server, build converted) error {
 		defer cancel()
 		return server.Shutdown(drain)
 	}
+}
+
+func newNode(t *testing.T) *jatah.Node {
+	node, err := jatah.Start(t.Context(), jatah.Config{Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { node.Close() })
+	return node
 }
 
 func httprateBefore() (http.Handler, error) {
@@ -92,13 +104,20 @@ func redisRateBefore(rdb *redis.Client) (http.Handler, error) {
 
 func redisRateAfter(node *jatah.Node) (http.Handler, error) {
 	// After
-	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerMinute(60)}) // With replaces this rate
+	const usual = 100
+	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerMinute(usual)})
 	if err != nil {
 		return nil, err
 	}
 	allow := func(ctx context.Context, c customer) (bool, error) {
-		quota, err := api.With(jatah.Plan{Rate: jatah.PerMinute(int64(c.PerMinute))})
-		if err != nil {
+		var own jatah.Plan // The zero value follows the limit's current definition.
+		if c.PerMinute != usual {
+			own.Rate = jatah.PerMinute(int64(c.PerMinute))
+		}
+		quota, err := api.With(own)
+		if errors.Is(err, jatah.ErrInvalid) { // The rate does not fit an operator's definition.
+			quota = api
+		} else if err != nil {
 			return false, err
 		}
 		d := quota.Take(context.WithoutCancel(ctx), c.ID, 1)
@@ -135,11 +154,11 @@ func ululeBefore() (http.Handler, error) {
 
 func ululeAfter(node *jatah.Node) (http.Handler, error) {
 	// After
-	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Algorithm: jatah.AnchoredWindow})
+	api := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Algorithm: jatah.FixedWindow}
+	store, err := frameworks.NewUluleStore(node, api)
 	if err != nil {
 		return nil, err
 	}
-	store := frameworks.UluleStore{Limiter: api}
 	return ululeService(store), nil
 }
 
@@ -154,7 +173,7 @@ func goLimiterBefore() (http.Handler, error) {
 
 func goLimiterAfter(node *jatah.Node) (http.Handler, error) {
 	// After
-	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Algorithm: jatah.AnchoredWindow})
+	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Algorithm: jatah.FixedWindow})
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +208,7 @@ func fiberBefore() (http.Handler, error) {
 func fiberAfter(node *jatah.Node) (http.Handler, error) {
 	app := fiber.New()
 	// After
-	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Algorithm: jatah.AnchoredWindow})
+	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Algorithm: jatah.FixedWindow})
 	if err != nil {
 		return nil, err
 	}

@@ -98,20 +98,15 @@ func TestConvertedServicesShareOneLimit(t *testing.T) {
 		"ulule": {ululeAfter, oddKeys}, "go-limiter": {goLimiterAfter, oddKeys}, "echo": {echoAfter, oddKeys},
 		"fiber": {fiberAfter, nil},
 	} {
-		for _, servers := range []int{0, 3} {
-			t.Run(fmt.Sprint(name, "/servers=", servers), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					instances := threeInstances(t, servers, service.build)
-					want := map[int]int{200: 100, 429: 20}
-					for i, user := range append([]string{"ada", "bob"}, service.keys...) {
-						expect.Equal(t, fmt.Sprint("client ", i), client{user, i}.flood(t.Context(), instances), want)
-					}
-					gone, hangUp := context.WithCancel(t.Context())
-					hangUp()
-					expect.Equal(t, "a client that hangs up", client{"eve", 99}.flood(gone, instances), want)
-				})
-			})
-		}
+		deploy(t, name, service.build, func(t *testing.T, d deployment) {
+			want := map[int]int{200: 100, 429: 20}
+			for i, user := range append([]string{"ada", "bob"}, service.keys...) {
+				expect.Equal(t, fmt.Sprint("client ", i), client{user, i}.flood(t.Context(), d.instances), want)
+			}
+			gone, hangUp := context.WithCancel(t.Context())
+			hangUp()
+			expect.Equal(t, "a client that hangs up", client{"eve", 99}.flood(gone, d.instances), want)
+		})
 	}
 }
 
@@ -121,8 +116,8 @@ func TestStoresKeepTheHeadersOfTheirLibrary(t *testing.T) {
 		header, value string
 		wait          time.Duration
 	}{ // The clock of a bubble starts on 1 January 2000, and the first request comes 10 s later.
-		"ulule":      {ululeAfter, "X-RateLimit-Reset", "946684870", time.Minute},
-		"go-limiter": {goLimiterAfter, "Retry-After", "Sat, 01 Jan 2000 00:01:10 GMT", time.Minute},
+		"ulule":      {ululeAfter, "X-RateLimit-Reset", "946684860", time.Minute},
+		"go-limiter": {goLimiterAfter, "Retry-After", "Sat, 01 Jan 2000 00:01:00 GMT", time.Minute},
 		"echo":       {echoAfter, "Retry-After", "1", time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -144,7 +139,7 @@ func TestUluleCallsSeeEachOtherAcrossNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l []*ulule.Limiter
 		for _, node := range testnode.StartFleet(t, 1, 0, 3, nil).Nodes() {
-			store := frameworks.UluleStore{Limiter: must(node.Define(window))}
+			store := must(frameworks.NewUluleStore(node, window))
 			l = append(l, ulule.New(store, ulule.Rate{Limit: 10, Period: time.Minute})) // not the rate of the limit
 		}
 		ctx := t.Context()
@@ -189,6 +184,15 @@ func TestStoresOutsideTheirMiddleware(t *testing.T) {
 		expect.Is(t, "Take", err, jatah.ErrClosed)
 		_, err = echo.Allow("ada")
 		expect.Is(t, "Allow", err, jatah.ErrClosed)
+	})
+}
+
+func TestNodesOfUnitTestsShareNoCounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for range 2 {
+			service := []http.Handler{must(ululeAfter(newNode(t)))}
+			expect.Equal(t, "admitted", client{"ada", 1}.flood(t.Context(), service)[200], 100)
+		}
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/gofiber/fiber/v3"
@@ -28,17 +29,32 @@ type customer struct {
 	PerMinute int
 }
 
+// premiumRate is the rate per minute of customers whose ID begins with "premium".
+const premiumRate = 115
+
+func customerOf(r *http.Request) customer {
+	c := customer{ID: r.Header.Get("User"), PerMinute: 100}
+	if strings.HasPrefix(c.ID, "premium") {
+		c.PerMinute = premiumRate
+	}
+	return c
+}
+
 // guard admits a request after an error, as many services do, so a client that can cause one evades the limit.
 func guard(allow func(context.Context, customer) (bool, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if ok, err := allow(r.Context(), customer{ID: r.Header.Get("User"), PerMinute: 100}); !ok && err == nil {
+		if ok, err := allow(r.Context(), customerOf(r)); !ok && err == nil {
 			w.WriteHeader(http.StatusTooManyRequests)
 		}
 	})
 }
 
 func ululeService(store ulule.Store) http.Handler {
-	l := ulule.New(store, ulule.Rate{Limit: 100, Period: time.Minute})
+	return ululeServiceAt(store, ulule.Rate{Limit: 100, Period: time.Minute})
+}
+
+func ululeServiceAt(store ulule.Store, rate ulule.Rate) http.Handler {
+	l := ulule.New(store, rate)
 	key := stdlib.WithKeyGetter(func(r *http.Request) string { return r.Header.Get("User") })
 	return stdlib.NewMiddleware(l, key).Handler(http.HandlerFunc(hello))
 }

@@ -1,9 +1,12 @@
 package frameworks
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/jatah-io/jatah"
 )
@@ -20,4 +23,24 @@ func validKey(key string) string {
 		return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(key)))
 	}
 	return key
+}
+
+// capacity returns the tokens of an unused key, for X-RateLimit-Limit. An operator may have replaced the definition
+// with one of any algorithm, or with several rates.
+func capacity(l *jatah.Limiter) int64 {
+	limit := l.Limit()
+	if len(limit.Rates) > 0 {
+		return slices.MinFunc(limit.Rates, func(a, b jatah.Rate) int { return cmp.Compare(a.Count, b.Count) }).Count
+	}
+	return cmp.Or(limit.Burst, limit.Rate.Count)
+}
+
+// resetTime returns when the key is full again, or after a denial, when the client may retry.
+func resetTime(d jatah.Decision) time.Time {
+	wait := d.ResetAfter
+	if !d.OK {
+		wait = d.RetryAfter
+	}
+	const year = 365 * 24 * time.Hour // jatah.Never would overflow a Unix time in nanoseconds
+	return time.Now().Add(min(wait, year))
 }

@@ -26,7 +26,7 @@ func (s EchoStore) AllowContext(c *echo.Context, key string) (bool, error) {
 		return false, d.Err
 	}
 	header := c.Response().Header()
-	header.Set("X-RateLimit-Limit", strconv.FormatInt(s.Limiter.Limit().Burst, 10))
+	header.Set("X-RateLimit-Limit", strconv.FormatInt(capacity(s.Limiter), 10))
 	header.Set("X-RateLimit-Remaining", strconv.FormatInt(d.Remaining, 10))
 	if !d.OK && d.RetryAfter != jatah.Never {
 		header.Set("Retry-After", strconv.Itoa(int(math.Ceil(d.RetryAfter.Seconds()))))

@@ -8,19 +8,14 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// GoLimiterStore is a store for github.com/sethvargo/go-limiter. The closest algorithm is jatah.AnchoredWindow.
+// GoLimiterStore is a store for github.com/sethvargo/go-limiter. Use it with jatah.FixedWindow.
 type GoLimiterStore struct{ Limiter *jatah.Limiter }
 
 // Take counts one request. reset is a Unix time in nanoseconds.
 func (s GoLimiterStore) Take(ctx context.Context, key string) (tokens, remaining, reset uint64, ok bool, err error) {
 	d := take(ctx, s.Limiter, key, 1)
-	wait := d.ResetAfter
-	if !d.OK {
-		wait = d.RetryAfter // The middleware sends reset as Retry-After.
-	}
-	const year = 365 * 24 * time.Hour // jatah.Never would overflow the Unix time
-	reset = uint64(time.Now().Add(min(wait, year)).UnixNano())
-	return uint64(s.Limiter.Limit().Rate.Count), uint64(d.Remaining), reset, d.OK, d.Err
+	reset = uint64(resetTime(d).UnixNano()) // The middleware also sends it as Retry-After.
+	return uint64(capacity(s.Limiter)), uint64(d.Remaining), reset, d.OK, d.Err
 }
 
 // Get counts nothing. An unused key has all its tokens.

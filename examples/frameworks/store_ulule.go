@@ -2,17 +2,46 @@ package frameworks
 
 import (
 	"context"
-	"time"
+	"errors"
+	"fmt"
 
 	"github.com/ulule/limiter/v3"
 
 	"github.com/jatah-io/jatah"
 )
 
-// UluleStore is a store for github.com/ulule/limiter. The matching algorithm is jatah.AnchoredWindow.
+// UluleStore is a store for github.com/ulule/limiter. Use it with jatah.FixedWindow.
 //
-// The rate of each call applies. It must have the period of the Limiter's window, so use one store for each period.
-type UluleStore struct{ Limiter *jatah.Limiter }
+// ulule passes a rate with each call. The default rate stands for the limit's current definition, which an operator can
+// replace. Any other rate applies as in [jatah.Limiter.With], and must have the period of the default.
+type UluleStore struct {
+	limiter     *jatah.Limiter
+	defaultRate jatah.Rate // from the code; limiter.Limit may be an operator's definition from the start
+}
+
+// NewUluleStore defines the limit, whose Rate should be the one that you pass to limiter.New.
+// The error is that of [jatah.Node.Define].
+func NewUluleStore(node *jatah.Node, limit jatah.Limit) (UluleStore, error) {
+	l, err := node.Define(limit)
+	return UluleStore{limiter: l, defaultRate: limit.Rate}, err
+}
+
+// limiterFor returns the Limiter that decides a call with the given rate.
+func (s UluleStore) limiterFor(r limiter.Rate) (*jatah.Limiter, error) {
+	rate := jatah.Per(r.Limit, r.Period)
+	if rate == s.defaultRate {
+		return s.limiter, nil // With would overrule the operator.
+	}
+	if r.Period != s.defaultRate.Per {
+		return nil, fmt.Errorf("%w: the rate %v does not have the period of %v; use one store for each period",
+			jatah.ErrInvalid, rate, s.defaultRate)
+	}
+	l, err := s.limiter.With(jatah.Plan{Rate: rate})
+	if errors.Is(err, jatah.ErrInvalid) { // An operator has changed the period, which must not fail every request.
+		return s.limiter, nil
+	}
+	return l, err
+}
 
 // Get counts one request.
 func (s UluleStore) Get(ctx context.Context, key string, rate limiter.Rate) (limiter.Context, error) {
@@ -21,7 +50,7 @@ func (s UluleStore) Get(ctx context.Context, key string, rate limiter.Rate) (lim
 
 // Increment takes count tokens if the key has that many, and otherwise none. A negative count is a refund.
 func (s UluleStore) Increment(ctx context.Context, key string, count int64, r limiter.Rate) (limiter.Context, error) {
-	l, err := s.Limiter.With(jatah.Plan{Rate: jatah.Per(r.Limit, r.Period)})
+	l, err := s.limiterFor(r)
 	if err != nil {
 		return limiter.Context{}, err
 	}
@@ -31,8 +60,7 @@ func (s UluleStore) Increment(ctx context.Context, key string, count int64, r li
 	} else {
 		d = take(ctx, l, key, count)
 	}
-	reset := time.Now().Add(d.ResetAfter).Unix()
-	return limiter.Context{Limit: r.Limit, Remaining: d.Remaining, Reset: reset, Reached: !d.OK}, d.Err
+	return limiter.Context{Limit: capacity(l), Remaining: d.Remaining, Reset: resetTime(d).Unix(), Reached: !d.OK}, d.Err
 }
 
 // Peek counts nothing. Reached reports that the next request would be denied.
@@ -44,7 +72,7 @@ func (s UluleStore) Peek(ctx context.Context, key string, rate limiter.Rate) (li
 
 // Reset refills the key.
 func (s UluleStore) Reset(ctx context.Context, key string, rate limiter.Rate) (limiter.Context, error) {
-	if err := s.Limiter.Reset(ctx, validKey(key)); err != nil {
+	if err := s.limiter.Reset(ctx, validKey(key)); err != nil {
 		return limiter.Context{}, err
 	}
 	return s.Peek(ctx, key, rate)
