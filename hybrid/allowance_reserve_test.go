@@ -49,6 +49,13 @@ func TestASmallReserveGoesToThoseThatAskFirst(t *testing.T) {
 	expect.Equal(t, "admitted by the owner", w.nodes[1].takes("k", 9), 2)
 }
 
+func TestIdleNodesDoNotCostASmallReserveItsAllowances(t *testing.T) {
+	w := idleFleet(t, 8, perMinute(4))
+	w.keepAsking(sec, w.nodes[1], w.nodes[2])
+	expect.Equal(t, "allowances", w.spendAllowances("k"), []int{1, 1, 0, 0, 0, 0, 0, 0})
+	expect.Equal(t, "admitted by the owner", w.nodes[0].takes("k", 9), 2)
+}
+
 // Two services share a server, each with a limit of its own.
 func TestEachLimitHasItsOwnSlots(t *testing.T) {
 	w := idleFleet(t, 2, perMinute(2))

@@ -77,8 +77,8 @@ func TestANewcomerWaitsUntilOtherAllowancesHaveShrunk(t *testing.T) {
 	expect.Equal(t, "forwarded of 31 takes", w.waited-waited, 1)
 }
 
-// A burst of 2 has an allowance for one of three other nodes, but for none of four.
-func TestTheDefaultModeIsExactWhileItOutgrowsItsAllowance(t *testing.T) {
+// A burst of 2 has an allowance for one other node, however many come and go.
+func TestASmallReserveIsExactWhileMembersChange(t *testing.T) {
 	w := mixed(t, 1, 3, perMinute(2))
 	home := w.nodes[0]
 	w.holdSyncs()
@@ -90,6 +90,8 @@ func TestTheDefaultModeIsExactWhileItOutgrowsItsAllowance(t *testing.T) {
 	w.restoreLinks()
 	w.sleep(tick)
 	home.takes("emptied", 9)
+	w.keepAsking(3 * sec)
+	expect.Equal(t, "allowances after the join", w.spendTogether("joined"), 1)
 	w.nodes[4].kill()
 	w.awaitMembers(4)
 	w.keepAsking(3 * sec)

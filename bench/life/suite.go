@@ -162,7 +162,7 @@ func boundsOf(peer, size string) map[string]float64 {
 		most[waitUnit], most[packetUnit] = 1, 0.5
 	case size == caseOf(10):
 		most[waitUnit], most[packetUnit] = 1, 1.5
-	case size == caseOf(30) && c.limit.Burst >= 100: // a smaller burst gives so many nodes no allowance
+	case size == caseOf(30) && c.limit.Burst >= 100: // a smaller burst leaves some of so many nodes without an allowance
 		most[waitUnit] = 5
 	}
 	return most

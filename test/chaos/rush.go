@@ -16,7 +16,7 @@ import (
 // rushRate has an allowance on up to 21 nodes. It barely refills during a user's life, so the checker sees every token.
 var rushRate = bucket.Per(40, 5*time.Minute)
 
-// smallRate is too small for an allowance on any cluster, except in mode hybrid.
+// smallRate has an allowance for only one node, except in mode hybrid.
 var smallRate = bucket.Per(3, 5*time.Minute)
 
 func rushLimits() []client.Limit {

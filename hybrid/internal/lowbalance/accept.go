@@ -11,16 +11,12 @@ const maxReserves = 1024
 
 // Reserve describes how far the reserve of a policy goes.
 type Reserve struct {
-	Limit    string
-	Tokens   int64
-	Holders  int // members that may have an allowance at once
-	MaxNodes int // in a larger cluster, none has
+	Limit   string
+	Tokens  int64
+	Holders int // members that may have an allowance at once
 }
 
 // Accept reports whether a process whose session has just been renewed may have an allowance from a reserve.
-//
-// The owner neither reserves tokens nor tracks keys while a policy has no allowance. So if the cluster has been too
-// large for it and has shrunk since, the set lacks keys, and restarts.
 func (s *Set) Accept(now int64, process uint64, r Reserve) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -29,16 +25,12 @@ func (s *Set) Accept(now int64, process uint64, r Reserve) bool {
 	}
 	h := s.byProcess[process]
 	switch {
-	case h == nil || r.MaxNodes < s.Nodes():
-		return false
-	case r.MaxNodes < s.mostNodes:
-		s.restart()
+	case h == nil || r.Holders == 0:
 		return false
 	case s.Nodes()-1 <= r.Holders: // there is enough for all, so nobody needs a slot
 		s.acceptedUpTo = min(s.acceptedUpTo, r.Holders+1)
 		return true
 	}
-	s.acceptedUpTo = min(s.acceptedUpTo, r.MaxNodes)
 	return s.claimSlot(now, h, r)
 }
 

@@ -18,10 +18,6 @@ const (
 	// A large slow quota reserves one part in slowReserveParts, but at least minSlowReserve tokens, which is still one for
 	// each node of most clusters.
 	slowReserveParts, minSlowReserve = 20, 250
-
-	// A reserve is given out only if it has a token for one node in nodesPerHolder. With fewer holders, the recalls
-	// cost more packets than the local decisions save.
-	nodesPerHolder = 3
 )
 
 // These are balances of the longer rates beside a Policy.ShortRate, in bursts of the short rate. A node that knows only
@@ -72,20 +68,17 @@ func (p *Policy) Reserve() int64 {
 // Holders returns how many nodes may have an allowance at once. Each needs a token of the reserve, except in mode
 // hybrid. If more nodes ask, the first ones get it: see lowbalance.Set.Accept.
 func (p *Policy) Holders() int {
-	const unbounded = math.MaxInt32/nodesPerHolder - 1 // so that MaxNodes fits into 32 bits
+	const unbounded = math.MaxInt32 - 1 // so that one more fits into 32 bits
 	if p.Hybrid {
 		return unbounded
 	}
 	return int(min(p.Rule.Limit()/2, unbounded))
 }
 
-// MaxNodes returns the size of the largest cluster in which any node has an allowance.
-func (p *Policy) MaxNodes() int { return nodesPerHolder*p.Holders() + 1 }
-
 // Allowance returns how many tokens of a key one holder may spend without the owner's confirmation, in a cluster of the
 // given size.
 func (p *Policy) Allowance(nodes int) int64 {
-	if !p.HasAllowance || nodes < 2 || nodes > p.MaxNodes() {
+	if !p.HasAllowance || nodes < 2 || p.Holders() == 0 {
 		return 0
 	}
 	return min(lowbalance.Divide(p.Reserve(), nodes), MaxGrant)

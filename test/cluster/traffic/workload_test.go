@@ -33,6 +33,7 @@ func TestWorkloadsInTheDefaultMode(t *testing.T) {
 		{workload.TwoRates, 3, 10, 1, 2, 1.7, 0},
 		{workload.SmallBurst, 0, 5, 1, 10, 1.4, 0},
 		{workload.SmallBurst, 3, 20, 55, 61, 3.9, 0},
+		{workload.PerSecond, 3, 20, 80, 80, 4.5, 0},
 		{workload.PerMinute, 3, 20, 1, 2, 2.4, 0},
 		{workload.PerMinute, 3, 50, 2, 2, 3.8, 0},
 		{workload.Parent, 3, 10, 1, 2, 1.7, 0},
