@@ -54,6 +54,10 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 // over the quota, but keeps its BillingDay unless it has one. The quota in turn takes precedence over a rate that an
 // operator publishes, so pass the zero Plan for a customer who has the default.
 //
+// The quota gives only the counts. If the key's owner defines the limit differently, as during a deployment, the
+// owner's algorithm and periods apply: under its window of two minutes, 50/min counts as 100. A bucket with one rate
+// accepts any period.
+//
 // With is cheap enough for each request, and the Limiter may be kept. If a later definition of the limit does not fit
 // the quota, a kept Limiter uses that of its plan or limit.
 //

@@ -35,7 +35,7 @@ func (r *Rule) Convert(s State, at int64, from *Rule, change Change) State {
 	if r.k != from.k {
 		change = Switched
 	}
-	sameShape := r.sameShape(from)
+	sameShape := r.SameShape(from)
 	return State{at, r.rates.rewrite(s, from.rates, func(i int, part State) []byte {
 		to, old := r.rates[i], i
 		if !sameShape {
@@ -69,9 +69,9 @@ func (r *Rule) sameAlgorithm(other *Rule) bool {
 	return a.Algorithm == b.Algorithm && a.Calendar == b.Calendar && a.Timezone == b.Timezone && a.BurstTime == b.BurstTime
 }
 
-// sameShape reports whether two rules differ only in their counts, bursts and billing days.
+// SameShape reports whether two rules differ only in their counts, bursts and billing days.
 // The period of a single bucket only sets its speed, so it may differ too.
-func (r *Rule) sameShape(other *Rule) bool {
+func (r *Rule) SameShape(other *Rule) bool {
 	a, b := &r.spec, &other.spec
 	if !r.sameAlgorithm(other) {
 		return false

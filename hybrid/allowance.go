@@ -83,7 +83,10 @@ func (e *Engine) accepts(theirs *owner.Policy) bool {
 	if variant == nil || theirs.Quota.Source != quota.Defined {
 		l.hadVariants.Store(true)
 	}
-	return variant == nil || variant.def.Load().covers(theirs)
+	if variant == nil {
+		return !l.def.Load().differsInShape(theirs)
+	}
+	return variant.def.Load().covers(theirs)
 }
 
 // isHybrid reports whether this node knows that a limit is in mode Hybrid. The name of an inline limit shows that even

@@ -344,6 +344,7 @@ func (e *Engine) remove(name string) bool {
 func (e *Engine) tickLimits(now int64) {
 	if now >= e.inline.NextSweep() {
 		e.inline.Sweep(now)
+		e.sweepReshaped()
 		e.throttles.sweep(e.budget)
 	}
 	for _, l := range lazymap.All(&e.limits) {

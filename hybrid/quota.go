@@ -14,6 +14,7 @@ import (
 // but loses its cell, its escrow and its cached denial, because those belong to one policy.
 //
 // An owner needs no handle for the quota of a forwarded request, because requests and records carry their own rule.
+// But it keeps its own algorithm and periods: see reshape.go.
 
 // Quota identifies the rates, the burst and the billing day that apply to a key. The zero value is the limit's default.
 type Quota = quota.Quota

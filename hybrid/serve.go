@@ -9,7 +9,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -268,14 +267,12 @@ func concernsBackup(r *owner.Request, d *owner.Decision) bool {
 
 // useOwnPolicy replaces the request's policy by this node's, if it defines a limit of the same kind.
 func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
-	own := e.policyFor(r.Policy.Limit, r.Policy.Quota, r.Key)
-	if own == nil || own.Permits != r.Policy.Permits || own.Split || r.Policy.Split {
+	theirs := r.Policy
+	if isImplicit(theirs.Limit) { // see policyFor
 		return
 	}
-	if r.Policy.Quota.Source == quota.Overridden && own.Quota.Source != quota.Overridden {
-		return // this node may not have received the override yet, and does not know which plan the caller has chosen
+	if l, ok := e.Lookup(theirs.Limit); ok {
+		r.Policy = l.ownPolicy(theirs, r.Key)
+		r.ConvertArgs(theirs, now)
 	}
-	theirs := r.Policy
-	r.Policy = own
-	r.ConvertArgs(theirs, now)
 }

@@ -1,0 +1,165 @@
+package hybrid
+
+import (
+	"math"
+	"math/big"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// A request may have a quota that its owner lacks: one from With, or a plan or an override that only the sender has.
+// The owner then decides by the sender's policy. But during a deployment, the senders may differ in the shape of the
+// limit, which is its algorithm and its periods. A conversion between shapes loses the age of a key's usage, so if each
+// request converted the key, its usage would never expire. The owner therefore keeps its own shape, and takes only the
+// counts from the sender.
+
+// maxReshaped bounds Engine.reshaped, because callers can send any number of quotas. Each takes about 1 KiB. Further
+// ones are compiled for each request, until the next sweep empties the cache.
+const maxReshaped = 1024
+
+// reshapeKey holds all that the result of definition.reshape depends on.
+type reshapeKey struct {
+	own    *definition
+	theirs string // Policy.Text
+}
+
+// differsInShape reports whether another node's policy needs reshape. Permits and shares are never reshaped.
+func (def *definition) differsInShape(theirs *owner.Policy) bool {
+	exempt := def.Permits || theirs.Permits || def.Split || theirs.Split
+	return !exempt && !def.Rule.SameShape(theirs.Rule)
+}
+
+// ownPolicy returns the policy by which this node decides a request that another node has sent under theirs.
+func (l *Limiter) ownPolicy(theirs *owner.Policy, key string) *owner.Policy {
+	variant := l.ForQuota(theirs.Quota, key)
+	if variant == nil {
+		return l.inOwnShape(theirs)
+	}
+	own := variant.def.Load()
+	switch {
+	case own.Permits != theirs.Permits || own.Split || theirs.Split:
+		return theirs
+	case theirs.Quota.Source == quota.Overridden && own.Quota.Source != quota.Overridden:
+		// This node may not have received the override yet, and does not know which plan the caller has chosen.
+		return l.inOwnShape(theirs)
+	case variant.variant.Unfit() && own.differsInShape(theirs):
+		// This node has used the quota under an earlier definition. Its handle now has the default counts.
+		return l.inOwnShape(theirs)
+	}
+	return &own.Policy
+}
+
+// inOwnShape returns a policy with the counts of theirs and the shape of l. Usually that is theirs itself.
+func (l *Limiter) inOwnShape(theirs *owner.Policy) *owner.Policy {
+	if plan, ok := l.Plan(theirs.Quota.Plan); ok {
+		l = plan
+	}
+	own := l.def.Load()
+	if !own.differsInShape(theirs) {
+		return theirs
+	}
+	cache, key := &l.e.reshaped, reshapeKey{own, theirs.Text}
+	policy, cached := lazymap.Load(cache, key)
+	if !cached {
+		policy = own.reshape(theirs)
+		if lazymap.Len(cache) < maxReshaped {
+			lazymap.Store(cache, key, policy)
+		}
+	}
+	return policy
+}
+
+// sweepReshaped empties the cache of inOwnShape, which would otherwise keep former definitions in memory.
+func (e *Engine) sweepReshaped() {
+	for key := range lazymap.All(&e.reshaped) {
+		lazymap.Delete(&e.reshaped, key)
+	}
+}
+
+// reshape applies the counts of another node's policy to def, which is the same plan or else the default quota. If the
+// algorithm cannot have such counts, def itself applies, as for any quota that does not fit.
+func (def *definition) reshape(theirs *owner.Policy) *owner.Policy {
+	q, rule := theirs.Quota, theirs.Rule.Spec()
+	fields := spec.Plan{Rates: q.Rates.List(), Burst: q.Burst, BillingDay: q.BillingDay}
+	if lacksPlan := q.Plan != def.Quota.Plan; lacksPlan { // only their rule shows its numbers
+		fields = spec.Plan{Rates: rule.Rates, Burst: rule.Burst, BillingDay: rule.BillingDay}
+	}
+	fields = def.fit(fields, rule.Rates[0].Per)
+	s, err := def.spec.Under(fields)
+	if err != nil {
+		return &def.Policy
+	}
+	if q.Source == quota.Requested { // the key's record must name a quota that means the same on this node
+		q = quota.New(quota.Requested, def.Quota.Plan, fields)
+	}
+	compiled, _ := spec.Compile(s)
+	policy := owner.NewForeignPolicy(def.Limit, q, compiled.Rule)
+	policy.NeedsBackup = def.NeedsBackup
+	setAllowance(&compiled, &policy)
+	return &policy
+}
+
+// fit adapts the fields of a quota to the shape of def. Their burst belongs to the rate with the period burstPer.
+func (def *definition) fit(fields spec.Plan, burstPer time.Duration) spec.Plan {
+	own := def.Rule.Spec()
+	if len(fields.Rates) > 0 {
+		fields.Rates = fitRates(own, fields.Rates)
+		if changed, err := own.WithRates(fields.Rates); err == nil {
+			own = changed
+		}
+	}
+	keepsBurst := def.spec.HasBurst() && own.Rates[0].Per == burstPer && own.Rates[0].Count > 0
+	if !keepsBurst {
+		fields.Burst = 0
+	}
+	if def.spec.MonthStart == 0 {
+		fields.BillingDay = 0
+	}
+	return fields
+}
+
+// fitRates returns the rates whose periods a limit has. If there are none, it scales the rate that is nearest to one of
+// the limit's periods, because that changes its meaning least.
+func fitRates(own bucket.Spec, rates []bucket.Rate) []bucket.Rate {
+	if i := slices.IndexFunc(rates, func(r bucket.Rate) bool { return r.Count == 0 }); i >= 0 {
+		return rates[i : i+1] // it denies all, whatever its period
+	}
+	var matching []bucket.Rate
+	nearest, per, least := rates[0], own.Rates[0].Per, math.Inf(1)
+	for _, rate := range rates {
+		for _, other := range own.Rates {
+			if rate.Per == other.Per {
+				matching = append(matching, rate)
+			}
+			if ratio := float64(max(rate.Per, other.Per)) / float64(min(rate.Per, other.Per)); ratio < least {
+				nearest, per, least = rate, other.Per, ratio
+			}
+		}
+	}
+	if len(matching) > 0 {
+		return matching
+	}
+	// A bucket with one rate accepts any period. Scaled to a second, 1000/day would admit 86,400 a day.
+	if _, err := own.WithRates([]bucket.Rate{nearest}); err == nil {
+		return []bucket.Rate{nearest}
+	}
+	return []bucket.Rate{scaleRate(nearest, per)}
+}
+
+// scaleRate returns a positive rate for another period. It rounds up, so that steady traffic within the rate passes.
+func scaleRate(rate bucket.Rate, per time.Duration) bucket.Rate {
+	count := big.NewInt(rate.Count)
+	count.Mul(count, big.NewInt(int64(per)))
+	count.Add(count, big.NewInt(int64(rate.Per)-1))
+	count.Div(count, big.NewInt(max(1, int64(rate.Per)))) // a message may hold any period
+	if !count.IsInt64() {
+		return bucket.Per(spec.MaxBurst, per)
+	}
+	return bucket.Per(min(count.Int64(), spec.MaxBurst), per)
+}

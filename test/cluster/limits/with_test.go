@@ -1,0 +1,135 @@
+package limits
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+func withRate(t *testing.T, l *jatah.Limiter, rate jatah.Rate) *jatah.Limiter {
+	t.Helper()
+	with, err := l.With(jatah.Plan{Rate: rate})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return with
+}
+
+// takeInTurn sends takes of one key to the limiters in turn, and returns how many have passed.
+func takeInTurn(t *testing.T, limiters []*jatah.Limiter, key string, takes int, pause time.Duration) (passed int) {
+	for i := range takes {
+		if limiters[i%len(limiters)].Take(t.Context(), key, 1).OK {
+			passed++
+		}
+		time.Sleep(pause)
+	}
+	return passed
+}
+
+// Two caches disagree about the quota of a customer, who sends 60% of the smaller one.
+func TestAKeyWithinTwoAlternatingQuotasIsNeverDenied(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := testnode.Start(t, jatah.Config{})
+		for _, algorithm := range []jatah.Algorithm{jatah.TokenBucket, jatah.AnchoredWindow, jatah.FixedWindow,
+			jatah.SlidingWindow, jatah.SlidingLog} {
+			rate := jatah.PerSecond(20)
+			if algorithm == jatah.TokenBucket { // only a bucket accepts another period
+				rate = jatah.Per(20, 2*time.Second)
+			}
+			l := mustDefine(t, n, jatah.Limit{Name: string(algorithm), Algorithm: algorithm, Rate: jatah.PerSecond(10),
+				Plans: map[string]jatah.Plan{"pro": {Rate: rate}}})
+			ways := map[string][]*jatah.Limiter{"plan": {l, limittest.Plan(t, l, "pro")}, "With": {l, withRate(t, l, rate)}}
+			for way, both := range ways {
+				expect.Equal(t, fmt.Sprint(algorithm, ", ", way), takeInTurn(t, both, way, 60, time.Second/6), 60)
+			}
+		}
+	})
+}
+
+// One of three nodes runs a release with another window. All quotas come to 10 a second.
+func TestAReleaseThatChangesTheWindowKeepsEachQuota(t *testing.T) {
+	scale.SkipIfShort(t)
+	t.Parallel()
+	old := jatah.Limit{Algorithm: jatah.AnchoredWindow, Rate: jatah.PerSecond(1)}
+	releases := map[string]jatah.Limit{
+		"algorithm": {Algorithm: jatah.SlidingWindow, Rate: old.Rate},
+		"period":    {Algorithm: old.Algorithm, Rate: jatah.Per(2, 2*time.Second)},
+	}
+	for _, c := range []struct {
+		name               string
+		servers, definedAt int
+	}{{"peers", 0, 0}, {"servers", 3, 0}, {"servers with the limit", 3, 3}} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				nodes := testnode.StartFleet(t, 1, c.servers, 3, nil).Nodes()
+				for change, next := range releases {
+					old.Name, next.Name = change, change
+					for _, server := range nodes[:c.definedAt] {
+						mustDefine(t, server, old)
+					}
+					var requested, defined []*jatah.Limiter
+					for i, limit := range []jatah.Limit{old, old, next} {
+						n, rate := nodes[c.servers+i], jatah.Per(10*limit.Rate.Count, limit.Rate.Per)
+						requested = append(requested, withRate(t, mustDefine(t, n, limit), rate))
+						limit.Name, limit.Rate = change+"-default", rate
+						defined = append(defined, mustDefine(t, n, limit))
+					}
+					wantTenASecond(t, requested)
+					if c.servers == 0 {
+						wantTenASecond(t, defined)
+					}
+				}
+			})
+		})
+	}
+}
+
+// wantTenASecond checks a user who sends 60% of that rate, and an attacker who sends 500% for almost 2 s.
+func wantTenASecond(t *testing.T, limiters []*jatah.Limiter) {
+	t.Helper()
+	name := limiters[0].Name()
+	expect.Equal(t, name+": passed of the user", takeInTurn(t, limiters, "ada", 30, time.Second/6), 30)
+	expect.InRange(t, name+": passed of the attacker", takeInTurn(t, limiters, "eve", 90, time.Second/50), 15, 30)
+}
+
+// An old worker does not know of the daily rate that the server has.
+func TestNoCallUnderWithErasesARateOfTheOwner(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, nodes := t.Context(), testnode.StartFleet(t, 1, 1, 1, nil).Nodes()
+		rates := []jatah.Rate{jatah.PerSecond(1), jatah.PerDay(40)}
+		atServer := mustDefine(t, nodes[0], jatah.Limit{Name: "api", Rates: rates})
+		l := withRate(t, mustDefine(t, nodes[1], jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}), jatah.PerSecond(100))
+		for key, spendTen := range map[string]func(key string){
+			"take":     func(key string) { l.Take(ctx, key, 10) },
+			"take-all": func(key string) { nodes[1].TakeAll(ctx, []jatah.Request{{Limiter: l, Key: key, Cost: 10}}) },
+			"charge":   func(key string) { l.Charge(ctx, key, 10) },
+			"refund": func(key string) {
+				l.Take(ctx, key, 15)
+				l.Refund(ctx, key, 5)
+			},
+			"reservation": func(key string) {
+				r, _ := l.Reserve(ctx, key, 15, 0)
+				r.Commit(ctx, 10)
+			},
+		} {
+			spendTen(key)
+			time.Sleep(time.Second)
+			for _, l := range []*jatah.Limiter{l, atServer} {
+				state, err := l.Peek(ctx, key)
+				if err != nil || state.Remaining != 30 {
+					t.Errorf("%s: got %+v, %v, want 30 remaining", key, state, err)
+				}
+			}
+			expect.Equal(t, "passed after a "+key, takeInTurn(t, []*jatah.Limiter{l}, key, 40, 0), 30)
+		}
+	})
+}
