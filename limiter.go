@@ -54,12 +54,12 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 // over the quota, but keeps its BillingDay unless it has one. The quota in turn takes precedence over a rate that an
 // operator publishes, so pass the zero Plan for a customer who has the default.
 //
-// The quota gives only the counts. If the key's owner defines the limit differently, as during a deployment, the
-// owner's algorithm and periods apply: under its window of two minutes, 50/min counts as 100. A bucket with one rate
-// accepts any period.
+// The quota gives only the counts. If an operator has replaced the definition from [Node.Define], or the key's owner
+// has another one during a deployment, the algorithm and periods of that apply: under a window of two minutes, 50/min
+// counts as 100. A bucket with one rate accepts any period.
 //
-// With is cheap enough for each request, and the Limiter may be kept. If a later definition of the limit does not fit
-// the quota, a kept Limiter uses that of its plan or limit.
+// With is cheap enough for each request, and the Limiter may be kept. If the quota later fits neither the definition in
+// use nor that from Define, a kept Limiter uses the quota of its plan or limit.
 //
 // The error is [ErrUnknownLimit], or [ErrInvalid] if the quota does not fit the limit. It is [ErrOverflow] if this node
 // has seen 10,000 other quotas in the last minute, or as many as an eighth of Config.MaxMemory holds.

@@ -44,6 +44,7 @@ type family struct {
 	inline  bool   // the name of the limit is its definition
 
 	declared atomic.Pointer[declaredSharers] // nil until SetSharers changes anything
+	program  atomic.Pointer[spec.Spec]       // see SetProgramDefinition
 
 	// undefined is set before the name's first definition, and after its removal. A request reads it first: if it is
 	// clear, the definition and the overrides are in place.

@@ -90,7 +90,7 @@ func (def *definition) reshape(theirs *owner.Policy) *owner.Policy {
 	if lacksPlan := q.Plan != def.Quota.Plan; lacksPlan { // only their rule shows its numbers
 		fields = spec.Plan{Rates: rule.Rates, Burst: rule.Burst, BillingDay: rule.BillingDay}
 	}
-	fields = def.fit(fields, rule.Rates[0].Per)
+	fields = fit(&def.spec, fields, rule.Rates[0].Per)
 	s, err := def.spec.Under(fields)
 	if err != nil {
 		return &def.Policy
@@ -105,20 +105,47 @@ func (def *definition) reshape(theirs *owner.Policy) *owner.Policy {
 	return &policy
 }
 
-// fit adapts the fields of a quota to the shape of def. Their burst belongs to the rate with the period burstPer.
-func (def *definition) fit(fields spec.Plan, burstPer time.Duration) spec.Plan {
-	own := def.Rule.Spec()
+// SetProgramDefinition tells the limit for which definition the program has written its calls of With, or nil. If an
+// operator replaces that by one of another shape, such quotas are reshaped. Otherwise all of those calls would fail.
+func (l *Limiter) SetProgramDefinition(s *spec.Spec) { l.program.Store(s) }
+
+func (h catalogHost) Adapt(base spec.Spec, q Quota) (spec.Spec, bool) {
+	program := h.program.Load()
+	if program == nil {
+		return base, false
+	}
+	plan, _ := program.Under(program.Plans[q.Plan])
+	intended, err := plan.Under(q.Fields())
+	if err != nil {
+		return base, false
+	}
+	theirs, _ := spec.Compile(intended)
+	own, _ := spec.Compile(base)
+	if base.CountsPermits() || intended.CountsPermits() {
+		return base, true
+	}
+	fields := spec.Plan{Rates: q.Rates.List(), Burst: q.Burst, BillingDay: q.BillingDay}
+	s, err := base.Under(fit(&own, fields, theirs.Rule.Spec().Rates[0].Per))
+	if err != nil || spec.CheckRequested(base, s) != nil { // the algorithm cannot have such counts
+		return base, true
+	}
+	return s, true
+}
+
+// fit adapts the fields of a quota to the shape of a limit. Their burst belongs to the rate with the period burstPer.
+func fit(limit *spec.Compiled, fields spec.Plan, burstPer time.Duration) spec.Plan {
+	own := limit.Rule.Spec()
 	if len(fields.Rates) > 0 {
 		fields.Rates = fitRates(own, fields.Rates)
 		if changed, err := own.WithRates(fields.Rates); err == nil {
 			own = changed
 		}
 	}
-	keepsBurst := def.spec.HasBurst() && own.Rates[0].Per == burstPer && own.Rates[0].Count > 0
+	keepsBurst := limit.HasBurst() && own.Rates[0].Per == burstPer && own.Rates[0].Count > 0
 	if !keepsBurst {
 		fields.Burst = 0
 	}
-	if def.spec.MonthStart == 0 {
+	if limit.MonthStart == 0 {
 		fields.BillingDay = 0
 	}
 	return fields

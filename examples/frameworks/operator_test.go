@@ -93,7 +93,7 @@ func TestConvertedServicesObeyTheOperator(t *testing.T) {
 	}
 }
 
-func TestACustomersOwnRateAppliesWhileItFitsTheDefinition(t *testing.T) {
+func TestACustomersOwnRateOutlastsAnOperatorsDefinition(t *testing.T) {
 	premiumUlule := func(node *jatah.Node) (http.Handler, error) {
 		store, err := frameworks.NewUluleStore(node, window)
 		return ululeServiceAt(store, ulule.Rate{Limit: premiumRate, Period: time.Minute}), err
@@ -104,8 +104,8 @@ func TestACustomersOwnRateAppliesWhileItFitsTheDefinition(t *testing.T) {
 			d.admits("premium by default", premiumRate)
 			must(d.operator.Publish(ctx, fixedWindow(jatah.PerMinute(10))))
 			d.admits("premium under another rate", premiumRate)
-			must(d.operator.Publish(ctx, fixedWindow(jatah.PerHour(30))))
-			d.admits("premium under another period", 30)
+			must(d.operator.Publish(ctx, fixedWindow(jatah.Per(10, 36*time.Second))))
+			d.admits("premium under another period", premiumRate*36/60)
 			expect.Is(t, "Unpublish", d.operator.Unpublish(ctx, "api"), nil)
 			d.admits("premium afterwards", premiumRate)
 			override := jatah.Override{Key: "premium with an override", Rate: jatah.PerMinute(7)}

@@ -2,7 +2,6 @@ package frameworks_test
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net/http"
 	"os"
@@ -115,9 +114,7 @@ func redisRateAfter(node *jatah.Node) (http.Handler, error) {
 			own.Rate = jatah.PerMinute(int64(c.PerMinute))
 		}
 		quota, err := api.With(own)
-		if errors.Is(err, jatah.ErrInvalid) { // The rate does not fit an operator's definition.
-			quota = api
-		} else if err != nil {
+		if err != nil {
 			return false, err
 		}
 		d := quota.Take(context.WithoutCancel(ctx), c.ID, 1)

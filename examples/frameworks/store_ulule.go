@@ -2,8 +2,6 @@ package frameworks
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/ulule/limiter/v3"
 
@@ -32,15 +30,7 @@ func (s UluleStore) limiterFor(r limiter.Rate) (*jatah.Limiter, error) {
 	if rate == s.defaultRate {
 		return s.limiter, nil // With would overrule the operator.
 	}
-	if r.Period != s.defaultRate.Per {
-		return nil, fmt.Errorf("%w: the rate %v does not have the period of %v; use one store for each period",
-			jatah.ErrInvalid, rate, s.defaultRate)
-	}
-	l, err := s.limiter.With(jatah.Plan{Rate: rate})
-	if errors.Is(err, jatah.ErrInvalid) { // An operator has changed the period, which must not fail every request.
-		return s.limiter, nil
-	}
-	return l, err
+	return s.limiter.With(jatah.Plan{Rate: rate})
 }
 
 // Get counts one request.

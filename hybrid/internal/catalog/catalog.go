@@ -32,6 +32,8 @@ type Host interface {
 	NewVariant() *Variant
 	// Define makes a valid definition the current one of v, and returns it in compiled form.
 	Define(v *Variant, s spec.Spec) *spec.Compiled
+	// Adapt returns base under a per-request quota that does not fit it as it is. ok is false if the quota is invalid.
+	Adapt(base spec.Spec, q quota.Quota) (s spec.Spec, ok bool)
 	// Hash returns the hash of a key that the host passes to lookups. It must not change with the definition.
 	Hash(key string) uint64
 }

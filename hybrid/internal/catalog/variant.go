@@ -117,8 +117,12 @@ func (c *Catalog) Apply(q quota.Quota) (spec.Spec, error) {
 		return base, spec.ErrUnknownPlan
 	}
 	s, err := base.Under(q.Fields())
-	if err == nil && q.Source == quota.Requested {
-		err = spec.CheckRequested(base, s)
+	if q.Source == quota.Requested {
+		if err == nil {
+			err = spec.CheckRequested(base, s)
+		} else if adapted, ok := c.host.Adapt(base, q); ok {
+			return adapted, nil
+		}
 	}
 	if err != nil {
 		return base, err

@@ -34,6 +34,9 @@ func (r *Registry) replace(source sources.Source, limits []spec.Spec) {
 // limit there.
 func (r *Registry) apply(changed ...string) {
 	for _, next := range r.sources.Resolve(changed...) {
+		if l, ok := r.Find(next.Name); ok { // first, because install defines the quotas of With again
+			l.SetProgramDefinition(r.programDefinition(next.Name))
+		}
 		switch {
 		case next.Limit == r.inUse[next.Name].Limit:
 		case next.Limit == nil:
@@ -48,6 +51,16 @@ func (r *Registry) apply(changed ...string) {
 	}
 }
 
+// programDefinition returns the definition for which the callers of a limit were written, or nil. On a server, that is
+// the one of its instances.
+func (r *Registry) programDefinition(name string) *spec.Spec {
+	l, _ := r.sources.First(sources.Default, name)
+	if l == nil && r.core.Stateless {
+		return r.sources.Get(sources.Own, name)
+	}
+	return l
+}
+
 // install passes a definition to the engine.
 func (r *Registry) install(next sources.Definition) error {
 	name := next.Limit.Name
@@ -58,6 +71,7 @@ func (r *Registry) install(next sources.Definition) error {
 	handle, exists := r.Lookup(name)
 	if !exists { // the application may hold the handle already, and its first take must not escape a block
 		handle.ReplaceOverrides(r.overridesOf(name))
+		handle.SetProgramDefinition(r.programDefinition(name))
 	}
 	if _, err := r.core.Engine.Define(*next.Limit); err != nil {
 		return err
@@ -113,17 +127,13 @@ func (r *Registry) problemOf(c *sources.Choice) (text string, err error) {
 
 // checkPlans returns an error if a choice replaces a program's definition, and lacks some of its plans.
 func (r *Registry) checkPlans(c *sources.Choice) error {
-	missing := map[string]bool{}
-	for _, source := range []sources.Source{sources.Own, sources.Default, sources.Adopted} {
-		replaced := r.sources.Get(source, c.Name)
-		if replaced == nil || source <= c.Source {
-			continue
-		}
-		for plan := range replaced.Plans {
-			if _, ok := c.Limit.Plans[plan]; !ok {
-				missing[plan] = true
-			}
-		}
+	program := r.programDefinition(c.Name)
+	if program == nil || c.Limit == nil {
+		return nil
+	}
+	missing := maps.Clone(program.Plans)
+	for plan := range c.Limit.Plans {
+		delete(missing, plan)
 	}
 	if len(missing) == 0 {
 		return nil

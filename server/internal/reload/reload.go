@@ -59,7 +59,7 @@ type Reloader struct {
 	needRestart atomic.Pointer[[]string] // the changed settings that a reload cannot apply
 }
 
-// New returns a reloader for a node that runs with cfg, the result of sources.Config. It logs the warnings of each
+// New returns a reloader for a node that runs with cfg, which the sources have given. It logs the warnings of each
 // reload, and reports to the node's metrics and doctor.
 func New(n *jatah.Node, sources *config.Sources, cfg config.Config) *Reloader {
 	p := (*node.Node)(n).Core()

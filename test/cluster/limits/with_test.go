@@ -133,3 +133,26 @@ func TestNoCallUnderWithErasesARateOfTheOwner(t *testing.T) {
 		}
 	})
 }
+
+func TestWithOutlastsAnOperatorsPeriod(t *testing.T) {
+	withFleet(t, jatah.Config{}, func(t *testing.T, f *fleet) {
+		window := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(10)}
+		app, premium := f.deploy(1, window), jatah.Plan{Rate: jatah.PerMinute(30)}
+		kept := limittest.With(t, app[0].Limiter, premium)
+		operators := window
+		operators.Rate = jatah.Per(10, 2*time.Minute)
+		f.publish(operators)
+		late := f.deploy(1, window)[0]
+		for name, l := range map[string]*jatah.Limiter{
+			"kept":     kept,
+			"new":      limittest.With(t, late.Limiter, premium),
+			"a server": limittest.With(t, limittest.Resolve(f.Node(1), "api"), premium),
+		} {
+			expect.Equal(t, "admitted, "+name, limittest.Drain(l, name), 60)
+		}
+		_, err := late.With(jatah.Plan{Rate: jatah.PerHour(30)})
+		expect.Is(t, "a period that neither definition has", err, jatah.ErrInvalid)
+		expect.Is(t, "Unpublish", f.Node(1).Unpublish(t.Context(), "api"), nil)
+		expect.Equal(t, "admitted afterwards", limittest.Drain(kept, "ada"), 30)
+	})
+}
