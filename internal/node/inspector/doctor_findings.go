@@ -160,14 +160,14 @@ func grouped(values map[string]string) (groups int, text string) {
 }
 
 // checkLimits looks for limits that are defined differently, or only on some stateful nodes. A stateless node uses the
-// servers' limits, so only its other limits can differ, and no other node needs those. Nor does any need the defaults
-// of another, because each program defines the limits that it uses.
+// servers' configured and published limits, so only its other limits can differ. No node needs the defaults of another,
+// because each program defines the limits that it uses.
 func (w *review) checkLimits() {
 	stateful := w.stateful()
 	onServers := map[string]bool{}
 	for _, node := range stateful {
 		for limit := range w.reports[node].Limits {
-			if !w.reports[node].Defaults[limit] {
+			if r := w.reports[node]; !r.Defaults[limit] && !r.Adopted[limit] {
 				onServers[limit] = true
 			}
 		}
@@ -193,7 +193,9 @@ func (w *review) checkLimits() {
 		}
 		slices.Sort(who)
 		slices.Sort(groups)
-		if len(groups) > 1 {
+		if digest, ok := w.adoptedDigest(limit); ok {
+			w.checkOutvoted(limit, digest, who)
+		} else if len(groups) > 1 {
 			w.problem("limits", who, fmt.Sprintf("The limit %s is not defined the same on all nodes: one way on %s.",
 				limit, strings.Join(groups, ", another on ")),
 				"Decisions then depend on which node owns the key, or gets the request. "+

@@ -70,6 +70,34 @@ func (w *review) checkConnections() {
 	}
 }
 
+// adoptedDigest returns the digest of a limit, if all servers have adopted the same definition of it.
+func (w *review) adoptedDigest(limit string) (digest string, ok bool) {
+	for _, name := range w.stateful() {
+		r := w.reports[name]
+		differs := ok && r.Limits[limit] != digest
+		if !r.Adopted[limit] || differs {
+			return "", false
+		}
+		digest, ok = r.Limits[limit], true
+	}
+	return digest, ok
+}
+
+// checkOutvoted looks among the nodes that have a limit for instances whose definition is not the adopted one.
+func (w *review) checkOutvoted(limit, adopted string, nodes []string) {
+	outvoted := slices.DeleteFunc(slices.Clone(nodes), func(name string) bool {
+		return w.reports[name].Limits[limit] == adopted
+	})
+	if len(outvoted) > 0 {
+		w.problem("limits", outvoted,
+			fmt.Sprintf("The servers have adopted the limit %s from the instances' code, but it is defined differently "+
+				"on %s: %s. Except in split mode, requests there wait for a server, which enforces its definition.",
+				limit, plural(len(outvoted), "instance"), list(outvoted)),
+			"That is normal during a deployment, and for a minute afterwards. Otherwise update those instances, or "+
+				"rename their limit if they belong to another service. `jatah limits` at a server shows what applies.")
+	}
+}
+
 // isUp reports whether a server runs and has not just started. If it has not responded, this node may be the one that
 // cannot reach it, so the probes of the other servers decide.
 func (w *review) isUp(server string) bool {

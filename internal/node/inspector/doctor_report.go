@@ -26,6 +26,7 @@ type healthReport struct {
 	Members  []string          // the stateful members that it sees alive; sorted
 	Limits   map[string]string // by name, a digest of the definition
 	Defaults map[string]bool   `json:",omitempty"` // the Limits that come from Define
+	Adopted  map[string]bool   `json:",omitempty"` // the Limits that a server has from its instances
 	Settings map[string]string // settings that should be the same on all nodes that report them
 	Links    []link            // see probeLinks; sorted
 
@@ -77,11 +78,13 @@ const maxLinkChecks = 32
 // buildReport checks this node and its links.
 func (n *Inspector) buildReport(ctx context.Context) healthReport {
 	c := healthReport{Version: n.core.Version, Members: []string{n.core.Name}, Limits: map[string]string{},
-		Defaults: map[string]bool{}, Step: clockStep(n.began, time.Now())}
+		Defaults: map[string]bool{}, Adopted: map[string]bool{}, Step: clockStep(n.began, time.Now())}
 	for _, l := range n.core.Engine.Specs() {
 		c.Limits[l.Name] = digestLimit(l)
 		if n.core.UsesDefault(l.Name) {
 			c.Defaults[l.Name] = true
+		} else if n.core.Adopted(l.Name) {
+			c.Adopted[l.Name] = true
 		}
 	}
 	s := n.FullStats()
@@ -92,7 +95,9 @@ func (n *Inspector) buildReport(ctx context.Context) healthReport {
 	c.Redis = s.Redis
 	c.Panics, c.HandoffsLost = s.Panics, s.HandoffsLost
 	for o := range n.liveOverrides("") {
-		if n.describeOverride(o).Unused != "" {
+		// An instance lacks the limits of other services. The servers have them all, and report a missing one.
+		ofAnotherService := n.core.Stateless && c.Limits[o.Limit] == ""
+		if !ofAnotherService && n.describeOverride(o).Unused != "" {
 			c.UnusedOverrides++
 		}
 	}
