@@ -61,7 +61,7 @@ const (
 	VerdictAllowed = "allowed"
 	VerdictDenied  = "denied"
 	VerdictBlocked = "blocked"
-	VerdictUnknown = "unknown" // an owner did not respond, or this node does not have the limit
+	VerdictUnknown = "unknown" // an owner did not respond, this node lacks the limit, or other shares decide
 )
 
 // The values of Explanation.Source.

@@ -93,6 +93,7 @@ func (n *Inspector) Explain(ctx context.Context, q inspect.ExplainQuery) (inspec
 	all := inspect.Explanations{More: s.more, Missing: s.missing, Lost: s.history.lostNames(),
 		DenialsSince: s.history.completeSince(q.Limit)}
 	for _, k := range probes {
+		k.adopted = n.core.Adopted(k.Limit)
 		k.Text = k.sentences(now)
 		all.Explanations = append(all.Explanations, k.Explanation)
 	}

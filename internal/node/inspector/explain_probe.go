@@ -27,6 +27,7 @@ type probe struct {
 	state               hybrid.State
 	guarantee           *hybrid.State // nil: the key has none, or its owner did not respond
 	forwarded           bool          // other nodes send the key's takes to its owner, and cache its denials
+	adopted             bool          // this server has the limit from its instances
 	planIsOld           bool          // the key is full, and its quota is that of its last denial
 	quotaOverride       *Override     // of the definition or of SetOverride; nil: none
 	block               *Override     // nil: none
@@ -74,7 +75,7 @@ func (k *probe) run(ctx context.Context, n *Inspector) {
 	if !k.DryRun {
 		k.RetryAfter = max(k.RetryAfter, k.ownWait, k.blockWait)
 	}
-	ownIsUnknown := k.Unresponsive && !k.DryRun
+	ownIsUnknown := (k.Unresponsive || k.usesOnlyOtherShares()) && !k.DryRun
 	switch {
 	case k.Blocked && !k.DryRun:
 		k.Verdict = inspect.VerdictBlocked
@@ -169,6 +170,12 @@ func (k *probe) debt() (most int64) {
 		most = max(most, u.Used-u.Limit)
 	}
 	return most
+}
+
+// usesOnlyOtherShares reports whether the requests of a key in mode split go to other nodes, such as the instances of
+// this server. The full share here then says nothing about the next one.
+func (k *probe) usesOnlyOtherShares() bool {
+	return k.limit.Mode == spec.Split && k.InUse && !k.Unresponsive && k.state.ResetAfter == 0
 }
 
 func (k *probe) lacksPermit() bool { return k.state.Held > 0 && k.state.Remaining == 0 }

@@ -44,6 +44,9 @@ func (k *probe) sentences(now time.Time) []string {
 	k.describeDenials(&t, now)
 	k.describeBalance(&t, now)
 	k.describeQuota(&t, now)
+	if k.adopted {
+		t.addf("The limit comes from the instances' code.")
+	}
 	return t
 }
 
@@ -140,6 +143,9 @@ func (k *probe) describeBalance(t *text, now time.Time) {
 	}
 	if k.limit.Mode == spec.Split {
 		t.addf("In split mode each node counts its own share. This is the share of %s only.", k.state.Owner)
+	}
+	if k.usesOnlyOtherShares() {
+		t.addf("The key's requests go to other nodes. `jatah keys %s` shows its total usage.", k.Limit)
 	}
 }
 
