@@ -28,6 +28,7 @@ const (
 	EventHealed       = "healed"       // all of them are back, have left or were forgotten
 	EventHandoff      = "handoff"      // partitions moved to new owners
 	EventPaused       = "paused"       // this process or its machine was suspended
+	EventAdopted      = "adopted"      // this server has adopted another definition of a limit from its instances
 
 	EventLeader     = "leader"     // the leader has changed, or there is none
 	EventMembership = "membership" // the membership view has changed

@@ -2,6 +2,7 @@ package inspector
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Bounds of the event log.
@@ -25,6 +27,14 @@ const (
 
 // Note implements [inspect.Node].
 func (n *Inspector) Note(e inspect.Event) { n.events.note(e) }
+
+// NoteAdoption records that a deployment has changed an adopted limit. Each server notes that itself. It is not for new
+// limits, because a start with hundreds of them would fill the event log.
+func (n *Inspector) NoteAdoption(l *spec.Spec) {
+	n.Note(inspect.Event{Kind: inspect.EventAdopted,
+		Text: fmt.Sprintf("the instances' code has changed the limit %q, which is now %s (%s)",
+			l.Name, spec.DescribeQuota(l), cmp.Or(l.Algorithm, spec.TokenBucket))})
+}
 
 // Events implements [inspect.Node].
 func (n *Inspector) Events(since uint64) []inspect.Event { return n.events.after(since) }
