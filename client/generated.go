@@ -13,7 +13,7 @@ type Limit struct {
 	Mode           string           `json:"mode,omitempty"`
 	Fallback       string           `json:"fallback,omitempty"`
 	DryRun         bool             `json:"dry_run"`
-	Origin         string           `json:"origin,omitempty"` // read-only: local, api (published) or default
+	Origin         string           `json:"origin,omitempty"` // read-only: local, api (published), default or adopted
 	Calendar       string           `json:"calendar,omitempty"`
 	Timezone       string           `json:"timezone,omitempty"`
 	BillingDay     int              `json:"billing_day,omitempty"`

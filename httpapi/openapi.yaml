@@ -533,7 +533,7 @@ paths:
         - $ref: "#/components/parameters/IfMatch"
         - $ref: "#/components/parameters/IfNoneMatch"
       responses:
-        "204": {description: The limit is removed.}
+        "204": {description: The published limit is removed. A default or an adopted limit of the name applies again.}
         default: {$ref: "#/components/responses/Problem"}
   /v1/overrides:
     get:
@@ -1328,10 +1328,11 @@ components:
         # End of the generated part.
         origin:
           type: string
-          enum: [local, api, default]
+          enum: [local, api, default, adopted]
           description: >-
-            `local` means the configuration of the node or its servers, which PUT cannot replace. `default` means
-            `Node.Define` in the node's program, which PUT can replace. PUT ignores the field.
+            `local` means the configuration of the node or its servers, which PUT cannot replace. It can replace the
+            others: `api` means published, `default` means `Node.Define` in the node's program, and `adopted` means
+            the code of this server's instances. PUT ignores the field.
     Algorithm:
       type: string
       enum:

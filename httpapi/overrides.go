@@ -52,7 +52,7 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	o = c.target
 	if forWindow {
 		if h.definitionOf(limit) == nil {
-			return unknownLimitAmong(limit, h.limitNames())
+			return h.unknownLimitAmong(limit, h.limitNames())
 		}
 		var err error
 		if o.Until, err = c.baseline.WindowEnd(o); err != nil {
@@ -148,7 +148,7 @@ func (h *Handler) overrideProblem(err error, limit string, o spec.Override) *pro
 				"GET /v1/overrides lists them. Only block=true removes a block. An override in the limit's " +
 				"definition must be removed there."}
 	case errors.Is(err, jatah.ErrUnknownLimit):
-		return unknownLimitAmong(limit, h.limitNames())
+		return h.unknownLimitAmong(limit, h.limitNames())
 	case errors.Is(err, spec.ErrUnknownPlan):
 		return h.unknownPlanOf(limit, o.Plan)
 	case isInvalid:
@@ -185,7 +185,7 @@ func (h *Handler) listOverrides(r *http.Request) (any, *problem) {
 	}
 	page := h.node.Inspect().OverridesAfter(limit, after, count)
 	if limit != "" && page.Total == 0 && h.definitionOf(limit) == nil {
-		return nil, unknownLimitAmong(limit, h.limitNames())
+		return nil, h.unknownLimitAmong(limit, h.limitNames())
 	}
 	answer := bodies.OverridePage{Overrides: []client.Override{}, Total: page.Total}
 	for _, o := range page.Overrides {

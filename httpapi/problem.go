@@ -129,7 +129,7 @@ func (h *Handler) unknownLimitForCaller(ctx context.Context, name string, err er
 		return h.unknownLimit(name)
 	}
 	limits := slices.DeleteFunc(slices.Clone(h.limitNames()), func(l string) bool { return !token.Covers(l) })
-	p := unknownLimitAmong(name, limits)
+	p := h.unknownLimitAmong(name, limits)
 	if len(limits) == 0 {
 		p.detail = fmt.Sprintf("No limit is named %s, and none of this token's limits exists.", quote(name))
 	}
@@ -144,10 +144,10 @@ func (h *Handler) unknownLimit(name string) *problem {
 	if h.node.Registry().AwaitsLimits() { // the name may be valid, so a client must use its fallback
 		return notReady("no server has answered it yet, so it does not know the limit " + quote(name))
 	}
-	return unknownLimitAmong(name, h.limitNames())
+	return h.unknownLimitAmong(name, h.limitNames())
 }
 
-func unknownLimitAmong(name string, limits []string) *problem {
+func (h *Handler) unknownLimitAmong(name string, limits []string) *problem {
 	var known strings.Builder
 	for i, l := range limits {
 		if i == maxListedNames {
@@ -165,6 +165,9 @@ func unknownLimitAmong(name string, limits []string) *problem {
 			"Define one first, or take with a definition such as 100/min,burst=20.", quote(name))
 	} else {
 		p.detail = fmt.Sprintf("No limit is named %s; this node knows %s.", quote(name), known.String())
+	}
+	if h.node.Core().Stateless {
+		p.detail += " If the limit is in the code of other instances, call a server instead of this stateless node."
 	}
 	return p
 }

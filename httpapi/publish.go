@@ -21,15 +21,22 @@ const (
 	originLocal   = "local"   // the configuration of this node, or of its servers
 	originAPI     = "api"     // PUT, here or at another node
 	originDefault = "default" // Node.Define in the program of this node; PUT replaces it
+	originAdopted = "adopted" // the code of this server's instances; PUT replaces it
 )
+
+var origins = []string{originLocal, originAPI, originDefault, originAdopted}
 
 func (h *Handler) bodyOf(l spec.Spec) client.Limit {
 	b := bodyOf(l)
-	b.Origin = originLocal
-	if h.node.Inspect().Published(l.Name) {
+	switch registry := h.node.Registry(); {
+	case registry.Published(l.Name):
 		b.Origin = originAPI
-	} else if h.node.Registry().UsesDefault(l.Name) {
+	case registry.UsesDefault(l.Name):
 		b.Origin = originDefault
+	case registry.Adopted(l.Name):
+		b.Origin = originAdopted
+	default:
+		b.Origin = originLocal
 	}
 	return b
 }
@@ -138,7 +145,7 @@ func withNameFromPath(v decode.Value, name string) (decode.Value, *problem) {
 					quote(name))
 			}
 		case "origin":
-			if !isString(m.Value, originAPI) && !isString(m.Value, originLocal) && !isString(m.Value, originDefault) {
+			if m.Value.Shape != decode.String || !slices.Contains(origins, m.Value.Text) {
 				return v, badField("origin", "origin is read-only; leave it out.")
 			}
 			continue
@@ -203,18 +210,27 @@ func (h *Handler) deleteLimit(w http.ResponseWriter, r *http.Request) *problem {
 		err = h.node.Registry().Unpublish(r.Context(), name)
 	}
 	switch {
-	case errors.Is(err, jatah.ErrUnknownLimit) && h.node.Registry().UsesDefault(name):
-		p := h.unknownLimit(name)
-		p.detail = "The limit " + quote(name) + " is not published. The default of this node's program applies, " +
-			"which cannot be removed; publish another definition to replace it."
-		return p
 	case errors.Is(err, jatah.ErrUnknownLimit):
-		return h.unknownLimit(name)
+		return h.notPublished(name)
 	case err != nil:
 		return publishProblem(err, name)
 	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+// notPublished says why there is nothing to remove.
+func (h *Handler) notPublished(name string) *problem {
+	const format = "The limit %s is not published. It comes from %s, and cannot be removed here; " +
+		"publish another definition to replace it."
+	p := h.unknownLimit(name)
+	switch {
+	case h.node.Registry().UsesDefault(name):
+		p.detail = fmt.Sprintf(format, quote(name), "this node's program")
+	case h.node.Registry().Adopted(name):
+		p.detail = fmt.Sprintf(format, quote(name), "the instances' code")
+	}
+	return p
 }
 
 // publishProblem says why a limit was not changed or removed.

@@ -33,7 +33,7 @@ func clientFields(fields []field) (text string) {
 		}
 		text += fmt.Sprintf("%s %s `json:%q`\n", f.name, typ, tag)
 		if f.name == "DryRun" {
-			text += "Origin string `json:\"origin,omitempty\"` // read-only: local, api (published) or default\n"
+			text += "Origin string `json:\"origin,omitempty\"` // read-only: local, api (published), default or adopted\n"
 		}
 	}
 	return text
