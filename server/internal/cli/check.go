@@ -98,7 +98,8 @@ func describeConfig(w io.Writer, sources *config.Sources, cfg config.Config) err
 	if len(cfg.Node.Servers) > 0 {
 		fmt.Fprintln(w, "limits come from the servers, and replace those of the same name here")
 	} else if len(cfg.Limits) == 0 && cfg.Redis.Bind == "" {
-		fmt.Fprintln(w, "no limits: each take must bring its own definition, such as 100/min,burst=20")
+		fmt.Fprintln(w, "no limits: they come from the instances' code, from the API, or with each take, "+
+			"such as 100/min,burst=20")
 	}
 	fromRules := len(cfg.Envoy.Rules.Limits()) // these come last, and describeEnvoyRules shows them
 	for _, l := range cfg.Limits[:len(cfg.Limits)-fromRules] {

@@ -16,6 +16,7 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/spf13/cobra"
 
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -23,7 +24,8 @@ import (
 const maxDefinition = 1 << 20
 
 const limitsHelp = `Shows the limits of a node, or changes a limit on all nodes.
-If a configuration file defines the limit, edit that file instead.`
+If a configuration file defines the limit, edit that file instead.
+If the code defines it, --put replaces that definition, and --remove brings it back.`
 
 type limitsFlags struct {
 	node        api
@@ -69,7 +71,13 @@ func (f *limitsFlags) removeLimit(ctx context.Context, w io.Writer) error {
 	if _, _, err := f.node.call(ctx, http.MethodDelete, limitPath(f.remove), nil, http.StatusNoContent); err != nil {
 		return err
 	}
-	printChange(w, "removed", f.remove)
+	// The removal has succeeded, so a failed lookup is no error. Usually the limit is simply gone.
+	if next, _ := fetch[client.Limit](ctx, &f.node, limitPath(f.remove)); isFromCode(&next) {
+		printChange(w, "removed the published definition of", f.remove)
+		fmt.Fprintf(w, "%s is now %s, from %s\n", f.remove, limitRate(&next), definedBy(&next))
+	} else {
+		printChange(w, "removed", f.remove)
+	}
 	return nil
 }
 
@@ -117,28 +125,37 @@ func printLimits(w io.Writer, list bodies.Limits) {
 	fmt.Fprintln(tab, "NAME\tRATE\tBURST\tALGORITHM\tPARENT\tDEFINED BY")
 	all, folded := foldEnvoyLimits(list.Limits)
 	for _, l := range all {
-		rate := l.Rate
-		if len(l.Rates) > 0 {
-			rate = strings.Join(l.Rates, " + ")
-		}
-		if l.Max > 0 {
-			rate = fmt.Sprintf("max %d", l.Max)
-		}
 		burst := "-"
 		if l.Burst != nil && *l.Burst > 0 {
 			burst = fmt.Sprint(*l.Burst)
 		}
-		by := "a file, flags or code"
-		switch l.Origin {
-		case "api":
-			by = "the API, on all nodes"
-		case "default":
-			by = "a default in the code"
-		}
-		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%s\t%s\n", l.Name, rate, burst, l.Algorithm, cmp.Or(l.Parent, "-"), by)
+		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%s\t%s\n",
+			l.Name, limitRate(&l), burst, l.Algorithm, cmp.Or(l.Parent, "-"), definedBy(&l))
 	}
 	tab.Flush()
 	for _, prefix := range folded {
 		fmt.Fprintf(w, "Not listed: %sUNIT, for descriptors of Envoy that bring their own rate.\n", prefix)
 	}
 }
+
+func limitRate(l *client.Limit) string {
+	if l.Max > 0 {
+		return fmt.Sprintf("max %d", l.Max)
+	}
+	return cmp.Or(strings.Join(l.Rates, " + "), l.Rate)
+}
+
+func definedBy(l *client.Limit) string {
+	switch l.Origin {
+	case "api":
+		return "the API, on all nodes"
+	case "default":
+		return "a default in the code"
+	case "adopted":
+		return "the instances' code"
+	}
+	return "a file, flags or code"
+}
+
+// isFromCode reports whether a definition applies only while none is published.
+func isFromCode(l *client.Limit) bool { return l.Origin == "default" || l.Origin == "adopted" }

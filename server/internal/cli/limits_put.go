@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
+
+	"github.com/jatah-io/jatah/client"
 )
 
 // putLimit sends the limit in a file, and prints what that has changed. The node reports any errors.
@@ -67,6 +69,10 @@ func printDifferences(w io.Writer, name string, oldJSON, newJSON []byte) error {
 		if was, is := string(before[field]), string(after[field]); was != is {
 			fmt.Fprintf(w, "  %s: %s -> %s\n", field, cmp.Or(was, "none"), cmp.Or(is, "none"))
 		}
+	}
+	var old client.Limit
+	if json.Unmarshal(oldJSON, &old) == nil && isFromCode(&old) {
+		fmt.Fprintf(w, "Deployments no longer change this limit. To undo: jatah limits --remove %s\n", name)
 	}
 	return nil
 }
