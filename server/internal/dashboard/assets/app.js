@@ -14,7 +14,7 @@ const $ = (id) => document.getElementById(id);
 
 // view is what the user chose. page.limit is the limit in the detail: the chosen one, or else the one that denies most.
 let view = {};
-const page = { limit: "", frame: null, top: undefined, quiet: 0, dryRuns: new Set() };
+const page = { limit: "", known: false, frame: null, top: undefined, quiet: 0, dryRuns: new Set() };
 
 const traffic = new Chart($("traffic"), $("traffic-legend"), 250);
 const detail = new Chart($("detail-chart"), $("detail-legend"), 130);
@@ -91,12 +91,14 @@ function changed() {
 	top();
 }
 
-// fetchPlans shows the plans of the selected limit.
-async function fetchPlans() {
+// fetchDefinition shows what the frames lack of the selected limit: its plans, and where it comes from.
+async function fetchDefinition() {
 	const { name, known } = page.frame.limits.find((l) => l.name === page.limit) || {};
 	if (!known) return;
 	const limit = await getLimit(name).catch(() => null);
-	if (limit && name === page.limit) plans(limit.plans);
+	if (!limit || name !== page.limit) return;
+	plans(limit.plans);
+	$("adopted").hidden = limit.origin !== "adopted";
 }
 
 function link(state, why) {
@@ -152,7 +154,7 @@ function show(f) {
 	if (f.events.length) {
 		// An event may tell of a new override or a new definition.
 		overrides.load();
-		fetchPlans();
+		fetchDefinition();
 	}
 	if (l && detail.ready) detail.add(f.time, l.now.allowed, l.now.denied);
 }
@@ -165,7 +167,10 @@ function showLimits(f) {
 	if (!l && !view.limit) l = [...f.limits].sort(byDenials)[0];
 	if (!l && view.limit !== page.pinned) return open(); // A frame has only the busiest limits, so ask by name.
 	const name = l ? l.name : "";
+	const wasKnown = page.known;
+	page.known = l?.known;
 	if (name !== page.limit) select(name);
+	else if (!wasKnown) fetchDefinition(); // The instances can report a new limit before this server has adopted it.
 	limits.show(f, name, view);
 	$("detail").hidden = !l;
 	$("no-limit").hidden = Boolean(l) || !view.limit;
@@ -188,7 +193,8 @@ function select(name) {
 	if (!name) return;
 	keys(page.top, view.keys);
 	plans();
-	fetchPlans();
+	$("adopted").hidden = true;
+	fetchDefinition();
 	search.begin(name);
 	top();
 	recall();
