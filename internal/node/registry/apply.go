@@ -82,8 +82,12 @@ func (r *Registry) install(next sources.Definition) error {
 	for _, text := range LimitWarnings(*next.Limit) {
 		r.core.Logger.Warn(text)
 	}
-	if replaces && old.Source != next.Source {
+	switch {
+	case !replaces:
+	case old.Source != next.Source:
 		r.logSource(name)
+	case next.Source == sources.Adopted:
+		r.inspector.NoteAdoption(next.Limit)
 	}
 	return nil
 }
