@@ -166,7 +166,7 @@ func (h *Handler) unknownLimitAmong(name string, limits []string) *problem {
 	} else {
 		p.detail = fmt.Sprintf("No limit is named %s; this node knows %s.", quote(name), known.String())
 	}
-	if h.node.Core().Stateless {
+	if h.node.Stateless() {
 		p.detail += " If the limit is in the code of other instances, call a server instead of this stateless node."
 	}
 	return p

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// A share is 1/K of a limit, which is too little for a user who sends a whole burst to one node. So for the first
+// A share is 1/n of a limit, which is too little for a user who sends a whole burst to one node. So for the first
 // seconds of an outage, an acting owner decides for all nodes: the owner itself if it responds but has no lease,
 // otherwise the backup. It only allows or denies. The tokens enter the backlog of the forwarding node, because only
 // that node learns whether a stalled owner has counted them after all.

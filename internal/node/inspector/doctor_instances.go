@@ -89,6 +89,8 @@ func (w *review) checkOutvoted(limit, adopted string, nodes []string) {
 		return w.reports[name].Limits[limit] == adopted
 	})
 	if len(outvoted) > 0 {
+		// This explains their waits, for which checkWaits would blame the limit's settings.
+		w.waits = slices.DeleteFunc(w.waits, func(r waitReport) bool { return r.Limit == limit })
 		w.problem("limits", outvoted,
 			fmt.Sprintf("The servers have adopted the limit %s from the instances' code, but it is defined differently "+
 				"on %s: %s. Except in split mode, requests there wait for a server, which enforces its definition.",

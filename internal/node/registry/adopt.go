@@ -116,7 +116,8 @@ func (r *Registry) writeAdopted(winner offeredLimit, others size) (spec.Spec, er
 }
 
 // writeBehind changes the register at once and saves it later, as for the write of another node. Unlike an operator's
-// change, a deployment cannot be rejected because the disk is full.
+// change, a deployment cannot be rejected because the disk is full. Restore does not call registerChanged, so the
+// caller may hold r.mu, and puts the change into use itself.
 func (r *Registry) writeBehind(w register.Write) error {
 	change, err := r.register.Prepare(w)
 	if err != nil {

@@ -41,9 +41,11 @@ func newElection(now time.Time) *election {
 	return &election{began: now, voters: map[uint64]voter{}, results: map[string]result{}}
 }
 
-// run returns the definitions that are to be written to the register now, sorted by name. adopted returns what the
+// decide returns the definitions that are to be written to the register now, sorted by name. adopted returns what the
 // register has for a name, or nil. A winner that the caller could not write is returned again only after renewInterval.
-func (e *election) run(instances []instance, adopted func(name string) []byte, now time.Time) (due []offeredLimit) {
+//
+// An instance offers an empty definition in place of one that is too large, which is a vote for adopting none.
+func (e *election) decide(instances []instance, adopted func(string) []byte, now time.Time) (due []offeredLimit) {
 	e.updateVoters(instances, now)
 	maps.DeleteFunc(e.results, func(_ string, r result) bool { return now.Sub(r.at) >= renewInterval })
 	tally := e.tally()

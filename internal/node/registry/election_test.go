@@ -36,7 +36,7 @@ func TestElection(t *testing.T) {
 				instances = append(instances, instance{uint64(i), offer, letter != '.', unicode.IsUpper(letter)})
 			}
 			now, writes := began.Add(time.Duration(s.second)*time.Second), ""
-			for _, winner := range e.run(instances, func(string) []byte { return adopted }, now) {
+			for _, winner := range e.decide(instances, func(string) []byte { return adopted }, now) {
 				adopted, writes = winner.Definition, string(winner.Definition)
 			}
 			expect.Equal(t, fmt.Sprint(c.name, ", second ", s.second), writes, s.writes)
@@ -49,7 +49,7 @@ func TestAnElectionRepairsItsEntryButDoesNotRetryAFailure(t *testing.T) {
 	e := newElection(now)
 	instances := []instance{{offer: &instanceOffer{Limits: []offeredLimit{{"api", []byte("a")}}}, connected: true}}
 	writes := func(entry string) int {
-		return len(e.run(instances, func(string) []byte { return []byte(entry) }, now))
+		return len(e.decide(instances, func(string) []byte { return []byte(entry) }, now))
 	}
 	expect.Equal(t, "writes", []int{writes(""), writes(""), writes("b"), writes("a")}, []int{1, 0, 1, 0})
 }

@@ -76,7 +76,7 @@ func decodeOffer(encoded []byte, before []spec.Spec, logger *slog.Logger) (limit
 
 // AwaitsLimits reports whether this is a stateless node that no server has answered yet. A name that it does not know
 // may then be valid.
-func (r *Registry) AwaitsLimits() bool { return r.core.Stateless && !r.answered.Load() }
+func (r *Registry) AwaitsLimits() bool { return r.core.Stateless && !r.learned.Load() }
 
 // Learn puts the limits of the servers into use on a stateless node.
 func (r *Registry) Learn() {
@@ -95,7 +95,7 @@ func (r *Registry) Learn() {
 		r.replace(sources.Servers, decodeOffer(encoded, before, r.core.Logger))
 		r.core.Logger.Info("learned the limits of the servers", "limits", r.sources.Len(sources.Servers))
 	}
-	r.answered.Store(r.serverOffer != nil)
+	r.learned.Store(r.serverOffer != nil)
 }
 
 // chooseOffer returns the offer to follow, or nil to keep the limits. Servers differ while a change is rolled out.

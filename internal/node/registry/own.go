@@ -23,11 +23,11 @@ func (r *Registry) SetLimits(limits ...spec.Spec) error {
 	if r.core.Leaving.Load() {
 		return hybrid.ErrClosed
 	}
-	// Check without the servers' limits, so that the result does not depend on whether one has answered.
+	// Check without the servers' limits, so that the result does not depend on whether one has answered. An adopted
+	// limit is no parent either, because the node may lack it after a restart.
 	findNew := finderOf(limits)
 	findParent := func(name string) *spec.Spec {
-		below, _ := r.sources.First(sources.Published, name)
-		return cmp.Or(findNew(name), below)
+		return cmp.Or(findNew(name), r.sources.Get(sources.Published, name), r.sources.Get(sources.Default, name))
 	}
 	problems := make([]error, len(limits))
 	for i := range limits {

@@ -66,10 +66,20 @@ func (r *Registry) checkPublish(l *spec.Spec) (encoded []byte, err error) {
 		return nil, spec.Errorf(l.Name, "the program defines it as %s, and its calls would fail after a change to or "+
 			"from concurrency; choose another name", own.Algorithm)
 	}
+	if r.inUse[l.Parent].Source == sources.Adopted && !r.codeHasParent(l) {
+		return nil, spec.Errorf(l.Name, "only the servers and the code of some instances have the parent %q, so other "+
+			"nodes could not use the limit; publish the parent first", l.Parent)
+	}
 	if err := r.checkChains(l); err != nil {
 		return nil, err
 	}
 	return encoded, r.checkMemory(l)
+}
+
+// codeHasParent reports whether the instances that use a limit give it the same parent, and so have that parent too.
+func (r *Registry) codeHasParent(l *spec.Spec) bool {
+	adopted := r.sources.Get(sources.Adopted, l.Name)
+	return adopted != nil && adopted.Parent == l.Parent
 }
 
 // checkMemory checks that the published limits stay within their share of Config.MaxMemory. A change that does not
@@ -149,10 +159,13 @@ func (r *Registry) checkUnpublish(name string) error {
 	case r.configured(name):
 		return fmt.Errorf("%w: %q; remove it there", nodeerr.ErrDefined, name)
 	}
-	successor, _ := r.sources.First(sources.Default, name)
+	_, successor := r.sources.First(sources.Default, name)
 	for _, child := range r.sources.Resolve() { // the limits with a parent
-		losesParent := child.Limit != nil && child.Limit.Parent == name && successor == nil
-		if losesParent && !r.configured(child.Name) {
+		if child.Limit == nil || child.Limit.Parent != name || r.configured(child.Name) {
+			continue
+		}
+		inheritsFromCode := successor == sources.Adopted && r.codeHasParent(child.Limit)
+		if successor != sources.Default && !inheritsFromCode {
 			return nodeerr.Explain(hybrid.ErrParent, "%q is the parent of %q; remove or change the child first",
 				name, child.Name)
 		}

@@ -48,7 +48,7 @@ type Registry struct {
 	// These fields are written under mu, but may be read without it.
 	sources  sources.Set
 	limiters lazymap.Map[string, *hybrid.Limiter] // the handles of the limits in use
-	answered atomic.Bool                          // the first offer of a server is in use
+	learned  atomic.Bool                          // the first offer of a server is in use
 
 	mu          sync.Mutex
 	inUse       map[string]sources.Definition

@@ -31,10 +31,10 @@ const (
 // recentUse has the times at which the usage of this node's callers has refilled, by limit.
 type recentUse map[string]time.Time
 
-// unoffered returns the sorted names of the limits of which this node needs a share, although it does not offer them
-// and so is not counted. A sidecar or a server needs one while its takes refill, and a peer once its program has called
-// Define.
-func (r *Registry) unoffered(use recentUse, now time.Time) (names []string) {
+// pollSharedByAll updates use, and returns the sorted names of the limits of which this node needs a share, although it
+// does not offer them and so is not counted. A sidecar or a server needs one while its takes refill, and a peer once
+// its program has called Define.
+func (r *Registry) pollSharedByAll(use recentUse, now time.Time) (names []string) {
 	maps.DeleteFunc(use, func(_ string, until time.Time) bool { return now.After(until) })
 	for name, l := range lazymap.All(&r.limiters) {
 		hasDefault := r.sources.Get(sources.Default, name) != nil
@@ -68,11 +68,11 @@ type run struct {
 	FirstPlace int // that of the instance with Index 0
 }
 
-// countSharers returns the answers for the instances, by process. unoffered is the list of this server.
-func countSharers(instances []instance, unoffered []string) map[uint64]answer {
+// countSharers returns the answers for the instances, by process. own is this server's result of pollSharedByAll.
+func countSharers(instances []instance, own []string) map[uint64]answer {
 	groups := map[uint64][]instance{} // by NamesHash
 	sharedByAll := map[string]bool{}
-	for _, name := range unoffered {
+	for _, name := range own {
 		sharedByAll[name] = true
 	}
 	for _, in := range instances {
@@ -80,7 +80,7 @@ func countSharers(instances []instance, unoffered []string) map[uint64]answer {
 			continue
 		}
 		groups[in.offer.NamesHash] = append(groups[in.offer.NamesHash], in)
-		for _, name := range in.offer.Unoffered {
+		for _, name := range in.offer.SharedByAll {
 			sharedByAll[name] = true
 		}
 	}
@@ -156,12 +156,13 @@ func (old counts) next(offer *instanceOffer, answers [][]byte, now time.Time) co
 	next := counts{}
 	for i, l := range offer.Limits {
 		c, counted := old[l.Name]
+		confirmedOrHigher := highest != nil && sizeOf(highest[i]) >= sizeOf(c.Sharers)
 		switch {
-		case !counted && !complete:
+		case !counted && !complete: // the first count needs all answers
 			continue
-		case !counted, highest != nil && sizeOf(highest[i]) >= sizeOf(c.Sharers):
+		case !counted, confirmedOrHigher:
 			c = count{Sharers: highest[i]}
-		case !complete:
+		case !complete: // a missing answer may be the highest
 			c.lowerSince = time.Time{}
 		case c.lowerSince.IsZero():
 			c.lowerSince = now

@@ -26,7 +26,7 @@ func TestEachSharerGetsItsOwnPlace(t *testing.T) {
 	for i, names := range []string{"abcxy", "bcd", "abcxy", "c", "bcd"} {
 		instances = append(instances, instance{process: uint64(i), offer: offerOf(names)})
 	}
-	sidecar := instance{process: 8, offer: &instanceOffer{Unoffered: []string{"x"}}}
+	sidecar := instance{process: 8, offer: &instanceOffer{SharedByAll: []string{"x"}}}
 	gone := instance{process: 9, offer: offerOf("c"), left: true}
 	answers := countSharers(append(instances, sidecar, gone), []string{"y"})
 

@@ -44,7 +44,7 @@ func (r *Registry) followInstances() {
 		instances, now := s.instances(), time.Now()
 		s.elect(instances, now)
 		if ticked || len(instances) < manyInstances {
-			for process, a := range countSharers(instances, r.unoffered(s.use, now)) {
+			for process, a := range countSharers(instances, r.pollSharedByAll(s.use, now)) {
 				r.core.Cluster.SetAnswer(process, wire.Marshal(&a))
 			}
 		}
@@ -76,5 +76,5 @@ func (s *stateful) elect(instances []instance, now time.Time) {
 	if s.election == nil {
 		s.election = newElection(now)
 	}
-	s.r.adopt(s.election.run(instances, s.r.adopted, now))
+	s.r.adopt(s.election.decide(instances, s.r.adopted, now))
 }

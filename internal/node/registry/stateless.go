@@ -21,9 +21,9 @@ const outvotedTimeout = 30 * time.Second
 
 // instanceOffer is what a stateless node tells its servers.
 type instanceOffer struct {
-	Limits    []offeredLimit // sorted by name; a Definition that is too large to be adopted is empty
-	NamesHash uint64         // of the names in Limits; see answer
-	Unoffered []string       // see Registry.unoffered
+	Limits      []offeredLimit // sorted by name; a Definition that is too large to be adopted is empty
+	NamesHash   uint64         // of the names in Limits; see answer
+	SharedByAll []string       // see Registry.pollSharedByAll
 }
 
 // decodeInstanceOffer treats a damaged offer as an empty one. The definitions are checked when they win an election.
@@ -57,8 +57,8 @@ func (r *Registry) followServers() {
 		case <-ticker.C:
 			r.Learn()
 			s.warnOutvoted()
-			if names := r.unoffered(s.use, time.Now()); !slices.Equal(names, s.offer.Unoffered) {
-				s.offer.Unoffered = names
+			if names := r.pollSharedByAll(s.use, time.Now()); !slices.Equal(names, s.offer.SharedByAll) {
+				s.offer.SharedByAll = names
 				r.core.Cluster.SetOffer(wire.Marshal(&s.offer))
 			}
 		case <-r.core.Cluster.Updates():
@@ -111,8 +111,9 @@ func (s *stateless) warnOutvoted() {
 		outvoted[l.Name] = s.outvoted[l.Name] + pollInterval
 		if outvoted[l.Name] == outvotedTimeout {
 			theirs, _ := published.Decode(adopted)
-			r.core.Logger.Warn("other instances define this limit differently, and the servers enforce their definition; "+
-				"unless a deployment is under way, choose another name", "limit", l.Name, "theirs", spec.DescribeQuota(&theirs))
+			r.core.Logger.Warn("the servers enforce the definition of other instances for this limit; that is normal "+
+				"during a deployment and for a minute afterwards, but another service needs another name",
+				"limit", l.Name, "theirs", spec.DescribeQuota(&theirs))
 		}
 	}
 	s.outvoted = outvoted

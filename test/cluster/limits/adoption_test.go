@@ -3,7 +3,6 @@ package limits
 import (
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -325,17 +324,22 @@ func TestTwoServicesWithOneNameAreWarned(t *testing.T) {
 		equal := dailyOf("equal", 100)
 		equal.Plans = map[string]jatah.Plan{"a": {Burst: 1}, "b": {Burst: 2}, "c": {Burst: 3}, "d": {Burst: 4}}
 		f.deploy(3, perMinute(100), equal)
-		f.deploy(2, perMinute(5), equal)
+		minority := f.deploy(2, perMinute(5), equal)
 		time.Sleep(25 * time.Second)
 		expect.Equal(t, "early warnings", f.log.Count(slog.LevelWarn, "limit"), 0)
 		time.Sleep(scale.Pick(10*time.Second, 45*time.Second))
 		expect.Equal(t, "warnings", f.log.Count(slog.LevelWarn, "limit=api"), 2)
 		expect.Equal(t, "warnings about the equal limit", f.log.Count(slog.LevelWarn, "limit=equal"), 0)
 
+		f.send(minority, newUsers, 200, time.Millisecond)
 		diagnosis, err := f.Node(1).Inspect().Doctor(t.Context())
 		expect.Is(t, "Doctor", err, nil)
-		found := slices.DeleteFunc(diagnosis.Findings, func(f inspect.Finding) bool { return f.Check != "limits" })
-		expect.Equal(t, "findings", len(found), 1)
+		found := map[string]int{}
+		for _, finding := range diagnosis.Findings {
+			found[finding.Check]++
+		}
+		expect.Equal(t, "findings about limits", found["limits"], 1)
+		expect.Equal(t, "findings that blame the waits on the burst", found["waits"], 0)
 	})
 }
 
@@ -357,5 +361,26 @@ func TestAnOperatorsDefinitionThatLacksAPlanIsLogged(t *testing.T) {
 		expect.Is(t, "Unpublish", f.Node(1).Unpublish(t.Context(), "api"), nil)
 		limittest.SetLimits(t, f.Node(1), perMinute(300))
 		wantWarnings("about the server's file too", 4)
+	})
+}
+
+// Instances do not learn adopted limits, so they would pass over a definition with such a parent.
+func TestAnAdoptedLimitIsAParentOnlyAsInTheCode(t *testing.T) {
+	withFleet(t, jatah.Config{Expect: 1}, func(t *testing.T, f *fleet) {
+		ctx, server, total := t.Context(), f.Node(1), dailyOf("total", 30)
+		under := func(name string) jatah.Limit { return jatah.Limit{Name: name, Rate: jatah.PerDay(50), Parent: "total"} }
+		f.deploy(1, under("child"), total)
+		other := f.deploy(1, dailyOf("api", 100))
+		f.publish(under("child"))
+		_, err := server.Publish(ctx, under("api"))
+		expect.ErrorSays(t, "Publish", err, jatah.ErrInvalidLimit, "publish the parent first")
+		expect.Is(t, "SetLimits", server.SetLimits(under("api")), jatah.ErrInvalidLimit)
+
+		f.publish(total)
+		f.publish(under("api"))
+		expect.Equal(t, "admitted under the published parent", f.flood(other, "ada"), 30)
+		expect.Is(t, "Unpublish of the parent", server.Unpublish(ctx, "total"), jatah.ErrInvalidLimit)
+		expect.Is(t, "Unpublish of its new child", server.Unpublish(ctx, "api"), nil)
+		expect.Is(t, "Unpublish of the parent afterwards", server.Unpublish(ctx, "total"), nil)
 	})
 }

@@ -149,8 +149,8 @@ func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 		cc.Within(4*time.Second, "a new instance is ready", func() bool { return late.Node().Ready() == nil })
 		expect(late, "bob", 60)            // it cannot count the others
 		time.Sleep(300 * time.Millisecond) // it warns after two ticks without a lease
-		if got := log.Count(slog.LevelWarn, "share=1/1"); got != 1 {
-			cc.T.Errorf("got %d warnings that name the share, want 1:\n%s", got, &log)
+		if got := log.Count(slog.LevelWarn, "members=1"); got != 1 {
+			cc.T.Errorf("got %d warnings that count the members, want 1:\n%s", got, &log)
 		}
 
 		for _, h := range cc.Hosts[:3] {
