@@ -29,7 +29,7 @@ func TestGoldenOfChanges(t *testing.T) {
 
 	old := golden.Bytes(t, "changes", e.Bytes())
 	newItem := wire.Marshal(struct{ Tag, ID, More int }{tagPartition, drop - 1, 9})
-	for _, msg := range [][]byte{old, golden.Later(old), slices.Concat(old, newItem)} {
+	for _, msg := range [][]byte{old, golden.Later(e.Bytes()), slices.Concat(old, newItem)} {
 		c := newTrio(t)
 		var in wire.Reader
 		in.Reset(msg[1:])
@@ -39,6 +39,12 @@ func TestGoldenOfChanges(t *testing.T) {
 		}
 		c.has("b", 2, "x", false)
 	}
+}
+
+func TestGoldenOfAnOpenedSpan(t *testing.T) {
+	h := history{{cluster: 1, from: 2, to: position{3, 4}, since: hour - 9, until: hour - 5, opened: hour - 8}}
+	golden.Fields(t, "opened-span", h, func(w *wire.Writer) { h.write(w, hour) },
+		func(in *wire.Reader) history { return readHistory(in, hour) })
 }
 
 func TestGoldenOfReplies(t *testing.T) {

@@ -36,6 +36,7 @@ type span struct {
 	cluster, from uint64
 	to            position
 	since, until  int64 // both ends by this node's clock
+	opened        int64 // about when an owner first had the partition open, or 0; see Partition.recovered
 }
 
 // touches reports whether two spans share an epoch, so that they can be joined without a gap.
@@ -50,6 +51,7 @@ func (s span) join(t span) span {
 	if t.to.compare(s.to) > 0 {
 		s.to, s.until = t.to, t.until
 	}
+	s.opened = cmp.Or(min(s.opened, t.opened), s.opened, t.opened) // the earlier one that is set
 	return s
 }
 
@@ -70,19 +72,23 @@ func (h history) with(more ...span) history {
 	return h[max(0, len(h)-maxSpans):]
 }
 
-// advance extends the last span of a cluster. The replica must have followed the owner without interruption.
-func (h history) advance(cluster uint64, to position, until int64) {
-	last := -1
+// last returns the last span of a cluster, or nil.
+func (h history) last(cluster uint64) (last *span) {
 	for i, s := range h {
-		later := last < 0 || s.from > h[last].from
+		later := last == nil || s.from > last.from
 		if s.cluster == cluster && later {
-			last = i
+			last = &h[i]
 		}
 	}
-	if last < 0 {
+	return last
+}
+
+// advance extends the last span of a cluster. The replica must have followed the owner without interruption.
+func (h history) advance(cluster uint64, to position, until int64) {
+	s := h.last(cluster)
+	if s == nil {
 		return
 	}
-	s := &h[last]
 	s.until = max(s.until, until)
 	if to.compare(s.to) > 0 {
 		s.to = to
@@ -147,6 +153,11 @@ func (h history) write(w *wire.Writer, now int64) {
 		w.Int(s.to.clock)
 		w.Int(now - s.since)
 		w.Int(now - s.until)
+		var openFor int64
+		if s.opened != 0 {
+			openFor = max(1, now-s.opened)
+		}
+		w.Int(openFor)
 		w.End(group)
 	}
 }
@@ -163,6 +174,9 @@ func readHistory(in *wire.Reader, at int64) history {
 		group := in.Begin()
 		h[i] = span{cluster: in.Uint(), from: in.Uint(), to: position{in.Uint(), in.Int()},
 			since: at - max(0, in.Int()), until: at - max(0, in.Int())}
+		if age := in.Int(); age > 0 {
+			h[i].opened = max(1, at-age)
+		}
 		in.End(group)
 	}
 	return h
@@ -177,6 +191,9 @@ func (s *Store) updateHistory(p *Partition, now, leaseEnd int64) {
 	case s.alone():
 	case p.state.owns():
 		p.history.advance(p.view.Cluster, position{p.view.Epoch, now}, min(now, leaseEnd))
+		if last := p.history.last(p.view.Cluster); last != nil && p.state == open {
+			last.opened = cmp.Or(last.opened, now)
+		}
 	case p.state.upToDate():
 		// An owner sends no records while nothing changes. So a backup counts as current up to its last contact with
 		// the owner, less the time that a change may take to arrive.

@@ -44,6 +44,7 @@ package replica
 
 import (
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -232,12 +233,13 @@ func (s *Store) Lost(since int64) (n int, last int64) {
 	return n, last
 }
 
-// recovered reports whether a copy from before the loss, usually a state file, has been merged. Such a copy lacks the
-// last changes, so lostAt stays. But a loss starts a new history, and only that copy can have added an older span.
+// recovered reports whether a copy from before the loss has been merged: a state file, or the records of a node that
+// was only paused. Such a copy may lack the last changes, so lostAt stays. But after a loss the partition opens with a
+// new history, so only that copy can say that it was open earlier.
 func (p *Partition) recovered() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.history) > 1 && p.history[0].since < p.lostAt && p.history[0].until < p.lostAt+replicationLag
+	return slices.ContainsFunc(p.history, func(s span) bool { return s.opened != 0 && s.opened < p.lostAt-AgeError })
 }
 
 // Write numbers a change. The writer ID identifies one node's uninterrupted ownership of the partition, and is 0 in a
