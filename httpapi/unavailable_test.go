@@ -39,6 +39,12 @@ func TestANodeThatHasNeverJoinedIsNotReady(t *testing.T) {
 			testhttp.Want(t, call, w, 503, "problem:not-ready")
 			testhttp.WantHeaders(t, call, w, "Retry-After", "1")
 		}
+		for _, call := range []string{"GET peek", "GET explain", "GET keys", "PUT keys", "DELETE keys", "GET limits",
+			"GET limits/api", "PUT limits/new", "DELETE limits/new", "GET overrides", "PUT overrides", "DELETE overrides"} {
+			method, path, _ := strings.Cut(call, " ")
+			w := apiOf(t, node, Config{}).call(method, "/v1/"+path+"?limit=api&key=k", "")
+			testhttp.Want(t, call, w, 503, "problem:not-ready")
+		}
 		testhttp.Want(t, "forward auth", postOnce(h, "/v1/forward-auth", ""), 503, "problem:unavailable")
 		waitsUntil(t, node, func() { openMember(c, 2, jatah.FallbackShare) })
 		testhttp.Want(t, "afterwards", postOnce(h, "/v1/take", `{"limit":"api","key":"k"}`), 200)
