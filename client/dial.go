@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/errno"
 )
 
 // newPool returns a connection pool for few hosts and many callers. secure may be nil.
@@ -112,5 +114,5 @@ func outOfDescriptors(err error) bool {
 			_ = f.Close() // nothing was written
 		}
 	}
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+	return errno.OutOfDescriptors(err)
 }

@@ -183,6 +183,8 @@ func TestALackOfFileDescriptorsIsNoOutage(t *testing.T) {
 	}{
 		{dialError(syscall.EMFILE), 503},
 		{dialError(syscall.ENFILE), 503},
+		{dialError(syscall.Errno(10024)), 503}, // WSAEMFILE
+		{dialError(syscall.Errno(10055)), 503}, // WSAENOBUFS
 		{&net.DNSError{Err: dialError(syscall.EMFILE).Error()}, 503},
 		{dialError(syscall.ECONNREFUSED), 200},
 		{&net.DNSError{Err: "no such host"}, 200},

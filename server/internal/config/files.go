@@ -8,8 +8,8 @@ import (
 	"os/user"
 	"runtime"
 	"strconv"
-	"syscall"
 
+	"github.com/jatah-io/jatah/internal/errno"
 	"github.com/jatah-io/jatah/internal/nodeconfig"
 )
 
@@ -83,5 +83,5 @@ func howToGrantAccess(path string) string {
 
 // isOutOfResources reports whether the process lacks file descriptors or memory.
 func isOutOfResources(err error) bool {
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
+	return errno.OutOfDescriptors(err) || errno.OutOfMemory(err)
 }

@@ -2,14 +2,13 @@ package doctor
 
 import (
 	"context"
-	"errors"
 	"net"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/errno"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
 
@@ -74,7 +73,7 @@ func seedFinding(ctx context.Context, seed string) []Finding {
 	case err == nil:
 		_ = conn.Close() // nothing was written
 		return nil
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errno.Refused(err):
 		return nil // it does not run yet, or is this node itself
 	}
 	return []Finding{Problemf("join",
