@@ -19,6 +19,9 @@ import (
 //
 // It takes nothing from http.DefaultTransport. A proxy in the environment is meant for the application's calls to the
 // internet, and would see every key and the token.
+//
+// It uses only HTTP/1.1, where a timeout closes the connection. HTTP/2 would cancel only the stream, and keep sending
+// all requests over a connection that a NAT or a load balancer has forgotten.
 func newPool(secure *tls.Config, dialTimeout time.Duration) http.RoundTripper {
 	d := &dialer{
 		timeout: dialTimeout,
@@ -29,7 +32,6 @@ func newPool(secure *tls.Config, dialTimeout time.Duration) http.RoundTripper {
 		DialContext:         d.dial,
 		TLSClientConfig:     secure,
 		TLSHandshakeTimeout: 10 * time.Second,
-		ForceAttemptHTTP2:   true,
 		MaxIdleConnsPerHost: 64,
 		IdleConnTimeout:     30 * time.Second, // sooner than the nodes, which wait 2 minutes
 	}

@@ -2,11 +2,13 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,6 +22,34 @@ import (
 // net/http reads the environment once and exempts loopback, so a request could not show this.
 func TestThePoolUsesNoProxy(t *testing.T) {
 	expect.Equal(t, "has a proxy", newPool(nil, time.Second).(*http.Transport).Proxy != nil, false)
+}
+
+func TestThePoolLeavesAConnectionThatGaveNoResponse(t *testing.T) {
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	callers := make(chan string, 2)
+	node := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		callers <- r.RemoteAddr
+		if ctx.Err() == nil {
+			giveUp()
+			<-r.Context().Done()
+		}
+	}))
+	node.EnableHTTP2 = true
+	node.StartTLS()
+	defer node.Close()
+	c := &http.Client{Transport: newPool(&tls.Config{InsecureSkipVerify: true}, time.Minute)}
+	defer c.CloseIdleConnections()
+	unanswered, _ := http.NewRequestWithContext(ctx, http.MethodGet, node.URL, nil)
+	if _, err := c.Do(unanswered); !errors.Is(err, context.Canceled) {
+		t.Fatalf("got %v, want a canceled request", err)
+	}
+	if _, err := c.Head(node.URL); err != nil {
+		t.Fatal(err)
+	}
+	if first, second := <-callers, <-callers; first == second {
+		t.Errorf("both requests came from %s, want a new connection", first)
+	}
 }
 
 func TestDialPassesDeadAddresses(t *testing.T) {
