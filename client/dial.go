@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -48,6 +49,9 @@ type dialer struct {
 	lookup  func(ctx context.Context, host string) ([]string, error)
 	connect func(ctx context.Context, network, addr string) (net.Conn, error)
 	dials   atomic.Uint32 // rotates the first address, which may belong to a node that accepts but is stalled
+
+	mu    sync.Mutex
+	hosts map[string]*hostLookup
 }
 
 // dial returns the first connection that succeeds. It tries the next address as soon as one fails or is slow.
@@ -58,7 +62,7 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
-	ips, err := d.lookup(ctx, host)
+	ips, err := d.resolve(ctx, host)
 	if err != nil {
 		return nil, err
 	}

@@ -88,6 +88,42 @@ func TestDialPassesDeadAddresses(t *testing.T) {
 	}
 }
 
+func TestDialOutlastsSlowAndFailingDNS(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		answers := make(chan string, 1) // "" is a failure
+		defer close(answers)
+		d := &dialer{timeout: 300 * time.Millisecond}
+		d.lookup = func(ctx context.Context, _ string) ([]string, error) {
+			select {
+			case ip := <-answers:
+				if ip != "" {
+					return []string{ip}, nil
+				}
+			case <-ctx.Done():
+			}
+			return nil, &net.DNSError{IsTemporary: true}
+		}
+		dialed := func() (to string) {
+			synctest.Wait()
+			d.connect = func(_ context.Context, _, addr string) (net.Conn, error) {
+				to = addr
+				return nil, syscall.ECONNREFUSED
+			}
+			d.dial(t.Context(), "tcp", "n1:80")
+			return to
+		}
+		expect.Equal(t, "before any answer", dialed(), "")
+		time.Sleep(5 * time.Second)
+		answers <- "old"
+		expect.Equal(t, "after a late answer", dialed(), "old:80")
+		answers <- ""
+		answers <- ""
+		expect.Equal(t, "while DNS fails", dialed(), "old:80")
+		answers <- "new"
+		expect.Equal(t, "after a move", dialed(), "new:80")
+	})
+}
+
 func TestATableIsBounded(t *testing.T) {
 	var entries table[int]
 	for i := range maxTableEntries + 100 {

@@ -16,7 +16,7 @@ from yarl import URL
 from ._cluster import BATCH_PATH, IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
 from ._event_loop import Deadline, Scheduler
 from ._failures import failed_lookup, out_of_descriptors
-from ._lookup import addresses, resolve
+from ._lookup import addresses, remember
 
 
 class Attempt(Deadline):
@@ -119,7 +119,7 @@ class Transport:
         with suppress(OSError, UnicodeError):  # an IP address needs no thread
             return addresses(node, socket.AI_NUMERICHOST)
         if node not in self._lookups or self._lookups[node].done():
-            self._lookups[node] = self._scheduler.loop.run_in_executor(self._lookup_threads, resolve, node)
+            self._lookups[node] = self._scheduler.loop.run_in_executor(self._lookup_threads, remember, node)
         try:
             with Deadline(self._scheduler, self._scheduler.clock.now() + lookup.seconds):
                 return await asyncio.shield(self._lookups[node])

@@ -45,6 +45,9 @@ class Node:
     def oldest_failure(self) -> float:
         return min(self.failed_at.copy().values(), default=self.lookup_failed_at)
 
+    def set_addresses(self, ips: list[str]) -> None:
+        self.failed_at = {ip: self.failed_at.get(ip, -math.inf) for ip in ips}
+
     def avoid(self, ip: str) -> None:
         self.failed_at[ip] = monotonic()
         self.resolve_after = -math.inf
@@ -191,7 +194,7 @@ class Cluster:
         if monotonic() >= node.resolve_after and (left := call.end - clock.now()) > 0:
             found = yield Lookup(node, min(left, self.timeout / 2))
             if not isinstance(found, Failure):
-                node.failed_at = {ip: node.failed_at.get(ip, -math.inf) for ip in found}
+                node.set_addresses(found)
             elif found.busy and not node.failed_at:
                 self._note_failure(node, "", call, this, found)
             else:  # the addresses that are already known may still work

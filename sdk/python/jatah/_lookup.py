@@ -31,3 +31,11 @@ def resolve(node: Node) -> list[str] | Failure:
         return addresses(node)
     except (OSError, UnicodeError) as error:
         return failed_lookup(node, error)
+
+
+def remember(node: Node) -> list[str] | Failure:
+    """Resolve for later calls too. If the first name server is down, no call waits long enough for the second."""
+    found = resolve(node)
+    if not isinstance(found, Failure):
+        node.set_addresses(found)
+    return found

@@ -79,10 +79,10 @@ class Transport:
                     del self._idle[address]
 
     def _resolve(self, node: Node) -> list[str] | Failure:
-        """A lookup cannot be interrupted. One that succeeds late is forgiven, since gevent may have been blocked."""
+        """A lookup cannot be interrupted. Its time is forgiven if there is an address to try, even an earlier one."""
         began = time.monotonic()
         found = resolve(node)
-        if not isinstance(found, Failure):
+        if node.failed_at or not isinstance(found, Failure):
             self._clock.woke(began)
         return found
 

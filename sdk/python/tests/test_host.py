@@ -6,7 +6,9 @@ import socket
 import subprocess
 import sys
 import textwrap
+import time
 import unittest
+from contextlib import suppress
 from unittest import mock
 
 from fake_node import PATIENCE, FakeNode
@@ -152,6 +154,27 @@ class HostTest(unittest.TestCase):
                         assert not client._cluster.unavailable("", False).must_deny
             os._exit(0)
         """)
+
+    @each_client
+    def test_lookups_take_longer_than_a_call(self, connect):
+        node = FakeNode(self)
+        node.mark = {"Jatah-Stopping": "true"}  # so that each call looks the name up
+        take = connect(f"jatah.test:{node.server_port}", timeout=0.2)
+        for answer in ["127.0.0.1"], socket.gaierror():
+            result = mock.Mock(side_effect=[answer] * 1000)
+
+            def slow(_node):
+                time.sleep(0.3)
+                return result()
+
+            with mock.patch("jatah._lookup.addresses", slow):
+                end, allowed = time.monotonic() + PATIENCE, False
+                while not allowed and time.monotonic() < end:
+                    with suppress(jatah.UnavailableError):
+                        allowed = take()
+                    if not allowed:
+                        time.sleep(0.3)  # no call is waiting when the lookup ends
+                self.assertTrue(allowed, answer)
 
     @each_client
     def test_first_address_refuses(self, connect):
