@@ -7,11 +7,20 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/internal/transport"
 	"github.com/jatah-io/jatah/internal/connections"
+)
+
+// Start waits for these lookups, so they get less than lookupTimeout.
+const (
+	// ownLookupTimeout is for Bind and Advertise, without which Start fails. It suffices to ask a second name server.
+	ownLookupTimeout = 8 * time.Second
+	// seedCheckTimeout is for checkLocalSeeds, which can do without an answer.
+	seedCheckTimeout = 3 * time.Second
 )
 
 // addresses holds the address that a node listens on and the one that it advertises.
@@ -89,6 +98,8 @@ func findAddresses(ctx context.Context, c Config) (addresses, error) {
 // checkLocalSeeds rejects seeds beyond loopback for a node that listens on loopback. Hosts with such settings refuse
 // each other's connections, so each would start its own cluster and admit the whole limit.
 func checkLocalSeeds(ctx context.Context, c Config, bind netip.Addr) error {
+	ctx, cancel := context.WithTimeout(ctx, seedCheckTimeout)
+	defer cancel()
 	resolved := make([][]netip.AddrPort, len(c.Join))
 	var wg sync.WaitGroup
 	for i, text := range c.Join {
@@ -144,7 +155,7 @@ func resolveAddress(ctx context.Context, r Resolver, setting, s string, preferIP
 		}
 		return netip.AddrPortFrom(netip.IPv4Unspecified(), port), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ownLookupTimeout)
 	defer cancel()
 	addrs, err := lookupHost(ctx, r, host, port)
 	if err != nil {

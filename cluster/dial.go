@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 
@@ -39,7 +40,7 @@ var errNoResponse = errors.New("no response; check that the address is a cluster
 // the servers advertise, which it may be unable to reach.
 type dialer struct {
 	c       *Cluster
-	addrs   []seed
+	addrs   []*serverEntry
 	changed chan struct{} // a stream has ended, or there is a new server
 
 	settingsMu lock // held while settings are adopted or reported, and guards reported
@@ -55,7 +56,7 @@ func (c *Cluster) startStateless(ctx context.Context) error {
 	d := &dialer{c: c, changed: make(chan struct{}, 1), settingsMu: make(lock, 1), handshakes: map[uint64]bool{}}
 	for _, text := range c.cfg.Servers {
 		s, _ := parseSeed("servers", text) // checked by withDefaults
-		d.addrs = append(d.addrs, s)
+		d.addrs = append(d.addrs, &serverEntry{seed: s})
 	}
 	c.dialer = d
 	c.setMeta(func(m *meta) {
@@ -211,15 +212,14 @@ func (a *attempt) run() {
 	if c.ready.Load() {
 		c.counters.rejoins.Add(1)
 	}
-	address := d.addrs[a.turn%len(d.addrs)]
-	err := a.connect(address)
+	err := a.connect()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case a.server == nil:
 		delete(d.handshakes, a.wanted)
 		if err != nil && c.ctx.Err() == nil {
-			a.noteError(address, err)
+			a.noteError(d.entry(a.turn).seed, err)
 		}
 	case a.server.conn == a.conn:
 		a.server.conn = nil
@@ -229,9 +229,9 @@ func (a *attempt) run() {
 }
 
 // connect dials, and reads the stream until it ends. It returns nil if it has reached a server that it does not need.
-func (a *attempt) connect(address seed) error {
+func (a *attempt) connect() error {
 	c := a.d.c
-	raw, err := a.dial(address)
+	raw, err := a.d.dial(a.turn)
 	if err != nil {
 		return err
 	}
@@ -254,15 +254,15 @@ func (a *attempt) connect(address seed) error {
 	return a.conn.Receive(a.handle)
 }
 
-// dial resolves an entry of Config.Servers, and connects to one of its addresses. Later attempts take the others.
-func (a *attempt) dial(address seed) (net.Conn, error) {
-	ctx, cfg := a.d.c.ctx, &a.d.c.cfg
-	addrs, err := address.resolve(ctx, cfg.Resolver)
-	if len(addrs) == 0 {
-		return nil, cmp.Or(err, errors.New("the name has no address"))
+// dial resolves an entry of Config.Servers, and connects to one of its addresses. Later turns take the others.
+func (d *dialer) dial(turn int) (net.Conn, error) {
+	ctx, cfg := d.c.ctx, &d.c.cfg
+	address := d.entry(turn)
+	addrs, err := d.resolve(address)
+	if err != nil {
+		return nil, err
 	}
-	slices.SortFunc(addrs, netip.AddrPort.Compare) // DNS servers shuffle their records
-	to := addrs[a.turn/len(a.d.addrs)%len(addrs)]
+	to := addrs[turn/len(d.addrs)%len(addrs)]
 	if cfg.Transport != nil {
 		return cfg.Transport.DialTimeout(to.String(), dialTimeout)
 	}
@@ -275,6 +275,49 @@ func (a *attempt) dial(address seed) (net.Conn, error) {
 		return nil, err
 	}
 	return transport.WrapTCP(conn.(*net.TCPConn)), nil
+}
+
+// serverEntry is an entry of Config.Servers.
+type serverEntry struct {
+	seed
+	known atomic.Pointer[[]netip.AddrPort] // sorted, from the last lookup that succeeded
+}
+
+func (d *dialer) entry(turn int) *serverEntry { return d.addrs[turn%len(d.addrs)] }
+
+// resolve returns at least one address. If DNS fails or is slow, it returns the last known ones, because a server that
+// restarts usually keeps its address. A slow lookup goes on for later attempts.
+func (d *dialer) resolve(e *serverEntry) ([]netip.AddrPort, error) {
+	if e.addr.IsValid() {
+		return []netip.AddrPort{e.addr}, nil
+	}
+	c := d.c
+	var slow <-chan time.Time
+	if e.known.Load() != nil {
+		slow = time.After(dialStagger / 2)
+	}
+	done := make(chan error, 1)
+	c.spawn(func() {
+		addrs, err := e.resolve(c.ctx, c.cfg.Resolver)
+		if len(addrs) > 0 {
+			slices.SortFunc(addrs, netip.AddrPort.Compare) // DNS servers shuffle their records
+			e.known.Store(&addrs)
+		} else {
+			c.counters.lookupErrors.Add(1)
+		}
+		done <- err
+	})
+	var err error
+	select {
+	case err = <-done:
+	case <-slow:
+	case <-c.ctx.Done():
+		return nil, c.ctx.Err()
+	}
+	if known := e.known.Load(); known != nil {
+		return *known, nil
+	}
+	return nil, cmp.Or(err, errors.New("the name has no address"))
 }
 
 // chooseServer sets a.wanted: to the server that was reached if it lacks a direct stream, or else to one that a splice

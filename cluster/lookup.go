@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"context"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -10,6 +12,9 @@ const (
 	// lookupRetryInterval is how often a name in Join is resolved while it has no address. Lookups overlap, because an
 	// unresponsive DNS server blocks each one for seconds.
 	lookupRetryInterval = 200 * time.Millisecond
+	// extraLookupTimeout bounds a lookup that overlaps another, since each holds sockets or a thread. It only replaces
+	// a lost query, while the first one waits for the other name servers.
+	extraLookupTimeout = 3 * time.Second
 	// lookupInterval is how often a name is resolved in the steady state.
 	lookupInterval = 10 * time.Second
 	// absentTimeout is how long a name must be missing from DNS before the node concludes that no seed is running. A
@@ -17,9 +22,11 @@ const (
 	absentTimeout = 4 * time.Second
 )
 
-// lookup is an entry of Config.Join with its addresses. Guarded by Cluster.mu, except for the seed.
+// lookup is an entry of Config.Join with its addresses. Guarded by Cluster.mu, except for seed and running.
 type lookup struct {
 	seed
+	running atomic.Bool // a lookup with the full lookupTimeout is running
+
 	addrs  []netip.AddrPort // from the last success, so a DNS outage does not shrink the cluster
 	usable []netip.AddrPort // the addresses of one IP family
 	asOf   time.Time        // when the newest finished lookup started
@@ -91,7 +98,19 @@ func (c *Cluster) lookupLoop(l *lookup) {
 // runLookup resolves one entry of Join once, and records the result.
 func (c *Cluster) runLookup(l *lookup) {
 	began := time.Now()
-	addrs, err := l.resolve(c.ctx, c.cfg.Resolver)
+	ctx := c.ctx
+	if l.running.CompareAndSwap(false, true) {
+		defer l.running.Store(false)
+	} else {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, extraLookupTimeout)
+		defer cancel()
+	}
+	addrs, err := l.resolve(ctx, c.cfg.Resolver)
+	// A socket's deadline can pass just before the context ends, so ctx.Err would not tell.
+	if end, bounded := ctx.Deadline(); bounded && !time.Now().Before(end) {
+		return // the first lookup may still succeed
+	}
 	isName := !l.addr.IsValid()
 	if len(addrs) > 0 && isName && c.choosesAddress() {
 		c.checkAddress(addrs)

@@ -9,13 +9,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
 const (
 	srvPrefix = "dns+srv://"
-	// lookupTimeout bounds one lookup, so that an unresponsive DNS server cannot delay startup for long.
-	lookupTimeout = 3 * time.Second
+	// lookupTimeout bounds a lookup in the background. A resolver usually waits 5 s for a name server that is down before
+	// it asks the next one, and does so again for each search domain.
+	lookupTimeout = 30 * time.Second
 )
 
 // seed is one parsed entry of Config.Join or Config.Servers.
@@ -112,14 +114,13 @@ func (s seed) resolve(ctx context.Context, r Resolver) ([]netip.AddrPort, error)
 	if err != nil {
 		return nil, err
 	}
-	var all []netip.AddrPort
-	var errs []error
-	for _, rec := range records {
-		addrs, err := lookupHost(ctx, r, strings.TrimSuffix(rec.Target, "."), rec.Port)
-		all = append(all, addrs...)
-		errs = append(errs, err)
+	addrs, errs := make([][]netip.AddrPort, len(records)), make([]error, len(records))
+	var wg sync.WaitGroup
+	for i, rec := range records { // concurrently, or slow lookups would leave no time for the last targets
+		wg.Go(func() { addrs[i], errs[i] = lookupHost(ctx, r, strings.TrimSuffix(rec.Target, "."), rec.Port) })
 	}
-	if len(all) > 0 {
+	wg.Wait()
+	if all := slices.Concat(addrs...); len(all) > 0 {
 		return all, nil
 	}
 	return nil, errors.Join(errs...)

@@ -15,7 +15,7 @@ type Stats struct {
 	DropBusy      int64 // a queue was full, or all handlers were busy
 
 	Rejoins, RejoinErrors int64 // attempts to reach seeds, lost members and servers after startup
-	LookupErrors          int64 // of Config.Join
+	LookupErrors          int64 // of Config.Join and Config.Servers
 }
 
 // counters has what package rpc does not count.

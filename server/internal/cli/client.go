@@ -29,8 +29,9 @@ import (
 
 const (
 	defaultAddr = "http://127.0.0.1:8080"
-	// callTimeout bounds one call to a node; a decision takes milliseconds.
-	callTimeout = 10 * time.Second
+	// callTimeout bounds one call to a node; a decision takes milliseconds. Connecting gets a third of it, which must
+	// exceed the 5 s after which a resolver asks its second name server.
+	callTimeout = 20 * time.Second
 	// completionTimeout bounds the wait of a user who has pressed Tab.
 	completionTimeout = 2 * time.Second
 )

@@ -2,10 +2,13 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/errno"
@@ -14,6 +17,9 @@ import (
 
 // dialTimeout is how long a seed may take to answer a connection.
 const dialTimeout = 2 * time.Second
+
+// lookupTimeout bounds a check that resolves names. Like a node, it leaves time to ask a second name server.
+const lookupTimeout = 30 * time.Second
 
 // Startup checks whether a node that is not running yet could start on this host and reach its seeds or servers.
 func Startup(ctx context.Context, cfg *config.Config) (all []Finding) {
@@ -33,7 +39,7 @@ func tryEach(ctx context.Context, addresses []string, try func(context.Context, 
 	var wg sync.WaitGroup
 	for i, address := range addresses {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+			ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 			defer cancel()
 			found[i] = try(ctx, address)
 		})
@@ -42,12 +48,27 @@ func tryEach(ctx context.Context, addresses []string, try func(context.Context, 
 	return slices.Concat(found...)
 }
 
+// dial connects to an address. Its timeout starts after the lookup, when the first socket is opened.
+func dial(ctx context.Context, address string) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	d := net.Dialer{Control: func(string, string, syscall.RawConn) error {
+		time.AfterFunc(dialTimeout, cancel)
+		return nil
+	}}
+	conn, err := d.DialContext(ctx, "tcp", address)
+	if errors.Is(err, context.Canceled) {
+		return nil, os.ErrDeadlineExceeded
+	}
+	return conn, err
+}
+
 // serverFinding dials an address in cluster.servers. Unlike a seed, a server should run already.
 func serverFinding(ctx context.Context, server string) []Finding {
 	if _, _, err := net.SplitHostPort(server); err != nil || strings.Contains(server, "://") {
 		return nil // another form than host:port
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", server)
+	conn, err := dial(ctx, server)
 	if err != nil {
 		return []Finding{Problemf("connections", "Start the servers, correct the address, or open TCP to it.",
 			"%s in servers does not answer: %v.", server, err)}
@@ -68,7 +89,7 @@ func seedFinding(ctx context.Context, seed string) []Finding {
 	if _, _, err := net.SplitHostPort(seed); err != nil {
 		return nil // another form than host:port
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", seed)
+	conn, err := dial(ctx, seed)
 	switch {
 	case err == nil:
 		_ = conn.Close() // nothing was written

@@ -18,7 +18,7 @@ import (
 // Preflight tries the settings that depend on this machine, without disturbing a node that runs. It returns an error if
 // the start would fail. What depends on the user is only a warning, because a node often runs as another user.
 func Preflight(ctx context.Context, cfg config.Config) (warnings []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	if err := tryAddresses(ctx, cfg); err != nil {
 		return nil, err
