@@ -81,6 +81,7 @@ func (c *Cluster) startStateless(ctx context.Context) error {
 	c.refreshView()
 	<-c.firstView
 	c.spawn(c.pullLoop)
+	c.spawn(d.surveyLoop)
 	return nil
 }
 
