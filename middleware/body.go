@@ -82,6 +82,32 @@ func (q *Request) mediaType() string {
 	return strings.ToLower(kind)
 }
 
+// The media types of forms.
+const (
+	formType      = "application/x-www-form-urlencoded"
+	multipartType = "multipart/form-data"
+)
+
+// hasReadableType reports whether frameworks decode a body of this Content-Type as JSON, as a form, or not at all.
+// Under another type, the same bytes can hold other values: an XML decoder finds an element inside a JSON string.
+// Some frameworks choose their decoder by a prefix or a substring of the header, so they take application/xml+json
+// for XML.
+func (q *Request) hasReadableType() bool {
+	mediaType := q.mediaType()
+	if mediaType == multipartType { // its random boundary may contain any text
+		return true
+	}
+	if strings.Contains(strings.ToLower(q.Header.Get("Content-Type")), "xml") {
+		return false
+	}
+	switch mediaType {
+	case formType, "application/json", "text/plain", "application/octet-stream", "":
+		return true
+	}
+	resemblesForm := strings.HasPrefix(mediaType, formType) || strings.HasPrefix(mediaType, multipartType)
+	return strings.HasSuffix(mediaType, "+json") && !resemblesForm
+}
+
 // opaqueBody reports whether an application may decode the body to something other than the middleware sees.
 func (q *Request) opaqueBody() bool {
 	for _, coding := range q.Header.Values("Content-Encoding") {

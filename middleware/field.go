@@ -42,6 +42,10 @@ const defaultMaxBody = 64 << 10
 // body is larger than 64 KiB (see [Field.Within]), compressed, malformed, or neither JSON nor a form. So is JSON that
 // repeats an object or an array of the path. Forward auth and gRPC do not see the body, and reject every request that
 // needs it.
+//
+// The Content-Type must be that of a form, application/json, a +json type without "xml", text/plain,
+// application/octet-stream, or absent. Any other gets 400, because the application might choose another decoder, such
+// as XML, and find another value in the same bytes.
 func Body(path string) Field {
 	f := Field{name: path, body: true, maxBytes: defaultMaxBody}
 	if path != "" {
@@ -69,6 +73,7 @@ func (f Field) check() error {
 var (
 	errNoBody        = errors.New("the rate limiter does not receive the body")
 	errEncodedBody   = errors.New("the body is compressed or not UTF-8, or has several content types")
+	errBodyType      = errors.New("the Content-Type is not supported: send application/json or a form")
 	errMalformedBody = errors.New("the body is neither valid JSON nor a valid form")
 	errDeepBody      = errors.New("the body is nested too deeply")
 	errBadValue      = errors.New("its value is invalid")
@@ -159,12 +164,14 @@ func (f Field) findInBody(q *Request, l valueCost) (r fieldResult) {
 		return fieldResult{}
 	case q.opaqueBody():
 		return fieldResult{err: errEncodedBody}
+	case !q.hasReadableType():
+		return fieldResult{err: errBodyType}
 	}
 	switch mediaType := q.mediaType(); mediaType {
-	case "multipart/form-data":
+	case multipartType:
 		_, params, _ := mime.ParseMediaType(q.Header.Get("Content-Type"))
 		r = f.findInMultipart(data, params["boundary"], l)
-	case "application/x-www-form-urlencoded":
+	case formType:
 		r = f.findInPairs(string(data), l)
 	default:
 		return f.findInJSON(data, l).certainIf(strings.HasSuffix(mediaType, "json"))

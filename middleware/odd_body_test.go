@@ -44,3 +44,28 @@ func TestJSONThatIsSentAsSomethingElseIsNotCheap(t *testing.T) {
 		}
 	})
 }
+
+// To encoding/xml, which skips the text before the first element, this body names ada. A framework that chooses its
+// decoder by the Content-Type would check her password, while the limit counts another user.
+func TestABodyThatMayGetAnotherDecoderIsRejected(t *testing.T) {
+	const body = `{"user":"bob","x":"<a><User>ada</User></a>","y":"&user=ada&"}`
+	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
+		e := keyedBy(t, node, middleware.Body("user").Key())
+		for want, types := range map[string][]string{
+			"bob": {"", "Application/JSON; charset=utf-8", "application/vnd.api+json", "text/plain", "application/octet-stream"},
+			"400": {
+				"application/xml", "text/xml", "application/XML+json", "application/xmljson", "text/plain, text/xml",
+				"application/yaml", "application/x-msgpack", "text/json", "application/x-www-form-urlencoded+json",
+				"multipart/form-data+json",
+			},
+		} {
+			for _, contentType := range types {
+				charges(t, e, keyText, map[string]string{"POST /|Content-Type: " + contentType + "||" + body: want})
+			}
+		}
+		charges(t, e, keyText, map[string]string{
+			"POST /?user=bob|Content-Type: text/xml":                              "bob", // no body
+			"POST /|Content-Type: multipart/form-data; boundary=xml||--xml--\r\n": "?",
+		})
+	})
+}

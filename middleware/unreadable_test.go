@@ -68,7 +68,7 @@ func TestAnUnreadableBodyIsRejected(t *testing.T) {
 		post + "||" + nested:                          "too deeply",
 		post + `||{"n":{"n":1}}`:                      "value is invalid",
 		"POST /?n=1|" + asParts + "||n=1":             "valid form",
-		"POST /?n=1|Content-Type: text/xml||<n>1</n>": "valid JSON",
+		"POST /?n=1|Content-Type: text/xml||<n>1</n>": "Content-Type",
 	}
 	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
 		n := middleware.Body("n")
