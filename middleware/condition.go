@@ -100,8 +100,8 @@ func Method(methods ...string) Condition {
 // A rule that limits /login also counts /login/, //login, /LOGIN, /login;x and /login.json. A rule that exempts
 // /health exempts no such variant, and neither does Not(Path("/health")) in a rule that limits.
 //
-// Servers disagree about ".." and the encoded slash %2F. If the choice of rule depends on how these are read, the
-// request gets 400. To allow encoded slashes, list both forms: Path("/projects/*/export", "/projects/*/*/export").
+// Servers disagree about the encoded slash, so /a%2Fb/export counts both for the rule of /*/export and for that of
+// /a/b/export. They also disagree about "..". If the choice of rule depends on that, the request gets 400.
 func Path(patterns ...string) Condition {
 	t := newTerm(hasPath, userinput.CheckPath, patterns...)
 	return Condition{term: t, holds: func(q *Request) bool {

@@ -98,8 +98,7 @@ func (q *Request) keys(r *rule, takes []Taken) (_ []Taken, complete bool) {
 	return takes, true
 }
 
-var errAmbiguousPath = fmt.Errorf("%w: its path has an element .. or an encoded slash, "+
-	"so it is unclear which limit applies", ErrRequest)
+var errAmbiguousPath = fmt.Errorf("%w: its path has an element .., so it is unclear which limit applies", ErrRequest)
 
 // findAll returns the first match, and those of the variants after the first.
 func (q *Request) findAll(rules []*rule, first match) []match {
@@ -108,10 +107,11 @@ func (q *Request) findAll(rules []*rule, first match) []match {
 		all = append(all, q.find(rules, nil))
 	}
 	q.variants.choose(0)
-	// No legitimate client needs a path whose rule depends on .. or %2F.
-	suspect := q.variants.bit(normalize.KeepsDots) | q.variants.bit(normalize.KeepsEncoded)
+	// No legitimate client needs a path whose rule depends on "..". An encoded slash is different, because code
+	// hosts and package registries put names such as team%2Fshop into one element.
+	keepsDots := q.variants.bit(normalize.KeepsDots)
 	for i, m := range all {
-		plainVariant := i &^ suspect // the same variant, without these two assumptions
+		plainVariant := i &^ keepsDots // the same variant, without this assumption
 		if m.rule != all[plainVariant].rule {
 			for k := range all {
 				all[k].err = errAmbiguousPath

@@ -43,9 +43,9 @@ func TestAPathThatIsReadInTwoWays(t *testing.T) {
 			{"/search/%2e%2e/health", "search", false, 0},
 			{"/search//.././health", "search", false, 0},
 			{"/health%2f..%2fsearch%2fx", "search", false, 0}, // to http.FileServer
-			{"/search%2fx", "search", false, 0},
+			{"/search%2fx", "search", true, 1},
 			{"/search/..%2Fstatic/x", "search", false, 0},
-			{"/v1/a%2fb/export", "rest", false, 0},
+			{"/v1/a%2fb/export", "export", true, 1},
 			{"/tried/../health", "tried", true, 0}, // who is not limited either way
 			{"/tried/../search/x", "search", false, 0},
 			{"/free/../x", "rest", false, 0},
@@ -88,5 +88,23 @@ func TestAPathThatIsReadInTwoWays(t *testing.T) {
 			}
 		}
 		expect.Equal(t, "status", serve(e.Middleware(hello), request("GET", "/search/../health", someone)), 400)
+	})
+}
+
+// Code hosts and package registries put a name such as team/shop into one element of the path.
+func TestAnEncodedSlashIsChargedBothWays(t *testing.T) {
+	inBubble(t, perDay(1000, "archive", "rest"), func(t *testing.T, node *jatah.Node) {
+		e := ruleSetOf(t, node, middleware.Rule{When: []middleware.Condition{middleware.Path("/static/*")}},
+			ruleFor("archive", middleware.Path("/repos/*/archive")), ruleFor("rest"))
+		charges(t, e, limitName, map[string]string{
+			"GET /repos/17/archive":                 "archive",
+			"GET /repos/team%2Fshop/archive":        "archive, rest",
+			"GET /repos/firm%2fteam%2Fshop/archive": "archive, rest",
+			"GET /repos/team%2Fshop^/archive":       "archive, rest",
+			"GET /repos/17%2Farchive":               "archive, rest",
+			"GET /repos/team%2Fshop":                "rest",
+			"GET /static%2Fa":                       "rest",
+			"GET /repos/..%2Fstatic/archive":        "400",
+		})
 	})
 }

@@ -16,7 +16,7 @@ type Ambiguity string
 // These ambiguities change the path itself.
 const (
 	KeepsDots        Ambiguity = "keeps .."        // chi and gin do not clean paths
-	KeepsEncoded     Ambiguity = "keeps %2F"       // to http.ServeMux it is part of an element
+	keepsEncoded     Ambiguity = "keeps %2F"       // to http.ServeMux it is part of an element
 	backslashIsSlash Ambiguity = "turns backslash" // IIS, and the URL parser of JavaScript
 	readsHost        Ambiguity = "reads //host"    // the same parser takes //x/login for /login
 	dropsParameters  Ambiguity = "drops ;x"        // Java servers
@@ -49,7 +49,11 @@ func RawPath(u *url.URL) string {
 	if u.RawPath == "" {
 		return ""
 	}
-	return u.EscapedPath() // ignores RawPath if Path was changed
+	// EscapedPath would lose the %2F of a path that also has an unescaped character such as ^. Routers do not.
+	if p, err := url.PathUnescape(u.RawPath); err != nil || p != u.Path {
+		return "" // Path was changed
+	}
+	return u.RawPath
 }
 
 // doubleEscape escapes an encoded slash again, so that it survives unescaping.
@@ -60,7 +64,7 @@ var doubleEscape = strings.NewReplacer("%2F", "%252F", "%2f", "%252F")
 // the path also has "..", so that an exemption for /health does not cover //health.
 func Path(p, raw string, literal bool, assumes func(Ambiguity) bool) string {
 	encodedSlash := strings.Contains(raw, "%2F") || strings.Contains(raw, "%2f")
-	if encodedSlash && assumes(KeepsEncoded) {
+	if encodedSlash && assumes(keepsEncoded) {
 		p, _ = url.PathUnescape(doubleEscape.Replace(raw)) // raw is valid
 	}
 	if strings.Contains(p, `\`) && assumes(backslashIsSlash) {
