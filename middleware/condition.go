@@ -49,18 +49,32 @@ func HasHeader(name string) Condition {
 
 // HeaderIs matches if a line of the header equals value. Unless the match exempts the request, it also ignores case,
 // and the port and a final dot of a host.
+//
+// A * in value matches any text, as in "*.shop.example" or "*Bot*". [New] rejects it in a rule without limits and under
+// [Not], because a client could then get past a limit by adding text to a header.
 func HeaderIs(name, value string) Condition {
 	name = http.CanonicalHeaderKey(name)
 	plain := normalizeHeader(name, value)
 	t := newTerm(hasHeader, userinput.CheckHeader, name)
 	t.equals = &value
+	variant := ambiguity("variant of " + name)
+	hasWildcard, foldedPattern := t.hasWildcard(), normalize.Fold(plain)
 	return Condition{term: t, holds: func(q *Request) bool {
 		holds := q.anyLine(name, func(line string) bool {
 			if line == value {
 				return true
 			}
-			similar := !q.exempting && normalize.Same(plain, normalizeHeader(name, line))
-			return similar && q.assumes(ambiguity("variant of "+name))
+			if q.exempting {
+				return false
+			}
+			if !hasWildcard {
+				return normalize.Same(plain, normalizeHeader(name, line)) && q.assumes(variant)
+			}
+			// The normalized line must match in any case, or the host other.example:.shop.example would.
+			if !matchesWildcard(foldedPattern, q.fold(normalizeHeader(name, line))) {
+				return false
+			}
+			return matchesWildcard(value, line) || q.assumes(variant)
 		})
 		if holds && name == preflightHeader {
 			q.freePreflight = false

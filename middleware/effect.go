@@ -55,6 +55,10 @@ func (rs *RuleSet) checkEffect(r *rule) error {
 	if len(r.Limits) == 0 && (r.DryRun || r.SoftLimit > 0 || r.Response != nil) {
 		return errors.New("it has no limits, so it exempts requests: add Limits, or remove DryRun, SoftLimit and Response")
 	}
+	if len(r.Limits) == 0 && slices.ContainsFunc(r.needs, term.hasWildcard) {
+		return errors.New("it exempts by a * in a header's value, so a client could exempt itself by adding text to " +
+			"that header: list the exact values, or give the rule a limit")
+	}
 	for _, t := range r.needs {
 		if err := t.check(); err != nil {
 			return err

@@ -51,7 +51,8 @@ type Request struct {
 	aliases       []string // the names of headers that have an underscore or a dot
 	addressKey    string   // see byIP
 	fields        []*keyField
-	bytes         int // see size
+	foldedLines   map[string]string // see fold
+	bytes         int               // see size
 }
 
 // RequestOf describes a request of a net/http server.

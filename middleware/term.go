@@ -13,7 +13,7 @@ import (
 type term struct {
 	kind     termKind
 	values   []string     // paths, methods, or the name of a header, cookie or parameter; one of them must match
-	equals   *string      // the value that a header must have; nil: any
+	equals   *string      // the value that a header must have, in which * is any text; nil: any
 	networks web.Networks // of hasAddress
 	terms    []term       // the operands of isNot and isAny
 	err      error        // why the constructor's arguments are invalid
@@ -54,6 +54,10 @@ func (t term) check() error {
 	if isList && t.err == nil && len(t.values)+len(t.networks)+len(t.terms) == 0 {
 		return errors.New("a call of Path, Method, Address or Any has no arguments, so it matches nothing: add some")
 	}
+	if t.kind == isNot && t.hasWildcard() {
+		return errors.New("it has a * in a header's value under Not (not), so a client could skip the rule by adding " +
+			"text to that header: list the exact values")
+	}
 	err := t.err
 	for _, inner := range t.terms {
 		err = cmp.Or(err, inner.check())
@@ -81,7 +85,7 @@ func (t term) implies(u term) bool {
 		return u.terms[0].implies(t.terms[0])
 	case t.kind == hasAddress:
 		return every(t.networks, u.networks.Covers)
-	case u.equals != nil && (t.equals == nil || *t.equals != *u.equals):
+	case u.equals != nil && (t.equals == nil || !matchesWildcard(*u.equals, *t.equals)):
 		return false
 	}
 	literal := &Request{exempting: true}

@@ -68,7 +68,7 @@ type EdgeMatch struct {
 	Path []string `yaml:"path,single,nonempty" format:"path"`
 	// Methods, in capitals. GET includes HEAD.
 	Method []string `yaml:"method,single,nonempty" format:"method"`
-	// Headers that must be present: NAME, or NAME=VALUE.
+	// Headers that must be present: NAME, or NAME=VALUE. A * in VALUE matches any text, but cannot exempt a request.
 	Header []string `yaml:"header,single,nonempty" format:"header_match"`
 	// Cookies that must be present.
 	Cookie []string `yaml:"cookie,single,nonempty" format:"cookie"`
