@@ -83,7 +83,8 @@ func (q *Request) formatClient() string {
 }
 
 // ByHeader is the value of a header, such as an API key. A client can invent values to get new keys, so also apply a
-// limit [ByIP], unless the value has been verified before.
+// limit [ByIP], unless the value has been verified before. A request without the header skips the whole rule, including
+// that limit, so a [RuleSet] also needs a later rule that counts only ByIP.
 //
 // Case matters, except in a host and in the scheme of Authorization. A host loses its port and its final dot. A request
 // with two different values counts for both. With more it gets 400.

@@ -1,9 +1,12 @@
 package middleware_test
 
 import (
+	"fmt"
+	"net/http"
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -40,4 +43,20 @@ func TestStrangersShareNoKey(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The rules reference and ByHeader advise a limit by address in the same rule, and again in a later one.
+func TestTwoRulesHoldAClientThatInventsOrOmitsItsKey(t *testing.T) {
+	parts := []middleware.KeyPart{middleware.ByHeader("Key"), middleware.ByCookie("key"), middleware.ByQuery("key")}
+	for _, part := range parts {
+		inBubble(t, perDay(5, "api", "address"), func(t *testing.T, node *jatah.Node) {
+			address := by("address", middleware.ByIP)
+			h := ruleSetOf(t, node, ruleOf(by("api", part), address), ruleOf(address)).Middleware(hello)
+			got := served(h, 30, func(i int) *http.Request {
+				invented := fmt.Sprintf("GET /?key=%d|Key: %d|Cookie: key=%d", i, i, i)
+				return parseRequest([]string{invented, "GET /", "GET /?key=|Key: |Cookie: key="}[i%3])
+			})
+			expect.Equal(t, "served", got, 5)
+		})
+	}
 }
