@@ -363,7 +363,7 @@ func TestRulesAreCounted(t *testing.T) {
 		const want = `{"rules":[` +
 			`{"rule":"trial","admitted":3,"denied":0,"would_deny":2,"unavailable":0,"bad_requests":0,"soft":0,` +
 			`"banned":0},` +
-			`{"rule":"address","admitted":3,"denied":5,"would_deny":0,"unavailable":0,"bad_requests":0,"soft":0,` +
+			`{"rule":"address","admitted":3,"denied":8,"would_deny":0,"unavailable":0,"bad_requests":0,"soft":0,` +
 			`"banned":0}]}`
 		wantJSON(t, "the counters", a.call("GET", "/v1/rules", ""), 200, want)
 	})

@@ -28,7 +28,7 @@ type ruleBody struct {
 	Rule        string `json:"rule"`
 	Admitted    uint64 `json:"admitted"`
 	Denied      uint64 `json:"denied"`
-	WouldDeny   uint64 `json:"would_deny"` // admitted in dry run only
+	WouldDeny   uint64 `json:"would_deny"` // a rule in dry run would have denied them
 	Unavailable uint64 `json:"unavailable"`
 	BadRequests uint64 `json:"bad_requests"`
 	Soft        uint64 `json:"soft"`

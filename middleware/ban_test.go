@@ -103,7 +103,7 @@ func TestWhatMakesABan(t *testing.T) {
 			{Name: "open", Ban: &middleware.Ban{After: 1}, Limits: []middleware.RuleLimit{open}},
 			{Name: "dry", Ban: &middleware.Ban{After: 1}, Limits: []middleware.RuleLimit{dry}},
 			{Name: "bad", Ban: &middleware.Ban{After: 1}, Limits: []middleware.RuleLimit{bad}},
-			{Name: "dry rule", Ban: &middleware.Ban{After: 1}, DryRun: true, Limits: []middleware.RuleLimit{all}},
+			{Name: "dry rule", Ban: &middleware.Ban{After: 1}, DryRun: true, Limits: []middleware.RuleLimit{forAll("1/h")}},
 		}
 		for i := range rules {
 			rules[i].When = []middleware.Condition{middleware.HeaderIs("Rule", rules[i].Name)}
@@ -128,11 +128,12 @@ func TestWhatMakesABan(t *testing.T) {
 		if ask("dry", ""); !ask("dry", "").OK || len(e.Bans("dry", 0)) > 0 {
 			t.Error("a limit in dry run bans")
 		}
+		ask("dry rule", "") // its only token
 		for range 2 {
 			wantVerdict(t, "a bad request", ask("bad", "?rows=x"), verdict{Err: middleware.ErrRequest})
-			wantVerdict(t, "a rule in dry run", ask("dry rule", ""),
-				verdict{OK: true, Banned: true, WouldDeny: true, Violated: "all", RetryAfter: time.Hour})
+			wantVerdict(t, "a rule in dry run", ask("dry rule", ""), verdict{OK: true, WouldDeny: true})
 		}
+		expect.Equal(t, "banned in dry run", e.Stats()[5].Banned, 2)
 	})
 }
 

@@ -11,7 +11,7 @@
 // You need a [RuleSet] if the server is behind a proxy, if different requests have different limits, or for plans,
 // computed costs, bans and custom responses. A [Rule] has conditions and a list of limits, each with a key and a cost.
 // The first rule whose conditions hold and whose key parts are all present decides. A rule without limits exempts the
-// request, and requests that match no rule are allowed.
+// request, and requests that match no rule are allowed. A rule in dry run only counts, and the search goes on.
 //
 // To use your own function in a rule, wrap it in [ConditionFunc], [KeyPartFunc], [CostFunc] or [SourceFunc].
 //

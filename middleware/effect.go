@@ -87,12 +87,12 @@ func (r *rule) requires(u term) bool {
 // excludes reports whether the rule matches no request that meets t.
 func (r *rule) excludes(t term) bool { return slices.ContainsFunc(r.needs, t.excludes) }
 
-// warnIfShadowed warns if one of the rules so far matches all requests of r. Request.Only can still select r.
+// warnIfShadowed warns if an enforced rule so far matches all requests of r. Request.Only can still select r.
 func (rs *RuleSet) warnIfShadowed(r *rule) {
 	forPreflights := slices.ContainsFunc(r.needs, func(t term) bool {
 		return slices.Contains(t.values, http.MethodOptions) || slices.Contains(t.values, preflightHeader)
 	})
-	for _, earlier := range rs.rules {
+	for _, earlier := range rs.enforced {
 		skipsPreflights := len(earlier.Limits) > 0
 		if every(earlier.needs, r.requires) && !(forPreflights && skipsPreflights) {
 			rs.log.Warn("an earlier rule matches all requests of this rule, and only the first match decides: "+

@@ -102,6 +102,8 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 			{"WARN.*several sources", accounts(by(m.ByAccount), by(m.ByHeader("Key")))},
 			{"WARN.*anonymous", rules(when(m.Anonymous()))},
 			{shadowed, rules(when(), when(own))},
+			{shadowed, rules(when(), inDryRun(ruleFor("fast")))},
+			{"", rules(inDryRun(ruleFor("fast")), when())},
 			{shadowed, rules(m.Rule{When: []m.Condition{m.Path("/api/*")}}, when(m.Path("/api/login"), m.Method("POST")))},
 			{shadowed, accounts(when(m.Authenticated()), by(m.ByAccount))},
 			{shadowed, rules(by(m.ByHeader("Key")), when(m.HeaderIs("key", "x")))},

@@ -15,14 +15,17 @@ type match struct {
 	err   error   // why the rule cannot count the request; it wraps ErrRequest
 }
 
-// match finds the request's rule and keys.
-func (v *Verdict) match(rules []*rule) {
-	q := v.work.request
+// match finds the request's rule and keys. buf is memory for its takes.
+func (q *Request) match(rules []*rule, buf []Taken) match {
 	q.variants = variants{}
-	m := q.find(rules, v.work.inline[:0])
+	m := q.find(rules, buf)
 	if len(q.variants.ambiguities) > 0 {
 		m = q.strictest(q.findAll(rules, m))
 	}
+	return m
+}
+
+func (v *Verdict) setMatch(m match) {
 	if m.rule == nil {
 		return
 	}
@@ -49,9 +52,7 @@ func (q *Request) find(rules []*rule, buf []Taken) match {
 			continue
 		}
 		if q.freePreflight {
-			if r.strictness() > q.skippedRule.strictness() {
-				q.skippedRule = r
-			}
+			q.skippedRule = cmp.Or(q.skippedRule, r)
 			continue
 		}
 		if q.Account != "" && q.keyHasAddress && !q.keyHasAccount {
@@ -62,9 +63,8 @@ func (q *Request) find(rules []*rule, buf []Taken) match {
 	return match{}
 }
 
-// conditionsHold reports whether the rule's conditions hold. An unreadable condition holds only for an enforcing rule,
-// and err is then the reason to reject the request. An unreadable request must not earn an exemption, nor end at a rule
-// in dry run, because it would then escape the rules that follow.
+// conditionsHold reports whether the rule's conditions hold. An unreadable condition holds only for a rule with limits,
+// and err is then the reason to reject the request. An unreadable request must not earn an exemption.
 func (q *Request) conditionsHold(r *rule) (ok bool, err error) {
 	q.exempting = len(r.Limits) == 0
 	defer func() { q.exempting = false }()
@@ -72,7 +72,7 @@ func (q *Request) conditionsHold(r *rule) (ok bool, err error) {
 		q.readErr = nil
 		holds := r.When[i].holds(q)
 		if q.readErr != nil {
-			holds = r.strictness() == enforces
+			holds = len(r.Limits) > 0
 			err = q.readErr
 		}
 		if !holds {
@@ -89,7 +89,7 @@ func (q *Request) keys(r *rule, takes []Taken) (_ []Taken, complete bool) {
 	q.readErr = nil
 	for i := range r.Limits {
 		key, ok := keyOf(q, r.Limits[i].Key)
-		mustReject := q.readErr != nil && r.strictness() == enforces
+		mustReject := q.readErr != nil
 		if !ok && !mustReject {
 			return nil, false
 		}
@@ -125,12 +125,11 @@ func (q *Request) findAll(rules []*rule, first match) []match {
 // strictest joins the matches of all variants. The request counts for all of them, so that a client can neither escape
 // a rule nor choose a more generous one.
 func (q *Request) strictest(all []match) match {
-	top := slices.MaxFunc(all, func(a, b match) int { return a.rule.strictness() - b.rule.strictness() })
-	level := top.rule.strictness()
-	if level == exempts {
-		return match{rule: top.rule}
+	first := all[0]
+	all = slices.DeleteFunc(all, func(m match) bool { return m.rule == nil || len(m.rule.Limits) == 0 })
+	if len(all) == 0 { // every variant is exempt
+		return match{rule: first.rule}
 	}
-	all = slices.DeleteFunc(all, func(m match) bool { return m.rule.strictness() < level })
 	if len(all) == 1 {
 		return all[0]
 	}

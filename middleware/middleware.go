@@ -95,7 +95,7 @@ func newAdmission(v *Verdict, r *http.Request) *admission {
 	a.verdict = *v
 	a.verdict.work = nil
 	a.verdict.Takes = append(a.takes[:0], v.Takes...)
-	a.verdict.Violated = append([]string{}, v.Violated...) // a rule in dry run may have some
+	a.verdict.Violated = []string{} // the original points into the workspace
 	a.ctx = verdictContext{r.Context(), &a.verdict}
 	a.request = *r.WithContext(&a.ctx)
 	return a

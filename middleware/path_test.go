@@ -29,7 +29,7 @@ func TestAPathThatIsReadInTwoWays(t *testing.T) {
 				Name:   "tried",
 				When:   []middleware.Condition{middleware.Path("/tried/*")},
 				DryRun: true,
-				Limits: use("login"),
+				Limits: use("1000/d"),
 			},
 			{Name: "rest", When: []middleware.Condition{middleware.Not(middleware.Path("/free/*"))}, Limits: use("rest")},
 		}})
@@ -46,7 +46,7 @@ func TestAPathThatIsReadInTwoWays(t *testing.T) {
 			{"/search%2fx", "search", true, 1},
 			{"/search/..%2Fstatic/x", "search", false, 0},
 			{"/v1/a%2fb/export", "export", true, 1},
-			{"/tried/../health", "tried", true, 0}, // who is not limited either way
+			{"/tried/../health", "rest", false, 0}, // as without the rule in dry run
 			{"/tried/../search/x", "search", false, 0},
 			{"/free/../x", "rest", false, 0},
 			{"/static/../health", "health", true, 0},

@@ -46,9 +46,6 @@ func (b *preflightBuckets) take(address string, now int64) time.Duration {
 // limitPreflight denies a preflight that a rule has skipped, if its address sends too many. The denial counts in the
 // statistics of that rule, but involves none of its limits, so it gets the default response.
 func (v *Verdict) limitPreflight(skipped *rule) {
-	if skipped.DryRun {
-		return
-	}
 	rs := v.set
 	if wait := rs.preflights.take(rs.client.Key(v.work.request.Client()), rs.now()); wait > 0 {
 		limitless := &rule{response: new(Response), counts: skipped.counts}

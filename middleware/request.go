@@ -36,7 +36,7 @@ type Request struct {
 	keyHasAccount bool  // the current rule's keys contain the account
 	keyHasAddress bool  // they contain the address
 	freePreflight bool  // the request is a preflight, and the rule being tried does not count it
-	skippedRule   *rule // the strictest rule that was skipped for that reason, or nil
+	skippedRule   *rule // the first rule that was skipped for that reason, or nil
 	body          *bodyPeek
 
 	variants  variants

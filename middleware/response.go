@@ -77,13 +77,9 @@ func decided(d *jatah.Decision) bool {
 	return consulted && d.Err == nil
 }
 
-// render builds the values of the rate limit headers. A rule in dry run sends none, because clients that obey the
-// headers would slow down for a limit that is not enforced.
+// render builds the values of the rate limit headers.
 func (v *Verdict) render(s *scratch, length int, wait time.Duration) *render.Values {
 	s.set.Begin(length, wait)
-	if v.rule.DryRun {
-		return s.set.Values()
-	}
 	o := v.rule.response.fields()
 	items := s.items[:0]
 	var one *Taken
@@ -116,7 +112,7 @@ func (v *Verdict) SetHeaders(head http.Header) {
 	if v.softLimits != "" && !v.rule.response.hidesLimits() {
 		head[SoftHeader] = []string{v.softLimits}
 	}
-	if len(v.Takes) == 0 || v.rule.DryRun {
+	if len(v.Takes) == 0 {
 		return
 	}
 	wait := time.Duration(0)

@@ -107,7 +107,7 @@ func TestHeadersOnlyWhereARuleApplies(t *testing.T) {
 			{When: []middleware.Condition{middleware.Path("/exempt")}},
 			{
 				When:   []middleware.Condition{middleware.Path("/dry")},
-				Limits: []middleware.RuleLimit{forAll("api")},
+				Limits: []middleware.RuleLimit{forAll("5/min")},
 				DryRun: true,
 			},
 			{When: []middleware.Condition{middleware.Path("/api", "/quiet")}, Limits: []middleware.RuleLimit{forAll("api")}},

@@ -19,7 +19,9 @@ type Rule struct {
 	When []Condition
 	// Limits are charged atomically: all of them, or none. A rule without limits exempts the request.
 	Limits []RuleLimit
-	// DryRun admits every request, and counts those that the rule would have denied.
+	// DryRun only counts the requests that the rule would deny. The search goes on, so each request gets the answer
+	// that it would get without this rule. The rule really takes tokens, and its keys take memory. [New] therefore
+	// rejects it if it shares a limit or a parent with an enforcing rule.
 	DryRun bool
 	// Ban optionally bans keys that keep sending requests after they were denied.
 	Ban *Ban
@@ -200,21 +202,4 @@ func (r *rule) withUnit(i int, permits bool) *rule {
 	*from = slices.DeleteFunc(slices.Clone(*from), func(other int) bool { return other == i })
 	*to = append(slices.Clone(*to), i)
 	return &changed
-}
-
-// The levels of strictness, in ascending order.
-const (
-	exempts = iota // also if no rule matches
-	observes
-	enforces
-)
-
-func (r *rule) strictness() int {
-	switch {
-	case r == nil || len(r.Limits) == 0:
-		return exempts
-	case r.DryRun:
-		return observes
-	}
-	return enforces
 }

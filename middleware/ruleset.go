@@ -43,7 +43,7 @@ type Config struct {
 	Before *RuleSet
 	// Decided is an optional hook for tracing. It gets every verdict of a rule before the verdict takes effect. began
 	// is the start of the decision. The hook runs concurrently, on each request's goroutine. It must not keep or change
-	// the verdict.
+	// the verdict. Each matching rule in dry run has a verdict of its own, which only this hook gets.
 	Decided func(ctx context.Context, began time.Time, v *Verdict)
 	// LogDenials logs denied keys, escaped and shortened. It writes at most one line a second for each limit.
 	LogDenials bool
@@ -60,6 +60,9 @@ type RuleSet struct {
 	log     *slog.Logger
 	denials *render.DenialLog // nil: denials are not logged
 	start   time.Time         // the epoch for times of bans and preflights
+
+	enforced []*rule // the rules that are not in dry run
+	dryRuns  []dryRun
 
 	bans       *banTable
 	preflights *preflightBuckets
@@ -133,7 +136,10 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 		rs.hasSoftLimit = rs.hasSoftLimit || c.SoftLimit > 0
 		rs.warnIfShadowed(c)
 		rs.warnIfPlansDiffer(c)
-		rs.rules = append(rs.rules, c)
+		rs.add(c)
+	}
+	if err := rs.checkDryRuns(); err != nil {
+		return nil, err
 	}
 	if n != nil { // the function Limit separates its two keys itself
 		rs.separateKeys()
@@ -142,6 +148,16 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 		rs.log.Warn("no rule has a limit, so every request passes")
 	}
 	return rs, nil
+}
+
+// add appends a rule.
+func (rs *RuleSet) add(r *rule) {
+	rs.rules = append(rs.rules, r)
+	if r.DryRun {
+		rs.dryRuns = append(rs.dryRuns, dryRun{rule: r, search: append(slices.Clone(rs.enforced), r)})
+	} else {
+		rs.enforced = append(rs.enforced, r)
+	}
 }
 
 // Config returns the configuration with its defaults: Client and Logger are set, and every rule has a name. Do not

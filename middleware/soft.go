@@ -38,8 +38,7 @@ func withSoft(header http.Header, limits string) http.Header {
 	return header
 }
 
-// checkSoftLimit records the limits that have reached the soft limit. A rule in dry run sets no header, because the
-// application would act on it.
+// checkSoftLimit records the limits that have reached the soft limit.
 func (v *Verdict) checkSoftLimit() {
 	if !v.set.hasSoftLimit {
 		return
@@ -56,9 +55,7 @@ func (v *Verdict) checkSoftLimit() {
 	}
 	v.Soft = true
 	v.rule.counts.soft.Add(1)
-	if !v.rule.DryRun {
-		v.softLimits = strings.Join(reached, ", ")
-	}
+	v.softLimits = strings.Join(reached, ", ")
 }
 
 // hasUsed reports whether the key has used at least that fraction of an enforced limit.

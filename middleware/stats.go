@@ -8,11 +8,11 @@ import (
 // RuleStats holds the counters of one rule. They continue after a reload that sets Config.Before.
 type RuleStats struct {
 	Rule        string
-	Admitted    uint64 // includes requests admitted by a dry run or FailOpen
+	Admitted    uint64 // includes requests admitted by FailOpen, and all that a rule in dry run has matched
 	Denied      uint64
-	WouldDeny   uint64 // admitted in dry run only
+	WouldDeny   uint64 // a rule in dry run would have denied them
 	Unavailable uint64 // the node could not decide: denied, or admitted with Config.FailOpen
-	BadRequests uint64 // rejected with 400
+	BadRequests uint64 // rejected with 400, also in dry run
 	Soft        uint64 // admitted above the soft limit, also in dry run
 	Banned      uint64 // denied by a Ban, also in dry run
 }

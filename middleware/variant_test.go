@@ -371,13 +371,15 @@ func TestTheVariantsOfARequestAreBounded(t *testing.T) {
 		count := middleware.ConditionFunc(func(*middleware.Request) bool { calls++; return true })
 		tried := ruleFor("tried", middleware.Method("PUT"))
 		tried.DryRun = true
-		e := ruleSetOf(t, node, tried, ruleFor("login", count, middleware.Path("/a/login")))
+		login := middleware.Path("/a/login")
+		e := ruleSetOf(t, node, tried, ruleFor("login", count, middleware.Not(middleware.Method("PUT")), login))
 		charges(t, e, limitName, map[string]string{"post //h/a%5CLOGIN.json;x?_method=get": "400"})
 		if calls > 32 {
 			t.Errorf("%d variants were tried", calls)
 		}
 		// A rule in dry run does not capture a request that it cannot read.
-		charges(t, e, limitName, map[string]string{"GET /a/login?_method=PUT,GET": "login", "PUT /": "tried"})
+		e = ruleSetOf(t, node, tried, ruleFor("login", login))
+		charges(t, e, limitName, map[string]string{"GET /a/login?_method=PUT,GET": "login", "PUT /": ""})
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 type Verdict struct {
 	// OK is true if the request may be served.
 	OK bool
-	// WouldDeny is true if the request passes only because the rule is in dry run.
+	// WouldDeny is true if a rule in dry run would have denied the request. No other field depends on such a rule.
 	WouldDeny bool
 	// Soft is true if a limit has reached Rule.SoftLimit.
 	Soft bool
@@ -53,6 +53,7 @@ type workspace struct {
 	began    time.Time     // set if the rule needs the response
 	skipped  error         // why Config.FailOpen has skipped a limit
 	reported Outcome       // set by ReportResponse
+	dryRuns  []*Verdict    // those that are settled with this verdict
 	inline   [2]Taken      // memory for Takes, enough for most rules
 	names    [2]string     // memory for Violated
 }
@@ -132,6 +133,9 @@ func (v *Verdict) Settle(ctx context.Context, o Outcome) {
 	v.settled = true
 	v.releasePermits()
 	v.settleCosts(o, ctx.Err() != nil)
+	if v.work != nil {
+		settleAll(ctx, v.work.dryRuns, o)
+	}
 }
 
 type contextKey struct{}

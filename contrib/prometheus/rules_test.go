@@ -34,7 +34,7 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 			{
 				Name:   "rest",
 				DryRun: true,
-				Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.Constant("all")}}},
+				Limits: []middleware.RuleLimit{{Limit: "3/h", Key: []middleware.KeyPart{middleware.Constant("all")}}},
 			},
 		}})
 		if err != nil {

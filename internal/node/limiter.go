@@ -45,6 +45,9 @@ func (l *Limiter) LimitFor(key string) *KeyLimit { return l.Handle().LimitFor(ke
 // For returns the Limiter that applies to a key: that of its override, or else l.
 func (l *Limiter) For(key string) *Limiter { return (*Limiter)(l.Handle().For(key)) }
 
+// Parent returns the Limiter of the limit's parent, or nil.
+func (l *Limiter) Parent() *Limiter { return (*Limiter)(l.Handle().Parent()) }
+
 // Defined reports whether the limit's name has a definition at the moment.
 func (l *Limiter) Defined() bool { return l.Handle().Err() == nil }
 

@@ -52,7 +52,7 @@ type EdgeRule struct {
 	Limits []EdgeLimit `yaml:"limits,nonempty" noun:"a limit" want:"a list, as in [{limit: api, key: [address]}]"`
 	// Exempts matching requests. It replaces limits.
 	Exempt bool `yaml:"exempt"`
-	// Admits every request, and counts those that would have been denied.
+	// Only counts the requests that the rule would deny, and lets the later rules decide. It needs limits of its own.
 	DryRun bool `yaml:"dry_run"`
 	// The fraction of a limit from which the application gets the header Jatah-Soft.
 	SoftLimit float64 `yaml:"soft_limit" want:"a fraction of the limit, such as 0.8"`

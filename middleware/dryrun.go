@@ -1,0 +1,100 @@
+package middleware
+
+import (
+	"context"
+	"fmt"
+	"slices"
+)
+
+// A dryRun is a rule in dry run. It has a search and a verdict of its own, so that it cannot change an answer. In a
+// common search, even its conditions could, by adding variants until the request is too ambiguous.
+type dryRun struct {
+	rule   *rule
+	search []*rule // the enforced rules before it, which keep their requests, and then the rule itself
+}
+
+// noRule carries the verdict to the handler of a request that only rules in dry run have matched.
+var noRule = &rule{response: new(Response)}
+
+// decideWithDryRuns counts the request for the rules in dry run, and then decides it. In the other order, the request
+// would hold its enforced permits while a dry run waits for an owner or for the body.
+func (rs *RuleSet) decideWithDryRuns(ctx context.Context, v *Verdict, work *workspace, q *Request) {
+	var verdicts []*Verdict
+	outcome := Outcome{Failed: true} // if a function of the application panics
+	defer func() { settleAll(ctx, verdicts, outcome) }()
+	for _, d := range rs.dryRuns {
+		if m := d.match(q); m.rule != nil {
+			own := new(Verdict)
+			own.reset(rs, new(workspace), q)
+			own.setMatch(m)
+			verdicts = append(verdicts, own)
+			rs.apply(ctx, own)
+		}
+	}
+	rs.enforce(ctx, v, work, q)
+	v.WouldDeny = slices.ContainsFunc(verdicts, func(own *Verdict) bool { return own.WouldDeny })
+	if !v.OK { // callers do not settle a denial
+		outcome = Outcome{Status: v.status()}
+		return
+	}
+	if v.rule == nil && len(verdicts) > 0 {
+		v.rule = noRule
+	}
+	if slices.ContainsFunc(verdicts, (*Verdict).needsReceipts) {
+		observing := *v.rule
+		observing.needsResponse = true // so the middleware keeps the workspace until the request ends
+		v.rule = &observing
+		work.dryRuns = verdicts
+	}
+	verdicts = nil
+}
+
+// match returns what the rule would be charged if it were enforced.
+func (d dryRun) match(q *Request) match {
+	q.variants = variants{}
+	all := []match{q.find(d.search, nil)}
+	if len(q.variants.ambiguities) > 0 {
+		all = q.findAll(d.search, all[0])
+	}
+	q.skippedRule = nil // only enforced rules limit preflights
+	all = slices.DeleteFunc(all, func(m match) bool { return m.rule != d.rule })
+	if len(all) == 0 {
+		return match{}
+	}
+	return q.strictest(all)
+}
+
+func settleAll(ctx context.Context, verdicts []*Verdict, o Outcome) {
+	for _, v := range verdicts {
+		v.Settle(ctx, o)
+	}
+}
+
+// checkDryRuns rejects a rule in dry run that would spend the tokens of an enforcing rule.
+func (rs *RuleSet) checkDryRuns() error {
+	enforcedBy := map[string]*rule{}
+	for _, r := range rs.enforced {
+		for _, limit := range r.chargedLimits() {
+			enforcedBy[limit] = r
+		}
+	}
+	for _, d := range rs.dryRuns {
+		for _, limit := range d.rule.chargedLimits() {
+			if other := enforcedBy[limit]; other != nil {
+				return fmt.Errorf("%w: rule %q is in dry run, but would use up the limit %q, which rule %q enforces: "+
+					"give it a limit of its own, without a shared parent", ErrConfig, d.rule.Name, limit, other.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// chargedLimits returns the names of the rule's limits and of all their parents.
+func (r *rule) chargedLimits() (names []string) {
+	for _, l := range r.limiters {
+		for limit := l; limit != nil; limit = limit.Parent() {
+			names = append(names, limit.Limit().Name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,119 @@
+package middleware_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"testing"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	m "github.com/jatah-io/jatah/middleware"
+)
+
+func inDryRun(r m.Rule) m.Rule {
+	r.DryRun = true
+	return r
+}
+
+func TestARuleInDryRunChangesNoAnswer(t *testing.T) {
+	requests := []string{
+		"GET /search", "GET /SEARCH", "GET /search/../x", "GET /x/../search", "GET /|Free: 1", "GET /|X_Key: 1",
+		"GET /|X-Key: 1|X-Key: 2", "post //h/a%5CLOGIN.json;x?_method=get", "POST /|" + asJSON + `||{"user":"ada"}`,
+		"POST /||broken", "OPTIONS /search|Origin: https://a.example|Access-Control-Request-Method: GET|Free: 1",
+	}
+	echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		v := m.FromContext(r.Context())
+		fmt.Fprint(w, v != nil && v.Soft, r.Header)
+		_, _ = io.Copy(w, r.Body)
+	})
+	answers := func(first ...m.Rule) (all []string) {
+		inBubble(t, append(perDay(20, "site"), perDay(2, "trial")...), func(t *testing.T, node *jatah.Node) {
+			h := ruleSetOf(t, node, append(first, ruleFor("site", m.Not(m.HasHeader("Free"))))...).Middleware(echo)
+			for i := range 4 * len(requests) {
+				text := requests[i%len(requests)]
+				w := record(h, parseRequest(text))
+				all = append(all, fmt.Sprintln(text, w.Code, w.Header(), w.Body))
+			}
+		})
+		return all
+	}
+	want := answers()
+	for name, trial := range map[string]m.Rule{
+		"path":     ruleFor("trial", m.Path("/search")),
+		"variants": ruleFor("trial", m.Any(m.Method("PUT"), m.Path("/a/login"))),
+		"header":   ruleOf(by("trial", m.ByHeader("X-Key"))),
+		"body":     ruleOf(by("trial", m.Body("user").Key())),
+		"ban":      {Limits: []m.RuleLimit{forAll("trial")}, Ban: &m.Ban{After: 1}, SoftLimit: 0.5},
+	} {
+		expect.Equal(t, name, answers(inDryRun(trial)), want)
+	}
+}
+
+func TestEachRuleInDryRunCountsTheRequestsThatReachIt(t *testing.T) {
+	inBubble(t, append(perDay(4, "site"), perDay(2, "search", "all")...), func(t *testing.T, node *jatah.Node) {
+		h := ruleSetOf(t, node, m.Rule{Name: "health", When: []m.Condition{m.Path("/health")}},
+			inDryRun(ruleFor("search", m.Path("/search"))), inDryRun(ruleFor("all")), ruleFor("site"))
+		for _, path := range []string{"/health", "/search", "/SEARCH", "/x/../search", "/"} {
+			served(h.Middleware(hello), 3, repeated("GET "+path))
+		}
+		expect.Equal(t, "counters", h.Stats(), []m.RuleStats{
+			{Rule: "health", Admitted: 3},
+			{Rule: "search", Admitted: 9, WouldDeny: 4, BadRequests: 3},
+			{Rule: "all", Admitted: 12, WouldDeny: 10},
+			{Rule: "site", Admitted: 4, Denied: 8},
+		})
+	})
+}
+
+func TestARuleInDryRunIsSettledHoweverTheRequestEnds(t *testing.T) {
+	limits := append(perDay(2, "site", "failures"), jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1})
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		user := m.Query("user")
+		failures := by("failures", user.Key())
+		failures.Counts = m.Failures
+		broken := m.ConditionFunc(func(*m.Request) bool { panic("broken") })
+		e := ruleSetOf(t, node, inDryRun(ruleOf(forAll("flight"), failures)),
+			ruleFor("site", m.Path("/site/*")), m.Rule{When: []m.Condition{m.Path("/panic"), broken}})
+		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			expect.Equal(t, "permits during "+r.URL.Path, held(t, node, "flight", "all"), 1)
+			expect.Equal(t, "user", user.Value(r.Context()), "ada")
+			if r.URL.Path == "/site/wrong" {
+				w.WriteHeader(http.StatusUnauthorized)
+			}
+		}))
+		for _, step := range []struct {
+			path string
+			left float64
+		}{{"/unlimited", 2}, {"/site", 2}, {"/site/wrong", 1}, {"/site/denied", 1}, {"/panic", 0}} {
+			got := panicOf(func() { record(h, request("GET", step.path+"?user=ada", someone)) })
+			expect.Equal(t, "panic of "+step.path, got != nil, step.path == "/panic")
+			expect.Equal(t, "permits after "+step.path, held(t, node, "flight", "all"), 0)
+			expect.Equal(t, "tokens after "+step.path, left(t, node, "failures", "ada"), step.left)
+		}
+	})
+}
+
+func TestARuleInDryRunSharesNoLimitWithAnEnforcingOne(t *testing.T) {
+	limits := append(perDay(9, "total"), jatah.Limit{Name: "a", Rate: jatah.PerDay(9), Parent: "total"},
+		jatah.Limit{Name: "b", Rate: jatah.PerDay(9), Parent: "total"},
+		jatah.Limit{Name: "c", Rate: jatah.PerDay(9), Parent: "b"})
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		for _, pair := range [][2]string{{"a", "a"}, {"a", "total"}, {"total", "a"}, {"c", "a"}, {"5/min", "5/min"}} {
+			dry, enforcing := inDryRun(ruleOf(by(pair[0], m.ByHeader("A")))), ruleOf(by(pair[1], m.ByHeader("B")))
+			for _, rules := range [][]m.Rule{{dry, enforcing}, {enforcing, dry}} {
+				_, err := m.New(node, m.Config{Rules: rules})
+				expect.Equal(t, fmt.Sprint(pair), err, m.ErrConfig)
+			}
+		}
+	})
+}
+
+// An operator who relieves paying users must not drop them into the rule for visitors.
+func TestALimitInDryRunEndsTheSearch(t *testing.T) {
+	limits := append(perDay(1, "visitors"), jatah.Limit{Name: "paying", Rate: jatah.PerDay(1), DryRun: true})
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		e := ruleSetOf(t, node, ruleFor("paying", m.HasHeader("Key")), ruleFor("visitors"))
+		expect.Equal(t, "served", served(e.Middleware(hello), 5, repeated("GET /|Key: 1")), 5)
+	})
+}
