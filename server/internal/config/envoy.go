@@ -77,6 +77,7 @@ func (l *loader) readEnvoyRules(paths []yamlFiles) {
 			l.checkNamedLimit(rule)
 		}
 	}
+	l.checkShadowRules(set)
 	l.addEnvoyLimits(set.Limits())
 	l.cfg.Envoy.Rules = set
 }
@@ -105,6 +106,39 @@ func (l *loader) checkNamedLimit(rule rules.Rule) {
 		l.problem(at, "", "the limit %q has no plan %q: %s", limit.Name, userinput.Shorten(rule.Plan),
 			suggest(rule.Plan, plans, "it has no plans"))
 	}
+}
+
+// checkShadowRules rejects a rule in shadow_mode that could spend the tokens of an enforcing rule. Only a named limit
+// can be shared, because a window in shadow_mode has a limit of its own.
+func (l *loader) checkShadowRules(set *rules.Set) {
+	enforcedAt := map[string]rules.Place{}
+	for _, rule := range set.Rules() {
+		if rule.Kind == rules.Named && !rule.Shadow {
+			enforcedAt[l.rootLimit(rule.Limit)] = rule.Place
+		}
+	}
+	for _, rule := range set.Rules() {
+		if rule.Kind != rules.Named || !rule.Shadow {
+			continue
+		}
+		root := l.rootLimit(rule.Limit)
+		if other, shared := enforcedAt[root]; shared {
+			l.problem(filePlace(rule.Place), "", "the rule is in shadow_mode, but would use up the limit %q, which the rule "+
+				"at %s enforces: give it a limit of its own, without a shared parent", userinput.Shorten(root), other)
+		}
+	}
+}
+
+// rootLimit returns the last parent of a limit, or its own name if it has none.
+func (l *loader) rootLimit(name string) string {
+	for range spec.MaxParents { // an invalid file may have a cycle
+		i := l.limitIndex(name)
+		if i < 0 || l.limits[i].Parent == "" {
+			break
+		}
+		name = l.limits[i].Parent
+	}
+	return name
 }
 
 func (l *loader) addEnvoyLimits(windows []jatah.Limit) {

@@ -20,17 +20,24 @@ func (p *parser) warnIgnored(at Place, name string) {
 	}
 }
 
-// lint warns about the rules that can have no effect. It needs all files, because they are merged.
+// lint warns about the rules that can have no effect, and about those in shadow_mode that switch off another. It needs
+// all files, because they are merged.
 func (p *parser) lint() {
 	type ruleName struct{ domain, name string }
-	named := map[ruleName]bool{}
+	named, enforced := map[ruleName]bool{}, map[ruleName]bool{}
 	for _, r := range p.set.rules {
 		named[ruleName{r.Domain, r.Name}] = true
+		if r.enforces() {
+			enforced[ruleName{r.Domain, r.Name}] = true
+		}
 	}
 	for _, r := range p.set.rules {
 		for _, name := range r.Replaces {
 			if !named[ruleName{r.Domain, name}] {
 				p.warn(r.Place, "replaces has no effect: no rule of this domain is named %q", name)
+			} else if r.Shadow && enforced[ruleName{r.Domain, name}] {
+				p.warn(r.Place, "even in shadow_mode, replaces switches off the rule %q: "+
+					"remove replaces until you enforce this rule", name)
 			}
 		}
 	}
@@ -49,6 +56,9 @@ func (p *parser) lintChildren(parent *descriptor) {
 		} else if isEmpty && !parent.exempts(d) {
 			p.warn(d.place, "the descriptor has no rate_limit, and exempts its values from no other rule: "+
 				"add one, or check the indentation")
+		} else if hidden := parent.hiddenByShadowMode(d); hidden != nil {
+			p.warn(d.place, "even in shadow_mode, this descriptor switches off the rule at %s for its values: "+
+				"to keep that limit, try the new one under a descriptor key of its own", hidden.Place)
 		}
 		p.lintChildren(d)
 	}
@@ -77,3 +87,24 @@ func (d *descriptor) exempts(child *descriptor) bool {
 	hasValue := child.id != child.key
 	return hasValue && (d.children[child.key] != nil || slices.ContainsFunc(d.wildcards, sameKey))
 }
+
+// hiddenByShadowMode returns the enforcing rule that would get the entries of a child in shadow_mode, or nil. Match
+// does not fall through to that rule, because the files of envoyproxy/ratelimit must keep their meaning.
+func (d *descriptor) hiddenByShadowMode(child *descriptor) *Rule {
+	hasValue := child.id != child.key
+	if child.rule == nil || !child.rule.Shadow || !hasValue {
+		return nil
+	}
+	next := d.children[child.key]
+	wider := func(w *descriptor) bool { return w != child && w.isFor(child.key) && w.matches([]byte(child.id)) }
+	if i := slices.IndexFunc(d.wildcards, wider); i >= 0 {
+		next = d.wildcards[i]
+	}
+	if next == nil || !next.rule.enforces() {
+		return nil
+	}
+	return next.rule
+}
+
+// enforces reports whether r exists and can deny a call.
+func (r *Rule) enforces() bool { return r != nil && !r.Shadow && r.Kind != Unlimited }

@@ -133,6 +133,21 @@ func TestRulesWithoutEffectGetAWarning(t *testing.T) {
 	}
 }
 
+func TestShadowModeThatSwitchesOffARuleGetsAWarning(t *testing.T) {
+	const trial = "{key: k, value: ab, shadow_mode: true, rate_limit: {unit: day, replaces: [{name: old}]}}"
+	for other, want := range map[string]bool{
+		"{key: k, rate_limit: {unit: day}}":                               true,
+		"{key: k, value: 'a*', rate_limit: {unit: day}}":                  true,
+		"{key: j, rate_limit: {unit: day, name: old}}":                    true,
+		"{key: k, value: 'b*', rate_limit: {unit: day}}":                  false,
+		"{key: k, rate_limit: {unlimited: true}}":                         false,
+		"{key: k, shadow_mode: true, rate_limit: {unit: day, name: old}}": false,
+	} {
+		got := parse(t, "domain: d\ndescriptors: ["+trial+", "+other+"]").Warnings()
+		expect.Equal(t, other, strings.Contains(fmt.Sprint(got), "switches off"), want)
+	}
+}
+
 func TestADescriptorWithItsOwnRate(t *testing.T) {
 	set := parse(t, shop)
 	for _, c := range []struct {
