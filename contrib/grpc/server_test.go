@@ -264,3 +264,16 @@ func TestABlockedCallIsToldTheEndOfItsBlock(t *testing.T) {
 		}
 	}
 }
+
+func TestARuleInDryRunLeavesTheCallToTheNextRule(t *testing.T) {
+	limits := func(name string) []middleware.RuleLimit {
+		return []middleware.RuleLimit{{Limit: name, Key: []middleware.KeyPart{middleware.ByIP}}}
+	}
+	rules := []middleware.Rule{{DryRun: true, Limits: limits("1/d")}, {Limits: limits("2/d")}}
+	client := serve(t, testnode.Start(t, jatah.Config{}), &service{}, rules)
+	for i, want := range []codes.Code{codes.OK, codes.OK, codes.ResourceExhausted} {
+		if _, err := client.Check(t.Context(), &healthpb.HealthCheckRequest{}); status.Code(err) != want {
+			t.Errorf("call %d: got %v, want %v", i, err, want)
+		}
+	}
+}
