@@ -81,7 +81,7 @@ func TestBansAreListedAndLifted(t *testing.T) {
 	})
 }
 
-// A key is banned at the node that rejected it. Any node can list and lift the bans of all nodes.
+// A ban is listed once, for the node that made it. Any node can list and lift the bans of all nodes.
 func TestBansOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{perHour("api", 2)}})
@@ -89,11 +89,11 @@ func TestBansOfAllNodes(t *testing.T) {
 		nodes[0].setRuleSet(banning)
 		nodes[1].setRuleSet(banning)
 		nodes[0].exhaust("bob")
-		nodes[1].exhaust("bob")
 		nodes[1].exhaust("eve")
+		time.Sleep(2 * time.Second)
 		b := nodes[2].bans("")
-		if len(b.Bans) != 3 || fmt.Sprint(b.Answered, b.Missing) != "[n1 n2 n3] []" {
-			t.Fatalf("got %+v, want 3 bans and answers of all nodes", b)
+		if len(b.Bans) != 2 || fmt.Sprint(b.Answered, b.Missing) != "[n1 n2 n3] []" {
+			t.Fatalf("got %+v, want 2 bans and answers of all nodes", b)
 		}
 		nodes[2].want(200, "DELETE /v1/bans?rule=login&key=bob&key=x", "", `{"lifted":["n1","n2"],"missing":[]}`)
 		if texts := changesAt(nodes[2].node); len(texts) != 1 || !strings.Contains(texts[0], `"bob" "x", rule "login"`) {
@@ -103,7 +103,11 @@ func TestBansOfAllNodes(t *testing.T) {
 			[]banBody{nodes[1].firstBan("login", 0, "eve", "x")},
 			cmpopts.IgnoreFields(banBody{}, "Left"))
 		c.Crash(2)
-		expect.Equal(t, "after a crash", nodes[0].bans(""), listed{Answered: []string{"n1", "n3"}, Missing: []string{"n2"}})
+		received := []banBody{nodes[0].firstBan("login", 0, "eve", "x")}
+		expect.Equal(t, "after a crash", nodes[0].bans(""),
+			listed{Bans: received, Answered: []string{"n1", "n3"}, Missing: []string{"n2"}},
+			cmpopts.IgnoreFields(banBody{}, "Left"))
+		nodes[0].want(200, "DELETE /v1/bans?rule=login&key=eve&key=x", "", `{"lifted":["n1"],"missing":["n2"]}`)
 		wantProblem(t, nodes[0].call("DELETE", "/v1/bans?rule=login&key=eve&key=x", ""), 503, "unavailable", "",
 			"n2 did not answer")
 	})

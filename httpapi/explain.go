@@ -11,13 +11,14 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node/bans"
 	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-// maxExplainedBans is how many bans of one node an explanation names.
+// maxExplainedBans is how many bans an explanation names.
 const maxExplainedBans = 5
 
 // explain says how the limits treat a key, and changes nothing.
@@ -28,10 +29,10 @@ func (h *Handler) explain(r *http.Request) (any, *problem) {
 		return nil, params.bad
 	}
 	q.Normalized = h.normalKey(q.Limit, q.Key)
-	bans := make(chan []activeBan, 1)
-	go func() { bans <- h.bansOf(r.Context(), q.Key) }()
+	active := make(chan []activeBan, 1)
+	go func() { active <- h.bansOf(r.Context(), q.Key) }()
 	all, err := h.node.Inspect().Explain(r.Context(), q)
-	addBans(&all, <-bans)
+	addBans(&all, <-active)
 	switch {
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return nil, h.unknownLimit(q.Limit)
@@ -41,32 +42,28 @@ func (h *Handler) explain(r *http.Request) (any, *problem) {
 	return h.explanationsOf(q.Key, &all), nil
 }
 
-// activeBan is a ban in force at one node. Limits do not know about bans.
-type activeBan struct {
-	banItem
-	node string
-}
+// activeBan is a ban in force. Limits do not know about bans.
+type activeBan bans.Item
 
 func (b *activeBan) sentence() string {
 	return fmt.Sprintf("At %s, the rule %q bans the key %v for another %v. DELETE /v1/bans lifts the ban.",
-		b.node, b.Rule, client.Key(inspect.SplitKey(string(b.Key))), max(time.Second, b.Left.Round(time.Second)))
+		b.Node, b.Rule, client.Key(inspect.SplitKey(string(b.Key))), max(time.Second, b.Left.Round(time.Second)))
 }
 
-func (h *Handler) bansOf(ctx context.Context, key string) (bans []activeBan) {
-	h.broadcastBans(ctx, banRequest{Key: []byte(key), N: maxExplainedBans}, func(node string, a banResponse) {
-		for _, ban := range a.Bans {
-			if ban.Left > 0 {
-				bans = append(bans, activeBan{ban, node})
-			}
+func (h *Handler) bansOf(ctx context.Context, key string) (active []activeBan) {
+	items, _, _ := h.node.Bans().ListAll(ctx, bans.Request{Key: []byte(key), N: maxExplainedBans})
+	for _, ban := range items {
+		if ban.Left > 0 {
+			active = append(active, activeBan(ban))
 		}
-	})
-	return bans
+	}
+	return active
 }
 
 // addBans puts the bans before all other sentences, because a banned key is denied whatever its limits say.
-func addBans(all *inspect.Explanations, bans []activeBan) {
+func addBans(all *inspect.Explanations, active []activeBan) {
 	banned := map[string]bool{}
-	for _, ban := range slices.Backward(bans) {
+	for _, ban := range slices.Backward(active) {
 		banned[string(ban.Key)] = true
 		all.Text = slices.Insert(all.Text, 0, ban.sentence())
 	}

@@ -34,8 +34,8 @@ func forwardAuthPrefix(r *http.Request) string {
 // SetRuleSet makes set decide forward auth from now on. nil turns forward auth off.
 // The error wraps middleware.ErrConfig if a rule needs to see the end of a request, which a proxy never reports.
 //
-// SetRuleSet is safe to call while requests are served. The usage of limits belongs to the node and stays. Set
-// middleware.Config.Before to keep bans and counters too.
+// SetRuleSet is safe to call while requests are served. Usage and bans belong to the node and stay. Set
+// middleware.Config.Before to keep the counters too.
 func (h *Handler) SetRuleSet(set *middleware.RuleSet) error {
 	if set != nil {
 		if err := h.checkRules(set); err != nil {

@@ -40,7 +40,7 @@ type Config struct {
 	// MaxBatch bounds the items of a batch or take-all. The default is 1000.
 	MaxBatch int
 
-	// RuleSets returns the current rules of the program's middleware, for /v1/rules and /v1/bans. Forward auth uses
+	// RuleSets returns the current rules of the program's middleware, for /v1/rules. Forward auth uses
 	// [Handler.SetRuleSet] instead. The function must be safe for concurrent use. It may be nil.
 	RuleSets func() []*middleware.RuleSet
 
@@ -101,7 +101,7 @@ func New(n *jatah.Node, cfg Config) *Handler {
 	h.take = h.onceJoined(h.decision("take"))
 	h.batch = h.onceJoined(h.serveBatch)
 	h.register()
-	(*node.Node)(n).Topics().Handle(bansTopic, h.handleBans)
+	(*node.Node)(n).Bans().NormalizeWith(func(key string) string { return h.normalKey("", key) })
 	return h
 }
 

@@ -320,7 +320,7 @@ paths:
           schema: {type: integer, minimum: 1, maximum: 500, default: 100}
       responses:
         "200":
-          description: The keys, the longest ban first.
+          description: The keys, the longest ban first. A ban that several nodes share is listed once.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Bans"}
@@ -328,6 +328,7 @@ paths:
     delete:
       operationId: liftBan
       summary: End the ban of a key on all nodes
+      description: Also reaches nodes without an HTTP API. It covers each rule of this name, whatever its limit.
       tags: [proxies]
       x-role: admin
       parameters:
@@ -1641,10 +1642,10 @@ components:
       properties:
         rule: {type: string}
         key: {$ref: "#/components/schemas/Key"}
-        node: {type: string}
+        node: {type: string, description: "The node that made the ban or, if that is gone, one that received it."}
         left_ms: {$ref: "#/components/schemas/Millis"}
         level: {type: integer, description: The steps that the ban has grown.}
-        denials: {type: integer, description: The denials since the last ban.}
+        denials: {type: integer, description: The denials at this node since the last ban.}
 
     Problem:
       type: object

@@ -2,19 +2,24 @@ package middleware
 
 import (
 	"cmp"
+	"context"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node/bans"
 )
 
 // A Ban temporarily locks out a key that keeps sending requests after it was denied. A banned key is denied from local
 // memory, without consulting the limit. The first ban lasts Base, and each further ban twice as long, up to Max.
 // Requests during a ban do not extend it, so a client that retries blindly still recovers.
 //
-// Each instance keeps its own bans, for up to 16,384 keys. Beyond that, it evicts the keys with the mildest history.
+// Each node counts denials by itself, but a ban of at least 10 s reaches all running nodes, usually within two seconds.
+// It applies wherever the names of both the rule and the limit match. A node that starts later does not get it. Bans
+// from a dry run, a fallback or mode Split stay on their node, because the client may be within the limit.
+//
+// A node tracks up to 16,384 keys for all its rule sets. Beyond that, it evicts the keys with the mildest history.
 // The limits hold for the whole cluster regardless.
 type Ban struct {
 	// Limit names the limit whose denials count and whose key is banned. The default is the rule's first limit. The key
@@ -31,22 +36,23 @@ type Ban struct {
 	Forget time.Duration `yaml:"forget" min:"1ms"`
 }
 
-// banPolicy is a validated Ban.
-type banPolicy struct {
-	after   int32
-	lengths []int64 // ns for each step; the last one repeats
-	forget  int64   // ns
+// BanState is the state of a key that was denied or is banned. See [Ban].
+type BanState struct {
+	Rule, Key string
+	Until     time.Time // the end of the ban; zero: it is not banned now
+	Level     int       // how many steps longer than the first its next ban will be
+	Denials   int       // since its last ban
 }
 
 // ruleBan applies the ban of a rule to the key of one of its limits.
 type ruleBan struct {
-	rule   string
+	scope  *bans.Scope
 	limit  int // index into Rule.Limits and Verdict.Takes
-	policy *banPolicy
+	policy *bans.Policy
 }
 
 // addBan validates the ban of a rule, if it has one.
-func (r *rule) addBan() error {
+func (rs *RuleSet) addBan(r *rule) error {
 	if r.Ban == nil {
 		return nil
 	}
@@ -65,8 +71,8 @@ func (r *rule) addBan() error {
 	case p.Base > p.Max:
 		return bad("begins with %v, which is longer than its Max of %v", p.Base, p.Max)
 	}
-	policy := &banPolicy{after: int32(min(p.After, math.MaxInt32)), lengths: p.lengths(), forget: int64(p.Forget)}
-	r.bans = []ruleBan{{rule: r.Name, limit: limit, policy: policy}}
+	scope := rs.node.Bans().Register(bans.Scope{Rule: r.Name, Limit: r.limiters[limit].Limit().Name, DryRun: r.DryRun})
+	r.bans = []ruleBan{{scope: scope, limit: limit, policy: bans.NewPolicy(p.After, p.Base, p.Max, p.Forget)}}
 	return nil
 }
 
@@ -78,85 +84,17 @@ func (p Ban) withDefaults() Ban {
 	return p
 }
 
-// lengths returns the ban of each step, in nanoseconds.
-func (p Ban) lengths() (all []int64) {
-	for length := uint64(p.Base); length < uint64(p.Max); length *= 2 { // unsigned, so that doubling cannot overflow
-		all = append(all, int64(length))
-	}
-	return append(all, int64(p.Max))
-}
-
-// banEntry is the state of one key.
-type banEntry struct {
-	policy     *banPolicy
-	until      int64 // end of the last ban
-	admitsAt   int64 // when the limit would admit the last denied request
-	quietSince int64 // start of the quiet time: the last denial or the end of the ban
-	level      int32 // how many steps it has climbed
-	denials    int32 // since the last ban
-}
-
-// age lowers the level by the quiet time that has passed.
-func (entry *banEntry) age(now int64) {
-	steps := (now - entry.quietSince) / entry.policy.forget
-	if steps < 1 {
-		return // also during a ban, when quietSince is in the future
-	}
-	entry.denials = 0
-	entry.level -= int32(min(steps, int64(entry.level)))
-	entry.quietSince += steps * entry.policy.forget
-}
-
-// expired reports whether the entry can be deleted.
-func (entry *banEntry) expired(now int64) bool {
-	return entry.level == 0 && entry.denials == 0 && entry.until <= now
-}
-
-// deny records a denial by the limit, and returns the rest of the ban, 0 if there is none.
-func (entry *banEntry) deny(now int64) int64 {
-	if entry.until > now {
-		return entry.until - now // decided before the ban began
-	}
-	entry.age(now)
-	entry.denials++
-	entry.quietSince = now
-	if entry.denials < entry.policy.after {
-		return 0
-	}
-	remaining := entry.policy.lengths[min(int(entry.level), len(entry.policy.lengths)-1)]
-	entry.denials = 0
-	entry.until = now + remaining
-	entry.quietSince = entry.until
-	entry.level = min(entry.level+1, int32(max(1, len(entry.policy.lengths)-1)))
-	return remaining
-}
-
-// less reports whether entry should be evicted before o. Keys that are not banned go first, ordered by steps, denials
-// and age. Among banned keys, the shorter ban goes first.
-func (entry *banEntry) less(o *banEntry, now int64) bool {
-	if a, b := max(0, entry.until-now), max(0, o.until-now); a != b {
-		return a < b
-	}
-	if entry.level != o.level {
-		return entry.level < o.level
-	}
-	if entry.denials != o.denials {
-		return entry.denials < o.denials
-	}
-	return entry.quietSince < o.quietSince
-}
-
 // denyIfBanned denies the request if one of its keys is banned, and reports whether it has done so.
 func (v *Verdict) denyIfBanned() bool {
 	rs := v.set
 	for _, ban := range v.rule.bans {
 		t := &v.Takes[ban.limit]
-		remaining, limitWait := rs.bans.remaining(rs.now(), ban.rule, t.Key)
+		remaining, limitWait := rs.node.Bans().Remaining(ban.scope, t.Key)
 		if remaining == 0 {
 			continue
 		}
 		v.Banned = true
-		v.RetryAfter = max(v.RetryAfter, time.Duration(max(remaining, limitWait))) // both must have passed
+		v.RetryAfter = max(v.RetryAfter, remaining, limitWait) // both must have passed
 		if !t.denied {
 			v.Violated = append(v.Violated, t.Name)
 		}
@@ -186,12 +124,51 @@ func (v *Verdict) countDenial() {
 		if wait == jatah.Never {
 			wait = 0 // a cheaper request may pass
 		}
-		if remaining := rs.bans.deny(rs.now(), ban.rule, t.Key, int64(wait), ban.policy); remaining > 0 {
+		denial := bans.Denial{Wait: wait, Local: t.deniedByShare()}
+		if remaining := rs.node.Bans().Deny(ban.scope, t.Key, denial, ban.policy); remaining > 0 {
 			v.Banned = true
-			v.RetryAfter = max(v.RetryAfter, time.Duration(remaining))
+			v.RetryAfter = max(v.RetryAfter, remaining)
 		}
 	}
 }
 
-// now returns the clock for bans, in nanoseconds.
-func (rs *RuleSet) now() int64 { return int64(time.Since(rs.start)) }
+// deniedByShare reports whether a take may have exceeded only a share of its limit, or of a parent.
+func (t *Taken) deniedByShare() bool {
+	return t.Decision.Source == jatah.SourceShare || t.Decision.Mode == jatah.Split || t.limiter.HasSplitParent()
+}
+
+// Bans returns up to n keys that are banned or denied at this node, the longest bans first. The rule "" means all
+// rules of the set. An n of 0 or less means all keys.
+func (rs *RuleSet) Bans(rule string, n int) (all []BanState) {
+	own := map[*bans.Scope]bool{}
+	for _, r := range rs.rules {
+		for _, ban := range r.bans {
+			own[ban.scope] = true
+		}
+	}
+	for _, s := range rs.node.Bans().List(rule) {
+		if hasRoom := n <= 0 || len(all) < n; hasRoom && own[s.Scope] {
+			all = append(all, BanState{Rule: s.Rule, Key: s.Key, Until: s.Until, Level: s.Level, Denials: s.Denials})
+		}
+	}
+	return all
+}
+
+// Unban ends a key's ban by a rule of this set and forgets its denials, on all nodes. It reports whether any node had
+// either. It returns no tokens; use jatah.Limiter.Reset for that.
+//
+// Unban waits for the other nodes. One that does not answer within a second keeps the ban until you call Unban again.
+func (rs *RuleSet) Unban(rule, key string) bool {
+	for _, r := range rs.rules {
+		if r.Name != rule || len(r.bans) == 0 {
+			continue
+		}
+		q := bans.Request{Rule: rule, Limit: r.bans[0].scope.Limit, Key: []byte(key)}
+		lifted, missing := rs.node.Bans().Lift(context.Background(), q)
+		if len(missing) > 0 {
+			rs.log.Warn("some nodes did not answer, and may keep a ban: lift it again", "rule", rule, "nodes", missing)
+		}
+		return len(lifted) > 0
+	}
+	return false
+}

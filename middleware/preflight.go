@@ -52,3 +52,6 @@ func (v *Verdict) limitPreflight(skipped *rule) {
 		*v = Verdict{Rule: skipped.Name, RetryAfter: wait, set: rs, rule: limitless, header: v.header, work: v.work}
 	}
 }
+
+// now returns the clock for preflights, in nanoseconds.
+func (rs *RuleSet) now() int64 { return int64(time.Since(rs.start)) }

@@ -170,7 +170,7 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 		return nil, fmt.Errorf("%w: rule %q has a soft limit of %v: give a number between 0 and 1, such as 0.8",
 			ErrConfig, c.Name, c.SoftLimit)
 	}
-	if err := c.addBan(); err != nil {
+	if err := rs.addBan(c); err != nil {
 		return nil, err
 	}
 	if err := rs.checkEffect(c); err != nil {

@@ -38,8 +38,8 @@ type Config struct {
 	// While no owner of a key answers, only the limit's Fallback decides. jatah.FallbackWait, jatah.FallbackDeny and a
 	// node that is not ready always cause a 503.
 	FailOpen bool
-	// Before is the RuleSet that the new one replaces, as in a reload. Rules with the same name keep their bans and
-	// counters. It is optional.
+	// Before is the RuleSet that the new one replaces, as in a reload. Rules with the same name keep their counters.
+	// It is optional. Bans belong to the node, and stay in any case.
 	Before *RuleSet
 	// Decided is an optional hook for tracing. It gets every verdict of a rule before the verdict takes effect. began
 	// is the start of the decision. The hook runs concurrently, on each request's goroutine. It must not keep or change
@@ -59,12 +59,11 @@ type RuleSet struct {
 	rules   []*rule
 	log     *slog.Logger
 	denials *render.DenialLog // nil: denials are not logged
-	start   time.Time         // the epoch for times of bans and preflights
+	start   time.Time         // the epoch for times of preflights
 
 	enforced []*rule // the rules that are not in dry run
 	dryRuns  []dryRun
 
-	bans       *banTable
 	preflights *preflightBuckets
 
 	subtreeWarning sync.Once // see warnIfSubtree
@@ -88,7 +87,6 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 		client:     cfg.Client,
 		log:        logging.Labeled(cfg.Logger),
 		start:      time.Now(),
-		bans:       newBanTable(maxBans),
 		preflights: new(preflightBuckets),
 		noStore:    []string{"no-store"},
 		problem:    []string{web.ProblemContentType},
@@ -98,7 +96,6 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 		for _, r := range b.rules {
 			before[r.Name] = r.counts
 		}
-		rs.bans = b.bans
 		rs.preflights = b.preflights
 		rs.start = b.start
 		rs.cfg.Before = nil // or a chain of reloads would never be freed

@@ -22,6 +22,7 @@ func (n *Node) Close() error {
 func (n *Node) Shutdown(ctx context.Context) error {
 	n.closeOnce.Do(func() {
 		n.inspector.Stop()
+		n.bans.Close()
 		n.endWaits()
 		if n.core.Cluster != nil {
 			n.closeErr = n.leave(ctx)

@@ -27,7 +27,7 @@ type Config struct {
 	// Insecure allows an empty TokensFile. As at a server without tokens, whoever reaches the handler may then take
 	// and read, and only callers on this machine may make changes.
 	Insecure bool
-	// RuleSet returns the current rules of the program's middleware, whose counters and bans the handler then shows.
+	// RuleSet returns the current rules of the program's middleware, whose counters the handler then shows.
 	// It must be safe for concurrent use, and may be nil.
 	RuleSet func() *middleware.RuleSet
 	// Collectors are added to /metrics.

@@ -39,7 +39,7 @@ func (p *edgePart) set(e *config.Edge) error {
 }
 
 // prepare checks the new rules and returns a function that applies them. Call that function once the node has the new
-// limits. A rule that keeps its name keeps its bans and counters.
+// limits. A rule that keeps its name keeps its counters.
 func (p *edgePart) prepare(next config.Config) (change func(), err error) {
 	if err := TryEdge(next, slog.New(slog.DiscardHandler)); err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package middleware
+package bans
 
 import (
 	"cmp"
@@ -10,15 +10,16 @@ import (
 	"time"
 )
 
-// BanState is the state of a key that was denied or is banned. See [Ban].
-type BanState struct {
-	Rule, Key string
-	Until     time.Time // the end of the ban; zero: it is not banned now
-	Level     int       // how many steps longer than the first its next ban will be
-	Denials   int       // since its last ban
+// State describes a key that was denied or is banned. See middleware.BanState.
+type State struct {
+	*Scope
+	Key            string
+	Until          time.Time
+	Level, Denials int
+	Received       bool // another node has made the last ban, and this one has counted no denial since
 }
 
-// maxBans bounds the number of keys that a RuleSet tracks for its bans.
+// maxBans bounds the number of keys that a node tracks for its bans.
 const maxBans = 16384
 
 const banShards = 64 // a power of two
@@ -41,7 +42,10 @@ type banShard struct {
 	_     [40]byte // so that neighbours do not share a cache line
 }
 
-type banKey struct{ rule, key string }
+type banKey struct {
+	scope *Scope
+	key   string
+}
 
 func newBanTable(capacity int) *banTable {
 	t := &banTable{seed: maphash.MakeSeed(), capacity: max(1, capacity/banShards)}
@@ -57,41 +61,55 @@ func (t *banTable) shard(k banKey) *banShard {
 }
 
 // remaining returns the remainder of the key's ban, and the time until the limit would admit the last denied request.
-func (t *banTable) remaining(now int64, rule, key string) (remaining, limitWait int64) {
+func (t *banTable) remaining(now int64, k banKey) (remaining, limitWait int64) {
 	if t.entries.Load() == 0 {
 		return 0, 0
 	}
-	k := banKey{rule, key}
-	s := t.shard(k)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	entry := s.keys[k]
-	if entry == nil {
-		return 0, 0
-	}
+	entry := t.get(k)
 	return max(0, entry.until-now), max(0, entry.admitsAt-now)
 }
 
-// deny records a denial by the limit. It returns the rest of the key's ban, or 0.
-func (t *banTable) deny(now int64, rule, key string, wait int64, p *banPolicy) int64 {
-	k := banKey{rule, key}
+// deny records a denial by the limit. See [banEntry.deny] for the results.
+func (t *banTable) deny(now int64, k banKey, d Denial, p *Policy) (remaining int64, share bool) {
 	s := t.shard(k)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return t.entry(s, k, now).deny(now, d, p)
+}
+
+// adopt records the ban of another node.
+func (t *banTable) adopt(now int64, k banKey, b *sharedBan) {
+	s := t.shard(k)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t.entry(s, k, now).adopt(now, b)
+}
+
+// get returns a copy of a key's entry, or the zero value.
+func (t *banTable) get(k banKey) banEntry {
+	s := t.shard(k)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if entry := s.keys[k]; entry != nil {
+		return *entry
+	}
+	return banEntry{}
+}
+
+// entry finds or adds the entry of a key. The caller holds s.mu.
+func (t *banTable) entry(s *banShard, k banKey, now int64) *banEntry {
 	entry := s.keys[k]
 	if entry == nil {
-		for t.full(s, key) {
-			t.evict(s, key, now)
+		for t.full(s, k.key) {
+			t.evict(s, k.key, now)
 		}
-		entry = &banEntry{policy: p, quietSince: now}
-		k.key = strings.Clone(key) // it may be part of a large header
+		entry = &banEntry{quietSince: now}
+		k.key = strings.Clone(k.key) // it may be part of a large header
 		s.keys[k] = entry
-		s.bytes += len(key)
+		s.bytes += len(k.key)
 		t.entries.Add(1)
 	}
-	entry.admitsAt = saturatingAdd(now, wait)
-	entry.policy = p // a reload may have changed the settings
-	return entry.deny(now)
+	return entry
 }
 
 // full reports whether a new key would exceed the capacity of a shard. An empty shard accepts any key.
@@ -124,8 +142,7 @@ func (t *banTable) drop(s *banShard, k banKey) {
 }
 
 // remove forgets a key, and reports whether there was anything to forget.
-func (t *banTable) remove(now int64, rule, key string) bool {
-	k := banKey{rule, key}
+func (t *banTable) remove(now int64, k banKey) bool {
 	s := t.shard(k)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,7 +156,7 @@ func (t *banTable) remove(now int64, rule, key string) bool {
 }
 
 // list returns the bans of a rule, the longest bans first. "" means all rules.
-func (t *banTable) list(now int64, rule string, at func(int64) time.Time) (all []BanState) {
+func (t *banTable) list(now int64, rule string, at func(int64) time.Time) (all []State) {
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.Lock()
@@ -149,10 +166,11 @@ func (t *banTable) list(now int64, rule string, at func(int64) time.Time) (all [
 				t.drop(s, k)
 				continue
 			}
-			if rule != "" && rule != k.rule {
+			if rule != "" && rule != k.scope.Rule {
 				continue
 			}
-			p := BanState{Rule: k.rule, Key: k.key, Level: int(entry.level), Denials: int(entry.denials)}
+			p := State{Scope: k.scope, Key: k.key, Level: int(entry.level), Denials: int(entry.denials)}
+			p.Received = entry.received && entry.denials == 0
 			if entry.until > now {
 				p.Until = at(entry.until)
 			}
@@ -160,25 +178,9 @@ func (t *banTable) list(now int64, rule string, at func(int64) time.Time) (all [
 		}
 		s.mu.Unlock()
 	}
-	slices.SortFunc(all, func(a, b BanState) int {
+	slices.SortFunc(all, func(a, b State) int {
 		return cmp.Or(b.Until.Compare(a.Until), cmp.Compare(b.Level, a.Level), cmp.Compare(b.Denials, a.Denials),
 			cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Key, b.Key))
 	})
 	return all
 }
-
-// Bans returns up to n keys that are banned or denied, the longest bans first. The rule "" means all
-// rules. An n of 0 or less means all keys.
-func (rs *RuleSet) Bans(rule string, n int) []BanState {
-	all := rs.bans.list(rs.now(), rule, func(ns int64) time.Time {
-		return rs.start.Add(time.Duration(ns)).Round(0)
-	})
-	if n > 0 && len(all) > n {
-		all = slices.Clone(all[:n])
-	}
-	return all
-}
-
-// Unban ends a key's ban in this rule set and forgets its denials. It reports whether there were any. It returns no
-// tokens; use jatah.Limiter.Reset for that.
-func (rs *RuleSet) Unban(rule, key string) bool { return rs.bans.remove(rs.now(), rule, key) }

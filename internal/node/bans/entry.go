@@ -1,0 +1,117 @@
+package bans
+
+import (
+	"math"
+	"time"
+)
+
+// A Policy says when a key is banned, and for how long.
+type Policy struct {
+	after   int32
+	lengths []int64 // ns for each step; the last one repeats
+	forget  int64   // ns
+}
+
+// NewPolicy returns the Policy for the fields of a middleware.Ban, which must all be positive.
+func NewPolicy(after int, base, longest, forget time.Duration) *Policy {
+	p := &Policy{after: int32(min(after, math.MaxInt32)), forget: int64(forget)}
+	for length := uint64(base); length < uint64(longest); length *= 2 { // unsigned, so that doubling cannot overflow
+		p.lengths = append(p.lengths, int64(length))
+	}
+	p.lengths = append(p.lengths, int64(longest))
+	return p
+}
+
+// A Denial is a request that a limit has denied.
+type Denial struct {
+	Wait  time.Duration // until the limit would admit it
+	Local bool          // only a share of the limit was used up, so the key may be within the limit
+}
+
+// banEntry is the state of one key.
+type banEntry struct {
+	forget     int64 // that of the Policy
+	until      int64 // end of the last ban
+	admitsAt   int64 // when the limit would admit the last denied request
+	quietSince int64 // start of the quiet time: the last denial or the end of the ban
+	level      int32 // how many steps it has climbed
+	denials    int32 // since the last ban
+	local      bool  // one of these denials was Local
+	received   bool  // another node has made the last ban
+}
+
+// age lowers the level by the quiet time that has passed.
+func (entry *banEntry) age(now int64) {
+	steps := (now - entry.quietSince) / entry.forget
+	if steps < 1 {
+		return // also during a ban, when quietSince is in the future
+	}
+	entry.denials = 0
+	entry.level -= int32(min(steps, int64(entry.level)))
+	entry.quietSince += steps * entry.forget
+}
+
+// expired reports whether the entry can be deleted.
+func (entry *banEntry) expired(now int64) bool {
+	return entry.level == 0 && entry.denials == 0 && entry.until <= now
+}
+
+// deny records a denial by the limit, and returns the rest of the ban, 0 if there is none. It also reports
+// whether the denial has begun a ban that the other nodes should get.
+func (entry *banEntry) deny(now int64, d Denial, p *Policy) (remaining int64, share bool) {
+	entry.admitsAt = later(now, d.Wait)
+	entry.forget = p.forget // a reload may have changed it
+	if entry.until > now {
+		return entry.until - now, false // decided before the ban began
+	}
+	entry.age(now)
+	if entry.denials == 0 {
+		entry.local = false
+	}
+	entry.local = entry.local || d.Local
+	entry.denials++
+	entry.quietSince = now
+	if entry.denials < p.after {
+		return 0, false
+	}
+	remaining = p.lengths[min(int(entry.level), len(p.lengths)-1)]
+	entry.denials = 0
+	entry.received = false
+	entry.until = later(now, time.Duration(remaining))
+	entry.quietSince = entry.until
+	entry.level = min(entry.level+1, int32(max(1, len(p.lengths)-1)))
+	return remaining, !entry.local && remaining >= int64(minShared)
+}
+
+// adopt applies the ban of another node, unless the key is banned for about as long already.
+func (entry *banEntry) adopt(now int64, b *sharedBan) {
+	if entry.until > now && entry.until >= later(now, b.Left-tolerance) {
+		return
+	}
+	entry.forget = max(1, int64(b.Forget))
+	entry.age(now)
+	entry.until = later(now, b.Left)
+	entry.quietSince = entry.until
+	entry.admitsAt = later(now, b.Wait)
+	entry.level = max(entry.level, b.Level) // so that the next ban is longer, whichever node makes it
+	entry.denials = 0
+	entry.received = true
+}
+
+// later returns now + d, and saturates on overflow.
+func later(now int64, d time.Duration) int64 { return now + min(int64(d), math.MaxInt64-now) }
+
+// less reports whether entry should be evicted before o. Keys that are not banned go first, ordered by steps, denials
+// and age. Among banned keys, the shorter ban goes first.
+func (entry *banEntry) less(o *banEntry, now int64) bool {
+	if a, b := max(0, entry.until-now), max(0, o.until-now); a != b {
+		return a < b
+	}
+	if entry.level != o.level {
+		return entry.level < o.level
+	}
+	if entry.denials != o.denials {
+		return entry.denials < o.denials
+	}
+	return entry.quietSince < o.quietSince
+}

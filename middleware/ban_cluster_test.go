@@ -1,0 +1,233 @@
+package middleware_test
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/liveheap"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+// banFleet is a cluster whose instances have rules, and whose servers have none.
+type banFleet struct {
+	*testnode.Cluster
+	t       *testing.T
+	servers int
+}
+
+func inBanFleet(t *testing.T, servers, instances int, test func(*testing.T, banFleet)) {
+	rate := jatah.Per(20, 10*time.Second)
+	limits := []jatah.Limit{
+		{Name: "shop", Rate: rate}, {Name: "blog", Rate: rate}, {Name: "closed", Rate: jatah.PerHour(0)},
+		{Name: "split", Rate: rate, Mode: jatah.Split}, {Name: "child", Rate: rate, Parent: "split"},
+	}
+	synctest.Test(t, func(t *testing.T) {
+		test(t, banFleet{testnode.StartFleet(t, scale.FirstSeed(), servers, instances, limits), t, servers})
+	})
+}
+
+// lockout bans a user at the first denial.
+func lockout(limit string, length time.Duration) middleware.Rule {
+	return middleware.Rule{
+		Name: "login", Ban: &middleware.Ban{After: 1, Base: length, Max: 24 * time.Hour},
+		Limits: []middleware.RuleLimit{by(limit, middleware.ByHeader("User"))},
+	}
+}
+
+// deploy gives each instance a rule set.
+func (f banFleet) deploy(rule middleware.Rule) (sets []*middleware.RuleSet) {
+	for _, node := range f.Nodes()[f.servers:] {
+		sets = append(sets, ruleSetOf(f.t, node, rule))
+	}
+	return sets
+}
+
+func (f banFleet) visit(set *middleware.RuleSet, user string) *middleware.Verdict {
+	return decide(f.t, set, request("GET", "/", someone, "User", user))
+}
+
+// offend sends requests until the user is banned, and returns for how long.
+func (f banFleet) offend(set *middleware.RuleSet, user string) time.Duration {
+	f.t.Helper()
+	for range 100 {
+		if v := f.visit(set, user); v.Banned {
+			return v.RetryAfter
+		}
+	}
+	f.t.Fatalf("%s is not banned", user)
+	return 0
+}
+
+// banning returns how many of the sets ban a user.
+func banning(sets []*middleware.RuleSet, user string) (n int) {
+	for _, set := range sets {
+		for _, ban := range set.Bans("", 0) {
+			if ban.Key == user && !ban.Until.IsZero() {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+func TestABanHoldsAtEveryInstance(t *testing.T) {
+	for servers, instances := range map[int]int{0: 3, 3: 10} {
+		inBanFleet(t, servers, instances, func(t *testing.T, f banFleet) {
+			sets := f.deploy(lockout("shop", 10*time.Second))
+			f.offend(sets[1], "eve")
+			for i := range 30 {
+				time.Sleep(300 * time.Millisecond)
+				if v := f.visit(sets[i%instances], "eve"); v.OK || !v.Banned {
+					t.Fatalf("%d servers: request %d is not banned", servers, i)
+				}
+			}
+			time.Sleep(1100 * time.Millisecond)
+			expect.Equal(t, "instances that ban after the end", banning(sets, "eve"), 0)
+			expect.Equal(t, "the second ban, by another instance", f.offend(sets[2], "eve"), 20*time.Second)
+		})
+	}
+}
+
+func TestBansSurviveReloadsAndStayInTheirService(t *testing.T) {
+	inBanFleet(t, 1, 3, func(t *testing.T, f banFleet) {
+		otherRule := lockout("shop", time.Hour)
+		otherRule.Name = "search"
+		shop, blog, search := f.deploy(lockout("shop", time.Hour)), f.deploy(lockout("blog", time.Hour)), f.deploy(otherRule)
+		f.offend(shop[0], "before")
+		time.Sleep(2 * time.Second)
+		for i, old := range shop {
+			shop[i] = mustNew(t, f.Node(i+2), middleware.Config{Before: old, Rules: old.Config().Rules})
+		}
+		f.offend(shop[0], "after")
+		time.Sleep(2 * time.Second)
+		for _, user := range []string{"before", "after"} {
+			expect.Equal(t, "Unban by another service", blog[1].Unban("login", user), false)
+			got := []int{banning(shop, user), banning(blog, user), banning(search, user)}
+			expect.Equal(t, "bans from "+user+" the reload", got, []int{3, 0, 0})
+		}
+	})
+}
+
+func TestWhichBansStayLocal(t *testing.T) {
+	inBanFleet(t, 1, 2, func(t *testing.T, f banFleet) {
+		enforcing, dry := f.deploy(lockout("shop", time.Hour)), lockout("shop", time.Hour)
+		dry.DryRun = true
+		for user, rule := range map[string]middleware.Rule{
+			"short": lockout("blog", 9*time.Second), "dry": dry,
+			"split": lockout("split", time.Hour), "child": lockout("child", time.Hour),
+		} {
+			sets := f.deploy(rule)
+			for range 30 {
+				f.visit(sets[0], user)
+			}
+			time.Sleep(2 * time.Second)
+			expect.Equal(t, "instances that ban "+user, banning(sets, user), 1)
+		}
+		expect.Equal(t, "enforcing rules with the ban of a dry run", banning(enforcing, "dry"), 0)
+
+		f.Net.Isolate(testnode.Addr(2))
+		f.offend(enforcing[0], "fallback")
+		f.Net.Heal()
+		time.Sleep(12 * time.Second)
+		expect.Equal(t, "instances with the ban of a fallback", banning(enforcing, "fallback"), 1)
+	})
+}
+
+func TestABanOutlivesTheServerThatShouldPassItOn(t *testing.T) {
+	for _, silent := range []bool{false, true} {
+		inBanFleet(t, 3, 3, func(t *testing.T, f banFleet) {
+			sets := f.deploy(lockout("shop", time.Hour))
+			f.offend(sets[0], "first") // the next batch is due in a second
+			f.offend(sets[1], "eve")
+			time.Sleep(10 * time.Millisecond)
+			expect.Equal(t, "instances that ban before the crash", banning(sets, "eve"), 1)
+			if silent {
+				f.Net.Isolate(testnode.Addr(1))
+			}
+			f.Crash(1)
+			time.Sleep(8 * time.Second)
+			expect.Equal(t, "instances that ban after the crash", banning(sets, "eve"), 3)
+		})
+	}
+}
+
+func TestALateBatchDoesNotUndoALift(t *testing.T) {
+	for _, overHTTP := range []bool{false, true} {
+		inBanFleet(t, 2, 3, func(t *testing.T, f banFleet) {
+			sets, api := f.deploy(lockout("shop", time.Hour)), httpapi.New(f.Node(2), httpapi.Config{})
+			call := func(method, query, want string) {
+				r := request(method, "http://localhost/v1/bans"+query, "127.0.0.1:1")
+				testhttp.Want(t, method, record(api, r), http.StatusOK, want)
+			}
+			f.offend(sets[0], "first") // the next batch is due in a second
+			f.offend(sets[1], "eve")
+			slow := simnet.Conditions{DelayMin: 900 * time.Millisecond, DelayMax: 900 * time.Millisecond}
+			f.Net.SetLink(testnode.Addr(1), testnode.Addr(5), slow)
+			for range 100 {
+				if banning(sets, "eve") == 1 {
+					time.Sleep(10 * time.Millisecond)
+				}
+			}
+			expect.Equal(t, "instances that ban while the batch is in transit", banning(sets, "eve"), 2)
+			if overHTTP {
+				call("DELETE", "?rule=login&key=eve", fmt.Sprintf(`"lifted":[%q,%q]`, f.Node(3).Name(), f.Node(4).Name()))
+			} else {
+				expect.Equal(t, "Unban", sets[2].Unban("login", "eve"), true)
+			}
+			f.Net.UnsetLink(testnode.Addr(1), testnode.Addr(5))
+			time.Sleep(7 * time.Second)
+			expect.Equal(t, "instances that ban after the lift", banning(sets, "eve"), 0)
+			call("GET", "", `"key":"first","node":"n3-`)
+
+			f.offend(sets[0], "eve")
+			time.Sleep(time.Second)
+			expect.Equal(t, "instances that ban after a new offense", banning(sets, "eve"), 3)
+		})
+	}
+}
+
+func TestABotnetCausesBoundedTraffic(t *testing.T) {
+	scale.SkipIfSmall(t)
+	const instances, botsPerSecond, seconds = 10, 3000, 2
+	inBanFleet(t, 3, instances, func(t *testing.T, f banFleet) {
+		sets, long := f.deploy(lockout("closed", time.Hour)), f.deploy(lockout("shop", 2*time.Hour))
+		traffic := func(seconds uint64, each func(second uint64)) (bytesPerSecond uint64) {
+			before := f.Net.Stats()
+			for second := range seconds {
+				each(second)
+				time.Sleep(time.Second)
+			}
+			after := f.Net.Stats()
+			bytesPerSecond = (after.Bytes - before.Bytes) / seconds
+			t.Logf("%d packets/s, %d bytes/s, heap %d KiB, %d bans at one instance",
+				(after.Packets-before.Packets)/seconds, bytesPerSecond, liveheap.Bytes()>>10, len(sets[0].Bans("", 0)))
+			return bytesPerSecond
+		}
+		idle := traffic(2, func(uint64) {})
+		attack := traffic(seconds, func(second uint64) {
+			began := time.Now()
+			for bot := range botsPerSecond {
+				f.offend(sets[bot%instances], fmt.Sprintf("198.51.%d.%d", second, bot))
+			}
+			expect.Equal(t, "time that requests have waited", time.Since(began), 0)
+		})
+		const offersAndBatches = (2*instances + 2) * 32 << 10
+		expect.InRange(t, "bytes a second in the attack", attack, idle, idle+offersAndBatches)
+
+		f.offend(long[0], "eve")
+		time.Sleep(2100 * time.Millisecond)
+		expect.Equal(t, "instances with a longer ban, which goes first", banning(long, "eve"), instances)
+		time.Sleep(36 * time.Second)
+		expect.InRange(t, "bytes a second afterwards", traffic(2, func(uint64) {}), 0, idle+32<<10)
+	})
+}
