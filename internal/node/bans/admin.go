@@ -4,18 +4,16 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/node/inspector"
 )
 
-// adminTopic lists and lifts bans. In older versions, only nodes with an HTTP API serve it.
-const adminTopic = "httpapi.bans"
+// adminTopic lists and lifts bans.
+const adminTopic = "jatah.bans.admin"
 
 // maxAdminCalls is how many lists and lifts a node runs at once. A receiver rejects more than 16, and would keep bans
 // if a program lifted many in parallel.
@@ -107,7 +105,7 @@ func (s *Store) Lift(ctx context.Context, q Request) (lifted, missing []string) 
 	return lifted, missing
 }
 
-// callAll sends q to all nodes. An older node without the topic has received no bans, so it does not count as missing.
+// callAll sends q to all nodes.
 func (s *Store) callAll(ctx context.Context, q Request, each func(string, response)) (answered, missing []string) {
 	select {
 	case s.adminCalls <- struct{}{}:
@@ -127,7 +125,7 @@ func (s *Store) callAll(ctx context.Context, q Request, each func(string, respon
 		if r.Err == nil {
 			r.Err = json.Unmarshal(r.Body, &a)
 		}
-		if r.Err != nil && !errors.Is(r.Err, fanout.ErrUnknownTopic) {
+		if r.Err != nil {
 			missing = append(missing, r.Node)
 			continue
 		}
@@ -147,7 +145,7 @@ func (s *Store) serveAdmin(_ context.Context, _ string, request []byte) ([]byte,
 	}
 	var a response
 	for _, key := range slices.Compact([]string{string(q.Key), s.normalized(q)}) {
-		if s.lift(banID{q.Rule, q.Limit, key}, max(1, q.LiftID)) { // older nodes send no ID
+		if s.lift(banID{q.Rule, q.Limit, key}, q.LiftID) {
 			a.Lifted = true
 		}
 	}
