@@ -143,7 +143,7 @@ func TestDryRunDeniesNothing(t *testing.T) {
 				t.Errorf("request %d: got OK %v and WouldDeny %v, want true and %v", i, v.OK, v.WouldDeny, i >= 3)
 			}
 		}
-		expect.Equal(t, "counters", e.Stats()[0], middleware.RuleStats{Rule: "rule-1", Admitted: 10, WouldDeny: 7})
+		expect.Equal(t, "counters", e.Stats()[0], middleware.RuleStats{Rule: "dry-run-1", Admitted: 10, WouldDeny: 7})
 		expect.Equal(t, "permits held", held(t, node, "flight", "all"), 0)
 	})
 }

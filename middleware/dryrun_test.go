@@ -50,6 +50,17 @@ func TestARuleInDryRunChangesNoAnswer(t *testing.T) {
 	}
 }
 
+func TestAddingARuleInDryRunKeepsTheBansOfAnUnnamedRule(t *testing.T) {
+	inBubble(t, perDay(1, "site", "trial"), func(t *testing.T, node *jatah.Node) {
+		site := m.Rule{Limits: []m.RuleLimit{forAll("site")}, Ban: &m.Ban{After: 1}}
+		before := ruleSetOf(t, node, site)
+		served(before.Middleware(hello), 2, repeated("GET /"))
+		after := mustNew(t, node, m.Config{Before: before, Rules: []m.Rule{inDryRun(ruleOf(forAll("trial"))), site}})
+		expect.Equal(t, "bans", len(after.Bans("", 0)), 1)
+		expect.Equal(t, "counters", after.Stats(), []m.RuleStats{{Rule: "dry-run-1"}, before.Stats()[0]})
+	})
+}
+
 func TestEachRuleInDryRunCountsTheRequestsThatReachIt(t *testing.T) {
 	inBubble(t, append(perDay(4, "site"), perDay(2, "search", "all")...), func(t *testing.T, node *jatah.Node) {
 		h := ruleSetOf(t, node, m.Rule{Name: "health", When: []m.Condition{m.Path("/health")}},

@@ -13,7 +13,8 @@ import (
 
 // A Rule selects requests and lists the limits that they are charged to.
 type Rule struct {
-	// Name identifies the rule in metrics and logs. The default is its position, such as "rule-1".
+	// Name identifies the rule in metrics, logs and bans. The default is its position, such as "rule-1". Rules in dry
+	// run are numbered apart, as in "dry-run-1", so adding one renames no enforcing rule.
 	Name string
 	// When lists conditions that must all hold. An empty list matches every request.
 	When []Condition
@@ -112,11 +113,19 @@ func (rs *RuleSet) warnAddress(r *rule) {
 		r.Name)
 }
 
+// nextName returns the default name of the next rule.
+func (rs *RuleSet) nextName(inDryRun bool) string {
+	if inDryRun {
+		return fmt.Sprintf("dry-run-%d", len(rs.dryRuns)+1)
+	}
+	return fmt.Sprintf("rule-%d", len(rs.enforced)+1)
+}
+
 func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 	c := &rule{Rule: r, response: r.Response, warned: new(atomic.Bool), position: i}
 	c.Limits = nil // add appends them
 	if c.Name == "" {
-		c.Name = fmt.Sprintf("rule-%d", i+1)
+		c.Name = rs.nextName(r.DryRun)
 	}
 	if c.response == nil {
 		c.response = &rs.cfg.Response
