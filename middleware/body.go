@@ -93,11 +93,11 @@ const (
 // Some frameworks choose their decoder by a prefix or a substring of the header, so they take application/xml+json
 // for XML.
 func (q *Request) hasReadableType() bool {
-	mediaType := q.mediaType()
-	if mediaType == multipartType { // its random boundary may contain any text
-		return true
+	mediaType, header := q.mediaType(), strings.ToLower(q.Header.Get("Content-Type"))
+	if mediaType == multipartType { // its random boundary may contain "xml", but not a whole type
+		return !strings.Contains(header, "application/xml") && !strings.Contains(header, "text/xml")
 	}
-	if strings.Contains(strings.ToLower(q.Header.Get("Content-Type")), "xml") {
+	if strings.Contains(header, "xml") {
 		return false
 	}
 	switch mediaType {

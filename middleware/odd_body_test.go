@@ -67,5 +67,9 @@ func TestABodyThatMayGetAnotherDecoderIsRejected(t *testing.T) {
 			"POST /?user=bob|Content-Type: text/xml":                              "bob", // no body
 			"POST /|Content-Type: multipart/form-data; boundary=xml||--xml--\r\n": "?",
 		})
+		for _, inner := range []string{"application/xml", "Text/XML"} { // a multipart reader skips the preamble
+			header := `Content-Type: multipart/form-data; boundary=b; x="` + inner + `"`
+			charges(t, e, keyText, map[string]string{"POST /|" + header + "||<a><User>ada</User></a>\r\n--b--\r\n": "400"})
+		}
 	})
 }
