@@ -112,8 +112,8 @@ func (a *admission) serve(next http.Handler, w http.ResponseWriter, r *http.Requ
 // announce sets the headers of the response, and those of the handler's copy of the request.
 func (v *Verdict) announce(w http.ResponseWriter, served *http.Request) {
 	v.SetHeaders(w.Header())
-	if v.softLimits != "" {
-		served.Header = withSoft(served.Header, v.softLimits)
+	if v.softLimits != nil {
+		served.Header = withSoft(served.Header, *v.softLimits)
 	}
 }
 

@@ -109,8 +109,8 @@ func (v *Verdict) SetHeaders(head http.Header) {
 	if v.rule == nil {
 		return
 	}
-	if v.softLimits != "" && !v.rule.response.hidesLimits() {
-		head[SoftHeader] = []string{v.softLimits}
+	if v.softLimits != nil && !v.rule.response.hidesLimits() {
+		head[SoftHeader] = []string{*v.softLimits}
 	}
 	if len(v.Takes) == 0 {
 		return

@@ -13,7 +13,12 @@ import (
 const SoftHeader = "Jatah-Soft"
 
 // SoftLimits returns the value of the [SoftHeader] that the application should get, or "".
-func (v *Verdict) SoftLimits() string { return v.softLimits }
+func (v *Verdict) SoftLimits() string {
+	if v.softLimits == nil {
+		return ""
+	}
+	return *v.softLimits
+}
 
 // withoutSoft returns the request without a forged SoftHeader. It does not modify the caller's request.
 func (rs *RuleSet) withoutSoft(r *http.Request) *http.Request {
@@ -55,7 +60,7 @@ func (v *Verdict) checkSoftLimit() {
 	}
 	v.Soft = true
 	v.rule.counts.soft.Add(1)
-	v.softLimits = strings.Join(reached, ", ")
+	v.softLimits = new(strings.Join(reached, ", "))
 }
 
 // hasUsed reports whether the key has used at least that fraction of an enforced limit.

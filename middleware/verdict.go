@@ -42,7 +42,7 @@ type Verdict struct {
 	set        *RuleSet
 	rule       *rule
 	header     http.Header // of the request
-	softLimits string      // the value of SoftHeader, or ""
+	softLimits *string     // the value of SoftHeader, or nil; a string would put admission in a larger size class
 	work       *workspace  // nil in the copy that an ordinary handler gets: see admission
 }
 
