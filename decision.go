@@ -41,6 +41,11 @@ type Decision struct {
 	// ResetAfter is the time until the key is full again, if no more requests come. If a short rate has a far
 	// longer one beside it, such as 100/min and 10000/day, a decision on an allowance describes only the short one.
 	ResetAfter time.Duration
+	// RefillAfter is the wait to tell a client together with Remaining, as the rate limit headers do. If Remaining is 0,
+	// it is the time until the next token. Otherwise it is the time until the rate with the fewest tokens left is full:
+	// under 10/s and 10000/day, at most a second until the day's quota runs low. It is an estimate if Remaining is one.
+	// After a denial, use RetryAfter instead.
+	RefillAfter time.Duration
 	// MaxOverAdmission is the number of tokens that mode Hybrid may add to the limit, at all nodes together, if no
 	// request of the key costs more than this one. It adds none to a limit without allowances.
 	// If FallbackShare has decided, the number is one burst higher.

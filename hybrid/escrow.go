@@ -48,6 +48,7 @@ func (r *request) allowLocally(balance grant.Balance, now int64) {
 	r.result = Decision{OK: true}
 	r.at = now
 	r.def.describe(&r.result, r.Tokens, balance)
+	r.def.estimateRefill(&r.result, now)
 }
 
 // noteMiss records that escrow did not cover a take. After hot misses, the key gets an entry for a grant and a denial.

@@ -128,7 +128,7 @@ func (f fallback) takeFromShare() {
 	d.Source = model.SourceShare
 	d.MaxOverAdmission += f.def.spec.Capacity
 	d.Remaining = max(0, f.answer.Free)
-	d.ResetAfter = f.answer.ResetAfter
+	d.ResetAfter, d.RefillAfter = f.answer.ResetAfter, f.answer.Refill()
 	d.Delay = f.answer.Delay
 	d.RetryAfter = f.answer.RetryAfter
 	f.at = f.now
@@ -226,4 +226,5 @@ func (r *request) describeKnown(b failover.Balance, now int64) {
 	r.result = Decision{}
 	r.def.describe(&r.result, r.Tokens, grant.Balance{Remaining: b.Remaining(now), ResetAfter: b.Reset(now),
 		AsOf: b.At, Assumed: b.Assumed})
+	r.def.estimateRefill(&r.result, now)
 }

@@ -19,6 +19,7 @@ type Decision struct {
 	Remaining        int64
 	RetryAfter       time.Duration
 	ResetAfter       time.Duration
+	RefillAfter      time.Duration
 	MaxOverAdmission int64
 	Delay            time.Duration
 	Err              error

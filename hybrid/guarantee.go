@@ -151,7 +151,7 @@ func (c *waitCall) awaitGuaranteeOr(ctx context.Context, parent *Limiter) Decisi
 			}
 			if own.result.OK && own.result.Source != model.SourceAllow {
 				chargeParent(above, c.limit.e.Now())
-				above.result = Decision{OK: true, Remaining: own.result.Remaining}
+				above.result = Decision{OK: true, Remaining: own.result.Remaining, RefillAfter: own.result.RefillAfter}
 				above.count()
 				return above.result
 			}
@@ -203,7 +203,12 @@ func (x *All) describeGuarantees() {
 				x.parts[g.child].route = g.route
 			}
 		}
-		p.result.Remaining = max(p.result.Remaining, all.Remaining)
+		switch {
+		case all.Remaining == p.result.Remaining && p.role == lender: // tokens of either let the next request pass
+			p.result.RefillAfter = min(p.result.RefillAfter, all.RefillAfter)
+		case all.Remaining >= p.result.Remaining:
+			p.result.Remaining, p.result.RefillAfter = all.Remaining, all.RefillAfter
+		}
 		if all.RetryAfter > 0 {
 			p.result.RetryAfter = min(p.result.RetryAfter, all.RetryAfter)
 		}

@@ -46,7 +46,12 @@ func (d *Decision) under(parent Decision) {
 			d.Mode = spec.Split // the cost may be within the burst, so the decision must name the cause
 		}
 	}
-	d.Remaining = min(d.Remaining, parent.Remaining)
+	switch {
+	case parent.Remaining < d.Remaining:
+		d.Remaining, d.RefillAfter = parent.Remaining, parent.RefillAfter
+	case parent.Remaining == d.Remaining:
+		d.RefillAfter = max(d.RefillAfter, parent.RefillAfter)
+	}
 	eitherGuessed := d.Guessed || parent.Guessed
 	d.Guessed = eitherGuessed && d.Remaining > 0 // a guess is an upper bound, so 0 is certain
 	d.RetryAfter = max(d.RetryAfter, parent.RetryAfter)

@@ -131,7 +131,7 @@ func (p *Permit) acquired(r *request) (*Permit, Decision) {
 		e.announcePermit(&p.entry)
 	}
 	if d.Err == nil {
-		d.ResetAfter = bucket.Never
+		d.ResetAfter, d.RefillAfter = bucket.Never, bucket.Never
 		if !d.OK && !d.Blocked {
 			d.RetryAfter = e.cfg.Tick // a permit may be released at any time
 		}

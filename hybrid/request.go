@@ -302,6 +302,10 @@ func (r *request) conclude(now int64) {
 		r.result.Source = r.def.ownSource
 	}
 	r.def.describe(&r.result, r.Tokens, grant.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
+	r.result.RefillAfter = d.Refill()
+	if onlyInGrants := remaining <= 0 && d.Used < r.Policy.Rule.Limit(); onlyInGrants {
+		r.result.RefillAfter = r.limit.e.cfg.Tick // the next request recalls them
+	}
 	r.result.Delay = d.Delay
 	_, isBooking := r.Args.(owner.BookArgs) // its denial says nothing about a plain take
 	switch {
@@ -309,6 +313,9 @@ func (r *request) conclude(now int64) {
 		r.result.RetryAfter = r.cacheDenial(now)
 	case d.Status == owner.Denied:
 		r.result.RetryAfter = d.RetryAfter
+	}
+	if d.Status == owner.Denied && remaining <= 0 { // as a cell reports it
+		r.result.RefillAfter = r.result.RetryAfter
 	}
 }
 
@@ -331,7 +338,7 @@ func (r *request) cacheDenial(now int64) time.Duration {
 // capWait applies Resolution.CapWait to the result. A block has its true wait already.
 func (r *request) capWait() {
 	if r.resolved.Expiry != catalog.Never && !r.result.Blocked {
-		r.result.RetryAfter = r.resolved.CapWait(r.result.RetryAfter, r.limit.e.Now())
+		capWaits(&r.result, &r.resolved, r.limit.e.Now())
 	}
 }
 

@@ -248,7 +248,7 @@ func (x *All) refund(p *part, next step) {
 // refunded stores the result of the part's refund. With an idempotency key, a failed refund does not enter the backlog.
 // The take-all fails instead, which tells its caller that it may have counted.
 func (p *part) refunded(r *request) {
-	p.result.ResetAfter = r.result.ResetAfter
+	p.result.ResetAfter, p.result.RefillAfter = r.result.ResetAfter, r.result.RefillAfter
 	if r.Idempotency != nil && r.result.Err != nil {
 		p.result = r.result
 	}

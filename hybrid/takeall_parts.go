@@ -157,6 +157,7 @@ func (x *All) findEscrow(now int64) {
 		if p.covered {
 			p.result.OK = true
 			p.def.describe(&p.result, p.Tokens, balance)
+			p.def.estimateRefill(&p.result, now)
 		}
 	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
-	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/hybrid/internal/waiting"
@@ -131,8 +130,8 @@ func (r *request) takeAtOnce(d *Decision, now int64) bool {
 	}
 	if cell := o.Cell(r.Policy, r.Partition, r.Hash, r.Key); cell != nil && r.Op == owner.Take {
 		if out, allowed := o.Take(cell, r.Tokens, now, false); allowed {
-			d.OK, d.Source = true, r.def.ownSource
-			r.def.describe(d, r.Tokens, grant.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
+			d.Source = r.def.ownSource
+			r.def.describeOutcome(d, r.Tokens, out)
 			r.def.observe(d)
 			return true
 		}

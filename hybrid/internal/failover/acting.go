@@ -123,6 +123,7 @@ func (t *Table) Act(r *owner.Request, record bucket.State, escrowed, noticeWithi
 	d.Free = rule.Remaining(state, now)
 	d.Next = rule.Wait(state, now, min(max(0, d.Free)+1, rule.Limit()))
 	d.ResetAfter = rule.Reset(state, now)
+	d.RefillAfter = rule.Refill(state, now, d.Free, d.ResetAfter)
 
 	keep := min(d.ResetAfter, keepActing+time.Duration(noticeWithin))
 	kept := p.acting.Put(&keytable.Record{Table: r.Policy.Limit, Key: r.Key, Rule: r.Policy.Text,

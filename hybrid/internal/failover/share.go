@@ -133,6 +133,10 @@ func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Dec
 	}
 	d.Free = s.rule.Remaining(s.state, now)
 	d.ResetAfter = s.rule.Reset(s.state, now)
+	d.RefillAfter = s.rule.Refill(s.state, now, d.Free, d.ResetAfter)
+	if d.Free <= 0 { // as for a denial: only the share is empty, and the owner may be back soon
+		d.RefillAfter = min(d.RefillAfter, outageRetryAfter)
+	}
 	return d
 }
 

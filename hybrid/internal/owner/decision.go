@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -47,7 +48,12 @@ type Decision struct {
 	Clock      int64         // the owner's time, from the head of its reply; 0 if the request was not forwarded
 
 	Result Payload // nil if the operation has no further results, or has failed
+
+	RefillAfter time.Duration // see Refill; 0 stands for ResetAfter, which is the usual value
 }
+
+// Refill returns the key's bucket.Rule.Refill.
+func (d *Decision) Refill() time.Duration { return cmp.Or(d.RefillAfter, d.ResetAfter) }
 
 // SetOutcome records the outcome of a take.
 func (d *Decision) SetOutcome(out bucket.Outcome) {
@@ -61,12 +67,12 @@ func (d *Decision) SetOutcome(out bucket.Outcome) {
 // DecisionSize estimates the largest encoded size of the Decision on r.
 func (r *Request) DecisionSize() int {
 	if r.Op == Peek {
-		return 300 + len(r.Key) // with four rates
+		return 308 + len(r.Key) // with four rates
 	}
 	if r.Op == Reserve || r.Op == Import {
-		return 60
+		return 68
 	}
-	return 40
+	return 48
 }
 
 // The first number of a decision holds these flags, and the Status above them.
@@ -92,6 +98,7 @@ func (d *Decision) Write(w *wire.Writer) {
 		w.Int(int64(n))
 	}
 	writePayload(w, d.Result, 0)
+	w.Int(int64(d.RefillAfter))
 }
 
 // Read decodes the decision on a request for op. Malformed input, or a status of a later version, yields Unknown.
@@ -114,6 +121,7 @@ func (d *Decision) Read(in *wire.Reader, op Op) {
 	if head&flagResult != 0 && op < numOps {
 		d.Result = readPayload(in, payloads[op].result, 0)
 	}
+	d.RefillAfter = time.Duration(natural(in))
 	switch {
 	case in.Err() != nil || d.Status == Unknown:
 		*d = Decision{Status: Unknown}

@@ -72,6 +72,7 @@ func TestGoldenOfDecisions(t *testing.T) {
 			Result: PeekResult{Quota: quota.Quota{Plan: "pro"}, Burst: 1, Balance: 2.5, Reserved: 3}}},
 		"peek-rates": {Peek, Decision{Status: OK, Result: PeekResult{
 			Rates: []bucket.Usage{{Rate: bucket.Rate{Count: 1, Per: 2}, Limit: 3, Used: 4, ResetAt: 5}}}}},
+		"refill":  {Renew, Decision{Status: OK, ResetAfter: 2, RefillAfter: 1, Result: RenewResult(3)}},
 		"refund":  {Refund, Decision{Status: OK, StaleDenials: true}},
 		"reserve": {Reserve, Decision{Status: OK, Duplicate: true, Result: ReserveResult{Signature: 1<<64 - 1, Ends: 2}}},
 		"import":  {Import, Decision{Status: OK, Result: ImportResult{Raised: true, Moved: true}}},

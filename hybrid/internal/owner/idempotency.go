@@ -106,7 +106,8 @@ func (o *Owner) beginIdempotent(p *replica.Partition, now int64, r *Request, d *
 			}
 			return m
 		}
-		*d = Decision{Status: OK, Free: m.decision.Free, Used: m.decision.Used, ResetAfter: m.decision.ResetAfter}
+		*d = Decision{Status: OK, Free: m.decision.Free, Used: m.decision.Used, ResetAfter: m.decision.ResetAfter,
+			RefillAfter: m.decision.RefillAfter}
 	case !known:
 		if !o.budget.Overdrawn() && o.cfg.Idempotency.fits(now, call.Scope, o.budget.ForIdempotency()) {
 			return m

@@ -20,6 +20,7 @@ type PlainTake struct {
 // conditions as a cell would, but works on the record, under the lock of the partition.
 //
 // It never denies. Unless the outcome is OK, nothing has changed and the caller must use Decide.
+// After a take of the last token, out.Wait is the time until the next one.
 func (o *Owner) TakePlain(now int64, t *PlainTake) (out bucket.Outcome) {
 	policy, set := t.Policy, o.cfg.LowBalance
 	if policy.packed == nil || policy.AwaitsBackup() {
@@ -59,6 +60,9 @@ func takeInPlace(p *replica.Partition, now int64, t *PlainTake, r *replica.Recor
 	if !out.OK {
 		return out
 	}
+	if out.Remaining == 0 {
+		out.Wait = t.Policy.Rule.Wait(state, now, 1)
+	}
 	r.Updated, r.Expires = now, after(now, out.Reset)
 	if len(state.Data) == len(r.Data)-1 {
 		p.Rewrite(r.Updated, r.Expires, r.Data)
@@ -80,6 +84,9 @@ func (k *key) takePlain(p *replica.Partition, t *PlainTake) bucket.Outcome {
 	needsReserve := out.Remaining < k.policy.Reserve() && k.hasAllowance() // only Decide can recall it
 	if !out.OK || needsReserve {
 		return bucket.Outcome{}
+	}
+	if out.Remaining == 0 {
+		out.Wait = k.policy.Rule.Wait(k.state, k.now, 1)
 	}
 	k.noteTake(t.Tokens, wasFull)
 	out.OK = k.store(p, t.Policy.Limit, t.Key, out.Reset, false)

@@ -145,6 +145,13 @@ func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Du
 	d.Free = remaining - k.outstanding()
 	d.Used = rule.Limit() - remaining
 	d.ResetAfter = reset
+	refill := rule.Refill(k.state, k.now, remaining, reset)
+	if remaining <= 0 {
+		refill = k.waitWithExpiries(refill, 1)
+	}
+	if refill != reset {
+		d.RefillAfter = refill
+	}
 	// Only the caller of a Peek reads Decision.Next, and another node for its fallback.
 	if d.Used > 0 && (r.Op == Peek || r.From != k.owner.cfg.Node.Process()) {
 		next := max(0, remaining) + 1
