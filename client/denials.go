@@ -48,18 +48,16 @@ func (c *denialCache) get(take tableKey) (v verdict, ok bool) {
 	v, age := e.value.verdict, now.Sub(e.value.at)
 	v.header = maps.Clone(v.header)
 	if v.RetryAfter != Never {
-		v.RetryAfter -= age
-		v.header.Set("Retry-After", ceilSeconds(v.RetryAfter))
-	}
-	if v.ResetAfter != Never {
-		v.shortenReset(age)
+		v.countDown(age)
 	}
 	return v, true
 }
 
-// shortenReset counts down the headers that have ResetAfter. A reset that is a Unix time stays as it is.
-func (v *verdict) shortenReset(age time.Duration) {
-	before, after := ceilSeconds(v.ResetAfter), ceilSeconds(max(0, v.ResetAfter-age))
+// countDown shortens RetryAfter, and the headers that repeat it. A reset that is a Unix time stays as it is.
+func (v *verdict) countDown(age time.Duration) {
+	before, after := ceilSeconds(v.RetryAfter), ceilSeconds(v.RetryAfter-age)
+	v.RetryAfter -= age
+	v.header.Set("Retry-After", after)
 	if rest, ok := strings.CutSuffix(v.header.Get("Ratelimit"), ";t="+before); ok {
 		v.header.Set("Ratelimit", rest+";t="+after)
 	}

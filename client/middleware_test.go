@@ -171,8 +171,10 @@ func TestVisitorsBehindAProxyShareNoPreflights(t *testing.T) {
 
 func TestDenialsAreRemembered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &slow{next: api(node(t, perMinute("api", 20, 1))), delay: func() time.Duration { return 0 }}
+		s := &slow{next: api(node(t, perMinute("api", 20, 2))), delay: func() time.Duration { return 0 }}
 		h := clientOf(t, client.Config{}, s).Limiter("api").Middleware(client.MiddlewareConfig{Key: byUser})(hello)
+		visit(h, "GET /", "User", "a") // with a burst of 2, the key is full later than it has a token
+		clear(s.calls)
 		begin := time.Now()
 		for _, step := range []struct {
 			at            time.Duration

@@ -33,8 +33,8 @@ func (v *verdict) setHeaders(head http.Header, r *http.Request) {
 	}
 	web.MergeLists(head, v.header.Get("Ratelimit"), v.header.Get("Ratelimit-Policy"))
 	for _, names := range singleHeaders {
-		limit, remaining := v.header.Get(names[0]), v.header.Get(names[1])
-		if limit == "" || !web.Tighter(remaining, !v.OK, head[names[1]]) {
+		limit, remaining, reset := v.header.Get(names[0]), v.header.Get(names[1]), v.header.Get(names[2])
+		if limit == "" || !web.Tighter(remaining, reset, !v.OK, head.Get(names[1]), head.Get(names[2])) {
 			continue
 		}
 		for _, name := range names {

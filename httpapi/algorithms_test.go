@@ -64,18 +64,18 @@ func TestAQueueSaysHowLongToWait(t *testing.T) {
 			Name: "x", Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(5), Queue: 5,
 		})
 		policy := `"x";q=6;w=72`
-		for i := range 6 {
+		for i, wait := range []int{12, 24, 36, 48, 60, 12} {
 			delay := ""
 			if i > 0 {
 				delay = fmt.Sprintf(`"delay_ms":%d,`, 12000*i)
 			}
 			want(t, a.take(takeX), 200, fmt.Sprintf(`{"allowed":true,"limit":"x","key":"u","cost":1,"remaining":%d,`+
 				`"retry_after_ms":0,"reset_after_ms":%d,%s"mode":"strict","source":"local"}`, 5-i, 12000*(i+1), delay),
-				fmt.Sprintf(`"x";r=%d;t=%d | %s | 6 %d %d | `, 5-i, 12*(i+1), policy, 5-i, 12*(i+1)))
+				fmt.Sprintf(`"x";r=%d;t=%d | %s | 6 %d %d | `, 5-i, wait, policy, 5-i, wait))
 		}
 		want(t, a.take(takeX), 429, `{"allowed":false,"limit":"x","key":"u","cost":1,"remaining":0,`+
 			`"retry_after_ms":12000,"reset_after_ms":72000,"mode":"strict","source":"local"}`,
-			`"x";r=0;t=72 | `+policy+` | 6 0 72 | 12`)
+			`"x";r=0;t=12 | `+policy+` | 6 0 12 | 12`)
 	})
 }
 
@@ -84,14 +84,14 @@ func TestEachOfSeveralRatesHasAPolicy(t *testing.T) {
 		rates := []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(12), jatah.PerDay(5000)}
 		a := newAPI(t, Config{}, jatah.Limit{Name: "x", Algorithm: jatah.FixedWindow, Rates: rates})
 		ok, w := a.takes(11)
-		heads := `"x";r=0;t=86400 | "x";q=10;w=1, "x-2";q=12;w=3600, "x-3";q=5000;w=86400 | 10 0 86400 | 1`
+		heads := `"x";r=0;t=1 | "x";q=10;w=1, "x-2";q=12;w=3600, "x-3";q=5000;w=86400 | 10 0 1 | 1`
 		if ok != 10 || allHeads(w) != heads {
 			t.Errorf("%d allowed, %s\nwant %s", ok, allHeads(w), heads)
 		}
 		time.Sleep(time.Second)
 		ok, w = a.takes(11)
 		expect.Equal(t, "allowed a second later", ok, 2)
-		testhttp.WantHeaders(t, "a second later", w, "RateLimit", `"x";r=0;t=86399`, "Retry-After", "3599")
+		testhttp.WantHeaders(t, "a second later", w, "RateLimit", `"x";r=0;t=3599`, "Retry-After", "3599")
 		b := newAPI(t, Config{}, jatah.Limit{Name: "x", Rates: rates[:2], Burst: 30})
 		if w := b.take(takeX); allHeads(w) != `"x";r=11;t=300 | "x";q=30;w=3, "x-2";q=12;w=3600 | 12 11 300 | ` {
 			t.Errorf("two buckets: %s", allHeads(w))

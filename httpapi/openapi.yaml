@@ -915,7 +915,9 @@ components:
       description: The seconds to wait. The header is absent if waiting will not help.
       schema: {type: integer, format: int64, minimum: 1}
     RateLimit:
-      description: The tokens left, and the seconds until the key is full.
+      description: >-
+        The tokens left in the rate that has the fewest, and the seconds until that rate is full. After a denial, or if
+        no token is left, `t` is the seconds until the next request can pass.
       schema: {type: string, example: '"api";r=19;t=1'}
     RateLimitPolicy:
       description: The burst and the seconds to refill it, with one item for each rate.
@@ -927,7 +929,7 @@ components:
       description: The tokens left.
       schema: {type: integer, format: int64}
     XRateLimitReset:
-      description: The seconds until the key is full, or that moment as a Unix time if the node is set up so.
+      description: The `t` of `RateLimit`, or that moment as a Unix time if the node is set up so.
       schema: {type: integer, format: int64}
 
   responses:

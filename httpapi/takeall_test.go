@@ -45,7 +45,7 @@ func TestTakeAllByteForByte(t *testing.T) {
 					`"reset_after_ms":24000,"mode":"auto","source":"local"},` +
 					`{"allowed":false,"limit":"three","key":"u","cost":2,"remaining":1,"retry_after_ms":20000,` +
 					`"reset_after_ms":40000,"mode":"auto","source":"local"}]}`,
-				"20", `"three";r=1;t=40`},
+				"20", `"three";r=1;t=20`},
 			{"", `{"takes":[{"limit":"dry","key":"u","cost":2},{"limit":"five","key":"u","cost":0}]}`, 200,
 				`{"allowed":true,"violated":[],"results":[` +
 					`{"allowed":true,"limit":"dry","key":"u","cost":2,"remaining":1,"retry_after_ms":0,` +

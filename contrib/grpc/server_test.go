@@ -121,8 +121,8 @@ func TestCallsAreLimitedByAccount(t *testing.T) {
 			t.Fatalf("call %d: %v", i, err)
 		}
 	}
-	if got := strings.Join(header.Get("ratelimit"), ", "); got != `"api";r=0;t=3600` && got != `"api";r=0;t=3599` {
-		t.Errorf("ratelimit = %q, want none left for an hour", got)
+	if got := strings.Join(header.Get("ratelimit"), ", "); got != `"api";r=0;t=1200` && got != `"api";r=0;t=1199` {
+		t.Errorf("ratelimit = %q, want none left for 20 minutes", got)
 	}
 	var trailer metadata.MD
 	err := check(as(t.Context(), "ann"), c, grpc.Trailer(&trailer))

@@ -20,13 +20,16 @@ func MergeLists(head http.Header, rateLimit, policy string) {
 }
 
 // Tighter reports whether a limit should supply the headers that have one value: it has less remaining than the outer
-// limiter's header says, or the same and denies.
-func Tighter(remaining string, denies bool, outer []string) bool {
-	if len(outer) == 0 {
+// limiter's headers say, or the same and either denies or has the later reset.
+func Tighter(remaining, reset string, denies bool, outerRemaining, outerReset string) bool {
+	if outerRemaining == "" {
 		return true
 	}
-	ours, theirs := number(remaining), number(outer[0])
-	return ours < theirs || ours == theirs && denies
+	if ours, theirs := number(remaining), number(outerRemaining); ours != theirs {
+		return ours < theirs
+	}
+	waitsLonger := reset != "" && (outerReset == "" || number(reset) > number(outerReset))
+	return denies || waitsLonger
 }
 
 // mergeList appends our members to a list. better decides between two members with the same name.

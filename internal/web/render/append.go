@@ -39,21 +39,30 @@ func appendItemName(b []byte, name string) []byte { return append(appendSFString
 
 func appendRemaining(b []byte, d *node.Decision) []byte {
 	b = appendSFInt(b, d.Remaining)
-	if resets(d) {
+	if wait := resetOf(d); wait != bucket.Never {
 		b = append(b, ";t="...)
-		b = appendSFInt(b, CeilSeconds(d.ResetAfter))
+		b = appendSFInt(b, CeilSeconds(wait))
 	}
 	return b
 }
 
-// resets reports whether the client is told a reset time. A reset of 0 means "try again now", so it is left out
-// if the request can never pass or the limit has nothing to give.
-func resets(d *node.Decision) bool {
-	if d.ResetAfter == bucket.Never {
-		return false
+// resetOf returns the wait that a client is told together with Remaining, or Never for none. A client reads r=0;t=N as
+// "send nothing for N seconds", so this is not ResetAfter: a daily bucket has its next token long before it is full.
+//
+// A wait of 0 means "try again now", so it is left out if the request can never pass or the limit has nothing to give.
+func resetOf(d *node.Decision) time.Duration {
+	switch {
+	case d.ResetAfter == bucket.Never: // permits return at no known time
+		return bucket.Never
+	case d.RetryAfter > 0 && d.RetryAfter != bucket.Never:
+		return d.RetryAfter
+	case d.RefillAfter > 0:
+		return d.RefillAfter
 	}
-	usableNow := d.OK && d.Remaining > 0 && d.RetryAfter != bucket.Never
-	return d.ResetAfter > 0 || usableNow
+	if usableNow := d.OK && d.Remaining > 0 && d.RetryAfter == 0; usableNow {
+		return 0
+	}
+	return bucket.Never
 }
 
 // AppendPolicy writes a limit's RateLimit-Policy list, with one member for each rate. The first member has the limit's
@@ -130,5 +139,16 @@ func appendSFString(b []byte, s string) []byte {
 // appendSFInt writes an Integer of RFC 9651, which has at most 15 digits.
 func appendSFInt(b []byte, n int64) []byte {
 	const most = 999_999_999_999_999
-	return strconv.AppendInt(b, min(max(n, -most), most), 10)
+	return appendInt(b, min(max(n, -most), most))
+}
+
+// appendInt is strconv.AppendInt, but much faster for the one or two digits that most waits have.
+func appendInt(b []byte, n int64) []byte {
+	switch {
+	case n < 0 || n >= 100:
+		return strconv.AppendInt(b, n, 10)
+	case n < 10:
+		return append(b, '0'+byte(n))
+	}
+	return append(b, '0'+byte(n/10), '0'+byte(n%10))
 }

@@ -136,16 +136,17 @@ func (s *HeaderSet) addRemaining(o HeaderOptions, now func() time.Time, d *node.
 	if d.Guessed {
 		return
 	}
-	s.b = strconv.AppendInt(s.b, d.Remaining, 10)
+	s.b = appendInt(s.b, d.Remaining)
 	s.endField(Remaining)
-	if !resets(d) {
+	wait := resetOf(d)
+	if wait == bucket.Never {
 		return
 	}
 	if o.ResetEpoch {
-		at := now().Add(d.ResetAfter)
+		at := now().Add(wait)
 		s.b = strconv.AppendInt(s.b, at.Add(time.Second-1).Unix(), 10)
 	} else {
-		s.b = strconv.AppendInt(s.b, CeilSeconds(d.ResetAfter), 10)
+		s.b = appendInt(s.b, CeilSeconds(wait))
 	}
 	s.endField(Reset)
 }
@@ -200,15 +201,25 @@ func (i Item) Tighter(than Item) bool {
 func (i Item) advisory() bool { return i.Limit.DryRun && i.Decision.OK }
 
 // tighter reports whether d restricts the client more than the other decision. A denial beats an admission. Among
-// denials the longer wait wins. Among admissions the smaller Remaining wins.
+// denials the longer wait wins. Among admissions the smaller Remaining wins, and then the longer wait.
 func tighter(d, than *node.Decision) bool {
 	switch {
 	case d.OK != than.OK:
 		return than.OK
+	case d.OK && d.Remaining == than.Remaining:
+		return knownRefill(d) > knownRefill(than)
 	case d.OK:
 		return d.Remaining < than.Remaining
 	}
 	return d.RetryAfter > than.RetryAfter
+}
+
+// knownRefill is 0 for permits, so that they do not hide the wait of a rate.
+func knownRefill(d *node.Decision) time.Duration {
+	if d.RefillAfter == bucket.Never {
+		return 0
+	}
+	return d.RefillAfter
 }
 
 // Put sets the fields and replaces existing ones. The header map shares the values, so do not change them in place.

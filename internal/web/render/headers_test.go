@@ -18,7 +18,7 @@ func window(name string, n int64, per time.Duration) *hybrid.KeyLimit {
 }
 
 func left(n int64, reset time.Duration) *hybrid.Decision {
-	return &hybrid.Decision{OK: true, Remaining: n, ResetAfter: reset}
+	return &hybrid.Decision{OK: true, Remaining: n, ResetAfter: 48 * time.Hour, RefillAfter: reset}
 }
 
 func denied(wait time.Duration) *hybrid.Decision {
@@ -63,7 +63,7 @@ func TestSeveralLimitsShareTheFields(t *testing.T) {
 			` |  | 1000 0 1002 |  | 1`},
 		{HeaderOptions{}, 0,
 			[]Item{{burst, left(7, time.Second)}, {burst, left(3, 2*time.Second)}, {burst, left(3, 3*time.Second)}},
-			`"burst";r=3;t=2 | "burst";q=100;w=60 | 100 3 2 |  | `},
+			`"burst";r=3;t=3 | "burst";q=100;w=60 | 100 3 3 |  | `},
 		{HeaderOptions{}, 0, nil, ` |  |  |  | `},
 	} {
 		head := http.Header{}

@@ -29,10 +29,10 @@ func (v *Values) Merge(head http.Header, o HeaderOptions) {
 	web.MergeLists(head, v[RateLimit], v[Policy])
 }
 
-// clearIfTighter deletes the named fields if v has less left than they say, or the same and denies. It reports
-// whether it has done so.
+// clearIfTighter deletes the named fields if v is tighter than they say. It reports whether it has done so.
 func (v *Values) clearIfTighter(head http.Header, names *[Num - Limit]string) bool {
-	if !web.Tighter(v[Remaining], v[RetryAfter] != "", head[names[Remaining-Limit]]) {
+	remaining, reset := head.Get(names[Remaining-Limit]), head.Get(names[Reset-Limit])
+	if !web.Tighter(v[Remaining], v[Reset], v[RetryAfter] != "", remaining, reset) {
 		return false
 	}
 	for _, name := range names {

@@ -12,6 +12,7 @@ import { addressKey, Client, InvalidError, limitExpress, limitFetch } from "jata
 const require = createRequire(import.meta.url);
 const { Buckets } = require("../dist/middleware/buckets.js");
 const { Denials } = require("../dist/middleware/denials.js");
+const { setHeaders } = require("../dist/middleware/headers.js");
 const { limited } = require("../dist/middleware/verdict.js");
 const PROBLEM = "urn:jatah:problem:";
 const allow = (take) => ({ allowed: true, key: take.key });
@@ -198,24 +199,33 @@ test("a flood of keys evicts buckets, but not an empty one", () => {
   assert.equal(buckets.take("0", 2), 0);
 });
 
+test("of two empty limits, the later reset wins", () => {
+  const empty = (reset) => ({ "X-RateLimit-Remaining": "0", "X-RateLimit-Reset": reset });
+  for (const [outer, inner] of [["9", "60"], ["60", "9"]]) {
+    const out = new Headers(empty(outer));
+    setHeaders({ headers: empty(inner) }, false, out);
+    assert.equal(out.get("X-RateLimit-Reset"), "60");
+  }
+});
+
 test("a remembered denial counts down, expires, and can be evicted", (t) => {
   let now = 0;
   performance.now = () => now;
   t.after(() => delete performance.now);
-  const denial = (retryMs, resetMs, retry, reset) => ({
+  const denial = (retryMs, resetMs, retry) => ({
     retry_after_ms: retryMs,
     reset_after_ms: resetMs,
-    headers: { "Retry-After": retry, RateLimit: `"api";r=0;t=${reset}`, "X-RateLimit-Reset": reset },
+    headers: { "Retry-After": retry, RateLimit: `"api";r=0;t=${retry}`, "X-RateLimit-Reset": retry },
   });
   const denials = new Denials();
-  denials.add("long", denial(2100, 5100, "3", "6"));
-  denials.add("short", denial(200, 200, "1", "1"));
+  denials.add("long", denial(2100, 5100, "3"));
+  denials.add("short", denial(200, 200, "1"));
   now = 200;
-  assert.deepEqual(denials.get("long"), denial(1900, 4900, "2", "5"));
+  assert.deepEqual(denials.get("long"), denial(1900, 4900, "2"));
   assert.equal(denials.get("short"), undefined);
   now = 1000;
   assert.equal(denials.get("long"), undefined);
-  for (let i = 0; i <= 10_000; i++) denials.add(`${i}`, denial(200, 200, "1", "1"));
+  for (let i = 0; i <= 10_000; i++) denials.add(`${i}`, denial(200, 200, "1"));
   assert.equal(denials.get("0"), undefined);
   assert.ok(denials.get("1"));
 });

@@ -51,13 +51,12 @@ def digest(take: bytes) -> bytes:
 def counted_down(denial: Decision, age: float) -> Decision:
     headers = dict(denial.headers)
     retry_after, reset_after = denial.retry_after, denial.reset_after
-    if retry_after is not None:
-        retry_after -= age
-        headers["retry-after"] = str(math.ceil(retry_after))
     if reset_after is not None:
-        before = str(math.ceil(reset_after))
         reset_after = max(0.0, reset_after - age)
-        after = str(math.ceil(reset_after))
+    if retry_after is not None:
+        before = str(math.ceil(retry_after))
+        retry_after -= age
+        after = headers["retry-after"] = str(math.ceil(retry_after))
         for name in ("x-ratelimit-reset", "ratelimit-reset"):
             if headers.get(name) == before:  # otherwise it is a Unix time
                 headers[name] = after

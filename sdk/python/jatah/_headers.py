@@ -19,7 +19,7 @@ def merge(ours: Mapping[str, str], theirs: Headers) -> Headers:
     """Return the headers of the application's response together with ours, whose names are in lower case.
 
     The lists RateLimit and RateLimit-Policy get the members of both. For members of the same name, and for headers with
-    a single value, the limit with less left wins.
+    a single value, the limit with less left wins, and then the one with the longer wait.
     """
     present = {name.lower(): value for name, value in theirs}
     if present.keys().isdisjoint(ours):
@@ -31,7 +31,9 @@ def merge(ours: Mapping[str, str], theirs: Headers) -> Headers:
         if family.isdisjoint(ours):
             continue
         our_rest, their_rest = number(ours.get(prefix + "remaining")), number(present.get(prefix + "remaining"))
-        if their_rest < our_rest or (their_rest == our_rest and "retry-after" in present):
+        they_wait_longer = number(present.get(prefix + "reset", "0")) > number(ours.get(prefix + "reset", "0"))
+        they_win_tie = "retry-after" in present or (they_wait_longer and "retry-after" not in ours)
+        if their_rest < our_rest or (their_rest == our_rest and they_win_tie):
             added = {name: value for name, value in added.items() if name not in family}
         else:
             replaced |= family

@@ -49,7 +49,7 @@ class MiddlewareTest(unittest.TestCase):
 
     def test_denial_counts_down_for_at_most_a_second(self):
         headers = {"Retry-After": "3", "RateLimit": '"api";r=0;t=3', "X-RateLimit-Reset": "3"}
-        denial = _wire.decision({"retry_after_ms": 2250, "reset_after_ms": 2250}, headers)
+        denial = _wire.decision({"retry_after_ms": 2250, "reset_after_ms": 60_000}, headers)
         denials = _denials.Denials()
         denials.add(b"take", denial)
         with mock.patch("jatah._denials.monotonic", lambda: denial.received + 0.5):
@@ -72,3 +72,8 @@ class MiddlewareTest(unittest.TestCase):
         tight = {"ratelimit": '"a,b";r=2;t=1', "ratelimit-policy": '"a,b";q=3', "x-ratelimit-remaining": "2"}
         for ours, theirs in (wide, tight), (tight, wide):
             self.assertCountEqual(_headers.merge(ours, [*theirs.items()]), tight.items())
+
+    def test_of_two_empty_limits_the_later_reset_wins(self):
+        soon, late = ({"x-ratelimit-remaining": "0", "x-ratelimit-reset": reset} for reset in ("9", "60"))
+        for ours, theirs in (soon, late), (late, soon):
+            self.assertCountEqual(_headers.merge(ours, [*theirs.items()]), late.items())

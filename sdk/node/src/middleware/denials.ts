@@ -39,13 +39,15 @@ function countDown(reply: Reply, elapsedMs: number): Reply {
   const retryMs = reply.retry_after_ms == null ? null : reply.retry_after_ms - elapsedMs;
   const resetMs = reply.reset_after_ms == null ? null : Math.max(reply.reset_after_ms - elapsedMs, 1);
   const headers: HeaderValues = { ...reply.headers };
-  for (const [name, value] of Object.entries(headers)) {
-    const lower = name.toLowerCase();
-    if (retryMs !== null && lower === "retry-after") headers[name] = seconds(retryMs);
-    // A reset that is a Unix time stays as it is.
-    const isWait = value === seconds(reply.reset_after_ms ?? 0);
-    if (resetMs !== null && lower.endsWith("ratelimit-reset") && isWait) headers[name] = seconds(resetMs);
-    if (resetMs !== null && lower === "ratelimit") headers[name] = value.replace(/;t=\d+$/, `;t=${seconds(resetMs)}`);
+  if (retryMs !== null) {
+    const [before, after] = [seconds(retryMs + elapsedMs), seconds(retryMs)];
+    for (const [name, value] of Object.entries(headers)) {
+      const lower = name.toLowerCase();
+      // The reset of a denial repeats Retry-After, unless it is a Unix time.
+      const isWait = lower === "retry-after" || (lower.endsWith("ratelimit-reset") && value === before);
+      if (isWait) headers[name] = after;
+      if (lower === "ratelimit" && value.endsWith(`;t=${before}`)) headers[name] = value.replace(/\d+$/, after);
+    }
   }
   return { ...reply, retry_after_ms: retryMs, reset_after_ms: resetMs, headers };
 }

@@ -41,7 +41,8 @@ function merge(headers: HeaderValues, out: ResponseHeaders): HeaderValues {
 
   const left = Number(ours["x-ratelimit-remaining"] ?? Infinity);
   const theirsLeft = out.get("X-RateLimit-Remaining");
-  const winsTie = left === Number(theirsLeft) && "retry-after" in ours;
+  const waitsLonger = Number(ours["x-ratelimit-reset"] ?? -1) > Number(out.get("X-RateLimit-Reset") ?? -1);
+  const winsTie = left === Number(theirsLeft) && ("retry-after" in ours || waitsLonger);
   const tightest = theirsLeft === null || left < Number(theirsLeft) || winsTie;
   for (const name of SINGLE_VALUES) {
     if (tightest) out.delete(name);
