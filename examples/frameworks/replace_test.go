@@ -133,6 +133,15 @@ func TestStoresKeepTheHeadersOfTheirLibrary(t *testing.T) {
 	}
 }
 
+func TestAStoreNamesTheNextTokenOfAnEmptyBucket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := testnode.Start(t, jatah.Config{})
+		store := must(frameworks.NewUluleStore(node, jatah.Limit{Name: "api", Rate: jatah.PerHour(60)}))
+		got := must(store.Increment(t.Context(), "ada", 60, ulule.Rate{Limit: 60, Period: time.Hour}))
+		expect.Equal(t, "state", got, ulule.Context{Limit: 60, Reset: time.Now().Add(time.Minute).Unix()})
+	})
+}
+
 var window = jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Algorithm: jatah.AnchoredWindow}
 
 func TestUluleCallsSeeEachOtherAcrossNodes(t *testing.T) {

@@ -35,9 +35,9 @@ func capacity(l *jatah.Limiter) int64 {
 	return cmp.Or(limit.Burst, limit.Rate.Count)
 }
 
-// resetTime returns when the key is full again, or after a denial, when the client may retry.
+// resetTime returns when the remaining tokens are refilled. If there are none, that is when the next request can pass.
 func resetTime(d jatah.Decision) time.Time {
-	wait := d.ResetAfter
+	wait := d.RefillAfter
 	if !d.OK {
 		wait = d.RetryAfter
 	}

@@ -32,7 +32,7 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 		Statuses:    make([]*rlsv3.RateLimitResponse_DescriptorStatus, len(all)),
 	}
 	parts := make([]statusParts, len(all))
-	var tightest *statusParts // the last that denies by itself, or else the first with the smallest remainder
+	var tightest *statusParts
 	for i := range all {
 		d, p := &all[i], &parts[i]
 		response.Statuses[i] = &p.status
@@ -50,8 +50,7 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 		if d.denies() {
 			response.OverallCode = rlsv3.RateLimitResponse_OVER_LIMIT
 		}
-		hasLeast := tightest == nil || p.status.LimitRemaining < tightest.status.LimitRemaining
-		if d.denies() && !d.Quota || hasLeast {
+		if tightest == nil || p.replaces(tightest, d) {
 			tightest = p
 		}
 	}
@@ -59,6 +58,19 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 		response.ResponseHeadersToAdd = tightest.headers()
 	}
 	return response
+}
+
+// replaces reports whether the status of d supplies the headers instead of an earlier one. Among windows of the rules,
+// that is the last that denies by itself, or else the first with the smallest remainder, as in envoyproxy/ratelimit.
+// Any other limit wins a tie by the longer wait.
+func (p *statusParts) replaces(earlier *statusParts, d *descriptor) bool {
+	left, earlierLeft := p.status.LimitRemaining, earlier.status.LimitRemaining
+	bothReset := p.status.DurationUntilReset != nil && earlier.status.DurationUntilReset != nil
+	tie := left == earlierLeft && p.status.Code == earlier.status.Code
+	if tie && bothReset && d.Kind != rules.Window {
+		return p.reset.Seconds > earlier.reset.Seconds
+	}
+	return d.denies() && !d.Quota || left < earlierLeft
 }
 
 // describe writes the limit, the remainder and the reset of a descriptor.
@@ -91,7 +103,7 @@ func (p *statusParts) describe(d *descriptor, now time.Time) {
 }
 
 // untilReset returns the time left in a window of the rules. For other limits it returns the retry delay of a denied
-// request, or the time until the key is full. It is Never for a permanent block.
+// request, or the wait that belongs to the remainder. It is Never for a permanent block.
 func (d *descriptor) untilReset(now time.Time) time.Duration {
 	switch {
 	case d.decision.Blocked:
@@ -101,7 +113,7 @@ func (d *descriptor) untilReset(now time.Time) time.Duration {
 	case d.over() && d.decision.RetryAfter != jatah.Never:
 		return d.decision.RetryAfter
 	}
-	return d.decision.ResetAfter
+	return d.decision.RefillAfter
 }
 
 // shownRate picks the single rate that a status can report. A decision does not say which of several rates denied it,

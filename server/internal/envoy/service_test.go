@@ -233,7 +233,7 @@ var scripts = []struct {
 	{name: "shadow mode and quota mode", script: `
 		shadow=a+2 quota=a+2 => OK 0 of 2/MINUTE 60s, OK 0 of 2/MINUTE 60s
 		shadow=a quota=a => OK 0 of 2/MINUTE 60s, OVER_LIMIT 0 of 2/MINUTE 60s
-		trial=a+6 trial=a => OK 0 of 6/MINUTE 60s, OK 0 of 6/MINUTE 10s`},
+		trial=a+6 trial=a => OK 0 of 6/MINUTE 10s, OK 0 of 6/MINUTE 10s`},
 	{name: "quotas deny only together", script: `
 		quota=a+3 quota=b => OVER_LIMIT 0 of 2/MINUTE 60s, OK 1 of 2/MINUTE 60s, overall OK
 		quota=b quota=a => OK 0 of 2/MINUTE 60s, OVER_LIMIT 0 of 2/MINUTE 60s, overall OK
@@ -246,45 +246,46 @@ var scripts = []struct {
 	{name: "headers", cfg: envoy.Config{Headers: true}, script: `
 		other=a => OK 0
 		user=vip1 user=a => OK 29 of 30/MINUTE 60s, OK 9 of 10/MINUTE 60s, Limit=10, Remaining=9, Reset=60
-		user=a+9 bucket=a+7 => OK 0 of 10/MINUTE 60s, OVER_LIMIT 0 of 6/MINUTE 0s, Limit=6, Remaining=0, Reset=0`},
+		user=a+9 bucket=a+7 => OK 0 of 10/MINUTE 60s, OVER_LIMIT 0 of 6/MINUTE 0s, Limit=6, Remaining=0, Reset=0
+		rates=b+2 bucket=b+6 => OK 0 of 2/SECOND 1s, OK 0 of 6/MINUTE 10s, Limit=6, Remaining=0, Reset=10`},
 	{name: "a named limit counts a denied amount but no denied hit", script: `
-		bucket=a+6 => OK 0 of 6/MINUTE 60s
+		bucket=a+6 => OK 0 of 6/MINUTE 10s
 		bucket=a bucket=a => OVER_LIMIT 0 of 6/MINUTE 10s, OVER_LIMIT 0 of 6/MINUTE 10s
 		bucket=a+2 => OVER_LIMIT 0 of 6/MINUTE 20s
 		bucket=a => OVER_LIMIT 0 of 6/MINUTE 30s
 		pro=b+40 => OK 10 of 50/SECOND*10 8s`},
 	{name: "several rates", script: `
-		rates=a+2 => OK 0 of 2/SECOND 2400s
+		rates=a+2 => OK 0 of 2/SECOND 1s
 		rates=a => OVER_LIMIT 0 of 2/SECOND 1s
 		1500ms
-		rates=a => OK 0 of 2/SECOND 3599s
+		rates=a => OK 0 of 2/SECOND 1199s
 		rates=a => OVER_LIMIT 0 of 3/HOUR 1199s`},
 	{name: "a parent denies", script: `
-		child=a+2 => OK 0 of 2/MINUTE 2400s
+		child=a+2 => OK 0 of 2/MINUTE 30s
 		child=a => OVER_LIMIT 0 of 2/MINUTE 30s
-		child=b => OK 0 of 2/MINUTE 3600s
+		child=b => OK 0 of 2/MINUTE 1200s
 		child=b => OVER_LIMIT 0 of 3/HOUR 1200s`},
 	{name: "a guarantee overrules the parent, and a denial spends nothing", script: `
-		fair=a+3 => OK 2 of 6/HOUR 3600s
+		fair=a+3 => OK 2 of 6/HOUR 0s
 		fair=b+3 => OVER_LIMIT 0 of 3/HOUR 3600s
-		fair=b+2 => OK 0 of 6/HOUR 3600s`},
+		fair=b+2 => OK 0 of 6/HOUR 1800s`},
 	{name: "hits that the child denies do not drain the parent", script: `
-		child=a+2 => OK 0 of 2/MINUTE 2400s
+		child=a+2 => OK 0 of 2/MINUTE 30s
 		child=a+2 => OVER_LIMIT 0 of 2/MINUTE 1200s
-		child=b => OK 0 of 2/MINUTE 3600s`},
+		child=b => OK 0 of 2/MINUTE 1200s`},
 	{name: "a report within the child's limit closes the parent", script: `
 		large=a+2 => OK 1 of 10/HOUR 2400s
 		large=a+2 => OVER_LIMIT 0 of 3/HOUR 1200s
 		large=b+0 => OVER_LIMIT 0 of 3/HOUR 1200s`},
 	{name: "a report beyond the child's limit costs the parent what the child had left", script: `
 		child=a+9 => OVER_LIMIT 0 of 2/MINUTE 0s
-		large=b => OK 0 of 10/HOUR 3600s`},
+		large=b => OK 0 of 10/HOUR 1200s`},
 	{name: "a client over its limit keeps no shared limit in debt", cfg: envoy.Config{AllOrNone: true}, script: `
-		share=a+900 bucket=site+6 => OK 0 of 900/HOUR 3600s, OK 0 of 6/MINUTE 60s
+		share=a+900 bucket=site+6 => OK 0 of 900/HOUR 4s, OK 0 of 6/MINUTE 10s
 		share=a+900 bucket=site+6 => OVER_LIMIT 0 of 900/HOUR 3600s, OVER_LIMIT 0 of 6/MINUTE 60s
-		bucket=site+0 => OK 0 of 6/MINUTE 60s`},
+		bucket=site+0 => OK 0 of 6/MINUTE 10s`},
 	{name: "descriptors with different keys do not share a count", script: `
-		trial=a+6 => OK 0 of 6/MINUTE 60s
+		trial=a+6 => OK 0 of 6/MINUTE 10s
 		bucket=a => OK 5 of 6/MINUTE 10s`},
 	{name: "a descriptor without its limit lifts no other", script: `
 		 => InvalidArgument
