@@ -60,9 +60,9 @@ func (m multiRate) rewrite(s State, from multiRate, change func(i int, part Stat
 }
 
 func (m multiRate) level(s State, now int64) level {
-	least := level{whole: math.MaxInt64}
-	for i, a := range m {
-		l := a.level(m.part(s, i), now)
+	least, parts := level{whole: math.MaxInt64}, varints(s.Data)
+	for _, a := range m {
+		l := a.level(State{s.Updated, parts.blob()}, now)
 		if l.less(least) {
 			least = l
 		}
@@ -78,8 +78,9 @@ func (m multiRate) wait(s State, now, n int64) (longest time.Duration) {
 }
 
 func (m multiRate) reset(s State, now int64) (longest time.Duration) {
-	for i, a := range m {
-		longest = max(longest, a.reset(m.part(s, i), now))
+	parts := varints(s.Data)
+	for _, a := range m {
+		longest = max(longest, a.reset(State{s.Updated, parts.blob()}, now))
 	}
 	return longest
 }
