@@ -70,7 +70,9 @@ func (k *key) writeOff() {
 			g.state = writtenOff
 			k.state = k.policy.Rule.Charge(k.state, g.ends, g.unsettled())
 		}
-		mayStillSettle := g.state == writtenOff && k.now <= g.ends+SettleWithin
+		// The lost owner's record may arrive after the grant has ended, and the merge must subtract what both counted.
+		awaitsMerge := g.recounted > 0
+		mayStillSettle := (g.state == writtenOff || awaitsMerge) && k.now <= g.ends+SettleWithin
 		if k.now <= g.ends || mayStillSettle {
 			kept = append(kept, g)
 		}
@@ -90,6 +92,8 @@ func (k *key) applyReport(r *Request) *grant {
 		k.grants = append(k.grants, grant{holder: r.From, id: c.ID})
 	}
 	g := &k.grants[i]
+	// The counters of a lost grant are stored even if it is settled, or a delayed earlier report would bring it back.
+	wasLost := c.Granted > g.granted
 	// Usage that a lost owner counted may be long past, so it is charged again only as far as this record escrowed it.
 	// Under fallback wait that is all of it, because a grant is not issued until the backup has it.
 	forgiven := max(0, c.Counted-g.used-g.unsettled())
@@ -97,7 +101,7 @@ func (k *key) applyReport(r *Request) *grant {
 	g.used += forgiven
 	used := max(0, c.Used-g.used) // the counters are cumulative, so duplicate and late reports are harmless
 	g.recounted += max(0, c.Counted-g.used)
-	k.changed = k.changed || g.unsettled() > 0
+	k.changed = k.changed || g.unsettled() > 0 || wasLost
 	if g.state == writtenOff { // the whole rest was charged, so refund what the holder has not used
 		counted := min(used, g.unsettled())
 		// What has refilled since must not return a second time: the bucket may have been full in between.

@@ -19,6 +19,10 @@ func TestGrantLifecycle(t *testing.T) {
 	report := func(used, returned int64) Request {
 		return Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 10, Used: used, Returned: returned}}
 	}
+	lost := func(used, returned int64) Request { // a lost owner has granted 9, and counted the usage
+		return Request{Op: Report, From: 3,
+			Grant: GrantReport{ID: 1, Granted: 9, Used: used, Counted: used, Returned: returned}}
+	}
 	peek, costly := Request{Op: Peek}, Request{Tokens: 95, From: 3}
 	for name, steps := range map[string][]struct {
 		pause      int64
@@ -42,6 +46,10 @@ func TestGrantLifecycle(t *testing.T) {
 			{2000 * ms, costly, OK, 95, 5, 0}, {0, report(0, 10), OK, 95, 5, 0}},
 		"a report names a grant that was lost": {
 			{0, Request{Op: Report, From: 3, Grant: GrantReport{ID: 1, Granted: 9, Used: 5, Counted: 3}}, OK, 2, 84, 0}},
+		"the return of a lost grant overtakes a report": {
+			{0, lost(3, 6), OK, 0, 90, 0}, {0, lost(3, 0), OK, 0, 90, 0}},
+		"the last report of a lost grant overtakes another": {
+			{0, lost(9, 0), OK, 0, 90, 0}, {0, lost(3, 0), OK, 0, 90, 0}},
 		"a lost owner has granted and counted more": {
 			{0, Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 40, Used: 32, Counted: 30}}, OK, 12, 80, 0}},
 	} {
@@ -55,6 +63,19 @@ func TestGrantLifecycle(t *testing.T) {
 				[]any{d.Status, d.Used, d.Free, len(recalls)}, []any{s.status, s.used, s.free, s.recalls})
 		}
 	}
+}
+
+// Two owners count the same 6 tokens of a grant, and their records meet only after it has ended.
+func TestALateMergeCountsAGrantOnce(t *testing.T) {
+	l := newFixture(t, bucket.Spec{Algorithm: "fixed_window", Rates: []bucket.Rate{bucket.Per(36_000, time.Hour)}})
+	report := func(counted int64) Request {
+		return Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 10, Used: 6, Counted: counted, Returned: 4}}
+	}
+	common := l.after(nil, Request{Tokens: 1, From: 2, Grant: GrantReport{ID: 1, Want: 10}})
+	isolated, promoted := l.after(common, report(0)), l.after(common, report(6))
+	l.now += 5000 * ms
+	promoted = l.after(promoted, Request{Tokens: 1}) // this drops the grants that are no longer needed
+	l.mergeTo("an expired grant", 1+6+1, isolated, promoted)
 }
 
 // Between distant nodes, one recall after the other takes longer than the request waits.
