@@ -119,6 +119,9 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 		observed.Used = r.def.usedByOthers(&r.Request, d)
 		e.failover.Observe(&r.Request, &observed, r.entry != nil, now)
 	}
+	if hasBacklog && r.Op == owner.Reset { // if this answer is late, no Forget follows
+		e.failover.DropShare(&r.Request)
+	}
 }
 
 // initReport prepares the report for a hot key. It returns false if the limit is gone.

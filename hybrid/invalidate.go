@@ -50,6 +50,9 @@ func (e *Engine) serveForget(r *owner.Request) {
 	case r.Tokens == 0: // the key is full now, so failover must not deny by a stale balance
 		e.failover.Observe(r, &owner.Decision{}, false, now)
 		e.failover.DropActing(r)
+		if wasReset := r.Force; wasReset { // after a refund, the key only looks full to an owner that lacks the backlogs
+			e.failover.DropShare(r)
+		}
 	}
 	if l, ok := e.Lookup(r.Policy.Limit); ok {
 		l.invalidate(r.Key, e.Now())
@@ -106,7 +109,7 @@ func invalidateDenials(ctx context.Context, r *request) {
 		return
 	}
 	notice := &owner.Request{Op: owner.Forget, Tokens: max(0, r.answer.Used), Policy: r.Policy, Key: strings.Clone(r.Key),
-		Partition: r.Partition}
+		Partition: r.Partition, Force: r.Op == owner.Reset}
 	if !r.def.Split { // the request itself has reset this node's share
 		e.serveForget(notice)
 	}

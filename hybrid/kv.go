@@ -139,6 +139,7 @@ func (e *Engine) forgetThrottle(r owner.Request) {
 		return
 	}
 	e.allowances.Forget(&r)
+	e.failover.DropShare(&r)
 	if entry := l.grants.Find(r.Key); entry != nil {
 		entry.Invalidate(e.Now())
 		e.returnGrant(entry, owner.Recall{}, e.Now())

@@ -277,6 +277,15 @@ func TestThrottlesShareAKeyThatDeleteResets(t *testing.T) {
 	}
 }
 
+func TestDeletingAThrottleRenewsItsShare(t *testing.T) {
+	_, n, _ := valueWorld(t).around("k")
+	l, _ := n.e.Throttle(90, 1, time.Hour, false)
+	u := user{n, l, "k"}
+	first := u.drainShare()
+	n.e.Values().ForgetThrottle("k")
+	expect.InRange(t, "the second share", u.drainShare(), 1, first)
+}
+
 func TestAHotThrottleGetsAGrantAndReportsIt(t *testing.T) {
 	w := valueWorld(t)
 	_, a, b := w.around("k")

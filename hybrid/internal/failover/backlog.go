@@ -158,11 +158,22 @@ func (t *Table) Cancel(r *owner.Request, unused bool, now int64) bool {
 }
 
 // CancelRefunded applies a refund to the key's backlog, if its take is still part of it, and reports whether it was.
+//
+// Otherwise the refund must go to the owner. But the share may have admitted the take before the owner counted it, so
+// it regains such tokens too. Under a slow owner, logins that succeed would otherwise use the share up.
 func (t *Table) CancelRefunded(refund *owner.Request, now int64) bool {
 	p := t.lock(refund.Partition)
 	defer p.mu.Unlock()
 	pending := p.backlogs[nameOf(refund)]
-	return pending != nil && pending.cancelRefunded(refund, now)
+	if pending == nil {
+		return false
+	}
+	if pending.cancelRefunded(refund, now) {
+		return true
+	}
+	sentToOwner := pending.share.taken - pending.tokens
+	pending.share.refund(min(refund.Tokens, sentToOwner), owner.As[owner.RefundArgs](refund.Args).Taken(now), now)
+	return false
 }
 
 func (pending *backlog) cancelRefunded(refund *owner.Request, now int64) bool {
@@ -178,10 +189,8 @@ func (pending *backlog) cancel(r *owner.Request, unused bool, now int64) bool {
 	taken := owner.As[owner.RefundArgs](r.Args).Taken(now)
 	pending.tokens -= r.Tokens
 	pending.state = pending.policy.Rule.Refund(pending.state, now, r.Tokens, taken)
-	if s := &pending.share; unused && s.rule != nil {
-		s.state = s.rule.Refund(s.state, now, r.Tokens, taken)
-		s.taken -= r.Tokens
-		s.denial = Balance{}
+	if unused {
+		pending.share.refund(r.Tokens, taken, now)
 	}
 	return true
 }

@@ -47,17 +47,19 @@ func (b Balance) Wait(n, now int64) time.Duration {
 	return max(0, time.Duration(min(wait, math.MaxInt64/2))-time.Duration(now-b.At))
 }
 
-// Observe records an owner's decision, which ends the use of the key's share. The balance is kept only if the key is
-// hot or more than half used, so that a key that is seen once costs the forwarding node no memory.
+// Observe records an owner's decision. The balance is kept only if the key is hot or more than half used, so that a key
+// that is seen once costs the forwarding node no memory.
+//
+// The key's share is not affected. A slow owner keeps answering without having seen the backlog, so a share that began
+// anew with each answer would hand out the same tokens again and again.
 func (t *Table) Observe(r *owner.Request, d *owner.Decision, hot bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	if pending := p.backlogs[nameOf(r)]; pending != nil {
-		pending.share = share{}
-	}
 	halfUsed := d.Used > r.Policy.Rule.Limit()/2
 	matters := halfUsed || hot
-	if d.Used <= 0 || !matters || !t.canStoreHint(r) {
+	required := halfUsed && p.needsBalance(r)
+	keeps := required || matters && t.canStoreHint(r)
+	if d.Used <= 0 || !keeps {
 		p.balances.Delete(r.Policy.Limit, r.Key)
 		return
 	}
@@ -65,10 +67,22 @@ func (t *Table) Observe(r *owner.Request, d *owner.Decision, hot bool, now int64
 	binary.LittleEndian.PutUint64(data[:], uint64(d.Used))
 	binary.LittleEndian.PutUint64(data[8:], uint64(d.Next))
 	p.balances.Put(&keytable.Record{Table: r.Policy.Limit, Key: r.Key, Rule: r.Policy.Text,
-		Updated: now, Expires: now + int64(min(d.ResetAfter, math.MaxInt64/2)), Data: data[:]}, false)
+		Updated: now, Expires: now + int64(min(d.ResetAfter, math.MaxInt64/2)), Data: data[:]}, required)
 }
 
-// canStoreHint reports whether there is memory for a balance or an acting owner's bucket. A share needs neither.
+// needsBalance reports whether a key's balance must be stored even if memory is full. A share ends when its backlog has
+// been replayed, but the owner may still be slow. Without the balance, an exhausted key would then get a full share
+// after each replay. For the same reason, a stored balance is updated rather than dropped.
+//
+// Each new balance of this kind needs a backlog first, so budget.Budget.ForBacklog bounds their memory.
+func (p *partition) needsBalance(r *owner.Request) bool {
+	pending := p.backlogs[nameOf(r)]
+	hasShare := pending != nil && pending.share.rule != nil
+	var stored keytable.Record
+	return hasShare || p.balances.Get(r.Policy.Limit, r.Key, &stored)
+}
+
+// canStoreHint reports whether there is memory for a balance or an acting owner's bucket.
 func (t *Table) canStoreHint(r *owner.Request) bool {
 	if budget.OfValues(r.Policy.Limit) && !t.budget.FitsValues(budget.Escrow, 0) {
 		return false

@@ -6,7 +6,9 @@
 //
 // # Invariants
 //
-//   - A take succeeds only if its backlog can be stored. Balances, in contrast, are hints and may be dropped.
+//   - A take succeeds only if its backlog can be stored. Balances, in contrast, are hints and may be missing.
+//   - A share lasts as long as its backlog, unless the key is reset. So the next share begins from a balance that
+//     includes all that the last one has admitted.
 //   - At most one replay per key is in flight, and tokens go before the refunds that may undo them.
 //   - What the acting owner admits is also charged to the share, so that the two do not add up.
 //
@@ -73,7 +75,7 @@ func (t *Table) lock(partition int) *partition {
 
 // share is a node's own bucket for one key during an outage.
 type share struct {
-	rule  *bucket.Rule // nil: the owner has answered since the last use
+	rule  *bucket.Rule // nil: the share has not begun
 	k     int          // the rule is one k-th of the limit
 	state bucket.State
 	first int64 // the maximum cost of the first request
@@ -138,6 +140,25 @@ func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Dec
 		d.RefillAfter = min(d.RefillAfter, outageRetryAfter)
 	}
 	return d
+}
+
+// DropShare ends the share of a key that was reset, so that the next take begins a new one.
+func (t *Table) DropShare(r *owner.Request) {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	if pending := p.backlogs[nameOf(r)]; pending != nil {
+		pending.share = share{}
+	}
+}
+
+// refund returns n tokens of a take to the share, if it has begun.
+func (s *share) refund(n int64, take bucket.Taken, now int64) {
+	if s.rule == nil || n <= 0 {
+		return
+	}
+	s.state = s.rule.Refund(s.state, now, n, take)
+	s.taken -= n
+	s.denial = Balance{}
 }
 
 // admits reports whether the share admits n tokens. So that expensive requests do not starve, a share may go into debt

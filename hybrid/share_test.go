@@ -1,0 +1,84 @@
+package hybrid
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+)
+
+// slowOwner is a cluster of three in which the owner of "k" and its backup answer only after the timeout. The key has
+// 900 tokens, so the returned user's node has a share of 300.
+func slowOwner(t testing.TB) (*world, user) {
+	w := newWorld(t, scenarioSeed, 3, inMode(slow(900), Strict, FallbackShare), 1)
+	w.cfg.MaxMemory = 1 << 20
+	o, backup, n := w.start(3).roles("k")
+	o.forwardDelay, backup.forwardDelay = 200*ms, 200*ms
+	return w, n.user("k")
+}
+
+// Between two bursts, the backlog is replayed and dropped, and the owner answers one more request.
+func TestReplaysToASlowOwnerAddAtMostOneShare(t *testing.T) {
+	for _, full := range []bool{false, true} {
+		w, u := slowOwner(t)
+		if full {
+			u.e.budget.Add(budget.Scripts, w.cfg.MaxMemory)
+		}
+		for range 10 {
+			for range 40 {
+				u.take("k", 10, func(Decision) {})
+				w.sleep(5 * ms)
+			}
+			w.sleep(sec)
+			w.until(10*sec, "the replays", func() bool { return u.e.failover.Backlogs() == 0 })
+			_, _, _ = u.l.Peek(u.ctx(), "k", 0)
+			w.sleep(sec / 2)
+		}
+		expect.InRange(t, fmt.Sprint("admitted, memory full: ", full), w.used["k"], 800, 900+300)
+		if full {
+			u.e.budget.Add(budget.Scripts, -w.cfg.MaxMemory)
+		}
+	}
+}
+
+// The share has admitted 300 tokens. The owner has counted 100 of them late, and the rest cannot be replayed yet.
+func TestWhatRenewsAShare(t *testing.T) {
+	for name, c := range map[string]struct {
+		event func(u, atOwner user)
+		want  int
+	}{
+		"a late answer": {func(u, _ user) { _, _, _ = u.l.Peek(u.ctx(), "k", 0) }, 0},
+		"a reset":       {func(_, atOwner user) { atOwner.reset() }, (900 - 200) / 3},
+		"a late reset":  {func(u, _ user) { _ = u.l.Reset(u.ctx(), "k") }, (900 - 200) / 3},
+		"a raise":       {func(u, _ user) { u.change(slow(1200)) }, 100},
+		"refunds":       {func(u, _ user) { u.refund(200); u.refund(100) }, 300},
+		"a refund that fills the key at the owner": {func(u, atOwner user) {
+			u.denied(900)
+			u.w.sleep(250 * ms)
+			atOwner.refund(100)
+		}, 0},
+	} {
+		w, u := slowOwner(t)
+		u.e.replaying.Lock()
+		u.passes(100)
+		w.sleep(sec)
+		expect.Equal(t, name+": the rest of the share", u.drainShare(), 200)
+		c.event(u, w.owner("k").user("k"))
+		w.sleep(sec)
+		expect.Equal(t, name+": the share afterwards", u.drainShare(), c.want)
+		u.e.replaying.Unlock()
+	}
+}
+
+// drainShare returns how many takes the fallback allows without asking another node.
+func (u user) drainShare() (passed int) {
+	for ; ; passed++ {
+		var r request
+		r.init(u.l, u.key, owner.Take, 1)
+		if r.fallBack(u.e.Now()); !r.result.OK {
+			return passed
+		}
+	}
+}
