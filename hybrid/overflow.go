@@ -120,10 +120,10 @@ func (e *Engine) evictUntil(dryRun bool, store func() bool) bool {
 // evict drops some refilled keys and reports whether there were any. If not, next is when to search again. For an
 // enforced limit, it sacrifices the keys of dry runs before it gives up.
 func (e *Engine) evict(dryRun bool, now int64) (found bool, next int64) {
-	e.failover.Evict(now, evictPerSearch, 1)
+	backlogs := e.failover.Evict(now, evictPerSearch, 1)
 	owned, ownedDue := e.owner.Store.Evict(now, now, evictPerSearch, 1)
 	split, splitDue := e.split.Store.Evict(now, now, evictPerSearch, 1)
-	found = owned+split > 0
+	found = backlogs+owned+split > 0
 	if !found && !dryRun {
 		found = e.dropDryRuns()
 	}

@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
 )
@@ -29,7 +30,9 @@ type backlog struct {
 	replaying int64           // tokens in flight to the owner
 	deferred  []owner.Request // refunds and permit updates, which are sent after the tokens
 
-	retryAt int64
+	retryAt       int64
+	knownFullAt   int64 // when the key is full according to the owner's last answer; 0 if unknown
+	deferredUntil int64 // when the last of the deferred requests stops mattering
 }
 
 // size estimates the memory of a backlog, in bytes.
@@ -59,9 +62,24 @@ func (t *Table) backlog(p *partition, r *owner.Request, now int64) *backlog {
 		p.backlogs = map[name]*backlog{}
 	}
 	pending := &backlog{policy: r.Policy, key: strings.Clone(r.Key), since: now}
+	var known keytable.Record
+	if p.balances.Get(r.Policy.Limit, r.Key, &known) {
+		pending.knownFullAt = known.Expires
+	}
 	p.backlogs[name{pending.policy.Limit, pending.key}] = pending
 	p.due = append(p.due, pending)
 	return pending
+}
+
+// drop removes a backlog that is not in p.due.
+func (t *Table) drop(p *partition, pending *backlog) {
+	delete(p.backlogs, name{pending.policy.Limit, pending.key})
+	if len(p.backlogs) == 0 {
+		p.backlogs, p.due = nil, nil
+	}
+	t.backlogs.Add(-1)
+	t.bytes.Add(-size(pending.key))
+	t.budget.Add(budget.Escrow, -size(pending.key))
 }
 
 // setPolicy converts the backlog and its share if the policy has changed.
@@ -130,6 +148,7 @@ func (t *Table) Defer(r owner.Request, now int64) bool {
 	if r.Op == owner.Refund && pending.cancelRefunded(&r, now) {
 		return true
 	}
+	pending.deferredUntil = max(pending.deferredUntil, after(now, lifetime(&r)))
 	r.Key = pending.key
 	r.Grant = owner.GrantReport{}
 	r.Usage = owner.Usage{}
@@ -240,13 +259,7 @@ func (t *Table) Replayed(r *owner.Request, done bool, now int64) {
 	}
 	switch {
 	case done && pending.tokens == 0 && len(pending.deferred) == 0:
-		delete(p.backlogs, nameOf(r))
-		if len(p.backlogs) == 0 {
-			p.backlogs, p.due = nil, nil
-		}
-		t.backlogs.Add(-1)
-		t.bytes.Add(-size(pending.key))
-		t.budget.Add(budget.Escrow, -size(pending.key))
+		t.drop(p, pending)
 		return
 	case done: // more is to be sent
 	case r.Op == owner.Replay: // requeue the tokens ahead of those admitted in the meantime

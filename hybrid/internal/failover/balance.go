@@ -55,6 +55,10 @@ func (b Balance) Wait(n, now int64) time.Duration {
 func (t *Table) Observe(r *owner.Request, d *owner.Decision, hot bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
+	fullAt := after(now, d.ResetAfter)
+	if pending := p.backlogs[nameOf(r)]; pending != nil {
+		pending.knownFullAt = fullAt
+	}
 	halfUsed := d.Used > r.Policy.Rule.Limit()/2
 	matters := halfUsed || hot
 	required := halfUsed && p.needsBalance(r)
@@ -67,7 +71,7 @@ func (t *Table) Observe(r *owner.Request, d *owner.Decision, hot bool, now int64
 	binary.LittleEndian.PutUint64(data[:], uint64(d.Used))
 	binary.LittleEndian.PutUint64(data[8:], uint64(d.Next))
 	p.balances.Put(&keytable.Record{Table: r.Policy.Limit, Key: r.Key, Rule: r.Policy.Text,
-		Updated: now, Expires: now + int64(min(d.ResetAfter, math.MaxInt64/2)), Data: data[:]}, required)
+		Updated: now, Expires: fullAt, Data: data[:]}, required)
 }
 
 // needsBalance reports whether a key's balance must be stored even if memory is full. A share ends when its backlog has
@@ -105,16 +109,4 @@ func (t *Table) Balance(r *owner.Request, now int64) Balance {
 		}
 	}
 	return b
-}
-
-// Evict drops the balances of keys that have refilled, and the acting owner's expired buckets. It examines roughly the
-// given number of entries at most, and spreads a pass over the given number of calls.
-func (t *Table) Evict(now int64, most, calls int) {
-	for n := 0; n*calls < len(t.parts) && most > 0; n++ {
-		p := t.lock(int(t.turn.Add(1) % uint32(len(t.parts))))
-		balances, _ := p.balances.Sweep(now, nil)
-		acting, _ := p.acting.Sweep(now, nil)
-		p.mu.Unlock()
-		most -= balances + acting
-	}
 }

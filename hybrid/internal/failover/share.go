@@ -9,6 +9,7 @@
 //   - A take succeeds only if its backlog can be stored. Balances, in contrast, are hints and may be missing.
 //   - A share lasts as long as its backlog, unless the key is reset. So the next share begins from a balance that
 //     includes all that the last one has admitted.
+//   - A backlog lasts until it has been replayed or its key has refilled, even if memory is full.
 //   - At most one replay per key is in flight, and tokens go before the refunds that may undo them.
 //   - What the acting owner admits is also charged to the share, so that the two do not add up.
 //
@@ -47,7 +48,8 @@ type partition struct {
 	balances *keytable.Table
 	acting   *keytable.Table // buckets of the keys for which this node is the acting owner
 	backlogs map[name]*backlog
-	due      []*backlog // to be replayed, the oldest first
+	due      []*backlog // to be replayed, roughly the oldest first
+	swept    int        // the index in due at which eviction continues
 
 	outageSince atomic.Int64 // 0: there is no outage; see NoteOwner
 }

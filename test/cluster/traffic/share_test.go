@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -43,5 +44,20 @@ func TestSlowServersCostOneShareForEachInstance(t *testing.T) {
 		calls.Wait()
 		const shares = instances * quota / (servers + instances)
 		expect.InRange(t, "admitted", admitted.Load(), shares, quota+shares)
+	})
+}
+
+// Each visitor makes one request, which refills in 0.6 s. There are ten times as many as the instance can store.
+func TestAnInstanceWithoutServersKeepsAdmittingNewVisitors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := testnode.NewCluster(t, 1).Start(2, jatah.Config{Servers: testnode.Addrs(1), MaxKeys: 100,
+			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}})
+		api := limittest.Resolve(n, "api")
+		for i := range 1000 {
+			if d := api.Take(t.Context(), strconv.Itoa(i), 1); !d.OK || d.Source != jatah.SourceShare {
+				t.Fatalf("visitor %d: got %v, want it allowed by the share", i, d)
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
 	})
 }
