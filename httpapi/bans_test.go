@@ -152,3 +152,19 @@ func TestRuleSetsOfMiddlewareAreListed(t *testing.T) {
 		expect.Equal(t, "bans after lifting", a.bans("").Bans, nil)
 	})
 }
+
+func TestExplainOmitsTheBansOfDryRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{}, perHour("api", 2))
+		trial := banning
+		trial.DryRun = true
+		a.setRuleSet(trial)
+		r := httptest.NewRequestWithContext(t.Context(), "GET", "/", nil)
+		r.Header.Set("X-User", "eve")
+		for range 3 {
+			a.h.RuleSet().Decide(t.Context(), a.h.RuleSet().RequestOf(r))
+		}
+		expect.Equal(t, "listed", len(a.bans("?rule=login").Bans), 1)
+		expect.Equal(t, "explained", len(a.h.bansOf(t.Context(), jatah.Key("eve", "x"))), 0)
+	})
+}

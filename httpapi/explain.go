@@ -53,7 +53,7 @@ func (b *activeBan) sentence() string {
 func (h *Handler) bansOf(ctx context.Context, key string) (active []activeBan) {
 	items, _, _ := h.node.Bans().ListAll(ctx, bans.Request{Key: []byte(key), N: maxExplainedBans})
 	for _, ban := range items {
-		if ban.Left > 0 {
+		if ban.Left > 0 && !ban.DryRun {
 			active = append(active, activeBan(ban))
 		}
 	}

@@ -49,6 +49,7 @@ type Item struct {
 	Level    int           `json:"level"`
 	Denials  int           `json:"denials"`
 	Received bool          `json:"received,omitempty"`
+	DryRun   bool          `json:"dry_run,omitempty"`
 }
 
 // NormalizeWith sets a function that turns a key as an operator writes it into the key of the rules, such as an IPv6
@@ -159,7 +160,7 @@ func (s *Store) items(q Request) (items []Item) {
 	for _, b := range all[:min(len(all), max(1, q.N), MaxListed)] {
 		items = append(items, Item{
 			Rule: b.Rule, Key: []byte(b.Key), Left: max(0, time.Until(b.Until)),
-			Level: b.Level, Denials: b.Denials, Received: b.Received,
+			Level: b.Level, Denials: b.Denials, Received: b.Received, DryRun: b.Scope.DryRun,
 		})
 	}
 	return items
