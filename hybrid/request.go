@@ -314,7 +314,7 @@ func (r *request) conclude(now int64) {
 	case d.Status == owner.Denied:
 		r.result.RetryAfter = d.RetryAfter
 	}
-	if d.Status == owner.Denied && remaining <= 0 { // as a cell reports it
+	if d.Status == owner.Denied && remaining <= 0 && d.RetryAfter != bucket.Never { // as a cell reports it
 		r.result.RefillAfter = r.result.RetryAfter
 	}
 }
