@@ -139,18 +139,20 @@ func laterFile(t *testing.T, file []byte) []byte {
 // A failure means that an upgrade would lose state. See "Add a field" in CONTRIBUTING.md.
 func TestGoldenOfStateFiles(t *testing.T) {
 	files := map[string][]byte{"n1.state": nil, "n1.limits": nil}
-	var reservation string
+	later := map[string][]byte{} // a later version adds its fields behind those of this one
+	var reservation, laterReservation string
 	inCluster(t, 1, Config{}, func(r *ports) {
 		r.next.StateDir = t.TempDir()
 		r.restart(0)
-		reservation = string(golden.Bytes(r.t, "reservation", []byte(fillState(r))))
+		laterReservation = fillState(r)
+		reservation = string(golden.Bytes(r.t, "reservation", []byte(laterReservation)))
 		r.stop(0)
 		for name := range files {
 			now, err := os.ReadFile(filepath.Join(r.next.StateDir, "n1", name))
 			if err != nil {
 				r.t.Fatal(err)
 			}
-			files[name] = golden.Bytes(r.t, name, now)
+			files[name], later[name] = golden.Bytes(r.t, name, now), laterFile(r.t, now)
 		}
 	})
 	check := func(t *testing.T) {
@@ -170,9 +172,7 @@ func TestGoldenOfStateFiles(t *testing.T) {
 		})
 	}
 	t.Run("as they were written", check)
-	for name, file := range files {
-		files[name] = laterFile(t, file)
-	}
+	files, reservation = later, laterReservation
 	t.Run("with added fields", check)
 }
 

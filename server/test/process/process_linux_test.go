@@ -45,6 +45,9 @@ func TestIdleClientsDoNotUseUpTheOpenFiles(t *testing.T) {
 	if len(served) != 32 {
 		t.Fatalf("%d clients are still served, want 32", len(served))
 	}
+	wait(t, "readiness", func() bool {
+		return strings.HasPrefix(send(served[0], "GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n"), "HTTP/1.1 200")
+	})
 	const put = "PUT /v1/limits/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 14\r\n\r\n" + `{"rate":"1/s"}`
 	if answer := send(served[0], put); !strings.HasPrefix(answer, "HTTP/1.1 201") {
 		t.Errorf("a change that needs a file: %s", answer)

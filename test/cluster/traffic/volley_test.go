@@ -222,14 +222,14 @@ func TestADailyRateBesideAShortOne(t *testing.T) {
 					time.Sleep(110 * time.Millisecond)
 				}
 				expect.Equal(f.t, "requests admitted in volleys", admitted, 500)
-				f.checkHeadersOfADay()
+				f.checkHeadersOfADay(algorithm)
 			})
 		})
 	}
 }
 
 // checkHeadersOfADay spends 500 a day under 100/s, one request at a time.
-func (f *fleet) checkHeadersOfADay() {
+func (f *fleet) checkHeadersOfADay(algorithm jatah.Algorithm) {
 	const lag = 10 // the requests that are sent while usage reaches the owner and its answer the instances
 	local := 0
 	for left := 499; left >= -5 && !f.t.Failed(); left-- {
@@ -246,7 +246,11 @@ func (f *fleet) checkHeadersOfADay() {
 		expect.InRange(f.t, what+"remaining", remaining, 0, max(0, min(left, 99)))
 		if left <= 60 {
 			expect.Equal(f.t, what+"remaining", remaining, max(0, left))
-			expect.InRange(f.t, what+"the reset", reset, 20*3600, 24*3600)
+			least, most := 20*3600, 24*3600
+			if left <= 0 && algorithm == jatah.TokenBucket { // a token takes 173 s, of which about 35 have passed
+				least, most = 130, 145
+			}
+			expect.InRange(f.t, what+"the reset", reset, least, most)
 		}
 		if time.Since(began) == 0 && left >= 0 {
 			local++
