@@ -1,8 +1,10 @@
 package middleware
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 )
 
@@ -15,6 +17,23 @@ type dryRun struct {
 
 // noRule carries the verdict to the handler of a request that only rules in dry run have matched.
 var noRule = &rule{response: new(Response)}
+
+// forHandler returns the verdict that the handler sees. If only rules in dry run have matched, that is a copy of an
+// outer middleware's, which the handler would see without them.
+func (v *Verdict) forHandler(r *http.Request) *Verdict {
+	if v.Rule != "" {
+		return v
+	}
+	outer := FromContext(r.Context())
+	if outer == nil {
+		return v
+	}
+	seen := *outer
+	seen.WouldDeny = outer.WouldDeny || v.WouldDeny
+	seen.work = cmp.Or(v.work, outer.work) // ReportResponse must reach a dry run that needs the response
+	seen.settled = true                    // each middleware settles its original
+	return &seen
+}
 
 // decideWithDryRuns counts the request for the rules in dry run, and then decides it. In the other order, the request
 // would hold its enforced permits while a dry run waits for an owner or for the body.

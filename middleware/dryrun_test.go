@@ -128,3 +128,18 @@ func TestALimitInDryRunEndsTheSearch(t *testing.T) {
 		expect.Equal(t, "served", served(e.Middleware(hello), 5, repeated("GET /|Key: 1")), 5)
 	})
 }
+
+func TestADryRunDoesNotHideTheVerdictOfAnOuterMiddleware(t *testing.T) {
+	for _, trial := range []m.RuleLimit{forAll("trial"), by("trial", m.Body("user").Key())} {
+		inBubble(t, append(perDay(5, "site"), perDay(1, "trial")...), func(t *testing.T, node *jatah.Node) {
+			var seen []string
+			handler := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				v := m.FromContext(r.Context())
+				seen = append(seen, fmt.Sprintf("%s %d %v", v.Rule, len(v.Takes), v.WouldDeny))
+			})
+			outer, inner := ruleSetOf(t, node, ruleFor("site")), ruleSetOf(t, node, inDryRun(ruleOf(trial)))
+			served(outer.Middleware(inner.Middleware(handler)), 2, repeated("POST /|"+asJSON+`||{"user":"ada"}`))
+			expect.Equal(t, "rule, takes and WouldDeny", seen, []string{"site 1 false", "site 1 true"})
+		})
+	}
+}

@@ -96,7 +96,7 @@ func newAdmission(v *Verdict, r *http.Request) *admission {
 	a.verdict.work = nil
 	a.verdict.Takes = append(a.takes[:0], v.Takes...)
 	a.verdict.Violated = []string{} // the original points into the workspace
-	a.ctx = verdictContext{r.Context(), &a.verdict}
+	a.ctx = verdictContext{r.Context(), a.verdict.forHandler(r)}
 	a.request = *r.WithContext(&a.ctx)
 	return a
 }
@@ -120,7 +120,7 @@ func (v *Verdict) announce(w http.ResponseWriter, served *http.Request) {
 // serve passes an admitted request to the handler, and settles it afterwards.
 func (f *requestState) serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
 	v := &f.verdict
-	f.ctx = verdictContext{r.Context(), v}
+	f.ctx = verdictContext{r.Context(), v.forHandler(r)}
 	served := r.WithContext(&f.ctx)
 	v.announce(w, served)
 	if v.rule.needsResponse {
