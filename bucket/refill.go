@@ -26,7 +26,7 @@ func (r *Rule) Refill(s State, now, remaining int64, reset time.Duration) time.D
 	return waitFrom(now, at, longest)
 }
 
-// EstimateRefill is Refill for a caller without the State. It is exact for one bucket or one fixed window.
+// EstimateRefill is Refill for a caller without the State. It is exact for one bucket, or one fixed or anchored window.
 //
 // If the numbers do not tell which rate has the fewest tokens, it assumes the one with the smallest burst. A client
 // that returns too early learns the true wait from one denial, while one that waits for a daily rate loses its day.
@@ -55,6 +55,10 @@ func (r *Rule) estimateRefill(now, remaining int64, reset time.Duration) time.Du
 		return reset
 	case *fixedWindow:
 		return min(reset, until(a.windows.end(now), now))
+	case *anchoredWindow:
+		if len(r.rates) == 1 { // all tokens return together
+			return max(1, reset)
+		}
 	case *slidingWindow:
 		longest = until(addSat(a.windows.end(now), a.windows.length), now)
 	}

@@ -23,6 +23,7 @@ func TestRefillAndItsEstimate(t *testing.T) {
 		{"10/s+24/24h,algorithm=fixed_window", 20, 1, 24*hour - 2*second, second},
 		{"10/s+24/24h,algorithm=sliding_window", 0, 3, 2 * second, 2 * second},
 		{"10/s,algorithm=sliding_window", 0, 10, 1100 * ms, 200 * ms},
+		{"10/s,algorithm=anchored_window", 0, 10, second, second},
 		{"0/s", 0, 0, Never, Never},
 	} {
 		r, now := mustParse(t, c.rule), int64(24*hour+2*second)
