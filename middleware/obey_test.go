@@ -57,11 +57,17 @@ func obey(t *testing.T, h http.Handler, end time.Time) (served int, denied bool)
 }
 
 // takeEveryToken gets as much as a flood would, by taking each token as soon as it exists.
-func takeEveryToken(t *testing.T, l *jatah.Limiter, end time.Time) (served int) {
+//
+// Under a short sliding window, it waits whole seconds, since no header can do better. The tokens of a window's last
+// second are then taken in the next window, where they count for a period longer. That loses up to 1s/(period+1s).
+func takeEveryToken(t *testing.T, l *jatah.Limiter, period time.Duration, end time.Time) (served int) {
+	wholeSeconds := l.Limit().Algorithm == jatah.SlidingWindow && period < 10*time.Second
 	for time.Now().Before(end) {
 		d := l.Take(t.Context(), "flood", 1)
 		if d.OK {
 			served++
+		} else if wholeSeconds {
+			d.RetryAfter = time.Second
 		}
 		time.Sleep(d.RetryAfter)
 	}
@@ -90,11 +96,12 @@ func TestAClientThatObeysTheHeadersGetsItsRateWithoutDenials(t *testing.T) {
 				l, _ := node.Lookup(limit.Name)
 				h := limiting(t, node, middleware.Response{Legacy: true}, limit.Name)(hello)
 				end, flooded := time.Now().Add(30*limit.Rates[0].Per), make(chan int)
-				clients.Go(func() { flooded <- takeEveryToken(t, l, end) })
+				clients.Go(func() { flooded <- takeEveryToken(t, l, limit.Rates[0].Per, end) })
 				clients.Go(func() {
 					served, denied := obey(t, h, end)
 					most := <-flooded
-					if starved := toleratesRounding(limit) && served*10 < most*9; starved || denied {
+					holdsTwoSeconds := limit.Rates[0].Per >= 2*time.Second // or the burst overflows during a wait
+					if starved := holdsTwoSeconds && served*10 < most*9; starved || denied {
 						t.Errorf("%s %v: served %d, a flood %d; denied: %v", limit.Algorithm, limit.Rates, served, most, denied)
 					}
 				})
@@ -102,16 +109,6 @@ func TestAClientThatObeysTheHeadersGetsItsRateWithoutDenials(t *testing.T) {
 			clients.Wait()
 		})
 	})
-}
-
-// toleratesRounding reports whether a client keeps 90% of its rate although its waits are rounded up to seconds. A
-// burst must not overflow meanwhile. In a sliding window, the tokens of the last second are then taken in the next
-// window, where they count for a whole period longer. That loses up to one second of each period.
-func toleratesRounding(l jatah.Limit) bool {
-	if l.Algorithm == jatah.SlidingWindow {
-		return l.Rates[0].Per >= 10*time.Second
-	}
-	return l.Rates[0].Per >= 2*time.Second
 }
 
 func TestHeadersDescribeTheRateWithTheFewestTokens(t *testing.T) {
