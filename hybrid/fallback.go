@@ -131,6 +131,9 @@ func (f fallback) takeFromShare() {
 	d.ResetAfter, d.RefillAfter = f.answer.ResetAfter, f.answer.Refill()
 	d.Delay = f.answer.Delay
 	d.RetryAfter = f.answer.RetryAfter
+	if d.RetryAfter > 0 && d.Remaining == 0 {
+		d.RefillAfter = d.RetryAfter
+	}
 	f.at = f.now
 }
 

@@ -181,3 +181,22 @@ func TestNoDecisionInAClusterNamesTheWaitOfAnAmpleRate(t *testing.T) {
 		})
 	}
 }
+
+// A limit in dry run turns a denial into an admission, whose caller reads RefillAfter.
+func TestALocalDenialNamesTheWaitForTheNextToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := jatah.Limit{Name: "api", Rates: []jatah.Rate{jatah.PerHour(10), jatah.PerDay(100)}, DryRun: true}
+		c := testnode.StartFleet(t, 1, 1, 1, []jatah.Limit{limit})
+		l, _ := c.Node(2).Lookup("api")
+		for i := range 200 {
+			if i == 100 { // from cached denials to those of the fallback
+				c.Crash(1)
+				time.Sleep(30 * time.Second)
+			}
+			if d := l.Take(t.Context(), "ada", 1); d.Remaining == 0 && d.RefillAfter > 7*time.Minute {
+				t.Fatalf("request %d: %v has RefillAfter %v", i, d, d.RefillAfter)
+			}
+			time.Sleep(20 * time.Millisecond)
+		}
+	})
+}
