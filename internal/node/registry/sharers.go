@@ -156,7 +156,7 @@ func (old counts) next(offer *instanceOffer, answers [][]byte, now time.Time) co
 	next := counts{}
 	for i, l := range offer.Limits {
 		c, counted := old[l.Name]
-		confirmedOrHigher := highest != nil && sizeOf(highest[i]) >= sizeOf(c.Sharers)
+		confirmedOrHigher := i < len(highest) && sizeOf(highest[i]) >= sizeOf(c.Sharers)
 		switch {
 		case !counted && !complete: // the first count needs all answers
 			continue
