@@ -432,7 +432,8 @@ func (s *simulation) fail(v *violation) {
 				lines = append(lines, op.describe(op == v.op))
 			}
 		}
-		trace.WriteString(strings.Join(lines[max(0, len(lines)-scale.Times(20)):], "\n"))
+		const maxLines = 200
+		trace.WriteString(strings.Join(lines[max(0, len(lines)-maxLines):], "\n"))
 	}
 	s.t.Errorf("%s of %s at %s%s", v.problem, v.key.name, seconds(v.op.done), &trace)
 }
