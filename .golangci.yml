@@ -87,8 +87,11 @@ linters:
       checks: ["all", "-ST1000", "-ST1005", "-ST1022", "-QF*"] # revive has the package comments; errors may end with advice; "ErrX: when" is fine
 
   exclusions:
-    generated: strict
+    generated: disable
     rules:
+      - path: (^|/)generated\.go$ # only govet checks generated code
+        linters: [bodyclose, copyloopvar, errcheck, errorlint, gocritic, ineffassign, lll, misspell, nilerr, nolintlint,
+          revive, staticcheck, unconvert, unused, usetesting, wastedassign]
       - path: _test\.go
         linters: [bodyclose, errcheck, gocritic]
       - path: middleware/(key|route)\.go # only an explicit type makes go doc list ByIP and the others under KeyPart

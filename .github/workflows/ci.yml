@@ -21,7 +21,7 @@ jobs:
       fail-fast: false
       matrix:
         steps:
-          - modules fmt generated vet build lint cross apidiff vulnerabilities
+          - modules fmt generated build lint cross apidiff vulnerabilities
           - tools chart test release
           - tools system pages chaos
           - tools nested clients packages envoy
