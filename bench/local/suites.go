@@ -107,9 +107,14 @@ CPU time includes garbage collection, with 8 MB of other data on the heap, and t
 
 // Middleware is the suite middleware, which publishes BenchmarkMiddleware.
 func Middleware() report.Suite {
+	run := func(ctx context.Context, o report.Options, emit func(report.Sample)) error {
+		if o.Short {
+			o.Rounds = 1 // the suite has no bound that needs a median
+		}
+		return benchmark{"BenchmarkMiddleware", "500ms", []Peer{{Name: baseline}, {Name: "httprate"}}}.run(ctx, o, emit)
+	}
 	return report.Suite{
-		Name: "middleware", Doc: middlewareDoc, Modules: []string{"github.com/go-chi/httprate"},
-		Run: benchmark{"BenchmarkMiddleware", "500ms", []Peer{{Name: baseline}, {Name: "httprate"}}}.run,
+		Name: "middleware", Doc: middlewareDoc, Modules: []string{"github.com/go-chi/httprate"}, Run: run,
 		Summary: report.Summary{
 			Conditions: "Nanoseconds of CPU time per allowed request, in one process.",
 			Columns: []report.Column{
