@@ -64,12 +64,12 @@ func TestPromises(t *testing.T) {
 		kind  Kind
 		want  float64
 	}{
-		{"hybrid-wait", Kill, 0}, {"hybrid-wait", Isolate, 0}, {"hybrid-wait", Rolling, 0}, {"strict-wait", Halves, 0},
-		{"hybrid-wait", Pause, 0}, {"strict-wait", Pause, 0}, {"hybrid-share", Pause, 200},
+		{"auto-wait", Kill, 0}, {"auto-wait", Isolate, 0}, {"auto-wait", Rolling, 0}, {"strict-wait", Halves, 0},
+		{"auto-wait", Pause, 0}, {"strict-wait", Pause, 0}, {"auto-share", Pause, 200},
 		{"strict-wait", Blackout, 200},
-		{"hybrid-share", Kill, 7}, {"hybrid-share", Halves, 200}, {"hybrid-share", Join, 0},
+		{"auto-share", Kill, 7}, {"auto-share", Halves, 200}, {"auto-share", Join, 0},
 		{"split", Join, 200}, {"split", Isolate, 220},
-		{"hybrid-share", Clock, 0}, {"hybrid-share", Disk, 0}, {"split", Reload, 0}, {"hybrid-share", Keys, 0},
+		{"auto-share", Clock, 0}, {"auto-share", Disk, 0}, {"split", Reload, 0}, {"auto-share", Keys, 0},
 	} {
 		if got := ruleOf(c.limit).promise(event{kind: c.kind, times: 1, to: time.Second}, 7, 5); got != c.want {
 			t.Errorf("%s allows %s %.0f tokens, want %.0f", c.kind, c.limit, got, c.want)

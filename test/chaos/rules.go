@@ -25,8 +25,8 @@ type rule struct {
 func ruleSet(rate int64) []rule {
 	b := 2 * rate
 	return []rule{
-		{name: "hybrid-wait", mode: "auto", fallback: "wait", rate: rate, burst: b, offered: 2.5, checked: true},
-		{name: "hybrid-share", mode: "auto", fallback: "share", rate: rate, burst: b, offered: 2.5},
+		{name: "auto-wait", mode: "auto", fallback: "wait", rate: rate, burst: b, offered: 2.5, checked: true},
+		{name: "auto-share", mode: "auto", fallback: "share", rate: rate, burst: b, offered: 2.5},
 		{name: "strict-wait", mode: "strict", fallback: "wait", rate: rate, burst: b, offered: 2.5, checked: true},
 		{name: "strict-share", mode: "strict", fallback: "share", rate: rate, burst: b, offered: 2.5},
 		{name: "split", mode: "split", fallback: "wait", rate: rate, burst: b, offered: 2.5, even: true},

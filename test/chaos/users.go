@@ -23,7 +23,7 @@ func dailyLimits() []client.Limit {
 	rate := fmt.Sprintf("%d/d", quota)
 	return []client.Limit{
 		{Name: "daily-late", Rate: rate},
-		{Name: "daily-hybrid", Rate: rate},
+		{Name: "daily-auto", Rate: rate},
 		{Name: "daily-strict", Rate: rate, Mode: "strict"},
 		{Name: "daily-window", Rate: rate, Algorithm: "sliding_window"},
 		{Name: "daily-plans", Rate: rate, Plans: map[string]client.Plan{"pro": {Rate: fmt.Sprintf("%d/d", 2*quota)}}},

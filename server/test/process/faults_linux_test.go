@@ -176,8 +176,8 @@ func TestASplitLongerThanGrace(t *testing.T) {
 	besideOthers(t)
 	const grace = 5 * time.Second
 	// The burst is small, so a doubled limit shows within seconds.
-	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"hybrid-wait", 30, 15, "auto", "wait"},
-		{"hybrid-share", 30, 15, "auto", "share"}}
+	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"auto-wait", 30, 15, "auto", "wait"},
+		{"auto-share", 30, 15, "auto", "share"}}
 	r := startNetnsNodes(t, 3, rules, "--grace", grace.String()) // with expect, one of three would found no cluster
 	loner := r.rng.IntN(3)
 	sides := [][]int{{loner}, r.except(loner)}

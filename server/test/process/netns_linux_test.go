@@ -65,8 +65,8 @@ func (r *netnsCluster) isolation(i int) []netlab.Drop {
 func kinds() []rule {
 	return []rule{
 		{"strict-wait", 30, 60, "strict", "wait"},
-		{"hybrid-wait", 30, 60, "auto", "wait"},
-		{"hybrid-share", 30, 60, "auto", "share"},
+		{"auto-wait", 30, 60, "auto", "wait"},
+		{"auto-share", 30, 60, "auto", "share"},
 	}
 }
 
