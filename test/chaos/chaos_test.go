@@ -153,8 +153,9 @@ func TestTheTotalOfAKey(t *testing.T) {
 		{"an isolated node has its share", Isolate, false, 112, 134, false},
 		{"an isolated node has no more", Isolate, false, 112, 137, true},
 		{"owner and backup are lost", Halves, false, 200, 134, false},
-		{"a slow owner counts as stalled", Clock, false, 100, 134, false},
-		{"a slow owner costs one burst", Clock, false, 100, 200, true},
+		{"a fallback is no proof of a stall", Clock, false, 100, 2, true},
+		{"a stalled owner counts as failed", Clock, true, 100, 134, false},
+		{"a stalled owner costs one burst", Clock, true, 100, 200, true},
 	} {
 		r := &run{o: Options{Log: func(string, ...any) {}, Nodes: 5}, load: newLoad(nil, nil)}
 		if c.stall {

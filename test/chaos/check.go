@@ -35,25 +35,13 @@ func (r *run) events() (all []event) {
 	return all
 }
 
-// checkLimits checks the over-admission of all tracks, and the utilization of the saturated ones.
+// checkLimits checks the over-admission of all tracks.
 func (r *run) checkLimits() {
 	events := r.events()
 	for _, t := range slices.Concat(r.load.tracks, r.load.flashes) {
 		r.checkTrack(t, events)
 	}
-	for _, t := range r.load.tracks {
-		if use := r.use(t); r.checksUse() && t.rule.checked && use < leastUse {
-			r.brokenf("limit %s: in all quiet periods together %s of r·t were used, less than %s",
-				t.rule.name, percent(use), percent(leastUse))
-		}
-	}
 }
-
-// leastUse is the minimum utilization, as a fraction of r·t. It leaves a margin for noise below the guaranteed 0.99.
-const leastUse = 0.95
-
-// checksUse is false where quiet periods are too short to tell.
-func (r *run) checksUse() bool { return r.o.Soak == 0 && r.o.Quiet >= 5*time.Second }
 
 // checkErrors checks that nodes without a fault gave no errors, except while the machine stalled.
 func (r *run) checkErrors() {
@@ -71,7 +59,11 @@ func (r *run) checkErrors() {
 
 // pausedAround reports whether the machine paused the node near the time of a failure.
 func (r *run) pausedAround(f failure) bool {
-	return r.machinePaused(f.at-2*tryTimeout, f.at+tryTimeout, f.node)
+	r.watch.mu.Lock()
+	defer r.watch.mu.Unlock()
+	return slices.ContainsFunc(r.watch.paused, func(p event) bool {
+		return p.nodes[0] == f.node && p.overlaps(f.at-2*tryTimeout, f.at+tryTimeout)
+	})
 }
 
 // checkTrack checks the over-admission of one track.
@@ -79,7 +71,8 @@ func (r *run) checkTrack(t *track, events []event) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	rate, burst := float64(t.rule.rate), float64(t.rule.burst)
-	beyond := envelope.Worst(t.parts.Owned, rate, burst, t.tolerances(events, r.o.Nodes)...)
+	missed := r.missedRecalls(t.local, allowance(t.rule.burst, r.o.Nodes))
+	beyond := envelope.Worst(t.parts.Owned, rate, burst, append(t.tolerances(events, r.o.Nodes), missed...)...)
 	who := "owners"
 	if e := t.parts.BeyondShares(rate, burst, r.o.fewest()); e.Tokens > beyond.Tokens {
 		beyond = e
@@ -87,7 +80,7 @@ func (r *run) checkTrack(t *track, events []event) {
 	}
 	if t.rule.fallback == "share" { // otherwise the owners have admitted everything
 		rows := r.rows(total{rate, burst, t.rule.hasAllowance(), t.fallbacks}, events)
-		if e := envelope.Worst(t.admitted, rate, burst, rows...); e.Tokens > beyond.Tokens {
+		if e := envelope.Worst(t.admitted, rate, burst, append(rows, missed...)...); e.Tokens > beyond.Tokens {
 			beyond = e
 			who = "all nodes together"
 		}
@@ -112,35 +105,6 @@ func (r *run) around(from, to time.Duration) string {
 		return "no step was on"
 	}
 	return "while: " + strings.Join(met, "; ")
-}
-
-// use is the part of r·t that was admitted in quiet periods, or NaN if there were none.
-func (r *run) use(t *track) float64 {
-	var sum int
-	var length time.Duration
-	for _, d := range r.steps {
-		// A debt is repaid out of the limit. That takes up to b/r for each event in which nodes may have made a debt.
-		from := d.quiet
-		if r.o.Quiet > 4*time.Second {
-			from += 2 * time.Second
-		}
-		if d.until-from < time.Second || r.machinePaused(from, d.until) {
-			continue
-		}
-		sum += t.between(from, d.until)
-		length += d.until - from
-	}
-	return float64(sum) / (float64(t.rule.rate) * length.Seconds())
-}
-
-// machinePaused reports whether one of the nodes noticed a pause in an interval. Without nodes, any node counts.
-func (r *run) machinePaused(from, to time.Duration, nodes ...int) bool {
-	r.watch.mu.Lock()
-	defer r.watch.mu.Unlock()
-	return slices.ContainsFunc(r.watch.paused, func(p event) bool {
-		entry := len(nodes) == 0 || slices.Contains(nodes, p.nodes[0])
-		return entry && p.overlaps(from, to)
-	})
 }
 
 // checkPermits checks how many permits were held at once.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"slices"
 	"time"
 )
@@ -12,6 +11,7 @@ type denial struct {
 	limit       string
 	node, owner int // the node that got the request, and the key's owner while no member is missing
 	cause       cause
+	timeouts    []span // the earlier requests of the user that may have left tokens held
 	text        string
 }
 
@@ -37,6 +37,8 @@ const (
 	relayTime = 10 * time.Second
 	// forwardTimeout is how long nodes wait for an owner.
 	forwardTimeout = 50 * time.Millisecond
+	// reportLag is how long a node may take to report its usage: two ticks.
+	reportLag = 200 * time.Millisecond
 )
 
 // separates reports whether the event may have kept the denying node from reaching the key's owner. Graceful restarts
@@ -81,8 +83,10 @@ func (r *run) ruling(f denial) string {
 	switch {
 	case f.cause == wronged:
 		return counted
-	case f.cause == heldTokens:
+	case f.cause == heldTokens && slices.ContainsFunc(f.timeouts, r.disturbed):
 		return inFault
+	case f.cause == heldTokens:
+		return counted
 	case slices.ContainsFunc(r.steps, separates):
 		return inFault
 	case r.stalledAround(f.span):
@@ -91,25 +95,11 @@ func (r *run) ruling(f denial) string {
 	return counted
 }
 
-// stalledAround reports whether the machine stalled during a request, or just before or after it.
-func (r *run) stalledAround(request span) bool {
-	return slices.ContainsFunc(r.load.stalls, func(s span) bool {
-		return s.meets(request.from-r.load.pace, request.to+r.load.pace)
+// disturbed reports whether a fault or a measured stall explains why a request has timed out.
+func (r *run) disturbed(request span) bool {
+	return r.stalledAround(request) || slices.ContainsFunc(r.steps, func(d done) bool {
+		return traitOf(d.event.kind).loses && d.event.overlaps(request.from, request.to)
 	})
-}
-
-// stalled returns the part of the run in which a stall would excuse a denial.
-func (r *run) stalled() float64 {
-	var sum, until time.Duration
-	byStart := func(a, b span) int { return cmp.Compare(a.from, b.from) }
-	for _, s := range slices.SortedFunc(slices.Values(r.load.stalls), byStart) {
-		if end := s.to + r.load.pace; end > until {
-			start := max(until, s.from-r.load.pace)
-			sum += end - start
-			until = end
-		}
-	}
-	return sum.Seconds() / r.ended.Seconds()
 }
 
 // share is the minimum that one node must serve a user while it cannot reach the owner.

@@ -2,8 +2,8 @@
 // over-admission nor a false denial. README.md shows how to run it.
 //
 // The seed determines a schedule of steps, each one fault with its victims and duration. An event lasts from just
-// before a fault until the cluster has recovered; a stall of the machine is an event too. A track records the
-// admissions of one key, with the times of each request and response.
+// before a fault until the cluster has recovered; a pause that a node notices is an event too. A stall is a time in
+// which a node answers no ping. A track records the admissions of one key, with the times of each request and response.
 //
 // # What is checked
 //
@@ -21,7 +21,7 @@
 //   - The cluster recovers within two minutes of every fault.
 //   - Nodes exit only on SIGTERM, with code 0 and within 10 seconds. No log contains a panic or a data race.
 //   - Changed limits and reloads reach every node.
-//   - Saturated limits are fully used between faults, if the limit guarantees that.
+//   - Saturated limits are fully used while no node or link has failed, if the limit guarantees that.
 //
 // The same seed gives the same schedule, but real processes never repeat exactly.
 package main

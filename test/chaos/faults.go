@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"os"
 	"path/filepath"
@@ -142,11 +143,13 @@ func (b *injector) kill(ctx context.Context, n *node, length time.Duration) erro
 func (b *injector) pause(ctx context.Context, n *node, length time.Duration) error {
 	p := n.running()
 	n.troubled.Add(1)
+	n.pausedUntil.Store(math.MaxInt64)
 	if err := b.inject(func() error { return p.Signal(syscall.SIGSTOP) }); err != nil {
 		return err
 	}
 	pause(ctx, length)
 	err := p.Signal(syscall.SIGCONT)
+	n.pausedUntil.Store(int64(b.load.now()))
 	// Requests that were sent to the paused node may time out only now.
 	time.AfterFunc(tryTimeout+500*time.Millisecond, func() { n.troubled.Add(-1) })
 	return err

@@ -25,6 +25,7 @@ type track struct {
 	admitted  []envelope.Admission
 	parts     envelope.Key
 	fallbacks []answer // admitted by an acting owner or a share
+	local     []answer // admitted without forwarding, if the limit has an allowance
 }
 
 func newTrack(r rule, key string) *track {
@@ -39,6 +40,9 @@ func (t *track) add(n *node, sent, done time.Duration, d client.Decision) {
 	t.parts.Add(n.name, envelope.Admission{Sent: sent, Done: done}, d.OK, byShare)
 	if d.OK {
 		t.admitted = append(t.admitted, envelope.Admission{Sent: sent, Done: done})
+	}
+	if d.OK && d.Source == "local" && t.rule.hasAllowance() {
+		t.local = append(t.local, answer{span{sent, done}, d, n.index})
 	}
 	if d.OK && byShare {
 		t.fallbacks = append(t.fallbacks, answer{span{sent, done}, d, n.index})
@@ -70,8 +74,7 @@ type load struct {
 	mu      sync.Mutex
 	flashes []*track
 	wrong   []failure // at nodes that no fault had touched
-	// In a stall, an untouched node took half of forwardTimeout for a request that needs no other node.
-	stalls  []span
+	stalls  []span    // in which a node answered no ping
 	permits []holding
 }
 
@@ -104,7 +107,8 @@ const (
 func (l *load) run(ctx context.Context) {
 	var streams sync.WaitGroup
 	defer streams.Wait()
-	nodes := len(l.nodes) - 1 // the guest is no part of what is offered
+	nodes := len(l.nodes) - 1        // the guest is no part of what is offered
+	pace := max(l.pace, 2*chaosPace) // twice as many batches would saturate two processors
 	for i, t := range l.tracks {
 		if t.rule.offered == 0 {
 			continue
@@ -118,8 +122,12 @@ func (l *load) run(ctx context.Context) {
 			case j == i%nodes:
 				skew = 0.25*float64(nodes) + 0.75
 			}
-			each := t.rule.offered * float64(t.rule.rate) / float64(nodes) * skew * l.pace.Seconds()
-			streams.Go(func() { l.stream(ctx, t, n, each, l.pace) })
+			each := t.rule.offered * float64(t.rule.rate) / float64(nodes) * skew * pace.Seconds()
+			streams.Go(func() {
+				// The limits take turns. If all streams sent at the same moment, the load itself would stall the nodes.
+				pause(ctx, pace*time.Duration(i)/time.Duration(len(l.tracks)))
+				l.stream(ctx, t, n, each, pace)
+			})
 		}
 	}
 	for _, n := range l.nodes {
@@ -172,13 +180,6 @@ func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 			continue
 		}
 		l.decided(t, n, sent, done, r)
-	}
-	slowAlone := t.rule.mode == "split" && done-sent > forwardTimeout/2 // split forwards nothing
-	untouched := !troubled && n.troubled.Load() == 0
-	if slowAlone && untouched {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.stalls = append(l.stalls, span{sent, done})
 	}
 }
 

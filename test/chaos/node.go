@@ -35,6 +35,8 @@ type node struct {
 	// troubled is above 0 while the node need not answer, because it is down or paused, or was so a moment ago.
 	troubled atomic.Int32
 	ready    atomic.Bool // the process said that it is ready, and was not told to end
+	// pausedUntil is when the last injected pause ends, in the time of the run. Silence before that is no stall.
+	pausedUntil atomic.Int64
 
 	mu      sync.Mutex
 	process *proc.Process // nil: it does not run

@@ -28,6 +28,7 @@ func (r *run) finalCheck() {
 		r.checkFlat()
 	} else { // a soak has no load for the Redis port
 		fmt.Println(r.checkCounters())
+		fmt.Println(r.checkUtilization())
 	}
 	fmt.Println(strings.Join(r.promises(), "\n"))
 	for _, line := range slices.Concat(r.broken, r.tally.examples) {
@@ -54,7 +55,7 @@ func (r *run) timeline() []byte {
 	for _, p := range r.watch.paused {
 		add(p.from, "%s notices a pause before %.3f s", nodeName(p.nodes[0]), p.to.Seconds())
 	}
-	for _, s := range r.load.stalls {
+	for _, s := range merged(r.load.stalls, 0, 0) {
 		add(s.from, "stall of %v", (s.to - s.from).Round(time.Millisecond))
 	}
 	for _, f := range r.load.wrong {

@@ -18,7 +18,7 @@ type rule struct {
 	even                            bool    // the same at each node
 	with                            string  // taken together with this one, as take-all
 	refunded                        bool    // a denied take-all returns its tokens
-	checked                         bool    // its use in quiet periods is a promise
+	checked                         bool    // it must admit its whole rate
 }
 
 // ruleSet returns the limits under test, each with a burst of 2 s of its rate.
@@ -132,9 +132,11 @@ func (r rule) hasAllowance() bool { return r.mode == "auto" && r.fallback != "wa
 // unreported returns the allowance whose usage may not reach the owners in time because of an event. It is m·a for m
 // dead, paused or partitioned nodes, where each of K nodes has a = floor(b/2 / (K-1)) tokens of a key with burst b.
 func (e event) unreported(burst int64, nodes int) float64 {
-	allowance := burst / 2 / int64(nodes-1)
-	return float64(e.unresponsive(nodes)) * float64(allowance)
+	return float64(e.unresponsive(nodes)) * allowance(burst, nodes)
 }
+
+// allowance returns a for a limit in mode auto.
+func allowance(burst int64, nodes int) float64 { return float64(burst / 2 / int64(nodes-1)) }
 
 // unresponsive returns how many of the nodes are dead, paused or partitioned.
 func (e event) unresponsive(nodes int) int {

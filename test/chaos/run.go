@@ -174,6 +174,9 @@ func (r *run) play(ctx context.Context) error {
 	running.Go(func() { r.users(loading) })
 	running.Go(func() { r.watch.run(loading, sampleEvery) })
 	running.Go(func() { r.reportDeaths(loading) })
+	for _, n := range r.c.nodes {
+		running.Go(func() { r.measureStalls(loading, n) })
+	}
 	pause(ctx, 3*time.Second)
 	r.started = r.load.now()
 	failed := inject(ctx)
@@ -224,9 +227,6 @@ func (r *run) faults(ctx context.Context) error {
 		pause(ctx, r.o.Quiet)
 		if ctx.Err() != nil {
 			return ctx.Err()
-		}
-		if last := len(r.steps) - 1; last >= 0 {
-			r.steps[last].until = r.load.now()
 		}
 		step := draw.next().inTopology(r.o)
 		if r.load.now()+step.For > end && len(r.steps) > 0 {
@@ -297,8 +297,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 	flashes.Wait()
 	// A request that was sent earlier may still get its answer.
 	d.event.to = now + time.Second
-	d.until = r.load.now()
-	d.quiet = d.until + time.Second
+	d.quiet = r.load.now() + time.Second
 	r.steps = append(r.steps, d)
 	if err != nil && ctx.Err() == nil {
 		return fmt.Errorf("the cluster did not recover from step %d, %s: %w", s.Number, s.Kind, err)

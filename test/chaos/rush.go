@@ -9,8 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // rushRate has an allowance on up to 21 nodes. It barely refills during a user's life, so the checker sees every token.
@@ -19,32 +17,21 @@ var rushRate = bucket.Per(40, 5*time.Minute)
 // smallRate has an allowance for only one node, except in mode hybrid.
 var smallRate = bucket.Per(3, 5*time.Minute)
 
+// rushCosts are the costs of rushes on dailyHybrid. On five nodes, the reserve covers the first, the next two may
+// exceed the limit, and the last needs the owner.
+var rushCosts = []int64{50, 100, 125, 200}
+
 func rushLimits() []client.Limit {
 	return []client.Limit{
 		{Name: "rush", Rate: rushRate.String()}, {Name: "rush-small", Rate: smallRate.String(), Mode: "hybrid"},
 	}
 }
 
-// excess returns what mode hybrid may add to the user's bound: [hybrid.Excess], and one token for each failed node.
-func (u *user) excess(events []event, nodes int) (tokens float64) {
-	if !u.hybrid {
-		return 0
-	}
-	members := nodes
-	for _, e := range events {
-		if u.meets(e.from, e.to) {
-			tokens += float64(e.unresponsive(nodes))
-			members = nodes + 1 // the guest
-		}
-	}
-	s := spec.Spec{Name: u.request.Limit, Mode: spec.Hybrid, Rate: smallRate}
-	return tokens + float64(hybrid.Excess(s, members, 1))
-}
-
 // rush simulates a user who goes from idle to the whole limit within one tick, at all nodes at once, which is the worst
 // case for allowances. The first wave must be admitted, and the second, which follows immediately, must be denied.
-func (r *run) rush(ctx context.Context, l client.Limit, rate bucket.Rate, number int) {
-	u := newUser(l, rate, fmt.Sprintf("u%d", number), len(r.c.nodes), r.load.now())
+func (r *run) rush(ctx context.Context, l client.Limit, rate bucket.Rate, cost int64, number int) {
+	u := newUser(l, rate, fmt.Sprintf("rush%d", number), len(r.c.nodes), r.load.now())
+	u.request.Cost = cost
 	r.wave(ctx, u)
 	r.wave(ctx, u)
 	r.tally.add(u)
@@ -55,9 +42,10 @@ func (r *run) wave(ctx context.Context, u *user) {
 	ready := r.readyNodes()
 	calls := make([]call, len(ready))
 	results := make([][]client.Decision, len(ready))
+	requests := int(u.burst()) / int(u.request.Cost)
 	var wg sync.WaitGroup
 	for i, n := range ready {
-		part := max(1, (int(u.burst())+i)/len(ready)) // the parts add up to the limit, unless it is tiny
+		part := max(1, (requests+i)/len(ready)) // the parts add up to the limit, unless it is tiny
 		for range part {
 			u.send(time.Now().UnixNano())
 		}

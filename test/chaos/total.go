@@ -18,11 +18,12 @@ type total struct {
 
 // rows returns the over-admission that the table allows a key for each fault.
 //
-// A fallback outside of all faults shows that an owner did not answer in time. It counts as a stall of the machine.
+// A fallback outside of all faults gets the bound of a stalled owner if a stall was measured then, and otherwise none.
 func (r *run) rows(key total, events []event) (all []envelope.Tolerance) {
 	faults := slices.DeleteFunc(slices.Clone(events), func(e event) bool { return !traitOf(e.kind).loses })
 	for _, a := range key.fallbacks {
-		if !slices.ContainsFunc(faults, func(e event) bool { return e.overlaps(a.from, a.to) }) {
+		covered := slices.ContainsFunc(faults, func(e event) bool { return e.overlaps(a.from, a.to) })
+		if !covered && r.stalledAround(a.span) {
 			faults = append(faults, event{from: a.from, to: a.to + envelope.FailoverWindow, kind: Pause, times: 1})
 		}
 	}

@@ -24,10 +24,16 @@ func dailyLimits() []client.Limit {
 	return []client.Limit{
 		{Name: "daily-late", Rate: rate},
 		{Name: "daily-auto", Rate: rate},
+		dailyHybrid(),
 		{Name: "daily-strict", Rate: rate, Mode: "strict"},
 		{Name: "daily-window", Rate: rate, Algorithm: "sliding_window"},
 		{Name: "daily-plans", Rate: rate, Plans: map[string]client.Plan{"pro": {Rate: fmt.Sprintf("%d/d", 2*quota)}}},
 	}
+}
+
+// dailyHybrid is the only daily limit that is decided locally, for costs of up to 125.
+func dailyHybrid() client.Limit {
+	return client.Limit{Name: "daily-hybrid", Rate: fmt.Sprintf("%d/d", quota), Mode: "hybrid"}
 }
 
 // steadyRate is the rate a second and the burst of steadyLimits.
@@ -60,16 +66,18 @@ type user struct {
 	key          *checker.Key
 	request      request
 	waits        bool    // the limit has the fallback wait
-	hasAllowance bool    // the limit has an allowance
-	hybrid       bool    // the limit has mode hybrid, and smallRate
+	hasAllowance bool    // the limit has mode auto and an allowance
+	hybrid       bool    // the limit has mode hybrid, and is a bucket
+	localCost    float64 // c: the largest cost so far that mode hybrid may admit locally
 	shares       []share // by node
 	answers      []answer
 	denials      []denial
 	// held are the tokens of requests whose answer from the owner may have been lost. The owner may have counted them.
 	held float64
-	// twice are the tokens that a share admitted after a timeout. They count twice if the owner's answer was lost.
-	twice  float64
-	beyond bool // the user requested more than the limit
+	// timedOut are the tokens that a share decided after a timeout. They stay held if the owner's answer was lost.
+	timedOut float64
+	timeouts []span // of those requests
+	beyond   bool   // the user requested more than the limit
 }
 
 // answer is a node's decision. The source "deny" stands for 503.
@@ -83,8 +91,9 @@ func newUser(l client.Limit, rate bucket.Rate, name string, nodes int, now time.
 	u := &user{request: request{Limit: l.Name, Key: client.Key{name}, Cost: 1}, waits: l.Fallback == "wait"}
 	u.from = now
 	u.hybrid = l.Mode == "hybrid"
-	u.hasAllowance = !u.waits && l.Mode != "strict" && rate.Per <= longestRefill
-	u.verdict.Lag = 200 * time.Millisecond // two ticks
+	u.localCost = 1
+	u.hasAllowance = !u.waits && l.Mode == "" && rate.Per <= longestRefill
+	u.verdict.Lag = reportLag
 	u.key = u.verdict.Key(l.Name+" "+name, exact(l.Algorithm, rate))
 	b := float64(rate.Count)
 	full := share{rate: b / rate.Per.Seconds(), burst: b, members: float64(nodes), known: b, tokens: b, at: now}
@@ -106,11 +115,12 @@ func (u *user) answered(now int64, a answer, owner int) {
 		if !s.decided(a.span, float64(a.Cost), u.held, a.OK) {
 			why = beyondShare
 		}
-		if a.OK && a.to-a.from >= forwardTimeout {
-			u.twice += float64(a.Cost)
+		if a.to-a.from >= forwardTimeout {
+			u.timedOut += float64(a.Cost)
+			u.timeouts = append(u.timeouts, a.span)
 		}
 	default:
-		if daily := u.shares[0].burst >= quota; daily && u.key.Balance(now)-u.twice < float64(a.Cost) {
+		if daily := u.shares[0].burst >= quota; daily && u.key.Balance(now)-u.timedOut < float64(a.Cost) {
 			why = heldTokens // other limits refill them within a second
 		}
 		s.known = float64(a.Remaining)
@@ -123,7 +133,7 @@ func (u *user) answered(now int64, a answer, owner int) {
 	before := u.verdict.Excused
 	u.key.Excuse(a.Cost)
 	if u.verdict.Excused > before { // the user is within its limit
-		u.denials = append(u.denials, denial{a.span, u.request.Limit, a.node, owner, why,
+		u.denials = append(u.denials, denial{a.span, u.request.Limit, a.node, owner, why, u.timeouts,
 			fmt.Sprintf("%s has %.1f left, owner %s%s", u.request.Key, u.key.Balance(now), nodeName(owner), u.trail(6))})
 	}
 }
@@ -157,9 +167,12 @@ func (r *run) users(ctx context.Context) {
 	}
 	all.Go(func() {
 		for i := 0; ctx.Err() == nil; i++ {
-			all.Go(func() { r.rush(ctx, rushLimits()[0], rushRate, i) })
-			all.Go(func() { r.rush(ctx, rushLimits()[1], smallRate, i) })
-			pause(ctx, 10*r.load.pace)
+			all.Go(func() { r.rush(ctx, rushLimits()[0], rushRate, 1, i) })
+			pause(ctx, 4*r.load.pace)
+			all.Go(func() { r.rush(ctx, rushLimits()[1], smallRate, 1, i) })
+			pause(ctx, 3*r.load.pace)
+			all.Go(func() { r.rush(ctx, dailyHybrid(), bucket.Per(quota, day), rushCosts[i%len(rushCosts)], i) })
+			pause(ctx, 3*r.load.pace)
 		}
 	})
 	for i := 0; ctx.Err() == nil; i++ {
@@ -218,6 +231,9 @@ func (r *run) live(ctx context.Context, l client.Limit, number int) {
 			u.key.Change(time.Now().UnixNano(), exact(l.Algorithm, bucket.Per(2*quota, day)), bucket.Switched)
 		}
 		costs := []int64{1, 1 + rng.Int64N(most), most, most}
+		if u.hybrid { // the others are mostly too large for a local decision
+			costs[2] = 1 + rng.Int64N(int64(u.reserve()/2))
+		}
 		u.request.Cost = costs[rng.IntN(len(costs))]
 		r.take(ctx, u, rng.Int())
 		pause(ctx, time.Duration(rng.Int64N(int64(h.mostGap))))
@@ -272,6 +288,9 @@ func isUnavailable(err error) bool {
 func (u *user) send(now int64) {
 	u.beyond = u.beyond || u.key.Balance(now) < float64(u.request.Cost)
 	u.key.Send(now, u.request.Cost)
+	if cost := float64(u.request.Cost); cost <= u.reserve()/2 {
+		u.localCost = max(u.localCost, cost)
+	}
 }
 
 // record notes how a request of the user ended.

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -50,14 +51,14 @@ func (u *user) burst() float64 {
 	return u.shares[0].burst
 }
 
+// admittedBy returns the user's admissions from one source.
+func (u *user) admittedBy(source string) []answer {
+	return slices.DeleteFunc(slices.Clone(u.answers), func(a answer) bool { return !a.OK || a.Source != source })
+}
+
 // totalBound is the sum of the rows of the guarantees that apply in the user's life.
 func (r *run) totalBound(u *user, events []event) (tokens float64) {
-	key := total{rate: u.shares[0].rate, burst: u.burst(), hasAllowance: u.hasAllowance}
-	for _, a := range u.answers {
-		if a.OK && a.Source == "share" {
-			key.fallbacks = append(key.fallbacks, a)
-		}
-	}
+	key := total{u.shares[0].rate, u.burst(), u.hasAllowance, u.admittedBy("share")}
 	for _, row := range r.rows(key, events) {
 		if u.meets(row.From, row.To) {
 			tokens += row.Tokens
@@ -146,6 +147,9 @@ func (r *run) neverTooMuch() string {
 			over++
 		}
 		bound := min(u.bound(events, r.o), r.totalBound(u, events)) + u.excess(events, r.o.Nodes)
+		for _, missed := range r.missedRecalls(u.admittedBy("local"), u.allowance(r.o.Nodes)) {
+			bound += missed.Tokens
+		}
 		if u.verdict.OverAdmission > bound+tolerance {
 			r.tooMuch++
 			r.brokenf("limit %s, key %s: over-admission of %.0f tokens where %.0f are allowed (%s)%s",
@@ -185,11 +189,12 @@ func (r *run) noFalseDenials() string {
 	if part := float64(stalled[beyondShare]+stalled[unavailable]) / float64(all); part > mostStalled {
 		r.brokenf("%s of the requests within the limit were denied while a node stalled", percent(part))
 	}
+	denied := sums[counted][wronged] + sums[counted][beyondShare] + sums[counted][heldTokens]
 	return fmt.Sprintf("No false denials: %s. Of %d requests %d were denied, and %d were unavailable "+
 		"outside faults. Not counted, while a fault kept a node from the owner: %d denials beyond the node's share, "+
 		"and %d times 503 with `wait`. The same while a node stalled on this machine (%s of the time): %d and %d. "+
 		"Denied because a lost answer may have held tokens: %d.",
-		keptOrBroken(len(r.broken) == before), all, sums[counted][wronged]+sums[counted][beyondShare],
+		keptOrBroken(len(r.broken) == before), all, denied,
 		sums[counted][unavailable], sums[inFault][beyondShare], sums[inFault][unavailable],
 		percent(r.stalled()), stalled[beyondShare], stalled[unavailable], sums[inFault][heldTokens])
 }

@@ -47,8 +47,9 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		{"a lost answer is no over-admission", 10, Clock, []request{{quota, lost, ""}, full}, ""},
 		{"too few are counted", 9, Kill, nil, "only 9"},
 		{"a restart allows no over-admission", 10, Restart, []request{full, {2, yes, "owner"}}, "over-admission of 2 "},
-		{"a share may be too much", 10, Clock, []request{full, first}, ""},
-		{"more than a share", 10, Clock, []request{full, first, {300, yes, "share"}}, "over-admission of 400"},
+		{"a share without a cause", 10, Clock, []request{full, first}, "over-admission of 100"},
+		{"a share in a stall may be too much", 10, Clock, []request{full, first}, ""},
+		{"beyond a stall's share", 10, Clock, []request{full, first, {300, yes, "share"}}, "over-admission of 400"},
 		{"all rows add up", 10, Loss, []request{full, full, acting, acting}, ""},
 		{"more than all rows", 10, Loss, []request{full, full, first, acting, acting}, "over-admission of 3100"},
 		{"a crash costs one burst", 10, Kill, []request{full, acting}, ""},
@@ -76,6 +77,29 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		expect.Equal(t, c.name+": the verdict says BROKEN", strings.Contains(lines, "BROKEN"), want)
 		if (got != "") != want || !strings.Contains(got, c.broken) {
 			t.Errorf("%s: broken %q, want %q\n%s", c.name, got, c.broken, lines)
+		}
+	}
+}
+
+// A take times out, and a second later the owner lacks its tokens.
+func TestHeldTokensNeedACause(t *testing.T) {
+	for _, c := range []struct {
+		fault  Kind
+		stalls []span
+		want   string
+	}{{Loss, nil, inFault}, {Restart, []span{{}}, inFault}, {Restart, nil, counted}} {
+		r := runWith(c.stalls)
+		r.steps = []done{{event: event{kind: c.fault}}}
+		u, now := newUser(client.Limit{}, bucket.Per(quota, day), "u", 5, 0), time.Now().UnixNano()
+		for _, a := range []answer{
+			{span{0, forwardTimeout}, client.Decision{Cost: 600, Source: "share"}, 0},
+			{span{time.Second, time.Second}, client.Decision{Cost: 600, Source: "owner"}, 0},
+		} {
+			u.key.Send(now, a.Cost)
+			u.answered(now, a, 0)
+		}
+		if got := r.ruling(u.denials[1]); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
 		}
 	}
 }
