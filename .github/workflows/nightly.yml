@@ -43,6 +43,34 @@ jobs:
       # The step race of .ci/run says why this takes one processor.
       - run: go test -race -cpu 1 ./test/cluster/... -timeout 80m
 
+  chaos:
+    strategy:
+      fail-fast: false
+      matrix:
+        topology: ["-nodes 5", "-nodes 6 -stateless 3"]
+    runs-on: ubuntu-latest
+    timeout-minutes: 50
+    container:
+      image: golang:1.26
+      options: --privileged --init # for the faults of the network, the disk and the clock
+    env:
+      GOFLAGS: -buildvcs=false # The runner's user owns the checkout, and Git would refuse it to root.
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: .ci/run tools
+      - name: Draw the seed
+        run: echo "SEED=$(shuf -i 1-1000000000 -n 1)" | tee -a "$GITHUB_ENV" "$GITHUB_STEP_SUMMARY"
+      - run: go -C test/chaos run . -duration 30m -seed "$SEED" -rate 40 ${{ matrix.topology }} -o /tmp/chaos
+      - if: ${{ failure() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: chaos-${{ strategy.job-index }}
+          path: |
+            /tmp/chaos/*/timeline.txt
+            /tmp/chaos/*/n*/log
+
   systemd:
     runs-on: ubuntu-latest
     timeout-minutes: 45
