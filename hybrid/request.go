@@ -303,8 +303,8 @@ func (r *request) conclude(now int64) {
 	}
 	r.def.describe(&r.result, r.Tokens, grant.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
 	r.result.RefillAfter = d.Refill()
-	if onlyInGrants := remaining <= 0 && d.Used < r.Policy.Rule.Limit(); onlyInGrants {
-		r.result.RefillAfter = r.limit.e.cfg.Tick // the next request recalls them
+	if onlyInOwnGrant := remaining > 0 && d.Free <= 0; onlyInOwnGrant { // the owner's wait is for a node without one
+		r.def.estimateRefill(&r.result, now)
 	}
 	r.result.Delay = d.Delay
 	_, isBooking := r.Args.(owner.BookArgs) // its denial says nothing about a plain take

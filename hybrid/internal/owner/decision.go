@@ -52,7 +52,7 @@ type Decision struct {
 	RefillAfter time.Duration // see Refill; 0 stands for ResetAfter, which is the usual value
 }
 
-// Refill returns the key's bucket.Rule.Refill.
+// Refill returns the key's bucket.Rule.Refill, or a tick if all of its tokens are in grants.
 func (d *Decision) Refill() time.Duration { return cmp.Or(d.RefillAfter, d.ResetAfter) }
 
 // SetOutcome records the outcome of a take.

@@ -148,6 +148,8 @@ func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Du
 	refill := rule.Refill(k.state, k.now, remaining, reset)
 	if remaining <= 0 {
 		refill = k.waitWithExpiries(refill, 1)
+	} else if onlyInGrants := d.Free <= 0; onlyInGrants {
+		refill = time.Duration(k.owner.cfg.Tick) // the next request recalls them
 	}
 	if refill != reset {
 		d.RefillAfter = refill

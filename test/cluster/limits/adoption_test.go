@@ -125,6 +125,15 @@ func TestACanaryCanUseWhatOnlyItsCodeHas(t *testing.T) {
 	})
 }
 
+func TestACanaryWithAHigherLimitNamesTheTrueWait(t *testing.T) {
+	withFleet(t, jatah.Config{}, func(t *testing.T, f *fleet) {
+		f.deploy(1, perMinute(10))
+		d := f.deploy(1, perMinute(15))[0].Take(t.Context(), "ada", 10)
+		expect.Equal(t, "remaining", d.Remaining, 0)
+		expect.Equal(t, "the wait for the next token", d.RefillAfter, 6*time.Second)
+	})
+}
+
 var twoPermits = jatah.Limit{Name: "api", Algorithm: jatah.Concurrency, Max: 2}
 
 func acquireAll(t *testing.T, app []instance, interval time.Duration) (permits int) {
