@@ -5,12 +5,13 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestUrgentMessagesPassABlockedHandler(t *testing.T) {
 	for _, kind := range []string{"sockets", "simnet"} {
 		t.Run(kind, func(t *testing.T) {
-			sim := simnet.New(1)
+			sim := simnet.New(scale.FirstSeed())
 			config := func(i int, name string, join ...string) Config {
 				cfg := Config{Name: name, Bind: "127.0.0.1:0", Join: join, Secrets: [][]byte{secret('a', 16)}}
 				if kind == "simnet" {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // world is a network in a bubble and the nodes on it.
@@ -26,7 +27,7 @@ func inBubble(t *testing.T, f func(t *testing.T, w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) })
-		w := &world{t: t, net: simnet.New(1)}
+		w := &world{t: t, net: simnet.New(scale.FirstSeed())}
 		w.set(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 400 * time.Microsecond})
 		f(t, w)
 	})

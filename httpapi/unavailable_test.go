@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
@@ -31,7 +32,7 @@ func openMember(c *testnode.Cluster, i int, fallback jatah.Fallback) *jatah.Node
 
 func TestANodeThatHasNeverJoinedIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.NewCluster(t, 1)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		node := openMember(c, 1, jatah.FallbackShare)
 		h := failingOpen(t, node)
 		for call := range strings.FieldsSeq("take batch take-all refund charge reserve commit cancel acquire release") {
@@ -53,7 +54,7 @@ func TestANodeThatHasNeverJoinedIsNotReady(t *testing.T) {
 
 func TestASidecarCallsNoNameUnknownBeforeAServerAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.NewCluster(t, 1)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		own := []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100)}}
 		a := apiOf(t, c.Start(3, jatah.Config{Servers: testnode.Addrs(2), Limits: own}), Config{})
 		take := func(limit string) *httptest.ResponseRecorder {
@@ -85,7 +86,7 @@ func cutOff(t *testing.T, c *testnode.Cluster, fallback jatah.Fallback) (node *j
 
 func TestFallbackWaitIsUnavailableInANetworkPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.NewCluster(t, 1)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		unavailableUntil(t, cutOff(t, c, jatah.FallbackWait), c.Net.Heal)
 	})
 }
@@ -180,7 +181,7 @@ func postOnce(h http.Handler, path, body string) *httptest.ResponseRecorder {
 // With fallback deny, nothing passes while the owner is unresponsive. No limit was reached, so the status is 503.
 func TestADenialByFallbackIsNot429(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node := cutOff(t, testnode.NewCluster(t, 5), jatah.FallbackDeny)
+		node := cutOff(t, testnode.NewCluster(t, scale.FirstSeed()), jatah.FallbackDeny)
 		testnode.Limit(t, node, jatah.Limit{Name: "none", Rate: jatah.PerMinute(0)})
 		a := apiOf(t, node, Config{})
 		for _, c := range []struct {

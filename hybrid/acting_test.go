@@ -315,7 +315,7 @@ func TestALateAdmissionByAnActingOwnerCostsNothing(t *testing.T) {
 
 // A node has joined, and its records do not arrive. It must not take the keys for full.
 func TestANewOwnerWithoutRecordsDoesNotActAsOwner(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 4, slow(90), 40)
+	w := newWorld(t, scale.FirstSeed(), 4, slow(90), 40)
 	w.cfg.Ring.Partitions = 31
 	w.start(3)
 	for _, key := range w.keys {

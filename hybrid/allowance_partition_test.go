@@ -14,7 +14,7 @@ import (
 // world in three, such a message then overtakes the sender's first heartbeat.
 func TestUsageDelayedByANetworkPartitionKeepsItsTime(t *testing.T) {
 	for i := range scale.Pick[uint64](5, 10) {
-		t.Run(fmt.Sprint(i), func(t *testing.T) { delayUsage(t, i) })
+		t.Run(fmt.Sprint(i), func(t *testing.T) { delayUsage(t, scale.FirstSeed()+i) })
 	}
 }
 
@@ -57,7 +57,7 @@ func TestUsageIsChargedOnlyIfTheOwnerKnowsTheSendersClock(t *testing.T) {
 	a.passesAtOnce(10)
 	a.w.sleep(2 * tick)
 
-	stranger := newWorld(t, 2, 3, limit, 1).start(3).giveAllowances().owner("k").user("k")
+	stranger := newWorld(t, scale.FirstSeed()+1, 3, limit, 1).start(3).giveAllowances().owner("k").user("k")
 	for _, msg := range syncs {
 		home.e.Receive("sender", msg)
 		stranger.e.Receive("sender", msg)

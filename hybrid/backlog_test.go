@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
 )
 
 func TestOverflowDecidesUntilABacklogHasRefilled(t *testing.T) {
 	for policy := range Overflow(overflowPolicies) {
-		w := newWorld(t, scenarioSeed, 3, inMode(testSpec(3, 3), Strict, FallbackShare), 1)
+		w := newWorld(t, scale.FirstSeed(), 3, inMode(testSpec(3, 3), Strict, FallbackShare), 1)
 		w.cfg.MaxKeys, w.cfg.Overflow = 5, policy
 		o, _, n := w.start(3).roles("k")
 		w.mute(o)

@@ -76,7 +76,7 @@ func TestSplitSharesAddUpToTheLimit(t *testing.T) {
 	scale.SkipIfShort(t)
 	for nodes := 1; nodes <= 7; nodes++ {
 		for _, burst := range []int{nodes, nodes + 2, 100} {
-			w := newWorld(t, scenarioSeed, nodes, inMode(slow(int64(burst)), Split, FallbackShare), 10).start(nodes)
+			w := newWorld(t, scale.FirstSeed(), nodes, inMode(slow(int64(burst)), Split, FallbackShare), 10).start(nodes)
 			for _, key := range w.keys {
 				for _, n := range w.nodes {
 					if own := n.takes(key, 200); own != burst/nodes && own != burst/nodes+1 {
@@ -107,7 +107,7 @@ func TestSplitFollowsTheMembers(t *testing.T) {
 func TestAnUndoAfterTheFillTimeReturnsNothing(t *testing.T) {
 	scale.SkipIfShort(t)
 	for i := range uint64(20) {
-		w := newWorld(t, scenarioSeed+i, 3, inMode(testSpec(10, 10), Strict, FallbackDeny), 1).start(3)
+		w := newWorld(t, scale.FirstSeed()+i, 3, inMode(testSpec(10, 10), Strict, FallbackDeny), 1).start(3)
 		o, _, n := w.roles("k")
 		w.lose = func(from, to *simNode, _ byte) bool { return from == o && to == n }
 		n.takeSync("k", 10)

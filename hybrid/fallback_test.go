@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/failover"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -185,7 +186,7 @@ func TestTheShareFollowsRefundsAndCharges(t *testing.T) {
 }
 
 func TestAShortTickDoesNotShortenTheForwardTimeout(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 3, inMode(slow(90), Strict, FallbackWait), 1)
+	w := newWorld(t, scale.FirstSeed(), 3, inMode(slow(90), Strict, FallbackWait), 1)
 	w.cfg.Tick = 10 * time.Millisecond
 	o, _, n := w.start(3).roles("k")
 	w.mute(o)
@@ -196,7 +197,7 @@ func TestAShortTickDoesNotShortenTheForwardTimeout(t *testing.T) {
 // The owner carries each take out, and its answers are lost. The backup's copy of the record has the takes.
 func TestATakeIsNotCountedAgainstItself(t *testing.T) {
 	for _, costs := range [][]int64{{666}, {100, 100}} {
-		w := newWorld(t, scenarioSeed, 3, slow(1000), 1)
+		w := newWorld(t, scale.FirstSeed(), 3, slow(1000), 1)
 		w.cfg.ForwardTimeout = 150 * time.Millisecond // the copy arrives meanwhile
 		o, backup, _ := w.start(3).roles("k")
 		o.charge("k", 1000-668)

@@ -7,13 +7,14 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
 )
 
 // slowJoin lets a node join whose handoff does not end. It returns a user whose key moves there, at a third node.
 // The key has used 40 tokens. The former owner is the key's backup afterwards.
 func slowJoin(t testing.TB, s Spec) user {
-	w := newWorld(t, scenarioSeed, 4, s, 40)
+	w := newWorld(t, scale.FirstSeed(), 4, s, 40)
 	w.cfg.Ring.Partitions = 31
 	w.cfg.HandoffTimeout = time.Minute
 	w.start(3)

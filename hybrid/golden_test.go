@@ -17,6 +17,9 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
+// goldenSeed ignores JATAH_TEST_SEED, because golden files and transcripts are compared exactly.
+const goldenSeed = 1
+
 func TestGoldenOfNotices(t *testing.T) {
 	golden.Value(t, "kinds", []int{forward.Kind, forward.KindCalls, allowance.KindSync, allowance.KindRecall,
 		replica.Kind, replica.KindSnapshot, membership.Kind})
@@ -125,7 +128,7 @@ func TestAnUnknownRuleLeavesTheRestOfASyncAlone(t *testing.T) {
 
 // laterWorld adds fields to every message in transit, as a later version would. It records the kinds that were sent.
 func laterWorld(t *testing.T, s Spec, kinds map[byte]bool) *world {
-	w := newWorld(t, scenarioSeed, 3, s, 1)
+	w := newWorld(t, goldenSeed, 3, s, 1)
 	w.onBoot = serveCounters
 	w.rewrite = func(kind byte, msg []byte) []byte {
 		later := golden.Later(msg)

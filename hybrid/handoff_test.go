@@ -151,7 +151,7 @@ func TestAResponseInFlightIsNotLost(t *testing.T) {
 
 // The newcomer gets its view later than a request normally waits.
 func TestWaitSitsOutASlowHandoff(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 4, inMode(slow(300), Strict, FallbackWait), 12).start(3)
+	w := newWorld(t, scale.FirstSeed(), 4, inMode(slow(300), Strict, FallbackWait), 12).start(3)
 	w.nodes[3].leaseDelay = 120 * ms
 	for w.revive(w.nodes[3]); w.now < 3*sec; w.sleep(15 * ms) {
 		for _, key := range w.keys {
@@ -165,7 +165,7 @@ func TestWaitSitsOutASlowHandoff(t *testing.T) {
 }
 
 func TestALogLargerThanAPacketIsHandedOverWhole(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 4, inMode(ruledBy("1000/min,algorithm=sliding_log"), Strict, FallbackShare), 6)
+	w := newWorld(t, scale.FirstSeed(), 4, inMode(ruledBy("1000/min,algorithm=sliding_log"), Strict, FallbackShare), 6)
 	w.cfg.MaxMessage = 500
 	w.start(3)
 	for i := range 400 {
@@ -177,7 +177,7 @@ func TestALogLargerThanAPacketIsHandedOverWhole(t *testing.T) {
 }
 
 func TestWaitSitsOutRecordsThatTakeLong(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 4, inMode(slow(300), Strict, FallbackWait), 12).start(3)
+	w := newWorld(t, scale.FirstSeed(), 4, inMode(slow(300), Strict, FallbackWait), 12).start(3)
 	next := w.nodes[3]
 	w.holdRecords()
 	w.revive(next)

@@ -14,7 +14,7 @@ import (
 // so a network partition between them costs no lease.
 func idleWorld(t *testing.T) (w *world, asker, home *simNode, key string) {
 	scale.SkipIfShort(t)
-	w = newWorld(t, scenarioSeed, 31, inMode(slow(100), Strict, FallbackShare), 20).start(31)
+	w = newWorld(t, scale.FirstSeed(), 31, inMode(slow(100), Strict, FallbackShare), 20).start(31)
 	w.sleep(2 * sec)
 	leader := w.named(w.nodes[0].e.Info().Leader)
 	key = w.keys[slices.IndexFunc(w.keys, func(key string) bool { return w.owner(key) != leader })]

@@ -142,7 +142,7 @@ func TestAChangeHoldsForKeysThatWereUsedMeanwhile(t *testing.T) {
 
 // n1 was the backup of all values. It sends its snapshots to their owner n0, whose host is dead but not yet removed.
 func TestADeadHostDoesNotDelayARestore(t *testing.T) {
-	w, saved := newWorld(t, scenarioSeed, 5, slow(100), 12).startSaving()
+	w, saved := newWorld(t, scale.FirstSeed(), 5, slow(100), 12).startSaving()
 	w.nodes[0].useAll()
 	dead, restarted := w.nodes[0], w.nodes[1]
 	saved.write(restarted)

@@ -87,7 +87,7 @@ func (n *simNode) doAnything(s Spec) {
 // Backups and handoffs may exceed the memory bound, so no usage is lost.
 func TestAMemberJoinsAFullNode(t *testing.T) {
 	for _, f := range []Fallback{FallbackShare, FallbackWait} {
-		w := newWorld(t, scenarioSeed, 2, inMode(slow(5), Auto, f), 5000)
+		w := newWorld(t, scale.FirstSeed(), 2, inMode(slow(5), Auto, f), 5000)
 		w.cfg.MaxMemory = 64 << 10
 		first := w.start(1).nodes[0]
 		first.takeEach(3)
@@ -102,7 +102,7 @@ func TestAMemberJoinsAFullNode(t *testing.T) {
 }
 
 func TestAFullNodeLosesNoUsage(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 1, ruledBy("5/h"), 50)
+	w := newWorld(t, scale.FirstSeed(), 1, ruledBy("5/h"), 50)
 	w.cfg.MaxKeys = 50
 	n := w.start(1).nodes[0]
 	n.takeEach(5)
@@ -122,7 +122,7 @@ func TestAFullNodeLosesNoUsage(t *testing.T) {
 func usedForKeys(m Memory) int64 { return m.Used - m.Parts["denials"] }
 
 func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 3, slow(30), 10_000)
+	w := newWorld(t, scale.FirstSeed(), 3, slow(30), 10_000)
 	w.cfg.MaxMemory = 256 << 10
 	n := w.start(3).nodes[0]
 	n.takeEach(1)
@@ -147,7 +147,7 @@ func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 // A node keeps the balances of exhausted keys for failover. They must not crowd out the records.
 func TestBalancesLeaveMemoryForRecords(t *testing.T) {
 	scale.SkipIfShort(t)
-	w := newWorld(t, scenarioSeed, 3, slow(1), 20_000)
+	w := newWorld(t, scale.FirstSeed(), 3, slow(1), 20_000)
 	w.cfg.MaxMemory = 1 << 20
 	n := w.start(3).nodes[0]
 	n.takeEach(1)

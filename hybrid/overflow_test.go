@@ -15,7 +15,7 @@ import (
 func TestOverflowPolicies(t *testing.T) {
 	const keys = 1500
 	for policy := range Overflow(overflowPolicies) {
-		w := newWorld(t, scenarioSeed, 2, slow(2), 0)
+		w := newWorld(t, scale.FirstSeed(), 2, slow(2), 0)
 		w.cfg.MaxKeys, w.cfg.Overflow = 1, policy
 		for _, debtor := range []user{loneUser(t, w.spec, w.cfg), w.start(2).others("k")[0].user("k")} {
 			debtor.charge(5)

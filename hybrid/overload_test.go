@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -175,7 +176,7 @@ func TestFewReplaysAreInFlightAndShareMessages(t *testing.T) {
 // Heartbeats wait in the same queue as requests. That is no distance, unless the nodes are configured as far apart.
 func TestOnlyAConfiguredDistanceLengthensTimeouts(t *testing.T) {
 	for wan, want := range map[bool][2]int64{false: {70 * ms, 70 * ms}, true: {560 * ms, 600 * ms}} {
-		w := newWorld(t, scenarioSeed, 3, slow(90), 1)
+		w := newWorld(t, scale.FirstSeed(), 3, slow(90), 1)
 		w.cfg.WAN = wan
 		owner, _, n := w.start(3).roles("k")
 		owner.distance = 40 * ms

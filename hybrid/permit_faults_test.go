@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func permitSpec(most int64, ttl time.Duration) Spec {
@@ -31,7 +32,7 @@ func (n *simNode) acquires(key string) (got int) {
 
 func TestChangesOfOwnerKeepPermits(t *testing.T) {
 	for _, name := range []string{"join and leave", "crash", "restart", "crash and join at once", "pause of all"} {
-		w := newWorld(t, scenarioSeed, 4, inMode(permitSpec(4, time.Hour), Auto, FallbackWait), 10).start(3)
+		w := newWorld(t, scale.FirstSeed(), 4, inMode(permitSpec(4, time.Hour), Auto, FallbackWait), 10).start(3)
 		o, other, holder := w.roles(w.keys[0])
 		for _, key := range w.keys {
 			expect.Equal(t, "acquired", holder.acquires(key), 4)

@@ -20,9 +20,6 @@ import (
 
 // Scenarios run in a quiet world. Their checks do not depend on the delays of its network.
 
-// scenarioSeed is fixed, because a scenario must reach its situation in every run.
-const scenarioSeed uint64 = 1
-
 func inMode(s Spec, m Mode, f Fallback) Spec {
 	s.Mode, s.Fallback = m, f
 	return s
@@ -57,7 +54,7 @@ func grantQuota() Spec { return ruledBy("7200/12m,algorithm=fixed_window") }
 
 // usedWorld is a quiet world with one spare node. Each key has used another amount, and some are in debt.
 func usedWorld(t testing.TB, nodes int, s Spec) *world {
-	w := newWorld(t, scenarioSeed, nodes+1, s, 20).start(nodes)
+	w := newWorld(t, scale.FirstSeed(), nodes+1, s, 20).start(nodes)
 	for i, key := range w.keys {
 		n := w.nodes[i%nodes]
 		if n.spend(key, int64(3*i)); i%4 == 3 {

@@ -7,12 +7,13 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // slowOwner is a cluster of three in which the owner of "k" and its backup answer only after the timeout. The key has
 // 900 tokens, so the returned user's node has a share of 300.
 func slowOwner(t testing.TB) (*world, user) {
-	w := newWorld(t, scenarioSeed, 3, inMode(slow(900), Strict, FallbackShare), 1)
+	w := newWorld(t, scale.FirstSeed(), 3, inMode(slow(900), Strict, FallbackShare), 1)
 	w.cfg.MaxMemory = 1 << 20
 	o, backup, n := w.start(3).roles("k")
 	o.forwardDelay, backup.forwardDelay = 200*ms, 200*ms

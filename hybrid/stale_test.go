@@ -14,7 +14,7 @@ type files map[string][]byte
 
 // savingWorld has three nodes that serve counters, and start from their files.
 func savingWorld(t *testing.T) (*world, files) {
-	return newWorld(t, scenarioSeed, 3, slow(100), 12).startSaving()
+	return newWorld(t, scale.FirstSeed(), 3, slow(100), 12).startSaving()
 }
 
 // startSaving starts all nodes, with state files.
@@ -150,7 +150,7 @@ func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
 func TestTombstonesOvertakeTheEndOfAHandoff(t *testing.T) {
 	scale.SkipIfShort(t)
 	for seed := range uint64(8) {
-		w, saved := newWorld(t, scenarioSeed+seed, 3, slow(100), 12).startSaving()
+		w, saved := newWorld(t, scale.FirstSeed()+seed, 3, slow(100), 12).startSaving()
 		n := w.nodes[0]
 		n.takeEach(40)
 		w.sleep(3 * sec)
@@ -198,7 +198,7 @@ func TestFilesOfASlowStopAddUp(t *testing.T) {
 func TestASlowStopFillsNoNodeBeyondItsBound(t *testing.T) {
 	scale.SkipIfSmall(t)
 	const nodes, bound = 6, 1 << 20
-	w := newWorld(t, scenarioSeed, nodes, slow(100), 0)
+	w := newWorld(t, scale.FirstSeed(), nodes, slow(100), 0)
 	w.cfg.MaxMemory, w.cfg.Saves, w.cfg.Ring.Partitions, w.gossipDelay = bound, true, 61, ms
 	saved := w.useFiles()
 	for i := range 1500 {

@@ -13,12 +13,12 @@ import (
 
 // mixed is a quiet world of some stateful nodes, followed by stateless ones. One more stateless node may join.
 func mixed(t testing.TB, stateful, stateless int, s Spec) *world {
-	return newWorld(t, scenarioSeed, stateful+stateless+1, s, 1).startMixed(stateful, stateless)
+	return newWorld(t, scale.FirstSeed(), stateful+stateless+1, s, 1).startMixed(stateful, stateless)
 }
 
 // mixedWAN is like mixed, for nodes that are configured as far apart.
 func mixedWAN(t testing.TB, stateful, stateless int, s Spec) *world {
-	w := newWorld(t, scenarioSeed, stateful+stateless+1, s, 1)
+	w := newWorld(t, scale.FirstSeed(), stateful+stateless+1, s, 1)
 	w.cfg.WAN = true
 	return w.startMixed(stateful, stateless)
 }
@@ -205,7 +205,7 @@ func TestStatelessNodesSplitALimitExactly(t *testing.T) {
 }
 
 func TestAStatelessNodeOutsideTheClusterCountsTheConnectedOnes(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 5, slow(100), 1)
+	w := newWorld(t, scale.FirstSeed(), 5, slow(100), 1)
 	w.cfg.Expect = 3 // so that the only stateful node does not bootstrap
 	for i, n := range w.nodes {
 		n.stateless = i > 0

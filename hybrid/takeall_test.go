@@ -73,7 +73,7 @@ func TestTakeAllIsNeverChargedInPart(t *testing.T) {
 	for i := range scale.Pick[uint64](3, 6) {
 		s := granting()
 		s.Mode = []Mode{Auto, Strict}[i%2]
-		w := newWorld(t, scenarioSeed+i, 3, s, 5).start(3)
+		w := newWorld(t, scale.FirstSeed()+i, 3, s, 5).start(3)
 		w.loss = []float64{0, 0.05, 0.2}[i%3]
 		begun, used := map[*All][]Take{}, map[string]int64{}
 		for range 1000 {

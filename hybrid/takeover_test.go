@@ -20,7 +20,7 @@ func TestTheBackupDecidesASecondAfterACrash(t *testing.T) {
 // The second crash comes three ticks after the new view. Each new backup needs hundreds of packets.
 func TestANewBackupGetsAllRecordsSoon(t *testing.T) {
 	scale.SkipIfShort(t)
-	w := newWorld(t, scenarioSeed, 4, slow(5), 3000)
+	w := newWorld(t, scale.FirstSeed(), 4, slow(5), 3000)
 	w.cfg.MaxMessage = 400
 	w.start(4).nodes[0].takeEach(2)
 	w.sleep(2 * tick)
@@ -178,7 +178,7 @@ func TestLateResponsesOfAFormerOwnerBringNoGrant(t *testing.T) {
 func TestOneCrashCostsOneBurst(t *testing.T) {
 	for i := range uint64(4) {
 		nodes, s := 3+int(i), inMode(ruledBy("100/h,algorithm=sliding_log"), Mode(i%2), FallbackShare)
-		w := newWorld(t, 8+i, nodes, s, 1).start(nodes).giveAllowances()
+		w := newWorld(t, scale.FirstSeed()+i, nodes, s, 1).start(nodes).giveAllowances()
 		w.sleep(tick + w.uniform(tick))
 		o := w.owner(w.keys[0])
 		expect.Equal(t, "passed at the owner", o.takes(w.keys[0], 100), 100)

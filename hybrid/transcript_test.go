@@ -139,7 +139,7 @@ func (tr *transcript) runCommand(args []string) {
 
 func (tr *transcript) start(nodes int, spec Spec, formed bool) {
 	spec.Name = "api"
-	w := newWorld(tr.t, scenarioSeed, nodes+1, spec, 0)
+	w := newWorld(tr.t, goldenSeed, nodes+1, spec, 0)
 	w.steady, w.skew, w.cfg.Ring.Partitions = true, 0, 1
 	for _, n := range w.nodes {
 		n.distance = 3 * ms / 20 // with the 0.7 ms of a steady network, a packet takes 1 ms

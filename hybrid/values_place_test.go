@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestTheOneOwnerHasTheWholeShareForValues(t *testing.T) {
 	const memory, size = 16 << 20, 4000
-	w := newWorld(t, scenarioSeed, 3, slow(1), 1)
+	w := newWorld(t, scale.FirstSeed(), 3, slow(1), 1)
 	w.onBoot = serveCounters
 	w.cfg.MaxMemory = memory
 	home, _, _ := w.start(3).around("k")
@@ -23,7 +25,7 @@ func TestTheOneOwnerHasTheWholeShareForValues(t *testing.T) {
 
 func TestSpreadValuesComeBackFromASnapshot(t *testing.T) {
 	const counters = 20
-	old := newWorld(t, scenarioSeed+1, 1, slow(1), 1) // with the same seed, the clusters would have one history
+	old := newWorld(t, scale.FirstSeed()+1, 1, slow(1), 1) // with the same seed, the clusters would have one history
 	old.onBoot = serveCounters
 	old.cfg.SpreadValues = true
 	n, wall := old.start(1).nodes[0], time.Now()
@@ -34,7 +36,7 @@ func TestSpreadValuesComeBackFromASnapshot(t *testing.T) {
 
 	for _, spread := range []bool{false, true} {
 		t.Run(fmt.Sprint("spread ", spread), func(t *testing.T) {
-			w := newWorld(t, scenarioSeed, 3, slow(1), 1)
+			w := newWorld(t, scale.FirstSeed(), 3, slow(1), 1)
 			w.onBoot = serveCounters
 			w.cfg.SpreadValues = spread
 			n := w.start(3).nodes[2]

@@ -65,7 +65,7 @@ func integer(s string) int64 {
 
 // valueWorld has three nodes that serve counters, and a spare one.
 func valueWorld(t *testing.T) *world {
-	w := newWorld(t, scenarioSeed, 4, slow(1), 1)
+	w := newWorld(t, scale.FirstSeed(), 4, slow(1), 1)
 	w.onBoot = serveCounters
 	return w.start(3)
 }
@@ -131,7 +131,7 @@ func TestAllNodesTogetherAddExactlyTheBound(t *testing.T) {
 
 // Values reach a node without a handler as a backup. That node takes them over, and serves them once it has one.
 func TestANodeWithoutAHandlerKeepsValues(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 4, slow(1), 1).start(3)
+	w := newWorld(t, scale.FirstSeed(), 4, slow(1), 1).start(3)
 	home, a, b := w.around("k")
 	serveCounters(home.e)
 	a.answers(1, "add k 100", 1000*sec)

@@ -89,7 +89,7 @@ func newWorld(t testing.TB, seed uint64, nodes int, spec Spec, keys int) *world 
 
 // quiet is a cluster of n nodes that all have a lease. The spare nodes may join later.
 func quiet(t testing.TB, n, spare int, spec Spec) *world {
-	return newWorld(t, scenarioSeed, n+spare, spec, 1).start(n)
+	return newWorld(t, scale.FirstSeed(), n+spare, spec, 1).start(n)
 }
 
 // start founds a cluster of the first nodes. That happens before the world's time begins.

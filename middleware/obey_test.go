@@ -158,7 +158,7 @@ func TestNoDecisionInAClusterNamesTheWaitOfAnAmpleRate(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			rates := []jatah.Rate{jatah.PerSecond(100), jatah.PerDay(5000)}
 			limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rates: rates}
-			c := testnode.StartFleet(t, 1, 3, 1, []jatah.Limit{limit})
+			c := testnode.StartFleet(t, scale.FirstSeed(), 3, 1, []jatah.Limit{limit})
 			h := limiting(t, c.Node(4), middleware.Response{Legacy: true}, "api")(hello)
 			for crashed := range 4 {
 				denied := 0
@@ -186,7 +186,7 @@ func TestNoDecisionInAClusterNamesTheWaitOfAnAmpleRate(t *testing.T) {
 func TestALocalDenialNamesTheWaitForTheNextToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "api", Rates: []jatah.Rate{jatah.PerHour(10), jatah.PerDay(100)}, DryRun: true}
-		c := testnode.StartFleet(t, 1, 1, 1, []jatah.Limit{limit})
+		c := testnode.StartFleet(t, scale.FirstSeed(), 1, 1, []jatah.Limit{limit})
 		l, _ := c.Node(2).Lookup("api")
 		for i := range 200 {
 			if i == 100 { // from cached denials to those of the fallback

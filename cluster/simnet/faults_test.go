@@ -8,10 +8,11 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestCutIsOneWayAndDropsWhatIsInFlight(t *testing.T) {
-	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+	twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		set(t, n, simnet.Conditions{DelayMin: 10 * ms, DelayMax: 10 * ms})
 		number(t, a, addr(2), 1)
 		time.Sleep(5 * ms)
@@ -55,7 +56,7 @@ func reach(t testing.TB, hosts []*simnet.Transport) string {
 
 func TestPartitionIsolateHeal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
+		n := simnet.New(scale.FirstSeed())
 		var hosts []*simnet.Transport
 		for i := range 4 {
 			hosts = append(hosts, host(t, n, addr(i+1)))
@@ -83,7 +84,7 @@ func TestPartitionIsolateHeal(t *testing.T) {
 }
 
 func TestPausedHostFindsItsPacketsLater(t *testing.T) {
-	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+	twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		n.Pause(addr(2))
 		for i := range 2000 {
 			number(t, a, addr(2), i)
@@ -112,7 +113,7 @@ func TestPausedHostFindsItsPacketsLater(t *testing.T) {
 }
 
 func TestAddressPassesToTheNextHost(t *testing.T) {
-	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, old *simnet.Transport) {
+	twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, old *simnet.Transport) {
 		if _, err := n.Transport(addr(2)); !errors.Is(err, simnet.ErrInUse) {
 			t.Errorf("second host at one address: %v, want ErrInUse", err)
 		}

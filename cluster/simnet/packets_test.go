@@ -15,6 +15,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 const ms = time.Millisecond
@@ -97,7 +98,7 @@ func balanced(t testing.TB, s simnet.Stats) {
 }
 
 func TestPacketArrivesAfterTheDelay(t *testing.T) {
-	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+	twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		set(t, n, simnet.Conditions{DelayMin: 5 * ms, DelayMax: 5 * ms})
 		start := time.Now()
 		buf := []byte("hello")
@@ -116,7 +117,7 @@ func TestPacketArrivesAfterTheDelay(t *testing.T) {
 }
 
 func TestDelayIsUniformBetweenItsBounds(t *testing.T) {
-	twoHosts(t, 3, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+	twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		set(t, n, simnet.Conditions{DelayMin: 10 * ms, DelayMax: 30 * ms})
 		var sum time.Duration
 		const count = 2000
@@ -161,7 +162,7 @@ func TestLossIsAsConfiguredAndRepeatsWithTheSeed(t *testing.T) {
 func TestOtherLinksDoNotShiftTheFateOfAPacket(t *testing.T) {
 	run := func(noise bool) (got []int) {
 		synctest.Test(t, func(t *testing.T) {
-			n := simnet.New(7)
+			n := simnet.New(scale.FirstSeed())
 			a, b, c := host(t, n, addr(1)), host(t, n, addr(2)), host(t, n, addr(3))
 			set(t, n, simnet.Conditions{Loss: 0.5})
 			for i := range 500 {
@@ -182,7 +183,7 @@ func TestOtherLinksDoNotShiftTheFateOfAPacket(t *testing.T) {
 }
 
 func TestDuplicates(t *testing.T) {
-	twoHosts(t, 2, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+	twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		set(t, n, simnet.Conditions{Duplicate: 1, DelayMin: ms, DelayMax: 9 * ms})
 		got := exchange(t, n, a, b, 100)
 		expect.Equal(t, "packets", got, slices.Repeat(upTo(100), 2), cmpopts.SortSlices(func(a, b int) bool { return a < b }))
@@ -196,7 +197,7 @@ func TestDuplicates(t *testing.T) {
 }
 
 func TestStragglersArriveLate(t *testing.T) {
-	twoHosts(t, 2, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+	twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		set(t, n, simnet.Conditions{Straggle: 0.1, StraggleMin: 50 * ms, StraggleMax: 60 * ms})
 		got := exchange(t, n, a, b, 2000)
 		if len(got) != 2000 {
@@ -219,7 +220,7 @@ func TestStragglersArriveLate(t *testing.T) {
 
 func TestLoopbackIgnoresConditions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
+		n := simnet.New(scale.FirstSeed())
 		a := host(t, n, addr(1))
 		set(t, n, simnet.Conditions{Loss: 1, DelayMin: time.Hour, DelayMax: time.Hour})
 		n.Isolate(addr(1))
@@ -229,7 +230,7 @@ func TestLoopbackIgnoresConditions(t *testing.T) {
 }
 
 func TestBadInputIsRejected(t *testing.T) {
-	n := simnet.New(1)
+	n := simnet.New(scale.FirstSeed())
 	a := host(t, n, addr(1))
 	for _, bad := range []string{"", "10.0.0.1", "10.0.0.1:0", "host:7946", "10.0.0.1:99999"} {
 		if _, err := n.Transport(bad); !errors.Is(err, simnet.ErrAddress) {
@@ -261,7 +262,7 @@ func TestBadInputIsRejected(t *testing.T) {
 }
 
 func TestAdvertisedAddress(t *testing.T) {
-	n := simnet.New(1)
+	n := simnet.New(scale.FirstSeed())
 	v6, v4 := host(t, n, "[fd00::1]:7946"), host(t, n, "[::ffff:10.0.0.1]:7946")
 	if v4.Addr() != addr(1) {
 		t.Errorf("a mapped address is %s, want %s", v4.Addr(), addr(1))

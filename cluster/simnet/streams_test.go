@@ -17,6 +17,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // dial connects two hosts and returns both ends.
@@ -63,7 +64,7 @@ func isTimeout(err error) bool {
 
 func TestStreamCarriesBothWays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
+		n := simnet.New(scale.FirstSeed())
 		set(t, n, simnet.Conditions{DelayMin: 5 * ms, DelayMax: 5 * ms})
 		a, b := host(t, n, addr(1)), host(t, n, addr(2))
 		start := time.Now()
@@ -96,7 +97,7 @@ func TestStreamCarriesBothWays(t *testing.T) {
 }
 
 func TestStreamIsReliableOnALossyNetwork(t *testing.T) {
-	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+	twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		near, far := dial(t, a, b)
 		set(t, n, simnet.Conditions{Loss: 0.2, Duplicate: 0.5, DelayMax: 50 * ms, Straggle: 0.1,
 			StraggleMax: time.Second})
@@ -127,7 +128,7 @@ func TestStreamIsReliableOnALossyNetwork(t *testing.T) {
 
 func TestWritesToAStreamCountAsPackets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
+		n := simnet.New(scale.FirstSeed())
 		defer n.Close()
 		a, _ := n.Transport(addr(1))
 		b, _ := n.Transport(addr(2))
@@ -145,7 +146,7 @@ func TestWritesToAStreamCountAsPackets(t *testing.T) {
 
 func TestStreamDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
+		n := simnet.New(scale.FirstSeed())
 		near, far := dial(t, host(t, n, addr(1)), host(t, n, addr(2)))
 		start := time.Now()
 		timesOut := func(what string, err error, after time.Duration) {
@@ -184,7 +185,7 @@ func TestStreamDeadlines(t *testing.T) {
 func TestStreamStallsOnACutLinkAndResumes(t *testing.T) {
 	for _, back := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			n := simnet.New(1)
+			n := simnet.New(scale.FirstSeed())
 			near, far := dial(t, host(t, n, addr(1)), host(t, n, addr(2)))
 			if back {
 				n.Cut(addr(2), addr(1))
@@ -204,7 +205,7 @@ func TestStreamStallsOnACutLinkAndResumes(t *testing.T) {
 }
 
 func TestPausedHostAcceptsAndReadsLater(t *testing.T) {
-	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+	twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		near, far := dial(t, a, b)
 		n.Pause(addr(2))
 		write(t, near, "x")
@@ -235,7 +236,7 @@ func TestPausedHostAcceptsAndReadsLater(t *testing.T) {
 }
 
 func TestDialFails(t *testing.T) {
-	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+	twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		try := func() (time.Duration, error) {
 			start := time.Now()
 			c, err := a.DialTimeout(addr(2), 10*time.Second)
@@ -283,7 +284,7 @@ func TestDialFails(t *testing.T) {
 // A reset does not cross a cut link, so it arrives when the network heals.
 func TestCrashResetsStreams(t *testing.T) {
 	for _, cutFor := range []time.Duration{0, time.Minute} {
-		twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+		twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 			crash := time.Now().Add(time.Second)
 			var all sync.WaitGroup
 			for what, op := range map[string]func(net.Conn) error{"read": readError, "write": writeError} {
@@ -306,7 +307,7 @@ func TestCrashResetsStreams(t *testing.T) {
 }
 
 func TestBacklogIsBounded(t *testing.T) {
-	twoHosts(t, 1, func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
+	twoHosts(t, scale.FirstSeed(), func(t *testing.T, n *simnet.Network, a, b *simnet.Transport) {
 		var err error
 		connected := 0
 		for ; connected < 1000 && err == nil; connected++ {
@@ -326,7 +327,7 @@ func TestBacklogIsBounded(t *testing.T) {
 // of Close, not when its timeout comes.
 func TestCloseLeaksNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
+		n := simnet.New(scale.FirstSeed())
 		set(t, n, simnet.Conditions{DelayMin: ms, DelayMax: time.Hour, Duplicate: 1})
 		a, b, c := host(t, n, addr(1)), host(t, n, addr(2)), host(t, n, addr(3))
 		if err := n.SetLink(addr(1), addr(2), simnet.Conditions{}); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/examples/frameworks"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -28,7 +29,7 @@ func deploy(t *testing.T, name string, build converted, test func(*testing.T, de
 	for _, servers := range []int{0, 3} {
 		t.Run(fmt.Sprint(name, "/servers=", servers), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				nodes := testnode.StartFleet(t, 1, servers, 3, nil).Nodes()
+				nodes := testnode.StartFleet(t, scale.FirstSeed(), servers, 3, nil).Nodes()
 				d := deployment{t: t, operator: nodes[0]}
 				for _, node := range nodes[servers:] {
 					d.instances = append(d.instances, must(build(node)))

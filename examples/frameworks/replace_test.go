@@ -19,6 +19,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/examples/frameworks"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -35,7 +36,7 @@ func must[T any](v T, err error) T {
 
 // threeInstances returns peers if there are no servers. Only the instances define the limit.
 func threeInstances(t *testing.T, servers int, build converted) (instances []http.Handler) {
-	for _, node := range testnode.StartFleet(t, 1, servers, 3, nil).Nodes()[servers:] {
+	for _, node := range testnode.StartFleet(t, scale.FirstSeed(), servers, 3, nil).Nodes()[servers:] {
 		instances = append(instances, must(build(node)))
 	}
 	return instances
@@ -147,7 +148,7 @@ var window = jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Algorithm: jatah
 func TestUluleCallsSeeEachOtherAcrossNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l []*ulule.Limiter
-		for _, node := range testnode.StartFleet(t, 1, 0, 3, nil).Nodes() {
+		for _, node := range testnode.StartFleet(t, scale.FirstSeed(), 0, 3, nil).Nodes() {
 			store := must(frameworks.NewUluleStore(node, window))
 			l = append(l, ulule.New(store, ulule.Rate{Limit: 10, Period: time.Minute})) // not the rate of the limit
 		}

@@ -66,7 +66,7 @@ func TestGraceAndExpectInALongNetworkPartition(t *testing.T) {
 }
 
 func TestLastSurvivorContinuesDespiteExpect(t *testing.T) {
-	w := newWorld(t, 1, setup{nodes: 3, expect: 3}).settle()
+	w := newWorld(t, scale.FirstSeed(), setup{nodes: 3, expect: 3}).settle()
 	w.kill(w.leader(), w.other())
 	w.await("a cluster of one", sec, w.whole)
 }
@@ -126,7 +126,7 @@ func TestNamesakeWaitsForTheOldProcess(t *testing.T) {
 }
 
 func TestJoinsWaitForHandoffsAndRemovalsDoNot(t *testing.T) {
-	w := newWorld(t, 1, setup{nodes: 3}).settle()
+	w := newWorld(t, scale.FirstSeed(), setup{nodes: 3}).settle()
 	w.leader().handoff = time.Hour
 	first := w.start("")
 	w.await("the first join", 300*ms, func() bool { return first.Status().Adopted })
@@ -143,7 +143,7 @@ func TestJoinsWaitForHandoffsAndRemovalsDoNot(t *testing.T) {
 }
 
 func TestLeaverStaysUntilItHasHandedOver(t *testing.T) {
-	w := newWorld(t, 1, setup{nodes: 2}).settle()
+	w := newWorld(t, scale.FirstSeed(), setup{nodes: 2}).settle()
 	p, q := w.leader(), w.other()
 	p.handoff = 2 * sec
 	w.leave(p)
@@ -169,7 +169,7 @@ func TestAllLeaveAtOnce(t *testing.T) {
 }
 
 func TestLeaveWithoutViewOrLease(t *testing.T) {
-	w := newWorld(t, 1, setup{nodes: 3}).settle()
+	w := newWorld(t, scale.FirstSeed(), setup{nodes: 3}).settle()
 	p, q := w.other(), w.start("")
 	w.isolate(time.Hour, p)
 	w.leave(p)
@@ -213,7 +213,7 @@ func TestElectionEndsWhenAllBeatTogether(t *testing.T) {
 func TestMoreMembersThanVoters(t *testing.T) {
 	scale.SkipIfShort(t)
 	scale.SkipUnderRace(t)
-	w := newWorld(t, 1, setup{loss: 0.02})
+	w := newWorld(t, scale.FirstSeed(), setup{loss: 0.02})
 	for i := range maxVoters + 3 {
 		w.start("a-name-that-makes-the-state-large-" + string(rune('A'+i)))
 	}
@@ -224,7 +224,7 @@ func TestMoreMembersThanVoters(t *testing.T) {
 }
 
 func TestLoneMemberAllocatesNothing(t *testing.T) {
-	w := newWorld(t, 1, setup{nodes: 1}).settle()
+	w := newWorld(t, scale.FirstSeed(), setup{nodes: 1}).settle()
 	p := w.any()
 	now := w.clock(p)
 	allocs := testing.AllocsPerRun(100, func() {

@@ -55,7 +55,8 @@ func TestOneDecider(t *testing.T) {
 	scale.SkipUnderRace(t)
 	for _, need := range needs {
 		t.Run(need.name, func(t *testing.T) {
-			for seed := range uint64(4) {
+			for i := range uint64(4) {
+				seed := scale.FirstSeed() + i
 				w := newWorld(t, seed, setup{nodes: need.nodes}).settle()
 				need.do(w)
 				w.run(3 * sec)
@@ -135,7 +136,7 @@ func TestStormsEndInOneCluster(t *testing.T) {
 
 func TestSeedReplaysARun(t *testing.T) {
 	trace := func() uint32 {
-		w := newWorld(t, 1, setup{nodes: 5, loss: 0.05}).settle()
+		w := newWorld(t, scale.FirstSeed(), setup{nodes: 5, loss: 0.05}).settle()
 		w.storm(allFaults)
 		return w.trace
 	}

@@ -5,6 +5,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func FuzzReceive(f *testing.F) {
@@ -30,7 +32,7 @@ func FuzzReceive(f *testing.F) {
 }
 
 func TestPanicOfTheLibraryMakesANewVoter(t *testing.T) {
-	w := newWorld(t, 1, setup{nodes: 3}).settle()
+	w := newWorld(t, scale.FirstSeed(), setup{nodes: 3}).settle()
 	w.tolerant = true
 	lead, p := w.leader(), w.other()
 	body, _ := proto.Marshal(&raftpb.Message{
@@ -45,7 +47,7 @@ func TestPanicOfTheLibraryMakesANewVoter(t *testing.T) {
 }
 
 func TestATruncatedMessageIsIgnored(t *testing.T) {
-	w := newWorld(t, 1, setup{nodes: 3}).settle()
+	w := newWorld(t, scale.FirstSeed(), setup{nodes: 3}).settle()
 	lead, p := w.leader(), w.other()
 	var sent []byte
 	w.tap = func(_, _ *process, msg []byte) { sent = msg }

@@ -7,12 +7,13 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestDefineSucceedsWhileTheServersWithItsParentAreDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := testnode.NewCluster(t, 1), t.Context()
+		c, ctx := testnode.NewCluster(t, scale.FirstSeed()), t.Context()
 		n := c.Start(2, jatah.Config{Servers: testnode.Addrs(1)})
 		api, err := n.Define(jatah.Limit{Name: "api", Rate: jatah.PerDay(5), Parent: "total"})
 		if err != nil {

@@ -33,7 +33,7 @@ type loggedCluster struct {
 }
 
 func newLoggedCluster(t *testing.T) *loggedCluster {
-	return &loggedCluster{t: t, nodes: testnode.NewCluster(t, 1)}
+	return &loggedCluster{t: t, nodes: testnode.NewCluster(t, scale.FirstSeed())}
 }
 
 func (c *loggedCluster) Write(b []byte) (int, error) {

@@ -42,7 +42,8 @@ type sharedDir struct {
 func inSharedDir(t *testing.T, keys int, play func(*sharedDir)) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		s := &sharedDir{T: t, cluster: testnode.NewCluster(t, 1), dir: dir, keys: keys, nodes: map[string]*jatah.Node{},
+		s := &sharedDir{T: t, cluster: testnode.NewCluster(t, scale.FirstSeed()), dir: dir, keys: keys,
+			nodes: map[string]*jatah.Node{},
 			addrs: map[string]string{}}
 		s.cluster.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
 		play(s)

@@ -18,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -52,8 +53,14 @@ type Cluster struct {
 	OnDecision   func(h *Host, key string, d jatah.Decision) // sees decisions; may be nil
 }
 
-// Run runs f in virtual time with a network of the given seed, and ends all that it began.
-func Run(t *testing.T, seed uint64, limit jatah.Limit, keys int, f func(cc *Cluster)) {
+// Run runs f in virtual time with a network of the seed [scale.FirstSeed], and ends all that it began.
+func Run(t *testing.T, limit jatah.Limit, keys int, f func(cc *Cluster)) {
+	t.Helper()
+	RunWithSeed(t, scale.FirstSeed(), limit, keys, f)
+}
+
+// RunWithSeed is like [Run], for a test that tries several seeds.
+func RunWithSeed(t *testing.T, seed uint64, limit jatah.Limit, keys int, f func(cc *Cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		cc := &Cluster{T: t, Seed: seed, Begin: time.Now(), Limit: limit,

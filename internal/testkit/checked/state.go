@@ -14,7 +14,7 @@ import (
 // RunWithState is like Run, with nodes that keep their state, each in a directory of its own.
 func RunWithState(t *testing.T, limit jatah.Limit, keys int, f func(cc *Cluster, dir string)) {
 	dir := t.TempDir()
-	Run(t, 1, limit, keys, func(cc *Cluster) {
+	Run(t, limit, keys, func(cc *Cluster) {
 		cc.Tune = func(c *jatah.Config) { c.StateDir = filepath.Join(dir, c.Node) }
 		f(cc, dir)
 	})

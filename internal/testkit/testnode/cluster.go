@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // linger is the time for which probes and dials of the failure detector may outlast their node.
@@ -36,9 +37,10 @@ type process struct {
 }
 
 // StartCluster returns a cluster of the nodes n1 to n<size>, which are all ready. It sets Join and Expect of cfg.
+// Its network has the seed [scale.FirstSeed].
 func StartCluster(tb testing.TB, size int, cfg jatah.Config) *Cluster {
 	tb.Helper()
-	c := NewCluster(tb, 1)
+	c := NewCluster(tb, scale.FirstSeed())
 	cfg.Expect = size
 	cfg.Join = Addrs(size)
 	for i := 1; i <= size; i++ {

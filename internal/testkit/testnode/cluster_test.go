@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -36,7 +37,7 @@ func TestUsageOutlivesACrashAndARestart(t *testing.T) {
 
 func TestAFailedStartLeavesTheHostFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.NewCluster(t, 1)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		_, err := c.TryOpen(1, jatah.Config{Limits: []jatah.Limit{{Name: "api"}}})
 		if !errors.Is(err, jatah.ErrInvalidLimit) {
 			t.Fatalf("a limit without a rate: %v", err)

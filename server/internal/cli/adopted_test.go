@@ -9,12 +9,13 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestCommandsOnAnAdoptedLimit(t *testing.T) {
-	network := simnet.New(1)
+	network := simnet.New(scale.FirstSeed())
 	node := testnode.Start(t, jatah.Config{Node: "s1", Transport: testnode.Transport(t, network, testnode.Addr(1))})
 	instance := testnode.Start(t, jatah.Config{Servers: testnode.Addrs(1),
 		Transport: testnode.Transport(t, network, testnode.Addr(2))})

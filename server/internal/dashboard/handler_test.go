@@ -248,7 +248,7 @@ func TestStreamsAreBounded(t *testing.T) {
 
 func TestAnInstanceShowsTheOtherInstances(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.StartFleet(t, 1, 1, 3, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1000)}})
+		c := testnode.StartFleet(t, scale.FirstSeed(), 1, 3, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1000)}})
 		h := New(c.Node(2))
 		defer h.Close()
 		r, end := watch(t, h, "?scope=cluster")

@@ -22,6 +22,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/internal/envoy"
 	"github.com/jatah-io/jatah/server/internal/envoy/rules"
@@ -490,7 +491,7 @@ func BenchmarkShouldRateLimit(b *testing.B) {
 func TestASidecarIsUnavailableUntilAServerSendsTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set, cfg := shop(t)
-		c := testnode.NewCluster(t, 1)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		s := envoy.New(c.Start(2, jatah.Config{Servers: testnode.Addrs(1)}), envoy.Config{Rules: set})
 		codeOf := func(call string) codes.Code {
 			_, err := s.ShouldRateLimit(t.Context(), callOf(call))

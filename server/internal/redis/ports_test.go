@@ -65,7 +65,7 @@ func inClusterOf(t *testing.T, nodes int, node jatah.Config, cfg Config, test fu
 
 func startPorts(t *testing.T, nodes int, node jatah.Config, cfg Config) *ports {
 	cfg.Logger = silent
-	r := &ports{t: t, nodes: testnode.NewCluster(t, 1), cfg: cfg, next: node}
+	r := &ports{t: t, nodes: testnode.NewCluster(t, scale.FirstSeed()), cfg: cfg, next: node}
 	r.servers = make([]atomic.Pointer[Server], nodes)
 	r.nodes.Server = func(string) testnode.ServerConfig { return testnode.ServerConfig{Redis: "0.0.0.0:6379"} }
 	r.nodes.SetConditions(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond})

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/internal/dashboard"
 )
@@ -33,7 +34,7 @@ var quiet = slog.New(slog.DiscardHandler)
 // serveCluster starts nodes with these names at the same time. guard wraps the API unless it is nil.
 func serveCluster(t testing.TB, guard func(http.Handler) http.Handler, names ...string) *servedCluster {
 	t.Helper()
-	s := &servedCluster{t: t, net: simnet.New(1)}
+	s := &servedCluster{t: t, net: simnet.New(scale.FirstSeed())}
 	for i, name := range names {
 		cfg := jatah.Config{Node: name, HTTP: fmt.Sprintf("10.0.0.%d:8080", i+1),
 			HandoffTimeout: time.Second, Profile: "local"}

@@ -76,7 +76,7 @@ func (s setup) examine(t *testing.T) {
 	server.Node, server.Bind, server.Advertise, server.StateDir = "", "", "", ""
 	server.Servers = nil
 	server.Expect, server.Join = 3, []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
-	c := testnode.NewCluster(t, 1)
+	c := testnode.NewCluster(t, scale.FirstSeed())
 	// A release of the server has its version stamped.
 	c.Server = func(string) testnode.ServerConfig { return testnode.ServerConfig{Version: "v0.1.0"} }
 	for i := 1; i <= 3; i++ {

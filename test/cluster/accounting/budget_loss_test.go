@@ -35,7 +35,7 @@ const (
 func withLedger(t *testing.T, nodes int, stateFiles bool, f func(l *ledger)) {
 	dir := t.TempDir()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerDay(1000), Algorithm: jatah.FixedWindow}
-	checked.Run(t, 1, limit, 0, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 0, func(cc *checked.Cluster) {
 		if stateFiles {
 			cc.Tune = func(c *jatah.Config) { c.StateDir, c.StateInterval = filepath.Join(dir, c.Node), time.Second }
 		}

@@ -288,7 +288,7 @@ func TestAForgedReservationChangesNothing(t *testing.T) {
 // A reservation with a cancelled context is still settled at the key's owner.
 func TestCommitInAClusterOutlivesTheContext(t *testing.T) {
 	limit := jatah.Limit{Name: "llm", Rate: jatah.PerDay(1), Burst: 100}
-	checked.Run(t, scale.FirstSeed(), limit, 1, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 1, func(cc *checked.Cluster) {
 		cc.Start(3)
 		l := cc.Others(cc.Owner(cc.Keys[0]))[0].Limiter()
 		ctx, cancel := context.WithCancel(context.Background())

@@ -153,7 +153,7 @@ func TestAnImportEndsEscrowAndCachedDenials(t *testing.T) {
 func TestImportedUsageIsNotAddedToARecordThatReturns(t *testing.T) {
 	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
-		c, cfg := testnode.NewCluster(t, 1), jatah.Config{Limits: []jatah.Limit{billedOn(10)}, Expect: 5}
+		c, cfg := testnode.NewCluster(t, scale.FirstSeed()), jatah.Config{Limits: []jatah.Limit{billedOn(10)}, Expect: 5}
 		for i := 1; i <= 5; i++ {
 			cfg.Join = append(cfg.Join, testnode.Addr(i))
 		}

@@ -35,7 +35,7 @@ func TestAKeyThatIsMadeFullLeavesItsCapacityAtOnce(t *testing.T) {
 
 func TestAParentInModeSplitSaysWhyACostNeverPasses(t *testing.T) {
 	limit := jatah.Limit{Name: "all", Rate: jatah.PerSecond(10), Mode: jatah.Split}
-	checked.Run(t, 1, limit, 0, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 0, func(cc *checked.Cluster) {
 		cc.Start(2)
 		child := limittest.Add(t, cc.Hosts[0].Node(), jatah.Limit{Rate: jatah.PerSecond(10), Parent: "all"})
 		d := child.Take(t.Context(), "k", 6)
@@ -49,7 +49,7 @@ func TestAGrantDoesNotCountAfterTheKeyWasMadeFull(t *testing.T) {
 	ctx := context.Background()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: 100_000} // too slow for allowances
 	for way, fill := range waysToFill {
-		checked.Run(t, 1, limit, 0, func(cc *checked.Cluster) {
+		checked.Run(t, limit, 0, func(cc *checked.Cluster) {
 			cc.Start(3)
 			for range 50 {
 				for _, h := range cc.Hosts {

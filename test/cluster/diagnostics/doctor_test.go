@@ -89,7 +89,7 @@ func found(cc *checked.Cluster, d inspect.Diagnosis, want ...[2]string) {
 var doctorLimit = jatah.Limit{Name: "api", Rate: jatah.PerMinute(60), Burst: 10}
 
 func TestDoctorOfAWholeCluster(t *testing.T) {
-	checked.Run(t, 1, doctorLimit, 1, func(cc *checked.Cluster) {
+	checked.Run(t, doctorLimit, 1, func(cc *checked.Cluster) {
 		cc.Start(4)
 		begin := time.Now()
 		d := doctor(cc.Hosts[2])
@@ -117,7 +117,7 @@ func TestDoctorAlone(t *testing.T) {
 
 func TestDoctorOfANodeThatFindsNoSeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.NewCluster(t, 1)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		findings := func(n *jatah.Node) (text string) {
 			time.Sleep(2 * time.Second)
 			d, err := n.Inspect().Doctor(t.Context())
@@ -168,7 +168,7 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 			[2]string{"packets", "n1 ... n2 ... other direction ... UDP and TCP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			checked.Run(t, 2, doctorLimit, 1, func(cc *checked.Cluster) {
+			checked.Run(t, doctorLimit, 1, func(cc *checked.Cluster) {
 				sieves := sieves(cc)
 				cc.Start(3)
 				c.fault(cc, sieves)
@@ -199,7 +199,7 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 }
 
 func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
-	checked.Run(t, 2, doctorLimit, 1, func(cc *checked.Cluster) {
+	checked.Run(t, doctorLimit, 1, func(cc *checked.Cluster) {
 		sieves := sieves(cc)
 		cc.Start(3)
 		leader := cc.Hosts[0].Node().Inspect().Info().Leader
@@ -218,7 +218,7 @@ func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
 // The doctor finds a crashed member, a limit with two definitions, a missing limit, and settings that differ.
 func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
 	scale.SkipIfShort(t)
-	checked.Run(t, 3, doctorLimit, 1, func(cc *checked.Cluster) {
+	checked.Run(t, doctorLimit, 1, func(cc *checked.Cluster) {
 		cc.Tune = func(c *jatah.Config) {
 			c.Expect, c.Grace = 4, 10*time.Second
 			if c.Node == "n2" {
@@ -271,7 +271,7 @@ func TestDroppedPacketsAreReported(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, logs := testnode.NewCluster(t, 1), make([]testlog.Log, tc.stateful)
+				c, logs := testnode.NewCluster(t, scale.FirstSeed()), make([]testlog.Log, tc.stateful)
 				var size atomic.Int64
 				size.Store(tc.size)
 				var starts sync.WaitGroup

@@ -19,6 +19,7 @@ import (
 	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/testkit/checked"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -88,7 +89,7 @@ func TestCallAllAlone(t *testing.T) {
 // All members answer small and large questions. Then one lacks the topic, one is slow and one is dead. CallAll still
 // keeps its deadline.
 func TestCallAllMembers(t *testing.T) {
-	checked.Run(t, 31, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(cc *checked.Cluster) {
+	checked.Run(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(cc *checked.Cluster) {
 		cc.Tune = func(c *jatah.Config) { c.Grace = 5 * time.Second }
 		cc.Start(4)
 		caller := cc.Hosts[1].Node()
@@ -150,7 +151,7 @@ func TestCallAllMembers(t *testing.T) {
 
 // A node answers at most 16 questions of a topic at once. It runs each once, even if packets are lost or doubled.
 func TestCallAllIsBounded(t *testing.T) {
-	checked.Run(t, 32, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(cc *checked.Cluster) {
+	checked.Run(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(cc *checked.Cluster) {
 		cc.Start(2)
 		caller := cc.Hosts[0].Node()
 		var running, most, runs atomic.Int64
@@ -201,7 +202,7 @@ func TestCallAllIsBounded(t *testing.T) {
 // A member that answers no calls is reported at once.
 func TestCallAllOlderVersions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.NewCluster(t, 33)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		oldTransport := testnode.Transport(t, c.Net, testnode.Addr(1))
 		old, err := cluster.Start(t.Context(), cluster.Config{Name: "old", Transport: oldTransport}, cluster.Events{})
 		if err != nil {

@@ -71,7 +71,7 @@ func TestALossIsReported(t *testing.T) {
 	for _, tt := range scale.Rows(3, cases...) {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			checked.Run(t, 1, limittest.Daily, 0, func(cc *checked.Cluster) {
+			checked.Run(t, limittest.Daily, 0, func(cc *checked.Cluster) {
 				var log testlog.Log
 				cc.Tune = func(c *jatah.Config) {
 					c.Logger = log.Logger()

@@ -30,7 +30,7 @@ func kinds(n *jatah.Node) (all []string) {
 // In mode strict, a decision waits at every node but the key's owner. In mode split, no decision waits.
 func TestClusterStatsCountTheDecisionsThatWaited(t *testing.T) {
 	for mode, want := range map[jatah.Mode]uint64{jatah.Strict: 2 * 5, jatah.Split: 0} {
-		checked.Run(t, 72, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: mode}, 0, func(cc *checked.Cluster) {
+		checked.Run(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: mode}, 0, func(cc *checked.Cluster) {
 			cc.Start(3)
 			for _, h := range cc.Hosts {
 				for range 5 {
@@ -51,7 +51,7 @@ func TestClusterStatsCountTheDecisionsThatWaited(t *testing.T) {
 
 // Every node gets the counters of all members, names the unresponsive ones, and has events for joins and departures.
 func TestClusterStatsOfACluster(t *testing.T) {
-	checked.Run(t, 71, jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: 20}, 0, func(cc *checked.Cluster) {
+	checked.Run(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: 20}, 0, func(cc *checked.Cluster) {
 		cc.Start(4)
 		ctx := context.Background()
 		allowed, denied := uint64(0), uint64(0)
@@ -114,7 +114,7 @@ func TestTopOfACluster(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 3))
-	checked.Run(t, 34, jatah.Limit{Name: "api", Rate: jatah.PerSecond(40), Burst: 40}, 0, func(cc *checked.Cluster) {
+	checked.Run(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(40), Burst: 40}, 0, func(cc *checked.Cluster) {
 		cc.Start(3)
 		used, denied := map[string]int64{}, map[string]int64{}
 		const keys = 40
@@ -194,7 +194,7 @@ func TestNearIsWhatDecisionsSaid(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cfg := jatah.Config{Node: "n1"}
 				if !alone {
-					cfg.Transport = testnode.Transport(t, simnet.New(1), testnode.Addr(1))
+					cfg.Transport = testnode.Transport(t, simnet.New(scale.FirstSeed()), testnode.Addr(1))
 				}
 				node := testnode.Start(t, cfg)
 				limits := []jatah.Limit{

@@ -168,7 +168,7 @@ func useAny(ctx context.Context, cc *checked.Cluster, rng *rand.Rand, n *jatah.N
 func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 	for i := range scale.Pick(1, 3) {
 		seed := scale.FirstSeed() + uint64(i)
-		checked.Run(t, seed, limittest.Hourly("node", 10), 0, func(cc *checked.Cluster) {
+		checked.RunWithSeed(t, seed, limittest.Hourly("node", 10), 0, func(cc *checked.Cluster) {
 			cc.Tune = func(c *jatah.Config) { c.ForwardTimeout = 200 * time.Millisecond } // two round trips of this weather
 			cc.Start(3)
 			cc.WaitTogether(time.Minute, 3)

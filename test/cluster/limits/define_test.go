@@ -163,7 +163,7 @@ func TestLimitsThatAreDefinedLateKeepTheirUsage(t *testing.T) {
 	for _, restart := range scale.Rows(1, "rolling", "from StateDir") {
 		t.Run(restart, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := testnode.NewCluster(t, 1)
+				c := testnode.NewCluster(t, scale.FirstSeed())
 				cfg := jatah.Config{Join: testnode.Addrs(3), Expect: 3}
 				dir := t.TempDir()
 				open := func(host int) {
@@ -229,7 +229,7 @@ func TestLimitsThatAreDefinedLateKeepTheirUsage(t *testing.T) {
 func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
 	scale.SkipIfShort(t)
 	t.Parallel()
-	checked.Run(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}, 1, func(cc *checked.Cluster) {
+	checked.Run(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}, 1, func(cc *checked.Cluster) {
 		cc.Tune = func(c *jatah.Config) { c.SyncInterval = limittest.SlowSync }
 		cc.Start(3)
 		texts := []string{"6/d", "6/24h,burst=6", "rate=6/day"}

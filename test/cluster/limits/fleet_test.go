@@ -40,7 +40,7 @@ func withFleet(t *testing.T, cfg jatah.Config, test func(t *testing.T, f *fleet)
 		if cfg.Expect == 0 {
 			cfg.Expect = 3
 		}
-		f := &fleet{Cluster: testnode.NewCluster(t, 1), t: t, cfg: cfg, hosts: cfg.Expect}
+		f := &fleet{Cluster: testnode.NewCluster(t, scale.FirstSeed()), t: t, cfg: cfg, hosts: cfg.Expect}
 		f.cfg.Join, f.cfg.Logger = testnode.Addrs(cfg.Expect), f.log.Logger()
 		f.SetConditions(simnet.Conditions{DelayMin: time.Millisecond / 4, DelayMax: time.Millisecond / 2})
 		f.startServers()

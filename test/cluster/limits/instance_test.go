@@ -25,7 +25,7 @@ func withTwoInstances(t *testing.T, f func(t *testing.T, c *testnode.Cluster, a,
 			{Name: "paced", Rate: jatah.PerSecond(1)},
 			{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1},
 		}}
-		c := testnode.NewCluster(t, 1)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		testnode.WaitReady(t, c.Open(1, server), c.Open(2, server), c.Open(3, server))
 		cfg := jatah.Config{Node: "app", Servers: testnode.Addrs(3)}
 		a, b := c.Start(4, cfg), c.Start(5, cfg)
@@ -157,7 +157,7 @@ func TestLimitsFollowTheServers(t *testing.T) {
 		user := jatah.Limit{Name: "user", Rate: jatah.PerDay(5), Parent: "api", Costs: map[string]int64{"/export": 3},
 			Plans:     map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(50)}},
 			Overrides: []jatah.Override{{Key: "vip", Plan: "pro"}, {Prefix: "bot", Rate: jatah.PerDay(1)}}}
-		c := testnode.StartFleet(t, 1, 3, 0, []jatah.Limit{user, api})
+		c := testnode.StartFleet(t, scale.FirstSeed(), 3, 0, []jatah.Limit{user, api})
 		instance := c.Open(4, jatah.Config{Servers: testnode.Addrs(3)})
 		expect.Equal(t, "limits at the start", instance.Limits(), c.Node(1).Limits())
 
@@ -232,7 +232,7 @@ func TestAnUnusableLimitDoesNotBlockTheOthers(t *testing.T) {
 func TestAnInstanceLearnsItsLimitsFromLateServers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.NewCluster(t, 1)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		began := time.Now()
 		instance := c.Start(2, jatah.Config{Servers: testnode.Addrs(1), Limits: []jatah.Limit{dailyOf("api", 10)}})
 		expect.InRange(t, "time to start", time.Since(began), 0, 6*time.Second)
@@ -266,7 +266,7 @@ func TestAnInstanceAdoptsTheSettingsOfTheServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const interval = 200 * time.Millisecond
 		var log testlog.Log
-		c := testnode.NewCluster(t, 1)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		early := c.Start(2, jatah.Config{Servers: testnode.Addrs(1), SyncInterval: interval})
 		mismatched := c.Start(3, jatah.Config{Servers: testnode.Addrs(1), Logger: log.Logger()})
 		c.Start(1, jatah.Config{SyncInterval: interval, Profile: "wan", RedisCluster: true,

@@ -18,7 +18,7 @@ import (
 
 // publishing is a cluster of nodes whose own limit does not matter.
 func publishing(t *testing.T, seed uint64, n int, f func(cc *checked.Cluster)) {
-	checked.Run(t, seed, limittest.Hourly("node", 10), 0, func(cc *checked.Cluster) {
+	checked.RunWithSeed(t, seed, limittest.Hourly("node", 10), 0, func(cc *checked.Cluster) {
 		cc.Start(n)
 		f(cc)
 	})
@@ -59,7 +59,7 @@ func mustAgree(cc *checked.Cluster, limit time.Duration, want string) {
 
 // All nodes use a limit when Publish returns, and share it. Used tokens stay used when another node changes it.
 func TestPublishReachesAllNodes(t *testing.T) {
-	publishing(t, 1, 3, func(cc *checked.Cluster) {
+	publishing(t, scale.FirstSeed(), 3, func(cc *checked.Cluster) {
 		t := cc.T
 		ctx := t.Context()
 		wantAtAll := func(want string) {
@@ -92,7 +92,7 @@ func TestPublishReachesAllNodes(t *testing.T) {
 func TestPublishedLimitsAndLateJoiners(t *testing.T) {
 	scale.SkipIfShort(t)
 	dir := t.TempDir()
-	checked.Run(t, 1, limittest.Hourly("node", 10), 0, func(cc *checked.Cluster) {
+	checked.Run(t, limittest.Hourly("node", 10), 0, func(cc *checked.Cluster) {
 		t := cc.T
 		cc.Tune = func(c *jatah.Config) { c.StateDir = filepath.Join(dir, c.Node) }
 		cc.Start(3)
@@ -148,7 +148,7 @@ func TestARestartedNodeHasTheLimitsWhenItIsReady(t *testing.T) {
 
 // Two nodes publish at the same moment, many times. All nodes end with the same definition.
 func TestPublishAtTheSameMoment(t *testing.T) {
-	publishing(t, 1, 3, func(cc *checked.Cluster) {
+	publishing(t, scale.FirstSeed(), 3, func(cc *checked.Cluster) {
 		t := cc.T
 		cc.Nodes.SetConditions(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 5 * time.Millisecond})
 		for i := range scale.Pick(20, 100) {

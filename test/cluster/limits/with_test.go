@@ -69,7 +69,7 @@ func TestAReleaseThatChangesTheWindowKeepsEachQuota(t *testing.T) {
 	}{{"peers", 0, 0}, {"servers", 3, 0}, {"servers with the limit", 3, 3}} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				nodes := testnode.StartFleet(t, 1, c.servers, 3, nil).Nodes()
+				nodes := testnode.StartFleet(t, scale.FirstSeed(), c.servers, 3, nil).Nodes()
 				for change, next := range releases {
 					old.Name, next.Name = change, change
 					for _, server := range nodes[:c.definedAt] {
@@ -104,7 +104,7 @@ func wantTenASecond(t *testing.T, limiters []*jatah.Limiter) {
 func TestNoCallUnderWithErasesARateOfTheOwner(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, nodes := t.Context(), testnode.StartFleet(t, 1, 1, 1, nil).Nodes()
+		ctx, nodes := t.Context(), testnode.StartFleet(t, scale.FirstSeed(), 1, 1, nil).Nodes()
 		rates := []jatah.Rate{jatah.PerSecond(1), jatah.PerDay(40)}
 		atServer := mustDefine(t, nodes[0], jatah.Limit{Name: "api", Rates: rates})
 		l := withRate(t, mustDefine(t, nodes[1], jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}), jatah.PerSecond(100))

@@ -19,7 +19,7 @@ func TestOwnersOwnIdleEscrowIsCounted(t *testing.T) {
 	scale.SkipIfShort(t)
 	for _, idle := range []time.Duration{100 * time.Millisecond, time.Second, 4 * time.Second, 20 * time.Second} {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000, Fallback: jatah.FallbackWait}
-		checked.Run(t, 1, limit, 1, func(cc *checked.Cluster) {
+		checked.Run(t, limit, 1, func(cc *checked.Cluster) {
 			cc.Start(3)
 			key := cc.Keys[0]
 			o := cc.Owner(key)
@@ -38,7 +38,7 @@ func TestOwnersOwnIdleEscrowIsCounted(t *testing.T) {
 func TestDenialEndsWhenTheRateIsWholeAgain(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(1), Burst: 10, Mode: mode}
-		checked.Run(t, 1, limit, 1, func(cc *checked.Cluster) {
+		checked.Run(t, limit, 1, func(cc *checked.Cluster) {
 			cc.Start(2)
 			owner := cc.Leader()
 			left, key := cc.Others(owner)[0], cc.KeyOf(owner)

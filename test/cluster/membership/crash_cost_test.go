@@ -23,7 +23,7 @@ import (
 
 // lanCluster starts the nodes 1 to size, spread over so many zones, on a fast network. Node 1 is the leader.
 func lanCluster(t *testing.T, size, zones int, limit jatah.Limit) *testnode.Cluster {
-	c := testnode.NewCluster(t, 1)
+	c := testnode.NewCluster(t, scale.FirstSeed())
 	c.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
 	for i := 1; i <= size; i++ {
 		cfg := jatah.Config{Limits: []jatah.Limit{limit}}

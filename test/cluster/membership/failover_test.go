@@ -24,7 +24,7 @@ func underLoad(t *testing.T, n, lost int, story func(cc *checked.Cluster)) {
 	t.Helper()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(20)}
 	waits := jatah.Limit{Name: "waits", Rate: limit.Rate, Fallback: jatah.FallbackWait}
-	checked.Run(t, scale.FirstSeed(), limit, 3, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 3, func(cc *checked.Cluster) {
 		u := cc.Users(limit, waits)
 		quotas := cc.Users(jatah.Limit{Name: "quota", Rate: jatah.PerDay(100), Mode: jatah.Strict})
 		cc.Tune = func(c *jatah.Config) {
@@ -212,7 +212,7 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 		jatah.FallbackDeny: {}, jatah.FallbackAllow: {200, 200}} {
 		modes(t, func(t *testing.T, mode jatah.Mode) {
 			t.Run(fb.String(), func(t *testing.T) {
-				checked.Run(t, 1, limittest.Slow(100, mode, fb), 1, func(cc *checked.Cluster) {
+				checked.Run(t, limittest.Slow(100, mode, fb), 1, func(cc *checked.Cluster) {
 					cc.Start(3)
 					key := cc.Keys[0]
 					o := cc.Owner(key)
@@ -259,7 +259,7 @@ func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
 	scale.SkipIfShort(t)
 	t.Parallel()
 	limit := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.Per(10, time.Minute)}
-	checked.Run(t, 1, limit, 1, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 1, func(cc *checked.Cluster) {
 		key := cc.Keys[0]
 		begin := cc.Begin.Add(time.Minute)
 		at := func(s int) { time.Sleep(time.Until(begin.Add(time.Duration(s) * time.Second))) }

@@ -28,7 +28,7 @@ func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
 	scale.SkipIfShort(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(200), Burst: 10, Mode: mode}
-		checked.Run(t, 1, limit, 2, func(cc *checked.Cluster) {
+		checked.Run(t, limit, 2, func(cc *checked.Cluster) {
 			cc.Start(3)
 			cc.Hosts[1].Crash() // gossip still knows this process, and it confirms no goodbye
 			time.Sleep(500 * time.Millisecond)
@@ -74,7 +74,7 @@ func TestCloseIsQuickAndLosesNothing(t *testing.T) {
 func TestCloseUnderLoadChargesWhatPassed(t *testing.T) {
 	scale.SkipIfShort(t)
 	limit := limittest.Slow(10000, jatah.Auto, jatah.FallbackShare)
-	checked.Run(t, scale.FirstSeed(), limit, 20, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 20, func(cc *checked.Cluster) {
 		cc.Start(4)
 		cc.Generate()
 		for _, h := range cc.Hosts[:3] {
@@ -104,7 +104,7 @@ func TestCloseWithoutATable(t *testing.T) {
 		"its host is unresponsive": {func(cc *checked.Cluster) { cc.Start(2); cc.Hosts[0].Die() }, goodbye + silence},
 	} {
 		t.Run(name, func(t *testing.T) {
-			checked.Run(t, 1, limittest.Daily, 0, func(cc *checked.Cluster) {
+			checked.Run(t, limittest.Daily, 0, func(cc *checked.Cluster) {
 				c.before(cc)
 				leaveWithin(cc.Hosts[1], c.within)
 			})
@@ -132,7 +132,7 @@ func TestResizingKeepsUsageExact(t *testing.T) {
 	for _, c := range scale.Rows(2, cases...) {
 		t.Run(c.name, func(t *testing.T) {
 			limit := limittest.Slow(quota, jatah.Auto, jatah.FallbackShare)
-			checked.Run(t, scale.FirstSeed(), limit, 50, func(cc *checked.Cluster) {
+			checked.Run(t, limit, 50, func(cc *checked.Cluster) {
 				cc.Start(c.sizes[0])
 				for i, size := range c.sizes[1:] {
 					cc.Add(max(0, size-c.sizes[i]))

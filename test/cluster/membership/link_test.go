@@ -57,7 +57,7 @@ func TestTheClusterRoutesAroundAFailedLink(t *testing.T) {
 				lasts = scale.Pick(lasts, time.Minute) // beyond Grace, and two exchanges of the whole state
 			}
 			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10}
-			checked.Run(t, scale.FirstSeed(), limit, 4, func(cc *checked.Cluster) { f.run(cc, lasts) })
+			checked.Run(t, limit, 4, func(cc *checked.Cluster) { f.run(cc, lasts) })
 		})
 	}
 }

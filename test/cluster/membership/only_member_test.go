@@ -94,7 +94,7 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 	scale.SkipIfShort(t)
 	for _, fb := range scale.Rows(1, fallbacks...) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 40, Fallback: fb}
-		checked.Run(t, 1, limit, 20, func(cc *checked.Cluster) {
+		checked.Run(t, limit, 20, func(cc *checked.Cluster) {
 			cc.Tune = func(c *jatah.Config) {
 				c.Join = []string{cc.Hosts[0].Addr}
 				c.Limits = []jatah.Limit{{Name: "slow", Rate: jatah.PerHour(1), Burst: 100, Fallback: fb}}
@@ -151,7 +151,7 @@ func TestLongestNamesAndKeys(t *testing.T) {
 	for _, mode := range scale.Rows(1, jatah.Auto, jatah.Strict) {
 		t.Run(mode.String(), func(t *testing.T) {
 			limit := jatah.Limit{Name: strings.Repeat("n", 64), Rate: jatah.PerHour(1), Burst: 100, Mode: mode}
-			checked.Run(t, 1, limit, 0, func(cc *checked.Cluster) {
+			checked.Run(t, limit, 0, func(cc *checked.Cluster) {
 				for _, c := range "abcdefghijkl" {
 					cc.Keys = append(cc.Keys, strings.Repeat(string(c), jatah.MaxKey))
 				}

@@ -25,7 +25,7 @@ import (
 
 // Package cluster tests that a rotation drops no packet.
 func TestMembersShowTheirNewSecret(t *testing.T) {
-	checked.Run(t, 1, limittest.Daily, 10, func(cc *checked.Cluster) {
+	checked.Run(t, limittest.Daily, 10, func(cc *checked.Cluster) {
 		old, next := limittest.Secret('a'), limittest.Secret('b')
 		cc.Tune = func(c *jatah.Config) { c.Secret = old }
 		cc.Start(2)
@@ -45,7 +45,7 @@ func TestMembersShowTheirNewSecret(t *testing.T) {
 }
 
 func TestSetSecretsRejectsWhatItCannotBecome(t *testing.T) {
-	checked.Run(t, 1, limittest.Slow(10, jatah.Auto, jatah.FallbackShare), 1, func(cc *checked.Cluster) {
+	checked.Run(t, limittest.Slow(10, jatah.Auto, jatah.FallbackShare), 1, func(cc *checked.Cluster) {
 		cc.Add(1)
 		n := cc.Hosts[0].Open()
 		expect.Is(t, "of a node without any", n.SetSecrets(limittest.Secret('a')), jatah.ErrConfig)
@@ -61,7 +61,7 @@ func TestSetSecretsRejectsWhatItCannotBecome(t *testing.T) {
 // The secret decides which node owns a key. Without a secret, the owners are always the same.
 func TestPlacementDependsOnTheSecret(t *testing.T) {
 	owners := func(secret []byte) (list []string) {
-		checked.Run(t, 3, limittest.Slow(10, jatah.Strict, jatah.FallbackShare), 1, func(cc *checked.Cluster) {
+		checked.Run(t, limittest.Slow(10, jatah.Strict, jatah.FallbackShare), 1, func(cc *checked.Cluster) {
 			cc.Tune = func(c *jatah.Config) { c.Secret = secret }
 			cc.Start(3)
 			for i := range 60 {

@@ -58,7 +58,7 @@ func TestANewClusterIsReadyAndFull(t *testing.T) {
 	} {
 		for _, fb := range scale.Rows(1, fallbacks...) {
 			t.Run(fmt.Sprint(c.name, ", ", fb), func(t *testing.T) {
-				checked.Run(t, 1, limittest.Slow(10, jatah.Auto, fb), 12, func(cc *checked.Cluster) {
+				checked.Run(t, limittest.Slow(10, jatah.Auto, fb), 12, func(cc *checked.Cluster) {
 					cc.Tune = func(cfg *jatah.Config) {
 						cfg.Join, cfg.Resolver = []string{"jatah.test:7946"}, nameServer{cc, c.resolves}
 					}
@@ -78,7 +78,7 @@ func TestANewClusterIsReadyAndFull(t *testing.T) {
 
 // With Expect a minority founds no cluster, however long it waits: neither at the start nor behind a partition.
 func TestOnlyMostOfTheExpectedFoundACluster(t *testing.T) {
-	checked.Run(t, 1, limittest.Slow(10, jatah.Strict, jatah.FallbackWait), 12, func(cc *checked.Cluster) {
+	checked.Run(t, limittest.Slow(10, jatah.Strict, jatah.FallbackWait), 12, func(cc *checked.Cluster) {
 		cc.Tune = func(c *jatah.Config) { c.Expect, c.Grace = 3, 2*time.Second }
 		cc.Add(3)
 		first := cc.Hosts[0]
@@ -104,7 +104,7 @@ func TestOnlyMostOfTheExpectedFoundACluster(t *testing.T) {
 
 func TestANodeWithABadLimitNeverBecomesAMember(t *testing.T) {
 	good := jatah.Limit{Name: "api", Rate: jatah.PerDay(10)}
-	checked.Run(t, 1, good, 0, func(cc *checked.Cluster) {
+	checked.Run(t, good, 0, func(cc *checked.Cluster) {
 		cc.Start(2)
 		for _, bad := range []jatah.Limit{good, {Name: "no rate"}, {Name: "orphan", Rate: good.Rate, Parent: "none"}} {
 			cc.Add(1)
@@ -125,7 +125,7 @@ func TestANodeWithABadLimitNeverBecomesAMember(t *testing.T) {
 }
 
 func TestMembersSeeEachOthersAddresses(t *testing.T) {
-	checked.Run(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerHour(5)}, 1, func(cc *checked.Cluster) {
+	checked.Run(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(5)}, 1, func(cc *checked.Cluster) {
 		cc.Tune = func(c *jatah.Config) { c.HTTP = c.Node + ":80" }
 		cc.Nodes.Server = func(name string) testnode.ServerConfig { return testnode.ServerConfig{Redis: name + ":6379"} }
 		cc.Start(2)

@@ -16,7 +16,7 @@ import (
 // nodesForKeys returns limiters of several kinds, on a node alone and on a cluster of one.
 func nodesForKeys(t *testing.T) map[string]*jatah.Limiter {
 	t.Helper()
-	tr := testnode.Transport(t, simnet.New(1), testnode.Addr(1))
+	tr := testnode.Transport(t, simnet.New(scale.FirstSeed()), testnode.Addr(1))
 	limiters := map[string]*jatah.Limiter{}
 	for name, cfg := range map[string]jatah.Config{"alone": {},
 		"cluster": {Node: "n1", Transport: tr, HandoffTimeout: 100 * time.Millisecond}} {

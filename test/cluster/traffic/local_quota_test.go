@@ -30,7 +30,7 @@ func TestExhaustedQuotasFallBackToForwarding(t *testing.T) {
 	t.Parallel()
 	const nodes, keys = 3, 36_000
 	limit := jatah.Limit{Name: "quota", Rate: jatah.PerDay(20), Mode: jatah.Hybrid}
-	checked.Run(t, 1, limit, keys, func(cc *checked.Cluster) {
+	checked.Run(t, limit, keys, func(cc *checked.Cluster) {
 		var log testlog.Log
 		cc.Tune = func(c *jatah.Config) {
 			c.Limits = []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}
@@ -123,7 +123,7 @@ func TestAFullStopKeepsUnreportedUsage(t *testing.T) {
 func TestHeadersOmitAGuessedBalance(t *testing.T) {
 	t.Parallel()
 	limit := jatah.Limit{Name: "quota", Rate: jatah.PerDay(1000), Mode: jatah.Hybrid}
-	checked.Run(t, 1, limit, 20, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 20, func(cc *checked.Cluster) {
 		cc.Start(3)
 		cc.Use(3) // each node meets each owner
 		for _, h := range cc.Hosts {

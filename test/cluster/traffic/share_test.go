@@ -21,7 +21,8 @@ func TestSlowServersCostOneShareForEachInstance(t *testing.T) {
 	scale.SkipIfShort(t)
 	const servers, instances, quota = 3, 7, 1000
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.StartFleet(t, 1, servers, instances, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(quota)}})
+		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(quota)}}
+		c := testnode.StartFleet(t, scale.FirstSeed(), servers, instances, limits)
 		slow := simnet.Conditions{DelayMin: 300 * time.Millisecond, DelayMax: 300 * time.Millisecond}
 		addrs := testnode.Addrs(servers + instances)
 		for _, instance := range addrs[servers:] {
@@ -50,7 +51,7 @@ func TestSlowServersCostOneShareForEachInstance(t *testing.T) {
 // Each visitor makes one request, which refills in 0.6 s. There are ten times as many as the instance can store.
 func TestAnInstanceWithoutServersKeepsAdmittingNewVisitors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := testnode.NewCluster(t, 1).Start(2, jatah.Config{Servers: testnode.Addrs(1), MaxKeys: 100,
+		n := testnode.NewCluster(t, scale.FirstSeed()).Start(2, jatah.Config{Servers: testnode.Addrs(1), MaxKeys: 100,
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}})
 		api := limittest.Resolve(n, "api")
 		for i := range 1000 {

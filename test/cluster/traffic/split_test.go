@@ -11,14 +11,13 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/checked"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestSplitServesItsRateWithFewerTokensThanNodes(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(300), Mode: jatah.Split,
 		Overrides: []jatah.Override{{Key: "small", Rate: jatah.PerSecond(30), Burst: 1}}}
-	checked.Run(t, 1, limit, 0, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 0, func(cc *checked.Cluster) {
 		cc.Start(3)
 		for _, name := range []string{"api", "30/s,burst=1,mode=split"} {
 			take := func(turn int) jatah.Decision {
@@ -38,7 +37,7 @@ func TestSplitServesItsRateWithFewerTokensThanNodes(t *testing.T) {
 }
 
 func TestSplitHasSharesAgainWhenNodesLeave(t *testing.T) {
-	checked.Run(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerHour(2), Mode: jatah.Split}, 0, func(cc *checked.Cluster) {
+	checked.Run(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(2), Mode: jatah.Split}, 0, func(cc *checked.Cluster) {
 		cc.Start(3)
 		for nodes, want := range []jatah.Source{jatah.SourceOwner, jatah.SourceLocal} {
 			for _, h := range cc.Up() {
@@ -54,7 +53,7 @@ func TestSplitHasSharesAgainWhenNodesLeave(t *testing.T) {
 
 func TestSplitSaysWhyACostWithinTheBurstNeverPasses(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Mode: jatah.Split}
-	checked.Run(t, 1, limit, 0, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 0, func(cc *checked.Cluster) {
 		cc.Start(3)
 		l := cc.Hosts[0].Limiter()
 		if d := l.Take(context.Background(), "k", 5); d.RetryAfter != jatah.Never || !strings.Contains(d.String(), "share") {
@@ -70,7 +69,7 @@ func TestLimitLeavesSplitWithAnotherAlgorithm(t *testing.T) {
 	first := limittest.Slow(30, jatah.Split, jatah.FallbackShare)
 	first.Algorithm = jatah.FixedWindow
 	first.Rate, first.Burst = jatah.PerDay(30), 0
-	checked.Run(t, scale.FirstSeed(), first, 1, func(cc *checked.Cluster) {
+	checked.Run(t, first, 1, func(cc *checked.Cluster) {
 		cc.Start(2)
 		h := cc.Hosts[0]
 		if n := h.Takes(cc.Keys[0], 5); n != 5 {

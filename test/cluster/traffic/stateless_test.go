@@ -50,7 +50,7 @@ func replaceInstances(cc *checked.Cluster, stop func(*checked.Host)) {
 func TestLosingStatelessNodesLosesNoQuota(t *testing.T) {
 	scale.SkipIfShort(t)
 	t.Parallel()
-	checked.Run(t, 1, jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000)}, 300, func(cc *checked.Cluster) {
+	checked.Run(t, jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000)}, 300, func(cc *checked.Cluster) {
 		startMixed(cc, scale.Pick(7, 20))
 		want := int64(1000)
 		takeAll := func(after string) {
@@ -83,7 +83,7 @@ func TestHybridStaysLocalDuringADeployment(t *testing.T) {
 	stops := map[string]func(*checked.Host){"Close": (*checked.Host).Leave, "kill": (*checked.Host).Crash}
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 20, Mode: jatah.Hybrid}
 	for _, name := range scale.Rows(1, "kill", "Close") {
-		checked.Run(t, 1, limit, 50*instances, func(cc *checked.Cluster) {
+		checked.Run(t, limit, 50*instances, func(cc *checked.Cluster) {
 			startMixed(cc, instances)
 			var requests, waited, denied atomic.Int64
 			go func() {
@@ -121,7 +121,7 @@ func TestHybridStaysLocalDuringADeployment(t *testing.T) {
 
 func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 	scale.SkipIfShort(t)
-	checked.Run(t, 1, jatah.Limit{Name: "daily", Rate: jatah.PerDay(60)}, 0, func(cc *checked.Cluster) {
+	checked.Run(t, jatah.Limit{Name: "daily", Rate: jatah.PerDay(60)}, 0, func(cc *checked.Cluster) {
 		startMixed(cc, 3)
 		expect := func(h *checked.Host, key string, want int) {
 			cc.T.Helper()

@@ -23,7 +23,7 @@ func forEachPair(t *testing.T, story func(cc *checked.Cluster, denied *jatah.Lim
 	for name, back := range waysBack {
 		for _, mode := range scale.Rows(1, jatah.Auto, jatah.Strict) {
 			t.Run(name+"/"+mode.String(), func(t *testing.T) {
-				checked.Run(t, 1, limittest.Slow(1, mode, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
+				checked.Run(t, limittest.Slow(1, mode, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
 					cc.Start(3)
 					for _, giver := range cc.Hosts {
 						for _, denied := range cc.Hosts {
@@ -67,7 +67,7 @@ func TestWaitersAtAllNodesHearThatTokensCameBack(t *testing.T) {
 }
 
 func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
-	checked.Run(t, 1, limittest.Slow(3, jatah.Strict, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
+	checked.Run(t, limittest.Slow(3, jatah.Strict, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
 		cc.Start(3)
 		owner := cc.Owner("k")
 		l := cc.Others(owner)[0].Limiter()
@@ -81,7 +81,7 @@ func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
 }
 
 func TestAResetFillsTheShareOfEachNode(t *testing.T) {
-	checked.Run(t, 1, limittest.Slow(9, jatah.Split, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
+	checked.Run(t, limittest.Slow(9, jatah.Split, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
 		cc.Start(3)
 		for _, resetter := range cc.Hosts {
 			for _, h := range cc.Hosts {

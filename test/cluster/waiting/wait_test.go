@@ -22,7 +22,7 @@ import (
 // Callers offer twice the rate for 20 s, and hang up after 1 s. Their bookings often go to a call that costs more.
 func TestCanceledWaitsOfMixedCostsKeepTheRate(t *testing.T) {
 	scale.SkipIfShort(t)
-	checked.Run(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(cc *checked.Cluster) {
+	checked.Run(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(cc *checked.Cluster) {
 		cc.Start(3)
 		var all sync.WaitGroup
 		var passed atomic.Int64
@@ -52,7 +52,7 @@ func TestWaitsThatMayPassShareRoundTrips(t *testing.T) {
 		"dry run":     {Rate: jatah.PerHour(1), DryRun: true},
 	} {
 		limit.Name, limit.Mode = "api", jatah.Strict
-		checked.Run(t, 1, limit, 1, func(cc *checked.Cluster) {
+		checked.Run(t, limit, 1, func(cc *checked.Cluster) {
 			cc.Start(3)
 			cc.Nodes.SetConditions(simnet.Conditions{DelayMin: 2 * time.Millisecond, DelayMax: 2 * time.Millisecond})
 			l := cc.Others(cc.Owner("k"))[0].Limiter()
@@ -88,7 +88,7 @@ func TestAWaitAtTheParentFollowsChangesOfTheChild(t *testing.T) {
 			return n.SetOverride(ctx, "api", jatah.Override{Key: "k", Block: true})
 		}, false, 61 * time.Second},
 	} {
-		checked.Run(t, 1, free, 1, func(cc *checked.Cluster) {
+		checked.Run(t, free, 1, func(cc *checked.Cluster) {
 			cc.Start(1)
 			node, l := cc.Hosts[0].Node(), cc.Hosts[0].Limiter()
 			expect.Is(cc.T, name+": SetLimits", node.SetLimits(child, total), nil)
@@ -154,7 +154,7 @@ func TestStatelessNodesShareARateThroughADeployment(t *testing.T) {
 // later, because denials can be a little old. A failed wait costs nothing, and all other waiters pass.
 func TestDeadlinesInACluster(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10}
-	checked.Run(t, scale.FirstSeed(), limit, 1, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 1, func(cc *checked.Cluster) {
 		cc.Start(3)
 		var all sync.WaitGroup
 		var mu sync.Mutex
@@ -200,7 +200,7 @@ func TestDeadlinesInACluster(t *testing.T) {
 // A denial by fallback ends no wait. The waiters pass when the owner answers again.
 func TestAnUnresponsiveOwnerDeniesNoDeadline(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: 10, Fallback: jatah.FallbackDeny}
-	checked.Run(t, scale.FirstSeed(), limit, 1, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 1, func(cc *checked.Cluster) {
 		cc.Start(3)
 		owner := cc.Owner(cc.Keys[0])
 		other := cc.Others(owner)[0]
@@ -229,7 +229,7 @@ func TestAnUnresponsiveOwnerDeniesNoDeadline(t *testing.T) {
 // Many requests for a queue in one call depart one after the other, in their order.
 func TestBatchThroughQueueDepartsInOrder(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(50), Queue: 25}
-	checked.Run(t, 1, limit, 1, func(cc *checked.Cluster) {
+	checked.Run(t, limit, 1, func(cc *checked.Cluster) {
 		cc.Start(3)
 		for _, h := range cc.Hosts {
 			var reqs []jatah.Request
