@@ -3,6 +3,7 @@ package hybrid
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
@@ -82,4 +83,16 @@ func (u user) drainShare() (passed int) {
 			return passed
 		}
 	}
+}
+
+// A full share admits a request that is larger than itself, but only if the caller accepts the delay.
+func TestAShareOfAQueueRespectsTheLongestWait(t *testing.T) {
+	_, u, _ := threeUsers(t, ruledBy("30/s,algorithm=leaky_bucket,queue=29"))
+	u.w.isolate(u.simNode)
+	book := func(maxWait time.Duration) Decision {
+		takes := []Take{{Limiter: u.l, Key: u.key, Cost: 21, MaxWait: maxWait}}
+		return u.e.BeginAll(u.ctx(), takes).Finish(u.ctx()).Decisions[0]
+	}
+	expect.Equal(t, "allowed within 1 s", book(time.Second).OK, false)
+	expect.Equal(t, "the delay at a third of the rate", book(3*time.Second).Delay, 2*time.Second)
 }

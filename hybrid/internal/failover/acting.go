@@ -106,7 +106,10 @@ func (t *Table) Act(r *owner.Request, record bucket.State, escrowed, noticeWithi
 	d.Status = owner.OK
 	switch r.Op {
 	case owner.Take:
-		out := bucket.Outcome{Wait: r.TooLate(rule, state, now)}
+		var out bucket.Outcome
+		if rule.Remaining(state, now) >= r.Tokens {
+			out.Wait = r.TooLate(rule, state, now)
+		}
 		if out.Wait == 0 {
 			out, _ = rule.Take(&state, now, r.Tokens)
 		}

@@ -123,17 +123,17 @@ func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Dec
 	}
 	s := pending.shareOf(b, k, now)
 	switch delay := r.TooLate(s.rule, s.state, now); {
+	case !s.admits(r.Tokens, now):
+		d.Status = owner.Denied
+		d.RetryAfter = max(1, min(s.rule.Wait(s.state, now, r.Tokens), s.rule.Reset(s.state, now), outageRetryAfter))
 	case delay > 0:
 		d.Status, d.RetryAfter = owner.Denied, delay
-	case s.admits(r.Tokens, now):
+	default:
 		s.state = s.rule.Charge(s.state, now, r.Tokens)
 		s.taken += r.Tokens
 		pending.add(r.Tokens, now)
 		d.Status = owner.OK
 		d.Delay = s.rule.Delay(s.state, now)
-	default:
-		d.Status = owner.Denied
-		d.RetryAfter = max(1, min(s.rule.Wait(s.state, now, r.Tokens), s.rule.Reset(s.state, now), outageRetryAfter))
 	}
 	d.Free = s.rule.Remaining(s.state, now)
 	d.ResetAfter = s.rule.Reset(s.state, now)

@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -21,11 +22,12 @@ func (r *Request) Books() bool {
 	return hasArgs && r.Op == Take && r.Policy.Rule.Linear()
 }
 
-// TooLate returns the delay of a booking if that is longer than it accepts, and otherwise 0. Fallbacks need it for
-// queues. They do not go into debt, so they treat any other booking as a plain take.
+// TooLate returns the delay that a booking would have in a queue if that is longer than it accepts, and otherwise 0.
+// Fallbacks call it before they admit a take. They book no future tokens, so any other booking is a plain take to them.
 func (r *Request) TooLate(rule *bucket.Rule, s bucket.State, now int64) time.Duration {
-	if r.Books() && rule.Remaining(s, now) >= r.Tokens {
-		if delay := rule.Departure(s, now, r.Tokens); delay > As[BookArgs](r.Args).MaxWait {
+	if r.Books() {
+		s.Data = slices.Clone(s.Data) // Charge overwrites it
+		if delay := rule.Delay(rule.Charge(s, now, r.Tokens), now); delay > As[BookArgs](r.Args).MaxWait {
 			return delay
 		}
 	}
