@@ -151,8 +151,7 @@ func TestADeadHostDoesNotDelayARestore(t *testing.T) {
 	dead.kill()
 	dead.hostDown = true
 	w.revive(restarted)
-	if w.sleep(tick); restarted.e.members.Routes().Nodes != 5 {
-		t.Fatal("the dead host was removed before the restart")
-	}
+	// If the dead host was the leader, the join waits for an election.
+	w.until(sec, "a view with the dead host", func() bool { return restarted.e.members.Routes().Nodes == 5 })
 	w.until(5*sec, "the restarted node to be ready", restarted.ready)
 }

@@ -36,6 +36,7 @@ func (w *world) saturate(perSecond float64, d int64, next func(*world) *simNode,
 	}
 }
 
+// When the load ends, up to two ticks' refill is still unspent in grants. It takes 20 s for that to be only 1%.
 func TestASaturatedLimitIsUsedUp(t *testing.T) {
 	scale.SkipIfShort(t)
 	const nodes = 10
@@ -57,7 +58,7 @@ func TestASaturatedLimitIsUsedUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := quiet(t, nodes, 0, testSpec(1000, c.burst))
 			w.loss = c.loss
-			w.saturate(3000, scale.Pick(4*sec, 20*sec), c.node, 0.99)
+			w.saturate(3000, 20*sec, c.node, 0.99)
 		})
 	}
 }

@@ -230,7 +230,9 @@ func TestADailyRateBesideAShortOne(t *testing.T) {
 
 // checkHeadersOfADay spends 500 a day under 100/s, one request at a time.
 func (f *fleet) checkHeadersOfADay(algorithm jatah.Algorithm) {
-	const lag = 10 // the requests that are sent while usage reaches the owner and its answer the instances
+	// The request that makes the balance low is local, and so are the four in the tick until it reaches the owner. Each
+	// instance may then decide one more, because it learns of the balance from the answer to its next report.
+	lag := 1 + 4 + len(f.instances)
 	local := 0
 	for left := 499; left >= -5 && !f.t.Failed(); left-- {
 		if left == 60 {
