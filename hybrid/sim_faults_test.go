@@ -56,9 +56,17 @@ func (c *client) inflict(name string) {
 		c.suspect = n
 	}
 	c.floodKeysOf(c.suspect)
-	if c.sleep(c.uniform(tick)); name == deployment {
+	if c.has("long floods") {
+		stop := c.startLongFlood(c.suspect)
+		defer stop()
+	}
+	c.sleep(c.uniform(tick))
+	switch {
+	case name == deployment:
 		c.deploy()
-	} else if len(c.alive()) > 0 {
+	case name == lateAnswers:
+		c.answerLate()
+	case len(c.alive()) > 0:
 		faults[name](c)
 	}
 }

@@ -79,6 +79,7 @@ type simulation struct {
 	redefined *simLimit   // may be nil
 	windows   *simLimit   // for fillWindows; may be nil
 	booked    *simLimit   // its users book; may be nil
+	flooded   *simLimit   // see startLongFlood; may be nil
 	attacked  []*simLimit // see volleys
 	keys      []*simKey
 	targets   []*simKey    // exhausted keys, which are flooded at each fault
@@ -129,8 +130,11 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 func simulate(t *testing.T, seed uint64, with ...string) (s *simulation) {
 	s = newSimulation(t, seed)
 	s.chosen = append(s.chosen, with...)
-	if s.has("volleys") {
+	if s.has("volleys") || s.has("long floods") {
 		s.enlargeFleet()
+	}
+	if s.has("long floods") {
+		s.script = []string{pick(s, faultsWithWideBounds)}
 	}
 	defer s.finish()
 	s.drawLimits()
@@ -209,6 +213,9 @@ func (s *simulation) drawLimits() {
 	}
 	if s.has("volleys") {
 		s.drawLimitsForVolleys()
+	}
+	if s.has("long floods") {
+		s.flooded = s.addLimit(inMode(ruledBy(pick(s, simRulesForLongFloods)), Auto, FallbackShare))
 	}
 	if s.has("bookings") {
 		s.booked = s.drawLimit(simRulesForBookings)
