@@ -29,18 +29,19 @@ var changes = map[string]func(w *world, x *simNode){
 		x.takeEach(7)
 		w.restoreLinks()
 		w.sleep(3 * sec)
-		for _, key := range w.keys { // under fallback wait, a take that has timed out may stay held
-			if w.spec.Fallback == FallbackWait && w.counted(key) == before[key]+7 {
-				w.used[key] = before[key] + 7
-			}
-		}
+		w.countHeld(before, 7)
 	},
 	"handoff whose replies are lost": func(w *world, x *simNode) {
 		w.lose = func(from, _ *simNode, kind byte) bool { return from.id == 3 && kind == replica.Kind }
 		w.join()
-		x.takeEach(7)
+		before := maps.Clone(w.used)
+		x.takeEach(7) // under fallback wait, this times out if the newcomer is the backup
 		w.leave(w.nodes[3], nil)
 		w.after(tick, w.restoreLinks)
+		if w.spec.Fallback == FallbackWait {
+			w.sleep(3 * sec)
+			w.countHeld(before, 7)
+		}
 	},
 	"crash": func(_ *world, x *simNode) { x.kill() },
 	"restart": func(w *world, x *simNode) {
@@ -80,6 +81,16 @@ var changes = map[string]func(w *world, x *simNode){
 		x.takeEach(2)
 		w.heal()
 	},
+}
+
+// countHeld counts the one take that each key has had since before as used, if its owner does. That applies only to
+// fallback wait, under which a take that has timed out may stay held.
+func (w *world) countHeld(before map[string]int64, cost int64) {
+	for _, key := range w.keys {
+		if w.spec.Fallback == FallbackWait && w.counted(key) == before[key]+cost {
+			w.used[key] = before[key] + cost
+		}
+	}
 }
 
 // join starts the last node, and gives it time to get its keys.
