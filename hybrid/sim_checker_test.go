@@ -480,7 +480,10 @@ func (s *simulation) lacksTime(op *operation) bool {
 	if !s.has("distance") {
 		return op.keys[0].hurried && waited >= shortDeadline/2
 	}
-	defined := slices.ContainsFunc(s.definedAt, func(at int64) bool { return op.sent <= at && at <= op.done })
+	// The recall that follows a definition takes a round trip, so it also delays the requests that are sent meanwhile.
+	defined := slices.ContainsFunc(s.definedAt, func(at int64) bool {
+		return op.sent <= at+s.roundTrip() && at <= op.done
+	})
 	outgrown := func(k *simKey) bool { return k.allowance(2) > 0 && k.limit.policy.Holders()+1 < s.mostNodes }
 	resized := s.has(deployment) && slices.ContainsFunc(op.keys, outgrown)
 	revokesAll := defined || resized || s.has("small low-balance set")
