@@ -69,7 +69,7 @@ func (e *Entry) CacheDenial(policy *owner.Policy, n int64, d *owner.Decision, pa
 		return max(d.RetryAfter, time.Duration(last.pauseEnd(pause, e.cfg.Tick)-now))
 	}
 	_, left := window(policy, d, sent)
-	r := &denial{ends: sent + left, cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
+	r := &denial{ends: sent + left, cost: n, remaining: max(0, d.Free), step: e.confirmedStep(d),
 		at: now, fitsAt: now + int64(d.RetryAfter), fullAt: now + int64(d.ResetAfter)}
 	if collects && last.at > e.shortenedAt { // the key has not changed, so the dearer costs need not ask again
 		r.asked.Store(last.asked.Load())
@@ -100,6 +100,17 @@ func (e *Entry) CacheDenial(policy *owner.Policy, n int64, d *owner.Decision, pa
 	e.deniedAt, e.deniedFor = now, r.stale.Load()-now
 	e.denial.Store(r)
 	return time.Duration(until - now)
+}
+
+// confirmedStep returns Entry.step, or 0 if the owner's answer shows that the key refills at another pace. The owner
+// then has another definition, as it does for a canary, and only it knows the wait for each cost.
+func (e *Entry) confirmedStep(d *owner.Decision) float64 {
+	step := math.Float64frombits(e.step.Load())
+	difference := math.Abs(float64(d.Used)*step - float64(d.ResetAfter)) // Used is rounded up to a whole token
+	if d.Used > 0 && difference > step+float64(e.cfg.Tick) {
+		return 0
+	}
+	return step
 }
 
 // adaptPause sets the pause for a new denial. e.mu must be held.

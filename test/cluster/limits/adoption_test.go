@@ -134,6 +134,18 @@ func TestACanaryWithAHigherLimitNamesTheTrueWait(t *testing.T) {
 	})
 }
 
+// The key has 3 tokens, and gains one every 0.6 s. By the canary's definition, that would take 6 s.
+func TestACanaryDoesNotExtendADenialByItsOwnRate(t *testing.T) {
+	withFleet(t, jatah.Config{}, func(t *testing.T, f *fleet) {
+		old, canary := f.deploy(1, perMinute(100))[0], f.deploy(1, perMinute(10))[0]
+		limittest.WantOK(t, "the first take", old.Take(t.Context(), "ada", 97))
+		for range 6 { // the canary caches the denial
+			canary.Take(t.Context(), "ada", 5)
+		}
+		expect.InRange(t, "the wait for 8", canary.Take(t.Context(), "ada", 8).RetryAfter.Seconds(), 2.9, 3)
+	})
+}
+
 var twoPermits = jatah.Limit{Name: "api", Algorithm: jatah.Concurrency, Max: 2}
 
 func acquireAll(t *testing.T, app []instance, interval time.Duration) (permits int) {
