@@ -98,7 +98,7 @@ func TestAClientThatObeysTheHeadersGetsItsRateWithoutDenials(t *testing.T) {
 				end, flooded := time.Now().Add(30*limit.Rates[0].Per), make(chan int)
 				clients.Go(func() { flooded <- takeEveryToken(t, l, limit.Rates[0].Per, end) })
 				clients.Go(func() {
-					served, denied := obey(t, h, end)
+					served, denied := obey(t, h, end.Add(time.Second)) // t is rounded up, and a window may have just begun
 					most := <-flooded
 					holdsTwoSeconds := limit.Rates[0].Per >= 2*time.Second // or the burst overflows during a wait
 					if starved := holdsTwoSeconds && served*10 < most*9; starved || denied {
