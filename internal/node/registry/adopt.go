@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/node/registry/sources"
@@ -92,8 +94,21 @@ func (r *Registry) adopt(winners []offeredLimit) {
 	}
 	if len(entries) > 0 {
 		r.syncLimits(entries...)
+		entries = r.withAdoptedParents(entries)
 		go r.announce(context.Background(), winners[0].Name, entries) // a slow member must not delay the next election
 	}
+}
+
+// withAdoptedParents adds the parents of adopted limits to their entries. An announcement may overtake the one before,
+// and a server that got a child first would warn that its parent is missing.
+func (r *Registry) withAdoptedParents(entries []string) []string {
+	for i := 0; i < len(entries); i++ {
+		l := r.sources.Get(sources.Adopted, strings.TrimPrefix(entries[i], adoptedPrefix))
+		if l != nil && r.adopted(l.Parent) != nil && !slices.Contains(entries, adoptedPrefix+l.Parent) {
+			entries = append(entries, adoptedPrefix+l.Parent)
+		}
+	}
+	return entries
 }
 
 // writeAdopted writes one winner if it fits beside the others.

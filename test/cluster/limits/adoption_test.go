@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -386,6 +386,25 @@ func TestAnOperatorsDefinitionThatLacksAPlanIsLogged(t *testing.T) {
 }
 
 // Instances do not learn adopted limits, so they would pass over a definition with such a parent.
+// Each Define leads to an announcement of its own, and the network reorders them.
+func TestAnAdoptedChildNeverArrivesBeforeItsParent(t *testing.T) {
+	withFleet(t, jatah.Config{}, func(t *testing.T, f *fleet) {
+		app := f.launch()
+		for _, from := range f.servers() {
+			for _, to := range f.servers() {
+				f.Net.SetLink(from.Addr(), to.Addr(), simnet.Conditions{DelayMax: 20 * time.Millisecond})
+			}
+		}
+		for i := range 10 {
+			total := mustDefine(t, app.node, dailyOf(fmt.Sprint("total", i), 30))
+			time.Sleep(2 * time.Millisecond)
+			mustDefine(t, app.node, jatah.Limit{Name: fmt.Sprint("child", i), Rate: jatah.PerDay(5), Parent: total.Name()})
+			time.Sleep(time.Second)
+		}
+		expect.Equal(t, "warnings", f.log.Count(slog.LevelWarn, "limit"), 0)
+	})
+}
+
 func TestAnAdoptedLimitIsAParentOnlyAsInTheCode(t *testing.T) {
 	withFleet(t, jatah.Config{Expect: 1}, func(t *testing.T, f *fleet) {
 		ctx, server, total := t.Context(), f.Node(1), dailyOf("total", 30)
