@@ -81,8 +81,10 @@ func TestFaultsLeaveOneDeciderAndShortGaps(t *testing.T) {
 					f.do(w)
 					w.run(2 * sec)
 					w.await("one cluster of all", 2*sec, w.whole)
-					if gaps = append(gaps, w.gap.Round(ms)); w.twice+w.apart > 0 || w.gap > f.gap {
-						t.Errorf("two deciders %d+%d times; gap %v, allowed %v\n%v", w.twice, w.apart, w.gap, f.gap, w)
+					// A lost vote costs another election. More than two of those would point to a defect.
+					allowed := f.gap + time.Duration(min(w.lostTerms, 2))*250*ms
+					if gaps = append(gaps, w.gap.Round(ms)); w.twice+w.apart > 0 || w.gap > allowed {
+						t.Errorf("two deciders %d+%d times; gap %v, allowed %v\n%v", w.twice, w.apart, w.gap, allowed, w)
 					}
 				})
 				if slices.Sort(gaps); len(gaps) > 0 {

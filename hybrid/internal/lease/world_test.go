@@ -62,6 +62,8 @@ type world struct {
 
 	covered      [parts]time.Duration // when somebody last decided
 	gap          time.Duration        // the longest time without a decider
+	term         uint64               // of the latest leader
+	lostTerms    uint64               // those whose election nobody has won
 	twice, apart int                  // moments with two deciders: in one cluster, in two
 }
 
@@ -268,6 +270,9 @@ func (w *world) engine(p *process) {
 	if p.panics > 0 && !w.tolerant {
 		w.t.Fatalf("the library panicked in %v\n%v", p.Peer, w)
 	}
+	if p.isLeader() && p.term > w.term {
+		w.term, w.lostTerms = p.term, w.lostTerms+p.term-w.term-1
+	}
 	for p.Status().View != p.view {
 		t := p.Status().View
 		if !validMembers(t.Members) {
@@ -350,7 +355,7 @@ func (w *world) settle() *world {
 	w.t.Helper()
 	w.await("a first cluster", 10*sec+2*w.tick, w.whole)
 	w.run(200*ms + w.upTo(100*ms))
-	w.gap = 0
+	w.gap, w.lostTerms = 0, 0
 	return w
 }
 
