@@ -25,7 +25,7 @@ jobs:
           - tools chart test release
           - tools system pages chaos
           - tools nested clients packages envoy
-          - tools scaled
+          - tools scaled operation
           - tools race
           - mutants fuzz
           - tools bench gubernator

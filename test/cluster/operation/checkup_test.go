@@ -1,0 +1,263 @@
+package operation
+
+import (
+	"fmt"
+	"log/slog"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
+)
+
+// This file has what an operator checks while the cluster runs.
+
+// checkUp begins a calm period, in which all must be as it was before the last event.
+func (s *simulation) checkUp() {
+	s.begin(planned, "calm")
+	var probes sync.WaitGroup
+	for _, l := range s.release.routes(mainService, otherService) {
+		probes.Go(func() { s.checkLocal(l) })
+		if !l.DryRun { // which sends no headers
+			s.obey(s.newUser("obedient", l.Name, s.random.IntN(2) == 0))
+		}
+	}
+	probes.Wait()
+	s.checkDoctor()
+}
+
+// checkLocal compares the waits of new visitors with "Keep decisions local" in docs/how-to/topology.md.
+func (s *simulation) checkLocal(l jatah.Limit) {
+	q, instances := s.release.quotas(&user{limit: l.Name})[0], len(s.running(serviceOf(l.Name)))
+	want := 0.9
+	switch {
+	case l.Mode == jatah.Strict, l.Fallback == jatah.FallbackWait, l.Mode == jatah.Auto && q.isDaily():
+		return
+	case l.Mode == jatah.Auto && int(q.burst/2) < instances: // only that many get an allowance, and chance picks owners
+		want = 0.5 * float64(q.burst/2) / float64(instances)
+	}
+	visit := func(visitors int) (local float64) {
+		for range visitors {
+			if r := s.send(s.newUser("probe", l.Name, false), false); r.done == r.sent {
+				local++
+			}
+			time.Sleep(time.Second / time.Duration(visitors))
+		}
+		return local / float64(visitors)
+	}
+	visit(4 * instances * len(s.stateful())) // a node gets its allowance once it uses the limit at an owner
+	time.Sleep(3 * tick)
+	if got := visit(100); got < want {
+		s.fail("%.0f%% of the decisions of %s are local, want %.0f%%", 100*got, l.Name, 100*want)
+	}
+}
+
+// since returns the worst condition from some time until now.
+func (s *simulation) since(from time.Duration) condition { return s.during(from, s.now()).worst() }
+
+func (p *period) mixesReleases() bool { return len(p.releases)+len(p.outvoted) > 1 }
+
+// checkLog checks the warnings of the current period.
+func (s *simulation) checkLog() {
+	all := s.log.Find(slog.LevelWarn)
+	for _, r := range all[s.warnings:] {
+		from, _ := r.Attrs["process"].(*process)
+		killed := from != nil && from.killed.Load()
+		// docs/how-to/limits.md announces this one.
+		outvoted := s.period().mixesReleases() && strings.Contains(r.Message, "the definition of other instances")
+		// This one sums up the last 10 s.
+		summary := r.Message == "deciding by fallback" && s.since(s.period().from-10*time.Second) >= failover
+		if !killed && !outvoted && !summary && s.period().condition == planned {
+			s.fail("a warning without a fault: %s %v", r.Message, r.Attrs)
+		}
+	}
+	s.warnings = len(all)
+	if errors := s.log.Find(slog.LevelError); len(errors) > 0 {
+		s.fail("an error in the log: %v", errors[0])
+	}
+}
+
+// checkDoctor accepts only the findings that docs/reference/doctor.md announces.
+func (s *simulation) checkDoctor() {
+	at := oneOf(s.random, s.processes...)
+	for _, f := range s.doctor(at) {
+		announced := false
+		switch f.Check {
+		case "waits":
+			announced = f.Note
+		case "excess": // (K-1) - R exceeds the smallest burst, which is 10
+			announced = len(s.processes) > 16
+		case "two_nodes":
+			announced = len(s.stateful()) == 2
+		case "limits":
+			announced = s.period().mixesReleases()
+		case "members", "lease": // they tell of past faults
+			announced = f.Note && s.since(0) >= failover
+		case "forwards":
+			announced = f.Note && s.since(0) >= failover || s.since(s.now()-time.Minute) >= failover
+		}
+		if !announced {
+			s.fail("the doctor at %v finds %+v", at, f)
+		}
+	}
+	time.Sleep(time.Second) // nodes reuse their report for that long
+}
+
+func (s *simulation) doctor(at *process) []inspect.Finding {
+	diagnosis, err := at.node.Inspect().Doctor(s.t.Context())
+	s.must("Doctor", err)
+	return diagnosis.Findings
+}
+
+// checkAlarms checks that an instance reports an outage.
+func (s *simulation) checkAlarms() {
+	p := oneOf(s.random, s.running(mainService)...)
+	warned := false
+	for _, r := range s.log.Find(slog.LevelWarn)[s.warnings:] {
+		warned = warned || r.Attrs["process"] == p
+	}
+	found := slices.ContainsFunc(s.doctor(p), func(f inspect.Finding) bool { return !f.Note })
+	if !warned || !found {
+		s.fail("%v has no servers; it has warned: %v; its doctor finds a problem: %v", p, warned, found)
+	}
+}
+
+// checkMemoryOfACrowd sends visitors whose long keys outweigh all others, and which refill within seconds.
+func (s *simulation) checkMemoryOfACrowd() {
+	used := func() (bytes int64) {
+		for _, p := range s.processes {
+			memory := p.node.Inspect().Stats().Memory
+			bytes += memory.Used - memory.Parts["denials"] // Explain needs those for a day, and they have their own bound
+		}
+		return bytes
+	}
+	limit := "api"
+	if _, ok := s.release["upload"]; ok {
+		limit = "upload"
+	}
+	before := used()
+	for range 1500 {
+		u := s.newUser(strings.Repeat("crowd", 40), limit, false)
+		s.traffic.Go(func() { s.send(u, false) })
+		time.Sleep(time.Millisecond / 2)
+	}
+	peak := used()
+	for end := s.now() + time.Minute; used()-before >= (peak-before)/4; time.Sleep(time.Second) {
+		if s.now() > end {
+			s.fail("keys took %d bytes before a crowd, %d with it, and %d a minute later", before, peak, used())
+			break
+		}
+	}
+	time.Sleep(10 * time.Second) // the parent refills
+}
+
+// manageKeys lets an operator at each stateful node deal with one of the keys that Top shows there.
+func (s *simulation) manageKeys() {
+	s.begin(planned, "an operator manages keys")
+	var operators sync.WaitGroup
+	for _, p := range s.stateful() {
+		l, place := oneOf(s.random, s.release.routes(mainService, otherService)...), s.random.IntN(20)
+		top, err := p.node.Inspect().Top(s.t.Context(), l.Name, 20)
+		s.must("Top", err)
+		keys := slices.Concat(top.Limits[0].Denied, top.Limits[0].Used)
+		for i := range keys {
+			s.mu.Lock()
+			u := s.users[keys[(place+i)%len(keys)].Key]
+			s.mu.Unlock()
+			if !u.left.Swap(true) {
+				operators.Go(func() { s.manage(p, &user{key: u.key, limit: u.limit, paying: u.paying}) })
+				break
+			}
+		}
+		if len(keys) == 0 {
+			s.fail("Top at %v shows no key of %s", p, l.Name)
+		}
+	}
+	operators.Wait()
+}
+
+// manage resets, raises and blocks a key, and checks after each step how much its user gets.
+func (s *simulation) manage(at *process, u *user) {
+	ctx, node, q := s.t.Context(), at.node, s.release.quotas(u)[0]
+	limiter, _ := node.Lookup(u.limit)
+	instances := len(s.running(serviceOf(u.limit)))
+	least := q.burst
+	if s.release[u.limit].Mode == jatah.Split {
+		least = q.burst / int64(s.size().sharers[serviceOf(u.limit)]) * int64(instances)
+	}
+	step := func(name string, err error, least, most int64) {
+		var got int64
+		for got <= most && s.send(u, false).admitted() {
+			got++
+		}
+		if err != nil || got < least || got > most {
+			s.fail("%s at %v (error: %v): got %d tokens, want %d to %d\n%s", name, at, err, got, least, most, u.story(s.now()))
+		}
+		time.Sleep(2 * tick) // the owner learns the usage
+	}
+	// The steps begin after the user's last request has been reported, and each ends within one window.
+	time.Sleep(time.Second)
+	time.Sleep(5*time.Second - s.now()%(5*time.Second))
+	const refill = 4                            // during one step, at most
+	most := q.burst + refill + int64(instances) // mode hybrid may add a token for each instance
+	step("reset", limiter.Reset(ctx, u.key), least, most)
+
+	raise := jatah.Override{Key: u.key, Rate: jatah.Per(2*q.rate.Count, q.rate.Per), Until: time.Now().Add(2 * time.Second)}
+	if !q.isWindow() {
+		raise.Burst = 2 * q.burst
+	}
+	debt := int64(instances - 1) // from that excess
+	step("raise", node.SetOverride(ctx, u.limit, raise), least-debt, most+refill)
+	time.Sleep(time.Until(raise.Until) + tick)
+
+	block := jatah.Override{Key: u.key, Block: true}
+	err := limiter.Reset(ctx, u.key)
+	if err == nil {
+		err = node.SetOverride(ctx, u.limit, block)
+	}
+	step("block", err, 0, 0)
+	why, err := node.Inspect().Explain(ctx, inspect.ExplainQuery{Limit: u.limit, Key: u.key})
+	if err != nil || !why.Explanations[0].Blocked {
+		s.fail("Explain at %v does not show the block of %s: %+v, %v", at, u.key, why, err)
+	}
+	step("end of the raise and the block", node.RemoveOverride(ctx, u.limit, block), least, most)
+}
+
+// shutDown closes all nodes, and checks that no goroutine of this run is left.
+func (s *simulation) shutDown() {
+	s.stopUsers()
+	for _, p := range slices.Concat(s.running(mainService, otherService), s.running(server)) {
+		if p.node != nil {
+			s.stop(p)
+		}
+	}
+	time.Sleep(15 * time.Second) // memberlist does not wait for its probes and dials
+	s.checkLog()
+
+	dump := make([]byte, 16<<20)
+	stacks := strings.Split(string(dump[:runtime.Stack(dump, true)]), "\n\n")
+	bubble := regexp.MustCompile(`synctest bubble \d+\]`).FindString(stacks[0])
+	for _, stack := range stacks[1:] {
+		if strings.Contains(stack, bubble) && !strings.Contains(stack, "synctest.") {
+			s.fail("a goroutine is left after Close:\n%s", stack)
+		}
+	}
+}
+
+// story returns a user's last requests before some time. Of a series of denials, it has the first and the last.
+func (u *user) story(until time.Duration) string {
+	var lines []string
+	history := slices.DeleteFunc(slices.Clone(u.history), func(r *request) bool { return r.sent > until })
+	for i, r := range history {
+		repeats := i > 0 && i < len(history)-1 && r.denied() && history[i-1].denied()
+		if !repeats {
+			lines = append(lines, r.String())
+		}
+	}
+	return fmt.Sprintf("%s of %s (paying: %v) has made %d requests:\n%s",
+		u.key, u.limit, u.paying, len(history), strings.Join(lines[max(0, len(lines)-300):], "\n"))
+}

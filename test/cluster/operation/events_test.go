@@ -1,0 +1,314 @@
+package operation
+
+import (
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/inspect"
+)
+
+// A condition selects the rows of the guarantees that apply. Each includes those before it.
+type condition int
+
+const (
+	planned   condition = iota // all promises hold, and nothing warns
+	degraded                   // all promises hold, but nodes may warn
+	lostUsage                  // "stateless nodes crash"
+	failover                   // "one node fails"
+	isolated                   // "the owners are overloaded": a failure and isolation together
+	lostState                  // "owner and backup are both lost"
+)
+
+// recovery is how long an event may still affect requests after its last step.
+const recovery = 6 * time.Second
+
+// A period is an event with its recovery, or the calm between two events.
+type period struct {
+	from, to  time.Duration
+	condition condition
+	releases  []release // those that an owner may enforce
+	outvoted  []release // those that only the shares of a canary follow
+	sizes     []size    // at the start, and after each start or stop of a process
+	keysMove  bool      // members may join or leave, also because they are too slow to keep their lease
+}
+
+// size has K and n of the guarantees.
+type size struct {
+	nodes   int
+	sharers map[role]int
+}
+
+func (s *simulation) size() size {
+	z := size{len(s.processes), map[role]int{}}
+	for _, service := range []role{mainService, otherService} {
+		z.sharers[service] = z.nodes
+		if s.defines {
+			z.sharers[service] = len(s.running(service))
+		}
+	}
+	return z
+}
+
+func (s *simulation) period() *period { return s.periods[len(s.periods)-1] }
+
+// begin ends the current period, and begins the next.
+func (s *simulation) begin(c condition, format string, args ...any) {
+	if len(s.periods) > 0 {
+		s.checkLog()
+		s.period().to = s.now()
+	}
+	s.note(format, args...)
+	s.periods = append(s.periods, &period{from: s.now(), to: 24 * time.Hour, condition: c,
+		releases: []release{s.release}, sizes: []size{s.size()}})
+}
+
+func (s *simulation) drawEvent() {
+	events := []func(){s.deployment, s.deployment, s.rollback, s.scaling, s.rollingRestart, s.newSecret, s.crowd,
+		s.failingDNS, s.manageKeys}
+	if s.origin == fromCode {
+		events = append(events, s.canary, s.canary)
+	}
+	if len(s.victims()) > 0 {
+		events = append(events, s.crash, s.crash)
+	}
+	if s.servers > 0 || len(s.processes) > 2 { // a fault between two peers is a split brain
+		events = append(events, s.slowLinks, s.slowLinks, s.lossyLinks)
+	}
+	if s.servers > 0 {
+		events = append(events, s.outage)
+	}
+	if s.asInREADME {
+		events = []func(){s.deployment}
+	}
+	s.attack()
+	time.Sleep(between(s.random, 0, time.Second))
+	oneOf(s.random, events...)()
+	time.Sleep(recovery)
+}
+
+func (s *simulation) deployment() {
+	s.begin(planned, "a deployment")
+	s.deploy(s.drawRelease(), s.running(mainService))
+	s.awaitAdoption()
+}
+
+func (s *simulation) rollback() {
+	s.begin(planned, "a deployment that is rolled back")
+	previous, instances := s.release, s.running(mainService)
+	updated := between(s.random, 1, len(instances))
+	s.deploy(s.drawRelease(), instances[:updated])
+	time.Sleep(between(s.random, time.Second, 10*time.Second))
+	s.deploy(previous, s.running(mainService)[len(instances)-updated:])
+	s.awaitAdoption()
+}
+
+// deploy changes the limits where they are defined. If that is the code, it replaces some instances.
+func (s *simulation) deploy(next release, instances []*process) {
+	s.release = next
+	s.period().releases = append(s.period().releases, next)
+	switch s.origin {
+	case fromCode:
+		s.replace(instances)
+	case fromConfig:
+		for _, p := range s.stateful() {
+			s.must("SetLimits", p.node.SetLimits(next.of(mainService, otherService)...))
+			time.Sleep(between(s.random, 0, time.Second))
+		}
+	case published:
+		s.publish(oneOf(s.random, s.stateful()...), next)
+	}
+}
+
+// awaitAdoption allows a change in the code to come a minute after a fault or a change of the leader.
+func (s *simulation) awaitAdoption() {
+	if s.origin != fromCode || s.servers == 0 {
+		return
+	}
+	var latest time.Duration
+	for _, p := range s.periods {
+		if p.condition >= lostUsage {
+			latest = p.to + time.Minute
+		}
+	}
+	if newest := s.stateful()[s.servers-1]; newest.started > s.periods[0].to {
+		latest = max(latest, newest.started+time.Minute)
+	}
+	differs := func(f inspect.Finding) bool { return f.Check == "limits" }
+	for s.now() < latest && slices.ContainsFunc(s.doctor(s.processes[0]), differs) {
+		time.Sleep(5 * time.Second)
+	}
+}
+
+// replace restarts processes one by one: in place like a StatefulSet, or with one too many like a Deployment.
+func (s *simulation) replace(processes []*process) {
+	inPlace := len(s.running(processes[0].role)) > 1 && s.random.IntN(2) == 0
+	for _, p := range processes {
+		if inPlace {
+			s.stop(p)
+			time.Sleep(between(s.random, 0, 2*time.Second))
+			s.start(s.release, p.successor())
+		} else {
+			s.start(s.release, s.newProcess(p.role))
+			time.Sleep(between(s.random, 0, 2*time.Second))
+			s.stop(p)
+		}
+		if s.random.IntN(4) == 0 {
+			s.checkDoctor()
+		}
+	}
+}
+
+func (s *simulation) canary() {
+	s.begin(planned, "a canary")
+	next, canary := s.drawRelease(), s.newProcess(mainService)
+	if p := s.period(); s.servers > 0 {
+		p.outvoted = []release{next}
+	} else { // peers do not vote
+		p.releases = append(p.releases, next, s.release)
+	}
+	s.start(next, canary)
+	time.Sleep(session)
+	s.checkDoctor()
+	s.stop(canary)
+}
+
+func (s *simulation) scaling() {
+	want := s.drawSize()
+	s.begin(planned, "scaling to %d instances", want)
+	var added []*process
+	for range want - len(s.running(mainService)) {
+		added = append(added, s.newProcess(mainService))
+	}
+	s.start(s.release, added...)
+	for len(s.running(mainService)) > want {
+		s.stop(oneOf(s.random, s.running(mainService)...))
+	}
+}
+
+func (s *simulation) rollingRestart() {
+	s.begin(planned, "a rolling restart")
+	s.replace(s.stateful())
+}
+
+func (s *simulation) newSecret() {
+	s.begin(planned, "a new secret")
+	old, next := s.secrets[0], s.drawSecret()
+	for _, step := range [][][]byte{{old, next}, {next, old}, {next}} {
+		s.secrets = step
+		for _, i := range s.random.Perm(len(s.processes)) {
+			s.must("SetSecrets", s.processes[i].node.SetSecrets(s.secrets...))
+			time.Sleep(between(s.random, 0, time.Second/4))
+		}
+		s.checkDoctor()
+	}
+}
+
+func (s *simulation) crowd() {
+	s.begin(planned, "a crowd")
+	s.checkMemoryOfACrowd()
+}
+
+func (s *simulation) failingDNS() {
+	s.begin(degraded, "DNS fails")
+	s.dnsFails.Store(true)
+	time.Sleep(between(s.random, 10*time.Second, 40*time.Second))
+	s.dnsFails.Store(false)
+}
+
+// victims returns the groups of processes that can lose one, and still have a quorum and serve requests.
+func (s *simulation) victims() (groups [][]*process) {
+	if stateful := s.stateful(); len(stateful) >= 3 {
+		groups = append(groups, stateful)
+	}
+	if instances := s.running(mainService); s.servers > 0 && len(instances) > 1 {
+		groups = append(groups, instances)
+	}
+	return groups
+}
+
+func (s *simulation) crash() {
+	p, withHost := oneOf(s.random, oneOf(s.random, s.victims()...)...), s.random.IntN(2) == 0
+	c := lostUsage
+	if p.node.Inspect().Info().Leader == p.node.Name() { // until there is a new one, the fallback may decide any key
+		c = isolated
+	} else if slices.Contains(s.stateful(), p) {
+		c = failover
+	}
+	s.begin(c, "a crash; of the whole host: %v; of the leader: %v", withHost, c == isolated)
+	next := p.successor()
+	if withHost {
+		s.Net.Isolate(p.addr())
+		next = s.newProcess(p.role)
+	}
+	s.kill(p)
+	forgotten := time.After(5 * time.Second) // with the recovery, the 8 s and 3 s of "Shares"
+	time.Sleep(between(s.random, time.Second, 10*time.Second))
+	s.start(s.release, next)
+	<-forgotten
+}
+
+// slowLinks delays the packets between the servers and the instances, or those of one peer.
+func (s *simulation) slowLinks() {
+	delay, slow := between(s.random, 20*time.Millisecond, 400*time.Millisecond), s.running(server)
+	if s.servers == 0 {
+		slow = []*process{oneOf(s.random, s.processes...)}
+	}
+	s.begin(isolated, "the links of %v take %v", slow, delay)
+	s.period().keysMove = s.servers == 0
+	s.eachLink(slow, func(from, to string) {
+		s.must("SetLink", s.Net.SetLink(from, to, simnet.Conditions{DelayMin: delay, DelayMax: delay}))
+	})
+	// The bound is now over three bursts wide. To exceed it takes a long flood of a large quota that is still unused.
+	time.Sleep(time.Second)
+	u := s.newUser("partner", "export", false)
+	s.flood(u, 14*time.Second, 400)
+	time.Sleep(14 * time.Second)
+	u.left.Store(true) // its quota would take an operator's checks too long to spend
+	s.eachLink(slow, s.Net.UnsetLink)
+}
+
+// eachLink visits both directions between a group and all other processes.
+func (s *simulation) eachLink(group []*process, visit func(from, to string)) {
+	for _, inside := range group {
+		for _, p := range s.processes {
+			if !slices.Contains(group, p) {
+				visit(inside.addr(), p.addr())
+				visit(p.addr(), inside.addr())
+			}
+		}
+	}
+}
+
+func (s *simulation) lossyLinks() {
+	lossy := lan
+	lossy.Loss = oneOf(s.random, 0.01, 0.05)
+	s.begin(isolated, "all links lose %v of their packets", lossy.Loss)
+	s.period().keysMove = true
+	s.SetConditions(lossy)
+	time.Sleep(15 * time.Second)
+	s.SetConditions(lan)
+}
+
+// outage leaves the instances without servers for two minutes. The servers are cut off, or killed without state files.
+func (s *simulation) outage() {
+	var successors []*process
+	if servers := s.running(server); s.random.IntN(2) == 0 {
+		s.begin(isolated, "the servers are cut off")
+		s.eachLink(servers, s.Net.Cut)
+	} else {
+		s.begin(lostState, "the servers are down")
+		for _, p := range servers {
+			s.kill(p)
+			successors = append(successors, p.successor())
+		}
+	}
+	end := time.After(2 * time.Minute)
+	time.Sleep(15 * time.Second)
+	s.checkAlarms()
+	s.checkMemoryOfACrowd()
+	s.attack()
+	<-end
+	s.Net.Heal()
+	s.start(s.release, successors...)
+}

@@ -1,0 +1,273 @@
+package operation
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+type role string
+
+const (
+	server       role = "server"
+	mainService  role = "shop"
+	otherService role = "mailer"
+)
+
+// origin says where the limits that apply are defined.
+type origin string
+
+const (
+	fromCode   origin = "the code"
+	fromConfig origin = "the configuration" // of the stateful nodes
+	published  origin = "Publish"
+)
+
+// lan has a delay, so a request has waited for another node if it took any time at all.
+var lan = simnet.Conditions{DelayMin: time.Millisecond / 4, DelayMax: time.Millisecond / 2}
+
+// fleet is what runs, and the settings with which the next process starts.
+type fleet struct {
+	*testnode.Cluster
+	servers int // 0: the instances are equal peers
+	origin  origin
+	defines bool    // the code calls Define, even if another origin takes precedence
+	first   release // which the code keeps, unless it is the origin
+	release release // the current one
+	secrets [][]byte
+
+	processes []*process
+	hosts     int
+	dnsFails  atomic.Bool
+	log       testlog.Log
+	warnings  int // those of the log that have been checked
+}
+
+type process struct {
+	role     role
+	host     int
+	node     *jatah.Node
+	handler  http.Handler // nil while the load balancer sends it nothing
+	started  time.Duration
+	requests sync.WaitGroup
+	killed   atomic.Bool
+}
+
+func (p *process) String() string { return fmt.Sprint(p.role, "-", p.host) }
+func (p *process) addr() string   { return testnode.Addr(p.host) }
+
+func (s *simulation) setUp() {
+	s.Cluster = testnode.NewCluster(s.t, s.seed)
+	s.SetConditions(lan)
+	s.servers = oneOf(s.random, 0, 0, 1, 3, 3, 3)
+	s.origin = oneOf(s.random, fromCode, fromCode, fromConfig, published)
+	if s.asInREADME {
+		s.servers, s.origin = 3, fromCode
+	}
+	s.defines = s.origin == fromCode || s.random.IntN(2) == 0
+	s.first = s.drawLimits()
+	s.release, s.secrets = s.first, [][]byte{s.drawSecret()}
+	instances := s.drawSize()
+	s.begin(planned, "%d servers and %d instances; limits from %s; Define: %v", s.servers, instances, s.origin, s.defines)
+	s.noteRelease(s.first)
+
+	var servers []*process
+	for range s.servers {
+		servers = append(servers, s.newProcess(server))
+	}
+	s.start(s.first, servers...)
+	for range instances {
+		s.start(s.first, s.newProcess(mainService))
+	}
+	for range len(s.first.of(otherService)) * between(s.random, 1, 4) {
+		s.start(s.first, s.newProcess(otherService))
+	}
+	time.Sleep(time.Second)
+}
+
+// drawSize returns a number of instances.
+func (s *simulation) drawSize() int {
+	if s.servers == 0 {
+		return between(s.random, 1, oneOf(s.random, 4, 8)) // many peers take long to simulate
+	}
+	return between(s.random, 1, 12)
+}
+
+func (s *simulation) drawSecret() []byte { return fmt.Appendf(nil, "%016x", s.random.Uint64()) }
+
+func (s *simulation) newProcess(r role) *process {
+	s.hosts++
+	return &process{role: r, host: s.hosts}
+}
+
+// successor returns a process with the same name and address.
+func (p *process) successor() *process { return &process{role: p.role, host: p.host} }
+
+// running returns the processes that have a role, the oldest first.
+func (s *simulation) running(roles ...role) []*process {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(s.processes), func(p *process) bool { return !slices.Contains(roles, p.role) })
+}
+
+func (s *simulation) stateful() []*process {
+	if s.servers == 0 {
+		return s.running(mainService)
+	}
+	return s.running(server)
+}
+
+// start starts processes at the same time, and returns when they are ready and get requests.
+func (s *simulation) start(code release, processes ...*process) {
+	s.change("start", append(slices.Clone(s.processes), processes...), processes...)
+	var starts sync.WaitGroup
+	ctx, cancel := context.WithTimeout(s.t.Context(), 30*time.Second)
+	defer cancel()
+	errs := make([]error, len(processes))
+	for i, p := range processes {
+		cfg := s.config(p)
+		starts.Go(func() { p.node, errs[i] = jatah.Start(ctx, cfg) })
+	}
+	starts.Wait()
+	if s.origin != fromCode {
+		code = s.first
+	}
+	for i, p := range processes {
+		s.must("Start", errs[i])
+		if isFirst := p.host == 1 && len(s.periods) == 1; isFirst && s.origin == published {
+			s.publish(p, s.first)
+		}
+		var handler http.Handler
+		if p.role != server {
+			handler = s.application(p, code)
+		}
+		s.must("WaitReady", p.node.WaitReady(ctx))
+		s.mu.Lock()
+		p.handler, p.started = handler, s.now()
+		s.mu.Unlock()
+	}
+	time.Sleep(between(s.random, 0, tick)) // so that the ticks of the nodes do not coincide
+}
+
+func (s *simulation) config(p *process) jatah.Config {
+	cfg := jatah.Config{Node: p.String(), Secret: s.secrets[0], ExtraSecrets: s.secrets[1:], Resolver: s,
+		Transport: testnode.Transport(s.t, s.Net, p.addr()), Logger: s.log.Logger().With("process", p)}
+	addresses := []string{"jatah.internal:7946"}
+	if s.servers > 0 && p.role != server {
+		cfg.Servers = addresses
+		return cfg
+	}
+	cfg.Join, cfg.Expect = addresses, s.servers
+	if s.origin == fromConfig {
+		cfg.Limits = s.release.of(mainService, otherService)
+	}
+	return cfg
+}
+
+// application is the code of a service. It has one route for each limit.
+func (s *simulation) application(p *process, code release) http.Handler {
+	limits := []jatah.Limit{{Name: trialLimit, Rate: jatah.PerMinute(5)}}
+	if s.defines {
+		limits = append(limits, code.of(p.role)...)
+	}
+	for _, l := range limits {
+		_, err := p.node.Define(l)
+		s.must("Define", err)
+	}
+	rule := func(path string, l middleware.RuleLimit) middleware.Rule {
+		l.Key = []middleware.KeyPart{middleware.ByAccount}
+		return middleware.Rule{Name: l.Limit, DryRun: l.Limit == trialLimit, Limits: []middleware.RuleLimit{l},
+			When: []middleware.Condition{middleware.Path(path)}}
+	}
+	rules := []middleware.Rule{rule("/api/bulk", middleware.RuleLimit{Limit: trialLimit})}
+	for _, l := range code.routes(p.role) {
+		use := middleware.RuleLimit{Limit: l.Name}
+		switch l.Name {
+		case "api":
+			use.Plan = middleware.SourceFunc(func(q *middleware.Request) string { return ifPaying(q, "pro") })
+		case "tenant":
+			use.Quota = func(q *middleware.Request) jatah.Plan { return ifPaying(q, jatah.Plan{Rate: contract(l)}) }
+		}
+		rules = append(rules, rule("/"+l.Name+"/*", use))
+	}
+	set, err := middleware.New(p.node, middleware.Config{Rules: rules, Logger: s.log.Logger(), Decided: recordVerdict,
+		Account: middleware.SourceFunc(func(q *middleware.Request) string { return requestOf(q.Context()).user.key })})
+	s.must("middleware.New", err)
+	return set.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+}
+
+func ifPaying[T any](q *middleware.Request, value T) (otherwise T) {
+	if requestOf(q.Context()).user.paying {
+		return value
+	}
+	return otherwise
+}
+
+func (s *simulation) publish(at *process, r release) {
+	for _, l := range r.of(mainService, otherService) {
+		_, err := at.node.Publish(s.t.Context(), l)
+		s.must("Publish", err)
+	}
+}
+
+// stop drains a process, and closes its node.
+func (s *simulation) stop(p *process) {
+	s.change("stop", without(s.processes, p), p)
+	p.requests.Wait()
+	s.must("Close", p.node.Close())
+}
+
+// kill ends a process as kill -9 does.
+func (s *simulation) kill(p *process) {
+	s.change("kill", without(s.processes, p), p)
+	p.killed.Store(true)
+	s.Net.Crash(p.addr())
+	go p.node.Close() // only to end its goroutines: nobody hears it
+}
+
+func without(processes []*process, p *process) []*process {
+	return slices.DeleteFunc(slices.Clone(processes), func(other *process) bool { return other == p })
+}
+
+// change sets the processes that DNS and the load balancer know.
+func (s *simulation) change(verb string, all []*process, changed ...*process) {
+	for _, p := range changed {
+		s.note("  %s %v", verb, p)
+	}
+	s.mu.Lock()
+	s.processes = all
+	s.mu.Unlock()
+	s.period().sizes = append(s.period().sizes, s.size())
+	s.period().keysMove = true
+}
+
+// LookupNetIP returns the addresses of the stateful nodes, like a headless service of Kubernetes.
+func (s *simulation) LookupNetIP(ctx context.Context, _, name string) (addrs []netip.Addr, _ error) {
+	if s.dnsFails.Load() {
+		select {
+		case <-ctx.Done():
+		case <-time.After(5 * time.Second):
+		}
+		return nil, &net.DNSError{Err: "i/o timeout", Name: name, IsTimeout: true}
+	}
+	for _, p := range s.stateful() {
+		addrs = append(addrs, netip.MustParseAddrPort(p.addr()).Addr())
+	}
+	return addrs, nil
+}
+
+func (s *simulation) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
+	panic("no address has the form dns+srv")
+}

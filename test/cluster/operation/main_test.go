@@ -1,0 +1,137 @@
+// Package operation simulates Jatah as its users run it: services call Start and Define, serve requests through the
+// middleware, and are deployed, scaled and restarted meanwhile. It uses only the public API.
+//
+// A seed draws the setup, the limits, the users and the events. Events happen one at a time, and a checkup follows
+// each. At the end, every key's history is judged by docs/reference/guarantees.md. If a run fails, either fix the
+// product, or change that page and the check together.
+//
+// The scheduler orders the goroutines, so a seed does not replay exactly. Repeat it with -count.
+package operation
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/assertions"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+)
+
+var seeds = flag.Uint64("seeds", 0, "run this many seeds of TestLongRuns")
+
+func TestMain(m *testing.M) {
+	assertions.Enable()
+	limittest.Main(m)
+}
+
+// TestShortRuns has one event for each seed. So that it always covers the README's path, an odd seed deploys new code
+// beside three servers.
+func TestShortRuns(t *testing.T) {
+	scale.SkipIfShort(t)
+	for seed := scale.FirstSeed(); seed < scale.FirstSeed()+2; seed++ {
+		simulate(t, &simulation{seed: seed, events: 1, asInREADME: seed%2 == 1})
+	}
+}
+
+func TestLongRuns(t *testing.T) {
+	if *seeds == 0 {
+		t.Skip("needs -seeds")
+	}
+	for i := range *seeds {
+		simulate(t, &simulation{seed: scale.FirstSeed() + i, events: 3})
+	}
+}
+
+func simulate(t *testing.T, s *simulation) {
+	t.Run(fmt.Sprint("seed=", s.seed), func(t *testing.T) {
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) {
+			s.t, s.began, s.random = t, time.Now(), rand.New(rand.NewPCG(s.seed, uint64(s.events)))
+			s.run()
+		})
+	})
+}
+
+// simulation is one run. Only the test's goroutine changes the fleet and the periods.
+type simulation struct {
+	seed       uint64
+	events     int
+	asInREADME bool
+
+	t       *testing.T
+	random  *rand.Rand // only for the test's goroutine, so that a seed always has the same events
+	began   time.Time
+	periods []*period
+	fleet
+
+	traffic sync.WaitGroup
+	over    atomic.Bool // the users leave
+
+	mu       sync.Mutex // guards the fields below, fleet.processes and user.history; never held while time passes
+	users    map[string]*user
+	arrivals map[string]int // by limit and kind of user
+	timeline []string
+	failures int
+}
+
+func (s *simulation) run() {
+	defer s.report()
+	defer s.shutDown()
+	s.setUp()
+	s.startUsers()
+	s.checkUp()
+	for range s.events {
+		s.drawEvent()
+		s.checkUp()
+	}
+	s.manageKeys()
+	s.stopUsers()
+	s.judge()
+}
+
+// now returns the time since the run began. All times of a run are measured in this way.
+func (s *simulation) now() time.Duration { return time.Since(s.began) }
+
+// note adds a line to the timeline.
+func (s *simulation) note(format string, args ...any) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.timeline = append(s.timeline, fmt.Sprintf("%8.3f  %s", s.now().Seconds(), fmt.Sprintf(format, args...)))
+}
+
+// fail fails the run. It prints only the first failures, because one defect often affects hundreds of keys.
+func (s *simulation) fail(format string, args ...any) {
+	s.t.Helper()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.failures++; s.failures <= 4 {
+		s.t.Errorf("at %.3f: %s", s.now().Seconds(), fmt.Sprintf(format, args...))
+	}
+}
+
+// must ends the run if a call of the operator or the application has failed.
+func (s *simulation) must(call string, err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatalf("at %.3f: %s: %v", s.now().Seconds(), call, err)
+	}
+}
+
+func (s *simulation) report() {
+	s.t.Logf("%d failures; the events:\n%s\nJATAH_TEST_SEED=%d go test ./test/cluster/operation -run '%s$' -seeds 1",
+		s.failures, strings.Join(s.timeline, "\n"), s.seed, s.t.Name())
+}
+
+func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
+
+// between returns a number from least to most, inclusive.
+func between[T int | time.Duration](random *rand.Rand, least, most T) T {
+	return least + T(random.Int64N(int64(most-least)+1))
+}
