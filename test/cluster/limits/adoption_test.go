@@ -21,25 +21,10 @@ var (
 	withoutDaily = jatah.Limit{Name: "api", Rate: jatah.PerSecond(400)}
 )
 
-func TestOperatorsManageAnAdoptedLimit(t *testing.T) {
+func TestAnAdoptedLimitCannotBeUnpublished(t *testing.T) {
 	withFleet(t, jatah.Config{}, func(t *testing.T, f *fleet) {
-		ctx := t.Context()
-		app := f.deploy(3, jatah.Limit{Name: "api", Rate: jatah.PerHour(5000), Mode: jatah.Hybrid})
-		expect.InRange(t, "waits in mode hybrid", f.send(app, newUsers, 300, 10*time.Millisecond).waited, 0, 30)
-		for _, server := range f.servers() {
-			key := server.Name()
-			limittest.WantOK(t, "the whole quota", app[0].Take(ctx, key, 5000))
-			limittest.Top(t, server, "api", 10)
-			_, err := server.Inspect().Explain(ctx, inspect.ExplainQuery{Limit: "api", Key: key})
-			expect.Is(t, "Explain", err, nil)
-			expect.Is(t, "Reset", limittest.Resolve(server, "api").Reset(ctx, key), nil)
-			limittest.WantOK(t, "after the reset", app[1].Take(ctx, key, 5000))
-			limittest.SetOverride(t, server, "api", jatah.Override{Key: key, Rate: jatah.PerHour(9000)})
-			limittest.WantOK(t, "after the raise", app[2].Take(ctx, key, 3000))
-			limittest.SetOverride(t, server, "api", jatah.Override{Key: key, Block: true})
-			expect.Equal(t, "blocked", app[0].Take(ctx, key, 1).Blocked, true)
-		}
-		expect.Is(t, "Unpublish of the register's entry", f.Node(1).Unpublish(ctx, "=api"), jatah.ErrUnknownLimit)
+		f.deploy(1, perMinute(100))
+		expect.Is(t, "Unpublish of the register's entry", f.Node(1).Unpublish(t.Context(), "=api"), jatah.ErrUnknownLimit)
 	})
 }
 

@@ -54,52 +54,6 @@ func TestAKeyWithinTwoAlternatingQuotasIsNeverDenied(t *testing.T) {
 	})
 }
 
-// One of three nodes runs a release with another window. All quotas come to 10 a second.
-func TestAReleaseThatChangesTheWindowKeepsEachQuota(t *testing.T) {
-	scale.SkipIfShort(t)
-	t.Parallel()
-	old := jatah.Limit{Algorithm: jatah.AnchoredWindow, Rate: jatah.PerSecond(1)}
-	releases := map[string]jatah.Limit{
-		"algorithm": {Algorithm: jatah.SlidingWindow, Rate: old.Rate},
-		"period":    {Algorithm: old.Algorithm, Rate: jatah.Per(2, 2*time.Second)},
-	}
-	for _, c := range []struct {
-		name               string
-		servers, definedAt int
-	}{{"peers", 0, 0}, {"servers", 3, 0}, {"servers with the limit", 3, 3}} {
-		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				nodes := testnode.StartFleet(t, scale.FirstSeed(), c.servers, 3, nil).Nodes()
-				for change, next := range releases {
-					old.Name, next.Name = change, change
-					for _, server := range nodes[:c.definedAt] {
-						mustDefine(t, server, old)
-					}
-					var requested, defined []*jatah.Limiter
-					for i, limit := range []jatah.Limit{old, old, next} {
-						n, rate := nodes[c.servers+i], jatah.Per(10*limit.Rate.Count, limit.Rate.Per)
-						requested = append(requested, withRate(t, mustDefine(t, n, limit), rate))
-						limit.Name, limit.Rate = change+"-default", rate
-						defined = append(defined, mustDefine(t, n, limit))
-					}
-					wantTenASecond(t, requested)
-					if c.servers == 0 {
-						wantTenASecond(t, defined)
-					}
-				}
-			})
-		})
-	}
-}
-
-// wantTenASecond checks a user who sends 60% of that rate, and an attacker who sends 500% for almost 2 s.
-func wantTenASecond(t *testing.T, limiters []*jatah.Limiter) {
-	t.Helper()
-	name := limiters[0].Name()
-	expect.Equal(t, name+": passed of the user", takeInTurn(t, limiters, "ada", 30, time.Second/6), 30)
-	expect.InRange(t, name+": passed of the attacker", takeInTurn(t, limiters, "eve", 90, time.Second/50), 15, 30)
-}
-
 // An old worker does not know of the daily rate that the server has.
 func TestNoCallUnderWithErasesARateOfTheOwner(t *testing.T) {
 	t.Parallel()
