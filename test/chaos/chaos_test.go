@@ -103,7 +103,7 @@ func TestUnreportedAllowance(t *testing.T) {
 
 // The checker finds a single extra token outside of events. It accepts the over-admission of an event only once.
 func TestTheCheckerFindsOverAdmission(t *testing.T) {
-	r := &run{o: Options{Log: func(string, ...any) {}, Nodes: 5}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
+	r := &run{o: Options{Log: func(string, ...any) {}, Nodes: 5}, load: newLoad(nil, nil), watch: new(watch)}
 	share := rule{name: "s", mode: "auto", fallback: "share", rate: 10, burst: 20}
 	at := func(n int, when time.Duration) (all []envelope.Admission) {
 		for range n {

@@ -33,6 +33,8 @@ type cluster struct {
 	web      web
 	churn    int
 	disks    bool // each node has a disk of its own, which can be filled
+	adopts   bool // only the stateless nodes define the limits, as in a soak
+	version  int  // of walkLimits
 
 	key  []byte                    // the secret
 	ring atomic.Pointer[ring.Ring] // who owns a key while no member is missing
@@ -126,15 +128,19 @@ func (c *cluster) write(n *node) error {
 		binds = append(binds, server.bind)
 		spares = append(spares, server.spare)
 	}
+	ofServers, ofInstances := c.limits, []string(nil)
+	if c.adopts {
+		ofServers, ofInstances = nil, slices.Concat(c.limits, walkLimits(c.version))
+	}
 	if !n.stateless {
-		return n.writeConfig(binds, c.secret, c.limits, c.churn)
+		return n.writeConfig(binds, c.secret, ofServers, c.churn)
 	}
 	// A stateless node dials only what it was given, so it also needs the addresses of replacements. There is no proxy
 	// in between, and a fault of a link therefore hits the stream on that link.
 	servers := slices.Concat(binds, spares)
 	slices.Sort(servers) // A reload must not see a changed setting.
-	// It learns the limits from the servers. Its own rate for churnLimit is invalid when theirs is, and otherwise 1/s.
-	return n.writeConfig(servers, c.secret, nil, min(c.churn, 1))
+	// It learns churnLimit from the servers. Its own rate for that is invalid when theirs is, and otherwise 1/s.
+	return n.writeConfig(servers, c.secret, ofInstances, min(c.churn, 1))
 }
 
 // launch starts a node with the addresses that the members have now.

@@ -100,7 +100,7 @@ func (l *load) track(name string) *track {
 // How often each stream sends. A soak sends larger batches less often, to leave CPU time to the nodes.
 const (
 	chaosPace = 50 * time.Millisecond
-	soakPace  = 200 * time.Millisecond
+	soakPace  = time.Second
 )
 
 // run sends requests until ctx ends. Every node has a stream for each limit.

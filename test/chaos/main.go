@@ -34,7 +34,7 @@ func parse(args []string, stderr io.Writer) (Options, error) {
 	f.DurationVar(&o.Duration, "duration", o.Duration, "how long faults are made")
 	f.Uint64Var(&o.Seed, "seed", o.Seed, "draws the schedule")
 	f.IntVar(&o.Nodes, "nodes", o.Nodes,
-		"nodes of the cluster; one more comes and goes. A soak has 3 unless you say otherwise")
+		"nodes of the cluster; one more comes and goes. A soak has 6 by default, and all but 3 are stateless")
 	f.IntVar(&o.Stateless, "stateless", o.Stateless, "how many of the nodes are stateless")
 	f.DurationVar(&o.Quiet, "quiet-period", o.Quiet, "after each recovery")
 	f.DurationVar(&o.Longest, "longest", o.Longest, "of a fault")
@@ -42,7 +42,7 @@ func parse(args []string, stderr io.Writer) (Options, error) {
 	f.BoolVar(&o.Race, "race", o.Race, "build the nodes with the race detector")
 	f.StringVar(&o.Program, "program", o.Program, "a `file` to run as nodes, instead of building one from this repository")
 	f.StringVar(&o.Out, "o", o.Out, "the `directory` for logs and the timeline")
-	f.DurationVar(&o.Soak, "soak", o.Soak, "run for so long with many keys, and with restarts and crashes only")
+	f.DurationVar(&o.Soak, "soak", o.Soak, "run for so long with many keys, and with deployments instead of faults")
 	f.IntVar(&o.Keys, "keys", o.Keys, "of a soak")
 	f.BoolVar(&o.KeepLogs, "keep-logs", o.KeepLogs, "of the nodes, also when no promise was broken")
 	quick := f.Bool("quick", false, "short faults and quiet periods, so that a minute has many of them")
@@ -62,7 +62,10 @@ func parse(args []string, stderr io.Writer) (Options, error) {
 		o.Longest = 2 * time.Second
 	}
 	if o.Soak > 0 && !given["nodes"] {
-		o.Nodes = 3
+		o.Nodes = 6
+	}
+	if o.Soak > 0 && !given["stateless"] {
+		o.Stateless = o.Nodes - 3
 	}
 	if *faults != "" {
 		var err error

@@ -21,7 +21,7 @@ type Options struct {
 	Program   string        // of a node that is built already, instead of building it
 	Out       string        // each run makes its directory in this one
 	KeepLogs  bool          // of the nodes, also where no promise is broken
-	// Soak, if above 0, is the length of a run with restarts as the only faults. Keys is the number of keys in its
+	// Soak, if above 0, is the length of a run with deployments instead of faults. Keys is the number of keys in its
 	// load.
 	Soak time.Duration
 	Keys int
@@ -32,7 +32,7 @@ type Options struct {
 func Defaults() Options {
 	return Options{
 		Duration: 30 * time.Minute, Seed: 1, Nodes: 5, Quiet: 8 * time.Second, Longest: 20 * time.Second, Rate: 100,
-		Out: os.TempDir(), Keys: 1_000_000,
+		Out: os.TempDir(), Keys: 100_000,
 	}
 }
 
@@ -54,6 +54,8 @@ func (o Options) check() error {
 		return fmt.Errorf("%w: %d nodes; take 3 to 50", ErrOptions, o.Nodes)
 	case o.Stateless < 0 || o.stateful() < 3:
 		return fmt.Errorf("%w: %d of %d nodes are stateless; leave at least 3 stateful", ErrOptions, o.Stateless, o.Nodes)
+	case o.Soak > 0 && o.Stateless < 2:
+		return fmt.Errorf("%w: a soak needs at least 2 stateless nodes, one to keep and one to replace", ErrOptions)
 	case o.Quiet < time.Second:
 		return fmt.Errorf("%w: a quiet period of %v; take at least 1s, or one fault runs into the next",
 			ErrOptions, o.Quiet)

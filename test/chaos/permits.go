@@ -26,7 +26,7 @@ func (l *load) hold(ctx context.Context, n *node) {
 			held = l.holdOne(ctx, n)
 		}
 		if !held {
-			pause(ctx, 100*time.Millisecond)
+			pause(ctx, 2*l.pace)
 		}
 	}
 }
@@ -44,7 +44,7 @@ func (l *load) holdOne(ctx context.Context, n *node) bool {
 	if !d.OK {
 		return false
 	}
-	pause(ctx, time.Duration(50+rand.IntN(400))*time.Millisecond)
+	pause(ctx, l.pace+rand.N(8*l.pace))
 	h := holding{from: done, to: min(l.now(), time.Until(p.Expires())+l.now())}
 	for try := 0; ; try++ {
 		// The load may end before the permit is given back; then it expires.

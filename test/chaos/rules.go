@@ -45,9 +45,6 @@ const (
 	maxPermits = 12
 	permitTTL  = 20 * time.Second
 	floodLimit = "flood"
-	keptLimit  = "kept" // of a soak: its keys stay in memory
-	keptBurst  = 1000
-	onceLimit  = "once"  // of a soak: each key comes once, and must be forgotten
 	churnLimit = "churn" // in the files: what a reload changes
 )
 

@@ -21,7 +21,6 @@ type done struct {
 	Step
 	event    event
 	quiet    time.Duration // when the quiet period began that followed
-	until    time.Duration // and when it ended
 	recovery time.Duration
 }
 
@@ -47,7 +46,7 @@ type run struct {
 
 	// Only a soak uses these fields.
 	walk     *walk
-	plateaus []plateau
+	readings [][]reading // by node
 }
 
 // brokenf records a broken promise with its moment.
@@ -111,8 +110,6 @@ func (r *run) prepare(ctx context.Context, dir string) error {
 		fmt.Sprintf("{name: %s, algorithm: concurrency, max: %d, ttl: %v, fallback: wait}",
 			permits, maxPermits, permitTTL),
 		fmt.Sprintf("{name: %s, rate: 10/s, burst: 5}", floodLimit),
-		fmt.Sprintf("{name: %s, rate: 20/d, burst: %d}", keptLimit, keptBurst),
-		fmt.Sprintf("{name: %s, rate: 100/min}", onceLimit),
 	}
 	for _, l := range r.rules {
 		lines = append(lines, l.definition())
@@ -127,8 +124,13 @@ func (r *run) prepare(ctx context.Context, dir string) error {
 		return err
 	}
 	r.c = c
-	r.load = newLoad(c.nodes, r.rules)
-	r.watch = newWatch(r.load, c.web)
+	loaded := c.nodes
+	if r.o.Soak > 0 {
+		c.adopts = true
+		loaded = c.nodes[c.stateful:]
+	}
+	r.load = newLoad(loaded, r.rules)
+	r.watch = newWatch(r.load, c.nodes, c.web)
 	return nil
 }
 
@@ -163,9 +165,9 @@ func (r *run) play(ctx context.Context) error {
 	var running sync.WaitGroup
 	inject, sampleEvery := r.faults, time.Second
 	if r.o.Soak > 0 {
-		inject, sampleEvery = r.restarts, 5*time.Second
+		inject, sampleEvery = r.soak, 5*time.Second
 		r.load.pace = soakPace
-		r.walk = &walk{load: r.load, nodes: r.c.regular(), took: make([]uint16, r.o.Keys)}
+		r.walk = &walk{load: r.load, nodes: r.readyNodes, took: make([]uint16, r.o.Keys)}
 		running.Go(func() { r.walk.run(loading, float64(r.o.Keys)/roundTime.Seconds()) })
 	} else {
 		running.Go(func() { r.count(loading) })

@@ -3,160 +3,149 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 )
 
+// The schedule of a soak.
 const (
-	roundTime = 250 * time.Second // in which all keys are requested once; in half of it while records age
-	restTime  = 30 * time.Second  // for which a plateau is sampled
+	roundTime   = 250 * time.Second // in which all keys are requested once
+	deployments = 30                // spread evenly over the run
+	changeEvery = 3                 // every third deployment changes limits
+	killEvery   = 4                 // every fourth kills the old instances, so that they cannot say goodbye
+	restartAt   = 3                 // the servers restart before this deployment, and never again
 )
 
-// deployments is after how many restarts of its owner a record has its full size. It has an entry for each of its last
-// seven owners: see maxVersions in package owner.
-const deployments = 6
-
-// warmUp is how many plateaus are not checked: that of fresh records, and that after the deployments.
-const warmUp = 2
-
-// plateau holds medians over restTime, summed over the nodes. It is measured after every key has been used again.
-type plateau map[string]float64
-
-// The growth that a soak tolerates.
+// The verdict compares the medians of two windows of readings: the first after the warm-up, and the last. In an hour,
+// the warm-up takes 20 minutes, which is twice as long as nodes remember a member that has left.
 const (
-	flat      = 0.05
-	flatFloor = 15 // goroutines or files of all nodes: what the connections of clients make
+	warmUp   = deployments / 3
+	compared = 5    // readings in a window
+	flat     = 0.05 // the growth that is tolerated
 )
 
-// mostWrong is the part of the keys whose use may be wrong at the end. A crash loses the takes of its last 0.1 s, and
-// the answers to the batch that is under way. That is under 0.1 % of a million keys for each crash.
+// mostWrong is the part of the keys whose usage may be wrong at the end. A killed instance loses the answers to the
+// batch that is under way.
 const mostWrong = 0.01
 
-// resources are the metrics that must stay flat in a soak.
+// reading has the metrics of one process before a deployment, and its liveHeap.
+type reading map[string]float64
+
+const liveHeap = "HeapAlloc"
+
+// resources must level off in each process that a soak leaves running.
 var resources = []struct {
 	metric, name string
 	unit         float64 // the verdict divides by it
-	floor        float64 // less growth than this never fails a run
+	noise        float64 // in units; growth up to this never fails a run
 }{
+	{liveHeap, "live heap MiB", 1 << 20, 0.5},
 	{mResident, "resident MiB", 1 << 20, 0},
-	{mNextGC, "live heap MiB", 2 << 20, 0}, // the next collection is at twice what was live
-	{mRoutines, "goroutines", 1, flatFloor},
-	{mFiles, "files", 1, flatFloor},
+	{mRoutines, "goroutines", 1, 8}, // these two vary with the connections of the load
+	{mFiles, "files", 1, 8},
 }
 
-// turn returns how many nodes a soak restarts.
-func (r *run) turn() int { return r.o.Nodes - 1 }
+// survivors are the servers and one instance. Deployments spare them, because a restart would hide a leak.
+func (r *run) survivors() []*node { return r.c.nodes[:r.c.stateful+1] }
 
-// restarts measures fresh records, and ages them. Then it repeats three steps until the time is over: use all keys,
-// take samples, restart the next node. One node runs all the time, because a restart hides a slow leak.
-func (r *run) restarts(ctx context.Context) error {
-	end := r.started + r.o.Soak
-	r.walk.hurries.Store(true)
-	if inTime := r.awaitAllKeys(ctx, end); !inTime {
-		return ctx.Err()
-	}
-	r.rest(ctx)
-	if err := r.age(ctx, end); err != nil {
-		return err
-	}
-	r.walk.hurries.Store(false)
-
-	rng := rand.New(rand.NewPCG(r.o.Seed, 2))
-	order := rng.Perm(r.turn())
-	for n := 0; r.awaitAllKeys(ctx, end); n++ {
-		r.rest(ctx)
-		if r.load.now() > end {
-			break
+// soak deploys at regular intervals. It measures just before each deployment, when the last one has settled.
+func (r *run) soak(ctx context.Context) error {
+	r.readings = make([][]reading, len(r.survivors()))
+	for number := 1; number <= deployments; number++ {
+		if number == restartAt {
+			for _, n := range r.c.nodes[:r.c.stateful] {
+				if err := r.step(ctx, Step{Number: len(r.steps) + 1, Kind: Restart, Nodes: []int{n.index}}); err != nil {
+					return err
+				}
+			}
 		}
-		victim := order[n%r.turn()]
-		s := Step{Nodes: []int{victim}, For: time.Duration(rng.IntN(5000)) * time.Millisecond}
-		// A node stops in the same way in each turn. A leave and a kill leave different memory behind.
-		s.Kind = Kill
-		if victim%2 == 1 {
-			s.Kind = Restart
-		}
-		s.Number = r.nextStep()
-		if err := r.step(ctx, s); err != nil {
+		if err := r.deploy(ctx, number); err != nil {
 			return err
 		}
-	}
-	return ctx.Err()
-}
-
-// age lets the records grow to their full size. It restarts the nodes of a turn, and uses all keys in between.
-func (r *run) age(ctx context.Context, end time.Duration) error {
-	for n := range deployments {
-		if n > 0 && !r.awaitAllKeys(ctx, end) {
-			return ctx.Err()
-		}
-		for node := range r.turn() {
-			s := Step{Number: r.nextStep(), Kind: Restart, Nodes: []int{node}}
-			if err := r.step(ctx, s); err != nil {
-				return err
+		pause(ctx, r.started+r.o.Soak*time.Duration(number)/deployments-r.load.now())
+		for _, n := range r.survivors() {
+			if err := r.c.await(ctx, recoverTime, func() error { return r.measure(ctx, n, number) }); err != nil {
+				return fmt.Errorf("measuring %s: %w", n.name, err)
 			}
 		}
 	}
 	return nil
 }
 
-// nextStep ends the quiet period of the last step, and returns the number of the next one.
-func (r *run) nextStep() int {
-	if last := len(r.steps) - 1; last >= 0 {
-		r.steps[last].until = r.load.now()
+// deploy replaces one instance after another under a new name, and waits until the servers have adopted their limits.
+// The surviving instance reloads its file instead.
+func (r *run) deploy(ctx context.Context, number int) error {
+	r.c.version = number / changeEvery
+	kind := Restart
+	if number%killEvery == 0 {
+		kind = Replace
 	}
-	return len(r.steps) + 1
-}
-
-// awaitAllKeys waits until each key has been used once more. It returns false if the run ends first.
-func (r *run) awaitAllKeys(ctx context.Context, end time.Duration) bool {
-	allKeysUsed := r.walk.walked.Load() + int64(r.o.Keys)
-	for r.walk.walked.Load() < allKeysUsed {
-		pause(ctx, time.Second)
-		if ctx.Err() != nil || r.load.now() > end {
-			return false
+	for _, n := range r.c.regular()[len(r.survivors()):] {
+		s := Step{Number: len(r.steps) + 1, Kind: kind, Nodes: []int{n.index}}
+		n.member = fmt.Sprintf("%s-%d", n.name, s.Number)
+		if err := r.step(ctx, s); err != nil {
+			return err
 		}
 	}
-	return true
+	if err := r.c.write(r.c.nodes[r.c.stateful]); err != nil {
+		return err
+	}
+	err := r.c.await(ctx, recoverTime, func() error {
+		return each(r.c.regular(), func(n *node) error { return hasRate(ctx, n, shortLimit, shortRate(r.c.version)) })
+	})
+	if err != nil && ctx.Err() == nil { // the run goes on, because its readings are still valid
+		r.brokenf("deployment %d: %v", number, err)
+	}
+	return ctx.Err()
 }
 
-// rest waits for restTime, and keeps the samples of that time as a plateau.
-func (r *run) rest(ctx context.Context) {
-	from := r.load.now()
-	pause(ctx, restTime)
-	if ctx.Err() != nil {
-		return
+// measure adds a reading of a node, and saves its heap profile beside its log.
+func (r *run) measure(ctx context.Context, n *node, deployment int) error {
+	values, err := r.watch.read(ctx, n)
+	if err != nil {
+		return err
 	}
-	r.watch.mu.Lock()
-	defer r.watch.mu.Unlock()
-	p := make(plateau)
-	for _, n := range r.c.regular() {
-		of := make(map[string][]float64)
-		for _, s := range r.watch.samples {
-			if s.node == n.index && s.at >= from {
-				for k, v := range s.values {
-					of[k] = append(of[k], v)
-				}
-			}
-		}
-		for k, v := range of {
-			slices.Sort(v)
-			p[k] += (v[(len(v)-1)/2] + v[len(v)/2]) / 2
+	var profile []byte
+	for range 2 { // the contents of a sync.Pool survive one collection
+		if profile, err = r.heapProfile(ctx, n); err != nil {
+			return err
 		}
 	}
-	r.plateaus = append(r.plateaus, p)
-	r.o.Log("%7.1f s %d rounds; resident %.0f MiB, live heap %.0f MiB, goroutines %.0f, files %.0f, "+
-		"hot keys %.0f, records %.0f", r.load.now().Seconds(), r.walk.passes.Load(),
-		p[mResident]/(1<<20), p[mNextGC]/(2<<20), p[mRoutines], p[mFiles], p[mBusy],
-		p[mRecords])
+	var live float64
+	_, rest, _ := strings.Cut(string(profile), "# "+liveHeap+" = ")
+	if _, err := fmt.Sscan(rest, &live); err != nil {
+		return fmt.Errorf("no %s in the heap profile: %w", liveHeap, err)
+	}
+	values[liveHeap] = live
+	if err := os.WriteFile(filepath.Join(n.dir, fmt.Sprintf("heap-%02d", deployment)), profile, 0o644); err != nil {
+		return err
+	}
+	r.readings[n.index] = append(r.readings[n.index], values)
+	r.o.Log("%7.1f s  %s: live heap %.2f MiB, resident %.1f MiB, goroutines %.0f, files %.0f, hot keys %.0f, records %.0f",
+		r.load.now().Seconds(), n.name, live/(1<<20), values[mResident]/(1<<20), values[mRoutines], values[mFiles],
+		values[mBusy], values[mRecords])
+	return nil
 }
 
-func mean(v []float64) float64 {
-	sum := 0.0
-	for _, x := range v {
-		sum += x
+// heapProfile makes a node collect its garbage, and returns its heap profile as text.
+func (r *run) heapProfile(ctx context.Context, n *node) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+"/debug/pprof/heap?gc=1&debug=1", nil)
+	if err != nil {
+		return nil, err
 	}
-	return sum / float64(len(v))
+	patient := http.Client{Transport: r.c.web, Timeout: changeTime}
+	resp, err := patient.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	return io.ReadAll(resp.Body)
 }
 
 // checkUsage checks for some keys that all admitted requests were charged.
@@ -168,8 +157,8 @@ func (r *run) checkUsage(ctx context.Context) {
 	for range checked {
 		i := rng.IntN(r.o.Keys)
 		st, err := r.c.nodes[rng.IntN(r.o.Nodes)].client.Limiter(keptLimit).Peek(ctx, walkKey(i))
-		// 20 a day come back: one token or two within the run.
-		back := int64(r.ended.Hours()*20/24) + 1
+		// A few tokens refill within the run.
+		back := int64(r.ended.Hours()*float64(keptRate+r.c.version)/24) + 1
 		want := int64(keptBurst) - int64(r.walk.took[i])
 		switch {
 		case err != nil:
@@ -180,31 +169,37 @@ func (r *run) checkUsage(ctx context.Context) {
 			less++
 		}
 	}
+	fmt.Printf("Daily usage: of %d keys, %d have too many tokens, %d too few, and %d cannot be read.\n",
+		checked, more, less, unknown)
 	if more+less+unknown > mostWrong*checked {
-		r.brokenf("of %d keys, %d have too many tokens, %d too few, and %d cannot be read", checked, more, less, unknown)
+		r.brokenf("the usage of %d of %d keys is wrong or unknown", more+less+unknown, checked)
 	}
 }
 
-// checkFlat compares the mean of the first turn of restarts after the warm-up with that of the last.
+// checkFlat checks each survivor by itself, because a sum would hide a leak in the instance or in the leader.
 func (r *run) checkFlat() {
-	warm := r.plateaus[min(warmUp, len(r.plateaus)):]
-	n := r.turn()
-	if len(warm) < 2*n {
-		fmt.Printf("%d plateaus after the warm-up are too few to check growth, which takes %d.\n", len(warm), 2*n)
-		return
-	}
-	for _, m := range resources {
-		var values []float64
-		for _, p := range warm {
-			values = append(values, p[m.metric])
+	for index, readings := range r.readings {
+		name := nodeName(index)
+		if len(readings) < deployments {
+			r.brokenf("%s has %d readings, and a verdict on growth needs %d", name, len(readings), deployments)
+			continue
 		}
-		before, after := mean(values[:n]), mean(values[len(values)-n:])
-		growth := after/before - 1
-		fmt.Printf("%s: %.1f at first, %.1f in the end: %+.1f %%; least %.1f, most %.1f\n",
-			m.name, before/m.unit, after/m.unit, 100*growth,
-			slices.Min(values)/m.unit, slices.Max(values)/m.unit)
-		if growth > flat && after-before > m.floor {
-			r.brokenf("%s grew by %.1f %%", m.name, 100*growth)
+		for _, m := range resources {
+			before := median(readings[warmUp:warmUp+compared], m.metric) / m.unit
+			after := median(readings[deployments-compared:], m.metric) / m.unit
+			fmt.Printf("%s, %s: %.1f after the warm-up, %.1f in the end\n", name, m.name, before, after)
+			if after-before > max(flat*before, m.noise) {
+				r.brokenf("%s: %s grew by %s", name, m.name, percent(after/before-1))
+			}
 		}
 	}
+}
+
+func median(readings []reading, metric string) float64 {
+	var values []float64
+	for _, one := range readings {
+		values = append(values, one[metric])
+	}
+	slices.Sort(values)
+	return values[len(values)/2]
 }

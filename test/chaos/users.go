@@ -156,14 +156,21 @@ func (r *run) users(ctx context.Context) {
 	limits := dailyLimits()
 	var all sync.WaitGroup
 	defer all.Wait()
+	percents := []int{50, 80, 95}
+	if r.o.Soak > 0 {
+		percents = []int{80} // single takes cost much CPU time
+	}
 	for _, l := range steadyLimits() {
-		for _, percent := range []int{50, 80, 95} {
+		for _, percent := range percents {
 			all.Go(func() {
 				for i := 0; ctx.Err() == nil; i++ {
 					r.stay(ctx, l, percent, i)
 				}
 			})
 		}
+	}
+	if r.o.Soak > 0 {
+		return // Nodes must remember the usage or the denials of the other users for a day, which would hide a leak.
 	}
 	all.Go(func() {
 		for i := 0; ctx.Err() == nil; i++ {
@@ -239,9 +246,6 @@ func (r *run) live(ctx context.Context, l client.Limit, number int) {
 		pause(ctx, time.Duration(rng.Int64N(int64(h.mostGap))))
 	}
 	r.tally.add(u)
-	if r.o.Soak > 0 { // a soak checks the memory of nodes, which would grow with each user
-		_ = r.c.nodes[number%r.c.size].client.Limiter(l.Name).Reset(ctx, u.request.Key) // few fail, and those keys stay
-	}
 }
 
 // take sends the user's request to one of the nodes that are ready.
@@ -259,7 +263,7 @@ func (r *run) take(ctx context.Context, u *user, turn int) {
 }
 
 func (r *run) readyNodes() []*node {
-	return slices.DeleteFunc(slices.Clone(r.c.nodes), func(n *node) bool { return !n.ready.Load() })
+	return slices.DeleteFunc(slices.Clone(r.load.nodes), func(n *node) bool { return !n.ready.Load() })
 }
 
 // call is one HTTP request of a user.

@@ -57,7 +57,7 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		{"a crash forgets the last moment", 10, Kill, []request{full, full}, ""},
 		{"a crash forgets no more than b", 10, Kill, []request{full, full, {2, yes, "owner"}}, "over-admission of 1002"},
 	} {
-		r := &run{o: Options{Log: t.Logf, Nodes: 5}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
+		r := &run{o: Options{Log: t.Logf, Nodes: 5}, load: newLoad(nil, nil), watch: new(watch)}
 		r.steps, r.tally.served, r.ended = []done{{event: event{kind: c.fault, times: 1}}}, c.served, 2*time.Second
 		u, now := newUser(client.Limit{Name: "api"}, bucket.Per(quota, day), "u", 5, 0), time.Now().UnixNano()
 		u.waits = strings.Contains(c.name, "wait")

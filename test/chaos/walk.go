@@ -3,30 +3,48 @@ package main
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
+	"math/rand/v2"
 	"time"
 
 	"github.com/jatah-io/jatah/client"
 )
 
-// walk takes from one key after the other, round after round, so that all stay in memory.
-// It also takes from new keys, which never come again.
-// Only the goroutine of run may use took while run lasts.
-type walk struct {
-	load   *load
-	nodes  []*node
-	took   []uint16 // tokens of each key that were certainly admitted
-	passes atomic.Int64
-	walked atomic.Int64 // takes in all; any len(took) of them in a row are of all keys
-	once   int          // new keys so far
+// The limits of a walk.
+const (
+	keptLimit  = "kept" // a daily limit: its keys stay in memory
+	keptRate   = 20     // a day, in version 0
+	keptBurst  = 1000
+	shortLimit = "short" // its keys refill, and must then be forgotten
+)
 
-	hurries atomic.Bool // run is twice as fast
+// walkLimits returns the limits as lines of the file. Each version has higher rates than the last.
+func walkLimits(version int) []string {
+	return []string{
+		fmt.Sprintf("{name: %s, rate: %d/d, burst: %d}", keptLimit, keptRate+version, keptBurst),
+		fmt.Sprintf("{name: %s, rate: %s}", shortLimit, shortRate(version)),
+	}
 }
 
-// A request has walkBatch takes from keys that stay, and onceBatch takes from new keys.
+func shortRate(version int) string { return fmt.Sprintf("%d/min", 100+version) }
+
+// walk takes from one key after the other, round after round, so that all stay in memory.
+// It also plays one-time visitors, regular users and abusers.
+// Only the goroutine of run may use took while run lasts.
+type walk struct {
+	load  *load
+	nodes func() []*node // those that are ready
+	took  []uint16       // tokens of each key that were certainly admitted
+	once  int            // visitors so far
+}
+
+// The takes of one batch.
 const (
-	walkBatch = 400
-	onceBatch = 100
+	walkBatch = 100 // from keys that stay
+	visitors  = 50  // from new keys
+	regulars  = 25  // from among regularKeys
+	abusers   = 3   // from the same keys each time, under both limits
+
+	regularKeys = 200
 )
 
 // run visits the given number of keys a second until ctx ends.
@@ -36,38 +54,43 @@ func (w *walk) run(ctx context.Context, perSecond float64) {
 		for first := 0; first < len(w.took) && ctx.Err() == nil; first += walkBatch {
 			n := min(walkBatch, len(w.took)-first)
 			w.batch(ctx, first, n)
-			w.walked.Add(int64(n))
 			gap := time.Duration(float64(n) / perSecond * float64(time.Second))
-			if w.hurries.Load() {
-				gap /= 2
-			}
 			due = due.Add(gap)
 			if time.Since(due) > time.Second { // what could not be sent is not made up for
 				due = time.Now()
 			}
 			pause(ctx, time.Until(due))
 		}
-		w.passes.Add(1)
 	}
 }
 
 func walkKey(i int) client.Key { return client.Key{fmt.Sprintf("user-%08d", i)} }
 
-// batch takes from count persistent keys and from some new ones. It always uses the same node for the same keys, and
-// skips them while that node is down.
+// batch takes from count persistent keys, and for the other users. Like a load balancer, it picks any ready node.
 func (w *walk) batch(ctx context.Context, first, count int) {
-	n := w.nodes[first/walkBatch%len(w.nodes)]
-	if n.running() == nil || n.troubled.Load() > 0 {
+	ready := w.nodes()
+	if len(ready) == 0 {
 		return
 	}
-	kept, once := n.client.Limiter(keptLimit), n.client.Limiter(onceLimit)
-	requests := make([]client.Request, 0, count+onceBatch)
-	for i := range count {
-		requests = append(requests, client.Request{Limiter: kept, Key: walkKey(first + i), Cost: 1})
+	n := ready[rand.IntN(len(ready))]
+	var requests []client.Request
+	add := func(limit string, key client.Key) {
+		requests = append(requests, client.Request{Limiter: n.client.Limiter(limit), Key: key, Cost: 1})
 	}
-	for range onceBatch {
-		requests = append(requests, client.Request{Limiter: once, Key: walkKey(w.once), Cost: 1})
+	for i := range count {
+		add(keptLimit, walkKey(first+i))
+	}
+	for range visitors {
+		add(shortLimit, client.Key{fmt.Sprint("visitor-", w.once)})
 		w.once++
+	}
+	for range regulars {
+		add(shortLimit, walkKey(rand.IntN(regularKeys)))
+	}
+	for i := range abusers {
+		key := client.Key{fmt.Sprint("abuser-", i)}
+		add(keptLimit, key)
+		add(shortLimit, key)
 	}
 	for i, r := range n.client.Batch(ctx, requests) {
 		switch {

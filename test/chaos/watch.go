@@ -22,7 +22,6 @@ type sample struct {
 // The metrics that are kept.
 const (
 	mResident = "process_resident_memory_bytes"
-	mNextGC   = "go_memstats_next_gc_bytes"
 	mRoutines = "go_goroutines"
 	mFiles    = "process_open_fds"
 	mPauses   = "jatah_pauses_total"
@@ -34,6 +33,7 @@ const (
 // watch reads the metrics of all nodes from time to time. Safe for concurrent use.
 type watch struct {
 	load    *load
+	nodes   []*node
 	web     *http.Client
 	mu      sync.Mutex
 	samples []sample
@@ -41,8 +41,9 @@ type watch struct {
 	paused  []event           // pauses that nodes noticed, wherever they came from
 }
 
-func newWatch(l *load, transport http.RoundTripper) *watch {
-	return &watch{load: l, web: &http.Client{Transport: transport, Timeout: tryTimeout}, last: make(map[[2]int]sample)}
+func newWatch(l *load, nodes []*node, transport http.RoundTripper) *watch {
+	web := &http.Client{Transport: transport, Timeout: tryTimeout}
+	return &watch{load: l, nodes: nodes, web: web, last: make(map[[2]int]sample)}
 }
 
 // run samples until ctx ends.
@@ -62,7 +63,7 @@ func (w *watch) run(ctx context.Context, every time.Duration) {
 // all samples every node that answers, all at once.
 func (w *watch) all(ctx context.Context) {
 	var readers sync.WaitGroup
-	for _, n := range w.load.nodes {
+	for _, n := range w.nodes {
 		if n.running() != nil {
 			readers.Go(func() { w.one(ctx, n) })
 		}
@@ -106,6 +107,7 @@ func (w *watch) read(ctx context.Context, n *node) (map[string]float64, error) {
 	if err != nil {
 		return nil, err
 	}
+	req.Header.Set("Accept-Encoding", "identity") // a compressor would add 0.8 MiB to the heap that a soak measures
 	resp, err := w.web.Do(req)
 	if err != nil {
 		return nil, err
@@ -129,7 +131,7 @@ func (w *watch) read(ctx context.Context, n *node) (map[string]float64, error) {
 
 func kept(name string) bool {
 	switch name {
-	case mResident, mNextGC, mRoutines, mFiles, mPauses, mRejected, mBusy, mRecords:
+	case mResident, mRoutines, mFiles, mPauses, mRejected, mBusy, mRecords:
 		return true
 	}
 	return false
