@@ -206,7 +206,8 @@ func (s *simulation) manage(at *process, u *user) {
 	most := q.burst + refill + int64(instances) // mode hybrid may add a token for each instance
 	step("reset", limiter.Reset(ctx, u.key), least, most)
 
-	raise := jatah.Override{Key: u.key, Rate: jatah.Per(2*q.rate.Count, q.rate.Per), Until: time.Now().Add(2 * time.Second)}
+	raise := jatah.Override{Key: u.key, Rate: jatah.Per(2*q.rate.Count, q.rate.Per)}
+	raise.Until = time.Now().Add(2 * time.Second)
 	if !q.isWindow() {
 		raise.Burst = 2 * q.burst
 	}
