@@ -39,7 +39,7 @@ func (r *run) measureStalls(ctx context.Context, n *node) {
 // would miss a stall that begins between two pings, or that stops this process too. A ping involves no limit and no
 // other node, so an owner that is slow to decide does not excuse itself.
 func (l *load) ping(ctx context.Context, n *node, conn net.Conn) {
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	answers := bufio.NewReader(conn)
