@@ -136,7 +136,11 @@ func (c *client) close(f *incident) {
 		if c.repairing < c.openIncidents() {
 			c.repairedAt = c.now
 		} else if c.now > c.repairedAt+patience {
-			c.t.Errorf("%v after the end of %s: %s", time.Duration(patience), f.name, c.unhealthy())
+			// A full node rejects whole backups, and warns of that. It stays full for as long as the load lasts.
+			rejects := func(n *simNode) bool { return n.isFull() && n.e.owner.Store.Rejected.Load() > 0 }
+			if !strings.HasSuffix(c.unhealthy(), "partitions") || !slices.ContainsFunc(c.alive(), rejects) {
+				c.t.Errorf("%v after the end of %s: %s", time.Duration(patience), f.name, c.unhealthy())
+			}
 			break
 		}
 	}
