@@ -89,8 +89,8 @@ func (s *simulation) checkDoctor() {
 		switch f.Check {
 		case "waits":
 			announced = f.Note
-		case "excess": // (K-1) - R exceeds the smallest burst, which is 10
-			announced = len(s.processes) > 16
+		case "excess":
+			announced = s.hasLargeExcess()
 		case "two_nodes":
 			announced = len(s.stateful()) == 2
 		case "limits":
@@ -105,6 +105,20 @@ func (s *simulation) checkDoctor() {
 		}
 	}
 	time.Sleep(time.Second) // nodes reuse their report for that long
+}
+
+// hasLargeExcess reports whether (K-1) - R is above the burst of a limit in mode hybrid.
+func (s *simulation) hasLargeExcess() bool {
+	for _, r := range slices.Concat(s.period().releases, s.period().outvoted) {
+		for _, l := range r {
+			u := &user{limit: l.Name}
+			nodes, _ := periods{s.period()}.largest(u)
+			if b := r.quotas(u)[0].burst; l.Mode == jatah.Hybrid && nodes-1-b/2 > b {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (s *simulation) doctor(at *process) []inspect.Finding {
