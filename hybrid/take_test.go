@@ -183,6 +183,7 @@ func TestARaisedLimitLiftsADenial(t *testing.T) {
 				a.define(testSpec(1000, 5))
 			}
 			a.w.sleep(c.within)
+			a.passes(1) // the cost that was denied, because another one may ask the owner anyway
 			a.passes(2)
 		})
 	}
