@@ -93,8 +93,6 @@ func (s *simulation) checkDoctor() {
 			announced = s.hasLargeExcess()
 		case "two_nodes":
 			announced = len(s.stateful()) == 2
-		case "connections": // an open failure, which docs/why/reliability.md lists
-			announced = s.period().retiresSecret
 		case "limits":
 			announced = s.period().mixesReleases()
 		case "members", "lease": // they tell of past faults

@@ -31,8 +31,6 @@ type period struct {
 	outvoted  []release // those that only the shares of a canary follow
 	sizes     []size    // at the start, and after each start or stop of a process
 	keysMove  bool      // members may join or leave, also because they are too slow to keep their lease
-
-	retiresSecret bool // the last step of a rotation has begun
 }
 
 // size has K and n of the guarantees.
@@ -197,7 +195,7 @@ func (s *simulation) newSecret() {
 	s.begin(planned, "a new secret")
 	old, next := s.secrets[0], s.drawSecret()
 	for _, step := range [][][]byte{{old, next}, {next, old}, {next}} {
-		s.secrets, s.period().retiresSecret = step, len(step) == 1
+		s.secrets = step
 		for _, i := range s.random.Perm(len(s.processes)) {
 			s.must("SetSecrets", s.processes[i].node.SetSecrets(s.secrets...))
 			time.Sleep(between(s.random, 0, time.Second/4))
