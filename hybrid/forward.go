@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
@@ -21,6 +22,8 @@ type forwardedRequest struct {
 	outcome *request
 	done    chan struct{}
 	pending Pending
+
+	unwanted atomic.Bool // it is a part of a take-all whose caller has left
 
 	mu    sync.Mutex
 	phase phase
@@ -216,6 +219,13 @@ func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 	e.recordForwardedDenial(&s.Request, d, Denials{Received: 1}, now)
 	if s.Op == owner.Refund && d.Status == owner.Unknown {
 		s.resendRefund(now)
+	}
+	// Another attempt at an unwanted take could only hold tokens until its rollback, and deny them to other callers.
+	if d.Status == owner.Retry && s.unwanted.Load() && s.Op.Has(owner.TakesTokens) && s.advance(ending) {
+		r := s.request
+		r.fail(context.Canceled)
+		s.end(&r, now)
+		return
 	}
 	if mayResend(&s.Request, d.Status) && !s.reached(ending) {
 		if retried := e.forwarder.Retry(&s.fwd, now); retried {

@@ -212,6 +212,18 @@ func TestACanceledTakeCostsNothing(t *testing.T) {
 	a.on("other").has(9)
 }
 
+// The owner answers Retry while it recalls a grant. By then, nobody wants the tokens any more.
+func TestACanceledTakeAllIsNotSentAgain(t *testing.T) {
+	home, a, b := threeUsers(t, granting())
+	left := 900 - b.obtainGrant()
+	all := a.e.TakeAll(impatient(), []Take{a.wants(left)})
+	expect.Equal(t, "error of TakeAll", all.Err, context.Canceled)
+	a.w.sleep(tick)
+	expect.Equal(t, "forwarded requests", a.forwarded(), 1)
+	expect.Equal(t, "retries", a.e.forwarder.Retries.Load(), 0)
+	home.has(float64(left))
+}
+
 func TestCloseEndsWhatWaits(t *testing.T) {
 	_, a, _ := threeUsers(t, granting())
 	a.obtainGrant()

@@ -24,6 +24,7 @@ func (x *All) Finish(ctx context.Context) AllDecision {
 		<-x.done
 	case waitCanceled:
 		if x.state.CompareAndSwap(running, canceled) {
+			x.forwarded.stopRetries()
 			x.e.stats.Canceled.Add(1)
 			failed := []Decision{{Source: model.SourceDeny, Err: ctx.Err()}}
 			return AllDecision{Err: ctx.Err(), Decisions: slices.Repeat(failed, x.takes)}
@@ -132,6 +133,15 @@ func (l *forwardedList) add(s *forwardedRequest, now int64) {
 	l.mu.Unlock()
 	if overdue {
 		s.giveUp(now)
+	}
+}
+
+// stopRetries keeps the takes that still wait from being sent again.
+func (l *forwardedList) stopRetries() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range l.requests {
+		s.unwanted.Store(true)
 	}
 }
 
