@@ -223,7 +223,7 @@ func (a *attempt) run() {
 			a.noteError(d.entry(a.turn).seed, err)
 		}
 	case a.server.conn == a.conn:
-		a.server.conn = nil
+		a.server.conn, a.server.detachedAt = nil, time.Now()
 		d.listServers()
 		wake(d.changed)
 	}

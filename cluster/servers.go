@@ -14,7 +14,9 @@ import (
 
 // This file has what a stateless node learns from greetings: the servers and their settings.
 
-// Unconnected returns the sorted names of the servers to which this stateless node has no stream.
+// Unconnected returns the sorted names of the servers to which this stateless node has no stream. It leaves out a
+// stream that has ended within the last second. Streams also end when a secret is retired or a proxy reloads, and the
+// node then has a new one within a few round trips.
 func (c *Cluster) Unconnected() (names []string) {
 	if !c.cfg.stateless() {
 		return nil
@@ -22,7 +24,7 @@ func (c *Cluster) Unconnected() (names []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for name, p := range c.snap.Load().byName {
-		if p.conn == nil {
+		if p.conn == nil && time.Since(p.detachedAt) > maxRedial {
 			names = append(names, name)
 		}
 	}

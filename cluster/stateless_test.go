@@ -183,6 +183,24 @@ func TestAStatelessMemberIsNeverLostOrDead(t *testing.T) {
 	})
 }
 
+func TestAServerIsNotUnconnectedWhileItsStreamIsReplaced(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		old, next := secret('a', 16), secret('b', 16)
+		server, instance := w.joining("n1"), w.dialing(2, 1)
+		server.Secrets, instance.Secrets = [][]byte{old, next}, [][]byte{old, next}
+		n1, s2 := w.start(1, server), w.start(2, instance)
+		expect.Equal(t, "error of SetSecrets", n1.SetSecrets([][]byte{next}), nil)
+		expect.Equal(t, "error of SetSecrets", s2.SetSecrets([][]byte{next}), nil)
+		redialed := false
+		for range 4000 {
+			time.Sleep(time.Millisecond / 2)
+			redialed = redialed || len(s2.connected()) == 0
+			expect.Equal(t, "unconnected servers", s2.Unconnected(), nil)
+		}
+		expect.Equal(t, "whether the stream has ended", redialed, true)
+	})
+}
+
 func TestStartOfAStatelessNodeWithOtherSettings(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Config)
