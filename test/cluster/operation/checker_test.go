@@ -15,8 +15,8 @@ import (
 
 const tick = 100 * time.Millisecond
 
-// judge checks the history of each key.
-func (s *simulation) judge() {
+// checkHistories checks the history of each key.
+func (s *simulation) checkHistories() {
 	total, requests := &user{key: parent, limit: parent}, 0
 	for _, u := range s.users {
 		if s.first[u.limit].Parent != "" {
@@ -24,19 +24,19 @@ func (s *simulation) judge() {
 		}
 	}
 	slices.SortFunc(total.history, func(a, b *request) int { return cmp.Compare(a.done, b.done) })
-	s.judgeAdmissions(total)
+	s.checkAdmissions(total)
 	for _, u := range s.users {
 		for _, r := range u.history {
-			s.judgeResponse(r)
+			s.checkResponse(r)
 			requests++
 		}
-		s.judgeDenials(u, total)
-		s.judgeAdmissions(u)
+		s.checkDenials(u, total)
+		s.checkAdmissions(u)
 		if u.obedient {
-			s.judgeHeaders(u)
+			s.checkHeaders(u)
 		}
 	}
-	s.note("judged %d requests of %d users", requests, len(s.users))
+	s.note("checked %d requests of %d users", requests, len(s.users))
 }
 
 // during returns the periods that overlap a time.
@@ -77,8 +77,8 @@ func (ps periods) largest(u *user) (nodes, sharers int64) {
 	return nodes, sharers
 }
 
-// judgeResponse checks "Fallbacks" and "Latency".
-func (s *simulation) judgeResponse(r *request) {
+// checkResponse checks "Fallbacks" and "Latency".
+func (s *simulation) checkResponse(r *request) {
 	l, ps := s.first[r.user.limit], s.during(r.sent, r.done)
 	fault, longest := ps.worst() >= failover, 300*time.Millisecond
 	switch {
@@ -109,8 +109,8 @@ func (s *simulation) judgeResponse(r *request) {
 	s.fail("a request %s: %v\n%s", problem, r, r.user.story(r.sent))
 }
 
-// judgeDenials checks "False denials". A node may repeat a true denial for 5 s (exceptions 4 to 6).
-func (s *simulation) judgeDenials(u, total *user) {
+// checkDenials checks "False denials". A node may repeat a true denial for 5 s (exceptions 4 to 6).
+func (s *simulation) checkDenials(u, total *user) {
 	const repeated = 5*time.Second + tick
 	isTrue := func(r *request) bool {
 		return !s.wasWithinLimit(u, r) || s.first[u.limit].Parent != "" && !s.wasWithinLimit(total, r)
@@ -206,8 +206,8 @@ func (s *simulation) lastConversion(u *user, spent time.Duration) time.Duration 
 
 func (s *simulation) unix(t time.Duration) int64 { return s.began.Add(t).UnixNano() }
 
-// judgeAdmissions checks "Bounds" for each series of periods, so that a fault excuses nothing before or after it.
-func (s *simulation) judgeAdmissions(u *user) {
+// checkAdmissions checks "Bounds" for each series of periods, so that a fault excuses nothing before or after it.
+func (s *simulation) checkAdmissions(u *user) {
 	if len(u.history) < 2 {
 		return
 	}
@@ -260,6 +260,9 @@ func (s *simulation) bound(u *user, ps periods, i int) (extra float64) {
 		for _, next := range (periods{p}).quotas(u, i)[1:] { // "Plans and other limit settings": half of the new burst
 			extra += float64(next.burst) / 2
 		}
+		if versions := (periods{p}).quotas(u, i); s.servers == 0 && s.origin == fromCode && !q.isDaily() {
+			extra += float64(max(0, versions[0].burst-versions[len(versions)-1].burst)) // "Equal peers do not vote"
+		}
 		for j := 1; j < len(p.sizes) && l.Mode == jatah.Split; j++ { // each node that starts or stops adds b/n
 			before, after := p.sizes[j-1].sharers[serviceOf(l.Name)], p.sizes[j].sharers[serviceOf(l.Name)]
 			for n := min(before, after) + 1; n <= max(before, after); n++ {
@@ -311,9 +314,9 @@ func (u *user) isolatedNodes(p *period) int {
 	return len(nodes)
 }
 
-// judgeHeaders checks that a client which obeys the headers gets its rate, and is not denied. The headers cannot
+// checkHeaders checks that a client which obeys the headers gets its rate, and is not denied. The headers cannot
 // foresee a fault, a new limit or the other users of a parent, and those of mode split describe only one share.
-func (s *simulation) judgeHeaders(u *user) {
+func (s *simulation) checkHeaders(u *user) {
 	if l := s.first[u.limit]; l.Mode == jatah.Split || l.Parent != "" {
 		return
 	}
@@ -333,13 +336,13 @@ func (s *simulation) judgeHeaders(u *user) {
 		}
 		want = min(want, tokens)
 	}
-	judged := slices.DeleteFunc(slices.Clone(u.history), func(r *request) bool { return r.done >= until })
-	starved := len(judged) < int(0.9*want) && !u.left.Load()
+	checked := slices.DeleteFunc(slices.Clone(u.history), func(r *request) bool { return r.done >= until })
+	starved := len(checked) < int(0.9*want) && !u.left.Load()
 	misled := false
-	for i := 1; i < len(judged); i++ {
-		last := judged[i-1].decision
+	for i := 1; i < len(checked); i++ {
+		last := checked[i-1].decision
 		estimate := last.AsOf != 0 && last.Remaining > 0 // "Modes": the node did not know what the others had just spent
-		misled = misled || judged[i].denied() && !estimate
+		misled = misled || checked[i].denied() && !estimate
 	}
 	if starved || misled {
 		s.fail("a client that obeys the headers was denied, or got less than 90%% of %.0f tokens\n%s", want, u.story(until))
