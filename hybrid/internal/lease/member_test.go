@@ -150,7 +150,8 @@ func TestLeaverStaysUntilItHasHandedOver(t *testing.T) {
 	if w.run(2*sec - ms); p.dead {
 		t.Fatal("left while moving")
 	}
-	w.await("the stayer is the only member and voter", 10*ms, func() bool { return p.dead && w.whole() })
+	// That takes about a dozen messages in a row, of up to 1.2 ms each. Waiting for a beat would take longer.
+	w.await("the stayer is the only member and voter", 20*ms, func() bool { return p.dead && w.whole() })
 	expect.InRange(t, "gap", w.gap, 0, 5*ms)
 	expect.Equal(t, "lapsed members", q.view.Lapsed, nil)
 	expect.Equal(t, "cluster", q.view.Cluster, p.view.Cluster)
