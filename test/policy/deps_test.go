@@ -30,9 +30,9 @@ func TestMain(m *testing.M) {
 // that matches a package counts.
 var layers = []string{
 	"bucket model ring internal/...",
-	"hybrid/... cluster/... internal/fanout internal/spec",
-	". inspect internal/convert internal/node/... internal/nodeconfig",
-	"bandwidth client contrib/... httpapi middleware/... internal/limitdecode internal/web/...",
+	"hybrid/... cluster/...",
+	". inspect internal/node/...",
+	"bandwidth client contrib/... httpapi middleware/... internal/web/...",
 	"cmd/... server/...",
 }
 
@@ -158,7 +158,7 @@ func TestImportsGoOneWay(t *testing.T) {
 				t.Errorf("%q imports %q, which is only for tests and examples", name, imported)
 			case layered && layerOf(imported) > layerOf(name):
 				t.Errorf("%q of layer %d imports %q of layer %d", name, layerOf(name), imported, layerOf(imported))
-			case layered && matches("internal/...", name) && imported == "." && name != "internal/convert":
+			case layered && matches("internal/...", name) && imported == "." && name != "internal/node/convert":
 				t.Errorf("%q imports the root package, which is the facade over internal", name)
 			case matches("examples/...", name) && matches("internal/...", imported):
 				t.Errorf("%q imports %q, which an application cannot", name, imported)

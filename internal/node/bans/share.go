@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 

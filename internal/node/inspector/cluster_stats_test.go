@@ -10,7 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"

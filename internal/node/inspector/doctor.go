@@ -14,7 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/node/fanout"
 )
 
 // doctorTimeout bounds Doctor where its context has no deadline.

@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/substr"

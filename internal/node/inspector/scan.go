@@ -9,8 +9,8 @@ import (
 
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/cidr"
-	"github.com/jatah-io/jatah/internal/fanout"
 	"github.com/jatah-io/jatah/internal/keyscan"
+	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )

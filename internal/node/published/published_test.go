@@ -14,7 +14,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/convert"
+	"github.com/jatah-io/jatah/internal/node/convert"
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"

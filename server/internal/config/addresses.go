@@ -4,7 +4,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/nodeconfig"
+	"github.com/jatah-io/jatah/internal/node/nodeconfig"
 )
 
 // Listener is a TCP address that a node listens on, and the field that sets it.

@@ -3,7 +3,7 @@ package config
 import (
 	"slices"
 
-	"github.com/jatah-io/jatah/internal/nodeconfig"
+	"github.com/jatah-io/jatah/internal/node/nodeconfig"
 )
 
 // These variables are for commands that call a node. serve ignores them.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/decode"
-	"github.com/jatah-io/jatah/internal/nodeconfig"
+	"github.com/jatah-io/jatah/internal/node/nodeconfig"
 )
 
 // These are the paths of the fields that the code refers to.

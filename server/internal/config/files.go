@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"github.com/jatah-io/jatah/internal/errno"
-	"github.com/jatah-io/jatah/internal/nodeconfig"
+	"github.com/jatah-io/jatah/internal/node/nodeconfig"
 )
 
 // isStream reports whether a file exists and can be read only once, as a pipe can.

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/decode"
-	"github.com/jatah-io/jatah/internal/limitdecode"
-	"github.com/jatah-io/jatah/internal/nodeconfig"
+	"github.com/jatah-io/jatah/internal/node/nodeconfig"
 	"github.com/jatah-io/jatah/internal/userinput"
 	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/web/limitdecode"
 )
 
 // formats returns what the tags format refer to: checks, and descriptions that are too long for a tag.

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/decode"
-	"github.com/jatah-io/jatah/internal/limitdecode"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/web/limitdecode"
 )
 
 // JSON is YAML too. So the same text is the same limit, or has the same errors, in a file and in the body of a call.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/nodeconfig"
+	"github.com/jatah-io/jatah/internal/node/nodeconfig"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 

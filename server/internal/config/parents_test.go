@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/convert"
+	"github.com/jatah-io/jatah/internal/node/convert"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )

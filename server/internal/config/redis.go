@@ -3,7 +3,7 @@ package config
 import (
 	"fmt"
 
-	"github.com/jatah-io/jatah/internal/nodeconfig"
+	"github.com/jatah-io/jatah/internal/node/nodeconfig"
 )
 
 // Redis describes the Redis port.

@@ -24,7 +24,7 @@ import (
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/logging"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/nodeconfig"
+	"github.com/jatah-io/jatah/internal/node/nodeconfig"
 	"github.com/jatah-io/jatah/server/admin"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/envoy"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 

@@ -61,7 +61,7 @@ func writeCode() {
 		conversion{"nodeConfigOf", "jatah.Config", "node.Config"},
 		conversion{"stateOf", "hybrid.State", "jatah.State"},
 	))
-	writeGo("internal/convert", s.conversions(
+	writeGo("internal/node/convert", s.conversions(
 		conversion{"Limit", "spec.Spec", "jatah.Limit"},
 		conversion{"Spec", "jatah.Limit", "spec.Spec"},
 		conversion{"Config", "node.Config", "jatah.Config"},

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/fanout"
+	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/script"
 )
 

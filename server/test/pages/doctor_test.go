@@ -19,7 +19,7 @@ import (
 	"github.com/goccy/go-yaml"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/convert"
+	"github.com/jatah-io/jatah/internal/node/convert"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/internal/config"
