@@ -19,43 +19,43 @@ const (
 )
 
 // accept serves a connection from a stateless node until it ends.
-func (c *Cluster) accept(conn net.Conn) {
+func (g *gossip) accept(conn net.Conn) {
 	select {
-	case <-c.firstView:
+	case <-g.firstView:
 	default: // This node has no settings to tell yet, and the caller will redial.
 		return
 	}
-	err := c.streams.Serve(conn, func(s *stream.Stream) {
-		c.logRefusal(conn, c.serveStateless(&connection{Stream: s}))
+	err := g.streams.Serve(conn, func(s *stream.Stream) {
+		g.logRefusal(conn, g.serveStateless(&connection{Stream: s}))
 	})
-	c.logRefusal(conn, err)
+	g.logRefusal(conn, err)
 }
 
 // logRefusal logs why a connection has ended, if an operator can do something about it.
-func (c *Cluster) logRefusal(conn net.Conn, err error) {
+func (g *gossip) logRefusal(conn net.Conn, err error) {
 	for _, reason := range []error{stream.ErrSecret, stream.ErrFull, errMismatch} {
 		if errors.Is(err, reason) {
-			c.mu.Lock()
-			c.warn("refuse "+reason.Error(), "cluster: refused a stateless node", "address", conn.RemoteAddr(), "error", err)
-			c.mu.Unlock()
+			g.mu.Lock()
+			g.warn("refuse "+reason.Error(), "cluster: refused a stateless node", "address", conn.RemoteAddr(), "error", err)
+			g.mu.Unlock()
 		}
 	}
 }
 
 // caller is the stateless node at the other end of one stream. Only the goroutine that reads the stream uses it.
 type caller struct {
-	c      *Cluster
+	g      *gossip
 	conn   *connection
 	peer   *peer // nil until its first greeting, which makes it a member
 	active bool  // it has sent a packet
 }
 
 // serveStateless reads the stream of a stateless node until it ends.
-func (c *Cluster) serveStateless(conn *connection) error {
-	from := &caller{c: c, conn: conn}
+func (g *gossip) serveStateless(conn *connection) error {
+	from := &caller{g: g, conn: conn}
 	err := conn.Receive(from.handle)
 	if from.peer != nil {
-		c.detachStateless(from.peer, conn)
+		g.detachStateless(from.peer, conn)
 	}
 	return err
 }
@@ -65,98 +65,98 @@ func (from *caller) handle(t stream.Type, b []byte) error {
 	case t == stream.Greeting:
 		return from.greeted(b)
 	case t == stream.Offer && from.peer != nil:
-		from.c.noteOffer(from.peer, from.conn, b)
+		from.g.noteOffer(from.peer, from.conn, b)
 	case t == stream.Packet && from.peer != nil:
 		// Its first packet shows that it has our greeting. Before that, it would respond on its old stream.
 		if !from.active {
 			from.active = true
-			from.c.activate(from.peer, from.conn)
+			from.g.activate(from.peer, from.conn)
 		}
-		from.c.rpc.Receive(b)
+		from.g.rpc.Receive(b)
 	}
 	return nil
 }
 
 func (from *caller) greeted(b []byte) (err error) {
-	c := from.c
-	var g greeting
-	if err := wire.Unmarshal(b, &g); err != nil {
+	g := from.g
+	var got greeting
+	if err := wire.Unmarshal(b, &got); err != nil {
 		return err
 	}
 	if from.peer != nil {
-		return c.updateStateless(from.peer, g.Self)
+		return g.updateStateless(from.peer, got.Self)
 	}
-	from.peer, err = c.admit(from.conn, g.Self)
+	from.peer, err = g.admit(from.conn, got.Self)
 	if errors.Is(err, errMismatch) { // let it find the same mismatch, and report it
-		c.introduce(from.conn)
-		c.sleep(drainTime)
+		g.introduce(from.conn)
+		g.sleep(drainTime)
 	}
 	return err
 }
 
 // admit attaches a stream to its stateless node. Only the protocol must match, because the node adopts all settings.
-func (c *Cluster) admit(conn *connection, id identity) (*peer, error) {
+func (g *gossip) admit(conn *connection, id identity) (*peer, error) {
 	name, m, err := decodeMeta(id.Wire, id.Meta)
 	if err != nil || !m.Stateless {
 		return nil, errMeta
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err := c.meta.checkProtocol(&m); err != nil {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if err := g.meta.checkProtocol(&m); err != nil {
 		return nil, err
 	}
-	p := c.streamed[process(m.Incarnation)]
+	p := g.streamed[process(m.Incarnation)]
 	if p == nil {
-		if len(c.streamed) >= maxStateless {
+		if len(g.streamed) >= maxStateless {
 			return nil, stream.ErrFull
 		}
-		p = c.addStreamed(name, m, &processInfo{proc: process(m.Incarnation)})
+		p = g.addStreamed(name, m, &processInfo{proc: process(m.Incarnation)})
 	}
 	addr, _ := netip.ParseAddrPort(conn.String()) // it is only for display
 	p.at.Store(&addr)
 	p.update(m)
-	c.attach(p, conn)
+	g.attach(p, conn)
 	return p, nil
 }
 
 // updateStateless applies a later greeting, such as one with other secrets.
-func (c *Cluster) updateStateless(p *peer, id identity) error {
+func (g *gossip) updateStateless(p *peer, id identity) error {
 	_, m, err := decodeMeta(p.wire, id.Meta)
 	if err != nil || !m.Stateless {
 		return errMeta
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	p.update(m)
-	c.refreshView()
+	g.refreshView()
 	return nil
 }
 
 // detachStateless notes the end of a stream, and drops its node unless that returns in time.
-func (c *Cluster) detachStateless(p *peer, conn *connection) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (g *gossip) detachStateless(p *peer, conn *connection) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	if p.conn != conn {
 		return
 	}
 	p.conn = nil
 	p.detachedAt = time.Now()
 	time.AfterFunc(lingerTime, func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if p.conn == nil && time.Since(p.detachedAt) >= lingerTime && c.streamed[p.proc] == p {
-			delete(c.streamed, p.proc)
-			c.refreshView()
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if p.conn == nil && time.Since(p.detachedAt) >= lingerTime && g.streamed[p.proc] == p {
+			delete(g.streamed, p.proc)
+			g.refreshView()
 		}
 	})
 }
 
 // dialMember connects to another server, for a splice.
-func (c *Cluster) dialMember(proc uint64) (net.Conn, error) {
-	s := c.snap.Load()
+func (g *gossip) dialMember(proc uint64) (net.Conn, error) {
+	s := g.snap.Load()
 	p := s.byProc[proc]
 	if p == nil || p.stateless || s.byName[p.name] != p {
 		return nil, rpc.ErrUnknownMember
 	}
-	return c.transport.DialTimeout(p.addr().String(), c.pingTimeout)
+	return g.transport.DialTimeout(p.addr().String(), g.pingTimeout)
 }

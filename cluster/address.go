@@ -153,69 +153,69 @@ func firstAddress(c Config) (netip.Addr, error) {
 }
 
 // choosesAddress reports whether the configuration leaves the advertised address to the node.
-func (c *Cluster) choosesAddress() bool { return c.bind.IsUnspecified() && c.cfg.Advertise == "" }
+func (g *gossip) choosesAddress() bool { return g.bind.IsUnspecified() && g.cfg.Advertise == "" }
 
-func (c *Cluster) addressLoop() {
-	for c.choosesAddress() && c.sleep(addressInterval) {
-		c.checkAddress(nil)
+func (g *gossip) addressLoop() {
+	for g.choosesAddress() && g.sleep(addressInterval) {
+		g.checkAddress(nil)
 	}
 }
 
 // checkAddress switches to another address if the current one is gone or no longer routes to the seeds. fresh holds
 // seed addresses that were just resolved and are not recorded yet.
-func (c *Cluster) checkAddress(fresh []netip.AddrPort) {
-	c.addrMu.lock()
-	defer c.addrMu.unlock()
+func (g *gossip) checkAddress(fresh []netip.AddrPort) {
+	g.addrMu.lock()
+	defer g.addrMu.unlock()
 	all := slices.Clone(fresh)
-	c.mu.Lock()
-	for _, l := range c.lookups {
+	g.mu.Lock()
+	for _, l := range g.lookups {
 		all = append(all, l.addrs...)
 	}
-	c.mu.Unlock()
+	g.mu.Unlock()
 	var seeds []netip.Addr
 	for _, a := range all {
 		seeds = append(seeds, a.Addr())
 	}
-	old := c.Addr()
-	ip, err := chooseAddress(c.cfg.host, old.Addr(), seeds)
+	old := g.Addr()
+	ip, err := chooseAddress(g.cfg.host, old.Addr(), seeds)
 	if err != nil {
-		c.mu.Lock()
-		c.warn("address", "cluster: advertised address is gone and no replacement was found", "address", old, "error", err)
-		c.mu.Unlock()
+		g.mu.Lock()
+		g.warn("address", "cluster: advertised address is gone and no replacement was found", "address", old, "error", err)
+		g.mu.Unlock()
 	} else if ip != old.Addr() {
-		c.move(netip.AddrPortFrom(ip, old.Port()))
+		g.move(netip.AddrPortFrom(ip, old.Port()))
 	}
 }
 
 // move advertises a new address.
-func (c *Cluster) move(to netip.AddrPort) {
-	old := c.addr.Swap(&to)
-	c.setMeta(func(m *meta) {
+func (g *gossip) move(to netip.AddrPort) {
+	old := g.addr.Swap(&to)
+	g.setMeta(func(m *meta) {
 		m.Moves++
 		m.Addr = to.String()
-		c.speedUpSearch()
+		g.speedUpSearch()
 	})
-	if c.ready.Load() {
-		c.log.Warn("cluster: local address changed, advertising the new one", "was", *old, "address", to)
-		c.broadcastMeta()
+	if g.ready.Load() {
+		g.log.Warn("cluster: local address changed, advertising the new one", "was", *old, "address", to)
+		g.broadcastMeta()
 	}
 }
 
 // noteMove records a process's new address from its metadata, unless a later one is known. This invalidates a proof of
 // death obtained at the old address. Called with mu held.
-func (c *Cluster) noteMove(name string, t *processInfo, m *meta) {
+func (g *gossip) noteMove(name string, t *processInfo, m *meta) {
 	to, _ := netip.ParseAddrPort(m.Addr)
 	if m.Moves <= t.moves || !to.IsValid() {
 		return
 	}
 	wire := wireName(name, t.proc)
-	if p := c.peers[t.proc]; p != nil && p.meta.State == active {
-		c.log.Info("cluster: a member has a new address", "node", name, "was", t.addr(), "address", to)
+	if p := g.peers[t.proc]; p != nil && p.meta.State == active {
+		g.log.Info("cluster: a member has a new address", "node", name, "was", t.addr(), "address", to)
 	}
 	t.at.Store(&to)
 	t.moves = m.Moves
 	t.since = time.Now()
 	t.died = time.Time{}
-	c.transport.AddRedirect(wire, to)
-	c.refreshView()
+	g.transport.AddRedirect(wire, to)
+	g.refreshView()
 }

@@ -118,7 +118,7 @@ func TestAddressChangesUnderARunningNode(t *testing.T) {
 		r.moveTo(w, 3)
 		cfg, ev := w.config("n3"), echo()
 		cfg.Transport, cfg.host = r, r
-		ev.Joining = func(c *Cluster) { c.bind = netip.IPv4Unspecified() }
+		ev.Joining = func(c *Cluster) { c.gossip.bind = netip.IPv4Unspecified() }
 		proc := process(startReal(t, cfg, ev).inc)
 		check := func(n *node, addr string) {
 			t.Helper()

@@ -15,50 +15,50 @@ const antiEntropyInterval = 3 * time.Second
 var digestOverhead = len(wire.Marshal(&control{Op: opDigest, Data: make([]byte, 256)})) - 256
 
 // antiEntropyLoop repairs differences that gossip has missed, until the node leaves.
-func (c *Cluster) antiEntropyLoop() {
-	for c.sleep(antiEntropyInterval + rand.N(antiEntropyInterval/2)) {
-		c.mu.Lock()
-		gone := c.meta.State == leaving
-		c.mu.Unlock()
+func (g *gossip) antiEntropyLoop() {
+	for g.sleep(antiEntropyInterval + rand.N(antiEntropyInterval/2)) {
+		g.mu.Lock()
+		gone := g.meta.State == leaving
+		g.mu.Unlock()
 		if gone {
 			return
 		}
-		c.compareDigests()
-		c.refreshView() // expires members that left long ago
+		g.compareDigests()
+		g.refreshView() // expires members that left long ago
 	}
 }
 
 // compareDigests fetches a random peer's digest of live processes, and runs a push/pull if it differs from ours. Gossip
 // occasionally misses a node; this detects it within seconds at the cost of two packets. The request is padded, so
 // that it also detects a path MTU below the packet size.
-func (c *Cluster) compareDigests() {
-	all := c.livePeers()
+func (g *gossip) compareDigests() {
+	all := g.livePeers()
 	if len(all) == 0 {
 		return
 	}
 	p := all[rand.IntN(len(all))]
-	ctx, cancel := context.WithTimeout(c.ctx, controlTimeout)
+	ctx, cancel := context.WithTimeout(g.ctx, controlTimeout)
 	defer cancel()
-	resp, err := c.sendControl(ctx, p, control{Op: opDigest, Data: make([]byte, c.MaxMessage()-digestOverhead)})
+	resp, err := g.sendControl(ctx, p, control{Op: opDigest, Data: make([]byte, g.MaxMessage()-digestOverhead)})
 	var theirs digestResponse
 	if err == nil {
 		err = wire.Unmarshal(resp, &theirs)
 	}
 	switch {
-	case c.ctx.Err() != nil:
+	case g.ctx.Err() != nil:
 	case err != nil:
-		c.retryOverTCP(p)
-	case theirs.Digest != c.digest():
-		_ = c.pushPull(p.addr())
+		g.retryOverTCP(p)
+	case theirs.Digest != g.digest():
+		_ = g.pushPull(p.addr())
 	}
 }
 
 // digest returns an order-independent hash of the live processes and the metadata that affects views.
-func (c *Cluster) digest() uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	sum := digestOne(&c.meta)
-	for _, p := range c.peers {
+func (g *gossip) digest() uint64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	sum := digestOne(&g.meta)
+	for _, p := range g.peers {
 		if !p.left {
 			sum += digestOne(&p.meta)
 		}

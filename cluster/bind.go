@@ -174,13 +174,13 @@ func resolveAddress(ctx context.Context, r Resolver, setting, s string, preferIP
 }
 
 // openTransport wraps Config.Transport if it is set, and otherwise chooses the addresses and opens the sockets.
-func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*transport.Transport, error) {
-	countDrop := func() { c.counters.dropBusy.Add(1) }
-	if given := c.cfg.Transport; given != nil {
+func (g *gossip) openTransport(ctx context.Context, logger *log.Logger) (*transport.Transport, error) {
+	countDrop := func() { g.counters.dropBusy.Add(1) }
+	if given := g.cfg.Transport; given != nil {
 		var want netip.AddrPort
-		if c.cfg.Advertise != "" {
+		if g.cfg.Advertise != "" {
 			var err error
-			if want, err = parseAdvertise(ctx, c.cfg.Resolver, c.cfg.Advertise, false); err != nil {
+			if want, err = parseAdvertise(ctx, g.cfg.Resolver, g.cfg.Advertise, false); err != nil {
 				return nil, err
 			}
 		}
@@ -188,20 +188,20 @@ func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*trans
 		if err != nil {
 			return nil, err
 		}
-		return transport.Wrap(given, adv, c.receiveDatagram, countDrop), nil
+		return transport.Wrap(given, adv, g.receiveDatagram, countDrop), nil
 	}
-	a, err := findAddresses(ctx, c.cfg)
+	a, err := findAddresses(ctx, g.cfg)
 	if err != nil {
 		return nil, err
 	}
-	c.bind = a.bind.Addr()
-	if c.cfg.Profile == "" && a.loopback() {
-		c.cfg.Profile = profileLocal
+	g.bind = a.bind.Addr()
+	if g.cfg.Profile == "" && a.loopback() {
+		g.cfg.Profile = profileLocal
 	}
-	pool := connections.FromContext(ctx, c.log)
-	t, err := transport.Listen(a.bind, a.advertise, pool, logger, c.receiveDatagram, countDrop)
+	pool := connections.FromContext(ctx, g.log)
+	t, err := transport.Listen(a.bind, a.advertise, pool, logger, g.receiveDatagram, countDrop)
 	if err != nil {
-		return nil, fmt.Errorf("jatah: bind %s: %w", c.cfg.Bind, err)
+		return nil, fmt.Errorf("jatah: bind %s: %w", g.cfg.Bind, err)
 	}
 	return t, nil
 }

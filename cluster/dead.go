@@ -44,16 +44,20 @@ func (t *processInfo) dead() bool           { return !t.died.IsZero() }
 // Call it only for a process that is already unresponsive, because a firewall that refuses connections looks like a
 // crash. A dead member is lost in this node's next view. The proof holds until the process is seen again.
 func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
+	g := c.gossip
 	c.mu.Lock()
 	t := c.processes[wireName(name, process)]
-	forgottenProc, nameForgotten := c.forgotten[name]
-	forgotten := nameForgotten && forgottenProc == process
+	forgotten := false
+	if g != nil {
+		proc, ok := g.forgotten[name]
+		forgotten = ok && proc == process
+	}
 	left := t != nil && t.left
 	if forgotten || left {
 		c.mu.Unlock()
 		return true
 	}
-	if t == nil || c.cfg.stateless() {
+	if t == nil || g == nil {
 		c.mu.Unlock()
 		return false
 	}
@@ -62,14 +66,14 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 
 	dead := make(chan bool, 1)
 	started := c.spawn(func() {
-		res := c.probe(addr, deathProbeTimeout)
+		res := g.probe(addr, deathProbeTimeout)
 		c.mu.Lock()
 		if res.outcome == transport.Refused {
-			c.recordDeaths(res)
+			g.recordDeaths(res)
 		}
 		dead <- t.dead()
 		c.mu.Unlock()
-		c.handleProbe(res)
+		g.handleProbe(res)
 	})
 	if !started {
 		return false
@@ -83,12 +87,12 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 }
 
 // lastProcesses returns the last process that was known at each address, or nil. Called with mu held.
-func (c *Cluster) lastProcesses(addrs []netip.AddrPort) map[netip.AddrPort]*processInfo {
+func (g *gossip) lastProcesses(addrs []netip.AddrPort) map[netip.AddrPort]*processInfo {
 	all := make(map[netip.AddrPort]*processInfo, len(addrs))
 	for _, a := range addrs {
 		all[a] = nil
 	}
-	for _, t := range c.processes {
+	for _, t := range g.processes {
 		if last, ok := all[t.addr()]; ok && (last == nil || t.since.After(last.since)) {
 			all[t.addr()] = t
 		}
@@ -97,8 +101,8 @@ func (c *Cluster) lastProcesses(addrs []netip.AddrPort) map[netip.AddrPort]*proc
 }
 
 // isForgotten reports whether a process, which may be nil, was removed with Forget. Called with mu held.
-func (c *Cluster) isForgotten(t *processInfo) bool {
-	for _, proc := range c.forgotten {
+func (g *gossip) isForgotten(t *processInfo) bool {
+	for _, proc := range g.forgotten {
 		if t != nil && t.proc == proc {
 			return true
 		}
@@ -115,57 +119,57 @@ type probeResult struct {
 }
 
 // probe finds out which process listens at an address, and records any proof of death.
-func (c *Cluster) probe(a netip.AddrPort, timeout time.Duration) probeResult {
+func (g *gossip) probe(a netip.AddrPort, timeout time.Duration) probeResult {
 	res := probeResult{addr: a, began: time.Now()}
-	res.outcome, res.proc = c.transport.Probe(a, timeout)
+	res.outcome, res.proc = g.transport.Probe(a, timeout)
 	if res.outcome == transport.Responded {
-		c.mu.Lock()
-		c.recordDeaths(res)
-		c.mu.Unlock()
+		g.mu.Lock()
+		g.recordDeaths(res)
+		g.mu.Unlock()
 	}
 	return res
 }
 
 // probeSharedAddresses probes each address that several live peers have. All but one of them have crashed, and would
 // otherwise stay live until gossip gives up on them. Called with mu held.
-func (c *Cluster) probeSharedAddresses() {
-	peersAt := make(map[netip.AddrPort]int, len(c.peers))
-	for _, p := range c.peers {
+func (g *gossip) probeSharedAddresses() {
+	peersAt := make(map[netip.AddrPort]int, len(g.peers))
+	for _, p := range g.peers {
 		if p.live() {
 			peersAt[p.addr()]++
 		}
 	}
 	for addr, n := range peersAt {
 		if n > 1 {
-			c.spawn(func() { c.probe(addr, max(deathProbeTimeout, c.pingTimeout)) })
+			g.spawn(func() { g.probe(addr, max(deathProbeTimeout, g.pingTimeout)) })
 		}
 	}
 }
 
 // recordDeaths marks all processes at an address as dead, except the one that responded. Called with mu held.
-func (c *Cluster) recordDeaths(res probeResult) {
-	for _, t := range c.processes {
+func (g *gossip) recordDeaths(res probeResult) {
+	for _, t := range g.processes {
 		switch {
 		case t.addr() != res.addr:
 		case t.since.After(res.began): // The process may have started after the probe.
 		case t.proc != res.proc && !t.dead():
 			t.died = time.Now()
-			c.speedUpSearch()
-			c.refreshView()
+			g.speedUpSearch()
+			g.refreshView()
 		case t.proc == res.proc && t.dead() && !t.died.After(res.began): // It responded after its supposed death.
 			t.died = time.Time{}
-			c.refreshView()
+			g.refreshView()
 		}
 	}
 }
 
 // revokeDeath withdraws the proof of death of a process that still sends packets.
-func (c *Cluster) revokeDeath(p *peer) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (g *gossip) revokeDeath(p *peer) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	if p.dead() && time.Since(p.died) > maxPacketDelay {
 		p.died = time.Time{}
-		c.refreshView()
+		g.refreshView()
 	}
 }
 
@@ -174,20 +178,25 @@ func (c *Cluster) processInfoOf(wire string, proc uint64, addr netip.AddrPort) *
 	if t := c.processes[wire]; t != nil {
 		return t
 	}
-	if len(c.processes) >= len(c.peers)+maxProcessInfos {
-		c.evictProcessInfo()
-	}
+	c.evictProcessInfo()
 	t := &processInfo{proc: proc, since: time.Now()}
 	t.at.Store(&addr)
 	c.processes[wire] = t
 	return t
 }
 
-// evictProcessInfo drops a record that no peer uses. Called with mu held.
+// evictProcessInfo drops a record that no peer uses, if there is no room for another. Called with mu held.
 func (c *Cluster) evictProcessInfo() {
+	var peers map[uint64]*peer
+	if c.gossip != nil {
+		peers = c.gossip.peers
+	}
+	if len(c.processes) < len(peers)+maxProcessInfos {
+		return
+	}
 	var oldest string
 	for wire, t := range c.processes {
-		if c.peers[t.proc] != nil {
+		if peers[t.proc] != nil {
 			continue
 		}
 		if oldest == "" || t.since.Before(c.processes[oldest].since) {
@@ -195,15 +204,15 @@ func (c *Cluster) evictProcessInfo() {
 		}
 	}
 	delete(c.processes, oldest)
-	if !c.cfg.stateless() {
-		c.transport.RemoveRedirect(oldest)
+	if c.gossip != nil {
+		c.gossip.transport.RemoveRedirect(oldest)
 	}
 }
 
 // locate returns the record of a process named by gossip, after updating its address. Called with mu held.
-func (c *Cluster) locate(name string, n *memberlist.Node, m *meta) *processInfo {
+func (g *gossip) locate(name string, n *memberlist.Node, m *meta) *processInfo {
 	ip, _ := netip.AddrFromSlice(n.Addr)
-	t := c.processInfoOf(n.Name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port))
-	c.noteMove(name, t, m)
+	t := g.processInfoOf(n.Name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port))
+	g.noteMove(name, t, m)
 	return t
 }

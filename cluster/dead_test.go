@@ -72,7 +72,7 @@ func TestFalseProofOfDeathIsRevoked(t *testing.T) {
 		n1, _, n3 := w.three()
 		w.net.Isolate(at(3))
 		n1.Cluster.mu.Lock()
-		n1.recordDeaths(probeResult{addr: n3.Addr(), began: time.Now(), outcome: transport.Refused})
+		n1.gossip.recordDeaths(probeResult{addr: n3.Addr(), began: time.Now(), outcome: transport.Refused})
 		n1.Cluster.mu.Unlock()
 		w.within(50*time.Millisecond, "n3 is lost", func() bool { return lostNames(n1.View()) == "n3" })
 		w.net.Heal()

@@ -4,6 +4,9 @@
 // The package is part of Jatah's engine, and has no compatibility promise. Applications use package jatah, and their
 // tests may use cluster/simnet, which is as stable as that.
 //
+// [Cluster] has what both kinds of node share. A stateful node adds a gossip (gossip.go), and a stateless one a dialer
+// (dial.go). The other pointer is nil, so methods of Cluster check the kind of node, and those two types never do.
+//
 // # Terms
 //
 //   - process: one run of a node, identified by a random [Incarnation].

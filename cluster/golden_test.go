@@ -43,6 +43,6 @@ func TestGoldenOfDatagrams(t *testing.T) {
 }
 
 func TestAnUnknownOperationIsNotSupported(t *testing.T) {
-	_, err := new(Cluster).handleControl(new(peer), wire.Marshal(control{Op: 200}))
+	_, err := newCluster(Config{}, Events{}).handleControl(new(peer), wire.Marshal(control{Op: 200}))
 	expect.Equal(t, "error", err, wire.ErrNotSupported)
 }

@@ -30,17 +30,17 @@ func (m *meta) yields(o *meta) bool {
 }
 
 // decideSeed adopts the hash seed of the known peers, or derives a new one.
-func (c *Cluster) decideSeed() {
-	c.mu.Lock()
-	pending := c.meta.SeedPending
-	c.mu.Unlock()
+func (g *gossip) decideSeed() {
+	g.mu.Lock()
+	pending := g.meta.SeedPending
+	g.mu.Unlock()
 	if !pending {
 		return
 	}
-	derived := hashSeed(c.cfg.Secrets[0], c.cfg.ClusterName)
-	c.setMeta(func(m *meta) {
+	derived := hashSeed(g.cfg.Secrets[0], g.cfg.ClusterName)
+	g.setMeta(func(m *meta) {
 		m.SeedPending = false
-		if found := c.prevailingSeed(); found != nil {
+		if found := g.prevailingSeed(); found != nil {
 			m.Seed = found.Seed
 			m.SeedCreated = found.SeedCreated
 		} else {
@@ -48,13 +48,13 @@ func (c *Cluster) decideSeed() {
 			m.SeedCreated = uint64(max(1, time.Now().UnixMilli()))
 			m.AlwaysAlone = true
 		}
-		c.cfg.Ring.Seed = m.Seed
+		g.cfg.Ring.Seed = m.Seed
 	})
 }
 
 // prevailingSeed returns the metadata of the peer to whose seed all others yield, or nil. Called with mu held.
-func (c *Cluster) prevailingSeed() (found *meta) {
-	for _, p := range c.peers {
+func (g *gossip) prevailingSeed() (found *meta) {
+	for _, p := range g.peers {
 		if p.left || p.meta.SeedPending {
 			continue
 		}
@@ -84,26 +84,26 @@ func (e *HashSeedError) Unwrap() error { return errMismatch }
 // checkSeed returns an error if a process has a different seed. If this node must yield, it shuts down, but only after
 // the other process has responded to a ping, because the metadata may be stale or replayed. The error is logged, so it
 // omits the seeds. Called with mu held.
-func (c *Cluster) checkSeed(name, addr string, theirs *meta) error {
-	ours := &c.meta
+func (g *gossip) checkSeed(name, addr string, theirs *meta) error {
+	ours := &g.meta
 	theirsPending := theirs.SeedPending && theirs.State == joining
 	switch {
 	case ours.SeedPending, theirsPending, theirs.Seed == ours.Seed:
 		return nil
-	case !c.cfg.SecretSeed || !ours.yields(theirs):
+	case !g.cfg.SecretSeed || !ours.yields(theirs):
 		return fmt.Errorf("%w: hash seed differs, because the two clusters started separately",
 			errMismatch)
 	}
 	err := &HashSeedError{Node: name, Addr: addr}
 	// A process that is joining or leaving may be gone before this node could join it.
-	bothMembers := theirs.State == active && c.ready.Load()
-	if bothMembers && c.yielding.CompareAndSwap(false, true) {
+	bothMembers := theirs.State == active && g.ready.Load()
+	if bothMembers && g.yielding.CompareAndSwap(false, true) {
 		wire := wireName(name, process(theirs.Incarnation))
-		c.spawn(func() {
-			if c.ping(wire, addr) {
-				c.fail(err)
+		g.spawn(func() {
+			if g.ping(wire, addr) {
+				g.fail(err)
 			} else {
-				c.yielding.Store(false)
+				g.yielding.Store(false)
 			}
 		})
 	}
@@ -111,18 +111,18 @@ func (c *Cluster) checkSeed(name, addr string, theirs *meta) error {
 }
 
 // clearAlwaysAlone records that this process has seen another member. Called with mu held.
-func (c *Cluster) clearAlwaysAlone() {
-	if c.meta.AlwaysAlone {
-		c.spawn(func() { c.setMeta(func(m *meta) { m.AlwaysAlone = false }) })
+func (g *gossip) clearAlwaysAlone() {
+	if g.meta.AlwaysAlone {
+		g.spawn(func() { g.setMeta(func(m *meta) { m.AlwaysAlone = false }) })
 	}
 }
 
 // adoptSeedAge adopts another process's earlier creation time for the same seed. All holders of a seed thereby agree on
 // its age, and yield together or not at all. Called with mu held.
-func (c *Cluster) adoptSeedAge(theirs *meta) {
+func (g *gossip) adoptSeedAge(theirs *meta) {
 	created := theirs.SeedCreated
-	if !c.cfg.SecretSeed || theirs.seedDiffers(&c.meta) || created >= c.meta.SeedCreated {
+	if !g.cfg.SecretSeed || theirs.seedDiffers(&g.meta) || created >= g.meta.SeedCreated {
 		return
 	}
-	c.spawn(func() { c.setMeta(func(m *meta) { m.SeedCreated = min(m.SeedCreated, created) }) })
+	g.spawn(func() { g.setMeta(func(m *meta) { m.SeedCreated = min(m.SeedCreated, created) }) })
 }

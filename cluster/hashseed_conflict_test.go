@@ -41,7 +41,7 @@ func TestNoNodeYieldsToADeadProcess(t *testing.T) {
 		w.awaitMembers(time.Minute, "n2 n3", n2, n3)
 		for range 3 {
 			for _, n := range []*node{n2, n3} {
-				expect.Equal(t, "NotifyAlive", (&delegate{n.Cluster}).NotifyAlive(&kept), errMismatch)
+				expect.Equal(t, "NotifyAlive", (&delegate{n.gossip}).NotifyAlive(&kept), errMismatch)
 			}
 			time.Sleep(10 * time.Second)
 		}
@@ -51,7 +51,7 @@ func TestNoNodeYieldsToADeadProcess(t *testing.T) {
 		restartingNode.setMeta(func(m *meta) { m.SeedCreated = 1 })
 		other := w.start(4, w.standalone("n4", []string{at(1)}, a, b))
 		w.awaitMembers(time.Minute, "n1 n4", restartingNode, other)
-		_ = restartingNode.pushPull(n2.Addr())
+		_ = restartingNode.gossip.pushPull(n2.Addr())
 		w.within(10*time.Second, "n2 gives up", func() bool { return seedError(n2) != nil })
 	})
 }

@@ -292,7 +292,7 @@ func FuzzControl(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		inBubble(t, func(_ *testing.T, w *world) {
 			n := w.start(1, w.joining("n1"))
-			n.mergeState(b)
+			n.gossip.mergeState(b)
 			_, _ = n.handleControl(&peer{name: "other", wire: "other/0000000001", processInfo: &processInfo{}}, b)
 		})
 	})

@@ -25,35 +25,35 @@ const (
 )
 
 // stragglerTimeout returns stragglerWait, or longer on a WAN.
-func (c *Cluster) stragglerTimeout() time.Duration {
-	if c.cfg.Profile == WAN {
-		return c.pingTimeout
+func (g *gossip) stragglerTimeout() time.Duration {
+	if g.cfg.Profile == WAN {
+		return g.pingTimeout
 	}
 	return stragglerWait
 }
 
 // join contacts the seeds and then each member, and claims the name.
-func (c *Cluster) join(ctx context.Context) error {
-	for _, l := range c.lookups {
-		c.spawn(func() { c.lookupLoop(l) })
+func (g *gossip) join(ctx context.Context) error {
+	for _, l := range g.lookups {
+		g.spawn(func() { g.lookupLoop(l) })
 	}
-	c.spawn(c.searchLoop)
-	if err := c.awaitSeeds(ctx); err != nil {
+	g.spawn(g.searchLoop)
+	if err := g.awaitSeeds(ctx); err != nil {
 		return err
 	}
 	// contenders sees new peers immediately, but they must also be in the snapshot before they can serve indirect pings.
-	c.refreshView()
-	c.contactAll(ctx, c.stragglerTimeout())
-	c.decideSeed()
-	if err := c.reportSettings(); err != nil {
+	g.refreshView()
+	g.contactAll(ctx, g.stragglerTimeout())
+	g.decideSeed()
+	if err := g.reportSettings(); err != nil {
 		return err
 	}
 	// A member decides requests for other nodes, so it needs the register first.
-	c.refreshView()
-	c.catchUp(ctx)
-	return c.claim(ctx, sync.OnceFunc(func() {
-		if c.events.Joining != nil {
-			c.events.Joining(c)
+	g.refreshView()
+	g.catchUp(ctx)
+	return g.claim(ctx, sync.OnceFunc(func() {
+		if g.events.Joining != nil {
+			g.events.Joining(g.Cluster)
 		}
 	}))
 }
@@ -74,19 +74,19 @@ func (c *Cluster) reportSettings() error {
 //
 // The seeds are contacted again, so that two nodes that joined through one seed simultaneously find each other. The
 // call returns after wait at the latest, because a member may be dead.
-func (c *Cluster) contactAll(ctx context.Context, wait time.Duration) {
+func (g *gossip) contactAll(ctx context.Context, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	contacted := map[netip.AddrPort]bool{}
 	done := make(chan struct{}, maxPushPulls)
 	running := 0
 	for {
-		for _, p := range c.livePeers() {
+		for _, p := range g.livePeers() {
 			if contacted[p.addr()] || running >= maxPushPulls {
 				continue
 			}
-			started := c.spawn(func() {
-				_ = c.pushPull(p.addr()) // The process may be dead. Gossip repairs any other failure.
+			started := g.spawn(func() {
+				_ = g.pushPull(p.addr()) // The process may be dead. Gossip repairs any other failure.
 				done <- struct{}{}
 			})
 			if started {
@@ -108,12 +108,12 @@ func (c *Cluster) contactAll(ctx context.Context, wait time.Duration) {
 
 // awaitSeeds waits until the search has tried all seeds. It stops waiting for slow seeds once a member or a majority of
 // hosts has responded. An unresponsive seed is not an error, but one with incompatible settings is.
-func (c *Cluster) awaitSeeds(ctx context.Context) error {
-	stragglerTimer := time.After(c.stragglerTimeout())
+func (g *gossip) awaitSeeds(ctx context.Context) error {
+	stragglerTimer := time.After(g.stragglerTimeout())
 	joinTimer := time.After(joinTimeout)
 	var stragglersLate, timedOut bool
 	for {
-		s := c.seedResults()
+		s := g.seedResults()
 		if errors.Is(s.err, errMismatch) {
 			return s.err
 		}
@@ -122,12 +122,12 @@ func (c *Cluster) awaitSeeds(ctx context.Context) error {
 				return nil
 			}
 			if s.err == nil && s.missed > 0 {
-				c.log.Warn("cluster: no seed could be reached, retrying", "seeds", s.missed)
+				g.log.Warn("cluster: no seed could be reached, retrying", "seeds", s.missed)
 			}
 			return s.err
 		}
 		select {
-		case <-c.progress:
+		case <-g.progress:
 		case <-stragglerTimer:
 			stragglersLate = true
 		case <-joinTimer:
@@ -159,20 +159,20 @@ func (s seedResults) complete(stragglersLate bool) bool {
 	return true
 }
 
-func (c *Cluster) seedResults() seedResults {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	s := seedResults{met: len(c.peers) > 0, enough: c.seedQuorum()}
-	for _, p := range c.peers {
+func (g *gossip) seedResults() seedResults {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	s := seedResults{met: len(g.peers) > 0, enough: g.seedQuorum()}
+	for _, p := range g.peers {
 		if p.live() && p.meta.State == active {
 			s.enough = true
 		}
 	}
-	for _, l := range c.lookups {
+	for _, l := range g.lookups {
 		s.waiting = s.waiting || l.asOf.IsZero()
 	}
-	for _, a := range c.seedAddrs() {
-		ep := c.endpointAt(a)
+	for _, a := range g.seedAddrs() {
+		ep := g.endpointAt(a)
 		if ep.outcome == transport.Untried {
 			s.waiting = true
 			s.exchanging = s.exchanging || ep.exchanges > 0
@@ -191,8 +191,8 @@ func (c *Cluster) seedResults() seedResults {
 }
 
 // pushPull exchanges full membership state with the process at an address.
-func (c *Cluster) pushPull(a netip.AddrPort) error {
-	_, err := c.ml.Join([]string{a.String()})
+func (g *gossip) pushPull(a netip.AddrPort) error {
+	_, err := g.ml.Join([]string{a.String()})
 	switch {
 	case err == nil:
 		return nil
@@ -229,10 +229,10 @@ func (j *joinAttempt) isWith(n *memberlist.Node) bool {
 }
 
 // noteRejection records why a merge was rejected in each running attempt to join one of nodes.
-func (c *Cluster) noteRejection(nodes []*memberlist.Node, rejection error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for attempt := range c.attempts {
+func (g *gossip) noteRejection(nodes []*memberlist.Node, rejection error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for attempt := range g.attempts {
 		if slices.ContainsFunc(nodes, attempt.isWith) {
 			attempt.rejection = rejection
 		}

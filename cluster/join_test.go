@@ -65,7 +65,7 @@ func TestRequestIsAcceptedAfterLeave(t *testing.T) {
 		n1, _, _ := w.three()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		if err := n1.sendControlAll(ctx, n1.livePeers(), control{Op: opLeave}); err != nil {
+		if err := n1.sendControlAll(ctx, n1.gossip.livePeers(), control{Op: opLeave}); err != nil {
 			t.Fatal(err)
 		}
 		if r := <-n1.request("n2", "x"); r.reply != "x" || r.took > time.Millisecond {
@@ -92,7 +92,7 @@ func TestARestartAfterACrashIsSeenAtOnce(t *testing.T) {
 func TestANewcomerDoesNotCountAMemberThatHasJustLeft(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		_, _, n3 := w.three()
-		if err := n3.sendControlAll(t.Context(), n3.livePeers(), control{Op: opLeave}); err != nil {
+		if err := n3.sendControlAll(t.Context(), n3.gossip.livePeers(), control{Op: opLeave}); err != nil {
 			t.Fatal(err)
 		}
 		w.wantMembers("n1 n2 n4", w.start(4, w.config("n4")))

@@ -41,9 +41,9 @@ func (c *Cluster) checkLink(ctx context.Context, p *peer) (LinkStatus, error) {
 
 // retryOverTCP runs a push/pull with a peer that has not responded to packets. Usually that peer is dead or did not
 // know this process, but the network may also drop them.
-func (c *Cluster) retryOverTCP(p *peer) {
-	if c.pushPull(p.addr()) == nil && p.watched.CompareAndSwap(false, true) {
-		c.spawn(func() { c.watchLink(p) })
+func (g *gossip) retryOverTCP(p *peer) {
+	if g.pushPull(p.addr()) == nil && p.watched.CompareAndSwap(false, true) {
+		g.spawn(func() { g.watchLink(p) })
 	}
 }
 
@@ -52,39 +52,39 @@ const linkCheckInterval = 10 * time.Second
 
 // watchLink logs if a peer responds over TCP but not over UDP. The failure detector falls back to TCP, so it hides this
 // fault. It remains in View.LinkErr until packets pass or the peer is gone.
-func (c *Cluster) watchLink(p *peer) {
+func (g *gossip) watchLink(p *peer) {
 	defer p.watched.Store(false)
 	for {
-		link, _ := c.checkLink(c.ctx, p)
+		link, _ := g.checkLink(g.ctx, p)
 		if link.RoundTrip == 0 || !link.Full { // a peer that was stalled may have resumed just in time for the stream
-			link, _ = c.checkLink(c.ctx, p)
+			link, _ = g.checkLink(g.ctx, p)
 		}
-		c.mu.Lock()
+		g.mu.Lock()
 		direct := link.RoundTrip > 0 && link.Full
 		passes := direct || p.rpc.Relay() != nil
 		switch {
-		case passes, c.peers[p.proc] != p, !p.live():
+		case passes, g.peers[p.proc] != p, !p.live():
 			p.linkErr = nil
 		case link.Stream:
-			p.linkErr = c.linkError(p, link)
-			c.warn("link", "cluster: the network drops packets between nodes", "error", p.linkErr)
+			p.linkErr = g.linkError(p, link)
+			g.warn("link", "cluster: the network drops packets between nodes", "error", p.linkErr)
 		}
 		done := p.linkErr == nil
-		c.mu.Unlock()
-		c.refreshView()
-		if done || !c.sleep(linkCheckInterval) {
+		g.mu.Unlock()
+		g.refreshView()
+		if done || !g.sleep(linkCheckInterval) {
 			return
 		}
 	}
 }
 
-func (c *Cluster) linkError(p *peer, link LinkStatus) error {
+func (g *gossip) linkError(p *peer, link LinkStatus) error {
 	if link.RoundTrip == 0 {
 		return fmt.Errorf("%s at %s responds over TCP but not over UDP; "+
 			"unless a node is overloaded, open the port for UDP in both directions", p.name, p.addr())
 	}
 	return fmt.Errorf("%s at %s receives small UDP packets but not those of %d bytes; "+
-		"lower Config.PacketSize (cluster.packet_size) on all nodes to fit the MTU", p.name, p.addr(), c.cfg.PacketSize)
+		"lower Config.PacketSize (cluster.packet_size) on all nodes to fit the MTU", p.name, p.addr(), g.cfg.PacketSize)
 }
 
 // PacketsFrom returns how many packets have arrived from a member's process, excluding streams and relayed packets. It
@@ -97,9 +97,9 @@ func (c *Cluster) PacketsFrom(name string) uint64 {
 }
 
 // logSmallBuffer logs once if the receive buffer is smaller than requested.
-func (c *Cluster) logSmallBuffer() {
-	if wanted, given := c.transport.ReceiveBuffer(); given < wanted && !c.Addr().Addr().IsLoopback() {
-		c.log.Info("cluster: the UDP receive buffer is smaller than requested, "+
+func (g *gossip) logSmallBuffer() {
+	if wanted, given := g.transport.ReceiveBuffer(); given < wanted && !g.Addr().Addr().IsLoopback() {
+		g.log.Info("cluster: the UDP receive buffer is smaller than requested, "+
 			"so packets may be dropped; raise the sysctl net.core.rmem_max",
 			"wanted", wanted, "given", given)
 	}

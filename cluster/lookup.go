@@ -40,27 +40,31 @@ func (l *lookup) longAbsent() bool {
 }
 
 // seedAddrs returns the distinct addresses of Join, except this node's own. Called with mu held.
-func (c *Cluster) seedAddrs() []netip.AddrPort {
+func (g *gossip) seedAddrs() []netip.AddrPort {
 	var all []netip.AddrPort
-	for _, l := range c.lookups {
+	for _, l := range g.lookups {
 		all = append(all, l.usable...)
 	}
 	slices.SortFunc(all, netip.AddrPort.Compare)
-	return slices.DeleteFunc(slices.Compact(all), func(a netip.AddrPort) bool { return a == c.Addr() })
+	return slices.DeleteFunc(slices.Compact(all), func(a netip.AddrPort) bool { return a == g.Addr() })
 }
 
 // MissingSeeds returns the entries of Config.Join that have no usable address, or one at which this node has found
 // neither itself nor a peer.
 func (c *Cluster) MissingSeeds() (entries []string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	g := c.gossip
+	if g == nil {
+		return nil
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	missing := map[netip.AddrPort]bool{}
-	for _, a := range c.seedAddrs() {
-		proc := c.endpointAt(a).proc
-		found := proc == process(c.inc) || c.aliveLocked(proc)
+	for _, a := range g.seedAddrs() {
+		proc := g.endpointAt(a).proc
+		found := proc == process(g.inc) || g.aliveLocked(proc)
 		missing[a] = !found
 	}
-	for _, l := range c.lookups {
+	for _, l := range g.lookups {
 		if len(l.usable) == 0 || slices.ContainsFunc(l.usable, func(a netip.AddrPort) bool { return missing[a] }) {
 			entries = append(entries, l.text)
 		}
@@ -69,36 +73,36 @@ func (c *Cluster) MissingSeeds() (entries []string) {
 }
 
 // lookupLoop keeps one entry of Join resolved.
-func (c *Cluster) lookupLoop(l *lookup) {
+func (g *gossip) lookupLoop(l *lookup) {
 	var last time.Time
 	for {
-		c.mu.Lock()
+		g.mu.Lock()
 		pause := searchInterval
 		if len(l.addrs) == 0 && !l.longAbsent() {
 			pause = lookupRetryInterval
 		}
 		// A member that was just lost may come back under this name at another address.
-		recentLoss := time.Since(c.fastSearchAt) < lookupInterval
+		recentLoss := time.Since(g.fastSearchAt) < lookupInterval
 		unresolved := len(l.addrs) == 0 || l.failed
 		due := unresolved || recentLoss || time.Since(last) >= lookupInterval
-		c.mu.Unlock()
+		g.mu.Unlock()
 		if due {
 			last = time.Now()
-			c.spawn(func() { c.runLookup(l) })
+			g.spawn(func() { g.runLookup(l) })
 		}
 		if l.addr.IsValid() {
 			pause = lookupInterval // the entry is an address, so only the host's IP families can change
 		}
-		if !c.sleep(pause) {
+		if !g.sleep(pause) {
 			return
 		}
 	}
 }
 
 // runLookup resolves one entry of Join once, and records the result.
-func (c *Cluster) runLookup(l *lookup) {
+func (g *gossip) runLookup(l *lookup) {
 	began := time.Now()
-	ctx := c.ctx
+	ctx := g.ctx
 	if l.running.CompareAndSwap(false, true) {
 		defer l.running.Store(false)
 	} else {
@@ -106,22 +110,22 @@ func (c *Cluster) runLookup(l *lookup) {
 		ctx, cancel = context.WithTimeout(ctx, extraLookupTimeout)
 		defer cancel()
 	}
-	addrs, err := l.resolve(ctx, c.cfg.Resolver)
+	addrs, err := l.resolve(ctx, g.cfg.Resolver)
 	// A socket's deadline can pass just before the context ends, so ctx.Err would not tell.
 	if end, bounded := ctx.Deadline(); bounded && !time.Now().Before(end) {
 		return // the first lookup may still succeed
 	}
 	isName := !l.addr.IsValid()
-	if len(addrs) > 0 && isName && c.choosesAddress() {
-		c.checkAddress(addrs)
+	if len(addrs) > 0 && isName && g.choosesAddress() {
+		g.checkAddress(addrs)
 	}
-	usable := c.usable(addrs)
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	usable := g.usable(addrs)
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	// Lookups overlap. An older result is used only if it succeeded and the newer one failed.
 	repairsFailure := err == nil && l.failed
 	outdated := began.Before(l.asOf) && !repairsFailure
-	if c.ctx.Err() != nil || outdated {
+	if g.ctx.Err() != nil || outdated {
 		return
 	}
 	l.asOf = began
@@ -133,22 +137,22 @@ func (c *Cluster) runLookup(l *lookup) {
 		l.absent = began
 	}
 	if err != nil {
-		c.counters.lookupErrors.Add(1)
-		c.warn("lookup "+l.text, "cluster: seed lookup failed", "join", l.text, "error", err)
+		g.counters.lookupErrors.Add(1)
+		g.warn("lookup "+l.text, "cluster: seed lookup failed", "join", l.text, "error", err)
 	} else {
-		c.setAddrs(l, addrs, usable)
+		g.setAddrs(l, addrs, usable)
 	}
-	c.refreshView()
-	wake(c.progress)
+	g.refreshView()
+	wake(g.progress)
 }
 
 // setAddrs records the addresses of a successful lookup. Called with mu held.
-func (c *Cluster) setAddrs(l *lookup, addrs, usable []netip.AddrPort) {
+func (g *gossip) setAddrs(l *lookup, addrs, usable []netip.AddrPort) {
 	appeared := len(l.addrs) == 0 && len(addrs) > 0
 	if appeared {
-		c.speedUpSearch()
+		g.speedUpSearch()
 		if len(usable) == 0 {
-			c.log.Warn("cluster: skipping a seed: this node does not use its IP version", "join", l.text)
+			g.log.Warn("cluster: skipping a seed: this node does not use its IP version", "join", l.text)
 		}
 	}
 	l.addrs = addrs
@@ -158,14 +162,14 @@ func (c *Cluster) setAddrs(l *lookup, addrs, usable []netip.AddrPort) {
 // usable picks one IP family from the addresses of a name, so that a dual-stack host counts once. It prefers the family
 // that this node advertises, which every member must support. The other family requires a dual-stack socket and a local
 // address.
-func (c *Cluster) usable(addrs []netip.AddrPort) []netip.AddrPort {
-	ipv4 := c.Addr().Addr().Is4()
+func (g *gossip) usable(addrs []netip.AddrPort) []netip.AddrPort {
+	ipv4 := g.Addr().Addr().Is4()
 	own := slices.DeleteFunc(slices.Clone(addrs), func(a netip.AddrPort) bool { return a.Addr().Is4() != ipv4 })
-	dualStack := c.bind.IsUnspecified()
+	dualStack := g.bind.IsUnspecified()
 	if len(own) > 0 || len(addrs) == 0 || !dualStack {
 		return own
 	}
-	if addrs[0].Addr().IsLoopback() || hasFamily(c.cfg.host, !ipv4) {
+	if addrs[0].Addr().IsLoopback() || hasFamily(g.cfg.host, !ipv4) {
 		return addrs
 	}
 	return nil

@@ -39,42 +39,42 @@ func (l lostMember) evictsBefore(other lostMember) bool {
 }
 
 // noteLost records stateful members that are gone, and removes those that have returned. Called with mu held.
-func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
+func (g *gossip) noteLost(old, s *snapshot, now time.Time) {
 	for name, p := range old.byName {
-		if s.byName[name] == nil && !p.stateless && c.forgotten[name] != p.proc {
-			c.lost[name] = lostMember{addr: p.addr(), inc: p.inc, claim: p.meta.Claim, since: now, left: p.left}
-			c.speedUpSearch()
+		if s.byName[name] == nil && !p.stateless && g.forgotten[name] != p.proc {
+			g.lost[name] = lostMember{addr: p.addr(), inc: p.inc, claim: p.meta.Claim, since: now, left: p.left}
+			g.speedUpSearch()
 		}
 	}
 	for name := range s.byName {
-		delete(c.lost, name)
+		delete(g.lost, name)
 	}
-	if c.meta.State == active {
-		delete(c.lost, c.cfg.Name) // it was kept for its claim
+	if g.meta.State == active {
+		delete(g.lost, g.cfg.Name) // it was kept for its claim
 	}
-	c.trimLost(now)
+	g.trimLost(now)
 }
 
 // trimLost drops members that left long ago, and evicts entries beyond maxLost and maxForgotten. Called with mu held.
-func (c *Cluster) trimLost(now time.Time) {
-	maps.DeleteFunc(c.lost, func(_ string, l lostMember) bool {
+func (g *gossip) trimLost(now time.Time) {
+	maps.DeleteFunc(g.lost, func(_ string, l lostMember) bool {
 		return l.left && now.Sub(l.since) > leftRetention
 	})
-	for len(c.lost) > maxLost {
+	for len(g.lost) > maxLost {
 		var oldest string
-		for name, l := range c.lost {
-			if oldest == "" || l.evictsBefore(c.lost[oldest]) {
+		for name, l := range g.lost {
+			if oldest == "" || l.evictsBefore(g.lost[oldest]) {
 				oldest = name
 			}
 		}
-		c.log.Warn("cluster: too many lost members, forgetting the oldest", "node", oldest)
-		delete(c.lost, oldest)
+		g.log.Warn("cluster: too many lost members, forgetting the oldest", "node", oldest)
+		delete(g.lost, oldest)
 	}
-	for name := range c.forgotten {
-		if len(c.forgotten) <= maxForgotten {
+	for name := range g.forgotten {
+		if len(g.forgotten) <= maxForgotten {
 			break
 		}
-		delete(c.forgotten, name)
+		delete(g.forgotten, name)
 	}
 }
 
@@ -84,37 +84,44 @@ const forgetTimeout = 5 * time.Second
 // Forget removes a lost member, immediately on this node and asynchronously on the others. This counts as proof of its
 // death: see Dead. It fails unless the member is lost.
 func (c *Cluster) Forget(name string) error {
-	c.mu.Lock()
-	l, ok := c.lost[name]
-	if !ok || name == c.cfg.Name {
-		c.mu.Unlock()
-		if _, ok := c.View().Member(name); ok {
-			return fmt.Errorf("%w: %q", errAlive, name)
-		}
-		return fmt.Errorf("%w: %q is not lost", rpc.ErrUnknownMember, name)
+	if c.gossip != nil && c.gossip.forgetEverywhere(name) {
+		return nil
 	}
-	c.forget(name, process(l.inc))
-	c.mu.Unlock()
-	c.refreshView()
-	c.spawn(func() {
-		ctx, cancel := context.WithTimeout(c.ctx, forgetTimeout)
+	if _, ok := c.View().Member(name); ok {
+		return fmt.Errorf("%w: %q", errAlive, name)
+	}
+	return fmt.Errorf("%w: %q is not lost", rpc.ErrUnknownMember, name)
+}
+
+func (g *gossip) forgetEverywhere(name string) (wasLost bool) {
+	g.mu.Lock()
+	l, ok := g.lost[name]
+	if !ok || name == g.cfg.Name {
+		g.mu.Unlock()
+		return false
+	}
+	g.forget(name, process(l.inc))
+	g.mu.Unlock()
+	g.refreshView()
+	g.spawn(func() {
+		ctx, cancel := context.WithTimeout(g.ctx, forgetTimeout)
 		defer cancel()
 		// A member that misses this message catches up in its next push/pull.
-		_ = c.sendControlAll(ctx, c.livePeers(), control{Op: opForget, Name: name, Proc: process(l.inc)})
+		_ = g.sendControlAll(ctx, g.livePeers(), control{Op: opForget, Name: name, Proc: process(l.inc)})
 	})
-	return nil
+	return true
 }
 
 // forget removes a lost process and keeps other nodes' reports from restoring it. If this node detects the failure only
 // later, the process is not recorded as lost. Called with mu held.
-func (c *Cluster) forget(name string, proc uint64) {
+func (g *gossip) forget(name string, proc uint64) {
 	if checkName(name) != nil {
 		return
 	}
-	if l, ok := c.lost[name]; ok && process(l.inc) == proc {
-		delete(c.lost, name)
+	if l, ok := g.lost[name]; ok && process(l.inc) == proc {
+		delete(g.lost, name)
 	}
-	c.forgotten[name] = proc
+	g.forgotten[name] = proc
 }
 
 // sharedState is sent with each push/pull. It tells a joining node about lost and forgotten members.
@@ -137,77 +144,77 @@ type sharedName struct {
 	Proc uint64
 }
 
-func (c *Cluster) localState() []byte {
+func (g *gossip) localState() []byte {
 	now := time.Now()
 	var s sharedState
-	c.mu.Lock()
-	for name, l := range c.lost {
+	g.mu.Lock()
+	for name, l := range g.lost {
 		s.Lost = append(s.Lost, sharedLost{
 			Name: name, Addr: l.addr.String(), Incarnation: l.inc, Claim: l.claim, Age: now.Sub(l.since), Left: l.left,
 		})
 	}
-	for name, proc := range c.forgotten {
+	for name, proc := range g.forgotten {
 		s.Forgotten = append(s.Forgotten, sharedName{Name: name, Proc: proc})
 	}
-	c.mu.Unlock()
+	g.mu.Unlock()
 	return wire.Marshal(&s)
 }
 
 // mergeState merges another node's sharedState. memberlist calls it without its lock.
-func (c *Cluster) mergeState(b []byte) {
+func (g *gossip) mergeState(b []byte) {
 	var s sharedState
 	if err := wire.Unmarshal(b, &s); err != nil {
-		c.counters.dropMalformed.Add(1)
+		g.counters.dropMalformed.Add(1)
 		return
 	}
 	now := time.Now()
-	c.mu.Lock()
+	g.mu.Lock()
 	for _, f := range s.Forgotten {
-		if !c.aliveLocked(f.Proc) {
-			c.forget(f.Name, f.Proc)
+		if !g.aliveLocked(f.Proc) {
+			g.forget(f.Name, f.Proc)
 		}
 	}
 	for _, l := range s.Lost {
-		c.mergeLost(l, now)
+		g.mergeLost(l, now)
 	}
-	c.trimLost(now)
-	c.mu.Unlock()
-	c.refreshView()
+	g.trimLost(now)
+	g.mu.Unlock()
+	g.refreshView()
 }
 
 // mergeLost merges another node's report of a lost member. A known entry keeps its timestamp, or repeated reports would
 // keep it from ever aging. Called with mu held.
-func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
+func (g *gossip) mergeLost(l sharedLost, now time.Time) {
 	proc := process(l.Incarnation)
-	if p := c.peers[proc]; p != nil && l.Left {
+	if p := g.peers[proc]; p != nil && l.Left {
 		p.left = true // memberlist lists it as alive until gossip delivers its leave
 	}
 	addr, err := netip.ParseAddrPort(l.Addr)
 	malformed := err != nil || checkName(l.Name) != nil || l.Age < 0
-	forgotten := c.forgotten[l.Name] == proc
-	self := l.Name == c.cfg.Name && proc == process(c.meta.Incarnation)
-	alive := self || c.aliveLocked(proc)
+	forgotten := g.forgotten[l.Name] == proc
+	self := l.Name == g.cfg.Name && proc == process(g.meta.Incarnation)
+	alive := self || g.aliveLocked(proc)
 	if malformed || forgotten || alive {
 		return
 	}
-	t := c.processInfoOf(wireName(l.Name, proc), proc, addr)
+	t := g.processInfoOf(wireName(l.Name, proc), proc, addr)
 	if l.Left {
 		t.left = true
 	}
 	got := lostMember{addr: addr, inc: l.Incarnation, claim: l.Claim, since: now.Add(-l.Age), left: l.Left}
-	known, ok := c.lost[l.Name]
+	known, ok := g.lost[l.Name]
 	switch {
 	case !ok, known.claim < got.claim:
-		c.lost[l.Name] = got
+		g.lost[l.Name] = got
 	case process(known.inc) == proc && got.left && !known.left:
 		known.left = true // other nodes received its leave, but this one did not
-		c.lost[l.Name] = known
+		g.lost[l.Name] = known
 	}
 }
 
 // aliveLocked reports whether a process is alive. If a later process holds its name, the next rebuild drops the name
 // from the lost members.
-func (c *Cluster) aliveLocked(proc uint64) bool {
-	p := c.peers[proc]
+func (g *gossip) aliveLocked(proc uint64) bool {
+	p := g.peers[proc]
 	return p != nil && p.live()
 }

@@ -86,10 +86,10 @@ func TestRequestRunsOnce(t *testing.T) {
 		time.Sleep(time.Second)
 
 		sender := n2.snap.Load().byName["n1"].node
-		sender.Meta = (&delegate{n1.Cluster}).NodeMeta(512)
-		(&delegate{n2.Cluster}).NotifyLeave(&sender)
+		sender.Meta = (&delegate{n1.gossip}).NodeMeta(512)
+		(&delegate{n2.gossip}).NotifyLeave(&sender)
 		time.Sleep(time.Millisecond)
-		(&delegate{n2.Cluster}).NotifyJoin(&sender)
+		(&delegate{n2.gossip}).NotifyJoin(&sender)
 		w.net.Heal()
 		expect.Equal(t, "reply", (<-done).reply, "slow")
 		n2.ranOnce(t, 1)

@@ -18,11 +18,11 @@ const (
 
 // claim makes this process the holder of its name, or fails with errNameTaken if another process of that name responds.
 // A joining process is in no view yet, so a failure disturbs no member. claim calls free before each attempt.
-func (c *Cluster) claim(ctx context.Context, free func()) error {
+func (g *gossip) claim(ctx context.Context, free func()) error {
 	for {
-		contenders, highest := c.contenders()
+		contenders, highest := g.contenders()
 		for _, r := range contenders {
-			if c.respondsToPing(ctx, r) {
+			if g.respondsToPing(ctx, r) {
 				return fmt.Errorf("%w: %q is held by the process at %s, give this node another name",
 					errNameTaken, r.name, r.addr())
 			}
@@ -32,9 +32,9 @@ func (c *Cluster) claim(ctx context.Context, free func()) error {
 		}
 		free()
 		done := false
-		c.setMeta(func(m *meta) {
+		g.setMeta(func(m *meta) {
 			// A contender that appeared during the pings must be pinged too.
-			contendersNow, highestNow := c.contendersLocked()
+			contendersNow, highestNow := g.contendersLocked()
 			if !subset(contendersNow, contenders) {
 				return
 			}
@@ -51,20 +51,20 @@ func (c *Cluster) claim(ctx context.Context, free func()) error {
 }
 
 // contenders returns the live processes of this name that outrank this one, and the highest known claim on the name.
-func (c *Cluster) contenders() ([]*peer, uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.contendersLocked()
+func (g *gossip) contenders() ([]*peer, uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.contendersLocked()
 }
 
-func (c *Cluster) contendersLocked() (contenders []*peer, highest uint64) {
-	highest = c.lost[c.cfg.Name].claim
-	for _, p := range c.peers {
-		if p.name != c.cfg.Name {
+func (g *gossip) contendersLocked() (contenders []*peer, highest uint64) {
+	highest = g.lost[g.cfg.Name].claim
+	for _, p := range g.peers {
+		if p.name != g.cfg.Name {
 			continue
 		}
 		highest = max(highest, p.meta.Claim)
-		if !p.left && p.meta.outranks(&c.meta) {
+		if !p.left && p.meta.outranks(&g.meta) {
 			contenders = append(contenders, p)
 		}
 	}
@@ -77,26 +77,26 @@ func subset(a, b []*peer) bool {
 
 // respondsToPing reports whether a process is alive. Only that process responds to a ping for its wire name. Other
 // members ping it too, in case only this node's link to it is broken.
-func (c *Cluster) respondsToPing(ctx context.Context, r *peer) bool {
-	if r.addr() == c.Addr() {
+func (g *gossip) respondsToPing(ctx context.Context, r *peer) bool {
+	if r.addr() == g.Addr() {
 		return false // its port is ours now
 	}
 	// A firewall may refuse connections to a live contender, so give it a moment to respond to a ping anyway.
 	dead := make(chan struct{})
-	c.spawn(func() {
-		if c.Dead(ctx, r.name, r.proc) && c.sleep(c.stragglerTimeout()/2) {
+	g.spawn(func() {
+		if g.Dead(ctx, r.name, r.proc) && g.sleep(g.stragglerTimeout()/2) {
 			close(dead)
 		}
 	})
-	helpers := c.indirectPingers(r)
+	helpers := g.indirectPingers(r)
 	results := make(chan bool, 1+len(helpers))
-	c.spawn(func() { results <- c.ping(r.wire, r.addr().String()) })
+	g.spawn(func() { results <- g.ping(r.wire, r.addr().String()) })
 	req := control{Op: opPing, Name: r.wire, Addr: r.addr().String()}
-	wait, cancel := context.WithTimeout(ctx, (pings+2)*pingInterval+c.pingTimeout)
+	wait, cancel := context.WithTimeout(ctx, (pings+2)*pingInterval+g.pingTimeout)
 	defer cancel()
 	for _, h := range helpers {
-		ok := c.spawn(func() {
-			resp, err := c.sendControl(wait, h, req)
+		ok := g.spawn(func() {
+			resp, err := g.sendControl(wait, h, req)
 			var got pingResponse
 			if err == nil {
 				err = wire.Unmarshal(resp, &got)
@@ -115,7 +115,7 @@ func (c *Cluster) respondsToPing(ctx context.Context, r *peer) bool {
 			}
 		case <-dead:
 			return false
-		case <-c.ctx.Done():
+		case <-g.ctx.Done():
 			return false
 		}
 	}
@@ -123,11 +123,11 @@ func (c *Cluster) respondsToPing(ctx context.Context, r *peer) bool {
 }
 
 // indirectPingers picks a few other processes to ping r. They need not be members.
-func (c *Cluster) indirectPingers(r *peer) []*peer {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (g *gossip) indirectPingers(r *peer) []*peer {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	var hs []*peer
-	for _, p := range c.peers { // The order of a map is random enough.
+	for _, p := range g.peers { // The order of a map is random enough.
 		independent := p.name != r.name && p.addr() != r.addr()
 		if independent && p.live() && len(hs) < indirectPings {
 			hs = append(hs, p)
@@ -143,15 +143,15 @@ func (a pingAddr) Network() string { return "udp" }
 func (a pingAddr) String() string  { return string(a) }
 
 // ping pings a process several times, and reports whether it responded.
-func (c *Cluster) ping(wire, addr string) bool {
+func (g *gossip) ping(wire, addr string) bool {
 	results := make(chan bool, pings)
 	tries := 0
 	tick := time.NewTicker(pingInterval)
 	defer tick.Stop()
 	try := func() {
 		tries++
-		started := c.spawn(func() {
-			_, err := c.ml.Ping(wire, pingAddr(addr))
+		started := g.spawn(func() {
+			_, err := g.ml.Ping(wire, pingAddr(addr))
 			results <- err == nil
 		})
 		if !started {
@@ -170,7 +170,7 @@ func (c *Cluster) ping(wire, addr string) bool {
 			if tries < pings {
 				try()
 			}
-		case <-c.ctx.Done():
+		case <-g.ctx.Done():
 			return false
 		}
 	}
@@ -179,25 +179,25 @@ func (c *Cluster) ping(wire, addr string) bool {
 
 // resolveNameConflict checks in the background whether a process that outranks this one is alive. If so, this node
 // shuts down. If it has died undetected, this node publishes a higher claim. Only one check runs at a time.
-func (c *Cluster) resolveNameConflict() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.resolvingName || c.meta.State != active {
+func (g *gossip) resolveNameConflict() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.resolvingName || g.meta.State != active {
 		return
 	}
-	c.resolvingName = true
-	c.spawn(func() {
-		err := c.claim(c.ctx, func() {})
+	g.resolvingName = true
+	g.spawn(func() {
+		err := g.claim(g.ctx, func() {})
 		if err == nil {
-			c.broadcastMeta()
+			g.broadcastMeta()
 		}
-		c.mu.Lock()
-		c.resolvingName = false
-		c.mu.Unlock()
-		if err != nil && c.ctx.Err() == nil {
-			c.fail(err)
+		g.mu.Lock()
+		g.resolvingName = false
+		g.mu.Unlock()
+		if err != nil && g.ctx.Err() == nil {
+			g.fail(err)
 			return
 		}
-		c.refreshView() // Another contender may have appeared meanwhile.
+		g.refreshView() // Another contender may have appeared meanwhile.
 	})
 }

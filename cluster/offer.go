@@ -79,12 +79,12 @@ func (c *Cluster) Answers() (all [][]byte) {
 func (c *Cluster) Updates() <-chan struct{} { return c.updates }
 
 // noteOffer stores the offer of a stateless node, unless a newer stream has replaced the one that carried it.
-func (c *Cluster) noteOffer(p *peer, conn *connection, b []byte) {
+func (g *gossip) noteOffer(p *peer, conn *connection, b []byte) {
 	offer := unique.Make(string(b))
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	if p.conn == conn {
 		p.offer = offer
-		wake(c.updates)
+		wake(g.updates)
 	}
 }

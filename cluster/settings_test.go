@@ -59,7 +59,7 @@ func TestMetadataSentDirectlyMustAgree(t *testing.T) {
 		changed := n2.meta
 		n2.Cluster.mu.Unlock()
 		changed.Partitions++
-		expect.Equal(t, "applyMeta", n1.applyMeta(n1.snap.Load().byName["n2"], changed.encode()), errMismatch)
+		expect.Equal(t, "applyMeta", n1.gossip.applyMeta(n1.snap.Load().byName["n2"], changed.encode()), errMismatch)
 	})
 }
 
@@ -101,11 +101,11 @@ func TestRejectionReachesOnlyMatchingJoinAttempts(t *testing.T) {
 			{addr: n2.Addr(), proc: process(n1.inc)}: false,
 			{addr: elsewhere}:                        false,
 		}
-		c := &Cluster{attempts: map[*joinAttempt]struct{}{}}
+		g := newGossip(new(Cluster))
 		for attempt := range concerned {
-			c.attempts[attempt] = struct{}{}
+			g.attempts[attempt] = struct{}{}
 		}
-		c.noteRejection([]*memberlist.Node{n2.ml.(*memberlist.Memberlist).LocalNode()}, errMismatch)
+		g.noteRejection([]*memberlist.Node{n2.gossip.ml.(*memberlist.Memberlist).LocalNode()}, errMismatch)
 		for attempt, want := range concerned {
 			if got := attempt.rejection != nil; got != want {
 				t.Errorf("%v, process %x: rejected %v, want %v", attempt.addr, attempt.proc, got, want)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -99,10 +100,8 @@ func TestAStatelessNodeReachesAllServersThroughOne(t *testing.T) {
 		s4.mustEcho(t, "n3")
 		n2.mustEcho(t, "s4")
 		expect.Equal(t, "message to another stateless node", s4.Send("s5", nil), rpc.ErrUnknownMember)
-		_, err := n1.dialMember(process(s5.inc))
+		_, err := n1.gossip.dialMember(process(s5.inc))
 		expect.Equal(t, "splice to a stateless node", err, rpc.ErrUnknownMember)
-		_, err = n1.sendControl(t.Context(), n1.snap.Load().byName["s4"], control{Op: opPing, Addr: at(2)})
-		expect.Equal(t, "gossip on a stream", err, ErrRemote)
 
 		s4.balancer().route(1, 2, 3)
 		w.within(time.Minute, "all streams are direct", func() bool { return s4.splicedStreams() == 0 })
@@ -115,6 +114,46 @@ func TestAStatelessNodeReachesAllServersThroughOne(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 		expect.Equal(t, "dials for a new server", s4.Stats().Rejoins-dials, 1)
 		s4.mustEcho(t, "n6")
+	})
+}
+
+// A stateless node has no gossip, so any path that reached for it would panic.
+func TestAStatelessNodeNeedsNoGossip(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, s2 := w.start(1, w.joining("n1")), w.start(2, w.dialing(2, 1))
+		w.wantMembers("n1 s2", n1, s2)
+		for _, o := range []op{opForget, opMeta, opDigest, opPing, 200} {
+			for from, to := range map[*node]string{n1: "s2", s2: "n1"} {
+				_, err := from.sendControl(t.Context(), from.snap.Load().byName[to], control{Op: o, Addr: at(1)})
+				expect.ErrorSays(t, fmt.Sprint("operation ", o, " to ", to), err, ErrRemote, "on a stream")
+			}
+		}
+		membership{s2.Cluster}.NoteNonMember(9)
+		s2.Cluster.mu.Lock()
+		for proc := range uint64(maxProcessInfos) { // with n1, one too many
+			s2.processInfoOf(wireName("gone", proc), proc, n1.Addr()).since = time.Time{}
+		}
+		s2.Cluster.mu.Unlock()
+		expect.Equal(t, "seed quorum", s2.View().SeedQuorum, true)
+
+		given := []any{t.Context(), "n1", process(n1.inc), []byte("echo"), [][]byte{}, func([]byte, error) {}}
+		c := reflect.ValueOf(s2.Cluster)
+		for i := range c.NumMethod() {
+			if name := c.Type().Method(i).Name; name == "Leave" || name == "Close" {
+				continue // the others would return early after them
+			}
+			args := make([]reflect.Value, c.Method(i).Type().NumIn())
+			for j := range args {
+				args[j] = reflect.ValueOf("n1") // for a variadic list of names
+				for _, v := range given {
+					if reflect.TypeOf(v).AssignableTo(c.Method(i).Type().In(j)) {
+						args[j] = reflect.ValueOf(v)
+					}
+				}
+			}
+			c.Method(i).Call(args)
+		}
+		expect.Equal(t, "errors of Leave and Close", errors.Join(s2.Leave(t.Context()), s2.Close()), nil)
 	})
 }
 

@@ -15,31 +15,31 @@ import (
 const unknownSenderInterval = time.Second
 
 // noteUnknownSender schedules a push/pull after a packet from an unknown process. It does not block.
-func (c *Cluster) noteUnknownSender(proc uint64) {
-	if !c.ready.Load() || proc == process(c.inc) {
+func (g *gossip) noteUnknownSender(proc uint64) {
+	if !g.ready.Load() || proc == process(g.inc) {
 		return
 	}
 	select {
-	case c.unknownSenders <- proc:
+	case g.unknownSenders <- proc:
 	default: // A request is already waiting.
 	}
 }
 
 // unknownSenderLoop runs the push/pulls that noteUnknownSender schedules.
-func (c *Cluster) unknownSenderLoop() {
+func (g *gossip) unknownSenderLoop() {
 	for {
 		select {
-		case proc := <-c.unknownSenders:
-			if a, ok := c.pushPullTarget(proc); ok {
-				c.counters.unknownSenders.Add(1)
-				if err := c.pushPull(a); err != nil {
-					c.log.Debug("cluster: push/pull for an unknown sender failed", "process", proc, "address", a, "error", err)
+		case proc := <-g.unknownSenders:
+			if a, ok := g.pushPullTarget(proc); ok {
+				g.counters.unknownSenders.Add(1)
+				if err := g.pushPull(a); err != nil {
+					g.log.Debug("cluster: push/pull for an unknown sender failed", "process", proc, "address", a, "error", err)
 				}
 			}
-		case <-c.ctx.Done():
+		case <-g.ctx.Done():
 			return
 		}
-		if !c.sleep(unknownSenderInterval) {
+		if !g.sleep(unknownSenderInterval) {
 			return
 		}
 	}
@@ -47,19 +47,19 @@ func (c *Cluster) unknownSenderLoop() {
 
 // pushPullTarget returns an address from which to learn about an unknown sender: its own if it may have returned, and
 // otherwise a random peer's, because some member must have told the sender about this node.
-func (c *Cluster) pushPullTarget(proc uint64) (netip.AddrPort, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.meta.State == leaving || c.peers[proc] != nil {
+func (g *gossip) pushPullTarget(proc uint64) (netip.AddrPort, bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.meta.State == leaving || g.peers[proc] != nil {
 		return netip.AddrPort{}, false
 	}
-	for _, t := range c.processes {
+	for _, t := range g.processes {
 		if t.proc == proc && !t.left {
 			return t.addr(), true
 		}
 	}
 	var addrs []netip.AddrPort
-	for _, p := range c.peers {
+	for _, p := range g.peers {
 		if p.live() {
 			addrs = append(addrs, p.addr())
 		}

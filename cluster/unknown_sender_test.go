@@ -14,7 +14,7 @@ func TestUnknownSenderTriggersAPushPull(t *testing.T) {
 		n1, n2, _ := w.three()
 		stranger := w.start(4, w.joining("n4"))
 		stray := stranger.rpc.Open(rpc.PeerConfig{
-			Incarnation: n1.inc, Path: datagramPath{stranger.Cluster, n2.snap.Load().byName["n1"]},
+			Incarnation: n1.inc, Path: datagramPath{stranger.gossip, n2.snap.Load().byName["n1"]},
 		})
 		before := n2.rpc.Stats().LargeOut
 		for range 1000 {
@@ -36,14 +36,14 @@ func TestSenderConsideredDeadIsContactedDirectly(t *testing.T) {
 		n1, n2, n3 := w.three()
 		w.crash(n3)
 		w.awaitMembers(30*time.Second, "n1 n2", n1, n2)
-		a, ok := n1.pushPullTarget(process(n3.inc))
+		a, ok := n1.gossip.pushPullTarget(process(n3.inc))
 		if !ok || a.String() != at(3) {
 			t.Errorf("target %v, %v for the dead n3, want its own address %s", a, ok, at(3))
 		}
-		if a, ok := n1.pushPullTarget(9); !ok || a.String() != at(2) {
+		if a, ok := n1.gossip.pushPullTarget(9); !ok || a.String() != at(2) {
 			t.Errorf("target %v, %v for a process it never knew, want the other member %s", a, ok, at(2))
 		}
-		if _, ok := n1.pushPullTarget(process(n2.inc)); ok {
+		if _, ok := n1.gossip.pushPullTarget(process(n2.inc)); ok {
 			t.Error("got a target for a member that is alive")
 		}
 	})
