@@ -5,13 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/evict"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
 )
 
 func TestOverflowDecidesUntilABacklogHasRefilled(t *testing.T) {
-	for policy := range Overflow(overflowPolicies) {
+	for policy := range Overflow(evict.Policies) {
 		w := newWorld(t, scale.FirstSeed(), 3, inMode(testSpec(3, 3), Strict, FallbackShare), 1)
 		w.cfg.MaxKeys, w.cfg.Overflow = 5, policy
 		o, _, n := w.start(3).roles("k")
@@ -31,7 +32,7 @@ func TestOverflowDecidesUntilABacklogHasRefilled(t *testing.T) {
 		}
 		w.sleep(200 * ms)
 		expect.Equal(t, "source after the refill", u.passes(1).Source, model.SourceShare)
-		w.sleep(keepFull + 3*sec)
+		w.sleep(evict.KeepFull + 3*sec)
 		expect.Equal(t, "backlogs", n.e.failover.Backlogs(), 0)
 	}
 }
@@ -41,6 +42,6 @@ func TestABacklogEndsWithItsPermits(t *testing.T) {
 	expect.Equal(t, "acquired", n.acquires("k"), 1)
 	w.sleep(9 * sec)
 	expect.Equal(t, "backlogs while the permit is held", n.e.failover.Backlogs(), 1)
-	w.sleep(keepFull + 3*sec)
+	w.sleep(evict.KeepFull + 3*sec)
 	expect.Equal(t, "backlogs after it has expired", n.e.failover.Backlogs(), 0)
 }

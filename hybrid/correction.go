@@ -164,7 +164,7 @@ func (f fallback) deferToOwner() {
 		f.result.Err = errRefundUnknown
 	case f.route == abandoned:
 		// The attempt is still in flight. When it has an outcome, correctLate defers the request if that is necessary.
-	case !e.withEviction(func() bool { return e.failover.Defer(f.Request, f.now) }):
+	case !e.evictor.Store(func() bool { return e.failover.Defer(f.Request, f.now) }):
 		f.answer.Status = owner.Full
 	}
 }

@@ -17,17 +17,13 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (grantRe
 		o.Store.Fetch(now, r.Partition, r.Policy.Limit, r.Key)
 	}
 	if d.Status == owner.Full {
-		e.evictUntil(e.inDryRun(r.Policy.Limit), func() bool {
+		e.evictor.Retry(r.Policy.Limit, now, func() bool {
 			recalls = o.Decide(e.Now(), r, d)
 			return d.Status != owner.Full
 		})
 	}
-	if r.Op == owner.Refund || r.Op == owner.Reset { // the key may be evictable before its time, so end the backoff
-		e.overflow.retryAt.Store(0)
-		e.overflow.dryRunRetryAt.Store(0)
-	}
-	if d.Status == owner.Full {
-		e.overflow.lastAt.Store(now)
+	if r.Op == owner.Refund || r.Op == owner.Reset { // the key may be evictable before its time
+		e.evictor.EndBackoff()
 	}
 	e.markActive()
 	if !e.alone() {

@@ -35,7 +35,7 @@
 // A goroutine that holds a lock acquires only locks of later levels:
 //
 //  1. Engine.takingAll (its stripes in ascending order), Engine.replaying, catalog.Inline.mu
-//  2. Engine.defining, overflowState.evicting, forwardedRequest.mu, Engine.acting
+//  2. Engine.defining, evict.Evictor.mu, forwardedRequest.mu, Engine.acting
 //  3. membership.Members.mu, membership.Peer.receiving
 //  4. replica.Store.mu
 //  5. replica.Partition.mu (one at a time, except in a commit of package kv, which locks in ascending order)

@@ -114,12 +114,12 @@ func (f fallback) takeFromShare() {
 	case f.Op == owner.Acquire:
 		f.answer = acquireFromShare(f.request, f.balance.Free, nodes)
 	case f.acting != nil:
-		kept := e.withEviction(func() bool { return e.failover.Follow(&f.Request, &f.answer, f.balance, nodes, f.now) })
+		kept := e.evictor.Store(func() bool { return e.failover.Follow(&f.Request, &f.answer, f.balance, nodes, f.now) })
 		if !kept {
 			f.answer = owner.Decision{Status: owner.Full}
 		}
 	default:
-		e.withEviction(func() bool {
+		e.evictor.Store(func() bool {
 			f.answer = e.failover.Take(&f.Request, f.balance, nodes, f.now)
 			return f.answer.Status != owner.Full
 		})

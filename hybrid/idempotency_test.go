@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/evict"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
@@ -73,7 +74,7 @@ func TestTheRetryOfADenialCountsAtTheNextOwner(t *testing.T) {
 		b.e.BeginAll(b.ctx(), other)
 		b.settle()
 		a.w.poll(sec, "the rollback", func() bool { return a.w.peek(a.key).Remaining == 9 })
-		home.e.owner.Store.Evict(home.e.Now(), home.e.Now(), evictPerSearch, 1)
+		home.e.owner.Store.Evict(home.e.Now(), home.e.Now(), evict.PerSearch, 1)
 		a.w.restoreLinks()
 		a.finishAttempt(first, false)
 

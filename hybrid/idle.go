@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/evict"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -52,7 +53,7 @@ func (e *Engine) fallAsleep() time.Duration {
 	if sleep <= e.cfg.Tick {
 		return 0
 	}
-	e.evictFull(now, 1) // no key is due, but this lets tables release their spare memory
+	e.evictor.Sweep(now, 1) // no key is due, but this lets tables release their spare memory
 	s.asleep.Store(true)
 	if s.used.Load() {
 		s.asleep.Store(false)
@@ -64,11 +65,10 @@ func (e *Engine) fallAsleep() time.Duration {
 // nextDue returns a time before which an unused standalone node has no work for the tick.
 func (e *Engine) nextDue(now int64) int64 {
 	hasCellsOrGrants := e.budget.Part(budget.Escrow) > 0
-	hasOverflowToLog := e.overflow.lastAt.Load() != 0 || e.overflow.dryRunDropped.Load()
-	if hasCellsOrGrants || hasOverflowToLog || e.samplesTopKeys() {
+	if hasCellsOrGrants || e.evictor.NeedsTicks() || e.samplesTopKeys() {
 		return now
 	}
-	expires := math.MaxInt64 - keepFull
+	expires := math.MaxInt64 - evict.KeepFull
 	for _, store := range []*replica.Store{e.owner.Store, e.split.Store} {
 		for i := range e.cfg.partitions() {
 			p, _ := store.Lock(i, now)
@@ -76,7 +76,7 @@ func (e *Engine) nextDue(now int64) int64 {
 			p.Unlock()
 		}
 	}
-	due := expires + keepFull
+	due := expires + evict.KeepFull
 	if !e.inline.Empty() || lazymap.Len(&e.throttles.handles) > 0 {
 		due = min(due, e.inline.NextSweep())
 	}

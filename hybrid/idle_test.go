@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
+	"github.com/jatah-io/jatah/hybrid/internal/evict"
 	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -52,13 +53,13 @@ func TestANodeSleepsBetweenTakesOfAQuota(t *testing.T) {
 	})
 }
 
-// The key is full again after ten minutes. It must go within a second after keepFull, as if the node had ticked.
+// The key is full again after ten minutes. It must go within a second after evict.KeepFull, as if the node had ticked.
 func TestASleepingNodeEvictsOnTime(t *testing.T) {
 	s := Spec{Name: "api", Rate: bucket.Per(1, 10*time.Minute), Burst: 5}
 	runAlone(t, s, func(t *testing.T, e *Engine, l *Limiter) {
 		time.Sleep(90 * time.Minute)
 		l.Take(t.Context(), "k", 1)
-		time.Sleep(10*time.Minute + time.Duration(keepFull) - time.Millisecond)
+		time.Sleep(10*time.Minute + time.Duration(evict.KeepFull) - time.Millisecond)
 		expect.Equal(t, "keys before the time", e.Budget().Keys(), 1)
 		time.Sleep(1200 * time.Millisecond)
 		expect.Equal(t, "keys after the time", e.Budget().Keys(), 0)

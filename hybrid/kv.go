@@ -36,23 +36,13 @@ func (e *Engine) initValues() {
 		Closed:          e.closed,
 		ReplyTimeout:    e.replyTimeout,
 		Stale:           e.stale,
-		Evict:           e.evictForValues,
+		Evictor:         &e.evictor,
 		ForgetThrottle:  e.forgetThrottle,
 		ForgetThrottles: e.forgetThrottles,
 		ErrClosed:       ErrClosed,
 		ErrUnavailable:  ErrUnavailable,
 		ErrUnreachable:  ErrUnreachable,
 	})
-}
-
-// evictForValues is kvhost.Config.Evict.
-func (e *Engine) evictForValues(fits func() bool, now int64) bool {
-	if e.withEviction(fits) {
-		return true
-	}
-	e.overflow.lastAt.Store(now)
-	e.overflow.counts[OverflowDeny].Add(1)
-	return false
 }
 
 // isImplicit reports whether a limit exists without being defined. Each request carries a complete quota, from which

@@ -167,7 +167,7 @@ func (e *Engine) newLimiter(counts *stats.Limit) *Limiter {
 func (l *Limiter) define(valid spec.Spec) *definition {
 	s, _ := spec.Compile(valid)
 	if s.DryRun {
-		l.e.overflow.hadDryRun.Store(true)
+		l.e.evictor.NoteDryRun()
 	}
 	d := &definition{Policy: owner.NewPolicy(s.Name, l.Quota(), s.Rule), spec: s, limit: l}
 	d.private = l.e.placesPrivately(s.Name)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/jatah-io/jatah/hybrid/internal/evict"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
@@ -37,7 +38,7 @@ func TestAllMemoryComesBack(t *testing.T) {
 		defer s.finish()
 		kinds := slices.Sorted(maps.Keys(faults))
 		s.chosen, s.script = nil, []string{pick(s, kinds), "loss", pick(s, kinds)}
-		s.spec, s.cfg.Overflow = specs[0], Overflow(s.rng.IntN(overflowPolicies))
+		s.spec, s.cfg.Overflow = specs[0], Overflow(s.rng.IntN(evict.Policies))
 		s.cfg.MaxMemory = 16<<10 + s.rng.Int64N(60<<10)
 		s.cfg.MaxMemory += s.cfg.MaxMemory * int64(s.stateless) / int64(s.size) // owners store the keys of all nodes
 		s.startCluster()

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/jatah-io/jatah/hybrid/internal/evict"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
@@ -14,7 +15,7 @@ import (
 
 func TestOverflowPolicies(t *testing.T) {
 	const keys = 1500
-	for policy := range Overflow(overflowPolicies) {
+	for policy := range Overflow(evict.Policies) {
 		w := newWorld(t, scale.FirstSeed(), 2, slow(2), 0)
 		w.cfg.MaxKeys, w.cfg.Overflow = 1, policy
 		for _, debtor := range []user{loneUser(t, w.spec, w.cfg), w.start(2).others("k")[0].user("k")} {

@@ -113,7 +113,7 @@ func (l *Limiter) newPermit(r *request, key string, ttl time.Duration, bound boo
 		return p, false
 	}
 	ends := e.Now() + int64(args.TTL)
-	if added := e.withEviction(func() bool { return e.permits.Add(&p.entry, ends) }); !added {
+	if added := e.evictor.Store(func() bool { return e.permits.Add(&p.entry, ends) }); !added {
 		r.fail(ErrOverflow)
 		return p, false
 	}

@@ -356,8 +356,7 @@ func (r *request) overflow(now int64) {
 	if r.Force || r.Op.Has(owner.NeedsRecord) {
 		choice = OverflowDeny
 	}
-	e.overflow.counts[choice].Add(1)
-	e.overflow.lastAt.Store(now)
+	e.evictor.CountOverflow(choice, now)
 	r.answer.Status = owner.Retry // no longer Full, so that the overflow is handled only once
 	switch {
 	case choice == OverflowAllow:

@@ -194,7 +194,7 @@ func (n *simNode) describeMembers() string {
 }
 
 // isFull says that a node has just had no memory for a key.
-func (n *simNode) isFull() bool { return n.e.Now() < n.e.overflow.lastAt.Load()+2*tick }
+func (n *simNode) isFull() bool { return n.e.Now() < n.e.evictor.LastOverflow()+2*tick }
 
 // watch notes what the checker needs to know of the open incidents: K, and how often the view has changed.
 func (s *simulation) watch() {

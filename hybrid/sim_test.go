@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/hybrid/internal/evict"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
@@ -249,7 +250,7 @@ func (s *simulation) startCluster() {
 	s.cfg.WAN = s.has("distance")
 	s.cfg.Grace, s.cfg.Saves = time.Duration(simGrace), s.has("state files")
 	if s.has("full memory") {
-		s.cfg.MaxKeys, s.cfg.Overflow = 10+s.rng.IntN(50), Overflow(s.rng.IntN(overflowPolicies))
+		s.cfg.MaxKeys, s.cfg.Overflow = 10+s.rng.IntN(50), Overflow(s.rng.IntN(evict.Policies))
 	}
 	if s.has("small low-balance set") {
 		s.cfg.maxLowBalance = 2 + s.rng.IntN(10)

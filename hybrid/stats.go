@@ -254,3 +254,6 @@ func (e *Engine) Misses() *misses.Counter { return &e.misses }
 
 // Misses returns the counter of the limit's node.
 func (l *Limiter) Misses() *misses.Counter { return &l.e.misses }
+
+// Memory returns the current memory usage.
+func (e *Engine) Memory() Memory { return e.evictor.Memory() }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/evict"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/invariant"
 )
@@ -111,7 +112,11 @@ func (r *Records) Fits(keys, bytes int) bool {
 	if v.fits(partition, keys, bytes) {
 		return true
 	}
-	return v.cfg.Evict(func() bool { return v.fits(partition, keys, bytes) }, r.now)
+	fits := v.cfg.Evictor.Store(func() bool { return v.fits(partition, keys, bytes) })
+	if !fits {
+		v.cfg.Evictor.CountOverflow(evict.OverflowDeny, r.now)
+	}
+	return fits
 }
 
 // Change is the new state of one key.

@@ -3,6 +3,7 @@
 package kvhost
 
 import (
+	"github.com/jatah-io/jatah/hybrid/internal/evict"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -16,6 +17,7 @@ type Config struct {
 	Members *membership.Members
 	Owner   *owner.Owner
 	Forward *forward.Client
+	Evictor *evict.Evictor
 	Budget  *budget.Budget
 	Stats   *stats.Node
 	Lease   int64 // the duration of an owner's lease
@@ -28,8 +30,6 @@ type Config struct {
 	ReplyTimeout func() int64               // how long a responsive member takes to answer, at most
 	Stale        func(now, sent int64) bool // the sender of a request has stopped waiting for it
 
-	// Evict evicts keys until fits returns true. If it never does, Evict counts an overflow and returns false.
-	Evict func(fits func() bool, now int64) bool
 	// ForgetThrottle drops this node's allowance, grant and cached denial for the throttle that r names.
 	ForgetThrottle func(r owner.Request)
 	// ForgetThrottles does the same for all keys that match.
