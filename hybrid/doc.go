@@ -16,7 +16,8 @@
 // A standalone node owns all keys, and in split mode each node owns its share of every key. Both take the same path.
 //
 // The engine has no I/O except its [Network], and gets its clock and goroutines from a driver, so tests can run whole
-// clusters from a seed. It trusts all messages: the network must keep strangers out.
+// clusters from a seed. Its parts reach the driver through one env.Env. The engine trusts all messages: the network
+// must keep strangers out.
 //
 // # Goroutines
 //

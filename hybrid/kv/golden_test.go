@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/jatah-io/jatah/hybrid/internal/env"
 	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/testkit/golden"
@@ -17,7 +18,7 @@ func TestGoldenOfNotices(t *testing.T) {
 
 func TestGoldenOfACall(t *testing.T) {
 	var v Values
-	v.Init(kvhost.Config{Now: func() int64 { return now }})
+	v.Init(kvhost.Config{Env: env.Env{Now: func() int64 { return now }}})
 	v.Serve(func(slot int, request, _ []byte) ([]byte, bool) {
 		return fmt.Appendf(nil, "%d %s", slot, request), true
 	})

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/env"
 	"github.com/jatah-io/jatah/hybrid/internal/failover"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
@@ -52,6 +53,7 @@ func ParseOverflow(s string) (Overflow, error) {
 // Evictor evicts the keys of one engine. Set all exported fields before use. Its methods are safe for concurrent use,
 // except that only one goroutine may call Tick.
 type Evictor struct {
+	env.Env
 	Owned, Split *replica.Store // the keys that this node owns or backs up, and its shares in split mode
 	Failover     *failover.Table
 	Budget       *budget.Budget
@@ -59,8 +61,6 @@ type Evictor struct {
 	Interval     time.Duration // between ticks
 	Logger       *slog.Logger
 	SpecOf       func(limit string) *spec.Spec // nil for an unknown limit
-	Now          func() int64
-	MarkActive   func() // wakes the tick of an idle node
 
 	mu sync.Mutex
 

@@ -3,6 +3,7 @@
 package kvhost
 
 import (
+	"github.com/jatah-io/jatah/hybrid/internal/env"
 	"github.com/jatah-io/jatah/hybrid/internal/evict"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
@@ -13,6 +14,7 @@ import (
 
 // Config is what kv.Values needs from the engine.
 type Config struct {
+	env.Env
 	Network membership.Network // nil on a node alone
 	Members *membership.Members
 	Owner   *owner.Owner
@@ -22,10 +24,6 @@ type Config struct {
 	Stats   *stats.Node
 	Lease   int64 // the duration of an owner's lease
 
-	Now          func() int64
-	Spawn        func(func()) // starts a goroutine
-	Wake         func()       // makes the engine send pending records at once
-	MarkActive   func()       // wakes the tick of an idle node
 	Closed       func() bool
 	ReplyTimeout func() int64               // how long a responsive member takes to answer, at most
 	Stale        func(now, sent int64) bool // the sender of a request has stopped waiting for it

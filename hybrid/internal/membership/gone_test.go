@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/env"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -12,7 +13,7 @@ import (
 func TestMessagesDelayedByANetworkPartitionDoNotLookNew(t *testing.T) {
 	const second, process = int64(time.Second), 2
 	now := 100 * second
-	m := New(Config{Node: "a", Process: 1, Now: func() int64 { return now }})
+	m := New(Config{Node: "a", Process: 1, Env: env.Env{Now: func() int64 { return now }}})
 	see := func(alive map[string]uint64) {
 		m.gossip = Gossip{Alive: alive}
 		m.publish(*m.Routes())
@@ -51,6 +52,6 @@ func TestMessagesDelayedByANetworkPartitionDoNotLookNew(t *testing.T) {
 // A node forwards to itself, and stalls before it reads the request. The times in the request must not move with that.
 func TestAnOwnMessageKeepsItsTime(t *testing.T) {
 	const sent, now = int64(time.Second), int64(2 * time.Second)
-	m := New(Config{Node: "a", Process: 1, Now: func() int64 { return now }})
+	m := New(Config{Node: "a", Process: 1, Env: env.Env{Now: func() int64 { return now }}})
 	expect.Equal(t, "SentAt", m.SentAt(m.Process(), sent, now), sent)
 }

@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/env"
 	"github.com/jatah-io/jatah/hybrid/internal/lease"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/roundtrip"
@@ -65,6 +66,7 @@ type Network interface {
 
 // Config configures Members. See hybrid.Config for the settings.
 type Config struct {
+	env.Env
 	Node, Zone                  string
 	Process                     uint64 // the process ID, unless gossip supplies one
 	Network                     Network
@@ -75,9 +77,6 @@ type Config struct {
 	Stateless, WAN              bool
 	RecallTimeout               int64 // see Members.TooSlow
 	Log                         *slog.Logger
-	Now                         func() int64
-	Spawn                       func(func())    // runs a function that may block
-	Wake                        func()          // schedules a call of Poll
 	Recovered                   func(cause any) // see lease.Config
 
 	// OnView is called with each new view and its members, before this node decides anything under that view. It runs

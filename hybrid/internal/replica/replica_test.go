@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/env"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -58,7 +59,8 @@ func newTrio(t *testing.T) *trio {
 	c := &trio{T: t, stores: map[string]*Store{}, rng: rand.New(rand.NewPCG(1, 1)), now: hour}
 	for _, name := range []string{"a", "b", "c"} {
 		c.stores[name] = New(Config{Partitions: partitions, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
-			Now: func() int64 { return c.now }, MaxMessage: func() int { return packet }, Wake: func() {},
+			Env: env.Env{Now: func() int64 { return c.now }, MaxMessage: func() int { return packet },
+				Wake: func() {}},
 			LastContact: func(string) int64 { return 0 }, ShuttingDown: func() bool { return false },
 			LocalTime: func(_ string, sent, _ int64) int64 { return sent },
 			Send: func(to string, msg []byte, done func([]byte)) {
@@ -360,7 +362,8 @@ func TestNoConfirmationWaitsForDedicatedPartitions(t *testing.T) {
 	const all, dedicated = 2 * window, 2*window - 1
 	sent := 0
 	s := New(Config{Partitions: all, Dedicated: dedicated, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
-		Now: func() int64 { return hour }, MaxMessage: func() int { return packet }, Wake: func() {},
+		Env: env.Env{Now: func() int64 { return hour }, MaxMessage: func() int { return packet },
+			Wake: func() {}},
 		LastContact: func(string) int64 { return 0 },
 		Send:        func(string, []byte, func([]byte)) { sent++ }})
 	put := func(partition int) {

@@ -1,0 +1,12 @@
+// Package env is how the parts of an engine read the clock and schedule work. They start no timers or goroutines
+// themselves, so that a simulation can replay a whole cluster from a seed.
+package env
+
+// Env is the same for all parts of one engine. Its functions are safe for concurrent use.
+type Env struct {
+	Now        func() int64 // ns since 1970; it never goes back
+	Wake       func()       // schedules a poll of all parts, which sends their pending messages
+	MarkActive func()       // resumes the ticks of an idle node
+	Spawn      func(func()) // runs a function that may block
+	MaxMessage func() int   // the largest message that fits into a packet, in bytes
+}
