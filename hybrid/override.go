@@ -17,9 +17,9 @@ func (f *family) hashOf(key string) uint64 {
 	return def.localHash(key, hash)
 }
 
-// resolveAt applies the overrides of a key to l.
-func (l *Limiter) resolveAt(key string, at int64) catalog.Resolution {
-	return l.catalog.ResolveAt(&l.variant, key, l.hashOf(key), at)
+// resolve applies the overrides of a key to l, for callers that do not have its hash.
+func (l *Limiter) resolve(key string, cost, now int64) catalog.Resolution {
+	return l.catalog.Resolve(&l.variant, key, l.hashOf(key), cost, now)
 }
 
 // For returns the handle that applies to a key: that of its override, or else l. Blocks are ignored.
@@ -27,19 +27,21 @@ func (l *Limiter) For(key string) *Limiter {
 	if !l.catalog.HasOverrides() {
 		return l
 	}
-	return handleOf(l.resolveAt(key, l.e.Now()).Variant)
+	return handleOf(l.resolve(key, catalog.NoCost, l.e.Now()).Variant)
 }
 
 // neverFits reports whether a cost exceeds the current quota of a key, and all that follow as overrides expire.
 // A limit in dry run admits any cost.
 func (l *Limiter) neverFits(key string, cost int64) bool {
-	r := l.catalog.Resolve(&l.variant, key, l.hashOf(key), cost, l.e.Now())
+	r := l.resolve(key, cost, l.e.Now())
 	return !r.Variant.Admits(cost) && r.Expiry == catalog.Never && !handleOf(r.Variant).Current().DryRun
 }
 
 // BlockedFor returns the time until no block applies to a key. It is 0 if the key is not blocked, and may be
 // bucket.Never. Blocks of parents are ignored.
-func (l *Limiter) BlockedFor(key string) time.Duration { return l.resolveAt(key, l.e.Now()).BlockedFor }
+func (l *Limiter) BlockedFor(key string) time.Duration {
+	return l.resolve(key, catalog.NoCost, l.e.Now()).BlockedFor
+}
 
 // OverrideFor returns the override that now applies to a key, which may be a block. Do not modify its Rates.
 func (l *Limiter) OverrideFor(key string) (spec.Override, spec.Origin) {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
@@ -251,7 +252,7 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 // received the override yet or its clock is already past the end.
 func (e *Engine) capWaitAtOwner(r *owner.Request, d *owner.Decision, now int64) {
 	if l, ok := e.Lookup(r.Policy.Limit); ok {
-		resolved := l.resolveAt(r.Key, now)
+		resolved := l.resolve(r.Key, catalog.NoCost, now)
 		d.RetryAfter = resolved.CapWait(d.RetryAfter, now)
 	}
 }

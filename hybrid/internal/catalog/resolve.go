@@ -40,7 +40,7 @@ type entry struct {
 }
 
 // newEntry returns an entry that never expires. Overrides with equal quotas share a variant, and therefore its
-// allowances. The billing day is not part of that quota; ResolveAt adds it.
+// allowances. The billing day is not part of that quota; Resolve adds it.
 func (c *Catalog) newEntry(o *spec.Override) *entry {
 	e := &entry{expiry: Never, override: o, onlyDay: spec.OnlySetsDay(o)}
 	switch {
@@ -69,43 +69,11 @@ func (e *entry) setsDay(now int64) bool {
 // HasOverrides reports whether any key may have an override. It is cheap enough for every take.
 func (c *Catalog) HasOverrides() bool { return c.active.Load() != nil || c.defined.Load() != nil }
 
-// ResolveAt applies the overrides of a key to the variant that the caller has chosen.
-//
-// The quota and the billing day are resolved separately, so an override that raises a quota does not move the key's
-// month, and vice versa. The day comes from an override, or else from the plan that an override names, or else from
-// the chosen variant.
-func (c *Catalog) ResolveAt(chosen *Variant, key string, hash uint64, at int64) Resolution {
-	var q query
-	c.prepare(&q, key, hash)
-	return c.resolveAt(chosen, &q, at)
-}
+// NoCost is the cost with which Resolve returns the next expiry, whatever the quotas admit.
+const NoCost = math.MinInt64
 
-func (c *Catalog) resolveAt(chosen *Variant, q *query, at int64) Resolution {
-	r := Resolution{Variant: chosen, Expiry: Never}
-	winner, _ := c.find(q, at, (*entry).applies)
-	if winner != nil && winner.isBlock() {
-		r.BlockedFor = c.blockedFor(q, winner, at)
-		winner, _ = c.find(q, at, (*entry).setsQuota)
-	}
-	if winner != nil {
-		r.Variant, r.Expiry = winner.variant, winner.expiry
-	}
-	day := chosen.spec.Load().MonthStart
-	if day == 0 {
-		return r
-	}
-	if setter, _ := c.find(q, at, (*entry).setsDay); setter != nil {
-		day = setter.override.BillingDay
-		r.Expiry = min(r.Expiry, setter.expiry)
-	} else if winner != nil {
-		day = cmp.Or(c.planDay(winner.override.Plan), day)
-	}
-	r.Variant = c.onDay(r.Variant, day)
-	return r
-}
-
-// Resolve is ResolveAt for a take. If the current quota can never admit the cost, Expiry is when the first quota that
-// can takes effect, or Never.
+// Resolve applies the overrides of a key to the variant that the caller has chosen. If the resulting quota can never
+// admit the cost, Expiry is when the first quota that can takes effect, or Never.
 func (c *Catalog) Resolve(chosen *Variant, key string, hash uint64, cost, now int64) Resolution {
 	active, defined := c.active.Load(), c.defined.Load()
 	mayHaveText := active.mayHave(key, hash) || defined.mayHave(key, hash)
@@ -115,7 +83,7 @@ func (c *Catalog) Resolve(chosen *Variant, key string, hash uint64, cost, now in
 		address = cidr.Parse(key)
 	}
 
-	// Most keys have no override, or only the quota of a network. They need none of the searches of resolveAt.
+	// Most keys have no override, or only the quota of a network. They need none of the searches below.
 	if !mayHaveText {
 		if !address.IsValid() {
 			return Resolution{Variant: chosen, Expiry: Never}
@@ -134,15 +102,50 @@ func (c *Catalog) Resolve(chosen *Variant, key string, hash uint64, cost, now in
 	}
 
 	q := &query{key: key, hash: hash, address: address}
-	r := c.resolveAt(chosen, q, now)
-	for r.Expiry != Never && !r.Variant.Admits(cost) {
-		next := c.resolveAt(chosen, q, r.Expiry)
-		if next.Variant.Admits(cost) {
-			break
-		}
-		r.Expiry = next.Expiry
+	r := Resolution{Variant: chosen, Expiry: Never}
+	winner, _ := c.find(q, now, (*entry).applies)
+	if winner != nil && winner.isBlock() {
+		r.BlockedFor = c.blockedFor(q, winner, now)
+		winner, _ = c.find(q, now, (*entry).setsQuota)
+	}
+	if winner != nil {
+		r.Variant, r.Expiry = winner.variant, winner.expiry
+	}
+	if chosenDay := chosen.spec.Load().MonthStart; chosenDay != 0 {
+		day, expiry := c.billingDay(q, winner, now)
+		r.Variant, r.Expiry = c.onDay(r.Variant, cmp.Or(day, chosenDay)), min(r.Expiry, expiry)
+	}
+	if r.Expiry != Never && cost != NoCost && !r.Variant.Admits(cost) {
+		r.Expiry = c.admitsFrom(chosen, q, cost, r.Expiry)
 	}
 	return r
+}
+
+// billingDay returns the day that an override sets, or else that of the winner's plan, or else 0. It is separate from
+// the quota, so an override that raises a quota does not move the key's month, and vice versa.
+func (c *Catalog) billingDay(q *query, winner *entry, now int64) (day int, expiry int64) {
+	if setter, _ := c.find(q, now, (*entry).setsDay); setter != nil {
+		return setter.override.BillingDay, setter.expiry
+	}
+	if winner != nil {
+		day = c.planDay(winner.override.Plan)
+	}
+	return day, Never
+}
+
+// admitsFrom returns the first time, no earlier than at, when the quota of a key can admit a cost, or Never.
+func (c *Catalog) admitsFrom(chosen *Variant, q *query, cost, at int64) int64 {
+	for at != Never {
+		variant, expiry := chosen, int64(Never)
+		if e, _ := c.find(q, at, (*entry).setsQuota); e != nil {
+			variant, expiry = e.variant, e.expiry
+		}
+		if variant.Admits(cost) {
+			break
+		}
+		at = expiry
+	}
+	return at
 }
 
 // Override returns the override that blocks a key or sets its quota. With skipBlocks, only the latter counts.
@@ -151,20 +154,14 @@ func (c *Catalog) Override(key string, hash uint64, now int64, skipBlocks bool) 
 	if skipBlocks {
 		accept = (*entry).setsQuota
 	}
-	var q query
-	c.prepare(&q, key, hash)
+	q := query{key: key, hash: hash}
+	if c.active.Load().ofNetworks() != nil || c.defined.Load().ofNetworks() != nil {
+		q.address = cidr.Parse(key)
+	}
 	if e, origin := c.find(&q, now, accept); e != nil {
 		return *e.override, origin
 	}
 	return spec.Override{}, spec.NoOverride
-}
-
-// prepare fills in a query, and parses the key only if a search needs it.
-func (c *Catalog) prepare(q *query, key string, hash uint64) {
-	q.key, q.hash = key, hash
-	if c.active.Load().ofNetworks() != nil || c.defined.Load().ofNetworks() != nil {
-		q.address = cidr.Parse(q.key)
-	}
 }
 
 // find returns the accepted override with the highest precedence, or nil. Run-time overrides come first.
