@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
 	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
 )
 
 const capacityDoc = `The servers are processes of "jatah serve". Three instances with stateless nodes send the requests
@@ -210,11 +211,11 @@ func (c *capacity) measurePipelines(ctx context.Context, peer string, s *store) 
 	if _, err := s.takeEach(ctx, c.users, pipeline); err != nil { // the warm-up
 		return err
 	}
-	before, errBefore := servers.CPU(s.Procs)
+	before, errBefore := launch.CPU(s.Procs)
 	start := time.Now()
 	calls, err := s.takeEach(ctx, c.users, pipeline)
 	seconds := time.Since(start).Seconds()
-	after, errAfter := servers.CPU(s.Procs)
+	after, errAfter := launch.CPU(s.Procs)
 	if err := errors.Join(err, errBefore, errAfter); err != nil {
 		return err
 	}

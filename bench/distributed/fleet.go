@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
 	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
 )
 
 const instanceProgram = "github.com/jatah-io/jatah/bench/cmd/instance"
@@ -176,7 +177,7 @@ func (d *deployment) follow(ctx context.Context, begin time.Time, phases []phase
 }
 
 func (d *deployment) usage() (serverCPU time.Duration, packets int, err error) {
-	serverCPU, errCPU := servers.CPU(d.servers)
+	serverCPU, errCPU := launch.CPU(d.servers)
 	packets, errPackets := servers.LoopbackPackets()
 	return serverCPU, packets, errors.Join(errCPU, errPackets)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
 )
 
 // ample is a rate per second and a burst that never deny, so that all peers do the same work.
@@ -70,6 +71,6 @@ func (t target) cpu() (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	others, err := servers.CPU(t.procs)
+	others, err := launch.CPU(t.procs)
 	return own + others, err
 }

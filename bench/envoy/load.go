@@ -10,6 +10,8 @@ import (
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+
+	"github.com/jatah-io/jatah/internal/testkit/launch"
 )
 
 const loadRules = `domain: shop
@@ -107,25 +109,14 @@ func (s *service) fixedRate(ctx context.Context, t *tally, length time.Duration,
 
 // measure adds the processor time that the service uses during load to the tally.
 func (s *service) measure(t *tally, load func() error) error {
-	before, err := s.processorTime()
+	before, err := launch.CPU(s.Procs)
 	if err != nil {
 		return err
 	}
 	if err := load(); err != nil {
 		return err
 	}
-	after, err := s.processorTime()
+	after, err := launch.CPU(s.Procs)
 	t.processor += after - before
 	return err
-}
-
-func (s *service) processorTime() (sum time.Duration, err error) {
-	for _, p := range s.processes {
-		used, err := p.CPU()
-		if err != nil {
-			return 0, err
-		}
-		sum += used
-	}
-	return sum, nil
 }

@@ -14,12 +14,13 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
 )
 
-// build puts the program jatah into dir, and ratelimit too unless it cannot be downloaded. Call it in the directory
-// of this module.
+// build puts the program jatah into dir, and ratelimit's service_cmd too unless it cannot be downloaded. Call it in
+// the directory of this module.
 func build(ctx context.Context, dir string) (withPeer bool, err error) {
-	if err := goBuild(ctx, "../..", "./cmd/jatah", filepath.Join(dir, "jatah")); err != nil {
+	if _, err := launch.Build(ctx, "../..", "./cmd/jatah", dir); err != nil {
 		return false, err
 	}
 	const unavailable = 3 // the script's exit code after it has printed SKIPPED
@@ -32,16 +33,8 @@ func build(ctx context.Context, dir string) (withPeer bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("downloading envoyproxy/ratelimit: %w", err)
 	}
-	const peer = "github.com/envoyproxy/ratelimit/src/service_cmd"
-	return true, goBuild(ctx, "ratelimit", peer, filepath.Join(dir, "ratelimit"))
-}
-
-func goBuild(ctx context.Context, module, pkg, program string) error {
-	out, err := exec.CommandContext(ctx, "go", "-C", module, "build", "-o", program, pkg).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("building %s: %w\n%s", pkg, err, out)
-	}
-	return nil
+	_, err = launch.Build(ctx, "ratelimit", "github.com/envoyproxy/ratelimit/src/service_cmd", dir)
+	return true, err
 }
 
 // A setup is what the servers of one comparison have in common.
@@ -64,16 +57,16 @@ func (s setup) writeRules(files ...string) error {
 // A service is the processes that answer ShouldRateLimit together. Call stop at the end, also after a failed start.
 type service struct {
 	setup
-	processes []*proc.Process
-	conns     []*grpc.ClientConn // one for each server
-	redis     string             // the address of Redis, or of a node's Redis port
+	launch.Cluster
+	conns []*grpc.ClientConn // one for each server
+	redis string             // the address of Redis, or of a node's Redis port
 }
 
 func (s *service) stop() {
 	for _, conn := range s.conns {
 		_ = conn.Close()
 	}
-	for _, p := range s.processes {
+	for _, p := range s.Procs {
 		_ = p.Kill() // fails only if the process has ended
 	}
 }
@@ -81,16 +74,6 @@ func (s *service) stop() {
 // call sends a request to server number n, modulo the number of servers.
 func (s *service) call(ctx context.Context, n int, r *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
 	return rls.NewRateLimitServiceClient(s.conns[n%len(s.conns)]).ShouldRateLimit(ctx, r)
-}
-
-func (s *service) run(ctx context.Context, spec proc.Spec) error {
-	spec.Dir = s.dir
-	p, err := proc.Start(ctx, spec)
-	if err != nil {
-		return err
-	}
-	s.processes = append(s.processes, p)
-	return nil
 }
 
 func (s *service) connect(address string) error {
@@ -111,8 +94,7 @@ func (s *service) startWithRedis(ctx context.Context, env ...string) error {
 		return err
 	}
 	s.redis = free[0]
-	args := []string{"--bind", "127.0.0.1", "--port", portOf(s.redis), "--save", "", "--dir", s.dir}
-	if err := s.run(ctx, proc.Spec{Program: "redis-server", Args: args, Ready: proc.TCPReady(s.redis)}); err != nil {
+	if err := s.Add(ctx, launch.RedisSpec(s.dir, s.redis)); err != nil {
 		return err
 	}
 	return s.startRatelimit(ctx, s.redis, env...)
@@ -132,70 +114,40 @@ func (s *service) startRatelimit(ctx context.Context, redis string, env ...strin
 		"RUNTIME_ROOT="+s.dir, "RUNTIME_WATCH_ROOT=false", "DISABLE_STATS=true", "LOG_LEVEL=WARN",
 		fmt.Sprint("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT=", s.allOrNone),
 		fmt.Sprint("LIMIT_RESPONSE_HEADERS_ENABLED=", s.headers))
-	spec := proc.Spec{Program: filepath.Join(s.programs, "ratelimit"), Env: env, Ready: proc.TCPReady(free[0])}
-	if err := s.run(ctx, spec); err != nil {
+	program := filepath.Join(s.programs, "service_cmd")
+	if err := s.Add(ctx, proc.Spec{Program: program, Env: env, Dir: s.dir, Ready: proc.TCPReady(free[0])}); err != nil {
 		return err
 	}
 	return s.connect(free[0])
 }
 
 const nodeSettings = `envoy:
-  bind: %s
   config: [%q]
   all_or_none: %t
   headers: %t
 `
 
-// startJatah starts a cluster, and returns when it has settled. The text more is added to each configuration file.
+// startJatah starts a cluster, and returns when it has settled. The text more is added to its configuration file.
 func (s *service) startJatah(ctx context.Context, nodes int, more string) error {
-	free, err := proc.Addresses(4 * nodes)
+	envoy, err := proc.Addresses(nodes)
 	if err != nil {
 		return err
 	}
-	web, gossip, envoy, redis := free[:nodes], free[nodes:2*nodes], free[2*nodes:3*nodes], free[3*nodes:]
-	s.redis = redis[0]
-	for i := range nodes {
-		file := filepath.Join(s.dir, "jatah-"+portOf(envoy[i])+".yaml")
-		text := fmt.Sprintf(nodeSettings, envoy[i], filepath.Join(s.dir, "config"), s.allOrNone, s.headers)
-		if err := os.WriteFile(file, []byte(text+more), 0o644); err != nil {
-			return err
-		}
-		args := []string{"serve", "--config", file, "--node", fmt.Sprint("n", i),
-			"--http", web[i], "--bind", gossip[i], "--redis", redis[i]}
-		if nodes > 1 {
-			args = append(args, "--expect", fmt.Sprint(nodes), "--join", strings.Join(gossip, ","))
-		}
-		if err := s.run(ctx, proc.Spec{Program: filepath.Join(s.programs, "jatah"), Args: args}); err != nil {
-			return err
-		}
+	file := filepath.Join(s.dir, "jatah-"+portOf(envoy[0])+".yaml")
+	text := fmt.Sprintf(nodeSettings, filepath.Join(s.dir, "config"), s.allOrNone, s.headers)
+	if err := os.WriteFile(file, []byte(text+more), 0o644); err != nil {
+		return err
 	}
-	for i, p := range s.processes {
-		if err := p.WaitReady(ctx, proc.HTTPReady("http://"+web[i]+"/readyz")); err != nil {
-			return err
-		}
-		if nodes > 1 {
-			err = p.WaitReady(ctx, settled(web[i], nodes))
-		}
-		if err := errors.Join(err, s.connect(envoy[i])); err != nil {
-			return err
-		}
+	common := proc.Spec{Program: filepath.Join(s.programs, "jatah"), Args: []string{"--config", file}, Dir: s.dir}
+	c, err := launch.Start(ctx, nodes, common, func(c *launch.Cluster, i int) []string {
+		return append(launch.JoinAll(c, i), "--envoy", envoy[i])
+	})
+	if err != nil {
+		return err
 	}
-	return nil
-}
-
-// settled succeeds when a node has a view of all nodes, a lease, and no handoff.
-func settled(address string, nodes int) func(context.Context) error {
-	return func(ctx context.Context) error {
-		var view struct {
-			K, Handoffs int
-			Lease       int `json:"lease_ms"`
-		}
-		if err := proc.GetJSON(ctx, "http://"+address+"/v1/cluster", &view); err != nil {
-			return err
-		}
-		if view.K != nodes || view.Lease <= 0 || view.Handoffs > 0 {
-			return fmt.Errorf("the cluster has not settled: %+v", view)
-		}
-		return nil
+	s.Cluster, s.redis = *c, c.Redis[0]
+	for _, address := range envoy {
+		err = errors.Join(err, s.connect(address))
 	}
+	return err
 }

@@ -62,7 +62,7 @@ func (c *counter) compare(value int, crash interval) (lost int, age time.Duratio
 
 // fill sets each counter to 1.
 func (t *trial) fill(ctx context.Context) error {
-	if err := settle(ctx, t.group); err != nil {
+	if err := t.group.Settle(ctx); err != nil {
 		return err
 	}
 	begin := time.Now()

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jatah-io/jatah/bench/internal/servers"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
 )
 
 const client = "redis-benchmark"
@@ -31,9 +31,9 @@ func measure(ctx context.Context, r *row, calls int) (measurement, error) {
 	}
 	host, port, _ := net.SplitHostPort(r.target.addr)
 	args := fmt.Sprintf("-h %s -p %s -c %d -P %d -n %d --csv %s", host, port, r.connections, r.pipeline, calls, command)
-	before, errBefore := servers.CPU(r.target.group.Procs)
+	before, errBefore := launch.CPU(r.target.group.Procs)
 	rate, p99, err := runClient(ctx, strings.Fields(args))
-	after, errAfter := servers.CPU(r.target.group.Procs)
+	after, errAfter := launch.CPU(r.target.group.Procs)
 	cpu := float64((after - before).Microseconds()) / float64(calls)
 	return measurement{rate, p99, cpu}, errors.Join(err, errBefore, errAfter)
 }

@@ -130,7 +130,7 @@ func (t *trial) startAgain(ctx context.Context, i int) error {
 		return err
 	}
 	t.down[i].Store(false)
-	return settle(ctx, t.group)
+	return t.group.Settle(ctx)
 }
 
 // phase causes a fault under load, prints the waits, and then checks every counter.

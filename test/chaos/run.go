@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/launch"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -98,11 +98,8 @@ func (r *run) prepare(ctx context.Context, dir string) error {
 	program := r.o.Program
 	if program == "" {
 		r.o.Log("building the node")
-		program = filepath.Join(dir, "jatah")
-		build := exec.CommandContext(ctx, "go", "build", fmt.Sprint("-race=", r.o.Race), "-o", program, "./cmd/jatah")
-		build.Dir = "../.." // the root module, seen from test/chaos
-		if out, err := build.CombinedOutput(); err != nil {
-			return fmt.Errorf("chaos: building the node: %w\n%s", err, out)
+		if program, err = launch.Build(ctx, "../..", "./cmd/jatah", dir, fmt.Sprint("-race=", r.o.Race)); err != nil {
+			return err
 		}
 	}
 	r.rules = ruleSet(r.o.Rate)

@@ -5,21 +5,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/jatah-io/jatah/internal/proc"
 )
-
-// CPU returns the processor time that the processes have used so far, together.
-func CPU(procs []*proc.Process) (sum time.Duration, err error) {
-	for _, p := range procs {
-		used, err := p.CPU()
-		if err != nil {
-			return 0, err
-		}
-		sum += used
-	}
-	return sum, nil
-}
 
 // OwnCPU returns the processor time that this process has used so far, on all processors.
 func OwnCPU() (time.Duration, error) {

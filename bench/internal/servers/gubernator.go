@@ -19,9 +19,10 @@ func Gubernator(ctx context.Context, dir, program string, n int) (*Group, error)
 	if err != nil {
 		return nil, err
 	}
-	g := &Group{GRPC: addrs[:n], HTTP: addrs[n:], Note: fmt.Sprintf("%d processes, its defaults", n)}
+	g := &Group{GRPC: addrs[:n], Note: fmt.Sprintf("%d processes, its defaults", n)}
+	g.HTTP = addrs[n:]
 	for i := range n {
-		p, err := proc.Start(ctx, proc.Spec{
+		err := g.Add(ctx, proc.Spec{
 			Name: fmt.Sprintf("gubernator %d", i+1), Program: program, Args: []string{"-peers", strings.Join(g.GRPC, ",")},
 			Env: append(os.Environ(),
 				"GUBER_GRPC_ADDRESS="+g.GRPC[i],
@@ -33,9 +34,8 @@ func Gubernator(ctx context.Context, dir, program string, n int) (*Group, error)
 			Dir: dir,
 		})
 		if err != nil {
-			return nil, errors.Join(err, g.Stop())
+			return nil, err
 		}
-		g.Procs = append(g.Procs, p)
 	}
 	for i, p := range g.Procs {
 		if err := p.WaitReady(ctx, gubernatorReady(g.HTTP[i], n)); err != nil {

@@ -4,14 +4,15 @@
 package proctest
 
 import (
+	"fmt"
 	"net"
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
 )
 
-// Start starts a process, and kills it when the test ends. A failed test shows the end of its log. Start sets the Dir
-// of spec.
+// Start starts a process, and passes it to [Cleanup]. It sets the Dir of spec.
 func Start(tb testing.TB, spec proc.Spec) *proc.Process {
 	tb.Helper()
 	spec.Dir = tb.TempDir()
@@ -19,14 +20,19 @@ func Start(tb testing.TB, spec proc.Spec) *proc.Process {
 	if err != nil {
 		tb.Fatal(err)
 	}
+	Cleanup(tb, fmt.Sprintf("%s %q", spec.Program, spec.Args), p)
+	return p
+}
+
+// Cleanup kills a process when the test ends. A failed test shows the end of its log.
+func Cleanup(tb testing.TB, name string, p *proc.Process) {
 	tb.Cleanup(func() {
 		_ = p.Kill() // fails if the test has stopped the process
 		if tb.Failed() {
 			log := p.Log()
-			tb.Logf("log of %s %q:\n%s", spec.Program, spec.Args, log[max(0, len(log)-64<<10):])
+			tb.Logf("log of %s:\n%s", name, log[max(0, len(log)-64<<10):])
 		}
 	})
-	return p
 }
 
 // Addresses is like [proc.Addresses].
@@ -43,9 +49,7 @@ func Addresses(tb testing.TB, n int) []string {
 func Redis(tb testing.TB, args ...string) net.Conn {
 	tb.Helper()
 	address := Addresses(tb, 1)[0]
-	host, port, _ := net.SplitHostPort(address)
-	args = append([]string{"--bind", host, "--port", port, "--save", ""}, args...)
-	Start(tb, proc.Spec{Program: "redis-server", Args: args, Ready: proc.TCPReady(address)})
+	Start(tb, launch.RedisSpec(tb.TempDir(), address, args...))
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
 		tb.Fatal(err)
