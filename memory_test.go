@@ -91,27 +91,6 @@ func TestDefinitionsInRequestsKeepToTheirShare(t *testing.T) {
 	}
 }
 
-func TestDifferentThrottlesKeepToTheirShare(t *testing.T) {
-	const maxMemory = 16 << 20
-	withLoneNode(t, jatah.Config{MaxMemory: maxMemory}, func(t *testing.T, node *jatah.Node, grown func() int64) {
-		engine := testnode.Internal(node).Engine()
-		for burst := range int64(4000) {
-			l, _ := engine.Throttle(burst+2, 1, time.Minute, false)
-			l.Take(t.Context(), fmt.Sprint(burst), 1)
-			if d := l.Take(t.Context(), fmt.Sprint(burst), 1); !d.OK || d.Remaining != burst {
-				t.Fatalf("burst %d: %+v", burst+2, d)
-			}
-		}
-		if n, counted := grown(), engine.Memory().Used; counted < n*8/10 {
-			t.Errorf("%d bytes, of which %d are counted", n, counted)
-		}
-		time.Sleep(61 * time.Second)
-		if n := engine.Memory().Parts["definitions"]; n != 0 {
-			t.Errorf("idle throttles take %d bytes", n)
-		}
-	})
-}
-
 func TestPublishedLimitsAndTheirTopKeysKeepToTheirShares(t *testing.T) {
 	cfg := jatah.Config{MaxMemory: node.MinMemory}
 	withLoneNode(t, cfg, func(t *testing.T, node *jatah.Node, grown func() int64) {

@@ -68,9 +68,6 @@ func (e *Engine) accepts(theirs *owner.Policy) bool {
 	if theirs.Slow && !e.isHybrid(theirs.Limit) { // its keys are missing from the low-balance set
 		return false
 	}
-	if isImplicit(theirs.Limit) {
-		return !e.values.ThrottlesFull(e.Now())
-	}
 	l, ok := e.Lookup(theirs.Limit)
 	if !ok { // this node will decide by the policy that comes with each request
 		e.acceptedUnknown.Store(true)

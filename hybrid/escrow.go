@@ -54,7 +54,7 @@ func (r *request) allowLocally(balance grant.Balance, now int64) {
 // noteMiss records that escrow did not cover a take. After hot misses, the key gets an entry for a grant and a denial.
 func (r *request) noteMiss(hot int, now int64) {
 	l := r.limit
-	mayBecomeHot := r.entry == nil && r.Idempotency == nil && !l.def.Load().Transient
+	mayBecomeHot := r.entry == nil && r.Idempotency == nil
 	if mayBecomeHot && l.e.grants.Touch(r.Hash, now, hot) {
 		r.entry = l.e.grants.Add(&l.grants, r.Key, now)
 	}

@@ -77,7 +77,7 @@ func (e *Engine) nextDue(now int64) int64 {
 		}
 	}
 	due := expires + evict.KeepFull
-	if !e.inline.Empty() || lazymap.Len(&e.throttles.handles) > 0 {
+	if !e.inline.Empty() {
 		due = min(due, e.inline.NextSweep())
 	}
 	for _, l := range lazymap.All(&e.limits) {

@@ -170,7 +170,7 @@ func (l *Limiter) define(valid spec.Spec) *definition {
 		l.e.evictor.NoteDryRun()
 	}
 	d := &definition{Policy: owner.NewPolicy(s.Name, l.Quota(), s.Rule), spec: s, limit: l}
-	d.private = l.e.placesPrivately(s.Name)
+	d.private = l.e.placesPrivately()
 	if !l.e.alone() {
 		setAllowance(&s, &d.Policy)
 	}
@@ -209,7 +209,7 @@ func (e *Engine) Lookup(name string) (*Limiter, bool) {
 
 // IsReserved reports whether a name belongs to a limit that the engine defines for its own use.
 func IsReserved(name string) bool {
-	return isImplicit(name) || name == InlineLimits || isGuarantee(name)
+	return name == InlineLimits || isGuarantee(name)
 }
 
 // Names returns the names under which statistics are kept, in no particular order.
@@ -273,9 +273,6 @@ func (l *Limiter) Capacity() int64 { return l.def.Load().spec.Capacity }
 
 // find returns the handle that applies to a key under a quota, or nil if this node lacks the limit or the quota.
 func (e *Engine) find(limit string, q Quota, key string) *Limiter {
-	if isImplicit(limit) {
-		return e.findImplicit(q)
-	}
 	if l, ok := e.Lookup(limit); ok {
 		return l.ForQuota(q, key)
 	}
@@ -292,9 +289,6 @@ func (e *Engine) findOrDefault(limit string, q Quota, key string) *Limiter {
 
 // policyFor returns this node's policy for a key under a quota, or nil.
 func (e *Engine) policyFor(limit string, q Quota, key string) *owner.Policy {
-	if isImplicit(limit) { // its quotas never change, so requests and records have the right policy
-		return nil
-	}
 	if l := e.find(limit, q, key); l != nil {
 		return &l.def.Load().Policy
 	}
@@ -346,7 +340,6 @@ func (e *Engine) tickLimits(now int64) {
 	if now >= e.inline.NextSweep() {
 		e.inline.Sweep(now)
 		e.sweepReshaped()
-		e.throttles.sweep(e.budget)
 	}
 	for _, l := range lazymap.All(&e.limits) {
 		l.expireOverrides(now)

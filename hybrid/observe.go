@@ -114,7 +114,7 @@ func (l *Limiter) countLocal(policy *owner.Policy, key string, allowed, tokens, 
 
 // recordDenials adds n denials of a key to the history. cost is that of the last one, or 0 if it is unknown.
 func (def *definition) recordDenials(key string, n, cost int64, cause stats.Cause) {
-	if n == 0 || isImplicit(def.Limit) {
+	if n == 0 {
 		return
 	}
 	l := def.limit

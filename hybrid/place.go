@@ -18,10 +18,10 @@ func (e *Engine) placeBy(seed uint64, limit, key string) (hash uint64, partition
 	if limit == budget.IdempotencyTable {
 		limit, key = owner.KeyOfIdempotencyRecord(key)
 	}
-	if budget.OfValues(limit) { // by hash slot, so that a client can put several keys on one owner
+	if budget.IsValueTable(limit) { // by hash slot, so that a client can put several keys on one owner
 		return ring.Hash(seed, limit, key), e.values.Partition(limit, key)
 	}
-	if e.placesPrivately(limit) {
+	if e.placesPrivately() {
 		hash = keytable.HashOf(key).In(keytable.HashOf(limit))
 		return hash, e.privatePartition(hash)
 	}
@@ -39,10 +39,10 @@ func (def *definition) place(key string) (hash uint64, partition int) {
 	return hash, e.privatePartition(hash)
 }
 
-// placesPrivately reports whether no other node has to agree on the partitions of a limit's keys, so that the faster
-// hash of package keytable will do.
-func (e *Engine) placesPrivately(limit string) bool {
-	return e.alone() && e.cfg.Ring.Seed == 0 && !budget.OfValues(limit)
+// placesPrivately reports whether no other node has to agree on the partitions of keys, so that the faster hash of
+// package keytable will do.
+func (e *Engine) placesPrivately() bool {
+	return e.alone() && e.cfg.Ring.Seed == 0
 }
 
 // privatePartition scales the lowest 16 bits of a hash to the number of partitions. keytable needs the other bits.

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
@@ -65,15 +67,26 @@ const manyRules, cachedRules = 6000, 4096
 
 // withManyRules returns a node with a partition in which each key has a rule of its own. All refill in an hour.
 func withManyRules(t *testing.T) *simNode {
-	home, _, _ := valueWorld(t).around("k")
-	for i := range int64(manyRules) {
-		l, err := home.e.Throttle(10+i, 1, time.Hour, true)
+	s := limitOf("token_bucket", 1, time.Hour)
+	s.Mode = Strict
+	home, _, _ := threeUsers(t, s)
+	_, partition := home.e.place("api", home.key)
+	for i, rules := 0, int64(0); rules < manyRules; i++ {
+		key := fmt.Sprint(i)
+		if _, p := home.e.place("undefined", key); p != partition {
+			continue
+		}
+		rules++
+		rule, err := bucket.Parse(fmt.Sprint("1/h,burst=", 10+rules))
 		if err != nil {
 			t.Fatal(err)
 		}
-		user{home, l, fmt.Sprint("{k}", i)}.passes(1)
+		r := owner.Request{Policy: new(owner.NewPolicy("undefined", Quota{}, rule)), Key: key, Tokens: 1}
+		var d owner.Decision
+		home.e.serveRequest(home.e.Now(), &r, &d)
+		expect.Equal(t, "status", d.Status, owner.OK)
 	}
-	return home
+	return home.simNode
 }
 
 func TestRulesThatMustBeParsedAreSweptInSteps(t *testing.T) {

@@ -110,7 +110,7 @@ func (f *firstNames) offer(table, key string) {
 	if tooLate || name.Compare(f.After) <= 0 || !f.Match(key) {
 		return
 	}
-	internal := budget.OfValues(table) || replica.IsInternal(table) || isGuarantee(table)
+	internal := budget.IsValueTable(table) || replica.IsInternal(table) || isGuarantee(table)
 	if !internal {
 		f.names = append(f.names, keyscan.Name{Limit: table, Key: strings.Clone(key)})
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/allowance"
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
-	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
@@ -40,8 +39,8 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	switch kind {
 	case forward.Kind:
 		e.serveForwarded(now, in, reply)
-	case forward.KindCalls, kvhost.KindReset, kvhost.KindClear:
-		e.values.Receive(kind, msg, reply)
+	case forward.KindCalls:
+		e.values.Receive(msg, reply)
 		return
 	case forward.KindRelay:
 		e.serveRelay(from, in, reply)
@@ -269,9 +268,6 @@ func concernsBackup(r *owner.Request, d *owner.Decision) bool {
 // useOwnPolicy replaces the request's policy by this node's, if it defines a limit of the same kind.
 func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
 	theirs := r.Policy
-	if isImplicit(theirs.Limit) { // see policyFor
-		return
-	}
 	if l, ok := e.Lookup(theirs.Limit); ok {
 		r.Policy = l.ownPolicy(theirs, r.Key)
 		r.ConvertArgs(theirs, now)

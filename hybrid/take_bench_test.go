@@ -12,12 +12,14 @@ import (
 
 // BenchmarkTakeFromRecord is the path of a key that is too quiet for a cell, without the cache misses of many keys.
 func BenchmarkTakeFromRecord(b *testing.B) {
-	l, err := manyOverrides(b, 0, false).e.Define(spec.Spec{Name: "quiet", Rate: bucket.Per(100, time.Minute), Burst: 1e6})
+	var keys [1024]string
+	e := New(Config{MaxKeys: len(keys)}) // a full node opens no cells
+	e.Run()
+	b.Cleanup(e.Close)
+	l, err := e.Define(spec.Spec{Name: "quiet", Rate: bucket.Per(100, time.Minute), Burst: 1e6})
 	if err != nil {
 		b.Fatal(err)
 	}
-	l.def.Load().Transient = true // its keys get no cells
-	var keys [1024]string
 	for i := range keys {
 		keys[i] = fmt.Sprintf("user:%08d", i)
 	}

@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
@@ -37,8 +35,7 @@ func runCounter(r *kv.Records, words []string) (answer any, changes []kv.Change)
 		return string(record.Data), nil
 	case "del":
 		c.Clear()
-		c.ResetThrottle = r.ThrottleInUse(0, key)
-		return record.Exists || c.ResetThrottle, []kv.Change{c}
+		return record.Exists, []kv.Change{c}
 	case "fill":
 		if !fits(int(bound)) {
 			return false, nil
@@ -252,52 +249,6 @@ func TestValuesKeepToTheMemoryAndGoIntoTheStateFile(t *testing.T) {
 		got := [2]int{len(next.do("get k")), len(next.do("get 50000-0"))}
 		u.check(err == nil && got == want, "after %v: lengths %v, want %v; %v", after, got, want, err)
 	}
-}
-
-func TestThrottlesShareAKeyThatDeleteResets(t *testing.T) {
-	w := valueWorld(t)
-	home, a, b := w.around("k")
-	throttled := func(n *simNode, burst int64) user {
-		l, err := n.e.Throttle(burst, 1, time.Hour, false)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return user{n, l, "k"}
-	}
-	throttled(a, 5).passes(5)
-	throttled(b, 7).passes(2)
-	throttled(b, 7).denied(1)
-	expect.Equal(t, "keys at the owner of the slot", home.e.Stats().Owned, 1)
-	b.answers(true, "del k")
-	b.e.Values().ForgetThrottle("k")
-	b.answers(false, "del k")
-	throttled(b, 7).passes(7)
-	if _, err := a.e.Throttle(0, 1, time.Hour, false); !errors.Is(err, spec.ErrInvalidLimit) {
-		t.Errorf("a throttle without a burst: %v", err)
-	}
-}
-
-func TestDeletingAThrottleRenewsItsShare(t *testing.T) {
-	_, n, _ := valueWorld(t).around("k")
-	l, _ := n.e.Throttle(90, 1, time.Hour, false)
-	u := user{n, l, "k"}
-	first := u.drainShare()
-	n.e.Values().ForgetThrottle("k")
-	expect.InRange(t, "the second share", u.drainShare(), 1, first)
-}
-
-func TestAHotThrottleGetsAGrantAndReportsIt(t *testing.T) {
-	w := valueWorld(t)
-	_, a, b := w.around("k")
-	la, _ := a.e.Throttle(100_000, 100, time.Second, false)
-	lb, _ := b.e.Throttle(100_000, 100, time.Second, true)
-	u := user{a, la, "k"}
-	for range 1000 {
-		u.passes(1)
-	}
-	w.run(2 * sec)
-	left := user{b, lb, "k"}.passes(99_150).Remaining
-	u.check(u.forwarded() < 50 && left <= 52, "%d forwarded requests, %d tokens left", u.forwarded(), left)
 }
 
 // The slots of one partition have different locks, so an operation may overlap a Clear.

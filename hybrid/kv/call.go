@@ -5,9 +5,12 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -68,6 +71,12 @@ func (c *Call) Wait() {
 
 // Done reports whether Wait would return without blocking.
 func (c *Call) Done() bool { return !c.waiting || len(c.done) > 0 }
+
+// anyPolicy fills the place that every forwarded request has for a policy.
+var anyPolicy = func() *owner.Policy {
+	rule, _ := bucket.Parse("1/s")
+	return new(owner.NewPolicy(budget.ValueTable, quota.Quota{}, rule))
+}()
 
 // forwardedCall is a call that waits for the owner of its slot.
 type forwardedCall struct {

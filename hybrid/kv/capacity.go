@@ -1,15 +1,13 @@
 package kv
 
 import (
-	"time"
-
 	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
 // A backup stores everything that it receives, and clients can choose keys that have the same backup. So each owner
-// limits itself to its share of the backup's capacity for values and throttles, assuming that their budgets are equal.
+// limits itself to its share of the backup's capacity for values, assuming that their budgets are equal.
 
 // A backupGroup is a set of partitions that have the same backup.
 type backupGroup struct {
@@ -61,7 +59,7 @@ func (v *Values) part() budget.Part {
 	return budget.Owned
 }
 
-// fits reports whether values and throttles may store so many more keys and bytes in a partition. It takes no lock.
+// fits reports whether values may store so many more keys and bytes in a partition. It takes no lock.
 func (v *Values) fits(partition, keys, bytes int) bool {
 	size := keytable.Size(keys, bytes)
 	free, _ := v.freeAtBackup(partition)
@@ -73,19 +71,3 @@ func (v *Values) halfFull(partition int) bool {
 	free, share := v.freeAtBackup(partition)
 	return free < share/2 || v.cfg.Budget.CrowdedForValues(v.part())
 }
-
-// ThrottleFits is owner.Config.ThrottleFits.
-func (v *Values) ThrottleFits(partition, bytes int, now int64) bool {
-	fits := v.fits(partition, 1, bytes)
-	if !fits {
-		v.throttlesFullUntil.Store(now + throttlesFullFor)
-	}
-	return fits
-}
-
-// throttlesFullFor is how long the throttles count as full after a new key did not fit.
-const throttlesFullFor = int64(10 * time.Second)
-
-// ThrottlesFull reports whether a new key of a throttle recently did not fit. The owner must then give no allowance
-// for throttles, because it could not store the usage.
-func (v *Values) ThrottlesFull(now int64) bool { return now < v.throttlesFullUntil.Load() }

@@ -2,7 +2,7 @@ package kv
 
 import "time"
 
-// Clear removes all values and throttles of a space that the operation covers.
+// Clear removes all values of a space that the operation covers.
 // It takes effect in Commit, before the changes. Call AwaitClear after that.
 func (r *Records) Clear(space int) {
 	for i := range r.count {
@@ -11,16 +11,11 @@ func (r *Records) Clear(space int) {
 	r.cleared = append(r.cleared, space)
 }
 
-// AwaitClear notifies the other nodes of the spaces that Commit has cleared, and waits until the backup, even a new
-// one, and the state file have the change. It returns false on a timeout, or if the file cannot be written.
-// A crash may then undo Clear.
+// AwaitClear waits until the backup, even a new one, and the state file know of the spaces that Commit has cleared.
+// It returns false on a timeout, or if the file cannot be written. A crash may then undo Clear.
 func (r *Records) AwaitClear() (durable bool) {
 	if len(r.cleared) == 0 {
 		return true
-	}
-	for _, space := range r.cleared {
-		r.v.broadcast(clearMessage(space, r.first, r.count))
-		r.v.forgetThrottlesIn(space, r.first, r.count)
 	}
 	if r.replicated() && !r.replicateClear() {
 		return false

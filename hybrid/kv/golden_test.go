@@ -11,11 +11,6 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-func TestGoldenOfNotices(t *testing.T) {
-	golden.Written(t, "throttle-reset", resetMessage("k"))
-	golden.Written(t, "throttles-cleared", clearMessage(1, 2, 3))
-}
-
 func TestGoldenOfACall(t *testing.T) {
 	var v Values
 	v.Init(kvhost.Config{Env: env.Env{Now: func() int64 { return now }}})

@@ -10,7 +10,7 @@ import (
 // With a million values, a rebuild or a save of one partition holds its lock for about 16,000 records.
 const Partitions = 64
 
-// Layout maps the keys of values and throttles to partitions. It is the same on every node.
+// Layout maps the keys of values to partitions. It is the same on every node.
 type Layout struct {
 	RingPartitions int
 	Seed           *atomic.Uint64 // the hash seed, which may change on a stateless node
@@ -38,7 +38,7 @@ func (l *Layout) firstOfSlot(slot int) int {
 	return l.RingPartitions
 }
 
-// partitions returns the range of the partitions that hold values and throttles.
+// partitions returns the range of the partitions that hold values.
 func (l *Layout) partitions() (first, count int) {
 	if l.Spread {
 		return 0, l.RingPartitions

@@ -4,32 +4,15 @@ import (
 	"bytes"
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
-	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/wire"
 	"github.com/jatah-io/jatah/ring"
 )
 
-// Receive handles a message of a kind that kvhost lists. It calls reply once, now or later, and does not keep msg.
-func (v *Values) Receive(kind uint64, msg []byte, reply func([]byte)) {
-	if kind == forward.KindCalls {
-		calls := bytes.Clone(msg)
-		v.cfg.Spawn(func() { v.serveCalls(calls, reply) }) // a Handler may be slow, and must not delay other packets
-		return
-	}
-	defer reply(nil)
-	in := wire.GetReader(msg)
-	defer v.release(in)
-	in.Uint() // the kind
-	in.Begin()
-	if kind == kvhost.KindReset {
-		v.ForgetThrottle(in.View())
-		return
-	}
-	space, first, count := int(in.Uint()%spaces), int(in.Uint()), int(in.Uint())
-	if in.Err() == nil {
-		v.forgetThrottlesIn(space, first, count)
-	}
+// Receive handles a message of forward.KindCalls. It calls reply once, later, and does not keep msg.
+func (v *Values) Receive(msg []byte, reply func([]byte)) {
+	calls := bytes.Clone(msg)
+	v.cfg.Spawn(func() { v.serveCalls(calls, reply) }) // a Handler may be slow, and must not delay other packets
 }
 
 // serveCalls executes the calls of one message. A call that it skips keeps the status Retry.

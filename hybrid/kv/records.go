@@ -126,8 +126,7 @@ type Change struct {
 	// Record must come from Records.Read of the same key, in the same operation.
 	Record
 
-	Urgent        bool // replicate the change at once, not with the next tick
-	ResetThrottle bool // reset the key's throttle too
+	Urgent bool // replicate the change at once, not with the next tick
 }
 
 // Commit stores all changes or none, and does not keep their memory. It returns false if this node may not decide.
@@ -139,9 +138,6 @@ func (r *Records) Commit(changes []Change) bool {
 	r.v.cfg.MarkActive() // the tick must evict the values when they expire
 	for i := range changes {
 		c := &changes[i]
-		if c.ResetThrottle {
-			r.v.resetThrottle(ThrottleKey(c.Space, c.Key))
-		}
 		if c.Urgent && r.replicated() {
 			r.replicateNow(c)
 		}

@@ -6,9 +6,6 @@
 // replicates, hands off, saves and expires them, whether or not it serves the port. A [Call] carries an opaque
 // request to the owner of a hash slot, whose [Handler] reads and changes the values of that slot through [Records].
 //
-// A throttle is a token bucket whose quota comes with each request. The engine decides it like any other limit.
-// This package places its keys beside the values of the same names, and resets them when those are deleted.
-//
 // # Invariants
 //
 //   - An operation commits all its changes or none. It commits only if this node has owned its partitions since the
@@ -26,7 +23,6 @@ package kv
 
 import (
 	"sync/atomic"
-	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/kvhost"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -36,13 +32,11 @@ import (
 type Values struct {
 	Layout // the engine sets it before Init
 
-	cfg      kvhost.Config
-	handler  atomic.Pointer[Handler]      // nil before Serve
-	save     atomic.Pointer[func() error] // nil without a state file
-	servedAt int64                        // when Serve was called
+	cfg     kvhost.Config
+	handler atomic.Pointer[Handler]      // nil before Serve
+	save    atomic.Pointer[func() error] // nil without a state file
 
-	backupGroups       atomic.Pointer[[]*backupGroup] // by partition; nil before the first membership view
-	throttlesFullUntil atomic.Int64                   // see ThrottlesFull
+	backupGroups atomic.Pointer[[]*backupGroup] // by partition; nil before the first membership view
 }
 
 // Init connects v to the engine. Only the engine calls it.
@@ -57,7 +51,6 @@ type Handler func(slot int, request, reply []byte) (answer []byte, committed boo
 
 // Serve sets the handler for the slots of this node. Call it once, on every member.
 func (v *Values) Serve(h Handler) {
-	v.servedAt = v.cfg.Now()
 	v.handler.Store(&h)
 }
 
@@ -76,19 +69,6 @@ func (v *Values) handle(slot int, request, reply []byte) ([]byte, owner.Status) 
 
 // SaveWith sets the function that writes the node's state file. Records.AwaitClear calls it, perhaps concurrently.
 func (v *Values) SaveWith(save func() error) { v.save.Store(&save) }
-
-// WaitForStart blocks while the node joins its cluster, at most as long as a Call would wait.
-// Call it before a take from a throttle, which has no fallback until then.
-func (v *Values) WaitForStart() {
-	m := v.cfg.Members
-	if m.Started() {
-		return
-	}
-	select {
-	case <-m.Ready():
-	case <-time.After(time.Duration(v.servedAt + v.cfg.Forward.FailoverTimeout() - v.cfg.Now())):
-	}
-}
 
 // Owners returns the name of the owner of each partition with values, for ring.SlotPartition.
 // It returns nil until the node has a membership view.

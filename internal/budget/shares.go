@@ -13,16 +13,13 @@ import (
 // on their backups. When a member fails, the others may inherit more than that, but the overage is not charged to the
 // limits. Even when the limits have exhausted the budget, the port may own 1/16 of it.
 
-// The tables with the records of the Redis port. No limit can have these names.
-const (
-	ValueTable    = "\x00values" // the names of all tables of values begin like this
-	ThrottleTable = "(CL.THROTTLE)"
-)
+// ValueTable begins the names of all tables of values. No limit can have such a name.
+const ValueTable = "\x00values"
 
 // IdempotencyTable holds the idempotency records. Its name is part of the wire format.
 const IdempotencyTable = "\x00memos"
 
-// Spaces is the number of spaces of values and throttles.
+// Spaces is the number of spaces of values.
 const Spaces = 16
 
 var valueTables = func() (names [Spaces]string) {
@@ -36,26 +33,11 @@ var valueTables = func() (names [Spaces]string) {
 // ValueTableOf returns the table of the values of a space.
 func ValueTableOf(space int) string { return valueTables[space] }
 
-// ClearedWith returns the table that a record is cleared with. For a throttle, that is the table of the values of its
-// space. Outside space 0, the key of a throttle begins with a zero byte and the space.
-func ClearedWith(table, key string) string {
-	switch {
-	case table != ThrottleTable:
-		return table
-	case len(key) > 1 && key[0] == 0:
-		return valueTables[key[1]%Spaces]
-	}
-	return ValueTable
-}
-
 // IsValueTable reports whether a table holds values.
 func IsValueTable(table string) bool { return strings.HasPrefix(table, ValueTable) }
 
-// OfValues reports whether the records of a table belong to the Redis port.
-func OfValues(table string) bool { return IsValueTable(table) || table == ThrottleTable }
-
 // CountsKeys reports whether the records of a table count against the bound on keys. Only bytes bound the others.
-func CountsKeys(table string) bool { return table != IdempotencyTable && !OfValues(table) }
+func CountsKeys(table string) bool { return table != IdempotencyTable && !IsValueTable(table) }
 
 // redisUse is the part of the bytes that belongs to the Redis port.
 type redisUse struct {
@@ -111,9 +93,6 @@ func (b *Budget) ForScripts() int64 { return min(b.share(16), 16<<20) }
 
 // ForInline returns the bytes that the limits of recent requests may take.
 func (b *Budget) ForInline() int64 { return b.share(8) }
-
-// ForThrottles returns the bytes that the quotas of recent CL.THROTTLE commands may take.
-func (b *Budget) ForThrottles() int64 { return min(b.share(32), 12<<20) }
 
 // FitsBalance reports whether the fallback may track the balance of another key. Balances are only hints and are
 // retained until their keys refill, so they must leave most of the budget to the records.

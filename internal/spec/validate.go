@@ -59,7 +59,7 @@ func Errorf(limit, format string, args ...any) error {
 	return errtext.With(fmt.Errorf("%w %q: %w", ErrInvalidLimit, limit, reason), errtext.Plain(reason))
 }
 
-// validateSettings is Validate without the name. Inline limits and throttles have names that users cannot choose.
+// validateSettings is Validate without the name. Inline limits have names that users cannot choose.
 func (s Spec) validateSettings() error {
 	if err := cmp.Or(s.validateTop(), s.validateGuarantee()); err != nil {
 		return err

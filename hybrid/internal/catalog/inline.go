@@ -71,9 +71,6 @@ func (r *Recent) Use() *Variant {
 	return r.Variant
 }
 
-// Age marks the entry as idle, and reports whether it already was.
-func (r *Recent) Age() (wasIdle bool) { return r.idle.Swap(true) }
-
 // Recent returns the entry for a key as a request wrote it, or nil. It takes no lock.
 //
 // If it were inlined into another package, the compiler would assume that the key escapes, and callers would allocate.
@@ -157,7 +154,7 @@ func (c *Inline) Sweep(now int64) {
 	c.sweptAt = now
 	c.warned = false
 	for key, r := range lazymap.All(&c.recent) {
-		if wasIdle := r.Age(); wasIdle {
+		if wasIdle := r.idle.Swap(true); wasIdle {
 			lazymap.Delete(&c.recent, key)
 			c.bytes -= r.bytes
 		}

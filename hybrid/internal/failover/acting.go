@@ -97,7 +97,7 @@ func (t *Table) Act(r *owner.Request, record bucket.State, escrowed, noticeWithi
 		state = rule.Charge(state, now, beyondRecord) // a negative number charges nothing
 	case r.Op == owner.Refund && escrowed == 0: // a new bucket would have nothing to refund
 		return d, state
-	case !t.canStoreHint(r):
+	case !t.budget.FitsBalance():
 		return d, state
 	default:
 		state = rule.Charge(state, now, escrowed)

@@ -8,7 +8,6 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/internal/budget"
 )
 
 // Balance is what an owner last reported for a key.
@@ -62,7 +61,7 @@ func (t *Table) Observe(r *owner.Request, d *owner.Decision, hot bool, now int64
 	halfUsed := d.Used > r.Policy.Rule.Limit()/2
 	matters := halfUsed || hot
 	required := halfUsed && p.needsBalance(r)
-	keeps := required || matters && t.canStoreHint(r)
+	keeps := required || matters && t.budget.FitsBalance()
 	if d.Used <= 0 || !keeps {
 		p.balances.Delete(r.Policy.Limit, r.Key)
 		return
@@ -84,14 +83,6 @@ func (p *partition) needsBalance(r *owner.Request) bool {
 	hasShare := pending != nil && pending.share.rule != nil
 	var stored keytable.Record
 	return hasShare || p.balances.Get(r.Policy.Limit, r.Key, &stored)
-}
-
-// canStoreHint reports whether there is memory for a balance or an acting owner's bucket.
-func (t *Table) canStoreHint(r *owner.Request) bool {
-	if budget.OfValues(r.Policy.Limit) && !t.budget.FitsValues(budget.Escrow, 0) {
-		return false
-	}
-	return t.budget.FitsBalance()
 }
 
 // Balance returns what the node knows of a request's key.

@@ -28,7 +28,7 @@ type name struct{ table, rule string }
 // inline limit may have its own.
 func sizeOfKind(table, rule string) int {
 	const inDictionary, ofItsOwn = 120, 320
-	if table == budget.ThrottleTable || userinput.MeantAsDefinition(table) {
+	if userinput.MeantAsDefinition(table) {
 		return inDictionary + ofItsOwn + len(table) + len(rule)
 	}
 	return inDictionary
@@ -102,7 +102,7 @@ func (d *dictionary) push(n unique.Handle[name]) uint32 {
 	}
 	size := sizeOfKind(table, n.Value().rule)
 	d.all = append(d.all, kind{name: n.Value(), shared: n, tableHash: HashOf(table), older: older,
-		rank: rank, size: int32(size), ofRedis: budget.OfValues(table), countsKeys: budget.CountsKeys(table)})
+		rank: rank, size: int32(size), ofRedis: budget.IsValueTable(table), countsKeys: budget.CountsKeys(table)})
 	d.bytes += size
 	d.newest[table] = uint32(len(d.all))
 	return uint32(len(d.all) - 1)

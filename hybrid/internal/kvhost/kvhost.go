@@ -28,17 +28,6 @@ type Config struct {
 	ReplyTimeout func() int64               // how long a responsive member takes to answer, at most
 	Stale        func(now, sent int64) bool // the sender of a request has stopped waiting for it
 
-	// ForgetThrottle drops this node's allowance, grant and cached denial for the throttle that r names.
-	ForgetThrottle func(r owner.Request)
-	// ForgetThrottles does the same for all keys that match.
-	ForgetThrottles func(match func(key string) bool)
-
 	// The engine's errors for kv.Call.Err.
 	ErrClosed, ErrUnavailable, ErrUnreachable error
 }
-
-// The kinds of messages that kv.Values.Receive handles, besides forward.KindCalls.
-const (
-	KindReset = 'E' // the throttle of a key was reset
-	KindClear = 'K' // the throttles of a space were cleared in a range of partitions
-)

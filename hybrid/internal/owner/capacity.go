@@ -1,21 +1,12 @@
 package owner
 
-import (
-	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/internal/budget"
-)
+import "github.com/jatah-io/jatah/hybrid/internal/replica"
 
 // A key that has a record is always stored, so that memory pressure never makes the owner forget usage. A new key needs
-// capacity in the memory budget, or, for a throttle of the Redis port, in the share of that port.
+// capacity in the memory budget.
 
 // put stores the key, whose encoding is in k.buffer. It returns false if the key is new and does not fit.
 func (k *key) put(p *replica.Partition, limit, name string, expires int64, force bool) bool {
-	if limit == budget.ThrottleTable && !k.hasRecord() && !force {
-		if !k.owner.cfg.ThrottleFits(p.ID(), len(name)+len(k.buffer), k.now) {
-			return false
-		}
-		force = true // throttles have their share even if the limits have exhausted the budget
-	}
 	if k.owner.memoryFull() {
 		k.state = k.policy.Rule.Shrink(k.state)
 		k.buffer = k.encode(k.buffer[:0])
@@ -31,7 +22,7 @@ func (o *Owner) memoryFull() bool { return o.budget.Bytes() >= o.budget.MaxBytes
 func (k *key) mustStoreUsage(r *Request) bool {
 	b, set := k.owner.budget, k.owner.cfg.LowBalance
 	isNew := k.spent > 0 && !k.hasRecord()
-	if !isNew || b.Overdrawn() || r.Policy.Limit == budget.ThrottleTable {
+	if !isNew || b.Overdrawn() {
 		return false
 	}
 	if r.Op == Report {

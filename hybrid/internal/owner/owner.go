@@ -41,8 +41,6 @@ type Config struct {
 
 	// IsHybrid reports whether this node gives allowances for the quotas of a limit that refill slowly.
 	IsHybrid func(limit string) bool
-	// ThrottleFits reports whether the Redis port has capacity for a new throttle key.
-	ThrottleFits func(partition, bytes int, now int64) bool
 	// MergeValues and ValueExpires are Owner.Merge and Owner.Expires for the opaque records of package kv.
 	MergeValues  func(mine, theirs *replica.Record) *replica.Record
 	ValueExpires func(p *replica.Partition, now int64, r *replica.Record) int64
@@ -114,9 +112,9 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 }
 
 // NeedsOnlyItsRecord reports whether the key's record suffices to decide the request. A retry also needs its
-// idempotency record, and the tables of the Redis port need the marks of their partition.
+// idempotency record.
 func (r *Request) NeedsOnlyItsRecord() bool {
-	return r.Idempotency == nil && !budget.OfValues(r.Policy.Limit)
+	return r.Idempotency == nil
 }
 
 // apply loads the key of a request, applies the request, and stores the key. lost is the result of Owner.lost.

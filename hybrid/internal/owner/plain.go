@@ -39,7 +39,7 @@ func (o *Owner) TakePlain(now int64, t *PlainTake) (out bucket.Outcome) {
 	hash := policy.tableHash(t.Key, t.TableHash)
 	var record replica.Record
 	if p.GetHashed(hash, policy.Limit, t.Key, &record) {
-		if record.Rule != policy.Text || o.worthCell(policy, now, now-record.Updated) {
+		if record.Rule != policy.Text || o.worthCell(now, now-record.Updated) {
 			return out
 		}
 		if standalone := p.WriterID() == 0; standalone && isBare(record.Data) {

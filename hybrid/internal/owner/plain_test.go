@@ -33,7 +33,8 @@ func TestTakePlainAgreesWithDecide(t *testing.T) {
 
 func (l *fixture) compareWithDecide(o, reference *Owner) {
 	const steps = 20_000
-	l.policy.Transient = true // otherwise TakePlain would leave a key in use to a cell
+	reference.cells.open.Store(maxCells)
+	o.cells.open.Store(maxCells) // otherwise TakePlain would leave a key in use to a cell
 	random := rand.New(rand.NewPCG(1, 2))
 	plain := 0
 	for i := range steps {

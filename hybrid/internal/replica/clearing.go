@@ -2,15 +2,12 @@ package replica
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// ClearSpaces removes the values and throttles of a space from a partition. Stale replicas may survive in a former
-// backup, an isolated node or a state file, so the partition keeps a mark that says when the space was cleared.
+// ClearSpaces removes the values of a space from a partition. Stale replicas may survive in a former backup, an isolated
+// node or a state file, so the partition keeps a mark that says when the space was cleared.
 //
 // A mark is a record, so it is replicated, handed off and saved like any other. Its key is the table of the values, and
 // its rule is a generation that grows with each clearing. The rule of a value is the generation in which it was
@@ -36,8 +33,7 @@ func (p *Partition) markOf(table string, mark *Record) (found bool) {
 // Clearings counts the calls of ClearSpaces for a partition. It takes no lock.
 func (s *Store) Clearings(partition int) uint32 { return s.parts[partition].clearings.Load() }
 
-// ClearSpaces removes tables of values, and the throttles of the same spaces. The caller has locked the partition and
-// decides for it. It makes at most one pass over the records, however many tables there are.
+// ClearSpaces removes tables of values. The caller has locked the partition and decides for it.
 func (s *Store) ClearSpaces(p *Partition, now int64, tables []string) {
 	p.clearings.Add(1)
 	for _, table := range tables {
@@ -46,11 +42,6 @@ func (s *Store) ClearSpaces(p *Partition, now int64, tables []string) {
 			p.drops = append(p.drops, table)
 		}
 		p.Drop(table)
-	}
-	if p.Has(budget.ThrottleTable) {
-		s.deleteIf(p, func(r *Record) bool {
-			return r.Table == budget.ThrottleTable && slices.Contains(tables, budget.ClearedWith(r.Table, r.Key))
-		})
 	}
 	if s.alone() {
 		return
@@ -78,15 +69,14 @@ func (s *Store) deleteIf(p *Partition, match func(*Record) bool) {
 	})
 }
 
-// putMark stores an incoming mark, and deletes the records that it covers. A sender puts a mark before all later
-// records, so a throttle of about the same age that is already here must be older.
+// putMark stores an incoming mark, and deletes the records that it covers.
 func (s *Store) putMark(p *Partition, mark *Record) {
 	if mark.Rule <= p.Generation(mark.Key) {
 		return
 	}
-	if p.Has(mark.Key) || p.Has(budget.ThrottleTable) {
+	if p.Has(mark.Key) {
 		s.deleteIf(p, func(r *Record) bool {
-			return budget.ClearedWith(r.Table, r.Key) == mark.Key && covers(mark, r, AgeError)
+			return r.Table == mark.Key && covers(mark, r)
 		})
 	}
 	p.Put(mark, true)
@@ -104,15 +94,11 @@ func (s *Store) takeMarks(p *Partition, snap *Snapshot) {
 // clearedLater reports whether the space of an incoming record was cleared after the record's last change.
 func (p *Partition) clearedLater(r *Record) bool {
 	var mark Record
-	return p.markOf(budget.ClearedWith(r.Table, r.Key), &mark) && covers(&mark, r, -AgeError)
+	return p.markOf(r.Table, &mark) && covers(&mark, r)
 }
 
-// covers reports whether a record in a mark's space is older than the mark. A throttle has no generation, and counts as
-// older until throttleMargin after the mark.
-func covers(mark, r *Record, throttleMargin int64) bool {
-	if r.Table == budget.ThrottleTable {
-		return r.Updated < mark.Updated+throttleMargin
-	}
+// covers reports whether a record in a mark's space is older than the mark.
+func covers(mark, r *Record) bool {
 	// An owner that has lost the mark writes new values with an old generation, so check the age too.
 	return r.Rule < mark.Rule && r.Updated < mark.Updated+AgeError
 }

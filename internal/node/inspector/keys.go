@@ -11,7 +11,6 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keyscan"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -117,7 +116,7 @@ func (n *Inspector) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 // specOf returns the definition of a named or an inline limit. The caller must not change it.
 func (n *Inspector) specOf(limit string) (def *spec.Spec, known bool) {
 	if l, defined := n.core.Engine.Lookup(limit); defined {
-		return l.Current(), limit != hybrid.InlineLimits && limit != budget.ThrottleTable
+		return l.Current(), limit != hybrid.InlineLimits
 	}
 	inline, err := spec.Parse(limit)
 	return &inline, err == nil

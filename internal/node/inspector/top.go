@@ -10,7 +10,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -29,7 +28,7 @@ func (n *Inspector) Top(ctx context.Context, limit string, count int) (inspect.T
 		return inspect.Top{}, hybrid.ErrClosed
 	}
 	switch {
-	case limit == "" || limit == hybrid.InlineLimits || limit == budget.ThrottleTable:
+	case limit == "" || limit == hybrid.InlineLimits:
 	case slices.Contains(n.core.Engine.Names(), limit):
 	case userinput.MeantAsDefinition(limit):
 		limit = hybrid.InlineLimits

@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/registry"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/doctor"
@@ -87,7 +86,9 @@ func check(ctx context.Context, w io.Writer, path string, flags settings) error 
 // describeConfig prints the settings. It fails if the rules of the edge cannot be built.
 func describeConfig(w io.Writer, sources *config.Sources, cfg config.Config) error {
 	fmt.Fprintf(w, "node %s, HTTP on %s, %s\n", cfg.Node.Node, cfg.HTTP, describeCluster(cfg))
-	describeRedis(w, cfg.Redis)
+	if cfg.Redis.Bind != "" {
+		fmt.Fprintf(w, "Redis port on %s\n", cfg.Redis.Bind)
+	}
 	if cfg.Envoy.Bind != "" {
 		fmt.Fprintf(w, "Envoy port on %s\n", cfg.Envoy.Bind)
 	}
@@ -148,16 +149,4 @@ func describeAccess(w io.Writer, cfg config.Config) {
 	for _, text := range cfg.Warnings {
 		fmt.Fprintf(w, "warning: %s\n", text)
 	}
-}
-
-// describeRedis is what check says of the port.
-func describeRedis(w io.Writer, port config.Redis) {
-	if port.Bind == "" {
-		return
-	}
-	mode := jatah.Auto
-	if port.Strict {
-		mode = jatah.Strict
-	}
-	fmt.Fprintf(w, "Redis port on %s, mode %s\n", port.Bind, mode)
 }

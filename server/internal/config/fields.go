@@ -23,7 +23,6 @@ const (
 	secretFilePath = "cluster.secret_file"
 
 	redisBindPath      = "redis.bind"
-	redisModePath      = "redis.mode"
 	redisAdvertisePath = "redis.advertise"
 
 	envoyBindPath   = "envoy.bind"

@@ -21,8 +21,7 @@ func formats() map[string]decode.Format {
 		"limits_dir": {Want: "a directory with files of limits, such as /etc/jatah/limits.d"},
 		"limits":     {Want: "a list, each limit beginning with `- name: `"},
 
-		"redis":      {Check: nodeconfig.CheckListen, Want: "an address for clients of Redis, such as 127.0.0.1:6379"},
-		"redis_mode": {Want: "auto, or strict for exact numbers from CL.THROTTLE"},
+		"redis": {Check: nodeconfig.CheckListen, Want: "an address for clients of Redis, such as 127.0.0.1:6379"},
 		"redis_advertise": {Check: checkRedisAdvertise,
 			Want: "the address that Redis cluster clients dial, such as n1.example:6379"},
 

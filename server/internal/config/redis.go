@@ -10,7 +10,6 @@ import (
 type Redis struct {
 	Bind      string // host:port to listen on; "": the port is off
 	Advertise string // host:port that cluster clients are sent to; "": Bind
-	Strict    bool   // the owner decides every CL.THROTTLE
 	NoFlush   bool   // forbids FLUSHDB and FLUSHALL
 }
 

@@ -15,7 +15,6 @@ func NeedRestart(started, next Config) (fields []string) {
 	}{
 		{"http", started.HTTP == next.HTTP},
 		{redisBindPath, started.Redis.Bind == next.Redis.Bind},
-		{redisModePath, started.Redis.Strict == next.Redis.Strict},
 		{redisAdvertisePath, started.Redis.Advertise == next.Redis.Advertise},
 		{"redis.flush", started.Redis.NoFlush == next.Redis.NoFlush},
 		{"redis.cluster", a.RedisCluster == b.RedisCluster},

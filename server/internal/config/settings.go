@@ -43,8 +43,6 @@ type settings struct {
 type redisSettings struct {
 	// The address of the Redis port. Beyond loopback, it needs tokens_file.
 	Bind string `yaml:"bind" flag:"redis" format:"redis"`
-	// strict makes the replies of CL.THROTTLE exact. The default is auto.
-	Mode string `yaml:"mode" flag:"redis-mode" enum:"auto,strict" format:"redis_mode"`
 	// The address that cluster clients dial. The default is the address of the port.
 	Advertise string `yaml:"advertise" flag:"redis-advertise" format:"redis_advertise"`
 	// false forbids FLUSHDB and FLUSHALL. The default is true.
@@ -100,7 +98,6 @@ func (s *settings) config() Config {
 		Redis: Redis{
 			Bind:      s.Redis.Bind,
 			Advertise: s.Redis.Advertise,
-			Strict:    s.Redis.Mode == "strict",
 			NoFlush:   s.Redis.Flush != nil && !*s.Redis.Flush,
 		},
 		Envoy: Envoy{

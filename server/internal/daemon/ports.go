@@ -23,7 +23,7 @@ func (s *server) listen(address string, port connections.Port, field, flag strin
 func (s *server) serveRedis(ln net.Listener) {
 	cfg := &s.Config
 	s.redis = redis.New(s.node, redis.Config{
-		Strict: cfg.Redis.Strict, NoFlush: cfg.Redis.NoFlush, Auth: redisAuth(cfg.Tokens),
+		NoFlush: cfg.Redis.NoFlush, Auth: redisAuth(cfg.Tokens),
 		TLS: s.certs.config(), Logger: s.Logger,
 	})
 	if ln == nil {

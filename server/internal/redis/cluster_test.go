@@ -101,7 +101,6 @@ func TestASidecarFollowsTheHashSeed(t *testing.T) {
 				time.Sleep(6 * time.Second)
 				for _, key := range strings.Fields("a b c d e f") {
 					r.dial(3).expect("INCR " + key + " -> 1\nCL.THROTTLE t" + key + " 5 1 60 -> [0 6 5 ...")
-					time.Sleep(time.Second) // for the report, if the sidecar has decided locally
 					r.dial(0).expect("INCR " + key + " -> 2\nCL.THROTTLE t" + key + " 5 1 60 6 -> [1 6 5 ...")
 				}
 			})

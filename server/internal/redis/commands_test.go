@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -88,6 +89,21 @@ var transcripts = map[string]string{
 		DEL m# -> QUEUED
 		CL.THROTTLE m# 0 1 60 -> QUEUED
 		EXEC -> [1 PONG [0 1 0 -1 60] 2 [1 1 0 60 60] 1 [0 1 0 -1 60]]`,
+	"a throttle is a value": `
+		CL.THROTTLE v# 4 1 10 0 -> [0 5 5 -1 0]
+		EXISTS v# -> 0
+		CL.THROTTLE v# 4 1 10 -> [0 5 4 -1 10]
+		TYPE v# -> string
+		TTL v# -> 10
+		EVAL return(redis.call('cl.throttle',KEYS[1],4,1,10)) 1 v# -> [0 5 3 -1 20]
+		EVAL redis.call('cl.throttle',KEYS[1],4,1,10)error('late') 1 v# -> ERR user_script:1: late...
+		EVAL_RO return(redis.call('cl.throttle',KEYS[1],4,1,10)) 1 v# -> ERR Write commands...
+		CL.THROTTLE v# 9 1 10 -> [0 10 7 -1 30]
+		CL.THROTTLE v# 0 1 10 -> [1 1 0 30 30]
+		SET v# text -> OK
+		CL.THROTTLE v# 4 1 10 -> ERR value is not an integer...
+		HSET h# a 1 -> 1
+		CL.THROTTLE h# 4 1 10 -> WRONGTYPE...`,
 	"throttle": `
 		CL.THROTTLE u# 15 30 60 -> [0 16 15 -1 2]
 		CL.THROTTLE k# 4 1 10 6 -> [1 5 5 -1 0]
@@ -136,26 +152,6 @@ func (r *ports) play(transcript string) {
 	}
 }
 
-func TestGrantsDecideAHotThrottle(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *ports) {
-		for i := range 3 {
-			c := r.dial(i)
-			atOnce := 0
-			for range 500 {
-				time.Sleep(time.Millisecond)
-				began := time.Now()
-				c.do("CL.THROTTLE hot 999999 1000000 1")
-				if time.Since(began) == 0 {
-					atOnce++
-				}
-			}
-			if atOnce < 400 {
-				t.Errorf("node %d decided %d of 500 in its own memory", i, atOnce)
-			}
-		}
-	})
-}
-
 func TestIncrexIsExactOnABusyKey(t *testing.T) {
 	inCluster(t, 3, Config{}, func(r *ports) {
 		clients := []*client{r.dial(0), r.dial(1), r.dial(2)}
@@ -168,12 +164,26 @@ func TestIncrexIsExactOnABusyKey(t *testing.T) {
 	})
 }
 
-func TestStrictRepliesAreExact(t *testing.T) {
-	inCluster(t, 3, Config{Strict: true}, func(r *ports) {
-		clients := []*client{r.dial(0), r.dial(1), r.dial(2)}
-		for n := 1; n <= 600; n++ {
-			clients[n%3].expect(fmt.Sprintf("CL.THROTTLE b 99999 1 600 -> [0 100000 %d -1 ...", 100000-n))
+func TestConcurrentThrottlesSeeEachBalanceOnce(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *ports) {
+		const capacity, callers, each = 500, 30, 20
+		var replies [callers * each]string
+		var running sync.WaitGroup
+		for i := range callers {
+			running.Go(func() {
+				c := r.dial(i % 3)
+				for n := range each {
+					replies[i*each+n] = c.do(fmt.Sprintf("CL.THROTTLE k %d 1 600", capacity-1))
+				}
+			})
 		}
+		running.Wait()
+		all := strings.Join(replies[:], "")
+		for remaining := range capacity {
+			admitted := fmt.Sprintf("[0 %d %d -1 ", capacity, remaining)
+			expect.Equal(r.t, admitted, strings.Count(all, admitted), 1)
+		}
+		expect.Equal(r.t, "denials", strings.Count(all, "[1 "), len(replies)-capacity)
 	})
 }
 
@@ -272,7 +282,6 @@ func TestDeleteEndsTheDenialsOfAllNodes(t *testing.T) {
 				r.dial(i % 3).expect(fmt.Sprintf("CL.THROTTLE k 14 1 3600 -> [%d ...", i/15))
 			}
 			r.dial(0).expect(remove + " -> 1")
-			time.Sleep(5 * time.Millisecond)
 		}
 	})
 }

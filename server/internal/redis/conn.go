@@ -162,9 +162,6 @@ func (c *conn) received(n int) bool {
 		c.flushIfLong()
 	}
 	c.drain()
-	if !c.multi.open { // an open transaction may hold a DEL that has not run yet
-		c.pipeline.deletes = false
-	}
 	if count > 0 {
 		c.commands.Add(count)
 		c.socket.Used()

@@ -56,21 +56,11 @@ func (c *conn) flushCommand(args [][]byte) {
 	all := c.sendToGroups(args)
 	switch {
 	case all.failure == nil:
-		c.forgetThrottles(is(args[0], "flushall"))
 		c.ok(nil)
 	case c.server.spread && !bytes.HasPrefix(all.failure, []byte("-ERR")):
 		c.fail(errEngine(hybrid.ErrUnreachable)) // other groups may be empty, so TRYAGAIN would promise too much
 	default:
 		c.relay(all.failure)
-	}
-}
-
-// forgetThrottles lets the client's next CL.THROTTLE see a flush, even if the owner's message about it is late.
-func (c *conn) forgetThrottles(allDatabases bool) {
-	for db := range keyspace.Databases {
-		if allDatabases || db == c.db {
-			c.server.values.ForgetThrottles(db)
-		}
 	}
 }
 

@@ -65,7 +65,7 @@ func compareWithRedis(t *testing.T, spread bool) {
 
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(start))
-		r := startPorts(t, 3, jatah.Config{RedisCluster: spread}, Config{Strict: true})
+		r := startPorts(t, 3, jatah.Config{RedisCluster: spread}, Config{})
 		nodes := []net.Conn{r.dial(0), r.dial(1), r.dial(2)}
 		for _, recording := range recordings {
 			recording.replay(r.t, nodes, func() time.Duration { return took + time.Since(start) })
@@ -108,7 +108,7 @@ func sameReply(a, b resp.Reply, slack int64) bool {
 }
 
 func TestEveryDataCommandIsCompared(t *testing.T) {
-	sent := map[string]bool{"time": true} // two clocks never agree
+	sent := map[string]bool{"time": true, "cl.throttle": true} // two clocks never agree, and Redis lacks redis-cell
 	for seed := range uint64(10) {
 		pipelines := append(episode(seed, time.Now(), false, false), databaseEpisode(seed, false))
 		for _, args := range slices.Concat(pipelines...) {

@@ -7,7 +7,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/connections"
-	"github.com/jatah-io/jatah/server/internal/redis/internal/command"
 )
 
 // The texts of error replies. Clients match the words of Redis, so those come first.
@@ -43,8 +42,6 @@ func errEngine(err error) string {
 		return "CLUSTERDOWN The owner of the key did not answer. The command may have been executed."
 	case errors.Is(err, connections.ErrEvicted):
 		return errEvicted
-	case errors.Is(err, hybrid.ErrOverflow):
-		return command.ErrMemory
 	}
 	return "ERR " + err.Error()
 }

@@ -66,8 +66,7 @@ func fillState(r *ports) (reservation string) {
 	c.expect(`SET text hello EX 100 -> OK
 		INCRBY counter 7 -> 7
 		HSET hash field value -> 1
-		ZADD set 1 a 2 b -> 2
-		CL.THROTTLE throttle 9 1 3600 3 -> [0 10 7...`)
+		ZADD set 1 a 2 b -> 2`)
 	for i := range logEntries {
 		c.expect(fmt.Sprintf("ZADD log %d e%d -> 1", i, i))
 	}
@@ -110,8 +109,7 @@ func checkState(r *ports, reservation string) {
 		HGET hash field -> value
 		ZRANGE set 0 -1 -> [a b]
 		ZCARD log -> %d
-		ZSCORE log e345 -> 345
-		CL.THROTTLE throttle 9 1 3600 -> [0 10 6...`, logEntries))
+		ZSCORE log e345 -> 345`, logEntries))
 }
 
 // laterFile adds fields to the header and to the payload of a file.

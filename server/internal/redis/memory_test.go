@@ -146,7 +146,7 @@ func TestFullLimitsLeaveRoomForThePort(t *testing.T) {
 	}
 }
 
-func TestAFullPortEndsOnlyItsOwnAllowances(t *testing.T) {
+func TestAFullPortEndsNoAllowances(t *testing.T) {
 	inClusterOf(t, 3, jatah.Config{MaxMemory: smallMemory}, Config{}, func(r *ports) {
 		c := r.dial(0)
 		l, _ := r.server(0).node.Resolve("1000/s")

@@ -82,7 +82,7 @@ func (c *conn) exec([][]byte) {
 	c.multi.end()
 }
 
-// execMixed runs a transaction that has commands such as PING or CL.THROTTLE, which this node answers, or SELECT.
+// execMixed runs a transaction that has commands such as PING, which this node answers, or SELECT.
 // The other commands still run together at the owner, when the first of them has its turn.
 func (c *conn) execMixed() {
 	c.out.Array(c.multi.count)
@@ -108,23 +108,16 @@ func (c *conn) execMixed() {
 }
 
 // execAtOwner runs the owner's commands of a queue as one transaction, and returns their replies.
-// It stops before a DEL, UNLINK or flush that follows CL.THROTTLE, because that pair must keep its order.
 func (c *conn) execAtOwner(queue []byte) (replies []byte) {
 	var commands []byte
 	count := 0
-	throttled := false
 	for len(queue) > 0 {
 		args, n, _ := resp.Parse(queue, nil)
 		cmd := lookup(args[0])
-		resets := cmd.flags&deletes != 0 || cmd.flushes()
-		if throttled && resets {
-			break
-		}
 		if cmd.atOwner != nil {
 			commands = append(commands, queue[:n]...)
 			count++
 		}
-		throttled = throttled || cmd.name == "cl.throttle"
 		queue = queue[n:]
 	}
 	send := func() { c.forward(c.multi.slot, appendTransaction(nil, count, commands)) }

@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"context"
 	"slices"
 
 	"github.com/jatah-io/jatah/hybrid"
@@ -27,8 +26,7 @@ const (
 // pipeline holds the commands that were read together and need an owner.
 //
 // Other replies go straight to conn.out. A command that needs an owner leaves a gap there, and drain fills the gaps.
-// The order within a slot rests on one rule: the gaps of a slot belong to one call, or to CL.THROTTLEs of different
-// keys. A command that would break the rule drains the pipeline first, so local decisions stay in order too.
+// The order within a slot rests on one rule: the gaps of a slot belong to one call.
 // Unless the slots are spread, all keys count as slot 0, and a pipeline needs only one call.
 type pipeline struct {
 	gaps  []gap
@@ -39,7 +37,6 @@ type pipeline struct {
 	scriptBytes  int // in the scripts of gaps
 	joinedBytes  int // that collect has got for the current command
 
-	deletes bool               // the calls may have a DEL or UNLINK
 	scratch []byte             // for encoding one command
 	between []byte             // the replies between the gaps, during drain
 	collect func(reply []byte) // if not nil, it gets the replies of calls in place of the client
@@ -50,14 +47,10 @@ type gap struct {
 	at   int // in conn.out
 	slot int
 
-	call   *slotCall // nil: the gap is for CL.THROTTLE
-	from   int       // where the command starts in slotCall.units
-	script string    // the source, if the command is an EVAL
+	call   *slotCall
+	from   int    // where the command starts in slotCall.units
+	script string // the source, if the command is an EVAL
 
-	keyHash uint64 // of the key; its bytes may be gone before the gap is filled
-	limit   *hybrid.Limiter
-	pending *hybrid.Pending
-	burst   int64
 }
 
 // slotCall brings the commands of one slot to the owner.
@@ -106,24 +99,6 @@ func (p *pipeline) find(slot int) *gap {
 	}
 	return nil
 }
-
-// delaysThrottle reports whether a CL.THROTTLE must wait for an earlier command.
-func (p *pipeline) delaysThrottle(slot int, key string) bool {
-	if len(p.gaps) == 0 {
-		return false
-	}
-	hash := hashOf(key)
-	for i := range p.gaps {
-		g := &p.gaps[i]
-		mayTouchKey := g.call != nil || g.keyHash == hash
-		if g.slot == slot && mayTouchKey {
-			return true
-		}
-	}
-	return false
-}
-
-func hashOf(key string) uint64 { return ring.Hash(0, "", key) }
 
 // route sends a command to the owner of its keys.
 func (c *conn) route(cmd *spec, keys, args [][]byte) {
@@ -175,9 +150,8 @@ func (c *conn) forward(slot int, encoded []byte) {
 		return
 	}
 	earlier := p.find(slot)
-	followsThrottle := earlier != nil && earlier.call == nil
 	full := len(p.gaps) == maxGaps || p.requestBytes+len(encoded) > maxUnits
-	if followsThrottle || full {
+	if full {
 		c.drain()
 		earlier = nil
 	}
@@ -265,9 +239,6 @@ func (c *conn) drain() {
 	}
 	c.fillGaps()
 	for _, call := range p.calls {
-		if p.deletes {
-			c.server.noteDeleted(c.db, call.units)
-		}
 		call.reset()
 		c.server.idleCalls.Put(call)
 	}
@@ -296,9 +267,6 @@ func (c *conn) fillGaps() {
 // fill writes the reply of one gap.
 func (c *conn) fill(g *gap) {
 	switch {
-	case g.call == nil:
-		d := g.limit.Finish(context.Background(), g.pending)
-		c.throttleReply(g.burst, &d)
 	case c.pipeline.collect != nil:
 		reply := c.await(g)
 		c.pipeline.joinedBytes = min(c.pipeline.joinedBytes+len(reply), keyspace.MaxMessage)

@@ -24,8 +24,6 @@ import (
 
 // Config configures a Server. The zero value serves clients on this machine, without TLS.
 type Config struct {
-	// Strict lets the owner decide every CL.THROTTLE, so that the numbers in all replies are exact.
-	Strict bool
 	// NoFlush forbids FLUSHDB and FLUSHALL. Set it on every node: for a script, the owner's setting counts.
 	NoFlush bool
 	// Auth checks the passwords of clients. With nil, clients need no password but must be on this machine.

@@ -32,7 +32,6 @@ const (
 	beforeAuth                   // needs no AUTH
 	notQueued                    // runs at once, also after MULTI
 	splits                       // may name keys of several slots, outside MULTI
-	deletes                      // resets the CL.THROTTLE of its keys
 	selects                      // changes the database
 	onAllKeys                    // see command.Command.AllKeys
 )
@@ -46,8 +45,8 @@ func init() {
 	}
 	table["mget"].flags |= splits
 	table["exists"].flags |= splits
-	table["del"].flags |= splits | deletes
-	table["unlink"].flags |= splits | deletes
+	table["del"].flags |= splits
+	table["unlink"].flags |= splits
 	table["select"].flags |= selects
 	table["select"].keys = nil // or COMMAND INFO would say that it has keys
 	table["select"].atEntry = (*conn).selectCommand
@@ -81,8 +80,6 @@ func init() {
 		evalSpec("evalsha", writes),
 		evalSpec("eval_ro", 0),
 		evalSpec("evalsha_ro", 0),
-		{name: "cl.throttle", arity: -5, firstKey: 1, lastKey: 1, step: 1, flags: writes,
-			keys: throttleKeys, atEntry: (*conn).throttle},
 	} {
 		table[cmd.name] = cmd
 	}
@@ -152,9 +149,6 @@ func (c *conn) dispatch(args [][]byte) {
 		return
 	}
 	c.server.unsupported.AddOption(args, c.server.spread)
-	if cmd.flags&deletes != 0 {
-		c.pipeline.deletes = true
-	}
 	keys, text := cmd.check(args)
 	if text == "" {
 		text = c.allKeysError(cmd)

@@ -228,7 +228,7 @@ func (s *target) redisAssaults() []assault {
 	}
 	for i := range 500 {
 		key := fmt.Sprint(i, long[:32_000])
-		longKeys.WriteString(inRESP("INCR", key) + inRESP("CL.THROTTLE", key, "5", "1", "3600"))
+		longKeys.WriteString(inRESP("INCR", key) + inRESP("CL.THROTTLE", "t"+key[1:], "5", "1", "3600"))
 	}
 	all = append(all, with(2, scripts.String()), with(2, values.String()), with(1, longKeys.String()))
 	for _, key := range []string{"a", "b", "c", "d"} {

@@ -28,10 +28,6 @@ func openFrontEnds(t *testing.T, node *jatah.Node) map[string]frontEnd {
 	api := testnode.Limit(t, node, jatah.Limit{Name: "api", Rate: rate})
 	testnode.Limit(t, node, jatah.Limit{Name: "site", Rate: jatah.PerMinute(100_000)})
 	child := testnode.Limit(t, node, jatah.Limit{Name: "child", Rate: rate, Parent: "site"})
-	throttle, err := testnode.Internal(node).Engine().Throttle(100, 100, 5*time.Minute, false)
-	if err != nil {
-		t.Fatal(err)
-	}
 	byHeader := []middleware.KeyPart{middleware.ByHeader("User")}
 	rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
 		{Limit: "api", Key: byHeader}, {Limit: "site", Key: byHeader}}}}})
@@ -58,7 +54,6 @@ func openFrontEnds(t *testing.T, node *jatah.Node) map[string]frontEnd {
 		"a parent":       func(key string) bool { return child.Take(ctx, key, 1).OK },
 		"Batch":          batch("api"),
 		"in the request": batch("100/5m"),
-		"CL.THROTTLE":    func(key string) bool { return throttle.Take(ctx, key, 1).OK },
 		"HTTP":           overHTTP(httpapi.New(node, httpapi.Config{})),
 		"middleware":     overHTTP(rules.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))),
 		"Wait": func(key string) bool {

@@ -47,6 +47,7 @@ var all = []*Command{
 	writes("decrby", 3, decrby),
 	writes("incrbyfloat", 3, incrbyfloat),
 	writes("increx", -2, increx),
+	writes("cl.throttle", -5, throttle),
 
 	writes("del", -2, del).keysUpTo(-1, 1),
 	writes("unlink", -2, del).keysUpTo(-1, 1),

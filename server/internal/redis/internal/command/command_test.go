@@ -99,7 +99,9 @@ func TestCountersDoNotAllocate(t *testing.T) {
 	scale.SkipUnderRace(t)
 	tx := new(frozen)
 	expect(t, &tx.Tx, "SET k 1000", "+OK")
-	for _, line := range []string{"INCR k", "GET k", "INCREX k UBOUND 9999 EX 1 ENX", "EXPIRE k 1", "SET k 1 EX 1"} {
+	for _, line := range []string{
+		"INCR k", "GET k", "INCREX k UBOUND 9999 EX 1 ENX", "EXPIRE k 1", "SET k 1 EX 1", "CL.THROTTLE k 9 1 60",
+	} {
 		args, buf := words(line), make([]byte, 0, 64)
 		if n := testing.AllocsPerRun(1000, func() {
 			cmd := Lookup(args[0])

@@ -1,8 +1,7 @@
 // Package store runs transactions on the keys of the Redis port, at the owner of their slot.
 //
 // The engine keeps opaque records, and brings a request to their owner: see kv.Values.
-// This package adds what Redis promises. Transactions of one slot run one after the other, they can be undone in part,
-// and deleting a key also resets its CL.THROTTLE.
+// This package adds what Redis promises. Transactions of one slot run one after the other, they can be undone in part.
 package store
 
 import (

@@ -190,16 +190,11 @@ func (t *tx) reserve(k *key, size int) bool {
 	return true
 }
 
-// Delete also resets the CL.THROTTLE of the key, because redis-cell keeps its bucket under that key.
 func (t *tx) Delete(name string) bool {
 	k := t.use(name)
-	hasThrottle := !k.ResetThrottle && t.records.ThrottleInUse(k.Space, k.Key)
-	existed := k.Exists || hasThrottle
+	existed := k.Exists
 	t.saveForUndo(k)
 	k.Clear()
-	if hasThrottle {
-		k.ResetThrottle = true
-	}
 	return existed
 }
 
