@@ -66,8 +66,7 @@ type meta struct {
 	Moves uint32 // the number of address changes
 	Addr  string // the current address, if it has changed
 
-	Redis        string
-	RedisCluster bool
+	Redis string
 
 	Stateless bool
 	WAN       bool
@@ -88,7 +87,6 @@ func newMeta(c Config, inc Incarnation, now time.Time) meta {
 	m.Stateless = c.stateless()
 	m.WAN = c.Profile == WAN
 	m.Redis = c.Redis
-	m.RedisCluster = c.RedisCluster
 	return m
 }
 
@@ -111,13 +109,13 @@ func decodeMeta(known string, b []byte) (name string, m meta, err error) {
 func (m *meta) settings() Settings {
 	return Settings{
 		Ring:         ring.Config{Partitions: m.Partitions, Seed: m.Seed},
-		SyncInterval: m.Sync, RedisCluster: m.RedisCluster, WAN: m.WAN,
+		SyncInterval: m.Sync, WAN: m.WAN,
 	}
 }
 
 func (m *meta) adopt(s Settings) {
 	m.Partitions, m.Seed = s.Ring.Partitions, s.Ring.Seed
-	m.Sync, m.RedisCluster, m.WAN = s.SyncInterval, s.RedisCluster, s.WAN
+	m.Sync, m.WAN = s.SyncInterval, s.WAN
 }
 
 // checkProtocol returns an error if two nodes have no protocol in common.
@@ -143,7 +141,6 @@ func (m *meta) checkSettings(o *meta) error {
 		{"load", m.Load, o.Load},
 		{"replication", m.Replication, o.Replication},
 		{"sync interval", m.Sync, o.Sync},
-		{"redis.cluster", m.RedisCluster, o.RedisCluster},
 	} {
 		if f.ours != f.theirs {
 			return fmt.Errorf("%w: %s is %v here and %v there, set the same value on all nodes",

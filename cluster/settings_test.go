@@ -35,7 +35,6 @@ func TestConstantsMustAgree(t *testing.T) {
 		"partitions ... 101 here ... 271 there":       func(c *Config) { c.Ring.Partitions = 101 },
 		"hash seed":                                   func(c *Config) { c.Ring.Seed = 7 },
 		"sync interval ... 50ms here ... 100ms there": func(c *Config) { c.SyncInterval = 50 * time.Millisecond },
-		"redis.cluster ... true here ... false there": func(c *Config) { c.RedisCluster = true },
 	} {
 		t.Run(field, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {

@@ -291,7 +291,7 @@ func TestAStatelessNodeFollowsTheSettingsOfTheServers(t *testing.T) {
 		var interval atomic.Int64
 		began := time.Now()
 		s2, err := Start(t.Context(), w.dialing(2, 1), Events{Settings: func(s Settings) error {
-			if s.RedisCluster {
+			if s.SyncInterval == 70*time.Millisecond {
 				return errors.New("impossible")
 			}
 			interval.Store(s.SyncInterval.Milliseconds())
@@ -303,12 +303,12 @@ func TestAStatelessNodeFollowsTheSettingsOfTheServers(t *testing.T) {
 		expect.Equal(t, "its own interval", interval.Load(), 100)
 
 		cfg := w.joining("n1")
-		cfg.SyncInterval, cfg.Grace, cfg.RedisCluster = 50*time.Millisecond, time.Second, true
+		cfg.SyncInterval, cfg.Grace = 70*time.Millisecond, time.Second
 		n1 := w.start(1, cfg)
 		time.Sleep(5 * time.Second)
 		expect.Equal(t, "members while it cannot follow", names(s2.View()), "s2")
 		w.crash(n1)
-		cfg.RedisCluster = false
+		cfg.SyncInterval = 50 * time.Millisecond
 		n1 = w.start(1, cfg)
 		time.Sleep(2 * time.Second)
 		expect.Equal(t, "the interval of the server", interval.Load(), 50)

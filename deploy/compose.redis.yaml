@@ -4,9 +4,6 @@
 #   echo "tokens: [{name: app, role: take, token: '$TOKEN'}]" > deploy/tokens.yaml
 #   docker compose -f deploy/compose.yaml -f deploy/compose.redis.yaml up --build
 #   redis-cli -u "redis://default:$TOKEN@127.0.0.1:6381" CL.THROTTLE user:42 19 100 60
-#
-# With JATAH_REDIS_CLUSTER: "true", cluster clients are sent to the advertised addresses.
-# Remove those if your clients run in the network "nodes".
 
 x-environment: &environment
   JATAH_REDIS_BIND: 0.0.0.0:6379
@@ -14,15 +11,15 @@ x-environment: &environment
 
 services:
   n1:
-    environment: {<<: *environment, JATAH_REDIS_ADVERTISE: "127.0.0.1:6381"}
+    environment: *environment
     ports: ["127.0.0.1:6381:6379"]
     secrets: [tokens]
   n2:
-    environment: {<<: *environment, JATAH_REDIS_ADVERTISE: "127.0.0.1:6382"}
+    environment: *environment
     ports: ["127.0.0.1:6382:6379"]
     secrets: [tokens]
   n3:
-    environment: {<<: *environment, JATAH_REDIS_ADVERTISE: "127.0.0.1:6383"}
+    environment: *environment
     ports: ["127.0.0.1:6383:6379"]
     secrets: [tokens]
 

@@ -19,7 +19,6 @@ func (e *Engine) onView(now int64, c *replica.Change, members membership.Roster)
 	e.seed.advance()
 	e.lowBalance.SetView(now, c.View, members)
 	e.allowances.SetView(now, c, members.Nodes)
-	e.values.SetView(c)
 }
 
 // onMembers resizes the allowances, because stateless members have come or gone.

@@ -12,7 +12,6 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
-	"github.com/jatah-io/jatah/ring"
 )
 
 const day = 24 * time.Hour
@@ -126,7 +125,7 @@ func TestASleepingNodeEvictsValuesOnTime(t *testing.T) {
 	runAlone(t, testSpec(10, 10), func(t *testing.T, e *Engine, _ *Limiter) {
 		time.Sleep(90 * time.Minute)
 		var r kv.Records
-		e.Values().Begin(&r, ring.Slot("k"))
+		e.Values().Begin(&r)
 		change := kv.Change{Key: "k"}
 		change.Set(0, []byte("1"), (r.Now()+sec)/ms, r.Now())
 		if !r.Commit([]kv.Change{change}) || e.Values().Len() != 1 {

@@ -18,7 +18,7 @@ func (e *Engine) placeBy(seed uint64, limit, key string) (hash uint64, partition
 	if limit == budget.IdempotencyTable {
 		limit, key = owner.KeyOfIdempotencyRecord(key)
 	}
-	if budget.IsValueTable(limit) { // by hash slot, so that a client can put several keys on one owner
+	if budget.IsValueTable(limit) {
 		return ring.Hash(seed, limit, key), e.values.Partition(limit, key)
 	}
 	if e.placesPrivately() {

@@ -25,12 +25,11 @@ type snapshotHeader struct {
 	WrittenAt        int64 // Unix ns
 	Partitions, Seed uint64
 	Private          bool // see Engine.placesPrivately
-	Spread           bool // see Config.SpreadValues
 }
 
 func (e *Engine) snapshotHeader(writtenAt int64) snapshotHeader {
 	return snapshotHeader{WrittenAt: writtenAt, Partitions: uint64(e.cfg.partitions()), Seed: e.cfg.Ring.Seed,
-		Private: e.alone(), Spread: e.cfg.SpreadValues}
+		Private: e.alone()}
 }
 
 // WriteSnapshot writes all records of this node for Restore, without blocking requests. wall is the wall-clock time.

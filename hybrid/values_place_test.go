@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -23,30 +22,24 @@ func TestTheOneOwnerHasTheWholeShareForValues(t *testing.T) {
 	}
 }
 
-func TestSpreadValuesComeBackFromASnapshot(t *testing.T) {
+func TestValuesComeBackFromASnapshotOfAnotherCluster(t *testing.T) {
 	const counters = 20
 	old := newWorld(t, scale.FirstSeed()+1, 1, slow(1), 1) // with the same seed, the clusters would have one history
 	old.onBoot = serveCounters
-	old.cfg.SpreadValues = true
 	n, wall := old.start(1).nodes[0], time.Now()
 	for i := range counters {
 		n.answers(1, "add", i, 100, 1000*sec)
 	}
 	file := n.e.Snapshot(wall)
 
-	for _, spread := range []bool{false, true} {
-		t.Run(fmt.Sprint("spread ", spread), func(t *testing.T) {
-			w := newWorld(t, scale.FirstSeed(), 3, slow(1), 1)
-			w.onBoot = serveCounters
-			w.cfg.SpreadValues = spread
-			n := w.start(3).nodes[2]
-			if err := n.e.Restore(wall, file); err != nil {
-				t.Fatal(err)
-			}
-			w.sleep(sec)
-			for i := range counters {
-				n.answers(1, "get", i)
-			}
-		})
+	w := newWorld(t, scale.FirstSeed(), 3, slow(1), 1)
+	w.onBoot = serveCounters
+	n = w.start(3).nodes[2]
+	if err := n.e.Restore(wall, file); err != nil {
+		t.Fatal(err)
+	}
+	w.sleep(sec)
+	for i := range counters {
+		n.answers(1, "get", i)
 	}
 }

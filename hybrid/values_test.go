@@ -11,15 +11,14 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
-	"github.com/jatah-io/jatah/ring"
 )
 
 // serveCounters gives an engine a handler that knows "get KEY", "del KEY", "add KEY BOUND WINDOW" and
 // "fill KEY BYTES". The answer to an add is the new value, or "no".
 func serveCounters(e *Engine) {
-	e.Values().Serve(func(slot int, request, reply []byte) ([]byte, bool) {
+	e.Values().Serve(func(request, reply []byte) ([]byte, bool) {
 		var r kv.Records
-		e.Values().Begin(&r, slot)
+		e.Values().Begin(&r)
 		answer, changes := runCounter(&r, append(strings.Fields(string(request)), "0", "0"))
 		return fmt.Append(reply, answer), r.Commit(changes)
 	})
@@ -75,8 +74,7 @@ func (w *world) around(key string) (home, a, b *simNode) {
 
 // send starts a request for serveCounters. then is not called if the node dies.
 func (n *simNode) send(request string, then func(answer string, err error)) {
-	words := strings.Fields(request)
-	c := &kv.Call{Slot: ring.Slot(words[1]), Request: []byte(request)}
+	c := &kv.Call{Request: []byte(request)}
 	n.e.Values().Start(c)
 	n.settle()
 	var look func()
@@ -145,7 +143,7 @@ func TestANodeWithoutAHandlerKeepsValues(t *testing.T) {
 func TestCountersOutliveAFault(t *testing.T) {
 	scale.SkipIfShort(t)
 	counters := scale.Pick(3, 6)
-	for i, row := range []struct {
+	for _, row := range []struct {
 		name   string
 		lost   int64                      // increments of one counter
 		errors int                        // of six counters
@@ -172,7 +170,6 @@ func TestCountersOutliveAFault(t *testing.T) {
 			scale.Seeds(t, 1, func(t *testing.T, seed uint64) {
 				w := newWorld(t, seed, 4, slow(1), 1)
 				w.onBoot = serveCounters
-				w.cfg.SpreadValues = (seed+uint64(i))%2 == 0
 				w.start(3)
 				sent, added := make([]int64, counters), make([]int64, counters)
 				failed, loaded := 0, true
@@ -248,19 +245,5 @@ func TestValuesKeepToTheMemoryAndGoIntoTheStateFile(t *testing.T) {
 		err := next.e.Restore(now.Add(after), u.e.Snapshot(now))
 		got := [2]int{len(next.do("get k")), len(next.do("get 50000-0"))}
 		u.check(err == nil && got == want, "after %v: lengths %v, want %v; %v", after, got, want, err)
-	}
-}
-
-// The slots of one partition have different locks, so an operation may overlap a Clear.
-func TestClearInvalidatesWhatAnotherOperationHasRead(t *testing.T) {
-	e := New(Config{SpreadValues: true})
-	defer e.Close()
-	var reader, clearer kv.Records
-	e.Values().Begin(&reader, 0)
-	e.Values().Begin(&clearer, 1)
-	reader.Read(0, "", nil)
-	clearer.Clear(0)
-	if !clearer.Commit(nil) || reader.Commit(nil) {
-		t.Error("only the Clear may commit")
 	}
 }

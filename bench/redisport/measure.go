@@ -25,10 +25,7 @@ type measurement struct {
 // measure gives a row one turn.
 func measure(ctx context.Context, r *row, calls int) (measurement, error) {
 	calls = (calls/r.pipeline + 1) * r.pipeline
-	command := "-r 100000 " + strings.ReplaceAll(r.command, "{tag}", "")
-	if r.target.cluster {
-		command = "--cluster -r 6 " + r.command // each call gets one of 16384 tags, which makes 98 304 keys
-	}
+	command := "-r 100000 " + r.command
 	host, port, _ := net.SplitHostPort(r.target.addr)
 	args := fmt.Sprintf("-h %s -p %s -c %d -P %d -n %d --csv %s", host, port, r.connections, r.pipeline, calls, command)
 	before, errBefore := launch.CPU(r.target.group.Procs)
@@ -44,8 +41,7 @@ func runClient(ctx context.Context, args []string) (rate, p99 float64, err error
 	if err != nil {
 		return 0, 0, fmt.Errorf("%s: %w: %s", client, err, out)
 	}
-	start := max(0, bytes.Index(out, []byte(`"test"`))) // a cluster client lists the nodes first
-	table, err := csv.NewReader(bytes.NewReader(out[start:])).ReadAll()
+	table, err := csv.NewReader(bytes.NewReader(out)).ReadAll()
 	if err != nil || len(table) != 2 || !knownHeader(table[0]) {
 		return 0, 0, fmt.Errorf("%s printed an unknown table: %s", client, out)
 	}

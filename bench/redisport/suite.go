@@ -19,10 +19,8 @@ The processor time is that of all servers of a peer, backups included. The laten
 Each call uses one of 100 000 keys, with a limit of 100 a minute. The script has the commands of rate-limiter-flexible:
 SET NX, INCRBY and PTTL. Redis has no CL.THROTTLE. Jatah has three nodes:
 
-- *the owner*: in the default mode, all calls go to the node that owns the keys.
-- *another node*: all calls go to another node, which forwards counters and scripts.
-- *cluster client*: with redis.cluster, redis-benchmark --cluster sends each key to its owner. It runs three threads,
-  and rounds its time up to 0.25 s, so these rates are up to a seventh too low.`
+- *the owner*: all calls go to the node that owns the keys.
+- *another node*: all calls go to another node, which forwards them.`
 
 // script counts a request in a window, and returns the count and the time that is left.
 const script = `local key, cost, window = KEYS[1], ARGV[1], ARGV[2]
@@ -50,7 +48,7 @@ func Suite() report.Suite {
 type row struct {
 	name                  string
 	target                target
-	command               string // a cluster client replaces {tag}; other clients get the keys without it
+	command               string
 	connections, pipeline int
 	rate                  float64 // calls a second in the last turn; it sizes the next turn
 }
@@ -62,12 +60,12 @@ func rows(t *targets) (all []*row) {
 			all = append(all, &row{name: name, target: peer, command: command, connections: connections, pipeline: pipeline})
 		}
 	}
-	const increx = "INCREX {tag}i:__rand_int__ UBOUND 100 EX 60 ENX"
+	const increx = "INCREX i:__rand_int__ UBOUND 100 EX 60 ENX"
 	add("INCREX", increx, 1, 1, t.redis, t.owner, t.other)
-	add("INCREX", increx, 50, 1, t.redis, t.owner, t.other, t.cluster)
-	add("INCREX", increx, 50, 16, t.redis, t.owner, t.other, t.cluster)
-	add("script", "EVALSHA "+t.sha+" 1 {tag}s:__rand_int__ 1 60", 50, 1, t.redis, t.owner, t.other, t.cluster)
-	add("CL.THROTTLE", "CL.THROTTLE {tag}t:__rand_int__ 99 100 60", 50, 1, t.owner, t.other, t.cluster)
+	add("INCREX", increx, 50, 1, t.redis, t.owner, t.other)
+	add("INCREX", increx, 50, 16, t.redis, t.owner, t.other)
+	add("script", "EVALSHA "+t.sha+" 1 s:__rand_int__ 1 60", 50, 1, t.redis, t.owner, t.other)
+	add("CL.THROTTLE", "CL.THROTTLE t:__rand_int__ 99 100 60", 50, 1, t.owner, t.other)
 	return all
 }
 
@@ -113,9 +111,6 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err e
 
 // calls returns how many calls fill a turn.
 func (r *row) calls(turn time.Duration) int {
-	if r.target.cluster {
-		turn = turn * 7 / 2 // a cluster client rounds its time up to 0.25 s, which a long turn hides
-	}
 	return max(1000*r.pipeline, int(r.rate*turn.Seconds()))
 }
 

@@ -5,25 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 )
 
-// target is a group of servers, and the way in which clients call it.
+// target is a group of servers, and the address that clients call.
 type target struct {
 	name, note string
 	group      *servers.Group
 	addr       string
-	cluster    bool // the client finds the owners
 }
 
 type targets struct {
 	redis        target
-	owner, other target // in the default mode
-	cluster      target
+	owner, other target
 
 	sha    string // of the script
 	groups []*servers.Group
@@ -56,13 +53,12 @@ func (t *targets) startRedis(ctx context.Context, dir string) error {
 }
 
 func (t *targets) startNodes(ctx context.Context, dir string) error {
-	spread, err := t.startThree(ctx, dir, true)
+	three, err := servers.Nodes(ctx, dir, 3, nil)
 	if err != nil {
 		return err
 	}
-	t.cluster = target{name: "jatah, cluster client", group: spread, addr: spread.Redis[0], cluster: true}
-	three, err := t.startThree(ctx, dir, false)
-	if err != nil {
+	t.groups = append(t.groups, three)
+	if err := prepare(ctx, three); err != nil {
 		return err
 	}
 	owner, err := findOwner(ctx, three)
@@ -71,35 +67,14 @@ func (t *targets) startNodes(ctx context.Context, dir string) error {
 	return err
 }
 
-func (t *targets) startThree(ctx context.Context, dir string, cluster bool) (*servers.Group, error) {
-	g, err := servers.Nodes(ctx, dir, 3, []string{fmt.Sprint("JATAH_REDIS_CLUSTER=", cluster)})
-	if err != nil {
-		return nil, err
-	}
-	t.groups = append(t.groups, g)
-	return g, prepare(ctx, g, cluster)
-}
-
-// prepare loads the script. In cluster mode it waits until all servers own slots.
-func prepare(ctx context.Context, g *servers.Group, cluster bool) (err error) {
+// prepare loads the script.
+func prepare(ctx context.Context, g *servers.Group) (err error) {
 	for i, addr := range g.Redis {
 		db := redis.NewClient(&redis.Options{Addr: addr})
 		err = errors.Join(err, g.Procs[i].WaitReady(ctx, func(ctx context.Context) error {
-			if cluster && !allOwnSlots(ctx, db, len(g.Redis)) {
-				return errors.New("the cluster is not ready: not all servers own slots")
-			}
 			return db.ScriptLoad(ctx, script).Err()
 		}))
 		_ = db.Close()
 	}
 	return err
-}
-
-func allOwnSlots(ctx context.Context, db *redis.Client, servers int) bool {
-	owners := map[string]bool{}
-	ranges := db.ClusterSlots(ctx).Val() //nolint:staticcheck // the reply is simpler than that of ClusterShards
-	for _, r := range ranges {
-		owners[r.Nodes[0].Addr] = true
-	}
-	return len(owners) == servers && strings.Contains(db.ClusterInfo(ctx).Val(), "cluster_state:ok")
 }

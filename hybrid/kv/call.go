@@ -14,15 +14,14 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// ErrNoHandler says that the owner of a slot has not called Values.Serve.
+// ErrNoHandler says that the owner of the values has not called Values.Serve.
 var ErrNoHandler = errors.New("jatah: the owner of the key has no handler for values")
 
 // MaxCallBytes bounds the request of a Call, and its reply.
 const MaxCallBytes = 2 << 20
 
-// Call is one request to the Handler at the owner of a slot. It can be reused after Wait.
+// Call is one request to the Handler at the owner of the values. It can be reused after Wait.
 type Call struct {
-	Slot    int
 	Request []byte
 	// Slow says that the handler may run long. The call then shares no message with quick calls.
 	Slow bool
@@ -37,19 +36,19 @@ type Call struct {
 	done    chan struct{}
 }
 
-// Start begins a call. If this node owns the slot and commits, the call is done on return. Otherwise use Call.Wait.
+// Start begins a call. Its result is valid after Call.Wait. If this node is the owner, Start runs the handler.
 // Calls that are in flight at the same time may be executed in any order.
-func (v *Values) Start(c *Call) (done bool) {
+func (v *Values) Start(c *Call) {
 	c.Reply = c.Reply[:0]
 	c.Err = nil
 	if v.cfg.Closed() {
 		c.Err = v.cfg.ErrClosed
-		return true
+		return
 	}
-	if m := v.cfg.Members; m.Routes().Owners[v.firstOfSlot(c.Slot)] == m.Self {
-		if answer, status := v.handle(c.Slot, c.Request, c.Reply); status == owner.OK {
+	if m := v.cfg.Members; m.Routes().Owners[v.RingPartitions] == m.Self {
+		if answer, status := v.handle(c.Request, c.Reply); status == owner.OK {
 			c.Reply = answer
-			return true
+			return
 		}
 	}
 	if c.done == nil {
@@ -57,7 +56,6 @@ func (v *Values) Start(c *Call) (done bool) {
 	}
 	c.waiting = true
 	v.send(c)
-	return false
 }
 
 // Wait blocks until the call has its result. A value has no fallback, so Wait outlasts a handoff or a failover: by
@@ -78,7 +76,7 @@ var anyPolicy = func() *owner.Policy {
 	return new(owner.NewPolicy(budget.ValueTable, quota.Quota{}, rule))
 }()
 
-// forwardedCall is a call that waits for the owner of its slot.
+// forwardedCall is a call that waits for the owner.
 type forwardedCall struct {
 	cfg     *kvhost.Config
 	call    *Call
@@ -92,13 +90,12 @@ func (v *Values) send(c *Call) {
 	now := cfg.Now()
 	w := wire.GetWriter()
 	group := w.Begin()
-	w.Uint(uint64(c.Slot))
 	w.Blob(c.Request)
 	w.End(group)
 	body := owner.Opaque(bytes.Clone(w.Bytes()))
 	w.Release()
 	p := &forwardedCall{cfg: cfg, call: c}
-	p.request = owner.Request{Op: owner.Run, Policy: anyPolicy, Args: body, Partition: v.firstOfSlot(c.Slot)}
+	p.request = owner.Request{Op: owner.Run, Policy: anyPolicy, Args: body, Partition: v.RingPartitions}
 	p.fwd = forward.Request{Body: &p.request, Handler: p, Class: forward.Calls, Patience: forward.Persistent}
 	if c.Slow {
 		p.fwd.Class = forward.SlowCalls

@@ -2,10 +2,10 @@ package kv
 
 import "time"
 
-// Clear removes all values of a space that the operation covers.
+// Clear removes all values of a space.
 // It takes effect in Commit, before the changes. Call AwaitClear after that.
 func (r *Records) Clear(space int) {
-	for i := range r.count {
+	for i := range Partitions {
 		r.touch(r.first + i)
 	}
 	r.cleared = append(r.cleared, space)
@@ -20,16 +20,15 @@ func (r *Records) AwaitClear() (durable bool) {
 	if r.replicated() && !r.replicateClear() {
 		return false
 	}
-	// Spread values are cleared one partition at a time, which would cause too many writes of the file.
 	save := r.v.save.Load()
-	return save == nil || r.v.Spread || (*save)() == nil
+	return save == nil || (*save)() == nil
 }
 
 // replicateClear waits until the backup has confirmed each cleared space in each partition.
 func (r *Records) replicateClear() (confirmed bool) {
-	confirmations := make(chan struct{}, len(r.cleared)*r.count)
+	confirmations := make(chan struct{}, len(r.cleared)*Partitions)
 	for _, space := range r.cleared {
-		for i := range r.count {
+		for i := range Partitions {
 			r.store.ConfirmClearing(r.first+i, tableOf(space), func() { confirmations <- struct{}{} })
 		}
 	}

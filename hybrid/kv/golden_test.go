@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/env"
@@ -14,14 +13,9 @@ import (
 func TestGoldenOfACall(t *testing.T) {
 	var v Values
 	v.Init(kvhost.Config{Env: env.Env{Now: func() int64 { return now }}})
-	v.Serve(func(slot int, request, _ []byte) ([]byte, bool) {
-		return fmt.Appendf(nil, "%d %s", slot, request), true
-	})
-	call := wire.Marshal(struct {
-		Slot    int
-		Request []byte
-	}{7, []byte("GET")})
-	golden.Read(t, "call", call, "7 GET", func(b []byte) (string, error) {
+	v.Serve(func(request, _ []byte) ([]byte, bool) { return request, true })
+	call := wire.Marshal(struct{ Request []byte }{[]byte("GET")})
+	golden.Read(t, "call", call, "GET", func(b []byte) (string, error) {
 		var d owner.Decision
 		v.serveCall(&owner.Request{Args: owner.Opaque(b)}, &d)
 		return string(owner.As[owner.Opaque](d.Result)), nil

@@ -6,7 +6,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/wire"
-	"github.com/jatah-io/jatah/ring"
 )
 
 // Receive handles a message of forward.KindCalls. It calls reply once, later, and does not keep msg.
@@ -36,12 +35,9 @@ func (v *Values) serveCall(r *owner.Request, d *owner.Decision) {
 	in := wire.GetReader(owner.As[owner.Opaque](r.Args))
 	defer v.release(in)
 	in.Begin()
-	slot, request := in.Uint(), in.Blob()
-	if slot >= ring.Slots {
-		in.Fail(wire.ErrMalformed)
-	}
+	request := in.Blob()
 	if in.Err() == nil {
-		reply, status := v.handle(int(slot), request, nil)
+		reply, status := v.handle(request, nil)
 		d.Status, d.Result = status, owner.Opaque(reply)
 	}
 }

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/evict"
+	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/invariant"
 )
 
@@ -17,23 +19,22 @@ const (
 	outliveLasting  = int64(30 * time.Second)
 )
 
-// Records gives one operation the values of a range of partitions. The operation reads, and then commits once.
+// Records gives one operation access to the values. The operation reads, and then commits once.
 //
 // Records holds no lock between its calls, so a slow operation delays neither limits nor replication.
-// The caller must serialize operations on the same key. Records is not safe for concurrent use.
+// The caller must serialize all operations. Records is not safe for concurrent use.
 type Records struct {
 	LookedAt int // the records that Scan and Count have looked at in this operation
 
-	v            *Values
-	store        *replica.Store
-	first, count int          // the partitions that the operation covers; they have one owner and one backup
-	touched      partitionSet // those that it has read or will change
-	now          int64
-	writer       uint32 // the writer ID of this node; see replica.Partition.Write
-	moved        bool   // this node may not decide for a partition, or has not owned it continuously
-	buffer       []byte
-	cleared      []int  // the spaces of Clear
-	clearings    uint32 // at Begin; a Clear by another operation since then invalidates the reads
+	v       *Values
+	store   *replica.Store
+	first   int          // the first of the Partitions, which have one owner and one backup
+	touched partitionSet // those that the operation has read or will change
+	now     int64
+	writer  uint32 // the writer ID of this node; see replica.Partition.Write
+	moved   bool   // this node may not decide for a partition, or has not owned it continuously
+	buffer  []byte
+	cleared []int // the spaces of Clear
 }
 
 // partitionSet has bit i for the partition Records.first+i.
@@ -46,24 +47,17 @@ func (s partitionSet) each(yield func(int) bool) {
 	}
 }
 
-// Begin prepares r for one operation on the keys of a slot. It reuses the memory of r's previous operation.
-func (v *Values) Begin(r *Records, slot int) {
-	*r = Records{v: v, store: v.cfg.Owner.Store, first: v.firstOfSlot(slot), count: Partitions, buffer: r.buffer}
-	if v.Spread {
-		r.count = 1
-	}
+// Begin prepares r for one operation. It reuses the memory of r's previous operation.
+func (v *Values) Begin(r *Records) {
+	*r = Records{v: v, store: v.cfg.Owner.Store, first: v.RingPartitions, buffer: r.buffer}
 	r.now = v.cfg.Now()
-	r.clearings = r.store.Clearings(r.first)
 }
 
 // Now is the time at which the operation began.
 func (r *Records) Now() int64 { return r.now }
 
-// partitionOf returns the partition of a key that the operation covers.
+// partitionOf returns the partition of a key.
 func (r *Records) partitionOf(space int, key string) int {
-	if r.count == 1 {
-		return r.first
-	}
 	return r.v.Partition(tableOf(space), key)
 }
 
@@ -107,16 +101,26 @@ func (r *Records) Read(space int, key string, spare []byte) (record Record, size
 // Fits reports whether so many more keys and bytes may be stored, and evicts keys if that helps.
 // Commit itself does not check the capacity.
 func (r *Records) Fits(keys, bytes int) bool {
-	v, partition := r.v, r.first
+	v, size := r.v, keytable.Size(keys, bytes)
 	// Return early in the usual case, because the closure below allocates.
-	if v.fits(partition, keys, bytes) {
+	if v.fits(size) {
 		return true
 	}
-	fits := v.cfg.Evictor.Store(func() bool { return v.fits(partition, keys, bytes) })
+	fits := v.cfg.Evictor.Store(func() bool { return v.fits(size) })
 	if !fits {
 		v.cfg.Evictor.CountOverflow(evict.OverflowDeny, r.now)
 	}
 	return fits
+}
+
+func (v *Values) fits(bytes int64) bool { return v.cfg.Budget.FitsValues(v.part(), bytes) }
+
+// part is where the budget counts the records that this node owns.
+func (v *Values) part() budget.Part {
+	if v.cfg.Network == nil {
+		return budget.Records
+	}
+	return budget.Owned
 }
 
 // Change is the new state of one key.
@@ -177,7 +181,7 @@ func (r *Records) writeAll(changes []Change) bool {
 	}()
 	// Read the clock again, because the lease may have expired during a long operation.
 	leased := r.store.Leased(r.v.cfg.Now())
-	if r.moved || !leased || r.store.Clearings(r.first) != r.clearings {
+	if r.moved || !leased {
 		return false
 	}
 	if len(r.cleared) > 0 {
@@ -185,7 +189,7 @@ func (r *Records) writeAll(changes []Change) bool {
 		for _, space := range r.cleared {
 			tables = append(tables, tableOf(space))
 		}
-		for _, p := range held[:r.count] {
+		for _, p := range &held {
 			r.store.ClearSpaces(p, r.now, tables)
 		}
 	}
@@ -225,7 +229,7 @@ func (r *Records) neededUntil(record *Record) int64 {
 		return gone
 	}
 	keepUntil := record.keepUntil
-	if r.v.halfFull(r.first) { // the record stays just long enough for the backup to get it
+	if r.v.cfg.Budget.CrowdedForValues(r.v.part()) { // the record stays just long enough for the backup to get it
 		keepUntil = min(keepUntil, r.now+2*r.v.cfg.Lease)
 	}
 	return max(gone, keepUntil)

@@ -15,8 +15,8 @@ import (
 // partition.
 
 const (
-	// CursorBits is the number of lower bits of a cursor. If the values are spread, a cursor has no others.
-	CursorBits = 32
+	// cursorBits is the number of lower bits of a cursor.
+	cursorBits = 32
 	// A step takes at least minStep keys of a partition, and at least 1/maxSteps of them, which bounds a scan's work.
 	minStep  = 64
 	maxSteps = 32
@@ -25,16 +25,16 @@ const (
 	maxScanRecords = 50_000
 )
 
-func scanHash(key string) uint64 { return ring.Hash(0, "scan", key) >> (64 - CursorBits) }
+func scanHash(key string) uint64 { return ring.Hash(0, "scan", key) >> (64 - cursorBits) }
 
 // CursorOf returns the position of a key in a scan. Scan visits the keys with cursor <= position < next.
 func (r *Records) CursorOf(key string) uint64 {
-	return uint64(r.partitionOf(0, key)-r.first)<<CursorBits | scanHash(key)
+	return uint64(r.partitionOf(0, key)-r.first)<<cursorBits | scanHash(key)
 }
 
 // Count returns the number of values in a space. It looks at all records, in one partition at a time.
 func (r *Records) Count(space int) (n int) {
-	for i := range r.count {
+	for i := range Partitions {
 		p := r.lock(r.first + i)
 		r.each(p, tableOf(space), func(stored *replica.Record) {
 			if _, exists := r.tagOf(stored); exists {
@@ -77,12 +77,12 @@ type scanned struct {
 func (r *Records) Scan(space int, cursor uint64, count int, visit func(key string, tag byte)) (next uint64) {
 	maxBytes := maxScanBytes
 	maxLookedAt := r.LookedAt + maxScanRecords
-	for cursor>>CursorBits < uint64(r.count) {
+	for cursor>>cursorBits < Partitions {
 		if count <= 0 || maxBytes <= 0 || r.LookedAt > maxLookedAt {
 			return cursor
 		}
-		from := cursor % (1 << CursorBits)
-		p := r.lock(r.first + int(cursor>>CursorBits))
+		from := cursor % (1 << cursorBits)
+		p := r.lock(r.first + int(cursor>>cursorBits))
 		found, to := r.step(p, tableOf(space), from, count, maxBytes)
 		p.Unlock()
 		for _, f := range found {
@@ -105,7 +105,7 @@ func (r *Records) step(p *replica.Partition, table string, from uint64,
 		}
 	})
 	wanted := min(records, max(count, minStep, records/maxSteps))
-	to = min(1<<CursorBits, from+uint64(wanted)<<CursorBits/uint64(records))
+	to = min(1<<cursorBits, from+uint64(wanted)<<cursorBits/uint64(records))
 	r.each(p, table, func(stored *replica.Record) {
 		hash := scanHash(stored.Key)
 		if hash < from || hash >= to {

@@ -4,14 +4,13 @@
 //
 // A value is opaque bytes with an expiry. Values are records in the same store as the keys of limits, so every node
 // replicates, hands off, saves and expires them, whether or not it serves the port. A [Call] carries an opaque
-// request to the owner of a hash slot, whose [Handler] reads and changes the values of that slot through [Records].
+// request to the one member that owns all values, whose [Handler] reads and changes them through [Records].
 //
 // # Invariants
 //
 //   - An operation commits all its changes or none. It commits only if this node has owned its partitions since the
-//     first read, still has its lease, and no space was cleared in the meantime.
+//     first read, and still has its lease.
 //   - A deleted or expired value stays as a record for long enough that an older copy cannot bring it back.
-//   - An owner sends its backup no more than its share of the backup's capacity.
 //
 // # Locks
 //
@@ -35,32 +34,28 @@ type Values struct {
 	cfg     kvhost.Config
 	handler atomic.Pointer[Handler]      // nil before Serve
 	save    atomic.Pointer[func() error] // nil without a state file
-
-	backupGroups atomic.Pointer[[]*backupGroup] // by partition; nil before the first membership view
 }
 
 // Init connects v to the engine. Only the engine calls it.
 func (v *Values) Init(cfg kvhost.Config) { v.cfg = cfg }
 
-// A Handler executes a request at the owner of a slot, and appends its answer to reply. It may run concurrently.
+// A Handler executes a request at the owner, and appends its answer to reply. It may run concurrently.
 //
-// A handler calls Values.Begin, reads only keys of its slot, and returns the result of Records.Commit.
+// A handler calls Values.Begin, reads keys, and returns the result of Records.Commit.
 // Unless it has committed, its answer is discarded and the request is retried, perhaps on another node.
 // So a handler must have no effect except through its commit.
-type Handler func(slot int, request, reply []byte) (answer []byte, committed bool)
+type Handler func(request, reply []byte) (answer []byte, committed bool)
 
-// Serve sets the handler for the slots of this node. Call it once, on every member.
-func (v *Values) Serve(h Handler) {
-	v.handler.Store(&h)
-}
+// Serve sets the handler of this node. Call it once, on every member.
+func (v *Values) Serve(h Handler) { v.handler.Store(&h) }
 
 // handle runs this node's handler. The answer is valid only if the status is OK.
-func (v *Values) handle(slot int, request, reply []byte) ([]byte, owner.Status) {
+func (v *Values) handle(request, reply []byte) ([]byte, owner.Status) {
 	h := v.handler.Load()
 	if h == nil {
 		return nil, owner.Denied
 	}
-	answer, committed := (*h)(slot, request, reply)
+	answer, committed := (*h)(request, reply)
 	if !committed {
 		return nil, owner.Retry
 	}
@@ -70,18 +65,12 @@ func (v *Values) handle(slot int, request, reply []byte) ([]byte, owner.Status) 
 // SaveWith sets the function that writes the node's state file. Records.AwaitClear calls it, perhaps concurrently.
 func (v *Values) SaveWith(save func() error) { v.save.Store(&save) }
 
-// Owners returns the name of the owner of each partition with values, for ring.SlotPartition.
-// It returns nil until the node has a membership view.
-func (v *Values) Owners() []string {
-	var names []string
-	first, count := v.partitions()
-	for _, o := range v.cfg.Members.Routes().Owners[first : first+count] {
-		if o == nil {
-			return nil
-		}
-		names = append(names, o.Name)
+// Owner returns the name of the member that owns the values, or "" until the node has a membership view.
+func (v *Values) Owner() string {
+	if o := v.cfg.Members.Routes().Owners[v.RingPartitions]; o != nil {
+		return o.Name
 	}
-	return names
+	return ""
 }
 
 // Len returns the number of values that this node owns. Deleted and expired ones count until they are evicted.

@@ -10,7 +10,7 @@ import (
 // The Redis port and the limits of a node share one budget, but neither can starve the other.
 //
 // The port's records do not count as keys. They take at most half of the bytes: a quarter on their owners and a quarter
-// on their backups. When a member fails, the others may inherit more than that, but the overage is not charged to the
+// on their backups. A node may inherit more from a member with a larger budget, but the overage is not charged to the
 // limits. Even when the limits have exhausted the budget, the port may own 1/16 of it.
 
 // ValueTable begins the names of all tables of values. No limit can have such a name.
@@ -67,13 +67,10 @@ func (b *Budget) share(n int64) int64 {
 
 // ForValues returns the bytes that the records of the Redis port may take in one part.
 func (b *Budget) ForValues(p Part) int64 {
-	switch p {
-	case Records: // they have no backups
+	if p == Records { // they have no backups
 		return b.share(2)
-	case Owned, Backups:
-		return b.share(4)
 	}
-	return b.share(32)
+	return b.share(4)
 }
 
 // FitsValues reports whether the Redis port may store the additional bytes in a part. It reserves nothing.
@@ -121,9 +118,6 @@ func (b *Budget) ForOverrides() int64 { return b.share(4) }
 
 // ForTop returns the bytes that the top keys of all limits may take. They are not counted in the budget.
 func (b *Budget) ForTop() int64 { return max(b.share(16), 2<<20) }
-
-// ShortRuns returns how many commands and short scripts of the Redis port may run at once. Each holds about 4 MiB.
-func (b *Budget) ShortRuns() int { return int(max(2, b.share(5)>>22)) }
 
 // Overdrawn reports whether records that must always be stored have exceeded the bounds by 1/16.
 func (b *Budget) Overdrawn() bool {

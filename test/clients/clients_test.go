@@ -15,29 +15,18 @@ import (
 )
 
 func TestUnmodifiedClients(t *testing.T) {
-	program := buildNode(t)
-	t.Run("default", func(t *testing.T) {
-		c := startCluster(t, program, false)
-		checkLibraries(t, c, startLibraries)
-	})
-	t.Run("cluster", func(t *testing.T) {
-		c := startCluster(t, program, true)
-		checkLibraries(t, c, startClusterLibraries)
-	})
-}
-
-func checkLibraries(t *testing.T, c *cluster, startAll func(t *testing.T, fronts []string) []*library) {
+	c := startCluster(t, buildNode(t))
 	start := time.Now()
 	var forFaults []*library
-	for _, l := range startAll(t, c.fronts) {
-		if l.addresses != nil && !l.noFaults {
+	for _, l := range startLibraries(t, c.fronts) {
+		if l.addresses != nil {
 			forFaults = append(forFaults, l)
 		}
 		t.Run(l.name, func(t *testing.T) {
 			if l.addresses == nil {
 				t.Skip("not installed")
 			}
-			for user := range 6 { // so that the keys have different owners in cluster mode
+			for user := range 6 { // so that users begin at different nodes
 				l.checkAnswers(t, fmt.Sprint("calm", user), start)
 			}
 			l.checkWindowEnds(t)

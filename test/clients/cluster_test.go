@@ -41,8 +41,7 @@ func buildNode(t *testing.T) string {
 	return program
 }
 
-func startCluster(t *testing.T, program string, spread bool, flags ...string) *cluster {
-	flags = append(flags, fmt.Sprint("--redis-cluster=", spread))
+func startCluster(t *testing.T, program string, flags ...string) *cluster {
 	l, err := launch.Start(t.Context(), nodes, proc.Spec{Program: program, Args: flags, Dir: t.TempDir()}, launch.JoinAll)
 	check(t, err)
 	c := &cluster{t: t, program: program, launched: l, http: l.HTTP, redis: l.Redis, processes: l.Procs}

@@ -1,7 +1,6 @@
 // Package clients has only tests. TestScenarios checks our own clients; run it with ".ci/run tools packages".
 //
 // The other tests run unmodified rate limiters for Redis against three Jatah processes.
-// Clients for Redis Cluster get three processes of their own, with redis.cluster.
 //
 // Run them with ".ci/run tools clients", which installs the libraries. A plain go test leaves out the missing ones.
 //

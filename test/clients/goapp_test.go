@@ -19,7 +19,7 @@ type goLimiter interface {
 }
 
 // counter is the fixed window that many teams write themselves.
-type counter struct{ redis.UniversalClient }
+type counter struct{ *redis.Client }
 
 func (c counter) take(ctx context.Context, key string, window time.Duration) (answer, error) {
 	pipe := c.Pipeline()
@@ -46,19 +46,11 @@ func (limiter redisRate) take(ctx context.Context, key string, window time.Durat
 func startGo(t *testing.T, fronts []string) []string {
 	mux := http.NewServeMux()
 	for node, address := range fronts {
-		plain := redis.NewClient(&redis.Options{Addr: address})
-		cluster := redis.NewClusterClient(&redis.ClusterOptions{
-			Addrs:                      []string{address},
-			ClusterStateReloadInterval: time.Second, // by default go-redis keeps dialling a dead node for a minute
-		})
-		t.Cleanup(func() {
-			plain.Close()
-			cluster.Close()
-		})
+		db := redis.NewClient(&redis.Options{Addr: address})
+		t.Cleanup(func() { db.Close() })
 		for name, limiter := range map[string]goLimiter{
-			"go-redis":         counter{plain},
-			"go-redis-cluster": counter{cluster},
-			"redis_rate":       redisRate{redis_rate.NewLimiter(plain)},
+			"go-redis":   counter{db},
+			"redis_rate": redisRate{redis_rate.NewLimiter(db)},
 		} {
 			route(mux, fmt.Sprintf("/%s/%d/{window}", name, node), limiter)
 		}

@@ -24,7 +24,6 @@ type library struct {
 	refills     bool // a token bucket: one request comes back after half of the window
 	noRemaining bool
 	noReset     bool
-	noFaults    bool // the library itself does not survive the death of a node
 	// The library writes a pipeline in pieces. If the node stops between two pieces, it sends all of them again.
 	piecemeal bool
 
@@ -44,18 +43,6 @@ func startNode(t *testing.T, fronts []string) []string {
 func startPython(t *testing.T, fronts []string) []string {
 	const debianPython = "/usr/bin/python3"
 	return startApp(t, fronts, "app.py", debianPython, "-c", "import django_redis, limits, redis")
-}
-
-// startClusterLibraries starts the clients that need redis.cluster, and one that knows nothing of slots.
-func startClusterLibraries(t *testing.T, fronts []string) []*library {
-	golang := startGo(t, fronts)
-	return []*library{
-		{name: "go-redis", addresses: golang},
-		{name: "go-redis-cluster", addresses: golang},
-		{name: "flexible-ioredis-cluster", addresses: startNode(t, fronts)},
-		// redis-py 4.3 raises "cannot pickle" when it reloads the slots.
-		{name: "limits-cluster", addresses: startPython(t, fronts), noFaults: true},
-	}
 }
 
 func startLibraries(t *testing.T, fronts []string) []*library {

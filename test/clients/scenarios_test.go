@@ -130,7 +130,7 @@ func TestScenarios(t *testing.T) {
 	config := file("secure.yaml", limits+"tokens_file: tokens\ntls: {cert_file: node.pem, key_file: node-key.pem}")
 	args := []string{"serve", "--http", secure, "--config", config}
 	proctest.Start(t, proc.Spec{Program: program, Ready: probe.Ready, Args: args})
-	c := startCluster(t, program, false, "--config", file("jatah.yaml", limits))
+	c := startCluster(t, program, "--config", file("jatah.yaml", limits))
 
 	for _, scenario := range scenarios {
 		t.Run(scenario.name, func(t *testing.T) {

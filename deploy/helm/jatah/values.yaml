@@ -53,8 +53,7 @@ tokens:
   key: tokens.yaml
 
 # The Redis port, 6379 of the service: docs/reference/redis.md. It needs tokens; a token is the password.
-# The chart sets redis.bind. Put the other settings of the port under config.redis. To change config.redis.cluster,
-# stop all pods first.
+# The chart sets redis.bind. Put the other settings of the port under config.redis.
 redis:
   enabled: false
 

@@ -8,7 +8,6 @@ package keytable
 
 import (
 	"math"
-	"sync/atomic"
 
 	"github.com/jatah-io/jatah/internal/budget"
 )
@@ -37,8 +36,7 @@ type Table struct {
 	counted int64  // bytes taken from the budget
 	view    Record // what callbacks get, so that they cost no allocation
 
-	countedRedis usage        // as the budget knows it
-	redisBytes   atomic.Int64 // its size
+	countedRedis usage // as the budget knows it
 }
 
 // contents is the part of a table that Clear resets. The fields that Get and Rewrite use come first, to share cache

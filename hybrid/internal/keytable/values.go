@@ -18,9 +18,6 @@ func Size(records, bytes int) int64 {
 	return usage{records: records, bytes: records*(headerSize+align) + bytes + min(bytes/8, records*maxSlack)}.size()
 }
 
-// ValueBytes estimates the memory for the records of the Redis port. Unlike other methods, it may run at any time.
-func (t *Table) ValueBytes() int64 { return t.redisBytes.Load() }
-
 // settleRedis reports the usage of the Redis port's records to the budget.
 func (t *Table) settleRedis() { t.countRedis(t.redis) }
 
@@ -31,5 +28,4 @@ func (t *Table) countRedis(u usage) {
 	}
 	t.budget.AddRedis(t.part, u.size()-was.size())
 	t.countedRedis = u
-	t.redisBytes.Store(u.size())
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// ClearSpaces removes the values of a space from a partition. Stale replicas may survive in a former backup, an isolated
-// node or a state file, so the partition keeps a mark that says when the space was cleared.
+// ClearSpaces removes the values of a space from a partition. Stale replicas may survive in a former backup, an
+// isolated node or a state file, so the partition keeps a mark that says when the space was cleared.
 //
 // A mark is a record, so it is replicated, handed off and saved like any other. Its key is the table of the values, and
 // its rule is a generation that grows with each clearing. The rule of a value is the generation in which it was
@@ -30,12 +30,8 @@ func (p *Partition) markOf(table string, mark *Record) (found bool) {
 	return p.Has(clearedSpaces) && p.Get(clearedSpaces, table, mark)
 }
 
-// Clearings counts the calls of ClearSpaces for a partition. It takes no lock.
-func (s *Store) Clearings(partition int) uint32 { return s.parts[partition].clearings.Load() }
-
 // ClearSpaces removes tables of values. The caller has locked the partition and decides for it.
 func (s *Store) ClearSpaces(p *Partition, now int64, tables []string) {
-	p.clearings.Add(1)
 	for _, table := range tables {
 		// Tell the backup to drop the whole table, or the mark would make it examine each record.
 		if p.Has(table) && p.to != nil {

@@ -118,7 +118,6 @@ func Config(in node.Config) (out jatah.Config) {
 	out.StateDir = in.StateDir
 	out.StateInterval = in.StateInterval
 	out.HTTP = in.HTTP
-	out.RedisCluster = in.RedisCluster
 	out.Logger = in.Logger
 	out.Transport = in.Transport
 	out.Resolver = jatah.Resolver(in.Resolver)
@@ -156,7 +155,6 @@ func NodeConfig(in jatah.Config) (out node.Config) {
 	out.StateDir = in.StateDir
 	out.StateInterval = in.StateInterval
 	out.HTTP = in.HTTP
-	out.RedisCluster = in.RedisCluster
 	out.Logger = in.Logger
 	out.Transport = in.Transport
 	out.Resolver = cluster.Resolver(in.Resolver)

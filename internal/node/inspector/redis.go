@@ -27,7 +27,7 @@ var redisAdvice = map[string]string{
 	"CLUSTERDOWN": "This is expected when a node crashes. If the number keeps growing, check the members.",
 }
 
-// checkRedis describes each Redis port, and looks for members that cannot serve their share of its keys.
+// checkRedis describes each Redis port, and looks for members that cannot serve its keys.
 func (w *review) checkRedis() {
 	ports := map[string]string{}
 	for _, m := range w.info.Members {
@@ -38,7 +38,7 @@ func (w *review) checkRedis() {
 	for _, name := range w.names() {
 		switch s := &w.reports[name].Redis; {
 		case len(ports) > 0 && !s.Serving && !w.reports[name].Stateless:
-			w.problem("redis", []string{name}, name+" owns keys of the Redis port, but runs no Redis commands.",
+			w.problem("redis", []string{name}, name+" may own the keys of the Redis port, but runs no Redis commands.",
 				"Update the node. If it is embedded in an application, make it stateless.")
 		case ports[name] != "":
 			w.describePort(name, ports[name], s)
@@ -61,12 +61,8 @@ func (w *review) checkUnsupported() {
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(counts[b], counts[a]) })
 	for _, name := range names {
 		text := fmt.Sprintf("The Redis port does not support %.64q. Failed calls: %d.", name, counts[name])
-		switch name {
-		case "SCRIPT_BOUNDS":
+		if name == "SCRIPT_BOUNDS" {
 			text = fmt.Sprintf("The Redis port stopped scripts that exceeded its bounds. Failed calls: %d.", counts[name])
-		case "CROSSSLOT":
-			text = fmt.Sprintf("The Redis port rejects keys of several slots (CROSSSLOT). Failed calls: %d.",
-				counts[name])
 		}
 		w.problem("redis", nodes[name], text, adviceOnUnsupported(name))
 	}
@@ -75,12 +71,8 @@ func (w *review) checkUnsupported() {
 func adviceOnUnsupported(name string) string {
 	command, _, _ := strings.Cut(name, " ")
 	switch command {
-	case "CROSSSLOT":
-		return "Give the keys of one command, transaction or script the same {tag}, or turn redis.cluster off."
 	case "SCRIPT_BOUNDS":
 		return "If the limiter stores an entry for each unit of cost, use smaller costs or a fixed window."
-	case "SELECT":
-		return "Use database 0, or turn redis.cluster off."
 	case "SENTINEL":
 		return "Remove the client's Sentinel settings, and give it the address of the port."
 	}

@@ -87,16 +87,12 @@ func addSetters[T any](all setters, prefix string, section *T) {
 // FromEnv implements jatah.ConfigFromEnv. It checks each value, and leaves their combination to the node's start.
 func FromEnv(environ []string) (node.Config, error) {
 	var (
-		n     Node
-		c     Cluster
-		redis struct { // all members must agree on this setting, even those without a Redis port
-			Cluster bool `yaml:"cluster"`
-		}
+		n Node
+		c Cluster
 	)
 	known := setters{}
 	addSetters(known, "", &n)
 	addSetters(known, "cluster.", &c)
-	addSetters(known, "redis.", &redis)
 
 	var problems []error
 	for name, value := range Variables(environ) {
@@ -120,7 +116,7 @@ func FromEnv(environ []string) (node.Config, error) {
 		return node.Config{}, fmt.Errorf("%w: %w", cluster.ErrConfig, err)
 	}
 
-	cfg := Config(n, c, redis.Cluster)
+	cfg := Config(n, c)
 	if len(secrets) > 0 {
 		cfg.Secret, cfg.ExtraSecrets = secrets[0], slices.Concat(secrets[1:])
 	}

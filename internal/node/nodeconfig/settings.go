@@ -70,14 +70,13 @@ type Cluster struct {
 }
 
 // Config converts the settings. It leaves out the secrets, which may be in a file.
-func Config(n Node, c Cluster, redisCluster bool) node.Config {
+func Config(n Node, c Cluster) node.Config {
 	return node.Config{
 		Node:           n.Node,
 		StateDir:       n.StateDir,
 		MaxKeys:        n.MaxKeys,
 		MaxMemory:      int64(n.MaxMemory),
 		Overflow:       n.Overflow,
-		RedisCluster:   redisCluster,
 		Cluster:        c.Name,
 		Bind:           c.Bind,
 		Advertise:      c.Advertise,

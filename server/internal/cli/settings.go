@@ -14,7 +14,6 @@ var boolFlagHelp = map[string]string{
 	"cluster.insecure":  "allow a cluster port beyond loopback without a secret",
 	"envoy.all_or_none": "if one descriptor of Envoy's call is denied, do not charge the others",
 	"envoy.headers":     "tell Envoy to add RateLimit headers to its responses",
-	"redis.cluster":     "spread the keys of the Redis port over all nodes, as Redis Cluster does",
 	"insecure_admin":    "without tokens_file, open admin calls to everybody",
 	"log_denials":       "log denied keys, at most one line a second for each limit",
 }

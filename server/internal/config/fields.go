@@ -22,8 +22,7 @@ const (
 	secretPath     = "cluster.secret"
 	secretFilePath = "cluster.secret_file"
 
-	redisBindPath      = "redis.bind"
-	redisAdvertisePath = "redis.advertise"
+	redisBindPath = "redis.bind"
 
 	envoyBindPath   = "envoy.bind"
 	envoyConfigPath = "envoy.config"

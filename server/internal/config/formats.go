@@ -22,8 +22,6 @@ func formats() map[string]decode.Format {
 		"limits":     {Want: "a list, each limit beginning with `- name: `"},
 
 		"redis": {Check: nodeconfig.CheckListen, Want: "an address for clients of Redis, such as 127.0.0.1:6379"},
-		"redis_advertise": {Check: checkRedisAdvertise,
-			Want: "the address that Redis cluster clients dial, such as n1.example:6379"},
 
 		"envoy": {Check: nodeconfig.CheckListen,
 			Want: "an address for Envoy's rate limit calls, such as 127.0.0.1:8081"},

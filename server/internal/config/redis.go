@@ -1,24 +1,9 @@
 package config
 
-import (
-	"fmt"
-
-	"github.com/jatah-io/jatah/internal/node/nodeconfig"
-)
-
 // Redis describes the Redis port.
 type Redis struct {
-	Bind      string // host:port to listen on; "": the port is off
-	Advertise string // host:port that cluster clients are sent to; "": Bind
-	NoFlush   bool   // forbids FLUSHDB and FLUSHALL
-}
-
-func checkRedisAdvertise(s string) error {
-	host, port, err := nodeconfig.SplitAddress(s)
-	if err != nil || nodeconfig.IsWildcard(host) || port == 0 {
-		return fmt.Errorf("clients cannot dial %q: write a host and a port, such as n1.example:6379", s)
-	}
-	return nil
+	Bind    string // host:port to listen on; "": the port is off
+	NoFlush bool   // forbids FLUSHDB and FLUSHALL
 }
 
 func (l *loader) checkRedis() {

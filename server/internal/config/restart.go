@@ -15,9 +15,7 @@ func NeedRestart(started, next Config) (fields []string) {
 	}{
 		{"http", started.HTTP == next.HTTP},
 		{redisBindPath, started.Redis.Bind == next.Redis.Bind},
-		{redisAdvertisePath, started.Redis.Advertise == next.Redis.Advertise},
 		{"redis.flush", started.Redis.NoFlush == next.Redis.NoFlush},
-		{"redis.cluster", a.RedisCluster == b.RedisCluster},
 		{envoyBindPath, started.Envoy.Bind == next.Envoy.Bind},
 		{"envoy.all_or_none", started.Envoy.AllOrNone == next.Envoy.AllOrNone},
 		{"envoy.headers", started.Envoy.Headers == next.Envoy.Headers},

@@ -43,12 +43,8 @@ type settings struct {
 type redisSettings struct {
 	// The address of the Redis port. Beyond loopback, it needs tokens_file.
 	Bind string `yaml:"bind" flag:"redis" format:"redis"`
-	// The address that cluster clients dial. The default is the address of the port.
-	Advertise string `yaml:"advertise" flag:"redis-advertise" format:"redis_advertise"`
 	// false forbids FLUSHDB and FLUSHALL. The default is true.
 	Flush *bool `yaml:"flush"`
-	// Spreads the keys over all nodes, as Redis Cluster does. It must be equal on all nodes, also if their port is off.
-	Cluster bool `yaml:"cluster" flag:"redis-cluster"`
 }
 
 type envoySettings struct {
@@ -96,9 +92,8 @@ func (s *settings) config() Config {
 	return Config{
 		HTTP: s.HTTP,
 		Redis: Redis{
-			Bind:      s.Redis.Bind,
-			Advertise: s.Redis.Advertise,
-			NoFlush:   s.Redis.Flush != nil && !*s.Redis.Flush,
+			Bind:    s.Redis.Bind,
+			NoFlush: s.Redis.Flush != nil && !*s.Redis.Flush,
 		},
 		Envoy: Envoy{
 			Bind:      s.Envoy.Bind,
@@ -106,7 +101,7 @@ func (s *settings) config() Config {
 			AllOrNone: s.Envoy.AllOrNone,
 			Headers:   s.Envoy.Headers,
 		},
-		Node:           nodeconfig.Config(s.Node, s.Cluster, s.Redis.Cluster),
+		Node:           nodeconfig.Config(s.Node, s.Cluster),
 		LimitsDir:      s.LimitsDir,
 		LogDenials:     s.LogDenials,
 		TLS:            s.TLS.config(),

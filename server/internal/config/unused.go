@@ -9,7 +9,6 @@ func (l *loader) checkUnused() {
 		path   string
 		unused bool
 	}{
-		{redisAdvertisePath, c.Redis.Bind == ""},
 		{"redis.flush", c.Redis.Bind == ""},
 		{"envoy.all_or_none", c.Envoy.Bind == "" && c.Envoy.AllOrNone},
 		{"envoy.headers", c.Envoy.Bind == "" && c.Envoy.Headers},

@@ -186,7 +186,7 @@ func (s *server) nodeConfig(redisPort net.Listener) config.Config {
 	cfg.Node.Join = slices.Concat(cfg.Node.Join, s.extraSeeds)
 	cfg.Node.HTTP = s.httpAddr
 	if redisPort != nil {
-		cfg.Node.Redis = cmp.Or(cfg.Redis.Advertise, redisPort.Addr().String())
+		cfg.Node.Redis = redisPort.Addr().String()
 	}
 	cfg.Node.Version = s.Version
 	cfg.Node.Logger = s.Logger

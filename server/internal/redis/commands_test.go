@@ -51,7 +51,7 @@ var transcripts = map[string]string{
 		CLIENT TRACKING ON -> ERR this port does not tell clients...
 		CLIENT TRACKING ON OPTOUT -> ERR this port does not tell clients...
 		CLIENT TRACKING OFF -> OK`,
-	"several slots": `
+	"several keys": `
 		INCR a# -> 1
 		ECHO between -> between
 		INCRBY b# 5 -> 5
@@ -129,7 +129,7 @@ var transcripts = map[string]string{
 }
 
 func TestTranscripts(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		for _, transcript := range transcripts {
 			r.play(transcript)
 		}
@@ -188,7 +188,7 @@ func TestConcurrentThrottlesSeeEachBalanceOnce(t *testing.T) {
 }
 
 func TestCommandsOfAPipelineTravelTogether(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		var transcript strings.Builder
 		for i := range 3000 {
 			fmt.Fprintf(&transcript, "INCR k%d -> %d\nECHO %d -> %[3]d\n", i%100, i/100+1, i)
@@ -203,7 +203,7 @@ func TestCommandsOfAPipelineTravelTogether(t *testing.T) {
 
 func TestLargeRequestsAndReplies(t *testing.T) {
 	scale.SkipIfShort(t)
-	inBothModes(t, 1, Config{}, func(r *ports) {
+	inCluster(t, 1, Config{}, func(r *ports) {
 		c, large := r.dial(0), strings.Repeat("x", 500<<10)
 		c.expect("SET a " + large + " -> OK")
 		var transcript strings.Builder // the owner stops several times, and no command may run twice
@@ -254,7 +254,7 @@ func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
 }
 
 func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
-	inModesByScale(t, 3, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		r.next.MaxMemory = smallMemory
 		r.replaceCluster("")
 		c, capacity := r.dial(0), 0
@@ -276,7 +276,7 @@ func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
 }
 
 func TestDeleteEndsTheDenialsOfAllNodes(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		for _, remove := range []string{"DEL k", "UNLINK k", "EVAL return(redis.call('del',KEYS[1])) 1 k"} {
 			for i := range 30 {
 				r.dial(i % 3).expect(fmt.Sprintf("CL.THROTTLE k 14 1 3600 -> [%d ...", i/15))

@@ -272,13 +272,11 @@ func FuzzConnection(f *testing.F) {
 		f.Add(input, uint8(0))
 		f.Add(input, uint8(200))
 	}
-	servers := []*Server{alone(f, jatah.Config{}), alone(f, jatah.Config{RedisCluster: true})}
+	s := alone(f, jatah.Config{})
 	f.Fuzz(func(t *testing.T, input []byte, piece uint8) {
-		for _, s := range servers {
-			for out := feeder(s)(input, int(piece)+1); len(out) > 0; out = out[resp.ReplyLen(out):] {
-				if resp.ReplyLen(out) <= 0 {
-					t.Fatalf("the output ends with %q", out)
-				}
+		for out := feeder(s)(input, int(piece)+1); len(out) > 0; out = out[resp.ReplyLen(out):] {
+			if resp.ReplyLen(out) <= 0 {
+				t.Fatalf("the output ends with %q", out)
 			}
 		}
 	})
@@ -303,16 +301,14 @@ func TestBusyCommandsDoNotAllocate(t *testing.T) {
 }
 
 func BenchmarkPipelineOf16(b *testing.B) {
-	for mode, spread := range modes {
-		for _, command := range busyCommands {
-			b.Run(mode+"/"+strings.Fields(command)[0], func(b *testing.B) {
-				feed := feeder(alone(b, jatah.Config{RedisCluster: spread}))
-				input := pipelineOf(command, 16)
-				b.ReportAllocs()
-				for b.Loop() {
-					feed(input, len(input))
-				}
-			})
-		}
+	for _, command := range busyCommands {
+		b.Run(strings.Fields(command)[0], func(b *testing.B) {
+			feed := feeder(alone(b, jatah.Config{}))
+			input := pipelineOf(command, 16)
+			b.ReportAllocs()
+			for b.Loop() {
+				feed(input, len(input))
+			}
+		})
 	}
 }

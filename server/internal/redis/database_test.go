@@ -10,7 +10,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/ring"
 )
 
 // fill sets the keys prefix0, prefix1 and so on.
@@ -23,12 +22,6 @@ func (c *client) fill(prefix string, n int) {
 		}
 		c.expect(lines.String())
 	}
-}
-
-// nodeOf returns the number of the node that owns a key.
-func (r *ports) nodeOf(key string) int {
-	owners := r.server(0).values.Owners()
-	return int(owners[ring.SlotPartition(ring.Slot(key), len(owners))][1] - '1')
 }
 
 func TestFlushStaysDone(t *testing.T) {
@@ -53,13 +46,13 @@ func TestFlushStaysDone(t *testing.T) {
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
-			inModesByScale(t, 3, Config{}, func(r *ports) { flushThrough(r, fault) })
+			inCluster(t, 3, Config{}, func(r *ports) { flushThrough(r, fault) })
 		})
 	}
 }
 
 func flushThrough(r *ports, fault func(r *ports, owner int, flush func())) {
-	owner := r.nodeOf("t")
+	owner := r.owner()
 	other := (owner + 1) % 3
 	c := r.dial(other)
 	c.fill("old", 200)
@@ -71,8 +64,8 @@ func flushThrough(r *ports, fault func(r *ports, owner int, flush func())) {
 
 func TestKeysWrittenRightAfterAFlushSurvive(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{}, func(r *ports) {
-		owner := r.nodeOf("k0")
+	inCluster(t, 3, Config{}, func(r *ports) {
+		owner := r.owner()
 		c := r.dial((owner + 1) % 3)
 		for _, n := range []int{80, 50} {
 			c.expect("FLUSHALL -> OK")
@@ -92,7 +85,7 @@ func TestKeysWrittenRightAfterAFlushSurvive(t *testing.T) {
 // The new cluster has never seen the old keys, so only the mark of the flush can keep them out.
 func TestLateStateFileDoesNotUndoAFlush(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		r.replaceCluster(r.t.TempDir())
 		r.dial(0).fill("old", 200)
 		time.Sleep(time.Second)
@@ -135,7 +128,7 @@ func (r *ports) replaceCluster(stateDir string) {
 
 func TestFlushWithoutABackupIsNotOK(t *testing.T) {
 	inCluster(t, 3, Config{}, func(r *ports) {
-		owner := r.nodeOf("k")
+		owner := r.owner()
 		r.nodes.Net.Isolate(testnode.Addr(owner + 1))
 		r.dial(owner).expect("FLUSHDB -> CLUSTERDOWN...")
 	})
@@ -143,7 +136,7 @@ func TestFlushWithoutABackupIsNotOK(t *testing.T) {
 
 func TestFlushResetsThrottlesButNoLimit(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		native, err := testnode.Define((*jatah.Node)(r.server(0).node), jatah.Limit{Name: "native", Rate: jatah.PerDay(1)})
 		if err != nil || !native.Take(r.t.Context(), "k", 1).OK {
 			r.t.Fatal("the first take fails:", err)
@@ -202,7 +195,7 @@ func TestFlushKeepsToItsDatabase(t *testing.T) {
 	})
 }
 
-func TestWhereWholeDatabasesAreRejected(t *testing.T) {
+func TestFlushesCanBeTurnedOff(t *testing.T) {
 	inCluster(t, 1, Config{NoFlush: true}, func(r *ports) {
 		r.dial(0).expect(`
 			SET k 1 -> OK
@@ -210,29 +203,22 @@ func TestWhereWholeDatabasesAreRejected(t *testing.T) {
 			EVAL return(redis.call('flushall')) 0 -> ERR FLUSHDB and FLUSHALL are turned off...
 			DBSIZE -> 1`)
 	})
-	inSpreadCluster(t, 1, Config{}, func(r *ports) {
-		r.dial(0).expect(`
-			FLUSHDB now -> ERR syntax error
-			EVAL return(redis.call('dbsize')) 1 k -> ERR with 'redis.cluster: true'...
-			MULTI -> OK
-			FLUSHDB -> ERR with 'redis.cluster: true'...`)
-	})
 }
 
 func TestScanFindsEachKeyThroughGrowthAndANewOwner(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *ports) {
-		const keys = 5000 // with one tag, so that a partition takes several steps in both modes
-		r.dial(0).fill("{k}", keys)
+	inCluster(t, 3, Config{}, func(r *ports) {
+		const keys = 5000 // so that a partition takes several steps
+		r.dial(0).fill("k", keys)
 		var found []string
 		for i, cursor := 0, "0"; i == 0 || cursor != "0"; i++ {
 			c := r.dial(i % 3)
-			words := strings.Fields(strings.NewReplacer("[", " ", "]", " ").Replace(c.do("SCAN " + cursor + " MATCH {k}*")))
+			words := strings.Fields(strings.NewReplacer("[", " ", "]", " ").Replace(c.do("SCAN " + cursor + " MATCH k*")))
 			cursor = words[0]
 			found = append(found, words[1:]...)
-			c.fill(fmt.Sprint("new{k}", i, ":"), 40)
+			c.fill(fmt.Sprint("newk", i, ":"), 40)
 			c.Close()
 			if i == 20 {
-				r.restart(r.nodeOf("k"))
+				r.restart(r.owner())
 			}
 		}
 		slices.Sort(found)

@@ -1,6 +1,8 @@
 package redis
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"maps"
 	"path"
@@ -53,8 +55,7 @@ func (p pairs) lines() string {
 	return text.String()
 }
 
-// info must satisfy two kinds of clients. Plain clients read redis_mode, and reject a cluster or behave differently.
-// Cluster clients read cluster_enabled. The section Keyspace is missing, because only the owners know their keys.
+// info describes a single Redis. The section Keyspace is missing, because only the owner knows the keys.
 func (c *conn) info(args [][]byte) {
 	stats := c.server.snapshot()
 	asked := func(name string) bool {
@@ -75,39 +76,26 @@ func (c *conn) info(args [][]byte) {
 	add("Stats", "total_connections_received", stats.Accepted, "total_commands_processed", stats.Commands,
 		"total_error_replies", stats.Failed)
 	add("Replication", "role", "master", "connected_slaves", 0)
-	clusterEnabled := 0
-	if c.server.spread {
-		clusterEnabled = 1
-	}
-	add("Cluster", "cluster_enabled", clusterEnabled)
+	add("Cluster", "cluster_enabled", 0)
 	c.out.Verbatim(strings.Join(sections, "\r\n"))
 }
 
 const evictionPolicy = "noeviction"
 
-// settings returns the settings of Redis that clients ask for, with the values that describe this port.
-func (s *Server) settings() map[string]string {
-	all := map[string]string{
-		"appendonly":                    "no",
-		"cluster-enabled":               "no",
-		"cluster-require-full-coverage": "no",
-		"databases":                     strconv.Itoa(keyspace.Databases),
-		"maxmemory-policy":              evictionPolicy,
-		"notify-keyspace-events":        "",
-		"save":                          "",
-		"timeout":                       "0",
-	}
-	if s.spread {
-		all["cluster-enabled"] = "yes"
-		all["databases"] = "1"
-	}
-	return all
+// settings has the settings of Redis that clients ask for, with the values that describe this port.
+var settings = map[string]string{
+	"appendonly":             "no",
+	"cluster-enabled":        "no",
+	"databases":              strconv.Itoa(keyspace.Databases),
+	"maxmemory-policy":       evictionPolicy,
+	"notify-keyspace-events": "",
+	"save":                   "",
+	"timeout":                "0",
 }
 
 var configCommands = subcommands{"get": {-3, (*conn).configGet}}
 
 func (c *conn) configGet(args [][]byte) {
-	settings := c.server.settings()
 	var found pairs
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		for _, pattern := range args[2:] {
@@ -158,7 +146,7 @@ func (c *conn) commandInfo(args [][]byte) {
 	}
 }
 
-// describe tells a cluster client where the keys of a command are. The last four lists are the categories, tips,
+// describe tells a client where the keys of a command are. The last four lists are the categories, tips,
 // key specifications and subcommands of Redis 7: clients expect them, but do not need their content.
 func describe(cmd *spec) any {
 	if cmd == nil {
@@ -193,4 +181,10 @@ func (c *conn) getKeys(args [][]byte) {
 			c.out.Bulk(key)
 		}
 	}
+}
+
+// nodeID has the 40 hexadecimal digits that clients expect. It stays the same when a node restarts.
+func nodeID(name string) string {
+	sum := sha256.Sum256([]byte(name))
+	return hex.EncodeToString(sum[:20])
 }

@@ -85,12 +85,11 @@ var oldGrammar = map[string]string{
 // generator makes the requests of one episode.
 type generator struct {
 	*rand.Rand
-	long   bool // see longGrammar
-	seed   uint64
-	old    bool
-	spread bool // each request keeps to one slot, and to database 0
-	start  time.Time
-	hours  []int // see someTime
+	long  bool // see longGrammar
+	seed  uint64
+	old   bool
+	start time.Time
+	hours []int // see someTime
 
 	tag    string // of the keys of the present request
 	family string // of the present command
@@ -128,8 +127,8 @@ func (g *generator) expand(words string) (args []string) {
 }
 
 func (g *generator) word(word string) string {
-	if word == "key" && !g.spread {
-		g.useSlot(g.IntN(2))
+	if word == "key" {
+		g.useTag(g.IntN(2))
 	}
 	switch word {
 	case "key": // Most commands go to a key of their own type, so that collections grow.
@@ -175,7 +174,7 @@ func (g *generator) someTime(origin, perSecond int64) string {
 
 // command returns a data command. Some commands have too few arguments, too many, or a wrong one.
 func (g *generator) command() []string {
-	if !g.spread && g.IntN(16) == 0 {
+	if g.IntN(16) == 0 {
 		return g.expand("select")
 	}
 	g.family = pick(g, families...)
@@ -218,9 +217,7 @@ func (g *generator) script() []string {
 		body += fmt.Sprintf("local v = redis.%s(%s) r[#r+1] = %s ", function, strings.Join(list, ", "), result)
 	}
 	keys := []string{"1", g.word("key")}
-	if !g.spread {
-		keys = pick(g, keys, []string{"0"}, []string{"2", g.word("key"), g.word("key")})
-	}
+	keys = pick(g, keys, []string{"0"}, []string{"2", g.word("key"), g.word("key")})
 	return slices.Concat([]string{"EVAL", body + pick(g, "return r", "return r[1]")}, keys, argv)
 }
 
@@ -231,13 +228,11 @@ func (g *generator) commandOrScript() []string {
 	return g.command()
 }
 
-// pipeline returns commands that are sent together. Their keys are in two slots.
+// pipeline returns commands that are sent together. Their keys begin with one of two tags.
 func (g *generator) pipeline() (commands [][]string) {
-	if !g.spread { // the last pipeline went to another node
-		commands = append(commands, g.expand("SELECT database"))
-	}
+	commands = append(commands, g.expand("SELECT database")) // the last pipeline went to another node
 	for range pick(g, 1, 4, 16) {
-		g.useSlot(g.IntN(2))
+		g.useTag(g.IntN(2))
 		if g.IntN(12) > 0 {
 			commands = append(commands, g.commandOrScript())
 			continue
@@ -251,12 +246,12 @@ func (g *generator) pipeline() (commands [][]string) {
 	return commands
 }
 
-func (g *generator) useSlot(i int) { g.tag = fmt.Sprintf("{%d.%d}", g.seed, i) }
+func (g *generator) useTag(i int) { g.tag = fmt.Sprintf("{%d.%d}", g.seed, i) }
 
 // readAll returns commands that read every key.
 func (g *generator) readAll() (commands [][]string) {
-	for slot := range 2 {
-		g.useSlot(slot)
+	for i := range 2 {
+		g.useTag(i)
 		for _, family := range families {
 			for _, form := range []string{"PTTL %s", "GET %s", "HGETALL %s", "LRANGE %s 0 -1", "ZPOPMIN %s 99"} {
 				commands = append(commands, strings.Fields(fmt.Sprintf(form, g.tag+family)))
@@ -267,15 +262,12 @@ func (g *generator) readAll() (commands [][]string) {
 }
 
 // episode returns pipelines on keys that no other seed uses.
-func episode(seed uint64, start time.Time, old, spread bool) (pipelines [][][]string) {
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), seed: seed, start: start, old: old, spread: spread}
+func episode(seed uint64, start time.Time, old bool) (pipelines [][][]string) {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), seed: seed, start: start, old: old}
 	g.hours = g.Perm(2000)
 	g.long = seed%9 == 8 && !old
 	for range 40 {
 		pipelines = append(pipelines, g.pipeline())
-	}
-	if spread {
-		return append(pipelines, g.readAll())
 	}
 	for db := range strings.SplitSeq(grammar["database"], " | ") {
 		pipelines = append(pipelines, append([][]string{{"SELECT", db}}, g.readAll()...))

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/resp"
 )
@@ -22,8 +21,8 @@ var databaseForms = strings.Split(`SET K 1 | SET K 1 | SET K 1 | INCR K | HSET K
 var rareForms = strings.Split(`FLUSHDB | FLUSHDB async | FLUSHALL SYNC | FLUSHALL | FLUSHDB now | FLUSHALL SYNC SYNC |
 	DBSIZE 1 | KEYS | SCAN | SCAN x | SCAN 0 COUNT 0 | SCAN 0 COUNT x | SCAN 0 MATCH | SCAN 0 WHAT 1`, "|")
 
-// databaseEpisode returns one pipeline. If the keys are not spread, it has databases, transactions and scripts.
-func databaseEpisode(seed uint64, spread bool) (commands [][]string) {
+// databaseEpisode returns one pipeline, with databases, transactions and scripts.
+func databaseEpisode(seed uint64) (commands [][]string) {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 	word := func(most int, parts ...string) (w string) {
 		for range g.IntN(most + 1) {
@@ -48,7 +47,7 @@ func databaseEpisode(seed uint64, spread bool) (commands [][]string) {
 	}
 	for range 150 {
 		switch n := g.IntN(12); {
-		case spread || n > 2:
+		case n > 2:
 			commands = append(commands, command())
 		case n == 0:
 			commands = append(commands, []string{"SELECT", pick(g, "0", "15")})
@@ -74,21 +73,12 @@ func sortKeys(r resp.Reply) {
 func TestWholeDatabasesAgreeWithRedis(t *testing.T) {
 	scale.SkipIfShort(t)
 	scale.SkipUnderRace(t)
-	for name, spread := range modes {
-		t.Run(name, func(t *testing.T) { compareDatabases(t, spread) })
-	}
-}
-
-func compareDatabases(t *testing.T, spread bool) {
-	commands := databaseEpisode(scale.FirstSeed(), spread)
-	if spread {
-		commands = scale.Rows(40, commands...)
-	}
-	for i := uint64(1); !spread && i < episodes(); i++ { // each command of a spread database takes many calls
-		commands = append(commands, databaseEpisode(scale.FirstSeed()+i, spread)...)
+	var commands [][]string
+	for i := range episodes() {
+		commands = append(commands, databaseEpisode(scale.FirstSeed()+i)...)
 	}
 	want := exchange(t, startRedis(t), commands)
-	inClusterOf(t, 3, jatah.Config{RedisCluster: spread}, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		for i, got := range exchange(r.t, r.dial(1), commands) {
 			sortKeys(got)
 			sortKeys(want[i])

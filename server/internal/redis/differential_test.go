@@ -38,12 +38,6 @@ func (r recording) hello() [][]string { return [][]string{{"HELLO", fmt.Sprint(2
 func TestAgreesWithRedis(t *testing.T) {
 	scale.SkipIfShort(t)
 	scale.SkipUnderRace(t)
-	for name, spread := range modes {
-		t.Run(name, func(t *testing.T) { compareWithRedis(t, spread) })
-	}
-}
-
-func compareWithRedis(t *testing.T, spread bool) {
 	redis := startRedis(t)
 	old := exchange(t, redis, [][]string{{"INCREX", "k"}})[0].Type == '-'
 	if old {
@@ -53,7 +47,7 @@ func compareWithRedis(t *testing.T, spread bool) {
 	var recordings []recording
 	for i := range episodes() {
 		seed := scale.FirstSeed() + i
-		r := recording{seed: seed, pipelines: episode(seed, start, old, spread)}
+		r := recording{seed: seed, pipelines: episode(seed, start, old)}
 		exchange(t, redis, r.hello())
 		for _, commands := range r.pipelines {
 			r.replies = append(r.replies, exchange(t, redis, commands))
@@ -65,7 +59,7 @@ func compareWithRedis(t *testing.T, spread bool) {
 
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(start))
-		r := startPorts(t, 3, jatah.Config{RedisCluster: spread}, Config{})
+		r := startPorts(t, 3, jatah.Config{}, Config{})
 		nodes := []net.Conn{r.dial(0), r.dial(1), r.dial(2)}
 		for _, recording := range recordings {
 			recording.replay(r.t, nodes, func() time.Duration { return took + time.Since(start) })
@@ -110,7 +104,7 @@ func sameReply(a, b resp.Reply, slack int64) bool {
 func TestEveryDataCommandIsCompared(t *testing.T) {
 	sent := map[string]bool{"time": true, "cl.throttle": true} // two clocks never agree, and Redis lacks redis-cell
 	for seed := range uint64(10) {
-		pipelines := append(episode(seed, time.Now(), false, false), databaseEpisode(seed, false))
+		pipelines := append(episode(seed, time.Now(), false), databaseEpisode(seed))
 		for _, args := range slices.Concat(pipelines...) {
 			sent[strings.ToLower(args[0])] = true
 		}

@@ -14,7 +14,6 @@ const (
 	errNoAuth       = "NOAUTH Authentication required."
 	errSyntax       = "ERR syntax error"
 	errInteger      = "ERR value is not an integer or out of range"
-	errCrossSlot    = "CROSSSLOT Keys in request don't hash to the same slot"
 	errCaching      = "ERR this port does not tell clients when a key changes; turn client-side caching off"
 	errLargeRequest = "ERR the command or transaction is larger than 2 MiB; send it in parts"
 	errLargeReply   = "ERR the reply would be larger than 2 MiB; ask for less at once"

@@ -82,14 +82,8 @@ func (s *Server) scriptOf(args [][]byte) (sc *script.Script, errorText string) {
 	return sc, ""
 }
 
-// eval sends a script's name to the owner of its keys. A script without keys runs in slot 0.
+// eval sends a script's name to the owner of its keys.
 func (c *conn) eval(args [][]byte) {
-	keys, _ := evalKeys(args)
-	slot, shared := c.server.slotOfAll(keys)
-	if !shared {
-		c.fail(errCrossSlot)
-		return
-	}
 	sc, text := c.server.scriptOf(args)
 	if sc == nil {
 		c.fail(text)
@@ -101,7 +95,7 @@ func (c *conn) eval(args [][]byte) {
 		c.fail(errLargeRequest)
 		return
 	}
-	c.forward(slot, encoded)
+	c.forward(encoded)
 	if hasBody(args) { // a short EVALSHA must not hold a large script that the cache has dropped
 		p.gaps[len(p.gaps)-1].script = sc.Body
 		p.scriptBytes += len(sc.Body)
@@ -118,12 +112,12 @@ func encodeWithBody(s *Server, request []byte, args [][]byte) []byte {
 
 // runLong requests a long run of the script or the transaction of a gap, and waits for the reply.
 func (c *conn) runLong(g *gap) {
-	c.resend(g.call, c.withBody(g), optionLongReply|optionLongRun, c.server.longCalls)
+	c.resend(c.withBody(g), optionLongReply|optionLongRun, c.server.longCalls)
 }
 
 // withBody returns the units from a gap on. If the gap is for a script, it returns one EVAL with the script's body.
 func (c *conn) withBody(g *gap) []byte {
-	units := g.call.units[g.from:]
+	units := c.pipeline.call.units[g.from:]
 	if units[0] == transactionMark {
 		return units
 	}

@@ -79,10 +79,7 @@ func underLoad(r *ports, slack int, fault func()) {
 	var done atomic.Bool
 	var running sync.WaitGroup
 	defer done.Store(true)
-	keys := 2 // of each limiter
-	if r.next.RedisCluster {
-		keys = 12 // so that every node owns some
-	}
+	const keys = 2 // of each limiter
 	for name, ask := range limiters {
 		for i := range keys {
 			u := &user{key: fmt.Sprint(name, ":", i), limit: []int{greedy, compliant}[i%2]}
@@ -108,7 +105,7 @@ func underLoad(r *ports, slack int, fault func()) {
 
 func TestKillLosesAtMostTheLastTick(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		const requestsInATick = int(100*time.Millisecond/pace) + 1
 		underLoad(r, requestsInATick, func() {
 			r.kill(r.owner())
@@ -119,13 +116,13 @@ func TestKillLosesAtMostTheLastTick(t *testing.T) {
 
 func TestRollingRestartLosesNothing(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		underLoad(r, 0, r.restartAll)
 	})
 }
 
 func TestNodeThatIsCutOffGivesNoNumbers(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		c := r.dial(0)
 		c.expect("INCR a -> 1\nINCR b -> 1\nINCR c -> 1")
 		time.Sleep(time.Second)

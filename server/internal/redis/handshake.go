@@ -185,7 +185,7 @@ func (c *conn) ping(args [][]byte) {
 }
 
 func (c *conn) selectCommand(args [][]byte) {
-	db, text := command.Database(args[1], c.server.spread)
+	db, text := command.Database(args[1])
 	if text != "" {
 		c.fail(text)
 		return
@@ -200,14 +200,6 @@ func (c *conn) setDatabase(db int) {
 		c.drain()
 		c.db = db
 	}
-}
-
-// selected returns the database after a SELECT that ran in db.
-func (s *Server) selected(db int, args [][]byte) int {
-	if next, text := command.Database(args[1], s.spread); text == "" {
-		return next
-	}
-	return db
 }
 
 func (c *conn) role([][]byte) { c.reply(list{"master", 0, list{}}) }

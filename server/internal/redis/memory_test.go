@@ -54,26 +54,21 @@ func TestAFullPortLeavesRoomForLimits(t *testing.T) {
 	scale.SkipIfSmall(t)
 	t.Parallel()
 	longKey := strings.Repeat("k", 1000)
-	cases := map[string]struct {
-		spread  bool
-		formats []string
-	}{
-		"large values":   {false, largeValues},
-		"spread values":  {true, largeValues},
-		"long keys":      {false, []string{"INCR " + strings.Repeat("k", 30_000) + "%d"}},
-		"long throttles": {true, []string{"CL.THROTTLE " + longKey + "%d 5 1 3600"}},
+	cases := map[string][]string{
+		"large values":   largeValues,
+		"long keys":      {"INCR " + strings.Repeat("k", 30_000) + "%d"},
+		"long throttles": {"CL.THROTTLE " + longKey + "%d 5 1 3600"},
 	}
-	for _, name := range scale.Rows(2, "large values", "long throttles", "spread values", "long keys") {
-		c := cases[name]
+	for _, name := range scale.Rows(2, "large values", "long throttles", "long keys") {
 		t.Run(name, func(t *testing.T) {
-			inClusterOf(t, 3, jatah.Config{RedisCluster: c.spread, MaxMemory: smallMemory}, Config{}, func(r *ports) {
+			inClusterOf(t, 3, jatah.Config{MaxMemory: smallMemory}, Config{}, func(r *ports) {
 				check := func(when string) {
 					time.Sleep(time.Second)
 					if n := r.newUsers(1, when+longKey, 100); n != 100 {
 						t.Errorf("%s: %d of 100 new users pass; %+v", when, n, r.memory(1))
 					}
 				}
-				for _, format := range c.formats {
+				for _, format := range cases[name] {
 					r.fill(format)
 				}
 				check("full")
@@ -105,30 +100,6 @@ func TestOnlyMemoryBoundsTheKeysOfThePort(t *testing.T) {
 			if !strings.Contains(reply, "max_memory") {
 				t.Errorf("%s at a full port: %s", format, reply)
 			}
-		}
-	})
-}
-
-func TestOwnersCannotOverfillOneBackup(t *testing.T) {
-	scale.SkipIfSmall(t)
-	scale.SkipUnderRace(t)
-	t.Parallel()
-	inClusterOf(t, 5, jatah.Config{RedisCluster: true, MaxMemory: smallMemory}, Config{}, func(r *ports) {
-		backups := func() int64 { return r.memory(4).Parts["backups"] }
-		c, tags := r.dial(0), []int{}
-		for tag := range 60 { // find slots whose backup is the last node
-			before := backups()
-			c.expect(fmt.Sprintf(setLarge(5000), tag) + " -> OK")
-			if time.Sleep(200 * time.Millisecond); backups() > before+4000 {
-				tags = append(tags, tag)
-			}
-		}
-		for _, tag := range tags {
-			r.fill(fmt.Sprintf("EVAL return(redis.call('set',KEYS[1],('x'):rep(50000))) 1 {5000:%d}%%d", tag))
-		}
-		time.Sleep(time.Second)
-		if n := backups(); n < smallMemory/8 || n > smallMemory/3 {
-			t.Errorf("the backups of %d slots take %d of %d bytes", len(tags), n, smallMemory)
 		}
 	})
 }

@@ -3,19 +3,17 @@ package redis
 import (
 	"bytes"
 
+	"github.com/jatah-io/jatah/server/internal/redis/internal/command"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/resp"
 )
 
 // transaction is the state between MULTI and EXEC.
 type transaction struct {
-	open      bool
-	queue     []byte // the commands, encoded for the owner
-	count     int
-	slot      int
-	hasKeys   bool
-	crossSlot bool // the keys are in several slots
-	rejected  bool // a command could not be queued
-	mixed     bool // a command needs this node, and not only the owner
+	open     bool
+	queue    []byte // the commands, encoded for the owner
+	count    int
+	rejected bool // a command could not be queued
+	mixed    bool // a command needs this node, and not only the owner
 }
 
 func (t *transaction) end() { *t = transaction{queue: reuse(t.queue, keptBuffer)} }
@@ -47,13 +45,8 @@ func (c *conn) reject(text string) {
 	c.fail(text)
 }
 
-func (c *conn) enqueue(cmd *spec, keys, args [][]byte) {
+func (c *conn) enqueue(cmd *spec, args [][]byte) {
 	t := &c.multi
-	if len(keys) > 0 && !t.hasKeys {
-		t.slot = c.server.slotOf(keys[0])
-		t.hasKeys = true
-	}
-	t.crossSlot = t.crossSlot || !c.server.allIn(t.slot, keys)
 	t.mixed = t.mixed || cmd.atOwner == nil || cmd.flags&selects != 0
 	t.count++
 	t.queue = c.encode(t.queue, cmd, args)
@@ -72,12 +65,10 @@ func (c *conn) exec([][]byte) {
 		c.fail("ERR EXEC without MULTI")
 	case t.rejected:
 		c.fail("EXECABORT Transaction discarded because of previous errors.")
-	case t.crossSlot:
-		c.fail(errCrossSlot)
 	case t.mixed || t.count == 0:
 		c.execMixed()
 	default:
-		c.forward(t.slot, appendTransaction(c.pipeline.scratch, t.count, t.queue))
+		c.forward(appendTransaction(c.pipeline.scratch, t.count, t.queue))
 	}
 	c.multi.end()
 }
@@ -98,7 +89,8 @@ func (c *conn) execMixed() {
 			size := resp.ReplyLen(replies)
 			c.relay(replies[:size])
 			if cmd.flags&selects != 0 && !isError(replies) {
-				c.setDatabase(c.server.selected(c.db, args))
+				db, _ := command.Database(args[1])
+				c.setDatabase(db)
 			}
 			replies = replies[size:]
 		}
@@ -120,13 +112,10 @@ func (c *conn) execAtOwner(queue []byte) (replies []byte) {
 		}
 		queue = queue[n:]
 	}
-	send := func() { c.forward(c.multi.slot, appendTransaction(nil, count, commands)) }
-	c.gather(send, func(reply []byte) {
-		if isError(reply) {
-			replies = bytes.Repeat(reply, count)
-		} else {
-			replies = bytes.Clone(elements(reply))
-		}
-	})
+	reply := c.ask(appendTransaction(nil, count, commands))
+	if isError(reply) {
+		return bytes.Repeat(reply, count)
+	}
+	_, replies, _ = bytes.Cut(reply, []byte("\n")) // without the header of the array
 	return replies
 }

@@ -1,13 +1,11 @@
 package redis
 
 import (
-	"slices"
+	"bytes"
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/connections"
-	"github.com/jatah-io/jatah/ring"
-	"github.com/jatah-io/jatah/server/internal/redis/internal/keyspace"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/resp"
 )
 
@@ -18,7 +16,7 @@ const (
 	maxLongReplies = 4
 	// keptForCall is the largest buffer that an idle call keeps, in bytes.
 	keptForCall = 2 << 10
-	// gapBytes estimates a gap with its call. requestWeight counts the copies of a request on its way to the owner.
+	// gapBytes estimates a gap. requestWeight counts the copies of a request on its way to the owner.
 	gapBytes      = 512
 	requestWeight = 4
 )
@@ -26,43 +24,35 @@ const (
 // pipeline holds the commands that were read together and need an owner.
 //
 // Other replies go straight to conn.out. A command that needs an owner leaves a gap there, and drain fills the gaps.
-// The order within a slot rests on one rule: the gaps of a slot belong to one call.
-// Unless the slots are spread, all keys count as slot 0, and a pipeline needs only one call.
 type pipeline struct {
-	gaps  []gap
-	calls []*slotCall
+	gaps []gap
+	call *ownerCall // nil without gaps
 
-	requestBytes int // in the requests of calls
-	replyBytes   int // in the replies of calls
+	requestBytes int // in the request of the call
+	replyBytes   int // in the reply of the call
 	scriptBytes  int // in the scripts of gaps
-	joinedBytes  int // that collect has got for the current command
+	joinedBytes  int // in the replies that the current command has got from ask
 
-	scratch []byte             // for encoding one command
-	between []byte             // the replies between the gaps, during drain
-	collect func(reply []byte) // if not nil, it gets the replies of calls in place of the client
+	scratch []byte // for encoding one command
+	between []byte // the replies between the gaps, during drain
 }
 
 // gap is the place of a reply that is not known yet.
 type gap struct {
-	at   int // in conn.out
-	slot int
-
-	call   *slotCall
-	from   int    // where the command starts in slotCall.units
+	at     int    // in conn.out
+	from   int    // where the command starts in ownerCall.units
 	script string // the source, if the command is an EVAL
-
 }
 
-// slotCall brings the commands of one slot to the owner.
-type slotCall struct {
+// ownerCall brings the commands of a pipeline to the owner.
+type ownerCall struct {
 	kv.Call
-	units   []byte // all commands and transactions; see program
-	waiting bool
-	unread  []byte // the rest of Reply
+	units  []byte // all commands and transactions; see program
+	unread []byte // the rest of Reply
 }
 
 // reset empties a call for its next use.
-func (call *slotCall) reset() {
+func (call *ownerCall) reset() {
 	call.units = reuse(call.units, keptForCall)
 	call.Request = reuse(call.Request, keptForCall)
 	call.Reply = reuse(call.Reply, keptForCall)
@@ -70,19 +60,7 @@ func (call *slotCall) reset() {
 }
 
 // lacksReply says that the owner has stopped before the next unit.
-func (call *slotCall) lacksReply() bool { return call.Err == nil && len(call.unread) == 0 }
-
-// reset forgets all gaps and calls.
-func (p *pipeline) reset() {
-	clear(p.gaps)
-	clear(p.calls)
-	p.gaps = p.gaps[:0]
-	p.calls = p.calls[:0]
-	p.between = reuse(p.between, keptBuffer)
-	p.requestBytes = 0
-	p.replyBytes = 0
-	p.scriptBytes = 0
-}
+func (call *ownerCall) lacksReply() bool { return call.Err == nil && len(call.unread) == 0 }
 
 // size estimates the bytes that the pipeline holds.
 func (p *pipeline) size() int {
@@ -90,49 +68,8 @@ func (p *pipeline) size() int {
 	return calls + p.joinedBytes + cap(p.scratch) + cap(p.between)
 }
 
-// find returns a gap of the slot, or nil.
-func (p *pipeline) find(slot int) *gap {
-	for i := range p.gaps {
-		if p.gaps[i].slot == slot {
-			return &p.gaps[i]
-		}
-	}
-	return nil
-}
-
 // route sends a command to the owner of its keys.
-func (c *conn) route(cmd *spec, keys, args [][]byte) {
-	slot, shared := c.server.slotOfAll(keys)
-	switch {
-	case shared:
-		c.forward(slot, resp.AppendCommand(c.pipeline.scratch, args...))
-	case cmd.flags&splits != 0:
-		c.split(cmd, args)
-	default:
-		c.fail(errCrossSlot)
-	}
-}
-
-// slotOf returns the slot in which the commands for a key run.
-func (s *Server) slotOf(key []byte) int {
-	if !s.spread {
-		return 0
-	}
-	return ring.Slot(view(key))
-}
-
-// slotOfAll returns the slot of the first key, and whether all keys share it. A command without keys runs in slot 0.
-func (s *Server) slotOfAll(keys [][]byte) (slot int, shared bool) {
-	if len(keys) == 0 {
-		return 0, true
-	}
-	slot = s.slotOf(keys[0])
-	return slot, s.allIn(slot, keys[1:])
-}
-
-func (s *Server) allIn(slot int, keys [][]byte) bool {
-	return !slices.ContainsFunc(keys, func(key []byte) bool { return s.slotOf(key) != slot })
-}
+func (c *conn) route(args [][]byte) { c.forward(resp.AppendCommand(c.pipeline.scratch, args...)) }
 
 func (c *conn) encode(request []byte, cmd *spec, args [][]byte) []byte {
 	if cmd.encode != nil {
@@ -141,35 +78,29 @@ func (c *conn) encode(request []byte, cmd *spec, args [][]byte) []byte {
 	return resp.AppendCommand(request, args...)
 }
 
-// forward adds a command or a transaction to the call of its slot. The memory of encoded becomes pipeline.scratch.
-func (c *conn) forward(slot int, encoded []byte) {
+// forward adds a command or a transaction to the call. The memory of encoded becomes pipeline.scratch.
+func (c *conn) forward(encoded []byte) {
 	p := &c.pipeline
 	p.scratch = reuse(encoded, keptBuffer)
 	if len(encoded) > maxUnits {
 		c.fail(errLargeRequest)
 		return
 	}
-	earlier := p.find(slot)
 	full := len(p.gaps) == maxGaps || p.requestBytes+len(encoded) > maxUnits
 	if full {
 		c.drain()
-		earlier = nil
 	}
-	var call *slotCall
-	if earlier != nil {
-		call = earlier.call
-	} else {
-		call = c.server.idleCalls.Get().(*slotCall)
-		call.Slot = slot
-		p.calls = append(p.calls, call)
+	if p.call == nil {
+		p.call = c.server.idleCalls.Get().(*ownerCall)
 	}
-	p.gaps = append(p.gaps, gap{at: len(c.out.Buf), slot: slot, call: call, from: len(call.units)})
-	call.units = append(call.units, encoded...)
+	p.gaps = append(p.gaps, gap{at: len(c.out.Buf), from: len(p.call.units)})
+	p.call.units = append(p.call.units, encoded...)
 	p.requestBytes += len(encoded)
 }
 
-// start sends units of a call to the owner, unless the connection is evicted.
-func (c *conn) start(call *slotCall, units []byte, options byte) {
+// send sends units of the call to the owner, unless the connection is evicted, and waits for the reply.
+func (c *conn) send(units []byte, options byte) {
+	call := c.pipeline.call
 	if !c.countMemory() {
 		call.Err = connections.ErrEvicted
 		return
@@ -181,24 +112,8 @@ func (c *conn) start(call *slotCall, units []byte, options byte) {
 	call.Request = append(call.Request, units...)
 	call.Slow = options&optionLongRun != 0
 	c.pipeline.replyBytes -= len(call.Reply)
-	done := c.server.values.Start(&call.Call)
-	call.waiting = !done
-	if done {
-		c.arrived(call)
-	}
-}
-
-// wait returns when a call has its reply.
-func (c *conn) wait(call *slotCall) {
-	if call.waiting {
-		call.Wait()
-		call.waiting = false
-		c.arrived(call)
-	}
-}
-
-// arrived counts the reply of a call against the memory of the connection.
-func (c *conn) arrived(call *slotCall) {
+	c.server.values.Start(&call.Call)
+	call.Wait()
 	if cap(call.Reply) > len(call.Reply)+keptForCall { // a command that was undone has left its long reply there
 		call.Reply = append([]byte(nil), call.Reply...)
 	}
@@ -207,8 +122,9 @@ func (c *conn) arrived(call *slotCall) {
 	c.countMemory()
 }
 
-// resend sends units of a call once it has acquired turns, and waits for the reply.
-func (c *conn) resend(call *slotCall, units []byte, options byte, turns semaphore) {
+// resend sends units of the call once it has acquired turns, and waits for the reply.
+func (c *conn) resend(units []byte, options byte, turns semaphore) {
+	call := c.pipeline.call
 	var stopping <-chan struct{}
 	if options&optionLongRun != 0 { // a stop does not wait for a queue of long runs
 		stopping = c.server.stopping.Done()
@@ -217,32 +133,36 @@ func (c *conn) resend(call *slotCall, units []byte, options byte, turns semaphor
 	case <-stopping:
 		call.Err = hybrid.ErrUnavailable
 	case turns <- struct{}{}:
-		c.start(call, units, options)
-		c.wait(call)
+		c.send(units, options)
 		<-turns
 	case <-c.socket.Evicted():
 		call.Err = connections.ErrEvicted
 	}
 }
 
-// drain starts all calls, so that they travel together, and then fills the gaps in their order.
+// drain sends the call, and then fills the gaps in their order.
 func (c *conn) drain() {
 	p := &c.pipeline
 	if len(p.gaps) == 0 {
 		return
 	}
-	for _, call := range p.calls {
-		c.start(call, call.units, 0)
-	}
-	for _, call := range p.calls {
-		c.wait(call) // all replies must count before a flush waits for the client
-	}
+	c.send(p.call.units, 0)
 	c.fillGaps()
-	for _, call := range p.calls {
-		call.reset()
-		c.server.idleCalls.Put(call)
-	}
-	p.reset()
+	c.endCall()
+}
+
+// endCall empties the pipeline.
+func (c *conn) endCall() {
+	p := &c.pipeline
+	p.call.reset()
+	c.server.idleCalls.Put(p.call)
+	clear(p.gaps)
+	p.gaps = p.gaps[:0]
+	p.call = nil
+	p.between = reuse(p.between, keptBuffer)
+	p.requestBytes = 0
+	p.replyBytes = 0
+	p.scriptBytes = 0
 }
 
 // fillGaps writes the output again from the first gap on, with the missing replies in their places.
@@ -256,7 +176,7 @@ func (c *conn) fillGaps() {
 		g := &p.gaps[i]
 		c.out.Buf = append(c.out.Buf, p.between[copied:g.at-first]...)
 		copied = g.at - first
-		c.fill(g)
+		c.relay(c.await(g))
 		if len(c.out.Buf) > keptBuffer/2 {
 			c.flush()
 		}
@@ -264,23 +184,11 @@ func (c *conn) fillGaps() {
 	c.out.Buf = append(c.out.Buf, p.between[copied:]...)
 }
 
-// fill writes the reply of one gap.
-func (c *conn) fill(g *gap) {
-	switch {
-	case c.pipeline.collect != nil:
-		reply := c.await(g)
-		c.pipeline.joinedBytes = min(c.pipeline.joinedBytes+len(reply), keyspace.MaxMessage)
-		c.pipeline.collect(reply)
-	default:
-		c.relay(c.await(g))
-	}
-}
-
 // await returns the reply for a gap. If the owner stopped before the gap's command, await sends the rest again.
 func (c *conn) await(g *gap) []byte {
-	call := g.call
+	call := c.pipeline.call
 	if call.lacksReply() {
-		c.resend(call, call.units[g.from:], optionLongReply, c.server.longReplies)
+		c.resend(call.units[g.from:], optionLongReply, c.server.longReplies)
 	}
 	if call.lacksReply() {
 		c.runLong(g)
@@ -309,13 +217,19 @@ func (c *conn) relay(reply []byte) {
 	c.out.Buf = append(c.out.Buf, reply...)
 }
 
-// gather calls send, which forwards commands. Their replies go to collect, and not to the client.
-func (c *conn) gather(send func(), collect func(reply []byte)) {
+// ask runs a command or a transaction in a call of its own, and returns the reply instead of relaying it.
+func (c *conn) ask(encoded []byte) (reply []byte) {
+	if len(encoded) > maxUnits {
+		return errorReply(errLargeRequest)
+	}
+	p := &c.pipeline
 	c.drain()
-	c.pipeline.collect = collect
-	send()
-	c.drain()
-	c.pipeline.collect = nil
+	c.forward(encoded)
+	c.send(p.call.units, 0)
+	reply = bytes.Clone(c.await(&p.gaps[0]))
+	c.endCall()
+	p.joinedBytes += len(reply)
+	return reply
 }
 
 func errorReply(text string) []byte {

@@ -33,27 +33,8 @@ type ports struct {
 	servers []atomic.Pointer[Server]
 }
 
-// modes has the values of jatah.Config.RedisCluster, by the names of their subtests.
-var modes = map[string]bool{"single": false, "spread": true}
-
-// inCluster runs a test in the default mode, in which one node owns all keys.
 func inCluster(t *testing.T, nodes int, cfg Config, test func(*ports)) {
 	inClusterOf(t, nodes, jatah.Config{}, cfg, test)
-}
-
-func inSpreadCluster(t *testing.T, nodes int, cfg Config, test func(*ports)) {
-	inClusterOf(t, nodes, jatah.Config{RedisCluster: true}, cfg, test)
-}
-
-func inBothModes(t *testing.T, nodes int, cfg Config, test func(*ports)) {
-	for name, spread := range modes {
-		t.Run(name, func(t *testing.T) { inClusterOf(t, nodes, jatah.Config{RedisCluster: spread}, cfg, test) })
-	}
-}
-
-// inModesByScale is for slow tests: it is inCluster at the default scale, and inBothModes at any other.
-func inModesByScale(t *testing.T, nodes int, cfg Config, test func(*ports)) {
-	scale.Pick(inCluster, inBothModes)(t, nodes, cfg, test)
 }
 
 func inClusterOf(t *testing.T, nodes int, node jatah.Config, cfg Config, test func(*ports)) {
@@ -161,9 +142,9 @@ func (r *ports) stop(i int) {
 	}
 }
 
-// owner returns the node that owns slot 0, and so all keys in the default mode.
+// owner returns the node that owns all keys.
 func (r *ports) owner() int {
-	name := r.server(0).values.Owners()[0]
+	name := r.server(0).values.Owner()
 	return int(name[1] - '1')
 }
 

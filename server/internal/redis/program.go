@@ -52,19 +52,19 @@ type runner struct {
 var idleRunners = sync.Pool{New: func() any { return new(runner) }}
 
 // handler returns the kv.Handler of the port.
-// Long runs queue up before they take the lock of their slot. So other requests wait for one of them at most.
+// Long runs queue up before they take the store's lock. So other requests wait for one of them at most.
 func (s *Server) handler() kv.Handler {
 	keys := store.New(s.values, s.program, s.cfg.NoFlush)
-	return func(slot int, request, reply []byte) ([]byte, bool) {
+	return func(request, reply []byte) ([]byte, bool) {
 		if len(request) > 0 && request[0]&optionLongRun != 0 {
 			s.longRuns <- struct{}{}
 			defer func() { <-s.longRuns }()
 		}
-		return keys.Handle(slot, request, reply)
+		return keys.Handle(request, reply)
 	}
 }
 
-// program is the store.Program of the port. It runs at the owner of a slot.
+// program is the store.Program of the port. It runs at the owner.
 func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
 	if len(request) <= requestHeader || request[1] >= keyspace.Databases {
 		return reply
@@ -74,18 +74,13 @@ func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
 	if options&optionLongReply != 0 {
 		capacity = keyspace.MaxMessage
 	}
-	isLongRun := options&optionLongRun != 0
-	if !isLongRun {
-		s.shortRuns <- struct{}{}
-		defer func() { <-s.shortRuns }()
-	}
 	r := idleRunners.Get().(*runner)
 	r.server = s
 	r.tx = tx
 	r.db = int(request[1])
 	r.rest = request[requestHeader:]
 	r.out = resp.Writer{Buf: reply, RESP3: options&optionRESP3 != 0}
-	if isLongRun {
+	if options&optionLongRun != 0 {
 		r.oneUnit(capacity)
 	} else {
 		r.shortUnits(capacity)

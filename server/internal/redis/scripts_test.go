@@ -26,7 +26,7 @@ var withScripts = strings.NewReplacer(
 
 func TestScriptCommands(t *testing.T) {
 	t.Parallel()
-	inModesByScale(t, 3, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		for i := range 3 { // one of them owns the key
 			r.dial(i).expect(withScripts(`
 				SET k 0 -> OK
@@ -150,28 +150,20 @@ func TestOnlyTheOwnerCompilesAScriptFromAnotherNode(t *testing.T) {
 	})
 }
 
-func TestAnOwnerBoundsItsRuns(t *testing.T) {
+func TestAnOwnerDoesOneLongRunAtATime(t *testing.T) {
 	inCluster(t, 1, Config{}, func(r *ports) {
-		for command, runs := range map[string]chan struct{}{
-			"EVAL $slow 1 a -> 1": r.server(0).longRuns, "EVAL $incr 1 b -> 1": r.server(0).shortRuns,
-		} {
-			for range cap(runs) {
-				runs <- struct{}{}
-			}
-			var done atomic.Bool
-			go func() {
-				r.dial(0).expect(withScripts(command))
-				done.Store(true)
-			}()
-			if synctest.Wait(); done.Load() {
-				t.Errorf("%s did not wait for its turn", command)
-			}
-			for range cap(runs) {
-				<-runs
-			}
-			if synctest.Wait(); !done.Load() {
-				t.Errorf("%s did not get its turn", command)
-			}
+		r.server(0).longRuns <- struct{}{}
+		var done atomic.Bool
+		go func() {
+			r.dial(0).expect(withScripts("EVAL $slow 1 a -> 1"))
+			done.Store(true)
+		}()
+		if synctest.Wait(); done.Load() {
+			t.Error("the script did not wait for its turn")
+		}
+		<-r.server(0).longRuns
+		if synctest.Wait(); !done.Load() {
+			t.Error("the script did not get its turn")
 		}
 	})
 }

@@ -42,8 +42,6 @@ type Auth func(password string) error
 type Server struct {
 	node    *node.Node
 	values  *kv.Values
-	spread  bool  // the slots are spread over the nodes, as in Redis Cluster
-	groups  []int // see kv.Values.Groups
 	cfg     Config
 	started time.Time
 	auth    atomic.Pointer[Auth]
@@ -57,10 +55,9 @@ type Server struct {
 	longCalls   semaphore // calls that request a long run
 	longReplies semaphore // other calls that may get a long reply
 
-	// These bound the requests that run here, at the owner, and so their memory.
-	shortRuns, longRuns semaphore
+	longRuns semaphore // at the owner: see handler
 
-	idleCalls sync.Pool       // of *slotCall
+	idleCalls sync.Pool       // of *ownerCall
 	stopping  context.Context // ends when Shutdown begins
 	stop      context.CancelFunc
 	running   sync.WaitGroup // the goroutines of the connections, and of shareScripts
@@ -78,15 +75,12 @@ type semaphore chan struct{}
 
 // New makes the server of a node. From then on the node runs commands for the keys that it owns.
 // So call New once on every node of a cluster, also on nodes that do not call Serve.
-// The port acts as one Redis, or with jatah.Config.RedisCluster as a Redis Cluster.
 func New(n *jatah.Node, cfg Config) *Server {
 	cfg.Logger = logging.Labeled(cfg.Logger)
 	engine := (*node.Node)(n).Engine()
 	s := &Server{
 		node:        (*node.Node)(n),
 		values:      engine.Values(),
-		spread:      engine.Values().Spread,
-		groups:      engine.Values().Groups(),
 		cfg:         cfg,
 		started:     time.Now(),
 		scripts:     script.New(cfg.Logger, engine.Budget()),
@@ -94,14 +88,13 @@ func New(n *jatah.Node, cfg Config) *Server {
 		broadcasts:  make(semaphore, maxBroadcasts),
 		longCalls:   make(semaphore, 1),
 		longReplies: make(semaphore, maxLongReplies),
-		shortRuns:   make(semaphore, engine.Budget().ShortRuns()),
 		longRuns:    make(semaphore, 1),
 		unsupported: command.Unsupported{Logger: cfg.Logger},
 		conns:       map[*conn]struct{}{},
 		stats:       inspector.RedisStats{Serving: true, Errors: noErrors()},
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.idleCalls.New = func() any { return new(slotCall) }
+	s.idleCalls.New = func() any { return new(ownerCall) }
 	s.ownPool = sync.OnceValue(func() *connections.Pool {
 		return connections.New(connections.Config{Logger: cfg.Logger})
 	})

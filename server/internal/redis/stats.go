@@ -9,7 +9,7 @@ import (
 
 // errorCodes are counted apart. A script can invent more codes, and those count as ERR.
 var errorCodes = []string{
-	"ERR", "WRONGTYPE", "CROSSSLOT", "EXECABORT", "NOSCRIPT", "OOM",
+	"ERR", "WRONGTYPE", "EXECABORT", "NOSCRIPT", "OOM",
 	"NOAUTH", "WRONGPASS", "DENIED", "TRYAGAIN", "CLUSTERDOWN",
 }
 
@@ -27,9 +27,6 @@ func (s *Server) countError(text string) {
 		if strings.HasPrefix(text, known) {
 			code = known
 		}
-	}
-	if code == "CROSSSLOT" {
-		s.unsupported.Add([]byte(code))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

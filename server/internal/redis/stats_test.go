@@ -35,15 +35,6 @@ func TestDoctorListsEachUnsupportedCommand(t *testing.T) {
 	})
 }
 
-func TestDoctorListsWhatClusterModeLacks(t *testing.T) {
-	inSpreadCluster(t, 3, Config{}, func(r *ports) {
-		r.dial(0).send("SELECT 0", "SELECT 1", "MSET a 1 b 2", "MULTI", "INCR a", "INCR b", "EXEC",
-			"EVAL redis.pcall('incr','b') 1 a")
-		expectProblems(r, "The Redis port rejects keys of several slots (CROSSSLOT). Failed calls: 3.",
-			`"SELECT". Failed calls: 1.`)
-	})
-}
-
 // expectProblems compares the doctor's problems with the Redis port, without their common beginning.
 func expectProblems(r *ports, want ...string) {
 	r.t.Helper()

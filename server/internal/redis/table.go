@@ -21,7 +21,7 @@ type spec struct {
 	atEntry func(c *conn, args [][]byte)
 	// encode appends the command to a transaction. nil: the owner gets the command as it is.
 	encode func(s *Server, request []byte, args [][]byte) []byte
-	// atOwner runs the command at the owner of its slot, and writes one reply.
+	// atOwner runs the command at the owner, and writes one reply.
 	atOwner func(r *runner, args [][]byte)
 }
 
@@ -31,9 +31,8 @@ const (
 	writes     flags = 1 << iota // may change its keys
 	beforeAuth                   // needs no AUTH
 	notQueued                    // runs at once, also after MULTI
-	splits                       // may name keys of several slots, outside MULTI
 	selects                      // changes the database
-	onAllKeys                    // see command.Command.AllKeys
+	flushes                      // empties a database
 )
 
 // table has all commands by name. init fills it, because COMMAND and EXEC refer to it.
@@ -43,17 +42,14 @@ func init() {
 	for _, cmd := range command.All() {
 		table[cmd.Name] = storedSpec(cmd)
 	}
-	table["mget"].flags |= splits
-	table["exists"].flags |= splits
-	table["del"].flags |= splits
-	table["unlink"].flags |= splits
 	table["select"].flags |= selects
 	table["select"].keys = nil // or COMMAND INFO would say that it has keys
 	table["select"].atEntry = (*conn).selectCommand
-	table["flushdb"].atEntry = (*conn).flushCommand
-	table["flushall"].atEntry = (*conn).flushCommand
-	table["dbsize"].atEntry = (*conn).dbsize
-	table["scan"].atEntry = (*conn).scan
+	table["flushdb"].flags |= flushes
+	table["flushall"].flags |= flushes
+	for _, name := range []string{"flushdb", "flushall", "dbsize", "scan"} {
+		table[name].atEntry = (*conn).routeAlone
+	}
 	table["keys"].atEntry = (*conn).listKeys
 	for _, cmd := range []*spec{
 		{name: "auth", arity: -2, flags: beforeAuth, atEntry: (*conn).authCommand},
@@ -68,10 +64,10 @@ func init() {
 		{name: "info", arity: -1, atEntry: (*conn).info},
 		{name: "config", arity: -2, atEntry: configCommands.run},
 		{name: "command", arity: -1, atEntry: (*conn).command},
-		{name: "cluster", arity: -2, atEntry: ifSpread(clusterCommands.run)},
-		{name: "readonly", arity: 1, atEntry: ifSpread((*conn).ok)},
-		{name: "readwrite", arity: 1, atEntry: ifSpread((*conn).ok)},
-		{name: "asking", arity: 1, atEntry: ifSpread((*conn).ok)},
+		{name: "cluster", arity: -2, atEntry: (*conn).noCluster},
+		{name: "readonly", arity: 1, atEntry: (*conn).noCluster},
+		{name: "readwrite", arity: 1, atEntry: (*conn).noCluster},
+		{name: "asking", arity: 1, atEntry: (*conn).noCluster},
 		{name: "multi", arity: 1, flags: notQueued, atEntry: (*conn).multiCommand},
 		{name: "exec", arity: 1, flags: notQueued, atEntry: (*conn).exec},
 		{name: "discard", arity: 1, flags: notQueued, atEntry: (*conn).discard},
@@ -90,9 +86,6 @@ func storedSpec(cmd *command.Command) *spec {
 	s := &spec{name: cmd.Name, arity: cmd.Arity, firstKey: cmd.FirstKey, lastKey: cmd.LastKey, step: cmd.Step}
 	if cmd.Writes {
 		s.flags = writes
-	}
-	if cmd.AllKeys {
-		s.flags |= onAllKeys
 	}
 	s.keys = func(args [][]byte) ([][]byte, string) {
 		if text := cmd.Check(args); text != "" {
@@ -148,23 +141,22 @@ func (c *conn) dispatch(args [][]byte) {
 		c.reject(errUnknown(args[0]))
 		return
 	}
-	c.server.unsupported.AddOption(args, c.server.spread)
+	c.server.unsupported.AddOption(args)
 	keys, text := cmd.check(args)
-	if text == "" {
-		text = c.allKeysError(cmd)
-	}
 	switch {
 	case text != "":
 		c.reject(text)
+	case cmd.flags&flushes != 0 && c.server.cfg.NoFlush:
+		c.reject(command.ErrNoFlush)
 	case c.wouldCache && len(keys) > 0:
 		c.wouldCache = false
 		c.reject(errCaching)
 	case c.multi.open && cmd.flags&notQueued == 0:
-		c.enqueue(cmd, keys, args)
+		c.enqueue(cmd, args)
 	case cmd.atEntry != nil:
 		cmd.atEntry(c, args)
 	default:
-		c.route(cmd, keys, args)
+		c.route(args)
 	}
 }
 
@@ -196,3 +188,6 @@ func (all subcommands) run(c *conn, args [][]byte) {
 		sub.run(c, args)
 	}
 }
+
+// noCluster answers a command of Redis Cluster. Clients choose their mode by this error.
+func (c *conn) noCluster([][]byte) { c.fail("ERR This instance has cluster support disabled") }

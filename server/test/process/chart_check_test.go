@@ -75,7 +75,7 @@ func TestTheChartRejectsMisconfigurations(t *testing.T) {
 		{"config: {limits: [{name: a, rate: 5/s}, {name: a, rate: 9/s}]}", "defined twice"},
 		{"config: {edge: {rules: [{name: a, limits: [{limit: apo, key: address}]}]}}", `did you mean "api"`},
 		{"config: {edge: {rules: [{name: a, limits: [{limit: api, key: account}]}]}}", "account_header"},
-		{"config: {redis: {mode: strict}}", "needs the address of the port"},
+		{"config: {redis: {flush: false}}", "needs the address of the port"},
 		{"maxMemory: 1MiB", "too small"},
 		{tokens + `envoy: {enabled: true, files: {a.yaml: "domian: a"}}`, "domian"},
 		{`envoy: {files: {a.yaml: "domain: a"}}`, "set envoy.enabled"},

@@ -3,7 +3,7 @@ import fastifyRateLimit from '@fastify/rate-limit'
 import express from 'express'
 import { rateLimit } from 'express-rate-limit'
 import Fastify from 'fastify'
-import { Cluster, Redis } from 'ioredis'
+import { Redis } from 'ioredis'
 import { RedisStore } from 'rate-limit-redis'
 import { RateLimiterRedis } from 'rate-limiter-flexible'
 import { createClient } from 'redis'
@@ -54,14 +54,12 @@ async function addFastify(path, seconds, redis) {
 for (const [node, address] of nodes.entries()) {
   const url = `redis://${address}`
   const ioredis = logErrors(new Redis(url))
-  const cluster = logErrors(new Cluster([url], { lazyConnect: true }))
   const nodeRedis = await logErrors(createClient({ url })).connect()
   for (const seconds of [1, 3600]) {
     const path = (library) => `/${library}/${node}/${seconds}`
     addExpress(path('express-ioredis'), seconds, (...args) => ioredis.call(...args))
     addExpress(path('express-node-redis'), seconds, (...args) => nodeRedis.sendCommand(args))
     addFlexible(path('flexible-ioredis'), seconds, { storeClient: ioredis })
-    addFlexible(path('flexible-ioredis-cluster'), seconds, { storeClient: cluster })
     addFlexible(path('flexible-node-redis'), seconds, { storeClient: nodeRedis, useRedisPackage: true })
     await addFastify(path('fastify'), seconds, ioredis)
   }

@@ -33,7 +33,7 @@ class Limits:
 
 
 class Pipeline:
-    """Two counters without a common tag. By default, redis-py sends a pipeline as a transaction."""
+    """Two counters. By default, redis-py sends a pipeline as a transaction."""
 
     def __init__(self, node):
         self.redis = Redis.from_url(f"redis://{node}")
@@ -71,7 +71,6 @@ class Django:
 libraries = {
     "limits-fixed": lambda node: Limits(strategies.FixedWindowRateLimiter, f"redis://{node}"),
     "limits-moving": lambda node: Limits(strategies.MovingWindowRateLimiter, f"redis://{node}"),
-    "limits-cluster": lambda node: Limits(strategies.FixedWindowRateLimiter, f"redis+cluster://{node}"),
     "redis-py-pipeline": Pipeline,
     "django": Django,
 }
@@ -79,7 +78,6 @@ libraries = {
 
 @cache
 def limiter_of(library, node):
-    """Connects at the first use, because a cluster client fails without redis.cluster."""
     return libraries[library](nodes[int(node)])
 
 

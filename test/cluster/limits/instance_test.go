@@ -269,7 +269,7 @@ func TestAnInstanceAdoptsTheSettingsOfTheServers(t *testing.T) {
 		c := testnode.NewCluster(t, scale.FirstSeed())
 		early := c.Start(2, jatah.Config{Servers: testnode.Addrs(1), SyncInterval: interval})
 		mismatched := c.Start(3, jatah.Config{Servers: testnode.Addrs(1), Logger: log.Logger()})
-		c.Start(1, jatah.Config{SyncInterval: interval, Profile: "wan", RedisCluster: true,
+		c.Start(1, jatah.Config{SyncInterval: interval, Profile: "wan",
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1000)}}})
 		late := c.Start(4, jatah.Config{Servers: testnode.Addrs(1)})
 		time.Sleep(6 * time.Second)

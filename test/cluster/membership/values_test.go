@@ -29,13 +29,13 @@ type counterCall struct{ First, Last, Add, Padding int32 }
 func serveCounters(n *jatah.Node) *jatah.Node {
 	values := testnode.Internal(n).Engine().Values()
 	var mu sync.Mutex
-	values.Serve(func(slot int, request, reply []byte) ([]byte, bool) {
+	values.Serve(func(request, reply []byte) ([]byte, bool) {
 		mu.Lock()
 		defer mu.Unlock()
 		var call counterCall
 		_, _ = binary.Decode(request, binary.BigEndian, &call)
 		var r kv.Records
-		values.Begin(&r, slot)
+		values.Begin(&r)
 		var counts []int64
 		var changes []kv.Change
 		for i := call.First; i <= call.Last; i++ {
@@ -57,9 +57,6 @@ func serveCounters(n *jatah.Node) *jatah.Node {
 func (c counterCall) on(n *jatah.Node) (least, most int64, err error) {
 	call := kv.Call{}
 	call.Request, _ = binary.Append(nil, binary.BigEndian, c)
-	if testnode.Internal(n).Engine().Values().Spread {
-		call.Slot = ring.Slot(strconv.Itoa(int(c.First)))
-	}
 	testnode.Internal(n).Engine().Values().Start(&call)
 	call.Wait()
 	if call.Err != nil {
@@ -152,8 +149,7 @@ func (c *valueCluster) check() {
 
 func (c *valueCluster) wantOwner(want string) {
 	c.t.Helper()
-	got := slices.Compact(testnode.Internal(c.via.Load()).Engine().Values().Owners())
-	if !slices.Equal(got, []string{want}) {
+	if got := testnode.Internal(c.via.Load()).Engine().Values().Owner(); got != want {
 		c.t.Errorf("the values are at %v, want %s", got, want)
 	}
 }
@@ -208,14 +204,13 @@ func TestCallsWaitForALongHandOff(t *testing.T) {
 	})
 }
 
-func TestValuesOutliveAStopOfAllAndAChangeOfTheirPlacement(t *testing.T) {
+func TestValuesOutliveAStopOfAll(t *testing.T) {
 	scale.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := jatah.Config{StateDir: t.TempDir(), Expect: 3}
 		cfg.Join = []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
 		c := testnode.NewCluster(t, scale.FirstSeed())
-		for round, spread := range []bool{true, false, false, true} {
-			cfg.RedisCluster = spread
+		for round := range 3 {
 			for i := 1; i <= 3; i++ {
 				serveCounters(c.Open(i, cfg))
 			}

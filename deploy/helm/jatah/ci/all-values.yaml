@@ -6,7 +6,7 @@ secret: AAAAAAAAAAAAAAAAAAAAAA==
 tls: {secretName: limits-tls, clientCA: true, clientAuth: require}
 tokens: {secretName: limits-tokens}
 redis: {enabled: true}
-config: {redis: {cluster: true}}
+config: {redis: {flush: false}}
 envoy:
   enabled: true
   files: {shop.yaml: "domain: shop"}

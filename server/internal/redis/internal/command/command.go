@@ -23,8 +23,6 @@ type Command struct {
 	FirstKey, LastKey, Step int
 	// Writes says that the command may change a key.
 	Writes bool
-	// AllKeys says that the command names no key, but concerns all keys of a database.
-	AllKeys bool
 
 	run func(*call)
 }
@@ -67,11 +65,11 @@ var all = []*Command{
 	{Name: "time", Arity: 1, run: timeCommand},
 	{Name: "select", Arity: 2, run: selectDatabase},
 
-	{Name: "flushdb", Arity: -1, AllKeys: true, Writes: true, run: flushdb},
-	{Name: "flushall", Arity: -1, AllKeys: true, Writes: true, run: flushall},
-	{Name: "dbsize", Arity: 1, AllKeys: true, run: dbsize},
-	{Name: "scan", Arity: -2, AllKeys: true, run: scan},
-	{Name: "keys", Arity: 2, AllKeys: true, run: listKeys},
+	{Name: "flushdb", Arity: -1, Writes: true, run: flushdb},
+	{Name: "flushall", Arity: -1, Writes: true, run: flushall},
+	{Name: "dbsize", Arity: 1, run: dbsize},
+	{Name: "scan", Arity: -2, run: scan},
+	{Name: "keys", Arity: 2, run: listKeys},
 
 	reads("hget", 3, hget),
 	reads("hmget", -3, hmget),

@@ -11,9 +11,6 @@ import (
 const (
 	ErrNoFlush  = "ERR FLUSHDB and FLUSHALL are turned off by the setting 'redis.flush: false'; delete keys with DEL"
 	ErrManyKeys = "ERR there are too many keys for KEYS; use SCAN"
-	ErrCursor   = "ERR invalid cursor"
-	ErrSpread   = "ERR with 'redis.cluster: true' this command covers several nodes; " +
-		"send it outside transactions and scripts"
 )
 
 const (
@@ -74,7 +71,7 @@ func (s *search) reply() {
 // SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
 func scan(c *call) {
 	cursor, err := strconv.ParseUint(view(c.next()), 10, 64)
-	c.failIf(err != nil, ErrCursor)
+	c.failIf(err != nil, "ERR invalid cursor")
 	s := search{call: c, pattern: "*"}
 	count := int64(10)
 	for c.more() {

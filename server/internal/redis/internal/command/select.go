@@ -7,16 +7,14 @@ import (
 	"github.com/jatah-io/jatah/server/internal/redis/internal/resp"
 )
 
-// Database reads the argument of SELECT. If the keys are spread over the nodes, there is only database 0.
-func Database(arg []byte, spread bool) (db int, errorText string) {
+// Database reads the argument of SELECT.
+func Database(arg []byte) (db int, errorText string) {
 	n, ok := resp.ParseInt(arg)
 	switch {
 	case !ok:
 		return 0, errInteger
 	case n < math.MinInt32 || n > math.MaxInt32:
 		return 0, "ERR value is out of range, value must between -2147483648 and 2147483647"
-	case spread && n != 0:
-		return 0, "ERR SELECT is not allowed in cluster mode"
 	case n < 0 || n >= keyspace.Databases:
 		return 0, "ERR DB index is out of range"
 	}
@@ -25,7 +23,7 @@ func Database(arg []byte, spread bool) (db int, errorText string) {
 
 // selectDatabase is SELECT in a transaction or a script.
 func selectDatabase(c *call) {
-	db, text := Database(c.next(), c.tx.Slot() != keyspace.AnySlot)
+	db, text := Database(c.next())
 	if c.failIf(text != "", text) {
 		return
 	}

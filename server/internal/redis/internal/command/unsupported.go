@@ -95,18 +95,11 @@ func printable(words [][]byte) string {
 // setConditions are the only options of Redis that the commands of this package lack.
 var setConditions = []string{"ifeq", "ifne", "ifdeq", "ifdne"}
 
-// AddOption counts a known command if the port lacks one of its options. spread means cluster mode.
-func (u *Unsupported) AddOption(args [][]byte, spread bool) {
-	name := view(args[0])
-	switch {
-	case len(args) >= 5 && strings.EqualFold(name, "set"):
-		u.addCondition(args)
-	case spread && len(args) == 2 && strings.EqualFold(name, "select") && view(args[1]) != "0":
-		u.Add(args[0])
+// AddOption counts a known command if the port lacks one of its options.
+func (u *Unsupported) AddOption(args [][]byte) {
+	if len(args) < 5 || !strings.EqualFold(view(args[0]), "set") {
+		return
 	}
-}
-
-func (u *Unsupported) addCondition(args [][]byte) {
 	for _, option := range args[3:] {
 		if slices.ContainsFunc(setConditions, func(word string) bool { return strings.EqualFold(view(option), word) }) {
 			u.Add(args[0], option)

@@ -35,14 +35,9 @@ type Part struct {
 // String is the Kind of a value whose Data is the string itself. A counter is a string of decimal digits.
 const String = 0
 
-// AnySlot is the slot of a transaction that may name any key of any database. One node then owns all keys.
-const AnySlot = -1
-
-// Tx is a transaction on the keys of one slot, at their owner. The caller must name no key of another slot.
+// Tx is a transaction on any keys, at their owner.
 // Tx copies the keys and the data that it keeps. It is not safe for concurrent use.
 type Tx interface {
-	// Slot is the slot of all keys, or AnySlot.
-	Slot() int
 	// DB is the database in which keys are looked up. A transaction begins in database 0.
 	DB() int
 	// Select changes the database. db is at least 0 and below Databases. Rollback does not undo Select.

@@ -43,7 +43,6 @@ type run struct {
 	budget
 	script   *Script
 	tx       meteredTx
-	hasKeys  bool // without KEYS, a slot of tx is arbitrary
 	readOnly bool
 	resp3    bool // set by redis.setresp
 	depth    int  // of protect

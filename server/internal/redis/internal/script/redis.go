@@ -11,9 +11,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/jatah-io/jatah/ring"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/command"
-	"github.com/jatah-io/jatah/server/internal/redis/internal/keyspace"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/resp"
 )
 
@@ -68,7 +66,7 @@ func (m *machine) command() resp.Reply {
 	if cmd == nil {
 		return m.withoutData(args)
 	}
-	m.unsupported.AddOption(args, m.tx.Slot() != keyspace.AnySlot)
+	m.unsupported.AddOption(args)
 	if problem := m.checkCommand(cmd, args); problem != "" {
 		return rejection(problem)
 	}
@@ -108,27 +106,10 @@ func (m *machine) checkCommand(cmd *command.Command, args [][]byte) (problem str
 	if cmd.Writes && m.readOnly {
 		return "ERR Write commands are not allowed from read-only scripts."
 	}
-	if cmd.AllKeys && m.tx.Slot() != keyspace.AnySlot {
-		return command.ErrSpread
-	}
 	for _, key := range cmd.Keys(args) {
 		m.spend(len(key) / 8)
-		if !m.mayUse(key) {
-			m.unsupported.Add([]byte("CROSSSLOT"))
-			return fmt.Sprintf("ERR Script attempted to access a non local key in a cluster node: "+
-				"pass '%.100s' in KEYS, and give all keys of the script the same {tag}", key)
-		}
 	}
 	return cmd.Check(args)
-}
-
-// mayUse says whether the transaction covers a key.
-func (m *machine) mayUse(key []byte) bool {
-	slot := m.tx.Slot()
-	if slot == keyspace.AnySlot {
-		return true
-	}
-	return m.hasKeys && ring.Slot(string(key)) == slot
 }
 
 // withoutData answers the commands that package command does not have.

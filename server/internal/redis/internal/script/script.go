@@ -123,7 +123,7 @@ func (s *Script) Run(tx keyspace.Tx, c Call, w *resp.Writer) (stepsLeft int) {
 		return c.Steps
 	}
 	m := machines.Get().(*machine)
-	m.run = run{script: s, tx: meteredTx{tx, &m.budget}, hasKeys: len(c.Keys) > 0, readOnly: c.ReadOnly || s.noWrites}
+	m.run = run{script: s, tx: meteredTx{tx, &m.budget}, readOnly: c.ReadOnly || s.noWrites}
 	m.allowed = c.Steps
 	m.unsupported = c.Unsupported
 	savepoint := tx.Savepoint()

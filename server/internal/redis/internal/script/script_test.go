@@ -13,7 +13,6 @@ import (
 	memory "github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
-	"github.com/jatah-io/jatah/ring"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/keyspace"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/keyspace/keyspacetest"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/resp"
@@ -29,7 +28,7 @@ var (
 // newCache has capacity for 5 MiB.
 func newCache() *Cache { return New(quiet, memory.New(0, 80<<20)) }
 
-func newTx() *keyspacetest.Tx { return &keyspacetest.Tx{Time: 1e18, InSlot: ring.Slot("k")} }
+func newTx() *keyspacetest.Tx { return &keyspacetest.Tx{Time: 1e18} }
 
 // eval returns the reply of a script in RESP3.
 func eval(tx keyspace.Tx, body string) string {
@@ -104,7 +103,6 @@ var hostile = []struct{ body, want string }{
 	{strings.Repeat(" ", maxBody), "at most"},
 	{"error('late')", "late"},
 	{"redis.call('lpush', KEYS[1], 1)", "WRONGTYPE"},
-	{"redis.call('incr', 'elsewhere')", "non local key"},
 	{"redis.call('eval', 'return 1', 0)", "Unknown Redis command"},
 
 	// Nothing may stay behind for the next script.

@@ -1,7 +1,7 @@
-// Package store runs transactions on the keys of the Redis port, at the owner of their slot.
+// Package store runs transactions on the keys of the Redis port, at their owner.
 //
 // The engine keeps opaque records, and brings a request to their owner: see kv.Values.
-// This package adds what Redis promises. Transactions of one slot run one after the other, they can be undone in part.
+// This package adds what Redis promises. Transactions run one after the other, and can be undone in part.
 package store
 
 import (
@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah/hybrid/kv"
-	"github.com/jatah-io/jatah/ring"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/keyspace"
 	"github.com/jatah-io/jatah/server/internal/redis/internal/resp"
 )
@@ -23,9 +22,8 @@ type Store struct {
 	values  *kv.Values
 	program Program
 	noFlush bool
-	// A transaction holds the lock of its slot, but no lock of the engine. So a slow script stops no limit or backup.
-	// If the values are not spread, all transactions have slot 0, and so one lock.
-	slots [ring.Slots]sync.Mutex
+	// A transaction holds mu, but no lock of the engine. So a slow script stops no limit or backup.
+	mu sync.Mutex
 }
 
 // New returns a store. Pass its Handle to values.Serve. noFlush forbids Tx.Flush.
@@ -34,11 +32,11 @@ func New(values *kv.Values, program Program, noFlush bool) *Store {
 }
 
 // Handle is a kv.Handler. It runs the program in one transaction. After a flush it waits until that is safe.
-func (s *Store) Handle(slot int, request, reply []byte) (answer []byte, committed bool) {
+func (s *Store) Handle(request, reply []byte) (answer []byte, committed bool) {
 	t := transactions.Get().(*tx)
 	defer t.free()
 	t.noFlush = s.noFlush
-	answer, committed = s.run(t, slot, request, reply)
+	answer, committed = s.run(t, request, reply)
 	if !committed {
 		return nil, false
 	}
@@ -57,14 +55,10 @@ func inDoubt(answer []byte, from int) []byte {
 	return w.Buf
 }
 
-func (s *Store) run(t *tx, slot int, request, reply []byte) (answer []byte, committed bool) {
-	s.slots[slot].Lock()
-	defer s.slots[slot].Unlock()
-	t.slot = keyspace.AnySlot
-	if s.values.Spread {
-		t.slot = slot
-	}
-	s.values.Begin(&t.records, slot)
+func (s *Store) run(t *tx, request, reply []byte) (answer []byte, committed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.values.Begin(&t.records)
 	answer = s.program(t, request, reply)
 	return answer, t.commit()
 }

@@ -21,7 +21,6 @@ const (
 // tx is a keyspace.Tx. It works on copies of records, and commit stores them all or none.
 type tx struct {
 	records kv.Records
-	slot    int
 	db      int
 
 	keys      []key
@@ -136,8 +135,6 @@ func (t *tx) saveForUndo(k *key) {
 		k.saved = len(t.undo)
 	}
 }
-
-func (t *tx) Slot() int { return t.slot }
 
 func (t *tx) DB() int { return t.db }
 

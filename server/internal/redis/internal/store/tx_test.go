@@ -68,7 +68,7 @@ func compareWithAMap(t *testing.T) {
 	}, false)
 	for range 1000 {
 		time.Sleep(time.Duration(rng.Int64N(3 * ms)))
-		if _, committed := s.Handle(0, nil, nil); !committed {
+		if _, committed := s.Handle(nil, nil); !committed {
 			t.Fatal("a node alone has not committed")
 		}
 	}

@@ -13,12 +13,11 @@ import (
 	"github.com/jatah-io/jatah/server/internal/redis/internal/keyspace"
 )
 
-// Tx is a transaction that never ends. It accepts keys of any slot. The zero value is empty and ready.
+// Tx is a transaction that never ends. The zero value is empty and ready.
 // A Tx is not safe for concurrent use.
 type Tx struct {
-	Time   int64 // Unix time in ns
-	InSlot int   // the result of Slot
-	Full   bool  // Set rejects a key that is new or grows
+	Time int64 // Unix time in ns
+	Full bool  // Set rejects a key that is new or grows
 	// Values has all databases. Outside database 0, a key begins with a zero byte and a byte with the database.
 	Values map[string]keyspace.Value
 
@@ -36,9 +35,6 @@ type change struct {
 
 // Advance moves the clock.
 func (tx *Tx) Advance(d time.Duration) { tx.Time += int64(d) }
-
-// Slot returns InSlot.
-func (tx *Tx) Slot() int { return tx.InSlot }
 
 // DB returns the selected database.
 func (tx *Tx) DB() int { return tx.db }

@@ -15,9 +15,9 @@ import (
 	"github.com/jatah-io/jatah/server/internal/redis/internal/keyspace"
 )
 
-// singleTranscripts hold in the default mode.
+// singleTranscripts show that the nodes act as a single Redis.
 var singleTranscripts = map[string]string{
-	"a transaction with keys of two slots": `
+	"a transaction with several keys": `
 		MULTI -> OK
 		INCR u#:min -> QUEUED
 		INCR u#:day -> QUEUED
@@ -88,7 +88,7 @@ var singleTranscripts = map[string]string{
 		EXEC -> [OK [1 1 0 60 60] OK 1 [0 1 0 -1 60]]`,
 }
 
-func TestThePortIsOneRedisByDefault(t *testing.T) {
+func TestThePortIsOneRedis(t *testing.T) {
 	inCluster(t, 3, Config{}, func(r *ports) {
 		for _, transcript := range singleTranscripts {
 			r.play(transcript)
@@ -107,35 +107,6 @@ func (c *client) mentions(command, want string) {
 	if got := c.do(command); !strings.Contains(got, want) {
 		c.t.Errorf("%s: %q lacks %q", command, got, want)
 	}
-}
-
-func TestSpreadKeysKeepTheRulesOfRedisCluster(t *testing.T) {
-	inSpreadCluster(t, 3, Config{}, func(r *ports) {
-		r.play(withScripts(`
-			CLUSTER KEYSLOT {foo}bar -> 12182
-			READONLY -> OK
-			CONFIG GET databases -> [databases 1]
-			SELECT 0 -> OK
-			SELECT 1 -> ERR SELECT is not allowed in cluster mode
-			EVAL return(redis.call('select',0)) 0 -> OK
-			EVAL return(redis.call('select',1)) 0 -> ERR SELECT is not allowed in cluster mode...
-			MULTI -> OK
-			SELECT 1 -> QUEUED
-			INCR a# -> QUEUED
-			EXEC -> [ERR SELECT is not allowed in cluster mode 1]
-			MSET a# 0 b# 0 -> CROSSSLOT...
-			MULTI -> OK
-			INCR a# -> QUEUED
-			INCR b# -> QUEUED
-			EXEC -> CROSSSLOT...
-			EVAL $incr 2 a# b# -> CROSSSLOT...
-			EVAL return(redis.call('get','')) 0 -> ERR Script attempted to access a non local key...
-			MGET a# b# -> [1 nil]`))
-		r.dial(0).mentions("INFO", "cluster_enabled:1")
-		if counts := r.server(0).snapshot().Unsupported; counts["SELECT"] == 0 {
-			r.t.Errorf("the doctor does not learn of the rejected SELECT: %v", counts)
-		}
-	})
 }
 
 // One script checks and counts a key and its team, as the limiter of LiteLLM does.
@@ -260,7 +231,7 @@ func TestLongKeysOutliveRestartsAndACrash(t *testing.T) {
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	long := strings.Repeat("k", keyspace.MaxKey-1)
-	inModesByScale(t, 3, Config{}, func(r *ports) {
+	inCluster(t, 3, Config{}, func(r *ports) {
 		const burst = 100
 		uses := 0
 		use := func(node int) {
