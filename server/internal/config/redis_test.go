@@ -28,3 +28,22 @@ func TestRedisPort(t *testing.T) {
 		}
 	}
 }
+
+func TestRemovedSettingsSayWhatToDo(t *testing.T) {
+	for name, want := range map[string]string{
+		"mode":      "always exact; delete it",
+		"cluster":   "delete it, and replace cluster clients",
+		"advertise": "delete it, and give ordinary Redis clients the address",
+	} {
+		variable := "JATAH_REDIS_" + strings.ToUpper(name) + "=true"
+		errs := map[string]error{}
+		_, errs["file"] = mergeFile("redis: {bind: localhost:1, " + name + ": true}")
+		_, errs["variable"] = Merge(nil, []string{variable}, nil)
+		_, errs["embedded node"] = embedded(t, variable)
+		for source, err := range errs {
+			if text := fmt.Sprint(err); !strings.Contains(text, want) || !strings.Contains(strings.ToLower(text), name) {
+				t.Errorf("redis.%s, %s: got %v, want an error with %q", name, source, err, want)
+			}
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"crypto/tls"
 
 	"github.com/jatah-io/jatah/internal/node/nodeconfig"
@@ -79,7 +80,9 @@ func (*settings) Advice(unknown string) string { return adviseOnSection(unknown)
 func (clusterRules) Advice(unknown string) string { return adviseOnSection(unknown) }
 
 // Advice implements [decode.Adviser].
-func (*redisSettings) Advice(unknown string) string { return adviseOnSection(unknown) }
+func (*redisSettings) Advice(unknown string) string {
+	return cmp.Or(nodeconfig.Removed["redis."+unknown], adviseOnSection(unknown))
+}
 
 // Advice implements [decode.Adviser].
 func (*envoySettings) Advice(unknown string) string { return adviseOnSection(unknown) }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/node/nodeconfig"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
 
@@ -25,20 +26,31 @@ type object = map[string]any
 
 // writeSchemas describes the configuration file to editors and to Helm.
 func writeSchemas() {
-	schema := schemaBuilder{comments: readComments()}.schemaOf(config.FileFields())
+	builder := schemaBuilder{comments: readComments()}
 
 	var chart object
 	if err := json.Unmarshal([]byte(read(chartSchemaSource)), &chart); err != nil {
 		log.Fatal(err)
 	}
 	chart["$comment"] = "Made by server/internal/generate from values.schema.in.json. Do not edit."
-	chart["definitions"].(object)["jatah"] = schema
+	chart["definitions"].(object)["jatah"] = allowRemoved(builder.schemaOf(config.FileFields()))
 	writeJSON(chartSchemaFile, chart)
 
+	schema := builder.schemaOf(config.FileFields())
 	schema["$comment"] = "Made by server/internal/generate. Do not edit."
 	schema["$schema"] = "http://json-schema.org/draft-07/schema#"
 	schema["title"] = "The configuration of a Jatah node"
 	writeJSON(schemaFile, schema)
+}
+
+// allowRemoved leaves removed settings to the chart's validate.yaml, because an error from a schema has no advice.
+func allowRemoved(schema object) object {
+	for path, advice := range nodeconfig.Removed {
+		section, name, _ := strings.Cut(path, ".")
+		fields := schema["properties"].(object)[section].(object)["properties"].(object)
+		fields[name] = object{"description": advice}
+	}
+	return schema
 }
 
 func writeJSON(path string, schema object) {

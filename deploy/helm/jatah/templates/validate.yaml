@@ -37,3 +37,10 @@
 {{- if and $v.serviceAccount.annotations (not $v.serviceAccount.create) }}
 {{- fail "serviceAccount.annotations have no effect without serviceAccount.create: annotate your own account" }}
 {{- end }}
+{{- $redis := $v.config.redis | default dict }}
+{{- if hasKey $redis "mode" }}
+{{- fail "config.redis.mode was removed, because CL.THROTTLE is always exact: delete it" }}
+{{- end }}
+{{- if or (hasKey $redis "cluster") (hasKey $redis "advertise") }}
+{{- fail "config.redis.cluster and advertise were removed: delete them, and use ordinary Redis clients" }}
+{{- end }}
