@@ -111,7 +111,7 @@ func resultOf(r node.Result) Result {
 // State describes one key. [Limiter.Peek] returns it. Quantities are in tokens.
 // They may not include what other nodes have spent from their allowances in the last 0.1 s (Config.SyncInterval).
 //
-// With several rates, Burst, Spent and Reserved describe the rate with the longest period, while Remaining is what all
+// With several rates, Burst, Spent and Held describe the rate with the longest period, while Remaining is what all
 // rates allow now.
 type State struct {
 	Limit       string        // the name of the limit
@@ -123,9 +123,8 @@ type State struct {
 	Balance     float64       // tokens at the owner; a negative balance is a debt
 	Burst       int64         // tokens of a full key
 	Outstanding int64         // tokens in the grants of all nodes
-	Spent       int64         // tokens that are used, without Reserved; above Burst in a debt
-	Reserved    int64         // tokens that open reservations hold; not included in Remaining
-	Held        int64         // permits in use, for a Concurrency limit
+	Spent       int64         // tokens that are used, without Held; above Burst in a debt
+	Held        int64         // what unfinished work has: the tokens of open reservations, or permits
 	Granted     int64         // tokens in this node's grant
 	Remaining   int64         // whole tokens at the owner plus all grants; at least 0
 	RetryAfter  time.Duration // the wait for one token

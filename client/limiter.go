@@ -84,7 +84,7 @@ type State struct {
 	Outstanding int64   // tokens in the grants of all nodes
 	Granted     int64   // tokens in the grant of the node that responded
 	Spent       int64   // tokens used, not counting Held; above Burst when in debt
-	Held        int64   // tokens of open reservations, or the permits in use for a concurrency limit
+	Held        int64   // what unfinished work has: the tokens of open reservations, or permits
 
 	RetryAfter time.Duration // the wait for one token, or Never
 	ResetAfter time.Duration // the time until the key is full, or Never

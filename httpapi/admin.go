@@ -65,12 +65,12 @@ func (h *Handler) peek(r *http.Request) (any, *problem) {
 	if err != nil {
 		return nil, h.problemOf(err, l.Limit().Name)
 	}
-	spent, held := &st.Spent, st.Reserved
+	spent := &st.Spent
 	if l.CountsPermits() {
-		spent, held = nil, st.Held
+		spent = nil
 	}
 	return bodies.Peek{
-		Spent: spent, Held: held, Rates: rateUsagesOf(st.Rates), Requested: requestedOf(quota),
+		Spent: spent, Held: st.Held, Rates: rateUsagesOf(st.Rates), Requested: requestedOf(quota),
 		Limit: l.Limit().Name, Key: parts, Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
 		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding,
 		Granted:    st.Granted,

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/model"
 )
 
-// A correction is a charge or a refund. A charge that counts twice only holds tokens until they refill, but a refund
+// A correction is a charge or a refund. A charge that counts twice only strands tokens until they refill, but a refund
 // that counts twice admits too much. So in doubt, a charge is sent again and a refund is dropped.
 //
 // A refund ends in the first of these ways that applies:

@@ -220,7 +220,7 @@ func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 	if s.Op == owner.Refund && d.Status == owner.Unknown {
 		s.resendRefund(now)
 	}
-	// Another attempt at an unwanted take could only hold tokens until its rollback, and deny them to other callers.
+	// Another attempt at an unwanted take could only strand tokens until its rollback, and deny them to other callers.
 	if d.Status == owner.Retry && s.unwanted.Load() && s.Op.Has(owner.TakesTokens) && s.advance(ending) {
 		r := s.request
 		r.fail(context.Canceled)
@@ -260,7 +260,8 @@ func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 }
 
 // mayResend reports whether an attempt was inconclusive, and another one is safe. After owner.Unknown the request may
-// have been applied. A take or a charge that counts twice only holds tokens, but a second refund would admit too much.
+// have been applied. A take or a charge that counts twice only strands tokens, but a second refund would admit too
+// much.
 func mayResend(r *owner.Request, outcome owner.Status) bool {
 	refunds := r.Op == owner.Refund || r.Op == owner.Unbook
 	mayRefundTwice := refunds && r.Idempotency == nil
@@ -316,7 +317,7 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 	next := s.Request
 	switch {
 	case s.Op == owner.Take && s.def.spec.Fallback == spec.FallbackWait && s.fwd.Expired():
-		// The tokens stay held. The network that has delayed the answer may delay a refund too, until the bucket has
+		// The tokens stay stranded. The network that has delayed the answer may delay a refund too, until the bucket has
 		// refilled and another caller has emptied it. The refund would then admit more than the limit. If the answer
 		// is in time and only its caller has left, nothing has failed, so the take is refunded below.
 	case s.Op == owner.Take && d.Status == owner.OK:

@@ -38,7 +38,6 @@ type State struct {
 	Burst       int64
 	Outstanding int64
 	Spent       int64
-	Reserved    int64
 	Held        int64
 	Granted     int64
 	Remaining   int64

@@ -29,7 +29,7 @@ var changes = map[string]func(w *world, x *simNode){
 		x.takeEach(7)
 		w.restoreLinks()
 		w.sleep(3 * sec)
-		w.countHeld(before, 7)
+		w.countStranded(before, 7)
 	},
 	"handoff whose replies are lost": func(w *world, x *simNode) {
 		w.lose = func(from, _ *simNode, kind byte) bool { return from.id == 3 && kind == replica.Kind }
@@ -40,7 +40,7 @@ var changes = map[string]func(w *world, x *simNode){
 		w.after(tick, w.restoreLinks)
 		if w.spec.Fallback == FallbackWait {
 			w.sleep(3 * sec)
-			w.countHeld(before, 7)
+			w.countStranded(before, 7)
 		}
 	},
 	"crash": func(_ *world, x *simNode) { x.kill() },
@@ -83,9 +83,9 @@ var changes = map[string]func(w *world, x *simNode){
 	},
 }
 
-// countHeld counts the one take that each key has had since before as used, if its owner does. That applies only to
-// fallback wait, under which a take that has timed out may stay held.
-func (w *world) countHeld(before map[string]int64, cost int64) {
+// countStranded counts the one take that each key has had since before as used, if its owner does. That applies only to
+// fallback wait, under which a take that has timed out may stay stranded.
+func (w *world) countStranded(before map[string]int64, cost int64) {
 	for _, key := range w.keys {
 		if w.spec.Fallback == FallbackWait && w.counted(key) == before[key]+cost {
 			w.used[key] = before[key] + cost

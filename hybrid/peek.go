@@ -37,15 +37,15 @@ func (l *Limiter) Peek(ctx context.Context, key string, cost int64) (State, Quot
 		st.RetryAfter = r.resolved.CapWait(cmp.Or(d.Next, bucket.Never), r.limit.e.Now())
 	}
 	if !r.def.Permits {
-		st.Reserved = peek.Reserved
-		st.Spent = max(0, d.Used-peek.Reserved)
+		st.Held = peek.Held
+		st.Spent = max(0, d.Used-peek.Held)
 	} else if d.Used > 0 {
 		st.Held = d.Used
 		st.ResetAfter = bucket.Never
 	}
 	if len(peek.Rates) > 0 {
 		longest := bucket.Longest(peek.Rates)
-		st.Burst, st.Spent, st.Rates = longest.Limit, max(0, longest.Used-peek.Reserved), RateUsages(peek.Rates)
+		st.Burst, st.Spent, st.Rates = longest.Limit, max(0, longest.Used-peek.Held), RateUsages(peek.Rates)
 	}
 	if r.entry != nil {
 		st.Granted = r.entry.Left()

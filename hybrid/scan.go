@@ -74,7 +74,7 @@ func (e *Engine) describeKey(o *owner.Owner, name keyscan.Name) (k keyscan.Key, 
 		Share: o == e.split, BillingDay: peek.Quota.BillingDay, Rates: peek.Rates}
 	if len(k.Rates) > 0 {
 		longest := bucket.Longest(k.Rates)
-		k.Used, k.Burst = longest.Used-peek.Reserved, longest.Limit // an import would turn estimates into usage
+		k.Used, k.Burst = longest.Used-peek.Held, longest.Limit // an import would turn estimates into usage
 	}
 	l := e.findOrDefault(name.Limit, peek.Quota, name.Key)
 	if l == nil {

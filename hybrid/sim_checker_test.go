@@ -578,16 +578,16 @@ func (s *simulation) bestCase(k *simKey, rule *bucket.Rule) (entries []entry, ad
 	return entries, admitted
 }
 
-// holdsLate says that the tokens of a late answer may stay held: under fallback wait, "a take that has timed out is not
-// refunded, but one that its caller has cancelled is".
-func (k *simKey) holdsLate(op *operation) bool {
+// strandsLate says that the tokens of a late answer may stay stranded: under fallback wait, "a take that has timed out
+// is not refunded, but one that its caller has cancelled is".
+func (k *simKey) strandsLate(op *operation) bool {
 	timedOut := op.unanswered && !errors.Is(op.result.Err, errGaveUp)
 	return timedOut && op.what == "take" && k.limit.Fallback == FallbackWait
 }
 
 // mayRefundLate says that a take may have been counted and then refunded. A short deadline ends before the timeout.
 func (k *simKey) mayRefundLate(op *operation) bool {
-	return op.unanswered && (!k.holdsLate(op) || k.hurried || len(op.keys) > 1)
+	return op.unanswered && (!k.strandsLate(op) || k.hurried || len(op.keys) > 1)
 }
 
 // overAdmission returns the first take that the optimistic ledger cannot cover, and the missing tokens.
@@ -918,11 +918,11 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 			e.until = op.done + s.lag() + s.skew
 		}
 		faulty := s.during(s.leastHarmful(op), op.sent, op.done) != nil
-		// "Tokens stay held if their answer or their refund is lost". A node also retries a take by itself.
+		// "Tokens stay stranded if their answer or their refund is lost". A node also retries a take by itself.
 		lost := faulty && (op.unanswered || op.done > op.sent+forwardTimeout)
-		held := e // what an acting owner has allowed in vain
+		stranded := e // what an acting owner has allowed in vain
 		if lost && (len(k.upper) > 1 || k.style == "resets") && k.limit.Fallback == FallbackShare && !k.confirmed() {
-			held.until += actingTime // it "may stay held for 3 s"
+			stranded.until += actingTime // it "may stay stranded for 3 s"
 		}
 		switch {
 		case op.tokens == 0:
@@ -935,18 +935,18 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 		case op.kind == opCharge && lost: // it "may count up to 30 s late"
 			entries = append(entries, e, change(e.from, e.until+requestTimeout, e.tokens))
 		case op.result.OK && lost && !s.countsOnce(op):
-			entries = append(entries, e, held)
+			entries = append(entries, e, stranded)
 		case op.result.OK || op.kind == opCharge:
 			entries = append(entries, e)
 		case lost || op.unanswered || len(op.keys) > 1: // an owner may have allowed it, and then got a refund
 			// A key that restarts "from the last snapshot" may have the take without its refund.
 			mayBeSaved := s.cfg.Saves && s.during(bothLost, op.sent, op.done+snapshotEvery+s.lag()) != nil
-			held.undone = !faulty && !k.limit.Queued() && op.maxWait == 0 && !mayBeSaved && !k.holdsLate(op)
-			if held.undone && op.unanswered { // a node sends the refunds for a key one at a time
-				held.until = max(held.until, refundedBy[op.node]+s.roundTrip())
-				refundedBy[op.node] = held.until
+			stranded.undone = !faulty && !k.limit.Queued() && op.maxWait == 0 && !mayBeSaved && !k.strandsLate(op)
+			if stranded.undone && op.unanswered { // a node sends the refunds for a key one at a time
+				stranded.until = max(stranded.until, refundedBy[op.node]+s.roundTrip())
+				refundedBy[op.node] = stranded.until
 			}
-			entries = append(entries, held)
+			entries = append(entries, stranded)
 		}
 	}
 	for _, at := range k.limit.redefined { // capped usage counts as taken at that time

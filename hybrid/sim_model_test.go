@@ -16,7 +16,7 @@ type entry struct {
 	from, until int64
 	tokens      int64 // used, or returned if negative
 	maxDebt     int64 // up to which the tokens count in a bucket, if that is above the usual cap
-	undone      bool  // the tokens are only held in that time
+	undone      bool  // the tokens are only stranded in that time
 }
 
 func change(from, until, tokens int64) entry { return entry{from: from, until: until, tokens: tokens} }

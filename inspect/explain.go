@@ -45,7 +45,7 @@ type Explanation struct {
 	Remaining    int64
 	Burst        int64
 	Spent        int64       // tokens that are used, without Held
-	Held         int64       // tokens of open reservations, or permits
+	Held         int64       // what unfinished work has: the tokens of open reservations, or permits
 	Rates        []RateUsage // Burst, Spent and Held describe the one with the longest period
 	// RetryAfter is the wait for that request, with regard to blocks and parents. It may be jatah.Never.
 	RetryAfter time.Duration

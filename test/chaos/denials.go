@@ -11,7 +11,7 @@ type denial struct {
 	limit       string
 	node, owner int // the node that got the request, and the key's owner while no member is missing
 	cause       cause
-	timeouts    []span // the earlier requests of the user that may have left tokens held
+	timeouts    []span // the earlier requests of the user that may have left tokens stranded
 	text        string
 }
 
@@ -24,10 +24,10 @@ func (s span) meets(from, to time.Duration) bool { return s.from <= to && from <
 type cause string
 
 const (
-	wronged     cause = "wronged"          // an owner, or a node that had not served its share: nothing excuses that
-	beyondShare cause = "beyond the share" // a node that could not reach the owner, and had served its share
-	unavailable cause = "unavailable"      // a node that could not reach the owner, with the 503 of wait
-	heldTokens  cause = "held tokens"      // an owner that may have counted a request whose answer a fault lost
+	wronged        cause = "wronged"          // an owner, or a node that had not served its share: nothing excuses that
+	beyondShare    cause = "beyond the share" // a node that could not reach the owner, and had served its share
+	unavailable    cause = "unavailable"      // a node that could not reach the owner, with the 503 of wait
+	strandedTokens cause = "stranded tokens"  // an owner that may have counted a request whose answer a fault lost
 )
 
 const (
@@ -83,9 +83,9 @@ func (r *run) ruling(f denial) string {
 	switch {
 	case f.cause == wronged:
 		return counted
-	case f.cause == heldTokens && slices.ContainsFunc(f.timeouts, r.disturbed):
+	case f.cause == strandedTokens && slices.ContainsFunc(f.timeouts, r.disturbed):
 		return inFault
-	case f.cause == heldTokens:
+	case f.cause == strandedTokens:
 		return counted
 	case slices.ContainsFunc(r.steps, separates):
 		return inFault
@@ -124,11 +124,11 @@ func (s *share) refill(now time.Duration) {
 }
 
 // decided notes a decision from the share, and reports whether the node had to admit the request.
-// A share is max(cost, b/K), so the first request may take the whole balance, except for the tokens that are held.
-func (s *share) decided(when span, cost, held float64, allowed bool) (due bool) {
+// A share is max(cost, b/K), so the first request may take the whole balance, except for the tokens that are stranded.
+func (s *share) decided(when span, cost, stranded float64, allowed bool) (due bool) {
 	s.refill(when.from)
 	fitsShare := cost+tolerance <= s.tokens-s.lost
-	fitsAsFirst := !s.used && s.lost == 0 && cost+tolerance <= s.known-held
+	fitsAsFirst := !s.used && s.lost == 0 && cost+tolerance <= s.known-stranded
 	due = fitsShare || fitsAsFirst
 	s.refill(when.to)
 	if allowed {

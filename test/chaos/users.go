@@ -72,9 +72,9 @@ type user struct {
 	shares       []share // by node
 	answers      []answer
 	denials      []denial
-	// held are the tokens of requests whose answer from the owner may have been lost. The owner may have counted them.
-	held float64
-	// timedOut are the tokens that a share decided after a timeout. They stay held if the owner's answer was lost.
+	// stranded are the tokens of requests whose answer from the owner may have been lost. The owner may have counted them.
+	stranded float64
+	// timedOut are the tokens that a share decided after a timeout. They stay stranded if the owner's answer was lost.
 	timedOut float64
 	timeouts []span // of those requests
 	beyond   bool   // the user requested more than the limit
@@ -111,8 +111,8 @@ func (u *user) answered(now int64, a answer, owner int) {
 	case a.Source == "deny" && u.waits:
 		why = unavailable
 	case a.Source == "share" && !u.waits:
-		u.held += float64(a.Cost)
-		if !s.decided(a.span, float64(a.Cost), u.held, a.OK) {
+		u.stranded += float64(a.Cost)
+		if !s.decided(a.span, float64(a.Cost), u.stranded, a.OK) {
 			why = beyondShare
 		}
 		if a.to-a.from >= forwardTimeout {
@@ -121,7 +121,7 @@ func (u *user) answered(now int64, a answer, owner int) {
 		}
 	default:
 		if daily := u.shares[0].burst >= quota; daily && u.key.Balance(now)-u.timedOut < float64(a.Cost) {
-			why = heldTokens // other limits refill them within a second
+			why = strandedTokens // other limits refill them within a second
 		}
 		s.known = float64(a.Remaining)
 		s.outage = false
@@ -306,7 +306,7 @@ func (r *run) record(ctx context.Context, u *user, c call, d client.Decision) {
 	}
 	if d.Err != nil { // the request may have been charged, so it stays pending for the checker
 		u.shares[n.index].lost += float64(u.request.Cost)
-		u.held += float64(u.request.Cost)
+		u.stranded += float64(u.request.Cost)
 		r.load.failed(ctx, n, c.troubled, d.Err)
 		return
 	}

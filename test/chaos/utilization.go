@@ -66,7 +66,8 @@ func (r *run) healthyPeriods() (all []span) {
 }
 
 // longStalls returns how much of a period lies in stalls of at least two timeouts. In those, the load falls behind, and
-// takes time out and leave their tokens held. Shorter stalls cost next to nothing, because the bucket keeps its refill.
+// takes time out and leave their tokens stranded. Shorter stalls cost next to nothing, because the bucket keeps its
+// refill.
 func (r *run) longStalls(period span) (sum time.Duration) {
 	long := slices.DeleteFunc(slices.Clone(r.load.stalls), func(s span) bool { return s.to-s.from < 2*forwardTimeout })
 	for _, s := range merged(long, 0, 0) {

@@ -189,14 +189,14 @@ func (r *run) noFalseDenials() string {
 	if part := float64(stalled[beyondShare]+stalled[unavailable]) / float64(all); part > mostStalled {
 		r.brokenf("%s of the requests within the limit were denied while a node stalled", percent(part))
 	}
-	denied := sums[counted][wronged] + sums[counted][beyondShare] + sums[counted][heldTokens]
+	denied := sums[counted][wronged] + sums[counted][beyondShare] + sums[counted][strandedTokens]
 	return fmt.Sprintf("No false denials: %s. Of %d requests %d were denied, and %d were unavailable "+
 		"outside faults. Not counted, while a fault kept a node from the owner: %d denials beyond the node's share, "+
 		"and %d times 503 with `wait`. The same while a node stalled on this machine (%s of the time): %d and %d. "+
-		"Denied because a lost answer may have held tokens: %d.",
+		"Denied because a lost answer may have stranded tokens: %d.",
 		keptOrBroken(len(r.broken) == before), all, denied,
 		sums[counted][unavailable], sums[inFault][beyondShare], sums[inFault][unavailable],
-		percent(r.stalled()), stalled[beyondShare], stalled[unavailable], sums[inFault][heldTokens])
+		percent(r.stalled()), stalled[beyondShare], stalled[unavailable], sums[inFault][strandedTokens])
 }
 
 func (r *run) describe(f denial) string {

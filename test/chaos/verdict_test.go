@@ -32,7 +32,7 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		{"a token too many is denied", 10, Clock, []request{full, {1, no, "owner"}}, ""},
 		{"no fault excuses an owner", 10, Kill, []request{{1, no, "owner"}}, denied},
 		{"a first request may be dear", 10, Kill, []request{{490, no, "share"}}, denied},
-		// Seed 2712 met this under 37 % packet loss. If only the owner's answer is lost, 332 tokens are not held.
+		// Seed 2712 met this under 37 % packet loss. If only the owner's answer is lost, 332 tokens are not stranded.
 		{"333 of 665 under packet loss", 10, Loss, []request{{335, yes, "owner"}, {333, no, "share"}}, ""},
 		{"330 of 665 under packet loss", 10, Loss, []request{{335, yes, "owner"}, {330, no, "share"}}, denied},
 		{"within the share", 10, Kill, []request{first, {99, no, "share"}}, denied},
@@ -82,7 +82,7 @@ func TestTheVerdictOnUsers(t *testing.T) {
 }
 
 // A take times out, and a second later the owner lacks its tokens.
-func TestHeldTokensNeedACause(t *testing.T) {
+func TestStrandedTokensNeedACause(t *testing.T) {
 	for _, c := range []struct {
 		fault  Kind
 		stalls []span

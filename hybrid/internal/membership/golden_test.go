@@ -11,7 +11,7 @@ import (
 
 func TestGoldenOfAHeartbeat(t *testing.T) {
 	for name, sample := range map[string]heartbeat{
-		"heartbeat":            {Process: 1, Sent: 2, Echo: 3, Unleased: true, Held: 4},
+		"heartbeat":            {Process: 1, Sent: 2, Echo: 3, Unleased: true, EchoDelay: 4},
 		"heartbeat-moves-bulk": {Process: 1, Sent: 2, MovesBulk: true},
 		"heartbeat-farthest":   {Process: 1, Sent: 2, Farthest: 5},
 	} {

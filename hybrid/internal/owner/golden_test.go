@@ -69,7 +69,7 @@ func TestGoldenOfDecisions(t *testing.T) {
 		"take": {Take, Decision{Status: Denied, Recall: true, Free: -1, Used: 2, Granted: 3, RetryAfter: 4, Next: 5,
 			Delay: 7, ResetAfter: 6}},
 		"peek": {Peek, Decision{Status: OK, Unconfirmed: true,
-			Result: PeekResult{Quota: quota.Quota{Plan: "pro"}, Burst: 1, Balance: 2.5, Reserved: 3}}},
+			Result: PeekResult{Quota: quota.Quota{Plan: "pro"}, Burst: 1, Balance: 2.5, Held: 3}}},
 		"peek-rates": {Peek, Decision{Status: OK, Result: PeekResult{
 			Rates: []bucket.Usage{{Rate: bucket.Rate{Count: 1, Per: 2}, Limit: 3, Used: 4, ResetAt: 5}}}}},
 		"refill":  {Renew, Decision{Status: OK, ResetAfter: 2, RefillAfter: 1, Result: RenewResult(3)}},

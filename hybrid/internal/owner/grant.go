@@ -29,7 +29,7 @@ type grant struct {
 type grantState uint8
 
 const (
-	held       grantState = iota
+	lent       grantState = iota
 	recalled              // the holder was asked to return the rest
 	writtenOff            // the holder was unresponsive, so the rest counts as used
 )
@@ -123,7 +123,7 @@ func (k *key) applyReport(r *Request) *grant {
 	g.used = max(g.used, c.Used)
 	g.returned = max(g.returned, c.Returned)
 	if g.unsettled() == 0 {
-		g.state = held
+		g.state = lent
 	}
 	g.ends = k.now + k.owner.cfg.GrantTTL*3/2 // the tick at which the holder stops may be late
 	return g
@@ -165,7 +165,7 @@ func (k *key) renewGrant(g *grant, r *Request, d *Decision) {
 // mayGrant reports whether the sender of a request may be granted more tokens.
 func (k *key) mayGrant(g *grant, r *Request) bool {
 	idle := r.Op == Report && r.Grant.Used == r.Grant.Counted && g.outstanding() > 0 // it does not use what it has
-	recalling := g.state != held || k.now < k.noGrantUntil
+	recalling := g.state != lent || k.now < k.noGrantUntil
 	samePlan := k.policy.Quota == r.Policy.Quota
 	return samePlan && !idle && !recalling
 }
@@ -197,7 +197,7 @@ func (k *key) recall(onlyOwn bool) (coming bool) {
 			continue
 		}
 		wait := cfg.RecallWait(g.holder, k.now)
-		if g.state == held {
+		if g.state == lent {
 			g.state = recalled
 			g.recalledAt = k.now
 			k.pauseGrants(wait)

@@ -11,11 +11,11 @@ import (
 
 // PeekResult is the result of a Peek.
 type PeekResult struct {
-	Quota    quota.Quota // of the key's last take
-	Burst    int64
-	Balance  float64
-	Reserved int64 // what open reservations hold of the longest rate
-	Rates    []bucket.Usage
+	Quota   quota.Quota // of the key's last take
+	Burst   int64
+	Balance float64
+	Held    int64 // what open reservations hold of the longest rate
+	Rates   []bucket.Usage
 }
 
 func (p PeekResult) write(w *wire.Writer, _ int64) { w.Value(p) }
@@ -31,7 +31,7 @@ func (k *key) peek(r *Request, d *Decision) {
 		c := k.scratchCopy()
 		defer c.free()
 		c.detachOpen()
-		result.Reserved = bucket.Longest(result.Rates).Used - bucket.Longest(rule.Usage(c.state, c.now)).Used
+		result.Held = bucket.Longest(result.Rates).Used - bucket.Longest(rule.Usage(c.state, c.now)).Used
 	}
 	d.Result = result
 	if r.Tokens > max(1, k.remaining()) && r.Tokens <= rule.Limit() {

@@ -41,7 +41,7 @@ func (a RefundArgs) Taken(now int64) bucket.Taken {
 // A refund must count at most once, because a second one would admit too much. If its first owner died without a reply,
 // that owner may have applied the refund and replicated the record to this node. The version vector shows whether a
 // former owner changed the record after the refund was sent. If so, the refund is dropped, and at worst its tokens stay
-// held until they refill.
+// stranded until they refill.
 func (k *key) applyRefund(r *Request) {
 	n, args := r.Tokens, As[RefundArgs](r.Args)
 	if args.FirstSent != 0 && k.changedByFormerOwner(args.FirstSent) {

@@ -87,7 +87,7 @@ func (k *testOwner) wantSettled(x reservationID, cost int64, duplicate bool) Dec
 func (k *testOwner) want(when string, used, reserved int64) {
 	k.Helper()
 	d := k.do(Request{Op: Peek})
-	if held := As[PeekResult](d.Result).Reserved; d.Used != used || held != reserved {
+	if held := As[PeekResult](d.Result).Held; d.Used != used || held != reserved {
 		k.Errorf("%s: %d are used and %d reserved, want %d and %d", when, d.Used, held, used, reserved)
 	}
 }

@@ -156,7 +156,7 @@ func (k *probe) peek(ctx context.Context, l *hybrid.Limiter) {
 		k.Burst = state.Burst
 	}
 	k.Spent = state.Spent
-	k.Held = state.Reserved + state.Held // a limit has only one of them
+	k.Held = state.Held
 	k.ResetAfter = state.ResetAfter
 	k.ownWait = state.RetryAfter
 	if k.lacksPermit() {
@@ -178,7 +178,9 @@ func (k *probe) usesOnlyOtherShares() bool {
 	return k.limit.Mode == spec.Split && k.InUse && !k.Unresponsive && k.state.ResetAfter == 0
 }
 
-func (k *probe) lacksPermit() bool { return k.state.Held > 0 && k.state.Remaining == 0 }
+func (k *probe) lacksPermit() bool {
+	return k.limit.Algorithm == spec.Concurrency && k.state.Held > 0 && k.state.Remaining == 0
+}
 
 func (k *probe) lastDenials() *hybrid.Denials {
 	if k.dryDenied.Last > k.denied.Last {

@@ -40,7 +40,7 @@ func (k fleetKey) quota() int {
 type keyCounts struct {
 	requests, admitted int
 	denied             int // not counting the denials of a share that may be used up
-	fallbacks          int // Each may admit an extra token, or leave one held at an owner whose answer was lost.
+	fallbacks          int // Each may admit an extra token, or leave one stranded at an owner whose answer was lost.
 	undelivered        int // the fallbacks whose request cannot have reached an owner, and so holds no token
 	unreplicated       int // the most that a crashed owner can have failed to copy to its backup
 }
@@ -200,7 +200,7 @@ func (l *fleetLoad) checkDecisions() {
 
 // checkUsage waits until the servers count what the instances have admitted. It returns the differences that the
 // guarantees allow. Call it after stop.
-func (l *fleetLoad) checkUsage() (lost, held int) {
+func (l *fleetLoad) checkUsage() (lost, stranded int) {
 	for key, c := range l.counts {
 		least, most := min(c.admitted-c.unreplicated, key.quota()), c.admitted+c.fallbacks-c.undelivered
 		var used int
@@ -217,7 +217,7 @@ func (l *fleetLoad) checkUsage() (lost, held int) {
 			}
 		}
 		lost += max(0, min(c.admitted, key.quota())-used)
-		held += max(0, used-c.admitted)
+		stranded += max(0, used-c.admitted)
 	}
-	return lost, held
+	return lost, stranded
 }

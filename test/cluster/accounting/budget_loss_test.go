@@ -107,7 +107,7 @@ func (l *ledger) wantCommit(id string, cost int64, want commitOutcome) {
 func (l *ledger) want(spent, held int64) {
 	l.cc.T.Helper()
 	state := limittest.Peek(l.cc.T, l.cc.Up()[0].Limiter(), ledgerKey)
-	expect.Has(l.cc.T, "the budget", state, expect.Values{"Spent": spent, "Reserved": held})
+	expect.Has(l.cc.T, "the budget", state, expect.Values{"Spent": spent, "Held": held})
 }
 
 // calm waits until the nodes that run have settled who owns what.

@@ -71,7 +71,7 @@ func TestAReservationUnderTheQuotaAndTheDayOfItsRequest(t *testing.T) {
 		want := func(quota jatah.Plan, left, reserved int64) {
 			c.t.Helper()
 			st, err := withQuota(c.t, c.Node(1), quota).Peek(ctx, "k")
-			if err != nil || st.Reserved != reserved {
+			if err != nil || st.Held != reserved {
 				c.t.Errorf("%+v, %v; want %d reserved", st, err, reserved)
 			}
 			wantMonth(c.t, "the key", st.Remaining, st.ResetAfter, left, midnightOf(time.January, 7))

@@ -69,7 +69,7 @@ func (c budgets) want(limit, key string, spent, reserved int64) {
 	for _, node := range c.Nodes() {
 		st := limittest.Peek(c.t, limittest.Resolve(node, limit), key)
 		expect.Has(c.t, limit+"/"+key+" at "+node.Name(), st,
-			expect.Values{"Spent": spent, "Reserved": reserved, "Remaining": max(0, st.Burst-spent-reserved)})
+			expect.Values{"Spent": spent, "Held": reserved, "Remaining": max(0, st.Burst-spent-reserved)})
 	}
 }
 

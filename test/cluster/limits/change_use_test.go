@@ -206,9 +206,9 @@ func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 			done.Store(true)
 			all.Wait()
 			for k := range admitted {
-				n, mayBeHeld := admitted[k].Load(), failed[k].Load()
-				if n > burst || n+mayBeHeld < burst {
-					cc.Problem("k%d: %d admitted of %d, and %d failed", k, n, burst, mayBeHeld)
+				n, mayBeStranded := admitted[k].Load(), failed[k].Load()
+				if n > burst || n+mayBeStranded < burst {
+					cc.Problem("k%d: %d admitted of %d, and %d failed", k, n, burst, mayBeStranded)
 				}
 			}
 		})

@@ -154,7 +154,7 @@ func (s *simulation) wasWithinLimit(u *user, denied *request) bool {
 		case r.done >= denied.sent-tick && s.first[r.user.limit].Parent != "": // its rollback may be on the way
 			tokens = r.cost
 		}
-		// Exception 2: the owner holds the tokens of a take whose answer was lost.
+		// Exception 2: the tokens of a take whose answer was lost are stranded.
 		if timedOut := r.byFallback() && r.done > r.sent; timedOut || r.status == 0 {
 			tokens += r.cost
 		}
