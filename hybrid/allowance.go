@@ -62,7 +62,7 @@ func (e *Engine) chargeUsage(now int64, r *owner.Request, d *owner.Decision) {
 	e.decide(now, r, d)
 }
 
-// accepts reports whether this node reserves enough tokens for another node's allowance under that node's policy.
+// accepts reports whether this node withholds enough tokens for another node's allowance under that node's policy.
 func (e *Engine) accepts(theirs *owner.Policy) bool {
 	if theirs.Slow && !e.isHybrid(theirs.Limit) { // its keys are missing from the low-balance set
 		return false
@@ -94,7 +94,7 @@ func (e *Engine) isHybrid(limit string) bool {
 	return spec.IsHybridText(limit)
 }
 
-// covers reports whether this definition reserves at least as much as another node's policy lets that node spend.
+// covers reports whether this definition withholds at least as much as another node's policy lets that node spend.
 func (def *definition) covers(theirs *owner.Policy) bool {
 	return def.HasAllowance && def.Text == theirs.Text && (def.Hybrid || !theirs.Hybrid)
 }

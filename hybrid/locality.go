@@ -18,7 +18,7 @@ type WaitCause uint8
 
 // The causes. WaitStrict and those after it follow from what the user has asked for.
 const (
-	WaitSmallBurst   WaitCause = iota // the reserve has no token for some nodes
+	WaitSmallBurst   WaitCause = iota // the allowance pool has no token for some nodes
 	WaitLargeCost                     // the cost exceeds what a node may spend without confirmation
 	WaitSlowQuota                     // see owner.Policy.Slow
 	WaitSeveralRates                  // the same, for a limit with several rates
@@ -102,7 +102,7 @@ func (r *request) waitCause() WaitCause {
 		return WaitStrict
 	case r.Op != owner.Take || r.Idempotency != nil:
 		return WaitOperation
-	case !r.result.OK, def.HasAllowance && balance < def.Reserve():
+	case !r.result.OK, def.HasAllowance && balance < def.AllowancePool():
 		return WaitLowBalance
 	case !def.HasAllowance && len(def.spec.Rates) > 1:
 		return WaitSeveralRates
@@ -112,9 +112,10 @@ func (r *request) waitCause() WaitCause {
 		return WaitLargeCost
 	case def.Holders() < nodes-1:
 		return WaitSmallBurst
-	case r.answer.Unconfirmed: // the take has reached the reserve, or a longer rate is low
+	case r.answer.Unconfirmed: // the take has reached the allowance pool, or a longer rate is low
 		return WaitLowBalance
-	case balance < def.Reserve()+def.Reserve()/2: // a low key stays low until it has refilled well beyond the reserve
+	// A low key stays low until it has refilled well beyond the pool.
+	case balance < def.AllowancePool()+def.AllowancePool()/2:
 		return WaitLowBalance
 	}
 	return WaitNoEscrow
@@ -184,7 +185,7 @@ func MaxLocalCost(s spec.Spec, nodes int) int64 {
 // Decision.Remaining may be too high. For a limit without allowances, that is the whole burst.
 func ExactBelow(s spec.Spec) int64 {
 	if policy := policyOf(s); policy.HasAllowance {
-		return policy.Reserve()
+		return policy.AllowancePool()
 	}
 	return s.Capacity()
 }

@@ -97,7 +97,7 @@ func TestAQuotaOfAnotherShapeGetsNoAllowance(t *testing.T) {
 		a.w.sleep(tick)
 	}
 	a.passesAtOnce(20)
-	b.denied(81) // the owner still withholds the reserve for the others
+	b.denied(81) // the owner still withholds the allowance pool for the others
 	b.passes(80)
 }
 

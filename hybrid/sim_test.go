@@ -262,7 +262,7 @@ func (s *simulation) startCluster() {
 	s.until(recovery, "a healthy cluster", func() bool { return s.now > sec && s.unhealthy() == "" })
 	s.every(tick/2, s.watch)
 	s.every(tick/5, s.expectOneDecider)
-	s.every(tick/2, s.expectReservedAllowances)
+	s.every(tick/2, s.expectCoveredAllowances)
 }
 
 // configure does for a new process what a server does beside its engine.
@@ -367,10 +367,10 @@ func (s *simulation) expectOneDecider() {
 	}
 }
 
-// expectReservedAllowances checks that no node has a larger allowance than the owner reserves for it, even while their
+// expectCoveredAllowances checks that no node has a larger allowance than the owner withholds for it, even while their
 // definitions differ. An owner that changes its definition revokes all allowances, and waits until that has arrived.
-// Without a fault, the reserve also covers all allowances together while stateless nodes come and go.
-func (s *simulation) expectReservedAllowances() {
+// Without a fault, the pool also covers all allowances together while stateless nodes come and go.
+func (s *simulation) expectCoveredAllowances() {
 	sums := map[*Limiter]int64{}
 	for _, n := range s.alive() {
 		counted := map[*Limiter]bool{} // a node may list an equal definition twice
@@ -383,7 +383,7 @@ func (s *simulation) expectReservedAllowances() {
 				continue
 			}
 			if own, nodes := l.def.Load(), o.e.lowBalance.Nodes(); a.Policy.Allowance(nodes) > own.Allowance(nodes) {
-				s.t.Fatalf("%s has an allowance under %v, but its owner %s reserves for %v at %s", n.name,
+				s.t.Fatalf("%s has an allowance under %v, but its owner %s withholds for %v at %s", n.name,
 					a.Policy.Rule, o.name, own.Rule, seconds(s.now))
 			}
 			if counted[l] || n.e.leaving.Load() || s.during(oneFailure, s.now, s.now) != nil {

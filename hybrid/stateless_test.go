@@ -78,7 +78,7 @@ func TestANewcomerWaitsUntilOtherAllowancesHaveShrunk(t *testing.T) {
 }
 
 // A burst of 2 has an allowance for one other node, however many come and go.
-func TestASmallReserveIsExactWhileMembersChange(t *testing.T) {
+func TestASmallPoolIsExactWhileMembersChange(t *testing.T) {
 	w := mixed(t, 1, 3, perMinute(2))
 	home := w.nodes[0]
 	w.holdSyncs()
@@ -99,7 +99,7 @@ func TestASmallReserveIsExactWhileMembersChange(t *testing.T) {
 	expect.Equal(t, "allowances of an empty key", w.spendTogether("emptied"), 0)
 }
 
-// The owner spends all but its reserve, and then nine nodes spend one token each.
+// The owner spends all but its pool, and then nine nodes spend one token each.
 func TestHybridExceedsAWindowOnceByTheStatedExcess(t *testing.T) {
 	scale.SkipIfShort(t)
 	for burst, excess := range map[int64]int64{1: 9, 6: 6, 18: 0} {

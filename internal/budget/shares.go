@@ -95,8 +95,8 @@ func (b *Budget) ForInline() int64 { return b.share(8) }
 // retained until their keys refill, so they must leave most of the budget to the records.
 func (b *Budget) FitsBalance() bool { return !b.Tight() && b.Part(Escrow) < b.share(4) }
 
-// ForBacklog returns the bytes reserved for backlogs when the budget is full. A replayed backlog may become a record
-// beyond the bounds, so the reserve ends once a node exceeds them by a third.
+// ForBacklog returns the spare bytes for backlogs when the budget is full. A replayed backlog may become a record
+// beyond the bounds, so there are none once a node exceeds them by a third.
 func (b *Budget) ForBacklog() int64 {
 	if b.Bytes()-b.byteBound() > b.maxBytes/3 {
 		return 0

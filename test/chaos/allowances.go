@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// This file restates the sections "Modes" and "Reserves and allowances" of docs/reference/guarantees.md. It does not
+// This file restates the sections "Modes" and "Allowance pools" of docs/reference/guarantees.md. It does not
 // call the engine, because a mistake there would then move the bound too.
 
-// reserve returns R.
-func (u *user) reserve() float64 {
+// pool returns P.
+func (u *user) pool() float64 {
 	b := u.burst()
 	if slow := b/u.shares[0].rate > longestRefill.Seconds(); slow && b > 500 {
 		return max(250, math.Floor(b/20))
@@ -19,7 +19,7 @@ func (u *user) reserve() float64 {
 
 // allowance returns a, the most that one node may spend without asking the owner.
 func (u *user) allowance(nodes int) float64 {
-	part := math.Floor(u.reserve() / float64(nodes-1))
+	part := math.Floor(u.pool() / float64(nodes-1))
 	switch {
 	case u.hybrid:
 		return max(part, u.localCost)
@@ -29,7 +29,7 @@ func (u *user) allowance(nodes int) float64 {
 	return 0
 }
 
-// excess returns what mode hybrid may add to the user's bound: (K-1)·c - R, and a for each failed node.
+// excess returns what mode hybrid may add to the user's bound: (K-1)·c - P, and a for each failed node.
 func (u *user) excess(events []event, nodes int) (tokens float64) {
 	if !u.hybrid {
 		return 0
@@ -44,5 +44,5 @@ func (u *user) excess(events []event, nodes int) (tokens float64) {
 			members = nodes + 1
 		}
 	}
-	return tokens + max(0, float64(members-1)*u.localCost-u.reserve())
+	return tokens + max(0, float64(members-1)*u.localCost-u.pool())
 }

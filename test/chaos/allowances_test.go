@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
-// A daily quota of 1000 has a reserve of 250. In each case, the checker accepts so many requests, and not one more.
+// A daily quota of 1000 has a pool of 250. In each case, the checker accepts so many requests, and not one more.
 func TestTheBoundOfModeHybrid(t *testing.T) {
 	for _, c := range []struct {
 		name, mode string
@@ -18,8 +18,8 @@ func TestTheBoundOfModeHybrid(t *testing.T) {
 		cost       int64
 		requests   int
 	}{
-		{"the reserve covers the cost", "hybrid", event{kind: Rolling}, nil, 50, 20},
-		{"four nodes exceed the reserve", "hybrid", event{kind: Rolling}, nil, 125, 10},
+		{"the pool covers the cost", "hybrid", event{kind: Rolling}, nil, 50, 20},
+		{"four nodes exceed the pool", "hybrid", event{kind: Rolling}, nil, 125, 10},
 		{"the cost needs the owner", "hybrid", event{kind: Rolling}, nil, 200, 5},
 		{"a node joins", "hybrid", event{kind: Join, nodes: []int{5}}, nil, 125, 11},
 		{"two instances crash", "hybrid", event{kind: Preempt, nodes: []int{3, 4}}, nil, 125, 12},

@@ -17,7 +17,7 @@ var rushRate = bucket.Per(40, 5*time.Minute)
 // smallRate has an allowance for only one node, except in mode hybrid.
 var smallRate = bucket.Per(3, 5*time.Minute)
 
-// rushCosts are the costs of rushes on dailyHybrid. On five nodes, the reserve covers the first, the next two may
+// rushCosts are the costs of rushes on dailyHybrid. On five nodes, the pool covers the first, the next two may
 // exceed the limit, and the last needs the owner.
 var rushCosts = []int64{50, 100, 125, 200}
 

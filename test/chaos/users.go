@@ -239,7 +239,7 @@ func (r *run) live(ctx context.Context, l client.Limit, number int) {
 		}
 		costs := []int64{1, 1 + rng.Int64N(most), most, most}
 		if u.hybrid { // the others are mostly too large for a local decision
-			costs[2] = 1 + rng.Int64N(int64(u.reserve()/2))
+			costs[2] = 1 + rng.Int64N(int64(u.pool()/2))
 		}
 		u.request.Cost = costs[rng.IntN(len(costs))]
 		r.take(ctx, u, rng.Int())
@@ -292,7 +292,7 @@ func isUnavailable(err error) bool {
 func (u *user) send(now int64) {
 	u.beyond = u.beyond || u.key.Balance(now) < float64(u.request.Cost)
 	u.key.Send(now, u.request.Cost)
-	if cost := float64(u.request.Cost); cost <= u.reserve()/2 {
+	if cost := float64(u.request.Cost); cost <= u.pool()/2 {
 		u.localCost = max(u.localCost, cost)
 	}
 }

@@ -18,7 +18,7 @@ type Allowance struct {
 	Tokens   int64
 }
 
-// Allowances returns the recently used allowances, so that a simulation can compare them with the owners' reserves.
+// Allowances returns the recently used allowances, so that a simulation can compare them with the owners' pools.
 func (t *Table) Allowances(now int64) (all []Allowance) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -33,7 +33,7 @@ func (t *Table) Allowances(now int64) (all []Allowance) {
 	return all
 }
 
-// Audit checks that no account can spend more than its owner reserves for it, and adds the table to the recount.
+// Audit checks that no account can spend more than its owner withholds for it, and adds the table to the recount.
 func (t *Table) Audit(recount *budget.Recount) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

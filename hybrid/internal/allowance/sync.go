@@ -13,7 +13,7 @@ const (
 	// maxAccepted bounds the accepted policies that a link remembers, and maxWanted those that one sync requests.
 	maxAccepted = 2048
 	maxWanted   = 8
-	// slotRetryTicks is the time after which a node asks again for a reserve that had no slot for it.
+	// slotRetryTicks is the time after which a node asks again for a pool that had no slot for it.
 	slotRetryTicks = 10
 	// keepSessions is how many session TTLs a table keeps renewing after its last use, so that a key that arrives only
 	// every few seconds is still decided locally.

@@ -95,7 +95,7 @@ func (pending *backlog) setPolicy(to *owner.Policy, now int64) {
 	}
 }
 
-// allocate takes the bytes of a new backlog from the budget, or else from a reserve. Without the reserve, a full node
+// allocate takes the bytes of a new backlog from the budget, or else from its spare bytes. Without those, a full node
 // would deny active keys as soon as an owner is late.
 func (t *Table) allocate(bytes int64) bool {
 	if t.backlogs.Load() >= t.budget.MaxKeys() {

@@ -6,50 +6,50 @@ import "slices"
 // are forwarded.
 const maxSlottedLimits = 1024
 
-// maxReserves bounds Set.reserves likewise. With more sizes, every join is assumed to shrink an allowance.
-const maxReserves = 1024
+// maxPools bounds Set.pools likewise. With more sizes, every join is assumed to shrink an allowance.
+const maxPools = 1024
 
-// Reserve describes how far the reserve of a policy goes.
-type Reserve struct {
+// Pool describes how far the allowance pool of a policy goes.
+type Pool struct {
 	Limit   string
 	Tokens  int64
 	Holders int // members that may have an allowance at once
 }
 
-// Accept reports whether a process whose session has just been renewed may have an allowance from a reserve.
-func (s *Set) Accept(now int64, process uint64, r Reserve) bool {
+// Accept reports whether a process whose session has just been renewed may have an allowance from a pool.
+func (s *Set) Accept(now int64, process uint64, p Pool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.reserves) < maxReserves {
-		s.reserves[r.Tokens] = true
+	if len(s.pools) < maxPools {
+		s.pools[p.Tokens] = true
 	}
 	h := s.byProcess[process]
 	switch {
-	case h == nil || r.Holders == 0:
+	case h == nil || p.Holders == 0:
 		return false
-	case s.Nodes()-1 <= r.Holders: // there is enough for all, so nobody needs a slot
-		s.acceptedUpTo = min(s.acceptedUpTo, r.Holders+1)
+	case s.Nodes()-1 <= p.Holders: // there is enough for all, so nobody needs a slot
+		s.acceptedUpTo = min(s.acceptedUpTo, p.Holders+1)
 		return true
 	}
-	return s.claimSlot(now, h, r)
+	return s.claimSlot(now, h, p)
 }
 
-// claimSlot reports whether a holder has one of the slots of a reserve that is too small for all members, or can get
+// claimSlot reports whether a holder has one of the slots of a pool that is too small for all members, or can get
 // one now. A slot stands for one token of each key.
 //
 // Slots go to those that ask first, so a server without traffic takes none. A holder keeps its slot until its session
 // has expired, which means that it is idle, cut off or gone. The plans of a limit share one list, of which each uses as
-// many slots as its reserve has tokens.
-func (s *Set) claimSlot(now int64, h *holder, r Reserve) bool {
-	slots, known := s.slots[r.Limit]
-	slots = slots[:min(len(slots), r.Holders)]
+// many slots as its pool has tokens.
+func (s *Set) claimSlot(now int64, h *holder, p Pool) bool {
+	slots, known := s.slots[p.Limit]
+	slots = slots[:min(len(slots), p.Holders)]
 	switch {
 	case slices.Contains(slots, h):
 		return true
 	case !known && len(s.slots) >= maxSlottedLimits:
 		return false
-	case len(slots) < r.Holders:
-		s.slots[r.Limit] = append(slots, h)
+	case len(slots) < p.Holders:
+		s.slots[p.Limit] = append(slots, h)
 		return true
 	}
 	for i, former := range slots {

@@ -56,7 +56,7 @@ func TestHowManyKeysFit(t *testing.T) {
 func TestSlotsAreBounded(t *testing.T) {
 	s := newSet(budget.New(0, 0))
 	for i := range maxSlottedLimits + 1 {
-		got := s.Accept(0, 2, Reserve{Limit: fmt.Sprint(i), Holders: 1})
+		got := s.Accept(0, 2, Pool{Limit: fmt.Sprint(i), Holders: 1})
 		expect.Equal(t, fmt.Sprint("slot of limit ", i), got, i < maxSlottedLimits)
 	}
 }

@@ -7,7 +7,7 @@
 //
 // # Invariants
 //
-//   - Escrow is what other nodes may spend without forwarding: their grants, and a reserve for their allowances.
+//   - Escrow is what other nodes may spend without forwarding: their grants, and a pool for their allowances.
 //     The owner neither admits nor grants a token that is in escrow. A request that needs one waits for a recall.
 //   - Nodes report cumulative counters, and the record remembers how far it has counted them. A report can therefore
 //     be lost, delayed or duplicated, or go to the next owner.

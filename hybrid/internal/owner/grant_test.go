@@ -80,7 +80,7 @@ func TestALateMergeCountsAGrantOnce(t *testing.T) {
 
 // Between distant nodes, one recall after the other takes longer than the request waits.
 func TestGrantsAreRecalledTogetherWithAllowances(t *testing.T) {
-	for cost, want := range map[int64]int{90: 0, 91: 1} { // both need the reserve, but only one needs the grant of 10
+	for cost, want := range map[int64]int{90: 0, 91: 1} { // both need the pool, but only one needs the grant of 10
 		l := newFixture(t, tenASecond)
 		o := l.owner()
 		l.decide(o, Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Want: 50}})

@@ -62,8 +62,8 @@ func (k *key) refundable() int64 {
 	return c.reserved()
 }
 
-// importNeedsReserve reports whether an Import may use up tokens that are withheld for allowances.
-func (k *key) importNeedsReserve(r *Request) bool {
+// importNeedsPool reports whether an Import may use up tokens that are withheld for allowances.
+func (k *key) importNeedsPool(r *Request) bool {
 	missing := min(As[ImportArgs](r.Args).Used, maxSpent) + k.refundable() - (k.policy.Rule.Limit() - k.remaining())
 	return missing > 0 && k.available()-k.withheld < missing
 }

@@ -17,7 +17,7 @@ func (k *key) assertAdmission(r *Request, d *Decision) {
 	if !takes || d.Status != OK || d.Duplicate {
 		return
 	}
-	// The reserve does not bind a request whose own policy has no allowances: see withholdReserve.
+	// The allowance pool does not bind a request whose own policy has no allowances: see withholdPool.
 	hasEscrow := k.outstanding() > 0 || k.withheld > 0
 	if hasEscrow && (r.Policy.HasAllowance || k.withheld == 0) {
 		k.assertEscrowCovered("a take", r.Tokens)
@@ -27,7 +27,7 @@ func (k *key) assertAdmission(r *Request, d *Decision) {
 // assertEscrowCovered checks that the key still has the tokens that are in escrow.
 func (k *key) assertEscrowCovered(what string, n int64) {
 	if k.outstanding()+k.withheld > k.remaining() {
-		invariant.Violated("after %s of %d, a key has %d tokens left for grants of %d and a reserve of %d",
+		invariant.Violated("after %s of %d, a key has %d tokens left for grants of %d and a pool of %d",
 			what, n, k.remaining(), k.outstanding(), k.withheld)
 	}
 }

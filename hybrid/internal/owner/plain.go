@@ -81,8 +81,8 @@ func (k *key) takePlain(p *replica.Partition, t *PlainTake) bucket.Outcome {
 		return bucket.Outcome{}
 	}
 	out, wasFull := k.policy.Rule.Take(&k.state, k.now, t.Tokens)
-	needsReserve := out.Remaining < k.policy.Reserve() && k.hasAllowance() // only Decide can recall it
-	if !out.OK || needsReserve {
+	needsPool := out.Remaining < k.policy.AllowancePool() && k.hasAllowance() // only Decide can recall it
+	if !out.OK || needsPool {
 		return bucket.Outcome{}
 	}
 	if out.Remaining == 0 {

@@ -10,7 +10,7 @@ import (
 // decideTokens applies an operation on tokens, and describes the key. g is the sender's grant, or nil.
 func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 	hasAllowance := k.hasAllowance()
-	awaitsRecall := hasAllowance && k.withholdReserve(r)
+	awaitsRecall := hasAllowance && k.withholdPool(r)
 	// A request that also needs granted tokens recalls them at the same time, because it would time out waiting for one
 	// recall after the other. One that fills the key up needs the usage of grants counted before the refill.
 	if awaitsRecall && r.Op.Has(Admits) && k.available() < r.Tokens || k.fillsUp(r) {

@@ -102,7 +102,7 @@ func describeExcess(s spec.Spec, nodes int, cost int64) string {
 // localBurst returns a burst, at least the current one, with which all nodes decide a cost locally and checkExcess has
 // no finding, or else 0. It asks the engine about each candidate, because a larger burst may refill too slowly.
 func localBurst(s spec.Spec, nodes int, cost int64) int64 {
-	// The reserve is a half or a twentieth of the burst. It must hold the cost twice, or once for each other node.
+	// The allowance pool is a half or a twentieth of the burst. It must hold the cost twice, or once for each other node.
 	others := int64(nodes - 1)
 	candidates := []int64{0, 2 * 2 * cost, 20 * 2 * cost, 2 * others * cost, 20 * others * cost}
 	slices.Sort(candidates)

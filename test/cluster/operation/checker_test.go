@@ -248,11 +248,11 @@ func covering(versions []quota) quota {
 // bound returns the extra tokens that a user's i-th quota may admit.
 func (s *simulation) bound(u *user, ps periods, i int) (extra float64) {
 	l, q, short := s.first[u.limit], covering(ps.quotas(u, i)), covering(ps.quotas(u, 0))
-	b, reserve, cost := float64(q.burst), float64(short.burst/2), 1.0
+	b, pool, cost := float64(q.burst), float64(short.burst/2), 1.0
 	if l.Costs != nil {
 		cost = bulkCost
 	}
-	if nodes, _ := ps.largest(u); l.Mode == jatah.Hybrid { // "Modes": (K-1)·c - R
+	if nodes, _ := ps.largest(u); l.Mode == jatah.Hybrid { // "Modes": (K-1)·c - P
 		smallest := slices.MinFunc(ps.quotas(u, 0), func(a, b quota) int { return cmp.Compare(a.burst, b.burst) })
 		extra = max(0, float64(nodes-1)*cost-float64(smallest.burst/2))
 	}
@@ -276,7 +276,7 @@ func (s *simulation) bound(u *user, ps periods, i int) (extra float64) {
 			continue
 		}
 		nodes, n := float64(p.sizes[0].nodes), float64(p.sizes[0].sharers[serviceOf(l.Name)])
-		a := max(1, math.Floor(reserve/(nodes-1)))
+		a := max(1, math.Floor(pool/(nodes-1)))
 		switch {
 		case l.Mode == jatah.Hybrid:
 			a = max(a, cost)

@@ -107,7 +107,7 @@ func (s *simulation) checkDoctor() {
 	time.Sleep(time.Second) // nodes reuse their report for that long
 }
 
-// hasLargeExcess reports whether (K-1) - R is above the burst of a limit in mode hybrid.
+// hasLargeExcess reports whether (K-1) - P is above the burst of a limit in mode hybrid.
 func (s *simulation) hasLargeExcess() bool {
 	for _, r := range slices.Concat(s.period().releases, s.period().outvoted) {
 		for _, l := range r {

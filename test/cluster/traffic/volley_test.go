@@ -1,6 +1,6 @@
 package traffic
 
-// These tests attack local decisions with their worst case: a key that has only its reserve left reaches all instances
+// These tests attack local decisions with their worst case: a key that has only its pool left reaches all instances
 // at the same moment, so that none of them knows what the others admit.
 
 import (
@@ -62,7 +62,7 @@ func (f *fleet) addInstance(servers int) {
 	f.instances = append(f.instances, f.Start(len(f.Nodes())+1, cfg))
 }
 
-// The fleet grows from fewer instances than the reserve has tokens to more.
+// The fleet grows from fewer instances than the pool has tokens to more.
 func TestASmallBurstStaysExactWhileTheFleetChanges(t *testing.T) {
 	scale.SkipIfShort(t)
 	t.Parallel()
@@ -85,7 +85,7 @@ func TestASmallBurstStaysExactWhileTheFleetChanges(t *testing.T) {
 	})
 }
 
-// While instances are cut off, others get their part of a small reserve. They must not spend it when they return.
+// While instances are cut off, others get their part of a small pool. They must not spend it when they return.
 func TestASmallBurstStaysExactAfterInstancesReturn(t *testing.T) {
 	scale.SkipIfSmall(t)
 	t.Parallel()
@@ -176,7 +176,7 @@ func TestModeHybridRepaysItsExcess(t *testing.T) {
 	})
 }
 
-// A slow quota of 10,000 has a reserve of 500, and a take of more than half of that goes to the owner.
+// A slow quota of 10,000 has a pool of 500, and a take of more than half of that goes to the owner.
 func TestTheEndOfASlowQuotaInModeHybrid(t *testing.T) {
 	scale.SkipIfShort(t)
 	t.Parallel()

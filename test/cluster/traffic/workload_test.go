@@ -23,7 +23,7 @@ type workloadRow struct {
 	excess             float64 // in tokens, of any one key
 }
 
-// The default mode is exact, so requests wait where the reserve is too small for the fleet or for their cost.
+// The default mode is exact, so requests wait where the allowance pool is too small for the fleet or for their cost.
 func TestWorkloadsInTheDefaultMode(t *testing.T) {
 	t.Parallel()
 	playWorkloads(t, jatah.Auto, scale.Rows(1, []workloadRow{

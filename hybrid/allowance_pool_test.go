@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/model"
 )
 
-// This file has the scenarios for how large a reserve is, and for who may spend it.
+// This file has the scenarios for how large a pool is, and for who may spend it.
 
 // spendTogether returns the sum of spendAllowances.
 func (w *world) spendTogether(key string) (sum int) {
@@ -41,7 +41,7 @@ func idleFleet(t *testing.T, instances int, s Spec) *world {
 	return w
 }
 
-func TestASmallReserveGoesToThoseThatAskFirst(t *testing.T) {
+func TestASmallPoolGoesToThoseThatAskFirst(t *testing.T) {
 	w := idleFleet(t, 5, perMinute(4))
 	w.keepAsking(sec, w.nodes[3], w.nodes[5])
 	w.keepAsking(10 * sec)
@@ -49,7 +49,7 @@ func TestASmallReserveGoesToThoseThatAskFirst(t *testing.T) {
 	expect.Equal(t, "admitted by the owner", w.nodes[1].takes("k", 9), 2)
 }
 
-func TestIdleNodesDoNotCostASmallReserveItsAllowances(t *testing.T) {
+func TestIdleNodesDoNotCostASmallPoolItsAllowances(t *testing.T) {
 	w := idleFleet(t, 8, perMinute(4))
 	w.keepAsking(sec, w.nodes[1], w.nodes[2])
 	expect.Equal(t, "allowances", w.spendAllowances("k"), []int{1, 1, 0, 0, 0, 0, 0, 0})
@@ -63,7 +63,7 @@ func TestEachLimitHasItsOwnSlots(t *testing.T) {
 	w.until(sec, "an allowance", w.nodes[2].user("k").under("other", perMinute(2)).hasAllowance)
 }
 
-func TestAReserveThatBecomesTooSmallIsDividedAnew(t *testing.T) {
+func TestAPoolThatBecomesTooSmallIsDividedAnew(t *testing.T) {
 	w := mixed(t, 1, 2, perMinute(4)).giveAllowances() // before a second sync, any recall would revoke them
 	w.revive(w.nodes[3])
 	w.awaitMembers(4)
@@ -129,7 +129,7 @@ func TestARefundReachesTheLongRateAfterTheShortWindow(t *testing.T) {
 	expect.Equal(t, "usage of the day", home.has(20).Spent, 0)
 }
 
-func TestASlowQuotaIsLocalUntilItsReserve(t *testing.T) {
+func TestASlowQuotaIsLocalUntilItsPool(t *testing.T) {
 	home, a, _ := allowanceUsers(t, inMode(ruledBy("10000/d"), Hybrid, FallbackShare))
 	home.passes(9498)
 	for range 3 {
@@ -139,7 +139,7 @@ func TestASlowQuotaIsLocalUntilItsReserve(t *testing.T) {
 	a.check(!a.hasAllowance(), "a key with 499 tokens has an allowance")
 }
 
-// With ten nodes, a burst of 100 has a reserve of 50 and an allowance of 5.
+// With ten nodes, a burst of 100 has a pool of 50 and an allowance of 5.
 func TestWhichCostsAreLocal(t *testing.T) {
 	for _, c := range []struct {
 		rule            string

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/model"
 )
 
-// TestVolleySimulation is TestSimulation on a fleet that is too large for some reserves, with users who reach all nodes
+// TestVolleySimulation is TestSimulation on a fleet that is too large for some pools, with users who reach all nodes
 // at once. That is the worst case for allowances, and random requests rarely produce it.
 func TestVolleySimulation(t *testing.T) {
 	scale.SkipIfShort(t)
@@ -35,15 +35,15 @@ func (s *simulation) drawLimitsForVolleys() {
 	}
 }
 
-// volleys brings users who spend all but the reserve, and then send one or two requests to each node, a few times.
+// volleys brings users who spend all but the pool, and then send one or two requests to each node, a few times.
 func (c *client) volleys() {
 	for ; c.loaded; c.sleep(c.exponential(300 * ms)) {
 		k := c.addKey(pick(c.simulation, c.attacked), c.nextKeyName(), "")
-		reserve := reserveOf(k.limit.policy, k.limit.capacity)
-		cost := max(1, pick(c.simulation, []int64{1, reserve / 5, reserve / 2, reserve/2 + 1}))
+		pool := poolOf(k.limit.policy, k.limit.capacity)
+		cost := max(1, pick(c.simulation, []int64{1, pool / 5, pool / 2, pool/2 + 1}))
 		c.spawn(func(c *client) {
-			if reserve > 0 {
-				c.take(k, k.limit.capacity-reserve)
+			if pool > 0 {
+				c.take(k, k.limit.capacity-pool)
 			}
 			for round := 0; round < 3 && c.loaded; round++ {
 				for _, n := range slices.Repeat(c.alive(), 1+c.rng.IntN(2)) {
@@ -55,10 +55,10 @@ func (c *client) volleys() {
 	}
 }
 
-// The rest of this file is the section "Reserves and allowances" of the guarantees, for the checker.
+// The rest of this file is the section "Allowance pools" of the guarantees, for the checker.
 
-// reserveOf returns the R of a burst b: "half of the burst", or for a large slow quota "max(250, b/20)".
-func reserveOf(p *owner.Policy, b int64) int64 {
+// poolOf returns the P of a burst b: "half of the burst", or for a large slow quota "max(250, b/20)".
+func poolOf(p *owner.Policy, b int64) int64 {
 	if p.Slow && b > 500 {
 		return max(250, b/20)
 	}
@@ -67,14 +67,14 @@ func reserveOf(p *owner.Policy, b int64) int64 {
 
 // mostInAllowances returns a bound on the allowances of all nodes together.
 func mostInAllowances(p *owner.Policy, nodes int) int64 {
-	reserve := reserveOf(p, p.Rule.Limit())
+	pool := poolOf(p, p.Rule.Limit())
 	if p.Hybrid {
-		return max(reserve, int64(nodes-1))
+		return max(pool, int64(nodes-1))
 	}
-	return reserve
+	return pool
 }
 
-// allowance returns the allowance of one node. With two nodes, that is the whole reserve.
+// allowance returns the allowance of one node. With two nodes, that is the whole pool.
 func (k *simKey) allowance(nodes int) int64 {
 	a := k.limit.policy.Allowance(max(2, nodes))
 	if k.varies() {
@@ -83,22 +83,22 @@ func (k *simKey) allowance(nodes int) int64 {
 	return a
 }
 
-// reserves returns the R of each quota that the key may have had.
-func (k *simKey) reserves() []int64 {
-	all := []int64{reserveOf(k.limit.policy, k.limit.capacity)}
+// pools returns the P of each quota that the key may have had.
+func (k *simKey) pools() []int64 {
+	all := []int64{poolOf(k.limit.policy, k.limit.capacity)}
 	if k.varies() {
-		all = append(all, reserveOf(k.limit.policy, raise*k.limit.capacity))
+		all = append(all, poolOf(k.limit.policy, raise*k.limit.capacity))
 	}
 	return all
 }
 
 // largestLocalCost returns the c of mode hybrid, from the takes that the key's user has really sent.
-func (k *simKey) largestLocalCost(reserve int64) (c int64) {
+func (k *simKey) largestLocalCost(pool int64) (c int64) {
 	if !k.limit.policy.Hybrid {
 		return 0
 	}
 	for _, op := range k.history {
-		if op.kind == opTake && op.tokens <= reserve/2 && k.limit.lower.IsBucket() {
+		if op.kind == opTake && op.tokens <= pool/2 && k.limit.lower.IsBucket() {
 			c = max(c, op.tokens)
 		}
 	}
@@ -107,13 +107,13 @@ func (k *simKey) largestLocalCost(reserve int64) (c int64) {
 
 // unreported returns the `a` of the guarantees.
 func (k *simKey) unreported(nodes int) int64 {
-	return max(k.allowance(nodes), k.largestLocalCost(lastOf(k.reserves())))
+	return max(k.allowance(nodes), k.largestLocalCost(lastOf(k.pools())))
 }
 
-// excessOn is "(K-1)·c - R".
+// excessOn is "(K-1)·c - P".
 func (k *simKey) excessOn(nodes int) (tokens int64) {
-	for _, reserve := range k.reserves() {
-		tokens = max(tokens, int64(nodes-1)*k.largestLocalCost(reserve)-reserve)
+	for _, pool := range k.pools() {
+		tokens = max(tokens, int64(nodes-1)*k.largestLocalCost(pool)-pool)
 	}
 	return tokens
 }

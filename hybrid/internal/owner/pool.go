@@ -8,16 +8,16 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 )
 
-// This file sizes the reserve of a policy, and divides it into allowances. Owners and holders compute these numbers
-// separately and must agree, so a change here needs a new protocol version.
+// This file sizes the allowance pool of a policy, and divides it into allowances. Owners and holders compute these
+// numbers separately and must agree, so a change here needs a new protocol version.
 
 const (
 	// MaxRefill is the longest refill time of a limit with allowances. It keeps Usage.RefilledAt far from overflow.
 	MaxRefill = 50 * 365 * 24 * time.Hour
 
-	// A large slow quota reserves one part in slowReserveParts, but at least minSlowReserve tokens, which is still one for
+	// A large slow quota withholds one part in slowPoolParts, but at least minSlowPool tokens, which is still one for
 	// each node of most clusters.
-	slowReserveParts, minSlowReserve = 20, 250
+	slowPoolParts, minSlowPool = 20, 250
 )
 
 // These are balances of the longer rates beside a Policy.ShortRate, in bursts of the short rate. A node that knows only
@@ -51,21 +51,21 @@ func shortRate(rule *bucket.Rule) *bucket.Rule {
 	return short
 }
 
-// Reserve returns the tokens of each key that the owner withholds for the allowances of other nodes. That is at least
-// one token, so that an empty key always has a low balance.
+// AllowancePool returns the tokens of each key that the owner withholds for the allowances of other nodes. That is at
+// least one token, so that an empty key always has a low balance.
 //
 // It is half of the burst, or less for a slow quota. A customer who has used half of 5000/h is far from the limit, but
 // would otherwise wait for the owner for a long time.
-func (p *Policy) Reserve() int64 {
+func (p *Policy) AllowancePool() int64 {
 	burst := p.Rule.Limit()
 	half := max(1, burst/2)
 	if p.Slow {
-		return min(half, max(minSlowReserve, burst/slowReserveParts))
+		return min(half, max(minSlowPool, burst/slowPoolParts))
 	}
 	return half
 }
 
-// Holders returns how many nodes may have an allowance at once. Each needs a token of the reserve, except in mode
+// Holders returns how many nodes may have an allowance at once. Each needs a token of the pool, except in mode
 // hybrid. If more nodes ask, the first ones get it: see lowbalance.Set.Accept.
 func (p *Policy) Holders() int {
 	const unbounded = math.MaxInt32 - 1 // so that one more fits into 32 bits
@@ -81,7 +81,7 @@ func (p *Policy) Allowance(nodes int) int64 {
 	if !p.HasAllowance || nodes < 2 || p.Holders() == 0 {
 		return 0
 	}
-	return min(lowbalance.Divide(p.Reserve(), nodes), MaxGrant)
+	return min(lowbalance.Divide(p.AllowancePool(), nodes), MaxGrant)
 }
 
 // MaxUnconfirmed returns the most tokens of a key that one holder may have spent without confirmation, which is also
@@ -94,13 +94,13 @@ func (p *Policy) MaxUnconfirmed(nodes int) int64 {
 }
 
 // maxSingleTake returns the cost up to which a holder without unconfirmed usage may admit one take, whatever its
-// allowance. No reserve covers that, so it is only for mode hybrid, and only for a bucket, which repays the excess.
+// allowance. No pool covers that, so it is only for mode hybrid, and only for a bucket, which repays the excess.
 // A window forgets its debt, and could be exceeded many times over in each period.
 func (p *Policy) maxSingleTake() int64 {
 	if !p.Hybrid || !p.Rule.IsBucket() {
 		return 0
 	}
-	return min(p.Reserve()/2, MaxGrant)
+	return min(p.AllowancePool()/2, MaxGrant)
 }
 
 // Excess returns how many tokens all nodes together may admit beyond the limit, if no take costs more than cost.
@@ -109,6 +109,6 @@ func (p *Policy) Excess(nodes int, cost int64) int64 {
 		return 0
 	}
 	perNode := max(1, min(cost, p.maxSingleTake()))
-	covered := min(p.Reserve(), p.Rule.Limit()/2) // a burst of 1 has no token to spare
+	covered := min(p.AllowancePool(), p.Rule.Limit()/2) // a burst of 1 has no token to spare
 	return max(0, int64(nodes-1)*perNode-covered)
 }
