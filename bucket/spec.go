@@ -46,16 +46,16 @@ type Spec struct {
 	Max int64 // concurrency: permits held at once. It has no rates
 }
 
-// family is an entry in the table of algorithms.
-type family struct {
+// algorithmEntry is an entry in the table of algorithms.
+type algorithmEntry struct {
 	name    string
 	fields  string // the fields of Spec that it uses, beside Rates
 	compile func(s Spec, r Rate) (algorithm, error)
 }
 
-// families is the table of algorithms. CONTRIBUTING.md lists what else a new one needs.
-func families() []family {
-	return []family{
+// algorithmTable lists all algorithms. CONTRIBUTING.md lists what else a new one needs.
+func algorithmTable() []algorithmEntry {
+	return []algorithmEntry{
 		{"token_bucket", "burst", compileTokenBucket},
 		{"fixed_window", "calendar timezone billing_day", compileFixed},
 		{"anchored_window", "", compileAnchored},
@@ -70,8 +70,8 @@ func families() []family {
 // Algorithms returns the names of all algorithms, in the order of the documentation.
 func Algorithms() []string {
 	var names []string
-	for _, f := range families() {
-		names = append(names, f.name)
+	for _, entry := range algorithmTable() {
+		names = append(names, entry.name)
 	}
 	return names
 }
@@ -80,24 +80,24 @@ func Algorithms() []string {
 func Compile(s Spec) (*Rule, error) {
 	s.Rates = slices.Clone(s.Rates)
 	s.Algorithm = cmp.Or(s.Algorithm, "token_bucket")
-	i := slices.IndexFunc(families(), func(f family) bool { return f.name == s.Algorithm })
+	i := slices.IndexFunc(algorithmTable(), func(entry algorithmEntry) bool { return entry.name == s.Algorithm })
 	if i < 0 {
 		return nil, specError("algorithm %q is unknown; use one of %s", s.Algorithm, strings.Join(Algorithms(), ", "))
 	}
-	f := families()[i]
+	entry := algorithmTable()[i]
 	rates := s.Rates
 	permits := s.Algorithm == "concurrency"
 	switch {
 	case permits && len(rates) > 0:
-		return nil, specError("rate does not apply to %s, which has a max; leave it out", f.name)
+		return nil, specError("rate does not apply to %s, which has a max; leave it out", entry.name)
 	case permits:
 		rates = make([]Rate, 1)
 	case len(rates) == 0:
 		return nil, specError("rate is missing")
 	}
 	for _, x := range s.fields() {
-		if x.text() != "" && !slices.Contains(strings.Fields(f.fields), x.name) {
-			return nil, specError("%s does not apply to %s; leave it out", x.name, f.name)
+		if x.text() != "" && !slices.Contains(strings.Fields(entry.fields), x.name) {
+			return nil, specError("%s does not apply to %s; leave it out", x.name, entry.name)
 		}
 	}
 	rule := &Rule{spec: s, k: 1}
@@ -108,7 +108,7 @@ func Compile(s Spec) (*Rule, error) {
 		if r.Per <= 0 {
 			r.Per = time.Second // the zero Rate is 0/s
 		}
-		a, err := f.compile(s, r)
+		a, err := entry.compile(s, r)
 		if err != nil {
 			return nil, err
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/jatah-io/jatah/httpapi"
 )
 
-// standalone is a node as `jatah serve` runs it.
-func standalone() (addr string, stop func()) {
+// startServer starts a node as `jatah serve` runs it.
+func startServer() (addr string, stop func()) {
 	node, err := jatah.Start(context.Background(), jatah.Config{
 		Limits: []jatah.Limit{
 			{Name: "api", Rate: jatah.PerMinute(100), Burst: 3},
@@ -30,7 +30,7 @@ func standalone() (addr string, stop func()) {
 }
 
 func Example() {
-	addr, stop := standalone()
+	addr, stop := startServer()
 	defer stop()
 
 	c, err := client.New(client.Config{Addrs: []string{addr}})
@@ -55,7 +55,7 @@ func Example() {
 }
 
 func ExampleProblem() {
-	addr, stop := standalone()
+	addr, stop := startServer()
 	defer stop()
 	c, err := client.New(client.Config{Addrs: []string{addr}})
 	if err != nil {
@@ -73,7 +73,7 @@ func ExampleProblem() {
 }
 
 func ExampleLimiter_Acquire() {
-	addr, stop := standalone()
+	addr, stop := startServer()
 	defer stop()
 	c, err := client.New(client.Config{Addrs: []string{addr}})
 	if err != nil {
@@ -98,7 +98,7 @@ func ExampleLimiter_Acquire() {
 
 // A crawler keeps to its own limit and pauses a host that answers 429.
 func ExampleTransport() {
-	addr, stop := standalone()
+	addr, stop := startServer()
 	defer stop()
 	c, err := client.New(client.Config{Addrs: []string{addr}})
 	if err != nil {

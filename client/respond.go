@@ -17,7 +17,7 @@ func isRejection(err error) bool {
 	return errors.Is(err, ErrInvalid)
 }
 
-// singleHeaders are the two families of headers that describe only one limit. A node may send either or both.
+// singleHeaders are the two sets of headers that describe only one limit. A node may send either or both.
 var singleHeaders = [][3]string{
 	{"X-Ratelimit-Limit", "X-Ratelimit-Remaining", "X-Ratelimit-Reset"},
 	{"Ratelimit-Limit", "Ratelimit-Remaining", "Ratelimit-Reset"},

@@ -18,7 +18,7 @@ import (
 // Limiter is a handle on a limit under one of its quotas. It follows every definition of its name, and is safe for
 // concurrent use. Get one from Engine.Define or Engine.Named.
 type Limiter struct {
-	*family
+	*limitState
 	def     atomic.Pointer[definition]
 	variant catalog.Variant
 }
@@ -32,8 +32,8 @@ func handleOf(v *catalog.Variant) *Limiter {
 	return l
 }
 
-// family is the state that all handles of a limit share.
-type family struct {
+// limitState is the state that all handles of a limit share.
+type limitState struct {
 	e       *Engine
 	root    *Limiter // the handle for the default quota
 	catalog catalog.Catalog
@@ -74,10 +74,10 @@ type definition struct {
 }
 
 // catalogHost implements [catalog.Host] without adding methods to Limiter.
-type catalogHost struct{ *family }
+type catalogHost struct{ *limitState }
 
 func (h catalogHost) NewVariant() *catalog.Variant {
-	l := &Limiter{family: h.family}
+	l := &Limiter{limitState: h.limitState}
 	l.variant.Handle = l
 	return &l.variant
 }
@@ -155,9 +155,9 @@ func (l *Limiter) mayHaveAllowances() bool {
 }
 
 func (e *Engine) newLimiter(counts *stats.Limit) *Limiter {
-	f := &family{e: e, serial: e.serials.Add(1), stats: counts}
-	f.costs.Store(costs.New(nil))
-	l := handleOf(f.catalog.Init(catalogHost{f}))
+	state := &limitState{e: e, serial: e.serials.Add(1), stats: counts}
+	state.costs.Store(costs.New(nil))
+	l := handleOf(state.catalog.Init(catalogHost{state}))
 	l.root = l
 	l.grants.Count = l.countLocal
 	return l

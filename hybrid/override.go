@@ -11,8 +11,8 @@ import (
 )
 
 // hashOf returns the hash by which the catalog finds the overrides of a key. It is the same under all quotas.
-func (f *family) hashOf(key string) uint64 {
-	def := f.root.def.Load()
+func (state *limitState) hashOf(key string) uint64 {
+	def := state.root.def.Load()
 	hash, _ := def.place(key)
 	return def.localHash(key, hash)
 }

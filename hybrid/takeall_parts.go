@@ -26,7 +26,7 @@ type part struct {
 }
 
 type limitKey struct {
-	limit *family
+	limit *limitState
 	key   string
 }
 
@@ -82,7 +82,7 @@ func (x *All) lostParent(takes []Take) bool {
 func (x *All) addChain(op owner.Op, take int, t Take, index map[limitKey]int) {
 	l, key := t.Limiter, strings.Clone(t.Key)
 	for depth := 0; ; depth++ {
-		p := x.link(take, limitKey{l.family, key}, index)
+		p := x.link(take, limitKey{l.limitState, key}, index)
 		parent := l.Parent()
 		p.addCost(l, key, op, &t)
 		if t.Idempotency != nil {

@@ -1,4 +1,4 @@
-// Package server is the program jatah: the standalone server and the commands that operate it. The packages in cmd
+// Package server is the program jatah: the server and the commands that operate it. The packages in cmd
 // only call [Main], and the program's parts are in server/internal.
 //
 // An application that embeds a node does not import this package, which links gRPC and a Lua interpreter. It can get

@@ -1,4 +1,4 @@
-// Command jatah is the standalone rate limiter. It runs a node, checks configurations and calls running nodes.
+// Command jatah is the rate limiter as a program. It runs a node, checks configurations and calls running nodes.
 //
 //	jatah serve --limit api=100/min,burst=20
 //	jatah take api user:42

@@ -41,7 +41,7 @@ var Names = [Limit]string{
 	Length: "Content-Length", RetryAfter: "Retry-After", RateLimit: "Ratelimit", Policy: "Ratelimit-Policy",
 }
 
-// XNames and LegacyNames are the names of Limit, Remaining and Reset, which have the same values in both families.
+// XNames and LegacyNames are the names of Limit, Remaining and Reset, which have the same values in both sets.
 var (
 	XNames      = [Num - Limit]string{"X-Ratelimit-Limit", "X-Ratelimit-Remaining", "X-Ratelimit-Reset"}
 	LegacyNames = [Num - Limit]string{"Ratelimit-Limit", "Ratelimit-Remaining", "Ratelimit-Reset"}

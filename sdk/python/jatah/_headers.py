@@ -27,16 +27,16 @@ def merge(ours: Mapping[str, str], theirs: Headers) -> Headers:
     added = dict(ours)
     replaced: set[str] = set()
     for prefix in ("x-ratelimit-", "ratelimit-"):
-        family = {prefix + "limit", prefix + "remaining", prefix + "reset"}
-        if family.isdisjoint(ours):
+        triple = {prefix + "limit", prefix + "remaining", prefix + "reset"}
+        if triple.isdisjoint(ours):
             continue
         our_rest, their_rest = number(ours.get(prefix + "remaining")), number(present.get(prefix + "remaining"))
         they_wait_longer = number(present.get(prefix + "reset", "0")) > number(ours.get(prefix + "reset", "0"))
         they_win_tie = "retry-after" in present or (they_wait_longer and "retry-after" not in ours)
         if their_rest < our_rest or (their_rest == our_rest and they_win_tie):
-            added = {name: value for name, value in added.items() if name not in family}
+            added = {name: value for name, value in added.items() if name not in triple}
         else:
-            replaced |= family
+            replaced |= triple
     lists = merge_lists([*ours.items()], theirs)
     added |= lists
     replaced |= lists.keys()

@@ -1,4 +1,4 @@
-// Package config reads the settings of a standalone node.
+// Package config reads the settings of `jatah serve`.
 //
 // There are three layers: the YAML file with the files of limits_dir, the environment, and the flags. A later layer
 // wins. It replaces a list, or a limit of the same name, as a whole. A field is one setting. It has a path

@@ -1,4 +1,4 @@
-// Package daemon is the standalone server behind `jatah serve`.
+// Package daemon is the server behind `jatah serve`.
 //
 // [Run] opens the ports for HTTP, Redis and Envoy, joins the cluster, reloads the configuration when its files change,
 // and shuts down gracefully. A reload is validated completely before any part of it is applied. Flags are parsed by
