@@ -88,7 +88,7 @@ func (l *Limiter) Cost(route string) int64 { return l.internal().Cost(route) }
 func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
 	// This duplicates node.Limiter.Take, because one more copy of the Decision would cost a tenth of the time.
 	limit := l.internal().Handle()
-	if pending := limit.Begin(ctx, (*hybrid.Decision)(&d), key, cost, hybrid.Plain); pending != nil {
+	if pending := limit.Begin(ctx, (*hybrid.Decision)(&d), key, cost, hybrid.AnyOrder); pending != nil {
 		return Decision(limit.Finish(ctx, pending))
 	}
 	return d

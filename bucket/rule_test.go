@@ -294,7 +294,7 @@ func TestWithRates(t *testing.T) {
 		s, err := newKey(t, c.limit).rule.Spec().WithRates(newKey(t, c.rates).rule.Spec().Rates)
 		var got string
 		if err != nil {
-			got = errtext.Plain(err)
+			got = errtext.Message(err)
 		} else if rule, err := Compile(s); err == nil {
 			got = rule.String()
 		}

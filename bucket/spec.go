@@ -127,8 +127,8 @@ func compileConcurrency(s Spec, _ Rate) (algorithm, error) {
 	return newTokenBucket(Rate{}, s.Max), nil
 }
 
-// specError returns an error that wraps errSpec. Its plain text has only the reason.
+// specError returns an error that wraps errSpec. Its message has only the reason.
 func specError(format string, args ...any) error {
 	reason := errtext.Errorf(format, args...)
-	return errtext.With(fmt.Errorf("%w: %w", errSpec, reason), errtext.Plain(reason))
+	return errtext.With(fmt.Errorf("%w: %w", errSpec, reason), errtext.Message(reason))
 }

@@ -232,7 +232,7 @@ func (c *Client) get(ctx context.Context, path, what string, into any) error {
 	return resp.decode(what, into)
 }
 
-// badField returns an ErrConfig for one field. The plain text omits the field, because the CLI has its own name for it.
+// badField returns an ErrConfig for one field. The message omits the field, because the CLI has its own name for it.
 func badField(field string, reason error) error {
 	return errtext.With(fmt.Errorf("%w: %s: %w", ErrConfig, field, reason), reason.Error())
 }

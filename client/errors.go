@@ -98,10 +98,10 @@ type Problem struct {
 }
 
 // Error describes the problem in one line.
-func (p *Problem) Error() string { return "client: " + p.Plain() }
+func (p *Problem) Error() string { return "client: " + p.Message() }
 
-// Plain is like Error, without the name of this package.
-func (p *Problem) Plain() string {
+// Message is like Error, without the name of this package.
+func (p *Problem) Message() string {
 	var b strings.Builder
 	b.WriteString(p.Addr + " responded ")
 	b.WriteString(strconv.Itoa(p.Status))

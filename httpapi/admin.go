@@ -157,7 +157,7 @@ func (h *Handler) healthy(w http.ResponseWriter, _ *http.Request) {
 // ready says whether this node may get requests.
 func (h *Handler) ready(_ *http.Request) (any, *problem) {
 	if err := h.node.Ready(); err != nil {
-		return nil, notReady(errtext.Plain(err))
+		return nil, notReady(errtext.Message(err))
 	}
 	return map[string]string{"status": "ready"}, nil
 }

@@ -31,7 +31,7 @@ func (h *Handler) importKey(r *http.Request) (any, *problem) {
 		return nil, p
 	}
 	if _, err := l.PreviewWith(spec.Plan{BillingDay: row.BillingDay}); err != nil {
-		return nil, badQuery("billing_day", "billing_day does not apply: %s.", errtext.Plain(err))
+		return nil, badQuery("billing_day", "billing_day does not apply: %s.", errtext.Message(err))
 	}
 	done, err := l.Import(r.Context(), row)
 	switch {
@@ -41,7 +41,7 @@ func (h *Handler) importKey(r *http.Request) (any, *problem) {
 	case errors.Is(err, nodeerr.ErrKeyEmpty), errors.Is(err, nodeerr.ErrKeyTooLong):
 		return nil, h.problemOf(err, limit)
 	case errors.Is(err, jatah.ErrInvalid):
-		return nil, badQuery("limit", "limit: %s.", errtext.Plain(err))
+		return nil, badQuery("limit", "limit: %s.", errtext.Message(err))
 	case err != nil:
 		return nil, h.problemOf(err, limit)
 	}

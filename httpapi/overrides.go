@@ -154,12 +154,12 @@ func (h *Handler) overrideProblem(err error, limit string, o spec.Override) *pro
 	case isInvalid:
 		return badField(invalid.Field, "%s: %s.", invalid.Field, invalid.Reason)
 	case errors.Is(err, jatah.ErrInvalid):
-		return badField("limit", "limit: %s.", errtext.Plain(err))
+		return badField("limit", "limit: %s.", errtext.Message(err))
 	case errors.Is(err, nodeerr.ErrNotSaved):
 		return publishProblem(err, limit)
 	case errors.Is(err, nodeerr.ErrFull):
 		return &problem{slug: "overrides-full", status: http.StatusInsufficientStorage,
-			detail: "There is no capacity for the override: " + errtext.Plain(err) + "."}
+			detail: "There is no capacity for the override: " + errtext.Message(err) + "."}
 	}
 	return h.problemOf(err, limit)
 }

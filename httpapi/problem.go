@@ -122,7 +122,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 // unknownLimitForCaller is unknownLimit for a call that takes. It lists only the limits of the caller's token.
 func (h *Handler) unknownLimitForCaller(ctx context.Context, name string, err error) *problem {
 	if errors.Is(err, nodeerr.ErrTooManyInline) {
-		return unavailable("There is no capacity for the limit %s: %s.", quote(name), errtext.Plain(err))
+		return unavailable("There is no capacity for the limit %s: %s.", quote(name), errtext.Message(err))
 	}
 	token := scopeOf(ctx)
 	if token == nil || errors.Is(err, jatah.ErrInvalidLimit) || h.node.Registry().AwaitsLimits() {
@@ -139,7 +139,7 @@ func (h *Handler) unknownLimitForCaller(ctx context.Context, name string, err er
 // unknownLimit says why a name or a definition leads to no limit.
 func (h *Handler) unknownLimit(name string) *problem {
 	if _, err := h.node.Preview(name); errors.Is(err, jatah.ErrInvalidLimit) {
-		return badField("limit", "%s is not a valid limit: %s.", quote(name), errtext.Plain(err))
+		return badField("limit", "%s is not a valid limit: %s.", quote(name), errtext.Message(err))
 	}
 	if h.node.Registry().AwaitsLimits() { // the name may be valid, so a client must use its fallback
 		return notReady("no server has answered it yet, so it does not know the limit " + quote(name))

@@ -238,7 +238,7 @@ func publishProblem(err error, name string) *problem {
 	conflict := func(slug, format string, args ...any) *problem {
 		return &problem{slug: slug, status: http.StatusConflict, field: "name", detail: fmt.Sprintf(format, args...)}
 	}
-	text := errtext.Plain(err)
+	text := errtext.Message(err)
 	switch {
 	case errors.Is(err, nodeerr.ErrDefined):
 		return conflict("defined-here",

@@ -49,7 +49,7 @@ func setQuotaField(to *spec.Plan, field, text string) *problem {
 		rate, err := jatah.ParseRate(text)
 		switch {
 		case err != nil:
-			return badField(field, "%s is not valid: %s.", field, errtext.Plain(err))
+			return badField(field, "%s is not valid: %s.", field, errtext.Message(err))
 		case field == "rate":
 			to.Rate = rate
 		default:
@@ -104,7 +104,7 @@ func requestedOf(fields spec.Plan) client.Plan {
 // quotaProblem turns an error of Limiter.With into a problem. It names the first field that was sent.
 func quotaProblem(err error, quota *spec.Plan, bad func(field, format string, args ...any) *problem) *problem {
 	if errors.Is(err, jatah.ErrOverflow) {
-		return unavailable("There is no capacity for this quota: %s.", errtext.Plain(err))
+		return unavailable("There is no capacity for this quota: %s.", errtext.Message(err))
 	}
 	field := "billing_day"
 	switch {
@@ -117,5 +117,5 @@ func quotaProblem(err error, quota *spec.Plan, bad func(field, format string, ar
 	case quota.Max != 0:
 		field = "max"
 	}
-	return bad(field, "The request cannot set this quota: %s.", errtext.Plain(err))
+	return bad(field, "The request cannot set this quota: %s.", errtext.Message(err))
 }

@@ -189,7 +189,7 @@ func TestConcurrentFloodKeepsToMaxMemory(t *testing.T) {
 		expect.InRange(t, "used bytes", m.Used, bound/2, bound)
 		expect.Equal(t, "overflowed keys", m.Overflowed[OverflowDeny], overflowed.Load())
 		if d.OK || d.Err != nil {
-			t.Errorf("the key in debt gets %+v, want a plain denial", d)
+			t.Errorf("the key in debt gets %+v, want an ordinary denial", d)
 		}
 		time.Sleep(15 * time.Second)
 		if m := l.e.Memory(); usedForKeys(m) != 0 || m.Full {

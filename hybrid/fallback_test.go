@@ -39,7 +39,7 @@ func TestUnresponsiveOwner(t *testing.T) {
 		w, n := outage(t, inMode(slow(5), Auto, f), 0)
 		for i := range int64(20) {
 			var d Decision
-			p := n.limit.Begin(context.Background(), &d, "k", i%2, Plain)
+			p := n.limit.Begin(context.Background(), &d, "k", i%2, AnyOrder)
 			if p != nil || want != (Decision{OK: d.OK, Source: d.Source, RetryAfter: d.RetryAfter, Err: d.Err}) {
 				t.Fatalf("fallback %v, cost %d: got %+v, want %+v", f, i%2, d, want)
 			}

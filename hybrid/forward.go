@@ -166,7 +166,7 @@ func (r *request) class() forward.Class {
 	case r.purpose == background:
 		return forward.Background
 	}
-	return forward.Plain
+	return forward.Immediate
 }
 
 // wait blocks until the request has its result, and returns it.
@@ -271,7 +271,7 @@ func mayResend(r *owner.Request, outcome owner.Status) bool {
 // TimedOut implements forward.Handler. It turns to an acting owner or the fallback, although the owner may still apply
 // the request.
 func (s *forwardedRequest) TimedOut(now int64) {
-	if s.fwd.Class == forward.Plain { // any other answer may have waited for the backup, or nobody waits for it
+	if s.fwd.Class == forward.Immediate { // any other answer may have waited for the backup, or nobody waits for it
 		s.fwd.Awaited().LateRequests.Add(1)
 	}
 	if waits := s.passToActing(s.fwd.Awaited(), now); !waits {

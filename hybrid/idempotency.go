@@ -39,7 +39,7 @@ func NewIdempotency(scope, call, key string, takes []Take) *Idempotency {
 		arguments.String(t.Limiter.Quota().Encode())
 		arguments.String(t.Key)
 		arguments.Int(t.Cost)
-		if t.MaxWait > 0 { // state files hold digests, so that of a plain take must not change
+		if t.MaxWait > 0 { // state files hold digests, so that of a take without a wait must not change
 			arguments.Int(int64(t.MaxWait))
 		}
 	}

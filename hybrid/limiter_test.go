@@ -62,8 +62,8 @@ func TestAWindowChangesLive(t *testing.T) {
 func TestAnotherAlgorithmKeepsWhatWasUsed(t *testing.T) {
 	everywhere(t, yearly("token_bucket", 100), func(t *testing.T, u user) {
 		u.passes(30)
-		for _, from := range plainAlgorithms {
-			for _, to := range plainAlgorithms {
+		for _, from := range basicAlgorithms {
+			for _, to := range basicAlgorithms {
 				u.change(yearly(from, 100))
 				u.change(yearly(to, 100))
 				u.has(70)
@@ -119,7 +119,7 @@ func withPlans(algorithm string) Spec {
 }
 
 func TestAChangeOfPlanKeepsWhatWasUsed(t *testing.T) {
-	for _, algorithm := range plainAlgorithms {
+	for _, algorithm := range basicAlgorithms {
 		everywhere(t, withPlans(algorithm), func(t *testing.T, u user) {
 			u.passes(7)
 			u.denied(4)

@@ -15,16 +15,16 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// plainOverrides is the reference model of the table: a list that is searched linearly.
-type plainOverrides []Override
+// overrideList is the reference model of the table: a list that is searched linearly.
+type overrideList []Override
 
-func (all plainOverrides) without(o Override) plainOverrides {
+func (all overrideList) without(o Override) overrideList {
 	return slices.DeleteFunc(all, func(x Override) bool {
 		return x.Key == o.Key && x.Prefix == o.Prefix && x.Block == o.Block
 	})
 }
 
-func (all plainOverrides) find(key string, now time.Time, withBlocks bool) (best Override) {
+func (all overrideList) find(key string, now time.Time, withBlocks bool) (best Override) {
 	for _, o := range all {
 		ended := !o.Until.IsZero() && !now.Before(o.Until)
 		switch {
@@ -44,7 +44,7 @@ func (all plainOverrides) find(key string, now time.Time, withBlocks bool) (best
 }
 
 // blockedFor tries each second. No override lasts for more than longest.
-func (all plainOverrides) blockedFor(key string, now time.Time, longest time.Duration) time.Duration {
+func (all overrideList) blockedFor(key string, now time.Time, longest time.Duration) time.Duration {
 	for wait := time.Duration(0); wait <= longest; wait += time.Second {
 		if !all.find(key, now.Add(wait), true).Block {
 			return wait
@@ -76,14 +76,14 @@ func drawOverride(rng *rand.Rand, now time.Time) (o Override) {
 	return o
 }
 
-func TestOverridesAgreeWithAPlainList(t *testing.T) {
+func TestOverridesAgreeWithAList(t *testing.T) {
 	scale.Seeds(t, 10, func(t *testing.T, seed uint64) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		s := limitOf(TokenBucket, 100, time.Hour)
 		s.Overrides = []Override{{Prefix: "a", Rate: bucket.Per(20, time.Hour)},
 			{Prefix: "ab", Rate: bucket.Per(30, time.Hour)}, {Key: "ab", Rate: bucket.Per(40, time.Hour)}}
 		u := loneUser(t, s, Config{})
-		var model plainOverrides
+		var model overrideList
 		for range 500 {
 			o := drawOverride(rng, u.in(0))
 			switch step := rng.IntN(10); {
@@ -111,7 +111,7 @@ func TestOverridesAgreeWithAPlainList(t *testing.T) {
 	})
 }
 
-func (u user) agreesWith(atRunTime, defined plainOverrides) {
+func (u user) agreesWith(atRunTime, defined overrideList) {
 	now := u.in(0)
 	want := atRunTime.find(u.key, now, false).Rate.Count
 	if want == 0 {

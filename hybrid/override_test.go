@@ -51,7 +51,7 @@ func passing(users ...user) (tokens int) {
 }
 
 func TestAKeyKeepsItsUsageThroughOverrides(t *testing.T) {
-	for _, algorithm := range plainAlgorithms {
+	for _, algorithm := range basicAlgorithms {
 		quota := func(n int64) Override { return Override{Key: "k", Rate: yearly(algorithm, n).Rate} }
 		t.Run(algorithm, func(t *testing.T) {
 			everywhere(t, yearly(algorithm, 100), func(t *testing.T, u user) {

@@ -109,7 +109,7 @@ func (l *Limiter) requested(fields spec.Plan) (Quota, error) {
 }
 
 func (l *Limiter) doesNotFit(err error) error {
-	return quotaError("the quota does not fit limit %q: %s", l.Current().Name, errtext.Plain(err))
+	return quotaError("the quota does not fit limit %q: %s", l.Current().Name, errtext.Message(err))
 }
 
 func quotaError(format string, args ...any) error {

@@ -20,23 +20,23 @@ import (
 // owner fails, it continues in acting.go and fallback.go.
 type request struct {
 	owner.Request
-	limit     *Limiter
-	def       *definition
-	to        *membership.Peer // the owner; nil: none yet
-	onward    string           // see forward.Request.Onward
-	awaited   *membership.Peer // the node that has timed out or is late; it differs from to if the key has moved
-	acting    *membership.Peer // the acting owner that has decided; nil: none
-	entry     *grant.Entry     // nil: the key is not hot
-	purpose   Purpose
-	route     route
-	plainTake bool               // a take from Limiter.Begin, and not a part of a take-all or the attempt of a waiter
-	resolved  catalog.Resolution // of the key's overrides, when the request began
-	answer    owner.Decision
-	deadline  int64 // when the caller of a take stops waiting; 0: never
-	began     int64 // when the request was first forwarded; 0: never
-	sent      int64 // when the answered attempt was sent
-	at        int64 // when the answer was decided
-	result    Decision
+	limit      *Limiter
+	def        *definition
+	to         *membership.Peer // the owner; nil: none yet
+	onward     string           // see forward.Request.Onward
+	awaited    *membership.Peer // the node that has timed out or is late; it differs from to if the key has moved
+	acting     *membership.Peer // the acting owner that has decided; nil: none
+	entry      *grant.Entry     // nil: the key is not hot
+	purpose    Purpose
+	route      route
+	singleTake bool               // a take from Limiter.Begin, and not a part of a take-all or the attempt of a waiter
+	resolved   catalog.Resolution // of the key's overrides, when the request began
+	answer     owner.Decision
+	deadline   int64 // when the caller of a take stops waiting; 0: never
+	began      int64 // when the request was first forwarded; 0: never
+	sent       int64 // when the answered attempt was sent
+	at         int64 // when the answer was decided
+	result     Decision
 }
 
 // route records where a request got its result.
@@ -307,7 +307,7 @@ func (r *request) conclude(now int64) {
 		r.def.estimateRefill(&r.result, now)
 	}
 	r.result.Delay = d.Delay
-	_, isBooking := r.Args.(owner.BookArgs) // its denial says nothing about a plain take
+	_, isBooking := r.Args.(owner.BookArgs) // its denial says nothing about a take that does not wait
 	switch {
 	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil && !isBooking:
 		r.result.RetryAfter = r.cacheDenial(now)
@@ -329,7 +329,7 @@ func (r *request) cacheDenial(now int64) time.Duration {
 	switch {
 	case r.def.unshared || m.Routes().Nodes == 1:
 		pause = grant.NoPause
-	case r.plainTake:
+	case r.singleTake:
 		pause = grant.Growing
 	}
 	return r.entry.CacheDenial(&r.def.Policy, r.Tokens, &d, pause, r.sent, now)

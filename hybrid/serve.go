@@ -210,8 +210,8 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 		// The backup has probably failed, and waiting for it would fail every request. Permits go on without it. Under
 		// fallback wait, and for a request that counts once, an answer promises that the backup has the change.
 		confirm = false
-		plainPeek := r.Op == owner.Peek && r.Grant.ID == 0
-		if needsBackup(r) && !plainPeek {
+		onlyPeeks := r.Op == owner.Peek && r.Grant.ID == 0
+		if needsBackup(r) && !onlyPeeks {
 			return false // d says Retry
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// TestBookingSimulation is TestSimulation with one more limit, whose users mix bookings with plain takes.
+// TestBookingSimulation is TestSimulation with one more limit, whose users mix bookings with other takes.
 // Wait itself cannot run here, because it uses real timers.
 func TestBookingSimulation(t *testing.T) {
 	scale.SkipIfShort(t)

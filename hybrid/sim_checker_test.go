@@ -391,8 +391,8 @@ func (s *simulation) originOf(k *simKey, op *operation, earlier []ownersDenial) 
 			continue
 		}
 		balanceAt = first.sent
-		plain := len(op.keys) == 1 && len(first.keys) == 1
-		paused := plain && first.inFlood && age <= k.longestPause() && !s.refundedBetween(k, first.done, op.sent)
+		single := len(op.keys) == 1 && len(first.keys) == 1
+		paused := single && first.inFlood && age <= k.longestPause() && !s.refundedBetween(k, first.done, op.sent)
 		if paused || s.during(oneFailure, first.sent, op.done) != nil {
 			rightAt = first.sent
 		}
@@ -611,8 +611,8 @@ func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule, entries []entry
 // forgotten returns by how much a take exceeds a fixed window in which a fault has ended. The ledger forgives the extra
 // tokens of a fault for good, but unless a node crashes, the owner "is charged what the fallback has admitted".
 func (s *simulation) forgotten(k *simKey, take *operation) float64 {
-	plainWindow := k.limit.Algorithm == FixedWindow && k.limit.Mode != Split && k.style == "" && k.name != k.limit.Name
-	if !plainWindow || !take.result.OK || take.source(k) > model.SourceOwner || s.has("full memory") {
+	simpleWindow := k.limit.Algorithm == FixedWindow && k.limit.Mode != Split && k.style == "" && k.name != k.limit.Name
+	if !simpleWindow || !take.result.OK || take.source(k) > model.SourceOwner || s.has("full memory") {
 		return 0
 	}
 	start := k.limit.windowStart(take.done + s.skew)
@@ -868,8 +868,8 @@ func (s *simulation) hasWholeLimit(k *simKey, op *operation) bool {
 // usedOffline returns the number of takes of a new token bucket during an isolation, if the isolated node has decided
 // them all by its share. They reach the owner late, but refill from their own time.
 func (s *simulation) usedOffline(k *simKey) (takes int) {
-	plainBucket := k.limit.WithDefaults().Algorithm == TokenBucket && len(k.upper) == 1 && k.limit.Mode != Split
-	if !plainBucket || k.varies() || len(k.history) == 0 {
+	simpleBucket := k.limit.WithDefaults().Algorithm == TokenBucket && len(k.upper) == 1 && k.limit.Mode != Split
+	if !simpleBucket || k.varies() || len(k.history) == 0 {
 		return 0
 	}
 	f := s.during(planned, k.history[0].sent, k.history[0].sent)

@@ -435,8 +435,8 @@ func (s *simulation) fail(v *violation) {
 		var lines []string
 		byEnd := func(a, b *operation) int { return cmp.Compare(a.done, b.done) }
 		for _, op := range slices.SortedStableFunc(slices.Values(k.history), byEnd) {
-			plainDenial := !op.result.OK && !op.unanswered // a flood would fill the trace with them
-			if op == v.op || op.sent <= v.op.done && !plainDenial {
+			answeredDenial := !op.result.OK && !op.unanswered // a flood would fill the trace with them
+			if op == v.op || op.sent <= v.op.done && !answeredDenial {
 				lines = append(lines, op.describe(op == v.op))
 			}
 		}

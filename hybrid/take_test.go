@@ -16,7 +16,7 @@ import (
 
 func TestANodeAloneAgreesWithItsTwin(t *testing.T) {
 	scale.SkipIfShort(t)
-	for _, algorithm := range plainAlgorithms {
+	for _, algorithm := range basicAlgorithms {
 		for _, count := range []int64{1, 7, 200, 2000} {
 			s := limitOf(algorithm, count, time.Second)
 			followTwin(loneUser(t, s, Config{}))
@@ -62,7 +62,7 @@ func TestWhatCanNeverPassAndWhatTakesNothing(t *testing.T) {
 }
 
 func TestChargeRefundAndReset(t *testing.T) {
-	for _, algorithm := range plainAlgorithms {
+	for _, algorithm := range basicAlgorithms {
 		everywhere(t, yearly(algorithm, 20), func(t *testing.T, u user) {
 			u.charge(100)
 			u.denied(0)
@@ -227,7 +227,7 @@ func TestACanceledTakeAllIsNotSentAgain(t *testing.T) {
 func TestCloseEndsWhatWaits(t *testing.T) {
 	_, a, _ := threeUsers(t, granting())
 	a.obtainGrant()
-	waiting := a.l.Begin(context.Background(), new(Decision), a.neighbours(1)[0].key, 1, Plain)
+	waiting := a.l.Begin(context.Background(), new(Decision), a.neighbours(1)[0].key, 1, AnyOrder)
 	a.e.Close()
 	a.e.Close()
 	_, _, peek := a.l.Peek(a.ctx(), a.key, 0)
@@ -248,7 +248,7 @@ func TestLocalDecisionsAllocateNothing(t *testing.T) {
 			if !ok || u.w.spec.Mode != Strict {
 				n := testing.AllocsPerRun(100, func() {
 					var d Decision
-					if p := u.l.Begin(context.Background(), &d, u.key, 1, Plain); p != nil || d.OK != ok {
+					if p := u.l.Begin(context.Background(), &d, u.key, 1, AnyOrder); p != nil || d.OK != ok {
 						t.Fatalf("not decided locally as %v: %+v", ok, d)
 					}
 				})

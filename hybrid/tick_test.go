@@ -33,7 +33,7 @@ func BenchmarkTickActive(b *testing.B) {
 	users, size := w.others("k")[0].user("k").neighbours(10_000), 0
 	round := func() {
 		for _, u := range users {
-			u.l.Begin(context.Background(), new(Decision), u.key, 1, Plain)
+			u.l.Begin(context.Background(), new(Decision), u.key, 1, AnyOrder)
 		}
 		w.sleep(tick)
 	}

@@ -184,7 +184,7 @@ func (n Node) decodeList(f *Field, target reflect.Value) {
 		return
 	}
 	if err := unmarshaler.UnmarshalList(texts); err != nil {
-		n.Report("%s", errtext.Plain(err))
+		n.Report("%s", errtext.Message(err))
 	}
 }
 
@@ -215,7 +215,7 @@ func (n Node) decodeScalar(f *Field, target reflect.Value) {
 		return
 	}
 	if err := f.setScalar(target, n.Text); err != nil {
-		n.Report("%s", errtext.Plain(err))
+		n.Report("%s", errtext.Message(err))
 	}
 }
 

@@ -138,7 +138,7 @@ func (f *Field) parseDuration(text string) (time.Duration, error) {
 func ParseDuration(text string, least time.Duration) (time.Duration, error) {
 	d, err := model.ParseDuration(text)
 	if err != nil {
-		return 0, errors.New(errtext.Plain(err))
+		return 0, errors.New(errtext.Message(err))
 	}
 	if d < least {
 		return 0, fmt.Errorf("%s is too short: write %v or more", text, least)

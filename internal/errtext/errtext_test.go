@@ -12,8 +12,8 @@ import (
 func TestAnErrorHasBothTextsAndKeepsItsCause(t *testing.T) {
 	class := errtext.New("pkg", "bad")
 	for _, c := range []struct {
-		err, cause   error
-		whole, plain string
+		err, cause     error
+		whole, message string
 	}{
 		{class, class, "pkg: bad", "bad"},
 		{io.EOF, io.EOF, "EOF", "EOF"},
@@ -25,8 +25,8 @@ func TestAnErrorHasBothTextsAndKeepsItsCause(t *testing.T) {
 		if got := c.err.Error(); got != c.whole {
 			t.Errorf("text %q, want %q", got, c.whole)
 		}
-		if got := errtext.Plain(c.err); got != c.plain {
-			t.Errorf("plain text %q, want %q", got, c.plain)
+		if got := errtext.Message(c.err); got != c.message {
+			t.Errorf("message %q, want %q", got, c.message)
 		}
 		if !errors.Is(c.err, c.cause) {
 			t.Errorf("%v does not wrap %v", c.err, c.cause)

@@ -122,7 +122,7 @@ func (l *Limiter) PreviewWith(quota spec.Plan) (*Limiter, error) {
 // Take takes cost tokens from a key and its parents, or denies the request.
 func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
 	// Begin writes to d, because returning a Decision would cost a tenth of the time of a local take.
-	if pending := l.Handle().Begin(ctx, &d, key, cost, hybrid.Plain); pending != nil {
+	if pending := l.Handle().Begin(ctx, &d, key, cost, hybrid.AnyOrder); pending != nil {
 		return l.Handle().Finish(ctx, pending)
 	}
 	return d

@@ -60,7 +60,7 @@ func TestExpiredEntriesLeaveATombstoneOnlyToShadowOlderOnes(t *testing.T) {
 			restore(t, reader, files[len(files)-1], files[0])
 			for _, r := range []*Register{writer, reader} {
 				expect.Equal(t, fmt.Sprint(c.ends, ": content"), content(r), "")
-				expect.Equal(t, fmt.Sprint(c.ends, ": tombstones"), len(r.plain.records), c.tombstones)
+				expect.Equal(t, fmt.Sprint(c.ends, ": tombstones"), len(r.regular.records), c.tombstones)
 				expect.Equal(t, fmt.Sprint(c.ends, ": digest"), r.digest(), writer.digest())
 			}
 		})

@@ -67,11 +67,11 @@ type Register struct {
 	merging  chan struct{} // serializes merges and their callbacks
 	fetching chan struct{} // held while a page is fetched
 
-	mu          sync.Mutex
-	clock       uint64 // the highest version seen
-	plain, bulk table
-	sums        [shards]uint64  // equal on nodes that have the same records in that shard
-	unsaved     map[string]bool // see Unsaved; nil until its first call
+	mu            sync.Mutex
+	clock         uint64 // the highest version seen
+	regular, bulk table
+	sums          [shards]uint64  // equal on nodes that have the same records in that shard
+	unsaved       map[string]bool // see Unsaved; nil until its first call
 }
 
 // table holds the records that share one set of limits.
@@ -119,7 +119,7 @@ func New(changed func(names []string)) *Register {
 		origin:   rand.Uint64(),
 		merging:  make(chan struct{}, 1),
 		fetching: make(chan struct{}, 1),
-		plain: table{maxNames: maxNames, maxBytes: maxValues, maxTombstones: maxTombstones,
+		regular: table{maxNames: maxNames, maxBytes: maxValues, maxTombstones: maxTombstones,
 			records: map[string]*record{}},
 		bulk: table{maxNames: maxBulkNames, maxBytes: maxBulkValues, maxTombstones: maxBulkTombstones,
 			records: map[string]*record{}},
@@ -130,7 +130,7 @@ func (r *Register) tableOf(name string) *table {
 	if strings.HasPrefix(name, BulkPrefix) {
 		return &r.bulk
 	}
-	return &r.plain
+	return &r.regular
 }
 
 // Write sets or deletes the value of a name of 1 to 128 bytes.
@@ -153,7 +153,7 @@ func (r *Register) Prepare(writes ...Write) (Change, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clock := max(r.clock, uint64(max(0, time.Now().UnixMicro())))
-	growths := map[*table]*growth{&r.plain: {}, &r.bulk: {}}
+	growths := map[*table]*growth{&r.regular: {}, &r.bulk: {}}
 	var c Change
 	for _, write := range writes {
 		t := r.tableOf(write.Name)
@@ -277,7 +277,7 @@ func (r *Register) Expire() (names []string) {
 
 // matching returns the matching records in no particular order. Called with mu held.
 func (r *Register) matching(match func(*record) bool) (list []*record) {
-	for _, t := range []*table{&r.plain, &r.bulk} {
+	for _, t := range []*table{&r.regular, &r.bulk} {
 		for _, w := range t.records {
 			if match(w) {
 				list = append(list, w)
@@ -312,7 +312,7 @@ func (r *Register) recordsOf(names []string) (list []*record) {
 }
 
 // Names lists the names without BulkPrefix that have a value, sorted.
-func (r *Register) Names() []string { return slices.Sorted(slices.Values(r.namesIn(&r.plain))) }
+func (r *Register) Names() []string { return slices.Sorted(slices.Values(r.namesIn(&r.regular))) }
 
 // BulkNames lists the names with BulkPrefix that have a value, in no particular order.
 func (r *Register) BulkNames() []string { return r.namesIn(&r.bulk) }

@@ -71,8 +71,8 @@ func TestRegisterAlone(t *testing.T) {
 	}
 	put(t, r, "a", "4")
 	expect.Equal(t, "content after another write", content(r), "a=4 b=2")
-	expect.Equal(t, "tombstones", len(r.plain.tombstones), 0)
-	expect.Equal(t, "bytes", r.plain.bytes, 2)
+	expect.Equal(t, "tombstones", len(r.regular.tombstones), 0)
+	expect.Equal(t, "bytes", r.regular.bytes, 2)
 }
 
 func TestRegisterBounds(t *testing.T) {
@@ -100,10 +100,10 @@ func TestRegisterBounds(t *testing.T) {
 		put(t, r, fmt.Sprint("x", i%100), fmt.Sprint(i))
 		r.delete(fmt.Sprint("x", i%100))
 	}
-	if len(r.plain.tombstones) > maxTombstones || len(r.plain.records) > maxNames+maxTombstones {
-		t.Errorf("%d removals are remembered in %d records", len(r.plain.tombstones), len(r.plain.records))
+	if len(r.regular.tombstones) > maxTombstones || len(r.regular.records) > maxNames+maxTombstones {
+		t.Errorf("%d removals are remembered in %d records", len(r.regular.tombstones), len(r.regular.records))
 	}
-	for i := 0; r.plain.bytes+MaxValue <= maxValues; i++ {
+	for i := 0; r.regular.bytes+MaxValue <= maxValues; i++ {
 		put(t, r, fmt.Sprint("big", i), strings.Repeat("v", MaxValue))
 	}
 	expect.Equal(t, "too many bytes in all", r.put("last", make([]byte, MaxValue)), ErrFull)
@@ -118,7 +118,7 @@ func TestRegisterBounds(t *testing.T) {
 	}
 	r = New(nil)
 	expect.Equal(t, "error of Restore", r.Restore(wire.Marshal(ws)), ErrFull)
-	expect.Equal(t, "records", len(r.plain.records), 2*maxNames+maxTombstones)
+	expect.Equal(t, "records", len(r.regular.records), 2*maxNames+maxTombstones)
 	expect.InRange(t, "encoded size", len(r.Encode()), 0, 16<<20)
 	if !r.delete(ws[1].Name) {
 		t.Error("nothing can be removed from a register that is too full")

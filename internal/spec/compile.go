@@ -64,7 +64,7 @@ func (s *Spec) planWithDefaults(plan Plan) Plan {
 	case 1:
 		plan.Rate, plan.Rates = plan.Rates[0], nil
 	}
-	if s.isPlainBucket() {
+	if s.isSingleBucket() {
 		plan.Burst = cmp.Or(plan.Burst, plan.Rate.Count)
 	}
 	return plan
@@ -79,7 +79,7 @@ func (s Spec) withTopDefaults() Spec {
 	if len(s.Rates) == 0 {
 		s.Rates = nil
 	}
-	if s.isPlainBucket() {
+	if s.isSingleBucket() {
 		s.Burst = cmp.Or(s.Burst, s.Rate.Count)
 	}
 	if s.CountsPermits() {
@@ -91,8 +91,8 @@ func (s Spec) withTopDefaults() Spec {
 	return s
 }
 
-// isPlainBucket reports whether a definition with its defaults is a token bucket with one rate.
-func (s *Spec) isPlainBucket() bool { return s.Algorithm == TokenBucket && len(s.Rates) == 0 }
+// isSingleBucket reports whether a definition with its defaults is a token bucket with one rate.
+func (s *Spec) isSingleBucket() bool { return s.Algorithm == TokenBucket && len(s.Rates) == 0 }
 
 // monthStart returns the day on which the limit's months begin, or 0 if it has no calendar months.
 func (s *Spec) monthStart() int {

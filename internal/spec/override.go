@@ -44,8 +44,8 @@ type OverrideError struct {
 // Error returns the reason after the text of the wrapped error.
 func (e *OverrideError) Error() string { return fmt.Sprintf("%v: %s", e.class, e.Reason) }
 
-// Plain returns the reason alone.
-func (e *OverrideError) Plain() string { return e.Reason }
+// Message returns the reason alone.
+func (e *OverrideError) Message() string { return e.Reason }
 
 // Unwrap returns ErrInvalid or ErrUnknownPlan.
 func (e *OverrideError) Unwrap() error { return e.class }
@@ -140,7 +140,7 @@ func CheckEffect(s *Spec, o *Override) error {
 		return badOverride("rate", "the override changes nothing; give a quota, a plan or a block")
 	}
 	if _, err := s.Under(QuotaOf(o)); err != nil {
-		return badOverride(s.quotaField(o), "the quota does not fit limit %q: %s", s.Name, errtext.Plain(err))
+		return badOverride(s.quotaField(o), "the quota does not fit limit %q: %s", s.Name, errtext.Message(err))
 	}
 	return nil
 }

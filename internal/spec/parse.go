@@ -95,7 +95,7 @@ var optionFields = sync.OnceValue(func() *decode.Field { return decode.Compile[S
 func (s *Spec) SetOptions(text string, problem func(field, text string)) {
 	for _, option := range userinput.Options(text, optionFields().Names(), problem) {
 		if err := s.setOption(option); err != nil {
-			problem(option.Name, errtext.Plain(err))
+			problem(option.Name, errtext.Message(err))
 		}
 	}
 }

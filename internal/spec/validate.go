@@ -53,10 +53,10 @@ func limitError(format string, args ...any) error {
 	return errtext.With(fmt.Errorf("%w: %s", ErrInvalidLimit, problem), problem)
 }
 
-// Errorf returns an error that wraps ErrInvalidLimit and names the limit. Its plain text is only the reason.
+// Errorf returns an error that wraps ErrInvalidLimit and names the limit. Its message is only the reason.
 func Errorf(limit, format string, args ...any) error {
 	reason := errtext.Errorf(format, args...)
-	return errtext.With(fmt.Errorf("%w %q: %w", ErrInvalidLimit, limit, reason), errtext.Plain(reason))
+	return errtext.With(fmt.Errorf("%w %q: %w", ErrInvalidLimit, limit, reason), errtext.Message(reason))
 }
 
 // validateSettings is Validate without the name. Inline limits have names that users cannot choose.
@@ -126,7 +126,7 @@ func (s *Spec) validateQuota() error {
 			"leave the burst out to deny all, or give a quota a slow rate such as %d/year", s.Burst, s.Burst)
 	case len(s.Rates) > 0 && s.Rate != (bucket.Rate{}):
 		return Errorf(s.Name, RateAndRates)
-	case !s.isPlainBucket():
+	case !s.isSingleBucket():
 		return nil
 	}
 	if err := s.Rate.Validate(); err != nil {
@@ -203,7 +203,7 @@ func (s *Spec) validateOverrides() error {
 			err = cmp.Or(err, CheckEffect(s, &o))
 		}
 		if err != nil {
-			return Errorf(s.Name, "the override for %q: %s", text, errtext.Plain(err))
+			return Errorf(s.Name, "the override for %q: %s", text, errtext.Message(err))
 		}
 		seen[target{cidr.Canonical(o.Key), o.Prefix}] = true
 	}

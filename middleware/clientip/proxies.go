@@ -20,9 +20,9 @@ func ParseProxies(list []string) ([]netip.Prefix, error) {
 // proxyError describes an invalid entry in the trusted proxies. It wraps ErrConfig.
 type proxyError struct{ reason error }
 
-func (e *proxyError) Error() string { return ErrConfig.Error() + ": " + e.Plain() }
+func (e *proxyError) Error() string { return ErrConfig.Error() + ": " + e.Message() }
 
 func (e *proxyError) Unwrap() error { return ErrConfig }
 
-// Plain returns the text for operators, without the name of the package.
-func (e *proxyError) Plain() string { return "trusted proxy " + e.reason.Error() }
+// Message returns the text for operators, without the name of the package.
+func (e *proxyError) Message() string { return "trusted proxy " + e.reason.Error() }

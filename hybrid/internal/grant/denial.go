@@ -26,7 +26,7 @@ type Pause uint8
 const (
 	NoPause Pause = iota // no other node forwards the key
 	OneTick              // for a take-all, because many unrelated callers share a key such as a parent
-	Growing              // for a plain take: see Entry.adaptPause
+	Growing              // for a single take: see Entry.adaptPause
 )
 
 // denial is the owner's last denial. The node repeats it until its wait has passed, so that a flood is denied locally.

@@ -23,7 +23,8 @@ func (r *Request) Books() bool {
 }
 
 // TooLate returns the delay that a booking would have in a queue if that is longer than it accepts, and otherwise 0.
-// Fallbacks call it before they admit a take. They book no future tokens, so any other booking is a plain take to them.
+// Fallbacks call it before they admit a take. They book no future tokens, so any other booking is an ordinary take to
+// them.
 func (r *Request) TooLate(rule *bucket.Rule, s bucket.State, now int64) time.Duration {
 	if r.Books() {
 		s.Data = slices.Clone(s.Data) // Charge overwrites it

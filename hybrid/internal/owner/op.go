@@ -50,7 +50,7 @@ func readValue[T Payload](in *wire.Reader, _ int64) Payload {
 	return p
 }
 
-// payloads has the decoders of Request.Args and Decision.Result. A plain take has neither.
+// payloads has the decoders of Request.Args and Decision.Result. An ordinary take has neither.
 var payloads = [numOps]struct{ args, result payloadReader }{
 	Take:      {args: readValue[BookArgs]},
 	Unbook:    {args: readRefundArgs},

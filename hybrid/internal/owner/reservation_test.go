@@ -250,7 +250,7 @@ func TestAMergeRepeatsNoOperationOnReservations(t *testing.T) {
 	for name, c := range map[string]struct {
 		atOld, atNew   int64 // the cost; -1: no commit
 		ttl            time.Duration
-		used, reserved int64 // without the plain takes
+		used, reserved int64 // without the other takes
 	}{
 		"a commit at both":            {150, 150, time.Hour, 150, 0},
 		"an excess at both":           {600, 600, time.Hour, 600, 0},

@@ -66,7 +66,8 @@ func (n *Node) AwaitBackups(done <-chan struct{}) {
 			return
 		}
 	}
-	n.Logger.Warn("ready without complete backups", "after", maxBackupWait, "reason", errtext.Plain(n.whyNotReplicated()))
+	n.Logger.Warn("ready without complete backups", "after", maxBackupWait,
+		"reason", errtext.Message(n.whyNotReplicated()))
 	close(n.Replicated)
 }
 

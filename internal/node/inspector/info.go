@@ -31,7 +31,7 @@ func (n *Inspector) Info() inspect.Info {
 		Lease: h.Lease, HandoffTimeout: h.HandoffTimeout, Grace: neverIfNegative(h.Grace), Handoffs: h.Handoffs,
 		UnderReplicated: n.core.Engine.UnderReplicated(), Loss: inspect.Loss(n.core.Engine.Loss())}
 	if err := n.core.Ready(); err != nil {
-		i.Reason = errtext.Plain(err)
+		i.Reason = errtext.Message(err)
 	} else {
 		i.Ready = true
 	}

@@ -82,7 +82,7 @@ func (n *Inspector) describeOverride(o *published.Override) Override {
 	if !ok {
 		out.Unused = "this node has no limit of this name"
 	} else if err := limit.CheckEffect(o.Override); err != nil {
-		out.Unused = errtext.Plain(err)
+		out.Unused = errtext.Message(err)
 	}
 	return out
 }

@@ -99,7 +99,7 @@ func FromEnv(environ []string) (node.Config, error) {
 		inCluster := strings.HasPrefix(name, Variable("cluster."))
 		if set, ok := known[name]; ok {
 			if err := set(value); err != nil {
-				problems = append(problems, fmt.Errorf("%s: %s", name, errtext.Plain(err)))
+				problems = append(problems, fmt.Errorf("%s: %s", name, errtext.Message(err)))
 			}
 			continue
 		}

@@ -13,10 +13,10 @@ func TestAnExplainedErrorKeepsItsClassAndCause(t *testing.T) {
 	if !errors.Is(err, ErrNotReady) || !errors.Is(err, io.EOF) {
 		t.Errorf("%v does not match its class and its cause", err)
 	}
-	if got := errtext.Plain(err); got != "seed 2: EOF" || err.Error() != ErrNotReady.Error()+": "+got {
+	if got := errtext.Message(err); got != "seed 2: EOF" || err.Error() != ErrNotReady.Error()+": "+got {
 		t.Errorf("the detail of %q is %q", err, got)
 	}
-	if got := errtext.Plain(io.EOF); got != io.EOF.Error() {
+	if got := errtext.Message(io.EOF); got != io.EOF.Error() {
 		t.Errorf("the detail of another error is %q", got)
 	}
 }

@@ -127,7 +127,7 @@ func (r *Registry) checkChains(next *spec.Spec) error {
 		}
 		if _, err := spec.CheckParents(child, findNext); err != nil {
 			problem := errtext.Errorf("%q: the limit %q could then not be used: %w", next.Name, name, err)
-			return errtext.With(fmt.Errorf("%w %w", spec.ErrInvalidLimit, problem), errtext.Plain(problem))
+			return errtext.With(fmt.Errorf("%w %w", spec.ErrInvalidLimit, problem), errtext.Message(problem))
 		}
 	}
 	return nil

@@ -120,7 +120,7 @@ func decodeLimit(name string, encoded []byte) (spec.Spec, error) {
 func (r *Registry) changeRegister(writes ...register.Write) error {
 	change, err := r.register.Prepare(writes...)
 	if errors.Is(err, register.ErrFull) {
-		return nodeerr.Explain(nodeerr.ErrFull, "%s", errtext.Plain(err))
+		return nodeerr.Explain(nodeerr.ErrFull, "%s", errtext.Message(err))
 	}
 	if err != nil {
 		return err

@@ -130,7 +130,7 @@ func (r *Registry) serveSwap(ctx context.Context, _ string, request []byte) ([]b
 	if class < 0 {
 		return nil, err
 	}
-	return wire.Marshal(&swapResponse{Class: class + 1, Text: errtext.Plain(err)}), nil
+	return wire.Marshal(&swapResponse{Class: class + 1, Text: errtext.Message(err)}), nil
 }
 
 func (r *Registry) swap(ctx context.Context, q swapRequest) error {

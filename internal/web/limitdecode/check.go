@@ -130,7 +130,7 @@ func (s *Spec) locateError(n decode.Node, err error) {
 	if bareErr := bare.Limit().Validate(); bareErr != nil {
 		err = bareErr
 		if field := bare.conflictingField(n); field.Given() {
-			field.ReportName("%s", errtext.Plain(err))
+			field.ReportName("%s", errtext.Message(err))
 			return
 		}
 	} else if s.locateQuotaErrors(n, bare.Limit()) || s.locateCostErrors(n) {
@@ -139,7 +139,7 @@ func (s *Spec) locateError(n decode.Node, err error) {
 	if list, _, inList := strings.Cut(n.Path, "["); inList { // the name says more than the index
 		n.Path = decode.Under(list, s.Name)
 	}
-	n.Report("%s", errtext.Plain(err))
+	n.Report("%s", errtext.Message(err))
 }
 
 // conflictingField returns the last written field without which the limit would be valid, or an absent node.
@@ -162,7 +162,7 @@ func (s *Spec) conflictingField(n decode.Node) decode.Node {
 func (s *Spec) locateQuotaErrors(n decode.Node, bare spec.Spec) (found bool) {
 	try := func(at decode.Node, candidate spec.Spec) {
 		if err := candidate.Validate(); err != nil {
-			at.ReportName("%s", errtext.Plain(err))
+			at.ReportName("%s", errtext.Message(err))
 			found = true
 		}
 	}
@@ -197,7 +197,7 @@ func (s *Spec) locateCostErrors(n decode.Node) (found bool) {
 		cost := costs.Member(i)
 		candidate.Costs = map[string]int64{cost.Name(): s.Costs[cost.Name()]}
 		if err := candidate.Validate(); err != nil {
-			cost.Report("%s", errtext.Plain(err))
+			cost.Report("%s", errtext.Message(err))
 			found = true
 		}
 	}

@@ -120,7 +120,7 @@ func parseRules(definitions []string) ([]*bucket.Rule, error) {
 	for _, text := range definitions {
 		rule, err := bucket.Parse(limitName.ReplaceAllString(text, "$rate"))
 		if err != nil {
-			return nil, usagef("--limit %q: %s; write a limit like 100/min,burst=20", text, errtext.Plain(err))
+			return nil, usagef("--limit %q: %s; write a limit like 100/min,burst=20", text, errtext.Message(err))
 		}
 		if len(rule.Spec().Rates) == 0 {
 			return nil, usagef("--limit %q: only a limit with a rate can be tried, such as 100/min", text)
@@ -135,7 +135,7 @@ func (f *adviseFlags) adviseFromLogs(cmd *cobra.Command, names []string, stdin i
 	var proxies config.Networks
 	switch err := proxies.UnmarshalList(f.proxies); {
 	case err != nil:
-		return usagef("--trusted-proxies: %s", errtext.Plain(err))
+		return usagef("--trusted-proxies: %s", errtext.Message(err))
 	case options.ClientHeader != "" && len(proxies) == 0:
 		return usagef("--client-header has no effect while no proxy is trusted: name yours with --trusted-proxies")
 	case options.IPv6Prefix < 1 || options.IPv6Prefix > 128:

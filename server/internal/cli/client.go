@@ -97,7 +97,7 @@ func (a *api) newClient(attempts int) (c *client.Client, err error) {
 	} {
 		setting.add()
 		if c, err = client.New(cfg); err != nil {
-			return nil, fmt.Errorf("%s: %s", setting.name, errtext.Plain(err))
+			return nil, fmt.Errorf("%s: %s", setting.name, errtext.Message(err))
 		}
 	}
 	return c, nil
@@ -154,7 +154,7 @@ func (a *api) exchange(ctx context.Context, method, path string, body any, want 
 	case err != nil && beganTLS.Load() && ctx.Err() == nil:
 		return r, runningError{a.explainTLS(err)}
 	case err != nil:
-		return r, fmt.Errorf("%s; is the node running, and is --addr right?", errtext.Plain(err))
+		return r, fmt.Errorf("%s; is the node running, and is --addr right?", errtext.Message(err))
 	case !slices.Contains(want, r.Status):
 		return client.Response{Status: r.Status},
 			fmt.Errorf("%s answered %d %s", r.Addr, r.Status, http.StatusText(r.Status))
@@ -213,7 +213,7 @@ func show[T any](
 
 // explainProblem names the flag that helps if the node has rejected the caller.
 func (a *api) explainProblem(p *client.Problem) error {
-	text := errtext.Plain(p)
+	text := errtext.Message(p)
 	sentToken := a.token != "" || a.tokenFile != ""
 	// A Go server with TLS answers plain HTTP with a 400 in plain text. Each problem of the API has a type.
 	mayNeedTLS := p.Status == http.StatusBadRequest && p.Type == "" && !strings.HasPrefix(a.base, "https://")
@@ -241,7 +241,7 @@ func (a *api) explainTLS(err error) error {
 		untrusted *tls.CertificateVerificationError
 		notTLS    tls.RecordHeaderError
 	)
-	text := errtext.Plain(err)
+	text := errtext.Message(err)
 	switch {
 	case errors.As(err, &unknownCA):
 		return fmt.Errorf("%s; give the certificate of its CA with --ca", text)

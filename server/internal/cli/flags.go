@@ -119,7 +119,7 @@ func (*rateFlag) String() string { return "" }
 func (r *rateFlag) Set(s string) error {
 	parsed, err := model.ParseRate(s)
 	if err != nil {
-		return errors.New(errtext.Plain(err))
+		return errors.New(errtext.Message(err))
 	}
 	*r = rateFlag(parsed)
 	return nil

@@ -212,5 +212,5 @@ func importEach(
 }
 
 func stoppedAfter(done, all int, cause error) error {
-	return fmt.Errorf("stopped after %d of %d, and it is safe to repeat the import: %s", done, all, errtext.Plain(cause))
+	return fmt.Errorf("stopped after %d of %d, and it is safe to repeat the import: %s", done, all, errtext.Message(cause))
 }

@@ -145,7 +145,7 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 	case !hasKeyBeforeLast:
 		return usagef("needs LIMIT, KEY, and then a quota such as 500/min, or --plan, or --max")
 	case err != nil:
-		return usagef("the last argument must be a quota, such as 500/min or 500/min,burst=50: %s", errtext.Plain(err))
+		return usagef("the last argument must be a quota, such as 500/min or 500/min,burst=50: %s", errtext.Message(err))
 	}
 	return f.put(cmd, args[:last], quota)
 }

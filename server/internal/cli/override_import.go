@@ -114,7 +114,7 @@ func (a *api) importOverrides(ctx context.Context, w, log io.Writer, all []clien
 		case hasExpired(): // while the call was in flight
 			return func() { expired++ }, nil
 		}
-		return reject(errtext.Plain(err)), nil
+		return reject(errtext.Message(err)), nil
 	})
 	fmt.Fprintf(w, "%d added, %d replaced, %d unchanged, %d expired, %d rejected\n",
 		added, replaced, unchanged, expired, rejected)

@@ -192,7 +192,7 @@ func (l *loader) findLimit(name string, n decode.Node) (spec.Spec, bool) {
 	if userinput.MeantAsDefinition(name) {
 		limit, err := spec.Parse(name)
 		if err != nil {
-			n.Report("%s", errtext.Plain(err))
+			n.Report("%s", errtext.Message(err))
 			return spec.Spec{}, false
 		}
 		if limit.Parent == "" || l.limitIndex(limit.Parent) >= 0 {

@@ -111,7 +111,7 @@ func (l *loader) addCompactLimit(at place, text string) {
 		return
 	}
 	if err := limit.Validate(); err != nil {
-		l.problem(at, limitPath(name), "%s", errtext.Plain(err))
+		l.problem(at, limitPath(name), "%s", errtext.Message(err))
 		return
 	}
 	l.addLimit(at, limit)
@@ -125,7 +125,7 @@ func (l *loader) checkParents() {
 			continue
 		}
 		child := l.limits[l.limitIndex(invalid.Limit)]
-		text := errtext.Plain(invalid.Err)
+		text := errtext.Message(invalid.Err)
 		if _, known := l.limitAt[child.Parent]; !known {
 			others := slices.Sorted(maps.Keys(l.limitAt))
 			others = slices.DeleteFunc(others, func(name string) bool { return name == child.Name })
@@ -146,7 +146,7 @@ func (s *Sources) LocateErrors(err error) error {
 			return err
 		}
 		at := s.limitAt[invalid.Limit]
-		problems = append(problems, at.problem(limitPath(invalid.Limit), errtext.Plain(invalid.Err)))
+		problems = append(problems, at.problem(limitPath(invalid.Limit), errtext.Message(invalid.Err)))
 	}
 	return problems
 }

@@ -117,7 +117,7 @@ func (l *loader) setText(at place, path, value string) {
 		return
 	}
 	if err := f.set(&l.settings, value); err != nil {
-		l.problem(at, path, "%s", errtext.Plain(err))
+		l.problem(at, path, "%s", errtext.Message(err))
 		return
 	}
 	l.at[path] = at

@@ -56,7 +56,7 @@ type clearToken [sha256.Size]byte
 func (t *clearToken) UnmarshalText(text []byte) error {
 	digest, err := auth.DigestToken(string(text))
 	if err != nil {
-		return errors.New(errtext.Plain(err))
+		return errors.New(errtext.Message(err))
 	}
 	*t = digest
 	return nil
@@ -123,9 +123,9 @@ func (l *loader) readTokens(file credentialFile) {
 	switch {
 	case err == nil:
 	case list.Given():
-		list.ReportName("%s", errtext.Plain(err))
+		list.ReportName("%s", errtext.Message(err))
 	default:
-		l.problem(startOf(name), "tokens", "%s", errtext.Plain(err))
+		l.problem(startOf(name), "tokens", "%s", errtext.Message(err))
 	}
 }
 
