@@ -110,7 +110,7 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 	if r.entry != nil {
 		r.entry.Apply(&r.def.Policy, &r.Request, d, sent, now)
 		if d.Status == owner.OK && r.Op != owner.Report && !r.Op.Has(owner.ReadOnly) {
-			r.entry.Forget(r.Op)
+			r.entry.InvalidateDenial(r.Op)
 		}
 	}
 	hasBacklog := !r.def.Split && e.failover.Backlogs() > 0
@@ -119,7 +119,7 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 		observed.Used = r.def.usedByOthers(&r.Request, d)
 		e.failover.Observe(&r.Request, &observed, r.entry != nil, now)
 	}
-	if hasBacklog && r.Op == owner.Reset { // if this answer is late, no Forget follows
+	if hasBacklog && r.Op == owner.Reset { // if this answer is late, no Invalidate follows
 		e.failover.DropShare(&r.Request)
 	}
 }

@@ -40,11 +40,11 @@ func (l *Limiter) invalidate(key string, now int64) {
 	l.waiters.Wake(key)
 }
 
-// serveForget invalidates the denials of a key on behalf of another node.
-func (e *Engine) serveForget(r *owner.Request) {
+// serveInvalidate invalidates the denials of a key on behalf of another node.
+func (e *Engine) serveInvalidate(r *owner.Request) {
 	now := e.Now()
 	switch {
-	case r.Op != owner.Forget: // a refund that this node has applied as the owner
+	case r.Op != owner.Invalidate: // a refund that this node has applied as the owner
 	case r.Policy.Split: // in this mode, only a reset is sent to other nodes
 		e.resetShare(r, now)
 	case r.Tokens == 0: // the key is full now, so failover must not deny by a stale balance
@@ -108,10 +108,10 @@ func invalidateDenials(ctx context.Context, r *request) {
 	if !concernsOthers || e.alone() {
 		return
 	}
-	notice := &owner.Request{Op: owner.Forget, Tokens: max(0, r.answer.Used), Policy: r.Policy, Key: strings.Clone(r.Key),
-		Partition: r.Partition, Force: r.Op == owner.Reset}
+	notice := &owner.Request{Op: owner.Invalidate, Tokens: max(0, r.answer.Used), Policy: r.Policy,
+		Key: strings.Clone(r.Key), Partition: r.Partition, Force: r.Op == owner.Reset}
 	if !r.def.Split { // the request itself has reset this node's share
-		e.serveForget(notice)
+		e.serveInvalidate(notice)
 	}
 	if e.cfg.Stateless {
 		e.broadcastByRelay(ctx, notice)

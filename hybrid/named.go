@@ -45,11 +45,11 @@ func (s *handleSet) find(name string) *Limiter {
 
 // add lists a handle. The caller holds s.mu.
 func (s *handleSet) add(name string, l *Limiter) {
-	lazymap.Store(&s.byName, name, &weakHandle{weak.Make(l), runtime.AddCleanup(l, s.forget, name)})
+	lazymap.Store(&s.byName, name, &weakHandle{weak.Make(l), runtime.AddCleanup(l, s.drop, name)})
 }
 
-// forget removes the entry of a handle that was garbage collected, unless the name has a new one.
-func (s *handleSet) forget(name string) {
+// drop removes the entry of a handle that was garbage collected, unless the name has a new one.
+func (s *handleSet) drop(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.find(name) == nil {

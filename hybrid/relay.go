@@ -17,9 +17,10 @@ import (
 // allows no longer one.
 const longestName = 128
 
-// broadcastByRelay has a stateful member broadcast a Forget, and waits for it. If that member fails, it asks another.
+// broadcastByRelay has a stateful member broadcast an Invalidate, and waits for it. If that member fails, it asks
+// another.
 func (e *Engine) broadcastByRelay(ctx context.Context, notice *owner.Request) {
-	notice.Op = owner.ForgetAll
+	notice.Op = owner.InvalidateAll
 	for _, relay := range e.members.Relays(notice.Partition, e.Now()) {
 		done := make(chan struct{})
 		ack := &acknowledgement{then: func() { close(done) }}
@@ -33,12 +34,12 @@ func (e *Engine) broadcastByRelay(ctx context.Context, notice *owner.Request) {
 	}
 }
 
-// serveForgetAll is the relay's side of broadcastByRelay. It waits half as long as the sender, which would otherwise
-// mistake any dead member for a failure of the relay.
-func (e *Engine) serveForgetAll(notice owner.Request, now int64, then func()) {
-	notice.Op, notice.Key = owner.Forget, strings.Clone(notice.Key)
+// serveInvalidateAll is the relay's side of broadcastByRelay. It waits half as long as the sender, which would
+// otherwise mistake any dead member for a failure of the relay.
+func (e *Engine) serveInvalidateAll(notice owner.Request, now int64, then func()) {
+	notice.Op, notice.Key = owner.Invalidate, strings.Clone(notice.Key)
 	notice.Hash, notice.Partition = e.place(notice.Policy.Limit, notice.Key)
-	e.serveForget(&notice)
+	e.serveInvalidate(&notice)
 	e.broadcast(&notice, now, now+e.forwarder.Timeout(nil), then)
 }
 

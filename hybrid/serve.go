@@ -144,10 +144,10 @@ func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) 
 			e.stats.Stale.Add(1)
 			return
 		}
-		if r.Op == owner.ForgetAll {
+		if r.Op == owner.InvalidateAll {
 			d.Status = owner.OK
 			unconfirmed.Add(1)
-			e.serveForgetAll(*r, now, replyIfLast)
+			e.serveInvalidateAll(*r, now, replyIfLast)
 			return
 		}
 		mayBeDropped := e.watchOwnership(r)
@@ -195,8 +195,8 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 	if r.Policy.Split {
 		r.Hash, r.Partition = e.placeLocally(r.Policy.Limit, r.Key)
 	}
-	if r.Op == owner.Forget {
-		e.serveForget(r)
+	if r.Op == owner.Invalidate {
+		e.serveInvalidate(r)
 		d.Status = owner.OK
 		return false
 	}
@@ -235,7 +235,7 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 		d.Provisional = true // the sender may already have the raised limit that this node is about to get
 	}
 	if r.Op.Has(owner.ReturnsTokens) && d.Status == owner.OK { // a cached denial may be stale now
-		e.serveForget(r)
+		e.serveInvalidate(r)
 	}
 	if confirm && concernsBackup(r, d) {
 		return true

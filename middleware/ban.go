@@ -31,9 +31,9 @@ type Ban struct {
 	Base time.Duration `yaml:"base" min:"1ms"`
 	// Max is the longest ban, by default 15 minutes.
 	Max time.Duration `yaml:"max" min:"1ms"`
-	// Forget is the quiet time after which the denials are forgotten and the next ban is one step shorter. A key is
+	// Decay is the quiet time after which the denials are forgotten and the next ban is one step shorter. A key is
 	// quiet while it is neither denied nor banned. The default is Max.
-	Forget time.Duration `yaml:"forget" min:"1ms"`
+	Decay time.Duration `yaml:"decay" min:"1ms"`
 }
 
 // BanState is the state of a key that was denied or is banned. See [Ban].
@@ -66,13 +66,13 @@ func (rs *RuleSet) addBan(r *rule) error {
 		return bad("has nothing to count: the rule has no limit that could deny")
 	case limit < 0:
 		return bad("counts denials by the limit %q, which the rule does not use: name one of its limits", p.Limit)
-	case p.After < 0 || p.Base < 0 || p.Max < 0 || p.Forget < 0:
-		return bad("has a negative value: After, Base, Max and Forget must be positive, or 0 for the default")
+	case p.After < 0 || p.Base < 0 || p.Max < 0 || p.Decay < 0:
+		return bad("has a negative value: After, Base, Max and Decay must be positive, or 0 for the default")
 	case p.Base > p.Max:
 		return bad("begins with %v, which is longer than its Max of %v", p.Base, p.Max)
 	}
 	scope := rs.node.Bans().Register(bans.Scope{Rule: r.Name, Limit: r.limiters[limit].Limit().Name, DryRun: r.DryRun})
-	r.bans = []ruleBan{{scope: scope, limit: limit, policy: bans.NewPolicy(p.After, p.Base, p.Max, p.Forget)}}
+	r.bans = []ruleBan{{scope: scope, limit: limit, policy: bans.NewPolicy(p.After, p.Base, p.Max, p.Decay)}}
 	return nil
 }
 
@@ -80,7 +80,7 @@ func (p Ban) withDefaults() Ban {
 	p.After = cmp.Or(p.After, 10)
 	p.Base = cmp.Or(p.Base, time.Second)
 	p.Max = cmp.Or(p.Max, max(15*time.Minute, p.Base))
-	p.Forget = cmp.Or(p.Forget, p.Max)
+	p.Decay = cmp.Or(p.Decay, p.Max)
 	return p
 }
 

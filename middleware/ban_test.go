@@ -16,7 +16,7 @@ func TestAKeyThatGoesOnIsBanned(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := ruleSetOf(t, node, middleware.Rule{
 			Name:   "r",
-			Ban:    &middleware.Ban{After: 3, Base: 10 * time.Second, Max: 30 * time.Second, Forget: time.Minute},
+			Ban:    &middleware.Ban{After: 3, Base: 10 * time.Second, Max: 30 * time.Second, Decay: time.Minute},
 			Limits: []middleware.RuleLimit{by("api", middleware.ByIP), forAll("all")},
 		})
 		ask := func() *middleware.Verdict { return decide(t, e, request("GET", "/", someone)) }

@@ -84,7 +84,7 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 			{"ERR", rules(m.Rule{Ban: &m.Ban{}})},
 			{"ERR.*does not use", banning(m.Ban{Limit: "other"})},
 			{"ERR.*negative value", banning(m.Ban{After: -1})},
-			{"ERR.*negative value", banning(m.Ban{Forget: -1})},
+			{"ERR.*negative value", banning(m.Ban{Decay: -1})},
 			{"ERR.*longer than its Max", banning(m.Ban{Base: time.Hour, Max: time.Minute})},
 			{`ERR.*rule "r".*denies with the status 200`, responding(m.Response{Status: 200})},
 			{`ERR.*rule "r".*jitter of -1s`, responding(m.Response{Jitter: -time.Second})},

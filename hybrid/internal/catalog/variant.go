@@ -49,8 +49,8 @@ func (s *variantSet) find(q quota.Quota) *Variant {
 	return p.Value()
 }
 
-// forget removes the entry of a variant that was garbage collected, unless it has been created again.
-func (s *variantSet) forget(q quota.Quota) {
+// drop removes the entry of a variant that was garbage collected, unless it has been created again.
+func (s *variantSet) drop(q quota.Quota) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.find(q) == nil {
@@ -85,7 +85,7 @@ func (c *Catalog) Variant(q quota.Quota) *Variant {
 		v.quota = new(q)
 		c.derive(v)
 		lazymap.Store(&c.variants.byQuota, q, weak.Make(v))
-		runtime.AddCleanup(v, c.variants.forget, q)
+		runtime.AddCleanup(v, c.variants.drop, q)
 	}
 	return v
 }

@@ -133,9 +133,9 @@ func (e *Entry) adaptPause(now int64) {
 	e.ignored = 0
 }
 
-// Forget drops the cached denial after op has changed the key, unless op is a take that denial.forwarded includes.
-// It also counts an allowed take for adaptPause.
-func (e *Entry) Forget(op owner.Op) {
+// InvalidateDenial drops the cached denial after op has changed the key, unless op is a take that denial.forwarded
+// includes. It also counts an allowed take for adaptPause.
+func (e *Entry) InvalidateDenial(op owner.Op) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if op == owner.Take {

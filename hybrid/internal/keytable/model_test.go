@@ -53,7 +53,7 @@ func (w *model) step() {
 		w.put(k)
 	case op < 880:
 		w.table.Delete(k.table, k.key)
-		w.forget(k)
+		w.drop(k)
 	case op < 920:
 		w.collect(w.IntN(100))
 	case op < 960:
@@ -70,7 +70,7 @@ func (w *model) step() {
 		w.table.Drop(k.table)
 		for other := range w.records {
 			if other.table == k.table {
-				w.forget(other)
+				w.drop(other)
 			}
 		}
 	default:
@@ -78,7 +78,7 @@ func (w *model) step() {
 	}
 }
 
-func (w *model) forget(k id) {
+func (w *model) drop(k id) {
 	delete(w.records, k)
 	delete(w.unsent, k)
 	delete(w.inFlight, k)
@@ -149,7 +149,7 @@ func (w *model) sweep(before int64) {
 	_, evicted := w.table.Sweep(before, func(r *Record) int64 { return 2 * w.records[w.compare(r)].Expires })
 	for k, r := range w.records {
 		if 2*r.Expires <= before {
-			w.forget(k)
+			w.drop(k)
 			evicted--
 		} else if r.Expires <= before {
 			r.Expires *= 2

@@ -15,7 +15,7 @@ const keptNow = 1000
 
 func TestGoldenOfRequests(t *testing.T) {
 	golden.Value(t, "operations", []Op{Take, Check, Peek, Report, Charge, Refund, Reset, Reserve, Settle, Acquire, Hold,
-		Renew, Release, Run, Forget, ChargeNow, Replay})
+		Renew, Release, Run, Invalidate, ChargeNow, Replay})
 	for name, r := range map[string]Request{
 		"take": {Op: Take, Key: "k", Tokens: 1,
 			Grant: GrantReport{ID: 2, Granted: 3, Used: 4, Returned: 5, Counted: 6, Want: 7, WindowEnd: 8}},

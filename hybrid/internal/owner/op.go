@@ -9,27 +9,27 @@ type Op uint8
 
 // The operations. Each is described by its arguments, if it has any beyond Request.Tokens.
 const (
-	Take      Op = iota // take the tokens if they are available, or book them: see BookArgs
-	Check               // like Take, but take nothing
-	Peek                // describe the key under its current plan: see PeekResult
-	Report              // only deliver Request.Grant and Request.Usage
-	Charge              // take the tokens, available or not
-	Refund              // return the tokens: see RefundArgs
-	Reset               // make the key full
-	Reserve             // like Take, and hold the tokens as a reservation: see ReserveArgs
-	Settle              // end a reservation, with the tokens as its final cost: see SettleArgs
-	Acquire             // get a permit if one is free: see PermitArgs
-	Hold                // register a permit that its holder already has, free or not
-	Renew               // extend a permit
-	Release             // end a permit
-	Run                 // execute a command of the Redis port: see Opaque
-	Forget              // sent to any node: drop cached denials of the key, of which the tokens remain used
-	ChargeNow           // like Charge, unless it arrives too late: see ChargeNowArgs
-	Replay              // charge what a node has admitted without the owner: see ReplayArgs
-	Unbook              // return the tokens of a booking if it is the last: see RefundArgs
-	Cap                 // never sent: cap the usage after an override has changed
-	Import              // raise the usage to that of a backup: see ImportArgs
-	ForgetAll           // like Forget, and the receiver sends a Forget to all other members
+	Take          Op = iota // take the tokens if they are available, or book them: see BookArgs
+	Check                   // like Take, but take nothing
+	Peek                    // describe the key under its current plan: see PeekResult
+	Report                  // only deliver Request.Grant and Request.Usage
+	Charge                  // take the tokens, available or not
+	Refund                  // return the tokens: see RefundArgs
+	Reset                   // make the key full
+	Reserve                 // like Take, and hold the tokens as a reservation: see ReserveArgs
+	Settle                  // end a reservation, with the tokens as its final cost: see SettleArgs
+	Acquire                 // get a permit if one is free: see PermitArgs
+	Hold                    // register a permit that its holder already has, free or not
+	Renew                   // extend a permit
+	Release                 // end a permit
+	Run                     // execute a command of the Redis port: see Opaque
+	Invalidate              // sent to any node: drop cached denials of the key, of which the tokens remain used
+	ChargeNow               // like Charge, unless it arrives too late: see ChargeNowArgs
+	Replay                  // charge what a node has admitted without the owner: see ReplayArgs
+	Unbook                  // return the tokens of a booking if it is the last: see RefundArgs
+	Cap                     // never sent: cap the usage after an override has changed
+	Import                  // raise the usage to that of a backup: see ImportArgs
+	InvalidateAll           // like Invalidate, and the receiver sends an Invalidate to all other members
 	numOps
 )
 

@@ -12,7 +12,7 @@ type Request struct {
 	Key    string
 	From   uint64 // the sending process
 	Op     Op
-	Force  bool    // store the key even if the store is full; in a Forget, drop its share too
+	Force  bool    // store the key even if the store is full; in an Invalidate, drop its share too
 	Tokens int64   // 0 for an operation on permits
 	Args   Payload // nil if Op needs no further arguments
 

@@ -9,12 +9,12 @@ import (
 type Policy struct {
 	after   int32
 	lengths []int64 // ns for each step; the last one repeats
-	forget  int64   // ns
+	decay   int64   // ns
 }
 
 // NewPolicy returns the Policy for the fields of a middleware.Ban, which must all be positive.
-func NewPolicy(after int, base, longest, forget time.Duration) *Policy {
-	p := &Policy{after: int32(min(after, math.MaxInt32)), forget: int64(forget)}
+func NewPolicy(after int, base, longest, decay time.Duration) *Policy {
+	p := &Policy{after: int32(min(after, math.MaxInt32)), decay: int64(decay)}
 	for length := uint64(base); length < uint64(longest); length *= 2 { // unsigned, so that doubling cannot overflow
 		p.lengths = append(p.lengths, int64(length))
 	}
@@ -30,7 +30,7 @@ type Denial struct {
 
 // banEntry is the state of one key.
 type banEntry struct {
-	forget     int64 // that of the Policy
+	decay      int64 // that of the Policy
 	until      int64 // end of the last ban
 	admitsAt   int64 // when the limit would admit the last denied request
 	quietSince int64 // start of the quiet time: the last denial or the end of the ban
@@ -42,13 +42,13 @@ type banEntry struct {
 
 // age lowers the level by the quiet time that has passed.
 func (entry *banEntry) age(now int64) {
-	steps := (now - entry.quietSince) / entry.forget
+	steps := (now - entry.quietSince) / entry.decay
 	if steps < 1 {
 		return // also during a ban, when quietSince is in the future
 	}
 	entry.denials = 0
 	entry.level -= int32(min(steps, int64(entry.level)))
-	entry.quietSince += steps * entry.forget
+	entry.quietSince += steps * entry.decay
 }
 
 // expired reports whether the entry can be deleted.
@@ -60,7 +60,7 @@ func (entry *banEntry) expired(now int64) bool {
 // whether the denial has begun a ban that the other nodes should get.
 func (entry *banEntry) deny(now int64, d Denial, p *Policy) (remaining int64, share bool) {
 	entry.admitsAt = later(now, d.Wait)
-	entry.forget = p.forget // a reload may have changed it
+	entry.decay = p.decay // a reload may have changed it
 	if entry.until > now {
 		return entry.until - now, false // decided before the ban began
 	}
@@ -88,7 +88,7 @@ func (entry *banEntry) adopt(now int64, b *sharedBan) {
 	if entry.until > now && entry.until >= later(now, b.Left-tolerance) {
 		return
 	}
-	entry.forget = max(1, int64(b.Forget))
+	entry.decay = max(1, int64(b.Decay))
 	entry.age(now)
 	entry.until = later(now, b.Left)
 	entry.quietSince = entry.until

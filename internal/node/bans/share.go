@@ -33,7 +33,7 @@ type sharedBan struct {
 	ID     banID
 	Left   time.Duration // of the ban
 	Wait   time.Duration // until the limit admits the key
-	Forget time.Duration
+	Decay  time.Duration
 	Level  int32
 	LiftID uint64 // of the key's last lift before the ban, or 0: see recentLifts
 }
@@ -49,7 +49,7 @@ func (s *Store) share(k banKey) {
 	id := banID{k.scope.Rule, k.scope.Limit, strings.Clone(k.key)}
 	s.enqueue(&s.offers, &sharedBan{
 		ID: id, Left: time.Duration(entry.until - now), Wait: time.Duration(entry.admitsAt - now),
-		Forget: time.Duration(entry.forget), Level: entry.level, LiftID: s.lifts.last(now, id),
+		Decay: time.Duration(entry.decay), Level: entry.level, LiftID: s.lifts.last(now, id),
 	})
 }
 

@@ -21,9 +21,9 @@ func deny(t *banTable, now int64, k banKey, p *Policy) int64 {
 
 // model simulates a Ban one nanosecond at a time.
 type model struct {
-	after, base, most, forget int64
-	now                       int64
-	keys                      map[string]*modelKey
+	after, base, most, decay int64
+	now                      int64
+	keys                     map[string]*modelKey
 }
 
 type modelKey struct{ level, denials, bannedFor, quietFor int64 }
@@ -35,7 +35,7 @@ func (w *model) pass() {
 			k.bannedFor--
 			continue
 		}
-		if k.quietFor++; k.quietFor == w.forget {
+		if k.quietFor++; k.quietFor == w.decay {
 			k.quietFor, k.denials, k.level = 0, 0, max(0, k.level-1)
 		}
 	}
@@ -75,10 +75,10 @@ func TestBansMatchTheReferenceModel(t *testing.T) {
 		seed := scale.FirstSeed() + i
 		rng := rand.New(rand.NewPCG(seed, 0))
 		after, base := 1+rng.IntN(4), 1+rng.IntN(5)
-		most, forget := base+rng.IntN(40), 1+rng.IntN(60)
-		p := NewPolicy(after, time.Duration(base), time.Duration(most), time.Duration(forget))
+		most, decay := base+rng.IntN(40), 1+rng.IntN(60)
+		p := NewPolicy(after, time.Duration(base), time.Duration(most), time.Duration(decay))
 		w := &model{
-			after: int64(after), base: int64(base), most: int64(most), forget: int64(forget),
+			after: int64(after), base: int64(base), most: int64(most), decay: int64(decay),
 			keys: map[string]*modelKey{},
 		}
 		all := newBanTable(maxBans)

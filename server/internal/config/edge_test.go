@@ -37,7 +37,7 @@ edge:
         - {limit: address, key: text:all, cost: {query: deep_scan, values: {"true": 5, "": 2}}}
       dry_run: true
       soft_limit: 0.8
-      ban: {limit: address, after: 5, base: 2s, max: 1m, forget: 30s}
+      ban: {limit: address, after: 5, base: 2s, max: 1m, decay: 30s}
       response: {status: 503, ratelimit: false, x_ratelimit: false, reset: epoch,
         page: "<h1>Slow down</h1>", content_type: text/html}
     - {name: rest, for: everyone, limits: [{limit: api, key: [route, method, cookie:sid], plan: header:X-Plan}]}
@@ -74,7 +74,7 @@ func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
 				SoftLimit: 0.8,
 				Ban: &middleware.Ban{
 					Limit: "address", After: 5, Base: 2 * time.Second, Max: time.Minute,
-					Forget: 30 * time.Second,
+					Decay: 30 * time.Second,
 				},
 				Response: &EdgeResponse{
 					Status: 503, RateLimit: new(false), XRateLimit: new(false), Reset: "epoch",

@@ -292,7 +292,7 @@ func (s *sliding) request(commands string) (bytes int) {
 		Lookup(args[0]).Run(s, args, &w)
 	}
 	s.now++
-	s.Forget()
+	s.DropSavepoints()
 	for _, n := range s.changed {
 		bytes += n
 	}

@@ -152,8 +152,8 @@ func (tx *Tx) SetPart(key string, part keyspace.Part, data []byte) bool {
 	return tx.Set(partKey(key, part), keyspace.Value{Data: data})
 }
 
-// Forget frees the memory of all savepoints.
-func (tx *Tx) Forget() { tx.undo = nil }
+// DropSavepoints frees the memory of all savepoints.
+func (tx *Tx) DropSavepoints() { tx.undo = nil }
 
 // Savepoint names the present state.
 func (tx *Tx) Savepoint() int { return len(tx.undo) }
