@@ -97,13 +97,17 @@ func (from *caller) greeted(b []byte) (err error) {
 // admit attaches a stream to its stateless node. Only the protocol must match, because the node adopts all settings.
 func (g *gossip) admit(conn *connection, id identity) (*peer, error) {
 	name, m, err := decodeMeta(id.Wire, id.Meta)
-	if err != nil || !m.Stateless {
+	if err != nil {
 		return nil, errMeta
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	// The protocol comes first, because another version may give the other fields another meaning.
 	if err := g.meta.checkProtocol(&m); err != nil {
 		return nil, err
+	}
+	if !m.Stateless {
+		return nil, errMeta
 	}
 	p := g.streamed[process(m.Incarnation)]
 	if p == nil {
