@@ -156,7 +156,7 @@ func (c *conn) received(n int) bool {
 		rest = rest[size:]
 		if len(args) > 0 {
 			c.dispatch(args)
-			c.pipeline.joinedBytes = 0
+			c.pipeline.askedBytes = 0
 			count++
 		}
 		c.flushIfLong()

@@ -35,7 +35,7 @@ func (c *conn) listKeys(args [][]byte) {
 			c.fail(command.ErrManyKeys)
 			return
 		}
-		c.pipeline.joinedBytes = len(keys.Buf)
+		c.pipeline.askedBytes = len(keys.Buf)
 		cursor = bytes.Clone(page.Items[0].Text)
 	}
 	c.out.Array(found)

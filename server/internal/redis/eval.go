@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/server/internal/redis/internal/script"
 )
 
-// A script runs at the owner of its keys, in up to two stages.
+// A script runs at the owner, in up to two stages.
 //
 // First the owner gets the script's name, in a packet with the commands of other clients, and allows shortRun steps.
 // If the owner lacks the script or the steps are too few, the owner undoes the run and gives no reply.
@@ -82,7 +82,7 @@ func (s *Server) scriptOf(args [][]byte) (sc *script.Script, errorText string) {
 	return sc, ""
 }
 
-// eval sends a script's name to the owner of its keys.
+// eval sends a script's name to the owner.
 func (c *conn) eval(args [][]byte) {
 	sc, text := c.server.scriptOf(args)
 	if sc == nil {

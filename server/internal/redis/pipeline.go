@@ -31,7 +31,7 @@ type pipeline struct {
 	requestBytes int // in the request of the call
 	replyBytes   int // in the reply of the call
 	scriptBytes  int // in the scripts of gaps
-	joinedBytes  int // in the replies that the current command has got from ask
+	askedBytes   int // in the replies that the current command has got from ask
 
 	scratch []byte // for encoding one command
 	between []byte // the replies between the gaps, during drain
@@ -65,10 +65,10 @@ func (call *ownerCall) lacksReply() bool { return call.Err == nil && len(call.un
 // size estimates the bytes that the pipeline holds.
 func (p *pipeline) size() int {
 	calls := gapBytes*len(p.gaps) + requestWeight*p.requestBytes + p.scriptBytes + p.replyBytes
-	return calls + p.joinedBytes + cap(p.scratch) + cap(p.between)
+	return calls + p.askedBytes + cap(p.scratch) + cap(p.between)
 }
 
-// route sends a command to the owner of its keys.
+// route sends a command to the owner.
 func (c *conn) route(args [][]byte) { c.forward(resp.AppendCommand(c.pipeline.scratch, args...)) }
 
 func (c *conn) encode(request []byte, cmd *spec, args [][]byte) []byte {
@@ -228,7 +228,7 @@ func (c *conn) ask(encoded []byte) (reply []byte) {
 	c.send(p.call.units, 0)
 	reply = bytes.Clone(c.await(&p.gaps[0]))
 	c.endCall()
-	p.joinedBytes += len(reply)
+	p.askedBytes += len(reply)
 	return reply
 }
 

@@ -28,7 +28,7 @@ const (
 
 	// maxUnits bounds the units of a request, in bytes.
 	maxUnits = keyspace.MaxMessage - requestHeader
-	// shortReply bounds a reply without optionLongReply, so that all calls of a pipeline fit in one long reply.
+	// shortReply bounds a reply without optionLongReply, because every connection may wait for one at once.
 	shortReply = keyspace.MaxMessage / maxGaps
 	// shortWork and longWork bound keyspace.Tx.Work, without and with optionLongRun.
 	// A transaction holds up to that many bytes until it ends.
