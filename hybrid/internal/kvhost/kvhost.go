@@ -15,7 +15,7 @@ import (
 // Config is what kv.Values needs from the engine.
 type Config struct {
 	env.Env
-	Network membership.Network // nil on a node alone
+	Network membership.Network // nil on a standalone node
 	Members *membership.Members
 	Owner   *owner.Owner
 	Forward *forward.Client

@@ -105,7 +105,7 @@ func (f *feed) addSample(now time.Time, nodes []inspector.NodeStats) {
 	for i := range nodes {
 		f.node(now, &nodes[i], fresh)
 	}
-	f.forgetAbsent(now)
+	f.dropAbsent(now)
 	active := map[string]rate{}
 	var total rate
 	for name, u := range fresh {
@@ -133,9 +133,9 @@ func (f *feed) addSample(now time.Time, nodes []inspector.NodeStats) {
 	f.next = make(chan struct{})
 }
 
-// forgetAbsent drops the counters of nodes that have not responded for a minute. An average over so long a gap would
+// dropAbsent drops the counters of nodes that have not responded for a minute. An average over so long a gap would
 // say little.
-func (f *feed) forgetAbsent(now time.Time) {
+func (f *feed) dropAbsent(now time.Time) {
 	for name, last := range f.last {
 		if now.Sub(last.at) > time.Minute {
 			delete(f.last, name)
