@@ -18,8 +18,8 @@ func seedError(n *node) *HashSeedError {
 	return e
 }
 
-// standalone configures a node that derives its own hash seed unless it finds a cluster.
-func (w *world) standalone(name string, join []string, secrets ...[]byte) Config {
+// selfSeeded configures a node that derives its own hash seed unless it finds a cluster.
+func (w *world) selfSeeded(name string, join []string, secrets ...[]byte) Config {
 	c := w.seeded(name, secrets...)
 	c.Join = join
 	return c
@@ -30,14 +30,14 @@ func TestNoNodeYieldsToADeadProcess(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b := secret('a', 16), secret('b', 32)
 		w.net.Partition([]string{at(1)}, []string{at(2), at(3)})
-		old := w.start(1, w.standalone("n1", nil, a, b))
+		old := w.start(1, w.selfSeeded("n1", nil, a, b))
 		old.Cluster.mu.Lock() // The node may still change its metadata.
 		kept := memberlist.Node{Name: old.wire, Addr: net.IPv4(10, 0, 0, 1), Port: 7946, Meta: old.metaBytes}
 		old.Cluster.mu.Unlock()
 		w.crash(old)
 		w.net.Heal()
 		time.Sleep(10 * time.Second)
-		n2, n3 := w.start(2, w.standalone("n2", nil, b, a)), w.start(3, w.standalone("n3", []string{at(2)}, b, a))
+		n2, n3 := w.start(2, w.selfSeeded("n2", nil, b, a)), w.start(3, w.selfSeeded("n3", []string{at(2)}, b, a))
 		w.awaitMembers(time.Minute, "n2 n3", n2, n3)
 		for range 3 {
 			for _, n := range []*node{n2, n3} {
@@ -47,9 +47,9 @@ func TestNoNodeYieldsToADeadProcess(t *testing.T) {
 		}
 		w.wantMembers("n2 n3", n2, n3)
 		// The node does shut down for a live process of the older cluster.
-		restartingNode := w.start(1, w.standalone("n1", nil, a, b))
+		restartingNode := w.start(1, w.selfSeeded("n1", nil, a, b))
 		restartingNode.setMeta(func(m *meta) { m.SeedCreated = 1 })
-		other := w.start(4, w.standalone("n4", []string{at(1)}, a, b))
+		other := w.start(4, w.selfSeeded("n4", []string{at(1)}, a, b))
 		w.awaitMembers(time.Minute, "n1 n4", restartingNode, other)
 		_ = restartingNode.gossip.pushPull(n2.Addr())
 		w.within(10*time.Second, "n2 gives up", func() bool { return seedError(n2) != nil })
@@ -63,18 +63,18 @@ func TestNoClusterYieldsToASingleNode(t *testing.T) {
 		a, b := secret('a', 16), secret('b', 32)
 		var ns []*node
 		for i := 1; i <= 5; i++ {
-			ns = append(ns, w.start(i, w.standalone(fmt.Sprint("n", i), []string{at(1), at(2)}, a, b)))
+			ns = append(ns, w.start(i, w.selfSeeded(fmt.Sprint("n", i), []string{at(1), at(2)}, a, b)))
 		}
 		w.awaitMembers(time.Minute, "n1 n2 n3 n4 n5", ns...)
 		w.net.Isolate(at(6))
-		lonely := w.start(6, w.standalone("n6", []string{at(1)}, b, a))
+		lonely := w.start(6, w.selfSeeded("n6", []string{at(1)}, b, a))
 		lonely.setMeta(func(m *meta) { m.SeedCreated = 1 })
 		time.Sleep(10 * time.Second)
 		w.net.Heal()
 		w.within(30*time.Second, "the lonely one gives up", func() bool { return seedError(lonely) != nil })
 		time.Sleep(time.Minute)
 		w.wantMembers("n1 n2 n3 n4 n5", ns...)
-		back := w.start(6, w.standalone("n6", []string{seedError(lonely).Addr}, b, a))
+		back := w.start(6, w.selfSeeded("n6", []string{seedError(lonely).Addr}, b, a))
 		w.awaitMembers(time.Minute, "n1 n2 n3 n4 n5 n6", append(ns, back)...)
 	})
 }

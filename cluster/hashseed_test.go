@@ -111,10 +111,10 @@ func TestYoungerClusterYields(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b := secret('a', 16), secret('b', 32)
 		w.net.Partition([]string{at(1), at(2)}, []string{at(3), at(4)})
-		old1 := w.start(1, w.standalone("n1", []string{at(1), at(3)}, a, b))
-		old2 := w.start(2, w.standalone("n2", []string{at(1)}, a, b))
+		old1 := w.start(1, w.selfSeeded("n1", []string{at(1), at(3)}, a, b))
+		old2 := w.start(2, w.selfSeeded("n2", []string{at(1)}, a, b))
 		time.Sleep(10 * time.Second)
-		new3, new4 := w.start(3, w.standalone("n3", nil, b, a)), w.start(4, w.standalone("n4", []string{at(3)}, b, a))
+		new3, new4 := w.start(3, w.selfSeeded("n3", nil, b, a)), w.start(4, w.selfSeeded("n4", []string{at(3)}, b, a))
 		w.within(30*time.Second, "two clusters", func() bool {
 			return alive("n1 n2", old1, old2) && alive("n3 n4", new3, new4)
 		})
@@ -128,9 +128,9 @@ func TestYoungerClusterYields(t *testing.T) {
 		if !slices.Contains([]string{at(1), at(2)}, e.Addr) || strings.Contains(e.Error(), fmt.Sprint(old1.meta.Seed)) {
 			t.Errorf("got %v, want an address of the older cluster, but not its seed", e)
 		}
-		again3 := w.start(3, w.standalone("n3", []string{e.Addr}, b, a))
+		again3 := w.start(3, w.selfSeeded("n3", []string{e.Addr}, b, a))
 		w.within(30*time.Second, "n4 gives up as well", func() bool { return seedError(new4) != nil })
-		again4 := w.start(4, w.standalone("n4", []string{at(3), seedError(new4).Addr}, b, a))
+		again4 := w.start(4, w.selfSeeded("n4", []string{at(3), seedError(new4).Addr}, b, a))
 		w.awaitMembers(20*time.Second, "n1 n2 n3 n4", old1, old2, again3, again4)
 		w.wantMembers("n1 n2 n3 n4", old1, old2)
 		expect.Equal(t, "seed of n3", again3.meta.Seed, hashSeed(a, "jatah"))

@@ -48,10 +48,10 @@ func (a *restartingNode) run(stop <-chan struct{}) {
 		a.mu.Unlock()
 		for {
 			if down := n.downError(); down != nil {
-				var standalone *HashSeedError
+				var seedErr *HashSeedError
 				_ = n.Close()
-				if errors.As(down, &standalone) && !slices.Contains(a.cfg.Join, standalone.Addr) {
-					a.cfg.Join = append(slices.Clone(a.cfg.Join), standalone.Addr)
+				if errors.As(down, &seedErr) && !slices.Contains(a.cfg.Join, seedErr.Addr) {
+					a.cfg.Join = append(slices.Clone(a.cfg.Join), seedErr.Addr)
 				}
 				break
 			}

@@ -268,7 +268,7 @@ func TestOnlyARejectionByAllServersFailsTheStart(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		var log testlog.Log
 		old, next := secret('a', 16), secret('b', 16)
-		n1, n2 := w.start(1, w.standalone("n1", nil, old)), w.start(2, w.standalone("n2", nil, next))
+		n1, n2 := w.start(1, w.selfSeeded("n1", nil, old)), w.start(2, w.selfSeeded("n2", nil, next))
 		cfg := w.dialing(3, 2, 1, 1)
 		cfg.Secrets, cfg.Logger = [][]byte{next}, log.Logger()
 		s3 := w.start(3, cfg)
