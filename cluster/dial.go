@@ -15,7 +15,7 @@ import (
 	"unicode"
 
 	"github.com/jatah-io/jatah/cluster/internal/stream"
-	"github.com/jatah-io/jatah/cluster/internal/transport"
+	"github.com/jatah-io/jatah/internal/connections"
 )
 
 const (
@@ -275,7 +275,7 @@ func (d *dialer) dial(turn int) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return transport.WrapTCP(conn.(*net.TCPConn)), nil
+	return connections.WrapTCP(conn.(*net.TCPConn)), nil
 }
 
 // serverEntry is an entry of Config.Servers.

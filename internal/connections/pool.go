@@ -186,6 +186,9 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if tcp, ok := nc.(*net.TCPConn); ok && l.port == HTTP { // the Redis port makes its own system calls
+		nc = WrapTCP(tcp)
+	}
 	return l.pool.Admit(nc, l.port), nil
 }
 

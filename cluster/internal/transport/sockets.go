@@ -151,7 +151,7 @@ func (t *sockets) acceptStreams() {
 	for {
 		tcp, err := t.tcp.AcceptTCP()
 		if err == nil {
-			conn := t.pool.Admit(WrapTCP(tcp), connections.Cluster)
+			conn := t.pool.Admit(connections.WrapTCP(tcp), connections.Cluster)
 			conn.MeterInput(streamWeight, math.MaxInt32)
 			select {
 			case t.streams <- streams.add(conn):

@@ -1,8 +1,9 @@
 //go:build !386
 
-package transport
+package connections
 
 import (
+	"errors"
 	"io"
 	"net"
 	"sync"
@@ -13,7 +14,8 @@ import (
 // maxRawTransfer bounds one raw system call, because the garbage collector has to wait for it.
 const maxRawTransfer = 64 << 10
 
-// tcpSocket reads and writes with raw system calls, for the same reason as udpSocket.
+// tcpSocket reads and writes with raw system calls, which is safe because the socket never blocks. A regular system
+// call wakes the Go runtime's sysmon thread, which costs a quiet process more than the call itself.
 type tcpSocket struct {
 	net.Conn
 	raw syscall.RawConn
@@ -68,7 +70,7 @@ func (s tcpSocket) Read(b []byte) (int, error) {
 	if n == 0 && err == nil {
 		return 0, io.EOF
 	}
-	return n, err
+	return n, s.opError("read", err)
 }
 
 func (s tcpSocket) Write(b []byte) (written int, err error) {
@@ -77,5 +79,17 @@ func (s tcpSocket) Write(b []byte) (written int, err error) {
 		n, err = transfer(s.raw.Write, syscall.SYS_SENDTO, b[written:])
 		written += n
 	}
-	return written, err
+	return written, s.opError("write", err)
+}
+
+// opError gives an error the form that net.TCPConn would. net/http takes any other read error for a bad request.
+func (s tcpSocket) opError(op string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if raw, ok := errors.AsType[*net.OpError](err); ok {
+		raw.Op = op
+		return raw
+	}
+	return &net.OpError{Op: op, Net: "tcp", Source: s.LocalAddr(), Addr: s.RemoteAddr(), Err: err}
 }

@@ -1,7 +1,8 @@
-package transport
+package connections
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -24,6 +25,9 @@ func TestWrappedTCPKeepsDataDeadlinesAndTheEnd(t *testing.T) {
 	_ = to.SetReadDeadline(time.Now().Add(time.Millisecond))
 	_, err = to.Read(make([]byte, 1))
 	expect.Equal(t, "error of an idle read", err, os.ErrDeadlineExceeded)
+	if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "read" {
+		t.Errorf("got %#v, which net/http would not recognize as an error of the network", err)
+	}
 	_ = to.SetReadDeadline(time.Time{})
 
 	sent := bytes.Repeat([]byte("0123456"), 2<<20) // more than the kernel's buffers hold

@@ -1,6 +1,6 @@
 //go:build !linux || 386
 
-package transport
+package connections
 
 import "net"
 
