@@ -53,9 +53,7 @@ func (f field) set(text string) (err error) {
 
 // String returns the rule in command-line syntax, such as "10/s+500/h,burst=20". A share has a suffix such as
 // ",shares=3,rank=0". Rules with the same text have compatible states.
-func (r *Rule) String() string { return r.text }
-
-func (r *Rule) format() string {
+func (r *Rule) String() string {
 	s := r.spec
 	var rates, words []string
 	for _, x := range s.Rates {
