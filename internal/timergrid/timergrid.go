@@ -1,0 +1,33 @@
+// Package timergrid coalesces the periodic timers of a node.
+//
+// A timer that fires alone wakes about four threads of an idle process, which costs far more than the work that it
+// starts. So all periods count from one origin, and a timer of 500 ms fires together with every fifth one of 100 ms.
+package timergrid
+
+import "time"
+
+// Grid is the origin of a node's periods. Each node has its own, because servers would get their load in bursts if all
+// nodes ticked in step. The zero value moves no timer.
+type Grid struct{ origin time.Time }
+
+// New returns a grid that begins now.
+func New() Grid { return Grid{time.Now()} }
+
+// Next returns the time until the next multiple of period. That is at most one period, so it suits work that must not
+// come late.
+func (g Grid) Next(period time.Duration) time.Duration {
+	if g.origin.IsZero() {
+		return period
+	}
+	return period - time.Since(g.origin)%period
+}
+
+// Nearest is like Next, but skips a multiple that is less than half a period away. It suits checks that count periods
+// of silence, which would otherwise count two at once after a delay.
+func (g Grid) Nearest(period time.Duration) time.Duration {
+	wait := g.Next(period)
+	if wait < period/2 {
+		wait += period
+	}
+	return wait
+}

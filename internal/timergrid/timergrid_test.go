@@ -1,0 +1,23 @@
+package timergrid
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+)
+
+func TestWaitsEndOnTheGrid(t *testing.T) {
+	for _, c := range []struct{ at, next, nearest time.Duration }{
+		{0, 100, 100}, {3, 97, 97}, {90, 10, 110}, {200, 100, 100}, {1251, 49, 149},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := New()
+			time.Sleep(c.at)
+			expect.Equal(t, "Next", g.Next(100), c.next)
+			expect.Equal(t, "Nearest", g.Nearest(100), c.nearest)
+			expect.Equal(t, "Nearest without an origin", Grid{}.Nearest(100), 100)
+		})
+	}
+}
