@@ -8,8 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 )
@@ -164,31 +162,13 @@ func (p *Process) logTail() string {
 	return text[max(0, len(text)-4096):]
 }
 
-// CPU is the processor time that the process has used so far, in steps of 10 ms. It needs Linux.
+// CPU is the processor time that all threads of the process have used so far. It needs Linux.
 func (p *Process) CPU() (time.Duration, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
+	used, err := cpuTime(p.PID())
 	if err != nil {
 		return 0, fmt.Errorf("proc: processor time of %s: %w", p.name, err)
 	}
-	return parseCPU(string(text))
-}
-
-// parseCPU reads /proc/PID/stat. The name stands in parentheses, and may itself contain spaces and parentheses. User
-// time and system time are the 12th and 13th fields after it, in hundredths of a second.
-func parseCPU(stat string) (time.Duration, error) {
-	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
-	if len(fields) < 13 {
-		return 0, fmt.Errorf("proc: cannot read the processor time in %q", stat)
-	}
-	var ticks int64
-	for _, f := range fields[11:13] {
-		n, err := strconv.ParseInt(f, 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("proc: cannot read the processor time in %q: %w", stat, err)
-		}
-		ticks += n
-	}
-	return time.Duration(ticks) * 10 * time.Millisecond, nil
+	return used, nil
 }
 
 // Resident is the resident memory of the process in bytes. It needs Linux.

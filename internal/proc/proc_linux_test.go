@@ -102,14 +102,16 @@ func TestAddressesDiffer(t *testing.T) {
 	expect.Equal(t, "different addresses", len(seen), 50)
 }
 
-func TestParseCPU(t *testing.T) {
-	const stat = "4242 (a (strange) name) S 1 4242 4242 0 -1 4194560 100 0 0 0 250 31 0 0 20 0 5 0 100 1 1"
-	if got, err := parseCPU(stat); err != nil || got != 2810*time.Millisecond {
-		t.Errorf("%v, %v; want 2.81 s", got, err)
+func TestCPUTimeAgreesWithGetrusage(t *testing.T) {
+	own := func() time.Duration {
+		var u syscall.Rusage
+		expect.Is(t, "getrusage", syscall.Getrusage(syscall.RUSAGE_SELF, &u), nil)
+		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 	}
-	for _, bad := range []string{"", "1 (x) S 1", strings.Replace(stat, "250", "x", 1)} {
-		if got, err := parseCPU(bad); err == nil {
-			t.Errorf("%q: %v, want an error", bad, got)
-		}
+	const rounding = 2 * time.Microsecond // getrusage truncates both of its times
+	before := own()
+	got, err := cpuTime(os.Getpid())
+	if after := own() + rounding; err != nil || got < before || got > after {
+		t.Errorf("got %v, %v; want %v to %v", got, err, before, after)
 	}
 }
