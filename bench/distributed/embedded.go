@@ -24,6 +24,10 @@ A latency is the time of the call, with two readings of the clock.
 Processor time is that of all processes, including Redis and all that the nodes do in the background. The load itself
 costs time to sleep and to wake, which the rows "no limiter" show. The added processor time is the difference from them.
 
+Before that full load, the same processes are idle, and then get rising rates. A label such as "10/s" is the rate at
+each instance. The table "ms/s" has the added processor time per second, divided by the number of instances.
+The break-even rate is interpolated linearly between its medians, at the rates that the instances really sent.
+
 A fallback decides when an owner is late. If that happens often, the machine is too small for so many nodes.`
 
 // fleets are measured in this order, and the first of each size has no limiter. Each size has the topology that suits
@@ -33,16 +37,57 @@ var fleets = []fleet{
 	{noLimiter, 30}, {redisRate, 30}, {fewStateful, 30},
 }
 
+// fullLoad is the requests per second of all instances together.
+const fullLoad = 3000
+
+// The units of the figures that have a case for each rate. Both are per instance.
+const (
+	addedCPUUnit = "ms/s"
+	sentUnit     = "requests/s sent"
+)
+
+// step is one of the loads under which a fleet is measured.
+type step struct {
+	rate           int // requests per second at each instance
+	warmUp, length time.Duration
+}
+
+func (s step) String() string {
+	if s.rate == 0 {
+		return "idle"
+	}
+	return fmt.Sprintf("%d/s", s.rate)
+}
+
+// steps end with the full load. Their rates rise, so that none pays for the keys that a busier one has left behind.
+func (f fleet) steps(short bool) []step {
+	full := fullLoad / f.instances
+	if short {
+		return []step{{full, time.Second / 2, time.Second}}
+	}
+	all := []step{{0, 4 * time.Second, 5 * time.Second}} // a new cluster needs time to settle
+	for _, rate := range []int{10, 30, 100} {
+		if rate < full {
+			all = append(all, step{rate, 2 * time.Second, 5 * time.Second})
+		}
+	}
+	return append(all, step{full, 5 * time.Second, 10 * time.Second})
+}
+
 // Embedded is the suite of an ordinary limit under an ordinary load.
 func Embedded() report.Suite {
 	summary := report.Summary{
 		Conditions: "50,000 users with a limit of 100/min send 3,000 requests per second. CPU time is what the limiter\n" +
-			"adds to all processes. They share one machine, which inflates the latency of Redis at 30 instances.",
+			"adds to all processes. They share one machine, which inflates the latency of Redis at 30 instances.\n" +
+			"The last two columns are for one instance that gets 10 requests per second, or none.",
 		Columns: []report.Column{
 			{Label: "CPU µs per request", Case: "added processor time", Unit: "µs"},
 			{Label: "median µs", Case: "latency p50", Unit: "µs"},
 			{Label: "p99 µs", Case: "latency p99", Unit: "µs"},
+			{Label: "CPU ms/s at 10/s", Case: step{rate: 10}.String(), Unit: addedCPUUnit},
+			{Label: "CPU ms/s idle", Case: step{}.String(), Unit: addedCPUUnit},
 		},
+		Conclusion: describeBreakEven,
 	}
 	for _, f := range fleets {
 		if f.limiter != noLimiter {
@@ -59,15 +104,16 @@ func runEmbedded(ctx context.Context, o report.Options, emit func(report.Sample)
 	if err != nil {
 		return err
 	}
-	length, measured := 10*time.Second, fleets
+	measured := fleets
 	if o.Short {
-		length, measured = time.Second, fleets[:3]
+		measured = fleets[:3]
 		o.Rounds = 1
 	}
 	for round := range o.Rounds {
-		var ofLoad time.Duration
+		var ofLoad []result
 		for _, f := range measured {
-			got, err := f.ordinary(ctx, program, o.Dir, length)
+			steps := f.steps(o.Short)
+			got, err := f.ordinary(ctx, program, o.Dir, steps)
 			if errors.Is(err, exec.ErrNotFound) && o.Short {
 				o.Log("Redis is left out: %v", err)
 				continue
@@ -76,30 +122,51 @@ func runEmbedded(ctx context.Context, o report.Options, emit func(report.Sample)
 				return fmt.Errorf("%v: %w", f, err)
 			}
 			if f.limiter == noLimiter {
-				ofLoad = got.CPU // all fleets of one size send the same requests
+				ofLoad = got // all fleets of one size send the same requests
 			}
-			got.emit(f.String(), ofLoad, emit)
+			for i, s := range steps {
+				f.emitStep(s, got[i], ofLoad[i].CPU, emit)
+			}
 		}
 		o.Log("embedded: round %d of %d", round+1, o.Rounds)
 	}
 	return nil
 }
 
-// ordinary starts the fleet, warms it up, measures it and stops it. No user comes near the limit.
-func (f fleet) ordinary(ctx context.Context, program, dir string, length time.Duration) (got result, err error) {
+// ordinary starts the fleet, measures it at each step and stops it. No user comes near the limit.
+func (f fleet) ordinary(ctx context.Context, program, dir string, steps []step) (got []result, err error) {
 	limit := jatah.Limit{Name: "ordinary", Rate: jatah.PerMinute(100)}
 	if f.limiter == fewStateful {
 		limit.Mode = jatah.Hybrid
 	}
 	err = f.run(ctx, program, dir, []jatah.Limit{limit}, func(d *deployment) error {
-		streams := []stream{{Limit: limit.Name, Users: 50_000, PerSecond: 3000}}
-		phases, err := d.measure(ctx, streams, phase{length: length / 2}, phase{length: length})
-		if err == nil {
-			got = phases[1].result
+		for _, s := range steps {
+			streams := []stream{{Limit: limit.Name, Users: 50_000, PerSecond: s.rate * f.instances}}
+			phases, err := d.measure(ctx, streams, phase{length: s.warmUp}, phase{length: s.length})
+			if err != nil {
+				return err
+			}
+			got = append(got, phases[1].result)
 		}
-		return err
+		return nil
 	})
 	return got, err
+}
+
+// emitStep reports the result of a step. ofLoad is the processor time of the same step without a limiter.
+func (f fleet) emitStep(s step, got result, ofLoad time.Duration, emit func(report.Sample)) {
+	perSecond := func(unit string, total float64) {
+		value := total / s.length.Seconds() / float64(f.instances)
+		emit(report.Sample{Case: s.String(), Peer: f.String(), Unit: unit, Value: value})
+	}
+	perSecond(addedCPUUnit, float64(got.CPU-ofLoad)/float64(time.Millisecond))
+	perSecond(sentUnit, float64(len(got.Latencies)))
+	switch {
+	case s.rate == fullLoad/f.instances:
+		got.emit(f.String(), ofLoad, emit)
+	case s.rate > 0:
+		got.emit(fmt.Sprintf("%v, at %v", f, s), ofLoad, emit)
+	}
 }
 
 // mostWaited is a percentage that no noise explains. The goal is 1, and without an allowance it is above 50.

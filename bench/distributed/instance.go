@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"sync"
@@ -153,8 +154,13 @@ func (l limiter) counters() (c counters) {
 
 // send sends requests at random moments, however long their answers take, and returns a result for each phase.
 func (ld load) send(l limiter, rng *rand.Rand) []result {
-	meanGap := float64(ld.Instances) * float64(time.Second) / float64(ld.perSecond())
-	gap := func() time.Duration { return time.Duration(rng.ExpFloat64() * meanGap) }
+	perSecond := float64(ld.perSecond()) / float64(ld.Instances)
+	gap := func() time.Duration {
+		if perSecond == 0 {
+			return math.MaxInt64 // no request is ever due
+		}
+		return time.Duration(rng.ExpFloat64() / perSecond * float64(time.Second))
+	}
 	results := make([]result, len(ld.Phases))
 	var mu sync.Mutex
 	var calls sync.WaitGroup
