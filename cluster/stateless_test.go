@@ -360,6 +360,24 @@ func TestWritesOfAStatelessNodeReachAll(t *testing.T) {
 	})
 }
 
+// A changed limit must arrive within two seconds, even if its push is missed and no stream reconnects.
+func TestAStatelessNodeRepairsAMissedPush(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		_, rs := w.registered(3)
+		s4 := w.start(4, w.dialing(4, 1, 2, 3))
+		time.Sleep(10 * time.Second)
+		for round := range 5 { // each later write comes just after a repair, which is the worst moment
+			put(t, rs[0], "a", fmt.Sprint(round))
+			for _, push := range rs[0].Pushes([]string{"a"}) {
+				expect.Equal(t, "errors of the other servers", errors.Join(rs[1].Apply(push), rs[2].Apply(push)), nil)
+			}
+			w.within(2*time.Second, "the stateless node has the write", func() bool {
+				return content(s4.cfg.Register) == content(rs[0])
+			})
+		}
+	})
+}
+
 // A stream on real sockets leaves the connection pool, which would count all its input as memory and evict it.
 func TestStreamsOnLoopbackAreExemptFromTheBoundsOnOutsiders(t *testing.T) {
 	scale.SkipIfShort(t)
