@@ -176,8 +176,8 @@ func TestLateResponsesOfAFormerOwnerBringNoGrant(t *testing.T) {
 // The owner dies with a burst that its backup lacks. The acting owner and the new owner share one more, although they
 // overlap while the new membership view spreads.
 func TestOneCrashCostsOneBurst(t *testing.T) {
-	for i := range uint64(4) {
-		nodes, s := 3+int(i), inMode(ruledBy("100/h,algorithm=sliding_log"), Mode(i%2), FallbackShare)
+	for i := range uint64(24) { // in one run of ten, a take reaches the new owner just before its first timeout
+		nodes, s := 3+int(i%4), inMode(ruledBy("100/h,algorithm=sliding_log"), Mode(i%2), FallbackShare)
 		w := newWorld(t, scale.FirstSeed()+i, nodes, s, 1).start(nodes).giveAllowances()
 		w.sleep(tick + w.uniform(tick))
 		o := w.owner(w.keys[0])
@@ -185,8 +185,7 @@ func TestOneCrashCostsOneBurst(t *testing.T) {
 		o.kill()
 		w.load(2000)
 		w.sleep(sec)
-		// The acting owner assumes that a take which got no response may have been counted.
-		w.verifyUsed(w.keys[0], 100, 201)
+		w.verifyUsed(w.keys[0], 100, 200)
 	}
 }
 

@@ -6,10 +6,11 @@
 // # Timeouts
 //
 // A request times out one timeout after its last sign of progress: its own start, a reply to the requests ahead of it
-// in the lane, or the end of a pause of this node. During a handoff the timeout is at least the heartbeat timeout, and
-// a request that no fallback can allow also counts the transfer of records as progress. No request waits for longer
-// than 20 timeouts or beyond its deadline. Client.expiry is that rule. Only a [Persistent] request waits for an owner
-// that is known to be unresponsive. Under fallback wait, a pause of half a lease ends a request: see Client.resume.
+// in the lane, a failover to the next owner, or the end of a pause of this node. During a handoff the timeout is at
+// least the heartbeat timeout, and a request that no fallback can allow also counts the transfer of records as
+// progress. No request waits for longer than 20 timeouts or beyond its deadline. Client.expiry is that rule. Only a
+// [Persistent] request waits for an owner that is known to be unresponsive. Under fallback wait, a pause of half a
+// lease ends a request: see Client.resume.
 //
 // A request that can succeed without its owner must not stall its caller in an overload. So replies to other requests
 // extend the wait of such a [Short] request only briefly, and it is not sent at all to an owner that is late: see
@@ -208,6 +209,18 @@ func (c *Client) expiry(r *Request, now int64) int64 {
 		timeout = max(timeout, m.HeartbeatTimeout())
 	}
 	return min(r.progressAt+timeout, r.Deadline)
+}
+
+// noteFailover restarts the timeout of a request that goes from a failed owner to its successor. With only the rest of
+// its timeout, it could give up on that healthy node after a millisecond, and ask the new backup to act as the owner.
+// Both would then admit the same tokens.
+func (c *Client) noteFailover(r *Request, to *membership.Peer, now int64) {
+	if r.lane == nil || r.lane.to == to {
+		return
+	}
+	if former := r.lane.to; former.Dead.Load() || !c.cfg.Members.Available(former, now) {
+		r.progressAt = max(r.progressAt, min(now, r.startedAt+maxExtension))
+	}
 }
 
 // lengthenInHandoff returns a timeout, or a longer one while a graceful change of members may delay healthy nodes.
