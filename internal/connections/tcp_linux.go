@@ -82,6 +82,17 @@ func (s tcpSocket) Write(b []byte) (written int, err error) {
 	return written, s.opError("write", err)
 }
 
+// TryWrite writes as much of b as the kernel takes at once, and never blocks. It leaves errors to a later Write.
+// b must not be empty.
+func (s tcpSocket) TryWrite(b []byte) (written int) {
+	once := func(run func(uintptr) bool) error { return s.raw.Control(func(fd uintptr) { run(fd) }) }
+	written, _ = transfer(once, syscall.SYS_SENDTO, b)
+	return written
+}
+
+// CloseWrite shuts down the writing side.
+func (s tcpSocket) CloseWrite() error { return s.Conn.(*net.TCPConn).CloseWrite() }
+
 // opError gives an error the form that net.TCPConn would. net/http takes any other read error for a bad request.
 func (s tcpSocket) opError(op string, err error) error {
 	if err == nil {

@@ -21,6 +21,7 @@ func TestWrappedTCPKeepsDataDeadlinesAndTheEnd(t *testing.T) {
 	accepted, err := ln.AcceptTCP()
 	expect.Equal(t, "error of Accept", err, nil)
 	from, to := WrapTCP(dialed), WrapTCP(accepted)
+	defer from.Close()
 
 	_ = to.SetReadDeadline(time.Now().Add(time.Millisecond))
 	_, err = to.Read(make([]byte, 1))
@@ -31,9 +32,15 @@ func TestWrappedTCPKeepsDataDeadlinesAndTheEnd(t *testing.T) {
 	_ = to.SetReadDeadline(time.Time{})
 
 	sent := bytes.Repeat([]byte("0123456"), 2<<20) // more than the kernel's buffers hold
+	rest := sent
+	if socket, ok := from.(interface{ TryWrite([]byte) int }); ok { // nobody reads yet, so it must give up
+		for n := socket.TryWrite(rest); n > 0; n = socket.TryWrite(rest) {
+			rest = rest[n:]
+		}
+	}
 	go func() {
-		defer from.Close()
-		_, _ = from.Write(sent)
+		defer from.(interface{ CloseWrite() error }).CloseWrite()
+		_, _ = from.Write(rest)
 	}()
 	if got, err := io.ReadAll(to); err != nil || !bytes.Equal(got, sent) {
 		t.Errorf("%d of %d bytes arrived, or other ones: %v", len(got), len(sent), err)
