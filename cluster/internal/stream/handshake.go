@@ -78,7 +78,7 @@ func (e *Endpoint) Connect(conn net.Conn, h Hello, process uint64) (*Stream, err
 	if err := e.request(conn, h, process); err != nil {
 		return nil, err
 	}
-	secure := tls.Client(conn, e.keys.Load().tls())
+	secure := tls.Client(&outbox{Conn: conn}, e.keys.Load().tls())
 	if err := secure.Handshake(); err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (e *Endpoint) Serve(conn net.Conn, handle func(*Stream)) error {
 	if g, ok := conn.(Guarded); ok {
 		g.BeginHandshake()
 	}
-	secure := tls.Server(conn, e.keys.Load().tls())
+	secure := tls.Server(&outbox{Conn: conn}, e.keys.Load().tls())
 	if err := secure.Handshake(); err != nil {
 		return err
 	}
