@@ -67,6 +67,8 @@ type Machine struct {
 	seq         uint64 // of the last message
 	turn        int    // which peer renew polls next
 	sweptAt     int64  // see sweep
+	tickedAt    int64  // the last call of Tick
+	skip        int64  // one beat if Tick skips the next one, otherwise 0: see calm
 
 	gossip     Gossip
 	reachedAt  int64  // when gossip.Reached became true
@@ -135,8 +137,8 @@ func New(cfg Config, now int64) *Machine {
 	return m
 }
 
-// Beat returns the interval at which the caller must call Tick.
-func (m *Machine) Beat() time.Duration { return time.Duration(m.beat) }
+// Beat returns the time within which the caller must call Tick again.
+func (m *Machine) Beat() time.Duration { return time.Duration(m.beat + m.skip) }
 
 // Status returns what the Machine knew at the end of the last call. It does not allocate.
 func (m *Machine) Status() Status {
@@ -153,8 +155,13 @@ func (m *Machine) Status() Status {
 // Tick advances the timers of elections, lease renewal and bootstrapping.
 func (m *Machine) Tick(now int64) {
 	m.advance(now)
+	skipped := m.skip != 0 && m.since(m.tickedAt) > m.beat*3/2
+	m.tickedAt, m.skip = m.now, 0
+	if m.calm() {
+		m.skip = m.beat
+	}
 	if m.voter != nil {
-		m.tickVoter()
+		m.tickVoter(skipped)
 	}
 	if m.known == nil {
 		m.seekCluster()
@@ -165,6 +172,24 @@ func (m *Machine) Tick(now int64) {
 		m.watchQuorum()
 	}
 	m.sweep()
+}
+
+// calm reports whether nothing is late or changing. Such a member skips every second beat, which only serves retries
+// and elections, and would be a third of an idle node's wake-ups. A stateless member's beats are rare enough.
+func (m *Machine) calm() bool {
+	within := func(last, period int64) bool { return m.since(last) < period+m.beat/2 }
+	leased := m.now < m.leaseEnd && within(m.respondedAt, m.tick)
+	settled := m.status.HandedOff && m.leaveAt == 0
+	switch {
+	case m.cfg.Stateless || !leased || !settled:
+		return false
+	case m.leadership != nil:
+		late := func(e Entry) bool { return !within(m.contact(e.Peer).renewedAt, m.tick) }
+		return m.leadership.leaveSeen == 0 && !slices.ContainsFunc(m.known.Members, late)
+	case m.voter != nil && m.known.votes(m.self):
+		return within(m.voter.heardAt, m.tick/2)
+	}
+	return true
 }
 
 // SetGossip updates what gossip knows. It does not retain g.
@@ -236,8 +261,9 @@ func (m *Machine) advance(now int64) {
 
 func (m *Machine) since(t int64) int64 { return m.now - t }
 
-// due reports whether a period has elapsed. It allows half a beat of slack, or jitter would add a whole beat.
-func (m *Machine) due(last, period int64) bool { return m.since(last) >= period-m.beat/2 }
+// due reports whether a period has elapsed. It allows half a beat of slack, or jitter would add a whole beat. What
+// would be due at a skipped beat is due now, so skipping delays no renewal or confirmation, only a first retry.
+func (m *Machine) due(last, period int64) bool { return m.since(last) >= period-m.skip-m.beat/2 }
 
 // react runs after each event. If there is news, the leader reviews its members, and repeats that for as long as its
 // proposals commit immediately. A leaving process checks whether it may stop.

@@ -236,3 +236,18 @@ func TestLoneMemberAllocatesNothing(t *testing.T) {
 	})
 	expect.Equal(t, "allocations in each beat", allocs, 0)
 }
+
+func TestMembersSkipBeatsOnlyWhileNothingIsLate(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		w := newWorld(t, seed, setup{nodes: 3, lockstep: true}).settle()
+		w.run(sec)
+		for _, p := range w.live {
+			expect.Equal(t, "the beat at rest", p.Beat(), 50*ms)
+		}
+		leader, isolated := w.leader(), w.other()
+		w.isolate(sec, isolated)
+		w.run(160 * ms)
+		expect.Equal(t, "the beat of the leader", leader.Beat(), 25*ms)
+		expect.Equal(t, "the beat of the isolated member", isolated.Beat(), 25*ms)
+	})
+}

@@ -26,10 +26,11 @@ type voter struct {
 
 	// Raft draws its timeouts from crypto/rand, which a seed cannot replay, so the election timer is our own. It counts
 	// beats, so it does not advance while the process is stalled.
-	countdown int  // beats until the next campaign
-	idle      int  // beats since the last message from a leader
-	campaigns int  // elections that it has started since then
-	yields    bool // it has given its pre-vote to a rival with a lower id, and ignores its own pre-votes
+	countdown int   // beats until the next campaign
+	idle      int   // beats since the last message from a leader
+	heardAt   int64 // when that arrived
+	campaigns int   // elections that it has started since then
+	yields    bool  // it has given its pre-vote to a rival with a lower id, and ignores its own pre-votes
 
 	// The latest time at which this voter, or one that voted for it, may have confirmed a leader.
 	confirmedLeaderAt int64
@@ -253,7 +254,7 @@ func (m *Machine) stepVoter(from Entry, msg *raftpb.Message) {
 		v.confirmedLeaderAt = max(v.confirmedLeaderAt, m.now-confirmedAgo)
 	case raftpb.MsgHeartbeat, raftpb.MsgApp, raftpb.MsgSnap: // only a leader sends these
 		if msg.GetTerm() >= v.term {
-			v.idle, v.campaigns = 0, 0
+			v.idle, v.campaigns, v.heardAt = 0, 0, m.now
 			m.resetElection()
 		}
 		if msg.GetTerm() > m.term {
@@ -278,10 +279,14 @@ func (m *Machine) hurryElection() {
 	m.drive(func() { _ = v.ForgetLeader() })
 }
 
-// tickVoter runs at each beat. The leader requests a confirmation, and other voters count down to a campaign.
-func (m *Machine) tickVoter() {
+// tickVoter runs in each Tick. The leader requests a confirmation, and other voters count down to a campaign.
+// skipped says that there was no call for the previous beat.
+func (m *Machine) tickVoter(skipped bool) {
 	v, l := m.voter, m.leadership
 	if l == nil {
+		if skipped && m.since(v.heardAt) > m.beat {
+			m.countDownToCampaign()
+		}
 		m.countDownToCampaign()
 		return
 	}
