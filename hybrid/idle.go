@@ -69,11 +69,13 @@ func (e *Engine) nextDue(now int64) int64 {
 		return now
 	}
 	expires := math.MaxInt64 - evict.KeepFull
-	for _, store := range []*replica.Store{e.owner.Store, e.split.Store} {
-		for i := range e.cfg.partitions() {
-			p, _ := store.Lock(i, now)
-			expires = min(expires, p.Earliest())
-			p.Unlock()
+	if e.evictor.HasRecords() {
+		for _, store := range []*replica.Store{e.owner.Store, e.split.Store} {
+			for i := range e.cfg.partitions() {
+				p, _ := store.Lock(i, now)
+				expires = min(expires, p.Earliest())
+				p.Unlock()
+			}
 		}
 	}
 	due := expires + evict.KeepFull

@@ -201,10 +201,19 @@ func (e *Evictor) dropDryRuns() (dropped bool) {
 func (e *Evictor) Tick(now int64) {
 	// Spread a pass over one second. Examining all records on every tick would cost more than the decisions do.
 	calls := max(1, int(time.Second/e.Interval))
-	e.Sweep(now, calls)
-	e.Failover.Evict(now-KeepFull, perTick, calls)
+	if e.HasRecords() {
+		e.Sweep(now, calls)
+	}
+	if e.Budget.Part(budget.Escrow) > 0 {
+		e.Failover.Evict(now-KeepFull, perTick, calls)
+	}
 	e.logLosses(now)
 	e.logOverflow(now)
+}
+
+// HasRecords reports whether Sweep has anything to examine. A stateless node usually has nothing.
+func (e *Evictor) HasRecords() bool {
+	return e.Budget.Part(budget.Records)+e.Budget.Part(budget.Owned)+e.Budget.Part(budget.Backups) > 0
 }
 
 // Sweep evicts keys that have been full for KeepFull. It visits all partitions in the given number of calls.

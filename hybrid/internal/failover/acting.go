@@ -24,10 +24,12 @@ const (
 // owner is available and has received all backlogs of the partition.
 func (t *Table) NoteOwner(partition int, available bool, now int64) {
 	since := &t.parts[partition].outageSince
-	if available && !t.hasBacklog(partition) {
-		since.Store(0)
-	} else {
-		since.CompareAndSwap(0, now)
+	if !available || t.hasBacklog(partition) {
+		if since.CompareAndSwap(0, now) {
+			t.outages.Add(1)
+		}
+	} else if t.outages.Load() > 0 && since.Swap(0) != 0 {
+		t.outages.Add(-1)
 	}
 }
 

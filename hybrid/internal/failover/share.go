@@ -41,6 +41,7 @@ type Table struct {
 	backlogs atomic.Int64
 	bytes    atomic.Int64  // of the backlogs
 	turn     atomic.Uint32 // the partition that eviction visited last
+	outages  atomic.Int32  // partitions with an outage; while it is 0, NoteOwner touches none of them
 }
 
 type partition struct {
