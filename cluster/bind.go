@@ -199,7 +199,7 @@ func (g *gossip) openTransport(ctx context.Context, logger *log.Logger) (*transp
 		g.cfg.Profile = profileLocal
 	}
 	pool := connections.FromContext(ctx, g.log)
-	t, err := transport.Listen(a.bind, a.advertise, pool, logger, g.receiveDatagram, countDrop)
+	t, err := transport.Listen(a.bind, a.advertise, pool, logger, g.cfg.Grid, g.receiveDatagram, countDrop)
 	if err != nil {
 		return nil, fmt.Errorf("jatah: bind %s: %w", g.cfg.Bind, err)
 	}

@@ -103,8 +103,9 @@ func (c *Cluster) catchUp(ctx context.Context) {
 
 func (c *Cluster) pullLoop() {
 	met := c.snap.Load().byName
-	c.pull(c.stateful(), pullFanout) // catchUp completed a pull from only one of them
-	tick := time.NewTicker(pullInterval + rand.N(pullInterval/2))
+	c.pull(c.stateful(), pullFanout)                    // catchUp completed a pull from only one of them
+	interval := pullInterval + rand.N(pullInterval*2/5) // the grid adds the rest
+	tick := time.NewTimer(interval)
 	defer tick.Stop()
 	for {
 		select {
@@ -120,6 +121,7 @@ func (c *Cluster) pullLoop() {
 			met = all
 		case <-tick.C:
 			c.pull(c.stateful(), 1)
+			tick.Reset(c.cfg.Grid.RoundUp(interval))
 		case <-c.ctx.Done():
 			return
 		}

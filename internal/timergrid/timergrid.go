@@ -4,14 +4,39 @@
 // starts. So all periods count from one origin, and a timer of 500 ms fires together with every fifth one of 100 ms.
 package timergrid
 
-import "time"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // Grid is the origin of a node's periods. Each node has its own, because servers would get their load in bursts if all
-// nodes ticked in step. The zero value moves no timer.
-type Grid struct{ origin time.Time }
+// nodes ticked in step. The zero value moves no timer. A Grid is safe for concurrent use.
+type Grid struct {
+	origin time.Time
+	step   *atomic.Int64 // shared by all copies
+}
 
 // New returns a grid that begins now.
-func New() Grid { return Grid{time.Now()} }
+func New() Grid { return Grid{time.Now(), new(atomic.Int64)} }
+
+// SetStep records that the node wakes at each multiple of step. It is not an argument of New, because a stateless node
+// learns its sync interval from the servers.
+func (g Grid) SetStep(step time.Duration) {
+	if g.step != nil {
+		g.step.Store(int64(step))
+	}
+}
+
+// RoundUp lengthens a timeout by less than one step, so that it ends when the node wakes anyway. It suits timers that
+// hardly ever find anything to do. Before SetStep, it returns timeout.
+func (g Grid) RoundUp(timeout time.Duration) time.Duration {
+	if g.step == nil || g.step.Load() == 0 {
+		return timeout
+	}
+	step := time.Duration(g.step.Load())
+	past := (time.Since(g.origin) + timeout) % step
+	return timeout + (step-past)%step
+}
 
 // Next returns the time until the next multiple of period. That is at most one period, so it suits work that must not
 // come late.

@@ -21,3 +21,16 @@ func TestWaitsEndOnTheGrid(t *testing.T) {
 		})
 	}
 }
+
+func TestRoundUpNeverShortensATimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := New()
+		copied := g
+		time.Sleep(130)
+		expect.Equal(t, "before SetStep", copied.RoundUp(5), 5)
+		g.SetStep(50)
+		for timeout, want := range map[time.Duration]time.Duration{5: 20, 20: 20, 21: 70, 1000: 1020} {
+			expect.Equal(t, "rounded up from "+timeout.String(), copied.RoundUp(timeout), want)
+		}
+	})
+}

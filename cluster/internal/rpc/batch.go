@@ -33,12 +33,13 @@ func (p *Peer) QueueSend(msg []byte) error {
 	return p.out.enqueue(frame{kind: kindMsg, body: msg})
 }
 
-// QueueRequest is like Request, but a request that fits into a packet waits as in QueueSend.
+// QueueRequest is like Request, but a request that fits into a packet waits as in QueueSend. It is for background
+// work, so the first retransmission may come up to one step of Config.Grid later.
 func (p *Peer) QueueRequest(msg []byte, done func(reply []byte, err error)) error {
 	if !p.fits(msg) || p.theirSession.Load() == 0 {
 		return p.Request(msg, done)
 	}
-	r, err := p.newCall(kindRequest, msg, done)
+	r, err := p.newCall(kindRequest, msg, true, done)
 	if err == nil {
 		_ = p.out.enqueue(r.frame()) // a full queue counts as packet loss
 		p.e.noteQueued(p)

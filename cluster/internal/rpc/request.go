@@ -89,7 +89,8 @@ func (p *Peer) roundTrip(ctx context.Context, k kind, body []byte) (reply []byte
 
 // startRequest assigns a slot to a request and sends it.
 func (p *Peer) startRequest(k kind, body []byte, done func([]byte, error)) (id uint64, err error) {
-	r, err := p.newCall(k, body, done)
+	background := k == kindControl && p.e.cfg.Stateless // such as the pull of each second
+	r, err := p.newCall(k, body, background, done)
 	if err != nil {
 		return 0, err
 	}
@@ -98,7 +99,11 @@ func (p *Peer) startRequest(k kind, body []byte, done func([]byte, error)) (id u
 }
 
 // newCall returns a request that has a slot, but has not been sent.
-func (p *Peer) newCall(k kind, body []byte, done func([]byte, error)) (*call, error) {
+//
+// A background request is not made for a decision, and its response nearly always arrives in time. So its first
+// retransmission waits until the node wakes anyway. All other requests are retransmitted early, even on a stream, where
+// the second packet lets TCP notice the loss of the first.
+func (p *Peer) newCall(k kind, body []byte, background bool, done func([]byte, error)) (*call, error) {
 	if len(body) > MaxTransfer {
 		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), MaxTransfer)
 	}
@@ -112,7 +117,7 @@ func (p *Peer) newCall(k kind, body []byte, done func([]byte, error)) (*call, er
 		r.direct = true
 		r.session.Store(anySession)
 	}
-	if err := p.acquireSlot(r); err != nil {
+	if err := p.acquireSlot(r, background); err != nil {
 		return nil, err
 	}
 	p.e.counters.calls.Add(1)
@@ -120,7 +125,7 @@ func (p *Peer) newCall(k kind, body []byte, done func([]byte, error)) (*call, er
 }
 
 // acquireSlot assigns r a slot and an ID, and schedules its retransmission.
-func (p *Peer) acquireSlot(r *call) error {
+func (p *Peer) acquireSlot(r *call, background bool) error {
 	s := &p.calls
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,16 +141,20 @@ func (p *Peer) acquireSlot(r *call) error {
 		s.slots = append(s.slots, nil)
 	}
 	r.wait = p.resendAfter()
-	r.due = r.began.Add(r.wait)
+	first := r.wait
+	if background {
+		first = p.e.cfg.Grid.RoundUp(first)
+	}
+	r.due = r.began.Add(first)
 	if s.timer == nil {
-		timer := time.NewTimer(r.wait)
+		timer := time.NewTimer(first)
 		if !p.e.cfg.Spawn(func() { p.resendLoop(timer) }) {
 			return ErrClosed
 		}
 		s.timer = timer
 		s.due = r.due
 	} else if r.due.Before(s.due) {
-		s.timer.Reset(r.wait)
+		s.timer.Reset(first)
 		s.due = r.due
 	}
 	slot := s.free[len(s.free)-1]

@@ -222,3 +222,25 @@ func TestLargeUrgentMessagesAreBounded(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyQueuedRequestsWaitForTheGridAfterALoss(t *testing.T) {
+	const step, early = 100 * time.Millisecond, 25 * time.Millisecond
+	for _, queued := range []bool{false, true} {
+		inBubble(t, func(t *testing.T, w *world) {
+			n1, _ := w.pair()
+			n1.cfg.Grid.SetStep(step)
+			time.Sleep(n1.cfg.Grid.Next(step))
+			send, earliest := n1.peer("n2").Request, minResend
+			if queued {
+				send, earliest = n1.peer("n2").QueueRequest, step
+			}
+			done, began := make(chan error), time.Now()
+			w.set(simnet.Conditions{Loss: 1})
+			expect.Equal(t, "error of sending", send([]byte("a"), func(_ []byte, err error) { done <- err }), nil)
+			n1.Flush()
+			w.set(simnet.Conditions{})
+			expect.Equal(t, "error of the request", <-done, nil)
+			expect.InRange(t, "latency", time.Since(began), earliest, earliest+early)
+		})
+	}
+}

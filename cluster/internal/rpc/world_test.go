@@ -18,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah/internal/roundtrip"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/timergrid"
 )
 
 // world is a network in a bubble.
@@ -125,6 +126,7 @@ func (w *world) start(i int) *node {
 		Name: fmt.Sprint("n", i), Incarnation: rand.Uint64() | 1<<63, PacketSize: 1400, Membership: n,
 		Handlers: Handlers{Request: n.handleRequest, Call: n.handleCall},
 		Spawn:    func(f func()) bool { go f(); return true },
+		Grid:     timergrid.New(),
 	})
 	go n.readLoop()
 	return n

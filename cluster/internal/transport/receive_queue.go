@@ -4,12 +4,17 @@ import (
 	"bytes"
 	"sync"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/timergrid"
 )
 
 const (
-	// handoffAfter is how long a handler may run before another goroutine takes over the socket. The kernel's default
-	// buffer holds a few hundred small datagrams, which is 25 ms at 20,000 per second.
+	// handoffAfter is how long a handler of a busy node may run before another goroutine takes over the socket. The
+	// kernel's default buffer holds a few hundred small datagrams, which is 25 ms at 20,000 per second.
 	handoffAfter = 5 * time.Millisecond
+	// fewDatagrams is how many datagrams may arrive before the watchdog needs a timer of its own. At a quieter node, it
+	// runs when the node wakes anyway. That is at most 50 ms later, or a tenth of a lease.
+	fewDatagrams = 32
 	// maxQueuedInput is how many bytes may wait for the handler. Further datagrams would be stale, and are dropped.
 	maxQueuedInput = 4 << 20
 )
@@ -21,6 +26,7 @@ type receiveQueue struct {
 	handle      func([]byte)
 	drop        func()
 	startReader func() // starts another reader while the current one is in deliver
+	grid        timergrid.Grid
 
 	mu        sync.Mutex
 	busy      bool     // a goroutine is in handle, or between two of its calls
@@ -28,9 +34,9 @@ type receiveQueue struct {
 	queue     [][]byte // datagrams that wait for the handler
 	bytes     int      // in queue
 
-	watchdog *time.Timer
-	watching bool // the watchdog is armed
-	closed   bool
+	watchdog  *time.Timer
+	unchecked int // datagrams since the watchdog last ran
+	closed    bool
 }
 
 // deliver handles one datagram and does not retain it. If it returns false, another goroutine has taken over the socket
@@ -44,8 +50,8 @@ func (in *receiveQueue) deliver(b []byte) bool {
 	}
 	in.busy = true
 	for {
-		if !in.watching && !in.handedOff && !in.closed {
-			in.armWatchdog()
+		if !in.handedOff && !in.closed {
+			in.watch()
 		}
 		in.mu.Unlock()
 		in.handle(b)
@@ -81,14 +87,23 @@ func (in *receiveQueue) pop() []byte {
 	return b
 }
 
-// armWatchdog sets the timer. Called with mu held.
-func (in *receiveQueue) armWatchdog() {
-	in.watching = true
+// watch counts a datagram, and sees to it that the watchdog will run. Called with mu held.
+func (in *receiveQueue) watch() {
+	in.unchecked++
+	switch in.unchecked {
+	case 1:
+		in.armWatchdog(in.grid.RoundUp(handoffAfter))
+	case fewDatagrams:
+		in.armWatchdog(handoffAfter)
+	}
+}
+
+func (in *receiveQueue) armWatchdog(wait time.Duration) {
 	if in.watchdog == nil {
-		in.watchdog = time.AfterFunc(handoffAfter, in.checkHandler)
+		in.watchdog = time.AfterFunc(wait, in.checkHandler)
 		return
 	}
-	in.watchdog.Reset(handoffAfter)
+	in.watchdog.Reset(wait)
 }
 
 // checkHandler runs on a timer while there is traffic, and starts another reader if the current one is in the handler.
@@ -96,7 +111,7 @@ func (in *receiveQueue) armWatchdog() {
 func (in *receiveQueue) checkHandler() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.watching = false
+	in.unchecked = 0
 	if !in.busy || in.closed || in.handedOff {
 		return
 	}

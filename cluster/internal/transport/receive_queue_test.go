@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/timergrid"
 )
 
 // A second goroutine reads while a handler is blocked. Datagrams are still handled once, in order and one at a time.
@@ -110,7 +111,7 @@ func TestFastHandlersNeedNoSecondReader(t *testing.T) {
 		time.Sleep(3 * handoffAfter)
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		if in.watching {
+		if in.unchecked > 0 {
 			t.Error("it is still being watched")
 		}
 	})
@@ -126,4 +127,21 @@ func TestBusyReaderHandsOff(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestOnlyManyDatagramsWakeTheNodeForTheWatchdog(t *testing.T) {
+	const step = 50 * time.Millisecond
+	for datagrams, want := range map[int]time.Duration{1: step, fewDatagrams - 1: step, fewDatagrams: handoffAfter} {
+		synctest.Test(t, func(t *testing.T) {
+			handedOff, began := make(chan struct{}), time.Now()
+			in := &receiveQueue{handle: func([]byte) {}, startReader: func() { close(handedOff) }, grid: timergrid.New()}
+			in.grid.SetStep(step)
+			for range datagrams - 1 {
+				in.deliver([]byte{1})
+			}
+			in.handle = func([]byte) { <-handedOff }
+			in.deliver([]byte{1})
+			expect.Equal(t, "time until another goroutine reads", time.Since(began), want)
+		})
+	}
 }

@@ -41,7 +41,7 @@ const (
 type sockets struct {
 	udp     udpSocket
 	tcp     *net.TCPListener
-	in      receiveQueue
+	in      *receiveQueue
 	pool    *connections.Pool
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -51,9 +51,7 @@ type sockets struct {
 }
 
 // listen opens the sockets. With port 0, the kernel picks a TCP port that may be in use for UDP, so listen retries.
-func listen(
-	bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, handle func(b []byte), drop func(),
-) (*sockets, error) {
+func listen(bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, in *receiveQueue) (*sockets, error) {
 	tries := 1
 	if bind.Port() == 0 {
 		tries = 10
@@ -61,7 +59,7 @@ func listen(
 	var err error
 	for range tries {
 		var t *sockets
-		t, err = open(bind, pool, logger, handle, drop)
+		t, err = open(bind, pool, logger, in)
 		if err == nil {
 			return t, nil
 		}
@@ -69,9 +67,7 @@ func listen(
 	return nil, err
 }
 
-func open(
-	bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, handle func([]byte), drop func(),
-) (*sockets, error) {
+func open(bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, in *receiveQueue) (*sockets, error) {
 	// Package net opens both IP families for either unspecified address, if the system has both.
 	tcp, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(bind))
 	if err != nil {
@@ -85,11 +81,9 @@ func open(
 	}
 	growReceiveBuffer(udp)
 	t := &sockets{
-		udp: newUDPSocket(udp), tcp: tcp, pool: pool, logger: logger,
+		udp: newUDPSocket(udp), tcp: tcp, pool: pool, logger: logger, in: in,
 		packets: make(chan *memberlist.Packet, packetQueue), streams: make(chan net.Conn), closed: make(chan struct{}),
 	}
-	t.in.handle = handle
-	t.in.drop = drop
 	t.in.startReader = func() { t.wg.Go(t.readPackets) } // The old reader still counts in wg, so Wait has not returned.
 	t.wg.Go(t.readPackets)
 	t.wg.Go(t.acceptStreams)

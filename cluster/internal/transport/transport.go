@@ -21,6 +21,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/timergrid"
 )
 
 // streamTimeout bounds the lifetime of an outgoing stream. memberlist sets no deadline when it sends a message, so a
@@ -70,9 +71,10 @@ func Wrap(t memberlist.Transport, advertise netip.AddrPort, handle func([]byte),
 // Our datagrams go to handle, one at a time except for urgent ones. handle may modify b but must not retain it. drop is
 // called for each datagram that is dropped because a queue is full.
 func Listen(
-	bind, advertise netip.AddrPort, pool *connections.Pool, logger *log.Logger, handle func(b []byte), drop func(),
+	bind, advertise netip.AddrPort, pool *connections.Pool, logger *log.Logger, grid timergrid.Grid,
+	handle func(b []byte), drop func(),
 ) (*Transport, error) {
-	s, err := listen(bind, pool, logger, handle, drop)
+	s, err := listen(bind, pool, logger, &receiveQueue{handle: handle, drop: drop, grid: grid})
 	if err != nil {
 		return nil, err
 	}

@@ -56,7 +56,7 @@ type Network interface {
 	// Unless Request returns an error, done runs exactly once, later.
 	Request(to string, msg []byte, done func(reply []byte, err error)) error
 	// QueueSend and QueueRequest are like Send and Request, but msg may wait to share a packet with the next message to
-	// that member, at most until Flush.
+	// that member, at most until Flush. If such a request is lost, its first retry may wait for the next tick.
 	QueueSend(to string, msg []byte) error
 	QueueRequest(to string, msg []byte, done func(reply []byte, err error)) error
 	Flush()

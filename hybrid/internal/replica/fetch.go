@@ -69,7 +69,7 @@ func (s *Store) Fetch(now int64, partition int, table, key string) {
 	w.String(key)
 	w.End(group)
 	hash := hashOf(table, key)
-	s.cfg.Send(source, w.Bytes(), func(reply []byte) { s.finishFetch(p, writer, hash, reply) })
+	s.cfg.Send(source, w.Bytes(), false, func(reply []byte) { s.finishFetch(p, writer, hash, reply) })
 }
 
 // beginFetch marks a fetch as in flight. It returns false if none is needed, or if a bound has been reached.

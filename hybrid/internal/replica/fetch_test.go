@@ -16,7 +16,7 @@ func midHandoff(t *testing.T) *trio {
 	c.put("a", 1, "x")
 	c.settle()
 	c.change("c", "a", "")
-	c.stores["c"].cfg.Send = func(to string, msg []byte, done func([]byte)) {
+	c.stores["c"].cfg.Send = func(to string, msg []byte, _ bool, done func([]byte)) {
 		if msg[0] == KindFetch {
 			done(c.serveFetch(to, msg))
 		}
@@ -90,7 +90,7 @@ func TestFetchedKeysHaveABound(t *testing.T) {
 func TestGoldenOfAFetch(t *testing.T) {
 	c := midHandoff(t)
 	var request []byte
-	c.stores["c"].cfg.Send = func(_ string, msg []byte, _ func([]byte)) {
+	c.stores["c"].cfg.Send = func(_ string, msg []byte, _ bool, _ func([]byte)) {
 		request = bytes.Clone(msg)
 	}
 	c.fetch("0", false)

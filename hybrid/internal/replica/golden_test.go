@@ -77,7 +77,7 @@ func TestGoldenOfSnapshots(t *testing.T) {
 	})
 
 	s := newTrio(t).stores["b"]
-	s.cfg.Send = func(_ string, msg []byte, _ func([]byte)) {
+	s.cfg.Send = func(_ string, msg []byte, _ bool, _ func([]byte)) {
 		golden.Written(t, "fragment", bytes.Clone(msg))
 	}
 	s.packFragment(&s.parts[2], &restored{Snapshot: c, delivery: sending}, hour+7)()

@@ -63,7 +63,7 @@ func newTrio(t *testing.T) *trio {
 				Wake: func() {}},
 			LastContact: func(string) int64 { return 0 }, ShuttingDown: func() bool { return false },
 			LocalTime: func(_ string, sent, _ int64) int64 { return sent },
-			Send: func(to string, msg []byte, done func([]byte)) {
+			Send: func(to string, msg []byte, _ bool, done func([]byte)) {
 				msg, c.largest = bytes.Clone(msg), max(c.largest, len(msg))
 				c.bytes += len(msg)
 				c.inFlight = append(c.inFlight, func() { done(c.deliver(name, to, msg)) })
@@ -365,7 +365,7 @@ func TestNoConfirmationWaitsForDedicatedPartitions(t *testing.T) {
 		Env: env.Env{Now: func() int64 { return hour }, MaxMessage: func() int { return packet },
 			Wake: func() {}},
 		LastContact: func(string) int64 { return 0 },
-		Send:        func(string, []byte, func([]byte)) { sent++ }})
+		Send:        func(string, []byte, bool, func([]byte)) { sent++ }})
 	put := func(partition int) {
 		p, _ := s.Lock(partition, hour)
 		p.Put(&Record{Table: "t", Key: "k", Updated: hour, Expires: 2 * hour, Data: make([]byte, packet/2)}, true)
@@ -386,5 +386,25 @@ func TestNoConfirmationWaitsForDedicatedPartitions(t *testing.T) {
 	put(0)
 	if sent != window+1 {
 		t.Error("the first partition waits for the others")
+	}
+}
+
+func TestTheTickQueuesRecordsUnlessTakesWaitForBackups(t *testing.T) {
+	var queued []bool
+	s := New(Config{Partitions: 1, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
+		Env:         env.Env{Now: func() int64 { return hour }, MaxMessage: func() int { return packet }, Wake: func() {}},
+		LastContact: func(string) int64 { return 0 },
+		Send:        func(_ string, _ []byte, queue bool, _ func([]byte)) { queued = append(queued, queue) }})
+	never := func(int) bool { return false }
+	for i, backup := range []string{"b", "c"} {
+		s.Adopt(hour, Change{View: ViewID{1, uint64(1 + i)}, Self: MemberID{Name: "a"}, Bootstrapped: true,
+			Owner: func(int) MemberID { return MemberID{Name: "a"} }, Former: func(int) string { return "" },
+			Backup: func(int) MemberID { return MemberID{Name: backup} }, Crashed: never, BackupCrashed: never})
+		s.Open(hour, ViewID{1, uint64(1 + i)}, true, true, hour)
+		s.Tick(hour)
+		s.Confirm(0, "t", "k", func() {})
+	}
+	if !slices.Equal(queued, []bool{true, false}) {
+		t.Errorf("queued before and after a Confirm: %v", queued)
 	}
 }

@@ -183,7 +183,7 @@ func (s *Store) packFragment(p *Partition, r *restored, now int64) func() {
 		w.Uint(uint64(len(r.records)))
 		w.Blob(fragment)
 		w.End(group)
-		s.cfg.Send(to, w.Bytes(), func(reply []byte) { s.finishFragment(r, len(fragment), reply) })
+		s.cfg.Send(to, w.Bytes(), false, func(reply []byte) { s.finishFragment(r, len(fragment), reply) })
 	}
 }
 

@@ -16,6 +16,9 @@ const (
 	bulkWindow = 2 // the number of them that may be in flight to a member
 	// busyAfterBulk is how long a node stays busy after moving such a partition, for example with its state file.
 	busyAfterBulk = int64(2 * time.Second)
+	// hurryTicks is for how many ticks after a Confirm the tick does not queue its messages. A lost one would be
+	// retransmitted later, and a waiter cannot overtake the message that its partition has in flight.
+	hurryTicks = 600
 	// maxLag is how long a reply may be outstanding before the backup's partitions count as under-replicated.
 	maxLag = int64(2 * time.Second)
 )
@@ -102,6 +105,7 @@ func (s *Store) Confirm(partition int, table, key string, done func()) {
 	defer s.mu.Unlock()
 	p, _ := s.Lock(partition, 0)
 	defer p.Unlock()
+	s.hurry.Store(hurryTicks)
 	p.waiters = append(p.waiters, waiter{recordName{table, key}, done})
 	if p.to == nil {
 		s.confirm(p, len(p.waiters))
@@ -161,7 +165,9 @@ func (p *Partition) enqueue() {
 func (p *Partition) mayEnd() bool { return p.state == open || p.handsOff() }
 
 // Flush sends what the windows allow, and runs the confirmed waiters. It returns the time of the next retry, or 0.
-func (s *Store) Flush(now int64) (next int64) {
+func (s *Store) Flush(now int64) (next int64) { return s.flush(now, false) }
+
+func (s *Store) flush(now int64, queue bool) (next int64) {
 	var flights []*flight
 	s.mu.Lock()
 	for _, t := range s.streams {
@@ -184,7 +190,7 @@ func (s *Store) Flush(now int64) (next int64) {
 		w.done()
 	}
 	for _, f := range flights {
-		s.cfg.Send(f.stream.member.Name, f.encoder.Bytes(), func(reply []byte) { s.finish(f, reply) })
+		s.cfg.Send(f.stream.member.Name, f.encoder.Bytes(), queue, func(reply []byte) { s.finish(f, reply) })
 		encoders.Put(f.encoder)
 	}
 	return next

@@ -61,8 +61,7 @@ func (w *watcher) run(n *Inspector) {
 		w.poll(n.core.Engine.Health(), n.core.Joined(), time.Now())
 		return
 	}
-	t := time.NewTicker(max(pollInterval, n.core.SyncInterval))
-	defer t.Stop()
+	interval := max(pollInterval, n.core.SyncInterval)
 	partitions := n.core.Engine.Info().Partitions
 	// A node that restarts quickly gets its partitions back before another has logged their loss.
 	w.loggedUntil = n.began.Add(-incidentWindow).UnixNano()
@@ -72,7 +71,7 @@ func (w *watcher) run(n *Inspector) {
 		select {
 		case <-w.done:
 			return
-		case <-t.C:
+		case <-time.After(n.core.Grid.Nearest(interval)):
 		}
 	}
 }

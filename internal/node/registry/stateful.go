@@ -30,12 +30,13 @@ type stateful struct {
 // once, because a short job could otherwise spend all of its predecessor's limit.
 func (r *Registry) followInstances() {
 	s := stateful{r: r, use: recentUse{}}
-	ticker := time.NewTicker(pollInterval)
-	defer ticker.Stop()
+	poll := time.NewTimer(pollInterval)
+	defer poll.Stop()
 	for {
 		ticked := false
 		select {
-		case <-ticker.C:
+		case <-poll.C:
+			poll.Reset(r.core.Grid.Nearest(pollInterval))
 			ticked = true
 		case <-r.core.Cluster.Updates():
 		case <-r.done:

@@ -48,13 +48,14 @@ type stateless struct {
 // followServers exchanges limits with the servers until the node ends.
 func (r *Registry) followServers() {
 	s := stateless{r: r, use: recentUse{}}
-	ticker := time.NewTicker(pollInterval)
-	defer ticker.Stop()
+	poll := time.NewTimer(pollInterval)
+	defer poll.Stop()
 	for {
 		select {
 		case <-r.ownChanged:
 			s.offerLimits()
-		case <-ticker.C:
+		case <-poll.C:
+			poll.Reset(r.core.Grid.Nearest(pollInterval))
 			r.Learn()
 			s.warnOutvoted()
 			if names := r.pollSharedByAll(s.use, time.Now()); !slices.Equal(names, s.offer.SharedByAll) {

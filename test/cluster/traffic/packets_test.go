@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -95,4 +96,26 @@ func (row packetRow) check(t *testing.T) {
 		requests := float64(row.rate*row.instances) * span.Seconds()
 		expect.InRange(t, "requests that waited", float64(waited.Load()), 0, requests/100)
 	}
+}
+
+// Timers cannot be observed from outside, but their packets can: heartbeats, lease renewals and pulls.
+func TestAnIdleInstanceSendsOnlyWithItsTick(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartFleet(t, scale.FirstSeed(), 1, 1, nil)
+		c.SetConditions(simnet.Conditions{}) // so that responses come in the same moment
+		time.Sleep(5 * time.Second)
+		writes := map[int]uint64{} // by the millisecond of the tick
+		for ms := range 5000 {
+			before := c.Net.Stats().StreamWrites
+			time.Sleep(time.Millisecond)
+			synctest.Wait()
+			if n := c.Net.Stats().StreamWrites - before; n > 0 {
+				writes[ms%100] += n
+			}
+		}
+		if len(writes) == 0 || len(writes) > 2 {
+			t.Errorf("want all writes at the tick of the instance or that of the server, got %v", writes)
+		}
+	})
 }
