@@ -45,6 +45,7 @@ type call struct {
 	began, due time.Time
 	sentAt     time.Time     // of the last transmission
 	wait       time.Duration // the current retransmission timeout
+	background bool          // see newCall
 }
 
 // resent reports whether the request has been retransmitted.
@@ -107,7 +108,7 @@ func (p *Peer) newCall(k kind, body []byte, background bool, done func([]byte, e
 	if len(body) > MaxTransfer {
 		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), MaxTransfer)
 	}
-	r := &call{done: done, began: time.Now()}
+	r := &call{done: done, began: time.Now(), background: background}
 	r.sentAt = r.began
 	r.kind = k
 	r.body = bytes.Clone(body)
@@ -117,7 +118,7 @@ func (p *Peer) newCall(k kind, body []byte, background bool, done func([]byte, e
 		r.direct = true
 		r.session.Store(anySession)
 	}
-	if err := p.acquireSlot(r, background); err != nil {
+	if err := p.acquireSlot(r); err != nil {
 		return nil, err
 	}
 	p.e.counters.calls.Add(1)
@@ -125,7 +126,7 @@ func (p *Peer) newCall(k kind, body []byte, background bool, done func([]byte, e
 }
 
 // acquireSlot assigns r a slot and an ID, and schedules its retransmission.
-func (p *Peer) acquireSlot(r *call, background bool) error {
+func (p *Peer) acquireSlot(r *call) error {
 	s := &p.calls
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,7 +143,7 @@ func (p *Peer) acquireSlot(r *call, background bool) error {
 	}
 	r.wait = p.resendAfter()
 	first := r.wait
-	if background {
+	if r.background {
 		first = p.e.cfg.Grid.RoundUp(first)
 	}
 	r.due = r.began.Add(first)
@@ -371,7 +372,10 @@ func (p *Peer) measure(r *call) {
 		s.path.Add(int64(took), p.clock(r.began.Add(took)))
 	}
 	delay := max(took-time.Duration(s.path.Load()), 1)
-	if r.resent() {
+	// TCP can repair the loss of a background request before its retransmission. That time must not count either, or the
+	// next takes would be retransmitted too late.
+	wasOverdue := r.background && took > r.wait
+	if r.resent() || wasOverdue {
 		// A packet was lost, or the round trip has grown. A little more than the average suits both cases.
 		delay = min(delay, p.slack()/3)
 	}

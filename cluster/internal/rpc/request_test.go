@@ -244,3 +244,17 @@ func TestOnlyQueuedRequestsWaitForTheGridAfterALoss(t *testing.T) {
 		})
 	}
 }
+
+func TestALateBackgroundResponseHardlyDelaysRetransmissions(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, _ := w.pair()
+		n1.cfg.Grid.SetStep(time.Second)
+		p, done := n1.peer("n2"), make(chan error)
+		expect.Equal(t, "error of sending", p.QueueRequest([]byte("slow"), func(_ []byte, err error) { done <- err }), nil)
+		n1.Flush()
+		expect.Equal(t, "error of the request", <-done, nil)
+		p.calls.mu.Lock()
+		defer p.calls.mu.Unlock()
+		expect.Equal(t, "the slack of the next request", p.slack(), minResend)
+	})
+}
