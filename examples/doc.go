@@ -1,5 +1,6 @@
 // Package examples holds programs and tests to copy from.
 //
+//   - service: the README's HTTP service with one limit.
 //   - embed: a service that limits its callers, alone or as several instances.
 //   - middleware: a shop with rules for visitors, customers, logins and exports.
 //   - fileserver: downloads that share one bandwidth limit for each customer.

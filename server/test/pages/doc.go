@@ -2,7 +2,7 @@
 //
 //	go test ./server/test/pages                    # all checks that start no server
 //	go test ./server/test/pages -run /metrics.md   # one page
-//	go test ./server/test/pages -shell             # also run the commands; needs Linux, root, curl and openssl
+//	go test ./server/test/pages -shell             # also run the commands; needs Linux, root, curl, openssl and Python
 //
 // The links of a page must lead somewhere. Each fenced block names its language:
 //
