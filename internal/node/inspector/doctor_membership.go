@@ -70,8 +70,8 @@ const manyNodes = 10
 func (w *review) checkLargeCluster() {
 	if size := countStateful(w.info); size > manyNodes {
 		w.note("many_nodes", nil,
-			fmt.Sprintf("The cluster has %d stateful nodes. Each syncs with all others, so the cost of a request grows "+
-				"with their number, and keys are lost if two of them are killed at once.", size),
+			fmt.Sprintf("The cluster has %d stateful nodes. They stay exact, but each syncs with all others, so "+
+				"traffic grows with their number, and keys are lost if two of them are killed at once.", size),
 			"Unless the keys need that many, keep three or five stateful nodes, and set cluster.servers "+
 				"(Config.Servers) on the others. See docs/how-to/topology.md.")
 	}
@@ -217,7 +217,8 @@ func (w *review) checkProfile() {
 	}
 	w.problem("distance", ends, problem,
 		"If the nodes are close to each other, one of them or the network is overloaded, so check their CPU usage. "+
-			"Only if they are far apart, set cluster.profile (Config.Profile) to wan on all stateful nodes.")
+			"Only if they are far apart, set cluster.profile (Config.Profile) to wan on all stateful nodes, "+
+			"or preferably run one cluster in each region.")
 }
 
 // checkDistance looks at the longest round trip under the profile wan.
@@ -236,7 +237,8 @@ func (w *review) checkDistance() {
 			fmt.Sprintf("Set cluster.sync_interval to %v on all stateful nodes, or run one cluster in each region.",
 				enough))
 	case trip >= crossRegionRTT:
-		w.note("distance", []string{name}, seen+" A decision near a limit can wait several times as long.",
+		w.note("distance", []string{name}, seen+" Bunched requests and those near a limit can wait several times as long, "+
+			"and a region that is cut off denies users who are within their limit.",
 			"Run one cluster in each region, unless the regions must share their limits.")
 	}
 }
