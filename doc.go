@@ -72,21 +72,16 @@
 // node. Limits that are created at run time go through [Node.Publish], which sends them to all nodes. Package
 // server/limitsfile loads limits from a YAML file, and server/admin serves the dashboard, metrics and API.
 //
-// Instances that are many or short-lived, or that accept no inbound traffic, set Servers in place of Bind and Join.
-// They dial those servers, which store the counters, and learn the limits from them.
+// Such peers stay exact as you add more, but the traffic between them grows. So beyond about ten instances, or if they
+// are short-lived or accept no inbound traffic, keep the counters on three servers and set Config.Servers in place of
+// Bind and Join. Run one cluster in each region: see Config.Profile.
 //
-// Handle SIGTERM and call [Node.Close], which hands off the node's keys; a signal runs no deferred calls. If instances
-// are many or may be killed, keep the state on three servers, and give the instances only Config.Servers and the
-// Secret. They then listen on nothing, and learn their limits from the servers.
+// Handle SIGTERM and call [Node.Close], which hands off the node's keys; a signal runs no deferred calls.
 //
 // Each key has one node as its owner and another as its backup. Most requests never wait for the owner: each node may
-// spend a few tokens of a key, its allowance, and reports the usage every 100 ms. Once the key is near its limit,
-// usually below half of the burst, nodes forward their requests to the owner, which may issue grants for a hot key. If
-// the owner does not respond, the limit's [Fallback] decides.
-//
-// Buckets and windows in mode [Auto] get allowances if their burst refills within ten minutes. In mode [Hybrid], slower
-// ones such as daily quotas get them too. Queues, [AnchoredWindow], [BurstAverage], [Concurrency] and limits with
-// [FallbackWait] get none. "Keep decisions local" in docs/how-to/topology.md lists all cases, and what to set.
+// spend a few tokens of a key, its allowance, and reports the usage every 100 ms. Nodes forward their requests to the
+// owner once the key is near its limit, and if the owner does not respond, the limit's [Fallback] decides. Some limits,
+// such as daily quotas, have no allowances by default: see docs/how-to/topology.md#keep-decisions-local.
 //
 // Package [github.com/jatah-io/jatah/cluster/simnet] lets you test your limits under network faults.
 //
@@ -97,6 +92,8 @@
 //     Mode [Hybrid], crashes and the [Fallback] can add to it.
 //   - With an algorithm other than the token bucket, the cluster allows at most as much as one node would.
 //     For windows, that holds in each window.
-//   - Take waits for an owner no longer than Config.ForwardTimeout, except in the cases listed there.
+//   - With the default settings, a take of one limit waits at most 0.3 s, or 0.55 s while nodes join or leave.
 //   - A single node counts in integers, without drift. Its decisions are exact.
+//
+// See docs/reference/guarantees.md for the exceptions, and for what each kind of failure can cost.
 package jatah

@@ -2,9 +2,7 @@
 // docs/why/protocol.md explains the protocol, docs/reference/guarantees.md states its guarantees, and the transcripts
 // in testdata show its messages.
 //
-// The package is part of Jatah's engine, and has no compatibility promise. Applications use package jatah.
-//
-// The exported names of this package may change in any release. Applications use package jatah.
+// The package has no compatibility promise. Applications use package jatah.
 //
 // # Where to start
 //
