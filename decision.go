@@ -27,11 +27,9 @@ type Decision struct {
 	Source Source
 	// Mode is the mode of the limit. It is also Split if the cost never fits a parent in that mode.
 	Mode Mode
-	// Remaining is the number of whole tokens that the key has left, as far as this node knows. It is an estimate if
-	// the request was decided locally. On an allowance, the node subtracts its own usage from the last balance that
-	// it received, or from the burst, so the estimate may be too high. Once the node learns that the key has a low
-	// balance, Remaining is the owner's number. That is below half of the burst, or as late as a twentieth for a slow
-	// quota in mode Hybrid. It is always exact in mode Strict and on a single node.
+	// Remaining is the number of whole tokens that the key has left. It is exact in mode Strict and on a single node.
+	// Otherwise a local decision gives an estimate, which may be too high because it lacks what other nodes have spent
+	// since AsOf. Limiter.Peek asks the owner. See docs/reference/guarantees.md#allowance-pools.
 	Remaining int64
 	// RetryAfter is the shortest wait after which a denied request can pass. It is [Never] if the cost is
 	// above the burst, or the rate is 0. In mode Split, this node's share of the burst counts.
@@ -46,10 +44,9 @@ type Decision struct {
 	// under 10/s and 10000/day, at most a second until the day's quota runs low. It is an estimate if Remaining is one.
 	// After a denial, use RetryAfter instead.
 	RefillAfter time.Duration
-	// MaxOverAdmission is the number of tokens that mode Hybrid may add to the limit, at all nodes together, if no
-	// request of the key costs more than this one. It adds none to a limit without allowances.
-	// If FallbackShare has decided, the number is one burst higher.
-	// That is an estimate, and docs/reference/guarantees.md has the bound. FallbackAllow makes it math.MaxInt64.
+	// MaxOverAdmission estimates by how many tokens all nodes together may exceed the key's limit, because of mode Hybrid
+	// or because a fallback has decided. It is 0 if neither adds any, and math.MaxInt64 if there is no bound.
+	// See docs/reference/guarantees.md#bounds.
 	MaxOverAdmission int64
 	// Delay is how long an allowed request must wait for its turn. Take sets it only for a queue.
 	// It is final: a new rate does not move it.

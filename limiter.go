@@ -54,12 +54,10 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 // over the quota, but keeps its BillingDay unless it has one. The quota in turn takes precedence over a rate that an
 // operator publishes, so pass the zero Plan for a customer who has the default.
 //
-// The quota gives only the counts. If an operator has replaced the definition from [Node.Define], or the key's owner
-// has another one during a deployment, the algorithm and periods of that apply: under a window of two minutes, 50/min
-// counts as 100. A bucket with one rate accepts any period.
+// The quota gives only the counts, so it is adapted if an operator or a deployment changes the limit's algorithm or
+// periods. See docs/reference/guarantees.md#plans-and-other-limit-settings.
 //
-// With is cheap enough for each request, and the Limiter may be kept. If the quota later fits neither the definition in
-// use nor that from Define, a kept Limiter uses the quota of its plan or limit.
+// With is cheap enough for each request, and the Limiter may be kept.
 //
 // The error is [ErrUnknownLimit], or [ErrInvalid] if the quota does not fit the limit. It is [ErrOverflow] if this node
 // has seen 10,000 other quotas in the last minute, or as many as an eighth of Config.MaxMemory holds.
@@ -79,9 +77,8 @@ func (l *Limiter) Cost(route string) int64 { return l.internal().Cost(route) }
 // checks the key, and sets its plan like any take.
 //
 // Take does not wait for tokens. It may wait for the key's owner, normally up to Config.ForwardTimeout, and never
-// beyond the end of ctx. A local take of a recently used key takes no lock and allocates nothing, if the limit is a
-// token bucket, a fixed window or a sliding window, with one rate and without a Parent or a Calendar. A node with more
-// than 16,384 such keys keeps only the busy ones free of locks.
+// beyond the end of ctx. Under a plain token bucket, a local take of a busy key takes no lock and allocates nothing.
+// See docs/reference/guarantees.md#latency.
 //
 // Decision.Err is [ErrInvalid] for an invalid key or cost. It may also be [ErrUnavailable], [ErrClosed], [ErrOverflow],
 // the context's error, or [ErrUnknownLimit] while the limit or its Parent is undefined.
@@ -96,15 +93,12 @@ func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision)
 
 // Wait is like [Limiter.Take], but blocks until the request is allowed. The Decision is either OK or has an Err.
 //
-// The waiters of one key and plan pass in the order of their arrival at this node, whatever they cost. Under a bucket
-// with one rate, the node books their tokens at the key's owner, as golang.org/x/time/rate does on one machine. Nodes
-// then take turns, and waiters that saturate a key leave nothing for Take. Under other limits, the first waiter
-// retries, and nodes are not served fairly. A call waits for its own limit first, and then for the Parent. A limit in
-// dry run makes nobody wait.
+// The waiters of one key and plan pass in the order of their arrival at this node, whatever they cost. Waiters that
+// saturate a key can leave nothing for Take. A limit in dry run makes nobody wait. For fairness between nodes, parents
+// and changes of the rate, see docs/reference/guarantees.md#waiting.
 //
 // Wait fails with [ErrDeadline] as soon as it knows that ctx ends too early, often at once. Decision.RetryAfter is then
-// the least time that the request needs. The tokens of a failed call go to the next waiter of this node. If there is
-// none, they are refunded, unless another node has booked since. A new rate applies to calls that are already waiting.
+// the least time that the request needs.
 //
 // The other errors are [ErrImpossible] and those of Take. Instead of failing with ErrUnavailable, Wait retries until an
 // owner responds or ctx ends. A call counts as at most one decision in the node's counters.
