@@ -40,7 +40,7 @@ func main() {
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	addr := "127.0.0.1:" + cmp.Or(os.Getenv("PORT"), "9000")
-	err = httpapi.ListenAndServe(ctx, addr, handler, nil, 0) // net/http with a graceful shutdown
+	err = httpapi.ListenAndServe(ctx, addr, handler, nil, 0) // net/http without TLS, and a graceful stop
 	stop()
 	if err := errors.Join(err, node.Close()); err != nil { // Close hands the counts over
 		log.Fatal(err)
