@@ -213,7 +213,8 @@ func (c *Client) expiry(r *Request, now int64) int64 {
 
 // noteFailover restarts the timeout of a request that goes from a failed owner to its successor. With only the rest of
 // its timeout, it could give up on that healthy node after a millisecond, and ask the new backup to act as the owner.
-// Both would then admit the same tokens.
+// Both would then admit the same tokens. The restart counts as no later than maxExtension after the start, so that a
+// take still returns within 0.3 s.
 func (c *Client) noteFailover(r *Request, to *membership.Peer, now int64) {
 	if r.lane == nil || r.lane.to == to {
 		return
