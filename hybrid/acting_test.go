@@ -219,7 +219,7 @@ func TestATakeThatTimesOutAtANewOwnerHoldsNoTokens(t *testing.T) {
 		o, successor, third := w.roles("k")
 		o.kill()
 		w.sleep(offset)
-		successor.forwardDelay = 45 * ms
+		successor.forwardDelay = 55 * ms
 		third.spend("k", 30)
 		successor.forwardDelay = 0
 		w.sleep(sec)
