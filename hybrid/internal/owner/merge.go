@@ -101,6 +101,7 @@ func (m *merge) join() *replica.Record {
 	newer, older := m.newer, m.older
 	older.convert(newer.policy)
 	open := older.detachOpen() // their tokens count only if the reservations are adopted
+	busySince := newer.busySince()
 	switch {
 	case m.olderWasReset: // rule 4
 	case newer.policy.Permits: // rule 5
@@ -119,7 +120,7 @@ func (m *merge) join() *replica.Record {
 		}
 	}
 	if m.adoptsReservations { // rule 5
-		newer.adoptReservations(older, open)
+		newer.adoptReservations(older, open, busySince)
 	}
 	newer.importedAt = max(newer.importedAt, older.importedAt)
 	newer.adoptWatermarks(older)
@@ -189,7 +190,7 @@ func (m *merge) keepLowerBalance() {
 	if m.older.unreserved() > m.newer.unreserved() {
 		open := m.newer.detachOpen()
 		m.swapStates()
-		m.newer.attachOpen(open)
+		m.newer.attachOpen(open, m.newer.now)
 	}
 }
 

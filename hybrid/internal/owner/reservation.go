@@ -306,18 +306,28 @@ func (k *key) detachOpen() []reservation {
 	return open
 }
 
-// attachOpen is the inverse of detachOpen. It charges each reservation as of its own time.
-func (k *key) attachOpen(open []reservation) {
+// attachOpen is the inverse of detachOpen. It charges each reservation as of its own time, but without the refill
+// since busySince, which other usage has already received.
+func (k *key) attachOpen(open []reservation, busySince int64) {
 	if len(open) == 0 {
 		return
 	}
 	rule := k.policy.Rule
 	var held bucket.State
 	for _, x := range open {
-		held = rule.Charge(held, x.at, x.estimate)
+		held = rule.Charge(held, min(x.at, busySince)+k.now-busySince, x.estimate)
 		k.insert(x)
 	}
 	k.state = rule.Add(k.state, held, k.now, math.MaxInt64)
+}
+
+// busySince returns since when all refill has gone to the key's usage. Only a bucket with one rate can tell, and any
+// other returns the present.
+func (k *key) busySince() int64 {
+	if rule := k.policy.Rule; !rule.Linear() || rule.Reset(k.state, k.now) == 0 {
+		return k.now
+	}
+	return min(k.fullAt, k.now)
 }
 
 // canAdoptReservations reports whether other has reservations of a different origin, and they fit into k. A record
@@ -331,13 +341,13 @@ func (k *key) canAdoptReservations(other *key) bool {
 }
 
 // adoptReservations adds the reservations of another record. open is the result of other.detachOpen.
-func (k *key) adoptReservations(other *key, open []reservation) {
+func (k *key) adoptReservations(other *key, open []reservation, busySince int64) {
 	has := map[uint64]bool{}
 	for _, x := range k.open {
 		has[x.id] = true
 	}
 	// If both have an ID, the first attempt was never answered, and the caller has the newer record's signature.
-	k.attachOpen(slices.DeleteFunc(open, func(x reservation) bool { return has[x.id] }))
+	k.attachOpen(slices.DeleteFunc(open, func(x reservation) bool { return has[x.id] }), busySince)
 	k.addEnded(other.ended...)
 	k.retainUntil = max(k.retainUntil, other.retainUntil)
 	k.addSecrets(other.secrets...)

@@ -303,6 +303,20 @@ func TestAMergeOfUnrelatedRecordsKeepsAllReservations(t *testing.T) {
 	})
 }
 
+// For 100 s, both an isolated owner and its successor have usage that refills, but the key has only one rate.
+func TestAMergeOfReservationsRefillsOnce(t *testing.T) {
+	old := newTestOwner(t, thousandPer("token_bucket", 1000*time.Second))
+	began := old.now
+	old.reserve(1, 300, time.Hour)
+	old.pass(50 * time.Second)
+	successor := old.next()
+	successor.reserve(2, 300, time.Hour)
+	old.pass(100 * time.Second)
+	old.mergeBothWays(old.record(), successor.record(), func(k *testOwner) {
+		expect.Equal(t, "used tokens", k.used(), 600-(k.now-began)/int64(time.Second))
+	})
+}
+
 func TestReservationsOfAKeyAreBounded(t *testing.T) {
 	k := newTestOwner(t, budgets[1])
 	oldest := k.reserve(1, 1, time.Minute)
