@@ -12,11 +12,12 @@ git:
 before:
   hooks:
     - go test -count=1 ./test/release -run TestAllFilesNameOneVersion -tag {{ .Tag }}
-    - .ci/vulnerabilities . contrib/grpc contrib/otel
+    - .ci/vulnerabilities . server/envoy contrib/grpc contrib/otel
     - go run ./server/internal/generate -check
 
 builds:
-  - main: ./cmd/jatah
+  - dir: server/envoy
+    main: ./cmd/jatah
     targets: [linux_amd64, linux_arm64, darwin_arm64, windows_amd64]
     flags: [-trimpath]
     ldflags: ["-s -w -X github.com/jatah-io/jatah/server/internal/cli.stamped=v{{ .Version }}"]

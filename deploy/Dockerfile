@@ -14,14 +14,15 @@ FROM base AS build
 WORKDIR /src
 # Modules first: they change less often than the rest, and their layer is kept.
 COPY go.mod go.sum ./
-RUN go mod download
+COPY server/envoy/go.mod server/envoy/go.sum server/envoy/
+RUN go -C server/envoy mod download
 COPY . .
 ARG VERSION=""
 # BuildKit sets these. Without it they are empty, and mean this machine.
 ARG TARGETOS TARGETARCH
 # There is no .git here, so the version is stamped. Static: a scratch image has no C library.
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
-    go build -trimpath -buildvcs=false \
+    go -C server/envoy build -trimpath -buildvcs=false \
     -ldflags "-s -w -X github.com/jatah-io/jatah/server/internal/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
 
 # All of the image but the binary.

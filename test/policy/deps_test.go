@@ -49,10 +49,6 @@ var rules = []struct{ packages, mustNotLink, reason string }{
 	{"cmd/...", "testing " + module + "/internal/testkit/...", "test code does not belong in the shipped binary"},
 }
 
-// withGRPC are the packages that may link gRPC: Envoy's service and the server. A program that embeds a node does not.
-const withGRPC = "server server/internal/cli server/internal/daemon server/internal/doctor server/internal/envoy " +
-	"cmd/..."
-
 // goPackage has the fields that we need from go list -json.
 type goPackage struct {
 	ImportPath, Dir, ForTest string
@@ -203,9 +199,13 @@ func TestTheLibraryStaysLight(t *testing.T) {
 				t.Errorf("%q links %s, but must not: %s", name, p.Deps[i], rule.reason)
 			}
 		}
-		if !matches(withGRPC, name) && slices.Contains(p.Deps, "google.golang.org/grpc") {
-			t.Errorf("%q links gRPC, but only %q may", name, withGRPC)
-		}
+	}
+}
+
+// Go raises a service's gRPC to the version in our go.mod, and its OpenTelemetry with it, even if neither is linked.
+func TestTheModuleDoesNotRequireGRPC(t *testing.T) {
+	if text, err := os.ReadFile("go.mod"); err != nil || bytes.Contains(text, []byte("google.golang.org/grpc")) {
+		t.Errorf("code that needs gRPC belongs in the module server/envoy or contrib/grpc (%v)", err)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 // execute runs a command in this process, and returns its output.
 func execute(args ...string) (string, error) {
 	var out strings.Builder
-	root := newRoot()
+	root := newRoot(nil)
 	root.SetArgs(args)
 	root.SetOut(&out)
 	root.SetErr(io.Discard)
@@ -93,7 +93,7 @@ func TestEscapeCodesOnlyForATerminal(t *testing.T) {
 }
 
 func TestEveryCommandExplainsItself(t *testing.T) {
-	for _, name := range commandNames(newRoot()) {
+	for _, name := range commandNames(newRoot(nil)) {
 		for _, args := range [][]string{{name, "-h"}, {"help", name}, {name, "word", "--help"}} {
 			if out, err := execute(args...); err != nil || !strings.Contains(out, "\n  jatah "+name) {
 				t.Errorf("jatah %q: got %q, %v, want its usage", args, out, err)

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/server/internal/config"
+	"github.com/jatah-io/jatah/server/internal/daemon"
 )
 
 // The exit codes.
@@ -39,8 +40,11 @@ type exitError struct {
 func (e exitError) Error() string { return fmt.Sprintf("exit code %d: %v", e.code, e.err) }
 
 // Main runs the command that the arguments of the process name, and returns its exit code.
-func Main() int {
-	cmd, err := newRoot().ExecuteContextC(signals())
+func Main() int { return MainWithEnvoy(nil) }
+
+// MainWithEnvoy is [Main] for a program that can open the Envoy port.
+func MainWithEnvoy(envoy daemon.NewEnvoy) int {
+	cmd, err := newRoot(envoy).ExecuteContextC(signals())
 	return report(cmd, err)
 }
 
@@ -91,7 +95,7 @@ New here? See it work:  jatah demo
 Then run one node:      jatah serve --limit api=100/min,burst=20`
 
 // newRoot returns the root command with all its subcommands.
-func newRoot() *cobra.Command {
+func newRoot(envoy daemon.NewEnvoy) *cobra.Command {
 	cobra.EnableCommandSorting = false
 	root := &cobra.Command{
 		Use:           "jatah",
@@ -106,7 +110,7 @@ func newRoot() *cobra.Command {
 	root.SetFlagErrorFunc(explainFlagError)
 	root.SetHelpCommand(helpCommand())
 	root.AddCommand(
-		serveCommand(), checkCommand(),
+		serveCommand(envoy), checkCommand(),
 		explainCommand(),
 		takeCommand(), clusterCommand(), topCommand(), keysCommand(), importCommand(),
 		limitsCommand(), doctorCommand(), healthCommand(),

@@ -19,7 +19,7 @@ const serveHelp = `Runs one node. Without cluster settings, the node runs alone.
 Flags override variables (JATAH_HTTP, JATAH_CLUSTER_BIND, ...), and variables override the file.
 The node reloads its files when they change, and on SIGHUP.`
 
-func serveCommand() *cobra.Command {
+func serveCommand(envoy daemon.NewEnvoy) *cobra.Command {
 	var given settings
 	var path, level, format string
 	cmd := &cobra.Command{
@@ -33,7 +33,7 @@ func serveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return serve(cmd.Context(), path, given, log)
+			return serve(cmd.Context(), path, given, envoy, log)
 		},
 	}
 	flags := cmd.Flags()
@@ -46,7 +46,7 @@ func serveCommand() *cobra.Command {
 	return cmd
 }
 
-func serve(ctx context.Context, path string, flags settings, log *slog.Logger) error {
+func serve(ctx context.Context, path string, flags settings, envoy daemon.NewEnvoy, log *slog.Logger) error {
 	// Go ends a program that logs to a closed pipe. A node must outlive the collector of its log.
 	signal.Ignore(syscall.SIGPIPE)
 	// A request to reload must not end a node that is still reading its files.
@@ -62,7 +62,7 @@ func serve(ctx context.Context, path string, flags settings, log *slog.Logger) e
 		return err
 	}
 	return daemon.Run(ctx, daemon.Options{
-		Sources: sources, Config: cfg, Hangup: hangup, Logger: log,
+		Sources: sources, Config: cfg, Hangup: hangup, Logger: log, Envoy: envoy,
 		Version: fmt.Sprintf("%.64s", version()), // other members accept at most 64 bytes
 	})
 }

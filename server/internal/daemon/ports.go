@@ -6,7 +6,6 @@ import (
 
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/web/auth"
-	"github.com/jatah-io/jatah/server/internal/envoy"
 	"github.com/jatah-io/jatah/server/internal/redis"
 )
 
@@ -33,24 +32,6 @@ func (s *server) serveRedis(ln net.Listener) {
 	go func() { _ = s.redis.Serve(ln) }() // fails only if the listener is closed
 }
 
-// serveEnvoy starts Envoy's rate limit service. ln is nil if the port is off.
-func (s *server) serveEnvoy(ln net.Listener) {
-	cfg := &s.Config
-	s.envoy = envoy.New(s.node, envoy.Config{
-		Rules: cfg.Envoy.Rules, AllOrNone: cfg.Envoy.AllOrNone, Headers: cfg.Envoy.Headers,
-		Auth: envoyAuth(cfg.Tokens), TLS: s.certs.config(), Logger: s.Logger,
-	})
-	if ln == nil {
-		return
-	}
-	s.Logger.Info("answering Envoy", "envoy", ln.Addr().String(), "tls", s.certs != nil)
-	go func() {
-		if err := s.envoy.Serve(ln); err != nil {
-			s.Logger.Error("the Envoy port has failed: restart the node", "error", err)
-		}
-	}()
-}
-
 // closeConnections closes all connections of Redis clients and of Envoy without draining them.
 func (s *server) closeConnections() {
 	ended, cancel := context.WithCancel(context.Background())
@@ -65,11 +46,4 @@ func redisAuth(tokens *auth.Tokens) redis.Auth {
 		return nil
 	}
 	return tokens.AuthorizeAllLimits
-}
-
-func envoyAuth(tokens *auth.Tokens) envoy.Auth {
-	if tokens == nil {
-		return nil
-	}
-	return tokens.AuthorizeTake
 }

@@ -27,7 +27,6 @@ import (
 	"github.com/jatah-io/jatah/internal/node/nodeconfig"
 	"github.com/jatah-io/jatah/server/admin"
 	"github.com/jatah-io/jatah/server/internal/config"
-	"github.com/jatah-io/jatah/server/internal/envoy"
 	"github.com/jatah-io/jatah/server/internal/redis"
 	"github.com/jatah-io/jatah/server/internal/reload"
 )
@@ -43,13 +42,14 @@ const (
 	leaveTimeout = 5500 * time.Millisecond
 )
 
-// Options are the inputs of [Run]. Every field is needed.
+// Options are the inputs of [Run]. Every field but Envoy is needed.
 type Options struct {
 	Sources *config.Sources  // the files, variables and flags, for reloads
 	Config  config.Config    // the result of Sources.Config
 	Version string           // is shown to the other members and in the metrics
 	Hangup  <-chan os.Signal // each value triggers a reload
 	Logger  *slog.Logger
+	Envoy   NewEnvoy // nil in a build without the Envoy port
 }
 
 // Run serves until ctx ends or serving fails. After a graceful stop, it returns nil.
@@ -57,6 +57,9 @@ type Options struct {
 // If the node meets an older cluster that it must join, Run starts the node again. The new node uses the last applied
 // configuration, because tokens, secrets and certificates may have changed.
 func Run(ctx context.Context, o Options) error {
+	if o.Config.Envoy.Bind != "" && o.Envoy == nil {
+		return errNoEnvoy
+	}
 	o.Logger = logging.Unlabeled(o.Logger)
 	err := node.Rejoin(ctx, o.Logger, func(seeds []string) error {
 		s := &server{Options: o, extraSeeds: seeds}
@@ -89,7 +92,7 @@ type server struct {
 	httpEnded chan error         // gets the result of httpapi.Serve
 	stopHTTP  context.CancelFunc // begins the notice
 	redis     *redis.Server
-	envoy     *envoy.Server
+	envoy     Envoy
 	node      *jatah.Node
 	api       *admin.Handler
 }
@@ -234,8 +237,7 @@ func (s *server) prepareReload(next config.Config) (change func(), err error) {
 		}
 		s.api.SetAccess(next.Access())
 		s.redis.SetAuth(redisAuth(next.Tokens))
-		s.envoy.SetAuth(envoyAuth(next.Tokens))
-		s.envoy.SetRules(next.Envoy.Rules)
+		s.envoy.Reload(next)
 		s.reloadSecrets(next)
 	}, nil
 }

@@ -33,8 +33,9 @@ func writeLicenses() {
 
 // findLicenses adds the licence files that cover the program's packages: from each package up to the top of its module.
 func findLicenses(system string, files map[string]string) {
-	const format = "{{with .Module}}{{if not .Main}}{{.Path}}\t{{.Version}}\t{{.Dir}}\t{{$.ImportPath}}{{end}}{{end}}"
-	cmd := exec.Command("go", "list", "-buildvcs=false", "-deps", "-f", format, "./cmd/jatah")
+	const format = "{{with .Module}}{{if not (or .Main .Replace)}}" +
+		"{{.Path}}\t{{.Version}}\t{{.Dir}}\t{{$.ImportPath}}{{end}}{{end}}"
+	cmd := exec.Command("go", "-C", "server/envoy", "list", "-buildvcs=false", "-deps", "-f", format, "./cmd/jatah")
 	cmd.Stderr = os.Stderr
 	cmd.Env = append(os.Environ(), "GOOS="+system, "GOARCH=amd64", "CGO_ENABLED=0", "GOWORK=off")
 	out, err := cmd.Output()

@@ -109,8 +109,12 @@ func (s *siege) start(t *testing.T) {
 		settings += "tls: {cert_file: n.pem, key_file: n-key.pem}\n"
 	}
 	path, binds := file("jatah.yaml", settings), proctest.Addresses(t, s.size)
+	released := t.TempDir() + "/jatah" // only this build has the Envoy port
+	if out, err := exec.Command("go", "-C", "../../envoy", "build", "-o", released, "./cmd/jatah").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
 	for i, bind := range binds {
-		node := launch(t, "--config", path, "--expect", fmt.Sprint(s.size),
+		node := launchCommand(t, released, "serve", "--log-format", "json", "--config", path, "--expect", fmt.Sprint(s.size),
 			"--node", fmt.Sprint("n", i+1), "--bind", bind, "--join", binds[0], "--state-dir", t.TempDir())
 		node.http, node.bind = node.waitLog("answering HTTP")["http"].(string), bind
 		s.nodes = append(s.nodes, node)

@@ -4,7 +4,8 @@ set -euo pipefail
 dir=$(realpath "$1")
 cd "$(dirname "$0")/../../.."
 mkdir -p "$dir/images"
-CGO_ENABLED=0 go build -o "$dir/bin/" ./cmd/jatah ./examples/embed ./test/deploy/kubernetes/probe
+CGO_ENABLED=0 go -C server/envoy build -o "$dir/bin/" ./cmd/jatah
+CGO_ENABLED=0 go build -o "$dir/bin/" ./examples/embed ./test/deploy/kubernetes/probe
 
 export BUILDAH_FORMAT=docker BUILDAH_ISOLATION=chroot # only the format "docker" has HEALTHCHECK
 buildah() { command buildah --storage-driver vfs --root "$dir/buildah" --runroot "$dir/buildah-run" "$@" >/dev/null; }

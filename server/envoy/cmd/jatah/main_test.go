@@ -1,4 +1,4 @@
-package process
+package main
 
 import (
 	"context"
@@ -85,7 +85,7 @@ func (f envoyFiles) config(more string) string {
 }
 
 func TestEnvoyPortWithTLSTokensAndReloads(t *testing.T) {
-	besideOthers(t)
+	t.Parallel()
 	ca := testca.New(t, t.TempDir(), "ca.pem")
 	ca.Sign("n1", time.Now().Add(time.Hour))
 	const tail = "-0123456789abcdef0123456789"
@@ -138,7 +138,10 @@ func TestEnvoyPortWithTLSTokensAndReloads(t *testing.T) {
 	if expect("new"+tail, "user", codes.OK, 4) == oldCertificate {
 		t.Error("a new connection got the old certificate")
 	}
-	terminate(t, s)
+	s.signal(syscall.SIGTERM)
+	if code := s.exitCode(); code != 0 {
+		t.Errorf("exit code after SIGTERM: %d", code)
+	}
 	if strings.Contains(s.Log(), tail) {
 		t.Error("the log shows a token")
 	}
@@ -146,7 +149,7 @@ func TestEnvoyPortWithTLSTokensAndReloads(t *testing.T) {
 
 // A node is healthy only from when it can decide until it is told to stop. It answers the calls that have begun.
 func TestEnvoyHealthFollowsTheNode(t *testing.T) {
-	besideOthers(t)
+	t.Parallel()
 	files := envoyFiles{t, t.TempDir()}
 	files.rules(1_000_000)
 	config, binds := files.config(""), proctest.Addresses(t, 2)

@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/server/internal/envoy"
+	"github.com/jatah-io/jatah/server/envoy"
 )
 
 // ownedBy returns a key of a limit that a node owns.

@@ -24,7 +24,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/server/internal/envoy"
+	"github.com/jatah-io/jatah/server/envoy"
 	"github.com/jatah-io/jatah/server/internal/envoy/rules"
 )
 

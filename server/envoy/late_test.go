@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/server/internal/envoy"
+	"github.com/jatah-io/jatah/server/envoy"
 )
 
 // slowDown delays the messages from one host to another.
