@@ -1,5 +1,6 @@
-// Package bench measures Jatah beside other rate limiters, in one run on one machine.
+// Package bench has Jatah's Go benchmarks. Run them in the root of the repository:
 //
-// It is a separate module, so programs that embed Jatah do not depend on those limiters.
-// Run "go test -bench ." for the library, or cmd/all for the published suites. README.md describes both.
+//	go test -bench . ./bench
+//
+// The comparisons with other limiters are in the module bench/compare. README.md describes both.
 package bench

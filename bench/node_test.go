@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bench/local"
+	"github.com/jatah-io/jatah/bench/internal/measure"
 	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -21,7 +21,7 @@ func BenchmarkCall(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			_, l := start(b, 1, jatah.Config{}, jatah.Limit{Name: "api", Rate: rate})
 			l.Take(ctx, "user", spent)
-			local.Measure(b, 1, func(int) bool { return call(l) })
+			measure.Run(b, 1, func(int) bool { return call(l) })
 		})
 	}
 	ample, once := jatah.PerDay(1e12), jatah.PerDay(1)
@@ -55,7 +55,7 @@ func BenchmarkFlood(b *testing.B) {
 			for _, key := range known {
 				l.Take(ctx, key, 5)
 			}
-			local.Measure(b, 1, func(i int) bool {
+			measure.Run(b, 1, func(i int) bool {
 				d := l.Take(ctx, flood[i%len(flood)], 1)
 				if overflow == jatah.OverflowAllow {
 					return d.Source == jatah.SourceAllow

@@ -37,7 +37,7 @@ var layers = []string{
 }
 
 // outside are tests, tools and examples, which may import any layer.
-const outside = "test/... server/test/... internal/testkit/... server/internal/generate examples/..."
+const outside = "bench/... test/... server/test/... internal/testkit/... server/internal/generate examples/..."
 
 // rules keep the library light, and the engine testable. They also cover indirect imports.
 var rules = []struct{ packages, mustNotLink, reason string }{

@@ -41,8 +41,8 @@ func servePeer(w http.ResponseWriter, r *http.Request) {
 // peerModule makes a module that uses the peer, beside a copy of the scripts, and leaves the module cache empty.
 const peerModule = `
 cp -r "$ci" .ci
-mkdir -p bench/gubernator
-cd bench/gubernator
+mkdir -p bench/compare/gubernator
+cd bench/compare/gubernator
 printf 'module user\ngo 1.26\nrequire example.com/peer v1.0.0\n' >go.mod
 printf 'package user\nimport _ "example.com/peer"\n' >user.go
 export GOMODCACHE=$PWD/../cache GOSUMDB=off GOPRIVATE= GONOPROXY= GOPROXY=$proxy/serving
@@ -70,7 +70,7 @@ func TestOnlyAFailedDownloadSkipsAPeer(t *testing.T) {
 		{"compile error", "echo 'var _ = absent' >>user.go", "undefined: absent"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cmd := exec.CommandContext(t.Context(), "bash", "-ec", peerModule+c.prepare+"\n../../.ci/run gubernator")
+			cmd := exec.CommandContext(t.Context(), "bash", "-ec", peerModule+c.prepare+"\n../../../.ci/run gubernator")
 			cmd.Dir = t.TempDir()
 			cmd.Env = append(os.Environ(), "ci="+scripts, "proxy="+proxy.URL)
 			out, err := cmd.CombinedOutput()

@@ -1,0 +1,176 @@
+package bench
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bench/internal/measure"
+	"github.com/jatah-io/jatah/internal/testkit/assertions"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/ring"
+)
+
+func TestMain(m *testing.M) {
+	assertions.Enable() // except under -bench
+	m.Run()
+}
+
+// BenchmarkTake is an allowed take on a node alone.
+func BenchmarkTake(b *testing.B) {
+	for _, n := range []int{1, 10_000} {
+		for _, goroutines := range []int{1, 2} {
+			b.Run(fmt.Sprintf("keys=%d/goroutines=%d", n, goroutines), func(b *testing.B) {
+				_, l := start(b, 1, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1e9)})
+				ctx, keys := b.Context(), pickKeys(b, l, n, false)
+				take := func(i int) bool { return l.Take(ctx, keys[i%n], 1).OK }
+				for i := range 2 * n {
+					take(i) // so that no key is new
+				}
+				measure.Run(b, goroutines, take)
+			})
+		}
+	}
+}
+
+// BenchmarkMode is an allowed take in each mode on three nodes. Other nodes own all its keys, which is the worst case.
+func BenchmarkMode(b *testing.B) {
+	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Hybrid, jatah.Strict, jatah.Split} {
+		path := "local"
+		if mode == jatah.Strict {
+			path = "forwarded"
+		}
+		b.Run(fmt.Sprintf("nodes=3/mode=%s/path=%s", mode, path), func(b *testing.B) {
+			nodes, l := start(b, 3, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1e9), Mode: mode})
+			takeOnPath(b, nodes[0], l, pickKeys(b, l, 100, mode != jatah.Split), path == "forwarded")
+		})
+	}
+}
+
+func takeOnPath(b *testing.B, node *jatah.Node, l *jatah.Limiter, keys []string, forwarded bool) {
+	ctx := b.Context()
+	take := func(i int) bool {
+		d := l.Take(ctx, keys[i%len(keys)], 1)
+		return d.OK && (d.Source == jatah.SourceLocal || d.Source == jatah.SourceOwner) // and not by a fallback
+	}
+	waited := func() int { return int(node.Inspect().Stats().Limits[0].Waited) }
+	for i, begin := 0, time.Now(); time.Since(begin) < 300*time.Millisecond; i++ {
+		take(i) // grants follow the demand of the last ticks
+	}
+	many := 2 // more goroutines that never wait would starve the nodes in this process
+	if forwarded {
+		many = 64
+	}
+	for _, goroutines := range []int{1, many} {
+		b.Run(fmt.Sprint("goroutines=", goroutines), func(b *testing.B) {
+			before := waited()
+			measure.Run(b, goroutines, take)
+			n := waited() - before
+			b.ReportMetric(float64(n)/float64(b.N), "forwards/op")
+			// A grant may run out or expire, so a few takes on the local path are forwarded too.
+			if forwarded && n != b.N || !forwarded && n > len(keys)+b.N/100 {
+				b.Fatalf("%d of %d takes were forwarded", n, b.N)
+			}
+		})
+	}
+}
+
+// BenchmarkSync is one sync interval of three nodes, in which one of them takes once from each of the others' keys.
+// CPU time and traffic are those of all three, with heartbeats and backups.
+func BenchmarkSync(b *testing.B) {
+	for _, n := range []int{0, 100, 1000} {
+		b.Run(fmt.Sprint("keys=", n), func(b *testing.B) {
+			nodes, l := start(b, 3, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(1e6), Mode: jatah.Hybrid})
+			keys, ticks := pickKeys(b, l, n, true), time.Tick(100*time.Millisecond)
+			interval := func() {
+				for _, key := range keys {
+					if d := l.Take(b.Context(), key, 1); !d.OK {
+						b.Fatal(d)
+					}
+				}
+				<-ticks
+			}
+			for range 5 {
+				interval()
+			}
+			before := totals(nodes)
+			for b.Loop() {
+				interval()
+			}
+			for unit, after := range totals(nodes) {
+				b.ReportMetric(float64(after-before[unit])/float64(b.N), unit+"/sync")
+			}
+			b.ReportMetric(0, "ns/op") // hides the length of the interval
+		})
+	}
+}
+
+func totals(nodes []*jatah.Node) map[string]uint64 {
+	sum := map[string]uint64{"cpu-ns": uint64(measure.CPU())}
+	for _, n := range nodes {
+		s := testnode.Internal(n).Inspect().FullStats()
+		sum["packets"] += s.PacketsOut
+		sum["B"] += s.BytesOut
+		sum["forwards"] += s.Limits[0].Waited
+	}
+	return sum
+}
+
+// BenchmarkRing finds the owner of a key, and builds the ring as after a change of members.
+func BenchmarkRing(b *testing.B) {
+	members := testnode.Addrs(20)
+	r, err := ring.New(ring.Config{}, members)
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Run("members=20/op=lookup", func(b *testing.B) {
+		for b.Loop() {
+			r.Owner(r.Partition(r.Hash("api", "user:42")))
+		}
+	})
+	b.Run("members=20/op=build", func(b *testing.B) {
+		for b.Loop() {
+			_, _ = ring.New(ring.Config{}, members)
+		}
+	})
+}
+
+// start returns a node alone, or an encrypted cluster on the loopback interface. The Limiter is that of the node n0.
+func start(b *testing.B, size int, cfg jatah.Config, limit jatah.Limit) (nodes []*jatah.Node, l *jatah.Limiter) {
+	if size > 1 {
+		cfg.Bind, cfg.Secret = "127.0.0.1:0", []byte("0123456789abcdef")
+		cfg.Profile, cfg.ForwardTimeout = "wan", time.Second // so that a busy machine does not cause a fallback
+	}
+	for i := range size {
+		cfg.Node = fmt.Sprint("n", i)
+		nodes = append(nodes, testnode.Start(b, cfg, limit))
+		cfg.Join = []string{nodes[0].Addr()}
+	}
+	unsettled := func(n *jatah.Node) bool {
+		info := n.Inspect().Info()
+		return info.K != size || info.Lease <= 0 || info.Handoffs > 0
+	}
+	for begin := time.Now(); size > 1 && slices.ContainsFunc(nodes, unsettled); time.Sleep(10 * time.Millisecond) {
+		if time.Since(begin) > time.Minute {
+			b.Fatal("the cluster has not settled")
+		}
+	}
+	l, _ = nodes[0].Lookup(limit.Name)
+	return nodes, l
+}
+
+// pickKeys returns n keys. If foreign is set, the node n0 owns none of them.
+func pickKeys(b *testing.B, l *jatah.Limiter, n int, foreign bool) (keys []string) {
+	for i := 0; len(keys) < n; i++ {
+		state, err := l.Peek(b.Context(), fmt.Sprint("user:", i))
+		if err != nil {
+			b.Fatal(err)
+		}
+		if !foreign || state.Owner != "n0" {
+			keys = append(keys, state.Key)
+		}
+	}
+	return keys
+}

@@ -1,0 +1,170 @@
+// Package clients measures the clients for Python and Node beside the Redis libraries of those languages.
+package clients
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/bench/compare/internal/servers"
+	"github.com/jatah-io/jatah/bench/compare/report"
+)
+
+const doc = `A lone caller pays more CPU time for Jatah than for Redis, because an HTTP request with JSON is more work
+than a Redis command. Concurrent callers share that work, because the client sends their takes in one batch.
+
+Each call uses one of 100 000 keys, with a limit of 100 a minute. One Jatah node or one Redis decides it. Redis runs a
+token bucket in Lua, called through redis-py with hiredis, or through ioredis, without automatic pipelining.
+
+The CPU time is that of the calling process alone, not that of the server. The callers are tasks, threads or promises
+that call in a loop. Each library has its own process, and the two take short turns, so that a change in the machine's
+speed affects both. The ratio is the median over those pairs of turns.
+
+The applications return a small JSON object from one process, and both limiters add the same five headers. The load
+generator keeps 64 connections busy, and shares the machine's cores with the application and the server.`
+
+const (
+	ratioUnit = "CPU time, jatah ÷ Redis"
+	cpuUnit   = "CPU µs/call"
+	rateUnit  = "requests/s"
+)
+
+// These are the rows of the results.
+const (
+	pythonAsync = "Python async"
+	pythonSync  = "Python sync"
+	node        = "Node"
+)
+
+// peers names the two sides. Each array of two in this package has this order.
+var peers = [2]string{"jatah", "Redis"}
+
+// bounds are the highest ratios of CPU time that pass.
+var bounds = []struct {
+	client  string
+	callers int
+	most    float64
+}{
+	{pythonAsync, 1, 3}, {pythonAsync, 32, 0.6},
+	{pythonSync, 1, 4}, {pythonSync, 32, 1.25},
+	{node, 1, 4}, {node, 32, 1},
+}
+
+// Suite needs redis-server, Python and Node with the packages that bench/README.md lists. A short run leaves out a
+// language that lacks them.
+func Suite() report.Suite {
+	return report.Suite{Name: "clients", Doc: doc, Run: run, Check: check, Summary: report.Summary{
+		Conditions: "The caller's CPU time for a take, as a multiple of that with redis-py or ioredis: above 1, Jatah is " +
+			"dearer.\nThe requests per second are those of FastAPI and Express with 64 connections.",
+		Columns: []report.Column{
+			{Label: "CPU, 1 caller", Case: callersCase(1), Unit: ratioUnit},
+			{Label: "CPU, 32 callers", Case: callersCase(32), Unit: ratioUnit},
+			{Label: "requests/s behind Jatah", Case: peers[0], Unit: rateUnit},
+			{Label: "requests/s behind Redis", Case: peers[1], Unit: rateUnit},
+		},
+	}}
+}
+
+func callersCase(callers int) string { return fmt.Sprintf("callers=%d", callers) }
+
+func check(set report.Set) (errs []error) {
+	for _, b := range bounds {
+		if ratio, ok := set.Median(callersCase(b.callers), ratioUnit, b.client); ok && ratio > b.most {
+			errs = append(errs, fmt.Errorf("%s, %s: %.2f times the CPU time of the Redis library, want at most %v",
+				b.client, callersCase(b.callers), ratio, b.most))
+		}
+	}
+	return errs
+}
+
+// schedule says how long to measure.
+type schedule struct {
+	callers           []int
+	turns             int           // of each peer, in one round
+	warmUp            time.Duration // Node's compiler needs thousands of calls
+	callTurn, appTurn time.Duration // one turn of a caller, and of an application
+}
+
+var (
+	full = schedule{callers: []int{1, 32}, turns: 15, warmUp: 3 * time.Second,
+		callTurn: 200 * time.Millisecond, appTurn: 500 * time.Millisecond}
+	// brief has a number of callers without a bound, because the ratios of cold processes mean nothing.
+	brief = schedule{callers: []int{4}, turns: 1, callTurn: 100 * time.Millisecond, appTurn: 100 * time.Millisecond}
+)
+
+// bench is one run of the suite.
+type bench struct {
+	schedule
+	dir       string
+	addresses [2]string // of the servers
+	emit      func(report.Sample)
+}
+
+func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err error) {
+	b := &bench{schedule: full, dir: o.Dir, emit: emit}
+	if o.Short {
+		b.schedule = brief
+		o.Rounds = 1
+	}
+	clients, err := prepare(ctx, o.Dir)
+	if o.Short && errors.Is(err, errMissing) {
+		o.Log("left out: %v", err)
+	} else if err != nil {
+		return err
+	}
+	if len(clients) == 0 {
+		return nil
+	}
+	redis, err := servers.Redis(ctx, o.Dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, redis.Stop()) }()
+	nodes, err := servers.Nodes(ctx, o.Dir, 1, nil, "api=100/min")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, nodes.Stop()) }()
+	b.addresses = [2]string{nodes.HTTP[0], redis.Addr}
+
+	for round := 1; round <= o.Rounds; round++ {
+		for _, c := range clients {
+			o.Log("round %d of %d: %s", round, o.Rounds, c.name)
+			if err := b.measureCalls(ctx, c); err != nil {
+				return fmt.Errorf("%s: %w", c.name, err)
+			}
+			if c.app == nil {
+				continue
+			}
+			if err := b.measureApp(ctx, c); err != nil {
+				return fmt.Errorf("the application of %s: %w", c.name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// alternate warms both peers up, and then lets them take turns. It returns the figures of those turns.
+func (b *bench) alternate(length time.Duration, turn func(peer int, length time.Duration) (float64, error)) (
+	figures [2][]float64, err error,
+) {
+	for peer := range peers {
+		if _, err := turn(peer, b.warmUp); err != nil {
+			return figures, fmt.Errorf("%s: %w", peers[peer], err)
+		}
+	}
+	for range b.turns {
+		for peer := range peers {
+			figure, err := turn(peer, length)
+			if err != nil {
+				return figures, fmt.Errorf("%s: %w", peers[peer], err)
+			}
+			figures[peer] = append(figures[peer], figure)
+		}
+	}
+	return figures, nil
+}
+
+func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }

@@ -1,0 +1,247 @@
+package distributed
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/jatah-io/jatah/bench/compare/internal/servers"
+	"github.com/jatah-io/jatah/bench/compare/report"
+	"github.com/jatah-io/jatah/client"
+)
+
+const onceDoc = `A million users, each once, under a limit of 5 a day. Three nodes are called in turn, over HTTP or
+at their Redis ports. They keep each key twice, and one Redis keeps it once. The servers are new for each measurement,
+and 12 callers call them at once. Single requests are measured with a tenth of the users.
+
+Processor time and memory are those of all servers together, without the callers, until a second after the last answer.
+The 13 bytes of the key are subtracted once. Resident memory includes garbage that Go has not collected yet.`
+
+const (
+	onceCallers = 12
+	onceKeyLen  = len("user:00000000")
+
+	onceHTTP      = "jatah, HTTP"
+	onceRedisPort = "jatah, Redis port"
+	onceRedis     = "redis"
+)
+
+// Once is the suite of keys that are used once.
+func Once() report.Suite {
+	return report.Suite{
+		Name: "once", Doc: onceDoc, Modules: modules[1:2], Run: runOnce, Check: checkOnce,
+		Summary: report.Summary{
+			Conditions: "CPU time and memory of all servers, per key. Three Jatah nodes store each key twice.\n" +
+				"Their Redis ports get `INCR` and `EXPIRE`, as Redis does.",
+			Columns: []report.Column{
+				{Label: "µs, single requests", Case: "processor time batch=1", Unit: "µs"},
+				{Label: "µs, batches of 100", Case: "processor time batch=100", Unit: "µs"},
+				{Label: "resident bytes", Case: "resident memory batch=100", Unit: "B/key"},
+			},
+		},
+	}
+}
+
+// checkOnce fails if the HTTP API costs far more than the Redis port. It usually costs twice as much.
+func checkOnce(set report.Set) []error {
+	const most = 6
+	web, _ := set.Median("processor time batch=1", "µs", onceHTTP)
+	port, _ := set.Median("processor time batch=1", "µs", onceRedisPort)
+	if web <= most*port {
+		return nil
+	}
+	return []error{fmt.Errorf("a take over HTTP costs %.1f µs, want at most %d times the Redis port's %.1f µs",
+		web, most, port)}
+}
+
+// A store is running servers with their clients.
+type store struct {
+	*servers.Group
+	name string
+	// take requests one token of each key in one call, and returns how many were admitted without a fallback.
+	take func(ctx context.Context, caller int, keys []string) (int, error)
+}
+
+func runOnce(ctx context.Context, o report.Options, emit func(report.Sample)) error {
+	turns := []struct{ batch, users int }{{100, 1_000_000}, {1, 100_000}}
+	if o.Short {
+		turns[0].users, turns[1].users = 20_000, 5000
+		o.Rounds = 1
+	}
+	for range o.Rounds {
+		for _, c := range turns {
+			for _, name := range []string{onceHTTP, onceRedisPort, onceRedis} {
+				var all cleanup
+				s, err := openStore(ctx, o.Dir, name, &all)
+				if err == nil {
+					err = s.measure(ctx, c.users, c.batch, emit)
+				} else if errors.Is(err, exec.ErrNotFound) && o.Short {
+					o.Log("Redis is left out: %v", err)
+					continue
+				}
+				if err = errors.Join(err, all.run()); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func (s *store) measure(ctx context.Context, users, batch int, emit func(report.Sample)) error {
+	before, err := s.usage()
+	if err != nil {
+		return err
+	}
+	start := time.Now()
+	got, err := s.takeEach(ctx, users, batch)
+	took := time.Since(start)
+	if err != nil {
+		return err
+	}
+	sleep(ctx, time.Second) // backups get their records
+	after, err := s.usage()
+	if err != nil {
+		return err
+	}
+	figure := func(name, unit string, value float64) {
+		name = fmt.Sprint(name, " batch=", batch)
+		emit(report.Sample{Case: name, Peer: s.name, Note: s.Note, Unit: unit, Value: value})
+	}
+	figure("processor time", "µs", report.Micros(after.cpu-before.cpu)/float64(users))
+	figure("throughput", "decisions/s", float64(got)/took.Seconds())
+	figure("denied or decided by a fallback", "%", 100*float64(users-got)/float64(users))
+	if batch > 1 {
+		figure("resident memory", "B/key", (after.resident-before.resident)/float64(users)-float64(onceKeyLen))
+	}
+	return nil
+}
+
+// takeEach takes one token for each user.
+func (s *store) takeEach(ctx context.Context, users, batch int) (sum int, err error) {
+	var callers sync.WaitGroup
+	var answers [onceCallers]int
+	var errs [onceCallers]error
+	for c := range onceCallers {
+		callers.Go(func() {
+			keys := make([]string, batch)
+			for first := c * batch; first < users && errs[c] == nil; first += onceCallers * batch {
+				for i := range keys {
+					keys[i] = fmt.Sprintf("user:%08d", first+i)
+				}
+				got, err := s.take(ctx, c, keys)
+				answers[c] += got
+				errs[c] = err
+			}
+		})
+	}
+	callers.Wait()
+	for _, a := range answers {
+		sum += a
+	}
+	return sum, errors.Join(errs[:]...)
+}
+
+// usage is what the servers of a store have used so far.
+type usage struct {
+	cpu      time.Duration
+	resident float64
+}
+
+func (s *store) usage() (u usage, err error) {
+	for _, p := range s.Procs {
+		cpu, err := p.CPU()
+		if err != nil {
+			return u, err
+		}
+		resident, err := p.Resident()
+		if err != nil {
+			return u, err
+		}
+		u.cpu += cpu
+		u.resident += float64(resident)
+	}
+	return u, nil
+}
+
+func openStore(ctx context.Context, dir, name string, all *cleanup) (s *store, err error) {
+	s = &store{name: name}
+	if name == onceRedis {
+		s.Group, err = servers.Redis(ctx, dir)
+	} else {
+		s.Group, err = servers.Nodes(ctx, dir, 3, nil, "daily=5/24h")
+	}
+	if err != nil {
+		return nil, err
+	}
+	all.add(s.Stop)
+	if name == onceHTTP {
+		err = s.dialHTTP()
+	} else {
+		s.dialRedis(all)
+	}
+	return s, err
+}
+
+func (s *store) dialHTTP() error {
+	clients, err := clientsOf(s.Group)
+	s.take = func(ctx context.Context, caller int, keys []string) (n int, err error) {
+		for _, d := range takeDaily(ctx, clients[caller%len(clients)], keys) {
+			if d.Err != nil {
+				return n, d.Err
+			}
+			if admitted(d) {
+				n++
+			}
+		}
+		return n, nil
+	}
+	return err
+}
+
+// takeDaily sends a single take for one key, and a batch for several.
+func takeDaily(ctx context.Context, c *client.Client, keys []string) []client.Decision {
+	daily := c.Limiter("daily")
+	if len(keys) == 1 {
+		return []client.Decision{daily.Take(ctx, client.Key{keys[0]}, 1)}
+	}
+	requests := make([]client.Request, len(keys))
+	for i, key := range keys {
+		requests[i] = client.Request{Limiter: daily, Key: client.Key{key}, Cost: 1}
+	}
+	return c.Batch(ctx, requests)
+}
+
+func (s *store) dialRedis(all *cleanup) {
+	var dbs []*redis.Client
+	for _, addr := range s.Redis {
+		db := redis.NewClient(&redis.Options{Addr: addr})
+		all.add(db.Close)
+		dbs = append(dbs, db)
+	}
+	s.take = func(ctx context.Context, caller int, keys []string) (int, error) {
+		pipe := dbs[caller%len(dbs)].Pipeline()
+		for _, key := range keys {
+			pipe.Incr(ctx, key)
+			pipe.Expire(ctx, key, 24*time.Hour)
+		}
+		_, err := pipe.Exec(ctx)
+		return len(keys), err
+	}
+}
+
+func clientsOf(g *servers.Group) (clients []*client.Client, err error) {
+	for _, addr := range g.HTTP {
+		c, err := client.New(client.Config{Addrs: []string{"http://" + addr}, Timeout: 10 * time.Second})
+		if err != nil {
+			return nil, fmt.Errorf("distributed: %w", err)
+		}
+		clients = append(clients, c)
+	}
+	return clients, nil
+}

@@ -1,0 +1,101 @@
+package compare
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/go-chi/httprate"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bench/internal/measure"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+// BenchmarkMiddleware sends requests from 1,000 addresses to an empty handler. The limits have ordinary sizes, so a
+// -benchtime that needs over ten million requests uses them up, and fails.
+func BenchmarkMiddleware(b *testing.B) {
+	applicationData := make([]byte, 8<<20) // without it, the garbage collector would run unusually often
+	defer runtime.KeepAlive(applicationData)
+	minute := jatah.Limit{Name: "minute", Rate: jatah.PerMinute(10_000)}
+	day := jatah.Limit{Name: "day", Rate: jatah.PerDay(100_000)}
+	once := jatah.Limit{Name: "once", Rate: jatah.Per(1, 1000*time.Hour)}
+	for _, c := range []struct {
+		limits, result string
+		each           []jatah.Limit
+		counts         func(status int) bool
+	}{
+		{"one", "allowed", []jatah.Limit{minute}, nil},
+		{"two", "allowed", []jatah.Limit{minute, day}, nil},
+		{"parent", "allowed", []jatah.Limit{{Name: "child", Rate: minute.Rate, Parent: total.Name}}, nil},
+		{"one", "denied", []jatah.Limit{once}, nil},
+		{"two", "denied", []jatah.Limit{minute, once}, nil},
+		{"permit", "allowed", []jatah.Limit{{Name: "permit", Algorithm: jatah.Concurrency, Max: 100}}, nil},
+		{"observed", "allowed", []jatah.Limit{minute}, func(int) bool { return true }},
+	} {
+		name, allowed := "/limits="+c.limits+"/result="+c.result, c.result == "allowed"
+		b.Run("lib=jatah"+name, func(b *testing.B) { serve(b, ourMiddleware(b, c.each, c.counts), allowed) })
+		if c.limits != "permit" && c.limits != "observed" {
+			b.Run("lib=httprate"+name, func(b *testing.B) { serve(b, httprateMiddleware(c.each), allowed) })
+		}
+	}
+}
+
+var total = jatah.Limit{Name: "total", Rate: jatah.PerMinute(100_000_000)}
+
+func ourMiddleware(b *testing.B, limits []jatah.Limit, counts func(int) bool) func(http.Handler) http.Handler {
+	var rule middleware.Rule
+	for _, l := range limits {
+		rule.Limits = append(rule.Limits,
+			middleware.RuleLimit{Limit: l.Name, Key: []middleware.KeyPart{middleware.ByIP}, Counts: counts})
+	}
+	node := testnode.Start(b, jatah.Config{Limits: limits}, total)
+	rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{rule}})
+	if err != nil {
+		b.Fatal(err)
+	}
+	return rules.Middleware
+}
+
+func httprateMiddleware(limits []jatah.Limit) func(http.Handler) http.Handler {
+	return func(next http.Handler) http.Handler {
+		for _, l := range slices.Backward(limits) {
+			if l.Parent != "" {
+				next = httprate.LimitBy(int(total.Rate.Count), total.Rate.Per, httprate.Key("*"))(next)
+			}
+			next = httprate.LimitBy(int(l.Rate.Count), l.Rate.Per, peerAddress)(next)
+		}
+		return next
+	}
+}
+
+func peerAddress(r *http.Request) (string, error) {
+	host, _, err := net.SplitHostPort(r.RemoteAddr)
+	return httprate.CanonicalizeIP(host), err
+}
+
+func serve(b *testing.B, limit func(http.Handler) http.Handler, allowed bool) {
+	requests := make([]*http.Request, 1000)
+	for i := range requests {
+		requests[i] = httptest.NewRequest(http.MethodGet, "/v1/items/7", nil)
+		requests[i].RemoteAddr = fmt.Sprintf("198.18.%d.%d:4000", i/250, i%250)
+	}
+	served, w := false, new(httptest.ResponseRecorder) // keeps the first status, and no body
+	handler := limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served = true }))
+	send := func(i int) bool {
+		clear(w.Header())
+		served = false
+		handler.ServeHTTP(w, requests[i%len(requests)])
+		return served == allowed && (served || w.Code == http.StatusTooManyRequests)
+	}
+	for i := range 16 * len(requests) {
+		send(i) // warms up, and spends the limit that is to deny
+	}
+	measure.Run(b, 1, send)
+}

@@ -1,9 +1,0 @@
-// Command all is the command of that name in the module bench, with gubernator among the peers. Run it in the module
-// bench/gubernator:
-//
-//	go run ./cmd/all
-package main
-
-import "github.com/jatah-io/jatah/bench/internal/all"
-
-func main() { all.Main(adapter{}) }
