@@ -14,6 +14,12 @@
 // Times are nanoseconds since the Unix epoch. Costs are non-negative whole tokens. [Algorithms] lists the algorithms,
 // and each is explained in the file of the same name.
 //
+// # Lock-free buckets
+//
+// [Packed] holds a whole token bucket in one word, so that one compare-and-swap decides a request. Its example shows the
+// loop, which the owner of a key runs in hybrid/internal/owner/cell.go. Other nodes spend tokens that the owner has set
+// aside for them, from the atomic counters of hybrid/internal/allowance and hybrid/internal/grant.
+//
 // # Guarantees
 //
 //   - Decisions are exact. All arithmetic uses integers, so rounding errors do not accumulate.

@@ -2,6 +2,8 @@ package bucket_test
 
 import (
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -30,4 +32,33 @@ func ExampleRule_Share() {
 	// 10/s,shares=3,rank=0 holds 4
 	// 10/s,shares=3,rank=1 holds 3
 	// 10/s,shares=3,rank=2 holds 3
+}
+
+// A lock-free token bucket is one word and one compare-and-swap. The engine also repacks the word before its span ends.
+func ExamplePacked() {
+	rule, _ := bucket.Parse("100/day,burst=20")
+	packed, origin := rule.Packed(), time.Now()
+	var word atomic.Uint64 // zero is a full bucket
+	take := func() bool {
+		for {
+			old := word.Load()
+			next, outcome := packed.Take(old, int64(time.Since(origin)), 1)
+			if !outcome.OK || word.CompareAndSwap(old, next) {
+				return outcome.OK
+			}
+		}
+	}
+
+	var allowed atomic.Int64
+	var requests sync.WaitGroup
+	for range 1000 {
+		requests.Go(func() {
+			if take() {
+				allowed.Add(1)
+			}
+		})
+	}
+	requests.Wait()
+	fmt.Println(allowed.Load(), "of 1000 allowed")
+	// Output: 20 of 1000 allowed
 }

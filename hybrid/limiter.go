@@ -90,7 +90,7 @@ func (h catalogHost) Hash(key string) uint64 { return h.hashOf(key) }
 
 // Define creates a limit, or redefines it while it is in use. Usage carries over: see bucket.Redefined.
 // The error wraps spec.ErrInvalidLimit.
-func (e *Engine) Define(s spec.Spec) (*Limiter, error) {
+func (e *Engine) Define(s Spec) (*Limiter, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
 	if err := spec.Check(&s, e.specOf(s.Name), e.specOf); err != nil {

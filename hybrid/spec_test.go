@@ -7,7 +7,6 @@ import (
 
 // Short names for the definitions that tests write.
 type (
-	Spec     = spec.Spec
 	Plan     = spec.Plan
 	Override = spec.Override
 	Mode     = spec.Mode

@@ -1,0 +1,33 @@
+package httpapi_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/httpapi"
+)
+
+func Example() {
+	node, err := jatah.Start(context.Background(), jatah.Config{
+		Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1)}},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+	api := httpapi.New(node, httpapi.Config{}) // a program passes this to httpapi.ListenAndServe
+
+	for range 2 {
+		w, body := httptest.NewRecorder(), strings.NewReader(`{"limit":"api","key":"alice"}`)
+		api.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v1/take", body))
+		fmt.Println(w.Code)
+	}
+	// Output:
+	// 200
+	// 429
+}
