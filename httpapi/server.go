@@ -14,9 +14,9 @@ import (
 	"github.com/jatah-io/jatah/internal/logging"
 )
 
-// NewServer returns a server with timeouts and size bounds. Run it with [Serve], or stop it with Shutdown. For HTTPS,
-// set its TLSConfig. Leave ConnContext and ConnState alone, because they count requests against the memory bound of
-// [NewListener].
+// NewServer returns a server with the timeouts and size bounds of Jatah's own API, which are too tight for an
+// application. Run it with [Serve], or stop it with Shutdown. For HTTPS, set its TLSConfig. Leave ConnContext and
+// ConnState alone, because they count requests against the memory bound of [NewListener].
 //
 // Errors of net/http go to log as warnings, at most ten a second. A nil log means slog.Default.
 func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
@@ -92,6 +92,9 @@ func closeListener(ctx context.Context, ln net.Listener) {
 }
 
 // ListenAndServe is [NewListener], [NewServer] and [Serve] on a TCP address such as 127.0.0.1:8080.
+//
+// It is for the handlers of [New] and of package server/admin, which rely on its bounds. Serve your application with
+// net/http instead: these bounds cut an upload after 15 s and a stream after 30 s, and evict WebSockets.
 func ListenAndServe(
 	ctx context.Context, addr string, handler http.Handler, log *slog.Logger, drain time.Duration,
 ) error {

@@ -86,7 +86,7 @@ func run(o options) (err error) {
 		return err
 	}
 
-	// ListenAndServe drains its server when ctx ends. If one server fails or the node stops, both servers end.
+	// Both servers drain when ctx ends, which it also does if one of them fails or the node stops.
 	var servers sync.WaitGroup
 	var adminErr, serviceErr error
 	if o.adminAddr != "" {
@@ -102,7 +102,7 @@ func run(o options) (err error) {
 	}
 	servers.Go(func() {
 		defer stop()
-		serviceErr = httpapi.ListenAndServe(ctx, o.addr, service, nil, drainTime)
+		serviceErr = serve(ctx, o.addr, service)
 	})
 	log.Printf("try: curl 'http://%s/?user=ada'", o.addr)
 	select {
@@ -112,6 +112,26 @@ func run(o options) (err error) {
 	}
 	servers.Wait()
 	return errors.Join(adminErr, serviceErr, node.Err())
+}
+
+// serve answers requests until ctx ends, and then waits for the running ones.
+func serve(ctx context.Context, addr string, handler http.Handler) error {
+	server := &http.Server{Addr: addr, Handler: handler,
+		ReadHeaderTimeout: 15 * time.Second, IdleTimeout: 2 * time.Minute}
+	failed := make(chan error, 1)
+	go func() { failed <- server.ListenAndServe() }()
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+	}
+	// Without a deadline, one endless stream would get the process killed before it has closed its node.
+	drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTime)
+	defer cancel()
+	if err := server.Shutdown(drain); err != nil {
+		log.Printf("some requests did not finish: %v", err)
+	}
+	return nil
 }
 
 // start starts a node with the limits of its servers or, if it has none, with those of the file.

@@ -23,21 +23,9 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// TestMain lets the test binary act as the program, which saves building it.
-func TestMain(m *testing.M) {
-	if os.Getenv("RUN_MAIN") != "" {
-		main()
-		return
-	}
-	m.Run()
-}
+func TestMain(m *testing.M) { proctest.Main(m, main) }
 
 func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a program")
-	}
-	program, err := os.Executable()
-	check(t, err)
 	peer := testnode.Start(t, jatah.Config{Node: "peer", Bind: "127.0.0.1:0", Profile: "lan"})
 
 	for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt} {
@@ -46,9 +34,8 @@ func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
 			addrs := proctest.Addresses(t, 2)
 			args := []string{"-http", addrs[0], "-admin", addrs[1], "-limits", "limits.yaml", "-insecure"}
 			env := []string{"JATAH_NODE=" + name, "JATAH_CLUSTER_BIND=127.0.0.1:0", "JATAH_CLUSTER_JOIN=" + peer.Addr()}
-			p := proctest.Start(t, proc.Spec{
-				Program: program, Args: args, Env: append(env, "RUN_MAIN=1"),
-				Ready: proc.HTTPReady("http://" + addrs[1] + "/readyz"),
+			p := proctest.StartMain(t, proc.Spec{
+				Args: args, Env: env, Ready: proc.HTTPReady("http://" + addrs[1] + "/readyz"),
 			})
 			awaitState(t, peer, name, inspect.Alive)
 

@@ -50,9 +50,10 @@ func run(ctx context.Context, server *http.Server, build converted) error {
 	case err := <-failed:
 		return err
 	case <-ctx.Done():
-		drain, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		drain, cancel := context.WithTimeout(context.Background(), 8*time.Second)
 		defer cancel()
-		return server.Shutdown(drain)
+		_ = server.Shutdown(drain) // a stream may never end, and Docker kills after 10 s
+		return nil
 	}
 }
 

@@ -89,8 +89,7 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (g *gateway) reserve(ctx context.Context, who customer, estimate int64) (client.Reservation, client.Result) {
 	key := client.Key{who.Name}
 	own := client.Plan{Rate: fmt.Sprintf("%d/month", who.MonthlyTokens), BillingDay: who.BillingDay}
-	ttl := reserveTime + g.answerTime + writeTime + settleTime
-	return g.jatah.ReserveAll(ctx, ttl, []client.Request{
+	return g.jatah.ReserveAll(ctx, g.callTime(), []client.Request{
 		{Limiter: g.jatah.Limiter("requests"), Key: key, Cost: 1},
 		{Limiter: g.jatah.Limiter("tokens"), Key: key, Cost: estimate},
 		{Limiter: g.jatah.Limiter("budget").With(own), Key: key, Cost: estimate},
@@ -104,6 +103,11 @@ func settle(ctx context.Context, reservation client.Reservation, cost int64) {
 	if !s.OK { // A commit still counts until an hour after the ttl.
 		slog.Error("not settled", "reservation", reservation.ID(), "cost", cost, "error", s.Err)
 	}
+}
+
+// callTime is how long a call can take, from its reservation until it is settled.
+func (g *gateway) callTime() time.Duration {
+	return reserveTime + g.answerTime + writeTime + settleTime
 }
 
 // relay streams the upstream's answer to the client, for answerTime at most. The cost is valid with an error too.

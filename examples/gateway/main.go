@@ -60,10 +60,10 @@ func configure() (*gateway, error) {
 }
 
 // serve answers requests until a signal comes. Then it waits until the running calls are settled.
-func serve(addr string, handler http.Handler) error {
+func serve(addr string, g *gateway) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	srv := &http.Server{Addr: addr, Handler: handler, ReadTimeout: 30 * time.Second}
+	srv := &http.Server{Addr: addr, Handler: g, ReadTimeout: 30 * time.Second}
 	failed := make(chan error, 1)
 	go func() { failed <- srv.ListenAndServe() }()
 	select {
@@ -71,6 +71,8 @@ func serve(addr string, handler http.Handler) error {
 		return err
 	case <-ctx.Done():
 		stop() // A second signal ends the process at once.
-		return srv.Shutdown(context.Background())
+		drain, cancel := context.WithTimeout(context.Background(), srv.ReadTimeout+g.callTime())
+		defer cancel()
+		return srv.Shutdown(drain)
 	}
 }

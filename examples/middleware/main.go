@@ -41,7 +41,7 @@ func main() {
 	}
 	go func() { log.Fatal(httpapi.ListenAndServe(ctx, "127.0.0.1:8091", ops, nil, 0)) }()
 	log.Print("try: curl -i http://127.0.0.1:8090/")
-	log.Fatal(httpapi.ListenAndServe(ctx, "127.0.0.1:8090", shop(rules), nil, 0))
+	log.Fatal(http.ListenAndServe("127.0.0.1:8090", shop(rules)))
 }
 
 var limits = []jatah.Limit{

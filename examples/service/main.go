@@ -16,9 +16,9 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -36,12 +36,20 @@ func main() {
 		log.Fatal(err)
 	}
 	hello := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "hello") })
-	handler := middleware.Limit(api, middleware.ByIP)(hello)
-
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	addr := "127.0.0.1:" + cmp.Or(os.Getenv("PORT"), "9000")
-	err = httpapi.ListenAndServe(ctx, addr, handler, nil, 0) // net/http without TLS, and a graceful stop
-	stop()
+	server := &http.Server{
+		Addr:    "127.0.0.1:" + cmp.Or(os.Getenv("PORT"), "9000"),
+		Handler: middleware.Limit(api, middleware.ByIP)(hello),
+	}
+	stop, failed := make(chan os.Signal, 1), make(chan error, 1)
+	signal.Notify(stop, os.Interrupt, syscall.SIGTERM)
+	go func() { failed <- server.ListenAndServe() }()
+	select {
+	case err = <-failed:
+	case <-stop:
+		drain, cancel := context.WithTimeout(context.Background(), 8*time.Second)
+		_ = server.Shutdown(drain) // a stream may never end, and Docker kills after 10 s
+		cancel()
+	}
 	if err := errors.Join(err, node.Close()); err != nil { // Close hands the counts over
 		log.Fatal(err)
 	}
