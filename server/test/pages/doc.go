@@ -2,14 +2,15 @@
 //
 //	go test ./server/test/pages                    # all checks that start no server
 //	go test ./server/test/pages -run /metrics.md   # one page
-//	go test ./server/test/pages -shell             # also run the commands; needs Linux, root, curl, openssl and Python
+//	go test ./server/test/pages -shell             # also run the commands; needs Linux, root and what .ci/tools installs
 //
 // The links of a page must lead somewhere. Each fenced block names its language:
 //
 //   - go must compile. It is a file, declarations or statements. The test adds imports and common variables.
 //   - yaml must pass "jatah check", and json must parse.
-//   - sh must parse, and may name only files, jatah commands and flags that exist. With -shell, the blocks of a README,
-//     of a start page and of a page with the line <!-- run --> run in order, in a copy of the repository.
+//   - sh must parse, and may name only files, jatah commands and flags that exist. With -shell, the blocks of the
+//     README, of a start page and of a page with the line <!-- run --> run in order, in a copy of the repository.
+//     They run in bash, and those of the README also in zsh.
 //
 // The doctor must find nothing in a cluster that has the configuration or the limits of any block, deployment file or
 // example.

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -92,20 +93,29 @@ func TestCommandsInProseExist(t *testing.T) {
 	})
 }
 
-// prelude mounts the copy $1 over the repository $2, because Go's build cache knows packages by their path.
-// Its curl waits until the port is open, as a reader does who has just started a server.
+// isolate mounts the copy $1 over the repository $2, because Go's build cache knows packages by their path.
+// Then it runs the remaining arguments there.
+const isolate = `ip link set lo up && mount --bind "$1" "$2" && cd "$2" && shift 2 && exec "$@"`
+
+// prelude has a curl that waits until the port is open, as a reader does who has just started a server.
 const prelude = `set -e
-trap 'echo "failed: $BASH_COMMAND"' ERR
-ip link set lo up
-mount --bind "$1" "$2"
-cd "$2"
 curl() {
-	if [[ $* =~ //(127\.0\.0\.1|localhost):([0-9]+) ]]; then
-		until (: <"/dev/tcp/127.0.0.1/${BASH_REMATCH[2]}") 2>/dev/null; do sleep 0.1; done
-	fi
+	bash -c '[[ $* =~ //(127\.0\.0\.1|localhost):([0-9]+) ]] || exit 0
+		until (: <"/dev/tcp/127.0.0.1/${BASH_REMATCH[2]}") 2>/dev/null; do sleep 0.1; done' wait "$@"
 	command curl "$@"
 }
 `
+
+// inBash returns the command that runs a script in bash.
+func inBash(script string) []string {
+	return []string{"bash", "-c", `trap 'echo "failed: $BASH_COMMAND"' ERR; ` + script}
+}
+
+// inZsh returns the command that types a script into zsh, the shell of a Mac. It is interactive, because only then does
+// zsh expand "!" and take "#" for an ordinary word.
+func inZsh(script string) []string {
+	return []string{"bash", "-c", `PS1= PS2= zsh -f -i +Z +o promptsp <<<"$0"`, script}
+}
 
 const blockMark = "== commands of line "
 
@@ -122,8 +132,8 @@ func (p page) script() string {
 	return script
 }
 
-// run runs a script with a network of its own. The kernel ends all of its processes when the script ends.
-func run(t *testing.T, script string) (output string) {
+// run runs a command with a network of its own. The kernel ends all of its processes when the command ends.
+func run(t *testing.T, command []string) (output string) {
 	original, err := filepath.Abs(root)
 	if err != nil {
 		t.Fatal(err)
@@ -135,7 +145,8 @@ func run(t *testing.T, script string) (output string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--pid", "--mount-proc", "--kill-child",
-		"bash", "-c", script, "page", clone, original)
+		"bash", "-c", isolate, "page", clone, original)
+	cmd.Args = append(cmd.Args, command...)
 	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir(), "GOPROXY=off", "GOSUMDB=off", "no_proxy=*")
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
@@ -150,26 +161,41 @@ func TestCommandsRun(t *testing.T) {
 		t.Skip("needs -shell")
 	}
 	eachPage(t, func(t *testing.T, p page) {
-		if !strings.HasPrefix(p.path, "README") && !strings.HasPrefix(p.path, "docs/start/") &&
-			!strings.Contains(p.text, "<!-- run -->") {
-			return
+		front := p.path == "README.md"
+		if front || strings.HasPrefix(p.path, "docs/start/") || strings.Contains(p.text, "<!-- run -->") {
+			p.checkOutput(t, run(t, inBash(p.script())))
 		}
-		output, printed := run(t, p.script()), ""
-		for _, b := range p.blocks {
-			if b.language == "sh" {
-				_, printed, _ = strings.Cut(output, fmt.Sprintf("%s%d\n", blockMark, b.line))
-				printed, _, _ = strings.Cut(printed, blockMark)
-			}
-			if !b.has("output") {
-				continue
-			}
-			for line := range strings.Lines(b.text) {
-				pattern := regexp.QuoteMeta(strings.Join(strings.Fields(line), " "))
-				pattern = strings.NewReplacer(`\.\.\.`, ".*", " ", `\s+`).Replace(pattern)
-				if !regexp.MustCompile(pattern).MatchString(printed) {
-					t.Errorf("%s:%d: the commands did not print %q", p.path, b.line, line)
-				}
-			}
+		if front {
+			t.Run("zsh", func(t *testing.T) { p.checkOutput(t, run(t, inZsh(p.script()))) })
 		}
 	})
+}
+
+// checkOutput compares what the page's script has printed with the output that the page shows.
+func (p page) checkOutput(t *testing.T, output string) {
+	var printed string
+	for _, b := range p.blocks {
+		if b.language == "sh" {
+			_, printed, _ = strings.Cut(output, fmt.Sprintf("%s%d\n", blockMark, b.line))
+			printed, _, _ = strings.Cut(printed, blockMark)
+		}
+		if !b.has("output") {
+			continue
+		}
+		for line := range strings.Lines(b.text) {
+			pattern := regexp.QuoteMeta(strings.Join(strings.Fields(line), " "))
+			pattern = strings.NewReplacer(`\.\.\.`, ".*", " ", `\s+`).Replace(pattern)
+			if !regexp.MustCompile(pattern).MatchString(printed) {
+				t.Errorf("%s:%d: the commands did not print %q", p.path, b.line, line)
+			}
+		}
+	}
+}
+
+// TestCommandsRun runs only the English README, so the translation must have the same commands and output.
+func TestTheTranslationHasTheSameBlocks(t *testing.T) {
+	same := func(a, b block) bool { return a.text == b.text }
+	if !slices.EqualFunc(readPage(t, "README.md").blocks, readPage(t, "README.id.md").blocks, same) {
+		t.Error("the code blocks of README.md and README.id.md differ")
+	}
 }
