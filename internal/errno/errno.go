@@ -7,7 +7,12 @@ import (
 	"runtime"
 	"slices"
 	"syscall"
+	"time"
 )
+
+// RefusalTimeout is how long a dial must wait to tell a closed port from an unreachable host. Windows repeats a refused
+// attempt, and reports the refusal only after a little over two seconds.
+const RefusalTimeout = 3 * time.Second
 
 // No other system has numbers as high as those of Winsock, so they match everywhere, and any system can test them.
 const (

@@ -16,7 +16,7 @@ import (
 )
 
 // dialTimeout is how long a seed may take to answer a connection.
-const dialTimeout = 2 * time.Second
+const dialTimeout = errno.RefusalTimeout
 
 // lookupTimeout bounds a check that resolves names. Like a node, it leaves time to ask a second name server.
 const lookupTimeout = 30 * time.Second
