@@ -100,6 +100,7 @@ func readDefinition(file string) (body []byte, name string, err error) {
 	// JSON is sent unchanged, so that the places in errors are right.
 	body = bytes.TrimSpace(data)
 	if !json.Valid(body) {
+		data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n")) // after a comment, the parser would count two lines
 		if body, err = yaml.YAMLToJSON(data); err != nil {
 			return nil, "", fmt.Errorf("%s is neither YAML nor JSON: %w", file, err)
 		}

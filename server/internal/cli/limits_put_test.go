@@ -51,3 +51,10 @@ func TestPutPrintsItsChangesAndUndoesNoOtherChange(t *testing.T) {
 		}
 	}
 }
+
+func TestAnErrorInADefinitionNamesTheSameLineWithCRLF(t *testing.T) {
+	_, _, err := readDefinition(tempFile(t, "# one\r\n# two\r\nname: [\r\n"))
+	if err == nil || !strings.Contains(err.Error(), "[3:") {
+		t.Errorf("got %v, want an error in line 3", err)
+	}
+}

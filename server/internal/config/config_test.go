@@ -80,6 +80,15 @@ func TestAByteOrderMarkIsNoPartOfTheFirstField(t *testing.T) {
 	expect.Equal(t, "configuration", got, Config{HTTP: "127.0.0.1:9090", Node: node.Config{Node: "n1"}})
 }
 
+func TestAnErrorNamesTheSameLineWithCRLF(t *testing.T) {
+	const text = "# one\n# two\n# three\nlimits:\n  - {name: api, rate: fast}\n"
+	for _, end := range []string{"\n", "\r\n"} {
+		file := write(t, filepath.Join(t.TempDir(), "jatah.yaml"), strings.ReplaceAll(text, "\n", end))
+		_, err := Read(file, nil, nil).Config()
+		expectProblems(t, err, file+":5:23: limits[0].rate:")
+	}
+}
+
 func TestAddressesNeedNoQuotesWhereverTheyStand(t *testing.T) {
 	for _, doc := range []string{
 		"cluster: {join: [10.0.0.1:7946, n2.example:7946, n3]}",
@@ -199,7 +208,7 @@ func TestUnreadableSourcesAreNamed(t *testing.T) {
 	dir := t.TempDir()
 	file := write(t, filepath.Join(dir, "jatah.yaml"), "cluster:\n  secret_file: absent\n")
 	_, err := Read(file, nil, nil).Config()
-	expectProblems(t, err, file+":2:16: cluster.secret_file:  ... no such file")
+	expectProblems(t, err, file+":2:16: cluster.secret_file:  ... "+filepath.Join(dir, "absent"))
 	if _, err = Read(filepath.Join(dir, "absent.yaml"), nil, nil).Config(); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v, want that the file does not exist", err)
 	}

@@ -68,6 +68,7 @@ func parseBodies(name string, data []byte) ([]ast.Node, *Problem) {
 		return nil, &Problem{Place{name, line, column}, "the file is not UTF-8 text: save it as UTF-8"}
 	}
 	data = bytes.TrimPrefix(data, []byte(ByteOrderMark))
+	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n")) // after a comment, the parser would count two lines
 	if line := tooDeep(data); line > 0 {
 		text := fmt.Sprintf("more than %d lists and groups are nested: check that this is the right file", maxDepth)
 		return nil, &Problem{Place{name, line, 1}, text}
