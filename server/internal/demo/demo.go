@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -58,6 +59,7 @@ type story struct {
 	Options
 	cluster
 	verdict
+	goos  string   // the operating system, as in runtime.GOOS
 	abuse []record // the abuser's requests in all acts so far
 }
 
@@ -69,7 +71,7 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // leftover logs do not spoil the demo
-	s := &story{Options: o, verdict: verdict{out: o.Out}}
+	s := &story{Options: o, verdict: verdict{out: o.Out}, goos: runtime.GOOS}
 	s.say("Starting three \"jatah serve\" processes. There is no database.")
 	defer s.close()
 	err = s.start(ctx, o, dir)
@@ -179,6 +181,11 @@ func (s *story) normal(ctx context.Context) error {
 
 func (s *story) rollingRestart(ctx context.Context) error {
 	s.say("\n2. A rolling restart under load")
+	if s.goos == "windows" {
+		s.say("  Skipped: a node hands off its keys on SIGTERM, which the demo cannot send on")
+		s.say("  Windows. It could only kill the node, and the next act shows that.")
+		return nil
+	}
 	s.say("  Meanwhile a customer spends a quota of %d a day. Nothing is saved to disk.", dailyQuota)
 	records, err := s.play(ctx, traffic(caller{"daily", "daily", "acme", 20}), false, func() error {
 		for _, n := range s.nodes {
