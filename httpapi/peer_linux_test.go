@@ -20,10 +20,14 @@ func connectAs(t *testing.T, uid int, address string) (*net.TCPConn, net.Conn, *
 		t.Skip(err)
 	}
 	t.Cleanup(func() { ln.Close() })
+	to := *ln.Addr().(*net.TCPAddr)
+	if to.IP.IsUnspecified() { // a container may have IPv6 sockets but no ::1
+		to.IP = net.IPv4(127, 0, 0, 1)
+	}
 	runtime.LockOSThread() // the user of new sockets is a property of the thread
 	defer runtime.UnlockOSThread()
 	unix.Setfsuid(uid)
-	client, err := net.DialTCP("tcp", nil, ln.Addr().(*net.TCPAddr))
+	client, err := net.DialTCP("tcp", nil, &to)
 	was, _ := unix.SetfsuidRetUid(os.Geteuid())
 	if err != nil {
 		t.Fatal(err)

@@ -62,7 +62,7 @@ type goPackage struct {
 	}
 }
 
-// goList lists the packages for Linux wherever the test runs: boot_linux.go is the only user of its dependency.
+// goList lists the packages for Linux wherever the test runs, because the imports differ between systems.
 var goList = sync.OnceValues(func() (list []goPackage, err error) {
 	// The cache of go test does not see the files that go list reads. Reading every directory makes a changed import
 	// invalidate a cached result.

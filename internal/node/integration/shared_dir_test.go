@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -194,7 +195,8 @@ func TestFewerNodesWithNewNamesFindAllFiles(t *testing.T) {
 			s.Error("the published limit is gone")
 		}
 		s.stop(0, "x", "y")
-		if left := s.files("*"); len(left) != 6 {
+		// Windows cannot remove an open file, so the locks of former nodes stay there.
+		if left := s.files("*"); len(left) != 6 && runtime.GOOS != "windows" {
 			s.Errorf("want a lock, keys and limits for each node, got %v", left)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -74,9 +75,10 @@ func TestStateOfOneNode(t *testing.T) {
 		expect.Has(t, "Stats",
 			testnode.Internal(n).Inspect().FullStats(), expect.Values{"StateWrites": 2, "StateFailures": 0})
 	}
+	hasModes := runtime.GOOS != "windows"
 	for path, mode := range map[string]os.FileMode{dir: 0o700 | os.ModeDir, dir + "/n1.state": 0o600,
 		dir + "/n1.lock": 0o600} {
-		if st, err := os.Stat(path); err != nil || st.Mode() != mode {
+		if st, err := os.Stat(path); err != nil || hasModes && st.Mode() != mode {
 			t.Errorf("Stat(%s) = %v, %v, want mode %v", path, st, err, mode)
 		}
 	}

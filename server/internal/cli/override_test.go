@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"os/exec"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -18,8 +19,8 @@ import (
 
 // An operator pastes the printed commands into a shell, and clients choose the keys in them.
 func TestAShellReadsQuotedWordsBack(t *testing.T) {
-	if _, err := exec.LookPath("bash"); err != nil {
-		t.Skip("needs bash")
+	if _, err := exec.LookPath("bash"); err != nil || runtime.GOOS == "windows" {
+		t.Skip("needs bash on Unix")
 	}
 	for _, word := range []string{
 		"user:42", "", "a b", "it's", "$(id)", "`id`", "~", "*", "#x", "a\nb", "\x1b[2J", "\xff",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -49,6 +50,9 @@ func TestCertificatesAndTokensAreReadFromFilesBesideTheConfiguration(t *testing.
 }
 
 func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("needs the file modes of Unix")
+	}
 	cert, key := pair(t, time.Now().Add(time.Hour))
 	dir := tree(t, t.TempDir(),
 		"c.pem", cert, "k.pem", key, "tokens", goodTokens,
@@ -119,10 +123,10 @@ func TestErrorsInTLSAreRejected(t *testing.T) {
 	for content, want := range map[string]string{
 		"tls: {cert_file: c}": "1:18: tls.key_file: is missing",
 		"tls: {key_file: k}":  "tls.cert_file: is missing",
-		"tls: {cert_file: c, key_file: other}": "1:18: tls.cert_file: " + dir + "/c ... " + dir +
-			"/other ... matching",
+		"tls: {cert_file: c, key_file: other}": "1:18: tls.cert_file: " + filepath.Join(dir, "c") + " ... " +
+			filepath.Join(dir, "other") + " ... matching",
 		"tls: {cert_file: none, key_file: k}": "matching",
-		"tls: {cert_file: c, key_file: gone}": "tls.key_file: open " + dir + "/gone",
+		"tls: {cert_file: c, key_file: gone}": "tls.key_file: open " + filepath.Join(dir, "gone"),
 		"tls: {cert_file: c, key_file: k, client_auth: require}": "tls.client_auth: " +
 			"needs tls.client_ca_file",
 		"tls: {cert_file: c, key_file: k, client_ca_file: none}":              "has no certificate in PEM",

@@ -3,6 +3,7 @@ package config
 import (
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -22,6 +23,9 @@ func tree(t *testing.T, dir string, files ...string) string {
 		}
 		var err error
 		if target, link := strings.CutPrefix(files[i+1], "-> "); link {
+			if runtime.GOOS == "windows" {
+				t.Skip("symbolic links need a privilege on Windows")
+			}
 			err = os.Symlink(target, path)
 		} else {
 			err = os.WriteFile(path, []byte(files[i+1]), 0o600)
@@ -124,7 +128,7 @@ func TestErrorsInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 			dir := tree(t, t.TempDir(), append([]string{"jatah.yaml", c.main}, c.files...)...)
 			_, err := Read(filepath.Join(dir, "jatah.yaml"), nil, nil).Config()
 			for i := range c.want {
-				c.want[i] = strings.ReplaceAll(c.want[i], "D/", dir+"/")
+				c.want[i] = filepath.FromSlash(strings.ReplaceAll(c.want[i], "D/", dir+"/"))
 			}
 			expectProblems(t, err, c.want...)
 		})

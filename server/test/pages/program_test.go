@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -28,6 +29,9 @@ func needProgram(t *testing.T, name string) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts programs")
+	}
+	if name == "bash" && runtime.GOOS == "windows" {
+		t.Skip("on Windows, bash may be only the launcher of WSL")
 	}
 	if _, err := exec.LookPath(name); err != nil {
 		t.Skip(err)

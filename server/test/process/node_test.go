@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -94,6 +95,9 @@ func needProcesses(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("runs processes; left out with -short")
+	}
+	if runtime.GOOS == "windows" {
+		t.Skip("these tests stop and reload their nodes with Unix signals")
 	}
 }
 

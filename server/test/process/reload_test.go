@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -35,9 +34,6 @@ const (
 // usage. The node compares contents, so a config map stands for all ways to replace a file.
 func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 	besideOthers(t)
-	if runtime.GOOS == "windows" {
-		t.Skip("links need a privilege there")
-	}
 	dir := t.TempDir()
 	file := filepath.Join(dir, "jatah.yaml")
 	placeConfigMap(t, dir, firstVersion)
@@ -108,9 +104,6 @@ func placeConfigMap(t *testing.T, dir, content string) {
 // Nothing has changed, so no poll can stand in for the signal.
 func TestSIGHUPReloads(t *testing.T) {
 	besideOthers(t)
-	if runtime.GOOS == "windows" {
-		t.Skip("there is no SIGHUP there")
-	}
 	dir := t.TempDir()
 	writeFile(t, dir, "a.yaml", "limits: [{name: api, rate: 1000000/h}]\n")
 	s := startServer(t, "--node", "n1", "--limits-dir", dir)
@@ -126,9 +119,6 @@ var underNohup = signal.Ignored(syscall.SIGHUP)
 // A node without files ends on SIGHUP, so it stops when its terminal closes.
 func TestSIGHUPEndsANodeWithoutFiles(t *testing.T) {
 	besideOthers(t)
-	if runtime.GOOS == "windows" {
-		t.Skip("there is no SIGHUP there")
-	}
 	if underNohup {
 		t.Skip("this test runs under nohup, and so does the node: it goes on, as nohup wants it")
 	}
