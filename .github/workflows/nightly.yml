@@ -47,6 +47,26 @@ jobs:
       # The step race of .ci/run says why this takes one processor.
       - run: go test -race -cpu 1 ./test/cluster/... -timeout 80m
 
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-latest, windows-latest, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          check-latest: true
+      - run: go test ./... -timeout 30m
+      # Windows skips the tests that run clusters of processes, so only the demo starts one there.
+      - if: ${{ !cancelled() }}
+        run: go run ./cmd/jatah demo
+
   chaos:
     strategy:
       fail-fast: false
