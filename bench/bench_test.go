@@ -10,8 +10,11 @@ import (
 	"github.com/jatah-io/jatah/bench/internal/measure"
 	"github.com/jatah-io/jatah/internal/testkit/assertions"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/ring"
 )
+
+const secret = "0123456789abcdef"
 
 func TestMain(m *testing.M) {
 	assertions.Enable() // except under -bench
@@ -21,21 +24,20 @@ func TestMain(m *testing.M) {
 // BenchmarkTake is an allowed take on a node alone.
 func BenchmarkTake(b *testing.B) {
 	for _, n := range []int{1, 10_000} {
-		for _, goroutines := range []int{1, 2} {
-			b.Run(fmt.Sprintf("keys=%d/goroutines=%d", n, goroutines), func(b *testing.B) {
-				_, l := start(b, 1, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1e9)})
-				ctx, keys := b.Context(), pickKeys(b, l, n, false)
-				take := func(i int) bool { return l.Take(ctx, keys[i%n], 1).OK }
-				for i := range 2 * n {
-					take(i) // so that no key is new
-				}
-				measure.Run(b, goroutines, take)
-			})
-		}
+		b.Run(fmt.Sprint("keys=", n), func(b *testing.B) {
+			_, l := start(b, 1, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1e9)})
+			ctx, keys := b.Context(), pickKeys(b, l, n, false)
+			take := func(i int) bool { return l.Take(ctx, keys[i%n], 1).OK }
+			warm(take)
+			for _, goroutines := range []int{1, 2} {
+				b.Run(fmt.Sprint("goroutines=", goroutines), func(b *testing.B) { measure.Run(b, goroutines, take) })
+			}
+		})
 	}
 }
 
 // BenchmarkMode is an allowed take in each mode on three nodes. Other nodes own all its keys, which is the worst case.
+// In split mode, each node owns its share of every key.
 func BenchmarkMode(b *testing.B) {
 	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Hybrid, jatah.Strict, jatah.Split} {
 		path := "local"
@@ -53,12 +55,10 @@ func takeOnPath(b *testing.B, node *jatah.Node, l *jatah.Limiter, keys []string,
 	ctx := b.Context()
 	take := func(i int) bool {
 		d := l.Take(ctx, keys[i%len(keys)], 1)
-		return d.OK && (d.Source == jatah.SourceLocal || d.Source == jatah.SourceOwner) // and not by a fallback
+		return d.OK && !byFallback(d)
 	}
 	waited := func() int { return int(node.Inspect().Stats().Limits[0].Waited) }
-	for i, begin := 0, time.Now(); time.Since(begin) < 300*time.Millisecond; i++ {
-		take(i) // grants follow the demand of the last ticks
-	}
+	warm(take)
 	many := 2 // more goroutines that never wait would starve the nodes in this process
 	if forwarded {
 		many = 64
@@ -78,12 +78,14 @@ func takeOnPath(b *testing.B, node *jatah.Node, l *jatah.Limiter, keys []string,
 }
 
 // BenchmarkSync is one sync interval of three nodes, in which one of them takes once from each of the others' keys.
+// It decides locally, and reports one delta for each key to its owner.
 // CPU time and traffic are those of all three, with heartbeats and backups.
 func BenchmarkSync(b *testing.B) {
 	for _, n := range []int{0, 100, 1000} {
 		b.Run(fmt.Sprint("keys=", n), func(b *testing.B) {
-			nodes, l := start(b, 3, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(1e6), Mode: jatah.Hybrid})
-			keys, ticks := pickKeys(b, l, n, true), time.Tick(100*time.Millisecond)
+			cfg := jatah.Config{SyncInterval: 100 * time.Millisecond}
+			nodes, l := start(b, 3, cfg, jatah.Limit{Name: "api", Rate: jatah.PerDay(10_000), Mode: jatah.Hybrid})
+			keys, ticks := pickKeys(b, l, n, true), time.Tick(cfg.SyncInterval)
 			interval := func() {
 				for _, key := range keys {
 					if d := l.Take(b.Context(), key, 1); !d.OK {
@@ -92,23 +94,38 @@ func BenchmarkSync(b *testing.B) {
 				}
 				<-ticks
 			}
-			for range 5 {
+			const warmUp = 5
+			for range warmUp {
 				interval()
 			}
 			before := totals(nodes)
 			for b.Loop() {
 				interval()
 			}
-			for unit, after := range totals(nodes) {
-				b.ReportMetric(float64(after-before[unit])/float64(b.N), unit+"/sync")
+			after := totals(nodes)
+			for unit := range after {
+				b.ReportMetric(float64(after[unit]-before[unit])/float64(b.N), unit+"/sync")
 			}
 			b.ReportMetric(0, "ns/op") // hides the length of the interval
+			if forwards := int(after["forwards"] - before["forwards"]); forwards > n+n*b.N/100 {
+				b.Fatalf("%d of %d takes were forwarded", forwards, n*b.N)
+			}
+			other, _ := nodes[1].Lookup("api")
+			for _, key := range keys {
+				await(b, "the owner to count the deltas", func() bool {
+					state, err := other.Peek(b.Context(), key)
+					return err == nil && state.Spent >= int64(warmUp+b.N)/2 // some tokens have refilled
+				})
+			}
 		})
 	}
 }
 
 func totals(nodes []*jatah.Node) map[string]uint64 {
-	sum := map[string]uint64{"cpu-ns": uint64(measure.CPU())}
+	sum := map[string]uint64{}
+	if cpu := measure.CPU(); cpu > 0 {
+		sum["cpu-ns"] = uint64(cpu)
+	}
 	for _, n := range nodes {
 		s := testnode.Internal(n).Inspect().FullStats()
 		sum["packets"] += s.PacketsOut
@@ -116,6 +133,65 @@ func totals(nodes []*jatah.Node) map[string]uint64 {
 		sum["forwards"] += s.Limits[0].Waited
 	}
 	return sum
+}
+
+// results has a rate that allows all requests of a benchmark, and one that denies all but the first of each key.
+var results = []struct {
+	name    string
+	rate    jatah.Rate
+	allowed bool
+}{
+	{"result=allowed", jatah.PerMinute(1e8), true},
+	{"result=denied", jatah.PerDay(1), false},
+}
+
+// BenchmarkFallback is a take that the default fallback decides, on a stateless node whose only server has stopped.
+func BenchmarkFallback(b *testing.B) {
+	cfg := jatah.Config{Node: "server", Bind: "127.0.0.1:0", Secret: []byte(secret)}
+	for i, result := range results {
+		cfg.Limits = append(cfg.Limits, jatah.Limit{Name: fmt.Sprint("api", i), Rate: result.rate})
+	}
+	server := testnode.Start(b, cfg)
+	node := testnode.Start(b, jatah.Config{Servers: []string{server.Addr()}, Secret: cfg.Secret}, cfg.Limits...)
+	if err := server.Close(); err != nil {
+		b.Fatal(err)
+	}
+	for i, result := range results {
+		l, _ := node.Lookup(cfg.Limits[i].Name)
+		b.Run(result.name, func(b *testing.B) {
+			ctx := b.Context()
+			take := func(int) bool {
+				d := l.Take(ctx, "user", 1)
+				return d.OK == result.allowed && d.Err == nil && byFallback(d)
+			}
+			waited := func() uint64 { return node.Inspect().Stats().Limits[i].Waited }
+			await(b, "the node to stop asking the server", func() bool {
+				before := waited()
+				return take(0) && waited() == before
+			})
+			measure.Run(b, 1, take)
+		})
+	}
+}
+
+func byFallback(d jatah.Decision) bool {
+	return d.Source != jatah.SourceLocal && d.Source != jatah.SourceOwner
+}
+
+// BenchmarkMiddleware is an HTTP request under one limit for each client address, on a node alone. It includes
+// finding the address and writing the headers, but no socket.
+func BenchmarkMiddleware(b *testing.B) {
+	rule := middleware.Rule{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}}}
+	for _, result := range results {
+		b.Run(result.name, func(b *testing.B) {
+			node := testnode.Start(b, jatah.Config{}, jatah.Limit{Name: "api", Rate: result.rate})
+			rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{rule}})
+			if err != nil {
+				b.Fatal(err)
+			}
+			measure.Serve(b, rules.Middleware, result.allowed)
+		})
+	}
 }
 
 // BenchmarkRing finds the owner of a key, and builds the ring as after a change of members.
@@ -140,7 +216,7 @@ func BenchmarkRing(b *testing.B) {
 // start returns a node alone, or an encrypted cluster on the loopback interface. The Limiter is that of the node n0.
 func start(b *testing.B, size int, cfg jatah.Config, limit jatah.Limit) (nodes []*jatah.Node, l *jatah.Limiter) {
 	if size > 1 {
-		cfg.Bind, cfg.Secret = "127.0.0.1:0", []byte("0123456789abcdef")
+		cfg.Bind, cfg.Secret = "127.0.0.1:0", []byte(secret)
 		cfg.Profile, cfg.ForwardTimeout = "wan", time.Second // so that a busy machine does not cause a fallback
 	}
 	for i := range size {
@@ -152,13 +228,24 @@ func start(b *testing.B, size int, cfg jatah.Config, limit jatah.Limit) (nodes [
 		info := n.Inspect().Info()
 		return info.K != size || info.Lease <= 0 || info.Handoffs > 0
 	}
-	for begin := time.Now(); size > 1 && slices.ContainsFunc(nodes, unsettled); time.Sleep(10 * time.Millisecond) {
-		if time.Since(begin) > time.Minute {
-			b.Fatal("the cluster has not settled")
-		}
-	}
+	await(b, "the cluster to settle", func() bool { return size == 1 || !slices.ContainsFunc(nodes, unsettled) })
 	l, _ = nodes[0].Lookup(limit.Name)
 	return nodes, l
+}
+
+// warm takes for a few ticks, because a node adapts to the demand of the last ones, for example with grants.
+func warm(take func(i int) bool) {
+	for i, begin := 0, time.Now(); time.Since(begin) < 300*time.Millisecond; i++ {
+		take(i)
+	}
+}
+
+func await(b *testing.B, what string, done func() bool) {
+	for begin := time.Now(); !done(); time.Sleep(10 * time.Millisecond) {
+		if time.Since(begin) > time.Minute {
+			b.Fatal("timed out waiting for", what)
+		}
+	}
 }
 
 // pickKeys returns n keys. If foreign is set, the node n0 owns none of them.

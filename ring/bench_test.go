@@ -26,13 +26,6 @@ func BenchmarkNewWithBackups(b *testing.B) {
 	}
 }
 
-func BenchmarkLookup(b *testing.B) {
-	r := mustNew(b, Config{}, names("node", 100)...)
-	for b.Loop() {
-		r.Owner(r.Partition(r.Hash("api", "user:1234567890")))
-	}
-}
-
 func BenchmarkHash(b *testing.B) {
 	for _, size := range []int{8, 32, 256} {
 		key := fmt.Sprintf("%0*d", size, 1)

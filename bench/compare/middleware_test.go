@@ -1,11 +1,8 @@
 package compare
 
 import (
-	"fmt"
 	"net"
 	"net/http"
-	"net/http/httptest"
-	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -21,8 +18,6 @@ import (
 // BenchmarkMiddleware sends requests from 1,000 addresses to an empty handler. The limits have ordinary sizes, so a
 // -benchtime that needs over ten million requests uses them up, and fails.
 func BenchmarkMiddleware(b *testing.B) {
-	applicationData := make([]byte, 8<<20) // without it, the garbage collector would run unusually often
-	defer runtime.KeepAlive(applicationData)
 	minute := jatah.Limit{Name: "minute", Rate: jatah.PerMinute(10_000)}
 	day := jatah.Limit{Name: "day", Rate: jatah.PerDay(100_000)}
 	once := jatah.Limit{Name: "once", Rate: jatah.Per(1, 1000*time.Hour)}
@@ -40,9 +35,9 @@ func BenchmarkMiddleware(b *testing.B) {
 		{"observed", "allowed", []jatah.Limit{minute}, func(int) bool { return true }},
 	} {
 		name, allowed := "/limits="+c.limits+"/result="+c.result, c.result == "allowed"
-		b.Run("lib=jatah"+name, func(b *testing.B) { serve(b, ourMiddleware(b, c.each, c.counts), allowed) })
+		b.Run("lib=jatah"+name, func(b *testing.B) { measure.Serve(b, ourMiddleware(b, c.each, c.counts), allowed) })
 		if c.limits != "permit" && c.limits != "observed" {
-			b.Run("lib=httprate"+name, func(b *testing.B) { serve(b, httprateMiddleware(c.each), allowed) })
+			b.Run("lib=httprate"+name, func(b *testing.B) { measure.Serve(b, httprateMiddleware(c.each), allowed) })
 		}
 	}
 }
@@ -78,24 +73,4 @@ func httprateMiddleware(limits []jatah.Limit) func(http.Handler) http.Handler {
 func peerAddress(r *http.Request) (string, error) {
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	return httprate.CanonicalizeIP(host), err
-}
-
-func serve(b *testing.B, limit func(http.Handler) http.Handler, allowed bool) {
-	requests := make([]*http.Request, 1000)
-	for i := range requests {
-		requests[i] = httptest.NewRequest(http.MethodGet, "/v1/items/7", nil)
-		requests[i].RemoteAddr = fmt.Sprintf("198.18.%d.%d:4000", i/250, i%250)
-	}
-	served, w := false, new(httptest.ResponseRecorder) // keeps the first status, and no body
-	handler := limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served = true }))
-	send := func(i int) bool {
-		clear(w.Header())
-		served = false
-		handler.ServeHTTP(w, requests[i%len(requests)])
-		return served == allowed && (served || w.Code == http.StatusTooManyRequests)
-	}
-	for i := range 16 * len(requests) {
-		send(i) // warms up, and spends the limit that is to deny
-	}
-	measure.Run(b, 1, send)
 }

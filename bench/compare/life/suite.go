@@ -60,7 +60,7 @@ func sizes(short bool) (traffic, topology []int) {
 	return []int{3, 10}, []int{10, 30, 100}
 }
 
-// Suite is the suite life. It needs the go command, and must run inside the module bench.
+// Suite is the suite life. It needs the go command, and must run inside the module bench/compare.
 func Suite() report.Suite {
 	summary := report.Summary{
 		Conditions: "Each node gets 100 requests per second, in virtual time. All packets count.\n" +

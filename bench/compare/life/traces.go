@@ -53,7 +53,7 @@ func caseOfFleet(f workload.Fleet, mode jatah.Mode) string {
 	return "default, " + f.String()
 }
 
-// Traces is the suite traces. Like [Suite], it needs the go command, and must run inside the module bench.
+// Traces is the suite traces. Like [Suite], it needs the go command, and must run inside the module bench/compare.
 func Traces() report.Suite {
 	summary := report.Summary{
 		Conditions: "The percentage of requests that wait for the network, by mode and fleet. With Redis, all do.\n" +

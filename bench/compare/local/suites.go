@@ -139,7 +139,8 @@ func (b benchmark) run(ctx context.Context, o report.Options, emit func(report.S
 	if err != nil {
 		return err
 	}
-	args, dirs := []string{"test", "-run=^$", "-bench=^" + b.name + "$", "-benchtime=" + b.benchtime}, []string{"bench/compare"}
+	args := []string{"test", "-run=^$", "-bench=^" + b.name + "$", "-benchtime=" + b.benchtime}
+	dirs := []string{"bench/compare"}
 	if o.Short {
 		args = append(args, "-short", "-benchtime=100ms") // long enough for one tick of a node
 	}

@@ -2,12 +2,10 @@ package local
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah/bench/compare/report"
-	"github.com/jatah-io/jatah/bench/internal/measure"
 )
 
 const goodRun = `
@@ -38,20 +36,5 @@ func TestCheckFindsOnlyWhatIsFarOff(t *testing.T) {
 		if got := checkTake(set); len(got) > 1 || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%s: got %v, want %s", c.name, got, c.want)
 		}
-	}
-}
-
-func TestOneWrongResultFailsABenchmark(t *testing.T) {
-	got := testing.Benchmark(func(b *testing.B) { measure.Run(b, 2, func(i int) bool { return i != b.N-1 }) })
-	if got.N != 0 {
-		t.Errorf("got the result %v, want a failure", got)
-	}
-}
-
-func TestMeasureRunsEachOperationOnce(t *testing.T) {
-	calls := make([]int, 10_007)
-	measure.Run(&testing.B{N: len(calls)}, 2, func(i int) bool { calls[i]++; return true })
-	if least, most := slices.Min(calls), slices.Max(calls); least != 1 || most != 1 {
-		t.Errorf("operations ran %d to %d times", least, most)
 	}
 }

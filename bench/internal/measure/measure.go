@@ -38,6 +38,8 @@ func Run(b *testing.B, goroutines int, op func(i int) bool) {
 	if n := wrong.Load(); n > 0 {
 		b.Fatalf("%d of %d results are not what the benchmark is meant to measure", n, b.N)
 	}
-	b.ReportMetric(float64(cpuAfter-cpuBefore)/float64(b.N), "cpu-ns/op")
+	if cpuAfter > 0 { // or else this system does not report it
+		b.ReportMetric(float64(cpuAfter-cpuBefore)/float64(b.N), "cpu-ns/op")
+	}
 	b.ReportMetric(float64(after.Mallocs-before.Mallocs)/float64(b.N), "mean-allocs/op")
 }

@@ -1,5 +1,5 @@
 // Command all runs the benchmarks, and rewrites bench/results and the numbers in the documentation. Run it in the
-// module bench, whose README.md describes the flags. It fails if a suite cannot run or exceeds its bounds.
+// module bench/compare. bench/README.md describes the flags. It fails if a suite cannot run or exceeds its bounds.
 package main
 
 import "github.com/jatah-io/jatah/bench/compare/internal/all"

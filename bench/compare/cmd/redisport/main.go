@@ -1,5 +1,5 @@
 // Redisport takes a million counters of the Redis port through a rolling restart and a crash, with real processes.
-// Run it inside the module bench.
+// Run it inside the module bench/compare.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Package all is the command all, which the modules bench and bench/compare/gubernator share.
+// Package all is the command all, which the modules bench/compare and bench/compare/gubernator share.
 package all
 
 import (

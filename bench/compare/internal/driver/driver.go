@@ -1,5 +1,5 @@
-// Package driver is what the suites need of gubernator's Go package. The module bench/compare/gubernator implements it, so
-// that the suites build without gubernator and its dependencies.
+// Package driver is what the suites need of gubernator's Go package. The module bench/compare/gubernator implements
+// it, so that the suites build without gubernator and its dependencies.
 package driver
 
 import (

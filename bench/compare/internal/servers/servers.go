@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/launch"
 )
 
-// Root returns the directory of the repository. Call it inside the module bench.
+// Root returns the directory of the repository. Call it inside the module bench/compare.
 func Root(ctx context.Context) (string, error) {
 	dir, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/jatah-io/jatah").Output()
 	if err != nil {
@@ -25,7 +25,8 @@ func Root(ctx context.Context) (string, error) {
 	return strings.TrimSpace(string(dir)), nil
 }
 
-// BuildHere builds a program of the module bench, or of one that its go.mod requires, and returns its path in dir.
+// BuildHere builds a program of the module bench/compare, or of one that its go.mod requires, and returns its path in
+// dir.
 func BuildHere(ctx context.Context, dir, pkg string) (string, error) {
 	return launch.Build(ctx, ".", pkg, dir)
 }

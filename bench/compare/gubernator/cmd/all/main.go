@@ -1,5 +1,5 @@
-// Command all is the command of that name in the module bench, with gubernator among the peers. Run it in the module
-// bench/compare/gubernator:
+// Command all is the command of that name in the module bench/compare, with gubernator among the peers. Run it in the
+// module bench/compare/gubernator:
 //
 //	go run ./cmd/all
 package main
