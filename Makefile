@@ -1,4 +1,4 @@
-# Shortcuts. .ci/run has the steps, and knows the nested modules.
+# Shortcuts for the common commands. See CONTRIBUTING.md.
 .PHONY: build demo quick test bench check
 
 build: # ./jatah as it is released, with the Envoy port
@@ -7,8 +7,8 @@ demo:
 	go run ./cmd/jatah demo
 quick: # after an edit
 	.ci/run quick
-test:
-	.ci/run test nested
+test: # needs only Go
+	go test ./...
 bench:
 	go test -bench . ./bench
 check: # all that CI runs: needs root, and up to an hour
