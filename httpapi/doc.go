@@ -1,5 +1,6 @@
-// Package httpapi serves a [jatah.Node] as a JSON API over HTTP. docs/reference/http-api.md lists the endpoints, and
-// openapi.yaml describes them for code generators. Package client calls them from Go.
+// Package httpapi serves the rate limits of a [jatah.Node] as a JSON API over HTTP, for programs in any language.
+// docs/reference/http-api.md lists the endpoints, and openapi.yaml describes them for code generators.
+// Package client calls them from Go.
 //
 // A denial is a decision, not an error. Its status is 429, or 503 if the fallback deny made it. Errors are problem
 // details (RFC 9457). [Handler.SetRuleSet] enables forward auth for reverse proxies.

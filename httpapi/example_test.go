@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi"
 )
 
+// The limit allows one request an hour, so the second take is denied.
 func Example() {
 	node, err := jatah.Start(context.Background(), jatah.Config{
 		Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1)}},
@@ -20,7 +21,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	api := httpapi.New(node, httpapi.Config{}) // a program passes this to httpapi.ListenAndServe
+	api := httpapi.New(node, httpapi.Config{}) // an http.Handler
 
 	for range 2 {
 		w, body := httptest.NewRecorder(), strings.NewReader(`{"limit":"api","key":"alice"}`)

@@ -1,4 +1,8 @@
-// Package hybrid is the engine of one node. It decides requests from escrow, at the key's owner, or by fallback.
+// Package hybrid enforces one rate limit across many nodes, without a network call for most requests. Each key has an
+// owner, which sets tokens aside for the other nodes (escrow). A node spends those locally, and reports its usage to
+// the owner in the background. When it has none, it asks the owner. If the owner does not answer, a fallback decides.
+// Each node runs one [Engine].
+//
 // docs/why/protocol.md explains the protocol, docs/reference/guarantees.md states its guarantees, and the transcripts
 // in testdata show its messages.
 //

@@ -1,4 +1,5 @@
-// Package ring maps keys to partitions, and partitions to their owners and backups, as an immutable snapshot.
+// Package ring decides which node owns a key, by consistent hashing. A [Ring] is an immutable snapshot that maps keys
+// to partitions, and partitions to their owners and backups.
 //
 // The package is part of Jatah's engine, and has no compatibility promise. Applications use package jatah.
 //

@@ -3,6 +3,7 @@ package policy
 import (
 	"go/ast"
 	"go/build"
+	"go/doc"
 	"go/importer"
 	"go/parser"
 	"go/token"
@@ -80,6 +81,31 @@ func TestContribModulesImportOnlyStablePackages(t *testing.T) {
 	}
 }
 
+// Readers copy an example into their own module, which has neither our internal packages nor our test helpers.
+func TestExamplesCompileOutsideTheModule(t *testing.T) {
+	fset := token.NewFileSet()
+	config := types.Config{Importer: compiledPackages(t, fset, "net/http/httptest")}
+	for dir := range strings.FieldsSeq("bucket cluster httpapi hybrid ring") {
+		name := filepath.Join(dir, "example_test.go")
+		file, err := parser.ParseFile(fset, name, nil, parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(doc.Examples(file)) == 0 {
+			t.Errorf("%s has no example", name)
+		}
+		pkg, err := config.Check("example.com/reader", fset, []*ast.File{file}, nil)
+		if err != nil {
+			t.Errorf("%s does not compile alone: %v", name, err)
+		}
+		for _, imported := range pkg.Imports() {
+			if isInternal(imported.Path()) {
+				t.Errorf("%s imports %s, which other modules cannot", name, imported.Path())
+			}
+		}
+	}
+}
+
 // A promise for a function is worth nothing if the type of its argument may change.
 func TestStablePackagesExposeOnlyStableTypes(t *testing.T) {
 	fset := token.NewFileSet()
@@ -115,12 +141,13 @@ func parsePackage(t *testing.T, fset *token.FileSet, dir string) (files []*ast.F
 	return files
 }
 
-// compiledPackages imports the stable packages and their dependencies from the build cache.
-func compiledPackages(t *testing.T, fset *token.FileSet) types.Importer {
+// compiledPackages imports the stable packages, the extra ones and their dependencies from the build cache.
+func compiledPackages(t *testing.T, fset *token.FileSet, extra ...string) types.Importer {
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-export", "-f", "{{.ImportPath}} {{.Export}}")
 	for dir := range strings.FieldsSeq(stable) {
 		cmd.Args = append(cmd.Args, path.Join(module, dir))
 	}
+	cmd.Args = append(cmd.Args, extra...)
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()
 	if err != nil {
