@@ -21,7 +21,8 @@ func Version() string {
 
 func versionIn(info *debug.BuildInfo) string {
 	for _, m := range append([]*debug.Module{&info.Main}, info.Deps...) {
-		if m.Path != module {
+		// The program with the Envoy port is built in a nested module, from the same commit.
+		if m.Path != module && m.Path != module+"/server/envoy" {
 			continue
 		}
 		if m.Replace != nil {

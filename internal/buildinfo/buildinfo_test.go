@@ -15,7 +15,10 @@ func TestTheVersionIsJatahsAndNotTheApplications(t *testing.T) {
 		info debug.BuildInfo
 		want string
 	}{
-		"server":      {debug.BuildInfo{Main: debug.Module{Path: module, Version: "v0.1.0"}}, "v0.1.0"},
+		"server": {debug.BuildInfo{Main: debug.Module{Path: module, Version: "v0.1.0"}}, "v0.1.0"},
+		"with Envoy": {
+			debug.BuildInfo{Main: debug.Module{Path: module + "/server/envoy", Version: "v0.0.0-1"}}, "v0.0.0-1",
+		},
 		"without Git": {debug.BuildInfo{Main: debug.Module{Path: module, Version: "(devel)"}}, ""},
 		"embedded":    {embedding(debug.Module{Version: "v0.1.0"}), "v0.1.0"},
 		"fork":        {embedding(debug.Module{Version: "v0.1.0", Replace: &debug.Module{Version: "v0.1.1"}}), "v0.1.1"},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/node/registry"
 	"github.com/jatah-io/jatah/server/internal/config"
+	"github.com/jatah-io/jatah/server/internal/daemon"
 	"github.com/jatah-io/jatah/server/internal/doctor"
 )
 
@@ -26,7 +27,7 @@ For advice on a valid configuration, run: jatah doctor --config FILE`
 // serviceUser is the user that the package creates and that deploy/jatah.service runs as.
 const serviceUser = "jatah"
 
-func checkCommand() *cobra.Command {
+func checkCommand(envoy daemon.NewEnvoy) *cobra.Command {
 	var given settings
 	var path string
 	cmd := &cobra.Command{
@@ -47,7 +48,7 @@ func checkCommand() *cobra.Command {
 			} else if became {
 				fmt.Fprintf(cmd.ErrOrStderr(), "checking as the user %s, who runs the service\n", serviceUser)
 			}
-			return check(cmd.Context(), cmd.OutOrStdout(), file, given)
+			return check(cmd.Context(), cmd.OutOrStdout(), file, given, envoy)
 		},
 	}
 	given.register(cmd.Flags())
@@ -58,7 +59,7 @@ func checkCommand() *cobra.Command {
 // isSetting reports whether an entry of the environment is one of our variables.
 func isSetting(entry string) bool { return strings.HasPrefix(entry, "JATAH_") }
 
-func check(ctx context.Context, w io.Writer, path string, flags settings) error {
+func check(ctx context.Context, w io.Writer, path string, flags settings, envoy daemon.NewEnvoy) error {
 	if path == "" && len(flags.given) == 0 && !slices.ContainsFunc(os.Environ(), isSetting) {
 		return usagef("nothing to check: name a FILE, or set JATAH_ variables or flags")
 	}
@@ -69,6 +70,9 @@ func check(ctx context.Context, w io.Writer, path string, flags settings) error 
 	}
 	warnings, err := doctor.Preflight(ctx, cfg)
 	if err != nil {
+		return err
+	}
+	if err := envoy.Check(cfg); err != nil {
 		return err
 	}
 	cfg.Warnings = slices.Concat(cfg.Warnings, cfg.Node.Warnings(), warnings)

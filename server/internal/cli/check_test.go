@@ -37,7 +37,7 @@ func TestCheckReportsSettingsWithoutEffect(t *testing.T) {
 		{"limits: [{name: a, rate: 5/s, mode: hybrid, fallback: wait}]", "warning: mode hybrid"},
 		{"cluster: {servers: [127.0.0.1:1], expect: 3}", "warning: Expect has no effect"},
 		{"cluster: {servers: [127.0.0.1:1], grace: 5s}", "(?s)stateless, dials 127.0.0.1:1.*Grace has no effect"},
-		{"cluster: {servers: [127.0.0.1:1]}\nenvoy: {bind: 127.0.0.1:0, config: [envoy.yaml]}", "warning.*until a server"},
+		{"cluster: {servers: [127.0.0.1:1]}\nenvoy: {config: [envoy.yaml]}", "warning.*until a server"},
 		{"redis: {flush: false}", "error.*set redis.bind, --redis or JATAH_REDIS_BIND"},
 		{"envoy: {headers: true}", "error.*set envoy.bind"},
 		{"envoy: {all_or_none: true}", "error.*set envoy.bind"},
@@ -45,7 +45,7 @@ func TestCheckReportsSettingsWithoutEffect(t *testing.T) {
 		{"cluster: {insecure: true, secret: AAAAAAAAAAAAAAAAAAAAAA==}", "warning: insecure has no effect"},
 	} {
 		var got strings.Builder
-		if err := check(t.Context(), &got, write("jatah.yaml", c.file), settings{}); err != nil {
+		if err := check(t.Context(), &got, write("jatah.yaml", c.file), settings{}, nil); err != nil {
 			fmt.Fprint(&got, "error: ", err)
 		}
 		if !regexp.MustCompile(c.want).MatchString(got.String()) {

@@ -110,13 +110,13 @@ func newRoot(envoy daemon.NewEnvoy) *cobra.Command {
 	root.SetFlagErrorFunc(explainFlagError)
 	root.SetHelpCommand(helpCommand())
 	root.AddCommand(
-		serveCommand(envoy), checkCommand(),
+		serveCommand(envoy), checkCommand(envoy),
 		explainCommand(),
 		takeCommand(), clusterCommand(), topCommand(), keysCommand(), importCommand(),
 		limitsCommand(), doctorCommand(), healthCommand(),
 		blockCommand(), unblockCommand(), overrideCommand(), resetCommand(),
 		forgetCommand(), secretCommand(),
-		adviseCommand(), playgroundCommand(), demoCommand(), versionCommand(),
+		adviseCommand(), playgroundCommand(), demoCommand(), versionCommand(envoy),
 	)
 	root.InitDefaultCompletionCmd()
 	completion, _, _ := root.Find([]string{"completion"})

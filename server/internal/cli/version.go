@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/internal/buildinfo"
+	"github.com/jatah-io/jatah/server/internal/daemon"
 	"github.com/jatah-io/jatah/server/internal/licenses"
 )
 
@@ -19,7 +20,7 @@ var stamped string
 // version returns the version of this binary.
 func version() string { return cmp.Or(stamped, buildinfo.Version(), buildinfo.Unknown) }
 
-func versionCommand() *cobra.Command {
+func versionCommand(envoy daemon.NewEnvoy) *cobra.Command {
 	var withLicenses bool
 	cmd := &cobra.Command{
 		Use:               "version",
@@ -27,13 +28,17 @@ func versionCommand() *cobra.Command {
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			fmt.Fprintf(cmd.OutOrStdout(), "jatah %s, %s\n", version(), runtime.Version())
+			line := fmt.Sprintf("jatah %s, %s", version(), runtime.Version())
+			if envoy == nil {
+				line += ", without the Envoy port"
+			}
+			fmt.Fprintln(cmd.OutOrStdout(), line)
 			if withLicenses {
 				fmt.Fprint(cmd.OutOrStdout(), "\n", licenses.Text)
 			}
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&withLicenses, "licenses", false, "also print the licences of everything in this binary")
+	cmd.Flags().BoolVar(&withLicenses, "licenses", false, "also print the licences of everything in a release")
 	return cmd
 }

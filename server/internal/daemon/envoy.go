@@ -19,11 +19,19 @@ type Envoy interface {
 	Shutdown(context.Context) error
 }
 
-// NewEnvoy returns the service of a node.
+// NewEnvoy returns the service of a node. It is nil in a build without the Envoy port.
 type NewEnvoy func(*jatah.Node, config.Config, *tls.Config, *slog.Logger) Envoy
 
 var errNoEnvoy = errors.New("envoy.bind: this build has no Envoy port: " +
 	"use a released binary or the image, or run `go -C server/envoy install ./cmd/jatah` in a clone")
+
+// Check returns an error if cfg opens the port, but this build lacks it. Any build can load Envoy's rules.
+func (n NewEnvoy) Check(cfg config.Config) error {
+	if n == nil && cfg.Envoy.Bind != "" {
+		return errNoEnvoy
+	}
+	return nil
+}
 
 // serveEnvoy starts Envoy's rate limit service. ln is nil if the port is off.
 func (s *server) serveEnvoy(ln net.Listener) {
@@ -40,6 +48,7 @@ func (s *server) serveEnvoy(ln net.Listener) {
 	}()
 }
 
+// envoyOff is the service of a node whose port is off.
 type envoyOff struct{}
 
 func (envoyOff) Serve(net.Listener) error       { return nil }

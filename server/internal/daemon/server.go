@@ -57,8 +57,8 @@ type Options struct {
 // If the node meets an older cluster that it must join, Run starts the node again. The new node uses the last applied
 // configuration, because tokens, secrets and certificates may have changed.
 func Run(ctx context.Context, o Options) error {
-	if o.Config.Envoy.Bind != "" && o.Envoy == nil {
-		return errNoEnvoy
+	if err := o.Envoy.Check(o.Config); err != nil {
+		return err
 	}
 	o.Logger = logging.Unlabeled(o.Logger)
 	err := node.Rejoin(ctx, o.Logger, func(seeds []string) error {
