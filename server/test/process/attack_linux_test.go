@@ -33,6 +33,7 @@ const (
 // of one node at once. No node may outgrow its container, and a quiet user and the probes must be served throughout.
 func TestAttack(t *testing.T) {
 	needProcesses(t) // alone: the floods take all that the machine has
+	program := buildWithEnvoy(t)
 	for name, s := range map[string]*siege{
 		"tokens":    {size: 1, tokens: true},
 		"TLS":       {size: 1, tokens: true, secure: new(tls.Config)},
@@ -40,7 +41,7 @@ func TestAttack(t *testing.T) {
 		"cluster":   {size: 3, tokens: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s.start(t)
+			s.start(t, program)
 			quiet := s.quietUser(t)
 			quiet.visit() // a full node has no capacity for a new key
 			ctx, cancel := context.WithCancel(t.Context())
@@ -89,7 +90,7 @@ func numberIn(t *testing.T, path, pattern string) int {
 	return n
 }
 
-func (s *siege) start(t *testing.T) {
+func (s *siege) start(t *testing.T, program string) {
 	a := testca.New(t, t.TempDir(), "ca.pem")
 	file := func(name, content string) string { return writeFile(t, a.Dir, name, content) }
 	file("secret", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=")
@@ -109,12 +110,9 @@ func (s *siege) start(t *testing.T) {
 		settings += "tls: {cert_file: n.pem, key_file: n-key.pem}\n"
 	}
 	path, binds := file("jatah.yaml", settings), proctest.Addresses(t, s.size)
-	released := t.TempDir() + "/jatah" // only this build has the Envoy port
-	if out, err := exec.Command("go", "-C", "../../envoy", "build", "-o", released, "./cmd/jatah").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
 	for i, bind := range binds {
-		node := launchCommand(t, released, "serve", "--log-format", "json", "--config", path, "--expect", fmt.Sprint(s.size),
+		node := launchCommand(t, program, "serve", "--log-format", "json", "--config", path,
+			"--expect", fmt.Sprint(s.size),
 			"--node", fmt.Sprint("n", i+1), "--bind", bind, "--join", binds[0], "--state-dir", t.TempDir())
 		node.http, node.bind = node.waitLog("answering HTTP")["http"].(string), bind
 		s.nodes = append(s.nodes, node)

@@ -13,9 +13,20 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
+// buildWithEnvoy builds the program of the image, which has the Envoy port. It is a test binary, so assertions are on.
+func buildWithEnvoy(t *testing.T) string {
+	t.Helper()
+	program := t.TempDir() + "/jatah"
+	build := exec.Command("go", "-C", "../../envoy", "test", "-c", "-o", program, "./cmd/jatah")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return program
+}
+
 // install renders the chart, and runs the hook's command as a kubelet would: with its variables, and its ConfigMaps
 // mounted below a temporary directory. It returns the output of the hook.
-func install(t *testing.T, values string) (string, error) {
+func install(t *testing.T, program, values string) (string, error) {
 	t.Helper()
 	root := t.TempDir()
 	writeFile(t, root, "values.yaml", values)
@@ -39,7 +50,7 @@ func install(t *testing.T, values string) (string, error) {
 	}
 	const pod = "Job.spec.template.spec."
 	const check = pod + "containers.check."
-	cmd := exec.Command(binary, job[check+"args.0"], job[check+"args.1"])
+	cmd := exec.Command(program, job[check+"args.0"], job[check+"args.1"])
 	for path, value := range job {
 		if name, ok := strings.CutSuffix(strings.TrimPrefix(path, check+"env."), ".value"); ok {
 			cmd.Env = append(cmd.Env, name+"="+value)
@@ -60,11 +71,12 @@ func install(t *testing.T, values string) (string, error) {
 
 func TestTheChartRejectsMisconfigurations(t *testing.T) {
 	besideOthers(t)
+	program := buildWithEnvoy(t)
 	all := textOf(t, chartDir+"/ci/all-values.yaml")
 	for _, values := range []string{
 		"{}", "{extraEnv: null, extraVolumes: null, podLabels: null}", strings.Replace(all, "\nsecret:", "\n#", 1),
 	} {
-		if out, err := install(t, values); err != nil || !strings.Contains(out, "limit api: 100/min") {
+		if out, err := install(t, program, values); err != nil || !strings.Contains(out, "limit api: 100/min") {
 			t.Errorf("%s: got %q, %v, want the limit api", values, out, err)
 		}
 	}
@@ -95,7 +107,7 @@ func TestTheChartRejectsMisconfigurations(t *testing.T) {
 		{"{serviceMonitor: {enabled: true}, networkPolicy: {prometheus: []}}", "select the pods"},
 		{"serviceAccount: {create: false, annotations: {a: b}}", "annotate your own"},
 	} {
-		if _, err := install(t, c.values); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := install(t, program, c.values); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want an error with %q", c.values, err, c.want)
 		}
 	}

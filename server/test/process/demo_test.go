@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 func TestDemoKeepsItsPromisesAndLeavesNothingBehind(t *testing.T) {
@@ -19,7 +20,7 @@ func TestDemoKeepsItsPromisesAndLeavesNothingBehind(t *testing.T) {
 	cmd := exec.Command(binary, "demo", "--keep")
 	// The nodes of this demo are known by a mark in their environment.
 	mark := fmt.Sprintf("DEMO_TEST_MARK=%d-%d", os.Getpid(), time.Now().UnixNano())
-	cmd.Env = append(withoutSettings(os.Environ()), mark)
+	cmd.Env = append(proctest.WithoutSettings(os.Environ()), mark)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -76,7 +76,7 @@ func newTestedGateway(t *testing.T, nodes []*server, command []string) *testedGa
 		g.mu.Unlock()
 		answer(w, r)
 	})
-	g.env = append(withoutSettings(os.Environ()), "JATAH_URLS="+strings.Join(urls, ","),
+	g.env = append(proctest.WithoutSettings(os.Environ()), "JATAH_URLS="+strings.Join(urls, ","),
 		"UPSTREAM_URL="+upstream, "UPSTREAM_TOKEN=sesame", "no_proxy=127.0.0.1")
 	return g
 }

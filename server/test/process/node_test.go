@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -43,8 +42,13 @@ const (
 	exitDenied = 3
 )
 
-// patience is how long a condition may take before a test gives up.
-const patience = 30 * time.Second
+const patience = proctest.Patience
+
+// Short names for the helpers that most tests use.
+var (
+	wait      = proctest.Wait
+	writeFile = proctest.WriteFile
+)
 
 // binary is the program under test: this test binary under the name jatah, which saves building another.
 var binary string
@@ -101,16 +105,6 @@ func needProcesses(t *testing.T) {
 	}
 }
 
-// writeFile creates or replaces a file in one step, so that no node reads half of it. It returns the path.
-func writeFile(t *testing.T, dir, name, content string) string {
-	t.Helper()
-	path := filepath.Join(dir, name)
-	if err := errors.Join(os.WriteFile(path+".new", []byte(content), 0o600), os.Rename(path+".new", path)); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
 func configFile(t *testing.T, text string) string {
 	return writeFile(t, t.TempDir(), "jatah.yaml", text)
 }
@@ -160,34 +154,15 @@ func launch(t *testing.T, args ...string) *server {
 // launchCommand runs a program without the user's settings, and does not wait.
 func launchCommand(t *testing.T, program string, args ...string) *server {
 	t.Helper()
-	p := proctest.Start(t, proc.Spec{Program: program, Args: args, Env: withoutSettings(os.Environ())})
+	p := proctest.Start(t, proc.Spec{Program: program, Args: args, Env: proctest.WithoutSettings(os.Environ())})
 	return &server{Process: p, t: t, web: http.DefaultClient}
 }
 
-func (s *server) findLog(message string) map[string]any {
-	for line := range strings.Lines(s.Log()) {
-		var entry map[string]any
-		if strings.Contains(line, `"msg":"`+message) && json.Unmarshal([]byte(line), &entry) == nil {
-			return entry
-		}
-	}
-	return nil
-}
+func (s *server) findLog(message string) map[string]any { return proctest.FindLog(s.Process, message) }
 
-// waitLog is the first log entry whose message begins so.
 func (s *server) waitLog(message string) map[string]any {
 	s.t.Helper()
-	wait(s.t, fmt.Sprintf("%q in the log", message), func() bool {
-		select {
-		case <-s.Ended():
-			if s.findLog(message) == nil {
-				s.t.Fatalf("the process ended before it said %q:\n%s", message, s.Log())
-			}
-		default:
-		}
-		return s.findLog(message) != nil
-	})
-	return s.findLog(message)
+	return proctest.WaitLog(s.t, s.Process, message)
 }
 
 func (s *server) kill() {
@@ -202,15 +177,9 @@ func (s *server) signal(sig os.Signal) {
 	}
 }
 
-// exitCode waits for the end of the process.
 func (s *server) exitCode() int {
 	s.t.Helper()
-	select {
-	case <-s.Ended():
-	case <-time.After(patience):
-		s.t.Fatalf("the process does not end:\n%s", s.Log())
-	}
-	return s.ExitCode()
+	return proctest.ExitCode(s.t, s.Process)
 }
 
 func (s *server) waitReady() {
@@ -293,20 +262,6 @@ func (f *front) dial(from string) *net.TCPConn {
 	f.t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(patience))
 	return conn.(*net.TCPConn)
-}
-
-// wait polls a condition until it holds.
-func wait(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.After(patience); !condition(); {
-		select {
-		case <-tick.C:
-		case <-end:
-			t.Fatalf("waited %v for %s", patience, what)
-		}
-	}
 }
 
 // startCluster runs n nodes that have found each other and are ready.
@@ -398,7 +353,7 @@ func (s *server) requestCost(client *http.Client, limit, key string, cost int) (
 func program(t *testing.T, args ...string) (code int, out string) {
 	t.Helper()
 	cmd := exec.Command(binary, args...)
-	cmd.Env = withoutSettings(os.Environ())
+	cmd.Env = proctest.WithoutSettings(os.Environ())
 	text, err := cmd.Output()
 	if cmd.ProcessState == nil {
 		t.Fatal(err)
@@ -446,11 +401,6 @@ func processesWith(mark string) []string {
 		}
 	}
 	return found
-}
-
-// withoutSettings removes the shell's JATAH_ variables.
-func withoutSettings(environ []string) []string {
-	return slices.DeleteFunc(environ, func(entry string) bool { return strings.HasPrefix(entry, "JATAH_") })
 }
 
 // decided asks until the answer is not 503. With the fallback wait, a busy machine may cause a 503 at any time.

@@ -79,7 +79,7 @@ func TestANodeOutlivesTheReaderOfItsLog(t *testing.T) {
 	defer writer.Close()
 	address := proctest.Addresses(t, 1)[0]
 	cmd := exec.CommandContext(t.Context(), binary, "serve", "--http", address)
-	cmd.Env, cmd.Stderr = withoutSettings(os.Environ()), writer
+	cmd.Env, cmd.Stderr = proctest.WithoutSettings(os.Environ()), writer
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

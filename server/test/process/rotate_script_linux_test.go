@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // withoutKubernetes runs rotate-secret.sh with the file "stored" as the Secret, and "mounted" as the node's copy of it.
@@ -35,7 +36,7 @@ func TestTheRotationScriptStopsForALatePodAndResumes(t *testing.T) {
 		{"3", "do not run this script again"},
 	} {
 		cmd := exec.CommandContext(t.Context(), "bash", "-c", withoutKubernetes)
-		cmd.Env = append(withoutSettings(os.Environ()),
+		cmd.Env = append(proctest.WithoutSettings(os.Environ()),
 			"JATAH_ADDR="+node.http, "POD="+dir, "NODE="+strconv.Itoa(node.PID()), "LOST="+run.lost)
 		out, err := cmd.CombinedOutput()
 		if err == nil || !strings.Contains(string(out), run.advice) {
