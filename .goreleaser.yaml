@@ -16,7 +16,7 @@ before:
     - go run ./server/internal/generate -check
 
 builds:
-  - dir: server/envoy
+  - dir: server/envoy # the main module builds the program without the Envoy port
     main: ./cmd/jatah
     targets: [linux_amd64, linux_arm64, darwin_arm64, windows_amd64]
     flags: [-trimpath]

@@ -202,10 +202,20 @@ func TestTheLibraryStaysLight(t *testing.T) {
 	}
 }
 
-// Go raises a service's gRPC to the version in our go.mod, and its OpenTelemetry with it, even if neither is linked.
-func TestTheModuleDoesNotRequireGRPC(t *testing.T) {
-	if text, err := os.ReadFile("go.mod"); err != nil || bytes.Contains(text, []byte("google.golang.org/grpc")) {
-		t.Errorf("code that needs gRPC belongs in the module server/envoy or contrib/grpc (%v)", err)
+// Go raises a service's modules to the versions in our module graph, even if we do not link them. Upgrading only some
+// modules of gRPC or OpenTelemetry can break the service's build.
+func TestTheModuleGraphHasNoGRPCOrOpenTelemetry(t *testing.T) {
+	listPackages(t) // so that a changed go.mod invalidates a cached result
+	cmd := exec.Command("go", "mod", "graph")
+	cmd.Env = append(os.Environ(), "GOWORK=off")
+	cmd.Stderr = os.Stderr
+	graph, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("go mod graph: %v", err)
+	}
+	banned := regexp.MustCompile(`(\S+) ((?:google\.golang\.org/grpc|go\.opentelemetry\.io)\S+)`)
+	for _, edge := range banned.FindAllSubmatch(graph, -1) {
+		t.Errorf("%s requires %s: move the code that needs it to a nested module", edge[1], edge[2])
 	}
 }
 

@@ -29,6 +29,10 @@ func TestASnapshot(t *testing.T) {
 		dist.expect(t, "archive/jatah version", stamp)
 		checkStatic(t, dist.dir+"/archive/jatah")
 	})
+	t.Run("Envoy port", func(t *testing.T) {
+		dist.expect(t, "unshare --net --pid --fork bash -eu -o pipefail <<'END'\n"+callTheEnvoyPort+"END",
+			"call 1: 08 01", "call 2: 08 02")
+	})
 	t.Run("deb", func(t *testing.T) {
 		dist.run(t, "mkdir layers")
 		dist.expect(t, "unshare --mount --net --pid --fork bash -eu -o pipefail <<'END'\n"+useThePackage+"END",
@@ -42,6 +46,25 @@ func TestASnapshot(t *testing.T) {
 			deb/usr/bin/jatah check --http 127.0.0.1:8080 --bind 0.0.0.0:7946 deb/usr/share/jatah/example.yaml`)
 	})
 }
+
+// callTheEnvoyPort sends two gRPC calls with the domain d and the descriptor k=v, whose limit is one. It prints the
+// first field of each answer, in which 1 means OK and 2 OVER_LIMIT.
+const callTheEnvoyPort = `
+ip link set lo up
+mkdir envoy && tar -xf *.tar.gz -C envoy && cd envoy
+echo '{domain: d, descriptors: [{key: k, rate_limit: {limit: api}}]}' >rules.yaml
+./jatah serve --limit api=1/day --envoy 127.0.0.1:8081 --envoy-config rules.yaml &
+for _ in {1..600}; do
+	./jatah health && break
+	sleep 0.1
+done
+printf '\0\0\0\0\x0d\x0a\x01d\x12\x08\x0a\x06\x0a\x01k\x12\x01v' >request
+for call in 1 2; do
+	curl -sS --noproxy '*' --http2-prior-knowledge -H 'Content-Type: application/grpc' --data-binary @request \
+		-o answer 127.0.0.1:8081/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit
+	echo "call $call:$(od -An -tx1 -j5 -N2 answer)"
+done
+`
 
 // useThePackage installs, runs, upgrades and removes the package. All changes go to layers over the machine's folders.
 // The script stands in for systemd: it runs the unit's command as the unit's user. test/deploy uses a real one.
@@ -130,8 +153,13 @@ func TestUsersCanFetchARelease(t *testing.T) {
 		// With the settings of the release, Go need not compile the other modules again.
 		"CGO_ENABLED=0", "GOFLAGS=" + strings.TrimSpace(repository.run(t, "go env GOFLAGS")) + " -trimpath -modcacherw",
 	}}
-	user.expect(t, fmt.Sprintf(`go install %s/cmd/jatah@%s && "$GOBIN/jatah" version`, module, released),
-		"jatah "+released)
+	// Go makes the module's archive from the tag, as a public proxy would. Its downloads then serve as a file-based
+	// proxy, and Git is out of reach.
+	user.run(t, fmt.Sprintf(`go mod download %s@%s && cp -r "$GOMODCACHE/cache/download" proxy
+		go clean -modcache`, module, released))
+	user.expect(t, fmt.Sprintf(`export GOPROXY="file://$PWD/proxy,$GOPROXY" GONOPROXY=none GOVCS='*:off'
+		go install %s/cmd/jatah@%s && "$GOBIN/jatah" version`, module, released),
+		"jatah "+released, "without the Envoy port")
 	for _, folder := range nestedModules(t) {
 		nested := module + "/" + folder
 		user.dir = t.TempDir()

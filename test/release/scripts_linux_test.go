@@ -19,7 +19,7 @@ cat >bin/go <<'END'
 case "${0##*/} $1" in
 "$FAIL") exit 3 ;;
 "go install") cp "$0" "$GOBIN/$(basename "${2%@*}")" ;;
-"go run") echo '{"dependencies": []}' ;;
+"go run") echo '{"components": [{"name": "../..", "purl": "pkg:golang/../..@(devel)"}], "dependencies": []}' ;;
 esac
 END
 chmod +x bin/go
@@ -39,6 +39,7 @@ func TestTheScriptsFailIfTheirToolsDo(t *testing.T) {
 	}
 	for command, code := range map[string]int{
 		`"$ci/sbom" v1.2.3 jatah out && grep 'pkg:npm/uplot@[0-9]' out`: 0,
+		`"$ci/sbom" v1.2.3 jatah out && grep /jatah@v1.2.3 out`:         0,
 		`FAIL='go run' "$ci/sbom" v1.2.3 jatah out`:                     3,
 		`"$ci/vulnerabilities"`:                                         0,
 		`FAIL='govulncheck -db' "$ci/vulnerabilities"`:                  3,
