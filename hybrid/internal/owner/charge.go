@@ -92,7 +92,13 @@ func (k *key) replay(n int64, args ReplayArgs) {
 		k.charge(n - int64(discarded))
 		return
 	}
-	k.state = rule.Add(k.state, args.State, k.now, n)
+	if k.ratesFullAt = rule.NoteFull(k.state, k.now, k.ratesFullAt); len(k.ratesFullAt) > 0 {
+		k.state = rule.AddUnpaid(k.state, args.State, k.now, n, func(rate int) time.Duration {
+			return time.Duration(part * float64(max(0, k.ratesFullAt[rate]-args.Since)))
+		})
+	} else {
+		k.state = rule.Add(k.state, args.State, k.now, n)
+	}
 	k.spent += before - k.remaining()
 	k.changed = true
 }

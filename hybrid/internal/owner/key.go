@@ -33,6 +33,7 @@ type key struct {
 	permits         permits // instead of state, for a concurrency limit
 	fullAt          int64   // when the key was last full
 	idle            int64   // how long it had been full by then, at most maxIdle
+	ratesFullAt     []int64 // fullAt for each of several buckets
 	resetAt         int64   // time of the last reset in a cluster, or 0
 	importedAt      int64   // when an import last raised the usage in a cluster, or 0
 	versions        []version
@@ -76,6 +77,7 @@ func (k *key) clear() {
 func (k *key) clearHistory() {
 	k.fullAt = k.now
 	k.idle = maxIdle
+	k.ratesFullAt = k.ratesFullAt[:0]
 	k.resetAt, k.importedAt = 0, 0
 }
 

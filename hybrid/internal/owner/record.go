@@ -18,6 +18,7 @@ import (
 //	[tagReset resetAt]
 //	[tagWatermarks maxIdle-idle n, and n watermarks]
 //	[tagImported n, and importedAt in n bytes]
+//	[tagRatesFull n, and ratesFullAt in n bytes]
 //	[any number of: a tag from tagLater down, n, and n bytes]
 //	lengths fullAt state.Updated
 //	versions
@@ -34,7 +35,8 @@ const (
 	tagReserved   = -4
 	tagPartial    = -5 // each version includes its field partial
 	tagImported   = -6
-	tagLater      = -7
+	tagRatesFull  = -7
+	tagLater      = -8
 
 	bareByte = -2*tagBare - 1 // tagBare as a varint
 )
@@ -112,6 +114,13 @@ func (k *key) encodeTags(b []byte, partial bool) []byte {
 		n := binary.PutVarint(at[:], k.importedAt-k.now)
 		b = append(appendVarints(b, tagImported, int64(n)), at[:n]...)
 	}
+	if len(k.ratesFullAt) > 0 {
+		times := make([]byte, 0, 4*binary.MaxVarintLen64)
+		for _, at := range k.ratesFullAt {
+			times = binary.AppendVarint(times, at-k.now)
+		}
+		b = append(appendVarints(b, tagRatesFull, int64(len(times))), times...)
+	}
 	return b
 }
 
@@ -159,6 +168,7 @@ func (k *key) decode(likely *Policy) (ok bool) {
 		k.permits = append(k.permits, in.Rest[:whole]...)
 	default:
 		k.state.Data = append(k.state.Data, in.Rest...)
+		k.ratesFullAt = k.policy.Rule.NoteFull(k.state, k.now, k.ratesFullAt)
 	}
 	return true
 }
@@ -217,6 +227,13 @@ func (k *key) decodeTags(in *headReader) (lengths int64, partial bool) {
 	if next == tagImported {
 		in.Int() // the length
 		k.importedAt = in.time()
+		next = in.Int()
+	}
+	if next == tagRatesFull {
+		size := int(in.Int())
+		for end := len(in.Rest) - size; len(in.Rest) > end && !in.Corrupt; {
+			k.ratesFullAt = append(k.ratesFullAt, in.time())
+		}
 		next = in.Int()
 	}
 	for next <= tagLater {
