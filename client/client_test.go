@@ -258,7 +258,7 @@ func TestDefinitionsAndMembers(t *testing.T) {
 	c := clientOfNode(t, client.Config{}, limit)
 	burst, fifty, nine := int64(20), int64(50), int64(9)
 	want := client.Limit{
-		Name: "team/api", Rate: "100/min", Burst: &burst, Algorithm: "token_bucket", Mode: "auto", Fallback: "share",
+		Name: "team/api", Rate: "100/min", Burst: &burst, Algorithm: "token_bucket", Mode: "auto", Fallback: "local",
 		Origin: "local", Plans: map[string]client.Plan{"pro": {Rate: "10/s", Burst: &fifty}},
 		Overrides: []client.Override{
 			{Key: "vip", PlanName: "pro"}, {Prefix: "in:", Plan: client.Plan{Rate: "9/s", Burst: &nine}},

@@ -100,7 +100,7 @@ func TestEachOfSeveralRatesHasAPolicy(t *testing.T) {
 }
 
 func TestDefinitionsHaveTheFieldsOfTheirAlgorithm(t *testing.T) {
-	const end = `,"mode":"auto","fallback":"share","dry_run":false,"origin":"local"`
+	const end = `,"mode":"auto","fallback":"local","dry_run":false,"origin":"local"`
 	for want, l := range map[string]jatah.Limit{
 		`"rates":["10/s","500/h"],"burst":10,"algorithm":"token_bucket"` +
 			end: {Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(500)}},

@@ -222,7 +222,7 @@ func TestPeekAndResetOfOneKey(t *testing.T) {
 func TestDefinitionsClusterAndHealth(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 100, 20), jatah.Limit{Name: "team/x:y", Rate: jatah.PerSecond(5)})
 	const (
-		defaults = `"algorithm":"token_bucket","mode":"auto","fallback":"share","dry_run":false,"origin":"local"}`
+		defaults = `"algorithm":"token_bucket","mode":"auto","fallback":"local","dry_run":false,"origin":"local"}`
 		first    = `{"name":"api","rate":"100/min","burst":20,` + defaults
 		second   = `{"name":"team/x:y","rate":"5/s","burst":5,` + defaults
 	)

@@ -1310,7 +1310,7 @@ components:
         burst: {type: integer, format: int64, minimum: 1}
         algorithm: {$ref: "#/components/schemas/Algorithm"}
         mode: {$ref: "#/components/schemas/Mode"}
-        fallback: {type: string, enum: [share, wait, deny, allow]}
+        fallback: {type: string, enum: [local, share, wait, deny, allow]}
         dry_run: {type: boolean}
         calendar: {type: string, enum: [hour, day, week, month, year]}
         timezone: {type: string}

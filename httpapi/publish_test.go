@@ -20,7 +20,7 @@ func TestPutAndDeleteALimit(t *testing.T) {
 		return w.Body.String()
 	}
 	want := `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"auto",` +
-		`"fallback":"share","dry_run":false,"origin":"api"}` + "\n"
+		`"fallback":"local","dry_run":false,"origin":"api"}` + "\n"
 	expect.Equal(t, "the definition", put(201, "api", `{"rate":"100/min","burst":20}`), want)
 	a.take(`{"limit":"api","key":"u","cost":5}`)
 	put(200, "api", `{"name":"api","rate":"100/min","burst":18}`)

@@ -38,7 +38,7 @@ func TestDebtOfAnySizeIsPaid(t *testing.T) {
 
 // The fast rate has forgotten the outage, the slow one has not.
 func TestDebtIsChargedRateByRate(t *testing.T) {
-	w, n := outage(t, ruledBy("30/s+150/24h"), 0)
+	w, n := outage(t, inMode(ruledBy("30/s+150/24h"), Auto, FallbackShare), 0)
 	during := n.paced("k", 60, sec/8)
 	w.restoreLinks()
 	w.sleep(sec / 2)

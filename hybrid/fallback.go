@@ -53,9 +53,9 @@ func (r *request) fallBack(now int64) {
 	f := fallback{r, r.known(r.unanswered(), now), now}
 	r.describeKnown(f.balance, now)
 	switch {
-	case r.Op.Has(owner.Admits), r.isTake() && r.def.spec.Fallback != spec.FallbackShare:
+	case r.Op.Has(owner.Admits), r.isTake() && !spec.HasShares(r.def.spec.Fallback):
 		// A take of cost 0 admits work that is charged afterwards. The key may have run into debt through other nodes
-		// since this one was isolated, so only fallback share may answer it from the last known balance, below.
+		// since this one was isolated, so only the fallbacks local and share answer it from the last known balance.
 		f.take()
 	case r.Op == owner.Check:
 		r.result.RetryAfter = max(f.balance.Wait(r.Tokens, now), e.failover.Wait(&r.Request, now))
@@ -109,24 +109,27 @@ func (f fallback) take() {
 // owner is known to have counted the tokens that it allows, so they enter this node's backlog.
 func (f fallback) takeFromShare() {
 	e, d := f.limit.e, &f.result
-	nodes := f.nodes()
+	by := failover.Division{Nodes: f.nodes(), Whole: f.mayUseWholeLimit()}
 	switch {
 	case f.Op == owner.Acquire:
-		f.answer = acquireFromShare(f.request, f.balance.Free, nodes)
+		f.answer = acquireFromShare(f.request, f.balance.Free, by.Nodes)
 	case f.acting != nil:
-		kept := e.evictor.Store(func() bool { return e.failover.Follow(&f.Request, &f.answer, f.balance, nodes, f.now) })
+		kept := e.evictor.Store(func() bool { return e.failover.Follow(&f.Request, &f.answer, f.balance, by, f.now) })
 		if !kept {
 			f.answer = owner.Decision{Status: owner.Full}
 		}
 	default:
 		e.evictor.Store(func() bool {
-			f.answer = e.failover.Take(&f.Request, f.balance, nodes, f.now)
+			f.answer = e.failover.Take(&f.Request, f.balance, by, f.now)
 			return f.answer.Status != owner.Full
 		})
 	}
 	d.OK = f.answer.Status == owner.OK
 	d.Source = model.SourceShare
 	d.MaxOverAdmission += f.def.spec.Capacity
+	if by.Whole && f.acting == nil { // each other node may admit a burst too
+		d.MaxOverAdmission += int64(min(float64(by.Nodes-1)*float64(f.def.spec.Capacity), math.MaxInt64/4))
+	}
 	d.Remaining = max(0, f.answer.Free)
 	d.ResetAfter, d.RefillAfter = f.answer.ResetAfter, f.answer.Refill()
 	d.Delay = f.answer.Delay
@@ -135,6 +138,14 @@ func (f fallback) takeFromShare() {
 		d.RefillAfter = d.RetryAfter
 	}
 	f.at = f.now
+}
+
+// mayUseWholeLimit reports whether a key may get the whole limit at this node. A slow quota would take hours to make up
+// for that. A caller that waits is only delayed by a share, and is usually pacing calls to somebody else's service.
+func (f fallback) mayUseWholeLimit() bool {
+	_, acceptsDelay := f.Args.(owner.BookArgs)
+	waits := f.purpose == attempt || acceptsDelay || f.def.spec.Queued()
+	return f.def.spec.Fallback == spec.FallbackLocal && !f.def.Slow && !f.def.Permits && !waits
 }
 
 // nodes returns among how many nodes the fallback divides the limit.

@@ -124,7 +124,7 @@ func TestDearFirstRequest(t *testing.T) {
 
 // Each one waits until the node's bucket is full again.
 func TestDearRequestsPassAtTheRateOfTheShare(t *testing.T) {
-	w, n := outage(t, testSpec(30, 30), 0)
+	w, n := outage(t, inMode(testSpec(30, 30), Auto, FallbackShare), 0)
 	for i := range 9 {
 		expect.Equal(t, fmt.Sprintf("allowed after %d ms", 700*i), n.takeSync("k", 20).OK, i%3 == 0)
 		w.sleep(700 * ms)

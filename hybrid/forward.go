@@ -149,13 +149,13 @@ func (r *request) waitsForFailover(now int64) bool {
 // charge or a refund under a fallback that admits. Any other request would fail without the owner, so it waits longer.
 func (r *request) mayShed() bool {
 	choice := r.def.spec.Fallback
-	admits := choice == spec.FallbackShare || choice == spec.FallbackAllow
+	admits := spec.HasShares(choice) || choice == spec.FallbackAllow
 	return admits && r.Op.Has(owner.Acting) && r.Idempotency == nil && !r.inBackground()
 }
 
 // mayUseActing reports whether an acting owner may decide the request.
 func (r *request) mayUseActing() bool {
-	return r.isTake() && r.Idempotency == nil && r.def.spec.Fallback == spec.FallbackShare
+	return r.isTake() && r.Idempotency == nil && spec.HasShares(r.def.spec.Fallback)
 }
 
 // class selects the lane, and so the requests with which this one may share a message.
@@ -325,7 +325,7 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 		// If the fallback has allowed the take, the owner's count is right, and the backlog must not charge it again.
 		// The answer may have been delayed past the end of its window, while the fallback has allowed more takes in the
 		// next one. Those must stay in the backlog, so the cancellation names the time of the take.
-		wasInBacklog := !s.reached(denied) && s.def.spec.Fallback == spec.FallbackShare &&
+		wasInBacklog := !s.reached(denied) && spec.HasShares(s.def.spec.Fallback) &&
 			e.failover.Cancel(&next, false, now)
 		// Otherwise the tokens go back, unless they have refilled: the refund would then return later usage.
 		refilled := now-s.fwd.Decided >= int64(d.ResetAfter)

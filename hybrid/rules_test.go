@@ -83,7 +83,7 @@ func TestCreditEndsUnlessItIsRenewed(t *testing.T) {
 
 // The share refills at a third of the rate, up to a third of the burst.
 func TestAShareRefills(t *testing.T) {
-	w, n := outage(t, testSpec(30, 30), 0)
+	w, n := outage(t, inMode(testSpec(30, 30), Auto, FallbackShare), 0)
 	first, steady := n.takes("k", 30), n.paced("k", 205, 10*ms)
 	w.sleep(5 * sec)
 	expect.Equal(t, "passed at first, in 2 s, and after a rest", []int{first, steady, n.takes("k", 30)}, []int{10, 20, 10})
@@ -91,7 +91,7 @@ func TestAShareRefills(t *testing.T) {
 
 // The survivor uses the whole limit after three seconds without a lease, and half of it before.
 func TestOneOfTwoUsesTheWholeLimit(t *testing.T) {
-	w := quiet(t, 2, 0, testSpec(20, 20))
+	w := quiet(t, 2, 0, inMode(testSpec(20, 20), Auto, FallbackShare))
 	dead := w.named(w.nodes[0].e.Info().Leader)
 	dead.kill()
 	dead.hostDown = true

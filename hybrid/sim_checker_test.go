@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -437,7 +438,8 @@ func (s *simulation) mostTokens(k *simKey, a answer, best *ledger) float64 {
 }
 
 // admitsBy has the fallbacks that admit, and the source that they report.
-var admitsBy = map[Fallback]model.Source{FallbackShare: model.SourceShare, FallbackAllow: model.SourceAllow}
+var admitsBy = map[Fallback]model.Source{FallbackLocal: model.SourceShare, FallbackShare: model.SourceShare,
+	FallbackAllow: model.SourceAllow}
 
 // mayEndSo says whether an error or the fallback has a cause.
 func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
@@ -674,7 +676,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 		from -= s.lag()
 	}
 	var shares, charged int64
-	if k.limit.Fallback == FallbackShare {
+	if spec.HasShares(k.limit.Fallback) {
 		shares = s.shares(k, rule, f, admitted)
 	}
 	exact := k.confirmed() && k.style != "retries" && f.row < bothLost  // "0 when one node or zone fails"
@@ -755,6 +757,9 @@ func (s *simulation) shares(k *simKey, rule *bucket.Rule, f *incident, admitted 
 		}
 	}
 	share := rule.Share(f.nodes, 0)
+	if k.limit.Fallback == FallbackLocal && !k.limit.policy.Slow && !k.limit.permits() {
+		share = rule
+	}
 	for _, tokens := range used {
 		sum += min(tokens, new(account).drain(share, f.from, f.until+f.lag()+s.skew)+max(0, dearest-share.Limit()))
 	}
@@ -921,7 +926,7 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 		// "Tokens stay stranded if their answer or their refund is lost". A node also retries a take by itself.
 		lost := faulty && (op.unanswered || op.done > op.sent+forwardTimeout)
 		stranded := e // what an acting owner has allowed in vain
-		if lost && (len(k.upper) > 1 || k.style == "resets") && k.limit.Fallback == FallbackShare && !k.confirmed() {
+		if lost && (len(k.upper) > 1 || k.style == "resets") && spec.HasShares(k.limit.Fallback) && !k.confirmed() {
 			stranded.until += actingTime // it "may stay stranded for 3 s"
 		}
 		switch {

@@ -18,6 +18,7 @@ const (
 	Hybrid         = spec.Hybrid
 	Strict         = spec.Strict
 	Split          = spec.Split
+	FallbackLocal  = spec.FallbackLocal
 	FallbackShare  = spec.FallbackShare
 	FallbackWait   = spec.FallbackWait
 	FallbackDeny   = spec.FallbackDeny

@@ -23,15 +23,16 @@ const (
 )
 
 // Fallback determines how a node decides when it has no escrow for a key and the key's owner is unresponsive. The zero
-// value is FallbackShare.
+// value is FallbackLocal.
 type Fallback uint8
 
 // The fallbacks of a limit.
 const (
-	FallbackShare Fallback = iota // an acting owner or the node's local share decides; the owner is charged later
+	FallbackLocal Fallback = iota // like FallbackShare, but most keys of a fast rate have the whole limit
 	FallbackWait                  // fail as unavailable
 	FallbackDeny                  // deny
 	FallbackAllow                 // admit
+	FallbackShare                 // an acting owner or the node's local share decides; the owner is charged later
 )
 
 var (
@@ -39,7 +40,8 @@ var (
 		Auto: "auto", Strict: "strict", Split: "split", Hybrid: "hybrid",
 	}}
 	fallbacks = enum[Fallback]{kind: "fallback", names: []string{
-		FallbackShare: "share", FallbackWait: "wait", FallbackDeny: "deny", FallbackAllow: "allow",
+		FallbackLocal: "local", FallbackShare: "share", FallbackWait: "wait", FallbackDeny: "deny",
+		FallbackAllow: "allow",
 	}}
 )
 
@@ -58,7 +60,7 @@ func (f Fallback) String() string { return fallbacks.name(f) }
 // MarshalText returns the name of the fallback.
 func (f Fallback) MarshalText() ([]byte, error) { return []byte(f.String()), nil }
 
-// UnmarshalText parses "share", "wait", "deny" or "allow".
+// UnmarshalText parses "local", "share", "wait", "deny" or "allow".
 func (f *Fallback) UnmarshalText(b []byte) error { return fallbacks.parse(string(b), f) }
 
 // enum maps the values of an enumerated type to their names.

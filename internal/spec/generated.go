@@ -16,7 +16,7 @@ type Spec struct {
 	Burst          int64            `json:"burst,omitzero" yaml:"burst,omitempty" min:"1"`
 	Algorithm      string           `json:"algorithm,omitzero" yaml:"algorithm,omitempty" format:"algorithm"`
 	Mode           model.Mode       `json:"mode,omitzero" yaml:"mode,omitempty" enum:"auto,hybrid,strict,split"`
-	Fallback       model.Fallback   `json:"fallback,omitzero" yaml:"fallback,omitempty" enum:"share,wait,deny,allow"`
+	Fallback       model.Fallback   `json:"fallback,omitzero" yaml:"fallback,omitempty" enum:"local,share,wait,deny,allow"`
 	DryRun         bool             `json:"dry_run,omitzero" yaml:"dry_run,omitempty"`
 	Calendar       string           `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"period" enum:"hour,day,week,month,year"`
 	Timezone       string           `json:"timezone,omitzero" yaml:"timezone,omitempty" format:"timezone"`
@@ -70,7 +70,7 @@ type jsonSpec struct {
 	Burst          int64            `json:"burst,omitzero" yaml:"burst,omitempty" min:"1"`
 	Algorithm      string           `json:"algorithm,omitzero" yaml:"algorithm,omitempty" format:"algorithm"`
 	Mode           model.Mode       `json:"mode,omitzero" yaml:"mode,omitempty" enum:"auto,hybrid,strict,split"`
-	Fallback       model.Fallback   `json:"fallback,omitzero" yaml:"fallback,omitempty" enum:"share,wait,deny,allow"`
+	Fallback       model.Fallback   `json:"fallback,omitzero" yaml:"fallback,omitempty" enum:"local,share,wait,deny,allow"`
 	DryRun         bool             `json:"dry_run,omitzero" yaml:"dry_run,omitempty"`
 	Calendar       string           `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"period" enum:"hour,day,week,month,year"`
 	Timezone       string           `json:"timezone,omitzero" yaml:"timezone,omitempty" format:"timezone"`

@@ -21,8 +21,12 @@ type Fallback = model.Fallback
 
 // The values of Spec.Fallback.
 const (
+	FallbackLocal = model.FallbackLocal
 	FallbackShare = model.FallbackShare
 	FallbackWait  = model.FallbackWait
 	FallbackDeny  = model.FallbackDeny
 	FallbackAllow = model.FallbackAllow
 )
+
+// HasShares reports whether an acting owner or the node itself counts the requests under a fallback.
+func HasShares(f Fallback) bool { return f == FallbackLocal || f == FallbackShare }

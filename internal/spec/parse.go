@@ -147,7 +147,7 @@ func (s *Spec) canonical(rule *bucket.Rule) string {
 	}
 	add(s.TTL != 0 && s.TTL != DefaultTTL, "ttl", s.TTL)
 	add(s.Mode != Auto, "mode", s.Mode)
-	add(s.Fallback != FallbackShare, "fallback", s.Fallback)
+	add(s.Fallback != FallbackLocal, "fallback", s.Fallback)
 	add(s.DryRun, "dry_run", true)
 	add(s.Parent != "", "parent", s.Parent)
 	add(len(routes) > 0, "costs", strings.Join(routes, "|"))

@@ -102,7 +102,7 @@ func (s Spec) validateTop() error {
 	switch {
 	case s.Mode > Hybrid:
 		return Errorf(s.Name, "mode %d does not exist", s.Mode)
-	case s.Fallback > FallbackAllow:
+	case s.Fallback > FallbackShare:
 		return Errorf(s.Name, "fallback %d does not exist", s.Fallback)
 	case !s.CountsPermits() && s.TTL != 0:
 		return Errorf(s.Name, "ttl is %v; only the algorithm concurrency has a ttl, so leave it out", s.TTL)

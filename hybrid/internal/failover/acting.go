@@ -53,14 +53,14 @@ func (t *Table) OutageIsShort(partition int, now int64) bool {
 //
 // The acting owner's bucket replaces the shares of all nodes. So the take is also charged to the share, as far as it
 // goes, and the share is capped at what is left in that bucket.
-func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, now int64) bool {
+func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, by Division, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	pending := t.backlog(p, r, now)
 	if pending == nil {
 		return false
 	}
-	s := pending.shareOf(b, k, now)
+	s := pending.shareOf(b, by, now)
 	has := max(0, s.rule.Remaining(s.state, now))
 	keeps := has
 	if d.Status == owner.OK {
@@ -68,6 +68,7 @@ func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, no
 		s.taken += r.Tokens
 		keeps -= r.Tokens
 	} else {
+		s.denied += r.Tokens
 		s.denial = Balance{Rule: pending.policy.Rule, At: now, Free: d.Free, Next: d.Next, ResetAfter: d.ResetAfter}
 	}
 	keeps = max(0, min(keeps, d.Free))

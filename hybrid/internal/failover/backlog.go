@@ -29,6 +29,8 @@ type backlog struct {
 	since     int64           // when the first of them was admitted
 	replaying int64           // tokens in flight to the owner
 	deferred  []owner.Request // refunds and permit updates, which are sent after the tokens
+	usedWhole bool            // some of the tokens were admitted from the whole limit
+	charged   bool            // some of the tokens are charges, whose debt must stay
 
 	retryAt       int64
 	knownFullAt   int64 // when the key is full according to the owner's last answer; 0 if unknown
@@ -119,6 +121,9 @@ func (pending *backlog) unconfirmed() int64 {
 	return pending.tokens + pending.replaying
 }
 
+// addsNoDebt reports whether the tokens may only empty a bucket: see owner.ReplayArgs.NoDebt.
+func (pending *backlog) addsNoDebt() bool { return pending.usedWhole && !pending.charged }
+
 func (pending *backlog) add(n, now int64) {
 	if pending.tokens == 0 {
 		pending.since = now
@@ -139,6 +144,7 @@ func (t *Table) Defer(r owner.Request, now int64) bool {
 		return false
 	}
 	if r.Op.Has(owner.Charges) {
+		pending.charged = true
 		pending.add(r.Tokens, now)
 		if s := &pending.share; s.rule != nil {
 			s.state = s.rule.Charge(s.state, now, r.Tokens)
@@ -241,7 +247,8 @@ func (t *Table) Next(partition int, now int64) (r owner.Request, ok bool) {
 	}
 	// Even an empty charge is sent, because its answer shows that the share is no longer needed.
 	r = owner.Request{Policy: pending.policy, Key: pending.key, Partition: partition, Op: owner.Replay, Force: true,
-		Tokens: pending.tokens, Args: owner.ReplayArgs{Since: pending.since, State: pending.state}}
+		Tokens: pending.tokens, Args: owner.ReplayArgs{Since: pending.since, State: pending.state,
+			NoDebt: pending.addsNoDebt()}}
 	pending.replaying = pending.tokens
 	pending.tokens = 0
 	pending.state = bucket.State{}

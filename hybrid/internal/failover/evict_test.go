@@ -15,7 +15,7 @@ func TestABacklogIsEvictedWhenItsKeyHasRefilled(t *testing.T) {
 	type steps []func(*outageKey)
 	take := func(k *outageKey) {
 		r := k.request(owner.Take, 1)
-		k.Take(r, k.Balance(r, now), 3, now)
+		k.Take(r, k.Balance(r, now), Division{Nodes: 3}, now)
 	}
 	charge := func(k *outageKey) { k.Defer(*k.request(owner.Charge, 5), now) }
 	refund := func(k *outageKey) { k.Defer(*k.request(owner.Refund, 1), now) }

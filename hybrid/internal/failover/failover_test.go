@@ -34,7 +34,7 @@ func (k *outageKey) request(op owner.Op, n int64) *owner.Request {
 // drain returns the tokens that requests of one cost get.
 func (k *outageKey) drain(cost, at int64) (sum int64) {
 	r := k.request(owner.Take, cost)
-	for sum < 100 && k.Take(r, k.Balance(r, at), 3, at).Status == owner.OK {
+	for sum < 100 && k.Take(r, k.Balance(r, at), Division{Nodes: 3}, at).Status == owner.OK {
 		sum += cost
 	}
 	return sum

@@ -1,8 +1,9 @@
 // Package failover decides for keys whose owner is unresponsive, and keeps what the owner must be told afterwards.
 //
 // Early in an outage, an acting owner decides for all nodes from a copy of the key's bucket ([Table.Act]). After that,
-// each node decides from its share, a fraction of the limit that starts from the last known balance ([Table.Take]).
-// Either way, the node that admits a request records its tokens in its backlog for the owner.
+// each node decides from its share, a bucket that starts from the last known balance ([Table.Take]). That is the whole
+// limit or a fraction of it: see [Division]. Either way, the node that admits a request records its tokens in its
+// backlog for the owner.
 //
 // # Invariants
 //
@@ -84,6 +85,7 @@ type share struct {
 	first int64 // the maximum cost of the first request
 	taken int64 // tokens since the share began
 
+	denied int64   // tokens of the takes that were denied since then
 	denial Balance // the acting owner's last denial
 }
 
@@ -110,21 +112,48 @@ func (s *share) hasCachedDenial(r *owner.Request, now int64) bool {
 	return recent && s.denial.Rule == r.Policy.Rule && s.denial.Wait(r.Tokens, now) > 0
 }
 
-// Take decides a take from one k-th of the limit. A more expensive request may be admitted too; see admits.
-func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Decision) {
+// Division says how a node divides a limit.
+type Division struct {
+	Nodes int // the number of nodes that share the limit
+	// Whole gives a key the whole limit, unless it seems to be busy at other nodes too. An ordinary user keeps one
+	// connection, and would be denied at a fraction of the limit by a share.
+	Whole bool
+}
+
+// exhaustedPart defines an exhausted key: it has at most a twentieth of its burst left. A flooded key is rarely at
+// exactly zero, because its balance includes the grants that nodes have yet to spend.
+const exhaustedPart = 20
+
+// divisor returns by how much the key's limit is divided. A key that this node last saw exhausted, or that it denies
+// more than it admits, may be just as busy at all other nodes. Its limit then stays divided while the share lasts,
+// because each return to the whole limit would give it a new burst.
+func (s *share) divisor(by Division, b Balance, now int64) int {
+	exhausted := b.Reset(now) > 0 && b.Free <= b.Rule.Limit()/exhaustedPart
+	if !by.Whole || exhausted || s.denied > s.taken || s.k > 1 {
+		return by.Nodes
+	}
+	return 1
+}
+
+// Take decides a take from the key's share. A more expensive request may be admitted too; see admits.
+func (t *Table) Take(r *owner.Request, b Balance, by Division, now int64) (d owner.Decision) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	pending := p.backlogs[nameOf(r)]
 	if denial := pending.denial(r, b, now); denial.RetryAfter > 0 {
+		if pending != nil {
+			pending.share.denied += r.Tokens
+		}
 		return denial
 	}
 	pending = t.backlog(p, r, now)
 	if pending == nil {
 		return owner.Decision{Status: owner.Full}
 	}
-	s := pending.shareOf(b, k, now)
+	s := pending.shareOf(b, by, now)
 	switch delay := r.TooLate(s.rule, s.state, now); {
 	case !s.admits(r.Tokens, now):
+		s.denied += r.Tokens
 		d.Status = owner.Denied
 		d.RetryAfter = max(1, min(s.rule.Wait(s.state, now, r.Tokens), s.rule.Reset(s.state, now), outageRetryAfter))
 	case delay > 0:
@@ -133,6 +162,9 @@ func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Dec
 		s.state = s.rule.Charge(s.state, now, r.Tokens)
 		s.taken += r.Tokens
 		pending.add(r.Tokens, now)
+		if by.Whole && s.k == 1 {
+			pending.usedWhole = true
+		}
 		d.Status = owner.OK
 		d.Delay = s.rule.Delay(s.state, now)
 	}
@@ -174,9 +206,10 @@ func (s *share) admits(n, now int64) bool {
 	return fitsAsFirst || s.rule.Reset(s.state, now) == 0
 }
 
-// shareOf returns the share for k nodes. A new share begins with 1/k of the last known balance.
-func (pending *backlog) shareOf(b Balance, k int, now int64) *share {
+// shareOf returns the key's share. A new one for k nodes begins with 1/k of the last known balance.
+func (pending *backlog) shareOf(b Balance, by Division, now int64) *share {
 	s, whole := &pending.share, pending.policy.Rule
+	k := s.divisor(by, b, now)
 	leftAlone := k == 1 && s.k > 1 // this node now gets all that the key has left
 	switch {
 	case s.rule == nil || leftAlone:
@@ -189,6 +222,9 @@ func (pending *backlog) shareOf(b Balance, k int, now int64) *share {
 		}
 	case s.k != k:
 		s.convert(whole, k, bucket.Redefined, now)
+		if pending.addsNoDebt() { // a share would need k refill times to repay a whole burst
+			s.state = s.rule.Convert(s.state, now, s.rule, bucket.Redefined)
+		}
 	}
 	return s
 }

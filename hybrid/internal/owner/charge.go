@@ -30,16 +30,21 @@ func (r *Request) Expired(now int64) bool {
 type ReplayArgs struct {
 	Since int64        // when the first of the tokens was admitted
 	State bucket.State // what the key's state would be if nobody else had used it, under Request.Policy
+	// NoDebt says that the tokens may only empty a bucket. Each node may have admitted a whole burst, and repaying them
+	// all would deny the key for up to eight refill times after an outage of seconds.
+	NoDebt bool
 }
 
 func (a ReplayArgs) write(w *wire.Writer, now int64) {
 	writeTime(w, a.Since, now)
 	writeTime(w, a.State.Updated, now)
 	w.Blob(a.State.Data)
+	w.Bool(a.NoDebt)
 }
 
 func readReplayArgs(in *wire.Reader, sent int64) Payload {
-	return ReplayArgs{Since: readTime(in, sent), State: bucket.State{Updated: readTime(in, sent), Data: in.Blob()}}
+	return ReplayArgs{Since: readTime(in, sent), State: bucket.State{Updated: readTime(in, sent), Data: in.Blob()},
+		NoDebt: in.Bool()}
 }
 
 // under returns the arguments with their state converted from one policy to another.
@@ -88,16 +93,18 @@ func (k *key) replay(n int64, args ReplayArgs) {
 	discarded := part * time.Duration(max(0, k.fullAt-args.Since)).Seconds() * rule.PerSecond()
 	due := float64(n) - discarded
 	dueAtLeast := float64(rule.Limit() - rule.Remaining(args.State, k.now))
+	earlier := bucket.State{Updated: k.state.Updated, Data: slices.Clone(k.state.Data)}
 	if rule.Linear() && due >= dueAtLeast {
-		k.charge(n - int64(discarded))
-		return
-	}
-	if k.ratesFullAt = rule.NoteFull(k.state, k.now, k.ratesFullAt); len(k.ratesFullAt) > 0 {
+		k.state = rule.Charge(k.state, k.now, n-int64(discarded))
+	} else if k.ratesFullAt = rule.NoteFull(k.state, k.now, k.ratesFullAt); len(k.ratesFullAt) > 0 {
 		k.state = rule.AddUnpaid(k.state, args.State, k.now, n, func(rate int) time.Duration {
 			return time.Duration(part * float64(max(0, k.ratesFullAt[rate]-args.Since)))
 		})
 	} else {
 		k.state = rule.Add(k.state, args.State, k.now, n)
+	}
+	if args.NoDebt {
+		k.state = rule.Forgive(k.state, earlier, k.now)
 	}
 	k.spent += before - k.remaining()
 	k.changed = true

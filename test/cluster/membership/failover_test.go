@@ -22,7 +22,7 @@ import (
 func underLoad(t *testing.T, n, lost int, story func(cc *checked.Cluster)) {
 	scale.SkipIfShort(t)
 	t.Helper()
-	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(20)}
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Fallback: jatah.FallbackShare}
 	waits := jatah.Limit{Name: "waits", Rate: limit.Rate, Fallback: jatah.FallbackWait}
 	checked.Run(t, limit, 3, func(cc *checked.Cluster) {
 		u := cc.Users(limit, waits)

@@ -289,6 +289,9 @@ func (s *simulation) bound(u *user, ps periods, i int) (extra float64) {
 		}
 		if p.condition >= isolated { // m · (max(cost, ⌈b/n⌉) + r·t/n), and the allowances that no owner can recall
 			refill := q.refill(max(p.from, u.history[0].sent), min(p.to, u.history[len(u.history)-1].done))
+			if l.Fallback == jatah.FallbackLocal && !short.isDaily() {
+				n = 1
+			}
 			extra += float64(u.isolatedNodes(p))*(max(cost, math.Ceil(b/n))+refill/n) + (nodes-1)*a
 		}
 	}
