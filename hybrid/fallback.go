@@ -143,8 +143,7 @@ func (f fallback) takeFromShare() {
 // mayUseWholeLimit reports whether a key may get the whole limit at this node. A slow quota would take hours to make up
 // for that. A caller that waits is only delayed by a share, and is usually pacing calls to somebody else's service.
 func (f fallback) mayUseWholeLimit() bool {
-	_, acceptsDelay := f.Args.(owner.BookArgs)
-	waits := f.purpose == attempt || acceptsDelay || f.def.spec.Queued()
+	waits := f.purpose == attempt || f.hasMaxWait || f.def.spec.Queued()
 	return f.def.spec.Fallback == spec.FallbackLocal && !f.def.Slow && !f.def.Permits && !waits
 }
 

@@ -211,3 +211,26 @@ func TestATakeIsNotCountedAgainstItself(t *testing.T) {
 		w.verifyQuotas()
 	}
 }
+
+// A window books no tokens, but a caller that accepts a delay retries, so a share only delays it too.
+func TestATakeThatAcceptsADelayGetsAShare(t *testing.T) {
+	for _, rule := range []string{"30/min", "30/min,algorithm=sliding_log"} {
+		for maxWait, want := range map[time.Duration]int{0: 30, time.Millisecond: 10} {
+			_, n := outage(t, ruledBy(rule), 0)
+			takes, passed := []Take{{Limiter: n.limit, Key: "k", Cost: 1, MaxWait: maxWait}}, 0
+			for range 40 {
+				if n.e.BeginAll(t.Context(), takes).Finish(t.Context()).OK {
+					passed++
+				}
+			}
+			expect.Equal(t, fmt.Sprintf("passed under %s, with a wait of %v", rule, maxWait), passed, want)
+		}
+	}
+}
+
+func TestTheEstimateOfTheExcessCountsABurstForEachNode(t *testing.T) {
+	for fallback, want := range map[Fallback]int64{FallbackLocal: 90, FallbackShare: 30} {
+		_, n := outage(t, inMode(perMinute(30), Strict, fallback), 0)
+		expect.Equal(t, fallback.String(), n.takeSync("k", 1).MaxOverAdmission, want)
+	}
+}

@@ -30,6 +30,7 @@ type request struct {
 	purpose    Purpose
 	route      route
 	singleTake bool               // a take from Limiter.Begin, and not a part of a take-all or the attempt of a waiter
+	hasMaxWait bool               // the caller has set Take.MaxWait, so it will wait or retry
 	resolved   catalog.Resolution // of the key's overrides, when the request began
 	answer     owner.Decision
 	deadline   int64 // when the caller of a take stops waiting; 0: never

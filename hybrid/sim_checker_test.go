@@ -747,7 +747,8 @@ func (k *simKey) refillOfLateTakes(rule *bucket.Rule, f *incident) (tokens int64
 	return min(tokens, new(account).drain(rule, f.from, f.until+f.lag())-rule.Limit()+1) // rounded up
 }
 
-// shares is "m · (max(cost, ⌈b/K⌉) + r·t/K)", for the isolated nodes that have admitted by fallback.
+// shares is "m · (max(cost, ⌈b/K⌉) + r·t/K)", for the isolated nodes that have admitted by fallback. Under the
+// fallback local, a fast rate has "m · (b + r·t)".
 func (s *simulation) shares(k *simKey, rule *bucket.Rule, f *incident, admitted []*operation) (sum int64) {
 	used, dearest := map[*simNode]int64{}, int64(0)
 	for _, op := range admitted {

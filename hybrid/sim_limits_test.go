@@ -49,6 +49,9 @@ func (s *simulation) drawLimit(rules []string) *simLimit {
 	if s.has("fallbacks") {
 		spec.Fallback = pick(s, []Fallback{FallbackShare, FallbackWait, FallbackDeny, FallbackAllow})
 	}
+	if spec.Fallback == FallbackLocal && s.seed%3 == 0 { // the tighter bounds of shares show more defects
+		spec.Fallback = FallbackShare
+	}
 	s.drawn = append(s.drawn, fmt.Sprintf("limit %s, fallback %v", rule, spec.Fallback))
 	return s.addLimit(spec)
 }

@@ -98,6 +98,7 @@ func (e *Engine) beginAll(ctx context.Context, takes []Take, failOpen bool) *All
 	for _, p := range x.order {
 		p.deadline = deadline
 		p.failOpen = failOpen
+		p.hasMaxWait = takes[0].MaxWait > 0
 	}
 	if len(takes) == 1 && takes[0].MaxWait > 0 {
 		x.book(takes[0].MaxWait)

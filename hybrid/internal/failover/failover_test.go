@@ -100,3 +100,18 @@ func TestBacklogsAreReplayedOnceAndInOrder(t *testing.T) {
 	expect.Equal(t, "backlogs left", k.Backlogs(), 0)
 	expect.Equal(t, "bytes left", k.budget.Bytes(), 0)
 }
+
+func TestOnlyTakesFromTheWholeLimitAreReplayedWithoutDebt(t *testing.T) {
+	for _, c := range []struct{ whole, charged, noDebt bool }{{true, false, true}, {true, true, false}, {}} {
+		k := newOutageKey(t)
+		r := k.request(owner.Take, 1)
+		k.Take(r, k.Balance(r, now), Division{Nodes: 3, Whole: c.whole}, now)
+		if c.charged {
+			k.Defer(*k.request(owner.Charge, 100), now)
+		}
+		replay, _ := k.Next(0, now)
+		if got := owner.As[owner.ReplayArgs](replay.Args).NoDebt; got != c.noDebt {
+			t.Errorf("%+v: NoDebt is %v", c, got)
+		}
+	}
+}

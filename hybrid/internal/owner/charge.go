@@ -84,6 +84,9 @@ func (k *key) applyCharge(r *Request) {
 // limit, so the discarded refill pays first. The replays of one failover share that refill, in proportion to what the
 // acting owner admitted for each. But refill cannot pay for tokens that were spent later, so at least args.State
 // counts.
+//
+// With several rates, each has its own discarded refill: under [5/s, 100000/day], the first bucket may have been full
+// for a minute although the key as a whole never was.
 func (k *key) replay(n int64, args ReplayArgs) {
 	rule, before := k.policy.Rule, k.remaining()
 	if rule.Reset(k.state, k.now) == 0 {
@@ -94,13 +97,15 @@ func (k *key) replay(n int64, args ReplayArgs) {
 	due := float64(n) - discarded
 	dueAtLeast := float64(rule.Limit() - rule.Remaining(args.State, k.now))
 	earlier := bucket.State{Updated: k.state.Updated, Data: slices.Clone(k.state.Data)}
-	if rule.Linear() && due >= dueAtLeast {
+	k.ratesFullAt = rule.NoteFull(k.state, k.now, k.ratesFullAt)
+	switch {
+	case rule.Linear() && due >= dueAtLeast:
 		k.state = rule.Charge(k.state, k.now, n-int64(discarded))
-	} else if k.ratesFullAt = rule.NoteFull(k.state, k.now, k.ratesFullAt); len(k.ratesFullAt) > 0 {
+	case len(k.ratesFullAt) > 0:
 		k.state = rule.AddUnpaid(k.state, args.State, k.now, n, func(rate int) time.Duration {
 			return time.Duration(part * float64(max(0, k.ratesFullAt[rate]-args.Since)))
 		})
-	} else {
+	default:
 		k.state = rule.Add(k.state, args.State, k.now, n)
 	}
 	if args.NoDebt {

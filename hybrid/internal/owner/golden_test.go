@@ -3,6 +3,7 @@ package owner
 import (
 	"bytes"
 	"testing"
+	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
@@ -24,6 +25,8 @@ func TestGoldenOfRequests(t *testing.T) {
 		"charge": {Op: ChargeNow, Key: "k", Tokens: 1, Args: ChargeNowArgs{At: 998}},
 		"replay": {Op: Replay, Key: "k", Tokens: 1, Force: true,
 			Args: ReplayArgs{Since: 998, State: bucket.State{Updated: 996, Data: []byte("state")}}},
+		"no-debt": {Op: Replay, Key: "k", Tokens: 1, Force: true,
+			Args: ReplayArgs{Since: 998, State: bucket.State{Updated: 996, Data: []byte("state")}, NoDebt: true}},
 		"refund":  {Op: Refund, Key: "k", Tokens: 1, Args: RefundArgs{TakenAt: keptNow, ResetAfter: 3}},
 		"resent":  {Op: Refund, Key: "k", Tokens: 1, Args: RefundArgs{FirstSent: 998}},
 		"reserve": {Op: Reserve, Key: "k", Tokens: 1, Args: ReserveArgs{ID: 1 << 63, TTL: 3}},
@@ -157,4 +160,12 @@ func TestGoldenOfARecord(t *testing.T) {
 	golden.Read(t, "record", k.encode(nil), k, func(b []byte) (key, error) {
 		return decodeKey(policy, bytes.Join([][]byte{b[:len(tags)], b[len(tags):]}, laterParts))
 	})
+}
+
+func TestGoldenOfARecordWithSeveralRates(t *testing.T) {
+	rates := []bucket.Rate{bucket.Per(5, time.Second), bucket.Per(9, time.Hour)}
+	policy := &newFixture(t, bucket.Spec{Rates: rates}).policy
+	k := keyWithAllParts(policy)
+	k.state, k.ratesFullAt = policy.Rule.Charge(bucket.State{}, 999, 1), []int64{997, 5}
+	golden.Both(t, "record-rates", k.encode(nil), k, func(b []byte) (key, error) { return decodeKey(policy, b) })
 }
