@@ -18,6 +18,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/server/internal/config"
+	"github.com/jatah-io/jatah/server/internal/daemon"
 	"github.com/jatah-io/jatah/server/internal/doctor"
 )
 
@@ -29,10 +30,11 @@ type doctorFlags struct {
 	node   api
 	config string
 	asJSON bool
+	envoy  daemon.NewEnvoy
 }
 
-func doctorCommand() *cobra.Command {
-	var f doctorFlags
+func doctorCommand(envoy daemon.NewEnvoy) *cobra.Command {
+	f := doctorFlags{envoy: envoy}
 	cmd := &cobra.Command{
 		Use:               "doctor",
 		Short:             "find problems in a cluster, a configuration or this machine",
@@ -75,7 +77,7 @@ func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 	var cfg *config.Config
 	if f.config != "" {
 		var err error
-		if cfg, err = d.readConfig(f.config); err != nil {
+		if cfg, err = d.readConfig(f.config, f.envoy); err != nil {
 			return nil, err
 		}
 	}
@@ -142,7 +144,7 @@ func (d *diagnosis) byLevel() (problems, notes []doctor.Finding) {
 }
 
 // readConfig checks the file. If it has errors, readConfig adds them as findings and returns nil.
-func (d *diagnosis) readConfig(path string) (*config.Config, error) {
+func (d *diagnosis) readConfig(path string, envoy daemon.NewEnvoy) (*config.Config, error) {
 	sources := config.Read(path, os.Environ(), nil)
 	cfg, err := sources.Config()
 	var unreadable *fs.PathError
@@ -152,6 +154,9 @@ func (d *diagnosis) readConfig(path string) (*config.Config, error) {
 	case err != nil:
 		d.add(doctor.Invalid(err)...)
 		return nil, nil
+	}
+	if err := envoy.Check(cfg); err != nil {
+		d.add(doctor.Invalid(err)...)
 	}
 	d.add(doctor.Config(sources, &cfg)...)
 	return &cfg, nil

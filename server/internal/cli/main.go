@@ -113,7 +113,7 @@ func newRoot(envoy daemon.NewEnvoy) *cobra.Command {
 		serveCommand(envoy), checkCommand(envoy),
 		explainCommand(),
 		takeCommand(), clusterCommand(), topCommand(), keysCommand(), importCommand(),
-		limitsCommand(), doctorCommand(), healthCommand(),
+		limitsCommand(), doctorCommand(envoy), healthCommand(),
 		blockCommand(), unblockCommand(), overrideCommand(), resetCommand(),
 		forgetCommand(), secretCommand(),
 		adviseCommand(), playgroundCommand(), demoCommand(), versionCommand(envoy),
