@@ -79,7 +79,7 @@ type Source = model.Source
 const (
 	SourceLocal Source = model.SourceLocal // this node decided in its memory; in Auto and Hybrid also as the owner
 	SourceOwner Source = model.SourceOwner // the key's owner decided this request
-	SourceShare Source = model.SourceShare // the owner is unresponsive, and FallbackShare decided
+	SourceShare Source = model.SourceShare // the owner is unresponsive, and FallbackLocal or FallbackShare decided
 	SourceDeny  Source = model.SourceDeny  // the owner is unresponsive, and FallbackDeny or FallbackWait denied
 	SourceAllow Source = model.SourceAllow // FallbackAllow or Config.Overflow let the request pass unchecked
 )

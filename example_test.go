@@ -161,7 +161,10 @@ func ExampleLimiter_Wait() {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	mail, err := node.Define(jatah.Limit{Name: "mail", Rate: jatah.PerSecond(100), Burst: 1})
+	mail, err := node.Define(jatah.Limit{
+		Name: "mail", Rate: jatah.PerSecond(100), Burst: 1,
+		Fallback: jatah.FallbackShare, // all instances use one key
+	})
 	if err != nil {
 		log.Fatal(err)
 	}

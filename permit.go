@@ -20,8 +20,8 @@ type Permit hybrid.Permit
 //
 // A key keeps its permits when it changes to a plan with a lower Max, and gets no new one until it holds fewer.
 //
-// While the owner is unresponsive, FallbackShare may issue up to Limit.Max more permits, and FallbackAllow any number.
-// The other fallbacks issue none. Decision.Err has the errors of [Limiter.Take].
+// While the owner is unresponsive, FallbackLocal and FallbackShare may issue up to Limit.Max more permits, and
+// FallbackAllow any number. The other fallbacks issue none. Decision.Err has the errors of [Limiter.Take].
 func (l *Limiter) Acquire(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
 	permit, d := l.internal().Acquire(ctx, key, ttl)
 	return (*Permit)(permit), Decision(d)

@@ -87,8 +87,8 @@ tests:
         exp_alerts:
           - exp_labels: {limit: api, source: share, job: jatah, severity: warning}
             exp_annotations:
-              summary: '0.6 decisions a second under limit api are made by fallback (share), because owners of keys are
-                unresponsive or late.'
+              summary: '0.6 decisions a second under limit api are made by fallback (source share), because owners of
+                keys are unresponsive or late.'
               description: "A node is down, overloaded or cut off: look at JatahNodeMissing,
                 JatahMembersDisagree, jatah_members_unresponsive and jatah_forward_failures_total."
       - alertname: JatahFallbackInUse

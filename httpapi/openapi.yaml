@@ -1220,7 +1220,10 @@ components:
           minimum: 1
           description: Only with `max_wait_ms` or a queue. The caller must wait this long before it goes on.
         mode: {$ref: "#/components/schemas/Mode"}
-        source: {type: string, enum: [local, owner, share, deny, allow]}
+        source:
+          type: string
+          enum: [local, owner, share, deny, allow]
+          description: What decided. The last three are fallbacks, and the fallback `local` reports `share`.
         guessed: {type: boolean, description: The node knows no balance. Show no user remaining or reset_after_ms.}
         dry_run: {type: boolean, description: A dry run has turned a denial into an admission.}
         blocked: {type: boolean, description: An override blocks the key. The wait lasts until the block ends.}

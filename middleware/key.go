@@ -114,7 +114,8 @@ var ByMethod KeyPart = newPart(term{kind: always}, byMethod)
 
 func byMethod(q *Request) (string, bool) { return q.methodKey(), true }
 
-// Constant is a constant part. It separates keys, or lets all requests share one key.
+// Constant is a constant part. It separates keys, or lets all requests share one key. A limit with one key needs
+// [jatah.FallbackShare], or each node may admit all of it in an outage.
 func Constant(s string) KeyPart {
 	part := newPart(term{kind: always}, func(*Request) (string, bool) { return s, true })
 	part.constant = &s

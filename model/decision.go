@@ -9,7 +9,7 @@ type Source uint8
 const (
 	SourceLocal Source = iota // from escrow, a cached denial, or this node's own key or share
 	SourceOwner               // by another node as the owner; in a cluster in mode Strict, by any owner
-	SourceShare               // fallback: by an acting owner or the local share; charged to the owner later
+	SourceShare               // fallback: local or share, by an acting owner or this node; charged to the owner later
 	SourceDeny                // fallback: deny
 	SourceAllow               // fallback: allow, or the overflow policy "allow" with a full table
 )

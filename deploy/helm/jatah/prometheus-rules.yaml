@@ -40,7 +40,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value | printf "%.3g" }} decisions a second under limit {{ $labels.limit }} are made by fallback
-            ({{ $labels.source }}), because owners of keys are unresponsive or late.'
+            (source {{ $labels.source }}), because owners of keys are unresponsive or late.'
           description: 'A node is down, overloaded or cut off: look at JatahNodeMissing, JatahMembersDisagree,
             jatah_members_unresponsive and jatah_forward_failures_total.'
       - alert: JatahNodeMissing

@@ -58,7 +58,7 @@ func (w *review) checkSize() {
 		w.note("two_nodes", nil,
 			"Two nodes cannot tell a dead host from a network partition. If the leader stops responding, "+
 				"the other node has no lease. On that node, fallback wait fails requests as unavailable, "+
-				"and fallback share uses the whole limit after 3 s.",
+				"and the fallbacks local and share use the whole limit after 3 s.",
 			"Start a third node, stateful and on a third host, if limits must hold and stay usable in that case.")
 	}
 }

@@ -14,6 +14,7 @@ export interface Decision extends State {
   cost: number;
   /** How long to wait before proceeding, under a limit with a queue. */
   delayMs?: number;
+  /** What decided. The last three are a limit's fallbacks, and its fallback `local` reports "share". */
   source: "local" | "owner" | "share" | "deny" | "allow";
   /** Why waiting will not help. */
   reason?: string;
