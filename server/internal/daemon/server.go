@@ -231,6 +231,9 @@ func (s *server) openAPI() (err error) {
 
 // prepareReload is the [reload.Part] for certificates, tokens, secrets and Envoy's rules. They are validated already.
 func (s *server) prepareReload(next config.Config) (change func(), err error) {
+	if err := s.Envoy.Check(next); err != nil { // the next start would fail
+		return nil, err
+	}
 	return func() {
 		if s.certs != nil {
 			s.certs.reload(next.TLS)
