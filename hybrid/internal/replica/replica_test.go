@@ -173,6 +173,7 @@ func TestRecordsFollowTheirOwner(t *testing.T) {
 	c.settle()
 	c.has("c", 100, "z", true)
 	c.has("a", 100, "z", false)
+	c.run(keepSpareTicks)
 	c.has("b", 0, "", false)
 	expect.InRange(t, "size of the largest message", c.largest, 0, batch*packet)
 }
