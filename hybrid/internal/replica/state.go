@@ -22,7 +22,7 @@ import "slices"
 type state uint8
 
 const (
-	spare           state = iota // neither owner nor backup; any records here are dropped after keepBackupTicks
+	spare           state = iota // neither owner nor backup; any records here are dropped within keepSpareTicks
 	syncing                      // the backup, which lacks some of the owner's records
 	inSync                       // the backup, which lacks only the owner's latest changes
 	awaitingRecords              // the owner, but another member may have newer records
