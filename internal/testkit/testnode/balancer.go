@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// BalancerAddr is the address of a [Balancer], for Config.Servers.
+// BalancerAddr is the address of a [Balancer], for Config.Servers or Config.Join.
 const BalancerAddr = "10.9.9.9:7946"
 
 // Balancer is a TCP load balancer in front of some hosts of a [Cluster]. It is safe for concurrent use.
@@ -63,7 +63,12 @@ func (b *Balancer) CloseStreams() {
 // Transport returns the value for Config.Transport of a host that can only dial [BalancerAddr]. The host accepts
 // nothing, and the test fails if it sends a datagram or dials another address.
 func (b *Balancer) Transport(host int) memberlist.Transport {
-	return confined{Transport(b.cluster.tb, b.cluster.Net, Addr(host)), b, host}
+	return confined{balanced{Transport(b.cluster.tb, b.cluster.Net, Addr(host)), b, host}}
+}
+
+// PeerTransport returns the value for Config.Transport of an ordinary host that can also dial [BalancerAddr].
+func (b *Balancer) PeerTransport(host int) memberlist.Transport {
+	return balanced{Transport(b.cluster.tb, b.cluster.Net, Addr(host)), b, host}
 }
 
 func (b *Balancer) pick(source int) (backend int, ok bool) {
@@ -79,11 +84,7 @@ func (b *Balancer) pick(source int) (backend int, ok bool) {
 	}
 }
 
-type confined struct {
-	memberlist.Transport
-	balancer *Balancer
-	host     int
-}
+type confined struct{ balanced }
 
 func (confined) PacketCh() <-chan *memberlist.Packet { return nil }
 func (confined) StreamCh() <-chan net.Conn           { return nil }
@@ -94,11 +95,24 @@ func (c confined) WriteTo(_ []byte, to string) (time.Time, error) {
 }
 
 func (c confined) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
-	b := c.balancer
 	if to != BalancerAddr {
-		b.cluster.tb.Errorf("host %d has dialed %s, want only the balancer", c.host, to)
+		c.balancer.cluster.tb.Errorf("host %d has dialed %s, want only the balancer", c.host, to)
 		return nil, syscall.EHOSTUNREACH
 	}
+	return c.balanced.DialTimeout(to, timeout)
+}
+
+type balanced struct {
+	memberlist.Transport
+	balancer *Balancer
+	host     int
+}
+
+func (c balanced) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
+	if to != BalancerAddr {
+		return c.Transport.DialTimeout(to, timeout)
+	}
+	b := c.balancer
 	backend, ok := b.pick(c.host)
 	if !ok {
 		return nil, syscall.ECONNREFUSED
