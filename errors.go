@@ -36,6 +36,7 @@ var (
 	ErrUnavailable = hybrid.ErrUnavailable
 
 	// ErrUnreachable means that the key's owner did not respond in time to a call such as Peek, Refund or Commit.
+	// On a stateless node, it also means that no server has confirmed a change: see [Node.Publish].
 	ErrUnreachable = hybrid.ErrUnreachable
 
 	// ErrOverflow means that the node is full, and cannot store a new key (see Config.Overflow), a reservation, or

@@ -73,7 +73,7 @@ func (c *Cluster) startStateless(ctx context.Context) error {
 	if err := d.reportSettings(); err != nil {
 		return err
 	}
-	c.catchUp(ctx)
+	c.CatchUp(ctx)
 	if c.events.Joining != nil {
 		c.events.Joining(c)
 	}

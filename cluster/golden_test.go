@@ -25,6 +25,7 @@ func TestGoldenOfMembers(t *testing.T) {
 	golden.Value(t, "control", control{Op: opPing, Name: "n2", Addr: "a:1", Proc: 1 << 39, Data: []byte("data")})
 	golden.Value(t, "control-operations",
 		[]op{opLeave, opForget, opMeta, opDigest, opPing, opPush, opPull, opFetch})
+	golden.Value(t, "control-store", control{Op: opStore, Data: []byte("data")})
 	golden.Value(t, "greeting", greeting{
 		Self: identity{"n1/1", "a:1", []byte("meta")}, Servers: []identity{{Wire: "n2/2"}}, Incomplete: true,
 	})

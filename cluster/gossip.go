@@ -136,7 +136,7 @@ func (g *gossip) start(ctx context.Context) error {
 	g.spawn(g.antiEntropyLoop)
 	g.spawn(g.unknownSenderLoop)
 	g.spawn(g.addressLoop)
-	g.catchUp(ctx) // writes since join were not pushed to this node
+	g.CatchUp(ctx) // writes since join were not pushed to this node
 	g.spawn(g.pullLoop)
 	return nil
 }

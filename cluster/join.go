@@ -50,7 +50,7 @@ func (g *gossip) join(ctx context.Context) error {
 	}
 	// A member decides requests for other nodes, so it needs the register first.
 	g.refreshView()
-	g.catchUp(ctx)
+	g.CatchUp(ctx)
 	return g.claim(ctx, sync.OnceFunc(func() {
 		if g.events.Joining != nil {
 			g.events.Joining(g.Cluster)

@@ -34,6 +34,28 @@ func (c *Cluster) Announce(ctx context.Context, names ...string) error {
 	return nil
 }
 
+// Store sends some names of the register to the servers, and reports whether one has confirmed them before ctx ends.
+// Announce cannot tell that, because a server responds to it only when all other stateless nodes have.
+func (c *Cluster) Store(ctx context.Context, names ...string) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	pages, servers := c.cfg.Register.Pushes(names), c.stateful()
+	stored := make(chan bool, len(servers))
+	for _, p := range servers {
+		fails := func(page []byte) bool {
+			_, err := c.sendControl(ctx, p, control{Op: opStore, Data: page})
+			return err != nil
+		}
+		go func() { stored <- !slices.ContainsFunc(pages, fails) }()
+	}
+	for range servers {
+		if <-stored {
+			return true
+		}
+	}
+	return false
+}
+
 // push sends writes to the members, and waits for their responses.
 func (c *Cluster) push(ctx context.Context, pushes []control) error {
 	if !c.cfg.stateless() {
@@ -73,12 +95,12 @@ func (c *Cluster) stateful() (all []*peer) {
 	return all
 }
 
-// catchUp fetches the register before a joining node serves its first request. It completes a pull from the first
-// member that responds within pullInterval.
-func (c *Cluster) catchUp(ctx context.Context) {
+// CatchUp fetches the writes that this node has missed, as a joining node must before it serves its first request. It
+// pulls from the first stateful member that responds within a second, and reports whether one has.
+func (c *Cluster) CatchUp(ctx context.Context) bool {
 	from := c.stateful()
 	if len(from) == 0 {
-		return
+		return false
 	}
 	type resp struct {
 		from *peer
@@ -97,13 +119,15 @@ func (c *Cluster) catchUp(ctx context.Context) {
 	select {
 	case first := <-responses:
 		c.logRejected(first.from, c.cfg.Register.Fetch(ctx, first.diff))
+		return ctx.Err() == nil
 	case <-pullCtx.Done():
+		return false
 	}
 }
 
 func (c *Cluster) pullLoop() {
 	met := c.snap.Load().byName
-	c.pull(c.stateful(), pullFanout)                    // catchUp completed a pull from only one of them
+	c.pull(c.stateful(), pullFanout)                    // CatchUp completed a pull from only one of them
 	interval := pullInterval + rand.N(pullInterval*2/5) // the grid adds the rest
 	tick := time.NewTimer(interval)
 	defer tick.Stop()

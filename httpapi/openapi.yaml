@@ -509,7 +509,9 @@ paths:
     put:
       operationId: putLimit
       summary: Define a limit on all nodes
-      description: The body replaces the whole definition. The status is 201 if the limit is new.
+      description: >-
+        The body replaces the whole definition. The status is 201 if the limit is new.
+        A stateless node answers 503 if no server confirms the change, which still applies at that node. Retry the call.
       tags: [limits]
       x-role: admin
       parameters:
@@ -528,6 +530,8 @@ paths:
     delete:
       operationId: deleteLimit
       summary: Remove a published limit on all nodes
+      description: >-
+        A stateless node answers 503 if no server confirms the change, which still applies at that node. Retry the call.
       tags: [limits]
       x-role: admin
       parameters:
@@ -573,6 +577,7 @@ paths:
         The status is 201 if the override is new, and 200 if it replaces one of the same key or prefix.
         A block neither replaces another kind of override nor is replaced by it.
         A key that is a CIDR prefix covers the keys of one part that are an address or a network inside it.
+        A stateless node answers 503 if no server confirms the change, which still applies at that node. Retry the call.
       tags: [limits]
       x-role: admin
       requestBody:
@@ -588,7 +593,9 @@ paths:
     delete:
       operationId: removeOverride
       summary: Remove an override on all nodes
-      description: Name the override by exactly one of `key`, `prefix` and `first`.
+      description: >-
+        Name the override by exactly one of `key`, `prefix` and `first`.
+        A stateless node answers 503 if no server confirms the change, which still applies at that node. Retry the call.
       tags: [limits]
       x-role: admin
       parameters:

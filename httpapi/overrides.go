@@ -155,7 +155,7 @@ func (h *Handler) overrideProblem(err error, limit string, o spec.Override) *pro
 		return badField(invalid.Field, "%s: %s.", invalid.Field, invalid.Reason)
 	case errors.Is(err, jatah.ErrInvalid):
 		return badField("limit", "limit: %s.", errtext.Message(err))
-	case errors.Is(err, nodeerr.ErrNotSaved):
+	case errors.Is(err, nodeerr.ErrNotSaved), errors.Is(err, nodeerr.ErrUnconfirmed):
 		return publishProblem(err, limit)
 	case errors.Is(err, nodeerr.ErrFull):
 		return &problem{slug: "overrides-full", status: http.StatusInsufficientStorage,

@@ -56,7 +56,9 @@ func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) *problem {
 	switch {
 	case isConditional(r):
 		err = h.publishIf(r, name, old, &limit)
-	case !unchanged:
+	case unchanged: // this may be the retry of a PUT that no server has confirmed
+		err = h.node.Registry().Confirm(r.Context(), name)
+	default:
 		_, err = h.node.Registry().Publish(r.Context(), limit)
 	}
 	switch {
@@ -249,6 +251,9 @@ func publishProblem(err error, name string) *problem {
 		return &problem{slug: "precondition-failed", status: http.StatusPreconditionFailed,
 			detail: "Nothing was changed, because the limit " + quote(name) + " does not satisfy If-Match or " +
 				"If-None-Match. Somebody may have changed it. Read it again, and send its ETag with the quotes."}
+	case errors.Is(err, nodeerr.ErrUnconfirmed):
+		return unavailable("No server has confirmed the change. It applies on this node, but may never reach the " +
+			"others. Repeat the call, here or at a server.")
 	case errors.Is(err, jatah.ErrUnreachable):
 		return unavailable("The conditional change is not confirmed: %s. Read the limit, and try again. "+
 			"A change without If-Match and If-None-Match needs no leader.", text)

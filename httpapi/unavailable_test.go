@@ -203,3 +203,32 @@ func TestADenialByFallbackIsNot429(t *testing.T) {
 		}
 	})
 }
+
+func TestAnUnconfirmedChangeIsUnavailableUntilAServerHasIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartFleet(t, 1, 1, 1, []jatah.Limit{perMinute("api", 10, 10)})
+		a := apiOf(t, c.Node(2), Config{})
+		a.want(201, "PUT /v1/limits/old", `{"rate":"1/s"}`)
+		a.want(201, "PUT /v1/overrides", `{"limit":"api","key":"old","block":true}`)
+		calls := []struct {
+			call, body string
+			confirmed  int
+		}{
+			{"PUT /v1/limits/new", `{"rate":"1/s"}`, 200},
+			{"PUT /v1/overrides", `{"limit":"api","key":"new","block":true}`, 200},
+			{"DELETE /v1/limits/old", "", 404},
+			{"DELETE /v1/overrides?limit=api&key=old&block=true", "", 404},
+		}
+		c.Net.Isolate(testnode.Addr(2))
+		for _, k := range calls {
+			for range 2 {
+				a.want(503, k.call, k.body, "No server has confirmed the change. It applies on this node")
+			}
+		}
+		c.Net.Heal()
+		time.Sleep(5 * time.Second)
+		for _, k := range calls {
+			a.want(k.confirmed, k.call, k.body)
+		}
+	})
+}

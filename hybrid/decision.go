@@ -67,8 +67,8 @@ var (
 	ErrKeyTooLong = fmt.Errorf("%w: the key is longer than %d bytes", ErrInvalid, spec.MaxKey)
 	// ErrClosed means that the engine is closed.
 	ErrClosed = errors.New("jatah: the node is closed")
-	// ErrUnreachable means that the owner of a key did not respond in time.
-	ErrUnreachable = errors.New("jatah: the owner of the key did not answer")
+	// ErrUnreachable means that another node, usually the owner of a key, did not respond in time.
+	ErrUnreachable = errors.New("jatah: another node did not answer")
 	// ErrUnavailable means that no owner could decide a request, and the fallback does not admit it.
 	// The key may well be within its limit: retry after Decision.RetryAfter.
 	ErrUnavailable = errors.New("jatah: unavailable: no owner of the key can decide now; try again")

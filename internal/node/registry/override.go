@@ -33,8 +33,7 @@ func (r *Registry) SetOverride(ctx context.Context, limit string, overrides ...s
 		change = overrideChange(audit.OverrideSet, limit, overrides[0])
 	}
 	r.inspector.NoteChange(ctx, change)
-	r.announce(ctx, limit, names)
-	return nil
+	return r.deliver(ctx, limit, names)
 }
 
 // setOverrides makes the change on this node, and returns the changed names of the register.
@@ -98,17 +97,18 @@ func (r *Registry) checkOverrideMemory(byName map[string]*published.Override) er
 // RemoveOverride removes the override, or with o.Block the block, for exactly o.Key or o.Prefix on all nodes.
 func (r *Registry) RemoveOverride(ctx context.Context, limit string, o spec.Override) error {
 	name := published.OverrideName(limit, o)
-	removed, err := r.removeOverride(name)
-	if err != nil {
-		return err
-	}
-	if removed == nil {
-		return fmt.Errorf("%w: the limit %q has no %s for %s",
-			nodeerr.ErrUnknownOverride, limit, spec.Kind(o.Block), keysText(o))
-	}
-	r.inspector.NoteChange(ctx, overrideChange(audit.OverrideRemoved, limit, removed.Override))
-	r.announce(ctx, limit, []string{name})
-	return nil
+	return r.removeEntry(ctx, limit, name, func() error {
+		removed, err := r.removeOverride(name)
+		if err != nil {
+			return err
+		}
+		if removed == nil {
+			return fmt.Errorf("%w: the limit %q has no %s for %s",
+				nodeerr.ErrUnknownOverride, limit, spec.Kind(o.Block), keysText(o))
+		}
+		r.inspector.NoteChange(ctx, overrideChange(audit.OverrideRemoved, limit, removed.Override))
+		return nil
+	})
 }
 
 // removeOverride makes the change on this node. It returns nil if there is no such override.

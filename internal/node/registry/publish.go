@@ -14,14 +14,13 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// Publish defines or changes a limit on all nodes.
+// Publish defines or changes a limit on all nodes. It also returns the limiter with ErrUnconfirmed.
 func (r *Registry) Publish(ctx context.Context, l spec.Spec) (*hybrid.Limiter, error) {
 	limiter, err := r.publish(ctx, l)
 	if err != nil {
 		return nil, err
 	}
-	r.announce(ctx, l.Name, []string{l.Name})
-	return limiter, nil
+	return limiter, r.deliver(ctx, l.Name, []string{l.Name})
 }
 
 func (r *Registry) publish(ctx context.Context, l spec.Spec) (*hybrid.Limiter, error) {
@@ -135,11 +134,7 @@ func (r *Registry) checkChains(next *spec.Spec) error {
 
 // Unpublish removes a published limit on all nodes.
 func (r *Registry) Unpublish(ctx context.Context, name string) error {
-	if err := r.unpublish(ctx, name); err != nil {
-		return err
-	}
-	r.announce(ctx, name, []string{name})
-	return nil
+	return r.removeEntry(ctx, name, name, func() error { return r.unpublish(ctx, name) })
 }
 
 func (r *Registry) unpublish(ctx context.Context, name string) error {

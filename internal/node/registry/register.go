@@ -142,12 +142,55 @@ func namesOf(writes []register.Write) []string {
 	return names
 }
 
+func timeoutFor(names []string) time.Duration {
+	return announceTimeout * time.Duration(1+len(names)/namesPerTimeout)
+}
+
+// deliver announces a caller's change, and returns the error of Confirm.
+func (r *Registry) deliver(ctx context.Context, limit string, names []string) error {
+	ctx, cancel := context.WithTimeout(ctx, timeoutFor(names))
+	defer cancel()
+	err := r.Confirm(ctx, names...)
+	r.announce(ctx, limit, names)
+	return err
+}
+
+// Confirm returns ErrUnconfirmed on a stateless node unless a server has this node's changes to some names of the
+// register, which would otherwise end with the process. A stateful node is itself one of those that store them.
+func (r *Registry) Confirm(ctx context.Context, names ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, timeoutFor(names))
+	defer cancel()
+	if r.core.Stateless && !r.core.Cluster.Store(ctx, names...) {
+		return nodeerr.ErrUnconfirmed
+	}
+	return nil
+}
+
+// removeEntry calls remove, which removes a name of the register on this node, and delivers that change.
+//
+// If a stateless node finds nothing to remove, the servers may still have the entry: they may have missed an earlier
+// removal, or this node may have missed the entry. So it synchronizes with a server before it reports that.
+func (r *Registry) removeEntry(ctx context.Context, limit, name string, remove func() error) error {
+	err := remove()
+	notFound := errors.Is(err, nodeerr.ErrUnknownLimit) || errors.Is(err, nodeerr.ErrUnknownOverride)
+	if notFound && r.core.Stateless {
+		if r.Confirm(ctx, name) != nil || !r.core.Cluster.CatchUp(ctx) {
+			return nodeerr.ErrUnconfirmed
+		}
+		err = remove()
+	}
+	if err != nil {
+		return err
+	}
+	return r.deliver(ctx, limit, []string{name})
+}
+
 // announce tells the other members of a change to some names of the register.
 func (r *Registry) announce(ctx context.Context, limit string, names []string) {
 	if r.core.Cluster == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, announceTimeout*time.Duration(1+len(names)/namesPerTimeout))
+	ctx, cancel := context.WithTimeout(ctx, timeoutFor(names))
 	defer cancel()
 	if err := r.core.Cluster.Announce(ctx, names...); err != nil {
 		r.core.Logger.Info("a change has not reached all nodes yet", "limit", limit, "err", err)

@@ -66,10 +66,23 @@ func readOverrides(path string) ([]client.Override, error) {
 	return list.Overrides, nil
 }
 
+// confirmedOverrides lists the overrides that an import can skip. At a stateless node there are none, because it also
+// lists those of an earlier import that no server has confirmed.
+func (a *api) confirmedOverrides(ctx context.Context) ([]client.Override, error) {
+	view, err := fetch[bodies.Cluster](ctx, a, "/v1/cluster")
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(view.Members, func(m bodies.Member) bool { return m.Self && m.Stateless }) {
+		return nil, nil
+	}
+	return a.overrides(ctx, url.Values{})
+}
+
 // importOverrides sets the overrides that differ from those in force. One that the node rejects, as it does if the
 // limit is gone, is reported to log and does not keep the others out.
 func (a *api) importOverrides(ctx context.Context, w, log io.Writer, all []client.Override) error {
-	current, err := a.overrides(ctx, url.Values{})
+	current, err := a.confirmedOverrides(ctx)
 	if err != nil {
 		return err
 	}
