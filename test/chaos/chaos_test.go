@@ -152,6 +152,9 @@ func TestTheTotalOfAKey(t *testing.T) {
 		{"a node in a stall has its share", Kill, true, 112, 134, false},
 		{"an isolated node has its share", Isolate, false, 112, 134, false},
 		{"an isolated node has no more", Isolate, false, 112, 137, true},
+		{"local: a healthy node has no bucket of its own", Kill, false, 112, 134, true},
+		{"local: an isolated node has the whole limit", Isolate, false, 112, 200, false},
+		{"local: an isolated node has no more", Isolate, false, 112, 203, true},
 		{"owner and backup are lost", Halves, false, 200, 134, false},
 		{"a fallback is no proof of a stall", Clock, false, 100, 2, true},
 		{"a stalled owner counts as failed", Clock, true, 100, 134, false},
@@ -162,6 +165,9 @@ func TestTheTotalOfAKey(t *testing.T) {
 			r.load.stalls = []span{{at, at}}
 		}
 		tr := newTrack(rule{name: "s", mode: "auto", fallback: "share", rate: 1, burst: 100}, "k")
+		if strings.HasPrefix(c.name, "local:") {
+			tr.rule.fallback = "local"
+		}
 		for source, tokens := range map[string]int{"owner": c.owners, "share": c.fallback} {
 			for range tokens {
 				tr.add(&node{name: source}, at, at, client.Decision{OK: true, Cost: 1, Source: source})

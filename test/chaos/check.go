@@ -74,12 +74,13 @@ func (r *run) checkTrack(t *track, events []event) {
 	missed := r.missedRecalls(t.local, allowance(t.rule.burst, r.o.Nodes))
 	beyond := envelope.Worst(t.parts.Owned, rate, burst, append(t.tolerances(events, r.o.Nodes), missed...)...)
 	who := "owners"
-	if e := t.parts.BeyondShares(rate, burst, r.o.fewest()); e.Tokens > beyond.Tokens {
+	divisor := r.o.divisor(t.rule.fallback == "local")
+	if e := t.parts.BeyondShares(rate, burst, divisor); e.Tokens > beyond.Tokens {
 		beyond = e
 		who = "a share"
 	}
-	if t.rule.fallback == "share" { // otherwise the owners have admitted everything
-		rows := r.rows(total{rate, burst, t.rule.hasAllowance(), t.fallbacks}, events)
+	if t.rule.fallback != "wait" { // otherwise the owners have admitted everything
+		rows := r.rows(total{rate, burst, divisor, t.rule.hasAllowance(), t.fallbacks}, events)
 		if e := envelope.Worst(t.admitted, rate, burst, append(rows, missed...)...); e.Tokens > beyond.Tokens {
 			beyond = e
 			who = "all nodes together"

@@ -24,7 +24,7 @@ func (s span) meets(from, to time.Duration) bool { return s.from <= to && from <
 type cause string
 
 const (
-	wronged        cause = "wronged"          // an owner, or a node that had not served its share: nothing excuses that
+	wronged        cause = "wronged"          // an owner, or a node that owed the user more: nothing excuses that
 	beyondShare    cause = "beyond the share" // a node that could not reach the owner, and had served its share
 	unavailable    cause = "unavailable"      // a node that could not reach the owner, with the 503 of wait
 	strandedTokens cause = "stranded tokens"  // an owner that may have counted a request whose answer a fault lost
@@ -122,6 +122,10 @@ func (s *share) refill(now time.Duration) {
 		s.tokens = min(s.tokens, s.known/s.members)
 	}
 }
+
+// maySeemExhausted reports whether the node may have last seen the key with at most a twentieth of its burst. The
+// fallback local gives such a key only a share.
+func (s *share) maySeemExhausted() bool { return s.known-s.lost <= s.burst/20 }
 
 // decided notes a decision from the share, and reports whether the node had to admit the request.
 // A share is max(cost, b/K), so the first request may take the whole balance, except for the tokens that are stranded.

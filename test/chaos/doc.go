@@ -12,8 +12,9 @@
 //     over-admission is real.
 //   - Owners, acting owners and shares together stay within the sum of the applicable rows of
 //     docs/reference/guarantees.md (see run.rows).
-//   - No user within the limit is denied. A node that cannot reach the owner must serve its share, and may deny the
-//     rest (see run.ruling). Other users get at most their bound (see user.bound).
+//   - No user within the limit is denied. A node that cannot reach the owner must serve the whole limit under the
+//     fallback local. Where it uses a share, it may deny the rest (see user.answered and run.ruling).
+//     Other users get at most their bound (see user.bound).
 //   - A key holds no more permits than its limit.
 //   - A counter of the Redis port is exact, except for what docs/reference/redis.md allows after a fault, and
 //     transactions are atomic (see counterVerdict.check).

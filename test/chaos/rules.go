@@ -27,6 +27,7 @@ func ruleSet(rate int64) []rule {
 	return []rule{
 		{name: "auto-wait", mode: "auto", fallback: "wait", rate: rate, burst: b, offered: 2.5, checked: true},
 		{name: "auto-share", mode: "auto", fallback: "share", rate: rate, burst: b, offered: 2.5},
+		{name: "auto-local", mode: "auto", fallback: "local", rate: rate, burst: b, offered: 2.5},
 		{name: "strict-wait", mode: "strict", fallback: "wait", rate: rate, burst: b, offered: 2.5, checked: true},
 		{name: "strict-share", mode: "strict", fallback: "share", rate: rate, burst: b, offered: 2.5},
 		{name: "split", mode: "split", fallback: "wait", rate: rate, burst: b, offered: 2.5, even: true},

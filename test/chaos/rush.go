@@ -21,9 +21,13 @@ var smallRate = bucket.Per(3, 5*time.Minute)
 // exceed the limit, and the last needs the owner.
 var rushCosts = []int64{50, 100, 125, 200}
 
+// rushLimits returns a pair of limits for each fallback that admits.
 func rushLimits() []client.Limit {
 	return []client.Limit{
-		{Name: "rush", Rate: rushRate.String()}, {Name: "rush-small", Rate: smallRate.String(), Mode: "hybrid"},
+		{Name: "rush-local", Rate: rushRate.String()},
+		{Name: "rush-small-local", Rate: smallRate.String(), Mode: "hybrid"},
+		{Name: "rush-share", Rate: rushRate.String(), Fallback: "share"},
+		{Name: "rush-small-share", Rate: smallRate.String(), Mode: "hybrid", Fallback: "share"},
 	}
 }
 

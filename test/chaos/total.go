@@ -8,12 +8,22 @@ import (
 	"github.com/jatah-io/jatah/internal/envelope"
 )
 
-// total is a key with the fallback share, as the table in docs/reference/guarantees.md sees it. All admissions of the
-// key together must stay within the sum of the rows that apply, whoever decided them.
+// total is a key with the fallback local or share, as the table in docs/reference/guarantees.md sees it. All admissions
+// of the key together must stay within the sum of the rows that apply, whoever decided them.
 type total struct {
 	rate, burst  float64
+	divisor      int      // an isolated node has the limit divided by this
 	hasAllowance bool     // nodes have allowances
 	fallbacks    []answer // admitted by an acting owner or a share, which look alike from outside; oldest first
+}
+
+// divisor returns the least number by which an isolated node divides a limit. With the whole limit at each node, m
+// isolated nodes admit up to m·(b + r·t).
+func (o Options) divisor(wholeLimit bool) int {
+	if wholeLimit {
+		return 1
+	}
+	return o.fewest()
 }
 
 // rows returns the over-admission that the table allows a key for each fault.
@@ -61,11 +71,11 @@ func (key total) failover(e event, fallback span, nodes int) float64 {
 	return tokens
 }
 
-// shares returns max(cost, b/K) + r·t/K for each node that admitted requests while it was isolated.
+// shares returns max(cost, b/K) + r·t/K for each node that admitted requests while it was isolated; K is the divisor.
 // The other nodes get nothing, because they had an acting owner.
 func (r *run) shares(key total, e event, fallbacks []answer) (tokens float64) {
 	outage := extent(fallbacks)
-	k := float64(r.o.fewest())
+	k := float64(key.divisor)
 	bursts := make(map[int]float64)
 	for _, a := range fallbacks {
 		noActingOwner := a.from > outage.from+envelope.FailoverWindow

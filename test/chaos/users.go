@@ -18,12 +18,14 @@ import (
 // Hardly a token refills in a user's life, so a token that the cluster loses stays lost.
 const quota = 1000
 
-// dailyLimits are the limits of users, with the default fallback. The first one is defined while the cluster runs.
+// dailyLimits are the limits of users. They refill so slowly that the default fallback, local, must keep to a share
+// too. The first one is defined while the cluster runs.
 func dailyLimits() []client.Limit {
 	rate := fmt.Sprintf("%d/d", quota)
 	return []client.Limit{
 		{Name: "daily-late", Rate: rate},
 		{Name: "daily-auto", Rate: rate},
+		{Name: "daily-share", Rate: rate, Fallback: "share"},
 		dailyHybrid(),
 		{Name: "daily-strict", Rate: rate, Mode: "strict"},
 		{Name: "daily-window", Rate: rate, Algorithm: "sliding_window"},
@@ -42,12 +44,16 @@ const steadyRate = 20
 // steadyLimits are the limits of users who send requests continuously.
 func steadyLimits() []client.Limit {
 	rate := fmt.Sprintf("%d/s", steadyRate)
-	return []client.Limit{{Name: "steady-share", Rate: rate}, {Name: "steady-wait", Rate: rate, Fallback: "wait"}}
+	return []client.Limit{
+		{Name: "steady-local", Rate: rate},
+		{Name: "steady-share", Rate: rate, Fallback: "share"},
+		{Name: "steady-wait", Rate: rate, Fallback: "wait"},
+	}
 }
 
 const day = 24 * time.Hour
 
-// longestRefill is the longest refill time of a limit with an allowance.
+// longestRefill is the longest refill time of a limit with an allowance, or of one that an isolated node may use whole.
 const longestRefill = 10 * time.Minute
 
 // exact returns the exact rule for a rate.
@@ -66,6 +72,7 @@ type user struct {
 	key          *checker.Key
 	request      request
 	waits        bool    // the limit has the fallback wait
+	wholeLimit   bool    // the limit has the fallback local, and refills within longestRefill
 	hasAllowance bool    // the limit has mode auto and an allowance
 	hybrid       bool    // the limit has mode hybrid, and is a bucket
 	localCost    float64 // c: the largest cost so far that mode hybrid may admit locally
@@ -93,6 +100,7 @@ func newUser(l client.Limit, rate bucket.Rate, name string, nodes int, now time.
 	u.hybrid = l.Mode == "hybrid"
 	u.localCost = 1
 	u.hasAllowance = !u.waits && l.Mode == "" && rate.Per <= longestRefill
+	u.wholeLimit = l.Fallback == "" && rate.Per <= longestRefill
 	u.verdict.Lag = reportLag
 	u.key = u.verdict.Key(l.Name+" "+name, exact(l.Algorithm, rate))
 	b := float64(rate.Count)
@@ -112,7 +120,9 @@ func (u *user) answered(now int64, a answer, owner int) {
 		why = unavailable
 	case a.Source == "share" && !u.waits:
 		u.stranded += float64(a.Cost)
-		if !s.decided(a.span, float64(a.Cost), u.stranded, a.OK) {
+		withinShare := s.decided(a.span, float64(a.Cost), u.stranded, a.OK)
+		owesWholeLimit := u.wholeLimit && !s.maySeemExhausted()
+		if !withinShare && !owesWholeLimit {
 			why = beyondShare
 		}
 		if a.to-a.from >= forwardTimeout {
@@ -174,9 +184,10 @@ func (r *run) users(ctx context.Context) {
 	}
 	all.Go(func() {
 		for i := 0; ctx.Err() == nil; i++ {
-			all.Go(func() { r.rush(ctx, rushLimits()[0], rushRate, 1, i) })
+			pair := rushLimits()[i%2*2:] // the fallbacks take turns
+			all.Go(func() { r.rush(ctx, pair[0], rushRate, 1, i) })
 			pause(ctx, 4*r.load.pace)
-			all.Go(func() { r.rush(ctx, rushLimits()[1], smallRate, 1, i) })
+			all.Go(func() { r.rush(ctx, pair[1], smallRate, 1, i) })
 			pause(ctx, 3*r.load.pace)
 			all.Go(func() { r.rush(ctx, dailyHybrid(), bucket.Per(quota, day), rushCosts[i%len(rushCosts)], i) })
 			pause(ctx, 3*r.load.pace)

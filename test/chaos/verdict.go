@@ -58,7 +58,7 @@ func (u *user) admittedBy(source string) []answer {
 
 // totalBound is the sum of the rows of the guarantees that apply in the user's life.
 func (r *run) totalBound(u *user, events []event) (tokens float64) {
-	key := total{u.shares[0].rate, u.burst(), u.hasAllowance, u.admittedBy("share")}
+	key := total{u.shares[0].rate, u.burst(), r.o.divisor(u.wholeLimit), u.hasAllowance, u.admittedBy("share")}
 	for _, row := range r.rows(key, events) {
 		if u.meets(row.From, row.To) {
 			tokens += row.Tokens
@@ -69,11 +69,11 @@ func (r *run) totalBound(u *user, events []event) (tokens float64) {
 
 // bound returns the over-admission that the user's responses can explain. Owners get rule.promise for each event in the
 // user's life, and allowances add event.unreported. Each node gets what it admitted from its share, up to max(cost,
-// ceil(b/K)) + r·t/K per outage. If an event may have removed an owner, each acting owner adds up to b + r·t in the
-// first seconds of an outage.
+// ceil(b/K)) + r·t/K per outage, where K is Options.divisor. If an event may have removed an owner, each acting owner
+// adds up to b + r·t in the first seconds of an outage.
 func (u *user) bound(events []event, o Options) (tokens float64) {
 	b := u.burst()
-	k := float64(o.fewest())
+	k := float64(o.divisor(u.wholeLimit))
 	var pools float64
 	for _, e := range events {
 		if !u.meets(e.from, e.to) {

@@ -21,7 +21,7 @@ func TestTheVerdictOnUsers(t *testing.T) {
 	acting := request{quota, yes, "share"}
 	const denied = "denied: api 1"
 	for _, c := range []struct {
-		name     string // "wait" in it sets the fallback, and "stall" adds a stall
+		name     string // "wait" in it sets the fallback, "stall" adds a stall, and "fast" shortens the day
 		served   int    // requests of other users, in a run of 2 s
 		fault    Kind
 		requests []request
@@ -38,6 +38,15 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		{"within the share", 10, Kill, []request{first, {99, no, "share"}}, denied},
 		{"beyond the share", 10, Kill, []request{first, rest}, ""},
 		{"beyond the share in a restart", 10, Restart, []request{first, rest}, denied},
+		{"fast share: beyond the share", 10, Kill, []request{first, rest}, ""},
+		{"fast local: beyond the share", 10, Kill, []request{first, rest}, denied},
+		{"fast local: beyond the share in a stall", 100, Clock, []request{first, rest}, denied},
+		{"fast local: exhausted", 10, Kill, []request{{950, yes, "owner"}, {30, no, "share"}}, ""},
+		{"fast local: not exhausted", 10, Kill, []request{{949, yes, "owner"}, {30, no, "share"}}, denied},
+		{"fast share: a stall", 10, Clock, []request{full, first, {900, yes, "share"}}, "over-admission of 1000"},
+		{"fast local: a stall", 10, Clock, []request{full, first, {900, yes, "share"}}, ""},
+		{"fast local: too much in a stall", 10, Clock, []request{full, first, acting}, "over-admission of 1100"},
+		{"fast local: no cause", 10, Clock, []request{full, first}, "over-admission of 100"},
 		{"a rare stall", 100, Clock, []request{first, rest}, ""},
 		{"frequent stalls", 100, Clock, []request{first, rest, rest}, "stalled"},
 		{"wait in a fault", 10, Kill, []request{{1, no, "deny"}}, ""},
@@ -59,7 +68,14 @@ func TestTheVerdictOnUsers(t *testing.T) {
 	} {
 		r := &run{o: Options{Log: t.Logf, Nodes: 5}, load: newLoad(nil, nil), watch: new(watch)}
 		r.steps, r.tally.served, r.ended = []done{{event: event{kind: c.fault, times: 1}}}, c.served, 2*time.Second
-		u, now := newUser(client.Limit{Name: "api"}, bucket.Per(quota, day), "u", 5, 0), time.Now().UnixNano()
+		limit, period := client.Limit{Name: "api"}, day
+		if strings.HasPrefix(c.name, "fast") {
+			period = longestRefill
+		}
+		if strings.HasPrefix(c.name, "fast share") {
+			limit.Fallback = "share"
+		}
+		u, now := newUser(limit, bucket.Per(quota, period), "u", 5, 0), time.Now().UnixNano()
 		u.waits = strings.Contains(c.name, "wait")
 		if strings.Contains(c.name, "stall") {
 			r.load.stalls = []span{{}}
