@@ -21,8 +21,11 @@ const (
 	maxDenied = 0.02
 )
 
-// crowd is 18 users at 50, 80 and 95 % of perUser. Each asks the nodes in turn and skips those that are down.
-// Beside them one greedy user for each node asks for several times the limit.
+// crowdLimits are perUser under both fallbacks that admit.
+var crowdLimits = []rule{perUser, {"api-share", perUser.rate, perUser.burst, perUser.mode, "share"}}
+
+// crowd is 18 users at 50, 80 and 95 % of one of crowdLimits. Each asks the nodes in turn and skips those that are
+// down. Beside them one greedy user for each node and limit asks for several times that limit.
 type crowd struct {
 	cluster *netnsCluster
 	greedy  []*stream
@@ -51,13 +54,16 @@ func (r *netnsCluster) crowd() *crowd {
 	c := &crowd{cluster: r}
 	r.t.Cleanup(c.stop)
 	for i := range r.nodes {
-		c.greedy = append(c.greedy, r.load(perUser, r.keyOf(perUser, i), pressure{3, time.Second / 8}, r.every()...))
+		for _, l := range crowdLimits {
+			c.greedy = append(c.greedy, r.load(l, r.keyOf(l, i), pressure{3, time.Second / 8}, r.every()...))
+		}
 	}
 	for i := range 18 {
 		percent := []int{50, 80, 95}[i%3]
+		limit := crowdLimits[i%len(crowdLimits)].name
 		name := fmt.Sprintf("user-%d-at-%d", i, percent)
-		key := c.verdict.Key(name, exact)
-		c.workers.Go(func() { c.play(name, key, i/3, 100*time.Second/time.Duration(percent*perUser.rate)) })
+		key := c.verdict.Key(limit+" "+name, exact)
+		c.workers.Go(func() { c.play(limit, name, key, i/3, 100*time.Second/time.Duration(percent*perUser.rate)) })
 	}
 	sleep(time.Second)
 	return c
@@ -65,7 +71,7 @@ func (r *netnsCluster) crowd() *crowd {
 
 // play sends one user's requests at a steady pace. At most four are under way at once. So a machine that stalls
 // cannot press them into a burst, and the user stays within the limit.
-func (c *crowd) play(name string, key *checker.Key, first int, pace time.Duration) {
+func (c *crowd) play(limit, name string, key *checker.Key, first int, pace time.Duration) {
 	tick := time.NewTicker(pace)
 	defer tick.Stop()
 	slots := make(chan struct{}, 4)
@@ -73,13 +79,13 @@ func (c *crowd) play(name string, key *checker.Key, first int, pace time.Duratio
 		<-tick.C
 		slots <- struct{}{}
 		c.workers.Go(func() {
-			c.request(name, key, turn)
+			c.request(limit, name, key, turn)
 			<-slots
 		})
 	}
 }
 
-func (c *crowd) request(name string, key *checker.Key, turn int) {
+func (c *crowd) request(limit, name string, key *checker.Key, turn int) {
 	c.mu.Lock()
 	sent := time.Now()
 	key.Send(sent.UnixNano(), 1)
@@ -92,7 +98,7 @@ func (c *crowd) request(name string, key *checker.Key, turn int) {
 	for i := range c.cluster.nodes {
 		if m := c.cluster.nodes[(turn+i)%len(c.cluster.nodes)]; !m.down.Load() {
 			at = m.server()
-			if d, err = at.request(c.cluster.web, perUser.name, name); err == nil || !m.down.Load() {
+			if d, err = at.request(c.cluster.web, limit, name); err == nil || !m.down.Load() {
 				break
 			}
 		}
@@ -154,7 +160,7 @@ func (c *crowd) verify(fault string) {
 // The victim is the leader, because its death costs most.
 func TestNoFalseDenialsWhenANodeIsKilledForGood(t *testing.T) {
 	besideOthers(t)
-	r := startNetnsNodes(t, 3, []rule{perUser})
+	r := startNetnsNodes(t, 3, crowdLimits)
 	c := r.crowd()
 	<-c.kill(r.leader())
 	c.verify("one of three killed for good")
@@ -162,7 +168,7 @@ func TestNoFalseDenialsWhenANodeIsKilledForGood(t *testing.T) {
 
 func TestNoFalseDenialsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
 	besideOthers(t)
-	r := startNetnsNodes(t, 3, []rule{perUser})
+	r := startNetnsNodes(t, 3, crowdLimits)
 	c := r.crowd()
 	for i, m := range r.nodes {
 		next := c.kill(i)
@@ -175,7 +181,7 @@ func TestNoFalseDenialsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
 
 func TestNoFalseDenialsWhenEachOfTwoNodesIsKilled(t *testing.T) {
 	besideOthers(t)
-	r := startNetnsNodes(t, 2, []rule{perUser})
+	r := startNetnsNodes(t, 2, crowdLimits)
 	c := r.crowd()
 	first := r.leader()
 	for _, i := range []int{1 - first, first} { // so one dies as a member, and one as the leader
@@ -187,10 +193,11 @@ func TestNoFalseDenialsWhenEachOfTwoNodesIsKilled(t *testing.T) {
 	c.verify("each of two killed and back")
 }
 
-// Three clients ask for 60 000 new keys. Meanwhile 20 known users ask another limit, and a greedy user a third.
+// Three clients ask for 60 000 new keys. Meanwhile 20 known users ask another limit, and two greedy users crowdLimits.
 func TestNoFalseDenialsInAFloodOfNewKeys(t *testing.T) {
 	needProcesses(t) // alone: the flood takes all that the machine has
-	servers := startCluster(t, 3, "--limit", "daily=1000/d", "--limit", "wide=1000000/s", "--limit", perUser.flag())
+	servers := startCluster(t, 3, "--limit", "daily=1000/d", "--limit", "wide=1000000/s",
+		"--limit", crowdLimits[0].flag(), "--limit", crowdLimits[1].flag())
 	known, stop := keepRequesting(t, servers, "wide", func(n int64) string { return fmt.Sprint("known-", n%20) })
 	wait(t, "the known users being known", func() bool { return known.allowed.Load() >= 120 })
 	var fresh answers
@@ -216,14 +223,20 @@ func TestNoFalseDenialsInAFloodOfNewKeys(t *testing.T) {
 			}
 		})
 	}
-	var greedy flood
-	greedy.run(servers, perUser.name, "greedy", time.Now(), func() bool { return finished.Load() == 3 })
+	greedy := make([]flood, len(crowdLimits))
+	for i, l := range crowdLimits {
+		clients.Go(func() {
+			greedy[i].run(servers, l.name, "greedy", time.Now(), func() bool { return finished.Load() == 3 })
+		})
+	}
 	clients.Wait()
 	stop()
 	fresh.wantAllAllowed(t, "new keys")
 	known.wantAllAllowed(t, "known users")
 	// The flood itself is a stall: an overloaded node may answer a recall too late, long before it would log a pause.
-	greedy.verifyBounds(t, "flood of new keys", perUser, 3, 1+paused(servers), nil)
+	for i, l := range crowdLimits {
+		greedy[i].verifyBounds(t, "flood of new keys", l, 3, 1+paused(servers), nil)
+	}
 }
 
 func TestNoFalseDenialsWhenANodeStallsRepeatedly(t *testing.T) {

@@ -76,7 +76,8 @@ func (k *slow) exhaust(t *testing.T, r *netnsCluster) {
 // within the limit is denied.
 func TestARollingRestartForgetsNothingAndDeniesNobody(t *testing.T) {
 	besideOthers(t)
-	r := startNetnsCluster(t, 3, kinds(), "--limit", hourlyFlag, "--limit", perUser.flag())
+	r := startNetnsCluster(t, 3, kinds(), "--limit", hourlyFlag,
+		"--limit", crowdLimits[0].flag(), "--limit", crowdLimits[1].flag())
 	var keys []*slow
 	for i := range 30 {
 		k := &slow{key: fmt.Sprintf("key-%d-%x", i, r.rng.Uint32())}

@@ -177,7 +177,7 @@ func TestASplitLongerThanGrace(t *testing.T) {
 	const grace = 5 * time.Second
 	// The burst is small, so a doubled limit shows within seconds.
 	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"auto-wait", 30, 15, "auto", "wait"},
-		{"auto-share", 30, 15, "auto", "share"}}
+		{"auto-share", 30, 15, "auto", "share"}, {"auto-local", 30, 15, "auto", "local"}}
 	r := startNetnsNodes(t, 3, rules, "--grace", grace.String()) // with expect, one of three would found no cluster
 	loner := r.rng.IntN(3)
 	sides := [][]int{{loner}, r.except(loner)}

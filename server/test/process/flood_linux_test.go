@@ -105,10 +105,10 @@ func (f *flood) verifyBounds(t *testing.T, fault string, l rule, nodes, pauses i
 	overAdmission(t, fault, l, f.admitted, (f.last - f.first).Seconds(), fmt.Sprintf(
 		"denied %d, unavailable %d, slowest %v, decided by %v, %d pauses of the machine",
 		f.denied, f.unavailable, f.slowest.Round(time.Millisecond), f.sources, pauses))
-	shareFailed := l.fallback == "share" && f.unavailable > 0
+	fallbackFailed := l.fallback != "wait" && f.unavailable > 0
 	waitDecided := l.fallback == "wait" && f.sources["share"]+f.sources["deny"] > 0
-	if shareFailed || waitDecided {
-		t.Errorf("%s, %s: without an owner, share must decide and wait must answer 503", fault, l.name)
+	if fallbackFailed || waitDecided {
+		t.Errorf("%s, %s: without an owner, local and share must decide and wait must answer 503", fault, l.name)
 	}
 	rate, burst := float64(l.rate), float64(l.burst)
 	bound := 1 + float64(pauses)*burst
@@ -124,10 +124,14 @@ func (f *flood) verifyBounds(t *testing.T, fault string, l rule, nodes, pauses i
 	if e := envelope.Worst(f.parts.Owned, rate, burst); e.Tokens > bound {
 		t.Errorf("%s, %s: owners admitted too much: %+v, want at most %.0f", fault, l.name, e, bound)
 	}
-	if e := f.parts.BeyondShares(rate, burst, nodes-1); e.Tokens > 1 { // the table may lack one node
+	divisor := nodes - 1 // the table may lack one node
+	if l.fallback == "local" {
+		divisor = 1 // each node may admit the whole limit
+	}
+	if e := f.parts.BeyondShares(rate, burst, divisor); e.Tokens > 1 {
 		t.Errorf("%s, %s: a node admitted more than its share: %+v", fault, l.name, e)
 	}
-	if e := f.parts.BeyondTotal(rate, burst, nodes-1, failures...); e.Tokens > total {
+	if e := f.parts.BeyondTotal(rate, burst, divisor, failures...); e.Tokens > total {
 		t.Errorf("%s, %s: all nodes together admitted too much: %+v, want at most %.0f", fault, l.name, e, total)
 	}
 }

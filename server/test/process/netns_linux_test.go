@@ -67,6 +67,7 @@ func kinds() []rule {
 		{"strict-wait", 30, 60, "strict", "wait"},
 		{"auto-wait", 30, 60, "auto", "wait"},
 		{"auto-share", 30, 60, "auto", "share"},
+		{"auto-local", 30, 60, "auto", "local"},
 	}
 }
 

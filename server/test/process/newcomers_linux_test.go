@@ -21,7 +21,7 @@ func (r rule) flag() string {
 }
 
 // perUser is the limit of a crowd. It has the default mode and the default fallback.
-var perUser = rule{"api", 20, 20, "auto", "share"}
+var perUser = rule{"api", 20, 20, "auto", "local"}
 
 // slowLimits hardly refill during a test, so a key that starts empty is denied. Each allows five requests or more.
 var slowLimits = []string{
