@@ -67,6 +67,18 @@ func TestShareBeginsWithTheLastBalance(t *testing.T) {
 	}
 }
 
+func TestALateAnswerDoesNotDenyASteadyUserOfTheWholeLimit(t *testing.T) {
+	k := newOutageKey(t)
+	r := k.request(owner.Take, 1)
+	for i := range int64(60) { // two bursts, at half of the rate
+		at := now + i*int64(4*time.Minute)
+		answer := Balance{Rule: k.policy.Rule, At: at, Free: 29, Next: 2 * time.Minute, ResetAfter: 2 * time.Minute}
+		if d := k.Take(r, answer, Division{Nodes: 3, Whole: true}, at); d.Status != owner.OK {
+			t.Fatalf("take %d: %+v", i, d)
+		}
+	}
+}
+
 func TestBacklogsAreReplayedOnceAndInOrder(t *testing.T) {
 	k := newOutageKey(t)
 	k.drain(1, now)

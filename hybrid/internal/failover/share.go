@@ -100,6 +100,11 @@ func (t *Table) Denies(r *owner.Request, b Balance, now int64) bool {
 // RetryAfter is 0 if there is none. The backlog may be nil.
 func (pending *backlog) denial(r *owner.Request, b Balance, now int64) owner.Decision {
 	unconfirmed := pending.unconfirmed()
+	if pending != nil && pending.addsNoDebt() && pending.share.k == 1 {
+		// The share counts these tokens with their refill. A steady user's backlog soon exceeds a burst, so deducting it
+		// from a slow owner's fresh balance would deny that user.
+		unconfirmed = 0
+	}
 	if pending != nil && pending.share.hasCachedDenial(r, now) {
 		b, unconfirmed = pending.share.denial, 0 // the balance of that denial already includes the backlog
 	}
