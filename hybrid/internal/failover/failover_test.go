@@ -127,3 +127,12 @@ func TestOnlyTakesFromTheWholeLimitAreReplayedWithoutDebt(t *testing.T) {
 		}
 	}
 }
+
+func TestAShareKeepsItsPartOfTheBalanceWhenANodeJoins(t *testing.T) {
+	k := newOutageKey(t)
+	r, known := k.request(owner.Take, 1), Balance{Rule: k.policy.Rule, At: now, Free: 12, ResetAfter: time.Hour}
+	k.Take(r, known, Division{Nodes: 2}, now)
+	if d := k.Take(r, known, Division{Nodes: 3}, now); d.Status != owner.OK || d.Free != 12/3-2 {
+		t.Errorf("got %+v, want 2 tokens left", d)
+	}
+}

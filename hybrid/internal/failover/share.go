@@ -100,7 +100,7 @@ func (t *Table) Denies(r *owner.Request, b Balance, now int64) bool {
 // RetryAfter is 0 if there is none. The backlog may be nil.
 func (pending *backlog) denial(r *owner.Request, b Balance, now int64) owner.Decision {
 	unconfirmed := pending.unconfirmed()
-	if pending != nil && pending.addsNoDebt() && pending.share.k == 1 {
+	if pending != nil && pending.usedWhole && pending.share.k == 1 {
 		// The share counts these tokens with their refill. A steady user's backlog soon exceeds a burst, so deducting it
 		// from a slow owner's fresh balance would deny that user.
 		unconfirmed = 0
@@ -225,6 +225,8 @@ func (pending *backlog) shareOf(b Balance, by Division, now int64) *share {
 			own := max(0, s.first) / int64(k)
 			s.state = s.rule.Charge(s.state, now, max(0, s.rule.Limit()-own))
 		}
+	case s.k > 1 && k > s.k:
+		s.shrink(whole, k, now)
 	case s.k != k:
 		s.convert(whole, k, bucket.Redefined, now)
 		if pending.addsNoDebt() { // a share would need k refill times to repay a whole burst
@@ -232,6 +234,18 @@ func (pending *backlog) shareOf(b Balance, by Division, now int64) *share {
 		}
 	}
 	return s
+}
+
+// shrink adapts the share to more nodes. It loses only the part of its first balance that now belongs to the others:
+// 500 tokens of 10000/day are 71 for each of seven nodes, and 62 for each of eight. Keeping its usage instead would
+// empty it, because that includes a seventh of the 9,500 that the key had spent before.
+func (s *share) shrink(whole *bucket.Rule, k int, now int64) {
+	first := max(0, s.first)
+	keeps := s.rule.Remaining(s.state, now) - (first/int64(s.k) - first/int64(k))
+	s.convert(whole, k, bucket.Redefined, now)
+	if missing := keeps - s.rule.Remaining(s.state, now); missing > 0 && first < whole.Limit() {
+		s.state = s.rule.Refund(s.state, now, missing, bucket.Taken{})
+	}
 }
 
 // convert adapts the share to another limit or number of nodes. A share gains nothing when nodes disappear, because
