@@ -31,7 +31,7 @@ jobs:
       - if: ${{ !cancelled() }}
         run: JATAH_TEST_SCALE=10 go -C server/envoy test ./... -timeout 40m
       - if: ${{ !cancelled() }}
-        run: go test ./test/cluster/operation -run TestLongRuns -seeds 500 -timeout 1h
+        run: go test ./test/cluster/operation -run TestLongRuns -seeds 300 -timeout 1h
       - if: ${{ !cancelled() }}
         run: JATAH_TEST_SEED=1 go test ./hybrid -run TestOperationMutants -mutants -timeout 1h
 

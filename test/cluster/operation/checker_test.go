@@ -2,6 +2,7 @@ package operation
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"net/http"
 	"slices"
@@ -32,7 +33,7 @@ func (s *simulation) checkHistories() {
 		}
 		s.checkDenials(u, total)
 		s.checkAdmissions(u)
-		if u.obedient {
+		if u.kind == "obedient" {
 			s.checkHeaders(u)
 		}
 	}
@@ -137,11 +138,14 @@ func (s *simulation) wasWithinLimit(u *user, denied *request) bool {
 	if notCountedYet := denied.sent < denied.at.started+tick; notCountedYet {
 		n = nodes
 	}
-	if split && life.worst() >= lostUsage { // a silent instance may still count when its successor starts
-		n++
+	for _, p := range life { // a silent instance may still count when its successor starts
+		if split {
+			n += int64(len(p.crashes))
+		}
 	}
 	// "Shares": to spend from 1/n of a limit is to spend n times as much from all of it.
-	byShare := denied.byFallback() && s.during(denied.sent, denied.done).worst() >= isolated
+	byShare := denied.byFallback() && s.during(denied.sent, denied.done).worst() >= isolated &&
+		(!s.hasWholeLimit(u) || s.wasExhausted(u, denied))
 	inShare := func(r *request) bool { return r.at == denied.at && (split || byShare && r.byFallback()) }
 	counted := func(r *request) (tokens int64) {
 		switch {
@@ -192,6 +196,33 @@ func (s *simulation) wasWithinLimit(u *user, denied *request) bool {
 	return true
 }
 
+// hasWholeLimit reports whether an isolated node gives a key the whole limit, as long as the key is not exhausted.
+func (s *simulation) hasWholeLimit(u *user) bool {
+	return s.first[u.limit].Fallback == jatah.FallbackLocal && !s.first.quotas(u)[0].isDaily()
+}
+
+// wasExhausted reports whether a key has ever had at most a twentieth of its burst left before a denial, or too little
+// for a request. Only then can a node have seen it exhausted, or have denied it more than it has admitted.
+func (s *simulation) wasExhausted(u *user, denied *request) bool {
+	for i := range s.first.quotas(u) {
+		for _, q := range s.during(u.history[0].sent, denied.done).quotas(u, i) {
+			key := new(checker.Checker).Key(u.key, q.rule())
+			for _, r := range u.history {
+				if r.done > denied.done {
+					break
+				}
+				if r.admitted() {
+					key.Admit(s.unix(r.done), r.cost)
+				}
+				if key.Balance(s.unix(r.done)) < float64(max(q.burst/20+1, r.cost)) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
 // lastConversion returns the latest time at which a window may count usage as new, because "a new algorithm or period
 // does not know when the tokens were spent". Usage lasts for at most two periods, and each release converts it once.
 func (s *simulation) lastConversion(u *user, spent time.Duration) time.Duration {
@@ -206,10 +237,16 @@ func (s *simulation) lastConversion(u *user, spent time.Duration) time.Duration 
 
 func (s *simulation) unix(t time.Duration) int64 { return s.began.Add(t).UnixNano() }
 
-// checkAdmissions checks "Bounds" for each series of periods, so that a fault excuses nothing before or after it.
 func (s *simulation) checkAdmissions(u *user) {
+	if problem, until := s.findExcess(u, (*request).admitted); problem != "" {
+		s.fail("%s\n%s", problem, u.story(until))
+	}
+}
+
+// findExcess checks "Bounds" for each series of periods, so that a fault excuses nothing before or after it.
+func (s *simulation) findExcess(u *user, admitted func(*request) bool) (problem string, until time.Duration) {
 	if len(u.history) < 2 {
-		return
+		return "", 0
 	}
 	life := s.during(u.history[0].sent, u.history[len(u.history)-1].done)
 	for last := range life {
@@ -217,20 +254,20 @@ func (s *simulation) checkAdmissions(u *user) {
 			ps, from, to := life[first:last+1], life[first].from, life[last].to
 			var admissions []checker.Admission
 			for _, r := range u.history {
-				if r.admitted() && r.sent >= from && r.done <= to {
+				if admitted(r) && r.sent >= from && r.done <= to {
 					admissions = append(admissions, checker.Admission{Sent: s.unix(r.sent), Done: s.unix(r.done), Cost: r.cost})
 				}
 			}
 			for i := range s.first.quotas(u) {
 				q := covering(ps.quotas(u, i))
 				if got, bound := checker.OverAdmission(q.rule(), admissions), s.bound(u, ps, i); got > bound+0.01 {
-					s.fail("from %.3f to %.3f, a key got %.2f tokens beyond %v, want at most %.2f\n%s",
-						from.Seconds(), min(to, s.now()).Seconds(), got, q, bound, u.story(to))
-					return
+					return fmt.Sprintf("from %.3f to %.3f, a key got %.2f tokens beyond %v, want at most %.2f",
+						from.Seconds(), min(to, s.now()).Seconds(), got, q, bound), to
 				}
 			}
 		}
 	}
+	return "", 0
 }
 
 // covering returns a quota that admits whatever any of the versions does.
@@ -269,7 +306,7 @@ func (s *simulation) bound(u *user, ps periods, i int) (extra float64) {
 				extra += math.Ceil(b / float64(n))
 			}
 		}
-		if p.condition == lostState {
+		if p.condition == lostState || p.losesBoth {
 			extra += b
 		}
 		if p.condition < lostUsage || l.Fallback == jatah.FallbackWait {
@@ -283,13 +320,27 @@ func (s *simulation) bound(u *user, ps periods, i int) (extra float64) {
 		case l.Mode != jatah.Auto || short.isDaily():
 			a = 0
 		}
-		extra += a                   // for the failed node
-		if p.condition >= failover { // b + r·t while two nodes decide
-			extra += b + q.refill(p.from, p.from+3*time.Second)
+		failures := p.crashes
+		if len(failures) == 0 || p.condition == lostState || p.losesBoth { // they count as one
+			failures = []time.Duration{p.from}
+		}
+		for _, at := range failures {
+			extra += a                   // for the failed node
+			if p.condition >= failover { // b + r·t while two nodes decide
+				lost := b
+				if p.condition == failover || len(failures) > 1 {
+					// "Usage that has reached the backup is never admitted again"
+					lost = min(b, u.tokens(at-3*tick, at+tick, (*request).admitted))
+				}
+				extra += lost + q.refill(at, at+3*time.Second)
+			}
 		}
 		if p.condition >= isolated { // m · (max(cost, ⌈b/n⌉) + r·t/n), and the allowances that no owner can recall
 			refill := q.refill(max(p.from, u.history[0].sent), min(p.to, u.history[len(u.history)-1].done))
-			if l.Fallback == jatah.FallbackLocal && !short.isDaily() {
+			if u.tokens(p.from, p.to, func(r *request) bool { return r.at == p.alone }) > 0 {
+				extra += b + refill // "An instance starts without servers"
+			}
+			if s.hasWholeLimit(u) {
 				n = 1
 			}
 			extra += float64(u.isolatedNodes(p))*(max(cost, math.Ceil(b/n))+refill/n) + (nodes-1)*a
@@ -304,6 +355,16 @@ func (q quota) refill(from, to time.Duration) float64 {
 		return float64(q.burst * int64(to/q.rate.Per-from/q.rate.Per))
 	}
 	return q.perSecond() * (to - from).Seconds()
+}
+
+// tokens returns the cost of some of the requests that overlap a time.
+func (u *user) tokens(from, to time.Duration, counts func(*request) bool) (sum float64) {
+	for _, r := range u.history {
+		if r.done >= from && r.sent <= to && counts(r) {
+			sum += float64(r.cost)
+		}
+	}
+	return sum
 }
 
 // isolatedNodes returns at how many nodes the fallback has admitted a request.

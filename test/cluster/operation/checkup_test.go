@@ -19,6 +19,7 @@ import (
 // checkUp begins a calm period, in which all must be as it was before the last event.
 func (s *simulation) checkUp() {
 	s.begin(planned, "calm")
+	s.checkNothingIsForgotten()
 	var probes sync.WaitGroup
 	for _, l := range s.release.routes(mainService, otherService) {
 		probes.Go(func() { s.checkLocal(l) })
@@ -28,6 +29,30 @@ func (s *simulation) checkUp() {
 	}
 	probes.Wait()
 	s.checkDoctor()
+}
+
+// checkNothingIsForgotten checks that a block outlasts all events, and that used quotas have outlasted the last one.
+// The bounds cannot show that, because they allow an extra burst for most faults.
+func (s *simulation) checkNothingIsForgotten() {
+	blocked, last := &user{key: "blocked", limit: "api"}, s.periods[len(s.periods)-2]
+	if last == s.periods[0] {
+		block := jatah.Override{Key: blocked.key, Block: true}
+		s.must("SetOverride", s.stateful()[0].node.SetOverride(s.t.Context(), blocked.limit, block))
+	}
+	for range s.running(mainService) {
+		if r := s.send(blocked, false); !r.decision.Blocked {
+			s.fail("a block is lost: %v", r)
+		}
+	}
+	for _, u := range s.spent {
+		if s.send(u, false).admitted() && last.condition != lostState {
+			s.fail("usage is lost: %s", u.story(s.now()))
+		}
+	}
+	for i := len(s.spent); i < 40; i++ {
+		s.spent = append(s.spent, &user{key: fmt.Sprint("spent-", i), limit: onceADay, turn: i})
+		s.send(s.spent[i], false)
+	}
 }
 
 // checkLocal compares the waits of new visitors with "Keep decisions local" in docs/how-to/topology.md.
@@ -61,6 +86,10 @@ func (s *simulation) since(from time.Duration) condition { return s.during(from,
 
 func (p *period) mixesReleases() bool { return len(p.releases)+len(p.outvoted) > 1 }
 
+func (s *simulation) hasLostBoth() bool {
+	return slices.ContainsFunc(s.periods, func(p *period) bool { return p.losesBoth })
+}
+
 // checkLog checks the warnings of the current period.
 func (s *simulation) checkLog() {
 	all := s.log.Find(slog.LevelWarn)
@@ -76,8 +105,10 @@ func (s *simulation) checkLog() {
 		}
 	}
 	s.warnings = len(all)
-	if errors := s.log.Find(slog.LevelError); len(errors) > 0 {
-		s.fail("an error in the log: %v", errors[0])
+	for _, r := range s.log.Find(slog.LevelError) {
+		if !s.hasLostBoth() || !strings.Contains(r.Message, "lost both copies") {
+			s.fail("an error in the log: %v", r)
+		}
 	}
 }
 
@@ -91,6 +122,8 @@ func (s *simulation) checkDoctor() {
 			announced = f.Note
 		case "excess":
 			announced = s.hasLargeExcess()
+		case "loss":
+			announced = s.hasLostBoth()
 		case "two_nodes":
 			announced = len(s.stateful()) == 2
 		case "limits":
@@ -182,7 +215,7 @@ func (s *simulation) manageKeys() {
 			s.mu.Lock()
 			u := s.users[keys[(place+i)%len(keys)].Key]
 			s.mu.Unlock()
-			if !u.left.Swap(true) {
+			if u != nil && !u.left.Swap(true) {
 				operators.Go(func() { s.manage(p, &user{key: u.key, limit: u.limit, paying: u.paying}) })
 				break
 			}

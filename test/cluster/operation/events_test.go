@@ -23,13 +23,20 @@ const (
 // recovery is how long an event may still affect requests after its last step.
 const recovery = 6 * time.Second
 
+// forgetting and the recovery are the 8 s and 3 s of "Shares", after which a crashed instance no longer counts.
+const forgetting = 5 * time.Second
+
 // A period is an event with its recovery, or the calm between two events.
 type period struct {
+	event     string
+	crashes   []time.Duration
+	alone     *process // an instance that starts without servers
 	from, to  time.Duration
 	condition condition
 	releases  []release // those that an owner may enforce
 	outvoted  []release // those that only the shares of a canary follow
 	sizes     []size    // at the start, and after each start or stop of a process
+	losesBoth bool      // owners crash with their backups, so only the usage from before the event survives
 	keysMove  bool      // members may join or leave, also because they are too slow to keep their lease
 }
 
@@ -53,13 +60,13 @@ func (s *simulation) size() size {
 func (s *simulation) period() *period { return s.periods[len(s.periods)-1] }
 
 // begin ends the current period, and begins the next.
-func (s *simulation) begin(c condition, format string, args ...any) {
+func (s *simulation) begin(c condition, event string) {
 	if len(s.periods) > 0 {
 		s.checkLog()
 		s.period().to = s.now()
 	}
-	s.note(format, args...)
-	s.periods = append(s.periods, &period{from: s.now(), to: 24 * time.Hour, condition: c,
+	s.note("%s", event)
+	s.periods = append(s.periods, &period{event: event, from: s.now(), to: always, condition: c,
 		releases: []release{s.release}, sizes: []size{s.size()}})
 }
 
@@ -73,10 +80,10 @@ func (s *simulation) drawEvent() {
 		events = append(events, s.crash, s.crash)
 	}
 	if s.servers > 0 || len(s.processes) > 2 { // a fault between two peers is a split brain
-		events = append(events, s.slowLinks, s.slowLinks, s.lossyLinks)
+		events = append(events, s.slowLinks, s.slowLinks, s.lossyLinks, s.deploymentWithoutClose, s.faultyRelease)
 	}
 	if s.servers > 0 {
-		events = append(events, s.outage)
+		events = append(events, s.outage, s.outage)
 	}
 	if s.asInREADME {
 		events = []func(){s.deployment}
@@ -85,12 +92,58 @@ func (s *simulation) drawEvent() {
 	time.Sleep(between(s.random, 0, time.Second))
 	oneOf(s.random, events...)()
 	time.Sleep(recovery)
+	for _, u := range s.abusers {
+		u.finished.Store(true)
+	}
+	s.abusers = nil
 }
 
 func (s *simulation) deployment() {
 	s.begin(planned, "a deployment")
 	s.deploy(s.drawRelease(), s.running(mainService))
 	s.awaitAdoption()
+}
+
+// beginCrashes begins an event in which instances crash. Among peers, one of them may be the leader.
+func (s *simulation) beginCrashes(event string) {
+	if s.servers == 0 {
+		s.begin(isolated, event+", among peers")
+	} else {
+		s.begin(lostUsage, event+", beside servers")
+	}
+}
+
+func (s *simulation) deploymentWithoutClose() {
+	s.beginCrashes("a deployment without Close")
+	for _, p := range s.running(mainService) {
+		s.start(s.release, s.newProcess(mainService))
+		time.Sleep(between(s.random, 0, 2*time.Second))
+		s.exit(p)
+	}
+	time.Sleep(forgetting)
+}
+
+// faultyRelease twice starts instances that crash together before they serve. The others keep a quorum.
+func (s *simulation) faultyRelease() {
+	s.beginCrashes("a faulty release")
+	s.period().losesBoth = s.servers == 0
+	pods := make([]*process, max(1, min(4, len(s.running(mainService))-1)))
+	for range 2 {
+		for i := range pods {
+			pods[i] = s.newProcess(mainService)
+			pods[i].faulty = true
+			s.start(s.release, pods[i])
+		}
+		time.Sleep(between(s.random, 3*time.Second, 8*time.Second))
+		for _, p := range pods {
+			s.kill(p)
+			time.Sleep(between(s.random, 0, 3*tick))
+		}
+		time.Sleep(forgetting)
+	}
+	if _, ok := s.release["login"]; ok && s.period().losesBoth { // "Lost state": its fallback waits for that long
+		time.Sleep(time.Minute)
+	}
 }
 
 func (s *simulation) rollback() {
@@ -175,7 +228,7 @@ func (s *simulation) canary() {
 
 func (s *simulation) scaling() {
 	want := s.drawSize()
-	s.begin(planned, "scaling to %d instances", want)
+	s.begin(planned, "scaling")
 	var added []*process
 	for range want - len(s.running(mainService)) {
 		added = append(added, s.newProcess(mainService))
@@ -193,6 +246,10 @@ func (s *simulation) rollingRestart() {
 
 func (s *simulation) newSecret() {
 	s.begin(planned, "a new secret")
+	s.rotateSecret()
+}
+
+func (s *simulation) rotateSecret() {
 	old, next := s.secrets[0], s.drawSecret()
 	for _, step := range [][][]byte{{old, next}, {next, old}, {next}} {
 		s.secrets = step
@@ -210,8 +267,9 @@ func (s *simulation) crowd() {
 }
 
 func (s *simulation) failingDNS() {
-	s.begin(degraded, "DNS fails")
+	s.begin(failover, "DNS fails") // "a stream closes"
 	s.dnsFails.Store(true)
+	s.rotateSecret() // so that all instances must redial
 	time.Sleep(between(s.random, 10*time.Second, 40*time.Second))
 	s.dnsFails.Store(false)
 }
@@ -229,20 +287,21 @@ func (s *simulation) victims() (groups [][]*process) {
 
 func (s *simulation) crash() {
 	p, withHost := oneOf(s.random, oneOf(s.random, s.victims()...)...), s.random.IntN(2) == 0
-	c := lostUsage
+	c, victim := lostUsage, "a stateless instance"
 	if p.node.Inspect().Info().Leader == p.node.Name() { // until there is a new one, the fallback may decide any key
-		c = isolated
+		c, victim = isolated, "the leader"
 	} else if slices.Contains(s.stateful(), p) {
-		c = failover
+		c, victim = failover, "a stateful node"
 	}
-	s.begin(c, "a crash; of the whole host: %v; of the leader: %v", withHost, c == isolated)
+	s.begin(c, "a crash of "+victim)
+	s.note("  with its host: %v", withHost)
 	next := p.successor()
 	if withHost {
 		s.Net.Isolate(p.addr())
 		next = s.newProcess(p.role)
 	}
 	s.kill(p)
-	forgotten := time.After(5 * time.Second) // with the recovery, the 8 s and 3 s of "Shares"
+	forgotten := time.After(forgetting)
 	time.Sleep(between(s.random, time.Second, 10*time.Second))
 	s.start(s.release, next)
 	<-forgotten
@@ -254,7 +313,8 @@ func (s *simulation) slowLinks() {
 	if s.servers == 0 {
 		slow = []*process{oneOf(s.random, s.processes...)}
 	}
-	s.begin(isolated, "the links of %v take %v", slow, delay)
+	s.begin(isolated, "slow links")
+	s.note("  the links of %v take %v", slow, delay)
 	s.period().keysMove = s.servers == 0
 	s.eachLink(slow, func(from, to string) {
 		s.must("SetLink", s.Net.SetLink(from, to, simnet.Conditions{DelayMin: delay, DelayMax: delay}))
@@ -262,8 +322,12 @@ func (s *simulation) slowLinks() {
 	// The bound is now over three bursts wide. To exceed it takes a long flood of a large quota that is still unused.
 	time.Sleep(time.Second)
 	u := s.newUser("partner", "export", false)
+	u.sticky = false
+	for range 2 { // one of them is sticky
+		s.flood(s.newUser("partner", twoRates, false), 30*time.Second, 25)
+	}
 	s.flood(u, 14*time.Second, 400)
-	time.Sleep(14 * time.Second)
+	time.Sleep(30 * time.Second)
 	u.left.Store(true) // its quota would take an operator's checks too long to spend
 	s.eachLink(slow, s.Net.UnsetLink)
 }
@@ -283,7 +347,8 @@ func (s *simulation) eachLink(group []*process, visit func(from, to string)) {
 func (s *simulation) lossyLinks() {
 	lossy := lan
 	lossy.Loss = oneOf(s.random, 0.01, 0.05)
-	s.begin(isolated, "all links lose %v of their packets", lossy.Loss)
+	s.begin(isolated, "packet loss")
+	s.note("  all links lose %v of their packets", lossy.Loss)
 	s.period().keysMove = true
 	s.SetConditions(lossy)
 	time.Sleep(15 * time.Second)
@@ -293,7 +358,8 @@ func (s *simulation) lossyLinks() {
 // outage leaves the instances without servers for two minutes. The servers are cut off, or killed without state files.
 func (s *simulation) outage() {
 	var successors []*process
-	if servers := s.running(server); s.random.IntN(2) == 0 {
+	servers := s.running(server)
+	if s.random.IntN(2) == 0 {
 		s.begin(isolated, "the servers are cut off")
 		s.eachLink(servers, s.Net.Cut)
 	} else {
@@ -307,6 +373,16 @@ func (s *simulation) outage() {
 	time.Sleep(15 * time.Second)
 	s.checkAlarms()
 	s.checkMemoryOfACrowd()
+	if s.origin == fromCode && s.random.IntN(3) > 0 { // otherwise the instance would not know the limits
+		p := s.newProcess(mainService)
+		s.period().alone = p
+		s.period().event += ", and an instance starts"
+		for _, server := range servers {
+			s.Net.Cut(p.addr(), server.addr())
+			s.Net.Cut(server.addr(), p.addr())
+		}
+		s.start(s.release, p)
+	}
 	s.attack()
 	<-end
 	s.Net.Heal()

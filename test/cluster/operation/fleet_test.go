@@ -60,6 +60,7 @@ type process struct {
 	host     int
 	node     *jatah.Node
 	handler  http.Handler // nil while the load balancer sends it nothing
+	faulty   bool         // it never gets requests
 	started  time.Duration
 	requests sync.WaitGroup
 	killed   atomic.Bool
@@ -80,7 +81,8 @@ func (s *simulation) setUp() {
 	s.first = s.drawLimits()
 	s.release, s.secrets = s.first, [][]byte{s.drawSecret()}
 	instances := s.drawSize()
-	s.begin(planned, "%d servers and %d instances; limits from %s; Define: %v", s.servers, instances, s.origin, s.defines)
+	s.begin(planned, "the start")
+	s.note("  %d servers and %d instances; limits from %s; Define: %v", s.servers, instances, s.origin, s.defines)
 	s.noteRelease(s.first)
 
 	var servers []*process
@@ -153,6 +155,9 @@ func (s *simulation) start(code release, processes ...*process) {
 		if p.role != server {
 			handler = s.application(p, code)
 		}
+		if p.faulty {
+			continue
+		}
 		s.must("WaitReady", p.node.WaitReady(ctx))
 		s.mu.Lock()
 		p.handler, p.started = handler, s.now()
@@ -192,7 +197,7 @@ func (s *simulation) application(p *process, code release) http.Handler {
 			When: []middleware.Condition{middleware.Path(path)}}
 	}
 	rules := []middleware.Rule{rule("/api/bulk", middleware.RuleLimit{Limit: trialLimit})}
-	for _, l := range code.routes(p.role) {
+	for _, l := range code.of(p.role) {
 		use := middleware.RuleLimit{Limit: l.Name}
 		switch l.Name {
 		case "api":
@@ -229,9 +234,19 @@ func (s *simulation) stop(p *process) {
 	s.must("Close", p.node.Close())
 }
 
+// exit drains a process, which then ends without Close.
+func (s *simulation) exit(p *process) {
+	s.mu.Lock()
+	p.handler = nil
+	s.mu.Unlock()
+	p.requests.Wait()
+	s.kill(p)
+}
+
 // kill ends a process as kill -9 does.
 func (s *simulation) kill(p *process) {
 	s.change("kill", without(s.processes, p), p)
+	s.period().crashes = append(s.period().crashes, s.now())
 	p.killed.Store(true)
 	s.Net.Crash(p.addr())
 	go p.node.Close() // only to end its goroutines: nobody hears it

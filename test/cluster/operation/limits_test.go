@@ -18,6 +18,8 @@ const (
 	parent       = "all-uploads" // sorts before its child, so it is defined first
 	otherLimit   = "mail"        // the only limit of the second service
 	trialLimit   = "trial"       // of a rule in dry run, which must change no response
+	twoRates     = "ingest"      // gets requests only while links are slow
+	onceADay     = "voucher"     // gets requests only in checkups
 	bulkCost     = 5
 	contractRate = 4 // tokens a second for a tenant whose quota comes from With
 )
@@ -48,11 +50,18 @@ func (s *simulation) drawLimits() release {
 		r[others[i].Name] = others[i]
 	}
 	if _, ok := r["upload"]; ok { // only a crowd exhausts it
-		r[parent] = jatah.Limit{Name: parent, Rates: rates(jatah.PerSecond(100)), Burst: 1200}
+		r[parent] = jatah.Limit{Name: parent, Rates: rates(jatah.PerSecond(100)), Burst: 1200, Fallback: jatah.FallbackShare}
 	}
 	if s.servers > 0 && s.random.IntN(3) == 0 {
 		r[otherLimit] = jatah.Limit{Name: otherLimit, Rates: rates(jatah.PerMinute(60)), Mode: mode(jatah.Split)}
 	}
+	for _, l := range r.routes(mainService, otherService) {
+		l.Fallback = cmp.Or(l.Fallback, oneOf(s.random, jatah.FallbackLocal, jatah.FallbackShare))
+		r[l.Name] = l
+	}
+	r[twoRates] = jatah.Limit{Name: twoRates, Rates: rates(jatah.PerSecond(5), jatah.PerDay(100_000)),
+		Fallback: jatah.FallbackShare}
+	r[onceADay] = jatah.Limit{Name: onceADay, Rates: rates(jatah.PerDay(1))}
 	return r
 }
 
@@ -96,9 +105,11 @@ func (r release) of(services ...role) (limits []jatah.Limit) {
 	return limits
 }
 
-// routes is like of, but leaves out the parent, which no request names.
+// routes is like of, but leaves out the limits that have no users of their own.
 func (r release) routes(services ...role) []jatah.Limit {
-	return slices.DeleteFunc(r.of(services...), func(l jatah.Limit) bool { return l.Name == parent })
+	return slices.DeleteFunc(r.of(services...), func(l jatah.Limit) bool {
+		return l.Name == parent || l.Name == twoRates || l.Name == onceADay
+	})
 }
 
 func serviceOf(limit string) role {

@@ -44,8 +44,10 @@ func TestLongRuns(t *testing.T) {
 	if *seeds == 0 {
 		t.Skip("needs -seeds")
 	}
+	all := &results{events: map[string]*outcome{}}
+	t.Cleanup(func() { all.report(t) })
 	for i := range *seeds {
-		simulate(t, &simulation{seed: scale.FirstSeed() + i, events: 3})
+		simulate(t, &simulation{seed: scale.FirstSeed() + i, events: 3, results: all})
 	}
 }
 
@@ -69,6 +71,9 @@ type simulation struct {
 	random  *rand.Rand // only for the test's goroutine, so that a seed always has the same events
 	began   time.Time
 	periods []*period
+	abusers []*user  // of the current event
+	spent   []*user  // have used up a daily quota before it
+	results *results // of all seeds; may be nil
 	fleet
 
 	traffic sync.WaitGroup
@@ -94,6 +99,9 @@ func (s *simulation) run() {
 	s.manageKeys()
 	s.stopUsers()
 	s.checkHistories()
+	if s.results != nil {
+		s.results.add(s)
+	}
 }
 
 // now returns the time since the run began. All times of a run are measured in this way.

@@ -19,13 +19,18 @@ import (
 // session is how long a regular user or an obedient client stays. New ones follow, so each event meets fresh keys.
 const session = 40 * time.Second
 
+const always = 24 * time.Hour
+
 // A user is one key of one limit.
 type user struct {
 	key, limit string
 	paying     bool // it has the plan "pro", or a quota from With
-	obedient   bool
+	kind       string
+	sticky     bool        // it keeps its connection for as long as the instance runs
+	at         *process    // which got its last request
+	finished   atomic.Bool // its event is over
 	left       atomic.Bool // it sends no more requests, usually because an operator is changing its key
-	turn       int         // of the load balancer, which is round robin for each user
+	turn       int         // of the load balancer, which is round robin for each user that is not sticky
 	history    []*request  // in the order of the responses
 }
 
@@ -68,6 +73,7 @@ func (s *simulation) newUser(kind, limit string, paying bool) *user {
 	prefix := limit + "-" + kind + "-"
 	s.arrivals[prefix]++
 	u := &user{key: fmt.Sprint(prefix, s.arrivals[prefix]), limit: limit, paying: paying, turn: s.arrivals[prefix]}
+	u.kind, u.sticky = kind, (u.turn+len(limit)+int(s.seed%2))%2 == 0
 	s.users[u.key] = u
 	return u
 }
@@ -83,15 +89,23 @@ func (s *simulation) send(u *user, bulk bool) *request {
 	ready := slices.DeleteFunc(slices.Clone(s.processes), func(p *process) bool {
 		return p.handler == nil || p.role != serviceOf(u.limit)
 	})
-	u.turn++
-	r.at = ready[u.turn%len(ready)]
+	if !u.sticky || !slices.Contains(ready, u.at) {
+		u.turn++
+		u.at = ready[u.turn%len(ready)]
+	}
+	r.at = u.at
+	handler := r.at.handler
 	r.at.requests.Add(1)
 	s.mu.Unlock()
 	defer r.at.requests.Done()
 
 	w, call := httptest.NewRecorder(), http.Request{Method: "GET", URL: &url.URL{Path: path}, RemoteAddr: "192.0.2.1:80"}
-	r.at.handler.ServeHTTP(w, call.WithContext(context.WithValue(context.Background(), requestKey{}, r)))
+	handler.ServeHTTP(w, call.WithContext(context.WithValue(context.Background(), requestKey{}, r)))
 	r.done, r.status, r.rateLimit = s.now(), w.Code, w.Header().Get("RateLimit")
+	wait := w.Header().Get("Retry-After")
+	if r.denied() && wait != "" && r.rateLimit != "" && !strings.HasSuffix(r.rateLimit, ";t="+wait) {
+		s.fail("Retry-After is %s: %v", wait, r)
+	}
 	if r.at.killed.Load() {
 		r.status, r.decision = 0, jatah.Decision{}
 	}
@@ -105,7 +119,7 @@ func (s *simulation) send(u *user, bulk bool) *request {
 func (s *simulation) repeat(u *user, length time.Duration, seed uint64, step func(*rand.Rand) time.Duration) {
 	end, random := s.now()+length, rand.New(rand.NewPCG(seed, 0))
 	s.traffic.Go(func() {
-		for next := s.now(); s.now() < end && !s.over.Load() && !u.left.Load(); {
+		for next := s.now(); s.now() < end && !s.over.Load() && !u.left.Load() && !u.finished.Load(); {
 			if s.now() >= next {
 				pause := step(random)
 				next = s.now() + pause
@@ -116,7 +130,6 @@ func (s *simulation) repeat(u *user, length time.Duration, seed uint64, step fun
 }
 
 func (s *simulation) startUsers() {
-	const always = 24 * time.Hour
 	s.users, s.arrivals = map[string]*user{}, map[string]int{}
 	for _, l := range s.first.routes(mainService, otherService) {
 		arrive := func(every time.Duration, kind string, behave func(*user, uint64)) {
@@ -137,11 +150,18 @@ func (s *simulation) stopUsers() {
 	s.traffic.Wait()
 }
 
-// useModerately sends 40% of the rate, or that much of a daily quota within a session.
+// useModerately sends 40% of the rate, or that much of a daily quota within a session. A third of the users
+// load pages, whose requests arrive together.
 func (s *simulation) useModerately(u *user, seed uint64) {
-	rate := s.first.quotas(u)[0].rate
-	perToken := min(rate.Per, time.Minute) / time.Duration(rate.Count) * 5 / 2
+	q := s.first.quotas(u)[0]
+	perToken, page := min(q.rate.Per, time.Minute)/time.Duration(q.rate.Count)*5/2, min(q.burst*2/5, 12)
 	s.repeat(u, session, seed, func(random *rand.Rand) time.Duration {
+		if seed%3 == 0 {
+			for range page {
+				s.traffic.Go(func() { s.send(u, false) })
+			}
+			return time.Duration(page) * perToken
+		}
 		r := s.send(u, random.IntN(8) == 0)
 		return time.Duration(r.cost) * between(random, perToken/2, perToken*3/2)
 	})
@@ -149,7 +169,6 @@ func (s *simulation) useModerately(u *user, seed uint64) {
 
 // obey sends requests as fast as the header RateLimit permits, but at most 20 a second.
 func (s *simulation) obey(u *user) {
-	u.obedient = true
 	s.repeat(u, session, 0, func(*rand.Rand) time.Duration {
 		var seconds time.Duration
 		if _, wait, empty := strings.Cut(s.send(u, false).rateLimit, ";r=0;t="); empty {
@@ -171,9 +190,13 @@ func (s *simulation) flood(u *user, length time.Duration, perSecond int) {
 }
 
 // attack starts an abuser of each limit, who has a whole quota to spend just now, and sends six times as much.
+// It also sends four times the rate until the event is over.
 func (s *simulation) attack() {
 	for _, l := range s.first.routes(mainService, otherService) {
 		u := s.newUser("abuser", l.Name, s.random.IntN(2) == 0)
-		s.flood(u, 12*time.Second, int(s.release.quotas(u)[0].burst/2))
+		q := s.release.quotas(u)[0]
+		s.flood(u, 12*time.Second, int(q.burst/2))
+		s.flood(u, always, max(2, int(4*q.perSecond())))
+		s.abusers = append(s.abusers, u)
 	}
 }

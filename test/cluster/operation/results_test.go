@@ -1,0 +1,139 @@
+package operation
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// results compares what the users of all seeds got with an exact limiter, and excuses nothing.
+type results struct {
+	mu     sync.Mutex
+	events map[string]*outcome
+}
+
+// outcome sums up one kind of event.
+type outcome struct {
+	count          int
+	denied, excess [4]ratio // by column
+	unchecked      ratio    // abusers who would have stayed within the bounds if all their requests had passed
+}
+
+type ratio struct{ part, whole float64 }
+
+func (r ratio) String() string {
+	switch percent := 100 * r.part / r.whole; {
+	case r.whole == 0:
+		return "-"
+	case percent == 0 || percent >= 10:
+		return fmt.Sprintf("%.0f", percent)
+	default:
+		return fmt.Sprintf("%.2g", percent)
+	}
+}
+
+func (all *results) add(s *simulation) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for _, p := range s.periods[1:] {
+		if all.events[p.event] == nil {
+			all.events[p.event] = &outcome{}
+		}
+		o := all.events[p.event]
+		o.count++
+		for _, u := range s.users {
+			if slices.ContainsFunc(u.history, p.has) {
+				o.add(s, p, u)
+			}
+		}
+	}
+}
+
+// has reports whether a request was answered in the period.
+func (p *period) has(r *request) bool { return r.status != 0 && r.done >= p.from && r.done < p.to }
+
+func (o *outcome) add(s *simulation, p *period, u *user) {
+	if u.kind == "abuser" && p.condition >= lostUsage {
+		o.unchecked.whole++
+		if problem, _ := s.findExcess(u, p.has); problem == "" {
+			o.unchecked.part++
+		}
+	}
+	l, column := s.first[u.limit], 0
+	if l.Mode == jatah.Split || l.Fallback == jatah.FallbackWait || l.Parent != "" { // they deny for other reasons
+		return
+	}
+	if l.Fallback == jatah.FallbackShare {
+		column++
+	}
+	if s.first.quotas(u)[0].isDaily() {
+		column += 2
+	}
+	switch u.kind {
+	case "abuser", "scraper":
+		due := slices.Max(s.exactTokens(p, u))
+		got := u.tokens(p.from, p.to, func(r *request) bool { return p.has(r) && r.admitted() })
+		o.excess[column].part += max(0, got-due)
+		o.excess[column].whole += due
+	case "regular":
+		withinLimit := slices.Min(s.exactTokens(p, u)) == u.tokens(p.from, p.to, p.has) // a release may have halved it
+		for _, r := range u.history {
+			if withinLimit && p.has(r) {
+				o.denied[column].whole++
+				if !r.admitted() {
+					o.denied[column].part++
+				}
+			}
+		}
+	}
+}
+
+// exactTokens returns what an exact limiter would have given a user in a period, under each of its releases.
+func (s *simulation) exactTokens(p *period, u *user) []float64 {
+	tokens := make([]float64, len(p.releases))
+	for i, release := range p.releases {
+		states := map[*bucket.Rule]bucket.State{}
+		for _, q := range release.quotas(u) {
+			states[q.rule()] = bucket.State{}
+		}
+		for _, r := range u.history {
+			passes, now := p.has(r) || r.done < p.from && r.admitted(), s.unix(r.done)
+			for rule, state := range states {
+				passes = passes && rule.Remaining(state, now) >= r.cost
+			}
+			if !passes {
+				continue
+			}
+			for rule, state := range states {
+				states[rule] = rule.Charge(state, now, r.cost)
+			}
+			if p.has(r) {
+				tokens[i] += float64(r.cost)
+			}
+		}
+	}
+	return tokens
+}
+
+// report prints the table of docs/why/reliability.md, and fails if the bounds of a fault check too little.
+func (all *results) report(t *testing.T) {
+	const sample = 40 // fewer abusers may all have drawn wide bounds
+	fmt.Println("| event | times | rate, `local` | rate, `share` | daily quota, `local` | daily quota, `share` |")
+	fmt.Println("|---|--:|--:|--:|--:|--:|")
+	for _, event := range slices.Sorted(maps.Keys(all.events)) {
+		o := all.events[event]
+		fmt.Printf("| %s | %d |", event, o.count)
+		for i := range o.denied {
+			fmt.Printf(" %v / %v |", o.denied[i], o.excess[i])
+		}
+		fmt.Println()
+		if o.unchecked.whole >= sample && o.unchecked.part > o.unchecked.whole/2 {
+			t.Errorf("%s: admitting everything would have passed for %v%% of the abusers", event, o.unchecked)
+		}
+	}
+}
