@@ -100,7 +100,9 @@ func (s *simulation) checkLog() {
 		outvoted := s.period().mixesReleases() && strings.Contains(r.Message, "the definition of other instances")
 		// This one sums up the last 10 s.
 		summary := r.Message == "deciding by fallback" && s.since(s.period().from-10*time.Second) >= failover
-		if !killed && !outvoted && !summary && s.period().condition == planned {
+		// Gossip may suspect a member for that long, if few others confirm it.
+		late := r.Message == "member failed" && s.since(s.period().from-20*time.Second) >= failover
+		if !killed && !outvoted && !summary && !late && s.period().condition == planned {
 			s.fail("a warning without a fault: %s %v", r.Message, r.Attrs)
 		}
 	}

@@ -313,6 +313,9 @@ func (s *simulation) slowLinks() {
 	if s.servers == 0 {
 		slow = []*process{oneOf(s.random, s.processes...)}
 	}
+	if s.seed%2 == 0 { // takes time out, but the nodes still replay their usage, and so get new shares
+		delay = 100 * time.Millisecond
+	}
 	s.begin(isolated, "slow links")
 	s.note("  the links of %v take %v", slow, delay)
 	s.period().keysMove = s.servers == 0
@@ -321,15 +324,21 @@ func (s *simulation) slowLinks() {
 	})
 	// The bound is now over three bursts wide. To exceed it takes a long flood of a large quota that is still unused.
 	time.Sleep(time.Second)
-	u := s.newUser("partner", "export", false)
-	u.sticky = false
-	for range 2 { // one of them is sticky
-		s.flood(s.newUser("partner", twoRates, false), 30*time.Second, 25)
-	}
+	u, fast := s.newUser("partner", "export", false), s.newUser("partner", twoRates, false)
+	u.sticky, fast.sticky = false, false
+	s.flood(fast, 30*time.Second, 25)
 	s.flood(u, 14*time.Second, 400)
 	time.Sleep(30 * time.Second)
 	u.left.Store(true) // its quota would take an operator's checks too long to spend
 	s.eachLink(slow, s.Net.UnsetLink)
+	// The bound lets the owner and the shares each admit the limit, which needs a node that reaches the owner in time.
+	const limit = 5 + 5*30
+	s.mu.Lock()
+	got := fast.tokens(0, always, (*request).admitted)
+	s.mu.Unlock()
+	if s.note("  %s got %v of %d tokens", fast.key, got, limit); s.servers > 0 && got > 1.25*limit {
+		s.fail("%s got %v tokens from slow servers, want about %d", fast.key, got, limit)
+	}
 }
 
 // eachLink visits both directions between a group and all other processes.
