@@ -67,14 +67,18 @@ func TestShareBeginsWithTheLastBalance(t *testing.T) {
 	}
 }
 
-func TestALateAnswerDoesNotDenyASteadyUserOfTheWholeLimit(t *testing.T) {
-	k := newOutageKey(t)
-	r := k.request(owner.Take, 1)
-	for i := range int64(60) { // two bursts, at half of the rate
-		at := now + i*int64(4*time.Minute)
-		answer := Balance{Rule: k.policy.Rule, At: at, Free: 29, Next: 2 * time.Minute, ResetAfter: 2 * time.Minute}
-		if d := k.Take(r, answer, Division{Nodes: 3, Whole: true}, at); d.Status != owner.OK {
-			t.Fatalf("take %d: %+v", i, d)
+func TestALateAnswerDoesNotDenyASteadyUser(t *testing.T) {
+	rule, _ := bucket.Parse("30/min")
+	for whole, free := range map[bool]int64{true: 10, false: 29} {
+		k := newOutageKey(t)
+		k.policy = owner.NewPolicy("api", quota.Quota{}, rule)
+		r := k.request(owner.Take, 1)
+		for i := range int64(60) { // two bursts, at a quarter of the rate
+			at := now + i*int64(8*time.Second)
+			answer := Balance{Rule: rule, At: at, Free: free, Next: 2 * time.Second, ResetAfter: 2 * time.Second}
+			if d := k.Take(r, answer, Division{Nodes: 3, Whole: whole}, at); d.Status != owner.OK {
+				t.Fatalf("whole limit %v, take %d: %+v", whole, i, d)
+			}
 		}
 	}
 }

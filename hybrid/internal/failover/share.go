@@ -100,9 +100,7 @@ func (t *Table) Denies(r *owner.Request, b Balance, now int64) bool {
 // RetryAfter is 0 if there is none. The backlog may be nil.
 func (pending *backlog) denial(r *owner.Request, b Balance, now int64) owner.Decision {
 	unconfirmed := pending.unconfirmed()
-	if pending != nil && pending.usedWhole && pending.share.k == 1 {
-		// The share counts these tokens with their refill. A steady user's backlog soon exceeds a burst, so deducting it
-		// from a slow owner's fresh balance would deny that user.
+	if pending != nil && pending.mayHaveRefilled(b) {
 		unconfirmed = 0
 	}
 	if pending != nil && pending.share.hasCachedDenial(r, now) {
@@ -110,6 +108,17 @@ func (pending *backlog) denial(r *owner.Request, b Balance, now int64) owner.Dec
 	}
 	return owner.Decision{Status: owner.Denied, RetryAfter: b.Wait(r.Tokens+unconfirmed, now), Free: b.Free - unconfirmed,
 		ResetAfter: b.Reset(now)}
+}
+
+// mayHaveRefilled reports whether the owner may never charge most of the backlog, so that only the share should count
+// it. A steady user's backlog soon exceeds a burst, and deducting it from a slow owner's fresh balance would deny that
+// user. In contrast, a key with a low balance has spent its refill at the owner, and owes all that its shares admit.
+func (pending *backlog) mayHaveRefilled(b Balance) bool {
+	if pending.share.rule == nil || pending.policy.Slow {
+		return false
+	}
+	hasWhole := pending.usedWhole && pending.share.k == 1
+	return hasWhole || b.Free > b.Rule.Limit()/2
 }
 
 func (s *share) hasCachedDenial(r *owner.Request, now int64) bool {
