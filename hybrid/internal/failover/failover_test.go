@@ -83,6 +83,23 @@ func TestALateAnswerDoesNotDenyASteadyUser(t *testing.T) {
 	}
 }
 
+func TestOnlyABurstOfDenialsDividesTheWholeLimit(t *testing.T) {
+	for denials, want := range map[int]owner.Status{1: owner.OK, 2: owner.Denied} {
+		k := newOutageKey(t)
+		take := func(cost int64) owner.Status {
+			r := k.request(owner.Take, cost)
+			return k.Take(r, k.Balance(r, now), Division{Nodes: 3, Whole: true}, now).Status
+		}
+		take(12)
+		for range denials {
+			expect.Equal(t, "20 of the 18 tokens left", take(20), owner.Denied)
+		}
+		if got := take(18); got != want {
+			t.Errorf("the rest after %d denials: got %v, want %v", denials, got, want)
+		}
+	}
+}
+
 func TestBacklogsAreReplayedOnceAndInOrder(t *testing.T) {
 	k := newOutageKey(t)
 	k.drain(1, now)

@@ -143,7 +143,9 @@ const exhaustedPart = 20
 // because each return to the whole limit would give it a new burst.
 func (s *share) divisor(by Division, b Balance, now int64) int {
 	exhausted := b.Reset(now) > 0 && b.Free <= b.Rule.Limit()/exhaustedPart
-	if !by.Whole || exhausted || s.denied > s.taken || s.k > 1 {
+	// An ordinary user can have a few denials before many takes, as after a large charge. A flood soon has a burst.
+	flooded := s.denied > max(s.taken, b.Rule.Limit())
+	if !by.Whole || exhausted || flooded || s.k > 1 {
 		return by.Nodes
 	}
 	return 1
