@@ -19,8 +19,10 @@ type outageKey struct {
 	policy owner.Policy
 }
 
-func newOutageKey(t *testing.T) *outageKey {
-	rule, err := bucket.Parse("30/h")
+func newOutageKey(t *testing.T) *outageKey { return outageKeyWith(t, "30/h") }
+
+func outageKeyWith(t *testing.T, limit string) *outageKey {
+	rule, err := bucket.Parse(limit)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,14 +70,12 @@ func TestShareBeginsWithTheLastBalance(t *testing.T) {
 }
 
 func TestALateAnswerDoesNotDenyASteadyUser(t *testing.T) {
-	rule, _ := bucket.Parse("30/min")
 	for whole, free := range map[bool]int64{true: 10, false: 29} {
-		k := newOutageKey(t)
-		k.policy = owner.NewPolicy("api", quota.Quota{}, rule)
+		k := outageKeyWith(t, "30/min")
 		r := k.request(owner.Take, 1)
 		for i := range int64(60) { // two bursts, at a quarter of the rate
 			at := now + i*int64(8*time.Second)
-			answer := Balance{Rule: rule, At: at, Free: free, Next: 2 * time.Second, ResetAfter: 2 * time.Second}
+			answer := Balance{Rule: k.policy.Rule, At: at, Free: free, Next: 2 * time.Second, ResetAfter: 2 * time.Second}
 			if d := k.Take(r, answer, Division{Nodes: 3, Whole: whole}, at); d.Status != owner.OK {
 				t.Fatalf("whole limit %v, take %d: %+v", whole, i, d)
 			}
@@ -85,7 +85,7 @@ func TestALateAnswerDoesNotDenyASteadyUser(t *testing.T) {
 
 func TestOnlyABurstOfDenialsDividesTheWholeLimit(t *testing.T) {
 	for denials, want := range map[int]owner.Status{1: owner.OK, 2: owner.Denied} {
-		k := newOutageKey(t)
+		k := outageKeyWith(t, "30/min")
 		take := func(cost int64) owner.Status {
 			r := k.request(owner.Take, cost)
 			return k.Take(r, k.Balance(r, now), Division{Nodes: 3, Whole: true}, now).Status

@@ -81,6 +81,7 @@ func (t *Table) lock(partition int) *partition {
 type share struct {
 	rule  *bucket.Rule // nil: the share has not begun
 	k     int          // the rule is one k-th of the limit
+	nodes int          // Division.Nodes when the share began
 	state bucket.State
 	first int64 // the maximum cost of the first request
 	taken int64 // tokens since the share began
@@ -142,7 +143,9 @@ const exhaustedPart = 20
 // more than it admits, may be just as busy at all other nodes. Its limit then stays divided while the share lasts,
 // because each return to the whole limit would give it a new burst.
 func (s *share) divisor(by Division, b Balance, now int64) int {
-	exhausted := b.Reset(now) > 0 && b.Free <= b.Rule.Limit()/exhaustedPart
+	// A flood keeps the balance fresh, while a user who has run out once may have rested since.
+	recent := b.Reset(now) > 0 && time.Duration(now-b.At) < max(b.ResetAfter/2, time.Second)
+	exhausted := recent && b.Free <= b.Rule.Limit()/exhaustedPart
 	// An ordinary user can have a few denials before many takes, as after a large charge. A flood soon has a burst.
 	flooded := s.denied > max(s.taken, b.Rule.Limit())
 	if !by.Whole || exhausted || flooded || s.k > 1 {
@@ -226,10 +229,11 @@ func (s *share) admits(n, now int64) bool {
 func (pending *backlog) shareOf(b Balance, by Division, now int64) *share {
 	s, whole := &pending.share, pending.policy.Rule
 	k := s.divisor(by, b, now)
-	leftAlone := k == 1 && s.k > 1 // this node now gets all that the key has left
+	leftAlone := by.Nodes == 1 && max(s.k, s.nodes) > 1 // this node now gets all that the key has left
 	switch {
 	case s.rule == nil || leftAlone:
-		*s = share{rule: whole.Share(k, 0), k: k}
+		*s = share{k: k, nodes: by.Nodes}
+		s.rule = s.divide(whole, k)
 		unconfirmed := pending.replaying + whole.Limit() - whole.Remaining(pending.state, now)
 		s.first = b.Remaining(now) - unconfirmed
 		if s.first < whole.Limit() {
@@ -247,6 +251,15 @@ func (pending *backlog) shareOf(b Balance, by Division, now int64) *share {
 	return s
 }
 
+// divide returns one k-th of a limit. A slow rate is divided even if k is 1, or adding 5/min to a limit of 20/h would
+// let each node admit all 20.
+func (s *share) divide(whole *bucket.Rule, k int) *bucket.Rule {
+	if k == 1 {
+		return whole.ShareSlowRates(s.nodes)
+	}
+	return whole.Share(k, 0)
+}
+
 // shrink adapts the share to more nodes. It loses only the part of its first balance that now belongs to the others:
 // 500 tokens of 10000/day are 71 for each of seven nodes, and 62 for each of eight. Keeping its usage instead would
 // empty it, because that includes a seventh of the 9,500 that the key had spent before.
@@ -262,7 +275,7 @@ func (s *share) shrink(whole *bucket.Rule, k int, now int64) {
 // convert adapts the share to another limit or number of nodes. A share gains nothing when nodes disappear, because
 // they may have spent theirs.
 func (s *share) convert(whole *bucket.Rule, k int, change bucket.Change, now int64) {
-	to, left := whole.Share(k, 0), s.rule.Remaining(s.state, now)
+	to, left := s.divide(whole, k), s.rule.Remaining(s.state, now)
 	s.state = to.Convert(s.state, now, s.rule, change)
 	if k < s.k {
 		s.state = to.Charge(s.state, now, to.Remaining(s.state, now)-left)

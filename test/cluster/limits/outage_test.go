@@ -47,6 +47,7 @@ var outageLimits = []jatah.Limit{
 	{Name: "daily", Rate: jatah.PerDay(200)},
 	{Name: "share", Rate: jatah.PerSecond(50), Fallback: jatah.FallbackShare},
 	{Name: "rates", Rates: []jatah.Rate{jatah.PerMinute(100), jatah.PerDay(10_000)}},
+	{Name: "login", Rates: []jatah.Rate{jatah.PerMinute(5), jatah.PerHour(20)}},
 	{Name: "fixed", Rate: jatah.PerMinute(100), Algorithm: jatah.FixedWindow},
 	{Name: "sliding", Rate: jatah.PerMinute(100), Algorithm: jatah.SlidingWindow},
 	{Name: "log", Rate: jatah.PerMinute(100), Algorithm: jatah.SlidingLog},
@@ -99,6 +100,9 @@ func TestAUserKeepsTheLimitWhenTheOnlyServerStops(t *testing.T) {
 func TestWhoGetsOnlyAShareInAnOutage(t *testing.T) {
 	withFleet(t, jatah.Config{}, func(t *testing.T, f *fleet) {
 		all := f.deployTen()
+		rested := caller{t, "strict", "rested", all[:1]}
+		rested.gets(100, 100, 100, time.Second)
+		time.Sleep(30 * time.Second)
 		exhausted := caller{t, "fast", "exhausted", all}
 		exhausted.gets(290, 300, 750, 5*time.Second)
 		f.isolate(all...)
@@ -108,6 +112,8 @@ func TestWhoGetsOnlyAShareInAnOutage(t *testing.T) {
 		callers.Go(func() { exhausted.gets(900, 1100, 3000, 20*time.Second) })
 		callers.Go(func() { caller{t, "share", "backend", all}.gets(900, 1100, 3000, 20*time.Second) })
 		callers.Go(func() { caller{t, "daily", "customer", all}.gets(190, 210, 2000, 10*time.Second) })
+		callers.Go(func() { caller{t, "login", "guesser", all}.gets(20, 20, 100, time.Minute) })
+		callers.Go(func() { rested.gets(40, 40, 40, time.Minute) })
 		callers.Go(func() {
 			flood := caller{t, "api", "new flood", all}
 			flood.gets(100, 10*(100+10), 4000, 6*time.Second)

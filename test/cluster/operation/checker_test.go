@@ -144,8 +144,8 @@ func (s *simulation) wasWithinLimit(u *user, denied *request) bool {
 		}
 	}
 	// "Shares": to spend from 1/n of a limit is to spend n times as much from all of it.
-	byShare := denied.byFallback() && s.during(denied.sent, denied.done).worst() >= isolated &&
-		(!s.hasWholeLimit(u) || s.wasExhausted(u, denied))
+	alone := denied.byFallback() && s.during(denied.sent, denied.done).worst() >= isolated
+	var byShare bool // for the quota that is being checked
 	inShare := func(r *request) bool { return r.at == denied.at && (split || byShare && r.byFallback()) }
 	counted := func(r *request) (tokens int64) {
 		switch {
@@ -166,10 +166,15 @@ func (s *simulation) wasWithinLimit(u *user, denied *request) bool {
 	}
 	for i := range s.first.quotas(u) {
 		versions := life.quotas(u, i)
+		byShare = alone && (!s.hasWholeLimit(u, i) || s.wasExhausted(u, denied))
 		for _, q := range versions {
 			need := float64(counted(denied))
 			if inShare(denied) { // a share has whole tokens
 				need += float64(n - 1)
+			}
+			if byShare && i > 0 && s.hasWholeLimit(u, 0) { // what the short rate lacks counts against the share too
+				before := u.tokens(0, denied.sent, func(r *request) bool { return r.admitted() && !inShare(r) })
+				need += float64(n) * min(before, float64(covering(life.quotas(u, 0)).burst))
 			}
 			if life.worst() >= lostUsage { // exception 2: a failed node's grant
 				need += q.perSecond()
@@ -196,9 +201,9 @@ func (s *simulation) wasWithinLimit(u *user, denied *request) bool {
 	return true
 }
 
-// hasWholeLimit reports whether an isolated node gives a key the whole limit, as long as the key is not exhausted.
-func (s *simulation) hasWholeLimit(u *user) bool {
-	return s.first[u.limit].Fallback == jatah.FallbackLocal && !s.first.quotas(u)[0].isDaily()
+// hasWholeLimit reports whether an isolated node gives a key all of its i-th quota, unless the key is exhausted.
+func (s *simulation) hasWholeLimit(u *user, i int) bool {
+	return s.first[u.limit].Fallback == jatah.FallbackLocal && !s.first.quotas(u)[i].isDaily()
 }
 
 // wasExhausted reports whether a key has ever had at most a twentieth of its burst left before a denial, or too little
@@ -340,7 +345,7 @@ func (s *simulation) bound(u *user, ps periods, i int) (extra float64) {
 			if u.tokens(p.from, p.to, func(r *request) bool { return r.at == p.alone }) > 0 {
 				extra += b + refill // "An instance starts without servers"
 			}
-			if s.hasWholeLimit(u) {
+			if s.hasWholeLimit(u, i) {
 				n = 1
 			}
 			extra += float64(u.isolatedNodes(p))*(max(cost, math.Ceil(b/n))+refill/n) + (nodes-1)*a

@@ -313,7 +313,8 @@ func (s *simulation) slowLinks() {
 	if s.servers == 0 {
 		slow = []*process{oneOf(s.random, s.processes...)}
 	}
-	if s.seed%2 == 0 { // takes time out, but the nodes still replay their usage, and so get new shares
+	replays := s.seed%2 == 0 // takes time out, but the nodes still replay their usage, and so get new shares
+	if replays {
 		delay = 100 * time.Millisecond
 	}
 	s.begin(isolated, "slow links")
@@ -336,7 +337,8 @@ func (s *simulation) slowLinks() {
 	s.mu.Lock()
 	got := fast.tokens(0, always, (*request).admitted)
 	s.mu.Unlock()
-	if s.note("  %s got %v of %d tokens", fast.key, got, limit); s.servers > 0 && got > 1.25*limit {
+	s.note("  %s got %v of %d tokens", fast.key, got, limit)
+	if replays && s.servers > 0 && got > 1.25*limit {
 		s.fail("%s got %v tokens from slow servers, want about %d", fast.key, got, limit)
 	}
 }

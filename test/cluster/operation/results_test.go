@@ -41,10 +41,14 @@ func (all *results) add(s *simulation) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for _, p := range s.periods[1:] {
-		if all.events[p.event] == nil {
-			all.events[p.event] = &outcome{}
+		row := p.event
+		if row == "calm" || row == "an operator manages keys" { // each run ends with the latter
+			row = "the seconds between events"
 		}
-		o := all.events[p.event]
+		if all.events[row] == nil {
+			all.events[row] = &outcome{}
+		}
+		o := all.events[row]
 		o.count++
 		for _, u := range s.users {
 			if slices.ContainsFunc(u.history, p.has) {
@@ -71,7 +75,7 @@ func (o *outcome) add(s *simulation, p *period, u *user) {
 	if l.Fallback == jatah.FallbackShare {
 		column++
 	}
-	if s.first.quotas(u)[0].isDaily() {
+	if slices.ContainsFunc(s.first.quotas(u), quota.isDaily) {
 		column += 2
 	}
 	switch u.kind {
