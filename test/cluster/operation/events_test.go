@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/inspect"
 )
 
 // A condition selects the rows of the guarantees that apply. Each includes those before it.
@@ -101,7 +100,6 @@ func (s *simulation) drawEvent() {
 func (s *simulation) deployment() {
 	s.begin(planned, "a deployment")
 	s.deploy(s.drawRelease(), s.running(mainService))
-	s.awaitAdoption()
 }
 
 // beginCrashes begins an event in which instances crash. Among peers, one of them may be the leader.
@@ -153,7 +151,6 @@ func (s *simulation) rollback() {
 	s.deploy(s.drawRelease(), instances[:updated])
 	time.Sleep(between(s.random, time.Second, 10*time.Second))
 	s.deploy(previous, s.running(mainService)[len(instances)-updated:])
-	s.awaitAdoption()
 }
 
 // deploy changes the limits where they are defined. If that is the code, it replaces some instances.
@@ -170,26 +167,6 @@ func (s *simulation) deploy(next release, instances []*process) {
 		}
 	case published:
 		s.publish(oneOf(s.random, s.stateful()...), next)
-	}
-}
-
-// awaitAdoption allows a change in the code to come a minute after a fault or a change of the leader.
-func (s *simulation) awaitAdoption() {
-	if s.origin != fromCode || s.servers == 0 {
-		return
-	}
-	var latest time.Duration
-	for _, p := range s.periods {
-		if p.condition >= lostUsage {
-			latest = p.to + time.Minute
-		}
-	}
-	if newest := s.stateful()[s.servers-1]; newest.started > s.periods[0].to {
-		latest = max(latest, newest.started+time.Minute)
-	}
-	differs := func(f inspect.Finding) bool { return f.Check == "limits" }
-	for s.now() < latest && slices.ContainsFunc(s.doctor(s.processes[0]), differs) {
-		time.Sleep(5 * time.Second)
 	}
 }
 
