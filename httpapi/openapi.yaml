@@ -1343,9 +1343,9 @@ components:
           type: string
           enum: [local, api, default, adopted]
           description: >-
-            `local` means the configuration of the node or its servers, which PUT cannot replace. It can replace the
-            others: `api` means published, `default` means `Node.Define` in the node's program, and `adopted` means
-            the code of this server's instances. PUT ignores the field.
+            `local` means the configuration of a server or peer, which PUT cannot replace. It can replace the others:
+            `api` means published, `default` means `Node.Define` or the configuration of a stateless node, and
+            `adopted` means the code of this server's instances. PUT ignores the field.
     Algorithm:
       type: string
       enum:

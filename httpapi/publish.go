@@ -18,9 +18,9 @@ import (
 
 // The values of the field origin.
 const (
-	originLocal   = "local"   // the configuration of this node, or of its servers
+	originLocal   = "local"   // the configuration of this stateful node, or of this node's servers
 	originAPI     = "api"     // PUT, here or at another node
-	originDefault = "default" // Node.Define in the program of this node; PUT replaces it
+	originDefault = "default" // Node.Define on this node, or its configuration if it is stateless; PUT replaces it
 	originAdopted = "adopted" // the code of this server's instances; PUT replaces it
 )
 
@@ -228,7 +228,7 @@ func (h *Handler) notPublished(name string) *problem {
 	p := h.unknownLimit(name)
 	switch {
 	case h.node.Registry().UsesDefault(name):
-		p.detail = fmt.Sprintf(format, quote(name), "this node's program")
+		p.detail = fmt.Sprintf(format, quote(name), "this node's program or file")
 	case h.node.Registry().Adopted(name):
 		p.detail = fmt.Sprintf(format, quote(name), "the instances' code")
 	}

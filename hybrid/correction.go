@@ -98,7 +98,7 @@ func (l *Limiter) ChargeNow(ctx context.Context, key string, n int64) Decision {
 // negative. A limit in dry run denies no correction.
 func (l *Limiter) correct(ctx context.Context, op owner.Request, delta int64) request {
 	r := l.do(ctx, op)
-	note := l.stats.NoteUse
+	note := l.stats.TopUsed.Note
 	if delta < 0 {
 		note, delta = l.stats.TopReturned.Note, -delta
 		invalidateDenials(ctx, &r)

@@ -51,7 +51,7 @@ func (r *request) count() {
 	r.limit.catchUp()
 	if d.OK {
 		s.Allowed[d.Source].Add(1)
-		s.NoteUse(r.Key, tokens)
+		s.TopUsed.Note(r.Key, tokens)
 		if r.def.spec.DryRun {
 			d.Delay = 0
 		}

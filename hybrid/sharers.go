@@ -1,9 +1,6 @@
 package hybrid
 
-import (
-	"math/bits"
-	"time"
-)
+import "math/bits"
 
 // Sharers are the nodes among which mode Split and the fallback divide a limit. The zero value stands for all members.
 type Sharers struct {
@@ -50,10 +47,3 @@ func (l *Limiter) sharers() (s Sharers, since int64) {
 	routes := l.e.members.Routes()
 	return Sharers{routes.Nodes, routes.Place}, max(declared.since, routes.NodesSince)
 }
-
-// PollUse reports whether this node's own callers have spent tokens of the limit since the last call, or hold permits.
-// Peeks, resets and takes of cost 0 spend nothing, and the requests of other nodes do not count.
-func (l *Limiter) PollUse() bool { return l.stats.Used.Swap(false) || l.stats.Permits.Load() > 0 }
-
-// RefillTime returns how long the default quota takes to refill completely. It is 0 for a limit that counts permits.
-func (l *Limiter) RefillTime() time.Duration { return l.def.Load().Rule.Retention() }

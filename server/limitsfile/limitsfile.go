@@ -18,6 +18,8 @@ import (
 // Until the node stops, a change of the files takes effect after about a second, as by [jatah.Node.SetLimits]. Do not
 // call SetLimits yourself. An invalid, empty or missing file makes Start fail. Later it changes nothing, and shows in
 // the node's log, its metrics and `jatah doctor`.
+//
+// With cfg.Servers, the file's limits are defaults, which a published limit or a limit of the servers replaces.
 func Start(ctx context.Context, cfg jatah.Config, path string) (*jatah.Node, error) {
 	if path == "" || len(cfg.Limits) > 0 {
 		return nil, nodeerr.Explain(jatah.ErrConfig, "limitsfile.Start needs the path of a file, and an empty Config.Limits")

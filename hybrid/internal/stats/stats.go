@@ -53,8 +53,7 @@ type Limit struct {
 	// TopReturned has the tokens that were given back. A sketch cannot subtract, and another node may have the take.
 	TopReturned *topk.Recent
 
-	Used          atomic.Bool // set by NoteUse, and cleared by its reader
-	WarnedLogFull bool        // only the tick uses it
+	WarnedLogFull bool // only the tick uses it
 }
 
 // NewLimit returns empty statistics.
@@ -67,16 +66,8 @@ func NewLimit(name string, now int64) *Limit {
 func (l *Limit) Add(source int, key string, allowed, tokens, denied int64) {
 	l.Allowed[source].Add(uint64(allowed))
 	l.Denied[source].Add(uint64(denied))
-	l.NoteUse(key, tokens)
-	l.TopDenied.Note(key, denied)
-}
-
-// NoteUse records the tokens that a caller of this node has spent.
-func (l *Limit) NoteUse(key string, tokens int64) {
 	l.TopUsed.Note(key, tokens)
-	if tokens > 0 && !l.Used.Load() { // a load is cheaper than a store
-		l.Used.Store(true)
-	}
+	l.TopDenied.Note(key, denied)
 }
 
 // Tick advances the time window of the top keys.

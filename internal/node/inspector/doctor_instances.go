@@ -95,7 +95,7 @@ func (w *review) checkOutvoted(limit, adopted string, nodes []string) {
 			fmt.Sprintf("The servers have adopted the limit %s from the instances' code, but it is defined differently "+
 				"on %s: %s. Except in split mode, requests there wait for a server, which enforces its definition.",
 				limit, plural(len(outvoted), "instance"), list(outvoted)),
-			"That is normal during a deployment, and for a minute afterwards. Otherwise update those instances, or "+
+			"That is normal during a deployment. Otherwise update those instances, or "+
 				"rename their limit if they belong to another service. `jatah limits` at a server shows what applies.")
 	}
 }

@@ -44,13 +44,9 @@ func (r *Registry) adopted(name string) []byte {
 //
 // A stateless node keeps its own definition instead, because its code may depend on the plans and the parent of that.
 func (r *Registry) loadAdopted(name string) {
-	if r.core.Stateless {
-		return
-	}
-	if l, err := decodeLimit(name, r.adopted(name)); err == nil {
-		r.sources.Put(sources.Adopted, name, &l)
-	} else {
-		r.sources.Put(sources.Adopted, name, nil)
+	if !r.core.Stateless {
+		l, _ := decodeLimit(name, r.adopted(name)) // an unreadable one counts as none
+		r.sources.Put(sources.Adopted, name, l)
 	}
 }
 
@@ -69,7 +65,10 @@ func (r *Registry) adopt(winners []offeredLimit) {
 	}
 	var entries []string
 	warned := false // there may be thousands
-	used := r.adoptedSize()
+	var used size
+	for name, l := range r.sources.All(sources.Adopted) {
+		used.add(1, l, r.adopted(name))
+	}
 	for _, winner := range winners {
 		entry, before := adoptedPrefix+winner.Name, r.adopted(winner.Name)
 		if old := r.sources.Get(sources.Adopted, winner.Name); old != nil {
@@ -77,10 +76,10 @@ func (r *Registry) adopt(winners []offeredLimit) {
 		}
 		l, err := r.writeAdopted(winner, used)
 		if err == nil {
-			used.add(1, &l, winner.Definition)
+			used.add(1, l, winner.Definition)
 			entries = append(entries, entry)
 			if !bytes.Equal(before, winner.Definition) {
-				r.core.Logger.Info("adopted a limit of the instances", "limit", l.Name, "quota", spec.DescribeQuota(&l))
+				r.core.Logger.Info("adopted a limit of the instances", "limit", l.Name, "quota", spec.DescribeQuota(l))
 			}
 			continue
 		}
@@ -93,7 +92,7 @@ func (r *Registry) adopt(winners []offeredLimit) {
 		}
 	}
 	if len(entries) > 0 {
-		r.syncLimits(entries...)
+		r.syncRegister(entries...)
 		entries = r.withAdoptedParents(entries)
 		go r.announce(context.Background(), winners[0].Name, entries) // a slow member must not delay the next election
 	}
@@ -112,16 +111,16 @@ func (r *Registry) withAdoptedParents(entries []string) []string {
 }
 
 // writeAdopted writes one winner if it fits beside the others.
-func (r *Registry) writeAdopted(winner offeredLimit, others size) (spec.Spec, error) {
+func (r *Registry) writeAdopted(winner offeredLimit, others size) (*spec.Spec, error) {
 	if len(winner.Definition) == 0 {
-		return spec.Spec{}, errNotOffered
+		return nil, errNotOffered
 	}
 	l, err := decodeLimit(winner.Name, winner.Definition)
 	if err != nil {
 		return l, err
 	}
 	all := others
-	all.add(1, &l, winner.Definition)
+	all.add(1, l, winner.Definition)
 	exceedsMemory := r.maxMemory > 0 && all.memory > r.core.Engine.Budget().ForPublished()
 	if all.names > maxAdopted || all.bytes > maxAdoptedBytes || exceedsMemory {
 		return l, errAdoptedFull
@@ -153,11 +152,4 @@ func (s *size) add(n int, l *spec.Spec, encoded []byte) {
 	s.names += n
 	s.bytes += n * len(encoded)
 	s.memory += int64(n) * memoryOf(l)
-}
-
-func (r *Registry) adoptedSize() (s size) {
-	for name, l := range r.sources.All(sources.Adopted) {
-		s.add(1, l, r.adopted(name))
-	}
-	return s
 }

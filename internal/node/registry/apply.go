@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -55,10 +56,7 @@ func (r *Registry) apply(changed ...string) {
 // the one of its instances.
 func (r *Registry) programDefinition(name string) *spec.Spec {
 	l, _ := r.sources.First(sources.Default, name)
-	if l == nil && r.core.Stateless {
-		return r.sources.Get(sources.Own, name)
-	}
-	return l
+	return cmp.Or(l, r.sources.Get(sources.Instance, name))
 }
 
 // install passes a definition to the engine.

@@ -3,9 +3,12 @@ package registry
 import (
 	"cmp"
 	"maps"
+	"slices"
+	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
+	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/node/registry/sources"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -13,24 +16,66 @@ import (
 // maxDefaults bounds the names that Define accepts. Nothing removes them, and each takes about 17 KB.
 const maxDefaults = 1000
 
+// maxAdoptionWait bounds the waits of all calls of Define together, because an outvoted instance waits in vain.
+const maxAdoptionWait = 250 * time.Millisecond
+
 // Define sets the default definition of a name on this node, and returns the Limiter of the name.
 func (r *Registry) Define(l spec.Spec) (*hybrid.Limiter, error) {
+	return r.define(l, func(old, _ *spec.Spec) error {
+		return spec.Errorf(old.Name, "Define was called with another definition of this name (%s); choose another "+
+			"name, or use Limiter.With for a rate that varies, or Redefine after a reload", spec.DescribeQuota(old))
+	})
+}
+
+// Redefine is like [Registry.Define], but replaces an earlier default unless that breaks another limit of the program.
+func (r *Registry) Redefine(l spec.Spec) (*hybrid.Limiter, error) {
+	return r.define(l, func(_, next *spec.Spec) error {
+		return checkChains(next, slices.Collect(maps.Values(r.programLimits())), r.findParentOfDefault)
+	})
+}
+
+// define calls checkChange under r.mu if the name has another default already.
+func (r *Registry) define(l spec.Spec, checkChange func(old, next *spec.Spec) error) (*hybrid.Limiter, error) {
 	if r.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
 	// A program may repeat the call with each request, so that must not wait for mu, whose holder may be writing
 	// to the disk.
-	if limiter, ok := r.Find(l.Name); ok && r.sources.Has(sources.Default, l.WithDefaults()) {
-		return limiter, nil
+	if _, ok := r.Find(l.Name); !ok || !r.sources.Has(sources.Default, l.WithDefaults()) {
+		r.defining.Add(1)
+		defer r.defining.Add(-1)
+		if err := r.putDefault(l, checkChange); err != nil {
+			return nil, err
+		}
 	}
-	if err := r.addDefault(l); err != nil {
-		return nil, err
+	if r.core.Stateless && r.defining.Load() > 0 { // a repeated call must not overtake the first, which may be waiting
+		r.awaitAdoption(l.Name)
 	}
 	limiter, _ := r.Lookup(l.Name)
 	return limiter, nil
 }
 
-func (r *Registry) addDefault(l spec.Spec) error {
+// awaitAdoption waits while the servers enforce another default, so that a job does not spend its predecessor's limit.
+func (r *Registry) awaitAdoption(name string) {
+	if !r.mayBeAdopted(name) {
+		return
+	}
+	deadline := time.Now().Add(<-r.waitLeft) // callers take turns, so time in which several wait counts once
+	for r.mayBeAdopted(name) && time.Now().Before(deadline) {
+		time.Sleep(time.Millisecond)
+	}
+	r.waitLeft <- time.Until(deadline)
+}
+
+// mayBeAdopted reports whether the definition of Define applies here but is outvoted, and a leader could change that.
+func (r *Registry) mayBeAdopted(name string) bool {
+	l, source := r.sources.First(sources.Servers, name)
+	own, _ := published.Encode(*l) // it cannot fail for a valid limit
+	reachesLeader := r.core.Engine.Leader() != "" && len(r.core.Cluster.Answers()) > 0
+	return source == sources.Default && reachesLeader && r.isOutvoted(offeredLimit{name, own})
+}
+
+func (r *Registry) putDefault(l spec.Spec, checkChange func(old, next *spec.Spec) error) error {
 	if err := l.Validate(); err != nil {
 		return err
 	}
@@ -39,17 +84,19 @@ func (r *Registry) addDefault(l spec.Spec) error {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch old := r.sources.Get(sources.Default, l.Name); {
+	old := r.sources.Get(sources.Default, l.Name)
+	switch {
 	case r.sources.Has(sources.Default, l):
 		return nil
 	case old != nil:
-		return spec.Errorf(l.Name, "Define was called with another definition of this name (%s); "+
-			"choose another name, or use Limiter.With for a rate that varies", spec.DescribeQuota(old))
+		if err := checkChange(old, &l); err != nil {
+			return err
+		}
 	case r.sources.Len(sources.Default) >= maxDefaults:
 		return nodeerr.Explain(nodeerr.ErrFull, "Define accepts %d names, and %q is one more; "+
 			"define one limit for all users, and give each a key, and its own rate with Limiter.With", maxDefaults, l.Name)
 	}
-	if _, err := spec.CheckParents(&l, r.findParentOfDefault); err != nil {
+	if err := spec.Check(&l, old, r.findParentOfDefault); err != nil {
 		return err
 	}
 	r.sources.Put(sources.Default, l.Name, &l)
@@ -64,7 +111,7 @@ func (r *Registry) addDefault(l spec.Spec) error {
 // findParentOfDefault prefers the program's own parents, so that no change by an operator can keep it from starting.
 // Nor must an outage of the servers, so until they answer, it assumes that they have a suitable parent.
 func (r *Registry) findParentOfDefault(name string) *spec.Spec {
-	parent := cmp.Or(r.sources.Get(sources.Default, name), r.inUse[name].Limit)
+	parent := cmp.Or(r.sources.Get(sources.Default, name), r.sources.Get(sources.Instance, name), r.inUse[name].Limit)
 	if parent == nil && r.AwaitsLimits() {
 		return &spec.Spec{Name: name, Algorithm: spec.TokenBucket}
 	}

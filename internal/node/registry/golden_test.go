@@ -22,7 +22,7 @@ func TestGoldenOfSwaps(t *testing.T) {
 func TestGoldenOfStatelessNodes(t *testing.T) {
 	golden.Value(t, "offer", offer{Limits: []offeredLimit{{Name: "api", Definition: []byte("definition")}}})
 	golden.Value(t, "instance-offer", instanceOffer{
-		Limits: []offeredLimit{{Name: "api", Definition: []byte("definition")}}, NamesHash: 7, SharedByAll: []string{"login"},
+		Limits: []offeredLimit{{Name: "api", Definition: []byte("definition")}}, NamesHash: 7, Proposed: []string{"login"},
 	})
 	golden.Value(t, "answer", answer{NamesHash: 7, Index: 1, Runs: []run{{Limits: 2, Nodes: 5, FirstPlace: 3}}})
 	golden.Value(t, "adopted-prefix", adoptedPrefix)

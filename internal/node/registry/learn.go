@@ -62,13 +62,12 @@ func decodeOffer(encoded []byte, before []spec.Spec, logger *slog.Logger) (limit
 	findOld := finderOf(before)
 	for _, offered := range o.Limits {
 		l, err := decodeLimit(offered.Name, offered.Definition)
-		if err == nil {
-			limits = append(limits, l)
-			continue
+		if err != nil {
+			logger.Warn("this version cannot use a limit of the servers; update it", "limit", offered.Name, "err", err)
+			l = findOld(offered.Name)
 		}
-		logger.Warn("this version cannot use a limit of the servers; update it", "limit", offered.Name, "err", err)
-		if old := findOld(offered.Name); old != nil {
-			limits = append(limits, *old)
+		if l != nil {
+			limits = append(limits, *l)
 		}
 	}
 	return limits

@@ -10,7 +10,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/cidr"
-	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
@@ -43,7 +42,7 @@ func (r *Registry) setOverrides(limit string, overrides []spec.Override, by stri
 	if r.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
-	limiter, ok := lazymap.Load(&r.limiters, limit)
+	limiter, ok := r.Find(limit)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, limit)
 	}
@@ -98,31 +97,17 @@ func (r *Registry) checkOverrideMemory(byName map[string]*published.Override) er
 func (r *Registry) RemoveOverride(ctx context.Context, limit string, o spec.Override) error {
 	name := published.OverrideName(limit, o)
 	return r.removeEntry(ctx, limit, name, func() error {
-		removed, err := r.removeOverride(name)
-		if err != nil {
-			return err
-		}
-		if removed == nil {
+		old := r.core.Overrides.Get(name)
+		if old == nil || old.Ended(time.Now()) {
 			return fmt.Errorf("%w: the limit %q has no %s for %s",
 				nodeerr.ErrUnknownOverride, limit, spec.Kind(o.Block), keysText(o))
 		}
-		r.inspector.NoteChange(ctx, overrideChange(audit.OverrideRemoved, limit, removed.Override))
+		if err := r.changeRegister(register.Write{Name: name, Remove: true}); err != nil {
+			return err
+		}
+		r.inspector.NoteChange(ctx, overrideChange(audit.OverrideRemoved, limit, old.Override))
 		return nil
 	})
-}
-
-// removeOverride makes the change on this node. It returns nil if there is no such override.
-func (r *Registry) removeOverride(name string) (*published.Override, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.core.Leaving.Load() {
-		return nil, hybrid.ErrClosed
-	}
-	o := r.core.Overrides.Get(name)
-	if o == nil || o.Ended(time.Now()) {
-		return nil, nil
-	}
-	return o, r.changeRegister(register.Write{Name: name, Remove: true})
 }
 
 // syncOverrides puts changed overrides of the register into use. The caller holds r.mu.
@@ -156,7 +141,7 @@ func (r *Registry) syncOverrides(names []string) {
 	limits := slices.AppendSeq(slices.Collect(maps.Keys(set)), maps.Keys(removed))
 	slices.Sort(limits)
 	for _, limit := range slices.Compact(limits) {
-		if limiter, ok := lazymap.Load(&r.limiters, limit); ok {
+		if limiter, ok := r.Find(limit); ok {
 			limiter.SetOverrides(set[limit], removed[limit])
 		}
 	}

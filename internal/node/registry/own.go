@@ -29,17 +29,15 @@ func (r *Registry) SetLimits(limits ...spec.Spec) error {
 	findParent := func(name string) *spec.Spec {
 		return cmp.Or(findNew(name), r.sources.Get(sources.Published, name), r.sources.Get(sources.Default, name))
 	}
-	problems := make([]error, len(limits))
-	for i := range limits {
-		problems[i] = spec.Check(&limits[i], r.sources.Get(sources.Own, limits[i].Name), findParent)
-	}
-	if err := joinProblems(limits, problems); err != nil {
+	own := r.ownSource()
+	before := maps.Collect(r.sources.All(own))
+	err := checkEach(limits, func(l *spec.Spec) error { return spec.Check(l, before[l.Name], findParent) })
+	if err != nil {
 		return err
 	}
-	before := maps.Collect(r.sources.All(sources.Own))
-	r.replace(sources.Own, limits)
+	r.replace(own, limits)
 	for _, l := range limits {
-		if before[l.Name] == nil && r.covered(sources.Own, l.Name) {
+		if before[l.Name] == nil && r.covered(own, l.Name) {
 			r.logSource(l.Name)
 		}
 	}
@@ -57,11 +55,7 @@ func CheckLimits(limits ...spec.Spec) error {
 		return err
 	}
 	find := finderOf(limits)
-	problems := make([]error, len(limits))
-	for i := range limits {
-		_, problems[i] = spec.CheckParents(&limits[i], find)
-	}
-	return joinProblems(limits, problems)
+	return checkEach(limits, func(l *spec.Spec) error { return spec.Check(l, nil, find) })
 }
 
 // finderOf returns a function that finds one of the limits by its name, or returns nil.
@@ -75,26 +69,38 @@ func finderOf(limits []spec.Spec) func(name string) *spec.Spec {
 
 // ValidateAll checks each limit by itself, and that no name occurs twice.
 func ValidateAll(limits []spec.Spec) error {
-	problems := make([]error, len(limits))
-	seen := make(map[string]bool, len(limits))
-	for i, l := range limits {
-		problems[i] = l.Validate()
-		if problems[i] == nil && seen[l.Name] {
-			problems[i] = fmt.Errorf("%w %q: the name is given twice; rename or remove one of the limits",
-				spec.ErrInvalidLimit, l.Name)
+	count := make(map[string]int, len(limits))
+	return checkEach(limits, func(l *spec.Spec) error {
+		count[l.Name]++
+		if err := l.Validate(); err != nil || count[l.Name] == 1 {
+			return err
 		}
-		seen[l.Name] = true
-	}
-	return joinProblems(limits, problems)
+		return fmt.Errorf("%w %q: the name is given twice; rename or remove one of the limits", spec.ErrInvalidLimit, l.Name)
+	})
 }
 
-// joinProblems joins the errors of several limits, each with the limit's name. It returns nil if all are nil.
-func joinProblems(limits []spec.Spec, problems []error) error {
+// checkEach checks all limits, and joins their errors, each with the limit's name.
+func checkEach(limits []spec.Spec, check func(*spec.Spec) error) error {
 	var all []error
-	for i, err := range problems {
-		if err != nil {
-			all = append(all, &nodeerr.LimitError{Limit: limits[i].Name, Err: err})
+	for _, l := range limits {
+		if err := check(&l); err != nil {
+			all = append(all, &nodeerr.LimitError{Limit: l.Name, Err: err})
 		}
 	}
 	return errors.Join(all...)
+}
+
+// ownSource returns the source of Config.Limits and SetLimits.
+func (r *Registry) ownSource() sources.Source {
+	if r.core.Stateless {
+		return sources.Instance
+	}
+	return sources.Own
+}
+
+// programLimits returns the definitions that this node would use without its servers and the register, by name.
+func (r *Registry) programLimits() map[string]*spec.Spec {
+	all := maps.Collect(r.sources.All(sources.Default))
+	maps.Insert(all, r.sources.All(r.ownSource()))
+	return all
 }

@@ -16,30 +16,18 @@ import (
 
 // Publish defines or changes a limit on all nodes. It also returns the limiter with ErrUnconfirmed.
 func (r *Registry) Publish(ctx context.Context, l spec.Spec) (*hybrid.Limiter, error) {
-	limiter, err := r.publish(ctx, l)
-	if err != nil {
-		return nil, err
-	}
-	return limiter, r.deliver(ctx, l.Name, []string{l.Name})
-}
-
-func (r *Registry) publish(ctx context.Context, l spec.Spec) (*hybrid.Limiter, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	encoded, err := r.checkPublish(&l)
-	if err != nil {
-		return nil, err
-	}
-	if !r.isPublished(l) {
-		if err := r.changeLimit(ctx, l.Name, encoded); err != nil {
-			return nil, err
+	err := r.change(func() error {
+		encoded, err := r.checkPublish(&l)
+		if err != nil || r.isPublished(l) {
+			return err
 		}
+		return r.changeLimit(ctx, l.Name, encoded)
+	})
+	if err != nil {
+		return nil, err
 	}
-	limiter, ok := r.Find(l.Name)
-	if !ok { // another node has removed it, or its parent, at this moment
-		return nil, fmt.Errorf("%w: %q was removed concurrently", nodeerr.ErrUnknownLimit, l.Name)
-	}
-	return limiter, nil
+	limiter, _ := r.Lookup(l.Name)
+	return limiter, r.deliver(ctx, l.Name, []string{l.Name})
 }
 
 // isPublished reports whether l is the latest published definition of its name. The caller holds r.mu.
@@ -56,12 +44,10 @@ func (r *Registry) checkPublish(l *spec.Spec) (encoded []byte, err error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%w %q: %w", spec.ErrInvalidLimit, l.Name, err)
-	case r.core.Leaving.Load():
-		return nil, hybrid.ErrClosed
 	case r.configured(l.Name):
 		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", nodeerr.ErrDefined, l.Name)
 	}
-	if own, _ := r.sources.First(sources.Default, l.Name); own != nil && own.CountsPermits() != l.CountsPermits() {
+	if own := r.programDefinition(l.Name); own != nil && own.CountsPermits() != l.CountsPermits() {
 		return nil, spec.Errorf(l.Name, "the program defines it as %s, and its calls would fail after a change to or "+
 			"from concurrency; choose another name", own.Algorithm)
 	}
@@ -69,7 +55,8 @@ func (r *Registry) checkPublish(l *spec.Spec) (encoded []byte, err error) {
 		return nil, spec.Errorf(l.Name, "only the servers and the code of some instances have the parent %q, so other "+
 			"nodes could not use the limit; publish the parent first", l.Parent)
 	}
-	if err := r.checkChains(l); err != nil {
+	findInUse := func(name string) *spec.Spec { return r.inUse[name].Limit }
+	if err := checkChains(l, r.children(), findInUse); err != nil {
 		return nil, err
 	}
 	return encoded, r.checkMemory(l)
@@ -108,24 +95,34 @@ func memoryOf(l *spec.Spec) int64 {
 	return int64(perLimit + perPlan*(len(l.Plans)+len(l.Overrides)) + perRoute*len(l.Costs))
 }
 
-// checkChains checks that a new definition fits its parents, and that it breaks the chain of no other limit.
-func (r *Registry) checkChains(next *spec.Spec) error {
+// children returns the limits in use that have a parent.
+func (r *Registry) children() (all []*spec.Spec) {
+	for _, c := range r.sources.Resolve() {
+		if c.Limit != nil {
+			all = append(all, c.Limit)
+		}
+	}
+	return all
+}
+
+// checkChains checks that a new definition fits its parents, and that it breaks the chain of none of the others.
+// find returns the definitions before the change.
+func checkChains(next *spec.Spec, others []*spec.Spec, find func(name string) *spec.Spec) error {
 	findNext := func(name string) *spec.Spec {
 		if name == next.Name {
 			return next
 		}
-		return r.inUse[name].Limit
+		return find(name)
 	}
 	if _, err := spec.CheckParents(next, findNext); err != nil {
 		return err
 	}
-	for _, c := range r.sources.Resolve() { // the limits with a parent
-		name, child := c.Name, c.Limit
-		if name == next.Name || child == nil {
+	for _, child := range others {
+		if _, broken := spec.CheckParents(child, find); broken != nil || child.Name == next.Name {
 			continue
 		}
 		if _, err := spec.CheckParents(child, findNext); err != nil {
-			problem := errtext.Errorf("%q: the limit %q could then not be used: %w", next.Name, name, err)
+			problem := errtext.Errorf("%q: the limit %q could then not be used: %w", next.Name, child.Name, err)
 			return errtext.With(fmt.Errorf("%w %w", spec.ErrInvalidLimit, problem), errtext.Message(problem))
 		}
 	}
@@ -134,33 +131,23 @@ func (r *Registry) checkChains(next *spec.Spec) error {
 
 // Unpublish removes a published limit on all nodes.
 func (r *Registry) Unpublish(ctx context.Context, name string) error {
-	return r.removeEntry(ctx, name, name, func() error { return r.unpublish(ctx, name) })
-}
-
-func (r *Registry) unpublish(ctx context.Context, name string) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if err := r.checkUnpublish(name); err != nil {
-		return err
-	}
-	return r.changeLimit(ctx, name, nil)
+	return r.removeEntry(ctx, name, name, func() error {
+		if err := r.checkUnpublish(name); err != nil {
+			return err
+		}
+		return r.changeLimit(ctx, name, nil)
+	})
 }
 
 // checkUnpublish checks that this node may remove a published limit. The caller holds r.mu.
 func (r *Registry) checkUnpublish(name string) error {
-	switch {
-	case r.core.Leaving.Load():
-		return hybrid.ErrClosed
-	case r.configured(name):
+	if r.configured(name) {
 		return fmt.Errorf("%w: %q; remove it there", nodeerr.ErrDefined, name)
 	}
-	_, successor := r.sources.First(sources.Default, name)
-	for _, child := range r.sources.Resolve() { // the limits with a parent
-		if child.Limit == nil || child.Limit.Parent != name || r.configured(child.Name) {
-			continue
-		}
-		inheritsFromCode := successor == sources.Adopted && r.codeHasParent(child.Limit)
-		if successor != sources.Default && !inheritsFromCode {
+	_, successor := r.sources.First(sources.Instance, name)
+	for _, child := range r.children() {
+		keepsParent := successor <= sources.Default || successor == sources.Adopted && r.codeHasParent(child)
+		if child.Parent == name && !keepsParent && !r.configured(child.Name) {
 			return nodeerr.Explain(hybrid.ErrParent, "%q is the parent of %q; remove or change the child first",
 				name, child.Name)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,7 +33,7 @@ func (r *Registry) Changes() chan struct{} { return r.changes }
 func (r *Registry) registerChanged(names []string) {
 	r.mu.Lock()
 	if r.core.Engine != nil { // otherwise the node is starting, and will call Reload
-		r.syncRegister(names)
+		r.syncRegister(names...)
 	}
 	r.mu.Unlock()
 	signal(r.changes)
@@ -42,77 +43,62 @@ func (r *Registry) registerChanged(names []string) {
 func (r *Registry) Reload() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.syncOverrides(append(r.register.BulkNames(), r.core.Overrides.Names()...))
-	names := r.register.Names()
+	names := slices.Concat(r.register.Names(), r.register.BulkNames(), r.core.Overrides.Names())
 	for name := range r.sources.All(sources.Published) { // the file may have removed some
 		names = append(names, name)
 	}
 	for name := range r.sources.All(sources.Adopted) {
 		names = append(names, adoptedPrefix+name)
 	}
-	r.syncLimits(names...)
+	r.syncRegister(names...)
 }
 
 // syncRegister puts changed names of the register into use. The caller holds r.mu.
-func (r *Registry) syncRegister(names []string) {
+func (r *Registry) syncRegister(entries ...string) {
 	var limits, overrides []string
-	for _, name := range names {
-		if published.IsOverride(name) {
-			overrides = append(overrides, name)
-		} else {
+	for _, entry := range entries {
+		switch name, adopted := strings.CutPrefix(entry, adoptedPrefix); {
+		case published.IsOverride(entry):
+			overrides = append(overrides, entry)
+		case adopted:
+			r.loadAdopted(name)
+			limits = append(limits, name)
+		default:
+			r.loadPublished(name)
 			limits = append(limits, name)
 		}
 	}
 	r.syncOverrides(overrides) // first, so that a new limit begins with its overrides
 	if len(limits) > 0 {
-		r.syncLimits(limits...)
+		r.apply(limits...)
 	}
-}
-
-// syncLimits is syncRegister for names that are not those of overrides.
-func (r *Registry) syncLimits(entries ...string) {
-	var names []string
-	for _, entry := range entries {
-		name, adopted := strings.CutPrefix(entry, adoptedPrefix)
-		if adopted {
-			r.loadAdopted(name)
-		} else {
-			r.loadPublished(name)
-		}
-		names = append(names, name)
-	}
-	r.apply(names...)
 }
 
 // loadPublished copies one published limit from the register to its source. The caller holds r.mu.
 func (r *Registry) loadPublished(name string) {
 	delete(r.unreadable, name)
-	encoded, ok := r.register.Get(name)
-	if !ok {
+	if encoded, ok := r.register.Get(name); !ok {
 		r.sources.Put(sources.Published, name, nil)
-		return
-	}
-	l, err := decodeLimit(name, encoded)
-	if err != nil {
+	} else if l, err := decodeLimit(name, encoded); err != nil {
 		r.unreadable[name] = err // the old definition stays in use
-		return
+	} else {
+		r.sources.Put(sources.Published, name, l)
 	}
-	r.sources.Put(sources.Published, name, &l)
 }
 
 // decodeLimit reads and checks a definition from the register or from an offer.
-func decodeLimit(name string, encoded []byte) (spec.Spec, error) {
+func decodeLimit(name string, encoded []byte) (*spec.Spec, error) {
 	limit, err := published.Decode(encoded)
 	if err != nil {
-		return limit, err
+		return nil, err
 	}
 	if err := limit.Validate(); err != nil {
-		return limit, err
+		return nil, err
 	}
 	if limit.Name != name {
-		return limit, fmt.Errorf("%w: it is the definition of %q", published.ErrUnreadable, limit.Name)
+		return nil, fmt.Errorf("%w: it is the definition of %q", published.ErrUnreadable, limit.Name)
 	}
-	return limit, nil
+	return &limit, nil
 }
 
 // changeRegister saves writes, and then puts them into use, so that a full disk leaves the limits as they were.
@@ -130,7 +116,7 @@ func (r *Registry) changeRegister(writes ...register.Write) error {
 	} else if err := r.core.State.Commit(change); err != nil {
 		return err
 	}
-	r.syncRegister(namesOf(writes))
+	r.syncRegister(namesOf(writes)...)
 	return nil
 }
 
@@ -166,18 +152,18 @@ func (r *Registry) Confirm(ctx context.Context, names ...string) error {
 	return nil
 }
 
-// removeEntry calls remove, which removes a name of the register on this node, and delivers that change.
+// removeEntry calls remove under r.mu to remove a name of the register on this node, and delivers that change.
 //
 // If a stateless node finds nothing to remove, the servers may still have the entry: they may have missed an earlier
 // removal, or this node may have missed the entry. So it synchronizes with a server before it reports that.
 func (r *Registry) removeEntry(ctx context.Context, limit, name string, remove func() error) error {
-	err := remove()
+	err := r.change(remove)
 	notFound := errors.Is(err, nodeerr.ErrUnknownLimit) || errors.Is(err, nodeerr.ErrUnknownOverride)
 	if notFound && r.core.Stateless {
 		if r.Confirm(ctx, name) != nil || !r.core.Cluster.CatchUp(ctx) {
 			return nodeerr.ErrUnconfirmed
 		}
-		err = remove()
+		err = r.change(remove)
 	}
 	if err != nil {
 		return err
@@ -207,8 +193,6 @@ func (r *Registry) expireEntries() {
 			return
 		case <-time.After(time.Until(next)):
 		}
-		r.mu.Lock()
-		r.syncRegister(r.register.Expire())
-		r.mu.Unlock()
+		r.Exclusively(func() { r.syncRegister(r.register.Expire()...) })
 	}
 }

@@ -45,6 +45,9 @@ type Registry struct {
 	changes    chan struct{} // capacity 1; signals that the register must be saved
 	ownChanged chan struct{} // capacity 1; signals that an instance must renew its offer
 
+	defining atomic.Int64       // the calls in progress that change a default
+	waitLeft chan time.Duration // holds the rest of maxAdoptionWait, except while a call waits
+
 	// These fields are written under mu, but may be read without it.
 	sources  sources.Set
 	limiters lazymap.Map[string, *hybrid.Limiter] // the handles of the limits in use
@@ -63,10 +66,12 @@ func New(n *core.Node, i *inspector.Inspector, maxMemory int64, done <-chan stru
 		core: n, inspector: i, maxMemory: maxMemory, done: done,
 		changes:    make(chan struct{}, 1),
 		ownChanged: make(chan struct{}, 1),
+		waitLeft:   make(chan time.Duration, 1),
 		inUse:      map[string]sources.Definition{},
 		unreadable: map[string]error{},
 		warnings:   map[string]string{},
 	}
+	r.waitLeft <- maxAdoptionWait
 	r.register = register.New(r.registerChanged)
 	n.Topics.Handle(swapTopic, r.serveSwap)
 	return r
@@ -88,6 +93,16 @@ func (r *Registry) Exclusively(f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f()
+}
+
+// change runs f under r.mu, unless the node is closing.
+func (r *Registry) change(f func() error) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core.Leaving.Load() {
+		return hybrid.ErrClosed
+	}
+	return f()
 }
 
 // Lookup returns the Limiter of a name, and whether the name is defined.
@@ -112,19 +127,21 @@ func (r *Registry) Limits() []spec.Spec {
 }
 
 // Published reports whether the definition in use was published.
-func (r *Registry) Published(name string) bool { return r.uses(sources.Published, name) }
+func (r *Registry) Published(name string) bool { return r.uses(name, sources.Published) }
 
-// UsesDefault reports whether the definition in use is that of [Registry.Define].
-func (r *Registry) UsesDefault(name string) bool { return r.uses(sources.Default, name) }
+// UsesDefault reports whether the definition in use is that of [Registry.Define], or a stateless node's own.
+func (r *Registry) UsesDefault(name string) bool {
+	return r.uses(name, sources.Instance, sources.Default)
+}
 
 // Adopted reports whether the definition in use is that of the instances.
-func (r *Registry) Adopted(name string) bool { return r.uses(sources.Adopted, name) }
+func (r *Registry) Adopted(name string) bool { return r.uses(name, sources.Adopted) }
 
-func (r *Registry) uses(source sources.Source, name string) bool {
+func (r *Registry) uses(name string, anyOf ...sources.Source) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	current, ok := r.inUse[name]
-	return ok && current.Source == source
+	return ok && slices.Contains(anyOf, current.Source)
 }
 
 // covered reports whether the definition in use takes precedence over those of a source. The caller holds r.mu.

@@ -3,55 +3,27 @@ package registry
 import (
 	"cmp"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/lazymap"
-	"github.com/jatah-io/jatah/internal/node/registry/sources"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // Mode split and the fallback divide a limit among the instances that define it, so that servers and other services get
-// no share. Each server counts those instances from their offers, and tells them. While any other node uses the limit,
-// it is divided among all members instead. Counting only the nodes that have taken from it would make even a static
-// fleet inexact, because the first one would get the whole limit.
+// no share. Each server counts those instances from their offers, and tells them. Counting only the nodes that have
+// taken from it would make even a static fleet inexact, because the first one would get the whole limit.
+//
+// Any other node that uses the limit divides it among all members, and has that share on top. If the instances made
+// room for it, one take at a server would shrink the shares of all keys.
 
 const (
 	// fallDelay is how long a count must stay lower before the share grows. After an outage, all instances redial sooner
 	// than that, so the first one back does not get the whole limit.
 	fallDelay = 3 * time.Second
-	// minUseTime keeps rare takes under a fast rate from changing the counts of a whole fleet every few seconds.
-	minUseTime = 10 * time.Second
 	// maxSharers bounds what a damaged answer can make the engine allocate.
 	maxSharers = 1 << 16
 )
-
-// recentUse has the times at which the usage of this node's callers has refilled, by limit.
-type recentUse map[string]time.Time
-
-// pollSharedByAll updates use, and returns the sorted names of the limits of which this node needs a share, although it
-// does not offer them and so is not counted. A sidecar or a server needs one while its takes refill, and a peer once
-// its program has called Define.
-func (r *Registry) pollSharedByAll(use recentUse, now time.Time) (names []string) {
-	maps.DeleteFunc(use, func(_ string, until time.Time) bool { return now.After(until) })
-	for name, l := range lazymap.All(&r.limiters) {
-		hasDefault := r.sources.Get(sources.Default, name) != nil
-		defines := hasDefault || r.sources.Get(sources.Own, name) != nil
-		if r.core.Stateless && defines {
-			continue
-		}
-		if l.PollUse() {
-			use[name] = now.Add(max(l.RefillTime(), minUseTime))
-		}
-		if _, used := use[name]; used || hasDefault {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
 
 // answer tells one instance the sharers of the limits in its offer. Each join sends a new one to every instance of the
 // service, so it refers to the limits by their position. It then has the same size for one limit as for a hundred.
@@ -64,24 +36,16 @@ type answer struct {
 // run describes consecutive limits of an offer that have the same sharers.
 type run struct {
 	Limits     int
-	Nodes      int // 0: all members
+	Nodes      int
 	FirstPlace int // that of the instance with Index 0
 }
 
-// countSharers returns the answers for the instances, by process. own is this server's result of pollSharedByAll.
-func countSharers(instances []instance, own []string) map[uint64]answer {
+// countSharers returns the answers for the instances, by process.
+func countSharers(instances []instance) map[uint64]answer {
 	groups := map[uint64][]instance{} // by NamesHash
-	sharedByAll := map[string]bool{}
-	for _, name := range own {
-		sharedByAll[name] = true
-	}
 	for _, in := range instances {
-		if in.left {
-			continue
-		}
-		groups[in.offer.NamesHash] = append(groups[in.offer.NamesHash], in)
-		for _, name := range in.offer.SharedByAll {
-			sharedByAll[name] = true
+		if !in.left && len(in.offer.Limits) > 0 {
+			groups[in.offer.NamesHash] = append(groups[in.offer.NamesHash], in)
 		}
 	}
 	nodes := map[string]int{}
@@ -96,15 +60,8 @@ func countSharers(instances []instance, own []string) map[uint64]answer {
 		group := groups[hash]
 		var runs []run
 		for _, l := range group[0].offer.Limits {
-			if sharedByAll[l.Name] {
-				runs = appendLimit(runs, 0, 0)
-			} else {
-				runs = appendLimit(runs, nodes[l.Name], placed[l.Name])
-				placed[l.Name] += len(group)
-			}
-		}
-		if len(runs) == 0 {
-			continue
+			runs = appendLimit(runs, nodes[l.Name], placed[l.Name])
+			placed[l.Name] += len(group)
 		}
 		slices.SortFunc(group, func(a, b instance) int { return cmp.Compare(a.process, b.process) })
 		for i, in := range group {
@@ -130,8 +87,8 @@ func decodeAnswer(encoded []byte, offer *instanceOffer) (all []hybrid.Sharers, o
 	}
 	for _, r := range a.Runs {
 		s := hybrid.Sharers{Nodes: r.Nodes, Place: r.FirstPlace + a.Index}
-		if counted := 0 <= s.Place && s.Place < s.Nodes && s.Nodes <= maxSharers; !counted {
-			s = hybrid.Sharers{}
+		if valid := 0 <= s.Place && s.Place < s.Nodes && s.Nodes <= maxSharers; !valid {
+			return nil, false
 		}
 		for range min(r.Limits, len(offer.Limits)-len(all)) {
 			all = append(all, s)
@@ -156,7 +113,7 @@ func (old counts) next(offer *instanceOffer, answers [][]byte, now time.Time) co
 	next := counts{}
 	for i, l := range offer.Limits {
 		c, counted := old[l.Name]
-		confirmedOrHigher := i < len(highest) && sizeOf(highest[i]) >= sizeOf(c.Sharers)
+		confirmedOrHigher := i < len(highest) && highest[i].Nodes >= c.Nodes
 		switch {
 		case !counted && !complete: // the first count needs all answers
 			continue
@@ -186,7 +143,7 @@ func highestCounts(offer *instanceOffer, answers [][]byte) (highest []hybrid.Sha
 		}
 		for i, other := range highest {
 			// The place only breaks a tie, so that the result does not depend on the order of the answers.
-			if cmp.Or(cmp.Compare(sizeOf(other), sizeOf(all[i])), cmp.Compare(other.Place, all[i].Place)) > 0 {
+			if cmp.Or(cmp.Compare(other.Nodes, all[i].Nodes), cmp.Compare(other.Place, all[i].Place)) > 0 {
 				all[i] = other
 			}
 		}
@@ -194,6 +151,3 @@ func highestCounts(offer *instanceOffer, answers [][]byte) (highest []hybrid.Sha
 	}
 	return highest, complete
 }
-
-// sizeOf orders sharers by their number. All members are more than any count.
-func sizeOf(s hybrid.Sharers) int { return cmp.Or(s.Nodes, math.MaxInt) }

@@ -26,11 +26,11 @@ func TestEachSharerGetsItsOwnPlace(t *testing.T) {
 	for i, names := range []string{"abcxy", "bcd", "abcxy", "c", "bcd"} {
 		instances = append(instances, instance{process: uint64(i), offer: offerOf(names)})
 	}
-	sidecar := instance{process: 8, offer: &instanceOffer{SharedByAll: []string{"x"}}}
+	sidecar := instance{process: 8, offer: &instanceOffer{}}
 	gone := instance{process: 9, offer: offerOf("c"), left: true}
-	answers := countSharers(append(instances, sidecar, gone), []string{"y"})
+	answers := countSharers(append(instances, sidecar, gone))
 
-	want, taken := map[string]int{"a": 2, "b": 4, "c": 5, "d": 2}, map[string]bool{}
+	want, taken := map[string]int{"a": 2, "b": 4, "c": 5, "d": 2, "x": 2, "y": 2}, map[string]bool{}
 	for _, in := range instances {
 		all, ok := decodeAnswer(wire.Marshal(answers[in.process]), in.offer)
 		expect.Equal(t, "answered", ok, true)
@@ -45,7 +45,7 @@ func TestEachSharerGetsItsOwnPlace(t *testing.T) {
 }
 
 func TestAnAnswerDoesNotGrowWithTheLimits(t *testing.T) {
-	a := countSharers([]instance{{offer: offerOf("abcdefghijklmnopqrstuvwxyz")}}, nil)[0]
+	a := countSharers([]instance{{offer: offerOf("abcdefghijklmnopqrstuvwxyz")}})[0]
 	expect.InRange(t, "bytes", len(wire.Marshal(a)), 1, 20)
 }
 
@@ -62,8 +62,7 @@ func TestAShareShrinksAtOnceAndGrowsLate(t *testing.T) {
 		{1, []int{4, silent}, 4},
 		{2, []int{2, 2}, 4}, {4, []int{2, 2}, 4}, {5, []int{2, 2}, 2},
 		{6, []int{1}, 2}, {7, nil, 2}, {60, nil, 2}, {61, []int{1}, 2}, {62, []int{2}, 2}, // an outage
-		{63, []int{2, all}, all}, {64, []int{2}, all}, {67, []int{2}, 2},
-		{68, []int{maxSharers + 1}, all},
+		{63, []int{0}, 2}, {68, []int{maxSharers + 1}, 2}, // damaged answers
 	} {
 		var answers [][]byte
 		for _, n := range step.servers {

@@ -1,9 +1,11 @@
 package registry
 
 import (
+	"cmp"
 	"time"
 	"unique"
 
+	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -18,18 +20,13 @@ type instance struct {
 	connected, left bool
 }
 
-// stateful is a stateful node's side of the exchange with its instances. Only one goroutine uses it.
-type stateful struct {
-	r        *Registry
-	offers   map[unique.Handle[string]]*instanceOffer // of the last call of instances
-	use      recentUse
-	election *election // nil unless this node is the leader
-}
+// decodedOffers saves decoding an offer for each instance and at each poll.
+type decodedOffers map[unique.Handle[string]]*instanceOffer
 
 // followInstances counts the instances and adopts their definitions, until the node ends. It reacts to an offer at
 // once, because a short job could otherwise spend all of its predecessor's limit.
 func (r *Registry) followInstances() {
-	s := stateful{r: r, use: recentUse{}}
+	offers, e := decodedOffers{}, newElection()
 	poll := time.NewTimer(pollInterval)
 	defer poll.Stop()
 	for {
@@ -42,40 +39,32 @@ func (r *Registry) followInstances() {
 		case <-r.done:
 			return
 		}
-		instances, now := s.instances(), time.Now()
-		s.elect(instances, now)
+		instances := offers.decode(r.core.Cluster.Instances())
+		// Only the leader elects. Servers may see different instances, so they would disagree if each chose.
+		if r.core.Engine.Leader() == r.core.Name && r.core.CanDecide() == nil {
+			r.adopt(e.decide(instances, r.adopted, time.Now()))
+		} else {
+			e = newElection()
+		}
 		if ticked || len(instances) < manyInstances {
-			for process, a := range countSharers(instances, r.pollSharedByAll(s.use, now)) {
+			for process, a := range countSharers(instances) {
 				r.core.Cluster.SetAnswer(process, wire.Marshal(&a))
 			}
 		}
 	}
 }
 
-// instances lists the instances, and decodes the offers that are new.
-func (s *stateful) instances() (all []instance) {
-	offers := map[unique.Handle[string]]*instanceOffer{}
-	for _, in := range s.r.core.Cluster.Instances() {
-		if offers[in.Offer] == nil {
-			offers[in.Offer] = s.offers[in.Offer]
+// decode decodes the offers that are new, and drops those that no instance makes any longer.
+func (d *decodedOffers) decode(instances []cluster.Instance) (all []instance) {
+	next := decodedOffers{}
+	for _, in := range instances {
+		offer := cmp.Or(next[in.Offer], (*d)[in.Offer])
+		if offer == nil {
+			offer = decodeInstanceOffer([]byte(in.Offer.Value()))
 		}
-		if offers[in.Offer] == nil {
-			offers[in.Offer] = decodeInstanceOffer([]byte(in.Offer.Value()))
-		}
-		all = append(all, instance{in.Process, offers[in.Offer], in.Connected, in.Left})
+		next[in.Offer] = offer
+		all = append(all, instance{in.Process, offer, in.Connected, in.Left})
 	}
-	s.offers = offers
+	*d = next
 	return all
-}
-
-// elect runs the election on the leader. Servers may see different instances, so they would disagree if each chose.
-func (s *stateful) elect(instances []instance, now time.Time) {
-	if n := s.r.core; n.Engine.Leader() != n.Name || n.CanDecide() != nil {
-		s.election = nil
-		return
-	}
-	if s.election == nil {
-		s.election = newElection(now)
-	}
-	s.r.adopt(s.election.decide(instances, s.r.adopted, now))
 }

@@ -10,20 +10,25 @@ import (
 
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/published"
-	"github.com/jatah-io/jatah/internal/node/registry/sources"
 	"github.com/jatah-io/jatah/internal/register"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// outvotedTimeout is how long an instance differs from the adopted definition before it warns.
-const outvotedTimeout = 30 * time.Second
+// These times begin when an instance finds that the servers have adopted another definition than its own.
+const (
+	// proposalTime is how long it proposes its own, which then applies as soon as it has the most votes. That is long
+	// enough for all instances to redial. If the proposal stayed, an old worker would win whenever the others are cut off.
+	proposalTime = 3 * time.Second
+	// outvotedTimeout is when it warns, because two services may be using one name.
+	outvotedTimeout = 30 * time.Second
+)
 
 // instanceOffer is what a stateless node tells its servers.
 type instanceOffer struct {
-	Limits      []offeredLimit // sorted by name; a Definition that is too large to be adopted is empty
-	NamesHash   uint64         // of the names in Limits; see answer
-	SharedByAll []string       // see Registry.pollSharedByAll
+	Limits    []offeredLimit // sorted by name; a Definition that is too large to be adopted is empty
+	NamesHash uint64         // of the names in Limits; see answer
+	Proposed  []string       // sorted names; see proposalTime
 }
 
 // decodeInstanceOffer treats a damaged offer as an empty one. The definitions are checked when they win an election.
@@ -40,14 +45,13 @@ type stateless struct {
 	r        *Registry
 	offer    instanceOffer
 	encoded  map[*spec.Spec][]byte // the definitions in offer, so that each Define encodes only one
-	use      recentUse
 	counts   counts
 	outvoted map[string]time.Duration // for how long each name has been
 }
 
 // followServers exchanges limits with the servers until the node ends.
 func (r *Registry) followServers() {
-	s := stateless{r: r, use: recentUse{}}
+	s := stateless{r: r}
 	poll := time.NewTimer(pollInterval)
 	defer poll.Stop()
 	for {
@@ -57,14 +61,15 @@ func (r *Registry) followServers() {
 		case <-poll.C:
 			poll.Reset(r.core.Grid.Nearest(pollInterval))
 			r.Learn()
-			s.warnOutvoted()
-			if names := r.pollSharedByAll(s.use, time.Now()); !slices.Equal(names, s.offer.SharedByAll) {
-				s.offer.SharedByAll = names
-				r.core.Cluster.SetOffer(wire.Marshal(&s.offer))
+			if r.core.Engine.Leader() != "" { // a proposal must not run out while nobody can accept it
+				s.advanceOutvoted()
 			}
 		case <-r.core.Cluster.Updates():
 		case <-r.done:
 			return
+		}
+		if !slices.Equal(s.proposals(), s.offer.Proposed) {
+			s.sendOffer()
 		}
 		s.counts = s.counts.next(&s.offer, r.core.Cluster.Answers(), time.Now())
 		for name, l := range lazymap.All(&r.limiters) {
@@ -76,8 +81,7 @@ func (r *Registry) followServers() {
 // offerLimits tells the servers the definitions of this node's program. It includes those that an operator has
 // replaced, so that the servers already have them when the operator's definition is removed.
 func (s *stateless) offerLimits() {
-	own := maps.Collect(s.r.sources.All(sources.Default))
-	maps.Insert(own, s.r.sources.All(sources.Own))
+	own := s.r.programLimits()
 	encoded, hash, free := map[*spec.Spec][]byte{}, xxhash.New(), maxAdoptedBytes
 	s.offer.Limits = nil
 	for _, name := range slices.Sorted(maps.Keys(own)) {
@@ -85,6 +89,7 @@ func (s *stateless) offerLimits() {
 		definition, ok := s.encoded[l]
 		if !ok {
 			definition, _ = published.Encode(l.WithDefaults()) // it cannot fail for a valid limit
+			delete(s.outvoted, name)                           // a new definition gets a new proposal
 		}
 		if len(definition) > min(free, register.MaxValue) {
 			definition = nil
@@ -96,26 +101,42 @@ func (s *stateless) offerLimits() {
 		_, _ = hash.WriteString(name + " ")
 	}
 	s.encoded, s.offer.NamesHash = encoded, hash.Sum64()
+	s.sendOffer()
+}
+
+func (s *stateless) sendOffer() {
+	s.offer.Proposed = s.proposals()
 	s.r.core.Cluster.SetOffer(wire.Marshal(&s.offer))
 }
 
-// warnOutvoted warns once of each definition that has lost the election for outvotedTimeout, because two services may
-// be using one name. It is called every pollInterval.
-func (s *stateless) warnOutvoted() {
+func (s *stateless) proposals() (names []string) {
+	for _, l := range s.offer.Limits {
+		if s.r.isOutvoted(l) && s.outvoted[l.Name] <= proposalTime {
+			names = append(names, l.Name)
+		}
+	}
+	return names
+}
+
+// advanceOutvoted adds pollInterval to the time of each outvoted definition, and warns at outvotedTimeout.
+func (s *stateless) advanceOutvoted() {
 	r, outvoted := s.r, map[string]time.Duration{}
 	for _, l := range s.offer.Limits {
-		adopted := r.adopted(l.Name)
-		operatorDecides := r.sources.Get(sources.Servers, l.Name) != nil || r.sources.Get(sources.Published, l.Name) != nil
-		if adopted == nil || bytes.Equal(adopted, l.Definition) || operatorDecides {
-			continue
+		if r.isOutvoted(l) {
+			outvoted[l.Name] = s.outvoted[l.Name] + pollInterval
 		}
-		outvoted[l.Name] = s.outvoted[l.Name] + pollInterval
-		if outvoted[l.Name] == outvotedTimeout {
-			theirs, _ := published.Decode(adopted)
+		if outvoted[l.Name] == outvotedTimeout && r.UsesDefault(l.Name) {
+			theirs, _ := published.Decode(r.adopted(l.Name))
 			r.core.Logger.Warn("the servers enforce the definition of other instances for this limit; that is normal "+
-				"during a deployment and for a minute afterwards, but another service needs another name",
+				"during a deployment, but another service needs another name",
 				"limit", l.Name, "theirs", spec.DescribeQuota(&theirs))
 		}
 	}
 	s.outvoted = outvoted
+}
+
+// isOutvoted reports whether the servers have adopted another definition.
+func (r *Registry) isOutvoted(l offeredLimit) bool {
+	adopted := r.adopted(l.Name)
+	return adopted != nil && !bytes.Equal(adopted, l.Definition)
 }

@@ -48,11 +48,10 @@ var swapErrors = []error{nodeerr.ErrChanged, nodeerr.ErrFull, nodeerr.ErrNotSave
 // The errors are those of Publish and Unpublish, and ErrChanged. ErrUnreachable means that there is no leader, or that
 // it has not responded. Only after that error may the change have been made.
 func (r *Registry) CompareAndPublish(ctx context.Context, name string, old, next *spec.Spec) error {
-	q, err := r.prepareSwap(name, old, next)
-	if err != nil {
+	q := swapRequest{Name: name, Actor: audit.Actor(ctx, r.core.Name)}
+	if err := r.change(func() error { return r.prepareSwap(&q, old, next) }); err != nil {
 		return err
 	}
-	q.Actor = audit.Actor(ctx, r.core.Name)
 	request := wire.Marshal(&q)
 	if len(request) > fanout.MaxRequest {
 		return nodeerr.Explain(nodeerr.ErrFull, "the definition has %d bytes; make it smaller", len(q.Next))
@@ -80,36 +79,34 @@ func (r *Registry) CompareAndPublish(ctx context.Context, name string, old, next
 	return nodeerr.Explain(swapErrors[a.Class-1], "at the leader %s: %s", leader, a.Text)
 }
 
-// prepareSwap checks a change as Publish and Unpublish do, and compares old with the definition in use.
-func (r *Registry) prepareSwap(name string, old, next *spec.Spec) (q swapRequest, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+// prepareSwap checks a change as Publish and Unpublish do, compares old with the limit in use, and completes q.
+func (r *Registry) prepareSwap(q *swapRequest, old, next *spec.Spec) (err error) {
+	name := q.Name
 	if next == nil {
 		err = r.checkUnpublish(name)
 	} else {
 		q.Next, err = r.checkPublish(next)
 	}
 	if err != nil {
-		return q, err
+		return err
 	}
 	if next != nil && next.Name != name {
-		return q, fmt.Errorf("%w %q: it cannot replace %q; give both the same name", spec.ErrInvalidLimit, next.Name, name)
+		return fmt.Errorf("%w %q: it cannot replace %q; give both the same name", spec.ErrInvalidLimit, next.Name, name)
 	}
 	// The register may be ahead of the limits in use. Read it first, so that the sum is never of a later definition.
 	encoded, _ := r.register.Get(name)
-	r.syncLimits(name)
+	r.syncRegister(name)
 	current := r.inUse[name].Limit
 	unchanged := current == nil
 	if old != nil {
 		unchanged = current != nil && current.WithDefaults().Equal(old.WithDefaults())
 	}
 	if !unchanged {
-		return q, fmt.Errorf("%w: %q", nodeerr.ErrChanged, name)
+		return fmt.Errorf("%w: %q", nodeerr.ErrChanged, name)
 	}
 	sum := sha256.Sum256(encoded)
-	q.Name = name
 	q.Old = sum[:]
-	return q, nil
+	return nil
 }
 
 // serveSwap makes a change for CompareAndPublish, and tells the members before it responds.
@@ -121,7 +118,7 @@ func (r *Registry) serveSwap(ctx context.Context, _ string, request []byte) ([]b
 	if !r.core.Joined() || r.inspector.Info().Leader != r.core.Name {
 		return nil, errors.New("it is not the leader now")
 	}
-	err := r.swap(audit.WithActor(ctx, q.Actor), q)
+	err := r.change(func() error { return r.swap(audit.WithActor(ctx, q.Actor), q) })
 	if err == nil {
 		r.announce(ctx, q.Name, []string{q.Name})
 		return wire.Marshal(&swapResponse{}), nil
@@ -134,20 +131,16 @@ func (r *Registry) serveSwap(ctx context.Context, _ string, request []byte) ([]b
 }
 
 func (r *Registry) swap(ctx context.Context, q swapRequest) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	encoded, _ := r.register.Get(q.Name)
 	sum := sha256.Sum256(encoded)
 	switch {
-	case r.core.Leaving.Load():
-		return hybrid.ErrClosed
 	case !bytes.Equal(sum[:], q.Old):
 		return nodeerr.Explain(nodeerr.ErrChanged, "%q has a different definition", q.Name)
 	case len(q.Next) == 0:
 		return r.changeLimit(ctx, q.Name, nil)
 	}
 	next, err := decodeLimit(q.Name, q.Next)
-	if err != nil || r.isPublished(next) {
+	if err != nil || r.isPublished(*next) {
 		return err
 	}
 	return r.changeLimit(ctx, q.Name, q.Next)

@@ -101,7 +101,8 @@ func Remove(n *jatah.Node, name string) bool { return n.SetLimits(ownLimitsExcep
 func ownLimitsExcept(n *jatah.Node, name string) []jatah.Limit {
 	return slices.DeleteFunc(n.Limits(), func(l jatah.Limit) bool {
 		r := Internal(n).Registry()
-		return l.Name == name || r.Published(l.Name) || r.UsesDefault(l.Name) || r.Adopted(l.Name)
+		fromDefine := r.UsesDefault(l.Name) && !Internal(n).Stateless() // there, the own limits are defaults too
+		return l.Name == name || r.Published(l.Name) || fromDefine || r.Adopted(l.Name)
 	})
 }
 

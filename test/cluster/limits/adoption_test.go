@@ -245,6 +245,7 @@ func TestKilledInstancesOnlyDelayAChange(t *testing.T) {
 			f.wantRate("after a crash of the canary", 100)
 		}
 		f.deploy(2, perMinute(200))
+		time.Sleep(3 * time.Second) // their proposals end
 		for _, in := range old {
 			f.Crash(in.host)
 		}

@@ -93,21 +93,18 @@ func TestEveryOtherDefinitionReplacesADefault(t *testing.T) {
 			quota  int64
 			change func()
 		}{
-			{"published", 200, func() { _, _ = c.Node(1).Publish(ctx, api(200)) }},
 			{"own", 300, func() { limittest.SetLimits(t, n, api(300)) }},
+			{"published", 200, func() { _, _ = c.Node(1).Publish(ctx, api(200)) }},
 			{"servers", 400, func() { onServers(api(400)) }},
-			{"own", 300, func() { onServers() }},
-			{"published", 200, func() { limittest.SetLimits(t, n) }},
-			{"default", 100, func() { expect.Is(t, "Unpublish", c.Node(2).Unpublish(ctx, "api"), nil) }},
+			{"published", 200, func() { onServers() }},
+			{"own", 300, func() { expect.Is(t, "Unpublish", c.Node(2).Unpublish(ctx, "api"), nil) }},
+			{"default", 100, func() { limittest.SetLimits(t, n) }},
 		} {
 			logged := log.Count(slog.LevelInfo, "limit=api", "uses="+step.uses)
 			step.change()
 			time.Sleep(6 * time.Second)
 			expect.Equal(t, "the same Limiter", mustDefine(t, n, api(100)) == l, true)
 			expect.Equal(t, step.uses, l.Limit().Rate.Count, step.quota)
-			if step.uses == "own" {
-				step.quota = 200 // the key's owner decides, and it has the published definition
-			}
 			limittest.WantAllowed(t, step.uses, l.Take(ctx, "k", 1), step.quota-11-int64(i))
 			expect.Equal(t, "new log lines", log.Count(slog.LevelInfo, "limit=api", "uses="+step.uses)-logged, 1)
 		}

@@ -66,13 +66,19 @@ func (f *fleet) crashServers() {
 
 // launch starts an instance, and returns as soon as it has defined its limits. List a parent after its child.
 func (f *fleet) launch(limits ...jatah.Limit) instance {
-	f.hosts++
-	in := instance{host: f.hosts}
-	in.node = f.Start(in.host, jatah.Config{Servers: f.cfg.Join, Logger: f.cfg.Logger})
+	in := f.launchConfigured()
 	for _, l := range slices.Backward(limits) {
 		in.Limiter = mustDefine(f.t, in.node, l)
 	}
 	return in
+}
+
+// launchConfigured starts an instance with these Config.Limits. Its Limiter is that of "api".
+func (f *fleet) launchConfigured(limits ...jatah.Limit) instance {
+	f.hosts++
+	node := f.Start(f.hosts, jatah.Config{Servers: f.cfg.Join, Logger: f.cfg.Logger, Limits: limits})
+	api, _ := node.Lookup("api")
+	return instance{api, node, f.hosts}
 }
 
 // deploy launches instances, and lets them settle.

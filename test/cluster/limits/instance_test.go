@@ -199,14 +199,14 @@ func TestRemovingADefinitionUncoversTheNext(t *testing.T) {
 		api := limittest.Resolve(instance, "api")
 		limittest.WantOK(t, "a take", api.Take(t.Context(), "k", 4))
 
+		early := log.Count(slog.LevelInfo, "limit=api", "uses=published") // it may arrive before the servers' limit
 		setAtServers(t, c)
-		wantCapacities(t, "without the servers' limit", instance, map[string]int64{"api": 20, "other": 1})
+		wantCapacities(t, "without the servers' limit", instance, map[string]int64{"api": 30, "other": 1})
 		limittest.SetLimits(t, instance)
 		wantCapacities(t, "without its own", instance, map[string]int64{"api": 30})
 		limittest.WantLeft(t, api, "k", 26)
-		for _, uses := range []string{"uses=servers", "uses=own"} {
-			expect.Equal(t, "log lines with "+uses, log.Count(slog.LevelInfo, "limit=api", uses), 1)
-		}
+		expect.Equal(t, "log lines with uses=servers", log.Count(slog.LevelInfo, "limit=api", "uses=servers"), 1)
+		expect.Equal(t, "new ones with uses=published", log.Count(slog.LevelInfo, "limit=api", "uses=published")-early, 1)
 	})
 }
 

@@ -65,7 +65,7 @@ func TestInstancesThatAreCutOffKeepTheirShares(t *testing.T) {
 	})
 }
 
-func TestANodeWithoutDefineSharesALimitWhileItUsesIt(t *testing.T) {
+func TestANodeWithoutDefineHasAShareOnTop(t *testing.T) {
 	// Seven members get 12 each, and three instances 28.
 	limit := jatah.Limit{Name: "api", Rate: jatah.Per(84, 15*time.Second), Mode: jatah.Split}
 	for _, who := range []string{"server", "sidecar"} {
@@ -79,11 +79,7 @@ func TestANodeWithoutDefineSharesALimitWhileItUsesIt(t *testing.T) {
 				other.Limiter = limittest.Resolve(other.node, "api")
 				expect.Equal(t, "admitted at first", f.flood(append(app, other), "a"), 3*28+12)
 				time.Sleep(2 * time.Second)
-				expect.Equal(t, "admitted two seconds later", f.flood(append(app, other), "b"), 4*12)
-				time.Sleep(14 * time.Second)
-				expect.Equal(t, "admitted while its takes refill", f.flood(app, "c"), 3*12)
-				time.Sleep(8 * time.Second)
-				expect.Equal(t, "admitted afterwards", f.flood(app, "d"), 3*28)
+				expect.Equal(t, "admitted by the instances afterwards", f.flood(app, "b"), 3*28)
 			})
 		})
 	}

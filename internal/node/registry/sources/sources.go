@@ -21,8 +21,9 @@ type Source uint8
 // The sources.
 const (
 	Servers   Source = iota // on a stateless node: the own limits of its servers
-	Own                     // Config.Limits or SetLimits
+	Own                     // on a stateful node: Config.Limits or SetLimits
 	Published               // Publish, on any node
+	Instance                // on a stateless node: Config.Limits or SetLimits, which are defaults there
 	Default                 // Define
 	Adopted                 // on a stateful node: what most of the stateless nodes define
 	none
@@ -30,12 +31,12 @@ const (
 
 // String returns the name that the log uses.
 func (s Source) String() string {
-	return [...]string{"servers", "own", "published", "default", "adopted", "none"}[s]
+	return [...]string{"servers", "own", "published", "own", "default", "adopted", "none"}[s]
 }
 
 // blameOrder is the order in which sources give way if a chain of parents is invalid. Published limits are first,
 // because two nodes can publish what conflicts, and that must not take a node's own chains down too.
-var blameOrder = []Source{Published, Servers, Own, Default, Adopted}
+var blameOrder = []Source{Published, Servers, Own, Instance, Default, Adopted}
 
 // Set holds the definitions of all sources. Each must be valid by itself, and must not be modified. The zero value is
 // empty. The caller serializes Put and Resolve, and the other methods may run at any time.
