@@ -134,6 +134,9 @@ func timeoutFor(names []string) time.Duration {
 
 // deliver announces a caller's change, and returns the error of Confirm.
 func (r *Registry) deliver(ctx context.Context, limit string, names []string) error {
+	if r.core.Cluster == nil {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, timeoutFor(names))
 	defer cancel()
 	err := r.Confirm(ctx, names...)
