@@ -160,8 +160,7 @@ func grouped(values map[string]string) (groups int, text string) {
 }
 
 // checkLimits looks for limits that are defined differently, or only on some stateful nodes. A stateless node uses the
-// servers' configured and published limits, so only its other limits can differ. No node needs the defaults of another,
-// because each program defines the limits that it uses.
+// servers' configured and published limits, so only its other limits can differ.
 func (w *review) checkLimits() {
 	stateful := w.stateful()
 	onServers := map[string]bool{}
@@ -203,11 +202,13 @@ func (w *review) checkLimits() {
 					"`jatah limits --addr` of each node shows what it has.")
 		}
 		without := slices.DeleteFunc(slices.Clone(stateful), func(node string) bool { return slices.Contains(who, node) })
-		if onServers[limit] && len(without) > 0 {
+		hasDefault := func(node string) bool { return w.reports[node].Defaults[limit] }
+		if len(without) > 0 && (onServers[limit] || slices.ContainsFunc(stateful, hasDefault)) {
 			w.problem("limits", without,
 				fmt.Sprintf("The limit %s is defined on %s and not on %s.", limit, list(who), list(without)),
-				"Requests for the limit fail at nodes that lack it. Give all nodes the same file, "+
-					"or define the limit over the API.")
+				"That is normal during a deployment. Otherwise give all stateful nodes the same limits, because each owns "+
+					"some keys of every limit. If two programs run as peers, run one as instances of the other: set its "+
+					"cluster.servers (Config.Servers) to the other's addresses.")
 		}
 	}
 }

@@ -186,11 +186,6 @@ func TestLimitsThatAreDefinedLateKeepTheirUsage(t *testing.T) {
 					time.Sleep(3 * time.Second)
 				}
 				use(1, 3)
-				diagnosis, err := c.Node(2).Inspect().Doctor(t.Context())
-				expect.Is(t, "Doctor", err, nil)
-				for _, finding := range diagnosis.Findings {
-					expect.Equal(t, finding.Problem, finding.Check == "limits", false)
-				}
 				if restart == "rolling" {
 					for host := 1; host <= 3; host++ {
 						expect.Is(t, "Close", c.Node(host).Close(), nil)
