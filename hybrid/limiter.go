@@ -117,6 +117,9 @@ func (e *Engine) install(s spec.Spec) *Limiter {
 	l.costs.Store(costs.New(s.Costs))
 	s.Costs = nil
 	if d := l.def.Load(); exists && d.spec.Equal(s) {
+		if s.Mode == spec.Split {
+			l.updateSplits() // the costs may have changed
+		}
 		return l
 	}
 	if e.affectsAllowances(&s) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/model"
@@ -24,7 +25,7 @@ const (
 	WaitSeveralRates                  // the same, for a limit with several rates
 	WaitLowBalance                    // the key is near its limit
 	WaitNoEscrow                      // the node has used up its allowance, or has not got it yet
-	WaitSmallShare                    // mode split cannot give each node a token
+	WaitSmallShare                    // mode split cannot give each node a token, or the highest listed cost
 	WaitStrict
 	WaitForBackup // the fallback is wait
 	WaitAlgorithm // see owner.SupportsAllowance
@@ -45,6 +46,7 @@ type Waits struct {
 	Cost  int64
 	Spec  *spec.Spec // with the quota that applied; do not modify it
 	Quota Quota
+	Costs *costs.Table // the listed costs, which Spec lacks
 }
 
 func (w *Waits) add(later Waits) {
@@ -83,7 +85,9 @@ func (r *request) recordWait() {
 	if h.current.waits == nil {
 		h.current.waits = new([WaitCauses]Waits)
 	}
-	h.current.waits[cause].add(Waits{Count: 1, Cost: r.Tokens, Spec: &r.def.spec.Spec, Quota: r.def.Quota})
+	h.current.waits[cause].add(Waits{
+		Count: 1, Cost: r.Tokens, Spec: &r.def.spec.Spec, Quota: r.def.Quota, Costs: r.limit.Costs(),
+	})
 }
 
 // waitCause returns why a decided request has waited. Of several causes, it returns the one to remove first. For

@@ -14,8 +14,9 @@ import (
 // In mode Split, each node owns a share of every key, and keeps its records in Engine.split. A request follows the
 // usual path with the share's policy, and with this node as the owner. There is no escrow, backup or failover.
 
-// splits reports whether each node decides on its own share. A limit in mode Split with fewer tokens than nodes works
-// like mode Strict. Otherwise some nodes would admit nothing, or all together more than the burst.
+// splits reports whether each node decides on its own share. A quota in mode Split works like mode Strict if a share
+// could not hold one token, or its highest listed cost. Otherwise one more node could close a route to everybody.
+// It counts all members instead of the sharers, because every node knows that number and so decides alike.
 //
 // All plans of a concurrency limit get the same answer. Shares and owners track permits separately, so a key would
 // otherwise lose its permits when its plan changes.
@@ -23,10 +24,10 @@ func (l *Limiter) splits(s *spec.Compiled) bool {
 	if s.Mode != spec.Split || l.e.alone() {
 		return false
 	}
-	nodes := int64(l.e.members.Routes().Nodes)
+	nodes := l.e.members.Routes().Nodes
 	switch {
 	case s.Algorithm != spec.Concurrency:
-		return s.Rule.DenyAll() || s.Capacity >= nodes
+		return s.Rule.DenyAll() || s.Capacity >= l.Costs().MinSplitBurst(s.Capacity, nodes)
 	case l != l.root:
 		return l.root.def.Load().Split
 	}
@@ -34,8 +35,11 @@ func (l *Limiter) splits(s *spec.Compiled) bool {
 	for plan := range spec.Variants(&s.Spec) {
 		least = min(least, plan.Max)
 	}
-	return least >= nodes
+	return least >= int64(nodes)
 }
+
+// HasShares reports whether each node counts its own share of a key. That is false while mode Split works like Strict.
+func (l *Limiter) HasShares(key string) bool { return l.For(key).def.Load().Split }
 
 // followMembers redefines the limits for which a change of members has changed the result of splits. It returns when
 // to call it again, or 0.
@@ -55,13 +59,18 @@ func (e *Engine) followMembers(now int64) (next int64) {
 	}
 	e.followed = since
 	for _, l := range lazymap.All(&e.limits) {
-		updateSplit(&l.variant)
-		l.catalog.Each(updateSplit)
+		l.updateSplits()
 	}
 	for v := range e.inline.Limits {
 		updateSplit(v)
 	}
 	return 0
+}
+
+// updateSplits redefines the quotas of a limit for which the result of splits has changed. The caller holds e.defining.
+func (l *Limiter) updateSplits() {
+	updateSplit(&l.variant)
+	l.catalog.Each(updateSplit)
 }
 
 func updateSplit(v *catalog.Variant) {

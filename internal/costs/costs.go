@@ -4,6 +4,7 @@ package costs
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -17,7 +18,8 @@ const MaxRoute = 1024
 type Table struct {
 	costs   map[string]int64 // as given to New
 	longest int              // of the routes, in bytes and in lower case
-	dearest int64            // the highest cost that any route has
+	maxCost int64            // the highest cost that any route has
+	sorted  []int64          // the distinct costs, lowest first
 	literal index
 	folded  index // of the routes in lower case; exact routes have no trailing slash
 }
@@ -45,10 +47,8 @@ func New(costs map[string]int64) *Table {
 		longest = max(longest, len(route))
 	}
 	t := &Table{costs: maps.Clone(costs), longest: longest, literal: indexOf(costs)}
-	t.dearest = t.Of("") // the cost of routes that are not listed
-	for _, cost := range costs {
-		t.dearest = max(t.dearest, cost)
-	}
+	t.sorted = slices.Compact(slices.Sorted(maps.Values(costs)))
+	t.maxCost = max(slices.Max(t.sorted), t.Of("")) // "" stands for the routes that are not listed
 	t.folded = t.literal
 	if !maps.Equal(folded, costs) {
 		t.folded = indexOf(folded)
@@ -88,6 +88,24 @@ func (x *index) byPrefix(route string) (cost int64, found bool) {
 
 // Map returns the costs as they were given. The caller must not change them.
 func (t *Table) Map() map[string]int64 { return t.costs }
+
+// MinSplitBurst returns the smallest burst, at least the given one, whose share on each node holds one token and every
+// listed cost. A cost above the burst does not count, because it is meant for a larger plan and passes in no mode.
+// The result saturates instead of overflowing.
+func (t *Table) MinSplitBurst(burst int64, nodes int) int64 {
+	n := int64(max(1, nodes))
+	burst = max(burst, n)
+	for _, cost := range t.sorted {
+		if cost > burst {
+			break
+		}
+		if cost > math.MaxInt64/n {
+			return math.MaxInt64
+		}
+		burst = max(burst, cost*n)
+	}
+	return burst
+}
 
 // Of returns the cost of a route, in tokens.
 func (t *Table) Of(route string) int64 {
@@ -137,15 +155,15 @@ func (t *Table) OfPath(escaped string) int64 {
 	}
 	// A "?" may come from a framework that has unescaped %3F, so it is not safe to ignore what follows it.
 	if len(escaped) > maxPath || strings.Contains(escaped, "?") {
-		return t.dearest
+		return t.maxCost
 	}
 	u, err := normalize.ParseTarget(escaped)
 	if err != nil || u.Opaque != "" {
-		return t.dearest
+		return t.maxCost
 	}
 	variants, ok := normalize.Paths(u)
 	if !ok {
-		return t.dearest
+		return t.maxCost
 	}
 	var highest int64
 	for _, path := range variants {

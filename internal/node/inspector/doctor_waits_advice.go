@@ -34,8 +34,12 @@ func explainWaits(cause hybrid.WaitCause, w hybrid.Waits, nodes int) (reason, ad
 		return "Keys near their limit: the owner decides a key's last tokens, so that none is spent twice.",
 			"`jatah top` shows the keys. If they are ordinary users, raise `rate`. Otherwise the limit is doing its job."
 	case hybrid.WaitSmallShare:
-		return fmt.Sprintf("Small shares: %s cannot be split among %d nodes.", quota, nodes),
-			fmt.Sprintf("Raise %s to %d.", burstSetting(&s), nodes)
+		burst := int64(nodes)
+		if !s.CountsPermits() {
+			burst = w.Costs.MinSplitBurst(s.Capacity(), nodes)
+		}
+		return fmt.Sprintf("Small shares: %s cannot give each of %d nodes enough for its most expensive request.",
+			quota, nodes), fmt.Sprintf("Raise %s to %d.", burstSetting(&s), burst)
 	case hybrid.WaitStrict:
 		return "Strict mode: the owner decides each request.",
 			"Change nothing if you need exact balances. Otherwise remove `mode: strict`."

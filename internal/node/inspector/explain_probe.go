@@ -27,6 +27,7 @@ type probe struct {
 	state               hybrid.State
 	guarantee           *hybrid.State // nil: the key has none, or its owner did not respond
 	forwarded           bool          // other nodes send the key's takes to its owner, and cache its denials
+	hasShares           bool          // state describes only this node's share
 	adopted             bool          // this server has the limit from its instances
 	planIsOld           bool          // the key is full, and its quota is that of its last denial
 	quotaOverride       *Override     // of the definition or of SetOverride; nil: none
@@ -64,7 +65,8 @@ func (k *probe) run(ctx context.Context, n *Inspector) {
 	k.limit = l.Current()
 	k.Algorithm = k.limit.Algorithm
 	k.DryRun = k.limit.DryRun
-	k.forwarded = n.core.Engine.Info().MemberCount > 1 && k.limit.Mode != spec.Split && k.Algorithm != spec.Concurrency
+	k.hasShares = l.HasShares(k.Key)
+	k.forwarded = n.core.Engine.Info().MemberCount > 1 && !k.hasShares && k.Algorithm != spec.Concurrency
 	k.findOverrides(n, l)
 	k.peek(ctx, l)
 	if k.foundNothing() {

@@ -34,7 +34,7 @@ type waitCase struct {
 func waitCases() []waitCase {
 	type limit = jatah.Limit
 	minute, day := jatah.PerMinute(100), jatah.PerDay(5000)
-	plain := limit{Rate: minute}
+	plain, export := limit{Rate: minute}, map[string]int64{"/export": 20}
 	withPlan := func(burst int64) limit {
 		return limit{Rate: minute, Plans: map[string]jatah.Plan{"free": {Burst: burst}},
 			Overrides: []jatah.Override{{Prefix: "user", Plan: "free"}}}
@@ -59,6 +59,8 @@ func waitCases() []waitCase {
 			before: limit{Rate: minute, Burst: 18}, after: plain},
 		{cause: "Small shares", want: "`burst` to 6.", before: limit{Rate: minute, Burst: 5, Mode: jatah.Split},
 			after: limit{Rate: minute, Burst: 6, Mode: jatah.Split}},
+		{cause: "Small shares", want: "`burst` to 120.", before: limit{Rate: minute, Mode: jatah.Split, Costs: export},
+			after: limit{Rate: minute, Burst: 120, Mode: jatah.Split, Costs: export}},
 		{cause: "Strict mode", before: limit{Rate: minute, Mode: jatah.Strict}, after: plain},
 		{cause: "Fallback wait", before: limit{Rate: minute, Fallback: jatah.FallbackWait}, after: plain},
 		{cause: "Algorithm", before: limit{Rate: minute, Algorithm: jatah.AnchoredWindow}, after: plain},

@@ -61,6 +61,7 @@ func TestEachRiskIsFoundByItself(t *testing.T) {
 		{"no such name", cluster + "  join: [nobody.invalid, 127.0.0.1:1]", "problem join"},
 		{"allow", alone + "limits: [{name: api, rate: 1/s, fallback: allow}]", "problem limits"},
 		{"split", ofTwo + "limits: [{name: api, rate: 1/s, mode: split}]", "problem limits"},
+		{"split below a cost", ofTwo + "limits: [{name: api, rate: 9/s, mode: split, costs: {/a: 5}}]", "problem limits"},
 		{"quota", alone + "limits: [{name: api, rate: 9/d}]", "note state"},
 		{"no server answers", alone + "cluster: {servers: [127.0.0.1:1]}\nlimits: [{name: api, rate: 9/d}]",
 			"problem connections"},

@@ -49,6 +49,10 @@ func (s *simulation) drawLimits() release {
 	for _, i := range s.random.Perm(len(others))[:2] {
 		r[others[i].Name] = others[i]
 	}
+	if l := r["search"]; l.Mode == jatah.Split { // the checker assumes shares, so those of half the limit hold bulkCost
+		l.Rates = rates(jatah.PerMinute(240))
+		r[l.Name] = l
+	}
 	if _, ok := r["upload"]; ok { // only a crowd exhausts it
 		r[parent] = jatah.Limit{Name: parent, Rates: rates(jatah.PerSecond(100)), Burst: 1200, Fallback: jatah.FallbackShare}
 	}

@@ -51,6 +51,64 @@ func TestSplitHasSharesAgainWhenNodesLeave(t *testing.T) {
 	})
 }
 
+func TestSplitAdmitsAListedCostAtAnySize(t *testing.T) {
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Split,
+		Costs: map[string]int64{"/export": 20}}
+	checked.Run(t, limit, 0, func(cc *checked.Cluster) {
+		cc.Start(6)
+		for _, want := range []jatah.Source{jatah.SourceOwner, jatah.SourceLocal} {
+			for i, h := range cc.Up() {
+				d := h.Limiter().Take(cc.T.Context(), want.String(), 20)
+				expect.Equal(cc.T, fmt.Sprintf("export %d on %d nodes", i+1, len(cc.Up())), d.OK, i < 5)
+				expect.Equal(cc.T, "source", d.Source, want)
+			}
+			cc.Hosts[5].Leave()
+			cc.WaitTogether(time.Minute, 5)
+		}
+	})
+}
+
+func TestEachSplitQuotaFollowsACostThatIsListedLater(t *testing.T) {
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Split,
+		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerMinute(150)}},
+		Overrides: []jatah.Override{
+			{Key: "pro", Plan: "pro"}, {Key: "medium", Rate: jatah.PerMinute(149)}, {Key: "small", Rate: jatah.PerMinute(49)},
+		}}
+	checked.Run(t, limit, 0, func(cc *checked.Cluster) {
+		cc.Start(3)
+		listCosts := func(costs map[string]int64) {
+			changed := limit
+			changed.Costs = costs
+			for _, h := range cc.Up() {
+				testnode.Limit(cc.T, h.Node(), changed)
+			}
+		}
+		take := func(key string, cost int64, want jatah.Source) {
+			if d := cc.Hosts[0].Limiter().Take(cc.T.Context(), key, cost); !d.OK || d.Source != want {
+				cc.T.Errorf("%s, cost %d: got %v by %v, want allowed by %v", key, cost, d, d.Source, want)
+			}
+		}
+		listCosts(map[string]int64{"/export": 50})
+		take("ada", 50, jatah.SourceOwner)
+		take("medium", 50, jatah.SourceOwner)
+		take("pro", 50, jatah.SourceLocal)
+		take("small", 1, jatah.SourceLocal) // it could not export in any mode
+		listCosts(nil)
+		take("ada", 1, jatah.SourceLocal)
+	})
+}
+
+// If each full share admitted one larger request, a window would admit its count once for each node.
+func TestAnUnlistedCostDoesNotMultiplyASplitWindow(t *testing.T) {
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Split, Algorithm: jatah.FixedWindow}
+	checked.Run(t, limit, 0, func(cc *checked.Cluster) {
+		cc.Start(3)
+		for _, h := range cc.Up() {
+			expect.Equal(cc.T, "allowed at "+h.Name, h.Limiter().Take(cc.T.Context(), "eve", 100).OK, false)
+		}
+	})
+}
+
 func TestSplitSaysWhyACostWithinTheBurstNeverPasses(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Mode: jatah.Split}
 	checked.Run(t, limit, 0, func(cc *checked.Cluster) {
