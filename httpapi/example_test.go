@@ -14,13 +14,15 @@ import (
 
 // The limit allows one request an hour, so the second take is denied.
 func Example() {
-	node, err := jatah.Start(context.Background(), jatah.Config{
-		Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1)}},
-	})
+	node, err := jatah.Start(context.Background(), jatah.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
+	if _, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerHour(1)}); err != nil {
+		fmt.Println(err)
+		return
+	}
 	api := httpapi.New(node, httpapi.Config{}) // an http.Handler
 
 	for range 2 {

@@ -30,15 +30,17 @@ func asShown(ctx context.Context, addr string, mux http.Handler) error {
 	if err != nil {
 		return err
 	}
-	cfg.Limits = []jatah.Limit{
-		{Name: "account", Rate: jatah.PerHour(500)},
-		{Name: "address", Rate: jatah.PerHour(60)},
-	}
 	node, err := jatah.Start(ctx, cfg)
 	if err != nil {
 		return err
 	}
 	defer node.Close() // SIGTERM skips this unless you catch it: see examples/embed
+	if _, err := node.Define(jatah.Limit{Name: "account", Rate: jatah.PerHour(500)}); err != nil {
+		return err
+	}
+	if _, err := node.Define(jatah.Limit{Name: "address", Rate: jatah.PerHour(60)}); err != nil {
+		return err
+	}
 	e, err := middleware.New(node, middleware.Config{
 		Account: middleware.AccountFromContext(account{}), // where your authentication puts it, as a string
 		Rules: []middleware.Rule{

@@ -13,15 +13,17 @@ import (
 
 func Example() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{
-		Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100), Burst: 20}},
-	})
+	node, err := jatah.Start(ctx, jatah.Config{})
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
 	defer node.Close()
-	api, _ := node.Lookup("api")
+	api, err := node.Define(jatah.Limit{Name: "api", Rate: jatah.PerHour(100), Burst: 20})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
 	spans := tracetest.NewInMemoryExporter() // a program has an exporter to its collector
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(spans))
 

@@ -26,7 +26,7 @@ import (
 
 func main() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: limits})
+	node, err := jatah.Start(ctx, jatah.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -56,8 +56,13 @@ var limits = []jatah.Limit{
 // userField names the account of a login, for the rules and for the handler.
 var userField = middleware.Body("user")
 
-// newRules makes the rules that use the limits.
+// newRules defines the limits, and makes the rules that use them.
 func newRules(node *jatah.Node) (*middleware.RuleSet, error) {
+	for _, limit := range limits {
+		if _, err := node.Define(limit); err != nil {
+			return nil, err
+		}
+	}
 	user := userField.Key()
 	return middleware.New(node, middleware.Config{
 		Account: middleware.AccountFromContext(account{}),

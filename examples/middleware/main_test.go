@@ -10,7 +10,7 @@ import (
 )
 
 func TestWhoIsCountedByWhat(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{Limits: limits})
+	node, err := jatah.Start(t.Context(), jatah.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
