@@ -71,8 +71,10 @@ func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, by Divisi
 		s.denied += r.Tokens
 		s.denial = Balance{Rule: pending.policy.Rule, At: now, Free: d.Free, Next: d.Next, ResetAfter: d.ResetAfter}
 	}
-	keeps = max(0, min(keeps, d.Free))
-	s.state = s.rule.Charge(s.state, now, has-keeps)
+	if d.Status != owner.OK || !s.ignoresBalance(by, b, now) {
+		keeps = min(keeps, d.Free)
+	}
+	s.state = s.rule.Charge(s.state, now, has-max(0, keeps))
 	s.first = min(s.first, d.Free)
 	return true
 }

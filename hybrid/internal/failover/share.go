@@ -22,6 +22,7 @@
 package failover
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -139,16 +140,29 @@ type Division struct {
 // exactly zero, because its balance includes the grants that nodes have yet to spend.
 const exhaustedPart = 20
 
+// exhausted reports whether the key had next to no tokens a moment ago. A flood keeps the balance fresh, while a user
+// who has run out once may have rested since.
+func (b Balance) exhausted(now int64) bool {
+	recent := b.Reset(now) > 0 && time.Duration(now-b.At) < max(b.ResetAfter/2, time.Second)
+	return recent && b.Free <= b.Rule.Limit()/exhaustedPart
+}
+
+// ignoresBalance reports whether the share counts only its own takes. Under these algorithms, a balance does not say
+// when its usage expires. Counting it as new would deny a user at 40% of the limit, so the whole limit starts full.
+func (s *share) ignoresBalance(by Division, b Balance, now int64) bool {
+	if !by.Whole || s.k > 1 || b.exhausted(now) {
+		return false
+	}
+	return slices.Contains([]string{"sliding_window", "sliding_log", "anchored_window"}, b.Rule.Spec().Algorithm)
+}
+
 // divisor returns by how much the key's limit is divided. A key that this node last saw exhausted, or that it denies
 // more than it admits, may be just as busy at all other nodes. Its limit then stays divided while the share lasts,
 // because each return to the whole limit would give it a new burst.
 func (s *share) divisor(by Division, b Balance, now int64) int {
-	// A flood keeps the balance fresh, while a user who has run out once may have rested since.
-	recent := b.Reset(now) > 0 && time.Duration(now-b.At) < max(b.ResetAfter/2, time.Second)
-	exhausted := recent && b.Free <= b.Rule.Limit()/exhaustedPart
 	// An ordinary user can have a few denials before many takes, as after a large charge. A flood soon has a burst.
 	flooded := s.denied > max(s.taken, b.Rule.Limit())
-	if !by.Whole || exhausted || flooded || s.k > 1 {
+	if !by.Whole || b.exhausted(now) || flooded || s.k > 1 {
 		return by.Nodes
 	}
 	return 1
@@ -236,6 +250,9 @@ func (pending *backlog) shareOf(b Balance, by Division, now int64) *share {
 		s.rule = s.divide(whole, k)
 		unconfirmed := pending.replaying + whole.Limit() - whole.Remaining(pending.state, now)
 		s.first = b.Remaining(now) - unconfirmed
+		if s.ignoresBalance(by, b, now) {
+			s.first = whole.Limit() - unconfirmed
+		}
 		if s.first < whole.Limit() {
 			own := max(0, s.first) / int64(k)
 			s.state = s.rule.Charge(s.state, now, max(0, s.rule.Limit()-own))

@@ -60,7 +60,7 @@ func (f *fleet) deployTen() []instance {
 	return f.deploy(10, outageLimits...)
 }
 
-// Each user sends 40% of the limit, before, during and after the outage.
+// Most users send 40% of the limit, before, during and after the outage.
 func TestAUserOnOneConnectionKeepsTheLimitInAnOutage(t *testing.T) {
 	withFleet(t, jatah.Config{}, func(t *testing.T, f *fleet) {
 		all := f.deployTen()
@@ -69,6 +69,9 @@ func TestAUserOnOneConnectionKeepsTheLimitInAnOutage(t *testing.T) {
 		for _, limit := range []string{"api", "rates", "fixed", "sliding", "log", "strict"} {
 			users.Go(func() { caller{t, limit, "ada", all[:1]}.gets(120, 120, 120, 3*time.Minute) })
 			users.Go(func() { caller{t, limit, "spread", all}.gets(120, 120, 120, 3*time.Minute) })
+		}
+		for _, limit := range []string{"sliding", "log"} { // the instance knows the balance of a user at 90%
+			users.Go(func() { caller{t, limit, "busy", all[:1]}.gets(270, 270, 270, 3*time.Minute) })
 		}
 		time.Sleep(40 * time.Second)
 		f.isolate(all...)
