@@ -142,3 +142,24 @@ func TestADeploymentShowsInTheDoctorAndTheEvents(t *testing.T) {
 		}
 	})
 }
+
+func TestPutReplacesTheOwnLimitOfASidecarUntilDelete(t *testing.T) {
+	withAdoptedLimit(t, func(t *testing.T, c *adoptingCluster) {
+		own := []jatah.Limit{{Name: "own", Rate: jatah.PerDay(10)}}
+		sidecar := apiOf(t, c.Start(5, jatah.Config{Servers: testnode.Addrs(3), Limits: own}), Config{})
+		time.Sleep(2 * time.Second)
+		sidecar.want(200, "POST /v1/take", `{"limit":"own","key":"u","cost":4}`)
+		for _, a := range []*api{sidecar, c.server} {
+			sidecar.want(200, "GET /v1/limits/own", "", `"origin":"default"`)
+			a.want(404, "DELETE /v1/limits/own", "", "is not published")
+			tag := a.want(200, "GET /v1/limits/own", "").Header().Get("ETag")
+			expect.Equal(t, "status", a.call("PUT", "/v1/limits/own", `{"rate":"50/day"}`, "If-Match", tag).Code, 200)
+			time.Sleep(time.Second)
+			sidecar.want(200, "GET /v1/limits/own", "", `"origin":"api"`)
+			expect.Equal(t, "remaining during the raise", sidecar.remaining("own", "u"), 46)
+			a.want(204, "DELETE /v1/limits/own", "")
+			time.Sleep(time.Second)
+			expect.Equal(t, "remaining afterwards", sidecar.remaining("own", "u"), 6)
+		}
+	})
+}
