@@ -174,6 +174,9 @@ func (s *simulation) wasWithinLimit(u *user, denied *request) bool {
 			if inShare(denied) { // a share has whole tokens
 				need += float64(n - 1)
 			}
+			if byShare { // "Both the balance and its refill since are rounded down"
+				need += 2
+			}
 			if byShare && i > 0 && s.hasWholeLimit(u, 0) { // what the short rate lacks counts against the share too
 				before := u.tokens(0, denied.sent, func(r *request) bool { return r.admitted() && !inShare(r) })
 				need += float64(n) * min(before, float64(covering(life.quotas(u, 0)).burst))
