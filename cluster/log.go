@@ -5,6 +5,7 @@ import (
 	"context"
 	"log"
 	"log/slog"
+	"net"
 	"strings"
 	"sync"
 	"time"
@@ -99,6 +100,9 @@ func logLevel(line string) (slog.Level, string) {
 		}
 	}
 	line = strings.TrimPrefix(line, "memberlist: ")
+	if strings.Contains(line, net.ErrClosed.Error()) { // this node has closed the stream itself, as it does when it stops
+		return slog.LevelDebug, line
+	}
 	for _, e := range expected {
 		if strings.HasPrefix(line, e) {
 			return slog.LevelDebug, line

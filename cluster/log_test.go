@@ -72,3 +72,10 @@ func TestRepeatedLinesAreLoggedOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestAStreamThatThisNodeHasClosedIsNoWarning(t *testing.T) {
+	level, _ := logLevel("[ERR] memberlist: failed to receive: read tcp 10.0.0.4:7946: use of closed network connection")
+	if level != slog.LevelDebug {
+		t.Errorf("got the level %v", level)
+	}
+}
