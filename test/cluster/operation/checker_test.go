@@ -145,8 +145,9 @@ func (s *simulation) wasWithinLimit(u *user, denied *request) bool {
 	}
 	// "Shares": to spend from 1/n of a limit is to spend n times as much from all of it.
 	alone := denied.byFallback() && s.during(denied.sent, denied.done).worst() >= isolated
-	// A slow owner receives the replays, so the next share begins from a balance that has the usage of the last one.
-	sharesEnd := s.during(denied.sent, denied.done)[0].event == "slow links"
+	// A share ends with its replay: after an outage, or at any time under a slow owner. Its usage is then in the balance.
+	fault := s.during(denied.sent, denied.done)[0]
+	mayBeReplayed := func(r *request) bool { return r.done < fault.from || fault.event == "slow links" }
 	var byShare bool // for the quota that is being checked
 	inShare := func(r *request) bool { return r.at == denied.at && (split || byShare && r.byFallback()) }
 	counted := func(r *request) (tokens int64) {
@@ -193,7 +194,7 @@ func (s *simulation) wasWithinLimit(u *user, denied *request) bool {
 				if hasSeveralShapes(versions) {
 					at = s.lastConversion(u, at)
 				}
-				inBalance := !inShare(r) || sharesEnd
+				inBalance := !inShare(r) || mayBeReplayed(r)
 				if q.isWindow() && byShare && inBalance { // it counts as new when the share begins
 					at += 2 * q.rate.Per
 				}

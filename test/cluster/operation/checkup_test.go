@@ -126,6 +126,8 @@ func (s *simulation) checkDoctor() {
 			announced = s.hasLargeExcess()
 		case "loss":
 			announced = s.hasLostBoth()
+		case "join": // until its next lookup, the seed still resolves to a peer that has just left
+			announced = len(s.stateful()) == 1 && len(s.period().sizes) > 1
 		case "two_nodes":
 			announced = len(s.stateful()) == 2
 		case "limits":
