@@ -19,6 +19,7 @@ const (
 	ignoresSuffix    ambiguity = "ignores .json"      // Rails
 	addsSlash        ambiguity = "adds a slash"       // most routers
 	ignoresSlashes   ambiguity = "drops a slash"      // Rails, in //login and /login/
+	keepsEmpty       ambiguity = "keeps // and /./"   // chi, gin, and http.ServeMux for %2e
 	uppercasesMethod ambiguity = "reads post as POST" // Flask
 	obeysOverride    ambiguity = "obeys _method"      // Rails, Laravel, and middleware for most frameworks
 )
@@ -120,6 +121,9 @@ func (q *Request) highestPathCost(cost func(path string) int64) (highest int64, 
 	q.readErr = nil
 	for more := true; more; more = q.variants.next() {
 		highest = max(highest, cost(q.path()))
+		for _, uncleaned := range q.variants.path.uncleaned {
+			highest = max(highest, cost(uncleaned))
+		}
 	}
 	q.variants = variants{}
 	return highest, q.readErr

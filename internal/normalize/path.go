@@ -63,6 +63,19 @@ var doubleEscape = strings.NewReplacer("%2F", "%252F", "%2f", "%252F")
 // a normalization, and is called only for those that would change p. With literal, empty and "." elements stay unless
 // the path also has "..", so that an exemption for /health does not cover //health.
 func Path(p, raw string, literal bool, assumes func(Ambiguity) bool) string {
+	p = separated(p, raw, assumes)
+	dots := strings.Contains(p, "/../") || strings.HasSuffix(p, "/..")
+	switch {
+	case dots && assumes(KeepsDots):
+		return withoutEmpty(p)
+	case !dots && literal:
+		return p
+	}
+	return cleaned(p)
+}
+
+// separated decides what separates the elements of a path, and what belongs to none.
+func separated(p, raw string, assumes func(Ambiguity) bool) string {
 	encodedSlash := strings.Contains(raw, "%2F") || strings.Contains(raw, "%2f")
 	if encodedSlash && assumes(keepsEncoded) {
 		p, _ = url.PathUnescape(doubleEscape.Replace(raw)) // raw is valid
@@ -76,14 +89,26 @@ func Path(p, raw string, literal bool, assumes func(Ambiguity) bool) string {
 	if strings.Contains(p, ";") && assumes(dropsParameters) {
 		p = withoutParameters(p)
 	}
-	dots := strings.Contains(p, "/../") || strings.HasSuffix(p, "/..")
+	return p
+}
+
+// Uncleaned is like [Path] for routers that give an empty element or a dot to a parameter, and so serve /%2e/login by
+// /{language}/login. Some of them merge slashes first, so there can be two results. An empty element becomes a dot.
+// For a path without such elements, the result is nil.
+func Uncleaned(p, raw string, assumes func(Ambiguity) bool) []string {
+	p = separated(p, raw, assumes)
 	switch {
-	case dots && assumes(KeepsDots):
-		return withoutEmpty(p)
-	case !dots && literal:
-		return p
+	case strings.Contains(p, "//"):
+		// Matches do not overlap, so /// needs a second pass.
+		filled := strings.ReplaceAll(strings.ReplaceAll(p, "//", "/./"), "//", "/./")
+		for strings.Contains(p, "//") {
+			p = strings.ReplaceAll(p, "//", "/")
+		}
+		return []string{filled, p}
+	case strings.Contains(p, "/./") || strings.HasSuffix(p, "/."):
+		return []string{p}
 	}
-	return cleaned(p)
+	return nil
 }
 
 // Paths returns all variants of a URL's path, nearly always one. ok is false if there are too many for its length.
@@ -92,12 +117,14 @@ func Paths(u *url.URL) (variants []string, ok bool) {
 	var seen []Ambiguity
 	// Bit i of variant says whether it assumes seen[i]. A new ambiguity gets a higher bit, so no variant is missed.
 	for variant := 0; variant < 1<<len(seen); variant++ {
-		variants = append(variants, Path(u.Path, raw, false, func(a Ambiguity) bool {
+		assumes := func(a Ambiguity) bool {
 			if !slices.Contains(seen, a) {
 				seen = append(seen, a)
 			}
 			return variant&(1<<slices.Index(seen, a)) != 0
-		}))
+		}
+		variants = append(variants, Path(u.Path, raw, false, assumes))
+		variants = append(variants, Uncleaned(u.Path, raw, assumes)...)
 		if len(seen) > 0 && !WithinBudget(u.Path, len(seen)) {
 			return nil, false
 		}
