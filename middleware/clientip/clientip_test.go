@@ -146,6 +146,14 @@ func TestForwarded(t *testing.T) {
 	}
 }
 
+func TestAListOfHopsUnderAnotherName(t *testing.T) {
+	const header = "x-original-forwarded-for"
+	r := resolver(t, header, "10.0.0.0/8")
+	if got := r.Addr(request("10.0.0.5:4000", header, "6.6.6.6, 198.51.100.7, 10.1.1.1")); got.String() != "198.51.100.7" {
+		t.Errorf("the client is %s, want 198.51.100.7", got)
+	}
+}
+
 func TestSingleAddressHeaders(t *testing.T) {
 	for _, header := range []string{"CF-Connecting-IP", "x-real-ip", "X-Client"} {
 		r := resolver(t, header, "10.0.0.0/8")
