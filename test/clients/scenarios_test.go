@@ -54,6 +54,7 @@ var scenarios = []scenario{
 	{name: "address keys", run: addressKeys},
 	{name: "values and functions", run: valuesAndFunctions},
 	{name: "missing key", run: missingKey},
+	{name: "long keys", run: longKeys},
 	{name: "function throws", run: functionThrows},
 	{name: "wrong type", run: wrongType, only: dynamic},
 	{name: "plans", run: plans},

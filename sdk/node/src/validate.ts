@@ -37,11 +37,11 @@ export interface TakeBody {
   path?: string;
 }
 
-const MAX_KEY_BYTES = 1024;
+export const MAX_KEY_BYTES = 1024;
 const MAX_TEXT_CHARS = 1024;
 const MAX_RATES = 8;
 const QUOTA_OPTIONS = ["rate", "rates", "burst", "billingDay"];
-const LONE_SURROGATE = /\p{Surrogate}/u;
+export const LONE_SURROGATE = /\p{Surrogate}/u;
 
 /** Throws a TypeError for an unknown option. A misspelt `plan` would otherwise go unnoticed until a customer calls. */
 export function checkOptions(what: string, options: object, known: readonly string[]): void {
