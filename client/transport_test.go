@@ -129,7 +129,7 @@ func TestADenialPausesTheHost(t *testing.T) {
 		late, cancel := context.WithTimeout(t.Context(), 27*time.Second)
 		defer cancel()
 		_, err := get(late, t, c, "http://one/")
-		wantError(t, "a deadline within the pause", err, client.ErrDeadline, `paused "one"`)
+		wantError(t, "a deadline within the pause", err, client.ErrDeadline, "paused the key for")
 		expect.Equal(t, "time after two calls that must not wait", time.Since(begin), 2500*ms)
 		gone, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)

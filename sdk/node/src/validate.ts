@@ -3,7 +3,10 @@ import { InvalidError, PROBLEM } from "./errors.js";
 
 type KeyPart = string | number | bigint;
 
-/** Whose usage is counted: a string, an integer, or parts such as ["tenant-7", "alice"]. At most 1024 bytes. */
+/**
+ * Whose usage is counted: a string, an integer, or parts such as ["tenant-7", "alice"]. At most 1024 bytes.
+ * Keys are visible to monitoring, so use an account's ID and not a credential.
+ */
 export type Key = KeyPart | readonly KeyPart[];
 
 /** A quota instead of that of the limit or plan. The key keeps its usage. */
