@@ -12,8 +12,10 @@ def address_key(address: str | None) -> str:
 
     A port is dropped. An IPv6 address becomes its network, such as "2001:db8:1:2::/64", because one subscriber has all
     of it. Anything else, such as the peer of a unix socket, is "unknown", so that all such clients share one key.
+
+    Of a list, as in X-Forwarded-For, the last entry counts: the nearest proxy wrote it, and a visitor can forge others.
     """
-    host = address or ""
+    host = (address or "").rpartition(",")[2].strip()
     if match := WITH_PORT.fullmatch(host):
         host = match[1] or match[2]
     try:

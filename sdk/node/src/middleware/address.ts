@@ -9,9 +9,11 @@ const IPV4_PREFIXES = ["0:0:0:0:0:ffff", "64:ff9b:0:0:0:0"];
  * Returns the key for a visitor's address, as the embedded Go middleware spells it: "192.0.2.1", or an IPv6 network
  * such as "2001:db8:1:2::/64", because one visitor controls a whole /64. It ignores a port and a zone. Anything that is
  * not an address gives "unknown", so such visitors share one key.
+ *
+ * Of a list, as in X-Forwarded-For, the last entry counts: the nearest proxy wrote it, and a visitor can forge others.
  */
 export function addressKey(address: string | null | undefined): string {
-  const text = address ?? "";
+  const text = String(address).split(",").at(-1)?.trim() ?? "";
   const [, ipv4, ipv4Port = 0] = IPV4.exec(text) ?? [];
   if (ipv4 && Number(ipv4Port) <= MAX_PORT) return ipv4;
 
