@@ -10,10 +10,9 @@ const EXPOSED =
   "RateLimit-Limit, RateLimit-Remaining, RateLimit-Reset";
 /** An outer handler may have set these for the normal response. */
 const STALE = ["Content-Encoding", "Content-Length", "ETag", "Last-Modified"];
-const SINGLE_VALUES = [
-  "x-ratelimit-limit", "x-ratelimit-remaining", "x-ratelimit-reset",
-  "ratelimit-limit", "ratelimit-remaining", "ratelimit-reset",
-];
+/** The two sets of headers that describe only one limit. A node may send either, both or none. */
+const SINGLE_PREFIXES = ["x-ratelimit-", "ratelimit-"];
+const SIGNS_OF_A_LIMITER = ["RateLimit-Policy", "RateLimit", "X-RateLimit-Remaining", "RateLimit-Remaining"];
 /** A member of a list (RFC 9651). A quoted string may contain commas. */
 const MEMBER = /(?:"(?:[^"\\]|\\.)*"|[^,"])+/g;
 const QUOTED_NAME = /^"(?:[^"\\]|\\.)*"/;
@@ -21,7 +20,7 @@ const QUOTED_NAME = /^"(?:[^"\\]|\\.)*"/;
 /** Adds a verdict's headers to a response that other limiters may have filled. */
 export function setHeaders({ headers, denial }: Verdict, crossOrigin: boolean, out: ResponseHeaders): void {
   if (!headers) return;
-  const stacked = out.get("RateLimit-Policy") || out.get("RateLimit") || out.get("X-RateLimit-Remaining");
+  const stacked = SIGNS_OF_A_LIMITER.some((name) => out.get(name));
   for (const [name, value] of Object.entries(stacked ? merge(headers, out) : headers)) out.set(name, value);
   if (denial) {
     for (const name of STALE) out.delete(name);
@@ -39,14 +38,18 @@ export function setHeaders({ headers, denial }: Verdict, crossOrigin: boolean, o
 function merge(headers: HeaderValues, out: ResponseHeaders): HeaderValues {
   const ours = Object.fromEntries(Object.entries(headers).map(([name, value]) => [name.toLowerCase(), value]));
 
-  const left = Number(ours["x-ratelimit-remaining"] ?? Infinity);
-  const theirsLeft = out.get("X-RateLimit-Remaining");
-  const waitsLonger = Number(ours["x-ratelimit-reset"] ?? -1) > Number(out.get("X-RateLimit-Reset") ?? -1);
-  const winsTie = left === Number(theirsLeft) && ("retry-after" in ours || waitsLonger);
-  const tightest = theirsLeft === null || left < Number(theirsLeft) || winsTie;
-  for (const name of SINGLE_VALUES) {
-    if (tightest) out.delete(name);
-    else delete ours[name];
+  for (const prefix of SINGLE_PREFIXES) {
+    const names = ["limit", "remaining", "reset"].map((field) => prefix + field);
+    if (!names.some((name) => name in ours)) continue;
+    const left = Number(ours[prefix + "remaining"] ?? Infinity);
+    const theirsLeft = out.get(prefix + "remaining");
+    const waitsLonger = Number(ours[prefix + "reset"] ?? -1) > Number(out.get(prefix + "reset") ?? -1);
+    const winsTie = left === Number(theirsLeft) && ("retry-after" in ours || waitsLonger);
+    const tightest = theirsLeft === null || left < Number(theirsLeft) || winsTie;
+    for (const name of names) {
+      if (tightest) out.delete(name);
+      else delete ours[name];
+    }
   }
 
   // One limit may be stacked with two keys. It is listed once, for the key that has less left.
