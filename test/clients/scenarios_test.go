@@ -60,6 +60,7 @@ var scenarios = []scenario{
 	{name: "plans", run: plans},
 	{name: "quota", run: quota},
 	{name: "paths", run: paths},
+	{name: "odd path elements", run: oddElements},
 	{name: "preflights", run: preflights},
 	{name: "two limits", run: twoLimits},
 	{name: "remembered denials", run: rememberedDenials},
