@@ -59,6 +59,18 @@ class HostTest(unittest.TestCase):
         )
         self.assertEqual((done.returncode, done.stdout + done.stderr), (0, ""))
 
+    def test_error_of_a_peek_does_not_show_the_key(self):
+        node = FakeNode(self)
+
+        async def peek():
+            async with jatah.AsyncClient([node.address], timeout=0.5) as client:
+                await client.peek("api", "it's secret")
+
+        with mock.patch("fake_node.Handler.do_GET", lambda handler: handler.wfile.write(b"junk\r\n\r\n"), create=True):
+            with self.assertRaises(jatah.UnavailableError) as raised:
+                asyncio.run(peek())
+        self.assertNotIn("secret", str(raised.exception))
+
     def test_gevent_patches_after_the_client_exists(self):
         node = FakeNode(self)
         self.script(node, """
