@@ -40,7 +40,7 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 		if d.Kind == rules.Unlimited {
 			p.status.LimitRemaining = math.MaxUint32
 		}
-		if d.limiter == nil {
+		if d.limiter == nil || d.suspended() {
 			continue
 		}
 		p.describe(d, c.began)
@@ -59,6 +59,10 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 	}
 	return response
 }
+
+// suspended reports whether the descriptor has passed under a limit in dry run. Its status must have no limit, or Envoy
+// would tell clients to slow down. A rule in shadow_mode reports its limit, as in envoyproxy/ratelimit.
+func (d *descriptor) suspended() bool { return d.limit.DryRun && d.decision.OK && !d.Shadow }
 
 // replaces reports whether the status of d supplies the headers instead of an earlier one. Among windows of the rules,
 // that is the last that denies by itself, or else the first with the smallest remainder, as in envoyproxy/ratelimit.
