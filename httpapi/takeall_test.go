@@ -111,3 +111,18 @@ func TestTakeAllIsRetried(t *testing.T) {
 	wantProblem(t, a.call("POST", "/v1/take-all", strings.Replace(body, "3", "4", 1), "Idempotency-Key", "k"),
 		422, "idempotency-key-reused", "Idempotency-Key", "")
 }
+
+func TestALimitInDryRunSendsNoHeaders(t *testing.T) {
+	const take = `{"limit":"api","key":"k"}`
+	for _, dryRun := range []bool{false, true} {
+		for route, body := range map[string]string{
+			"POST /v1/take": take, "POST /v1/take-all": `{"takes":[` + take + `]}`,
+			"POST /v1/batch": `{"headers":true,"takes":[` + take + `]}`,
+		} {
+			a := newAPI(t, Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(1), DryRun: dryRun})
+			w := a.want(200, route, body)
+			sent := w.Header().Get("RateLimit") != "" || strings.Contains(w.Body.String(), `"headers"`)
+			expect.Equal(t, "headers of "+route, sent, !dryRun)
+		}
+	}
+}
