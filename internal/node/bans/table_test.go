@@ -2,6 +2,7 @@ package bans
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"reflect"
 	"testing"
@@ -226,5 +227,13 @@ func TestLongKeysTakeTheCapacityOfSeveralBans(t *testing.T) {
 	}
 	if n := all.entries.Load(); n != maxBans*meanKeyBytes/1024 {
 		t.Errorf("%d keys of 1 KiB are kept", n)
+	}
+}
+
+func TestAReceivedLevelDoesNotOverflow(t *testing.T) {
+	table, k, policy := newBanTable(maxBans), banKey{scopeR, "k"}, NewPolicy(1, 1, 8, time.Hour)
+	table.adopt(0, k, &sharedBan{Left: 1, Decay: time.Hour, Level: math.MaxInt32})
+	for _, now := range []int64{10, 20} {
+		expect.Equal(t, "the next ban", deny(table, now, k, policy), 8)
 	}
 }
