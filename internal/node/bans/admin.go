@@ -121,7 +121,10 @@ func (s *Store) callAll(ctx context.Context, q Request, each func(string, respon
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	answered, missing = []string{}, []string{} // not nil: an empty list is [], not null
-	for _, r := range s.topics.CallAll(ctx, adminTopic, request) {
+	for _, r := range s.topics.CallAllWithAbsent(ctx, adminTopic, request) {
+		if r.Absent && !q.Lift { // it was probably killed, but a lift must name it in case it returns with the ban
+			continue
+		}
 		var a response
 		if r.Err == nil {
 			r.Err = json.Unmarshal(r.Body, &a)
@@ -160,7 +163,7 @@ func (s *Store) items(q Request) (items []Item) {
 	for _, b := range all[:min(len(all), max(1, q.N), MaxListed)] {
 		items = append(items, Item{
 			Rule: b.Rule, Key: []byte(b.Key), Left: max(0, time.Until(b.Until)),
-			Level: b.Level, Denials: b.Denials, Received: b.Received, DryRun: b.Scope.DryRun,
+			Level: b.Level, Denials: b.Denials, Received: b.Received, DryRun: b.Scope.DryRun || s.inDryRun(b.Limit),
 		})
 	}
 	return items

@@ -32,6 +32,7 @@ type Store struct {
 	self       string
 	topics     *fanout.Topics
 	alone      bool
+	inDryRun   func(limit string) bool
 	start      time.Time // the epoch of all times in nanoseconds
 	table      *banTable
 	normalize  atomic.Pointer[func(key string) string]
@@ -49,11 +50,12 @@ type Store struct {
 }
 
 // New returns the Store of the node named self, and serves its topics. A node that runs alone shares nothing.
-func New(self string, topics *fanout.Topics, alone bool) *Store {
+// The bans of a limit are suspended while inDryRun reports true for it.
+func New(self string, topics *fanout.Topics, alone bool, inDryRun func(limit string) bool) *Store {
 	s := &Store{
 		self: self, topics: topics, alone: alone, start: time.Now(), table: newBanTable(maxBans),
 		scopes: map[Scope]*Scope{}, lifts: recentLifts{seed: maphash.MakeSeed()},
-		adminCalls: make(chan struct{}, maxAdminCalls),
+		adminCalls: make(chan struct{}, maxAdminCalls), inDryRun: inDryRun,
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.offers = queue{send: s.offer, repeats: true}
@@ -86,6 +88,9 @@ func (s *Store) Register(scope Scope) *Scope {
 // Remaining returns the rest of a key's ban, or 0, and the time until the limit would admit the last denied request.
 func (s *Store) Remaining(scope *Scope, key string) (remaining, limitWait time.Duration) {
 	ban, wait := s.table.remaining(s.now(), banKey{scope, key})
+	if ban > 0 && s.inDryRun(scope.Limit) {
+		return 0, 0
+	}
 	return time.Duration(ban), time.Duration(wait)
 }
 

@@ -11,7 +11,7 @@ import (
 
 const resetHelp = `Clears the usage of KEY under LIMIT.
 Several arguments are the parts of one key.
-A reset cannot be undone. It does not refill a parent of the limit, and does not end a block.
+A reset cannot be undone. It does not refill a parent of the limit, and does not end a block or a ban.
 The permits of a concurrency limit cannot be reset.`
 
 func resetCommand() *cobra.Command {
