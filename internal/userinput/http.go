@@ -69,3 +69,12 @@ func isHTTPToken(s string) bool {
 	forbidden := func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r) }
 	return s != "" && !strings.ContainsFunc(s, forbidden)
 }
+
+// CheckSubnet checks the prefix lengths by which a rule groups its clients. A length of 0 would give them all one key.
+func CheckSubnet(ipv4Bits, ipv6Bits int) error {
+	if ipv4Bits < 1 || ipv4Bits > 32 || ipv6Bits < 1 || ipv6Bits > 128 {
+		return fmt.Errorf("a subnet has the prefix lengths %d and %d: give 1 to 32 for IPv4, and then 1 to 128 for IPv6",
+			ipv4Bits, ipv6Bits)
+	}
+	return nil
+}
