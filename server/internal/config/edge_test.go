@@ -150,6 +150,8 @@ var invalidEdges = []struct{ name, edge, want string }{
 	{"no key", withRule("limits: [{limit: api}]"), `f.yaml:5:26: edge.rules[0].limits[0]:`},
 	{"a part that is none", withRule("limits: [{limit: api, key: [addrss]}]"),
 		`f.yaml:5:45: edge.rules[0].limits[0].key: ... did you mean "address"`},
+	{"swapped prefix lengths", withRule("limits: [{limit: api, key: subnet:48/24}]"),
+		`f.yaml:5:44: edge.rules[0].limits[0].key: ... 1 to 32 for IPv4`},
 	{"a header of no name", withRule("limits: [{limit: api, key: \"header:\"}]"),
 		`f.yaml:5:44: edge.rules[0].limits[0].key:`},
 	{"a plan that is none", withLimit("plan: por"),
