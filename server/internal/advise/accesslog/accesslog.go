@@ -48,7 +48,7 @@ type Options struct {
 	// required. It is a list such as "time=ts,address=client.ip" for JSON, or a regular expression with named groups.
 	// The address may be a list as in X-Forwarded-For, whose last entry is the peer.
 	Format string
-	// Field fills Entry.Field. For JSON it is a path with dots, in any case, such as request.headers.X-Api-Key.
+	// Field fills Entry.Field. For JSON it is a path with dots, in any case, such as request.headers.X-Tenant.
 	// Otherwise it names a group. The combined format has user_agent, referer and host.
 	Field string
 	// ClientHeader names the header in the field forwarded. The default is X-Forwarded-For.
