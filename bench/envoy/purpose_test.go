@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
@@ -35,7 +36,7 @@ func (c *comparison) onPurpose(ctx context.Context, e *episode, r *rls.RateLimit
 		count := status.CurrentLimit.RequestsPerUnit
 		counter := e.counterOf(d)
 		hits := hitsOf(r, d)
-		isAdvisory := status.CurrentLimit.Name == shadow || status.CurrentLimit.Name == quota
+		isAdvisory := status.CurrentLimit.Name == shadow || strings.HasSuffix(status.CurrentLimit.Name, quota)
 		mayBeOver := isAdvisory && status.LimitRemaining == 0 // its code is always OK
 		lacksTokens := hits > uint64(status.LimitRemaining) || status.Code == rls.RateLimitResponse_OVER_LIMIT || mayBeOver
 		if lacksTokens {

@@ -22,7 +22,8 @@ var (
 	units = []string{"hour", "DAY", "month", "year", "week"}
 )
 
-// The names of the rules with shadow_mode and quota_mode, so that an answer shows such a rule.
+// The names of the rules with shadow_mode and quota_mode, so that an answer shows such a rule. A rule with both has
+// both names.
 const shadow, quota = "shadow", "quota"
 
 // An episode is a random file of rules, and the random calls to its domain.
@@ -95,7 +96,10 @@ func (e *episode) fields(key, value string, depth int) (fields []string) {
 	}
 	if e.oneIn(4) {
 		fields = append(fields, "quota_mode: true")
-		name = quota
+		if name != shadow {
+			name = ""
+		}
+		name += quota
 	}
 	if !e.oneIn(6) {
 		fields = append(fields, "rate_limit: {"+e.rateLimit(name, depth)+"}")

@@ -50,7 +50,7 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 		if d.denies() {
 			response.OverallCode = rlsv3.RateLimitResponse_OVER_LIMIT
 		}
-		if tightest == nil || p.replaces(tightest, d) {
+		if !d.Shadow && (tightest == nil || p.replaces(tightest, d)) {
 			tightest = p
 		}
 	}
@@ -61,7 +61,7 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 }
 
 // suspended reports whether the descriptor has passed under a limit in dry run. Its status must have no limit, or Envoy
-// would tell clients to slow down. A rule in shadow_mode reports its limit, as in envoyproxy/ratelimit.
+// would tell clients to slow down. A rule in shadow_mode has none either, but reports its remainder.
 func (d *descriptor) suspended() bool { return d.limit.DryRun && d.decision.OK && !d.Shadow }
 
 // replaces reports whether the status of d supplies the headers instead of an earlier one. Among windows of the rules,
@@ -91,7 +91,7 @@ func (p *statusParts) describe(d *descriptor, now time.Time) {
 	if !d.over() {
 		p.status.LimitRemaining = clamp(d.decision.Remaining)
 	}
-	if d.decision.Guessed && !d.over() {
+	if d.Shadow || d.decision.Guessed && !d.over() {
 		return // Envoy makes its X-RateLimit headers only from statuses with a current limit
 	}
 	p.status.CurrentLimit = &p.limit
