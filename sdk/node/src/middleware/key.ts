@@ -1,25 +1,15 @@
 import { type Key, LONE_SURROGATE, MAX_KEY_BYTES } from "../validate.js";
 
 /**
- * Replaces an overlong key of one part by its digest, exactly as the embedded Go middleware does, so that both count a
+ * Replaces an overlong key of one part by its digest, as the embedded Go middleware does, so that both count a
  * visitor under the same key. It returns anything else unchanged, even if it is invalid.
  */
 export function shortened(key: Key | null | undefined): Key | null | undefined | Promise<Key> {
   const part: unknown = Array.isArray(key) && key.length === 1 ? key[0] : key;
   // A UTF-16 unit takes at most 3 bytes, so most keys need not be encoded.
   if (typeof part !== "string" || part.length < MAX_KEY_BYTES / 4 || LONE_SURROGATE.test(part)) return key;
-  const bytes = stored(part);
-  return bytes.length > MAX_KEY_BYTES ? digestKey(bytes) : key;
-}
-
-/** Returns a key as a node stores it. A leading zero byte marks a list, so a key that has one becomes a list of one. */
-function stored(part: string) {
   const bytes = new TextEncoder().encode(part);
-  return bytes[0] === 0 ? new Uint8Array([0, ...varint(bytes.length), ...bytes]) : bytes;
-}
-
-function varint(n: number): number[] {
-  return n < 0x80 ? [n] : [(n & 0x7f) | 0x80, ...varint(n >>> 7)];
+  return bytes.length > MAX_KEY_BYTES ? digestKey(bytes) : key;
 }
 
 /** Uses Web Crypto, because edge runtimes lack Node's own module. */
