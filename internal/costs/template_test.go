@@ -1,6 +1,9 @@
 package costs
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestRoutesWithParameters(t *testing.T) {
 	table := New(map[string]int64{
@@ -28,6 +31,15 @@ func TestRoutesWithParameters(t *testing.T) {
 	for route, want := range table.Map() {
 		if got := table.Of(route); got != want {
 			t.Errorf("the route %s costs %d, want %d", route, got, want)
+		}
+	}
+}
+
+func TestAnOverlongPathIsNotMatchedAgainstParameters(t *testing.T) {
+	table := New(map[string]int64{"/{id}": 2, "/reports/{id}": 20})
+	for length, want := range map[int]int64{maxPath: 2, maxPath + 1: 20} {
+		if got := table.Highest("/" + strings.Repeat("a", length-1)); got != want {
+			t.Errorf("a path of %d bytes costs %d, want %d", length, got, want)
 		}
 	}
 }
