@@ -11,7 +11,7 @@ func TestRoutesWithParameters(t *testing.T) {
 		"/files/{path...}": 5, "/files/small/*": 2, "/teams/{team}/files/{rest:path}": 6, "/{$}": 7,
 		"/api/*": 10, "/api/users/{id}": 2, "/api/users/all": 30, "/api/icons/{id}.png": 0, "/data/{id}/all.csv": 8,
 		"/{language}/print": 9, "/static/*": 0, "report": 11, "GET /users/{id}": 12,
-		"/scans/{id}.pdf*": 13, "/flights/:from-:to": 14,
+		"/scans/{id}.pdf*": 13, "/flights/:from-:to": 14, "/api/{id:[0-9]+}": 1,
 	})
 	for path, want := range map[string]int64{
 		"/reports/7/export": 20, "/Reports/7/EXPORT/": 20, "/reports/7/export.json": 20, "/reports/a%2Fb/export": 20,
@@ -23,6 +23,7 @@ func TestRoutesWithParameters(t *testing.T) {
 		"/api/icons/7.png": 0, "/api/icons/7.svg": 10, "/data/a-long-name-of-a-data-set-with-many-rows/all.csv.json": 8,
 		"/en/print": 9, "/static/print": 9, "/static/a": 0, "/users/7": 1,
 		"/scans/7.pdf": 13, "/scans/7.pdf/2": 13, "/scans/7.png": 1, "/flights/CGK-DPS": 14,
+		"/api/search": 10, "/API/search": 10,
 	} {
 		if got := table.OfPath(path); got != want {
 			t.Errorf("the path %s costs %d, want %d", path, got, want)
