@@ -33,6 +33,14 @@ func (t *table[V]) get(key tableKey, now time.Time) (e tableEntry[V], ok bool) {
 	return e, ok && now.Before(e.expires)
 }
 
+// last returns the value of a key, even if it has expired.
+func (t *table[V]) last(key tableKey) (value V, ok bool) {
+	e, ok := t.entries[key]
+	return e.value, ok
+}
+
+func (t *table[V]) remove(key tableKey) { delete(t.entries, key) }
+
 func (t *table[V]) put(key tableKey, value V, expires time.Time) {
 	if t.entries == nil {
 		t.entries = make(map[tableKey]tableEntry[V])
