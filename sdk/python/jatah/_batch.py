@@ -72,6 +72,11 @@ def send(cluster: Cluster, clock: Clock, batch: Sequence[Entry], end: float) -> 
     return [outcome(result) for result in results]
 
 
+def probe(cluster: Cluster, clock: Clock, take: bytes) -> Steps[None]:
+    """Send a take whose decision nobody waits for. Any answer ends the outage, and a failure renews it."""
+    yield from cluster.send(Call(BATCH_PATH, ENVELOPE % take, clock.now() + cluster.timeout), clock)
+
+
 def outcome(result: wire.JSON) -> Outcome:
     problem = result.get("error")
     if problem is None:

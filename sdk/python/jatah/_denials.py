@@ -1,4 +1,3 @@
-import hashlib
 import math
 import re
 import threading
@@ -6,6 +5,7 @@ from collections import OrderedDict
 from dataclasses import replace
 from time import monotonic
 
+from ._table import digest
 from ._types import Decision
 
 MAX_DENIALS = 10_000
@@ -17,7 +17,7 @@ class Denials:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._denials: OrderedDict[bytes, Decision] = OrderedDict()  # oldest first
+        self._denials: OrderedDict[bytes, Decision] = OrderedDict()  # by digest, oldest first
 
     def add(self, take: bytes, denial: Decision) -> None:
         name = digest(take)
@@ -41,11 +41,6 @@ class Denials:
         age = now - denial.received
         wait = math.inf if denial.retry_after is None else denial.retry_after
         return counted_down(denial, age) if age < min(wait, MAX_AGE) else None
-
-
-def digest(take: bytes) -> bytes:
-    """A visitor can make a take several kilobytes long, which is too much to keep."""
-    return hashlib.blake2b(take, digest_size=16).digest()
 
 
 def counted_down(denial: Decision, age: float) -> Decision:

@@ -16,4 +16,4 @@ def failed_lookup(node: Node, error: Exception) -> Failure:
         socket.socket().close()
     except OSError as cause:
         busy |= out_of_descriptors(cause)
-    return Failure(f"cannot resolve {node.host}", sent=False, busy=busy)
+    return Failure(f"cannot resolve {node.host}: {error!r}", sent=False, busy=busy)

@@ -49,8 +49,10 @@ def denial(d: Decision, limit: str, accept: str) -> Verdict:
     return too_many(d.headers, d.retry_after, d.cost, [limit] if shows_limit else None, accept, d.blocked)
 
 
-def local_denial(wait: float, cost: int, violated: list[str], accept: str) -> Verdict:
-    return too_many({"retry-after": str(math.ceil(wait))}, wait, cost, violated, accept, False)
+def local_denial(wait: float, cost: int, violated: list[str], accept: str, blocked: bool = False) -> Verdict:
+    if wait == math.inf:
+        return too_many({}, None, cost, violated, accept, blocked)
+    return too_many({"retry-after": str(math.ceil(wait))}, wait, cost, violated, accept, blocked)
 
 
 def too_many(
