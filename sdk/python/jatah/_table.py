@@ -2,6 +2,7 @@
 
 import hashlib
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TypeVar
 
 V = TypeVar("V")
@@ -32,6 +33,8 @@ class Table(dict[Name, V]):
     def put(self, name: Name, value: V) -> None:
         if len(self) >= MAX_ENTRIES and name not in self:
             entries = self.copy()
-            for old in sorted(entries, key=lambda old: self._rank(entries[old]))[: -(MAX_ENTRIES * 9 // 10)]:
-                self.pop(old, None)
+            ranked = sorted(entries, key=lambda old: self._rank(entries[old]), reverse=True)
+            for old in ranked[MAX_ENTRIES * 9 // 10 :]:
+                with suppress(KeyError):  # another thread is evicting too
+                    del self[old]
         self[name] = value

@@ -6,12 +6,13 @@ import socket
 import subprocess
 import sys
 import textwrap
+import threading
 import time
 import unittest
 from contextlib import suppress
 from unittest import mock
 
-from fake_node import PATIENCE, FakeNode
+from fake_node import ALLOWED, PATIENCE, FakeNode
 
 import jatah
 
@@ -48,7 +49,7 @@ def resolving(*ips):
     return mock.patch("socket.getaddrinfo", getaddrinfo)
 
 
-class HostTest(unittest.TestCase):
+class ScriptTest(unittest.TestCase):
     def script(self, node, code):
         """Run code in a new interpreter. Any output, such as a warning, is a failure."""
         dead = "http://127.0.0.1:1"
@@ -59,6 +60,8 @@ class HostTest(unittest.TestCase):
         )
         self.assertEqual((done.returncode, done.stdout + done.stderr), (0, ""))
 
+
+class HostTest(ScriptTest):
     def test_error_of_a_peek_does_not_show_the_key(self):
         node = FakeNode(self)
 
@@ -222,3 +225,132 @@ class HostTest(unittest.TestCase):
         node.connections[0].shutdown(socket.SHUT_RDWR)
         self.assertTrue(take())
         self.assertEqual(len(node.calls), 2)
+
+
+class ProbeTest(ScriptTest):
+    """The clients' timeout is far longer than a script may run, so a script that waits for a probe fails."""
+
+    def probe(self, code, first=""):
+        """Run code with both clients in an outage. The node never answers a take for the key "hang"."""
+        node, hung, end = FakeNode(self), threading.Semaphore(0), threading.Event()
+        self.addCleanup(end.set)
+
+        def decide(take):
+            if take["key"] == "hang":
+                hung.release()
+                end.wait()
+            elif take["key"] == "until one hangs":
+                hung.acquire()
+            return ALLOWED
+
+        node.decide = decide
+        node.handle_error = lambda *args: None  # the client has hung up
+        self.script(node, first + textwrap.dedent("""
+            import asyncio, contextvars, os, socket, threading, time, warnings, jatah
+            sync, other = jatah.Client(ADDRESS, timeout=9999), jatah.AsyncClient(ADDRESS, timeout=9999)
+            def start_probe(client, key=b"hang"):
+                client._cluster.unavailable("the cause", False)
+                client._cluster.outage._next_probe = 0
+                try:
+                    raise AssertionError(client._take_or_probe(b'{"key":"%b"}' % key))
+                except jatah.UnavailableError as error:
+                    assert "the cause" in str(error) and not error.must_deny
+            def until_one_hangs():
+                with jatah.Client(ADDRESS, timeout=30) as client:
+                    client.take("api", "until one hangs")
+            def until_probes_end():
+                while sync._state.get().probes._running:
+                    time.sleep(0.01)
+        """) + textwrap.dedent(code))
+
+    def test_exit_during_a_probe(self):
+        self.probe("""
+            start_probe(sync)
+            until_one_hangs()
+            async def main():
+                start_probe(other)
+                await asyncio.to_thread(until_one_hangs)
+            asyncio.run(main())
+        """)
+
+    def test_exit_during_a_probe_under_gevent(self):
+        self.probe("start_probe(sync); until_one_hangs()", first="import gevent.monkey; gevent.monkey.patch_all()")
+
+    def test_hung_lookups_neither_pile_up_nor_delay_the_exit(self):
+        self.probe("""
+            entered = threading.Event()
+            def hang(*args, flags, **kwargs):
+                if flags:
+                    raise socket.gaierror
+                entered.set()
+                time.sleep(9999)
+            socket.getaddrinfo = hang
+            async def main():
+                for _ in range(20):
+                    start_probe(other)
+                await asyncio.to_thread(entered.wait)
+            asyncio.run(main())
+            for _ in range(20):
+                start_probe(sync)
+            assert threading.active_count() == 6, threading.enumerate()
+        """)
+
+    def test_close_stops_a_probe(self):
+        self.probe("""
+            with sync:
+                start_probe(sync)
+                until_one_hangs()
+            until_probes_end()
+            async def main():
+                async with other:
+                    start_probe(other)
+                    await asyncio.to_thread(until_one_hangs)
+                assert len(asyncio.all_tasks()) == 1
+            asyncio.run(main())
+        """)
+
+    def test_child_that_is_forked_during_probes_ends_the_outage(self):
+        self.probe("""
+            warnings.filterwarnings("ignore", ".*multi-threaded")
+            for _ in range(4):
+                start_probe(sync)
+                until_one_hangs()
+            with sync._cluster.outage._lock.get():
+                if os.fork() == 0:
+                    import signal
+                    signal.alarm(30)
+                    start_probe(sync, b"ada")
+                    until_probes_end()
+                    os._exit(bool(sync._cluster.outage))
+            assert os.wait()[1] == 0
+        """)
+
+    def test_probe_ends_the_outage_outside_the_context_of_its_request(self):
+        self.probe("""
+            trace, seen = contextvars.ContextVar("trace", default=None), []
+            def traced(function):
+                return lambda *args: seen.append(trace.get()) or function(*args)
+            threading.Thread.start = traced(threading.Thread.start)
+            other._cluster.headers = traced(other._cluster.headers)
+            trace.set("request")
+            start_probe(sync, b"ada")
+            until_probes_end()
+            async def main():
+                start_probe(other, b"ada")
+                await other._state().scheduler.drain()
+                assert seen == [None, None], seen
+            asyncio.run(main())
+            assert not sync._cluster.outage and not other._cluster.outage
+        """)
+
+    def test_request_is_the_probe_if_no_thread_can_start(self):
+        with jatah.Client(FakeNode(self).address, timeout=PATIENCE) as client:
+            client._cluster.unavailable("", False)
+            with mock.patch("jatah._sync_probes.threading", **{"Thread.return_value.start.side_effect": RuntimeError}):
+                self.assertTrue(client._take_or_probe(b"{}"))
+
+    def test_take_that_expires_in_the_queue_does_not_hide_the_cause(self):
+        with jatah.Client("127.0.0.1:1", timeout=PATIENCE) as client:
+            self.assertRaisesRegex(jatah.UnavailableError, "refused", client._take_or_probe, b"{}")
+            self.assertIn("refused", str(client._cluster.unavailable("expired", False)))
+            self.assertRaisesRegex(jatah.UnavailableError, "refused", client._take_or_probe, b"{}")
