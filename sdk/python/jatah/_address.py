@@ -16,7 +16,7 @@ def address_key(address: str | None) -> str:
     Of a list, as in X-Forwarded-For, the last entry counts: the nearest proxy wrote it, and a visitor can forge others.
     """
     host = (address or "").rpartition(",")[2].strip()
-    if match := WITH_PORT.fullmatch(host):
+    if ":" in host and (match := WITH_PORT.fullmatch(host)):
         host = match[1] or match[2]
     try:
         if ":" not in host:

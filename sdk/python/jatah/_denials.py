@@ -5,6 +5,7 @@ from collections import OrderedDict
 from dataclasses import replace
 from time import monotonic
 
+from ._process import PerProcess
 from ._table import digest
 from ._types import Decision
 
@@ -16,12 +17,12 @@ class Denials:
     """Recent denials by their take, so that a client that ignores them costs the nodes little. Safe with threads."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._lock = PerProcess(threading.Lock)
         self._denials: OrderedDict[bytes, Decision] = OrderedDict()  # by digest, oldest first
 
     def add(self, take: bytes, denial: Decision) -> None:
         name = digest(take)
-        with self._lock:
+        with self._lock.get():
             self._denials[name] = denial
             self._denials.move_to_end(name)
             if len(self._denials) > MAX_DENIALS:
@@ -31,7 +32,7 @@ class Denials:
         """Return the denial as it would be now, if it still holds."""
         if not self._denials:
             return None
-        with self._lock:
+        with self._lock.get():
             now = monotonic()
             while self._denials and now - next(iter(self._denials.values())).received >= MAX_AGE:
                 self._denials.popitem(last=False)
