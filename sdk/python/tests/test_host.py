@@ -192,6 +192,10 @@ class HostTest(ScriptTest):
                 self.assertTrue(allowed, answer)
 
     @each_client
+    def test_error_says_that_the_connection_was_refused(self, connect):
+        self.assertRaisesRegex(jatah.UnavailableError, "Connection refused", connect("127.0.0.1:1"))
+
+    @each_client
     def test_first_address_refuses(self, connect):
         node = FakeNode(self)
         with resolving("127.0.0.2", "127.0.0.1"):
