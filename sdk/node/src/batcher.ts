@@ -53,6 +53,15 @@ export class Batcher {
     });
   }
 
+  /** Like take, but in a request of its own, which does not keep the process alive. */
+  takeInBackground(json: string): Promise<Reply> {
+    const transport = this.#transport;
+    return new Promise((resolve, reject) => {
+      const take = { json, deadline: transport.clock.now() + transport.timeoutMs, resolve, reject };
+      void new Batch(transport, [take]).send({ background: true });
+    });
+  }
+
   #scheduleFlush(): void {
     if (this.#flushScheduled || this.#inFlight >= MAX_IN_FLIGHT || this.#queue.length === 0) return;
     this.#flushScheduled = true;
@@ -104,10 +113,11 @@ class Batch {
   }
 
   /** Settles every take, and never fails. */
-  async send(): Promise<void> {
+  async send({ background = false } = {}): Promise<void> {
     const call: Call = {
       path: "/v1/batch",
       body: this.#body(),
+      background,
       batch: {
         deadline: this.#deadline,
         read: (body) => {

@@ -66,9 +66,15 @@ export class BaseClient {
     return toResult(await this.#batcher.take(body));
   }
 
-  /** @internal Decides a valid take for the middleware, which needs no conversion of the reply. */
-  takeJSON(json: string): Promise<Reply> {
-    return this.#transport.takeOrProbe(() => this.#batcher.take(json));
+  /**
+   * @internal Decides a valid take for the middleware, which needs no conversion of the reply. In an outage it fails at
+   * once. The take may then go on in the background as a probe, whose reply goes to onProbeReply.
+   */
+  takeJSON(json: string, onProbeReply: (reply: Reply) => void): Promise<Reply> {
+    const outage = this.#transport.outageError();
+    if (!outage) return this.#batcher.take(json);
+    this.#transport.probeIfDue(() => this.#batcher.takeInBackground(json).then(onProbeReply));
+    return Promise.reject(outage);
   }
 
   /** Charges every key or none. */

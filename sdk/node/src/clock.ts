@@ -31,9 +31,16 @@ export class Clock {
     return this.#time;
   }
 
-  /** Calls ring when the clock has reached time, but never synchronously. It returns a function that cancels. */
-  alarm(time: number, ring: () => void): () => void {
-    const arm = () => setTimeout(check, Math.min(Math.max(Math.ceil(time - this.now()), 1), this.stepMs));
+  /**
+   * Calls ring when the clock has reached time, but never synchronously. It returns a function that cancels. An alarm
+   * in the background does not keep the process alive.
+   */
+  alarm(time: number, ring: () => void, background = false): () => void {
+    const arm = () => {
+      const next = setTimeout(check, Math.min(Math.max(Math.ceil(time - this.now()), 1), this.stepMs));
+      if (background) next.unref?.(); // outside Node, a timer is a number
+      return next;
+    };
     const check = () => {
       if (this.tick() >= time) ring();
       else timer = arm();
@@ -42,8 +49,8 @@ export class Clock {
     return () => clearTimeout(timer);
   }
 
-  sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => this.alarm(this.now() + ms, resolve));
+  sleep(ms: number, background = false): Promise<void> {
+    return new Promise((resolve) => this.alarm(this.now() + ms, resolve, background));
   }
 }
 

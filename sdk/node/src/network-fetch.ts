@@ -7,6 +7,7 @@ export const fetchNetwork: Network = {
     request: (path, headers, body) => request(url + path, headers, body),
     closeIdleConnections() {}, // fetch has no way to do that
   }),
+  detach: (work) => work(),
 };
 
 function request(url: string, headers: Record<string, string>, body: string | undefined): Exchange {
@@ -24,6 +25,7 @@ function request(url: string, headers: Record<string, string>, body: string | un
     }),
     maybeSent: true, // fetch does not say when it has connected
     abort: (reason) => controller.abort(reason),
+    unref() {},
   };
   return exchange;
 }

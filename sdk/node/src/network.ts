@@ -4,6 +4,8 @@ export interface Network {
   sharesIO: boolean;
   /** Opens no connection yet. The URL has no trailing slash. */
   endpoint(url: string, timeoutMs: number): Endpoint;
+  /** Runs work outside the current request's async context if the runtime can, to keep it out of its trace. */
+  detach(work: () => void): void;
 }
 
 /** The connections to one address. */
@@ -20,6 +22,8 @@ export interface Exchange {
   maybeSent: boolean;
   /** Rejects the response with the reason, and drops the connection. */
   abort(reason: Error): void;
+  /** Lets the process exit before the response, if the runtime can. */
+  unref(): void;
 }
 
 export interface HttpResponse {

@@ -1,4 +1,4 @@
-// A visitor who overloads the application must not be able to select the fallback, but an outage still does.
+// A visitor who overloads the application must not be able to feign an outage, but a real one is still detected.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { createRequire } from "node:module";
@@ -41,7 +41,7 @@ async function flood(t, node) {
   for (; now <= 5000; now += 10) {
     for (const entry of [...alarms]) if (entry.time <= now && alarms.delete(entry)) entry.ring();
     for (let i = 0; now < 4000 && i < 20; i++) {
-      const end = batcher.take(take).then(() => "decided", (error) => (error.mustDeny ? "503" : "fallback"));
+      const end = batcher.take(take).then(() => "decided", (error) => (error.mustDeny ? "busy" : "outage"));
       if (now >= 2000) ends.push(end);
     }
     await new Promise(setImmediate);
@@ -50,9 +50,9 @@ async function flood(t, node) {
 }
 
 for (const [name, node, want] of [
-  ["is healthy", ({ answerAfter }) => answerAfter(200), ["503", "decided"]],
-  ["hangs", () => {}, ["fallback"]],
-  ["fails at once", ({ reject }) => reject(new Error("reset")), ["fallback"]],
+  ["is healthy", ({ answerAfter }) => answerAfter(200), ["busy", "decided"]],
+  ["hangs", () => {}, ["outage"]],
+  ["fails at once", ({ reject }) => reject(new Error("reset")), ["outage"]],
 ]) {
   test(`a backlog at a node that ${name}`, async (t) => assert.deepEqual(await flood(t, node), want));
 }

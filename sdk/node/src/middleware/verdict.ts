@@ -1,6 +1,7 @@
 // The responses of the middleware. They match those of the embedded Go middleware byte for byte.
 import type { HeaderValues, Reply } from "../decision.js";
 import { PROBLEM } from "../errors.js";
+import type { LocalDecision } from "./fallback.js";
 
 /** What to do with a request. An empty verdict passes it on untouched. */
 export interface Verdict {
@@ -31,9 +32,10 @@ export function unavailable(waitMs = 1000, headers: HeaderValues = {}): Verdict 
   return problem(503, detail, { ...headers, ...retryAfter(waitMs) }, { retry_after_ms: waitMs });
 }
 
-/** Returns the 429 of a bucket in this process, which has no rate limit headers. */
-export function limitedLocally(violated: string[], cost: number, waitMs: number, accept: string): Verdict {
-  return tooMany(violated, { cost, retry_after_ms: waitMs, headers: retryAfter(waitMs) }, accept);
+/** Returns the 429 of a decision in this process, which has no rate limit headers. */
+export function limitedLocally(violated: string[], { waitMs, cost, blocked }: LocalDecision, accept: string): Verdict {
+  const wait = waitMs === Infinity ? {} : { retry_after_ms: waitMs, headers: retryAfter(waitMs) };
+  return tooMany(violated, { cost, blocked, ...wait }, accept);
 }
 
 /** Returns the 429 for a node's denial. If the node omits the rate limit headers, the body names no limit either. */

@@ -1,0 +1,133 @@
+import type { Bucket, Reply } from "../decision.js";
+import { performance } from "../timers.js";
+import type { TakeBody } from "../validate.js";
+import { Buckets, refillMs } from "./buckets.js";
+import { joined, Table } from "./table.js";
+
+type Rule = readonly [Bucket, ...Bucket[]];
+
+/** The rule for a take of which nothing is known. It counts requests, because the unit of the costs is unknown too. */
+const GUESS: Rule = [{ burst: 100, per_second: 10 }];
+const MAX_BUCKETS = 16; // more than a node sends
+
+export interface LocalDecision {
+  /** 0 admits the request, and Infinity means that waiting will not help. */
+  waitMs: number;
+  cost: number;
+  blocked?: true;
+  guessed?: true;
+}
+
+interface Learned<T> {
+  value: T;
+  /** The number of the answer that last confirmed the value. */
+  recency: number;
+}
+
+/** A key's last denial by a node, on the clock of performance.now. */
+interface Denial {
+  blockedUntil: number;
+  /** The first bucket is not full before this. */
+  fullAt: number;
+}
+
+/**
+ * LocalFallback decides takes in this process, by what the nodes have said about similar ones.
+ *
+ * No answer touches the local usage, or each failure that a flood forces would grant a new burst. Usage and denials
+ * belong to the key alone, so that naming another plan does not shed them.
+ */
+export class LocalFallback {
+  #always?: "allow" | "deny";
+  #answers = 0;
+  readonly #rulesByPlan = new Table<Learned<Rule>>(byRecency);
+  readonly #overridesByKey = new Table<Learned<Rule>>(byRecency);
+  /** Holds only costs other than 1. */
+  readonly #costsByPath = new Table<Learned<number>>(byRecency);
+  readonly #denialsByKey = new Table<Denial>(blocksThenEmptiest);
+  readonly #usage = new Buckets();
+
+  /** Learns from a node's decision. If the plan is unknown, the reply is that for the default quota. */
+  learn(take: TakeBody, reply: Reply, unknownPlan = false): void {
+    const { local, allowed, cost = 0 } = reply;
+    if (!local) return;
+    const always = local.always === "allow" || local.always === "deny" ? local.always : undefined;
+    const rule = isRule(local.buckets) ? local.buckets : undefined;
+    if (!always && !rule) return;
+    this.#always = always;
+    if (!allowed && reply.source === "deny") return; // the node knew nothing about the key
+
+    const key = joined(take.key);
+    if (!allowed) this.#learnDenial(key, reply, rule);
+    else if (cost > 0) this.#denialsByKey.delete(key);
+
+    const recency = ++this.#answers;
+    if (take.path !== undefined) {
+      if (cost === 1) this.#costsByPath.delete(take.path);
+      else this.#costsByPath.set(take.path, { value: cost, recency });
+    }
+
+    if (!rule) return;
+    if (local.override) return this.#overridesByKey.set(key, { value: rule, recency });
+    this.#overridesByKey.delete(key);
+    // Visitors may be able to invent plans, so unknown ones rank below all others, and by recency among themselves.
+    this.#rulesByPlan.set(planName(take), { value: rule, recency: unknownPlan ? -1 / recency : recency });
+  }
+
+  #learnDenial(key: string, { blocked, cost = 0, retry_after_ms: waitMs }: Reply, rule: Rule | undefined): void {
+    if (waitMs == null && !blocked) return; // the cost was too high, which says nothing about the usage
+    const retryAt = performance.now() + (waitMs ?? Infinity);
+    const restMs = rule ? refillMs(rule[0], Math.max(rule[0].burst - cost, 0)) : 0;
+    this.#denialsByKey.set(key, { blockedUntil: blocked ? retryAt : 0, fullAt: retryAt + restMs });
+  }
+
+  /**
+   * Decides a take, or returns nothing if only a node may. It guesses only in an outage, because a visitor can cause
+   * other failures, and the guess may be far above the limit.
+   */
+  decide(take: TakeBody, outage: boolean): LocalDecision | undefined {
+    if (this.#always === "deny") return undefined;
+    const key = joined(take.key);
+    const cost = take.cost ?? this.#costsByPath.get(take.path ?? "")?.value ?? 1;
+    const { blockedUntil = 0, fullAt = 0 } = this.#denialsByKey.get(key) ?? {};
+    const blockedMs = blockedUntil - performance.now();
+    if (blockedMs > 0) return { waitMs: Math.ceil(blockedMs), cost, blocked: true };
+    if (this.#always === "allow") return { waitMs: 0, cost };
+
+    const rule = this.#overridesByKey.get(key) ?? this.#rulesByPlan.get(planName(take));
+    if (rule) return { waitMs: this.#usage.take(key, rule.value, cost, fullAt), cost };
+    return outage ? { waitMs: this.#usage.take(key, GUESS, 1, fullAt), cost: 1, guessed: true } : undefined;
+  }
+}
+
+/** Tells the operator what a local decision means. A wrong address looks like an outage, and must not go unnoticed. */
+export function warning({ guessed }: LocalDecision): string {
+  const instead = guessed
+    ? `knows no limit, so each key gets ${GUESS[0].per_second} requests a second; ` +
+      "check the nodes' addresses and certificates"
+    : "applies the limit that it last learned";
+  return `the shared limit is not enforced, and this process ${instead}`;
+}
+
+/** Names a take's plan and quota. The billing day is left out, because it only moves the window. */
+function planName({ plan = "", rate, rates, burst }: TakeBody): string {
+  return rate || rates || burst ? joined([plan, rate, burst, ...(rates ?? [])]) : plan;
+}
+
+function isRule(buckets: unknown): buckets is Rule {
+  return Array.isArray(buckets) && buckets.length > 0 && buckets.length <= MAX_BUCKETS && buckets.every(isBucket);
+}
+
+function isBucket(bucket: Bucket | null): boolean {
+  if (!bucket) return false;
+  return Number.isInteger(bucket.burst) && bucket.burst >= 0 && Number.isFinite(bucket.per_second) &&
+    bucket.per_second > 0;
+}
+
+function byRecency({ recency }: Learned<unknown>): number {
+  return recency;
+}
+
+function blocksThenEmptiest({ blockedUntil, fullAt }: Denial): number {
+  return blockedUntil > performance.now() ? Number.MAX_SAFE_INTEGER + blockedUntil : fullAt;
+}
