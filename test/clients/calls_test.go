@@ -79,7 +79,7 @@ func unknownOptions(s *scene) {
 	}
 	s.wantLeft(100)
 	for _, framework := range s.frameworks {
-		for _, l := range []layer{{Limit: "api", Values: misspelled}, {Limit: "api", Fallback: "alow"}} {
+		for _, l := range []layer{{Limit: "api", Values: misspelled}, {Limit: "api", Fallback: "allow"}} {
 			s.want(op{Op: "serve", Framework: framework, Layers: []layer{l}}, "invalid")
 		}
 	}

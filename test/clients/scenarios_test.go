@@ -85,8 +85,12 @@ var scenarios = []scenario{
 	{name: "first server back", run: firstServerBack},
 	{name: "one probe", run: oneProbe},
 	{name: "idle after an outage", run: idleAfterOutage},
-	{name: "cost in a local limit", run: localCost},
+	{name: "wrong address or certificate", run: wrongSettings},
 	{name: "busy thread pool", run: busyThreadPool, only: eventLoops},
+
+	// learned_test.go
+	{name: "only node fails", run: onlyNodeFails},
+	{name: "forced failures", run: forcedFailures},
 
 	// outages_test.go, with faults
 	{name: "rolling restart", run: rollingRestart, fault: restartEach},
