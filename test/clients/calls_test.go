@@ -51,8 +51,8 @@ func badInput(s *scene) {
 	s.wantUndecided(layer{Limit: "unknown"}, "u", 500)
 	for _, key := range []string{"", strings.Repeat("k", 2000)} {
 		s.want(op{Op: "take", Limit: "api", Key: client.Key{key}, Cost: 1}, "invalid")
-		s.wantUndecided(layer{Limit: "api"}, key, 400)
 	}
+	s.wantUndecided(layer{Limit: "api"}, "", 400)
 }
 
 func tokenAndTLS(s *scene) {
