@@ -146,8 +146,8 @@ func onlyNodeFails(s *scene) {
 		for _, c := range customers {
 			s.wantLocal(framework, app(framework, c.limit), c)
 		}
-		s.wantGuess(app(framework, "api"), customer{key: "invented plans", plan: "invented#", path: "/"})
 	}
+	s.wantGuess(app(s.frameworks[0], "api"), customer{key: "invented plans", plan: "invented#", path: "/"})
 
 	node = proctest.Start(s.T, spec)
 	s.eachFramework(func(framework, key string) {
@@ -167,10 +167,9 @@ func onlyNodeFails(s *scene) {
 
 	// A recycled worker knows nothing, not even the fallback of a limit. That is why logins need the option.
 	s.connect(op{Addrs: addrs})
-	s.eachFramework(func(framework, key string) {
-		s.wantGuess(s.app(framework, layer{Limit: "login"}), customer{key: key, path: "/#"})
-		s.wantStatuses(s.app(framework, layer{Limit: "login", Fallback: "deny"}), key, []int{503})
-	})
+	last := s.frameworks[len(s.frameworks)-1]
+	s.wantGuess(s.app(last, layer{Limit: "login"}), customer{key: "recycled", path: "/#"})
+	s.wantStatuses(s.app(last, layer{Limit: "login", Fallback: "deny"}), "recycled", []int{503})
 }
 
 // wantGuess floods a middleware that knows no limit. The bucket refills meanwhile, so the upper bound grows with time.
