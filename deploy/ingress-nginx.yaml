@@ -48,3 +48,5 @@ data:
   X-Forwarded-Method: ""
   X-Forwarded-Uri: ""
   X-Forwarded-Host: ""
+  # If the nodes require access tokens (whoever can read this ConfigMap can then use the token):
+  # Jatah-Token: "YOUR_TOKEN"

@@ -35,6 +35,8 @@ http:
           X-Original-Method: ""
           X-Original-Uri: ""
           X-Original-Url: ""
+          # If the nodes require access tokens (authResponseHeadersRegex keeps it from the application):
+          # Jatah-Token: "YOUR_TOKEN"
     jatah:
       forwardAuth:
         # ForwardAuth takes one address: the node on this host, or a TCP balancer in front of several nodes.
