@@ -182,7 +182,7 @@ func envoyServesASite(t *testing.T, c *envoyCluster) {
 	f.send("127.0.2.1", "GET", "/", "", "X-Forwarded-For", "192.0.2.1").
 		expect(t, "a denied client that forges its address", 429, map[string]string{"Retry-After": `[1-9]\d*`})
 	expectCommand(t, 0, "", "override", "envoy:shop:masked_remote_address:year", "127.0.2.1/32", "500/min",
-		"--for", "1h", "--server", "http://"+c.http[0])
+		"--for", "1h", "--addr", "http://"+c.http[0])
 	wait(t, "the guide's override", func() bool { return f.send("127.0.2.1", "GET", "/", "").status == 200 })
 
 	f = c.front(t, startSite(t), append(slices.Clip(failingClosed), "trusted_hops: 0", "trusted_hops: 1")...)
@@ -227,7 +227,8 @@ func envoyLimitsRequestsInFlight(t *testing.T, c *envoyCluster) {
 	const route = `- {match: {path: /slow}, route: {cluster: app, timeout: 0s}, typed_per_filter_config: {` +
 		`envoy.filters.http.ratelimit: {` +
 		`"@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimitPerRoute, rate_limits: [` +
-		`{` + actions + `}, {` + actions + `, hits_addend: {number: 1, is_negative_hits: true}, apply_on_stream_done: true}]}}}`
+		`{` + actions + `}, ` +
+		`{` + actions + `, hits_addend: {number: 1, is_negative_hits: true}, apply_on_stream_done: true}]}}}`
 	f := c.front(t, app.Listener.Addr().String(),
 		append(slices.Clip(failingClosed), " routes:\n", " routes:\n              "+route+"\n")...)
 	statuses := map[int]int{}
@@ -249,7 +250,8 @@ func envoyRunsTheIstioFilter(t *testing.T, c *envoyCluster) {
 		}
 	}
 	decodeFile(t, "envoy/istio.yaml", yaml.Unmarshal, &file)
-	adapt := strings.NewReplacer("outbound|8081||jatah.jatah.svc.cluster.local", "jatah", `"0.1s"`, `"6s"`, `"1s"`, `"3s"`)
+	adapt := strings.NewReplacer("outbound|8081||jatah.jatah.svc.cluster.local", "jatah",
+		`"0.1s"`, `"6s"`, `"1s"`, `"3s"`)
 	recipe := repoText(t, "deploy/envoy/envoy.yaml")
 	change := func(from, to, prefix string, value any) []string {
 		text, err := json.Marshal(value)
