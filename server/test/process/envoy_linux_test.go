@@ -58,8 +58,10 @@ func newEnvoyCluster(t *testing.T, program string, n int, settings string) *envo
 	rules := strings.NewReplacer("unit: minute", "unit: year", "unit: day", "unit: year", ": 100}", ": 6}").
 		Replace(repoText(t, "deploy/envoy/ratelimit.yaml"))
 	writeFile(t, dir, "rules.yaml", rules+"  - {key: running, rate_limit: {unit: year, requests_per_unit: 3}}\n")
+	writeFile(t, dir, "unmasked.yaml", strings.NewReplacer("shop", "unmasked", "masked_", "").Replace(rules))
+	settings += "\nenvoy: {config: [rules.yaml, unmasked.yaml]}\n"
 	return &envoyCluster{
-		t: t, program: program, config: writeFile(t, dir, "jatah.yaml", "envoy: {config: [rules.yaml]}\n"+settings),
+		t: t, program: program, config: writeFile(t, dir, "jatah.yaml", settings),
 		http: free[:n], envoy: free[n : 2*n], bind: free[2*n:], nodes: make([]*server, n),
 	}
 }
@@ -184,6 +186,9 @@ func envoyServesASite(t *testing.T, c *envoyCluster) {
 	expectCommand(t, 0, "", "override", "envoy:shop:masked_remote_address:year", "127.0.2.1/32", "500/365d",
 		"--for", "1h", "--addr", "http://"+c.http[0])
 	wait(t, "the guide's override", func() bool { return f.send("127.0.2.1", "GET", "/", "").status == 200 })
+
+	f = c.front(t, startApp(t), append(slices.Clip(failingClosed), "domain: shop", "domain: unmasked")...)
+	f.countsOnce("127.0.7.1", "rules with the key remote_address", getRequest("/", ""), 200)
 
 	f = c.front(t, startSite(t), append(slices.Clip(failingClosed), "trusted_hops: 0", "trusted_hops: 1")...)
 	for i := range 7 {
