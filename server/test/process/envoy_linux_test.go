@@ -183,7 +183,7 @@ func envoyServesASite(t *testing.T, c *envoyCluster) {
 	passesWebSockets(t, f)
 	f.send("127.0.2.1", "GET", "/", "", "X-Forwarded-For", "192.0.2.1").
 		expect(t, "a denied client that forges its address", 429, map[string]string{"Retry-After": `[1-9]\d*`})
-	expectCommand(t, 0, "", "override", "envoy:shop:masked_remote_address:year", "127.0.2.1/32", "500/365d",
+	expectCommand(t, 0, "", "override", "envoy:shop:masked_remote_address:year", "127.0.2.1", "500/365d",
 		"--for", "1h", "--addr", "http://"+c.http[0])
 	wait(t, "the guide's override", func() bool { return f.send("127.0.2.1", "GET", "/", "").status == 200 })
 

@@ -68,7 +68,7 @@ func (d *domain) matchRule(entries []Entry) Match {
 		if at.shared {
 			entry.Value = strings.TrimPrefix(at.id, entry.Key+"_")
 		}
-		values = append(values, entry.Value)
+		values = append(values, entry.keyPart())
 	}
 	if at.rule == nil {
 		return Match{}
@@ -142,7 +142,7 @@ func (d *domain) matchOwn(entries []Entry, own Rate) Match {
 	values := make([]string, 0, usualEntries)
 	at := &d.paths
 	for _, entry := range entries {
-		values = append(values, entry.Value)
+		values = append(values, entry.keyPart())
 		if at != nil {
 			at = at.next[entry.Key]
 		}
@@ -156,6 +156,15 @@ func (d *domain) matchOwn(entries []Entry, own Rate) Match {
 	m.Limit = d.paths.limits[own.Unit]
 	m.Key = keyWithNames(entries, values)
 	return m
+}
+
+// keyPart returns the entry's value. A single IPv4 address loses the /32 that Envoy's mask adds, so that it has the
+// same key as in the middleware, and the one that an operator types to block it.
+func (e Entry) keyPart() string {
+	if e.Key == "masked_remote_address" && !strings.Contains(e.Value, ":") {
+		return strings.TrimSuffix(e.Value, "/32")
+	}
+	return e.Value
 }
 
 // keyWithNames returns a key with the keys and the values of the entries, for a limit whose name lacks the keys.
