@@ -50,6 +50,8 @@ def resolving(*ips):
 
 
 class ScriptTest(unittest.TestCase):
+    maxDiff = None
+
     def script(self, node, code):
         """Run code in a new interpreter. Any output, such as a warning, is a failure."""
         dead = "http://127.0.0.1:1"
