@@ -64,8 +64,11 @@ for (const host of ["127.0.0.1", "localhost"]) {
       const { stdout } = process;
       try { for (;;) require("fs").openSync("/dev/null"); } catch {}
       client.take("api", "a").catch((error) => stdout.write(String(error.mustDeny)));`;
-    const args = ["-c", 'ulimit -n 128 && exec "$0" -e "$1"', process.execPath, script];
-    const { stdout } = await promisify(execFile)("sh", args, { cwd: new URL("..", import.meta.url) });
+    // A file that another thread has open during the loop would free a descriptor later. Node 24 reads the certificates
+    // that the environment names in a thread, and glibc's allocator reads /proc in the threads of V8.
+    const options = { cwd: new URL("..", import.meta.url), env: { PATH: process.env.PATH } };
+    const args = ["-c", 'ulimit -n 128 && exec "$0" --single-threaded -e "$1"', process.execPath, script];
+    const { stdout } = await promisify(execFile)("sh", args, options);
     assert.equal(stdout, "true");
   });
 }
