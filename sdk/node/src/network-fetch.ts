@@ -7,7 +7,6 @@ export const fetchNetwork: Network = {
     request: (path, headers, body) => request(url + path, headers, body),
     closeIdleConnections() {}, // fetch has no way to do that
   }),
-  detach: (work) => work(),
 };
 
 function request(url: string, headers: Record<string, string>, body: string | undefined): Exchange {

@@ -4,8 +4,6 @@ export interface Network {
   sharesIO: boolean;
   /** Opens no connection yet. The URL has no trailing slash. */
   endpoint(url: string, timeoutMs: number): Endpoint;
-  /** Runs work outside the current request's async context if the runtime can, to keep it out of its trace. */
-  detach(work: () => void): void;
 }
 
 /** The connections to one address. */

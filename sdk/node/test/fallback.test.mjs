@@ -111,7 +111,7 @@ test("invented keys, plans and paths take bounded memory", () => {
 
 /** Returns a middleware whose first request has failed. The field respond plays the node. */
 async function inOutage() {
-  const context = new AsyncLocalStorage();
+  const context = new AsyncLocalStorage(); // holds the time of the visit
   const app = { errors: [], contexts: [], respond: () => Promise.reject(new Error("bad certificate")) };
   const request = () => {
     app.contexts.push(context.getStore());
@@ -121,7 +121,7 @@ async function inOutage() {
   const options = { limit: "api", address: () => "192.0.2.1", onError: (error) => app.errors.push(error) };
   const handle = limitFetch(client, options, () => new Response());
   app.visit = async () => {
-    const { status } = await context.run("request", () => handle(new Request("http://shop/")));
+    const { status } = await context.run(performance.now(), () => handle(new Request("http://shop/")));
     await new Promise(setImmediate);
     return status;
   };
@@ -134,11 +134,11 @@ function answer(reply) {
   return () => new Promise((resolve) => setImmediate(resolve, response));
 }
 
-test("probes are spaced, leave the request's context and renew the outage, and each error has the cause", async (t) => {
+test("probes are spaced, keep the request's context and renew the outage, and each error has the cause", async (t) => {
   const clock = fakeClock(t);
   const app = await inOutage();
   for (clock.now of [0, 499, 500, 9000, 18_000]) assert.equal(await app.visit(), 200);
-  assert.deepEqual(app.contexts, ["request", undefined, undefined, undefined, undefined]);
+  assert.deepEqual(app.contexts, [0, 0, 500, 9000, 18_000]);
   assert.equal(app.errors.length, 6);
   for (const error of app.errors) {
     assert.ok(error instanceof UnavailableError);
