@@ -25,10 +25,25 @@ var specFields = decode.Compile[Spec]("a limit", Formats())
 
 // Limit converts the spec.
 func (s *Spec) Limit() spec.Spec {
-	if len(s.Overrides) == 0 { // a reload must not take [] for a change
-		s.Overrides = nil
+	s.Rates, s.Overrides = nilIfEmpty(s.Rates), nilIfEmpty(s.Overrides)
+	for i, o := range s.Overrides {
+		s.Overrides[i].Rates = nilIfEmpty(o.Rates)
+	}
+	for name, plan := range s.Plans {
+		if plan.Rates != nil && len(plan.Rates) == 0 {
+			plan.Rates = nil
+			s.Plans[name] = plan
+		}
 	}
 	return spec.Spec(*s)
+}
+
+// nilIfEmpty keeps an empty list from being stored, or from counting as a change in a reload.
+func nilIfEmpty[T any](list []T) []T {
+	if len(list) == 0 {
+		return nil
+	}
+	return list
 }
 
 // ReadLimit reads a value that is one limit. ok is false if it has reported a validation error.
