@@ -97,6 +97,16 @@ jobs:
             /tmp/chaos/*/timeline.txt
             /tmp/chaos/*/n*/log
 
+  java:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    container: golang:1.26 # Debian and root, as .ci/run expects
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: .ci/run java
+
   systemd:
     runs-on: ubuntu-latest
     timeout-minutes: 45

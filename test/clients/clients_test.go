@@ -35,12 +35,16 @@ func TestUnmodifiedClients(t *testing.T) {
 			}
 		})
 	}
+	c.checkNoFailedCalls(t)
+	t.Run("faults", func(t *testing.T) { checkFaults(t, c, forFaults) })
+}
+
+func (c *cluster) checkNoFailedCalls(t *testing.T) {
 	var report json.RawMessage
 	check(t, proc.GetJSON(t.Context(), "http://"+c.http[0]+"/v1/doctor", &report))
 	if bytes.Contains(report, []byte("Failed calls")) {
 		t.Errorf("a library has sent a command that the port lacks: %s", report)
 	}
-	t.Run("faults", func(t *testing.T) { checkFaults(t, c, forFaults) })
 }
 
 // checkDatabase looks for the library's keys in its own database, and in database 0.
