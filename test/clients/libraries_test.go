@@ -41,8 +41,7 @@ func startNode(t *testing.T, fronts []string) []string {
 }
 
 func startPython(t *testing.T, fronts []string) []string {
-	const debianPython = "/usr/bin/python3"
-	return startApp(t, fronts, "app.py", debianPython, "-c", "import django_redis, limits, redis")
+	return startApp(t, fronts, "app.py", python, "-c", "import django_redis, limits, redis")
 }
 
 func startLibraries(t *testing.T, fronts []string) []*library {

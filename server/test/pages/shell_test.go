@@ -147,7 +147,8 @@ func run(t *testing.T, command []string) (output string) {
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--pid", "--mount-proc", "--kill-child",
 		"bash", "-c", isolate, "page", clone, original)
 	cmd.Args = append(cmd.Args, command...)
-	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir(), "GOPROXY=off", "GOSUMDB=off", "no_proxy=*")
+	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir(), "GOPROXY=off", "GOSUMDB=off", "no_proxy=*",
+		"PIP_NO_INDEX=1", "PIP_COMPILE=0")
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {
@@ -156,16 +157,42 @@ func run(t *testing.T, command []string) (output string) {
 	return string(out)
 }
 
+func (p page) runs() bool {
+	return p.path == "README.md" || strings.HasPrefix(p.path, "docs/start/") || strings.Contains(p.text, "<!-- run -->")
+}
+
+// Without a virtual environment of the page's own, Debian refuses a reader's "pip install". Here it would change the
+// packages of the other tests, and those would hide a package that the page forgets.
+func TestPipRunsInANewEnvironment(t *testing.T) {
+	const activate = "python3 -m venv venv && source venv/bin/activate\n"
+	eachPage(t, func(t *testing.T, p page) {
+		for _, b := range p.blocks {
+			before, _, installs := strings.Cut(b.text, "pip install")
+			if !installs || b.language != "sh" {
+				continue
+			}
+			runs := p.runs() && !b.has("skip")
+			if runs && !strings.Contains(before, activate) {
+				t.Errorf("%s:%d: pip install must follow %q", p.path, b.line, activate)
+			}
+			if !runs && strings.HasPrefix(p.path, "docs/") {
+				t.Errorf("%s:%d: no test runs this pip install", p.path, b.line)
+			}
+		}
+	})
+}
+
 func TestCommandsRun(t *testing.T) {
 	if !*shell {
 		t.Skip("needs -shell")
 	}
 	eachPage(t, func(t *testing.T, p page) {
-		front := p.path == "README.md"
-		if front || strings.HasPrefix(p.path, "docs/start/") || strings.Contains(p.text, "<!-- run -->") {
-			p.checkOutput(t, run(t, inBash(p.script())))
+		if !p.runs() {
+			return
 		}
-		if front {
+		t.Parallel()
+		p.checkOutput(t, run(t, inBash(p.script())))
+		if p.path == "README.md" {
 			t.Run("zsh", func(t *testing.T) { p.checkOutput(t, run(t, inZsh(p.script()))) })
 		}
 	})
