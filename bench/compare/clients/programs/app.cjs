@@ -1,7 +1,9 @@
-// Usage: app.cjs jatah|Redis ADDRESS PORT
+// Usage: app.cjs jatah|Redis|express-rate-limit ADDRESS PORT
 //
-// Serves Express behind a limit for each value of the header X-User.
+// Serves Express behind a limit for each value of the header X-User. /cpu returns the microseconds of CPU time so far.
 const express = require("express");
+const { rateLimit } = require("express-rate-limit");
+const { RedisStore } = require("rate-limit-redis");
 const { limitExpress } = require("jatah");
 const { jatahClient, redisTake } = require("./limiters.cjs");
 
@@ -23,7 +25,18 @@ function limitWithRedis() {
   };
 }
 
+const limiters = {
+  jatah: () => limitExpress(jatahClient(address), { limit: "api", key: user }),
+  Redis: limitWithRedis,
+  "express-rate-limit": () => {
+    const client = new (require("ioredis"))(address);
+    const store = new RedisStore({ sendCommand: (...command) => client.call(...command) });
+    return rateLimit({ windowMs: 60_000, limit: 100, standardHeaders: "draft-8", keyGenerator: user, store });
+  },
+};
+
 express()
-  .use(peer === "Redis" ? limitWithRedis() : limitExpress(jatahClient(address), { limit: "api", key: user }))
+  .use(limiters[peer]())
   .get("/", (_, response) => response.json({ hello: "world" }))
+  .get("/cpu", (_, response) => response.json(process.cpuUsage().user + process.cpuUsage().system))
   .listen(Number(port), "127.0.0.1");

@@ -1,12 +1,14 @@
-"""Usage: app.py jatah|Redis ADDRESS PORT
+"""Usage: app.py jatah|Redis|slowapi ADDRESS PORT
 
-Serves FastAPI behind a limit for each value of the header X-User.
+Serves FastAPI behind a limit for each value of the header X-User. /cpu returns the microseconds of CPU time so far.
 """
 import math
 import sys
+import time
 
 import fastapi
 import jatah
+import slowapi
 import uvicorn
 
 from limiters import TIMEOUT, redis_take
@@ -15,9 +17,12 @@ peer, address, port = sys.argv[1:]
 app = fastapi.FastAPI()
 
 
-@app.get("/")
-async def hello():
+async def hello(request: fastapi.Request, response: fastapi.Response):  # slowapi needs both
     return {"hello": "world"}
+
+
+async def cpu():
+    return time.process_time() * 1e6
 
 
 def user(scope):
@@ -49,6 +54,13 @@ def behind_redis(app):
 
 if peer == "Redis":
     limited = behind_redis(app)
+elif peer == "slowapi":
+    app.state.limiter = slowapi.Limiter(
+        lambda request: user(request.scope), storage_uri=f"redis://{address}", headers_enabled=True)
+    hello = app.state.limiter.limit("100/minute")(hello)
+    limited = app
 else:
     limited = jatah.ASGIMiddleware(app, jatah.AsyncClient(address, timeout=TIMEOUT), "api", key=user)
+app.add_api_route("/", hello)
+app.add_api_route("/cpu", cpu)
 uvicorn.run(limited, host="127.0.0.1", port=int(port), log_level="warning", lifespan="off", interface="asgi3")
