@@ -31,6 +31,8 @@ async def serve(kind, address, span, probing=False):
                 await asgi({"type": "http", "path": "/", "headers": []}, None, None)
                 await client._state().scheduler.drain()
     assert len(served) == 30, served
+    if kind is jatah.AsyncClient:
+        await client.aclose()  # or aiohttp reports its session whenever the garbage collector finds it
 """
 
 
