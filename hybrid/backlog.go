@@ -23,6 +23,19 @@ func (e *Engine) deferRequest(r owner.Request, now int64) {
 	e.loops.wake()
 }
 
+// undo sends the refund or the release for a canceled request, and defers it only if that fails. The backlog sends the
+// requests of a key one at a time. It would fall behind callers who cancel more often than once a round trip, and the
+// key would be denied for tokens or permits that nobody has.
+func (e *Engine) undo(r owner.Request, now int64) {
+	r.Force = true
+	r.Grant, r.Usage = owner.GrantReport{}, owner.Usage{} // the canceled request has delivered these
+	e.tellOwner(r, now, func(done bool) {
+		if !done {
+			e.deferRequest(r, e.Now())
+		}
+	})
+}
+
 // replayBacklog tells owners what this node has decided without them. An entry goes to whoever owns its key now, which
 // after a crash is the promoted backup.
 //
@@ -56,13 +69,17 @@ func (e *Engine) replayBacklog(now int64) {
 // replay sends one entry of the backlog to its owner. The entry returns to the backlog unless the owner applies it.
 func (e *Engine) replay(entry owner.Request, to *membership.Peer, now int64) {
 	to.ReplaysInFlight.Add(1)
-	then := func(done bool) {
+	e.tellOwner(entry, now, func(done bool) {
 		e.failover.Replayed(&entry, done, e.Now())
 		to.ReplaysInFlight.Add(-1)
 		if done {
 			e.loops.wake()
 		}
-	}
+	})
+}
+
+// tellOwner sends a request for which no caller waits. Then it reports whether that is done, or must be repeated.
+func (e *Engine) tellOwner(entry owner.Request, now int64, then func(done bool)) {
 	r := &request{Request: entry}
 	defined := r.initBackground(e, entry.Policy, entry.Key)
 	obsolete := !defined || r.def.Permits != entry.Policy.Permits

@@ -308,13 +308,14 @@ func (s *forwardedRequest) endWithoutOwner(acting *membership.Peer, d *owner.Dec
 }
 
 // correctLate handles an outcome that arrives after the request has ended. If the owner's count now differs from what
-// the caller was told, the correction enters the backlog.
+// the caller was told, the owner gets a correction.
 func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 	if s.Idempotency != nil { // the outcome stays, for the caller's retry
 		return
 	}
 	e := s.limit.e
 	next := s.Request
+	callerLeft := s.reached(denied) && !s.fwd.Expired() // although the owner has answered in time
 	switch {
 	case s.Op == owner.Take && s.def.spec.Fallback == spec.FallbackWait && s.fwd.Expired():
 		// The tokens stay stranded. The network that has delayed the answer may delay a refund too, until the bucket has
@@ -336,9 +337,14 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 			if back.init(s.limit, s.Key, owner.Unbook, s.Tokens) {
 				back.start(now, func(*request) {})
 			}
+		case callerLeft:
+			e.undo(next, now)
 		default:
 			e.deferRequest(next, now)
 		}
+	case s.Op == owner.Acquire && d.Status == owner.OK && callerLeft:
+		next.Op = owner.Release
+		e.undo(next, now)
 	case s.Op.Has(owner.Deferrable) && mayResend(&s.Request, d.Status):
 		e.deferRequest(next, now)
 	case s.Op == owner.Reserve && d.Status == owner.OK:

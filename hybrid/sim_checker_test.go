@@ -914,7 +914,7 @@ func (s *simulation) convertedBy(k *simKey, redefined int64) int64 {
 
 // worstCase returns the entries of the pessimistic ledger.
 func (s *simulation) worstCase(k *simKey) (entries []entry) {
-	offline, refundedBy := s.usedOffline(k), map[*simNode]int64{}
+	offline := s.usedOffline(k)
 	for i, op := range k.history {
 		e := change(op.sent, s.effectiveBy(op), op.tokens)
 		if op.kind == opTake && op.result.OK {
@@ -948,10 +948,6 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 			// A key that restarts "from the last snapshot" may have the take without its refund.
 			mayBeSaved := s.cfg.Saves && s.during(bothLost, op.sent, op.done+snapshotEvery+s.lag()) != nil
 			stranded.undone = !faulty && !k.limit.Queued() && op.maxWait == 0 && !mayBeSaved && !k.strandsLate(op)
-			if stranded.undone && op.unanswered { // a node sends the refunds for a key one at a time
-				stranded.until = max(stranded.until, refundedBy[op.node]+s.roundTrip())
-				refundedBy[op.node] = stranded.until
-			}
 			entries = append(entries, stranded)
 		}
 	}

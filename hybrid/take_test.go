@@ -212,6 +212,26 @@ func TestACanceledTakeCostsNothing(t *testing.T) {
 	a.on("other").has(9)
 }
 
+// Callers leave far more often than once a round trip, so undoing their requests one at a time would fall behind.
+func TestCanceledRequestsAreUndoneTogether(t *testing.T) {
+	const callers = 50
+	cancelAll := func(s Spec, call func(user)) (home user) {
+		home, a, _ := threeUsers(t, s)
+		a.distance = 5 * ms
+		for range callers {
+			call(a)
+		}
+		a.w.sleep(tick)
+		return home
+	}
+	home := cancelAll(atOnce(callers), func(u user) { u.l.Acquire(impatient(), u.key, 0) })
+	expect.Equal(t, "free permits", home.acquires(home.key), callers)
+
+	take := func(u user) { u.l.Take(impatient(), u.key, 1) }
+	cancelAll(slow(callers), take).has(callers)
+	cancelAll(inMode(slow(callers), Strict, FallbackWait), take).has(callers)
+}
+
 // The owner answers Retry while it recalls a grant. By then, nobody wants the tokens any more.
 func TestACanceledTakeAllIsNotSentAgain(t *testing.T) {
 	home, a, b := threeUsers(t, granting())
