@@ -34,6 +34,7 @@ func (e *Engine) undo(r owner.Request, now int64) {
 			e.deferRequest(r, e.Now())
 		}
 	})
+	e.loops.wake() // a background request leaves with the next poll
 }
 
 // replayBacklog tells owners what this node has decided without them. An entry goes to whoever owns its key now, which

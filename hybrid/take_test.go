@@ -212,6 +212,15 @@ func TestACanceledTakeCostsNothing(t *testing.T) {
 	a.on("other").has(9)
 }
 
+// The next check for timeouts is 5 ms after the take, which is several round trips.
+func TestACanceledTakeIsRefundedAtOnce(t *testing.T) {
+	home, a, _ := threeUsers(t, slow(9))
+	a.l.Take(impatient(), a.key, 4)
+	a.settle()
+	a.w.sleep(4 * ms)
+	home.has(9)
+}
+
 // Callers leave far more often than once a round trip, so undoing their requests one at a time would fall behind.
 func TestCanceledRequestsAreUndoneTogether(t *testing.T) {
 	const callers = 50
