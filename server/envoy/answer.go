@@ -50,7 +50,8 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 		if d.denies() {
 			response.OverallCode = rlsv3.RateLimitResponse_OVER_LIMIT
 		}
-		if !d.Shadow && (tightest == nil || p.replaces(tightest, d)) {
+		tighter := tightest == nil || p.replaces(tightest, d)
+		if tighter && !d.Shadow {
 			tightest = p
 		}
 	}
@@ -74,7 +75,8 @@ func (p *statusParts) replaces(earlier *statusParts, d *descriptor) bool {
 	if tie && bothReset && d.Kind != rules.Window {
 		return p.reset.Seconds > earlier.reset.Seconds
 	}
-	return d.denies() && !d.Quota || left < earlierLeft
+	deniesAlone := d.denies() && !d.Quota
+	return deniesAlone || left < earlierLeft
 }
 
 // describe writes the limit, the remainder and the reset of a descriptor.
@@ -91,7 +93,8 @@ func (p *statusParts) describe(d *descriptor, now time.Time) {
 	if !d.over() {
 		p.status.LimitRemaining = clamp(d.decision.Remaining)
 	}
-	if d.Shadow || d.decision.Guessed && !d.over() {
+	allowedByGuess := d.decision.Guessed && !d.over()
+	if d.Shadow || allowedByGuess {
 		return // Envoy makes its X-RateLimit headers only from statuses with a current limit
 	}
 	p.status.CurrentLimit = &p.limit

@@ -37,7 +37,10 @@ func (d *descriptor) over() bool { return d.takes() && (!d.decision.OK || d.deci
 func (d *descriptor) exceeded() bool { return d.takes() && !d.decision.OK && !d.Shadow }
 
 // denies reports whether the call must not pass because of this descriptor.
-func (d *descriptor) denies() bool { return d.exceeded() && (!d.Quota || d.quotasSpent) }
+func (d *descriptor) denies() bool {
+	anotherQuotaHasRoom := d.Quota && !d.quotasSpent
+	return d.exceeded() && !anotherQuotaHasRoom
+}
 
 // undecided reports whether the node is closing or lacks a limit. Only these errors of a take are left to Envoy's
 // failure mode. Any other is a denial, as jatah.Config.Overflow and FallbackWait specify.

@@ -153,7 +153,8 @@ func (a app) get(ctx context.Context, path string, wantHeaders []string) ([]byte
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	missing := func(name string) bool { return resp.Header.Get(name) == "" }
-	if err == nil && (resp.StatusCode != http.StatusOK || slices.ContainsFunc(wantHeaders, missing)) {
+	admitted := resp.StatusCode == http.StatusOK && !slices.ContainsFunc(wantHeaders, missing)
+	if err == nil && !admitted {
 		return nil, fmt.Errorf("got %s %v %q, want 200 with the headers %v", resp.Status, resp.Header, body, wantHeaders)
 	}
 	return body, err
