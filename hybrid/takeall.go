@@ -318,6 +318,9 @@ type keyLocks [1 << keyLockBits]sync.Mutex
 // keyLockBits is the number of bits of a key's hash that select its lock. With 6, a set of locks fits in a uint64.
 const keyLockBits = 6
 
+// keyLockOf returns the set that has only the lock for a key's hash.
+func keyLockOf(hash uint64) uint64 { return 1 << (hash >> (64 - keyLockBits)) }
+
 // each calls f for the locks whose bits are set, always in the same order.
 func (l *keyLocks) each(set uint64, f func(*sync.Mutex)) {
 	for ; set != 0; set &= set - 1 { // this clears the lowest bit
@@ -332,7 +335,7 @@ func (x *All) localKeys() (set uint64) {
 		switch {
 		case p.decided || p.covered:
 		case p.here():
-			set |= 1 << (p.Hash >> (64 - keyLockBits))
+			set |= keyLockOf(p.Hash)
 		default:
 			return 0
 		}
