@@ -111,6 +111,20 @@ func TestATakeWaitsForItsOwnerAfterAGracefulChange(t *testing.T) {
 	third.spendWithin("k", tick)
 }
 
+// The longer timeout holds for the whole of a take that began with it. Otherwise the end of a change would time out
+// all takes that have already waited for 50 ms, although their owner is about to answer.
+func TestATakeKeepsItsTimeoutWhenAGracefulChangeEnds(t *testing.T) {
+	w := quiet(t, 5, 0, slow(90))
+	o, backup, third := w.roles("k")
+	w.leave(backup, nil)
+	w.until(sec, "the new view", func() bool { return third.e.members.Routes().Nodes == 4 })
+	w.sleep(2 * tick)
+	o.forwardDelay = 2 * tick
+	expect.Equal(t, "busy before", third.e.members.Busy(third.e.Now()), true)
+	expect.Equal(t, "source", third.takeSync("k", 1).Source, model.SourceOwner)
+	expect.Equal(t, "busy after", third.e.members.Busy(third.e.Now()), false)
+}
+
 // fillPartition gives the partition of a key so many keys that its move keeps a node busy.
 func (w *world) fillPartition(key string) {
 	o := w.owner(key)

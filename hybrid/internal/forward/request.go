@@ -204,7 +204,8 @@ func (c *Client) expiry(r *Request, now int64) int64 {
 	if m.Started() && (needsBackup || r.Patience == Persistent) {
 		r.progressAt = max(r.progressAt, m.MovingAt.Load())
 	}
-	timeout := c.lengthenInHandoff(r.timeout, now)
+	// The request's start counts, or the end of a handoff would at once time out the requests that it has delayed.
+	timeout := c.lengthenInHandoff(r.timeout, r.startedAt)
 	if needsBackup && c.backupsMayBeCopying(now) {
 		timeout = max(timeout, m.HeartbeatTimeout())
 	}
@@ -224,9 +225,10 @@ func (c *Client) noteFailover(r *Request, to *membership.Peer, now int64) {
 	}
 }
 
-// lengthenInHandoff returns a timeout, or a longer one while a graceful change of members may delay healthy nodes.
-func (c *Client) lengthenInHandoff(timeout, now int64) int64 {
-	if m := c.cfg.Members; m.Busy(now) {
+// lengthenInHandoff returns a timeout, or a longer one if a graceful change of members may have delayed healthy nodes
+// at or after the time since.
+func (c *Client) lengthenInHandoff(timeout, since int64) int64 {
+	if m := c.cfg.Members; m.Busy(since) {
 		return max(timeout, m.HeartbeatTimeout())
 	}
 	return timeout

@@ -269,6 +269,7 @@ func (m *Members) Started() bool {
 
 // Busy reports whether members may respond late because of a graceful change: they have just got its view, or are
 // moving large partitions. It is false for a while after a crash, because a stalled host must not make requests wait.
+// Given a time in the past, it also reports the changes since then.
 func (m *Members) Busy(now int64) bool {
 	if at := m.crashAt.Load(); at != 0 && now < at+afterCrash {
 		return false
