@@ -2,34 +2,30 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/jatah-io/jatah/internal/envelope"
 )
 
-// afterEffects is how long after an event a call may still fail, or a failed call may still count.
+// afterEffects is how long after an event a call that has failed may still count.
 const afterEffects = 2 * tryTimeout
 
-// portRules are the promises of docs/reference/redis.md for the events of one run.
-type portRules struct {
+// counterRules say when the events of one run may change a counter.
+type counterRules struct {
 	troubles []span // all events, and all stalls of the machine
 	losses   []loss
 }
 
-// loss is an event that may take the owner of the counters away without a handoff.
+// loss is an event that may take the owner of a counter away without a handoff.
 type loss struct {
 	span
 	copied time.Duration // the backup has all changes that were answered before this time
 	empty  bool          // the backup may be lost too
 }
 
-func (r *run) portRules() (p portRules) {
+func (r *run) counterRules() (rules counterRules) {
 	r.load.mu.Lock()
 	stalls := slices.Clone(r.load.stalls)
 	r.load.mu.Unlock()
@@ -40,9 +36,9 @@ func (r *run) portRules() (p portRules) {
 		}
 	}
 	slices.SortFunc(stalls, func(a, b span) int { return cmp.Compare(b.to, a.to) })
-	p.troubles = slices.Clone(stalls)
+	rules.troubles = slices.Clone(stalls)
 	for _, e := range events {
-		p.troubles = append(p.troubles, span{e.from, e.to})
+		rules.troubles = append(rules.troubles, span{e.from, e.to})
 		savedAll := slices.ContainsFunc(r.steps, func(d done) bool {
 			return d.Number == e.step && d.Kind == Blackout && d.Orderly
 		})
@@ -57,29 +53,28 @@ func (r *run) portRules() (p portRules) {
 				l.copied = min(l.copied, stall.from-envelope.ReplicationLag)
 			}
 		}
-		p.losses = append(p.losses, l)
+		rules.losses = append(rules.losses, l)
 	}
-	return p
+	return rules
 }
 
 // lossesIn returns the losses that meet an interval.
-func (p portRules) lossesIn(from, to time.Duration) []loss {
-	return slices.DeleteFunc(slices.Clone(p.losses), func(l loss) bool { return !l.meets(from, to) })
+func (rules counterRules) lossesIn(from, to time.Duration) []loss {
+	return slices.DeleteFunc(slices.Clone(rules.losses), func(l loss) bool { return !l.meets(from, to) })
 }
 
-// troubleEnd returns the end of the trouble that a call has met, or false.
-func (p portRules) troubleEnd(call span) (end time.Duration, met bool) {
-	end = call.to
-	for _, t := range p.troubles {
+// countsUntil returns the last moment at which a failed call may count: after the end of the trouble that it has met.
+func (rules counterRules) countsUntil(call span) time.Duration {
+	end := call.to
+	for _, t := range rules.troubles {
 		if t.meets(call.from-afterEffects, call.to) {
 			end = max(end, t.to)
-			met = true
 		}
 	}
-	return end, met
+	return end + afterEffects
 }
 
-// keptValue returns the least value that a counter has after the losses. answered are its earlier replies.
+// keptValue returns the least value that a counter has after the losses. answered are its earlier responses.
 func keptValue(answered []increment, losses []loss) int64 {
 	// Two losses at once, such as a crash and a stall, may take the owner and the backup.
 	if len(losses) > 1 || losses[0].empty {
@@ -98,7 +93,7 @@ func keptValue(answered []increment, losses []loss) int64 {
 // counterVerdict sums up the calls of counters.
 type counterVerdict struct {
 	answered, failed int
-	lost, extra      int64 // increments
+	lost, extra      int64 // tokens
 	broken           []string
 }
 
@@ -106,14 +101,16 @@ func (v *counterVerdict) brokenf(c *counter, call increment, format string, a ..
 	v.broken = append(v.broken, fmt.Sprintf("key %s at %.3f s: ", c.key, call.from.Seconds())+fmt.Sprintf(format, a...))
 }
 
-// check follows the replies of a counter. Without a loss, each reply is the last one plus 1, plus failed calls.
-func (v *counterVerdict) check(c *counter, p portRules) {
+// check follows the responses of a counter. Without a loss, each value is the last one plus 1, plus failed calls.
+func (v *counterVerdict) check(c *counter, rules counterRules) {
 	answered := []increment{{}} // the counter begins at 0
-	var doubts []time.Duration  // for each increment that failed calls may still make: until when
-	var highest int64
+	var doubts []time.Duration  // for each token that failed calls may still add: until when
+	var missing int64           // tokens that only a lost owner knows, which count again if it comes back
 	for _, call := range c.calls {
-		if call.err != nil {
-			doubts = append(doubts, v.checkFailure(c, call, p)...)
+		if call.failed {
+			v.failed++
+			until := rules.countsUntil(call.span)
+			doubts = append(doubts, until, until) // both the old and the new owner may have counted the call
 			continue
 		}
 		v.answered++
@@ -121,56 +118,42 @@ func (v *counterVerdict) check(c *counter, p portRules) {
 		doubts = slices.DeleteFunc(doubts, func(until time.Duration) bool { return until < last.from })
 		least := last.value + 1
 		most := least + int64(len(doubts))
-		losses := p.lossesIn(last.from, call.to)
+		losses := rules.lossesIn(last.from, call.to)
 		if len(losses) > 0 {
 			least = keptValue(answered, losses) + 1
-			most = highest + 2 + int64(len(doubts)) // the call may count twice, and a lost owner may come back
+			most += 1 + missing // the call may count twice
 		}
 		if call.value < least || call.value > most {
 			v.brokenf(c, call, "%d follows %d, and %d to %d are promised", call.value, last.value, least, most)
 		}
-		if len(losses) == 0 && call.gap != last.gap {
-			v.brokenf(c, call, "a transaction was not atomic: two keys differ by %d, and did by %d", call.gap, last.gap)
-		}
 		surplus := call.value - last.value - 1
 		v.lost += max(0, -surplus)
 		v.extra += max(0, surplus)
+		// A surplus may stem from failed calls, so a missing token remains missing as long as any of those may count.
+		if surplus < 0 || len(doubts) == 0 {
+			missing = max(0, missing-surplus)
+		}
 		if len(losses) == 0 && surplus > 0 {
 			doubts = doubts[min(int(surplus), len(doubts)):]
 		}
-		highest = max(highest, call.value)
 		answered = append(answered, call)
 	}
 }
 
-// checkFailure checks that a failed call has a reason. It returns one deadline for each time that the call may count.
-func (v *counterVerdict) checkFailure(c *counter, call increment, p portRules) []time.Duration {
-	v.failed++
-	end, inTrouble := p.troubleEnd(call.span)
-	ofBusyMachine := errors.Is(call.err, os.ErrDeadlineExceeded)
-	if !inTrouble && !ofBusyMachine {
-		v.brokenf(c, call, "an error without a fault: %v", call.err)
-	}
-	if redis.HasErrorPrefix(call.err, "TRYAGAIN") {
-		return nil
-	}
-	return []time.Duration{end + afterEffects, end + afterEffects}
-}
-
-// checkCounters checks the Redis port and returns a line for the report.
+// checkCounters checks the counters and returns a line for the report.
 func (r *run) checkCounters() string {
 	var v counterVerdict
-	rules := r.portRules()
+	rules := r.counterRules()
 	for _, c := range r.counters {
 		v.check(c, rules)
 	}
 	for _, text := range v.broken[:min(len(v.broken), mostExamples)] {
-		r.brokenf("the Redis port, %s", text)
+		r.brokenf("limit %s, %s", counterLimit().Name, text)
 	}
 	if least := int((r.ended - r.started).Seconds()); v.answered < least {
-		r.brokenf("the Redis port answered only %d calls, and a verdict needs %d", v.answered, least)
+		r.brokenf("the counters admitted only %d takes, and a verdict needs %d", v.answered, least)
 	}
-	return fmt.Sprintf("The Redis port: %d calls were answered, and %d failed. %d broke a promise. "+
-		"Faults took %d increments away, and failed or repeated calls added %d.",
-		v.answered, v.failed, len(v.broken), v.lost, v.extra)
+	return fmt.Sprintf("Exact usage: %s. %d takes were admitted, and %d failed. %d showed a wrong usage. "+
+		"Faults took %d tokens away, and failed calls or returning owners added %d.",
+		keptOrBroken(len(v.broken) == 0), v.answered, v.failed, len(v.broken), v.lost, v.extra)
 }

@@ -1,19 +1,12 @@
 package main
 
 import (
-	"io"
 	"testing"
 	"time"
 )
 
-// tryAgain is an error reply of the port.
-type tryAgain struct{}
-
-func (tryAgain) Error() string { return "TRYAGAIN No owner" }
-func (tryAgain) RedisError()   {}
-
 func TestCounterChecker(t *testing.T) {
-	const failed, rejected, torn = -1, -2, -3
+	const failed = -1
 	// Call i takes 10 ms from i·100 ms on. The fault begins at 450 ms, so the backup has the first three calls.
 	for _, c := range []struct {
 		name    string
@@ -24,17 +17,16 @@ func TestCounterChecker(t *testing.T) {
 		{"calm", Step{}, []int64{6, 7}, true},
 		{"a loss without a fault", Step{}, []int64{5}, false},
 		{"twice without a fault", Step{}, []int64{7}, false},
-		{"an error without a fault", Step{}, []int64{rejected, 6}, false},
-		{"half a transaction", Step{}, []int64{torn}, false},
 		{"a restart loses", Step{Kind: Rolling}, []int64{5}, false},
 		{"a failed call counts", Step{Kind: Rolling}, []int64{failed, 6, 8}, true},
 		{"a failed call counts three times", Step{Kind: Rolling}, []int64{failed, 8, 10}, false},
-		{"TRYAGAIN counts", Step{Kind: Rolling}, []int64{rejected, 7}, false},
 		{"a crash loses a tick", Step{Kind: Kill}, []int64{4, 5}, true},
 		{"a crash of stateless nodes loses a tick", Step{Kind: Preempt}, []int64{4, 5}, false},
 		{"a crash loses more", Step{Kind: Kill}, []int64{3}, false},
 		{"twice in a crash", Step{Kind: Kill}, []int64{7}, true},
 		{"three times in a crash", Step{Kind: Kill}, []int64{8}, false},
+		{"a lost owner comes back", Step{Kind: Isolate}, []int64{4, 5, 8}, true},
+		{"a lost owner comes back twice", Step{Kind: Isolate}, []int64{4, 7, 10}, false},
 		{"all crash", Step{Kind: Blackout}, []int64{1}, true},
 		{"all stop and lose", Step{Kind: Blackout, Orderly: true}, []int64{5}, false},
 	} {
@@ -47,20 +39,10 @@ func TestCounterChecker(t *testing.T) {
 		var key counter
 		for i, reply := range append([]int64{1, 2, 3, 4, 5}, c.replies...) {
 			sent := time.Duration(i) * 100 * time.Millisecond
-			call := increment{span: span{sent, sent + 10*time.Millisecond}, value: reply}
-			switch reply {
-			case failed:
-				call.err = io.EOF
-			case rejected:
-				call.err = tryAgain{}
-			case torn:
-				call.value = 6
-				call.gap = 1
-			}
-			key.calls = append(key.calls, call)
+			key.calls = append(key.calls, increment{span{sent, sent + 10*time.Millisecond}, reply, reply == failed})
 		}
 		var v counterVerdict
-		v.check(&key, r.portRules())
+		v.check(&key, r.counterRules())
 		if kept := len(v.broken) == 0; kept != c.kept {
 			t.Errorf("%s: got %q, want kept: %v", c.name, v.broken, c.kept)
 		}
