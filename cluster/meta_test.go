@@ -25,7 +25,7 @@ func FuzzMeta(f *testing.F) {
 func TestMetaFitsMemberlist(t *testing.T) {
 	c, err := Config{
 		Name: strings.Repeat("n", 128), Version: strings.Repeat("v", 64), Grace: Never,
-		HTTP: strings.Repeat("h", 100), Redis: strings.Repeat("r", 100),
+		HTTP: strings.Repeat("h", 200),
 	}.withDefaults()
 	if err != nil {
 		t.Fatal(err)

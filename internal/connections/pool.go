@@ -43,14 +43,13 @@ type Port int
 // The ports. Cluster streams count only by their memory, because they have their own share of the open files.
 const (
 	HTTP Port = iota
-	Redis
 	Envoy
 	Cluster
 	ports
 )
 
 // String returns the name of the port in logs.
-func (p Port) String() string { return [ports]string{"http", "redis", "envoy", "cluster"}[p] }
+func (p Port) String() string { return [ports]string{"http", "envoy", "cluster"}[p] }
 
 // Config sets the bounds of a Pool. The zero value selects the defaults.
 type Config struct {
@@ -186,7 +185,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if tcp, ok := nc.(*net.TCPConn); ok && l.port == HTTP { // the Redis port makes its own system calls
+	if tcp, ok := nc.(*net.TCPConn); ok && l.port == HTTP {
 		nc = WrapTCP(tcp)
 	}
 	return l.pool.Admit(nc, l.port), nil

@@ -51,7 +51,7 @@ func TestTheBoundFollowsMaxMemory(t *testing.T) {
 func TestAFloodEvictsOnlyItself(t *testing.T) {
 	many := func(i int) string { return fmt.Sprintf("10.1.%d.%d", i/256, i%256) }
 	for name, flood := range map[string]func(p *Pool, i int){
-		"another port":    func(p *Pool, i int) { dial(p, Redis, "10.0.0.1", "web") },
+		"another port":    func(p *Pool, i int) { dial(p, Envoy, "10.0.0.1", "web") },
 		"the cluster":     func(p *Pool, i int) { dial(p, Cluster, "10.0.0.1", "") },
 		"another token":   func(p *Pool, i int) { dial(p, HTTP, "10.0.0.1", "other") },
 		"another address": func(p *Pool, i int) { dial(p, HTTP, "10.0.0.2", "web") },
@@ -103,7 +103,7 @@ func TestOneCallerLosesItsLargestAndThenItsIdlestConnection(t *testing.T) {
 func TestAPortWaitsForItsEvictedConnectionsButNotForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(chart)
-		first, second := dial(p, Redis, "10.0.0.1", "").Hold(), dial(p, Redis, "10.0.0.1", "").Hold()
+		first, second := dial(p, Envoy, "10.0.0.1", "").Hold(), dial(p, Envoy, "10.0.0.1", "").Hold()
 		first.Set(40 * mib)
 		grown := make(chan error, 1)
 		go func() { grown <- second.Set(20 * mib) }()
@@ -115,7 +115,7 @@ func TestAPortWaitsForItsEvictedConnectionsButNotForOthers(t *testing.T) {
 		if err := probe.Set(mib); err != nil {
 			t.Error(err)
 		}
-		newcomer := dial(p, Redis, "10.0.0.1", "").Hold()
+		newcomer := dial(p, Envoy, "10.0.0.1", "").Hold()
 		if err := newcomer.Set(small); err != nil {
 			t.Error(err)
 		}
@@ -176,7 +176,7 @@ func TestNothingIsLeftAfterAnyHistory(t *testing.T) {
 		expect.Equal(t, "open connections", s.Open, 0)
 		expect.Equal(t, "closing connections", p.closing, [ports]usage{})
 		expect.Equal(t, "some were evicted for memory", s.EvictedForMemory > 0, true)
-		expect.Equal(t, "callers left", len(p.callers[HTTP])+len(p.callers[Redis])+len(p.callers[Cluster]), 0)
+		expect.Equal(t, "callers left", len(p.callers[HTTP])+len(p.callers[Envoy])+len(p.callers[Cluster]), 0)
 	})
 }
 
@@ -221,7 +221,7 @@ func TestAWaitForCapacityEndsWithItsConnection(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p := New(chart)
-			first, c := dial(p, Redis, "10.0.0.1", "").Hold(), dial(p, Redis, "10.0.0.1", "")
+			first, c := dial(p, Envoy, "10.0.0.1", "").Hold(), dial(p, Envoy, "10.0.0.1", "")
 			first.Set(100 * mib)
 			grown := make(chan error, 1)
 			go func() {
