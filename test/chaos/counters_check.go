@@ -101,28 +101,42 @@ func (v *counterVerdict) brokenf(c *counter, call increment, format string, a ..
 	v.broken = append(v.broken, fmt.Sprintf("key %s at %.3f s: ", c.key, call.from.Seconds())+fmt.Sprintf(format, a...))
 }
 
-// check follows the responses of a counter. Without a loss, each value is the last one plus 1, plus failed calls.
+// doubts are the tokens by which failed calls may still change a counter. Each element says until when.
+type doubts []time.Duration
+
+// at returns the doubts that are still open at a moment.
+func (d doubts) at(now time.Duration) doubts {
+	return slices.DeleteFunc(d, func(until time.Duration) bool { return until < now })
+}
+
+// without returns the doubts that are left after the counter has changed by n tokens in their direction.
+func (d doubts) without(n int64) doubts { return d[min(int(max(n, 0)), len(d)):] }
+
+// check follows the responses of a counter. Without a loss, each value is the last one plus 1, apart from failed calls.
+// The old and the new owner may both count a failed call, and its node refunds it if the owner's answer comes late.
 func (v *counterVerdict) check(c *counter, rules counterRules) {
 	answered := []increment{{}} // the counter begins at 0
-	var doubts []time.Duration  // for each token that failed calls may still add: until when
-	var missing int64           // tokens that only a lost owner knows, which count again if it comes back
+	var charges, refunds doubts
+	var missing int64 // tokens that only a lost owner knows, which count again if it comes back
 	for _, call := range c.calls {
 		if call.failed {
 			v.failed++
 			until := rules.countsUntil(call.span)
-			doubts = append(doubts, until, until) // both the old and the new owner may have counted the call
+			charges = append(charges, until, until)
+			refunds = append(refunds, until)
 			continue
 		}
 		v.answered++
 		last := answered[len(answered)-1]
-		doubts = slices.DeleteFunc(doubts, func(until time.Duration) bool { return until < last.from })
+		charges, refunds = charges.at(last.from), refunds.at(last.from)
 		least := last.value + 1
-		most := least + int64(len(doubts))
+		most := least + int64(len(charges))
 		losses := rules.lossesIn(last.from, call.to)
 		if len(losses) > 0 {
 			least = keptValue(answered, losses) + 1
 			most += 1 + missing // the call may count twice
 		}
+		least -= int64(len(refunds))
 		if call.value < least || call.value > most {
 			v.brokenf(c, call, "%d follows %d, and %d to %d are promised", call.value, last.value, least, most)
 		}
@@ -130,11 +144,11 @@ func (v *counterVerdict) check(c *counter, rules counterRules) {
 		v.lost += max(0, -surplus)
 		v.extra += max(0, surplus)
 		// A surplus may stem from failed calls, so a missing token remains missing as long as any of those may count.
-		if surplus < 0 || len(doubts) == 0 {
+		if surplus < 0 || len(charges) == 0 {
 			missing = max(0, missing-surplus)
 		}
-		if len(losses) == 0 && surplus > 0 {
-			doubts = doubts[min(int(surplus), len(doubts)):]
+		if len(losses) == 0 {
+			charges, refunds = charges.without(surplus), refunds.without(-surplus)
 		}
 		answered = append(answered, call)
 	}
@@ -154,6 +168,6 @@ func (r *run) checkCounters() string {
 		r.brokenf("the counters admitted only %d takes, and a verdict needs %d", v.answered, least)
 	}
 	return fmt.Sprintf("Exact usage: %s. %d takes were admitted, and %d failed. %d showed a wrong usage. "+
-		"Faults took %d tokens away, and failed calls or returning owners added %d.",
+		"Faults and refunds took %d tokens away, and failed calls or returning owners added %d.",
 		keptOrBroken(len(v.broken) == 0), v.answered, v.failed, len(v.broken), v.lost, v.extra)
 }

@@ -20,6 +20,8 @@ func TestCounterChecker(t *testing.T) {
 		{"a restart loses", Step{Kind: Rolling}, []int64{5}, false},
 		{"a failed call counts", Step{Kind: Rolling}, []int64{failed, 6, 8}, true},
 		{"a failed call counts three times", Step{Kind: Rolling}, []int64{failed, 8, 10}, false},
+		{"a failed call is refunded", Step{Kind: Rolling}, []int64{failed, 7, 7}, true},
+		{"a failed call is refunded twice", Step{Kind: Rolling}, []int64{failed, 7, 7, 7}, false},
 		{"a crash loses a tick", Step{Kind: Kill}, []int64{4, 5}, true},
 		{"a crash of stateless nodes loses a tick", Step{Kind: Preempt}, []int64{4, 5}, false},
 		{"a crash loses more", Step{Kind: Kill}, []int64{3}, false},
