@@ -24,7 +24,7 @@ func (e *Engine) checkInvariants() error {
 	e.failover.Recount(&recount)
 	e.stats.Denials.Recount(&recount)
 	e.permits.Recount(&recount)
-	// Scripts and overrides are held outside the engine, and definitions are released by the garbage collector.
+	// Overrides are held outside the engine, and definitions are released by the garbage collector.
 	return e.budget.Audit(&recount,
 		budget.Records, budget.Owned, budget.Backups, budget.Escrow, budget.Permits, budget.Denials)
 }

@@ -1,7 +1,5 @@
 package lease
 
-import "slices"
-
 // zone identifies a failure domain. A member without a zone name is a zone of its own.
 type zone struct{ name, member string }
 
@@ -76,18 +74,4 @@ func chooseVoters(candidates []Entry) (voters []Entry) {
 		}
 	}
 	return voters[:s.voters]
-}
-
-// secondFromAnotherZone reorders a seniority so that, if possible, the first two members that are not leaving are in
-// different zones. The first of them and all members before it keep their positions.
-func secondFromAnotherZone(places []int, members []Entry) []int {
-	first := slices.IndexFunc(places, func(place int) bool { return stays(members[place]) })
-	firstZone := zoneOf(members[places[first]])
-	staysElsewhere := func(place int) bool { return stays(members[place]) && zoneOf(members[place]) != firstZone }
-	i := slices.IndexFunc(places, staysElsewhere)
-	if i < 0 {
-		return places
-	}
-	second := places[i]
-	return slices.Insert(slices.Delete(places, i, i+1), first+1, second)
 }

@@ -44,21 +44,6 @@ func TestVotersAreSpreadOverTheZones(t *testing.T) {
 	}
 }
 
-func TestTheSecondBySeniorityIsFromAnotherZone(t *testing.T) {
-	for zones, want := range map[string][]int{
-		"---":   {0, 1, 2},
-		"aaa":   {0, 1, 2},
-		"aaba":  {0, 2, 1, 3},
-		"aa-":   {0, 2, 1},
-		"Baab":  {0, 1, 3, 2},
-		"aaBcb": {0, 3, 1, 2, 4},
-	} {
-		if got := new(View).seniorityAfter(inZones(zones)); !slices.Equal(got, want) {
-			t.Errorf("%s: %v, want %v", zones, got, want)
-		}
-	}
-}
-
 // spread reports whether the cluster is at rest, and that no zone holds half of its voters.
 func (w *world) spread() bool {
 	st := w.leader().known

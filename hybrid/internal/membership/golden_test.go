@@ -27,7 +27,7 @@ func TestGoldenOfPlacements(t *testing.T) {
 	for _, zones := range []string{"---", "aabbcc", "aa--", "aabcdef", "aaabbcdefg"} {
 		p := place(inZones(zones))
 		var names []byte
-		for i := range p.ring.Partitions() + 1 {
+		for i := range p.ring.Partitions() {
 			names = fmt.Append(names, p.owner(i), p.backup(i))
 		}
 		golden.Value(t, "placement-"+zones, crc32.ChecksumIEEE(names))

@@ -21,11 +21,7 @@ func inZones(zones string) (members []lease.Entry) {
 }
 
 func place(members []lease.Entry) *placement {
-	var seniority []string
-	for _, e := range members {
-		seniority = append(seniority, e.Name)
-	}
-	return new(Members).placementOf(members, seniority)
+	return new(Members).placementOf(members)
 }
 
 func TestTheRingChoosesTheBackupWhereZonesDoNotMatter(t *testing.T) {
