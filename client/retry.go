@@ -12,8 +12,7 @@ import (
 // Retry configures exponential backoff with full jitter. The pause before attempt n+1 is random, up to
 // min(Max, Base*2^(n-1)), and is added to any Retry-After. Zero fields take their defaults.
 type Retry struct {
-	// Attempts bounds the number of attempts, including the first. The default is 4. With 1, the client generates no
-	// idempotency keys, so nodes need not remember its calls.
+	// Attempts bounds the number of attempts, including the first. The default is 4.
 	Attempts int
 	// Base is the longest pause after the first failure. The default is 50 ms.
 	Base time.Duration

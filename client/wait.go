@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"sync"
 	"time"
 )
@@ -194,14 +193,10 @@ func (w *waiter) await(ctx context.Context) (d Decision, gaveUp bool) {
 }
 
 // book starts a booking. It runs in the background, so that its result is not lost if the waiter gives up meanwhile.
-// It has no idempotency key, or all calls of Wait with one context would share a booking.
 func (w *waiter) book(ctx context.Context, r Request) {
 	c, qs, q := r.Limiter.c, w.all, w.queue
-	body := r.object().number("max_wait_ms", w.maxWait().Milliseconds())
-	k := &call{
-		method: http.MethodPost, path: "/v1/take", body: body.end(),
-		mayDeny: true, detached: true, attemptTimeout: c.timeout,
-	}
+	k := decisionCall("/v1/take", r.object().number("max_wait_ms", w.maxWait().Milliseconds()))
+	k.detached, k.attemptTimeout = true, c.timeout
 	b := &booking{cost: r.Cost, answered: make(chan struct{})}
 	q.booking = b
 	go func() {
