@@ -1,7 +1,6 @@
 """The calls that are not batched, as steps that either client performs."""
 
 import math
-import os
 from collections.abc import Iterable, Mapping
 from time import monotonic
 from urllib.parse import urlencode
@@ -9,10 +8,9 @@ from urllib.parse import urlencode
 from . import _wire as wire
 from ._clock import Clock
 from ._cluster import Call, Cluster, Steps
-from ._types import Decision, InvalidError, State, Take
+from ._types import Decision, State, Take
 
-IDEMPOTENCY_WINDOW = 50.0  # seconds; nodes keep an idempotency key for a minute, so a later retry could count twice
-SETTLING = ("refund", "charge", "commit", "cancel")  # these must outlast a failover, or usage would be lost
+CORRECTIONS = ("refund", "charge")  # these must outlast a failover, or usage would be lost
 
 Answer = tuple[wire.JSON, Mapping[str, str]]
 
@@ -29,35 +27,21 @@ def refund(body: wire.JSON, taken: Decision | None) -> wire.JSON:
     return body
 
 
-def reserve(body: wire.JSON, ttl: float) -> wire.JSON:
-    if not 0 < ttl < math.inf:
-        raise InvalidError("ttl must be a positive number of seconds", "ttl")
-    return {**body, "ttl_ms": math.ceil(ttl * 1000)}
-
-
 class Calls:
     def __init__(self, cluster: Cluster, clock: Clock) -> None:
         self.cluster = cluster
         self._clock = clock
 
-    def post(self, op: str, body: wire.JSON, idempotency_key: str = "", seconds: float = math.inf) -> Steps[Answer]:
+    def post(self, op: str, body: wire.JSON, seconds: float = math.inf) -> Steps[Answer]:
         """Call /v1/`op`, for the client's timeout or `seconds`, whichever is shorter."""
-        if op in ("refund", "charge", "reserve"):
-            idempotency_key = os.urandom(16).hex()
-        if not (idempotency_key.isascii() and idempotency_key.isprintable() and len(idempotency_key) <= 255):
-            raise InvalidError("idempotency_key must be up to 255 characters of printable ASCII", "idempotency_key")
-        seconds = min(seconds, self.cluster.timeout * (10 if op in SETTLING else 1))
-        if idempotency_key:
-            seconds = min(seconds, IDEMPOTENCY_WINDOW)
-        call = Call(
-            f"/v1/{op}", wire.dump(body), self._clock.now() + seconds, idempotency_key,
-            repeatable=bool(idempotency_key) or op in SETTLING, persistent=op in SETTLING,
-        )
+        corrects = op in CORRECTIONS
+        seconds = min(seconds, self.cluster.timeout * (10 if corrects else 1))
+        call = Call(f"/v1/{op}", wire.dump(body), self._clock.now() + seconds, persistent=corrects)
         return (yield from self.cluster.send(call, self._clock))
 
     def peek(self, subject: wire.JSON) -> Steps[State]:
         end = self._clock.now() + self.cluster.timeout
-        call = Call("/v1/peek?" + urlencode(subject, doseq=True), None, end, repeatable=True)
+        call = Call("/v1/peek?" + urlencode(subject, doseq=True), None, end)
         body, _ = yield from self.cluster.send(call, self._clock)
         return State(
             body["remaining"], body.get("burst", 0), body.get("spent", 0), body.get("held", 0),

@@ -149,7 +149,7 @@ def key_name(take: JSON) -> Name:
 
 
 def plan_name(take: JSON) -> Name:
-    """Name a take's plan and quota. The billing day is left out, because it changes no bucket."""
+    """Name a take's plan and quota."""
     if "rate" in take or "rates" in take or "burst" in take:
         return name_of((take.get("plan"), take.get("rate"), take.get("rates"), take.get("burst")))
     return name_of(take["plan"]) if "plan" in take else ""

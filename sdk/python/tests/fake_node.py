@@ -40,9 +40,9 @@ class Handler(BaseHTTPRequestHandler):
         if self.path == "/v1/batch":
             answer = {"results": [self.server.decide(take) for take in body["takes"]]}
         else:
-            answer = {**self.server.decide(body), "reservation": "r1"}
+            answer = self.server.decide(body)
         data = json.dumps(answer).encode()
-        self.send_response_only(200)
+        self.send_response_only(answer.get("status", 200))  # only a problem has that field
         for name, value in {**self.server.mark, "Content-Length": len(data)}.items():
             self.send_header(name, value)
         self.end_headers()

@@ -337,7 +337,7 @@ class ProbeTest(ScriptTest):
             def traced(function):
                 return lambda *args: seen.append(trace.get()) or function(*args)
             threading.Thread.start = traced(threading.Thread.start)
-            other._cluster.headers = traced(other._cluster.headers)
+            other._cluster.send = traced(other._cluster.send)
             trace.set("request")
             start_probe(sync, b"ada")
             until_probes_end()

@@ -45,10 +45,10 @@ class PackageTest(unittest.TestCase):
         self.assertTrue(licences == [(ROOT / "LICENSE").read_bytes()], "copy LICENSE from the repository's root")
         self.assertNotIn("tests/", (self.copy / "jatah.egg-info/SOURCES.txt").read_text())
 
-    def test_reservation_of_the_readme_passes_mypy(self):
-        names = "app", "model", "current_user", "Depends", "Response", "StreamingResponse"
+    def test_estimate_of_the_readme_passes_mypy(self):
+        names = "app", "model", "current_user", "Depends", "Response"
         code = "import jatah, typing\nclient: jatah.AsyncClient\n" + "".join(f"{name}: typing.Any\n" for name in names)
-        code += example(PACKAGE / "README.md", "reservation.used += 1")
+        code += example(PACKAGE / "README.md", "client.refund(")
         self.run_module("mypy", "--check-untyped-defs", "--follow-imports=silent", "--no-site-packages", "-c", code)
 
 
