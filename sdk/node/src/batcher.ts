@@ -165,7 +165,7 @@ class Batch {
         take.resolve(result);
         return false;
       }
-      const failure = classify(result?.error ?? {}, undefined, false);
+      const failure = classify(result?.error ?? {}, undefined);
       if (failure instanceof InvalidError) take.reject(failure);
       else if (failure.outcome !== "unsent") take.reject(this.#transport.unavailable(failure));
       else {

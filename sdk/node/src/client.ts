@@ -1,20 +1,14 @@
-/// <reference lib="esnext.disposable" preserve="true" />
 import { Batcher } from "./batcher.js";
 import { type Decision, type Decisions, type Reply, type State, toResult } from "./decision.js";
 import { InvalidError } from "./errors.js";
 import type { Network } from "./network.js";
 import { type Call, type Config, Transport } from "./transport.js";
-import { checkInteger, checkOptions, type Key, takeBody, type Usage } from "./validate.js";
+import { checkOptions, type Key, takeBody, type Usage } from "./validate.js";
 import { Waiters } from "./waiters.js";
 
 export interface Take extends Usage {
   limit: string;
   key: Key;
-}
-
-export interface TakeOptions extends Usage {
-  /** Lets a call be retried after a lost response. Refund, charge and reserve generate one. */
-  idempotencyKey?: string;
 }
 
 export interface WaitOptions extends Usage {
@@ -24,20 +18,7 @@ export interface WaitOptions extends Usage {
   signal?: AbortSignal;
 }
 
-export interface ReserveOptions extends TakeOptions {
-  /** When an unsettled reservation returns its tokens, 5 minutes by default. */
-  ttlMs?: number;
-}
-
-/** An estimated cost that is held if allowed is true. Disposing of it cancels it, unless it was committed. */
-export interface Reservation extends Decision, AsyncDisposable {
-  /** Settles the reservation at the actual cost. It is safe to repeat after an error. */
-  commit(cost: number): Promise<Decision>;
-  cancel(): Promise<Decision>;
-}
-
 const USAGE = ["cost", "plan", "quota"];
-const TAKE_OPTIONS = [...USAGE, "idempotencyKey"];
 
 /**
  * The calls of a Client, in any runtime. They fail with InvalidError or UnavailableError, and with TypeError for an
@@ -55,15 +36,12 @@ export class BaseClient {
   }
 
   /**
-   * Decides one request. Without an idempotency key, it travels with concurrent takes in one batch, and is retried
-   * only if it certainly was not applied.
+   * Decides one request. It travels with concurrent takes in one batch, and is retried only if it certainly was not
+   * applied.
    */
-  async take(limit: string, key: Key, options: TakeOptions = {}): Promise<Decision> {
-    checkOptions("take", options, TAKE_OPTIONS);
-    const body = JSON.stringify(takeBody(limit, key, options));
-    const { idempotencyKey } = options;
-    if (idempotencyKey !== undefined) return this.#send({ path: "/v1/take", body, idempotencyKey });
-    return toResult(await this.#batcher.take(body));
+  async take(limit: string, key: Key, options: Usage = {}): Promise<Decision> {
+    checkOptions("take", options, USAGE);
+    return toResult(await this.#batcher.take(JSON.stringify(takeBody(limit, key, options))));
   }
 
   /**
@@ -77,12 +55,12 @@ export class BaseClient {
     return Promise.reject(outage);
   }
 
-  /** Charges every key or none. */
-  async takeAll(takes: readonly Take[], options: Pick<TakeOptions, "idempotencyKey"> = {}): Promise<Decisions> {
-    checkOptions("takeAll", options, ["idempotencyKey"]);
+  /** Charges every key or none. It has no options, and rejects any, because each take has its own. */
+  async takeAll(takes: readonly Take[], options: Record<string, never> = {}): Promise<Decisions> {
+    checkOptions("takeAll", options, []);
     for (const take of takes) checkOptions("a take of takeAll", take, ["limit", "key", ...USAGE]);
     const body = JSON.stringify({ takes: takes.map((take) => takeBody(take.limit, take.key, take)) });
-    return this.#send({ path: "/v1/take-all", body, idempotencyKey: options.idempotencyKey });
+    return this.#send({ path: "/v1/take-all", body });
   }
 
   /**
@@ -96,21 +74,20 @@ export class BaseClient {
     return this.#waiters.wait(takeBody(limit, key, options), timeoutMs, signal);
   }
 
-  /** Returns tokens, up to the burst. */
-  refund(limit: string, key: Key, options: TakeOptions = {}): Promise<Decision> {
-    return this.#adjust("refund", limit, key, options);
+  /** Returns tokens, up to the burst. Like a take, it is retried only if it certainly was not applied. */
+  refund(limit: string, key: Key, options: Usage = {}): Promise<Decision> {
+    return this.#correct("refund", limit, key, options);
   }
 
-  /** Charges a cost afterwards, even if that leaves the key in debt. */
-  charge(limit: string, key: Key, options: TakeOptions = {}): Promise<Decision> {
-    return this.#adjust("charge", limit, key, options);
+  /** Charges a cost afterwards, even if that leaves the key in debt. It is retried like a refund. */
+  charge(limit: string, key: Key, options: Usage = {}): Promise<Decision> {
+    return this.#correct("charge", limit, key, options);
   }
 
-  async #adjust(name: "refund" | "charge", limit: string, key: Key, options: TakeOptions): Promise<Decision> {
-    checkOptions(name, options, TAKE_OPTIONS);
-    const { idempotencyKey = crypto.randomUUID() } = options;
+  async #correct(name: "refund" | "charge", limit: string, key: Key, options: Usage): Promise<Decision> {
+    checkOptions(name, options, USAGE);
     const body = JSON.stringify(takeBody(limit, key, options));
-    return this.#send({ path: `/v1/${name}`, body, idempotencyKey, settles: true });
+    return this.#send({ path: `/v1/${name}`, body, corrects: true });
   }
 
   /** Reads a key without charging it. */
@@ -120,51 +97,7 @@ export class BaseClient {
     for (const [name, values] of Object.entries(takeBody(limit, key, options))) {
       for (const value of [values].flat()) query.append(name, String(value));
     }
-    return this.#send({ path: `/v1/peek?${query}`, safe: true });
-  }
-
-  /** Holds an estimated cost. Declare the result with `await using`, and check allowed before doing the work. */
-  async reserve(limit: string, key: Key, options: ReserveOptions = {}): Promise<Reservation> {
-    checkOptions("reserve", options, [...TAKE_OPTIONS, "ttlMs"]);
-    const { ttlMs, idempotencyKey = crypto.randomUUID() } = options;
-    if (ttlMs !== undefined) checkInteger("ttlMs", ttlMs, 1);
-    const { reservation, ...decision } = await this.#send<Decision & { reservation?: string }>({
-      path: "/v1/reserve",
-      body: JSON.stringify({ ...takeBody(limit, key, options), ttl_ms: ttlMs }),
-      idempotencyKey,
-    });
-    let open = decision.allowed;
-    const settle = async (name: "commit" | "cancel", cost?: number) => {
-      if (!decision.allowed) throw new InvalidError("the reservation was denied");
-      open = false; // even if a commit fails: the work was done, so the estimate must not be returned
-      if (name === "commit") checkInteger("cost", cost ?? NaN, 0);
-      const body = JSON.stringify({ reservation, cost });
-      return this.#send<Decision>({ path: `/v1/${name}`, body, safe: true, settles: true });
-    };
-    return {
-      ...decision,
-      commit: (cost) => settle("commit", cost),
-      cancel: () => settle("cancel"),
-      async [Symbol.asyncDispose]() {
-        // An error would hide the one that ended the scope, and the reservation expires anyway.
-        if (open) await settle("cancel").catch(() => {});
-      },
-    };
-  }
-
-  /** Like reserve, for code without `await using`. The scope is the call of work, which must check allowed. */
-  async withReservation<T>(
-    limit: string,
-    key: Key,
-    options: ReserveOptions,
-    work: (reservation: Reservation) => T | Promise<T>,
-  ): Promise<T> {
-    const reservation = await this.reserve(limit, key, options);
-    try {
-      return await work(reservation);
-    } finally {
-      await reservation[Symbol.asyncDispose]();
-    }
+    return this.#send({ path: `/v1/peek?${query}` });
   }
 
   async #send<T>(call: Call): Promise<T> {

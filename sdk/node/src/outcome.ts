@@ -41,7 +41,7 @@ export function isSignOfLife(status: number, body: Body): boolean {
 }
 
 /** Classifies an error response, or the error of one take in a batch. */
-export function classify(problem: Problem, retryAfter: unknown, idempotent: boolean): Failure | InvalidError {
+export function classify(problem: Problem, retryAfter: unknown): Failure | InvalidError {
   const { status = 500 } = problem;
   const message = `status ${status}: ${problem.detail ?? "not a response of the Jatah API"}`;
   // A joining node says this with 503. A stopping node says it with 408, on an idle connection that it closes.
@@ -49,10 +49,7 @@ export function classify(problem: Problem, retryAfter: unknown, idempotent: bool
   const refused = status === 429 || status === 503;
   if (status < 500 && !refused) return new InvalidError(message, problem);
   if (!refused) return { outcome: "unknown", message };
-  if (problem.reason === "no-owner") {
-    // With an idempotency key, an owner keeps what it has counted for the retry.
-    return { outcome: idempotent ? "unknown" : "unsent", message, mustDeny: true };
-  }
+  if (problem.reason === "no-owner") return { outcome: "unsent", message, mustDeny: true };
   if (problem.type === PROBLEM + "unavailable") return { outcome: "unknown", message, healthy: true };
   return { outcome: "rejected", message, healthy: true, retryAfterMs: 1000 * Number(retryAfter) || 0 };
 }

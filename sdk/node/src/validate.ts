@@ -16,8 +16,6 @@ export interface Quota {
   /** Instead of rate: up to 8 rates that all apply, such as ["10/s", "1000/h"]. */
   rates?: readonly string[];
   burst?: number;
-  /** The day on which a monthly window starts, from 1 to 31. */
-  billingDay?: number;
 }
 
 export interface Usage {
@@ -36,24 +34,34 @@ export interface TakeBody {
   rate?: string;
   rates?: string[];
   burst?: number;
-  billing_day?: number;
   path?: string;
 }
 
 export const MAX_KEY_BYTES = 1024;
 const MAX_TEXT_CHARS = 1024;
 const MAX_RATES = 8;
-const QUOTA_OPTIONS = ["rate", "rates", "burst", "billingDay"];
+const QUOTA_OPTIONS = ["rate", "rates", "burst"];
 export const LONE_SURROGATE = /\p{Surrogate}/u;
+
+/** What to do instead of passing an option that the client does not support. */
+const REPLACEMENTS = new Map([
+  ["billingDay", "put the start of the billing period into the key instead"],
+  ["idempotencyKey", "a call whose response is lost is not repeated, so check the error's field uncertain instead"],
+]);
 
 /** Throws a TypeError for an unknown option. A misspelt `plan` would otherwise go unnoticed until a customer calls. */
 export function checkOptions(what: string, options: object, known: readonly string[]): void {
   if (typeof options !== "object" || options === null || Array.isArray(options)) {
-    throw new TypeError(`${what} needs an object with the options ${known.join(", ")}`);
+    throw new TypeError(`${what} needs an object with ${listOptions(known)}`);
   }
   for (const name in options) {
-    if (!known.includes(name)) throw new TypeError(`${what} has no option "${name}"; it has ${known.join(", ")}`);
+    if (known.includes(name)) continue;
+    throw new TypeError(`${what} has no option "${name}"; ${REPLACEMENTS.get(name) ?? `it has ${listOptions(known)}`}`);
   }
+}
+
+function listOptions(known: readonly string[]): string {
+  return known.length > 0 ? `the options ${known.join(", ")}` : "no options";
 }
 
 export function takeBody(limit: string, key: Key | null | undefined, { cost, plan, quota }: Usage): TakeBody {
@@ -66,7 +74,7 @@ export function takeBody(limit: string, key: Key | null | undefined, { cost, pla
 
 function checkQuota(quota: Quota): Partial<TakeBody> {
   checkOptions("quota", quota, QUOTA_OPTIONS);
-  const { rate, rates, burst, billingDay } = quota;
+  const { rate, rates, burst } = quota;
   const fields: Partial<TakeBody> = {};
   if (rate != null) fields.rate = checkText("rate", rate);
   if (rates != null) {
@@ -76,14 +84,12 @@ function checkQuota(quota: Quota): Partial<TakeBody> {
     fields.rates = Array.from(rates, (one) => checkText("each of rates", one));
   }
   if (burst != null) fields.burst = checkInteger("burst", burst, 1);
-  if (billingDay != null) fields.billing_day = checkInteger("billingDay", billingDay, 1, 31);
   return fields;
 }
 
-export function checkInteger(name: string, value: number, min: number, max = Number.MAX_SAFE_INTEGER): number {
-  if (Number.isInteger(value) && value >= min && value <= max) return value;
-  const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
-  throw new InvalidError(`${name} must be a safe integer ${range}, not ${describe(value)}`);
+function checkInteger(name: string, value: number, min: number): number {
+  if (Number.isSafeInteger(value) && value >= min) return value;
+  throw new InvalidError(`${name} must be a safe integer of at least ${min}, not ${describe(value)}`);
 }
 
 function checkText(name: string, value: string): string {

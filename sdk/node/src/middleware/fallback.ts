@@ -109,7 +109,7 @@ export function warning({ guessed }: LocalDecision): string {
   return `the shared limit is not enforced, and this process ${instead}`;
 }
 
-/** Names a take's plan and quota. The billing day is left out, because it only moves the window. */
+/** Names a take's plan and quota. */
 function planName({ plan = "", rate, rates, burst }: TakeBody): string {
   return rate || rates || burst ? joined([plan, rate, burst, ...(rates ?? [])]) : plan;
 }
