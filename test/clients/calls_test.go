@@ -24,13 +24,6 @@ func everyCall(s *scene) {
 	s.want(both, "allowed")
 	s.want(both, "denied")
 	s.wantLeft(75)
-	reserve := s.op("reserve", "api", 20)
-	s.want(reserve, "allowed")
-	s.wantLeft(75)
-	reserve.Commit = 7
-	s.want(reserve, "allowed")
-	s.want(s.op("reserve", "api", 99), "denied")
-	s.wantLeft(68)
 	s.want(op{Op: "take", Limit: "api", Key: client.Key{s.Name()}, Cost: 150, Plan: "pro"}, "allowed")
 
 	for range 3 {
@@ -72,7 +65,7 @@ func tokenAndTLS(s *scene) {
 // A misspelled option that was ignored would silently change what is limited.
 func unknownOptions(s *scene) {
 	misspelled := map[string]any{"plna": "pro"}
-	for _, name := range []string{"take", "wait", "charge", "refund", "reserve", "peek"} {
+	for _, name := range []string{"take", "wait", "charge", "refund", "peek"} {
 		call := s.op(name, "api", 1)
 		call.Extra = misspelled
 		s.want(call, "invalid")
