@@ -26,9 +26,8 @@ func TestImport(t *testing.T) {
 		{"a bucket has more", tokens, 200, Imported{Used: 3000, ResetAt: in(day)}, 200, 2 * day, false},
 		{"a bucket without a time", tokens, 100, Imported{Used: 300}, 300, 3 * day, false},
 		{"a bucket's debt", tokens, 0, Imported{Used: 1 << 62}, 27000, 270 * day, true},
-		{"an hour is left", month, 0, Imported{Used: 3000, ResetAt: in(time.Hour)}, 3000, time.Hour, false},
-		{"a wrong end", month, 3000, Imported{Used: 3000, ResetAt: in(time.Hour)}, 3000, time.Hour, false},
-		{"a later end", month, 10, Imported{Used: 50, ResetAt: in(25 * day)}, 50, 25 * day, false},
+		{"a window has less", month, 10, Imported{Used: 50, ResetAt: in(20 * day)}, 50, 20 * day, false},
+		{"a later end", month, 10, Imported{Used: 50, ResetAt: in(25 * day)}, 50, 20 * day, false},
 		{"a small row", month, 700, Imported{Used: 50, ResetAt: in(time.Hour)}, 700, 20 * day, false},
 		{"clock skew", month, 0, Imported{Used: 50, ResetAt: in(20*day - time.Second)}, 50, 20 * day, false},
 		{"a distant end", month, 0, Imported{Used: 50, ResetAt: in(99 * day)}, 50, 20 * day, false},
@@ -50,6 +49,20 @@ func TestImport(t *testing.T) {
 			s, _ = rule.Import(s, later, c.row, 0)
 			if got, want := rule.Reset(s, later), c.reset-time.Minute; got != want {
 				t.Errorf("%s: after a second import, the key is full in %v, want %v", c.name, got, want)
+			}
+		}
+	}
+}
+
+func TestAFixedWindowOutlastsARowThatEndsEarlier(t *testing.T) {
+	now, end := wall(t, "2027-04-11T12:00:00Z"), wall(t, "2027-04-12T00:00:00Z")
+	for _, calendar := range []string{"", "day"} {
+		rule := mustCompile(t, Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: calendar})
+		for resetAt, want := range map[int64]bool{
+			0: false, end - int64(time.Hour): true, end - maxSkew: false, end: false, end + int64(time.Hour): false,
+		} {
+			if got := rule.Outlasts(Imported{Used: 1, ResetAt: resetAt}, now); got != want {
+				t.Errorf("%s with a reset at %v: got %t, want %t", rule, time.Unix(0, resetAt).UTC(), got, want)
 			}
 		}
 	}

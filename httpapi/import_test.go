@@ -29,7 +29,6 @@ func TestImportOfAKey(t *testing.T) {
 		"used=-1":              "at least 0",
 		"used=1&reset_at=soon": "must be a time",
 		"used=1&plan=gold":     "it has pro",
-		"used=1&billing_day=2": "billing_day does not apply",
 	} {
 		a.want(400, put+query, "", want)
 	}

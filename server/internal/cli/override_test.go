@@ -67,21 +67,21 @@ func TestTheListOfOverridesHasAllPages(t *testing.T) {
 	expect.Equal(t, "limit in the last request", all[2].Limit, "api")
 }
 
-func TestABillingDayGoesWithQuotaOrStandsAlone(t *testing.T) {
+func TestAnOverrideSaysWhatItSetsAndHowToUndoIt(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if body, _ := io.ReadAll(r.Body); len(body) > 0 {
-			fmt.Fprintf(w, `{"override":%s,"replaced":{"limit":"x","billing_day":9}}`, body)
+			fmt.Fprintf(w, `{"override":%s,"replaced":{"limit":"x","max":9}}`, body)
 		}
 	}))
 	defer node.Close()
 	for args, want := range map[string]string{
-		"u --billing-day 15":            "now has billing day 15,",
-		"u 10.0.0.0/8 --billing-day 15": "now has billing day 15,",
-		"u 5/month --billing-day 15":    "now has 5/month, billing day 15,",
-		"u --plan pro --billing-day 15": "now has the plan pro, billing day 15,",
-		"u 5/month --permanent":         "To undo: jatah override x u --billing-day 9",
-		"u 5/mnth --billing-day 15":     "the last argument must be a quota",
-		"u --billing-day 0":             "from 1 to 31",
+		"u 5/month --permanent":    "now has 5/month,",
+		"u --plan pro":             "now has the plan pro,",
+		"u 10.0.0.0/8 --max 3":     "now has max 3,",
+		"u --max 3":                "To undo: jatah override x u --max 9",
+		"u 5/mnth":                 "the last argument must be a quota",
+		"u --billing-day 15":       "put the start of the billing period into the key",
+		"u 5/month,billing_day=15": "put the start of the billing period into the key",
 	} {
 		out, err := execute(strings.Fields("override x " + args + " --addr " + node.URL)...)
 		if got := fmt.Sprint(out, err); !strings.Contains(got, want) {

@@ -73,7 +73,7 @@ function covers(key) {
 	return isNetwork ? " The change applies to each address in this network." : "";
 }
 
-// doubled suggests twice the rates of a quota such as "1000/month, billing day 3". A window rejects any other period.
+// doubled suggests twice the rates of a quota such as "100/min, burst 20". A window rejects any other period.
 function doubled(text) {
 	const rates = [...text.split("guaranteed")[0].matchAll(/(\d+)(\/[^\s,+]+)/g)];
 	return rates.map(([, count, period]) => (2 * count || 1) + period).join(", ");

@@ -91,9 +91,9 @@ export const partsOf = (key) => [key].flat();
 export const keyText = (key) => visible(partsOf(key).join(" / "));
 
 // quota describes a plan, or the quota of an override.
-export function quota({ rate, rates, burst, max, guaranteed, billing_day: day }) {
+export function quota({ rate, rates, burst, max, guaranteed }) {
 	if (max) return `${count(max)} ${max === 1 ? "permit" : "permits"} at once`;
-	const parts = [...(rates || [rate]), burst && "burst " + count(burst), day && "billing day " + day];
+	const parts = [...(rates || [rate]), burst && "burst " + count(burst)];
 	if (guaranteed) parts.push("guaranteed " + guaranteed);
 	return parts.filter(Boolean).join(", ");
 }

@@ -18,7 +18,6 @@ export function definition(l, short) {
 	if (!l.known) return "defined in the requests or at other members · " + l.mode;
 	const parts = [l.algorithm === "concurrency" ? l.burst + " permits at once" : l.rate];
 	if (l.algorithm !== "concurrency" && l.burst) parts.push("burst " + count(l.burst));
-	if (l.billing_day) parts.push("billing day " + l.billing_day);
 	if (!short || (l.algorithm !== "token_bucket" && l.algorithm !== "concurrency"))
 		parts.push(l.algorithm.replaceAll("_", " "));
 	parts.push(l.mode);

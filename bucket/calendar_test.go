@@ -1,0 +1,94 @@
+package bucket
+
+import (
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+)
+
+func monthly(t *testing.T, zone string) *Rule {
+	t.Helper()
+	return mustCompile(t, Spec{Algorithm: "fixed_window", Rates: []Rate{Per(1000, month)}, Calendar: "month",
+		Timezone: zone})
+}
+
+// dayStart is the first instant of a date in a zone.
+type dayStart struct {
+	at   int64
+	date time.Time // noon in UTC
+}
+
+// walkDates finds the start of each date by stepping the wall clock in quarter hours. A date that the zone skipped
+// starts together with the next one.
+func walkDates(zone *time.Location, fromYear, toYear int) (starts []dayStart) {
+	date := time.Date(fromYear, 1, 3, 12, 0, 0, 0, time.UTC)
+	for now := date.AddDate(0, 0, -2); date.Year() <= toYear; now = now.Add(15 * time.Minute) {
+		y, m, d := now.In(zone).Date()
+		for today := time.Date(y, m, d, 12, 0, 0, 0, time.UTC); !today.Before(date); date = date.AddDate(0, 0, 1) {
+			starts = append(starts, dayStart{now.UnixNano(), date})
+		}
+	}
+	return starts
+}
+
+func TestMonthsAgainstAWalkThroughTheDates(t *testing.T) {
+	scale.SkipUnderRace(t)
+	for _, c := range []struct {
+		zone     string
+		from, to int
+	}{
+		{"UTC", 2099, 2101}, // 2100 is no leap year
+		{"Europe/Berlin", 2023, 2025},
+		{"America/Sao_Paulo", 2016, 2018}, // skips midnights
+		{"Pacific/Apia", 2011, 2012},      // skips 30 December
+		{"America/St_Johns", 2006, 2008},  // goes back across midnight
+		{"America/Havana", 2019, 2020},    // shows midnight twice
+		{"Australia/Lord_Howe", 2024, 2024},
+	} {
+		zone, err := loadZone(c.zone)
+		if err != nil {
+			t.Fatal(err)
+		}
+		dates := walkDates(zone, c.from, c.to)
+		rule, first := monthly(t, c.zone), 0
+		for i, next := range dates {
+			if next.date.Day() == 1 {
+				checkMonth(t, rule, dates[first:i], next.at)
+				first = i
+			}
+		}
+	}
+}
+
+// checkMonth exhausts the key on each of the given days. It must stay empty until end, and be full from then on.
+func checkMonth(t *testing.T, rule *Rule, days []dayStart, end int64) {
+	t.Helper()
+	for _, d := range days {
+		for _, now := range []int64{d.at, d.at + int64(30*time.Minute), d.at + int64(22*time.Hour)} {
+			if now >= end { // a skipped date
+				continue
+			}
+			var s State
+			o, _ := rule.Take(&s, now, 1000)
+			left := time.Duration(end - now)
+			toldRight := o.Reset == left && rule.Wait(s, now, 1) == left && left <= rule.Retention()
+			refillsAtEnd := rule.Remaining(s, end-1) == 0 && rule.Remaining(s, end) == 1000
+			if !toldRight || !refillsAtEnd {
+				t.Fatalf("%s at %v: %+v, want an end at %v", rule, time.Unix(0, now).UTC(), o, time.Unix(0, end).UTC())
+			}
+		}
+	}
+}
+
+func TestARefundStaysInItsMonth(t *testing.T) {
+	rule := monthly(t, "")
+	taken := wall(t, "2023-02-28T23:00:00Z")
+	s := rule.Charge(State{}, taken, 400)
+	s = rule.Refund(s, taken+int64(time.Minute), 100, Taken{Ago: time.Minute})
+	expect.Equal(t, "tokens after a refund in the same month", rule.Remaining(s, s.Updated), 700)
+	now := taken + int64(2*time.Hour)
+	s = rule.Refund(rule.Charge(s, now, 500), now, 300, Taken{Ago: 2 * time.Hour})
+	expect.Equal(t, "tokens after a refund for the month before", rule.Remaining(s, now), 500)
+}
