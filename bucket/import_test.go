@@ -13,6 +13,7 @@ func TestImport(t *testing.T) {
 	tokens := Spec{Rates: rates}
 	month := Spec{Algorithm: "fixed_window", Rates: rates, Calendar: "month"}
 	daily := Spec{Algorithm: "fixed_window", Rates: []Rate{Per(3000, day)}}
+	anchored := Spec{Algorithm: "anchored_window", Rates: []Rate{Per(3000, 32*day)}}
 	for _, c := range []struct {
 		name  string
 		spec  Spec
@@ -33,6 +34,13 @@ func TestImport(t *testing.T) {
 		{"a distant end", month, 0, Imported{Used: 50, ResetAt: in(99 * day)}, 50, 20 * day, false},
 		{"a window's debt", month, 0, Imported{Used: 30000}, 27000, 20 * day, true},
 		{"no calendar", daily, 0, Imported{Used: 50, ResetAt: in(day + time.Hour)}, 50, day, false},
+		{"anchored, no window yet", anchored, 0, Imported{Used: 50, ResetAt: in(day)}, 50, day, false},
+		{"anchored, used since the loss", anchored, 10, Imported{Used: 50, ResetAt: in(day)}, 50, day, false},
+		{"anchored, only the end is wrong", anchored, 50, Imported{Used: 50, ResetAt: in(day)}, 50, day, false},
+		{"anchored, a small row", anchored, 700, Imported{Used: 50, ResetAt: in(day)}, 700, 32 * day, false},
+		{"anchored, a distant end", anchored, 0, Imported{Used: 50, ResetAt: in(99 * day)}, 50, 32 * day, false},
+		{"anchored, without a time", anchored, 0, Imported{Used: 50}, 50, 32 * day, false},
+		{"anchored, debt", anchored, 0, Imported{Used: 30000, ResetAt: in(day)}, 27000, day, true},
 	} {
 		rule, err := Compile(c.spec)
 		if err != nil {
@@ -49,6 +57,33 @@ func TestImport(t *testing.T) {
 			s, _ = rule.Import(s, later, c.row, 0)
 			if got, want := rule.Reset(s, later), c.reset-time.Minute; got != want {
 				t.Errorf("%s: after a second import, the key is full in %v, want %v", c.name, got, want)
+			}
+		}
+	}
+}
+
+func TestImportIntoAnAnchoredWindowThatBeganEarlier(t *testing.T) {
+	rule := mustCompile(t, Spec{Algorithm: "anchored_window", Rates: []Rate{Per(3000, 32*day)}})
+	began := wall(t, "2027-04-01T00:00:00Z")
+	now := began + int64(30*day)
+	for _, c := range []struct {
+		name  string
+		row   Imported
+		used  int64
+		reset time.Duration
+	}{
+		{"without a time", Imported{Used: 500}, 500, 2 * day},
+		{"a later end", Imported{Used: 500, ResetAt: now + int64(9*day)}, 500, 9 * day},
+		{"a small row with a later end", Imported{Used: 50, ResetAt: now + int64(9*day)}, 100, 2 * day},
+		{"a distant end", Imported{Used: 500, ResetAt: now + int64(33*day)}, 500, 2 * day},
+		{"no usage", Imported{ResetAt: now + int64(day)}, 100, 2 * day},
+	} {
+		s := rule.Charge(State{}, began, 100)
+		for _, after := range []time.Duration{0, time.Hour} { // the second import changes nothing
+			at := now + int64(after)
+			s, _ = rule.Import(s, at, c.row, 0)
+			if used, reset := rule.Usage(s, at)[0].Used, rule.Reset(s, at); used != c.used || reset != c.reset-after {
+				t.Errorf("%s, after %v: %d are used for %v, want %d for %v", c.name, after, used, reset, c.used, c.reset-after)
 			}
 		}
 	}

@@ -15,6 +15,17 @@ func TestAnImportDoesNotOutlastItsRow(t *testing.T) {
 	})
 }
 
+func TestAnImportedAnchoredWindowEndsWithItsRow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{})
+		a.want(201, "PUT /v1/limits/x", `{"rate":"100/d","algorithm":"anchored_window"}`, "")
+		const put = "PUT /v1/keys?limit=x&key=u&used=100&reset_at=2000-01-01T01:00:00Z"
+		a.want(200, put, "", `"raised":true`)
+		a.want(200, put, "", `"raised":false`)
+		a.want(429, "POST /v1/take", takeX, `"retry_after_ms":3600000,`)
+	})
+}
+
 func TestImportOfAKey(t *testing.T) {
 	a := newAPI(t, Config{})
 	a.want(201, "PUT /v1/limits/quota", `{"rate":"100/d","plans":{"pro":{"rate":"1000/d"}}}`, "")
@@ -32,7 +43,7 @@ func TestImportOfAKey(t *testing.T) {
 	} {
 		a.want(400, put+query, "", want)
 	}
-	a.want(400, "PUT /v1/keys?limit=log&key=a&used=1", "", "use fixed_window or token_bucket")
+	a.want(400, "PUT /v1/keys?limit=log&key=a&used=1", "", "use fixed_window, anchored_window or token_bucket")
 	a.want(400, "PUT /v1/keys?limit=quota&key=&used=1", "", "empty")
 	a.want(404, "PUT /v1/keys?limit=no&key=a&used=1", "", "unknown-limit")
 }

@@ -12,9 +12,9 @@ func CheckImport(algorithm string, rates int, mode string) error {
 	switch {
 	case algorithm == "concurrency":
 		return errors.New("it counts permits, not usage")
-	case !slices.Contains([]string{"", "token_bucket", "leaky_bucket", "fixed_window"}, algorithm):
+	case !slices.Contains([]string{"", "token_bucket", "leaky_bucket", "fixed_window", "anchored_window"}, algorithm):
 		return fmt.Errorf("the algorithm %s depends on when each token was taken, which a row does not tell; "+
-			"use fixed_window or token_bucket, or keep the usage with state_dir", algorithm)
+			"use fixed_window, anchored_window or token_bucket, or keep the usage with state_dir", algorithm)
 	case rates > 1:
 		return errors.New("a row has the usage of only one of its rates; give the quota a limit of its own")
 	case mode == Split.String():
