@@ -46,7 +46,7 @@ func TestImport(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s, short := rule.Import(rule.Charge(State{}, now, c.has), now, c.row, 0)
+		s, short := rule.Import(rule.Charge(State{}, now, c.has), now, c.row)
 		if used, reset := rule.Usage(s, now)[0].Used, rule.Reset(s, now); used != c.used || reset != c.reset {
 			t.Errorf("%s: %d are used for %v, want %d for %v", c.name, used, reset, c.used, c.reset)
 		}
@@ -54,7 +54,7 @@ func TestImport(t *testing.T) {
 			t.Errorf("%s: short is %v", c.name, short)
 		}
 		if later := in(time.Minute); c.row.ResetAt != 0 {
-			s, _ = rule.Import(s, later, c.row, 0)
+			s, _ = rule.Import(s, later, c.row)
 			if got, want := rule.Reset(s, later), c.reset-time.Minute; got != want {
 				t.Errorf("%s: after a second import, the key is full in %v, want %v", c.name, got, want)
 			}
@@ -81,7 +81,7 @@ func TestImportIntoAnAnchoredWindowThatBeganEarlier(t *testing.T) {
 		s := rule.Charge(State{}, began, 100)
 		for _, after := range []time.Duration{0, time.Hour} { // the second import changes nothing
 			at := now + int64(after)
-			s, _ = rule.Import(s, at, c.row, 0)
+			s, _ = rule.Import(s, at, c.row)
 			if used, reset := rule.Usage(s, at)[0].Used, rule.Reset(s, at); used != c.used || reset != c.reset-after {
 				t.Errorf("%s, after %v: %d are used for %v, want %d for %v", c.name, after, used, reset, c.used, c.reset-after)
 			}

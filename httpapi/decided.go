@@ -10,7 +10,7 @@ import (
 
 // Decided describes a decided call, for a trace or an audit. It is valid only until [Config.Decided] returns.
 type Decided struct {
-	Call  string // take, take-all, batch, acquire, refund, charge, reserve, commit or cancel
+	Call  string // take, take-all, batch, acquire, refund or charge
 	Began time.Time
 	Takes []DecidedTake // without the bad takes of a batch
 }

@@ -100,18 +100,6 @@ func TestBadTakeAllsTakeNothing(t *testing.T) {
 	expect.Equal(t, "remaining", a.remaining("api", "u"), 10)
 }
 
-func TestTakeAllIsRetried(t *testing.T) {
-	a := newAPI(t, Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 10})
-	const body = `{"takes":[{"limit":"api","key":"u","cost":2},{"limit":"api","key":"v","cost":3}]}`
-	first := a.call("POST", "/v1/take-all", body, "Idempotency-Key", "k").Body.String()
-	if again := a.call("POST", "/v1/take-all", body, "Idempotency-Key", "k").Body.String(); again != first ||
-		a.remaining("api", "v") != 7 {
-		t.Errorf("%s%s%d left", first, again, a.remaining("api", "v"))
-	}
-	wantProblem(t, a.call("POST", "/v1/take-all", strings.Replace(body, "3", "4", 1), "Idempotency-Key", "k"),
-		422, "idempotency-key-reused", "Idempotency-Key", "")
-}
-
 func TestALimitInDryRunSendsNoHeaders(t *testing.T) {
 	const take = `{"limit":"api","key":"k"}`
 	for _, dryRun := range []bool{false, true} {

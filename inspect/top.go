@@ -31,7 +31,7 @@ type LimitTop struct {
 // TopKey is one key of LimitTop. Rates are per second.
 type TopKey struct {
 	Key         string // as given to Take; see SplitKey
-	Used        int64  // tokens or permits, less what refunds, commits and cancels returned in the same time
+	Used        int64  // tokens or permits, less what refunds returned in the same time
 	UsedRate    float64
 	UsedError   int64
 	Denied      int64 // requests, including those that a dry run allowed

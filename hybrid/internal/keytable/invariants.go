@@ -5,9 +5,7 @@ import "github.com/jatah-io/jatah/internal/budget"
 // Recount adds what the table holds to a part of the recount. It does not rely on the table's own counters.
 func (t *Table) Recount(recount *budget.Recount, part budget.Part) {
 	recount.Add(part, t.allocated())
-	for _, e := range t.entries {
-		if t.kinds.all[e.kind()].countsKeys {
-			recount.AddKey(part)
-		}
+	for range t.entries {
+		recount.AddKey(part)
 	}
 }

@@ -135,9 +135,6 @@ func (k *probe) describeBalance(t *text, now time.Time) {
 		t.addf("%d of %d guaranteed tokens are left. Beyond them, the key borrows from %s.", g.Remaining, g.Burst,
 			k.limit.Parent)
 	}
-	if !k.Unresponsive && k.Algorithm != spec.Concurrency && k.Held > 0 {
-		t.addf("%d are spent, and open reservations hold %d.", k.Spent, k.Held)
-	}
 	if debt := k.debt(); debt > 0 {
 		t.addf("The key is in debt by %d. If its quota was lowered, a reset clears the debt and all usage.", debt)
 	}

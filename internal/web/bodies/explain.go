@@ -43,7 +43,7 @@ type Explanation struct {
 	Remaining    int64            `json:"remaining"`
 	Burst        int64            `json:"burst"`
 	Spent        int64            `json:"spent"`
-	Held         int64            `json:"held"`           // tokens of open reservations, or permits
+	Held         int64            `json:"held"`           // permits
 	RetryAfter   web.Millis       `json:"retry_after_ms"` // for that request, with blocks and parents
 	ResetAfter   web.Millis       `json:"reset_after_ms"`
 	LastDenied   time.Time        `json:"last_denied,omitzero"`
@@ -51,5 +51,5 @@ type Explanation struct {
 	Denials      int64            `json:"denials"`
 	Text         []string         `json:"text"` // the same for people
 
-	Rates []client.RateUsage `json:"rates,omitempty"` // Burst, Spent and Held describe the one with the longest period
+	Rates []client.RateUsage `json:"rates,omitempty"` // Burst and Spent describe the one with the longest period
 }

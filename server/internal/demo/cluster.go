@@ -80,7 +80,7 @@ func (c *cluster) start(ctx context.Context, o Options, dir string) error {
 			Addrs:   []string{n.addr},
 			HTTP:    &http.Client{Transport: c.transport},
 			Timeout: 30 * time.Second,
-			Retry:   client.Retry{Attempts: 1}, // retries need idempotency keys, which are never decided locally
+			Retry:   client.Retry{Attempts: 1},
 		})
 		if err != nil {
 			return err
