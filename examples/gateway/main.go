@@ -52,14 +52,14 @@ func configure() (*gateway, error) {
 	g.jatah, err = client.New(client.Config{
 		Addrs:   strings.Split(cmp.Or(os.Getenv("JATAH_URLS"), "http://127.0.0.1:8080"), ","),
 		Token:   os.Getenv("JATAH_TOKEN"),
-		Timeout: reserveTime,
-		// The client retries a call at another node. It has enough attempts to go on until the call's deadline.
+		Timeout: takeTime,
+		// The client repeats only a call that certainly was not applied. These attempts last until the call's deadline.
 		Retry: client.Retry{Attempts: 1000, Max: 500 * time.Millisecond},
 	})
 	return g, err
 }
 
-// serve answers requests until a signal comes. Then it waits until the running calls are settled.
+// serve answers requests until a signal comes. Then it waits until the running calls have corrected their estimates.
 func serve(addr string, g *gateway) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
