@@ -106,8 +106,9 @@ func redisRecipes() []recipe {
 	const (
 		counter = "INCR user:42, then EXPIRE user:42 60 if the count is 1. Deny above 100."
 		clock   = "INCR and EXPIRE with the clock's minute in the key, as in user:42:29983212. Deny above 100."
-		set     = "A sorted set: ZREMRANGEBYSCORE drops what is 60 s old, and ZADD adds the request if ZCARD is below 100."
-		lua     = "A token bucket in Lua that holds 50 tokens, gains 10 a second, " +
+		set     = "A sorted set: ZREMRANGEBYSCORE drops what is 60 s old, " +
+			"and ZADD adds the request if ZCARD is below 100."
+		lua = "A token bucket in Lua that holds 50 tokens, gains 10 a second, " +
 			"and deducts the cost of each allowed request."
 		throttle = "CL.THROTTLE user:42 15 30 60"
 	)
