@@ -11,8 +11,8 @@ import (
 // each requested key. The former owner replies only if it has stopped deciding and has the newest records. The same two
 // facts open a whole partition, so the new owner may decide for that one key.
 //
-// Changes to fetched keys go to the backup as tied records. All other records wait until the partition is open, because
-// the backup is often the former owner, which would hand them off again.
+// Changes to fetched keys go to the backup at once: see early.go. All other records wait until the partition is open,
+// because the backup is often the former owner, which would hand them off again.
 
 // KindFetch is the first field of a message for Store.ServeFetch.
 const KindFetch = 'G'
@@ -40,9 +40,10 @@ func (f *fetches) inUse() bool { return len(f.arrived) > 0 }
 func (f *fetches) has(table, key string) bool { return f.inUse() && f.arrived[hashOf(table, key)] }
 
 // DecidesEarly reports whether this node may decide for a key although its partition is closed. The caller has locked
-// the partition, and must tie the record if it changes. confirmed means that the change must survive a crash.
+// the partition, and must call NoteEarlyChange if the record changes. confirmed means that the change must survive a
+// crash.
 func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirmed bool) bool {
-	if !p.fetches.has(table, key) || !s.Leased(now) || !p.MayTie() {
+	if !p.fetches.has(table, key) || !s.Leased(now) || p.early.full() {
 		return false
 	}
 	// Suppose that this node confirms a change with a third member as its backup, and crashes during the handoff. The

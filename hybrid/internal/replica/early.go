@@ -1,0 +1,92 @@
+package replica
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+)
+
+// While a partition is closed, its owner decides only for the keys that it has fetched (see fetch.go), and sends the
+// backup no other records. This file tracks those early changes. Every message for the partition carries all of them,
+// until the backup has confirmed one such message.
+
+// maxEarlyBytes bounds the unconfirmed early changes of a partition, and so the size of a message.
+const maxEarlyBytes = 64 << 10
+
+type recordName struct{ table, key string }
+
+type earlyChange struct {
+	number uint64 // of the record's last change
+	bytes  int
+}
+
+// earlyChanges holds the early changes of a partition that the backup has not confirmed yet.
+type earlyChanges struct {
+	records map[recordName]earlyChange
+	last    uint64 // the number of the last change
+	bytes   int
+}
+
+// full reports whether the backup must confirm some changes before the owner makes more.
+func (c *earlyChanges) full() bool { return c.bytes >= maxEarlyBytes }
+
+func (c *earlyChanges) has(r *Record) bool {
+	_, found := c.records[recordName{r.Table, r.Key}]
+	return found
+}
+
+// confirm forgets the changes up to the given number, which the backup has stored.
+func (c *earlyChanges) confirm(upTo uint64) {
+	for name, change := range c.records {
+		if change.number <= upTo {
+			c.bytes -= change.bytes
+			delete(c.records, name)
+		}
+	}
+	if len(c.records) == 0 {
+		c.records = nil
+	}
+}
+
+// NoteEarlyChange sends a record to the backup although the partition is closed: see [Store.DecidesEarly]. Call it
+// under the same lock as the change of the record.
+func (p *Partition) NoteEarlyChange(table, key string) {
+	var r Record
+	if p.to == nil || !p.Get(table, key, &r) {
+		return
+	}
+	c := &p.early
+	if c.records == nil {
+		c.records = map[recordName]earlyChange{}
+	}
+	name := recordName{r.Table, strings.Clone(key)}
+	size := len(r.Table) + len(r.Rule) + len(key) + len(r.Data)
+	c.last++
+	c.bytes += size - c.records[name].bytes
+	c.records[name] = earlyChange{number: c.last, bytes: size}
+}
+
+// writeEarlyChanges writes the records of all early changes, whether they fit or not, and returns their size. It adds
+// that size to the capacity of the message. Otherwise a key that changes again and again would keep all other records
+// of its partition from the backup.
+func (p *Partition) writeEarlyChanges(e *encoder) (bytes int) {
+	changes := p.early.records
+	if len(changes) == 0 {
+		return 0
+	}
+	start, capacity, begun := e.Len(), e.capacity, e.begun
+	e.capacity = math.MaxInt
+	// Map order would make simulations nondeterministic.
+	byNumber := func(a, b recordName) int { return cmp.Compare(changes[a].number, changes[b].number) }
+	for _, name := range slices.SortedFunc(maps.Keys(changes), byNumber) {
+		var r Record
+		if found := p.Get(name.table, name.key, &r); found {
+			e.record(&r)
+		}
+	}
+	bytes = e.Len() - start
+	e.capacity, e.begun = capacity+bytes, begun
+	return bytes
+}
