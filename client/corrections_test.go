@@ -73,6 +73,17 @@ func TestACallWhoseResponseIsLostIsNotSentAgain(t *testing.T) {
 	}
 }
 
+// Envoy responds with 503 when a node resets the connection, which the node may do after it has applied the call.
+func TestACorrectionIsNotSentAgainAfterTheErrorPageOfAProxy(t *testing.T) {
+	for name, call := range corrections {
+		synctest.Test(t, func(t *testing.T) {
+			s := scripted(says(503, "upstream reset"), yes)
+			wantError(t, name, call(t.Context(), clientOf(t, client.Config{}, s)).Err, client.ErrUncertain)
+			expect.Equal(t, "requests", len(s.requests()), 1)
+		})
+	}
+}
+
 func TestACorrectionThatWasNotAppliedGoesToAnotherNode(t *testing.T) {
 	for failure, first := range map[string]http.Handler{
 		"refused":           nil,

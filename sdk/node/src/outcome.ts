@@ -40,8 +40,8 @@ export function isSignOfLife(status: number, body: Body): boolean {
   return status < 500 || "allowed" in body || String(body.type).startsWith(PROBLEM);
 }
 
-/** Classifies an error response, or the error of one take in a batch. */
-export function classify(problem: Problem, retryAfter: unknown): Failure | InvalidError {
+/** Classifies an error response, or the error of one take in a batch. corrects marks a refund or a charge. */
+export function classify(problem: Problem, retryAfter: unknown, corrects = false): Failure | InvalidError {
   const { status = 500 } = problem;
   const message = `status ${status}: ${problem.detail ?? "not a response of the Jatah API"}`;
   // A joining node says this with 503. A stopping node says it with 408, on an idle connection that it closes.
@@ -51,6 +51,9 @@ export function classify(problem: Problem, retryAfter: unknown): Failure | Inval
   if (!refused) return { outcome: "unknown", message };
   if (problem.reason === "no-owner") return { outcome: "unsent", message, mustDeny: true };
   if (problem.type === PROBLEM + "unavailable") return { outcome: "unknown", message, healthy: true };
+  // Envoy also sends a 503 if a node resets the connection after applying a refund or a charge.
+  const fromProxy = !String(problem.type).startsWith(PROBLEM);
+  if (corrects && status === 503 && fromProxy) return { outcome: "unknown", message };
   return { outcome: "rejected", message, healthy: true, retryAfterMs: 1000 * Number(retryAfter) || 0 };
 }
 

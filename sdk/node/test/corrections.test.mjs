@@ -45,6 +45,7 @@ for (const [network, Client] of Object.entries(clients)) {
     for (const [loss, answer, timeoutMs] of [
       ["a closed connection", (response) => response.socket.destroy()],
       ["a timeout", () => {}, SHORT_MS],
+      ["a proxy's 503", (response) => response.writeHead(503).end("upstream reset")],
       ["a silent owner", fail({ type: PROBLEM + "unavailable" })],
     ]) {
       test(`with ${network}, a ${call} is uncertain and not sent again after ${loss}`, async (t) => {

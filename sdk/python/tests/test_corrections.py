@@ -53,6 +53,9 @@ class Corrections:
     async def test_silent_owner_is_uncertain(self):
         await self.assert_uncertain_and_sent_once(lambda: {"type": PROBLEM + "unavailable", "status": 503})
 
+    async def test_503_of_a_proxy_is_uncertain(self):
+        await self.assert_uncertain_and_sent_once(lambda: {"type": "about:blank", "status": 503})
+
     async def test_late_response_is_awaited(self):
         for op in "charge", "refund":
             with self.subTest(op):
