@@ -1,4 +1,4 @@
-package buildinfo
+package inspector
 
 import (
 	"runtime/debug"

@@ -1,17 +1,16 @@
-// Package buildinfo finds the version of Jatah in the running program.
-package buildinfo
+package inspector
 
 import "runtime/debug"
 
 const module = "github.com/jatah-io/jatah"
 
-// Unknown is what the server shows as its version if its build has not recorded one.
-const Unknown = "devel"
+// UnknownVersion is what the server shows as its version if its build has not recorded one.
+const UnknownVersion = "devel"
 
-// Version returns the version of Jatah's module, whether the program is Jatah's own or embeds it. Between releases, Go
-// derives it from the commit's time and hash. The result is "" if the build has not recorded one, as when go.mod
-// replaces the module by a directory.
-func Version() string {
+// BuildVersion returns the version of Jatah's module, whether the program is Jatah's own or embeds it. Between
+// releases, Go derives it from the commit's time and hash. The result is "" if the build has not recorded one, as when
+// go.mod replaces the module by a directory.
+func BuildVersion() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return ""
