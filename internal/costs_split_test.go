@@ -1,12 +1,14 @@
-package costs
+package internal_test
 
 import (
 	"math"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/costs"
 )
 
 func TestMinSplitBurst(t *testing.T) {
-	table := New(map[string]int64{"/health": 0, "/export": 20, "/backup": 500, "/all": 1 << 50})
+	table := costs.New(map[string]int64{"/health": 0, "/export": 20, "/backup": 500, "/all": 1 << 50})
 	for _, c := range []struct {
 		burst int64
 		nodes int

@@ -1,10 +1,12 @@
-package cidr
+package internal_test
 
 import (
 	"math/rand/v2"
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/cidr"
 )
 
 // plainParse is Parse by way of netip.
@@ -31,7 +33,7 @@ func TestParseAgreesWithNetip(t *testing.T) {
 			at := rng.IntN(len(key) + 1)
 			key = key[:at] + pieces[rng.IntN(len(pieces))] + key[min(len(key), at+rng.IntN(3)):]
 		}
-		got, want := Parse(key), plainParse(key)
+		got, want := cidr.Parse(key), plainParse(key)
 		if bothInvalid := !got.IsValid() && !want.IsValid(); !bothInvalid && got != want {
 			t.Fatalf("Parse(%q) = %v, want %v", key, got, want)
 		}
@@ -44,7 +46,7 @@ func TestCanonical(t *testing.T) {
 		"2001:DB8:0::/32": "2001:db8::/32",
 		"2001:DB8::1":     "2001:DB8::1", "203.0.113.0/33": "203.0.113.0/33", "a/1": "a/1",
 	} {
-		if got := Canonical(key); got != want {
+		if got := cidr.Canonical(key); got != want {
 			t.Errorf("Canonical(%q) = %q, want %q", key, got, want)
 		}
 	}

@@ -1,9 +1,11 @@
-package logging
+package internal_test
 
 import (
 	"log/slog"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/logging"
 )
 
 func TestALineHasAtMostOneLabel(t *testing.T) {
@@ -16,11 +18,11 @@ func TestALineHasAtMostOneLabel(t *testing.T) {
 		want string
 	}{
 		"application": {app, "msg=hi"},
-		"given":       {Labeled(app.With("a", 1)), "msg=hi a=1 library=jatah"},
-		"default":     {Labeled(nil), "msg=hi library=jatah"},
-		"passed on":   {Labeled(Labeled(app)), "msg=hi library=jatah"},
-		"derived":     {Labeled(Labeled(app).WithGroup("g").With("a", 1)), "msg=hi library=jatah g.a=1"},
-		"server":      {Labeled(Unlabeled(app)), "msg=hi"},
+		"given":       {logging.Labeled(app.With("a", 1)), "msg=hi a=1 library=jatah"},
+		"default":     {logging.Labeled(nil), "msg=hi library=jatah"},
+		"passed on":   {logging.Labeled(logging.Labeled(app)), "msg=hi library=jatah"},
+		"derived":     {logging.Labeled(logging.Labeled(app).WithGroup("g").With("a", 1)), "msg=hi library=jatah g.a=1"},
+		"server":      {logging.Labeled(logging.Unlabeled(app)), "msg=hi"},
 	} {
 		out.Reset()
 		c.log.Info("hi")

@@ -1,4 +1,4 @@
-package envelope
+package internal_test
 
 import (
 	"math"
@@ -6,29 +6,30 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/envelope"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 const ms = time.Millisecond
 
-func at(moments ...time.Duration) []Admission {
-	var out []Admission
+func at(moments ...time.Duration) []envelope.Admission {
+	var out []envelope.Admission
 	for _, m := range moments {
-		out = append(out, Admission{m, m})
+		out = append(out, envelope.Admission{m, m})
 	}
 	return out
 }
 
 func TestAnOverAdmissionLaterThanAPauseIsFound(t *testing.T) {
 	all := at(0, 10*time.Second, 10*time.Second, 10*time.Second+ms, 10*time.Second+2*ms)
-	e := Worst(all, 1, 2)
+	e := envelope.Worst(all, 1, 2)
 	expect.InRange(t, "tokens", e.Tokens, 1.998-1e-9, 1.998+1e-9)
 	expect.Equal(t, "interval", []time.Duration{e.From, e.To}, []time.Duration{10_000 * ms, 10_002 * ms})
 }
 
 func TestNothingAdmittedIsNoOverAdmission(t *testing.T) {
-	if e := Worst(nil, 10, 1); e.Tokens > 0 {
+	if e := envelope.Worst(nil, 10, 1); e.Tokens > 0 {
 		t.Errorf("over-admission %+v, want none", e)
 	}
 }
@@ -40,15 +41,15 @@ func TestWorstIsThatOfAllIntervals(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {
 		rate, burst := float64(1+rng.IntN(50)), float64(1+rng.IntN(5))
-		all := make([]Admission, 1+rng.IntN(30))
+		all := make([]envelope.Admission, 1+rng.IntN(30))
 		for i := range all {
 			sent := time.Duration(rng.IntN(2000)) * ms
-			all[i] = Admission{sent, sent + time.Duration(rng.IntN(100))*ms}
+			all[i] = envelope.Admission{sent, sent + time.Duration(rng.IntN(100))*ms}
 		}
-		tolerances := make([]Tolerance, rng.IntN(4))
+		tolerances := make([]envelope.Tolerance, rng.IntN(4))
 		for i := range tolerances {
 			from := time.Duration(rng.IntN(2200)-100) * ms
-			tolerances[i] = Tolerance{from, from + time.Duration(rng.IntN(300))*ms, float64(rng.IntN(6))}
+			tolerances[i] = envelope.Tolerance{from, from + time.Duration(rng.IntN(300))*ms, float64(rng.IntN(6))}
 		}
 		worst := math.Inf(-1)
 		for _, from := range all {
@@ -70,7 +71,7 @@ func TestWorstIsThatOfAllIntervals(t *testing.T) {
 				worst = max(worst, n-rate*(to.Done-from.Sent).Seconds()-burst)
 			}
 		}
-		if got := Worst(all, rate, burst, tolerances...).Tokens; math.Abs(got-worst) > 1e-6 {
+		if got := envelope.Worst(all, rate, burst, tolerances...).Tokens; math.Abs(got-worst) > 1e-6 {
 			t.Fatalf("Worst(%v, %v, %v, %v) = %v, want %v", all, rate, burst, tolerances, got, worst)
 		}
 	}

@@ -1,9 +1,10 @@
-package spec
+package internal_test
 
 import (
 	"testing"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // Rules travel as text, and an owner drops a whole packet if it cannot read one rule.
@@ -14,11 +15,11 @@ func FuzzRuleOfADefinition(f *testing.F) {
 	f.Add("10/s,algorithm=leaky_bucket,max_wait=2s")
 	f.Add("algorithm=concurrency,max=3,ttl=5s")
 	f.Fuzz(func(t *testing.T, text string) {
-		spec, err := Parse(text)
+		parsed, err := spec.Parse(text)
 		if err != nil {
 			return
 		}
-		c, _ := Compile(spec)
+		c, _ := spec.Compile(parsed)
 		if _, err := bucket.Parse(c.Rule.String()); err != nil {
 			t.Errorf("the rule of %q cannot be read back: %v", text, err)
 		}

@@ -1,29 +1,33 @@
-package decode
+package internal_test
 
 import (
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/decode"
 )
 
 // outline shows shapes and texts of a value.
-func outline(v Value) string {
+func outline(v decode.Value) string {
 	switch v.Shape {
-	case Null:
+	case decode.Null:
 		return "null"
-	case Sequence:
+	case decode.Sequence:
 		var s []string
 		for _, item := range v.Items {
 			s = append(s, outline(item))
 		}
 		return "[" + strings.Join(s, " ") + "]"
-	case Group:
+	case decode.Group:
 		var s []string
 		for _, m := range v.Members {
 			s = append(s, m.Name.Text+":"+outline(m.Value))
 		}
 		return "{" + strings.Join(s, " ") + "}"
 	}
-	return map[Shape]string{String: "s", Whole: "i", Fraction: "f", Bool: "b"}[v.Shape] + v.Text
+	return map[decode.Shape]string{
+		decode.String: "s", decode.Whole: "i", decode.Fraction: "f", decode.Bool: "b",
+	}[v.Shape] + v.Text
 }
 
 func TestFromJSON(t *testing.T) {
@@ -34,7 +38,7 @@ func TestFromJSON(t *testing.T) {
 		`"text"`:                         `stext`,
 		`123456789012345678901234567890`: `i123456789012345678901234567890`,
 	} {
-		if v, err := FromJSON([]byte(text)); err != nil || outline(v) != want {
+		if v, err := decode.FromJSON([]byte(text)); err != nil || outline(v) != want {
 			t.Errorf("%s: %s, %v, want %s", text, outline(v), err, want)
 		}
 	}
@@ -45,7 +49,7 @@ func TestFromJSON(t *testing.T) {
 		"\"\xff\"":                 "it is not UTF-8 text",
 		strings.Repeat("[", 20000): "it is not JSON",
 	} {
-		if _, err := FromJSON([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
+		if _, err := decode.FromJSON([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%.20q: %v, want %s", text, err, want)
 		}
 	}

@@ -1,4 +1,4 @@
-package timergrid
+package internal_test
 
 import (
 	"testing"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/timergrid"
 )
 
 func TestWaitsEndOnTheGrid(t *testing.T) {
@@ -13,18 +14,18 @@ func TestWaitsEndOnTheGrid(t *testing.T) {
 		{0, 100, 100}, {3, 97, 97}, {90, 10, 110}, {200, 100, 100}, {1251, 49, 149},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			g := New()
+			g := timergrid.New()
 			time.Sleep(c.at)
 			expect.Equal(t, "Next", g.Next(100), c.next)
 			expect.Equal(t, "Nearest", g.Nearest(100), c.nearest)
-			expect.Equal(t, "Nearest without an origin", Grid{}.Nearest(100), 100)
+			expect.Equal(t, "Nearest without an origin", timergrid.Grid{}.Nearest(100), 100)
 		})
 	}
 }
 
 func TestRoundUpNeverShortensATimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := New()
+		g := timergrid.New()
 		copied := g
 		time.Sleep(130)
 		expect.Equal(t, "before SetStep", copied.RoundUp(5), 5)

@@ -1,12 +1,14 @@
-package costs
+package internal_test
 
 import (
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/costs"
 )
 
 func TestRoutesWithParameters(t *testing.T) {
-	table := New(map[string]int64{
+	table := costs.New(map[string]int64{
 		"/reports/{id}/export": 20, "/reports/latest/export": 2, "/orders/:id": 3, "/bills/<int:id>/": 4,
 		"/files/{path...}": 5, "/files/small/*": 2, "/teams/{team}/files/{rest:path}": 6, "/{$}": 7,
 		"/api/*": 10, "/api/users/{id}": 2, "/api/users/all": 30, "/api/icons/{id}.png": 0, "/data/{id}/all.csv": 8,
@@ -37,7 +39,8 @@ func TestRoutesWithParameters(t *testing.T) {
 }
 
 func TestAnOverlongPathIsNotMatchedAgainstParameters(t *testing.T) {
-	table := New(map[string]int64{"/{id}": 2, "/reports/{id}": 20})
+	const maxPath = 2048 // the clients rely on this length
+	table := costs.New(map[string]int64{"/{id}": 2, "/reports/{id}": 20})
 	for length, want := range map[int]int64{maxPath: 2, maxPath + 1: 20} {
 		if got := table.Highest("/" + strings.Repeat("a", length-1)); got != want {
 			t.Errorf("a path of %d bytes costs %d, want %d", length, got, want)

@@ -1,4 +1,4 @@
-package errtext_test
+package internal_test
 
 import (
 	"errors"

@@ -1,10 +1,12 @@
-package decode
+package internal_test
 
 import (
 	"reflect"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/decode"
 )
 
 type shop struct {
@@ -21,15 +23,15 @@ type item struct {
 
 func decodeShop(t *testing.T, text string) (got shop, wrongPaths []string) {
 	t.Helper()
-	v, err := FromJSON([]byte(text))
+	v, err := decode.FromJSON([]byte(text))
 	if err != nil {
 		t.Fatal(err)
 	}
-	doc := Document{
-		Place:   PlaceIn([]byte(text)),
-		Problem: func(_ Value, path, _ string) { wrongPaths = append(wrongPaths, path) },
+	doc := decode.Document{
+		Place:   decode.PlaceIn([]byte(text)),
+		Problem: func(_ decode.Value, path, _ string) { wrongPaths = append(wrongPaths, path) },
 	}
-	if ok := doc.Root(v, "shop").Decode(Compile[shop]("a shop", nil), &got); ok != (wrongPaths == nil) {
+	if ok := doc.Root(v, "shop").Decode(decode.Compile[shop]("a shop", nil), &got); ok != (wrongPaths == nil) {
 		t.Errorf("%s: Decode returns %v after errors in %q", text, ok, wrongPaths)
 	}
 	return got, wrongPaths
