@@ -12,8 +12,8 @@ var enablingTestMain = regexp.MustCompile(`func TestMain\(m \*testing\.M\) {\s+a
 
 // The engine's assertions are off by default, and tests pass without them, so nobody would notice a missing call.
 func TestTestsOfTheEngineEnableItsAssertions(t *testing.T) {
-	// Users copy the tests of the examples, and package assertions tests the default.
-	const exempt = "examples/... internal/testkit/assertions"
+	// Users copy the tests of the examples.
+	const exempt = "examples/..."
 	enables := func(file string) bool {
 		source, err := os.ReadFile(file)
 		return err == nil && enablingTestMain.Match(source)

@@ -1,14 +1,16 @@
-package testlog
+package testkit_test
 
 import (
 	"fmt"
 	"io"
 	"log/slog"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
 func TestRecordsAreFoundByLevelAttributeAndError(t *testing.T) {
-	var log Log
+	var log testlog.Log
 	logger := log.Logger().With("node", "n1")
 	logger.Warn("one", "limit", "api", "err", fmt.Errorf("read: %w", io.EOF))
 	logger.Warn("two", "limit", "login", "err", io.EOF.Error())

@@ -1,10 +1,11 @@
-package checker
+package testkit_test
 
 import (
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 )
 
 func TestVerdicts(t *testing.T) {
@@ -15,7 +16,7 @@ func TestVerdicts(t *testing.T) {
 		}
 		return a
 	}
-	var k *Key
+	var k *checker.Key
 	admit := func(cost int64) { k.Send(0, cost); k.Admit(0, cost) }
 	deny := func(cost int64, wait time.Duration) { k.Send(0, cost); k.Deny(0, cost, wait, "") }
 	fast := func() { k.Change(0, rule(10, time.Second), bucket.Redefined) }
@@ -39,7 +40,7 @@ func TestVerdicts(t *testing.T) {
 		{"within the lag", func() { fast(); admit(4); deny(6, 0) }, verdict{1, 0, 0, 0, 0, 0.4}},
 		{"beyond the lag", func() { fast(); admit(4); deny(4, 0) }, verdict{1, 1, 0, 0, 0, 1}},
 	} {
-		c := &Checker{Lag: 200 * time.Millisecond}
+		c := &checker.Checker{Lag: 200 * time.Millisecond}
 		k = c.Key("k", rule(10, 10*time.Hour))
 		tc.play()
 		got := verdict{c.Served, c.FalseDenials, c.Excused, c.LongWaits, c.OverAdmission, c.Utilization()}
