@@ -1,4 +1,4 @@
-package limitsfile_test
+package reload_test
 
 import (
 	"context"

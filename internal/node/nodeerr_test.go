@@ -1,4 +1,4 @@
-package nodeerr
+package node_test
 
 import (
 	"errors"
@@ -6,14 +6,15 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/node/nodeerr"
 )
 
 func TestAnExplainedErrorKeepsItsClassAndCause(t *testing.T) {
-	err := Explain(ErrNotReady, "seed %d: %w", 2, io.EOF)
-	if !errors.Is(err, ErrNotReady) || !errors.Is(err, io.EOF) {
+	err := nodeerr.Explain(nodeerr.ErrNotReady, "seed %d: %w", 2, io.EOF)
+	if !errors.Is(err, nodeerr.ErrNotReady) || !errors.Is(err, io.EOF) {
 		t.Errorf("%v does not match its class and its cause", err)
 	}
-	if got := errtext.Message(err); got != "seed 2: EOF" || err.Error() != ErrNotReady.Error()+": "+got {
+	if got := errtext.Message(err); got != "seed 2: EOF" || err.Error() != nodeerr.ErrNotReady.Error()+": "+got {
 		t.Errorf("the detail of %q is %q", err, got)
 	}
 	if got := errtext.Message(io.EOF); got != io.EOF.Error() {

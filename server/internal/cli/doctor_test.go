@@ -1,4 +1,4 @@
-package doctor
+package cli_test
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/server/internal/config"
+	"github.com/jatah-io/jatah/server/internal/doctor"
 )
 
 func write(t *testing.T, path, text string, mode os.FileMode) string {
@@ -21,14 +22,14 @@ func write(t *testing.T, path, text string, mode os.FileMode) string {
 }
 
 // examine runs all checks on a file in dir. It returns the findings, and their levels and checks as one text.
-func examine(t *testing.T, dir, text string) (all []Finding, summary string) {
+func examine(t *testing.T, dir, text string) (all []doctor.Finding, summary string) {
 	t.Helper()
 	sources := config.Read(write(t, filepath.Join(dir, "jatah.yaml"), text, 0o600), nil, nil)
 	cfg, err := sources.Config()
 	if err != nil {
-		all = Invalid(err)
+		all = doctor.Invalid(err)
 	} else {
-		all = append(Config(sources, &cfg), Startup(t.Context(), &cfg)...)
+		all = append(doctor.Config(sources, &cfg), doctor.Startup(t.Context(), &cfg)...)
 	}
 	var found []string
 	for _, f := range all {

@@ -1,4 +1,4 @@
-package admin_test
+package reload_test
 
 import (
 	"crypto/sha256"
