@@ -1,4 +1,4 @@
-package faults
+package examples
 
 import (
 	"fmt"
