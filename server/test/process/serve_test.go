@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestServeAnswersAndEndsWith0OnSIGTERM(t *testing.T) {
@@ -68,4 +69,16 @@ func TestDemoTakesItsNodesWithItWhenInterrupted(t *testing.T) {
 	demo.signal(os.Interrupt)
 	expect.Equal(t, "exit code", demo.exitCode(), exitFailed)
 	expect.Equal(t, "processes left behind", processesWith(mark), nil)
+}
+
+func TestCommandNodeHasTheFlagsOfServe(t *testing.T) {
+	scale.SkipIfSmall(t)
+	besideOthers(t)
+	s := launchCommand(t, buildProgram(t, "cmd/node"), "--log-format", "json", "--http", "127.0.0.1:0",
+		"--limit", "api=1/h")
+	s.http, _ = s.waitLog("answering HTTP")["http"].(string)
+	s.waitReady()
+	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
+		s.expect("POST", "/v1/take", `{"limit":"api","key":"ada"}`, want, "")
+	}
 }
