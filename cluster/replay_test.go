@@ -10,7 +10,7 @@ import (
 // An attacker replays the packets of a dead process after memberlist has forgotten it. The process may count as a
 // member only until the nodes detect that it is unresponsive.
 func TestReplaysOfAProcessThatIsGone(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)

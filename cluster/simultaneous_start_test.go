@@ -69,7 +69,7 @@ func (a *restartingNode) run(stop <-chan struct{}) {
 // loss and temporary network partitions. They must converge to one cluster with one hash seed, without endless
 // restarts.
 func TestSimultaneousStartsConverge(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	for _, size := range []int{3, 5} {

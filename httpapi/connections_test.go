@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
@@ -129,6 +130,7 @@ func TestWhatNetHTTPReportsIsBounded(t *testing.T) {
 }
 
 func TestServeSpeaksTLSAndHTTP2WithATLSConfig(t *testing.T) {
+	scale.SkipIfSmall(t)
 	cert := certificate(t)
 	srv := NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Proto) }), nil)
 	srv.TLSConfig = &tls.Config{Certificates: []tls.Certificate{cert}}

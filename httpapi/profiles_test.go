@@ -38,7 +38,7 @@ func TestAnotherSiteCannotStartAProfile(t *testing.T) {
 }
 
 func TestProfilesHaveTheFormatOfPprof(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	a := newAPI(t, Config{})
 	for target, prefix := range map[string]string{
 		"":                  "profile\nallocs\n",

@@ -92,6 +92,7 @@ func (c rawCaller) call(t *testing.T, method string) (*http.Response, string) {
 }
 
 func TestABusyCallerIsWarnedBeforeItsConnectionCloses(t *testing.T) {
+	scale.SkipIfSmall(t)
 	s := newStoppable(t, false)
 	c := s.dial(t)
 	resp, _ := c.call(t, "POST")
@@ -135,7 +136,7 @@ func TestARequestThatCrossesTheCloseIsToldThatItWasNotServed(t *testing.T) {
 }
 
 func TestAnIdleHTTP2ConnectionIsLeftToItsProtocol(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	s := newStoppable(t, true)
 	transport := &http.Transport{TLSClientConfig: s.tls, ForceAttemptHTTP2: true}
 	defer transport.CloseIdleConnections()
@@ -172,6 +173,7 @@ func (l lateListener) Close() error {
 }
 
 func TestConnectionsInTheBacklogAreAnswered(t *testing.T) {
+	scale.SkipIfSmall(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux shows the backlog")
 	}

@@ -75,6 +75,7 @@ func takeEveryToken(t *testing.T, l *jatah.Limiter, period time.Duration, end ti
 }
 
 func TestAClientThatObeysTheHeadersGetsItsRateWithoutDenials(t *testing.T) {
+	scale.SkipIfSmall(t)
 	scale.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		algorithms := []jatah.Algorithm{
@@ -154,6 +155,7 @@ func TestOfTwoEmptyLimitsTheResetIsTheLater(t *testing.T) {
 
 // A flood at an instance is decided from escrow, by the owner, from cached denials, and after a crash by the fallback.
 func TestNoDecisionInAClusterNamesTheWaitOfAnAmpleRate(t *testing.T) {
+	scale.SkipIfSmall(t)
 	for _, algorithm := range []jatah.Algorithm{jatah.TokenBucket, jatah.FixedWindow} {
 		synctest.Test(t, func(t *testing.T) {
 			rates := []jatah.Rate{jatah.PerSecond(100), jatah.PerDay(5000)}

@@ -68,6 +68,7 @@ func TestExpiredEntriesLeaveATombstoneOnlyToShadowOlderOnes(t *testing.T) {
 }
 
 func TestBulkNamesHaveBoundsOfTheirOwn(t *testing.T) {
+	scale.SkipIfSmall(t)
 	r := New(nil)
 	put(t, r, "removed", "v")
 	r.delete("removed")
@@ -94,6 +95,7 @@ func TestBulkNamesHaveBoundsOfTheirOwn(t *testing.T) {
 
 // Records in a file or page are not ordered by age.
 func TestRegisterKeepsTheNewestTombstonesInAnyOrder(t *testing.T) {
+	scale.SkipIfSmall(t)
 	const extra = 5000
 	list := make([]record, maxBulkTombstones+extra)
 	for i, age := range rand.New(rand.NewPCG(scale.FirstSeed(), 0)).Perm(len(list)) {

@@ -76,7 +76,7 @@ func TestRegisterAlone(t *testing.T) {
 }
 
 func TestRegisterBounds(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	r := New(nil)
 	if err := r.put("", nil); err == nil {

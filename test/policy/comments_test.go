@@ -11,11 +11,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // The compiler does not read comments, and go doc prints a broken link as plain text. So without this test, a comment
 // keeps the old name after a rename. It only parses the source, which is fast and covers all modules and build tags.
 func TestCommentsNameWhatExists(t *testing.T) {
+	scale.SkipIfSmall(t)
 	fset := token.NewFileSet()
 	var files []*ast.File
 	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {

@@ -27,7 +27,7 @@ export PATH=$PWD/bin:$PATH GOVULNDB=file://$PWD/db
 `
 
 func TestTheScriptsFailIfTheirToolsDo(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	for _, program := range []string{"bash", "jq"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip("needs " + program)

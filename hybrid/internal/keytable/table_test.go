@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/liveheap"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 const keyLen = len("user:00000000")
@@ -136,6 +137,7 @@ func TestARuleForEachKeyCostsOnlyItsBytes(t *testing.T) {
 func definition(i int) string { return fmt.Sprintf("%0100d/h", i) }
 
 func TestALimitForEachKeyIsCounted(t *testing.T) {
+	scale.SkipIfSmall(t)
 	b, before := budget.New(0, 0), liveheap.Bytes()
 	table := New(b, budget.Records)
 	for i := range 20_000 {

@@ -13,7 +13,7 @@ import (
 )
 
 func TestKeysFollowsTheCursorAndAsksAgain(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	cursors := make(chan string, 10)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		cursors <- r.URL.Query().Get("cursor")

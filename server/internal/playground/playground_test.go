@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
 
@@ -142,6 +143,7 @@ func TestMikroTik(t *testing.T) {
 
 // The server accepts the YAML and the flag, the compiler accepts the Go, and each is the limit that the page has run.
 func TestSnippetsDefineTheLimitThatWasRun(t *testing.T) {
+	scale.SkipIfSmall(t)
 	if testing.Short() {
 		t.Skip("builds a program")
 	}

@@ -16,6 +16,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // standard lists the standard packages that a snippet may use without an import.
@@ -115,6 +117,7 @@ func (c compiler) check(source string, whole bool) error {
 }
 
 func TestGoSnippetsCompile(t *testing.T) {
+	scale.SkipIfSmall(t)
 	needProgram(t, "go")
 	c := newCompiler(t)
 	for _, wrong := range []string{"limiter.Take(key)\n", "jatah.Missing()\n", "package main\nimport \"os\"\n"} {

@@ -139,7 +139,7 @@ func TestALimitDecidesAsItsRedisRecipe(t *testing.T) {
 			t.Errorf("%s: the limit %s has no model", recipesPage, limit.Name)
 		}
 	}
-	for _, r := range redisRecipes() {
+	for _, r := range scale.Rows(1, redisRecipes()...) {
 		t.Run(r.name, func(t *testing.T) {
 			limit, found := limits[r.comment]
 			if !found {

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 var shell = flag.Bool("shell", false, "run the commands of the pages, each page in namespaces of its own")
@@ -68,6 +70,7 @@ func checkPaths(script string) error {
 }
 
 func TestCommandsExist(t *testing.T) {
+	scale.SkipIfSmall(t)
 	needProgram(t, "bash")
 	check := func(t *testing.T, b block) error {
 		if out, err := exec.CommandContext(t.Context(), "bash", "-n", "-c", b.text).CombinedOutput(); err != nil {

@@ -4,11 +4,13 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // A node without seeds and with another secret starts its own cluster. When it meets the older cluster, it restarts
 // within its process and joins. It uses the reloaded secrets, because the others would reject its original ones.
 func TestANodeThatBeganApartJoinsWithItsReloadedSecret(t *testing.T) {
+	scale.SkipIfSmall(t)
 	besideOthers(t)
 	a, b, c := newSecret(), newSecret(), newSecret()
 	dir := t.TempDir()

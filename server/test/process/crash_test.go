@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // keyOf finds a key that the named node owns.
@@ -113,6 +114,7 @@ func TestWithWaitAKilledOwnerLetsNothingThroughTwice(t *testing.T) {
 
 // The table drops a killed member before it has missed three heartbeats. Requests must still stop waiting for it.
 func TestNoRequestWaitsOutALongTimeoutForAKilledOwner(t *testing.T) {
+	scale.SkipIfSmall(t)
 	besideOthers(t)
 	nodes := startCluster(t, 3, "--forward-timeout", "1m", "--limit", "api=1000/d")
 	key := nodes[0].keyOf("api", "n3")

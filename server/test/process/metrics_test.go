@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
@@ -101,6 +102,7 @@ func familiesWithTLS(t *testing.T) map[string]*dto.MetricFamily {
 
 // The node, the page, the dashboard and the alerts use the same metrics.
 func TestMetricsAreThoseOfTheirPageAndFiles(t *testing.T) {
+	scale.SkipIfSmall(t)
 	besideOthers(t)
 	_, metrics := exports(t)
 	t.Run("page", func(t *testing.T) { comparePage(t, metrics) })

@@ -5,9 +5,11 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestARuleExemptsANetworkAndACommandBlocksOne(t *testing.T) {
+	scale.SkipIfSmall(t)
 	besideOthers(t)
 	nodes := startCluster(t, 3, "--config", writeFile(t, t.TempDir(), "jatah.yaml", `
 limits: [{name: api, rate: 3/h}]

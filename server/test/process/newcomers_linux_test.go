@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // rule is a limit under test.
@@ -65,6 +66,7 @@ func logins(t *testing.T, servers []*server, tries int, want bool) {
 
 // Requests come from the first moment. They get 503 until the node is ready, and then the whole limit.
 func TestNoFalseDenialsAtAColdStart(t *testing.T) {
+	scale.SkipIfSmall(t)
 	besideOthers(t)
 	ports, begin := proctest.Addresses(t, 6), time.Now()
 	var servers []*server

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 const (
@@ -33,6 +34,7 @@ const (
 // A bad file changes nothing, and the log names the place. A good file applies without a restart, and keys keep their
 // usage. The node compares contents, so a config map stands for all ways to replace a file.
 func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
+	scale.SkipIfSmall(t)
 	besideOthers(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "jatah.yaml")
@@ -103,6 +105,7 @@ func placeConfigMap(t *testing.T, dir, content string) {
 
 // Nothing has changed, so no poll can stand in for the signal.
 func TestSIGHUPReloads(t *testing.T) {
+	scale.SkipIfSmall(t)
 	besideOthers(t)
 	dir := t.TempDir()
 	writeFile(t, dir, "a.yaml", "limits: [{name: api, rate: 1000000/h}]\n")

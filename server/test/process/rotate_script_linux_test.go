@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // withoutKubernetes runs rotate-secret.sh with the file "stored" as the Secret, and "mounted" as the node's copy of it.
@@ -25,6 +26,7 @@ source ../../../deploy/kubernetes/rotate-secret.sh jatah`
 
 // A pod that does not reload the Secret stops the script. Following its advice must lead to the end of the rotation.
 func TestTheRotationScriptStopsForALatePodAndResumes(t *testing.T) {
+	scale.SkipIfSmall(t)
 	besideOthers(t)
 	const first = "AAAAAAAAAAAAAAAAAAAAAA=="
 	dir := t.TempDir()

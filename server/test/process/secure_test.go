@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
@@ -16,6 +17,7 @@ import (
 // A mismatched certificate or a bad tokens file stops the whole reload. The next good files apply, and an open
 // connection keeps working.
 func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
+	scale.SkipIfSmall(t)
 	besideOthers(t)
 	a := testca.New(t, t.TempDir(), "ca.pem")
 	a.Sign("n1", time.Now().Add(time.Hour))

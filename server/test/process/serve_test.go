@@ -47,6 +47,7 @@ func TestReadyzSaysSoWhileTheNodeStops(t *testing.T) {
 }
 
 func TestASecondNodeOfTheSameNameIsRejected(t *testing.T) {
+	scale.SkipIfSmall(t)
 	besideOthers(t)
 	first := startServer(t, "--node", "twin", "--bind", "127.0.0.1:0")
 	first.waitReady()

@@ -65,7 +65,7 @@ func zipped(t *testing.T, log string) string {
 }
 
 func TestOrderOfTime(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	const day, year = 24 * time.Hour, 365 * 24 * time.Hour
 	const half = 12 * time.Minute // two halves are more than the window holds
 	early, late := steady(0, half), steady(half, 2*half)
