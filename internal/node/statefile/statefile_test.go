@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// The golden samples of whole files are in internal/node/integration, because only a node can write them.
+// The golden samples of whole files are in test/cluster, because only a node can write them.
 func TestGoldenOfAFrame(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "n1.limits")
 	if err := os.WriteFile(path, nil, 0o600); err != nil {

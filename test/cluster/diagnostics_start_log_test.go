@@ -1,0 +1,51 @@
+package cluster_test
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+func TestStartLogsWhatRuns(t *testing.T) {
+	running, absent := testnode.Addrs(1), []string{testnode.Addr(9)}
+	for name, c := range map[string]struct {
+		cfg            jatah.Config
+		message, attrs string
+	}{
+		"alone":             {jatah.Config{}, "started alone", "node=app"},
+		"peer":              {jatah.Config{Join: running}, "started as a peer", "address=10.0.0.2:7946 members=2"},
+		"peer without Join": {jatah.Config{}, "started as a peer", "join=[] members=1"},
+		"stateless":         {jatah.Config{Servers: running}, "started as a stateless node", "servers=[10.0.0.1:7946]"},
+		"no server answers": {jatah.Config{Servers: absent}, "started as a stateless node", "node servers"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var log testlog.Log
+				c.cfg.Node, c.cfg.Logger = "app", log.Logger()
+				if name != "alone" {
+					others := testnode.StartCluster(t, 1, jatah.Config{})
+					c.cfg.Transport = testnode.Transport(t, others.Net, testnode.Addr(2))
+				}
+				node, err := jatah.Start(t.Context(), c.cfg)
+				if err != nil {
+					t.Fatal(err)
+				}
+				node.Close()
+
+				found := log.Find(slog.LevelInfo, strings.Fields(c.attrs)...)
+				if len(found) != 1 || !strings.HasPrefix(found[0].Message, c.message) {
+					t.Errorf("want one line %q with %s, got:\n%s", c.message, c.attrs, &log)
+				}
+				for _, level := range []slog.Level{slog.LevelInfo, slog.LevelWarn, slog.LevelError} {
+					expect.Equal(t, "lines with the label", log.Count(level, "library=jatah"), log.Count(level))
+				}
+			})
+		})
+	}
+}
