@@ -31,6 +31,7 @@ func wantMonth(t *testing.T, what string, left int64, reset time.Duration, wantL
 }
 
 func TestAnOverrideReplacesThePlanAndTheQuotaOfARequest(t *testing.T) {
+	t.Parallel()
 	raise, own := jatah.Override{Rate: limittest.Monthly(2000)}, jatah.Plan{Rate: limittest.Monthly(7000)}
 	cases := []struct {
 		plan     string
@@ -78,6 +79,7 @@ func TestAnOverrideReplacesThePlanAndTheQuotaOfARequest(t *testing.T) {
 }
 
 func TestMonthsAndOverridesOutliveRestarts(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(midnightOf(3, 12)))
 		cfg := jatah.Config{Node: "n", StateDir: t.TempDir(), Limits: []jatah.Limit{monthlyTokens()}}
@@ -111,6 +113,7 @@ func TestMonthsAndOverridesOutliveRestarts(t *testing.T) {
 }
 
 func TestABlockLeavesTheOverrideInPlace(t *testing.T) {
+	t.Parallel()
 	for _, size := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {
 			nodes := testnode.StartCluster(t, size, jatah.Config{Limits: []jatah.Limit{monthlyTokens()}}).Nodes()

@@ -13,6 +13,7 @@ import (
 )
 
 func TestStartLogsWhatRuns(t *testing.T) {
+	t.Parallel()
 	running, absent := testnode.Addrs(1), []string{testnode.Addr(9)}
 	for name, c := range map[string]struct {
 		cfg            jatah.Config

@@ -17,6 +17,7 @@ import (
 )
 
 func TestWorkInProgressOutlivesASlip(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100)},
 			{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 10 * time.Second}}
@@ -128,6 +129,7 @@ func TestASlipAdmitsNothingExtra(t *testing.T) {
 
 // A flooded key has a cached denial when its limit goes. That ends with the limit, and the next flood gets a new one.
 func TestHotKeysAfterASlip(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		api := jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Mode: jatah.Strict}
 		cfg := jatah.Config{Limits: []jatah.Limit{api}}
@@ -157,6 +159,7 @@ func TestHotKeysAfterASlip(t *testing.T) {
 
 // What the fallback has admitted reaches the owner, even if the fault ends while the limit is undefined.
 func TestASlipKeepsTheBacklog(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cfg := jatah.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100)}}}
 		c := testnode.StartCluster(t, 3, jatah.Config{}) // a limit of the servers would hide the slip

@@ -58,6 +58,7 @@ func TestAChangeFailsOnlyIfNoServerHasIt(t *testing.T) {
 }
 
 func TestAJobWithAWrongAddressCannotChangeAnything(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		job := testnode.NewCluster(t, 1).Open(1, jatah.Config{Servers: []string{testnode.Addr(99)}})
 		_, err := job.Define(confirmedLimits[0])
@@ -75,6 +76,7 @@ func TestAJobWithAWrongAddressCannotChangeAnything(t *testing.T) {
 
 // The instance has nothing to remove in a retry, nor if it has missed the block. The server has the block either way.
 func TestARemovalCanBeRetriedUntilAServerHasIt(t *testing.T) {
+	t.Parallel()
 	for missed, want := range map[bool]error{false: jatah.ErrUnknownOverride, true: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			c := testnode.StartFleet(t, scale.FirstSeed(), 1, 1, confirmedLimits)

@@ -47,6 +47,7 @@ func TestADeploymentBehindOneAddressKeepsUsage(t *testing.T) {
 
 // Each host has its own rules for a Kubernetes Service, which may list only the local pod for some seconds.
 func TestPeersMeetIfTheirBalancersLearnOfEachOtherLate(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.NewCluster(t, scale.FirstSeed())
 		c.SetConditions(checked.LAN)

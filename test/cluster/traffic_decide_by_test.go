@@ -12,6 +12,7 @@ import (
 )
 
 func TestDecideByLetsTheFallbackDecideAndCountsOnce(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerDay(900), Mode: jatah.Strict}
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})

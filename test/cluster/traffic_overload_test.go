@@ -24,6 +24,7 @@ const (
 // Each instance gets 100 requests a second, of which 20 need an owner. Three nodes stall for 900 ms of each second, or
 // cannot be reached at all. Unbounded retransmissions would send 13 times the packets of a healthy instance.
 func TestSilentOwnersGetFewPackets(t *testing.T) {
+	t.Parallel()
 	faults := map[string]func(*testbed){
 		"stalling": func(b *testbed) {
 			b.servers(3, b.Net.Pause)
@@ -78,6 +79,7 @@ func (b *testbed) overload(percent int) (stop func()) {
 }
 
 func TestAnOverloadIsShedToTheFallback(t *testing.T) {
+	t.Parallel()
 	const s = time.Second
 	cases := []struct {
 		shape                  topology
@@ -196,6 +198,7 @@ func TestAJoinInAnOverloadHasABound(t *testing.T) {
 // timeout that has adapted to it.
 func TestASlowInstanceDelaysNoOther(t *testing.T) {
 	scale.SkipIfSmall(t)
+	t.Parallel()
 	slowDown := func(b *testbed) {
 		for from := 1; from <= b.size; from++ {
 			late := simnet.Conditions{DelayMin: 280 * time.Millisecond, DelayMax: 300 * time.Millisecond}
@@ -229,6 +232,7 @@ func TestASlowInstanceDelaysNoOther(t *testing.T) {
 
 // Owners that are busy with large batches of new keys deny none of them, whatever the fallback.
 func TestBusyOwnersDenyNobody(t *testing.T) {
+	t.Parallel()
 	for _, limit := range scale.Rows(1, "exact", "daily") {
 		t.Run(limit, func(t *testing.T) {
 			inTestbed(t, withServers, func(b *testbed) {

@@ -39,6 +39,7 @@ func forEachPair(t *testing.T, story func(cc *checked.Cluster, denied *jatah.Lim
 }
 
 func TestNoNodeRepeatsADenialAfterTokensCameBack(t *testing.T) {
+	t.Parallel()
 	forEachPair(t, func(cc *checked.Cluster, l *jatah.Limiter, key string, giveBack func()) {
 		for range 40 {
 			l.Take(cc.T.Context(), key, 1)
@@ -49,6 +50,7 @@ func TestNoNodeRepeatsADenialAfterTokensCameBack(t *testing.T) {
 }
 
 func TestWaitersAtAllNodesHearThatTokensCameBack(t *testing.T) {
+	t.Parallel()
 	forEachPair(t, func(cc *checked.Cluster, l *jatah.Limiter, key string, giveBack func()) {
 		passed := make(chan error, 1)
 		go func() {
@@ -67,6 +69,7 @@ func TestWaitersAtAllNodesHearThatTokensCameBack(t *testing.T) {
 }
 
 func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
+	t.Parallel()
 	checked.Run(t, limittest.Slow(3, jatah.Strict, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
 		cc.Start(3)
 		owner := cc.Owner("k")
@@ -81,6 +84,7 @@ func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
 }
 
 func TestAResetFillsTheShareOfEachNode(t *testing.T) {
+	t.Parallel()
 	checked.Run(t, limittest.Slow(9, jatah.Split, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
 		cc.Start(3)
 		for _, resetter := range cc.Hosts {
