@@ -68,7 +68,7 @@ func TestALossIsReported(t *testing.T) {
 		}},
 		{name: "all restarted from files", nodes: 3, disks: true, event: restart(0, 3, 0)},
 	}
-	for _, tt := range scale.Rows(3, cases...) {
+	for _, tt := range scale.Rows(1, cases...) {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
 			checked.Run(t, limittest.Daily, 0, func(cc *checked.Cluster) {

@@ -73,7 +73,7 @@ func (f *fleet) launch(limits ...jatah.Limit) instance {
 	return in
 }
 
-// launchConfigured starts an instance with these Config.Limits. Its Limiter is that of "api".
+// launchConfigured starts an instance with these jatah.Config.Limits. Its Limiter is that of "api".
 func (f *fleet) launchConfigured(limits ...jatah.Limit) instance {
 	f.hosts++
 	node := f.Start(f.hosts, jatah.Config{Servers: f.cfg.Join, Logger: f.cfg.Logger, Limits: limits})

@@ -20,7 +20,7 @@ var (
 
 func TestAChangeFailsOnlyIfNoServerHasIt(t *testing.T) {
 	t.Parallel()
-	for _, tc := range []struct {
+	for _, tc := range scale.Rows(3, []struct {
 		name     string
 		at       int // 1 to 3 are servers
 		isolated []int
@@ -28,13 +28,13 @@ func TestAChangeFailsOnlyIfNoServerHasIt(t *testing.T) {
 		want     error
 	}{
 		{"just cut off", 4, []int{4}, 0, jatah.ErrUnreachable},
-		{"long cut off", 4, []int{4}, 15 * time.Second, jatah.ErrUnreachable},
 		{"no fault", 4, nil, 0, nil},
 		{"another instance is silent", 4, []int{5}, 0, nil},
 		{"a server is silent", 4, []int{2}, 0, nil},
+		{"long cut off", 4, []int{4}, 15 * time.Second, jatah.ErrUnreachable},
 		{"no quorum", 4, []int{2, 3}, 15 * time.Second, nil},
 		{"at an isolated server", 1, []int{1}, 0, nil},
-	} {
+	}...) {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := testnode.StartFleet(t, scale.FirstSeed(), 3, 2, confirmedLimits)

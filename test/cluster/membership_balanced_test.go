@@ -19,7 +19,7 @@ func startBehind(c *testnode.Cluster, b *testnode.Balancer, host int) {
 
 // Without a readiness check, a new peer is behind the address that it joins, and may reach itself first.
 func TestADeploymentBehindOneAddressKeepsUsage(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	for i := range uint64(12) {
 		seed := scale.FirstSeed() + i

@@ -48,7 +48,7 @@ var shortLinkFaults = []linkFault{
 // One link fails for good. Within 10 s each node gets every decision from the owner again, and each owner has a backup.
 // The membership view then stays as it is, also when the link heals.
 func TestTheClusterRoutesAroundAFailedLink(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	for _, f := range scale.Pick(shortLinkFaults, linkFaults()) {
 		t.Run(f.String(), func(t *testing.T) {

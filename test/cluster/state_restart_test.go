@@ -75,7 +75,7 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 // The first node that starts founds a cluster and serves, although the others have most of the records.
 // Their records are charged when they come, once, on top of what was used meanwhile.
 func TestLateStateFilesAreChargedOnce(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	stops := map[string]func(*checked.Cluster, string){
 		"one after the other": func(cc *checked.Cluster, _ string) { cc.StopAll(false) },
@@ -116,7 +116,7 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 
 // A state file counts only once. A rolling restart or a late node neither restores an old balance nor charges twice.
 func TestOldStateStaysInThePast(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := limittest.Daily

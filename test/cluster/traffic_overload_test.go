@@ -24,6 +24,7 @@ const (
 // Each instance gets 100 requests a second, of which 20 need an owner. Three nodes stall for 900 ms of each second, or
 // cannot be reached at all. Unbounded retransmissions would send 13 times the packets of a healthy instance.
 func TestSilentOwnersGetFewPackets(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	faults := map[string]func(*testbed){
 		"stalling": func(b *testbed) {
@@ -79,6 +80,7 @@ func (b *testbed) overload(percent int) (stop func()) {
 }
 
 func TestAnOverloadIsShedToTheFallback(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	const s = time.Second
 	cases := []struct {

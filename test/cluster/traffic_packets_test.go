@@ -28,7 +28,7 @@ type packetRow struct {
 // At low rates, most CPU time goes to waking threads for packets. Unlike that time, their number is the same on
 // every machine.
 func TestPacketsByRequestRate(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	for _, row := range scale.Rows(3, []packetRow{

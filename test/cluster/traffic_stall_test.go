@@ -35,7 +35,7 @@ const (
 // One host stalls again and again, for up to a second. The other nodes deny no page load, and decide within 100 ms.
 // A greedy user of a quota gets no more than the acting owners may add, and is charged all of it.
 func TestAStallingHostDeniesNobody(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	stalls := scale.Pick([]time.Duration{200, 1000}, []time.Duration{100, 450, 700, 1000})
 	for _, size := range scale.Rows(1, 5, 2, 3, 9, 30) {
