@@ -10,44 +10,37 @@ permissions:
   contents: read
 
 jobs:
-  seeds:
+  nightly:
     runs-on: ubuntu-latest
-    timeout-minutes: 350
+    timeout-minutes: 355
+    container:
+      # This image has no micromamba, so the step kubernetes and the tests of Traefik are skipped. Kubernetes has its
+      # own job below.
+      image: golang:1.26 # Debian and root, as .ci/run expects
+      # The tests make namespaces and mount small disks. They also need an init that reaps killed processes.
+      options: --privileged --init
+    env:
+      NIGHTLY_SIMULATION_SCALE: 500
+      NIGHTLY_OPERATION_SEEDS: 300
+      NIGHTLY_CHAOS_DURATION: 30m
+      NIGHTLY_FUZZ_TIME: 30s
     steps:
       - uses: actions/checkout@v4
         with:
+          fetch-depth: 0 # apidiff and the test of upgrades need earlier commits
           persist-credentials: false
-      - uses: actions/setup-go@v5
-        with:
-          go-version: "1.26"
-          check-latest: true
+      # The runner's user owns the checkout. Git would refuse it to root, and the test of upgrades would be skipped.
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - name: Draw the first seed
-        run: echo "JATAH_TEST_SEED=$(shuf -i 1-1000000000000 -n 1)" | tee -a "$GITHUB_ENV" "$GITHUB_STEP_SUMMARY"
-      - run: JATAH_TEST_SCALE=500 go test ./hybrid -run '^TestSimulation$' -timeout 5h
-      - if: ${{ !cancelled() }}
-        run: JATAH_TEST_SCALE=10 go test ./... -timeout 40m
-      - if: ${{ !cancelled() }}
-        run: JATAH_TEST_SCALE=10 go -C test/schemas test -count=1
-      - if: ${{ !cancelled() }}
-        run: JATAH_TEST_SCALE=10 go -C server/envoy test ./... -timeout 40m
-      - if: ${{ !cancelled() }}
-        run: go test ./test/cluster/operation -run TestLongRuns -seeds 300 -timeout 1h
-      - if: ${{ !cancelled() }}
-        run: JATAH_TEST_SEED=1 go test ./hybrid -run TestOperationMutants -mutants -timeout 1h
-
-  race:
-    runs-on: ubuntu-latest
-    timeout-minutes: 90
-    steps:
-      - uses: actions/checkout@v4
+        run: echo "NIGHTLY_SEED=$(shuf -i 1-1000000000 -n 1)" | tee -a "$GITHUB_ENV" "$GITHUB_STEP_SUMMARY"
+      - run: .ci/run nightly
+      - if: ${{ failure() }}
+        uses: actions/upload-artifact@v4
         with:
-          persist-credentials: false
-      - uses: actions/setup-go@v5
-        with:
-          go-version: "1.26"
-          check-latest: true
-      # The step race of .ci/run says why this takes one processor.
-      - run: go test -race -cpu 1 ./test/cluster/... -timeout 80m
+          name: chaos
+          path: |
+            /tmp/jatah-chaos/*/timeline.txt
+            /tmp/jatah-chaos/*/n*/log
 
   platforms:
     strategy:
@@ -64,62 +57,12 @@ jobs:
         with:
           go-version: "1.26"
           check-latest: true
-      - run: go test ./... -timeout 30m
+      - run: go test ./... -timeout 40m
+        env:
+          JATAH_TEST_SCALE: 2 # for the slow scenarios and the tests with processes
       # Windows skips the tests that run clusters of processes, so only the demo starts one there.
       - if: ${{ !cancelled() }}
         run: go run ./cmd/jatah demo
-
-  chaos:
-    strategy:
-      fail-fast: false
-      matrix:
-        topology: ["-nodes 5", "-nodes 6 -stateless 3"]
-    runs-on: ubuntu-latest
-    timeout-minutes: 50
-    container:
-      image: golang:1.26
-      options: --privileged --init # for the faults of the network, the disk and the clock
-    env:
-      GOFLAGS: -buildvcs=false # The runner's user owns the checkout, and Git would refuse it to root.
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - run: .ci/run tools
-      - name: Draw the seed
-        run: echo "SEED=$(shuf -i 1-1000000000 -n 1)" | tee -a "$GITHUB_ENV" "$GITHUB_STEP_SUMMARY"
-      - run: go -C test/chaos run . -duration 30m -seed "$SEED" -rate 40 ${{ matrix.topology }} -o /tmp/chaos
-      - if: ${{ failure() }}
-        uses: actions/upload-artifact@v4
-        with:
-          name: chaos-${{ strategy.job-index }}
-          path: |
-            /tmp/chaos/*/timeline.txt
-            /tmp/chaos/*/n*/log
-
-  java:
-    runs-on: ubuntu-latest
-    timeout-minutes: 30
-    container: golang:1.26 # Debian and root, as .ci/run expects
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - run: .ci/run java
-
-  systemd:
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
-    container:
-      image: golang:1.26 # Debian and root, as .ci/run expects
-      options: --privileged --init # for the namespaces and the cgroup in which systemd boots
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      # The runner's user owns the checkout, and Git would refuse it to root.
-      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run systemd
 
   kubernetes:
     runs-on: ubuntu-latest # has kind, kubectl and helm. The pods need the 4 cores that public repositories get.

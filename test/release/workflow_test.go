@@ -6,14 +6,13 @@ import (
 	"testing"
 )
 
-func TestTheWorkflowRunsEveryStep(t *testing.T) {
+// The workflow divides the gate into jobs, so a new step must be added to one of them.
+func TestTheWorkflowRunsEveryStepOfTheGate(t *testing.T) {
 	inJobs := strings.Fields(find(t, ".github/workflows/ci.yml", `(?s)matrix:\s+steps:(.*?)runs-on`))
-	nightly := read(t, root+"/.github/workflows/nightly.yml")
-	for _, group := range []string{"first", "waiting", "computing", "last", "on_request"} {
-		for step := range strings.FieldsSeq(find(t, ".ci/run", `readonly `+group+`=\((.*?)\)`)) {
-			runsNightly := group == "on_request" && strings.Contains(nightly, ".ci/run "+step+"\n")
-			if !slices.Contains(inJobs, step) && !runsNightly {
-				t.Errorf("no job of ci.yml or nightly.yml runs the step %s", step)
+	for _, group := range []string{"gate", "gate_beside"} {
+		for step := range strings.FieldsSeq(find(t, ".ci/run", `(?s)readonly `+group+`=\((.*?)\)`)) {
+			if !slices.Contains(inJobs, step) {
+				t.Errorf("no job of ci.yml runs the step %s", step)
 			}
 		}
 	}

@@ -1,4 +1,5 @@
-// Package scale sizes the tests. "go test ./..." runs them at a small size, and CI runs them at a larger one.
+// Package scale sizes the tests. "go test ./..." runs them at a small size, the gate also at scale 2, and the
+// nightly run at scale 10.
 //
 // Two environment variables apply to all packages:
 //
@@ -40,15 +41,11 @@ func Seeds(t *testing.T, n int, test func(t *testing.T, seed uint64)) {
 	}
 }
 
-// specialBuild reports a build that .ci/run tests only with -short and at the default scale. SkipIfShort and
-// SkipIfSmall skip nothing in it, because no other run would make up for that.
-const specialBuild = Race || strconv.IntSize == 32
-
 // SkipIfShort skips a test under -short. It is for tests that take about 0.3 s or more.
 // Call it outside a synctest bubble, because a skip ends only the bubble.
 func SkipIfShort(t testing.TB) {
 	t.Helper()
-	if testing.Short() && !specialBuild {
+	if testing.Short() {
 		t.Skip("slow; left out with -short")
 	}
 }
@@ -57,7 +54,9 @@ func SkipIfShort(t testing.TB) {
 // A test that must kill a mutant cannot use it, because mutants run at the default scale.
 func SkipIfSmall(t testing.TB) {
 	t.Helper()
-	if Times(1) == 1 && !specialBuild {
+	// The race detector is too slow for larger sizes, so its nightly run has every test at the default scale.
+	longRace := Race && !testing.Short()
+	if Times(1) == 1 && !longRace {
 		t.Skip("large; runs with JATAH_TEST_SCALE=2 or more")
 	}
 }

@@ -188,7 +188,7 @@ func needTool(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
-		t.Skipf("%s is not installed; .ci/run tools installs it", name)
+		t.Skipf("%s is not installed; .ci/run tools system installs it", name)
 	}
 	return path
 }
