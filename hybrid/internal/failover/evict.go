@@ -40,6 +40,7 @@ func (t *Table) sweepBacklogs(partition, n int, now int64) (dropped int) {
 			p.swept = 0
 		}
 		pending := p.due[p.swept]
+		// mutant: a refilled backlog is evicted
 		if !pending.isObsolete(now) {
 			p.swept++
 			continue
@@ -59,12 +60,16 @@ func (t *Table) sweepBacklogs(partition, n int, now int64) (dropped int) {
 func (pending *backlog) isObsolete(now int64) bool {
 	rule, s := pending.policy.Rule, &pending.share
 	switch {
+	// mutant: a backlog outlasts its permits
 	case now < max(pending.since, pending.knownFullAt, pending.deferredUntil):
 		return false
+	// mutant: a backlog outlasts the usage of its share
 	case s.rule != nil && s.rule.Reset(s.state, now) > 0:
 		return false
+	// mutant: a backlog outlasts its tokens
 	case rule.Reset(pending.state, now) > 0:
 		return false
+	// mutant: a backlog outlasts the known usage
 	case pending.knownFullAt == 0 || !rule.Linear():
 		return true
 	}

@@ -181,6 +181,7 @@ func (c *Cache) Tick(now int64, report func(*Entry)) {
 		if e.tick(now) {
 			report(e)
 		} else if !e.dropped && e.holdsOnlyDenial() {
+			// mutant: denials leave room for grants
 			if roomForDenials <= 0 {
 				e.evictDenial(now)
 			}

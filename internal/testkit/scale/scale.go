@@ -51,7 +51,7 @@ func SkipIfShort(t testing.TB) {
 }
 
 // SkipIfSmall skips a test at the default scale. It is for tests without a small size, such as filling a bound.
-// A test that must kill a mutant cannot use it, because mutants run at the default scale.
+// A test that must kill a mutant may use it too, because the mutants run their tests at scale 2.
 func SkipIfSmall(t testing.TB) {
 	t.Helper()
 	// The race detector is too slow for larger sizes, so its nightly run has every test at the default scale.
