@@ -14,7 +14,7 @@ func TestEachNodeHasOneShareInEachOutage(t *testing.T) {
 	take := func(node string, at time.Duration, n int, want float64) {
 		t.Helper()
 		for range n {
-			k.Add(node, envelope.Admission{at, at}, true, true)
+			k.Add(node, envelope.Admission{Sent: at, Done: at}, true, true)
 		}
 		if got := k.BeyondShares(9, 10, 3).Tokens; math.Abs(got-want) > 1e-6 {
 			t.Errorf("after %d more at %s: an over-admission of %v, want %v", n, node, got, want)
@@ -44,8 +44,8 @@ func TestOneFailureAddsOneBurstInTotal(t *testing.T) {
 func TestUnreplicatedIsWhatOwnersAdmittedAroundTheLoss(t *testing.T) {
 	var k envelope.Key
 	for at := time.Duration(0); at < 3*time.Second; at += 100 * time.Millisecond {
-		k.Add("a", envelope.Admission{at, at}, true, false)
-		k.Add("b", envelope.Admission{at, at}, true, true)
+		k.Add("a", envelope.Admission{Sent: at, Done: at}, true, false)
+		k.Add("b", envelope.Admission{Sent: at, Done: at}, true, true)
 	}
 	for burst, want := range map[float64]float64{100: 8, 5: 5} {
 		if got := k.Unreplicated(time.Second, time.Second, burst); got != want {

@@ -16,7 +16,7 @@ const ms = time.Millisecond
 func at(moments ...time.Duration) []envelope.Admission {
 	var out []envelope.Admission
 	for _, m := range moments {
-		out = append(out, envelope.Admission{m, m})
+		out = append(out, envelope.Admission{Sent: m, Done: m})
 	}
 	return out
 }
@@ -44,12 +44,13 @@ func TestWorstIsThatOfAllIntervals(t *testing.T) {
 		all := make([]envelope.Admission, 1+rng.IntN(30))
 		for i := range all {
 			sent := time.Duration(rng.IntN(2000)) * ms
-			all[i] = envelope.Admission{sent, sent + time.Duration(rng.IntN(100))*ms}
+			all[i] = envelope.Admission{Sent: sent, Done: sent + time.Duration(rng.IntN(100))*ms}
 		}
 		tolerances := make([]envelope.Tolerance, rng.IntN(4))
 		for i := range tolerances {
 			from := time.Duration(rng.IntN(2200)-100) * ms
-			tolerances[i] = envelope.Tolerance{from, from + time.Duration(rng.IntN(300))*ms, float64(rng.IntN(6))}
+			tolerances[i] = envelope.Tolerance{From: from, To: from + time.Duration(rng.IntN(300))*ms,
+				Tokens: float64(rng.IntN(6))}
 		}
 		worst := math.Inf(-1)
 		for _, from := range all {
