@@ -64,7 +64,7 @@ func (n *node) mustEcho(t *testing.T, to string) {
 }
 
 func TestAFailedLinkIsRelayedUntilItHeals(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	for name, cuts := range map[string][][2]int{
 		"requests":  {{1, 2}},

@@ -112,6 +112,7 @@ func TestRegisterReachesAll(t *testing.T) {
 }
 
 func TestLateJoinerHasTheRegister(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		_, rs := w.registered(2)
@@ -177,7 +178,7 @@ func TestRegisterReplicatesThroughAThirdNode(t *testing.T) {
 // All nodes write at random while messages are lost, duplicated and delayed. Nodes are partitioned, crash, and restart
 // from disk. After a quiet period, all registers are equal and hold the last write that had time to replicate.
 func TestRegistersAgreeAfterRandomSchedules(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	scale.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {

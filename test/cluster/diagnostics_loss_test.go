@@ -19,7 +19,7 @@ import (
 )
 
 func TestALossIsReported(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	kill := func(from, to int) func(*checked.Cluster) {
 		return func(cc *checked.Cluster) { cc.Kill(nil, cc.Hosts[from:to]...) }

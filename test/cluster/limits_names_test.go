@@ -61,7 +61,7 @@ func TestWorkInProgressOutlivesASlip(t *testing.T) {
 
 // All instances flood some keys, while the limit is misspelt three times for two seconds.
 func TestASlipAdmitsNothingExtra(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	for _, c := range scale.Rows(1, []struct {
 		name     string

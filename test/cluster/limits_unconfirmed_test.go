@@ -19,6 +19,7 @@ var (
 )
 
 func TestAChangeFailsOnlyIfNoServerHasIt(t *testing.T) {
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	for _, tc := range scale.Rows(3, []struct {
 		name     string

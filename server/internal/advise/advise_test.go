@@ -66,7 +66,7 @@ func keysOf(users []User) (keys []string) {
 }
 
 func TestTheAdviceFindsTheKnownUsers(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	formats := []sitelog.Format{sitelog.Combined, sitelog.Caddy, sitelog.Traefik}
 	for i := range scale.Pick(2, 12) {
@@ -132,7 +132,7 @@ func timesByUser(t *testing.T, log []byte) map[string][]time.Time {
 }
 
 func TestTheReplayAgreesWithAReferenceModel(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	log := generate(t, sitelog.Options{Seed: 7, People: 150, Format: sitelog.Caddy})
 	users := timesByUser(t, log)
 	limits := slices.Sorted(maps.Keys(models))
@@ -214,7 +214,7 @@ func TestRatesAndPeaksAgreeWithAReferenceModel(t *testing.T) {
 }
 
 func TestTheReportDoesNotDependOnTheUserCapacity(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	log := generate(t, sitelog.Options{Seed: 9, People: 400})
 	o := Options{Limits: rulesOf(t, "10/min")}
 	tight, err := run(sourcesOf(log), o, 1)

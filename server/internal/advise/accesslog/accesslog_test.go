@@ -154,7 +154,7 @@ func site(tb testing.TB, o sitelog.Options) (string, sitelog.Truth) {
 var siteFormats = []sitelog.Format{sitelog.Combined, sitelog.Caddy, sitelog.Traefik}
 
 func TestEachFormatTellsTheSameDay(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	var first map[Entry]int
 	for _, format := range siteFormats {
 		log, truth := site(t, sitelog.Options{People: 20, Format: format})
