@@ -50,7 +50,8 @@ func SkipIfShort(t testing.TB) {
 	}
 }
 
-// SkipIfSmall skips a test at the default scale. It is for tests without a small size, such as filling a bound.
+// SkipIfSmall skips a test at the default scale. It is for tests without a small size, such as filling a bound,
+// and for most scenarios that take a tenth of a second or more.
 // A test that must kill a mutant may use it too, because the mutants run their tests at scale 2.
 func SkipIfSmall(t testing.TB) {
 	t.Helper()

@@ -1,4 +1,4 @@
-package reload_test
+package daemon_test
 
 import (
 	"context"
