@@ -30,7 +30,7 @@ func (g *testedGateway) hangUpDuringTheTake(t *testing.T) {
 	g.wantSpent(t, chatPrompt)
 }
 
-// The first try of each call reaches no node, so the gateway's client may repeat it.
+// The first try of each call is certainly not applied, so the gateway's client may repeat it.
 func (g *testedGateway) callsAreRefused(t *testing.T) {
 	g.upstreamSends(usageEvent(1500))
 	g.setFaults(func(call nodeCall) proxyFault {
