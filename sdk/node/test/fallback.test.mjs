@@ -56,6 +56,18 @@ test("a denial empties only the first bucket, all buckets are charged or none, a
   assert.equal(drain(fallback, ada), 0);
 });
 
+test("a check is denied while the key is known to be in debt", (t) => {
+  const clock = fakeClock(t);
+  const fallback = new LocalFallback();
+  const checks = ["debtor", "refunded"].map((key) => ({ key, cost: 0 }));
+  const waits = () => checks.map((check) => fallback.decide(check).waitMs);
+  for (const check of checks) fallback.learn(check, { ...denial(2000, bucket(3)), cost: 0 });
+  fallback.learn(checks[1], { ...admission(bucket(3)), cost: 0 });
+  assert.deepEqual(waits(), [2000, 0]);
+  clock.now = 2000;
+  assert.deepEqual(waits(), [0, 0]);
+});
+
 test("a block holds under any plan and in a dry run, until it ends", (t) => {
   const clock = fakeClock(t);
   const fallback = new LocalFallback();

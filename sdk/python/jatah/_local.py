@@ -60,6 +60,7 @@ class LocalFallback:
         self._overrides: Table[tuple[float, Rule]] = Table(itemgetter(0))  # by key
         self._costs: Table[tuple[float, int]] = Table(itemgetter(0))  # by path, unless it costs 1
         self._denials: Table[Denial] = Table(Denial.rank)  # by key
+        self._debts: Table[float] = Table(float)  # by key, when a cost of 0 passes again
         self._usage = Usage()
         self._recent: list[tuple[object, Rule | None]] = []
 
@@ -83,6 +84,8 @@ class LocalFallback:
             self._learn_denial(key_name(take), rule, d)
         elif self._denials and d.cost > 0:
             self._denials.pop(key_name(take), None)
+        if d.allowed and self._debts:
+            self._debts.pop(key_name(take), None)
 
         if "path" in take:
             if d.cost != 1:
@@ -100,6 +103,8 @@ class LocalFallback:
             return LocalDecision(wait, cost, blocked=True)
         if self._always == "allow":
             return LocalDecision(0.0, cost)
+        if cost == 0 and (wait := self._debts.get(key, 0.0) - monotonic()) > 0:  # the buckets deny any other cost
+            return LocalDecision(wait, cost)
         if learned := self._overrides.get(key) or self._plans.get(plan_name(take)):
             _, rule = learned
             return LocalDecision(self._usage.take(key, rule.buckets, cost, denial.full_at), cost)
@@ -122,6 +127,8 @@ class LocalFallback:
                 first = rule.buckets[0]
                 full_at += max(0, first.burst - d.cost) * first.interval / SECOND
             self._denials.put(key, Denial(end if d.blocked else 0.0, full_at))
+            if d.cost == 0 and not d.blocked:
+                self._debts.put(key, end)
         elif d.blocked:
             self._denials.put(key, Denial(blocked_until=math.inf))
 

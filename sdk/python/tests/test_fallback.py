@@ -67,6 +67,15 @@ class FallbackTest(unittest.TestCase):
             self.now += 1.5
             self.assertEqual(self.admitted(), 1)
 
+    def test_check_is_denied_while_the_key_is_known_to_be_in_debt(self):
+        costs = {"empty": 1, "debtor": 0, "refunded": 0}
+        for key, cost in costs.items():
+            self.learn(rule(10), {"allowed": False, "retry_after_ms": 60_000, "cost": cost}, key=key)
+        self.learn(rule(10), {"cost": 0}, key="refunded")
+        self.assertEqual([self.admitted(key=key, cost=0) for key in costs], [200, 0, 200])
+        self.now += 61
+        self.assertEqual(self.admitted(key="debtor", cost=0), 200)
+
     def test_only_a_paid_admission_ends_an_endless_block(self):
         self.learn({"always": "allow"}, {"allowed": False, "retry_after_ms": None, "blocked": True})
         self.now += 1e9

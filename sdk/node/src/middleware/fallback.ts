@@ -45,6 +45,8 @@ export class LocalFallback {
   /** Holds only costs other than 1. */
   readonly #costsByPath = new Table<Learned<number>>(byRecency);
   readonly #denialsByKey = new Table<Denial>(blocksThenEmptiest);
+  /** When a cost of 0 passes again, on the clock of performance.now. */
+  readonly #debtsByKey = new Table<number>((repaidAt) => repaidAt);
   readonly #usage = new Buckets();
 
   /** Learns from a node's decision. If the plan is unknown, the reply is that for the default quota. */
@@ -60,6 +62,7 @@ export class LocalFallback {
     const key = joined(take.key);
     if (!allowed) this.#learnDenial(key, reply, rule);
     else if (cost > 0) this.#denialsByKey.delete(key);
+    if (allowed) this.#debtsByKey.delete(key);
 
     const recency = ++this.#answers;
     if (take.path !== undefined) {
@@ -79,6 +82,7 @@ export class LocalFallback {
     const retryAt = performance.now() + (waitMs ?? Infinity);
     const restMs = rule ? refillMs(rule[0], Math.max(rule[0].burst - cost, 0)) : 0;
     this.#denialsByKey.set(key, { blockedUntil: blocked ? retryAt : 0, fullAt: retryAt + restMs });
+    if (cost === 0 && !blocked) this.#debtsByKey.set(key, retryAt);
   }
 
   /**
@@ -93,6 +97,8 @@ export class LocalFallback {
     const blockedMs = blockedUntil - performance.now();
     if (blockedMs > 0) return { waitMs: Math.ceil(blockedMs), cost, blocked: true };
     if (this.#always === "allow") return { waitMs: 0, cost };
+    const debtMs = (this.#debtsByKey.get(key) ?? 0) - performance.now();
+    if (cost === 0 && debtMs > 0) return { waitMs: Math.ceil(debtMs), cost }; // the buckets deny any other cost
 
     const rule = this.#overridesByKey.get(key) ?? this.#rulesByPlan.get(planName(take));
     if (rule) return { waitMs: this.#usage.take(key, rule.value, cost, fullAt), cost };
