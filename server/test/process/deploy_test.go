@@ -18,6 +18,7 @@ const (
 	renderedManifests = "../../../deploy/kubernetes/jatah.yaml"
 	sidecarManifests  = "../../../deploy/kubernetes/sidecar.yaml"
 	embedManifests    = "../../../deploy/kubernetes/embed.yaml"
+	peersManifests    = "../../../deploy/kubernetes/peers.yaml"
 )
 
 // object is as much of a manifest as the tests look at.
@@ -74,7 +75,7 @@ func accepted(t *testing.T, path, text string, environ []string) {
 // The manifests must hold valid configurations, without settings that silently break a cluster.
 func TestNodesStartInKubernetes(t *testing.T) {
 	var configs, headless, pods int
-	for _, path := range []string{renderedManifests, sidecarManifests, embedManifests} {
+	for _, path := range []string{renderedManifests, sidecarManifests, embedManifests, peersManifests} {
 		file := "{}" // A ConfigMap comes before its pods, and a sidecar has none.
 		for _, o := range documents[object](t, textOf(t, path)) {
 			switch o.Kind {
@@ -98,7 +99,7 @@ func TestNodesStartInKubernetes(t *testing.T) {
 					t.Errorf("%s: %s gives nodes %d s to leave, want at least 15", path, o.Metadata.Name, s.Grace)
 				}
 				for _, c := range append(s.Containers, s.InitContainers...) {
-					if c.Name != "jatah" {
+					if c.Name != "jatah" && c.Name != "hello" { // hello embeds a node
 						continue
 					}
 					var environ []string
@@ -110,9 +111,9 @@ func TestNodesStartInKubernetes(t *testing.T) {
 			}
 		}
 	}
-	expect.Equal(t, "configurations", configs, 1)
-	expect.Equal(t, "headless services", headless, 1)
-	expect.Equal(t, "sets of pods", pods, 3)
+	expect.Equal(t, "configurations", configs, 2)
+	expect.Equal(t, "headless services", headless, 2)
+	expect.Equal(t, "sets of pods", pods, 4)
 }
 
 func TestApplicationPodsOnlyDialTheService(t *testing.T) {
@@ -147,6 +148,22 @@ func TestNodesStartInCompose(t *testing.T) {
 	expect.Equal(t, "nodes", nodes, 3)
 }
 
+func TestEqualPeersStartInCompose(t *testing.T) {
+	var file struct {
+		Services map[string]struct {
+			Environment map[string]string
+		}
+	}
+	decodeFile(t, "peers.compose.yaml", yaml.Unmarshal, &file)
+	settings := file.Services["hello"].Environment
+	var environ []string
+	for k, v := range settings {
+		environ = append(environ, k+"="+v)
+	}
+	accepted(t, "peers.compose.yaml", repoText(t, "deploy/compose/jatah.yaml"), environ)
+	expect.Equal(t, "seeds of the service hello", settings["JATAH_CLUSTER_JOIN"], "hello:7946")
+}
+
 // Each container's memory must follow the formula of docs/how-to/bound-memory.md.
 func TestABoundOnMemoryLeavesCapacityForAllThatIsNotKeys(t *testing.T) {
 	number := func(text, form string) (mib int) {
@@ -157,7 +174,10 @@ func TestABoundOnMemoryLeavesCapacityForAllThatIsNotKeys(t *testing.T) {
 		return mib
 	}
 	for path, forms := range map[string][3]string{
-		"compose.yaml": {`mem_limit: (\d+)m`, `JATAH_MAX_MEMORY: (\d+)MiB`, `GOMEMLIMIT: (\d+)MiB`},
+		"compose.yaml":       {`mem_limit: (\d+)m`, `JATAH_MAX_MEMORY: (\d+)MiB`, `GOMEMLIMIT: (\d+)MiB`},
+		"peers.compose.yaml": {`mem_limit: (\d+)m`, `JATAH_MAX_MEMORY: (\d+)MiB`, `GOMEMLIMIT: (\d+)MiB`},
+		"kubernetes/peers.yaml": {`limits: {memory: (\d+)Mi}`, `JATAH_MAX_MEMORY, value: (\d+)MiB`,
+			`GOMEMLIMIT, value: (\d+)MiB`},
 		"kubernetes/sidecar.yaml": {`limits: {memory: (\d+)Mi}`, `JATAH_MAX_MEMORY, value: (\d+)MiB`,
 			`GOMEMLIMIT, value: (\d+)MiB`},
 		"helm/jatah/values.yaml": {`limits: {memory: (\d+)Mi}`, `(?m)^maxMemory: (\d+)MiB`},

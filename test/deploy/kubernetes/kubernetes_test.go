@@ -41,10 +41,7 @@ func TestOperations(t *testing.T) {
 	_, verdict := n.start(`kubectl exec -i load -- /probe load \
 		http://hello/ http://shop:8000/v1/take http://jatah:8080/v1/take`)
 
-	for _, step := range []struct {
-		name string
-		do   func()
-	}{
+	n.operate(verdict, []step{
 		{"install", func() {}},
 		{"rotate the secret", n.rotateSecret},
 		{"restart", func() {
@@ -70,14 +67,25 @@ func TestOperations(t *testing.T) {
 			n.awaitRelease(`jatah:\d[\w.-]*`, "100/min")
 		}},
 		{"take back a typo", n.takeBackATypo},
-	} {
+	})
+}
+
+type step struct {
+	name string
+	do   func()
+}
+
+// operate takes the steps in order, and ends the test at the first one after which the load has a complaint.
+func (n *namespace) operate(verdict func() string, steps []step) {
+	n.t.Helper()
+	for _, step := range steps {
 		began := time.Now()
-		t.Log(step.name, "at", began.Format(time.TimeOnly))
+		n.t.Log(step.name, "at", began.Format(time.TimeOnly))
 		step.do()
 		result := verdict()
-		t.Logf("  after %v, %s", time.Since(began).Round(time.Second), result)
+		n.t.Logf("  after %v, %s", time.Since(began).Round(time.Second), result)
 		if !strings.HasPrefix(result, "ok") {
-			t.FailNow()
+			n.t.FailNow()
 		}
 	}
 }
@@ -139,6 +147,11 @@ func (n *namespace) awaitMembers(stateful, stateless int, workloads ...string) {
 			n.t.Fatalf("want %d stateful and %d stateless members, got %+v", stateful, stateless, members)
 		}
 	}
+	n.expectNoRestarts()
+}
+
+func (n *namespace) expectNoRestarts() {
+	n.t.Helper()
 	if restarts := n.run(`kubectl get pods --output 'jsonpath={..restartCount}'`); strings.Trim(restarts, "0 ") != "" {
 		n.t.Fatalf("containers have restarted: %s", restarts)
 	}

@@ -52,7 +52,8 @@ func newLoad(urls []string, token string) *load {
 	}}
 }
 
-// run says "started", and sends requests until in ends. It answers each line of in with "ok: ..." or "FAIL: ...".
+// run says "started" when all URLs answer, and sends requests until in ends. It answers each line of in with "ok: ..."
+// or "FAIL: ...".
 func (l *load) run(in io.Reader, out io.Writer) error {
 	lines, asked := bufio.NewScanner(in), make(chan bool)
 	go func() {
@@ -63,6 +64,9 @@ func (l *load) run(in io.Reader, out io.Writer) error {
 	}()
 	// A verdict waits for this many requests since the last one, so that it never judges an idle cluster.
 	const leastRequests = 200
+	for _, url := range l.urls {
+		l.awaitAnswer(url)
+	}
 	fmt.Fprintln(out, "started")
 	ticks := time.Tick(interval)
 	var due <-chan bool
@@ -81,6 +85,16 @@ func (l *load) run(in io.Reader, out io.Writer) error {
 			fmt.Fprintln(out, l.verdict(n/perKey))
 			due, last = nil, n
 		}
+	}
+}
+
+// awaitAnswer waits until a URL leads to a pod. It spends a key that no verdict counts.
+func (l *load) awaitAnswer(url string) {
+	for {
+		if status, _ := l.send(url, -1); status != 0 {
+			return
+		}
+		time.Sleep(interval)
 	}
 }
 
