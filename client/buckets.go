@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// maxRefill bounds waits and refills, so that their sums cannot overflow.
-const maxRefill = 50 * 365 * 24 * time.Hour
+// maxRefill bounds waits and refills, so that the sum of two cannot overflow. No token bucket takes longer to fill.
+const maxRefill = 100 * 365 * 24 * time.Hour
 
 // A tokenBucket is the size and the rate of a bucket, without its state.
 type tokenBucket struct {
@@ -48,7 +48,7 @@ func (b *localBuckets) take(key tableKey, buckets []tokenBucket, cost int64, fir
 		if cost > bucket.Burst {
 			return Never
 		}
-		untilFull := max(0, fullAt[i].Sub(now)) + bucket.refill(cost)
+		untilFull := min(max(0, fullAt[i].Sub(now)), Never-maxRefill) + bucket.refill(cost)
 		fullAt[i] = now.Add(untilFull)
 		wait = max(wait, untilFull-bucket.refill(bucket.Burst))
 	}

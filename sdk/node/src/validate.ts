@@ -9,7 +9,10 @@ type KeyPart = string | number | bigint;
  */
 export type Key = KeyPart | readonly KeyPart[];
 
-/** A quota instead of that of the limit or plan. The key keeps its usage. */
+/**
+ * A quota instead of that of the limit or plan. The key keeps its usage.
+ * Any count is valid, so a huge one can stand for "unlimited". A bucket with one rate also accepts any period.
+ */
 export interface Quota {
   /** Such as "100/month". */
   rate?: string;
@@ -83,7 +86,9 @@ function checkQuota(quota: Quota): Partial<TakeBody> {
     }
     fields.rates = Array.from(rates, (one) => checkText("each of rates", one));
   }
-  if (burst != null) fields.burst = checkInteger("burst", burst, 1);
+  // A huge burst stands for "unlimited". The node lowers it anyway, so it need not be exact.
+  const huge = Number.isInteger(burst) && Number(burst) > Number.MAX_SAFE_INTEGER;
+  if (burst != null) fields.burst = huge ? Number.MAX_SAFE_INTEGER : checkInteger("burst", burst, 1);
   return fields;
 }
 

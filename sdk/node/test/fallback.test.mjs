@@ -33,7 +33,7 @@ function drain(fallback, take) {
 
 test("exactly the burst passes, at any rate and after months of uptime", (t) => {
   fakeClock(t, 9_876_543_210.123);
-  for (const perSecond of [0.00138889, 1.66667, 3, 7000, 33333.3]) {
+  for (const perSecond of [3.17098e-7, 0.00138889, 1.66667, 3, 7000, 33333.3]) {
     for (const burst of [0, 1, 7, 1000]) {
       const fallback = new LocalFallback();
       fallback.learn(ada, admission(bucket(burst, perSecond)));

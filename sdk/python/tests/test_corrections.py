@@ -69,6 +69,11 @@ class Corrections:
                     self.assertTrue(await self.correct(op, lambda: {**problem, "status": 503}))
                     self.assertEqual(self.received(op), [1, 1])
 
+    async def test_burst_may_be_huge(self):
+        node = FakeNode(self)
+        await self.connect([node.address], PATIENCE)("charge", "api", "ada", quota=jatah.Quota(burst=10**30))
+        self.assertEqual(node.bodies("charge")[0]["burst"], 2**63 - 1)
+
     async def test_idempotency_key_and_billing_day_are_errors(self):
         call = self.connect(["127.0.0.1:1"], PATIENCE)
         for op, args in ("take", ["api", "ada"]), ("take_all", [[jatah.Take("api", "ada")]]):

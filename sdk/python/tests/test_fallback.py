@@ -41,7 +41,7 @@ class FallbackTest(unittest.TestCase):
         return sum(self.decide(**take).wait == 0 for _ in range(200))
 
     def test_exactly_the_burst_passes_at_any_rate(self):
-        for per_second in 3.80518e-07, 0.00138889, 0.1, 1.66667, 3, 1e6, 7e9:
+        for per_second in 3.17098e-08, 3.80518e-07, 0.00138889, 0.1, 1.66667, 3, 1e6, 7e9:
             self.learn(rule(77, per_second))
             self.assertEqual(self.admitted(key=str(per_second)), 77, per_second)
 
