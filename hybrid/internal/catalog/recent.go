@@ -1,0 +1,73 @@
+package catalog
+
+import (
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/lazymap"
+)
+
+const (
+	// MaxRecent bounds the entries of an Inline, and those of a Quotas.
+	MaxRecent = 10_000
+	// SweepInterval is the time between two sweeps of those caches, in nanoseconds.
+	SweepInterval = int64(30 * time.Second)
+
+	variantSize = 2048 // an estimate of the bytes of a variant with its handles
+)
+
+// Recent keeps a variant alive until it has been idle from one sweep to the next.
+type Recent struct {
+	Variant *Variant
+	bytes   int64 // its part of recentSet.bytes
+	idle    atomic.Bool
+}
+
+// Use returns the variant, and protects it from the next sweep.
+func (r *Recent) Use() *Variant {
+	if r.idle.Load() { // a store on every request would make cores contend for the cache line
+		r.idle.Store(false)
+	}
+	return r.Variant
+}
+
+// recentSet holds the variants that requests have used recently. The caller serializes add and sweep.
+type recentSet[K comparable] struct {
+	entries lazymap.Map[K, *Recent]
+	count   atomic.Int64
+	bytes   atomic.Int64 // an upper bound on the memory that the entries keep alive
+}
+
+// fits reports whether there is capacity for another entry, if all entries may take the given bytes.
+func (s *recentSet[K]) fits(size, most int64) bool {
+	return s.count.Load() < MaxRecent && s.bytes.Load()+size <= most
+}
+
+// add stores an entry for a key that has none.
+func (s *recentSet[K]) add(key K, v *Variant, size int64) {
+	lazymap.Store(&s.entries, key, &Recent{Variant: v, bytes: size})
+	s.count.Add(1)
+	s.bytes.Add(size)
+}
+
+// sweep evicts the entries that have been idle since the previous sweep.
+func (s *recentSet[K]) sweep() {
+	for key, r := range lazymap.All(&s.entries) {
+		if wasIdle := r.idle.Swap(true); wasIdle {
+			lazymap.Delete(&s.entries, key)
+			s.count.Add(-1)
+			s.bytes.Add(-r.bytes)
+		}
+	}
+}
+
+// countIn adds a variant to the budget, once. A permit may keep the variant long after its last request, so it counts
+// until it is garbage collected.
+func (v *Variant) countIn(b *budget.Budget, size int64) {
+	if !v.counted.Swap(true) {
+		b.Add(budget.Definitions, size)
+		runtime.AddCleanup(v, func(b *budget.Budget) { b.Add(budget.Definitions, -size) }, b)
+	}
+}
