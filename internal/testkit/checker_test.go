@@ -19,7 +19,7 @@ func TestVerdicts(t *testing.T) {
 	var k *checker.Key
 	admit := func(cost int64) { k.Send(0, cost); k.Admit(0, cost) }
 	deny := func(cost int64, wait time.Duration) { k.Send(0, cost); k.Deny(0, cost, wait, "") }
-	fast := func() { k.Change(0, rule(10, time.Second), bucket.Redefined) }
+	fast := func() { k.Change(0, rule(10, time.Second)) }
 	type verdict struct {
 		served, denied, excused, longWaits int
 		overAdmission, utilization         float64
@@ -39,6 +39,8 @@ func TestVerdicts(t *testing.T) {
 		{"overtaken", func() { k.Send(0, 6); admit(6); k.Deny(0, 6, 0, "") }, verdict{0, 0, 0, 0, 0, 1}},
 		{"within the lag", func() { fast(); admit(4); deny(6, 0) }, verdict{1, 0, 0, 0, 0, 0.4}},
 		{"beyond the lag", func() { fast(); admit(4); deny(4, 0) }, verdict{1, 1, 0, 0, 0, 1}},
+		{"an upgrade keeps the usage", func() { admit(4); k.Change(0, rule(20, 10*time.Hour)); admit(17) },
+			verdict{1, 0, 0, 0, 1, 21.0 / 4}},
 	} {
 		c := &checker.Checker{Lag: 200 * time.Millisecond}
 		k = c.Key("k", rule(10, 10*time.Hour))

@@ -69,6 +69,8 @@ func (pending *backlog) isObsolete(now int64) bool {
 	// mutant: a backlog outlasts its tokens
 	case rule.Reset(pending.state, now) > 0:
 		return false
+	case rule.SetsAside(pending.state, now): // the owner must learn of that usage too
+		return false
 	// mutant: a backlog outlasts the known usage
 	case pending.knownFullAt == 0 || !rule.Linear():
 		return true
