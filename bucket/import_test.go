@@ -32,7 +32,7 @@ func TestImport(t *testing.T) {
 		{"a small row", month, 700, Imported{Used: 50, ResetAt: in(time.Hour)}, 700, 20 * day, false},
 		{"clock skew", month, 0, Imported{Used: 50, ResetAt: in(20*day - time.Second)}, 50, 20 * day, false},
 		{"a distant end", month, 0, Imported{Used: 50, ResetAt: in(99 * day)}, 50, 20 * day, false},
-		{"a window's debt", month, 0, Imported{Used: 30000}, 27000, 20 * day, true},
+		{"a window's debt", month, 0, Imported{Used: 30000}, 30000, 20 * day, false},
 		{"no calendar", daily, 0, Imported{Used: 50, ResetAt: in(day + time.Hour)}, 50, day, false},
 		{"anchored, no window yet", anchored, 0, Imported{Used: 50, ResetAt: in(day)}, 50, day, false},
 		{"anchored, used since the loss", anchored, 10, Imported{Used: 50, ResetAt: in(day)}, 50, day, false},
@@ -40,7 +40,7 @@ func TestImport(t *testing.T) {
 		{"anchored, a small row", anchored, 700, Imported{Used: 50, ResetAt: in(day)}, 700, 32 * day, false},
 		{"anchored, a distant end", anchored, 0, Imported{Used: 50, ResetAt: in(99 * day)}, 50, 32 * day, false},
 		{"anchored, without a time", anchored, 0, Imported{Used: 50}, 50, 32 * day, false},
-		{"anchored, debt", anchored, 0, Imported{Used: 30000, ResetAt: in(day)}, 27000, day, true},
+		{"anchored, debt", anchored, 0, Imported{Used: 30000, ResetAt: in(day)}, 30000, day, false},
 	} {
 		rule, err := Compile(c.spec)
 		if err != nil {
