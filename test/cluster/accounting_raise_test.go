@@ -1,0 +1,228 @@
+package cluster_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// january is the start of the month in which a bubble begins.
+var january = midnightOf(time.January, 1)
+
+func withMonthly(t *testing.T, l *jatah.Limiter, count int64) *jatah.Limiter {
+	t.Helper()
+	own, err := l.With(jatah.Plan{Rate: limittest.Monthly(count)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return own
+}
+
+func raise(t *testing.T, l *jatah.Limiter, key string, used int64, start time.Time) {
+	t.Helper()
+	if err := l.Raise(t.Context(), key, used, start); err != nil {
+		t.Errorf("raising %s to %d: %v", key, used, err)
+	}
+}
+
+func TestRaiseSaysWhyItRejectsACall(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n, daily := testnode.Start(t, jatah.Config{}), jatah.PerDay(100)
+		window := jatah.Limit{Rate: daily, Algorithm: jatah.FixedWindow}
+		anchored := jatah.Limit{Rate: daily, Algorithm: jatah.AnchoredWindow}
+		for i, c := range []struct {
+			limit jatah.Limit
+			used  int64
+			start time.Time
+			says  string
+		}{
+			{jatah.Limit{Rate: daily}, 1, january, "a bucket refills"},
+			{jatah.Limit{Rate: daily, Algorithm: jatah.LeakyBucket}, 1, january, "use fixed_window"},
+			{jatah.Limit{Rate: daily, Algorithm: jatah.SlidingWindow}, 1, january, "when each token was taken"},
+			{jatah.Limit{Rate: daily, Algorithm: jatah.SlidingLog}, 1, january, "when each token was taken"},
+			{jatah.Limit{Max: 1, Algorithm: jatah.Concurrency}, 1, january, "permits"},
+			{jatah.Limit{Rates: []jatah.Rate{jatah.PerHour(9), daily}, Algorithm: jatah.FixedWindow}, 1, january,
+				"a limit of its own"},
+			{jatah.Limit{Rate: daily, Algorithm: jatah.FixedWindow, Mode: jatah.Split}, 1, january, "another mode"},
+			{jatah.Limit{Rate: daily, Algorithm: jatah.FixedWindow, Calendar: "day", Timezone: "America/New_York"}, 1,
+				january, "ends at 2000-01-01T05:00:00Z"},
+			{window, -1, january, "negative"},
+			{window, 1, january.Add(-time.Second), "inside the window"},
+			{window, 1, january.AddDate(0, 0, 1), "no window has begun"},
+			{anchored, 1, time.Time{}, "no window has begun"},
+		} {
+			c.limit.Name = fmt.Sprint("limit", i)
+			l, err := n.Define(c.limit)
+			if err != nil {
+				t.Fatal(err)
+			}
+			expect.ErrorSays(t, c.limit.Name, l.Raise(t.Context(), "acme", c.used, c.start), jatah.ErrInvalid, c.says)
+		}
+	})
+}
+
+func TestRaiseCountsOnlyInItsWindow(t *testing.T) {
+	t.Parallel()
+	for _, algorithm := range []jatah.Algorithm{jatah.FixedWindow, jatah.AnchoredWindow} {
+		synctest.Test(t, func(t *testing.T) {
+			limit := jatah.Limit{Name: "calls", Rate: jatah.PerMinute(100), Algorithm: algorithm}
+			l := limittest.Resolve(testnode.Start(t, jatah.Config{}, limit), "calls")
+			time.Sleep(40 * time.Second)
+			raise(t, l, "acme", 60, january)
+			raise(t, l, "acme", 30, january)
+			d := l.Take(t.Context(), "acme", 1)
+			wantMonth(t, string(algorithm), d.Remaining, d.ResetAfter, 39, january.Add(time.Minute))
+			time.Sleep(21 * time.Second)
+			raise(t, l, "acme", 60, january)
+			limittest.WantAllowed(t, "in the next window", l.Take(t.Context(), "acme", 1), 99)
+		})
+	}
+}
+
+// The instances restart while the customer has a wrong plan, which is then taken back.
+func TestRaiseKeepsUsageThatExceedsTheQuota(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := limittest.Resolve(testnode.Start(t, jatah.Config{}, monthlyTokens()), "tokens")
+		for _, wrong := range []int64{0, 10} {
+			key := fmt.Sprint("customer", wrong)
+			raise(t, withMonthly(t, l, wrong), key, 4000, january)
+			for range 3 {
+				expect.Equal(t, "a take under the wrong plan", withMonthly(t, l, wrong).Take(t.Context(), key, 1).OK, false)
+				time.Sleep(time.Minute)
+			}
+			limittest.WantAllowed(t, key, withMonthly(t, l, 5000).Take(t.Context(), key, 1), 999)
+		}
+	})
+}
+
+// No instance waits until its node is ready.
+func TestPeersThatStartTogetherRestoreEachCountOnce(t *testing.T) {
+	scale.SkipIfSmall(t)
+	t.Parallel()
+	for _, gap := range []time.Duration{0, 2 * time.Second} {
+		t.Run(fmt.Sprint(gap, " apart"), func(t *testing.T) { startAndRestore(t, gap) })
+	}
+}
+
+func startAndRestore(t *testing.T, gap time.Duration) {
+	synctest.Test(t, func(t *testing.T) {
+		const customers, workers = 640, 32
+		c := testnode.NewCluster(t, scale.FirstSeed())
+		cfg := jatah.Config{Limits: []jatah.Limit{monthlyTokens()}, Join: testnode.Addrs(3), Expect: 3}
+		var all sync.WaitGroup
+		for i := 1; i <= 3; i++ {
+			l := withMonthly(t, limittest.Resolve(c.Open(i, cfg), "tokens"), 10_000)
+			for first := range workers {
+				all.Go(func() {
+					for k := first; k < customers; k += workers {
+						raise(t, l, fmt.Sprint("customer", k), 4000, january)
+					}
+				})
+			}
+			time.Sleep(gap)
+		}
+		all.Wait()
+		for k := range customers {
+			st := limittest.Peek(t, limittest.Resolve(c.Node(1), "tokens"), fmt.Sprint("customer", k))
+			if st.Spent != 4000 || st.Burst != 10_000 {
+				t.Fatalf("%s has used %d of %d, want 4000 of 10000", st.Key, st.Spent, st.Burst)
+			}
+		}
+	})
+}
+
+// The database already has the takes that an instance has decided locally, but has not reported yet.
+func TestRaiseDoesNotCountUnreportedUsageTwice(t *testing.T) {
+	scale.SkipIfSmall(t)
+	t.Parallel()
+	for escrow, mode := range map[string]jatah.Mode{"grant": jatah.Auto, "allowance": jatah.Hybrid} {
+		synctest.Test(t, func(t *testing.T) {
+			limit := monthlyTokens()
+			limit.Mode, limit.Rate, limit.Plans = mode, limittest.Monthly(1e9), nil
+			_, at := startWithInstances(t, limit)
+			var recorded, local int64
+			for range 5 {
+				for range 333 {
+					time.Sleep(10 * time.Millisecond)
+					d := at[0].Take(t.Context(), "acme", 1)
+					limittest.WantOK(t, "a take", d)
+					recorded++
+					if d.Source == jatah.SourceLocal {
+						local++
+					}
+				}
+				raise(t, at[1], "acme", recorded, january)
+			}
+			time.Sleep(5 * time.Second)
+			expect.InRange(t, escrow+": local takes", local, 333, recorded)
+			expect.Equal(t, escrow+": usage", limittest.Peek(t, at[2], "acme").Spent, recorded)
+		})
+	}
+}
+
+func TestRaiseWaitsForAnOwner(t *testing.T) {
+	scale.SkipIfSmall(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.NewCluster(t, scale.FirstSeed())
+		l, err := c.Open(2, jatah.Config{Servers: testnode.Addrs(1)}).Define(monthlyTokens())
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		expect.Is(t, "without a server", l.Raise(ctx, "acme", 600, january), context.DeadlineExceeded)
+
+		var raising sync.WaitGroup
+		raising.Go(func() { raise(t, l, "acme", 600, january) })
+		time.Sleep(10 * time.Second)
+		c.Start(1, jatah.Config{})
+		raising.Wait()
+		expect.Equal(t, "usage", limittest.Peek(t, l, "acme").Spent, 600)
+
+		c.Crash(1)
+		raising.Go(func() { expect.Is(t, "at Close", l.Raise(t.Context(), "acme", 700, january), jatah.ErrClosed) })
+		time.Sleep(10 * time.Second)
+		c.Node(2).Close()
+		raising.Wait()
+	})
+}
+
+// A peer starts alone, and restores a count that the others still have. Both sides serve before they meet.
+func TestRaisedUsageIsNotAddedToThatOfAnotherCluster(t *testing.T) {
+	scale.SkipIfSmall(t)
+	t.Parallel()
+	for _, bothRaise := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testnode.NewCluster(t, scale.FirstSeed())
+			cfg := jatah.Config{Limits: []jatah.Limit{monthlyTokens()}, Secret: make([]byte, 32)}
+			first, second := limittest.Resolve(c.Start(1, cfg), "tokens"), limittest.Resolve(c.Start(2, cfg), "tokens")
+			if bothRaise {
+				raise(t, first, "acme", 400, january)
+			} else {
+				limittest.WantOK(t, "the usage", first.Take(t.Context(), "acme", 400))
+			}
+			raise(t, second, "acme", 400, january)
+			for _, l := range []*jatah.Limiter{second, first} {
+				time.Sleep(time.Second)
+				limittest.WantOK(t, "a take", l.Take(t.Context(), "acme", 10))
+			}
+			cfg.Join = testnode.Addrs(2)
+			third := limittest.Resolve(c.Start(3, cfg), "tokens")
+			time.Sleep(30 * time.Second)
+			spent := limittest.Peek(t, third, "acme").Spent
+			expect.InRange(t, fmt.Sprint("usage, if both raise is ", bothRaise), spent, 410, 420)
+		})
+	}
+}
