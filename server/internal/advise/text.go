@@ -44,8 +44,8 @@ func (r *Report) writeLog(w io.Writer) {
 			printable(first.Reason))
 	}
 	if r.Summary.TooLate > 0 {
-		fmt.Fprintf(w, "Left out as far out of order: %s. Give rotated logs as arguments, not in one pipe.\n",
-			count(r.Summary.TooLate, "line"))
+		fmt.Fprintf(w, "Left out as far out of order: %s. Put the oldest lines first, "+
+			"and give rotated logs as arguments, not in one pipe.\n", count(r.Summary.TooLate, "line"))
 	}
 }
 

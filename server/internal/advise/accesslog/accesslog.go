@@ -8,6 +8,7 @@ package accesslog
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"slices"
@@ -22,6 +23,8 @@ var (
 	ErrUnknownFormat = errors.New("unknown log format")
 	// ErrNoField means that no request has a value for Options.Field, or for a field of Options.Format.
 	ErrNoField = errors.New("no line has the field")
+	// ErrOrder means that more than a twentieth of the requests, and more than ten, are too far out of order to be read.
+	ErrOrder = errors.New("the log is not in the order of time")
 )
 
 // Entry is one request. Strings are empty if the log has no value for them, and are truncated to 2048 bytes.
@@ -84,6 +87,10 @@ func Read(sources []Source, o Options, each func(*Entry) error) (Summary, error)
 	}
 	if err := merge(sources, p, each); err != nil {
 		return p.summary, err
+	}
+	if s := p.summary; s.TooLate > max(10, (s.Lines-s.Unreadable)/20) {
+		return s, fmt.Errorf("%w: %d of %d lines would be left out. If the newest lines come first, reverse the log "+
+			"with tac. Give rotated logs as arguments, not in one pipe", ErrOrder, s.TooLate, s.Lines)
 	}
 	return p.summary, p.checkFields()
 }

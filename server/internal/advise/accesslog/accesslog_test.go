@@ -93,6 +93,30 @@ func TestOrderOfTime(t *testing.T) {
 	}
 }
 
+func TestALogWithItsNewestLinesFirstIsReadOrRejected(t *testing.T) {
+	scale.SkipIfSmall(t)
+	for _, c := range []struct {
+		name  string
+		times int
+		gap   time.Duration
+		each  int // lines at each time
+		want  error
+	}{
+		{"fits into the window", 1000, time.Second, 1, nil},
+		{"longer than the window", 2000, time.Second, 100, ErrOrder},
+		{"hours between the lines", 100, 2 * time.Hour, 1, ErrOrder},
+	} {
+		var log strings.Builder
+		for i := range c.times {
+			log.WriteString(lines(c.each, -time.Duration(i)*c.gap))
+		}
+		_, s, err := readAll(t, Options{}, log.String())
+		if !errors.Is(err, c.want) || err == nil && s.TooLate > 0 {
+			t.Errorf("%s: got %+v and the error %v, want %v", c.name, s, err, c.want)
+		}
+	}
+}
+
 func TestLinesOfEveryShape(t *testing.T) {
 	long := func(n int) string { return strings.Replace(lines(1, 0), "GET /", "GET /"+strings.Repeat("a", n), 1) }
 	first := "\xef\xbb\xbf" + caddyAccess + "\r\n\r\nnonsense\r\n"
