@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // UnaryClient delays outgoing calls until the limit admits them, in order for each key. key maps the full method name
@@ -49,6 +50,9 @@ func pace(
 	k := target
 	if key != nil {
 		k = key(method, target)
+	}
+	if warning := (*node.Limiter)(limit).PathWarning(); warning != "" { // a full method name is a path
+		(*node.Limiter)(limit).Logger().Warn(warning)
 	}
 	d := limit.Wait(ctx, k, limit.Cost(method))
 	switch err := d.Err; {

@@ -3,9 +3,11 @@ package node
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
+	"github.com/jatah-io/jatah/internal/node/registry"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/userinput"
 )
@@ -27,7 +29,19 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, warning := range registry.LimitWarnings(s) {
+		n.WarnOfLimit(text, warning)
+	}
 	return limiterOf(n.core.Engine.DefineInline(text, s))
+}
+
+// WarnOfLimit logs a warning about a limit, which is a name or an inline definition. Inline definitions share one line
+// a second, because a caller could otherwise write a line with each request.
+func (n *Node) WarnOfLimit(limit, warning string) {
+	now := time.Now().Unix()
+	if !userinput.MeantAsDefinition(limit) || n.inlineWarnedAt.Swap(now) != now {
+		n.Logger().Warn(warning)
+	}
 }
 
 // Preview is like [Node.Resolve], but does not cache a new definition, so a read-only caller cannot fill the cache.
