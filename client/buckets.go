@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 // maxRefill bounds waits and refills, so that the sum of two cannot overflow. No token bucket takes longer to fill.
@@ -30,7 +32,9 @@ type localBuckets struct {
 
 // take spends the cost in all buckets and returns 0. Or it spends nothing, and returns the time until the key has the
 // tokens, or Never. The first bucket is not full before firstFullAt.
-func (b *localBuckets) take(key tableKey, buckets []tokenBucket, cost int64, firstFullAt time.Time) time.Duration {
+func (b *localBuckets) take(
+	c *clock.Clock, key tableKey, buckets []tokenBucket, cost int64, firstFullAt time.Time,
+) time.Duration {
 	if cost == 0 {
 		return 0
 	}
@@ -43,7 +47,7 @@ func (b *localBuckets) take(key tableKey, buckets []tokenBucket, cost int64, fir
 		fullAt[0] = firstFullAt
 	}
 	var wait time.Duration
-	now := time.Now()
+	now := c.Now()
 	for i, bucket := range buckets {
 		if cost > bucket.Burst {
 			return Never

@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testhttp"
+	"github.com/jatah-io/jatah/internal/testkit/wallclock"
 )
 
 // paced returns an http.Client with a Transport over base.
@@ -338,4 +339,14 @@ type closer struct {
 func (c *closer) Close() error {
 	c.closed.Store(true)
 	return nil
+}
+
+func TestAPauseEndsInASuspension(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		step := wallclock.Replace(t)
+		c := paced(t, serving(t, scripted(says(429, "", "Retry-After", "72000"), yes)), client.TransportConfig{})
+		wantGet(t, c, "http://one/", 429)
+		step(21 * time.Hour)
+		wantGet(t, c, "http://one/", 200)
+	})
 }

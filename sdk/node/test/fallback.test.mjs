@@ -18,7 +18,8 @@ const denial = (waitMs, ...buckets) => ({ ...admission(...buckets), allowed: fal
 const ada = { key: "ada" };
 
 function fakeClock(t, now = 0) {
-  const clock = { now };
+  const clock = { now, wall: 0 }; // the wall clock is too far behind to be followed
+  t.mock.method(Date, "now", () => clock.wall);
   performance.now = () => clock.now;
   t.after(() => delete performance.now);
   return clock;
@@ -170,4 +171,17 @@ test("an outage ends although the runtime drops every probe", async (t) => {
   clock.now = 10_000;
   app.respond = answer(denial(1000, bucket(1)));
   assert.equal(await app.visit(), 429);
+});
+
+test("the fallback follows the wall clock only forward", (t) => {
+  const start = Date.now();
+  const clock = fakeClock(t);
+  const fallback = new LocalFallback();
+  clock.wall = start + 3_600_000;
+  fallback.learn({ key: "eve" }, { ...denial(20_000, bucket(3)), blocked: true });
+  const passedAfter = (stepMs) => {
+    clock.wall += stepMs;
+    return [drain(fallback, ada), drain(fallback, { key: "eve" })];
+  };
+  assert.deepEqual([0, -60_000, 60_000, 30_000, -30_000].map(passedAfter), [[3, 0], [0, 0], [0, 0], [3, 3], [0, 0]]);
 });

@@ -17,6 +17,7 @@ async function flood(t, node) {
   let now = 0;
   performance.now = () => now;
   t.after(() => delete performance.now);
+  t.mock.method(Date, "now", () => 0);
   const alarms = new Set();
   const alarm = (time, ring) => {
     const entry = { time, ring };

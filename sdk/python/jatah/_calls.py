@@ -2,12 +2,12 @@
 
 import math
 from collections.abc import Iterable, Mapping
-from time import monotonic
 from urllib.parse import urlencode
 
 from . import _wire as wire
 from ._clock import Clock
 from ._cluster import Call, Cluster, Steps
+from ._monotonic import monotonic
 from ._types import Decision, State, Take
 
 CORRECTIONS = ("refund", "charge")  # these must outlast a failover, or usage would be lost

@@ -3,8 +3,8 @@ import re
 import threading
 from collections import OrderedDict
 from dataclasses import replace
-from time import monotonic
 
+from ._monotonic import monotonic
 from ._process import PerProcess
 from ._table import digest
 from ._types import Decision

@@ -2,10 +2,10 @@
 
 import math
 from operator import itemgetter
-from time import monotonic
 from typing import Any, NamedTuple
 
 from ._buckets import SECOND, Bucket, Usage
+from ._monotonic import monotonic
 from ._table import Name, Table, name_of
 from ._types import Decision
 from ._wire import JSON
@@ -29,7 +29,7 @@ class Rule(NamedTuple):
 
 
 class Denial(NamedTuple):
-    """What a node's denial says about a key. Times are by time.monotonic."""
+    """What a node's denial says about a key. Times are by monotonic()."""
 
     blocked_until: float = 0.0
     full_at: float = 0.0  # of the first bucket

@@ -9,12 +9,12 @@ import threading
 from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import contextmanager
-from time import monotonic
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from . import _wire as wire
 from ._calls import Calls
 from ._cluster import Steps, backoff
+from ._monotonic import monotonic
 from ._types import DeadlineError, Decision, InvalidError, UnavailableError
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ class Event(Protocol):
 
 
 def deadline(timeout: float | None) -> float:
-    """Return the end of a wait, by time.monotonic."""
+    """Return the end of a wait, by monotonic()."""
     if timeout is not None and math.isnan(timeout):
         raise InvalidError("timeout must be a number of seconds, or None", "timeout")
     return math.inf if timeout is None else monotonic() + timeout
@@ -47,7 +47,7 @@ def too_late() -> DeadlineError:
 class Waiter(NamedTuple):
     turn: Event  # set when it is the head
     cost: int
-    end: float  # by time.monotonic
+    end: float  # by monotonic()
 
 
 class WaitQueue:
@@ -57,7 +57,7 @@ class WaitQueue:
         self.waiters: OrderedDict[Waiter, None] = OrderedDict()
         self.last: Waiter | None = None  # the newest of them, which the head may read without the lock
         self.request: "asyncio.Task[float] | None" = None  # a booking in flight, which outlives a cancelled head
-        self.due = -math.inf  # when the booked tokens may be used, by time.monotonic
+        self.due = -math.inf  # when the booked tokens may be used, by monotonic()
         self._subject = subject
         self._tokens = 0
         self._decision: Decision | None = None

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from unittest import mock
 
 import jatah
-from jatah import _local, _wire
+from jatah import _local, _monotonic, _wire
 from jatah._cluster import Cluster
 
 ENTRIES = 100
@@ -18,6 +18,21 @@ ENTRIES = 100
 
 def rule(burst, per_second=1, **more):
     return {"buckets": [{"burst": burst, "per_second": per_second}], **more}
+
+
+class SuspensionTest(unittest.TestCase):
+    def test_follows_the_wall_clock_only_forward(self):
+        clocks = SimpleNamespace(wall=0.0, time=lambda: clocks.wall, monotonic=lambda: 100.0)
+        with mock.patch.multiple(_monotonic, time=clocks, _origin=-100.0, _missed=0.0):
+            local = _local.LocalFallback()
+            block = {"allowed": False, "blocked": True, "cost": 1, "retry_after_ms": 20_000, "local": rule(3)}
+            local.learn({"key": "eve"}, _wire.decision(block, {}))
+
+            def admitted(key):
+                return sum(local.decide({"key": key, "cost": 1}, True).wait == 0 for _ in range(10))
+
+            for clocks.wall, want in (0, (3, 0)), (-3600, (0, 0)), (0, (0, 0)), (30, (3, 3)), (0, (0, 0)):
+                self.assertEqual((admitted("ada"), admitted("eve")), want, clocks.wall)
 
 
 class FallbackTest(unittest.TestCase):

@@ -1,5 +1,5 @@
 import type { HeaderValues, Reply } from "../decision.js";
-import { performance } from "../timers.js";
+import { monotonic } from "../timers.js";
 
 // A reset or a raised quota takes this long to reach a denied visitor.
 const MAX_AGE_MS = 1000;
@@ -20,12 +20,12 @@ export class Denials {
   get(take: string): Reply | undefined {
     const entry = this.#entries.get(take);
     if (!entry) return undefined;
-    const now = performance.now();
+    const now = monotonic();
     return now < entry.until ? countDown(entry.reply, Math.floor(now - entry.since)) : undefined;
   }
 
   add(take: string, reply: Reply): void {
-    const now = performance.now();
+    const now = monotonic();
     this.#entries.delete(take);
     for (const [oldest, { until }] of this.#entries) {
       if (until > now && this.#entries.size < MAX_ENTRIES) break;

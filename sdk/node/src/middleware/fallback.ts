@@ -1,5 +1,5 @@
 import type { Bucket, Reply } from "../decision.js";
-import { performance } from "../timers.js";
+import { monotonic } from "../timers.js";
 import type { TakeBody } from "../validate.js";
 import { Buckets, refillMs } from "./buckets.js";
 import { joined, Table } from "./table.js";
@@ -24,7 +24,7 @@ interface Learned<T> {
   recency: number;
 }
 
-/** A key's last denial by a node, on the clock of performance.now. */
+/** A key's last denial by a node, on the clock of monotonic(). */
 interface Denial {
   blockedUntil: number;
   /** The first bucket is not full before this. */
@@ -45,7 +45,7 @@ export class LocalFallback {
   /** Holds only costs other than 1. */
   readonly #costsByPath = new Table<Learned<number>>(byRecency);
   readonly #denialsByKey = new Table<Denial>(blocksThenEmptiest);
-  /** When a cost of 0 passes again, on the clock of performance.now. */
+  /** When a cost of 0 passes again, on the clock of monotonic(). */
   readonly #debtsByKey = new Table<number>((repaidAt) => repaidAt);
   readonly #usage = new Buckets();
 
@@ -79,7 +79,7 @@ export class LocalFallback {
 
   #learnDenial(key: string, { blocked, cost = 0, retry_after_ms: waitMs }: Reply, rule: Rule | undefined): void {
     if (waitMs == null && !blocked) return; // the cost was too high, which says nothing about the usage
-    const retryAt = performance.now() + (waitMs ?? Infinity);
+    const retryAt = monotonic() + (waitMs ?? Infinity);
     const restMs = rule ? refillMs(rule[0], Math.max(rule[0].burst - cost, 0)) : 0;
     this.#denialsByKey.set(key, { blockedUntil: blocked ? retryAt : 0, fullAt: retryAt + restMs });
     if (cost === 0 && !blocked) this.#debtsByKey.set(key, retryAt);
@@ -94,10 +94,10 @@ export class LocalFallback {
     const key = joined(take.key);
     const cost = take.cost ?? this.#costsByPath.get(take.path ?? "")?.value ?? 1;
     const { blockedUntil = 0, fullAt = 0 } = this.#denialsByKey.get(key) ?? {};
-    const blockedMs = blockedUntil - performance.now();
+    const blockedMs = blockedUntil - monotonic();
     if (blockedMs > 0) return { waitMs: Math.ceil(blockedMs), cost, blocked: true };
     if (this.#always === "allow") return { waitMs: 0, cost };
-    const debtMs = (this.#debtsByKey.get(key) ?? 0) - performance.now();
+    const debtMs = (this.#debtsByKey.get(key) ?? 0) - monotonic();
     if (cost === 0 && debtMs > 0) return { waitMs: Math.ceil(debtMs), cost }; // the buckets deny any other cost
 
     const rule = this.#overridesByKey.get(key) ?? this.#rulesByPlan.get(planName(take));
@@ -135,5 +135,5 @@ function byRecency({ recency }: Learned<unknown>): number {
 }
 
 function blocksThenEmptiest({ blockedUntil, fullAt }: Denial): number {
-  return blockedUntil > performance.now() ? Number.MAX_SAFE_INTEGER + blockedUntil : fullAt;
+  return blockedUntil > monotonic() ? Number.MAX_SAFE_INTEGER + blockedUntil : fullAt;
 }
