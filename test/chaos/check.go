@@ -111,14 +111,18 @@ func (r *run) around(from, to time.Duration) string {
 // checkPermits checks how many permits were held at once.
 func (r *run) checkPermits() {
 	events := r.events()
-	n, at := mostHeld(r.load.permits, func(at time.Duration) bool {
-		return slices.ContainsFunc(events, func(e event) bool {
-			return e.losesBackups() && e.overlaps(at, at)
+	// A step forward ends the permits that are held, so the owner may grant them all once more.
+	for _, most := range []int{maxPermits, 2 * maxPermits} {
+		n, at := mostHeld(r.load.permits, func(at time.Duration) bool {
+			return slices.ContainsFunc(events, func(e event) bool {
+				return (e.losesBackups() || e.forward && most == maxPermits) && e.overlaps(at, at)
+			})
 		})
-	})
-	if n > maxPermits {
-		r.brokenf("%d permits were held at once at %.3f s, and %d are promised (%s)",
-			n, at.Seconds(), maxPermits, r.around(at, at))
+		if n > most {
+			r.brokenf("%d permits were held at once at %.3f s, and %d are promised (%s)",
+				n, at.Seconds(), most, r.around(at, at))
+			return
+		}
 	}
 }
 

@@ -25,7 +25,7 @@ func (b *injector) clock(ctx context.Context, n *node, s Step) error {
 	if err != nil {
 		return err
 	}
-	if err := v.step(int64(s.Offset / time.Second)); err != nil {
+	if err := b.inject(func() error { return v.step(int64(s.Offset / time.Second)) }); err != nil {
 		return err
 	}
 	if err := b.clockIs(ctx, n, s.Offset); err != nil {

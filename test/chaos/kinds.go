@@ -196,6 +196,7 @@ func (s *schedule) next() Step {
 	}
 	step.Loss = 0.05 + 0.35*s.rng.Float64()
 	step.Orderly = s.rng.IntN(2) == 0
-	step.Offset = time.Duration(s.rng.IntN(7200)-3600) * time.Second
+	// A node stays ahead after a step forward. The guarantees need nodes to agree on when the windows of 4 s begin.
+	step.Offset = (time.Duration(s.rng.IntN(7200)-3600) * time.Second).Truncate(4 * time.Second)
 	return step
 }

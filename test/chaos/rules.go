@@ -72,6 +72,7 @@ type event struct {
 	times     int // how many events of the promise it stands for
 	nodes     []int
 	stateless bool          // it affects only stateless nodes
+	forward   bool          // the pause is a clock's step forward, which refills the keys of its node
 	injected  span          // when the node was killed or stopped, or the network was partitioned
 	over      time.Duration // when the fault ended
 }
@@ -102,6 +103,7 @@ func (e event) lost() span {
 //   - An owner and its backup lost together: b. With wait nothing, because such a key is unavailable until it has
 //     refilled. Only a stop of all nodes may lose that knowledge too.
 //   - A pause: b, which also covers the node's escrow. With wait nothing.
+//   - A clock that steps forward: b, also with wait, because the owner refills its keys. A step back: nothing.
 //   - With split: b when K changes. The m nodes that are partitioned for t seconds keep their shares: m·r·t/K more.
 func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 	b := float64(r.burst)
@@ -109,6 +111,8 @@ func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 	pauseWithoutWait := e.kind == Pause && r.fallback != "wait"
 	backupKnowsAll := r.fallback == "wait" && e.kind != Blackout
 	switch {
+	case e.forward:
+		return b
 	case slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind):
 		return 0
 	case r.mode == "split" && t.network:
