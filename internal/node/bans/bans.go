@@ -33,7 +33,7 @@ type Store struct {
 	topics     *fanout.Topics
 	alone      bool
 	inDryRun   func(limit string) bool
-	start      time.Time // the epoch of all times in nanoseconds
+	now        func() int64
 	table      *banTable
 	normalize  atomic.Pointer[func(key string) string]
 	adminCalls chan struct{} // a semaphore: see maxAdminCalls
@@ -50,10 +50,11 @@ type Store struct {
 }
 
 // New returns the Store of the node named self, and serves its topics. A node that runs alone shares nothing.
-// The bans of a limit are suspended while inDryRun reports true for it.
-func New(self string, topics *fanout.Topics, alone bool, inDryRun func(limit string) bool) *Store {
+// The bans of a limit are suspended while inDryRun reports true for it. now is the clock of the node's limits, in
+// nanoseconds, so that a ban and its limit agree on how much time has passed.
+func New(self string, topics *fanout.Topics, alone bool, now func() int64, inDryRun func(limit string) bool) *Store {
 	s := &Store{
-		self: self, topics: topics, alone: alone, start: time.Now(), table: newBanTable(maxBans),
+		self: self, topics: topics, alone: alone, now: now, table: newBanTable(maxBans),
 		scopes: map[Scope]*Scope{}, lifts: recentLifts{seed: maphash.MakeSeed()},
 		adminCalls: make(chan struct{}, maxAdminCalls), inDryRun: inDryRun,
 	}
@@ -106,7 +107,6 @@ func (s *Store) Deny(scope *Scope, key string, d Denial, p *Policy) time.Duratio
 
 // List returns this node's keys of a rule, the longest bans first. "" means all rules.
 func (s *Store) List(rule string) []State {
-	return s.table.list(s.now(), rule, func(ns int64) time.Time { return s.start.Add(time.Duration(ns)).Round(0) })
+	now, wall := s.now(), time.Now().Round(0) // they differ if the wall clock was set back
+	return s.table.list(now, rule, func(ns int64) time.Time { return wall.Add(time.Duration(ns - now)) })
 }
-
-func (s *Store) now() int64 { return int64(time.Since(s.start)) }
