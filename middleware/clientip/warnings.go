@@ -9,11 +9,17 @@ import (
 	"github.com/jatah-io/jatah/internal/logging"
 )
 
+// trialRequests is how many requests may come from a loopback address without a forwarding header before they cause a
+// warning. A few are a developer's, who tries the service with curl. Many suggest a proxy that adds no header, as nginx
+// does by default.
+const trialRequests = 100
+
 // warnings logs each kind of warning once, because a wrong setup affects every request.
 type warnings struct {
 	to            *slog.Logger
 	untrustedOnce atomic.Bool
 	missingOnce   atomic.Bool
+	trials        atomic.Int64 // see trialRequests
 	traffic       traffic
 }
 
@@ -39,6 +45,9 @@ func (w *warnings) untrusted(peer netip.Addr, h http.Header, others bool) {
 	}
 	header := forwardingHeader(h)
 	if others && header == "" {
+		return
+	}
+	if peer.IsLoopback() && header == "" && w.trials.Add(1) <= trialRequests {
 		return
 	}
 	if !w.untrustedOnce.CompareAndSwap(false, true) {
