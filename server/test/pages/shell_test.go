@@ -194,11 +194,33 @@ func TestCommandsRun(t *testing.T) {
 			return
 		}
 		t.Parallel()
-		p.checkOutput(t, run(t, inBash(p.script())))
-		if p.path == "README.md" {
-			t.Run("zsh", func(t *testing.T) { p.checkOutput(t, run(t, inZsh(p.script()))) })
+		if p.path != "README.md" {
+			p.checkOutput(t, run(t, inBash(p.script())))
+			return
 		}
+		output, log, _ := strings.Cut(run(t, inBash(p.script()+"wait; echo '"+logMark+"'; cat jatah.log")), logMark)
+		p.checkOutput(t, output)
+		checkHealthyLog(t, log)
+		t.Run("zsh", func(t *testing.T) { p.checkOutput(t, run(t, inZsh(p.script()))) })
 	})
+}
+
+const logMark = "== jatah.log"
+
+// overloaded matches the warnings that a busy machine causes, as one that builds the programs of other pages is.
+var overloaded = regexp.MustCompile(`was paused|round trip|answers late|cannot reach the owner|no leader responds|` +
+	`deciding by fallback`)
+
+// checkHealthyLog checks that a reader who looks for errors in the README's log finds none.
+func checkHealthyLog(t *testing.T, log string) {
+	if !strings.Contains(log, "member joined") {
+		t.Errorf("jatah.log lacks the lines of the nodes: %q", log)
+	}
+	for line := range strings.Lines(strings.TrimSpace(log)) {
+		if !strings.Contains(line, "INFO") && !overloaded.MatchString(line) {
+			t.Errorf("jatah.log has the line %q", line)
+		}
+	}
 }
 
 // checkOutput compares what the page's script has printed with the output that the page shows.
