@@ -27,7 +27,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: hello
-        jatah-stateless: "true" # for the NetworkPolicy of the servers
+        jatah-stateless: "true" # for the NetworkPolicy of the servers, and the chart's PodMonitor
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -48,7 +48,7 @@ spec:
             - {name: GOMEMLIMIT, value: 152MiB} # See docs/how-to/bound-memory.md.
           ports:
             - {name: http, containerPort: 8090}
-            - {name: admin, containerPort: 9090}
+            - {name: admin, containerPort: 9090} # Prometheus finds /metrics by this name.
           startupProbe: # The ports open when jatah.Start returns, within seconds even if no server answers.
             httpGet: {path: /healthz, port: admin}
             periodSeconds: 1

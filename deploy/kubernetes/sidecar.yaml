@@ -3,6 +3,8 @@
 #
 # It needs Kubernetes 1.30, and the servers of kustomization.yaml or of a Helm release named jatah. The node dials their
 # Service, learns the limits from them, and shares their Secret.
+#
+# Only this node counts its decisions. To let Prometheus scrape it, apply sidecar-metrics.yaml.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -100,6 +100,13 @@ var chartCases = []struct {
 		// The alerts look for "jatah" in the job.
 		"ServiceMonitor.spec.endpoints.0.relabelings.0.replacement": "prod/limits/jatah",
 
+		"PodMonitor.spec.podMetricsEndpoints.0.relabelings.0.replacement":      "prod/limits/jatah/instances",
+		"PodMonitor.spec.podMetricsEndpoints.0.authorization.credentials.name": "limits-reader",
+		"PodMonitor.spec.namespaceSelector.matchNames.0":                       "shop",
+		// embed.yaml has this label and this port.
+		"PodMonitor.spec.selector.matchLabels.jatah-stateless": "true",
+		"PodMonitor.spec.podMetricsEndpoints.0.port":           "admin",
+
 		"NetworkPolicy.spec.ingress.3.from.0.podSelector.matchExpressions.0.values.0": "prometheus",
 		"NetworkPolicy.spec.ingress.3.ports.0.port":                                   "8080",
 		"PrometheusRule.spec.groups.jatah-records.rules.0.record":                     "job_limit:jatah_decisions:rate5m",

@@ -33,6 +33,35 @@ spec:
       {{- end }}
       relabelings:
         - {targetLabel: job, replacement: {{ include "jatah.job" . | quote }}}
+---
+# The servers do not count the decisions of stateless nodes, so Prometheus scrapes those too.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ include "jatah.fullname" . }}
+  labels:
+    {{- include "jatah.labels" . | nindent 4 }}
+    {{- with .Values.serviceMonitor.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  {{- with .Values.serviceMonitor.instances.namespaces }}
+  namespaceSelector:
+    matchNames: {{ toJson . }}
+  {{- end }}
+  selector:
+    matchLabels:
+      {{- toYaml .Values.serviceMonitor.instances.podLabels | nindent 6 }}
+  podMetricsEndpoints:
+    - port: {{ .Values.serviceMonitor.instances.port | quote }}
+      path: /metrics
+      interval: {{ .Values.serviceMonitor.interval }}
+      {{- with .Values.serviceMonitor.tokenSecret.name }}
+      authorization:
+        credentials: {name: {{ . | quote }}, key: {{ $.Values.serviceMonitor.tokenSecret.key | quote }}}
+      {{- end }}
+      relabelings:
+        - {targetLabel: job, replacement: {{ printf "%s/instances" (include "jatah.job" .) | quote }}}
 {{- end }}
 {{- if .Values.prometheusRule.enabled }}
 ---
