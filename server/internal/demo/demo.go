@@ -42,7 +42,7 @@ const (
 var limits = []string{
 	fmt.Sprintf("api=%d/min", apiBurst),
 	fmt.Sprintf("daily=%d/d", dailyQuota),
-	"total=100/s,fallback=share", // one key for everybody, which no isolated node should have to itself
+	"total=100/s",
 	"tenant=100/s,guaranteed=10/s,parent=total",
 }
 
