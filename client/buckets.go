@@ -30,10 +30,16 @@ type localBuckets struct {
 	fullAt table[[]time.Time] // for each of a key's buckets
 }
 
+// A drained is a bucket that a node's denial has shown to be empty. The zero value drains nothing.
+type drained struct {
+	index  int // if the key has fewer buckets under another plan, the last one is meant
+	fullAt time.Time
+}
+
 // take spends the cost in all buckets and returns 0. Or it spends nothing, and returns the time until the key has the
-// tokens, or Never. The first bucket is not full before firstFullAt.
+// tokens, or Never. The drained bucket is not full before its time.
 func (b *localBuckets) take(
-	c *clock.Clock, key tableKey, buckets []tokenBucket, cost int64, firstFullAt time.Time,
+	c *clock.Clock, key tableKey, buckets []tokenBucket, cost int64, empty drained,
 ) time.Duration {
 	if cost == 0 {
 		return 0
@@ -43,8 +49,8 @@ func (b *localBuckets) take(
 	before, _ := b.fullAt.last(key)
 	fullAt := make([]time.Time, max(len(before), len(buckets)))
 	copy(fullAt, before)
-	if fullAt[0].Before(firstFullAt) {
-		fullAt[0] = firstFullAt
+	if i := min(empty.index, len(buckets)-1); fullAt[i].Before(empty.fullAt) {
+		fullAt[i] = empty.fullAt
 	}
 	var wait time.Duration
 	now := c.Now()

@@ -32,6 +32,8 @@ const learnedLimits = `limits:
 - {name: api, rate: 6/day, plans: {pro: {rate: 12/day}, closed: {rate: 0/day}}, costs: {"/export": 3, "/logo.png": 0}}
 - {name: special, rate: 6/day, overrides: [{key: vip, rate: 20/day}]}
 - {name: two, rates: [100/h, 8/day]}
+- {name: total, rate: 1000/s}
+- {name: tenant, rate: 6/day, parent: total}
 - {name: month, rate: 10000/month, algorithm: fixed_window, calendar: month}
 - {name: login, rate: 5/day, fallback: wait}
 - {name: shared, rate: 5/day, fallback: share}
@@ -70,6 +72,8 @@ var customers = []customer{
 	{"special", "vip", "", "/", 1, 20, 429},
 	{"special", "after the override", "", "/", 0, 6, 429},
 	{"two", "two rates", "", "/", 1, 8, 429},
+	{"two", "used up the slow rate", "", "/#", 9, 0, 429},
+	{"tenant", "under a parent", "", "/", 1, 6, 429},
 	{"month", "job", "", "/", 1, 30, 200},
 	{"login", "fallback wait", "", "/", 1, 0, 503},
 	{"login", "new", "invented#", "/", 0, 0, 503},

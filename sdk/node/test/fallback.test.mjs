@@ -43,7 +43,7 @@ test("exactly the burst passes, at any rate and after months of uptime", (t) => 
   }
 });
 
-test("a denial empties only the first bucket, all buckets are charged or none, and no answer refills them", (t) => {
+test("a denial empties the first bucket, all buckets are charged or none, and no answer refills them", (t) => {
   const clock = fakeClock(t);
   const fallback = new LocalFallback();
   const rule = [bucket(3), bucket(5, 0.0001)];
@@ -55,6 +55,17 @@ test("a denial empties only the first bucket, all buckets are charged or none, a
   }
   fallback.learn(ada, admission(...rule));
   assert.equal(drain(fallback, ada), 0);
+});
+
+test("a denial empties the bucket that the node names, or the last of a plan that has fewer", (t) => {
+  const clock = fakeClock(t);
+  const fallback = new LocalFallback();
+  fallback.learn({ key: "bob", plan: "pro" }, admission(bucket(3)));
+  const reply = denial(2000, bucket(3), bucket(5, 0.0001));
+  fallback.learn(ada, { ...reply, local: { ...reply.local, empty: 1 } });
+  clock.now = 9000;
+  assert.equal(drain(fallback, { ...ada, plan: "pro" }), 0);
+  assert.equal(drain(fallback, ada), 1);
 });
 
 test("a check is denied while the key is known to be in debt", (t) => {

@@ -26,13 +26,15 @@ class Rule(NamedTuple):
     always: str = ""  # "allow" or "deny"
     buckets: tuple[Bucket, ...] = ()
     override: bool = False  # the buckets are for this key only
+    empty: int = 0  # after a denial, the index of the bucket that lacks the tokens
 
 
 class Denial(NamedTuple):
     """What a node's denial says about a key. Times are by monotonic()."""
 
     blocked_until: float = 0.0
-    full_at: float = 0.0  # of the first bucket
+    full_at: float = 0.0  # of the empty bucket
+    empty: int = 0  # the index of that bucket
 
     def rank(self) -> float:
         """Blocks are evicted last, because a visitor can cause any number of other denials."""
@@ -107,10 +109,10 @@ class LocalFallback:
             return LocalDecision(wait, cost)
         if learned := self._overrides.get(key) or self._plans.get(plan_name(take)):
             _, rule = learned
-            return LocalDecision(self._usage.take(key, rule.buckets, cost, denial.full_at), cost)
+            return LocalDecision(self._usage.take(key, rule.buckets, cost, denial.empty, denial.full_at), cost)
         if not outage:  # a flood can make takes fail at healthy nodes, and the guess may be far above the limit
             return None
-        return LocalDecision(self._usage.take(key, GUESS, 1, denial.full_at), 1, notice=GUESSED)
+        return LocalDecision(self._usage.take(key, GUESS, 1, denial.empty, denial.full_at), 1, notice=GUESSED)
 
     def _parse(self, field: object) -> Rule | None:
         for known, rule in self._recent:
@@ -124,9 +126,9 @@ class LocalFallback:
         if d.retry_after is not None:
             full_at = end = d.received + d.retry_after
             if rule.buckets:  # when the wait ends, the key has the tokens for this one request
-                first = rule.buckets[0]
-                full_at += max(0, first.burst - d.cost) * first.interval / SECOND
-            self._denials.put(key, Denial(end if d.blocked else 0.0, full_at))
+                empty = rule.buckets[rule.empty]
+                full_at += max(0, empty.burst - d.cost) * empty.interval / SECOND
+            self._denials.put(key, Denial(end if d.blocked else 0.0, full_at, rule.empty))
             if d.cost == 0 and not d.blocked:
                 self._debts.put(key, end)
         elif d.blocked:
@@ -147,7 +149,10 @@ def parse_rule(field: Any) -> Rule | None:
         buckets = tuple(Bucket(bucket["burst"], bucket["per_second"]) for bucket in field["buckets"])
     except (AttributeError, KeyError, OverflowError, TypeError, ValueError):
         return None
-    return Rule(buckets=buckets, override=field.get("override") is True) if buckets else None
+    empty = field.get("empty", 0)
+    if not (isinstance(empty, int) and 0 <= empty < len(buckets)):
+        return None
+    return Rule(buckets=buckets, override=field.get("override") is True, empty=empty)
 
 
 def key_name(take: JSON) -> Name:

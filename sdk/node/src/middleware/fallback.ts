@@ -27,7 +27,9 @@ interface Learned<T> {
 /** A key's last denial by a node, on the clock of monotonic(). */
 interface Denial {
   blockedUntil: number;
-  /** The first bucket is not full before this. */
+  /** The index of the bucket that lacked the tokens. */
+  empty: number;
+  /** That bucket is not full before this. */
   fullAt: number;
 }
 
@@ -77,11 +79,15 @@ export class LocalFallback {
     this.#rulesByPlan.set(planName(take), { value: rule, recency: unknownPlan ? -1 / recency : recency });
   }
 
-  #learnDenial(key: string, { blocked, cost = 0, retry_after_ms: waitMs }: Reply, rule: Rule | undefined): void {
+  #learnDenial(key: string, reply: Reply, rule: Rule | undefined): void {
+    const { blocked, cost = 0, retry_after_ms: waitMs } = reply;
     if (waitMs == null && !blocked) return; // the cost was too high, which says nothing about the usage
     const retryAt = monotonic() + (waitMs ?? Infinity);
-    const restMs = rule ? refillMs(rule[0], Math.max(rule[0].burst - cost, 0)) : 0;
-    this.#denialsByKey.set(key, { blockedUntil: blocked ? retryAt : 0, fullAt: retryAt + restMs });
+    const named = reply.local?.empty ?? 0;
+    const empty = Number.isInteger(named) && rule?.[named] ? named : 0;
+    const bucket = rule?.[empty];
+    const restMs = bucket ? refillMs(bucket, Math.max(bucket.burst - cost, 0)) : 0;
+    this.#denialsByKey.set(key, { blockedUntil: blocked ? retryAt : 0, empty, fullAt: retryAt + restMs });
     if (cost === 0 && !blocked) this.#debtsByKey.set(key, retryAt);
   }
 
@@ -93,7 +99,7 @@ export class LocalFallback {
     if (this.#always === "deny") return undefined;
     const key = joined(take.key);
     const cost = take.cost ?? this.#costsByPath.get(take.path ?? "")?.value ?? 1;
-    const { blockedUntil = 0, fullAt = 0 } = this.#denialsByKey.get(key) ?? {};
+    const { blockedUntil = 0, empty = 0, fullAt = 0 } = this.#denialsByKey.get(key) ?? {};
     const blockedMs = blockedUntil - monotonic();
     if (blockedMs > 0) return { waitMs: Math.ceil(blockedMs), cost, blocked: true };
     if (this.#always === "allow") return { waitMs: 0, cost };
@@ -101,8 +107,8 @@ export class LocalFallback {
     if (cost === 0 && debtMs > 0) return { waitMs: Math.ceil(debtMs), cost }; // the buckets deny any other cost
 
     const rule = this.#overridesByKey.get(key) ?? this.#rulesByPlan.get(planName(take));
-    if (rule) return { waitMs: this.#usage.take(key, rule.value, cost, fullAt), cost };
-    return outage ? { waitMs: this.#usage.take(key, GUESS, 1, fullAt), cost: 1, guessed: true } : undefined;
+    if (rule) return { waitMs: this.#usage.take(key, rule.value, cost, empty, fullAt), cost };
+    return outage ? { waitMs: this.#usage.take(key, GUESS, 1, empty, fullAt), cost: 1, guessed: true } : undefined;
   }
 }
 
