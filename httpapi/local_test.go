@@ -58,10 +58,9 @@ func TestADenialNamesTheEmptyBucket(t *testing.T) {
 		{"the second, while a parent refills for a day", jatah.TokenBucket, three[1:], "small", 2, 0, first},
 		{"a slow rate, with a wait that the short one could cause", jatah.TokenBucket,
 			[]jatah.Rate{jatah.PerMinute(10), jatah.Per(30, 6*time.Minute)}, "", 6, time.Minute, second},
-		{"the window of a second", jatah.FixedWindow, three, "", 2, 0, first},
-		{"the window of an hour", jatah.FixedWindow, three, "", 6, time.Second, second},
-		{"the window of a day", jatah.FixedWindow, three, "", 11, 15 * time.Minute, third},
+		{"a day that is full when the wait ends", jatah.FixedWindow, three, "", 11, 15 * time.Minute, first},
 		{"the sliding second", jatah.SlidingWindow, three, "", 2, 0, first},
+		{"the log of an hour", jatah.SlidingLog, three, "", 6, time.Second, second},
 		{"the log of a day", jatah.SlidingLog, three, "", 11, 15 * time.Minute, third},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -82,7 +81,7 @@ func TestADenialNamesTheEmptyBucket(t *testing.T) {
 
 func TestThePauseOfAFloodDoesNotEmptyADailyWindow(t *testing.T) {
 	limit := &node.KeyLimit{}
-	limit.Algorithm, limit.Rates = "fixed_window", []jatah.Rate{jatah.PerSecond(10), jatah.PerDay(1000)}
+	limit.Algorithm, limit.Rates = "sliding_log", []jatah.Rate{jatah.PerSecond(10), jatah.PerDay(1000)}
 	paused := &node.Decision{RetryAfter: 5 * time.Second, ResetAfter: 12 * time.Hour}
 	expect.Equal(t, "index", emptyBucket(&limitText{KeyLimit: limit, buckets: localBuckets(limit)}, paused, 1), 0)
 }
