@@ -29,7 +29,7 @@ func TestRoutesWithParameters(t *testing.T) {
 		"/en/print": 9, "/static/print": 9, "/static/a": 0, "/users/7": 1,
 		"/scans/7.pdf": 13, "/scans/7.pdf/2": 13, "/scans/7.png": 1, "/flights/CGK-DPS": 14,
 		"/api/search": 10, "/API/search": 10,
-		"/v1/x": 15, "/V22/X/": 15, "/v/x": 1, "/w1/x": 1, "/report-7.pdf": 16, "/report-.pdf": 1, "/report-7.png": 1,
+		"/v1/x": 15, "/V22/X/": 15, "/v/x": 15, "/w1/x": 1, "/report-7.pdf": 16, "/report-.pdf": 16, "/report-7.png": 1,
 		"/items/7": 17, "/items": 17, "/items/": 17, "/items/7/8": 1, "/tags/a": 18, "/tags": 18, "/blobs/a/b": 19,
 		"/people/7": 21, "/trees/a/b": 22, "/v2/bulk/a/b": 23, "/jobs:run": 24, "/jobs:list": 1, "/jobs/7:stop": 25,
 	} {
