@@ -17,6 +17,7 @@ func TestRoutesWithParameters(t *testing.T) {
 		"/scans/{id}.pdf*": 13, "/flights/:from-:to": 14, "/api/{id:[0-9]+}": 1,
 		"/v{n}/x": 15, "/report-{id}.pdf": 16, "/items/:id?": 17, "/tags/{tag?}": 18, "/blobs/{path:.+}": 19,
 		`/people/:id(\d+)`: 21, "/trees/:path+": 22, "/v{n}/bulk/*": 23, "/jobs:run": 24, "/jobs/{id}:stop": 25,
+		"/api/img-{width}x{height}": 0,
 	})
 	for path, want := range map[string]int64{
 		"/reports/7/export": 20, "/Reports/7/EXPORT/": 20, "/reports/7/export.json": 20, "/reports/a%2Fb/export": 20,
@@ -28,7 +29,7 @@ func TestRoutesWithParameters(t *testing.T) {
 		"/api/icons/7.png": 0, "/api/icons/7.svg": 10, "/data/a-long-name-of-a-data-set-with-many-rows/all.csv.json": 8,
 		"/en/print": 9, "/static/print": 9, "/static/a": 0, "/users/7": 1,
 		"/scans/7.pdf": 13, "/scans/7.pdf/2": 13, "/scans/7.png": 1, "/flights/CGK-DPS": 14,
-		"/api/search": 10, "/API/search": 10,
+		"/api/search": 10, "/API/search": 10, "/api/img-search": 10,
 		"/v1/x": 15, "/V22/X/": 15, "/v/x": 15, "/w1/x": 1, "/report-7.pdf": 16, "/report-.pdf": 16, "/report-7.png": 1,
 		"/items/7": 17, "/items": 17, "/items/": 17, "/items/7/8": 1, "/tags/a": 18, "/tags": 18, "/blobs/a/b": 19,
 		"/people/7": 21, "/trees/a/b": 22, "/v2/bulk/a/b": 23, "/jobs:run": 24, "/jobs:list": 1, "/jobs/7:stop": 25,
