@@ -69,7 +69,7 @@ func TestRoutesThatNoPathMatchesAreReportedOnce(t *testing.T) {
 		"POST /export", "GET /users/{id}", "example.com/export", "https://example.com/*", "export", "^/export$",
 		"/export$", "/export?all=1", "/a%20b", "/a#b", "/users/[id]", "/api/.*", "/api/.+", "/(a|b)/x", `/users/\d+`,
 		"/:language?/export", "/report-:id", "/users(/:id)", "/users{/:id}", "/users/:id<int>", "/users/{id:[^/]+}",
-		"/users/{id", "/files/+", "/export(.:format)",
+		"/users/{id", "/files/+", "/export(.:format)", "/<path:page>/edit", "/v2/{name:.+}/blobs", "/:path+/edit",
 	}
 	all := map[string]int64{}
 	for _, route := range append([]string{
