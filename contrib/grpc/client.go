@@ -51,9 +51,8 @@ func pace(
 	if key != nil {
 		k = key(method, target)
 	}
-	if warning := (*node.Limiter)(limit).PathWarning(); warning != "" { // a full method name is a path
-		(*node.Limiter)(limit).Logger().Warn(warning)
-	}
+	l := (*node.Limiter)(limit)
+	l.WarnOfRoutes(l.Logger().Warn) // a full method name is a path
 	d := limit.Wait(ctx, k, limit.Cost(method))
 	switch err := d.Err; {
 	case d.OK:
