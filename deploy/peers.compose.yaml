@@ -5,7 +5,6 @@
 #   docker compose -f deploy/peers.compose.yaml up --detach
 #   curl --retry 10 --retry-all-errors "http://$(docker compose -f deploy/peers.compose.yaml port hello 8090)/?user=ada"
 #   docker compose -f deploy/peers.compose.yaml up --detach --scale hello=5
-#   docker compose -f deploy/peers.compose.yaml --profile monitoring up --detach   # Prometheus too
 #
 # Scaling keeps the counters. After a change of the image or the settings, Compose replaces all containers without
 # waiting for each to be ready, so the counters reset.
@@ -15,8 +14,7 @@ name: hello
 services:
   hello:
     image: hello:1 # your application
-    # The admin port has the metrics. It needs no token, so it is not published, and only this file's services reach it.
-    command: ["-http=:8090", "-admin=:9090", "-insecure", "-limits=/etc/jatah/jatah.yaml"]
+    command: ["-http=:8090", "-limits=/etc/jatah/jatah.yaml"]
     deploy: {replicas: 3} # One is enough to begin, and no other setting changes with the number.
     environment:
       JATAH_CLUSTER_NAME: hello # Give each service its own, so that services with the same secret stay apart.
@@ -35,14 +33,6 @@ services:
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
-
-  prometheus:
-    profiles: [monitoring]
-    image: prom/prometheus
-    ports: ["127.0.0.1:9090:9090"]
-    volumes:
-      - ./compose/peers.prometheus.yml:/etc/prometheus/prometheus.yml:ro
-      - ./helm/jatah/prometheus-rules.yaml:/etc/prometheus/prometheus-rules.yaml:ro
 
 secrets:
   jatah:

@@ -55,7 +55,7 @@ func TestPrometheusAcceptsTheMetricsAndRules(t *testing.T) {
 	}
 	promtool(page, "check", "metrics")
 	promtool(nil, "check", "config", "prometheus.yml")
-	promtool(nil, "check", "config", "--syntax-only", "compose/prometheus.yml", "compose/peers.prometheus.yml")
+	promtool(nil, "check", "config", "--syntax-only", "compose/prometheus.yml")
 	promtool(nil, "check", "rules", "helm/jatah/prometheus-rules.yaml")
 	promtool(nil, "test", "rules", "prometheus-rules.test.yaml")
 }
