@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node"
 )
 
 // UnaryClient delays outgoing calls until the limit admits them, in order for each key. key maps the full method name
@@ -51,8 +50,6 @@ func pace(
 	if key != nil {
 		k = key(method, target)
 	}
-	l := (*node.Limiter)(limit)
-	l.WarnOfRoutes(l.Logger().Warn) // a full method name is a path
 	d := limit.Wait(ctx, k, limit.Cost(method))
 	switch err := d.Err; {
 	case d.OK:
