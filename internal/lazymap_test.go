@@ -19,13 +19,8 @@ func TestAMapIsMadeByItsFirstWrite(t *testing.T) {
 
 	one, two := new(1), new(2)
 	lazymap.Store(&m, "a", one)
+	lazymap.Store(&m, "b", two)
 	lazymap.Store(&m, "nil", nil)
-	if v, loaded := lazymap.LoadOrStore(&m, "a", two); v != one || !loaded {
-		t.Errorf("LoadOrStore of a known key gives %v, %v", v, loaded)
-	}
-	if v, loaded := lazymap.LoadOrStore(&m, "b", two); v != two || loaded {
-		t.Errorf("LoadOrStore of a new key gives %v, %v", v, loaded)
-	}
 	if v, ok := lazymap.Load(&m, "nil"); v != nil || !ok {
 		t.Errorf("Load of a nil value gives %v, %v", v, ok)
 	}

@@ -45,13 +45,6 @@ func Load[K comparable, V any](m *Map[K, V], key K) (v V, ok bool) {
 // Store sets the value of a key.
 func Store[K comparable, V any](m *Map[K, V], key K, v V) { writable(m).Store(key, v) }
 
-// LoadOrStore returns the value of a key and true. If the key has none, it stores v, and returns v and false.
-func LoadOrStore[K comparable, V any](m *Map[K, V], key K, v V) (actual V, loaded bool) {
-	found, loaded := writable(m).LoadOrStore(key, v)
-	actual, _ = found.(V)
-	return actual, loaded
-}
-
 // Delete removes a key. It returns the value that the key had.
 func Delete[K comparable, V any](m *Map[K, V], key K) (v V, ok bool) {
 	if table := readable(m); table != nil {

@@ -16,7 +16,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"unsafe"
 
 	"github.com/vmihailenco/msgpack/v5"
@@ -55,9 +54,6 @@ func (w *Writer) encoder() *msgpack.Encoder {
 
 // Reset empties the buffer and keeps its memory.
 func (w *Writer) Reset() { w.Truncate(0) }
-
-// Grow ensures capacity for n more bytes.
-func (w *Writer) Grow(n int) { w.buf = slices.Grow(w.buf, n) }
 
 // Truncate keeps the first n bytes.
 func (w *Writer) Truncate(n int) { w.buf = w.buf[:n] }

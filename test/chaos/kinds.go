@@ -45,7 +45,6 @@ const stutters, stutterTime = 3, 500 * time.Millisecond
 type trait struct {
 	kind    Kind
 	network bool // needs a lab
-	root    bool
 	victims int
 	loses   bool // the cluster may lose an owner without a handoff
 }
@@ -62,7 +61,7 @@ func traits() []trait {
 		{kind: Loss, loses: true, network: true},
 		{kind: Restart, victims: 1}, {kind: Rolling}, {kind: Blackout, loses: true},
 		{kind: Join}, {kind: Gone, loses: true},
-		{kind: Disk, victims: 1, root: true}, {kind: Files, victims: 1}, {kind: Clock, victims: 1, root: true},
+		{kind: Disk, victims: 1}, {kind: Files, victims: 1}, {kind: Clock, victims: 1},
 		{kind: Reload}, {kind: Limits}, {kind: Keys},
 		{kind: Stutter, victims: 1, loses: true},
 		{kind: Replace, victims: 1, loses: true}, {kind: Preempt},

@@ -29,7 +29,6 @@ type Scope struct {
 
 // Store holds the bans of one node. It is safe for concurrent use.
 type Store struct {
-	self       string
 	topics     *fanout.Topics
 	alone      bool
 	inDryRun   func(limit string) bool
@@ -49,12 +48,12 @@ type Store struct {
 	batches queue // at the distributor: the bans for the next batches
 }
 
-// New returns the Store of the node named self, and serves its topics. A node that runs alone shares nothing.
+// New returns the Store of a node, and serves its topics. A node that runs alone shares nothing.
 // The bans of a limit are suspended while inDryRun reports true for it. now is the clock of the node's limits, in
 // nanoseconds, so that a ban and its limit agree on how much time has passed.
-func New(self string, topics *fanout.Topics, alone bool, now func() int64, inDryRun func(limit string) bool) *Store {
+func New(topics *fanout.Topics, alone bool, now func() int64, inDryRun func(limit string) bool) *Store {
 	s := &Store{
-		self: self, topics: topics, alone: alone, now: now, table: newBanTable(maxBans),
+		topics: topics, alone: alone, now: now, table: newBanTable(maxBans),
 		scopes: map[Scope]*Scope{}, lifts: recentLifts{seed: maphash.MakeSeed()},
 		adminCalls: make(chan struct{}, maxAdminCalls), inDryRun: inDryRun,
 	}

@@ -17,7 +17,7 @@ var forAnHour = NewPolicy(1, time.Hour, time.Hour, time.Hour)
 // onlyMember returns a Store that is its own distributor.
 func onlyMember() (*Store, *Scope) {
 	now := func() int64 { return time.Now().UnixNano() }
-	s := New("n1", fanout.New("n1", func() bool { return false }), false, now, func(string) bool { return false })
+	s := New(fanout.New("n1", func() bool { return false }), false, now, func(string) bool { return false })
 	return s, s.Register(Scope{Rule: "login", Limit: "api"})
 }
 
