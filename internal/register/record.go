@@ -41,9 +41,9 @@ func (w *record) compare(o *record) int {
 	return cmp.Or(cmp.Compare(w.Version, o.Version), cmp.Compare(w.Origin, o.Origin), cmp.Compare(w.Name, o.Name))
 }
 
-func (w *record) hash() uint64 { return mix(mix(mix(w.Version)^w.Origin) ^ hashName(w.Name)) }
+func (w *record) hash() uint64 { return Mix(Mix(Mix(w.Version)^w.Origin) ^ hashName(w.Name)) }
 
-func hashName(name string) uint64 { return mix(uint64(crc32.ChecksumIEEE([]byte(name)))) }
+func hashName(name string) uint64 { return Mix(uint64(crc32.ChecksumIEEE([]byte(name)))) }
 func shardOf(name string) int     { return int(hashName(name) % shards) }
 
 func (w *record) expired(now time.Time) bool { return w.Expires != 0 && w.Expires <= now.Unix() }
@@ -136,8 +136,8 @@ func decodeRecords(b []byte) ([]record, error) {
 	return list, nil
 }
 
-// mix is the finalizer of splitmix64 (Steele, Lea, Flood, 2014). It makes collisions between sums unlikely.
-func mix(x uint64) uint64 {
+// Mix is the finalizer of splitmix64 (Steele, Lea, Flood, 2014). It makes collisions between sums unlikely.
+func Mix(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
 	return x ^ x>>31

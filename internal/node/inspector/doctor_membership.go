@@ -125,7 +125,7 @@ func (w *review) checkBackups() {
 		if s := w.reports[name].Membership; s != nil && s.UnderReplicated > 0 {
 			w.problem("backups", []string{name},
 				fmt.Sprintf("%s owns %s without a complete backup. If it crashes now, keys are lost.",
-					name, plural(s.UnderReplicated, "partition")),
+					name, Plural(s.UnderReplicated, "partition")),
 				"This is normal for some seconds after a node joins or leaves; stop no other node meanwhile. "+
 					"If it persists, look for a broken link, or for a node whose memory is full.")
 		}

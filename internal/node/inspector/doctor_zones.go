@@ -42,7 +42,7 @@ func (w *review) checkZones() {
 		case hasHalfOfVotes:
 			w.note("zones", members[zone],
 				fmt.Sprintf("The zone %s has %d of %s. Without it, the other nodes have no majority, "+
-					"and fallback decides until grace is over.", zone, voters[zone], plural(allVoters, "voter")),
+					"and fallback decides until grace is over.", zone, voters[zone], Plural(allVoters, "voter")),
 				"Keep nodes running in at least three zones, and bring back those that have failed.")
 		}
 	}

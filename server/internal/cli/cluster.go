@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -83,7 +84,7 @@ func printCluster(w io.Writer, v bodies.Cluster) {
 	}
 	tab.Flush()
 	for _, version := range slices.Sorted(maps.Keys(stateless)) {
-		fmt.Fprintf(w, "%s, version %s\n", count(stateless[version], "stateless node"), cmp.Or(version, "unknown"))
+		fmt.Fprintf(w, "%s, version %s\n", inspector.Plural(stateless[version], "stateless node"), cmp.Or(version, "unknown"))
 	}
 }
 
@@ -95,7 +96,7 @@ func describeView(v bodies.Cluster) string {
 	case v.Epoch == 0:
 		return "it is in no membership view"
 	}
-	members := count(v.K, "member")
+	members := inspector.Plural(v.K, "member")
 	return fmt.Sprintf("%s in epoch %d, leader %s", members, v.Epoch, cmp.Or(v.Leader, "unknown"))
 }
 

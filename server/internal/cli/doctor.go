@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/jatah-io/jatah/internal/node/inspector"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/daemon"
@@ -210,9 +211,9 @@ func (d *diagnosis) print(w io.Writer) {
 	}
 	switch {
 	case len(problems) > 0:
-		fmt.Fprintf(w, "%s, %s\n", count(len(problems), "problem"), count(len(notes), "note"))
+		fmt.Fprintf(w, "%s, %s\n", inspector.Plural(len(problems), "problem"), inspector.Plural(len(notes), "note"))
 	case len(notes) > 0:
-		fmt.Fprintf(w, "no problems, %s\n", count(len(notes), "note"))
+		fmt.Fprintf(w, "no problems, %s\n", inspector.Plural(len(notes), "note"))
 	default:
 		fmt.Fprintln(w, "no problems found")
 	}
@@ -222,14 +223,6 @@ func printFindings(w io.Writer, level string, findings []doctor.Finding) {
 	for _, f := range findings {
 		fmt.Fprintf(w, "\n%s (%s): %s\n  %s\n", level, printable(f.Check), printable(f.Problem), printable(f.Advice))
 	}
-}
-
-// count formats a number with a noun in singular or plural.
-func count(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }
 
 // printable makes text from other nodes safe for a terminal. Unicode also has control characters above ASCII, and some
