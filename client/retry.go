@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"math/rand/v2"
@@ -27,18 +28,10 @@ func (r Retry) withDefaults(maxRetryAfter time.Duration) (Retry, error) {
 	if r.Attempts < 0 || r.Base < 0 || r.Max < 0 || r.MaxRetryAfter < 0 {
 		return r, errtext.Errorf("%w: Retry: no field may be negative; use 0 for the default", ErrConfig)
 	}
-	if r.Attempts == 0 {
-		r.Attempts = 4
-	}
-	if r.Base == 0 {
-		r.Base = 50 * time.Millisecond
-	}
-	if r.Max == 0 {
-		r.Max = max(5*time.Second, r.Base)
-	}
-	if r.MaxRetryAfter == 0 {
-		r.MaxRetryAfter = maxRetryAfter
-	}
+	r.Attempts = cmp.Or(r.Attempts, 4)
+	r.Base = cmp.Or(r.Base, 50*time.Millisecond)
+	r.Max = cmp.Or(r.Max, max(5*time.Second, r.Base))
+	r.MaxRetryAfter = cmp.Or(r.MaxRetryAfter, maxRetryAfter)
 	return r, nil
 }
 
@@ -79,10 +72,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

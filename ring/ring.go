@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -43,9 +44,7 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Partitions == 0 {
-		c.Partitions = DefaultPartitions
-	}
+	c.Partitions = cmp.Or(c.Partitions, DefaultPartitions)
 	return c
 }
 

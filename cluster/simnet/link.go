@@ -2,6 +2,7 @@ package simnet
 
 import (
 	"cmp"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -86,14 +87,9 @@ func (n *Network) LinkStats(from, to string) Stats {
 func (n *Network) Links() []Link {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	links := make([]Link, 0, len(n.links))
-	for key := range n.links {
-		links = append(links, key)
-	}
-	slices.SortFunc(links, func(a, b Link) int {
+	return slices.SortedFunc(maps.Keys(n.links), func(a, b Link) int {
 		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To))
 	})
-	return links
 }
 
 // link is the state of one direction, guarded by the network's mutex.

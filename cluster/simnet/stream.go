@@ -59,11 +59,9 @@ func (p *pipe) wait(deadline time.Time) {
 		<-changed
 		return
 	}
-	timer := time.NewTimer(time.Until(deadline))
-	defer timer.Stop()
 	select {
 	case <-changed:
-	case <-timer.C:
+	case <-time.After(time.Until(deadline)):
 	}
 }
 

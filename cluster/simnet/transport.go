@@ -288,10 +288,8 @@ func (t *Transport) sleep(d time.Duration) error {
 			return nil
 		}
 	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return nil
 	case <-t.done:
 		return ErrClosed

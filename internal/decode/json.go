@@ -18,8 +18,7 @@ func FromJSON(b []byte) (Value, error) {
 	}
 	var whole json.RawMessage
 	if err := json.Unmarshal(b, &whole); err != nil {
-		var syntax *json.SyntaxError
-		if errors.As(err, &syntax) {
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 			return Value{}, fmt.Errorf("it is not JSON, at %s: %w", placeOf(b, int(syntax.Offset)), err)
 		}
 		return Value{}, fmt.Errorf("it is not JSON: %w", err)

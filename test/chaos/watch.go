@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -130,11 +131,7 @@ func (w *watch) read(ctx context.Context, n *node) (map[string]float64, error) {
 }
 
 func kept(name string) bool {
-	switch name {
-	case mResident, mRoutines, mFiles, mPauses, mRejected, mBusy, mRecords:
-		return true
-	}
-	return false
+	return slices.Contains([]string{mResident, mRoutines, mFiles, mPauses, mRejected, mBusy, mRecords}, name)
 }
 
 // cutLast splits a line of metrics at its last space.

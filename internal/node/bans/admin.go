@@ -126,10 +126,7 @@ func (s *Store) callAll(ctx context.Context, q Request, each func(string, respon
 			continue
 		}
 		var a response
-		if r.Err == nil {
-			r.Err = json.Unmarshal(r.Body, &a)
-		}
-		if r.Err != nil {
+		if r.Err != nil || json.Unmarshal(r.Body, &a) != nil {
 			missing = append(missing, r.Node)
 			continue
 		}

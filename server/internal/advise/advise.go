@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"path"
 	"regexp"
@@ -118,11 +119,7 @@ func (a *analysis) measure() error {
 		normal = rates
 	}
 	a.heavyRate = max(heavyFactor*normal.percentile(950), heavyFloor)
-	for rate := range normal {
-		if rate > a.heavyRate {
-			delete(normal, rate)
-		}
-	}
+	maps.DeleteFunc(normal, func(rate, _ int64) bool { return rate > a.heavyRate })
 	a.normalRate = normal.percentile(990)
 	return nil
 }
