@@ -15,8 +15,6 @@ import (
 // sample is one reading of the metrics of a process.
 type sample struct {
 	at     time.Duration
-	node   int
-	start  int // which process of the node
 	values map[string]float64
 }
 
@@ -33,13 +31,12 @@ const (
 
 // watch reads the metrics of all nodes from time to time. Safe for concurrent use.
 type watch struct {
-	load    *load
-	nodes   []*node
-	web     *http.Client
-	mu      sync.Mutex
-	samples []sample
-	last    map[[2]int]sample // by node and process
-	paused  []event           // pauses that nodes noticed, wherever they came from
+	load   *load
+	nodes  []*node
+	web    *http.Client
+	mu     sync.Mutex
+	last   map[[2]int]sample // by node and process
+	paused []event           // pauses that nodes noticed, wherever they came from
 }
 
 func newWatch(l *load, nodes []*node, transport http.RoundTripper) *watch {
@@ -78,11 +75,10 @@ func (w *watch) one(ctx context.Context, n *node) {
 	if err != nil || n.started() != start {
 		return // it is down or paused; the next time it answers tells
 	}
-	s := sample{at: w.load.now(), node: n.index, start: start, values: values}
+	s := sample{at: w.load.now(), values: values}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.samples = append(w.samples, s)
-	before, known := w.last[[2]int{s.node, s.start}]
+	before, known := w.last[[2]int{n.index, start}]
 	if !known {
 		before.at = s.at - time.Second
 	}
@@ -90,10 +86,10 @@ func (w *watch) one(ctx context.Context, n *node) {
 		// A pause is noticed when it is over, so it began some time before.
 		w.paused = append(w.paused, event{
 			from: before.at - tryTimeout, to: s.at + time.Second, kind: Pause,
-			times: int(s.values[mPauses] - before.values[mPauses]), nodes: []int{s.node},
+			times: int(s.values[mPauses] - before.values[mPauses]), nodes: []int{n.index},
 		})
 	}
-	w.last[[2]int{s.node, s.start}] = s
+	w.last[[2]int{n.index, start}] = s
 }
 
 // value is one metric of a node, now.

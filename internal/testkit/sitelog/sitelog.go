@@ -38,13 +38,6 @@ type Options struct {
 	Format Format
 }
 
-// Truth says who is who. The constants name the others.
-type Truth struct {
-	Lines  int
-	People []string // the accounts of the people at home
-	Office []string // the accounts of the people behind OfficeAddress
-}
-
 type user struct {
 	address, account, agent string
 	visits                  float64 // a day, on average
@@ -66,28 +59,29 @@ type site struct {
 	requests []request
 }
 
-// Write writes a log to w. The lines are in the order in which the requests end, as a server writes them.
-func Write(w io.Writer, o Options) (Truth, error) {
+// Write writes a log to w, and returns its number of lines.
+// The lines are in the order in which the requests end, as a server writes them.
+func Write(w io.Writer, o Options) (lines int, err error) {
 	format, known := formats[cmp.Or(o.Format, Combined)]
 	if !known {
-		return Truth{}, fmt.Errorf("sitelog: unknown format %q: use combined, caddy or traefik", o.Format)
+		return 0, fmt.Errorf("sitelog: unknown format %q: use combined, caddy or traefik", o.Format)
 	}
 	s := site{random: rand.New(rand.NewPCG(o.Seed, 0))}
-	truth := s.populate(cmp.Or(o.People, 1000))
+	s.populate(cmp.Or(o.People, 1000))
 	out := bufio.NewWriter(w)
-	for day := 0; day == 0 || truth.Lines < o.Lines; day++ {
+	for day := 0; day == 0 || lines < o.Lines; day++ {
 		requests := s.day(time.Duration(day) * 24 * time.Hour)
 		if o.Lines > 0 {
-			requests = requests[:min(len(requests), o.Lines-truth.Lines)]
+			requests = requests[:min(len(requests), o.Lines-lines)]
 		}
 		for _, r := range requests {
 			if _, err := out.Write(format(out.AvailableBuffer(), r)); err != nil {
-				return truth, err
+				return lines, err
 			}
 		}
-		truth.Lines += len(requests)
+		lines += len(requests)
 	}
-	return truth, out.Flush()
+	return lines, out.Flush()
 }
 
 var browsers = []string{
@@ -96,8 +90,7 @@ var browsers = []string{
 	"Mozilla/5.0 (iPhone; CPU iPhone OS 18_5 like Mac OS X) AppleWebKit/605.1.15 (KHTML, like Gecko) Mobile/15E148",
 }
 
-func (s *site) populate(atHome int) Truth {
-	var truth Truth
+func (s *site) populate(atHome int) {
 	for i := range atHome + OfficeSize {
 		u := &user{agent: browsers[i%len(browsers)], visits: s.around(1.2, 0.7), pause: s.around(25, 0.4)}
 		if i < atHome {
@@ -106,16 +99,13 @@ func (s *site) populate(atHome int) Truth {
 			if i%8 == 7 {
 				u.address = fmt.Sprintf("2001:db8:%x:%x::1", 1+i/0xffff, 1+i%0xffff)
 			}
-			truth.People = append(truth.People, u.account)
 		} else {
 			u.account = fmt.Sprintf("staff%02d", i-atHome+1)
 			u.address = OfficeAddress
 			u.office = true
-			truth.Office = append(truth.Office, u.account)
 		}
 		s.people = append(s.people, u)
 	}
-	return truth
 }
 
 // around draws from a log-normal distribution: most values are near the median, and a few are far above it.

@@ -165,14 +165,14 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-func site(tb testing.TB, o sitelog.Options) (string, sitelog.Truth) {
+func site(tb testing.TB, o sitelog.Options) (string, int) {
 	tb.Helper()
 	var log strings.Builder
-	truth, err := sitelog.Write(&log, o)
+	lineCount, err := sitelog.Write(&log, o)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return log.String(), truth
+	return log.String(), lineCount
 }
 
 var siteFormats = []sitelog.Format{sitelog.Combined, sitelog.Caddy, sitelog.Traefik}
@@ -181,10 +181,10 @@ func TestEachFormatTellsTheSameDay(t *testing.T) {
 	scale.SkipIfSmall(t)
 	var first map[Entry]int
 	for _, format := range siteFormats {
-		log, truth := site(t, sitelog.Options{People: 20, Format: format})
+		log, lineCount := site(t, sitelog.Options{People: 20, Format: format})
 		entries, s, err := readAll(t, Options{}, log)
-		if err != nil || len(entries) != truth.Lines {
-			t.Fatalf("%s: got %+v and error %v, want %d entries", format, s, err, truth.Lines)
+		if err != nil || len(entries) != lineCount {
+			t.Fatalf("%s: got %+v and error %v, want %d entries", format, s, err, lineCount)
 		}
 		counts := map[Entry]int{}
 		office := map[string]bool{}
