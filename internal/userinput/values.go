@@ -43,9 +43,12 @@ func ParseWhole(s string, least int64) (int64, error) {
 }
 
 // Shorten truncates a long text for a message.
-func Shorten(s string) string {
-	if len(s) > 40 {
-		return strings.ToValidUTF8(s[:40], "") + "..."
+func Shorten(s string) string { return Truncate(s, 40) }
+
+// Truncate cuts a text of more than most bytes to that length, and appends "...".
+func Truncate(s string, most int) string {
+	if len(s) > most {
+		return strings.ToValidUTF8(s[:most], "") + "..."
 	}
 	return s
 }
