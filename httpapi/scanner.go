@@ -85,13 +85,7 @@ func (s *scanner) number(field, must string) []byte {
 }
 
 // isNumberSymbol reports whether c is one of the characters that a number may have beside its digits.
-func isNumberSymbol(c byte) bool {
-	switch c {
-	case '-', '+', '.', 'e', 'E':
-		return true
-	}
-	return false
-}
+func isNumberSymbol(c byte) bool { return strings.IndexByte("-+.eE", c) >= 0 }
 
 // str reads a string. The result is a part of the body if the string has no escapes.
 func (s *scanner) str() (val []byte) {

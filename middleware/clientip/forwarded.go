@@ -2,6 +2,7 @@ package clientip
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -125,12 +126,8 @@ func isHiddenPort(s string) bool {
 	if len(s) < 3 || s[0] != ':' || s[1] != '_' {
 		return false
 	}
-	for _, c := range []byte(s[2:]) {
-		if !isAlphanumeric(c) && c != '.' && c != '_' && c != '-' {
-			return false
-		}
-	}
-	return true
+	forbidden := func(c byte) bool { return !isAlphanumeric(c) && c != '.' && c != '_' && c != '-' }
+	return !slices.ContainsFunc([]byte(s[2:]), forbidden)
 }
 
 // tokenLen returns the length of the HTTP token at the start of s.

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -128,7 +129,6 @@ func (h *Handler) history(w http.ResponseWriter, r *http.Request) {
 
 // readView parses the query. invalid describes a validation error, or is empty.
 func readView(r *http.Request, may ...string) (v view, invalid string) {
-	v.scope = scopeNode
 	query := r.URL.Query()
 	for name, values := range query {
 		switch {
@@ -138,9 +138,7 @@ func readView(r *http.Request, may ...string) (v view, invalid string) {
 			return v, name + " is longer than the name of any limit."
 		}
 	}
-	if s := query.Get("scope"); s != "" {
-		v.scope = s
-	}
+	v.scope = cmp.Or(query.Get("scope"), scopeNode)
 	if v.scope != scopeNode && v.scope != scopeCluster {
 		return v, "scope must be node or cluster."
 	}
