@@ -52,3 +52,11 @@ func Truncate(s string, most int) string {
 	}
 	return s
 }
+
+// Quote is like [Truncate], but quotes the text as Go does. The dots follow the quotes.
+func Quote(s string, most int) string {
+	if len(s) > most {
+		return strconv.Quote(s[:most]) + "..."
+	}
+	return strconv.Quote(s)
+}
