@@ -27,6 +27,7 @@ const (
 const (
 	deleted = 1 << iota
 	unsent
+	skipped // the last change is not to be sent: see Table.SkipChanges
 	ownRule
 	flagBits = iota
 )

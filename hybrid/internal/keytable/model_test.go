@@ -23,6 +23,7 @@ type model struct {
 	keys             int
 	records          map[id]Record
 	unsent, inFlight map[id]bool
+	skipped          map[id]bool // the table may offer these too, and must after SendSkipped
 }
 
 func TestTableAgreesWithAMap(t *testing.T) {
@@ -31,7 +32,8 @@ func TestTableAgreesWithAMap(t *testing.T) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			b := budget.New(int64(seed%2*100), int64(seed%3*20_000))
 			w := model{T: t, Rand: rand.New(rand.NewPCG(uint64(seed), 0)), table: New(b, budget.Records),
-				keys: 1 + seed*seed, records: map[id]Record{}, unsent: map[id]bool{}, inFlight: map[id]bool{}}
+				keys: 1 + seed*seed, records: map[id]Record{}, unsent: map[id]bool{}, inFlight: map[id]bool{},
+				skipped: map[id]bool{}}
 			for range 5000 {
 				w.step()
 				if n := len(w.records); w.table.Len() != n || b.Keys() != int64(n) {
@@ -49,8 +51,11 @@ func (w *model) step() {
 	n := w.IntN(w.keys)
 	k := id{strconv.Itoa(w.IntN(3)), strings.Repeat(strconv.Itoa(n), n%7)}
 	switch op := w.IntN(1000); {
+	case op < 790:
+		w.put(k, op < 250)
 	case op < 800:
-		w.put(k)
+		w.table.SendSkipped()
+		maps.Copy(w.unsent, w.skipped)
 	case op < 880:
 		w.table.Delete(k.table, k.key)
 		w.drop(k)
@@ -82,6 +87,7 @@ func (w *model) drop(k id) {
 	delete(w.records, k)
 	delete(w.unsent, k)
 	delete(w.inFlight, k)
+	delete(w.skipped, k)
 }
 
 func (w *model) compare(r *Record) id {
@@ -92,7 +98,9 @@ func (w *model) compare(r *Record) id {
 	return k
 }
 
-func (w *model) put(k id) {
+func (w *model) put(k id, skip bool) {
+	w.table.SkipChanges(skip)
+	defer w.table.SkipChanges(false)
 	var r Record
 	_, known := w.records[k]
 	if w.table.Get(k.table, k.key, &r) != known {
@@ -106,7 +114,9 @@ func (w *model) put(k id) {
 	}
 	if force := w.IntN(20) == 0; w.table.Put(&r, force) {
 		w.records[k] = r
-		if w.table.tracking {
+		if w.table.tracking && skip {
+			w.skipped[k] = true
+		} else if w.table.tracking {
 			w.unsent[k] = true
 		}
 	} else if known || force {
@@ -118,6 +128,7 @@ func (w *model) track(on bool) {
 	w.table.Track(on)
 	clear(w.unsent)
 	clear(w.inFlight)
+	clear(w.skipped)
 	for k := range w.records {
 		if on {
 			w.unsent[k] = true
@@ -131,11 +142,12 @@ func (w *model) collect(most int) {
 	}
 	w.table.Collect(func(r *Record) bool {
 		k := w.compare(r)
-		if !w.unsent[k] {
+		if !w.unsent[k] && !w.skipped[k] {
 			w.Fatalf("%v is offered, but not unsent", k)
 		}
 		if most--; most >= 0 {
 			delete(w.unsent, k)
+			delete(w.skipped, k)
 			w.inFlight[k] = true
 		}
 		return most >= 0
