@@ -47,6 +47,7 @@ func TestAnOverrideReplacesThePlanAndTheQuotaOfARequest(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		limit := monthlyTokens()
+		limit.Mode = jatah.Strict // so that each balance is exact at once
 		for i, c := range cases {
 			c.override.Key = fmt.Sprint("defined", i)
 			limit.Overrides = append(limit.Overrides, c.override)

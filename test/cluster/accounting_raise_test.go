@@ -146,10 +146,13 @@ func startAndRestore(t *testing.T, gap time.Duration) {
 func TestRaiseDoesNotCountUnreportedUsageTwice(t *testing.T) {
 	scale.SkipIfSmall(t)
 	t.Parallel()
-	for escrow, mode := range map[string]jatah.Mode{"grant": jatah.Auto, "allowance": jatah.Hybrid} {
+	for escrow, limit := range map[string]jatah.Limit{
+		"grant":            {Algorithm: jatah.AnchoredWindow}, // it has no allowance
+		"allowance":        {Algorithm: jatah.FixedWindow, Calendar: jatah.CalendarMonth},
+		"hybrid allowance": {Algorithm: jatah.FixedWindow, Calendar: jatah.CalendarMonth, Mode: jatah.Hybrid},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			limit := monthlyTokens()
-			limit.Mode, limit.Rate, limit.Plans = mode, limittest.Monthly(1e9), nil
+			limit.Name, limit.Rate = "tokens", limittest.Monthly(1e9)
 			_, at := startWithInstances(t, limit)
 			var recorded, local int64
 			for range 5 {
