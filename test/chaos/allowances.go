@@ -23,15 +23,16 @@ func (u *user) allowance(nodes int) float64 {
 	switch {
 	case u.hybrid:
 		return max(part, u.localCost)
-	case u.hasAllowance:
+	case u.hasAllowance, u.slowQuota:
 		return part
 	}
 	return 0
 }
 
-// excess returns what mode hybrid may add to the user's bound: (K-1)·c - P, and a for each failed node.
+// excess returns what mode hybrid or a slow quota may add to the user's bound: a for each failed node, and
+// (K-1)·c - P, which is positive only in mode hybrid.
 func (u *user) excess(events []event, nodes int) (tokens float64) {
-	if !u.hybrid {
+	if !u.hybrid && !u.slowQuota {
 		return 0
 	}
 	members, guest := nodes, nodes
