@@ -24,7 +24,9 @@ func TestTheBoundOfModeHybrid(t *testing.T) {
 		{"a node joins", "hybrid", event{kind: Join, nodes: []int{5}}, nil, 125, 11},
 		{"two instances crash", "hybrid", event{kind: Preempt, nodes: []int{3, 4}}, nil, 125, 12},
 		{"a node misses a recall", "hybrid", event{kind: Rolling}, []span{{}}, 125, 11},
-		{"mode auto has no allowance", "", event{kind: Rolling}, []span{{}}, 125, 8},
+		{"mode strict has no allowance", "strict", event{kind: Rolling}, []span{{}}, 125, 8},
+		{"mode auto is exact without a fault", "", event{kind: Rolling}, nil, 2, quota / 2},
+		{"two instances crash in mode auto", "", event{kind: Preempt, nodes: []int{3, 4}}, nil, 2, (quota + 2*62) / 2},
 	} {
 		for extra := range 2 {
 			r := runWith(c.stalls)
