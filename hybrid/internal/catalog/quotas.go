@@ -64,7 +64,7 @@ func (c *Quotas) add(key quotaKey, v *Variant, size int64) bool {
 	}
 	fits := c.recent.fits(size, c.Budget.ForQuotas())
 	if fits {
-		c.recent.add(key, v, size)
+		addRecent(&c.recent, key, v, size)
 	}
 	return fits
 }
@@ -88,5 +88,5 @@ func (c *Quotas) Empty() bool { return c.recent.count.Load() == 0 }
 func (c *Quotas) Sweep() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.recent.sweep()
+	sweepRecent(&c.recent)
 }

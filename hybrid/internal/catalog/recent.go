@@ -33,7 +33,9 @@ func (r *Recent) Use() *Variant {
 	return r.Variant
 }
 
-// recentSet holds the variants that requests have used recently. The caller serializes add and sweep.
+// recentSet holds the variants that requests have used recently. The caller serializes addRecent and sweepRecent.
+// Those two are functions and not methods, because a method would be compiled again, with the whole map, in each package
+// that uses a node: see package lazymap.
 type recentSet[K comparable] struct {
 	entries lazymap.Map[K, *Recent]
 	count   atomic.Int64
@@ -45,15 +47,15 @@ func (s *recentSet[K]) fits(size, most int64) bool {
 	return s.count.Load() < MaxRecent && s.bytes.Load()+size <= most
 }
 
-// add stores an entry for a key that has none.
-func (s *recentSet[K]) add(key K, v *Variant, size int64) {
+// addRecent stores an entry for a key that has none.
+func addRecent[K comparable](s *recentSet[K], key K, v *Variant, size int64) {
 	lazymap.Store(&s.entries, key, &Recent{Variant: v, bytes: size})
 	s.count.Add(1)
 	s.bytes.Add(size)
 }
 
-// sweep evicts the entries that have been idle since the previous sweep.
-func (s *recentSet[K]) sweep() {
+// sweepRecent evicts the entries that have been idle since the previous sweep.
+func sweepRecent[K comparable](s *recentSet[K]) {
 	for key, r := range lazymap.All(&s.entries) {
 		if wasIdle := r.idle.Swap(true); wasIdle {
 			lazymap.Delete(&s.entries, key)
