@@ -1,4 +1,4 @@
-package jatah_test
+package api_test
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bandwidth"
+	"github.com/jatah-io/jatah/contrib/bandwidth"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
