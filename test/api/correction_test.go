@@ -28,7 +28,7 @@ func TestABlockedKeyIsStillCorrected(t *testing.T) {
 // old rate, and a customer within the new limit would be denied.
 func TestALateCorrectionDoesNotUndoAnUpgrade(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100),
-		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerMinute(1000)}}}
+		Plans: map[string]jatah.Quota{"pro": {Rate: jatah.PerMinute(1000)}}}
 	for _, actual := range []int64{5, 15} {
 		synctest.Test(t, func(t *testing.T) {
 			free := testnode.Limit(t, testnode.Start(t, jatah.Config{}), limit)
@@ -48,7 +48,7 @@ func TestALateCorrectionDoesNotUndoAnUpgrade(t *testing.T) {
 // A caller that checks first and charges afterwards makes no take with a cost. So the check must set the plan.
 func TestACheckSetsThePlanForTheCharges(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100),
-		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerMinute(1000)}}}
+		Plans: map[string]jatah.Quota{"pro": {Rate: jatah.PerMinute(1000)}}}
 	synctest.Test(t, func(t *testing.T) {
 		free := testnode.Limit(t, testnode.Start(t, jatah.Config{}), limit)
 		pro, _ := free.Plan("pro")

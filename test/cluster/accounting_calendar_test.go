@@ -19,7 +19,7 @@ func midnightOf(month time.Month, day int) time.Time {
 // monthlyTokens returns a calendar quota with plans.
 func monthlyTokens() jatah.Limit {
 	return jatah.Limit{Name: "tokens", Rate: limittest.Monthly(1000), Algorithm: jatah.FixedWindow, Calendar: "month",
-		Plans: map[string]jatah.Plan{"pro": {Rate: limittest.Monthly(5000)}, "big": {Rate: limittest.Monthly(9000)}}}
+		Plans: map[string]jatah.Quota{"pro": {Rate: limittest.Monthly(5000)}, "big": {Rate: limittest.Monthly(9000)}}}
 }
 
 // wantMonth checks what is left of a key, and when its month ends.
@@ -32,18 +32,18 @@ func wantMonth(t *testing.T, what string, left int64, reset time.Duration, wantL
 
 func TestAnOverrideReplacesThePlanAndTheQuotaOfARequest(t *testing.T) {
 	t.Parallel()
-	raise, own := jatah.Override{Rate: limittest.Monthly(2000)}, jatah.Plan{Rate: limittest.Monthly(7000)}
+	raise, own := jatah.Override{Rate: limittest.Monthly(2000)}, jatah.Quota{Rate: limittest.Monthly(7000)}
 	cases := []struct {
 		plan     string
-		quota    jatah.Plan // of the request
+		quota    jatah.Quota // of the request
 		override jatah.Override
 		limit    int64
 	}{
-		{"", jatah.Plan{}, raise, 2000},
-		{"pro", jatah.Plan{}, raise, 2000},
+		{"", jatah.Quota{}, raise, 2000},
+		{"pro", jatah.Quota{}, raise, 2000},
 		{"pro", own, raise, 2000},
 		{"", own, jatah.Override{Plan: "big"}, 9000},
-		{"", jatah.Plan{}, jatah.Override{Plan: "pro"}, 5000},
+		{"", jatah.Quota{}, jatah.Override{Plan: "pro"}, 5000},
 	}
 	synctest.Test(t, func(t *testing.T) {
 		limit := monthlyTokens()

@@ -20,7 +20,7 @@ var january = midnightOf(time.January, 1)
 
 func withMonthly(t *testing.T, l *jatah.Limiter, count int64) *jatah.Limiter {
 	t.Helper()
-	own, err := l.With(jatah.Plan{Rate: limittest.Monthly(count)})
+	own, err := l.With(jatah.Quota{Rate: limittest.Monthly(count)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,11 +28,11 @@ func TestAChangeFailsOnlyIfNoServerHasIt(t *testing.T) {
 		since    time.Duration
 		want     error
 	}{
-		{"just cut off", 4, []int{4}, 0, jatah.ErrUnreachable},
+		{"just cut off", 4, []int{4}, 0, jatah.ErrNoAnswer},
 		{"no fault", 4, nil, 0, nil},
 		{"another instance is silent", 4, []int{5}, 0, nil},
 		{"a server is silent", 4, []int{2}, 0, nil},
-		{"long cut off", 4, []int{4}, 15 * time.Second, jatah.ErrUnreachable},
+		{"long cut off", 4, []int{4}, 15 * time.Second, jatah.ErrNoAnswer},
 		{"no quorum", 4, []int{2, 3}, 15 * time.Second, nil},
 		{"at an isolated server", 1, []int{1}, 0, nil},
 	}...) {
@@ -64,12 +64,12 @@ func TestAJobWithAWrongAddressCannotChangeAnything(t *testing.T) {
 		job := testnode.NewCluster(t, 1).Open(1, jatah.Config{Servers: []string{testnode.Addr(99)}})
 		_, err := job.Define(confirmedLimits[0])
 		expect.Is(t, "Define", err, nil)
-		expect.Is(t, "RemoveOverride", job.RemoveOverride(t.Context(), "api", blockEve), jatah.ErrUnreachable)
-		expect.Is(t, "Unpublish", job.Unpublish(t.Context(), "api"), jatah.ErrUnreachable)
+		expect.Is(t, "RemoveOverride", job.RemoveOverride(t.Context(), "api", blockEve), jatah.ErrNoAnswer)
+		expect.Is(t, "Unpublish", job.Unpublish(t.Context(), "api"), jatah.ErrNoAnswer)
 		for range 2 {
-			expect.Is(t, "SetOverride", job.SetOverride(t.Context(), "api", blockEve), jatah.ErrUnreachable)
+			expect.Is(t, "SetOverride", job.SetOverride(t.Context(), "api", blockEve), jatah.ErrNoAnswer)
 			l, err := job.Publish(t.Context(), jatah.Limit{Name: "api", Rate: jatah.PerHour(5)})
-			expect.Is(t, "Publish", err, jatah.ErrUnreachable)
+			expect.Is(t, "Publish", err, jatah.ErrNoAnswer)
 			expect.Equal(t, "the rate at the job", l.Limit().Rate, jatah.PerHour(5))
 		}
 	})
@@ -87,8 +87,8 @@ func TestARemovalCanBeRetriedUntilAServerHasIt(t *testing.T) {
 			limittest.SetOverride(t, c.Node(1), "api", blockEve)
 			c.Net.Isolate(testnode.Addr(2))
 			time.AfterFunc(5*time.Second, c.Net.Heal)
-			err := jatah.ErrUnreachable
-			for try := 0; try < 200 && errors.Is(err, jatah.ErrUnreachable); try++ {
+			err := jatah.ErrNoAnswer
+			for try := 0; try < 200 && errors.Is(err, jatah.ErrNoAnswer); try++ {
 				time.Sleep(100 * time.Millisecond)
 				err = c.Node(2).RemoveOverride(t.Context(), "api", blockEve)
 			}

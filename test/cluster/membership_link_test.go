@@ -159,7 +159,7 @@ func useEverywhere(cc *checked.Cluster, prefix string) int64 {
 			all.Go(func() {
 				key := fmt.Sprint(prefix, i)
 				d := limittest.Resolve(h.Node(), "strict").Take(cc.T.Context(), key, 1)
-				if !d.OK || d.Source == jatah.SourceShare {
+				if !d.OK || d.Source == jatah.SourceFallback {
 					cc.Problem("%s takes %s: %+v", h.Name, key, d)
 				}
 				if d := limittest.Resolve(h.Node(), "budget").Take(cc.T.Context(), key, 1); !d.OK {

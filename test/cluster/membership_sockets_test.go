@@ -36,7 +36,7 @@ func TestThreeNodes(t *testing.T) {
 		if d.OK {
 			admitted++
 		}
-		if d.OK && d.Source == jatah.SourceShare {
+		if d.OK && d.Source == jatah.SourceFallback {
 			owed++
 		}
 	}

@@ -36,7 +36,7 @@ func TestDecideByLetsTheFallbackDecideAndCountsOnce(t *testing.T) {
 		all := node.TakeAll(ctx, []jatah.Request{{Limiter: api, Key: "alice", Cost: 10}})
 		charge := api.Charge(ctx, "alice", 100)
 		for _, d := range []jatah.Decision{take, all.Decisions[0], charge} {
-			if !d.OK || d.Source != jatah.SourceShare {
+			if !d.OK || d.Source != jatah.SourceFallback {
 				t.Errorf("%v by %v, want an admission by the fallback", d, d.Source)
 			}
 		}

@@ -20,7 +20,7 @@ func TestAnInstanceWithoutServersKeepsAdmittingNewVisitors(t *testing.T) {
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}})
 		api := limittest.Resolve(n, "api")
 		for i := range 1000 {
-			if d := api.Take(t.Context(), strconv.Itoa(i), 1); !d.OK || d.Source != jatah.SourceShare {
+			if d := api.Take(t.Context(), strconv.Itoa(i), 1); !d.OK || d.Source != jatah.SourceFallback {
 				t.Fatalf("visitor %d: got %v, want it allowed by the share", i, d)
 			}
 			time.Sleep(10 * time.Millisecond)

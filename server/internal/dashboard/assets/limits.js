@@ -8,7 +8,7 @@ const $ = (id) => document.getElementById(id);
 const meanings = {
 	local: "locally, without a round trip",
 	owner: "forwarded to the key's owner",
-	share: "by fallback, and counted later",
+	fallback: "without the owner, and counted later",
 	deny: "denied by fallback",
 	allow: "allowed by fallback",
 };
