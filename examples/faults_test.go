@@ -67,7 +67,6 @@ func startCluster(t *testing.T, network *simnet.Network) (limiters []*jatah.Limi
 		}
 		node, err := jatah.Start(t.Context(), jatah.Config{
 			Node:      fmt.Sprint("n", i+1),
-			Limits:    []jatah.Limit{limit},
 			Transport: transport,
 			Join:      addrs[:i],
 			Logger:    slog.New(slog.NewTextHandler(t.Output(), nil)).With("at", addr),
@@ -80,7 +79,10 @@ func startCluster(t *testing.T, network *simnet.Network) (limiters []*jatah.Limi
 				t.Error(err)
 			}
 		})
-		limiter, _ := node.Lookup(limit.Name)
+		limiter, err := node.Define(limit)
+		if err != nil {
+			t.Fatal(err)
+		}
 		limiters = append(limiters, limiter)
 	}
 	return limiters

@@ -27,7 +27,8 @@ func TestBuffersMayExceedTheBurst(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			lowered := jatah.Limit{Name: "lowered", Rate: fast, Overrides: []jatah.Override{{Key: "lowered", Rate: slow}}}
-			l, _ := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "total", Rate: slow}, lowered, limit).Lookup(limit.Name)
+			total := jatah.Limit{Name: "total", Rate: slow}
+			l, _ := testnode.Start(t, testnode.Config{}, total, lowered, limit).Lookup(limit.Name)
 			var out strings.Builder
 			start, from := time.Now(), iotest.DataErrReader(strings.NewReader(text))
 			_, err := io.Copy(bandwidth.NewWriter(t.Context(), &out, l, "k"), bandwidth.NewReader(t.Context(), from, l, "k"))
@@ -40,7 +41,7 @@ func TestBuffersMayExceedTheBurst(t *testing.T) {
 
 func TestAFailedWaitEndsTheStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := testnode.Limit(t, testnode.Start(t, jatah.Config{}), jatah.Limit{Name: "bytes", Rate: jatah.PerHour(80),
+		l := testnode.Limit(t, testnode.Start(t, testnode.Config{}), jatah.Limit{Name: "bytes", Rate: jatah.PerHour(80),
 			Overrides: []jatah.Override{{Key: "none", Rate: jatah.PerHour(0)}}})
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
@@ -60,7 +61,7 @@ func TestAFailedWaitEndsTheStream(t *testing.T) {
 // A chunk that exceeds the guarantee would always have to borrow, and lose to the small chunks of a greedy tenant.
 func TestAStreamGetsItsGuaranteedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node := testnode.Start(t, jatah.Config{Limits: []jatah.Limit{
+		node := testnode.Start(t, testnode.Config{Limits: []jatah.Limit{
 			{Name: "total", Rate: jatah.PerSecond(1e6)},
 			{Name: "tenant", Rate: jatah.PerSecond(1e6), Guaranteed: jatah.PerSecond(50_000), Parent: "total"},
 		}})
@@ -86,7 +87,7 @@ func TestAStreamGetsItsGuaranteedRate(t *testing.T) {
 
 func TestStreamsGoOnOnceTheLimitIsDefined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := testnode.Start(t, jatah.Config{})
+		n := testnode.Start(t, testnode.Config{})
 		l, _ := n.Lookup("bytes")
 		w := bandwidth.NewWriter(t.Context(), io.Discard, l, "k")
 		r := bandwidth.NewReader(t.Context(), strings.NewReader("0123456789"), l, "k")

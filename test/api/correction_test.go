@@ -31,7 +31,7 @@ func TestALateCorrectionDoesNotUndoAnUpgrade(t *testing.T) {
 		Plans: map[string]jatah.Quota{"pro": {Rate: jatah.PerMinute(1000)}}}
 	for _, actual := range []int64{5, 15} {
 		synctest.Test(t, func(t *testing.T) {
-			free := testnode.Limit(t, testnode.Start(t, jatah.Config{}), limit)
+			free := testnode.Limit(t, testnode.Start(t, testnode.Config{}), limit)
 			pro, _ := free.Plan("pro")
 			d := free.Take(t.Context(), "k", 10)
 			time.Sleep(time.Second)
@@ -50,7 +50,7 @@ func TestACheckSetsThePlanForTheCharges(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100),
 		Plans: map[string]jatah.Quota{"pro": {Rate: jatah.PerMinute(1000)}}}
 	synctest.Test(t, func(t *testing.T) {
-		free := testnode.Limit(t, testnode.Start(t, jatah.Config{}), limit)
+		free := testnode.Limit(t, testnode.Start(t, testnode.Config{}), limit)
 		pro, _ := free.Plan("pro")
 		free.Take(t.Context(), "k", 50)
 		pro.Take(t.Context(), "k", 0)

@@ -52,7 +52,7 @@ func TestAnOverrideReplacesThePlanAndTheQuotaOfARequest(t *testing.T) {
 			c.override.Key = fmt.Sprint("defined", i)
 			limit.Overrides = append(limit.Overrides, c.override)
 		}
-		nodes := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}}).Nodes()
+		nodes := testnode.StartCluster(t, 3, testnode.Config{Limits: []jatah.Limit{limit}}).Nodes()
 		for i, c := range cases {
 			at := func(node *jatah.Node) *jatah.Limiter {
 				return limittest.With(t, limittest.Plan(t, limittest.Resolve(node, "tokens"), c.plan), c.quota)
@@ -83,7 +83,7 @@ func TestMonthsAndOverridesOutliveRestarts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(midnightOf(3, 12)))
-		cfg := jatah.Config{Node: "n", StateDir: t.TempDir(), Limits: []jatah.Limit{monthlyTokens()}}
+		cfg := testnode.Config{Node: "n", StateDir: t.TempDir(), Limits: []jatah.Limit{monthlyTokens()}}
 		node := testnode.Start(t, cfg)
 		take := func(what string, left int64, end time.Time) {
 			t.Helper()
@@ -117,7 +117,7 @@ func TestABlockLeavesTheOverrideInPlace(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {
-			nodes := testnode.StartCluster(t, size, jatah.Config{Limits: []jatah.Limit{monthlyTokens()}}).Nodes()
+			nodes := testnode.StartCluster(t, size, testnode.Config{Limits: []jatah.Limit{monthlyTokens()}}).Nodes()
 			l, _ := nodes[size-1].Lookup("tokens")
 			pro, _ := l.Plan("pro")
 			// Each key has 5000 a month: by its override, by that of a prefix, and by its plan.

@@ -37,7 +37,7 @@ func raise(t *testing.T, l *jatah.Limiter, key string, used int64, start time.Ti
 func TestRaiseSaysWhyItRejectsACall(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, daily := testnode.Start(t, jatah.Config{}), jatah.PerDay(100)
+		n, daily := testnode.Start(t, testnode.Config{}), jatah.PerDay(100)
 		window := jatah.Limit{Rate: daily, Algorithm: jatah.FixedWindow}
 		anchored := jatah.Limit{Rate: daily, Algorithm: jatah.AnchoredWindow}
 		for i, c := range []struct {
@@ -76,7 +76,7 @@ func TestRaiseCountsOnlyInItsWindow(t *testing.T) {
 	for _, algorithm := range []jatah.Algorithm{jatah.FixedWindow, jatah.AnchoredWindow} {
 		synctest.Test(t, func(t *testing.T) {
 			limit := jatah.Limit{Name: "calls", Rate: jatah.PerMinute(100), Algorithm: algorithm}
-			l := limittest.Resolve(testnode.Start(t, jatah.Config{}, limit), "calls")
+			l := limittest.Resolve(testnode.Start(t, testnode.Config{}, limit), "calls")
 			time.Sleep(40 * time.Second)
 			raise(t, l, "acme", 60, january)
 			raise(t, l, "acme", 30, january)
@@ -93,7 +93,7 @@ func TestRaiseCountsOnlyInItsWindow(t *testing.T) {
 func TestRaiseKeepsUsageThatExceedsTheQuota(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := limittest.Resolve(testnode.Start(t, jatah.Config{}, monthlyTokens()), "tokens")
+		l := limittest.Resolve(testnode.Start(t, testnode.Config{}, monthlyTokens()), "tokens")
 		for _, wrong := range []int64{0, 10} {
 			key := fmt.Sprint("customer", wrong)
 			raise(t, withMonthly(t, l, wrong), key, 4000, january)
@@ -119,7 +119,7 @@ func startAndRestore(t *testing.T, gap time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		const customers, workers = 640, 32
 		c := testnode.NewCluster(t, scale.FirstSeed())
-		cfg := jatah.Config{Limits: []jatah.Limit{monthlyTokens()}, Join: testnode.Addrs(3), Expect: 3}
+		cfg := testnode.Config{Limits: []jatah.Limit{monthlyTokens()}, Join: testnode.Addrs(3), Expect: 3}
 		var all sync.WaitGroup
 		for i := 1; i <= 3; i++ {
 			l := withMonthly(t, limittest.Resolve(c.Open(i, cfg), "tokens"), 10_000)
@@ -179,7 +179,7 @@ func TestRaiseWaitsForAnOwner(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.NewCluster(t, scale.FirstSeed())
-		l, err := c.Open(2, jatah.Config{Servers: testnode.Addrs(1)}).Define(monthlyTokens())
+		l, err := c.Open(2, testnode.Config{Servers: testnode.Addrs(1)}).Define(monthlyTokens())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -190,7 +190,7 @@ func TestRaiseWaitsForAnOwner(t *testing.T) {
 		var raising sync.WaitGroup
 		raising.Go(func() { raise(t, l, "acme", 600, january) })
 		time.Sleep(10 * time.Second)
-		c.Start(1, jatah.Config{})
+		c.Start(1, testnode.Config{})
 		raising.Wait()
 		expect.Equal(t, "usage", limittest.Peek(t, l, "acme").Spent, 600)
 
@@ -209,7 +209,7 @@ func TestRaisedUsageIsNotAddedToThatOfAnotherCluster(t *testing.T) {
 	for _, bothRaise := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			c := testnode.NewCluster(t, scale.FirstSeed())
-			cfg := jatah.Config{Limits: []jatah.Limit{monthlyTokens()}, Secret: make([]byte, 32)}
+			cfg := testnode.Config{Limits: []jatah.Limit{monthlyTokens()}, Secret: make([]byte, 32)}
 			first, second := limittest.Resolve(c.Start(1, cfg), "tokens"), limittest.Resolve(c.Start(2, cfg), "tokens")
 			if bothRaise {
 				raise(t, first, "acme", 400, january)

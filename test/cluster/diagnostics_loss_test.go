@@ -73,7 +73,7 @@ func TestALossIsReported(t *testing.T) {
 			dir := t.TempDir()
 			checked.Run(t, limittest.Daily, 0, func(cc *checked.Cluster) {
 				var log testlog.Log
-				cc.Tune = func(c *jatah.Config) {
+				cc.Tune = func(c *testnode.Config) {
 					c.Logger = log.Logger()
 					if c.Node > "n6" {
 						c.Join, c.Servers = nil, testnode.Addrs(6)

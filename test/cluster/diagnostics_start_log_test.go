@@ -6,7 +6,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -16,24 +15,24 @@ func TestStartLogsWhatRuns(t *testing.T) {
 	t.Parallel()
 	running, absent := testnode.Addrs(1), []string{testnode.Addr(9)}
 	for name, c := range map[string]struct {
-		cfg            jatah.Config
+		cfg            testnode.Config
 		message, attrs string
 	}{
-		"alone":             {jatah.Config{}, "started alone", "node=app"},
-		"peer":              {jatah.Config{Join: running}, "started as a peer", "address=10.0.0.2:7946 members=2"},
-		"peer without Join": {jatah.Config{}, "started as a peer", "join=[] members=1"},
-		"stateless":         {jatah.Config{Servers: running}, "started as a stateless node", "servers=[10.0.0.1:7946]"},
-		"no server answers": {jatah.Config{Servers: absent}, "started as a stateless node", "node servers"},
+		"alone":             {testnode.Config{}, "started alone", "node=app"},
+		"peer":              {testnode.Config{Join: running}, "started as a peer", "address=10.0.0.2:7946 members=2"},
+		"peer without Join": {testnode.Config{}, "started as a peer", "join=[] members=1"},
+		"stateless":         {testnode.Config{Servers: running}, "started as a stateless node", "servers=[10.0.0.1:7946]"},
+		"no server answers": {testnode.Config{Servers: absent}, "started as a stateless node", "node servers"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var log testlog.Log
 				c.cfg.Node, c.cfg.Logger = "app", log.Logger()
 				if name != "alone" {
-					others := testnode.StartCluster(t, 1, jatah.Config{})
+					others := testnode.StartCluster(t, 1, testnode.Config{})
 					c.cfg.Transport = testnode.Transport(t, others.Net, testnode.Addr(2))
 				}
-				node, err := jatah.Start(t.Context(), c.cfg)
+				node, err := testnode.TryStart(t.Context(), c.cfg)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -20,8 +20,8 @@ import (
 type fleet struct {
 	*testnode.Cluster
 	t     *testing.T
-	log   testlog.Log  // of all nodes
-	cfg   jatah.Config // of the servers
+	log   testlog.Log     // of all nodes
+	cfg   testnode.Config // of the servers
 	hosts int
 }
 
@@ -33,7 +33,7 @@ type instance struct {
 }
 
 // withFleet runs a test in a bubble, beside cfg.Expect servers, or three.
-func withFleet(t *testing.T, cfg jatah.Config, test func(t *testing.T, f *fleet)) {
+func withFleet(t *testing.T, cfg testnode.Config, test func(t *testing.T, f *fleet)) {
 	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -73,10 +73,10 @@ func (f *fleet) launch(limits ...jatah.Limit) instance {
 	return in
 }
 
-// launchConfigured starts an instance with these jatah.Config.Limits. Its Limiter is that of "api".
+// launchConfigured starts an instance with these limits in its file. Its Limiter is that of "api".
 func (f *fleet) launchConfigured(limits ...jatah.Limit) instance {
 	f.hosts++
-	node := f.Start(f.hosts, jatah.Config{Servers: f.cfg.Join, Logger: f.cfg.Logger, Limits: limits})
+	node := f.Start(f.hosts, testnode.Config{Servers: f.cfg.Join, Logger: f.cfg.Logger, Limits: limits})
 	api, _ := node.Lookup("api")
 	return instance{api, node, f.hosts}
 }

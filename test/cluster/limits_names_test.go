@@ -21,7 +21,7 @@ func TestWorkInProgressOutlivesASlip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100)},
 			{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 10 * time.Second}}
-		c, ctx := testnode.StartCluster(t, 3, jatah.Config{Limits: limits}), t.Context()
+		c, ctx := testnode.StartCluster(t, 3, testnode.Config{Limits: limits}), t.Context()
 		for _, n := range c.Nodes() {
 			api, jobs, key := limittest.Resolve(n, "api"), limittest.Resolve(n, "jobs"), n.Name()
 			api.Take(ctx, key, 100)
@@ -78,7 +78,7 @@ func TestASlipAdmitsNothingExtra(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				api, typo := c.limit, c.limit
 				api.Name, typo.Name = "api", "apii"
-				cfg := jatah.Config{Limits: []jatah.Limit{api}}
+				cfg := testnode.Config{Limits: []jatah.Limit{api}}
 				cluster := testnode.StartCluster(t, 3, cfg)
 				if c.from == 3 { // a limit of the servers would hide the slip
 					for _, server := range cluster.Nodes() {
@@ -132,8 +132,8 @@ func TestHotKeysAfterASlip(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		api := jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Mode: jatah.Strict}
-		cfg := jatah.Config{Limits: []jatah.Limit{api}}
-		c := testnode.StartCluster(t, 3, jatah.Config{}) // a limit of the servers would hide the slip
+		cfg := testnode.Config{Limits: []jatah.Limit{api}}
+		c := testnode.StartCluster(t, 3, testnode.Config{}) // a limit of the servers would hide the slip
 		n := limittest.StartInstances(c, 1, cfg)[0]
 		l := limittest.Resolve(n, "api")
 		for range 3 {
@@ -161,8 +161,8 @@ func TestHotKeysAfterASlip(t *testing.T) {
 func TestASlipKeepsTheBacklog(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		cfg := jatah.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100)}}}
-		c := testnode.StartCluster(t, 3, jatah.Config{}) // a limit of the servers would hide the slip
+		cfg := testnode.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100)}}}
+		c := testnode.StartCluster(t, 3, testnode.Config{}) // a limit of the servers would hide the slip
 		n := limittest.StartInstances(c, 1, cfg)[0]
 		c.Net.Isolate(testnode.Addr(4))
 		limittest.WantOK(t, "a take by the fallback", limittest.Resolve(n, "api").Take(t.Context(), "k", 10))

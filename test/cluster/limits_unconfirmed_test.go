@@ -61,7 +61,7 @@ func TestAChangeFailsOnlyIfNoServerHasIt(t *testing.T) {
 func TestAJobWithAWrongAddressCannotChangeAnything(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		job := testnode.NewCluster(t, 1).Open(1, jatah.Config{Servers: []string{testnode.Addr(99)}})
+		job := testnode.NewCluster(t, 1).Open(1, testnode.Config{Servers: []string{testnode.Addr(99)}})
 		_, err := job.Define(confirmedLimits[0])
 		expect.Is(t, "Define", err, nil)
 		expect.Is(t, "RemoveOverride", job.RemoveOverride(t.Context(), "api", blockEve), jatah.ErrNoAnswer)

@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/checked"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -14,7 +13,8 @@ import (
 )
 
 func startBehind(c *testnode.Cluster, b *testnode.Balancer, host int) {
-	c.Start(host, jatah.Config{Join: []string{testnode.BalancerAddr}, Transport: b.PeerTransport(host), Limits: tenADay})
+	c.Start(host, testnode.Config{Join: []string{testnode.BalancerAddr}, Transport: b.PeerTransport(host),
+		Limits: tenADay})
 }
 
 // Without a readiness check, a new peer is behind the address that it joins, and may reach itself first.

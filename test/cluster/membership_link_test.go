@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/checked"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // linkFault is a lasting failure of the link between two nodes.
@@ -115,7 +116,7 @@ func (f linkFault) run(cc *checked.Cluster, lasts time.Duration) {
 
 // start starts the cluster, and returns the two ends of the link.
 func (f linkFault) start(cc *checked.Cluster) (from, to *checked.Host) {
-	cc.Tune = func(c *jatah.Config) {
+	cc.Tune = func(c *testnode.Config) {
 		i := cc.Host(c.Node).Number - 1
 		if f.zones[i] != '-' {
 			c.Zone = f.zones[i : i+1]

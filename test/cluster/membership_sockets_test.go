@@ -18,7 +18,7 @@ func TestThreeNodes(t *testing.T) {
 	var nodes []*jatah.Node
 	var join []string
 	for i := range 3 {
-		n := testnode.Open(t, jatah.Config{Node: fmt.Sprint("n", i), Bind: "127.0.0.1:0", Join: join})
+		n := testnode.Open(t, testnode.Config{Node: fmt.Sprint("n", i), Bind: "127.0.0.1:0", Join: join})
 		join = append(join, n.Addr())
 		nodes = append(nodes, n)
 	}

@@ -61,7 +61,7 @@ func (s *syncTrial) run(t *testing.T, seed uint64) {
 	c.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(quota), Fallback: s.fallback}}
 	for i := 1; i <= 3; i++ {
-		c.Start(i, jatah.Config{Join: testnode.Addrs(1), SyncInterval: s.interval, Limits: limits})
+		c.Start(i, testnode.Config{Join: testnode.Addrs(1), SyncInterval: s.interval, Limits: limits})
 		time.Sleep(jitter())
 	}
 	time.Sleep(3 * time.Second)
@@ -101,7 +101,7 @@ func (s *syncTrial) run(t *testing.T, seed uint64) {
 	c.Crash(s.victim)
 	for _, n := range survivors {
 		for time.Since(crashAt) < time.Minute {
-			state, err := limittest.Resolve(n, "api").Peek(t.Context(), keys[0])
+			state, err := testnode.InternalLimiter(limittest.Resolve(n, "api")).Peek(t.Context(), keys[0])
 			if err == nil && state.Owner != fmt.Sprint("n", s.victim) && !limittest.IsFallback(state.Source) {
 				break
 			}

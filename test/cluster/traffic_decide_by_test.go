@@ -15,7 +15,7 @@ func TestDecideByLetsTheFallbackDecideAndCountsOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerDay(900), Mode: jatah.Strict}
-		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
+		c := testnode.StartCluster(t, 3, testnode.Config{Limits: []jatah.Limit{limit}})
 		time.Sleep(time.Second)
 		api, _ := c.Node(1).Lookup("api")
 		state, err := api.Peek(t.Context(), "alice")

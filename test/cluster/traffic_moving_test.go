@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -39,7 +38,7 @@ func TestMovingFromEqualPeersLosesNoUsage(t *testing.T) {
 		step("the servers join", 3+size, func() { s.startServers(everyone, 1, 2, 3) })
 		step("the application dials them", 3, func() { s.roll(firstInstance, s.instanceConfig) })
 		step("the application joins them again", 3+size, func() {
-			s.roll(firstPeer, func(int) jatah.Config { return s.statefulConfig(everyone) })
+			s.roll(firstPeer, func(int) testnode.Config { return s.statefulConfig(everyone) })
 		})
 		step("the servers leave", size, func() {
 			for host := 1; host <= 3; host++ {
@@ -50,7 +49,7 @@ func TestMovingFromEqualPeersLosesNoUsage(t *testing.T) {
 }
 
 // roll is a rolling update of the application: it starts one new process, and then shuts an old one down.
-func (s *shop) roll(firstHost int, config func(host int) jatah.Config) {
+func (s *shop) roll(firstHost int, config func(host int) testnode.Config) {
 	for i, old := range slices.Clone(s.serving) {
 		s.serve(firstHost+i, config(firstHost+i))
 		s.stop(old)

@@ -188,7 +188,7 @@ func TestAJoinInAnOverloadHasABound(t *testing.T) {
 		defer b.overload(150)()
 		time.Sleep(time.Second)
 		got := b.measure("join", func() {
-			b.Open(b.size+1, jatah.Config{Limits: testbedLimits, Profile: "lan", Join: []string{testnode.Addr(1)}})
+			b.Open(b.size+1, testnode.Config{Limits: testbedLimits, Profile: "lan", Join: []string{testnode.Addr(1)}})
 			time.Sleep(scale.Pick(3*time.Second, 15*time.Second))
 		})
 		expect.Equal(b.t, "stateful members", len(testnode.Internal(b.Node(1)).Engine().Health().Members), 4)

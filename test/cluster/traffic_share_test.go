@@ -16,7 +16,7 @@ import (
 func TestAnInstanceWithoutServersKeepsAdmittingNewVisitors(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n := testnode.NewCluster(t, scale.FirstSeed()).Start(2, jatah.Config{Servers: testnode.Addrs(1), MaxKeys: 100,
+		n := testnode.NewCluster(t, scale.FirstSeed()).Start(2, testnode.Config{Servers: testnode.Addrs(1), MaxKeys: 100,
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}})
 		api := limittest.Resolve(n, "api")
 		for i := range 1000 {

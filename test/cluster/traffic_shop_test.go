@@ -88,16 +88,17 @@ func (s *shop) startServers(join []string, hosts ...int) {
 	s.balancer.Add(hosts...)
 }
 
-func (s *shop) statefulConfig(join []string) jatah.Config {
-	return jatah.Config{Join: join, Expect: 3, Secret: s.secret, Limits: shopLimits}
+func (s *shop) statefulConfig(join []string) testnode.Config {
+	return testnode.Config{Join: join, Expect: 3, Secret: s.secret, Limits: shopLimits}
 }
 
-func (s *shop) instanceConfig(host int) jatah.Config {
-	return jatah.Config{Servers: []string{testnode.BalancerAddr}, Secret: s.secret, Transport: s.balancer.Transport(host)}
+func (s *shop) instanceConfig(host int) testnode.Config {
+	return testnode.Config{Servers: []string{testnode.BalancerAddr}, Secret: s.secret,
+		Transport: s.balancer.Transport(host)}
 }
 
 // serve starts a node, which gets requests as soon as it is ready.
-func (s *shop) serve(host int, cfg jatah.Config) {
+func (s *shop) serve(host int, cfg testnode.Config) {
 	s.Start(host, cfg)
 	s.mu.Lock()
 	defer s.mu.Unlock()

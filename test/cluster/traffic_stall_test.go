@@ -49,7 +49,7 @@ func TestAStallingHostDeniesNobody(t *testing.T) {
 }
 
 func playStalls(t *testing.T, size int, isLeader bool, stalls []time.Duration) {
-	c := testnode.StartCluster(t, size, jatah.Config{Limits: append(slices.Clone(pageLimits),
+	c := testnode.StartCluster(t, size, testnode.Config{Limits: append(slices.Clone(pageLimits),
 		jatah.Limit{Name: "parent", Rate: jatah.PerSecond(1000)},
 		jatah.Limit{Name: "quota", Rate: jatah.Per(stallQuota, 365*24*time.Hour)})})
 	c.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})

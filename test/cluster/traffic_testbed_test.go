@@ -172,13 +172,13 @@ func inTestbed(t *testing.T, shape topology, story func(*testbed), prepare ...fu
 
 func (b *testbed) open(host int) {
 	if host > b.stateful {
-		b.Open(host, jatah.Config{Servers: testnode.Addrs(3)})
+		b.Open(host, testnode.Config{Servers: testnode.Addrs(3)})
 		return
 	}
 	queued := &queuedTransport{Transport: testnode.Transport(b.t, b.Net, testnode.Addr(host)), capacity: &b.capacity,
 		packets: make(chan *memberlist.Packet, 4096), streams: make(chan net.Conn, 4096)}
 	go queued.run(b.t.Context())
-	b.Open(host, jatah.Config{Limits: testbedLimits, Profile: "lan", Join: testnode.Addrs(3), Transport: queued})
+	b.Open(host, testnode.Config{Limits: testbedLimits, Profile: "lan", Join: testnode.Addrs(3), Transport: queued})
 }
 
 // instance returns the host of the i-th instance, from 0.

@@ -34,8 +34,8 @@ func (r *Recent) Use() *Variant {
 }
 
 // recentSet holds the variants that requests have used recently. The caller serializes addRecent and sweepRecent.
-// Those two are functions and not methods, because a method would be compiled again, with the whole map, in each package
-// that uses a node: see package lazymap.
+// Those two are functions and not methods, because a method would be compiled again, with the whole map, in each
+// package that uses a node: see package lazymap.
 type recentSet[K comparable] struct {
 	entries lazymap.Map[K, *Recent]
 	count   atomic.Int64

@@ -2,7 +2,6 @@ package daemon_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -35,10 +34,6 @@ func TestStartRejectsBadInput(t *testing.T) {
 		if _, err := limitsfile.Start(t.Context(), jatah.Config{}, path); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("Start(%q): got %v, want an error with %q", path, err, want)
 		}
-	}
-	_, err := limitsfile.Start(t.Context(), jatah.Config{Limits: make([]jatah.Limit, 1)}, "bad.yaml")
-	if !errors.Is(err, jatah.ErrConfig) {
-		t.Errorf("with Config.Limits: got %v, want ErrConfig", err)
 	}
 }
 

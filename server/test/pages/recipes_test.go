@@ -196,7 +196,7 @@ func similarLimits(limit jatah.Limit) (similar []jatah.Limit) {
 // compare sends the same traffic to the model, the limit and the similar limits.
 func (r recipe) compare(t *testing.T, limit jatah.Limit, seed uint64) {
 	similar := similarLimits(limit)
-	node := testnode.Start(t, jatah.Config{Limits: similar}, limit)
+	node := testnode.Start(t, testnode.Config{Limits: similar}, limit)
 	allows := func(l jatah.Limit, cost int64) bool {
 		limiter, _ := node.Lookup(l.Name)
 		d := limiter.Take(t.Context(), "user:42", cost)
