@@ -48,7 +48,7 @@ type Entry struct {
 	blocked             atomic.Int64                   // like denied, for denials by a block
 	counted             int64                          // used tokens that are in the statistics
 	renewedAt           int64                          // when the last request that renewed the grant was sent
-	windowEnd           int64                          // see owner.GrantReport
+	windowEnd           int64                          // see owner.GrantDelta
 	usedAt              int64
 	deniedAt, deniedFor int64        // when the last denial arrived, and for how long it was cached
 	pause, ignored      int64        // see adaptPause; ignored is the repeated denials minus the allowed takes
@@ -58,7 +58,7 @@ type Entry struct {
 	shortenedAt         int64 // see Shorten
 	cost                int64 // of the last forwarded request
 	demand, peak        int64 // tokens requested in this tick, and a decaying maximum of that
-	reporting           bool  // a report is in flight
+	sending             bool  // a delta is in flight
 }
 
 // Balance describes a key after a local decision.
@@ -124,8 +124,8 @@ func (e *Entry) drain() {
 
 func (e *Entry) used() int64 { return e.granted - e.returned - e.Left() }
 
-// Unreported returns the tokens that were spent since the owner's last answer.
-func (e *Entry) Unreported() int64 {
+// Unconfirmed returns the tokens that were spent since the owner's last answer.
+func (e *Entry) Unconfirmed() int64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.used() - e.answered.used
@@ -150,12 +150,12 @@ func (e *Entry) Missed(policy *owner.Policy, n, now int64) {
 	e.demand += e.cost
 }
 
-// Report returns the totals for the owner. With wantsMore, it also requests enough tokens for three ticks.
-func (e *Entry) Report(wantsMore bool, now int64) owner.GrantReport {
+// Delta returns the delta for the owner. With wantsMore, it also requests enough tokens for three ticks.
+func (e *Entry) Delta(wantsMore bool, now int64) owner.GrantDelta {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.flushStats()
-	c := owner.GrantReport{Granted: e.granted, Used: e.used(), Returned: e.returned, Counted: e.answered.used,
+	c := owner.GrantDelta{Granted: e.granted, Used: e.used(), Returned: e.returned, Counted: e.answered.used,
 		WindowEnd: e.windowEnd}
 	if wantsMore && !e.idle(now) && !e.dropped {
 		c.Want = 3 * (max(e.demand, e.peak) + e.cost)
@@ -166,11 +166,11 @@ func (e *Entry) Report(wantsMore bool, now int64) owner.GrantReport {
 	return c
 }
 
-// Reported completes a report that Cache.Tick has started, whether or not it was answered.
-func (e *Entry) Reported() {
+// DeltaDone ends the sending of a delta that Cache.Tick has started, whether or not the owner has answered.
+func (e *Entry) DeltaDone() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.reporting = false
+	e.sending = false
 }
 
 // Apply records the owner's answer to a request that was forwarded under policy at the time sent.
@@ -184,7 +184,7 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 			e.drain() // a renewal must not revive expired tokens
 		}
 		e.renewedAt = max(e.renewedAt, sent)
-		// A report names one window. If this request crossed the end of a window, and tokens were spent after it left,
+		// A delta names one window. If this request crossed the end of a window, and tokens were spent after it left,
 		// the grant stays expired until they are reported too. Otherwise they would count in the new window.
 		end, left := window(policy, d, sent)
 		oneWindow := end == e.windowEnd || e.used() == e.answered.used
@@ -252,7 +252,7 @@ func (e *Entry) giveUp(granted int64) {
 	e.drain()
 }
 
-// DuplicateRecall records a recall, and reports whether the report for an identical one may still be in flight. An
+// DuplicateRecall records a recall, and reports whether the delta for an identical one may still be in flight. An
 // owner sends a recall for every waiting request, so thousands can arrive within a round trip to a distant owner.
 func (e *Entry) DuplicateRecall(r owner.Recall, now int64) bool {
 	e.mu.Lock()
@@ -267,7 +267,7 @@ func (e *Entry) DuplicateRecall(r owner.Recall, now int64) bool {
 
 // Return gives up the grant, and reports whether the owner has yet to be told. The zero Recall means that this node
 // returns the grant voluntarily.
-func (e *Entry) Return(r owner.Recall) (mustReport bool) {
+func (e *Entry) Return(r owner.Recall) (mustSend bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if r.ID != 0 && r.ID != e.id {
@@ -275,7 +275,7 @@ func (e *Entry) Return(r owner.Recall) (mustReport bool) {
 	}
 	e.giveUp(r.Granted)
 	if r.ID != 0 {
-		// No real total is -1, so this forces a report. After a crash, the owner may know less than its predecessor did.
+		// No real total is -1, so this forces a delta. After a crash, the owner may know less than its predecessor did.
 		e.answered.returned = -1
 	}
 	return !e.settled()
@@ -326,7 +326,7 @@ func (e *Entry) holdsOnlyDenial() bool {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.settled() && !e.reporting
+	return e.settled() && !e.sending
 }
 
 // evictDenial marks an entry that holds only a denial as dropped. If the denial has ended, the entry stays, because a
@@ -341,7 +341,7 @@ func (e *Entry) evictDenial(now int64) {
 	}
 }
 
-// tick returns an idle grant, marks a finished entry as dropped, and reports whether a report is due.
+// tick returns an idle grant, marks a finished entry as dropped, and reports whether a delta is due.
 func (e *Entry) tick(now int64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -356,20 +356,20 @@ func (e *Entry) tick(now int64) bool {
 		e.drain()
 	}
 	// After SettleWithin, the owner has forgotten the grant.
-	nothingToReport := e.settled() || now >= e.usedAt+owner.SettleWithin
+	nothingToSend := e.settled() || now >= e.usedAt+owner.SettleWithin
 	// The entry outlives its denial, or a flood that seldom reaches this node would have to become hot again each time.
 	recentlyDenied := e.denial.Load() != nil && now < e.deniedAt+2*e.deniedFor
-	finished := idle && nothingToReport && !recentlyDenied
+	finished := idle && nothingToSend && !recentlyDenied
 	if finished || e.closed.Load() {
 		e.flushStats()
 		e.dropped = true
 		return false
 	}
-	if e.reporting {
+	if e.sending {
 		return false
 	}
 	changed := e.used() != e.answered.used || e.returned != e.answered.returned
 	renewalDue := e.Left() > 0 && now-e.renewedAt > e.cfg.TTL*3/10
-	e.reporting = changed || renewalDue
-	return e.reporting
+	e.sending = changed || renewalDue
+	return e.sending
 }

@@ -37,9 +37,9 @@ func newHotKey(t *testing.T) *hotKey {
 	return k
 }
 
-// grant answers a report with the owner's counter.
+// grant answers a delta with the owner's counter.
 func (k *hotKey) grant(granted, sent, now int64) {
-	r := owner.Request{Policy: k.Policy(), Grant: k.Report(true, sent)}
+	r := owner.Request{Policy: k.Policy(), Grant: k.Delta(true, sent)}
 	k.Apply(k.Policy(), &r, &owner.Decision{Status: owner.OK, Granted: granted}, sent, now)
 }
 
@@ -63,7 +63,7 @@ func TestConcurrentUseOfAGrant(t *testing.T) {
 				case 0:
 					k.Return(owner.Recall{ID: k.id, Granted: granted.Load()})
 				case 20:
-					k.cache.Tick(start, (*Entry).Reported)
+					k.cache.Tick(start, (*Entry).DeltaDone)
 					runtime.Gosched()
 				case 40:
 					if _, ok := k.SpendUncounted(1, start); ok {
@@ -74,7 +74,7 @@ func TestConcurrentUseOfAGrant(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	c, spent := k.Report(false, start), tokens.Load()+uncounted.Load()
+	c, spent := k.Delta(false, start), tokens.Load()+uncounted.Load()
 	expect.InRange(t, "spent tokens", spent, 1, granted.Load())
 	expect.Equal(t, "reported tokens", c.Used, spent)
 	expect.Equal(t, "spent, returned and left tokens", spent+c.Returned+k.Left(), granted.Load())
@@ -107,8 +107,8 @@ func TestWhatIsLeftOfAGrantOfTen(t *testing.T) {
 	} {
 		k := newHotKey(t)
 		k.grant(10, start, start)
-		if c.event(k); k.Left() != c.left || k.Unreported() != 0 {
-			t.Errorf("%s: %d are left and %d count as spent, want %d and 0", name, k.Left(), k.Unreported(), c.left)
+		if c.event(k); k.Left() != c.left || k.Unconfirmed() != 0 {
+			t.Errorf("%s: %d are left and %d count as spent, want %d and 0", name, k.Left(), k.Unconfirmed(), c.left)
 		}
 	}
 }
@@ -150,13 +150,13 @@ func TestDenialsFillAtMostHalfOfTheCache(t *testing.T) {
 		e.Missed(policy, 1, start)
 		e.CacheDenial(policy, 1, &owner.Decision{Status: owner.Denied, RetryAfter: time.Hour}, Growing, start, start)
 		if i%10 == 9 {
-			cache.Tick(start, (*Entry).Reported)
+			cache.Tick(start, (*Entry).DeltaDone)
 		}
 	}
-	cache.Tick(start+4*int64(time.Second), (*Entry).Reported)
+	cache.Tick(start+4*int64(time.Second), (*Entry).DeltaDone)
 	expect.Equal(t, "entries", len(cache.Entries()), 50)
 	expect.Equal(t, "the first key has an entry", table.Find("0") != nil, true)
-	cache.Tick(start+10*int64(time.Second), (*Entry).Reported)
+	cache.Tick(start+10*int64(time.Second), (*Entry).DeltaDone)
 	expect.Equal(t, "entries after the attack", len(cache.Entries()), 0)
 }
 

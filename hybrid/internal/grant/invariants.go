@@ -10,7 +10,7 @@ import (
 func (c *Cache) Audit(recount *budget.Recount) error {
 	for _, e := range c.Entries() {
 		recount.Add(budget.Escrow, size(e.Key))
-		if n := e.Unreported(); n < 0 {
+		if n := e.Unconfirmed(); n < 0 {
 			return fmt.Errorf("%q can spend %d tokens of its grant a second time", e.Key, -n)
 		}
 	}

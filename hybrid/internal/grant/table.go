@@ -4,7 +4,7 @@
 //
 // # Invariants
 //
-//   - Every granted token is left, used or returned. Reports carry these totals rather than deltas, so a lost or
+//   - Every granted token is left, used or returned. A delta is written as these running totals, so a lost or
 //     duplicated message is harmless. An entry is settled once the owner has confirmed all tokens as used or returned.
 //   - No token is spent later than Config.TTL after the request that obtained or renewed the grant was sent.
 //   - A grant and a denial are valid only for the policy and the window in which the owner issued them.
@@ -169,17 +169,17 @@ func (c *Cache) Entries() []*Entry {
 	return c.entries
 }
 
-// Tick returns grants that are idle or expired, and drops the entries of keys that have gone cold. It calls report for
-// each entry that has something to tell its owner. The caller must then call Entry.Reported once.
+// Tick returns grants that are idle or expired, and drops the entries of keys that have gone cold. It calls send for
+// each entry that has something to tell its owner. The caller must then call Entry.DeltaDone once.
 // Call Tick from one goroutine at a time.
 //
 // Entries that hold only a denial keep at most half of the cache, and the newest of them are dropped. Otherwise a
 // botnet would leave no room for the grants of busy keys.
-func (c *Cache) Tick(now int64, report func(*Entry)) {
+func (c *Cache) Tick(now int64, send func(*Entry)) {
 	dropped, roomForDenials := false, c.capacity()/2
 	for _, e := range c.Entries() {
 		if e.tick(now) {
-			report(e)
+			send(e)
 		} else if !e.dropped && e.holdsOnlyDenial() {
 			// mutant: denials leave room for grants
 			if roomForDenials <= 0 {

@@ -16,12 +16,12 @@ var tenASecond = bucket.Spec{Rates: []bucket.Rate{bucket.Per(10, time.Second)}, 
 
 // Each scenario starts with a grant of 10 to process 2, from a full key of 100.
 func TestGrantLifecycle(t *testing.T) {
-	report := func(used, returned int64) Request {
-		return Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 10, Used: used, Returned: returned}}
+	delta := func(used, returned int64) Request {
+		return Request{Op: ApplyDelta, From: 2, Grant: GrantDelta{ID: 1, Granted: 10, Used: used, Returned: returned}}
 	}
 	lost := func(used, returned int64) Request { // a lost owner has granted 9, and counted the usage
-		return Request{Op: Report, From: 3,
-			Grant: GrantReport{ID: 1, Granted: 9, Used: used, Counted: used, Returned: returned}}
+		return Request{Op: ApplyDelta, From: 3,
+			Grant: GrantDelta{ID: 1, Granted: 9, Used: used, Counted: used, Returned: returned}}
 	}
 	peek, costly := Request{Op: Peek}, Request{Tokens: 95, From: 3}
 	for name, steps := range map[string][]struct {
@@ -31,31 +31,31 @@ func TestGrantLifecycle(t *testing.T) {
 		used, free int64
 		recalls    int
 	}{
-		"reports come twice and late": {
-			{0, report(6, 0), OK, 6, 90, 0}, {0, report(6, 0), OK, 6, 90, 0}, {0, report(2, 0), OK, 6, 90, 0},
-			{0, report(7, 3), OK, 7, 93, 0}, {0, report(6, 0), OK, 7, 93, 0}},
+		"deltas come twice and late": {
+			{0, delta(6, 0), OK, 6, 90, 0}, {0, delta(6, 0), OK, 6, 90, 0}, {0, delta(2, 0), OK, 6, 90, 0},
+			{0, delta(7, 3), OK, 7, 93, 0}, {0, delta(6, 0), OK, 7, 93, 0}},
 		"a recall is answered": {
-			{0, costly, Retry, 0, 90, 1}, {0, report(1, 9), OK, 1, 99, 0}, {0, costly, OK, 96, 4, 0}},
+			{0, costly, Retry, 0, 90, 1}, {0, delta(1, 9), OK, 1, 99, 0}, {0, costly, OK, 96, 4, 0}},
 		"a recall is not answered": {
 			{0, costly, Retry, 0, 90, 1}, {10 * ms, costly, Retry, 0, 90, 1}, {20 * ms, costly, Denied, 0, 90, 0}},
 		"a charge uses the tokens behind it": {{0, Request{Op: Charge, Tokens: 95}, OK, 95, -5, 1}},
 		"the holder dies": {
 			{740 * ms, peek, OK, 0, 90, 0}, {20 * ms, peek, OK, 10, 90, 0}, {1000 * ms, peek, OK, 0, 100, 0}},
-		"the holder comes back": {{760 * ms, report(3, 7), OK, 3, 97, 0}, {0, report(3, 7), OK, 3, 97, 0}},
+		"the holder comes back": {{760 * ms, delta(3, 7), OK, 3, 97, 0}, {0, delta(3, 7), OK, 3, 97, 0}},
 		"the holder comes back after its grant has refilled": {
-			{2000 * ms, costly, OK, 95, 5, 0}, {0, report(0, 10), OK, 95, 5, 0}},
-		"a report names a grant that was lost": {
-			{0, Request{Op: Report, From: 3, Grant: GrantReport{ID: 1, Granted: 9, Used: 5, Counted: 3}}, OK, 2, 84, 0}},
-		"the return of a lost grant overtakes a report": {
+			{2000 * ms, costly, OK, 95, 5, 0}, {0, delta(0, 10), OK, 95, 5, 0}},
+		"a delta names a grant that was lost": {
+			{0, Request{Op: ApplyDelta, From: 3, Grant: GrantDelta{ID: 1, Granted: 9, Used: 5, Counted: 3}}, OK, 2, 84, 0}},
+		"the return of a lost grant overtakes a delta": {
 			{0, lost(3, 6), OK, 0, 90, 0}, {0, lost(3, 0), OK, 0, 90, 0}},
-		"the last report of a lost grant overtakes another": {
+		"the last delta of a lost grant overtakes another": {
 			{0, lost(9, 0), OK, 0, 90, 0}, {0, lost(3, 0), OK, 0, 90, 0}},
 		"a lost owner has granted and counted more": {
-			{0, Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 40, Used: 32, Counted: 30}}, OK, 12, 80, 0}},
+			{0, Request{Op: ApplyDelta, From: 2, Grant: GrantDelta{ID: 1, Granted: 40, Used: 32, Counted: 30}}, OK, 12, 80, 0}},
 	} {
 		l := newFixture(t, tenASecond)
 		o := l.owner()
-		l.decide(o, Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Want: 50}})
+		l.decide(o, Request{Op: ApplyDelta, From: 2, Grant: GrantDelta{ID: 1, Want: 50}})
 		for i, s := range steps {
 			l.now += s.pause
 			d, recalls := l.decide(o, s.request)
@@ -68,11 +68,11 @@ func TestGrantLifecycle(t *testing.T) {
 // Two owners count the same 6 tokens of a grant, and their records meet only after it has ended.
 func TestALateMergeCountsAGrantOnce(t *testing.T) {
 	l := newFixture(t, bucket.Spec{Algorithm: "fixed_window", Rates: []bucket.Rate{bucket.Per(36_000, time.Hour)}})
-	report := func(counted int64) Request {
-		return Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 10, Used: 6, Counted: counted, Returned: 4}}
+	delta := func(counted int64) Request {
+		return Request{Op: ApplyDelta, From: 2, Grant: GrantDelta{ID: 1, Granted: 10, Used: 6, Counted: counted, Returned: 4}}
 	}
-	common := l.after(nil, Request{Tokens: 1, From: 2, Grant: GrantReport{ID: 1, Want: 10}})
-	isolated, promoted := l.after(common, report(0)), l.after(common, report(6))
+	common := l.after(nil, Request{Tokens: 1, From: 2, Grant: GrantDelta{ID: 1, Want: 10}})
+	isolated, promoted := l.after(common, delta(0)), l.after(common, delta(6))
 	l.now += 5000 * ms
 	promoted = l.after(promoted, Request{Tokens: 1}) // this drops the grants that are no longer needed
 	l.mergeTo("an expired grant", 1+6+1, isolated, promoted)
@@ -83,7 +83,7 @@ func TestGrantsAreRecalledTogetherWithAllowances(t *testing.T) {
 	for cost, want := range map[int64]int{90: 0, 91: 1} { // both need the pool, but only one needs the grant of 10
 		l := newFixture(t, tenASecond)
 		o := l.owner()
-		l.decide(o, Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Want: 50}})
+		l.decide(o, Request{Op: ApplyDelta, From: 2, Grant: GrantDelta{ID: 1, Want: 50}})
 
 		set := lowbalance.New(lowbalance.Config{SessionTTL: 1000 * ms, RecallWait: o.cfg.RecallWait,
 			Budget: o.budget})

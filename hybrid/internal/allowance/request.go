@@ -6,19 +6,19 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// Report returns the unconfirmed usage of a request's key, so that the owner can charge it before deciding.
-func (t *Table) Report(r *owner.Request, now int64) owner.Usage {
+// Delta returns the delta of a request's key, so that the owner can charge it before deciding.
+func (t *Table) Delta(r *owner.Request, now int64) owner.Delta {
 	a := t.lockAccount(r)
 	if a == nil {
-		return owner.Usage{}
+		return owner.Delta{}
 	}
 	defer t.mu.Unlock()
 	if a.unconfirmed() == 0 {
-		return owner.Usage{}
+		return owner.Delta{}
 	}
-	usage := a.report(now)
-	usage.Convert(a.policy, r.Policy, now)
-	return usage
+	delta := a.delta(now)
+	delta.Convert(a.policy, r.Policy, now)
+	return delta
 }
 
 // Apply records the owner's decision on a request that was forwarded at the time sent.
@@ -29,8 +29,8 @@ func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent int64) {
 	}
 	defer t.mu.Unlock()
 	var used int64
-	if r.Usage.Account == a.id {
-		used = r.Usage.Total
+	if r.Delta.Account == a.id {
+		used = r.Delta.Total
 	}
 	a.setBalance(used, a.policy.Rule.Limit()-d.Used, d.ResetAfter, sent)
 	// mutant: an answer does not confirm a low-balance key
