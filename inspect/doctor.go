@@ -1,6 +1,6 @@
 package inspect
 
-// Diagnosis is the result of Node.Doctor.
+// Diagnosis is the result of [Node.Doctor].
 type Diagnosis struct {
 	Node     string    // the node that ran the diagnosis
 	Answered []string  // members that responded, sorted

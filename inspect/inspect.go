@@ -15,7 +15,8 @@ import (
 	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
-// Node shows one node and its cluster. Get it from jatah.Node.Inspect. It is safe for concurrent use.
+// Node shows one node and its cluster. Get it from [github.com/jatah-io/jatah.Node.Inspect]. It is safe for concurrent
+// use.
 //
 // Later versions may add methods, so a fake for your tests should embed the interface.
 type Node interface {
@@ -70,5 +71,5 @@ type Node interface {
 	Published(limit string) bool
 }
 
-// SplitKey returns the parts that jatah.Key has joined. Any other key is one part.
+// SplitKey returns the parts that [github.com/jatah-io/jatah.Key] has joined. Any other key is one part.
 func SplitKey(key string) []string { return keys.Split(key) }

@@ -7,7 +7,8 @@ import (
 )
 
 // Stats is a snapshot of how a node decides requests. Fields marked as gauges go up and down; all others count from the
-// node's start. Package contrib/metrics has the counters for operators too, such as packets, handoffs and reloads.
+// node's start. Package [github.com/jatah-io/jatah/contrib/metrics] has the counters for operators too, such as
+// packets, handoffs and reloads.
 type Stats struct {
 	Limits      []LimitStats // sorted by name
 	Forward     ForwardStats

@@ -4,7 +4,7 @@ import (
 	"time"
 )
 
-// MaxTop is the maximum number of keys in each list of Node.Top.
+// MaxTop is the maximum number of keys in each list of [Node.Top].
 const MaxTop = 100
 
 // Top lists the keys with the highest usage and the most denials in the whole cluster.

@@ -19,7 +19,7 @@ func SourceFunc(f func(*Request) string) Source { return Source{read: f} }
 // Of returns the name that q has, or "". It lets your own function build on another source.
 func (s Source) Of(q *Request) string { return s.read(q) }
 
-// AccountFromHeader reads the account from a header, but only from a trusted proxy; see Config.Client. The proxy must
+// AccountFromHeader reads the account from a header, but only from a trusted proxy; see [Config.Client]. The proxy must
 // set or remove the header in every request. A request with two such headers is anonymous, because the client wrote one
 // of them. [New] fails if no proxy is trusted.
 func AccountFromHeader(name string) Source {

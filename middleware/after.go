@@ -21,7 +21,7 @@ func HandlerTime(per time.Duration) After {
 	return func(_ *Request, o Outcome) int64 { return int64(o.Took / per) }
 }
 
-// Failures is a value for RuleLimit.Counts that counts only the responses 401 and 403, as a login limit should. Other
+// Failures is a value for [RuleLimit.Counts] that counts only the responses 401 and 403, as a login limit should. Other
 // errors say nothing about a wrong password.
 func Failures(status int) bool {
 	return status == http.StatusUnauthorized || status == http.StatusForbidden

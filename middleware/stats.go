@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// RuleStats holds the counters of one rule. They continue after a reload that sets Config.Before.
+// RuleStats holds the counters of one rule. They continue after a reload that sets [Config.Before].
 type RuleStats struct {
 	Rule        string
 	Admitted    uint64 // includes requests admitted by FailOpen, and all that a rule in dry run has matched

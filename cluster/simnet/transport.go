@@ -28,7 +28,7 @@ const (
 )
 
 // Transport connects one host to the network. Create it with [Network.Transport], and put it into
-// jatah.Config.Transport or memberlist.Config.Transport. It is safe for concurrent use.
+// [github.com/jatah-io/jatah.Config.Transport] or [memberlist.Config.Transport]. It is safe for concurrent use.
 type Transport struct {
 	net     *Network
 	ap      netip.AddrPort

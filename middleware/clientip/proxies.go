@@ -6,8 +6,8 @@ import (
 	"github.com/jatah-io/jatah/internal/web"
 )
 
-// ParseProxies parses entries for Config.TrustedProxies: networks, single addresses, "loopback" (127.0.0.0/8, ::1) and
-// "private" (10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, fc00::/7). IPv4-mapped addresses become IPv4. Errors wrap
+// ParseProxies parses entries for [Config.TrustedProxies]: networks, single addresses, "loopback" (127.0.0.0/8, ::1)
+// and "private" (10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, fc00::/7). IPv4-mapped addresses become IPv4. Errors wrap
 // ErrConfig and name the entry.
 func ParseProxies(list []string) ([]netip.Prefix, error) {
 	proxies, err := web.ParseNetworks(list...)

@@ -49,6 +49,30 @@ func TestCommentsNameWhatExists(t *testing.T) {
 	}
 }
 
+// On pkg.go.dev, a bare path such as docs/README.md is no link. TestCodeNamesPagesThatExist checks the page and the
+// anchor of each URL.
+func TestPublicCommentsLinkPagesByURL(t *testing.T) {
+	const repository = "https://" + module + "/blob/main/"
+	page := regexp.MustCompile(`\S*\bdocs/\S+`)
+	fset := token.NewFileSet()
+	for dir := range strings.FieldsSeq(stable + " " + contrib) {
+		for _, file := range parsePackage(t, fset, dir) {
+			ast.FileExports(file)
+			for node := range ast.Preorder(file) {
+				comment, ok := node.(*ast.Comment)
+				if !ok {
+					continue
+				}
+				for _, link := range page.FindAllString(comment.Text, -1) {
+					if !strings.Contains(link, repository) {
+						t.Errorf("%s: %s is no link, want a URL below %s", fset.Position(comment.Pos()), link, repository)
+					}
+				}
+			}
+		}
+	}
+}
+
 func TestUnresolvedNamesAreFound(t *testing.T) {
 	const source = `package p; type T struct{ Field int }; func (*T) Method(); type Alias = T; type Outer struct{ *T }`
 	file, err := parser.ParseFile(token.NewFileSet(), "", source, 0)
