@@ -1,4 +1,4 @@
-# An application whose containers are equal peers: they store the counters themselves, and need no servers.
+# An application whose containers are peers: they store the counters themselves, and need no servers.
 # The application is examples/embed. Build its image as its Dockerfile says, and then run:
 #
 #   openssl rand -base64 32 > deploy/secret && chmod 644 deploy/secret   # The containers' user must read it.

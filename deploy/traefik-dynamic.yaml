@@ -39,7 +39,7 @@ http:
           # Jatah-Token: "YOUR_TOKEN"
     jatah:
       forwardAuth:
-        # ForwardAuth cannot try a second address. So ask a stateless node on this host, which outlives the servers.
+        # ForwardAuth cannot try a second address. So ask a sidecar on this host, which outlives the servers.
         address: http://127.0.0.1:8080/v1/forward-auth
         trustForwardHeader: false
         # These go to the application. Traefik cannot add them to the response of an allowed request.

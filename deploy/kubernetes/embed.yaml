@@ -1,4 +1,5 @@
-# This file runs an application whose pods embed a stateless node: examples/embed, whose Dockerfile builds the image.
+# This file runs an application whose pods are instances: they embed Jatah, and leave the counters to the servers.
+# The application is examples/embed, whose Dockerfile builds the image.
 # See "Run in Kubernetes" in docs/how-to/embed-in-production.md.
 #
 # It needs the servers of kustomization.yaml, or of a Helm release named jatah. The pods dial their Service, learn the

@@ -8,7 +8,7 @@
 # JATAH_CLUSTER_EXPECT must equal the number of replicas.
 # On OpenShift, delete fsGroup, and change the port of DNS in the NetworkPolicy to 5353.
 #
-# embed.yaml and sidecar.yaml add a stateless node to each pod of your application. peers.yaml needs no servers.
+# embed.yaml and sidecar.yaml add a node to each pod of your application, beside the servers. peers.yaml needs no servers.
 # To change the secret, run rotate-secret.sh, because replacing it splits the cluster.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

@@ -1,4 +1,4 @@
-# This file puts a stateless node into each pod of an application, at 127.0.0.1:8080. Most decisions then stay within
+# This file puts a Jatah sidecar into each pod of an application, at 127.0.0.1:8080. Most decisions then stay within
 # the pod, and killing any number of pods loses no quota. A Go application can use embed.yaml instead.
 #
 # It needs Kubernetes 1.30, and the servers of kustomization.yaml or of a Helm release named jatah. The node dials their

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// database stands in for your SQL database. It is a directory that all instances share:
+// database stands in for your SQL database. It is a directory that all replicas share:
 //
 //	customers/API_KEY   a customer, as JSON
 //	calls/MONTH/ID      one byte for each call, because several processes can safely append to a file

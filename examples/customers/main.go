@@ -1,4 +1,4 @@
-// Command customers is a service whose database has each customer's rates and usage. All its instances enforce those
+// Command customers is a service whose database has each customer's rates and usage. All its replicas enforce those
 // rates together, and restore the usage when they start. docs/how-to/customer-rates.md explains and runs it.
 package main
 
@@ -34,7 +34,7 @@ func run() (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, node.Close()) }() // hands the counts to the other instances
+	defer func() { err = errors.Join(err, node.Close()) }() // hands the counts to the other peers
 
 	s, err := newService(node, database(cmp.Or(os.Getenv("DB"), "db")))
 	if err != nil {

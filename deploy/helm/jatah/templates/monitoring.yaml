@@ -34,7 +34,7 @@ spec:
       relabelings:
         - {targetLabel: job, replacement: {{ include "jatah.job" . | quote }}}
 ---
-# The servers do not count the decisions of stateless nodes, so Prometheus scrapes those too.
+# The servers do not count the decisions of instances and sidecars, so Prometheus scrapes those too.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
