@@ -4,7 +4,7 @@ package inspect
 type Diagnosis struct {
 	Node     string    // the node that ran the diagnosis
 	Answered []string  // members that responded, sorted
-	Missing  []string  // stateful members that did not, sorted
+	Missing  []string  // peers and servers that did not, sorted
 	Findings []Finding // problems first, then notes; empty: all is well
 }
 

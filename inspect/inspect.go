@@ -49,8 +49,8 @@ type Node interface {
 	Explain(ctx context.Context, q ExplainQuery) (Explanations, error)
 
 	// Doctor diagnoses problems in the whole cluster, such as blocked ports or clock skew, and gives advice. Each
-	// stateful member probes the others with small packets, full-size packets and a stream, at most once a second.
-	// Each stateless member reports the servers to which it has no connection.
+	// peer or server probes the others with small packets, full-size packets and a stream, at most once a second.
+	// Each instance or sidecar reports the servers to which it has no connection.
 	//
 	// Doctor waits until all have responded or ctx ends, and for at most 5 s if ctx has no deadline. The only error is
 	// jatah.ErrClosed.

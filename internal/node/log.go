@@ -10,7 +10,7 @@ func (n *Node) logStart() {
 		log.Info("started alone, so limits apply to this process only; to share them, set Config.Servers " +
 			"(JATAH_CLUSTER_SERVERS), or Bind and Join (JATAH_CLUSTER_BIND, JATAH_CLUSTER_JOIN)")
 	case n.cfg.stateless():
-		log.Info("started as a stateless node", "servers", n.cfg.Servers)
+		log.Info("started as an instance", "servers", n.cfg.Servers)
 	default:
 		log.Info("started as a peer", "address", n.Addr(), "join", n.cfg.Join,
 			"members", len(n.core.Cluster.View().Members))

@@ -44,11 +44,11 @@ func (w *review) checkSize() {
 	size := countStateful(w.info)
 	if size < w.expect {
 		w.problem("members", nil,
-			fmt.Sprintf("The membership view has %d of the %d stateful nodes that are expected.", size, w.expect),
+			fmt.Sprintf("The membership view has %d of the %d peers or servers that are expected.", size, w.expect),
 			"Start the others, or correct cluster.expect. If they run, their logs say why they do not join.")
 	} else if size == 1 && len(w.missingSeeds) > 0 {
 		w.problem("join", []string{w.self},
-			fmt.Sprintf("%s is the only stateful node of its cluster, although join lists %s. "+
+			fmt.Sprintf("%s is the only peer or server of its cluster, although join lists %s. "+
 				"If nodes run there, they admit the whole limit again.", w.self, list(w.missingSeeds)),
 			"Start those nodes, or remove them from cluster.join. If they run, check that their names resolve, "+
 				"that no cluster.bind is a loopback address, and that UDP and TCP are open.")
@@ -59,7 +59,7 @@ func (w *review) checkSize() {
 			"Two nodes cannot tell a dead host from a network partition. If the leader stops responding, "+
 				"the other node has no lease. On that node, fallback wait fails requests as unavailable, "+
 				"and the fallbacks local and share use the whole limit after 3 s.",
-			"Start a third node, stateful and on a third host, if limits must hold and stay usable in that case.")
+			"Start a third peer or server, on a third host, if limits must hold and stay usable in that case.")
 	}
 }
 
@@ -70,9 +70,9 @@ const manyNodes = 10
 func (w *review) checkLargeCluster() {
 	if size := countStateful(w.info); size > manyNodes {
 		w.note("many_nodes", nil,
-			fmt.Sprintf("The cluster has %d stateful nodes. They stay exact, but each syncs with all others, so "+
+			fmt.Sprintf("The cluster has %d peers or servers. They stay exact, but each syncs with all others, so "+
 				"traffic grows with their number, and keys are lost if two of them are killed at once.", size),
-			"Unless the keys need that many, keep three or five stateful nodes, and set cluster.servers "+
+			"Unless the keys need that many, keep three or five of them, and set cluster.servers "+
 				"(Config.Servers) on the others. See docs/how-to/topology.md.")
 	}
 }
@@ -211,13 +211,13 @@ func (w *review) checkProfile() {
 		"so the fallback may decide.", name, worst.FarthestMember, trip, allowed)
 	for _, m := range w.info.Members {
 		if m.Stateless && slices.Contains(ends, m.Name) {
-			problem += fmt.Sprintf(" The stateless node %s may get no escrow, so more of its requests wait for an owner.",
+			problem += fmt.Sprintf(" The instance %s may get no escrow, so more of its requests wait for an owner.",
 				m.Name)
 		}
 	}
 	w.problem("distance", ends, problem,
 		"If the nodes are close to each other, one of them or the network is overloaded, so check their CPU usage. "+
-			"Only if they are far apart, set cluster.profile (Config.Profile) to wan on all stateful nodes, "+
+			"Only if they are far apart, set cluster.profile (Config.Profile) to wan on all peers and servers, "+
 			"or preferably run one cluster in each region.")
 }
 
@@ -234,7 +234,7 @@ func (w *review) checkDistance() {
 		enough := (trip*5/8 + step).Truncate(step)
 		w.problem("distance", []string{name}, seen+" Leases expire before they are renewed, and the fallback "+
 			"decides then.",
-			fmt.Sprintf("Set cluster.sync_interval to %v on all stateful nodes, or run one cluster in each region.",
+			fmt.Sprintf("Set cluster.sync_interval to %v on all peers and servers, or run one cluster in each region.",
 				enough))
 	case trip >= crossRegionRTT:
 		w.note("distance", []string{name}, seen+" Bunched requests and those near a limit can wait several times as long, "+

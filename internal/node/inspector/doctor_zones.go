@@ -29,7 +29,7 @@ func (w *review) checkZones() {
 		w.problem("zones", without,
 			fmt.Sprintf("No zone is set for %s, but other nodes have one. "+
 				"So a key's owner and its backup may be in the same zone.", list(without)),
-			"Set cluster.zone on every stateful node.")
+			"Set cluster.zone on every peer and server.")
 		return
 	}
 	for _, zone := range slices.Sorted(maps.Keys(members)) {

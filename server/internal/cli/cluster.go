@@ -84,7 +84,7 @@ func printCluster(w io.Writer, v bodies.Cluster) {
 	}
 	tab.Flush()
 	for _, version := range slices.Sorted(maps.Keys(stateless)) {
-		fmt.Fprintf(w, "%s, version %s\n", inspector.Plural(stateless[version], "stateless node"), cmp.Or(version, "unknown"))
+		fmt.Fprintf(w, "%s, version %s\n", inspector.Plural(stateless[version], "instance"), cmp.Or(version, "unknown"))
 	}
 }
 
@@ -103,9 +103,9 @@ func describeView(v bodies.Cluster) string {
 func roleOf(m bodies.Member, leader string) string {
 	switch {
 	case m.Stateless && !m.Leased:
-		return "stateless, on its own"
+		return "instance, on its own"
 	case m.Stateless:
-		return "stateless"
+		return "instance"
 	case !m.InView:
 		return "not in the view"
 	case m.Leaving:
