@@ -66,7 +66,7 @@ func (m *Members) warnOfDistance(p *Peer, now int64) {
 	}
 	m.distanceLoggedAt = now
 	m.cfg.Log.Warn("the round trip to a member is longer than timeouts allow for, so the fallback may decide, "+
-		"and a slow stateless node may get no escrow; "+
+		"and a slow instance may get no escrow; "+
 		"look for an overloaded node, or if the nodes are far apart, "+
 		"set cluster.profile (Config.Profile) to wan on all of them",
 		"member", p.Name, "round_trip", time.Duration(p.RoundTrip()).Round(time.Millisecond))
