@@ -7,21 +7,25 @@ import (
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
-// A Source reads the name of an account or a plan from a request. To write your own, use [SourceFunc].
+// A Source reads the name of an account or a plan from a request, for [Config.Account] or [RuleLimit.Plan]. Use
+// [AccountFromContext] or [AccountFromHeader], or write your own with [SourceFunc].
 type Source struct {
 	read   func(*Request) string // nil: unset
 	header *string               // the header that it reads, if any
 }
 
-// SourceFunc returns a Source that calls f. f returns "" if the request has no such name. It is called concurrently.
+// SourceFunc returns a Source that calls f. The function f returns a name, such as "ada" or "pro", or "" if the request
+// has none. It must be safe for concurrent use.
 func SourceFunc(f func(*Request) string) Source { return Source{read: f} }
 
-// Of returns the name that q has, or "". It lets your own function build on another source.
+// Of returns the name that s reads from q, or "" if q has none. Use Of to build your own Source on top of another.
 func (s Source) Of(q *Request) string { return s.read(q) }
 
-// AccountFromHeader reads the account from a header, but only from a trusted proxy; see [Config.Client]. The proxy must
-// set or remove the header in every request. A request with two such headers is anonymous, because the client wrote one
-// of them. [New] fails if no proxy is trusted.
+// AccountFromHeader returns a Source that reads the account from a header, such as X-User, that your authenticating
+// proxy sets. The proxy must overwrite or remove the header in every request, or clients could choose their account.
+//
+// A request is anonymous if it did not come from a proxy that [Config.Client] trusts. A request with two such headers
+// is anonymous too, because the client wrote one of the two. [New] returns an error if no proxy is trusted.
 func AccountFromHeader(name string) Source {
 	return Source{header: &name, read: func(q *Request) string {
 		lines := q.Header.Values(name)
@@ -32,8 +36,8 @@ func AccountFromHeader(name string) Source {
 	}}
 }
 
-// AccountFromContext reads the account from the request's context. Your authentication must store it there as a string,
-// before the middleware runs.
+// AccountFromContext returns a Source that reads the account from the request's context. Your authentication must run
+// before the middleware, and store the account under key as a string. A request without such a string is anonymous.
 func AccountFromContext(key any) Source {
 	return SourceFunc(func(q *Request) string {
 		account, _ := q.ctx.Value(key).(string)

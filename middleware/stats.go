@@ -5,12 +5,13 @@ import (
 	"sync/atomic"
 )
 
-// RuleStats holds the counters of one rule. They continue after a reload that sets [Config.Before].
+// RuleStats counts the requests that one rule has handled on this node. To keep the counts when you reload your rules,
+// set [Config.Before].
 type RuleStats struct {
 	Rule        string
-	Admitted    uint64 // includes requests admitted by FailOpen, and all that a rule in dry run has matched
+	Admitted    uint64 // allowed, including by Config.FailOpen and by a rule in dry run
 	Denied      uint64
-	WouldDeny   uint64 // a rule in dry run would have denied them
+	WouldDeny   uint64 // would have been denied, if the rule were not in dry run
 	Unavailable uint64 // the node could not decide: denied, or admitted with Config.FailOpen
 	BadRequests uint64 // rejected with 400, also in dry run
 	Soft        uint64 // admitted above the soft limit, also in dry run
@@ -43,7 +44,7 @@ func (c *counters) note(v *Verdict) {
 	}
 }
 
-// Stats returns the counters of the rules, in order.
+// Stats returns the current counts of each rule, in the order of [Config.Rules].
 func (rs *RuleSet) Stats() []RuleStats {
 	all := make([]RuleStats, len(rs.rules))
 	for i, r := range rs.rules {

@@ -25,7 +25,7 @@ const (
 	Replication = 20
 )
 
-// Errors of [New] and [Config.Validate], to be matched with errors.Is.
+// The errors of [New] and [Config.Validate] wrap these values. Callers only report the errors, so none is exported.
 var (
 	// errPartitions means that the number of partitions is out of range.
 	errPartitions = errors.New("ring: bad number of partitions")

@@ -6,9 +6,13 @@ import (
 	"github.com/jatah-io/jatah/internal/web"
 )
 
-// ParseProxies parses entries for [Config.TrustedProxies]: networks, single addresses, "loopback" (127.0.0.0/8, ::1)
-// and "private" (10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, fc00::/7). IPv4-mapped addresses become IPv4. Errors wrap
-// ErrConfig and name the entry.
+// ParseProxies parses a list of proxies for [Config.TrustedProxies]. Each entry is one of these:
+//
+//   - a network, such as "10.0.0.0/8", or a single address;
+//   - "loopback", for 127.0.0.0/8 and ::1;
+//   - "private", for 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 and fc00::/7.
+//
+// IPv4-mapped addresses become IPv4. For an invalid entry, the error names the entry and wraps [ErrConfig].
 func ParseProxies(list []string) ([]netip.Prefix, error) {
 	proxies, err := web.ParseNetworks(list...)
 	if err != nil {
