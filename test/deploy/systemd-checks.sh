@@ -1,6 +1,6 @@
 #!/bin/bash
 # Operates the package as its user would. systemd.sh runs this script in a system of its own, where /srv holds two
-# versions of the package and the security guide. Each check starts where the one before it has ended.
+# versions of the package and the deployment guide. Each check starts where the one before it has ended.
 set -Eeuo pipefail
 [[ -e /srv/jatah-1.0.0.deb ]] || { echo 'run this with: .ci/run systemd' >&2 && exit 2; }
 trap 'echo "FAILED in line $LINENO: $BASH_COMMAND" >&2' ERR
@@ -31,14 +31,14 @@ eventually() {
 	"$@"
 }
 
-# guide HEADING runs the commands under a heading of the security guide in this shell, so that they cannot drift from
-# what is tested.
+# guide HEADING runs the commands under a heading of the deployment guide in this shell, so that they cannot drift
+# from what is tested.
 guide() {
 	local commands
 	commands=$(awk -v heading="$1" '
 		/^```/ { fenced = !fenced; shell = ($0 == "```sh"); next }
 		!fenced && sub(/^#+ /, "") { inside = ($0 == heading) }
-		inside && shell' /srv/secure-cluster.md)
+		inside && shell' /srv/deploy.md)
 	[[ -n $commands ]] || { echo "the guide has no commands under: $1" >&2 && return 1; }
 	eval "$commands"
 }

@@ -30,7 +30,7 @@ package 1.0.0
 package 1.0.1
 
 "$box" start "$work/box" "$system"
-cp "$work"/*.deb test/deploy/systemd-checks.sh docs/how-to/secure-cluster.md "$work/box/root/srv"
+cp "$work"/*.deb test/deploy/systemd-checks.sh docs/how-to/deploy.md "$work/box/root/srv"
 # The timeout only ends a check that would wait for ever.
 if ! "$box" run "$work/box" timeout 15m /srv/systemd-checks.sh </dev/null; then
 	echo '-- the journal'
