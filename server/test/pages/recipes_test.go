@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-const recipesPage = "docs/how-to/move-from-redis.md"
+const recipesPage = "docs/how-to/replace-your-limiter.md"
 
 // A recipeModel decides the requests of one user as a recipe on Redis does. now is the Unix time in milliseconds.
 // The models use no code of Jatah, and have the numbers that the page's comments state.
@@ -154,7 +154,12 @@ func TestALimitDecidesAsItsRedisRecipe(t *testing.T) {
 
 // limitsByComment reads the page's limits as a server does, and returns each under the comment above it.
 func limitsByComment(t *testing.T) map[string]jatah.Limit {
-	text := readPage(t, recipesPage).blocks[0].text
+	blocks := readPage(t, recipesPage).blocks
+	i := slices.IndexFunc(blocks, func(b block) bool { return b.language == "yaml" })
+	if i < 0 {
+		t.Fatalf("%s has no yaml block", recipesPage)
+	}
+	text := blocks[i].text
 	limits := map[string]jatah.Limit{}
 	for _, limit := range fileSetup(t, recipesPage, t.TempDir(), text).server.Limits {
 		before, _, _ := strings.Cut(text, "\n  - {name: "+limit.Name+",")

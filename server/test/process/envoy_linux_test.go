@@ -286,7 +286,7 @@ edge:
     - {name: keys, path: /key, limits: [{limit: api, key: "header:X-Api-Key"}]}
     - {name: cookies, path: /cookie, limits: [{limit: api, key: "cookie:sid"}]}
 `)
-	line := recipeBlocks(t, "proxies/envoy.md", "yaml")[0]
+	line := recipeBlocks(t, "Envoy", "yaml")[0]
 	f := extAuthz.start(t, nodes, startApp(t), "# "+line, line, "YOUR_TOKEN", envoyToken)
 	for path, head := range map[string]string{
 		"/key": "X-Api-Key: k7\r\nX-Api-Key: k-%d\r\n", "/cookie": "Cookie: sid=s7\r\nCookie: sid=s-%d\r\n",

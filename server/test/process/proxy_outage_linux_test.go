@@ -17,7 +17,7 @@ import (
 func TestASidecarKeepsLimitingWithoutServers(t *testing.T) {
 	besideOthers(t)
 	traefik := installedProxy(t, "traefik")
-	config := configFile(t, recipeBlocks(t, "proxies/README.md", "yaml")[0]) // two requests per hour
+	config := configFile(t, recipeBlocks(t, "Start a test node", "yaml")[0]) // two requests per hour
 	servers := startCluster(t, 3, "--config", config)
 	sidecar := startServer(t, "--config", config, "--servers", servers[0].bind+","+servers[1].bind+","+servers[2].bind)
 	sidecar.waitTable(4)
