@@ -1,4 +1,4 @@
-# An Ingress whose controller asks Jatah about each request. See docs/how-to/proxies/ingress-nginx.md.
+# An Ingress whose controller asks Jatah about each request. See docs/how-to/proxies.md#ingress-nginx.
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:

@@ -21,7 +21,7 @@ services:
       JATAH_CLUSTER_BIND: 0.0.0.0:7946
       JATAH_CLUSTER_JOIN: hello:7946 # The name of a service resolves to all of its containers.
       JATAH_CLUSTER_SECRET_FILE: /run/secrets/jatah
-      JATAH_MAX_MEMORY: 80MiB # This bound keeps a flood of keys within mem_limit: see docs/how-to/bound-memory.md.
+      JATAH_MAX_MEMORY: 80MiB # Keeps a flood of keys within mem_limit: see docs/how-to/deploy.md#bound-the-memory.
       GOMEMLIMIT: 210MiB
     ports: ["127.0.0.1::8090"] # Each container gets a free port of the host.
     # Mount the directory. A mounted file would not change when an editor replaces it.

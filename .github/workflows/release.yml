@@ -1,4 +1,4 @@
-# Publishes a release when its tag is pushed. docs/how-to/release.md says what this repository must have set.
+# Publishes a release when its tag is pushed. CONTRIBUTING.md#make-a-release says what this repository must have set.
 name: release
 
 on:

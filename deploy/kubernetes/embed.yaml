@@ -46,7 +46,7 @@ spec:
             - {name: JATAH_CLUSTER_SERVERS, value: "jatah:7946"}
             - {name: JATAH_CLUSTER_SECRET_FILE, value: /etc/jatah-secret/secret}
             - {name: JATAH_MAX_MEMORY, value: 32MiB}
-            - {name: GOMEMLIMIT, value: 152MiB} # See docs/how-to/bound-memory.md.
+            - {name: GOMEMLIMIT, value: 152MiB} # See docs/how-to/deploy.md#bound-the-memory.
           ports:
             - {name: http, containerPort: 8090}
             - {name: admin, containerPort: 9090} # Prometheus finds /metrics by this name.

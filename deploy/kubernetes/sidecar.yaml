@@ -32,7 +32,7 @@ spec:
           env:
             - {name: JATAH_CLUSTER_SERVERS, value: "jatah:7946"}
             - {name: JATAH_CLUSTER_SECRET_FILE, value: /etc/jatah-secret/secret}
-            # This bound keeps a flood of keys within the memory limit: see docs/how-to/bound-memory.md.
+            # This bound keeps a flood of keys within the memory limit: see docs/how-to/deploy.md#bound-the-memory.
             - {name: JATAH_MAX_MEMORY, value: 32MiB}
             - {name: GOMEMLIMIT, value: 152MiB} # The rest is for the binary's code, and for bursts.
           # The probes run a command, because the kubelet cannot reach the pod's 127.0.0.1.

@@ -1,5 +1,5 @@
 // Command customers is a service whose database has each customer's rates and usage. All its replicas enforce those
-// rates together, and restore the usage when they start. docs/how-to/customer-rates.md explains and runs it.
+// rates together, and restore the usage when they start. docs/how-to/customer-quotas.md explains and runs it.
 package main
 
 import (

@@ -61,7 +61,8 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// MaxBytes returns the bound on the memory of all connections. docs/reference/configuration.md#memory has the sum of the process.
+// MaxBytes returns the bound on the memory of all connections. docs/reference/configuration.md#memory has the sum of
+// the process.
 func (c Config) MaxBytes() int64 {
 	forAll := int64(max(c.Max, DefaultMax)) * Base
 	if c.MaxMemory == 0 {

@@ -12,7 +12,7 @@ func Replacement(name string) string {
 		return ""
 	}
 	return "billing days were removed; put the start of the billing period into the key, under an anchored window, " +
-		"as docs/how-to/sell-a-quota.md shows"
+		"as docs/how-to/customer-quotas.md shows"
 }
 
 // WithReplacement adds the advice of [Replacement] to an error of [encoding/json] about an unknown field. It must

@@ -67,7 +67,7 @@ func TestAllFilesNameOneVersion(t *testing.T) {
 		return
 	}
 	if *tag != want {
-		t.Errorf("the tag is %s, but the files name %s; see docs/how-to/release.md", *tag, want)
+		t.Errorf("the tag is %s, but the files name %s; see CONTRIBUTING.md#make-a-release", *tag, want)
 	}
 	heading := find(t, "CHANGELOG.md", `(?m)^## (\S+)`)
 	if strings.TrimPrefix(heading, "v") != version(t) {

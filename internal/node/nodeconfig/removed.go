@@ -12,7 +12,7 @@ var Removed = map[string]string{
 }
 
 const noRedisPort = "the Redis port was removed, so delete this setting; instead, embed the library, " +
-	"call the HTTP API through a client, or use a proxy: see docs/how-to/move-from-redis.md"
+	"call the HTTP API through a client, or use a proxy: see docs/how-to/replace-your-limiter.md#move-from-redis"
 
 // RemovedVariable returns the advice of Removed for an environment variable, or "".
 func RemovedVariable(name string) string {

@@ -164,7 +164,7 @@ func TestEqualPeersStartInCompose(t *testing.T) {
 	expect.Equal(t, "seeds of the service hello", settings["JATAH_CLUSTER_JOIN"], "hello:7946")
 }
 
-// Each container's memory must follow the formula of docs/how-to/bound-memory.md.
+// Each container's memory must follow the formula of docs/how-to/deploy.md#bound-the-memory.
 func TestABoundOnMemoryLeavesCapacityForAllThatIsNotKeys(t *testing.T) {
 	number := func(text, form string) (mib int) {
 		t.Helper()
