@@ -80,11 +80,6 @@ type event struct {
 // overlaps reports whether the event touches an interval.
 func (e event) overlaps(from, to time.Duration) bool { return span{e.from, e.to}.meets(from, to) }
 
-// mayMoveKeys reports whether keys may get another owner.
-func (e event) mayMoveKeys() bool {
-	return !slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind)
-}
-
 // losesOwner reports whether the cluster may lose an owner without a handoff.
 func (e event) losesOwner() bool { return traitOf(e.kind).loses && !e.stateless }
 
@@ -118,7 +113,7 @@ func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 	switch {
 	case e.forward:
 		return b
-	case !e.mayMoveKeys():
+	case slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind):
 		return 0
 	case r.mode == "split" && t.network:
 		isolated := float64(max(1, len(e.nodes)))
@@ -175,33 +170,5 @@ func (t *track) tolerances(events []event, nodes int) (all []envelope.Tolerance)
 			all = append(all, envelope.Tolerance{From: e.from, To: e.to, Tokens: n})
 		}
 	}
-	if t.rule.algorithm == "sliding_window" {
-		for _, e := range movesWhileAhead(events) {
-			all = append(all, envelope.Tolerance{From: e.from, To: e.to, Tokens: float64(int64(e.times) * t.rule.burst)})
-		}
-	}
 	return all
-}
-
-// movesWhileAhead returns the steps that may move keys while a node's time is ahead. A node stays ahead from a step
-// forward until it restarts, and a window starts again each time that it moves to such a node.
-func movesWhileAhead(events []event) (moves []event) {
-	ahead := map[int]bool{}
-	for _, e := range events {
-		if e.step == 0 { // the pauses of the machine follow the steps, and are not in their order
-			continue
-		}
-		if len(ahead) > 0 && e.mayMoveKeys() {
-			moves = append(moves, e)
-		}
-		switch {
-		case e.forward:
-			ahead[e.nodes[0]] = true
-		case e.kind == Rolling, e.kind == Blackout:
-			clear(ahead)
-		case e.kind == Kill, e.kind == Restart, e.kind == Replace:
-			delete(ahead, e.nodes[0])
-		}
-	}
-	return moves
 }
