@@ -34,7 +34,7 @@ func TestMetaFitsMemberlist(t *testing.T) {
 	n := newMeta(c, 1<<63, time.Unix(0, 0))
 	n.Claim, n.Started = 1<<63, 1<<62
 	n.Moves, n.Addr = 1<<31, "[fd00:1111:2222:3333:4444:5555:6666:7777]:17946"
-	n.SeedCreated, n.Secrets = 1<<62, strings.Repeat("s", MaxSecrets*fingerprintSize)
+	n.Secrets = strings.Repeat("s", MaxSecrets*fingerprintSize)
 	n.Sync, n.Settle = Never, Never
 	b := n.encode()
 	expect.InRange(t, "size of the largest metadata", len(b), 0, 512)
