@@ -1,5 +1,11 @@
 package node
 
+import (
+	"time"
+
+	"github.com/jatah-io/jatah/internal/errtext"
+)
+
 // logStart says with whom the node shares its limits. An instance that lacks a variable works like any other, but
 // admits the whole limit by itself, and this line is the only sign of that. It is no warning, because running alone is
 // right for a single process, a laptop and a test.
@@ -15,4 +21,35 @@ func (n *Node) logStart() {
 		log.Info("started as a peer", "address", n.Addr(), "join", n.cfg.Join,
 			"members", len(n.core.Cluster.View().Members))
 	}
+}
+
+// logWait logs why the node is not ready, at growing intervals. An ordinary start ends before the first line.
+func (n *Node) logWait() {
+	began := time.Now()
+	for pause := 3 * time.Second; ; pause = min(2*pause, time.Minute) {
+		select {
+		case <-time.After(pause):
+		case <-n.done:
+		}
+		err := n.Ready()
+		if err == nil || n.Err() != nil || n.core.Leaving.Load() {
+			return
+		}
+		n.cfg.Logger.Info("waiting to become ready", "waited", time.Since(began).Round(time.Second),
+			"reason", errtext.Message(err))
+	}
+}
+
+// logJoin follows a peer that has started without a cluster. The service looks healthy meanwhile, although this peer
+// counts by itself, so logJoin repeats a warning every minute until the peer has joined.
+func (n *Node) logJoin() {
+	for !n.core.AwaitJoin(n.done, time.After(time.Minute)) {
+		if n.core.Leaving.Load() {
+			return
+		}
+		if why := n.core.WhyApart(); why != nil {
+			n.cfg.Logger.Warn("still without a cluster, so the fallback decides", "reason", errtext.Message(why))
+		}
+	}
+	n.cfg.Logger.Info("joined a cluster, so the owners decide from now on", "members", len(n.core.Cluster.View().Members))
 }

@@ -63,6 +63,18 @@ func (w *review) checkSize() {
 	}
 }
 
+// checkJoined looks for stateful nodes that are outside their cluster. An embedded peer serves requests even then, so
+// nothing else may look wrong.
+func (w *review) checkJoined() {
+	for _, name := range w.stateful() {
+		if why := w.reports[name].Apart; why != "" {
+			w.problem("join", []string{name}, fmt.Sprintf("%s is not part of a cluster: %s.", name, why),
+				"This is normal for a few seconds after a start. The node joins by itself once the cause is gone. "+
+					"Until then, a peer decides by the fallback, and can admit the whole limit by itself.")
+		}
+	}
+}
+
 // manyNodes is the number of stateful nodes above which their syncs take more packets than a central store would.
 const manyNodes = 10
 
@@ -106,7 +118,7 @@ func (w *review) checkEpochs() {
 	views := map[string]string{}
 	for _, name := range w.stateful() {
 		switch s := w.reports[name].Membership; {
-		case s == nil:
+		case s == nil, w.reports[name].Apart != "": // checkJoined reports the latter
 		case !s.Leased && !slices.Contains(newest.Members, name):
 			w.problem("membership", []string{name}, name+" is alive but not in the membership view, so it owns no keys.",
 				advice)
