@@ -1,5 +1,6 @@
 #!/bin/bash
 # Runs the test on a Kubernetes of its own, in a box. ".ci/run kubernetes" installs the tools and calls this script.
+# Arguments go to the test program, so "run.sh -test.run TestEqualPeers" runs only the tests of peers.yaml.
 #
 # To use another cluster, set both of these. The test makes its own namespaces there, and deletes them at the end.
 #
@@ -34,7 +35,7 @@ trap clean_up EXIT
 go test -c -tags system -o "$dir/test" .
 export PATH=$dir/bin:$PATH
 test=("$dir/test" -test.v -test.parallel 3 -test.timeout 50m -label "$label")
-test+=(-kubeconfig "${kubeconfig:-$dir/box/kubeconfig}")
+test+=(-kubeconfig "${kubeconfig:-$dir/box/kubeconfig}" "$@")
 
 if [[ -n $kubeconfig ]]; then
 	for image in "$dir"/images/*.tar; do $JATAH_TEST_LOAD_IMAGE "$image"; done
