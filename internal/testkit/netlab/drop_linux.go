@@ -14,7 +14,7 @@ import (
 func (l *Lab) Everywhere(loss float64) (all []Drop) {
 	for i := 1; i <= l.nodes; i++ {
 		for j := 1; j < i; j++ {
-			all = append(all, Drop{i, j, loss}, Drop{j, i, loss})
+			all = append(all, Drop{From: i, To: j, Loss: loss}, Drop{From: j, To: i, Loss: loss})
 		}
 	}
 	return all
@@ -49,6 +49,9 @@ func (l *Lab) applyTo(node int, drops []Drop) (dropped uint64, err error) {
 			continue
 		}
 		rules += fmt.Sprintf("-A INPUT -s 10.77.%d.0/24 ", d.From)
+		if d.OnlyUDP {
+			rules += "-p udp "
+		}
 		if d.Loss < 1 {
 			rules += fmt.Sprintf("-m statistic --mode random --probability %g ", d.Loss)
 		}
