@@ -17,7 +17,7 @@ func (n *Node) logStart() {
 			"(JATAH_CLUSTER_SERVERS), or Bind and Join (JATAH_CLUSTER_BIND, JATAH_CLUSTER_JOIN)")
 	case n.cfg.stateless():
 		log.Info("started as an instance", "servers", n.cfg.Servers)
-	default:
+	case n.core.Joined(): // otherwise awaitCluster has logged a warning
 		log.Info("started as a peer", "address", n.Addr(), "join", n.cfg.Join,
 			"members", len(n.core.Cluster.View().Members))
 	}
@@ -51,5 +51,11 @@ func (n *Node) logJoin() {
 			n.cfg.Logger.Warn("still without a cluster, so the fallback decides", "reason", errtext.Message(why))
 		}
 	}
-	n.cfg.Logger.Info("joined a cluster, so the owners decide from now on", "members", len(n.core.Cluster.View().Members))
+	view := n.core.Cluster.View()
+	if !view.SeedQuorum && len(view.Members) == 1 {
+		n.cfg.Logger.Warn("formed a cluster of its own, because most seeds have not answered within Config.Grace; " +
+			"if other peers run, this peer counts separately from them until it reaches them")
+		return
+	}
+	n.cfg.Logger.Info("joined a cluster, so the owners decide from now on", "members", len(view.Members))
 }

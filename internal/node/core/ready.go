@@ -12,6 +12,9 @@ import (
 // for backups. A shorter lapse is normal, for example while the members elect a leader.
 const outageAfter = 3 * time.Second
 
+// leasePoll is how often a node that waits beyond its timeout checks that it still has a lease.
+const leasePoll = 100 * time.Millisecond
+
 // Joined reports whether the node has joined its cluster and got its keys. It stays true.
 func (n *Node) Joined() bool { return isClosed(n.Engine.Ready()) }
 
@@ -39,7 +42,7 @@ func (n *Node) AwaitJoin(done <-chan struct{}, timeout <-chan time.Time) (joined
 				if !n.Engine.HadLease(outageAfter) {
 					return false
 				}
-				timeout = time.After(backupPoll)
+				timeout = time.After(leasePoll)
 			}
 		}
 	}

@@ -64,7 +64,7 @@ func TestARolloutAcrossIncompatibleVersionsCostsOnlyTheCounts(t *testing.T) {
 	tokensLeft(t, ports[1])
 
 	start(2, after)
-	if log := replicas[2].Log(); !strings.Contains(log, "skipping a seed with an incompatible version") {
+	if log := replicas[2].Log(); !strings.Contains(log, "skipping a node with an incompatible version") {
 		t.Errorf("the first new replica does not say why it counts separately:\n%s", log)
 	}
 	expect.Equal(t, "tokens left at the first new replica", tokensLeft(t, ports[2]), 9)
