@@ -53,15 +53,18 @@ func (s *simulation) checkFlood(u *user) {
 	s.fail("a flood was never denied more than it was admitted\n%s", u.story(to))
 }
 
-// spendDuringOutage lets new keys ask for a quarter, a half and all of a daily quota, at one instance or at all.
+// spendDuringOutage lets new keys ask for a quarter, a half and all of a daily quota, each at one of the given
+// processes. Without any, each key uses all instances.
 //
 // An owner deducts the refill since the first take from the report of each instance. For 100/day and 100 s, that is
 // 0.12 tokens each, so nine reports give the key a whole token. The bound of an outage allows that token, but
 // checkReplays does not. So only sticky keys may spend early, and the others must spend as the outage ends.
-func (s *simulation) spendDuringOutage(sticky bool) {
-	for _, part := range []int64{4, 2, 1} {
+func (s *simulation) spendDuringOutage(at ...*process) {
+	for i, part := range []int64{4, 2, 1} {
 		u := s.newUser("spender", "export", false)
-		u.sticky = sticky
+		if u.sticky = len(at) > 0; u.sticky {
+			u.at = at[i%len(at)]
+		}
 		for range s.release.quotas(u)[0].burst / part {
 			s.traffic.Go(func() { s.send(u, false) })
 			time.Sleep(time.Millisecond)
