@@ -15,8 +15,8 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// collidingKeys returns two keys of the limit "api" that have the same xxhash under nearly every seed. The second stripe
-// of 32 bytes cancels a difference in the first.
+// collidingKeys returns two keys of the limit "api" that have the same xxhash under nearly every seed. The second
+// stripe of 32 bytes cancels a difference in the first.
 func collidingKeys() (a, b string) {
 	var prime1, inverseOfPrime2 uint64 = 11400714785074694791, 0x0ba79078168d4baf
 	const firstStripe = 21 // where a stripe begins, given what ring.Hash writes before the key
@@ -27,8 +27,8 @@ func collidingKeys() (a, b string) {
 	return a, string(key)
 }
 
-// The hash seed is no secret, so an attacker can craft a key with the hash of another. Nothing may be granted because of
-// the hash alone.
+// The hash seed is no secret, so an attacker can craft a key with the hash of another. Nothing may be granted because
+// of the hash alone.
 func TestAResetFreesNoKeyWithTheSameHash(t *testing.T) {
 	t.Parallel()
 	spent, other := collidingKeys()

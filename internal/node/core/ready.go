@@ -29,8 +29,8 @@ func (n *Node) Restored() <-chan struct{} {
 // AwaitJoin waits until the node has joined its cluster and loaded its keys, and reports whether that has happened. It
 // gives up when done is closed, or when timeout fires. A nil timeout never fires.
 //
-// The timeout does not apply while the node has a lease. The cluster is healthy then, and the fallback would admit again
-// what the keys that are still loading have spent.
+// The timeout does not apply while the node has a lease. The cluster is healthy then, and the fallback would admit
+// again what the keys that are still loading have spent.
 func (n *Node) AwaitJoin(done <-chan struct{}, timeout <-chan time.Time) (joined bool) {
 	for _, signal := range []<-chan struct{}{n.Engine.Ready(), n.Restored()} {
 		for !isClosed(signal) {

@@ -39,8 +39,8 @@ func buildIncompatible(t *testing.T, dir string) (path string) {
 	return path
 }
 
-// A service upgrades Jatah by many versions at once, and replaces its two replicas one at a time. That costs the counts,
-// but every replica starts, and the new replicas share their limit long before Grace would end.
+// A service upgrades Jatah by many versions at once, and replaces its two replicas one at a time. That costs the
+// counts, but every replica starts, and the new replicas share their limit long before Grace would end.
 func TestARolloutAcrossIncompatibleVersionsCostsOnlyTheCounts(t *testing.T) {
 	needProcesses(t)
 	before, after := buildProgram(t, "examples/service"), buildIncompatible(t, "examples/service")
