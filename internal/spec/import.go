@@ -23,9 +23,9 @@ func CheckImport(algorithm string, rates int, mode string) error {
 	return nil
 }
 
-// CheckRaise is like [CheckImport] for a count that a program restores at each of its starts. That rules out buckets,
-// whose usage shrinks while the program's count stays.
-func CheckRaise(algorithm string, rates int, mode string) error {
+// CheckRestoreUsage is like [CheckImport] for a count that a program restores at each of its starts. That rules out
+// buckets, whose usage shrinks while the program's count stays.
+func CheckRestoreUsage(algorithm string, rates int, mode string) error {
 	const advice = "use fixed_window or anchored_window for the quota, with any short rate as a separate limit, " +
 		"or keep the usage with Config.StateDir"
 	switch algorithm {
