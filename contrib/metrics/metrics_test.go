@@ -14,7 +14,7 @@ func TestAMemberThatHasLostItsLease(t *testing.T) {
 		{Name: "n2", State: inspect.Alive, InView: true, Unresponsive: true},
 		{Name: "n3", State: inspect.Alive},
 		{Name: "n4", State: inspect.Failed},
-		{Name: "n5", State: inspect.Alive, Stateless: true},
+		{Name: "n5", State: inspect.Alive, IsInstance: true},
 	}}
 	info.UnderReplicated = 5
 	info.Loss = inspect.Loss{Partitions: 6, At: 7e9}

@@ -101,10 +101,10 @@ func (t *Tracer) Decided(ctx context.Context, d *httpapi.Decided) {
 	t.describeAll(span, d.Takes)
 }
 
-// Verdict makes a span "jatah edge" for each decision of middleware, forward auth or gRPC. Put it into
+// Verdict makes a span "jatah rule" for each decision of middleware, forward auth or gRPC. Put it into
 // middleware.Config.Decided.
 func (t *Tracer) Verdict(ctx context.Context, began time.Time, v *middleware.Verdict) {
-	_, span := t.tracer.Start(ctx, "jatah edge", trace.WithTimestamp(began))
+	_, span := t.tracer.Start(ctx, "jatah rule", trace.WithTimestamp(began))
 	defer span.End()
 	if !span.IsRecording() {
 		return

@@ -28,7 +28,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: hello
-        jatah-stateless: "true" # for the NetworkPolicy of the servers, and the chart's PodMonitor
+        jatah-instance: "true" # for the NetworkPolicy of the servers, and the chart's PodMonitor
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false

@@ -18,7 +18,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: shop
-        jatah-stateless: "true" # for the NetworkPolicy of the servers
+        jatah-instance: "true" # for the NetworkPolicy of the servers
     spec:
       enableServiceLinks: false # The node would warn of a service's variables, such as JATAH_PORT.
       terminationGracePeriodSeconds: 45 # the application's preStop and end, then 10 seconds for the node

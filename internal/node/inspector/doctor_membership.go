@@ -53,7 +53,7 @@ func (w *review) checkSize() {
 			"Start those nodes, or remove them from cluster.join. If they run, check that their names resolve, "+
 				"that no cluster.bind is a loopback address, and that UDP and TCP are open.")
 	}
-	outside := func(m inspect.MemberInfo) bool { return m.State == inspect.Alive && !m.InView && !m.Stateless }
+	outside := func(m inspect.MemberInfo) bool { return m.State == inspect.Alive && !m.InView && !m.IsInstance }
 	if size == 2 && !slices.ContainsFunc(w.info.Members, outside) {
 		w.note("two_nodes", nil,
 			"Two nodes cannot tell a dead host from a network partition. If the leader stops responding, "+
@@ -93,7 +93,7 @@ func (w *review) checkLargeCluster() {
 func (w *review) checkAddresses() {
 	at := map[string][]string{}
 	for _, m := range w.info.Members {
-		if m.State == inspect.Alive && !m.Stateless && m.Addr != "" {
+		if m.State == inspect.Alive && !m.IsInstance && m.Addr != "" {
 			at[m.Addr] = append(at[m.Addr], m.Name)
 		}
 	}
@@ -222,7 +222,7 @@ func (w *review) checkProfile() {
 	problem := fmt.Sprintf("The round trip from %s to %s takes %v. Without the profile wan, timeouts allow for only %v, "+
 		"so the fallback may decide.", name, worst.FarthestMember, trip, allowed)
 	for _, m := range w.info.Members {
-		if m.Stateless && slices.Contains(ends, m.Name) {
+		if m.IsInstance && slices.Contains(ends, m.Name) {
 			problem += fmt.Sprintf(" The instance %s may get no escrow, so more of its requests wait for an owner.",
 				m.Name)
 		}

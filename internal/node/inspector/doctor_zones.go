@@ -11,7 +11,7 @@ func (w *review) checkZones() {
 	members, voters := map[string][]string{}, map[string]int{}
 	allVoters := 0
 	for _, m := range w.info.Members {
-		if !m.InView || m.Stateless {
+		if !m.InView || m.IsInstance {
 			continue
 		}
 		members[m.Zone] = append(members[m.Zone], m.Name)

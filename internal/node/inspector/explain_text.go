@@ -255,7 +255,7 @@ func (s *search) sentences(shown []inspect.Explanation, now time.Time) []string 
 		s.unseen.warnUnseen(&t, "this key")
 	}
 	if len(s.names) > 1 {
-		t.addf("The middleware and edge rules count this address as %s, so that key is included.",
+		t.addf("Rules and the middleware count this address as %s, so that key is included.",
 			strings.Join(inspect.SplitKey(s.names[1]), " "))
 	}
 	s.describeGroups(&t, shown, now)

@@ -19,7 +19,7 @@ import (
 )
 
 const clusterHelp = `Shows the members, their partitions and leases, and the leader.
-This is the view of one node. Other stateless nodes are only counted; --json lists them.`
+This is the view of one node. Other instances and sidecars are only counted; --json lists them.`
 
 func clusterCommand() *cobra.Command {
 	var node api
@@ -56,10 +56,10 @@ func printCluster(w io.Writer, v bodies.Cluster) {
 		first += "\tZONE"
 	}
 	fmt.Fprintln(tab, first+"\tSTATE\tCLUSTER\tHTTP\tPARTITIONS\tROLE\tLEASE\tVERSION")
-	stateless := map[string]int{} // by version
+	instances := map[string]int{} // by version
 	for _, m := range v.Members {
-		if m.Stateless {
-			stateless[m.Version]++
+		if m.IsInstance {
+			instances[m.Version]++
 			if !m.Self {
 				continue
 			}
@@ -83,8 +83,8 @@ func printCluster(w io.Writer, v bodies.Cluster) {
 			name, state, m.Addr, m.HTTP, m.Partitions, roleOf(m, v.Leader), lease, m.Version)
 	}
 	tab.Flush()
-	for _, version := range slices.Sorted(maps.Keys(stateless)) {
-		fmt.Fprintf(w, "%s, version %s\n", inspector.Plural(stateless[version], "instance"), cmp.Or(version, "unknown"))
+	for _, version := range slices.Sorted(maps.Keys(instances)) {
+		fmt.Fprintf(w, "%s, version %s\n", inspector.Plural(instances[version], "instance"), cmp.Or(version, "unknown"))
 	}
 }
 
@@ -102,9 +102,9 @@ func describeView(v bodies.Cluster) string {
 
 func roleOf(m bodies.Member, leader string) string {
 	switch {
-	case m.Stateless && !m.Leased:
+	case m.IsInstance && !m.Leased:
 		return "instance, on its own"
-	case m.Stateless:
+	case m.IsInstance:
 		return "instance"
 	case !m.InView:
 		return "not in the view"

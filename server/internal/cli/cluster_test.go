@@ -8,8 +8,8 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-func TestClusterCountsStatelessNodes(t *testing.T) {
-	instances := slices.Repeat([]bodies.Member{{Name: "app", Stateless: true, Version: "v1"}}, 300)
+func TestClusterCountsInstances(t *testing.T) {
+	instances := slices.Repeat([]bodies.Member{{Name: "app", IsInstance: true, Version: "v1"}}, 300)
 	var out strings.Builder
 	printCluster(&out, bodies.Cluster{Members: instances})
 	if got := out.String(); strings.Contains(got, "app") || !strings.Contains(got, "300 instances, version v1") {
@@ -18,7 +18,7 @@ func TestClusterCountsStatelessNodes(t *testing.T) {
 }
 
 func TestARotationNeedsTheSecretsOfAllMembers(t *testing.T) {
-	sidecar := bodies.Member{Name: "app", State: "alive", Self: true, Stateless: true}
+	sidecar := bodies.Member{Name: "app", State: "alive", Self: true, IsInstance: true}
 	for want, v := range map[string]bodies.Cluster{
 		"on its own": {K: 1, Members: []bodies.Member{sidecar}},
 		"1 of the 2": {K: 2, Members: []bodies.Member{{Name: "n1", State: "alive"}}},

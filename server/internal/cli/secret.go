@@ -73,7 +73,7 @@ func (f *secretFlags) members(ctx context.Context) ([]bodies.Member, error) {
 // allAlive returns the live members. It fails if there may be others, because a rotation could cut those off.
 func allAlive(v bodies.Cluster) (alive []bodies.Member, err error) {
 	for _, m := range v.Members {
-		if m.Self && m.Stateless && !m.Leased {
+		if m.Self && m.IsInstance && !m.Leased {
 			return nil, fmt.Errorf("%s is on its own, and cannot list the members: use the address of a server", m.Name)
 		}
 		switch m.State {

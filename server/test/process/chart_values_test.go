@@ -68,12 +68,12 @@ var chartCases = []struct {
 		"NetworkPolicy.spec.egress.1.ports.0.port": "53",
 		nodeSpec + "resources.limits.cpu":          "",
 
-		// Stateless nodes dial the Service over TCP, and no server dials them.
-		"Service.spec.ports.tcp-cluster.port":                                         "7946",
-		"NetworkPolicy.spec.ingress.1.from.0.podSelector.matchLabels.jatah-stateless": "true",
-		"NetworkPolicy.spec.ingress.1.ports.0.protocol":                               "TCP",
-		"NetworkPolicy.spec.ingress.1.ports.1.protocol":                               "",
-		"NetworkPolicy.spec.egress.0.to.1.podSelector.matchLabels.jatah-stateless":    "",
+		// Instances dial the Service over TCP, and no server dials them.
+		"Service.spec.ports.tcp-cluster.port":                                        "7946",
+		"NetworkPolicy.spec.ingress.1.from.0.podSelector.matchLabels.jatah-instance": "true",
+		"NetworkPolicy.spec.ingress.1.ports.0.protocol":                              "TCP",
+		"NetworkPolicy.spec.ingress.1.ports.1.protocol":                              "",
+		"NetworkPolicy.spec.egress.0.to.1.podSelector.matchLabels.jatah-instance":    "",
 	}},
 	{"exposed API", "--set existingSecret=s,tokens.secretName=t,service.type=LoadBalancer", map[string]string{
 		"Service.spec.ports.http.port":        "8080",
@@ -104,8 +104,8 @@ var chartCases = []struct {
 		"PodMonitor.spec.podMetricsEndpoints.0.authorization.credentials.name": "limits-reader",
 		"PodMonitor.spec.namespaceSelector.matchNames.0":                       "shop",
 		// embed.yaml has this label and this port.
-		"PodMonitor.spec.selector.matchLabels.jatah-stateless": "true",
-		"PodMonitor.spec.podMetricsEndpoints.0.port":           "admin",
+		"PodMonitor.spec.selector.matchLabels.jatah-instance": "true",
+		"PodMonitor.spec.podMetricsEndpoints.0.port":          "admin",
 
 		"NetworkPolicy.spec.ingress.3.from.0.podSelector.matchExpressions.0.values.0": "prometheus",
 		"NetworkPolicy.spec.ingress.3.ports.0.port":                                   "8080",

@@ -137,7 +137,7 @@ func (n *namespace) awaitMembers(stateful, stateless int, workloads ...string) {
 		members, present := n.members(), map[bool]int{false: 0, true: 0}
 		for _, m := range members {
 			if m.State != "left" {
-				present[m.Stateless]++
+				present[m.IsInstance]++
 			}
 		}
 		if fmt.Sprint(present) == want {
