@@ -71,7 +71,7 @@ func (v *verdict) limitMembers() (members string) {
 // deny responds to a request that may not pass.
 func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
 	head, d := w.Header(), &v.Decision
-	status, slug, detail := http.StatusTooManyRequests, "rate-limited", web.DetailLimited
+	status, slug, detail := http.StatusTooManyRequests, "rate-limited", ""
 	wait := `,"retry_after_ms":` + string(encode(web.Millis{Duration: d.RetryAfter}))
 	members := v.limitMembers() + wait
 	switch p, isProblem := errors.AsType[*Problem](d.Err); {
@@ -91,6 +91,8 @@ func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
 		detail, members = web.DetailBlocked, `,"blocked":true`+members
 	case d.RetryAfter == Never:
 		detail = web.DetailNever
+	default:
+		detail = string(web.AppendDetailLimited(nil, d.RetryAfter))
 	}
 	head.Set("Cache-Control", "no-store")
 	for _, name := range []string{"Content-Encoding", "Content-Length", "Etag", "Last-Modified"} {

@@ -7,15 +7,27 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
-// The embedded middleware and that of the client explain a denial in the same words.
+// The embedded middleware and that of the client explain a denial in the same words. The service's customers read
+// these texts, so they use no terms of Jatah.
 const (
-	DetailLimited     = "Too many requests; retry after retry_after_ms milliseconds."
 	DetailNever       = "The limit does not allow this request, and waiting will not help."
 	DetailBlocked     = "The operator of this service has blocked these requests."
-	DetailUnavailable = "The request could not be decided; try again."
+	DetailUnavailable = "The service is temporarily unavailable; try again later."
 )
+
+// AppendDetailLimited appends the detail of a denial that ends after wait. It rounds the wait as Retry-After does, up
+// to at least one second. The text needs no escaping in JSON.
+func AppendDetailLimited(b []byte, wait time.Duration) []byte {
+	b = append(b, "Too many requests; try again in "...)
+	if wait <= time.Second {
+		return append(b, "1 second."...)
+	}
+	seconds := int64((wait-1)/time.Second) + 1
+	return append(strconv.AppendInt(b, seconds, 10), " seconds."...)
+}
 
 // WriteDenialPage writes a 429 as a short HTML page if the request comes from a browser, and reports whether it did.
 // The response must already have its Retry-After, if any.

@@ -1,6 +1,23 @@
 package web
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
+
+func TestTheDetailRoundsTheWaitUp(t *testing.T) {
+	for wait, want := range map[time.Duration]string{
+		0:               "1 second",
+		time.Second:     "1 second",
+		time.Second + 1: "2 seconds",
+		time.Hour:       "3600 seconds",
+	} {
+		want = "Too many requests; try again in " + want + "."
+		if got := string(AppendDetailLimited(nil, wait)); got != want {
+			t.Errorf("AppendDetailLimited(%v) = %q, want %q", wait, got, want)
+		}
+	}
+}
 
 func TestRetryIn(t *testing.T) {
 	for header, want := range map[string]string{

@@ -3,6 +3,7 @@ package web
 import (
 	"net/http"
 	"strconv"
+	"time"
 	"unicode/utf8"
 )
 
@@ -18,6 +19,18 @@ const BlockedHeader = "Jatah-Blocked"
 // AppendProblem writes the common members of a problem. It omits the closing brace, so that the caller can add members.
 // detail is a sentence that says what to do.
 func AppendProblem(b []byte, slug string, status int, detail string) []byte {
+	return AppendJSONString(appendUntilDetail(b, slug, status), detail)
+}
+
+// AppendLimitedProblem is [AppendProblem] with the detail of [AppendDetailLimited]. It allocates no string for the
+// detail, because a flood consists of denials.
+func AppendLimitedProblem(b []byte, slug string, status int, wait time.Duration) []byte {
+	b = append(appendUntilDetail(b, slug, status), '"')
+	return append(AppendDetailLimited(b, wait), '"')
+}
+
+// appendUntilDetail writes a problem up to the value of its detail.
+func appendUntilDetail(b []byte, slug string, status int) []byte {
 	b = append(b, `{"type":"`...)
 	b = append(b, ProblemType...)
 	b = append(b, slug...)
@@ -25,8 +38,7 @@ func AppendProblem(b []byte, slug string, status int, detail string) []byte {
 	b = AppendJSONString(b, http.StatusText(status))
 	b = append(b, `,"status":`...)
 	b = strconv.AppendInt(b, int64(status), 10)
-	b = append(b, `,"detail":`...)
-	return AppendJSONString(b, detail)
+	return append(b, `,"detail":`...)
 }
 
 // AppendJSONString writes a JSON string. Invalid UTF-8 becomes U+FFFD.

@@ -38,7 +38,7 @@ def misconfigured() -> Verdict:
 
 
 def unavailable(headers: Mapping[str, str], wait: float | None) -> Verdict:
-    detail = "The request could not be decided; try again."
+    detail = "The service is temporarily unavailable; try again later."
     return problem(503, "unavailable", detail, headers, retry_after_ms=millis(wait))
 
 
@@ -59,13 +59,16 @@ def too_many(
     headers: Mapping[str, str], wait: float | None, cost: int, violated: list[str] | None, accept: str, blocked: bool
 ) -> Verdict:
     extra: dict[str, object] = {}
-    detail = "Too many requests; retry after retry_after_ms milliseconds."
     if blocked:
         detail = "The operator of this service has blocked these requests."
         headers = {**headers, "jatah-blocked": "true"}
         extra["blocked"] = True
     elif wait is None:
         detail = "The limit does not allow this request, and waiting will not help."
+    elif wait > 1:
+        detail = f"Too many requests; try again in {math.ceil(wait)} seconds."
+    else:
+        detail = "Too many requests; try again in 1 second."
     if "text/html" in accept:
         when = retry_in(headers.get("retry-after"))
         return Verdict({**headers, "content-type": "text/html; charset=utf-8"}, 429, PAGE.format(when).encode())

@@ -28,7 +28,7 @@ export function misconfigured(): Verdict {
 }
 
 export function unavailable(waitMs = 1000, headers: HeaderValues = {}): Verdict {
-  const detail = "The request could not be decided; try again.";
+  const detail = "The service is temporarily unavailable; try again later.";
   return problem(503, detail, { ...headers, ...retryAfter(waitMs) }, { retry_after_ms: waitMs });
 }
 
@@ -47,12 +47,15 @@ export function limited(limit: string, reply: Reply, accept: string): Verdict {
 function tooMany(violated: string[] | undefined, reply: Reply, accept: string): Verdict {
   const { blocked, retry_after_ms: waitMs = null } = reply;
   const headers = { ...reply.headers };
-  let detail = "Too many requests; retry after retry_after_ms milliseconds.";
+  let detail: string;
   if (blocked) {
     headers["Jatah-Blocked"] = "true";
     detail = "The operator of this service has blocked these requests.";
   } else if (waitMs === null) {
     detail = "The limit does not allow this request, and waiting will not help.";
+  } else {
+    const seconds = Math.ceil(waitMs / 1000);
+    detail = `Too many requests; try again in ${seconds > 1 ? `${seconds} seconds` : "1 second"}.`;
   }
   if (accept.includes("text/html")) return page(headers, waitMs);
   return problem(429, detail, headers, { blocked, cost: reply.cost || undefined, violated, retry_after_ms: waitMs });
