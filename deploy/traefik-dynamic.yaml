@@ -3,8 +3,8 @@
 # Do not name it traefik.yaml: Traefik would read it as its static configuration.
 #
 # On the nodes, with the address of Traefik as the node sees it:
+#   trusted_proxies: [127.0.0.1]
 #   edge:
-#     trusted_proxies: [127.0.0.1]
 #     rules: [...]
 
 http:

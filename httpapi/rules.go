@@ -9,7 +9,7 @@ import (
 
 // ruleSets returns the rules of forward auth and those of the program's middleware.
 func (h *Handler) ruleSets() []*middleware.RuleSet {
-	all := []*middleware.RuleSet{h.ruleSet.Load()}
+	all := []*middleware.RuleSet{h.RuleSet()}
 	if h.cfg.RuleSets != nil {
 		for _, set := range h.cfg.RuleSets() {
 			if !slices.Contains(all, set) {

@@ -22,7 +22,7 @@ func cases(t testing.TB) []benchCase {
 	for i := range cdn {
 		cdn[i] = netip.PrefixFrom(netip.AddrFrom4([4]byte{20, byte(i), 0, 0}), 17).String()
 	}
-	none.Addr(request("10.0.0.5:4000", "X-Forwarded-For")) // the warning is out
+	clientOf(none, request("10.0.0.5:4000", "X-Forwarded-For")) // the warning is out
 	const peer = "10.0.0.5:4000"
 	return []benchCase{
 		{"peer", none, request("203.0.113.9:4000", "X-Forwarded-For")},
@@ -51,7 +51,7 @@ func BenchmarkAddr(b *testing.B) {
 		b.Run(c.name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				c.r.Addr(c.req)
+				clientOf(c.r, c.req)
 			}
 		})
 	}

@@ -1,7 +1,6 @@
 package clientip
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -15,7 +14,7 @@ import (
 // resolver trusts the networks named; the header may be empty.
 func resolver(t testing.TB, header string, proxies ...string) *Resolver {
 	t.Helper()
-	list, err := ParseProxies(proxies)
+	list, err := ParseNetworks(proxies...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,6 +33,8 @@ func request(peer, header string, lines ...string) *http.Request {
 	}
 	return req
 }
+
+func clientOf(r *Resolver, req *http.Request) netip.Addr { return r.AddrOf(req.RemoteAddr, req.Header) }
 
 func spoofed(n int) string {
 	var b strings.Builder
@@ -85,7 +86,7 @@ func TestForwardedFor(t *testing.T) {
 		{"quotes", []string{`"203.0.113.9"`}, "10.0.0.5"},
 		{"two addresses and a space", []string{"1.2.3.4 203.0.113.9"}, "10.0.0.5"},
 	} {
-		if got := r.Addr(request("10.0.0.5:4000", "X-Forwarded-For", c.lines...)).String(); got != c.client {
+		if got := clientOf(r, request("10.0.0.5:4000", "X-Forwarded-For", c.lines...)).String(); got != c.client {
 			t.Errorf("%s: %q: %s, want %s", c.what, c.lines, got, c.client)
 		}
 	}
@@ -140,16 +141,46 @@ func TestForwarded(t *testing.T) {
 		{"an open quote at the end", []string{`for=203.0.113.9;x="`}, "10.0.0.5"},
 		{"a quote alone", []string{`"`}, "10.0.0.5"},
 	} {
-		if got := r.Addr(request("10.0.0.5:4000", "Forwarded", c.lines...)).String(); got != c.client {
+		if got := clientOf(r, request("10.0.0.5:4000", "Forwarded", c.lines...)).String(); got != c.client {
 			t.Errorf("%s: %q: %s, want %s", c.what, c.lines, got, c.client)
 		}
+	}
+}
+
+// A request that has not passed both proxies is counted by its peer, because its client may have written any entry.
+func TestANumberOfProxies(t *testing.T) {
+	const peer = "169.254.1.1"
+	for _, c := range []struct{ header, lines, client string }{
+		{forwardedFor, "203.0.113.9, 192.0.2.80", "203.0.113.9"},
+		{forwardedFor, "6.6.6.6, 203.0.113.9|192.0.2.80", "203.0.113.9"},
+		{forwardedFor, "junk,,203.0.113.9,,192.0.2.80", "203.0.113.9"},
+		{forwardedFor, "6.6.6.6, 10.1.1.1, 10.2.2.2", "10.1.1.1"},
+		{forwardedFor, "6.6.6.6", peer},
+		{forwardedFor, ",6.6.6.6,|", peer},
+		{forwardedFor, "junk, 6.6.6.6", peer},
+		{forwardedFor, "6.6.6.6, junk", peer},
+		{forwardedFor, "", peer},
+		{forwarded, "for=6.6.6.6, for=203.0.113.9, for=192.0.2.80", "203.0.113.9"},
+		{forwarded, "for=6.6.6.6", peer},
+		{"Fly-Client-IP", "203.0.113.9", "203.0.113.9"},
+		{"Fly-Client-IP", "6.6.6.6|203.0.113.9", peer},
+	} {
+		r, err := New(Config{Hops: 2, Header: c.header, Logger: quiet})
+		if err != nil {
+			t.Fatal(err)
+		}
+		client, known := r.Resolve(peer+":80", request("", c.header, strings.Split(c.lines, "|")...).Header)
+		expect.Equal(t, "client of "+c.lines, client.String(), c.client)
+		expect.Equal(t, "whether the client is known in "+c.lines, known, c.client != peer)
+		expect.Equal(t, "whether the peer is trusted", r.TrustedPeer(peer), false)
 	}
 }
 
 func TestAListOfHopsUnderAnotherName(t *testing.T) {
 	const header = "x-original-forwarded-for"
 	r := resolver(t, header, "10.0.0.0/8")
-	if got := r.Addr(request("10.0.0.5:4000", header, "6.6.6.6, 198.51.100.7, 10.1.1.1")); got.String() != "198.51.100.7" {
+	got := clientOf(r, request("10.0.0.5:4000", header, "6.6.6.6, 198.51.100.7, 10.1.1.1"))
+	if got.String() != "198.51.100.7" {
 		t.Errorf("the client is %s, want 198.51.100.7", got)
 	}
 }
@@ -177,7 +208,7 @@ func TestSingleAddressHeaders(t *testing.T) {
 			req := request(c.peer, header, c.lines...)
 			req.Header.Add("X-Forwarded-For", "6.6.6.6") // another header than the one that counts
 			req.Header.Add("Forwarded", "for=6.6.6.6")
-			if got := r.Addr(req).String(); got != c.client {
+			if got := clientOf(r, req).String(); got != c.client {
 				t.Errorf("%s: %s: %q: %s, want %s", header, c.what, c.lines, got, c.client)
 			}
 		}
@@ -191,14 +222,14 @@ func TestNobodyIsTrustedByDefault(t *testing.T) {
 		for _, name := range []string{"Forwarded", "X-Real-IP", "CF-Connecting-IP"} {
 			req.Header.Set(name, "for=6.6.6.6")
 		}
-		if got := r.Addr(req); got != netip.MustParseAddrPort(peer).Addr() || r.TrustedPeer(req.RemoteAddr) {
+		if got := clientOf(r, req); got != netip.MustParseAddrPort(peer).Addr() || r.TrustedPeer(req.RemoteAddr) {
 			t.Errorf("%s: %s, trusted %v", peer, got, r.TrustedPeer(req.RemoteAddr))
 		}
 	}
 }
 
 func TestPeers(t *testing.T) {
-	proxies, err := ParseProxies([]string{"10.0.0.0/8", "fe80::/64"})
+	proxies, err := ParseNetworks("10.0.0.0/8", "fe80::/64")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -232,14 +263,13 @@ func TestPeers(t *testing.T) {
 				}
 			}
 			req := request(c.peer, "X-Forwarded-For", "203.0.113.9")
-			got := r.Addr(req)
+			got := clientOf(r, req)
 			what := fmt.Sprintf("peer %q, TrustUnix %v: ", c.peer, unix)
 			expect.Equal(t, what+"Addr", got.String(), c.client)
-			expect.Equal(t, what+"AddrOf", r.AddrOf(c.peer, req.Header), got)
 			expect.Equal(t, what+"Key", r.Key(got), c.key)
 			expect.Equal(t, what+"TrustedPeer", r.TrustedPeer(c.peer), c.trusted)
 		}
-		if got := r.Addr(request("@", "X-Forwarded-For", "unknown")); got.IsValid() {
+		if got := clientOf(r, request("@", "X-Forwarded-For", "unknown")); got.IsValid() {
 			t.Errorf("over a unix socket, unreadable: %s", got)
 		}
 		expect.Equal(t, "AddrOf without headers", r.AddrOf("192.0.2.1:80", nil), netip.MustParseAddr("192.0.2.1"))
@@ -286,10 +316,10 @@ func TestAWalkEnds(t *testing.T) {
 			hops[i] = netip.AddrFrom4([4]byte{10, byte(n >> 16), byte(n >> 8), byte(n)}).String()
 		}
 		want := netip.AddrFrom4([4]byte{10, 0, 0, byte(c.want)})
-		if got := r.Addr(request("10.0.0.5:4000", "X-Forwarded-For", strings.Join(hops, ", "))); got != want {
+		if got := clientOf(r, request("10.0.0.5:4000", "X-Forwarded-For", strings.Join(hops, ", "))); got != want {
 			t.Errorf("%d hops in a line: %s, want %s", c.hops, got, want)
 		}
-		if got := r.Addr(request("10.0.0.5:4000", "X-Forwarded-For", hops...)); got != want {
+		if got := clientOf(r, request("10.0.0.5:4000", "X-Forwarded-For", hops...)); got != want {
 			t.Errorf("%d hops in lines of their own: %s, want %s", c.hops, got, want)
 		}
 	}
@@ -301,7 +331,8 @@ func TestConfigErrorsSayWhatToDo(t *testing.T) {
 		c    Config
 		says string
 	}{
-		{Config{Header: "X-Real-IP"}, "TrustedProxies (trusted_proxies)"},
+		{Config{Header: "X-Real-IP"}, "TrustedProxies (JATAH_TRUSTED_PROXIES)"},
+		{Config{None: true, Header: "X-Real-IP"}, "remove ClientHeader"},
 		{Config{TrustedProxies: ten, Header: "X Real IP"}, `"X Real IP"`},
 		{Config{TrustedProxies: ten, Header: "X-Real-IP:"}, `"X-Real-IP:"`},
 		{Config{IPv6Prefix: -1}, "1 to 128"},
@@ -311,7 +342,7 @@ func TestConfigErrorsSayWhatToDo(t *testing.T) {
 	} {
 		r, err := New(c.c)
 		expect.Equal(t, "resolver beside an error", r, nil)
-		if !errors.Is(err, ErrConfig) || !substr.InOrder(err.Error(), c.says) {
+		if err == nil || !substr.InOrder(err.Error(), c.says) {
 			t.Errorf("%+v: %v; want %s", c.c, err, c.says)
 		}
 	}
@@ -322,7 +353,7 @@ func TestConfigErrorsSayWhatToDo(t *testing.T) {
 
 func TestNothingIsAllocated(t *testing.T) {
 	for _, c := range cases(t) {
-		if n := testing.AllocsPerRun(100, func() { c.r.Addr(c.req) }); n != 0 {
+		if n := testing.AllocsPerRun(100, func() { clientOf(c.r, c.req) }); n != 0 {
 			t.Errorf("%s: %v allocations", c.name, n)
 		}
 	}

@@ -132,7 +132,7 @@ func compareForwardedFor(t *testing.T, r *Resolver, lines ...string) {
 	t.Helper()
 	peer := netip.MustParseAddrPort(modelPeer).Addr()
 	want := model(r.proxies, peer, strings.Split(strings.Join(lines, ","), ","), modelForwardedFor)
-	if got := r.Addr(request(modelPeer, "X-Forwarded-For", lines...)); got != want {
+	if got := clientOf(r, request(modelPeer, "X-Forwarded-For", lines...)); got != want {
 		t.Fatalf("X-Forwarded-For: %q: %s, want %s", lines, got, want)
 	}
 }
@@ -144,7 +144,7 @@ func compareForwarded(t *testing.T, r *Resolver, lines ...string) {
 		entries = append(entries, modelElements(line)...)
 	}
 	want := model(r.proxies, netip.MustParseAddrPort(modelPeer).Addr(), entries, modelForwarded)
-	if got := r.Addr(request(modelPeer, "Forwarded", lines...)); got != want {
+	if got := clientOf(r, request(modelPeer, "Forwarded", lines...)); got != want {
 		t.Fatalf("Forwarded: %q: %s, want %s", lines, got, want)
 	}
 }
@@ -155,7 +155,7 @@ func plant(t *testing.T, r *Resolver, header, want, a, b string, appended ...str
 	t.Helper()
 	for _, own := range appended {
 		for _, lines := range [][]string{{a, b, own}, {a, b + ", " + own}, {a + "," + b + "," + own}} {
-			if got := r.Addr(request(modelPeer, header, lines...)); got.String() != want {
+			if got := clientOf(r, request(modelPeer, header, lines...)); got.String() != want {
 				t.Fatalf("%s: %q: %s, want %s", header, lines, got, want)
 			}
 		}

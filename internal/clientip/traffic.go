@@ -56,8 +56,8 @@ func (w *warnings) hiddenProxy(client netip.Addr, behind string) {
 	if t.hiddenScore >= hiddenClients && !t.hiddenLogged {
 		t.hiddenLogged = true
 		t.sameLogged = true // the other warning would have the same cause
-		w.log("a client address forwards for others, so these visitors share one key: add it to trusted_proxies, "+
-			"but only if it is your load balancer or CDN", "address", client.String())
+		w.log("a client address forwards for others, so these visitors share one key: "+w.howToTrust()+
+			", but only if the address is your load balancer or CDN", "address", client.String())
 	}
 }
 
@@ -78,7 +78,7 @@ func (w *warnings) oneClient(client netip.Addr, header string) {
 	if t.sameScore == sameClient && !t.sameLogged && !client.IsLoopback() {
 		t.sameLogged = true
 		w.log("nearly all requests of trusted proxies come from one address and share one key: if it is your "+
-			"load balancer, add it to trusted_proxies and let every proxy pass the header on",
+			"load balancer, "+w.howToTrust()+", and let every proxy pass the header on",
 			"address", client.String(), "header", header)
 	}
 }

@@ -36,7 +36,7 @@ func TestVisitorsWhoShareAKeyAreReported(t *testing.T) {
 		}
 		for i := range c.requests {
 			value := strings.ReplaceAll(c.values[i%len(c.values)], "N", strconv.Itoa(i))
-			r.Addr(request(c.peer, c.header, strings.Split(value, "|")...))
+			clientOf(r, request(c.peer, c.header, strings.Split(value, "|")...))
 		}
 		got := lines()
 		if wantLines := min(1, len(c.want)); len(got) != wantLines || !strings.Contains(fmt.Sprint(got), c.want) {
@@ -58,7 +58,7 @@ func TestKeysOfAddressesAsCloudsWriteThem(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := r.Key(r.Addr(request("10.0.0.5:1", c.header, c.value))); got != c.key {
+		if got := r.Key(clientOf(r, request("10.0.0.5:1", c.header, c.value))); got != c.key {
 			t.Errorf("%s: %s has the key %s, want %s", c.header, c.value, got, c.key)
 		}
 	}

@@ -228,6 +228,8 @@ func (f *Field) accepts(v Value) bool {
 		return v.isNumber()
 	case f.Kind == Boolean:
 		return v.Shape == Bool
+	case f.Digits && v.Shape == Whole:
+		return true
 	}
 	return v.Shape == String
 }

@@ -55,7 +55,7 @@ type Field struct {
 	Fields []*Field // of a Struct
 	Elem   *Field   // of a List or Map
 
-	Required, NonEmpty, Single, Short, Secret bool
+	Required, NonEmpty, Single, Digits, Short, Secret bool
 
 	Want, Noun string
 	Min, Max   string
@@ -136,6 +136,7 @@ func readTags(source reflect.StructField, formats map[string]Format) *Field {
 		Required: slices.Contains(options, "required"),
 		NonEmpty: slices.Contains(options, "nonempty"),
 		Single:   slices.Contains(options, "single"),
+		Digits:   slices.Contains(options, "digits"),
 		Short:    slices.Contains(options, "short"),
 		Secret:   slices.Contains(options, "secret"),
 		Want:     cmp.Or(tag.Get("want"), format.Want),

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -57,7 +56,7 @@ func TestEachWarningComesOnlyWhereItFits(t *testing.T) {
 	programs := logOf(6000, func(i int) logLine {
 		return logLine{address: fmt.Sprint("198.51.100.", i%20), second: i / 20 * 6}
 	})
-	trusted := Options{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}
+	trusted := Options{TrustedProxies: []string{"10.0.0.0/8"}}
 	for _, c := range []struct {
 		name    string
 		log     []byte

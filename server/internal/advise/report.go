@@ -1,7 +1,6 @@
 package advise
 
 import (
-	"net/netip"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -21,8 +20,8 @@ type Options struct {
 	Limits []*bucket.Rule // rate limits to try beside the proposal
 	Format string         // see accesslog.Options
 
-	// These identify clients, like the settings of the same names in the section edge. See clientip.Config.
-	TrustedProxies []netip.Prefix
+	// These identify clients, like the fields of the same names in jatah.Config.
+	TrustedProxies []string
 	ClientHeader   string
 	IPv6Prefix     int
 }

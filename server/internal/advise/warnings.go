@@ -19,20 +19,28 @@ func (a *analysis) warnings(in *intake) []string {
 }
 
 func (in *intake) proxyWarning() string {
-	const advice = "The log seems to come from behind a load balancer or CDN: %s. " +
-		"If %s is such a proxy, add its network to --trusted-proxies%s."
+	howToTrust := "add its network to"
+	if in.resolver.ByNumber() {
+		howToTrust = "raise the number in"
+	}
+	advice := "The log seems to come from behind a load balancer or CDN: %s. " +
+		"If %s is such a proxy, " + howToTrust + " --trusted-proxies%s."
 	logHeader := ", and log the header " + in.header
+	mostAreUnresolved := 2*(in.trusted.count-in.resolved) > in.byAddress
 	switch {
+	case mostAreUnresolved && in.resolver.ByNumber():
+		return "Most requests have fewer addresses in " + in.header + " than the number in --trusted-proxies, " +
+			"so they count by the proxy's address. Check that number, --client-header and the log's format."
 	case in.forwarded.isMajority(in.byAddress):
 		return fmt.Sprintf(advice, in.header+" names another client in most requests", in.forwarded.example, "")
-	case 2*(in.trusted.count-in.resolved) > in.byAddress:
+	case mostAreUnresolved:
 		return "Most requests come from trusted proxies without an address in " + in.header +
 			", so they count by the proxy's address. Check --client-header and the log's format."
 	case in.cdn.isMajority(in.byAddress):
 		return fmt.Sprintf(advice, "most requests come from the networks of a CDN", in.cdn.example, logHeader)
 	case in.private.isMajority(in.byAddress) && len(in.privateAddresses) <= fewProxies:
 		return fmt.Sprintf(advice, "most requests come from a few private addresses", in.private.example, logHeader)
-	case len(in.TrustedProxies) > 0 && in.byAddress > 0 && in.resolved == 0:
+	case in.resolver.TrustsAny() && in.byAddress > 0 && in.resolved == 0:
 		return "--trusted-proxies has no effect: no request comes from these proxies with " + in.header + "."
 	}
 	return ""

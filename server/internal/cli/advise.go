@@ -19,10 +19,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/clientip"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/server/internal/advise"
 	"github.com/jatah-io/jatah/server/internal/advise/accesslog"
-	"github.com/jatah-io/jatah/server/internal/config"
 )
 
 const adviseHelp = `Reads access logs, shows what users really do, and proposes a limit. Then it replays the logs
@@ -35,7 +35,7 @@ compressed with gzip. It reads standard input if LOG is -, or if you pipe a log 
   jatah advise access.log --key account --limit 100/min,burst=20 --html report.html
   docker logs caddy | jatah advise --path /login
 
-Behind a load balancer, give the same --trusted-proxies as in the section edge of the configuration.
+Behind a load balancer, give the same --trusted-proxies as in trusted_proxies of the configuration.
 
 For any other log, --format names JSON fields, or is a regular expression with named groups. The fields
 are time and address, and optionally path, status, account and forwarded (the client header).
@@ -53,7 +53,6 @@ var errInterrupted = errors.New("interrupted")
 
 type adviseFlags struct {
 	options  advise.Options
-	proxies  []string
 	html     string
 	limits   []string
 	arrivals jatah.Rate
@@ -72,7 +71,8 @@ func adviseCommand() *cobra.Command {
 	flags.StringVar(&f.options.Key, "key", advise.ByAddress, "`what` a user is: address, account, or a field of the log")
 	flags.StringVar(&f.options.Path, "path", "", "count only requests whose path has this `prefix`, such as /api/")
 	flags.StringVar(&f.options.Format, "format", "", "where the `fields` are: JSON names or a regular expression")
-	flags.StringSliceVar(&f.proxies, "trusted-proxies", nil, "your proxies: `networks`, addresses, loopback, private")
+	flags.StringSliceVar(&f.options.TrustedProxies, "trusted-proxies", nil,
+		"your proxies: `networks`, addresses, loopback, private, or their number")
 	flags.StringVar(&f.options.ClientHeader, "client-header", "",
 		"the `header` in which they name the client (default X-Forwarded-For)")
 	flags.IntVar(&f.options.IPv6Prefix, "ipv6-prefix", 64, "the `bits` of an IPv6 address that identify a client")
@@ -132,18 +132,16 @@ func parseRules(definitions []string) ([]*bucket.Rule, error) {
 
 func (f *adviseFlags) adviseFromLogs(cmd *cobra.Command, names []string, stdin io.Reader, rules []*bucket.Rule) error {
 	options := f.options
-	var proxies config.Networks
-	switch err := proxies.UnmarshalList(f.proxies); {
+	switch trust, err := clientip.ParseTrust(options.TrustedProxies); {
 	case err != nil:
-		return usagef("--trusted-proxies: %s", errtext.Message(err))
-	case options.ClientHeader != "" && len(proxies) == 0:
+		return usagef("--trusted-proxies: %v", err)
+	case options.ClientHeader != "" && !trust.TrustsAny():
 		return usagef("--client-header has no effect while no proxy is trusted: name yours with --trusted-proxies")
 	case options.IPv6Prefix < 1 || options.IPv6Prefix > 128:
 		return usagef("--ipv6-prefix %d: want 1 to 128 bits, such as 64", options.IPv6Prefix)
 	case options.Path != "" && !strings.HasPrefix(options.Path, "/"):
 		return usagef("--path %q: a path begins with /", options.Path)
 	}
-	options.TrustedProxies = proxies
 	options.Limits = rules
 	if f.html != "" {
 		if err := checkReportFile(f.html); err != nil {

@@ -19,7 +19,7 @@ import (
 // describeEdge returns one line for the trusted proxies and one for each rule.
 func describeEdge(cfg config.Config) []string {
 	e := cfg.Edge
-	lines := []string{"edge: " + describeTrust(e)}
+	lines := []string{"edge: " + describeTrust(cfg)}
 	if e.FailOpen {
 		lines = append(lines, "  requests pass while the node is unavailable")
 	}
@@ -30,16 +30,17 @@ func describeEdge(cfg config.Config) []string {
 	return lines
 }
 
-func describeTrust(e *config.Edge) string {
-	if len(e.TrustedProxies) == 0 {
+func describeTrust(cfg config.Config) string {
+	e, networks := cfg.Edge, cfg.TrustedNetworks()
+	if len(networks) == 0 {
 		return "trusts no proxy"
 	}
 	var proxies []string
-	for _, p := range e.TrustedProxies {
+	for _, p := range networks {
 		proxies = append(proxies, p.String())
 	}
 	text := fmt.Sprintf("trusts %s; clients from %s, IPv6 by /%d", strings.Join(proxies, ", "),
-		cmp.Or(e.ClientHeader, "X-Forwarded-For"), cmp.Or(e.IPv6Prefix, 64))
+		cmp.Or(cfg.Node.ClientHeader, "X-Forwarded-For"), cmp.Or(cfg.Node.IPv6Prefix, 64))
 	if e.AccountHeader == "" {
 		return text + "; all requests are anonymous"
 	}

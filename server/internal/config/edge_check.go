@@ -3,9 +3,11 @@ package config
 import (
 	"maps"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/jatah-io/jatah/internal/clientip"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -147,17 +149,40 @@ func (l *loader) edge() *Edge {
 	return nil
 }
 
-// checkEdge checks what depends on all layers: the proxies, and the limits that the rules use.
+// trust returns the parsed trusted_proxies.
+func (c *Config) trust() clientip.Config {
+	trust, _ := clientip.ParseTrust(c.Node.TrustedProxies) // the field has been checked where it was set
+	return trust
+}
+
+// TrustedNetworks returns the networks from which proxies may call forward auth. Without an edge, there are none.
+func (c *Config) TrustedNetworks() []netip.Prefix {
+	if c.Edge == nil {
+		return nil
+	}
+	return c.trust().TrustedProxies
+}
+
+// checkProxies checks the settings that depend on trusted_proxies, which another layer may have set.
+func (l *loader) checkProxies() {
+	trust := l.cfg.trust()
+	for _, path := range []string{"client_header", "edge.account_header"} {
+		if at, set := l.at[path]; set && !trust.TrustsAny() {
+			l.problem(at, path,
+				"has no effect while no proxy is trusted: name your proxies in trusted_proxies, or remove it")
+		}
+	}
+	if l.cfg.Edge != nil && trust.Hops > 0 {
+		l.problem(l.at[proxiesPath], proxiesPath, "is a number, but forward auth believes what its callers say about "+
+			"a client, so it must know who may call: list the addresses of your proxies, such as 10.0.1.0/24")
+	}
+}
+
+// checkEdge checks what depends on all layers: the limits that the rules use.
 func (l *loader) checkEdge() {
 	edge := l.cfg.Edge
 	if edge == nil {
 		return
-	}
-	for _, path := range []string{"edge.client_header", "edge.account_header"} {
-		if at, set := l.at[path]; set && len(edge.TrustedProxies) == 0 {
-			l.problem(at, path,
-				"has no effect while no proxy is trusted: name your proxies in trusted_proxies, or remove it")
-		}
 	}
 	for i, rule := range edge.Rules {
 		limits := l.rules.Item(i).Field("limits")

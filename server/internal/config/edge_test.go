@@ -1,7 +1,6 @@
 package config
 
 import (
-	"net/netip"
 	"testing"
 	"time"
 
@@ -13,10 +12,10 @@ const edgeFile = `
 limits:
   - {name: api, rate: 100/min, plans: {pro: {rate: 1000/min}}}
   - {name: address, rate: 10/min}
+trusted_proxies: [10.0.0.0/8, "::1", loopback]
+client_header: Forwarded
+ipv6_prefix: 56
 edge:
-  trusted_proxies: [10.0.0.0/8, "::1", loopback]
-  client_header: Forwarded
-  ipv6_prefix: 56
   account_header: X-User
   fail_open: true
   response: {legacy: true, jitter: 5s}
@@ -44,12 +43,8 @@ edge:
 `
 
 func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
-	var proxies []netip.Prefix
-	for _, s := range []string{"10.0.0.0/8", "::1/128", "127.0.0.0/8", "::1/128"} {
-		proxies = append(proxies, netip.MustParsePrefix(s))
-	}
 	want := &Edge{
-		TrustedProxies: proxies, ClientHeader: "Forwarded", IPv6Prefix: 56, AccountHeader: "X-User", FailOpen: true,
+		AccountHeader: "X-User", FailOpen: true,
 		Response: &EdgeResponse{Legacy: true, Jitter: 5 * time.Second},
 		Rules: []EdgeRule{
 			{Name: "health", When: EdgeMatch{Path: []string{"/health"}}, Exempt: true},
@@ -89,9 +84,11 @@ func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
 }
 
 func TestTheEnvironmentBeatsTheEdgeOfTheFile(t *testing.T) {
-	e := mustMerge(t, edgeFile, "JATAH_EDGE_TRUSTED_PROXIES=192.0.2.1, private", "JATAH_EDGE_FAIL_OPEN=false").Edge
-	expect.Equal(t, "trusted proxies", len(e.TrustedProxies), 5)
-	expect.Equal(t, "first trusted proxy", e.TrustedProxies[0].String(), "192.0.2.1/32")
+	cfg := mustMerge(t, edgeFile, "JATAH_TRUSTED_PROXIES=192.0.2.1, private", "JATAH_EDGE_FAIL_OPEN=false")
+	e := cfg.Edge
+	expect.Equal(t, "trusted proxies", cfg.Node.TrustedProxies, []string{"192.0.2.1", "private"})
+	expect.Equal(t, "client_header", cfg.Node.ClientHeader, "Forwarded")
+	expect.Equal(t, "ipv6_prefix", cfg.Node.IPv6Prefix, 56)
 	expect.Equal(t, "fail_open", e.FailOpen, false)
 	expect.Equal(t, "rules", len(e.Rules), 3)
 }
@@ -106,16 +103,20 @@ func withLimit(fields string) string {
 
 // invalidEdges are invalid edge sections, below two limits on the first two lines, and their problems.
 var invalidEdges = []struct{ name, edge, want string }{
-	{"a field that is none", "edge:\n  trusted_proxy: [10.0.0.1]\n",
-		`f.yaml:4:3: edge.trusted_proxy: ... did you mean "trusted_proxies"`},
+	{"a field that is none", "trusted_proxy: [10.0.0.1]\n",
+		`f.yaml:3:1: trusted_proxy: ... did you mean "trusted_proxies"`},
+	{"proxies in the edge", "edge: {trusted_proxies: [10.0.0.1]}\n", `f.yaml:3:8: edge.trusted_proxies: ... top level`},
 	{"a field of the top level", "edge: {limits: []}\n", `f.yaml:3:8: edge.limits:`},
-	{"a proxy that is none", "edge: {trusted_proxies: [10.0.0.1/8]}\n",
-		`f.yaml:3:25: edge.trusted_proxies: ... 10.0.0.0/8`},
-	{"a header without trust", "edge: {client_header: CF-Connecting-IP}\n", `f.yaml:3:23: edge.client_header:`},
+	{"a proxy that is none", "trusted_proxies: [10.0.0.1/8]\n", `f.yaml:3:18: trusted_proxies: ... 10.0.0.0/8`},
+	{"everybody", "trusted_proxies: 0.0.0.0/0\n", `f.yaml:3:18: trusted_proxies: ... their number`},
+	{"a number for forward auth", "trusted_proxies: 1\nedge: {rules: []}\n",
+		`f.yaml:3:18: trusted_proxies: is a number ... who may call`},
+	{"a header without trust", "client_header: CF-Connecting-IP\n", `f.yaml:3:16: client_header:`},
+	{"a header with none", "client_header: CF-Connecting-IP\ntrusted_proxies: none\n", `f.yaml:3:16: client_header:`},
 	{"an account without trust", "edge: {account_header: X-User}\n", `f.yaml:3:24: edge.account_header:`},
-	{"a header that is none", "edge: {trusted_proxies: [private], account_header: \"X User\"}\n",
-		`f.yaml:3:52: edge.account_header:`},
-	{"a prefix too long", "edge: {ipv6_prefix: 129}\n", `f.yaml:3:21: edge.ipv6_prefix:`},
+	{"a header that is none", "trusted_proxies: [private]\nedge: {account_header: \"X User\"}\n",
+		`f.yaml:4:24: edge.account_header:`},
+	{"a prefix too long", "ipv6_prefix: 129\n", `f.yaml:3:14: ipv6_prefix:`},
 	{"rules that are no list", "edge: {rules: {name: a}}\n", `f.yaml:3:15: edge.rules:`},
 	{"a rule that is empty", "edge:\n  rules:\n    -\n", `f.yaml:5:7: edge.rules[0]:`},
 	{"a rule without a name", "edge:\n  rules:\n    - exempt: true\n", `f.yaml:5:7: edge.rules[0]:`},

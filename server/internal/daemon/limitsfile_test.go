@@ -39,7 +39,7 @@ func TestStartRejectsBadInput(t *testing.T) {
 
 func TestTheLimitsFollowTheFile(t *testing.T) {
 	const server = "http: 0.0.0.0:1\ntokens_file: none\ncluster: {bind: 0.0.0.0:2, secret_file: none}\n" +
-		"envoy: {config: [none]}\nedge: {rules: [{name: r, limits: [{limit: api, key: address}]}]}\n"
+		"trusted_proxies: 1\nenvoy: {config: [none]}\nedge: {rules: [{name: r, limits: [{limit: api, key: address}]}]}\n"
 	t.Chdir(t.TempDir())
 	save(t, "jatah.yaml", server+"limits: [{name: api, rate: 1/h, dry_run: true}]")
 	save(t, "more.yaml", "limits: [{name: api, rate: 3/h}]")
@@ -52,7 +52,7 @@ func TestTheLimitsFollowTheFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer node.Close()
-		if got := node.Limits(); !got[0].DryRun || !strings.Contains(log.String(), "tokens_file") {
+		if got := node.Limits(); !got[0].DryRun || !strings.Contains(log.String(), "tokens_file, trusted_proxies") {
 			t.Errorf("got %+v and the log %s, want a dry run and a warning of the ignored settings", got, log)
 		}
 		node.Inspect().AddChecks(func() []inspect.Finding { return nil }) // must not displace those of the reloader

@@ -280,8 +280,8 @@ func TestEnvoyCountsARepeatedHeader(t *testing.T) {
 	tokens := writeFile(t, t.TempDir(), "tokens", "tokens: [{name: envoy, role: take, token: "+envoyToken+"}]\n")
 	nodes := startRecipeNode(t, "tokens_file: "+tokens+`
 limits: [{name: api, rate: 3/d}]
+trusted_proxies: [127.0.0.1]
 edge:
-  trusted_proxies: [127.0.0.1]
   rules:
     - {name: keys, path: /key, limits: [{limit: api, key: "header:X-Api-Key"}]}
     - {name: cookies, path: /cookie, limits: [{limit: api, key: "cookie:sid"}]}

@@ -28,8 +28,8 @@ const everything = `
 limits:
   - {name: api, rate: 100/s}
   - {name: uploads, algorithm: concurrency, max: 5}
+trusted_proxies: [127.0.0.1]
 edge:
-  trusted_proxies: [127.0.0.1]
   rules:
     - {name: known, limits: [{limit: api, key: address}]}
 `

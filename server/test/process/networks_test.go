@@ -13,8 +13,8 @@ func TestARuleExemptsANetworkAndACommandBlocksOne(t *testing.T) {
 	besideOthers(t)
 	nodes := startCluster(t, 3, "--config", writeFile(t, t.TempDir(), "jatah.yaml", `
 limits: [{name: api, rate: 3/h}]
+trusted_proxies: [127.0.0.1]
 edge:
-  trusted_proxies: [127.0.0.1]
   rules:
     - {name: office, address: [198.51.100.64/26, "2001:db8:a::/48"], exempt: true}
     - {name: visitors, limits: [{limit: api, key: address}]}

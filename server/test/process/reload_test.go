@@ -28,7 +28,7 @@ const (
 		"  - {name: other, algorithm: fixed_window, rate: abc}\n"
 	secondVersion = "limits:\n  - {name: api, algorithm: fixed_window, rate: 50/year}\n" +
 		"  - {name: other, algorithm: fixed_window, rate: 7/year}\n" +
-		"edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, limits: [{limit: other, key: address}]}]}"
+		"trusted_proxies: [127.0.0.1]\nedge: {rules: [{name: r, limits: [{limit: other, key: address}]}]}"
 )
 
 // A bad file changes nothing, and the log names the place. A good file applies without a restart, and keys keep their
