@@ -1,4 +1,4 @@
-# The limits of the nodes in ../compose.yaml and ../peers.compose.yaml, which set the rest.
+# The limits of the nodes in ../compose.yaml, which sets the rest.
 limits:
   - name: api
     rate: 100/min

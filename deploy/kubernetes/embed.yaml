@@ -1,5 +1,5 @@
 # This file runs an application whose pods are instances: they embed Jatah, and leave the counters to the servers.
-# The application is examples/embed, whose Dockerfile builds the image.
+# The application is examples/production, whose Dockerfile builds the image.
 # See "Run in Kubernetes" in docs/how-to/embed-in-production.md.
 #
 # It needs the servers of kustomization.yaml, or of a Helm release named jatah. The pods dial their Service, learn the
@@ -45,6 +45,9 @@ spec:
           env:
             - {name: JATAH_CLUSTER_SERVERS, value: "jatah:7946"}
             - {name: JATAH_CLUSTER_SECRET_FILE, value: /etc/jatah-secret/secret}
+            # The number of proxies that append to X-Forwarded-For: here an ingress controller. Write none if clients
+            # connect directly. A client that bypasses the proxies, such as another pod, can choose its address.
+            - {name: JATAH_TRUSTED_PROXIES, value: "1"}
             - {name: JATAH_MAX_MEMORY, value: 32MiB}
             - {name: GOMEMLIMIT, value: 152MiB} # See docs/how-to/deploy.md#bound-the-memory.
           ports:

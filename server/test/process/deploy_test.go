@@ -160,7 +160,7 @@ func TestEqualPeersStartInCompose(t *testing.T) {
 	for k, v := range settings {
 		environ = append(environ, k+"="+v)
 	}
-	accepted(t, "peers.compose.yaml", repoText(t, "deploy/compose/jatah.yaml"), environ)
+	accepted(t, "peers.compose.yaml", repoText(t, "examples/production/limits.yaml"), environ)
 	expect.Equal(t, "seeds of the service hello", settings["JATAH_CLUSTER_JOIN"], "hello:7946")
 }
 

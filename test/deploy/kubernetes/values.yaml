@@ -7,4 +7,4 @@ resources:
 config:
   limits:
     - {name: web, rate: 100/min, burst: 20} # The test changes this one.
-    - {name: api, rate: 10/day, fallback: wait} # The load counts this one: see probe/load.go.
+    - {name: visitors, rate: 10/day, fallback: wait} # The load counts this one: see probe/load.go.

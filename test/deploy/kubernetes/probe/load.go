@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// quota is the daily count of the limit "api". Nothing refills during a test, so each key must get exactly that many
-	// tokens. The limit has fallback: wait, under which a slow machine causes 503s but never an extra token.
+	// quota is the daily count of the limit "visitors". Nothing refills during a test, so each key must get exactly that
+	// many tokens. The limit has fallback: wait, under which a slow machine causes 503s but never an extra token.
 	quota = 10
 	// Requests go to a window of keys that moves on by one key after perKey requests. So at any moment, there are keys
 	// that are untouched, partly spent and exhausted.
@@ -33,7 +33,7 @@ type usage struct {
 
 // A load spends the same keys through all of its URLs, so nodes that are not one cluster admit extra tokens.
 type load struct {
-	urls    []string // one that ends in /v1/take is the HTTP API, and any other is examples/embed
+	urls    []string // one that ends in /v1/take is the HTTP API, and any other is examples/production
 	token   string
 	clients [2]*http.Client // one keeps its connections, and one does not
 	slots   chan struct{}
@@ -173,15 +173,18 @@ func (l *load) take(key int) int {
 	}
 }
 
+// send turns a key into the address of a visitor. To the example, the load is the proxy that reports that address.
 func (l *load) send(url string, key int) (status int, answer string) {
-	req, err := http.NewRequest(http.MethodGet, fmt.Sprint(url, "?user=k", key), http.NoBody)
+	visitor := fmt.Sprintf("198.18.%d.%d", byte(key>>8), byte(key))
+	req, err := http.NewRequest(http.MethodGet, url, http.NoBody)
 	if strings.HasSuffix(url, "/v1/take") {
-		body := fmt.Sprintf(`{"limit":"api","key":"k%d"}`, key)
+		body := fmt.Sprintf(`{"limit":"visitors","key":%q}`, visitor)
 		req, err = http.NewRequest(http.MethodPost, url, strings.NewReader(body))
 	}
 	if err != nil {
 		return 0, err.Error()
 	}
+	req.Header.Set("X-Forwarded-For", visitor)
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set("Authorization", "Bearer "+l.token)
 	resp, err := l.clients[rand.N(len(l.clients))].Do(req)

@@ -32,7 +32,7 @@ func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
 		name := signal.String()
 		t.Run(name, func(t *testing.T) {
 			addrs := proctest.Addresses(t, 2)
-			args := []string{"-http", addrs[0], "-admin", addrs[1], "-limits", "limits.yaml", "-insecure"}
+			args := []string{"-http", addrs[0], "-admin", addrs[1]}
 			env := []string{"JATAH_NODE=" + name, "JATAH_CLUSTER_BIND=127.0.0.1:0", "JATAH_CLUSTER_JOIN=" + peer.Addr()}
 			p := proctest.StartMain(t, proc.Spec{
 				Args: args, Env: env, Ready: proc.HTTPReady("http://" + addrs[1] + "/readyz"),
@@ -40,7 +40,7 @@ func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
 			awaitState(t, peer, name, inspect.Alive)
 
 			check(t, p.WaitReady(t.Context(), proc.TCPReady(addrs[0])))
-			finish := beginRequest(t, addrs[0], "user="+name)
+			finish := beginRequest(t, addrs[0], "name=ada")
 			check(t, p.Signal(signal))
 			await(t, "the port is closed", func() bool { return proc.TCPReady(addrs[0])(t.Context()) != nil })
 			awaitState(t, peer, name, inspect.Alive) // The running request still needs the node.
@@ -69,7 +69,7 @@ func beginRequest(t *testing.T, addr, form string) (finish func() int) {
 		check(t, err)
 		return answer.StatusCode
 	}
-	head := fmt.Sprintf("POST /login HTTP/1.1\r\nHost: example\r\nExpect: 100-continue\r\n"+
+	head := fmt.Sprintf("POST / HTTP/1.1\r\nHost: example\r\nExpect: 100-continue\r\n"+
 		"Content-Type: application/x-www-form-urlencoded\r\nContent-Length: %d\r\n\r\n", len(form))
 	if got := send(head); got != http.StatusContinue {
 		t.Fatalf("status %d before the form was sent", got)

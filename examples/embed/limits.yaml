@@ -1,3 +1,0 @@
-limits:
-  - name: api
-    rate: 5/h

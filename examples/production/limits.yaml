@@ -1,0 +1,2 @@
+limits:
+  - {name: visitors, rate: 5/h}
