@@ -47,7 +47,7 @@ func TestExplain(t *testing.T) {
 func TestExplainAndResetNameABan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perHour("api", 2))
-		a.setRuleSet(banning)
+		a.setRuleSet(banning(a))
 		a.exhaust("bob")
 		for key, banned := range map[string]bool{"bob": true, "bo": false} {
 			if text := a.explain("?key=" + key).Text; strings.Contains(text[0], `rule "login"`) != banned {

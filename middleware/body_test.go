@@ -36,7 +36,7 @@ type tracked struct {
 func (b *tracked) Close() error { b.closed++; return nil }
 
 func TestTheHandlerGetsTheBodyAgain(t *testing.T) {
-	e := emptyRuleSet(t)
+	node := pricingNode(t)
 	seed := scale.FirstSeed()
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {
@@ -60,9 +60,9 @@ func TestTheHandlerGetsTheBodyAgain(t *testing.T) {
 			r.ContentLength = int64(len(data))
 		}
 		length := r.ContentLength
-		q := e.RequestOf(r)
-		for range rng.IntN(3) { // several costs of one request
-			_, _ = middleware.Body("rows").Within(int64(1+rng.IntN(250))).Per(1, middleware.Bounds{Max: 5}).Of(q)
+		// Random bytes are rejected, which ends a decision. So only a new decision lets a second cost read the body.
+		for range rng.IntN(3) {
+			priced(t, node, middleware.Body("rows").Within(int64(1+rng.IntN(250))).Per(1, middleware.Bounds{Max: 5}), r)
 		}
 		again, err := io.ReadAll(r.Body)
 		expect.Equal(t, "ContentLength", r.ContentLength, length)
@@ -79,19 +79,19 @@ func TestTheHandlerGetsTheBodyAgain(t *testing.T) {
 }
 
 func TestNoMoreOfABodyIsReadThanSaid(t *testing.T) {
-	e := emptyRuleSet(t)
+	e := pricing(t, pricingNode(t), middleware.Body("rows").Within(1000).Per(1, middleware.Bounds{Max: 9}))
 	endless := &tracked{Reader: rand.NewChaCha8([32]byte{1})}
 	r := httptest.NewRequest("POST", "/", endless)
 	counted := &counting{Reader: endless}
 	r.Body = counted
-	_, err := middleware.Body("rows").Within(1000).Per(1, middleware.Bounds{Max: 9}).Of(e.RequestOf(r))
+	_, err := price(e, r)
 	expect.Equal(t, "error for an endless body", err, middleware.ErrRequest)
 	if counted.n > 1001 {
 		t.Errorf("%d bytes were read", counted.n)
 	}
 	r.ContentLength, counted.n = 1001, 0
 	r.Body = counted
-	_, _ = middleware.Body("rows").Within(1000).Per(1, middleware.Bounds{Max: 9}).Of(e.RequestOf(r))
+	_, _ = price(e, r)
 	if counted.n > 0 {
 		t.Errorf("%d bytes were read of a body that says it is too long", counted.n)
 	}
@@ -109,9 +109,9 @@ func (c *counting) Read(p []byte) (int, error) { n, err := c.Reader.Read(p); c.n
 func (c *counting) Close() error               { return nil }
 
 func TestAClosedBodyIsNotRead(t *testing.T) {
-	e := emptyRuleSet(t)
+	e := pricing(t, pricingNode(t), middleware.Body("rows").Per(1, middleware.Bounds{}))
 	r := httptest.NewRequest("POST", "/", strings.NewReader(`{"rows":1}`))
-	_, _ = middleware.Body("rows").Per(1, middleware.Bounds{}).Of(e.RequestOf(r))
+	_, _ = price(e, r)
 	r.Body.Close()
 	if n, err := r.Body.Read(make([]byte, 8)); n != 0 || !errors.Is(err, http.ErrBodyReadAfterClose) {
 		t.Errorf("%d bytes, %v", n, err)
@@ -120,10 +120,10 @@ func TestAClosedBodyIsNotRead(t *testing.T) {
 
 // A transport closes a body while another goroutine reads it.
 func TestABodyIsClosedWhileItIsRead(t *testing.T) {
-	e := emptyRuleSet(t)
+	e := pricing(t, pricingNode(t), middleware.Body("rows").Per(1, middleware.Bounds{}))
 	for range 200 {
 		r := httptest.NewRequest("POST", "/", strings.NewReader(`{"rows":1}`))
-		_, _ = middleware.Body("rows").Per(1, middleware.Bounds{}).Of(e.RequestOf(r))
+		_, _ = price(e, r)
 		var wait sync.WaitGroup
 		wait.Go(func() { _, _ = io.ReadAll(r.Body) })
 		wait.Go(func() { r.Body.Close() })
@@ -133,11 +133,10 @@ func TestABodyIsClosedWhileItIsRead(t *testing.T) {
 
 // overHTTP serves a handler that prices a request by its body, and then sends the body back.
 func overHTTP(t *testing.T) *httptest.Server {
-	e := emptyRuleSet(t)
-	cost := middleware.Body("rows").Per(500, middleware.Bounds{Max: 100})
+	e := pricing(t, pricingNode(t), middleware.Body("rows").Per(500, middleware.Bounds{Max: 100}))
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		length := r.ContentLength
-		c, err := cost.Of(e.RequestOf(r))
+		c, err := price(e, r)
 		body, bad := io.ReadAll(r.Body)
 		fmt.Fprintf(w, "cost %d, rejected %v, length %d, %d bytes, %v, trailer %s\n",
 			c, err != nil, length, len(body), bad, r.Trailer.Get("Sum"))

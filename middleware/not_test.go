@@ -12,9 +12,10 @@ func TestNotHidesNoLaterRule(t *testing.T) {
 	login := m.Any(m.Path("/login", "/signup/"), m.HeaderIs("Host", "login.example"), m.HasCookie("otp"), m.Method("PUT"))
 	inBubble(t, perDay(1000, "rest", "login"), func(t *testing.T, node *jatah.Node) {
 		for _, others := range []m.Condition{
-			m.Not(login), m.Not(m.Not(m.Not(login))), m.Not(m.ConditionFunc(login.Matches)),
+			m.Not(login), m.Not(m.Not(m.Not(login))), m.Not(m.All(login)),
 		} {
-			charges(t, ruleSetOf(t, node, ruleFor("rest", others), ruleFor("login", login)), limitName, map[string]string{
+			e := ruleSetOf(t, node, ruleFor(node, "rest", others), ruleFor(node, "login", login))
+			charges(t, e, limitName, map[string]string{
 				"GET /login": "login", "GET /signup/": "login", "GET /|Host: login.example": "login",
 				"GET /other": "rest", "GET //other/": "rest",
 				"GET /LOGIN": both, "GET /login/": both, "GET //login": both, "GET /./login": both,
@@ -29,10 +30,8 @@ func TestNotHidesNoLaterRule(t *testing.T) {
 func TestNotTriesItsConditionOnceForAnOrdinaryRequest(t *testing.T) {
 	inBubble(t, perDay(1000, "rest"), func(t *testing.T, node *jatah.Node) {
 		calls := 0
-		e := ruleSetOf(t, node, ruleFor("rest", m.Not(m.ConditionFunc(func(q *m.Request) bool {
-			calls++
-			return m.Path("/login").Matches(q)
-		}))))
+		count := m.ConditionFunc(func(*m.Request) bool { calls++; return true })
+		e := ruleSetOf(t, node, ruleFor(node, "rest", m.Not(m.All(count, m.Path("/login")))))
 		charges(t, e, limitName, map[string]string{"GET /login": "", "GET /other": "rest", "GET /other/": "rest"})
 		if calls != 3 {
 			t.Errorf("%d calls for 3 requests", calls)

@@ -12,7 +12,7 @@ import (
 func TestJSONThatIsSentAsSomethingElseIsNotCheap(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100000)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node,
-			oneLimit(func(u *middleware.RuleLimit) { u.Cost = middleware.Body("rows").Per(1, middleware.Bounds{}) }))
+			oneLimit(node, func(u *middleware.RuleLimit) { u.Cost = middleware.Body("rows").Per(1, middleware.Bounds{}) }))
 		const form, parts = "application/x-www-form-urlencoded", "multipart/form-data; boundary=x"
 		for _, c := range []struct {
 			kind, body string

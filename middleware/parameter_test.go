@@ -10,7 +10,7 @@ import (
 
 // pricedBy is a rule set that charges the number in a field, or 20 without it.
 func pricedBy(t *testing.T, node *jatah.Node, f m.Field) *m.RuleSet {
-	return mustNew(t, node, oneLimit(func(u *m.RuleLimit) { u.Cost = f.Per(1, m.Bounds{Missing: 20}) }))
+	return mustNew(t, node, oneLimit(node, func(u *m.RuleLimit) { u.Cost = f.Per(1, m.Bounds{Missing: 20}) }))
 }
 
 func TestBracketsHideNoParameter(t *testing.T) {

@@ -14,7 +14,7 @@ func TestByQueryChargesEveryKeyThatTheApplicationMayRead(t *testing.T) {
 	const visitor, rejected = "203.0.113.7", "400"
 	padding := strings.Repeat("a&", 999)
 	inBubble(t, perDay(100, "key", "rest"), func(t *testing.T, node *jatah.Node) {
-		e := ruleSetOf(t, node, m.Rule{Limits: []m.RuleLimit{by("key", m.ByQuery("api_key"))}}, limitWhen("rest"))
+		e := ruleSetOf(t, node, ruleOf(by(node, "key", m.ByQuery("api_key"))), limitWhen(node, "rest"))
 		for query, want := range map[string]string{
 			"":                              visitor,
 			"api_key=":                      visitor,
@@ -61,7 +61,7 @@ func TestByQueryChargesEveryKeyThatTheApplicationMayRead(t *testing.T) {
 func TestByQueryCannotNameAnAccount(t *testing.T) {
 	inBubble(t, perDay(100, "api"), func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, m.Config{Account: byHeader, Rules: []m.Rule{
-			{Limits: []m.RuleLimit{by("api", m.ByAccount)}}, {Limits: []m.RuleLimit{by("api", m.ByQuery("key"))}},
+			{Limits: []m.RuleLimit{by(node, "api", m.ByAccount)}}, {Limits: []m.RuleLimit{by(node, "api", m.ByQuery("key"))}},
 		}})
 		expect.Equal(t, "key", decide(t, e, request("GET", "/?key=ada", someone)).Takes[0].Key, "claimed:ada")
 	})

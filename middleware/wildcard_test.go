@@ -9,8 +9,9 @@ import (
 
 func TestAWildcardInAHeaderMatchesAnyText(t *testing.T) {
 	inBubble(t, perDay(1000, "shop", "bot", "tag", "rest"), func(t *testing.T, node *jatah.Node) {
-		e := ruleSetOf(t, node, ruleFor("shop", m.HeaderIs("Host", "*.shop.example")),
-			ruleFor("bot", m.HeaderIs("User-Agent", "*Bot*")), ruleFor("tag", m.HeaderIs("Tag", "ab*b*ba")), ruleFor("rest"))
+		e := ruleSetOf(t, node, ruleFor(node, "shop", m.HeaderIs("Host", "*.shop.example")),
+			ruleFor(node, "bot", m.HeaderIs("User-Agent", "*Bot*")),
+			ruleFor(node, "tag", m.HeaderIs("Tag", "ab*b*ba")), ruleFor(node, "rest"))
 		charges(t, e, limitName, map[string]string{
 			"GET /|Host: acme.shop.example":            "shop",
 			"GET /|Host: a.b.shop.example":             "shop",
