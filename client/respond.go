@@ -71,7 +71,8 @@ func (v *verdict) limitMembers() (members string) {
 // deny responds to a request that may not pass.
 func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
 	head, d := w.Header(), &v.Decision
-	status, slug, detail := http.StatusTooManyRequests, "rate-limited", ""
+	status, slug := http.StatusTooManyRequests, "rate-limited"
+	var detail string
 	wait := `,"retry_after_ms":` + string(encode(web.Millis{Duration: d.RetryAfter}))
 	members := v.limitMembers() + wait
 	switch p, isProblem := errors.AsType[*Problem](d.Err); {
