@@ -1,0 +1,170 @@
+package cluster_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+// slowDownAnOwner delays all packets to a peer or server by more than a take waits, until end is called. That node is
+// never one of the first two instances of a fleet of three.
+func (f *loadedFleet) slowDownAnOwner() (end func()) {
+	const slow = 3
+	hosts := len(f.Nodes())
+	late := simnet.Conditions{DelayMin: 60 * time.Millisecond, DelayMax: 120 * time.Millisecond}
+	for i := 1; i <= hosts; i++ {
+		if err := f.Net.SetLink(testnode.Addr(i), testnode.Addr(slow), late); err != nil {
+			f.t.Fatal(err)
+		}
+	}
+	return func() {
+		for i := 1; i <= hosts; i++ {
+			f.Net.UnsetLink(testnode.Addr(i), testnode.Addr(slow))
+		}
+	}
+}
+
+// loginLimits are those of docs/how-to/login.md.
+var loginLimits = []jatah.Limit{
+	{Name: "login", Rate: jatah.PerHour(5), Fallback: jatah.FallbackWait},
+	{Name: "login-address", Rate: jatah.PerHour(50), Fallback: jatah.FallbackWait},
+	{Name: "login-account", Rate: jatah.PerMinute(6), Burst: 100, Fallback: jatah.FallbackWait},
+}
+
+// A login tries a user's correct password at the i-th instance, and returns the HTTP status.
+type login func(i int, user string) (status int)
+
+func loginByMiddleware(f *loadedFleet) login {
+	var sites []http.Handler
+	for i, node := range f.instances {
+		var rule middleware.Rule
+		for _, l := range loginLimits {
+			rule.Limits = append(rule.Limits,
+				middleware.RuleLimit{Limiter: f.at(i, l.Name), Key: middleware.ByHeader("User"), Counts: middleware.Failures})
+		}
+		rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{rule}})
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		sites = append(sites, rules.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	}
+	return func(i int, user string) int {
+		r, w := httptest.NewRequest("POST", "/login", nil), httptest.NewRecorder()
+		r.Header.Set("User", user)
+		sites[i].ServeHTTP(w, r)
+		return w.Code
+	}
+}
+
+func loginByHTTPAPI(f *loadedFleet) login {
+	var apis []http.Handler
+	for _, node := range f.instances {
+		apis = append(apis, httpapi.New(node, httpapi.Config{}))
+	}
+	return func(i int, user string) int {
+		var takes []string
+		for _, l := range loginLimits {
+			takes = append(takes, fmt.Sprintf(`{"limit":%q,"key":%q}`, l.Name, user))
+		}
+		body := strings.NewReader(`{"takes":[` + strings.Join(takes, ",") + `]}`)
+		r, w := httptest.NewRequest("POST", "/v1/take-all", body), httptest.NewRecorder()
+		r.Header.Set("Content-Type", "application/json")
+		apis[i].ServeHTTP(w, r)
+		return w.Code
+	}
+}
+
+// Thirty users know their passwords, and try again every two seconds while they get 503. If those attempts stayed
+// counted, the users would have to wait for twelve minutes.
+func TestASlowNodeLocksNobodyOutOfALogin(t *testing.T) {
+	scale.SkipIfSmall(t)
+	t.Parallel()
+	for name, open := range map[string]func(*loadedFleet) login{"middleware": loginByMiddleware, "HTTP": loginByHTTPAPI} {
+		t.Run(name, func(t *testing.T) {
+			inFleets(t, 3, loginLimits, func(f *loadedFleet) {
+				try := open(f)
+				time.AfterFunc(15*time.Second, f.slowDownAnOwner())
+				var lockedOut, failedOften atomic.Int64
+				var users sync.WaitGroup
+				for i := range 30 {
+					time.Sleep(67 * time.Millisecond)
+					users.Go(func() {
+						user, failures := fmt.Sprint("user", i), 0
+						status := try(i%2, user)
+						for ; status == http.StatusServiceUnavailable; status = try(i%2, user) {
+							if failures++; failures == 5 {
+								failedOften.Add(1)
+							}
+							time.Sleep(2 * time.Second)
+						}
+						if status != http.StatusOK {
+							lockedOut.Add(1)
+						}
+					})
+				}
+				users.Wait()
+				expect.InRange(f.t, "users who failed five times", failedOften.Load(), 1, 30)
+				expect.Equal(f.t, "users who are locked out", lockedOut.Load(), 0)
+			})
+		})
+	}
+}
+
+// The guide to budgets says not to refund a take that has failed with an error, so Jatah must do that.
+func TestEstimatesThatFailAtASlowNodeCostNothing(t *testing.T) {
+	scale.SkipIfSmall(t)
+	t.Parallel()
+	const customers, estimate = 24, 4000
+	monthly := func(name, parent string, count int64) jatah.Limit {
+		return jatah.Limit{Name: name, Parent: parent, Rate: jatah.Per(count, 30*24*time.Hour),
+			Algorithm: jatah.FixedWindow, Calendar: jatah.CalendarMonth, Mode: jatah.Strict, Fallback: jatah.FallbackWait}
+	}
+	// Each customer has a parent of its own, so that the slow node owns some parents and some children.
+	limits := []jatah.Limit{monthly("budget", "", 1_000_000)}
+	for i := range customers {
+		parent := fmt.Sprint("parent-", i)
+		limits = append(limits, monthly(parent, "", 2_000_000), monthly(fmt.Sprint("child-", i), parent, 1_000_000))
+	}
+	inFleets(t, 3, limits, func(f *loadedFleet) {
+		end := f.slowDownAnOwner()
+		allowed, failed := map[string]int64{}, map[string]int{}
+		for i := range 5 * customers {
+			key := fmt.Sprint(i % customers)
+			for _, limit := range []string{"budget", "child-" + key} {
+				kind, _, _ := strings.Cut(limit, "-")
+				if f.at(i%2, limit).Take(f.t.Context(), key, estimate).OK {
+					allowed[kind] += estimate
+				} else {
+					failed[kind]++
+				}
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+		end()
+		time.Sleep(5 * time.Second)
+		counted := map[string]int64{}
+		for i := range customers {
+			key := fmt.Sprint(i)
+			counted["budget"] += limittest.Peek(f.t, f.at(0, "budget"), key).Spent
+			counted["child"] += limittest.Peek(f.t, f.at(0, "child-"+key), key).Spent
+			counted["parent"] += limittest.Peek(f.t, f.at(0, "parent-"+key), "parent-"+key).Spent
+		}
+		allowed["parent"] = allowed["child"]
+		expect.InRange(f.t, "failed takes", min(failed["budget"], failed["child"]), 1, 5*customers)
+		expect.Equal(f.t, "tokens that count", counted, allowed)
+	})
+}
