@@ -11,9 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// mostUse is where Jatah stops counting, as a multiple of the count.
-const mostUse = 9
-
 // onPurpose names the difference of docs/reference/envoy.md that a call would meet, or returns "". Such a call is not
 // sent, because the counters would differ from then on. Only the peer is called, with a check that charges nothing.
 func (c *comparison) onPurpose(ctx context.Context, e *episode, r *rls.RateLimitRequest) string {
@@ -46,8 +43,8 @@ func (c *comparison) onPurpose(ctx context.Context, e *episode, r *rls.RateLimit
 		switch {
 		case count == 0 && hits == 0:
 			return "a check under a limit of 0"
-		case e.ownLimits && lacksTokens && e.sent[counter]+hits > mostUse*uint64(count):
-			return "hits beyond nine times a count that may rise"
+		case e.ownLimits && count == 0:
+			return "hits under a count of 0 that may rise"
 		case c.peer.allOrNone && seen[counter]:
 			return "all_or_none: one counter twice"
 		case c.peer.allOrNone && isAdvisory && lacksTokens && len(r.Descriptors) > 1:
@@ -60,7 +57,6 @@ func (c *comparison) onPurpose(ctx context.Context, e *episode, r *rls.RateLimit
 		if lacksTokens || seen[counter] {
 			e.overAt[counter] = count
 		}
-		e.sent[counter] += hits
 		seen[counter] = true
 	}
 	return ""

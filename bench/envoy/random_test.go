@@ -34,7 +34,6 @@ type episode struct {
 	paths  [][]string        // keys and values that lead to the rules
 	shared map[string]bool   // the keys that have a rule with share_threshold
 	overAt map[string]uint32 // for each counter, the count that it may have exceeded
-	sent   map[string]uint64 // for each counter, at least the hits that it has got
 	// ownLimits lets descriptors bring their own limit. Then the depth decides the unit, because the peer has one
 	// counter for two units whenever their windows begin at the same second. And no rule has shadow_mode, because
 	// Jatah counts such a rule apart from own limits.
@@ -45,7 +44,6 @@ func newEpisode(seed uint64) *episode {
 	e := &episode{Rand: rand.New(rand.NewPCG(seed, 0)), domain: fmt.Sprint("seed", seed)}
 	e.shared = map[string]bool{}
 	e.overAt = map[string]uint32{}
-	e.sent = map[string]uint64{}
 	e.ownLimits = e.oneIn(2)
 	e.file = "domain: " + e.domain + "\n" + e.rules("", nil)
 	return e
