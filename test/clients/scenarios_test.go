@@ -101,7 +101,7 @@ var scenarios = []scenario{
 
 // Limits that are counted exactly refill too slowly for the duration of a test to matter.
 const limits = `limits:
-- {name: api, rate: 100/day, mode: strict, plans: {pro: {rate: 200/day}}}
+- {name: api, rate: 100/day, mode: strict, plans: {pro: {rate: 200/day}, suspended: {rate: 0/day}}}
 - {name: web, rate: 2/day, mode: strict, plans: {pro: {rate: 4/day}}}
 - {name: burst, rate: 1/day, burst: 300, mode: strict}
 - {name: large, rate: 1/day, burst: 10000, mode: strict}
