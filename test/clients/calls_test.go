@@ -24,10 +24,12 @@ func everyCall(s *scene) {
 	s.want(both, "allowed")
 	s.want(both, "denied")
 	s.wantLeft(75)
-	if r := s.do(op{Op: "peek", Limit: "api", Key: client.Key{s.Name()}, Plan: "pro"}); r.Remaining != 175 {
+	upgraded, suspended := s.op("peek", "api", 0), s.op("charge", "api", 1)
+	upgraded.Plan, suspended.Plan = "pro", "suspended"
+	if r := s.do(upgraded); r.Remaining != 175 {
 		s.Errorf("peek under a plan: got %+v, want 175 left", r)
 	}
-	s.want(op{Op: "charge", Limit: "api", Key: client.Key{s.Name()}, Cost: 1, Plan: "suspended"}, "invalid")
+	s.want(suspended, "invalid")
 	s.want(op{Op: "take", Limit: "api", Key: client.Key{s.Name()}, Cost: 150, Plan: "pro"}, "allowed")
 
 	for range 3 {
