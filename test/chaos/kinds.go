@@ -195,7 +195,7 @@ func (s *schedule) next() Step {
 	}
 	step.Loss = 0.05 + 0.35*s.rng.Float64()
 	step.Orderly = s.rng.IntN(2) == 0
-	// A node stays ahead after a step forward. The guarantees need nodes to agree on when the windows of 4 s begin.
-	step.Offset = (time.Duration(s.rng.IntN(7200)-3600) * time.Second).Truncate(4 * time.Second)
+	// Three of four offsets are no multiple of the window of 4 s, so that the nodes disagree on when a window begins.
+	step.Offset = time.Duration(s.rng.IntN(7200)-3600) * time.Second
 	return step
 }

@@ -80,6 +80,11 @@ type event struct {
 // overlaps reports whether the event touches an interval.
 func (e event) overlaps(from, to time.Duration) bool { return span{e.from, e.to}.meets(from, to) }
 
+// keepsMembers reports whether all nodes keep running and in touch during the event, so that no key moves.
+func (e event) keepsMembers() bool {
+	return slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind)
+}
+
 // losesOwner reports whether the cluster may lose an owner without a handoff.
 func (e event) losesOwner() bool { return traitOf(e.kind).loses && !e.stateless }
 
@@ -113,7 +118,7 @@ func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 	switch {
 	case e.forward:
 		return b
-	case slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind):
+	case e.keepsMembers():
 		return 0
 	case r.mode == "split" && t.network:
 		isolated := float64(max(1, len(e.nodes)))
@@ -126,6 +131,49 @@ func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 		return b
 	}
 	return unreplicated
+}
+
+// shift returns what a sliding window may admit beyond b + r·t because an event moves its key between clocks.
+//
+// A move ends the window up to half a window early, which frees b/2 tokens. An event moves a key at most twice, away
+// from its owner and back. While only one clock is ahead, the second move cannot add to the first: it either reverses
+// the shift, or is between clocks that agree. A window that starts again frees up to b, and so exceeds this bound.
+func (r rule) shift(e event, events []event) float64 {
+	movesKeys := !e.keepsMembers() && !e.stateless
+	if r.algorithm != "sliding_window" || !movesKeys {
+		return 0
+	}
+	return float64(min(clocksAhead(e.from, events), 2)) * float64(r.burst) / 2
+}
+
+// clocksAhead returns how many owners may be ahead of the machine's clock at a time. A node stays ahead after a step
+// forward until it restarts.
+func clocksAhead(at time.Duration, events []event) int {
+	ahead := make(map[int]bool)
+	for _, step := range events {
+		if !step.forward || step.stateless || step.from > at {
+			continue
+		}
+		node := step.nodes[0]
+		restarted := slices.ContainsFunc(events, func(e event) bool {
+			return e.restarts(node) && step.from < e.from && e.from < at && e.over <= at
+		})
+		if !restarted {
+			ahead[node] = true
+		}
+	}
+	return len(ahead)
+}
+
+// restarts reports whether the event replaces the process of a node.
+func (e event) restarts(node int) bool {
+	switch e.kind {
+	case Rolling, Blackout:
+		return true
+	case Kill, Restart, Replace:
+		return slices.Contains(e.nodes, node)
+	}
+	return false
 }
 
 // hasAllowance reports whether nodes spend tokens of the limit without forwarding. Each rule refills within seconds.
@@ -162,7 +210,7 @@ func (t *track) tolerances(events []event, nodes int) (all []envelope.Tolerance)
 	}
 	for _, e := range events {
 		unreplicated := t.parts.Unreplicated(e.lost().from, e.lost().to, float64(t.rule.burst))
-		n := t.rule.promise(e, unreplicated, nodes)
+		n := t.rule.promise(e, unreplicated, nodes) + t.rule.shift(e, events)
 		if t.rule.hasAllowance() {
 			n += e.unreported(t.rule.burst, nodes)
 		}
