@@ -136,6 +136,14 @@ func (v *varints) next() uint64 {
 
 func (v *varints) count() int64 { return int64(min(v.next(), uint64(maxCount))) }
 
+// peekByte returns the next byte, which is not a varint.
+func (v varints) peekByte() byte {
+	if len(v) == 0 {
+		return 0
+	}
+	return v[0]
+}
+
 // blob reads a length-prefixed byte string.
 func (v *varints) blob() []byte {
 	size := v.next()
