@@ -104,8 +104,8 @@ func (p passedByLimit) wantTen(t *testing.T, limits []jatah.Limit) {
 	}
 }
 
-// The stories begin ten minutes after noon, on the 10th of a month. So more than half of each window is left, and a
-// shift of up to half a window ends none.
+// The stories begin ten minutes after noon, on the 10th of a month. So much of each window is left then that no shift
+// by clockOffsets ends it.
 const earlyInEachWindow = 9*oneDay + 12*time.Hour + 10*time.Minute
 
 var clockOffsets = []time.Duration{-40 * oneDay, -25 * time.Minute, 2*time.Hour + 10*time.Minute, oneDay, 40 * oneDay}
@@ -170,9 +170,12 @@ func TestAWindowEndsByTheClockOfItsNewOwner(t *testing.T) {
 }
 
 // An isolated node admits requests from its share, and reports them when it reaches the owners again.
+//
+// The windows begin by the isolated node's clock here. A clock that is 25 minutes behind would still be in the previous
+// hour, whose usage rightly expires at the owner. So that clock is 55 minutes behind, with most of its hour left.
 func TestABacklogCountsAtAnOwnerWithAnotherClock(t *testing.T) {
 	limits := tenOfEachAlgorithm()
-	for _, ahead := range clockOffsets {
+	for _, ahead := range []time.Duration{-40 * oneDay, -55 * time.Minute, 2*time.Hour + 10*time.Minute, 40 * oneDay} {
 		t.Run(ahead.String(), func(t *testing.T) {
 			withSkewedPeers(t, earlyInEachWindow, limits, func(t *testing.T, c *skewedPeers) {
 				first, _, isolated := c.start(0), c.start(0), c.start(ahead)
