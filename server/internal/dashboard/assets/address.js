@@ -7,6 +7,7 @@ const choices = {
 	keys: ["denied", "used"],
 	find: null,
 	in: null, // the limit in which a key is explained
+	from: null, // the limit under which the key was clicked
 	sort: ["denied", "allowed", "part", "waited", "keys", "name"].flatMap((column) => ["-" + column, column]),
 };
 

@@ -5,11 +5,12 @@ import { addressOf } from "/dashboard/address.js";
 
 const $ = (id) => document.getElementById(id);
 
-// keyLink makes a link to the explanation of a key.
+// keyLink makes a link to the explanation of a key that is listed under a limit. The explanation covers all limits,
+// because another limit may deny the key's requests.
 export function keyLink(key, limit) {
 	const a = el("a", "name", keyText(key));
 	a.title = a.textContent;
-	a.href = addressOf({ key: partsOf(key), in: limit });
+	a.href = addressOf({ key: partsOf(key), from: limit });
 	return a;
 }
 
@@ -71,12 +72,13 @@ export class Explanation {
 		this.form = form;
 		this.key = [];
 		this.limit = "";
+		this.from = "";
 		this.names = [];
 		this.pending = null;
 		$("key-search").addEventListener("submit", (e) => {
 			e.preventDefault();
 			const text = $("key-query").value.trim();
-			if (text) go({ key: text.split(" / "), in: "" });
+			if (text) go({ key: text.split(" / "), in: "", from: "" });
 		});
 		document.body.addEventListener("click", (e) => {
 			const link = e.target.closest("a.name");
@@ -84,7 +86,7 @@ export class Explanation {
 			if (!link || wantsNewTab) return;
 			e.preventDefault();
 			const to = new URLSearchParams(link.search);
-			go({ key: to.getAll("key"), in: to.get("in") });
+			go({ key: to.getAll("key"), in: "", from: to.get("from") });
 		});
 		$("explain-limit").addEventListener("change", (e) => go({ in: e.target.value }));
 		$("explain-link").addEventListener("focus", (e) => e.target.select());
@@ -92,7 +94,7 @@ export class Explanation {
 		$("explain").addEventListener("close", () => {
 			// The key stays in the address while the page asks for a token.
 			if ($("main").hidden || $("explain").open) return;
-			go({ key: [], in: "" });
+			go({ key: [], in: "", from: "" });
 			if (focusIsLost()) $("key-query").focus({ preventScroll: true });
 		});
 		setInterval(() => {
@@ -110,11 +112,12 @@ export class Explanation {
 	show(view) {
 		this.key = view.key;
 		this.limit = view.in;
+		this.from = view.from;
 		$("change").close();
 		if (!this.key.length) return $("explain").close();
 		this.offer(this.names);
 		$("explain-limit").value = this.limit;
-		$("explain-link").value = location.origin + addressOf({ key: this.key, in: this.limit });
+		$("explain-link").value = location.origin + addressOf({ key: this.key, in: this.limit, from: this.from });
 		$("explanations").replaceChildren();
 		suggest($("suggestions"));
 		put($("explain-h"), keyText(this.key));
@@ -131,7 +134,7 @@ export class Explanation {
 		const pending = new AbortController();
 		this.pending = pending;
 		try {
-			const answer = await get("/v1/explain?" + query({ key: this.key, limit: this.limit }), pending.signal);
+			const answer = await this.explain(pending.signal);
 			this.draw(answer.explanations);
 			tell(visible(answer.text.join(" ")), summary(answer));
 			suggest($("suggestions"), answer.suggestions);
@@ -139,6 +142,18 @@ export class Explanation {
 			if (!pending.signal.aborted) tell("The key cannot be explained. " + reason(err));
 		}
 		if (this.pending === pending) this.pending = null;
+	}
+
+	// explain queries the node. The node leaves out a limit under which the key has refilled, so explain adds the limit
+	// under which the key was clicked. Otherwise a busy key within its limit would have no card, and so no buttons.
+	async explain(signal) {
+		const { key, limit, from } = this;
+		const answer = await get("/v1/explain?" + query({ key, limit }), signal);
+		const isClicked = (e) => e.limit === from && isOwn(e, key);
+		if (limit || !this.names.includes(from) || answer.explanations.some(isClicked)) return answer;
+		const clicked = await get("/v1/explain?" + query({ key, limit: from }), signal);
+		if (!answer.explanations.length) return clicked;
+		return { ...answer, explanations: [...answer.explanations, ...clicked.explanations.filter(isClicked)] };
 	}
 
 	// draw leaves each card in its place, so that no button moves away from the pointer. New cards come last.

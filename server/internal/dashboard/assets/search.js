@@ -29,7 +29,7 @@ export class KeySearch {
 	constructor() {
 		$("contains-form").addEventListener("submit", (e) => {
 			e.preventDefault();
-			this.contains = $("contains").value.trim();
+			this.contains = $("key-text").value.trim();
 			this.above = $("above").value;
 			this.find("");
 		});
