@@ -36,9 +36,9 @@ func TestStartLogsWhatRuns(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+				found := log.Find(slog.LevelInfo, strings.Fields(c.attrs)...)
 				node.Close()
 
-				found := log.Find(slog.LevelInfo, strings.Fields(c.attrs)...)
 				if len(found) != 1 || !strings.HasPrefix(found[0].Message, c.message) {
 					t.Errorf("want one line %q with %s, got:\n%s", c.message, c.attrs, &log)
 				}

@@ -26,6 +26,7 @@ func TestServeAnswersAndEndsWith0OnSIGTERM(t *testing.T) {
 		t.Errorf("the metrics name the key u1:\n%s", page)
 	}
 	terminate(t, s)
+	s.waitLog("closed, and discarded the counts")
 	s.waitLog("stopped")
 }
 
