@@ -27,6 +27,7 @@ type departures struct {
 	alive     map[string]cluster.Member // by name
 	handedOff map[uint64]bool           // the processes in alive whose history is safe
 	lost      []lostHistory             // the latest first
+	allLeft   bool                      // see scaledDown
 
 	// These come from members that have left, so that a rolling restart forgets neither. 0 means none.
 	since int64 // when the earliest of them began to record departures
@@ -55,6 +56,21 @@ func (d *departures) view(v *cluster.View, now int64) {
 	}
 	d.seq, d.alive = v.Seq, alive
 	d.trim()
+
+	// A view lists a member that has left only for some minutes, so a view without others changes nothing.
+	isOther := func(m cluster.Member) bool { return m.Name != v.Self && !m.Stateless }
+	if slices.ContainsFunc(v.Members, isOther) {
+		d.allLeft = false
+	} else if len(v.Lost) > 0 {
+		d.allLeft = !slices.ContainsFunc(v.Lost, func(l cluster.Lost) bool { return !l.Left })
+	}
+}
+
+// scaledDown reports whether this node is the only stateful member because the others have left gracefully.
+func (d *departures) scaledDown() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.allLeft
 }
 
 // trim bounds the list of lost histories, and drops the processes that were only unreachable and are back.

@@ -42,11 +42,18 @@ func (w *review) checkSize() {
 		return
 	}
 	size := countStateful(w.info)
-	if size < w.expect {
+	lacksSeeds := size == 1 && len(w.missingSeeds) > 0
+	switch {
+	case size < w.expect:
 		w.problem("members", nil,
 			fmt.Sprintf("The membership view has %d of the %d peers or servers that are expected.", size, w.expect),
 			"Start the others, or correct cluster.expect. If they run, their logs say why they do not join.")
-	} else if size == 1 && len(w.missingSeeds) > 0 {
+	case lacksSeeds && w.scaledDown:
+		w.note("join", []string{w.self},
+			fmt.Sprintf("%s is the only peer or server of its cluster since the others have left, and join still lists %s.",
+				w.self, list(w.missingSeeds)),
+			"That is normal after a scale-down. If nodes run there again, run the doctor on one of them.")
+	case lacksSeeds:
 		w.problem("join", []string{w.self},
 			fmt.Sprintf("%s is the only peer or server of its cluster, although join lists %s. "+
 				"If nodes run there, they admit the whole limit again.", w.self, list(w.missingSeeds)),
