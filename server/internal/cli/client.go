@@ -223,7 +223,8 @@ func (a *api) explainProblem(p *client.Problem) error {
 	case errors.Is(p, client.ErrUnknownOverride):
 		return errors.New("there is no such override or block, or it has ended; `jatah override list` shows how to " +
 			"name each one; `jatah unblock` removes a block, and `jatah override remove` an override; " +
-			"an override in the limit's definition must be removed there")
+			"an override in the limit's definition must be removed there; " +
+			"if the key is only over its limit, `jatah reset` clears its usage")
 	case mayNeedTLS:
 		return fmt.Errorf("%s; if the node requires TLS, write https:// in --addr", text)
 	}
