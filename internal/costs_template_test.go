@@ -70,12 +70,14 @@ func TestRoutesThatNoPathMatchesAreReportedOnce(t *testing.T) {
 		"/export$", "/export?all=1", "/a%20b", "/a#b", "/users/[id]", "/api/.*", "/api/.+", "/(a|b)/x", `/users/\d+`,
 		"/:language?/export", "/report-:id", "/users(/:id)", "/users{/:id}", "/users/:id<int>", "/users/{id:[^/]+}",
 		"/users/{id", "/files/+", "/export(.:format)", "/<path:page>/edit", "/v2/{name:.+}/blobs", "/:path+/edit",
+		"/v:version/x", "/v:version/*", "/api/v:version", "/users/:id/rev:n/diff",
 	}
 	all := map[string]int64{}
 	for _, route := range append([]string{
 		"*", "/", "/{$}", "/export", "/search*", "/v{n}/x", "/items/:id?", `/items/:id(\d+)?`, "/{id:[0-9]+}/x",
 		"/{path:.+}", "/scans/{id}.pdf*", "/:from-:to", "/jobs:run", "/jobs/{id}:stop", "/$batch", "/Products({id})",
-		"/c++", "/.well-known/*", "/shop.Orders/Get",
+		"/c++", "/.well-known/*", "/shop.Orders/Get", "/v1/items:batch", "/v1/items:batch/", "/:version/items:batch",
+		"/wiki/Special:Export/*", "/:from-:to/x",
 	}, unmatchable...) {
 		all[route] = 2
 	}
