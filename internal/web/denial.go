@@ -30,28 +30,37 @@ func AppendDetailLimited(b []byte, wait time.Duration) []byte {
 }
 
 // WriteDenialPage writes a 429 as a short HTML page if the request comes from a browser, and reports whether it did.
-// The response must already have its Retry-After, if any.
+// The response must already have its Retry-After and its BlockedHeader, if any.
 func WriteDenialPage(w http.ResponseWriter, r *http.Request, status int) bool {
 	if status != http.StatusTooManyRequests || !strings.Contains(r.Header.Get("Accept"), "text/html") {
 		return false
 	}
-	when := retryIn(w.Header().Get("Retry-After"))
+	advice := adviceFor(w.Header())
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Del("Content-Length")
 	w.WriteHeader(status)
 	if r.Method != http.MethodHead {
 		_, _ = w.Write([]byte(`<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">` +
-			"<title>Too many requests</title><h1>Too many requests</h1><p>Try again " + when + ".</p></html>\n"))
+			"<title>Too many requests</title><h1>Too many requests</h1><p>" + advice + "</p></html>\n"))
 	}
 	return true
 }
 
-// retryIn puts a Retry-After into words. It rounds up, to the largest unit of which the wait has at least two.
-func retryIn(header string) string {
+// adviceFor says when to try again. A denial without Retry-After never ends, so it gets the detail of the JSON body.
+func adviceFor(head http.Header) string {
+	switch seconds, err := strconv.ParseFloat(head.Get("Retry-After"), 64); {
+	case err == nil:
+		return "Try again " + retryIn(seconds) + "."
+	case head.Get(BlockedHeader) != "":
+		return DetailBlocked
+	}
+	return DetailNever
+}
+
+// retryIn puts a wait into words. It rounds up, to the largest unit of which the wait has at least two.
+func retryIn(seconds float64) string {
 	const minute, hour, day = 60, 3600, 86400
-	switch seconds, err := strconv.ParseFloat(header, 64); {
-	case err != nil:
-		return "later"
+	switch {
 	case seconds >= 2*day:
 		return fmt.Sprintf("in %.0f days", math.Ceil(seconds/day))
 	case seconds >= 2*hour:
@@ -59,7 +68,7 @@ func retryIn(header string) string {
 	case seconds >= 2*minute:
 		return fmt.Sprintf("in %.0f minutes", math.Ceil(seconds/minute))
 	case seconds >= 2:
-		return "in " + header + " seconds"
+		return fmt.Sprintf("in %.0f seconds", seconds)
 	}
 	return "in 1 second"
 }

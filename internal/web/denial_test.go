@@ -1,6 +1,7 @@
 package web
 
 import (
+	"net/http"
 	"testing"
 	"time"
 )
@@ -19,17 +20,17 @@ func TestTheDetailRoundsTheWaitUp(t *testing.T) {
 	}
 }
 
-func TestRetryIn(t *testing.T) {
+func TestThePageSaysWhenToTryAgain(t *testing.T) {
 	for header, want := range map[string]string{
-		"":        "later",
-		"1":       "in 1 second",
-		"119":     "in 119 seconds",
-		"121":     "in 3 minutes",
-		"7200":    "in 2 hours",
-		"2591999": "in 30 days",
+		"":        DetailNever,
+		"1":       "Try again in 1 second.",
+		"119":     "Try again in 119 seconds.",
+		"121":     "Try again in 3 minutes.",
+		"7200":    "Try again in 2 hours.",
+		"2591999": "Try again in 30 days.",
 	} {
-		if got := retryIn(header); got != want {
-			t.Errorf("retryIn(%q) = %q, want %q", header, got, want)
+		if got := adviceFor(http.Header{"Retry-After": {header}}); got != want {
+			t.Errorf("with Retry-After %q, the page says %q, want %q", header, got, want)
 		}
 	}
 }

@@ -51,6 +51,7 @@ var scenarios = []scenario{
 
 	// middleware_test.go
 	{name: "responses", run: sameResponses},
+	{name: "page of an impossible cost", run: pageOfAnImpossibleCost},
 	{name: "address keys", run: addressKeys},
 	{name: "values and functions", run: valuesAndFunctions},
 	{name: "missing key", run: missingKey},

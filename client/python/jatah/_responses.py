@@ -10,7 +10,7 @@ from ._types import Decision
 
 PAGE = (
     '<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">'
-    "<title>Too many requests</title><h1>Too many requests</h1><p>Try again {}.</p></html>\n"
+    "<title>Too many requests</title><h1>Too many requests</h1><p>{}</p></html>\n"
 )
 
 
@@ -70,8 +70,8 @@ def too_many(
     else:
         detail = "Too many requests; try again in 1 second."
     if "text/html" in accept:
-        when = retry_in(headers.get("retry-after"))
-        return Verdict({**headers, "content-type": "text/html; charset=utf-8"}, 429, PAGE.format(when).encode())
+        advice = detail if wait is None else f"Try again {retry_in(math.ceil(wait))}."
+        return Verdict({**headers, "content-type": "text/html; charset=utf-8"}, 429, PAGE.format(advice).encode())
     if cost:
         extra["cost"] = cost
     if violated is not None:
@@ -83,10 +83,8 @@ def millis(wait: float | None) -> int | None:
     return None if wait is None else max(1, round(wait * 1000))
 
 
-def retry_in(header: str | None) -> str:
-    if not header:
-        return "later"
+def retry_in(wait: int) -> str:
     for unit, seconds in (("days", 86400), ("hours", 3600), ("minutes", 60), ("seconds", 1)):
-        if int(header) >= 2 * seconds:
-            return f"in {math.ceil(int(header) / seconds)} {unit}"
+        if wait >= 2 * seconds:
+            return f"in {math.ceil(wait / seconds)} {unit}"
     return "in 1 second"

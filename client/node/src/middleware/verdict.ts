@@ -57,7 +57,9 @@ function tooMany(violated: string[] | undefined, reply: Reply, accept: string): 
     const seconds = Math.ceil(waitMs / 1000);
     detail = `Too many requests; try again in ${seconds > 1 ? `${seconds} seconds` : "1 second"}.`;
   }
-  if (accept.includes("text/html")) return page(headers, waitMs);
+  if (accept.includes("text/html")) {
+    return page(headers, waitMs === null ? detail : `Try again in ${duration(Math.ceil(waitMs / 1000))}.`);
+  }
   return problem(429, detail, headers, { blocked, cost: reply.cost || undefined, violated, retry_after_ms: waitMs });
 }
 
@@ -70,11 +72,10 @@ function problem(status: keyof typeof PROBLEMS, detail: string, headers?: Header
   return { headers: { ...headers, "Content-Type": "application/problem+json" }, denial: { status, body } };
 }
 
-function page(headers: HeaderValues, waitMs: number | null): Verdict {
-  const when = waitMs === null ? "later" : `in ${duration(Math.ceil(waitMs / 1000))}`;
+function page(headers: HeaderValues, advice: string): Verdict {
   const body =
     '<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">' +
-    `<title>Too many requests</title><h1>Too many requests</h1><p>Try again ${when}.</p></html>\n`;
+    `<title>Too many requests</title><h1>Too many requests</h1><p>${advice}</p></html>\n`;
   return { headers: { ...headers, "Content-Type": "text/html; charset=utf-8" }, denial: { status: 429, body } };
 }
 
