@@ -101,7 +101,11 @@ func TestCloseLogsWhatHasBecomeOfTheCounts(t *testing.T) {
 		"last peer with state": {true, lastPeer, info, saved, false},
 		"peer":                 {false, func(s *closeScene) { s.peerOf(2) }, info, handedOver, false},
 		"peer with state":      {true, func(s *closeScene) { s.peerOf(2) }, info, handedOver, false},
-		"instance":             {false, (*closeScene).instance, info, handedOver, false},
+		"instance":             {false, (*closeScene).instance, info, "left the counts with the servers", false},
+		"peer with mode split": {false, func(s *closeScene) {
+			s.cfg.Limits = append(s.cfg.Limits, jatah.Limit{Name: "split", Rate: jatah.PerMinute(90), Mode: jatah.Split})
+			s.peerOf(2)
+		}, info, "in mode split", false},
 		"state cannot be written": {true, func(s *closeScene) {
 			s.alone()
 			os.RemoveAll(s.cfg.StateDir)
