@@ -42,12 +42,14 @@ func TestOneFailureAddsOneBurstInTotal(t *testing.T) {
 }
 
 func TestUnreplicatedIsWhatOwnersAdmittedAroundTheLoss(t *testing.T) {
+	const gap = 100 * time.Millisecond
 	var k envelope.Key
-	for at := time.Duration(0); at < 3*time.Second; at += 100 * time.Millisecond {
+	for at := time.Duration(0); at < 2*time.Second+envelope.Lease; at += gap {
 		k.Add("a", envelope.Admission{Sent: at, Done: at}, true, false)
 		k.Add("b", envelope.Admission{Sent: at, Done: at}, true, true)
 	}
-	for burst, want := range map[float64]float64{100: 8, 5: 5} {
+	const around = float64((envelope.ReplicationLag+envelope.Lease)/gap + 1) // both ends count
+	for burst, want := range map[float64]float64{100: around, 5: 5} {
 		if got := k.Unreplicated(time.Second, time.Second, burst); got != want {
 			t.Errorf("burst %v: %v tokens, want %v", burst, got, want)
 		}

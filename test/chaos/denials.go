@@ -3,6 +3,8 @@ package main
 import (
 	"slices"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/envelope"
 )
 
 // denial is a denied request of a user within the limit.
@@ -31,8 +33,8 @@ const (
 )
 
 const (
-	// failOver is how long a cluster may take to replace an owner, or to take a member back. It promises about 1 s.
-	failOver = 2 * time.Second
+	// failOver is how long a cluster may take to replace an owner, or to take a member back. The old lease must expire.
+	failOver = envelope.Lease + time.Second
 	// relayTime is how long a cluster may take to relay around a failed link.
 	relayTime = 10 * time.Second
 	// forwardTimeout is how long nodes wait for an owner.

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/envelope"
 )
 
 // Kind is a type of fault.
@@ -38,8 +40,9 @@ const (
 	Keys     Kind = "keys"     // a flood of keys that nobody has seen
 )
 
-// A stutter is so many pauses of this length. The node runs for the same time between two pauses.
-const stutters, stutterTime = 3, 500 * time.Millisecond
+// A stutter is so many pauses of this length. The node runs for the same time between two pauses. A pause
+// ends at about the moment at which the leader removes the node.
+const stutters, stutterTime = 3, envelope.Lease
 
 // trait describes a kind of fault for the schedule.
 type trait struct {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/envelope"
 	"github.com/jatah-io/jatah/internal/testkit/checker"
 )
 
@@ -244,10 +245,10 @@ func TestNoFalseDenialsWhenANodeStallsRepeatedly(t *testing.T) {
 	servers := startCluster(t, 3, slowLimits...)
 	logins(t, servers, 5, true)
 	newcomers(t, servers, func() {
-		for range 10 {
+		for i := range 10 {
 			sleep(500 * time.Millisecond)
 			servers[0].signal(syscall.SIGSTOP)
-			sleep(500 * time.Millisecond)
+			sleep(envelope.Lease / time.Duration(1+i%2)) // the node keeps its lease in some stalls, and loses it in others
 			servers[0].signal(syscall.SIGCONT)
 		}
 	}).wantAllAllowed(t, "new users with the default fallback")

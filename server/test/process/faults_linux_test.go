@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/envelope"
 	"github.com/jatah-io/jatah/internal/testkit/netlab"
 )
 
@@ -62,7 +63,7 @@ func TestCutsShorterThanGrace(t *testing.T) {
 		r.waitWhole()
 		waitUsed(busy...)
 	}
-	short := func() { sleep(1500 * time.Millisecond) }
+	short := func() { sleep(envelope.Lease + time.Second) }
 	partition("forwarder does not reach owner", []netlab.Drop{{From: forwarder + 1, To: owner + 1, Loss: 1}}, short)
 	partition("owner does not reach forwarder", []netlab.Drop{{From: owner + 1, To: forwarder + 1, Loss: 1}}, short)
 	partition("owner apart from two forwarders", r.isolation(owner), func() {
@@ -121,7 +122,7 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 		r.waitWhole()
 		waitUsed(busy...)
 	}
-	short := func() { sleep(1500 * time.Millisecond) }
+	short := func() { sleep(envelope.Lease + time.Second) }
 	stop("owner pauses", owner, short)
 	stop("forwarder pauses", forwarder, short)
 	stop("owner pauses beyond being declared dead", owner, func() {
