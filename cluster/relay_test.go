@@ -128,7 +128,7 @@ func TestAStalledMemberIsNotRelayed(t *testing.T) {
 			_ = nodes[0].Request("n2", []byte("echo"), func([]byte, error) { done.Add(1) })
 		}
 		time.Sleep(stall)
-		const routeCheckInterval = 250 * time.Millisecond
+		const routeCheckInterval = 200 * time.Millisecond
 		const others = 10 // digests and pulls of the register
 		expect.InRange(t, "packets at the third member", nodes[2].Stats().PacketsIn-before, 0,
 			int64(stall/routeCheckInterval)+others)

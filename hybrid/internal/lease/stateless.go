@@ -9,13 +9,11 @@ import (
 // members beside the View, and they come and go without a new epoch. Nobody waits for their acknowledgments.
 //
 // They request leases like all others, but a lease only says that the cluster still counts them. Nothing fails over
-// when one dies, so they can renew less often, and a short stall of an application does not change the state.
+// when one dies, so their leases last 4 s and are renewed every 1.2 s (see StatelessPace). A short stall of an
+// application therefore does not change the state.
 //
 // There may be a thousand of them, so a join must not send the list anywhere. A stateless process gets the state
 // without the list, and a Census in each response. Raft's log holds only the changes of the list.
-
-// statelessPace is the factor by which the tick of a stateless member, and with it the lease, is longer.
-const statelessPace = 4
 
 // Census is all that a stateless process knows about the others.
 type Census struct {
@@ -73,7 +71,7 @@ func (m *Machine) serveStateless(c *contact, msg *message) {
 	if msg.kind != kindRequest {
 		return
 	}
-	fresh := msg.echo >= m.incarnatedAt && m.since(msg.echo) < statelessPace*m.ttl // as in receiveStatus
+	fresh := msg.echo >= m.incarnatedAt && m.since(msg.echo) < StatelessPace*m.ttl // as in receiveStatus
 	c.note(msg, fresh, m.now)
 	if l := m.leadership; l != nil && m.inSameCluster(msg) && fresh && c.isLatest(msg) {
 		c.renewedAt, c.renewalClock = m.now, c.last.clock
@@ -85,15 +83,15 @@ func (m *Machine) serveStateless(c *contact, msg *message) {
 }
 
 // changeStateless proposes the joins and removals of stateless members. Every member is told of each new state, so the
-// changes of a deployment are gathered, for one renewal period at a time.
+// changes of a deployment are gathered, for one tick of a stateless member at a time.
 func (m *Machine) changeStateless() {
 	l, st := m.leadership, m.known
-	if !m.due(l.statelessChangedAt, statelessPace*m.tick) {
+	if !m.due(l.statelessChangedAt, StatelessPace*m.tick) {
 		return
 	}
 	isGone := func(e Entry) bool {
 		c := m.contact(e.Peer)
-		return c.last.leaving || m.since(max(c.renewedAt, l.electedAt, m.resumedAt)) > statelessPace*m.expiry
+		return c.last.leaving || m.since(max(c.renewedAt, l.electedAt, m.resumedAt)) > StatelessPace*m.expiry
 	}
 	changes := map[string]Entry{}
 	for _, e := range st.stateless {

@@ -245,14 +245,14 @@ func (w *review) checkDistance() {
 	name, worst := w.farthest(true)
 	trip := worst.Farthest.Round(time.Millisecond)
 	seen := fmt.Sprintf("The round trip from %s to %s takes %v.", name, worst.FarthestMember, trip)
-	// A lease lasts five ticks. Its renewal takes two round trips and a tick, and a packet may be lost.
+	// Elections set the limit, because their timeouts are a few ticks. Leases would survive a round trip of four ticks.
 	longest := max(worst.Tick, 100*time.Millisecond) * 8 / 5
 	switch {
 	case trip > longest:
 		const step = 50 * time.Millisecond
 		enough := (trip*5/8 + step).Truncate(step)
-		w.problem("distance", []string{name}, seen+" Leases expire before they are renewed, and the fallback "+
-			"decides then.",
+		w.problem("distance", []string{name}, seen+" Leases expire if the leader fails, because an election takes "+
+			"too long, and the fallback decides then.",
 			fmt.Sprintf("Set cluster.sync_interval to %v on all peers and servers, or run one cluster in each region.",
 				enough))
 	case trip >= crossRegionRTT:
