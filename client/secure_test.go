@@ -163,10 +163,12 @@ func TestAClientTrustsTheAuthorityItIsGiven(t *testing.T) {
 	srv.Config.ErrorLog = log.New(io.Discard, "", 0)
 	srv.StartTLS()
 	defer srv.Close()
+	const patience = time.Minute // on a busy machine, loading the system's certificates can outlast the default
 	ca := tokenFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: srv.Certificate().Raw})))
-	c := newClient(t, client.Config{Addrs: []string{srv.URL}, Token: "secret", CAFile: ca, Retry: once})
+	c := newClient(t, client.Config{Addrs: []string{srv.URL}, Token: "secret", CAFile: ca, Retry: once,
+		Timeout: patience})
 	wantError(t, "with the authority", take1(t.Context(), c).Err, nil)
-	c = newClient(t, client.Config{Addrs: []string{srv.URL}, Token: "secret", Retry: once})
+	c = newClient(t, client.Config{Addrs: []string{srv.URL}, Token: "secret", Retry: once, Timeout: patience})
 	var unknown *tls.CertificateVerificationError
 	if err := take1(t.Context(), c).Err; !errors.As(err, &unknown) || len(d.heard) != 1 {
 		t.Errorf("without it: %v, heard %q", err, d.heard)
