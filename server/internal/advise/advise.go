@@ -61,6 +61,10 @@ func run(sources []accesslog.Source, o Options, maxLive int) (*Report, error) {
 		return nil, fmt.Errorf("%w whose path begins with %q", ErrNoRequests, o.Path)
 	case in.requests == 0:
 		return nil, ErrNoRequests
+	case in.resolved == 0 && in.byAddress > 0 && in.resolver.ByNumber():
+		return nil, fmt.Errorf("%w: all requests have fewer addresses in %s than the number in --trusted-proxies, "+
+			"as in %.80q. Check that number, --client-header and the log's format",
+			ErrNoClients, in.header, in.trusted.example)
 	case in.resolved == 0 && in.trusted.isMajority(in.byAddress):
 		return nil, fmt.Errorf("%w: most requests come from trusted proxies, but their %s is %.80q. Log that header, "+
 			"and name it as forwarded in --format, or choose another with --client-header",
