@@ -27,7 +27,7 @@ const (
 
 // Longest returns the longest round trip that timeouts adapt to, in a wide area network or in any other.
 func Longest(wan bool) int64 {
-	// mutant: a distance must be configured
+	//jatah:mutant distance-must-be-configured
 	if wan {
 		return Max
 	}

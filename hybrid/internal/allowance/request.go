@@ -33,7 +33,7 @@ func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent int64) {
 		used = r.Delta.Total
 	}
 	a.setBalance(used, a.policy.Rule.Limit()-d.Used, d.ResetAfter, sent)
-	// mutant: an answer does not confirm a low-balance key
+	//jatah:mutant answer-does-not-confirm-low-balance-key
 	// A confirmation replenishes the allowance. If the key has a low balance, the owner leaves that to a sync, whose
 	// reply also carries the low-balance set and so closes the account first.
 	if !d.Unconfirmed {

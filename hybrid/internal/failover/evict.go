@@ -40,7 +40,7 @@ func (t *Table) sweepBacklogs(partition, n int, now int64) (dropped int) {
 			p.swept = 0
 		}
 		pending := p.due[p.swept]
-		// mutant: a refilled backlog is evicted
+		//jatah:mutant refilled-backlog-is-evicted
 		if !pending.isObsolete(now) {
 			p.swept++
 			continue
@@ -60,18 +60,18 @@ func (t *Table) sweepBacklogs(partition, n int, now int64) (dropped int) {
 func (pending *backlog) isObsolete(now int64) bool {
 	rule, s := pending.policy.Rule, &pending.share
 	switch {
-	// mutant: a backlog outlasts its permits
+	//jatah:mutant backlog-outlasts-its-permits
 	case now < max(pending.since, pending.knownFullAt, pending.deferredUntil):
 		return false
-	// mutant: a backlog outlasts the usage of its share
+	//jatah:mutant backlog-outlasts-usage-of-its-share
 	case s.rule != nil && s.rule.Reset(s.state, now) > 0:
 		return false
-	// mutant: a backlog outlasts its tokens
+	//jatah:mutant backlog-outlasts-its-tokens
 	case rule.Reset(pending.state, now) > 0:
 		return false
 	case rule.SetsAside(pending.state, now): // the owner must learn of that usage too
 		return false
-	// mutant: a backlog outlasts the known usage
+	//jatah:mutant backlog-outlasts-known-usage
 	case pending.knownFullAt == 0 || !rule.Linear():
 		return true
 	}

@@ -35,7 +35,7 @@ func (d *destination) sent(now int64) {
 
 // ended forgets the messages that left up to the time sent, because one of that time was answered or has failed.
 func (d *destination) ended(sent int64) {
-	// mutant: a later answer shows that an owner keeps up
+	//jatah:mutant later-answer-shows-that-owner-keeps-up
 	d.unanswered = slices.DeleteFunc(d.unanswered, func(at int64) bool { return at <= sent })
 }
 
@@ -48,18 +48,18 @@ func (c *Client) Skip(to *membership.Peer, now int64) bool {
 	if d == nil {
 		return false
 	}
-	// mutant: an outage makes no owner late
+	//jatah:mutant outage-makes-no-owner-late
 	d.ended(to.ResponsiveSince()) // a message that an outage has lost says nothing about the node's queue
 	if len(d.unanswered) < lateMessages {
 		return false
 	}
 	// After a pause of this node, the answers may be waiting in its socket.
 	waitingSince := max(d.unanswered[lateMessages-1], c.resumedAt)
-	// mutant: a pause of this node makes no owner late
+	//jatah:mutant pause-of-this-node-makes-no-owner-late
 	if c.paused(now) || now < waitingSince+c.lengthenInHandoff(c.Timeout(to), now) {
 		return false
 	}
-	// mutant: a late owner is probed
+	//jatah:mutant late-owner-is-probed
 	if now >= d.probedAt+probeEvery {
 		d.probedAt = now
 		return false

@@ -188,7 +188,7 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 		// the grant stays expired until they are reported too. Otherwise they would count in the new window.
 		end, left := window(policy, d, sent)
 		oneWindow := end == e.windowEnd || e.used() == e.answered.used
-		// mutant: a grant ends with its window
+		//jatah:mutant grant-ends-with-its-window
 		if until := sent + min(e.cfg.TTL, left); oneWindow && until > e.until.Load() {
 			e.windowEnd = end
 			e.until.Store(until)

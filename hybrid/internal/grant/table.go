@@ -181,7 +181,7 @@ func (c *Cache) Tick(now int64, send func(*Entry)) {
 		if e.tick(now) {
 			send(e)
 		} else if !e.dropped && e.holdsOnlyDenial() {
-			// mutant: denials leave room for grants
+			//jatah:mutant denials-leave-room-for-grants
 			if roomForDenials <= 0 {
 				e.evictDenial(now)
 			}

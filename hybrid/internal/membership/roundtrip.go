@@ -47,7 +47,7 @@ func (m *Members) FindFarthest(now int64) {
 			shortest = min(cmp.Or(shortest, trip), trip)
 		}
 		if !m.tooSlow(p) {
-			// mutant: timeouts follow the owner's farthest member
+			//jatah:mutant timeouts-follow-owner-farthest-member
 			farthest = max(farthest, trip, p.farthest.Load())
 		}
 	}
@@ -83,7 +83,7 @@ func (m *Members) TooSlow(process uint64) bool {
 // is the slow one, and taking escrow away would only send it more requests.
 func (m *Members) tooSlow(p *Peer) bool {
 	longestRecall := max(m.cfg.RecallTimeout, 3*roundtrip.Longest(m.wan.Load())) // see Farthest.Wait
-	// mutant: a slow owner blames no stateless node
+	//jatah:mutant slow-owner-blames-no-stateless-node
 	return p.Stateless && p.RoundTrip()-m.shortestRoundTrip.Load() > longestRecall
 }
 

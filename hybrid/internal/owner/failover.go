@@ -45,7 +45,7 @@ func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends in
 	if decides { // the bucket includes all grants (see State), and only replays may release existing escrow
 		tokens = max(tokens, outstanding) - k.outstanding()
 	}
-	// mutant: an acting owner escrows what it admits
+	//jatah:mutant acting-owner-escrows-what-it-admits
 	k.grants = append(k.grants, grant{holder: actingGrant, granted: tokens, ends: ends, state: recalled, recalledAt: now})
 	k.record.Table, k.record.Key, k.record.Rule = r.Policy.Limit, r.Key, k.policy.Text
 	k.record.Updated, k.record.Expires = k.now, max(k.record.Expires, ends)
@@ -84,7 +84,7 @@ func (k *key) releaseActing(n int64) (part float64) {
 // changedByFormerOwner reports whether an owner other than this node has changed the key at or after the given time.
 func (k *key) changedByFormerOwner(since int64) bool {
 	own := k.partition.WriterID()
-	// mutant: takes that a dead owner never saw are not returned
+	//jatah:mutant takes-that-dead-owner-never-saw-are-not-returned
 	return slices.ContainsFunc(k.versions, func(v version) bool { return v.writer != own && v.at >= since })
 }
 

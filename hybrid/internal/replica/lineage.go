@@ -56,7 +56,7 @@ func withOwner(owners []string, name string) []string {
 
 // ownerCrashed reports whether the change removes one of the owners without a handoff.
 func (l *lineage) ownerCrashed(c *Change) bool {
-	// mutant: the crash of a former owner starts a handoff
+	//jatah:mutant crash-of-former-owner-starts-handoff
 	return c.anyCrashed(l.followed) || c.anyCrashed(l.missed)
 }
 

@@ -160,7 +160,7 @@ func (r *role) formerStopped() { r.former = "" }
 // tryOpen takes the steps towards open that nothing holds back. A state file that is read later does not close the
 // partition again.
 func (r *role) tryOpen() {
-	// names for mutant: a new owner waits for the records
+	//jatah:mutant-names new-owner-waits-for-records
 	if r.state == fencing && r.former == "" {
 		r.state = restoring
 	}
