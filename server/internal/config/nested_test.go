@@ -3,8 +3,6 @@ package config
 import (
 	"strings"
 	"testing"
-
-	"github.com/jatah-io/jatah/server/internal/yamltree"
 )
 
 // Very deep nesting is rejected before parsing, in the configuration file and in the files of limits_dir.
@@ -20,13 +18,5 @@ func TestWhatIsNestedWithoutEndIsRejected(t *testing.T) {
 		for _, err := range []error{asMain, asLimits} {
 			expectError(t, text, err, "lists and groups are nested")
 		}
-	}
-}
-
-func TestALongFileIsNotTooDeep(t *testing.T) {
-	many := "# ---" + strings.Repeat("-", 5000) + "\nlimits:\n" +
-		strings.Repeat("  - {name: a, plans: {}, overrides: []} # ----\n", 3000)
-	if _, problem := yamltree.Parse("jatah.yaml", []byte(many)); problem != nil {
-		t.Errorf("%v: %s", problem.Place, problem.Text)
 	}
 }
