@@ -34,8 +34,9 @@ func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent int64) {
 	}
 	a.setBalance(used, a.policy.Rule.Limit()-d.Used, d.ResetAfter, sent)
 	//jatah:mutant answer-does-not-confirm-low-balance-key
-	// A confirmation replenishes the allowance. If the key has a low balance, the owner leaves that to a sync, whose
-	// reply also carries the low-balance set and so closes the account first.
+	// The answer confirms the delta, which replenishes the allowance. The exception is a key with a low balance, which
+	// must get no new allowance. The owner leaves that confirmation to a sync, whose reply also carries the low-balance
+	// set and so closes the account first.
 	if !d.Unconfirmed {
 		a.confirm(used)
 	}
@@ -43,12 +44,12 @@ func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent int64) {
 
 // Known is what an account knows about its key.
 type Known struct {
-	At         int64 // when the balance was requested from the owner; 0: never
-	Free       int64 // tokens at that time
-	ResetAfter time.Duration
-	Spent      int64 // local usage that Free does not include; 0 once it has refilled
-	SpentAt    int64
-	Unsent     int64 // the part of Spent that no owner can have received
+	At         int64         // when the balance was requested from the owner; 0: never
+	Free       int64         // tokens at that time
+	ResetAfter time.Duration // from At until the key is full
+	Spent      int64         // local usage that Free does not include; 0 once it has refilled
+	SpentAt    int64         // the time as of which Spent counts
+	Unsent     int64         // the part of Spent that no owner can have received
 }
 
 // Known returns what the account of a request's key knows, or the zero value if there is no account.

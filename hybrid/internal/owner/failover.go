@@ -13,17 +13,18 @@ import (
 // without a holder. At a failover that replica becomes the record. If the owner turns out to be alive, it overwrites
 // the replica.
 
-// actingGrant is the holder of that grant. No process has this ID. The grant counts as recalled from the start.
+// actingGrant is the holder of the grant in which an acting owner escrows tokens. No process has this ID, so the grant
+// counts as recalled from the start.
 const actingGrant = 0
 
 func (g grant) isActing() bool { return g.holder == actingGrant }
 
-// EscrowActing escrows in a key's record all tokens that are missing from the acting owner's bucket, until the replays
-// arrive or the time ends has come.
+// EscrowActing escrows in a key's record all tokens that are missing from acting, the state of the acting owner's
+// bucket. The escrow lasts until the replays arrive, but no longer than until ends.
 func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends int64) {
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
-	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil { // a cell ignores grants
+	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil { // a cell would admit the escrowed tokens
 		o.freeze(p, c)
 		o.removeCell(r.Partition, c)
 	}
@@ -32,7 +33,8 @@ func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends in
 	if found := k.read(p, r.Policy.Limit, r.Key, r.Policy); found {
 		// Only an owner may advance Record.Updated, because merges order records by it.
 		k.now = k.record.Updated
-		if r.Op.Has(SetsPlan) { // the replay will not set the plan
+		// A take sets the key's plan. Do that now, because the replay of the take will not.
+		if r.Op.Has(SetsPlan) {
 			k.convert(r.Policy)
 		}
 	} else {
@@ -42,7 +44,9 @@ func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends in
 	tokens := max(0, used(r.Policy.Rule, acting)-used(k.policy.Rule, k.state))
 	outstanding := k.outstanding()
 	k.grants = slices.DeleteFunc(k.grants, grant.isActing)
-	if decides { // the bucket includes all grants (see State), and only replays may release existing escrow
+	// If this node has become the owner, the acting owner's bucket counts all grants as spent, so subtract the other
+	// grants. The escrow must not shrink here, because only replays may release it.
+	if decides {
 		tokens = max(tokens, outstanding) - k.outstanding()
 	}
 	//jatah:mutant acting-owner-escrows-what-it-admits
@@ -88,7 +92,9 @@ func (k *key) changedByFormerOwner(since int64) bool {
 	return slices.ContainsFunc(k.versions, func(v version) bool { return v.writer != own && v.at >= since })
 }
 
-// lost reports whether the key must admit nothing, because its record may be among those that p has lost.
+// lost reports whether the key must admit nothing, because its record may be among those that p lost when its owner and
+// backup failed together. That applies only to permits and to limits with fallback wait, which promise that a crash
+// undoes no decision. Other keys simply start full.
 func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
 	if !r.Policy.AwaitsBackup() {
 		return false
