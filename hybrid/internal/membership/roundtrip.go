@@ -11,7 +11,7 @@ import (
 const distanceLogInterval = int64(10 * time.Minute)
 
 // RoundTrip returns the measured round-trip time to the peer, capped at roundtrip.Max. It is 0 for this node, for nil,
-// and until a few heartbeats have been echoed. Timeouts use Members.Distance instead.
+// and until the peer has responded to a few heartbeats. Timeouts use Members.Distance instead.
 func (p *Peer) RoundTrip() int64 {
 	if p == nil {
 		return 0
@@ -21,17 +21,19 @@ func (p *Peer) RoundTrip() int64 {
 
 // Distance returns the part of the round trip to p that timeouts allow for. p may be nil.
 //
-// A heartbeat that waits in the queue of an overloaded node takes as long as one to another continent. If timeouts
-// followed it, they would keep callers waiting just when the fallback should take over. So a long round trip counts
-// only with Config.WAN.
+// Timeouts allow for at most 10 ms, or 400 ms if Config.WAN says that the members are far apart. The measurement alone
+// cannot tell: a heartbeat that waits in the queue of an overloaded node takes as long as one to another continent. If
+// timeouts followed it, they would keep callers waiting just when the fallback should take over.
 func (m *Members) Distance(p *Peer) int64 { return min(p.RoundTrip(), roundtrip.Longest(m.wan.Load())) }
 
 // LongestRoundTrip returns the longest Peer.RoundTrip among the responsive members, as of the last tick.
 func (m *Members) LongestRoundTrip() int64 { return m.longestRoundTrip.Load() }
 
-// FindFarthest updates Members.Farthest to the longest Distance. Call it every tick. Members that are unresponsive or
-// too slow do not count, because nobody waits for them. A stateless node does not measure the other stateless ones,
-// although its requests may wait for their recalls, so it adopts what the owners have measured.
+// FindFarthest updates Members.Farthest to the longest Distance to a member. Call it every tick. Members that are
+// unresponsive or too slow do not count, because nobody waits for them.
+//
+// A stateless node does not measure the other stateless ones, although its requests may wait while an owner recalls
+// escrow from them. So it also counts the Farthest that each owner reports in its heartbeats.
 func (m *Members) FindFarthest(now int64) {
 	var farthest, shortest int64
 	var slowest *Peer
@@ -79,10 +81,11 @@ func (m *Members) TooSlow(process uint64) bool {
 	return p != nil && m.tooSlow(p)
 }
 
-// tooSlow compares the round trip with the shortest one to a stateful member. If all of them are long, then this node
-// is the slow one, and taking escrow away would only send it more requests.
+// tooSlow reports whether p is a stateless node whose round trip is longer than a recall may take. Only the excess over
+// the shortest round trip to a stateful member counts. If all round trips are long, then this node is the slow one, and
+// taking escrow away would only send it more requests.
 func (m *Members) tooSlow(p *Peer) bool {
-	longestRecall := max(m.cfg.RecallTimeout, 3*roundtrip.Longest(m.wan.Load())) // see Farthest.Wait
+	longestRecall := max(m.cfg.RecallTimeout, 3*roundtrip.Longest(m.wan.Load())) // a recall waits up to 3 round trips
 	//jatah:mutant slow-owner-blames-no-stateless-node
 	return p.Stateless && p.RoundTrip()-m.shortestRoundTrip.Load() > longestRecall
 }
@@ -91,12 +94,15 @@ func (m *Members) mayBeWaitedFor(p *Peer, now int64) bool {
 	return p.admitted.Load() && !m.unresponsive(p, now)
 }
 
-// MayTakeLonger reports whether a healthy member may need more than wait to answer, although wait follows
-// Members.Farthest. That happens just after a join, until the round trip is measured and the next tick has seen it.
-// p may be nil.
+// MayTakeLonger reports whether a healthy member may need more than wait to answer. The caller derives wait from
+// Members.Farthest, so it is normally long enough for every member. The exception is a member that has just joined,
+// until its round trip is measured and the next tick has updated Farthest. p may be nil.
 func (m *Members) MayTakeLonger(p *Peer, wait, now int64) bool {
-	knownNear := p == m.Self || m.Distance(p) > 0 && 2*m.Distance(p) < wait
-	return p != nil && !knownNear && m.mayBeWaitedFor(p, now)
+	if p == nil || p == m.Self {
+		return false
+	}
+	knownNear := m.Distance(p) > 0 && 2*m.Distance(p) < wait
+	return !knownNear && m.mayBeWaitedFor(p, now)
 }
 
 // ForwardTimeout returns how long a request forwarded to p may take, but no less than least. p may be nil or this node.

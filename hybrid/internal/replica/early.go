@@ -8,9 +8,12 @@ import (
 	"strings"
 )
 
-// While a partition is closed, its owner decides only for the keys that it has fetched (see fetch.go), and sends the
-// backup no other records. This file tracks those early changes. Every message for the partition carries all of them,
-// until the backup has confirmed one such message.
+// A partition is closed while its new owner waits for the handoff. Meanwhile the owner fetches the records of requested
+// keys from the former owner, one by one, and decides only for those keys. The changes that it makes to them are the
+// early changes, and the backup gets no other records until the partition opens.
+//
+// This file tracks the early changes. Every message for the partition carries all of them, until the backup has
+// confirmed one such message.
 
 // maxEarlyBytes bounds the unconfirmed early changes of a partition, and so the size of a message.
 const maxEarlyBytes = 64 << 10
@@ -18,7 +21,7 @@ const maxEarlyBytes = 64 << 10
 type recordName struct{ table, key string }
 
 type earlyChange struct {
-	number uint64 // of the record's last change
+	number uint64 // the number of the record's last change; the early changes of a partition are numbered from 1
 	bytes  int
 }
 
@@ -50,8 +53,8 @@ func (c *earlyChanges) confirm(upTo uint64) {
 	}
 }
 
-// NoteEarlyChange sends a record to the backup although the partition is closed: see [Store.DecidesEarly]. Call it
-// under the same lock as the change of the record.
+// NoteEarlyChange notes that the owner has changed a record of a closed partition, so that the next message takes the
+// record to the backup. Call it under the same lock as the change of the record.
 func (p *Partition) NoteEarlyChange(table, key string) {
 	var r Record
 	if p.to == nil || !p.Get(table, key, &r) {
@@ -68,9 +71,9 @@ func (p *Partition) NoteEarlyChange(table, key string) {
 	c.records[name] = earlyChange{number: c.last, bytes: size}
 }
 
-// writeEarlyChanges writes the records of all early changes, whether they fit or not, and returns their size. It adds
-// that size to the capacity of the message. Otherwise a key that changes again and again would keep all other records
-// of its partition from the backup.
+// writeEarlyChanges writes the records of all early changes, whether they fit or not, and returns their size. They take
+// no room from other records, because the capacity of the message grows by that size. Otherwise a key that changes
+// again and again could fill every message, and keep all other records of its partition from the backup.
 func (p *Partition) writeEarlyChanges(e *encoder) (bytes int) {
 	changes := p.early.records
 	if len(changes) == 0 {

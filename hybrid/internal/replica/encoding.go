@@ -11,11 +11,14 @@ import (
 // Kind is the first field of a message for Store.Receive.
 const Kind = 'R'
 
-// A message is a header and a sequence of items. Each item is a group that begins with a tag.
+// A message is a header and a sequence of items. Each item is a group of fields that begins with a tag.
+//
+// Every tag from tagRecord up is a record. Such a tag stands for a pair of Record.Table and Record.Rule, so that a
+// message spells out each pair only once, in the first record that uses it.
 const (
 	tagPartition = iota // the number of the partition that the next items belong to
 	tagEnd              // the end marker: the receiver now has all records of the partition
-	tagRecord           // and above: a record. The tag numbers its table and rule, which follow at their first use.
+	tagRecord           // the first tag of a record
 )
 
 // maxAge bounds ages and lifetimes, so that sums of times cannot overflow.
@@ -27,7 +30,7 @@ type names struct{ table, rule string }
 type encoder struct {
 	wire.Writer
 	now      int64
-	capacity int // bytes
+	capacity int // the size in bytes that the message may reach
 	tags     map[names]uint64
 	begun    bool // a record has taken some of the capacity
 }
@@ -41,7 +44,7 @@ func newUnboundedEncoder(now int64) *encoder {
 
 // newEncoder returns an encoder for a message of size bytes. The caller must return it to encoders.
 func newEncoder(now int64, size int) *encoder {
-	const spare = 20 // for the tags of a partition
+	const spare = 20 // bytes for the items that name a partition or offer it, which are written unchecked
 	e := encoders.Get().(*encoder)
 	e.Reset()
 	clear(e.tags)
@@ -92,7 +95,9 @@ const (
 	drop  = -2 // followed by the name of a table whose records in the partition are deleted
 )
 
-// end writes an end marker if it fits, which it always does if it is first in the message.
+// end writes an end marker if it fits, and reports whether it did. A marker that is first in the message always fits.
+// newest says that no member has newer records than the sender. lostAt is when the partition lost records, and is
+// written as an age unless it is 0 (no loss) or unknown. h lists the views whose changes the records include.
 func (e *encoder) end(newest bool, lostAt int64, h history, first bool) bool {
 	start := e.Len()
 	item := e.Begin()

@@ -7,12 +7,13 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A handoff of many keys takes seconds, which is too long for a request to wait. So the new owner fetches the record of
-// each requested key. The former owner replies only if it has stopped deciding and has the newest records. The same two
-// facts open a whole partition, so the new owner may decide for that one key.
+// A partition is closed until its new owner has received the whole handoff. A handoff of many keys takes seconds, which
+// is too long for a request to wait. So the new owner fetches the record of each requested key from the former owner,
+// the source. The source replies only if it has stopped deciding and no member has newer records. The same two facts
+// open a whole partition, so the new owner may decide for that one key.
 //
-// Changes to fetched keys go to the backup at once: see early.go. All other records wait until the partition is open,
-// because the backup is often the former owner, which would hand them off again.
+// The new owner replicates its changes of fetched keys without waiting for the handoff. It replicates all other records
+// only once the partition is open, because the backup is often the former owner, which would hand them off again.
 
 // KindFetch is the first field of a message for Store.ServeFetch.
 const KindFetch = 'G'
@@ -26,9 +27,9 @@ const (
 
 // fetches tracks the keys that the owner of a closed partition has fetched. The zero value fetches nothing.
 type fetches struct {
-	source  string          // the former owner
-	arrived map[uint64]bool // by the hash of a key; false while the fetch is in flight
-	lostAt  int64           // of the source; see Partition.LostAt
+	source  string          // the former owner; "" if there is none to ask
+	arrived map[uint64]bool // by the hash of a key: true once its reply has arrived, false while its fetch is in flight
+	lostAt  int64           // when the partition lost records, according to the source; 0 if none are missing
 }
 
 func hashOf(table, key string) uint64 { return keytable.HashOf(key).In(keytable.HashOf(table)) }
@@ -46,9 +47,9 @@ func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirm
 	if !p.fetches.has(table, key) || !s.Leased(now) || p.early.full() {
 		return false
 	}
-	// Suppose that this node confirms a change with a third member as its backup, and crashes during the handoff. The
-	// next owner may open as soon as it has the source's records, which lack the change. So a change that must survive
-	// is made early only if the source is the backup.
+	// A change that must survive a crash is made early only if the source is the backup. Suppose that a third member is
+	// the backup and stores the change, and that this node then crashes during the handoff. The next owner may open the
+	// partition as soon as it has the source's records, which lack the change.
 	sourceIsBackup := p.to != nil && p.to.member.Name == p.fetches.source
 	return sourceIsBackup || !confirmed
 }
@@ -92,7 +93,8 @@ func (s *Store) beginFetch(p *Partition, table, key string) bool {
 }
 
 // ServeFetch handles a message from Fetch whose kind has already been read. The reply is empty unless this node is
-// handing off the newest records. Otherwise it has a header, an end marker, and the record if there is one.
+// handing off the newest records. Otherwise it has a header, the end marker that would close the whole handoff, and the
+// record if there is one.
 //
 // The reply allows the new owner to decide for the key, so this node must have stopped, which having the same view
 // proves. From then on the new owner may have changes that are missing here. keyFetched remembers that, so that this
@@ -157,7 +159,8 @@ func (s *Store) readFetched(now int64, from string, reply []byte) (f fetched, ok
 	return f, ok && in.Err() == nil
 }
 
-// finishFetch handles the reply to a fetch that began under a writer ID. After a failure, the next request retries.
+// finishFetch handles the reply to a fetch. writer is the partition's writerID at the start of the fetch, and differs
+// now if this node has lost and regained the partition. After a failure, the next request for the key fetches again.
 //
 // The reply races with the handoff and with new views. If the partition has opened or changed its owner meanwhile, the
 // reply is ignored. Otherwise the record is merged, because the handoff may have brought it too. A reply without a
@@ -173,7 +176,8 @@ func (s *Store) finishFetch(p *Partition, writer uint32, hash uint64, reply []by
 		return
 	}
 	f, ok := s.readFetched(now, p.fetches.source, reply)
-	// A pending snapshot may have usage that the source lacks.
+	// The fetch also fails while a snapshot from a state file waits to be merged, if the snapshot has changes that the
+	// source has not seen. They may include usage of this key.
 	hasNews := func(r *restored) bool { return r.awaited() && !f.history.includes(r.history) }
 	if !ok || f.view != p.view || slices.ContainsFunc(p.restored, hasNews) {
 		delete(p.fetches.arrived, hash)

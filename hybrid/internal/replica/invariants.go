@@ -5,8 +5,9 @@ import (
 	"github.com/jatah-io/jatah/internal/invariant"
 )
 
-// AssertLeaseholder asserts that this node may decide for a key at the time now. The caller has locked p with Lock.
-// It owns the partition, the former owner has stopped deciding for the key, and its lease runs.
+// AssertLeaseholder asserts that this node may decide for a key at the time now: the node owns the partition, the
+// former owner has stopped deciding for the key, and the node's lease has not expired. The caller has locked p with
+// Lock.
 func (s *Store) AssertLeaseholder(p *Partition, now int64, table, key string) {
 	if s.alone() {
 		return
@@ -17,13 +18,15 @@ func (s *Store) AssertLeaseholder(p *Partition, now int64, table, key string) {
 	if !p.state.handedOver() && !p.fetches.has(table, key) {
 		invariant.Violated("deciding for partition %d before its handoff from %q", p.id, p.fetches.source)
 	}
-	// Another goroutine may have revoked the lease since the caller checked it. A new view waits for the lock.
+	// The lease as it was when p was locked counts too, because another goroutine may have revoked the lease since the
+	// caller checked it. The decision is still safe then: a new view cannot move the partition until p is unlocked.
 	if end := max(p.leaseAtLock, s.leaseEnd.Load()); now >= end {
 		invariant.Violated("deciding for partition %d at %d, but the lease ended at %d", p.id, now, end)
 	}
 }
 
-// Recount adds the records to the recount, under the part that the role of their partition calls for.
+// Recount adds the memory of all records to recount, which the audit compares with the memory accounts. The records of
+// a partition count as owned or as backups, depending on this node's role in it.
 func (s *Store) Recount(recount *budget.Recount) {
 	s.each(func(p *Partition) {
 		switch {

@@ -2,7 +2,8 @@ package replica
 
 import "slices"
 
-// maxLineage bounds each list of a lineage. Records outlive this many owners only at a backup that is full.
+// maxLineage bounds each list of a lineage. A lineage normally starts anew long before that, when this node receives
+// all records. It gets this long only at a backup that has no memory to receive them.
 const maxLineage = 8
 
 // lineage lists the owners that a partition has had since this node last received all its records.
@@ -11,19 +12,19 @@ const maxLineage = 8
 // later view removes that owner: for example when a node joins just after a crash, or when the nodes of a zone are
 // removed one by one. The new owner then gets no handoff, and needs the records of the former backup.
 type lineage struct {
-	followed []string // this node has received their changes
-	missed   []string // they replicated to another backup
+	followed []string // the owners whose changes this node has received
+	missed   []string // the owners that sent their changes to another backup
 
-	missedCrashed bool // one of missed has crashed
-	backupCrashed bool // so has a backup of one of them
+	missedCrashed bool // one of the owners in missed has crashed
+	backupCrashed bool // the backup of one of the owners in missed has crashed
 }
 
 // lineageAfter returns the lineage of a node that had this role until the change.
 //
-// An owner with the newest records starts a new lineage. A node that was not the owner adds the last owner: to followed
-// if its records were up to date, and otherwise to missed. The crash of any listed owner makes this node hand off what
-// it has (ownerCrashed). If a missed owner and a backup have both crashed, those records must not pass as complete
-// (lostChanges).
+// An owner that has all records starts a new lineage. A node that was not the owner adds the last owner: to followed if
+// its own records were up to date, and otherwise to missed. The crash of any listed owner makes this node hand off what
+// it has (ownerCrashed). If a missed owner and a backup have both crashed, the changes that this node has missed may be
+// lost, so its records must not pass as complete (lostChanges).
 func (r *role) lineageAfter(c *Change) lineage {
 	l := r.lineage
 	switch {
@@ -36,7 +37,8 @@ func (r *role) lineageAfter(c *Change) lineage {
 	default:
 		l.missed = withOwner(l.missed, r.owner.Name)
 		l.backupCrashed = l.backupCrashed || c.BackupCrashed(r.id)
-		// An owner that crashes while it receives a handoff may have had no backup yet.
+		// An owner that crashes while it receives a handoff may have had no backup yet, so that counts as the crash of its
+		// backup too.
 		receiverCrashed := r.handsOff() && c.Crashed(r.id)
 		l.backupCrashed = l.backupCrashed || receiverCrashed
 	}

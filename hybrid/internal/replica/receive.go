@@ -6,20 +6,25 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
+// This file receives replication messages, at a backup or at the owner in a handoff. A message is a sequence of items.
+// One item names a partition, and the following ones belong to that partition: its records, and three special items. A
+// drop deletes the records of a table, that is, of one limit. An offer precedes the records of a whole partition, and
+// lets a receiver that is short of memory reject them. An end marker says that the sender has sent all its records.
+
 // result is the first field of a reply.
 type result uint64
 
 const (
 	failed result = iota
 	accepted
-	nothingNew // only for a fragment of a snapshot
-	noCapacity // likewise
+	nothingNew // only for a fragment of a snapshot from a state file: the owner has all its changes already
+	noCapacity // only for such a fragment: the owner has no memory for the snapshot, or is shutting down
 )
 
 // response is the reply to a replication message or a fragment of a snapshot.
 type response struct {
 	Result   result
-	Rejected []int // partitions
+	Rejected []int // the partitions whose offers the receiver has rejected
 }
 
 func (res result) reply(rejected ...int) []byte { return wire.Marshal(response{res, rejected}) }
@@ -57,13 +62,13 @@ type receiver struct {
 	s          *Store
 	now        int64
 	from       string
-	view       ViewID // of the sender
-	sent       int64  // by the sender's clock
+	view       ViewID // the sender's membership view
+	sent       int64  // when the message left, by the sender's clock
 	in         decoder
 	rejections []int // the partitions whose offers this node has rejected
 
-	p               *Partition // that the next items belong to
-	rejected        bool       // the remaining items of p are skipped
+	p               *Partition // the partition that the next items belong to
+	rejected        bool       // this node has rejected the offer of p, and skips its remaining items
 	record, scratch Record
 }
 
@@ -93,11 +98,12 @@ func (x *receiver) item() (sameView bool) {
 	if !valid || x.rejected {
 		return true
 	}
-	// Records are stored without Store.mu, or lease renewal would wait for large messages.
+	// Store records without Store.mu. The renewal of the lease can need that lock, and must not wait for a large message.
 	return x.p.inView(x.view, x.store)
 }
 
-// store stores the record that was just read, unless it has been fetched: the key may have changed since then.
+// store stores the record that was just read. The exception is a record that this node has already fetched from the
+// same sender, ahead of the handoff: this node may have changed the key since then, and the sender has not.
 func (x *receiver) store() {
 	f := &x.p.fetches
 	if x.from == f.source && f.has(x.record.Table, x.record.Key) {
@@ -106,7 +112,8 @@ func (x *receiver) store() {
 	x.s.put(x.p, x.now, &x.record, &x.scratch)
 }
 
-// partitionItem is item for tagPartition. id is the number of a partition, offer or drop.
+// partitionItem handles an item with tagPartition, and returns false if the partition is in another view than the
+// sender. id is the number of a partition, or one of the negative constants offer and drop.
 func (x *receiver) partitionItem(id int64) (sameView bool) {
 	switch {
 	case id >= 0 && id < int64(len(x.s.parts)):
@@ -133,7 +140,8 @@ func (x *receiver) partitionItem(id int64) (sameView bool) {
 	return true
 }
 
-// withRole is Partition.inView for a function that reads or changes the role.
+// withRole runs f if the current partition is in the sender's view, and reports whether it was. It holds both the
+// store's lock and the partition's, so f may change this node's role in the partition.
 func (x *receiver) withRole(f func()) bool {
 	x.s.mu.Lock()
 	defer x.s.mu.Unlock()
@@ -151,12 +159,14 @@ func (x *receiver) beginSection() {
 	}
 }
 
-// receiveEnd handles an end marker: a member has sent all its records. newest, lostAt and h are the sender's values.
+// receiveEnd handles an end marker: a member has sent all its records. newest says that no member has newer records
+// than the sender. lostAt is when the partition lost records according to the sender, or 0. h is the sender's history,
+// which lists the views whose changes its records include.
 //
 // At a backup, the marker means that it is now in sync, and can be promoted without a handoff. At a new owner it can
 // prove two things, which may come from different members. If the sender is the former owner, that has stopped
 // deciding, because it sent the marker under the new view. If the sender had the newest records, no others are worth
-// waiting for. The partition opens only when both are known.
+// waiting for. The partition opens for decisions only when both are known.
 func (s *Store) receiveEnd(p *Partition, from string, newest bool, lostAt int64, h history) {
 	if p.merges() {
 		h = p.history.with(h...)
@@ -185,8 +195,10 @@ func (s *Store) receiveEnd(p *Partition, from string, newest bool, lostAt int64,
 	s.cfg.Wake()
 }
 
-// rejects reports whether this node rejects the offer of a whole partition for lack of capacity. The sender is the
-// owner or is leaving. Without state files, a leaving node's keys have nowhere else to go, so they are accepted.
+// rejects reports whether this node rejects the offer of a whole partition. A node that is over its capacity rejects
+// the offer if the records are safe elsewhere. An offer to a backup comes from the owner, which keeps the records, so a
+// backup rejects it unless it is in sync already. An offer to the owner comes from a leaving node, whose records are
+// safe only if nodes have state files. An owner also rejects every offer while the whole cluster shuts down.
 func (s *Store) rejects(p *Partition) bool {
 	if p.state.owns() && s.cfg.ShuttingDown() {
 		return true

@@ -11,10 +11,13 @@ import "slices"
 //	the owner:      awaitingRecords --the newest have arrived--> fencing --the former owner has stopped-->
 //	                restoring --state files are merged--> open
 //
-// A node that is not the owner may also have a handoff to do, in any of its three states.
+// A node that is not the owner may also have a handoff to do, in any of its three states. A member has the newest
+// records if no other member has later ones.
 //
 // The second machine says how far the receiver of this node's records has got. The receiver is the backup if this node
-// is the owner, and the owner in a handoff:
+// is the owner, and the owner in a handoff. An end marker tells the receiver that it now has all records. The marker
+// also carries the partition's history, the list of views whose changes the records include, so a new history needs a
+// new marker:
 //
 //	blocked <--no capacity--> sendingAll --end marker confirmed--> sendingChanges <--new history--> sendingEnd
 
@@ -46,26 +49,28 @@ const (
 	noHandoff      handoff = iota
 	handoffStale           // records that the owner may lack, although another member may have newer ones
 	handoffNewest          // the newest records that any member has
-	handoffFetched         // the same, except for the keys that the owner has fetched: see fetch.go
+	handoffFetched         // the newest records, except for keys that the owner has fetched early and may have changed
 )
 
 func (h handoff) newest() bool { return h >= handoffNewest }
 
 // role is this node's part in a partition under one membership view. It changes under both Store.mu and Partition.mu,
-// so either lock is enough to read it.
+// so either lock is enough to read it. The exception is restored, which Store.mu alone guards.
 type role struct {
-	id      int
-	view    ViewID // the view that gave the role
-	owner   MemberID
-	state   state
-	handoff handoff
-	former  string // the former owner, while it may still decide
-	lineage lineage
+	id      int      // the number of the partition; New sets it, and it never changes
+	view    ViewID   // the view that gave the role; zero before the first view
+	owner   MemberID // the owner in that view; zero if there is none
+	state   state    // what this node is to the partition
+	handoff handoff  // what this node has yet to send to the owner
+	former  string   // the former owner, while it may still decide; otherwise ""
+	lineage lineage  // the owners that the partition has had since this node last received all its records
 
-	since     int64 // when the owner began to wait, or the handoff began
-	idleTicks int   // since the records here were last needed
-	late      bool  // Store.HandoffsLate has counted the handoff
+	since     int64 // when the owner began to wait for records, or this node began its handoff
+	idleTicks int   // the ticks since this node last needed its records; Store.Tick drops them after a while
+	late      bool  // the handoff has lasted too long, and Store.HandoffsLate has counted it
 
+	// restored holds the partition's snapshots from state files. The owner keeps each until it has merged it, and any
+	// other node until a while after it has delivered it to the owner.
 	restored []*restored
 }
 
@@ -75,7 +80,7 @@ func (r *role) handsOff() bool { return r.handoff != noHandoff }
 // merged into them, instead of replacing them.
 func (r *role) merges() bool { return r.state.owns() || r.handsOff() }
 
-// enterView makes the transition to a new view. r.lineage must already describe that view.
+// enterView makes the transition to a new view. The caller must have updated r.lineage for that view.
 //
 // An owner that stays keeps its state. A new owner waits for the newest records and for the former owner to stop. A
 // backup that is promoted after a crash has those records and nobody to wait for, so the next tryOpen can open the
@@ -140,7 +145,8 @@ func (r *role) hasNewestAfter(c *Change) bool {
 	return r.state.upToDate() && noOtherOwnerLives
 }
 
-// missedChanges reports whether this node was no member for a while, so the owner sent its changes to another backup.
+// missedChanges reports whether the records here are outdated because this node was not a member for a while, during
+// which the owner sent its changes to another backup.
 func (r *role) missedChanges(c *Change) bool { return !c.Stayed && !c.Bootstrapped && !r.merges() }
 
 // recordsArrive notes that another member has begun to send records.
@@ -157,8 +163,9 @@ func (r *role) recordsComplete() {
 
 func (r *role) formerStopped() { r.former = "" }
 
-// tryOpen takes the steps towards open that nothing holds back. A state file that is read later does not close the
-// partition again.
+// tryOpen advances an owner from fencing to restoring once the former owner has stopped, and from restoring to open
+// once no snapshot from a state file waits to be merged. A state file that is read later does not close the partition
+// again.
 func (r *role) tryOpen() {
 	//jatah:mutant-names new-owner-waits-for-records
 	if r.state == fencing && r.former == "" {
@@ -192,17 +199,18 @@ func (p progress) sendsAll() bool { return p <= blocked }
 // sender sends the records of a partition to one member. It is guarded like role, except that Store.mu alone guards
 // queued and flight. The zero value sends nothing.
 type sender struct {
-	to       *stream // nil: nobody gets the records
-	progress progress
-	queued   bool     // the partition is in to.queue
-	flight   *flight  // one message at a time, so that records arrive in order
-	drops    []string // tables that the receiver must drop before it gets further records
+	to       *stream  // the stream to the receiver; nil if nobody gets the records
+	progress progress // what the receiver still needs
+	queued   bool     // the partition waits in the stream's queue for the next message
+	flight   *flight  // the message that awaits its reply, or nil; one at a time, so that records arrive in order
+	drops    []string // the tables (limits) whose records the receiver must delete before it gets further records
 }
 
-// resendEnd makes the receiver get another end marker, which carries the history and the time of any loss.
+// resendEnd makes the receiver get another end marker, to tell it of a new history or of a new time at which records
+// were lost.
 func (s *sender) resendEnd() { s.progress = min(s.progress, sendingEnd) }
 
-// acknowledge applies the receiver's reply to a section.
+// acknowledge applies the receiver's reply to a section, which is this partition's part of a message.
 func (s *sender) acknowledge(sec section) {
 	s.drops = s.drops[sec.drops:]
 	switch {
