@@ -38,7 +38,7 @@ func TestAFrozenAtomicDecidesNothing(t *testing.T) {
 	if got := a.Freeze(); got != last {
 		t.Fatalf("Freeze returned the word %d, want %d", got, last)
 	}
-	if _, _, got := a.TryTake(p, int64(time.Minute), 1, 0); got != Undecided || a.Load() != Frozen {
+	if _, _, got := a.TryTake(p, time.Minute, 1, 0); got != Undecided || a.Load() != Frozen {
 		t.Fatalf("frozen: got attempt %d and word %d, want Undecided and Frozen", got, a.Load())
 	}
 	a.Thaw(last)

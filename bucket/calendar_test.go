@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
@@ -16,7 +17,7 @@ func monthly(t *testing.T, zone string) *Rule {
 
 // dayStart is the first instant of a date in a zone.
 type dayStart struct {
-	at   int64
+	at   Instant
 	date time.Time // noon in UTC
 }
 
@@ -27,7 +28,7 @@ func walkDates(zone *time.Location, fromYear, toYear int) (starts []dayStart) {
 	for now := date.AddDate(0, 0, -2); date.Year() <= toYear; now = now.Add(15 * time.Minute) {
 		y, m, d := now.In(zone).Date()
 		for today := time.Date(y, m, d, 12, 0, 0, 0, time.UTC); !today.Before(date); date = date.AddDate(0, 0, 1) {
-			starts = append(starts, dayStart{now.UnixNano(), date})
+			starts = append(starts, dayStart{clock.At(now), date})
 		}
 	}
 	return starts
@@ -63,20 +64,20 @@ func TestMonthsAgainstAWalkThroughTheDates(t *testing.T) {
 }
 
 // checkMonth exhausts the key on each of the given days. It must stay empty until end, and be full from then on.
-func checkMonth(t *testing.T, rule *Rule, days []dayStart, end int64) {
+func checkMonth(t *testing.T, rule *Rule, days []dayStart, end Instant) {
 	t.Helper()
 	for _, d := range days {
-		for _, now := range []int64{d.at, d.at + int64(30*time.Minute), d.at + int64(22*time.Hour)} {
+		for _, now := range []Instant{d.at, d.at.Add(30 * time.Minute), d.at.Add(22 * time.Hour)} {
 			if now >= end { // a skipped date
 				continue
 			}
 			var s State
 			o, _ := rule.Take(&s, now, 1000)
-			left := time.Duration(end - now)
+			left := end.Sub(now)
 			toldRight := o.Reset == left && rule.Wait(s, now, 1) == left && left <= rule.Retention()
-			refillsAtEnd := rule.Remaining(s, end-1) == 0 && rule.Remaining(s, end) == 1000
+			refillsAtEnd := rule.Remaining(s, end.Add(-1)) == 0 && rule.Remaining(s, end) == 1000
 			if !toldRight || !refillsAtEnd {
-				t.Fatalf("%s at %v: %+v, want an end at %v", rule, time.Unix(0, now).UTC(), o, time.Unix(0, end).UTC())
+				t.Fatalf("%s at %v: %+v, want an end at %v", rule, now.Time().UTC(), o, end.Time().UTC())
 			}
 		}
 	}
@@ -86,9 +87,9 @@ func TestARefundStaysInItsMonth(t *testing.T) {
 	rule := monthly(t, "")
 	taken := wall(t, "2023-02-28T23:00:00Z")
 	s := rule.Charge(State{}, taken, 400)
-	s = rule.Refund(s, taken+int64(time.Minute), 100, Taken{Ago: time.Minute})
+	s = rule.Refund(s, taken.Add(time.Minute), 100, Taken{Ago: time.Minute})
 	expect.Equal(t, "tokens after a refund in the same month", rule.Remaining(s, s.Updated), 700)
-	now := taken + int64(2*time.Hour)
+	now := taken.Add(2 * time.Hour)
 	s = rule.Refund(rule.Charge(s, now, 500), now, 300, Taken{Ago: 2 * time.Hour})
 	expect.Equal(t, "tokens after a refund for the month before", rule.Remaining(s, now), 500)
 }

@@ -3,12 +3,14 @@ package bucket
 import (
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 func TestImport(t *testing.T) {
 	const day = 24 * time.Hour
-	now := time.Date(2027, 4, 11, 0, 0, 0, 0, time.UTC).UnixNano()
-	in := func(d time.Duration) int64 { return now + int64(d) }
+	now := clock.At(time.Date(2027, 4, 11, 0, 0, 0, 0, time.UTC))
+	in := func(d time.Duration) Instant { return now.Add(d) }
 	rates := []Rate{Per(3000, 30*day)}
 	tokens := Spec{Rates: rates}
 	month := Spec{Algorithm: "fixed_window", Rates: rates, Calendar: "month"}
@@ -65,7 +67,7 @@ func TestImport(t *testing.T) {
 func TestImportIntoAnAnchoredWindowThatBeganEarlier(t *testing.T) {
 	rule := mustCompile(t, Spec{Algorithm: "anchored_window", Rates: []Rate{Per(3000, 32*day)}})
 	began := wall(t, "2027-04-01T00:00:00Z")
-	now := began + int64(30*day)
+	now := began.Add(30 * day)
 	for _, c := range []struct {
 		name  string
 		row   Imported
@@ -73,14 +75,14 @@ func TestImportIntoAnAnchoredWindowThatBeganEarlier(t *testing.T) {
 		reset time.Duration
 	}{
 		{"without a time", Imported{Used: 500}, 500, 2 * day},
-		{"a later end", Imported{Used: 500, ResetAt: now + int64(9*day)}, 500, 9 * day},
-		{"a small row with a later end", Imported{Used: 50, ResetAt: now + int64(9*day)}, 100, 2 * day},
-		{"a distant end", Imported{Used: 500, ResetAt: now + int64(33*day)}, 500, 2 * day},
-		{"no usage", Imported{ResetAt: now + int64(day)}, 100, 2 * day},
+		{"a later end", Imported{Used: 500, ResetAt: now.Add(9 * day)}, 500, 9 * day},
+		{"a small row with a later end", Imported{Used: 50, ResetAt: now.Add(9 * day)}, 100, 2 * day},
+		{"a distant end", Imported{Used: 500, ResetAt: now.Add(33 * day)}, 500, 2 * day},
+		{"no usage", Imported{ResetAt: now.Add(day)}, 100, 2 * day},
 	} {
 		s := rule.Charge(State{}, began, 100)
 		for _, after := range []time.Duration{0, time.Hour} { // the second import changes nothing
-			at := now + int64(after)
+			at := now.Add(after)
 			s, _ = rule.Import(s, at, c.row)
 			if used, reset := rule.Usage(s, at)[0].Used, rule.Reset(s, at); used != c.used || reset != c.reset-after {
 				t.Errorf("%s, after %v: %d are used for %v, want %d for %v", c.name, after, used, reset, c.used, c.reset-after)
@@ -93,11 +95,11 @@ func TestAFixedWindowOutlastsARowThatEndsEarlier(t *testing.T) {
 	now, end := wall(t, "2027-04-11T12:00:00Z"), wall(t, "2027-04-12T00:00:00Z")
 	for _, calendar := range []string{"", "day"} {
 		rule := mustCompile(t, Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: calendar})
-		for resetAt, want := range map[int64]bool{
-			0: false, end - int64(time.Hour): true, end - maxSkew: false, end: false, end + int64(time.Hour): false,
+		for resetAt, want := range map[Instant]bool{
+			0: false, end.Add(-time.Hour): true, end.Add(-maxSkew): false, end: false, end.Add(time.Hour): false,
 		} {
 			if got := rule.Outlasts(Imported{Used: 1, ResetAt: resetAt}, now); got != want {
-				t.Errorf("%s with a reset at %v: got %t, want %t", rule, time.Unix(0, resetAt).UTC(), got, want)
+				t.Errorf("%s with a reset at %v: got %t, want %t", rule, resetAt.Time().UTC(), got, want)
 			}
 		}
 	}

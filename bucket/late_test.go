@@ -6,7 +6,7 @@ import (
 )
 
 // wantUsed checks the usage of both rates of a rule.
-func wantUsed(t *testing.T, r *Rule, s State, now int64, want [2]int64) {
+func wantUsed(t *testing.T, r *Rule, s State, now Instant, want [2]int64) {
 	t.Helper()
 	for i, a := range r.rates {
 		b := a.(*tokenBucket)
@@ -17,7 +17,7 @@ func wantUsed(t *testing.T, r *Rule, s State, now int64, want [2]int64) {
 }
 
 func TestForgiveKeepsEarlierDebtAndSlowRates(t *testing.T) {
-	const now = int64(time.Hour)
+	const now = Instant(time.Hour)
 	r, _ := Parse("10/s+40/d")
 	for _, c := range []struct{ before, added, fast int64 }{{2, 3, 5}, {2, 50, 10}, {15, 50, 15}} {
 		s := r.Forgive(r.Charge(State{}, now, c.before+c.added), r.Charge(State{}, now, c.before), now)
@@ -27,10 +27,10 @@ func TestForgiveKeepsEarlierDebtAndSlowRates(t *testing.T) {
 
 // The fast rate of the other state has refilled by now, but only idle time may pay for its tokens.
 func TestAddUnpaidForgivesOnlyTheRefillOfIdleTime(t *testing.T) {
-	const now = int64(time.Hour)
+	const now = Instant(time.Hour)
 	r, _ := Parse("10/s+40/d")
 	for idle, fast := range map[time.Duration]int64{0: 8, 300 * time.Millisecond: 5, time.Minute: 0} {
-		other := r.Charge(State{}, now-int64(time.Second), 8)
+		other := r.Charge(State{}, now.Add(-time.Second), 8)
 		s := r.AddUnpaid(State{}, other, now, 8, func(rate int) time.Duration { return []time.Duration{idle, 0}[rate] })
 		wantUsed(t, r, s, now, [2]int64{fast, 8})
 	}

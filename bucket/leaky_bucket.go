@@ -31,7 +31,7 @@ func compileLeaky(s Spec, r Rate) (algorithm, error) {
 	}
 	b := newTokenBucket(r, 1+cmp.Or(s.Queue, maxTokens))
 	if s.MaxWait > 0 {
-		b.full = b.full.min(b.units(1).add(b.refill(int64(s.MaxWait))))
+		b.full = b.full.min(b.units(1).add(b.refill(s.MaxWait)))
 		b.maxDeficit = newTokenBucket(r, capacity(b)).maxDeficit
 	}
 	b.queue = true
@@ -46,7 +46,7 @@ func (b *tokenBucket) lastInQueue(deficit uint128, n int64, t Taken) bool {
 	}
 	// A later take moves the tail by at least one token, and anything less is the error of t.Ago. Both ends are measured
 	// from the time of the take, because its own end may have passed.
-	own := b.refill(int64(t.Reset))
-	present := deficit.add(b.refill(int64(t.Ago)))
+	own := b.refill(t.Reset)
+	present := deficit.add(b.refill(t.Ago))
 	return !own.add(uint128{lo: b.unit.n / 2}).less(present)
 }

@@ -38,12 +38,12 @@ func TestAverageBurst(t *testing.T) {
 		expect.Equal(t, text, lasts, want)
 		var state State
 		var served int64
-		for now := int64(0); now < int64(lasts); now += int64(rule.Wait(state, now, 1)) {
+		for now := Instant(0); now < Instant(lasts); now = now.Add(rule.Wait(state, now, 1)) {
 			state = rule.Charge(state, now, 1)
 			served++
 		}
 		expect.Equal(t, text+": requests", serves, served)
-		next := int64(lasts + rule.Wait(state, int64(lasts), 1))
+		next := Instant(lasts + rule.Wait(state, Instant(lasts), 1))
 		state = rule.Charge(state, next, 1)
 		if wait := rule.Wait(state, next, 1); wait.Round(time.Millisecond) != time.Second/2 {
 			t.Errorf("%s: after the burst, a token comes in %v", text, wait)

@@ -59,7 +59,7 @@ func (m multiRate) rewrite(s State, from multiRate, change func(i int, part Stat
 	return append(data[:0], data[len(s.Data):]...)
 }
 
-func (m multiRate) level(s State, now int64) level {
+func (m multiRate) level(s State, now Instant) level {
 	least, parts := level{whole: math.MaxInt64}, varints(s.Data)
 	for _, a := range m {
 		l := a.level(State{s.Updated, parts.blob()}, now)
@@ -70,14 +70,14 @@ func (m multiRate) level(s State, now int64) level {
 	return least
 }
 
-func (m multiRate) wait(s State, now, n int64) (longest time.Duration) {
+func (m multiRate) wait(s State, now Instant, n int64) (longest time.Duration) {
 	for i, a := range m {
 		longest = max(longest, a.wait(m.part(s, i), now, n))
 	}
 	return longest
 }
 
-func (m multiRate) reset(s State, now int64) (longest time.Duration) {
+func (m multiRate) reset(s State, now Instant) (longest time.Duration) {
 	parts := varints(s.Data)
 	for _, a := range m {
 		longest = max(longest, a.reset(State{s.Updated, parts.blob()}, now))
@@ -85,15 +85,15 @@ func (m multiRate) reset(s State, now int64) (longest time.Duration) {
 	return longest
 }
 
-func (m multiRate) charge(s State, now, n int64) []byte {
+func (m multiRate) charge(s State, now Instant, n int64) []byte {
 	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].charge(part, now, n) })
 }
 
-func (m multiRate) refund(s State, now, n int64, t Taken) []byte {
+func (m multiRate) refund(s State, now Instant, n int64, t Taken) []byte {
 	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].refund(part, now, n, t) })
 }
 
-func (m multiRate) add(s, other State, now, limit int64) []byte {
+func (m multiRate) add(s, other State, now Instant, limit int64) []byte {
 	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].add(part, m.part(other, i), now, limit) })
 }
 
@@ -119,7 +119,7 @@ func (r *Rule) Narrowest() (narrowest *Rule, nextBurst int64) {
 }
 
 // WaitWider is Wait for only those rates whose burst is at least n, so n may be above Limit.
-func (r *Rule) WaitWider(s State, now, n int64) (longest time.Duration) {
+func (r *Rule) WaitWider(s State, now Instant, n int64) (longest time.Duration) {
 	at := s.clock(now)
 	for i, a := range r.rates {
 		if capacity(a) >= n {

@@ -109,17 +109,17 @@ func gcd(a, b uint64) uint64 {
 }
 
 // addSat returns a+b for b >= 0, saturating at math.MaxInt64.
-func addSat(a, b int64) int64 { return min(a, math.MaxInt64-b) + b }
+func addSat[T int64 | time.Duration](a, b T) T { return min(a, math.MaxInt64-b) + b }
 
 // addCapped returns used+n, capped at limit. A value that already exceeds limit is left unchanged.
 func addCapped(used, n, limit int64) int64 { return max(used, min(addSat(used, n), limit)) }
 
 // until returns the wait from now to t, or Never if t has saturated.
-func until(t, now int64) time.Duration {
+func until(t, now Instant) time.Duration {
 	if t == math.MaxInt64 && now < t {
 		return Never
 	}
-	return time.Duration(t - now)
+	return t.Sub(now)
 }
 
 // wholeShare returns tokens/k, rounded up or down depending on rank, so that the shares of all ranks sum to tokens.

@@ -21,10 +21,10 @@ func TestPackedAgreesWithItsRule(t *testing.T) {
 		}
 		var s State
 		var word uint64
-		var origin, end int64
-		now := int64(1000 * time.Hour)
+		var origin, end Instant
+		now := Instant(1000 * time.Hour)
 		for range 3000 {
-			now += rng.Int64N(2*int64(r.Retention())) >> rng.IntN(12)
+			now = now.Add(time.Duration(rng.Int64N(int64(2*r.Retention()))) >> rng.IntN(12))
 			n, fits := 1+rng.Int64N(r.Limit())>>rng.IntN(5), true
 			if now >= end {
 				origin, end = p.Span(now)
@@ -34,14 +34,14 @@ func TestPackedAgreesWithItsRule(t *testing.T) {
 				word, fits = p.Pack(r.Charge(p.Unpack(nil, word, origin, now), now, n), origin, now)
 			}
 			var got Outcome
-			word, got = p.Take(word, now-origin, n)
+			word, got = p.Take(word, now.Sub(origin), n)
 			want, _ := r.Take(&s, now, n)
 			want.Remaining = max(0, want.Remaining)
 			if got, want := r.Tokens(p.Unpack(nil, word, origin, now), now), r.Tokens(s, now); !fits || got != want {
 				t.Fatalf("%s: packed tokens = %v (fits: %v), want %v", text, got, fits, want)
 			}
-			if got != want || p.FullAt(word, 0) != time.Duration(now-origin)+want.Reset {
-				t.Fatalf("%s, a cost of %d after %v: got %+v, want %+v", text, n, time.Duration(now-origin), got, want)
+			if got != want || p.FullAt(word, 0) != now.Sub(origin)+want.Reset {
+				t.Fatalf("%s, a cost of %d after %v: got %+v, want %+v", text, n, now.Sub(origin), got, want)
 			}
 		}
 	}
@@ -51,7 +51,7 @@ func TestPackedAgreesWithItsRule(t *testing.T) {
 func TestALateTakeCountsInThePackedWindow(t *testing.T) {
 	for _, text := range []string{"1/s,algorithm=fixed_window", "1/s,algorithm=sliding_window"} {
 		p := mustParse(t, text).Packed()
-		word, _ := p.Pack(State{}, 0, 5*second)
+		word, _ := p.Pack(State{}, 0, Instant(5*second))
 		word, late := p.Take(word, 0, 1)
 		if _, next := p.Take(word, 5*second, 1); !late.OK || next.OK {
 			t.Errorf("%s: the late take got %+v, and the next %+v", text, late, next)
@@ -93,9 +93,10 @@ func TestTakeAgreesWithItsParts(t *testing.T) {
 	} {
 		r, rng := mustParse(t, text), source()
 		var taken, charged State
-		now := int64(1000 * time.Hour)
+		now := Instant(1000 * time.Hour)
 		for range 3000 {
-			now += rng.Int64N(int64(3*time.Second))>>rng.IntN(10) - int64(time.Millisecond) // sometimes backwards
+			step := time.Duration(rng.Int64N(int64(3*time.Second))) >> rng.IntN(10)
+			now = now.Add(step - time.Millisecond) // sometimes backwards
 			n := 1 + rng.Int64N(r.Limit()+1)>>rng.IntN(4)
 			if rng.IntN(30) == 0 {
 				taken, charged = r.Charge(taken, now, n), r.Charge(charged, now, n)
@@ -120,12 +121,12 @@ func TestLateChargeAdmitsNoMoreThanInOrderCharge(t *testing.T) {
 		"10/s,algorithm=sliding_window", "10/s,algorithm=sliding_log"} {
 		r, rng := mustParse(t, text), source()
 		for range 1000 {
-			at, n := int64(1000*time.Hour)+rng.Int64N(int64(time.Second)), 1+rng.Int64N(4)
+			at, n := Instant(1000*time.Hour+time.Duration(rng.Int64N(int64(time.Second)))), 1+rng.Int64N(4)
 			inOrder, without, now, idle := r.Charge(State{}, at, n), State{}, at, time.Duration(0)
 			for range 1 + rng.IntN(3) {
-				pause, cost := time.Duration(1+rng.Int64N(int64(time.Second))>>rng.IntN(4)), 1+rng.Int64N(2)
+				pause, cost := 1+time.Duration(rng.Int64N(int64(time.Second)))>>rng.IntN(4), 1+rng.Int64N(2)
 				idle += max(0, pause-r.Reset(without, now))
-				now += int64(pause)
+				now = now.Add(pause)
 				inOrder, without = r.Charge(inOrder, now, cost), r.Charge(without, now, cost)
 			}
 			last := r.Charge(State{without.Updated, slices.Clone(without.Data)}, now, n)

@@ -5,9 +5,9 @@ import "time"
 // Usage is what a key has used of one rate.
 type Usage struct {
 	Rate    Rate
-	Limit   int64 // tokens of an unused key; a share reports those of the whole limit
-	Used    int64 // may exceed Limit
-	ResetAt int64 // when the usage has expired, or the fixed window ends; 0 if there is no such time
+	Limit   int64   // tokens of an unused key; a share reports those of the whole limit
+	Used    int64   // may exceed Limit
+	ResetAt Instant // when the usage has expired, or the fixed window ends; 0 if there is no such time
 }
 
 // ResetTime returns ResetAt in UTC, or the zero time.
@@ -15,12 +15,12 @@ func (u Usage) ResetTime() time.Time {
 	if u.ResetAt == 0 {
 		return time.Time{}
 	}
-	return time.Unix(0, u.ResetAt).UTC()
+	return u.ResetAt.Time().UTC()
 }
 
 // Usage returns the usage of each rate, in the order of Spec.Rates. Limit minus Remaining is no substitute: a key that
 // has used 855 of 1000/day still has all tokens of 100/s.
-func (r *Rule) Usage(s State, now int64) []Usage {
+func (r *Rule) Usage(s State, now Instant) []Usage {
 	now = s.clock(now)
 	all := make([]Usage, len(r.spec.Rates))
 	for i, rate := range r.spec.Rates {
@@ -32,7 +32,7 @@ func (r *Rule) Usage(s State, now int64) []Usage {
 		}
 		u.Used = max(0, full-a.level(part, now).whole)
 		if reset := a.reset(part, now); reset > 0 && reset != Never {
-			u.ResetAt = addSat(now, int64(reset))
+			u.ResetAt = now.AddSat(reset)
 		} else if f, ok := a.(*fixedWindow); ok {
 			u.ResetAt = f.windows.end(now)
 		}

@@ -3,6 +3,7 @@ package hybrid
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 )
@@ -13,13 +14,15 @@ import (
 
 // entry is a change of a key's usage at some moment from one time until another, in ns since the world began.
 type entry struct {
-	from, until int64
+	from, until time.Duration
 	tokens      int64 // used, or returned if negative
 	maxDebt     int64 // up to which the tokens count in a bucket, if that is above the usual cap
 	undone      bool  // the tokens are only stranded in that time
 }
 
-func change(from, until, tokens int64) entry { return entry{from: from, until: until, tokens: tokens} }
+func change(from, until time.Duration, tokens int64) entry {
+	return entry{from: from, until: until, tokens: tokens}
+}
 
 // ledger replays the entries of a key in the way that is best for the key, or worst.
 type ledger struct {
@@ -39,7 +42,7 @@ func newLedger(rule *bucket.Rule, optimistic bool, entries []entry) *ledger {
 // to the cap. So an optimistic ledger applies usage early and refunds late, and a pessimistic one does the opposite.
 func (l *ledger) early(e entry) bool { return (e.tokens > 0) == l.optimistic }
 
-func (l *ledger) timeOf(e entry) int64 {
+func (l *ledger) timeOf(e entry) time.Duration {
 	if l.early(e) {
 		return e.from
 	}
@@ -48,7 +51,7 @@ func (l *ledger) timeOf(e entry) int64 {
 
 // at returns the account with all entries that have ended by now, and the sum of the late entries that have not, but
 // begin by horizon. now must not go back from one call to the next.
-func (l *ledger) at(now, horizon int64) (a account, pending int64) {
+func (l *ledger) at(now, horizon time.Duration) (a account, pending int64) {
 	for ; len(l.open) > 0 && l.open[0].until <= now; l.open = l.open[1:] {
 		l.apply(&l.settled, l.open[0])
 	}
@@ -68,45 +71,45 @@ func (l *ledger) apply(a *account, e entry) {
 	switch {
 	case e.undone:
 	case e.maxDebt > 0 && l.rule.IsBucket():
-		a.State, _ = l.rule.ChargeLate(a.State, worldEpoch+l.timeOf(e), e.tokens, 0, e.maxDebt)
+		a.State, _ = l.rule.ChargeLate(a.State, worldEpoch.Add(l.timeOf(e)), e.tokens, 0, e.maxDebt)
 	default:
 		a.add(l.rule, l.timeOf(e), e.tokens)
 	}
 }
 
 // usage returns the tokens that count against the key now. See at for the times.
-func (l *ledger) usage(now, horizon int64) float64 {
+func (l *ledger) usage(now, horizon time.Duration) float64 {
 	a, pending := l.at(now, horizon)
-	return float64(l.rule.Limit()+pending) - l.rule.Tokens(a.State, worldEpoch+now)
+	return float64(l.rule.Limit()+pending) - l.rule.Tokens(a.State, worldEpoch.Add(now))
 }
 
 // leastUsage returns what counts against the key at every moment of an interval, in an optimistic ledger.
-func (l *ledger) leastUsage(from, until int64) float64 {
+func (l *ledger) leastUsage(from, until time.Duration) float64 {
 	a, pending := l.at(from-1, until) // changes at the same instant may have come later
-	return float64(l.rule.Limit()+pending) - l.rule.Tokens(a.State, worldEpoch+until)
+	return float64(l.rule.Limit()+pending) - l.rule.Tokens(a.State, worldEpoch.Add(until))
 }
 
 // account is the state of an exact bucket.
 type account struct{ bucket.State }
 
-func (a *account) add(rule *bucket.Rule, at, tokens int64) {
+func (a *account) add(rule *bucket.Rule, at time.Duration, tokens int64) {
 	if tokens > 0 {
-		a.State = rule.Charge(a.State, worldEpoch+at, tokens)
+		a.State = rule.Charge(a.State, worldEpoch.Add(at), tokens)
 	} else {
-		a.State = rule.Refund(a.State, worldEpoch+at, -tokens, bucket.Taken{})
+		a.State = rule.Refund(a.State, worldEpoch.Add(at), -tokens, bucket.Taken{})
 	}
 }
 
 // drain returns the most tokens that a flood gets from the account, from one time until another.
-func (a *account) drain(rule *bucket.Rule, from, until int64) (tokens int64) {
+func (a *account) drain(rule *bucket.Rule, from, until time.Duration) (tokens int64) {
 	for now := from; ; {
-		if n := rule.Remaining(a.State, worldEpoch+now); n > 0 {
+		if n := rule.Remaining(a.State, worldEpoch.Add(now)); n > 0 {
 			a.add(rule, now, n)
 			tokens += n
 		}
 		if now >= until {
 			return tokens
 		}
-		now += min(until-now, max(10*ms, int64(rule.Wait(a.State, worldEpoch+now, 1))))
+		now += min(until-now, max(10*ms, rule.Wait(a.State, worldEpoch.Add(now), 1)))
 	}
 }

@@ -1,17 +1,21 @@
 package roundtrip
 
-import "time"
+import (
+	"time"
+
+	"github.com/jatah-io/jatah/internal/clock"
+)
 
 const (
 	// budgetBurst packets cover the losses of a short disturbance.
 	budgetBurst = 16
 	// One packet is added in each budgetInterval, so a node that has stopped answering is still found when it returns.
-	budgetInterval = int64(250 * time.Millisecond)
+	budgetInterval = 250 * time.Millisecond
 	// budgetReward is what a prompt response earns for each packet of its request. It pays for the retransmissions on a
 	// link that loses more than half of all exchanges.
 	budgetReward = 3
 	// promptWithin is how much longer than the round trip a prompt response may take.
-	promptWithin = int64(50 * time.Millisecond)
+	promptWithin = 50 * time.Millisecond
 )
 
 // Budget bounds the packets that are retransmitted to one node, like the retry budgets of Finagle and gRPC.
@@ -22,16 +26,16 @@ const (
 //
 // The zero value is a full budget. A Budget is not safe for concurrent use.
 type Budget struct {
-	fullAt int64 // when the budget will be full again
+	fullAt clock.Instant // when the budget will be full again
 }
 
 // Spend reports whether a message of so many packets may be retransmitted now, and deducts them if so. The budget may
 // go into debt, or a message of more than budgetBurst packets would never be sent again.
-func (b *Budget) Spend(packets int, now int64) bool {
-	if empty := b.fullAt-now > (budgetBurst-1)*budgetInterval; empty {
+func (b *Budget) Spend(packets int, now clock.Instant) bool {
+	if empty := b.fullAt.Sub(now) > (budgetBurst-1)*budgetInterval; empty {
 		return false
 	}
-	b.fullAt = max(b.fullAt, now) + int64(packets)*budgetInterval
+	b.fullAt = max(b.fullAt, now).Add(time.Duration(packets) * budgetInterval)
 	return true
 }
 
@@ -40,12 +44,12 @@ func (b *Budget) Spend(packets int, now int64) bool {
 //
 // After a retransmission, a response that looks prompt may be a slow one to an earlier attempt (Karn and Partridge,
 // 1987). It earns back only what the retransmission has cost, or slow responses would pay for ever more of them.
-func (b *Budget) Responded(packets int, delay int64, resent bool) {
+func (b *Budget) Responded(packets int, delay time.Duration, resent bool) {
 	if delay > promptWithin {
 		return
 	}
 	if !resent {
 		packets *= budgetReward
 	}
-	b.fullAt = max(0, b.fullAt-int64(packets)*budgetInterval)
+	b.fullAt = max(0, b.fullAt.Add(-time.Duration(packets)*budgetInterval))
 }

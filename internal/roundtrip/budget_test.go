@@ -3,26 +3,29 @@ package roundtrip
 import (
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 func TestBudget(t *testing.T) {
-	const ms = int64(time.Millisecond)
+	const ms = time.Millisecond
 	var b Budget
 	for _, step := range []struct {
-		what            string
-		now             int64
-		responses, late int64 // before the retransmissions: so many responses, each so late
-		resent          bool  // their requests had been retransmitted
-		packets, want   int   // of each message, and the messages that may be sent
+		what          string
+		now           clock.Instant
+		responses     int64
+		late          time.Duration // before the retransmissions: so many responses, each so late
+		resent        bool          // their requests had been retransmitted
+		packets, want int           // of each message, and the messages that may be sent
 	}{
 		{"at first", 0, 0, 0, false, 1, 16},
-		{"a second later", 1000 * ms, 0, 0, false, 1, 4},
-		{"after slow responses", 1000 * ms, 100, 51 * ms, false, 1, 0},
-		{"after prompt responses", 1000 * ms, 2, 50 * ms, false, 1, 6},
-		{"after retransmissions", 1000 * ms, 2, 0, true, 1, 2},
-		{"after many of them", 1000 * ms, 100, 0, false, 1, 16},
-		{"a message above the burst", 5000 * ms, 0, 0, false, 20, 1},
-		{"while its debt is paid", 6000 * ms, 0, 0, false, 1, 0},
+		{"a second later", clock.Instant(1000 * ms), 0, 0, false, 1, 4},
+		{"after slow responses", clock.Instant(1000 * ms), 100, 51 * ms, false, 1, 0},
+		{"after prompt responses", clock.Instant(1000 * ms), 2, 50 * ms, false, 1, 6},
+		{"after retransmissions", clock.Instant(1000 * ms), 2, 0, true, 1, 2},
+		{"after many of them", clock.Instant(1000 * ms), 100, 0, false, 1, 16},
+		{"a message above the burst", clock.Instant(5000 * ms), 0, 0, false, 20, 1},
+		{"while its debt is paid", clock.Instant(6000 * ms), 0, 0, false, 1, 0},
 	} {
 		for range step.responses {
 			b.Responded(1, step.late, step.resent)

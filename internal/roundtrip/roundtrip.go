@@ -3,30 +3,32 @@
 //
 // The estimate should cover only the network path, because a timeout that grew with queueing, stalls or packet loss
 // would hide a fault. A queue that never empties looks just like distance, however, so the configuration sets an upper
-// bound: see [Longest]. All times are nanoseconds.
+// bound: see [Longest].
 package roundtrip
 
 import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 const (
 	// Max is the longest round trip that timeouts adapt to. A node that answers more slowly counts as failing.
-	Max = int64(400 * time.Millisecond)
+	Max = 400 * time.Millisecond
 	// MaxLAN takes the place of Max unless the nodes are configured as far apart. It covers the zones of a region.
-	MaxLAN = int64(10 * time.Millisecond)
+	MaxLAN = 10 * time.Millisecond
 	// A round trip rises only after riseSamples longer samples in a row, which span riseTime.
 	// A stall of either node spoils the samples of one moment, however long it lasts.
 	riseSamples = 4
-	riseTime    = int64(time.Second)
+	riseTime    = time.Second
 	// riseNotable is the least rise that is worth more samples.
-	riseNotable = int64(5 * time.Millisecond)
+	riseNotable = 5 * time.Millisecond
 )
 
 // Longest returns the longest round trip that timeouts adapt to, in a wide area network or in any other.
-func Longest(wan bool) int64 {
+func Longest(wan bool) time.Duration {
 	//jatah:mutant distance-must-be-configured
 	if wan {
 		return Max
@@ -38,17 +40,17 @@ func Longest(wan bool) int64 {
 // It falls with the first shorter sample. It rises within 2 s, if samples come four times a second or more.
 // The zero value has no sample. A Path is safe for concurrent use, and must not be copied.
 type Path struct {
-	value   atomic.Int64 // 0: too few samples yet
+	value   clock.AtomicDuration // 0: too few samples yet
 	settled atomic.Bool
 
 	mu     sync.Mutex
-	longer int   // samples in a row that were longer than value
-	least  int64 // of these samples
-	since  int64 // when the first of them came
+	longer int           // samples in a row that were longer than value
+	least  time.Duration // of these samples
+	since  clock.Instant // when the first of them came
 }
 
 // Add records the time between a request and its response.
-func (p *Path) Add(sample, now int64) {
+func (p *Path) Add(sample time.Duration, now clock.Instant) {
 	sample = min(max(sample, 1), Max)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -65,7 +67,8 @@ func (p *Path) Add(sample, now int64) {
 	}
 	p.longer++
 	p.least = min(p.least, sample)
-	longEnough := value == 0 || now-p.since >= riseTime // a new node far away cannot wait a second for its first value
+	// a new node far away cannot wait a second for its first value
+	longEnough := value == 0 || now.Sub(p.since) >= riseTime
 	if p.longer >= riseSamples && longEnough {
 		value = p.least
 		p.value.Store(value)
@@ -76,20 +79,20 @@ func (p *Path) Add(sample, now int64) {
 
 // Load returns the round trip, up to Max.
 // It is 0 before the fourth sample, because one slow packet must not count.
-func (p *Path) Load() int64 { return p.value.Load() }
+func (p *Path) Load() time.Duration { return p.value.Load() }
 
 // Settled reports whether the round trip is known and the last sample was not much longer.
 func (p *Path) Settled() bool { return p.settled.Load() }
 
 // Farthest is the longest round trip to any member of the cluster. One goroutine stores it, and all may read it.
 // The zero value and nil stand for a cluster without distances.
-type Farthest struct{ value atomic.Int64 }
+type Farthest struct{ value clock.AtomicDuration }
 
 // Store sets the round trip.
-func (f *Farthest) Store(roundTrip int64) { f.value.Store(roundTrip) }
+func (f *Farthest) Store(roundTrip time.Duration) { f.value.Store(roundTrip) }
 
 // Load returns the round trip.
-func (f *Farthest) Load() int64 {
+func (f *Farthest) Load() time.Duration {
 	if f == nil {
 		return 0
 	}
@@ -98,4 +101,4 @@ func (f *Farthest) Load() int64 {
 
 // Wait returns how long to wait for a member that answers at once. The result is least or more.
 // Three round trips leave time to detect a lost packet and retry.
-func (f *Farthest) Wait(least int64) int64 { return max(least, 3*f.Load()) }
+func (f *Farthest) Wait(least time.Duration) time.Duration { return max(least, 3*f.Load()) }

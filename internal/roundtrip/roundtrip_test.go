@@ -4,9 +4,11 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
-const ms = int64(time.Millisecond)
+const ms = time.Millisecond
 
 func TestPath(t *testing.T) {
 	times := func(n int, sample int64) []int64 { return slices.Repeat([]int64{sample}, n) }
@@ -29,15 +31,15 @@ func TestPath(t *testing.T) {
 		{"a lasting rise", 100, append(times(4, 1), times(11, 140)...), 140, true},
 		{"a rise after jitter", 100, append([]int64{1, 1, 1, 1, 2}, times(21, 140)...), 140, true},
 		{"the least sample of a rise counts", 500, append(times(4, 1), 150, 140, 390, 145), 140, true},
-		{"the bound", 100, times(4, 5000), Max / ms, true},
+		{"the bound", 100, times(4, 5000), int64(Max / ms), true},
 	} {
 		var p Path
 		for i, sample := range c.samples {
-			p.Add(sample*ms, int64(i)*c.every*ms)
+			p.Add(time.Duration(sample)*ms, clock.Instant(int64(i)*c.every*int64(ms)))
 		}
-		if p.Load() != c.want*ms || p.Settled() != c.settled {
+		if p.Load() != time.Duration(c.want)*ms || p.Settled() != c.settled {
 			t.Errorf("%s: %v, settled %t; want %d ms, %t",
-				c.name, time.Duration(p.Load()), p.Settled(), c.want, c.settled)
+				c.name, p.Load(), p.Settled(), c.want, c.settled)
 		}
 	}
 }

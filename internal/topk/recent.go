@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 const (
@@ -30,13 +32,13 @@ type Recent struct {
 	mu                sync.Mutex
 	left              int // of the budget
 	sampled           [2]int64
-	current, previous *Sketch // this window and the one before
-	start             int64   // of this window
-	born              int64
+	current, previous *Sketch       // this window and the one before
+	start             clock.Instant // of this window
+	born              clock.Instant
 }
 
 // NewRecent returns an empty Recent that starts at now.
-func NewRecent(now int64) *Recent {
+func NewRecent(now clock.Instant) *Recent {
 	r := &Recent{left: Budget, start: now, born: now}
 	r.every.Store(1)
 	return r
@@ -75,7 +77,7 @@ func (r *Recent) setEvery(n int64) {
 }
 
 // Tick starts the next window when it is due. It also raises the sampling rate after a quiet tick.
-func (r *Recent) Tick(now int64) {
+func (r *Recent) Tick(now clock.Instant) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rotate(now)
@@ -96,7 +98,7 @@ func (r *Recent) Bytes() int64 {
 }
 
 // Restart discards all counts. Summaries then cover the time since now.
-func (r *Recent) Restart(now int64) {
+func (r *Recent) Restart(now clock.Instant) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.current, r.previous = nil, nil
@@ -104,15 +106,15 @@ func (r *Recent) Restart(now int64) {
 }
 
 // rotate begins new windows up to now.
-func (r *Recent) rotate(now int64) {
-	if now-r.start < int64(Window) {
+func (r *Recent) rotate(now clock.Instant) {
+	if now.Sub(r.start) < Window {
 		return
 	}
-	missedWindow := now-r.start >= 2*int64(Window)
+	missedWindow := now.Sub(r.start) >= 2*Window
 	r.previous = r.current
 	r.current = nil
 	r.sampled = [2]int64{r.every.Load(), r.sampled[0]}
-	r.start += int64(Window)
+	r.start = r.start.Add(Window)
 	if missedWindow { // nobody ticked for long
 		r.start = now
 		r.previous = nil
@@ -121,13 +123,13 @@ func (r *Recent) rotate(now int64) {
 
 // Summary returns the counts of the last minute. It adds this window and the part of the previous window that is within
 // the minute. It assumes that the previous window's counts were spread evenly.
-func (r *Recent) Summary(now int64) Summary {
+func (r *Recent) Summary(now clock.Instant) Summary {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rotate(now)
-	part := min(max(1-float64(now-r.start)/float64(Window), 0), 1)
+	part := min(max(1-float64(now.Sub(r.start))/float64(Window), 0), 1)
 	s := Summary{
-		Span:   min(max(time.Duration(now-r.born), time.Second), Window),
+		Span:   min(max(now.Sub(r.born), time.Second), Window),
 		Sample: max(r.sampled[0], r.every.Load(), 1),
 		Floor:  add(r.current.Floor(), ceil(part, r.previous.Floor())),
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
@@ -86,7 +87,7 @@ func TestRecentBounds(t *testing.T) {
 		var all []Summary
 		this, was := exact{}, exact{}
 		part := rng.Float64()
-		now := int64(Window) + int64((1-part)*float64(Window))
+		now := clock.Instant(Window).Add(time.Duration((1 - part) * float64(Window)))
 		for range nodes {
 			r := NewRecent(0)
 			tick := int64(0)
@@ -100,7 +101,7 @@ func TestRecentBounds(t *testing.T) {
 				}
 			}
 			stream(rng, 1.1, 3000, 20_000, 10, note(was))
-			r.Tick(int64(Window))
+			r.Tick(clock.Instant(Window))
 			stream(rng, 1.1, 3000, 20_000, 10, note(this))
 			s := r.Summary(now)
 			if s.Sample != 1 || s.Span != Window {
@@ -111,7 +112,7 @@ func TestRecentBounds(t *testing.T) {
 			}
 			all = append(all, s)
 		}
-		part = 1 - float64(now-int64(Window))/float64(Window)
+		part = 1 - float64(now.Sub(clock.Instant(Window)))/float64(Window)
 		m := Merge(all)
 		truth := map[string]float64{}
 		for key, n := range this {
@@ -149,10 +150,10 @@ func TestRecentSamples(t *testing.T) {
 			model.add(key, n)
 			r.Note(key, n)
 		})
-		r.Tick(int64(i+1) * int64(100*time.Millisecond))
+		r.Tick(clock.Instant(int64(i+1) * int64(100*time.Millisecond)))
 	}
 	r.Note("large", 1_000_000)
-	s := r.Summary(int64(ticks) * int64(100*time.Millisecond))
+	s := r.Summary(clock.Instant(int64(ticks) * int64(100*time.Millisecond)))
 	expect.InRange(t, "Sample", s.Sample, each/Budget/2, 4*each/Budget*2)
 	expect.Equal(t, "count of the large key", s.Find("large").Count, 1_000_000)
 	for i := range 5 { // the largest keys
@@ -163,7 +164,7 @@ func TestRecentSamples(t *testing.T) {
 		}
 	}
 	for range 40 { // After a quiet time, sampling ends.
-		r.Tick(int64(ticks) * int64(100*time.Millisecond))
+		r.Tick(clock.Instant(int64(ticks) * int64(100*time.Millisecond)))
 	}
 	expect.Equal(t, "sampling interval at rest", r.every.Load(), 1)
 }
@@ -173,7 +174,7 @@ func TestRecentForgets(t *testing.T) {
 	scale.SkipUnderRace(t)
 	r := NewRecent(0)
 	r.Note("a", 100)
-	count := func(at time.Duration) int64 { s := r.Summary(int64(at)); return s.Find("a").Count }
+	count := func(at time.Duration) int64 { s := r.Summary(clock.Instant(at)); return s.Find("a").Count }
 	for _, c := range []struct {
 		at   time.Duration
 		want int64
@@ -183,11 +184,11 @@ func TestRecentForgets(t *testing.T) {
 			t.Errorf("after %v: %d, want %d", c.at, got, c.want)
 		}
 	}
-	if s := r.Summary(int64(time.Hour)); len(s.Items) != 0 {
+	if s := r.Summary(clock.Instant(time.Hour)); len(s.Items) != 0 {
 		t.Errorf("%v is left after an hour", s.Items)
 	}
 	r.Note("b", 60)
-	if x := r.Summary(int64(time.Hour)); x.Items[0].Rate != 1 {
+	if x := r.Summary(clock.Instant(time.Hour)); x.Items[0].Rate != 1 {
 		t.Errorf("60 in a minute: %v a second", x.Items[0].Rate)
 	}
 	expect.Equal(t, "first summary", NewRecent(5).Summary(5), Summary{Span: time.Second, Sample: 1})
@@ -196,14 +197,14 @@ func TestRecentForgets(t *testing.T) {
 // A million keys do not grow the sketch, and do not hide a heavy key.
 func TestFloodOfKeys(t *testing.T) {
 	r := NewRecent(0)
-	now, n := int64(0), scale.Pick(200_000, 1_000_000)
+	now, n := clock.Instant(0), scale.Pick(200_000, 1_000_000)
 	for i := range n {
 		r.Note("key"+strconv.Itoa(i), 1)
 		if i%50 == 0 {
 			r.Note("attacker", 1)
 		}
 		if i%20_000 == 0 {
-			now += int64(100 * time.Millisecond)
+			now = now.Add(100 * time.Millisecond)
 			r.Tick(now)
 		}
 	}
@@ -230,7 +231,7 @@ func TestCountsSaturate(t *testing.T) {
 		r.Note("", 0)
 		r.Note("", -5)
 	}
-	m := Merge([]Summary{r.Summary(0), r.Summary(int64(Window) + 1), r.Summary(int64(Window) + 2)})
+	m := Merge([]Summary{r.Summary(0), r.Summary(clock.Instant(Window) + 1), r.Summary(clock.Instant(Window) + 2)})
 	expect.Equal(t, "items", len(m.Items), 1)
 	expect.Equal(t, "Count", m.Items[0].Count, math.MaxInt64)
 	expect.InRange(t, "Error", m.Items[0].Error, 0, math.MaxInt64)

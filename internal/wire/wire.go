@@ -16,9 +16,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 	"unsafe"
 
 	"github.com/vmihailenco/msgpack/v5"
+
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 // ErrMalformed is wrapped by every error that a Reader finds itself.
@@ -69,6 +72,12 @@ func (w *Writer) Uint(v uint64) { _ = w.encoder().EncodeUint(v) }
 
 // Int writes 1 to 9 bytes.
 func (w *Writer) Int(v int64) { _ = w.encoder().EncodeInt(v) }
+
+// Duration writes d like an Int, in nanoseconds.
+func (w *Writer) Duration(d time.Duration) { w.Int(int64(d)) }
+
+// Instant writes t like an Int, in nanoseconds since the Unix epoch.
+func (w *Writer) Instant(t clock.Instant) { w.Int(int64(t)) }
 
 // Bool writes 1 byte.
 func (w *Writer) Bool(v bool) { _ = w.encoder().EncodeBool(v) }
@@ -157,6 +166,12 @@ func (r *Reader) Uint() uint64 { return read(r, (*msgpack.Decoder).DecodeUint64)
 
 // Int reads an integer. One above MaxInt64 wraps around.
 func (r *Reader) Int() int64 { return read(r, (*msgpack.Decoder).DecodeInt64) }
+
+// Duration reads what Writer.Duration wrote.
+func (r *Reader) Duration() time.Duration { return time.Duration(r.Int()) }
+
+// Instant reads what Writer.Instant wrote.
+func (r *Reader) Instant() clock.Instant { return clock.Instant(r.Int()) }
 
 // Bool reads a boolean.
 func (r *Reader) Bool() bool { return read(r, (*msgpack.Decoder).DecodeBool) }

@@ -4,10 +4,11 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 // Delta returns the delta of a request's key, so that the owner can charge it before deciding.
-func (t *Table) Delta(r *owner.Request, now int64) owner.Delta {
+func (t *Table) Delta(r *owner.Request, now clock.Instant) owner.Delta {
 	a := t.lockAccount(r)
 	if a == nil {
 		return owner.Delta{}
@@ -22,7 +23,7 @@ func (t *Table) Delta(r *owner.Request, now int64) owner.Delta {
 }
 
 // Apply records the owner's decision on a request that was forwarded at the time sent.
-func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent int64) {
+func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent clock.Instant) {
 	a := t.lockAccount(r)
 	if a == nil {
 		return
@@ -44,26 +45,26 @@ func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent int64) {
 
 // Known is what an account knows about its key.
 type Known struct {
-	At         int64         // when the balance was requested from the owner; 0: never
+	At         clock.Instant // when the balance was requested from the owner; 0: never
 	Free       int64         // tokens at that time
 	ResetAfter time.Duration // from At until the key is full
 	Spent      int64         // local usage that Free does not include; 0 once it has refilled
-	SpentAt    int64         // the time as of which Spent counts
+	SpentAt    clock.Instant // the time as of which Spent counts
 	Unsent     int64         // the part of Spent that no owner can have received
 }
 
 // Known returns what the account of a request's key knows, or the zero value if there is no account.
-func (t *Table) Known(r *owner.Request, now int64) Known {
+func (t *Table) Known(r *owner.Request, now clock.Instant) Known {
 	a := t.lockAccount(r)
 	if a == nil {
 		return Known{}
 	}
 	defer t.mu.Unlock()
 	at := a.balanceAt.Load()
-	known := Known{At: at, Free: a.free.Load(), ResetAfter: time.Duration(a.fullAt.Load() - at)}
+	known := Known{At: at, Free: a.free.Load(), ResetAfter: a.fullAt.Load().Sub(at)}
 	spent := max(0, a.total()-a.balanceUsed.Load())
-	spentAt := min(now, a.refilledAt.Load()-spent*int64(a.policy.Interval))
-	refilledAt := spentAt + int64(a.policy.Rule.ResetAfter(0, spentAt, spent))
+	spentAt := min(now, a.refilledAt.Load().Add(-time.Duration(spent)*a.policy.Interval))
+	refilledAt := spentAt.Add(a.policy.Rule.ResetAfter(0, spentAt, spent))
 	if now < refilledAt {
 		known.Spent, known.SpentAt = spent, spentAt
 		known.Unsent = min(spent, max(0, a.total()-a.sent))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gaissmai/bart"
 
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -59,7 +60,7 @@ func (t *networkTable) with(network netip.Prefix, o *spec.Override, e *entry) (n
 
 // find returns an accepted block that covers an address or a network, or else the accepted entry for its longest
 // prefix, or nil.
-func (t *networkTable) find(inner netip.Prefix, now int64, accept filter) *entry {
+func (t *networkTable) find(inner netip.Prefix, now clock.Instant, accept filter) *entry {
 	if t == nil || !inner.IsValid() {
 		return nil
 	}
@@ -80,7 +81,7 @@ func (t *networkTable) find(inner netip.Prefix, now int64, accept filter) *entry
 }
 
 // search is find without its shortcuts. It visits the prefixes from the longest to the shortest.
-func (t *networkTable) search(inner netip.Prefix, now int64, accept filter) (winner *entry) {
+func (t *networkTable) search(inner netip.Prefix, now clock.Instant, accept filter) (winner *entry) {
 	var longest *networkEntries
 	hasBlock, found := false, 0
 	for _, entries := range treeOf(t).Supernets(inner) {

@@ -12,8 +12,8 @@ import (
 const (
 	// MaxRecent bounds the entries of an Inline, and those of a Quotas.
 	MaxRecent = 10_000
-	// SweepInterval is the time between two sweeps of those caches, in nanoseconds.
-	SweepInterval = int64(30 * time.Second)
+	// SweepInterval is the time between two sweeps of those caches.
+	SweepInterval = 30 * time.Second
 
 	variantSize = 2048 // an estimate of the bytes of a variant with its handles
 )

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/index"
 	"github.com/jatah-io/jatah/internal/cidr"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -27,14 +28,14 @@ type query struct {
 }
 
 // filter selects entries, for example [entry.applies].
-type filter func(e *entry, now int64) bool
+type filter func(e *entry, now clock.Instant) bool
 
 // entryList has the entries of one prefix, or of the keys with one hash. A key or prefix has at most one block and one
 // other override, and blocks come first. A list is immutable, and nearly always has one entry.
 type entryList []*entry
 
 // find returns the first accepted entry for a key, or nil. The entries of a prefix have the key "".
-func (l entryList) find(key string, now int64, accept filter) *entry {
+func (l entryList) find(key string, now clock.Instant, accept filter) *entry {
 	for _, e := range l {
 		if e.override.Key == key && accept(e, now) {
 			return e
@@ -63,7 +64,7 @@ func (l entryList) with(o *spec.Override, e *entry) (next entryList, old *entry)
 
 // find returns the accepted entry for the key itself, or else for its smallest network, or else for its longest prefix,
 // or nil. No override exempts a key from the block of a network, and that of a network exempts it from no block.
-func (t *overrideTable) find(q *query, now int64, accept filter) *entry {
+func (t *overrideTable) find(q *query, now clock.Instant, accept filter) *entry {
 	winner := t.ofHash(q.hash).find(q.key, now, accept)
 	isOwn := winner != nil
 	if prefixes := t.prefixes.Load(); !isOwn && prefixes != nil {
@@ -134,7 +135,7 @@ type prefixTree struct {
 }
 
 // find returns the accepted entry for the longest prefix of a key, or nil.
-func (t *prefixTree) find(key string, now int64, accept filter) (winner *entry) {
+func (t *prefixTree) find(key string, now clock.Instant, accept filter) (winner *entry) {
 	for t != nil && strings.HasPrefix(key, t.label) {
 		if e := t.entries.find("", now, accept); e != nil {
 			winner = e

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 // sweepBatch bounds the backlogs that are examined under one lock, because takes wait for it.
@@ -14,7 +15,7 @@ const sweepBatch = 256
 // Evict drops the balances and backlogs of keys that have refilled, and the acting owner's expired buckets. It examines
 // roughly the given number of entries at most, and spreads a pass over the given number of calls. It returns the number
 // of backlogs that it has dropped.
-func (t *Table) Evict(now int64, most, calls int) (dropped int) {
+func (t *Table) Evict(now clock.Instant, most, calls int) (dropped int) {
 	for n := 0; n*calls < len(t.parts) && most > 0; n++ {
 		partition := int(t.turn.Add(1) % uint32(len(t.parts)))
 		p := t.lock(partition)
@@ -32,7 +33,7 @@ func (t *Table) Evict(now int64, most, calls int) (dropped int) {
 
 // sweepBacklogs examines the next n backlogs of a partition, and drops the obsolete ones. One whose replay is in flight
 // is not in the queue, so Replayed always finds it.
-func (t *Table) sweepBacklogs(partition, n int, now int64) (dropped int) {
+func (t *Table) sweepBacklogs(partition, n int, now clock.Instant) (dropped int) {
 	p := t.lock(partition)
 	defer p.mu.Unlock()
 	for ; n > 0 && len(p.due) > 0; n-- {
@@ -57,7 +58,7 @@ func (t *Table) sweepBacklogs(partition, n int, now int64) (dropped int) {
 
 // isObsolete reports whether the key has refilled, as far as this node knows, and the owner needs none of the deferred
 // requests any more. The share refills more slowly than the key, and must be full too, because a new one would be.
-func (pending *backlog) isObsolete(now int64) bool {
+func (pending *backlog) isObsolete(now clock.Instant) bool {
 	rule, s := pending.policy.Rule, &pending.share
 	switch {
 	//jatah:mutant backlog-outlasts-its-permits
@@ -88,4 +89,4 @@ func lifetime(r *owner.Request) time.Duration {
 }
 
 // after returns now plus d, without overflow.
-func after(now int64, d time.Duration) int64 { return now + int64(min(d, math.MaxInt64/2)) }
+func after(now clock.Instant, d time.Duration) clock.Instant { return now.Add(min(d, math.MaxInt64/2)) }

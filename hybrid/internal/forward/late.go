@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 // An overloaded node still answers heartbeats, so it counts as available, but each request waits in its queue and makes
@@ -17,31 +18,31 @@ const (
 	lateMessages = 2
 	// probeEvery is how often a late node still gets a request. Its queue may have dropped the old messages, and then only
 	// the answer to a new one can show that it has recovered.
-	probeEvery = int64(250 * time.Millisecond)
+	probeEvery = 250 * time.Millisecond
 )
 
 // destination tracks the messages to one node that it should answer at once, in all of its lanes.
 type destination struct {
 	lanes      int
-	unanswered []int64 // when each of them left, oldest first; excludes those that a later answer has overtaken
-	probedAt   int64   // when the last of them left, or Skip last let a request through
+	unanswered []clock.Instant // when each of them left, oldest first; excludes those that a later answer has overtaken
+	probedAt   clock.Instant   // when the last of them left, or Skip last let a request through
 }
 
 // sent records a message that leaves now.
-func (d *destination) sent(now int64) {
+func (d *destination) sent(now clock.Instant) {
 	d.unanswered = append(d.unanswered, now)
 	d.probedAt = now
 }
 
 // ended forgets the messages that left up to the time sent, because one of that time was answered or has failed.
-func (d *destination) ended(sent int64) {
+func (d *destination) ended(sent clock.Instant) {
 	//jatah:mutant later-answer-shows-that-owner-keeps-up
-	d.unanswered = slices.DeleteFunc(d.unanswered, func(at int64) bool { return at <= sent })
+	d.unanswered = slices.DeleteFunc(d.unanswered, func(at clock.Instant) bool { return at <= sent })
 }
 
 // Skip reports whether a request that has a fallback should not be sent to a node, because that node is late.
 // It returns false once in each probeEvery, and the caller should then send its request.
-func (c *Client) Skip(to *membership.Peer, now int64) bool {
+func (c *Client) Skip(to *membership.Peer, now clock.Instant) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	d := c.destinations[to]
@@ -56,11 +57,11 @@ func (c *Client) Skip(to *membership.Peer, now int64) bool {
 	// After a pause of this node, the answers may be waiting in its socket.
 	waitingSince := max(d.unanswered[lateMessages-1], c.resumedAt)
 	//jatah:mutant pause-of-this-node-makes-no-owner-late
-	if c.paused(now) || now < waitingSince+c.lengthenInHandoff(c.Timeout(to), now) {
+	if c.paused(now) || now < waitingSince.Add(c.lengthenInHandoff(c.Timeout(to), now)) {
 		return false
 	}
 	//jatah:mutant late-owner-is-probed
-	if now >= d.probedAt+probeEvery {
+	if now >= d.probedAt.Add(probeEvery) {
 		d.probedAt = now
 		return false
 	}

@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 const (
 	// A grant is returned after idleAfter without a take, or after idleAtFirst if the entry was never spent from.
-	idleAtFirst = int64(2 * time.Second)
-	idleAfter   = int64(8 * time.Second)
+	idleAtFirst = 2 * time.Second
+	idleAfter   = 8 * time.Second
 	// Entry.word packs the tokens left (high bits) and the number of takes, so that one CAS both decides and counts.
 	takeBits = 26
 	maxTakes = 1<<takeBits - 1
@@ -29,10 +30,10 @@ type Entry struct {
 	word       atomic.Uint64                // see takeBits
 	policy     atomic.Pointer[owner.Policy] // the grant and the denial are valid for this policy only
 	free       atomic.Int64                 // tokens at the owner, as of its last answer
-	reset      atomic.Int64                 // time until the key is full, assuming that the whole grant is spent
+	reset      clock.AtomicDuration         // time until the key is full, assuming that the whole grant is spent
 	step       atomic.Uint64                // a float64: the time that one token needs to refill; 0 in windows
-	answeredAt atomic.Int64                 // of the owner's last answer
-	until      atomic.Int64                 // the grant expires then, even if this process misses its ticks
+	answeredAt clock.AtomicInstant          // of the owner's last answer
+	until      clock.AtomicInstant          // the grant expires then, even if this process misses its ticks
 	denial     atomic.Pointer[denial]
 
 	table   *Table
@@ -41,31 +42,33 @@ type Entry struct {
 	dropped bool        // set by the tick under mu, so the tick itself may read it without
 	closed  atomic.Bool // its table was closed, and no longer indexes it
 
-	mu                  sync.Mutex
-	granted, returned   int64                          // running totals
-	answered            struct{ used, returned int64 } // the totals that the owner has confirmed
-	denied              atomic.Int64                   // not guarded by mu; placed here to stay off denial's cache line
-	blocked             atomic.Int64                   // like denied, for denials by a block
-	counted             int64                          // used tokens that are in the statistics
-	renewedAt           int64                          // when the last request that renewed the grant was sent
-	windowEnd           int64                          // see owner.GrantDelta
-	usedAt              int64
-	deniedAt, deniedFor int64        // when the last denial arrived, and for how long it was cached
-	pause, ignored      int64        // see adaptPause; ignored is the repeated denials minus the allowed takes
-	recall              owner.Recall // the last one: see DuplicateRecall
-	recalledAt          int64
-	invalidatedAt       int64 // see Invalidate
-	shortenedAt         int64 // see Shorten
-	cost                int64 // of the last forwarded request
-	demand, peak        int64 // tokens requested in this tick, and a decaying maximum of that
-	sending             bool  // a delta is in flight
+	mu                sync.Mutex
+	granted, returned int64                          // running totals
+	answered          struct{ used, returned int64 } // the totals that the owner has confirmed
+	denied            atomic.Int64                   // not guarded by mu; placed here to stay off denial's cache line
+	blocked           atomic.Int64                   // like denied, for denials by a block
+	counted           int64                          // used tokens that are in the statistics
+	renewedAt         clock.Instant                  // when the last request that renewed the grant was sent
+	windowEnd         clock.Instant                  // see owner.GrantDelta
+	usedAt            clock.Instant
+	deniedAt          clock.Instant // when the last denial arrived
+	deniedFor         time.Duration // for how long that denial was cached
+	pause             time.Duration // see adaptPause
+	ignored           int64         // the repeated denials minus the allowed takes
+	recall            owner.Recall  // the last one: see DuplicateRecall
+	recalledAt        clock.Instant
+	invalidatedAt     clock.Instant // see Invalidate
+	shortenedAt       clock.Instant // see Shorten
+	cost              int64         // of the last forwarded request
+	demand, peak      int64         // tokens requested in this tick, and a decaying maximum of that
+	sending           bool          // a delta is in flight
 }
 
 // Balance describes a key after a local decision.
 type Balance struct {
 	Remaining  int64
 	ResetAfter time.Duration
-	AsOf       int64
+	AsOf       clock.Instant
 	Assumed    bool // the node knows no balance, and counts from a full key
 }
 
@@ -79,10 +82,10 @@ func (e *Entry) Left() int64 { return int64(e.word.Load() >> takeBits) }
 func (e *Entry) Answered() bool { return e != nil && e.answeredAt.Load() != 0 }
 
 // Spend takes n tokens from the grant and counts the decision.
-func (e *Entry) Spend(n, now int64) (left int64, ok bool) { return e.spend(n, now, 1) }
+func (e *Entry) Spend(n int64, now clock.Instant) (left int64, ok bool) { return e.spend(n, now, 1) }
 
 // spend takes n tokens, and adds takes to the count. It is on the hot path, and just small enough to be inlined.
-func (e *Entry) spend(n, now int64, takes uint64) (left int64, ok bool) {
+func (e *Entry) spend(n int64, now clock.Instant, takes uint64) (left int64, ok bool) {
 	if now >= e.until.Load() {
 		return 0, false
 	}
@@ -99,7 +102,7 @@ func (e *Entry) spend(n, now int64, takes uint64) (left int64, ok bool) {
 }
 
 // SpendUncounted is Spend for a caller that counts the decision itself.
-func (e *Entry) SpendUncounted(n, now int64) (left int64, ok bool) {
+func (e *Entry) SpendUncounted(n int64, now clock.Instant) (left int64, ok bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	left, ok = e.spend(n, now, 0)
@@ -112,8 +115,8 @@ func (e *Entry) SpendUncounted(n, now int64) (left int64, ok bool) {
 
 // Balance estimates the key's balance, given the tokens left in the grant.
 func (e *Entry) Balance(left int64) Balance {
-	reset := e.reset.Load() - int64(float64(left)*math.Float64frombits(e.step.Load()))
-	return Balance{Remaining: e.free.Load() + left, ResetAfter: time.Duration(max(0, reset)), AsOf: e.answeredAt.Load()}
+	reset := e.reset.Load() - time.Duration(float64(left)*math.Float64frombits(e.step.Load()))
+	return Balance{Remaining: e.free.Load() + left, ResetAfter: max(0, reset), AsOf: e.answeredAt.Load()}
 }
 
 // drain marks the rest of the grant as returned.
@@ -133,7 +136,7 @@ func (e *Entry) Unconfirmed() int64 {
 
 // Missed records a request for n tokens that is about to be forwarded. If the grant is too small for it, has expired
 // or has another policy, the remaining tokens are returned with the request.
-func (e *Entry) Missed(policy *owner.Policy, n, now int64) {
+func (e *Entry) Missed(policy *owner.Policy, n int64, now clock.Instant) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.policy.Load() != policy {
@@ -151,7 +154,7 @@ func (e *Entry) Missed(policy *owner.Policy, n, now int64) {
 }
 
 // Delta returns the delta for the owner. With wantsMore, it also requests enough tokens for three ticks.
-func (e *Entry) Delta(wantsMore bool, now int64) owner.GrantDelta {
+func (e *Entry) Delta(wantsMore bool, now clock.Instant) owner.GrantDelta {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.flushStats()
@@ -174,7 +177,7 @@ func (e *Entry) DeltaDone() {
 }
 
 // Apply records the owner's answer to a request that was forwarded under policy at the time sent.
-func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision, sent, now int64) {
+func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision, sent, now clock.Instant) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if r.Grant.ID == e.id {
@@ -189,7 +192,7 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 		end, left := window(policy, d, sent)
 		oneWindow := end == e.windowEnd || e.used() == e.answered.used
 		//jatah:mutant grant-ends-with-its-window
-		if until := sent + min(e.cfg.TTL, left); oneWindow && until > e.until.Load() {
+		if until := sent.Add(min(e.cfg.TTL, left)); oneWindow && until > e.until.Load() {
 			e.windowEnd = end
 			e.until.Store(until)
 		}
@@ -209,7 +212,7 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 	step := refillStep(r.Policy)
 	e.step.Store(math.Float64bits(step))
 	e.free.Store(max(0, d.Free))
-	e.reset.Store(int64(min(d.ResetAfter, maxWait)) + int64(float64(e.Left()+more)*step))
+	e.reset.Store(min(d.ResetAfter, maxWait) + time.Duration(float64(e.Left()+more)*step))
 	e.answeredAt.Store(now)
 	e.granted += more
 	e.word.Add(uint64(more) << takeBits)
@@ -218,12 +221,12 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 // window returns the end of the window in which d was decided, on the owner's clock, and the time that was left of it.
 // The owner decided after the request was sent, so the window lasts at least until sent+left on this node's clock,
 // however far the clocks are apart. For a rule without windows, end is 0.
-func window(policy *owner.Policy, d *owner.Decision, sent int64) (end, left int64) {
+func window(policy *owner.Policy, d *owner.Decision, sent clock.Instant) (end clock.Instant, left time.Duration) {
 	at := cmp.Or(d.Clock, sent)
 	if end = policy.Rule.WindowEnd(at); end == math.MaxInt64 {
-		return 0, int64(maxWait)
+		return 0, maxWait
 	}
-	return end, min(end-at, int64(maxWait))
+	return end, min(end.Sub(at), maxWait)
 }
 
 // refillStep returns the nanoseconds in which one token refills, or 0 if the tokens do not refill evenly.
@@ -235,13 +238,13 @@ func refillStep(policy *owner.Policy) float64 {
 }
 
 // expired reports whether the grant must be returned now: its window has ended, or a write-off is near.
-func (e *Entry) expired(now int64) bool {
+func (e *Entry) expired(now clock.Instant) bool {
 	return e.dropped || now >= e.until.Load() || e.endsBeforeNextTick(e.renewedAt, now)
 }
 
 // endsBeforeNextTick reports whether a grant that was requested at the time sent expires within a tick.
-func (e *Entry) endsBeforeNextTick(sent, now int64) bool {
-	return now+e.cfg.Tick > sent+e.cfg.TTL
+func (e *Entry) endsBeforeNextTick(sent, now clock.Instant) bool {
+	return now.Add(e.cfg.Tick) > sent.Add(e.cfg.TTL)
 }
 
 // giveUp is like drain, but also returns tokens that were granted and have not arrived yet.
@@ -254,10 +257,10 @@ func (e *Entry) giveUp(granted int64) {
 
 // DuplicateRecall records a recall, and reports whether the delta for an identical one may still be in flight. An
 // owner sends a recall for every waiting request, so thousands can arrive within a round trip to a distant owner.
-func (e *Entry) DuplicateRecall(r owner.Recall, now int64) bool {
+func (e *Entry) DuplicateRecall(r owner.Recall, now clock.Instant) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if r == e.recall && now < e.recalledAt+e.cfg.Farthest.Load() {
+	if r == e.recall && now < e.recalledAt.Add(e.cfg.Farthest.Load()) {
 		return true
 	}
 	e.recall = r
@@ -282,11 +285,11 @@ func (e *Entry) Return(r owner.Recall) (mustSend bool) {
 }
 
 // idle reports whether the key has been unused for long enough to return its grant.
-func (e *Entry) idle(now int64) bool {
+func (e *Entry) idle(now clock.Instant) bool {
 	if e.counted == 0 {
-		return now >= e.usedAt+idleAtFirst
+		return now >= e.usedAt.Add(idleAtFirst)
 	}
-	return now >= e.usedAt+idleAfter
+	return now >= e.usedAt.Add(idleAfter)
 }
 
 // settled reports whether the owner has confirmed every granted token as used or returned.
@@ -331,7 +334,7 @@ func (e *Entry) holdsOnlyDenial() bool {
 
 // evictDenial marks an entry that holds only a denial as dropped. If the denial has ended, the entry stays, because a
 // take may have been forwarded since, and its answer may bring a grant.
-func (e *Entry) evictDenial(now int64) {
+func (e *Entry) evictDenial(now clock.Instant) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.settled() && e.repeatsDenial(now) {
@@ -342,7 +345,7 @@ func (e *Entry) evictDenial(now int64) {
 }
 
 // tick returns an idle grant, marks a finished entry as dropped, and reports whether a delta is due.
-func (e *Entry) tick(now int64) bool {
+func (e *Entry) tick(now clock.Instant) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.flushStats()
@@ -356,9 +359,9 @@ func (e *Entry) tick(now int64) bool {
 		e.drain()
 	}
 	// After SettleWithin, the owner has forgotten the grant.
-	nothingToSend := e.settled() || now >= e.usedAt+owner.SettleWithin
+	nothingToSend := e.settled() || now >= e.usedAt.Add(owner.SettleWithin)
 	// The entry outlives its denial, or a flood that seldom reaches this node would have to become hot again each time.
-	recentlyDenied := e.denial.Load() != nil && now < e.deniedAt+2*e.deniedFor
+	recentlyDenied := e.denial.Load() != nil && now < e.deniedAt.Add(2*e.deniedFor)
 	finished := idle && nothingToSend && !recentlyDenied
 	if finished || e.closed.Load() {
 		e.flushStats()
@@ -369,7 +372,7 @@ func (e *Entry) tick(now int64) bool {
 		return false
 	}
 	changed := e.used() != e.answered.used || e.returned != e.answered.returned
-	renewalDue := e.Left() > 0 && now-e.renewedAt > e.cfg.TTL*3/10
+	renewalDue := e.Left() > 0 && now.Sub(e.renewedAt) > e.cfg.TTL*3/10
 	e.sending = changed || renewalDue
 	return e.sending
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
-const start, tick = int64(time.Hour), int64(100 * time.Millisecond)
+const start, tick = clock.Instant(time.Hour), 100 * time.Millisecond
 
 // hotKey is a cache with one entry, and the statistics of that entry.
 type hotKey struct {
@@ -38,7 +39,7 @@ func newHotKey(t *testing.T) *hotKey {
 }
 
 // grant answers a delta with the owner's counter.
-func (k *hotKey) grant(granted, sent, now int64) {
+func (k *hotKey) grant(granted int64, sent, now clock.Instant) {
 	r := owner.Request{Policy: k.Policy(), Grant: k.Delta(true, sent)}
 	k.Apply(k.Policy(), &r, &owner.Decision{Status: owner.OK, Granted: granted}, sent, now)
 }
@@ -90,15 +91,15 @@ func TestWhatIsLeftOfAGrantOfTen(t *testing.T) {
 	}{
 		"the same answer again":      {func(k *hotKey) { k.grant(10, start, start) }, 10},
 		"an older answer":            {func(k *hotKey) { k.grant(4, start, start) }, 10},
-		"an answer after the TTL":    {func(k *hotKey) { k.grant(20, start, start+5*tick) }, 0},
-		"a tick within the TTL":      {func(k *hotKey) { k.tick(start + 4*tick) }, 10},
-		"the last tick before it":    {func(k *hotKey) { k.tick(start + 4*tick + 1) }, 0},
+		"an answer after the TTL":    {func(k *hotKey) { k.grant(20, start, start.Add(5*tick)) }, 0},
+		"a tick within the TTL":      {func(k *hotKey) { k.tick(start.Add(4 * tick)) }, 10},
+		"the last tick before it":    {func(k *hotKey) { k.tick(start.Add(4*tick + 1)) }, 0},
 		"a negative cost":            {func(k *hotKey) { k.Spend(-1, start) }, 10},
 		"other policy":               {func(k *hotKey) { k.Missed(new(owner.Policy), 1, start) }, 0},
 		"a recall of a former entry": {func(k *hotKey) { k.Return(owner.Recall{ID: k.id + 1}) }, 10},
 		"a late answer after a fresh one": {func(k *hotKey) {
-			k.grant(10, start+5*tick, start+5*tick)
-			k.grant(20, start, start+5*tick)
+			k.grant(10, start.Add(5*tick), start.Add(5*tick))
+			k.grant(20, start, start.Add(5*tick))
 		}, 0},
 		"a recall that overtakes its grant": {func(k *hotKey) {
 			k.Return(owner.Recall{ID: k.id, Granted: 20})
@@ -119,10 +120,10 @@ func TestTheBackoffInAFloodFitsTheRule(t *testing.T) {
 		algorithm string
 		per, want time.Duration
 	}{
-		{"token_bucket", time.Second, time.Duration(tick)},
+		{"token_bucket", time.Second, tick},
 		{"token_bucket", 200 * time.Millisecond, 50 * time.Millisecond},
 		{"sliding_window", time.Second, time.Second / 32},
-		{"sliding_window", time.Minute, time.Duration(tick)},
+		{"sliding_window", time.Minute, tick},
 	} {
 		rule, err := bucket.Compile(bucket.Spec{Algorithm: c.algorithm, Rates: []bucket.Rate{bucket.Per(60, c.per)}})
 		if err != nil {
@@ -153,18 +154,18 @@ func TestDenialsFillAtMostHalfOfTheCache(t *testing.T) {
 			cache.Tick(start, (*Entry).DeltaDone)
 		}
 	}
-	cache.Tick(start+4*int64(time.Second), (*Entry).DeltaDone)
+	cache.Tick(start.Add(4*time.Second), (*Entry).DeltaDone)
 	expect.Equal(t, "entries", len(cache.Entries()), 50)
 	expect.Equal(t, "the first key has an entry", table.Find("0") != nil, true)
-	cache.Tick(start+10*int64(time.Second), (*Entry).DeltaDone)
+	cache.Tick(start.Add(10*time.Second), (*Entry).DeltaDone)
 	expect.Equal(t, "entries after the attack", len(cache.Entries()), 0)
 }
 
 func TestKeysThatShareASlotBothBecomeHot(t *testing.T) {
 	b, hot := NewCache(Config{}), map[uint64]bool{}
-	for i := range int64(40) {
-		hash := uint64(1+i%2) << 40
-		hot[hash] = hot[hash] || b.Touch(hash, start+i, 2)
+	for i := range time.Duration(40) {
+		hash := uint64(1+int64(i%2)) << 40
+		hot[hash] = hot[hash] || b.Touch(hash, start.Add(i), 2)
 	}
 	if !hot[1<<40] || !hot[2<<40] {
 		t.Errorf("the hot keys are %v", hot)

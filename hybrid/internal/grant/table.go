@@ -29,6 +29,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
@@ -37,8 +38,8 @@ const maxEntries = 1 << 16
 
 // Config configures a Cache.
 type Config struct {
-	Tick     int64
-	TTL      int64 // of a grant, from the request that obtained or renewed it
+	Tick     time.Duration
+	TTL      time.Duration // of a grant, from the request that obtained or renewed it
 	Budget   *budget.Budget
 	Farthest *roundtrip.Farthest
 }
@@ -102,7 +103,7 @@ const (
 
 // Touch records a request for the key with this hash, and reports whether that makes hot requests within about a
 // second. The count then restarts. It may be too low, because keys share slots. hot must be from 2 to 255.
-func (c *Cache) Touch(hash uint64, now int64, hot int) bool {
+func (c *Cache) Touch(hash uint64, now clock.Instant, hot int) bool {
 	slot := &c.recent[(hash>>16)%uint64(len(c.recent))]
 	old := slot.Load()
 	at := uint32(now >> timeShift)
@@ -128,7 +129,7 @@ func (c *Cache) Touch(hash uint64, now int64, hot int) bool {
 }
 
 // Add returns the entry of a key, creating it if necessary. It returns nil if the cache is full.
-func (c *Cache) Add(t *Table, key string, now int64) *Entry {
+func (c *Cache) Add(t *Table, key string, now clock.Instant) *Entry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.index.Get(hashOf(key)) != nil || t.closed.Load() {
@@ -175,7 +176,7 @@ func (c *Cache) Entries() []*Entry {
 //
 // Entries that hold only a denial keep at most half of the cache, and the newest of them are dropped. Otherwise a
 // botnet would leave no room for the grants of busy keys.
-func (c *Cache) Tick(now int64, send func(*Entry)) {
+func (c *Cache) Tick(now clock.Instant, send func(*Entry)) {
 	dropped, roomForDenials := false, c.capacity()/2
 	for _, e := range c.Entries() {
 		if e.tick(now) {

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"math"
 	"unsafe"
+
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 // An entry is a record in the arena: a header, the key, the data, and slack into which the data can grow.
@@ -57,13 +59,13 @@ func ruleSize(rule string) int {
 // header returns an array, so that one bounds check covers all fields.
 func (e entry) header() *[headerSize]byte { return (*[headerSize]byte)(e) }
 
-func (e entry) updated() int64 { return int64(le.Uint64(e.header()[atUpdated:])) }
-func (e entry) expires() int64 { return int64(le.Uint64(e.header()[atExpires:])) }
-func (e entry) kind() uint32   { return le.Uint32(e.header()[atKind:]) >> flagBits }
-func (e entry) dataLen() int   { return int(le.Uint32(e.header()[atDataLen:])) }
-func (e entry) keyLen() int    { return int(le.Uint16(e.header()[atKeyLen:])) }
-func (e entry) capacity() int  { return e.dataLen() + int(le.Uint16(e.header()[atSlack:])) }
-func (e entry) size() int      { return headerSize + e.keyLen() + e.capacity() }
+func (e entry) updated() clock.Instant { return clock.Instant(le.Uint64(e.header()[atUpdated:])) }
+func (e entry) expires() clock.Instant { return clock.Instant(le.Uint64(e.header()[atExpires:])) }
+func (e entry) kind() uint32           { return le.Uint32(e.header()[atKind:]) >> flagBits }
+func (e entry) dataLen() int           { return int(le.Uint32(e.header()[atDataLen:])) }
+func (e entry) keyLen() int            { return int(le.Uint16(e.header()[atKeyLen:])) }
+func (e entry) capacity() int          { return e.dataLen() + int(le.Uint16(e.header()[atSlack:])) }
+func (e entry) size() int              { return headerSize + e.keyLen() + e.capacity() }
 
 func (e entry) key() string {
 	n := e.keyLen()
@@ -85,8 +87,8 @@ func (e entry) data() []byte {
 	return e[headerSize+e.keyLen():][:n:n]
 }
 
-func (e entry) setUpdated(at int64) { le.PutUint64(e.header()[atUpdated:], uint64(at)) }
-func (e entry) setExpires(at int64) { le.PutUint64(e.header()[atExpires:], uint64(at)) }
+func (e entry) setUpdated(at clock.Instant) { le.PutUint64(e.header()[atUpdated:], uint64(at)) }
+func (e entry) setExpires(at clock.Instant) { le.PutUint64(e.header()[atExpires:], uint64(at)) }
 
 // setKind also clears the flags.
 func (e entry) setKind(kind uint32) { le.PutUint32(e.header()[atKind:], kind<<flagBits) }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -68,7 +69,7 @@ func (w *model) step() {
 		}
 		clear(w.inFlight)
 	case op < 975:
-		w.sweep(w.Int64N(300))
+		w.sweep(clock.Instant(w.Int64N(300)))
 	case op < 980:
 		w.track(op > 975)
 	case op < 983:
@@ -108,7 +109,8 @@ func (w *model) put(k id, skip bool) {
 	} else if known {
 		w.compare(&r)
 	}
-	r = Record{k.table, k.key, strconv.Itoa(w.IntN(9) / 8 * w.IntN(w.keys)), w.Int64(), w.Int64N(1000), []byte{}}
+	r = Record{k.table, k.key, strconv.Itoa(w.IntN(9) / 8 * w.IntN(w.keys)),
+		clock.Instant(w.Int64()), clock.Instant(w.Int64N(1000)), []byte{}}
 	for range w.IntN(1 << w.IntN(10)) {
 		r.Data = append(r.Data, byte(w.Int()))
 	}
@@ -157,8 +159,8 @@ func (w *model) collect(most int) {
 	}
 }
 
-func (w *model) sweep(before int64) {
-	_, evicted := w.table.Sweep(before, func(r *Record) int64 { return 2 * w.records[w.compare(r)].Expires })
+func (w *model) sweep(before clock.Instant) {
+	_, evicted := w.table.Sweep(before, func(r *Record) clock.Instant { return 2 * w.records[w.compare(r)].Expires })
 	for k, r := range w.records {
 		if 2*r.Expires <= before {
 			w.drop(k)

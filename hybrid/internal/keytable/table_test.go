@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -17,7 +18,7 @@ const keyLen = len("user:00000000")
 
 // user returns a record that expires at i.
 func user(i int) *Record {
-	return &Record{Table: "api", Key: fmt.Sprintf("user:%08d", i), Rule: "5/h", Expires: int64(i),
+	return &Record{Table: "api", Key: fmt.Sprintf("user:%08d", i), Rule: "5/h", Expires: clock.Instant(i),
 		Data: make([]byte, 10)}
 }
 
@@ -48,7 +49,7 @@ func TestAFloodEndsAtTheBoundAndItsMemoryGoesBack(t *testing.T) {
 	if b.Bytes() > bound || !b.Tight() {
 		t.Fatalf("%d of %d bytes are used", b.Bytes(), bound)
 	}
-	table.Sweep(int64(table.Len()/10), nil)
+	table.Sweep(clock.Instant(table.Len()/10), nil)
 	if !table.Put(user(5000), false) {
 		t.Error("the memory of evicted keys is not used again")
 	}
@@ -92,7 +93,7 @@ func TestChangesLeaveOldestFirst(t *testing.T) {
 	for _, i := range []int{3, 1, 3, 2} {
 		table.Put(user(i), false)
 	}
-	var order []int64
+	var order []clock.Instant
 	take := func(r *Record) bool {
 		order = append(order, r.Expires)
 		return len(order) != 2
@@ -100,7 +101,7 @@ func TestChangesLeaveOldestFirst(t *testing.T) {
 	table.Collect(take)
 	table.Sent(false)
 	table.Collect(take)
-	if want := []int64{3, 1, 3, 1, 2}; !slices.Equal(order, want) {
+	if want := []clock.Instant{3, 1, 3, 1, 2}; !slices.Equal(order, want) {
 		t.Errorf("offered %v, want %v", order, want)
 	}
 }

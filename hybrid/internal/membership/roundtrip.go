@@ -4,15 +4,16 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
 // distanceLogInterval is the least time between two warnings about a long round trip.
-const distanceLogInterval = int64(10 * time.Minute)
+const distanceLogInterval = 10 * time.Minute
 
 // RoundTrip returns the measured round-trip time to the peer, capped at roundtrip.Max. It is 0 for this node, for nil,
 // and until the peer has responded to a few heartbeats. Timeouts use Members.Distance instead.
-func (p *Peer) RoundTrip() int64 {
+func (p *Peer) RoundTrip() time.Duration {
 	if p == nil {
 		return 0
 	}
@@ -24,18 +25,20 @@ func (p *Peer) RoundTrip() int64 {
 // Timeouts allow for at most 10 ms, or 400 ms if Config.WAN says that the members are far apart. The measurement alone
 // cannot tell: a heartbeat that waits in the queue of an overloaded node takes as long as one to another continent. If
 // timeouts followed it, they would keep callers waiting just when the fallback should take over.
-func (m *Members) Distance(p *Peer) int64 { return min(p.RoundTrip(), roundtrip.Longest(m.wan.Load())) }
+func (m *Members) Distance(p *Peer) time.Duration {
+	return min(p.RoundTrip(), roundtrip.Longest(m.wan.Load()))
+}
 
 // LongestRoundTrip returns the longest Peer.RoundTrip among the responsive members, as of the last tick.
-func (m *Members) LongestRoundTrip() int64 { return m.longestRoundTrip.Load() }
+func (m *Members) LongestRoundTrip() time.Duration { return m.longestRoundTrip.Load() }
 
 // FindFarthest updates Members.Farthest to the longest Distance to a member. Call it every tick. Members that are
 // unresponsive or too slow do not count, because nobody waits for them.
 //
 // A stateless node does not measure the other stateless ones, although its requests may wait while an owner recalls
 // escrow from them. So it also counts the Farthest that each owner reports in its heartbeats.
-func (m *Members) FindFarthest(now int64) {
-	var farthest, shortest int64
+func (m *Members) FindFarthest(now clock.Instant) {
+	var farthest, shortest time.Duration
 	var slowest *Peer
 	for _, p := range m.Routes().watchable {
 		if !m.mayBeWaitedFor(p, now) {
@@ -61,8 +64,8 @@ func (m *Members) FindFarthest(now int64) {
 }
 
 // warnOfDistance logs if the round trip to p is longer than timeouts allow for. p may be nil.
-func (m *Members) warnOfDistance(p *Peer, now int64) {
-	loggedRecently := m.distanceLoggedAt != 0 && now < m.distanceLoggedAt+distanceLogInterval
+func (m *Members) warnOfDistance(p *Peer, now clock.Instant) {
+	loggedRecently := m.distanceLoggedAt != 0 && now < m.distanceLoggedAt.Add(distanceLogInterval)
 	if p.RoundTrip() <= m.Distance(p) || loggedRecently {
 		return
 	}
@@ -71,7 +74,7 @@ func (m *Members) warnOfDistance(p *Peer, now int64) {
 		"and a slow instance may get no escrow; "+
 		"look for an overloaded node, or if the nodes are far apart, "+
 		"set cluster.profile (Config.Profile) to wan on all of them",
-		"member", p.Name, "round_trip", time.Duration(p.RoundTrip()).Round(time.Millisecond))
+		"member", p.Name, "round_trip", p.RoundTrip().Round(time.Millisecond))
 }
 
 // TooSlow reports whether a process is a stateless node that would not answer a recall in time. It gets no escrow,
@@ -90,14 +93,14 @@ func (m *Members) tooSlow(p *Peer) bool {
 	return p.Stateless && p.RoundTrip()-m.shortestRoundTrip.Load() > longestRecall
 }
 
-func (m *Members) mayBeWaitedFor(p *Peer, now int64) bool {
+func (m *Members) mayBeWaitedFor(p *Peer, now clock.Instant) bool {
 	return p.admitted.Load() && !m.unresponsive(p, now)
 }
 
 // MayTakeLonger reports whether a healthy member may need more than wait to answer. The caller derives wait from
 // Members.Farthest, so it is normally long enough for every member. The exception is a member that has just joined,
 // until its round trip is measured and the next tick has updated Farthest. p may be nil.
-func (m *Members) MayTakeLonger(p *Peer, wait, now int64) bool {
+func (m *Members) MayTakeLonger(p *Peer, wait time.Duration, now clock.Instant) bool {
 	if p == nil || p == m.Self {
 		return false
 	}
@@ -110,7 +113,7 @@ func (m *Members) MayTakeLonger(p *Peer, wait, now int64) bool {
 // An owner that must recall escrow tells the sender to retry, and its recall may have to follow one that is in
 // progress. So a request takes up to three round trips to the owner and two from there to the farthest member, plus two
 // more for a lost packet. This node's farthest member approximates the owner's.
-func (m *Members) ForwardTimeout(p *Peer, least int64) int64 {
+func (m *Members) ForwardTimeout(p *Peer, least time.Duration) time.Duration {
 	toOwner := m.Distance(p)
 	toFarthest := max(toOwner, m.Farthest.Load())
 	return max(least, 3*toOwner+4*toFarthest)

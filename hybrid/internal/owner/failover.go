@@ -2,10 +2,10 @@ package owner
 
 import (
 	"slices"
-	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 // What an acting owner admits reaches the record later, as replays of the nodes that forwarded the requests. A new
@@ -21,7 +21,7 @@ func (g grant) isActing() bool { return g.holder == actingGrant }
 
 // EscrowActing escrows in a key's record all tokens that are missing from acting, the state of the acting owner's
 // bucket. The escrow lasts until the replays arrive, but no longer than until ends.
-func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends int64) {
+func (o *Owner) EscrowActing(now clock.Instant, r *Request, acting bucket.State, ends clock.Instant) {
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
 	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil { // a cell would admit the escrowed tokens
@@ -86,7 +86,7 @@ func (k *key) releaseActing(n int64) (part float64) {
 }
 
 // changedByFormerOwner reports whether an owner other than this node has changed the key at or after the given time.
-func (k *key) changedByFormerOwner(since int64) bool {
+func (k *key) changedByFormerOwner(since clock.Instant) bool {
 	own := k.partition.WriterID()
 	//jatah:mutant takes-that-dead-owner-never-saw-are-not-returned
 	return slices.ContainsFunc(k.versions, func(v version) bool { return v.writer != own && v.at >= since })
@@ -95,16 +95,16 @@ func (k *key) changedByFormerOwner(since int64) bool {
 // lost reports whether the key must admit nothing, because its record may be among those that p lost when its owner and
 // backup failed together. That applies only to permits and to limits with fallback wait, which promise that a crash
 // undoes no decision. Other keys simply start full.
-func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
+func (o *Owner) lost(p *replica.Partition, now clock.Instant, r *Request) bool {
 	if !r.Policy.AwaitsBackup() {
 		return false
 	}
-	ago := time.Duration(now - p.LostAt())
+	ago := now.Sub(p.LostAt())
 	if grace := o.cfg.Node.Grace(); grace >= 0 && ago >= grace {
 		return false
 	}
 	if r.Policy.Permits { // holders register their permits with the new owner, provided that they can reach it
-		return int64(ago) < 2*o.cfg.GrantTTL || o.cfg.Node.HasNonMembers()
+		return ago < 2*o.cfg.GrantTTL || o.cfg.Node.HasNonMembers()
 	}
 	return ago < r.Policy.Rule.Retention() // lost usage may count for that long
 }

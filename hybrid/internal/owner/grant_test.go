@@ -25,7 +25,7 @@ func TestGrantLifecycle(t *testing.T) {
 	}
 	peek, costly := Request{Op: Peek}, Request{Tokens: 95, From: 3}
 	for name, steps := range map[string][]struct {
-		pause      int64
+		pause      time.Duration
 		request    Request
 		status     Status
 		used, free int64
@@ -57,7 +57,7 @@ func TestGrantLifecycle(t *testing.T) {
 		o := l.owner()
 		l.decide(o, Request{Op: ApplyDelta, From: 2, Grant: GrantDelta{ID: 1, Want: 50}})
 		for i, s := range steps {
-			l.now += s.pause
+			l.now = l.now.Add(s.pause)
 			d, recalls := l.decide(o, s.request)
 			expect.Equal(t, fmt.Sprintf("%s, step %d: status, used, free and recalls", name, i),
 				[]any{d.Status, d.Used, d.Free, len(recalls)}, []any{s.status, s.used, s.free, s.recalls})
@@ -73,7 +73,7 @@ func TestALateMergeCountsAGrantOnce(t *testing.T) {
 	}
 	common := l.after(nil, Request{Tokens: 1, From: 2, Grant: GrantDelta{ID: 1, Want: 10}})
 	isolated, promoted := l.after(common, delta(0)), l.after(common, delta(6))
-	l.now += 5000 * ms
+	l.now = l.now.Add(5000 * ms)
 	promoted = l.after(promoted, Request{Tokens: 1}) // this drops the grants that are no longer needed
 	l.mergeTo("an expired grant", 1+6+1, isolated, promoted)
 }

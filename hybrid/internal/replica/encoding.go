@@ -4,7 +4,9 @@ import (
 	"errors"
 	"math"
 	"sync"
+	"time"
 
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -29,7 +31,7 @@ type names struct{ table, rule string }
 // encoder writes records with ages instead of times, because clocks differ.
 type encoder struct {
 	wire.Writer
-	now      int64
+	now      clock.Instant
 	capacity int // the size in bytes that the message may reach
 	tags     map[names]uint64
 	begun    bool // a record has taken some of the capacity
@@ -38,12 +40,12 @@ type encoder struct {
 var encoders = sync.Pool{New: func() any { return &encoder{tags: map[names]uint64{}} }}
 
 // newUnboundedEncoder returns an encoder into which every record fits.
-func newUnboundedEncoder(now int64) *encoder {
+func newUnboundedEncoder(now clock.Instant) *encoder {
 	return &encoder{tags: map[names]uint64{}, now: now, capacity: math.MaxInt}
 }
 
 // newEncoder returns an encoder for a message of size bytes. The caller must return it to encoders.
-func newEncoder(now int64, size int) *encoder {
+func newEncoder(now clock.Instant, size int) *encoder {
 	const spare = 20 // bytes for the items that name a partition or offer it, which are written unchecked
 	e := encoders.Get().(*encoder)
 	e.Reset()
@@ -63,17 +65,17 @@ func (id ViewID) Write(w *wire.Writer) {
 // ReadViewID decodes the ID of a view.
 func ReadViewID(in *wire.Reader) ViewID { return ViewID{in.Uint(), in.Uint()} }
 
-func writeHeader(w *wire.Writer, kind uint64, now int64, view ViewID) {
+func writeHeader(w *wire.Writer, kind uint64, now clock.Instant, view ViewID) {
 	w.Uint(kind)
 	defer w.End(w.Begin())
-	w.Int(now)
+	w.Instant(now)
 	view.Write(w)
 }
 
 // readHeader reads what writeHeader wrote after the kind. sent is a time of the sender's clock.
-func readHeader(in *wire.Reader) (sent int64, view ViewID) {
+func readHeader(in *wire.Reader) (sent clock.Instant, view ViewID) {
 	defer in.End(in.Begin())
-	return in.Int(), ReadViewID(in)
+	return in.Instant(), ReadViewID(in)
 }
 
 func (e *encoder) partition(id int) {
@@ -98,15 +100,16 @@ const (
 // end writes an end marker if it fits, and reports whether it did. A marker that is first in the message always fits.
 // newest says that no member has newer records than the sender. lostAt is when the partition lost records, and is
 // written as an age unless it is 0 (no loss) or unknown. h lists the views whose changes the records include.
-func (e *encoder) end(newest bool, lostAt int64, h history, first bool) bool {
+func (e *encoder) end(newest bool, lostAt clock.Instant, h history, first bool) bool {
 	start := e.Len()
 	item := e.Begin()
 	e.Uint(tagEnd)
 	e.Bool(newest)
 	if lostAt != 0 && lostAt != unknown {
-		lostAt = max(1, e.now-lostAt)
+		e.Duration(max(1, e.now.Sub(lostAt)))
+	} else {
+		e.Instant(lostAt)
 	}
-	e.Int(lostAt)
 	h.write(&e.Writer, e.now)
 	e.End(item)
 	return first || e.fits(start)
@@ -138,8 +141,8 @@ func (e *encoder) record(r *Record) bool {
 		e.String(r.Rule)
 	}
 	e.String(r.Key)
-	e.Int(e.now - r.Updated)
-	e.Int(min(r.Expires-r.Updated, maxAge))
+	e.Duration(e.now.Sub(r.Updated))
+	e.Duration(min(r.Expires.Sub(r.Updated), maxAge))
 	e.Blob(r.Data)
 	e.End(item)
 	return first || e.fits(start)
@@ -147,16 +150,17 @@ func (e *encoder) record(r *Record) bool {
 
 type decoder struct {
 	*wire.Reader
-	at    int64 // the time that the ages are relative to
+	at    clock.Instant // the time that the ages are relative to
 	names []names
 }
 
 // end reads what encoder.end wrote.
-func (d *decoder) end() (newest bool, lostAt int64, h history) {
+func (d *decoder) end() (newest bool, lostAt clock.Instant, h history) {
 	newest = d.Bool()
-	lostAt = d.Int()
+	lostAt = d.Instant()
 	if lostAt != 0 && lostAt != unknown {
-		lostAt = max(1, d.at-max(0, lostAt))
+		age := time.Duration(lostAt)
+		lostAt = max(1, d.at.Add(-max(0, age)))
 	}
 	return newest && lostAt != unknown, lostAt, readHistory(d.Reader, d.at)
 }
@@ -173,8 +177,8 @@ func (d *decoder) record(tag uint64, r *Record) bool {
 	r.Table = d.names[i].table
 	r.Rule = d.names[i].rule
 	r.Key = d.View()
-	r.Updated = max(1, d.at-max(0, d.Int()))
-	r.Expires = r.Updated + min(max(0, d.Int()), maxAge)
+	r.Updated = max(1, d.at.Add(-max(0, d.Duration())))
+	r.Expires = r.Updated.Add(min(max(0, d.Duration()), maxAge))
 	r.Data = d.Blob()
 	if len(r.Data) == 0 {
 		d.Fail(errors.New("replica: a record without data"))

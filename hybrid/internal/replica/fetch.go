@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/hybrid/internal/keytable"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -29,7 +30,7 @@ const (
 type fetches struct {
 	source  string          // the former owner; "" if there is none to ask
 	arrived map[uint64]bool // by the hash of a key: true once its reply has arrived, false while its fetch is in flight
-	lostAt  int64           // when the partition lost records, according to the source; 0 if none are missing
+	lostAt  clock.Instant   // when the partition lost records, according to the source; 0 if none are missing
 }
 
 func hashOf(table, key string) uint64 { return keytable.HashOf(key).In(keytable.HashOf(table)) }
@@ -43,7 +44,7 @@ func (f *fetches) has(table, key string) bool { return f.inUse() && f.arrived[ha
 // DecidesEarly reports whether this node may decide for a key although its partition is closed. The caller has locked
 // the partition, and must call NoteEarlyChange if the record changes. confirmed means that the change must survive a
 // crash.
-func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirmed bool) bool {
+func (s *Store) DecidesEarly(p *Partition, now clock.Instant, table, key string, confirmed bool) bool {
 	if !p.fetches.has(table, key) || !s.Leased(now) || p.early.full() {
 		return false
 	}
@@ -55,7 +56,7 @@ func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirm
 }
 
 // Fetch asks the former owner for the record of a key. It does nothing unless the partition waits for a handoff.
-func (s *Store) Fetch(now int64, partition int, table, key string) {
+func (s *Store) Fetch(now clock.Instant, partition int, table, key string) {
 	p, _ := s.Lock(partition, now)
 	source, view, writer := p.fetches.source, p.view, p.writerID
 	begun := s.beginFetch(p, table, key)
@@ -99,7 +100,7 @@ func (s *Store) beginFetch(p *Partition, table, key string) bool {
 // The reply allows the new owner to decide for the key, so this node must have stopped, which having the same view
 // proves. From then on the new owner may have changes that are missing here. keyFetched remembers that, so that this
 // node does not claim the newest records if the partition moves on to a third member.
-func (s *Store) ServeFetch(now int64, in *wire.Reader) (reply []byte) {
+func (s *Store) ServeFetch(now clock.Instant, in *wire.Reader) (reply []byte) {
 	_, view := readHeader(in)
 	defer in.End(in.Begin())
 	partition, table, key := in.Uint(), in.View(), in.View()
@@ -130,19 +131,19 @@ func (s *Store) ServeFetch(now int64, in *wire.Reader) (reply []byte) {
 // fetched is the content of a reply of ServeFetch.
 type fetched struct {
 	view    ViewID
-	lostAt  int64
+	lostAt  clock.Instant
 	history history
 	record  *Record // nil: the source has none
 }
 
 // readFetched reads a reply of ServeFetch. ok is false for any other bytes, and if the source may lack records.
-func (s *Store) readFetched(now int64, from string, reply []byte) (f fetched, ok bool) {
+func (s *Store) readFetched(now clock.Instant, from string, reply []byte) (f fetched, ok bool) {
 	in := decoder{Reader: new(wire.Reader)}
 	in.Reset(reply)
 	if in.Uint() != KindFetch {
 		return f, false
 	}
-	var sent int64
+	var sent clock.Instant
 	sent, f.view = readHeader(in.Reader)
 	in.at = s.cfg.LocalTime(from, sent, now)
 	for in.More() && in.Err() == nil {

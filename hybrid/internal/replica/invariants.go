@@ -2,13 +2,14 @@ package replica
 
 import (
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/invariant"
 )
 
 // AssertLeaseholder asserts that this node may decide for a key at the time now: the node owns the partition, the
 // former owner has stopped deciding for the key, and the node's lease has not expired. The caller has locked p with
 // Lock.
-func (s *Store) AssertLeaseholder(p *Partition, now int64, table, key string) {
+func (s *Store) AssertLeaseholder(p *Partition, now clock.Instant, table, key string) {
 	if s.alone() {
 		return
 	}

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -43,7 +44,7 @@ func readReply(reply []byte) (res result, rejected []int) {
 // Members adopt a view at different moments, and a message may be delayed. Without that check, an owner that has been
 // replaced could overwrite newer records at the backup. A sender whose message fails keeps the records, and sends them
 // again under the role that it has by then.
-func (s *Store) Receive(now int64, from string, r *wire.Reader) (reply []byte) {
+func (s *Store) Receive(now clock.Instant, from string, r *wire.Reader) (reply []byte) {
 	sent, view := readHeader(r)
 	in := decoder{Reader: r, at: s.cfg.LocalTime(from, sent, now)}
 	x := receiver{s: s, now: now, from: from, view: view, sent: sent, in: in}
@@ -60,10 +61,10 @@ func (s *Store) Receive(now int64, from string, r *wire.Reader) (reply []byte) {
 // receiver reads the items of one message.
 type receiver struct {
 	s          *Store
-	now        int64
+	now        clock.Instant
 	from       string
-	view       ViewID // the sender's membership view
-	sent       int64  // when the message left, by the sender's clock
+	view       ViewID        // the sender's membership view
+	sent       clock.Instant // when the message left, by the sender's clock
 	in         decoder
 	rejections []int // the partitions whose offers this node has rejected
 
@@ -167,7 +168,7 @@ func (x *receiver) beginSection() {
 // prove two things, which may come from different members. If the sender is the former owner, that has stopped
 // deciding, because it sent the marker under the new view. If the sender had the newest records, no others are worth
 // waiting for. The partition opens for decisions only when both are known.
-func (s *Store) receiveEnd(p *Partition, from string, newest bool, lostAt int64, h history) {
+func (s *Store) receiveEnd(p *Partition, from string, newest bool, lostAt clock.Instant, h history) {
 	if p.merges() {
 		h = p.history.with(h...)
 	}

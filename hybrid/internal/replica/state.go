@@ -1,6 +1,10 @@
 package replica
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/jatah-io/jatah/internal/clock"
+)
 
 // This file has the two state machines of a partition. Only its functions change their states.
 //
@@ -65,9 +69,9 @@ type role struct {
 	former  string   // the former owner, while it may still decide; otherwise ""
 	lineage lineage  // the owners that the partition has had since this node last received all its records
 
-	since     int64 // when the owner began to wait for records, or this node began its handoff
-	idleTicks int   // the ticks since this node last needed its records; Store.Tick drops them after a while
-	late      bool  // the handoff has lasted too long, and Store.HandoffsLate has counted it
+	since     clock.Instant // when the owner began to wait for records, or this node began its handoff
+	idleTicks int           // the ticks since this node last needed its records; Store.Tick drops them after a while
+	late      bool          // the handoff has lasted too long, and Store.HandoffsLate has counted it
 
 	// restored holds the partition's snapshots from state files. The owner keeps each until it has merged it, and any
 	// other node until a while after it has delivered it to the owner.

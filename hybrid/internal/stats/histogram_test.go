@@ -13,7 +13,7 @@ import (
 func TestDurationsAreCountedInTheRightBuckets(t *testing.T) {
 	var d Durations
 	d.init(time.Millisecond, 10*time.Millisecond)
-	for _, ns := range []int64{-5, 0, 1, 1e6, 1e6 + 1, 1e7, 1e7 + 1, math.MaxInt64 / 8} {
+	for _, ns := range []time.Duration{-5, 0, 1, 1e6, 1e6 + 1, 1e7, 1e7 + 1, math.MaxInt64 / 8} {
 		d.Observe(ns)
 	}
 	h := d.Histogram()
@@ -33,7 +33,7 @@ func TestDurationsAreCountedInTheRightBuckets(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, seed))
 	bound := func(i int) float64 { return math.Exp2(float64(h.FineFirst+i) / 8) }
 	for range 10_000 {
-		ns := int64(math.Exp2(rng.Float64() * 36)) // up to a minute
+		ns := time.Duration(math.Exp2(rng.Float64() * 36)) // up to a minute
 		i, s := fineIndex(ns), float64(ns)/1e9
 		expect.InRange(t, "index", i, 0, len(h.Fine)-1)
 		tooHigh, tooLow := i > 0 && s <= bound(i-1)*(1-1e-12), i < len(h.Fine)-1 && s > bound(i)*(1+1e-12)

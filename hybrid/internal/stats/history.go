@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 // Retention is how long a History keeps a key after its last denial, unless it is full. It may keep it an hour longer.
@@ -50,7 +51,7 @@ type Denials struct {
 	Quota       quota.Quota // of the last denial
 	Cause       Cause       // of the last denial
 	Count       int64
-	First, Last int64
+	First, Last clock.Instant
 	Cost        int64 // of the last denial whose cost is known, or 0
 
 	Issued, Received int64
@@ -81,7 +82,7 @@ func (d *Denials) Add(more *Denials) {
 // A Gap says that denials up to a time may have been evicted.
 type Gap struct {
 	Group string // "": any group
-	Until int64
+	Until clock.Instant
 }
 
 // History records which keys a node has denied in the last day, in bounded memory. It is safe for concurrent use.
@@ -93,7 +94,7 @@ type History struct {
 	seed   maphash.Seed
 	shards [shards]shard
 
-	expiredAt int64 // only Expire uses it
+	expiredAt clock.Instant // only Expire uses it
 }
 
 type shard struct {
@@ -102,7 +103,7 @@ type shard struct {
 	bytes   int64
 	entries map[entryID]*entry
 	groups  map[string]*group
-	gap     int64 // like group.gap, for groups that no longer exist
+	gap     clock.Instant // like group.gap, for groups that no longer exist
 }
 
 type entryID struct {
@@ -122,7 +123,7 @@ type group struct {
 	name  string
 	bytes int64
 	hours []*hour
-	gap   int64 // the time of the latest denial that was evicted
+	gap   clock.Instant // the time of the latest denial that was evicted
 }
 
 // hour has the entries of a group whose last denial was in the same hour.
@@ -159,7 +160,7 @@ func (h *History) Add(groupName string, d *Denials) {
 	s.link(e)
 }
 
-func hourOf(at int64) int64 { return at / int64(time.Hour) }
+func hourOf(at clock.Instant) int64 { return at.Periods(time.Hour) }
 
 func (d *Denials) bytes() int64 { return entryBytes + int64(len(d.Limit)+len(d.Key)) }
 
@@ -262,12 +263,12 @@ func (h *hour) victim() *entry {
 
 // Expire removes the keys whose last denial is older than Retention. It does so at most once a minute.
 // Call it from one goroutine at a time.
-func (h *History) Expire(now int64) {
-	if now-h.expiredAt < int64(time.Minute) {
+func (h *History) Expire(now clock.Instant) {
+	if now.Sub(h.expiredAt) < time.Minute {
 		return
 	}
 	h.expiredAt = now
-	oldest := hourOf(now - int64(Retention))
+	oldest := hourOf(now.Add(-Retention))
 	h.eachShard(func(s *shard) {
 		for _, g := range s.groups {
 			for _, hour := range slices.Clone(g.hours) {

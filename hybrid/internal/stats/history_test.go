@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/liveheap"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-const start = int64(1000 * time.Hour)
+const start = clock.Instant(1000 * time.Hour)
 
 func newHistory(b *budget.Budget) *History {
 	h := new(History)
@@ -22,7 +23,7 @@ func newHistory(b *budget.Budget) *History {
 }
 
 func deny(h *History, limit, key string, after time.Duration) {
-	at := start + int64(after)
+	at := start.Add(after)
 	h.Add(limit, &Denials{Limit: limit, Key: key, Count: 1, First: at, Last: at})
 }
 
@@ -69,13 +70,13 @@ func TestGapsTellTheTruth(t *testing.T) {
 	b := budget.New(0, 4<<20)
 	h := newHistory(b)
 	random := rand.New(rand.NewPCG(1, 2))
-	last := map[entryID]int64{}
+	last := map[entryID]clock.Instant{}
 	var now time.Duration
 	for range 20_000 {
 		now += time.Second
 		id := entryID{limit: strconv.Itoa(random.IntN(20)), key: strconv.Itoa(random.IntN(1 + random.IntN(100)))}
 		deny(h, id.limit, id.key, now)
-		last[id] = start + int64(now)
+		last[id] = start.Add(now)
 	}
 	found, gaps := h.Find(func(*Denials) bool { return true })
 	for _, r := range found {
@@ -98,7 +99,7 @@ func TestGapsTellTheTruth(t *testing.T) {
 			t.Fatalf("%+v is evicted, and no gap says so", id)
 		}
 	}
-	h.Expire(start + int64(now+Retention+time.Hour))
+	h.Expire(start.Add(now + Retention + time.Hour))
 	expect.Equal(t, "bytes left", b.Bytes(), 0)
 }
 
@@ -108,7 +109,7 @@ func TestAKeyStaysForADayAfterItsLastDenial(t *testing.T) {
 	deny(h, "api", "again", 0)
 	deny(h, "api", "again", 0)
 	deny(h, "api", "again", 90*time.Minute)
-	h.Expire(start + int64(Retention+90*time.Minute))
+	h.Expire(start.Add(Retention + 90*time.Minute))
 	if old, again := countOf(h, "old"), countOf(h, "again"); old != 0 || again != 3 {
 		t.Errorf("%d and %d denials, want 0 and 3", old, again)
 	}

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/node/fanout"
 )
 
@@ -32,7 +33,7 @@ type Store struct {
 	topics     *fanout.Topics
 	alone      bool
 	inDryRun   func(limit string) bool
-	now        func() int64
+	now        func() clock.Instant
 	table      *banTable
 	normalize  atomic.Pointer[func(key string) string]
 	adminCalls chan struct{} // a semaphore: see maxAdminCalls
@@ -51,7 +52,7 @@ type Store struct {
 // New returns the Store of a node, and serves its topics. A node that runs alone shares nothing.
 // The bans of a limit are suspended while inDryRun reports true for it. now is the clock of the node's limits, in
 // nanoseconds, so that a ban and its limit agree on how much time has passed.
-func New(topics *fanout.Topics, alone bool, now func() int64, inDryRun func(limit string) bool) *Store {
+func New(topics *fanout.Topics, alone bool, now func() clock.Instant, inDryRun func(limit string) bool) *Store {
 	s := &Store{
 		topics: topics, alone: alone, now: now, table: newBanTable(maxBans),
 		scopes: map[Scope]*Scope{}, lifts: recentLifts{seed: maphash.MakeSeed()},
@@ -91,7 +92,7 @@ func (s *Store) Remaining(scope *Scope, key string) (remaining, limitWait time.D
 	if ban > 0 && s.inDryRun(scope.Limit) {
 		return 0, 0
 	}
-	return time.Duration(ban), time.Duration(wait)
+	return ban, wait
 }
 
 // Deny counts a denial, and returns the rest of the key's ban, or 0. It never waits for the network.
@@ -101,11 +102,11 @@ func (s *Store) Deny(scope *Scope, key string, d Denial, p *Policy) time.Duratio
 	if share && !scope.DryRun && !s.alone {
 		s.share(k)
 	}
-	return time.Duration(remaining)
+	return remaining
 }
 
 // List returns this node's keys of a rule, the longest bans first. "" means all rules.
 func (s *Store) List(rule string) []State {
 	now, wall := s.now(), time.Now().Round(0) // they differ if the wall clock was set back
-	return s.table.list(now, rule, func(ns int64) time.Time { return wall.Add(time.Duration(ns - now)) })
+	return s.table.list(now, rule, func(ns clock.Instant) time.Time { return wall.Add(ns.Sub(now)) })
 }

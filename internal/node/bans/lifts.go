@@ -3,6 +3,8 @@ package bans
 import (
 	"hash/maphash"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 const (
@@ -26,10 +28,10 @@ type lift struct {
 	hash    uint64 // of the banID, whose Limit is "" for all limits
 	id      uint64
 	number  uint64 // in the order of arrival
-	expires int64
+	expires clock.Instant
 }
 
-func (r *recentLifts) add(now int64, ban banID, id uint64) {
+func (r *recentLifts) add(now clock.Instant, ban banID, id uint64) {
 	for len(r.order) > 0 {
 		oldest := r.order[0]
 		if len(r.order) < maxLifts && oldest.expires > now {
@@ -50,7 +52,7 @@ func (r *recentLifts) add(now int64, ban banID, id uint64) {
 }
 
 // last returns the ID of the last recent lift that covers a ban, or 0.
-func (r *recentLifts) last(now int64, ban banID) uint64 {
+func (r *recentLifts) last(now clock.Instant, ban banID) uint64 {
 	var last lift
 	for _, limit := range []string{ban.Limit, ""} {
 		l := r.byHash[maphash.Comparable(r.seed, banID{ban.Rule, limit, ban.Key})]
@@ -62,7 +64,7 @@ func (r *recentLifts) last(now int64, ban banID) uint64 {
 }
 
 // cancels reports whether a ban was made without knowledge of its key's last lift.
-func (r *recentLifts) cancels(now int64, b *sharedBan) bool {
+func (r *recentLifts) cancels(now clock.Instant, b *sharedBan) bool {
 	id := r.last(now, b.ID)
 	return id != 0 && id != b.LiftID
 }

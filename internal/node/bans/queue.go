@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sort"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 const (
@@ -30,12 +32,12 @@ type queue struct {
 
 type queued struct {
 	sharedBan  // as of added
-	added, due int64
+	added, due clock.Instant
 }
 
-func (b *queued) until() int64 { return later(b.added, b.Left) }
+func (b *queued) until() clock.Instant { return later(b.added, b.Left) }
 
-func (q *queue) add(now int64, ban *sharedBan) {
+func (q *queue) add(now clock.Instant, ban *sharedBan) {
 	b := &queued{sharedBan: *ban, added: now}
 	if old := q.byID[b.ID]; old != nil {
 		if old.until() >= b.until() {
@@ -77,14 +79,14 @@ func (q *queue) removeIf(drop func(*queued) bool) {
 }
 
 // next returns the longest bans that are due and fit into a batch.
-func (q *queue) next(now int64) (next []sharedBan) {
-	q.removeIf(func(b *queued) bool { return time.Duration(now-b.added) >= min(b.Left, maxQueued) })
+func (q *queue) next(now clock.Instant) (next []sharedBan) {
+	q.removeIf(func(b *queued) bool { return now.Sub(b.added) >= min(b.Left, maxQueued) })
 	room := maxBatchBytes
 	for _, b := range q.sorted {
 		if b.due <= now && b.size() <= room {
 			room -= b.size()
 			b.due = later(now, repeatAfter)
-			next = append(next, b.after(time.Duration(now-b.added)))
+			next = append(next, b.after(now.Sub(b.added)))
 		}
 	}
 	if !q.repeats {

@@ -48,8 +48,8 @@ func (s *Store) share(k banKey) {
 	}
 	id := banID{k.scope.Rule, k.scope.Limit, strings.Clone(k.key)}
 	s.enqueue(&s.offers, &sharedBan{
-		ID: id, Left: time.Duration(entry.until - now), Wait: time.Duration(entry.admitsAt - now),
-		Decay: time.Duration(entry.decay), Level: entry.level, LiftID: s.lifts.last(now, id),
+		ID: id, Left: entry.until.Sub(now), Wait: entry.admitsAt.Sub(now),
+		Decay: entry.decay, Level: entry.level, LiftID: s.lifts.last(now, id),
 	})
 }
 
@@ -134,7 +134,7 @@ func (s *Store) acceptOffer(b *sharedBan) { s.enqueue(&s.batches, b) }
 // receive applies a ban of the distributor's batch.
 func (s *Store) receive(b *sharedBan) {
 	now := s.now()
-	if own := s.offers.byID[b.ID]; own != nil && own.until()-int64(tolerance) <= later(now, b.Left) {
+	if own := s.offers.byID[b.ID]; own != nil && own.until().Add(-tolerance) <= later(now, b.Left) {
 		s.offers.remove(own)
 	}
 	if scope := s.scopes[Scope{Rule: b.ID.Rule, Limit: b.ID.Limit}]; scope != nil {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -16,7 +17,7 @@ var forAnHour = NewPolicy(1, time.Hour, time.Hour, time.Hour)
 
 // onlyMember returns a Store that is its own distributor.
 func onlyMember() (*Store, *Scope) {
-	now := func() int64 { return time.Now().UnixNano() }
+	now := func() clock.Instant { return clock.At(time.Now()) }
 	s := New(fanout.New("n1", func() bool { return false }), false, now, func(string) bool { return false })
 	return s, s.Register(Scope{Rule: "login", Limit: "api"})
 }
@@ -51,7 +52,7 @@ func TestAQueueIsBoundedAndSendsTheLongestFirst(t *testing.T) {
 	for i, b := range next {
 		expect.Equal(t, "length", b.Left, time.Hour+time.Duration(n-1-i))
 	}
-	expect.Equal(t, "a batch after the queue has given up", q.next(int64(maxQueued)), nil)
+	expect.Equal(t, "a batch after the queue has given up", q.next(clock.Instant(maxQueued)), nil)
 	expect.Equal(t, "bytes at the end", q.bytes, 0)
 }
 
@@ -64,7 +65,7 @@ func TestLiftsAreBoundedAndExpire(t *testing.T) {
 	}
 	expect.Equal(t, "lifts", len(s.lifts.byHash), maxLifts)
 	expect.Equal(t, "a recent lift cancels", s.lifts.cancels(0, &b), true)
-	expect.Equal(t, "an old lift cancels", s.lifts.cancels(int64(liftMemory), &b), false)
+	expect.Equal(t, "an old lift cancels", s.lifts.cancels(clock.Instant(liftMemory), &b), false)
 }
 
 func TestOneLocalDenialKeepsABanLocal(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
@@ -15,19 +16,25 @@ import (
 var scopeR, scopeA, scopeB = &Scope{Rule: "r"}, &Scope{Rule: "a"}, &Scope{Rule: "b"}
 
 // deny records a denial, and returns the rest of the ban.
-func deny(t *banTable, now int64, k banKey, p *Policy) int64 {
+func deny(t *banTable, now clock.Instant, k banKey, p *Policy) time.Duration {
 	remaining, _ := t.deny(now, k, Denial{}, p)
 	return remaining
 }
 
 // model simulates a Ban one nanosecond at a time.
 type model struct {
-	after, base, most, decay int64
-	now                      int64
-	keys                     map[string]*modelKey
+	after      int64
+	base, most time.Duration
+	decay      int64
+	now        clock.Instant
+	keys       map[string]*modelKey
 }
 
-type modelKey struct{ level, denials, bannedFor, quietFor int64 }
+type modelKey struct {
+	level, denials int64
+	bannedFor      time.Duration
+	quietFor       int64
+}
 
 func (w *model) pass() {
 	w.now++
@@ -42,7 +49,7 @@ func (w *model) pass() {
 	}
 }
 
-func (w *model) length(level int64) int64 {
+func (w *model) length(level int64) time.Duration {
 	l := w.base
 	for range level {
 		if l *= 2; l > w.most {
@@ -52,7 +59,7 @@ func (w *model) length(level int64) int64 {
 	return l
 }
 
-func (w *model) deny(key string) int64 {
+func (w *model) deny(key string) time.Duration {
 	k := w.keys[key]
 	if k == nil {
 		k = &modelKey{}
@@ -79,7 +86,7 @@ func TestBansMatchTheReferenceModel(t *testing.T) {
 		most, decay := base+rng.IntN(40), 1+rng.IntN(60)
 		p := NewPolicy(after, time.Duration(base), time.Duration(most), time.Duration(decay))
 		w := &model{
-			after: int64(after), base: int64(base), most: int64(most), decay: int64(decay),
+			after: int64(after), base: time.Duration(base), most: time.Duration(most), decay: int64(decay),
 			keys: map[string]*modelKey{},
 		}
 		all := newBanTable(maxBans)
@@ -113,10 +120,10 @@ func TestBansMatchTheReferenceModel(t *testing.T) {
 				continue
 			}
 			listed := map[string]modelKey{}
-			for _, x := range all.list(w.now, "", func(ns int64) time.Time { return time.Unix(0, ns) }) {
+			for _, x := range all.list(w.now, "", func(ns clock.Instant) time.Time { return ns.Time() }) {
 				k := modelKey{level: int64(x.Level), denials: int64(x.Denials)}
 				if !x.Until.IsZero() {
-					k.bannedFor = x.Until.UnixNano() - w.now
+					k.bannedFor = clock.At(x.Until).Sub(w.now)
 				}
 				listed[x.Key] = k
 			}
@@ -149,15 +156,15 @@ func TestAFloodOfKeysForgetsNoneThatIsBanned(t *testing.T) {
 		if s := all.shard(banKey{scopeR, key}); inShard[s] < 8 {
 			inShard[s]++
 			for range 5 {
-				deny(all, int64(i), banKey{scopeR, key}, p)
+				deny(all, clock.Instant(i), banKey{scopeR, key}, p)
 			}
 			banned[key] = true
 		}
 	}
-	now := int64(time.Minute)
+	now := clock.Instant(time.Minute)
 	for i := range 5000 {
 		key := fmt.Sprint("flood", rng.IntN(2500))
-		if deny(all, now+int64(i), banKey{scopeR, key}, p) > 0 {
+		if deny(all, now.Add(time.Duration(i)), banKey{scopeR, key}, p) > 0 {
 			banned[key] = true // came back often enough
 		}
 		if n := all.entries.Load(); n > 640 {
@@ -171,11 +178,11 @@ func TestAFloodOfKeysForgetsNoneThatIsBanned(t *testing.T) {
 		}
 	}
 	// Later all bans have expired, and new keys take their room.
-	later := now + int64(150*time.Minute)
+	later := now.Add(150 * time.Minute)
 	for i := range 2000 {
 		deny(all, later, banKey{scopeR, fmt.Sprint("later", i)}, p)
 	}
-	for _, x := range all.list(later, "", func(ns int64) time.Time { return time.Unix(0, ns) }) {
+	for _, x := range all.list(later, "", func(ns clock.Instant) time.Time { return ns.Time() }) {
 		if x.Level > 0 || !x.Until.IsZero() {
 			t.Fatalf("seed %d: %+v should be over", seed, x)
 		}
@@ -212,7 +219,7 @@ func TestBansOfRulesAreKeptApart(t *testing.T) {
 	if remaining, _ := all.remaining(0, banKey{scopeB, "k"}); remaining != 0 {
 		t.Error("a ban by one rule holds for another")
 	}
-	at := func(ns int64) time.Time { return time.Unix(0, ns) }
+	at := func(ns clock.Instant) time.Time { return ns.Time() }
 	expect.Equal(t, "bans of a", len(all.list(0, "a", at)), 1)
 	expect.Equal(t, "bans of b", len(all.list(0, "b", at)), 0)
 	expect.Equal(t, "lifted by b", all.remove(0, banKey{scopeB, "k"}), false)
@@ -233,7 +240,7 @@ func TestLongKeysTakeTheCapacityOfSeveralBans(t *testing.T) {
 func TestAReceivedLevelDoesNotOverflow(t *testing.T) {
 	table, k, policy := newBanTable(maxBans), banKey{scopeR, "k"}, NewPolicy(1, 1, 8, time.Hour)
 	table.adopt(0, k, &sharedBan{Left: 1, Decay: time.Hour, Level: math.MaxInt32})
-	for _, now := range []int64{10, 20} {
+	for _, now := range []clock.Instant{10, 20} {
 		expect.Equal(t, "the next ban", deny(table, now, k, policy), 8)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 // maxLost is how many lost histories a node remembers. The latest one alone says since when no denial is missing.
@@ -16,7 +17,7 @@ const maxLost = 16
 type lostHistory struct {
 	Node    string
 	Process uint64
-	At      int64 // when that was noticed, in Unix nanoseconds
+	At      clock.Instant // when that was noticed
 }
 
 // departures notices the members that go without handing off their history. Only a stateful node records them, because
@@ -30,12 +31,12 @@ type departures struct {
 	allLeft   bool                      // see scaledDown
 
 	// These come from members that have left, so that a rolling restart forgets neither. 0 means none.
-	since int64 // when the earliest of them began to record departures
-	gap   int64 // the latest denial that any of them had evicted
+	since clock.Instant // when the earliest of them began to record departures
+	gap   clock.Instant // the latest denial that any of them had evicted
 }
 
 // view compares the members with those of the view before. A restart counts too, because it is a new process.
-func (d *departures) view(v *cluster.View, now int64) {
+func (d *departures) view(v *cluster.View, now clock.Instant) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if v.Seq <= d.seq {
@@ -100,21 +101,21 @@ func (d *departures) adopt(notice *adoptRequest) {
 }
 
 // report returns the lost histories, and since when they are known. ownSince is when this node's own history begins.
-func (d *departures) report(ownSince, now int64) (since int64, lost []lostHistory) {
+func (d *departures) report(ownSince, now clock.Instant) (since clock.Instant, lost []lostHistory) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	since = max(min(ownSince, cmp.Or(d.since, ownSince)), now-int64(hybrid.DenialRetention))
+	since = max(min(ownSince, cmp.Or(d.since, ownSince)), now.Add(-hybrid.DenialRetention))
 	return since, latestLosses(slices.Clone(d.lost), since)
 }
 
-func (d *departures) adoptedGap() int64 {
+func (d *departures) adoptedGap() clock.Instant {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.gap
 }
 
 // latestLosses returns up to maxLost losses from a time on, the latest first, and each process once. It reuses all.
-func latestLosses(all []lostHistory, since int64) []lostHistory {
+func latestLosses(all []lostHistory, since clock.Instant) []lostHistory {
 	slices.SortFunc(all, func(a, b lostHistory) int {
 		return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(a.Node, b.Node))
 	})

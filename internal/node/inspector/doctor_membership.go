@@ -218,7 +218,7 @@ func (w *review) farthest(wan bool) (name string, worst membershipStatus) {
 
 // checkProfile looks for a round trip that is too long for a member without the profile wan.
 func (w *review) checkProfile() {
-	const allowed = time.Duration(roundtrip.MaxLAN)
+	const allowed = roundtrip.MaxLAN
 	name, worst := w.farthest(false)
 	trip := worst.Farthest.Round(time.Millisecond)
 	if trip <= allowed {

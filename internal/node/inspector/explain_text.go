@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/cidr"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -180,7 +181,7 @@ func overrideText(o *Override, now time.Time) string {
 		s += fmt.Sprintf(" ends in %s (%s).", durationText(o.Until.Sub(now)), clockText(o.Until, now))
 	}
 	if !o.At.IsZero() {
-		s += fmt.Sprintf(" Set by %s %s.", cmp.Or(o.By, "an application"), agoText(o.At.UnixNano(), now))
+		s += fmt.Sprintf(" Set by %s %s.", cmp.Or(o.By, "an application"), agoText(clock.At(o.At), now))
 	}
 	if o.Note != "" {
 		s += fmt.Sprintf(" Note: %q", o.Note)
@@ -245,7 +246,7 @@ func countText(r *hybrid.Denials, now time.Time) string {
 	if r.Count == 1 {
 		return happened + " once."
 	}
-	return fmt.Sprintf("%s %d times since %s.", happened, r.Count, clockText(time.Unix(0, r.First), now))
+	return fmt.Sprintf("%s %d times since %s.", happened, r.Count, clockText(r.First.Time(), now))
 }
 
 // sentences says what concerns the whole search.
@@ -281,10 +282,10 @@ func (s *search) describeCoverage(t *text, now time.Time) {
 			s.history.lostText(), agoText(lost[0].At, now))
 	}
 	t.addf("%s since %s are on record. Earlier ones may be missing.", complete,
-		clockText(time.Unix(0, s.history.since), now))
+		clockText(s.history.since.Time(), now))
 	if crowded, until := s.history.truncated(s.query.Limit); len(crowded) > 0 {
 		t.addf("But too many keys were denied under %s. There, denials up to %s may be missing.",
-			list(crowded), clockText(time.Unix(0, until), now))
+			list(crowded), clockText(until.Time(), now))
 	}
 }
 
@@ -371,9 +372,9 @@ func durationText(d time.Duration) string {
 	return fmt.Sprintf("%ds", (d-1)/time.Second+1)
 }
 
-// agoText returns, for example, "2h 5min ago (01:10:00 UTC)". at is in ns since 1970.
-func agoText(at int64, now time.Time) string {
-	then := time.Unix(0, at)
+// agoText returns, for example, "2h 5min ago (01:10:00 UTC)".
+func agoText(at clock.Instant, now time.Time) string {
+	then := at.Time()
 	if now.Sub(then) < time.Second {
 		return "just now (" + clockText(then, now) + ")"
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 // Admission is an admitted request. It was decided between Sent and Done, in nanoseconds since the Unix epoch.
@@ -33,7 +34,7 @@ func OverAdmission(rule *bucket.Rule, admissions []Admission) (worst float64) {
 				all.add(rule, open[i])
 			}
 		}
-		worst = max(worst, all.forgiven-rule.Tokens(all.State, now))
+		worst = max(worst, all.forgiven-rule.Tokens(all.State, clock.Instant(now)))
 	}
 	return worst
 }
@@ -45,9 +46,9 @@ type tally struct {
 }
 
 func (t *tally) add(rule *bucket.Rule, a Admission) {
-	want := rule.Tokens(t.State, a.Sent) - float64(a.Cost)
-	t.State = rule.Charge(t.State, a.Sent, a.Cost)
+	want := rule.Tokens(t.State, clock.Instant(a.Sent)) - float64(a.Cost)
+	t.State = rule.Charge(t.State, clock.Instant(a.Sent), a.Cost)
 	if want < 0 {
-		t.forgiven += rule.Tokens(t.State, a.Sent) - want
+		t.forgiven += rule.Tokens(t.State, clock.Instant(a.Sent)) - want
 	}
 }

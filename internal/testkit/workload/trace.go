@@ -14,6 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -122,17 +123,17 @@ func (tr trace) fold(t *testing.T, limits []jatah.Limit, copies int) (s Script) 
 			key, states := fmt.Sprintf("%d/%d/%s", n, at/Span, e.Client), buckets[e.Client]
 			q, fits := Request{At: at % Span}, true
 			for i, rule := range rules {
-				used := int64(float64(rule.Limit()) - rule.Tokens(states[i], int64(at-q.At)))
+				used := int64(float64(rule.Limit()) - rule.Tokens(states[i], clock.Instant(at-q.At)))
 				if used > 0 && !seen[key] {
 					late := warmUp - within(rng, warmUp/5) // so that little of it refills
 					s.WarmUp = append(s.WarmUp, Request{At: late, Parts: []Charge{{limits[i].Name, key, used}}})
 				}
-				fits = fits && rule.Remaining(states[i], int64(at)) >= e.Cost
+				fits = fits && rule.Remaining(states[i], clock.Instant(at)) >= e.Cost
 				q.Parts = append(q.Parts, Charge{limits[i].Name, key, e.Cost})
 			}
 			if fits {
 				for i, rule := range rules {
-					states[i] = rule.Charge(states[i], int64(at), e.Cost)
+					states[i] = rule.Charge(states[i], clock.Instant(at), e.Cost)
 				}
 			}
 			seen[key] = true

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 const (
@@ -64,7 +65,7 @@ func (a *analysis) replay(rules []*bucket.Rule) error {
 		for i, t := range a.trials {
 			slot := &t.Timeline[slots.index(e.at)]
 			slot.Requests++
-			outcome, _ := t.rule.Take(&p.buckets[i].state, e.at, 1)
+			outcome, _ := t.rule.Take(&p.buckets[i].state, clock.Instant(e.at), 1)
 			if !outcome.OK {
 				slot.Denied++
 				p.buckets[i].denied++
@@ -123,14 +124,14 @@ func (a *analysis) bucketLevels(rule *bucket.Rule, u deniedUser) ([]Point, error
 		}
 		for len(points) <= spans.index(e.at) {
 			at := spans.begin(len(points))
-			points = append(points, Point{At: time.Unix(0, at).UTC(), Tokens: rule.Tokens(state, at)})
+			points = append(points, Point{At: time.Unix(0, at).UTC(), Tokens: rule.Tokens(state, clock.Instant(at))})
 		}
 		point := &points[len(points)-1]
-		outcome, _ := rule.Take(&state, e.at, 1)
+		outcome, _ := rule.Take(&state, clock.Instant(e.at), 1)
 		if !outcome.OK {
 			point.Denied++
 		}
-		point.Tokens = min(point.Tokens, rule.Tokens(state, e.at))
+		point.Tokens = min(point.Tokens, rule.Tokens(state, clock.Instant(e.at)))
 		return nil
 	})
 	return points, err

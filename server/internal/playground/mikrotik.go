@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/model"
 )
@@ -92,8 +93,8 @@ func (q simpleQueue) run() (*download, error) {
 	d := &download{Slice: slice.Seconds(), Threshold: float64(q.threshold) / 1000, Command: q.command()}
 	var state bucket.State
 	takeAll := func(now time.Duration) int64 {
-		n := rule.Remaining(state, int64(now))
-		state = rule.Charge(state, int64(now), n)
+		n := rule.Remaining(state, clock.Instant(now))
+		state = rule.Charge(state, clock.Instant(now), n)
 		return n
 	}
 	for i := range timelineSlices {

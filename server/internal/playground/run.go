@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/clock"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web/render"
 )
@@ -101,7 +102,7 @@ func replay(rule *bucket.Rule, arrivals []batch, length, window time.Duration) *
 	var passed []batch
 	decide := func(a batch) {
 		for left := a.n; left > 0; left-- {
-			outcome, _ := rule.Take(&state, int64(a.at), 1)
+			outcome, _ := rule.Take(&state, clock.Instant(a.at), 1)
 			if !outcome.OK { // The others come at the same instant, so they are denied too.
 				if t.Denied == 0 {
 					t.firstWait = outcome.Wait
@@ -120,7 +121,7 @@ func replay(rule *bucket.Rule, arrivals []batch, length, window time.Duration) *
 			decide(arrivals[0])
 			arrivals = arrivals[1:]
 		}
-		t.frames = append(t.frames, frame{rule.Tokens(state, int64(now)), int64(len(passed)), t.Denied})
+		t.frames = append(t.frames, frame{rule.Tokens(state, clock.Instant(now)), int64(len(passed)), t.Denied})
 	}
 	t.countPassed(passed, length, window)
 	return t

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/clock"
 )
 
 // results compares what the users of all seeds got with an exact limiter, and excuses nothing.
@@ -108,13 +109,13 @@ func (s *simulation) exactTokens(p *period, u *user) []float64 {
 		for _, r := range u.history {
 			passes, now := p.has(r) || r.done < p.from && r.admitted(), s.unix(r.done)
 			for rule, state := range states {
-				passes = passes && rule.Remaining(state, now) >= r.cost
+				passes = passes && rule.Remaining(state, clock.Instant(now)) >= r.cost
 			}
 			if !passes {
 				continue
 			}
 			for rule, state := range states {
-				states[rule] = rule.Charge(state, now, r.cost)
+				states[rule] = rule.Charge(state, clock.Instant(now), r.cost)
 			}
 			if p.has(r) {
 				tokens[i] += float64(r.cost)
