@@ -1,5 +1,0 @@
-//go:build bootstrap
-
-package main
-
-var steps = []func(){writeCode}
