@@ -55,26 +55,3 @@ func TestARaiseLastsUntilTheWindowEnds(t *testing.T) {
 		}
 	})
 }
-
-func TestABillingDayIsRejectedWithItsReplacement(t *testing.T) {
-	a := newAPI(t, Config{})
-	a.want(201, "PUT /v1/limits/x", `{`+calendarMonth+`}`)
-	const take = `{"limit":"x","key":"u","billing_day":15}`
-	const advice = "put the start of the billing period into the key, under an anchored window"
-	for _, c := range []struct{ call, body string }{
-		{"POST /v1/take", take},
-		{"POST /v1/refund", take},
-		{"POST /v1/charge", take},
-		{"POST /v1/take", `{"limit":"5/month,algorithm=fixed_window,calendar=month,billing_day=15","key":"u"}`},
-		{"GET /v1/peek?limit=x&key=u&billing_day=15", ""},
-		{"PUT /v1/keys?limit=x&key=u&used=1&billing_day=15", ""},
-		{"PUT /v1/overrides", take},
-		{"PUT /v1/limits/y", `{` + calendarMonth + `,"billing_day":15}`},
-		{"PUT /v1/limits/y", `{` + calendarMonth + `,"plans":{"late":{"billing_day":15}}}`},
-		{"PUT /v1/limits/y", `{` + calendarMonth + `,"overrides":[{"key":"u","billing_day":15}]}`},
-	} {
-		a.want(400, c.call, c.body, "billing_day", advice)
-	}
-	a.want(200, "POST /v1/batch", `{"takes":[`+take+`]}`, advice)
-	a.want(200, "GET /v1/peek?limit=x&key=u", "", `"remaining":1000`)
-}

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/jatah-io/jatah/internal/userinput"
 )
 
 // maxBody is the largest request body that is read, in bytes.
@@ -130,9 +128,7 @@ func readQuery(r *http.Request, known ...string) *query {
 		q.fail("", "The query cannot be read: %v; escape special characters with %%.", err)
 	}
 	for name := range values {
-		switch advice := userinput.Replacement(name); {
-		case advice != "":
-			q.fail(name, "There is no parameter %s; %s.", quote(name), advice)
+		switch {
 		case len(known) == 0:
 			q.fail(name, "There is no parameter %s; this call takes none.", quote(name))
 		case !slices.Contains(known, name):

@@ -27,13 +27,9 @@ func Nearest(word string, known []string) string {
 	return best
 }
 
-// UnknownField returns the message for a name that is not among the known ones, with its replacement or else
-// the nearest known name.
+// UnknownField returns the message for a name that is not among the known ones, with the nearest known name.
 func UnknownField(name, where string, known []string) string {
 	text := fmt.Sprintf("%q is not %s", Shorten(name), where)
-	if advice := Replacement(name); advice != "" {
-		return text + ": " + advice
-	}
 	if near := Nearest(name, known); near != "" {
 		return fmt.Sprintf("%s: did you mean %q?", text, near)
 	}

@@ -46,12 +46,6 @@ const MAX_RATES = 8;
 const QUOTA_OPTIONS = ["rate", "rates", "burst"];
 export const LONE_SURROGATE = /\p{Surrogate}/u;
 
-/** What to do instead of passing an option that the client does not support. */
-const REPLACEMENTS = new Map([
-  ["billingDay", "put the start of the billing period into the key instead"],
-  ["idempotencyKey", "a call whose response is lost is not repeated, so check the error's field uncertain instead"],
-]);
-
 /** Throws a TypeError for an unknown option. A misspelt `plan` would otherwise go unnoticed until a customer calls. */
 export function checkOptions(what: string, options: object, known: readonly string[]): void {
   if (typeof options !== "object" || options === null || Array.isArray(options)) {
@@ -59,7 +53,7 @@ export function checkOptions(what: string, options: object, known: readonly stri
   }
   for (const name in options) {
     if (known.includes(name)) continue;
-    throw new TypeError(`${what} has no option "${name}"; ${REPLACEMENTS.get(name) ?? `it has ${listOptions(known)}`}`);
+    throw new TypeError(`${what} has no option "${name}"; it has ${listOptions(known)}`);
   }
 }
 

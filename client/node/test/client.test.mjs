@@ -184,15 +184,13 @@ test("a burst may be huge, which stands for unlimited", async (t) => {
   assert.equal(node.requests[0].takes[0].burst, Number.MAX_SAFE_INTEGER);
 });
 
-test("an idempotency key and a billing day are errors that say what to do instead", async () => {
+test("an idempotency key is an error, because a retry would count twice", async () => {
   const client = connect([{ address: "127.0.0.1:1" }]);
-  const [keyed, billed] = [{ idempotencyKey: "k" }, { quota: { rate: "9/month", billingDay: 17 } }];
+  const keyed = { idempotencyKey: "k" };
   for (const call of ["take", "refund", "charge"]) {
-    await assert.rejects(client[call]("api", "a", keyed), /"idempotencyKey".*uncertain/);
-    await assert.rejects(client[call]("api", "a", billed), /"billingDay".*into the key/);
+    await assert.rejects(client[call]("api", "a", keyed), /no option "idempotencyKey"/);
   }
-  await assert.rejects(client.takeAll([{ limit: "api", key: "a" }], keyed), /"idempotencyKey".*uncertain/);
-  assert.throws(() => limitExpress(client, { limit: "api", ...billed }), /"billingDay".*into the key/);
+  await assert.rejects(client.takeAll([{ limit: "api", key: "a" }], keyed), /no option "idempotencyKey"/);
 });
 
 test("a free preflight loses its body, however the handler writes it", async (t) => {

@@ -74,13 +74,11 @@ class Corrections:
         await self.connect([node.address], PATIENCE)("charge", "api", "ada", quota=jatah.Quota(burst=10**30))
         self.assertEqual(node.bodies("charge")[0]["burst"], 2**63 - 1)
 
-    async def test_idempotency_key_and_billing_day_are_errors(self):
+    async def test_idempotency_key_is_an_error(self):
         call = self.connect(["127.0.0.1:1"], PATIENCE)
         for op, args in ("take", ["api", "ada"]), ("take_all", [[jatah.Take("api", "ada")]]):
             with self.assertRaisesRegex(TypeError, "idempotency_key"):
                 await call(op, *args, idempotency_key="k")
-        with self.assertRaisesRegex(TypeError, "billing_day"):
-            jatah.Quota(billing_day=17)
 
 
 class SyncTest(Corrections, unittest.IsolatedAsyncioTestCase):

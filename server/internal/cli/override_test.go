@@ -75,13 +75,11 @@ func TestAnOverrideSaysWhatItSetsAndHowToUndoIt(t *testing.T) {
 	}))
 	defer node.Close()
 	for args, want := range map[string]string{
-		"u 5/month --permanent":    "now has 5/month,",
-		"u --plan pro":             "now has the plan pro,",
-		"u 10.0.0.0/8 --max 3":     "now has max 3,",
-		"u --max 3":                "To undo: jatah override x u --max 9",
-		"u 5/mnth":                 "the last argument must be a quota",
-		"u --billing-day 15":       "put the start of the billing period into the key",
-		"u 5/month,billing_day=15": "put the start of the billing period into the key",
+		"u 5/month --permanent": "now has 5/month,",
+		"u --plan pro":          "now has the plan pro,",
+		"u 10.0.0.0/8 --max 3":  "now has max 3,",
+		"u --max 3":             "To undo: jatah override x u --max 9",
+		"u 5/mnth":              "the last argument must be a quota",
 	} {
 		out, err := execute(strings.Fields("override x " + args + " --addr " + node.URL)...)
 		if got := fmt.Sprint(out, err); !strings.Contains(got, want) {

@@ -43,17 +43,6 @@ func (*EdgeLimit) Advice(unknown string) string { return adviseOnGoOnly(unknown)
 // Advice implements [decode.Adviser].
 func (*EdgeCost) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
 
-// banRules is the [decode.Adviser] of a ban, whose struct is in another package.
-type banRules struct{}
-
-// Advice implements [decode.Adviser].
-func (banRules) Advice(unknown string) string {
-	if unknown == "forget" {
-		return "rename it to decay"
-	}
-	return ""
-}
-
 // Check implements [decode.Checker]. It rejects duplicate rule names.
 func (e *Edge) Check(n decode.Node) {
 	first := map[string]decode.Node{}
