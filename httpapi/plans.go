@@ -18,7 +18,7 @@ func underPlan(l *node.Limiter, name string) (*node.Limiter, *problem) {
 	if err == nil {
 		return under, nil
 	}
-	d := l.Limit()
+	d := l.Spec()
 	if !errors.Is(err, spec.ErrUnknownPlan) {
 		return nil, unavailable("The plan could not be found: %v.", err)
 	}

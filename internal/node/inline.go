@@ -22,7 +22,7 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 		return l, nil
 	}
 	if inline, ok := n.core.Engine.FindInline(limit); ok {
-		return (*Limiter)(inline), nil
+		return inline, nil
 	}
 	text := strings.Clone(limit) // the caller may reuse the memory of its text
 	s, err := parseInline(text)
@@ -32,7 +32,7 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 	for _, warning := range registry.LimitWarnings(s) {
 		n.WarnOfLimit(text, warning)
 	}
-	return limiterOf(n.core.Engine.DefineInline(text, s))
+	return n.core.Engine.DefineInline(text, s)
 }
 
 // WarnOfLimit logs a warning about a limit, which is a name or an inline definition. Inline definitions share one line
@@ -45,7 +45,7 @@ func (n *Node) WarnOfLimit(limit, warning string) {
 }
 
 // Preview is like [Node.Resolve], but does not cache a new definition, so a read-only caller cannot fill the cache.
-// Use the Limiter for Limit, Peek and Reset, and not to take.
+// Use the Limiter for Spec, Peek and Reset, and not to take.
 func (n *Node) Preview(limit string) (*Limiter, error) {
 	if l, ok := n.Find(limit); ok {
 		return l, nil
@@ -58,7 +58,7 @@ func previewInline(e *hybrid.Engine, text string) (*Limiter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return limiterOf(e.PreviewInline(s))
+	return e.PreviewInline(s)
 }
 
 // parseInline parses a text that is not the name of any limit on the node.

@@ -36,7 +36,7 @@ func TestALateCorrectionDoesNotUndoAnUpgrade(t *testing.T) {
 			d := free.Take(t.Context(), "k", 10)
 			time.Sleep(time.Second)
 			pro.Take(t.Context(), "k", 900)
-			testnode.InternalLimiter(free).Settle(t.Context(), receiptOf("k", 10, d), actual, time.Second)
+			receiptOf("k", 10, d).Settle(t.Context(), testnode.InternalLimiter(free), actual, time.Second)
 			time.Sleep(2 * time.Minute)
 			if d := pro.Take(t.Context(), "k", 1000); !d.OK {
 				t.Errorf("after a correction to %d and two idle minutes: got %v, want allowed", actual, d)
