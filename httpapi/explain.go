@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/bans"
-	"github.com/jatah-io/jatah/internal/node/inspector"
+	"github.com/jatah-io/jatah/internal/node/inspector/overrides"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/bodies"
@@ -104,7 +104,7 @@ func (h *Handler) explanationsOf(key string, all *inspect.Explanations) bodies.E
 func (h *Handler) storedOverride(limit string, target spec.Override) *client.Override {
 	stored, ok := h.node.Inspect().Override(limit, target)
 	if !ok {
-		stored = inspector.Override{Limit: limit, Override: target}
+		stored = overrides.Override{Limit: limit, Override: target}
 	}
 	return new(overrideBody(stored))
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/node/inspector"
+	"github.com/jatah-io/jatah/internal/node/inspector/explain"
 )
 
 // adminTopic lists and lifts bans.
@@ -155,7 +155,7 @@ func (s *Store) serveAdmin(_ context.Context, _ string, request []byte) ([]byte,
 
 // items returns the keys of this node that q selects.
 func (s *Store) items(q Request) (items []Item) {
-	matches := inspector.KeyMatcher(inspect.ExplainQuery{Key: string(q.Key), Normalized: s.normalized(q)})
+	matches := explain.KeyMatcher(inspect.ExplainQuery{Key: string(q.Key), Normalized: s.normalized(q)})
 	all := slices.DeleteFunc(s.List(q.Rule), func(b State) bool { return len(q.Key) > 0 && !matches(b.Key) })
 	for _, b := range all[:min(len(all), max(1, q.N), MaxListed)] {
 		items = append(items, Item{

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/node/inspector"
+	"github.com/jatah-io/jatah/internal/node/inspector/display"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -84,7 +84,7 @@ func printCluster(w io.Writer, v bodies.Cluster) {
 	}
 	tab.Flush()
 	for _, version := range slices.Sorted(maps.Keys(instances)) {
-		fmt.Fprintf(w, "%s, version %s\n", inspector.Plural(instances[version], "instance"), cmp.Or(version, "unknown"))
+		fmt.Fprintf(w, "%s, version %s\n", display.Plural(instances[version], "instance"), cmp.Or(version, "unknown"))
 	}
 }
 
@@ -96,7 +96,7 @@ func describeView(v bodies.Cluster) string {
 	case v.Epoch == 0:
 		return "it is in no membership view"
 	}
-	members := inspector.Plural(v.K, "member")
+	members := display.Plural(v.K, "member")
 	return fmt.Sprintf("%s in epoch %d, leader %s", members, v.Epoch, cmp.Or(v.Leader, "unknown"))
 }
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/internal/node/inspector"
+	"github.com/jatah-io/jatah/internal/node/inspector/display"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/daemon"
@@ -211,9 +211,9 @@ func (d *diagnosis) print(w io.Writer) {
 	}
 	switch {
 	case len(problems) > 0:
-		fmt.Fprintf(w, "%s, %s\n", inspector.Plural(len(problems), "problem"), inspector.Plural(len(notes), "note"))
+		fmt.Fprintf(w, "%s, %s\n", display.Plural(len(problems), "problem"), display.Plural(len(notes), "note"))
 	case len(notes) > 0:
-		fmt.Fprintf(w, "no problems, %s\n", inspector.Plural(len(notes), "note"))
+		fmt.Fprintf(w, "no problems, %s\n", display.Plural(len(notes), "note"))
 	default:
 		fmt.Fprintln(w, "no problems found")
 	}

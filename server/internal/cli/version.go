@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/internal/node/inspector"
+	"github.com/jatah-io/jatah/internal/node/buildinfo"
 	"github.com/jatah-io/jatah/server/internal/daemon"
 	"github.com/jatah-io/jatah/server/internal/licenses"
 )
@@ -18,7 +18,7 @@ import (
 var stamped string
 
 // version returns the version of this binary.
-func version() string { return cmp.Or(stamped, inspector.BuildVersion(), inspector.UnknownVersion) }
+func version() string { return cmp.Or(stamped, buildinfo.Version(), buildinfo.UnknownVersion) }
 
 func versionCommand(envoy daemon.NewEnvoy) *cobra.Command {
 	var withLicenses bool

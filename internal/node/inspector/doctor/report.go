@@ -1,0 +1,255 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/node/inspector/display"
+	"github.com/jatah-io/jatah/internal/node/inspector/members"
+)
+
+// healthReport is a node's report about itself. It travels as JSON, because it is rare and may get new fields.
+type healthReport struct {
+	Version  string
+	Addr     string
+	Protocol uint8
+	Members  []string          // the stateful members that it sees alive; sorted
+	Limits   map[string]string // by name, a digest of the definition
+	Defaults map[string]bool   `json:",omitempty"` // the Limits that come from Define
+	Adopted  map[string]bool   `json:",omitempty"` // the Limits that a server has from its instances
+	Settings map[string]string // settings that should be the same on all nodes that report them
+	Links    []link            // see probeLinks; sorted
+
+	Process    uint64 // see cluster.Member
+	Stateless  bool
+	Membership *membershipStatus // nil for a standalone node
+	Apart      string            `json:",omitempty"` // why a stateful node is outside its cluster; "" if it is inside
+
+	Wall int64         // Unix time of the response, in nanoseconds
+	Took time.Duration // from the request to the response
+	Step time.Duration // the wall clock minus the engine's clock; negative if the wall clock was set back
+
+	PacketSize                 int // bytes
+	Forwards, ForwardsTimedOut uint64
+	StateFailures              uint64
+	MemoryFull                 bool
+
+	Panics, HandoffsLost uint64
+	UnusedOverrides      uint64            // that do not fit their limit
+	Findings             []inspect.Finding // see Checker.AddChecks
+
+	LateOwners  []string // that it has found late in the last minute
+	Unconnected []string // the servers to which a stateless node has no stream
+
+	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
+}
+
+// link is one stateful member as another sees it.
+type link struct {
+	To           string
+	Process      uint64
+	Addr         string
+	Reach        cluster.LinkStatus
+	Received     uint64        // packets that came from it during the examination
+	Unresponsive time.Duration // how long it has been unresponsive; 0 if it responds
+
+	gone bool // it was no member any more when its turn came
+}
+
+// compareClock estimates the offset of the member's clock. It assumes that both directions take equally long.
+func (c *healthReport) compareClock(sent, got time.Time) {
+	c.uncertainty = max(0, got.Sub(sent)-c.Took) / 2
+	c.ahead = time.Unix(0, c.Wall).Sub(got.Round(0)) + c.uncertainty
+}
+
+// maxLinkChecks is how many links are checked at a time.
+const maxLinkChecks = 32
+
+// buildReport checks this node and its links.
+func (n *Checker) buildReport(ctx context.Context) healthReport {
+	c := healthReport{Version: n.core.Version, Members: []string{n.core.Name}, Limits: map[string]string{},
+		Defaults: map[string]bool{}, Adopted: map[string]bool{}, Step: time.Since(n.core.Engine.Now().Time())}
+	for _, l := range n.core.Engine.Specs() {
+		c.Limits[l.Name] = digestLimit(l)
+		if n.core.UsesDefault(l.Name) {
+			c.Defaults[l.Name] = true
+		} else if n.core.Adopted(l.Name) {
+			c.Adopted[l.Name] = true
+		}
+	}
+	s := n.stats.FullStats()
+	c.Forwards = s.Forward.Sent
+	c.ForwardsTimedOut = s.Forward.TimedOut
+	c.StateFailures = s.StateFailures
+	c.MemoryFull = s.Memory.Full
+	c.Panics, c.HandoffsLost = s.Panics, s.HandoffsLost
+	for o := range n.overrides.LiveOverrides("") {
+		// An instance lacks the limits of other services. The servers have them all, and report a missing one.
+		ofAnotherService := n.core.Stateless && c.Limits[o.Limit] == ""
+		if !ofAnotherService && n.overrides.DescribeOverride(o).Unused != "" {
+			c.UnusedOverrides++
+		}
+	}
+	c.Findings = slices.Concat(n.unknownNames(), n.suspensions(), n.runChecks())
+	if n.core.Cluster == nil {
+		return c
+	}
+	c.Stateless = n.core.Stateless
+	c.LateOwners = n.events.LateOwners(time.Now())
+	c.Membership = n.membershipStatus()
+	v := n.core.Cluster.View()
+	c.Members = members.StatefulNames(v)
+	self, _ := v.Member(n.core.Name)
+	c.Protocol, c.Process = self.Protocol, self.Process()
+	if c.Stateless {
+		c.Unconnected = n.core.Cluster.Unconnected()
+		return c
+	}
+	if why := n.core.WhyApart(); why != nil {
+		c.Apart = errtext.Message(why)
+	}
+	c.Settings = n.sharedSettings()
+	c.Addr = n.core.Cluster.Addr().String()
+	c.PacketSize = n.core.Cluster.PacketSize()
+	c.Links = n.probeLinks(ctx, v)
+	return c
+}
+
+// unknownNames reports the limits and plans that the middleware has recently failed to find.
+func (n *Checker) unknownNames() (all []inspect.Finding) {
+	_, misses := n.core.Engine.Misses().Read()
+	for _, m := range misses[:min(len(misses), maxFindings)] {
+		all = append(all, inspect.Finding{Check: "names",
+			Problem: fmt.Sprintf("A rule on %s used an unknown name at %s: %v.",
+				n.core.Name, m.At.UTC().Format(time.RFC3339), m),
+			Advice: "Correct the name, or define it. This finding clears ten minutes after the last such request."})
+	}
+	return all
+}
+
+// maxLimitText is the length in bytes at which a finding truncates the name of a limit.
+const maxLimitText = 128
+
+// suspensions reports the limits whose allowances this node has suspended. They are notes, because the limits hold.
+func (n *Checker) suspensions() (all []inspect.Finding) {
+	for _, limit := range n.core.Engine.Health().Suspended {
+		which := "all limits"
+		if limit != "" {
+			which = "the limit " + display.Truncate(limit, maxLimitText)
+		}
+		all = append(all, inspect.Finding{Check: "allowances", Note: true,
+			Problem: fmt.Sprintf("%s has suspended the allowances of %s for a minute, because too many keys are near "+
+				"their limit. Requests wait for %[1]s meanwhile.", n.core.Name, which),
+			Advice: "If this recurs, raise the burst, or add peers or servers: each tracks up to 65,536 such keys, " +
+				"and all together 262,144. In an attack, `jatah top` shows the heaviest keys."})
+	}
+	return all
+}
+
+// probeLinks checks the links from this stateful node to the others.
+func (n *Checker) probeLinks(ctx context.Context, v *cluster.View) []link {
+	var links []link
+	for _, m := range v.Members {
+		if !m.Stateless && m.Name != v.Self {
+			links = append(links, link{To: m.Name, Process: m.Process(), Addr: m.Addr,
+				Received: n.core.Cluster.PacketsFrom(m.Name)})
+		}
+	}
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, maxLinkChecks)
+	for i := range links {
+		wg.Go(func() {
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			l := &links[i]
+			var err error
+			l.Reach, err = n.core.Cluster.CheckLink(ctx, l.To)
+			l.gone = err != nil
+		})
+	}
+	wg.Wait()
+	links = slices.DeleteFunc(links, func(l link) bool { return l.gone })
+	unresponsive := map[string]time.Duration{}
+	for _, m := range n.members.Info().Members {
+		if m.Unresponsive {
+			unresponsive[m.Name] = m.SinceContact
+		}
+	}
+	for i := range links {
+		l := &links[i]
+		receivedBefore := l.Received
+		l.Received = n.core.Cluster.PacketsFrom(l.To) - receivedBefore
+		l.Unresponsive = unresponsive[l.To]
+	}
+	return links
+}
+
+// sharedSettings returns the settings that should be the same on all stateful nodes, by their names in the
+// configuration file.
+func (n *Checker) sharedSettings() map[string]string {
+	profile := "lan or local" // these two may be mixed, because they allow for the same round trips
+	if n.core.Engine.Info().WAN {
+		profile = cluster.WAN
+	}
+	yes := func(b bool) string {
+		if b {
+			return "set"
+		}
+		return "not set"
+	}
+	g := "never"
+	if n.core.Grace != bucket.Never {
+		g = cmp.Or(n.core.Grace, time.Minute).String()
+	}
+	return map[string]string{
+		"cluster.grace": g, "cluster.expect": strconv.Itoa(n.core.Expect), "cluster.profile": profile,
+		"settle":    cmp.Or(n.core.HandoffTimeout, 2*time.Second).String(),
+		"state_dir": yes(n.core.State != nil),
+	}
+}
+
+// digestLimit returns a hash of a jatah.Limit. Fields that are zero do not change the hash.
+func digestLimit(l any) string {
+	b, err := json.Marshal(l)
+	if err != nil { // a number that JSON has no form for
+		b = fmt.Append(nil, l)
+	}
+	var fields map[string]any
+	if json.Unmarshal(b, &fields) == nil {
+		dropZero(fields)
+		if short, err := json.Marshal(fields); err == nil {
+			b = short
+		}
+	}
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:8])
+}
+
+// dropZero removes the zero fields from decoded JSON, so that versions with different fields get the same digest.
+// It reports whether v itself is zero afterwards.
+func dropZero(v any) bool {
+	switch v := v.(type) {
+	case map[string]any:
+		maps.DeleteFunc(v, func(_ string, field any) bool { return dropZero(field) })
+		return len(v) == 0
+	case []any:
+		for _, item := range v {
+			dropZero(item)
+		}
+		return len(v) == 0
+	}
+	return v == nil || v == false || v == 0.0 || v == ""
+}

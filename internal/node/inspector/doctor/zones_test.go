@@ -1,0 +1,35 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"unicode"
+
+	"github.com/jatah-io/jatah/inspect"
+)
+
+func TestFindingsOfZones(t *testing.T) {
+	for _, c := range []struct {
+		zones string // a letter for each member, a capital for a voter; x names no zone
+		note  bool
+		want  string // "": nothing is found
+	}{
+		{zones: "XXX"},
+		{zones: "A"},
+		{zones: "ABC"},
+		{zones: "AaaaBC"},
+		{zones: "AAA", note: true, want: "All nodes ... zone a"},
+		{zones: "ABXx", want: "n3 and n4 ... cluster.zone"},
+		{zones: "ABBa", note: true, want: "zone b ... 2 of 3 voters ... three zones"},
+		{zones: "Ab", note: true, want: "zone a ... 1 of 1 voter."},
+	} {
+		w := review{info: inspect.Info{K: len(c.zones), Members: []inspect.MemberInfo{{Name: "gone", State: inspect.Failed}}}}
+		for i, letter := range c.zones {
+			w.info.Members = append(w.info.Members, inspect.MemberInfo{Name: fmt.Sprint("n", i+1), InView: true,
+				Zone: strings.Trim(strings.ToLower(string(letter)), "x"), Voter: unicode.IsUpper(letter)})
+		}
+		w.checkZones()
+		wantFinding(t, c.zones, w.out, c.note, c.want)
+	}
+}

@@ -1,0 +1,12 @@
+package events
+
+import (
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/golden"
+)
+
+func TestGoldenOfChanges(t *testing.T) {
+	golden.Value(t, "changes-question", changesRequest{Changes: []changeEvent{{Kind: "limit", Text: "changed"}}})
+	golden.Value(t, "changes-question-node", changesRequest{Node: "n2"})
+}
