@@ -12,12 +12,12 @@ import (
 //
 // A busy parent is slightly in debt much of the time, so only a debt of more than one burst or one period's refill
 // counts.
-func (n *Checker) peekDebts(ctx context.Context) map[string]int64 {
+func (ch *Checker) peekDebts(ctx context.Context) map[string]int64 {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	debts, seen := map[string]int64{}, map[string]bool{}
-	for _, child := range n.core.Engine.Specs() {
-		parent, ok := n.core.Engine.Lookup(child.Parent)
+	for _, child := range ch.core.Engine.Specs() {
+		parent, ok := ch.core.Engine.Lookup(child.Parent)
 		if !ok || !child.HasGuarantee() || seen[child.Parent] {
 			continue
 		}

@@ -79,62 +79,62 @@ func (c *healthReport) compareClock(sent, got time.Time) {
 const maxLinkChecks = 32
 
 // buildReport checks this node and its links.
-func (n *Checker) buildReport(ctx context.Context) healthReport {
-	c := healthReport{Version: n.core.Version, Members: []string{n.core.Name}, Limits: map[string]string{},
-		Defaults: map[string]bool{}, Adopted: map[string]bool{}, Step: time.Since(n.core.Engine.Now().Time())}
-	for _, l := range n.core.Engine.Specs() {
+func (ch *Checker) buildReport(ctx context.Context) healthReport {
+	c := healthReport{Version: ch.core.Version, Members: []string{ch.core.Name}, Limits: map[string]string{},
+		Defaults: map[string]bool{}, Adopted: map[string]bool{}, Step: time.Since(ch.core.Engine.Now().Time())}
+	for _, l := range ch.core.Engine.Specs() {
 		c.Limits[l.Name] = digestLimit(l)
-		if n.core.UsesDefault(l.Name) {
+		if ch.core.UsesDefault(l.Name) {
 			c.Defaults[l.Name] = true
-		} else if n.core.Adopted(l.Name) {
+		} else if ch.core.Adopted(l.Name) {
 			c.Adopted[l.Name] = true
 		}
 	}
-	s := n.stats.FullStats()
+	s := ch.stats.FullStats()
 	c.Forwards = s.Forward.Sent
 	c.ForwardsTimedOut = s.Forward.TimedOut
 	c.StateFailures = s.StateFailures
 	c.MemoryFull = s.Memory.Full
 	c.Panics, c.HandoffsLost = s.Panics, s.HandoffsLost
-	for o := range n.overrides.LiveOverrides("") {
+	for o := range ch.overrides.LiveOverrides("") {
 		// An instance lacks the limits of other services. The servers have them all, and report a missing one.
-		ofAnotherService := n.core.Stateless && c.Limits[o.Limit] == ""
-		if !ofAnotherService && n.overrides.DescribeOverride(o).Unused != "" {
+		ofAnotherService := ch.core.Stateless && c.Limits[o.Limit] == ""
+		if !ofAnotherService && ch.overrides.DescribeOverride(o).Unused != "" {
 			c.UnusedOverrides++
 		}
 	}
-	c.Findings = slices.Concat(n.unknownNames(), n.suspensions(), n.runChecks())
-	if n.core.Cluster == nil {
+	c.Findings = slices.Concat(ch.unknownNames(), ch.suspensions(), ch.runChecks())
+	if ch.core.Cluster == nil {
 		return c
 	}
-	c.Stateless = n.core.Stateless
-	c.LateOwners = n.events.LateOwners(time.Now())
-	c.Membership = n.membershipStatus()
-	v := n.core.Cluster.View()
+	c.Stateless = ch.core.Stateless
+	c.LateOwners = ch.events.LateOwners(time.Now())
+	c.Membership = ch.membershipStatus()
+	v := ch.core.Cluster.View()
 	c.Members = members.StatefulNames(v)
-	self, _ := v.Member(n.core.Name)
+	self, _ := v.Member(ch.core.Name)
 	c.Protocol, c.Process = self.Protocol, self.Process()
 	if c.Stateless {
-		c.Unconnected = n.core.Cluster.Unconnected()
+		c.Unconnected = ch.core.Cluster.Unconnected()
 		return c
 	}
-	if why := n.core.WhyApart(); why != nil {
+	if why := ch.core.WhyApart(); why != nil {
 		c.Apart = errtext.Message(why)
 	}
-	c.Settings = n.sharedSettings()
-	c.Addr = n.core.Cluster.Addr().String()
-	c.PacketSize = n.core.Cluster.PacketSize()
-	c.Links = n.probeLinks(ctx, v)
+	c.Settings = ch.sharedSettings()
+	c.Addr = ch.core.Cluster.Addr().String()
+	c.PacketSize = ch.core.Cluster.PacketSize()
+	c.Links = ch.probeLinks(ctx, v)
 	return c
 }
 
 // unknownNames reports the limits and plans that the middleware has recently failed to find.
-func (n *Checker) unknownNames() (all []inspect.Finding) {
-	_, misses := n.core.Engine.Misses().Read()
+func (ch *Checker) unknownNames() (all []inspect.Finding) {
+	_, misses := ch.core.Engine.Misses().Read()
 	for _, m := range misses[:min(len(misses), maxFindings)] {
 		all = append(all, inspect.Finding{Check: "names",
 			Problem: fmt.Sprintf("A rule on %s used an unknown name at %s: %v.",
-				n.core.Name, m.At.UTC().Format(time.RFC3339), m),
+				ch.core.Name, m.At.UTC().Format(time.RFC3339), m),
 			Advice: "Correct the name, or define it. This finding clears ten minutes after the last such request."})
 	}
 	return all
@@ -144,15 +144,15 @@ func (n *Checker) unknownNames() (all []inspect.Finding) {
 const maxLimitText = 128
 
 // suspensions reports the limits whose allowances this node has suspended. They are notes, because the limits hold.
-func (n *Checker) suspensions() (all []inspect.Finding) {
-	for _, limit := range n.core.Engine.Health().Suspended {
+func (ch *Checker) suspensions() (all []inspect.Finding) {
+	for _, limit := range ch.core.Engine.Health().Suspended {
 		which := "all limits"
 		if limit != "" {
 			which = "the limit " + display.Truncate(limit, maxLimitText)
 		}
 		all = append(all, inspect.Finding{Check: "allowances", Note: true,
 			Problem: fmt.Sprintf("%s has suspended the allowances of %s for a minute, because too many keys are near "+
-				"their limit. Requests wait for %[1]s meanwhile.", n.core.Name, which),
+				"their limit. Requests wait for %[1]s meanwhile.", ch.core.Name, which),
 			Advice: "If this recurs, raise the burst, or add peers or servers: each tracks up to 65,536 such keys, " +
 				"and all together 262,144. In an attack, `jatah top` shows the heaviest keys."})
 	}
@@ -160,12 +160,12 @@ func (n *Checker) suspensions() (all []inspect.Finding) {
 }
 
 // probeLinks checks the links from this stateful node to the others.
-func (n *Checker) probeLinks(ctx context.Context, v *cluster.View) []link {
+func (ch *Checker) probeLinks(ctx context.Context, v *cluster.View) []link {
 	var links []link
 	for _, m := range v.Members {
 		if !m.Stateless && m.Name != v.Self {
 			links = append(links, link{To: m.Name, Process: m.Process(), Addr: m.Addr,
-				Received: n.core.Cluster.PacketsFrom(m.Name)})
+				Received: ch.core.Cluster.PacketsFrom(m.Name)})
 		}
 	}
 	var wg sync.WaitGroup
@@ -176,14 +176,14 @@ func (n *Checker) probeLinks(ctx context.Context, v *cluster.View) []link {
 			defer func() { <-slots }()
 			l := &links[i]
 			var err error
-			l.Reach, err = n.core.Cluster.CheckLink(ctx, l.To)
+			l.Reach, err = ch.core.Cluster.CheckLink(ctx, l.To)
 			l.gone = err != nil
 		})
 	}
 	wg.Wait()
 	links = slices.DeleteFunc(links, func(l link) bool { return l.gone })
 	unresponsive := map[string]time.Duration{}
-	for _, m := range n.members.Info().Members {
+	for _, m := range ch.members.Info().Members {
 		if m.Unresponsive {
 			unresponsive[m.Name] = m.SinceContact
 		}
@@ -191,7 +191,7 @@ func (n *Checker) probeLinks(ctx context.Context, v *cluster.View) []link {
 	for i := range links {
 		l := &links[i]
 		receivedBefore := l.Received
-		l.Received = n.core.Cluster.PacketsFrom(l.To) - receivedBefore
+		l.Received = ch.core.Cluster.PacketsFrom(l.To) - receivedBefore
 		l.Unresponsive = unresponsive[l.To]
 	}
 	return links
@@ -199,9 +199,9 @@ func (n *Checker) probeLinks(ctx context.Context, v *cluster.View) []link {
 
 // sharedSettings returns the settings that should be the same on all stateful nodes, by their names in the
 // configuration file.
-func (n *Checker) sharedSettings() map[string]string {
+func (ch *Checker) sharedSettings() map[string]string {
 	profile := "lan or local" // these two may be mixed, because they allow for the same round trips
-	if n.core.Engine.Info().WAN {
+	if ch.core.Engine.Info().WAN {
 		profile = cluster.WAN
 	}
 	yes := func(b bool) string {
@@ -211,13 +211,13 @@ func (n *Checker) sharedSettings() map[string]string {
 		return "not set"
 	}
 	g := "never"
-	if n.core.Grace != bucket.Never {
-		g = cmp.Or(n.core.Grace, time.Minute).String()
+	if ch.core.Grace != bucket.Never {
+		g = cmp.Or(ch.core.Grace, time.Minute).String()
 	}
 	return map[string]string{
-		"cluster.grace": g, "cluster.expect": strconv.Itoa(n.core.Expect), "cluster.profile": profile,
-		"settle":    cmp.Or(n.core.HandoffTimeout, 2*time.Second).String(),
-		"state_dir": yes(n.core.State != nil),
+		"cluster.grace": g, "cluster.expect": strconv.Itoa(ch.core.Expect), "cluster.profile": profile,
+		"settle":    cmp.Or(ch.core.HandoffTimeout, 2*time.Second).String(),
+		"state_dir": yes(ch.core.State != nil),
 	}
 }
 

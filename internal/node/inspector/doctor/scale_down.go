@@ -16,8 +16,8 @@ type scaleDown struct {
 }
 
 // SetView records whether the other stateful members have all left gracefully.
-func (n *Checker) SetView(v *cluster.View) {
-	s := &n.scaleDown
+func (ch *Checker) SetView(v *cluster.View) {
+	s := &ch.scaleDown
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if v.Seq <= s.seq {

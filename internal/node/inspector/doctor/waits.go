@@ -34,8 +34,8 @@ type waitReport struct {
 }
 
 // handleWaits sends the reports of this node's busiest limits.
-func (n *Checker) handleWaits(context.Context, string, []byte) ([]byte, error) {
-	limits, nodes := n.core.Engine.Locality(), n.core.Engine.Info().MemberCount
+func (ch *Checker) handleWaits(context.Context, string, []byte) ([]byte, error) {
+	limits, nodes := ch.core.Engine.Locality(), ch.core.Engine.Info().MemberCount
 	slices.SortFunc(limits, func(a, b hybrid.Locality) int { return cmp.Compare(b.Decisions, a.Decisions) })
 	reports := make([]waitReport, min(len(limits), maxWaitReports))
 	for i := range reports {
@@ -55,10 +55,10 @@ func (n *Checker) handleWaits(context.Context, string, []byte) ([]byte, error) {
 }
 
 // fetchWaits collects the reports of all members. It skips those that do not respond, which other checks report.
-func (n *Checker) fetchWaits(ctx context.Context) (all []waitReport) {
+func (ch *Checker) fetchWaits(ctx context.Context) (all []waitReport) {
 	ctx, cancel := context.WithTimeout(ctx, waitsTimeout)
 	defer cancel()
-	for _, reply := range n.core.Topics.CallAll(ctx, waitsTopic, nil) {
+	for _, reply := range ch.core.Topics.CallAll(ctx, waitsTopic, nil) {
 		var reports []waitReport
 		if reply.Err == nil && json.Unmarshal(reply.Body, &reports) == nil {
 			all = append(all, reports...)

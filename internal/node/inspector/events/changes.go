@@ -24,8 +24,8 @@ const (
 
 // NoteChange logs a change and adds it to the events of all members, attributed to the actor of ctx (see
 // [audit.WithActor]). The broadcast is asynchronous and best effort: an unreachable member misses the event.
-func (n *Recorder) NoteChange(ctx context.Context, c audit.Change) {
-	who := audit.Actor(ctx, n.core.Name)
+func (r *Recorder) NoteChange(ctx context.Context, c audit.Change) {
+	who := audit.Actor(ctx, r.core.Name)
 	attributes := []any{"action", c.Action, "by", who}
 	var what []string
 	if c.Limit != "" {
@@ -41,14 +41,14 @@ func (n *Recorder) NoteChange(ctx context.Context, c audit.Change) {
 		attributes = append(attributes, "what", audit.Printable(c.Text))
 		what = append(what, c.Text)
 	}
-	n.core.Logger.InfoContext(ctx, "admin change", attributes...)
+	r.core.Logger.InfoContext(ctx, "admin change", attributes...)
 
 	text := fmt.Sprintf("%s by %s: %s", c.Action, who, strings.Join(what, ", "))
 	e := changeEvent{Kind: display.Truncate(c.Action, maxEventWord),
 		Text: display.Truncate(audit.Printable(text), MaxEventText)}
-	n.events.noteChange(n.core.Name, e)
-	if n.core.Cluster != nil {
-		n.changes.send(n.core, e)
+	r.events.noteChange(r.core.Name, e)
+	if r.core.Cluster != nil {
+		r.changes.send(r.core, e)
 	}
 }
 
@@ -70,16 +70,16 @@ type changesRequest struct {
 }
 
 // handleChanges adds the changes of another member to the event log.
-func (n *Recorder) handleChanges(_ context.Context, _ string, request []byte) ([]byte, error) {
+func (r *Recorder) handleChanges(_ context.Context, _ string, request []byte) ([]byte, error) {
 	var q changesRequest
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
-	if q.Node == n.core.Name {
+	if q.Node == r.core.Name {
 		return nil, nil // NoteChange has noted them
 	}
 	for _, e := range q.Changes {
-		n.events.noteChange(q.Node, e)
+		r.events.noteChange(q.Node, e)
 	}
 	return nil, nil
 }

@@ -40,38 +40,38 @@ type Recorder struct {
 
 // New creates the recorder of a node, notes the node's start, and accepts the changes that other members broadcast.
 func New(c *core.Node) *Recorder {
-	n := &Recorder{core: c}
-	n.watcher = newWatcher(&n.events, c.Logger)
-	c.Topics.Handle(changesTopic, n.handleChanges)
-	n.Note(inspect.Event{Kind: inspect.EventStarted, Node: c.Name, Text: c.Name + " started"})
-	return n
+	r := &Recorder{core: c}
+	r.watcher = newWatcher(&r.events, c.Logger)
+	c.Topics.Handle(changesTopic, r.handleChanges)
+	r.Note(inspect.Event{Kind: inspect.EventStarted, Node: c.Name, Text: c.Name + " started"})
+	return r
 }
 
 // SetView notes the members that have come and gone since the previous view.
-func (n *Recorder) SetView(v *cluster.View, now time.Time) { n.watcher.view(v, now) }
+func (r *Recorder) SetView(v *cluster.View, now time.Time) { r.watcher.view(v, now) }
 
 // Run turns the changes of the engine into events and log lines, until Stop is called.
-func (n *Recorder) Run() { n.watcher.run(n.core) }
+func (r *Recorder) Run() { r.watcher.run(r.core) }
 
 // Stop ends Run, and waits briefly until the other members know of this node's last changes.
-func (n *Recorder) Stop() {
-	n.watcher.stop()
-	n.changes.flush()
+func (r *Recorder) Stop() {
+	r.watcher.stop()
+	r.changes.flush()
 }
 
 // Note implements [inspect.Node].
-func (n *Recorder) Note(e inspect.Event) { n.events.note(e) }
+func (r *Recorder) Note(e inspect.Event) { r.events.note(e) }
 
 // NoteAdoption records that a deployment has changed an adopted limit. Each server notes that itself. It is not for new
 // limits, because a start with hundreds of them would fill the event log.
-func (n *Recorder) NoteAdoption(l *spec.Spec) {
-	n.Note(inspect.Event{Kind: inspect.EventAdopted,
+func (r *Recorder) NoteAdoption(l *spec.Spec) {
+	r.Note(inspect.Event{Kind: inspect.EventAdopted,
 		Text: fmt.Sprintf("the instances' code has changed the limit %q, which is now %s (%s)",
 			l.Name, spec.DescribeQuota(l), cmp.Or(l.Algorithm, spec.TokenBucket))})
 }
 
 // Events implements [inspect.Node].
-func (n *Recorder) Events(since uint64) []inspect.Event { return n.events.after(since) }
+func (r *Recorder) Events(since uint64) []inspect.Event { return r.events.after(since) }
 
 // eventLog holds the newest events. Changes are kept separately, so that a burst of them evicts no other event.
 type eventLog struct {

@@ -46,10 +46,10 @@ type keyActivity struct {
 	missing []string
 }
 
-func (n *Explainer) collectActivity(ctx context.Context, q activityRequest) (all keyActivity) {
+func (x *Explainer) collectActivity(ctx context.Context, q activityRequest) (all keyActivity) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	for _, r := range n.core.Topics.CallAll(ctx, activityTopic, wire.Marshal(&q)) {
+	for _, r := range x.core.Topics.CallAll(ctx, activityTopic, wire.Marshal(&q)) {
 		var a keyActivity
 		if r.Err != nil || wire.Unmarshal(r.Body, &a) != nil {
 			all.missing = append(all.missing, r.Node)
@@ -75,7 +75,7 @@ func bestSuggestions(all []inspect.Suggestion, limit string) []inspect.Suggestio
 }
 
 // handleActivity searches this node's denial history and top keys.
-func (n *Explainer) handleActivity(_ context.Context, _ string, request []byte) ([]byte, error) {
+func (x *Explainer) handleActivity(_ context.Context, _ string, request []byte) ([]byte, error) {
 	var q activityRequest
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("malformed request: %w", err)
@@ -95,7 +95,7 @@ func (n *Explainer) handleActivity(_ context.Context, _ string, request []byte) 
 			a.Similar = append(a.Similar, inspect.Suggestion{Limit: limit, Key: key})
 		}
 	}
-	engine := n.core.Engine
+	engine := x.core.Engine
 	engine.Denials(func(d *hybrid.Denials) bool {
 		consider(d.Limit, d.Key)
 		return false

@@ -48,9 +48,9 @@ type denialHistory struct {
 	missing []string
 }
 
-func (n *Explainer) collectDenials(ctx context.Context, q inspect.ExplainQuery) (m denialHistory) {
-	replies := n.core.Topics.CallAllWithAbsent(ctx, denialsTopic, wire.Marshal(&q))
-	now := n.core.Engine.Now()
+func (x *Explainer) collectDenials(ctx context.Context, q inspect.ExplainQuery) (m denialHistory) {
+	replies := x.core.Topics.CallAllWithAbsent(ctx, denialsTopic, wire.Marshal(&q))
+	now := x.core.Engine.Now()
 	m.since = now
 	instances := map[string]bool{}
 	var absent []lostHistory
@@ -137,22 +137,22 @@ func (m *denialHistory) completeSince(limit string) time.Time {
 }
 
 // handleDenials sends the denials of the key itself, and the latest ones of keys that contain it.
-func (n *Explainer) handleDenials(_ context.Context, _ string, request []byte) ([]byte, error) {
+func (x *Explainer) handleDenials(_ context.Context, _ string, request []byte) ([]byte, error) {
 	var q inspect.ExplainQuery
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("malformed request: %w", err)
 	}
 	matches := KeyMatcher(q)
 	var a denialsResponse
-	a.Denials, a.Gaps, a.Since = n.core.Engine.Denials(func(r *hybrid.Denials) bool {
+	a.Denials, a.Gaps, a.Since = x.core.Engine.Denials(func(r *hybrid.Denials) bool {
 		underLimit := q.Limit == "" || r.Limit == q.Limit
 		return underLimit && matches(r.Key)
 	})
-	a.Since, a.Lost = n.departures.report(a.Since, n.core.Engine.Now())
-	if gap := n.departures.adoptedGap(); gap != 0 {
+	a.Since, a.Lost = x.departures.report(a.Since, x.core.Engine.Now())
+	if gap := x.departures.adoptedGap(); gap != 0 {
 		a.Gaps = append(a.Gaps, hybrid.DenialGap{Until: gap})
 	}
-	if n.handedOff.Load() { // the successor reports them
+	if x.handedOff.Load() { // the successor reports them
 		a.Denials = nil
 	}
 	slices.SortFunc(a.Denials, func(a, b hybrid.Denials) int {
@@ -181,8 +181,8 @@ type adoptRequest struct {
 
 // HandOffDenials sends this node's history to a stateful member, as far as time allows, the most denied keys first.
 // If all of it has arrived, it tells the stateful members, which otherwise record the history as lost.
-func (n *Explainer) HandOffDenials(ctx context.Context) {
-	stateful := slices.DeleteFunc(n.members.Info().Members, func(m inspect.MemberInfo) bool {
+func (x *Explainer) HandOffDenials(ctx context.Context) {
+	stateful := slices.DeleteFunc(x.members.Info().Members, func(m inspect.MemberInfo) bool {
 		return m.State != inspect.Alive || m.Self || m.IsInstance || m.Unresponsive
 	})
 	successors := slices.DeleteFunc(slices.Clone(stateful), func(m inspect.MemberInfo) bool { return m.Leaving })
@@ -191,12 +191,12 @@ func (n *Explainer) HandOffDenials(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, handoffTimeout)
 	defer cancel()
-	all, gaps, since := n.core.Engine.Denials(func(*hybrid.Denials) bool { return true })
+	all, gaps, since := x.core.Engine.Denials(func(*hybrid.Denials) bool { return true })
 	slices.SortFunc(all, func(a, b hybrid.Denials) int { return cmp.Compare(b.Count+b.Issued, a.Count+a.Issued) })
 	for len(all) > 0 {
 		count := fitRequest(all)
 		request := wire.Marshal(adoptRequest{Denials: all[:count]})
-		_, err := n.core.Topics.Call(ctx, successors[0].Name, adoptTopic, request)
+		_, err := x.core.Topics.Call(ctx, successors[0].Name, adoptTopic, request)
 		rejected := errors.Is(err, fanout.ErrBadResponse)
 		switch {
 		case err == nil:
@@ -207,12 +207,12 @@ func (n *Explainer) HandOffDenials(ctx context.Context) {
 			return // if they have arrived, a retry would count them twice
 		}
 	}
-	n.handedOff.Store(true)
+	x.handedOff.Store(true)
 
-	self, _ := n.core.Cluster.View().Member(n.core.Name)
-	notice := adoptRequest{Done: self.Process(), Gap: n.departures.adoptedGap()}
-	if !n.core.Stateless {
-		notice.Since, notice.Lost = n.departures.report(since, n.core.Engine.Now())
+	self, _ := x.core.Cluster.View().Member(x.core.Name)
+	notice := adoptRequest{Done: self.Process(), Gap: x.departures.adoptedGap()}
+	if !x.core.Stateless {
+		notice.Since, notice.Lost = x.departures.report(since, x.core.Engine.Now())
 	}
 	for _, gap := range gaps {
 		notice.Gap = max(notice.Gap, gap.Until)
@@ -221,7 +221,7 @@ func (n *Explainer) HandOffDenials(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, m := range stateful {
 		// A member that misses the notice only warns without need.
-		wg.Go(func() { _, _ = n.core.Topics.Call(ctx, m.Name, adoptTopic, request) })
+		wg.Go(func() { _, _ = x.core.Topics.Call(ctx, m.Name, adoptTopic, request) })
 	}
 	wg.Wait()
 }
@@ -241,17 +241,17 @@ func fitRequest(all []hybrid.Denials) int {
 
 // adoptDenials takes in a part of a leaving member's history, or its notice. A node that is leaving too rejects a part,
 // because it may have sent its own history already, and the part would then end with it.
-func (n *Explainer) adoptDenials(_ context.Context, _ string, request []byte) ([]byte, error) {
+func (x *Explainer) adoptDenials(_ context.Context, _ string, request []byte) ([]byte, error) {
 	var q adoptRequest
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("malformed denials: %w", err)
 	}
-	if len(q.Denials) > 0 && n.core.Leaving.Load() {
+	if len(q.Denials) > 0 && x.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
-	n.core.Engine.AdoptDenials(q.Denials)
+	x.core.Engine.AdoptDenials(q.Denials)
 	if q.Done != 0 {
-		n.departures.adopt(&q)
+		x.departures.adopt(&q)
 	}
 	return nil, nil
 }

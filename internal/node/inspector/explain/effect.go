@@ -30,31 +30,31 @@ type Effect struct {
 // Baseline is the state of a key or a prefix before a change. Get it from [Explainer.Baseline], make the change, and
 // then call the method for that change.
 type Baseline struct {
-	node   *Explainer
-	limit  *hybrid.Limiter // nil: the limit has no name or the key is invalid, so there is nothing to say
-	key    *probe          // nil for a prefix
-	recent keyActivity
+	explainer *Explainer
+	limit     *hybrid.Limiter // nil: the limit has no name or the key is invalid, so there is nothing to say
+	key       *probe          // nil for a prefix
+	recent    keyActivity
 }
 
 // Baseline looks up the Key or Prefix of target under a limit, in the whole cluster. It takes at most a second.
-func (n *Explainer) Baseline(ctx context.Context, limit string, target spec.Override) *Baseline {
-	b := &Baseline{node: n}
-	l, ok := n.core.Engine.Lookup(limit)
+func (x *Explainer) Baseline(ctx context.Context, limit string, target spec.Override) *Baseline {
+	b := &Baseline{explainer: x}
+	l, ok := x.core.Engine.Lookup(limit)
 	name := target.Key + target.Prefix
 	if !ok || hybrid.CheckKey(name) != nil {
 		return b
 	}
 	b.limit = l
 	if target.Prefix == "" {
-		b.key = n.probe(ctx, limit, name)
+		b.key = x.probe(ctx, limit, name)
 		b.recent.Seen = b.key.InUse
 	} else {
 		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 		defer cancel()
-		b.recent.Seen = len(n.scanner.ScanAll(ctx, keylist.ScanRequest{Limit: limit, Prefix: name, Count: 1}).Keys) > 0
+		b.recent.Seen = len(x.scanner.ScanAll(ctx, keylist.ScanRequest{Limit: limit, Prefix: name, Count: 1}).Keys) > 0
 	}
 	if !b.recent.Seen {
-		b.recent = n.collectActivity(ctx, activityRequest{Limit: limit, Keys: []string{name}, Prefix: b.key == nil})
+		b.recent = x.collectActivity(ctx, activityRequest{Limit: limit, Keys: []string{name}, Prefix: b.key == nil})
 	}
 	return b
 }
@@ -71,12 +71,12 @@ func (b *Baseline) WindowEnd() (time.Time, error) {
 	return bucket.Spec{Calendar: string(limit.Calendar), Timezone: limit.Timezone}.CalendarEnd(time.Now())
 }
 
-func (n *Explainer) probe(ctx context.Context, limit, key string) *probe {
+func (x *Explainer) probe(ctx context.Context, limit, key string) *probe {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	k := new(probe)
 	k.Limit, k.Key = limit, key
-	k.run(ctx, n)
+	k.run(ctx, x)
 	return k
 }
 
@@ -105,7 +105,7 @@ func (b *Baseline) AfterOverride(ctx context.Context, o spec.Override) (e Effect
 	if l := b.limit.Current(); l.DryRun {
 		t.addf("%s is in dry run, so it denies nobody. Turn off dry_run to enforce this.", l.Name)
 	}
-	b.node.warnUnreachable(&t)
+	b.explainer.warnUnreachable(&t)
 	if _, isNetwork := cidr.Network(o.Key); isNetwork && b.recent.LimitUsed {
 		b.warnNoAddresses(ctx, &t)
 	} else {
@@ -115,7 +115,7 @@ func (b *Baseline) AfterOverride(ctx context.Context, o spec.Override) (e Effect
 	case b.key == nil:
 		b.warnNarrowerOverrides(&t, &o)
 	case !o.Block:
-		after := b.node.probe(ctx, b.key.Limit, o.Key)
+		after := b.explainer.probe(ctx, b.key.Limit, o.Key)
 		if b.key.applied != nil && after.applied != nil { // otherwise the limit was removed meanwhile
 			e.Before, e.After = b.key.Quota, after.Quota
 			b.warnQuotaChange(&t, &o, after)
@@ -127,11 +127,11 @@ func (b *Baseline) AfterOverride(ctx context.Context, o spec.Override) (e Effect
 }
 
 // AfterRemoval describes the key or prefix of an override that was removed from a limit. It takes at most a second.
-func (n *Explainer) AfterRemoval(ctx context.Context, limit string, removed spec.Override) Effect {
+func (x *Explainer) AfterRemoval(ctx context.Context, limit string, removed spec.Override) Effect {
 	var t text
-	n.warnUnreachable(&t)
+	x.warnUnreachable(&t)
 	if removed.Key != "" {
-		k := n.probe(ctx, limit, removed.Key)
+		k := x.probe(ctx, limit, removed.Key)
 		k.warnDebt(&t)
 		k.warnStillDenied(&t)
 	}
@@ -153,13 +153,13 @@ func (k *probe) warnDebt(t *text) {
 }
 
 // warnUnreachable names the members that may still decide requests without a new override.
-func (n *Explainer) warnUnreachable(t *text) {
-	info := n.members.Info()
-	if n.core.Stateless && info.Lease == 0 {
+func (x *Explainer) warnUnreachable(t *text) {
+	info := x.members.Info()
+	if x.core.Stateless && info.Lease == 0 {
 		t.addf("This node is on its own. The change may be lost if it stops before it has rejoined.")
 	}
 	var names []string
-	for _, r := range n.core.Topics.Stateful() {
+	for _, r := range x.core.Topics.Stateful() {
 		if r.Err != nil {
 			names = append(names, r.Node)
 		}
@@ -190,7 +190,7 @@ func (b *Baseline) warnUnseen(t *text) []inspect.Suggestion {
 		b.recent.warnUnseen(t, "this key under "+name)
 	}
 	isChild := func(s spec.Spec) bool { return s.Parent == name }
-	if b.key != nil && b.key.Key != name && slices.ContainsFunc(b.node.core.Engine.Specs(), isChild) {
+	if b.key != nil && b.key.Key != name && slices.ContainsFunc(b.explainer.core.Engine.Specs(), isChild) {
 		t.addf("As a parent, %s counts all requests of its children under the one key %q.", name, name)
 	}
 	return b.recent.Similar
@@ -205,7 +205,7 @@ func (b *Baseline) warnNoAddresses(ctx context.Context, t *text) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	name := b.limit.Current().Name
-	if len(b.node.scanner.ScanAll(ctx, keylist.ScanRequest{Limit: name, Address: true, Count: 1}).Keys) == 0 {
+	if len(b.explainer.scanner.ScanAll(ctx, keylist.ScanRequest{Limit: name, Address: true, Count: 1}).Keys) == 0 {
 		t.addf("No key that is an address was found under %s, so the network may cover nothing. It covers neither "+
 			`keys of several parts nor those that begin with "claimed:".`, name)
 	}
@@ -214,7 +214,7 @@ func (b *Baseline) warnNoAddresses(ctx context.Context, t *text) {
 // warnNarrowerOverrides warns of the overrides that win over o, which has a prefix.
 func (b *Baseline) warnNarrowerOverrides(t *text, o *spec.Override) {
 	var winners []string
-	for other := range b.node.overrides.LiveOverrides(b.limit.Current().Name) {
+	for other := range b.explainer.overrides.LiveOverrides(b.limit.Current().Name) {
 		_, isNetwork := cidr.Network(other.Key)
 		if isNetwork && o.Block { // the override of a network exempts no key from a block
 			continue

@@ -54,15 +54,15 @@ type Explainer struct {
 
 // New creates the explainer of a node, and serves the requests of other members for the node's history of denials.
 func New(c *core.Node, m *members.Directory, s *keylist.Scanner, o *overrides.Lister) *Explainer {
-	n := &Explainer{core: c, members: m, scanner: s, overrides: o}
-	c.Topics.Handle(denialsTopic, n.handleDenials)
-	c.Topics.Handle(adoptTopic, n.adoptDenials)
-	c.Topics.Handle(activityTopic, n.handleActivity)
-	return n
+	x := &Explainer{core: c, members: m, scanner: s, overrides: o}
+	c.Topics.Handle(denialsTopic, x.handleDenials)
+	c.Topics.Handle(adoptTopic, x.adoptDenials)
+	c.Topics.Handle(activityTopic, x.handleActivity)
+	return x
 }
 
 // SetView records the members that have gone without handing off their history of denials.
-func (n *Explainer) SetView(v *cluster.View) { n.departures.view(v, n.core.Engine.Now()) }
+func (x *Explainer) SetView(v *cluster.View) { x.departures.view(v, x.core.Engine.Now()) }
 
 // keyVariants returns the key, and its normalized form if that differs.
 func keyVariants(q inspect.ExplainQuery) []string {
@@ -109,14 +109,14 @@ func rank(e *inspect.Explanation) int {
 }
 
 // Explain implements [inspect.Node].
-func (n *Explainer) Explain(ctx context.Context, q inspect.ExplainQuery) (inspect.Explanations, error) {
+func (x *Explainer) Explain(ctx context.Context, q inspect.ExplainQuery) (inspect.Explanations, error) {
 	if err := hybrid.CheckKey(q.Key); err != nil {
 		return inspect.Explanations{}, err
 	}
-	if n.core.Leaving.Load() {
+	if x.core.Leaving.Load() {
 		return inspect.Explanations{}, hybrid.ErrClosed
 	}
-	s := &search{node: n, query: q, names: keyVariants(q), found: map[keyscan.Name]*probe{}}
+	s := &search{explainer: x, query: q, names: keyVariants(q), found: map[keyscan.Name]*probe{}}
 	if !s.chooseLimits() {
 		return inspect.Explanations{}, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, q.Limit)
 	}
@@ -129,12 +129,12 @@ func (n *Explainer) Explain(ctx context.Context, q inspect.ExplainQuery) (inspec
 	all := inspect.Explanations{More: s.more, Missing: s.missing, Lost: s.history.lostNames(),
 		DenialsSince: s.history.completeSince(q.Limit)}
 	for _, k := range probes {
-		k.adopted = n.core.Adopted(k.Limit)
+		k.adopted = x.core.Adopted(k.Limit)
 		k.Text = k.sentences(now)
 		all.Explanations = append(all.Explanations, k.Explanation)
 	}
 	if !slices.ContainsFunc(probes, (*probe).maySeeRequests) {
-		if recent := n.collectActivity(ctx, activityRequest{Limit: q.Limit, Keys: s.names}); !recent.Seen {
+		if recent := x.collectActivity(ctx, activityRequest{Limit: q.Limit, Keys: s.names}); !recent.Seen {
 			s.unseen = &recent
 			all.Suggestions = recent.Similar
 		}
@@ -145,10 +145,10 @@ func (n *Explainer) Explain(ctx context.Context, q inspect.ExplainQuery) (inspec
 
 // search is one call of Explain.
 type search struct {
-	node   *Explainer
-	query  inspect.ExplainQuery
-	names  []string // see keyVariants
-	limits []string // that it looks through, sorted
+	explainer *Explainer
+	query     inspect.ExplainQuery
+	names     []string // see keyVariants
+	limits    []string // that it looks through, sorted
 
 	found      map[keyscan.Name]*probe
 	groups     []overrides.Override // for keys whose first parts have the key among them
@@ -161,7 +161,7 @@ type search struct {
 
 // chooseLimits returns false for an unknown limit.
 func (s *search) chooseLimits() bool {
-	engine := s.node.core.Engine
+	engine := s.explainer.core.Engine
 	if name := s.query.Limit; name != "" {
 		s.limits = []string{name}
 		_, known := engine.Lookup(name)
@@ -192,9 +192,9 @@ func (s *search) queryMembers(ctx context.Context) {
 	var wg sync.WaitGroup
 	for i, name := range s.names {
 		q := keylist.ScanRequest{Limit: s.query.Limit, Text: name, Whole: true, Count: MaxExplanations}
-		wg.Go(func() { scans[i] = s.node.scanner.ScanAll(ctx, q) })
+		wg.Go(func() { scans[i] = s.explainer.scanner.ScanAll(ctx, q) })
 	}
-	s.history = s.node.collectDenials(ctx, s.query)
+	s.history = s.explainer.collectDenials(ctx, s.query)
 	wg.Wait()
 
 	s.missing = s.history.missing
@@ -230,13 +230,13 @@ func (s *search) addOverrides() {
 		}
 		s.add(limit, key)
 	}
-	for stored := range s.node.overrides.LiveOverrides(s.query.Limit) {
+	for stored := range s.explainer.overrides.LiveOverrides(s.query.Limit) {
 		firstParts, _ := keys.SplitPrefix(stored.Prefix)
 		isGroup := slices.ContainsFunc(firstParts, matches)
 		if !isGroup && !matches(stored.Key) {
 			continue
 		}
-		switch o := s.node.overrides.DescribeOverride(stored); {
+		switch o := s.explainer.overrides.DescribeOverride(stored); {
 		case o.Unused != "":
 		case isGroup:
 			s.groups = append(s.groups, o)
@@ -245,7 +245,7 @@ func (s *search) addOverrides() {
 		}
 	}
 	for _, name := range s.limits {
-		if l, ok := s.node.core.Engine.Lookup(name); ok {
+		if l, ok := s.explainer.core.Engine.Lookup(name); ok {
 			for _, o := range l.Current().Overrides {
 				addKey(name, o.Key)
 			}
@@ -256,7 +256,7 @@ func (s *search) addOverrides() {
 // addOwnKey adds the key itself under each limit that may have something to say of it.
 func (s *search) addOwnKey() {
 	for _, limit := range s.limits {
-		l, ok := s.node.core.Engine.Lookup(limit)
+		l, ok := s.explainer.core.Engine.Lookup(limit)
 		if !ok {
 			continue
 		}
@@ -287,7 +287,7 @@ func (s *search) probeAll(ctx context.Context) []*probe {
 	for _, k := range probes {
 		running <- struct{}{}
 		wg.Go(func() {
-			k.run(ctx, s.node)
+			k.run(ctx, s.explainer)
 			<-running
 		})
 	}

@@ -55,11 +55,11 @@ func (k *probe) foundNothing() bool { return k.speculative && !k.InUse }
 func (k *probe) maySeeRequests() bool { return k.InUse || k.Unresponsive || k.lastDenials().Count > 0 }
 
 // run gathers the facts.
-func (k *probe) run(ctx context.Context, n *Explainer) {
+func (k *probe) run(ctx context.Context, x *Explainer) {
 	k.Source = inspect.FromLimit
 	k.Verdict = inspect.VerdictUnknown
 	k.LastCost = k.lastDenials().Cost
-	l, ok := n.core.Engine.Lookup(k.Limit)
+	l, ok := x.core.Engine.Lookup(k.Limit)
 	if !ok {
 		return
 	}
@@ -67,8 +67,8 @@ func (k *probe) run(ctx context.Context, n *Explainer) {
 	k.Algorithm = string(k.limit.Algorithm)
 	k.DryRun = k.limit.DryRun
 	k.hasShares = l.HasShares(k.Key)
-	k.forwarded = n.core.Engine.Info().MemberCount > 1 && !k.hasShares && k.Algorithm != spec.Concurrency
-	k.findOverrides(n, l)
+	k.forwarded = x.core.Engine.Info().MemberCount > 1 && !k.hasShares && k.Algorithm != spec.Concurrency
+	k.findOverrides(x, l)
 	k.peek(ctx, l)
 	if k.foundNothing() {
 		return
@@ -90,9 +90,9 @@ func (k *probe) run(ctx context.Context, n *Explainer) {
 }
 
 // findOverrides finds the block of the key, and the override that sets its quota.
-func (k *probe) findOverrides(n *Explainer, l *hybrid.Limiter) {
+func (k *probe) findOverrides(x *Explainer, l *hybrid.Limiter) {
 	withAuthor := func(o spec.Override) *overrides.Override {
-		if stored, ok := n.overrides.Override(k.Limit, o); ok {
+		if stored, ok := x.overrides.Override(k.Limit, o); ok {
 			return &stored
 		}
 		return &overrides.Override{Limit: k.Limit, Override: o} // it has ended a moment ago

@@ -45,9 +45,9 @@ type Scanner struct {
 
 // New creates the scanner of a node, and serves the requests of other members for the node's keys.
 func New(c *core.Node, m *members.Directory) *Scanner {
-	n := &Scanner{core: c, members: m, scans: make(chan struct{}, maxScans)}
-	c.Topics.Handle(scanTopic, n.handleScan)
-	return n
+	sc := &Scanner{core: c, members: m, scans: make(chan struct{}, maxScans)}
+	c.Topics.Handle(scanTopic, sc.handleScan)
+	return sc
 }
 
 // KeysQuery selects one page of [Scanner.Keys].
@@ -92,8 +92,8 @@ type KeyUsage struct {
 // Keys waits for unresponsive owners until ctx ends, or for 10 s if it has no deadline. It then returns
 // jatah.ErrNoAnswer, and you can retry with the same cursor. Other errors are jatah.ErrUnknownLimit,
 // jatah.ErrInvalid and jatah.ErrClosed.
-func (n *Scanner) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
-	def, known := n.specOf(q.Limit)
+func (sc *Scanner) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
+	def, known := sc.specOf(q.Limit)
 	if !known {
 		return KeyPage{}, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, q.Limit)
 	}
@@ -106,7 +106,7 @@ func (n *Scanner) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 	if err != nil {
 		return KeyPage{}, err
 	}
-	s, err := n.scanWhole(ctx, request)
+	s, err := sc.scanWhole(ctx, request)
 	if err != nil {
 		return KeyPage{}, err
 	}
@@ -132,8 +132,8 @@ func (n *Scanner) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 }
 
 // specOf returns the definition of a named or an inline limit. The caller must not change it.
-func (n *Scanner) specOf(limit string) (def *spec.Spec, known bool) {
-	if l, defined := n.core.Engine.Lookup(limit); defined {
+func (sc *Scanner) specOf(limit string) (def *spec.Spec, known bool) {
+	if l, defined := sc.core.Engine.Lookup(limit); defined {
 		return l.Current(), limit != hybrid.InlineLimits
 	}
 	inline, err := spec.Parse(limit)
@@ -141,7 +141,7 @@ func (n *Scanner) specOf(limit string) (def *spec.Spec, known bool) {
 }
 
 // scanWhole retries ScanAll until the owners of all partitions have responded.
-func (n *Scanner) scanWhole(ctx context.Context, q ScanRequest) (ClusterScan, error) {
+func (sc *Scanner) scanWhole(ctx context.Context, q ScanRequest) (ClusterScan, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, keysTimeout)
@@ -151,9 +151,9 @@ func (n *Scanner) scanWhole(ctx context.Context, q ScanRequest) (ClusterScan, er
 	if q.Above > 0 { // the owners decode every record, and another round would start over
 		timeout = keysTimeout
 	}
-	for !n.core.Leaving.Load() {
+	for !sc.core.Leaving.Load() {
 		round, cancel := context.WithTimeout(ctx, timeout)
-		s := n.ScanAll(round, q)
+		s := sc.ScanAll(round, q)
 		cancel()
 		if s.Whole {
 			return s, nil
@@ -162,7 +162,7 @@ func (n *Scanner) scanWhole(ctx context.Context, q ScanRequest) (ClusterScan, er
 		case <-time.After(keysRetryDelay):
 		case <-ctx.Done():
 			why := "keys are moving"
-			if n.members.Info().Lease == 0 {
+			if sc.members.Info().Lease == 0 {
 				why = "no leader responds"
 			}
 			return s, nodeerr.Explain(hybrid.ErrNoAnswer, "the owners of some keys are unreachable (%s); "+

@@ -65,12 +65,12 @@ type ClusterScan struct {
 }
 
 // ScanAll queries each owner once. It waits until all have responded or ctx ends, at most 2 s without a deadline.
-func (n *Scanner) ScanAll(ctx context.Context, q ScanRequest) (s ClusterScan) {
+func (sc *Scanner) ScanAll(ctx context.Context, q ScanRequest) (s ClusterScan) {
 	count := q.Count
-	owners := max(1, members.CountStateful(n.members.Info()))
-	call := n.core.Topics.CallStateful
-	if n.isSplit(q.Limit) { // stateless nodes count their shares too
-		call = n.core.Topics.CallAll
+	owners := max(1, members.CountStateful(sc.members.Info()))
+	call := sc.core.Topics.CallStateful
+	if sc.isSplit(q.Limit) { // stateless nodes count their shares too
+		call = sc.core.Topics.CallAll
 	}
 	q.Count = min(count, count/owners*5/4+100) // a member's part of the page, and some more for an uneven spread
 	owned := map[int]bool{}
@@ -88,7 +88,7 @@ func (n *Scanner) ScanAll(ctx context.Context, q ScanRequest) (s ClusterScan) {
 			owned[partition] = true
 		}
 	}
-	s.Whole = len(owned) == n.core.Engine.Ring().Partitions
+	s.Whole = len(owned) == sc.core.Engine.Ring().Partitions
 	if q.Above == 0 {
 		s.merge()
 	} else {
@@ -103,11 +103,11 @@ func (n *Scanner) ScanAll(ctx context.Context, q ScanRequest) (s ClusterScan) {
 }
 
 // isSplit reports whether a limit has the mode Split. "" stands for any named limit.
-func (n *Scanner) isSplit(limit string) bool {
+func (sc *Scanner) isSplit(limit string) bool {
 	if limit == "" {
-		return slices.ContainsFunc(n.core.Engine.Specs(), func(s spec.Spec) bool { return s.Mode == spec.Split })
+		return slices.ContainsFunc(sc.core.Engine.Specs(), func(s spec.Spec) bool { return s.Mode == spec.Split })
 	}
-	s, _ := n.specOf(limit)
+	s, _ := sc.specOf(limit)
 	return s.Mode == spec.Split
 }
 
@@ -155,7 +155,7 @@ func (s *ClusterScan) truncate(count int) {
 }
 
 // handleScan sends this node's first keys that match a request.
-func (n *Scanner) handleScan(ctx context.Context, _ string, request []byte) ([]byte, error) {
+func (sc *Scanner) handleScan(ctx context.Context, _ string, request []byte) ([]byte, error) {
 	var q ScanRequest
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("malformed request: %w", err)
@@ -164,13 +164,13 @@ func (n *Scanner) handleScan(ctx context.Context, _ string, request []byte) ([]b
 		return nil, errors.New("the number of keys is out of range")
 	}
 	select {
-	case n.scans <- struct{}{}:
-		defer func() { <-n.scans }()
+	case sc.scans <- struct{}{}:
+		defer func() { <-sc.scans }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 	query := keyscan.Query{Limit: q.Limit, After: q.After, Match: q.Matches, Count: q.Count, Above: q.Above}
-	a, err := n.core.Engine.Scan(ctx, query)
+	a, err := sc.core.Engine.Scan(ctx, query)
 	if err != nil {
 		return nil, err
 	}

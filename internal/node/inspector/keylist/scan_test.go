@@ -13,7 +13,7 @@ import (
 
 func TestASearchFindsWholePartsInAllLimits(t *testing.T) {
 	c := testcore.Standalone(t)
-	n := New(c, members.New(c))
+	sc := New(c, members.New(c))
 	var want []keyscan.Name
 	for _, limit := range []string{"a", "b"} {
 		l := testcore.Define(t, c, limit)
@@ -24,7 +24,7 @@ func TestASearchFindsWholePartsInAllLimits(t *testing.T) {
 			keyscan.Name{Limit: limit, Key: "bob"})
 	}
 	for _, count := range []int{3, 4} {
-		s := n.ScanAll(t.Context(), ScanRequest{Text: "bob", Whole: true, Count: count})
+		s := sc.ScanAll(t.Context(), ScanRequest{Text: "bob", Whole: true, Count: count})
 		var got []keyscan.Name
 		for _, k := range s.Keys {
 			got = append(got, k.Name)

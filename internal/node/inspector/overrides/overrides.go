@@ -33,8 +33,8 @@ type Override struct {
 
 // Overrides lists the overrides of a limit that have not ended. "" stands for all limits. The list is sorted by limit,
 // and then by key or prefix. A prefix comes before a key of the same text. It reads local state.
-func (n *Lister) Overrides(limit string) []Override {
-	return n.OverridesAfter(limit, Override{}, math.MaxInt).Overrides
+func (l *Lister) Overrides(limit string) []Override {
+	return l.OverridesAfter(limit, Override{}, math.MaxInt).Overrides
 }
 
 // OverridePage is a part of the list of [Lister.Overrides].
@@ -46,14 +46,14 @@ type OverridePage struct {
 
 // OverridesAfter returns up to count entries of [Lister.Overrides] that follow the Limit, Key, Prefix and Block of
 // after. That override need not exist any more. The zero Override stands for the beginning.
-func (n *Lister) OverridesAfter(limit string, after Override, count int) (page OverridePage) {
+func (l *Lister) OverridesAfter(limit string, after Override, count int) (page OverridePage) {
 	last := &published.Override{Limit: after.Limit, Override: after.Override}
-	for o := range n.LiveOverrides(limit) {
+	for o := range l.LiveOverrides(limit) {
 		page.Total++
 		switch {
 		case page.More || o.Compare(last) <= 0:
 		case len(page.Overrides) < count:
-			page.Overrides = append(page.Overrides, n.DescribeOverride(o))
+			page.Overrides = append(page.Overrides, l.DescribeOverride(o))
 		default:
 			page.More = true
 		}
@@ -62,10 +62,10 @@ func (n *Lister) OverridesAfter(limit string, after Override, count int) (page O
 }
 
 // LiveOverrides yields the overrides that Overrides lists, without the cost of DescribeOverride.
-func (n *Lister) LiveOverrides(limit string) iter.Seq[*published.Override] {
+func (l *Lister) LiveOverrides(limit string) iter.Seq[*published.Override] {
 	return func(yield func(*published.Override) bool) {
 		now := time.Now()
-		for _, o := range n.core.Overrides.Sorted() {
+		for _, o := range l.core.Overrides.Sorted() {
 			underLimit := limit == "" || o.Limit == limit
 			if !underLimit || o.Ended(now) {
 				continue
@@ -78,19 +78,19 @@ func (n *Lister) LiveOverrides(limit string) iter.Seq[*published.Override] {
 }
 
 // Override finds the override with the Key, Prefix and Block of o, unless it has ended. It reads local state.
-func (n *Lister) Override(limit string, o spec.Override) (Override, bool) {
-	found := n.core.Overrides.Get(published.OverrideName(limit, o))
+func (l *Lister) Override(limit string, o spec.Override) (Override, bool) {
+	found := l.core.Overrides.Get(published.OverrideName(limit, o))
 	if found == nil || found.Ended(time.Now()) {
 		return Override{}, false
 	}
-	return n.DescribeOverride(found), true
+	return l.DescribeOverride(found), true
 }
 
 // DescribeOverride copies a stored override, and checks whether it has an effect on this node.
-func (n *Lister) DescribeOverride(o *published.Override) Override {
+func (l *Lister) DescribeOverride(o *published.Override) Override {
 	out := Override{Limit: o.Limit, Override: o.Override, By: o.By, At: o.At}
 	out.Rates = slices.Clone(o.Rates)
-	limit, ok := n.core.Engine.Lookup(o.Limit)
+	limit, ok := l.core.Engine.Lookup(o.Limit)
 	if !ok {
 		out.Unused = "this node has no limit of this name"
 	} else if err := limit.CheckEffect(o.Override); err != nil {

@@ -72,13 +72,13 @@ func TestStatsThatCannotBe(t *testing.T) {
 
 // One member does not know the topic, and another sends an unreadable answer.
 func TestStatsOfAMemberThatCannotTell(t *testing.T) {
-	n := New(testcore.Standalone(t))
-	n.core.Topics.Handle(statsTopic, nil)
-	c, err := n.ClusterStats(t.Context())
+	col := New(testcore.Standalone(t))
+	col.core.Topics.Handle(statsTopic, nil)
+	c, err := col.ClusterStats(t.Context())
 	expect.Is(t, "an earlier version", err, nil)
 	expect.Has(t, "an earlier version", c, expect.Values{"Nodes": nil, "Missing": nil, "Unknown": []string{"n1"}})
-	n.core.Topics.Handle(statsTopic, func(context.Context, string, []byte) ([]byte, error) { return []byte{0xc1}, nil })
-	c, err = n.ClusterStats(t.Context())
+	col.core.Topics.Handle(statsTopic, func(context.Context, string, []byte) ([]byte, error) { return []byte{0xc1}, nil })
+	c, err = col.ClusterStats(t.Context())
 	expect.Is(t, "an unreadable answer", err, nil)
 	expect.Has(t, "an unreadable answer", c, expect.Values{"Nodes": nil, "Missing": []string{"n1"}, "Unknown": nil})
 }
@@ -104,14 +104,14 @@ func FuzzStatsResponse(f *testing.F) {
 func TestStatsAreBounded(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
-	n := New(testcore.Standalone(t))
+	col := New(testcore.Standalone(t))
 	for i := range 6000 {
-		l := testcore.Define(t, n.core, fmt.Sprintf("%s%05d", strings.Repeat("x", 59), i))
+		l := testcore.Define(t, col.core, fmt.Sprintf("%s%05d", strings.Repeat("x", 59), i))
 		if i == 5999 {
 			l.Take(t.Context(), "k", 1)
 		}
 	}
-	b, err := n.handleStats(context.Background(), "n2", bytes.Repeat([]byte{0xc1}, 100))
+	b, err := col.handleStats(context.Background(), "n2", bytes.Repeat([]byte{0xc1}, 100))
 	if err != nil || len(b) > fanout.MaxResponse {
 		t.Fatalf("%d bytes, %v", len(b), err)
 	}

@@ -19,17 +19,17 @@ import (
 )
 
 // Top implements [inspect.Node].
-func (n *Collector) Top(ctx context.Context, limit string, count int) (inspect.Top, error) {
+func (col *Collector) Top(ctx context.Context, limit string, count int) (inspect.Top, error) {
 	if count < 1 || count > inspect.MaxTop {
 		return inspect.Top{}, fmt.Errorf("%w: %d keys of each limit; ask for 1 to %d",
 			hybrid.ErrInvalid, count, inspect.MaxTop)
 	}
-	if n.core.Leaving.Load() {
+	if col.core.Leaving.Load() {
 		return inspect.Top{}, hybrid.ErrClosed
 	}
 	switch {
 	case limit == "" || limit == hybrid.InlineLimits:
-	case slices.Contains(n.core.Engine.Names(), limit):
+	case slices.Contains(col.core.Engine.Names(), limit):
 	case userinput.MeantAsDefinition(limit):
 		limit = hybrid.InlineLimits
 	default:
@@ -39,7 +39,7 @@ func (n *Collector) Top(ctx context.Context, limit string, count int) (inspect.T
 	var t inspect.Top
 	used, denied := map[string][]topk.Summary{}, map[string][]topk.Summary{}
 	returned := map[string][]topk.Summary{}
-	for _, r := range n.core.Topics.CallAll(ctx, topTopic, q) {
+	for _, r := range col.core.Topics.CallAll(ctx, topTopic, q) {
 		var a topResponse
 		if r.Err == nil {
 			a, r.Err = readTop(r.Body, limit)
@@ -57,7 +57,7 @@ func (n *Collector) Top(ctx context.Context, limit string, count int) (inspect.T
 	}
 	for name := range used {
 		top := mergeTop(name, used[name], returned[name], denied[name], count)
-		if l, ok := n.core.Engine.Lookup(name); ok {
+		if l, ok := col.core.Engine.Lookup(name); ok {
 			markBlocked(l, top.Used)
 			markBlocked(l, top.Denied)
 		}
@@ -102,20 +102,20 @@ func mergeTop(name string, used, returned, denied []topk.Summary, count int) ins
 }
 
 // handleTop sends this node's top keys.
-func (n *Collector) handleTop(_ context.Context, _ string, request []byte) ([]byte, error) {
+func (col *Collector) handleTop(_ context.Context, _ string, request []byte) ([]byte, error) {
 	var q topRequest
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("malformed request: %w", err)
 	}
-	names := slices.DeleteFunc(n.core.Engine.Names(), func(name string) bool { return q.Limit != "" && name != q.Limit })
+	names := slices.DeleteFunc(col.core.Engine.Names(), func(name string) bool { return q.Limit != "" && name != q.Limit })
 	slices.Sort(names)
-	n.core.Engine.CountAll()
+	col.core.Engine.CountAll()
 	var a topResponse
 	const limitOverhead = 50 // bytes of a topLimit, without its name and its keys
 	bytesPerLimit := topBytes / max(1, len(names))
 	nameBytes := 0
 	for _, name := range names {
-		l, ok := n.core.Engine.Lookup(name)
+		l, ok := col.core.Engine.Lookup(name)
 		nameBytes += len(name) + limitOverhead
 		if !ok || nameBytes > topNames {
 			continue

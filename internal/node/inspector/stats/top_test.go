@@ -79,11 +79,11 @@ func TestTopAnswersThatCannotBe(t *testing.T) {
 func TestTopAnswersAreBounded(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
-	n := New(testcore.Standalone(t))
+	col := New(testcore.Standalone(t))
 	ask := func(limit string) topResponse {
 		t.Helper()
 		q := wire.Marshal(&topRequest{limit})
-		b, err := n.handleTop(context.Background(), "n2", q)
+		b, err := col.handleTop(context.Background(), "n2", q)
 		if err != nil || len(b) > fanout.MaxResponse {
 			t.Fatalf("%d bytes, %v", len(b), err)
 		}
@@ -94,7 +94,7 @@ func TestTopAnswersAreBounded(t *testing.T) {
 		return a
 	}
 	fill := func(limit string) {
-		l := testcore.Define(t, n.core, limit)
+		l := testcore.Define(t, col.core, limit)
 		for i := range 300 {
 			l.Take(t.Context(), fmt.Sprintf("%0*d", spec.MaxKey, i), 5)
 			l.Take(t.Context(), fmt.Sprintf("%0*d", spec.MaxKey, i), 5)
@@ -105,13 +105,13 @@ func TestTopAnswersAreBounded(t *testing.T) {
 		t.Errorf("%d and %d keys of one limit", len(a.Limits[0].Used.Items), len(a.Limits[0].Denied.Items))
 	}
 	for i := range 5000 {
-		testcore.Define(t, n.core, fmt.Sprint(strings.Repeat("x", 50), i))
+		testcore.Define(t, col.core, fmt.Sprint(strings.Repeat("x", 50), i))
 	}
 	fill("also")
 	if a := ask(""); len(a.Limits) < 2000 {
 		t.Errorf("only %d limits", len(a.Limits))
 	}
-	if _, err := n.handleTop(context.Background(), "n2", []byte{0xc1}); err == nil {
+	if _, err := col.handleTop(context.Background(), "n2", []byte{0xc1}); err == nil {
 		t.Error("a question that cannot be read was answered")
 	}
 }
