@@ -22,8 +22,8 @@ func (t *Table) Delta(r *owner.Request, now clock.Instant) owner.Delta {
 	return delta
 }
 
-// Apply records the owner's decision on a request that was forwarded at the time sent.
-func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent clock.Instant) {
+// RecordReply records the owner's decision on a request that was forwarded at the time sent.
+func (t *Table) RecordReply(r *owner.Request, reply *owner.Reply, sent clock.Instant) {
 	a := t.lockAccount(r)
 	if a == nil {
 		return
@@ -33,12 +33,12 @@ func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent clock.Instant) {
 	if r.Delta.Account == a.id {
 		used = r.Delta.Total
 	}
-	a.setBalance(used, a.policy.Rule.Limit()-d.Used, d.ResetAfter, sent)
+	a.setBalance(used, a.policy.Rule.Limit()-reply.Used, reply.ResetAfter, sent)
 	//jatah:mutant answer-does-not-confirm-low-balance-key
 	// The answer confirms the delta, which replenishes the allowance. The exception is a key with a low balance, which
 	// must get no new allowance. The owner leaves that confirmation to a sync, whose reply also carries the low-balance
 	// set and so closes the account first.
-	if !d.Unconfirmed {
+	if !reply.Unconfirmed {
 		a.confirm(used)
 	}
 }

@@ -177,7 +177,7 @@ func (e *Entry) DeltaDone() {
 }
 
 // Apply records the owner's answer to a request that was forwarded under policy at the time sent.
-func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision, sent, now clock.Instant) {
+func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, reply *owner.Reply, sent, now clock.Instant) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if r.Grant.ID == e.id {
@@ -189,7 +189,7 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 		e.renewedAt = max(e.renewedAt, sent)
 		// A delta names one window. If this request crossed the end of a window, and tokens were spent after it left,
 		// the grant stays expired until they are reported too. Otherwise they would count in the new window.
-		end, left := window(policy, d, sent)
+		end, left := window(policy, reply, sent)
 		oneWindow := end == e.windowEnd || e.used() == e.answered.used
 		//jatah:mutant grant-ends-with-its-window
 		if until := sent.Add(min(e.cfg.TTL, left)); oneWindow && until > e.until.Load() {
@@ -197,13 +197,13 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 			e.until.Store(until)
 		}
 	}
-	more := max(0, d.Granted-e.granted)
+	more := max(0, reply.Granted-e.granted)
 	// A late answer may come from a previous owner. Newer answers have renewed only the tokens known to their sender.
 	stale := e.policy.Load() != policy || e.endsBeforeNextTick(sent, now)
 	staleGrant := stale && more > 0
 	tooMuch := e.Left()+more > owner.MaxGrant // for the bits of e.word
-	if d.Recall || staleGrant || tooMuch || e.expired(now) {
-		e.giveUp(d.Granted)
+	if reply.Recall || staleGrant || tooMuch || e.expired(now) {
+		e.giveUp(reply.Granted)
 		more = 0
 	}
 	if e.policy.Load() != policy {
@@ -211,18 +211,18 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 	}
 	step := refillStep(r.Policy)
 	e.step.Store(math.Float64bits(step))
-	e.free.Store(max(0, d.Free))
-	e.reset.Store(min(d.ResetAfter, maxWait) + time.Duration(float64(e.Left()+more)*step))
+	e.free.Store(max(0, reply.Free))
+	e.reset.Store(min(reply.ResetAfter, maxWait) + time.Duration(float64(e.Left()+more)*step))
 	e.answeredAt.Store(now)
 	e.granted += more
 	e.word.Add(uint64(more) << takeBits)
 }
 
-// window returns the end of the window in which d was decided, on the owner's clock, and the time that was left of it.
-// The owner decided after the request was sent, so the window lasts at least until sent+left on this node's clock,
+// window returns the end of the window in which the owner decided, on the owner's clock, and the time that was left of
+// it. The owner decided after the request was sent, so the window lasts at least until sent+left on this node's clock,
 // however far the clocks are apart. For a rule without windows, end is 0.
-func window(policy *owner.Policy, d *owner.Decision, sent clock.Instant) (end clock.Instant, left time.Duration) {
-	at := cmp.Or(d.Clock, sent)
+func window(policy *owner.Policy, reply *owner.Reply, sent clock.Instant) (end clock.Instant, left time.Duration) {
+	at := cmp.Or(reply.Clock, sent)
 	if end = policy.Rule.WindowEnd(at); end == math.MaxInt64 {
 		return 0, maxWait
 	}

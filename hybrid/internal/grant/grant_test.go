@@ -41,7 +41,7 @@ func newHotKey(t *testing.T) *hotKey {
 // grant answers a delta with the owner's counter.
 func (k *hotKey) grant(granted int64, sent, now clock.Instant) {
 	r := owner.Request{Policy: k.Policy(), Grant: k.Delta(true, sent)}
-	k.Apply(k.Policy(), &r, &owner.Decision{Status: owner.OK, Granted: granted}, sent, now)
+	k.Apply(k.Policy(), &r, &owner.Reply{Status: owner.OK, Granted: granted}, sent, now)
 }
 
 // Takes, grants, recalls and ticks race. Each token is spent or returned once, and each decision is counted once.
@@ -129,7 +129,7 @@ func TestTheBackoffInAFloodFitsTheRule(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k, denied := newHotKey(t), &owner.Decision{Status: owner.Denied, RetryAfter: time.Millisecond}
+		k, denied := newHotKey(t), &owner.Reply{Status: owner.Denied, RetryAfter: time.Millisecond}
 		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
 		first := k.CacheDenial(k.Policy(), 1, denied, OneTick, start, start)
 		second := k.CacheDenial(k.Policy(), 1, denied, OneTick, start, start)
@@ -149,7 +149,7 @@ func TestDenialsFillAtMostHalfOfTheCache(t *testing.T) {
 			t.Fatalf("the cache is full after %d denied keys", i)
 		}
 		e.Missed(policy, 1, start)
-		e.CacheDenial(policy, 1, &owner.Decision{Status: owner.Denied, RetryAfter: time.Hour}, Growing, start, start)
+		e.CacheDenial(policy, 1, &owner.Reply{Status: owner.Denied, RetryAfter: time.Hour}, Growing, start, start)
 		if i%10 == 9 {
 			cache.Tick(start, (*Entry).DeltaDone)
 		}

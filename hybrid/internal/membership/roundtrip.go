@@ -80,7 +80,7 @@ func (m *Members) warnOfDistance(p *Peer, now clock.Instant) {
 // TooSlow reports whether a process is a stateless node that would not answer a recall in time. It gets no escrow,
 // because every take that needed those tokens would wait for the recall in vain, at whichever node it arrives.
 func (m *Members) TooSlow(process uint64) bool {
-	p := m.Running(process)
+	p := m.PeerByProcess(process)
 	return p != nil && m.tooSlow(p)
 }
 

@@ -25,7 +25,7 @@ func TestDeltaOfAnOlderAccountIsNotCountedAgain(t *testing.T) {
 	} {
 		// With these times, the tokens count as of their arrival.
 		delta := Delta{Account: step.account, Total: step.total, RefilledAt: math.MaxInt64, Sent: math.MaxInt64}
-		d, _ := l.decide(o, Request{Op: ApplyDelta, From: step.from, Delta: delta})
-		expect.Equal(t, "used after "+step.name, d.Used, step.used)
+		reply, _ := l.decide(o, Request{Op: ApplyDelta, From: step.from, Delta: delta})
+		expect.Equal(t, "used after "+step.name, reply.Used, step.used)
 	}
 }

@@ -28,7 +28,7 @@ func (o *Owner) EscrowActing(now clock.Instant, r *Request, acting bucket.State,
 		o.freeze(p, c)
 		o.removeCell(r.Partition, c)
 	}
-	k := o.newKey(now)
+	k := o.newKeyState(now)
 	defer k.free()
 	if found := k.read(p, r.Policy.Limit, r.Key, r.Policy); found {
 		// Only an owner may advance Record.Updated, because merges order records by it.
@@ -55,13 +55,13 @@ func (o *Owner) EscrowActing(now clock.Instant, r *Request, acting bucket.State,
 	k.record.Updated, k.record.Expires = k.now, max(k.record.Expires, ends)
 	k.record.Data = k.encode(nil)
 	if stored := p.Put(&k.record, false); stored && p.IsOpen() {
-		o.Imported(now, &k.record)
+		o.RecordArrived(now, &k.record)
 	}
 }
 
 // withEscrow returns r if it has an acting owner's grant, and otherwise a copy of r with g.
 func (o *Owner) withEscrow(r *replica.Record, g grant) *replica.Record {
-	k := o.newKey(r.Updated)
+	k := o.newKeyState(r.Updated)
 	defer k.free()
 	if k.record = *r; !k.decode(nil) || slices.ContainsFunc(k.grants, grant.isActing) {
 		return r
@@ -75,7 +75,7 @@ func (o *Owner) withEscrow(r *replica.Record, g grant) *replica.Record {
 
 // releaseActing releases n tokens of the acting owner's grant, because their replay has arrived. It returns n as a
 // fraction of that grant, or 1 if there is none.
-func (k *key) releaseActing(n int64) (part float64) {
+func (k *keyState) releaseActing(n int64) (part float64) {
 	for i := range k.grants {
 		if g := &k.grants[i]; g.isActing() {
 			g.returned += min(n, g.unsettled())
@@ -86,7 +86,7 @@ func (k *key) releaseActing(n int64) (part float64) {
 }
 
 // changedByFormerOwner reports whether an owner other than this node has changed the key at or after the given time.
-func (k *key) changedByFormerOwner(since clock.Instant) bool {
+func (k *keyState) changedByFormerOwner(since clock.Instant) bool {
 	own := k.partition.WriterID()
 	//jatah:mutant takes-that-dead-owner-never-saw-are-not-returned
 	return slices.ContainsFunc(k.versions, func(v version) bool { return v.writer != own && v.at >= since })

@@ -58,9 +58,9 @@ func TestGrantLifecycle(t *testing.T) {
 		l.decide(o, Request{Op: ApplyDelta, From: 2, Grant: GrantDelta{ID: 1, Want: 50}})
 		for i, s := range steps {
 			l.now = l.now.Add(s.pause)
-			d, recalls := l.decide(o, s.request)
+			reply, recalls := l.decide(o, s.request)
 			expect.Equal(t, fmt.Sprintf("%s, step %d: status, used, free and recalls", name, i),
-				[]any{d.Status, d.Used, d.Free, len(recalls)}, []any{s.status, s.used, s.free, s.recalls})
+				[]any{reply.Status, reply.Used, reply.Free, len(recalls)}, []any{s.status, s.used, s.free, s.recalls})
 		}
 	}
 }
@@ -95,8 +95,8 @@ func TestGrantsAreRecalledTogetherWithAllowances(t *testing.T) {
 		}
 		o.cfg.LowBalance, l.policy.HasAllowance = set, true
 
-		d, recalls := l.decide(o, Request{Tokens: cost})
-		expect.Equal(t, "status", d.Status, Retry)
+		reply, recalls := l.decide(o, Request{Tokens: cost})
+		expect.Equal(t, "status", reply.Status, Retry)
 		expect.Equal(t, "recalled allowances", len(set.Recalls()), 2)
 		expect.Equal(t, fmt.Sprint("grants recalled for a cost of ", cost), len(recalls), want)
 	}

@@ -30,7 +30,7 @@ func (c *trio) follow(steps ...step) {
 		last = next
 	}
 	c.run(keepBackupTicks / 2)
-	c.stores[last.owner].Open(c.now, ViewID{1, c.epoch}, true, true, 0)
+	c.stores[last.owner].OpenPartitions(c.now, ViewID{1, c.epoch}, true, true, 0)
 }
 
 func (c *trio) reportsLoss(store string) bool {

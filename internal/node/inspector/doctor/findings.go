@@ -20,7 +20,7 @@ import (
 type review struct {
 	self    string
 	info    inspect.Info
-	expect  int              // this node's Config.Expect
+	expect  int              // how many nodes this node's configuration expects
 	specs   []spec.Spec      // this node's limits
 	waits   []waitReport     // of all members
 	debts   map[string]int64 // see peekDebts
