@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 func TestImport(t *testing.T) {

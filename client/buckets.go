@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 // maxRefill bounds waits and refills, so that the sum of two cannot overflow. No token bucket takes longer to fill.

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 func TestKeysAreListedWithTheirExactBytes(t *testing.T) {

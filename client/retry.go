@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/lib/errtext"
 )
 
 // Retry configures exponential backoff with full jitter. The pause before attempt n+1 is random, up to

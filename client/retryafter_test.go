@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 // A bubble starts on 1 January 2000, at the Unix time 946684800.

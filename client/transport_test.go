@@ -14,9 +14,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/testhttp"
-	"github.com/jatah-io/jatah/internal/testkit/wallclock"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/testhttp"
+	"github.com/jatah-io/jatah/test/kit/wallclock"
 )
 
 // paced returns an http.Client with a Transport over base.

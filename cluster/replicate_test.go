@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/register"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
-	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/internal/lib/replicated"
+	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
-func write(t *testing.T, r *register.Register, w register.Write) {
+func write(t *testing.T, r *replicated.Register, w replicated.Write) {
 	t.Helper()
 	change, err := r.Prepare(w)
 	if err != nil {
@@ -26,18 +26,18 @@ func write(t *testing.T, r *register.Register, w register.Write) {
 	r.Commit(change)
 }
 
-func put(t *testing.T, r *register.Register, name, value string) {
+func put(t *testing.T, r *replicated.Register, name, value string) {
 	t.Helper()
-	write(t, r, register.Write{Name: name, Value: []byte(value)})
+	write(t, r, replicated.Write{Name: name, Value: []byte(value)})
 }
 
-func remove(t *testing.T, r *register.Register, name string) {
+func remove(t *testing.T, r *replicated.Register, name string) {
 	t.Helper()
-	write(t, r, register.Write{Name: name, Remove: true})
+	write(t, r, replicated.Write{Name: name, Remove: true})
 }
 
 // content returns a register's entries in a comparable form.
-func content(r *register.Register) string {
+func content(r *replicated.Register) string {
 	var entries []string
 	for _, name := range r.Names() {
 		v, _ := r.Get(name)
@@ -47,7 +47,7 @@ func content(r *register.Register) string {
 }
 
 // checksums returns the checksums of all shards, which also cover versions and tombstones.
-func checksums(r *register.Register) string {
+func checksums(r *replicated.Register) string {
 	sums, err := r.ServeSums(wire.Marshal(make([]uint64, 64)))
 	if err != nil {
 		panic(err)
@@ -55,24 +55,24 @@ func checksums(r *register.Register) string {
 	return string(sums)
 }
 
-func sameContent(rs []*register.Register) bool {
-	return !slices.ContainsFunc(rs[1:], func(r *register.Register) bool {
+func sameContent(rs []*replicated.Register) bool {
+	return !slices.ContainsFunc(rs[1:], func(r *replicated.Register) bool {
 		return checksums(r) != checksums(rs[0]) || content(r) != content(rs[0])
 	})
 }
 
 // startWith starts the node n<i> with a register.
-func (w *world) startWith(i int, r *register.Register) *node {
+func (w *world) startWith(i int, r *replicated.Register) *node {
 	cfg := w.config(fmt.Sprint("n", i))
 	cfg.Register = r
 	return w.start(i, cfg)
 }
 
 // registered starts n nodes with a register each.
-func (w *world) registered(n int) (nodes []*node, rs []*register.Register) {
+func (w *world) registered(n int) (nodes []*node, rs []*replicated.Register) {
 	w.t.Helper()
 	for i := range n {
-		rs = append(rs, register.New(nil))
+		rs = append(rs, replicated.New(nil))
 		nodes = append(nodes, w.startWith(i+1, rs[i]))
 	}
 	w.awaitEachOther(time.Minute, nodes)
@@ -82,8 +82,8 @@ func (w *world) registered(n int) (nodes []*node, rs []*register.Register) {
 func TestRegisterReachesAll(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		var told []string
-		rs := []*register.Register{register.New(func(names []string) { told = append(told, names...) }), register.New(nil),
-			register.New(nil)}
+		rs := []*replicated.Register{replicated.New(func(names []string) { told = append(told, names...) }), replicated.New(nil),
+			replicated.New(nil)}
 		first, n2, _ := w.startWith(1, rs[0]), w.startWith(2, rs[1]), w.startWith(3, rs[2])
 		w.awaitMembers(time.Minute, "n1 n2 n3", first, n2)
 
@@ -123,7 +123,7 @@ func TestLateJoinerHasTheRegister(t *testing.T) {
 			}
 		}
 		w.within(time.Minute, "two agree", func() bool { return sameContent(rs) })
-		rs = append(rs, register.New(nil))
+		rs = append(rs, replicated.New(nil))
 		put(t, rs[2], "own", "1")
 		w.startWith(3, rs[2])
 		w.within(time.Second, "three agree", func() bool { return sameContent(rs) })
@@ -216,7 +216,7 @@ func randomSchedule(w *world, rng *rand.Rand) {
 			w.crash(nodes[n])
 		case down >= 0 && rng.IntN(3) == 0:
 			kept := rs[down].Encode()
-			rs[down] = register.New(nil)
+			rs[down] = replicated.New(nil)
 			expect.Equal(t, "error of Restore", rs[down].Restore(kept), nil)
 			nodes[down] = w.startWith(down+1, rs[down])
 			down = -1
@@ -233,7 +233,7 @@ func randomSchedule(w *world, rng *rand.Rand) {
 	}
 	w.net.Heal()
 	if down >= 0 {
-		rs[down] = register.New(nil)
+		rs[down] = replicated.New(nil)
 		nodes[down] = w.startWith(down+1, rs[down])
 	}
 	w.within(2*time.Minute, "all agree", func() bool {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 // A few tests on real sockets, on loopback. They wait for conditions, never for a time.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/testlog"
 )
 
 func TestAStatelessNodeWarnsOfServersThatHaveNotJoined(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/lib/connections"
 )
 
 // NewListener bounds the number and the memory of ln's connections. Beyond a bound, the caller that holds most loses a

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 func TestDoctor(t *testing.T) {

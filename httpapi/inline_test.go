@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/substr"
-	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/internal/web/auth"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/test/kit/testhttp"
 )
 
 func TestADefinitionStandsForAName(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 func TestKeysComeInPagesAndCanBeNamedAgain(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/lib/connections"
 	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/internal/web/auth"
 )

@@ -14,8 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/connections"
-	"github.com/jatah-io/jatah/internal/testkit/testhttp"
+	"github.com/jatah-io/jatah/internal/lib/connections"
+	"github.com/jatah-io/jatah/test/kit/testhttp"
 )
 
 // serveSecure serves handler with TLS. Each handshake calls onHello.

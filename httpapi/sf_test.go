@@ -10,8 +10,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/web/render"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 // policyItem is a structured-field item after RFC 9651: a string with the integer parameters q and w.

@@ -3,7 +3,7 @@ package hybrid
 import (
 	"errors"
 
-	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/lib/budget"
 )
 
 // checkInvariants audits the whole state of the engine, in time proportional to its partitions and keys. Nothing else

@@ -12,7 +12,7 @@ package inspect
 import (
 	"context"
 
-	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/lib/keys"
 )
 
 // Node shows one node and its cluster. Get it from [github.com/jatah-io/jatah.Node.Inspect]. It is safe for concurrent

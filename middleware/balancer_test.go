@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/substr"
 	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/substr"
 )
 
 // startFromEnv starts a node with variables, which are pairs of name and value. Its limit is 10 a day.

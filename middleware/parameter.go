@@ -4,7 +4,7 @@ import (
 	"encoding/hex"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/normalize"
+	"github.com/jatah-io/jatah/internal/lib/normalize"
 )
 
 // maxParameters is the number of parameters after which Express and PHP stop reading a query or a form.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/jatah-io/jatah/internal/normalize"
+	"github.com/jatah-io/jatah/internal/lib/normalize"
 )
 
 // An ambiguity is something in a request that web frameworks read differently. For example, Express routes /LOGIN to

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 func TestTheNodesProxiesFindTheCaller(t *testing.T) {

@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/lib/errtext"
 )
 
 // logStart says with whom the node shares its limits. An instance that lacks a variable works like any other, but

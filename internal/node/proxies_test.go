@@ -3,7 +3,7 @@ package node
 import (
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 func TestOnlyAClusterBeyondLoopbackMustBeToldOfItsProxies(t *testing.T) {

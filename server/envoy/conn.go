@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/lib/connections"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/lib/connections"
 )
 
 // The bounds of the port. Sizes are in bytes.

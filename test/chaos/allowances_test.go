@@ -6,7 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 // A daily quota of 1000 has a pool of 250. In each case, the checker accepts so many requests, and not one more.

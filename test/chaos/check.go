@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
 // tolerance is one token, for rounding at the ends of an interval.

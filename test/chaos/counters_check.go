@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
 // afterEffects is how long after an event a call that has failed may still count.

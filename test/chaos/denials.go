@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
 // denial is a denied request of a user within the limit.

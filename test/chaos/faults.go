@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/netlab"
+	"github.com/jatah-io/jatah/test/kit/netlab"
 )
 
 // injector injects the faults. Its methods return an error if a guarantee is violated or the run cannot continue.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
 // Kind is a type of fault.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
 // total is a key with the fallback local or share, as the table in docs/reference/bounds.md sees it. All admissions

@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/proc"
-	"github.com/jatah-io/jatah/internal/testkit/proctest"
+	"github.com/jatah-io/jatah/internal/lib/proc"
+	"github.com/jatah-io/jatah/test/kit/proctest"
 )
 
 // The errors say which limit the fallback has applied.

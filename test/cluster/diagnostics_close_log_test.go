@@ -12,9 +12,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/testlog"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/testlog"
+	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // closeScene has the node whose Close a test observes. That node runs on host 9, and the others on the first hosts.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/limittest"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/test/kit/limittest"
+	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // Each visitor makes one request, which refills in 0.6 s. There are ten times as many as the instance can store.

@@ -22,7 +22,7 @@ func TestTestsOfTheEngineEnableItsAssertions(t *testing.T) {
 	checked := 0
 	for _, p := range mine {
 		name, _ := short(p.ImportPath)
-		if matches(exempt, name) || !slices.Contains(all[p.ImportPath+".test"].Deps, module+"/internal/invariant") {
+		if matches(exempt, name) || !slices.Contains(all[p.ImportPath+".test"].Deps, module+"/internal/lib/invariant") {
 			continue
 		}
 		checked++
@@ -32,6 +32,6 @@ func TestTestsOfTheEngineEnableItsAssertions(t *testing.T) {
 		}
 	}
 	if checked == 0 {
-		t.Error("no test links internal/invariant: has it moved?")
+		t.Error("no test links internal/lib/invariant: has it moved?")
 	}
 }

@@ -14,7 +14,7 @@ func TestOnlyPackageLoggingUsesTheDefaultLogger(t *testing.T) {
 	mine, _ := listPackages(t)
 	files, _ := filepath.Glob("contrib/*/*.go") // go list omits nested modules
 	for _, p := range mine {
-		if name, _ := short(p.ImportPath); !matches(outside+" contrib/... internal/logging", name) {
+		if name, _ := short(p.ImportPath); !matches(outside+" contrib/... internal/lib/logging", name) {
 			more, _ := filepath.Glob(filepath.Join(name, "*.go"))
 			files = append(files, more...)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 func TestPublish(t *testing.T) {

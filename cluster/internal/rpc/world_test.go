@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/roundtrip"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
-	"github.com/jatah-io/jatah/internal/timergrid"
+	"github.com/jatah-io/jatah/internal/lib/roundtrip"
+	"github.com/jatah-io/jatah/internal/lib/timergrid"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 // world is a network in a bubble.

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/timergrid"
+	"github.com/jatah-io/jatah/internal/lib/timergrid"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 // A second goroutine reads while a handler is blocked. Datagrams are still handled once, in order and one at a time.

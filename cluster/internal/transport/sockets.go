@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/internal/datagram"
-	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/lib/connections"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 
 	"github.com/gaissmai/bart"
 
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 

@@ -6,8 +6,8 @@ import (
 	"weak"
 
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
-	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/lib/budget"
+	"github.com/jatah-io/jatah/internal/lib/lazymap"
 )
 
 // Quotas caches the variants of per-request quotas. A quota for which it has no capacity still works, but is

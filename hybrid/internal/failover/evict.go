@@ -6,7 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 // sweepBatch bounds the backlogs that are examined under one lock, because takes wait for it.

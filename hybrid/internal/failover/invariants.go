@@ -1,6 +1,6 @@
 package failover
 
-import "github.com/jatah-io/jatah/internal/budget"
+import "github.com/jatah-io/jatah/internal/lib/budget"
 
 // Recount adds the backlogs, the balances and the acting owner's buckets to the recount.
 func (t *Table) Recount(recount *budget.Recount) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 // An overloaded node still answers heartbeats, so it counts as available, but each request waits in its queue and makes

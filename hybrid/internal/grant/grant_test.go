@@ -11,9 +11,9 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
-	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/clock"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/lib/budget"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 const start, tick = clock.Instant(time.Hour), 100 * time.Millisecond

@@ -3,7 +3,7 @@ package grant
 import (
 	"fmt"
 
-	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/lib/budget"
 )
 
 // Audit checks that no entry has more tokens than were granted, and adds the entries to the recount.

@@ -28,9 +28,9 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/index"
 	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/clock"
-	"github.com/jatah-io/jatah/internal/roundtrip"
+	"github.com/jatah-io/jatah/internal/lib/budget"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/roundtrip"
 )
 
 // maxEntries bounds the work of a tick. Takes for further hot keys are forwarded.

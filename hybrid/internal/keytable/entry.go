@@ -5,7 +5,7 @@ import (
 	"math"
 	"unsafe"
 
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 // An entry is a record in the arena: a header, the key, the data, and slack into which the data can grow.

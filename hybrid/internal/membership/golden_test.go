@@ -5,8 +5,8 @@ import (
 	"hash/crc32"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/golden"
-	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/test/kit/golden"
 )
 
 func TestGoldenOfAHeartbeat(t *testing.T) {

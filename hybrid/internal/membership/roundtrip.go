@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/clock"
-	"github.com/jatah-io/jatah/internal/roundtrip"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/roundtrip"
 )
 
 // distanceLogInterval is the least time between two warnings about a long round trip.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 // What an acting owner admits reaches the record later, as replays of the nodes that forwarded the requests. A new

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/clock"
-	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 )
 
 // Kind is the first field of a message for Store.Receive.

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/hybrid/internal/keytable"
-	"github.com/jatah-io/jatah/internal/clock"
-	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 )
 
 // A partition is closed until its new owner has received the whole handoff. A handoff of many keys takes seconds, which

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/golden"
-	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/test/kit/golden"
 )
 
 var keptHistory = history{{cluster: 1, from: 2, to: position{3, 4}, since: hour - 6, until: hour - 5}}

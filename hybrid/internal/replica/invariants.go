@@ -1,9 +1,9 @@
 package replica
 
 import (
-	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/clock"
-	"github.com/jatah-io/jatah/internal/invariant"
+	"github.com/jatah-io/jatah/internal/lib/budget"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/invariant"
 )
 
 // AssertLeaseholder asserts that this node may decide for a key at the time now: the node owns the partition, the

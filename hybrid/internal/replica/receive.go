@@ -3,8 +3,8 @@ package replica
 import (
 	"errors"
 
-	"github.com/jatah-io/jatah/internal/clock"
-	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 )
 
 // This file receives replication messages, at a backup or at the owner in a handoff. A message is a sequence of items.

@@ -3,7 +3,7 @@ package replica
 import (
 	"slices"
 
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 // This file has the two state machines of a partition. Only its functions change their states.

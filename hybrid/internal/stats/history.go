@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
-	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/budget"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 // Retention is how long a History keeps a key after its last denial, unless it is full. It may keep it an hour longer.

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/clock"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/liveheap"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/lib/budget"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/liveheap"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 const start = clock.Instant(1000 * time.Hour)

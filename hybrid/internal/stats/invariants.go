@@ -1,6 +1,6 @@
 package stats
 
-import "github.com/jatah-io/jatah/internal/budget"
+import "github.com/jatah-io/jatah/internal/lib/budget"
 
 // Recount adds the bytes of all entries, groups and hours to the recount.
 func (h *History) Recount(recount *budget.Recount) {

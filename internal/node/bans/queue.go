@@ -5,7 +5,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 const (

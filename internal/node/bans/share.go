@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/node/fanout"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 const (

@@ -7,10 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/node/fanout"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 var forAnHour = NewPolicy(1, time.Hour, time.Hour, time.Hour)

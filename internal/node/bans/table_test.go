@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/clock"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 var scopeR, scopeA, scopeB = &Scope{Rule: "r"}, &Scope{Rule: "a"}, &Scope{Rule: "b"}

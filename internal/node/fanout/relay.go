@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 )
 
 const (

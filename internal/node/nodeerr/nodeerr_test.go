@@ -5,7 +5,7 @@ import (
 	"io"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 )
 

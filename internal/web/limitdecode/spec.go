@@ -1,7 +1,7 @@
 package limitdecode
 
 import (
-	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 

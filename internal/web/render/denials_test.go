@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/node/keys"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/lib/keys"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 // page is a log in a buffer, each line with the second in which it came.

@@ -19,8 +19,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/clientip"
-	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/lib/clientip"
+	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/server/internal/advise"
 	"github.com/jatah-io/jatah/server/internal/advise/accesslog"
 )

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/substr"
-	"github.com/jatah-io/jatah/internal/testkit/testca"
 	"github.com/jatah-io/jatah/internal/web/auth"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/test/kit/testca"
 )
 
 // pair returns a new certificate and its key, as PEM.

@@ -6,8 +6,8 @@ import (
 	"errors"
 
 	"github.com/jatah-io/jatah/httpapi"
-	"github.com/jatah-io/jatah/internal/decode"
-	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/lib/decode"
+	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/web/auth"
 )
 

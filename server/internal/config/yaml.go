@@ -1,7 +1,7 @@
 package config
 
 import (
-	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/server/internal/yamltree"
 )
 

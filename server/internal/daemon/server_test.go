@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/substr"
-	"github.com/jatah-io/jatah/internal/testkit/testhttp"
+	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/test/kit/testhttp"
 )
 
 // The node's start can fail at its port and at its files, with the same errors of the system.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/lib/proc"
 )
 
 // ErrBroken is returned by Run if a measurement violates a guarantee.

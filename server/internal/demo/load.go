@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
 // A caller sends requests for one key, one at a time and to each node in turn. It does not catch up after a delay, so a

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
 // A tally counts requests by outcome.

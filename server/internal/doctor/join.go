@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/errno"
+	"github.com/jatah-io/jatah/internal/lib/errno"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
 

@@ -4,7 +4,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/token"
 
-	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/lib/decode"
 )
 
 // A few lines of aliases can stand for billions of values. So the converter measures the document as if its aliases

@@ -10,9 +10,9 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/netlab"
-	"github.com/jatah-io/jatah/internal/testkit/substr"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/netlab"
+	"github.com/jatah-io/jatah/test/kit/substr"
 )
 
 // shellIn runs a command line on a host of the lab.

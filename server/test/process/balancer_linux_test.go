@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 // Instances that accept no inbound traffic, and know only the address of HAProxy, keep every count through the faults

@@ -16,7 +16,7 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 var updateManifests = flag.Bool("update-manifests", false, "render deploy/kubernetes/jatah.yaml from the chart")

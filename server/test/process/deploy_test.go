@@ -9,8 +9,8 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/server/internal/config"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 const (

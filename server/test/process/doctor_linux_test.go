@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/substr"
+	"github.com/jatah-io/jatah/test/kit/substr"
 )
 
 // diagnosis is the answer of /v1/doctor.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/envelope"
-	"github.com/jatah-io/jatah/internal/testkit/checker"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
+	"github.com/jatah-io/jatah/test/kit/checker"
 )
 
 // A crowd may get up to maxDenied denials within afterKill of a kill, and none at other times.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/envelope"
-	"github.com/jatah-io/jatah/internal/testkit/netlab"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
+	"github.com/jatah-io/jatah/test/kit/netlab"
 )
 
 func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
 // stream is a load on one key, through some nodes, until it is stopped.

@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/proc"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/proctest"
+	"github.com/jatah-io/jatah/internal/lib/proc"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/proctest"
 )
 
 // buildIncompatible builds a program of this repository with a protocol version that no other build speaks.

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/netlab"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/test/kit/netlab"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 // claiming is held while a lab is claimed, because the search for abandoned labs tries their locks.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/proctest"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 // rule is a limit under test.

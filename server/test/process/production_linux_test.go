@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/proc"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/proctest"
+	"github.com/jatah-io/jatah/internal/lib/proc"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/proctest"
 )
 
 // visitorQuota is the daily count of the limit "visitors", so nothing refills during a test.

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
-	"github.com/jatah-io/jatah/internal/testkit/substr"
-	"github.com/jatah-io/jatah/internal/testkit/testca"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/test/kit/testca"
 )
 
 // A mismatched certificate or a bad tokens file stops the whole reload. The next good files apply, and an open

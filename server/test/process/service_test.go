@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/proc"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/proctest"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/lib/proc"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 // Two uploads go to examples/service. One ends after the signal and gets its response. The other never ends, and must

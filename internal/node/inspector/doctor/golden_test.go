@@ -6,7 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/golden"
+	"github.com/jatah-io/jatah/test/kit/golden"
 )
 
 func TestGoldenOfACheckup(t *testing.T) {

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/core"
 	"github.com/jatah-io/jatah/internal/node/inspector/display"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 const (

@@ -3,7 +3,7 @@ package events
 import (
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/golden"
+	"github.com/jatah-io/jatah/test/kit/golden"
 )
 
 func TestGoldenOfChanges(t *testing.T) {

@@ -10,10 +10,10 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/cidr"
+	"github.com/jatah-io/jatah/internal/lib/cidr"
+	"github.com/jatah-io/jatah/internal/lib/keys"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/node/inspector/display"
-	"github.com/jatah-io/jatah/internal/node/keys"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // A key that has refilled has no record. Only the top keys and the denial history can tell it from a typo.

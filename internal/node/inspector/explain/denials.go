@@ -11,10 +11,10 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/internal/node/inspector/display"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // Each member keeps a history of its denials. Explain merges them, and a member that leaves hands its history off.

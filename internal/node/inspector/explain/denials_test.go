@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/clock"
-	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 func TestALostHistoryIsNamedForADay(t *testing.T) {

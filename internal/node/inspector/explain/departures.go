@@ -7,7 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/clock"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 // maxLost is how many lost histories a node remembers. The latest one alone says since when no denial is missing.

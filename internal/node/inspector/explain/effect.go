@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/cidr"
+	"github.com/jatah-io/jatah/internal/lib/cidr"
 	"github.com/jatah-io/jatah/internal/node/inspector/display"
 	"github.com/jatah-io/jatah/internal/node/inspector/keylist"
 	"github.com/jatah-io/jatah/internal/spec"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/golden"
+	"github.com/jatah-io/jatah/test/kit/golden"
 )
 
 func TestGoldenOfDenials(t *testing.T) {

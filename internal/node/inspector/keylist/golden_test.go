@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/keyscan"
-	"github.com/jatah-io/jatah/internal/testkit/golden"
+	"github.com/jatah-io/jatah/internal/lib/keyscan"
+	"github.com/jatah-io/jatah/test/kit/golden"
 )
 
 func TestGoldenOfScans(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/keyscan"
+	"github.com/jatah-io/jatah/internal/lib/keyscan"
 	"github.com/jatah-io/jatah/internal/node/core"
 	"github.com/jatah-io/jatah/internal/node/inspector/display"
 	"github.com/jatah-io/jatah/internal/node/inspector/members"

@@ -8,12 +8,12 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/cidr"
-	"github.com/jatah-io/jatah/internal/keyscan"
+	"github.com/jatah-io/jatah/internal/lib/cidr"
+	"github.com/jatah-io/jatah/internal/lib/keyscan"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/internal/node/inspector/members"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // A cluster-wide scan merges the first keys after a cursor from each member. The order does not depend on ownership, so

@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/keyscan"
+	"github.com/jatah-io/jatah/internal/lib/keys"
+	"github.com/jatah-io/jatah/internal/lib/keyscan"
 	"github.com/jatah-io/jatah/internal/node/inspector/members"
-	"github.com/jatah-io/jatah/internal/node/keys"
-	"github.com/jatah-io/jatah/internal/testkit/testcore"
+	"github.com/jatah-io/jatah/test/kit/testcore"
 )
 
 func TestASearchFindsWholePartsInAllLimits(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/golden"
+	"github.com/jatah-io/jatah/test/kit/golden"
 )
 
 func TestGoldenOfInfo(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/node/core"
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/spec"

@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/golden"
-	"github.com/jatah-io/jatah/internal/topk"
-	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/internal/lib/topk"
+	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/test/kit/golden"
 )
 
 func TestGoldenOfStats(t *testing.T) {

@@ -10,12 +10,12 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/topk"
+	"github.com/jatah-io/jatah/internal/lib/userinput"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/topk"
-	"github.com/jatah-io/jatah/internal/userinput"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // Top implements [inspect.Node].

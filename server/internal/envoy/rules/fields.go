@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/server/internal/yamltree"
 )
 

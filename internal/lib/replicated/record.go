@@ -1,0 +1,144 @@
+package replicated
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/wire"
+)
+
+// record is the last write to a name, in memory, on the wire and on disk. Once it is stored, only index changes.
+type record struct {
+	Name            string
+	Version, Origin uint64
+	Deleted         bool // a tombstone
+	Value           []byte
+	Expires         int64 // Unix seconds; 0: never
+	Shadows         bool  // it replaced a record that would outlive it, so it must leave a tombstone
+
+	// Later preserves fields of newer versions, on the wire and on disk. A node that received the record without them
+	// would never fetch it again.
+	Later wire.Unknown
+
+	shard int // shardOf(Name)
+	index int // of a tombstone in its recordHeap; guarded by Register.mu
+}
+
+func (w *record) live() bool { return w != nil && !w.Deleted }
+
+// maxLater bounds the bytes of the fields that later versions may add to a record.
+const maxLater = 64
+
+func (w *record) valid() bool {
+	fits := len(w.Name) <= maxName && len(w.Value) <= MaxValue && len(w.Later) <= maxLater
+	return w.Name != "" && w.Version > 0 && fits
+}
+
+func (w *record) compare(o *record) int {
+	return cmp.Or(cmp.Compare(w.Version, o.Version), cmp.Compare(w.Origin, o.Origin), cmp.Compare(w.Name, o.Name))
+}
+
+func (w *record) hash() uint64 { return Mix(Mix(Mix(w.Version)^w.Origin) ^ hashName(w.Name)) }
+
+func hashName(name string) uint64 { return Mix(uint64(crc32.ChecksumIEEE([]byte(name)))) }
+func shardOf(name string) int     { return int(hashName(name) % shards) }
+
+func (w *record) expired(now time.Time) bool { return w.Expires != 0 && w.Expires <= now.Unix() }
+
+// replace sets Shadows if the older record could reappear after w has expired. was may be nil.
+func (w *record) replace(was *record) {
+	if was == nil || w.Expires == 0 {
+		return
+	}
+	outlasts := was.Expires == 0 || was.Expires > w.Expires
+	w.Shadows = w.Shadows || was.Shadows || outlasts
+}
+
+// tombstone returns the tombstone that an expired record leaves, or nil if it needs none.
+func (w *record) tombstone() *record {
+	if !w.Shadows {
+		return nil
+	}
+	return &record{Name: w.Name, Version: w.Version, Origin: w.Origin, Deleted: true, shard: w.shard}
+}
+
+// recordHeap is a container/heap with the oldest record first.
+type recordHeap []*record
+
+func (h *recordHeap) Len() int           { return len(*h) }
+func (h *recordHeap) Less(i, j int) bool { return (*h)[i].compare((*h)[j]) < 0 }
+
+func (h *recordHeap) Swap(i, j int) {
+	all := *h
+	all[i], all[j] = all[j], all[i]
+	all[i].index, all[j].index = i, j
+}
+
+func (h *recordHeap) Push(x any) {
+	w, _ := x.(*record)
+	w.index = len(*h)
+	*h = append(*h, w)
+}
+
+func (h *recordHeap) Pop() any {
+	last := len(*h) - 1
+	w := (*h)[last]
+	*h = slices.Delete(*h, last, last+1)
+	return w
+}
+
+// recordOverhead is the maximum encoded size of a record, excluding Name, Value and Later.
+const recordOverhead = 44
+
+// firstPage returns the first records that fit into pageSize bytes. One record always fits.
+func firstPage(list []*record) []*record {
+	size := 0
+	for i, w := range list {
+		size += len(w.Name) + len(w.Value) + len(w.Later) + recordOverhead
+		if size > pageSize {
+			return list[:i]
+		}
+	}
+	return list
+}
+
+// encodeRecords is a faster wire.Marshal.
+func encodeRecords(list []*record) []byte {
+	var out wire.Writer
+	out.Array(len(list))
+	for _, w := range list {
+		group := out.Begin()
+		out.String(w.Name)
+		out.Uint(w.Version)
+		out.Uint(w.Origin)
+		out.Bool(w.Deleted)
+		out.Blob(w.Value)
+		out.Int(w.Expires)
+		out.Bool(w.Shadows)
+		out.Raw(w.Later)
+		out.End(group)
+	}
+	return out.Bytes()
+}
+
+// decodeRecords parses and checks the result of encodeRecords.
+func decodeRecords(b []byte) ([]record, error) {
+	var list []record
+	if err := wire.Unmarshal(b, &list); err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(list, func(w record) bool { return !w.valid() }); i >= 0 {
+		return nil, fmt.Errorf("%w: record %d of the register", wire.ErrMalformed, i)
+	}
+	return list, nil
+}
+
+// Mix is the finalizer of splitmix64 (Steele, Lea, Flood, 2014). It makes collisions between sums unlikely.
+func Mix(x uint64) uint64 {
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}

@@ -1,0 +1,179 @@
+// Package checker detects false denials and over-admission from outside a cluster.
+//
+// A [Checker] replays each key against a reference bucket, which it charges with what the cluster admitted. A key is
+// within its limit as long as that bucket had enough tokens for each of its requests, and any denial of such a key is a
+// false denial. The package serves tests and programs that run whole nodes; the simulator in package hybrid has its own
+// checker.
+//
+// Times are nanoseconds since the Unix epoch, and methods must be called in time order. Nothing here is safe for
+// concurrent use.
+package checker
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+)
+
+// Checker accumulates the results of many keys. The zero value is ready to use.
+type Checker struct {
+	// Lag is how late an owner may receive the usage of escrowed tokens, which begin to refill only then. Whole tokens
+	// that refill within Lag are therefore not considered available, and a wait may be too long by Lag. A limit of hours
+	// refills no whole token in that time and is checked exactly.
+	Lag time.Duration
+
+	Served        int      // admitted requests of keys within their limit
+	FalseDenials  int      // denied requests of keys within their limit
+	Excused       int      // false denials that the caller has chosen not to count
+	LongWaits     int      // denials of other keys with a longer wait than the reference bucket needs
+	OverAdmission float64  // the largest deficit of any reference bucket, in tokens, up to 8 limits
+	Examples      []string // descriptions of the first false denials and long waits
+
+	keys []*Key
+}
+
+// Key is one key of one limit.
+type Key struct {
+	checker   *Checker
+	name      string
+	rule      *bucket.Rule
+	exact     bucket.State // charged with what the cluster admitted
+	alone     bucket.State // decides by itself, as one node would
+	burst     float64      // at the start
+	margin    float64      // whole tokens that refill in Checker.Lag
+	pending   int64        // tokens of requests that have no answer yet
+	overLimit bool
+
+	admitted, admittedAlone int64 // tokens
+}
+
+// Key adds an unused key. The name appears in Examples.
+func (c *Checker) Key(name string, rule *bucket.Rule) *Key {
+	k := &Key{checker: c, name: name, rule: rule, margin: c.margin(rule), burst: float64(max(1, rule.Limit()))}
+	c.keys = append(c.keys, k)
+	return k
+}
+
+func (c *Checker) margin(rule *bucket.Rule) (tokens float64) {
+	for _, r := range rule.Spec().Rates {
+		tokens = max(tokens, math.Floor(float64(r.Count)*float64(c.Lag)/float64(r.Per)))
+	}
+	return tokens
+}
+
+// Balance returns the tokens in the reference bucket.
+func (k *Key) Balance(now int64) float64 {
+	return k.rule.Tokens(k.exact, clock.Instant(now))
+}
+
+// Change switches the key to a rule that differs only in its counts, as in [KeepUsage].
+func (k *Key) Change(now int64, rule *bucket.Rule) {
+	k.exact = KeepUsage(k.exact, now, k.rule, rule)
+	k.alone = KeepUsage(k.alone, now, k.rule, rule)
+	k.rule = rule
+	k.margin = k.checker.margin(rule)
+}
+
+// KeepUsage returns a state of the rule to that has used as many tokens as s has of the rule from. Both rules must be
+// a single bucket, or the same window. It does not call Rule.Convert, because a defect there would then go unnoticed.
+func KeepUsage(s bucket.State, now int64, from, to *bucket.Rule) bucket.State {
+	if !to.Linear() { // the state of a window is its count
+		return s
+	}
+	used := float64(from.Limit()) - from.Tokens(s, clock.Instant(now))
+	whole := math.Ceil(used)
+	// Only whole tokens can be charged, so charge them early enough for the excess fraction to have refilled.
+	perToken := to.Reset(to.Charge(bucket.State{}, clock.Instant(now), 1), clock.Instant(now))
+	return to.Charge(bucket.State{}, clock.Instant(now-int64((whole-used)*float64(perToken))), int64(whole))
+}
+
+// Send records a request. Admit, Deny or Excuse must follow. Until then the request counts as admitted, because the
+// cluster may decide requests in any order.
+func (k *Key) Send(now, cost int64) {
+	balance := k.Balance(now) - float64(k.pending)
+	if k.admitted > 0 {
+		balance -= k.margin
+	}
+	if balance < float64(cost) {
+		k.overLimit = true
+	}
+	k.pending += cost
+	if k.rule.Remaining(k.alone, clock.Instant(now)) >= cost {
+		k.alone = k.rule.Charge(k.alone, clock.Instant(now), cost)
+		k.admittedAlone += cost
+	}
+}
+
+// Admit records that a request was admitted.
+func (k *Key) Admit(now, cost int64) {
+	k.checker.OverAdmission = max(k.checker.OverAdmission, float64(cost)-k.Balance(now))
+	k.exact = k.rule.Charge(k.exact, clock.Instant(now), cost)
+	k.pending -= cost
+	k.admitted += cost
+	if !k.overLimit {
+		k.checker.Served++
+	}
+}
+
+// Excuse records a denial that does not count, because the key's owner was paused or dead, or the node was not ready.
+func (k *Key) Excuse(cost int64) {
+	k.pending -= cost
+	if !k.overLimit {
+		k.checker.Excused++
+	}
+}
+
+// maxExamples bounds the false denials, and the long waits, that Examples describes.
+const maxExamples = 4
+
+// Deny records that a request was denied with the given wait. where describes the request for Examples.
+func (k *Key) Deny(now, cost int64, wait time.Duration, where string) {
+	c := k.checker
+	balance := k.Balance(now)
+	k.pending -= cost
+	after := bucket.State{Updated: k.exact.Updated, Data: slices.Clone(k.exact.Data)}
+	exact := k.rule.Wait(k.rule.Charge(after, clock.Instant(now), k.pending), clock.Instant(now), cost)
+	count := &c.FalseDenials
+	if k.overLimit {
+		count = &c.LongWaits
+		if wait-c.Lag <= exact {
+			return
+		}
+	}
+	*count++
+	if *count <= maxExamples {
+		c.Examples = append(c.Examples, fmt.Sprintf(
+			"%s: %s has used %d and has %.2f left; a cost of %d was told to wait %v, the reference bucket says %v",
+			where, k.name, k.admitted, balance, cost, wait, exact))
+	}
+}
+
+// Utilization returns, for the keys over their limit, the tokens that the cluster admitted divided by the tokens that a
+// single node would have admitted. It is 1 if there are no such keys. Tokens are weighted by their key's burst, so that
+// large limits do not hide small ones.
+func (c *Checker) Utilization() float64 {
+	var admitted, alone float64
+	for _, k := range c.keys {
+		if k.overLimit {
+			admitted += float64(k.admitted) / k.burst
+			alone += float64(k.admittedAlone) / k.burst
+		}
+	}
+	if alone == 0 {
+		return 1
+	}
+	return admitted / alone
+}
+
+// String returns a one-line summary, followed by the examples.
+func (c *Checker) String() string {
+	line := fmt.Sprintf("within the limit: %d served, %d denied, %d excused; "+
+		"over the limit: %.1f %% used, %d long waits; over-admission %.2f",
+		c.Served, c.FalseDenials, c.Excused, 100*c.Utilization(), c.LongWaits, c.OverAdmission)
+	return strings.Join(append([]string{line}, c.Examples...), "\n")
+}

@@ -1,0 +1,26 @@
+package expect
+
+import (
+	"cmp"
+	"errors"
+	"testing"
+
+	"github.com/jatah-io/jatah/test/kit/substr"
+)
+
+// InRange fails the test unless least <= got <= most.
+func InRange[T cmp.Ordered](tb testing.TB, what string, got, least, most T) {
+	tb.Helper()
+	if cmp.Less(got, least) || got > most { // unlike <, Less is true for a NaN
+		tb.Errorf("%s = %v, want %v to %v", what, got, least, most)
+	}
+}
+
+// ErrorSays fails the test unless err wraps target, which is not nil, and its text matches list.
+// See [substr.InOrder].
+func ErrorSays(tb testing.TB, what string, err, target error, list string) {
+	tb.Helper()
+	if !errors.Is(err, target) || !substr.InOrder(err.Error(), list) {
+		tb.Errorf("%s: got the error %v, want %q with %q", what, err, target, list)
+	}
+}
