@@ -14,7 +14,7 @@
 // [Table.Find], [Entry.Spend] and [Entry.CachedDenial] take no lock. Cache.mu is a leaf lock, and is never held
 // together with Entry.mu. Table.Count runs under Entry.mu, and acquires the locks of the statistics.
 //
-// All times are nanoseconds on this node's clock.
+// All instants are on this node's clock.
 package grant
 
 import (
