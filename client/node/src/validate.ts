@@ -53,7 +53,11 @@ export function checkOptions(what: string, options: object, known: readonly stri
   }
   for (const name in options) {
     if (known.includes(name)) continue;
-    throw new TypeError(`${what} has no option "${name}"; it has ${listOptions(known)}`);
+    const advice =
+      name === "idempotencyKey"
+        ? "a call whose response is lost is not repeated, so check the error's field uncertain instead"
+        : `it has ${listOptions(known)}`;
+    throw new TypeError(`${what} has no option "${name}"; ${advice}`);
   }
 }
 

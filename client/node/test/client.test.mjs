@@ -188,9 +188,9 @@ test("an idempotency key is an error, because a retry would count twice", async 
   const client = connect([{ address: "127.0.0.1:1" }]);
   const keyed = { idempotencyKey: "k" };
   for (const call of ["take", "refund", "charge"]) {
-    await assert.rejects(client[call]("api", "a", keyed), /no option "idempotencyKey"/);
+    await assert.rejects(client[call]("api", "a", keyed), /"idempotencyKey".*uncertain/);
   }
-  await assert.rejects(client.takeAll([{ limit: "api", key: "a" }], keyed), /no option "idempotencyKey"/);
+  await assert.rejects(client.takeAll([{ limit: "api", key: "a" }], keyed), /"idempotencyKey".*uncertain/);
 });
 
 test("a free preflight loses its body, however the handler writes it", async (t) => {
