@@ -91,7 +91,9 @@ function stalled(maybeSent) {
 test("a charge waits no longer for a connection than a take does", async () => {
   const { transport, exchanges } = stalled(false);
   const charge = transport.send(CHARGE);
-  await transport.clock.sleep(SHORT_MS);
+  // Answer the second attempt as soon as it begins, because that attempt times out too.
+  const deadline = transport.clock.now() + SHORT_MS;
+  while (exchanges.length < 2 && transport.clock.now() < deadline) await transport.clock.sleep(1);
   assert.ok(exchanges.length >= 2);
   exchanges.at(-1).answer(ALLOWED);
   await charge;
