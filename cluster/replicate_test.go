@@ -82,8 +82,8 @@ func (w *world) registered(n int) (nodes []*node, rs []*replicated.Register) {
 func TestRegisterReachesAll(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		var told []string
-		rs := []*replicated.Register{replicated.New(func(names []string) { told = append(told, names...) }), replicated.New(nil),
-			replicated.New(nil)}
+		rs := []*replicated.Register{replicated.New(func(names []string) { told = append(told, names...) }),
+			replicated.New(nil), replicated.New(nil)}
 		first, n2, _ := w.startWith(1, rs[0]), w.startWith(2, rs[1]), w.startWith(3, rs[2])
 		w.awaitMembers(time.Minute, "n1 n2 n3", first, n2)
 

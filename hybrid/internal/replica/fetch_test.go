@@ -113,10 +113,10 @@ func TestTheNextOwnerWaitsForEarlyDecisions(t *testing.T) {
 	c.change("b", "a", "")
 	c.run(100)
 	b, view := c.stores["b"], ViewID{1, c.epoch}
-	if got := b.OpenPartitions(c.now, view, true, false, time.Duration(hour)); got.Closed != 1 || b.parts[0].state == open {
+	if got := b.OpenPartitions(c.now, view, true, false, time.Hour); got.Closed != 1 || b.parts[0].state == open {
 		t.Errorf("%d partitions are closed, want only the first one", got.Closed)
 	}
-	b.OpenPartitions(c.now, view, true, true, time.Duration(hour))
+	b.OpenPartitions(c.now, view, true, true, time.Hour)
 	if p := &b.parts[0]; p.state != open || p.LostAt() != 0 {
 		t.Errorf("after all handoffs, open is %v, and records were lost at %d", p.state == open, p.LostAt())
 	}
