@@ -194,7 +194,7 @@ func TestCommandsRun(t *testing.T) {
 			return
 		}
 		t.Parallel()
-		if p.path != "README.md" {
+		if !strings.Contains(p.text, "2>>jatah.log") {
 			p.checkOutput(t, run(t, inBash(p.script())))
 			return
 		}
@@ -211,7 +211,7 @@ const logMark = "== jatah.log"
 var overloaded = regexp.MustCompile(`was paused|round trip|answers late|cannot reach the owner|no leader responds|` +
 	`deciding by fallback`)
 
-// checkHealthyLog checks that a reader who looks for errors in the README's log finds none.
+// checkHealthyLog checks that a reader who looks for errors in a page's jatah.log finds none.
 func checkHealthyLog(t *testing.T, log string) {
 	if !strings.Contains(log, "member joined") {
 		t.Errorf("jatah.log lacks the lines of the nodes: %q", log)
