@@ -100,7 +100,10 @@ func (c middlewareCase) measure(ctx context.Context, program string, o report.Op
 		requests := len(got.Latencies)
 		figure("cpu-ns/op", float64(got.CPU-ofLoad)/float64(requests))
 		figure("median latency, µs", report.Micros(got.Latencies[requests/2]))
-		figure("% that wait", 100*float64(got.Waited)/float64(requests))
+		if got.Decisions > 0 { // a fallback is cheap, so many of them would flatter Jatah
+			figure("% of decisions that wait", 100*float64(got.Waited)/float64(got.Decisions))
+			figure("% of decisions by fallback", 100*float64(got.Unshared)/float64(got.Decisions))
+		}
 	}
 	return nil
 }
