@@ -81,6 +81,7 @@ func (r *replicaPair) start(host int) (p *proc.Process) {
 		"JATAH_CLUSTER_BIND=" + bind(host),
 		"JATAH_CLUSTER_JOIN=" + bind(1) + "," + bind(2),
 		"JATAH_CLUSTER_SECRET_FILE=" + r.secret,
+		"JATAH_TRUSTED_PROXIES=none",
 	}}
 	begin := time.Now()
 	expect.Is(r.t, "entering the namespace", r.lab.In(host, func() { p = proctest.Start(r.t, spec) }), nil)
