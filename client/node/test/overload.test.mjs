@@ -9,6 +9,10 @@ const require = createRequire(import.meta.url);
 const { Batcher } = require("../dist/batcher.js");
 const { Transport } = require("../dist/transport.js");
 
+// As in the package's entry point for Node, batches leave with setImmediate. The default is a real timer of 1 ms,
+// during which a simulation can pass a whole timeout without sending a batch.
+require("../dist/timers.js").useNodeTimers(require("node:timers"), { performance });
+
 /**
  * Makes 2,000 large takes a second for 4 s of simulated time, and returns how those of the last 2 s ended. It calls
  * node for each request.
