@@ -17,39 +17,44 @@ const sweepBatch = 256
 // of backlogs that it has dropped.
 func (t *Table) Evict(now clock.Instant, most, calls int) (dropped int) {
 	for n := 0; n*calls < len(t.parts) && most > 0; n++ {
-		partition := int(t.turn.Add(1) % uint32(len(t.parts)))
-		p := t.lock(partition)
+		p := t.lock(int(t.turn.Add(1) % uint32(len(t.parts))))
 		balances, _ := p.balances.Sweep(now, nil)
 		acting, _ := p.acting.Sweep(now, nil)
-		backlogs := min(len(p.due), most)
+		due, rejected := min(len(p.due.backlogs), most), min(len(p.rejected.backlogs), most)
 		p.mu.Unlock()
-		for left := backlogs; left > 0; left -= sweepBatch {
-			dropped += t.sweepBacklogs(partition, min(left, sweepBatch), now)
-		}
-		most -= balances + acting + backlogs
+		dropped += t.sweepQueue(p, &p.due, due, now) + t.sweepQueue(p, &p.rejected, rejected, now)
+		most -= balances + acting + due + rejected
 	}
 	return dropped
 }
 
-// sweepBacklogs examines the next n backlogs of a partition, and drops the obsolete ones. One whose replay is in flight
-// is not in the queue, so Replayed always finds it.
-func (t *Table) sweepBacklogs(partition, n int, now clock.Instant) (dropped int) {
-	p := t.lock(partition)
+// sweepQueue examines the next n backlogs of one of a partition's queues, in batches, and drops the obsolete ones.
+func (t *Table) sweepQueue(p *partition, q *queue, n int, now clock.Instant) (dropped int) {
+	for ; n > 0; n -= sweepBatch {
+		dropped += t.sweepBacklogs(p, q, min(n, sweepBatch), now)
+	}
+	return dropped
+}
+
+// sweepBacklogs is one batch of sweepQueue. A backlog whose replay is in flight is in no queue, so Replayed always
+// finds it.
+func (t *Table) sweepBacklogs(p *partition, q *queue, n int, now clock.Instant) (dropped int) {
+	p.mu.Lock()
 	defer p.mu.Unlock()
-	for ; n > 0 && len(p.due) > 0; n-- {
-		if p.swept >= len(p.due) {
-			p.swept = 0
+	for ; n > 0 && len(q.backlogs) > 0; n-- {
+		if q.swept >= len(q.backlogs) {
+			q.swept = 0
 		}
-		pending := p.due[p.swept]
+		pending := q.backlogs[q.swept]
 		//jatah:mutant refilled-backlog-is-evicted
 		if !pending.isObsolete(now) {
-			p.swept++
+			q.swept++
 			continue
 		}
-		last := len(p.due) - 1
-		p.due[p.swept] = p.due[last]
-		p.due[last] = nil
-		p.due = p.due[:last]
+		last := len(q.backlogs) - 1
+		q.backlogs[q.swept] = q.backlogs[last]
+		q.backlogs[last] = nil
+		q.backlogs = q.backlogs[:last]
 		t.drop(p, pending)
 		dropped++
 	}

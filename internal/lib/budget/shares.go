@@ -26,13 +26,18 @@ func (b *Budget) FitsCheck(otherKeys int64) bool {
 	return b.Keys()+otherKeys < b.maxKeys/2 && b.Bytes() < b.maxBytes/2
 }
 
-// ForBacklog returns the spare bytes for backlogs when the budget is full. A replayed backlog may become a record
-// beyond the bounds, so there are none once a node exceeds them by a third.
-func (b *Budget) ForBacklog() int64 {
-	if b.Bytes()-b.maxBytes > b.maxBytes/3 {
-		return 0
-	}
-	return b.share(32)
+// ForBacklog returns the spare bytes for backlogs when the budget is full.
+func (b *Budget) ForBacklog() int64 { return b.share(32) }
+
+// FitsBacklog reports whether the fallback may begin the backlog of another key. Some backlogs, and the balances that
+// backlogs leave behind, are stored beyond ForBacklog. So the fallback stops once the part Escrow has taken the node a
+// third beyond its bound.
+//
+// The other parts must not stop the fallback. A node stores all its backups, and with those alone it can exceed its
+// bound by half. It would then reject active keys whenever their owner is late.
+func (b *Budget) FitsBacklog() bool {
+	escrowBeyondBound := min(b.Part(Escrow), b.Bytes()-b.maxBytes)
+	return escrowBeyondBound <= b.maxBytes/3
 }
 
 // ForDenials returns the bytes that the part Denials may take, even if the budget is full.
@@ -49,6 +54,9 @@ func (b *Budget) ForTop() int64 { return max(b.share(16), 2<<20) }
 
 // Overdrawn reports whether records that must always be stored have exceeded the bounds by 1/16.
 func (b *Budget) Overdrawn() bool {
+	if b == nil {
+		return false
+	}
 	const leastKeys = 1024
 	tooManyKeys := b.Keys()-b.maxKeys > max(leastKeys, b.maxKeys/16)
 	return tooManyKeys || b.Bytes()-b.maxBytes > b.maxBytes/16
