@@ -5,6 +5,7 @@ package process
 import (
 	"context"
 	"net/http"
+	"syscall"
 	"testing"
 	"time"
 
@@ -82,15 +83,20 @@ func (g *testedGateway) gatewayCrashes(t *testing.T) {
 func testGatewayInAnOutage(t *testing.T, command []string) {
 	g := newTestedGateway(t, command)
 	g.start(t, 180)
-	g.run(t, "two nodes crash", g.twoNodesCrash)
+	g.run(t, "two nodes go silent", g.twoNodesGoSilent)
 	g.run(t, "all nodes crash", g.allNodesCrash)
 }
 
 // The last node has no quorum, so the fallback decides. The estimates of five calls exceed the budget, so these calls
 // pass only if the fallback applies their refunds. It must also apply the charge, which uses up the budget.
-func (g *testedGateway) twoNodesCrash(t *testing.T) {
-	g.killNode(1)
-	g.killNode(2)
+//
+// The two nodes stall instead of crashing. A refused connection would prove a crash, and the last node would then take
+// over in the middle of these calls.
+func (g *testedGateway) twoNodesGoSilent(t *testing.T) {
+	for i := 1; i <= 2; i++ {
+		g.proxies[i].Close()
+		g.nodes[i].signal(syscall.SIGSTOP)
+	}
 	wait(t, "the last node losing its lease", func() bool {
 		var view struct {
 			Lease float64 `json:"lease_ms"`
@@ -108,7 +114,9 @@ func (g *testedGateway) twoNodesCrash(t *testing.T) {
 }
 
 func (g *testedGateway) allNodesCrash(t *testing.T) {
-	g.killNode(0)
+	for i := range g.nodes {
+		g.killNode(i)
+	}
 	g.forbidUpstream(t)
 	g.wantAnswer(t, http.StatusServiceUnavailable, "cannot check the budget; try again\n")
 }
