@@ -207,8 +207,9 @@ func TestStragglersArriveLate(t *testing.T) {
 		for _, i := range got {
 			if i < newest {
 				late++
-				// Packets are sent 1 ms apart, until the last one.
-				if early := newest < 1999 && newest-i < 48; early || newest-i > 61 {
+				// Packets are sent 1 ms apart. Fewer than 50 overtake a straggler near the end, or if the last few of those
+				// 50 straggle too.
+				if early := i < 1950 && newest-i < 44; early || newest-i > 61 {
 					t.Errorf("packet %d came after packet %d, want 50 to 60 between them", i, newest)
 				}
 			}
