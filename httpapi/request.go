@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"context"
 	"io"
 	"mime"
 	"net/http"
@@ -9,10 +10,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/jatah-io/jatah/httpapi/internal/httpserver"
 )
 
-// maxBody is the largest request body that is read, in bytes.
-const maxBody = 1 << 20
+const maxBody = httpserver.MaxBody
 
 // initialBodyBuffer is the first buffer size for a body. The buffer grows as bytes arrive, so a large Content-Length
 // alone takes no memory.
@@ -23,23 +25,28 @@ func readBody(r *http.Request, s *scratch) *problem {
 	if p := checkType(r.Header); p != nil {
 		return p
 	}
-	s.in = s.in[:0]
 	if r.ContentLength > maxBody {
 		return tooLarge()
 	}
-	memory := memoryOf(r.Context())
+	return s.read(r.Context(), r.Body)
+}
+
+// read fills s.in with a body, which counts against the memory of the request's connection.
+func (s *scratch) read(ctx context.Context, body io.Reader) *problem {
+	s.in = s.in[:0]
+	memory := httpserver.MemoryOf(ctx)
 	for {
 		size := cap(s.in)
 		if len(s.in) == size {
 			size = min(max(initialBodyBuffer, 2*size), maxBody+1)
 		}
-		if p := memory.reserve(s.size() + bodyWeight*(size-cap(s.in))); p != nil {
-			return p
+		if memory.Reserve(s.size()+bodyWeight*(size-cap(s.in))) != nil {
+			return overloaded()
 		}
 		if size > cap(s.in) {
 			s.in = append(make([]byte, 0, size), s.in...)
 		}
-		n, err := memory.read(r.Body, s.in[len(s.in):size])
+		n, err := memory.Read(body, s.in[len(s.in):size])
 		s.in = s.in[:len(s.in)+n]
 		switch {
 		case len(s.in) > maxBody:
@@ -48,7 +55,7 @@ func readBody(r *http.Request, s *scratch) *problem {
 			return nil
 		case err != nil:
 			early := badBody("The body was truncated after %d bytes; send the request again.", len(s.in))
-			return cmp.Or(memory.reserve(s.size()), early)
+			return cmp.Or(reserve(ctx, s.size()), early)
 		}
 	}
 }

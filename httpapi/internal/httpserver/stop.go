@@ -1,4 +1,4 @@
-package httpapi
+package httpserver
 
 import (
 	"context"
@@ -87,7 +87,7 @@ func (s *stopper) admit(w http.ResponseWriter, r *http.Request) {
 	c := r.Context().Value(trackedConnKey{}).(*trackedConn)
 	if r.ProtoMajor == 1 && !c.become(connServing, connNew, connIdle) {
 		// Closing a socket with unread data resets it, which can discard the 408 before the caller has read it.
-		_, _ = io.Copy(io.Discard, io.LimitReader(r.Body, maxBody))
+		_, _ = io.Copy(io.Discard, io.LimitReader(r.Body, MaxBody))
 		time.Sleep(inFlightGrace) // retire may not have written it yet
 		panic(http.ErrAbortHandler)
 	}
@@ -164,10 +164,8 @@ func (c *trackedConn) retire(explain bool) {
 	if isHTTP2(c.Conn) {
 		return
 	}
-	writeLastResponse(c.Conn, http.Header{stoppingHeader: {"true"}}, &problem{
-		slug: "not-ready", status: http.StatusRequestTimeout,
-		detail: "This node is stopping, and has not acted on the request; send it to another node.",
-	})
+	writeLastResponse(c.Conn, http.Header{stoppingHeader: {"true"}}, http.StatusRequestTimeout, "not-ready",
+		"This node is stopping, and has not acted on the request; send it to another node.")
 	nc := c.Conn
 	if counted, ok := nc.(*connections.Conn); ok {
 		nc = counted.Unwrap()

@@ -1,9 +1,10 @@
-package httpapi
+package httpserver
 
 import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
@@ -16,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/connections"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/scale"
 )
@@ -37,7 +39,7 @@ func newStoppable(t *testing.T, secure bool) *stoppable {
 	}
 	s := &stoppable{addr: ln.Addr().String(), done: make(chan error, 1)}
 	quiet := slog.New(slog.DiscardHandler)
-	srv := NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { s.served.Add(1) }), quiet)
+	srv := New(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { s.served.Add(1) }), quiet)
 	if secure {
 		donor := httptest.NewTLSServer(nil)
 		donor.Close()
@@ -46,7 +48,8 @@ func newStoppable(t *testing.T, secure bool) *stoppable {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	s.cancel = cancel
-	go func() { s.done <- Serve(ctx, srv, NewListener(ln, 0, quiet), time.Minute) }()
+	pool := connections.New(connections.Config{Logger: quiet})
+	go func() { s.done <- Serve(ctx, srv, pool.Listen(ln, connections.HTTP), time.Minute) }()
 	return s
 }
 
@@ -121,7 +124,11 @@ func TestARequestThatCrossesTheCloseIsToldThatItWasNotServed(t *testing.T) {
 				resp, body := c.call(t, "POST")
 				expect.Equal(t, "status", resp.StatusCode, 408)
 				expect.Equal(t, "mark", resp.Header.Get(stoppingHeader), "true")
-				checkProblem(t, []byte(strings.TrimSpace(body)), 408, "not-ready", "", "another node")
+				var p struct{ Type, Detail string }
+				err := json.Unmarshal([]byte(body), &p)
+				if err != nil || p.Type != "urn:jatah:problem:not-ready" || !strings.Contains(p.Detail, "another node") {
+					t.Errorf("got %s (%v), want the problem not-ready with advice", body, err)
+				}
 			}
 			if again, err := net.Dial("tcp", s.addr); err == nil {
 				again.Close()
@@ -187,7 +194,7 @@ func TestConnectionsInTheBacklogAreAnswered(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	go func() {
-		s.done <- Serve(ended, NewServer(http.NotFoundHandler(), nil), lateListener{ln, closing, begin}, time.Minute)
+		s.done <- Serve(ended, New(http.NotFoundHandler(), nil), lateListener{ln, closing, begin}, time.Minute)
 	}()
 	for _, c := range callers {
 		resp, _ := c.call(t, "POST")

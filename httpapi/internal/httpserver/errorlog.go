@@ -1,26 +1,12 @@
-package httpapi
+package httpserver
 
 import (
 	"log/slog"
-	"net"
 	"strings"
 	"sync/atomic"
 
 	"golang.org/x/time/rate"
-
-	"github.com/jatah-io/jatah/internal/lib/connections"
 )
-
-// NewListener bounds the number and the memory of ln's connections. Beyond a bound, the caller that holds most loses a
-// connection, so that one client cannot lock out the others. Serve it with [NewServer]. A nil log means slog.Default.
-//
-// max bounds all connections; 0 means 10,000. It is lowered, with a warning, to three quarters of the process's limit
-// of open files, because the node also needs descriptors for its peers and state files.
-//
-// All connections together, with their requests and responses, may hold 32 KiB times max, and at least 312 MiB.
-func NewListener(ln net.Listener, max int, log *slog.Logger) net.Listener {
-	return connections.New(connections.Config{Max: max, Logger: log}).Listen(ln, connections.HTTP)
-}
 
 // maxErrorLines is how many lines a second net/http may log: anybody who can connect can cause them.
 const maxErrorLines = 10
