@@ -53,7 +53,7 @@ const callTheEnvoyPort = `
 ip link set lo up
 mkdir envoy && tar -xf *.tar.gz -C envoy && cd envoy
 echo '{domain: d, descriptors: [{key: k, rate_limit: {limit: api}}]}' >rules.yaml
-./jatah serve --limit api=1/day --envoy 127.0.0.1:8081 --envoy-config rules.yaml &
+./jatah serve --state-dir none --limit api=1/day --envoy 127.0.0.1:8081 --envoy-config rules.yaml &
 for _ in {1..600}; do
 	./jatah health && break
 	sleep 0.1

@@ -164,6 +164,9 @@ func (s *Sources) Config() (Config, error) {
 	s.limitAt = l.limitAt
 	s.fieldAt = l.at
 	l.resolvePaths()
+	if !s.limitsOnly {
+		l.chooseStateDir(s.environ)
+	}
 	if l.cfg.SecretFile != "" {
 		l.readSecretFile(s.credentials[l.cfg.SecretFile])
 	}

@@ -71,7 +71,7 @@ func (c *cluster) start(ctx context.Context, o Options, dir string) error {
 	for i, bind := range peers {
 		n := &node{name: fmt.Sprint("n", i+1), addr: addrs[i]}
 		args := []string{"serve", "--node", n.name, "--http", n.addr, "--bind", bind, "--expect", fmt.Sprint(size),
-			"--join", peers[(i+1)%size], "--join", peers[(i+2)%size]}
+			"--join", peers[(i+1)%size], "--join", peers[(i+2)%size], "--state-dir", "none"}
 		for _, limit := range limits {
 			args = append(args, "--limit", limit)
 		}

@@ -24,7 +24,7 @@ func write(t *testing.T, path, text string, mode os.FileMode) string {
 // examine runs all checks on a file in dir. It returns the findings, and their levels and checks as one text.
 func examine(t *testing.T, dir, text string) (all []doctor.Finding, summary string) {
 	t.Helper()
-	sources := config.Read(write(t, filepath.Join(dir, "jatah.yaml"), text, 0o600), nil, nil)
+	sources := config.Read(write(t, filepath.Join(dir, "jatah.yaml"), text, 0o600), []string{"XDG_STATE_HOME=" + dir}, nil)
 	cfg, err := sources.Config()
 	if err != nil {
 		all = doctor.Invalid(err)
@@ -63,7 +63,8 @@ func TestEachRiskIsFoundByItself(t *testing.T) {
 		{"allow", alone + "limits: [{name: api, rate: 1/s, fallback: allow}]", "problem limits"},
 		{"split", ofTwo + "limits: [{name: api, rate: 1/s, mode: split}]", "problem limits"},
 		{"split below a cost", ofTwo + "limits: [{name: api, rate: 9/s, mode: split, costs: {/a: 5}}]", "problem limits"},
-		{"quota", alone + "limits: [{name: api, rate: 9/d}]", "note state"},
+		{"quota", alone + "state_dir: none\nlimits: [{name: api, rate: 9/d}]", "note state"},
+		{"quota with the default state", "limits: [{name: api, rate: 9/d}]", ""},
 		{"no server answers", alone + "cluster: {servers: [127.0.0.1:1]}\nlimits: [{name: api, rate: 9/d}]",
 			"problem connections"},
 		{"quota with state", alone + "state_dir: " + dir + "/not/yet\nlimits: [{name: api, rate: 9/d}]", ""},

@@ -29,13 +29,17 @@ func Preflight(ctx context.Context, cfg config.Config) (warnings []string, err e
 			warnings = append(warnings, fmt.Sprintf("serve would fail on this host: %v", err))
 		}
 	}
+	if err := cfg.CheckStateDir(); err != nil {
+		warnings = append(warnings, fmt.Sprintf("serve would fail for this user: %v", err))
+	}
 	if dir := cfg.Node.StateDir; dir != "" {
 		err := tryWriting(dir)
 		switch {
-		case errors.Is(err, fs.ErrPermission):
-			warnings = append(warnings, "serve would fail for this user: state_dir: cannot write to "+dir)
+		case errors.Is(err, fs.ErrPermission), err != nil && cfg.DefaultState: // each user has another default
+			warnings = append(warnings, fmt.Sprintf("serve would fail for this user: state_dir: cannot write to %s; %s",
+				dir, config.StateRemedy))
 		case err != nil:
-			return nil, fmt.Errorf("state_dir: cannot write to %s: %w; name a writable directory", dir, err)
+			return nil, fmt.Errorf("state_dir: cannot write to %s: %w; %s", dir, err, config.StateRemedy)
 		}
 	}
 	return warnings, nil

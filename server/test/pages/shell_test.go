@@ -151,7 +151,7 @@ func run(t *testing.T, command []string) (output string) {
 		"bash", "-c", isolate, "page", clone, original)
 	cmd.Args = append(cmd.Args, command...)
 	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir(), "GOPROXY=off", "GOSUMDB=off", "no_proxy=*",
-		"PIP_NO_INDEX=1", "PIP_COMPILE=0")
+		"PIP_NO_INDEX=1", "PIP_COMPILE=0", "STATE_DIRECTORY=", "XDG_STATE_HOME="+t.TempDir())
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {

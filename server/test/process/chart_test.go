@@ -136,6 +136,15 @@ func TestTheChartTakesOddNames(t *testing.T) {
 	}
 }
 
+func TestTheChartWithoutPersistenceSavesNothing(t *testing.T) {
+	besideOthers(t)
+	rendered := helmTemplate(t, "jatah", chartDir, "--no-hooks", "--values", chartDir+"/ci/all-values.yaml",
+		"--set", "persistence.enabled=false")
+	if !strings.Contains(rendered, "{name: JATAH_STATE_DIR, value: none}") {
+		t.Errorf("the nodes would write to a read-only file system:\n%s", rendered)
+	}
+}
+
 // The chart must open the port at each layer, and hand the nodes rules that they accept.
 func TestTheChartOpensTheEnvoyPort(t *testing.T) {
 	besideOthers(t)

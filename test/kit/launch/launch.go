@@ -48,6 +48,7 @@ type Cluster struct {
 
 // Start starts n nodes, and returns when they have settled. All have the Program, Args, Env and Dir of common.
 // Each start of node i calls flags, such as [JoinAll], for the node's name, its seeds and any other flags of its own.
+// The nodes save no state, unless they get the flag --state-dir.
 func Start(ctx context.Context, n int, common proc.Spec, flags func(c *Cluster, i int) []string) (*Cluster, error) {
 	free, err := proc.Addresses(2 * n)
 	if err != nil {
@@ -85,7 +86,7 @@ func (c *Cluster) Add(ctx context.Context, spec proc.Spec) error {
 }
 
 func (c *Cluster) spec(i int) proc.Spec {
-	serve := []string{"serve", "--http", c.HTTP[i], "--bind", c.Bind[i]}
+	serve := []string{"serve", "--http", c.HTTP[i], "--bind", c.Bind[i], "--state-dir", "none"}
 	spec := c.common
 	spec.Name, spec.Args = "the node at "+c.HTTP[i], slices.Concat(serve, c.flags(c, i), spec.Args)
 	return spec

@@ -41,9 +41,11 @@ func WriteFile(t *testing.T, dir, name, content string) string {
 	return path
 }
 
-// WithoutSettings removes the shell's JATAH_ variables.
+// WithoutSettings removes the shell's JATAH_ variables. It also keeps a server away from the user's state directory, so
+// a server that is to save its state needs the flag --state-dir.
 func WithoutSettings(environ []string) []string {
-	return slices.DeleteFunc(environ, func(entry string) bool { return strings.HasPrefix(entry, "JATAH_") })
+	environ = slices.DeleteFunc(environ, func(entry string) bool { return strings.HasPrefix(entry, "JATAH_") })
+	return append(environ, "JATAH_STATE_DIR=none")
 }
 
 // FindLog returns the first entry of a JSON log whose message has the given prefix, or nil.

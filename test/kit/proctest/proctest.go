@@ -5,15 +5,20 @@ package proctest
 
 import (
 	"fmt"
+	"os"
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
 )
 
-// Start starts a process, and passes it to [Cleanup]. It sets the Dir of spec.
+// Start starts a process, and passes it to [Cleanup]. It sets the Dir of spec. A nil Env means that of this
+// process, [WithoutSettings].
 func Start(tb testing.TB, spec proc.Spec) *proc.Process {
 	tb.Helper()
 	spec.Dir = tb.TempDir()
+	if spec.Env == nil {
+		spec.Env = WithoutSettings(os.Environ())
+	}
 	p, err := proc.Start(tb.Context(), spec)
 	if err != nil {
 		tb.Fatal(err)
