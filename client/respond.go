@@ -85,7 +85,7 @@ func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
 		head.Set("Retry-After", "1")
 		wait = `,"retry_after_ms":1000`
 		fallthrough
-	case d.Source == "deny":
+	case d.Source == "deny", d.EmptyShare:
 		status, slug, detail, members = http.StatusServiceUnavailable, "unavailable", web.DetailUnavailable, wait
 	case d.Blocked:
 		head.Set(web.BlockedHeader, "true")

@@ -56,7 +56,7 @@ func pace(
 		return nil
 	case errors.Is(err, context.Canceled):
 		return status.FromContextError(context.Canceled).Err()
-	case d.Source == jatah.SourceDeny: // no owner answered, so no limit is known to be reached
+	case d.Source == jatah.SourceDeny, d.EmptyShare: // no owner answered, so no limit is known to be reached
 		return status.Error(codes.Unavailable, "not sent, limiter unavailable: "+err.Error())
 	case errors.Is(err, jatah.ErrDeadline), errors.Is(err, jatah.ErrImpossible),
 		errors.Is(err, context.DeadlineExceeded):

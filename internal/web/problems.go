@@ -16,6 +16,13 @@ const ProblemContentType = "application/problem+json"
 // BlockedHeader marks the middleware's denial of a blocked key. Its value is "true".
 const BlockedHeader = "Jatah-Blocked"
 
+// NoLeaseHeader marks the responses of a node that is cut off from its cluster. Its value is "true". Such a node still
+// decides, by the limits' fallbacks, but another node may know the whole limit.
+const NoLeaseHeader = "Jatah-No-Lease"
+
+// StatusHeader has the status for the visitor, in a denial that a proxy gets with another status.
+const StatusHeader = "Jatah-Status"
+
 // AppendProblem writes the common members of a problem. It omits the closing brace, so that the caller can add members.
 // detail is a sentence that says what to do.
 func AppendProblem(b []byte, slug string, status int, detail string) []byte {

@@ -2,6 +2,7 @@ package envoy
 
 import (
 	"math"
+	"net/http"
 	"strconv"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/server/internal/envoy/rules"
 )
 
@@ -58,7 +60,25 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 	if c.server.cfg.Headers && tightest != nil {
 		response.ResponseHeadersToAdd = tightest.headers()
 	}
+	if deniedByEmptyShare(all) {
+		status := &corev3.HeaderValue{Key: web.StatusHeader, Value: strconv.Itoa(http.StatusServiceUnavailable)}
+		response.ResponseHeadersToAdd = append(response.ResponseHeadersToAdd, status)
+	}
 	return response
+}
+
+// deniedByEmptyShare reports whether the call is denied, but only because this node's shares are used up in an outage.
+// The answer stays OVER_LIMIT, because Envoy lets a request pass after an error by default.
+func deniedByEmptyShare(all []descriptor) (denied bool) {
+	for i := range all {
+		if d := &all[i]; d.limiter != nil && d.denies() {
+			if !d.decision.EmptyShare {
+				return false
+			}
+			denied = true
+		}
+	}
+	return denied
 }
 
 // suspended reports whether the descriptor has passed under a limit in dry run. Its status must have no limit, or Envoy

@@ -18,6 +18,9 @@ const leasePoll = 100 * time.Millisecond
 // Joined reports whether the node has joined its cluster and got its keys. It stays true.
 func (n *Node) Joined() bool { return isClosed(n.Engine.Ready()) }
 
+// CutOff reports whether the node has been without a lease for longer than an election takes.
+func (n *Node) CutOff() bool { return n.Cluster != nil && !n.Engine.HadLease(outageAfter) }
+
 // Restored returns a channel that is closed when the state files that the node starts with are in use.
 func (n *Node) Restored() <-chan struct{} {
 	if n.State == nil {
