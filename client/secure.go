@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -125,7 +126,7 @@ func transport(cfg *Config, dialTimeout time.Duration) (http.RoundTripper, error
 		read := func() (*tls.Certificate, error) {
 			pair, err := readKeyPair(cfg.CertFile, cfg.KeyFile)
 			if err != nil {
-				return nil, fmt.Errorf("CertFile and KeyFile: %w", err)
+				return nil, fmt.Errorf("%w: %w", errKeyPair, err)
 			}
 			return pair, nil
 		}
@@ -136,6 +137,18 @@ func transport(cfg *Config, dialTimeout time.Duration) (http.RoundTripper, error
 		t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return read() }
 	}
 	return newPool(t, dialTimeout), nil
+}
+
+// errKeyPair means that the client certificate could not be read again for a new connection.
+var errKeyPair = errors.New("CertFile and KeyFile")
+
+// isTLSMismatch reports whether a peer has answered, but one side rejects the other's certificate or protocol.
+func isTLSMismatch(err error) bool {
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
+	op, _ := errors.AsType[*net.OpError](err)
+	alerted := op != nil && op.Op == "remote error"
+	return untrusted || notTLS || alerted || errors.Is(err, http.ErrSchemeMismatch) || errors.Is(err, errKeyPair)
 }
 
 // restrictRedirects returns a client that follows no redirect to another host or out of TLS. That protects the token.

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"io"
@@ -207,5 +208,23 @@ func TestWhoIsNotLetInHasDoneNothing(t *testing.T) {
 		if err := take1(t.Context(), c).Err; err == nil || errors.Is(err, client.ErrUncertain) != uncertain {
 			t.Errorf("%v: got %v, want an error with uncertain %v", alert, err, uncertain)
 		}
+	}
+}
+
+// A wrong setting does not heal, so a guessed limit would replace a strict one for good.
+func TestNoLimitIsGuessedAfterAFailedHandshake(t *testing.T) {
+	for _, cause := range []error{
+		&tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}, alertError(t, 116), http.ErrSchemeMismatch,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := clientOver(t, roundTrip(func(*http.Request) (*http.Response, error) { return nil, cause }))
+			h := withFallback(c, client.FallbackLocal)
+			for range 3 {
+				if got := visit(h, "GET /", "User", "a").Code; got != 503 {
+					t.Errorf("%v: got %d, want 503", cause, got)
+				}
+				time.Sleep(2 * time.Second)
+			}
+		})
 	}
 }
