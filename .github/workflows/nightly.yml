@@ -27,7 +27,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # apidiff and the test of upgrades need earlier commits
+          fetch-depth: 0 # the tests of upgrades need earlier commits
           persist-credentials: false
       # The runner's user owns the checkout. Git would refuse it to root, and the test of upgrades would be skipped.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
