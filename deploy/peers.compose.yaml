@@ -1,7 +1,7 @@
 # An application whose containers are peers: they store the counters themselves, and need no servers.
 # The application is examples/production. Build its image as its Dockerfile says, and then run:
 #
-#   openssl rand -base64 32 > deploy/secret && chmod 644 deploy/secret   # The containers' user must read it.
+#   deploy/new-credentials.sh deploy/credentials
 #   docker compose -f deploy/peers.compose.yaml up --detach
 #   curl --retry 10 --retry-all-errors "http://$(docker compose -f deploy/peers.compose.yaml port hello 8090)/"
 #   docker compose -f deploy/peers.compose.yaml up --detach --scale hello=5
@@ -37,4 +37,4 @@ services:
 
 secrets:
   jatah:
-    file: ./secret
+    file: ./credentials/secret

@@ -4,5 +4,6 @@ global:
 rule_files: [prometheus-rules.yaml]
 scrape_configs:
   - job_name: jatah
+    authorization: {credentials_file: /run/secrets/reader}
     static_configs:
       - targets: ["n1:8080", "n2:8080", "n3:8080"]

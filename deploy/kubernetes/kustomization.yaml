@@ -1,9 +1,12 @@
 # Three nodes that other pods of the namespace ask over HTTP:
 #
-#   kubectl create secret generic jatah --from-literal=secret="$(openssl rand -base64 32)"
+#   deploy/new-credentials.sh deploy/credentials
+#   kubectl create secret generic jatah --from-file=deploy/credentials/secret
+#   kubectl create secret generic jatah-tokens --from-file=deploy/credentials/tokens.yaml
 #   kubectl apply -k deploy/kubernetes
-#   kubectl exec jatah-0 -- /jatah doctor
+#   kubectl exec -i jatah-0 -- /jatah doctor --token-file /dev/stdin <deploy/credentials/read.token
 #
+# Your applications send take.token with each call.
 # jatah.yaml is rendered from the Helm chart. Put your limits into its ConfigMap, in your own copy or with a patch.
 # JATAH_CLUSTER_EXPECT must equal the number of replicas.
 # On OpenShift, delete fsGroup, and change the port of DNS in the NetworkPolicy to 5353.

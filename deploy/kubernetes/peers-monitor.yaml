@@ -1,7 +1,7 @@
 # This file lets the Prometheus operator scrape the pods of peers.yaml. It needs a token with the role read, which the
 # Secret jatah-tokens lists too:
 #
-#   kubectl create secret generic jatah-reader --from-literal=token="$READ_TOKEN"
+#   kubectl create secret generic jatah-reader --from-file=token=deploy/credentials/read.token
 #   kubectl apply -f deploy/kubernetes/peers-monitor.yaml
 #
 # The alerts are in ../helm/jatah/prometheus-rules.yaml, whose content is the spec of a PrometheusRule.

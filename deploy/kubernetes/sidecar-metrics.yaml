@@ -2,8 +2,8 @@
 #
 #   kubectl patch deployment shop --patch-file deploy/kubernetes/sidecar-metrics.yaml
 #
-# The metrics share their port with the API, so any pod that reaches the port can read keys and spend their quotas.
-# Admit only Prometheus to port 8080 in your application's NetworkPolicy.
+# The metrics share their port with the API, so the port then requires the tokens of the servers. Before you apply the
+# patch, make your application send a token with the role take.
 spec:
   template:
     spec:
@@ -11,5 +11,11 @@ spec:
         - name: jatah
           env:
             - {name: JATAH_HTTP, value: "0.0.0.0:8080"}
+            - {name: JATAH_TOKENS_FILE, value: /etc/jatah-tokens/tokens.yaml}
           ports:
             - {name: admin, containerPort: 8080} # Prometheus finds /metrics by this name.
+          volumeMounts:
+            - {name: jatah-tokens, mountPath: /etc/jatah-tokens, readOnly: true}
+      volumes:
+        - name: jatah-tokens
+          secret: {secretName: jatah-tokens, defaultMode: 0440}

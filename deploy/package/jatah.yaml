@@ -3,7 +3,7 @@
 # Limits count as soon as this file is saved. Other settings need: systemctl restart jatah
 # The service runs as the user jatah. Add secrets, tokens and keys with: install -m 640 -g jatah FILE /etc/jatah/
 
-http: 127.0.0.1:8080
+http: 127.0.0.1:8080 # For other hosts, write a private address, and add: tokens_file: tokens.yaml
 state_dir: /var/lib/jatah
 
 # For a cluster, copy /etc/jatah/secret of one node to all others. Then bind a private address, and list all nodes.

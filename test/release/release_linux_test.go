@@ -42,7 +42,8 @@ func TestASnapshot(t *testing.T) {
 	t.Run("example", func(t *testing.T) {
 		// check tries the addresses, and this machine lacks those of the example.
 		dist.run(t, `dpkg-deb --extract *.deb deb && deb/usr/bin/jatah secret new >secret
-			export JATAH_CLUSTER_SECRET_FILE=secret
+			echo "tokens: [{name: web, role: take, token: $(deb/usr/bin/jatah secret new)}]" >tokens.yaml
+			export JATAH_CLUSTER_SECRET_FILE=secret JATAH_TOKENS_FILE=tokens.yaml
 			deb/usr/bin/jatah check --http 127.0.0.1:8080 --bind 0.0.0.0:7946 deb/usr/share/jatah/example.yaml`)
 	})
 }

@@ -191,15 +191,35 @@ func TestVariablesOfClientsAreNoSettings(t *testing.T) {
 	}
 }
 
+func TestAnExposedAPINeedsCredentialsOrAnOptOut(t *testing.T) {
+	const (
+		https  = "\ntls: {cert_file: c, key_file: k"
+		remedy = "1:7: http: ... `tokens_file: tokens.yaml` ... `insecure_http: true` ... JATAH_INSECURE_HTTP"
+	)
+	for file, want := range map[string]string{
+		"http: ':1'":       remedy,
+		"http: 10.0.0.1:1": remedy,
+		"http: n1.example:1\ncluster: {insecure: true}":                          remedy,
+		"http: 0.0.0.0:1" + https + "}":                                          remedy,
+		"http: 0.0.0.0:1" + https + ", client_ca_file: a, client_auth: request}": remedy,
+
+		"insecure_http: true\ntokens_file: t":                  "insecure_http: has no effect",
+		"insecure_http: true" + https + ", client_ca_file: a}": "insecure_http: has no effect",
+	} {
+		_, err := Merge(&Document{Name: "jatah.yaml", Data: []byte(file)}, nil, nil)
+		expectError(t, file, err, want)
+	}
+	cfg := mustMerge(t, "http: 0.0.0.0:1", "JATAH_INSECURE_HTTP=true")
+	expect.Equal(t, "Insecure of Access", cfg.Access().Insecure, true)
+}
+
 func TestAnExposedAPIGetsAWarning(t *testing.T) {
 	const https = "\ntls: {cert_file: c, key_file: k}"
 	for file, want := range map[string]string{
 		"http: 127.0.0.1:1":                        "",
 		"http: localhost:1\ninsecure_admin: true":  "",
 		"http: '[::1]:1'\ntokens_file: t":          "",
-		"http: ':1'":                               "no tokens_file: anyone who can reach",
-		"http: 10.0.0.1:1":                         "no tokens_file: anyone who can reach",
-		"http: 0.0.0.0:1" + https:                  "no tokens_file: anyone who can reach",
+		"http: ':1'\ninsecure_http: true":          "insecure_http: anyone who can reach",
 		"http: n1.example:1\ninsecure_admin: true": "insecure_admin: anyone who can reach",
 		"http: 10.0.0.1:1\ntokens_file: t":         "tokens without tls",
 		"http: 10.0.0.1:1\ntokens_file: t" + https: "",

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 
-	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/web/auth"
@@ -126,30 +125,5 @@ func (l *loader) readTokens(file credentialFile) {
 		list.ReportName("%s", errtext.Message(err))
 	default:
 		l.problem(startOf(name), "tokens", "%s", errtext.Message(err))
-	}
-}
-
-// checkHTTP warns of an API that other machines can reach without adequate protection.
-func (l *loader) checkHTTP() {
-	c := &l.cfg
-	switch {
-	case isLoopback(c.HTTP):
-	case c.TokensFile == "" && c.InsecureAdmin:
-		l.warn("insecure_admin: anyone who can reach %s may change limits, reset keys and forget members", c.HTTP)
-	case c.TokensFile == "" && !c.TLS.requiresCertificate():
-		l.warn("no tokens_file: anyone who can reach %s may take and read; admin calls are answered on this "+
-			"machine only",
-			c.HTTP)
-	case c.TokensFile != "" && c.TLS == nil:
-		l.warn("tokens without tls: clients send their tokens to %s in the clear", c.HTTP)
-	}
-}
-
-// Access returns the access rules of the HTTP API.
-func (c *Config) Access() httpapi.Access {
-	return httpapi.Access{
-		Tokens:             (*httpapi.Tokens)(c.Tokens),
-		InsecureAdmin:      c.InsecureAdmin,
-		RequireCertificate: c.TLS.requiresCertificate(),
 	}
 }

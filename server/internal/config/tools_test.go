@@ -33,8 +33,8 @@ func TestMemoryAsKubernetesWritesIt(t *testing.T) {
 }
 
 func TestSpaceAroundAVariableIsIgnored(t *testing.T) {
-	cfg := mustMerge(t, "", "JATAH_STATE_DIR=/data ", "JATAH_HTTP=:80\r", "JATAH_NODE=\n")
+	cfg := mustMerge(t, "", "JATAH_STATE_DIR=/data ", "JATAH_HTTP=localhost:80\r", "JATAH_NODE=\n")
 	expect.Equal(t, "state_dir", cfg.Node.StateDir, "/data")
-	expect.Equal(t, "http", cfg.HTTP, ":80")
+	expect.Equal(t, "http", cfg.HTTP, "localhost:80")
 	expect.Equal(t, "node", cfg.Node.Node, "")
 }

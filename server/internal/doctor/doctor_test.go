@@ -69,7 +69,7 @@ func TestEachRiskIsFoundByItself(t *testing.T) {
 			"problem connections"},
 		{"quota with state", alone + "state_dir: " + dir + "/not/yet\nlimits: [{name: api, rate: 9/d}]", ""},
 		{"state in a file", alone + "state_dir: " + dir + "/private", "problem config"},
-		{"foreign address", "http: 198.51.100.77:80", "problem config"},
+		{"foreign address", "http: 198.51.100.77:80\ninsecure_http: true", "problem config"},
 	} {
 		if runtime.GOOS == "windows" && c.name == "public secret" {
 			continue

@@ -33,7 +33,7 @@ func launchWithHosts(t *testing.T, lab *netlab.Lab, host int, hosts string, args
 	t.Helper()
 	command := []string{"--mount", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`,
 		writeFile(t, t.TempDir(), "hosts", hosts), binary, "serve", "--node", fmt.Sprint("n", host), "--insecure",
-		"--http", "0.0.0.0:8080", "--limit", "api=10/day,fallback=wait"}
+		"--http", "0.0.0.0:8080", "--insecure-http", "--limit", "api=10/day,fallback=wait"}
 	if err := lab.In(host, func() { s = launchCommand(t, "unshare", append(command, args...)...) }); err != nil {
 		t.Fatal(err)
 	}

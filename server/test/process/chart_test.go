@@ -50,7 +50,8 @@ func tryHelmTemplate(t *testing.T, args ...string) (string, error) {
 
 func TestManifestsFollowTheChart(t *testing.T) {
 	besideOthers(t)
-	rendered := helmTemplate(t, "jatah", chartDir, "--no-hooks", "--set", "existingSecret=jatah")
+	rendered := helmTemplate(t, "jatah", chartDir, "--no-hooks",
+		"--set", "existingSecret=jatah,tokens.secretName=jatah-tokens")
 	// Helm does not manage these objects. Its versions also differ in the empty lines that they print.
 	unwanted := regexp.MustCompile(`(?m)^ *(app\.kubernetes\.io/managed-by: .*|helm\.sh/chart: .*)?\n`)
 	want := renderedHeader + strings.TrimPrefix(unwanted.ReplaceAllString(rendered, ""), "---\n")
@@ -83,14 +84,17 @@ func nameOf(o map[string]any) string {
 	return name
 }
 
-const ourChart = `{name: jatah, version: "*", condition: jatah.enabled}`
+const (
+	ourChart = `{name: jatah, version: "*", condition: jatah.enabled}`
+	required = "existingSecret: s, tokens: {secretName: t}"
+)
 
 func TestTheChartIsADependency(t *testing.T) {
 	besideOthers(t)
 	if got := renderShop(t, "shop", ourChart, "jatah: {enabled: false}"); len(got) != 0 {
 		t.Errorf("%d objects of a chart that is not enabled", len(got))
 	}
-	const values = "{global: {region: eu}, jatah: {enabled: true, existingSecret: s}, Log_Ins: {existingSecret: s}}"
+	const values = "{global: {region: eu}, jatah: {enabled: true, " + required + "}, Log_Ins: {" + required + "}}"
 	seen := map[[2]any]bool{}
 	for _, o := range renderShop(t, "shop", ourChart+`, {name: jatah, version: "*", alias: Log_Ins}`, values) {
 		seen[[2]any{o["kind"], nameOf(o)}] = true
@@ -120,9 +124,9 @@ func TestTheChartTakesOddNames(t *testing.T) {
 	unquoted := regexp.MustCompile(`(?m)^.*\s4711(:.*)?$`)
 	for release, values := range map[string]string{
 		"4711":                         numbersAsNames,
-		"v1.2":                         `jatah: {existingSecret: "4711"}`,
-		strings.Repeat("1.", 26) + "1": `jatah: {existingSecret: s}`,
-		strings.Repeat("a", 53):        `jatah: {existingSecret: s, nameOverride: ` + strings.Repeat("b", 40) + `}`,
+		"v1.2":                         `jatah: {existingSecret: "4711", insecureHTTP: true}`,
+		strings.Repeat("1.", 26) + "1": "jatah: {" + required + "}",
+		strings.Repeat("a", 53):        "jatah: {" + required + ", nameOverride: " + strings.Repeat("b", 40) + "}",
 	} {
 		for _, o := range renderShop(t, release, ourChart, values) {
 			if !serviceName.MatchString(nameOf(o)) {

@@ -47,12 +47,14 @@ func flatten(fields map[string]string, path string, value any) {
 	}
 }
 
+const minimal = "--set existingSecret=s,tokens.secretName=t"
+
 // chartCases has the arguments of Helm, and the fields that they must give. An empty text stands for no such field.
 var chartCases = []struct {
 	name, args string
 	want       map[string]string
 }{
-	{"defaults", "--set existingSecret=s", map[string]string{
+	{"defaults", minimal, map[string]string{
 		"ServiceAccount.metadata.name":                      "shop-jatah",
 		podSpec + "serviceAccountName":                      "shop-jatah",
 		podSpec + "automountServiceAccountToken":            "false",
@@ -75,11 +77,15 @@ var chartCases = []struct {
 		"NetworkPolicy.spec.ingress.1.ports.1.protocol":                              "",
 		"NetworkPolicy.spec.egress.0.to.1.podSelector.matchLabels.jatah-instance":    "",
 	}},
-	{"exposed API", "--set existingSecret=s,tokens.secretName=t,service.type=LoadBalancer", map[string]string{
+	{"exposed API", minimal + ",service.type=LoadBalancer", map[string]string{
 		"Service.spec.ports.http.port":        "8080",
 		"Service.spec.ports.tcp-cluster.port": "",
 	}},
-	{"OpenShift", "--set existingSecret=s --api-versions security.openshift.io/v1", map[string]string{
+	{"no tokens", "--set existingSecret=s,insecureHTTP=true", map[string]string{
+		nodeSpec + "env.JATAH_INSECURE_HTTP.value": "true",
+		nodeSpec + "env.JATAH_TOKENS_FILE.value":   "",
+	}},
+	{"OpenShift", minimal + " --api-versions security.openshift.io/v1", map[string]string{
 		podSpec + "securityContext.runAsNonRoot":   "true",
 		podSpec + "securityContext.fsGroup":        "",
 		"NetworkPolicy.spec.egress.1.ports.0.port": "5353",
@@ -113,14 +119,14 @@ var chartCases = []struct {
 		"Job.spec.template.spec.volumes.limits.configMap.optional":                    "true",
 		podSpec + "volumes.limits.configMap.optional":                                 "",
 	}},
-	{"large nodes", "--set existingSecret=s,resources.requests.cpu=4,resources.limits.memory=8Gi", map[string]string{
+	{"large nodes", minimal + ",resources.requests.cpu=4,resources.limits.memory=8Gi", map[string]string{
 		"Job.metadata.annotations.helm.sh/hook": "pre-install,pre-upgrade,pre-rollback",
 		nodeSpec + "resources.requests.cpu":     "4",
 		hookSpec + "resources.requests.cpu":     "10m",
 		hookSpec + "resources.requests.memory":  "32Mi",
 		hookSpec + "resources.limits.memory":    "128Mi",
 	}},
-	{"own choices", "--set existingSecret=s,nameOverride=limiter,serviceAccount.create=false,zoneFieldPath= " +
+	{"own choices", minimal + ",nameOverride=limiter,serviceAccount.create=false,zoneFieldPath= " +
 		"--set-json affinity.podAntiAffinity={}", map[string]string{
 		"StatefulSet.metadata.name":                    "shop-limiter",
 		"Service.spec.selector.app.kubernetes.io/name": "limiter",

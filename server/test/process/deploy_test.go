@@ -2,7 +2,10 @@ package process
 
 import (
 	"cmp"
+	"os"
+	"os/exec"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -146,6 +149,43 @@ func TestNodesStartInCompose(t *testing.T) {
 		}
 	}
 	expect.Equal(t, "nodes", nodes, 3)
+}
+
+func TestTheSidecarStartsWithItsMetricsOpen(t *testing.T) {
+	patch := documents[object](t, repoText(t, "deploy/kubernetes/sidecar-metrics.yaml"))[0]
+	var environ []string
+	for _, e := range patch.Spec.Template.Spec.InitContainers[0].Env {
+		environ = append(environ, e.Name+"="+e.Value)
+	}
+	accepted(t, "sidecar-metrics.yaml", "{}", environ)
+}
+
+func TestNewCredentialsArePrivateAndWork(t *testing.T) {
+	if _, err := exec.LookPath("openssl"); err != nil || runtime.GOOS == "windows" {
+		t.Skip("needs sh and openssl")
+	}
+	const script = "../../../deploy/new-credentials.sh"
+	dir := t.TempDir() + "/credentials"
+	if out, err := exec.Command(script, dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
+		t.Errorf("got %v and %v, want a directory that only its owner can enter", info, err)
+	}
+	if exec.Command(script, dir).Run() == nil {
+		t.Error("a second run replaces the secret")
+	}
+	cfg, err := config.Read("", []string{"JATAH_HTTP=0.0.0.0:8080", "JATAH_CLUSTER_BIND=0.0.0.0:7946",
+		"JATAH_CLUSTER_SECRET_FILE=" + dir + "/secret", "JATAH_TOKENS_FILE=" + dir + "/tokens.yaml"}, nil).Config()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, role := range []string{"take", "read", "admin"} {
+		token := cfg.Tokens.Find(strings.TrimSpace(textOf(t, dir+"/"+role+".token")))
+		if token == nil || token.Roles.String() != role {
+			t.Errorf("%s.token is %+v in tokens.yaml", role, token)
+		}
+	}
 }
 
 func TestEqualPeersStartInCompose(t *testing.T) {

@@ -181,7 +181,8 @@ func (r *netnsCluster) run(i, which int, args ...string) *server {
 	address := r.lab.Address(i+1, which)
 	var s *server
 	err := r.lab.In(i+1, func() {
-		s = launch(r.t, append([]string{"--http", address + ":8080", "--bind", address + ":7946"}, args...)...)
+		ports := []string{"--http", address + ":8080", "--insecure-http", "--bind", address + ":7946"}
+		s = launch(r.t, append(ports, args...)...)
 	})
 	if err != nil {
 		r.t.Fatal(err)

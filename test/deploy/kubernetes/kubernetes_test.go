@@ -229,9 +229,9 @@ func TestKustomization(t *testing.T) {
 	n := newNamespace(t)
 	n.run(`kubectl apply --kustomize deploy/kubernetes
 		kubectl rollout status statefulset/jatah --timeout $TIMEOUT`)
-	n.await(`kubectl exec jatah-0 -- /jatah doctor`, "")
-	n.await(`kubectl exec jatah-1 -- /jatah cluster`, `(?s)jatah-0.*jatah-1.*jatah-2`)
-	n.await(`kubectl exec jatah-2 -- /jatah take api ada`, "^allowed")
+	n.await(inPod("jatah-0", "doctor"), "")
+	n.await(inPod("jatah-1", "cluster"), `(?s)jatah-0.*jatah-1.*jatah-2`)
+	n.await(inPod("jatah-2", "take api ada"), "^allowed")
 }
 
 // With client certificates, the probes and the notes need their own commands. The release also holds its secret.

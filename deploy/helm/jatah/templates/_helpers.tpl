@@ -62,7 +62,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 
 {{- define "jatah.secretName" -}}
 {{- if .Values.existingSecret }}{{ .Values.existingSecret }}{{ else if .Values.secret }}{{ include "jatah.fullname" . }}{{ else -}}
-{{- fail "set existingSecret to the name of a Secret, made with: kubectl create secret generic jatah --from-literal=secret=\"$(openssl rand -base64 32)\"; or set secret" -}}
+{{- fail "set existingSecret to the name of a Secret, made with: openssl rand -base64 32 | kubectl create secret generic jatah --from-file=secret=/dev/stdin; or set secret" -}}
 {{- end -}}
 {{- end }}
 
