@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"iter"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -35,6 +36,7 @@ func Fiber(limit func(http.Handler) http.Handler) fiber.Handler {
 		limit(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			w.applyHeader()
 			fiberNext(c, r)
+			maps.Copy(header, copyHeader(c.Response().Header.All())) // They show whether a preflight was answered.
 		})).ServeHTTP(w, r)
 		return nil
 	}

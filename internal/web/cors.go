@@ -3,6 +3,7 @@ package web
 import (
 	"net/http"
 	"slices"
+	"strings"
 )
 
 // neverInPreflight lists headers that no browser puts into a preflight. They could make a handler do real work.
@@ -12,6 +13,18 @@ var neverInPreflight = []string{"Authorization", "Cookie", "X-Api-Key", "Content
 // one.
 func ForgedPreflight(head http.Header) bool {
 	return slices.ContainsFunc(neverInPreflight, func(name string) bool { return len(head[name]) > 0 })
+}
+
+// maxPreflightBody is the longest body of an answer to a preflight. Some CORS handlers write "OK".
+const maxPreflightBody = 16
+
+// AnswersPreflight reports whether a response comes from a CORS handler, and not from one that has ignored the method
+// and done its real work. Access-Control-Allow-Origin is no sign, because many applications add it to all responses.
+// A CORS handler that refuses the origin sends only Vary.
+func AnswersPreflight(status int, head http.Header, bytes int64) bool {
+	allows := len(head["Access-Control-Allow-Methods"])+len(head["Access-Control-Allow-Headers"]) > 0
+	varies := strings.Contains(strings.ToLower(strings.Join(head["Vary"], ",")), "access-control-request-")
+	return status < http.StatusMultipleChoices && bytes <= maxPreflightBody && (allows || varies)
 }
 
 // Bodyless drops the body of the response to a free preflight. Browsers never read that body. A client that forges a
