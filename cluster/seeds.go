@@ -111,13 +111,13 @@ func (s seed) resolve(ctx context.Context, r Resolver) ([]netip.AddrPort, error)
 		return lookupHost(ctx, r, s.host, s.port)
 	}
 	_, records, err := r.LookupSRV(ctx, "", "", s.srv)
-	if err != nil {
+	if err != nil && len(records) == 0 { // Go drops a record with a malformed target, and returns the rest with an error
 		return nil, err
 	}
 	addrs, errs := make([][]netip.AddrPort, len(records)), make([]error, len(records))
 	var wg sync.WaitGroup
 	for i, rec := range records { // concurrently, or slow lookups would leave no time for the last targets
-		wg.Go(func() { addrs[i], errs[i] = lookupHost(ctx, r, strings.TrimSuffix(rec.Target, "."), rec.Port) })
+		wg.Go(func() { addrs[i], errs[i] = lookupHost(ctx, r, rec.Target, rec.Port) })
 	}
 	wg.Wait()
 	if all := slices.Concat(addrs...); len(all) > 0 {
@@ -126,8 +126,10 @@ func (s seed) resolve(ctx context.Context, r Resolver) ([]netip.AddrPort, error)
 	return nil, errors.Join(errs...)
 }
 
+// lookupHost keeps the final dot of an absolute name, such as the target of an SRV record. Without it, the resolver
+// would first try the name below each search domain, where a wildcard may answer.
 func lookupHost(ctx context.Context, r Resolver, host string, port uint16) ([]netip.AddrPort, error) {
-	if ip, err := netip.ParseAddr(host); err == nil {
+	if ip, err := netip.ParseAddr(strings.TrimSuffix(host, ".")); err == nil {
 		return []netip.AddrPort{netip.AddrPortFrom(ip.Unmap(), port)}, nil
 	}
 	ips, err := r.LookupNetIP(ctx, "ip", host)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -154,4 +156,26 @@ func TestLoopbackBindNeedsLocalSeeds(t *testing.T) {
 	expect.ErrorSays(t, "the default", check("", "[fd00::2]"), ErrConfig, "loopback ... fd00::2")
 	expect.Is(t, "local and unknown seeds", check("h1", "h1:7947", "[::1]", "0.0.0.0:7948", "unknown"), nil)
 	expect.Is(t, "all interfaces", check("0.0.0.0", "h1", "h2"), nil)
+}
+
+// filteringDNS answers like Go's resolver after it has dropped a record with a malformed target.
+type filteringDNS struct{ *fakeDNS }
+
+func (d filteringDNS) LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error) {
+	_, records, _ := d.fakeDNS.LookupSRV(ctx, service, proto, name)
+	return name, records, &net.DNSError{Err: "DNS response contained records which contain invalid names", Name: name}
+}
+
+func TestSRVTargetsAreAbsoluteAndIndependent(t *testing.T) {
+	dns := &fakeDNS{
+		hosts: map[string][]string{"a.example.": {"10.0.0.1"}, "a.example": {"10.9.9.9"}}, // a search domain's wildcard
+		srv: map[string][]*net.SRV{"_jatah._tcp.example": {
+			{Target: "gone.example.", Port: 1}, {Target: "a.example.", Port: 2}, {Target: "10.0.0.3.", Port: 3}}},
+	}
+	want := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:2"), netip.MustParseAddrPort("10.0.0.3:3")}
+	for _, r := range []Resolver{dns, filteringDNS{dns}} {
+		got, err := seed{srv: "_jatah._tcp.example"}.resolve(t.Context(), r)
+		expect.Is(t, "error", err, nil)
+		expect.Equal(t, "addresses", got, want)
+	}
 }
