@@ -168,3 +168,24 @@ func TestEstimatesThatFailAtASlowNodeCostNothing(t *testing.T) {
 		expect.Equal(f.t, "tokens that count", counted, allowed)
 	})
 }
+
+func TestTakesThatFailAtASlowNodeDoNotUseUpTheDay(t *testing.T) {
+	t.Parallel()
+	const users = 12
+	login := jatah.Limit{Name: "login", Rates: []jatah.Rate{jatah.PerMinute(5), jatah.PerDay(20)},
+		Fallback: jatah.FallbackWait}
+	inFleets(t, 3, []jatah.Limit{login}, func(f *loadedFleet) {
+		end := f.slowDownAnOwner()
+		allowed := countPassed(5*users, 3*time.Second, func(i int) bool {
+			return f.at(i%2, "login").Take(f.t.Context(), fmt.Sprint(i%users), 1).OK
+		})
+		end()
+		time.Sleep(5 * time.Second)
+		var counted int64
+		for i := range users {
+			counted += limittest.Peek(f.t, f.at(0, "login"), fmt.Sprint(i)).Spent
+		}
+		expect.InRange(f.t, "allowed takes", allowed, 1, 5*users-1)
+		expect.Equal(f.t, "tokens of the day that count", counted, allowed)
+	})
+}
