@@ -19,7 +19,7 @@ type Spec struct {
 	Mode           model.Mode       `json:"mode,omitzero" yaml:"mode,omitempty" enum:"auto,hybrid,strict,split"`
 	Fallback       model.Fallback   `json:"fallback,omitzero" yaml:"fallback,omitempty" enum:"local,share,wait,deny,allow"`
 	DryRun         bool             `json:"dry_run,omitzero" yaml:"dry_run,omitempty"`
-	Calendar       model.Calendar   `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"period" enum:"hour,day,week,month,year"`
+	Calendar       model.Calendar   `json:"calendar,omitzero" yaml:"calendar,omitempty" format:"period" enum:"hour,day,week,month,year,none"`
 	Timezone       string           `json:"timezone,omitzero" yaml:"timezone,omitempty" format:"timezone"`
 	Plans          map[string]Quota `json:"plans,omitzero" yaml:"plans,omitempty" noun:"a plan" format:"plans"`
 	Overrides      []Override       `json:"overrides,omitzero" yaml:"overrides,omitempty" noun:"an override" format:"overrides"`

@@ -39,6 +39,7 @@ func (r *Registry) define(l spec.Spec, checkChange func(old, next *spec.Spec) er
 	if r.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
+	l = l.WithAverageBursts()
 	// A program may repeat the call with each request, so that must not wait for mu, whose holder may be writing
 	// to the disk.
 	if _, ok := r.Find(l.Name); !ok || !r.sources.Has(sources.Default, l.WithDefaults()) {
@@ -76,7 +77,8 @@ func (r *Registry) mayBeAdopted(name string) bool {
 }
 
 func (r *Registry) putDefault(l spec.Spec, checkChange func(old, next *spec.Spec) error) error {
-	if err := l.Validate(); err != nil {
+	l, err := l.Accept()
+	if err != nil {
 		return err
 	}
 	l = l.WithDefaults()

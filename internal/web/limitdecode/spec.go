@@ -35,7 +35,7 @@ func (s *Spec) Limit() spec.Spec {
 			s.Plans[name] = plan
 		}
 	}
-	return spec.Spec(*s)
+	return spec.Spec(*s).WithAverageBursts()
 }
 
 // nilIfEmpty keeps an empty list from being stored, or from counting as a change in a reload.

@@ -23,11 +23,11 @@ const (
 
 // Windows of a year, so that none ends while the test runs.
 const (
-	firstVersion = "limits: [{name: api, algorithm: fixed_window, rate: 5/year}]\n"
-	badVersion   = "limits:\n  - {name: api, algorithm: fixed_window, rate: 50/year}\n" +
+	firstVersion = "limits: [{name: api, algorithm: anchored_window, rate: 5/year}]\n"
+	badVersion   = "limits:\n  - {name: api, algorithm: anchored_window, rate: 50/year}\n" +
 		"  - {name: other, algorithm: fixed_window, rate: abc}\n"
-	secondVersion = "limits:\n  - {name: api, algorithm: fixed_window, rate: 50/year}\n" +
-		"  - {name: other, algorithm: fixed_window, rate: 7/year}\n" +
+	secondVersion = "limits:\n  - {name: api, algorithm: anchored_window, rate: 50/year}\n" +
+		"  - {name: other, algorithm: anchored_window, rate: 7/year}\n" +
 		"trusted_proxies: [127.0.0.1]\nedge: {rules: [{name: r, limits: [{limit: other, key: address}]}]}"
 )
 
