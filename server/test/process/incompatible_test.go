@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/proc"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/test/kit/substr"
 )
 
 // buildIncompatible builds a program of this repository with a protocol version that no other build speaks.
@@ -82,9 +83,63 @@ func TestARolloutAcrossIncompatibleVersionsCostsOnlyTheCounts(t *testing.T) {
 
 	// A server and an instance cannot do their work beside the new version, so they still refuse to start.
 	expectCommand(t, 1, "incompatible", "serve", "--http", "127.0.0.1:0", "--bind", binds[0], "--join", binds[2])
-	instance := exec.CommandContext(t.Context(), before)
-	instance.Env = []string{"JATAH_CLUSTER_SERVERS=" + binds[2]}
-	if out, err := instance.CombinedOutput(); err == nil || !strings.Contains(string(out), "incompatible") {
-		t.Errorf("an instance of the old version ends with %v:\n%s", err, out)
+	expectInstanceFails(t, before, binds[2], "incompatible")
+}
+
+// expectInstanceFails runs examples/service as an instance of the given server.
+func expectInstanceFails(t *testing.T, service, server, says string) {
+	t.Helper()
+	p := proctest.Start(t, proc.Spec{Program: service, Env: []string{"PORT=0", "JATAH_CLUSTER_SERVERS=" + server}})
+	if code := proctest.ExitCode(t, p); code != 1 || !strings.Contains(p.Log(), says) {
+		t.Errorf("the instance ends with code %d, want 1 and %q:\n%s", code, says, p.Log())
+	}
+}
+
+// The metadata of protocol 24 has other fields than today's, so neither build can read the other's.
+func TestABuildWithUnreadableMetadataIsRecognized(t *testing.T) {
+	needProcesses(t)
+	old := buildCommit(t, "1dbd60acf01e2599c1198975cc8925b42edaa39c", "./cmd/jatah", "./examples/service")
+	oldJatah, oldService := filepath.Join(old, "jatah"), filepath.Join(old, "service")
+	service := buildProgram(t, "examples/service")
+	serve := func(program, bind string, more ...string) *server {
+		args := []string{"serve", "--log-format", "json", "--node", bind, "--http", "127.0.0.1:0", "--bind", bind}
+		s := launchCommand(t, program, append(args, append(more, "--state-dir", t.TempDir())...)...)
+		s.http, _ = s.waitLog("answering HTTP")["http"].(string)
+		return s
+	}
+	startPeer := func(program, bind, seed string) (p *proc.Process, address string) {
+		address = proctest.Addresses(t, 1)[0]
+		_, port, _ := net.SplitHostPort(address)
+		return proctest.Start(t, proc.Spec{Program: program, Ready: proc.TCPReady(address), Env: []string{
+			"PORT=" + port, "JATAH_NODE=web-" + port, "JATAH_CLUSTER_BIND=" + bind, "JATAH_CLUSTER_JOIN=" + seed,
+		}}), address
+	}
+	const says = "24 there, so the nodes are incompatible"
+
+	t.Log("this build starts beside an old server")
+	binds := proctest.Addresses(t, 6)
+	serve(oldJatah, binds[0]).waitReady()
+	expectCommand(t, 1, says, "serve", "--http", "127.0.0.1:0", "--bind", binds[1], "--join", binds[0])
+	expectInstanceFails(t, service, binds[0], says)
+	peer, address := startPeer(service, binds[2], binds[0])
+	expect.Equal(t, "tokens left at the peer", tokensLeft(t, address), 9)
+	if log := peer.Log(); !substr.InOrder(log, "skipping a node ... "+says) {
+		t.Errorf("the peer does not say why it counts separately:\n%s", log)
+	}
+
+	t.Log("the old build starts beside a server of this one")
+	current := serve(binary, binds[3])
+	current.waitReady()
+	expectInstanceFails(t, oldService, binds[3], "incompatible")
+	// An old server or peer ignores what it cannot read, so only this build can report the second cluster.
+	serve(oldJatah, binds[4], "--join", binds[3])
+	startPeer(oldService, binds[5], binds[3])
+	for _, bind := range binds[4:] {
+		wait(t, "a warning of the node at "+bind, func() bool {
+			return strings.Contains(current.Log(), "at "+bind+")")
+		})
+	}
+	if log := current.Log(); !substr.InOrder(log, "rejected an incompatible node ... "+says) {
+		t.Errorf("the server does not name the versions:\n%s", log)
 	}
 }
