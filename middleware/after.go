@@ -1,9 +1,6 @@
 package middleware
 
-import (
-	"net/http"
-	"time"
-)
+import "time"
 
 // An After function returns extra tokens to charge when a request has ended, for a cost that is not known in advance.
 // The request has been served by then, so the tokens are charged even if the key has too few, and later requests are
@@ -25,10 +22,4 @@ func ResponseBytes(per int64) After {
 func HandlerTime(per time.Duration) After {
 	per = max(1, per)
 	return func(_ *Request, o Outcome) int64 { return int64(o.Took / per) }
-}
-
-// Failures reports whether status is 401 or 403. Use Failures as the [RuleLimit.Counts] of a login limit, so that only
-// wrong passwords count. A successful login or a server error then gets its token back.
-func Failures(status int) bool {
-	return status == http.StatusUnauthorized || status == http.StatusForbidden
 }

@@ -73,7 +73,7 @@ func TestTooFewEntriesGiveAForgerOneLimit(t *testing.T) {
 func TestAClusterBeyondLoopbackRefusesToCountByAddress(t *testing.T) {
 	_, api := startFromEnv(t, "JATAH_CLUSTER_BIND", "0.0.0.0:0", "JATAH_CLUSTER_ADVERTISE", "192.0.2.1:7946",
 		"JATAH_CLUSTER_SECRET", "MDEyMzQ1Njc4OWFiY2RlZg==")
-	middleware.Limit(api, middleware.ByHeader("X-Tenant")) // only a request without the header needs the address
+	middleware.Limit(api, middleware.Constant("all"))
 	defer func() {
 		err, _ := recover().(error)
 		expect.Is(t, "the panic", err, middleware.ErrConfig)

@@ -5,6 +5,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+
+	"github.com/jatah-io/jatah/internal/web/rpcstatus"
 )
 
 // writer records the status and size of a response. Handlers reach the underlying writer's other methods through
@@ -14,6 +16,7 @@ type writer struct {
 	status        int // the final status, or 0 until it is written
 	defaultStatus int // the status if the handler sets none; 0 means 200
 	bytes         int64
+	rpc           *rpcstatus.Body // nil unless the body ends with the result of an RPC
 }
 
 func (w *writer) Unwrap() http.ResponseWriter { return w.ResponseWriter }
@@ -21,10 +24,12 @@ func (w *writer) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 func (w *writer) WriteHeader(status int) {
 	final := status >= http.StatusOK || status == http.StatusSwitchingProtocols
 	if final && w.status == 0 {
-		w.status = status
+		w.setStatus(status)
 	}
 	w.ResponseWriter.WriteHeader(status)
 }
+
+func (w *writer) setStatus(status int) { w.status, w.rpc = status, rpcstatus.NewBody(w.Header()) }
 
 // begin runs before the first byte is written.
 func (w *writer) begin() {
@@ -33,7 +38,7 @@ func (w *writer) begin() {
 	case w.defaultStatus != 0:
 		w.WriteHeader(w.defaultStatus)
 	default:
-		w.status = http.StatusOK
+		w.setStatus(http.StatusOK)
 	}
 }
 
@@ -41,12 +46,18 @@ func (w *writer) Write(b []byte) (int, error) {
 	w.begin()
 	n, err := w.ResponseWriter.Write(b)
 	w.bytes += int64(n)
+	if w.rpc != nil {
+		w.rpc.Scan(b[:n])
+	}
 	return n, err
 }
 
 // ReadFrom keeps sendfile working.
 func (w *writer) ReadFrom(r io.Reader) (int64, error) {
 	w.begin()
+	if w.rpc != nil {
+		return io.Copy(struct{ io.Writer }{w}, r)
+	}
 	n, err := io.Copy(w.ResponseWriter, r)
 	w.bytes += n
 	return n, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/web/rpcstatus"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -155,13 +157,30 @@ func fieldsOf(v *middleware.Verdict) metadata.MD {
 	for name, values := range h {
 		md.Set(name, values...) // in lower case
 	}
+	if !v.OK && v.Err == nil {
+		md.Set("grpc-retry-pushback-ms", pushback(v.RetryAfter))
+	}
 	return md
+}
+
+// maxPushback is the longest wait that a client's retry policy gets. gRPC waits inside the call, so a longer wait would
+// look like a server that hangs, and a call with a deadline would end in DEADLINE_EXCEEDED instead of the denial.
+const maxPushback = 5 * time.Second
+
+// pushback returns the only field that gRPC's own retries read. A negative number forbids a retry.
+func pushback(wait time.Duration) string {
+	if wait > maxPushback {
+		return "-1"
+	}
+	return strconv.FormatInt(roundUp(wait).Milliseconds(), 10)
 }
 
 func denial(v *middleware.Verdict) error {
 	switch {
 	case errors.Is(v.Err, middleware.ErrRequest):
 		return status.Error(codes.InvalidArgument, v.Err.Error())
+	case errors.Is(v.Err, middleware.ErrConfig):
+		return status.Error(codes.Internal, v.Err.Error())
 	case v.Unavailable():
 		return status.Error(codes.Unavailable, "the rate limiter is unavailable; try again")
 	}
@@ -184,31 +203,12 @@ func roundUp(d time.Duration) time.Duration {
 	return (d + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
-// statusOf is the HTTP status that the result of a call is commonly mapped to.
+// statusOf returns the HTTP status for the code that the caller gets. gRPC turns the error of a context into a code
+// only after all interceptors have returned.
 func statusOf(err error) int {
-	switch status.Code(err) {
-	case codes.OK:
-		return http.StatusOK
-	case codes.Canceled:
-		return 499 // nginx's "client closed request"
-	case codes.InvalidArgument, codes.FailedPrecondition, codes.OutOfRange:
-		return http.StatusBadRequest
-	case codes.DeadlineExceeded:
-		return http.StatusGatewayTimeout
-	case codes.NotFound:
-		return http.StatusNotFound
-	case codes.AlreadyExists, codes.Aborted:
-		return http.StatusConflict
-	case codes.PermissionDenied:
-		return http.StatusForbidden
-	case codes.ResourceExhausted:
-		return http.StatusTooManyRequests
-	case codes.Unimplemented:
-		return http.StatusNotImplemented
-	case codes.Unavailable:
-		return http.StatusServiceUnavailable
-	case codes.Unauthenticated:
-		return http.StatusUnauthorized
+	st, ok := status.FromError(err)
+	if !ok {
+		st = status.FromContextError(err)
 	}
-	return http.StatusInternalServerError
+	return rpcstatus.OfCode(int(st.Code()))
 }

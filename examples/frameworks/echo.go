@@ -10,8 +10,8 @@ import (
 
 // Echo returns echo middleware for an instance or a group: r.Use(frameworks.Echo(e)). Add it after echo's Recover.
 //
-// echo.WrapMiddleware(e.Middleware) is enough if no rule has Counts or After. Those rules need the status. But echo
-// turns a handler's error into a response only after all middleware has returned.
+// echo.WrapMiddleware(e.Middleware) is enough unless a limit has RefundSuccess, Counts or After, which need the status.
+// Echo turns a handler's error into a response only after all middleware has returned.
 func Echo(e *middleware.RuleSet) echo.MiddlewareFunc {
 	return func(next echo.HandlerFunc) echo.HandlerFunc {
 		return func(c *echo.Context) (err error) {

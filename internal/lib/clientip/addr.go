@@ -63,8 +63,11 @@ func isPort(s string) bool {
 	return n <= 65535
 }
 
-// isUnix reports whether the peer is a unix socket: unnamed ("@" or ""), abstract, or a path.
-func isUnix(peer string) bool { return peer == "" || peer[0] == '@' || peer[0] == '/' }
+// isUnix reports whether the peer is a unix socket: unnamed ("@" or ""), abstract, or a path. A connection within the
+// process, from net.Pipe or gRPC's bufconn, counts as one. Other peers without an IP address may be on another host.
+func isUnix(peer string) bool {
+	return peer == "" || peer[0] == '@' || peer[0] == '/' || peer == "pipe" || peer == "bufconn"
+}
 
 // trim removes the white space that HTTP allows around the entries of a list.
 func trim(s string) string { return strings.Trim(s, " \t") }

@@ -29,7 +29,7 @@ const maxHops = 64
 type Config struct {
 	// TrustedProxies lists the networks of the proxies.
 	TrustedProxies []netip.Prefix
-	// TrustUnix trusts every connection over a unix socket as a proxy.
+	// TrustUnix trusts every connection over a unix socket, or from within the process, as a proxy.
 	TrustUnix bool
 	// Hops, if not 0, is the number of entries that the proxies append to the header, whatever their addresses are. It
 	// excludes TrustedProxies and TrustUnix.
@@ -111,7 +111,7 @@ func (r *Resolver) AddrOf(peer string, h http.Header) netip.Addr {
 func (r *Resolver) Resolve(peer string, h http.Header) (addr netip.Addr, known bool) {
 	addr, _ = readAddr(peer)
 	if r.hops == 0 && !r.trusts(peer, addr) {
-		r.warnIfProxy(addr, h)
+		r.warnIfProxy(addr, isUnix(peer), h)
 		return addr, addr.IsValid()
 	}
 	lines := h[r.header]
@@ -134,8 +134,8 @@ func (r *Resolver) Resolve(peer string, h http.Header) (addr netip.Addr, known b
 }
 
 // warnIfProxy looks for signs that an untrusted peer is a proxy.
-func (r *Resolver) warnIfProxy(peer netip.Addr, h http.Header) {
-	r.warn.untrusted(peer, h, r.TrustsAny() || r.none)
+func (r *Resolver) warnIfProxy(peer netip.Addr, isLocal bool, h http.Header) {
+	r.warn.untrusted(peer, isLocal, h, r.TrustsAny() || r.none)
 	if r.warn.untrustedOnce.Load() || !r.warn.samples() {
 		return
 	}

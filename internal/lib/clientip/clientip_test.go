@@ -251,7 +251,7 @@ func TestPeers(t *testing.T) {
 			{"192.0.2.1:4000", false, "192.0.2.1", "192.0.2.1"},
 			{"[::ffff:192.0.2.1]:4000", false, "192.0.2.1", "192.0.2.1"},
 			{"[2001:db8:1:2:3::1%eth0]:4000", false, "2001:db8:1:2:3::1", "2001:db8:1:2::/64"},
-			{"pipe", false, "invalid IP", Unknown},
+			{"vm(3):1024", false, "invalid IP", Unknown},
 			{"@", unix, "", ""},
 			{"", unix, "", ""},
 			{"@name", unix, "", ""},

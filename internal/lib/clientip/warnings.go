@@ -41,20 +41,14 @@ func (w *warnings) howToTrust() string {
 	return "list it in " + setting
 }
 
-// carrier is the shared address space of RFC 6598. Clouds and overlay networks use it internally.
-var carrier = netip.MustParsePrefix("100.64.0.0/10")
-
-func isInternal(a netip.Addr) bool {
-	return a.IsLoopback() || a.IsPrivate() || a.IsLinkLocalUnicast() || carrier.Contains(a)
-}
-
 // untrusted warns about an untrusted peer with an internal address, which is most likely a proxy or tunnel. If the user
 // has set the proxies, the peer may be an internal client. Then only a forwarding header triggers the warning.
-func (w *warnings) untrusted(peer netip.Addr, h http.Header, configured bool) {
+// isLocal means that the word unix would cover the peer.
+func (w *warnings) untrusted(peer netip.Addr, isLocal bool, h http.Header, configured bool) {
 	if w.untrustedOnce.Load() {
 		return
 	}
-	if peer.IsValid() && !isInternal(peer) {
+	if !mayBeProxy(peer) {
 		return
 	}
 	header := forwardingHeader(h)
@@ -68,9 +62,12 @@ func (w *warnings) untrusted(peer netip.Addr, h http.Header, configured bool) {
 		return
 	}
 	switch {
-	case !peer.IsValid():
-		w.log("requests come without an IP address, as over a unix socket, and such peers are not trusted: "+
+	case isLocal:
+		w.log("requests come over a unix socket or from within the process, and such peers are not trusted: "+
 			"if a proxy is in front, all visitors share one key; add unix to "+setting, "header", header)
+	case !peer.IsValid():
+		w.log("requests come from a peer without an IP address: if a proxy is in front, all visitors share one key; "+
+			"set "+setting+" to the number of your proxies, such as 1", "header", header)
 	case configured:
 		w.log("a loopback or private address forwards for others but is not trusted: if it is your proxy, "+
 			"all visitors share one key; "+w.howToTrust(), "peer", peer.String(), "header", header)
@@ -107,16 +104,4 @@ func (w *warnings) tooFewEntries(peer netip.Addr, header string, entries int) {
 	w.log("a request has fewer entries in its header than there are proxies, and such requests share one key: "+
 		"lower the number in "+setting+", or keep clients from bypassing a proxy, because they can forge their address",
 		"peer", peer.String(), "header", header, "entries", entries)
-}
-
-// forwardingHeader is the name of a header that proxies add, or "".
-func forwardingHeader(h http.Header) string {
-	for _, name := range [...]string{
-		forwardedFor, forwarded, "Cf-Connecting-Ip", "X-Real-Ip", "True-Client-Ip", "X-Client-Ip",
-	} {
-		if len(h[name]) > 0 {
-			return name
-		}
-	}
-	return ""
 }
