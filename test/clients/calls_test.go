@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"crypto/tls"
 	"fmt"
 	"net/http"
 	"slices"
@@ -66,6 +67,16 @@ func tokenAndTLS(s *scene) {
 	redirect := http.RedirectHandler("http://"+s.cluster.http[0]+"/v1/take", http.StatusTemporaryRedirect)
 	s.connect(op{Addrs: []string{serve(s.T, redirect.ServeHTTP)}, Token: token})
 	s.wantUndecided(layer{Limit: "api"}, "u", 500)
+}
+
+// A charge gets ten timeouts, although the session tickets of a new connection look like the start of a response.
+func slowChargeOverTLS(s *scene) {
+	slow := s.serveTLS(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(1500 * time.Millisecond)
+		decider(`{"allowed":true}`)(w, r)
+	}), tls.NoClientCert)
+	s.connect(op{Addrs: []string{slow}, CAFile: s.caFile, Timeout: 1000})
+	s.want(s.op("charge", "api", 1), "allowed")
 }
 
 // A misspelled option that was ignored would silently change what is limited.

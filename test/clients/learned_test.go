@@ -25,7 +25,7 @@ const (
 	notEnforced = "the shared limit is not enforced, and this process "
 	saysLearned = notEnforced + "applies the limit that it last learned: "
 	saysGuessed = notEnforced + "knows no limit, so each key gets 10 requests a second; " +
-		"check the nodes' addresses and certificates: "
+		"check the nodes' addresses: "
 )
 
 const learnedLimits = `limits:

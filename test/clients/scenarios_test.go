@@ -42,12 +42,21 @@ var scenarios = []scenario{
 	{name: "bad input", run: badInput},
 	{name: "unknown options", run: unknownOptions, only: dynamic},
 	{name: "token and TLS", run: tokenAndTLS},
+	{name: "slow charge over TLS", run: slowChargeOverTLS},
 	{name: "burst", run: burst},
 	{name: "bad caller in a batch", run: badCaller},
 	{name: "cancelled waiters", run: cancelledWaiters},
 	{name: "busy event loop", run: busyEventLoop, only: eventLoops},
 	{name: "host's network", run: hostNetwork},
 	{name: "CommonJS", run: commonJS, only: []string{"node"}},
+
+	// fields_test.go
+	{name: "every field", run: everyField},
+
+	// cutoff_test.go
+	{name: "empty share", run: emptyShare},
+	{name: "cut-off servers", run: cutOffServers},
+	{name: "cut off behind a balancer", run: cutOffBehindBalancer},
 
 	// middleware_test.go
 	{name: "responses", run: sameResponses},
@@ -86,7 +95,8 @@ var scenarios = []scenario{
 	{name: "first server back", run: firstServerBack},
 	{name: "one probe", run: oneProbe},
 	{name: "idle after an outage", run: idleAfterOutage},
-	{name: "wrong address or certificate", run: wrongSettings},
+	{name: "wrong address", run: wrongAddress},
+	{name: "wrong certificate or protocol", run: mismatch},
 	{name: "busy thread pool", run: busyThreadPool, only: eventLoops},
 
 	// learned_test.go

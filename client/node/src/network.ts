@@ -41,6 +41,17 @@ export interface SystemError {
 /** The code of an error that says that the first lookup of a name is still waiting, perhaps for a thread. */
 export const LOOKUP_PENDING = "JATAH_LOOKUP_PENDING";
 
+/** The codes with which OpenSSL, Node and the HTTP parser reject a certificate or a protocol. */
+const MISMATCH =
+  /CERT|CRL|^(UNABLE_TO|HPE|ERR_TLS|ERR_SSL)_|^(EPROTO|INVALID_CA|INVALID_PURPOSE|PATH_LENGTH_EXCEEDED)$/;
+/** These match too, but only mean that the peer is gone. */
+const HANG_UP = /EOF|TIMEOUT/;
+
+/** Reports whether the peer is up, but one side has rejected the other's certificate or protocol. */
+export function isMismatch({ code }: SystemError): boolean {
+  return MISMATCH.test(String(code)) && !HANG_UP.test(String(code));
+}
+
 /** Reports whether the process or the system had no file descriptor left for a connection or a lookup. */
 export function lacksDescriptors(error: SystemError): boolean {
   return (error.errors ?? [error]).some(({ code }) => code === "EMFILE" || code === "ENFILE");

@@ -2,7 +2,7 @@ import { Clock } from "./clock.js";
 import type { Reply } from "./decision.js";
 import { InvalidError, UnavailableError } from "./errors.js";
 import {
-  type Endpoint, type HttpResponse, lacksDescriptors, LOOKUP_PENDING, type Network, type SystemError,
+  type Endpoint, type HttpResponse, isMismatch, lacksDescriptors, LOOKUP_PENDING, type Network, type SystemError,
 } from "./network.js";
 import { type Body, classify, type Failure, isResult, isSignOfLife, parse, rateLimitHeaders } from "./outcome.js";
 import { performance } from "./timers.js";
@@ -45,6 +45,9 @@ interface Address {
 type Attempt = Failure | { outcome: "done"; reply: Reply };
 
 const AVOID_MS = 10_000;
+// The least time between two moves away from nodes without a lease. In a total outage no node has one, and a client
+// that kept moving would collect the share of each.
+const LEAVE_INTERVAL_MS = 60_000;
 // For how many timeouts after its last failure an outage is assumed to go on.
 const OUTAGE_TIMEOUTS = 10;
 const MAX_ROUNDS = 4;
@@ -69,6 +72,8 @@ export class Transport {
   /** Is set from a failure after a whole timeout of silence, until the silence ends. In real time. */
   #outage?: { failedAt: number; error: UnavailableError };
   #nextProbeAt = -Infinity;
+  /** When the client last left a node without a lease. In real time. */
+  #leftAt = -Infinity;
 
   constructor(config: Config, network: Network) {
     checkOptions("Client", config, ["addresses", "token", "timeoutMs"]);
@@ -239,7 +244,9 @@ export class Transport {
       // that has brought no request. None of that says anything about the nodes.
       const blockedMs = performance.now() - sentAt - (this.clock.now() - start); // the clock stands still in a block
       const wasBlocked = blockedMs > this.timeoutMs && this.clock.now() < end;
-      const mustDeny = wasBlocked || code === LOOKUP_PENDING || lacksDescriptors(cause as SystemError);
+      const overloaded = wasBlocked || code === LOOKUP_PENDING || lacksDescriptors(cause as SystemError);
+      // A wrong setting does not heal, so a guessed limit would replace a strict one for good.
+      const mustDeny = overloaded || isMismatch(cause as SystemError);
       if (mustDeny) this.#endSilence();
       const outcome = exchange.maybeSent ? "unknown" : "unsent";
       return { outcome, message: `no response from ${address.url}: ${message || code}`, cause, mustDeny };
@@ -253,9 +260,12 @@ export class Transport {
     const { status, headers } = response;
     const body = parse(response.text);
     if (isSignOfLife(status, body)) this.#endSilence();
-    const stopping = headers["jatah-stopping"] === "true";
-    if (stopping) {
-      // The node still decides, but will soon close its idle connections. A request that crosses that close is lost.
+    const cutOff = headers["jatah-no-lease"] === "true" && performance.now() - this.#leftAt >= LEAVE_INTERVAL_MS;
+    if (cutOff) this.#leftAt = performance.now();
+    const leave = cutOff || headers["jatah-stopping"] === "true";
+    if (leave) {
+      // A stopping node will soon close its idle connections, and a request that crosses that close is lost. Behind a
+      // load balancer, a new connection is also the only way to another node.
       address.endpoint.closeIdleConnections();
       this.#avoid(address);
     }
@@ -265,7 +275,7 @@ export class Transport {
       if (failure instanceof InvalidError) throw failure;
       return failure;
     }
-    if (!stopping) address.failedAt = -Infinity;
+    if (!leave) address.failedAt = -Infinity;
     if (call.batch) return call.batch.read(body) ?? { outcome: "done", reply: body };
     return { outcome: "done", reply: { ...body, headers: rateLimitHeaders(response) } };
   }

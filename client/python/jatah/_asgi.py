@@ -31,7 +31,7 @@ class ASGIMiddleware:
     "deny" responds with 503, so use it for logins.
 
     A missing or invalid key gets 400, and any other error 500. Every error goes to `on_error`, which logs a sample by
-    default. A denied WebSocket handshake gets 403.
+    default. A denied WebSocket handshake gets the same response, or 403 if the server cannot send that.
     """
 
     def __init__(
@@ -56,12 +56,13 @@ class ASGIMiddleware:
             await asyncio.sleep(verdict.delay)
         if not verdict.status:
             await self.app(scope, receive, amending(send, verdict) if verdict.headers or verdict.drop_body else send)
-        elif scope["type"] == "websocket":
-            await send({"type": "websocket.close"})
-        else:
-            headers = [(name.encode(), value.encode()) for name, value in verdict.headers.items()]
-            await send({"type": "http.response.start", "status": verdict.status, "headers": headers})
-            await send({"type": "http.response.body", "body": verdict.body})
+            return
+        kind = "websocket.http.response" if scope["type"] == "websocket" else "http.response"
+        if scope["type"] == "websocket" and kind not in (scope.get("extensions") or ()):
+            return await send({"type": "websocket.close"})
+        headers = [(name.encode(), value.encode()) for name, value in verdict.headers.items()]
+        await send({"type": f"{kind}.start", "status": verdict.status, "headers": headers})
+        await send({"type": f"{kind}.body", "body": verdict.body})
 
 
 def read(scope: Message) -> Request:

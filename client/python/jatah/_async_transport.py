@@ -16,7 +16,7 @@ from yarl import URL
 
 from ._cluster import BATCH_PATH, IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
 from ._event_loop import Deadline, Scheduler
-from ._failures import failed_lookup, out_of_descriptors
+from ._failures import failed_lookup, out_of_descriptors, rejects_tls
 from ._lookup import addresses, remember
 
 
@@ -173,8 +173,8 @@ class Transport:
                 async with pool.session.request(
                     call.method, url, data=call.body, headers=self._cluster.headers, allow_redirects=False
                 ) as raw:
-                    response = Response(raw.status, raw.headers, await raw.read())
-            if response.stopping and self._pools.get(address) is pool:
+                    response = Response(raw.status, raw.headers, await raw.read(), self._cluster.leaves(raw.headers))
+            if response.leave and self._pools.get(address) is pool:
                 del self._pools[address]
             return response
         except (aiohttp.ClientError, OSError) as error:
@@ -182,7 +182,8 @@ class Transport:
             detail = detail.partition("?")[0]  # aiohttp may end with the URL, whose query has the key of a peek
             if isinstance(error, aiohttp.ClientConnectorError) and not isinstance(error, aiohttp.ClientSSLError):
                 detail += f" ({os.strerror(error.errno)})" if error.errno else ""  # asyncio says only "call failed"
-            return Failure(detail, attempt.sent, busy=not attempt.sent and out_of_descriptors(error))
+            mismatch = isinstance(error, aiohttp.ClientResponseError) or rejects_tls(error.__cause__)
+            return Failure(detail, attempt.sent, busy=not attempt.sent and out_of_descriptors(error), mismatch=mismatch)
         finally:
             pool.requests -= 1
             pool.used_at = monotonic()

@@ -23,6 +23,9 @@ ROUNDS = 4  # through all nodes, for a call that decides
 AVOID = 10.0  # seconds for which a failed address is skipped while another responds
 # Nodes close idle connections after 2 minutes and proxies after one. A take that races with that cannot be retried.
 IDLE = 30.0
+# The least seconds between two moves away from nodes without a lease. In a total outage no node has one, and a client
+# that kept moving would collect the share of each.
+LEAVE_INTERVAL = 60.0
 MAX_UNBATCHED = 64  # concurrent requests other than batches
 
 
@@ -78,16 +81,14 @@ class Response(NamedTuple):
     status: int
     headers: Mapping[str, str]  # by lower-case name
     body: bytes
-
-    @property
-    def stopping(self) -> bool:
-        return "jatah-stopping" in self.headers
+    leave: bool  # see Cluster.leaves
 
 
 class Failure(NamedTuple):
     detail: str
     sent: bool
     busy: bool = False  # the client had no free connection or file descriptor, which is not the node's fault
+    mismatch: bool = False  # the peer is up, but one side rejects the other's certificate or protocol
 
 
 @dataclass
@@ -102,6 +103,7 @@ class Call:
     uncertain: bool = False
     no_owner: bool = False
     busy: bool = False
+    mismatch: bool = False
 
     @property
     def batch(self) -> bool:
@@ -151,6 +153,7 @@ class Cluster:
         if token:
             self.headers["Authorization"] = f"Bearer {token}"
         self._answered_at = -math.inf
+        self._left_at = -math.inf  # when the client last left a node without a lease
         self._last_failure = ""  # of any attempt since the last answer
         self.outage: Outage | None = None  # from a failure after a whole timeout of silence until the next answer
 
@@ -160,6 +163,16 @@ class Cluster:
 
             self._tls = ssl.create_default_context()
         return self._tls
+
+    def leaves(self, headers: Mapping[str, str]) -> bool:
+        """Report whether a response sends the client to another node, because this one is stopping or cut off.
+
+        The transport then closes its connections, which is the only way to another node behind a load balancer.
+        """
+        if "jatah-no-lease" in headers and monotonic() - self._left_at >= LEAVE_INTERVAL:
+            self._left_at = monotonic()
+            return True
+        return "jatah-stopping" in headers
 
     def unavailable(self, detail: str, uncertain: bool) -> UnavailableError:
         """Return the error of a call that has tried the nodes, or has waited a whole timeout for its turn."""
@@ -225,6 +238,8 @@ class Cluster:
     def _note_failure(self, node: Node, ip: str, call: Call, this: Round, failure: Failure) -> None:
         if failure.busy and call.batch:  # no file descriptor: a visitor could keep every probe from reaching the nodes
             self.outage = None
+        if failure.mismatch:  # a wrong setting does not heal, so a guessed limit would replace a strict one for good
+            self._answered_at, self.outage = monotonic(), None
         if failure.busy and not call.persistent and not call.uncertain:
             raise self.overloaded(failure.detail)
         call.detail = f"no response from {node.url}: {failure.detail}"
@@ -233,6 +248,7 @@ class Cluster:
             self._last_failure = call.detail
         call.uncertain |= failure.sent
         call.busy |= failure.busy
+        call.mismatch |= failure.mismatch
         this.reached |= failure.sent or failure.busy
 
     def _read(self, node: Node, ip: str, call: Call, this: Round, response: Response) -> wire.JSON | None:
@@ -247,7 +263,7 @@ class Cluster:
         if answered:
             self._answered_at, self.outage, self._last_failure = monotonic(), None, ""
             node.resolve_after = self._answered_at + IDLE
-        if response.stopping or not answered:
+        if response.leave or not answered:
             node.avoid(ip)
         if decided:
             return body
@@ -270,6 +286,8 @@ class Cluster:
 
     def _give_up(self, call: Call) -> UnavailableError:
         uncertain = call.uncertain and not call.repeatable
+        if call.mismatch:
+            return UnavailableError(self._with_cause(call.detail), uncertain, must_deny=True)
         error = self.overloaded(call.detail, uncertain) if call.busy else self.unavailable(call.detail, uncertain)
         error.must_deny |= call.no_owner
         return error

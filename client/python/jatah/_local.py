@@ -16,7 +16,7 @@ RECENT_RULES = 8  # that are kept parsed
 LEARNED = "the shared limit is not enforced, and this process applies the limit that it last learned"
 GUESSED = (
     "the shared limit is not enforced, and this process knows no limit, so each key gets 10 requests a second; "
-    "check the nodes' addresses and certificates"
+    "check the nodes' addresses"
 )
 
 
@@ -82,9 +82,9 @@ class LocalFallback:
             if self._overrides:
                 self._overrides.pop(key_name(take), None)
 
-        if not d.allowed:
+        if not d.allowed and not d.empty_share:  # an empty share says nothing about the key
             self._learn_denial(key_name(take), rule, d)
-        elif self._denials and d.cost > 0:
+        elif d.allowed and self._denials and d.cost > 0:
             self._denials.pop(key_name(take), None)
         if d.allowed and self._debts:
             self._debts.pop(key_name(take), None)

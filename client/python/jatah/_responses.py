@@ -43,7 +43,7 @@ def unavailable(headers: Mapping[str, str], wait: float | None) -> Verdict:
 
 
 def denial(d: Decision, limit: str, accept: str) -> Verdict:
-    if d.source == "deny":
+    if d.source == "deny" or d.empty_share:
         return unavailable(d.headers, d.retry_after)
     shows_limit = any("ratelimit" in name for name in d.headers)  # a node that omits the headers hides the name too
     return too_many(d.headers, d.retry_after, d.cost, [limit] if shows_limit else None, accept, d.blocked)

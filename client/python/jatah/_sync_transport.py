@@ -3,6 +3,7 @@
 import http.client
 import select
 import socket
+import ssl
 import threading
 import time
 from collections import deque
@@ -11,7 +12,7 @@ from typing import Any, cast
 
 from ._clock import Clock
 from ._cluster import IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
-from ._failures import out_of_descriptors
+from ._failures import out_of_descriptors, rejects_tls
 from ._lookup import resolve
 
 
@@ -21,6 +22,34 @@ def readable(sock: socket.socket, seconds: float) -> bool:
     poll = select.poll()
     poll.register(sock, select.POLLIN)
     return bool(poll.poll(seconds * 1000))
+
+
+class TimedResponse(http.client.HTTPResponse):
+    """Waits for its first byte by the Clock, until `end`. Only then does the socket's own timeout apply."""
+
+    def __init__(self, sock: socket.socket, method: str, clock: Clock, end: float) -> None:
+        super().__init__(sock, method=method)
+        self._sock, self._clock, self._end = sock, clock, end
+
+    def begin(self) -> None:
+        if not self._clock.wait(self._has_begun, self._end):
+            raise TimeoutError("timed out")
+        super().begin()
+
+    def _has_begun(self, seconds: float) -> bool:
+        if not readable(self._sock, seconds):
+            return False
+        if not isinstance(self._sock, ssl.SSLSocket):
+            return True
+        timeout = self._sock.gettimeout()
+        self._sock.settimeout(0)
+        try:
+            self.fp.peek(1)
+        except ssl.SSLWantReadError:  # TLS has messages of its own, such as the session tickets of a new connection
+            return False
+        finally:
+            self._sock.settimeout(timeout)
+        return True
 
 
 class Connection(http.client.HTTPConnection):
@@ -103,25 +132,26 @@ class Transport:
         try:
             connection = self._reuse(address) or self._connect(request)
         except OSError as error:
-            return Failure(repr(error), sent=False, busy=out_of_descriptors(error))
+            return Failure(repr(error), sent=False, busy=out_of_descriptors(error), mismatch=rejects_tls(error))
         sent = keep = False
         try:
             connection.write(call.method, node.prefix + call.path, call.body, self._cluster.headers)
             sent = True  # a node applies nothing of an incomplete request
-            if not self._clock.wait(partial(readable, connection.sock), end):
-                return Failure("timed out", sent)
+            connection.response_class = cast(Any, partial(TimedResponse, clock=self._clock, end=end))
             with connection.getresponse() as raw:
-                response = Response(raw.status, {name.lower(): value for name, value in raw.getheaders()}, raw.read())
-            keep = connection.sock is not None and not response.stopping
+                headers = {name.lower(): value for name, value in raw.getheaders()}
+                response = Response(raw.status, headers, raw.read(), self._cluster.leaves(headers))
+            keep = connection.sock is not None and not response.leave
         except (OSError, http.client.HTTPException) as error:
-            return Failure(repr(error), sent)
+            not_http = type(error) is http.client.BadStatusLine  # its subclass is a hang-up
+            return Failure(repr(error), sent, mismatch=not_http or rejects_tls(error))
         finally:
             if not keep:
                 connection.close()
         with self._lock:
             if keep:
                 self._idle.setdefault(address, deque()).append((time.monotonic(), connection))
-            elif response.stopping:
+            elif response.leave:
                 for _, other in self._idle.pop(address, ()):
                     other.close()
         return response

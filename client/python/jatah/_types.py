@@ -75,6 +75,12 @@ class Decision:
     received: float = field(repr=False)  # by _monotonic.monotonic
     guessed: bool = False  # the node lacked the key's balance, so remaining and reset_after assume a full key
     _local: object = field(default=None, repr=False, compare=False)  # unparsed, for the middleware's fallback
+    empty_share: bool = False  # only the node's share of the limit is used up, in an outage, so tell a user 503
+    dry_run: bool = False  # the request passed only because the limit is in dry run
+    limit: str = ""
+    key: str | Sequence[str] = field(default="", repr=False)
+    plan: str = ""  # the plan that applied, if any
+    mode: str = ""  # the limit's mode: auto, hybrid, strict or split
 
     def __bool__(self) -> bool:
         return self.allowed

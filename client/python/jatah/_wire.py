@@ -132,6 +132,12 @@ def decision(body: JSON, headers: Mapping[str, str]) -> Decision:
         received=monotonic(),
         guessed=body.get("guessed", False),
         _local=body.get("local"),
+        empty_share=body.get("empty_share", False),
+        dry_run=body.get("dry_run", False),
+        limit=body.get("limit", ""),
+        key=body.get("key", ""),
+        plan=body.get("plan", ""),
+        mode=body.get("mode", ""),
     )
 
 

@@ -1,5 +1,6 @@
 """The parts of the middleware that keep state or parse text."""
 
+import asyncio
 import unittest
 from unittest import mock
 
@@ -34,6 +35,13 @@ class MiddlewareTest(unittest.TestCase):
     def test_asgi_path_is_relative_to_the_root_path(self):
         for path, routed in {"/api/export": b"/export", "/export": b"/export", "/apis": b"/apis", "/api": b""}.items():
             self.assertEqual(_asgi.path_of({"root_path": "/api", "path": path}), routed)
+
+    def test_handshake_is_closed_if_the_server_cannot_send_a_response(self):
+        client = mock.Mock(_take_or_probe=lambda take: _wire.decision({"retry_after_ms": 1000}, {}))
+        send = mock.AsyncMock()
+        scope = {"type": "websocket", "path": "/", "headers": []}
+        asyncio.run(jatah.ASGIMiddleware(None, client, "api")(scope, None, send))
+        send.assert_awaited_once_with({"type": "websocket.close"})
 
     def test_only_a_server_with_an_ip_address_can_lose_the_visitors(self):
         for server in ("192.0.2.1", 80), ("/run/app.sock", None), ("testserver", 80), None:

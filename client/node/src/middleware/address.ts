@@ -1,6 +1,7 @@
 const OCTET = "(?:25[0-5]|2[0-4]\\d|1\\d\\d|[1-9]?\\d)";
 const IPV4 = new RegExp(`^(${OCTET}(?:\\.${OCTET}){3})(?::(\\d{1,5}))?$`);
 const BRACKETS = /^\[([^\]]*)\](?::(\d{1,5}))?$/;
+const BARE_PORT = /^(.*:.*):(\d{1,5})$/;
 const MAX_PORT = 65535;
 /** The first 96 bits of addresses that end in an IPv4 address: mapped (RFC 4291), and behind NAT64 (RFC 6052). */
 const IPV4_PREFIXES = ["0:0:0:0:0:ffff", "64:ff9b:0:0:0:0"];
@@ -17,7 +18,7 @@ export function addressKey(address: string | null | undefined): string {
   const [, ipv4, ipv4Port = 0] = IPV4.exec(text) ?? [];
   if (ipv4 && Number(ipv4Port) <= MAX_PORT) return ipv4;
 
-  const [, host = text, port = 0] = BRACKETS.exec(text) ?? [];
+  const [, host = text, port = 0] = BRACKETS.exec(text) ?? splitBarePort(text) ?? [];
   const groups = Number(port) <= MAX_PORT ? parseIPv6(host.replace(/%.+/, "")) : undefined;
   if (!groups) return "unknown";
   if (IPV4_PREFIXES.includes(groups.slice(0, 6).join(":"))) {
@@ -28,6 +29,17 @@ export function addressKey(address: string | null | undefined): string {
   const network = groups.slice(0, 4);
   while (network.at(-1) === "0") network.pop();
   return `${network.join(":")}::/64`;
+}
+
+/**
+ * Splits an IPv6 address from a port that follows it without brackets, as CloudFront writes it. The two together may be
+ * a valid address too, but no platform writes "::" for a single group of zeros.
+ */
+function splitBarePort(text: string): string[] | undefined {
+  const match = BARE_PORT.exec(text);
+  if (!match?.[1] || !parseIPv6(match[1])) return undefined;
+  const abbreviatesOneGroup = text.includes("::") && text.split(":").filter(Boolean).length === 7;
+  return abbreviatesOneGroup || !parseIPv6(text) ? match : undefined;
 }
 
 /** Returns the 8 groups of an address, in lower case without leading zeros. */

@@ -81,6 +81,7 @@ export class LocalFallback {
 
   #learnDenial(key: string, reply: Reply, rule: Rule | undefined): void {
     const { blocked, cost = 0, retry_after_ms: waitMs } = reply;
+    if (reply.empty_share) return; // says nothing about the key
     if (waitMs == null && !blocked) return; // the cost was too high, which says nothing about the usage
     const retryAt = monotonic() + (waitMs ?? Infinity);
     const named = reply.local?.empty ?? 0;
@@ -115,8 +116,7 @@ export class LocalFallback {
 /** Tells the operator what a local decision means. A wrong address looks like an outage, and must not go unnoticed. */
 export function warning({ guessed }: LocalDecision): string {
   const instead = guessed
-    ? `knows no limit, so each key gets ${GUESS[0].per_second} requests a second; ` +
-      "check the nodes' addresses and certificates"
+    ? `knows no limit, so each key gets ${GUESS[0].per_second} requests a second; check the nodes' addresses`
     : "applies the limit that it last learned";
   return `the shared limit is not enforced, and this process ${instead}`;
 }

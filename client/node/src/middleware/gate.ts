@@ -125,7 +125,9 @@ export class Gate<Req> {
       if (reply.delay_ms) await sleep(reply.delay_ms);
       return { headers: reply.headers };
     }
-    if (reply.source === "deny") return unavailable(reply.retry_after_ms || undefined, reply.headers);
+    if (reply.source === "deny" || reply.empty_share) {
+      return unavailable(reply.retry_after_ms || undefined, reply.headers);
+    }
     return limited(limit, reply, accept);
   }
 
