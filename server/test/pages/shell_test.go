@@ -88,6 +88,9 @@ func TestCommandsExist(t *testing.T) {
 
 func TestCommandsInProseExist(t *testing.T) {
 	eachPage(t, func(t *testing.T, p page) {
+		if p.path == "CHANGELOG.md" { // its upgrade steps name the commands and flags that are gone
+			return
+		}
 		for _, span := range codeSpan.FindAllString(p.prose, -1) {
 			if err := checkCalls(t, strings.Trim(span, "`")); err != nil {
 				t.Errorf("%s: invalid command %s: %v", p.path, span, err)
