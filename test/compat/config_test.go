@@ -20,10 +20,13 @@ type cure struct {
 }
 
 // cures are those for the last release. Empty the list after a release.
-var cures = []cure{}
+var cures = []cure{
+	{step: "tokens_file", says: "http: other machines can reach", variable: "JATAH_INSECURE_HTTP=true"},
+}
 
 const cureAdvice = `Then add the step to cures in test/compat/config_test.go, so that this test can take it:
-	{step: "SETTING", says: "A PART OF THE ERROR", old: "A REGULAR EXPRESSION", new: "ITS REPLACEMENT"},`
+	{step: "SETTING", says: "A PART OF THE ERROR", old: "A REGULAR EXPRESSION", new: "ITS REPLACEMENT"},
+SETTING is the setting that the error is about. If the step sets a variable, write variable: "NAME=VALUE" instead.`
 
 func TestConfigurationsKeepWorking(t *testing.T) {
 	t.Parallel()
