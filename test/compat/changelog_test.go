@@ -100,7 +100,9 @@ Breaking: everything.
 	for want, names := range map[covered][]string{
 		{change: true, removal: true}: {"--zone", "Limiter.Take", "jatah top"},
 		{change: true}:                {"jatah keys", "burst", "state_dir: none", "a. b", "last"},
-		{}:                            {"changed", "Breaking", "zone", "Take", "--rack", "state_dir", "later", "fenced", "older"},
+		{}: {
+			"changed", "Breaking", "zone", "Take", "--rack", "state_dir", "later", "fenced", "older",
+		},
 	} {
 		for _, name := range names {
 			got := covered{all.cover(breach{name: name}), all.cover(breach{name: name, removed: true})}

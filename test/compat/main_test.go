@@ -122,8 +122,8 @@ func (v *tree) files(t *testing.T, dir, suffix string) (paths []string) {
 	return paths
 }
 
-// load type-checks the packages in a directory. It reads the declarations of their dependencies from the source, because
-// Go would compile Jatah once more for each module that requires it.
+// load type-checks the packages in a directory. It reads the declarations of their dependencies from the source,
+// because Go would compile Jatah once more for each module that requires it.
 func load(t *testing.T, config packages.Config, patterns ...string) []*packages.Package {
 	t.Helper()
 	config.Mode = packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedDeps
