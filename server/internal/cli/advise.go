@@ -29,7 +29,8 @@ const adviseHelp = `Reads access logs, shows what users really do, and proposes 
 against the proposal and each --limit, and shows who would have been denied. It needs no node.
 
 It reads the combined format of nginx and Apache, and the JSON lines of Caddy and Traefik, also
-compressed with gzip. It reads standard input if LOG is -, or if you pipe a log to it.
+compressed with gzip, and as Docker, Kubernetes and syslog collect them.
+It reads standard input if LOG is -, or if you pipe a log to it.
 
   jatah advise /var/log/nginx/access.log*
   jatah advise access.log --key account --limit 100/min,burst=20 --html report.html

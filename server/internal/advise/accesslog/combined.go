@@ -2,6 +2,7 @@ package accesslog
 
 import (
 	"bytes"
+	"regexp"
 	"slices"
 )
 
@@ -12,9 +13,9 @@ var combinedNames = [...]string{
 
 // splitCombined reads this line, and ignores what follows it. A regular expression would be ten times slower.
 //
-//	host:port address - account [time] "request" status size "referer" "user agent" "forwarded"
+//	host address - account [time] "request" status size "referer" "user agent" "forwarded"
 //
-// Only Apache's vhost_combined has host:port, and only nginx's main has forwarded. The common format ends after size.
+// Most logs lack the host, and only nginx's main has forwarded. The common format ends after size.
 func (f *format) splitCombined(line []byte, v *values) error {
 	// The client chooses the account, which may hold spaces and brackets but no bare quote.
 	end := bytes.Index(line, []byte(`] "`))
@@ -33,12 +34,9 @@ func (f *format) splitCombined(line []byte, v *values) error {
 	if _, name, ok := bytes.Cut(account, []byte(`" - `)); ok && account[0] == '"' { // the same list in quotes
 		account = name
 	}
-	var host []byte
-	if first, second, ok := bytes.Cut(address, []byte(" ")); ok && !bytes.Contains(first, []byte(",")) {
-		if host, _, ok = bytes.Cut(first, []byte(":")); !ok {
-			return errNoMatch // a prefix, as from syslog, or another column
-		}
-		address = second
+	host, address, ok := f.cutHost(address)
+	if !ok {
+		return errNoMatch
 	}
 	request, rest := cutQuoted(line[end+1:])
 	status, rest, hasSize := bytes.Cut(bytes.TrimPrefix(rest, []byte(" ")), []byte(" "))
@@ -56,6 +54,26 @@ func (f *format) splitCombined(line []byte, v *values) error {
 		}
 	}
 	return nil
+}
+
+// hostThenAddress matches a host with an optional port, and the beginning of an address.
+var hostThenAddress = regexp.MustCompile(`^([\w.*~-]+|\[[\w:]+\])(:\d+)? (?:\d+\.|[[:xdigit:]]*:|unix:)`)
+
+// cutHost splits what comes before the account. It fails for a wrapper's prefix, and for another column.
+func (f *format) cutHost(start []byte) (host, address []byte, ok bool) {
+	first, address, hasTwo := bytes.Cut(start, []byte(" "))
+	if !hasTwo || bytes.Contains(first, []byte(",")) {
+		return nil, start, true
+	}
+	match := hostThenAddress.FindSubmatch(start)
+	if match == nil {
+		return nil, nil, false
+	}
+	// Scanners send an IP address as the host, or none. That could also be a column for X-Forwarded-For, so it counts
+	// only after a line that leaves no doubt.
+	host, port := match[1], match[2]
+	f.hasHosts = f.hasHosts || port != nil || len(bytes.Trim(host, "0123456789.-")) > 0
+	return host, address, f.hasHosts
 }
 
 // cutQuoted returns the quoted text that follows a leading space, with its escapes, and the rest. Without such a

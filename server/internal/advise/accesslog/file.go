@@ -10,6 +10,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/jatah-io/jatah/server/internal/plaintext"
 )
 
 const (
@@ -29,6 +31,8 @@ type file struct {
 	line   int64 // the number of the last line
 	ended  bool
 
+	unwrapper unwrapper
+
 	readable, invalid int64 // lines
 	first             Line  // the first line with an invalid value, or else the first unreadable line
 
@@ -43,13 +47,13 @@ func open(s Source, p *parser) (*file, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("read %s: %w", s.Name, err)
 	}
+	var plain io.Reader = f.in
 	if string(magic) == "\x1f\x8b" {
-		plain, err := gzip.NewReader(f.in)
-		if err != nil {
+		if plain, err = gzip.NewReader(f.in); err != nil {
 			return nil, fmt.Errorf("read %s: %w", s.Name, err)
 		}
-		f.in = bufio.NewReaderSize(plain, bufferSize)
 	}
+	f.in = bufio.NewReaderSize(plaintext.NewReader(plain), bufferSize)
 	err = f.fill()
 	return f, err
 }
@@ -150,25 +154,18 @@ func (f *file) readLine() ([]byte, error) {
 // take counts a line, and queues its entry.
 func (f *file) take(line []byte) {
 	f.line++
-	tooLong := len(line) > maxLine
-	if f.line == 1 {
-		line = bytes.TrimPrefix(line, []byte("\xef\xbb\xbf")) // a byte order mark
-	}
-	line = bytes.TrimSpace(line)
-	if len(line) == 0 {
+	e, err := f.parse(line)
+	if errors.Is(err, errBlank) {
 		return
 	}
 	summary := &f.parser.summary
 	summary.Lines++
-	e, err := (*Entry)(nil), errTooLong
-	if !tooLong {
-		e, err = f.parser.parse(line)
-	}
 	if err == nil {
 		f.readable++
 		f.queue = append(f.queue, e)
 		return
 	}
+	line = bytes.TrimSpace(line)
 	isInvalid := errors.Is(err, errInvalid)
 	if f.first.Line == 0 || isInvalid && f.invalid == 0 {
 		f.first = Line{Name: f.name, Line: f.line, Text: string(line[:min(len(line), maxShown)]), Reason: err.Error()}
@@ -180,4 +177,22 @@ func (f *file) take(line []byte) {
 		summary.FirstUnreadable = f.first
 	}
 	summary.Unreadable++
+}
+
+// parse looks for a wrapper only if the line itself is no request, because a custom format may describe the wrapper.
+func (f *file) parse(line []byte) (*Entry, error) {
+	e, err := f.parser.parse(line)
+	if err == nil || errors.Is(err, errBlank) || errors.Is(err, errTooLong) {
+		return e, err
+	}
+	inner, wrapped := f.unwrapper.unwrap(bytes.TrimRight(line, "\r\n"))
+	if !wrapped {
+		return nil, err
+	}
+	e, innerErr := f.parser.parse(inner)
+	// A line may only look wrapped, as when it begins with a time. Then its own invalid value is the better reason.
+	if innerErr == nil || errors.Is(innerErr, errBlank) || errors.Is(innerErr, errInvalid) {
+		return e, innerErr
+	}
+	return nil, err
 }

@@ -31,6 +31,8 @@ type format struct {
 	name    string
 	pattern *regexp.Regexp     // nil for JSON and the combined format
 	places  [fieldCount]string // JSON paths, or names of groups; "" for a field that the format lacks
+
+	hasHosts bool // a line in the combined format has begun with a host
 }
 
 const combined = "combined"
@@ -38,11 +40,11 @@ const combined = "combined"
 // formatsFor returns the format of the options, or the built-in formats.
 func formatsFor(o Options) ([]format, error) {
 	formats := []format{
-		{combined, nil, [fieldCount]string{"time", "address", "path", "status", "account", "forwarded"}},
+		{name: combined, places: [fieldCount]string{"time", "address", "path", "status", "account", "forwarded"}},
 		// Caddy logs a failed request twice. The line of its error log has no "size".
-		{"Caddy", nil, [fieldCount]string{"ts", "request.remote_ip", "request.uri", "status", "user_id",
+		{name: "Caddy", places: [fieldCount]string{"ts", "request.remote_ip", "request.uri", "status", "user_id",
 			"request.headers." + o.ClientHeader, markerField: "size"}},
-		{"Traefik", nil, [fieldCount]string{"StartUTC", "ClientHost", "RequestPath", "DownstreamStatus",
+		{name: "Traefik", places: [fieldCount]string{"StartUTC", "ClientHost", "RequestPath", "DownstreamStatus",
 			"ClientUsername", "request_" + o.ClientHeader}},
 	}
 	if o.ClientHeader != forwardedFor {
