@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/daemon"
 )
@@ -75,18 +76,25 @@ func report(cmd *cobra.Command, err error) int {
 		return 0
 	case errors.As(err, &exit):
 		if exit.err != nil {
-			fmt.Fprintf(w, "jatah: %v\n", exit.err)
+			fmt.Fprintf(w, "jatah: %s\n", printableLines(exit.err.Error()))
 		}
 		return exit.code
 	case errors.As(err, &usage):
-		fmt.Fprintf(w, "%s: %v\nsee: %[1]s -h\n", cmd.CommandPath(), err)
+		fmt.Fprintf(w, "%s: %s\nsee: %[1]s -h\n", cmd.CommandPath(), printableLines(err.Error()))
 		return exitUsage
 	case errors.As(err, &problems) && len(problems) > 1:
-		fmt.Fprintln(w, err) // one line for each error; without a prefix, editors can jump to the places
+		// One line for each error. Without a prefix, editors can jump to the places.
+		fmt.Fprintln(w, printableLines(err.Error()))
 	default:
-		fmt.Fprintf(w, "jatah: %s\n", strings.TrimPrefix(err.Error(), "jatah: ")) // the library has the same prefix
+		text := strings.TrimPrefix(err.Error(), "jatah: ") // the library has the same prefix
+		fmt.Fprintf(w, "jatah: %s\n", printableLines(text))
 	}
 	return exitFailed
+}
+
+// printableLines is [printable] for a text of several lines, such as an error that quotes a key or a file.
+func printableLines(text string) string {
+	return strings.Join(convert.All(strings.Split(text, "\n"), printable), "\n")
 }
 
 const rootHelp = `Jatah enforces rate limits across many nodes.
