@@ -55,7 +55,7 @@ func (rs *RuleSet) fallsBackToAddress(r *rule) bool {
 		if !isOptional || (&rule{needs: conditions}).requires(key) {
 			return false
 		}
-		lacking := &rule{needs: append(slices.Clone(conditions), term{kind: isNot, terms: []term{key}})}
+		lacking := &rule{Rule: r.Rule, needs: append(slices.Clone(conditions), term{kind: isNot, terms: []term{key}})}
 		return !slices.ContainsFunc(rs.enforced, func(other *rule) bool { return other.covers(lacking) })
 	})
 }

@@ -14,7 +14,7 @@ func TestByQueryChargesEveryKeyThatTheApplicationMayRead(t *testing.T) {
 	const visitor, rejected = "203.0.113.7", "400"
 	padding := strings.Repeat("a&", 999)
 	inBubble(t, perDay(100, "key", "rest"), func(t *testing.T, node *jatah.Node) {
-		e := ruleSetOf(t, node, ruleOf(by(node, "key", m.ByQuery("api_key"))), limitWhen(node, "rest"))
+		e := ruleSetOf(t, node, ruleOf(by(node, "key", m.ByQuery("api_key").Plain())), limitWhen(node, "rest"))
 		for query, want := range map[string]string{
 			"":                              visitor,
 			"api_key=":                      visitor,

@@ -24,8 +24,8 @@ type Table struct {
 	literal index
 	folded  index // of the routes in lower case; exact routes have no trailing slash
 
-	unmatchable []string    // see Unmatchable
-	reported    atomic.Bool // Unmatchable has returned them
+	unmatchable []string    // in order; see CheckPaths
+	reported    atomic.Bool // by CheckPathsOnce
 }
 
 // index has routes in a form that is quick to search.
@@ -58,6 +58,7 @@ func New(costs map[string]int64) *Table {
 			t.longest = max(t.longest, len(lower))
 		}
 	}
+	slices.Sort(t.unmatchable)
 	t.literal = indexOf(patterns)
 	t.sorted = slices.Compact(slices.Sorted(maps.Values(costs)))
 	t.maxCost = max(slices.Max(t.sorted), t.Of("")) // "" stands for the routes that are not listed
@@ -113,13 +114,23 @@ func (x *index) byName(route string) (cost int64, found bool) {
 // Map returns the costs as they were given. The caller must not change them.
 func (t *Table) Map() map[string]int64 { return t.costs }
 
-// Unmatchable returns the routes that only their own text matches, such as "POST /export", in order. Only the first
-// call returns them, so that a caller can log them once.
-func (t *Table) Unmatchable() []string {
+// CheckPaths returns an error if some routes match only their own text, as "POST /export" does. Their costs never
+// apply to a caller that looks them up by the path.
+func (t *Table) CheckPaths(limit string) error {
+	if len(t.unmatchable) == 0 {
+		return nil
+	}
+	return fmt.Errorf("costs of the limit %q are looked up by the path, which never matches %.80q: write only the path, "+
+		"without a method, host or query, as in /export, /users/{id}, /v{version}/users or /files/*",
+		limit, t.unmatchable[:min(10, len(t.unmatchable))])
+}
+
+// CheckPathsOnce is [Table.CheckPaths] for a log. Only its first call returns the error.
+func (t *Table) CheckPathsOnce(limit string) error {
 	if len(t.unmatchable) == 0 || t.reported.Load() || t.reported.Swap(true) {
 		return nil
 	}
-	return slices.Sorted(slices.Values(t.unmatchable))
+	return t.CheckPaths(limit)
 }
 
 // MinSplitBurst returns the smallest burst, at least the given one, whose share on each node holds one token and every

@@ -66,6 +66,12 @@ func isUnmatchable(route, pattern string) bool {
 	return !isPath || isForeign || misplacedRest.MatchString(route)
 }
 
+// HasRouterSyntax reports whether a path has a parameter or a regular expression, in the syntax of any common router.
+func HasRouterSyntax(path string) bool {
+	path = strings.ReplaceAll(path, "%", "x") // text in an unescaped path
+	return patternsOf(path)[0] != path || isUnmatchable(path, path)
+}
+
 // A template is a route that stands for many paths.
 type template struct {
 	pattern     string // see patternsOf

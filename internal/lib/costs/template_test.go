@@ -72,21 +72,18 @@ func TestRoutesThatNoPathMatchesAreReportedOnce(t *testing.T) {
 		"/users/{id", "/files/+", "/export(.:format)", "/<path:page>/edit", "/v2/{name:.+}/blobs", "/:path+/edit",
 		"/v:version/x", "/v:version/*", "/api/v:version", "/users/:id/rev:n/diff",
 	}
-	all := map[string]int64{}
 	for _, route := range append([]string{
 		"*", "/", "/{$}", "/export", "/search*", "/v{n}/x", "/items/:id?", `/items/:id(\d+)?`, "/{id:[0-9]+}/x",
 		"/{path:.+}", "/scans/{id}.pdf*", "/:from-:to", "/jobs:run", "/jobs/{id}:stop", "/$batch", "/Products({id})",
 		"/c++", "/.well-known/*", "/shop.Orders/Get", "/v1/items:batch", "/v1/items:batch/", "/:version/items:batch",
 		"/wiki/Special:Export/*", "/:from-:to/x",
 	}, unmatchable...) {
-		all[route] = 2
-	}
-	table := costs.New(all)
-	slices.Sort(unmatchable)
-	if got := table.Unmatchable(); !slices.Equal(got, unmatchable) {
-		t.Errorf("got  %q,\nwant %q", got, unmatchable)
-	}
-	if got := table.Unmatchable(); got != nil {
-		t.Errorf("the second call returns %q", got)
+		table := costs.New(map[string]int64{route: 2})
+		if err := table.CheckPathsOnce("api"); (err != nil) != slices.Contains(unmatchable, route) {
+			t.Errorf("%s: %v", route, err)
+		}
+		if err := table.CheckPathsOnce("api"); err != nil {
+			t.Errorf("%s: the second call returns %v", route, err)
+		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"net/url"
 	"path"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/lib/costs"
 )
 
 // CheckPath rejects a pattern that middleware.Path would misread.
@@ -24,9 +26,10 @@ func CheckPath(s string) error {
 			return fmt.Errorf("%q has a * within an element: a * matches one whole element, "+
 				"and a final * matches the rest of the path", shown)
 		}
-		if strings.HasPrefix(element, "{") || strings.HasPrefix(element, ":") {
-			return fmt.Errorf("%q has a parameter, which would only match itself: write * for that element", shown)
-		}
+	}
+	if strings.Contains(s, "/:") || costs.HasRouterSyntax(s) {
+		return fmt.Errorf("%q has a parameter or a regular expression, which would only match itself: "+
+			"write * for that whole element, or list the paths", shown)
 	}
 	return nil
 }

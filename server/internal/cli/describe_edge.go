@@ -51,6 +51,9 @@ func describeWhen(r *config.EdgeRule) string {
 	parts := []string{cmp.Or(r.For, "everyone")}
 	parts = append(parts, describeMatch(&r.When, "")...)
 	parts = append(parts, describeMatch(&r.Not, "not ")...)
+	if r.OnlyByName {
+		parts = append(parts, "only by name")
+	}
 	return strings.Join(parts, ", ")
 }
 
