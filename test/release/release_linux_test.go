@@ -37,7 +37,7 @@ func TestASnapshot(t *testing.T) {
 		dist.run(t, "mkdir layers")
 		dist.expect(t, "unshare --mount --net --pid --fork bash -eu -o pipefail <<'END'\n"+useThePackage+"END",
 			stamp, "secret: 640 root:jatah", "first take: 200", "cluster on 0.0.0.0:7946, encrypted",
-			"run: chgrp jatah /etc/jatah/secret", "kept by the upgrade", "removed")
+			"warnings without state_dir: 0", "run: chgrp jatah /etc/jatah/secret", "kept by the upgrade", "removed")
 	})
 	t.Run("example", func(t *testing.T) {
 		// check tries the addresses, and this machine lacks those of the example.
@@ -95,6 +95,8 @@ kill $!
 wait $!
 
 /usr/bin/jatah check --bind 0.0.0.0:7946 /etc/jatah/jatah.yaml
+echo 'limits: []' >/etc/jatah/plain.yaml
+echo "warnings without state_dir: $(HOME=/root /usr/bin/jatah check /etc/jatah/plain.yaml | grep -c warning)"
 chmod 600 /etc/jatah/secret
 /usr/bin/jatah check /etc/jatah/jatah.yaml || chmod 640 /etc/jatah/secret
 

@@ -23,6 +23,9 @@ func ownAs(f *os.File, old os.FileInfo) error {
 	return f.Chown(int(was.Uid), int(was.Gid))
 }
 
+// serviceStateDir is the state directory that systemd gives to deploy/jatah.service.
+const serviceStateDir = "/var/lib/jatah"
+
 // becomeServiceUser turns a process of root into one of serviceUser, for good, if the directory of the configuration
 // file has that user's group. It reports whether it did.
 func becomeServiceUser(configFile string) (bool, error) {
@@ -44,8 +47,10 @@ func becomeServiceUser(configFile string) (bool, error) {
 		}
 	}
 	uid, gid, groups := ids[0], ids[1], ids[1:]
-	// The user changes last, because only root may change its groups.
-	err = errors.Join(syscall.Setgroups(groups), syscall.Setgid(gid), syscall.Setuid(uid))
+	err = errors.Join(
+		os.Setenv("STATE_DIRECTORY", serviceStateDir), // or the default state_dir would be in root's home
+		// The user changes last, because only root may change its groups.
+		syscall.Setgroups(groups), syscall.Setgid(gid), syscall.Setuid(uid))
 	return err == nil, err
 }
 
