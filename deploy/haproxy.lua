@@ -54,7 +54,7 @@ core.register_action("jatah", { "http-req" }, function(txn)
 	if behind_balancer then
 		check_headers["x-forwarded-for"] = { (txn.f:req_fhdr("x-forwarded-for", -1) or "") .. ", " .. txn.f:src() }
 	end
-	-- If the nodes require access tokens:
+	-- Nodes beyond loopback need an access token with the role take:
 	-- check_headers["jatah-token"] = { "YOUR_TOKEN" }
 
 	local answer = core.httpclient():get({ url = url, headers = check_headers, timeout = 2000 })

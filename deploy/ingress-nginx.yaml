@@ -48,5 +48,5 @@ data:
   X-Forwarded-Method: ""
   X-Forwarded-Uri: ""
   X-Forwarded-Host: ""
-  # If the nodes require access tokens (whoever can read this ConfigMap can then use the token):
-  # Jatah-Token: "YOUR_TOKEN"
+  # An access token. Whoever can read this ConfigMap can use it, so give it only the role take.
+  Jatah-Token: "YOUR_TOKEN"

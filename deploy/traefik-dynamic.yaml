@@ -32,6 +32,10 @@ http:
       headers:
         customRequestHeaders:
           X-User: ""
+          # ForwardAuth sets these three. With trustForwardHeader, it would keep what a client has sent.
+          X-Forwarded-Host: ""
+          X-Forwarded-Method: ""
+          X-Forwarded-Uri: ""
           X-Original-Method: ""
           X-Original-Uri: ""
           X-Original-Url: ""

@@ -119,6 +119,13 @@ func TestNodesStartInKubernetes(t *testing.T) {
 	expect.Equal(t, "sets of pods", pods, 4)
 }
 
+// No number of proxies is right everywhere, and a wrong one lets clients choose their address.
+func TestApplicationPodsAssumeNoProxy(t *testing.T) {
+	for _, path := range []string{embedManifests, peersManifests} {
+		expect.Equal(t, path, strings.Count(textOf(t, path), `{name: JATAH_TRUSTED_PROXIES, value: ""}`), 1)
+	}
+}
+
 func TestApplicationPodsOnlyDialTheService(t *testing.T) {
 	for _, path := range []string{sidecarManifests, embedManifests} {
 		mentions := regexp.MustCompile(`[\w.:-]*7946|configMap`).FindAllString(textOf(t, path), -1)

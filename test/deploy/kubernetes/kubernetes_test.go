@@ -17,6 +17,9 @@ const (
 	helmFlags = ` --wait --timeout $TIMEOUT`
 	upgrade   = `helm upgrade jatah $CHART --values test/deploy/kubernetes/values.yaml` + helmFlags
 	rollback  = `helm rollback jatah` + helmFlags
+
+	// oneProxy lets sed fill in the proxies of a manifest. The load names its visitors as a proxy would.
+	oneProxy = `-e '/TRUSTED_PROXIES/s|""|"1"|'`
 )
 
 // TestOperations takes a release through its life, with three kinds of callers under load: an application that embeds
@@ -28,7 +31,7 @@ func TestOperations(t *testing.T) {
 	n.run(upgrade + ` --install`)
 	n.followNotes()
 
-	n.run(`kubectl apply --filename deploy/kubernetes/embed.yaml`)
+	n.run(`sed ` + oneProxy + ` deploy/kubernetes/embed.yaml | kubectl apply --filename -`)
 	n.awaitMembers(3, 3, "statefulset/jatah", "deployment/hello")
 	// The security context of the sidecar's application is up to the user.
 	n.run(`kubectl label namespace $NAMESPACE pod-security.kubernetes.io/enforce=baseline --overwrite

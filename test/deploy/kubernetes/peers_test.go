@@ -48,7 +48,7 @@ func (n *namespace) loadPeers(replicas int) (verdict func() string) {
 		kubectl wait pod/load --for condition=Ready --timeout $TIMEOUT
 		kubectl label namespace $NAMESPACE pod-security.kubernetes.io/enforce=restricted --overwrite`)
 	n.run(fmt.Sprintf(`sed -e 's|rate: 100/min|rate: 10/day, fallback: wait|' -e 's|replicas: 3|replicas: %d|' \
-		deploy/kubernetes/peers.yaml | kubectl apply --filename -`, replicas))
+		%s deploy/kubernetes/peers.yaml | kubectl apply --filename -`, replicas, oneProxy))
 	_, verdict = n.start(`kubectl exec -i load -- /probe load http://hello/`)
 	return verdict
 }
